@@ -364,6 +364,6 @@ func TestLingeringKeysDrawNoMoreTokensThanTimeGoesBy(t *testing.T) {
 		require.NoError(t, err)
 		token, err := strconv.ParseInt(fence, 10, 64)
 		require.NoError(t, err)
-		require.LessOrEqual(t, time.UnixMicro(token).Sub(time.Now()), 20*time.Millisecond)
+		require.LessOrEqual(t, time.Until(time.UnixMicro(token)), 20*time.Millisecond)
 	})
 }
