@@ -24,13 +24,13 @@ func (*acquires) room(*op) int { return 18 }
 
 func (*claims) command(o *op, args []any, _ any, _ *protocol.Loaded) []any {
 	l := o.lock
-	return protocol.Claim{Key: l.line.lockArg, Value: l.valueArg, TTL: l.ttlArg}.Append(args)
+	return protocol.Claim{Key: l.line.lockArg, Value: l.valueArg, TTL: l.ttlArg()}.Append(args)
 }
 
 func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
 	l, ln := o.lock, o.lock.line
 	if l.options.resumes != "" {
-		return protocol.Resume{Keys: ln.scriptKeys(), Had: l.options.resumes, Value: l.valueArg, TTL: l.ttlArg}.Append(args, have)
+		return protocol.Resume{Keys: ln.scriptKeys(), Had: l.options.resumes, Value: l.valueArg, TTL: l.ttlArg()}.Append(args, have)
 	}
 	score := any("")
 	if l.score != 0 {
@@ -39,7 +39,7 @@ func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) 
 		score = "?"
 	}
 	return protocol.Acquire{
-		Keys: ln.scriptKeys(), Value: l.valueArg, TTL: l.ttlArg, Join: o.join,
+		Keys: ln.scriptKeys(), Value: l.valueArg, TTL: l.ttlArg(), Join: o.join,
 		Manager: manager, Grants: ln.slot.grants, Seq: l.seq, Score: score, Foreign: !l.mayOwn(), Kind: l.kind(),
 	}.Append(args, have)
 }

@@ -29,7 +29,7 @@ func (m *Manager) Start(ctx context.Context, l *Lock, verb, name string, ttl tim
 		l.session = m.sessionIn(around)
 	}
 	l.ttl = max(l.ttl, l.options.MinHold)
-	l.value, l.ttlArg = l.options.Value, l.ttl.Milliseconds()
+	l.value = l.options.Value
 
 	m.mu.Lock()
 	defer m.exit()
@@ -41,7 +41,7 @@ func (m *Manager) Start(ctx context.Context, l *Lock, verb, name string, ttl tim
 func (m *Manager) prepare(ctx context.Context, l *Lock, verb, key string, ttl time.Duration) {
 	l.manager, l.verb, l.key, l.ctx = m, verb, key, ctx
 	l.ttl, l.options = ttl.Truncate(time.Millisecond), &noOptions
-	l.began, l.outcome = time.Now(), newOutcome()
+	l.began = time.Now()
 	l.try, l.heapAt = tries(verb), -1
 }
 
@@ -132,9 +132,7 @@ func (m *Manager) admit(l *Lock, secret ownvalue.Secret, around *holding) error 
 
 // heed has the wait end with ctx, or after WithWaitTimeout, until heedNoMore is called.
 func (l *Lock) heed(ctx context.Context) {
-	if ctx.Done() != nil {
-		l.stopCtx = context.AfterFunc(ctx, l.contextEnded)
-	}
+	l.manager.joinVigil(ctx, l)
 	if l.options.Wait > 0 {
 		timer := time.AfterFunc(l.options.Wait, l.waitedEnough)
 		l.untilServed(func() { timer.Stop() })
@@ -143,17 +141,19 @@ func (l *Lock) heed(ctx context.Context) {
 
 // untilServed has f called once the lock does not wait any more.
 func (l *Lock) untilServed(f func()) {
-	stop := l.stopCtx
-	l.stopCtx = func() bool {
-		f()
-		return stop == nil || stop()
+	x := l.setExtras()
+	if before := x.served; before != nil {
+		x.served = func() { f(); before() }
+	} else {
+		x.served = f
 	}
 }
 
 func (l *Lock) heedNoMore() {
-	if l.stopCtx != nil {
-		l.stopCtx()
-		l.stopCtx = nil
+	l.manager.leaveVigil(l)
+	if served := l.extras().served; served != nil {
+		l.extra.served = nil
+		served()
 	}
 }
 
@@ -165,19 +165,10 @@ func (l *Lock) waitedEnough() {
 		return
 	}
 	reasons := []error{ErrNotAcquired, fmt.Errorf("its turn did not come within %v", l.options.Wait)}
-	if asked := l.inRedis(); asked.failure != nil {
-		reasons = append(reasons, asked.failure)
+	if asked := l.inRedis(); asked.extras().failure != nil {
+		reasons = append(reasons, asked.extras().failure)
 	} else if asked.inFlight && !asked.waits() && l.line.contended.IsZero() {
 		reasons = append(reasons, errNoAnswer) // nobody has said that the key is taken
 	}
 	m.miss(l, causes(reasons...))
-}
-
-func (l *Lock) contextEnded() {
-	m := l.manager
-	m.mu.Lock()
-	defer m.exit()
-	if l.state == waiting {
-		m.miss(l, ContextError(l.ctx, l.inRedis().failure))
-	}
 }

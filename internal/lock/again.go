@@ -40,7 +40,7 @@ func (m *Manager) unreached(l *Lock, reached, dial bool, now time.Time) {
 		defer m.exit()
 		if l.failing = false; l.state == waiting && l.unreached && !l.waits() {
 			m.keeper.answersSoFar(l)
-			m.abandon(l, l.failure)
+			m.abandon(l, l.extras().failure)
 		}
 	})
 }
@@ -52,7 +52,7 @@ func (l *Lock) waits() bool { return l.manager.keeper.waits(l) }
 // prepares it for that.
 func (m *Manager) tryAgain(o *op, err error, now time.Time) bool {
 	if o.lock != nil && m.terms.single { // the nodes of a quorum say more together
-		o.lock.failure = err
+		o.lock.setExtras().failure = err
 	}
 	if m.closed {
 		return m.triesAgainClosed(o)

@@ -281,7 +281,7 @@ func (m *Manager) granted(l *Lock, token int64, validUntil, now time.Time) {
 	case m.stopping: // a TryLock that was answered since
 		m.abandon(l, ErrClosed)
 	case l.ctx.Err() != nil:
-		m.abandon(l, ContextError(l.ctx, l.failure))
+		m.abandon(l, ContextError(l.ctx, l.extras().failure))
 	case now.Before(validUntil):
 		m.hold(l, token, validUntil, now)
 		if ln.joined() != nil {

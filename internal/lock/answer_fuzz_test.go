@@ -156,7 +156,7 @@ func checkAnyReply(t *testing.T, o *op, now time.Time) {
 		l.inFlight = true
 		l.line.acquiring = 1
 		o.kind.complete(m, o, m.shards[0], nil, now)
-		require.True(t, l.state == held || l.inFlight || len(l.outcome) == 1 ||
+		require.True(t, l.state == held || l.inFlight || l.outcome.told != nil ||
 			!l.line.lookAt.IsZero() || l.line.unsent != nil, "the caller would hang")
 	}
 	require.False(t, l.validUntil.After(now.Add(protocol.MaxTTL)), "a lease beyond the longest")

@@ -313,7 +313,7 @@ func (m *Manager) wasBroken(b protocol.Broken) {
 		}
 		l = l.inRedis()
 		m.lose(l, causes(ErrBroken, errors.New(detail)))
-		l.restUntil = nil
+		l.setExtras().restUntil = nil
 		if m.terms.single {
 			l.valueArg = protocol.BrokenValue(l.value) // by which Unlock hands the key on
 		}

@@ -83,7 +83,7 @@ func (m *Manager) unite(ln *line) {
 	}
 	l := &Lock{
 		manager: m, verb: first.verb, key: first.key, line: ln, ctx: context.Background(), options: first.options,
-		value: first.value, valueArg: first.valueArg, ttl: first.ttl, ttlArg: first.ttlArg,
+		value: first.value, valueArg: first.valueArg, ttl: first.ttl,
 		seq: first.seq, began: first.began, tally: first.tally, heapAt: -1, holdAt: -1,
 	}
 	c := &cohort{lock: l}

@@ -18,13 +18,13 @@ func (l *Lock) Contended() <-chan struct{} {
 	m := l.manager
 	m.mu.Lock()
 	defer m.exit()
-	if l.contended == nil {
-		l.contended = make(chan struct{})
+	if l.extras().contended == nil {
+		l.setExtras().contended = make(chan struct{})
 		if !l.ended() && !m.closed {
 			m.attendTo(l)
 		}
 	}
-	return l.contended
+	return l.extras().contended
 }
 
 // How the holder gets to know: whoever waits has the managers of the holders told, once he has stood in line
@@ -102,16 +102,16 @@ func (m *Manager) isContended(part *Lock) {
 	if part.state != held {
 		return
 	}
-	if part.contended == nil {
-		part.contended = noLockEnded // for who asks later
+	if part.extras().contended == nil {
+		part.setExtras().contended = noLockEnded // for who asks later
 	}
 	for _, l := range slices.Clone(m.notices.wanted[part.key]) {
 		if l.of(part.key) != part {
 			continue
 		}
 		m.notices.forget(l, []string{part.key})
-		if !closed(l.contended) {
-			close(l.contended)
+		if !closed(l.extras().contended) {
+			close(l.extras().contended)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func (m quorumKeeper) enter(l *Lock) {
 func (m quorumKeeper) try(l *Lock) {
 	ln, now := l.line, time.Now()
 	switch {
-	case ln.first != nil, ln.contest != nil && ln.contest.Yield.After(l.unlockBy):
+	case ln.first != nil, ln.contest != nil && ln.contest.Yield.After(l.answerBy()):
 		m.refuse(l, ErrNotAcquired)
 	case ln.contest != nil && ln.contest.Yield.After(now):
 		m.retry(l, ln.contest.Yield)
@@ -172,7 +172,7 @@ func (m quorumKeeper) elected(v *vote, now time.Time) {
 	case m.stopping:
 		m.abandon(l, ErrClosed)
 	case l.ctx.Err() != nil:
-		m.abandon(l, ContextError(l.ctx, l.failure))
+		m.abandon(l, ContextError(l.ctx, l.extras().failure))
 	case now.Before(validUntil):
 		b.won = v
 		m.hold(l, v.Token, validUntil, now)
@@ -193,19 +193,19 @@ func (m quorumKeeper) outvoted(v *vote, now time.Time) {
 	m.takeBack(l)
 
 	if v.Answered() < m.quorum.majority {
-		l.failure = v.noMajority()
+		l.setExtras().failure = v.noMajority()
 		if b.rounds++; b.rounds == 1 {
 			b.since = v.Began
 		}
 		if b.barred(m.quorum.majority) {
-			m.abandon(l, causes(ErrNotAcquired, l.failure)) // to try again would be in vain
+			m.abandon(l, causes(ErrNotAcquired, l.extras().failure)) // to try again would be in vain
 			return
 		}
 		// With a short TTL four votes are over while a busy machine takes a breath.
 		patient := !l.try && v.HasSilent() && now.Sub(b.since) < quorum.MaxPatience
 		tried := b.rounds >= maxAttempts || l.try && now.Sub(b.since) >= 2*l.ttl/3
 		if !b.known && tried && !patient || m.ended != nil {
-			m.abandon(l, l.failure)
+			m.abandon(l, l.extras().failure)
 			return
 		}
 		m.retry(l, now.Add(pipeline.Backoff(b.rounds)))

@@ -80,10 +80,10 @@ type watcher struct {
 }
 
 func (w *watcher) add() {
-	if w.next = w.lock.watchers; w.next != nil {
+	if w.next = w.lock.extras().watchers; w.next != nil {
 		w.next.prev = w
 	}
-	w.lock.watchers = w
+	w.lock.setExtras().watchers = w
 }
 
 func (w *watcher) remove() {
@@ -96,7 +96,7 @@ func (w *watcher) remove() {
 	if w.prev != nil {
 		w.prev.next = w.next
 	} else {
-		w.lock.watchers = w.next
+		w.lock.setExtras().watchers = w.next
 	}
 	w.lock, w.prev, w.next = nil, nil, nil
 }

@@ -105,17 +105,19 @@ func (l *Lock) convert(ctx context.Context, to *Sharing) error {
 
 // isConverted reports whether the lock's mode is being changed. The caller holds m.mu, as for
 // all below.
-func (l *Lock) isConverted() bool { return l.conversion != nil && l.conversion.ended.IsZero() }
+func (l *Lock) isConverted() bool {
+	return l.extras().conversion != nil && l.extras().conversion.ended.IsZero()
+}
 
 // isVoid reports whether a request about the lock was sent before its mode was changed: what
 // it was answered is about another owner value.
 func (l *Lock) isVoid(sent time.Time) bool {
-	return l.isConverted() || l.conversion != nil && !sent.After(l.conversion.ended)
+	return l.isConverted() || l.extras().conversion != nil && !sent.After(l.extras().conversion.ended)
 }
 
 func (m *Manager) beginConversion(l *Lock, to *Sharing, secret ownvalue.Secret) *conversion {
 	c := &conversion{lock: l, to: to, value: secret.Value(m.id, l.seq), answer: make(chan error, 1)}
-	l.conversion = c
+	l.setExtras().conversion = c
 	ask := protocol.Convert{
 		Keys: l.line.scriptKeys(), Value: l.value, Kind: l.kindText(), To: c.value, Grants: l.line.slot.grants,
 	}

@@ -88,7 +88,7 @@ func (m *Manager) gather(l *Lock) {
 	if b.ctx.Err() != nil {
 		var last error
 		if n < len(b.locks) {
-			last = b.locks[n].failure
+			last = b.locks[n].extras().failure
 		}
 		reason = b.whyEnded(l.ctx, last)
 	}
@@ -224,7 +224,7 @@ func (m *Manager) join(l *Lock, key string, try bool, secret ownvalue.Secret) *L
 	p := new(Lock)
 	m.prepare(b.ctx, p, l.verb, key, l.ttl)
 	p.tally = m.tallyOf(b.classes[key])
-	p.part, p.try, p.ttlArg = true, try, p.ttl.Milliseconds()
+	p.part, p.try = true, try
 	p.options = &LockOptions{ttl: p.ttl, Renew: true, MaxHold: math.MaxInt64}
 	p.session = b.session
 	w := &watcher{lock: p, end: func(error) { m.partEnded(l, p) }}

@@ -48,8 +48,8 @@ func (ln *line) seen() sighting {
 // come. If the key is known to be taken, it is told who has it.
 func (m *Manager) miss(l *Lock, reason error) {
 	switch ln := l.line; {
-	case l.refusal != nil: // it was about to be told why it fails
-		m.abandon(l, l.refusal)
+	case l.extras().refusal != nil: // it was about to be told why it fails
+		m.abandon(l, l.extras().refusal)
 	case l.try, ln.contended.IsZero() && ln.holder == nil:
 		m.abandon(l, reason)
 	default:
@@ -64,20 +64,20 @@ func (m *Manager) miss(l *Lock, reason error) {
 func (m *Manager) refuse(l *Lock, reason error) {
 	now := time.Now()
 	m.unlocking.locks.remove(l) // it has had its answer in time
-	l.refusal = causes(reason, NewHeldError(m.seenIn(l.line, now), l.place()))
+	l.setExtras().refusal = causes(reason, NewHeldError(m.seenIn(l.line, now), l.place()))
 	if m.closed || l.ctx.Err() != nil || l.try && (l.part || m.isFresh(l.line, now)) {
-		m.abandon(l, l.refusal)
+		m.abandon(l, l.extras().refusal)
 		return
 	}
 	limit := maxTelling
 	if l.try {
-		limit = min(limit, l.unlockBy.Sub(now)) // TryLock takes no longer than its TTL
+		limit = min(limit, l.answerBy().Sub(now)) // TryLock takes no longer than its TTL
 	}
 	overdue := time.AfterFunc(limit, func() {
 		m.mu.Lock()
 		defer m.exit()
 		if l.state == waiting {
-			m.abandon(l, l.refusal)
+			m.abandon(l, l.extras().refusal)
 		}
 	})
 	m.desk.Ask(l.key, !l.try, func(info inspect.Info, err error) {
@@ -88,15 +88,15 @@ func (m *Manager) refuse(l *Lock, reason error) {
 		if err == nil {
 			place := l.placeIn(info.Queue)
 			info.Queue = nil
-			l.refusal = causes(reason, NewHeldError(info, place))
+			l.setExtras().refusal = causes(reason, NewHeldError(info, place))
 		}
-		m.abandon(l, l.refusal)
+		m.abandon(l, l.extras().refusal)
 	})
 }
 
 // IsRefused tells a TryLock that has found the key taken, and has failed for nothing else.
 func (l *Lock) IsRefused() bool {
-	return l.refusal != nil && l.reason == l.refusal && errors.Is(l.reason, ErrNotAcquired) //nolint:errorlint // it is that very one
+	return l.extras().refusal != nil && l.reason == l.extras().refusal && errors.Is(l.reason, ErrNotAcquired) //nolint:errorlint // it is that very one
 }
 
 // isFresh tells that there is no more to be learnt of who holds the key than is known.

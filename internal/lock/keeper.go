@@ -25,7 +25,7 @@ type keeper interface {
 	extend(o *op)                             // ask for a longer lease
 	tooLate(l *Lock, reasons []error) []error // add to why TryLock had no answer in time
 	waits(l *Lock) bool                       // the key was found taken, so that it is waited for
-	answersSoFar(l *Lock)                     // have l.failure say what was heard of an attempt that is under way
+	answersSoFar(l *Lock)                     // have l.extras().failure say what was heard of an attempt that is under way
 	precursor(l *Lock) *Lock                  // which is not forgotten yet, and went by the same owner value before; or nil
 	disclaims(l *Lock)                        // what Redis has of it may be another's from here on
 	wantedBy(w protocol.Wanted)               // somebody waits for a key that may be held here
@@ -165,7 +165,7 @@ func (m quorumKeeper) waits(l *Lock) bool { return l.ballot != nil && l.ballot.k
 
 func (m quorumKeeper) answersSoFar(l *Lock) {
 	if l.ballot != nil && l.ballot.vote != nil {
-		l.failure = l.ballot.vote.noMajority()
+		l.setExtras().failure = l.ballot.vote.noMajority()
 	}
 }
 

@@ -29,7 +29,7 @@ func (m *Manager) watch(ln *line) {
 	if m.opts.Keyspace == KeyspaceOff {
 		return
 	}
-	ln.watched, ln.noise = true, 0
+	ln.watched, ln.moves().noise = true, 0
 	m.listener.watchKey(ln)
 }
 
@@ -76,13 +76,14 @@ func (e *events) heardNoise(channel string, now time.Time) {
 	if ln == nil || m.closed {
 		return
 	}
-	if ln.noise == 0 || now.Sub(ln.noiseAt) > quiet {
-		ln.noise, ln.noiseAt = 0, now
+	mo := ln.moves()
+	if mo.noise == 0 || now.Sub(mo.noiseAt) > quiet {
+		mo.noise, mo.noiseAt = 0, now
 	}
-	if ln.noise++; ln.noise >= noiseLimit {
+	if mo.noise++; mo.noise >= noiseLimit {
 		m.unwatch(ln)
-		ln.calm = min(quiet+2*ln.calm, maxQuiet)
-		ln.movedAt, ln.watchAt = now, now.Add(quiet+ln.calm)
+		mo.calm = min(quiet+2*mo.calm, maxQuiet)
+		mo.movedAt, mo.watchAt = now, now.Add(quiet+mo.calm)
 		m.setTimer(ln, now)
 	}
 }

@@ -70,7 +70,7 @@ func (o *LockOptions) checkLinger(verb string, ttl time.Duration) error {
 func (l *Lock) mayLinger() bool {
 	m := l.manager
 	return l.options.Linger > 0 && m.terms.grants && !m.stopping && m.ended == nil && m.opts.Replicas == 0 &&
-		(l.session == nil || l.session.first == l) && l.cohort == nil && l.conversion == nil &&
+		(l.session == nil || l.session.first == l) && l.cohort == nil && l.extras().conversion == nil &&
 		l.isQuiet() && !l.joined && !l.copied && !l.sole
 }
 
@@ -79,7 +79,7 @@ func (o *op) askToKeep(args []any, have *protocol.Loaded) []any {
 	l, ln := o.lock, o.lock.line
 	o.place = min(max(l.manager.stays.tokens, minStayTokens), maxStayTokens)
 	return protocol.Linger{
-		Key: ln.lockArg, Queue: ln.queueArg(), Fence: ln.slot.fence, Value: l.valueArg, TTL: l.ttlArg, Tokens: o.place,
+		Key: ln.lockArg, Queue: ln.queueArg(), Fence: ln.slot.fence, Value: l.valueArg, TTL: l.ttlArg(), Tokens: o.place,
 	}.Append(args, have)
 }
 

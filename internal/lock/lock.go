@@ -39,7 +39,7 @@ type Lock struct {
 	value   string
 	ttl     time.Duration
 
-	valueArg, ttlArg any // value, and ttl in ms, as arguments of commands
+	valueArg any // value, as an argument of commands
 
 	seq     uint64 // names this lock among the manager's
 	began   time.Time
@@ -77,36 +77,71 @@ type Lock struct {
 	epoch     uint32        // of which server's clock asOf is: see trust
 	score     int64         // its place in the queue, once known
 	asOf      time.Duration // server's clock when it last was seen waiting, or was granted; 0: unknown
-	failure   error         // the last failure to reach Redis
 
 	list       *list // it stands in: its line, those that were acquired of late, or those for whose answer somebody waits in Unlock or TryLock
 	prev, next *Lock
 
 	token      int64
 	validUntil time.Time
-	restUntil  *time.Time    // the key is to be taken until then: see minhold.go; nil: for no longer than it is held
-	reason     error         // why it is not held; nil: it is, or is waited for
-	err        error         // what Err returns, once somebody has asked
-	refusal    error         // what it is about to be told of who has the key; nil: nothing
-	ballot     *ballot       // nil without a quorum
-	done       chan struct{} // made by Done
-	settled    chan struct{} // made by Settled
-	contended  chan struct{} // made by Contended
-	watchers   *watcher      // the first of those that Context has made
-	stopCtx    func() bool
+	reason     error   // why it is not held; nil: it is, or is waited for
+	ballot     *ballot // nil without a quorum
 
 	cleaned  sync.WaitGroup // done by confirmed; Unlock waits for it
-	unlockBy time.Time      // no longer than until then; nor does TryLock wait for its answer
+	patience time.Duration  // from began: Unlock waits for no longer, nor does TryLock wait for its answer
 	cleanErr error          // what came of the release; not changed after that
 
 	renewal *renewal // nil without WithAutoRenew, and before it is held
 
-	conversion *conversion   // the last change of its mode; nil: there was none
-	bundle     *bundle       // nil unless it is of several keys: see several.go
-	cohort     *cohort       // nil unless readers have the key together: see cohort.go
-	session    *session      // it was acquired in; nil: none
-	tally      *tally        // counts what becomes of it
-	waited     time.Duration // from began until it was held
+	bundle  *bundle       // nil unless it is of several keys: see several.go
+	cohort  *cohort       // nil unless readers have the key together: see cohort.go
+	session *session      // it was acquired in; nil: none
+	tally   *tally        // counts what becomes of it
+	waited  time.Duration // from began until it was held
+	vigil   *vigil        // that listens to its context while it waits; nil: none does
+	extra   *extras       // nil: it has needed none
+}
+
+// extras are what most locks do without. They stand apart, as there may be very many locks: see TestSizes. Guarded by the
+// manager's mutex.
+type extras struct {
+	failure error // the last failure to reach Redis
+	refusal error // what the lock is about to be told of who has the key; nil: nothing
+	err     error // what Err returns, once somebody has asked
+
+	done      chan struct{} // made by Done
+	settled   chan struct{} // made by Settled
+	contended chan struct{} // made by Contended
+	watchers  *watcher      // the first of those that Context has made
+	served    func()        // is called once the lock does not wait any more
+
+	restUntil  *time.Time  // the key is to be taken until then: see minhold.go; nil: for no longer than it is held
+	conversion *conversion // the last change of its mode; nil: there was none
+}
+
+// extras returns the lock's extras, to be read.
+func (l *Lock) extras() extras {
+	if l.extra == nil {
+		return extras{}
+	}
+	return *l.extra
+}
+
+// setExtras returns them to be changed.
+func (l *Lock) setExtras() *extras {
+	if l.extra == nil {
+		l.extra = new(extras)
+	}
+	return l.extra
+}
+
+// ttlArg returns the TTL in ms as an argument of commands. Most locks have that of the one before, and share it. The caller
+// holds the manager's mutex.
+func (l *Lock) ttlArg() any {
+	m, ms := l.manager, l.ttl.Milliseconds()
+	if last, ok := m.ttlArg.(int64); !ok || last != ms {
+		m.ttlArg = ms
+	}
+	return m.ttlArg
 }
 
 // noLock is what a nil or zero Lock says of itself.
@@ -140,10 +175,10 @@ func (l *Lock) Settled() <-chan struct{} {
 		return noLockEnded
 	}
 	l.manager.mu.Lock()
-	if l.settled == nil && l.state == waiting {
-		l.settled = make(chan struct{})
+	if l.extras().settled == nil && l.state == waiting {
+		l.setExtras().settled = make(chan struct{})
 	}
-	settled := l.settled
+	settled := l.extras().settled
 	l.manager.mu.Unlock()
 	if settled == nil {
 		l.outcome.read() // it is being told, or was
@@ -203,13 +238,13 @@ func (l *Lock) Done() <-chan struct{} {
 	}
 	l.manager.mu.Lock()
 	defer l.manager.mu.Unlock()
-	if l.done == nil {
-		l.done = make(chan struct{})
+	if l.extras().done == nil {
+		l.setExtras().done = make(chan struct{})
 		if l.ended() {
-			close(l.done)
+			close(l.extras().done)
 		}
 	}
-	return l.done
+	return l.extras().done
 }
 
 // ended tells that the lock is not held, and will not be.

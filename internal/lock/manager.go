@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"reflect"
 	"sync"
+	"sync/atomic"
 
 	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
@@ -25,6 +26,8 @@ type Manager struct {
 	log    *slog.Logger
 	id     string // names this manager in queues and channels; no ":" in it
 	idArg  any    // the same as an argument of commands
+
+	lastOptions atomic.Pointer[LockOptions] // see Parse
 
 	listening sync.WaitGroup  // goroutines that Close waits for
 	quit      context.Context // ends when those are to end
@@ -44,6 +47,8 @@ type Manager struct {
 	closeErr error
 	ended    error // the client was closed: what it says
 	seq      uint64
+	ttlArg   any    // the last that a lock has asked for
+	vigil    *vigil // the last that was begun, as long as it has locks
 	stays    stays
 	noted    map[string]bool // what the log has said of events that are off
 	topology topology        // which server has which key

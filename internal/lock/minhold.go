@@ -33,7 +33,10 @@ type resting map[string]*time.Timer
 
 // mustRest tells that the lock, which is about to be released, was held for less than it
 // was to be.
-func (l *Lock) mustRest() bool { return l.restUntil != nil && time.Now().Before(*l.restUntil) }
+func (l *Lock) mustRest() bool {
+	until := l.extras().restUntil
+	return until != nil && time.Now().Before(*until)
+}
 
 // restingValue returns what the key of a lock that was released has while it rests. A value
 // of the caller's choice may be another lock's as well, the number is not.

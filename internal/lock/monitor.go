@@ -28,7 +28,7 @@ type crowd struct {
 
 // A settlement is what Wait returns.
 type settlement struct {
-	outcome outcome
+	outcome *outcome
 	result  Result
 	settled chan struct{} // nil: nobody has asked for it
 }

@@ -82,7 +82,22 @@ func (m *Manager) Parse(ctx context.Context, verb, name string, ttl time.Duratio
 		return &noOptions, err
 	}
 	o := &LockOptions{ttl: ttl.Truncate(time.Millisecond)}
-	return o, m.setAll(verb, ttl, opts, o)
+	if err := m.setAll(verb, ttl, opts, o); err != nil || !o.Renew {
+		return o, err
+	}
+	// Locks that are renewed stay for long. Most have the options of the one before, and share them.
+	if last := m.lastOptions.Load(); last != nil && last.equal(o) {
+		return last, nil
+	}
+	m.lastOptions.Store(o)
+	return o, nil
+}
+
+// equal reports whether one may stand for the other. Those with a note never do.
+func (o *LockOptions) equal(p *LockOptions) bool {
+	return o.Renew == p.Renew && o.Linger == p.Linger && o.MaxHold == p.MaxHold && o.Value == p.Value && o.Wait == p.Wait &&
+		o.Share == p.Share && o.Proclaim == p.Proclaim && o.MinHold == p.MinHold && o.ttl == p.ttl && o.resumes == p.resumes &&
+		o.Steals == p.Steals && o.Reenters == p.Reenters && o.Note == nil && p.Note == nil
 }
 
 func (m *Manager) setAll(verb string, ttl time.Duration, opts []LockOption, o *LockOptions) error {

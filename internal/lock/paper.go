@@ -47,7 +47,7 @@ func (*votes) command(o *op, args []any, manager any, have *protocol.Loaded) []a
 		}
 		polls = quorumOf(l.manager).polls(ln, time.Now())
 	}
-	ttl := l.ttlArg
+	ttl := l.ttlArg()
 	if lease := l.validUntil.Sub(o.sent); l.state == held && lease > l.ttl { // it was extended
 		ttl = (lease + l.manager.drift(lease)).Milliseconds()
 	}

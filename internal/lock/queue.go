@@ -25,8 +25,8 @@ type line struct {
 	key  string // in Redis
 	slot *slot
 
-	lockArg, queueKey any   // arguments of commands: the lock key, and the queue's once it was needed
-	args              []any // what scripts get: how many keys, and the keys
+	lockArg any               // the key, as an argument of commands
+	args    *protocol.KeyArgs // what scripts get; nil: none has needed them
 
 	list         // the waiters
 	unsent *Lock // the first of those who were not yet sent to Redis; nil: all were
@@ -35,26 +35,46 @@ type line struct {
 	trying    int32 // and those of TryLock
 	claiming  bool  // the one under way is a claim
 	lookAgain bool  // something happened while a look was under way
+	watched   bool  // subscribed to the key's events
 
 	contended time.Time     // when the key was last found taken
 	shortest  time.Duration // the shortest lease that may be handed out ahead of us
 
-	timer   *time.Timer
-	lookAt  time.Time // when to look after the line; zero: not set
-	watchAt time.Time // when to subscribe to the key's events; zero: not set
+	timer  *time.Timer
+	lookAt time.Time // when to look after the line; zero: not set
 
-	movedAt time.Time     // when a waiter here last became the holder
-	pace    time.Duration // for how long callers here keep the lock, once some have passed it on
-	watched bool          // subscribed to the key's events
-	calm    time.Duration // how much longer than quiet the line must have stood still for that
-	noise   int32         // events in a row that freed nothing
-	noiseAt time.Time     // when the first of them came
+	pace   time.Duration // for how long callers here keep the lock, once some have passed it on
+	motion *motion       // nil: nobody has had to wait
 
 	sighting *sighting // who had the key when Redis last said so; nil: nobody yet
 	bell     *bell     // by which the holder is told that somebody waits; nil: nobody has for long
 
 	holder  *Lock           // of a quorum: the lock that is held here
 	contest *quorum.Contest // and what is known of other managers; nil: nothing
+}
+
+// motion is what tells whether a line stands still, so that its key's events are subscribed to.
+type motion struct {
+	watchAt time.Time     // when that is to be; zero: not set
+	movedAt time.Time     // when a waiter here last became the holder
+	calm    time.Duration // how much longer than quiet the line must have stood still
+	noise   int32         // events in a row that freed nothing
+	noiseAt time.Time     // when the first of them came
+}
+
+// moves returns the motion of a line in which somebody has to wait.
+func (ln *line) moves() *motion {
+	if ln.motion == nil {
+		ln.motion = new(motion)
+	}
+	return ln.motion
+}
+
+// moved takes in that a waiter here has become the holder. That is of no account before anybody has had to wait.
+func (ln *line) moved(now time.Time) {
+	if ln.motion != nil {
+		ln.motion.movedAt = now
+	}
 }
 
 const (
@@ -101,19 +121,14 @@ func newLine(key string, sl *slot) *line {
 // is gone before it needs them.
 func (ln *line) scriptKeys() []any {
 	if ln.args == nil {
-		ln.args = protocol.ScriptKeys(ln.key, ln.lockArg, ln.slot.fence)
+		ln.args = (*protocol.KeyArgs)(protocol.ScriptKeys(ln.key, ln.lockArg, ln.slot.fence))
 	}
-	return ln.args
+	return ln.args[:]
 }
 
 // queueArg returns the argument that names the queue, which is all that a simple
 // release needs.
-func (ln *line) queueArg() any {
-	if ln.queueKey == nil {
-		ln.queueKey = protocol.QueueOf(ln.key)
-	}
-	return ln.queueKey
-}
+func (ln *line) queueArg() any { return protocol.QueueOf(ln.key) }
 
 // joined returns the first waiter that stands in the queue in Redis.
 func (ln *line) joined() *Lock { return ln.joinedBeside(nil) }
@@ -260,16 +275,16 @@ func (m *Manager) lookBy(ln *line, now time.Time, lease time.Duration) {
 	if ln.lookAt.IsZero() || at.Before(ln.lookAt) {
 		ln.lookAt = at
 	}
-	if !ln.watched && ln.watchAt.IsZero() && m.opts.Keyspace != KeyspaceOff {
-		ln.watchAt = now.Add(quiet + ln.calm)
+	if mo := ln.moves(); !ln.watched && mo.watchAt.IsZero() && m.opts.Keyspace != KeyspaceOff {
+		mo.watchAt = now.Add(quiet + mo.calm)
 	}
 	m.setTimer(ln, now)
 }
 
 func (m *Manager) setTimer(ln *line, now time.Time) {
 	at := ln.lookAt
-	if at.IsZero() || !ln.watchAt.IsZero() && ln.watchAt.Before(at) {
-		at = ln.watchAt
+	if mo := ln.moves(); at.IsZero() || !mo.watchAt.IsZero() && mo.watchAt.Before(at) {
+		at = mo.watchAt
 	}
 	switch {
 	case at.IsZero():
@@ -289,7 +304,7 @@ func (m *Manager) tick(ln *line) {
 	}
 	now := time.Now()
 	if ln.length == 0 {
-		ln.lookAt, ln.watchAt = time.Time{}, time.Time{}
+		ln.lookAt, ln.moves().watchAt = time.Time{}, time.Time{}
 		m.tidy(ln, now)
 		return
 	}
@@ -298,11 +313,11 @@ func (m *Manager) tick(ln *line) {
 
 // tick looks after the line when that is due, or has its key's events subscribed to.
 func (m queueKeeper) tick(ln *line, now time.Time) {
-	if !ln.watchAt.IsZero() && !now.Before(ln.watchAt) {
-		if still := now.Sub(ln.movedAt); still < quiet+ln.calm {
-			ln.watchAt = ln.movedAt.Add(quiet + ln.calm)
+	if mo := ln.moves(); !mo.watchAt.IsZero() && !now.Before(mo.watchAt) {
+		if still := now.Sub(mo.movedAt); still < quiet+mo.calm {
+			mo.watchAt = mo.movedAt.Add(quiet + mo.calm)
 		} else {
-			ln.watchAt = time.Time{}
+			mo.watchAt = time.Time{}
 			m.watch(ln)
 		}
 	}
@@ -335,7 +350,7 @@ func (m *Manager) tidy(ln *line, now time.Time) {
 		return
 	}
 	if rest := ln.contended.Add(lineMemory).Sub(now); rest > 0 && !m.closed {
-		ln.lookAt, ln.watchAt = now.Add(rest), time.Time{}
+		ln.lookAt, ln.moves().watchAt = now.Add(rest), time.Time{}
 		m.setTimer(ln, now)
 		return
 	}

@@ -200,7 +200,7 @@ func (m *Manager) passOn(c *cohort, now time.Time) {
 	l.line.kept(now.Sub(r.since))
 	next := c.members[0]
 	r.holder, r.token, r.tokens, r.since = next, r.tokens[0], r.tokens[1:], now
-	l.line.movedAt = now
+	l.line.moved(now)
 	m.lookAfter(c, lead, now)
 	if l.options.Renew {
 		m.renewals.remove(l)
@@ -274,7 +274,7 @@ func (m *Manager) askWhoFollows(c *cohort) {
 		time.Sleep(time.Until(until)) // what was sent before comes too late from then on
 		m.mu.Lock()
 		until = time.Now().Add(max(minTimely, min(4*s.Way().Takes(), patience)))
-		ask := protocol.Relay{Keys: l.line.scriptKeys(), Value: l.valueArg, TTL: l.ttlArg, Until: s.clock.At(until)}
+		ask := protocol.Relay{Keys: l.line.scriptKeys(), Value: l.valueArg, TTL: l.ttlArg(), Until: s.clock.At(until)}
 		for _, x := range back {
 			ask.Back = append(ask.Back, x.score, x.member())
 		}

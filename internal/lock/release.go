@@ -35,7 +35,7 @@ func (*releases) command(o *op, args []any, manager any, have *protocol.Loaded) 
 	if o.rests {
 		return protocol.Rest{
 			Key: ln.lockArg, Queue: ln.queueArg(), Value: l.valueArg, Resting: l.restingValue(),
-			For: l.restUntil.Sub(o.sent), Grants: ln.slot.grants, Member: member,
+			For: l.extras().restUntil.Sub(o.sent), Grants: ln.slot.grants, Member: member,
 		}.Append(args, have)
 	}
 	return protocol.Release{

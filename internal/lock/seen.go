@@ -59,7 +59,7 @@ func (m *Manager) HasHeard(key string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	ln := m.slotOf(key).lines[key]
-	return ln != nil && ln.noise > 0 && ln.acquiring == 0 && !ln.lookAgain
+	return ln != nil && ln.moves().noise > 0 && ln.acquiring == 0 && !ln.lookAgain
 }
 
 // Watches tells whether the manager is subscribed to the events of a key.

@@ -39,7 +39,7 @@ func (a asker) IsInVain(o *op, now time.Time) bool {
 	case o.isAnswered():
 		return true
 	case o.acquires() && o.lock.state != waiting:
-		a.conclude(o, o.lock.failure, now)
+		a.conclude(o, o.lock.extras().failure, now)
 		return true
 	}
 	return false

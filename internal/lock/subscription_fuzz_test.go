@@ -29,7 +29,7 @@ func newStill(t *testing.T, key string) (*Manager, *Lock) {
 	ln.slot.at = s
 	l := &Lock{
 		manager: m, verb: "lock", key: key, line: ln, ctx: context.Background(), value: "value",
-		options: &noOptions, ttl: time.Minute, seq: 7, outcome: newOutcome(), joined: true, trace: true, heapAt: -1, tally: new(tally),
+		options: &noOptions, ttl: time.Minute, seq: 7, joined: true, trace: true, heapAt: -1, tally: new(tally),
 	}
 	ln.push(l)
 	m.tickets[l.seq] = l

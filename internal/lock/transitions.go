@@ -15,7 +15,7 @@ func (m *Manager) hold(l *Lock, token int64, validUntil, now time.Time) {
 	l.token, l.validUntil, l.own, l.asOf = token, validUntil, true, 0
 	// A request that is still under way may put it back into the queue.
 	l.joined = l.inFlight || l.strewn
-	l.line.movedAt = now
+	l.line.moved(now)
 	m.leaveLine(l, now)
 	if l.options.Renew {
 		l.renewal = newRenewal(l.options, now)
@@ -23,7 +23,7 @@ func (m *Manager) hold(l *Lock, token int64, validUntil, now time.Time) {
 	}
 	if l.options.MinHold > 0 {
 		until := now.Add(l.options.MinHold)
-		l.restUntil = &until
+		l.setExtras().restUntil = &until
 	}
 	m.present(l, now)
 	if l.isCohort() {
@@ -210,7 +210,12 @@ func (m *Manager) leaveLine(l *Lock, now time.Time) {
 }
 
 // setReason sets why the lock is not held, from now on.
-func (l *Lock) setReason(reason error) { l.reason, l.err = reason, nil }
+func (l *Lock) setReason(reason error) {
+	l.reason = reason
+	if l.extra != nil {
+		l.extra.err = nil
+	}
+}
 
 // why returns the reason as an error of the lock's call: always the same one, so that it
 // can be compared.
@@ -218,15 +223,15 @@ func (l *Lock) why() error {
 	if l.reason == nil {
 		return nil
 	}
-	if l.err == nil {
-		l.err = NewError(l.verb, l.key, l.reason)
+	if l.extras().err == nil {
+		l.setExtras().err = NewError(l.verb, l.key, l.reason)
 	}
-	return l.err
+	return l.extras().err
 }
 
 // settle has Settled and Wait told the outcome.
 func (l *Lock) settle(r Result) {
-	s := settlement{l.outcome, r, l.settled}
+	s := settlement{&l.outcome, r, l.extras().settled}
 	if c := l.manager.crowd(); c != nil {
 		c.settled = append(c.settled, s)
 	} else {
@@ -237,13 +242,13 @@ func (l *Lock) settle(r Result) {
 // finish tells whoever listens that the lock is not held. Contexts come first: who has
 // seen Done closed finds them ended.
 func (l *Lock) finish() {
-	for l.watchers != nil {
-		w := l.watchers
+	for l.extras().watchers != nil {
+		w := l.extras().watchers
 		w.remove()
 		w.end(l.why())
 	}
-	if l.done != nil {
-		close(l.done)
+	if l.extras().done != nil {
+		close(l.extras().done)
 	}
 }
 

@@ -109,20 +109,23 @@ type unlocking struct {
 	at    time.Time // when the timer runs; zero: it does not
 }
 
+// answerBy returns until when Unlock or TryLock waits.
+func (l *Lock) answerBy() time.Time { return l.began.Add(l.patience) }
+
 // add has Unlock wait until confirmed is called, which is to be a TTL from now
 // at the latest.
 func (u *unlocking) add(m *Manager, l *Lock, now time.Time) {
-	l.unlocking, l.unlockBy = true, now.Add(min(l.ttl, maxUnlock))
+	l.unlocking, l.patience = true, now.Sub(l.began)+min(l.ttl, maxUnlock)
 	l.cleaned.Add(1)
 	u.locks.push(l)
-	u.setTimer(m, l.unlockBy, now)
+	u.setTimer(m, l.answerBy(), now)
 }
 
 // try has TryLock wait for a TTL at most: what is granted later is of no use.
 func (u *unlocking) try(m *Manager, l *Lock, now time.Time) {
-	l.unlockBy = now.Add(min(l.ttl, maxTry))
+	l.patience = now.Sub(l.began) + min(l.ttl, maxTry)
 	u.locks.push(l)
-	u.setTimer(m, l.unlockBy, now)
+	u.setTimer(m, l.answerBy(), now)
 }
 
 // setTimer has the timer run at the given time, or sooner. It is hardly ever
@@ -149,20 +152,20 @@ func (m *Manager) unlockOverdue() {
 	var next *Lock
 	for l := u.locks.first; l != nil; {
 		following := l.next
-		if !now.Before(l.unlockBy) && l.unlocking {
+		if !now.Before(l.answerBy()) && l.unlocking {
 			l.confirmed(causes(
 				fmt.Errorf("%w within %v, the manager goes on until the lease ends", errNoAnswer, min(l.ttl, maxUnlock)),
 				context.DeadlineExceeded,
 			))
-		} else if !now.Before(l.unlockBy) {
+		} else if !now.Before(l.answerBy()) {
 			m.abandon(l, m.noAnswer(l))
-		} else if next == nil || l.unlockBy.Before(next.unlockBy) {
+		} else if next == nil || l.answerBy().Before(next.answerBy()) {
 			next = l
 		}
 		l = following
 	}
 	if next != nil {
-		u.setTimer(m, next.unlockBy, now)
+		u.setTimer(m, next.answerBy(), now)
 	}
 }
 
@@ -176,14 +179,14 @@ func noAnswerWithin(d time.Duration) error {
 func (m *Manager) noAnswer(l *Lock) error {
 	within := min(l.ttl, maxTry)
 	reasons := []error{noAnswerWithin(within)}
-	if code, _ := protocol.Answered(l.failure); code != "" {
+	if code, _ := protocol.Answered(l.extras().failure); code != "" {
 		reasons = []error{fmt.Errorf("not served within %v", within)}
 	}
 	reasons = m.keeper.tooLate(l, reasons)
-	if l.failure != nil {
-		reasons = append(reasons, l.failure)
+	if l.extras().failure != nil {
+		reasons = append(reasons, l.extras().failure)
 	}
-	if protocol.Classify(l.failure) == protocol.Replica {
+	if protocol.Classify(l.extras().failure) == protocol.Replica {
 		reasons = append(reasons, errReplica)
 	}
 	return causes(reasons...)

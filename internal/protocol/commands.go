@@ -195,6 +195,9 @@ func appendRest(args []any, foreign bool, kind any) []any {
 	return append(args, "", kind) // a value of the caller's choice has nobody beside him
 }
 
+// KeyArgs is an array that has room for just what ScriptKeys returns.
+type KeyArgs [7]any
+
 // ScriptKeys returns how many keys acquire.lua and release.lua are given, and the keys. The
 // lock's own key is given as an argument as well.
 func ScriptKeys(lock string, key, fence any) []any {

@@ -1,0 +1,38 @@
+package lock
+
+import (
+	"reflect"
+	"testing"
+	"unsafe"
+
+	"github.com/stretchr/testify/require"
+)
+
+// Go hands out memory in pieces of certain sizes, so one more field may cost each lock 32 bytes. What few locks need belongs
+// in extras, and what few lines need behind a pointer.
+func TestSizes(t *testing.T) {
+	require.LessOrEqual(t, unsafe.Sizeof(Lock{}), uintptr(416))
+	require.LessOrEqual(t, unsafe.Sizeof(line{}), uintptr(208))
+}
+
+// A lock would get the options of another if one of them were not compared, as a new one may not be.
+func TestOptionsThatDifferAreNotShared(t *testing.T) {
+	require.True(t, new(LockOptions).equal(new(LockOptions)))
+	for field := range reflect.TypeFor[LockOptions]().Fields() {
+		var o LockOptions
+		switch v := reflect.NewAt(field.Type, unsafe.Add(unsafe.Pointer(&o), field.Offset)).Elem(); v.Kind() {
+		case reflect.Bool:
+			v.SetBool(true)
+		case reflect.String:
+			v.SetString("other")
+		case reflect.Pointer:
+			v.Set(reflect.New(field.Type.Elem()))
+		case reflect.Map:
+			v.Set(reflect.MakeMap(field.Type))
+		default:
+			v.SetInt(1)
+		}
+		require.False(t, o.equal(&noOptions), field.Name)
+		require.False(t, noOptions.equal(&o), field.Name)
+	}
+}

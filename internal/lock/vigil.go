@@ -1,0 +1,66 @@
+package lock
+
+import (
+	"context"
+	"slices"
+)
+
+// A vigil ends the waits of locks when their contexts end. Calls that come one after another with contexts that end
+// together share one: to listen to a context takes a third as much memory as all else of a waiter.
+//
+// Invariants: a lock is in a vigil only while it waits, and a vigil listens only while it has locks. Nobody joins one that has
+// seen the end. Guarded by the manager's mutex.
+type vigil struct {
+	done  <-chan struct{} // of all their contexts
+	stop  func() bool
+	locks []*Lock  // in the order in which they came
+	one   [1]*Lock // where locks is as long as it has no more
+}
+
+// maxVigil bounds how long the mutex is held as a context ends.
+const maxVigil = 64
+
+// joinVigil has the wait of a lock end with ctx.
+func (m *Manager) joinVigil(ctx context.Context, l *Lock) {
+	done := ctx.Done()
+	if done == nil {
+		return
+	}
+	if m.vigil == nil || m.vigil.done != done || len(m.vigil.locks) == maxVigil {
+		v := &vigil{done: done}
+		v.locks, v.stop = v.one[:0], context.AfterFunc(ctx, func() { m.contextEnded(v) })
+		m.vigil = v
+	}
+	l.vigil = m.vigil
+	l.vigil.locks = append(l.vigil.locks, l)
+}
+
+// leaveVigil has the end of its context mean nothing to a lock any more.
+func (m *Manager) leaveVigil(l *Lock) {
+	v := l.vigil
+	if v == nil {
+		return
+	}
+	l.vigil = nil
+	at := slices.Index(v.locks, l)
+	if v.locks = slices.Delete(v.locks, at, at+1); len(v.locks) > 0 {
+		return
+	}
+	v.stop()
+	if m.vigil == v {
+		m.vigil = nil
+	}
+}
+
+// contextEnded has all locks of a vigil give up. The caller does not hold m.mu.
+func (m *Manager) contextEnded(v *vigil) {
+	m.mu.Lock()
+	defer m.exit()
+	for len(v.locks) > 0 { // one that gives up may take others with it
+		l := v.locks[0]
+		m.leaveVigil(l)
+		if l.state == waiting {
+			m.miss(l, ContextError(l.ctx, l.inRedis().extras().failure))
+		}
+	}
+}
