@@ -69,7 +69,8 @@ func (e *events) look(channel string) {
 }
 
 // heardNoise counts events that free nothing. Every handover sets the key, and
-// Redis tells all who watch it. A line that moves so fast does not need watching.
+// Redis tells all who watch it. A line that never stands still does not need watching. No higher rate is
+// asked for: where many watch, the events themselves slow the line down, and it would never reach that.
 // The caller holds m.mu.
 func (e *events) heardNoise(channel string, now time.Time) {
 	m, ln := e.s.m, e.watched[channel]
@@ -77,9 +78,10 @@ func (e *events) heardNoise(channel string, now time.Time) {
 		return
 	}
 	mo := ln.moves()
-	if mo.noise == 0 || now.Sub(mo.noiseAt) > quiet {
-		mo.noise, mo.noiseAt = 0, now
+	if now.Sub(mo.noiseAt) > quiet {
+		mo.noise = 0
 	}
+	mo.noiseAt = now
 	if mo.noise++; mo.noise >= noiseLimit {
 		m.unwatch(ln)
 		mo.calm = min(quiet+2*mo.calm, maxQuiet)
