@@ -19,8 +19,14 @@ type (
 	awaited  struct{} // what they have in common
 )
 
-func (*claims) room(*op) int   { return 6 }
-func (*acquires) room(*op) int { return 18 }
+func (*claims) room(*op) int { return 6 }
+
+func (*acquires) room(o *op) int {
+	if o.lock.isShared() || o.lock.hasChosenValue() {
+		return 18
+	}
+	return 16 // which a batch has room for by itself
+}
 
 func (*claims) command(o *op, args []any, _ any, _ *protocol.Loaded) []any {
 	l := o.lock

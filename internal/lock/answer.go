@@ -138,7 +138,7 @@ func (m *Manager) acquired(o *op, s *shard, err error, now time.Time) {
 	case r.Unaware: // those who have the lock soon need not know more
 		m.lookBy(ln, now, shortestLook)
 	case !r.Behind:
-		ln.shortest = r.Shortest
+		ln.moves().shortest = r.Shortest
 		m.lookBy(ln, now, r.Lease)
 		if r.Again > 0 {
 			m.lookBy(ln, now, r.Again)

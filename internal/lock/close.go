@@ -38,9 +38,7 @@ func (m *Manager) close() error {
 	m.renewals.stop()
 	m.resting.stop()
 	m.allLines(func(ln *line) {
-		if ln.timer != nil {
-			ln.timer.Stop()
-		}
+		ln.stopTimer()
 	})
 	m.slow.stop()
 	m.notices.stop()

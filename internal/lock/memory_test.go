@@ -12,7 +12,7 @@ import (
 // in extras, and what few lines need behind a pointer.
 func TestSizes(t *testing.T) {
 	require.LessOrEqual(t, unsafe.Sizeof(Lock{}), uintptr(416))
-	require.LessOrEqual(t, unsafe.Sizeof(line{}), uintptr(208))
+	require.LessOrEqual(t, unsafe.Sizeof(line{}), uintptr(192))
 }
 
 // A lock would get the options of another if one of them were not compared, as a new one may not be.

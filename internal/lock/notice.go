@@ -86,6 +86,14 @@ func (m *Manager) hearNotices() {
 	m.listenToOthers()
 }
 
+// spareTimer is called as a lock is released. Where turns are far apart, as in a long line, hearNotices would run after each,
+// and wake a thread to find that nothing is held. Where they are not, it is cheaper to let it run.
+func (m *Manager) spareTimer(l *Lock) {
+	if n := &m.notices; n.starting != nil && l.waited > quiet/4 && m.holds.count() == 0 && n.starting.Stop() {
+		n.starting = nil
+	}
+}
+
 // heldSince returns when a lock that is held was acquired.
 func (l *Lock) heldSince() time.Time { return l.began.Add(l.waited) }
 

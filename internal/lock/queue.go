@@ -37,10 +37,8 @@ type line struct {
 	lookAgain bool  // something happened while a look was under way
 	watched   bool  // subscribed to the key's events
 
-	contended time.Time     // when the key was last found taken
-	shortest  time.Duration // the shortest lease that may be handed out ahead of us
+	contended time.Time // when the key was last found taken
 
-	timer  *time.Timer
 	lookAt time.Time // when to look after the line; zero: not set
 
 	pace   time.Duration // for how long callers here keep the lock, once some have passed it on
@@ -53,13 +51,16 @@ type line struct {
 	contest *quorum.Contest // and what is known of other managers; nil: nothing
 }
 
-// motion is what tells whether a line stands still, so that its key's events are subscribed to.
+// motion is what a line needs only if somebody has to wait in it: to be looked after, and to tell whether it stands still.
 type motion struct {
-	watchAt time.Time     // when that is to be; zero: not set
+	timer    *time.Timer   // runs tick
+	shortest time.Duration // the shortest lease that may be handed out ahead of us
+
+	watchAt time.Time     // when to subscribe to the key's events; zero: not set
 	movedAt time.Time     // when a waiter here last became the holder
 	calm    time.Duration // how much longer than quiet the line must have stood still
 	noise   int32         // events in a row that freed nothing
-	noiseAt time.Time     // when the first of them came
+	noiseAt time.Time     // when the last of them came
 }
 
 // moves returns the motion of a line in which somebody has to wait.
@@ -74,6 +75,13 @@ func (ln *line) moves() *motion {
 func (ln *line) moved(now time.Time) {
 	if ln.motion != nil {
 		ln.motion.movedAt = now
+	}
+}
+
+// stopTimer has the line looked after no more.
+func (ln *line) stopTimer() {
+	if ln.motion != nil && ln.motion.timer != nil {
+		ln.motion.timer.Stop()
 	}
 }
 
@@ -97,7 +105,7 @@ const (
 	// again: it doubles each time.
 	maxQuiet = time.Second
 
-	// noiseLimit is how many events that free nothing may come within quiet
+	// noiseLimit is how many events that free nothing may come, each within quiet of the one before,
 	// before the subscription is given up again.
 	noiseLimit = 8
 )
@@ -262,36 +270,37 @@ func (m *Manager) rejoin(ln *line) {
 // Looking once in the shortest lease of the line is enough: a lease that began
 // after the last look cannot end before the next.
 func (m *Manager) lookBy(ln *line, now time.Time, lease time.Duration) {
+	mo := ln.moves()
 	if lease < 0 {
 		lease = unboundedLook
 	}
 	if ln.slot.trust.deaf >= maxDeaf {
 		lease = min(lease, unboundedLook)
 	}
-	if ln.shortest > 0 {
-		lease = min(lease, max(ln.shortest, shortestLook))
+	if mo.shortest > 0 {
+		lease = min(lease, max(mo.shortest, shortestLook))
 	}
 	at := now.Add(lease + time.Millisecond)
 	if ln.lookAt.IsZero() || at.Before(ln.lookAt) {
 		ln.lookAt = at
 	}
-	if mo := ln.moves(); !ln.watched && mo.watchAt.IsZero() && m.opts.Keyspace != KeyspaceOff {
+	if !ln.watched && mo.watchAt.IsZero() && m.opts.Keyspace != KeyspaceOff {
 		mo.watchAt = now.Add(quiet + mo.calm)
 	}
 	m.setTimer(ln, now)
 }
 
 func (m *Manager) setTimer(ln *line, now time.Time) {
-	at := ln.lookAt
-	if mo := ln.moves(); at.IsZero() || !mo.watchAt.IsZero() && mo.watchAt.Before(at) {
+	mo, at := ln.moves(), ln.lookAt
+	if at.IsZero() || !mo.watchAt.IsZero() && mo.watchAt.Before(at) {
 		at = mo.watchAt
 	}
 	switch {
 	case at.IsZero():
-	case ln.timer == nil:
-		ln.timer = time.AfterFunc(at.Sub(now), func() { m.tick(ln) })
+	case mo.timer == nil:
+		mo.timer = time.AfterFunc(at.Sub(now), func() { m.tick(ln) })
 	default:
-		ln.timer.Reset(at.Sub(now))
+		mo.timer.Reset(at.Sub(now))
 	}
 }
 
@@ -355,9 +364,7 @@ func (m *Manager) tidy(ln *line, now time.Time) {
 		return
 	}
 	delete(ln.slot.lines, ln.key)
-	if ln.timer != nil {
-		ln.timer.Stop()
-	}
+	ln.stopTimer()
 	if ln.watched {
 		m.unwatch(ln)
 	}

@@ -18,12 +18,21 @@ import (
 type renewals struct {
 	due   renewalHeap
 	timer *time.Timer
+	base  time.Time
+}
+
+// since returns a moment as renewals note it, in a third of the memory.
+func (r *renewals) since(now time.Time) time.Duration {
+	if r.base.IsZero() {
+		r.base = now
+	}
+	return now.Sub(r.base)
 }
 
 // A renewal is what a lock with WithAutoRenew has beside others.
 type renewal struct {
 	ttl    time.Duration // by which the lease is prolonged; the first may have been longer
-	at     time.Time     // when the next one is due
+	at     time.Duration // when the next one is due: see since
 	end    time.Time     // when the longest hold is over; zero: never
 	capped bool          // renewed up to the end
 }
@@ -59,7 +68,7 @@ func (r *renewals) add(m *Manager, l *Lock, now time.Time) {
 	// Less than a TTL is left of a lease that was granted late or not renewed in
 	// time.
 	ttl := l.renewal.ttl
-	l.renewal.at = now.Add(max(min(ttl, l.validUntil.Sub(now))/renewShare, ttl/maxRenewals))
+	l.renewal.at = r.since(now) + max(min(ttl, l.validUntil.Sub(now))/renewShare, ttl/maxRenewals)
 	heap.Push(&r.due, l)
 	if l.heapAt == 0 {
 		r.setTimer(m, now)
@@ -76,7 +85,7 @@ func (r *renewals) setTimer(m *Manager, now time.Time) {
 	if len(r.due) == 0 {
 		return
 	}
-	wait := r.due[0].renewal.at.Sub(now)
+	wait := r.due[0].renewal.at - r.since(now)
 	if r.timer == nil {
 		r.timer = time.AfterFunc(wait, m.renew)
 	} else {
@@ -105,7 +114,7 @@ func (m *Manager) renew() {
 	now := time.Now()
 	for n := 0; n < pipeline.MaxBatch && len(m.renewals.due) > 0; n++ { // the rest at once, after others
 		l := m.renewals.due[0]
-		if l.renewal.at.Sub(now) > l.renewal.ttl/20 {
+		if l.renewal.at-m.renewals.since(now) > l.renewal.ttl/20 {
 			break
 		}
 		heap.Remove(&m.renewals.due, 0)
@@ -134,7 +143,7 @@ func (r *renewals) renewed(m *Manager, l *Lock, now time.Time) {
 type renewalHeap []*Lock
 
 func (h renewalHeap) Len() int           { return len(h) }
-func (h renewalHeap) Less(i, j int) bool { return h[i].renewal.at.Before(h[j].renewal.at) }
+func (h renewalHeap) Less(i, j int) bool { return h[i].renewal.at < h[j].renewal.at }
 func (h renewalHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
 	h[i].heapAt, h[j].heapAt = int32(i), int32(j)

@@ -36,7 +36,7 @@ func TestWorkDoesNotGrowWithItsSquare(t *testing.T) {
 		m.mu.Lock()
 		ln.remove(l)
 		ln.contended = time.Now().Add(time.Hour)
-		ln.timer = time.NewTimer(time.Hour) // which has nobody look
+		ln.moves().timer = time.NewTimer(time.Hour) // which has nobody look
 		m.mu.Unlock()
 		for range many {
 			lockOf(m, "key", time.Hour)

@@ -34,9 +34,7 @@ func newStill(t *testing.T, key string) (*Manager, *Lock) {
 	ln.push(l)
 	m.tickets[l.seq] = l
 	t.Cleanup(func() {
-		if ln.timer != nil {
-			ln.timer.Stop()
-		}
+		ln.stopTimer()
 		if m.holds.timer != nil {
 			m.holds.timer.Stop()
 		}

@@ -83,6 +83,7 @@ func (m *Manager) end(l *Lock) {
 func (m *Manager) putDown(l *Lock) {
 	m.renewals.remove(l)
 	m.holds.remove(m, l)
+	m.spareTimer(l)
 	if !l.left {
 		l.setReason(ErrReleased)
 		m.reportReleased(l)
