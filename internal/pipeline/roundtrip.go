@@ -48,6 +48,9 @@ func (r *RoundTrip) Takes() time.Duration { return max(r.Estimate(), r.Recent) }
 // under way as may be.
 const apart = 125 * time.Microsecond
 
+// jitter is how many times as long as the shortest an answer may take without anybody being busy.
+const jitter = 1.25
+
 // atOnce returns how many batches may be under way at a time. Whoever finds the way taken waits for
 // one of them to come back: with two that is half of a round trip, which is little on
 // loopback, and much between machines. So there may be one for each bit of the round trip.
@@ -58,7 +61,7 @@ const apart = 125 * time.Microsecond
 func (s *Server[R]) atOnce() int {
 	way := s.way.Estimate()
 	n := float64(min(int(way/apart), s.mostAtOnce))
-	idle := float64(way) / float64(max(s.way.Takes(), 1))
+	idle := min(1, jitter*float64(way)/float64(max(s.way.Takes(), 1)))
 	return max(minAtOnce, int(math.Round(n*idle*idle)))
 }
 

@@ -19,7 +19,8 @@ func TestBatchesUnderWayFollowFromTheWayAndFromTheLoad(t *testing.T) {
 		{40 * time.Microsecond, 10 * time.Millisecond, 20, 2},
 		{500 * time.Microsecond, 500 * time.Microsecond, 20, 4},
 		{time.Millisecond, time.Millisecond, 20, 8},
-		{time.Millisecond, 1400 * time.Microsecond, 20, 4},
+		{time.Millisecond, 1200 * time.Microsecond, 20, 8}, // which is no load
+		{time.Millisecond, 1750 * time.Microsecond, 20, 4},
 		{time.Millisecond, 10 * time.Millisecond, 20, 2},
 		{100 * time.Millisecond, 100 * time.Millisecond, 20, 8},
 		{100 * time.Millisecond, 100 * time.Millisecond, 10, 5},
