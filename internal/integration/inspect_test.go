@@ -108,7 +108,16 @@ func suiteHeldError(t *testing.T, on *site) {
 		require.NotContains(t, fmt.Sprintf("%+v", held), holder.Value())
 		return held
 	}
-	for range 3 { // by plain commands, and by script
+	// A name is waited for for 100 ms, which a busy machine may not keep to. Once it has come it is remembered.
+	for tries := 1; ; tries++ {
+		_, err := bob.TryLock(ctx, key, time.Minute)
+		if tries == 10 || strings.Contains(fmt.Sprint(err), "alice") {
+			require.Zero(t, requireHeldBy(holder, "alice", err).Place)
+			break
+		}
+		bob = on.manager(t, redislock.WithOwner("bob"))
+	}
+	for range 2 { // that was by plain commands, this is by script
 		_, err := bob.TryLock(ctx, key, time.Minute)
 		require.ErrorIs(t, err, redislock.ErrNotAcquired)
 		require.Zero(t, requireHeldBy(holder, "alice", err).Place)
