@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/alicebob/miniredis/v2/server"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
@@ -49,9 +51,18 @@ func TestLingeringKeyIsHadWithoutRedis(t *testing.T) {
 	})
 }
 
-// However often it is used here: others wait for no longer than the time that was given, beside who has the lock.
+// However often it is used here: others wait for no longer than the time that was given, beside who has the lock. That
+// needs no notice of theirs.
 func TestLingeringKeyIsGivenUpInTime(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
+		require.NoError(t, b.client.Ping(ctx).Err()) // with which the server begins
+		b.server.Server().SetPreHook(func(c *server.Peer, command string, args ...string) bool {
+			notice := command == "PUBLISH" && strings.HasPrefix(args[0], protocol.NoticeChannel)
+			if notice {
+				c.WriteInt(1)
+			}
+			return notice
+		})
 		other, done := b.another(t).manager, make(chan struct{})
 		var user sync.WaitGroup
 		user.Go(func() {
@@ -71,6 +82,28 @@ func TestLingeringKeyIsGivenUpInTime(t *testing.T) {
 		close(done)
 		user.Wait()
 	})
+}
+
+// Who comes to wait does not do so until the stay is over: the key is his as soon as nobody has the lock.
+func TestLingeringKeyIsGivenUpForWhoWaits(t *testing.T) {
+	for _, inUse := range []time.Duration{0, 2 * time.Millisecond} {
+		inBubble(t, func(t *testing.T, b *bubble) {
+			other := b.another(t).manager
+			for range 3 {
+				require.NoError(t, acquire(t, b.manager, "key", time.Minute, lingering).Unlock())
+				last := acquire(t, b.manager, "key", time.Minute, lingering)
+				time.AfterFunc(inUse, func() { _ = last.Unlock() })
+				synctest.Wait()
+				require.True(t, b.server.Exists("key"))
+
+				l := acquire(t, other, "key", time.Minute)
+				require.Equal(t, inUse, l.Wait().Waited)
+				require.Greater(t, l.Token(), last.Token())
+				require.NoError(t, l.Unlock())
+				time.Sleep(time.Millisecond)
+			}
+		})
+	}
 }
 
 // Who does not want it in the same way gets it by way of Redis, and does not wait for the end of the stay.

@@ -115,14 +115,15 @@ func (m *Manager) admit(l *Lock, secret ownvalue.Secret, around *holding) error 
 		}
 	}
 	m.number(l)
+	l.line = m.lineOf(l.key)
 	if !l.hasChosenValue() {
+		secret.Lingers = l.options.Linger > 0 && m.terms.grants && l.line.seemsFree(l.began)
 		l.value = secret.Value(m.id, l.seq)
 	}
 	l.valueArg = l.value
 	if l.hasChosenValue() || m.terms.named {
 		m.named[[2]string{l.key, l.value}] = l
 	}
-	l.line = m.lineOf(l.key)
 	if !l.try {
 		l.line.push(l)
 	}

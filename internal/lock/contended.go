@@ -89,6 +89,7 @@ func (m *Manager) askWhoWaits(l *Lock) {
 
 // wantedBy takes in that somebody waits for a key.
 func (m queueKeeper) wantedBy(w protocol.Wanted) {
+	m.cutShort(w.Key)
 	for _, l := range slices.Clone(m.notices.wanted[w.Key]) {
 		if part := l.of(w.Key); part != nil && slices.Contains(w.Locks, part.inRedis().seq) {
 			m.isContended(part)
@@ -156,6 +157,10 @@ func (m *Manager) ringFor(l *Lock, now time.Time) {
 	if ln.bell == nil {
 		ln.bell = new(bell)
 	}
+	if holder := ln.seen().holder; holder != ln.bell.holder && ownvalue.Lingers(holder) {
+		m.ringAt(ln, now, now) // perhaps nobody has the lock
+		return
+	}
 	if !ln.bell.at.IsZero() {
 		return
 	}
@@ -163,8 +168,15 @@ func (m *Manager) ringFor(l *Lock, now time.Time) {
 	if again := ln.bell.rung.Add(ringAgain); ln.bell.holder == ln.seen().holder && again.After(at) {
 		at = again
 	}
+	m.ringAt(ln, at, now)
+}
+
+// ringAt sets when the bell of a line is rung.
+func (m *Manager) ringAt(ln *line, at, now time.Time) {
+	if ln.bell.at.IsZero() {
+		m.notices.bells = append(m.notices.bells, ln)
+	}
 	ln.bell.at = at
-	m.notices.bells = append(m.notices.bells, ln)
 	m.ringBy(at, now)
 }
 

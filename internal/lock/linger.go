@@ -28,13 +28,15 @@ type stay struct {
 	last       int64         // the last
 	until      time.Time     // when it is over
 	validUntil time.Time     // when the lease ends
-	timer      *time.Timer   // runs letGo
+	timer      *time.Timer   // runs endStay
+	wanted     bool          // somebody waits elsewhere
 }
 
 // stays are all of a manager. Guarded by its mutex.
 type stays struct {
 	keys   map[string]*stay // of those that nobody has at the moment
 	lent   map[*Lock]*stay  // and of others who has them
+	timed  map[string]*stay // of both, until their time is over
 	tokens int              // how many are drawn for one
 }
 
@@ -107,17 +109,17 @@ func (m *Manager) mayStay(o *op, now time.Time) (released, stays bool, err error
 	s.timer = time.AfterFunc(until.Sub(now), func() {
 		m.mu.Lock()
 		defer m.exit()
-		if m.stays.keys[s.key] == s {
-			m.letGo(s)
-		}
+		m.endStay(s)
 	})
 	m.stays.add(s)
+	m.stays.timed[s.key] = s
+	m.listenToOthers()
 	return true, true, nil
 }
 
 func (s *stays) add(x *stay) {
 	if s.keys == nil {
-		s.keys, s.lent = make(map[string]*stay), make(map[*Lock]*stay)
+		s.keys, s.lent, s.timed = make(map[string]*stay), make(map[*Lock]*stay), make(map[string]*stay)
 	}
 	s.keys[x.key] = x
 }
@@ -164,18 +166,42 @@ func (m *Manager) layBy(l *Lock, now time.Time) bool {
 	return true
 }
 
+// cutShort ends the stay of a key for which somebody waits elsewhere. A notice that is lost, late or about an earlier
+// stay does no harm: a stay ends by the clock, and may end at any time before.
+func (m *Manager) cutShort(key string) {
+	if s := m.stays.timed[key]; s != nil {
+		s.until, s.wanted = time.Time{}, true
+		m.endStay(s)
+	}
+}
+
+// endStay releases a key whose stay is over, unless somebody has it: then he does.
+func (m *Manager) endStay(s *stay) {
+	m.stays.stopTimer(s)
+	if m.stays.keys[s.key] == s {
+		m.letGo(s)
+	}
+}
+
+func (s *stays) stopTimer(x *stay) {
+	x.timer.Stop()
+	if s.timed[x.key] == x {
+		delete(s.timed, x.key)
+	}
+}
+
 // letGo releases a key that nobody has.
 func (m *Manager) letGo(s *stay) {
 	m.drop(s)
 	x := m.ghost(s.key, s.value)
 	x.ttl = s.ttl // for so long it is tried
-	m.submit(&op{kind: opRelease, lock: x, simple: true, yields: true})
+	m.submit(&op{kind: opRelease, lock: x, simple: !s.wanted, yields: true})
 }
 
 // drop forgets a key that nobody has.
 func (m *Manager) drop(s *stay) {
 	delete(m.stays.keys, s.key)
-	s.timer.Stop()
+	m.stays.stopTimer(s)
 	m.stays.learn(s)
 }
 

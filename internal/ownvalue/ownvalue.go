@@ -16,6 +16,9 @@ import (
 type Secret struct {
 	text  [secretLen]byte
 	whole string // the value, where a program has foreseen it
+
+	// Lingers has the value say that the key may stay taken after its lock was released.
+	Lingers bool
 }
 
 const secretLen = 16 // of 12 bytes in base64
@@ -40,7 +43,18 @@ func (s Secret) Value(manager string, number uint64) string {
 	var room [80]byte
 	text := append(append(room[:0], manager...), '.')
 	text = append(strconv.AppendUint(text, number, 10), '.')
+	if s.Lingers {
+		text = append(text, lingerMark...)
+	}
 	return string(append(text, s.text[:]...))
+}
+
+// lingerMark stands before the secret in the value of a key that may linger.
+const lingerMark = "l."
+
+// Lingers reports whether a key that has the value may be taken although nobody holds its lock.
+func Lingers(value string) bool {
+	return len(value) > secretLen && strings.HasSuffix(value[:len(value)-secretLen], "."+lingerMark)
 }
 
 // Parse returns what an owner value tells of the lock that it is of. It reports whether this

@@ -465,7 +465,7 @@ inTime='(waited<='
 rises='(fence>highest)'
 
 linger_small() {
-	holds linger safety -DSTAY=1
+	holds linger-plain safety -DSTAY=1
 	holds linger-copies safety -DCOPIES=1 -DLOSSES=1
 }
 
