@@ -30,6 +30,7 @@ func startTestSite(t *testing.T, on topology) *site {
 func TestEachPeerLocks(t *testing.T) {
 	b := &bench{site: startTestSite(t, single), span: 60 * time.Millisecond, rounds: 1, log: io.Discard}
 	for _, s := range []scenario{
+		throughput("alone", use{processes: 1, callers: 1, keys: 1}),
 		throughput("uncontended", use{processes: 1, callers: 16, keys: 16}),
 		throughput("contended", use{processes: 4, callers: 8, keys: 1}),
 		throughput("keys", use{processes: 2, callers: 16, keys: 4}),
@@ -46,6 +47,8 @@ func TestEachPeerLocks(t *testing.T) {
 				require.Empty(t, one.Failure)
 				if s.name != "order" {
 					require.Positive(t, one.Figures["pairs/s"])
+				}
+				if s.name != "order" && one.Peer != lingerPeer.name {
 					require.GreaterOrEqual(t, one.Figures["commands/pair"], 2.0)
 				}
 			})

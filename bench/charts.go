@@ -89,6 +89,9 @@ func (s samples) chart(scenarios []string, bar func(scenario, peer string) (floa
 		}
 	}
 	for _, peer := range s.peers("") {
+		if colours[peer] == nil {
+			continue // the tables have all
+		}
 		b, some := bars{library: peer}, false
 		for _, scenario := range scenarios {
 			value, label := bar(scenario, peer)

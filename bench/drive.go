@@ -14,13 +14,15 @@ import (
 // so finds out if two do.
 type guard struct {
 	holders  atomic.Int32
+	process  atomic.Int32 // of its last holder
 	released atomic.Int64 // when its last holder began to release it
-	_        [64 - 12]byte
+	_        [64 - 16]byte
 }
 
 // A claim is what one caller acquires again and again.
 type claim struct {
 	what    string // "read", if callers want different things
+	process int32  // of the caller, by number
 	keys    []int  // by number
 	takes   int    // how much of each key's room
 	acquire func(ctx context.Context) (release func() error, err error)
@@ -30,6 +32,7 @@ type claim struct {
 type tally struct {
 	acquired int
 	settled  int             // of these, when the line had formed
+	crossed  int             // and those that another process had had last
 	called   time.Duration   // when he last began
 	last     time.Duration   // when he was done
 	hung     bool            // he did not come back of himself
@@ -62,7 +65,7 @@ func newDrive(peers []peer, u use) *drive {
 	}
 	for i := range u.callers {
 		p, key := peers[i%len(peers)], i*u.keys/u.callers
-		d.claims = append(d.claims, claim{keys: []int{key}, takes: 1, acquire: func(ctx context.Context) (func() error, error) {
+		d.claims = append(d.claims, claim{process: int32(i % len(peers)), keys: []int{key}, takes: 1, acquire: func(ctx context.Context) (func() error, error) {
 			return p.Acquire(ctx, d.names[key])
 		}})
 	}
@@ -145,6 +148,9 @@ func (d *drive) once(ctx context.Context, c *claim, t *tally) error {
 			return fmt.Errorf("too many hold %s at the same time", d.names[key])
 		}
 	}
+	if d.guards[c.keys[0]].process.Swap(c.process) != c.process {
+		t.crossed++
+	}
 	if held >= d.formed {
 		t.settled++
 	}
@@ -206,6 +212,14 @@ func (d *drive) each(f figures, tallies []tally, took time.Duration) {
 			f[what+"-max-ms"] = max(f[what+"-max-ms"], millis(slices.Max(append(t.pair, 0))))
 		}
 	}
+}
+
+// crossings returns how often a key went from one process to another.
+func crossings(tallies []tally) (n int) {
+	for _, t := range tallies {
+		n += t.crossed
+	}
+	return n
 }
 
 // hung returns how many callers did not come back.

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime/pprof"
 	"slices"
 	"time"
 
@@ -34,6 +35,7 @@ func main() {
 	flag.DurationVar(&o.span, "for", time.Second, "how long each measurement of throughput takes")
 	flag.BoolVar(&o.quick, "quick", false, "a short form, to see that all works: one round, -for 200ms, no 100,000 locks")
 	flag.BoolVar(&o.trial, "trial", false, "compare the settings that each peer could have, in place of the peers")
+	flag.StringVar(&o.profile, "cpuprofile", "", "`file` for a profile of the client over the whole run: name one scenario and one peer")
 	flag.Parse()
 	redis.SetLogger(silent{}) // it tells of each failure to connect
 	err := func() (err error) {
@@ -82,6 +84,7 @@ type options struct {
 	scenarios, peers *regexp.Regexp
 	rounds           int
 	span             time.Duration
+	profile          string // file for that of the CPU; empty: none
 	quick, trial     bool
 	roundTrips       []time.Duration // none: see usualWays
 }
@@ -105,6 +108,17 @@ func measure(o options) (*results, error) {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
+	if o.profile != "" {
+		file, err := os.Create(o.profile)
+		if err != nil {
+			return nil, err
+		}
+		defer file.Close()
+		if err := pprof.StartCPUProfile(file); err != nil {
+			return nil, err
+		}
+		defer pprof.StopCPUProfile()
+	}
 	r := newResults()
 	r.Rounds, r.Span = o.rounds, o.span.String()
 	b := &bench{span: o.span, rounds: o.rounds, log: os.Stderr}

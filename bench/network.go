@@ -43,18 +43,21 @@ func (s scenario) over(roundTrip time.Duration) scenario {
 }
 
 // usualWays are the scenarios that are measured over a network unless the flag -round-trip
-// says otherwise, by libraries and by the plain floor, in three rounds: all of it would take hours.
+// says otherwise, by libraries and by the plainest floors, in three rounds: all of it would take hours.
 var usualWays = []struct {
 	roundTrip time.Duration
 	scenarios []string
 }{
-	{200 * time.Microsecond, plotted},
-	{time.Millisecond, []string{
-		"uncontended/1", "uncontended/16", "uncontended/256", "contended/1x64", "contended/8x8", "contended/16x1",
-		"quorum/16", "cluster/16",
-	}},
-	{5 * time.Millisecond, plotted},
+	{200 * time.Microsecond, basic},
+	{time.Millisecond, slices.Concat(basic, []string{
+		"keys/64x4", "processes/128", "reads/10+1", "permits/5of16", "several/2of6",
+		"quorum/1", "quorum/16", "quorum/4x4", "cluster/16", "cluster/8x8",
+	})},
+	{5 * time.Millisecond, basic},
 }
+
+// basic are the scenarios that are measured with each round trip.
+var basic = []string{"uncontended/1", "uncontended/16", "uncontended/256", "contended/1x64", "contended/8x8", "contended/16x1"}
 
 // plotted are the scenarios that are drawn over the round trip.
 var plotted = []string{"uncontended/16", "contended/8x8"}
@@ -80,7 +83,9 @@ func onTheWay(all []scenario, roundTrips []time.Duration, quick bool) (some []sc
 				continue
 			}
 			takes := s.takes
-			s.takes = func(c contender) bool { return takes(c) && (queuers(c) || c.name == rawPeer.name) }
+			s.takes = func(c contender) bool {
+				return takes(c) && (queuers(c) || c.name == rawPeer.name || c.ring || c.only != "" || c.name == lingerPeer.name)
+			}
 			s.rounds = 3
 			some = append(some, s.over(way.roundTrip))
 		}

@@ -71,7 +71,7 @@ func TestWhatIsMeasuredOverANetwork(t *testing.T) {
 	usual := onTheWay(all, nil, false)
 	require.Equal(t, names(all), names(usual[:len(all)]), "everything on loopback")
 	more := usual[len(all):]
-	require.Equal(t, []string{"uncontended/16@0.2ms", "contended/8x8@0.2ms"}, names(more[:2]))
+	require.Equal(t, []string{"uncontended/1@0.2ms", "uncontended/16@0.2ms"}, names(more[:2]))
 	wanted := 0
 	for _, way := range usualWays {
 		wanted += len(way.scenarios)

@@ -51,6 +51,7 @@ type role string
 
 const (
 	ours    role = "ours"
+	former  role = "former" // an earlier build of ours
 	rival   role = "peer"
 	variant role = "variant" // a peer in a way that its documentation does not mention
 	floor   role = "floor"   // no lock that one would use, but what a lock cannot be much faster than
@@ -63,6 +64,7 @@ type contender struct {
 	polling bool // waiters try again and again
 
 	uncontended bool // takes part only where callers do not wait for each other
+	alone       bool // takes part only where there is one caller
 	line        bool // takes part only where all callers want one key
 	ring        bool // takes part only where one key goes from process to process
 	only        kind // takes part only in scenarios of this kind, if it is not ""
@@ -131,7 +133,7 @@ func contenders() []contender {
 		onAutoPipeline(redsyncPeer, variant), onAutoPipeline(bsmPeer, variant),
 		rawPeer, tokenPeer, onAutoPipeline(rawPeer, floor),
 		onAutoPipeline(tokenPeer, floor), linePeer, scriptsPeer, ringPeer,
-		countingPeer, asynqPeer, sortingKeys(redsyncPeer), directPeer,
+		countingPeer, asynqPeer, sortingKeys(redsyncPeer), directPeer, lingerPeer, promptPeer,
 	}
 }
 

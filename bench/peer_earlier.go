@@ -23,7 +23,7 @@ func init() {
 
 var (
 	earlierPeer = contender{
-		name: earlierName, role: ours,
+		name: earlierName, role: former,
 		open: func(addrs []string, ttl time.Duration, s settings) (peer, error) {
 			client, commands, err := goRedis(addrs, s)
 			if err != nil {
@@ -36,7 +36,7 @@ var (
 		inRedis: same,
 	}
 	earlierQuorum = contender{
-		name: earlierName, role: ours, on: quorum,
+		name: earlierName, role: former, on: quorum,
 		open: func(addrs []string, ttl time.Duration, s settings) (peer, error) {
 			clients := goRedisEach(addrs, s)
 			manager, err := redislock.NewQuorumManager(clients)

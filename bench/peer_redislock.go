@@ -27,6 +27,31 @@ var directPeer = contender{
 	inRedis: same,
 }
 
+// lingerPeer keeps a key for its next call.
+var lingerPeer = contender{
+	name: "redislock, WithLinger", role: variant, alone: true,
+	open: func(addrs []string, ttl time.Duration, s settings) (peer, error) {
+		p, err := openRedislock()(addrs, ttl, s)
+		if err != nil {
+			return nil, err
+		}
+		return lingering{p.(*redislockProcess), redislock.WithLinger(10 * time.Millisecond)}, nil
+	},
+	best:    always(settings{}),
+	why:     "An option of ours.",
+	inRedis: same,
+}
+
+type lingering struct {
+	*redislockProcess
+	option redislock.LockOption
+}
+
+func (p lingering) Acquire(ctx context.Context, key string) (func() error, error) {
+	lock := p.manager.Lock(ctx, key, p.ttl, p.option)
+	return lock.Unlock, lock.Wait().Err
+}
+
 type redislockProcess struct {
 	client  redis.UniversalClient
 	manager *redislock.LockManager

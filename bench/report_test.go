@@ -76,17 +76,20 @@ func find(t *testing.T, all []verdict, target string) verdict {
 
 func TestTargets(t *testing.T) {
 	s := samples{
-		measured("contended/8x8", "redislock", 0, "pairs/s", 9000),
-		measured("contended/8x8", "redsync", 0, "pairs/s", 1000),
-		measured("contended/8x8", "bsm/redislock", 0, "pairs/s", 2990),
-		measured("contended/8x8", "SET NX PX", 0, "pairs/s", 20_000), // is no peer
+		measured("contended/8x8@1ms", "redislock", 0, "pairs/s", 9000),
+		measured("contended/8x8@1ms", "redsync", 0, "pairs/s", 1000),
+		measured("contended/8x8@1ms", "bsm/redislock", 0, "pairs/s", 2990),
+		measured("contended/8x8@1ms", "SET NX PX", 0, "pairs/s", 20_000), // is no peer
 		measured("uncontended/1", "redislock", 0, "pairs/s", 94),
 		measured("uncontended/1", "SET NX PX", 0, "pairs/s", 100),
-		measured("parked/10000", "redislock", 0, "heap-B/waiter", 1024),
+		measured("parked/10000", "redislock", 0, "heap-B/waiter", 601),
+		measured("uncontended/1", "redislock", 0, "client-us/pair", 61),
+		measured("uncontended/1", "SET NX PX", 0, "client-us/pair", 50),
+		{Scenario: "uncontended/16@1ms", Peer: "redislock", Figures: figures{"ping-us": 1100, "pair-p50-us": 2400, "pair-p99-us": 2800}},
 		measured("renew/100000", "redislock", 0, "lost", 0),
 	}
 	all := s.targets()
-	v := find(t, all, "one key, 8 managers")
+	v := find(t, all, "+ 1 ms, one key, 8x8")
 	require.True(t, v.measured && v.reached)
 	require.Contains(t, v.target, "3 times bsm/redislock")
 	require.Equal(t, "3.01", v.ratio)
@@ -97,6 +100,10 @@ func TestTargets(t *testing.T) {
 	require.False(t, v.reached)
 	require.True(t, find(t, all, "100,000 locks on auto-renew: lost").reached)
 	require.False(t, find(t, all, "uncontended, 16 goroutines").measured)
+	v = find(t, all, "client CPU")
+	require.True(t, v.measured && !v.reached, "less is better")
+	require.True(t, find(t, all, "+ 1 ms, 16 goroutines: lock and unlock, median").reached)
+	require.False(t, find(t, all, "+ 1 ms, 16 goroutines: lock and unlock, 99th").reached)
 }
 
 func TestNumbers(t *testing.T) {

@@ -53,13 +53,14 @@ func scenarios(quick bool) (all []scenario) {
 	for _, n := range growth {
 		s := throughput(fmt.Sprintf("processes/%d", n), use{processes: n, callers: n, keys: 1})
 		s.rounds = 3
-		s.takes = func(c contender) bool { return c.role == ours || c.ring }
+		s.takes = func(c contender) bool { return c.role == ours || c.role == former || c.ring }
 		all = append(all, s)
 	}
 	all = append(all, order(), reading(), permitted(), gathering(quick))
 	for _, n := range []int{1000, 10_000} {
 		all = append(all, parked(n, quick))
 	}
+	all = append(all, parkedAtHome(10_000, quick))
 	for _, n := range []int{0, 10_000, 100_000} {
 		all = append(all, takeOver(n, quick))
 	}
@@ -81,4 +82,4 @@ func chosen(all []scenario, pattern *regexp.Regexp) (some []scenario) {
 }
 
 // queuers are those whose waiters are of interest.
-func queuers(c contender) bool { return c.role == ours || c.role == rival }
+func queuers(c contender) bool { return c.role == ours || c.role == former || c.role == rival }

@@ -28,6 +28,14 @@ func parked(n int, quick bool) scenario {
 	}
 }
 
+// parkedAtHome has the callers all be of one process.
+func parkedAtHome(n int, quick bool) scenario {
+	s := parked(n, quick)
+	s.name, s.use.processes = s.name+"-1process", 1
+	s.takes = func(c contender) bool { return queuers(c) && !c.polling } // to whom it is all the same
+	return s
+}
+
 type parking struct {
 	n                    int
 	settle, watch, drain time.Duration
@@ -72,7 +80,7 @@ func (p parking) measure(ctx context.Context, b *bench, c contender, peers []pee
 	}
 	spent := end.since(begin)
 	f["commands/s"] = spent.commands / spent.wall.Seconds()
-	f["commands/manager/TTL"] = f["commands/s"] * parkedTTL.Seconds() / parkedProcesses
+	f["commands/manager/TTL"] = f["commands/s"] * parkedTTL.Seconds() / float64(len(peers))
 	f["reads/s"] = spent.reads / spent.wall.Seconds()
 	f["server-cpu-%"] = 100 * spent.server.Seconds() / spent.wall.Seconds()
 	f["client-cpu-%"] = 100 * spent.client.Seconds() / spent.wall.Seconds()

@@ -26,7 +26,7 @@ func renewal(n int, quick bool) scenario {
 		limit: k.watch + time.Minute,
 		takes: func(c contender) bool {
 			// The other one has a goroutine for each lock: 100,000 tell nothing new.
-			return c.role == ours || c.name == rueidislockPeer.name && n <= 10_000
+			return c.role == ours || (c.name == rueidislockPeer.name || c.role == former) && n <= 10_000
 		},
 		measure: k.measure,
 	}

@@ -12,6 +12,9 @@ import (
 func throughput(name string, u use) scenario {
 	u.ttl = ttl
 	takes := func(c contender) bool {
+		if c.alone {
+			return u.callers == 1
+		}
 		if c.line || c.ring {
 			return u.keys == 1 && u.callers > 1 && (u.processes > 1 || !c.ring)
 		}
@@ -84,6 +87,7 @@ func (b *bench) work(ctx context.Context, d *drive, struck func()) (figures, err
 	if b.scenario.use.contended() {
 		most, share := spread(tallies)
 		f["spread"], f["spread-%"] = float64(most), 100*share
+		f["crossings-%"] = 100 * float64(crossings(tallies)) / max(n, 1)
 		if len(handoff) > 0 {
 			f["handoff-p50-us"] = micros(percentile(handoff, 50))
 			f["handoff-p99-us"] = micros(percentile(handoff, 99))

@@ -126,13 +126,16 @@ func (d *document) fairness() {
 }
 
 func (d *document) parked() {
-	for _, n := range []int{1000, 10_000} {
-		scenario := fmt.Sprintf("parked/%d", n)
+	for _, s := range []scenario{parked(1000, false), parked(10_000, false), parkedAtHome(10_000, false)} {
+		scenario, where := s.name, "one process"
+		if s.use.processes > 1 {
+			where = fmt.Sprint(s.use.processes, " processes")
+		}
 		if !slices.Contains(d.samples.scenarios(), scenario) {
 			continue
 		}
-		d.title("%s parked waiters", thousands(float64(n)))
-		d.text("Over 4 processes, for one key, with a TTL of 5 s. Memory and goroutines are for each waiter; " +
+		d.title("%s parked waiters in %s", thousands(float64(s.use.callers)), where)
+		d.text("They wait for one key, with a TTL of 5 s and one context. Memory and goroutines are for each waiter; " +
 			"commands are counted on the server for as long as a TTL. Then the key is released, and each who gets it releases it at once.")
 		d.byPeer(
 			column{"heap, B", scenario, median("heap-B/waiter", 1)},

@@ -15,31 +15,77 @@ type verdict struct {
 
 // targets tells for each target whether it was reached. Ratios are medians of the
 // rounds' ratios.
-func (s samples) targets() (all []verdict) {
-	all = append(all,
-		s.faster("uncontended, 1 goroutine", "uncontended/1", 0.95, rawPeer.name),
-		s.limit("uncontended/1", tokenPeer.name, rawPeer.name),
-		s.faster("uncontended, 16 goroutines", "uncontended/16", 1.2, s.bestPeer("uncontended/16", rivals())),
-		s.beside("uncontended/16", s.bestVariant("uncontended/16"), "which is experimental"),
-		s.faster("uncontended, 256 goroutines", "uncontended/256", 1.7, s.bestPeer("uncontended/256", rivals())),
-		s.limit("uncontended/256", onAutoPipeline(rawPeer, floor).name, s.bestPeer("uncontended/256", rivals())),
-		s.limit("uncontended/256", onAutoPipeline(tokenPeer, floor).name, s.bestPeer("uncontended/256", rivals())),
-		s.faster("uncontended, 256 goroutines", "uncontended/256", 0.8, onAutoPipeline(rawPeer, floor).name),
-		s.beside("uncontended/256", s.bestVariant("uncontended/256"), "which is experimental"),
-		s.faster("one key, 1 manager x 64 callers", "contended/1x64", 1.7, s.bestPeer("contended/1x64", rivals())),
-		s.limit("contended/1x64", linePeer.name, s.bestPeer("contended/1x64", rivals())),
-		s.limit("contended/1x64", scriptsPeer.name, s.bestPeer("contended/1x64", rivals())),
-		s.atMost("one key, 1x64: most served less least served", "contended/1x64", "spread", 2, "", "at most 2"),
-		s.faster("one key, 8 managers x 8 callers", "contended/8x8", 3, s.bestPeer("contended/8x8", rivals())),
-		s.limit("contended/8x8", linePeer.name, s.bestPeer("contended/8x8", rivals())),
-		s.limit("contended/8x8", scriptsPeer.name, s.bestPeer("contended/8x8", rivals())),
-		s.faster("one key, 16 managers x 1 caller", "contended/16x1", 1.2, s.bestPeer("contended/16x1", pollers())),
-		s.limit("contended/16x1", linePeer.name, s.bestPeer("contended/16x1", pollers())),
-		s.limit("contended/16x1", scriptsPeer.name, s.bestPeer("contended/16x1", pollers())),
-		s.faster("one key, 16 managers x 1 caller", "contended/16x1", 2.5, rueidislockPeer.name),
-		s.limit("contended/16x1", linePeer.name, rueidislockPeer.name),
-		s.limit("contended/16x1", scriptsPeer.name, rueidislockPeer.name),
+func (s samples) targets() []verdict {
+	return slices.Concat(s.targetsUncontended(), s.targetsOfOneKey(), s.targetsOverANetwork(), s.targetsOfCost())
+}
+
+func (s samples) targetsUncontended() []verdict {
+	const one, some, many = "uncontended/1", "uncontended/16", "uncontended/256"
+	linger := s.compare(one, lingerPeer.name, rawPeer.name)
+	linger.target, linger.reached = "1 goroutine, WithLinger: 20 times "+rawPeer.name, linger.times >= 20
+	cpu, least := s.clientCPU(one, redislockPeer.name), s.clientCPU(one, promptPeer.name)
+	cpu.target, cpu.reached = "client CPU, 1 goroutine: at most 1.2 times "+rawPeer.name, cpu.measured && cpu.times <= 1.2
+	least.target, least.remark = "– what "+promptPeer.name+" takes", true
+	return []verdict{
+		s.faster("uncontended, 1 goroutine", one, 0.95, rawPeer.name),
+		s.limit(one, tokenPeer.name, rawPeer.name),
+		s.limit(one, promptPeer.name, rawPeer.name),
+		s.faster("uncontended, 1 goroutine", one, 1, earlierName),
+		cpu, least, linger,
+		s.faster("uncontended, 16 goroutines", some, 1.2, s.bestPeer(some)),
+		s.beside(some, s.bestVariant(some), "which is experimental"),
+		s.faster("uncontended, 16 goroutines", some, 1, earlierName),
+		s.faster("uncontended, 256 goroutines", many, 1.7, rueidislockPeer.name),
+		s.beside(many, s.bestVariant(many), "which is experimental"),
+		s.faster("uncontended, 256 goroutines", many, 0.8, onAutoPipeline(rawPeer, floor).name),
+		s.faster("uncontended, 256 goroutines", many, 1, earlierName),
+	}
+}
+
+func (s samples) targetsOfOneKey() []verdict {
+	const local = "contended/1x64"
+	all := []verdict{
+		s.faster("one key, 1x64", local, 4, s.bestPeer(local)),
+		s.faster("one key, 1x64", local, 4, earlierName),
+		s.atMost("one key, 1x64: most served less least served", local, "spread", 2, "", "at most 2"),
+	}
+	for _, shape := range []string{"8x8", "16x1"} {
+		name, scenario := "one key, "+shape, "contended/"+shape
+		all = append(all,
+			s.faster(name, scenario, 1.3, earlierName),
+			s.limit(scenario, scriptsPeer.name, earlierName),
+			s.limit(scenario, linePeer.name, earlierName),
+			s.faster(name, scenario, 0.65, ringPeer.name),
+			s.limit(scenario, scriptsPeer.name, ringPeer.name),
+			s.limit(scenario, linePeer.name, ringPeer.name),
+			s.beside(scenario, s.bestPeer(scenario), "which has no line"),
+		)
+	}
+	return all
+}
+
+func (s samples) targetsOverANetwork() []verdict {
+	const (
+		some, many           = "uncontended/16@1ms", "uncontended/256@1ms"
+		local, mixed, spread = "contended/1x64@1ms", "contended/8x8@1ms", "contended/16x1@1ms"
 	)
+	return []verdict{
+		s.faster("+ 1 ms, 16 goroutines", some, 1, s.bestPeer(some)),
+		s.inRoundTrips("+ 1 ms, 16 goroutines: lock and unlock, median", some, "pair-p50-us", 2.2),
+		s.floorInRoundTrips(some, rawPeer.name, "pair-p50-us"),
+		s.inRoundTrips("+ 1 ms, 16 goroutines: lock and unlock, 99th percentile", some, "pair-p99-us", 2.5),
+		s.floorInRoundTrips(some, rawPeer.name, "pair-p99-us"),
+		s.faster("+ 1 ms, 256 goroutines", many, 1.2, s.bestPeer(many)),
+		s.faster("+ 1 ms, one key, 1x64", local, 15, s.bestPeer(local)),
+		s.faster("+ 1 ms, one key, 1x64", local, 10, earlierName),
+		s.faster("+ 1 ms, one key, 8x8", mixed, 3, s.bestPeer(mixed)),
+		s.faster("+ 1 ms, one key, 8x8", mixed, 2, earlierName),
+		s.faster("+ 1 ms, one key, 16x1", spread, 1.2, s.bestPeer(spread)),
+		s.inRoundTrips("+ 1 ms, one key, 16x1: a handover, median", spread, "handoff-p50-us", 1.25),
+	}
+}
+
+func (s samples) targetsOfCost() (all []verdict) {
 	for _, shape := range []string{"1x64", "8x8", "16x1"} {
 		all = append(all, s.atMost("one key, "+shape+": network reads on the server for each lock", "contended/"+shape, "reads/pair", 2.049, "", "at most 2.0"))
 	}
@@ -47,17 +93,21 @@ func (s samples) targets() (all []verdict) {
 		name := fmt.Sprintf("%s parked waiters: ", thousands(float64(n)))
 		scenario := fmt.Sprintf("parked/%d", n)
 		all = append(all,
-			s.atMost(name+"heap for each", scenario, "heap-B/waiter", 1023, " B", "under 1,024 B"),
+			s.atMost(name+"heap for each", scenario, "heap-B/waiter", 600, " B", "at most 600 B"),
 			s.atMost(name+"goroutines of the library for each", scenario, "goroutines/waiter", 0.01, "", "none"),
 			s.atMost(name+"commands in a TTL for each manager", scenario, "commands/manager/TTL", 20, "", "at most 20, however many wait"),
 		)
 	}
-	all = append(all, s.atLeast("10,000 parked waiters: served a second", "parked/10000", "drained/s", 10_000))
+	all = append(all,
+		s.atLeast("10,000 parked waiters in 4 processes: served a second", "parked/10000", "drained/s", 12_000),
+		s.atLeast("10,000 parked waiters in one process: served a second", "parked/10000-1process", "drained/s", 40_000),
+	)
 	for _, n := range []int{0, 10_000, 100_000} {
 		all = append(all, s.atMost(fmt.Sprintf("take-over after expiry, %s other keys: worst", thousands(float64(n))),
 			fmt.Sprintf("takeover/%d", n), "late-max-ms", 20, " ms", "at most 20 ms"))
 	}
 	return append(all,
+		s.atMost("100,000 locks on auto-renew: heap for each", "renew/100000", "heap-B/lock", 900, " B", "at most 900 B"),
 		s.atMost("100,000 locks on auto-renew: client, of one core", "renew/100000", "client-cpu-%", 14.99, " %", "under 15 %"),
 		s.atMost("100,000 locks on auto-renew: server, of one core", "renew/100000", "server-cpu-%", 14.99, " %", "under 15 %"),
 		s.atMost("100,000 locks on auto-renew: lost", "renew/100000", "lost", 0, "", "none"),
@@ -76,18 +126,45 @@ func (s samples) faster(target, scenario string, times float64, other string) ve
 }
 
 // compare tells how many times as often as another one acquired.
-func (s samples) compare(scenario, who, other string) (v verdict) {
-	us, them := s.of(scenario, who, "pairs/s"), s.of(scenario, other, "pairs/s")
-	ratio := s.ratio(scenario, who, other, "pairs/s")
+func (s samples) compare(scenario, who, other string) verdict {
+	return s.compareBy("pairs/s", "/s", scenario, who, other)
+}
+
+// clientCPU tells how many times as much of it one takes as the plain floor.
+func (s samples) clientCPU(scenario, who string) verdict {
+	return s.compareBy("client-us/pair", " us", scenario, who, rawPeer.name)
+}
+
+func (s samples) compareBy(figure, unit, scenario, who, other string) (v verdict) {
+	us, them := s.of(scenario, who, figure), s.of(scenario, other, figure)
+	ratio := s.ratio(scenario, who, other, figure)
 	if ratio.rounds == 0 {
 		return v
 	}
-	v.ours, v.against = thousands(us.median)+"/s", thousands(them.median)+"/s"
+	v.ours, v.against = thousands(us.median)+unit, thousands(them.median)+unit
 	v.ratio = hundredths(ratio.median)
 	if ratio.rounds > 1 {
 		v.ratio += fmt.Sprintf(" (%s–%s)", hundredths(ratio.least), hundredths(ratio.most))
 	}
 	v.measured, v.times = true, ratio.median
+	return v
+}
+
+// inRoundTrips wants a time of ours to be no longer than that of so many PINGs.
+func (s samples) inRoundTrips(target, scenario, figure string, most float64) verdict {
+	v := s.floorInRoundTrips(scenario, redislockPeer.name, figure)
+	v.target, v.remark = fmt.Sprintf("%s: at most %g round trips", target, most), false
+	v.reached = v.measured && v.times <= most
+	return v
+}
+
+// floorInRoundTrips tells how many another takes.
+func (s samples) floorInRoundTrips(scenario, who, figure string) verdict {
+	v := verdict{target: "– what " + who + " takes", remark: true}
+	if took, ping := s.of(scenario, who, figure), s.ping(scenario); took.rounds > 0 && ping > 0 {
+		v.measured, v.times = true, took.median/ping
+		v.ours, v.against, v.ratio = short(took.median)+" us", short(ping)+" us", hundredths(v.times)
+	}
 	return v
 }
 
@@ -115,7 +192,7 @@ func (s samples) limit(scenario, floor, other string) verdict {
 
 // bestVariant returns which peer was best on AutoPipeline.
 func (s samples) bestVariant(scenario string) string {
-	return s.bestPeer(scenario, named(func(c contender) bool { return c.role == variant }))
+	return s.bestOf(scenario, named(func(c contender) bool { return c.role == variant }))
 }
 
 func (s samples) atMost(target, scenario, figure string, limit float64, unit, said string) verdict {
@@ -133,18 +210,17 @@ func (s samples) atLeast(target, scenario, figure string, limit float64) verdict
 	return v
 }
 
-// bestPeer returns who of the named acquired most often.
-func (s samples) bestPeer(scenario string, names []string) string {
+// bestPeer returns which of the other libraries acquired most often.
+func (s samples) bestPeer(scenario string) string {
+	return s.bestOf(scenario, named(func(c contender) bool { return c.role == rival }))
+}
+
+// bestOf returns who of the named acquired most often.
+func (s samples) bestOf(scenario string, names []string) string {
 	if best := s.best(scenario, "pairs/s", names...); best != "" {
 		return best
 	}
 	return "the best peer"
-}
-
-func rivals() []string { return named(func(c contender) bool { return c.role == rival }) }
-
-func pollers() []string {
-	return named(func(c contender) bool { return c.role == rival && c.polling })
 }
 
 func named(is func(contender) bool) (names []string) {
