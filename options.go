@@ -152,7 +152,7 @@ func WithAutoRenew(maxHold time.Duration) LockOption {
 // key is free as soon as Unlock returns. It is for keys that one process uses again and again.
 //
 // What it costs:
-//   - Who comes to wait has the key given up, which takes two round trips more; if that notice is lost, he waits for up to d,
+//   - Who comes to wait has the key given up, which takes two round trips more; if that notice is missed, he waits for up to d,
 //     however often the key is used meanwhile. The TryLock of others may fail although nobody
 //     has the lock. If the process dies in that time, the key stays taken until its lease ends.
 //   - If Redis loses the key, a lock may be had here for up to d after that. Who has it then is told; who has unlocked

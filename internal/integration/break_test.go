@@ -112,6 +112,16 @@ func TestDeletionJustBeforeItsEventsAreHeard(t *testing.T) {
 	})
 }
 
+func TestKeyIsFreeWhenBreakReturns(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		l := acquire(t, b.manager, "key", time.Hour)
+		other := b.another(t)
+		other.delay.Store(int64(time.Millisecond))
+		require.NoError(t, other.manager.Break(ctx, "key", idOf(l)))
+		require.False(t, b.server.Exists("key"))
+	})
+}
+
 // The holder is told within a round trip, although nothing renews his lock, and the next in
 // line has the key at once.
 func TestBreakTellsTheHolderAndServesTheNext(t *testing.T) {

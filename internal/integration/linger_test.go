@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -104,6 +105,26 @@ func TestLingeringKeyIsGivenUpForWhoWaits(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Where notices may not be subscribed to, that is not tried anew for each stay.
+func TestLingeringKeysDoNotKeepSubscribing(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		require.NoError(t, b.client.Ping(ctx).Err())
+		var tries atomic.Int32
+		b.server.Server().SetPreHook(func(c *server.Peer, command string, _ ...string) bool {
+			if command == "SUBSCRIBE" {
+				tries.Add(1)
+				c.WriteError("NOPERM No permissions to access a channel")
+			}
+			return command == "SUBSCRIBE"
+		})
+		for range 50 {
+			require.NoError(t, acquire(t, b.manager, "key", time.Minute, lingering).Unlock())
+			time.Sleep(11 * time.Millisecond)
+		}
+		require.EqualValues(t, 1, tries.Load())
+	})
 }
 
 // Who does not want it in the same way gets it by way of Redis, and does not wait for the end of the stay.

@@ -157,7 +157,7 @@ func (m *Manager) ringFor(l *Lock, now time.Time) {
 	if ln.bell == nil {
 		ln.bell = new(bell)
 	}
-	if holder := ln.seen().holder; holder != ln.bell.holder && ownvalue.Lingers(holder) {
+	if holder := ln.seen().holder; l.inRedis().joined && holder != ln.bell.holder && ownvalue.Lingers(holder) {
 		m.ringAt(ln, now, now) // perhaps nobody has the lock
 		return
 	}

@@ -94,9 +94,12 @@ func (m *Manager) refuse(l *Lock, reason error) {
 	})
 }
 
-// IsRefused tells a TryLock that has found the key taken, and has failed for nothing else.
+// IsRefused tells a TryLock that has found the key taken, and has failed for nothing else. The caller does not hold m.mu.
 func (l *Lock) IsRefused() bool {
-	return l.extras().refusal != nil && l.reason == l.extras().refusal && errors.Is(l.reason, ErrNotAcquired) //nolint:errorlint // it is that very one
+	l.manager.mu.Lock()
+	defer l.manager.mu.Unlock()
+	refusal := l.extras().refusal
+	return refusal != nil && l.reason == refusal && errors.Is(l.reason, ErrNotAcquired) //nolint:errorlint // it is that very one
 }
 
 // isFresh tells that there is no more to be learnt of who holds the key than is known.

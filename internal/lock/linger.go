@@ -38,6 +38,8 @@ type stays struct {
 	lent   map[*Lock]*stay  // and of others who has them
 	timed  map[string]*stay // of both, until their time is over
 	tokens int              // how many are drawn for one
+
+	listened time.Time // when one last saw to it that the manager hears who waits
 }
 
 const (
@@ -46,6 +48,9 @@ const (
 
 	// brokenStay is how long whoever has broken a lock that nobody had has to hand on the key, or to have it.
 	brokenStay = 100 * time.Millisecond
+
+	// listenAgain bounds how often stays have a connection made for notices, which the server may refuse each time.
+	listenAgain = 3 * time.Second
 
 	// How many tokens are drawn at a time: more if they were used up. Those that nobody uses are wasted, and bring
 	// the fence ahead of the clock, which it begins anew from if it is lost.
@@ -113,7 +118,10 @@ func (m *Manager) mayStay(o *op, now time.Time) (released, stays bool, err error
 	})
 	m.stays.add(s)
 	m.stays.timed[s.key] = s
-	m.listenToOthers()
+	if now.Sub(m.stays.listened) >= listenAgain {
+		m.stays.listened = now
+		m.listenToOthers()
+	}
 	return true, true, nil
 }
 

@@ -87,7 +87,7 @@ type Lock struct {
 	ballot     *ballot // nil without a quorum
 
 	cleaned  sync.WaitGroup // done by confirmed; Unlock waits for it
-	patience time.Duration  // from began: Unlock waits for no longer, nor does TryLock wait for its answer
+	deadline time.Duration  // see answerBy: Unlock waits for no longer, nor does TryLock wait for its answer
 	cleanErr error          // what came of the release; not changed after that
 
 	renewal *renewal // nil without WithAutoRenew, and before it is held

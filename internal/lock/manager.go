@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
@@ -24,8 +25,9 @@ type Manager struct {
 	client redis.UniversalClient
 	opts   Options
 	log    *slog.Logger
-	id     string // names this manager in queues and channels; no ":" in it
-	idArg  any    // the same as an argument of commands
+	id     string    // names this manager in queues and channels; no ":" in it
+	opened time.Time // see since
+	idArg  any       // the same as an argument of commands
 
 	lastOptions atomic.Pointer[LockOptions] // see Parse
 
@@ -93,7 +95,7 @@ func (m *Manager) IsNone() bool { return m == nil || m.closeDone == nil }
 // begins gives an empty manager what all have.
 func (m *Manager) begins() {
 	ctx, endCtx := context.WithCancel(context.Background())
-	m.endCtx = endCtx
+	m.opened, m.endCtx = time.Now(), endCtx
 	m.quit, m.endQuit = context.WithCancel(context.Background())
 	m.serving, m.endServing = context.WithCancel(context.Background())
 	m.closeDone = make(chan struct{})
@@ -159,6 +161,9 @@ func isRing(client redis.UniversalClient) (yes bool) {
 	failed := reflect.ValueOf(subscription).Elem().FieldByName("stickyErr") // to ask it would take a connection
 	return failed.IsValid() && !failed.IsNil()
 }
+
+// since returns a moment as locks note it, in a third of the memory of a time.Time.
+func (m *Manager) since(t time.Time) time.Duration { return t.Sub(m.opened) }
 
 // KeyOf returns what a key that callers name is called in Redis.
 func (m *Manager) KeyOf(name string) string { return m.opts.Prefix + name }

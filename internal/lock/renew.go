@@ -18,15 +18,6 @@ import (
 type renewals struct {
 	due   renewalHeap
 	timer *time.Timer
-	base  time.Time
-}
-
-// since returns a moment as renewals note it, in a third of the memory.
-func (r *renewals) since(now time.Time) time.Duration {
-	if r.base.IsZero() {
-		r.base = now
-	}
-	return now.Sub(r.base)
 }
 
 // A renewal is what a lock with WithAutoRenew has beside others.
@@ -68,7 +59,7 @@ func (r *renewals) add(m *Manager, l *Lock, now time.Time) {
 	// Less than a TTL is left of a lease that was granted late or not renewed in
 	// time.
 	ttl := l.renewal.ttl
-	l.renewal.at = r.since(now) + max(min(ttl, l.validUntil.Sub(now))/renewShare, ttl/maxRenewals)
+	l.renewal.at = m.since(now) + max(min(ttl, l.validUntil.Sub(now))/renewShare, ttl/maxRenewals)
 	heap.Push(&r.due, l)
 	if l.heapAt == 0 {
 		r.setTimer(m, now)
@@ -85,7 +76,7 @@ func (r *renewals) setTimer(m *Manager, now time.Time) {
 	if len(r.due) == 0 {
 		return
 	}
-	wait := r.due[0].renewal.at - r.since(now)
+	wait := r.due[0].renewal.at - m.since(now)
 	if r.timer == nil {
 		r.timer = time.AfterFunc(wait, m.renew)
 	} else {
@@ -114,7 +105,7 @@ func (m *Manager) renew() {
 	now := time.Now()
 	for n := 0; n < pipeline.MaxBatch && len(m.renewals.due) > 0; n++ { // the rest at once, after others
 		l := m.renewals.due[0]
-		if l.renewal.at-m.renewals.since(now) > l.renewal.ttl/20 {
+		if l.renewal.at-m.since(now) > l.renewal.ttl/20 {
 			break
 		}
 		heap.Remove(&m.renewals.due, 0)

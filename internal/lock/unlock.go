@@ -110,12 +110,12 @@ type unlocking struct {
 }
 
 // answerBy returns until when Unlock or TryLock waits.
-func (l *Lock) answerBy() time.Time { return l.began.Add(l.patience) }
+func (l *Lock) answerBy() time.Time { return l.manager.opened.Add(l.deadline) }
 
 // add has Unlock wait until confirmed is called, which is to be a TTL from now
 // at the latest.
 func (u *unlocking) add(m *Manager, l *Lock, now time.Time) {
-	l.unlocking, l.patience = true, now.Sub(l.began)+min(l.ttl, maxUnlock)
+	l.unlocking, l.deadline = true, m.since(now)+min(l.ttl, maxUnlock)
 	l.cleaned.Add(1)
 	u.locks.push(l)
 	u.setTimer(m, l.answerBy(), now)
@@ -123,7 +123,7 @@ func (u *unlocking) add(m *Manager, l *Lock, now time.Time) {
 
 // try has TryLock wait for a TTL at most: what is granted later is of no use.
 func (u *unlocking) try(m *Manager, l *Lock, now time.Time) {
-	l.patience = now.Sub(l.began) + min(l.ttl, maxTry)
+	l.deadline = m.since(now) + min(l.ttl, maxTry)
 	u.locks.push(l)
 	u.setTimer(m, l.answerBy(), now)
 }
