@@ -60,7 +60,7 @@ func scenarios(quick bool) (all []scenario) {
 	for _, n := range []int{1000, 10_000} {
 		all = append(all, parked(n, quick))
 	}
-	all = append(all, parkedAtHome(10_000, quick))
+	all = append(all, parkedAtHome(10_000, quick), parkedApart(10_000, quick))
 	for _, n := range []int{0, 10_000, 100_000} {
 		all = append(all, takeOver(n, quick))
 	}

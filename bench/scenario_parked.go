@@ -16,14 +16,16 @@ const (
 
 // parked has n callers over several processes wait for one key, looks what that
 // costs, and has them served.
-func parked(n int, quick bool) scenario {
-	p := parking{n: n, settle: 2 * time.Second, watch: parkedTTL, drain: 5 * time.Second}
+func parked(n int, quick bool) scenario { return parking{n: n}.scenario(quick) }
+
+func (p parking) scenario(quick bool) scenario {
+	p.settle, p.watch, p.drain = 2*time.Second, parkedTTL, 5*time.Second
 	if quick {
 		p.settle, p.watch, p.drain = time.Second, 2*time.Second, 2*time.Second
 	}
 	return scenario{
-		name: fmt.Sprintf("parked/%d", n), rounds: 3,
-		use:   use{processes: parkedProcesses, callers: n, keys: 1, ttl: parkedTTL, parked: true},
+		name: fmt.Sprintf("parked/%d", p.n), rounds: 3,
+		use:   use{processes: parkedProcesses, callers: p.n, keys: 1, ttl: parkedTTL, parked: true},
 		limit: 30 * time.Second, takes: queuers, measure: p.measure,
 	}
 }
@@ -36,7 +38,16 @@ func parkedAtHome(n int, quick bool) scenario {
 	return s
 }
 
+// parkedApart has each caller come with a context of his own, as those who serve requests do.
+func parkedApart(n int, quick bool) scenario {
+	s := parking{n: n, apart: true}.scenario(quick)
+	s.name, s.rounds = s.name+"-contexts", 1
+	s.takes = func(c contender) bool { return queuers(c) && !c.polling }
+	return s
+}
+
 type parking struct {
+	apart                bool
 	n                    int
 	settle, watch, drain time.Duration
 }
@@ -55,12 +66,14 @@ func (p parking) measure(ctx context.Context, b *bench, c contender, peers []pee
 		return nil, err
 	}
 	// A first few, for what is there only once: subscriptions, connections.
-	_, leave := crowd(ctx, peers, 16*len(peers))
+	few, leave := newLot(ctx, 16*len(peers), false)
+	few.fill(peers)
 	time.Sleep(200 * time.Millisecond)
 	leave()
-	before := inMemory()
-	lot, leave := crowd(ctx, peers, p.n)
+	lot, leave := newLot(ctx, p.n, p.apart)
 	defer leave()
+	before := inMemory()
+	lot.fill(peers)
 	time.Sleep(p.settle)
 	memory := inMemory().since(before)
 	f := figures{
@@ -100,22 +113,38 @@ func (p parking) measure(ctx context.Context, b *bench, c contender, peers []pee
 
 // A lot is where callers are parked.
 type lot struct {
-	waiters []func() (func() error, error)
-	left    sync.WaitGroup
-	served  atomic.Int64
-	failed  atomic.Pointer[error]
+	contexts []context.Context // of each
+	waiters  []func() (func() error, error)
+	left     sync.WaitGroup
+	served   atomic.Int64
+	failed   atomic.Pointer[error]
 }
 
-// crowd parks n callers. leave has those leave who are still there.
-func crowd(ctx context.Context, peers []peer, n int) (l *lot, leave func()) {
-	ctx, cancel := context.WithCancel(ctx)
+// newLot returns one for n callers, with one context or, apart, a context each. leave has those leave who are still there.
+func newLot(ctx context.Context, n int, apart bool) (l *lot, leave func()) {
 	l = new(lot)
+	var own context.Context
+	var cancels []func()
 	for i := range n {
-		l.park(ctx, peers[i%len(peers)])
+		if i == 0 || apart {
+			var cancel func()
+			own, cancel = context.WithCancel(ctx)
+			cancels = append(cancels, cancel)
+		}
+		l.contexts = append(l.contexts, own)
 	}
 	return l, func() {
-		cancel()
+		for _, cancel := range cancels {
+			cancel()
+		}
 		l.left.Wait()
+	}
+}
+
+// fill parks the callers.
+func (l *lot) fill(peers []peer) {
+	for i, ctx := range l.contexts {
+		l.park(ctx, peers[i%len(peers)])
 	}
 }
 

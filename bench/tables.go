@@ -126,16 +126,18 @@ func (d *document) fairness() {
 }
 
 func (d *document) parked() {
-	for _, s := range []scenario{parked(1000, false), parked(10_000, false), parkedAtHome(10_000, false)} {
-		scenario, where := s.name, "one process"
-		if s.use.processes > 1 {
-			where = fmt.Sprint(s.use.processes, " processes")
-		}
+	for _, s := range [][2]string{
+		{"parked/1000", "1,000 parked waiters in 4 processes, with one context"},
+		{"parked/10000", "10,000 parked waiters in 4 processes, with one context"},
+		{"parked/10000-1process", "10,000 parked waiters in one process, with one context"},
+		{"parked/10000-contexts", "10,000 parked waiters in 4 processes, with a context each"},
+	} {
+		scenario, title := s[0], s[1]
 		if !slices.Contains(d.samples.scenarios(), scenario) {
 			continue
 		}
-		d.title("%s parked waiters in %s", thousands(float64(s.use.callers)), where)
-		d.text("They wait for one key, with a TTL of 5 s and one context. Memory and goroutines are for each waiter; " +
+		d.title("%s", title)
+		d.text("They wait for one key, with a TTL of 5 s. Memory and goroutines are for each waiter; " +
 			"commands are counted on the server for as long as a TTL. Then the key is released, and each who gets it releases it at once.")
 		d.byPeer(
 			column{"heap, B", scenario, median("heap-B/waiter", 1)},

@@ -80,6 +80,7 @@ func (s samples) targetsOverANetwork() []verdict {
 		s.faster("+ 1 ms, one key, 1x64", local, 10, earlierName),
 		s.faster("+ 1 ms, one key, 8x8", mixed, 3, s.bestPeer(mixed)),
 		s.faster("+ 1 ms, one key, 8x8", mixed, 2, earlierName),
+		s.crossings(mixed),
 		s.faster("+ 1 ms, one key, 16x1", spread, 1.2, s.bestPeer(spread)),
 		s.inRoundTrips("+ 1 ms, one key, 16x1: a handover, median", spread, "handoff-p50-us", 1.25),
 	}
@@ -93,7 +94,7 @@ func (s samples) targetsOfCost() (all []verdict) {
 		name := fmt.Sprintf("%s parked waiters: ", thousands(float64(n)))
 		scenario := fmt.Sprintf("parked/%d", n)
 		all = append(all,
-			s.atMost(name+"heap for each", scenario, "heap-B/waiter", 600, " B", "at most 600 B"),
+			s.atMost(name+"heap for each, with one context", scenario, "heap-B/waiter", 600, " B", "at most 600 B"),
 			s.atMost(name+"goroutines of the library for each", scenario, "goroutines/waiter", 0.01, "", "none"),
 			s.atMost(name+"commands in a TTL for each manager", scenario, "commands/manager/TTL", 20, "", "at most 20, however many wait"),
 		)
@@ -147,6 +148,19 @@ func (s samples) compareBy(figure, unit, scenario, who, other string) (v verdict
 		v.ratio += fmt.Sprintf(" (%s–%s)", hundredths(ratio.least), hundredths(ratio.most))
 	}
 	v.measured, v.times = true, ratio.median
+	return v
+}
+
+// crossings tells how many locks a second there can be in the order in which ours were had, if a handover to another
+// process takes a PING and all else no time. The ratio is to the earlier build.
+func (s samples) crossings(scenario string) verdict {
+	share, ping := s.of(scenario, redislockPeer.name, "crossings-%").median, s.ping(scenario)
+	v := verdict{target: "– the most that this order allows", remark: true}
+	if earlier := s.of(scenario, earlierName, "pairs/s").median; share > 0 && ping > 0 && earlier > 0 {
+		most := 1e6 / (ping * share / 100)
+		v.target += fmt.Sprintf(", as %.0f %% of the handovers go to another process", share)
+		v.measured, v.ours, v.against, v.ratio = true, thousands(most)+"/s", thousands(earlier)+"/s", hundredths(most/earlier)
+	}
 	return v
 }
 
