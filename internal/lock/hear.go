@@ -59,7 +59,7 @@ func (m queueKeeper) opened(e *events, channel string) error {
 	return nil
 }
 
-// Left: the channel has been left, or its slot has left the server.
+// Left: the slot of a grant channel has left the server.
 func (e *events) Left(channel string) {
 	m := e.s.m
 	m.mu.Lock()

@@ -42,6 +42,9 @@ func (s *Subscription) sync() {
 		for channel, subscribe := range s.changed {
 			c.add(channel, subscribe, strings.HasPrefix(channel, s.home.First))
 		}
+		for _, channel := range c.leave {
+			s.leaving[channel]++
+		}
 		clear(s.changed)
 		check := !s.Checked && len(c.watch) > 0
 		s.Checked = s.Checked || check
@@ -65,6 +68,31 @@ func (s *Subscription) sync() {
 			_ = over.Close() // run notices, and subscribes anew
 		}
 	}
+}
+
+// isOutdated takes in that the server has confirmed something of a channel, and reports whether that says nothing of the present:
+// it answers our own request to leave, or one that was sent before it. The channel may be wanted again by now. To take such an
+// answer for the present would have the User give the channel up, or count on it while the server does not have it.
+func (s *Subscription) isOutdated(channel string, left bool) bool {
+	s.home.Monitor.Lock()
+	defer s.home.Monitor.Unlock()
+	if s.leaving[channel] == 0 {
+		return false
+	}
+	if left {
+		if s.leaving[channel]--; s.leaving[channel] == 0 {
+			delete(s.leaving, channel)
+		}
+	}
+	return true
+}
+
+// refused takes in that the server has answered with an error, which does not say to what. It may stand in place of a
+// confirmation, so none is waited for any more.
+func (s *Subscription) refused() {
+	s.home.Monitor.Lock()
+	defer s.home.Monitor.Unlock()
+	clear(s.leaving)
 }
 
 // changes are channels to subscribe to and to leave, of those that come first and of the others.

@@ -5,6 +5,7 @@
 //
 // Invariants:
 //   - What is to be subscribed to is what User.Channels says as a connection begins, and each Change since.
+//   - Of a channel that comes first the User is not told what was answered up to our last request to leave it.
 //   - A connection over which nothing arrives any more is noticed: by a ping after a silence, or at once where somebody
 //     misses a message and calls Suspect.
 //   - go-redis connects again by itself inside a call that finds its connection broken. It is kept from that (see Once), as

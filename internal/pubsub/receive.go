@@ -39,6 +39,9 @@ func (s *Subscription) receive(over *redis.PubSub) error {
 			timeout = s.within(PongTimeout)
 		}
 		msg, err := over.ReceiveTimeout(Once, timeout)
+		if protocol.IsAnswer(err) {
+			s.refused()
+		}
 		switch {
 		case err == nil:
 			s.heard.Add(1)
@@ -86,13 +89,16 @@ func (s *Subscription) receive(over *redis.PubSub) error {
 
 		switch msg := msg.(type) {
 		case *redis.Subscription:
-			if msg.Kind == "subscribe" || msg.Kind == "ssubscribe" {
-				up = true
+			left := msg.Kind != "subscribe" && msg.Kind != "ssubscribe"
+			up = up || !left
+			switch {
+			case s.isOutdated(msg.Channel, left):
+			case left:
+				s.user.Left(msg.Channel)
+			default:
 				if err := s.user.Opened(msg.Channel); err != nil {
 					return err
 				}
-			} else {
-				s.user.Left(msg.Channel)
 			}
 		case *redis.Message:
 			s.user.Heard(msg.Channel, msg.Payload)

@@ -40,7 +40,7 @@ type User interface {
 	// Opened is told that messages of a channel arrive from here on. An error ends the connection.
 	Opened(channel string) error
 
-	// Left is told that a channel was left, be it by the server.
+	// Left is told that a channel was left: of those that come first only if the server has done so unasked.
 	Left(channel string)
 
 	// Heard takes in a message.
@@ -87,6 +87,7 @@ type Subscription struct {
 	over    *redis.PubSub   // nil: no connection
 	open    bool            // changes can be sent over it
 	changed map[string]bool // channels to subscribe to or, if false, to leave
+	leaving map[string]int  // of those that come first: requests to leave that were not answered yet
 	syncing bool            // a goroutine carries out the changes
 
 	// Checked: User.Check was called for this connection, and need not be again.
@@ -118,7 +119,7 @@ const (
 
 // Init makes a subscription ready.
 func (s *Subscription) Init(home Home, user User) {
-	s.home, s.user, s.changed = home, user, make(map[string]bool)
+	s.home, s.user, s.changed, s.leaving = home, user, make(map[string]bool), make(map[string]int)
 }
 
 // Start begins to listen, unless it does already. The caller holds the monitor.
@@ -244,6 +245,7 @@ func (s *Subscription) run() {
 
 		m.Lock()
 		s.over, s.open, s.Apart = nil, false, false
+		clear(s.leaving)
 		s.user.Interrupted(err, failures == 0)
 		m.Exit()
 		if failures > 0 {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/alicebob/miniredis/v2"
+	"github.com/alicebob/miniredis/v2/server"
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
 	"github.com/stretchr/testify/require"
@@ -93,12 +94,16 @@ type wire struct {
 	net.Conn
 	written chan []byte
 	silent  atomic.Bool
+	slow    atomic.Bool // each write takes a millisecond to arrive
 }
 
 func newWire(conn net.Conn) *wire {
 	w := &wire{Conn: conn, written: make(chan []byte, 100)}
 	go func() {
 		for p := range w.written {
+			if w.slow.Load() {
+				time.Sleep(time.Millisecond)
+			}
 			_, _ = conn.Write(p)
 		}
 	}()
@@ -155,6 +160,42 @@ func TestSubscriptionHasTheChannelsThatAreWanted(t *testing.T) {
 	})
 }
 
+// A channel is wanted again before the server has confirmed that it was left. It counts as open once the last request is
+// answered: also where the request to leave is refused, or lost with its connection.
+func TestChannelThatIsLeftAndWantedAgain(t *testing.T) {
+	read(t, []string{"first"}, nil, func(t *testing.T, r *reader) {
+		leaveAndJoin := func() {
+			for _, subscribe := range []bool{false, true} {
+				r.do(func() { r.Change("first", subscribe) })
+				synctest.Wait()
+			}
+		}
+		r.sinceThen()
+		r.conn.slow.Store(true)
+		leaveAndJoin()
+		leaveAndJoin()
+		time.Sleep(3 * time.Millisecond)
+		require.Empty(t, r.sinceThen())
+		time.Sleep(time.Millisecond)
+		require.Equal(t, []string{"opened first"}, r.sinceThen())
+
+		r.conn.silent.Store(true)
+		leaveAndJoin()
+		_ = r.conn.Close()
+		time.Sleep(maxBackoff)
+		require.Equal(t, []string{"interrupted", "opened first"}, r.sinceThen())
+
+		r.server.Server().SetPreHook(func(c *server.Peer, command string, _ ...string) bool {
+			if command == "UNSUBSCRIBE" {
+				c.WriteError("MOVED 1 127.0.0.1:1")
+			}
+			return command == "UNSUBSCRIBE"
+		})
+		leaveAndJoin()
+		require.Equal(t, []string{"opened first"}, r.sinceThen())
+	})
+}
+
 func TestSubscriptionAsksForNothingInVain(t *testing.T) {
 	read(t, []string{"first"}, nil, func(t *testing.T, r *reader) {
 		r.inVain = true
@@ -171,8 +212,9 @@ func TestSubscriptionComesBack(t *testing.T) {
 		_ = r.conn.Close()
 		time.Sleep(maxBackoff)
 		said := r.sinceThen()
-		require.Equal(t, []string{"interrupted", "opened first"}, said[:2])
-		require.ElementsMatch(t, []string{"left first", "opened first after all", "opened other"}, said[2:])
+		require.Equal(t, "interrupted", said[0])
+		require.Subset(t, said, []string{"opened first after all", "opened other"})
+		require.ElementsMatch(t, []string{"first after all", "other"}, r.server.PubSubChannels(""))
 		require.Equal(t, 2, r.checks, "it may be another server")
 	})
 }
@@ -202,6 +244,6 @@ func TestSubscriptionEndsWhereNothingIsWanted(t *testing.T) {
 		r.do(func() { r.first = nil; r.Change("first", false) })
 		time.Sleep(idleBeforePing + time.Second)
 		r.do(func() { require.False(t, r.Runs()) })
-		require.Equal(t, []string{"opened first", "left first", "interrupted"}, r.sinceThen())
+		require.Equal(t, []string{"opened first", "interrupted"}, r.sinceThen())
 	})
 }
