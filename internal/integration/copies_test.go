@@ -315,6 +315,22 @@ func TestNewcomersStandBehindWhoWasPassedOver(t *testing.T) {
 	})
 }
 
+// Likewise where one of those who were passed over is back, and another is not yet.
+func TestNewcomersStandBehindAllWhoWerePassedOver(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		k, ahead := protocol.KeysOf("key"), float64(time.Now().Add(time.Hour).UnixMicro())
+		require.NoError(t, b.server.Set("key", "foreign"))
+		require.NoError(t, b.client.Do(ctx, "zadd", k.Queue, ahead, "other:1000:1:1x1:back").Err())
+		require.NoError(t, b.client.Do(ctx, "zadd", k.Skipped, ahead+100, "other:1000:2:1x1:away").Err())
+		newcomer := b.manager.Lock(ctx, "key", time.Hour)
+		synctest.Wait()
+		line := b.client.ZRangeWithScores(ctx, k.Queue, 0, -1).Val()
+		require.Len(t, line, 2)
+		require.Greater(t, line[1].Score, ahead+100)
+		require.NoError(t, newcomer.Unlock())
+	})
+}
+
 // The turn of a waiter comes while its look at the line lies in a silent connection. When it
 // releases, the next one gets the key at once, and not when the look has timed out.
 func TestReleaseDoesNotWaitForASilentLook(t *testing.T) {

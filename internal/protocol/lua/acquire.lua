@@ -89,16 +89,15 @@ if join then
     end
   elseif newcomer then
     local last = redis.call('ZRANGE', KEYS[2], '-2', '-1')
-    if last[#last] ~= member then
+    first = #last == 1
+    if first or last[2] ~= member then
       -- The clock orders the line; the last place wins over a clock set back.
-      score = redis.call('ZRANGE', KEYS[2], '-1', '-1', 'WITHSCORES')[2] + 1
-      redis.call('ZADD', KEYS[2], score, member)
-    elseif #last == 1 then
-      first = true
+      local before = first and 0 or redis.call('ZRANGE', KEYS[2], '-1', '-1', 'WITHSCORES')[2]
       -- Nor does it stand before those who were passed over, and may come back.
-      local passed = redis.pcall('ZRANGE', KEYS[5], '-1', '-1', 'WITHSCORES')[2]
-      if passed and tonumber(passed) >= tonumber(score) then
-        score = passed + 1
+      local passed = redis.pcall('ZRANGE', KEYS[5], '-1', '-1', 'WITHSCORES')[2] or 0
+      before = math.max(tonumber(before), tonumber(passed))
+      if before >= tonumber(score) then
+        score = before + 1
         redis.call('ZADD', KEYS[2], score, member)
       end
     elseif holder and ARGV[7] == '' and #last == 2 and not (kind and sharers.fits(kind)) then
