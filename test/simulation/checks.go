@@ -13,10 +13,25 @@ import (
 // promised.
 const slack = 100 * time.Millisecond
 
+// noteToken notes of which grant the last token is, should the caller of an owner be told it.
+func (t *truth) noteToken() {
+	for _, k := range t.keys {
+		if a := k.owner; a != nil {
+			if a.tokens == nil {
+				a.tokens = make(map[int64]int)
+			}
+			a.tokens[t.fence] = a.drawn
+		}
+	}
+}
+
 // wasGranted checks what the library says as a lock is acquired.
 func (t *truth) wasGranted(a *attempt, l *redislock.Lock, r redislock.Result) {
 	k, now := a.key, t.now()
 	a.lock, a.waiting, a.granted, a.token = l, false, true, r.Token
+	if drawn, ok := a.tokens[r.Token]; ok && a.robbed {
+		a.drawn = drawn // he may hear of the grant that he has lost, and not of the one since
+	}
 	until := t.at(r.ValidUntil)
 	t.story.add("%s holds %s until %s, token %d", a, k.name, seconds(until), r.Token)
 	t.touch(k)
@@ -156,7 +171,7 @@ func (t *truth) wasFree(k *keyTruth) {
 		if !a.alive() {
 			continue
 		}
-		since := max(k.free, t.healed, a.called, t.excluded(a))
+		since := max(k.free, k.told, t.healed, a.called, t.excluded(a))
 		if idle := t.now() - since; idle > time.Second+slack {
 			t.story.violation("G5: %s was free for %v while %s waited", k.name, idle, a)
 			return

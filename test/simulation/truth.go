@@ -40,6 +40,7 @@ type keyTruth struct {
 	name     string
 	owner    *attempt
 	expires  time.Duration // when the owner's lease ends
+	told     time.Duration // when it was to end, by the clock from before a failover; 0: there was none
 	free     time.Duration // since when there is no owner
 	lease    time.Duration // when the last lease ended or would have
 	unclean  bool          // the last owner went without a release
@@ -86,6 +87,7 @@ type attempt struct {
 	undrawn  *conn         // that has claimed the key by SET, and is to draw a token next
 	gap      bool          // it was robbed before that: see G10 in docs/protocol.md
 	drawn    int           // in which order its token was drawn
+	tokens   map[int64]int // and each that a script drew while it was the owner, which it may become twice
 	ghost    bool          // a request for it was delivered by a dead connection, or when its caller had gone
 	unsure   bool          // an answer about it may have been lost
 	released bool          // the last lease ended by its release
@@ -251,6 +253,7 @@ func (t *truth) fenceWasSet(value string, expires int64) {
 // scriptHasDrawn looks at what a script has left of the fence: a token that is not
 // below the clock, or hardly, and goes at last.
 func (t *truth) scriptHasDrawn(c *call) {
+	t.noteToken()
 	clock := t.server.clock()
 	if c.script != "raise" {
 		clock -= fenceLag
@@ -298,7 +301,7 @@ func (t *truth) wasSet(key, value string, expires int64, absent bool) {
 	}
 	t.checkOrder(k, a, c)
 	c.popped = slices.DeleteFunc(c.popped, func(x *attempt) bool { return x == a })
-	k.owner, k.expires = a, t.server.when(expires)
+	k.owner, k.expires, k.told = a, t.server.when(expires), 0
 	a.owned++
 	t.draws++
 	a.drawn, a.relay = t.draws, relay{}
@@ -350,7 +353,7 @@ func (t *truth) wasRemoved(key, value string, how removal, expires int64) {
 		}
 		t.leave(k, true)
 	default:
-		k.unclean = false
+		k.unclean, k.told = false, 0
 		if !c.releases(key, value) {
 			t.story.violation("G8: %s deletes the lock of %s", c.name, a)
 		}
@@ -404,7 +407,7 @@ func (t *truth) failedOver(ahead time.Duration) {
 			continue
 		}
 		k.owner.robbed = k.owner.robbed || ahead > 0
-		k.expires = t.server.when(e.expires)
+		k.told, k.expires = max(k.told, k.expires), t.server.when(e.expires)
 		k.owner.lease = k.expires
 		t.server.expireLater(e.expires)
 	}
