@@ -170,7 +170,7 @@ func TestNothingHangsForEver(t *testing.T) {
 func TestRenewalOutlivesManySilentConnections(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		l := acquire(t, b.manager, "key", 3*time.Second, redislock.WithAutoRenew(time.Hour))
-		synctest.Wait() // for the directory, over a connection that can be used again
+		time.Sleep(1500 * time.Millisecond) // what else is asked about a new lock would use up silent connections
 		b.delay.Store(int64(10 * time.Millisecond))
 		var wg sync.WaitGroup
 		for range 4 {
