@@ -176,6 +176,10 @@ func (m *Manager) checkCompany(o *op, absent bool) {
 		if next := ln.joinedBeside(l); next != nil {
 			m.confirm(next)
 		}
+	case o.look && l.strewn: // a copy of an earlier request may have given the place back, at any time
+		if next := ln.firstJoined(func(x *Lock) bool { return !x.strewn }); next != nil {
+			m.confirm(next)
+		}
 	}
 }
 

@@ -143,18 +143,18 @@ func (ln *line) joined() *Lock { return ln.joinedBeside(nil) }
 
 // joinedBeside returns the first one but for the given one.
 func (ln *line) joinedBeside(other *Lock) *Lock {
-	for l := ln.first; l != ln.unsent; l = l.next {
-		if l.joined && l != other {
-			return l
-		}
-	}
-	return nil
+	return ln.firstJoined(func(l *Lock) bool { return l != other })
 }
 
 // neverLeft returns the first waiter that stands in the queue and has not taken its place there again by itself.
 func (ln *line) neverLeft() *Lock {
+	return ln.firstJoined(func(l *Lock) bool { return !l.returned })
+}
+
+// firstJoined returns the first waiter that stands in the queue and is as asked for; nil if none is.
+func (ln *line) firstJoined(is func(*Lock) bool) *Lock {
 	for l := ln.first; l != ln.unsent; l = l.next {
-		if l.joined && !l.returned {
+		if l.joined && is(l) {
 			return l
 		}
 	}

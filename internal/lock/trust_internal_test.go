@@ -42,6 +42,21 @@ func requireAsked(t *testing.T, m *Manager, l *Lock, why string) {
 	t.Fatal(why + ": a grant was neither believed nor confirmed")
 }
 
+// All here were passed over, and a late copy of a request has put the first of them back. That he has his place says nothing
+// of the others then.
+func TestWhoseRequestsMayComeLateDoesNotTellOfOthers(t *testing.T) {
+	m, first, _ := newHeard(t)
+	second := &Lock{manager: m, key: first.key, line: first.line, options: &noOptions, seq: first.seq + 2, joined: true}
+	first.line.push(second)
+	look := &op{kind: opAcquire, lock: first, join: true, look: true}
+	m.checkCompany(look, false)
+	require.False(t, second.inFlight, "one look does for all, as a rule")
+
+	first.strewn = true
+	m.checkCompany(look, false)
+	requireAsked(t, m, second, "the place of the second")
+}
+
 func TestGrantIsBelievedFromAServerThatHearsUs(t *testing.T) {
 	m, l, g := newHeard(t)
 	m.grantedElsewhere(g, m.shards[0], time.Now())
