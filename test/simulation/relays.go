@@ -146,8 +146,8 @@ func (a *attempt) whenOver() time.Duration {
 // isPassed tells whether an attempt is overtaken by who is granted its key now: it was taken out of the line to have
 // the lock by another's value, and waits for that.
 //
-// Its place is lost where Redis does not answer until the lease is over.
+// Its place is lost where Redis does not answer until the lease is over, which it is taken to be a little early.
 func (t *truth) isPassed(a *attempt) bool {
 	return a.follows != nil && !a.follows.robbed && a.alive() &&
-		(a.follows.how != expired && t.now() < t.at(a.follows.lock.ValidUntil()) || t.calm(a.follows.since))
+		(a.follows.how != expired && t.now()+min(a.ttl/50, 5*time.Millisecond) < t.at(a.follows.lock.ValidUntil()) || t.calm(a.follows.since))
 }
