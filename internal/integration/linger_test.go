@@ -21,6 +21,18 @@ import (
 
 var lingering = redislock.WithLinger(10 * time.Millisecond)
 
+// loseNotices has no manager hear that somebody waits.
+func (b *bubble) loseNotices(t *testing.T) {
+	require.NoError(t, b.client.Ping(ctx).Err()) // with which the server begins
+	b.server.Server().SetPreHook(func(c *server.Peer, command string, args ...string) bool {
+		notice := command == "PUBLISH" && strings.HasPrefix(args[0], protocol.NoticeChannel)
+		if notice {
+			c.WriteInt(1)
+		}
+		return notice
+	})
+}
+
 // Redis hears nothing of those who follow; each has a token of his own.
 func TestLingeringKeyIsHadWithoutRedis(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
@@ -56,32 +68,22 @@ func TestLingeringKeyIsHadWithoutRedis(t *testing.T) {
 // needs no notice of theirs.
 func TestLingeringKeyIsGivenUpInTime(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
-		require.NoError(t, b.client.Ping(ctx).Err()) // with which the server begins
-		b.server.Server().SetPreHook(func(c *server.Peer, command string, args ...string) bool {
-			notice := command == "PUBLISH" && strings.HasPrefix(args[0], protocol.NoticeChannel)
-			if notice {
-				c.WriteInt(1)
-			}
-			return notice
-		})
+		b.loseNotices(t)
 		other, done := b.another(t).manager, make(chan struct{})
 		var user sync.WaitGroup
 		user.Go(func() {
 			for !closed(done) {
 				l := acquire(t, b.manager, "key", time.Minute, lingering)
-				time.Sleep(500 * time.Microsecond)
+				time.Sleep(900 * time.Microsecond) // so that the tokens last for longer than the stay
 				require.NoError(t, l.Unlock())
 			}
 		})
-		for range 30 {
-			time.Sleep(17 * time.Millisecond)
-			start := time.Now()
-			l := acquire(t, other, "key", time.Minute)
-			require.Less(t, time.Since(start), 11*time.Millisecond)
-			require.NoError(t, l.Unlock())
-		}
+		time.Sleep(time.Millisecond)
+		l := acquire(t, other, "key", time.Minute)
+		require.NoError(t, l.Unlock())
 		close(done)
 		user.Wait()
+		require.InDelta(t, 10*time.Millisecond, l.Wait().Waited, float64(time.Millisecond))
 	})
 }
 
@@ -130,6 +132,7 @@ func TestLingeringKeysDoNotKeepSubscribing(t *testing.T) {
 // Who does not want it in the same way gets it by way of Redis, and does not wait for the end of the stay.
 func TestLingeringKeyIsFreeForEveryOtherCall(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
+		b.loseNotices(t)
 		for name, want := range map[string]func() error{
 			"without the option": func() error {
 				l, err := b.manager.TryLock(ctx, "key", time.Minute)
@@ -170,6 +173,7 @@ func TestLingeringKeyIsFreeForEveryOtherCall(t *testing.T) {
 			require.Less(t, time.Since(start), 30*time.Millisecond, name)
 			time.Sleep(20 * time.Millisecond)
 			require.False(t, b.server.Exists("key"), name)
+			time.Sleep(2 * time.Second) // a key that was found taken would not linger for the next
 		}
 	})
 }

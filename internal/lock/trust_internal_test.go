@@ -55,6 +55,10 @@ func TestWhoseRequestsMayComeLateDoesNotTellOfOthers(t *testing.T) {
 	first.strewn = true
 	m.checkCompany(look, false)
 	requireAsked(t, m, second, "the place of the second")
+
+	second.inFlight = false
+	m.checkCompany(&op{kind: opAcquire, lock: first, join: true, repeated: true}, false)
+	requireAsked(t, m, second, "after any request that was sent twice")
 }
 
 func TestGrantIsBelievedFromAServerThatHearsUs(t *testing.T) {
