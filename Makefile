@@ -149,10 +149,10 @@ fuzz: # a target is written package:name here, as each package has its own
 			$(GO) test -run '^$$' -fuzz "^$${target#*:}$$" -fuzztime $(FUZZTIME) "$${target%:*}" || exit 1; done; done
 
 bench: redis
-	bench/earlier.sh $(EARLIER) -out . -report ../docs/performance.md -plots ../docs/performance
+	bench/earlier.sh $(EARLIER) -for 700ms -out . -report ../docs/performance.md -plots ../docs/performance
 
 bench-topologies: redis
-	bench/earlier.sh $(EARLIER) -run '^(quorum|cluster)/' -merge -out . -report ../docs/performance.md
+	bench/earlier.sh $(EARLIER) -for 700ms -run '^(quorum|cluster)/' -merge -out . -report ../docs/performance.md
 
 bench-quick: redis
 	cd bench && $(GO) run . -quick
