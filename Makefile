@@ -20,7 +20,7 @@
 # make newest   the tests of the root module with the newest go-redis
 # make soak     chaos, simulation, tests that live on chance, scripts and fuzzing in turn, for hours; FOR=8h, SERVERS=folder
 # make fuzz     fuzzes each target for a while, or some: FUZZ="FuzzKeys FuzzFlags"
-# make bench    compares with other libraries, and the commit EARLIER, in about 40 minutes; writes bench/results.*, docs/performance.md and its plots
+# make bench    compares with other libraries, and the commit EARLIER, in about 35 minutes; writes bench/results.*, docs/performance.md and its plots
 # make bench-topologies  quorums and clusters alone, in 4 minutes; the rest of those files stays
 # make bench-quick  a short form, to see that it works; writes nothing
 # make microbench   measures the hot paths, for benchstat
@@ -69,10 +69,9 @@ check: format tools chromium lint test
 format:
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not gofmt-ed: $$unformatted"; exit 1; fi
 
-# Lint looks at the code as it is built for the race detector: so what the modules depend on is compiled once, for the tests too.
-lint: format cc
+lint: format
 	for module in $(filter-out bench,$(LINTED)); do (cd $$module && $(GO) mod tidy -diff) || exit 1; done # of bench see its README
-	for module in $(LINTED); do (cd $$module && $(GO) vet -race ./... && $(GO) run -exec 'env GOFLAGS=-race' $(STATICCHECK) ./...) || exit 1; done
+	for module in $(LINTED); do (cd $$module && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./...) || exit 1; done
 	cd test && $(GO) run ./mutants -check
 
 # Debian and Ubuntu: installs what is missing. Elsewhere: says what to do.
