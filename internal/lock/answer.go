@@ -176,7 +176,7 @@ func (m *Manager) checkCompany(o *op, absent bool) {
 		if next := ln.joinedBeside(l); next != nil {
 			m.confirm(next)
 		}
-	case o.look && l.strewn: // a copy of an earlier request may have given the place back, at any time
+	case o.look && l.strewn && o.sent.Sub(ln.slot.readyAt) < shortestLook: // a late copy may have done so while nobody listened
 		if next := ln.firstJoined(func(x *Lock) bool { return !x.strewn }); next != nil {
 			m.confirm(next)
 		}
