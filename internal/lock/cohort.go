@@ -136,6 +136,10 @@ func (m *Manager) leaveCohort(l *Lock) {
 		return
 	}
 	c := l.cohort
+	if c.renews == l {
+		c.renews = nil
+		m.renewNoMore(c.lock)
+	}
 	if c.relay != nil {
 		if c.removeInOrder(l); len(c.members) == 0 {
 			delete(m.relays, c)
@@ -148,10 +152,6 @@ func (m *Manager) leaveCohort(l *Lock) {
 	c.members[len(c.members)-1] = nil
 	c.members = c.members[:len(c.members)-1]
 	l.cohortAt = -1
-	if c.renews == l {
-		c.renews = nil
-		m.renewNoMore(c.lock)
-	}
 	if len(c.members) > 0 || c.open && !c.lock.left {
 		return
 	}

@@ -135,5 +135,8 @@ func (m *Manager) heldOf(key string, l *Lock, now time.Time) *Lock {
 	if l.checkLease(now); l.state != held {
 		return nil
 	}
+	if l.left && l.cohort.relay != nil { // it was handed over to another caller
+		return nil
+	}
 	return l
 }

@@ -64,6 +64,7 @@ type Lock struct {
 	detached  bool // by Detach: gone, and the key was left as it is
 	suspected bool // it is looked now and then whether it waits for itself
 	left      bool // unlocked, and held on for others: see reentry.go
+	guest     bool // it has re-entered another lock, and never stands in a line
 	queued    bool // it has had to wait for its turn
 	behind    bool // it stands straight behind another of this manager
 	returned  bool // it has taken its place in the line again by itself

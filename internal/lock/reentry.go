@@ -28,6 +28,8 @@ func (m *Manager) reenter(l, outer *Lock) bool {
 	if !l.isShared() && outer.isShared() || outer.inRedis().isConverted() || outer.mode() == inspect.Permits || outer.hasChosenValue() {
 		return false
 	}
+	m.leaveRelay(outer) // nobody may be handed the key until the new lock is released as well
+	l.guest = true
 	base, now := outer.inRedis(), l.began
 	if base.cohort == nil {
 		base.cohort = &cohort{lock: base, open: true}

@@ -75,7 +75,7 @@ func (l *Lock) isAsking() bool {
 // isFollowed reports whether somebody here gets the lock next.
 func (l *Lock) isFollowed() bool {
 	c := l.cohort
-	return c != nil && c.relay != nil && slices.ContainsFunc(c.members, func(other *Lock) bool { return other.state == waiting })
+	return c != nil && c.relay != nil && slices.ContainsFunc(c.members, func(other *Lock) bool { return other.state == waiting && !other.guest })
 }
 
 // isFollowing reports whether the lock was taken out of the line, to be had from others here.
@@ -182,6 +182,8 @@ func (m *Manager) passOn(c *cohort, now time.Time) {
 		if !r.asking {
 			m.end(l)
 		}
+		return
+	case c.members[0].guest: // the last holder has re-entered the lock, and holds it still
 		return
 	case c.members[0].ctx.Err() != nil:
 		next := c.members[0]

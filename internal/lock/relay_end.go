@@ -64,7 +64,7 @@ func (m *Manager) dissolve(c *cohort) {
 	ln := m.lineOf(l.key)
 	before := ln.first
 	for _, x := range l.members() {
-		if x.state != waiting {
+		if x.state != waiting || x.guest {
 			continue
 		}
 		c.removeInOrder(x)

@@ -1,0 +1,93 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+)
+
+// A holder re-enters a lock that is handed over in memory. The next waiter gets the key only after both locks were
+// released, in whichever order, whether or not the inner lock needed a longer lease.
+func TestReentryInARelay(t *testing.T) {
+	for turn := range 2 {
+		for _, ttl := range []time.Duration{time.Second, time.Minute, time.Hour} {
+			for _, way := range []time.Duration{0, 100 * time.Millisecond} {
+				for first := range 2 {
+					t.Run(fmt.Sprint(turn, ttl, way, first), func(t *testing.T) {
+						inBubble(t, func(t *testing.T, b *bubble) { reenterRelay(t, b, turn, ttl, way, first) })
+					})
+				}
+			}
+		}
+	}
+}
+
+func reenterRelay(t *testing.T, b *bubble, turn int, ttl, way time.Duration, first int) {
+	waiting := b.relay(t)
+	for _, l := range waiting[:turn] {
+		serve(t, l)
+	}
+	outer, rest := waiting[turn], waiting[turn+1:]
+	require.NoError(t, outer.Wait().Err)
+	within, cancel := outer.Context(ctx)
+	defer cancel()
+	b.delay.Store(int64(way))
+	defer b.delay.Store(0)
+	inner := b.manager.Lock(within, "key", ttl, redislock.WithReentry())
+	require.NoError(t, inner.Wait().Err)
+	require.Equal(t, outer.Token(), inner.Token())
+
+	both := []*redislock.Lock{outer, inner}
+	require.NoError(t, both[first].Unlock())
+	time.Sleep(time.Second / 2)
+	synctest.Wait()
+	require.NoError(t, both[1-first].Err())
+	require.False(t, closed(rest[0].Settled()), "two callers hold the key")
+	require.NoError(t, both[1-first].Unlock())
+	for _, l := range rest {
+		serve(t, l)
+	}
+	time.Sleep(time.Second)
+	require.False(t, b.server.Exists("key"))
+}
+
+// Work that outlives its lock keeps the values of the lock's context. Once the key was handed over in memory, such a
+// call waits its turn like any other.
+func TestContextOfAFormerHolderDoesNotReenter(t *testing.T) {
+	for _, opts := range [][]redislock.LockOption{nil, {redislock.WithReentry()}} {
+		inBubble(t, func(t *testing.T, b *bubble) {
+			waiting := b.relay(t)
+			within, cancel := waiting[0].Context(ctx)
+			defer cancel()
+			require.NoError(t, waiting[0].Unlock())
+			require.NoError(t, waiting[1].Wait().Err)
+			late := b.manager.Lock(context.WithoutCancel(within), "key", time.Second, opts...)
+			synctest.Wait()
+			require.False(t, closed(late.Settled()), "it was let in, or refused: %v", late.Err())
+			for _, l := range append(waiting[1:], late) {
+				serve(t, l)
+			}
+		})
+	}
+}
+
+// Only the inner lock asked for renewals, so they end with it.
+func TestRenewalsEndWithTheLockThatReenteredARelay(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		waiting := b.relay(t)
+		within, cancel := waiting[0].Context(ctx)
+		defer cancel()
+		serve(t, b.manager.Lock(within, "key", time.Minute, redislock.WithReentry(), redislock.WithAutoRenew(time.Hour)))
+		time.Sleep(time.Minute + time.Second)
+		require.ErrorIs(t, waiting[0].Err(), redislock.ErrLost)
+		for _, l := range waiting[1:] {
+			serve(t, l)
+		}
+	})
+}
