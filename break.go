@@ -4,8 +4,10 @@ import (
 	"context"
 	"time"
 
+	"github.com/redislock/redislock/internal/clock"
 	"github.com/redislock/redislock/internal/lock"
-	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/manager"
+	"github.com/redislock/redislock/internal/witness"
 )
 
 // How a lock is taken from its holder, goes on in another process, or outlasts its release.
@@ -28,14 +30,14 @@ func (m *LockManager) Break(ctx context.Context, key, holderID string, opts ...B
 }
 
 // BreakOption configures one call of Break.
-type BreakOption = lock.BreakOption
+type BreakOption = manager.BreakOption
 
 // WithBreakGrace has the key stay taken for d after the holder was told, 0 or more, so that he can end
 // what he is doing: it is handed on as soon as he unlocks, and after d in any case. A quorum
 // refuses it, but for 0. Default: 5 s for a leader (see Lead), and none for others.
 func WithBreakGrace(d time.Duration) BreakOption {
-	return func(b *lock.Breaking) error {
-		if d < 0 || d > protocol.MaxTTL {
+	return func(b *witness.Breaking) error {
+		if d < 0 || d > clock.MaxTTL {
 			return invalid("WithBreakGrace: %v: want 0 to 100 years", d)
 		}
 		b.Grace = (d + time.Millisecond - 1).Truncate(time.Millisecond)
@@ -46,7 +48,7 @@ func WithBreakGrace(d time.Duration) BreakOption {
 // WithReason sets what the holder is told, in the message of his error: 1 to 512 bytes of printable
 // text. It is no secret. Default: nothing but who has broken the lock.
 func WithReason(reason string) BreakOption {
-	return func(b *lock.Breaking) error {
+	return func(b *witness.Breaking) error {
 		if reason == "" || len(reason) > maxReason || !isPrintable(reason) {
 			return invalid("reason %.200q: want 1 to %d bytes of printable text", reason, maxReason)
 		}
@@ -66,7 +68,7 @@ const maxReason = 512
 // Default: nobody loses his lock.
 func WithSteal(holderID string) LockOption {
 	return func(o *lock.LockOptions) error {
-		if err := lock.CheckHolder(holderID); err != nil {
+		if err := manager.CheckHolder(holderID); err != nil {
 			return err
 		}
 		o.Steals = holderID
@@ -133,7 +135,7 @@ func (m *LockManager) Resume(ctx context.Context, handle string, ttl time.Durati
 // A quorum refuses it. Default: a key is handed on as soon as its lock is released.
 func WithMinHold(d time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
-		if d <= 0 || d > protocol.MaxTTL {
+		if d <= 0 || d > clock.MaxTTL {
 			return invalid("WithMinHold: %v: want more than 0, and 100 years or less", d)
 		}
 		o.MinHold = (d + time.Millisecond - 1).Truncate(time.Millisecond)

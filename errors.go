@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/redislock/redislock/internal/fault"
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/witness"
 )
 
 // The sentinels, for errors.Is.
@@ -14,44 +16,44 @@ var (
 	// ErrNotAcquired: TryLock found the key taken, or it was not a waiter's turn
 	// within WithWaitTimeout, or a lock was granted but its lease had run out
 	// before the grant arrived.
-	ErrNotAcquired = lock.ErrNotAcquired
+	ErrNotAcquired = fault.ErrNotAcquired
 
 	// ErrNotHeld: Unlock or Extend of a lock that is not held: never acquired,
 	// released before, or lost.
-	ErrNotHeld = lock.ErrNotHeld
+	ErrNotHeld = fault.ErrNotHeld
 
 	// ErrLost: the lock was held and is no longer, without having been
 	// released: its lease ran out, or somebody removed the key.
-	ErrLost = lock.ErrLost
+	ErrLost = fault.ErrLost
 
 	// ErrReleased: Unlock was called. Lock.Err reports it after a release, Wait
 	// when the lock left the line before its turn.
-	ErrReleased = lock.ErrReleased
+	ErrReleased = fault.ErrReleased
 
 	// ErrReentrant: the context of the call is of a lock that holds this very key, as
 	// the one that Do gives its function, or of a session that does: the call would wait for
 	// its own caller. See WithReentry, and LockManager.Session for work that is to wait.
-	ErrReentrant = lock.ErrReentrant
+	ErrReentrant = fault.ErrReentrant
 
 	// ErrClosed: the manager was closed, or is being shut down.
-	ErrClosed = lock.ErrClosed
+	ErrClosed = fault.ErrClosed
 
 	// ErrQueueFull: as many callers of this manager as WithMaxQueue allows wait
 	// for the key already.
-	ErrQueueFull = lock.ErrQueueFull
+	ErrQueueFull = fault.ErrQueueFull
 
 	// ErrLimit: a Semaphore has fewer permits than are wanted, or another number of them
 	// than the caller names. The message has both.
-	ErrLimit = lock.ErrLimit
+	ErrLimit = fault.ErrLimit
 
 	// ErrInvalidArgument: an argument or an option cannot be used. The message
 	// names it. Nothing was sent.
-	ErrInvalidArgument = lock.ErrInvalidArgument
+	ErrInvalidArgument = fault.ErrInvalidArgument
 )
 
 // ErrBroken: the lock was taken away by Break or WithSteal. It is an ErrLost too. The message has
 // who has done that, and the reason that he gave.
-var ErrBroken = lock.ErrBroken
+var ErrBroken = fault.ErrBroken
 
 // Error is the type of the errors that this package returns, and of those that
 // contexts of Do and Lock.Context end with. It reads as one line.
@@ -104,8 +106,8 @@ func (e *DeadlockError) Is(target error) bool { return target == ErrDeadlock }
 // What callers are told is of the types of this package, which those below cannot name.
 func init() {
 	lock.NewError = func(call, key string, reason error) error { return &Error{call, key, reason} }
-	lock.NewHeldError = func(info inspect.Info, place int) error { return &HeldError{infoOf(info), place} }
-	lock.NewDeadlockError = func(cycle []lock.Edge) error {
+	witness.NewHeldError = func(info inspect.Info, place int) error { return &HeldError{infoOf(info), place} }
+	witness.NewDeadlockError = func(cycle []witness.Edge) error {
 		e := &DeadlockError{}
 		for _, edge := range cycle {
 			e.Cycle = append(e.Cycle, Edge{edge.Key, partyOf(edge.Holder), partyOf(edge.Waiter)})
@@ -114,4 +116,4 @@ func init() {
 	}
 }
 
-func invalid(format string, args ...any) error { return lock.Invalid(format, args...) }
+func invalid(format string, args ...any) error { return fault.Invalid(format, args...) }

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/leader"
 	"github.com/redislock/redislock/internal/lock"
 )
 
@@ -37,7 +39,7 @@ func (m *LockManager) Lead(ctx context.Context, key string, ttl time.Duration, f
 		return m.failure(lock.CallLead, key, invalid("function is nil"))
 	}
 	opts = append([]LockOption{WithAutoRenew(UntilUnlock)}, opts...)
-	return m.manager.Lead(ctx, fn, func() (*lock.Lock, any) {
+	return m.manager.Office.Lead(ctx, fn, func() (*lock.Lock, any) {
 		l := m.start(ctx, lock.CallLead, key, ttl, opts)
 		return &l.lock, l
 	})
@@ -94,7 +96,7 @@ func (e *Elector) Run(ctx context.Context) error {
 	case err != nil:
 		return err
 	case ctx.Err() != nil:
-		return m.failure(lock.CallLead, e.key, lock.ContextError(ctx, nil))
+		return m.failure(lock.CallLead, e.key, fault.OfContext(ctx, nil))
 	}
 	return m.failure(lock.CallLead, e.key, ErrClosed)
 }
@@ -144,7 +146,7 @@ type Leader struct {
 // It asks Redis once, and waits for the answer until ctx ends, and no longer than 5 s. In a
 // quorum it fails with ErrInvalidArgument, as there is no record of who leads.
 func (m *LockManager) Leader(ctx context.Context, key string) (Leader, error) {
-	leader, err := m.manager.Leader(ctx, lock.CallLeader, key)
+	leader, err := m.manager.Office.Leader(ctx, lock.CallLeader, key)
 	if err == nil && leader.ID == "" {
 		err = ErrNoLeader
 	}
@@ -166,8 +168,8 @@ func (m *LockManager) Leader(ctx context.Context, key string) (Leader, error) {
 // where that is longer or nobody leads.
 func (m *LockManager) Leaders(ctx context.Context, key string) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
-		m.manager.Leaders(ctx, key)(func(leader lock.Leader, err error) bool { return yield(leaderOf(leader), err) })
+		m.manager.Office.Leaders(ctx, key)(func(l leader.Leader, err error) bool { return yield(leaderOf(l), err) })
 	}
 }
 
-func leaderOf(l lock.Leader) Leader { return Leader{partyOf(l.Party), l.Value} }
+func leaderOf(l leader.Leader) Leader { return Leader{partyOf(l.Party), l.Value} }

@@ -38,24 +38,24 @@ func (l *Lock) Settled() <-chan struct{} { return l.in().Settled() }
 
 // Key returns the key in Redis, prefix included. A lock of several keys has none of its
 // own, nor a value or a token: see Tokens.
-func (l *Lock) Key() string { return l.in().Key() }
+func (l *Lock) Key() string { return l.in().Name() }
 
 // Value returns the owner value that Redis stores under the key while this lock
 // holds it. In a quorum it may change until then, unless it is of the caller's
 // choice.
-func (l *Lock) Value() string { return l.in().Value() }
+func (l *Lock) Value() string { return l.in().View().Value }
 
 // Token returns the fencing token: a number greater than that of every earlier
 // holder of the key. A storage that remembers the highest token it has seen and
 // refuses lower ones is safe from holders that were paused beyond their lease
 // (Kleppmann, How to do distributed locking). It is 0 before the acquisition.
-func (l *Lock) Token() int64 { return l.in().Token() }
+func (l *Lock) Token() int64 { return l.in().View().Token }
 
 // ValidUntil returns when the lease ends as far as this process knows: counted
 // on its monotonic clock from before the request was sent, less 1 % for clock
 // drift, so never later than the key expires in Redis. It moves on with every
 // confirmed extension. It is the zero time before the acquisition.
-func (l *Lock) ValidUntil() time.Time { return l.in().ValidUntil() }
+func (l *Lock) ValidUntil() time.Time { return l.in().View().ValidUntil }
 
 // Done returns a channel that is closed when the lock is no longer held, for
 // whatever reason: it was released, its lease ran out (no later than at the last

@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/manager"
 )
 
 // A LockManager acquires locks in one Redis. A process needs one of them for
@@ -17,7 +18,7 @@ import (
 // It has two goroutines that send, more only while a connection is stuck, and
 // one that listens to Redis from the first time a caller has to wait; in a
 // cluster, for each master. Close ends them all.
-type LockManager struct{ manager lock.Manager }
+type LockManager struct{ manager manager.Manager }
 
 // NewLockManager returns a manager that works through client, which it neither
 // closes nor configures: of a single Redis, 6.2 or newer, or a server compatible

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/redislock/redislock/internal/fault"
 	"github.com/redislock/redislock/internal/lock"
 )
 
@@ -57,7 +58,7 @@ func Once[T any](
 				}
 				continue
 			case <-ctx.Done():
-				return none, m.failure(lock.CallOnce, key, lock.ContextError(ctx, nil))
+				return none, m.failure(lock.CallOnce, key, fault.OfContext(ctx, nil))
 			}
 		} else if taken {
 			mine = nil // this is a call by load itself, which Do refuses

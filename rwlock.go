@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/protocol"
 )
 
 // Mode says beside whom a lock is held. The zero Mode is none: that of a nil or zero Lock.
@@ -81,7 +82,7 @@ func (m *LockManager) RDo(ctx context.Context, key string, ttl time.Duration, fn
 
 // reading has a lock held beside other readers.
 func reading(o *lock.LockOptions) error {
-	o.Share = lock.Reader
+	o.Share = protocol.Reader
 	return nil
 }
 
@@ -91,7 +92,7 @@ func with(opts []LockOption, opt LockOption) []LockOption {
 }
 
 // Mode returns how the lock is held, or is to be.
-func (l *Lock) Mode() Mode { return Mode(l.in().Mode()) }
+func (l *Lock) Mode() Mode { return Mode(l.in().View().Mode) }
 
 // Downgrade turns a writer's lock into a reader's, without anybody else having the key in
 // between: readers who stand first in the line get in with it. The lock has another fencing
@@ -101,7 +102,7 @@ func (l *Lock) Mode() Mode { return Mode(l.in().Mode()) }
 // lease ends. So the caller is to write no more, whatever it returns. It fails with
 // ErrNotHeld if the lock is not held, together with ErrLost if it was lost. A reader's lock
 // is left as it is. Of a semaphore, a quorum, and with WithValue it is refused.
-func (l *Lock) Downgrade(ctx context.Context) error { return l.in().Downgrade(ctx) }
+func (l *Lock) Downgrade(ctx context.Context) error { return l.in().Downgrade(ctx, protocol.Reader) }
 
 // TryUpgrade turns a reader's lock into a writer's, if nobody else reads: it fails with
 // ErrNotAcquired otherwise, and the lock stays a reader's. It never waits for others, as two

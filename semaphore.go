@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/manager"
 )
 
 // A Semaphore has a number of permits, which callers in all processes hold for a while. It is
@@ -48,7 +49,7 @@ func (s *Semaphore) Do(ctx context.Context, n int64, ttl time.Duration, fn func(
 }
 
 // permits has a lock stand for n permits.
-func (s *Semaphore) permits(n int64) LockOption { return lock.Permitted(n, s.limit) }
+func (s *Semaphore) permits(n int64) LockOption { return manager.Permitted(n, s.limit) }
 
 // SetLimit has the semaphore have so many permits, whatever its callers name, from now on and
 // until it is set anew; 0 has it go by what they name again. More permits let waiters in at

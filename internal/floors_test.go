@@ -26,18 +26,28 @@ var floors = []struct {
 }{
 	{"ownvalue", nil},
 	{"clock", nil},
-	{"protocol", nil},
+	{"fault", nil},
+	{"mode", nil},
+	{"protocol", []string{"clock", "mode"}},
 	{"monitor", nil},
+	{"home", []string{"monitor"}},
 	{"pipeline", []string{"monitor", "protocol"}},
 	{"pubsub", []string{"monitor", "pipeline", "protocol"}},
-	{"quorum", []string{"protocol"}},
-	{"inspect", []string{"monitor", "ownvalue", "pipeline", "protocol"}},
-	{"lock", []string{"clock", "inspect", "monitor", "ownvalue", "pipeline", "protocol", "pubsub", "quorum"}},
+	{"server", []string{"clock", "fault", "home", "pipeline", "protocol", "pubsub"}},
+	{"keyspace", []string{"fault", "home", "pipeline", "protocol", "pubsub"}},
+	{"quorum", []string{"fault", "protocol"}},
+	{"inspect", []string{"fault", "mode", "monitor", "ownvalue", "pipeline", "protocol"}},
+	{"lock", []string{"clock", "fault", "home", "mode", "ownvalue"}},
+	{"witness", []string{"fault", "inspect", "keyspace", "lock", "mode", "ownvalue", "pipeline", "protocol", "pubsub"}},
+	{"leader", []string{"fault", "home", "inspect", "lock", "mode", "ownvalue", "pipeline", "protocol", "pubsub"}},
+	{"queue", []string{"clock", "fault", "inspect", "keyspace", "lock", "mode", "ownvalue", "pipeline", "protocol", "pubsub", "server", "witness"}},
+	{"redlock", []string{"clock", "fault", "keyspace", "lock", "ownvalue", "pipeline", "protocol", "pubsub", "quorum", "server", "witness"}},
+	{"manager", []string{"fault", "inspect", "leader", "lock", "ownvalue", "pipeline", "protocol", "queue", "redlock", "witness"}},
 
 	// For tests.
 	{"redisserver", nil},
 	{"redistest", []string{"redisserver"}},
-	{"inside", []string{"", "lock"}},
+	{"inside", []string{"", "keyspace", "manager", "queue", "redlock"}},
 	{"integration", nil},
 }
 
@@ -64,20 +74,14 @@ func TestFilesThatTheDocsNameExist(t *testing.T) {
 	}
 }
 
-// The table of what to change where names files of internal/lock, unless it names another folder.
+// The architecture page names each file by its package.
 func TestFilesOfTheArchitectureAreWhereItSays(t *testing.T) {
 	page, err := os.ReadFile("../docs/architecture.md")
 	require.NoError(t, err)
-	_, table, found := strings.Cut(string(page), "where no other folder is named:")
-	require.True(t, found)
-	table, _, _ = strings.Cut(table, "\n\nBeside the library")
-	for line := range strings.Lines(table) {
-		if strings.Contains(line, "`internal/protocol`") {
-			continue
-		}
-		for _, name := range regexp.MustCompile("`([a-z_]+\\.go)`").FindAllStringSubmatch(line, -1) {
-			require.FileExists(t, "lock/"+name[1])
-		}
+	names := regexp.MustCompile("`([a-z_/]+\\.go)`").FindAllStringSubmatch(string(page), -1)
+	require.NotEmpty(t, names)
+	for _, name := range names {
+		require.FileExists(t, name[1])
 	}
 }
 
@@ -133,11 +137,12 @@ func TestPackagesKeepToTheirFloors(t *testing.T) {
 }
 
 // What services are built of has no server and no tests in it, and their tests get no more
-// of others' packages by redislocktest than the server in memory.
+// of others' packages by redislocktest than the server in memory. The states of a lock know no Redis.
 func TestUsersBuildNoMoreThanTheyNeed(t *testing.T) {
 	for name, unwanted := range map[string][]string{
 		module:                    {"testing", "github.com/alicebob/miniredis/v2", "github.com/stretchr/testify"},
 		module + "/fence":         {"testing", "github.com/alicebob/miniredis/v2", "github.com/stretchr/testify"},
+		module + "/internal/lock": {"github.com/redis/go-redis/v9", module + "/internal/protocol"},
 		module + "/redislocktest": {"github.com/stretchr/testify"},
 	} {
 		cmd := exec.Command("go", "list", "-deps", name)

@@ -63,3 +63,6 @@ func (c *Server) Local(t time.Duration) time.Time {
 	d := t - c.server
 	return c.sent.Add(d - skew(d))
 }
+
+// MaxTTL keeps every sum of a time and a TTL far from overflow.
+const MaxTTL = 100 * 365 * 24 * time.Hour

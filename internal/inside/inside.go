@@ -6,47 +6,56 @@ import (
 	"reflect"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/keyspace"
+	"github.com/redislock/redislock/internal/manager"
+	"github.com/redislock/redislock/internal/queue"
+	"github.com/redislock/redislock/internal/redlock"
 )
 
 // A Manager is what a redislock.LockManager is made of.
-type Manager struct{ of *lock.Manager }
+type Manager struct{ of *manager.Manager }
+
+// keeper is what both keepers show.
+type keeper interface {
+	Idle() bool
+	Remembered() int
+}
 
 // Of returns the inside of a manager.
 func Of(m *redislock.LockManager) Manager {
-	return Manager{(*lock.Manager)(reflect.ValueOf(m).Elem().FieldByName("manager").Addr().UnsafePointer())}
+	return Manager{(*manager.Manager)(reflect.ValueOf(m).Elem().FieldByName("manager").Addr().UnsafePointer())}
 }
 
 // ID is what names the manager in queues and channels.
-func (m Manager) ID() string { return m.of.ID() }
+func (m Manager) ID() string { return m.of.ID }
 
 // Idle tells whether the manager keeps nothing in memory for any lock.
-func (m Manager) Idle() bool { return m.of.Idle() }
+func (m Manager) Idle() bool { return m.of.Keeper().(keeper).Idle() }
 
 // Remembered returns how many locks the manager can find by their names.
-func (m Manager) Remembered() int { return m.of.Remembered() }
+func (m Manager) Remembered() int { return m.of.Keeper().(keeper).Remembered() }
 
 // HasHeard tells whether an event of the key that frees nothing has come, and no
 // look at the key is under way.
-func (m Manager) HasHeard(key string) bool { return m.of.HasHeard(key) }
+func (m Manager) HasHeard(key string) bool { return m.of.Keeper().(*queue.Keeper).HasHeard(key) }
 
 // Watches tells whether the manager is subscribed to the events of a key.
-func (m Manager) Watches(key string) bool { return m.of.Watches(key) }
+func (m Manager) Watches(key string) bool { return m.of.Keeper().(*queue.Keeper).Watches(key) }
 
 // Hears returns from how many nodes of a quorum events of the key arrive.
-func (m Manager) Hears(key string) int { return m.of.Hears(key) }
+func (m Manager) Hears(key string) int { return m.of.Keeper().(*redlock.Keeper).Hears(key) }
 
 // Listens tells whether the manager takes itself to hear of grants of the key.
-func (m Manager) Listens(key string) bool { return m.of.Listens(key) }
+func (m Manager) Listens(key string) bool { return m.of.Keeper().(*queue.Keeper).Listens(key) }
 
 // Surveys tells whether the manager looks for the servers that its slots are at.
-func (m Manager) Surveys() bool { return m.of.Surveys() }
+func (m Manager) Surveys() bool { return m.of.Keeper().(*queue.Keeper).Surveys() }
 
 // LookAt has the line of a key looked after now.
-func (m Manager) LookAt(key string) { m.of.LookAt(key) }
+func (m Manager) LookAt(key string) { m.of.Keeper().(*queue.Keeper).LookAt(key) }
 
 // MissingFlags returns what has to be added to notify-keyspace-events.
-func MissingFlags(have string) string { return lock.MissingFlags(have) }
+func MissingFlags(have string) string { return keyspace.MissingFlags(have) }
 
 // NoiseLimit returns after how many events that free nothing a key is no longer watched.
-func NoiseLimit() int { return lock.NoiseLimit }
+func NoiseLimit() int { return queue.NoiseLimit }

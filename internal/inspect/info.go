@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/redislock/redislock/internal/mode"
 )
 
 // Info is that of the public package, which says what it has.
 type Info struct {
 	Key      string
-	Mode     Mode
+	Mode     mode.Mode
 	Free     bool
 	Holders  []Party
 	Queue    []Party
@@ -25,7 +27,7 @@ type Party struct {
 	Host    string
 	PID     int
 	Note    map[string]string
-	Mode    Mode
+	Mode    mode.Mode
 	Weight  int64
 	Since   time.Time
 	Left    time.Duration
@@ -41,12 +43,3 @@ const MaxParties = 100
 func NameOf(owner, host string, pid int) string {
 	return strings.TrimPrefix(owner, fmt.Sprintf("%s/%d/", host, pid))
 }
-
-// Mode is that of the public package, which says what each means.
-type Mode uint8
-
-const (
-	Exclusive Mode = iota + 1
-	Shared
-	Permits
-)

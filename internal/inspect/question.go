@@ -7,12 +7,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/mode"
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
 )
-
-// errOpen is that of a server which has not answered yet.
-var errOpen = errors.New("no answer from Redis")
 
 // A question is how things stand with a key. It is put to all servers that have it, and has its
 // answer as soon as they agree. Guarded by the monitor.
@@ -22,7 +21,7 @@ type question struct {
 	queue    bool // whether those who wait are to be named
 	errands  []*Errand
 	answers  []protocol.Standing // by server
-	errs     []error             // likewise; errOpen: not answered yet
+	errs     []error             // likewise; fault.ErrNoAnswer: not answered yet
 	answered bool
 	tell     []func(Info, error)              // who has asked
 	raw      []func(protocol.Standing, error) // who wants to know it as Redis says it
@@ -57,7 +56,7 @@ func (d *Desk) questionOf(key string, queue bool) *question {
 	runners := d.Runners()
 	q := &question{
 		desk: d, key: key, queue: queue,
-		answers: make([]protocol.Standing, len(runners)), errs: slices.Repeat([]error{errOpen}, len(runners)),
+		answers: make([]protocol.Standing, len(runners)), errs: slices.Repeat([]error{fault.ErrNoAnswer}, len(runners)),
 	}
 	if d.questions == nil {
 		d.questions = make(map[questionKey]*question)
@@ -98,7 +97,7 @@ func (q *question) count() {
 	}
 	open := 0
 	for _, err := range q.errs {
-		if err == errOpen { //nolint:errorlint // it stands for no answer yet
+		if err == fault.ErrNoAnswer { //nolint:errorlint // it stands for no answer yet
 			open++
 		}
 	}
@@ -198,16 +197,7 @@ func (q *question) undecided(answered int) error {
 		}
 		reasons = append(reasons, fmt.Errorf("node %d of %d: %w", i+1, len(q.errs), err))
 	}
-	return joined(reasons)
-}
-
-// joined returns one error with several reasons, in one line.
-func joined(reasons []error) error {
-	err := reasons[0]
-	for _, reason := range reasons[1:] {
-		err = fmt.Errorf("%w: %w", err, reason)
-	}
-	return err
+	return fault.Causes(reasons...)
 }
 
 // InfoOf puts what Redis has said into words for people.
@@ -216,9 +206,9 @@ func (d *Desk) InfoOf(key string, s protocol.Standing) Info {
 	switch {
 	case s.IsResting(): // see WithMinHold and WithBreakGrace
 	case s.Held && s.IsShared():
-		info.Mode, info.Limit = Shared, s.Limit
+		info.Mode, info.Limit = mode.Shared, s.Limit
 		if s.OfPermits() {
-			info.Mode = Permits
+			info.Mode = mode.Permits
 		}
 		for _, x := range s.Sharers {
 			if protocol.IsBroken(x.Value) {
@@ -239,8 +229,8 @@ func (d *Desk) InfoOf(key string, s protocol.Standing) Info {
 		info.Mode, info.Holders = p.Mode, []Party{p}
 	}
 	for _, w := range s.Queue {
-		mode, weight := w.Kinds()
-		p := Party{ID: ownvalue.ID(w.Value), Mode: Mode(mode), Weight: weight, Since: time.UnixMicro(w.Score)}
+		how, weight := w.Kinds()
+		p := Party{ID: ownvalue.ID(w.Value), Mode: mode.Mode(how), Weight: weight, Since: time.UnixMicro(w.Score)}
 		d.Name(&p, w.Manager)
 		info.Queue = append(info.Queue, p)
 	}
@@ -249,7 +239,7 @@ func (d *Desk) InfoOf(key string, s protocol.Standing) Info {
 
 // holder returns who holds a key that has the value.
 func (d *Desk) holder(value string, left time.Duration) Party {
-	p := Party{ID: ownvalue.ID(value), Mode: Exclusive, Weight: 1, Left: left}
+	p := Party{ID: ownvalue.ID(value), Mode: mode.Exclusive, Weight: 1, Left: left}
 	id, _, ok := ownvalue.Parse(value)
 	p.Foreign = !ok
 	if ok {

@@ -2,140 +2,113 @@ package lock
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/redislock/redislock/internal/fault"
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
 // How a call becomes a lock that waits, and how it stops to.
 
 // Start puts a new lock on its way: verb is the call of the public package that it comes with, and l is empty.
-func (m *Manager) Start(ctx context.Context, l *Lock, verb, name string, ttl time.Duration, opts []LockOption) {
-	m.prepare(ctx, l, verb, m.opts.Prefix+name, ttl)
+func (m *Book) Start(ctx context.Context, l *Lock, verb, name string, ttl time.Duration, opts []LockOption) {
+	m.prepare(ctx, l, verb, m.Opts.Prefix+name, ttl)
 	var around *holding
 	var err error
-	l.options, err = m.Parse(ctx, verb, name, ttl, opts)
-	class := m.opts.classOf(l.key, err)
+	l.Options, err = m.Parse(ctx, verb, name, ttl, opts)
+	class := m.Opts.classOf(l.Key, err)
 	if err == nil && ctx.Err() != nil {
-		err = ContextError(ctx, nil)
+		err = fault.OfContext(ctx, nil)
 	}
 	var secret ownvalue.Secret
-	if l.options.Value == "" && err == nil {
+	if l.Options.Value == "" && err == nil {
 		secret, err = ownvalue.Draw(ctx)
 	}
 	if err == nil {
 		around = holdingOf(ctx)
 		l.session = m.sessionIn(around)
 	}
-	l.ttl = max(l.ttl, l.options.MinHold)
-	l.value = l.options.Value
+	l.TTL = max(l.TTL, l.Options.MinHold)
+	l.Value = l.Options.Value
 
-	m.mu.Lock()
-	defer m.exit()
+	m.Mu.Lock()
+	defer m.Exit()
 	l.tally = m.tallyOf(class)
 	m.begin(ctx, l, secret, around, err)
 }
 
 // prepare has an empty lock begin.
-func (m *Manager) prepare(ctx context.Context, l *Lock, verb, key string, ttl time.Duration) {
-	l.manager, l.verb, l.key, l.ctx = m, verb, key, ctx
-	l.ttl, l.options = ttl.Truncate(time.Millisecond), &noOptions
-	l.began = time.Now()
-	l.try, l.heapAt = tries(verb), -1
+func (m *Book) prepare(ctx context.Context, l *Lock, verb, key string, ttl time.Duration) {
+	l.book, l.verb, l.Key, l.ctx = m, verb, key, ctx
+	l.TTL, l.Options = ttl.Truncate(time.Millisecond), &noOptions
+	l.caller = l
+	l.Began = time.Now()
+	l.Try, l.heapAt = tries(verb), -1
 }
 
 // begin puts a new lock on its way, or fails it: for err, or for what admit says. The
-// caller holds m.mu.
-func (m *Manager) begin(ctx context.Context, l *Lock, secret ownvalue.Secret, around *holding, err error) {
-	if err == nil && l.options.Reenters {
-		if outer := m.reentrant(l.key, around, l.began); outer != nil && m.reenter(l, outer) {
+// caller holds the mutex.
+func (m *Book) begin(ctx context.Context, l *Lock, secret ownvalue.Secret, around *holding, err error) {
+	if err == nil && l.Options.Reenters {
+		if outer := m.reentrant(l.Key, around, l.Began); outer != nil && l.reenter(outer) {
 			return
 		}
 	}
 	if err == nil {
-		err = m.admit(l, secret, around)
+		err = l.admit(secret, around)
 	}
 	if err != nil {
-		l.state = gone
+		l.state = Gone
 		l.setReason(err)
-		m.reportFailed(l, l.began, true)
+		l.reportFailed(l.Began, true)
 		l.outcome.tell(Result{Err: l.why()})
 		return
 	}
-	if l.try {
-		m.unlocking.try(m, l, l.began)
+	if l.Try {
+		m.unlocking.try(m, &l.Tenure, l.Began)
 	}
 	l.heed(ctx)
 	if l.session != nil {
-		m.suspect(l)
+		l.suspect()
 		l.session.add(l)
 	}
-	m.keeper.enter(l)
-}
-
-// isFull tells whether as many wait for the key as may.
-func (m *Manager) isFull(key string) bool {
-	ln := m.slotOf(key).lines[key]
-	if ln == nil {
-		return false
-	}
-	queued := ln.length
-	if m.keeper.mayBeFree(ln) {
-		queued-- // the first may well get it
-	}
-	return queued >= m.opts.MaxQueue
+	l.Agent.Enter()
 }
 
 // admit gives the lock its place in the line here, and its owner value, unless it may not
 // have one. around is what its context says of other locks.
-func (m *Manager) admit(l *Lock, secret ownvalue.Secret, around *holding) error {
-	if m.stopping {
-		return ErrClosed
+func (l *Lock) admit(secret ownvalue.Secret, around *holding) error {
+	m := l.book
+	if m.Stopping {
+		return fault.ErrClosed
 	}
-	if m.ended != nil {
-		return m.ended
+	if m.Ended != nil {
+		return m.Ended
 	}
-	if around != nil && m.reentrant(l.key, around, l.began) != nil {
-		if l.try {
-			return causes(ErrNotAcquired, ErrReentrant)
+	if around != nil && m.reentrant(l.Key, around, l.Began) != nil {
+		if l.Try {
+			return fault.Causes(fault.ErrNotAcquired, fault.ErrReentrant)
 		}
-		return ErrReentrant
+		return fault.ErrReentrant
 	}
-	if m.opts.MaxQueue > 0 && !l.try && m.isFull(l.key) {
-		return ErrQueueFull
+	m.number(&l.Tenure)
+	if err := m.keeper.Admit(&l.Tenure, secret); err != nil {
+		return err
 	}
-	if l.options.Value != "" {
-		name := [2]string{l.key, l.value}
-		if other := m.named[name]; other != nil {
-			other.checkLease(l.began)
-		}
-		if other := m.named[name]; other != nil && other.state != lost && !m.keeper.succeed(l, other) {
-			return Invalid("owner value is in use by another lock on this key")
-		}
+	if !l.Try {
+		l.Line.Push(&l.Tenure)
 	}
-	m.number(l)
-	l.line = m.lineOf(l.key)
-	if !l.hasChosenValue() {
-		secret.Lingers = l.options.Linger > 0 && m.terms.grants && l.line.seemsFree(l.began)
-		l.value = secret.Value(m.id, l.seq)
-	}
-	l.valueArg = l.value
-	if l.hasChosenValue() || m.terms.named {
-		m.named[[2]string{l.key, l.value}] = l
-	}
-	if !l.try {
-		l.line.push(l)
-	}
-	m.reportWaiting(l)
+	l.reportWaiting()
 	return nil
 }
 
 // heed has the wait end with ctx, or after WithWaitTimeout, until heedNoMore is called.
 func (l *Lock) heed(ctx context.Context) {
-	l.manager.joinVigil(ctx, l)
-	if l.options.Wait > 0 {
-		timer := time.AfterFunc(l.options.Wait, l.waitedEnough)
+	l.book.joinVigil(ctx, l)
+	if l.Options.Wait > 0 {
+		timer := time.AfterFunc(l.Options.Wait, l.waitedEnough)
 		l.untilServed(func() { timer.Stop() })
 	}
 }
@@ -151,7 +124,7 @@ func (l *Lock) untilServed(f func()) {
 }
 
 func (l *Lock) heedNoMore() {
-	l.manager.leaveVigil(l)
+	l.leaveVigil()
 	if served := l.extras().served; served != nil {
 		l.extra.served = nil
 		served()
@@ -159,17 +132,39 @@ func (l *Lock) heedNoMore() {
 }
 
 func (l *Lock) waitedEnough() {
-	m := l.manager
-	m.mu.Lock()
-	defer m.exit()
-	if l.state != waiting {
+	m := l.book
+	m.Mu.Lock()
+	defer m.Exit()
+	if l.state != Waiting {
 		return
 	}
-	reasons := []error{ErrNotAcquired, fmt.Errorf("its turn did not come within %v", l.options.Wait)}
-	if asked := l.inRedis(); asked.extras().failure != nil {
-		reasons = append(reasons, asked.extras().failure)
-	} else if asked.inFlight && !asked.waits() && l.line.contended.IsZero() {
-		reasons = append(reasons, errNoAnswer) // nobody has said that the key is taken
+	reasons := []error{fault.ErrNotAcquired, fmt.Errorf("its turn did not come within %v", l.Options.Wait)}
+	if asked := l.InRedis(); asked.Failure() != nil {
+		reasons = append(reasons, asked.Failure())
+	} else if p := asked.Agent.Progress(); p.Asking && !p.Waits && l.Line.Contended.IsZero() {
+		reasons = append(reasons, fault.ErrNoAnswer) // nobody has said that the key is taken
 	}
-	m.miss(l, causes(reasons...))
+	l.miss(fault.Causes(reasons...))
+}
+
+// miss has a lock give up because its context or its time to wait has ended, and its turn has not
+// come. If the key is known to be taken, it is told who has it.
+func (l *Lock) miss(reason error) {
+	m := l.book
+	switch ln := l.Line; {
+	case l.extras().refusal != nil: // it was about to be told why it fails
+		l.Abandon(l.extras().refusal)
+	case l.Try, ln.Contended.IsZero() && ln.Holder == nil:
+		l.Abandon(reason)
+	default:
+		m.witness.Refuse(&l.Tenure, reason)
+	}
+}
+
+// IsRefused tells a TryLock that has found the key taken, and has failed for nothing else. The caller does not hold the mutex.
+func (l *Lock) IsRefused() bool {
+	l.book.Mu.Lock()
+	defer l.book.Mu.Unlock()
+	refusal := l.extras().refusal
+	return refusal != nil && l.reason == refusal && errors.Is(l.reason, fault.ErrNotAcquired) //nolint:errorlint // it is that very one
 }

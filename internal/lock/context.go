@@ -2,7 +2,11 @@ package lock
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
+
+	"github.com/redislock/redislock/internal/fault"
 )
 
 type contextKey struct{}
@@ -44,9 +48,9 @@ func (l *Lock) Context(parent context.Context, face any) (ctx context.Context, c
 		end(noLock())
 		return ctx, func() {}
 	}
-	m := l.manager
-	m.mu.Lock()
-	defer m.exit()
+	m := l.book
+	m.Mu.Lock()
+	defer m.Exit()
 	if l.session == nil {
 		l.session = m.sessionIn(h.outer)
 	}
@@ -55,17 +59,17 @@ func (l *Lock) Context(parent context.Context, face any) (ctx context.Context, c
 		l.session = &h.own
 	}
 	h.session = l.session
-	l.checkLease(time.Now())
-	if l.ended() {
+	l.CheckLease(time.Now())
+	if l.HasEnded() {
 		end(l.why())
 		return ctx, func() {}
 	}
 	w := &watcher{lock: l, end: end}
 	w.add()
 	return ctx, func() {
-		m.mu.Lock()
+		m.Mu.Lock()
 		w.remove()
-		m.mu.Unlock()
+		m.Mu.Unlock()
 		end(nil)
 	}
 }
@@ -103,8 +107,8 @@ func (w *watcher) remove() {
 
 // reentrant returns the lock of this very key that a context is of, in h, or that the session
 // holds which was begun with it: whoever waits for the key with that context waits for himself.
-// The caller holds m.mu.
-func (m *Manager) reentrant(key string, h *holding, now time.Time) *Lock {
+// The caller holds the mutex.
+func (m *Book) reentrant(key string, h *holding, now time.Time) *Lock {
 	for ; h != nil; h = h.outer {
 		if l := m.heldOf(key, h.lock, now); l != nil {
 			return l
@@ -125,18 +129,50 @@ func (m *Manager) reentrant(key string, h *holding, now time.Time) *Lock {
 }
 
 // heldOf returns the lock that l has on a key, if it is held.
-func (m *Manager) heldOf(key string, l *Lock, now time.Time) *Lock {
-	if l.isNone() || l.manager != m {
+func (m *Book) heldOf(key string, l *Lock, now time.Time) *Lock {
+	if l.isNone() || l.book != m {
 		return nil
 	}
 	if l = l.of(key); l == nil {
 		return nil
 	}
-	if l.checkLease(now); l.state != held {
+	if l.CheckLease(now); l.state != Held {
 		return nil
 	}
-	if l.left && l.cohort.relay != nil { // it was handed over to another caller
+	if l.left && l.Cohort.Relay != nil { // it was handed over to another caller
 		return nil
 	}
 	return l
+}
+
+// Run runs fn while the lock is held, and releases it. face is what callers have of the lock.
+func (l *Lock) Run(face any, fn func(ctx context.Context) error) (err error) {
+	defer func() {
+		if released := l.Relinquish(context.Background()); released != nil {
+			err = l.doneWith(err, released)
+		}
+	}()
+	ctx, cancel := l.Context(l.ctx, face)
+	defer cancel()
+	return fn(ctx)
+}
+
+// doneWith returns the error of Do: what fn returned, and what came of the release,
+// each said once.
+func (l *Lock) doneWith(err, released error) error {
+	reason := fmt.Errorf("release failed: %w", released)
+	switch lost := l.Err(); {
+	case errors.Is(err, lost):
+		return err // it tells of the loss already
+	case errors.Is(lost, fault.ErrLost):
+		reason = l.reason
+	case errors.Is(released, fault.ErrLost):
+		reason = fault.Causes(fault.ErrLost, fault.ErrTakenAway) // which only the release has found
+	case errors.Is(released, fault.ErrNotHeld):
+		return err // fn has released it
+	}
+	if err != nil {
+		reason = fmt.Errorf("%w; the function returned: %w", reason, err)
+	}
+	return NewError(l.verb, l.Key, reason)
 }

@@ -1,27 +1,26 @@
-// Package lock has locks: how they are acquired, kept, passed on and lost, on one server, a cluster or a quorum. The public
-// package says what they promise, and is no more than their face.
+// Package lock has the states of a lock and the calls that move them on. It knows no Redis: it asks a [Keeper].
 //
-// # The states of a lock
+// # States
 //
-// A [Lock] waits, is held, and is released or lost; lock.go has the table, and transitions.go one function for each way from a
-// state to the next. Beside them only cohorts and locks of several keys move on by themselves: letInOne in cohort.go, and several.go.
+// A [Lock] is what a caller has: a result, a context, channels. A [Tenure] is what the servers have: an owner value, a
+// fencing token and a lease. As a rule there is one of each. Readers that came together, a re-entry and a local
+// handover are several locks on one tenure (a [Cohort]); a lock of several keys has a tenure for each; and a tenure
+// that is only cleaned up has no lock.
 //
-// # One mutex
-//
-// All that a [Manager] knows is guarded by its mutex. Nothing is sent, and nobody else's code is called, while it is held: that is
-// put off until exit. So what comes at the same moment, such as a grant, a cancellation and a release, has an order.
+// A tenure waits, is held, may be lost, is leaving, and is gone. [State] has the table, and transitions.go one function
+// for each transition. Beside them only LetInOne moves the member of a cohort on, and several.go and gather.go a lock
+// of several keys. No other package can set the state.
 //
 // # Invariants
 //
-//   - Whatever may have been left in Redis is some lock's, until it is known to be gone: an answer that was lost, a request that is
-//     still under way. A lock is forgotten only after that.
-//   - A request may be carried out twice, late, or not at all. What follows from an answer is right in each of these cases.
-//   - No message is counted on. Each line with waiters is looked after by the clock as well.
-//   - A caller is told of the end of a lease before the key can be another's.
+//   - All state is guarded by one mutex, so a grant, a cancellation and a release that coincide have an order. The
+//     methods of Lock that the public package calls take it themselves; the methods of Tenure expect it held.
+//   - A caller is told the outcome of its call exactly once.
+//   - A caller is told of the end of a lease before the key can be another's, whatever the keeper does.
+//   - Every wait that ends without the lock is cleaned up after: see [Agent].
 //
 // # Failures
 //
-// What a server answers, refuses or leaves unanswered is told apart in one place: see protocol.Classify. Requests go out again as
-// long as they may help somebody (again.go); over another connection if one has gone silent (rescue.go); and what came too late is
-// undone.
+// A keeper may never answer. TryLock, Extend and Unlock have bounds of their own for that, and Lock ends with its
+// context.
 package lock

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/redislock/redislock/internal/inspect"
+	"github.com/redislock/redislock/internal/mode"
 )
 
 // Event is that of the public package, which says what it has.
@@ -12,7 +12,7 @@ type Event struct {
 	Kind       EventKind
 	Key        string
 	Class      string
-	Mode       inspect.Mode
+	Mode       mode.Mode
 	ID         string
 	Wait       time.Duration
 	Queued     bool

@@ -17,7 +17,7 @@ func (l *Lock) Format(f fmt.State, _ rune) {
 		return
 	}
 	id, state := l.shown()
-	fmt.Fprintf(f, "redislock.Lock(%q, id %s, %s)", l.key, id, state)
+	fmt.Fprintf(f, "redislock.Lock(%q, id %s, %s)", l.Key, id, state)
 }
 
 // LogValue has slog write the key, the id and the state of the lock.
@@ -26,30 +26,23 @@ func (l *Lock) LogValue() slog.Value {
 		return slog.StringValue("none")
 	}
 	id, state := l.shown()
-	return slog.GroupValue(slog.String("key", l.key), slog.String("id", id), slog.String("state", state))
+	return slog.GroupValue(slog.String("key", l.Key), slog.String("id", id), slog.String("state", state))
 }
 
 func (l *Lock) shown() (id, state string) {
-	l.manager.mu.Lock()
-	defer l.manager.mu.Unlock()
+	l.book.Mu.Lock()
+	defer l.book.Mu.Unlock()
 	state = "not held"
 	switch l.state {
-	case waiting:
+	case Waiting:
 		state = "waiting"
-	case held:
+	case Held:
 		state = "held"
-	case lost:
+	case Lost:
 		state = "lost"
 	}
-	if l.value == "" {
+	if l.Value == "" {
 		return "none", state // it was refused from the start
 	}
-	return ownvalue.ID(l.value), state
-}
-
-// Owner returns by what name people know the manager.
-func (m *Manager) Owner() string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.desk.Identity().Owner
+	return ownvalue.ID(l.Value), state
 }

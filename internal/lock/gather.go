@@ -7,8 +7,9 @@ import (
 	"math"
 	"time"
 
+	"github.com/redislock/redislock/internal/clock"
+	"github.com/redislock/redislock/internal/fault"
 	"github.com/redislock/redislock/internal/ownvalue"
-	"github.com/redislock/redislock/internal/protocol"
 )
 
 // A bundle is what a Lock of several keys has beside others: a lock for each key. These
@@ -59,32 +60,33 @@ func (b *bundle) whyEnded(caller context.Context, last error) error {
 	own, ok := context.Cause(b.ctx).(ending)
 	switch {
 	case !ok:
-		return ContextError(caller, last)
+		return fault.OfContext(caller, last)
 	case last != nil:
-		return causes(own.error, last)
+		return fault.Causes(own.error, last)
 	}
 	return own.error
 }
 
 // gather gets all keys or none, and has Wait tell which. It ends with the wait, and is
 // joined by Close.
-func (m *Manager) gather(l *Lock) {
-	defer m.listening.Done()
+func (l *Lock) gather() {
+	m := l.book
+	defer m.Running.Done()
 	b := l.bundle
 	defer b.cancel(nil)
-	if d := l.options.Wait; d > 0 {
+	if d := l.Options.Wait; d > 0 {
 		defer time.AfterFunc(d, func() {
-			b.end(causes(ErrNotAcquired, fmt.Errorf("its turn did not come within %v", d)))
+			b.end(fault.Causes(fault.ErrNotAcquired, fmt.Errorf("its turn did not come within %v", d)))
 		}).Stop()
 	}
 
-	n, reason := m.takeAll(l)
+	n, reason := l.takeAll()
 	if reason == nil {
 		return
 	}
 	within, cancel := context.WithTimeout(context.Background(), releaseWithin)
 	defer cancel()
-	m.mu.Lock()
+	m.Mu.Lock()
 	if b.ctx.Err() != nil {
 		var last error
 		if n < len(b.locks) {
@@ -93,24 +95,24 @@ func (m *Manager) gather(l *Lock) {
 		reason = b.whyEnded(l.ctx, last)
 	}
 	released := m.releaseAll(b.locks)
-	m.exitUnlock(within, releaseWithin)
+	m.ExitAndSend(within, releaseWithin)
 	_ = m.awaitReleases(within, released) // the log tells, and the manager goes on
 
-	m.mu.Lock()
-	defer m.exit()
-	if l.state == waiting { // else Unlock was called
-		l.key = b.keys[n]
+	m.Mu.Lock()
+	defer m.Exit()
+	if l.state == Waiting { // else Unlock was called
+		l.Key = b.keys[n]
 		l.fail(reason)
 	}
 }
 
 // takeAll returns once all keys are held, or why not, and which is missing. The caller does
-// not hold m.mu.
-func (m *Manager) takeAll(l *Lock) (missing int, reason error) {
+// not hold the mutex.
+func (l *Lock) takeAll() (missing int, reason error) {
 	var loss error
 	had := 0
 	for losses := 0; losses <= maxLosses; {
-		missing, reason = m.askAll(l)
+		missing, reason = l.askAll()
 		if reason == nil {
 			return missing, nil
 		}
@@ -119,7 +121,7 @@ func (m *Manager) takeAll(l *Lock) (missing int, reason error) {
 			loss = reason
 		}
 		had = missing + 1
-		lost, err := m.waitFor(l, missing)
+		lost, err := l.waitFor(missing)
 		if err != nil {
 			return missing, err
 		}
@@ -130,29 +132,30 @@ func (m *Manager) takeAll(l *Lock) (missing int, reason error) {
 		}
 	}
 	// Nothing was lost that the caller had: he is not to find ErrLost.
-	return missing, causes(ErrNotAcquired, fmt.Errorf("%d times a key was lost while others were waited for, lastly: %v", maxLosses+1, loss))
+	return missing, fault.Causes(fault.ErrNotAcquired, fmt.Errorf("%d times a key was lost while others were waited for, lastly: %v", maxLosses+1, loss))
 }
 
 // askAll asks for all keys together, and makes l held if every one says yes. Else it returns which
-// is the first that does not, and why. The caller does not hold m.mu.
-func (m *Manager) askAll(l *Lock) (n int, reason error) {
+// is the first that does not, and why. The caller does not hold the mutex.
+func (l *Lock) askAll() (n int, reason error) {
+	m := l.book
 	b := l.bundle
 	secrets, err := drawSecrets(b.ctx, len(b.keys))
 	if err != nil {
 		return 0, err
 	}
-	m.mu.Lock()
+	m.Mu.Lock()
 	if b.ctx.Err() != nil {
-		m.exit()
+		m.Exit()
 		return b.last(), b.ctx.Err()
 	}
 	held := b.held(time.Now())
 	m.keep(b, held)
-	answers := m.extendAll(b.locks, l.ttl)
+	answers := m.extendAll(b.locks, l.TTL)
 	for i, key := range b.keys[held:] {
-		m.join(l, key, true, secrets[i])
+		l.addPart(key, true, secrets[i])
 	}
-	m.exit()
+	m.Exit()
 
 	for ; n < len(b.keys); n++ {
 		if n < held {
@@ -164,41 +167,42 @@ func (m *Manager) askAll(l *Lock) (n int, reason error) {
 			return n, err
 		}
 	}
-	m.mu.Lock()
-	defer m.exit()
-	return m.holdAll(l)
+	m.Mu.Lock()
+	defer m.Exit()
+	return l.holdAll()
 }
 
 // waitFor gives back the locks from the n-th on, and waits until the n-th key is held, or
-// until one of those before it is lost, and why. The caller does not hold m.mu.
-func (m *Manager) waitFor(l *Lock, n int) (lost, reason error) {
+// until one of those before it is lost, and why. The caller does not hold the mutex.
+func (l *Lock) waitFor(n int) (lost, reason error) {
+	m := l.book
 	b := l.bundle
 	secrets, err := drawSecrets(b.ctx, 1)
 	if err != nil {
 		return nil, err
 	}
-	m.mu.Lock()
+	m.Mu.Lock()
 	if b.ctx.Err() != nil {
-		m.exit()
+		m.Exit()
 		return nil, b.ctx.Err()
 	}
-	if tried := b.locks[n]; tried.unreached && tried.token == 0 && tried.state != held {
-		m.exit()
+	if tried := b.locks[n]; tried.unreached && tried.Token == 0 && tried.state != Held {
+		m.Exit()
 		return nil, tried.reason // to connect once more would take longer than a call may
 	}
 	m.keep(b, n)
-	next := m.join(l, b.keys[n], false, secrets[0])
-	m.exit()
+	next := l.addPart(b.keys[n], false, secrets[0])
+	m.Exit()
 	for {
 		select {
 		case <-next.Settled():
 			return nil, errors.Unwrap(next.Wait().Err)
 		case <-b.lost:
-			m.mu.Lock()
+			m.Mu.Lock()
 			if held := b.held(time.Now()); held < n {
 				lost = b.locks[held].reason
 			}
-			m.exit()
+			m.Exit()
 			if lost != nil {
 				return lost, nil
 			}
@@ -206,7 +210,7 @@ func (m *Manager) waitFor(l *Lock, n int) (lost, reason error) {
 	}
 }
 
-// drawSecrets makes the secrets of n locks. It is called without m.mu.
+// drawSecrets makes the secrets of n locks. It is called without the mutex.
 func drawSecrets(ctx context.Context, n int) ([]ownvalue.Secret, error) {
 	secrets := make([]ownvalue.Secret, n)
 	for i := range secrets {
@@ -218,16 +222,17 @@ func drawSecrets(ctx context.Context, n int) ([]ownvalue.Secret, error) {
 	return secrets, nil
 }
 
-// join puts the lock of the next key on its way, which is renewed until all are held.
-func (m *Manager) join(l *Lock, key string, try bool, secret ownvalue.Secret) *Lock {
+// addPart puts the lock of the next key on its way, which is renewed until all are held.
+func (l *Lock) addPart(key string, try bool, secret ownvalue.Secret) *Lock {
+	m := l.book
 	b := l.bundle
 	p := new(Lock)
-	m.prepare(b.ctx, p, l.verb, key, l.ttl)
+	m.prepare(b.ctx, p, l.verb, key, l.TTL)
 	p.tally = m.tallyOf(b.classes[key])
-	p.part, p.try = true, try
-	p.options = &LockOptions{ttl: p.ttl, Renew: true, MaxHold: math.MaxInt64}
+	p.part, p.Try = true, try
+	p.Options = &LockOptions{ttl: p.TTL, Renew: true, MaxHold: math.MaxInt64}
 	p.session = b.session
-	w := &watcher{lock: p, end: func(error) { m.partEnded(l, p) }}
+	w := &watcher{lock: p, end: func(error) { l.partEnded(p) }}
 	w.add()
 	m.begin(b.ctx, p, secret, b.around, nil)
 	b.locks = append(b.locks, p)
@@ -236,7 +241,8 @@ func (m *Manager) join(l *Lock, key string, try bool, secret ownvalue.Secret) *L
 
 // holdAll moves a lock of several keys from waiting to held, unless one is lost or the keys are
 // wanted no longer. Then it returns as ask does.
-func (m *Manager) holdAll(l *Lock) (n int, reason error) {
+func (l *Lock) holdAll() (n int, reason error) {
+	m := l.book
 	b, now := l.bundle, time.Now()
 	if n := b.held(now); n < len(b.keys) {
 		return n, b.locks[n].reason
@@ -244,16 +250,16 @@ func (m *Manager) holdAll(l *Lock) (n int, reason error) {
 	if b.ctx.Err() != nil {
 		return b.last(), b.ctx.Err()
 	}
-	m.bundles.remove(l)
-	l.state, l.validUntil = held, b.validUntil()
+	m.bundles.Remove(&l.Tenure)
+	l.state, l.ValidUntil = Held, b.validUntil()
 	for _, p := range b.locks {
-		if !l.options.Renew {
-			m.renewNoMore(p)
-		} else if l.options.MaxHold <= protocol.MaxTTL {
-			p.renewal.end = now.Add(l.options.MaxHold)
+		if !l.Options.Renew {
+			p.renewNoMore()
+		} else if l.Options.MaxHold <= clock.MaxTTL {
+			p.renewal.end = now.Add(l.Options.MaxHold)
 		}
 	}
-	l.settle(Result{ValidUntil: l.validUntil, Waited: now.Sub(l.began)})
+	l.settle(Result{ValidUntil: l.ValidUntil, Waited: now.Sub(l.Began)})
 	return len(b.keys), nil
 }
 
@@ -262,7 +268,7 @@ func (m *Manager) holdAll(l *Lock) (n int, reason error) {
 func (b *bundle) last() int { return max(len(b.locks)-1, 0) }
 
 // keep gives back the locks from the n-th on.
-func (m *Manager) keep(b *bundle, n int) {
+func (m *Book) keep(b *bundle, n int) {
 	m.releaseAll(b.locks[n:])
 	b.locks = b.locks[:n]
 }

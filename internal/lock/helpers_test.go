@@ -2,30 +2,95 @@ package lock
 
 import (
 	"context"
+	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/ownvalue"
 )
 
-// New returns a manager of one server.
-func New(client redis.UniversalClient, opts []Option) (*Manager, error) {
-	m := new(Manager)
-	return m, m.Open(client, opts)
+// played is a Keeper and a Witness without any server. It notes what it is asked for, and the test gives the answers.
+type played struct {
+	*Book
+	line   Line
+	asked  []string
+	answer chan error // of the last extension
+}
+
+func newPlayed(t *testing.T) *played {
+	p := &played{Book: new(Book)}
+	require.NoError(t, p.Init(nil))
+	p.Employ(p, p, Terms{Reserved: "reserved:"})
+	return p
+}
+
+// does runs f as a keeper would, and waits for whatever follows. It needs fake time.
+func (p *played) does(f func()) {
+	synctest.Wait()
+	p.Mu.Lock()
+	f()
+	p.Exit()
+	synctest.Wait()
+}
+
+// requests returns what was asked for since the last call.
+func (p *played) requests() (asked []string) {
+	p.does(func() { asked, p.asked = p.asked, nil })
+	return asked
+}
+
+func (p *played) Admit(t *Tenure, _ ownvalue.Secret) error {
+	t.Agent, t.Line, t.Value = actor{p, t}, &p.line, "value"
+	return nil
+}
+
+func (p *played) Lines(f func(*Line))                   { f(&p.line) }
+func (*played) Check(time.Duration, *LockOptions) error { return nil }
+func (*played) Load(time.Time) (requests, away int)     { return 0, 0 }
+func (*played) TurnAway()                               {}
+func (*played) Stop()                                   {}
+func (*played) Join() error                             { return nil }
+
+func (*played) Refuse(t *Tenure, reason error) { t.Abandon(reason) }
+func (*played) Waits(*Tenure)                  {}
+func (*played) Queued(*Tenure, time.Time)      {}
+func (*played) Present(*Tenure, time.Time)     {}
+func (*played) Chase(*Tenure)                  {}
+func (*played) ListenToOthers()                {}
+func (*played) AskWhoWaits(*Tenure)            {}
+
+// An actor is the Agent of a played keeper. It forgets a tenure at once that was never held.
+type actor struct {
+	p *played
+	t *Tenure
+}
+
+func (a actor) Enter()                      {}
+func (a actor) Leave(time.Time)             { a.p.line.Remove(a.t) }
+func (a actor) Lost()                       {}
+func (a actor) Awaited()                    {}
+func (a actor) Progress() Progress          { return Progress{Waits: true} }
+func (a actor) Overdue(time.Duration) error { return fault.ErrNoAnswer }
+
+func (a actor) Extend(_ time.Duration, answer chan error) {
+	a.p.asked, a.p.answer = append(a.p.asked, "extend"), answer
+}
+
+func (a actor) Release(was State) {
+	a.p.asked = append(a.p.asked, "release")
+	if was == Waiting {
+		a.t.Forget()
+	}
 }
 
 // lockOf starts to acquire a key, as callers do.
-func lockOf(m *Manager, key string, ttl time.Duration) *Lock {
+func lockOf(m *Book, key string, ttl time.Duration, opts ...LockOption) *Lock {
 	l := new(Lock)
-	m.Start(context.Background(), l, CallLock, key, ttl, nil)
+	m.Start(context.Background(), l, CallLock, key, ttl, opts)
 	return l
-}
-
-// keyspaceEvents sets what a manager does about keyspace notifications.
-func keyspaceEvents(mode KeyspaceMode) Option {
-	return func(o *Options) error {
-		o.Keyspace = mode
-		return nil
-	}
 }
 
 // observerFunc is a function that is told what happens.

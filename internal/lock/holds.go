@@ -14,18 +14,18 @@ import "time"
 // lock where it is: it is moved on when its turn comes. So one that is renewed again and
 // again costs a move in a TTL.
 type holds struct {
-	recent list
-	due    []hold // a heap, the earliest first
+	recent List
+	due    []dueLoss // a heap, the earliest first
 	base   time.Time
 	timer  *time.Timer
 	at     time.Duration // when the timer runs; 0: it does not
 	empty  chan struct{} // closed once no lock is held, for Shutdown; nil: nobody waits for that
 }
 
-// A hold is short, as there may be many.
-type hold struct {
+// A dueLoss is short, as there may be many.
+type dueLoss struct {
 	at   time.Duration // since base
-	lock *Lock
+	lock *Tenure
 }
 
 // lossMargin is how long before ValidUntil the loss is signalled, so that the
@@ -33,27 +33,27 @@ type hold struct {
 func lossMargin(ttl time.Duration) time.Duration { return min(ttl/50, 5*time.Millisecond) }
 
 // lossDue returns when the loss of a held lock is due, as things stand.
-func (h *holds) lossDue(l *Lock) time.Duration {
-	return l.validUntil.Add(-lossMargin(l.ttl)).Sub(h.base)
+func (h *holds) lossDue(l *Tenure) time.Duration {
+	return l.ValidUntil.Add(-lossMargin(l.TTL)).Sub(h.base)
 }
 
 // add takes in a lock that is held from now on.
-func (h *holds) add(m *Manager, l *Lock, now time.Time) {
+func (h *holds) add(m *Book, l *Tenure, now time.Time) {
 	if h.base.IsZero() {
 		h.base = now.Add(-time.Second) // so that 0 is no time at which anything is due
 	}
 	l.holdAt = -1
-	h.recent.push(l)
+	h.recent.Push(l)
 	h.setTimer(m, h.lossDue(l), now)
 }
 
 // count returns how many locks are held.
-func (h *holds) count() int { return h.recent.length + len(h.due) }
+func (h *holds) count() int { return h.recent.Length + len(h.due) }
 
 // remove takes out a lock that is held no longer.
-func (h *holds) remove(m *Manager, l *Lock) {
+func (h *holds) remove(m *Book, l *Tenure) {
 	if l.holdAt < 0 {
-		h.recent.remove(l)
+		h.recent.Remove(l)
 	} else {
 		h.removeDue(int(l.holdAt))
 	}
@@ -61,7 +61,7 @@ func (h *holds) remove(m *Manager, l *Lock) {
 		close(h.empty)
 		h.empty = nil
 	}
-	if m.closed {
+	if m.Closed {
 		h.stopUnused()
 	}
 }
@@ -69,7 +69,7 @@ func (h *holds) remove(m *Manager, l *Lock) {
 func (h *holds) removeDue(i int) {
 	last := len(h.due) - 1
 	moved := h.due[last]
-	h.due[last] = hold{}
+	h.due[last] = dueLoss{}
 	h.due = h.due[:last]
 	if i != last {
 		h.due[i] = moved
@@ -88,7 +88,7 @@ func (h *holds) stopUnused() {
 
 // setTimer has the timer run when a loss is due, or sooner: as most locks are released
 // long before, it is left to run, and hardly ever set.
-func (h *holds) setTimer(m *Manager, due time.Duration, now time.Time) {
+func (h *holds) setTimer(m *Book, due time.Duration, now time.Time) {
 	if h.at != 0 && h.at <= due {
 		return
 	}
@@ -102,15 +102,15 @@ func (h *holds) setTimer(m *Manager, due time.Duration, now time.Time) {
 }
 
 // losses tells those that are due.
-func (m *Manager) losses() {
-	m.mu.Lock()
-	defer m.exit()
+func (m *Book) losses() {
+	m.Mu.Lock()
+	defer m.Exit()
 	h := &m.holds
 	h.at = 0
 	now := time.Now()
-	for l := h.recent.first; l != nil; l = h.recent.first {
-		h.recent.remove(l)
-		h.due = append(h.due, hold{h.lossDue(l), l})
+	for l := h.recent.First; l != nil; l = h.recent.First {
+		h.recent.Remove(l)
+		h.due = append(h.due, dueLoss{h.lossDue(l), l})
 		h.up(len(h.due) - 1)
 	}
 	for len(h.due) > 0 && h.due[0].at <= now.Sub(h.base) {
@@ -120,14 +120,14 @@ func (m *Manager) losses() {
 			h.down(0)
 			continue
 		}
-		l.checkLease(now.Add(lossMargin(l.ttl)))
+		l.CheckLease(now.Add(lossMargin(l.TTL)))
 	}
 	if len(h.due) > 0 {
 		h.setTimer(m, h.due[0].at, now)
 	}
 }
 
-func (h *holds) put(i int, e hold) {
+func (h *holds) put(i int, e dueLoss) {
 	h.due[i] = e
 	e.lock.holdAt = int32(i)
 }
@@ -155,4 +155,44 @@ func (h *holds) down(i int) {
 		i = child
 	}
 	h.put(i, e)
+}
+
+// AllHeld yields the locks that are held, which may end meanwhile.
+func (m *Book) AllHeld(yield func(*Tenure) bool) {
+	h := &m.holds
+	locks := make([]*Tenure, 0, h.count())
+	for l := h.recent.First; l != nil; l = l.Next {
+		locks = append(locks, l)
+	}
+	for _, due := range h.due {
+		locks = append(locks, due.lock)
+	}
+	for _, l := range locks {
+		if l.state == Held && !yield(l) {
+			return
+		}
+	}
+}
+
+// released returns a channel that is closed once no lock is held. The caller holds the
+// manager's mutex.
+func (h *holds) released() <-chan struct{} {
+	if h.count() == 0 {
+		return noLockEnded
+	}
+	if h.empty == nil {
+		h.empty = make(chan struct{})
+	}
+	return h.empty
+}
+
+// Holding returns how many locks are held.
+func (m *Book) Holding() int { return m.holds.count() }
+
+// HoldingSince returns when the oldest held lock was acquired, or the zero time if that is long ago. A lock is held.
+func (m *Book) HoldingSince() time.Time {
+	if len(m.holds.due) > 0 {
+		return time.Time{}
+	}
+	return m.holds.recent.First.HeldSince()
 }

@@ -3,218 +3,90 @@ package lock
 import (
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
-	"github.com/redislock/redislock/internal/clock"
-	"github.com/redislock/redislock/internal/pipeline"
-	"github.com/redislock/redislock/internal/protocol"
-	"github.com/redislock/redislock/internal/quorum"
+	"github.com/redislock/redislock/internal/ownvalue"
 )
 
-// A keeper gets keys for locks and gives them back. There are two. With a queueKeeper the
-// waiters of all processes stand in one line in Redis; a quorumKeeper asks a majority of
-// masters. What differs between them is in these two types, and nobody else asks which it
-// is. Whoever calls a method holds m.mu.
-type keeper interface {
-	enter(l *Lock)                            // the lock is new: have it acquired
-	succeed(l, other *Lock) bool              // it may go by the value of one that is not forgotten yet
-	leaves(l *Lock)                           // it is about to leave the line here, held or given up
-	vacated(l *Lock)                          // it is no longer held
-	cleanUp(l *Lock)                          // remove what Redis may have of it, and forget it
-	awaited(l *Lock)                          // Unlock waits for that
-	extend(o *op)                             // ask for a longer lease
-	tooLate(l *Lock, reasons []error) []error // add to why TryLock had no answer in time
-	waits(l *Lock) bool                       // the key was found taken, so that it is waited for
-	answersSoFar(l *Lock)                     // have l.extras().failure say what was heard of an attempt that is under way
-	precursor(l *Lock) *Lock                  // which is not forgotten yet, and went by the same owner value before; or nil
-	disclaims(l *Lock)                        // what Redis has of it may be another's from here on
-	wantedBy(w protocol.Wanted)               // somebody waits for a key that may be held here
+// A Keeper gets keys from the servers and gives them back. There are two: the package queue keeps one line for all
+// processes in Redis, and the package redlock asks a majority of masters. The Book never asks which one it has.
+//
+// All methods in this file are called with the mutex held, unless they say otherwise.
+type Keeper interface {
+	// Check refuses a TTL or options that the keeper cannot serve. It is called without the mutex.
+	Check(ttl time.Duration, o *LockOptions) error
 
-	mayBeFree(ln *line) bool      // the first in the line may get the key without waiting
-	tick(ln *line, now time.Time) // the line's timer has run
+	// Admit gives a new tenure its Agent, its Line, and its owner value unless the caller has chosen one.
+	Admit(t *Tenure, secret ownvalue.Secret) error
 
-	shardFor(o *op) *shard            // where a request goes
-	suffice(servers int) bool         // locks can be had and released with so many
-	away(now time.Time) int           // how many servers are gone that can be done without
-	clients() []redis.UniversalClient // of the servers that have all keys: who has a key has it on a majority
+	// Lines calls f for every line.
+	Lines(f func(*Line))
+
+	// Load returns how many requests are kept, and how many dispensable servers are away.
+	Load(now time.Time) (requests, away int)
+
+	// TurnAway gives back the keys that no caller holds, and fails the waiters that stand in no Line.
+	TurnAway()
+
+	// Stop ends all timers, and leaves further sending to Join.
+	Stop()
+
+	// Join sends what is left and waits for the goroutines to end. It is called without the mutex.
+	Join() error
 }
 
-// A listener does what follows from what a subscription hears, each keeper in its way.
-// Whoever calls a method holds m.mu.
-type listener interface {
-	watchKey(ln *line)                           // have the events of a line's key subscribed to
-	leaveKey(ln *line)                           // and no longer
-	opened(e *events, channel string) error      // from here on what is sent to the channel arrives
-	event(e *events, channel string, frees bool) // something has happened to a key, which may be free
-	cut(e *events)                               // nothing arrives any more
+// An Agent acts for one tenure at the servers. It reports back through the tenure's transitions.
+type Agent interface {
+	// Enter begins to acquire the key. Hold or Abandon follows.
+	Enter()
+
+	// Leave takes the tenure out of its Line, because it is held or abandoned.
+	Leave(now time.Time)
+
+	// Extend asks for a longer lease; a nil answer means a renewal. ExtensionEnded follows.
+	Extend(ttl time.Duration, answer chan error)
+
+	// Lost is told that the key is no longer the tenure's.
+	Lost()
+
+	// Release removes what the servers have of a tenure that was in the given state until now. Forget follows.
+	Release(was State)
+
+	// Awaited is told that a caller waits for the release. AnswerUnlock follows.
+	Awaited()
+
+	// Progress returns how far the acquisition has come.
+	Progress() Progress
+
+	// Overdue returns why a TryLock had no answer within the given time.
+	Overdue(within time.Duration) error
 }
 
-// terms are the figures by which the keepers differ.
-type terms struct {
-	drift   time.Duration // what a lease loses beside 1 %
-	minTTL  time.Duration
-	named   bool   // every lock is found by its value, not only one of the caller's choice
-	grants  bool   // waiters are told by messages that they hold the key
-	single  bool   // one server has the key: what takes several steps there can be done in one, which nodes of a quorum cannot
-	unheard string // what follows where no events arrive, for the log
+// Progress is how far an acquisition has come.
+type Progress struct {
+	Asking bool  // a request is under way
+	Waits  bool  // the key was found taken, and the tenure waits its turn
+	Joined int64 // when it joined the line of all processes, in µs of the server's clock; 0 if that is not known
 }
 
-// drift is what a lease of this manager loses.
-func (m *Manager) drift(lease time.Duration) time.Duration {
-	return clock.Drift(lease) + m.terms.drift
+// A Changer is a Keeper that can also change a held tenure in one step.
+type Changer interface {
+	// Convert changes the mode of a tenure. Conversion.End follows.
+	Convert(c *Conversion)
+
+	// Handle returns the text with which another process can resume the tenure.
+	Handle(t *Tenure) string
+
+	// Detached is told that the tenure is gone, and that its key must be left as it is.
+	Detached(t *Tenure)
 }
 
-type (
-	queueKeeper  struct{ *Manager }
-	quorumKeeper struct {
-		*Manager
-		quorum *nodes
-	}
-)
-
-// keepInLine makes the manager one whose waiters stand in a line in Redis.
-func (m *Manager) keepInLine() {
-	k := queueKeeper{m}
-	m.keeper, m.listener = k, k
-	m.sending.Most = pipeline.MaxBatch
-	m.terms = terms{
-		grants: true, single: true,
-		unheard: "keys freed by other programs are noticed when their time to live ends",
-	}
+// A Witness shows the tenures to other managers and to people. No lock depends on it for exclusion.
+type Witness interface {
+	Waits(t *Tenure)                  // t has entered its Line
+	Queued(t *Tenure, now time.Time)  // t has found its key taken
+	Present(t *Tenure, now time.Time) // t was granted or extended
+	Refuse(t *Tenure, reason error)   // finds out who holds the key, and then abandons t
+	Chase(t *Tenure)                  // finds out whether t is part of a deadlock
+	ListenToOthers()                  // subscribes to what other managers tell this one
+	AskWhoWaits(t *Tenure)            // finds out whether anybody waits for the key that t holds
+	Stop()                            // ends all timers
 }
-
-// keepByMajority makes the manager one of a quorum.
-func (m *Manager) keepByMajority(q *nodes) {
-	k := quorumKeeper{m, q}
-	m.keeper, m.listener = k, k
-	m.sending.Most = maxVotes
-	m.terms = terms{
-		drift: quorumDrift, minTTL: minQuorumTTL, named: true,
-		unheard: "a key that others hold is asked for several times a second",
-	}
-}
-
-func (m queueKeeper) enter(l *Lock) {
-	switch {
-	case m.takeUp(l):
-	case l.options.Steals != "":
-		m.steal(l)
-	case l.try && l.line.seemsFree(l.began) && l.options.resumes == "":
-		m.claim(l)
-	case l.try:
-		m.sendAcquire(&op{kind: opAcquire, lock: l})
-	default:
-		if l.line.unsent == nil {
-			l.line.unsent = l
-		}
-		m.pump(l.line, l.began)
-	}
-}
-
-func (m queueKeeper) succeed(_, _ *Lock) bool  { return false }
-func (m queueKeeper) leaves(*Lock)             {}
-func (m queueKeeper) vacated(*Lock)            {}
-func (m queueKeeper) awaited(*Lock)            {}
-func (m queueKeeper) extend(o *op)             { m.submit(o) }
-func (m queueKeeper) mayBeFree(ln *line) bool  { return ln.claiming }
-func (m queueKeeper) shardFor(o *op) *shard    { return m.shardOf(o.slot()) }
-func (m queueKeeper) suffice(servers int) bool { return servers == len(m.shards) }
-func (m queueKeeper) away(time.Time) int       { return 0 }
-func (m queueKeeper) waits(l *Lock) bool       { return l.joined }
-func (m queueKeeper) answersSoFar(*Lock)       {}
-func (m queueKeeper) precursor(*Lock) *Lock    { return nil }
-func (m queueKeeper) disclaims(*Lock)          {}
-
-func (m queueKeeper) tooLate(l *Lock, reasons []error) []error {
-	if l.ttl <= maxTry { // a grant comes too late
-		reasons = append([]error{ErrNotAcquired}, reasons...)
-	}
-	return m.orFar(l, reasons)
-}
-
-func (m queueKeeper) watchKey(ln *line) {
-	if at := ln.slot.at; at != nil {
-		at.events.watch(ln)
-	}
-}
-
-func (m queueKeeper) leaveKey(ln *line) {
-	if at := ln.slot.at; at != nil {
-		at.events.unwatch(ln)
-	}
-}
-
-func (m queueKeeper) event(e *events, channel string, frees bool) {
-	if frees {
-		e.look(channel)
-	} else {
-		e.heardNoise(channel, time.Now())
-	}
-}
-
-func (m queueKeeper) cut(*events) {}
-
-func (m quorumKeeper) cleanUp(l *Lock)                          { m.wipe(l) }
-func (m quorumKeeper) extend(o *op)                             { m.voteOnExtension(o) }
-func (m quorumKeeper) tooLate(_ *Lock, reasons []error) []error { return reasons }
-func (m quorumKeeper) mayBeFree(ln *line) bool                  { return ln.mayBeFree() }
-func (m quorumKeeper) shardFor(o *op) *shard                    { return m.shards[o.node] }
-func (m quorumKeeper) suffice(servers int) bool                 { return servers >= m.quorum.majority }
-
-func (m quorumKeeper) waits(l *Lock) bool { return l.ballot != nil && l.ballot.known }
-
-func (m quorumKeeper) answersSoFar(l *Lock) {
-	if l.ballot != nil && l.ballot.vote != nil {
-		l.setExtras().failure = l.ballot.vote.noMajority()
-	}
-}
-
-func (m quorumKeeper) away(now time.Time) (nodes int) {
-	for _, node := range m.shards {
-		if node.IsAway(now, quorum.MaxTimeout) {
-			nodes++
-		}
-	}
-	return nodes
-}
-
-func (m quorumKeeper) leaves(l *Lock) {
-	if l.state == held {
-		l.line.holder = l
-	}
-	m.moveUp(l)
-}
-
-func (m quorumKeeper) tick(ln *line, now time.Time) {
-	if now.Before(ln.lookAt) {
-		m.setTimer(ln, now)
-	} else if !ln.lookAt.IsZero() {
-		m.compete(ln, now)
-	}
-}
-
-func (m quorumKeeper) watchKey(ln *line) {
-	for _, s := range m.shards {
-		s.events.watch(ln)
-		s.events.Start()
-	}
-}
-
-func (m quorumKeeper) leaveKey(ln *line) {
-	for _, s := range m.shards {
-		s.events.unwatch(ln)
-	}
-}
-
-func (m quorumKeeper) opened(e *events, channel string) error {
-	m.watching(e, channel)
-	return nil
-}
-
-func (m quorumKeeper) event(e *events, channel string, frees bool) {
-	if frees {
-		m.freed(e, channel)
-	}
-}
-
-func (m quorumKeeper) cut(e *events) { m.deaf(e) }

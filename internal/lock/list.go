@@ -1,52 +1,52 @@
 package lock
 
-// A list holds locks in the order in which they came. A lock is in one list at
+// A List holds locks in the order in which they came. A lock is in one list at
 // most. Guarded by the manager's mutex.
-type list struct {
-	first, last *Lock
-	length      int
+type List struct {
+	First, Last *Tenure
+	Length      int
 }
 
-// push puts a lock at the end.
-func (q *list) push(l *Lock) {
+// Push puts a lock at the end.
+func (q *List) Push(l *Tenure) {
 	l.list = q
-	l.prev = q.last
-	if q.last == nil {
-		q.first = l
+	l.prev = q.Last
+	if q.Last == nil {
+		q.First = l
 	} else {
-		q.last.next = l
+		q.Last.Next = l
 	}
-	q.last = l
-	q.length++
+	q.Last = l
+	q.Length++
 }
 
-// insert puts a lock before another one.
-func (q *list) insert(l, next *Lock) {
-	l.list, l.prev, l.next = q, next.prev, next
+// Insert puts a lock before another one.
+func (q *List) Insert(l, next *Tenure) {
+	l.list, l.prev, l.Next = q, next.prev, next
 	if l.prev == nil {
-		q.first = l
+		q.First = l
 	} else {
-		l.prev.next = l
+		l.prev.Next = l
 	}
 	next.prev = l
-	q.length++
+	q.Length++
 }
 
-// remove takes a lock out, wherever it stands.
-func (q *list) remove(l *Lock) {
+// Remove takes a lock out, wherever it stands.
+func (q *List) Remove(l *Tenure) {
 	if l.list != q {
 		return
 	}
 	if l.prev == nil {
-		q.first = l.next
+		q.First = l.Next
 	} else {
-		l.prev.next = l.next
+		l.prev.Next = l.Next
 	}
-	if l.next == nil {
-		q.last = l.prev
+	if l.Next == nil {
+		q.Last = l.prev
 	} else {
-		l.next.prev = l.prev
+		l.Next.prev = l.prev
 	}
-	l.prev, l.next, l.list = nil, nil, nil
-	q.length--
+	l.prev, l.Next, l.list = nil, nil, nil
+	q.Length--
 }

@@ -9,10 +9,9 @@ import (
 )
 
 // Go hands out memory in pieces of certain sizes, so one more field may cost each lock 32 bytes. What few locks need belongs
-// in extras, and what few lines need behind a pointer.
+// in extras.
 func TestSizes(t *testing.T) {
-	require.LessOrEqual(t, unsafe.Sizeof(Lock{}), uintptr(416))
-	require.LessOrEqual(t, unsafe.Sizeof(line{}), uintptr(192))
+	require.LessOrEqual(t, unsafe.Sizeof(Lock{}), uintptr(384))
 }
 
 // A lock would get the options of another if one of them were not compared, as a new one may not be.

@@ -1,13 +1,14 @@
 package lock
 
 import (
-	"context"
 	"errors"
 	"runtime"
 	"runtime/debug"
 	"sync/atomic"
 	"time"
 
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/home"
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
@@ -31,7 +32,7 @@ var errObserver = errors.New("an observer blocks, and is left behind")
 // many as there are: so it wants the mutex seldom, and is seldom woken. It begins with the
 // manager, and ends with Close.
 type observation struct {
-	m         *Manager
+	m         *Book
 	observers []Observer
 	detach    []func()
 	ended     chan struct{} // closed when the goroutine has ended
@@ -63,13 +64,13 @@ type occurrence struct {
 }
 
 // StartObserving has the observers told from now on. The manager is complete, and face is what callers have of it.
-func (m *Manager) StartObserving(face any) {
-	if len(m.opts.Observers) == 0 {
+func (m *Book) StartObserving(face any) {
+	if len(m.Opts.Observers) == 0 {
 		return
 	}
 	o := &observation{
 		m:         m,
-		observers: m.opts.Observers,
+		observers: m.Opts.Observers,
 		ended:     make(chan struct{}),
 		woken:     make(chan struct{}, 1),
 	}
@@ -133,7 +134,7 @@ func (o *observation) step() bool {
 // the last was told.
 func (o *observation) take() bool {
 	for {
-		o.m.mu.Lock()
+		o.m.Mu.Lock()
 		if cap(o.taken) > maxKept {
 			o.taken = nil
 		}
@@ -141,7 +142,7 @@ func (o *observation) take() bool {
 		o.untold.Store(int64(len(o.taken)))
 		o.asleep = len(o.taken) == 0 && !o.last
 		asleep := o.asleep
-		o.m.mu.Unlock()
+		o.m.Mu.Unlock()
 		if !asleep {
 			return len(o.taken) > 0
 		}
@@ -173,7 +174,7 @@ func (o *observation) add(e occurrence) bool {
 func (o *observation) rouse() {
 	if o.asleep {
 		o.asleep = false
-		o.m.mu.Later(o.wake)
+		o.m.Mu.Later(o.wake)
 	}
 }
 
@@ -183,22 +184,22 @@ func (o *observation) complain(reason any) {
 		return
 	}
 	o.logged = true
-	o.m.log.Error("redislock: an observer panics, this is not logged again", "panic", reason, "stack", string(debug.Stack()))
+	o.m.Log.Error("redislock: an observer panics, this is not logged again", "panic", reason, "stack", string(debug.Stack()))
 }
 
 // endObserving returns when all was told, and err, or that it was not in time. Close began at
 // the given time.
-func (m *Manager) endObserving(began time.Time, err error) error {
-	m.mu.Lock()
+func (m *Book) endObserving(began time.Time, err error) error {
+	m.Mu.Lock()
 	o := m.observation
 	if o == nil {
-		m.mu.Unlock()
+		m.Mu.Unlock()
 		return err
 	}
 	m.observation, o.last = nil, true
 	o.rouse()
-	m.exit()
-	timer := time.NewTimer(max(minObserving, min(maxObserving, closeWithin-time.Since(began))))
+	m.Exit()
+	timer := time.NewTimer(max(minObserving, min(maxObserving, home.CloseWithin-time.Since(began))))
 	defer timer.Stop()
 	select {
 	case <-o.ended:
@@ -207,168 +208,7 @@ func (m *Manager) endObserving(began time.Time, err error) error {
 	}
 	o.abandoned.Store(true)
 	if err != nil {
-		return causes(err, errObserver)
+		return fault.Causes(err, errObserver)
 	}
 	return errObserver
-}
-
-// The functions below are called where a lock moves on. They count, and tell the observers if
-// there are any. The caller holds m.mu.
-
-func (m *Manager) reportWaiting(l *Lock) {
-	l.tally.Waiting++
-	if !l.try {
-		m.slow.expect(m, l)
-		if l.line.first != l {
-			m.reportQueued(l, l.began)
-		}
-	}
-}
-
-// reportQueued: the key was found taken. It may be called again.
-func (m *Manager) reportQueued(l *Lock, now time.Time) {
-	m.ringFor(l, now)
-	if l.isCohort() {
-		for _, member := range l.members() {
-			m.reportQueued(member, now)
-		}
-	}
-	if l.queued || l.try || l.ended() || l.isCohort() {
-		return
-	}
-	l.queued = true
-	l.tally.Queued++
-	m.tell(EventQueued, l, now, nil)
-}
-
-func (m *Manager) reportHeld(l *Lock, now time.Time) {
-	if l.inRedis().inFlight { // the grant has overtaken the answer that would have said so
-		m.reportQueued(l, now)
-	}
-	l.tally.Waiting--
-	l.tally.Held++
-	l.tally.Acquired++
-	if l.queued {
-		l.tally.Handovers++
-	}
-	l.waited = now.Sub(l.began)
-	l.tally.WaitDuration += l.waited
-	m.tell(EventAcquired, l, now, nil)
-}
-
-// reportFailed: the call has ended without the lock; refused at once, or after it had waited.
-func (m *Manager) reportFailed(l *Lock, now time.Time, refused bool) {
-	if !refused {
-		l.tally.Waiting--
-	}
-	if l.try && errors.Is(l.reason, ErrNotAcquired) {
-		l.tally.Taken++
-	} else {
-		l.tally.Failed++
-	}
-	m.tell(EventFailed, l, now, nil)
-}
-
-func (m *Manager) reportReleased(l *Lock) {
-	if l.isCohort() {
-		return // its members are who counts
-	}
-	l.tally.Held--
-	l.tally.Released++
-	l.unprofile()
-	m.tell(EventReleased, l, time.Time{}, nil)
-}
-
-func (m *Manager) reportLost(l *Lock) {
-	l.tally.Held--
-	l.unprofile()
-	if errors.Is(l.reason, errTakenAway) {
-		l.tally.TakenAway++
-	} else {
-		l.tally.Expired++
-	}
-	if errors.Is(l.reason, ErrBroken) {
-		l.tally.Broken++
-	}
-	m.tell(EventLost, l, time.Time{}, nil)
-}
-
-// reportFoundLost: a release has found the lock gone, of which nobody had heard.
-func (m *Manager) reportFoundLost(l *Lock) {
-	if l.isCohort() {
-		l = l.cohort.last
-	}
-	l.tally.TakenAway++
-	m.tell(EventLost, l, time.Time{}, nil)
-}
-
-// reportExtension: an extension was answered, or has failed. lease is negative if the lock has
-// another holder, which is a loss.
-func (m *Manager) reportExtension(l *Lock, lease int64, err error, now time.Time) {
-	if l.isCohort() {
-		for _, member := range l.members() {
-			m.reportExtension(member, lease, err, now)
-		}
-	}
-	switch {
-	case l.isCohort(), l.state != held, err == nil && lease < 0:
-		return
-	case err != nil:
-		l.tally.ExtensionsFailed++
-	default:
-		l.tally.Extended++
-		if l.validUntil.Sub(now) < l.ttl/renewShare {
-			l.tally.ExtendedLate++
-		}
-	}
-	m.tell(EventExtended, l, now, err)
-}
-
-// tell has the observers told of what happened to a lock, at the given time or, if that is
-// zero, just now. failure is that of an extension.
-func (m *Manager) tell(kind EventKind, l *Lock, now time.Time, failure error) {
-	o := m.observation
-	if o == nil {
-		return
-	}
-	if now.IsZero() {
-		now = time.Now()
-	}
-	e := Event{
-		Kind: kind, Key: l.key, Class: l.tally.class, Mode: l.mode(),
-		Wait: l.waited, Queued: l.queued, TTL: l.ttl, At: now, Ctx: l.ctx,
-	}
-	if e.Ctx == nil {
-		e.Ctx = context.Background() // the call was refused for that
-	}
-	if l.queued && (kind == EventAcquired || kind == EventFailed) {
-		e.HolderNote = l.line.bell.noteOf(l)
-	}
-	switch {
-	case kind == EventQueued:
-		e.Wait = now.Sub(l.began)
-	case kind == EventFailed:
-		e.Wait, e.Err = now.Sub(l.began), l.why()
-	case kind == EventLost && l.state == leaving: // found by the release, which has told how long it was held
-		e.Err = NewError(l.verb, l.key, causes(ErrLost, errTakenAway))
-	default:
-		e.Hold = now.Sub(l.began) - l.waited
-		e.Left = max(0, l.validUntil.Sub(now))
-		if kind == EventLost {
-			e.Err, e.Expired = l.why(), !errors.Is(l.reason, errTakenAway)
-		} else if failure != nil {
-			e.Err = NewError(CallExtend, l.key, failure)
-		}
-	}
-	if !o.add(occurrence{e, l.seq, l.value}) {
-		m.dropped++
-	}
-}
-
-// classOf returns what WithClass says of a key, unless the call was refused for its arguments.
-func (o *Options) classOf(key string, refused error) string {
-	if o.Class == nil || refused != nil {
-		return ""
-	}
-	return o.Class(key)
 }

@@ -6,7 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/clock"
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/mode"
 )
 
 // KeyspaceMode is that of the public package, which says what each means.
@@ -52,12 +54,12 @@ type LockOptions struct {
 	MaxHold time.Duration
 	Value   string
 	Wait    time.Duration // 0: for as long as the context lasts
-	Share   *Sharing      // nil: exclusive
+	Share   *mode.Sharing // nil: exclusive
 
 	Proclaim string        // what the leader is known by
 	MinHold  time.Duration // the key stays taken for so long at least
 	ttl      time.Duration // as the caller has it: by which WithAutoRenew prolongs the lease
-	resumes  string        // the owner value of the lock to go on with: see Resume
+	Resumes  string        // the owner value of the lock to go on with: see Resume
 	Steals   string        // the id of the holder whose lock it takes away: see WithSteal
 	Reenters bool          // it may have what its session has: see WithReentry
 	Note     map[string]string
@@ -66,16 +68,9 @@ type LockOptions struct {
 // noOptions are those of all locks whose callers give none. Nobody changes them.
 var noOptions LockOptions
 
-// amend returns options of the lock's own, which may be changed. The caller holds the manager's mutex.
-func (l *Lock) amend() *LockOptions {
-	o := *l.options
-	l.options = &o
-	return &o
-}
-
 // Parse checks everything that a caller says of one acquisition. It returns the options, also with an error.
-func (m *Manager) Parse(ctx context.Context, verb, name string, ttl time.Duration, opts []LockOption) (*LockOptions, error) {
-	if err := m.checkKey(ctx, name); err != nil {
+func (m *Book) Parse(ctx context.Context, verb, name string, ttl time.Duration, opts []LockOption) (*LockOptions, error) {
+	if err := m.CheckKey(ctx, name); err != nil {
 		return &noOptions, err
 	}
 	if err := m.checkTTL(ttl); err != nil || len(opts) == 0 {
@@ -96,37 +91,35 @@ func (m *Manager) Parse(ctx context.Context, verb, name string, ttl time.Duratio
 // equal reports whether one may stand for the other. Those with a note never do.
 func (o *LockOptions) equal(p *LockOptions) bool {
 	return o.Renew == p.Renew && o.Linger == p.Linger && o.MaxHold == p.MaxHold && o.Value == p.Value && o.Wait == p.Wait &&
-		o.Share == p.Share && o.Proclaim == p.Proclaim && o.MinHold == p.MinHold && o.ttl == p.ttl && o.resumes == p.resumes &&
+		o.Share == p.Share && o.Proclaim == p.Proclaim && o.MinHold == p.MinHold && o.ttl == p.ttl && o.Resumes == p.Resumes &&
 		o.Steals == p.Steals && o.Reenters == p.Reenters && o.Note == nil && p.Note == nil
 }
 
-func (m *Manager) setAll(verb string, ttl time.Duration, opts []LockOption, o *LockOptions) error {
+func (m *Book) setAll(verb string, ttl time.Duration, opts []LockOption, o *LockOptions) error {
 	for _, opt := range opts {
 		if opt == nil {
-			return Invalid("a lock option is nil")
+			return fault.Invalid("a lock option is nil")
 		}
 		if err := opt(o); err != nil {
 			return err
 		}
 	}
-	if err := m.checkMinHold(o); err != nil {
+	if err := o.checkMinHold(); err != nil {
 		return err
 	}
 	if o.Renew && o.MaxHold < ttl {
-		return Invalid("auto-renew: max hold %v is below the ttl %v", o.MaxHold, ttl)
+		return fault.Invalid("auto-renew: max hold %v is below the ttl %v", o.MaxHold, ttl)
 	}
 	if o.Share != nil {
 		switch {
-		case !m.terms.single:
-			return Invalid("a quorum has no line: readers and permits need a single server, a Sentinel or a cluster")
 		case o.Value != "":
-			return Invalid("WithValue: %s does not take it, as others hold the key as well", verb)
+			return fault.Invalid("WithValue: %s does not take it, as others hold the key as well", verb)
 		case o.MinHold > 0:
-			return Invalid("WithMinHold: %s does not take it, as others hold the key as well", verb)
+			return fault.Invalid("WithMinHold: %s does not take it, as others hold the key as well", verb)
 		}
 	}
 	if o.Wait > 0 && tries(verb) {
-		return Invalid("WithWaitTimeout: %s does not wait", verb)
+		return fault.Invalid("WithWaitTimeout: %s does not wait", verb)
 	}
 	if err := o.checkLinger(verb, ttl); err != nil {
 		return err
@@ -134,37 +127,106 @@ func (m *Manager) setAll(verb string, ttl time.Duration, opts []LockOption, o *L
 	if err := o.checkNote(); err != nil {
 		return err
 	}
-	if err := m.checkSteal(verb, o); err != nil {
+	if err := o.checkSteal(verb); err != nil {
 		return err
 	}
 	if err := o.checkReentry(verb); err != nil {
 		return err
 	}
-	return m.checkLeading(verb, o)
+	if err := o.checkLeading(verb); err != nil {
+		return err
+	}
+	return m.keeper.Check(ttl, o)
 }
 
-func (m *Manager) checkKey(ctx context.Context, name string) error {
+func (m *Book) CheckKey(ctx context.Context, name string) error {
 	switch {
 	case ctx == nil:
-		return Invalid("context is nil")
+		return fault.Invalid("context is nil")
 	case name == "":
-		return Invalid("key is empty")
-	case strings.HasPrefix(m.opts.Prefix+name, protocol.Reserved):
-		return Invalid("keys that begin with %q belong to the library", protocol.Reserved)
+		return fault.Invalid("key is empty")
+	case strings.HasPrefix(m.Opts.Prefix+name, m.terms.Reserved):
+		return fault.Invalid("keys that begin with %q belong to the library", m.terms.Reserved)
 	}
 	return nil
 }
 
-func (m *Manager) checkTTL(ttl time.Duration) error {
+func (m *Book) checkTTL(ttl time.Duration) error {
 	switch {
 	case ttl < time.Millisecond:
-		return Invalid("ttl is %v: want 1ms or more", ttl)
-	case ttl > protocol.MaxTTL:
-		return Invalid("ttl is %v: want 100 years or less", ttl)
-	case ttl < m.terms.minTTL:
-		return Invalid("ttl is %v: want %v or more of a quorum, which takes %v off for drift", ttl, m.terms.minTTL, m.terms.drift)
-	case m.opts.Guard > 0 && ttl > m.opts.Guard:
-		return Invalid("ttl is %v: the restart guard is for %v or less", ttl, m.opts.Guard)
+		return fault.Invalid("ttl is %v: want 1ms or more", ttl)
+	case ttl > clock.MaxTTL:
+		return fault.Invalid("ttl is %v: want 100 years or less", ttl)
+	}
+	return m.keeper.Check(ttl, &noOptions)
+}
+
+func (o *LockOptions) checkMinHold() error {
+	switch {
+	case o.MinHold == 0:
+		return nil
+	case o.Renew && o.MaxHold < o.MinHold:
+		return fault.Invalid("auto-renew: max hold %v is below the min hold %v", o.MaxHold, o.MinHold)
 	}
 	return nil
 }
+
+func (o *LockOptions) checkSteal(verb string) error {
+	if o.Steals == "" {
+		return nil
+	}
+	switch verb {
+	case CallLock, CallAcquire, CallDo, CallTryLock, CallTryDo:
+	default:
+		return fault.Invalid("WithSteal: %s does not take it", verb)
+	}
+	switch {
+	case o.Share != nil:
+		return fault.Invalid("WithSteal: it is for a lock that is held alone")
+	case o.Value != "":
+		return fault.Invalid("WithSteal: a lock with a value of the caller's choice cannot have it")
+	}
+	return nil
+}
+
+// checkLeading refuses what only leaders have, and what they have no use for.
+func (o *LockOptions) checkLeading(verb string) error {
+	switch {
+	case verb != CallLead && o.Proclaim != "":
+		return fault.Invalid("WithProclaim: it is for Lead and Elector, not for %s", verb)
+	case verb != CallLead:
+		return nil
+	case o.Value != "":
+		return fault.Invalid("WithValue: a leader has owner values of the library's making; WithProclaim sets what it is known by")
+	case o.Wait > 0:
+		return fault.Invalid("WithWaitTimeout: lead waits until it is its turn")
+	}
+	return nil
+}
+
+// checkNote refuses a note on a lock that its record could not be told to belong to: others may
+// go by the same value.
+func (o *LockOptions) checkNote() error {
+	if len(o.Note) > 0 && o.Value != "" {
+		return fault.Invalid("WithNote: a lock with a value of the caller's choice can have none")
+	}
+	return nil
+}
+
+func (o *LockOptions) checkLinger(verb string, ttl time.Duration) error {
+	switch {
+	case o.Linger == 0:
+	case o.LingerFor() > ttl/10:
+		return fault.Invalid("WithLinger: %v is more than a tenth of the ttl %v", o.LingerFor(), ttl)
+	case o.Share != nil, verb == CallLockAll, verb == CallDoAll, verb == CallLead, verb == CallResume:
+		return fault.Invalid("WithLinger: %s does not take it", verb)
+	case o.Value != "", o.MinHold > 0, o.Note != nil, o.Steals != "", o.Reenters:
+		return fault.Invalid("WithLinger: it does not go with WithValue, WithMinHold, WithNote, WithSteal or WithReentry")
+	}
+	return nil
+}
+
+func (o *LockOptions) LingerFor() time.Duration { return time.Duration(o.Linger) * time.Microsecond }
+
+// MaxLinger bounds how long a key may stay with the manager after its release.
+const MaxLinger = 10 * time.Millisecond

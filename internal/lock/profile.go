@@ -18,17 +18,17 @@ var heldProfile = sync.OnceValue(func() *pprof.Profile {
 
 // profiled puts a lock that was acquired into the profile, by the stack of who gets to know.
 func (l *Lock) profiled(r Result) Result {
-	if r.Err == nil && l.manager.opts.Profile {
+	if r.Err == nil && l.book.Opts.Profile {
 		l.addToProfile()
 	}
 	return r
 }
 
 func (l *Lock) addToProfile() {
-	m := l.manager
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if l.state == held && !l.inProfile {
+	m := l.book
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	if l.state == Held && !l.inProfile {
 		l.inProfile = true
 		heldProfile().Add(l, 4) // begins with the call of the public package
 	}

@@ -3,6 +3,7 @@ package lock
 import (
 	"context"
 	"slices"
+	"time"
 )
 
 // A session is one flow of work: what it does comes one after another. It may hold several locks,
@@ -11,13 +12,13 @@ import (
 // The locks are those that were acquired with its contexts. Who has ended is dropped when the
 // next one comes. Guarded by the manager's mutex.
 type session struct {
-	manager *Manager
+	manager *Book
 	first   *Lock // whose Context has made the session; nil: Session has
 	others  []*Lock
 }
 
 // Session returns a context for one flow of work that may hold several locks: a request that is served, say.
-func (m *Manager) Session(ctx context.Context) context.Context {
+func (m *Book) Session(ctx context.Context) context.Context {
 	h := &holding{outer: holdingOf(ctx), begins: true}
 	h.own.manager = m
 	h.session = &h.own
@@ -25,7 +26,7 @@ func (m *Manager) Session(ctx context.Context) context.Context {
 }
 
 // sessionIn returns the manager's session that a context is of, in h, or nil.
-func (m *Manager) sessionIn(h *holding) *session {
+func (m *Book) sessionIn(h *holding) *session {
 	for ; h != nil; h = h.outer {
 		if h.session.manager == m {
 			return h.session
@@ -34,21 +35,21 @@ func (m *Manager) sessionIn(h *holding) *session {
 	return nil
 }
 
-// add takes in a lock that is wanted from now on. The caller holds m.mu, as for all below.
+// add takes in a lock that is wanted from now on. The caller holds the mutex, as for all below.
 func (s *session) add(l *Lock) {
 	if len(s.others) == cap(s.others) {
-		s.others = slices.DeleteFunc(s.others, (*Lock).ended)
+		s.others = slices.DeleteFunc(s.others, (*Lock).HasEnded)
 	}
 	s.others = append(s.others, l)
 }
 
 // locks returns those that the session holds, and those that it waits for.
 func (s *session) locks(yield func(*Lock) bool) {
-	if s.first != nil && !s.first.ended() && !yield(s.first) {
+	if s.first != nil && !s.first.HasEnded() && !yield(s.first) {
 		return
 	}
 	for _, l := range s.others {
-		if !l.ended() && !yield(l) {
+		if !l.HasEnded() && !yield(l) {
 			return
 		}
 	}
@@ -58,10 +59,10 @@ func (s *session) locks(yield func(*Lock) bool) {
 // several at once: then it is no single flow, and may have more to do.
 func (s *session) blocked() (wait *Lock) {
 	for l := range s.locks {
-		if l.state == waiting && wait != nil {
+		if l.state == Waiting && wait != nil {
 			return nil
 		}
-		if l.state == waiting {
+		if l.state == Waiting {
 			wait = l
 		}
 	}
@@ -71,9 +72,64 @@ func (s *session) blocked() (wait *Lock) {
 // holds reports whether the session has a lock at present.
 func (s *session) holds() bool {
 	for l := range s.locks {
-		if l.state == held {
+		if l.state == Held {
 			return true
 		}
 	}
 	return false
+}
+
+// suspect has it looked, for as long as a lock waits, whether it waits for itself. The caller holds the mutex, as for
+// all here.
+func (l *Lock) suspect() {
+	m := l.book
+	if m.Opts.Deadlock == 0 || l.Try || l.suspected || l.session == nil || !l.session.holds() {
+		return
+	}
+	l.suspected = true
+	wait := m.Opts.Deadlock
+	var timer *time.Timer
+	timer = time.AfterFunc(wait, func() {
+		m.Mu.Lock()
+		defer m.Exit()
+		if l.state != Waiting || m.Closed {
+			return
+		}
+		m.witness.Chase(&l.Tenure)
+		wait *= 2
+		timer.Reset(wait)
+	})
+	l.untilServed(func() { timer.Stop() })
+}
+
+// suspectOthers does so for those that the session of a lock still waits for, as it has got that one:
+// for as long as it had none, nobody waited for it.
+func (l *Lock) suspectOthers() {
+	for other := range l.session.locks {
+		if other.state == Waiting {
+			other.suspect()
+		}
+	}
+}
+
+// InSession reports whether the tenure's caller is part of a session.
+func (l *Tenure) InSession() bool { return l.caller != nil && l.caller.session != nil }
+
+// BeganSession reports whether that session began with this lock's own context.
+func (l *Tenure) BeganSession() bool { return l.InSession() && l.caller.session.first == l.caller }
+
+// BlockedOn returns the one tenure that the caller's session waits for, or nil.
+func (l *Tenure) BlockedOn() *Tenure {
+	if l.InSession() {
+		if wait := l.caller.session.blocked(); wait != nil {
+			return &wait.Tenure
+		}
+	}
+	return nil
+}
+
+// BreakDeadlock abandons the waiter that has to give way in a deadlock.
+func (l *Tenure) BreakDeadlock(reason error) {
+	l.caller.tally.Deadlocks++
+	l.Abandon(reason)
 }

@@ -44,7 +44,7 @@ const maxClasses = 100
 // otherClass is that of keys whose class came too late.
 const otherClass = "other"
 
-func (m *Manager) tallyOf(class string) *tally {
+func (m *Book) tallyOf(class string) *tally {
 	t := m.tallies[class]
 	if t == nil {
 		if len(m.tallies) >= maxClasses {
@@ -60,23 +60,25 @@ func (m *Manager) tallyOf(class string) *tally {
 }
 
 // Stats returns figures on the manager, also after Close.
-func (m *Manager) Stats() Stats {
+func (m *Book) Stats() Stats {
 	if m.IsNone() {
 		return Stats{}
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
 	now := time.Now()
 	for _, t := range m.tallies {
 		t.OldestWait = 0
 	}
-	m.allLines(func(ln *line) {
-		if l := ln.first; l != nil {
-			l.tally.OldestWait = max(l.tally.OldestWait, now.Sub(l.began))
+	m.keeper.Lines(func(ln *Line) {
+		if l := ln.First; l != nil {
+			t := l.firstCaller().tally
+			t.OldestWait = max(t.OldestWait, now.Sub(l.Began))
 		}
 	})
-	s := Stats{Requests: m.requests(), NodesAway: m.keeper.away(now), EventsDropped: m.dropped}
-	if m.opts.Class != nil {
+	s := Stats{EventsDropped: m.dropped}
+	s.Requests, s.NodesAway = m.keeper.Load(now)
+	if m.Opts.Class != nil {
 		s.Classes = make(map[string]Counts, len(m.tallies))
 	}
 	for class, t := range m.tallies {
@@ -86,14 +88,6 @@ func (m *Manager) Stats() Stats {
 		}
 	}
 	return s
-}
-
-// requests returns how many are kept: under way, or to be sent.
-func (m *Manager) requests() (n int) {
-	for _, s := range m.shards {
-		n += s.Requests()
-	}
-	return n
 }
 
 // Add returns the sums, of several managers say, and the longer OldestWait.
@@ -118,3 +112,14 @@ func (c Counts) Add(o Counts) Counts {
 		Broken:           c.Broken + o.Broken,
 	}
 }
+
+// firstCaller returns the caller of a tenure that waits, or one of its cohort.
+func (l *Tenure) firstCaller() *Lock {
+	if l.IsCohort() {
+		return l.Cohort.Members[0].caller
+	}
+	return l.caller
+}
+
+// Pending returns how many renewals are scheduled and how many locks of several keys are waited for. It is for tests.
+func (m *Book) Pending() int { return len(m.renewals.due) + m.bundles.Length }

@@ -4,214 +4,189 @@ import (
 	"errors"
 	"time"
 
+	"github.com/redislock/redislock/internal/fault"
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
-// The transitions of a lock, a function for each: see state. The caller of everything here holds m.mu.
+// The transitions of a lock, a function for each: see state. The caller of everything here holds the mutex.
 
-// hold moves a waiting lock to held.
-func (m *Manager) hold(l *Lock, token int64, validUntil, now time.Time) {
-	l.state = held
-	l.token, l.validUntil, l.own, l.asOf = token, validUntil, true, 0
-	// A request that is still under way may put it back into the queue.
-	l.joined = l.inFlight || l.strewn
-	l.line.moved(now)
-	m.leaveLine(l, now)
-	if l.options.Renew {
-		l.renewal = newRenewal(l.options, now)
+// Hold moves a waiting lock to held.
+func (l *Tenure) Hold(token int64, validUntil, now time.Time) {
+	m := l.book
+	l.state = Held
+	l.Token, l.ValidUntil = token, validUntil
+	l.leaveLine(now)
+	if l.Options.Renew {
+		l.renewal = newRenewal(l.Options, now)
 		m.renewals.add(m, l, now)
 	}
-	if l.options.MinHold > 0 {
-		until := now.Add(l.options.MinHold)
+	if l.Options.MinHold > 0 {
+		until := now.Add(l.Options.MinHold)
 		l.setExtras().restUntil = &until
 	}
-	m.present(l, now)
-	if l.isCohort() {
-		m.letIn(l.cohort, now)
+	m.witness.Present(l, now)
+	if l.IsCohort() {
+		m.letIn(l.Cohort, now)
 		return
 	}
-	m.holds.add(m, l, now)
-	if l.session != nil {
-		m.suspectOthers(l)
-	}
-	m.reportHeld(l, now)
-	l.settle(Result{Token: token, ValidUntil: validUntil, Waited: now.Sub(l.began)})
-	if l.line.first != nil {
-		m.beginRelay(l, now)
-	}
+	l.caller.granted(now)
 }
 
-// abandon moves a waiting lock to leaving: reason is the caller's answer, and
+// granted tells the caller that it holds the lock, and watches the lease from now on.
+func (l *Lock) granted(now time.Time) {
+	m := l.book
+	m.holds.add(m, &l.Tenure, now)
+	if l.session != nil {
+		l.suspectOthers()
+	}
+	l.reportHeld(now)
+	l.settle(Result{Token: l.Token, ValidUntil: l.ValidUntil, Waited: now.Sub(l.Began)})
+}
+
+// Abandon moves a waiting lock to leaving: reason is the caller's answer, and
 // whatever Redis has of the lock is cleaned up after it.
-func (m *Manager) abandon(l *Lock, reason error) {
-	l.state = leaving
+func (l *Tenure) Abandon(reason error) {
+	l.state = Leaving
 	l.setReason(reason)
 	now := time.Now()
-	m.leaveLine(l, now)
-	if l.isCohort() {
-		for _, member := range l.members() {
-			m.abandon(member, reason)
+	l.leaveLine(now)
+	if l.IsCohort() {
+		for _, member := range l.Members() {
+			member.Abandon(reason)
 		}
 	} else {
-		m.reportFailed(l, now, false)
-		l.finish()
-		l.settle(Result{Err: l.why(), Waited: now.Sub(l.began)})
+		l.caller.reportFailed(now, false)
+		l.caller.finish()
+		l.caller.settle(Result{Err: l.caller.why(), Waited: now.Sub(l.Began)})
 	}
-	m.keeper.cleanUp(l)
-	m.leaveCohort(l)
+	l.release(Waiting)
+	l.leaveCohort()
 }
 
-// end moves a held or lost lock to leaving, on behalf of Unlock.
-func (m *Manager) end(l *Lock) {
-	if l.state == held {
-		if l.line.pace > 0 && l.cohort == nil {
-			l.line.kept(time.Since(l.heldSince()))
-		}
-		m.putDown(l)
+// End moves a held or lost lock to leaving, on behalf of Unlock.
+func (l *Tenure) End() {
+	was := l.state
+	if was == Held {
+		l.putDown()
 	}
-	l.state = leaving
-	l.trace = true
-	m.keeper.cleanUp(l)
-	m.keeper.vacated(l)
-	if l.isMember() {
-		m.leaveCohort(l)
-		m.endLost(l)
+	l.state = Leaving
+	l.release(was)
+	if l.IsMember() {
+		l.leaveCohort()
+		l.EndLostRelay()
 	}
+}
+
+// release has the servers cleaned of a tenure that was in the given state until now.
+func (l *Tenure) release(was State) {
+	if l.IsGuest() {
+		l.Forget()
+	} else {
+		l.Agent.Release(was)
+	}
+}
+
+// detach moves a held tenure to Gone. The key is left as it is.
+func (l *Tenure) detach() {
+	l.putDown()
+	l.state, l.Detached = Gone, true
 }
 
 // putDown has a held lock end for its caller, who has released it.
-func (m *Manager) putDown(l *Lock) {
+func (l *Tenure) putDown() {
+	m := l.book
 	m.renewals.remove(l)
 	m.holds.remove(m, l)
-	m.spareTimer(l)
 	if !l.left {
-		l.setReason(ErrReleased)
-		m.reportReleased(l)
-		l.finish()
+		l.setReason(fault.ErrReleased)
+		l.reportReleased()
+		l.tellEnd()
 	}
 }
 
-// lose moves a held lock to lost. Redis is left alone: the key is another's or
+// Lose moves a held lock to lost. Redis is left alone: the key is another's or
 // about to expire.
-func (m *Manager) lose(l *Lock, cause error) {
-	l.state = lost
-	m.disclaim(l)
+func (l *Tenure) Lose(cause error) {
+	m := l.book
+	l.state = Lost
 	m.renewals.remove(l)
 	m.holds.remove(m, l)
 	if !l.left {
-		l.setReason(causes(ErrLost, cause))
-		l.finish()
+		l.setReason(fault.Causes(fault.ErrLost, cause))
+		l.tellEnd()
 	}
-	if rest := l.promised(); rest > 0 {
-		// A late message that grants it must not be taken for one that nobody waits for.
-		time.AfterFunc(rest, func() {
-			m.mu.Lock()
-			defer m.exit()
-			m.disown(l)
-		})
-	} else {
-		m.disown(l)
+	if !l.IsGuest() {
+		l.Agent.Lost()
 	}
-	m.keeper.vacated(l)
-	m.leaveRelay(l)
-	m.endLeft(l)
-	for _, member := range l.members() {
-		if member.state == waiting { // for a longer lease
-			m.abandon(member, causes(ErrLost, cause))
+	for _, member := range l.Members() {
+		if member.state == Waiting { // for a longer lease
+			member.Abandon(fault.Causes(fault.ErrLost, cause))
 		} else {
-			m.lose(member, cause)
+			member.Lose(cause)
 		}
 	}
-	if l.isCohort() || l.left {
+	if l.IsCohort() || l.left {
 		return
 	}
-	m.reportLost(l)
-	m.leaveCohort(l)
-	m.warn("lock lost", "key", l.key, "owner", ownvalue.ID(l.value), "token", l.token, "cause", cause)
+	l.caller.reportLost()
+	l.leaveCohort()
+	m.Warn("lock lost", "key", l.Key, "owner", ownvalue.ID(l.Value), "token", l.Token, "cause", cause)
 }
 
-// promised returns for how long a lock that was lost is its caller's all the same: the end of
+// Promised returns for how long a lock that was lost is its caller's all the same: the end of
 // a lease is told a little early.
-func (l *Lock) promised() time.Duration {
-	if l.state != lost || !errors.Is(l.reason, errLeaseEnded) && !errors.Is(l.reason, errMaxHold) {
+func (l *Tenure) Promised() time.Duration {
+	if l.state != Lost || !errors.Is(l.reason, errLeaseEnded) && !errors.Is(l.reason, errMaxHold) {
 		return 0
 	}
-	return time.Until(l.validUntil)
+	return time.Until(l.ValidUntil)
 }
 
-// forget moves a leaving lock to gone: nothing in Redis names it any more, or
+// Forget moves a leaving lock to gone: nothing in Redis names it any more, or
 // nothing can be done about it.
-func (m *Manager) forget(l *Lock) {
-	l.state = gone
-	l.trace, l.joined = false, false
-	m.disown(l)
-	l.confirmed(nil)
-	if l.haunted {
-		l.haunted = false
-		m.exorcise(l)
-	}
+func (l *Tenure) Forget() {
+	l.state = Gone
+	l.AnswerUnlock(nil)
 }
 
-// disown has messages that name the lock no longer find it.
-func (m *Manager) disown(l *Lock) {
-	delete(m.stays.lent, l)
-	if m.tickets[l.seq] == l {
-		delete(m.tickets, l.seq)
-	}
-	name := [2]string{l.key, l.value}
-	if m.named[name] != l {
+// AfterPromise calls f, with the mutex held, as soon as the tenure is promised to nobody: see Promised.
+func (l *Tenure) AfterPromise(f func()) {
+	rest := l.Promised()
+	if rest <= 0 {
+		f()
 		return
 	}
-	delete(m.named, name)
-	if other := m.keeper.precursor(l); other != nil {
-		m.named[name] = other
-	}
+	time.AfterFunc(rest, func() {
+		l.book.Mu.Lock()
+		defer l.book.Exit()
+		f()
+	})
 }
 
-// cleanUp removes what Redis may have of a leaving lock, unless an acquire under
-// way has to be answered first.
-func (m queueKeeper) cleanUp(l *Lock) {
-	switch {
-	case l.isMember():
-		m.forget(l) // Redis has the cohort's
-	case l.inFlight, l.releasing, l.isConverted(), l.isAsking():
-	case l.trace && (l.joined || l.mayOwn()):
-		l.releasing = true
-		rests := l.mustRest()
-		simple := !rests && l.neverQueued() && l.line.slot.lines[l.key] == nil
-		keeps := simple && l.mayLinger() && m.stays.lent[l] == nil && errors.Is(l.reason, ErrReleased) &&
-			m.shardOf(l.line.slot).Way().Takes() < l.options.linger()
-		m.submit(&op{kind: opRelease, lock: l, since: l.releaseSince(), simple: simple && !keeps, rests: rests, keeps: keeps, yields: keeps})
-	default:
-		m.forget(l)
+// leaveLine takes the tenure out of its line, and stops watching its context and its deadline.
+func (l *Tenure) leaveLine(now time.Time) {
+	m := l.book
+	if l.caller != nil {
+		l.caller.heedNoMore()
 	}
-}
-
-// neverQueued tells a lock that was acquired alone and without standing in the queue, as far
-// as is known.
-func (l *Lock) neverQueued() bool {
-	return l.token != 0 && !l.joined && l.score == 0 && !l.isShared()
-}
-
-// leaveLine takes the lock out of the line here, and stops heeding its context.
-func (m *Manager) leaveLine(l *Lock, now time.Time) {
-	l.heedNoMore()
-	if !l.isMember() {
-		m.keeper.leaves(l)
-	}
-	if l.line.unsent == l {
-		l.line.unsent = l.next
-	}
-	if l.try {
-		m.unlocking.locks.remove(l)
+	if l.Try {
+		m.unlocking.locks.Remove(l)
 		m.unlocking.tidy(m)
 	}
-	l.line.remove(l)
-	m.tidy(l.line, now)
+	if !l.IsMember() {
+		l.Agent.Leave(now)
+	}
+}
+
+// tellEnd tells the caller, if there is one, that the lock is no longer held.
+func (l *Tenure) tellEnd() {
+	if l.caller != nil {
+		l.caller.finish()
+	}
 }
 
 // setReason sets why the lock is not held, from now on.
-func (l *Lock) setReason(reason error) {
+func (l *Tenure) setReason(reason error) {
 	l.reason = reason
 	if l.extra != nil {
 		l.extra.err = nil
@@ -225,7 +200,7 @@ func (l *Lock) why() error {
 		return nil
 	}
 	if l.extras().err == nil {
-		l.setExtras().err = NewError(l.verb, l.key, l.reason)
+		l.setExtras().err = NewError(l.verb, l.Key, l.reason)
 	}
 	return l.extras().err
 }
@@ -233,7 +208,7 @@ func (l *Lock) why() error {
 // settle has Settled and Wait told the outcome.
 func (l *Lock) settle(r Result) {
 	s := settlement{&l.outcome, r, l.extras().settled}
-	if c := l.manager.crowd(); c != nil {
+	if c := l.book.crowd(); c != nil {
 		c.settled = append(c.settled, s)
 	} else {
 		s.tell()
@@ -253,31 +228,31 @@ func (l *Lock) finish() {
 	}
 }
 
-// checkLease notices that a held lock's lease has run out.
-func (l *Lock) checkLease(now time.Time) {
-	if l.bundle != nil {
-		l.bundle.checkLeases(now)
+// CheckLease notices that a held lock's lease has run out.
+func (l *Tenure) CheckLease(now time.Time) {
+	if l.caller != nil && l.caller.bundle != nil {
+		l.caller.bundle.checkLeases(now)
 		return
 	}
-	if l.state == held && !now.Before(l.validUntil) {
+	if l.state == Held && !now.Before(l.ValidUntil) {
 		l.leaseEnded()
 	}
 }
 
-func (l *Lock) leaseEnded() {
+func (l *Tenure) leaseEnded() {
 	cause := errLeaseEnded
-	if r := l.inRedis().renewal; r != nil && r.capped {
+	if r := l.InRedis().renewal; r != nil && r.capped {
 		cause = errMaxHold
 	}
-	if l.options.Renew && l.manager.ended != nil {
-		cause = causes(cause, l.manager.ended)
+	if l.Options.Renew && l.book.Ended != nil {
+		cause = fault.Causes(cause, l.book.Ended)
 	}
-	l.manager.lose(l, cause)
+	l.Lose(cause)
 }
 
-// extended moves the lease on after Redis has confirmed it.
-func (l *Lock) extended(validUntil time.Time) {
-	if validUntil.After(l.validUntil) {
-		l.validUntil = validUntil
+// Prolong moves the lease on after Redis has confirmed it.
+func (l *Tenure) Prolong(validUntil time.Time) {
+	if validUntil.After(l.ValidUntil) {
+		l.ValidUntil = validUntil
 	}
 }

@@ -3,6 +3,8 @@ package lock
 import (
 	"context"
 	"slices"
+
+	"github.com/redislock/redislock/internal/fault"
 )
 
 // A vigil ends the waits of locks when their contexts end. Calls that come one after another with contexts that end
@@ -21,7 +23,7 @@ type vigil struct {
 const maxVigil = 64
 
 // joinVigil has the wait of a lock end with ctx.
-func (m *Manager) joinVigil(ctx context.Context, l *Lock) {
+func (m *Book) joinVigil(ctx context.Context, l *Lock) {
 	done := ctx.Done()
 	if done == nil {
 		return
@@ -36,7 +38,8 @@ func (m *Manager) joinVigil(ctx context.Context, l *Lock) {
 }
 
 // leaveVigil has the end of its context mean nothing to a lock any more.
-func (m *Manager) leaveVigil(l *Lock) {
+func (l *Lock) leaveVigil() {
+	m := l.book
 	v := l.vigil
 	if v == nil {
 		return
@@ -52,15 +55,15 @@ func (m *Manager) leaveVigil(l *Lock) {
 	}
 }
 
-// contextEnded has all locks of a vigil give up. The caller does not hold m.mu.
-func (m *Manager) contextEnded(v *vigil) {
-	m.mu.Lock()
-	defer m.exit()
+// contextEnded has all locks of a vigil give up. The caller does not hold the mutex.
+func (m *Book) contextEnded(v *vigil) {
+	m.Mu.Lock()
+	defer m.Exit()
 	for len(v.locks) > 0 { // one that gives up may take others with it
 		l := v.locks[0]
-		m.leaveVigil(l)
-		if l.state == waiting {
-			m.miss(l, ContextError(l.ctx, l.inRedis().extras().failure))
+		l.leaveVigil()
+		if l.state == Waiting {
+			l.miss(fault.OfContext(l.ctx, l.InRedis().Failure()))
 		}
 	}
 }

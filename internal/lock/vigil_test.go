@@ -12,8 +12,7 @@ import (
 // The end of a context ends the waits of all who came with it, also if others of them have left before, and of nobody else.
 func TestContextEndsItsOwnWaitsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, first := newStill(t, "key")
-		first.line.acquiring = 1 // behind which all others wait here
+		m := newPlayed(t).Book
 		ending, end := context.WithCancel(context.Background())
 		lasting, stop := context.WithCancel(context.Background())
 		var locks []*Lock

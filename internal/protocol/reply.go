@@ -6,13 +6,12 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/redislock/redislock/internal/clock"
 )
 
 // Decoding of what Redis says: replies of the scripts, and grant messages.
 // What does not fit is an error, never a guess.
-
-// MaxTTL keeps every sum of a time and a TTL far from overflow.
-const MaxTTL = 100 * 365 * 24 * time.Hour
 
 // AcquireReply is the reply of acquire.lua.
 type AcquireReply struct {
@@ -376,5 +375,5 @@ func clockTime(seconds, micros int64) (time.Duration, bool) {
 
 // milliseconds reads a time that may be longer than a time.Duration can be.
 func (r reader) milliseconds(i int) time.Duration {
-	return time.Duration(max(-1, min(r.int(i), MaxTTL.Milliseconds()))) * time.Millisecond
+	return time.Duration(max(-1, min(r.int(i), clock.MaxTTL.Milliseconds()))) * time.Millisecond
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/clock"
 )
 
 func TestGrantMessage(t *testing.T) {
@@ -94,7 +96,7 @@ func FuzzReply(f *testing.F) {
 		}
 		// No panic, and no lease or time that overflows.
 		if r, err := DecodeAcquire(values[:n]); err == nil {
-			require.LessOrEqual(t, r.Lease, MaxTTL)
+			require.LessOrEqual(t, r.Lease, clock.MaxTTL)
 			require.GreaterOrEqual(t, r.Server, time.Duration(0))
 		}
 		_, _ = DecodeRelease(values[:n])

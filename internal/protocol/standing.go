@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/redislock/redislock/internal/clock"
 )
 
 // What people are told of locks: who holds them, who waits, and who that is.
@@ -204,7 +206,7 @@ func DecodeIdentity(text string) (i Identity, err error) {
 // Endless returns a lease so that the longest is the greatest: one without end is negative in Redis.
 func Endless(lease time.Duration) time.Duration {
 	if lease < 0 {
-		return MaxTTL
+		return clock.MaxTTL
 	}
 	return lease
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock/internal/clock"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
@@ -42,7 +43,7 @@ func FuzzStanding(f *testing.F) {
 				require.Empty(t, s)
 				continue
 			}
-			require.LessOrEqual(t, s.Lease, protocol.MaxTTL)
+			require.LessOrEqual(t, s.Lease, clock.MaxTTL)
 			require.GreaterOrEqual(t, s.Server, time.Duration(0))
 		}
 	})

@@ -7,11 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/redislock/redislock/internal/fault"
 	"github.com/redislock/redislock/internal/protocol"
 )
-
-// ErrNoAnswer is that of a node that has not answered in time.
-var ErrNoAnswer = errors.New("no answer from Redis")
 
 // An Answer is that of one node.
 type Answer struct {
@@ -135,7 +133,7 @@ func (c *Count) Answered() (n int) {
 // HasSilent reports that a node has not answered in time, and said nothing that would
 // make it useless to ask again.
 func (c *Count) HasSilent() bool {
-	return slices.ContainsFunc(c.Answers, func(a Answer) bool { return a.Err == ErrNoAnswer }) //nolint:errorlint // it is that very one
+	return slices.ContainsFunc(c.Answers, func(a Answer) bool { return a.Err == fault.ErrNoAnswer }) //nolint:errorlint // it is that very one
 }
 
 // NoMajority says why too few nodes have answered. unreached returns why a node could not be connected to, or nil.

@@ -7,12 +7,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock/internal/fault"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
 var (
 	open = Answer{}
-	none = Answer{Verdict: protocol.None, Err: ErrNoAnswer}
+	none = Answer{Verdict: protocol.None, Err: fault.ErrNoAnswer}
 )
 
 func yes(token int64) Answer { return Answer{Verdict: protocol.Yes, Token: token} }
@@ -79,7 +80,7 @@ func TestWhyThereIsNoMajority(t *testing.T) {
 	})
 	require.Len(t, reasons, 3)
 	require.ErrorContains(t, reasons[0], "1 of 3 nodes answered within")
-	require.ErrorIs(t, reasons[1], ErrNoAnswer)
+	require.ErrorIs(t, reasons[1], fault.ErrNoAnswer)
 	require.ErrorIs(t, reasons[2], refused, "the time it took says less")
 }
 

@@ -1,0 +1,81 @@
+package fault
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// The sentinels of the public package, which says what each means.
+var (
+	ErrNotAcquired     = errors.New("lock not acquired")
+	ErrNotHeld         = errors.New("lock not held")
+	ErrLost            = errors.New("lock lost")
+	ErrReleased        = errors.New("lock released")
+	ErrReentrant       = errors.New("the context's own lock holds the key: see WithReentry, or wait with a context of another Session")
+	ErrClosed          = errors.New("lock manager closed")
+	ErrQueueFull       = errors.New("lock queue full")
+	ErrLimit           = errors.New("no such permits")
+	ErrInvalidArgument = errors.New("invalid argument")
+)
+
+// The causes that come wrapped in others.
+var (
+	ErrNoAnswer  = errors.New("no answer from Redis")
+	ErrLate      = errors.New("the lease had run out when the grant arrived")
+	ErrReplica   = errors.New("the address leads to a replica, which has not become a master")
+	ErrTakenAway = errors.New("the key is gone or has another owner")
+)
+
+// Causes returns one error with several reasons, in one line: every one of them
+// can be found with errors.Is and errors.As.
+func Causes(reasons ...error) error { return &chain{reasons} }
+
+// A chain is used by its pointer alone: errors are compared, and to compare
+// slices is a panic.
+type chain struct{ reasons []error }
+
+func (c *chain) Error() string {
+	text := c.reasons[0].Error()
+	for _, err := range c.reasons[1:] {
+		text += ": " + err.Error()
+	}
+	return text
+}
+
+func (c *chain) Unwrap() []error { return c.reasons }
+
+// OfContext says why ctx ended: context.Canceled or DeadlineExceeded, the
+// cause where one was set, and the last failure to reach Redis, if any.
+func OfContext(ctx context.Context, last error) error {
+	reasons := []error{ctx.Err()}
+	if cause := context.Cause(ctx); cause != ctx.Err() {
+		reasons = append(reasons, cause)
+	}
+	if last != nil {
+		reasons = append(reasons, last)
+	}
+	return Causes(reasons...)
+}
+
+// Invalid returns an ErrInvalidArgument that says what is wrong.
+func Invalid(format string, args ...any) error {
+	return Causes(ErrInvalidArgument, fmt.Errorf(format, args...))
+}
+
+// NoAnswerWithin says how long Redis was waited for.
+func NoAnswerWithin(d time.Duration) error {
+	return Causes(fmt.Errorf("%w within %v", ErrNoAnswer, d), context.DeadlineExceeded)
+}
+
+// ErrBroken: the lock was taken away by Break or WithSteal.
+var ErrBroken error = brokenError{}
+
+type brokenError struct{}
+
+func (brokenError) Error() string { return "lock broken" }
+
+func (brokenError) Is(target error) bool {
+	return target == ErrLost || target == ErrTakenAway //nolint:errorlint // it asks for these alone
+}

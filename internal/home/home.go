@@ -1,0 +1,131 @@
+package home
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/redislock/redislock/internal/monitor"
+)
+
+// A Home is what all parts of one manager share.
+type Home struct {
+	Log *slog.Logger
+	ID  string // names the manager in queues and channels; it contains no ":"
+
+	Running   sync.WaitGroup  // the goroutines that Close waits for
+	Quit      context.Context // ends when those goroutines must end
+	EndQuit   func()
+	CloseDone chan struct{} // closed when Close is done
+
+	Serving    context.Context // ends when Shutdown or Close is called
+	EndServing func()
+
+	Mu       monitor.Monitor // guards the fields below, and the state of every part
+	Stopping bool            // Shutdown or Close was called: nobody gets a lock any more
+	Closing  bool            // Close has begun
+	Closed   bool            // Close has turned all waiters away
+	CloseErr error           // what Close returns
+	Ended    error           // the error of a client that was closed before the manager
+
+	// SendRest is nil until Close has stopped the goroutines that send. From then on, code that submits a request
+	// must call it, without the mutex.
+	SendRest func()
+
+	logged map[string]bool // see IsNews
+}
+
+// Init prepares an empty Home. A nil log discards all records.
+func (m *Home) Init(log *slog.Logger) error {
+	id, err := uuid.NewRandom()
+	if err != nil {
+		return fmt.Errorf("no random id: %w", err)
+	}
+	// Redis is quicker with strings of up to 44 bytes, and owner values begin with the id.
+	m.ID = base64.RawURLEncoding.EncodeToString(id[:12])
+	m.Log = cmp.Or(log, slog.New(slog.DiscardHandler))
+	m.Quit, m.EndQuit = context.WithCancel(context.Background())
+	m.Serving, m.EndServing = context.WithCancel(context.Background())
+	m.CloseDone = make(chan struct{})
+	m.logged = make(map[string]bool)
+	return nil
+}
+
+// IsNews reports whether this is the first call for a topic that is logged only once. The caller holds the mutex.
+func (m *Home) IsNews(topic string) bool {
+	first := !m.logged[topic]
+	m.logged[topic] = true
+	return first
+}
+
+// What a manager knows is guarded by its one mutex: see the package monitor.
+
+// Exit lets go of the mutex, has what was submitted meanwhile sent, wakes a crowd of
+// callers who have their answers, and lets the user's log handler take the time that it needs.
+func (m *Home) Exit() { m.Mu.Exit() }
+
+func (m *Home) Warn(text string, args ...any) { m.LogLater(slog.LevelWarn, text, args) }
+
+func (m *Home) LogLater(level slog.Level, text string, args []any) {
+	m.Mu.Later(func() { m.Log.Log(context.Background(), level, "redislock: "+text, args...) })
+}
+
+// HasClosed tells that Close is done.
+func (m *Home) HasClosed() bool {
+	return IsClosed(m.CloseDone)
+}
+
+// Joins calls f in a goroutine of its own and tells whether it has returned by then.
+func Joins(ctx context.Context, f func()) bool {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		f()
+	}()
+	select {
+	case <-done:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func IsClosed(c chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// InBackground runs f in a goroutine that Close waits for, unless that has begun. f is to end
+// with m.quit.
+func (m *Home) InBackground(f func()) {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	if !m.Closing {
+		m.Running.Go(f)
+	}
+}
+
+// ExitAndSend is exit, for one who may have to send what nobody else does, and waits for
+// no answer but that: no longer than ctx lasts, or the given time.
+func (m *Home) ExitAndSend(ctx context.Context, longest time.Duration) {
+	sendRest := m.SendRest
+	m.Exit()
+	if sendRest != nil {
+		within, cancel := context.WithTimeout(ctx, longest)
+		defer cancel()
+		Joins(within, sendRest)
+	}
+}
+
+// CloseWithin is how long Close takes at most.
+const CloseWithin = 1900 * time.Millisecond

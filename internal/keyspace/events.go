@@ -1,0 +1,213 @@
+package keyspace
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/pubsub"
+)
+
+// Events is a subscription to the events of some keys on one server. L is what the user keeps for each key. The user
+// embeds Events, and adds the rest of [pubsub.User]. It is guarded by the manager's mutex.
+type Events[L any] struct {
+	pubsub.Subscription
+	Watched map[string]L // by channel
+	On      bool         // the server has the flags, or an event has come over the connection
+
+	settings Settings
+	client   redis.UniversalClient
+	db       int // the database that the client is in
+	refusals refusals
+}
+
+// Init prepares an empty subscription. It fills in the fields of where that the settings have.
+func (e *Events[L]) Init(settings Settings, where pubsub.Home, user pubsub.User) {
+	e.settings, e.client, e.Watched = settings, where.Client, make(map[string]L)
+	if c, ok := e.client.(interface{ Options() *redis.Options }); ok {
+		e.db = c.Options().DB
+	}
+	where.Monitor, where.Context, where.Running = &settings.Mu, settings.Quit, &settings.Running
+	e.Subscription.Init(where, user)
+}
+
+// IsClosed reports whether the manager is closed.
+func (e *Events[L]) IsClosed() bool { return e.settings.Closed }
+
+// Channel returns the channel of a key's events.
+func (e *Events[L]) Channel(key string) string { return protocol.KeyspaceChannel(e.db, key) }
+
+// Reset forgets what was learned over a connection that has ended.
+func (e *Events[L]) Reset() {
+	e.On = false
+	e.refusals.end()
+}
+
+// WatchAgain subscribes to all watched keys once more.
+func (e *Events[L]) WatchAgain() {
+	for channel := range e.Watched {
+		e.Change(channel, true)
+	}
+}
+
+func (e *Events[L]) Watch(key string, ln L) {
+	channel := e.Channel(key)
+	e.Watched[channel] = ln
+	if !e.refusals.refused {
+		e.Change(channel, true)
+	} // else askAgain will
+}
+
+func (e *Events[L]) Unwatch(key string) {
+	channel := e.Channel(key)
+	delete(e.Watched, channel)
+	e.Change(channel, false)
+}
+
+// refusals is what a server has refused of keyspace events. It may come to permit them,
+// so it is asked again, ever more rarely: nothing that was refused once counts for ever.
+type refusals struct {
+	refused bool        // keyspace events may not be subscribed to at present
+	n       int         // how often in a row something was refused
+	at      time.Time   // when that was last so
+	timer   *time.Timer // runs askAgain; nil: nothing is refused
+}
+
+const (
+	// minAskAgain is how long after the first refusal the server is asked again. It
+	// doubles with each one that follows, up to maxAskAgain, and begins anew
+	// once none has come for twice as long as that.
+	minAskAgain = time.Second
+	maxAskAgain = 30 * time.Second
+)
+
+// add notes a refusal, and has f called when the server is to be asked again.
+func (r *refusals) add(now time.Time, f func()) {
+	if now.Sub(r.at) > 2*maxAskAgain {
+		r.n = 0
+	}
+	r.at = now
+	if r.timer == nil {
+		r.timer = time.AfterFunc(min(minAskAgain<<min(r.n, 10), maxAskAgain), f)
+		r.n++
+	}
+}
+
+// end forgets what was refused over a connection: over the next one everything is asked
+// for anyway.
+func (r *refusals) end() {
+	r.refused = false
+	if r.timer != nil {
+		r.timer.Stop()
+		r.timer = nil
+	}
+}
+
+// Forbidden takes in that the keyspace events that were asked for over a connection may
+// not be subscribed to.
+func (e *Events[L]) Forbidden(ps *redis.PubSub, err error) {
+	e.refuse(ps, "keyspace events may not be subscribed to", err, true)
+}
+
+// nameless takes in that it is not known which database the keys are in, and so what their
+// events are called. None are asked for until it is: those of another database tell of
+// other keys by the same names.
+func (e *Events[L]) nameless(ps *redis.PubSub, err error) {
+	e.settings.Mu.Lock()
+	e.Checked = e.Checked && !e.IsOver(ps) // what is asked for meanwhile has no name either
+	e.settings.Mu.Unlock()
+	e.refuse(ps, "keyspace events are not asked for", err, true)
+}
+
+// configured takes in what came of the attempt to see to the server's flags.
+func (e *Events[L]) configured(ps *redis.PubSub, err error) {
+	if err != nil {
+		e.refuse(ps, "keyspace events may be off", err, false)
+		return
+	}
+	e.settings.Mu.Lock()
+	defer e.settings.Mu.Unlock()
+	e.On = e.On || e.IsOver(ps)
+}
+
+func (e *Events[L]) refuse(ps *redis.PubSub, text string, err error, subscribing bool) {
+	m := e.settings
+	m.Mu.Lock()
+	if e.IsOver(ps) && !m.Closed {
+		if subscribing {
+			e.refusals.refused, e.Apart = true, true
+		}
+		e.refusals.add(time.Now(), func() { e.askAgain(ps) })
+	}
+	m.Mu.Unlock()
+	m.logOnce(text, err)
+}
+
+// askAgain asks for what was refused over the connection.
+func (e *Events[L]) askAgain(ps *redis.PubSub) {
+	m := e.settings
+	m.Mu.Lock()
+	defer m.Exit()
+	if !e.IsOver(ps) {
+		return // a new connection has asked for all
+	}
+	refused := e.refusals.refused
+	e.refusals.refused, e.refusals.timer = false, nil
+	e.Checked = e.On
+	for channel := range e.Watched {
+		e.Change(channel, true)
+		if !refused {
+			break // one is enough to have the flags seen to
+		}
+	}
+}
+
+// logOnce logs once for each text that events are not to be counted on.
+func (m Settings) logOnce(text string, err error) {
+	m.Mu.Lock()
+	news := m.IsNews(text)
+	m.Mu.Unlock()
+	if !news {
+		return
+	}
+	m.Log.Info("redislock: "+text+": "+m.Unheard, "error", err)
+}
+
+// learnDatabase asks which database the keys are in. It reports whether the channels
+// have other names by that, and are to be subscribed to once more.
+func (e *Events[L]) learnDatabase(ctx context.Context) (renamed bool, err error) {
+	db, err := DatabaseOf(ctx, e.client)
+	if err != nil {
+		return false, err
+	}
+	m := e.settings
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	if db == e.db {
+		return false, nil
+	}
+	before := e.Channel("")
+	e.db = db
+	lines := e.Watched
+	e.Watched = make(map[string]L)
+	for channel, ln := range lines {
+		e.Change(channel, false)
+		e.Watch(strings.TrimPrefix(channel, before), ln)
+	}
+	return true, nil
+}
+
+// Check sees to the server's flags for keyspace events, once it is known which database they
+// are to be of.
+func (e *Events[L]) Check(over *redis.PubSub) (useful, anew bool) {
+	renamed, unknown := e.learnDatabase(e.settings.Quit)
+	if unknown != nil {
+		e.nameless(over, unknown)
+		return false, renamed
+	}
+	e.configured(over, e.settings.configure(e.settings.Quit, e.client))
+	return true, renamed
+}

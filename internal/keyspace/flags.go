@@ -1,0 +1,152 @@
+package keyspace
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/home"
+	"github.com/redislock/redislock/internal/pipeline"
+)
+
+// Settings say how a manager treats keyspace events.
+type Settings struct {
+	*home.Home
+	Passive bool   // the server's configuration is never changed
+	Unheard string // what follows where no events arrive, for the log
+}
+
+// Masters is a client that knows the masters of a cluster.
+type Masters interface {
+	ForEachMaster(ctx context.Context, f func(context.Context, *redis.Client) error) error
+}
+
+// Keyspace events: what Redis tells of keys that other programs free.
+
+// Freeing are the events after which a key may be free.
+var Freeing = map[string]bool{"expired": true, "del": true, "evicted": true, "rename_from": true, "move_from": true}
+
+// eventsTimeout is how long it may take to ask a server for its flags, and to set them.
+const eventsTimeout = 5 * time.Second
+
+// configure sees to it that a server has the flags for the events that the manager
+// needs: it adds them to those that the server has, unless it may not. An error says
+// that events may be off.
+//
+// Invariant: no flag that is on is switched off.
+func (m Settings) configure(ctx context.Context, server redis.UniversalClient) error {
+	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
+	defer cancel()
+	server = pipeline.Patient(server, pipeline.MaxAnswerTime, 0)
+	const name = "notify-keyspace-events"
+	values, err := server.ConfigGet(ctx, name).Result()
+	if err != nil {
+		return fmt.Errorf("CONFIG GET %s: %w", name, err)
+	}
+	have := values[name]
+	missing := MissingFlags(have)
+	switch {
+	case missing == "":
+		return nil
+	case m.Passive:
+		return fmt.Errorf("%s is %q, without %q, and is left alone", name, have, missing)
+	case strings.Contains(have, "A"):
+		// From Redis 7.0 on "A" hides "n", events of new keys, which is switched off by
+		// writing back what was read.
+		return fmt.Errorf("%s is %q, without %q, and is left alone: "+
+			"\"n\" may be on as well, which Redis does not show beside \"A\"", name, have, missing)
+	}
+	if err := server.ConfigSet(ctx, name, have+missing).Err(); err != nil {
+		return fmt.Errorf("CONFIG SET %s: %w", name, err)
+	}
+	m.Log.Info("redislock: keyspace events switched on: set "+name+" on the server to prevent that, or use KeyspacePassive",
+		"server", nameOf(server), "before", have, "after", have+missing)
+	return nil
+}
+
+// nameOf returns how the log calls a server.
+func nameOf(client redis.UniversalClient) string {
+	if c, ok := client.(interface{ Options() *redis.Options }); ok {
+		return c.Options().Addr
+	}
+	return fmt.Sprintf("of a %T", client)
+}
+
+// DatabaseOf returns the number of the database that a client is in, which the names
+// of its events have. The server knows: by the client's options alone it cannot be told
+// where a connection is led to another one as it is made, nor where the client is
+// wrapped into another type.
+func DatabaseOf(ctx context.Context, client redis.UniversalClient) (int, error) {
+	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
+	defer cancel()
+	info, err := pipeline.Patient(client, pipeline.MaxAnswerTime, 0).Do(ctx, "client", "info").Text()
+	if err == nil {
+		for _, field := range strings.Fields(info) {
+			if number, ok := strings.CutPrefix(field, "db="); ok {
+				return strconv.Atoi(number)
+			}
+		}
+		err = errors.New("CLIENT INFO names no database")
+	}
+	if c, ok := client.(interface{ Options() *redis.Options }); ok && c.Options().OnConnect == nil {
+		return c.Options().DB, nil
+	}
+	return 0, fmt.Errorf("the number of the database cannot be told: %w", err)
+}
+
+// requireWithin is how long it takes at most to make a manager with KeyspaceRequired.
+const requireWithin = 5 * time.Second
+
+// Require is configure for KeyspaceRequired, which also wants to know the database.
+func (m Settings) Require(ctx context.Context, server redis.UniversalClient) error {
+	return inTime(ctx, func(ctx context.Context) error {
+		if err := m.configure(ctx, server); err != nil {
+			return err
+		}
+		_, err := DatabaseOf(ctx, server)
+		return err
+	})
+}
+
+// RequireOfAll is require for each master of a cluster.
+func (m Settings) RequireOfAll(c Masters) error {
+	return inTime(context.Background(), func(ctx context.Context) error {
+		return c.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error {
+			return m.Require(ctx, node)
+		})
+	})
+}
+
+// inTime calls f, and returns within requireWithin whatever the client's time-outs are: f
+// is left to end with these then, and begins nothing any more, as its context has ended.
+func inTime(ctx context.Context, f func(ctx context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, requireWithin)
+	defer cancel()
+	answer := make(chan error, 1)
+	go func() { answer <- f(ctx) }()
+	select {
+	case err := <-answer:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("keyspace events: %w", fault.NoAnswerWithin(requireWithin))
+	}
+}
+
+// MissingFlags returns what has to be added to notify-keyspace-events: K for
+// events by key; g, x and e for deletion and renaming, expiry, and eviction,
+// which A includes.
+func MissingFlags(have string) string {
+	missing := ""
+	for _, flag := range "Kgxe" {
+		if !strings.ContainsRune(have, flag) && (flag == 'K' || !strings.Contains(have, "A")) {
+			missing += string(flag)
+		}
+	}
+	return missing
+}

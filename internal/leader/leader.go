@@ -1,0 +1,76 @@
+package leader
+
+import (
+	"context"
+	"iter"
+	"time"
+
+	"github.com/redislock/redislock/internal/inspect"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/pipeline"
+)
+
+// Leader is that of the public package, which says what it has.
+type Leader struct {
+	inspect.Party
+	Value string
+}
+
+// Leaders yields who leads now, and then each change: the zero Leader where nobody leads.
+func (m *Office) Leaders(ctx context.Context, key string) iter.Seq2[Leader, error] {
+	return func(yield func(Leader, error) bool) {
+		var (
+			news   <-chan struct{}
+			shown  Leader // last
+			told   bool   // one was shown
+			term   int64  // the latest that was seen
+			silent string // the id of one who has just come, and has not said yet who it is
+			pause  time.Duration
+		)
+		for {
+			now, err := m.Leader(ctx, lock.CallLeaders, key)
+			if err != nil && (isFinal(err) || ctx.Err() != nil) {
+				yield(Leader{}, lock.NewError(lock.CallLeaders, m.Opts.Prefix+key, err))
+				return
+			}
+			if news == nil { // what was given is right, then
+				var stop func()
+				news, stop = m.record.hearOfLeaders(m.Opts.Prefix + key)
+				defer stop()
+			}
+			wait := pipeline.MaxPause
+			switch {
+			case err != nil:
+				m.Log.Warn("redislock: cannot ask who leads, tries again", "key", m.Opts.Prefix+key, "cause", err)
+				pause = pipeline.NextPause(pause)
+				wait = pause
+			case now.Token != 0 && now.Token < term:
+				// A replica has become the master that had not heard of the later one.
+			case now.ID != "" && now.Token == 0 && now.ID != shown.ID && now.ID != silent:
+				silent, wait = now.ID, pipeline.MinPause
+			default:
+				if !told || now.ID != shown.ID || now.Token > shown.Token {
+					if !yield(now, nil) {
+						return
+					}
+					shown, told, term = now, true, max(term, now.Token)
+				}
+				pause = 0
+				if now.Left > 0 {
+					wait = min(now.Left+time.Millisecond, pipeline.MaxPause)
+				}
+			}
+			select {
+			case <-news:
+			case <-time.After(wait):
+			case <-ctx.Done():
+			case <-m.Serving.Done():
+			}
+		}
+	}
+}
+
+// Leader returns who leads. The zero Leader is nobody.
+func (m *Office) Leader(ctx context.Context, verb, key string) (Leader, error) {
+	return m.record.read(ctx, verb, key)
+}

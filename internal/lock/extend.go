@@ -1,0 +1,136 @@
+package lock
+
+import (
+	"context"
+	"time"
+
+	"github.com/redislock/redislock/internal/clock"
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/ownvalue"
+)
+
+// Extend prolongs the lease to end ttl from now.
+func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
+	if err := l.extend(ctx, ttl); err != nil {
+		return NewError(CallExtend, l.Name(), err)
+	}
+	return nil
+}
+
+func (l *Lock) extend(ctx context.Context, ttl time.Duration) error {
+	if l.isNone() {
+		return fault.ErrNotHeld
+	}
+	if ctx == nil {
+		return fault.Invalid("context is nil")
+	}
+	if err := l.book.checkTTL(ttl); err != nil {
+		return err
+	}
+	if ctx.Err() != nil {
+		return fault.OfContext(ctx, nil)
+	}
+	m := l.book
+	m.Mu.Lock()
+	l.CheckLease(time.Now())
+	switch {
+	case l.state != Held, l.left:
+		err := l.notHeld()
+		m.Exit()
+		return err
+	case m.Closed:
+		m.Exit()
+		return fault.ErrClosed
+	}
+	if l.bundle != nil {
+		return l.bundle.extend(ctx, m, ttl)
+	}
+	answer := l.askToExtend(ttl)
+	m.Exit()
+	return l.awaitExtension(ctx, answer)
+}
+
+// askToExtend returns where the outcome is told, once. The caller holds the mutex.
+func (l *Lock) askToExtend(ttl time.Duration) chan error {
+	answer := make(chan error, 1)
+	if ttl > l.TTL {
+		l.InRedis().Sole = true
+	}
+	if l.IsMember() {
+		l.Cohort.await(answer, &l.Tenure)
+	}
+	l.InRedis().Agent.Extend(ttl, answer)
+	return answer
+}
+
+// maxExtend is how long Extend waits for Redis to confirm.
+const maxExtend = 10 * time.Second
+
+// awaitExtension waits for an answer, until ctx or the lease ends, or maxExtend is over.
+func (l *Lock) awaitExtension(ctx context.Context, answer chan error) error {
+	limit := time.Now().Add(maxExtend)
+	timer := time.NewTimer(min(maxExtend, time.Until(l.View().ValidUntil)))
+	defer timer.Stop()
+	for {
+		select {
+		case err := <-answer:
+			return err
+		case <-ctx.Done():
+			return fault.OfContext(ctx, nil)
+		case <-timer.C:
+		}
+		l.book.Mu.Lock()
+		now := time.Now()
+		l.CheckLease(now)
+		state, rest := l.state, min(limit.Sub(now), l.ValidUntil.Sub(now))
+		failure := l.notHeld()
+		l.book.Exit()
+		switch {
+		case state != Held:
+			return failure
+		case rest <= 0:
+			return fault.NoAnswerWithin(maxExtend)
+		}
+		timer.Reset(rest)
+	}
+}
+
+// ExtensionEnded tells the outcome of an extension to whoever waits for it. lease
+// is what was left of the lease, or more, at some moment after sent, in ms;
+// negative: the lock has another holder.
+func (l *Tenure) ExtensionEnded(answer chan error, sent time.Time, lease int64, err error, now time.Time) {
+	m := l.book
+	asker := l.asker(answer)
+	asker.reportExtension(lease, err, now)
+	switch {
+	case err != nil:
+		m.Warn("extension failed", "key", l.Key, "owner", ownvalue.ID(l.Value), "error", err)
+	case lease < 0 && l.IsVoid(sent):
+		err = errConverted
+	case lease < 0:
+		if l.state == Held {
+			l.Lose(fault.ErrTakenAway)
+		}
+	case l.state == Held:
+		d := time.Duration(min(lease, clock.MaxTTL.Milliseconds())) * time.Millisecond
+		validUntil := sent.Add(d - m.Drift(d))
+		if answer == nil && !l.renewal.end.IsZero() && validUntil.After(l.renewal.end) {
+			validUntil = l.renewal.end // Redis may be late with a renewal, we are not
+		}
+		l.prolonged(asker, validUntil)
+		m.witness.Present(l, now)
+		l.CheckLease(now)
+	}
+	if asker.state == Waiting {
+		asker.entered(err, now)
+		return
+	}
+	if asker.state != Held {
+		err = asker.notHeld() // whatever became of the request: others may have found it lost
+	}
+	if answer == nil {
+		m.renewals.renewed(m, l, now)
+	} else {
+		answer <- err
+	}
+}

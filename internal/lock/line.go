@@ -1,0 +1,69 @@
+package lock
+
+import "time"
+
+// A Line has the tenures of this manager that wait for one key, in the order in which they came. A Keeper embeds it in
+// what it keeps for the key. It is guarded by the manager's mutex.
+type Line struct {
+	List
+	Key       string    // in Redis
+	Contended time.Time // when the key was last found taken
+	Holder    *Tenure   // holds the key here; nil if none does, or if the keeper does not track that
+
+	sighting *Sighting // nil until Redis has named a holder
+	Bell     *Bell     // nil until somebody has had to wait
+}
+
+// LineMemory is how long a key that was found taken is remembered as contended.
+const LineMemory = time.Second
+
+// FindsFull reports whether as many callers wait in a line as WithMaxQueue allows, so that the tenure is refused.
+// mayBeFree says that the first of them may get the key without waiting.
+func (l *Tenure) FindsFull(ln *Line, mayBeFree bool) bool {
+	queued := ln.Length
+	if mayBeFree {
+		queued--
+	}
+	return l.book.Opts.MaxQueue > 0 && !l.Try && queued >= l.book.Opts.MaxQueue
+}
+
+// A Sighting is who had a key when Redis last said so.
+type Sighting struct {
+	Holder string        // the owner value; empty: none was seen
+	Lease  time.Duration // that was left to it; negative: without end
+	At     time.Time
+}
+
+func (ln *Line) Sees(holder string, lease time.Duration, now time.Time) {
+	if holder != "" {
+		if ln.sighting == nil {
+			ln.sighting = new(Sighting)
+		}
+		*ln.sighting = Sighting{holder, lease, now}
+	}
+}
+
+func (ln *Line) Seen() Sighting {
+	if ln.sighting == nil {
+		return Sighting{}
+	}
+	return *ln.sighting
+}
+
+// A Bell is by what the holder of a line's key is told that somebody waits here.
+type Bell struct {
+	At     time.Time // when it is to be rung; zero: it is not
+	Rung   time.Time // when it was last
+	Holder string    // who had the key then, as far as was known
+
+	Note map[string]string // what the holder said of himself when it was rung, for the observers
+	AsOf time.Time         // when that was
+}
+
+// noteOf returns the note of a lock that the given one has waited for; nil if none is known.
+func (b *Bell) noteOf(l *Lock) map[string]string {
+	if b == nil || b.AsOf.Before(l.Began) {
+		return nil
+	}
+	return b.Note
+}

@@ -1,0 +1,39 @@
+package lock
+
+import "github.com/redislock/redislock/internal/fault"
+
+// Names finds tenures by their key and owner value. It is guarded by the manager's mutex.
+type Names map[[2]string]*Tenure
+
+// ErrValueInUse refuses a second lock with the same chosen value.
+var ErrValueInUse = fault.Invalid("owner value is in use by another lock on this key")
+
+// Add lets a tenure be found, in place of any other of the same name.
+func (n Names) Add(l *Tenure) { n[[2]string{l.Key, l.Value}] = l }
+
+// Find returns the tenure of that name, or nil.
+func (n Names) Find(key, value string) *Tenure { return n[[2]string{key, value}] }
+
+// Remove undoes Add. It reports whether the name was still the tenure's.
+func (n Names) Remove(l *Tenure) bool {
+	name := [2]string{l.Key, l.Value}
+	if n[name] != l {
+		return false
+	}
+	delete(n, name)
+	return true
+}
+
+// Namesake returns the tenure that still uses the value which the caller of a new one has chosen, or nil.
+func (n Names) Namesake(l *Tenure) *Tenure {
+	if !l.HasChosenValue() {
+		return nil
+	}
+	if other := n.Find(l.Key, l.Value); other != nil {
+		other.CheckLease(l.Began)
+	}
+	if other := n.Find(l.Key, l.Value); other != nil && other.state != Lost {
+		return other
+	}
+	return nil
+}

@@ -1,0 +1,48 @@
+package lock
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/ownvalue"
+)
+
+// What nobody has asked for costs nothing to speak of.
+func TestCountingAllocatesNothing(t *testing.T) {
+	m := newPlayed(t).Book
+	l := lockOf(m, "key", time.Minute)
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	now := time.Now()
+	require.Zero(t, testing.AllocsPerRun(1000, func() {
+		l.reportWaiting()
+		l.ReportQueued(now)
+		l.reportHeld(now)
+		l.reportExtension(1000, nil, now)
+		l.reportReleased()
+	}))
+}
+
+// There are two events for each lock. Only its id takes memory, once.
+func TestTellingOfAKnownLockAllocatesNothing(t *testing.T) {
+	m := newPlayed(t).Book
+	l := lockOf(m, "key", time.Minute)
+	told := 0
+	m.Opts.Observers = []Observer{observerFunc(func(Event) { told++ })}
+	secret, err := ownvalue.Draw(l.ctx)
+	require.NoError(t, err)
+	l.Value = secret.Value(m.ID, l.Seq)
+	o := &observation{m: m, observers: m.Opts.Observers, next: 1}
+	m.observation = o
+	require.Zero(t, testing.AllocsPerRun(1000, func() {
+		m.Mu.Lock()
+		l.tell(EventAcquired, l.Began, nil)
+		l.tell(EventReleased, l.Began, nil)
+		m.Mu.Unlock()
+		for told = 0; told < 2; {
+			o.step()
+		}
+	}))
+}

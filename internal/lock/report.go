@@ -1,0 +1,173 @@
+package lock
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/redislock/redislock/internal/fault"
+)
+
+// The functions below are called where a lock moves on. They count, and tell the observers if
+// there are any. The caller holds the mutex.
+
+func (l *Lock) reportWaiting() {
+	m := l.book
+	l.tally.Waiting++
+	if !l.Try {
+		m.witness.Waits(&l.Tenure)
+		if l.Line.First != &l.Tenure {
+			l.ReportQueued(l.Began)
+		}
+	}
+}
+
+// ReportQueued: the key was found taken. It may be called again.
+func (l *Tenure) ReportQueued(now time.Time) {
+	m := l.book
+	m.witness.Queued(l, now)
+	if l.IsCohort() {
+		for _, member := range l.Members() {
+			member.ReportQueued(now)
+		}
+	}
+	if l.IsCohort() || l.caller.queued || l.Try || l.HasEnded() {
+		return
+	}
+	l.caller.queued = true
+	l.caller.tally.Queued++
+	l.caller.tell(EventQueued, now, nil)
+}
+
+func (l *Lock) reportHeld(now time.Time) {
+	if l.InRedis().Agent.Progress().Asking { // the grant has overtaken the answer that would have said so
+		l.ReportQueued(now)
+	}
+	l.tally.Waiting--
+	l.tally.Held++
+	l.tally.Acquired++
+	if l.queued {
+		l.tally.Handovers++
+	}
+	l.waited = now.Sub(l.Began)
+	l.tally.WaitDuration += l.waited
+	l.tell(EventAcquired, now, nil)
+}
+
+// reportFailed: the call has ended without the lock; refused at once, or after it had waited.
+func (l *Lock) reportFailed(now time.Time, refused bool) {
+	if !refused {
+		l.tally.Waiting--
+	}
+	if l.Try && errors.Is(l.reason, fault.ErrNotAcquired) {
+		l.tally.Taken++
+	} else {
+		l.tally.Failed++
+	}
+	l.tell(EventFailed, now, nil)
+}
+
+func (l *Tenure) reportReleased() {
+	if l.IsCohort() {
+		return // its members are who counts
+	}
+	l.caller.tally.Held--
+	l.caller.tally.Released++
+	l.caller.unprofile()
+	l.caller.tell(EventReleased, time.Time{}, nil)
+}
+
+func (l *Lock) reportLost() {
+	l.tally.Held--
+	l.unprofile()
+	if errors.Is(l.reason, fault.ErrTakenAway) {
+		l.tally.TakenAway++
+	} else {
+		l.tally.Expired++
+	}
+	if errors.Is(l.reason, fault.ErrBroken) {
+		l.tally.Broken++
+	}
+	l.tell(EventLost, time.Time{}, nil)
+}
+
+// ReportFoundLost: a release has found the lock gone, of which nobody had heard.
+func (l *Tenure) ReportFoundLost() {
+	if l.IsCohort() {
+		l = l.Cohort.last
+	}
+	l.caller.tally.TakenAway++
+	l.caller.tell(EventLost, time.Time{}, nil)
+}
+
+// reportExtension: an extension was answered, or has failed. lease is negative if the lock has
+// another holder, which is a loss.
+func (l *Tenure) reportExtension(lease int64, err error, now time.Time) {
+	if l.IsCohort() {
+		for _, member := range l.Members() {
+			member.reportExtension(lease, err, now)
+		}
+	}
+	switch {
+	case l.IsCohort(), l.state != Held, err == nil && lease < 0:
+		return
+	case err != nil:
+		l.caller.tally.ExtensionsFailed++
+	default:
+		l.caller.tally.Extended++
+		if l.ValidUntil.Sub(now) < l.TTL/RenewShare {
+			l.caller.tally.ExtendedLate++
+		}
+	}
+	l.caller.tell(EventExtended, now, err)
+}
+
+// tell has the observers told of what happened to a lock, at the given time or, if that is
+// zero, just now. failure is that of an extension.
+func (l *Lock) tell(kind EventKind, now time.Time, failure error) {
+	m := l.book
+	o := m.observation
+	if o == nil {
+		return
+	}
+	if now.IsZero() {
+		now = time.Now()
+	}
+	e := Event{
+		Kind: kind, Key: l.Key, Class: l.tally.class, Mode: l.Mode(),
+		Wait: l.waited, Queued: l.queued, TTL: l.TTL, At: now, Ctx: l.ctx,
+	}
+	if e.Ctx == nil {
+		e.Ctx = context.Background() // the call was refused for that
+	}
+	if l.queued && (kind == EventAcquired || kind == EventFailed) {
+		e.HolderNote = l.Line.Bell.noteOf(l)
+	}
+	switch {
+	case kind == EventQueued:
+		e.Wait = now.Sub(l.Began)
+	case kind == EventFailed:
+		e.Wait, e.Err = now.Sub(l.Began), l.why()
+	case kind == EventLost && l.state == Leaving: // found by the release, which has told how long it was held
+		e.Err = NewError(l.verb, l.Key, fault.Causes(fault.ErrLost, fault.ErrTakenAway))
+	default:
+		e.Hold = now.Sub(l.Began) - l.waited
+		e.Left = max(0, l.ValidUntil.Sub(now))
+		if kind == EventLost {
+			e.Err, e.Expired = l.why(), !errors.Is(l.reason, fault.ErrTakenAway)
+		} else if failure != nil {
+			e.Err = NewError(CallExtend, l.Key, failure)
+		}
+	}
+	if !o.add(occurrence{e, l.Seq, l.Value}) {
+		m.dropped++
+	}
+}
+
+// classOf returns what WithClass says of a key, unless the call was refused for its arguments.
+func (o *Options) classOf(key string, refused error) string {
+	if o.Class == nil || refused != nil {
+		return ""
+	}
+	return o.Class(key)
+}

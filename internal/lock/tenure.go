@@ -1,0 +1,235 @@
+package lock
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/redislock/redislock/internal/fault"
+)
+
+// State is where a lock stands. The functions named move it on, nobody else:
+//
+//	waiting -> held      hold
+//	waiting -> leaving   abandon
+//	held    -> leaving   end (Unlock)
+//	held    -> lost      lose
+//	held    -> gone      Detach
+//	lost    -> leaving   end (Unlock)
+//	leaving -> gone      forget
+type State uint8
+
+const (
+	Waiting State = iota // no answer yet
+	Held
+	Lost    // was held, no longer is; the key may still be there
+	Leaving // the caller has his answer; something may still be in Redis
+	Gone    // nothing is left to do
+)
+
+// A Tenure is one hold on one key in Redis, from the first request until nothing of it is left there: an owner value, a
+// fencing token and a lease. It is all that a Keeper knows of a lock.
+//
+// Most tenures belong to one Lock. One that serves several is the tenure of a Cohort, and the tenures of the members
+// are their shares in it. One that only has to be cleaned up belongs to none: see Orphan.
+//
+// A Tenure is guarded by the manager's mutex, which the caller of every method holds.
+type Tenure struct {
+	book   *Book
+	caller *Lock // nil for an orphan, and for a cohort of readers
+	Agent  Agent // nil for a call that was refused at once, for a re-entry, and for several keys as a whole
+	Line   *Line
+
+	Key     string
+	Value   string
+	TTL     time.Duration
+	Options *LockOptions // other tenures may share them: see Amend
+	Seq     uint64       // names this tenure among the manager's
+	Began   time.Time
+	waited  time.Duration // from Began until it was held
+
+	state     State
+	Try       bool  // it does not wait its turn
+	Detached  bool  // it is gone, and the key was left as it is
+	Sole      bool  // no later lock may reuse its owner value: another process may have that, or its lease is longer
+	Stale     uint8 // how many grants came too late to be of use
+	left      bool  // its caller has unlocked it, and it is held on for others: see reentry.go
+	unlocking bool  // Unlock waits for cleaned
+	unreached bool  // the last attempt could not connect
+	failing   bool  // a timer will end the wait if that stays so
+	heapAt    int32 // index in the renewals, -1 outside
+	holdAt    int32 // index in the heap of the holds, -1 outside
+	cohortAt  int32 // index in the cohort, -1 once it has left
+
+	list       *List // its Line, the recent holds, or the calls with a deadline
+	prev, Next *Tenure
+
+	Token      int64
+	ValidUntil time.Time
+	reason     error // why it is not held; nil while it is held or waits
+
+	cleaned  sync.WaitGroup // done by AnswerUnlock
+	cleanErr error          // the outcome of the release; it does not change after that
+	deadline time.Duration  // see AnswerBy
+
+	renewal *renewal // nil without WithAutoRenew, and before it is held
+	Cohort  *Cohort  // nil unless several locks share one tenure
+	extra   *extras  // nil while it has needed none
+}
+
+// Orphan returns a tenure without a caller, with which a keeper releases an owner value that Redis may still have.
+func (m *Book) Orphan(key, value string) *Tenure {
+	return &Tenure{book: m, Key: key, Options: &noOptions, Value: value, state: Leaving, heapAt: -1}
+}
+
+// State returns where the tenure stands.
+func (l *Tenure) State() State { return l.state }
+
+// Reason returns why the tenure is not held, or nil while it is held or waits.
+func (l *Tenure) Reason() error { return l.reason }
+
+// Ctx returns the context that bounds the wait.
+func (l *Tenure) Ctx() context.Context {
+	if l.caller == nil {
+		return context.Background()
+	}
+	return l.caller.ctx
+}
+
+// IsLeft reports whether the caller has unlocked a tenure that is held on for others.
+func (l *Tenure) IsLeft() bool { return l.left }
+
+// IsAwaited reports whether a caller waits in Unlock for the release.
+func (l *Tenure) IsAwaited() bool { return l.unlocking }
+
+// IsPart reports whether the key is one of several that a caller wants together.
+func (l *Tenure) IsPart() bool { return l.caller != nil && l.caller.part }
+
+// IsGuest reports whether the caller has re-entered another lock. A guest never stands in a line.
+func (l *Tenure) IsGuest() bool { return l.IsMember() && l.Agent == nil }
+
+// Failure returns the last failure to reach Redis, or nil.
+func (l *Tenure) Failure() error { return l.extras().failure }
+
+// SetFailure records the last failure to reach Redis.
+func (l *Tenure) SetFailure(err error) { l.setExtras().failure = err }
+
+// Refusal returns the error with which the call is about to fail because the key is taken, or nil.
+func (l *Tenure) Refusal() error { return l.extras().refusal }
+
+// SetRefusal records that error.
+func (l *Tenure) SetRefusal(err error) {
+	l.book.unlocking.locks.Remove(l) // a TryLock has had its answer in time
+	l.setExtras().refusal = err
+}
+
+// extras are what most locks do without. They stand apart, as there may be very many locks: see TestSizes. Guarded by the
+// manager's mutex.
+type extras struct {
+	failure error // the last failure to reach Redis
+	refusal error // what the lock is about to be told of who has the key; nil: nothing
+	err     error // what Err returns, once somebody has asked
+
+	done      chan struct{} // made by Done
+	settled   chan struct{} // made by Settled
+	contended chan struct{} // made by Contended
+	watchers  *watcher      // the first of those that Context has made
+	served    func()        // is called once the lock does not wait any more
+
+	restUntil  *time.Time  // the key is to be taken until then: see minhold.go; nil: for no longer than it is held
+	conversion *Conversion // the last change of its mode; nil: there was none
+}
+
+// extras returns the lock's extras, to be read.
+func (l *Tenure) extras() extras {
+	if l.extra == nil {
+		return extras{}
+	}
+	return *l.extra
+}
+
+// setExtras returns them to be changed.
+func (l *Tenure) setExtras() *extras {
+	if l.extra == nil {
+		l.extra = new(extras)
+	}
+	return l.extra
+}
+
+// HasEnded tells that the lock is not held, and will not be.
+func (l *Tenure) HasEnded() bool { return l.state != Waiting && l.state != Held || l.left }
+
+// notHeld returns why a call fails that needs the lock held: with what it was lost for, if it was.
+// The caller holds the mutex.
+func (l *Tenure) notHeld() error {
+	if l.state == Lost {
+		return fault.Causes(fault.ErrNotHeld, l.reason)
+	}
+	return fault.ErrNotHeld
+}
+
+// HeldSince returns when a lock that is held was acquired.
+func (l *Tenure) HeldSince() time.Time { return l.Began.Add(l.waited) }
+
+func (l *Tenure) HasChosenValue() bool { return l.Options.Value != "" }
+
+// Amend returns options of the lock's own, which may be changed. The caller holds the manager's mutex.
+func (l *Tenure) Amend() *LockOptions {
+	o := *l.Options
+	l.Options = &o
+	return &o
+}
+
+// Locks with a value of the caller's choice have odd numbers: of a grant to one that
+// is gone nothing else is known than its number.
+const seqStep = 2
+
+func IsChosen(seq uint64) bool { return seq%seqStep == 1 }
+
+// number gives a new lock its number.
+func (m *Book) number(l *Tenure) {
+	m.seq += seqStep
+	l.Seq = m.seq
+	if l.HasChosenValue() {
+		l.Seq++
+	}
+}
+
+// MustRest tells that the lock, which is about to be released, was held for less than it
+// was to be.
+func (l *Tenure) MustRest() bool {
+	until := l.extras().restUntil
+	return until != nil && time.Now().Before(*until)
+}
+
+// ReleaseSince returns op.since of a release that is made now.
+func (l *Tenure) ReleaseSince() (now time.Time) {
+	if l.HasChosenValue() {
+		now = time.Now()
+	}
+	return now
+}
+
+// RestUntil returns until when the key must stay taken. MustRest has reported that it must.
+func (l *Tenure) RestUntil() time.Time { return *l.extras().restUntil }
+
+// WaiveRest lets the key come free with the release, whatever WithMinHold said.
+func (l *Tenure) WaiveRest() { l.setExtras().restUntil = nil }
+
+// MayBeLeased reports whether Redis may still have the tenure, for a release that has been tried since the given time.
+// If it was never held, nobody knows when one of its attempts took the key, except that it was before that time.
+func (l *Tenure) MayBeLeased(since, now time.Time) bool {
+	if l.Token != 0 {
+		return now.Before(l.ValidUntil)
+	}
+	return since.IsZero() || now.Sub(since) < l.TTL
+}
+
+// HasOutlived reports whether a release that was made at the given time has outlived every lease that the tenure may
+// have had. A chosen value under the key may be another's from then on.
+func (l *Tenure) HasOutlived(since, now time.Time) bool {
+	if l.Token != 0 {
+		return !now.Before(l.ValidUntil)
+	}
+	return now.Sub(since) >= l.TTL
+}

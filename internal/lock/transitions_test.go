@@ -1,0 +1,133 @@
+package lock
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/fault"
+)
+
+func play(t *testing.T, name string, test func(t *testing.T, p *played)) {
+	t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, newPlayed(t)) }) })
+}
+
+// held returns a lock that was granted just now, for a minute and with the token 7.
+func (p *played) held(opts ...LockOption) *Lock {
+	l := lockOf(p.Book, "key", time.Minute, opts...)
+	p.does(func() { l.Hold(7, time.Now().Add(time.Minute), time.Now()) })
+	return l
+}
+
+// begun runs a call until it blocks, and returns where its result arrives.
+func begun(call func() error) chan error {
+	result := make(chan error, 1)
+	go func() { result <- call() }()
+	synctest.Wait()
+	return result
+}
+
+func TestEveryEndOfAWaitCleansUp(t *testing.T) {
+	broken := errors.New("client closed")
+	for want, end := range map[error]func(p *played, l *Lock, cancel func()){
+		context.Canceled:     func(_ *played, _ *Lock, cancel func()) { cancel() },
+		fault.ErrReleased:    func(_ *played, l *Lock, _ func()) { _ = l.Unlock() },
+		fault.ErrClosed:      func(p *played, _ *Lock, _ func()) { _ = p.Close() },
+		fault.ErrNotAcquired: func(*played, *Lock, func()) { time.Sleep(time.Hour) },
+		broken:               func(p *played, _ *Lock, _ func()) { p.does(func() { p.FailAll(broken) }) },
+	} {
+		play(t, want.Error(), func(t *testing.T, p *played) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			l := new(Lock)
+			p.Start(ctx, l, CallLock, "key", time.Minute, []LockOption{func(o *LockOptions) error { o.Wait = time.Hour; return nil }})
+			end(p, l, cancel)
+			require.ErrorIs(t, l.Wait().Err, want)
+			<-l.Done()
+			require.Equal(t, []string{"release"}, p.requests())
+			require.Zero(t, p.line.Length)
+			require.Equal(t, Counts{Failed: 1}, p.Stats().Counts)
+		})
+	}
+}
+
+func TestCallsWaitForTheKeeperWithinBounds(t *testing.T) {
+	play(t, "Unlock is answered", func(t *testing.T, p *played) {
+		l := p.held()
+		unlocked := begun(l.Unlock)
+		require.ErrorIs(t, l.Err(), fault.ErrReleased)
+		require.Empty(t, unlocked)
+		p.does(l.Forget)
+		require.NoError(t, <-unlocked)
+		require.ErrorIs(t, l.Unlock(), fault.ErrNotHeld)
+		require.Equal(t, []string{"release"}, p.requests())
+	})
+	for name, c := range map[string]struct {
+		bound time.Duration
+		call  func(p *played) error
+	}{
+		"Unlock": {MaxUnlock, func(p *played) error { return p.held().Unlock() }},
+		"Extend": {maxExtend, func(p *played) error { return p.held().Extend(context.Background(), time.Hour) }},
+		"TryLock": {MaxTry, func(p *played) error {
+			l := new(Lock)
+			p.Start(context.Background(), l, CallTryLock, "key", time.Minute, nil)
+			return l.Wait().Err
+		}},
+	} {
+		play(t, name+" is not answered", func(t *testing.T, p *played) {
+			began := time.Now()
+			require.ErrorIs(t, c.call(p), fault.ErrNoAnswer)
+			require.Equal(t, c.bound, time.Since(began))
+		})
+	}
+}
+
+func TestLease(t *testing.T) {
+	renewed := func(o *LockOptions) error { o.Renew, o.MaxHold = true, time.Hour; return nil }
+	play(t, "its end is told early, also while a renewal is under way", func(t *testing.T, p *played) {
+		l := p.held(renewed)
+		<-l.Done()
+		require.Equal(t, lossMargin(time.Minute), time.Until(l.View().ValidUntil))
+		require.ErrorIs(t, l.Err(), fault.ErrLost)
+		require.Equal(t, []string{"extend"}, p.requests())
+	})
+	play(t, "an extension counts from when it was sent", func(t *testing.T, p *played) {
+		l, sent := p.held(), time.Now()
+		extended := begun(func() error { return l.Extend(t.Context(), time.Hour) })
+		time.Sleep(time.Second)
+		p.does(func() { l.ExtensionEnded(p.answer, sent, time.Hour.Milliseconds(), nil, time.Now()) })
+		require.NoError(t, <-extended)
+		require.Equal(t, time.Hour-p.Drift(time.Hour), l.View().ValidUntil.Sub(sent))
+	})
+	play(t, "a renewal that finds another owner loses the lock", func(t *testing.T, p *played) {
+		l := p.held(renewed)
+		time.Sleep(time.Minute / RenewShare)
+		require.Equal(t, []string{"extend"}, p.requests())
+		p.does(func() { l.ExtensionEnded(nil, time.Now(), -1, nil, time.Now()) })
+		require.ErrorIs(t, l.Err(), fault.ErrTakenAway)
+		time.Sleep(time.Hour)
+		require.Empty(t, p.requests())
+	})
+}
+
+func TestTenureOutlastsItsFirstLock(t *testing.T) {
+	play(t, "re-entry", func(t *testing.T, p *played) {
+		outer, inner := p.held(), new(Lock)
+		ctx, cancel := outer.Context(t.Context(), nil)
+		defer cancel()
+		p.Start(ctx, inner, CallLock, "key", time.Second, []LockOption{func(o *LockOptions) error { o.Reenters = true; return nil }})
+		require.EqualValues(t, 7, inner.Wait().Token)
+		require.NoError(t, outer.Unlock())
+		require.NoError(t, inner.Err())
+		require.Empty(t, p.requests())
+
+		unlocked := begun(inner.Unlock)
+		require.Equal(t, []string{"release"}, p.requests())
+		p.does(outer.Forget)
+		require.NoError(t, <-unlocked)
+	})
+}

@@ -1,0 +1,185 @@
+package manager
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/inspect"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/ownvalue"
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+)
+
+const (
+	// scanCount is how many keys a server looks at in one step, which takes it less than a
+	// millisecond.
+	scanCount = 1000
+
+	// maxValue is as much as is read of a value to tell whether it is an owner value.
+	maxValue = 128
+)
+
+// Locks yields the locks that are held, in no order: those whose key, after the manager's prefix, matches the
+// pattern, which is as that of Redis's KEYS: "order:*", say.
+func (m *Manager) Locks(ctx context.Context, pattern string) iter.Seq2[inspect.Info, error] {
+	return func(yield func(inspect.Info, error) bool) {
+		switch {
+		case ctx == nil:
+			yield(inspect.Info{}, lock.NewError(lock.CallLocks, "", fault.Invalid("context is nil")))
+		case pattern == "":
+			yield(inspect.Info{}, lock.NewError(lock.CallLocks, "", fault.Invalid("pattern is empty: want \"*\" for all locks")))
+		default:
+			w := walk{m: m, ctx: ctx, yield: yield, seen: make(map[string]bool)}
+			w.all(globOf(m.Opts.Prefix) + pattern)
+		}
+	}
+}
+
+// A walk is one loop over Locks.
+type walk struct {
+	m     *Manager
+	ctx   context.Context
+	yield func(inspect.Info, error) bool
+	seen  map[string]bool // a server may name a key twice, as may two while it moves
+}
+
+// all goes through all servers.
+func (w *walk) all(pattern string) {
+	servers, err := inTheEnd(w.ctx, w.m, func() ([]redis.UniversalClient, error) { return w.m.keeper.Masters(w.ctx) })
+	if err != nil {
+		w.fail("", err)
+		return
+	}
+	for i, server := range servers {
+		for cursor, first := uint64(0), true; first || cursor != 0; first = false {
+			page, err := inTheEnd(w.ctx, w.m, func() (scanned, error) {
+				return pipeline.Persist(w.ctx, func() (scanned, error) { return scan(w.ctx, server, cursor, pattern) })
+			})
+			if err != nil {
+				if !w.fail("", fmt.Errorf("server %d of %d: %w", i+1, len(servers), err)) {
+					return
+				}
+				break
+			}
+			if !w.show(page.keys) {
+				return
+			}
+			cursor = page.next
+		}
+	}
+}
+
+// show yields those of the keys that are held, and were not shown before. It reports whether
+// to go on.
+func (w *walk) show(keys []string) bool {
+	keys = slices.DeleteFunc(keys, func(key string) bool {
+		again := w.seen[key]
+		w.seen[key] = true
+		return again
+	})
+	type failure struct {
+		key string
+		err error
+	}
+	failed := make(map[string][]failure) // by what is said: all keys of a server that does not answer fail alike
+	for i, a := range w.m.inspect(w.ctx, false, keys...) {
+		if a.err != nil {
+			failed[a.err.Error()] = append(failed[a.err.Error()], failure{keys[i], a.err})
+		} else if !a.info.Free && !w.yield(a.info, nil) {
+			return false
+		}
+	}
+	for _, alike := range failed {
+		key, err := alike[0].key, alike[0].err
+		if len(alike) > 1 {
+			key, err = "", fmt.Errorf("%d keys: %w", len(alike), err)
+		}
+		if !w.fail(key, err) {
+			return false
+		}
+	}
+	return true
+}
+
+// fail yields an error, and reports whether to go on: it is the last if no other step can do better.
+func (w *walk) fail(key string, err error) bool {
+	return w.yield(inspect.Info{}, lock.NewError(lock.CallLocks, key, err)) && w.ctx.Err() == nil && !errors.Is(err, fault.ErrClosed)
+}
+
+// scanned is one step of a scan.
+type scanned struct {
+	keys []string // that have an owner value
+	next uint64   // where the next step begins; 0: there is none
+}
+
+func scan(ctx context.Context, server redis.UniversalClient, cursor uint64, pattern string) (page scanned, err error) {
+	server = pipeline.Patient(server, pipeline.MaxAnswerTime, 0)
+	keys, next, err := server.ScanType(ctx, cursor, pattern, scanCount, "string").Result()
+	if err != nil {
+		return page, protocol.WithoutRequest(err)
+	}
+	keys = slices.DeleteFunc(keys, func(key string) bool { return strings.HasPrefix(key, protocol.Reserved) })
+	page.next = next
+	if len(keys) == 0 {
+		return page, nil
+	}
+	pipe := server.Pipeline()
+	values := make([]*redis.StringCmd, len(keys))
+	for i, key := range keys {
+		values[i] = pipe.GetRange(ctx, key, 0, maxValue)
+	}
+	if _, err := pipe.Exec(ctx); err != nil && !protocol.IsAnswer(err) {
+		return page, err
+	}
+	for i, key := range keys { // one of another type, or that has moved, is an error of its own
+		if _, _, ok := ownvalue.Parse(values[i].Val()); ok {
+			page.keys = append(page.keys, key)
+		}
+	}
+	return page, nil
+}
+
+// globOf returns a pattern that matches the text, and nothing else.
+func globOf(text string) string {
+	return strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`, "]", `\]`).Replace(text)
+}
+
+// inTheEnd calls f, which asks Redis, in a goroutine that Close joins, and returns as soon as ctx ends,
+// whatever the client's time-outs are: f is left to end with these then.
+func inTheEnd[T any](ctx context.Context, m *Manager, f func() (T, error)) (T, error) {
+	type result struct {
+		value T
+		err   error
+	}
+	answer := make(chan result, 1)
+	var none T
+	if ctx.Err() != nil {
+		return none, fault.OfContext(ctx, nil)
+	}
+	m.Mu.Lock()
+	if m.Closed {
+		m.Mu.Unlock()
+		return none, fault.ErrClosed
+	}
+	m.Running.Go(func() {
+		value, err := f()
+		answer <- result{value, err}
+	})
+	m.Mu.Unlock()
+	select {
+	case r := <-answer:
+		return r.value, r.err
+	case <-ctx.Done():
+		return none, fault.OfContext(ctx, nil)
+	case <-m.Quit.Done():
+		return none, fault.ErrClosed
+	}
+}

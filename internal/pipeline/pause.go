@@ -1,0 +1,11 @@
+package pipeline
+
+import "time"
+
+const (
+	MinPause = 100 * time.Millisecond
+	MaxPause = 10 * time.Second
+)
+
+// NextPause returns how long to wait after a failure, if it was pause after the one before.
+func NextPause(pause time.Duration) time.Duration { return min(max(2*pause, MinPause), MaxPause) }

@@ -1,0 +1,302 @@
+package queue
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/server"
+)
+
+// How much goes out together, and by which commands.
+const (
+
+	// maxFrees is how many locks are released by one call, which Redis does in some
+	// 0.2 ms.
+	maxFrees = 100
+
+	// maxDraws is how many claims draw their tokens together. The fewer, the less can
+	// come between a claim and its token: see G10 in docs/protocol.md.
+	maxDraws = 32
+
+	// fenceAge is how far the fence may fall behind the server's clock while tokens
+	// are drawn by claims: see G10 in docs/protocol.md.
+	fenceAge = 10 * time.Millisecond
+)
+
+// A batch is what a pipeline sends, and what its requests have in common.
+type batch struct {
+	*pipeline.Batch[*op]
+	args   []any    // of all commands, in one piece of memory
+	raises []*raise // one for each fence that claims of the batch need it for
+	draws  []*draw
+	wait   pipeline.Command // WAIT for replicas, if they matter to what the batch writes
+	freed  map[string]bool  // the keys that it releases and others may count on; see frees
+	yields bool             // it releases keys that have stayed: see linger.go
+
+	// Where a small batch has its commands, their arguments, and its draw: it is one piece of memory.
+	fewCmds [5]redis.Cmder
+	fewArgs [16]any
+	oneDraw [1]*draw
+}
+
+// A raise is a call of raise.lua, ahead of the claims that draw from the fence.
+type raise struct {
+	slot  *slot
+	cmd   pipeline.Command
+	floor int64 // the fence is above it as the claims draw
+}
+
+var opRaise kind = &raises{} // raise.lua by itself
+
+type raises struct{}
+
+func (*raises) room(*op) int { return 8 }
+
+func (*raises) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
+	return protocol.Raise{Fence: o.about.fence}.Append(args, have)
+}
+
+func (*raises) tryAgain(_ *Keeper, o *op, _ error, _ time.Time) bool {
+	return o.Attempts < server.MaxRefusals // nobody else may see to it
+}
+
+func (*raises) complete(_ *Keeper, o *op, _ *shard, _ error, _ time.Time) {
+	o.about.mending = false
+}
+
+// A draw is the INCRBY that draws the tokens of several claims. It comes after them:
+// each has the key by then, or will not use its token.
+type draw struct {
+	slot  *slot
+	n     int // tokens
+	cmd   pipeline.Command
+	raise *raise // what goes before the claims, if anything does
+	floor int64  // the fence was above it as they drew
+}
+
+// unanswered tells that the draw may have been carried out, and begun a fence that was lost.
+func (d *draw) unanswered() bool { return protocol.Classify(d.cmd.Err()) == protocol.Unanswered }
+
+// Pack makes the commands of a batch.
+func (a asker) Pack(sent *pipeline.Batch[*op]) {
+	s, b := a.shard, &batch{Batch: sent}
+	b.Packed = b
+	b.Follow = slices.ContainsFunc(b.Requests, func(o *op) bool { return o.follow })
+	b.Cmds, b.args, b.draws = b.fewCmds[:0], b.fewArgs[:0], b.oneDraw[:0]
+	if n := len(b.Requests) + 4; n > cap(b.Cmds) {
+		b.Cmds = make([]redis.Cmder, 0, n)
+	}
+	if n := argsOf(b.Requests); n > cap(b.args) {
+		b.args = make([]any, 0, n)
+	}
+	for _, o := range b.Requests {
+		o.Sending(b.Began)
+		b.yields = b.yields || o.yields
+		if o.keeps && o.slot().lines[o.lock.Key] != nil { // somebody here wants the key by now
+			o.keeps, o.simple = false, true
+		}
+		if o.kind == opRelease && o.spares(b.Began) {
+			o.simple, o.rests, o.lock.own = false, false, false
+		}
+	}
+	s.freeTogether(b)
+	for _, o := range b.Requests {
+		if o.simple {
+			continue // done by freeTogether
+		}
+		switch {
+		case o.kind == opClaim && !s.proven:
+			o.kind = opAcquire
+		case o.kind == opClaim:
+			s.drawFor(b, o)
+		}
+		o.Cmd = b.add(o.kind.command(o, b.args, s.m.idArg, s.scriptsAt(b)))
+		if o.kind == opClaim && o.draw.n == maxDraws {
+			b.addDraw(o.draw)
+		}
+	}
+	for _, d := range b.draws {
+		if d.cmd.Cmd == nil {
+			b.addDraw(d)
+		}
+	}
+	s.askReplicas(b)
+}
+
+// argsOf returns how many arguments the ops have, or some more.
+func argsOf(ops []*op) int {
+	frees, claims, n := 0, 0, 0
+	for _, o := range ops {
+		n += o.kind.room(o)
+		if o.simple {
+			frees++
+		} else if o.kind == opClaim {
+			claims++
+		}
+	}
+	if frees > 0 { // the calls of free.lua
+		n += 3 * (1 + frees/maxFrees)
+	}
+	if claims > 0 { // what goes before and after them
+		n += 4 + 3*(1+claims/maxDraws)
+	}
+	return n
+}
+
+// add adds the command that was appended to the arguments.
+func (b *batch) add(args []any) pipeline.Command {
+	cmd := pipeline.NewCommand(args[len(b.args):len(args):len(args)]...)
+	b.Cmds, b.args = append(b.Cmds, cmd), args
+	return cmd
+}
+
+// After returns the batch, if there is one, behind which an acquire has to wait:
+// it is under way, and has a release of the key, which was to be sent
+// before. Whoever counted on that would find the key taken, if this were sent over
+// another connection meanwhile. Nobody waits for a batch that has stalled.
+func (a asker) After(o *op, underWay []*pipeline.Batch[*op]) *pipeline.Batch[*op] {
+	if !o.acquires() {
+		return nil
+	}
+	for _, sent := range underWay {
+		if sent.Packed.(*batch).frees(o.lock.Key) && sent.HoldsUp() {
+			return sent
+		}
+	}
+	return nil
+}
+
+// frees tells whether the batch releases a key that somebody may count on before Unlock has returned: it was full, or
+// the key has stayed here.
+func (b *batch) frees(key string) bool {
+	if (b.Full || b.yields) && b.freed == nil {
+		b.freed = make(map[string]bool)
+		for _, o := range b.Requests {
+			if o.kind == opRelease && (b.Full || o.yields) {
+				b.freed[o.lock.Key] = true
+			}
+		}
+	}
+	return b.freed[key]
+}
+
+// A share is where a batch has what it does for the keys of a slot: indices, or -1.
+// It is the slot's, and counts for one batch.
+type share struct {
+	of                 uint64 // the batch's number
+	frees, raise, draw int
+}
+
+// shareOf returns the batch's share for a slot.
+func (b *batch) shareOf(sl *slot) *share {
+	if sl.share.of != b.Number {
+		sl.share = share{b.Number, -1, -1, -1}
+	}
+	return &sl.share
+}
+
+// drawFor has a token drawn for a claim, and the fence raised before that.
+func (s *shard) drawFor(b *batch, o *op) {
+	sl := o.slot()
+	at := &b.shareOf(sl).draw
+	if *at < 0 || b.draws[*at].n == maxDraws {
+		*at = len(b.draws)
+		b.draws = append(b.draws, &draw{slot: sl, floor: sl.floor, raise: s.raiseFence(b, sl)})
+	}
+	o.draw = b.draws[*at]
+	o.draw.n++
+	o.place = o.draw.n
+}
+
+func (b *batch) addDraw(d *draw) {
+	d.cmd = b.add(protocol.Draw{Fence: d.slot.fence, N: d.n}.Append(b.args))
+}
+
+// freeTogether has the simple releases of the batch done by as few calls as can be.
+// They go first, and so never after a claim that counts on them.
+func (s *shard) freeTogether(b *batch) {
+	var one [1][]*op
+	calls := one[:0] // of one slot each
+	for _, o := range b.Requests {
+		if !o.simple {
+			continue
+		}
+		at := &b.shareOf(o.slot()).frees
+		if *at < 0 || len(calls[*at]) == maxFrees {
+			*at = len(calls)
+			calls = append(calls, nil)
+		}
+		calls[*at] = append(calls[*at], o)
+		o.place = len(calls[*at])
+	}
+	for _, ops := range calls {
+		cmd := b.add(appendFree(b.args, ops, s.scriptsAt(b)))
+		for _, o := range ops {
+			o.Cmd = cmd
+		}
+	}
+}
+
+// scriptsAt returns which scripts are known where the batch goes. Where it is
+// redirected to none may be, and a raise that fails costs its claims dearly.
+func (s *shard) scriptsAt(b *batch) *protocol.Loaded {
+	if b.Follow {
+		return new(protocol.Loaded)
+	}
+	return &s.Loaded
+}
+
+// raiseFence has the fence raised before claims, unless it was of late: then it returns nil.
+func (s *shard) raiseFence(b *batch, sl *slot) *raise {
+	if b.Began.Sub(sl.raised) <= fenceAge {
+		return nil
+	}
+	at := &b.shareOf(sl).raise
+	if *at < 0 {
+		*at = len(b.raises)
+		b.raises = append(b.raises, &raise{
+			slot: sl, floor: sl.floor,
+			cmd: b.add(protocol.Raise{Fence: sl.fence}.Append(b.args, s.scriptsAt(b))),
+		})
+	}
+	return b.raises[*at]
+}
+
+// takeInFences takes in what became of the fences that claims of a batch have drawn from.
+func (s *shard) takeInFences(b *batch, now time.Time) {
+	for _, r := range b.raises {
+		s.fenceRaised(b, r, now)
+	}
+	for _, d := range b.draws {
+		if d.raise != nil {
+			d.floor = d.raise.floor
+		}
+	}
+}
+
+// fenceRaised takes in the answer of raise.lua.
+func (s *shard) fenceRaised(b *batch, r *raise, now time.Time) {
+	err := r.cmd.Err()
+	var server time.Duration
+	if err == nil {
+		server, err = protocol.DecodeTime(r.cmd.Val())
+	}
+	if err != nil {
+		if protocol.Classify(err) == protocol.NoScript {
+			s.Loaded = protocol.Loaded{}
+		}
+		r.floor = math.MaxInt64 // the claims have drawn from nobody knows what
+		return
+	}
+	s.observe(b.Began, now, server)
+	r.floor = max(r.floor, server.Microseconds())
+	r.slot.floor = max(r.slot.floor, r.floor)
+	if b.Began.After(r.slot.raised) {
+		r.slot.raised = b.Began
+	}
+}

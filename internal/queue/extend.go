@@ -1,0 +1,58 @@
+package queue
+
+import (
+	"errors"
+	"time"
+
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/server"
+)
+
+var opExtend kind = &extensions{} // extend.lua
+
+type extensions struct{}
+
+func (*extensions) room(o *op) int {
+	if o.lock.IsShared() {
+		return 14
+	}
+	return 8
+}
+
+func (*extensions) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
+	l, ln := o.lock, o.lock.line
+	if o.answer == nil {
+		o.ttl = l.RenewalTTL(o.Sent)
+	}
+	x := protocol.Extend{Key: ln.lockArg, Value: l.valueArg, TTL: o.ttl, Kind: l.Kind()}
+	if l.IsShared() {
+		x.Keys = ln.scriptKeys()
+	}
+	return x.Append(args, have)
+}
+
+func (*extensions) tryAgain(_ *Keeper, o *op, _ error, now time.Time) bool {
+	l := o.lock
+	return l.State() == lock.Held && now.Before(l.ValidUntil) &&
+		(o.answer == nil || o.Attempts < server.MaxAttempts || o.Failure.Refused()) && o.IsNeeded()
+}
+
+func (*extensions) complete(m *Keeper, o *op, _ *shard, err error, now time.Time) {
+	m.extended(o, err, now)
+}
+
+// extended takes in the answer of extend.lua.
+func (m *Keeper) extended(o *op, err error, now time.Time) {
+	if !o.Copies.Decides(err != nil) {
+		return // another copy has been answered, or may be
+	}
+	var lease int64
+	if err == nil {
+		var ok bool
+		if lease, ok = protocol.AsInt(o.Cmd.Val()); !ok {
+			err = errors.New("unexpected reply to extend")
+		}
+	}
+	o.lock.ExtensionEnded(o.answer, o.Sent, lease, err, now)
+}

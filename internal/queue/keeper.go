@@ -1,0 +1,175 @@
+package queue
+
+import (
+	"context"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/keyspace"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/ownvalue"
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/server"
+	"github.com/redislock/redislock/internal/witness"
+)
+
+// A Keeper implements lock.Keeper with one line in Redis for the waiters of all processes.
+type Keeper struct {
+	*lock.Book
+	server.Fleet[*shard]
+
+	client   redis.UniversalClient
+	witness  *witness.Witness
+	keyspace keyspace.Settings
+	idArg    any // the manager's id, as an argument of commands
+
+	// The rest is guarded by the manager's mutex.
+	topology topology
+	slots    map[uint16]*slot
+	tickets  map[uint64]*ticket    // by Seq, those that may stand in a queue in Redis, until they are gone
+	named    lock.Names            // the tenures with a chosen value, until they are gone
+	relays   map[*lock.Cohort]bool // those in which somebody waits
+	stays    stays
+	resting  resting
+	ttlArg   any // the last TTL that was asked for
+}
+
+var _ lock.Changer = (*Keeper)(nil)
+
+// New returns the keeper of a book, which works through the client of one server, of a Sentinel or of a cluster.
+func New(book *lock.Book, client redis.UniversalClient) (*Keeper, error) {
+	if server.IsNil(client) {
+		return nil, fault.Invalid("client is nil")
+	}
+	if server.IsRing(client) {
+		return nil, fault.Invalid("client is a %T, a Ring: it loses track of its keys as servers come and go; use a cluster or a quorum", client)
+	}
+	m := &Keeper{
+		Book: book, client: client, idArg: book.ID, topology: oneServer{},
+		slots: make(map[uint16]*slot), tickets: make(map[uint64]*ticket), named: make(lock.Names), relays: make(map[*lock.Cohort]bool),
+		keyspace: keyspace.Settings{
+			Home: &book.Home, Passive: book.Opts.Keyspace == lock.KeyspacePassive,
+			Unheard: "keys freed by other programs are noticed when their time to live ends",
+		},
+	}
+	if err := m.checkReplicas(); err != nil {
+		return nil, err
+	}
+	if m.Opts.Guard > 0 {
+		return nil, fault.Invalid("restart guard: only a quorum has a use for it")
+	}
+	m.InitFleet(&book.Home, pipeline.MaxBatch, 0, book.FailAll)
+	if err := m.findServers(); err != nil {
+		return nil, err
+	}
+	s := m.Servers[0]
+	m.witness = witness.New(book, m, []witness.Source{
+		{Client: client, Way: s.Way(), ConnectWithin: s.events.ConnectWithin, AllEvents: !m.topology.sharded()},
+	})
+	book.Employ(m, m.witness, lock.Terms{Reserved: protocol.Reserved})
+	return m, nil
+}
+
+// findServers chooses the topology, and makes the first shard.
+func (m *Keeper) findServers() error {
+	if c, ok := m.client.(server.Cluster); ok {
+		m.topology = &clusterTopology{cluster: c, byNode: make(map[*redis.Client]*shard)}
+		m.newShard(c, nil)
+		if m.Opts.Keyspace == lock.KeyspaceRequired {
+			return m.keyspace.RequireOfAll(c)
+		}
+		return nil
+	}
+	m.newShard(m.client, m.client)
+	if m.Opts.Keyspace == lock.KeyspaceRequired {
+		return m.keyspace.Require(context.Background(), m.client)
+	}
+	return nil
+}
+
+// Witness returns the witness that the keeper has given its book.
+func (m *Keeper) Witness() *witness.Witness { return m.witness }
+
+// Masters returns the clients of all servers that take writes. The caller does not hold the mutex.
+func (m *Keeper) Masters(ctx context.Context) ([]redis.UniversalClient, error) {
+	return m.topology.servers(ctx, m)
+}
+
+// Check accepts every TTL and every option.
+func (m *Keeper) Check(time.Duration, *lock.LockOptions) error { return nil }
+
+// Admit gives a new tenure its ticket.
+func (m *Keeper) Admit(t *lock.Tenure, secret ownvalue.Secret) error {
+	sl := m.slotOf(t.Key)
+	ln := sl.lines[t.Key]
+	if ln != nil && t.FindsFull(&ln.Line, ln.claiming) {
+		return fault.ErrQueueFull
+	}
+	if m.named.Namesake(t) != nil {
+		return lock.ErrValueInUse
+	}
+	ln = m.lineIn(sl, t.Key)
+	if t.HasChosenValue() {
+		m.named.Add(t)
+	} else {
+		secret.Lingers = t.Options.Linger > 0 && ln.seemsFree(t.Began)
+		t.Value = secret.Value(m.ID, t.Seq)
+	}
+	ln.issue(t)
+	return nil
+}
+
+// Lines calls f for every line.
+func (m *Keeper) Lines(f func(*lock.Line)) { m.allLines(func(ln *line) { f(&ln.Line) }) }
+
+// Load returns how many requests are kept. No server is dispensable.
+func (m *Keeper) Load(time.Time) (requests, away int) { return m.Requests(), 0 }
+
+// TurnAway releases the keys that linger, and fails the callers that wait in a relay.
+func (m *Keeper) TurnAway() {
+	for _, s := range m.stays.keys {
+		m.letGo(s)
+	}
+	for c := range m.relays {
+		for _, l := range c.Tenure.Members() {
+			if l.State() == lock.Waiting {
+				l.Abandon(fault.ErrClosed)
+			}
+		}
+	}
+}
+
+// Stop ends all timers, and leaves further sending to Join.
+func (m *Keeper) Stop() {
+	m.StopSending()
+	m.forgetLeavers()
+	m.resting.stop()
+	m.allLines((*line).stopTimer)
+}
+
+// Unsubscribe closes the shard's subscription.
+func (s *shard) Unsubscribe() { s.events.Close() }
+
+// IsDone reports whether every request that matters to Close was answered.
+func (s *shard) IsDone() bool {
+	return !s.Owes() && s.Unanswered(func(o *op) bool { return !o.extends() && o.kind != opProbe }) == 0
+}
+
+// Anticipate releases what acquires may take that have not been answered: this process
+// may end before they are. If they are, what they have taken is released once more.
+// The caller holds the mutex.
+func (s *shard) Anticipate() {
+	m := s.m
+	for _, b := range s.UnderWay() {
+		for _, o := range b.Requests {
+			if l := o.lock; o.acquires() && l.State() == lock.Leaving && l.inFlight && !l.HasChosenValue() {
+				x := m.orphanOf(l)
+				x.joined = o.join || l.joined
+				m.submit(&op{kind: opRelease, lock: x})
+			}
+		}
+	}
+}

@@ -1,0 +1,25 @@
+package queue
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// Each handover is told to all who watch the key, which slows a long line down to a few in 20 ms. They stop watching all the same.
+func TestLineIsWatchedOnlyIfItStandsStill(t *testing.T) {
+	for apart, watched := range map[time.Duration]bool{time.Millisecond: false, quiet / 2: false, quiet: false, quiet + 1: true} {
+		m, l := newStill(t, "key")
+		s, now := m.Servers[0], time.Now()
+		m.Mu.Lock()
+		m.watch(l.line)
+		for i := range noiseLimit {
+			s.events.heardNoise(s.events.Channel(l.line.Key), now.Add(time.Duration(i)*apart))
+		}
+		l.line.stopTimer()
+		watches := l.line.watched
+		m.Mu.Unlock()
+		require.Equal(t, watched, watches, "events that are %v apart", apart)
+	}
+}

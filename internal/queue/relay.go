@@ -1,0 +1,378 @@
+package queue
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+)
+
+// A relay is an open cohort of callers who want a key alone. The first of them has got it from Redis, and
+// they pass it on from one to the next, in the order in which they stood in the line.
+//
+// Invariants:
+//   - One of them at most has the lock, and only while the cohort's lock is held.
+//   - The lock is passed on only if Redis has said of late that the key is still theirs, and is asked
+//     again soon after that. So if the key was deleted, or its server has lost it, nobody gets the
+//     lock later than maxLead after that, and who does is told as soon again.
+//   - Who is taken out of the line in Redis was first there. Tokens are drawn in the same step, and given
+//     out in order.
+//   - Only the last of them gives the key back, and not while Redis is asked something. So those who are put
+//     back into the line have their old places before anybody else gets the key.
+//   - Nobody waits here for long, where others do not see him: no more are taken out of the line than will have the
+//     lock soon, and if one of them keeps it for a while, the others are put back.
+type relay struct {
+	lock.Cohort
+
+	holder *ticket     // who has had the lock last; nil: the next may have it
+	token  int64       // of that one
+	tokens []int64     // for those who wait, in order; there may be more
+	since  time.Time   // when he got it
+	heard  time.Time   // when Redis was last asked that has said that the key is theirs
+	back   []*ticket   // who are to be put back into the line
+	timer  *time.Timer // runs lookAt
+	lookAt time.Time   // when; zero: it does not
+	asking bool        // Redis, who follows
+	over   bool        // nobody follows any more
+	barred bool        // Redis refuses to be asked
+}
+
+const (
+	maxRelay    = 64 // who are taken out of the line together
+	firstRelay  = 8  // likewise, as long as nobody knows for how long each has the lock
+	minRelay    = 2  // for fewer it takes as many requests as to hand the key over
+	minRelayTTL = 200 * time.Millisecond
+
+	// maxLead is how long ago Redis may have been asked as the lock is passed on, unless the way is long.
+	maxLead = 5 * time.Millisecond
+
+	// maxStill is for how long one may keep the lock before the others are put back, unless the way is long, and how
+	// soon those get it who are taken out of the line. To hand it over by way of Redis takes little beside that.
+	maxStill = 50 * time.Millisecond
+
+	// minTimely is how late a request may come, unless the way is long, and still change the line.
+	minTimely = 20 * time.Millisecond
+)
+
+// relayOf returns the relay of a cohort that has one.
+func relayOf(c *lock.Cohort) *relay { return c.Relay.(*relay) }
+
+// Token returns the fencing token of the present holder.
+func (r *relay) Token() int64 { return r.token }
+
+// IsAsking reports whether Redis is being asked who follows.
+func (r *relay) IsAsking() bool { return r.asking }
+
+// Dissolve puts the waiting members back into the line.
+func (r *relay) Dissolve() { ticketOf(r.Tenure).keeper().dissolve(&r.Cohort) }
+
+// Left hands the lock to the next member, if the caller that has left was the holder.
+func (r *relay) Left(t *lock.Tenure) {
+	m, c := ticketOf(r.Tenure).keeper(), &r.Cohort
+	if len(c.Members) == 0 {
+		delete(m.relays, c)
+	}
+	if t.IsGuest() {
+		m.passOn(c, time.Now())
+	} else {
+		m.follow(c, ticketOf(t))
+	}
+}
+
+// takesTurns reports whether a lock may be one of a relay. The caller holds the mutex, as for all below.
+func (l *ticket) takesTurns() bool {
+	o, m := l.Options, l.keeper()
+	return !m.Opts.Direct && !l.IsShared() && !l.InSession() && !l.IsPart() && !l.Try && l.TTL >= minRelayTTL &&
+		m.Opts.Replicas == 0 && m.Opts.MaxQueue == 0 &&
+		o.Value == "" && o.MinHold == 0 && o.Note == nil && o.Proclaim == "" && o.Resumes == "" && o.Steals == "" && !o.Reenters
+}
+
+// isQuiet reports whether nothing is under way that may put a lock into the line in Redis, or find it there.
+func (l *ticket) isQuiet() bool {
+	return !l.inFlight && !l.joinRepeated && !l.doubt && !l.lateAcquire && l.Stale == 0
+}
+
+// followers returns those who seem to be next in the line, one straight behind the other, and may have the
+// lock after l: so many at most.
+func (m *Keeper) followers(l *ticket, most int) (next []*ticket) {
+	ln := l.line.slot.lines[l.Key]
+	if ln == nil {
+		return nil
+	}
+	for x := ln.first(); x != nil && x != ln.unsent && len(next) < most; x = x.next() {
+		if !x.behind || !x.joined || x.score == 0 || !x.isQuiet() || !x.takesTurns() || !x.isLike(l) {
+			break
+		}
+		next = append(next, x)
+	}
+	if len(next) < minRelay {
+		return nil
+	}
+	return next
+}
+
+// mostFollowers returns how many may be taken out of the line so that each has the lock soon.
+func (m *Keeper) mostFollowers(l *ticket) int {
+	if l.line.pace == 0 {
+		return firstRelay
+	}
+	return int(min(maxRelay, m.stillAfter(l)/l.line.pace))
+}
+
+// kept takes in for how long one here has had the lock.
+func (ln *line) kept(d time.Duration) {
+	if ln.pace == 0 {
+		ln.pace = d
+	}
+	ln.pace = max(1, ln.pace+(d-ln.pace)/4)
+}
+
+// beginRelay has others follow one who has just got the key from Redis.
+func (m *Keeper) beginRelay(l *ticket, now time.Time) {
+	if l.takesTurns() && l.isQuiet() && l.Cohort == nil && l.ValidUntil.Sub(now) > l.TTL/2 &&
+		len(m.followers(l, minRelay)) > 0 && m.leadOf(l) > 0 && m.mostFollowers(l) >= minRelay {
+		r := &relay{holder: l, token: l.Token, since: now}
+		r.Cohort = lock.Cohort{Tenure: l.Tenure, Open: true, Relay: r}
+		l.Cohort = &r.Cohort
+		m.askWhoFollows(l.Cohort)
+	}
+}
+
+// leadOf returns how long ago Redis may have been asked as a lock is passed on; 0: it takes too long to ask.
+func (m *Keeper) leadOf(l *ticket) time.Duration {
+	takes := m.shardOf(l.line.slot).Way().Takes()
+	if lead := min(max(maxLead, 3*takes), l.TTL/8); takes <= lead {
+		return lead
+	}
+	return 0
+}
+
+// stillAfter returns for how long one may keep the lock before the others are put back.
+func (m *Keeper) stillAfter(l *ticket) time.Duration {
+	return min(max(maxStill, 10*m.shardOf(l.line.slot).Way().Takes()), l.TTL/4)
+}
+
+// follow has the next get the lock after one who had it. l has left.
+func (m *Keeper) follow(c *lock.Cohort, l *ticket) {
+	r := relayOf(c)
+	if r.holder == l {
+		if rest := l.Promised(); rest > 0 { // the end of a lease is told a little early
+			time.AfterFunc(rest, func() {
+				m.Mu.Lock()
+				defer m.Exit()
+				if r.holder = nil; m.Closed {
+					return
+				}
+				if m.passOn(c, time.Now()); l.State() != lock.Lost {
+					l.EndLostRelay()
+				}
+			})
+			return
+		}
+		r.holder = nil
+	}
+	m.passOn(c, time.Now())
+}
+
+// passOn gives the lock to the next, if nobody has it, or asks Redis first. The last of them gives it back.
+func (m *Keeper) passOn(c *lock.Cohort, now time.Time) {
+	r, l := relayOf(c), ticketOf(c.Tenure)
+	switch {
+	case l.State() != lock.Held || r.holder != nil:
+		return
+	case len(c.Members) == 0:
+		if !r.asking {
+			l.End()
+		}
+		return
+	case c.Members[0].IsGuest(): // the last holder has re-entered the lock, and holds it still
+		return
+	case c.Members[0].Ctx().Err() != nil:
+		next := c.Members[0]
+		next.Abandon(fault.OfContext(next.Ctx(), nil)) // which passes it on
+		return
+	}
+	lead, asked := m.leadOf(l), now.Sub(r.heard)
+	switch {
+	case l.ValidUntil.Sub(now) > l.TTL-m.Drift(l.TTL), lead == 0: // somebody has prolonged it, or it takes too long to ask
+		m.dissolve(c)
+		return
+	case asked > lead:
+		m.askWhoFollows(c)
+		return
+	}
+	l.line.kept(now.Sub(r.since))
+	next := ticketOf(c.Members[0])
+	r.holder, r.token, r.tokens, r.since = next, r.tokens[0], r.tokens[1:], now
+	l.line.moved(now)
+	m.lookAfter(c, lead, now)
+	if l.Options.Renew {
+		l.RestartRenewals(now)
+	}
+	next.Value = l.Value
+	next.LetInOne(now)
+	m.witness.Attend(next.Tenure, now)
+	if asked > lead/2 || len(c.Members) <= max(2, m.mostFollowers(l)/4) && len(m.followers(l, minRelay)) > 0 {
+		m.askWhoFollows(c)
+	}
+}
+
+// lookAfter has the relay looked after in a while, or sooner.
+func (m *Keeper) lookAfter(c *lock.Cohort, after time.Duration, now time.Time) {
+	r, at := relayOf(c), now.Add(after)
+	switch {
+	case !r.lookAt.IsZero() && !at.Before(r.lookAt):
+		return
+	case r.timer == nil:
+		r.timer = time.AfterFunc(after, func() { m.lookAt(c) })
+	default:
+		r.timer.Reset(after)
+	}
+	r.lookAt = at
+}
+
+// lookAt finds a lock that is not passed on any more, and one who has it and has not heard that the key is theirs.
+func (m *Keeper) lookAt(c *lock.Cohort) {
+	m.Mu.Lock()
+	defer m.Exit()
+	r, l, now := relayOf(c), ticketOf(c.Tenure), time.Now()
+	r.lookAt = time.Time{}
+	if l.State() != lock.Held || r.holder == nil || m.Closed {
+		return
+	}
+	rest := m.stillAfter(l) - now.Sub(r.since)
+	if rest <= 0 && l.IsFollowed() {
+		l.line.pace = max(l.line.pace, now.Sub(r.since))
+		m.dissolve(c)
+	}
+	if !r.heard.After(r.since) {
+		m.askWhoFollows(c)
+	}
+	if l.IsFollowed() {
+		m.lookAfter(c, rest, now)
+	}
+}
+
+// askWhoFollows has Redis prolong the lease, put those back into the line who are to be, or else take those
+// out who are next. Nothing else is sent about their places meanwhile.
+func (m *Keeper) askWhoFollows(c *lock.Cohort) {
+	r, l := relayOf(c), ticketOf(c.Tenure)
+	if r.asking {
+		return
+	}
+	r.asking = true
+	s := m.shardOf(l.line.slot)
+	back, next := r.back, []*ticket(nil)
+	r.back = nil
+	slices.SortFunc(back, func(a, b *ticket) int { return cmp.Compare(a.score, b.score) })
+	if !r.over && len(back) == 0 && s.Clock.Known() {
+		next = m.followers(l, m.mostFollowers(l)-len(c.Members)+c.Held())
+	}
+	for _, x := range next {
+		x.inFlight = true
+	}
+	known, until := true, time.Time{}
+	m.askUntil(max(4*s.Way().Takes(), min(pipeline.StallAfter, l.TTL/8)), func(patience time.Duration) (v any, err error) {
+		time.Sleep(time.Until(until)) // what was sent before comes too late from then on
+		m.Mu.Lock()
+		until = time.Now().Add(max(minTimely, min(4*s.Way().Takes(), patience)))
+		ask := protocol.Relay{Keys: l.line.scriptKeys(), Value: l.valueArg, TTL: l.ttlArg(), Until: s.Clock.At(until)}
+		for _, x := range back {
+			ask.Back = append(ask.Back, x.score, x.member())
+		}
+		for _, x := range next {
+			ask.Next = append(ask.Next, x.member())
+		}
+		m.Mu.Unlock()
+		v, err = m.requestOnce(l.line.slot, patience, ask.Append(nil, known))
+		if known && protocol.Classify(err) == protocol.NoScript {
+			known = false
+			v, err = m.requestOnce(l.line.slot, patience, ask.Append(nil, known))
+		}
+		return v, err
+	}, func(sent time.Time, v any, err error) (again bool) {
+		var reply protocol.RelayReply
+		if err == nil {
+			reply, err = protocol.DecodeRelay(v, len(next))
+		}
+		if err != nil && protocol.Classify(err) != protocol.Final || reply.Late {
+			if l.State() == lock.Held && !m.Closed && time.Now().Before(l.ValidUntil) {
+				back, next = append(back, next...), nil // they may have been taken out
+				return true
+			}
+		}
+		m.heardWhoFollows(c, back, next, sent, reply, err)
+		return false
+	})
+}
+
+// heardWhoFollows takes in what Redis says.
+func (m *Keeper) heardWhoFollows(c *lock.Cohort, back, next []*ticket, sent time.Time, reply protocol.RelayReply, err error) {
+	r, l, now := relayOf(c), ticketOf(c.Tenure), time.Now()
+	if err == nil { // nothing else may be sent for as long as they have the lock
+		m.shardOf(l.line.slot).Way().Observe(now.Sub(sent), now)
+	}
+	r.asking = false
+	if taken := int64(reply.Taken); taken > 0 && reply.Token-taken < r.lastToken() {
+		// Another server has taken over, which lacks what the last one drew.
+		r.over, r.back, reply.Taken = true, append(r.back, next[:taken]...), 0
+		next = next[taken:]
+	}
+	for i, x := range next {
+		if x.inFlight = false; i >= reply.Taken || x.State() != lock.Waiting {
+			m.placeKnown(x, err == nil)
+			continue
+		}
+		x.line.Remove(x.Tenure)
+		x.joined, x.trace, x.doubt = false, false, false
+		c.Add(x.Tenure)
+		r.tokens = append(r.tokens, reply.Token-int64(reply.Taken-1-i))
+		m.relays[c] = true
+	}
+	for _, x := range back {
+		x.inFlight = false
+		m.placeKnown(x, reply.Held)
+	}
+	ln := l.line.slot.lines[l.Key]
+	if ln != nil && ln.lookAgain && !m.Closed {
+		m.tend(ln, false, now)
+	}
+	switch {
+	case l.State() != lock.Held, l.IsVoid(sent): // it is about another owner value
+		m.dissolve(c)
+	case err != nil, reply.Late:
+		r.barred = true
+		m.dissolve(c)
+	case !reply.Held:
+		l.Lose(fault.ErrTakenAway)
+	default:
+		r.heard = sent
+		l.Prolong(sent.Add(reply.Lease - m.Drift(reply.Lease)))
+		if r.holder != nil && !l.Options.Renew { // else that is seen to
+			r.holder.Prolong(l.ValidUntil)
+		}
+		m.lookAfter(c, maxLead, now)
+		if r.over {
+			m.dissolve(c)
+		}
+	}
+	if ln != nil {
+		m.tidy(ln, now)
+	}
+	if l.State() == lock.Leaving {
+		m.cleanUp(l) // which was waiting for this answer
+	}
+	m.passOn(c, now)
+}
+
+// lastToken returns the highest token that was drawn for a relay.
+func (r *relay) lastToken() int64 {
+	if len(r.tokens) > 0 {
+		return r.tokens[len(r.tokens)-1]
+	}
+	return r.token
+}

@@ -1,0 +1,88 @@
+package queue
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/protocol"
+)
+
+// checkReplicas refuses a timeout at which the client would not wait for the
+// answer.
+func (m *Keeper) checkReplicas() error {
+	var read time.Duration
+	switch c := m.client.(type) {
+	case interface{ Options() *redis.Options }:
+		read = c.Options().ReadTimeout
+	case interface{ Options() *redis.ClusterOptions }:
+		read = c.Options().ReadTimeout
+	}
+	if m.Opts.Replicas > 0 && read > 0 && m.Opts.ReplicaTimeout >= read {
+		return fault.Invalid("replicas: timeout %v is not below the client's ReadTimeout %v", m.Opts.ReplicaTimeout, read)
+	}
+	return nil
+}
+
+// About replicas, in place of their number.
+const (
+	notAsked   = -1
+	notAllowed = -2 // Redis refuses WAIT, for good
+)
+
+// askReplicas ends the batch with WAIT, if it acquires anything. WAIT counts what
+// was written over its own connection, so the batch must not be spread over
+// several, as those that have to follow redirections may be.
+func (s *shard) askReplicas(b *batch) {
+	o := &s.m.Opts
+	if o.Replicas == 0 || s.Node == nil || b.Follow {
+		return
+	}
+	if slices.ContainsFunc(b.Requests, (*op).acquires) {
+		b.wait = b.add(protocol.Wait{Replicas: o.Replicas, Timeout: o.ReplicaTimeout}.Append(b.args))
+		b.Wait = o.ReplicaTimeout
+	}
+}
+
+// replicas returns how many replicas have what the batch wrote, notAsked or notAllowed.
+func (b *batch) replicas() int {
+	if b.wait.Cmd == nil {
+		return notAsked
+	}
+	return b.confirmedBy()
+}
+
+func (b *batch) confirmedBy() int {
+	switch protocol.Classify(b.wait.Err()) {
+	case protocol.Success:
+		if n, ok := protocol.AsInt(b.wait.Val()); ok {
+			return int(n)
+		}
+		return notAllowed
+	case protocol.Empty, protocol.Final:
+		return notAllowed
+	}
+	return notAsked
+}
+
+// replicated tells whether enough replicas have an acquisition that was answered
+// just now. If they were not asked, they are; if they are too few, it fails.
+func (m *Keeper) replicated(o *op) bool {
+	l := o.lock
+	switch {
+	case m.Opts.Replicas == 0 || l.State() != lock.Waiting || o.replicas >= m.Opts.Replicas:
+		return true
+	case o.replicas == notAsked:
+		m.confirm(l)
+	case o.replicas == notAllowed:
+		l.Abandon(fault.Causes(fault.ErrNotAcquired, errNoWait))
+	default:
+		l.Abandon(fault.Causes(fault.ErrNotAcquired, fmt.Errorf("%d of %d replicas confirmed it within %v",
+			o.replicas, m.Opts.Replicas, m.Opts.ReplicaTimeout)))
+	}
+	return false
+}

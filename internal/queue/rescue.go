@@ -1,0 +1,164 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/server"
+)
+
+// A connection may go silent without being cut, and the client's time-outs are longer
+// than anybody cares to wait. So what is not answered in time is sent again over
+// another connection, and the first answer counts. What was sent first may still be
+// carried out, at any time later.
+//
+// Invariant: whatever a late request does in Redis is the lock's, if that is still
+// waiting or held, and is undone otherwise.
+
+// Rescue sends again what somebody waits for in a batch that has stalled. It returns
+// when there may be more to do, or zero. A release is sent again only if its owner
+// value is this lock's alone: a late copy would release the next lock that goes by it. A
+// node of a quorum gets none: it has one request about a lock at a time.
+func (a asker) Rescue(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
+	s, stall := a.shard, a.Way().Stretch(pipeline.StallAfter)
+	for _, o := range b.Requests {
+		l := o.lock
+		switch {
+		case o.acquires() && l.State() != lock.Waiting && !l.HasChosenValue(), o.kind == opProbe:
+			s.giveUp(o, now)
+			continue
+		case o.extends() && l.State() == lock.Held:
+		case o.acquires() && l.State() == lock.Waiting && !l.HasChosenValue(): // a copy may come late
+		case o.kind == opRelease && !l.HasChosenValue() && (l.IsAwaited() || o.lock.MayBeLeased(o.Since, now)):
+		default:
+			continue
+		}
+		if o.Copies == nil {
+			o.Copies = &server.Copies{N: 1}
+		}
+		most := server.MaxCopies
+		if o.kind == opRelease && !l.IsAwaited() {
+			most = server.CopiesAtOnce // thousands may have given up
+		}
+		more, at := o.Copies.More(now, stall, most)
+		if !at.IsZero() && (next.IsZero() || at.Before(next)) {
+			next = at
+		}
+		if !more {
+			continue
+		}
+		if !o.extends() {
+			o.wasRepeated()
+		}
+		x := &op{
+			kind: o.kind, lock: l, ttl: o.ttl, answer: o.answer,
+			simple: o.simple, rests: o.rests, join: o.join, look: o.look, rejoin: o.rejoin, repeated: o.repeated,
+			Attempt: server.Attempt{Copies: o.Copies, Attempts: o.Attempts, Since: o.Since, Uncertain: o.Uncertain},
+		}
+		if o.acquires() {
+			x.kind = opAcquire
+		}
+		s.m.submit(x)
+	}
+	return next
+}
+
+// giveUp takes a request for unanswered that no caller waits for, while other things do. After
+// the answer to an acquire would come the release of its lock, whose caller has left
+// meanwhile, and the next acquire of its line. What it may still do is for late.
+func (s *shard) giveUp(o *op, now time.Time) {
+	if o.Copies == nil {
+		o.Copies = &server.Copies{N: 1}
+	} else if o.Copies.Answered {
+		return
+	}
+	o.Copies.Answered = true
+	if o.acquires() {
+		o.lock.own = true // its commands may be read by whoever sends them alone
+	}
+	o.wasRepeated()
+	o.Failure = protocol.Unanswered
+	o.kind.complete(s.m, o, s, fault.ErrNoAnswer, now)
+}
+
+// isDecisive tells whether the answer to an acquire or a release that was sent several
+// times is the one that counts.
+func (m *Keeper) isDecisive(o *op, err error) bool {
+	late, settled := o.Copies.Answered, o.Failure.Settled()
+	if !late && !settled && (o.Failure.Refused() || o.Copies.N > 1) && o.Copies.Keep() {
+		return true
+	}
+	counts := o.Copies.Decides(!settled)
+	switch {
+	case late && o.kind == opRelease:
+		m.lateRelease(o, err)
+	case late:
+		m.late(o, err)
+	case counts && (!settled || o.kind == opRelease):
+		o.Copies = nil // it may be tried again, alone
+	}
+	return counts
+}
+
+// lateRelease takes in the answer to a release that was answered before, over another
+// connection. It may be the one that was carried out, and tell of a grant: the other
+// has then found that the key was not the lock's any more.
+func (m *Keeper) lateRelease(o *op, err error) {
+	if err != nil || o.simple {
+		return
+	}
+	if r, err := protocol.DecodeRelease(o.Cmd.Val()); err == nil && r.Handed {
+		next := m.tickets[r.Seq]
+		switch {
+		case next == nil:
+			m.giveBack(protocol.Grant{Seq: r.Seq, Key: o.lock.Key, Value: r.Value})
+		case !m.hasCrossed(next, r.Server):
+			m.heardGrant(next)
+			m.confirm(next)
+		}
+	}
+}
+
+// late takes in the answer to an acquire that was answered before, over another
+// connection. It may have done more: what it left in Redis belongs to the lock, or
+// to nobody if that is gone by now.
+func (m *Keeper) late(o *op, err error) {
+	l := o.lock
+	r := protocol.AcquireReply{Held: o.Cmd.Err() == nil}
+	if o.kind == opAcquire && err == nil {
+		r, err = protocol.DecodeAcquire(o.Cmd.Val())
+	}
+	if err != nil && !r.Held && (!o.Failure.MayHaveRun() || o.Copies.N > 0 || m.HasClosed()) {
+		return // it has done nothing, or another copy is still to tell; after Close nobody goes on asking
+	}
+	m.turned(l.Key, r)
+	if err == nil && !r.Held && !o.join {
+		return
+	}
+	switch l.State() {
+	case lock.Leaving:
+		l.lateAcquire = true // it may have run before the release, or after
+	case lock.Gone, lock.Lost:
+		m.undoLate(l)
+	case lock.Waiting:
+		l.trace, l.joined = true, l.joined || o.join
+		if r.Held || l.score != 0 && r.Score > l.score { // a place behind its own
+			m.confirm(l)
+		}
+	default:
+		l.joined = l.joined || o.join // to be looked for as it is released
+	}
+}
+
+// undoLate removes what a late acquire has left of a lock that is gone, or lost. A loss is told
+// a little early: until its time is over the lock is still promised to its caller.
+func (m *Keeper) undoLate(l *ticket) {
+	if l.Detached { // the key may be in use by another process
+		m.standDown(l)
+		return
+	}
+	l.AfterPromise(func() { m.submit(&op{kind: opRelease, lock: m.orphanOf(l)}) })
+}

@@ -1,0 +1,203 @@
+package queue
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/server"
+)
+
+// A shard is one of the servers that the locks are kept on: the only one, a
+// master of a cluster, or a node of a quorum. It has a pipeline and a subscription
+// of its own, so that a server that is slow or gone holds up nobody but who needs
+// it.
+type shard struct {
+	server.Server[*op]
+	m      *Keeper
+	proven bool // the server lets us run scripts, on the side keys too
+	events events
+}
+
+func (m *Keeper) newShard(client, node redis.UniversalClient) *shard {
+	s := &shard{m: m}
+	s.Init(&m.Home, &m.Sending, asker{s}, client, node)
+	s.events.init(s)
+	m.Servers = append(m.Servers, s)
+	return s
+}
+
+// A slot is a hash slot: the keys in it are on the same server, now and after they
+// have moved to another one, and share a fence and, for each manager, a grant
+// channel. Without a cluster all keys are in one slot. Guarded by the manager's
+// mutex.
+type slot struct {
+	keeper *Keeper
+	number uint16           // 0 without a cluster
+	key    string           // one that is in this slot, to ask for its server; empty without a cluster
+	lines  map[string]*line // by the key in Redis
+
+	fence   any    // key of the fence, as an argument
+	probe   string // a key of this slot that is never there
+	grants  any    // what grant channels begin with, as an argument
+	channel string // this manager's grant channel
+	sharded bool   // it belongs to the slot, as all do in a cluster
+
+	floor   int64     // the fence is known to be above it
+	raised  time.Time // when it was last raised to the server's clock, or later
+	mending bool      // a claim has begun it, and opRaise is to give it a time to live
+	share   share     // of the batch that is being put together
+
+	at    *shard // whose subscription is to have the grant channel; nil: none
+	ready bool   // it has: grants arrive
+
+	readyAt time.Time // since when
+	trust   trust     // in what arrives
+}
+
+// slotOf returns the slot of a key. The caller holds the mutex.
+func (m *Keeper) slotOf(key string) *slot {
+	number := m.topology.number(key)
+	sl := m.slots[number]
+	if sl == nil {
+		sl = newSlot(number, m.topology.tag(number), m.ID)
+		sl.keeper, sl.sharded = m, m.topology.sharded()
+		m.slots[number] = sl
+	}
+	return sl
+}
+
+// newSlot names what the keys of a slot share. tag hashes to the slot; without a
+// cluster it is empty.
+func newSlot(number uint16, tag, manager string) *slot {
+	fence, grants, probe := protocol.SharedNames(tag)
+	return &slot{
+		number: number, key: tag, lines: make(map[string]*line),
+		fence: fence, grants: grants, channel: grants + manager, probe: probe,
+	}
+}
+
+// allLines calls f for every line. The caller holds the mutex.
+func (m *Keeper) allLines(f func(*line)) {
+	for _, sl := range m.slots {
+		for _, ln := range sl.lines {
+			f(ln)
+		}
+	}
+}
+
+// shardOf returns the shard that serves the slot, as far as is known. The caller
+// holds the mutex.
+func (m *Keeper) shardOf(sl *slot) *shard { return m.topology.shardOf(m, sl) }
+
+func (t *clusterTopology) shardOf(m *Keeper, sl *slot) *shard {
+	if !t.known {
+		return m.Servers[0]
+	}
+	node, err := t.cluster.MasterForKey(context.Background(), sl.key) // from memory
+	if err != nil {
+		return m.Servers[0] // where the client goes on to look for the cluster
+	}
+	s := t.byNode[node]
+	if s == nil {
+		s = m.newShard(m.client, node)
+		t.byNode[node] = s
+	}
+	return s
+}
+
+// clusterTopology is which master of a cluster serves which slot. The client knows it;
+// here it is for keeping apart what goes to different servers, and for having the
+// subscriptions where the keys are.
+//
+// Until the client has first heard from the cluster, which it does with the first
+// request, all goes through the shard that came first and has no node of its own.
+//
+// Guarded by the manager's mutex.
+type clusterTopology struct {
+	cluster server.Cluster
+	known   bool
+	byNode  map[*redis.Client]*shard
+
+	surveying bool // a timer will call survey
+	surveys   int  // in a row
+}
+
+// suspect has the topology looked at anew, now and until all is well: something
+// failed that may have to do with it. The caller holds the mutex.
+func (t *clusterTopology) suspect(m *Keeper) {
+	if t.surveying || m.Closed {
+		return
+	}
+	t.surveying = true
+	t.cluster.ReloadState(context.Background()) // in the background
+	time.AfterFunc(pipeline.Backoff(t.surveys), func() {
+		m.Mu.Lock()
+		defer m.Exit()
+		t.surveying = false
+		if !m.Closed {
+			t.survey(m)
+		}
+	})
+}
+
+// survey moves whatever is not where the client now says that its slot is:
+// requests to be sent, and subscriptions.
+func (t *clusterTopology) survey(m *Keeper) {
+	amiss := false
+	for _, s := range slices.Clone(m.Servers) {
+		for _, o := range s.TakeBack() {
+			m.submit(o)
+		}
+		amiss = amiss || s.IsAmiss(time.Now())
+	}
+	for _, sl := range m.slots {
+		if len(sl.lines) == 0 || sl.at == nil && !sl.wanted() {
+			continue
+		}
+		if s := m.shardOf(sl); sl.at != s {
+			m.unlisten(sl)
+			m.listen(sl)
+		}
+		amiss = amiss || sl.wanted() && !sl.ready
+	}
+	t.drop(m)
+	if !amiss {
+		t.surveys = 0
+		return
+	}
+	t.surveys++
+	t.suspect(m)
+}
+
+// heard: the client has had answers, so it knows which server has which slot.
+func (t *clusterTopology) heard() {
+	t.known = true
+}
+
+// drop forgets shards that have nothing to do: they may be gone for good. Those
+// that are not come back with the next request.
+func (t *clusterTopology) drop(m *Keeper) {
+	for node, s := range t.byNode {
+		if !s.IsIdle() || s.events.Runs() {
+			continue
+		}
+		delete(t.byNode, node)
+		m.Servers = slices.DeleteFunc(m.Servers, func(other *shard) bool { return other == s })
+		s.Close()
+	}
+}
+
+// wanted tells whether callers wait for grants in this slot.
+func (sl *slot) wanted() bool {
+	for _, ln := range sl.lines {
+		if ln.Length > 0 {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,144 @@
+package queue
+
+import (
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/pipeline"
+)
+
+// However many there are, each costs the same: all this is done under the one mutex.
+// Work that grew with the square of the number would take ten times as long and more.
+// What counts is the processor's time: others may be busy on this machine.
+func TestWorkDoesNotGrowWithItsSquare(t *testing.T) {
+	const many, limit = 100_000, 10 * time.Second
+	within := func(t *testing.T) func() {
+		began, n := processorTime(t), 0
+		return func() {
+			if n++; n%100 > 0 {
+				return
+			}
+			if took := processorTime(t) - began; took > limit {
+				t.Fatalf("not done after %v", took)
+			}
+		}
+	}
+	// crowd has very many callers ask for a key that was found taken just now, before
+	// anybody can wait for it in Redis.
+	crowd := func(t *testing.T) (*Keeper, *line) {
+		check := within(t)
+		m, l := newStill(t, "key")
+		ln := l.line
+		m.Mu.Lock()
+		ln.Remove(l.Tenure)
+		ln.Contended = time.Now().Add(time.Hour)
+		ln.moves().timer = time.NewTimer(time.Hour) // which has nobody look
+		m.Mu.Unlock()
+		for range many {
+			lockOf(m, "key", time.Hour)
+			check()
+		}
+		require.Equal(t, many, ln.Length)
+		return m, ln
+	}
+
+	t.Run("callers who are held back", func(t *testing.T) { crowd(t) })
+
+	t.Run("callers who fail one after another", func(t *testing.T) {
+		m, ln := crowd(t)
+		check := within(t)
+		m.Mu.Lock()
+		defer m.Mu.Unlock()
+		for ln.first() != nil {
+			m.knock(ln)
+			o := m.Servers[0].TakeBack()[0]
+			o.Cmd = pipeline.NewCommand()
+			o.kind.complete(m, o, m.Servers[0], fault.ErrInvalidArgument, time.Now())
+			check()
+		}
+	})
+
+	t.Run("releases in batches", func(t *testing.T) {
+		m, l := newStill(t, "key")
+		check := within(t)
+		m.Mu.Lock()
+		defer m.Mu.Unlock()
+		s := m.Servers[0]
+		for range many {
+			m.submit(&op{kind: opRelease, lock: l, simple: true})
+		}
+		for s.Backlog() > 0 {
+			require.LessOrEqual(t, len(s.Take().Requests), pipeline.MaxBatch)
+			check()
+		}
+	})
+
+	t.Run("requests that are withdrawn", func(t *testing.T) {
+		m, l := newStill(t, "key")
+		m.Mu.Lock()
+		defer m.Mu.Unlock()
+		s := m.Servers[0]
+		ops := make([]*op, many)
+		for i := range ops {
+			ops[i] = &op{kind: opRelease, lock: l}
+			m.submit(ops[i])
+		}
+		check := within(t)
+		for _, o := range ops {
+			require.True(t, s.Withdraw(o))
+			require.False(t, s.Withdraw(o))
+			check()
+		}
+		require.Zero(t, s.Backlog())
+	})
+}
+
+func processorTime(t *testing.T) time.Duration {
+	var usage syscall.Rusage
+	require.NoError(t, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
+// Nor do very many callers who join a line go out at a time: a batch of them does, and
+// the next when that was answered.
+func TestVeryManyJoinBatchByBatch(t *testing.T) {
+	m, l := newStill(t, "key")
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	s, ln := m.Servers[0], l.line
+	ln.slot.ready = true
+	for range 5 * pipeline.MaxBatch / 2 {
+		addUnsent(m, ln)
+	}
+	m.pump(ln, time.Now())
+	var seqs []uint64
+	for _, n := range []int{pipeline.MaxBatch, pipeline.MaxBatch, pipeline.MaxBatch / 2} {
+		require.Equal(t, n, s.Backlog())
+		for _, o := range s.Take().Requests {
+			seqs = append(seqs, o.lock.Seq)
+			o.Cmd = pipeline.NewCommand()
+			o.Cmd.SetVal([]any{int64(2), "1795315007", "927870"})
+			ln.moves().lookAt = time.Now()
+			o.kind.complete(m, o, s, nil, time.Now())
+		}
+	}
+	require.Zero(t, s.Backlog())
+	require.IsIncreasing(t, seqs)
+}
+
+// Extensions do not wait behind what very many others ask for.
+func TestExtensionsGoOutFirst(t *testing.T) {
+	m, l := newStill(t, "key")
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	for range 10 * pipeline.MaxBatch {
+		m.submit(&op{kind: opRelease, lock: l, simple: true})
+	}
+	extension := &op{kind: opExtend, lock: l, ttl: time.Minute, answer: make(chan error, 1)}
+	m.submit(extension)
+	require.Contains(t, m.Servers[0].Take().Requests, extension)
+}

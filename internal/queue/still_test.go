@@ -1,0 +1,54 @@
+package queue
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/lock"
+)
+
+// nowhere is a client that is not used.
+var nowhere = redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
+
+// newStill returns a keeper that sends nothing, and a ticket that stands in the queue of the key.
+func newStill(t *testing.T, key string) (*Keeper, *ticket) {
+	book := new(lock.Book)
+	require.NoError(t, book.Init(nil))
+	m, err := New(book, nowhere)
+	require.NoError(t, err)
+	if m.CheckKey(t.Context(), key) != nil {
+		t.Skip("no lock can have this key")
+	}
+	m.Sending.Still()
+	m.witness.Mute()
+	ln := m.lineIn(m.slotOf(key), key)
+	ln.slot.at = m.Servers[0]
+	ln.acquiring = 1 // holds the new lock back
+	l := lockOf(m, key, time.Minute)
+	ln.acquiring, ln.unsent = 0, nil
+	l.Value, l.Seq, l.Began, l.joined, l.trace = "value", 7, time.Time{}, true, true
+	m.tickets[l.Seq] = l
+	t.Cleanup(ln.stopTimer)
+	return m, l
+}
+
+// addUnsent puts another waiter into a line, and sends nothing for it. The caller holds the mutex.
+func addUnsent(m *Keeper, ln *line) *ticket {
+	ln.acquiring++
+	m.Mu.Unlock()
+	l := lockOf(m, ln.Key, time.Minute)
+	m.Mu.Lock()
+	ln.acquiring--
+	return l
+}
+
+// lockOf starts to acquire a key, as callers do.
+func lockOf(m *Keeper, key string, ttl time.Duration) *ticket {
+	l := new(lock.Lock)
+	m.Start(context.Background(), l, lock.CallLock, key, ttl, nil)
+	return ticketOf(&l.Tenure)
+}

@@ -1,0 +1,141 @@
+package queue
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redislock/redislock/internal/keyspace"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/pubsub"
+)
+
+// events is the manager's one subscription to a shard: to its own grant channels,
+// and to the keyspace events of the keys that stand still while callers wait for
+// them. It starts when a caller first has to wait, and ends with the manager, or
+// when a cluster has moved everything elsewhere.
+//
+// Everything it delivers makes things faster and nothing depends on it: a
+// message that is lost is made up for by the look at the end of the lease, and a
+// subscription that was interrupted by a look at every line.
+type events struct {
+	s *shard
+
+	// Guarded by the manager's mutex.
+
+	keyspace.Events[*line]
+	slots   map[string]*slot // those whose grant channels are wanted here, by channel
+	doubted bool             // slots are to be probed with the next answer
+
+}
+
+func (e *events) init(s *shard) {
+	m := s.m
+	e.s = s
+	e.slots = make(map[string]*slot)
+	e.Init(m.keyspace, pubsub.Home{
+		Way: s.Way(), Client: s.Node,
+		First: protocol.GrantChannel, Needed: true, Sharded: m.topology.sharded(),
+	}, e)
+}
+
+// listen has the slot's grant channel subscribed to where the slot is. The caller
+// holds the mutex.
+func (m *Keeper) listen(sl *slot) {
+	if sl.at != nil || m.Closed {
+		return
+	}
+	s := m.shardOf(sl)
+	if s.Node == nil {
+		m.topology.suspect(m) // comes back when it is known
+		return
+	}
+	sl.at = s
+	e := &s.events
+	e.slots[sl.channel] = sl
+	e.Change(sl.channel, true)
+	for _, ln := range sl.lines {
+		if ln.watched {
+			e.Watch(ln.Key, ln)
+		}
+	}
+	e.Start()
+}
+
+// unlisten ends what listen began. The caller holds the mutex.
+func (m *Keeper) unlisten(sl *slot) {
+	if sl.at == nil {
+		return
+	}
+	e := &sl.at.events
+	for _, ln := range sl.lines {
+		if ln.watched {
+			e.Unwatch(ln.Key)
+		}
+	}
+	delete(e.slots, sl.channel)
+	e.Change(sl.channel, false)
+	sl.at, sl.ready = nil, false
+}
+
+// What follows, here and in hear.go, is that of pubsub.User.
+
+func (e *events) IsUnused() bool { return len(e.slots)+len(e.Watched) == 0 }
+func (e *events) HasEnded() bool { return e.s.m.Ended != nil || e.s.ClientEnded }
+
+func (e *events) Channels() (first, others []string) {
+	return slices.Collect(maps.Keys(e.slots)), slices.Collect(maps.Keys(e.Watched))
+}
+
+// LeaveUnneeded gives up the grant channels for which nobody waits: whoever does next has
+// them subscribed to anew.
+func (e *events) LeaveUnneeded() {
+	for _, sl := range e.slots {
+		if !sl.wanted() {
+			e.s.m.unlisten(sl)
+		}
+	}
+}
+
+func (e *events) Interrupted(err error, first bool) {
+	m := e.s.m
+	e.s.doubt() // the next connection may lead to another server
+	for _, sl := range e.slots {
+		sl.ready = false
+	}
+	e.Reset()
+	if m.Closed || e.IsUnused() {
+		return
+	}
+	m.topology.suspect(m)
+	if first {
+		m.Warn("subscription interrupted", "error", err)
+	}
+	switch protocol.Classify(err) {
+	case protocol.Final:
+		for _, sl := range e.slots {
+			m.refuseWaiters(sl, err)
+		}
+	case protocol.ClientEnded: // perhaps: a request will tell
+		for _, sl := range e.slots {
+			for _, ln := range sl.lines {
+				m.look(ln)
+			}
+		}
+	}
+}
+
+func (e *events) Heard(channel, message string) {
+	if strings.HasPrefix(channel, protocol.GrantChannel) {
+		e.told(channel, message)
+	} else {
+		e.event(channel, keyspace.Freeing[message])
+	}
+}
+
+func (e *events) Silent() {
+	e.s.m.Mu.Lock()
+	defer e.s.m.Exit()
+	e.probeAll(time.Now())
+}

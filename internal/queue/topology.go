@@ -1,0 +1,75 @@
+package queue
+
+import (
+	"context"
+	"sync"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/server"
+)
+
+// A topology tells which server has which key. There are two: oneServer has them all, and
+// the masters of a clusterTopology have a part of the hash slots each. Whoever calls a
+// method holds the mutex.
+type topology interface {
+	number(key string) uint16           // of the slot that the key is in
+	tag(number uint16) string           // which hashes to that slot; empty if there is only one
+	shardOf(m *Keeper, sl *slot) *shard // which has the slot, as far as is known
+	sharded() bool                      // channels belong to slots, and the client follows redirections
+	strayed(err error) bool             // the error is that of a topology which the client does not know of
+
+	servers(ctx context.Context, m *Keeper) ([]redis.UniversalClient, error) // all that take writes; without the mutex
+
+	suspect(m *Keeper)           // something failed that may have to do with the topology
+	heard()                      // the client has had answers
+	idle(m *Keeper, sl *slot)    // nobody waits in the slot any more
+	unheard(m *Keeper, sl *slot) // its server does not hear that the manager is subscribed
+}
+
+// oneServer is the topology of a single server, and, for each of them, of the nodes of a
+// quorum.
+type oneServer struct{}
+
+func (oneServer) number(string) uint16              { return 0 }
+func (oneServer) tag(uint16) string                 { return "" }
+func (oneServer) shardOf(m *Keeper, _ *slot) *shard { return m.Servers[0] }
+func (oneServer) sharded() bool                     { return false }
+func (oneServer) suspect(*Keeper)                   {}
+func (oneServer) heard()                            {}
+func (oneServer) idle(*Keeper, *slot)               {}
+func (oneServer) unheard(_ *Keeper, sl *slot)       { sl.at.events.Renew() }
+
+// strayed tells that the server is part of a cluster.
+func (oneServer) strayed(err error) bool {
+	return server.IsOfCluster(err)
+}
+
+func (t *clusterTopology) number(key string) uint16    { return protocol.SlotOf(key) }
+func (t *clusterTopology) tag(number uint16) string    { return protocol.SlotTag(number) }
+func (t *clusterTopology) sharded() bool               { return true }
+func (t *clusterTopology) strayed(error) bool          { return false }
+func (t *clusterTopology) idle(m *Keeper, sl *slot)    { m.unlisten(sl) }
+func (t *clusterTopology) unheard(_ *Keeper, sl *slot) { sl.at.events.astray(sl) }
+
+func (oneServer) servers(_ context.Context, m *Keeper) (all []redis.UniversalClient, err error) {
+	for _, s := range m.Servers {
+		all = append(all, s.Node)
+	}
+	return all, nil
+}
+
+func (t *clusterTopology) servers(ctx context.Context, _ *Keeper) ([]redis.UniversalClient, error) {
+	var (
+		mu  sync.Mutex
+		all []redis.UniversalClient
+	)
+	err := t.cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error {
+		mu.Lock()
+		defer mu.Unlock()
+		all = append(all, master)
+		return nil
+	})
+	return all, err
+}

@@ -1,0 +1,400 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/clock"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/server"
+)
+
+// newHeard returns a manager that sends nothing, a lock of it that stands in line,
+// and the grant that makes it the holder. The server has said that it hears it.
+func newHeard(t *testing.T) (*Keeper, *ticket, protocol.Grant) {
+	m, l := newStill(t, "key")
+	m.Mu.Lock()
+	t.Cleanup(m.Mu.Unlock)
+	s, sl, now := m.Servers[0], l.line.slot, time.Now()
+	s.events.slots[sl.channel] = sl
+	sl.ready, sl.readyAt = true, now.Add(-time.Second)
+	sl.trust.heard, sl.trust.at = true, now
+	l.epoch, l.asOf = sl.trust.epoch, time.Hour
+	s.Clock.Observe(now, now, time.Hour)
+	return m, l, protocol.Grant{Token: 1, Server: time.Hour + time.Millisecond, Seq: l.Seq, Key: l.Key, Value: l.Value}
+}
+
+// requireAsked checks that the lock's manager asks whether it holds, and believes
+// nothing until then.
+func requireAsked(t *testing.T, m *Keeper, l *ticket, why string) {
+	t.Helper()
+	require.Equal(t, lock.Waiting, l.State(), why)
+	for _, o := range m.Servers[0].TakeBack() {
+		if o.kind == opAcquire && o.lock == l {
+			return
+		}
+	}
+	t.Fatal(why + ": a grant was neither believed nor confirmed")
+}
+
+// All here were passed over, and a late copy of a request has put the first of them back. That he has his place says nothing
+// of the others then.
+func TestWhoseRequestsMayComeLateDoesNotTellOfOthers(t *testing.T) {
+	m, first, _ := newHeard(t)
+	second := addUnsent(m, first.line)
+	second.joined, first.line.unsent = true, nil
+	look := &op{kind: opAcquire, lock: first, join: true, look: true}
+	m.checkCompany(look, false)
+	require.False(t, second.inFlight, "one look does for all, as a rule")
+
+	first.joinRepeated = true
+	m.checkCompany(look, false)
+	requireAsked(t, m, second, "the place of the second")
+
+	second.inFlight = false
+	m.checkCompany(&op{kind: opAcquire, lock: first, join: true, repeated: true}, false)
+	requireAsked(t, m, second, "after any request that was sent twice")
+}
+
+func TestGrantIsBelievedFromAServerThatHearsUs(t *testing.T) {
+	m, l, g := newHeard(t)
+	m.grantedElsewhere(g, m.Servers[0], time.Now())
+	require.Equal(t, lock.Held, l.State())
+	require.EqualValues(t, 1, l.Token)
+}
+
+// After anything that may have to do with another server a grant is confirmed.
+func TestGrantIsConfirmedAfterWhateverMayBeAMove(t *testing.T) {
+	probe := func(m *Keeper, l *ticket) *op {
+		return &op{kind: opProbe, about: l.line.slot}
+	}
+	for what, happens := range map[string]func(m *Keeper, l *ticket){
+		"READONLY": func(m *Keeper, l *ticket) {
+			m.Servers[0].mayHaveMoved(probe(m, l), refusal("READONLY You can't write against a read only replica."))
+		},
+		"MASTERDOWN": func(m *Keeper, l *ticket) {
+			m.Servers[0].mayHaveMoved(probe(m, l), refusal("MASTERDOWN Link with MASTER is down"))
+		},
+		"MOVED": func(m *Keeper, l *ticket) { m.Servers[0].mayHaveMoved(probe(m, l), refusal("MOVED 1 127.0.0.1:1")) },
+		"a connection that failed": func(m *Keeper, l *ticket) {
+			m.Servers[0].mayHaveMoved(probe(m, l), errors.New("read: connection reset by peer"))
+		},
+		"a clock that cannot be the same": func(m *Keeper, l *ticket) {
+			now := time.Now()
+			m.Servers[0].observe(now, now, time.Hour+5*time.Second)
+		},
+		"the server passed us over": func(m *Keeper, l *ticket) {
+			m.Mu.Unlock()
+			m.Servers[0].events.passedOver(l.line.slot.channel, "another")
+			m.Mu.Lock()
+		},
+	} {
+		m, l, g := newHeard(t)
+		happens(m, l)
+		m.grantedElsewhere(g, m.Servers[0], time.Now())
+		requireAsked(t, m, l, what)
+	}
+}
+
+type refusal string
+
+func (r refusal) Error() string { return string(r) }
+func (refusal) RedisError()     {}
+
+// What says nothing about the server leaves the grants as they are.
+func TestGrantIsBelievedAfterARefusal(t *testing.T) {
+	m, l, g := newHeard(t)
+	m.Servers[0].mayHaveMoved(&op{kind: opAcquire, lock: l}, refusal("OOM command not allowed when used memory > 'maxmemory'."))
+	m.grantedElsewhere(g, m.Servers[0], time.Now())
+	require.Equal(t, lock.Held, l.State())
+}
+
+// A server that hears us may be another than that by whose clock a waiter was last
+// seen in the line: which came first cannot be told.
+func TestGrantOlderThanAnotherServersClockIsConfirmed(t *testing.T) {
+	m, l, g := newHeard(t)
+	sl := l.line.slot
+	sl.doubt()
+	sl.trust.heard = true
+	l.asOf = g.Server + time.Hour // by the other one's
+	m.grantedElsewhere(g, m.Servers[0], time.Now())
+	requireAsked(t, m, l, "the clock of another server")
+
+	m, l, g = newHeard(t)
+	l.line.slot.doubt()
+	o := &op{
+		kind: opRelease, lock: m.orphan("key", "another"),
+		Attempt: server.Attempt{Cmd: pipeline.NewCommand()},
+	}
+	o.Cmd.SetVal([]any{int64(3), "3600", "1", "7", int64(2), l.Value})
+	m.released(o, nil, time.Now())
+	requireAsked(t, m, l, "handed over by the reply of another server")
+	_ = g
+}
+
+// A grant may be here before the answer to the request that joined the line. It is believed
+// then, if the waiter has come since the last doubt.
+func TestGrantThatOvertakesTheAnswerToTheJoin(t *testing.T) {
+	m, l, g := newHeard(t)
+	sl := l.line.slot
+	sl.doubt()
+	sl.trust.heard, l.asOf, l.epoch = true, 0, 0
+	l.Began = sl.trust.doubted.Add(-1)
+	m.grantedElsewhere(g, m.Servers[0], time.Now())
+	requireAsked(t, m, l, "it may have joined the line of another server")
+
+	m, l, g = newHeard(t)
+	sl = l.line.slot
+	sl.doubt()
+	sl.trust.heard, l.asOf, l.epoch = true, 0, 0
+	l.Began = sl.trust.doubted.Add(1)
+	m.grantedElsewhere(g, m.Servers[0], time.Now())
+	require.Equal(t, lock.Held, l.State())
+}
+
+// The answer to a probe, and what follows.
+func TestProbe(t *testing.T) {
+	answer := func(m *Keeper, sl *slot, sent time.Time, v any, err error) {
+		o := &op{kind: opProbe, about: sl, Attempt: server.Attempt{Sent: sent, Cmd: pipeline.NewCommand()}}
+		o.Cmd.SetVal([]any{v, "3600", "0"})
+		sl.trust.probing = true
+		m.Servers[0].Clock, m.Servers[0].Doubted, sl.trust.doubted = clock.Server{}, time.Time{}, time.Time{}
+		m.probed(o, m.Servers[0], err, sent)
+	}
+	renewed := func(m *Keeper) bool { // or is to be
+		return len(m.Mu.PutOff()) > 0
+	}
+	m, l, _ := newHeard(t)
+	e, sl := &m.Servers[0].events, l.line.slot
+	over := nowhere.Subscribe(t.Context())
+	e.Pretend(over)
+	t.Cleanup(func() { over.Close() })
+	now := time.Now()
+
+	sl.doubt()
+	answer(m, sl, sl.readyAt.Add(-time.Millisecond), int64(1), nil)
+	require.False(t, sl.trust.heard, "it was about the subscription before")
+	require.True(t, sl.trust.probing, "and is asked again")
+
+	answer(m, sl, now, int64(1), nil)
+	require.True(t, sl.trust.heard)
+	require.False(t, renewed(m))
+
+	sl.doubt()
+	answer(m, sl, now, nil, refusal("NOPERM"))
+	require.False(t, sl.trust.heard)
+	require.True(t, e.doubted, "asked again with the next answer")
+	e.probeAll(now)
+	require.False(t, sl.trust.probing, "but not with each")
+	e.probeAll(now.Add(2 * time.Second))
+	require.True(t, sl.trust.probing)
+
+	answer(m, sl, now, int64(-1), nil)
+	require.False(t, sl.trust.heard, "where it is forbidden to ask, grants are confirmed")
+	require.Len(t, m.Mu.PutOff(), 1, "and it is said")
+	answer(m, sl, now, int64(-1), nil)
+	require.Empty(t, m.Mu.PutOff(), "once")
+
+	answer(m, sl, now, int64(0), nil)
+	require.True(t, renewed(m), "not heard: subscribed anew")
+	require.Zero(t, sl.trust.deaf-1)
+	answer(m, sl, now, int64(0), nil)
+	require.Len(t, m.Mu.PutOff(), 2, "twice in a row: said aloud, too")
+	l.line.moves().lookAt = time.Time{}
+	m.lookBy(l.line, now, time.Hour)
+	require.WithinDuration(t, now.Add(unboundedLook), l.line.moves().lookAt, 10*time.Millisecond, "and looked after by the clock")
+	e.probeAll(now.Add(2 * time.Second))
+	require.False(t, sl.trust.probing)
+	e.probeAll(now.Add(probeAfter))
+	require.True(t, sl.trust.probing, "tried again now and then")
+	answer(m, sl, now.Add(probeAfter), int64(1), nil)
+	require.True(t, sl.trust.heard)
+	require.Zero(t, sl.trust.deaf)
+}
+
+// A probe that a cluster has led to another server says nothing about the one that
+// the subscription is at.
+func TestProbeThatWasRedirectedTellsNothing(t *testing.T) {
+	m, l, _ := newHeard(t)
+	sl := l.line.slot
+	sl.doubt()
+	o := &op{
+		kind: opProbe, about: sl, follow: true,
+		Attempt: server.Attempt{Sent: time.Now(), Cmd: pipeline.NewCommand()},
+	}
+	o.Cmd.SetVal([]any{int64(0), "3600", "0"})
+	m.probed(o, m.Servers[0], nil, time.Now())
+	require.False(t, sl.trust.heard)
+	require.Zero(t, sl.trust.deaf)
+}
+
+// Who waits has the subscription probed while nothing comes of it.
+func TestSubscriptionIsProbedWhileSomebodyWaits(t *testing.T) {
+	m, l, g := newHeard(t)
+	e, sl := &m.Servers[0].events, l.line.slot
+	now := time.Now()
+	e.probeAll(now.Add(probeAfter - time.Second))
+	require.False(t, sl.trust.probing)
+	e.probeAll(now.Add(probeAfter))
+	require.True(t, sl.trust.probing)
+
+	sl.trust.probing = false
+	m.grantedElsewhere(g, m.Servers[0], now.Add(probeAfter)) // which never is silent
+	require.True(t, sl.trust.probing)
+
+	sl.trust.probing = false
+	l.line.Remove(l.Tenure)
+	e.probeAll(now.Add(2 * probeAfter))
+	require.False(t, sl.trust.probing, "nobody waits")
+}
+
+var _ redis.Error = refusal("")
+
+// What was on its way as the doubt came may be the answer of the server of before: it
+// says neither that the manager is heard, nor what the clock shows, nor when a waiter
+// was seen in the line by it.
+func TestAnswersFromBeforeTheDoubtCountForNothing(t *testing.T) {
+	m, l, g := newHeard(t)
+	s, sl := m.Servers[0], l.line.slot
+	before := time.Now()
+	time.Sleep(time.Millisecond)
+	s.doubt()
+
+	o := &op{kind: opProbe, about: sl, Attempt: server.Attempt{Sent: before, Cmd: pipeline.NewCommand()}}
+	o.Cmd.SetVal([]any{int64(1), "3600", "0"})
+	sl.trust.probing = true
+	m.probed(o, s, nil, time.Now())
+	require.False(t, sl.trust.heard)
+	require.True(t, sl.trust.probing, "it is asked anew")
+	require.False(t, s.Clock.Known())
+
+	l.wasSeen(before, time.Hour)
+	require.False(t, l.isOf(sl))
+	m.grantedElsewhere(g, s, time.Now())
+	requireAsked(t, m, l, "an answer from before the doubt")
+}
+
+// The clock that grants are dated by is that of the server which says that it hears the
+// manager. If another one's was known, the doubt begins anew.
+func TestServerThatHearsUsIsTheOneWhoseClockIsKnown(t *testing.T) {
+	m, l, g := newHeard(t)
+	s, sl := m.Servers[0], l.line.slot
+	o := &op{kind: opProbe, about: sl, Attempt: server.Attempt{Sent: time.Now(), Cmd: pipeline.NewCommand()}}
+	o.Cmd.SetVal([]any{int64(1), "3605", "0"}) // 5 s ahead
+	m.probed(o, s, nil, time.Now())
+	require.False(t, sl.trust.heard)
+	require.True(t, sl.trust.probing)
+	m.grantedElsewhere(g, s, time.Now())
+	requireAsked(t, m, l, "a clock that is not the known one")
+}
+
+// A look that crosses with the grant finds the key with the waiter's own value, and takes
+// it for another's where the caller has chosen it. When the grant is heard it asks again.
+func TestGrantOfAChosenValueThatCrossesWithALook(t *testing.T) {
+	for name, arrives := range map[string]func(m *Keeper, l *ticket, g protocol.Grant){
+		"by message": func(m *Keeper, l *ticket, g protocol.Grant) { m.grantedElsewhere(g, m.Servers[0], time.Now()) },
+		"by an own release": func(m *Keeper, l *ticket, g protocol.Grant) {
+			o := &op{
+				kind: opRelease, lock: m.orphan("key", "another"),
+				Attempt: server.Attempt{Cmd: pipeline.NewCommand()},
+			}
+			o.Cmd.SetVal([]any{int64(3), "3600", "1000", "7", int64(2), l.Value})
+			m.released(o, nil, time.Now())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m, l, g := newHeard(t)
+			l.asOf = g.Server + time.Second // of the look
+			arrives(m, l, g)
+			require.Equal(t, lock.Waiting, l.State(), "a random value has been lost in between")
+			require.Empty(t, m.Servers[0].TakeBack())
+
+			m, l, g = newHeard(t)
+			l.Amend().Value = l.Value
+			l.asOf = g.Server + time.Second
+			arrives(m, l, g)
+			require.True(t, l.mayOwn())
+			requireAsked(t, m, l, "a chosen value")
+
+			m, l, g = newHeard(t)
+			l.Amend().Value = l.Value
+			l.asOf = g.Server + l.TTL
+			arrives(m, l, g)
+			require.False(t, l.mayOwn(), "that lease is over")
+			require.Empty(t, m.Servers[0].TakeBack())
+		})
+	}
+}
+
+// The key is lost as its holder is told of the grant, and a request of his finds it with another. Whichever of the
+// two he hears first, he does not believe that the lock is his.
+func TestLossThatCrossesWithTheGrant(t *testing.T) {
+	for after, state := range map[time.Duration]lock.State{-time.Millisecond: lock.Held, time.Millisecond: lock.Lost} {
+		for _, free := range []bool{false, true} {
+			m, l, g := newHeard(t)
+			m.grantedElsewhere(g, m.Servers[0], time.Now())
+			require.Equal(t, lock.Held, l.State())
+			m.Servers[0].TakeBack()
+			began := m.Servers[0].Clock.Local(time.Hour) // whatever the time is by now, or another server seems to answer
+			o := &op{
+				kind: opAcquire, lock: l, join: true,
+				Attempt: server.Attempt{Sent: began, Cmd: pipeline.NewCommand()},
+			}
+			at := (g.Server + after).Microseconds()
+			reply := []any{int64(0), fmt.Sprint(at / 1e6), fmt.Sprint(at % 1e6), int64(1000), "another", "", fmt.Sprint(at), int64(1), "1000"}
+			if free { // it has taken the key
+				reply = []any{int64(1), reply[1], reply[2], int64(7), int64(1000), int64(1)}
+			}
+			o.Cmd.SetVal(reply)
+			m.acquired(o, m.Servers[0], nil, began.Add(5*time.Millisecond))
+			require.Equal(t, state, l.State(), "seen %v after the grant", after)
+			sent := m.Servers[0].TakeBack()
+			require.Equal(t, state == lock.Lost, len(sent) == 1 && sent[0].kind == opRelease, "what it has left behind")
+		}
+	}
+}
+
+// The answer that made somebody the holder may be that of the server of before. Its time says nothing beside that of
+// another one, nor does an answer that is older than what is known.
+func TestGrantIsDatedByTheServerOfNow(t *testing.T) {
+	m, l, g := newHeard(t)
+	sl, before := l.line.slot, time.Now()
+	sl.trust.doubted = before.Add(1)
+	m.hold(l, 1, before.Add(l.TTL), before)
+	l.wasGranted(before, g.Server)
+	require.Zero(t, l.asOf)
+
+	m.grantedElsewhere(g, m.Servers[0], time.Now())
+	l.wasGranted(time.Now(), g.Server)
+	l.wasGranted(time.Now(), g.Server-time.Millisecond)
+	require.Equal(t, g.Server, l.asOf)
+}
+
+// What was known of a server's clock says nothing about that of the server which the
+// next connection leads to, after a failover.
+func TestClockIsForgottenWithTheConnection(t *testing.T) {
+	m, l := newStill(t, "key")
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	now := time.Now()
+	s, sl := m.Servers[0], l.line.slot
+	s.events.slots[sl.channel] = sl
+	s.Clock.Observe(now, now, time.Hour)
+	l.asOf, l.epoch = time.Hour, sl.trust.epoch
+	s.events.Interrupted(errors.New("cut"), true)
+	require.False(t, s.Clock.Known())
+	require.False(t, sl.ready)
+
+	m.Mu.Unlock()
+	require.NoError(t, s.events.Opened(sl.channel))
+	m.Mu.Lock()
+	require.True(t, sl.ready)
+	require.False(t, l.isOf(sl), "compared with the old clock")
+}

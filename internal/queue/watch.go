@@ -1,0 +1,67 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/redislock/redislock/internal/lock"
+)
+
+// watch subscribes to the events of a line's key. The caller holds the mutex.
+func (m *Keeper) watch(ln *line) {
+	if m.Opts.Keyspace == lock.KeyspaceOff {
+		return
+	}
+	ln.watched, ln.moves().noise = true, 0
+	if at := ln.slot.at; at != nil {
+		at.events.Watch(ln.Key, ln)
+	}
+}
+
+// unwatch ends what watch began. The caller holds the mutex.
+func (m *Keeper) unwatch(ln *line) {
+	ln.watched = false
+	if at := ln.slot.at; at != nil {
+		at.events.Unwatch(ln.Key)
+	}
+}
+
+// event takes in a keyspace event.
+func (e *events) event(channel string, frees bool) {
+	e.s.m.Mu.Lock()
+	defer e.s.m.Exit()
+	e.On = true
+	if frees {
+		e.look(channel)
+	} else {
+		e.heardNoise(channel, time.Now())
+	}
+}
+
+// look has the line of a key looked after that may be free. The caller holds the mutex.
+func (e *events) look(channel string) {
+	if ln := e.Watched[channel]; ln != nil && !e.s.m.Closed {
+		e.s.m.look(ln)
+	}
+}
+
+// heardNoise counts events that free nothing. Every handover sets the key, and
+// Redis tells all who watch it. A line that never stands still does not need watching. No higher rate is
+// asked for: where many watch, the events themselves slow the line down, and it would never reach that.
+// The caller holds the mutex.
+func (e *events) heardNoise(channel string, now time.Time) {
+	m, ln := e.s.m, e.Watched[channel]
+	if ln == nil || m.Closed {
+		return
+	}
+	mo := ln.moves()
+	if now.Sub(mo.noiseAt) > quiet {
+		mo.noise = 0
+	}
+	mo.noiseAt = now
+	if mo.noise++; mo.noise >= noiseLimit {
+		m.unwatch(ln)
+		mo.calm = min(quiet+2*mo.calm, maxQuiet)
+		mo.movedAt, mo.watchAt = now, now.Add(quiet+mo.calm)
+		m.setTimer(ln, now)
+	}
+}

@@ -1,0 +1,370 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/ownvalue"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/quorum"
+	"github.com/redislock/redislock/internal/server"
+)
+
+// A ballot is how a lock stands with the nodes of a quorum. Guarded by the
+// manager's mutex.
+//
+// Invariant: of claims, confirmations and releases of one lock, each node has at
+// most one under way. So a release never overtakes the claim that it undoes, nor
+// the next claim the release.
+type ballot struct {
+	stands []stand    // by node
+	vote   *vote      // for the lock, not decided yet; nil: none
+	won    *vote      // the one that has got it the lock; nil: none yet
+	rounds int        // votes in a row to which no majority answered
+	since  time.Time  // when the first of those began
+	splits int        // votes in a row in which nobody had a majority
+	known  bool       // a majority has answered once
+	gone   bool       // a node has lost the key since a majority confirmed the lock
+	before *candidate // went by the same owner value, and some nodes owed the answer to its release: see owing
+}
+
+// stand is how a lock stands with one node.
+type stand struct {
+	op          *op       // under way
+	next        *op       // to be sent once that is answered
+	trace       bool      // the key may hold `value` there
+	given       time.Time // when the vote was sent that the node last said yes to
+	doubt       time.Time // when it did, if it may have voted for another since the lock was granted; zero: it has not
+	value       any       // the owner value that was claimed with
+	lateRelease time.Time // until then a release of the lock's value may arrive that was sent over a connection that failed
+	wipe        bool      // and is to be released as soon as nothing else is under way
+	freed       releaseState
+	err         error // the last failure to release it
+
+	unreached error // why there was no connection for the last claim; nil: there was
+}
+
+// maxDelay is for how long what was sent over a connection that failed may still arrive.
+const maxDelay = time.Minute
+
+// releaseState is what came of the release at a node.
+type releaseState uint8
+
+const (
+	releasePending releaseState = iota // not answered yet
+	releaseDone                        // the key held the value, or may have
+	valueMissing                       // it did not
+	notAsked                           // it was known before that it would not, so it was not asked
+	releaseFailed                      // the node could not be reached in many attempts
+)
+
+// proceed sends what is next for a lock at a node, unless something is under way
+// there. The caller holds the mutex, as for all here.
+func (m *Keeper) proceed(l *candidate, node int) {
+	st := &l.ballot.stands[node]
+	if st.op != nil {
+		return
+	}
+	if st.wipe && !st.trace {
+		st.wipe, st.freed = false, notAsked
+	}
+	if s := m.Servers[node]; st.wipe && m.Closed && s.Fails() && !m.HasClosed() {
+		// Close would have to wait for it once more.
+		st.wipe, st.trace, st.freed, st.err = false, false, releaseFailed, fault.ErrNoAnswer
+	}
+	switch {
+	case st.wipe:
+		st.op = &op{
+			kind: opNodeRelease, lock: l, node: node, value: st.value,
+			Attempt: server.Attempt{Since: l.ReleaseSince()},
+		}
+	case st.next != nil && st.next.kind == opVote && st.next.value == l.valueArg && l.ballot.bars(node):
+		// The release that it had to wait for may have been sent twice.
+		v := st.next.vote
+		st.next = nil
+		v.Answers[node] = quorum.Answer{Verdict: protocol.None, Err: errLateRelease}
+		m.count(v, time.Now())
+		return
+	case st.next != nil:
+		st.op, st.next = st.next, nil
+		st.op.Uncertain = st.trace // the key may hold the value from before
+		st.trace, st.value = true, st.op.value
+	default:
+		return
+	}
+	m.submit(st.op)
+}
+
+// withdraw takes back what has not been sent to a node yet, except a release.
+func (m *Keeper) withdraw(l *candidate, node int) {
+	st := &l.ballot.stands[node]
+	st.next = nil
+	if o := st.op; o != nil && o.kind != opNodeRelease && m.Servers[node].Withdraw(o) {
+		st.op, st.trace = nil, o.Uncertain
+	}
+}
+
+// takeBack releases whatever any node has of the lock or may have, those that have
+// not answered included.
+func (m *Keeper) takeBack(l *candidate) {
+	for i := range l.ballot.stands {
+		m.withdraw(l, i)
+		st := &l.ballot.stands[i]
+		st.wipe, st.freed = true, releasePending
+		m.proceed(l, i)
+	}
+}
+
+// wipe is cleanUp for a quorum.
+func (m *Keeper) wipe(l *candidate) {
+	b := l.ballot
+	if b == nil {
+		m.forget(l)
+		return
+	}
+	if v := b.vote; v != nil {
+		v.decide()
+		v.timer.Stop()
+	}
+	m.takeBack(l)
+	m.countReleases(l)
+}
+
+// nodeReleased takes in the answer of release.lua.
+func (m *Keeper) nodeReleased(o *op, err error) {
+	l, st := o.lock, &o.lock.ballot.stands[o.node]
+	var r protocol.ReleaseReply
+	if err == nil {
+		r, err = protocol.DecodeRelease(o.Cmd.Val())
+	}
+	switch {
+	case err != nil:
+		st.freed, st.err = releaseFailed, err
+		if m.Ended == nil || l.Token != 0 {
+			m.Warn("release failed at a node, the lease has to run out",
+				"key", l.Key, "owner", ownvalue.ID(l.Value), "node", o.node+1, "error", err)
+		}
+	case r.Released || o.Uncertain: // an attempt whose answer was lost may have done it
+		st.freed = releaseDone
+	default:
+		st.freed = valueMissing
+	}
+	st.trace, st.wipe = false, false
+	if o.value == l.valueArg && (err != nil || o.Uncertain) {
+		st.lateRelease = time.Now().Add(maxDelay)
+	}
+}
+
+// rename gives a lock that competes another owner value if a release of the one it
+// has may still arrive somewhere, sent over a connection that failed: it would take
+// a later vote away. A caller's own value has to stay; the lock goes without such
+// a node then.
+func (m *Keeper) rename(l *candidate) {
+	if l.Options.Value != "" || !slices.ContainsFunc(l.ballot.stands, func(st stand) bool { return !st.lateRelease.IsZero() }) {
+		return
+	}
+	secret, err := ownvalue.Draw(context.Background())
+	if err != nil {
+		return
+	}
+	m.named.Remove(l.Tenure)
+	l.Value = secret.Value(m.ID, l.Seq)
+	l.valueArg = l.Value
+	m.named.Add(l.Tenure)
+	for i := range l.ballot.stands {
+		l.ballot.stands[i].lateRelease = time.Time{}
+	}
+}
+
+// succeed lets a new lock go by the owner value of one whose caller is done with it,
+// although some nodes owe the answer to its release. The lock goes without these until they
+// have answered. It returns the ballot of the new lock, or nil if no majority is left.
+func (m *Keeper) succeed(other *candidate) *ballot {
+	if other.State() != lock.Leaving || other.IsAwaited() {
+		return nil
+	}
+	b := &ballot{stands: make([]stand, len(m.Servers)), before: other}
+	if b.barred(m.majority) {
+		return nil
+	}
+	return b
+}
+
+// precursor returns the lock that goes by the owner value of one that is forgotten, as it did before it.
+func (m *Keeper) precursor(l *candidate) *candidate {
+	if l.ballot == nil {
+		return nil
+	}
+	return l.ballot.owing()
+}
+
+// disclaims: what the nodes have from here on is no longer the lock's.
+func (m *Keeper) disclaims(l *candidate) {
+	if l.ballot != nil {
+		for i := range l.ballot.stands {
+			l.ballot.stands[i].trace = false
+		}
+	}
+}
+
+// owing returns the last lock before this one, by the same owner value, to whose release
+// some nodes owe the answer, or nil. It drops those that have been forgotten since; what may
+// still arrive of theirs counts against the node here.
+func (b *ballot) owing() *candidate {
+	for b.before != nil && b.before.State() == lock.Gone {
+		done := b.before.ballot
+		b.before = nil
+		if done == nil {
+			break
+		}
+		b.before = done.before
+		for i := range b.stands {
+			if at := done.stands[i].lateRelease; at.After(b.stands[i].lateRelease) {
+				b.stands[i].lateRelease = at
+			}
+		}
+	}
+	return b.before
+}
+
+// bars tells that a release of the lock's owner value may still arrive at the node, its own
+// or that of a lock before it: it would take a vote away.
+func (b *ballot) bars(node int) bool {
+	other := b.owing()
+	if time.Now().Before(b.stands[node].lateRelease) {
+		return true
+	}
+	if other == nil || other.ballot == nil {
+		return false
+	}
+	st := &other.ballot.stands[node]
+	return st.trace || st.wipe || st.op != nil || other.ballot.bars(node)
+}
+
+// has tells that the node's key is the lock's, as far as is known, and stays so.
+func (b *ballot) has(node int) bool {
+	st := &b.stands[node]
+	return st.trace && !st.wipe && st.op == nil && !b.bars(node)
+}
+
+// isLost reports that too few nodes are left that may have the lock.
+func (b *ballot) isLost(majority int) bool {
+	may := 0
+	for _, st := range b.stands {
+		if st.op != nil || st.trace {
+			may++
+		}
+	}
+	return may < majority
+}
+
+// Awaited has Unlock wait for the answers to the releases, and for none that is overdue if it
+// need not: enough nodes may never have had the lock.
+func (l *candidate) Awaited() {
+	m := l.line.keeper
+	m.countReleases(l)
+	if l.IsAwaited() && slices.ContainsFunc(l.ballot.stands, func(st stand) bool { return st.freed == notAsked }) {
+		time.AfterFunc(quorum.Timeout(l.TTL)+time.Millisecond, func() {
+			m.Mu.Lock()
+			defer m.Exit()
+			m.countReleases(l)
+		})
+	}
+}
+
+// expectsAnswer tells that a node owes the answer to a release which is to come soon.
+func (m *Keeper) expectsAnswer(l *candidate) bool {
+	now, timeout := time.Now(), quorum.Timeout(l.TTL)
+	for i, st := range l.ballot.stands {
+		if st.freed == releasePending && !m.Servers[i].IsAway(now, timeout) {
+			return true
+		}
+	}
+	return false
+}
+
+// countReleases tells Unlock as soon as a majority of nodes says what became of the lock,
+// and forgets the lock once no node has anything of it.
+func (m *Keeper) countReleases(l *candidate) {
+	if l.State() != lock.Leaving {
+		return
+	}
+	var count [releaseFailed + 1]int
+	idle := true
+	for i := range l.ballot.stands {
+		st := &l.ballot.stands[i]
+		count[st.freed]++
+		idle = idle && st.op == nil
+	}
+	need := m.majority
+	wasHeld := l.Token != 0 && errors.Is(l.Reason(), fault.ErrReleased)
+	free, lacking := count[releaseDone]+count[notAsked], count[valueMissing]+count[notAsked]
+	switch {
+	case !l.IsAwaited():
+	case count[releaseDone] >= need || !wasHeld && free+count[valueMissing] >= need:
+		l.AnswerUnlock(nil)
+	case free >= need && count[releaseDone] > 0 && !m.expectsAnswer(l):
+		l.AnswerUnlock(nil)
+	case lacking >= need:
+		l.AnswerUnlock(fault.Causes(fault.ErrNotHeld, fault.ErrLost, fault.ErrTakenAway))
+		l.ReportFoundLost()
+		m.Warn("lock was lost before it was released",
+			"key", l.Key, "owner", ownvalue.ID(l.Value), "token", l.Token)
+	case free+count[releasePending] < need && lacking+count[releasePending] < need:
+		l.AnswerUnlock(l.ballot.notReleased())
+	}
+	if idle {
+		if m.Closed && m.CloseErr == nil && m.Ended == nil && free+count[valueMissing] < need {
+			m.CloseErr = l.ballot.notReleased()
+		}
+		m.forget(l)
+	}
+}
+
+// barred tells that no majority of nodes may vote on the lock any more: see rename.
+func (b *ballot) barred(majority int) bool {
+	able := 0
+	for i := range b.stands {
+		if !b.bars(i) {
+			able++
+		}
+	}
+	return able < majority
+}
+
+func (b *ballot) notReleased() error {
+	reasons := []error{errors.New("no majority of nodes confirmed the release")}
+	for i, st := range b.stands {
+		if st.freed == releaseFailed && st.err != nil {
+			reasons = append(reasons, fmt.Errorf("node %d of %d: %w", i+1, len(b.stands), st.err))
+		}
+	}
+	return fault.Causes(reasons...)
+}
+
+// outOfReach tells that no majority of nodes can be connected to, as far as is known.
+func (b *ballot) outOfReach(majority int) bool {
+	within := 0
+	for _, st := range b.stands {
+		if st.unreached == nil {
+			within++
+		}
+	}
+	return within < majority
+}
+
+// reachesMajority tells whether a majority of nodes has ever answered.
+func (m *Keeper) reachesMajority() bool {
+	reached := 0
+	for _, s := range m.Servers {
+		if s.HasAnswered() {
+			reached++
+		}
+	}
+	return reached >= m.majority
+}

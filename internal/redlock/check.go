@@ -1,0 +1,98 @@
+package redlock
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"reflect"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/server"
+)
+
+var errNoLine = fault.Invalid("a quorum has no line: readers and permits need a single server, a Sentinel or a cluster")
+
+// Check refuses whatever needs several steps to be done as one, which independent nodes cannot do.
+func (m *Keeper) Check(ttl time.Duration, o *lock.LockOptions) error {
+	switch {
+	case ttl < minQuorumTTL:
+		return fault.Invalid("ttl is %v: want %v or more of a quorum, which takes %v off for drift", ttl, minQuorumTTL, quorumDrift)
+	case m.Opts.Guard > 0 && ttl > m.Opts.Guard:
+		return fault.Invalid("ttl is %v: the restart guard is for %v or less", ttl, m.Opts.Guard)
+	case o.Share != nil:
+		return errNoLine
+	case o.MinHold > 0:
+		return fault.Invalid("WithMinHold: the nodes of a quorum cannot keep a key taken together once its lock is released")
+	case o.Steals != "":
+		return fault.Invalid("WithSteal: the nodes of a quorum cannot hand on a key together")
+	case o.Proclaim != "":
+		return fault.Invalid("WithProclaim: a quorum has no record of who leads")
+	}
+	return nil
+}
+
+// SetLimit fails: a quorum has no semaphores.
+func (m *Keeper) SetLimit(context.Context, string, int64) error { return errNoLine }
+
+// checkNodes tells servers that cannot be a quorum, as far as can be seen.
+func checkNodes(clients []redis.UniversalClient) error {
+	if n := len(clients); n < 3 || n%2 == 0 {
+		return fault.Invalid("a quorum of %d nodes: want an odd number, 3 or more", n)
+	}
+	seen := make(map[any]int)
+	for i, client := range clients {
+		name := fmt.Sprintf("client %d of %d", i+1, len(clients))
+		if server.IsNil(client) {
+			return fault.Invalid("%s is nil", name)
+		}
+		if _, ok := client.(server.Cluster); ok {
+			return fault.Invalid("%s is of a cluster: a quorum is made of independent masters", name)
+		}
+		if server.IsRing(client) {
+			return fault.Invalid("%s is a %T, a Ring: a quorum is made of independent masters", name, client)
+		}
+		var keys []any
+		if reflect.ValueOf(client).Comparable() { // of a wrapper it may be not
+			keys = append(keys, client)
+		}
+		if c, ok := client.(interface{ Options() *redis.Options }); ok {
+			o := c.Options()
+			if o.Addr == "FailoverClient" {
+				return fault.Invalid("%s is of a Sentinel: a failover may lose votes", name)
+			}
+			keys = append(keys, serverOf(o))
+		}
+		for _, key := range keys {
+			if other, twice := seen[key]; twice {
+				return fault.Invalid("%s is of the same server as client %d", name, other+1)
+			}
+			seen[key] = i
+		}
+	}
+	return nil
+}
+
+// serverOf returns a name that is the same for all addresses that are known to be
+// of one server.
+func serverOf(o *redis.Options) string {
+	host, port, err := net.SplitHostPort(o.Addr)
+	if err != nil {
+		return o.Addr // a socket's path
+	}
+	host = strings.ToLower(strings.TrimSuffix(host, "."))
+	if ip := net.ParseIP(host); ip != nil {
+		host = ip.String()
+		if ip.IsLoopback() || ip.IsUnspecified() {
+			host = ""
+		}
+	}
+	if host == "localhost" {
+		host = ""
+	}
+	return host + ":" + port
+}

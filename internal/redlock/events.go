@@ -1,0 +1,134 @@
+package redlock
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/keyspace"
+	"github.com/redislock/redislock/internal/lock"
+)
+
+// events is the subscription to one node. It implements pubsub.User. Events only shorten a wait: a waiter that hears
+// none polls.
+type events struct {
+	keyspace.Events[*line]
+	s *node
+}
+
+// watch subscribes to the events of a line's key on all nodes.
+func (m *Keeper) watch(ln *line) {
+	if m.Opts.Keyspace == lock.KeyspaceOff {
+		return
+	}
+	ln.watched = true
+	for _, s := range m.Servers {
+		s.events.Watch(ln.Key, ln)
+		s.events.Start()
+	}
+}
+
+// unwatch ends what watch began.
+func (m *Keeper) unwatch(ln *line) {
+	ln.watched = false
+	for _, s := range m.Servers {
+		s.events.Unwatch(ln.Key)
+	}
+}
+
+func (e *events) IsUnused() bool { return len(e.Watched) == 0 }
+func (e *events) HasEnded() bool { return e.s.m.Ended != nil || e.s.ClientEnded }
+
+func (e *events) Channels() (first, others []string) {
+	return nil, slices.Collect(maps.Keys(e.Watched))
+}
+
+// These concern grant channels, which a quorum does not have.
+func (e *events) LeaveUnneeded()  {}
+func (e *events) Left(string)     {}
+func (e *events) Misplaced(error) {}
+func (e *events) Silent()         {}
+
+func (e *events) Interrupted(err error, first bool) {
+	m := e.s.m
+	e.s.ForgetClock() // the next connection may lead to another server
+	e.Reset()
+	m.deaf(e)
+	if first && !m.Closed && !e.IsUnused() {
+		m.Warn("subscription interrupted", "error", err)
+	}
+}
+
+func (e *events) Postponed(over *redis.PubSub) {
+	e.s.m.Mu.Lock()
+	defer e.s.m.Exit()
+	if e.IsOver(over) { // a new connection asks for all channels anyway
+		e.WatchAgain()
+	}
+}
+
+func (e *events) Opened(channel string) error {
+	e.s.m.Mu.Lock()
+	defer e.s.m.Exit()
+	e.s.m.watching(e, channel)
+	return nil
+}
+
+func (e *events) Heard(channel, event string) {
+	e.s.m.Mu.Lock()
+	defer e.s.m.Exit()
+	e.On = true
+	if keyspace.Freeing[event] {
+		e.s.m.freed(e, channel)
+	}
+}
+
+// watching: from here on events of the channel arrive. Those before may have been
+// missed.
+func (m *Keeper) watching(e *events, channel string) {
+	ln := e.Watched[channel]
+	if ln == nil || m.Closed {
+		return
+	}
+	c := m.contestOf(ln)
+	c.Hears[slices.Index(m.Servers, e.s)] = true
+	if m.heard(c) != m.majority || ln.first() == nil {
+		return
+	}
+	if b := ln.first().ballot; b != nil && b.vote != nil {
+		c.Again = true
+	} else {
+		m.compete(ln, time.Now())
+	}
+}
+
+// deaf: no events arrive any more.
+func (m *Keeper) deaf(e *events) {
+	node := slices.Index(m.Servers, e.s)
+	for _, ln := range e.Watched {
+		if ln.contest != nil {
+			ln.contest.Hears[node] = false
+		}
+	}
+}
+
+// freed takes in an event that says that the key is free on a node. Only a
+// majority of nodes wakes the first here, and after a random delay: all other
+// managers have heard it too.
+func (m *Keeper) freed(e *events, channel string) {
+	ln := e.Watched[channel]
+	if ln == nil || m.Closed {
+		return
+	}
+	now := time.Now()
+	c, node := m.contestOf(ln), slices.Index(m.Servers, e.s)
+	c.FreeAt[node], c.FreedAt[node] = now, now
+	if ln.first() == nil || ln.lookAt.IsZero() || ln.lookAt.Sub(now) <= c.Spread(now) || c.Yield.After(now) {
+		return // voting, or about to, or after the others
+	}
+	if free := c.MajorityFree(m.majority); !free.IsZero() && !free.After(now) {
+		m.compete(ln, now.Add(c.Delay(now)))
+	}
+}

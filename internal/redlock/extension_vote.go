@@ -1,0 +1,147 @@
+package redlock
+
+import (
+	"errors"
+	"time"
+
+	"github.com/redislock/redislock/internal/clock"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/quorum"
+	"github.com/redislock/redislock/internal/server"
+)
+
+// How the nodes of a quorum vote on a longer lease. The caller of everything here holds the mutex.
+
+// An extension is a request for a longer lease, which may take several votes.
+type extension struct {
+	lock     *candidate
+	ttl      time.Duration
+	answer   chan error // gets the outcome; nil for a renewal
+	attempts int
+}
+
+// voteOnExtension asks the nodes that have the lock for what o asks for. Another may have its
+// owner value, but not for long: one that is about to release it, or from which another lock
+// by the same value has it.
+func (m *Keeper) voteOnExtension(o *extension) {
+	v := m.newVote(o.lock)
+	v.extension, v.ops = o, make([]*op, len(m.Servers))
+	for i, s := range m.Servers {
+		v.ops[i] = &op{
+			kind: opNodeExtend, lock: o.lock, vote: v, node: i,
+			Attempt: server.Attempt{Copies: &server.Copies{N: 1}},
+		}
+		if !o.lock.ballot.has(i) {
+			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errNotThere}
+			if st := &o.lock.ballot.stands[i]; st.op == nil && !st.trace {
+				v.Answers[i].Verdict = protocol.No
+			}
+			v.ops[i].Copies.Answered = true
+			continue
+		}
+		if v.Answers[i].Verdict == protocol.None && s.Backlog() > 0 && s.Hangs(v.Began, quorum.Timeout(o.lock.TTL)) {
+			v.ops[i].Copies.Answered = true // see campaign
+			continue
+		}
+		m.submit(v.ops[i])
+	}
+}
+
+// nodeExtended takes in the answer of extend.lua.
+func (m *Keeper) nodeExtended(o *op, err error, now time.Time) {
+	if !o.Copies.Decides(err != nil) {
+		return // another copy has been answered, or may be
+	}
+	lease, ok := protocol.AsInt(o.Cmd.Val())
+	if err == nil && !ok {
+		err = errors.New("unexpected reply to extend")
+	}
+	a := &o.vote.Answers[o.node]
+	switch {
+	case err != nil:
+		*a = quorum.Answer{Verdict: protocol.None, Err: err}
+	case lease < 0:
+		*a = quorum.Answer{Verdict: protocol.No}
+		o.lock.ballot.gone = true
+		if st := &o.lock.ballot.stands[o.node]; o.Sent.After(st.given) { // else it was given since
+			st.trace = false
+		}
+	default:
+		*a = quorum.Answer{Verdict: protocol.Yes, Lease: time.Duration(min(lease, clock.MaxTTL.Milliseconds())) * time.Millisecond}
+	}
+	m.countExtension(o.vote, now)
+}
+
+// trust takes in that a majority has had the lock all the time until then: nodes that were in doubt have it as well.
+func (b *ballot) trust(until time.Time) {
+	b.gone = false
+	for i := range b.stands {
+		if st := &b.stands[i]; st.doubt.Before(until) {
+			st.doubt = time.Time{}
+		}
+	}
+}
+
+// countExtension decides the vote on an extension if that can be done.
+func (m *Keeper) countExtension(v *vote, now time.Time) {
+	if v.decided {
+		return
+	}
+	ayes, noes, undecided, lease := 0, 0, 0, clock.MaxTTL
+	doubtful, b := 0, v.lock.ballot
+	for i, a := range v.Answers {
+		switch a.Verdict {
+		case protocol.Yes:
+			if b.stands[i].doubt.IsZero() {
+				ayes++
+			} else {
+				doubtful++
+			}
+			lease = min(lease, a.Lease)
+		case protocol.No:
+			noes++
+		case protocol.Open:
+			undecided++
+		}
+	}
+	need := m.majority
+	if undecided == 0 && !b.gone { // nobody else can have had the lock
+		ayes += doubtful
+	}
+	switch {
+	case ayes >= need:
+		v.decided = true
+		b.trust(v.Began)
+		v.lock.CheckLease(now) // too late is too late, whoever has had it in between
+		v.lock.ExtensionEnded(v.extension.answer, v.Began, lease.Milliseconds(), nil, now)
+		m.askMissing(v.lock)
+	case noes >= need:
+		v.decided = true
+		v.lock.ExtensionEnded(v.extension.answer, v.Began, -1, nil, now)
+	case ayes+undecided < need && noes+undecided < need && (b.gone || undecided == 0 || ayes+doubtful+undecided < need):
+		v.decided = true
+		m.extensionFailed(v, now)
+	}
+}
+
+// extensionFailed: nobody knows whether the lock has a majority. A caller's
+// extension is tried again, within the lease; a renewal has its own next time.
+func (m *Keeper) extensionFailed(v *vote, now time.Time) {
+	o, l := v.extension, v.lock
+	o.attempts++
+	if o.answer == nil || o.attempts >= server.MaxAttempts || m.Closed || l.State() != lock.Held || !now.Before(l.ValidUntil) {
+		l.ExtensionEnded(o.answer, v.Began, 0, v.noMajority(), now)
+		return
+	}
+	time.AfterFunc(pipeline.Backoff(o.attempts), func() {
+		m.Mu.Lock()
+		defer m.Exit()
+		if m.Closed || l.State() != lock.Held {
+			l.ExtensionEnded(o.answer, v.Began, 0, v.noMajority(), time.Now())
+			return
+		}
+		m.voteOnExtension(o)
+	})
+}

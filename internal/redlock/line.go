@@ -1,0 +1,98 @@
+package redlock
+
+import (
+	"time"
+
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/quorum"
+)
+
+// A line has the callers of this manager that wait for one key. Only the first of them competes with other managers.
+//
+// Invariant: the keeper has a line for as long as somebody here waits for its key, tries for it or holds it, and for
+// lock.LineMemory after the key was last found taken.
+type line struct {
+	lock.Line
+	keeper *Keeper
+
+	lockArg any   // the key, as an argument of commands
+	args    []any // the keys that scripts get; nil until one has needed them
+
+	trying  int32           // how many calls of TryLock compete
+	watched bool            // the key's events are subscribed to
+	lookAt  time.Time       // when the first waiter competes next; zero if that is not set
+	timer   *time.Timer     // runs tick
+	contest *quorum.Contest // what is known of other managers, or nil
+
+	founder candidate // of the first tenure; most lines never have another, so this saves an allocation
+}
+
+// lineOf returns the line of a key, a new one if need be.
+func (m *Keeper) lineOf(key string) *line {
+	ln := m.lines[key]
+	if ln == nil {
+		ln = &line{Line: lock.Line{Key: key}, keeper: m, lockArg: key}
+		m.lines[key] = ln
+	}
+	return ln
+}
+
+// first returns the first waiter, or nil.
+func (ln *line) first() *candidate { return candidateOf(ln.First) }
+
+// scriptKeys returns the arguments of scripts that name the keys.
+func (ln *line) scriptKeys() []any {
+	if ln.args == nil {
+		ln.args = protocol.ScriptKeys(ln.Key, ln.lockArg, ln.keeper.fence)
+	}
+	return ln.args
+}
+
+// setTimer makes tick run at lookAt.
+func (m *Keeper) setTimer(ln *line, now time.Time) {
+	if ln.timer == nil {
+		ln.timer = time.AfterFunc(ln.lookAt.Sub(now), func() { m.tick(ln) })
+	} else {
+		ln.timer.Reset(ln.lookAt.Sub(now))
+	}
+}
+
+func (ln *line) stopTimer() {
+	if ln.timer != nil {
+		ln.timer.Stop()
+	}
+}
+
+// tick lets the first waiter compete when that is due. The caller does not hold the mutex.
+func (m *Keeper) tick(ln *line) {
+	m.Mu.Lock()
+	defer m.Exit()
+	switch now := time.Now(); {
+	case m.Closed || m.lines[ln.Key] != ln:
+	case ln.Length == 0:
+		ln.lookAt = time.Time{}
+		m.tidy(ln, now)
+	case now.Before(ln.lookAt):
+		m.setTimer(ln, now)
+	case !ln.lookAt.IsZero():
+		m.compete(ln, now)
+	}
+}
+
+// tidy drops a line that has nothing to do.
+func (m *Keeper) tidy(ln *line, now time.Time) {
+	if ln.Length > 0 || ln.trying > 0 || ln.Holder != nil || m.lines[ln.Key] != ln {
+		return
+	}
+	if until := ln.Contended.Add(lock.LineMemory); until.After(now) && !m.Closed {
+		ln.lookAt = until
+		m.setTimer(ln, now)
+		return
+	}
+	delete(m.lines, ln.Key)
+	ln.stopTimer()
+	if ln.watched {
+		m.unwatch(ln)
+	}
+}

@@ -1,0 +1,136 @@
+package redlock
+
+import (
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/pubsub"
+	"github.com/redislock/redislock/internal/server"
+)
+
+// A node is one master of the quorum. It has a pipeline and a subscription of its own, so that a slow one holds up no
+// other.
+type node struct {
+	server.Server[*op]
+	m      *Keeper
+	events events
+}
+
+func (m *Keeper) addNode(client redis.UniversalClient) *node {
+	s := &node{m: m}
+	s.Init(&m.Home, &m.Sending, s, client, client)
+	s.events.s = s
+	s.events.Init(m.keyspace, pubsub.Home{Way: s.Way(), Client: client, First: protocol.GrantChannel}, &s.events)
+	m.Servers = append(m.Servers, s)
+	return s
+}
+
+// submit hands a request to its node, which sends it once the mutex is released.
+func (m *Keeper) submit(o *op) { m.Servers[o.node].Submit(o) }
+
+// Unsubscribe closes the node's subscription.
+func (s *node) Unsubscribe() { s.events.Close() }
+
+// Anticipate does nothing: a release must never overtake the vote that it undoes.
+func (s *node) Anticipate() {}
+
+// IsDone reports whether every request that matters to Close was answered.
+func (s *node) IsDone() bool {
+	return !s.Owes() && s.Unanswered(func(o *op) bool { return o.kind != opNodeExtend }) == 0
+}
+
+// The exported methods below implement pipeline.User.
+
+func (s *node) IsSettled(o *op) bool                                   { return o.IsAnswered() }
+func (s *node) IsInVain(o *op, _ time.Time) bool                       { return o.IsAnswered() }
+func (s *node) After(*op, []*pipeline.Batch[*op]) *pipeline.Batch[*op] { return nil }
+func (s *node) Stalled()                                               {}
+
+// Pack makes one command for each request.
+func (s *node) Pack(b *pipeline.Batch[*op]) {
+	small := new(struct { // a batch of one request takes one allocation
+		cmds [2]redis.Cmder
+		args [maxArgs]any
+	})
+	b.Cmds = slices.Grow(small.cmds[:0], len(b.Requests))
+	args := slices.Grow(small.args[:0], maxArgs*len(b.Requests))
+	for _, o := range b.Requests {
+		o.Sending(b.Began)
+		args = o.kind.command(o, args[len(args):], s.m.idArg, &s.Loaded)
+		o.Cmd = pipeline.NewCommand(slices.Clip(args)...)
+		b.Cmds = append(b.Cmds, o.Cmd)
+	}
+}
+
+// TakeIn handles the replies to a batch. It returns the requests to send again, and whether the node has failed.
+func (s *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
+	m, cut := s.m, b.IsCut()
+	m.Expect(len(b.Requests))
+	for _, o := range b.Requests {
+		err := o.Classify(o.Cmd.Err(), cut)
+		if o.Failure == protocol.ClientEnded {
+			s.ClientEnded = true
+			m.ClientClosed(err)
+		}
+		switch {
+		case o.Failure == protocol.NoScript:
+			s.Loaded = protocol.Loaded{}
+			s.ForgetClock() // it had the script, so this may be another server
+			again = append(again, o)
+			continue
+		case !o.Failure.Settled() && !server.IsOfCluster(err):
+			failed = failed || !o.Failure.Refused()
+			if s.Failed(&o.Attempt, b, err, now) {
+				o.Uncertain = true
+			}
+			if server.MayBeReplaced(err) {
+				s.ForgetClock()
+			}
+			if !m.tryAgain(o, err, now) {
+				break
+			}
+			if o.Failure.Refused() {
+				s.PutAside(o, now.Add(pipeline.Backoff(int(o.Attempts))), now)
+			} else {
+				again = append(again, o)
+			}
+			continue
+		}
+		o.kind.complete(m, o, s, err, now)
+	}
+	return again, failed
+}
+
+// tryAgain reports whether a request is sent once more after an attempt that settled nothing.
+func (m *Keeper) tryAgain(o *op, err error, now time.Time) bool {
+	if m.Closed {
+		return o.kind == opNodeRelease && o.ReleasesAgainClosed(&m.Home, o.lock.IsAwaited())
+	}
+	return o.kind.tryAgain(m, o, err, now)
+}
+
+// Rescue sends the extensions of a stalled batch again. Other requests are never copied: a node has at most one of
+// them under way for a lock. It returns when there may be more to do, or zero.
+func (s *node) Rescue(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
+	for _, o := range b.Requests {
+		if o.kind != opNodeExtend || o.lock.State() != lock.Held {
+			continue
+		}
+		more, at := o.Copies.More(now, s.Way().Stretch(pipeline.StallAfter), server.MaxCopies)
+		if !at.IsZero() && (next.IsZero() || at.Before(next)) {
+			next = at
+		}
+		if more {
+			s.Submit(&op{
+				kind: o.kind, lock: o.lock, vote: o.vote, node: o.node,
+				Attempt: server.Attempt{Copies: o.Copies, Attempts: o.Attempts, Since: o.Since},
+			})
+		}
+	}
+	return next
+}

@@ -1,0 +1,159 @@
+package redlock
+
+import (
+	"time"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/server"
+)
+
+// What is asked of one node of a quorum. What follows from the answers of all stands in vote.go, extension_vote.go and
+// ballot.go.
+
+// A kind is what a request is for. Each kind is a type of its own.
+type kind interface {
+	// command appends the command that carries out the request.
+	command(o *op, args []any, manager any, have *protocol.Loaded) []any
+
+	// tryAgain reports whether an open manager sends the request once more after an attempt that settled nothing.
+	tryAgain(m *Keeper, o *op, err error, now time.Time) bool
+
+	// complete handles the answer, or the failure after which the request is given up.
+	complete(m *Keeper, o *op, s *node, err error, now time.Time)
+}
+
+// An op is one request to one node.
+type op struct {
+	pipeline.Entry[*op]
+	server.Attempt
+
+	kind  kind
+	lock  *candidate
+	vote  *vote // the vote that it is part of; nil for a release
+	node  int   // index in Keeper.Servers
+	value any   // the owner value, which may not be the lock's any more
+}
+
+// maxArgs is how many arguments a command has at most.
+const maxArgs = 16
+
+// IsUrgent reports true: a vote waits for every request, or may.
+func (o *op) IsUrgent() bool { return true }
+
+// GoesFirst reports false: a node gets its requests in the order in which they were made.
+func (o *op) GoesFirst() bool { return false }
+
+var (
+	opVote        kind = &votes{}          // vote.lua
+	opConfirm     kind = &confirmations{}  // confirm.lua
+	opNodeExtend  kind = &nodeExtensions{} // extend.lua
+	opNodeRelease kind = &nodeReleases{}   // release.lua
+)
+
+type (
+	votes          struct{}
+	confirmations  struct{}
+	nodeExtensions struct{}
+	nodeReleases   struct{}
+)
+
+func (*votes) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
+	l, ln, waits, polls := o.lock, o.lock.line, any(""), false
+	if !l.Try {
+		// Nobody is his own rival. While the key is held here, to say so would hide those
+		// who are: only the last that was refused is known.
+		if ln.Holder == nil {
+			waits = manager
+		}
+		polls = l.line.keeper.polls(ln, time.Now())
+	}
+	ttl := o.vote.ttlArg
+	if lease := l.ValidUntil.Sub(o.Sent); l.State() == lock.Held && lease > l.TTL { // it was extended
+		ttl = (lease + l.line.keeper.Drift(lease)).Milliseconds()
+	}
+	return protocol.Vote{
+		Lock: l.Key, Key: ln.lockArg, Value: o.value, Fence: ln.keeper.fence, TTL: ttl, Token: o.vote.Token,
+		MinUptime: l.line.keeper.minUptime, Waits: waits, Polls: polls, Foreign: l.HasChosenValue() && !o.Uncertain,
+	}.Append(args, have)
+}
+
+func (*confirmations) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
+	ln := o.lock.line
+	return protocol.Confirm{Key: ln.lockArg, Fence: ln.keeper.fence, Value: o.value, Token: o.vote.Token}.Append(args, have)
+}
+
+func (*nodeExtensions) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
+	l, ttl := o.lock, o.vote.extension.ttl
+	if o.vote.extension.answer == nil {
+		ttl = l.RenewalTTL(o.Sent)
+	}
+	return protocol.Extend{Key: l.line.lockArg, Value: l.valueArg, TTL: ttl}.Append(args, have)
+}
+
+func (*nodeReleases) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
+	l, ln := o.lock, o.lock.line
+	return protocol.Release{
+		Keys: ln.scriptKeys(), Value: o.value, Manager: manager, Grants: ln.keeper.grants,
+		Member: "", Foreign: l.HasChosenValue() && l.HasOutlived(o.Since, o.Sent),
+	}.Append(args, have)
+}
+
+// A node that has failed to vote or to confirm counts as one that has not answered, and who waits will vote again anyway.
+
+func (*votes) tryAgain(*Keeper, *op, error, time.Time) bool         { return false }
+func (*confirmations) tryAgain(*Keeper, *op, error, time.Time) bool { return false }
+
+func (*nodeExtensions) tryAgain(_ *Keeper, o *op, _ error, now time.Time) bool {
+	return o.lock.State() == lock.Held && now.Before(o.lock.ValidUntil) && o.Attempts < server.MaxAttempts && o.IsNeeded()
+}
+
+func (*nodeReleases) tryAgain(m *Keeper, o *op, err error, now time.Time) bool {
+	st := &o.lock.ballot.stands[o.node]
+	st.err = err
+	if o.Attempts < o.ReleaseAttempts() {
+		return true
+	}
+	st.freed = releaseFailed
+	m.countReleases(o.lock)
+	return o.lock.MayBeLeased(o.Since, now)
+}
+
+func (*votes) complete(m *Keeper, o *op, s *node, err error, now time.Time) {
+	o.lock.ballot.stands[o.node].op = nil
+	m.nodeVoted(o, s, err, now)
+	m.nodeAnswered(o)
+}
+
+func (*confirmations) complete(m *Keeper, o *op, _ *node, err error, now time.Time) {
+	o.lock.ballot.stands[o.node].op = nil
+	m.nodeConfirmed(o, err, now)
+	m.nodeAnswered(o)
+}
+
+func (*nodeReleases) complete(m *Keeper, o *op, _ *node, err error, _ time.Time) {
+	o.lock.ballot.stands[o.node].op = nil
+	m.nodeReleased(o, err)
+	m.nodeAnswered(o)
+}
+
+func (*nodeExtensions) complete(m *Keeper, o *op, _ *node, err error, now time.Time) {
+	m.nodeExtended(o, err, now)
+	m.checkMajority(o.lock)
+}
+
+// nodeAnswered has the next request about a lock sent to a node that has answered the last one.
+func (m *Keeper) nodeAnswered(o *op) {
+	m.proceed(o.lock, o.node)
+	m.countReleases(o.lock)
+	m.checkMajority(o.lock)
+}
+
+// checkMajority: what a vote was decided without counts all the same.
+func (m *Keeper) checkMajority(l *candidate) {
+	if l.State() == lock.Held && l.ballot.isLost(m.majority) {
+		l.Lose(fault.ErrTakenAway)
+	}
+}

@@ -1,0 +1,344 @@
+package redlock
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/quorum"
+)
+
+var (
+	errLateRelease = errors.New("an earlier release of the same owner value may still arrive")
+	errNotThere    = errors.New("the lock is not there, or may not stay")
+	errLateVote    = errors.New("voted after the majority, for a higher token")
+)
+
+// A vote is one request to all nodes of a quorum, and its counting: for a lock, or
+// on an extension. It is decided once, as soon as a majority has agreed or none
+// can any more. Guarded by the manager's mutex.
+type vote struct {
+	quorum.Count
+	lock    *candidate
+	ttlArg  any // the TTL in ms, as an argument of commands
+	decided bool
+	again   bool // nodes that are missing have been asked again, or will be
+	timer   *time.Timer
+
+	// On an extension only.
+	extension *extension // whoever asked for it is told through this
+	ops       []*op      // by node
+}
+
+// reinforceAfter is when nodes that are missing are asked again.
+const reinforceAfter = 50 * time.Millisecond
+
+const (
+	// quorumDrift is what distlock takes off a lease beside 1 %, for the precision
+	// of expiry.
+	quorumDrift = 2 * time.Millisecond
+
+	// minQuorumTTL leaves something of a lease after that.
+	minQuorumTTL = 5 * time.Millisecond
+)
+
+// newVote begins a vote. Nodes that are away count as no answer from the start: a
+// result that hangs on them is not waited for, unless there is no majority
+// without them. The caller holds the mutex, as for all here.
+func (m *Keeper) newVote(l *candidate) *vote {
+	v := &vote{lock: l, Count: quorum.Count{
+		Majority: m.majority, Answers: make([]quorum.Answer, len(m.Servers)), Began: time.Now(), TTL: l.TTL, Left: l.TTL,
+	}}
+	away := 0
+	for i, s := range m.Servers {
+		if s.IsAway(v.Began, quorum.Timeout(l.TTL)) {
+			away++
+			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: fault.ErrNoAnswer}
+		}
+	}
+	if len(m.Servers)-away < m.majority {
+		clear(v.Answers)
+	}
+	v.timer = time.AfterFunc(quorum.Timeout(l.TTL), func() {
+		m.Mu.Lock()
+		defer m.Exit()
+		m.voteOverdue(v)
+	})
+	return v
+}
+
+// campaign has all nodes vote for a lock that waits.
+func (m *Keeper) campaign(l *candidate) {
+	if l.ballot == nil {
+		l.ballot = &ballot{stands: make([]stand, len(m.Servers))}
+	}
+	m.rename(l)
+	v := m.newVote(l)
+	l.ballot.vote = v
+	v.Token, v.ttlArg = m.propose(v.Began), l.TTL.Milliseconds()
+	for i, s := range m.Servers {
+		if v.Answers[i].Verdict == protocol.None && s.Backlog() > 0 {
+			continue // one request is enough to see whether it is back
+		}
+		if l.ballot.bars(i) {
+			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errLateRelease}
+			continue
+		}
+		l.ballot.stands[i].next = &op{kind: opVote, lock: l, vote: v, node: i, value: l.valueArg}
+		m.proceed(l, i)
+	}
+}
+
+// nodeVoted takes in the answer of vote.lua.
+func (m *Keeper) nodeVoted(o *op, s *node, err error, now time.Time) {
+	l, v, st := o.lock, o.vote, &o.lock.ballot.stands[o.node]
+	var r protocol.VoteReply
+	if err == nil {
+		r, err = protocol.DecodeVote(o.Cmd.Val())
+		o.Uncertain = o.Uncertain || err != nil
+	} else if o.Failure.MayHaveRun() {
+		o.Uncertain = true
+	}
+	if err == nil {
+		s.ReadClock(o.Sent, now, r.Server)
+		m.highest = max(m.highest, r.Token)
+		if r.Verdict == protocol.None {
+			err = fmt.Errorf("started %v ago: no vote before %v", r.Uptime, m.Opts.Guard)
+		}
+		st.trace = r.Verdict == protocol.Yes || r.Verdict == protocol.None && o.Uncertain
+		if r.Verdict == protocol.Yes {
+			st.given, st.doubt = o.Sent, time.Time{}
+			if v.Agreed && r.HasVoted(v.Token) {
+				st.doubt = now
+			}
+		}
+	} else {
+		st.trace = o.Uncertain
+	}
+	v.Answers[o.node] = quorum.Answer{
+		Verdict: r.Verdict, Token: r.Token, Lease: r.Lease, Holder: r.Holder, Rival: r.Rival, Polled: r.Polled, Err: err,
+	}
+	if err != nil {
+		v.Answers[o.node].Verdict = protocol.None
+	}
+	st.unreached = nil
+	if o.Failure == protocol.Unsent {
+		st.unreached = err
+	}
+	l.NoteReach(m.reachesMajority(), l.ballot.outOfReach(m.majority), now, answersSoFar)
+	if l.State() == lock.Lost || v.Lost {
+		st.wipe = true // of no more use to anybody
+	}
+	switch a := &v.Answers[o.node]; {
+	case !v.Agreed || v.decided:
+	case a.Verdict == protocol.Yes && a.Token > v.Token:
+		// If a key was lost since the majority agreed, another may have had the lock
+		// with a token from in between.
+		a.Verdict, a.Err = protocol.None, errLateVote
+	default:
+		m.confirmToken(v, o.node)
+	}
+	m.count(v, now)
+	if l.State() == lock.Held {
+		m.reinforce(v)
+	}
+}
+
+// count decides the vote for a lock if that can be done.
+func (m *Keeper) count(v *vote, now time.Time) {
+	if v.decided {
+		return
+	}
+	sure, undecided := v.Tally()
+	if !v.Agreed && !v.Lost && sure >= m.majority {
+		// The token is the lock's once a majority of nodes has it for its last: most often
+		// all have answered the same.
+		v.Agree()
+		v.timer.Reset(quorum.Timeout(v.lock.TTL))
+		for i := range v.Answers {
+			m.confirmToken(v, i)
+		}
+		sure, undecided = v.Tally()
+	}
+	if !v.Lost && sure >= m.majority {
+		v.decide()
+		m.elected(v, now)
+		return
+	}
+	if !v.Lost && sure+undecided < m.majority {
+		v.Lost = true
+		m.concede(v)
+	}
+	// What is still to come tells when it is worth to try again.
+	if _, taken := v.Winner(); v.Lost && (undecided == 0 || taken) {
+		v.decide()
+		v.timer.Stop()
+		m.outvoted(v, now)
+	}
+}
+
+// reinforce has the nodes asked once more that have not voted for a lock which is
+// held: one of the others may be lost later. A node that said no may have had a
+// value that was about to be released.
+func (m *Keeper) reinforce(v *vote) {
+	missing := false
+	for _, a := range v.Answers {
+		missing = missing || a.Verdict == protocol.No || a.Verdict == protocol.None
+	}
+	if !missing || v.again {
+		return
+	}
+	v.again = true
+	time.AfterFunc(reinforceAfter, func() {
+		m.Mu.Lock()
+		defer m.Exit()
+		m.askMissing(v.lock)
+	})
+}
+
+// askMissing has the nodes vote that do not have a lock which is held.
+//
+// Invariant: somebody else may have been granted the lock in between only if a majority had lost it. Then one of
+// those asked has a higher token from that, and is in doubt until the others have confirmed the lock.
+func (m *Keeper) askMissing(l *candidate) {
+	for i, s := range m.Servers {
+		st := &l.ballot.stands[i]
+		if l.State() == lock.Held && !m.Closed && st.op == nil && !st.trace && !l.ballot.bars(i) && s.Backlog() == 0 {
+			st.next = &op{kind: opVote, lock: l, vote: l.ballot.won, node: i, value: l.valueArg}
+			m.proceed(l, i)
+		}
+	}
+}
+
+// concede gives back at once what a lost vote has got so far.
+func (m *Keeper) concede(v *vote) {
+	for i := range v.Answers {
+		if v.Answers[i].Verdict == protocol.Yes {
+			v.lock.ballot.stands[i].wipe = true
+			m.proceed(v.lock, i)
+		}
+	}
+}
+
+func (v *vote) decide() {
+	v.decided = true
+	v.lock.ballot.vote = nil
+}
+
+// confirmToken has a node that agreed take over the lock's token, if it is not
+// there yet.
+func (m *Keeper) confirmToken(v *vote, node int) {
+	a, st := v.Answers[node], &v.lock.ballot.stands[node]
+	if a.Verdict == protocol.Yes && a.Token < v.Token && st.op == nil {
+		st.next = &op{kind: opConfirm, lock: v.lock, vote: v, node: node, value: v.lock.valueArg}
+		m.proceed(v.lock, node)
+	}
+}
+
+// nodeConfirmed takes in the answer of confirm.lua.
+func (m *Keeper) nodeConfirmed(o *op, err error, now time.Time) {
+	v := o.vote
+	a := &v.Answers[o.node]
+	confirmed, ok := protocol.AsInt(o.Cmd.Val())
+	if err == nil && !ok {
+		err = errors.New("unexpected reply to confirm")
+	}
+	switch {
+	case err != nil:
+		a.Verdict, a.Err = protocol.None, err
+	case confirmed == 1:
+		a.Verdict, a.Token = protocol.Yes, v.Token
+	default:
+		a.Verdict, a.Err = protocol.None, fault.ErrTakenAway
+		o.lock.ballot.stands[o.node].trace = false
+	}
+	m.count(v, now)
+}
+
+// measure takes in what is left of a lease that is to be longer: another extension may have been confirmed meanwhile.
+func (v *vote) measure() {
+	if v.extension != nil {
+		v.Left = v.lock.ValidUntil.Sub(v.Began)
+	}
+}
+
+// voteOverdue goes on without the nodes that have not answered in time. What could
+// not even be sent is dropped, so that nothing piles up for a node that hangs.
+func (m *Keeper) voteOverdue(v *vote) {
+	now := time.Now()
+	again := false
+	v.measure()
+	patient := v.IsPatient(now)
+	for i := range m.Servers {
+		o := v.outstanding(i)
+		if o != nil && (patient || m.isBusy(o, now) && now.Sub(v.Began) < v.lock.TTL/2) {
+			again = true
+			continue
+		}
+		if v.extension != nil {
+			if o := v.ops[i]; !o.Copies.Answered && m.Servers[i].Withdraw(o) {
+				o.Copies.Answered = true
+			}
+		} else if v.outstanding(i) != nil {
+			m.withdraw(v.lock, i)
+			m.proceed(v.lock, i)
+		}
+		if v.IsPending(i) {
+			v.Answers[i].Verdict, v.Answers[i].Err = protocol.None, fault.ErrNoAnswer
+		}
+	}
+	if again {
+		v.timer.Reset(quorum.Timeout(v.lock.TTL) / 2)
+	}
+	if v.extension != nil {
+		m.countExtension(v, now)
+		return
+	}
+	m.count(v, now)
+	m.countReleases(v.lock)
+}
+
+// outstanding returns the vote's request to a node that has not been answered.
+func (v *vote) outstanding(node int) *op {
+	if v.extension != nil {
+		if o := v.ops[node]; !o.Copies.Answered {
+			return o
+		}
+		return nil
+	}
+	st := &v.lock.ballot.stands[node]
+	for _, o := range []*op{st.op, st.next} {
+		if o != nil && o.vote == v {
+			return o
+		}
+	}
+	return nil
+}
+
+// isBusy tells that a node that does answer has not had this request for long: it
+// stood behind many others here.
+func (m *Keeper) isBusy(o *op, now time.Time) bool {
+	timeout := quorum.Timeout(o.lock.TTL)
+	return !m.Servers[o.node].IsAway(now, timeout) && (o.Sent.IsZero() || now.Sub(o.Sent) < timeout)
+}
+
+// noMajority says why too few nodes have answered.
+func (v *vote) noMajority() error {
+	v.measure()
+	return fault.Causes(v.NoMajority(func(node int) error { return v.lock.ballot.stands[node].unreached })...)
+}
+
+// propose returns a token that all nodes can agree to, most often: above all that
+// were seen, and not below any server's clock.
+func (m *Keeper) propose(now time.Time) int64 {
+	token := m.highest + 1
+	for _, s := range m.Servers {
+		if c := &s.Clock; c.Known() {
+			token = max(token, c.About(now).Microseconds())
+		}
+	}
+	return token
+}

@@ -1,0 +1,217 @@
+package redlock
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/pipeline"
+)
+
+// A stillQuorum is a manager of three nodes that sends nothing, and a lock that
+// competes. Its mutex is held.
+type stillQuorum struct {
+	*Keeper
+	t    *testing.T
+	lock *candidate
+}
+
+func newStillQuorum(t *testing.T) *stillQuorum {
+	book := new(lock.Book)
+	require.NoError(t, book.Init(nil))
+	book.Opts.Keyspace = lock.KeyspaceOff
+	m, err := New(book, []redis.UniversalClient{
+		redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"}),
+		redis.NewClient(&redis.Options{Addr: "127.0.0.1:2"}),
+		redis.NewClient(&redis.Options{Addr: "127.0.0.1:3"}),
+	})
+	require.NoError(t, err)
+	m.Sending.Still()
+	q := &stillQuorum{m, t, lockOf(m, "key", time.Minute)}
+	m.Mu.Lock()
+	t.Cleanup(func() {
+		for _, s := range m.Servers {
+			s.TakeBack()
+		}
+		m.Closed = true // for timers that are still to come
+		m.Mu.Unlock()
+	})
+	return q
+}
+
+// lockOf starts to acquire a key, as callers do.
+func lockOf(m *Keeper, key string, ttl time.Duration) *candidate {
+	l := new(lock.Lock)
+	m.Start(context.Background(), l, lock.CallLock, key, ttl, nil)
+	return candidateOf(&l.Tenure)
+}
+
+// next takes out what is to be sent to a node.
+func (q *stillQuorum) next(node int) *op {
+	q.t.Helper()
+	s := q.Servers[node]
+	sent := s.TakeBack()
+	require.Len(q.t, sent, 1)
+	sent[0].Sent = time.Now()
+	return sent[0]
+}
+
+func (q *stillQuorum) answer(node int, o *op, reply any) {
+	o.Cmd = pipeline.NewCommand()
+	o.Cmd.SetVal(reply)
+	o.kind.complete(q.Keeper, o, q.Servers[node], nil, time.Now())
+}
+
+func agrees(token int64) any { return []any{int64(1), "1795315007", "927870", token, "", int64(0)} }
+
+var refuses any = []any{int64(0), "1795315007", "927870", int64(60000), "another", int64(0)}
+
+// While a majority is to confirm the token, a vote that comes late and is above it
+// is none: if a key was lost meanwhile, another may have had the lock with a token
+// from in between (LATEHIGHER in docs/model.md).
+func TestLateVoteAboveTheTokenDoesNotConfirmIt(t *testing.T) {
+	for late, want := range map[int64]lock.State{6: lock.Waiting, 5: lock.Held, 4: lock.Waiting} {
+		t.Run("", func(t *testing.T) {
+			q := newStillQuorum(t)
+			q.answer(0, q.next(0), agrees(5))
+			q.answer(1, q.next(1), agrees(4)) // and has to confirm 5
+			q.answer(2, q.next(2), agrees(late))
+			require.Equal(t, want, q.lock.State(), late)
+			if want == lock.Waiting {
+				q.answer(1, q.next(1), int64(1)) // it does
+			}
+			require.Equal(t, lock.Held, q.lock.State(), late)
+			require.EqualValues(t, 5, q.lock.Token)
+		})
+	}
+}
+
+// A vote that waits for a release of the same value is not sent if that release may
+// arrive twice: it would take the vote away (SAMEVALUE in docs/model.md).
+func TestVoteDoesNotFollowAReleaseThatMayArriveAgain(t *testing.T) {
+	for _, uncertain := range []bool{false, true} {
+		t.Run("", func(t *testing.T) {
+			q := newStillQuorum(t)
+			q.answer(0, q.next(0), agrees(5))
+			q.answer(1, q.next(1), refuses)
+			q.answer(2, q.next(2), refuses)
+			release := q.next(0)
+			require.Equal(t, opNodeRelease, release.kind)
+			q.campaign(q.lock)
+			require.Zero(t, q.Servers[0].Backlog())
+
+			release.Uncertain = uncertain
+			q.answer(0, release, int64(1))
+			if uncertain {
+				require.Zero(t, q.Servers[0].Backlog())
+				require.ErrorIs(t, q.lock.ballot.vote.Answers[0].Err, errLateRelease)
+			} else {
+				require.Equal(t, opVote, q.next(0).kind)
+			}
+		})
+	}
+}
+
+// A node that was restarted and does not vote may still have the value from
+// before, which has to be released there.
+func TestNodeThatMayNotVoteIsCleanedUp(t *testing.T) {
+	for _, before := range []bool{false, true} {
+		t.Run("", func(t *testing.T) {
+			q := newStillQuorum(t)
+			o := q.next(0)
+			o.Uncertain = before
+			q.answer(0, o, []any{int64(2), "1795315007", "927870", int64(1)})
+			q.answer(1, q.next(1), refuses)
+			q.answer(2, q.next(2), refuses)
+			if before {
+				require.Equal(t, opNodeRelease, q.next(0).kind)
+			} else {
+				require.Zero(t, q.Servers[0].Backlog())
+			}
+		})
+	}
+}
+
+// After a release a manager stands back for others that wait, also when the events of
+// its own release come.
+func TestQuorumStandsBackAfterItsOwnRelease(t *testing.T) {
+	q := newStillQuorum(t)
+	for node := range 3 {
+		q.answer(node, q.next(node), agrees(5))
+	}
+	require.Equal(t, lock.Held, q.lock.State())
+	q.Mu.Unlock()
+	next := lockOf(q.Keeper, "key", time.Minute)
+	q.Mu.Lock()
+	ln := next.line
+	c := q.contestOf(ln)
+	c.RivalAt, c.Window = time.Now(), time.Hour
+	for _, s := range q.Servers {
+		s.events.Watched[s.events.Channel(ln.Key)] = ln
+	}
+	q.lock.End()
+	for _, s := range q.Servers {
+		q.freed(&s.events, s.events.Channel(ln.Key))
+		require.Equal(t, c.Yield, ln.lookAt)
+	}
+	require.NotZero(t, ln.lookAt)
+}
+
+// A caller's own value stays through all votes, so a node from which a release of it may
+// still arrive has no vote. Where that leaves no majority, the call ends and says so.
+func TestQuorumCallEndsWhereNoMajorityMayVote(t *testing.T) {
+	for ghosts, ends := range []bool{false, false, true, true} {
+		t.Run("", func(t *testing.T) {
+			q := newStillQuorum(t)
+			l := q.lock
+			l.ballot.known = true // as the key was found taken before
+			for node := range 3 {
+				o := q.next(node)
+				o.Cmd = pipeline.NewCommand()
+				if node < ghosts {
+					l.ballot.stands[node].lateRelease = time.Now().Add(time.Minute)
+				}
+				o.kind.complete(q.Keeper, o, q.Servers[node], fault.ErrNoAnswer, time.Now())
+			}
+			require.Equal(t, ends, l.State() != lock.Waiting, ghosts)
+			if ends {
+				require.ErrorIs(t, l.Reason(), fault.ErrNotAcquired)
+			}
+		})
+	}
+}
+
+// A release of a caller's own value that is sent late leaves a node's key alone: it may be
+// another's by then, who goes by the same value.
+func TestLateReleaseSparesAnEqualValueAtANode(t *testing.T) {
+	for _, rest := range []time.Duration{time.Minute, -time.Millisecond} {
+		t.Run("", func(t *testing.T) {
+			q := newStillQuorum(t)
+			l := q.lock
+			l.Amend().Value = "value"
+			for node := range 3 {
+				q.answer(node, q.next(node), agrees(5))
+			}
+			require.Equal(t, lock.Held, l.State())
+			l.End()
+			l.ValidUntil = time.Now().Add(rest)
+			args := q.Servers[0].Take().Requests[0].Cmd.Args()
+			require.Equal(t, rest < 0, args[len(args)-1] == "foreign")
+		})
+	}
+}
+
+// The process stands still during a vote that is split. The next ones do not wait for each other as if votes took so long.
+func TestVoteThatWasHeldUpDelaysNoOthers(t *testing.T) {
+	q := newStillQuorum(t)
+	q.lock.ballot.vote.Began = time.Now().Add(-10 * time.Second)
+	q.answer(0, q.next(0), agrees(5))
+	q.answer(1, q.next(1), refuses)
+	q.answer(2, q.next(2), []any{int64(0), "1795315007", "927870", int64(60000), "a third", int64(0)})
+	require.LessOrEqual(t, q.lock.line.contest.Window, 500*time.Millisecond)
+}

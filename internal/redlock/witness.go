@@ -1,0 +1,57 @@
+package redlock
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/ownvalue"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/witness"
+)
+
+// WantedBy takes in that another manager waits for a key.
+func (m *Keeper) WantedBy(w protocol.Wanted) {
+	if ln := m.lines[w.Key]; ln != nil && ln.Holder != nil && slices.Contains(w.Locks, ln.Holder.Seq) {
+		ln.Holder.MarkContended()
+	}
+}
+
+// whoHolds returns for the log who has the key of a quorum, as far as is known here.
+func (ln *line) whoHolds(now time.Time) (args []any) {
+	if c := ln.contest; ln.Holder != nil {
+		args = []any{"holder", ownvalue.ID(ln.Holder.Value)}
+	} else if c != nil && c.Holder != "" {
+		args = []any{"holder", ownvalue.ID(c.Holder), "held for at least", now.Sub(c.Since).Round(time.Millisecond)}
+	}
+	return args
+}
+
+// WhoHolds tells what is known here, without asking the nodes.
+func (m *Keeper) WhoHolds(t *lock.Tenure, now time.Time, tell func(args []any)) {
+	tell(candidateOf(t).line.whoHolds(now))
+}
+
+// AskWhoWaits looks at the line here. There is none in Redis: other managers have rung, and will ring again.
+func (m *Keeper) AskWhoWaits(l *lock.Tenure) {
+	if l.Line.First != nil {
+		l.MarkContended()
+	}
+}
+
+// Waiter returns the owner value of the first waiter.
+func (m *Keeper) Waiter(ln *lock.Line) string { return ln.First.Value }
+
+// Broken does nothing: Break has deleted the key.
+func (m *Keeper) Broken(string, *lock.Tenure) {}
+
+// Break takes a key away from its holder. The caller does not hold the mutex.
+func (m *Keeper) Break(ctx context.Context, key, holderID string, b witness.Breaking) error {
+	if b.Grace > 0 {
+		return fault.Invalid("WithBreakGrace: the nodes of a quorum cannot keep a key taken together")
+	}
+	_, err := m.witness.TakeAway(ctx, key, holderID, b, witness.Site{Fence: m.fence, Grants: m.grants})
+	return err
+}

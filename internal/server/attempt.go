@@ -1,0 +1,90 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/home"
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+)
+
+// An Attempt is how the sending of one request has gone so far.
+type Attempt struct {
+	Failure   protocol.Failure // the outcome of the last attempt
+	Uncertain bool             // an attempt has failed that may have reached Redis
+	Attempts  int32            // how many have failed without settling the request
+
+	Copies *Copies // shared by all copies of the request; nil while there is only one, except for extensions
+	Cmd    pipeline.Command
+	Sent   time.Time // when the last attempt began
+	Since  time.Time // when the first one failed; for the release of a chosen value, when the request was made
+}
+
+// Sending records that the request goes out now.
+func (o *Attempt) Sending(now time.Time) {
+	o.Sent = now
+	if o.Copies != nil {
+		o.Copies.Aside = false
+	}
+}
+
+// Classify records the outcome of an attempt, and returns its error in the form that callers get. cut says that
+// Close has cut the batch short.
+func (o *Attempt) Classify(err error, cut bool) error {
+	o.Failure = protocol.Success
+	if err != nil {
+		if cut && errors.Is(err, context.Canceled) {
+			err = fault.ErrClosed // no caller's context goes with a batch
+		}
+		o.Failure = protocol.Classify(err)
+	}
+	return err
+}
+
+// What is sent again after a failure, and for how long. The caller of everything here holds the mutex.
+
+const (
+	MaxAttempts        = 4  // of a request that a caller waits for
+	maxReleaseAttempts = 6  // of a release, before Unlock returns an error
+	MaxRefusals        = 20 // likewise, by a Redis that answers but is not ready
+	maxClosingAttempts = 3  // likewise, by a manager that is closed
+
+)
+
+// ReleaseAttempts returns how often a release is tried before Unlock is told that it fails.
+func (o *Attempt) ReleaseAttempts() int32 {
+	if o.Failure.Refused() {
+		return MaxRefusals
+	}
+	return maxReleaseAttempts
+}
+
+// ReleasesAgainClosed reports whether a closed manager sends a release again: a few times while Close goes on, and
+// after that as often as ever, if a caller waits in Unlock.
+func (o *Attempt) ReleasesAgainClosed(h *home.Home, awaited bool) bool {
+	if h.HasClosed() {
+		return awaited && o.Attempts < o.ReleaseAttempts()
+	}
+	return o.Failure != protocol.Unsent && o.Attempts < maxClosingAttempts
+}
+
+// Overdue returns why a call fails that Redis has not served within the given time. last is the last failure, if any,
+// and hints are put before it.
+func Overdue(within time.Duration, last error, hints ...error) error {
+	reasons := []error{fault.NoAnswerWithin(within)}
+	if code, _ := protocol.Answered(last); code != "" {
+		reasons = []error{fmt.Errorf("not served within %v", within)}
+	}
+	reasons = append(reasons, hints...)
+	if last != nil {
+		reasons = append(reasons, last)
+	}
+	if protocol.Classify(last) == protocol.Replica {
+		reasons = append(reasons, fault.ErrReplica)
+	}
+	return fault.Causes(reasons...)
+}

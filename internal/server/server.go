@@ -1,0 +1,117 @@
+package server
+
+import (
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/clock"
+	"github.com/redislock/redislock/internal/home"
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+)
+
+// A Request embeds a pipeline.Entry and an Attempt.
+type Request[R any] interface {
+	pipeline.Request[R]
+	isOpen() bool
+}
+
+// A Server is one Redis, its pipeline, and what the manager has learned about it. It is guarded by the manager's mutex.
+type Server[R Request[R]] struct {
+	pipeline.Server[R]
+
+	Client redis.UniversalClient // follows redirections
+	Node   redis.UniversalClient // reaches this very server; nil while it is not known which that is
+
+	Loaded      protocol.Loaded
+	ClientEnded bool // the client was closed
+	Clock       clock.Server
+	Doubted     time.Time // requests that were sent before this say nothing about the clock
+
+	home   *home.Home
+	toldAt time.Time // when the log last said that requests are not served
+}
+
+// Init prepares an empty server.
+func (s *Server[R]) Init(h *home.Home, group *pipeline.Group, user pipeline.User[R], client, node redis.UniversalClient) {
+	s.home, s.Client, s.Node = h, client, node
+	s.Server.Init(group, user, client, node)
+}
+
+// HasEnded reports whether the client was closed.
+func (s *Server[R]) HasEnded() bool { return s.ClientEnded }
+
+// Unanswered returns how many requests are under way that matter, and of which no copy was answered.
+func (s *Server[R]) Unanswered(matters func(R) bool) (n int) {
+	for _, b := range s.UnderWay() {
+		for _, o := range b.Requests {
+			if o.isOpen() && matters(o) {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// ForgetClock drops what is known about the clock, because another server may answer from now on.
+func (s *Server[R]) ForgetClock() { s.Clock, s.Doubted = clock.Server{}, time.Now() }
+
+// ReadClock records a reading of the server's clock. It reports whether that contradicts the earlier ones.
+func (s *Server[R]) ReadClock(sent, received time.Time, server time.Duration) (contradicts bool) {
+	if sent.Before(s.Doubted) {
+		return false
+	}
+	if contradicts = s.Clock.Contradicts(sent, received, server); contradicts {
+		s.ForgetClock() // another server answers now, or its clock was set
+	}
+	s.Clock.Observe(sent, received, server)
+	return contradicts
+}
+
+// Failed counts an attempt that has settled nothing. It reports whether Redis may have carried it out all the same.
+func (s *Server[R]) Failed(o *Attempt, b *pipeline.Batch[R], err error, now time.Time) (mayHaveRun bool) {
+	s.amiss(o, err, now)
+	o.Attempts++
+	return o.Failure.MayHaveRun() && b.WasWritten() // a limiter may have refused to send it
+}
+
+// MayBeReplaced reports whether an error suggests that another server answers at the address from now on.
+func MayBeReplaced(err error) bool {
+	switch protocol.Classify(err) {
+	case protocol.Changing, protocol.Replica, protocol.Unsent, protocol.Unanswered, protocol.ClientEnded:
+		code, _ := protocol.Answered(err)
+		return code != "TRYAGAIN" // the slot is about to move, and has not moved yet
+	}
+	return false
+}
+
+// IsOfCluster reports whether an error shows that the server is part of a cluster.
+func IsOfCluster(err error) bool {
+	if err == nil {
+		return false
+	}
+	code, _ := protocol.Answered(err)
+	return code == "MOVED" || code == "ASK" || code == "CROSSSLOT"
+}
+
+const (
+	// tellAfter is for how long a request has been failing when the log says so, which
+	// it does once a minute at most.
+	tellAfter = 2500 * time.Millisecond
+	tellAgain = time.Minute
+)
+
+// amiss takes in that an op failed which may be served yet, and tells of it once that
+// has gone on for long.
+func (s *Server[R]) amiss(o *Attempt, err error, now time.Time) {
+	if o.Since.IsZero() {
+		o.Since = now
+	}
+	if now.Sub(o.Since) < tellAfter || now.Sub(s.toldAt) < tellAgain {
+		return
+	}
+	s.toldAt = now
+	s.home.Warn("requests are not served, and are sent again", "error", err,
+		"for", now.Sub(o.Since).Round(100*time.Millisecond), "waiting for", o.Failure.Awaited())
+}

@@ -1,0 +1,246 @@
+package witness
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/inspect"
+	"github.com/redislock/redislock/internal/mode"
+	"github.com/redislock/redislock/internal/ownvalue"
+	"github.com/redislock/redislock/internal/protocol"
+)
+
+const (
+	// leaderGrace is for how long a leader whose lock is broken may go on with what it has to
+	// end, unless the caller says otherwise.
+	leaderGrace = 5 * time.Second
+)
+
+// Breaking is what is said of one call of Break.
+type Breaking struct {
+	Grace  time.Duration // negative: leaderGrace for a leader, and none for others
+	Alone  bool          // only who holds the key alone
+	Reason string
+}
+
+// A Wreck is what is left of a lock that was broken, until its key is handed on.
+type Wreck struct {
+	Key   string
+	Value string // that the key has, or one of its sharers
+	Share *mode.Sharing
+	Grace time.Duration // for which it is left to the holder
+}
+
+// A Site is what the keeper says about the key of a lock that is to be broken.
+type Site struct {
+	Fence, Grants any  // the names that the key shares with others, as arguments
+	Keeps         bool // the key stays taken, with the value of the Wreck, until the keeper hands it on
+}
+
+// TakeAway breaks the lock of one who holds the key, and has him told. It is called without
+// the mutex.
+//
+// Invariant: only the owner value by which the holder was found is replaced, so that whoever
+// comes after him loses nothing.
+func (m *Witness) TakeAway(ctx context.Context, key, holderID string, b Breaking, at Site) (*Wreck, error) {
+	value, share, err := m.findHolder(ctx, key, holderID)
+	if err != nil {
+		return nil, err
+	}
+	if b.Alone && share != nil {
+		return nil, fault.Invalid("WithSteal: the holder shares the key with others")
+	}
+	w := &Wreck{Key: key, Share: share}
+	manager, _, _ := ownvalue.Parse(value)
+	m.Mu.Lock()
+	who := m.Desk.Identity()
+	told := protocol.Broken{Value: value, By: inspect.NameOf(who.Owner, who.Host, who.PID), Reason: b.Reason}
+	keys := append(protocol.ScriptKeys(key, key, at.Fence)[1:], protocol.AboutOf(key), protocol.BrokenOf(key))
+	m.Mu.Unlock()
+	grace, kind := any(""), any("")
+	if b.Grace >= 0 {
+		grace = b.Grace.Milliseconds()
+	}
+	if share != nil {
+		kind = share.Kind
+	}
+	if at.Keeps {
+		w.Value = protocol.BrokenValue(value)
+	}
+	broken, gone := 0, 0
+	answers, err := m.askServers(ctx, func() *inspect.Errand {
+		return inspect.Call("break.lua", keys, value, w.Value, grace, leaderGrace.Milliseconds(), at.Grants, kind,
+			ownvalue.ID(value), protocol.BrokenMargin.Milliseconds(), protocol.NoticeChannel+manager, told.String())
+	}, func(a serverAnswer, majority int) bool {
+		left, ok := protocol.AsInt(a.reply)
+		switch {
+		case a.err != nil || !ok:
+		case left < 0:
+			gone++
+		default:
+			broken++
+			w.Grace = time.Duration(left) * time.Millisecond
+		}
+		return broken >= majority || gone >= majority
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case broken <= len(answers)/2 && gone > len(answers)/2:
+		return nil, errNotThatOne
+	case broken <= len(answers)/2:
+		return nil, undecided(answers)
+	}
+	m.Log.Info("redislock: lock broken", "key", key, "owner", ownvalue.ID(value), "grace", w.Grace, "reason", b.Reason)
+	if manager == m.ID { // it may not listen yet
+		m.Mu.Lock()
+		m.wasBroken(told)
+		m.Exit()
+	}
+	return w, nil
+}
+
+var errNotThatOne = fault.Causes(fault.ErrNotHeld, errors.New("the holder that was named does not hold the key, or not any more"))
+
+// findHolder returns the owner value of who holds a key and goes by that id, and how he shares it.
+func (m *Witness) findHolder(ctx context.Context, key, id string) (value string, share *mode.Sharing, err error) {
+	phase := ""
+	answers, err := m.askServers(ctx, func() *inspect.Errand { return &inspect.Errand{Args: []any{"get", key}} },
+		func(a serverAnswer, _ int) bool {
+			switch text, _ := a.reply.(string); {
+			case ownvalue.ID(text) == id:
+				value = text
+			case (protocol.Standing{Holder: text}).IsShared():
+				phase = text
+			}
+			return value != ""
+		})
+	if err != nil || value != "" {
+		return value, nil, err
+	}
+	if phase == "" {
+		told := 0
+		for _, a := range answers {
+			if a.err == nil || errors.Is(a.err, redis.Nil) {
+				told++
+			}
+		}
+		if told <= len(answers)/2 {
+			return "", nil, undecided(answers)
+		}
+		return "", nil, errNotThatOne
+	}
+	answers, err = m.askServers(ctx, func() *inspect.Errand {
+		return &inspect.Errand{Args: []any{"zrange", protocol.KeysOf(key).Sharers, 0, -1}}
+	}, func(serverAnswer, int) bool { return true })
+	if err == nil {
+		err = answers[0].err
+	}
+	if err != nil {
+		return "", nil, err
+	}
+	sharers, _ := answers[0].reply.([]any)
+	for _, sharer := range sharers {
+		text, _ := sharer.(string)
+		value, n, ok := protocol.ParseSharer(text)
+		if !ok || ownvalue.ID(value) != id {
+			continue
+		}
+		if (protocol.Standing{Holder: phase}).OfPermits() {
+			return value, protocol.Permits(n, n), nil
+		}
+		return value, protocol.Reader, nil
+	}
+	return "", nil, errNotThatOne
+}
+
+// A serverAnswer is what one of the servers says that have all keys.
+type serverAnswer struct {
+	reply any
+	err   error // errNoAnswer: none yet
+}
+
+// undecided says why nobody can tell what has come of a request.
+func undecided(answers []serverAnswer) error {
+	var reasons []error
+	for i, a := range answers {
+		if a.err != nil && !errors.Is(a.err, redis.Nil) {
+			if len(answers) == 1 {
+				return a.err
+			}
+			reasons = append(reasons, fmt.Errorf("node %d of %d: %w", i+1, len(answers), a.err))
+		}
+	}
+	return fault.Causes(append([]error{errors.New("no majority of the nodes agrees")}, reasons...)...)
+}
+
+// askServers has all servers run an errand, and returns their answers: as soon as enough says so of one
+// that has come, or once all are there. It is called without the mutex, and calls enough without it.
+func (m *Witness) askServers(ctx context.Context, request func() *inspect.Errand, enough func(a serverAnswer, majority int) bool) ([]serverAnswer, error) {
+	if ctx.Err() != nil {
+		return nil, fault.OfContext(ctx, nil)
+	}
+	type numbered struct {
+		i int
+		serverAnswer
+	}
+	m.Mu.Lock()
+	runners := m.Desk.Runners()
+	heard := make(chan numbered, len(runners)) // room for those that come when nobody waits any more
+	for i, r := range runners {
+		e := request()
+		e.Done = func(reply any, err error) { heard <- numbered{i, serverAnswer{reply, err}} }
+		r.Send(e)
+	}
+	m.Exit()
+	answers := slices.Repeat([]serverAnswer{{err: fault.ErrNoAnswer}}, len(runners))
+	timer := time.NewTimer(MaxInspect)
+	defer timer.Stop()
+	for range runners {
+		select {
+		case a := <-heard:
+			answers[a.i] = a.serverAnswer
+			if errors.Is(a.err, fault.ErrClosed) {
+				return nil, fault.ErrClosed
+			}
+			if enough(a.serverAnswer, len(runners)/2+1) {
+				return answers, nil
+			}
+		case <-ctx.Done():
+			return nil, fault.OfContext(ctx, nil)
+		case <-m.Quit.Done():
+			return nil, fault.ErrClosed
+		case <-timer.C:
+			return nil, fault.NoAnswerWithin(MaxInspect)
+		}
+	}
+	return answers, nil
+}
+
+// wasBroken takes in that a lock here was taken away. The caller holds the mutex.
+func (m *Witness) wasBroken(b protocol.Broken) {
+	for l := range m.AllHeld {
+		if l.Value != b.Value {
+			continue
+		}
+		detail := fmt.Sprintf("by %q", b.By)
+		if b.Reason != "" {
+			detail += ": " + b.Reason
+		}
+		l = l.InRedis()
+		l.Lose(fault.Causes(fault.ErrBroken, errors.New(detail)))
+		l.WaiveRest()
+		m.keeper.Broken(b.Value, l)
+		return
+	}
+	m.keeper.Broken(b.Value, nil)
+}
+
+// MaxInspect is how long Inspect waits for an answer.
+const MaxInspect = 5 * time.Second

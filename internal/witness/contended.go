@@ -1,0 +1,116 @@
+package witness
+
+import (
+	"slices"
+	"time"
+
+	"github.com/redislock/redislock/internal/inspect"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/ownvalue"
+	"github.com/redislock/redislock/internal/protocol"
+)
+
+// AskWhoWaits finds out whether somebody waits for the key of a held tenure.
+func (m *Witness) AskWhoWaits(l *lock.Tenure) {
+	if l.IsFollowed() {
+		l.MarkContended()
+		return
+	}
+	m.keeper.AskWhoWaits(l)
+}
+
+// ringAgain is how long after that the same holder is told once more: the message may be lost, and
+// others may have come.
+const ringAgain = time.Second
+
+// Queued has the holder told that a lock waits for its turn, if it still does after a moment.
+func (m *Witness) Queued(l *lock.Tenure, now time.Time) {
+	ln := l.Line
+	if l.Try || l.HasEnded() {
+		return
+	}
+	if ln.Bell == nil {
+		ln.Bell = new(lock.Bell)
+	}
+	if holder := ln.Seen().Holder; l.InRedis().Agent.Progress().Waits && holder != ln.Bell.Holder && ownvalue.Lingers(holder) {
+		m.ringAt(ln, now, now) // perhaps nobody has the lock
+		return
+	}
+	if !ln.Bell.At.IsZero() {
+		return
+	}
+	at := now.Add(quiet)
+	if again := ln.Bell.Rung.Add(ringAgain); ln.Bell.Holder == ln.Seen().Holder && again.After(at) {
+		at = again
+	}
+	m.ringAt(ln, at, now)
+}
+
+// ringAt sets when the bell of a line is rung.
+func (m *Witness) ringAt(ln *lock.Line, at, now time.Time) {
+	if ln.Bell.At.IsZero() {
+		m.notices.bells = append(m.notices.bells, ln)
+	}
+	ln.Bell.At = at
+	m.ringBy(at, now)
+}
+
+func (m *Witness) ringBy(at, now time.Time) {
+	n := &m.notices
+	switch {
+	case !n.ringAt.IsZero() && !at.Before(n.ringAt):
+		return
+	case n.ringing == nil:
+		n.ringing = time.AfterFunc(at.Sub(now), m.ring)
+	default:
+		n.ringing.Reset(at.Sub(now))
+	}
+	n.ringAt = at
+}
+
+// ring tells the holders of all keys for which somebody has waited for a moment.
+func (m *Witness) ring() {
+	m.Mu.Lock()
+	defer m.Exit()
+	n, now := &m.notices, time.Now()
+	n.ringAt = time.Time{}
+	if m.Closed {
+		return
+	}
+	var next time.Time
+	n.bells = slices.DeleteFunc(n.bells, func(ln *lock.Line) bool {
+		b := ln.Bell
+		if ln.Length == 0 {
+			b.At = time.Time{}
+			return true
+		}
+		if b.At.After(now) {
+			if next.IsZero() || b.At.Before(next) {
+				next = b.At
+			}
+			return false
+		}
+		b.At, b.Rung, b.Holder = time.Time{}, now, ln.Seen().Holder
+		if manager, _, ok := ownvalue.Parse(b.Holder); ok {
+			m.Desk.Acquaint(map[string]bool{manager: true}, func() {}) // those whose context ends ask nobody: see refuse
+		}
+		k, waits := protocol.KeysOf(ln.Key), m.keeper.Waiter(ln)
+		keys := []any{ln.Key, k.Sharers, k.Queue}
+		if len(m.Opts.Observers) > 0 {
+			keys = append(keys, protocol.AboutOf(ln.Key))
+		}
+		for _, r := range m.Desk.Runners() {
+			e := inspect.Call("ring.lua", keys, protocol.NoticeChannel, waits)
+			e.Done = func(reply any, _ error) {
+				if holder, r := protocol.DecodeRung(reply); holder != "" && r.ID == ownvalue.ID(holder) {
+					b.Note, b.AsOf = r.Note, now
+				}
+			}
+			r.Send(e)
+		}
+		return true
+	})
+	if !next.IsZero() {
+		m.ringBy(next, now)
+	}
+}

@@ -1,0 +1,19 @@
+// Package witness tells holders and waiters about each other: that somebody waits, who holds a key, that a lock was
+// broken, and that sessions are deadlocked.
+//
+// # States
+//
+// A [Witness] is silent until a lock has been held or waited for longer than a moment. Then it listens on the manager's
+// own channel at each [Source] (notice.go), and rings the holders that its waiters wait for (contended.go).
+//
+// # Invariants
+//
+//   - Exclusion and order never depend on a notice. A lost one only delays news.
+//   - Breaking a lock replaces only the owner value that was named (break.go).
+//   - Of a deadlock only the youngest wait fails, and only if all links existed at one moment (deadlock.go).
+//
+// # Failures
+//
+// After each new subscription the witness asks Redis for what it may have missed. A call that fails because its key is
+// taken waits at most 100 ms to learn who the holder is.
+package witness

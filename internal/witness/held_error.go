@@ -1,0 +1,107 @@
+package witness
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/inspect"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/ownvalue"
+	"github.com/redislock/redislock/internal/protocol"
+)
+
+var (
+	// NewHeldError says who has a key that is taken, and which place in the line the caller had; 0: none.
+	NewHeldError = func(info inspect.Info, place int) error { return fmt.Errorf("taken, place %d", place) }
+	// NewDeadlockError says who waits for whom.
+	NewDeadlockError = func(cycle []Edge) error { return fmt.Errorf("a deadlock of %d", len(cycle)) }
+)
+
+// Whoever does not get a key that another has is told who that is. The caller of everything here
+// holds the mutex.
+
+const (
+	// maxTelling is for how long a call that has failed waits to be told why.
+	maxTelling = 100 * time.Millisecond
+
+	// freshFor is how long a holder that was seen is taken for the holder still.
+	freshFor = 10 * time.Millisecond
+)
+
+// Refuse has a lock fail because another has the key. Redis is asked first who that is, unless it
+// has just said so: meanwhile the lock waits on, and may be granted. Nothing is asked where the
+// context has ended: the call returns at once then, and with it perhaps a thousand others. Nor for
+// one of several keys, as the call has others meanwhile that it cannot use.
+func (m *Witness) Refuse(l *lock.Tenure, reason error) {
+	now := time.Now()
+	l.SetRefusal(fault.Causes(reason, NewHeldError(m.seenIn(l.Line, now), l.Place(inspect.MaxParties))))
+	if m.Closed || l.Ctx().Err() != nil || l.Try && (l.IsPart() || m.isFresh(l.Line, now)) {
+		l.Abandon(l.Refusal())
+		return
+	}
+	limit := maxTelling
+	if l.Try {
+		limit = min(limit, l.AnswerBy().Sub(now)) // TryLock takes no longer than its TTL
+	}
+	overdue := time.AfterFunc(limit, func() {
+		m.Mu.Lock()
+		defer m.Exit()
+		if l.State() == lock.Waiting {
+			l.Abandon(l.Refusal())
+		}
+	})
+	m.Desk.Ask(l.Key, !l.Try, func(info inspect.Info, err error) {
+		overdue.Stop()
+		if l.State() != lock.Waiting {
+			return
+		}
+		if err == nil {
+			place := placeIn(l, info.Queue)
+			info.Queue = nil
+			l.SetRefusal(fault.Causes(reason, NewHeldError(info, place)))
+		}
+		l.Abandon(l.Refusal())
+	})
+}
+
+// isFresh tells that there is no more to be learnt of who holds the key than is known.
+func (m *Witness) isFresh(ln *lock.Line, now time.Time) bool {
+	seen := ln.Seen()
+	if seen.Holder == "" || now.Sub(seen.At) > freshFor {
+		return false
+	}
+	s := protocol.Standing{Holder: seen.Holder}
+	manager, _, ok := ownvalue.Parse(s.Holder)
+	return !ok && !s.IsShared() || ok && m.Desk.Knows(manager, now)
+}
+
+// seenIn returns what is known here of how things stand with a key.
+func (m *Witness) seenIn(ln *lock.Line, now time.Time) inspect.Info {
+	info := inspect.Info{Key: ln.Key, QueueLen: ln.Length, At: now}
+	if s := ln.Seen(); s.Holder != "" {
+		left := s.Lease
+		if left >= 0 {
+			left = max(0, left-now.Sub(s.At))
+		}
+		standing := m.Desk.InfoOf(ln.Key, protocol.Standing{Held: true, Holder: s.Holder, Lease: left})
+		info.Mode, info.Holders, info.At = standing.Mode, standing.Holders, s.At
+	}
+	return info
+}
+
+// placeIn returns which place a waiter has in the line of all processes, of which the first
+// are given.
+func placeIn(l *lock.Tenure, queue []inspect.Party) int {
+	score := l.InRedis().Agent.Progress().Joined
+	if l.Try || score == 0 || len(queue) == 0 || l.IsFollowing() {
+		return l.Place(inspect.MaxParties)
+	}
+	joined := time.UnixMicro(score)
+	before := slices.IndexFunc(queue, func(p inspect.Party) bool { return !p.Since.Before(joined) })
+	if before < 0 {
+		before = len(queue)
+	}
+	return before + 1
+}

@@ -1,0 +1,89 @@
+package witness
+
+import (
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/inspect"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+)
+
+// A Keeper is what a Witness needs to know of the lock.Keeper. Its methods are called with the mutex held.
+type Keeper interface {
+	// WantedBy is told that a caller of another manager waits for a key that may be held here.
+	WantedBy(w protocol.Wanted)
+
+	// AskWhoWaits calls MarkContended, now or later, if somebody waits for the key of a held tenure.
+	AskWhoWaits(t *lock.Tenure)
+
+	// Waiter returns the owner value that proves to a holder that somebody waits in a line. It is empty if the queue
+	// in Redis shows that.
+	Waiter(ln *lock.Line) string
+
+	// WhoHolds calls tell, now or later, with the log attributes of the holder that a tenure waits for.
+	WhoHolds(t *lock.Tenure, now time.Time, tell func(args []any))
+
+	// Broken is told that an owner value of this manager was taken away. t is the tenure that held it, or nil.
+	Broken(value string, t *lock.Tenure)
+}
+
+// A Source is a server, or a cluster, that has all keys. The holder of a key has it on a majority of the sources.
+type Source struct {
+	Client        redis.UniversalClient
+	Way           *pipeline.RoundTrip
+	ConnectWithin func(failures int) time.Duration // is called without the mutex
+	AllEvents     bool                             // one connection hears the events of all keys
+}
+
+// A Witness implements lock.Witness. It is guarded by the manager's mutex.
+type Witness struct {
+	*lock.Book
+	Desk inspect.Desk
+
+	keeper  Keeper
+	sources []Source
+	slow    slowWaits
+	notices notices
+	chases  map[string]bool // see isFirstCopy
+}
+
+const (
+	// quiet is how long a lock is held, or waited for, before other managers are heard or told.
+	quiet = 20 * time.Millisecond
+
+	// probeAfter is how often the connections for notices are probed while locks are held.
+	probeAfter = 10 * time.Second
+)
+
+// New returns the witness of a book.
+func New(book *lock.Book, keeper Keeper, sources []Source) *Witness {
+	m := &Witness{Book: book, keeper: keeper, sources: sources}
+	m.Desk.Home = inspect.Home{
+		Monitor: &m.Mu, Context: m.Quit, Running: &m.Running, IsClosed: func() bool { return m.Closed }, Closed: fault.ErrClosed,
+		Clients: m.clients, ID: m.ID, Owner: m.Opts.Owner,
+	}
+	return m
+}
+
+func (m *Witness) clients() (all []redis.UniversalClient) {
+	for _, s := range m.sources {
+		all = append(all, s.Client)
+	}
+	return all
+}
+
+// Stop ends the timers that would keep a closed manager in memory.
+func (m *Witness) Stop() {
+	m.slow.stop()
+	m.notices.stop()
+}
+
+// Mute keeps the witness from sending or subscribing. It is for tests.
+func (m *Witness) Mute() {
+	m.Desk.IsClosed = func() bool { return true }
+	m.notices.listens, m.notices.ringAt = true, time.Now()
+}
