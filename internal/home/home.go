@@ -42,25 +42,25 @@ type Home struct {
 }
 
 // Init prepares an empty Home. A nil log discards all records.
-func (m *Home) Init(log *slog.Logger) error {
+func (h *Home) Init(log *slog.Logger) error {
 	id, err := uuid.NewRandom()
 	if err != nil {
 		return fmt.Errorf("no random id: %w", err)
 	}
 	// Redis is quicker with strings of up to 44 bytes, and owner values begin with the id.
-	m.ID = base64.RawURLEncoding.EncodeToString(id[:12])
-	m.Log = cmp.Or(log, slog.New(slog.DiscardHandler))
-	m.Quit, m.EndQuit = context.WithCancel(context.Background())
-	m.Serving, m.EndServing = context.WithCancel(context.Background())
-	m.CloseDone = make(chan struct{})
-	m.logged = make(map[string]bool)
+	h.ID = base64.RawURLEncoding.EncodeToString(id[:12])
+	h.Log = cmp.Or(log, slog.New(slog.DiscardHandler))
+	h.Quit, h.EndQuit = context.WithCancel(context.Background())
+	h.Serving, h.EndServing = context.WithCancel(context.Background())
+	h.CloseDone = make(chan struct{})
+	h.logged = make(map[string]bool)
 	return nil
 }
 
 // IsNews reports whether this is the first call for a topic that is logged only once. The caller holds the mutex.
-func (m *Home) IsNews(topic string) bool {
-	first := !m.logged[topic]
-	m.logged[topic] = true
+func (h *Home) IsNews(topic string) bool {
+	first := !h.logged[topic]
+	h.logged[topic] = true
 	return first
 }
 
@@ -68,17 +68,17 @@ func (m *Home) IsNews(topic string) bool {
 
 // Exit lets go of the mutex, has what was submitted meanwhile sent, wakes a crowd of
 // callers who have their answers, and lets the user's log handler take the time that it needs.
-func (m *Home) Exit() { m.Mu.Exit() }
+func (h *Home) Exit() { h.Mu.Exit() }
 
-func (m *Home) Warn(text string, args ...any) { m.LogLater(slog.LevelWarn, text, args) }
+func (h *Home) Warn(text string, args ...any) { h.LogLater(slog.LevelWarn, text, args) }
 
-func (m *Home) LogLater(level slog.Level, text string, args []any) {
-	m.Mu.Later(func() { m.Log.Log(context.Background(), level, "redislock: "+text, args...) })
+func (h *Home) LogLater(level slog.Level, text string, args []any) {
+	h.Mu.Later(func() { h.Log.Log(context.Background(), level, "redislock: "+text, args...) })
 }
 
 // HasClosed tells that Close is done.
-func (m *Home) HasClosed() bool {
-	return IsClosed(m.CloseDone)
+func (h *Home) HasClosed() bool {
+	return IsClosed(h.CloseDone)
 }
 
 // Joins calls f in a goroutine of its own and tells whether it has returned by then.
@@ -107,19 +107,19 @@ func IsClosed(c chan struct{}) bool {
 
 // InBackground runs f in a goroutine that Close waits for, unless that has begun. f is to end
 // with m.quit.
-func (m *Home) InBackground(f func()) {
-	m.Mu.Lock()
-	defer m.Mu.Unlock()
-	if !m.Closing {
-		m.Running.Go(f)
+func (h *Home) InBackground(f func()) {
+	h.Mu.Lock()
+	defer h.Mu.Unlock()
+	if !h.Closing {
+		h.Running.Go(f)
 	}
 }
 
 // ExitAndSend is exit, for one who may have to send what nobody else does, and waits for
 // no answer but that: no longer than ctx lasts, or the given time.
-func (m *Home) ExitAndSend(ctx context.Context, longest time.Duration) {
-	sendRest := m.SendRest
-	m.Exit()
+func (h *Home) ExitAndSend(ctx context.Context, longest time.Duration) {
+	sendRest := h.SendRest
+	h.Exit()
 	if sendRest != nil {
 		within, cancel := context.WithTimeout(ctx, longest)
 		defer cancel()

@@ -134,23 +134,23 @@ func (e *Events[L]) configured(ps *redis.PubSub, err error) {
 }
 
 func (e *Events[L]) refuse(ps *redis.PubSub, text string, err error, subscribing bool) {
-	m := e.settings
-	m.Mu.Lock()
-	if e.IsOver(ps) && !m.Closed {
+	s := e.settings
+	s.Mu.Lock()
+	if e.IsOver(ps) && !s.Closed {
 		if subscribing {
 			e.refusals.refused, e.Apart = true, true
 		}
 		e.refusals.add(time.Now(), func() { e.askAgain(ps) })
 	}
-	m.Mu.Unlock()
-	m.logOnce(text, err)
+	s.Mu.Unlock()
+	s.logOnce(text, err)
 }
 
 // askAgain asks for what was refused over the connection.
 func (e *Events[L]) askAgain(ps *redis.PubSub) {
-	m := e.settings
-	m.Mu.Lock()
-	defer m.Exit()
+	s := e.settings
+	s.Mu.Lock()
+	defer s.Exit()
 	if !e.IsOver(ps) {
 		return // a new connection has asked for all
 	}
@@ -166,14 +166,14 @@ func (e *Events[L]) askAgain(ps *redis.PubSub) {
 }
 
 // logOnce logs once for each text that events are not to be counted on.
-func (m Settings) logOnce(text string, err error) {
-	m.Mu.Lock()
-	news := m.IsNews(text)
-	m.Mu.Unlock()
+func (s Settings) logOnce(text string, err error) {
+	s.Mu.Lock()
+	news := s.IsNews(text)
+	s.Mu.Unlock()
 	if !news {
 		return
 	}
-	m.Log.Info("redislock: "+text+": "+m.Unheard, "error", err)
+	s.Log.Info("redislock: "+text+": "+s.Unheard, "error", err)
 }
 
 // learnDatabase asks which database the keys are in. It reports whether the channels
@@ -183,9 +183,9 @@ func (e *Events[L]) learnDatabase(ctx context.Context) (renamed bool, err error)
 	if err != nil {
 		return false, err
 	}
-	m := e.settings
-	m.Mu.Lock()
-	defer m.Mu.Unlock()
+	s := e.settings
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
 	if db == e.db {
 		return false, nil
 	}

@@ -40,7 +40,7 @@ const eventsTimeout = 5 * time.Second
 // that events may be off.
 //
 // Invariant: no flag that is on is switched off.
-func (m Settings) configure(ctx context.Context, server redis.UniversalClient) error {
+func (s Settings) configure(ctx context.Context, server redis.UniversalClient) error {
 	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
 	defer cancel()
 	server = pipeline.Patient(server, pipeline.MaxAnswerTime, 0)
@@ -54,7 +54,7 @@ func (m Settings) configure(ctx context.Context, server redis.UniversalClient) e
 	switch {
 	case missing == "":
 		return nil
-	case m.Passive:
+	case s.Passive:
 		return fmt.Errorf("%s is %q, without %q, and is left alone", name, have, missing)
 	case strings.Contains(have, "A"):
 		// From Redis 7.0 on "A" hides "n", events of new keys, which is switched off by
@@ -65,7 +65,7 @@ func (m Settings) configure(ctx context.Context, server redis.UniversalClient) e
 	if err := server.ConfigSet(ctx, name, have+missing).Err(); err != nil {
 		return fmt.Errorf("CONFIG SET %s: %w", name, err)
 	}
-	m.Log.Info("redislock: keyspace events switched on: set "+name+" on the server to prevent that, or use KeyspacePassive",
+	s.Log.Info("redislock: keyspace events switched on: set "+name+" on the server to prevent that, or use KeyspacePassive",
 		"server", nameOf(server), "before", have, "after", have+missing)
 	return nil
 }
@@ -104,9 +104,9 @@ func DatabaseOf(ctx context.Context, client redis.UniversalClient) (int, error) 
 const requireWithin = 5 * time.Second
 
 // Require is configure for KeyspaceRequired, which also wants to know the database.
-func (m Settings) Require(ctx context.Context, server redis.UniversalClient) error {
+func (s Settings) Require(ctx context.Context, server redis.UniversalClient) error {
 	return inTime(ctx, func(ctx context.Context) error {
-		if err := m.configure(ctx, server); err != nil {
+		if err := s.configure(ctx, server); err != nil {
 			return err
 		}
 		_, err := DatabaseOf(ctx, server)
@@ -115,10 +115,10 @@ func (m Settings) Require(ctx context.Context, server redis.UniversalClient) err
 }
 
 // RequireOfAll is require for each master of a cluster.
-func (m Settings) RequireOfAll(c Masters) error {
+func (s Settings) RequireOfAll(c Masters) error {
 	return inTime(context.Background(), func(ctx context.Context) error {
 		return c.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error {
-			return m.Require(ctx, node)
+			return s.Require(ctx, node)
 		})
 	})
 }

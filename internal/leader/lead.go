@@ -40,21 +40,21 @@ func WithoutRecord(book *lock.Book) *Office { return &Office{book, nowhere{}} }
 // fn has returned while it was held.
 //
 // begin puts a new lock on its way, and returns what callers have of it as well.
-func (m *Office) Lead(ctx context.Context, fn func(ctx context.Context) error, begin func() (l *lock.Lock, face any)) error {
+func (o *Office) Lead(ctx context.Context, fn func(ctx context.Context) error, begin func() (l *lock.Lock, face any)) error {
 	var pause time.Duration
 	for {
 		began := time.Now()
 		l, face := begin()
 		var last error
 		if err := l.Wait().Err; err == nil {
-			if held, err := m.serveTerm(ctx, l, face, fn); held {
+			if held, err := o.serveTerm(ctx, l, face, fn); held {
 				return err
 			}
 		} else if isFinal(err) || errors.Is(err, ctx.Err()) {
 			return err
 		} else {
 			last = errors.Unwrap(err)
-			m.Log.Warn("redislock: cannot campaign, tries again", "key", l.Key, "cause", last)
+			o.Log.Warn("redislock: cannot campaign, tries again", "key", l.Key, "cause", last)
 		}
 		if time.Since(began) > pipeline.MaxPause {
 			pause = 0 // it went well for a while
@@ -62,7 +62,7 @@ func (m *Office) Lead(ctx context.Context, fn func(ctx context.Context) error, b
 		pause = pipeline.NextPause(pause)
 		select {
 		case <-time.After(pause/2 + rand.N(pause/2)):
-		case <-m.Serving.Done(): // the next attempt says so
+		case <-o.Serving.Done(): // the next attempt says so
 		case <-ctx.Done():
 			return lock.NewError(lock.CallLead, l.Key, fault.OfContext(ctx, last))
 		}
@@ -80,42 +80,42 @@ func isFinal(err error) bool {
 //
 // Invariant: the context of fn ends before the lock can be another's, and the lock is given up
 // only after fn has ended.
-func (m *Office) serveTerm(ctx context.Context, l *lock.Lock, face any, fn func(context.Context) error) (served bool, err error) {
+func (o *Office) serveTerm(ctx context.Context, l *lock.Lock, face any, fn func(context.Context) error) (served bool, err error) {
 	mandate, resign := context.WithCancelCause(ctx)
-	stopHeeding := context.AfterFunc(m.Serving, func() { resign(lock.NewError(lock.CallLead, l.Key, fault.ErrClosed)) })
+	stopHeeding := context.AfterFunc(o.Serving, func() { resign(lock.NewError(lock.CallLead, l.Key, fault.ErrClosed)) })
 	term, cancel := l.Context(mandate, face)
 	returned, released := make(chan struct{}), make(chan struct{})
-	stopWatching := context.AfterFunc(term, func() { m.awaitReturn(l, returned) })
+	stopWatching := context.AfterFunc(term, func() { o.awaitReturn(l, returned) })
 	defer func() {
 		stopHeeding()
 		stopWatching()
 		close(returned)
 		cancel()
 		resign(nil)
-		served = m.stepDown(l, err) && served
+		served = o.stepDown(l, err) && served
 		close(released)
 	}()
 	if term.Err() != nil {
 		return false, nil
 	}
-	m.InBackground(func() { m.record.proclaim(l, released) })
+	o.InBackground(func() { o.record.proclaim(l, released) })
 	served = true
 	return served, fn(term)
 }
 
 // stepDown releases the lock after a term, and tells whether it was held until then. err is
 // what the function returned: what is not told to the caller is in the log.
-func (m *Office) stepDown(l *lock.Lock, err error) (held bool) {
+func (o *Office) stepDown(l *lock.Lock, err error) (held bool) {
 	released := l.Relinquish(context.Background())
 	if errors.Is(released, fault.ErrLost) {
 		if err != nil {
-			m.Log.Warn("redislock: the function of a leader that had lost the lock returned an error",
+			o.Log.Warn("redislock: the function of a leader that had lost the lock returned an error",
 				"key", l.Key, "token", l.View().Token, "error", err)
 		}
 		return false
 	}
 	if released != nil && !errors.Is(released, fault.ErrNotHeld) { // else the function has released it
-		m.Log.Warn("redislock: a leader has resigned, and Redis has not confirmed it: others may wait until the lease ends",
+		o.Log.Warn("redislock: a leader has resigned, and Redis has not confirmed it: others may wait until the lease ends",
 			"key", l.Key, "token", l.View().Token, "cause", released)
 	}
 	return true
@@ -124,7 +124,7 @@ func (m *Office) stepDown(l *lock.Lock, err error) (held bool) {
 // awaitReturn says in the log that the function of a leader goes on although its context has
 // ended: each TTL, but no more than once a second. Lead begins it in a goroutine when that
 // context ends; it lasts until the function has returned.
-func (m *Office) awaitReturn(l *lock.Lock, returned <-chan struct{}) {
+func (o *Office) awaitReturn(l *lock.Lock, returned <-chan struct{}) {
 	ended := time.Now()
 	ticker := time.NewTicker(max(l.TTL, time.Second))
 	defer ticker.Stop()
@@ -137,7 +137,7 @@ func (m *Office) awaitReturn(l *lock.Lock, returned <-chan struct{}) {
 			if l.Err() != nil {
 				text = "redislock: the function of a leader does not return although it has lost the lock: another may lead beside it"
 			}
-			m.Log.Error(text, "key", l.Key, "token", l.View().Token, "since", time.Since(ended))
+			o.Log.Error(text, "key", l.Key, "token", l.View().Token, "since", time.Since(ended))
 		}
 	}
 }

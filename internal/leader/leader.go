@@ -17,7 +17,7 @@ type Leader struct {
 }
 
 // Leaders yields who leads now, and then each change: the zero Leader where nobody leads.
-func (m *Office) Leaders(ctx context.Context, key string) iter.Seq2[Leader, error] {
+func (o *Office) Leaders(ctx context.Context, key string) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		var (
 			news   <-chan struct{}
@@ -28,20 +28,20 @@ func (m *Office) Leaders(ctx context.Context, key string) iter.Seq2[Leader, erro
 			pause  time.Duration
 		)
 		for {
-			now, err := m.Leader(ctx, lock.CallLeaders, key)
+			now, err := o.Leader(ctx, lock.CallLeaders, key)
 			if err != nil && (isFinal(err) || ctx.Err() != nil) {
-				yield(Leader{}, lock.NewError(lock.CallLeaders, m.Opts.Prefix+key, err))
+				yield(Leader{}, lock.NewError(lock.CallLeaders, o.Opts.Prefix+key, err))
 				return
 			}
 			if news == nil { // what was given is right, then
 				var stop func()
-				news, stop = m.record.hearOfLeaders(m.Opts.Prefix + key)
+				news, stop = o.record.hearOfLeaders(o.Opts.Prefix + key)
 				defer stop()
 			}
 			wait := pipeline.MaxPause
 			switch {
 			case err != nil:
-				m.Log.Warn("redislock: cannot ask who leads, tries again", "key", m.Opts.Prefix+key, "cause", err)
+				o.Log.Warn("redislock: cannot ask who leads, tries again", "key", o.Opts.Prefix+key, "cause", err)
 				pause = pipeline.NextPause(pause)
 				wait = pause
 			case now.Token != 0 && now.Token < term:
@@ -64,13 +64,13 @@ func (m *Office) Leaders(ctx context.Context, key string) iter.Seq2[Leader, erro
 			case <-news:
 			case <-time.After(wait):
 			case <-ctx.Done():
-			case <-m.Serving.Done():
+			case <-o.Serving.Done():
 			}
 		}
 	}
 }
 
 // Leader returns who leads. The zero Leader is nobody.
-func (m *Office) Leader(ctx context.Context, verb, key string) (Leader, error) {
-	return m.record.read(ctx, verb, key)
+func (o *Office) Leader(ctx context.Context, verb, key string) (Leader, error) {
+	return o.record.read(ctx, verb, key)
 }

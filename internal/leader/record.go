@@ -41,12 +41,12 @@ type inRedis struct {
 // hearOfLeaders subscribes to what proclaim.lua tells of the key. There is something in the
 // channel when it may be that another leads. Close waits for the goroutine, which ends with
 // stop.
-func (m *inRedis) hearOfLeaders(key string) (news <-chan struct{}, stop func()) {
+func (r *inRedis) hearOfLeaders(key string) (news <-chan struct{}, stop func()) {
 	heard := make(chan struct{}, 1)
-	wanted, stop := context.WithCancel(m.Quit)
-	m.InBackground(func() {
+	wanted, stop := context.WithCancel(r.Quit)
+	r.InBackground(func() {
 		for pause := pipeline.MinPause; wanted.Err() == nil; pause = pipeline.NextPause(pause) {
-			if pubsub.Hear(wanted, pipeline.Patient(m.client, pipeline.MaxAnswerTime, 0), protocol.AboutOf(key), pipeline.MaxPause, func(_ *redis.PubSub, message any) {
+			if pubsub.Hear(wanted, pipeline.Patient(r.client, pipeline.MaxAnswerTime, 0), protocol.AboutOf(key), pipeline.MaxPause, func(_ *redis.PubSub, message any) {
 				if _, isPong := message.(*redis.Pong); isPong {
 					return
 				}
@@ -75,21 +75,21 @@ var (
 )
 
 // read asks Redis who leads. The zero Leader is nobody.
-func (m *inRedis) read(ctx context.Context, verb, key string) (Leader, error) {
-	if _, err := m.Parse(ctx, verb, key, time.Millisecond, nil); err != nil {
+func (r *inRedis) read(ctx context.Context, verb, key string) (Leader, error) {
+	if _, err := r.Parse(ctx, verb, key, time.Millisecond, nil); err != nil {
 		return Leader{}, err
 	}
-	if m.Serving.Err() != nil {
+	if r.Serving.Err() != nil {
 		return Leader{}, fault.ErrClosed
 	}
 	within, cancel := context.WithTimeout(ctx, lock.MaxTry)
 	defer cancel()
-	name := m.Opts.Prefix + key
+	name := r.Opts.Prefix + key
 	var reply []any
 	var failure error
 	if !home.Joins(within, func() {
 		reply, failure = pipeline.Persist(within, func() ([]any, error) {
-			return leaderScript.Run(within, pipeline.Patient(m.client, pipeline.MaxAnswerTime, 0), []string{name, protocol.AboutOf(name)}, recordFields...).Slice()
+			return leaderScript.Run(within, pipeline.Patient(r.client, pipeline.MaxAnswerTime, 0), []string{name, protocol.AboutOf(name)}, recordFields...).Slice()
 		})
 	}) || within.Err() != nil && failure != nil { // else nobody may look at them
 		if ctx.Err() != nil {
@@ -137,18 +137,18 @@ func readLeader(reply []any) (Leader, error) {
 // proclaim keeps the record of who leads, from when the lock was acquired until it is
 // released, or the manager is closed. What it does last is to have the record say what is true
 // then. It goes on its own, so that neither the leader's work nor the next leader waits for it.
-func (m *inRedis) proclaim(l *lock.Lock, released <-chan struct{}) {
+func (r *inRedis) proclaim(l *lock.Lock, released <-chan struct{}) {
 	began := time.Now()
-	m.Mu.Lock()
-	self := m.desk.Identity()
-	m.Mu.Unlock()
+	r.Mu.Lock()
+	self := r.desk.Identity()
+	r.Mu.Unlock()
 	failed := false
 	for last := false; ; {
 		wait := l.TTL
-		if err := m.putRecord(l, self, time.Since(began)); err != nil {
+		if err := r.putRecord(l, self, time.Since(began)); err != nil {
 			wait /= lock.RenewShare
 			if !failed {
-				m.Log.Warn("redislock: cannot tell others who leads, tries again", "key", l.Key, "cause", err)
+				r.Log.Warn("redislock: cannot tell others who leads, tries again", "key", l.Key, "cause", err)
 			}
 			failed = true
 		}
@@ -159,7 +159,7 @@ func (m *inRedis) proclaim(l *lock.Lock, released <-chan struct{}) {
 		case <-time.After(wait):
 		case <-released:
 			last = true
-		case <-m.Quit.Done():
+		case <-r.Quit.Done():
 			last = true
 		}
 	}
@@ -169,11 +169,11 @@ func (m *inRedis) proclaim(l *lock.Lock, released <-chan struct{}) {
 // of the lock. It is written in each TTL.
 const recordTTLs = 3
 
-func (m *inRedis) putRecord(l *lock.Lock, by protocol.Identity, led time.Duration) error {
+func (r *inRedis) putRecord(l *lock.Lock, by protocol.Identity, led time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), pipeline.MaxAnswerTime)
 	defer cancel()
 	value := l.View().Value
-	err := proclaimScript.Run(ctx, pipeline.Patient(m.client, pipeline.MaxAnswerTime, 0), []string{l.Key, protocol.AboutOf(l.Key)},
+	err := proclaimScript.Run(ctx, pipeline.Patient(r.client, pipeline.MaxAnswerTime, 0), []string{l.Key, protocol.AboutOf(l.Key)},
 		value, ownvalue.ID(value), recordTTLs*l.TTL.Milliseconds(), led.Milliseconds(),
 		"token", l.View().Token, "owner", by.Owner, "host", by.Host, "pid", by.PID, "proclaim", l.Options.Proclaim).Err()
 	return protocol.WithoutRequest(err)

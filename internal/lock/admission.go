@@ -13,12 +13,12 @@ import (
 // How a call becomes a lock that waits, and how it stops to.
 
 // Start puts a new lock on its way: verb is the call of the public package that it comes with, and l is empty.
-func (m *Book) Start(ctx context.Context, l *Lock, verb, name string, ttl time.Duration, opts []LockOption) {
-	m.prepare(ctx, l, verb, m.Opts.Prefix+name, ttl)
+func (book *Book) Start(ctx context.Context, l *Lock, verb, name string, ttl time.Duration, opts []LockOption) {
+	book.prepare(ctx, l, verb, book.Opts.Prefix+name, ttl)
 	var around *holding
 	var err error
-	l.Options, err = m.Parse(ctx, verb, name, ttl, opts)
-	class := m.Opts.classOf(l.Key, err)
+	l.Options, err = book.Parse(ctx, verb, name, ttl, opts)
+	class := book.Opts.classOf(l.Key, err)
 	if err == nil && ctx.Err() != nil {
 		err = fault.OfContext(ctx, nil)
 	}
@@ -28,20 +28,20 @@ func (m *Book) Start(ctx context.Context, l *Lock, verb, name string, ttl time.D
 	}
 	if err == nil {
 		around = holdingOf(ctx)
-		l.session = m.sessionIn(around)
+		l.session = book.sessionIn(around)
 	}
 	l.TTL = max(l.TTL, l.Options.MinHold)
 	l.Value = l.Options.Value
 
-	m.Mu.Lock()
-	defer m.Exit()
-	l.tally = m.tallyOf(class)
-	m.begin(ctx, l, secret, around, err)
+	book.Mu.Lock()
+	defer book.Exit()
+	l.tally = book.tallyOf(class)
+	book.begin(ctx, l, secret, around, err)
 }
 
 // prepare has an empty lock begin.
-func (m *Book) prepare(ctx context.Context, l *Lock, verb, key string, ttl time.Duration) {
-	l.book, l.verb, l.Key, l.ctx = m, verb, key, ctx
+func (book *Book) prepare(ctx context.Context, l *Lock, verb, key string, ttl time.Duration) {
+	l.book, l.verb, l.Key, l.ctx = book, verb, key, ctx
 	l.TTL, l.Options = ttl.Truncate(time.Millisecond), &noOptions
 	l.caller = l
 	l.Began = time.Now()
@@ -50,9 +50,9 @@ func (m *Book) prepare(ctx context.Context, l *Lock, verb, key string, ttl time.
 
 // begin puts a new lock on its way, or fails it: for err, or for what admit says. The
 // caller holds the mutex.
-func (m *Book) begin(ctx context.Context, l *Lock, secret ownvalue.Secret, around *holding, err error) {
+func (book *Book) begin(ctx context.Context, l *Lock, secret ownvalue.Secret, around *holding, err error) {
 	if err == nil && l.Options.Reenters {
-		if outer := m.reentrant(l.Key, around, l.Began); outer != nil && l.reenter(outer) {
+		if outer := book.reentrant(l.Key, around, l.Began); outer != nil && l.reenter(outer) {
 			return
 		}
 	}
@@ -67,7 +67,7 @@ func (m *Book) begin(ctx context.Context, l *Lock, secret ownvalue.Secret, aroun
 		return
 	}
 	if l.Try {
-		m.unlocking.try(m, &l.Tenure, l.Began)
+		book.unlocking.try(book, &l.Tenure, l.Began)
 	}
 	l.heed(ctx)
 	if l.session != nil {
@@ -80,21 +80,21 @@ func (m *Book) begin(ctx context.Context, l *Lock, secret ownvalue.Secret, aroun
 // admit gives the lock its place in the line here, and its owner value, unless it may not
 // have one. around is what its context says of other locks.
 func (l *Lock) admit(secret ownvalue.Secret, around *holding) error {
-	m := l.book
-	if m.Stopping {
+	book := l.book
+	if book.Stopping {
 		return fault.ErrClosed
 	}
-	if m.Ended != nil {
-		return m.Ended
+	if book.Ended != nil {
+		return book.Ended
 	}
-	if around != nil && m.reentrant(l.Key, around, l.Began) != nil {
+	if around != nil && book.reentrant(l.Key, around, l.Began) != nil {
 		if l.Try {
 			return fault.Causes(fault.ErrNotAcquired, fault.ErrReentrant)
 		}
 		return fault.ErrReentrant
 	}
-	m.number(&l.Tenure)
-	if err := m.keeper.Admit(&l.Tenure, secret); err != nil {
+	book.number(&l.Tenure)
+	if err := book.keeper.Admit(&l.Tenure, secret); err != nil {
 		return err
 	}
 	if !l.Try {
@@ -132,9 +132,9 @@ func (l *Lock) heedNoMore() {
 }
 
 func (l *Lock) waitedEnough() {
-	m := l.book
-	m.Mu.Lock()
-	defer m.Exit()
+	book := l.book
+	book.Mu.Lock()
+	defer book.Exit()
 	if l.state != Waiting {
 		return
 	}
@@ -150,14 +150,14 @@ func (l *Lock) waitedEnough() {
 // miss has a lock give up because its context or its time to wait has ended, and its turn has not
 // come. If the key is known to be taken, it is told who has it.
 func (l *Lock) miss(reason error) {
-	m := l.book
+	book := l.book
 	switch ln := l.Line; {
 	case l.extras().refusal != nil: // it was about to be told why it fails
 		l.Abandon(l.extras().refusal)
 	case l.Try, ln.Contended.IsZero() && ln.Holder == nil:
 		l.Abandon(reason)
 	default:
-		m.witness.Refuse(&l.Tenure, reason)
+		book.witness.Refuse(&l.Tenure, reason)
 	}
 }
 

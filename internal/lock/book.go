@@ -42,21 +42,21 @@ const (
 )
 
 // Init prepares an empty Book. It takes calls once Employ was called.
-func (m *Book) Init(opts []Option) error {
-	m.Opts.Deadlock = defaultDeadlockTimeout
+func (book *Book) Init(opts []Option) error {
+	book.Opts.Deadlock = defaultDeadlockTimeout
 	for _, opt := range opts {
 		if opt == nil {
 			return fault.Invalid("an option is nil")
 		}
-		if err := opt(&m.Opts); err != nil {
+		if err := opt(&book.Opts); err != nil {
 			return err
 		}
 	}
-	if m.Opts.Profile {
+	if book.Opts.Profile {
 		heldProfile()
 	}
-	m.opened, m.tallies, m.wanted = time.Now(), make(map[string]*tally), make(map[string][]*Lock)
-	return m.Home.Init(m.Opts.Log)
+	book.opened, book.tallies, book.wanted = time.Now(), make(map[string]*tally), make(map[string][]*Lock)
+	return book.Home.Init(book.Opts.Log)
 }
 
 // Terms are the constants of a Keeper.
@@ -66,20 +66,20 @@ type Terms struct {
 }
 
 // Employ sets who acts for the Book.
-func (m *Book) Employ(keeper Keeper, witness Witness, terms Terms) {
-	m.keeper, m.witness, m.terms = keeper, witness, terms
+func (book *Book) Employ(keeper Keeper, witness Witness, terms Terms) {
+	book.keeper, book.witness, book.terms = keeper, witness, terms
 }
 
 // IsNone tells a nil manager, and one that was never opened.
-func (m *Book) IsNone() bool { return m == nil || m.CloseDone == nil }
+func (book *Book) IsNone() bool { return book == nil || book.CloseDone == nil }
 
 // since returns a moment as locks note it, in a third of the memory of a time.Time.
-func (m *Book) since(t time.Time) time.Duration { return t.Sub(m.opened) }
+func (book *Book) since(t time.Time) time.Duration { return t.Sub(book.opened) }
 
 // KeyOf returns what a key that callers name is called in Redis.
-func (m *Book) KeyOf(name string) string { return m.Opts.Prefix + name }
+func (book *Book) KeyOf(name string) string { return book.Opts.Prefix + name }
 
 // Drift is what a lease of this manager loses.
-func (m *Book) Drift(lease time.Duration) time.Duration {
-	return clock.Drift(lease) + m.terms.Drift
+func (book *Book) Drift(lease time.Duration) time.Duration {
+	return clock.Drift(lease) + book.terms.Drift
 }

@@ -44,108 +44,108 @@ type Relay interface {
 
 // NewCohort returns a cohort without members, whose tenure is like that of a reader that waits.
 func NewCohort(first *Tenure) *Cohort {
-	l := &Tenure{
+	t := &Tenure{
 		book: first.book, Key: first.Key, Options: first.Options, Value: first.Value, TTL: first.TTL,
 		Seq: first.Seq, Began: first.Began, heapAt: -1, holdAt: -1,
 	}
-	l.Cohort = &Cohort{Tenure: l}
-	return l.Cohort
+	t.Cohort = &Cohort{Tenure: t}
+	return t.Cohort
 }
 
 // Add makes a tenure the last member.
-func (c *Cohort) Add(l *Tenure) {
-	l.Cohort, l.cohortAt = c, int32(len(c.Members))
-	c.Members = append(c.Members, l)
+func (c *Cohort) Add(t *Tenure) {
+	t.Cohort, t.cohortAt = c, int32(len(c.Members))
+	c.Members = append(c.Members, t)
 }
 
 // Dismiss takes a waiting member out, which goes on alone.
-func (c *Cohort) Dismiss(l *Tenure) {
-	c.removeInOrder(l)
-	l.Cohort, l.cohortAt = nil, 0
+func (c *Cohort) Dismiss(t *Tenure) {
+	c.removeInOrder(t)
+	t.Cohort, t.cohortAt = nil, 0
 }
 
 // InRedis returns the lock that Redis has: that of a cohort for its members, else l itself.
-func (l *Tenure) InRedis() *Tenure {
-	if l.Cohort == nil {
-		return l
+func (t *Tenure) InRedis() *Tenure {
+	if t.Cohort == nil {
+		return t
 	}
-	return l.Cohort.Tenure
+	return t.Cohort.Tenure
 }
 
 // IsCohort reports whether l is what Redis has of a cohort, and no caller has it.
-func (l *Tenure) IsCohort() bool { return l.Cohort != nil && l.Cohort.Tenure == l && !l.Cohort.Open }
+func (t *Tenure) IsCohort() bool { return t.Cohort != nil && t.Cohort.Tenure == t && !t.Cohort.Open }
 
 // IsMember reports whether Redis has a lock in place of l.
-func (l *Tenure) IsMember() bool { return l.Cohort != nil && l.Cohort.Tenure != l }
+func (t *Tenure) IsMember() bool { return t.Cohort != nil && t.Cohort.Tenure != t }
 
 // Members returns the members of a cohort that may leave meanwhile, and none of any other lock.
-func (l *Tenure) Members() []*Tenure {
-	if l.Cohort == nil || l.Cohort.Tenure != l {
+func (t *Tenure) Members() []*Tenure {
+	if t.Cohort == nil || t.Cohort.Tenure != t {
 		return nil
 	}
-	return slices.Clone(l.Cohort.Members)
+	return slices.Clone(t.Cohort.Members)
 }
 
 // letIn has the members hold the lock that the cohort has got.
-func (m *Book) letIn(c *Cohort, now time.Time) {
-	m.Expect(len(c.Members))
-	for _, l := range c.Tenure.Members() {
-		if l.caller.ctx.Err() != nil {
-			l.Abandon(fault.OfContext(l.caller.ctx, nil))
+func (book *Book) letIn(c *Cohort, now time.Time) {
+	book.Expect(len(c.Members))
+	for _, t := range c.Tenure.Members() {
+		if t.caller.ctx.Err() != nil {
+			t.Abandon(fault.OfContext(t.caller.ctx, nil))
 			continue
 		}
-		l.LetInOne(now)
+		t.LetInOne(now)
 	}
 }
 
 // LetInOne moves a member from waiting to held.
-func (l *Tenure) LetInOne(now time.Time) {
-	m := l.book
-	l.state = Held
-	l.Token, l.ValidUntil = l.InRedis().Token, l.InRedis().ValidUntil
-	if r := l.Cohort.Relay; r != nil {
-		l.Token = r.Token()
+func (t *Tenure) LetInOne(now time.Time) {
+	book := t.book
+	t.state = Held
+	t.Token, t.ValidUntil = t.InRedis().Token, t.InRedis().ValidUntil
+	if r := t.Cohort.Relay; r != nil {
+		t.Token = r.Token()
 	}
-	l.caller.heedNoMore()
-	m.unlocking.locks.Remove(l) // of a TryLock
-	l.caller.granted(now)
+	t.caller.heedNoMore()
+	book.unlocking.locks.Remove(t) // of a TryLock
+	t.caller.granted(now)
 }
 
 // leaveCohort takes out a member that neither waits nor reads any more, and gives the lock back
 // with the last.
-func (l *Tenure) leaveCohort() {
-	m := l.book
-	if !l.IsMember() || l.cohortAt < 0 {
+func (t *Tenure) leaveCohort() {
+	book := t.book
+	if !t.IsMember() || t.cohortAt < 0 {
 		return
 	}
-	c := l.Cohort
-	if c.renews == l {
+	c := t.Cohort
+	if c.renews == t {
 		c.renews = nil
 		c.Tenure.renewNoMore()
 	}
 	if c.Relay != nil {
-		c.removeInOrder(l)
-		c.Relay.Left(l)
+		c.removeInOrder(t)
+		c.Relay.Left(t)
 		return
 	}
 	last := c.Members[len(c.Members)-1]
-	c.Members[l.cohortAt], last.cohortAt = last, l.cohortAt
+	c.Members[t.cohortAt], last.cohortAt = last, t.cohortAt
 	c.Members[len(c.Members)-1] = nil
 	c.Members = c.Members[:len(c.Members)-1]
-	l.cohortAt = -1
+	t.cohortAt = -1
 	if len(c.Members) > 0 || c.Open && !c.Tenure.left {
 		return
 	}
-	c.last = l
-	switch rest := l.Promised(); {
+	c.last = t
+	switch rest := t.Promised(); {
 	case c.Tenure.state == Waiting:
-		c.Tenure.Abandon(l.reason)
+		c.Tenure.Abandon(t.reason)
 	case c.Tenure.state == Held && rest > 0: // the end of a lease is told a little early
-		m.renewals.remove(c.Tenure)
+		book.renewals.remove(c.Tenure)
 		time.AfterFunc(rest, func() {
-			m.Mu.Lock()
-			defer m.Exit()
-			if c.Tenure.state == Held && !m.Closed {
+			book.Mu.Lock()
+			defer book.Exit()
+			if c.Tenure.state == Held && !book.Closed {
 				c.Tenure.End()
 			}
 		})
@@ -155,54 +155,54 @@ func (l *Tenure) leaveCohort() {
 }
 
 // removeInOrder takes a member out, and leaves the others in their order.
-func (c *Cohort) removeInOrder(l *Tenure) {
-	i := int(l.cohortAt)
+func (c *Cohort) removeInOrder(t *Tenure) {
+	i := int(t.cohortAt)
 	c.Members = slices.Delete(c.Members, i, i+1)
 	for ; i < len(c.Members); i++ {
 		c.Members[i].cohortAt = int32(i)
 	}
-	l.cohortAt = -1
+	t.cohortAt = -1
 }
 
 // mirror has the members know what has become of their lock.
-func (l *Tenure) mirror() {
-	for _, member := range l.Members() {
-		member.Value = l.Value
-		member.Token, member.Amend().Share = l.Token, l.Options.Share
+func (t *Tenure) mirror() {
+	for _, member := range t.Members() {
+		member.Value = t.Value
+		member.Token, member.Amend().Share = t.Token, t.Options.Share
 	}
 }
 
 // await has the answer to an extension of the cohort's lock count for one member alone: a lease
 // that another wants is not his.
-func (c *Cohort) await(answer chan error, l *Tenure) {
+func (c *Cohort) await(answer chan error, t *Tenure) {
 	if c.extends == nil {
 		c.extends = make(map[chan error]*Tenure)
 	}
-	c.extends[answer] = l
+	c.extends[answer] = t
 }
 
 // asker returns the lock on behalf of which an extension was asked for. It is called once, with
 // the answer. Of a renewal that is the cohort's own.
-func (l *Tenure) asker(answer chan error) *Tenure {
-	if l.Cohort == nil || answer == nil {
-		return l
+func (t *Tenure) asker(answer chan error) *Tenure {
+	if t.Cohort == nil || answer == nil {
+		return t
 	}
-	asker := l.Cohort.extends[answer]
+	asker := t.Cohort.extends[answer]
 	if asker == nil {
-		return l
+		return t
 	}
-	delete(l.Cohort.extends, answer)
+	delete(t.Cohort.extends, answer)
 	return asker
 }
 
 // prolonged moves on the leases of those who are to have a longer one.
-func (l *Tenure) prolonged(asker *Tenure, validUntil time.Time) {
-	l.Prolong(validUntil)
-	if asker != l && !l.Cohort.Open {
+func (t *Tenure) prolonged(asker *Tenure, validUntil time.Time) {
+	t.Prolong(validUntil)
+	if asker != t && !t.Cohort.Open {
 		asker.Prolong(validUntil)
 		return
 	}
-	for _, member := range l.Members() {
+	for _, member := range t.Members() {
 		if member.state == Held {
 			member.Prolong(validUntil)
 		}
@@ -210,18 +210,18 @@ func (l *Tenure) prolonged(asker *Tenure, validUntil time.Time) {
 }
 
 // IsAsking reports whether Redis is asked who follows one who has got the key from it.
-func (l *Tenure) IsAsking() bool {
-	return l.Cohort != nil && l.Cohort.Tenure == l && l.Cohort.Relay != nil && l.Cohort.Relay.IsAsking()
+func (t *Tenure) IsAsking() bool {
+	return t.Cohort != nil && t.Cohort.Tenure == t && t.Cohort.Relay != nil && t.Cohort.Relay.IsAsking()
 }
 
 // IsFollowed reports whether somebody here gets the lock next.
-func (l *Tenure) IsFollowed() bool {
-	c := l.Cohort
+func (t *Tenure) IsFollowed() bool {
+	c := t.Cohort
 	return c != nil && c.Relay != nil && slices.ContainsFunc(c.Members, func(other *Tenure) bool { return other.state == Waiting && !other.IsGuest() })
 }
 
 // IsFollowing reports whether the lock was taken out of the line, to be had from others here.
-func (l *Tenure) IsFollowing() bool { return l.IsMember() && l.Cohort.Relay != nil }
+func (t *Tenure) IsFollowing() bool { return t.IsMember() && t.Cohort.Relay != nil }
 
 // Held returns how many members of a relay have the lock: 1 or 0.
 func (c *Cohort) Held() int {
@@ -233,30 +233,30 @@ func (c *Cohort) Held() int {
 
 // Place returns which place a waiter has among those here; one more than are counted, if there
 // are more before it.
-func (l *Tenure) Place(most int) int {
-	if l.Try {
+func (t *Tenure) Place(most int) int {
+	if t.Try {
 		return 0
 	}
-	if l.IsFollowing() {
-		return int(l.cohortAt) + 1 - l.Cohort.Held()
+	if t.IsFollowing() {
+		return int(t.cohortAt) + 1 - t.Cohort.Held()
 	}
 	n := 1
-	for before := l.InRedis().prev; before != nil && n <= most; before = before.prev {
+	for before := t.InRedis().prev; before != nil && n <= most; before = before.prev {
 		n++
 	}
 	return n
 }
 
 // LeaveRelay lets a holder go on with the key alone.
-func (l *Tenure) LeaveRelay() {
-	if c := l.Cohort; c != nil && c.Relay != nil && l.state != Waiting {
+func (t *Tenure) LeaveRelay() {
+	if c := t.Cohort; c != nil && c.Relay != nil && t.state != Waiting {
 		c.Relay.Dissolve()
 	}
 }
 
 // EndLostRelay releases what is left of a relay's lost key, once its last holder has unlocked it.
-func (l *Tenure) EndLostRelay() {
-	if l.IsFollowing() && !l.IsGuest() && l.Cohort.Tenure.state == Lost {
-		l.Cohort.Tenure.End()
+func (t *Tenure) EndLostRelay() {
+	if t.IsFollowing() && !t.IsGuest() && t.Cohort.Tenure.state == Lost {
+		t.Cohort.Tenure.End()
 	}
 }

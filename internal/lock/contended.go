@@ -12,12 +12,12 @@ func (l *Lock) Contended() <-chan struct{} {
 	if l.isNone() {
 		return nil
 	}
-	m := l.book
-	m.Mu.Lock()
-	defer m.Exit()
+	book := l.book
+	book.Mu.Lock()
+	defer book.Exit()
 	if l.extras().contended == nil {
 		l.setExtras().contended = make(chan struct{})
-		if !l.HasEnded() && !m.Closed {
+		if !l.HasEnded() && !book.Closed {
 			l.watchContention()
 		}
 	}
@@ -31,29 +31,29 @@ func (l *Lock) Contended() <-chan struct{} {
 // watchContention has a lock know when somebody waits for one of its keys. The caller holds the mutex, as for
 // all here.
 func (l *Lock) watchContention() {
-	m := l.book
+	book := l.book
 	keys := []string{l.Key}
 	if l.bundle != nil {
 		keys = l.bundle.keys
 	}
 	for _, key := range keys {
-		m.wanted[key] = append(m.wanted[key], l)
+		book.wanted[key] = append(book.wanted[key], l)
 	}
-	w := &watcher{lock: l, end: func(error) { m.unwatch(l, keys) }}
+	w := &watcher{lock: l, end: func(error) { book.unwatch(l, keys) }}
 	w.add()
-	m.witness.ListenToOthers()
+	book.witness.ListenToOthers()
 	for _, key := range keys {
 		if part := l.of(key); part != nil && part.state == Held {
-			m.witness.AskWhoWaits(&part.Tenure)
+			book.witness.AskWhoWaits(&part.Tenure)
 		}
 	}
 }
 
-func (m *Book) unwatch(l *Lock, keys []string) {
+func (book *Book) unwatch(l *Lock, keys []string) {
 	for _, key := range keys {
-		m.wanted[key] = slices.DeleteFunc(m.wanted[key], func(other *Lock) bool { return other == l })
-		if len(m.wanted[key]) == 0 {
-			delete(m.wanted, key)
+		book.wanted[key] = slices.DeleteFunc(book.wanted[key], func(other *Lock) bool { return other == l })
+		if len(book.wanted[key]) == 0 {
+			delete(book.wanted, key)
 		}
 	}
 }
@@ -61,18 +61,18 @@ func (m *Book) unwatch(l *Lock, keys []string) {
 // MarkContended tells those who want to know it of a lock, or of one of several keys that it is
 // part of.
 func (part *Tenure) MarkContended() {
-	m := part.book
+	book := part.book
 	if part.state != Held {
 		return
 	}
 	if part.extras().contended == nil {
 		part.setExtras().contended = noLockEnded // for who asks later
 	}
-	for _, l := range slices.Clone(m.wanted[part.Key]) {
+	for _, l := range slices.Clone(book.wanted[part.Key]) {
 		if l.of(part.Key) != part.caller {
 			continue
 		}
-		m.unwatch(l, []string{part.Key})
+		book.unwatch(l, []string{part.Key})
 		if !home.IsClosed(l.extras().contended) {
 			close(l.extras().contended)
 		}
@@ -80,8 +80,8 @@ func (part *Tenure) MarkContended() {
 }
 
 // Watching returns the tenures on a key whose callers want to know when somebody waits for it.
-func (m *Book) Watching(key string) (parts []*Tenure) {
-	for _, l := range m.wanted[key] {
+func (book *Book) Watching(key string) (parts []*Tenure) {
+	for _, l := range book.wanted[key] {
 		if part := l.of(key); part != nil {
 			parts = append(parts, &part.Tenure)
 		}
@@ -90,4 +90,4 @@ func (m *Book) Watching(key string) (parts []*Tenure) {
 }
 
 // IsWatched reports whether any caller wants to know when somebody waits for the key.
-func (m *Book) IsWatched(key string) bool { return m.wanted[key] != nil }
+func (book *Book) IsWatched(key string) bool { return book.wanted[key] != nil }

@@ -48,14 +48,14 @@ func (l *Lock) Context(parent context.Context, face any) (ctx context.Context, c
 		end(noLock())
 		return ctx, func() {}
 	}
-	m := l.book
-	m.Mu.Lock()
-	defer m.Exit()
+	book := l.book
+	book.Mu.Lock()
+	defer book.Exit()
 	if l.session == nil {
-		l.session = m.sessionIn(h.outer)
+		l.session = book.sessionIn(h.outer)
 	}
 	if l.session == nil {
-		h.own.manager, h.own.first = m, l
+		h.own.manager, h.own.first = book, l
 		l.session = &h.own
 	}
 	h.session = l.session
@@ -67,9 +67,9 @@ func (l *Lock) Context(parent context.Context, face any) (ctx context.Context, c
 	w := &watcher{lock: l, end: end}
 	w.add()
 	return ctx, func() {
-		m.Mu.Lock()
+		book.Mu.Lock()
 		w.remove()
-		m.Mu.Unlock()
+		book.Mu.Unlock()
 		end(nil)
 	}
 }
@@ -108,17 +108,17 @@ func (w *watcher) remove() {
 // reentrant returns the lock of this very key that a context is of, in h, or that the session
 // holds which was begun with it: whoever waits for the key with that context waits for himself.
 // The caller holds the mutex.
-func (m *Book) reentrant(key string, h *holding, now time.Time) *Lock {
+func (book *Book) reentrant(key string, h *holding, now time.Time) *Lock {
 	for ; h != nil; h = h.outer {
-		if l := m.heldOf(key, h.lock, now); l != nil {
+		if l := book.heldOf(key, h.lock, now); l != nil {
 			return l
 		}
 		if !h.begins {
 			continue
 		}
-		if h.session.manager == m {
+		if h.session.manager == book {
 			for _, l := range h.session.others {
-				if l = m.heldOf(key, l, now); l != nil {
+				if l = book.heldOf(key, l, now); l != nil {
 					return l
 				}
 			}
@@ -129,8 +129,8 @@ func (m *Book) reentrant(key string, h *holding, now time.Time) *Lock {
 }
 
 // heldOf returns the lock that l has on a key, if it is held.
-func (m *Book) heldOf(key string, l *Lock, now time.Time) *Lock {
-	if l.isNone() || l.book != m {
+func (book *Book) heldOf(key string, l *Lock, now time.Time) *Lock {
+	if l.isNone() || l.book != book {
 		return nil
 	}
 	if l = l.of(key); l == nil {

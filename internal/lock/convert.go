@@ -56,24 +56,24 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	if err != nil {
 		return err
 	}
-	m := l.book
-	m.Mu.Lock()
+	book := l.book
+	book.Mu.Lock()
 	l.CheckLease(time.Now())
 	l.LeaveRelay()
-	_, able := m.keeper.(Changer)
+	_, able := book.keeper.(Changer)
 	switch from := l.Options.Share; {
 	case l.state != Held, l.left:
 		err = l.notHeld()
-	case m.Closed:
+	case book.Closed:
 		err = fault.ErrClosed
 	case !able || l.bundle != nil || l.HasChosenValue() || l.Options.MinHold > 0 || from != nil && from.Mode != mode.Shared:
 		err = fault.Invalid("only readers and writers of one key can be turned into each other, without WithValue and WithMinHold, and not in a quorum")
-	case to == nil && m.Opts.Replicas > 0:
+	case to == nil && book.Opts.Replicas > 0:
 		err = fault.Invalid("WithReplicas: no replica would have confirmed that the lock is a writer's")
 	case l.InRedis().IsConverted():
 		err = fault.Invalid("another call is changing the lock's mode")
 	case from == to:
-		m.Exit()
+		book.Exit()
 		return nil
 	case l.isOthers() && l.Cohort.Open:
 		err = fault.Invalid("the lock was entered again: see WithReentry")
@@ -81,18 +81,18 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 		err = fault.ErrNotAcquired // they read as well
 	}
 	if err != nil {
-		m.Exit()
+		book.Exit()
 		return err
 	}
 	c := l.InRedis().beginConversion(to, secret)
-	m.Exit()
+	book.Exit()
 	select {
 	case err := <-c.answer:
 		return err
 	case <-ctx.Done():
 	}
-	m.Mu.Lock()
-	defer m.Exit()
+	book.Mu.Lock()
+	defer book.Exit()
 	select {
 	case err := <-c.answer:
 		return err
@@ -104,52 +104,52 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 
 // IsConverted reports whether the lock's mode is being changed. The caller holds the mutex, as for
 // all below.
-func (l *Tenure) IsConverted() bool {
-	return l.extras().conversion != nil && l.extras().conversion.ended.IsZero()
+func (t *Tenure) IsConverted() bool {
+	return t.extras().conversion != nil && t.extras().conversion.ended.IsZero()
 }
 
 // IsVoid reports whether a request about the lock was sent before its mode was changed: what
 // it was answered is about another owner value.
-func (l *Tenure) IsVoid(sent time.Time) bool {
-	return l.IsConverted() || l.extras().conversion != nil && !sent.After(l.extras().conversion.ended)
+func (t *Tenure) IsVoid(sent time.Time) bool {
+	return t.IsConverted() || t.extras().conversion != nil && !sent.After(t.extras().conversion.ended)
 }
 
 var errConverted = errors.New("the lock's mode was changed meanwhile")
 
 // beginConversion asks the keeper, which is a Changer, for another mode.
-func (l *Tenure) beginConversion(to *mode.Sharing, secret ownvalue.Secret) *Conversion {
-	c := &Conversion{Tenure: l, To: to, Value: secret.Value(l.book.ID, l.Seq), answer: make(chan error, 1)}
-	l.setExtras().conversion = c
-	l.book.keeper.(Changer).Convert(c)
+func (t *Tenure) beginConversion(to *mode.Sharing, secret ownvalue.Secret) *Conversion {
+	c := &Conversion{Tenure: t, To: to, Value: secret.Value(t.book.ID, t.Seq), answer: make(chan error, 1)}
+	t.setExtras().conversion = c
+	t.book.keeper.(Changer).Convert(c)
 	return c
 }
 
 // WasConverted reports whether the tenure's mode was ever asked to change.
-func (l *Tenure) WasConverted() bool { return l.extras().conversion != nil }
+func (t *Tenure) WasConverted() bool { return t.extras().conversion != nil }
 
 // End records the outcome of a conversion: the new token, or an error. ErrTakenAway means that the key was lost.
 func (c *Conversion) End(token int64, err error, now time.Time) {
-	l, m := c.Tenure, c.Tenure.book
-	from := l.Options.Share
+	t, book := c.Tenure, c.Tenure.book
+	from := t.Options.Share
 	c.ended = now
 	switch {
 	case err == nil:
-		l.Value, l.Amend().Share = c.Value, c.To
-		if l.state == Held {
-			l.Token = token
-			m.witness.Present(l, now) // which is by the owner value
+		t.Value, t.Amend().Share = c.Value, c.To
+		if t.state == Held {
+			t.Token = token
+			book.witness.Present(t, now) // which is by the owner value
 		}
-		l.mirror()
+		t.mirror()
 	case errors.Is(err, fault.ErrTakenAway):
-		if l.state == Held {
-			l.Lose(fault.ErrTakenAway)
+		if t.state == Held {
+			t.Lose(fault.ErrTakenAway)
 		}
 		err = fault.Causes(fault.ErrNotHeld, fault.ErrLost, fault.ErrTakenAway)
 	}
 	c.answer <- err
-	if err == nil && c.unheard && c.To == nil && l.state == Held && !m.Closed {
+	if err == nil && c.unheard && c.To == nil && t.state == Held && !book.Closed {
 		if secret, err := ownvalue.Draw(context.Background()); err == nil {
-			l.beginConversion(from, secret) // as its caller believes
+			t.beginConversion(from, secret) // as its caller believes
 		}
 	}
 }

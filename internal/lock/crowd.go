@@ -24,15 +24,15 @@ var crowds = sync.Pool{New: func() any { return new(crowd) }}
 
 // Expect has those whose requests are about to be answered woken by exit, if they are a crowd.
 // The caller holds the mutex.
-func (m *Book) Expect(answers int) {
-	if m.Mu.Waker() == nil && answers >= crowdSize {
-		m.Mu.WakeBy(crowds.Get().(*crowd))
+func (book *Book) Expect(answers int) {
+	if book.Mu.Waker() == nil && answers >= crowdSize {
+		book.Mu.WakeBy(crowds.Get().(*crowd))
 	}
 }
 
 // crowd returns whom exit is to wake, or nil: they are woken at once.
-func (m *Book) crowd() *crowd {
-	c, _ := m.Mu.Waker().(*crowd)
+func (book *Book) crowd() *crowd {
+	c, _ := book.Mu.Waker().(*crowd)
 	return c
 }
 
@@ -45,8 +45,8 @@ func (s settlement) tell() {
 
 // Wake starts with those who are done, so that the new holders run first.
 func (c *crowd) Wake() {
-	for _, l := range c.released {
-		l.cleaned.Done()
+	for _, t := range c.released {
+		t.cleaned.Done()
 	}
 	for _, s := range c.settled {
 		s.tell()

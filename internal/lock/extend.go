@@ -30,23 +30,23 @@ func (l *Lock) extend(ctx context.Context, ttl time.Duration) error {
 	if ctx.Err() != nil {
 		return fault.OfContext(ctx, nil)
 	}
-	m := l.book
-	m.Mu.Lock()
+	book := l.book
+	book.Mu.Lock()
 	l.CheckLease(time.Now())
 	switch {
 	case l.state != Held, l.left:
 		err := l.notHeld()
-		m.Exit()
+		book.Exit()
 		return err
-	case m.Closed:
-		m.Exit()
+	case book.Closed:
+		book.Exit()
 		return fault.ErrClosed
 	}
 	if l.bundle != nil {
-		return l.bundle.extend(ctx, m, ttl)
+		return l.bundle.extend(ctx, book, ttl)
 	}
 	answer := l.askToExtend(ttl)
-	m.Exit()
+	book.Exit()
 	return l.awaitExtension(ctx, answer)
 }
 
@@ -98,28 +98,28 @@ func (l *Lock) awaitExtension(ctx context.Context, answer chan error) error {
 // ExtensionEnded tells the outcome of an extension to whoever waits for it. lease
 // is what was left of the lease, or more, at some moment after sent, in ms;
 // negative: the lock has another holder.
-func (l *Tenure) ExtensionEnded(answer chan error, sent time.Time, lease int64, err error, now time.Time) {
-	m := l.book
-	asker := l.asker(answer)
+func (t *Tenure) ExtensionEnded(answer chan error, sent time.Time, lease int64, err error, now time.Time) {
+	book := t.book
+	asker := t.asker(answer)
 	asker.reportExtension(lease, err, now)
 	switch {
 	case err != nil:
-		m.Warn("extension failed", "key", l.Key, "owner", ownvalue.ID(l.Value), "error", err)
-	case lease < 0 && l.IsVoid(sent):
+		book.Warn("extension failed", "key", t.Key, "owner", ownvalue.ID(t.Value), "error", err)
+	case lease < 0 && t.IsVoid(sent):
 		err = errConverted
 	case lease < 0:
-		if l.state == Held {
-			l.Lose(fault.ErrTakenAway)
+		if t.state == Held {
+			t.Lose(fault.ErrTakenAway)
 		}
-	case l.state == Held:
+	case t.state == Held:
 		d := time.Duration(min(lease, clock.MaxTTL.Milliseconds())) * time.Millisecond
-		validUntil := sent.Add(d - m.Drift(d))
-		if answer == nil && !l.renewal.end.IsZero() && validUntil.After(l.renewal.end) {
-			validUntil = l.renewal.end // Redis may be late with a renewal, we are not
+		validUntil := sent.Add(d - book.Drift(d))
+		if answer == nil && !t.renewal.end.IsZero() && validUntil.After(t.renewal.end) {
+			validUntil = t.renewal.end // Redis may be late with a renewal, we are not
 		}
-		l.prolonged(asker, validUntil)
-		m.witness.Present(l, now)
-		l.CheckLease(now)
+		t.prolonged(asker, validUntil)
+		book.witness.Present(t, now)
+		t.CheckLease(now)
 	}
 	if asker.state == Waiting {
 		asker.entered(err, now)
@@ -129,7 +129,7 @@ func (l *Tenure) ExtensionEnded(answer chan error, sent time.Time, lease int64, 
 		err = asker.notHeld() // whatever became of the request: others may have found it lost
 	}
 	if answer == nil {
-		m.renewals.renewed(m, l, now)
+		book.renewals.renewed(book, t, now)
 	} else {
 		answer <- err
 	}

@@ -70,8 +70,8 @@ func (b *bundle) whyEnded(caller context.Context, last error) error {
 // gather gets all keys or none, and has Wait tell which. It ends with the wait, and is
 // joined by Close.
 func (l *Lock) gather() {
-	m := l.book
-	defer m.Running.Done()
+	book := l.book
+	defer book.Running.Done()
 	b := l.bundle
 	defer b.cancel(nil)
 	if d := l.Options.Wait; d > 0 {
@@ -86,7 +86,7 @@ func (l *Lock) gather() {
 	}
 	within, cancel := context.WithTimeout(context.Background(), releaseWithin)
 	defer cancel()
-	m.Mu.Lock()
+	book.Mu.Lock()
 	if b.ctx.Err() != nil {
 		var last error
 		if n < len(b.locks) {
@@ -94,12 +94,12 @@ func (l *Lock) gather() {
 		}
 		reason = b.whyEnded(l.ctx, last)
 	}
-	released := m.releaseAll(b.locks)
-	m.ExitAndSend(within, releaseWithin)
-	_ = m.awaitReleases(within, released) // the log tells, and the manager goes on
+	released := book.releaseAll(b.locks)
+	book.ExitAndSend(within, releaseWithin)
+	_ = book.awaitReleases(within, released) // the log tells, and the manager goes on
 
-	m.Mu.Lock()
-	defer m.Exit()
+	book.Mu.Lock()
+	defer book.Exit()
 	if l.state == Waiting { // else Unlock was called
 		l.Key = b.keys[n]
 		l.fail(reason)
@@ -138,24 +138,24 @@ func (l *Lock) takeAll() (missing int, reason error) {
 // askAll asks for all keys together, and makes l held if every one says yes. Else it returns which
 // is the first that does not, and why. The caller does not hold the mutex.
 func (l *Lock) askAll() (n int, reason error) {
-	m := l.book
+	book := l.book
 	b := l.bundle
 	secrets, err := drawSecrets(b.ctx, len(b.keys))
 	if err != nil {
 		return 0, err
 	}
-	m.Mu.Lock()
+	book.Mu.Lock()
 	if b.ctx.Err() != nil {
-		m.Exit()
+		book.Exit()
 		return b.last(), b.ctx.Err()
 	}
 	held := b.held(time.Now())
-	m.keep(b, held)
-	answers := m.extendAll(b.locks, l.TTL)
+	book.keep(b, held)
+	answers := book.extendAll(b.locks, l.TTL)
 	for i, key := range b.keys[held:] {
 		l.addPart(key, true, secrets[i])
 	}
-	m.Exit()
+	book.Exit()
 
 	for ; n < len(b.keys); n++ {
 		if n < held {
@@ -167,42 +167,42 @@ func (l *Lock) askAll() (n int, reason error) {
 			return n, err
 		}
 	}
-	m.Mu.Lock()
-	defer m.Exit()
+	book.Mu.Lock()
+	defer book.Exit()
 	return l.holdAll()
 }
 
 // waitFor gives back the locks from the n-th on, and waits until the n-th key is held, or
 // until one of those before it is lost, and why. The caller does not hold the mutex.
 func (l *Lock) waitFor(n int) (lost, reason error) {
-	m := l.book
+	book := l.book
 	b := l.bundle
 	secrets, err := drawSecrets(b.ctx, 1)
 	if err != nil {
 		return nil, err
 	}
-	m.Mu.Lock()
+	book.Mu.Lock()
 	if b.ctx.Err() != nil {
-		m.Exit()
+		book.Exit()
 		return nil, b.ctx.Err()
 	}
 	if tried := b.locks[n]; tried.unreached && tried.Token == 0 && tried.state != Held {
-		m.Exit()
+		book.Exit()
 		return nil, tried.reason // to connect once more would take longer than a call may
 	}
-	m.keep(b, n)
+	book.keep(b, n)
 	next := l.addPart(b.keys[n], false, secrets[0])
-	m.Exit()
+	book.Exit()
 	for {
 		select {
 		case <-next.Settled():
 			return nil, errors.Unwrap(next.Wait().Err)
 		case <-b.lost:
-			m.Mu.Lock()
+			book.Mu.Lock()
 			if held := b.held(time.Now()); held < n {
 				lost = b.locks[held].reason
 			}
-			m.Exit()
+			book.Exit()
 			if lost != nil {
 				return lost, nil
 			}
@@ -224,17 +224,17 @@ func drawSecrets(ctx context.Context, n int) ([]ownvalue.Secret, error) {
 
 // addPart puts the lock of the next key on its way, which is renewed until all are held.
 func (l *Lock) addPart(key string, try bool, secret ownvalue.Secret) *Lock {
-	m := l.book
+	book := l.book
 	b := l.bundle
 	p := new(Lock)
-	m.prepare(b.ctx, p, l.verb, key, l.TTL)
-	p.tally = m.tallyOf(b.classes[key])
+	book.prepare(b.ctx, p, l.verb, key, l.TTL)
+	p.tally = book.tallyOf(b.classes[key])
 	p.part, p.Try = true, try
 	p.Options = &LockOptions{ttl: p.TTL, Renew: true, MaxHold: math.MaxInt64}
 	p.session = b.session
 	w := &watcher{lock: p, end: func(error) { l.partEnded(p) }}
 	w.add()
-	m.begin(b.ctx, p, secret, b.around, nil)
+	book.begin(b.ctx, p, secret, b.around, nil)
 	b.locks = append(b.locks, p)
 	return p
 }
@@ -242,7 +242,7 @@ func (l *Lock) addPart(key string, try bool, secret ownvalue.Secret) *Lock {
 // holdAll moves a lock of several keys from waiting to held, unless one is lost or the keys are
 // wanted no longer. Then it returns as ask does.
 func (l *Lock) holdAll() (n int, reason error) {
-	m := l.book
+	book := l.book
 	b, now := l.bundle, time.Now()
 	if n := b.held(now); n < len(b.keys) {
 		return n, b.locks[n].reason
@@ -250,7 +250,7 @@ func (l *Lock) holdAll() (n int, reason error) {
 	if b.ctx.Err() != nil {
 		return b.last(), b.ctx.Err()
 	}
-	m.bundles.Remove(&l.Tenure)
+	book.bundles.Remove(&l.Tenure)
 	l.state, l.ValidUntil = Held, b.validUntil()
 	for _, p := range b.locks {
 		if !l.Options.Renew {
@@ -268,7 +268,7 @@ func (l *Lock) holdAll() (n int, reason error) {
 func (b *bundle) last() int { return max(len(b.locks)-1, 0) }
 
 // keep gives back the locks from the n-th on.
-func (m *Book) keep(b *bundle, n int) {
-	m.releaseAll(b.locks[n:])
+func (book *Book) keep(b *bundle, n int) {
+	book.releaseAll(b.locks[n:])
 	b.locks = b.locks[:n]
 }

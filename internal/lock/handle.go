@@ -11,11 +11,11 @@ func (l *Lock) Handle() string {
 	if l.isNone() {
 		return ""
 	}
-	m := l.book
-	m.Mu.Lock()
-	defer m.Exit()
+	book := l.book
+	book.Mu.Lock()
+	defer book.Exit()
 	l.CheckLease(time.Now())
-	changer, able := m.keeper.(Changer)
+	changer, able := book.keeper.(Changer)
 	if l.state != Held && !l.Detached || l.left || l.HasChosenValue() || l.IsShared() || l.InRedis().IsConverted() || l.bundle != nil || !able {
 		return ""
 	}
@@ -30,11 +30,11 @@ func (l *Lock) Detach() error {
 	if l.isNone() {
 		return NewError(CallDetach, "", fault.ErrNotHeld)
 	}
-	m := l.book
-	m.Mu.Lock()
-	defer m.Exit()
+	book := l.book
+	book.Mu.Lock()
+	defer book.Exit()
 	l.CheckLease(time.Now())
-	changer, able := m.keeper.(Changer)
+	changer, able := book.keeper.(Changer)
 	l.LeaveRelay()
 	var err error
 	switch {
@@ -59,8 +59,8 @@ func (l *Lock) Detach() error {
 }
 
 // WhyRefused is why a lock failed that does not wait, and whose key is another's.
-func (l *Tenure) WhyRefused() error {
-	if l.caller.verb == CallResume {
+func (t *Tenure) WhyRefused() error {
+	if t.caller.verb == CallResume {
 		return fault.Causes(fault.ErrNotHeld, errResumed)
 	}
 	return fault.ErrNotAcquired

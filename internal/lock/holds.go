@@ -33,35 +33,35 @@ type dueLoss struct {
 func lossMargin(ttl time.Duration) time.Duration { return min(ttl/50, 5*time.Millisecond) }
 
 // lossDue returns when the loss of a held lock is due, as things stand.
-func (h *holds) lossDue(l *Tenure) time.Duration {
-	return l.ValidUntil.Add(-lossMargin(l.TTL)).Sub(h.base)
+func (h *holds) lossDue(t *Tenure) time.Duration {
+	return t.ValidUntil.Add(-lossMargin(t.TTL)).Sub(h.base)
 }
 
 // add takes in a lock that is held from now on.
-func (h *holds) add(m *Book, l *Tenure, now time.Time) {
+func (h *holds) add(book *Book, t *Tenure, now time.Time) {
 	if h.base.IsZero() {
 		h.base = now.Add(-time.Second) // so that 0 is no time at which anything is due
 	}
-	l.holdAt = -1
-	h.recent.Push(l)
-	h.setTimer(m, h.lossDue(l), now)
+	t.holdAt = -1
+	h.recent.Push(t)
+	h.setTimer(book, h.lossDue(t), now)
 }
 
 // count returns how many locks are held.
 func (h *holds) count() int { return h.recent.Length + len(h.due) }
 
 // remove takes out a lock that is held no longer.
-func (h *holds) remove(m *Book, l *Tenure) {
-	if l.holdAt < 0 {
-		h.recent.Remove(l)
+func (h *holds) remove(book *Book, t *Tenure) {
+	if t.holdAt < 0 {
+		h.recent.Remove(t)
 	} else {
-		h.removeDue(int(l.holdAt))
+		h.removeDue(int(t.holdAt))
 	}
 	if h.count() == 0 && h.empty != nil {
 		close(h.empty)
 		h.empty = nil
 	}
-	if m.Closed {
+	if book.Closed {
 		h.stopUnused()
 	}
 }
@@ -88,42 +88,42 @@ func (h *holds) stopUnused() {
 
 // setTimer has the timer run when a loss is due, or sooner: as most locks are released
 // long before, it is left to run, and hardly ever set.
-func (h *holds) setTimer(m *Book, due time.Duration, now time.Time) {
+func (h *holds) setTimer(book *Book, due time.Duration, now time.Time) {
 	if h.at != 0 && h.at <= due {
 		return
 	}
 	h.at = max(due, 1)
 	wait := h.at - now.Sub(h.base)
 	if h.timer == nil {
-		h.timer = time.AfterFunc(wait, m.losses)
+		h.timer = time.AfterFunc(wait, book.losses)
 	} else {
 		h.timer.Reset(wait)
 	}
 }
 
 // losses tells those that are due.
-func (m *Book) losses() {
-	m.Mu.Lock()
-	defer m.Exit()
-	h := &m.holds
+func (book *Book) losses() {
+	book.Mu.Lock()
+	defer book.Exit()
+	h := &book.holds
 	h.at = 0
 	now := time.Now()
-	for l := h.recent.First; l != nil; l = h.recent.First {
-		h.recent.Remove(l)
-		h.due = append(h.due, dueLoss{h.lossDue(l), l})
+	for t := h.recent.First; t != nil; t = h.recent.First {
+		h.recent.Remove(t)
+		h.due = append(h.due, dueLoss{h.lossDue(t), t})
 		h.up(len(h.due) - 1)
 	}
 	for len(h.due) > 0 && h.due[0].at <= now.Sub(h.base) {
-		l := h.due[0].lock
-		if at := h.lossDue(l); at > h.due[0].at { // extended in the meantime
+		t := h.due[0].lock
+		if at := h.lossDue(t); at > h.due[0].at { // extended in the meantime
 			h.due[0].at = at
 			h.down(0)
 			continue
 		}
-		l.CheckLease(now.Add(lossMargin(l.TTL)))
+		t.CheckLease(now.Add(lossMargin(t.TTL)))
 	}
 	if len(h.due) > 0 {
-		h.setTimer(m, h.due[0].at, now)
+		h.setTimer(book, h.due[0].at, now)
 	}
 }
 
@@ -158,17 +158,17 @@ func (h *holds) down(i int) {
 }
 
 // AllHeld yields the locks that are held, which may end meanwhile.
-func (m *Book) AllHeld(yield func(*Tenure) bool) {
-	h := &m.holds
+func (book *Book) AllHeld(yield func(*Tenure) bool) {
+	h := &book.holds
 	locks := make([]*Tenure, 0, h.count())
-	for l := h.recent.First; l != nil; l = l.Next {
-		locks = append(locks, l)
+	for t := h.recent.First; t != nil; t = t.Next {
+		locks = append(locks, t)
 	}
 	for _, due := range h.due {
 		locks = append(locks, due.lock)
 	}
-	for _, l := range locks {
-		if l.state == Held && !yield(l) {
+	for _, t := range locks {
+		if t.state == Held && !yield(t) {
 			return
 		}
 	}
@@ -187,12 +187,12 @@ func (h *holds) released() <-chan struct{} {
 }
 
 // Holding returns how many locks are held.
-func (m *Book) Holding() int { return m.holds.count() }
+func (book *Book) Holding() int { return book.holds.count() }
 
 // HoldingSince returns when the oldest held lock was acquired, or the zero time if that is long ago. A lock is held.
-func (m *Book) HoldingSince() time.Time {
-	if len(m.holds.due) > 0 {
+func (book *Book) HoldingSince() time.Time {
+	if len(book.holds.due) > 0 {
 		return time.Time{}
 	}
-	return m.holds.recent.First.HeldSince()
+	return book.holds.recent.First.HeldSince()
 }

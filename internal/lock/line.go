@@ -19,12 +19,12 @@ const LineMemory = time.Second
 
 // FindsFull reports whether as many callers wait in a line as WithMaxQueue allows, so that the tenure is refused.
 // mayBeFree says that the first of them may get the key without waiting.
-func (l *Tenure) FindsFull(ln *Line, mayBeFree bool) bool {
+func (t *Tenure) FindsFull(ln *Line, mayBeFree bool) bool {
 	queued := ln.Length
 	if mayBeFree {
 		queued--
 	}
-	return l.book.Opts.MaxQueue > 0 && !l.Try && queued >= l.book.Opts.MaxQueue
+	return t.book.Opts.MaxQueue > 0 && !t.Try && queued >= t.book.Opts.MaxQueue
 }
 
 // A Sighting is who had a key when Redis last said so.

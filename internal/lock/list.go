@@ -8,45 +8,45 @@ type List struct {
 }
 
 // Push puts a lock at the end.
-func (q *List) Push(l *Tenure) {
-	l.list = q
-	l.prev = q.Last
+func (q *List) Push(t *Tenure) {
+	t.list = q
+	t.prev = q.Last
 	if q.Last == nil {
-		q.First = l
+		q.First = t
 	} else {
-		q.Last.Next = l
+		q.Last.Next = t
 	}
-	q.Last = l
+	q.Last = t
 	q.Length++
 }
 
 // Insert puts a lock before another one.
-func (q *List) Insert(l, next *Tenure) {
-	l.list, l.prev, l.Next = q, next.prev, next
-	if l.prev == nil {
-		q.First = l
+func (q *List) Insert(t, next *Tenure) {
+	t.list, t.prev, t.Next = q, next.prev, next
+	if t.prev == nil {
+		q.First = t
 	} else {
-		l.prev.Next = l
+		t.prev.Next = t
 	}
-	next.prev = l
+	next.prev = t
 	q.Length++
 }
 
 // Remove takes a lock out, wherever it stands.
-func (q *List) Remove(l *Tenure) {
-	if l.list != q {
+func (q *List) Remove(t *Tenure) {
+	if t.list != q {
 		return
 	}
-	if l.prev == nil {
-		q.First = l.Next
+	if t.prev == nil {
+		q.First = t.Next
 	} else {
-		l.prev.Next = l.Next
+		t.prev.Next = t.Next
 	}
-	if l.Next == nil {
-		q.Last = l.prev
+	if t.Next == nil {
+		q.Last = t.prev
 	} else {
-		l.Next.prev = l.prev
+		t.Next.prev = t.prev
 	}
-	l.prev, l.Next, l.list = nil, nil, nil
+	t.prev, t.Next, t.list = nil, nil, nil
 	q.Length--
 }

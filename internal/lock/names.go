@@ -9,15 +9,15 @@ type Names map[[2]string]*Tenure
 var ErrValueInUse = fault.Invalid("owner value is in use by another lock on this key")
 
 // Add lets a tenure be found, in place of any other of the same name.
-func (n Names) Add(l *Tenure) { n[[2]string{l.Key, l.Value}] = l }
+func (n Names) Add(t *Tenure) { n[[2]string{t.Key, t.Value}] = t }
 
 // Find returns the tenure of that name, or nil.
 func (n Names) Find(key, value string) *Tenure { return n[[2]string{key, value}] }
 
 // Remove undoes Add. It reports whether the name was still the tenure's.
-func (n Names) Remove(l *Tenure) bool {
-	name := [2]string{l.Key, l.Value}
-	if n[name] != l {
+func (n Names) Remove(t *Tenure) bool {
+	name := [2]string{t.Key, t.Value}
+	if n[name] != t {
 		return false
 	}
 	delete(n, name)
@@ -25,14 +25,14 @@ func (n Names) Remove(l *Tenure) bool {
 }
 
 // Namesake returns the tenure that still uses the value which the caller of a new one has chosen, or nil.
-func (n Names) Namesake(l *Tenure) *Tenure {
-	if !l.HasChosenValue() {
+func (n Names) Namesake(t *Tenure) *Tenure {
+	if !t.HasChosenValue() {
 		return nil
 	}
-	if other := n.Find(l.Key, l.Value); other != nil {
-		other.CheckLease(l.Began)
+	if other := n.Find(t.Key, t.Value); other != nil {
+		other.CheckLease(t.Began)
 	}
-	if other := n.Find(l.Key, l.Value); other != nil && other.state != Lost {
+	if other := n.Find(t.Key, t.Value); other != nil && other.state != Lost {
 		return other
 	}
 	return nil

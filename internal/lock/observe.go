@@ -64,19 +64,19 @@ type occurrence struct {
 }
 
 // StartObserving has the observers told from now on. The manager is complete, and face is what callers have of it.
-func (m *Book) StartObserving(face any) {
-	if len(m.Opts.Observers) == 0 {
+func (book *Book) StartObserving(face any) {
+	if len(book.Opts.Observers) == 0 {
 		return
 	}
 	o := &observation{
-		m:         m,
-		observers: m.Opts.Observers,
+		m:         book,
+		observers: book.Opts.Observers,
 		ended:     make(chan struct{}),
 		woken:     make(chan struct{}, 1),
 	}
 	o.next = len(o.observers)
 	o.wake = func() { o.woken <- struct{}{} }
-	m.observation = o
+	book.observation = o
 	for _, observer := range o.observers {
 		if detach := observer.Attach(face); detach != nil {
 			o.detach = append(o.detach, detach)
@@ -189,16 +189,16 @@ func (o *observation) complain(reason any) {
 
 // endObserving returns when all was told, and err, or that it was not in time. Close began at
 // the given time.
-func (m *Book) endObserving(began time.Time, err error) error {
-	m.Mu.Lock()
-	o := m.observation
+func (book *Book) endObserving(began time.Time, err error) error {
+	book.Mu.Lock()
+	o := book.observation
 	if o == nil {
-		m.Mu.Unlock()
+		book.Mu.Unlock()
 		return err
 	}
-	m.observation, o.last = nil, true
+	book.observation, o.last = nil, true
 	o.rouse()
-	m.Exit()
+	book.Exit()
 	timer := time.NewTimer(max(minObserving, min(maxObserving, home.CloseWithin-time.Since(began))))
 	defer timer.Stop()
 	select {

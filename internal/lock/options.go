@@ -69,22 +69,22 @@ type LockOptions struct {
 var noOptions LockOptions
 
 // Parse checks everything that a caller says of one acquisition. It returns the options, also with an error.
-func (m *Book) Parse(ctx context.Context, verb, name string, ttl time.Duration, opts []LockOption) (*LockOptions, error) {
-	if err := m.CheckKey(ctx, name); err != nil {
+func (book *Book) Parse(ctx context.Context, verb, name string, ttl time.Duration, opts []LockOption) (*LockOptions, error) {
+	if err := book.CheckKey(ctx, name); err != nil {
 		return &noOptions, err
 	}
-	if err := m.checkTTL(ttl); err != nil || len(opts) == 0 {
+	if err := book.checkTTL(ttl); err != nil || len(opts) == 0 {
 		return &noOptions, err
 	}
 	o := &LockOptions{ttl: ttl.Truncate(time.Millisecond)}
-	if err := m.setAll(verb, ttl, opts, o); err != nil || !o.Renew {
+	if err := book.setAll(verb, ttl, opts, o); err != nil || !o.Renew {
 		return o, err
 	}
 	// Locks that are renewed stay for long. Most have the options of the one before, and share them.
-	if last := m.lastOptions.Load(); last != nil && last.equal(o) {
+	if last := book.lastOptions.Load(); last != nil && last.equal(o) {
 		return last, nil
 	}
-	m.lastOptions.Store(o)
+	book.lastOptions.Store(o)
 	return o, nil
 }
 
@@ -95,7 +95,7 @@ func (o *LockOptions) equal(p *LockOptions) bool {
 		o.Steals == p.Steals && o.Reenters == p.Reenters && o.Note == nil && p.Note == nil
 }
 
-func (m *Book) setAll(verb string, ttl time.Duration, opts []LockOption, o *LockOptions) error {
+func (book *Book) setAll(verb string, ttl time.Duration, opts []LockOption, o *LockOptions) error {
 	for _, opt := range opts {
 		if opt == nil {
 			return fault.Invalid("a lock option is nil")
@@ -136,29 +136,29 @@ func (m *Book) setAll(verb string, ttl time.Duration, opts []LockOption, o *Lock
 	if err := o.checkLeading(verb); err != nil {
 		return err
 	}
-	return m.keeper.Check(ttl, o)
+	return book.keeper.Check(ttl, o)
 }
 
-func (m *Book) CheckKey(ctx context.Context, name string) error {
+func (book *Book) CheckKey(ctx context.Context, name string) error {
 	switch {
 	case ctx == nil:
 		return fault.Invalid("context is nil")
 	case name == "":
 		return fault.Invalid("key is empty")
-	case strings.HasPrefix(m.Opts.Prefix+name, m.terms.Reserved):
-		return fault.Invalid("keys that begin with %q belong to the library", m.terms.Reserved)
+	case strings.HasPrefix(book.Opts.Prefix+name, book.terms.Reserved):
+		return fault.Invalid("keys that begin with %q belong to the library", book.terms.Reserved)
 	}
 	return nil
 }
 
-func (m *Book) checkTTL(ttl time.Duration) error {
+func (book *Book) checkTTL(ttl time.Duration) error {
 	switch {
 	case ttl < time.Millisecond:
 		return fault.Invalid("ttl is %v: want 1ms or more", ttl)
 	case ttl > clock.MaxTTL:
 		return fault.Invalid("ttl is %v: want 100 years or less", ttl)
 	}
-	return m.keeper.Check(ttl, &noOptions)
+	return book.keeper.Check(ttl, &noOptions)
 }
 
 func (o *LockOptions) checkMinHold() error {

@@ -25,9 +25,9 @@ func (l *Lock) profiled(r Result) Result {
 }
 
 func (l *Lock) addToProfile() {
-	m := l.book
-	m.Mu.Lock()
-	defer m.Mu.Unlock()
+	book := l.book
+	book.Mu.Lock()
+	defer book.Mu.Unlock()
 	if l.state == Held && !l.inProfile {
 		l.inProfile = true
 		heldProfile().Add(l, 4) // begins with the call of the public package

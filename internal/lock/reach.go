@@ -14,26 +14,26 @@ const (
 // take long, as the client dials several times in each: a call that does not stand in the
 // line, nor knows the key to be taken, fails in time all the same. reached tells whether
 // anybody there was ever heard from. why returns the error of the call.
-func (l *Tenure) NoteReach(reached, dial bool, now time.Time, why func(*Tenure) error) {
-	m := l.book
-	l.unreached = dial
-	if !dial || l.failing || l.Agent.Progress().Waits || l.state != Waiting {
+func (t *Tenure) NoteReach(reached, dial bool, now time.Time, why func(*Tenure) error) {
+	book := t.book
+	t.unreached = dial
+	if !dial || t.failing || t.Agent.Progress().Waits || t.state != Waiting {
 		return
 	}
-	l.failing = true
+	t.failing = true
 	limit := maxLosing
 	if !reached {
 		limit = maxUnreached
 	}
-	time.AfterFunc(max(l.Began.Add(limit).Sub(now), time.Millisecond), func() {
-		m.Mu.Lock()
-		defer m.Exit()
-		if l.failing = false; l.state == Waiting && l.unreached && !l.Agent.Progress().Waits {
-			l.SetFailure(why(l))
-			l.Abandon(l.Failure())
+	time.AfterFunc(max(t.Began.Add(limit).Sub(now), time.Millisecond), func() {
+		book.Mu.Lock()
+		defer book.Exit()
+		if t.failing = false; t.state == Waiting && t.unreached && !t.Agent.Progress().Waits {
+			t.SetFailure(why(t))
+			t.Abandon(t.Failure())
 		}
 	})
 }
 
 // Reached records that the last attempt has come through to Redis.
-func (l *Tenure) Reached() { l.unreached = false }
+func (t *Tenure) Reached() { t.unreached = false }

@@ -26,7 +26,7 @@ func (o *LockOptions) checkReentry(verb string) error {
 // Who shares it forms a cohort around the first lock, which somebody outside has as well: he may
 // unlock it before the others do.
 func (l *Lock) reenter(outer *Lock) bool {
-	m := l.book
+	book := l.book
 	if !l.IsShared() && outer.IsShared() || outer.InRedis().IsConverted() || outer.Mode() == mode.Permits || outer.HasChosenValue() {
 		return false
 	}
@@ -37,7 +37,7 @@ func (l *Lock) reenter(outer *Lock) bool {
 	}
 	c := base.Cohort
 	l.Line = base.Line
-	m.number(&l.Tenure)
+	book.number(&l.Tenure)
 	c.Add(&l.Tenure)
 	l.Value = base.Value
 	l.Amend().Share = base.Options.Share
@@ -50,14 +50,14 @@ func (l *Lock) reenter(outer *Lock) bool {
 		o := base.Amend()
 		o.Renew, o.MaxHold = true, l.Options.MaxHold
 		base.renewal = newRenewal(l.Options, now)
-		m.renewals.add(m, base, now)
+		book.renewals.add(book, base, now)
 	}
-	if base.ValidUntil.Sub(now) >= l.TTL-m.Drift(l.TTL) {
+	if base.ValidUntil.Sub(now) >= l.TTL-book.Drift(l.TTL) {
 		l.LetInOne(now)
 		return true
 	}
 	if l.Try {
-		m.unlocking.try(m, &l.Tenure, now)
+		book.unlocking.try(book, &l.Tenure, now)
 	}
 	l.heed(l.ctx)
 	l.askToExtend(l.TTL) // see extensionEnded
@@ -65,11 +65,11 @@ func (l *Lock) reenter(outer *Lock) bool {
 }
 
 // entered takes in whether the lease is long enough now for one who waits for that.
-func (l *Tenure) entered(err error, now time.Time) {
+func (t *Tenure) entered(err error, now time.Time) {
 	if err != nil {
-		l.Abandon(err)
+		t.Abandon(err)
 	} else {
-		l.LetInOne(now)
+		t.LetInOne(now)
 	}
 }
 
@@ -85,12 +85,12 @@ func (l *Lock) stepAside() {
 }
 
 // isEntered reports whether others have entered a lock that somebody outside has.
-func (l *Tenure) isEntered() bool {
-	return l.Cohort != nil && l.Cohort.Tenure == l && l.Cohort.Open && (len(l.Cohort.Members) > 0 || l.IsAsking())
+func (t *Tenure) isEntered() bool {
+	return t.Cohort != nil && t.Cohort.Tenure == t && t.Cohort.Open && (len(t.Cohort.Members) > 0 || t.IsAsking())
 }
 
 // isOthers reports whether others have the same lock in Redis.
-func (l *Tenure) isOthers() bool {
-	c := l.Cohort
+func (t *Tenure) isOthers() bool {
+	c := t.Cohort
 	return c != nil && (len(c.Members) > 1 || len(c.Members) == 1 && c.Open && !c.Tenure.left)
 }

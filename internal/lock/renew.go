@@ -49,33 +49,33 @@ const RenewShare = 3
 const maxRenewals = 30
 
 // add schedules the next renewal.
-func (r *renewals) add(m *Book, l *Tenure, now time.Time) {
-	if m.Closed || m.Ended != nil || l.heapAt >= 0 {
+func (r *renewals) add(book *Book, t *Tenure, now time.Time) {
+	if book.Closed || book.Ended != nil || t.heapAt >= 0 {
 		return
 	}
 	// Less than a TTL is left of a lease that was granted late or not renewed in
 	// time.
-	ttl := l.renewal.ttl
-	l.renewal.at = m.since(now) + max(min(ttl, l.ValidUntil.Sub(now))/RenewShare, ttl/maxRenewals)
-	heap.Push(&r.due, l)
-	if l.heapAt == 0 {
-		r.setTimer(m, now)
+	ttl := t.renewal.ttl
+	t.renewal.at = book.since(now) + max(min(ttl, t.ValidUntil.Sub(now))/RenewShare, ttl/maxRenewals)
+	heap.Push(&r.due, t)
+	if t.heapAt == 0 {
+		r.setTimer(book, now)
 	}
 }
 
-func (r *renewals) remove(l *Tenure) {
-	if l.heapAt >= 0 {
-		heap.Remove(&r.due, int(l.heapAt))
+func (r *renewals) remove(t *Tenure) {
+	if t.heapAt >= 0 {
+		heap.Remove(&r.due, int(t.heapAt))
 	}
 }
 
-func (r *renewals) setTimer(m *Book, now time.Time) {
+func (r *renewals) setTimer(book *Book, now time.Time) {
 	if len(r.due) == 0 {
 		return
 	}
-	wait := r.due[0].renewal.at - m.since(now)
+	wait := r.due[0].renewal.at - book.since(now)
 	if r.timer == nil {
-		r.timer = time.AfterFunc(wait, m.renew)
+		r.timer = time.AfterFunc(wait, book.renew)
 	} else {
 		r.timer.Reset(wait)
 	}
@@ -85,45 +85,45 @@ func (r *renewals) stop() {
 	if r.timer != nil {
 		r.timer.Stop()
 	}
-	for _, l := range r.due {
-		l.heapAt = -1
+	for _, t := range r.due {
+		t.heapAt = -1
 	}
 	r.due = nil
 }
 
 // renew sends the renewals that are due, and those that nearly are along with
 // them.
-func (m *Book) renew() {
-	m.Mu.Lock()
-	defer m.Exit()
-	if m.Closed {
+func (book *Book) renew() {
+	book.Mu.Lock()
+	defer book.Exit()
+	if book.Closed {
 		return
 	}
 	now := time.Now()
-	for n := 0; n < maxAtOnce && len(m.renewals.due) > 0; n++ { // the rest at once, after others
-		l := m.renewals.due[0]
-		if l.renewal.at-m.since(now) > l.renewal.ttl/20 {
+	for n := 0; n < maxAtOnce && len(book.renewals.due) > 0; n++ { // the rest at once, after others
+		t := book.renewals.due[0]
+		if t.renewal.at-book.since(now) > t.renewal.ttl/20 {
 			break
 		}
-		heap.Remove(&m.renewals.due, 0)
-		l.CheckLease(now)
-		if l.state != Held {
+		heap.Remove(&book.renewals.due, 0)
+		t.CheckLease(now)
+		if t.state != Held {
 			continue
 		}
-		l.Agent.Extend(0, nil)
+		t.Agent.Extend(0, nil)
 	}
-	m.renewals.setTimer(m, now)
+	book.renewals.setTimer(book, now)
 }
 
 // renewed schedules the next renewal once one has been answered or given up.
-func (r *renewals) renewed(m *Book, l *Tenure, now time.Time) {
-	if l.state != Held || !l.Options.Renew {
+func (r *renewals) renewed(book *Book, t *Tenure, now time.Time) {
+	if t.state != Held || !t.Options.Renew {
 		return
 	}
-	end := l.renewal.end
-	l.renewal.capped = !end.IsZero() && !l.ValidUntil.Before(end.Add(-m.Drift(l.renewal.ttl)-time.Millisecond))
-	if !l.renewal.capped {
-		r.add(m, l, now)
+	end := t.renewal.end
+	t.renewal.capped = !end.IsZero() && !t.ValidUntil.Before(end.Add(-book.Drift(t.renewal.ttl)-time.Millisecond))
+	if !t.renewal.capped {
+		r.add(book, t, now)
 	}
 }
 
@@ -138,33 +138,33 @@ func (h renewalHeap) Swap(i, j int) {
 }
 
 func (h *renewalHeap) Push(x any) {
-	l := x.(*Tenure)
-	l.heapAt = int32(len(*h))
-	*h = append(*h, l)
+	t := x.(*Tenure)
+	t.heapAt = int32(len(*h))
+	*h = append(*h, t)
 }
 
 func (h *renewalHeap) Pop() any {
 	old := *h
-	l := old[len(old)-1]
+	t := old[len(old)-1]
 	old[len(old)-1] = nil
 	*h = old[:len(old)-1]
-	l.heapAt = -1
-	return l
+	t.heapAt = -1
+	return t
 }
 
 func (p *Tenure) renewNoMore() {
-	m := p.book
+	book := p.book
 	p.Amend().Renew = false
-	m.renewals.remove(p)
+	book.renewals.remove(p)
 }
 
 // RenewalTTL returns by how much a renewal that is sent now prolongs the lease.
-func (l *Tenure) RenewalTTL(now time.Time) time.Duration { return l.renewal.ttlAt(now) }
+func (t *Tenure) RenewalTTL(now time.Time) time.Duration { return t.renewal.ttlAt(now) }
 
 // RestartRenewals counts the longest hold from now on, for the next holder of the same tenure.
-func (l *Tenure) RestartRenewals(now time.Time) {
-	m := l.book
-	m.renewals.remove(l)
-	l.renewal = newRenewal(l.Options, now)
-	m.renewals.add(m, l, now)
+func (t *Tenure) RestartRenewals(now time.Time) {
+	book := t.book
+	book.renewals.remove(t)
+	t.renewal = newRenewal(t.Options, now)
+	book.renewals.add(book, t, now)
 }

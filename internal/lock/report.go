@@ -12,10 +12,10 @@ import (
 // there are any. The caller holds the mutex.
 
 func (l *Lock) reportWaiting() {
-	m := l.book
+	book := l.book
 	l.tally.Waiting++
 	if !l.Try {
-		m.witness.Waits(&l.Tenure)
+		book.witness.Waits(&l.Tenure)
 		if l.Line.First != &l.Tenure {
 			l.ReportQueued(l.Began)
 		}
@@ -23,20 +23,20 @@ func (l *Lock) reportWaiting() {
 }
 
 // ReportQueued: the key was found taken. It may be called again.
-func (l *Tenure) ReportQueued(now time.Time) {
-	m := l.book
-	m.witness.Queued(l, now)
-	if l.IsCohort() {
-		for _, member := range l.Members() {
+func (t *Tenure) ReportQueued(now time.Time) {
+	book := t.book
+	book.witness.Queued(t, now)
+	if t.IsCohort() {
+		for _, member := range t.Members() {
 			member.ReportQueued(now)
 		}
 	}
-	if l.IsCohort() || l.caller.queued || l.Try || l.HasEnded() {
+	if t.IsCohort() || t.caller.queued || t.Try || t.HasEnded() {
 		return
 	}
-	l.caller.queued = true
-	l.caller.tally.Queued++
-	l.caller.tell(EventQueued, now, nil)
+	t.caller.queued = true
+	t.caller.tally.Queued++
+	t.caller.tell(EventQueued, now, nil)
 }
 
 func (l *Lock) reportHeld(now time.Time) {
@@ -67,14 +67,14 @@ func (l *Lock) reportFailed(now time.Time, refused bool) {
 	l.tell(EventFailed, now, nil)
 }
 
-func (l *Tenure) reportReleased() {
-	if l.IsCohort() {
+func (t *Tenure) reportReleased() {
+	if t.IsCohort() {
 		return // its members are who counts
 	}
-	l.caller.tally.Held--
-	l.caller.tally.Released++
-	l.caller.unprofile()
-	l.caller.tell(EventReleased, time.Time{}, nil)
+	t.caller.tally.Held--
+	t.caller.tally.Released++
+	t.caller.unprofile()
+	t.caller.tell(EventReleased, time.Time{}, nil)
 }
 
 func (l *Lock) reportLost() {
@@ -92,41 +92,41 @@ func (l *Lock) reportLost() {
 }
 
 // ReportFoundLost: a release has found the lock gone, of which nobody had heard.
-func (l *Tenure) ReportFoundLost() {
-	if l.IsCohort() {
-		l = l.Cohort.last
+func (t *Tenure) ReportFoundLost() {
+	if t.IsCohort() {
+		t = t.Cohort.last
 	}
-	l.caller.tally.TakenAway++
-	l.caller.tell(EventLost, time.Time{}, nil)
+	t.caller.tally.TakenAway++
+	t.caller.tell(EventLost, time.Time{}, nil)
 }
 
 // reportExtension: an extension was answered, or has failed. lease is negative if the lock has
 // another holder, which is a loss.
-func (l *Tenure) reportExtension(lease int64, err error, now time.Time) {
-	if l.IsCohort() {
-		for _, member := range l.Members() {
+func (t *Tenure) reportExtension(lease int64, err error, now time.Time) {
+	if t.IsCohort() {
+		for _, member := range t.Members() {
 			member.reportExtension(lease, err, now)
 		}
 	}
 	switch {
-	case l.IsCohort(), l.state != Held, err == nil && lease < 0:
+	case t.IsCohort(), t.state != Held, err == nil && lease < 0:
 		return
 	case err != nil:
-		l.caller.tally.ExtensionsFailed++
+		t.caller.tally.ExtensionsFailed++
 	default:
-		l.caller.tally.Extended++
-		if l.ValidUntil.Sub(now) < l.TTL/RenewShare {
-			l.caller.tally.ExtendedLate++
+		t.caller.tally.Extended++
+		if t.ValidUntil.Sub(now) < t.TTL/RenewShare {
+			t.caller.tally.ExtendedLate++
 		}
 	}
-	l.caller.tell(EventExtended, now, err)
+	t.caller.tell(EventExtended, now, err)
 }
 
 // tell has the observers told of what happened to a lock, at the given time or, if that is
 // zero, just now. failure is that of an extension.
 func (l *Lock) tell(kind EventKind, now time.Time, failure error) {
-	m := l.book
-	o := m.observation
+	book := l.book
+	o := book.observation
 	if o == nil {
 		return
 	}
@@ -160,7 +160,7 @@ func (l *Lock) tell(kind EventKind, now time.Time, failure error) {
 		}
 	}
 	if !o.add(occurrence{e, l.Seq, l.Value}) {
-		m.dropped++
+		book.dropped++
 	}
 }
 

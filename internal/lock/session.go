@@ -18,17 +18,17 @@ type session struct {
 }
 
 // Session returns a context for one flow of work that may hold several locks: a request that is served, say.
-func (m *Book) Session(ctx context.Context) context.Context {
+func (book *Book) Session(ctx context.Context) context.Context {
 	h := &holding{outer: holdingOf(ctx), begins: true}
-	h.own.manager = m
+	h.own.manager = book
 	h.session = &h.own
 	return context.WithValue(ctx, contextKey{}, h)
 }
 
 // sessionIn returns the manager's session that a context is of, in h, or nil.
-func (m *Book) sessionIn(h *holding) *session {
+func (book *Book) sessionIn(h *holding) *session {
 	for ; h != nil; h = h.outer {
-		if h.session.manager == m {
+		if h.session.manager == book {
 			return h.session
 		}
 	}
@@ -82,20 +82,20 @@ func (s *session) holds() bool {
 // suspect has it looked, for as long as a lock waits, whether it waits for itself. The caller holds the mutex, as for
 // all here.
 func (l *Lock) suspect() {
-	m := l.book
-	if m.Opts.Deadlock == 0 || l.Try || l.suspected || l.session == nil || !l.session.holds() {
+	book := l.book
+	if book.Opts.Deadlock == 0 || l.Try || l.suspected || l.session == nil || !l.session.holds() {
 		return
 	}
 	l.suspected = true
-	wait := m.Opts.Deadlock
+	wait := book.Opts.Deadlock
 	var timer *time.Timer
 	timer = time.AfterFunc(wait, func() {
-		m.Mu.Lock()
-		defer m.Exit()
-		if l.state != Waiting || m.Closed {
+		book.Mu.Lock()
+		defer book.Exit()
+		if l.state != Waiting || book.Closed {
 			return
 		}
-		m.witness.Chase(&l.Tenure)
+		book.witness.Chase(&l.Tenure)
 		wait *= 2
 		timer.Reset(wait)
 	})
@@ -113,15 +113,15 @@ func (l *Lock) suspectOthers() {
 }
 
 // InSession reports whether the tenure's caller is part of a session.
-func (l *Tenure) InSession() bool { return l.caller != nil && l.caller.session != nil }
+func (t *Tenure) InSession() bool { return t.caller != nil && t.caller.session != nil }
 
 // BeganSession reports whether that session began with this lock's own context.
-func (l *Tenure) BeganSession() bool { return l.InSession() && l.caller.session.first == l.caller }
+func (t *Tenure) BeganSession() bool { return t.InSession() && t.caller.session.first == t.caller }
 
 // BlockedOn returns the one tenure that the caller's session waits for, or nil.
-func (l *Tenure) BlockedOn() *Tenure {
-	if l.InSession() {
-		if wait := l.caller.session.blocked(); wait != nil {
+func (t *Tenure) BlockedOn() *Tenure {
+	if t.InSession() {
+		if wait := t.caller.session.blocked(); wait != nil {
 			return &wait.Tenure
 		}
 	}
@@ -129,7 +129,7 @@ func (l *Tenure) BlockedOn() *Tenure {
 }
 
 // BreakDeadlock abandons the waiter that has to give way in a deadlock.
-func (l *Tenure) BreakDeadlock(reason error) {
-	l.caller.tally.Deadlocks++
-	l.Abandon(reason)
+func (t *Tenure) BreakDeadlock(reason error) {
+	t.caller.tally.Deadlocks++
+	t.Abandon(reason)
 }

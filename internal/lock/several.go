@@ -31,8 +31,8 @@ func (l *Lock) Tokens() map[string]int64 {
 }
 
 // StartAll puts a new lock of several keys on its way, and has them gathered.
-func (m *Book) StartAll(ctx context.Context, l *Lock, verb string, names []string, ttl time.Duration, opts []LockOption) {
-	m.prepare(ctx, l, verb, "", ttl)
+func (book *Book) StartAll(ctx context.Context, l *Lock, verb string, names []string, ttl time.Duration, opts []LockOption) {
+	book.prepare(ctx, l, verb, "", ttl)
 	b := &bundle{lost: make(chan struct{}, 1)}
 	l.bundle = b
 	err := l.parseAll(names, ttl, opts)
@@ -41,14 +41,14 @@ func (m *Book) StartAll(ctx context.Context, l *Lock, verb string, names []strin
 	}
 	if err == nil {
 		b.around = holdingOf(ctx)
-		if b.session = m.sessionIn(b.around); b.session == nil {
-			b.session = &session{manager: m}
+		if b.session = book.sessionIn(b.around); b.session == nil {
+			b.session = &session{manager: book}
 		}
 		l.session = b.session
 	}
 
-	m.Mu.Lock()
-	defer m.Exit()
+	book.Mu.Lock()
+	defer book.Exit()
 	if err == nil {
 		err = l.admitAll()
 	}
@@ -57,22 +57,22 @@ func (m *Book) StartAll(ctx context.Context, l *Lock, verb string, names []strin
 		return
 	}
 	b.ctx, b.cancel = context.WithCancelCause(ctx)
-	m.bundles.Push(&l.Tenure)
-	m.Running.Add(1)
+	book.bundles.Push(&l.Tenure)
+	book.Running.Add(1)
 	go l.gather()
 }
 
 // parseAll checks everything that a caller says, and sets the lock's options and keys. l.key
 // is the one that an error is about.
 func (l *Lock) parseAll(names []string, ttl time.Duration, opts []LockOption) error {
-	m := l.book
+	book := l.book
 	if len(names) == 0 {
 		return fault.Invalid("%s: there are no keys", l.verb)
 	}
 	for _, name := range names {
-		l.Key = m.Opts.Prefix + name
+		l.Key = book.Opts.Prefix + name
 		var err error
-		if l.Options, err = m.Parse(l.ctx, l.verb, name, ttl, opts); err != nil {
+		if l.Options, err = book.Parse(l.ctx, l.verb, name, ttl, opts); err != nil {
 			return err
 		}
 		l.bundle.keys = append(l.bundle.keys, l.Key)
@@ -88,19 +88,19 @@ func (l *Lock) parseAll(names []string, ttl time.Duration, opts []LockOption) er
 	l.bundle.keys = slices.Compact(l.bundle.keys)
 	l.bundle.classes = make(map[string]string, len(l.bundle.keys))
 	for _, key := range l.bundle.keys {
-		l.bundle.classes[key] = m.Opts.classOf(key, nil)
+		l.bundle.classes[key] = book.Opts.classOf(key, nil)
 	}
 	return nil
 }
 
 // admitAll tells why the keys cannot be had, before anything is sent. The caller holds the mutex.
 func (l *Lock) admitAll() error {
-	m := l.book
-	if m.Stopping {
+	book := l.book
+	if book.Stopping {
 		return fault.ErrClosed
 	}
 	for _, key := range l.bundle.keys {
-		if m.reentrant(key, l.bundle.around, l.Began) != nil {
+		if book.reentrant(key, l.bundle.around, l.Began) != nil {
 			l.Key = key
 			return fault.ErrReentrant
 		}
@@ -185,7 +185,7 @@ func (b *bundle) validUntil() time.Time {
 
 // releaseAll ends locks, whatever has become of them, and returns those whose release
 // Redis has to confirm.
-func (m *Book) releaseAll(locks []*Lock) (released []*Lock) {
+func (book *Book) releaseAll(locks []*Lock) (released []*Lock) {
 	now := time.Now()
 	for _, p := range locks {
 		p.CheckLease(now)
@@ -210,10 +210,10 @@ func (m *Book) releaseAll(locks []*Lock) (released []*Lock) {
 
 // awaitReleases waits until Redis has confirmed the releases, or ctx has ended. The caller
 // does not hold the mutex.
-func (m *Book) awaitReleases(ctx context.Context, released []*Lock) error {
+func (book *Book) awaitReleases(ctx context.Context, released []*Lock) error {
 	stop := context.AfterFunc(ctx, func() {
-		m.Mu.Lock()
-		defer m.Exit()
+		book.Mu.Lock()
+		defer book.Exit()
 		for _, p := range released {
 			p.AnswerUnlock(fault.OfContext(ctx, errGoesOn))
 		}
@@ -234,8 +234,8 @@ func (m *Book) awaitReleases(ctx context.Context, released []*Lock) error {
 
 // unlockAll is unlock for several keys. The caller does not hold the mutex.
 func (l *Lock) unlockAll(ctx context.Context) error {
-	m, b := l.book, l.bundle
-	m.Mu.Lock()
+	book, b := l.book, l.bundle
+	book.Mu.Lock()
 	l.CheckLease(time.Now())
 	var loss error
 	switch l.state {
@@ -250,12 +250,12 @@ func (l *Lock) unlockAll(ctx context.Context) error {
 		l.state = Gone
 		loss = fault.Causes(fault.ErrNotHeld, l.reason)
 	default:
-		m.Exit()
+		book.Exit()
 		return fault.ErrNotHeld
 	}
-	released := m.releaseAll(b.locks)
-	m.ExitAndSend(ctx, min(l.TTL, MaxUnlock))
-	err := m.awaitReleases(ctx, released)
+	released := book.releaseAll(b.locks)
+	book.ExitAndSend(ctx, min(l.TTL, MaxUnlock))
+	err := book.awaitReleases(ctx, released)
 	if loss != nil {
 		return loss
 	}
@@ -263,7 +263,7 @@ func (l *Lock) unlockAll(ctx context.Context) error {
 }
 
 // extendAll asks for longer leases, and returns where each outcome is told.
-func (m *Book) extendAll(locks []*Lock, ttl time.Duration) (answers []chan error) {
+func (book *Book) extendAll(locks []*Lock, ttl time.Duration) (answers []chan error) {
 	for _, p := range locks {
 		answers = append(answers, p.askToExtend(ttl))
 	}
@@ -272,9 +272,9 @@ func (m *Book) extendAll(locks []*Lock, ttl time.Duration) (answers []chan error
 
 // extend is the rest of Lock.extend for several keys: it lets go of the mutex, and waits for no
 // longer than that does.
-func (b *bundle) extend(ctx context.Context, m *Book, ttl time.Duration) error {
-	answers := m.extendAll(b.locks, ttl)
-	m.Exit()
+func (b *bundle) extend(ctx context.Context, book *Book, ttl time.Duration) error {
+	answers := book.extendAll(b.locks, ttl)
+	book.Exit()
 	within, cancel := context.WithTimeoutCause(ctx, maxExtend, fmt.Errorf("%w within %v", fault.ErrNoAnswer, maxExtend))
 	defer cancel()
 	for i, p := range b.locks {

@@ -9,23 +9,23 @@ import (
 
 // Shutdown ends the manager without taking a lock away from anybody: who waits gets ErrClosed at once, as do new
 // calls; who holds a lock goes on, with its renewals, until he releases it or loses it, or until ctx ends.
-func (m *Book) Shutdown(ctx context.Context) error {
+func (book *Book) Shutdown(ctx context.Context) error {
 	if ctx == nil {
 		return NewError(CallShutdown, "", fault.Invalid("context is nil"))
 	}
-	m.Mu.Lock()
-	m.Stopping = true
-	m.turnAway()
-	released := m.holds.released()
-	m.Exit()
+	book.Mu.Lock()
+	book.Stopping = true
+	book.turnAway()
+	released := book.holds.released()
+	book.Exit()
 	select {
 	case <-released:
-	case <-m.CloseDone:
+	case <-book.CloseDone:
 	case <-ctx.Done():
 	}
-	m.Mu.Lock()
-	left := m.holds.count()
-	m.Mu.Unlock()
+	book.Mu.Lock()
+	left := book.holds.count()
+	book.Mu.Unlock()
 	var reasons []error
 	if left > 0 {
 		held := fmt.Errorf("locks that are still held: %d", left)
@@ -35,7 +35,7 @@ func (m *Book) Shutdown(ctx context.Context) error {
 			reasons = append(reasons, fault.ErrClosed, held) // by a call of Close
 		}
 	}
-	if err := m.close(); err != nil {
+	if err := book.close(); err != nil {
 		reasons = append(reasons, err)
 	}
 	if len(reasons) > 0 {

@@ -44,47 +44,47 @@ const maxClasses = 100
 // otherClass is that of keys whose class came too late.
 const otherClass = "other"
 
-func (m *Book) tallyOf(class string) *tally {
-	t := m.tallies[class]
+func (book *Book) tallyOf(class string) *tally {
+	t := book.tallies[class]
 	if t == nil {
-		if len(m.tallies) >= maxClasses {
+		if len(book.tallies) >= maxClasses {
 			class = otherClass
-			if t = m.tallies[class]; t != nil {
+			if t = book.tallies[class]; t != nil {
 				return t
 			}
 		}
 		t = &tally{class: class}
-		m.tallies[class] = t
+		book.tallies[class] = t
 	}
 	return t
 }
 
 // Stats returns figures on the manager, also after Close.
-func (m *Book) Stats() Stats {
-	if m.IsNone() {
+func (book *Book) Stats() Stats {
+	if book.IsNone() {
 		return Stats{}
 	}
-	m.Mu.Lock()
-	defer m.Mu.Unlock()
+	book.Mu.Lock()
+	defer book.Mu.Unlock()
 	now := time.Now()
-	for _, t := range m.tallies {
-		t.OldestWait = 0
+	for _, counts := range book.tallies {
+		counts.OldestWait = 0
 	}
-	m.keeper.Lines(func(ln *Line) {
-		if l := ln.First; l != nil {
-			t := l.firstCaller().tally
-			t.OldestWait = max(t.OldestWait, now.Sub(l.Began))
+	book.keeper.Lines(func(ln *Line) {
+		if t := ln.First; t != nil {
+			counts := t.firstCaller().tally
+			counts.OldestWait = max(counts.OldestWait, now.Sub(t.Began))
 		}
 	})
-	s := Stats{EventsDropped: m.dropped}
-	s.Requests, s.NodesAway = m.keeper.Load(now)
-	if m.Opts.Class != nil {
-		s.Classes = make(map[string]Counts, len(m.tallies))
+	s := Stats{EventsDropped: book.dropped}
+	s.Requests, s.NodesAway = book.keeper.Load(now)
+	if book.Opts.Class != nil {
+		s.Classes = make(map[string]Counts, len(book.tallies))
 	}
-	for class, t := range m.tallies {
-		s.Counts = s.Add(t.Counts)
+	for class, counts := range book.tallies {
+		s.Counts = s.Add(counts.Counts)
 		if s.Classes != nil {
-			s.Classes[class] = t.Counts
+			s.Classes[class] = counts.Counts
 		}
 	}
 	return s
@@ -114,12 +114,12 @@ func (c Counts) Add(o Counts) Counts {
 }
 
 // firstCaller returns the caller of a tenure that waits, or one of its cohort.
-func (l *Tenure) firstCaller() *Lock {
-	if l.IsCohort() {
-		return l.Cohort.Members[0].caller
+func (t *Tenure) firstCaller() *Lock {
+	if t.IsCohort() {
+		return t.Cohort.Members[0].caller
 	}
-	return l.caller
+	return t.caller
 }
 
 // Pending returns how many renewals are scheduled and how many locks of several keys are waited for. It is for tests.
-func (m *Book) Pending() int { return len(m.renewals.due) + m.bundles.Length }
+func (book *Book) Pending() int { return len(book.renewals.due) + book.bundles.Length }

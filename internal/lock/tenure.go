@@ -78,49 +78,49 @@ type Tenure struct {
 }
 
 // Orphan returns a tenure without a caller, with which a keeper releases an owner value that Redis may still have.
-func (m *Book) Orphan(key, value string) *Tenure {
-	return &Tenure{book: m, Key: key, Options: &noOptions, Value: value, state: Leaving, heapAt: -1}
+func (book *Book) Orphan(key, value string) *Tenure {
+	return &Tenure{book: book, Key: key, Options: &noOptions, Value: value, state: Leaving, heapAt: -1}
 }
 
 // State returns where the tenure stands.
-func (l *Tenure) State() State { return l.state }
+func (t *Tenure) State() State { return t.state }
 
 // Reason returns why the tenure is not held, or nil while it is held or waits.
-func (l *Tenure) Reason() error { return l.reason }
+func (t *Tenure) Reason() error { return t.reason }
 
 // Ctx returns the context that bounds the wait.
-func (l *Tenure) Ctx() context.Context {
-	if l.caller == nil {
+func (t *Tenure) Ctx() context.Context {
+	if t.caller == nil {
 		return context.Background()
 	}
-	return l.caller.ctx
+	return t.caller.ctx
 }
 
 // IsLeft reports whether the caller has unlocked a tenure that is held on for others.
-func (l *Tenure) IsLeft() bool { return l.left }
+func (t *Tenure) IsLeft() bool { return t.left }
 
 // IsAwaited reports whether a caller waits in Unlock for the release.
-func (l *Tenure) IsAwaited() bool { return l.unlocking }
+func (t *Tenure) IsAwaited() bool { return t.unlocking }
 
 // IsPart reports whether the key is one of several that a caller wants together.
-func (l *Tenure) IsPart() bool { return l.caller != nil && l.caller.part }
+func (t *Tenure) IsPart() bool { return t.caller != nil && t.caller.part }
 
 // IsGuest reports whether the caller has re-entered another lock. A guest never stands in a line.
-func (l *Tenure) IsGuest() bool { return l.IsMember() && l.Agent == nil }
+func (t *Tenure) IsGuest() bool { return t.IsMember() && t.Agent == nil }
 
 // Failure returns the last failure to reach Redis, or nil.
-func (l *Tenure) Failure() error { return l.extras().failure }
+func (t *Tenure) Failure() error { return t.extras().failure }
 
 // SetFailure records the last failure to reach Redis.
-func (l *Tenure) SetFailure(err error) { l.setExtras().failure = err }
+func (t *Tenure) SetFailure(err error) { t.setExtras().failure = err }
 
 // Refusal returns the error with which the call is about to fail because the key is taken, or nil.
-func (l *Tenure) Refusal() error { return l.extras().refusal }
+func (t *Tenure) Refusal() error { return t.extras().refusal }
 
 // SetRefusal records that error.
-func (l *Tenure) SetRefusal(err error) {
-	l.book.unlocking.locks.Remove(l) // a TryLock has had its answer in time
-	l.setExtras().refusal = err
+func (t *Tenure) SetRefusal(err error) {
+	t.book.unlocking.locks.Remove(t) // a TryLock has had its answer in time
+	t.setExtras().refusal = err
 }
 
 // extras are what most locks do without. They stand apart, as there may be very many locks: see TestSizes. Guarded by the
@@ -141,42 +141,42 @@ type extras struct {
 }
 
 // extras returns the lock's extras, to be read.
-func (l *Tenure) extras() extras {
-	if l.extra == nil {
+func (t *Tenure) extras() extras {
+	if t.extra == nil {
 		return extras{}
 	}
-	return *l.extra
+	return *t.extra
 }
 
 // setExtras returns them to be changed.
-func (l *Tenure) setExtras() *extras {
-	if l.extra == nil {
-		l.extra = new(extras)
+func (t *Tenure) setExtras() *extras {
+	if t.extra == nil {
+		t.extra = new(extras)
 	}
-	return l.extra
+	return t.extra
 }
 
 // HasEnded tells that the lock is not held, and will not be.
-func (l *Tenure) HasEnded() bool { return l.state != Waiting && l.state != Held || l.left }
+func (t *Tenure) HasEnded() bool { return t.state != Waiting && t.state != Held || t.left }
 
 // notHeld returns why a call fails that needs the lock held: with what it was lost for, if it was.
 // The caller holds the mutex.
-func (l *Tenure) notHeld() error {
-	if l.state == Lost {
-		return fault.Causes(fault.ErrNotHeld, l.reason)
+func (t *Tenure) notHeld() error {
+	if t.state == Lost {
+		return fault.Causes(fault.ErrNotHeld, t.reason)
 	}
 	return fault.ErrNotHeld
 }
 
 // HeldSince returns when a lock that is held was acquired.
-func (l *Tenure) HeldSince() time.Time { return l.Began.Add(l.waited) }
+func (t *Tenure) HeldSince() time.Time { return t.Began.Add(t.waited) }
 
-func (l *Tenure) HasChosenValue() bool { return l.Options.Value != "" }
+func (t *Tenure) HasChosenValue() bool { return t.Options.Value != "" }
 
 // Amend returns options of the lock's own, which may be changed. The caller holds the manager's mutex.
-func (l *Tenure) Amend() *LockOptions {
-	o := *l.Options
-	l.Options = &o
+func (t *Tenure) Amend() *LockOptions {
+	o := *t.Options
+	t.Options = &o
 	return &o
 }
 
@@ -187,49 +187,49 @@ const seqStep = 2
 func IsChosen(seq uint64) bool { return seq%seqStep == 1 }
 
 // number gives a new lock its number.
-func (m *Book) number(l *Tenure) {
-	m.seq += seqStep
-	l.Seq = m.seq
-	if l.HasChosenValue() {
-		l.Seq++
+func (book *Book) number(t *Tenure) {
+	book.seq += seqStep
+	t.Seq = book.seq
+	if t.HasChosenValue() {
+		t.Seq++
 	}
 }
 
 // MustRest tells that the lock, which is about to be released, was held for less than it
 // was to be.
-func (l *Tenure) MustRest() bool {
-	until := l.extras().restUntil
+func (t *Tenure) MustRest() bool {
+	until := t.extras().restUntil
 	return until != nil && time.Now().Before(*until)
 }
 
 // ReleaseSince returns op.since of a release that is made now.
-func (l *Tenure) ReleaseSince() (now time.Time) {
-	if l.HasChosenValue() {
+func (t *Tenure) ReleaseSince() (now time.Time) {
+	if t.HasChosenValue() {
 		now = time.Now()
 	}
 	return now
 }
 
 // RestUntil returns until when the key must stay taken. MustRest has reported that it must.
-func (l *Tenure) RestUntil() time.Time { return *l.extras().restUntil }
+func (t *Tenure) RestUntil() time.Time { return *t.extras().restUntil }
 
 // WaiveRest lets the key come free with the release, whatever WithMinHold said.
-func (l *Tenure) WaiveRest() { l.setExtras().restUntil = nil }
+func (t *Tenure) WaiveRest() { t.setExtras().restUntil = nil }
 
 // MayBeLeased reports whether Redis may still have the tenure, for a release that has been tried since the given time.
 // If it was never held, nobody knows when one of its attempts took the key, except that it was before that time.
-func (l *Tenure) MayBeLeased(since, now time.Time) bool {
-	if l.Token != 0 {
-		return now.Before(l.ValidUntil)
+func (t *Tenure) MayBeLeased(since, now time.Time) bool {
+	if t.Token != 0 {
+		return now.Before(t.ValidUntil)
 	}
-	return since.IsZero() || now.Sub(since) < l.TTL
+	return since.IsZero() || now.Sub(since) < t.TTL
 }
 
 // HasOutlived reports whether a release that was made at the given time has outlived every lease that the tenure may
 // have had. A chosen value under the key may be another's from then on.
-func (l *Tenure) HasOutlived(since, now time.Time) bool {
-	if l.Token != 0 {
-		return !now.Before(l.ValidUntil)
+func (t *Tenure) HasOutlived(since, now time.Time) bool {
+	if t.Token != 0 {
+		return !now.Before(t.ValidUntil)
 	}
-	return now.Sub(since) >= l.TTL
+	return now.Sub(since) >= t.TTL
 }

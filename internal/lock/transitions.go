@@ -11,31 +11,31 @@ import (
 // The transitions of a lock, a function for each: see state. The caller of everything here holds the mutex.
 
 // Hold moves a waiting lock to held.
-func (l *Tenure) Hold(token int64, validUntil, now time.Time) {
-	m := l.book
-	l.state = Held
-	l.Token, l.ValidUntil = token, validUntil
-	l.leaveLine(now)
-	if l.Options.Renew {
-		l.renewal = newRenewal(l.Options, now)
-		m.renewals.add(m, l, now)
+func (t *Tenure) Hold(token int64, validUntil, now time.Time) {
+	book := t.book
+	t.state = Held
+	t.Token, t.ValidUntil = token, validUntil
+	t.leaveLine(now)
+	if t.Options.Renew {
+		t.renewal = newRenewal(t.Options, now)
+		book.renewals.add(book, t, now)
 	}
-	if l.Options.MinHold > 0 {
-		until := now.Add(l.Options.MinHold)
-		l.setExtras().restUntil = &until
+	if t.Options.MinHold > 0 {
+		until := now.Add(t.Options.MinHold)
+		t.setExtras().restUntil = &until
 	}
-	m.witness.Present(l, now)
-	if l.IsCohort() {
-		m.letIn(l.Cohort, now)
+	book.witness.Present(t, now)
+	if t.IsCohort() {
+		book.letIn(t.Cohort, now)
 		return
 	}
-	l.caller.granted(now)
+	t.caller.granted(now)
 }
 
 // granted tells the caller that it holds the lock, and watches the lease from now on.
 func (l *Lock) granted(now time.Time) {
-	m := l.book
-	m.holds.add(m, &l.Tenure, now)
+	book := l.book
+	book.holds.add(book, &l.Tenure, now)
 	if l.session != nil {
 		l.suspectOthers()
 	}
@@ -45,151 +45,151 @@ func (l *Lock) granted(now time.Time) {
 
 // Abandon moves a waiting lock to leaving: reason is the caller's answer, and
 // whatever Redis has of the lock is cleaned up after it.
-func (l *Tenure) Abandon(reason error) {
-	l.state = Leaving
-	l.setReason(reason)
+func (t *Tenure) Abandon(reason error) {
+	t.state = Leaving
+	t.setReason(reason)
 	now := time.Now()
-	l.leaveLine(now)
-	if l.IsCohort() {
-		for _, member := range l.Members() {
+	t.leaveLine(now)
+	if t.IsCohort() {
+		for _, member := range t.Members() {
 			member.Abandon(reason)
 		}
 	} else {
-		l.caller.reportFailed(now, false)
-		l.caller.finish()
-		l.caller.settle(Result{Err: l.caller.why(), Waited: now.Sub(l.Began)})
+		t.caller.reportFailed(now, false)
+		t.caller.finish()
+		t.caller.settle(Result{Err: t.caller.why(), Waited: now.Sub(t.Began)})
 	}
-	l.release(Waiting)
-	l.leaveCohort()
+	t.release(Waiting)
+	t.leaveCohort()
 }
 
 // End moves a held or lost lock to leaving, on behalf of Unlock.
-func (l *Tenure) End() {
-	was := l.state
+func (t *Tenure) End() {
+	was := t.state
 	if was == Held {
-		l.putDown()
+		t.putDown()
 	}
-	l.state = Leaving
-	l.release(was)
-	if l.IsMember() {
-		l.leaveCohort()
-		l.EndLostRelay()
+	t.state = Leaving
+	t.release(was)
+	if t.IsMember() {
+		t.leaveCohort()
+		t.EndLostRelay()
 	}
 }
 
 // release has the servers cleaned of a tenure that was in the given state until now.
-func (l *Tenure) release(was State) {
-	if l.IsGuest() {
-		l.Forget()
+func (t *Tenure) release(was State) {
+	if t.IsGuest() {
+		t.Forget()
 	} else {
-		l.Agent.Release(was)
+		t.Agent.Release(was)
 	}
 }
 
 // detach moves a held tenure to Gone. The key is left as it is.
-func (l *Tenure) detach() {
-	l.putDown()
-	l.state, l.Detached = Gone, true
+func (t *Tenure) detach() {
+	t.putDown()
+	t.state, t.Detached = Gone, true
 }
 
 // putDown has a held lock end for its caller, who has released it.
-func (l *Tenure) putDown() {
-	m := l.book
-	m.renewals.remove(l)
-	m.holds.remove(m, l)
-	if !l.left {
-		l.setReason(fault.ErrReleased)
-		l.reportReleased()
-		l.tellEnd()
+func (t *Tenure) putDown() {
+	book := t.book
+	book.renewals.remove(t)
+	book.holds.remove(book, t)
+	if !t.left {
+		t.setReason(fault.ErrReleased)
+		t.reportReleased()
+		t.tellEnd()
 	}
 }
 
 // Lose moves a held lock to lost. Redis is left alone: the key is another's or
 // about to expire.
-func (l *Tenure) Lose(cause error) {
-	m := l.book
-	l.state = Lost
-	m.renewals.remove(l)
-	m.holds.remove(m, l)
-	if !l.left {
-		l.setReason(fault.Causes(fault.ErrLost, cause))
-		l.tellEnd()
+func (t *Tenure) Lose(cause error) {
+	book := t.book
+	t.state = Lost
+	book.renewals.remove(t)
+	book.holds.remove(book, t)
+	if !t.left {
+		t.setReason(fault.Causes(fault.ErrLost, cause))
+		t.tellEnd()
 	}
-	if !l.IsGuest() {
-		l.Agent.Lost()
+	if !t.IsGuest() {
+		t.Agent.Lost()
 	}
-	for _, member := range l.Members() {
+	for _, member := range t.Members() {
 		if member.state == Waiting { // for a longer lease
 			member.Abandon(fault.Causes(fault.ErrLost, cause))
 		} else {
 			member.Lose(cause)
 		}
 	}
-	if l.IsCohort() || l.left {
+	if t.IsCohort() || t.left {
 		return
 	}
-	l.caller.reportLost()
-	l.leaveCohort()
-	m.Warn("lock lost", "key", l.Key, "owner", ownvalue.ID(l.Value), "token", l.Token, "cause", cause)
+	t.caller.reportLost()
+	t.leaveCohort()
+	book.Warn("lock lost", "key", t.Key, "owner", ownvalue.ID(t.Value), "token", t.Token, "cause", cause)
 }
 
 // Promised returns for how long a lock that was lost is its caller's all the same: the end of
 // a lease is told a little early.
-func (l *Tenure) Promised() time.Duration {
-	if l.state != Lost || !errors.Is(l.reason, errLeaseEnded) && !errors.Is(l.reason, errMaxHold) {
+func (t *Tenure) Promised() time.Duration {
+	if t.state != Lost || !errors.Is(t.reason, errLeaseEnded) && !errors.Is(t.reason, errMaxHold) {
 		return 0
 	}
-	return time.Until(l.ValidUntil)
+	return time.Until(t.ValidUntil)
 }
 
 // Forget moves a leaving lock to gone: nothing in Redis names it any more, or
 // nothing can be done about it.
-func (l *Tenure) Forget() {
-	l.state = Gone
-	l.AnswerUnlock(nil)
+func (t *Tenure) Forget() {
+	t.state = Gone
+	t.AnswerUnlock(nil)
 }
 
 // AfterPromise calls f, with the mutex held, as soon as the tenure is promised to nobody: see Promised.
-func (l *Tenure) AfterPromise(f func()) {
-	rest := l.Promised()
+func (t *Tenure) AfterPromise(f func()) {
+	rest := t.Promised()
 	if rest <= 0 {
 		f()
 		return
 	}
 	time.AfterFunc(rest, func() {
-		l.book.Mu.Lock()
-		defer l.book.Exit()
+		t.book.Mu.Lock()
+		defer t.book.Exit()
 		f()
 	})
 }
 
 // leaveLine takes the tenure out of its line, and stops watching its context and its deadline.
-func (l *Tenure) leaveLine(now time.Time) {
-	m := l.book
-	if l.caller != nil {
-		l.caller.heedNoMore()
+func (t *Tenure) leaveLine(now time.Time) {
+	book := t.book
+	if t.caller != nil {
+		t.caller.heedNoMore()
 	}
-	if l.Try {
-		m.unlocking.locks.Remove(l)
-		m.unlocking.tidy(m)
+	if t.Try {
+		book.unlocking.locks.Remove(t)
+		book.unlocking.tidy(book)
 	}
-	if !l.IsMember() {
-		l.Agent.Leave(now)
+	if !t.IsMember() {
+		t.Agent.Leave(now)
 	}
 }
 
 // tellEnd tells the caller, if there is one, that the lock is no longer held.
-func (l *Tenure) tellEnd() {
-	if l.caller != nil {
-		l.caller.finish()
+func (t *Tenure) tellEnd() {
+	if t.caller != nil {
+		t.caller.finish()
 	}
 }
 
 // setReason sets why the lock is not held, from now on.
-func (l *Tenure) setReason(reason error) {
-	l.reason = reason
-	if l.extra != nil {
-		l.extra.err = nil
+func (t *Tenure) setReason(reason error) {
+	t.reason = reason
+	if t.extra != nil {
+		t.extra.err = nil
 	}
 }
 
@@ -229,30 +229,30 @@ func (l *Lock) finish() {
 }
 
 // CheckLease notices that a held lock's lease has run out.
-func (l *Tenure) CheckLease(now time.Time) {
-	if l.caller != nil && l.caller.bundle != nil {
-		l.caller.bundle.checkLeases(now)
+func (t *Tenure) CheckLease(now time.Time) {
+	if t.caller != nil && t.caller.bundle != nil {
+		t.caller.bundle.checkLeases(now)
 		return
 	}
-	if l.state == Held && !now.Before(l.ValidUntil) {
-		l.leaseEnded()
+	if t.state == Held && !now.Before(t.ValidUntil) {
+		t.leaseEnded()
 	}
 }
 
-func (l *Tenure) leaseEnded() {
+func (t *Tenure) leaseEnded() {
 	cause := errLeaseEnded
-	if r := l.InRedis().renewal; r != nil && r.capped {
+	if r := t.InRedis().renewal; r != nil && r.capped {
 		cause = errMaxHold
 	}
-	if l.Options.Renew && l.book.Ended != nil {
-		cause = fault.Causes(cause, l.book.Ended)
+	if t.Options.Renew && t.book.Ended != nil {
+		cause = fault.Causes(cause, t.book.Ended)
 	}
-	l.Lose(cause)
+	t.Lose(cause)
 }
 
 // Prolong moves the lease on after Redis has confirmed it.
-func (l *Tenure) Prolong(validUntil time.Time) {
-	if validUntil.After(l.ValidUntil) {
-		l.ValidUntil = validUntil
+func (t *Tenure) Prolong(validUntil time.Time) {
+	if validUntil.After(t.ValidUntil) {
+		t.ValidUntil = validUntil
 	}
 }

@@ -34,13 +34,13 @@ func (l *Lock) Relinquish(ctx context.Context) error {
 	if l.bundle != nil {
 		return l.unlockAll(ctx)
 	}
-	m := l.book
-	m.Mu.Lock()
+	book := l.book
+	book.Mu.Lock()
 	now := time.Now()
 	l.CheckLease(now)
 	switch {
 	case l.left:
-		m.Exit()
+		book.Exit()
 		return fault.ErrNotHeld
 	case l.state == Waiting:
 		l.Abandon(fault.ErrReleased)
@@ -51,15 +51,15 @@ func (l *Lock) Relinquish(ctx context.Context) error {
 	case l.state == Lost:
 		err := fault.Causes(fault.ErrNotHeld, l.reason)
 		l.End()
-		m.ExitAndSend(ctx, min(l.TTL, MaxUnlock))
+		book.ExitAndSend(ctx, min(l.TTL, MaxUnlock))
 		return err
 	default:
-		m.Mu.Unlock()
+		book.Mu.Unlock()
 		return fault.ErrNotHeld
 	}
 	released := l.InRedis()
 	if released.state != Leaving { // there was nothing to clean up, or others here read on
-		m.Exit()
+		book.Exit()
 		return nil
 	}
 	released.AwaitRelease(now)
@@ -67,29 +67,29 @@ func (l *Lock) Relinquish(ctx context.Context) error {
 }
 
 // AwaitRelease records that a caller is about to wait for the release of a leaving tenure.
-func (l *Tenure) AwaitRelease(now time.Time) {
-	l.book.unlocking.add(l.book, l, now)
-	l.Agent.Awaited()
+func (t *Tenure) AwaitRelease(now time.Time) {
+	t.book.unlocking.add(t.book, t, now)
+	t.Agent.Awaited()
 }
 
 // ExitAndWait follows AwaitRelease. It releases the mutex and returns the outcome, or an error once ctx has ended.
-func (l *Tenure) ExitAndWait(ctx context.Context) error {
-	m := l.book
+func (t *Tenure) ExitAndWait(ctx context.Context) error {
+	book := t.book
 	if ctx.Done() != nil {
 		stop := context.AfterFunc(ctx, func() {
-			m.Mu.Lock()
-			defer m.Exit()
-			l.AnswerUnlock(fault.OfContext(ctx, errGoesOn))
+			book.Mu.Lock()
+			defer book.Exit()
+			t.AnswerUnlock(fault.OfContext(ctx, errGoesOn))
 		})
 		defer stop()
 	}
-	sendRest := m.SendRest
-	m.Exit()
+	sendRest := book.SendRest
+	book.Exit()
 	if sendRest != nil {
 		go sendRest() // it ends with the client's time-outs, which are no bound for this call
 	}
-	l.cleaned.Wait()
-	return l.cleanErr
+	t.cleaned.Wait()
+	return t.cleanErr
 }
 
 // MaxUnlock is how long Unlock waits for Redis to confirm, where the TTL is longer.
@@ -108,93 +108,93 @@ type unlocking struct {
 }
 
 // AnswerBy returns until when Unlock or TryLock waits.
-func (l *Tenure) AnswerBy() time.Time { return l.book.opened.Add(l.deadline) }
+func (t *Tenure) AnswerBy() time.Time { return t.book.opened.Add(t.deadline) }
 
 // add has Unlock wait until confirmed is called, which is to be a TTL from now
 // at the latest.
-func (u *unlocking) add(m *Book, l *Tenure, now time.Time) {
-	l.unlocking, l.deadline = true, m.since(now)+min(l.TTL, MaxUnlock)
-	l.cleaned.Add(1)
-	u.locks.Push(l)
-	u.setTimer(m, l.AnswerBy(), now)
+func (u *unlocking) add(book *Book, t *Tenure, now time.Time) {
+	t.unlocking, t.deadline = true, book.since(now)+min(t.TTL, MaxUnlock)
+	t.cleaned.Add(1)
+	u.locks.Push(t)
+	u.setTimer(book, t.AnswerBy(), now)
 }
 
 // try has TryLock wait for a TTL at most: what is granted later is of no use.
-func (u *unlocking) try(m *Book, l *Tenure, now time.Time) {
-	l.deadline = m.since(now) + min(l.TTL, MaxTry)
-	u.locks.Push(l)
-	u.setTimer(m, l.AnswerBy(), now)
+func (u *unlocking) try(book *Book, t *Tenure, now time.Time) {
+	t.deadline = book.since(now) + min(t.TTL, MaxTry)
+	u.locks.Push(t)
+	u.setTimer(book, t.AnswerBy(), now)
 }
 
 // setTimer has the timer run at the given time, or sooner. It is hardly ever
 // set: all is answered long before it runs, and it is left to run.
-func (u *unlocking) setTimer(m *Book, at, now time.Time) {
+func (u *unlocking) setTimer(book *Book, at, now time.Time) {
 	if !u.at.IsZero() && !at.Before(u.at) {
 		return
 	}
 	u.at = at
 	if u.timer == nil {
-		u.timer = time.AfterFunc(at.Sub(now), m.unlockOverdue)
+		u.timer = time.AfterFunc(at.Sub(now), book.unlockOverdue)
 	} else {
 		u.timer.Reset(at.Sub(now))
 	}
 }
 
 // unlockOverdue lets those return who have waited for as long as they are to.
-func (m *Book) unlockOverdue() {
-	m.Mu.Lock()
-	defer m.Exit()
-	u := &m.unlocking
+func (book *Book) unlockOverdue() {
+	book.Mu.Lock()
+	defer book.Exit()
+	u := &book.unlocking
 	u.at = time.Time{}
 	now := time.Now()
 	var next *Tenure
-	for l := u.locks.First; l != nil; {
-		following := l.Next
-		if !now.Before(l.AnswerBy()) && l.unlocking {
-			l.AnswerUnlock(fault.Causes(
-				fmt.Errorf("%w within %v, the manager goes on until the lease ends", fault.ErrNoAnswer, min(l.TTL, MaxUnlock)),
+	for t := u.locks.First; t != nil; {
+		following := t.Next
+		if !now.Before(t.AnswerBy()) && t.unlocking {
+			t.AnswerUnlock(fault.Causes(
+				fmt.Errorf("%w within %v, the manager goes on until the lease ends", fault.ErrNoAnswer, min(t.TTL, MaxUnlock)),
 				context.DeadlineExceeded,
 			))
-		} else if !now.Before(l.AnswerBy()) {
-			l.Abandon(l.InRedis().Agent.Overdue(min(l.TTL, MaxTry)))
-		} else if next == nil || l.AnswerBy().Before(next.AnswerBy()) {
-			next = l
+		} else if !now.Before(t.AnswerBy()) {
+			t.Abandon(t.InRedis().Agent.Overdue(min(t.TTL, MaxTry)))
+		} else if next == nil || t.AnswerBy().Before(next.AnswerBy()) {
+			next = t
 		}
-		l = following
+		t = following
 	}
 	if next != nil {
-		u.setTimer(m, next.AnswerBy(), now)
+		u.setTimer(book, next.AnswerBy(), now)
 	}
 }
 
 // AnswerUnlock lets Unlock return, once.
-func (l *Tenure) AnswerUnlock(err error) {
-	if !l.unlocking {
+func (t *Tenure) AnswerUnlock(err error) {
+	if !t.unlocking {
 		return
 	}
-	u := &l.book.unlocking
-	l.unlocking, l.cleanErr = false, err
-	u.locks.Remove(l)
-	if c := l.book.crowd(); c != nil {
-		c.released = append(c.released, l)
+	u := &t.book.unlocking
+	t.unlocking, t.cleanErr = false, err
+	u.locks.Remove(t)
+	if c := t.book.crowd(); c != nil {
+		c.released = append(c.released, t)
 	} else {
-		l.cleaned.Done()
+		t.cleaned.Done()
 	}
-	u.tidy(l.book)
+	u.tidy(t.book)
 }
 
 // tidy stops the timer of a manager that is closed.
-func (u *unlocking) tidy(m *Book) {
-	if m.Closed && u.locks.Length == 0 && u.timer != nil {
+func (u *unlocking) tidy(book *Book) {
+	if book.Closed && u.locks.Length == 0 && u.timer != nil {
 		u.timer.Stop()
 		u.at = time.Time{}
 	}
 }
 
 // AllAwaited yields the tenures for which a caller waits in Unlock or TryLock.
-func (m *Book) AllAwaited(yield func(*Tenure) bool) {
-	for l := m.unlocking.locks.First; l != nil; l = l.Next {
-		if !yield(l) {
+func (book *Book) AllAwaited(yield func(*Tenure) bool) {
+	for t := book.unlocking.locks.First; t != nil; t = t.Next {
+		if !yield(t) {
 			return
 		}
 	}

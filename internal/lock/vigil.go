@@ -23,23 +23,23 @@ type vigil struct {
 const maxVigil = 64
 
 // joinVigil has the wait of a lock end with ctx.
-func (m *Book) joinVigil(ctx context.Context, l *Lock) {
+func (book *Book) joinVigil(ctx context.Context, l *Lock) {
 	done := ctx.Done()
 	if done == nil {
 		return
 	}
-	if m.vigil == nil || m.vigil.done != done || len(m.vigil.locks) == maxVigil {
+	if book.vigil == nil || book.vigil.done != done || len(book.vigil.locks) == maxVigil {
 		v := &vigil{done: done}
-		v.locks, v.stop = v.one[:0], context.AfterFunc(ctx, func() { m.contextEnded(v) })
-		m.vigil = v
+		v.locks, v.stop = v.one[:0], context.AfterFunc(ctx, func() { book.contextEnded(v) })
+		book.vigil = v
 	}
-	l.vigil = m.vigil
+	l.vigil = book.vigil
 	l.vigil.locks = append(l.vigil.locks, l)
 }
 
 // leaveVigil has the end of its context mean nothing to a lock any more.
 func (l *Lock) leaveVigil() {
-	m := l.book
+	book := l.book
 	v := l.vigil
 	if v == nil {
 		return
@@ -50,15 +50,15 @@ func (l *Lock) leaveVigil() {
 		return
 	}
 	v.stop()
-	if m.vigil == v {
-		m.vigil = nil
+	if book.vigil == v {
+		book.vigil = nil
 	}
 }
 
 // contextEnded has all locks of a vigil give up. The caller does not hold the mutex.
-func (m *Book) contextEnded(v *vigil) {
-	m.Mu.Lock()
-	defer m.Exit()
+func (book *Book) contextEnded(v *vigil) {
+	book.Mu.Lock()
+	defer book.Exit()
 	for len(v.locks) > 0 { // one that gives up may take others with it
 		l := v.locks[0]
 		l.leaveVigil()

@@ -31,51 +31,51 @@ func (*acquires) room(o *op) int {
 }
 
 func (*claims) command(o *op, args []any, _ any, _ *protocol.Loaded) []any {
-	l := o.lock
-	return protocol.Claim{Key: l.line.lockArg, Value: l.valueArg, TTL: l.ttlArg()}.Append(args)
+	t := o.lock
+	return protocol.Claim{Key: t.line.lockArg, Value: t.valueArg, TTL: t.ttlArg()}.Append(args)
 }
 
 func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
-	l, ln := o.lock, o.lock.line
-	if l.Options.Resumes != "" {
-		return protocol.Resume{Keys: ln.scriptKeys(), Had: l.Options.Resumes, Value: l.valueArg, TTL: l.ttlArg()}.Append(args, have)
+	t, ln := o.lock, o.lock.line
+	if t.Options.Resumes != "" {
+		return protocol.Resume{Keys: ln.scriptKeys(), Had: t.Options.Resumes, Value: t.valueArg, TTL: t.ttlArg()}.Append(args, have)
 	}
 	score := any("")
-	if l.score != 0 {
-		score = l.score
-	} else if o.Uncertain || l.joined {
+	if t.score != 0 {
+		score = t.score
+	} else if o.Uncertain || t.joined {
 		score = "?"
 	}
 	return protocol.Acquire{
-		Keys: ln.scriptKeys(), Value: l.valueArg, TTL: l.ttlArg(), Join: o.join,
-		Manager: manager, Grants: ln.slot.grants, Seq: l.Seq, Score: score, Foreign: !l.mayOwn(), Kind: l.Kind(),
+		Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Join: o.join,
+		Manager: manager, Grants: ln.slot.grants, Seq: t.Seq, Score: score, Foreign: !t.mayOwn(), Kind: t.Kind(),
 	}.Append(args, have)
 }
 
 // tryAgain: somebody still waits for it, who is not to be told yet. One who stands in the line waits for Redis to
 // come back.
 func (awaited) tryAgain(_ *Keeper, o *op, _ error, now time.Time) bool {
-	l := o.lock
-	return l.State() == lock.Waiting && (l.joined || o.Attempts < server.MaxAttempts || o.maySoonBeServed(now))
+	t := o.lock
+	return t.State() == lock.Waiting && (t.joined || o.Attempts < server.MaxAttempts || o.maySoonBeServed(now))
 }
 
-func (*claims) complete(m *Keeper, o *op, _ *shard, err error, now time.Time) {
+func (*claims) complete(k *Keeper, o *op, _ *shard, err error, now time.Time) {
 	o.hasLanded()
-	m.claimed(o, err, now)
-	m.goOn(o, now)
+	k.claimed(o, err, now)
+	k.goOn(o, now)
 }
 
-func (*acquires) complete(m *Keeper, o *op, s *shard, err error, now time.Time) {
+func (*acquires) complete(k *Keeper, o *op, s *shard, err error, now time.Time) {
 	o.hasLanded()
-	m.acquired(o, s, err, now)
-	m.goOn(o, now)
+	k.acquired(o, s, err, now)
+	k.goOn(o, now)
 }
 
 // hasLanded: no acquire of the lock is under way any more.
 func (o *op) hasLanded() {
-	l, ln := o.lock, o.lock.line
-	l.inFlight = false
-	if l.Try {
+	t, ln := o.lock, o.lock.line
+	t.inFlight = false
+	if t.Try {
 		ln.trying--
 	} else {
 		ln.acquiring--
@@ -84,13 +84,13 @@ func (o *op) hasLanded() {
 }
 
 // goOn does what had to wait for the answer to an acquire.
-func (m *Keeper) goOn(o *op, now time.Time) {
-	l, ln := o.lock, o.lock.line
-	if l.State() == lock.Leaving && !l.inFlight && !l.releasing {
-		m.cleanUp(l)
+func (k *Keeper) goOn(o *op, now time.Time) {
+	t, ln := o.lock, o.lock.line
+	if t.State() == lock.Leaving && !t.inFlight && !t.releasing {
+		k.cleanUp(t)
 	}
-	if !m.Closed {
-		m.tend(ln, o.look, now)
+	if !k.Closed {
+		k.tend(ln, o.look, now)
 	}
-	m.tidy(ln, now)
+	k.tidy(ln, now)
 }

@@ -8,14 +8,14 @@ import (
 
 // tryAgain decides whether an op that failed unsettled is sent once more, and
 // prepares it for that.
-func (m *Keeper) tryAgain(o *op, err error, now time.Time) bool {
+func (k *Keeper) tryAgain(o *op, err error, now time.Time) bool {
 	if o.lock != nil {
 		o.lock.SetFailure(err)
 	}
-	if m.Closed {
-		return o.kind == opRelease && o.ReleasesAgainClosed(&m.Home, o.lock.IsAwaited())
+	if k.Closed {
+		return o.kind == opRelease && o.ReleasesAgainClosed(&k.Home, o.lock.IsAwaited())
 	}
-	return o.kind.tryAgain(m, o, err, now)
+	return o.kind.tryAgain(k, o, err, now)
 }
 
 // maxReplicaTime is for how long one who does not stand in a line, and whose context

@@ -8,35 +8,35 @@ import (
 
 // unite makes a cohort of those who are to be sent next, if there are several who can be one. With
 // WithMaxQueue each has to be counted, and goes alone.
-func (m *Keeper) unite(ln *line) {
+func (k *Keeper) unite(ln *line) {
 	first := ln.unsent
-	if first == nil || first.next() == nil || m.Opts.MaxQueue > 0 || !first.joins(first.next()) {
+	if first == nil || first.next() == nil || k.Opts.MaxQueue > 0 || !first.joins(first.next()) {
 		return
 	}
 	c := lock.NewCohort(first.Tenure)
-	l := ln.issue(c.Tenure)
-	ln.Insert(l.Tenure, first.Tenure)
-	ln.unsent = l
-	for next := first; next != nil && len(c.Members) < maxCohort && next.isFresh() && first.isLike(next); next = l.next() {
+	t := ln.issue(c.Tenure)
+	ln.Insert(t.Tenure, first.Tenure)
+	ln.unsent = t
+	for next := first; next != nil && len(c.Members) < maxCohort && next.isFresh() && first.isLike(next); next = t.next() {
 		ln.Remove(next.Tenure)
 		c.Add(next.Tenure)
-		next.Value = l.Value
+		next.Value = t.Value
 	}
 }
 
 // joins reports whether two readers who were not yet sent can be of one cohort.
-func (l *ticket) joins(other *ticket) bool {
-	return l.isFresh() && other.isFresh() && l.isLike(other)
+func (t *ticket) joins(other *ticket) bool {
+	return t.isFresh() && other.isFresh() && t.isLike(other)
 }
 
 // isLike reports whether what is done for the lease of one will do for the other.
-func (l *ticket) isLike(other *ticket) bool {
-	a, b := l.Options, other.Options
-	return l.TTL == other.TTL && a.Renew == b.Renew && a.MaxHold == b.MaxHold
+func (t *ticket) isLike(other *ticket) bool {
+	a, b := t.Options, other.Options
+	return t.TTL == other.TTL && a.Renew == b.Renew && a.MaxHold == b.MaxHold
 }
 
-func (l *ticket) isFresh() bool {
-	return l.Options.Share == protocol.Reader && l.Options.Note == nil && l.Cohort == nil && !l.trace && !l.joined
+func (t *ticket) isFresh() bool {
+	return t.Options.Share == protocol.Reader && t.Options.Note == nil && t.Cohort == nil && !t.trace && !t.joined
 }
 
 // maxCohort bounds how long the mutex is held while the members are told.

@@ -21,29 +21,29 @@ func (*extensions) room(o *op) int {
 }
 
 func (*extensions) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
-	l, ln := o.lock, o.lock.line
+	t, ln := o.lock, o.lock.line
 	if o.answer == nil {
-		o.ttl = l.RenewalTTL(o.Sent)
+		o.ttl = t.RenewalTTL(o.Sent)
 	}
-	x := protocol.Extend{Key: ln.lockArg, Value: l.valueArg, TTL: o.ttl, Kind: l.Kind()}
-	if l.IsShared() {
+	x := protocol.Extend{Key: ln.lockArg, Value: t.valueArg, TTL: o.ttl, Kind: t.Kind()}
+	if t.IsShared() {
 		x.Keys = ln.scriptKeys()
 	}
 	return x.Append(args, have)
 }
 
 func (*extensions) tryAgain(_ *Keeper, o *op, _ error, now time.Time) bool {
-	l := o.lock
-	return l.State() == lock.Held && now.Before(l.ValidUntil) &&
+	t := o.lock
+	return t.State() == lock.Held && now.Before(t.ValidUntil) &&
 		(o.answer == nil || o.Attempts < server.MaxAttempts || o.Failure.Refused()) && o.IsNeeded()
 }
 
-func (*extensions) complete(m *Keeper, o *op, _ *shard, err error, now time.Time) {
-	m.extended(o, err, now)
+func (*extensions) complete(k *Keeper, o *op, _ *shard, err error, now time.Time) {
+	k.extended(o, err, now)
 }
 
 // extended takes in the answer of extend.lua.
-func (m *Keeper) extended(o *op, err error, now time.Time) {
+func (k *Keeper) extended(o *op, err error, now time.Time) {
 	if !o.Copies.Decides(err != nil) {
 		return // another copy has been answered, or may be
 	}

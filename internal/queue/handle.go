@@ -9,8 +9,8 @@ import (
 )
 
 // Handle returns the text with which another process can resume the tenure.
-func (m *Keeper) Handle(l *lock.Tenure) string {
-	return protocol.Handle{Prefix: m.Opts.Prefix, Name: strings.TrimPrefix(l.Key, m.Opts.Prefix), Value: l.Value}.String()
+func (k *Keeper) Handle(t *lock.Tenure) string {
+	return protocol.Handle{Prefix: k.Opts.Prefix, Name: strings.TrimPrefix(t.Key, k.Opts.Prefix), Value: t.Value}.String()
 }
 
 // Detached forgets a tenure whose key is left as it is.
@@ -20,20 +20,20 @@ func (m *Keeper) Handle(l *lock.Tenure) string {
 // request may have put it.
 //
 // The caller holds the mutex.
-func (m *Keeper) Detached(t *lock.Tenure) {
-	l := ticketOf(t)
-	if l.joined {
-		m.standDown(l)
+func (k *Keeper) Detached(tenure *lock.Tenure) {
+	t := ticketOf(tenure)
+	if t.joined {
+		k.standDown(t)
 	}
-	wasGranted := m.tickets[l.Seq] == l
-	m.disown(l)
-	if wasGranted && !m.Closed {
+	wasGranted := k.tickets[t.Seq] == t
+	k.disown(t)
+	if wasGranted && !k.Closed {
 		// The message may come once more, and must not be taken for one that nobody waits for.
-		m.tickets[l.Seq] = l
-		time.AfterFunc(time.Until(l.ValidUntil), func() {
-			m.Mu.Lock()
-			defer m.Exit()
-			m.disown(l)
+		k.tickets[t.Seq] = t
+		time.AfterFunc(time.Until(t.ValidUntil), func() {
+			k.Mu.Lock()
+			defer k.Exit()
+			k.disown(t)
 		})
 	}
 }

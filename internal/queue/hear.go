@@ -31,9 +31,9 @@ func (e *events) Postponed(ps *redis.PubSub) {
 // Opened: from here on messages of the channel arrive. Those before may have
 // been missed.
 func (e *events) Opened(channel string) error {
-	m := e.s.m
-	m.Mu.Lock()
-	defer m.Exit()
+	k := e.s.m
+	k.Mu.Lock()
+	defer k.Exit()
 	sl := e.slots[channel]
 	switch {
 	case sl == nil:
@@ -43,10 +43,10 @@ func (e *events) Opened(channel string) error {
 	default:
 		sl.ready, sl.readyAt = true, time.Now()
 		sl.doubt()
-		m.probe(sl)
+		k.probe(sl)
 		for _, ln := range sl.lines {
-			m.look(ln)
-			m.pump(ln, time.Now())
+			k.look(ln)
+			k.pump(ln, time.Now())
 		}
 	}
 	return nil
@@ -54,9 +54,9 @@ func (e *events) Opened(channel string) error {
 
 // Left: the slot of a grant channel has left the server.
 func (e *events) Left(channel string) {
-	m := e.s.m
-	m.Mu.Lock()
-	defer m.Exit()
+	k := e.s.m
+	k.Mu.Lock()
+	defer k.Exit()
 	if sl := e.slots[channel]; sl != nil {
 		e.astray(sl)
 	}
@@ -64,14 +64,14 @@ func (e *events) Left(channel string) {
 
 // Misplaced takes in that a slot is not the server's: "MOVED slot address".
 func (e *events) Misplaced(err error) {
-	m := e.s.m
-	m.Mu.Lock()
-	defer m.Exit()
+	k := e.s.m
+	k.Mu.Lock()
+	defer k.Exit()
 	var number uint16
 	if _, scanned := fmt.Sscanf(err.Error(), "MOVED %d ", &number); scanned != nil {
 		return
 	}
-	if sl := m.slots[number]; sl != nil && e.slots[sl.channel] == sl {
+	if sl := k.slots[number]; sl != nil && e.slots[sl.channel] == sl {
 		e.astray(sl)
 	}
 }
@@ -100,31 +100,31 @@ func (e *events) told(channel, message string) {
 
 // granted takes in that waiters here were made holders.
 func (e *events) granted(grants []protocol.Grant, err error) {
-	m := e.s.m
+	k := e.s.m
 	if err != nil {
-		m.Log.Warn("redislock: grant message not understood", "error", err)
+		k.Log.Warn("redislock: grant message not understood", "error", err)
 		return
 	}
-	m.Mu.Lock()
-	defer m.Exit()
+	k.Mu.Lock()
+	defer k.Exit()
 	for _, g := range grants {
-		if !m.Closed {
-			m.grantedElsewhere(g, e.s, time.Now())
+		if !k.Closed {
+			k.grantedElsewhere(g, e.s, time.Now())
 		}
 	}
 }
 
 // limited takes in that somebody here was sent away, who can never have his permits.
 func (e *events) limited(channel, key string) {
-	m := e.s.m
-	m.Mu.Lock()
-	defer m.Exit()
+	k := e.s.m
+	k.Mu.Lock()
+	defer k.Exit()
 	sl := e.slots[channel]
-	if sl == nil || m.Closed {
+	if sl == nil || k.Closed {
 		return
 	}
 	if ln := sl.lines[key]; ln != nil {
-		m.askOfLimit(ln)
+		k.askOfLimit(ln)
 	}
 }
 
@@ -132,26 +132,26 @@ func (e *events) limited(channel, key string) {
 // server that serves the key does not hear this manager: the message has come by way
 // of one of its replicas. Or the key comes free sooner than was said: see rest.lua.
 func (e *events) passedOver(channel, key string) {
-	m := e.s.m
-	m.Mu.Lock()
-	defer m.Exit()
+	k := e.s.m
+	k.Mu.Lock()
+	defer k.Exit()
 	sl := e.slots[channel]
-	if sl == nil || m.Closed {
+	if sl == nil || k.Closed {
 		return
 	}
 	sl.doubt()
-	m.probe(sl)
+	k.probe(sl)
 	if ln := sl.lines[key]; ln != nil {
 		ln.lookAgain = ln.lookAgain || ln.acquiring > 0 // what that is answered may be from before
-		m.look(ln)
+		k.look(ln)
 	}
 }
 
 // refuseWaiters fails those who cannot wait because grants cannot arrive.
-func (m *Keeper) refuseWaiters(sl *slot, err error) {
+func (k *Keeper) refuseWaiters(sl *slot, err error) {
 	for _, ln := range sl.lines {
-		for l := ln.unsent; l != nil; l = ln.unsent {
-			l.Abandon(err)
+		for t := ln.unsent; t != nil; t = ln.unsent {
+			t.Abandon(err)
 		}
 	}
 }

@@ -47,7 +47,7 @@ func New(book *lock.Book, client redis.UniversalClient) (*Keeper, error) {
 	if server.IsRing(client) {
 		return nil, fault.Invalid("client is a %T, a Ring: it loses track of its keys as servers come and go; use a cluster or a quorum", client)
 	}
-	m := &Keeper{
+	k := &Keeper{
 		Book: book, client: client, idArg: book.ID, topology: oneServer{},
 		slots: make(map[uint16]*slot), tickets: make(map[uint64]*ticket), named: make(lock.Names), relays: make(map[*lock.Cohort]bool),
 		keyspace: keyspace.Settings{
@@ -55,99 +55,99 @@ func New(book *lock.Book, client redis.UniversalClient) (*Keeper, error) {
 			Unheard: "keys freed by other programs are noticed when their time to live ends",
 		},
 	}
-	if err := m.checkReplicas(); err != nil {
+	if err := k.checkReplicas(); err != nil {
 		return nil, err
 	}
-	if m.Opts.Guard > 0 {
+	if k.Opts.Guard > 0 {
 		return nil, fault.Invalid("restart guard: only a quorum has a use for it")
 	}
-	m.InitFleet(&book.Home, pipeline.MaxBatch, 0, book.FailAll)
-	if err := m.findServers(); err != nil {
+	k.InitFleet(&book.Home, pipeline.MaxBatch, 0, book.FailAll)
+	if err := k.findServers(); err != nil {
 		return nil, err
 	}
-	s := m.Servers[0]
-	m.witness = witness.New(book, m, []witness.Source{
-		{Client: client, Way: s.Way(), ConnectWithin: s.events.ConnectWithin, AllEvents: !m.topology.sharded()},
+	s := k.Servers[0]
+	k.witness = witness.New(book, k, []witness.Source{
+		{Client: client, Way: s.Way(), ConnectWithin: s.events.ConnectWithin, AllEvents: !k.topology.sharded()},
 	})
-	book.Employ(m, m.witness, lock.Terms{Reserved: protocol.Reserved})
-	return m, nil
+	book.Employ(k, k.witness, lock.Terms{Reserved: protocol.Reserved})
+	return k, nil
 }
 
 // findServers chooses the topology, and makes the first shard.
-func (m *Keeper) findServers() error {
-	if c, ok := m.client.(server.Cluster); ok {
-		m.topology = &clusterTopology{cluster: c, byNode: make(map[*redis.Client]*shard)}
-		m.newShard(c, nil)
-		if m.Opts.Keyspace == lock.KeyspaceRequired {
-			return m.keyspace.RequireOfAll(c)
+func (k *Keeper) findServers() error {
+	if c, ok := k.client.(server.Cluster); ok {
+		k.topology = &clusterTopology{cluster: c, byNode: make(map[*redis.Client]*shard)}
+		k.newShard(c, nil)
+		if k.Opts.Keyspace == lock.KeyspaceRequired {
+			return k.keyspace.RequireOfAll(c)
 		}
 		return nil
 	}
-	m.newShard(m.client, m.client)
-	if m.Opts.Keyspace == lock.KeyspaceRequired {
-		return m.keyspace.Require(context.Background(), m.client)
+	k.newShard(k.client, k.client)
+	if k.Opts.Keyspace == lock.KeyspaceRequired {
+		return k.keyspace.Require(context.Background(), k.client)
 	}
 	return nil
 }
 
 // Witness returns the witness that the keeper has given its book.
-func (m *Keeper) Witness() *witness.Witness { return m.witness }
+func (k *Keeper) Witness() *witness.Witness { return k.witness }
 
 // Masters returns the clients of all servers that take writes. The caller does not hold the mutex.
-func (m *Keeper) Masters(ctx context.Context) ([]redis.UniversalClient, error) {
-	return m.topology.servers(ctx, m)
+func (k *Keeper) Masters(ctx context.Context) ([]redis.UniversalClient, error) {
+	return k.topology.servers(ctx, k)
 }
 
 // Check accepts every TTL and every option.
-func (m *Keeper) Check(time.Duration, *lock.LockOptions) error { return nil }
+func (k *Keeper) Check(time.Duration, *lock.LockOptions) error { return nil }
 
 // Admit gives a new tenure its ticket.
-func (m *Keeper) Admit(t *lock.Tenure, secret ownvalue.Secret) error {
-	sl := m.slotOf(t.Key)
+func (k *Keeper) Admit(t *lock.Tenure, secret ownvalue.Secret) error {
+	sl := k.slotOf(t.Key)
 	ln := sl.lines[t.Key]
 	if ln != nil && t.FindsFull(&ln.Line, ln.claiming) {
 		return fault.ErrQueueFull
 	}
-	if m.named.Namesake(t) != nil {
+	if k.named.Namesake(t) != nil {
 		return lock.ErrValueInUse
 	}
-	ln = m.lineIn(sl, t.Key)
+	ln = k.lineIn(sl, t.Key)
 	if t.HasChosenValue() {
-		m.named.Add(t)
+		k.named.Add(t)
 	} else {
 		secret.Lingers = t.Options.Linger > 0 && ln.seemsFree(t.Began)
-		t.Value = secret.Value(m.ID, t.Seq)
+		t.Value = secret.Value(k.ID, t.Seq)
 	}
 	ln.issue(t)
 	return nil
 }
 
 // Lines calls f for every line.
-func (m *Keeper) Lines(f func(*lock.Line)) { m.allLines(func(ln *line) { f(&ln.Line) }) }
+func (k *Keeper) Lines(f func(*lock.Line)) { k.allLines(func(ln *line) { f(&ln.Line) }) }
 
 // Load returns how many requests are kept. No server is dispensable.
-func (m *Keeper) Load(time.Time) (requests, away int) { return m.Requests(), 0 }
+func (k *Keeper) Load(time.Time) (requests, away int) { return k.Requests(), 0 }
 
 // TurnAway releases the keys that linger, and fails the callers that wait in a relay.
-func (m *Keeper) TurnAway() {
-	for _, s := range m.stays.keys {
-		m.letGo(s)
+func (k *Keeper) TurnAway() {
+	for _, s := range k.stays.keys {
+		k.letGo(s)
 	}
-	for c := range m.relays {
-		for _, l := range c.Tenure.Members() {
-			if l.State() == lock.Waiting {
-				l.Abandon(fault.ErrClosed)
+	for c := range k.relays {
+		for _, t := range c.Tenure.Members() {
+			if t.State() == lock.Waiting {
+				t.Abandon(fault.ErrClosed)
 			}
 		}
 	}
 }
 
 // Stop ends all timers, and leaves further sending to Join.
-func (m *Keeper) Stop() {
-	m.StopSending()
-	m.forgetLeavers()
-	m.resting.stop()
-	m.allLines((*line).stopTimer)
+func (k *Keeper) Stop() {
+	k.StopSending()
+	k.forgetLeavers()
+	k.resting.stop()
+	k.allLines((*line).stopTimer)
 }
 
 // Unsubscribe closes the shard's subscription.
@@ -162,13 +162,13 @@ func (s *shard) IsDone() bool {
 // may end before they are. If they are, what they have taken is released once more.
 // The caller holds the mutex.
 func (s *shard) Anticipate() {
-	m := s.m
+	k := s.m
 	for _, b := range s.UnderWay() {
 		for _, o := range b.Requests {
-			if l := o.lock; o.acquires() && l.State() == lock.Leaving && l.inFlight && !l.HasChosenValue() {
-				x := m.orphanOf(l)
-				x.joined = o.join || l.joined
-				m.submit(&op{kind: opRelease, lock: x})
+			if t := o.lock; o.acquires() && t.State() == lock.Leaving && t.inFlight && !t.HasChosenValue() {
+				x := k.orphanOf(t)
+				x.joined = o.join || t.joined
+				k.submit(&op{kind: opRelease, lock: x})
 			}
 		}
 	}

@@ -11,21 +11,21 @@ import (
 )
 
 // SetLimit sets how many permits the semaphore of a key has. The caller does not hold the mutex.
-func (m *Keeper) SetLimit(ctx context.Context, key string, limit int64) error {
-	m.Mu.Lock()
-	if m.Stopping {
-		m.Mu.Unlock()
+func (k *Keeper) SetLimit(ctx context.Context, key string, limit int64) error {
+	k.Mu.Lock()
+	if k.Stopping {
+		k.Mu.Unlock()
 		return fault.ErrClosed
 	}
-	sl := m.slotOf(key)
-	m.Running.Add(1) // so that Close joins it
-	m.Mu.Unlock()
+	sl := k.slotOf(key)
+	k.Running.Add(1) // so that Close joins it
+	k.Mu.Unlock()
 	answer := make(chan error, 1)
 	go func() {
-		defer m.Running.Done()
+		defer k.Running.Done()
 		ask := protocol.SetLimit{Keys: protocol.ScriptKeys(key, key, sl.fence), Limit: limit, Grants: sl.grants}
 		_, err := pipeline.Persist(ctx, func() (any, error) {
-			return m.request(sl, pipeline.MaxAnswerTime, ask.Append(nil, new(protocol.Loaded)))
+			return k.request(sl, pipeline.MaxAnswerTime, ask.Append(nil, new(protocol.Loaded)))
 		})
 		answer <- err
 	}()
@@ -38,8 +38,8 @@ func (m *Keeper) SetLimit(ctx context.Context, key string, limit int64) error {
 }
 
 // beyond says why a caller can never have its permits.
-func (l *ticket) beyond(limit int64) error {
-	s := l.Options.Share
+func (t *ticket) beyond(limit int64) error {
+	s := t.Options.Share
 	if s.Weight <= limit {
 		return fault.Causes(fault.ErrLimit, fmt.Errorf("%d permits are in force, and the caller names %d", limit, s.Limit))
 	}
@@ -48,10 +48,10 @@ func (l *ticket) beyond(limit int64) error {
 
 // askOfLimit has those ask who may want more permits than there are, or name another limit
 // than is in force: Redis has sent somebody here away for that. The caller holds the mutex.
-func (m *Keeper) askOfLimit(ln *line) {
-	for l := ln.first(); l != ln.unsent; l = l.next() {
-		if l.joined && l.Mode() == mode.Permits {
-			m.confirm(l)
+func (k *Keeper) askOfLimit(ln *line) {
+	for t := ln.first(); t != ln.unsent; t = t.next() {
+		if t.joined && t.Mode() == mode.Permits {
+			k.confirm(t)
 		}
 	}
 }

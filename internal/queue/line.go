@@ -101,7 +101,7 @@ const (
 )
 
 // lineIn returns the line for a key, a new one if need be. The caller holds the mutex.
-func (m *Keeper) lineIn(sl *slot, key string) *line {
+func (k *Keeper) lineIn(sl *slot, key string) *line {
 	ln := sl.lines[key]
 	if ln == nil {
 		ln = newLine(key, sl)
@@ -136,39 +136,39 @@ func (ln *line) firstInQueue() *ticket { return ln.joinedBeside(nil) }
 
 // joinedBeside returns the first one but for the given one.
 func (ln *line) joinedBeside(other *ticket) *ticket {
-	return ln.firstJoined(func(l *ticket) bool { return l != other })
+	return ln.firstJoined(func(t *ticket) bool { return t != other })
 }
 
 // neverLeft returns the first waiter that stands in the queue and has not taken its place there again by itself.
 func (ln *line) neverLeft() *ticket {
-	return ln.firstJoined(func(l *ticket) bool { return !l.returned })
+	return ln.firstJoined(func(t *ticket) bool { return !t.returned })
 }
 
 // firstJoined returns the first waiter that stands in the queue and is as asked for; nil if none is.
 func (ln *line) firstJoined(is func(*ticket) bool) *ticket {
-	for l := ln.first(); l != ln.unsent; l = l.next() {
-		if l.joined && is(l) {
-			return l
+	for t := ln.first(); t != ln.unsent; t = t.next() {
+		if t.joined && is(t) {
+			return t
 		}
 	}
 	return nil
 }
 
 // takeUnsent takes the first out of those who were not yet sent, or a cohort of the first.
-func (m *Keeper) takeUnsent(ln *line) *ticket {
-	m.unite(ln)
-	l := ln.unsent
-	if l != nil {
-		ln.unsent = l.next()
+func (k *Keeper) takeUnsent(ln *line) *ticket {
+	k.unite(ln)
+	t := ln.unsent
+	if t != nil {
+		ln.unsent = t.next()
 	}
-	return l
+	return t
 }
 
 // sendAgain has a waiter that does not stand in the queue sent anew, before those who
 // came after it. Another one may be about to be sent anew as well, who came earlier.
-func (ln *line) sendAgain(l *ticket) {
-	if ln.unsent == nil || l.Seq < ln.unsent.Seq {
-		ln.unsent = l
+func (ln *line) sendAgain(t *ticket) {
+	if ln.unsent == nil || t.Seq < ln.unsent.Seq {
+		ln.unsent = t
 	}
 }
 
@@ -179,79 +179,79 @@ func (ln *line) seemsFree(now time.Time) bool {
 }
 
 // pump sends what can be sent of a line. The caller holds the mutex.
-func (m *Keeper) pump(ln *line, now time.Time) {
-	if ln.acquiring > 0 || ln.unsent == nil || m.Closed {
+func (k *Keeper) pump(ln *line, now time.Time) {
+	if ln.acquiring > 0 || ln.unsent == nil || k.Closed {
 		return
 	}
 	if ln.seemsFree(now) {
-		if l := m.takeUnsent(ln); l != nil {
+		if t := k.takeUnsent(ln); t != nil {
 			ln.claiming = true
-			m.claim(l)
-			for n := 1; l.IsShared() && ln.unsent != nil && ln.unsent.IsShared() && n < pipeline.MaxBatch; n++ {
-				m.claim(m.takeUnsent(ln)) // they may well get in together
+			k.claim(t)
+			for n := 1; t.IsShared() && ln.unsent != nil && ln.unsent.IsShared() && n < pipeline.MaxBatch; n++ {
+				k.claim(k.takeUnsent(ln)) // they may well get in together
 			}
 		}
 		return
 	}
 	if !ln.slot.ready {
-		m.listen(ln.slot) // pumps its lines once grants can arrive
-		m.lookBy(ln, now, -1)
+		k.listen(ln.slot) // pumps its lines once grants can arrive
+		k.lookBy(ln, now, -1)
 		return
 	}
 	for n := 0; n < pipeline.MaxBatch && ln.unsent != nil; n++ { // the rest once these are answered
-		m.sendAcquire(&op{kind: opAcquire, lock: m.takeUnsent(ln), join: true})
+		k.sendAcquire(&op{kind: opAcquire, lock: k.takeUnsent(ln), join: true})
 	}
 }
 
 // claim tries for a key that is thought to be free: by plain commands, unless others may
 // hold it as well. The caller holds the mutex.
-func (m *Keeper) claim(l *ticket) {
-	if l.IsShared() {
-		m.sendAcquire(&op{kind: opAcquire, lock: l})
+func (k *Keeper) claim(t *ticket) {
+	if t.IsShared() {
+		k.sendAcquire(&op{kind: opAcquire, lock: t})
 	} else {
-		m.sendAcquire(&op{kind: opClaim, lock: l})
+		k.sendAcquire(&op{kind: opClaim, lock: t})
 	}
 }
 
 // sendAcquire sends an opClaim or opAcquire. The caller holds the mutex.
-func (m *Keeper) sendAcquire(o *op) {
-	l := o.lock
-	o.Uncertain = l.trace // the key may hold its value from before
-	l.inFlight, l.trace = true, true
+func (k *Keeper) sendAcquire(o *op) {
+	t := o.lock
+	o.Uncertain = t.trace // the key may hold its value from before
+	t.inFlight, t.trace = true, true
 	if o.join {
-		m.tickets[l.Seq] = l
+		k.tickets[t.Seq] = t
 	}
-	if l.Try {
-		l.line.trying++
+	if t.Try {
+		t.line.trying++
 	} else {
-		l.line.acquiring++
+		t.line.acquiring++
 	}
-	m.submit(o)
+	k.submit(o)
 }
 
 // look has Redis tell how the line stands, and takes the lock if it is free and
 // it is our turn. The caller holds the mutex.
-func (m *Keeper) look(ln *line) {
-	l := ln.firstInQueue()
+func (k *Keeper) look(ln *line) {
+	t := ln.firstInQueue()
 	switch {
-	case l == nil:
-		m.pump(ln, time.Now())
-	case l.inFlight:
+	case t == nil:
+		k.pump(ln, time.Now())
+	case t.inFlight:
 		ln.lookAgain = true
 	default:
-		m.sendAcquire(&op{kind: opAcquire, lock: l, join: true, look: true})
+		k.sendAcquire(&op{kind: opAcquire, lock: t, join: true, look: true})
 	}
 }
 
 // rejoin has all waiters of the line join again, each in its old place, after
 // the queue in Redis was found to have lost them. The caller holds the mutex.
-func (m *Keeper) rejoin(ln *line) {
-	m.Warn("line was lost in Redis, joining again", "key", ln.Key, "waiters", ln.Length)
-	for l := ln.first(); l != nil; l = l.next() {
+func (k *Keeper) rejoin(ln *line) {
+	k.Warn("line was lost in Redis, joining again", "key", ln.Key, "waiters", ln.Length)
+	for t := ln.first(); t != nil; t = t.next() {
 		switch {
-		case !l.joined, l.inFlight:
+		case !t.joined, t.inFlight:
 		default:
-			m.sendAcquire(&op{kind: opAcquire, lock: l, join: true, rejoin: true})
+			k.sendAcquire(&op{kind: opAcquire, lock: t, join: true, rejoin: true})
 		}
 	}
 }
@@ -262,7 +262,7 @@ func (m *Keeper) rejoin(ln *line) {
 //
 // Looking once in the shortest lease of the line is enough: a lease that began
 // after the last look cannot end before the next.
-func (m *Keeper) lookBy(ln *line, now time.Time, lease time.Duration) {
+func (k *Keeper) lookBy(ln *line, now time.Time, lease time.Duration) {
 	mo := ln.moves()
 	if lease < 0 {
 		lease = unboundedLook
@@ -277,13 +277,13 @@ func (m *Keeper) lookBy(ln *line, now time.Time, lease time.Duration) {
 	if ln.moves().lookAt.IsZero() || at.Before(ln.moves().lookAt) {
 		ln.moves().lookAt = at
 	}
-	if !ln.watched && mo.watchAt.IsZero() && m.Opts.Keyspace != lock.KeyspaceOff {
+	if !ln.watched && mo.watchAt.IsZero() && k.Opts.Keyspace != lock.KeyspaceOff {
 		mo.watchAt = now.Add(quiet + mo.calm)
 	}
-	m.setTimer(ln, now)
+	k.setTimer(ln, now)
 }
 
-func (m *Keeper) setTimer(ln *line, now time.Time) {
+func (k *Keeper) setTimer(ln *line, now time.Time) {
 	mo, at := ln.moves(), ln.moves().lookAt
 	if at.IsZero() || !mo.watchAt.IsZero() && mo.watchAt.Before(at) {
 		at = mo.watchAt
@@ -291,77 +291,77 @@ func (m *Keeper) setTimer(ln *line, now time.Time) {
 	switch {
 	case at.IsZero():
 	case mo.timer == nil:
-		mo.timer = time.AfterFunc(at.Sub(now), func() { m.tick(ln) })
+		mo.timer = time.AfterFunc(at.Sub(now), func() { k.tick(ln) })
 	default:
 		mo.timer.Reset(at.Sub(now))
 	}
 }
 
 // tick runs when the line's timer does.
-func (m *Keeper) tick(ln *line) {
-	m.Mu.Lock()
-	defer m.Exit()
-	if m.Closed || ln.slot.lines[ln.Key] != ln {
+func (k *Keeper) tick(ln *line) {
+	k.Mu.Lock()
+	defer k.Exit()
+	if k.Closed || ln.slot.lines[ln.Key] != ln {
 		return
 	}
 	now := time.Now()
 	if ln.Length == 0 {
 		ln.moves().lookAt, ln.moves().watchAt = time.Time{}, time.Time{}
-		m.tidy(ln, now)
+		k.tidy(ln, now)
 		return
 	}
-	m.lookIfDue(ln, now)
+	k.lookIfDue(ln, now)
 }
 
 // lookIfDue looks after the line when that is due, or has its key's events subscribed to.
-func (m *Keeper) lookIfDue(ln *line, now time.Time) {
+func (k *Keeper) lookIfDue(ln *line, now time.Time) {
 	if mo := ln.moves(); !mo.watchAt.IsZero() && !now.Before(mo.watchAt) {
 		if still := now.Sub(mo.movedAt); still < quiet+mo.calm {
 			mo.watchAt = mo.movedAt.Add(quiet + mo.calm)
 		} else {
 			mo.watchAt = time.Time{}
-			m.watch(ln)
+			k.watch(ln)
 		}
 	}
 	if !ln.moves().lookAt.IsZero() && !now.Before(ln.moves().lookAt) {
 		ln.moves().lookAt = time.Time{}
 		if ln.firstInQueue() == nil && !ln.slot.ready {
-			m.knock(ln)
+			k.knock(ln)
 		} else {
-			m.look(ln)
+			k.look(ln)
 		}
 	}
-	m.setTimer(ln, now)
+	k.setTimer(ln, now)
 }
 
 // knock tries for the lock on behalf of the first here, while there is no
 // subscription, without which nobody can wait in the queue. The caller holds
 // the mutex.
-func (m *Keeper) knock(ln *line) {
+func (k *Keeper) knock(ln *line) {
 	if ln.acquiring > 0 {
 		return
 	}
-	if l := m.takeUnsent(ln); l != nil {
-		m.sendAcquire(&op{kind: opAcquire, lock: l})
+	if t := k.takeUnsent(ln); t != nil {
+		k.sendAcquire(&op{kind: opAcquire, lock: t})
 	}
 }
 
 // tidy drops a line that has nothing to do. The caller holds the mutex.
-func (m *Keeper) tidy(ln *line, now time.Time) {
+func (k *Keeper) tidy(ln *line, now time.Time) {
 	if ln.Length > 0 || ln.acquiring > 0 || ln.trying > 0 || ln.slot.lines[ln.Key] != ln {
 		return
 	}
-	if rest := ln.Contended.Add(lock.LineMemory).Sub(now); rest > 0 && !m.Closed {
+	if rest := ln.Contended.Add(lock.LineMemory).Sub(now); rest > 0 && !k.Closed {
 		ln.moves().lookAt, ln.moves().watchAt = now.Add(rest), time.Time{}
-		m.setTimer(ln, now)
+		k.setTimer(ln, now)
 		return
 	}
 	delete(ln.slot.lines, ln.Key)
 	ln.stopTimer()
 	if ln.watched {
-		m.unwatch(ln)
+		k.unwatch(ln)
 	}
 	if len(ln.slot.lines) == 0 {
-		m.topology.idle(m, ln.slot)
+		k.topology.idle(k, ln.slot)
 	}
 }

@@ -57,53 +57,53 @@ const (
 )
 
 // mayLinger reports whether the key may stay with the manager once the lock is released. The caller holds the mutex, as for all below.
-func (l *ticket) mayLinger() bool {
-	m := l.keeper()
-	return l.Options.Linger > 0 && !m.Stopping && m.Ended == nil && m.Opts.Replicas == 0 &&
-		(!l.InSession() || l.BeganSession()) && l.Cohort == nil && !l.WasConverted() &&
-		l.isQuiet() && !l.joined && !l.copied && !l.Sole
+func (t *ticket) mayLinger() bool {
+	k := t.keeper()
+	return t.Options.Linger > 0 && !k.Stopping && k.Ended == nil && k.Opts.Replicas == 0 &&
+		(!t.InSession() || t.BeganSession()) && t.Cohort == nil && !t.WasConverted() &&
+		t.isQuiet() && !t.joined && !t.copied && !t.Sole
 }
 
 // askToKeep appends the call that has Redis keep the key of a lock that is released.
 func (o *op) askToKeep(args []any, have *protocol.Loaded) []any {
-	l, ln := o.lock, o.lock.line
-	o.place = min(max(l.keeper().stays.tokens, minStayTokens), maxStayTokens)
+	t, ln := o.lock, o.lock.line
+	o.place = min(max(t.keeper().stays.tokens, minStayTokens), maxStayTokens)
 	return protocol.Linger{
-		Key: ln.lockArg, Queue: ln.queueArg(), Fence: ln.slot.fence, Value: l.valueArg, TTL: l.ttlArg(), Tokens: o.place,
+		Key: ln.lockArg, Queue: ln.queueArg(), Fence: ln.slot.fence, Value: t.valueArg, TTL: t.ttlArg(), Tokens: o.place,
 	}.Append(args, have)
 }
 
 // mayStay takes in the answer of linger.lua: whether the key was the lock's until now, and whether it stays. If not, it is to be
 // released.
-func (m *Keeper) mayStay(o *op, now time.Time) (released, stays bool, err error) {
-	l := o.lock
+func (k *Keeper) mayStay(o *op, now time.Time) (released, stays bool, err error) {
+	t := o.lock
 	r, err := protocol.DecodeLinger(o.Cmd.Val())
-	first, until := r.Last-int64(o.place)+1, o.Sent.Add(l.Options.LingerFor())
+	first, until := r.Last-int64(o.place)+1, o.Sent.Add(t.Options.LingerFor())
 	switch {
 	case err != nil, !r.Held:
 		return false, false, err
-	case r.Last == 0, l.line.slot.lines[l.Key] != nil: // somebody waits, here or elsewhere
+	case r.Last == 0, t.line.slot.lines[t.Key] != nil: // somebody waits, here or elsewhere
 		return true, false, nil
 	case !now.Before(until): // the way is too long
-		m.stays.tokens = o.place / 2
+		k.stays.tokens = o.place / 2
 		return true, false, nil
-	case !l.mayLinger(), !l.IsAwaited(), first <= l.Token: // nobody looks whether it is broken any more, or has looked
+	case !t.mayLinger(), !t.IsAwaited(), first <= t.Token: // nobody looks whether it is broken any more, or has looked
 		return true, false, nil
 	}
 	s := &stay{
-		key: l.Key, value: l.Value, seq: l.Seq, ttl: l.TTL, token: first - 1, first: first, last: r.Last,
-		until: until, validUntil: o.Sent.Add(l.TTL - m.Drift(l.TTL)),
+		key: t.Key, value: t.Value, seq: t.Seq, ttl: t.TTL, token: first - 1, first: first, last: r.Last,
+		until: until, validUntil: o.Sent.Add(t.TTL - k.Drift(t.TTL)),
 	}
 	s.timer = time.AfterFunc(until.Sub(now), func() {
-		m.Mu.Lock()
-		defer m.Exit()
-		m.endStay(s)
+		k.Mu.Lock()
+		defer k.Exit()
+		k.endStay(s)
 	})
-	m.stays.add(s)
-	m.stays.timed[s.key] = s
-	if now.Sub(m.stays.listened) >= listenAgain {
-		m.stays.listened = now
-		m.witness.ListenToOthers()
+	k.stays.add(s)
+	k.stays.timed[s.key] = s
+	if now.Sub(k.stays.listened) >= listenAgain {
+		k.stays.listened = now
+		k.witness.ListenToOthers()
 	}
 	return true, true, nil
 }
@@ -117,21 +117,21 @@ func (s *stays) add(x *stay) {
 
 // takeUp has a new lock get the key at once that stays here, if it may, and else sees to it that the key is released before
 // anything is sent for the lock.
-func (m *Keeper) takeUp(l *ticket) bool {
-	s := m.stays.keys[l.Key]
+func (k *Keeper) takeUp(t *ticket) bool {
+	s := k.stays.keys[t.Key]
 	if s == nil {
 		return false
 	}
 	now := time.Now() // the call may have begun long ago
-	if !l.mayLinger() || l.IsPart() || l.TTL != s.ttl || !s.lasts(now) {
-		m.letGo(s)
+	if !t.mayLinger() || t.IsPart() || t.TTL != s.ttl || !s.lasts(now) {
+		k.letGo(s)
 		return false
 	}
-	delete(m.stays.keys, l.Key)
+	delete(k.stays.keys, t.Key)
 	s.token++
-	m.stays.lent[l] = s
-	l.Seq, l.Value, l.valueArg = s.seq, s.value, s.value
-	m.hold(l, s.token, s.validUntil, now)
+	k.stays.lent[t] = s
+	t.Seq, t.Value, t.valueArg = s.seq, s.value, s.value
+	k.hold(t, s.token, s.validUntil, now)
 	return true
 }
 
@@ -140,35 +140,35 @@ func (s *stay) lasts(now time.Time) bool { return now.Before(s.until) && s.token
 
 // layBy moves a held lock to gone that got its key in memory, and leaves the key there for the next. It reports whether that
 // can be: else the key is to be released.
-func (m *Keeper) layBy(l *ticket) bool {
-	s := m.stays.lent[l]
+func (k *Keeper) layBy(t *ticket) bool {
+	s := k.stays.lent[t]
 	switch {
 	case s == nil:
 		return false
-	case !s.lasts(time.Now()), !l.mayLinger(), l.line.slot.lines[l.Key] != nil:
-		m.stays.learn(s)
+	case !s.lasts(time.Now()), !t.mayLinger(), t.line.slot.lines[t.Key] != nil:
+		k.stays.learn(s)
 		return false
 	}
-	m.forget(l)
-	s.validUntil = l.ValidUntil
-	m.stays.add(s)
+	k.forget(t)
+	s.validUntil = t.ValidUntil
+	k.stays.add(s)
 	return true
 }
 
 // cutShort ends the stay of a key for which somebody waits elsewhere. A notice that is lost, late or about an earlier
 // stay does no harm: a stay ends by the clock, and may end at any time before.
-func (m *Keeper) cutShort(key string) {
-	if s := m.stays.timed[key]; s != nil {
+func (k *Keeper) cutShort(key string) {
+	if s := k.stays.timed[key]; s != nil {
 		s.until, s.wanted = time.Time{}, true
-		m.endStay(s)
+		k.endStay(s)
 	}
 }
 
 // endStay releases a key whose stay is over, unless somebody has it: then he does.
-func (m *Keeper) endStay(s *stay) {
-	m.stays.stopTimer(s)
-	if m.stays.keys[s.key] == s {
-		m.letGo(s)
+func (k *Keeper) endStay(s *stay) {
+	k.stays.stopTimer(s)
+	if k.stays.keys[s.key] == s {
+		k.letGo(s)
 	}
 }
 
@@ -180,18 +180,18 @@ func (s *stays) stopTimer(x *stay) {
 }
 
 // letGo releases a key that nobody has.
-func (m *Keeper) letGo(s *stay) {
-	m.drop(s)
-	x := m.orphan(s.key, s.value)
+func (k *Keeper) letGo(s *stay) {
+	k.drop(s)
+	x := k.orphan(s.key, s.value)
 	x.TTL = s.ttl // for so long it is tried
-	m.submit(&op{kind: opRelease, lock: x, simple: !s.wanted, yields: true})
+	k.submit(&op{kind: opRelease, lock: x, simple: !s.wanted, yields: true})
 }
 
 // drop forgets a key that nobody has.
-func (m *Keeper) drop(s *stay) {
-	delete(m.stays.keys, s.key)
-	m.stays.stopTimer(s)
-	m.stays.learn(s)
+func (k *Keeper) drop(s *stay) {
+	delete(k.stays.keys, s.key)
+	k.stays.stopTimer(s)
+	k.stays.learn(s)
 }
 
 // learn takes in how many tokens were used up in a stay that is over.

@@ -21,15 +21,15 @@ type resting map[string]*time.Timer
 
 // restingValue returns what the key of a lock that was released has while it rests. A value
 // of the caller's choice may be another lock's as well, the number is not.
-func (l *ticket) restingValue() string {
-	if l.HasChosenValue() {
-		return protocol.RestingValue(fmt.Sprint(l.keeper().ID, ".", l.Seq))
+func (t *ticket) restingValue() string {
+	if t.HasChosenValue() {
+		return protocol.RestingValue(fmt.Sprint(t.keeper().ID, ".", t.Seq))
 	}
-	return protocol.RestingValue(l.Value)
+	return protocol.RestingValue(t.Value)
 }
 
 // rested takes in the answer of rest.lua: whether the key was the lock's until now.
-func (m *Keeper) rested(o *op) (released bool, err error) {
+func (k *Keeper) rested(o *op) (released bool, err error) {
 	left, ok := protocol.AsInt(o.Cmd.Val())
 	if !ok {
 		return false, fmt.Errorf("unexpected reply to rest: %v", o.Cmd.Val())
@@ -37,24 +37,24 @@ func (m *Keeper) rested(o *op) (released bool, err error) {
 	if left < 0 {
 		return false, nil
 	}
-	if m.Closed {
+	if k.Closed {
 		return true, nil // the lease of the rest ends by itself
 	}
-	m.handOnAfter(m.orphan(o.lock.Key, o.lock.restingValue()), time.Duration(left)*time.Millisecond)
+	k.handOnAfter(k.orphan(o.lock.Key, o.lock.restingValue()), time.Duration(left)*time.Millisecond)
 	return true, nil
 }
 
 // handOnAfter releases a key after d that rests by the value of x.
-func (m *Keeper) handOnAfter(x *ticket, d time.Duration) {
-	if m.resting == nil {
-		m.resting = make(resting)
+func (k *Keeper) handOnAfter(x *ticket, d time.Duration) {
+	if k.resting == nil {
+		k.resting = make(resting)
 	}
-	m.resting[x.Value] = time.AfterFunc(d, func() {
-		m.Mu.Lock()
-		defer m.Exit()
-		if m.resting[x.Value] != nil {
-			delete(m.resting, x.Value)
-			m.submit(&op{kind: opRelease, lock: x})
+	k.resting[x.Value] = time.AfterFunc(d, func() {
+		k.Mu.Lock()
+		defer k.Exit()
+		if k.resting[x.Value] != nil {
+			delete(k.resting, x.Value)
+			k.submit(&op{kind: opRelease, lock: x})
 		}
 	})
 }

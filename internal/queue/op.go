@@ -19,11 +19,11 @@ type kind interface {
 
 	// tryAgain decides whether a request that has failed, unsettled, is sent once more, and prepares it for that. The
 	// manager is open.
-	tryAgain(m *Keeper, o *op, err error, now time.Time) bool
+	tryAgain(k *Keeper, o *op, err error, now time.Time) bool
 
 	// complete takes in the answer. err is nil or redis.Nil, the error that Redis answered, or the failure after which it is
 	// not tried again.
-	complete(m *Keeper, o *op, s *shard, err error, now time.Time)
+	complete(k *Keeper, o *op, s *shard, err error, now time.Time)
 }
 
 // An op is one request to Redis on behalf of a lock. Every kind may be run

@@ -24,43 +24,43 @@ const plainTimeout = 2 * time.Second
 // releasePlainly releases a lock without a script, which Redis has refused. Whoever
 // stands in the line finds the key free when he looks. The goroutine ends by itself,
 // and is joined by Close. The caller holds the mutex.
-func (m *Keeper) releasePlainly(o *op) {
-	l, s, refusal := o.lock, m.shardOf(o.slot()), o.err()
+func (k *Keeper) releasePlainly(o *op) {
+	t, s, refusal := o.lock, k.shardOf(o.slot()), o.err()
 	o.simple, o.keeps, o.plain = false, false, true
-	if o.rests || l.IsShared() || o.spares(time.Now()) { // what rests is not to be free yet
-		m.released(o, refusal, time.Now())
+	if o.rests || t.IsShared() || o.spares(time.Now()) { // what rests is not to be free yet
+		k.released(o, refusal, time.Now())
 		return
 	}
-	m.Running.Add(1)
+	k.Running.Add(1)
 	go func() {
-		defer m.Running.Done()
+		defer k.Running.Done()
 		ctx, cancel := context.WithTimeout(context.Background(), plainTimeout)
 		defer cancel()
 		removed := int64(0) // as release.lua answers
 		err := s.Client.Watch(ctx, func(tx *redis.Tx) error {
-			if value, err := tx.Get(ctx, l.Key).Result(); err != nil || value != l.Value {
+			if value, err := tx.Get(ctx, t.Key).Result(); err != nil || value != t.Value {
 				return err
 			}
 			_, err := tx.TxPipelined(ctx, func(pipe redis.Pipeliner) error {
-				pipe.Del(ctx, l.Key)
+				pipe.Del(ctx, t.Key)
 				return nil
 			})
 			if err == nil {
 				removed = 1
 			}
 			return err
-		}, l.Key)
+		}, t.Key)
 		// A claim may have begun a fence, and nobody may give it a time to live by script.
-		s.Client.PExpire(ctx, l.line.slot.fence.(string), 24*time.Hour)
+		s.Client.PExpire(ctx, t.line.slot.fence.(string), 24*time.Hour)
 
-		m.Mu.Lock()
-		defer m.ExitAndSend(context.Background(), lock.MaxUnlock)
+		k.Mu.Lock()
+		defer k.ExitAndSend(context.Background(), lock.MaxUnlock)
 		o.Cmd = pipeline.NewCommand()
 		o.Cmd.SetVal(removed)
 		if err != nil && !errors.Is(err, redis.Nil) {
-			m.released(o, refusal, time.Now())
+			k.released(o, refusal, time.Now())
 			return
 		}
-		m.released(o, nil, time.Now())
+		k.released(o, nil, time.Now())
 	}()
 }

@@ -72,39 +72,39 @@ func (r *relay) Dissolve() { ticketOf(r.Tenure).keeper().dissolve(&r.Cohort) }
 
 // Left hands the lock to the next member, if the caller that has left was the holder.
 func (r *relay) Left(t *lock.Tenure) {
-	m, c := ticketOf(r.Tenure).keeper(), &r.Cohort
+	k, c := ticketOf(r.Tenure).keeper(), &r.Cohort
 	if len(c.Members) == 0 {
-		delete(m.relays, c)
+		delete(k.relays, c)
 	}
 	if t.IsGuest() {
-		m.passOn(c, time.Now())
+		k.passOn(c, time.Now())
 	} else {
-		m.follow(c, ticketOf(t))
+		k.follow(c, ticketOf(t))
 	}
 }
 
 // takesTurns reports whether a lock may be one of a relay. The caller holds the mutex, as for all below.
-func (l *ticket) takesTurns() bool {
-	o, m := l.Options, l.keeper()
-	return !m.Opts.Direct && !l.IsShared() && !l.InSession() && !l.IsPart() && !l.Try && l.TTL >= minRelayTTL &&
-		m.Opts.Replicas == 0 && m.Opts.MaxQueue == 0 &&
+func (t *ticket) takesTurns() bool {
+	o, k := t.Options, t.keeper()
+	return !k.Opts.Direct && !t.IsShared() && !t.InSession() && !t.IsPart() && !t.Try && t.TTL >= minRelayTTL &&
+		k.Opts.Replicas == 0 && k.Opts.MaxQueue == 0 &&
 		o.Value == "" && o.MinHold == 0 && o.Note == nil && o.Proclaim == "" && o.Resumes == "" && o.Steals == "" && !o.Reenters
 }
 
 // isQuiet reports whether nothing is under way that may put a lock into the line in Redis, or find it there.
-func (l *ticket) isQuiet() bool {
-	return !l.inFlight && !l.joinRepeated && !l.doubt && !l.lateAcquire && l.Stale == 0
+func (t *ticket) isQuiet() bool {
+	return !t.inFlight && !t.joinRepeated && !t.doubt && !t.lateAcquire && t.Stale == 0
 }
 
 // followers returns those who seem to be next in the line, one straight behind the other, and may have the
 // lock after l: so many at most.
-func (m *Keeper) followers(l *ticket, most int) (next []*ticket) {
-	ln := l.line.slot.lines[l.Key]
+func (k *Keeper) followers(t *ticket, most int) (next []*ticket) {
+	ln := t.line.slot.lines[t.Key]
 	if ln == nil {
 		return nil
 	}
 	for x := ln.first(); x != nil && x != ln.unsent && len(next) < most; x = x.next() {
-		if !x.behind || !x.joined || x.score == 0 || !x.isQuiet() || !x.takesTurns() || !x.isLike(l) {
+		if !x.behind || !x.joined || x.score == 0 || !x.isQuiet() || !x.takesTurns() || !x.isLike(t) {
 			break
 		}
 		next = append(next, x)
@@ -116,11 +116,11 @@ func (m *Keeper) followers(l *ticket, most int) (next []*ticket) {
 }
 
 // mostFollowers returns how many may be taken out of the line so that each has the lock soon.
-func (m *Keeper) mostFollowers(l *ticket) int {
-	if l.line.pace == 0 {
+func (k *Keeper) mostFollowers(t *ticket) int {
+	if t.line.pace == 0 {
 		return firstRelay
 	}
-	return int(min(maxRelay, m.stillAfter(l)/l.line.pace))
+	return int(min(maxRelay, k.stillAfter(t)/t.line.pace))
 }
 
 // kept takes in for how long one here has had the lock.
@@ -132,61 +132,61 @@ func (ln *line) kept(d time.Duration) {
 }
 
 // beginRelay has others follow one who has just got the key from Redis.
-func (m *Keeper) beginRelay(l *ticket, now time.Time) {
-	if l.takesTurns() && l.isQuiet() && l.Cohort == nil && l.ValidUntil.Sub(now) > l.TTL/2 &&
-		len(m.followers(l, minRelay)) > 0 && m.leadOf(l) > 0 && m.mostFollowers(l) >= minRelay {
-		r := &relay{holder: l, token: l.Token, since: now}
-		r.Cohort = lock.Cohort{Tenure: l.Tenure, Open: true, Relay: r}
-		l.Cohort = &r.Cohort
-		m.askWhoFollows(l.Cohort)
+func (k *Keeper) beginRelay(t *ticket, now time.Time) {
+	if t.takesTurns() && t.isQuiet() && t.Cohort == nil && t.ValidUntil.Sub(now) > t.TTL/2 &&
+		len(k.followers(t, minRelay)) > 0 && k.leadOf(t) > 0 && k.mostFollowers(t) >= minRelay {
+		r := &relay{holder: t, token: t.Token, since: now}
+		r.Cohort = lock.Cohort{Tenure: t.Tenure, Open: true, Relay: r}
+		t.Cohort = &r.Cohort
+		k.askWhoFollows(t.Cohort)
 	}
 }
 
 // leadOf returns how long ago Redis may have been asked as a lock is passed on; 0: it takes too long to ask.
-func (m *Keeper) leadOf(l *ticket) time.Duration {
-	takes := m.shardOf(l.line.slot).Way().Takes()
-	if lead := min(max(maxLead, 3*takes), l.TTL/8); takes <= lead {
+func (k *Keeper) leadOf(t *ticket) time.Duration {
+	takes := k.shardOf(t.line.slot).Way().Takes()
+	if lead := min(max(maxLead, 3*takes), t.TTL/8); takes <= lead {
 		return lead
 	}
 	return 0
 }
 
 // stillAfter returns for how long one may keep the lock before the others are put back.
-func (m *Keeper) stillAfter(l *ticket) time.Duration {
-	return min(max(maxStill, 10*m.shardOf(l.line.slot).Way().Takes()), l.TTL/4)
+func (k *Keeper) stillAfter(t *ticket) time.Duration {
+	return min(max(maxStill, 10*k.shardOf(t.line.slot).Way().Takes()), t.TTL/4)
 }
 
 // follow has the next get the lock after one who had it. l has left.
-func (m *Keeper) follow(c *lock.Cohort, l *ticket) {
+func (k *Keeper) follow(c *lock.Cohort, t *ticket) {
 	r := relayOf(c)
-	if r.holder == l {
-		if rest := l.Promised(); rest > 0 { // the end of a lease is told a little early
+	if r.holder == t {
+		if rest := t.Promised(); rest > 0 { // the end of a lease is told a little early
 			time.AfterFunc(rest, func() {
-				m.Mu.Lock()
-				defer m.Exit()
-				if r.holder = nil; m.Closed {
+				k.Mu.Lock()
+				defer k.Exit()
+				if r.holder = nil; k.Closed {
 					return
 				}
-				if m.passOn(c, time.Now()); l.State() != lock.Lost {
-					l.EndLostRelay()
+				if k.passOn(c, time.Now()); t.State() != lock.Lost {
+					t.EndLostRelay()
 				}
 			})
 			return
 		}
 		r.holder = nil
 	}
-	m.passOn(c, time.Now())
+	k.passOn(c, time.Now())
 }
 
 // passOn gives the lock to the next, if nobody has it, or asks Redis first. The last of them gives it back.
-func (m *Keeper) passOn(c *lock.Cohort, now time.Time) {
-	r, l := relayOf(c), ticketOf(c.Tenure)
+func (k *Keeper) passOn(c *lock.Cohort, now time.Time) {
+	r, t := relayOf(c), ticketOf(c.Tenure)
 	switch {
-	case l.State() != lock.Held || r.holder != nil:
+	case t.State() != lock.Held || r.holder != nil:
 		return
 	case len(c.Members) == 0:
 		if !r.asking {
-			l.End()
+			t.End()
 		}
 		return
 	case c.Members[0].IsGuest(): // the last holder has re-entered the lock, and holds it still
@@ -196,39 +196,39 @@ func (m *Keeper) passOn(c *lock.Cohort, now time.Time) {
 		next.Abandon(fault.OfContext(next.Ctx(), nil)) // which passes it on
 		return
 	}
-	lead, asked := m.leadOf(l), now.Sub(r.heard)
+	lead, asked := k.leadOf(t), now.Sub(r.heard)
 	switch {
-	case l.ValidUntil.Sub(now) > l.TTL-m.Drift(l.TTL), lead == 0: // somebody has prolonged it, or it takes too long to ask
-		m.dissolve(c)
+	case t.ValidUntil.Sub(now) > t.TTL-k.Drift(t.TTL), lead == 0: // somebody has prolonged it, or it takes too long to ask
+		k.dissolve(c)
 		return
 	case asked > lead:
-		m.askWhoFollows(c)
+		k.askWhoFollows(c)
 		return
 	}
-	l.line.kept(now.Sub(r.since))
+	t.line.kept(now.Sub(r.since))
 	next := ticketOf(c.Members[0])
 	r.holder, r.token, r.tokens, r.since = next, r.tokens[0], r.tokens[1:], now
-	l.line.moved(now)
-	m.lookAfter(c, lead, now)
-	if l.Options.Renew {
-		l.RestartRenewals(now)
+	t.line.moved(now)
+	k.lookAfter(c, lead, now)
+	if t.Options.Renew {
+		t.RestartRenewals(now)
 	}
-	next.Value = l.Value
+	next.Value = t.Value
 	next.LetInOne(now)
-	m.witness.Attend(next.Tenure, now)
-	if asked > lead/2 || len(c.Members) <= max(2, m.mostFollowers(l)/4) && len(m.followers(l, minRelay)) > 0 {
-		m.askWhoFollows(c)
+	k.witness.Attend(next.Tenure, now)
+	if asked > lead/2 || len(c.Members) <= max(2, k.mostFollowers(t)/4) && len(k.followers(t, minRelay)) > 0 {
+		k.askWhoFollows(c)
 	}
 }
 
 // lookAfter has the relay looked after in a while, or sooner.
-func (m *Keeper) lookAfter(c *lock.Cohort, after time.Duration, now time.Time) {
+func (k *Keeper) lookAfter(c *lock.Cohort, after time.Duration, now time.Time) {
 	r, at := relayOf(c), now.Add(after)
 	switch {
 	case !r.lookAt.IsZero() && !at.Before(r.lookAt):
 		return
 	case r.timer == nil:
-		r.timer = time.AfterFunc(after, func() { m.lookAt(c) })
+		r.timer = time.AfterFunc(after, func() { k.lookAt(c) })
 	default:
 		r.timer.Reset(after)
 	}
@@ -236,62 +236,62 @@ func (m *Keeper) lookAfter(c *lock.Cohort, after time.Duration, now time.Time) {
 }
 
 // lookAt finds a lock that is not passed on any more, and one who has it and has not heard that the key is theirs.
-func (m *Keeper) lookAt(c *lock.Cohort) {
-	m.Mu.Lock()
-	defer m.Exit()
-	r, l, now := relayOf(c), ticketOf(c.Tenure), time.Now()
+func (k *Keeper) lookAt(c *lock.Cohort) {
+	k.Mu.Lock()
+	defer k.Exit()
+	r, t, now := relayOf(c), ticketOf(c.Tenure), time.Now()
 	r.lookAt = time.Time{}
-	if l.State() != lock.Held || r.holder == nil || m.Closed {
+	if t.State() != lock.Held || r.holder == nil || k.Closed {
 		return
 	}
-	rest := m.stillAfter(l) - now.Sub(r.since)
-	if rest <= 0 && l.IsFollowed() {
-		l.line.pace = max(l.line.pace, now.Sub(r.since))
-		m.dissolve(c)
+	rest := k.stillAfter(t) - now.Sub(r.since)
+	if rest <= 0 && t.IsFollowed() {
+		t.line.pace = max(t.line.pace, now.Sub(r.since))
+		k.dissolve(c)
 	}
 	if !r.heard.After(r.since) {
-		m.askWhoFollows(c)
+		k.askWhoFollows(c)
 	}
-	if l.IsFollowed() {
-		m.lookAfter(c, rest, now)
+	if t.IsFollowed() {
+		k.lookAfter(c, rest, now)
 	}
 }
 
 // askWhoFollows has Redis prolong the lease, put those back into the line who are to be, or else take those
 // out who are next. Nothing else is sent about their places meanwhile.
-func (m *Keeper) askWhoFollows(c *lock.Cohort) {
-	r, l := relayOf(c), ticketOf(c.Tenure)
+func (k *Keeper) askWhoFollows(c *lock.Cohort) {
+	r, t := relayOf(c), ticketOf(c.Tenure)
 	if r.asking {
 		return
 	}
 	r.asking = true
-	s := m.shardOf(l.line.slot)
+	s := k.shardOf(t.line.slot)
 	back, next := r.back, []*ticket(nil)
 	r.back = nil
 	slices.SortFunc(back, func(a, b *ticket) int { return cmp.Compare(a.score, b.score) })
 	if !r.over && len(back) == 0 && s.Clock.Known() {
-		next = m.followers(l, m.mostFollowers(l)-len(c.Members)+c.Held())
+		next = k.followers(t, k.mostFollowers(t)-len(c.Members)+c.Held())
 	}
 	for _, x := range next {
 		x.inFlight = true
 	}
 	known, until := true, time.Time{}
-	m.askUntil(max(4*s.Way().Takes(), min(pipeline.StallAfter, l.TTL/8)), func(patience time.Duration) (v any, err error) {
+	k.askUntil(max(4*s.Way().Takes(), min(pipeline.StallAfter, t.TTL/8)), func(patience time.Duration) (v any, err error) {
 		time.Sleep(time.Until(until)) // what was sent before comes too late from then on
-		m.Mu.Lock()
+		k.Mu.Lock()
 		until = time.Now().Add(max(minTimely, min(4*s.Way().Takes(), patience)))
-		ask := protocol.Relay{Keys: l.line.scriptKeys(), Value: l.valueArg, TTL: l.ttlArg(), Until: s.Clock.At(until)}
+		ask := protocol.Relay{Keys: t.line.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Until: s.Clock.At(until)}
 		for _, x := range back {
 			ask.Back = append(ask.Back, x.score, x.member())
 		}
 		for _, x := range next {
 			ask.Next = append(ask.Next, x.member())
 		}
-		m.Mu.Unlock()
-		v, err = m.requestOnce(l.line.slot, patience, ask.Append(nil, known))
+		k.Mu.Unlock()
+		v, err = k.requestOnce(t.line.slot, patience, ask.Append(nil, known))
 		if known && protocol.Classify(err) == protocol.NoScript {
 			known = false
-			v, err = m.requestOnce(l.line.slot, patience, ask.Append(nil, known))
+			v, err = k.requestOnce(t.line.slot, patience, ask.Append(nil, known))
 		}
 		return v, err
 	}, func(sent time.Time, v any, err error) (again bool) {
@@ -300,21 +300,21 @@ func (m *Keeper) askWhoFollows(c *lock.Cohort) {
 			reply, err = protocol.DecodeRelay(v, len(next))
 		}
 		if err != nil && protocol.Classify(err) != protocol.Final || reply.Late {
-			if l.State() == lock.Held && !m.Closed && time.Now().Before(l.ValidUntil) {
+			if t.State() == lock.Held && !k.Closed && time.Now().Before(t.ValidUntil) {
 				back, next = append(back, next...), nil // they may have been taken out
 				return true
 			}
 		}
-		m.heardWhoFollows(c, back, next, sent, reply, err)
+		k.heardWhoFollows(c, back, next, sent, reply, err)
 		return false
 	})
 }
 
 // heardWhoFollows takes in what Redis says.
-func (m *Keeper) heardWhoFollows(c *lock.Cohort, back, next []*ticket, sent time.Time, reply protocol.RelayReply, err error) {
-	r, l, now := relayOf(c), ticketOf(c.Tenure), time.Now()
+func (k *Keeper) heardWhoFollows(c *lock.Cohort, back, next []*ticket, sent time.Time, reply protocol.RelayReply, err error) {
+	r, t, now := relayOf(c), ticketOf(c.Tenure), time.Now()
 	if err == nil { // nothing else may be sent for as long as they have the lock
-		m.shardOf(l.line.slot).Way().Observe(now.Sub(sent), now)
+		k.shardOf(t.line.slot).Way().Observe(now.Sub(sent), now)
 	}
 	r.asking = false
 	if taken := int64(reply.Taken); taken > 0 && reply.Token-taken < r.lastToken() {
@@ -324,49 +324,49 @@ func (m *Keeper) heardWhoFollows(c *lock.Cohort, back, next []*ticket, sent time
 	}
 	for i, x := range next {
 		if x.inFlight = false; i >= reply.Taken || x.State() != lock.Waiting {
-			m.placeKnown(x, err == nil)
+			k.placeKnown(x, err == nil)
 			continue
 		}
 		x.line.Remove(x.Tenure)
 		x.joined, x.trace, x.doubt = false, false, false
 		c.Add(x.Tenure)
 		r.tokens = append(r.tokens, reply.Token-int64(reply.Taken-1-i))
-		m.relays[c] = true
+		k.relays[c] = true
 	}
 	for _, x := range back {
 		x.inFlight = false
-		m.placeKnown(x, reply.Held)
+		k.placeKnown(x, reply.Held)
 	}
-	ln := l.line.slot.lines[l.Key]
-	if ln != nil && ln.lookAgain && !m.Closed {
-		m.tend(ln, false, now)
+	ln := t.line.slot.lines[t.Key]
+	if ln != nil && ln.lookAgain && !k.Closed {
+		k.tend(ln, false, now)
 	}
 	switch {
-	case l.State() != lock.Held, l.IsVoid(sent): // it is about another owner value
-		m.dissolve(c)
+	case t.State() != lock.Held, t.IsVoid(sent): // it is about another owner value
+		k.dissolve(c)
 	case err != nil, reply.Late:
 		r.barred = true
-		m.dissolve(c)
+		k.dissolve(c)
 	case !reply.Held:
-		l.Lose(fault.ErrTakenAway)
+		t.Lose(fault.ErrTakenAway)
 	default:
 		r.heard = sent
-		l.Prolong(sent.Add(reply.Lease - m.Drift(reply.Lease)))
-		if r.holder != nil && !l.Options.Renew { // else that is seen to
-			r.holder.Prolong(l.ValidUntil)
+		t.Prolong(sent.Add(reply.Lease - k.Drift(reply.Lease)))
+		if r.holder != nil && !t.Options.Renew { // else that is seen to
+			r.holder.Prolong(t.ValidUntil)
 		}
-		m.lookAfter(c, maxLead, now)
+		k.lookAfter(c, maxLead, now)
 		if r.over {
-			m.dissolve(c)
+			k.dissolve(c)
 		}
 	}
 	if ln != nil {
-		m.tidy(ln, now)
+		k.tidy(ln, now)
 	}
-	if l.State() == lock.Leaving {
-		m.cleanUp(l) // which was waiting for this answer
+	if t.State() == lock.Leaving {
+		k.cleanUp(t) // which was waiting for this answer
 	}
-	m.passOn(c, now)
+	k.passOn(c, now)
 }
 
 // lastToken returns the highest token that was drawn for a relay.

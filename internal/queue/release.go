@@ -28,22 +28,22 @@ func (*releases) room(o *op) int {
 }
 
 func (*releases) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
-	l, ln, member := o.lock, o.lock.line, any("")
+	t, ln, member := o.lock, o.lock.line, any("")
 	if o.keeps {
 		return o.askToKeep(args, have)
 	}
-	if l.joined {
-		member = l.member()
+	if t.joined {
+		member = t.member()
 	}
 	if o.rests {
 		return protocol.Rest{
-			Key: ln.lockArg, Queue: ln.queueArg(), Value: l.valueArg, Resting: l.restingValue(),
-			For: l.RestUntil().Sub(o.Sent), Grants: ln.slot.grants, Member: member,
+			Key: ln.lockArg, Queue: ln.queueArg(), Value: t.valueArg, Resting: t.restingValue(),
+			For: t.RestUntil().Sub(o.Sent), Grants: ln.slot.grants, Member: member,
 		}.Append(args, have)
 	}
 	return protocol.Release{
-		Keys: ln.scriptKeys(), Value: l.valueArg, Manager: manager, Grants: ln.slot.grants,
-		Member: member, Foreign: o.spares(o.Sent), Kind: l.Kind(),
+		Keys: ln.scriptKeys(), Value: t.valueArg, Manager: manager, Grants: ln.slot.grants,
+		Member: member, Foreign: o.spares(o.Sent), Kind: t.Kind(),
 	}.Append(args, have)
 }
 
@@ -56,8 +56,8 @@ func (*releases) tryAgain(_ *Keeper, o *op, err error, now time.Time) bool {
 	return o.lock.MayBeLeased(o.Since, now)
 }
 
-func (*releases) complete(m *Keeper, o *op, _ *shard, err error, now time.Time) {
-	m.released(o, err, now)
+func (*releases) complete(k *Keeper, o *op, _ *shard, err error, now time.Time) {
+	k.released(o, err, now)
 }
 
 // appendFree appends the call of free.lua for several locks.
@@ -76,112 +76,112 @@ func appendFree(args []any, ops []*op, have *protocol.Loaded) []any {
 }
 
 // released takes in the answer of release.lua, or of free.lua.
-func (m *Keeper) released(o *op, err error, now time.Time) {
-	l := o.lock
-	ln := l.line.slot.lines[l.Key]
+func (k *Keeper) released(o *op, err error, now time.Time) {
+	t := o.lock
+	ln := t.line.slot.lines[t.Key]
 	var r protocol.ReleaseReply
 	switch {
 	case err != nil && o.keeps && !protocol.IsDenied(err):
 		o.keeps = false
-		m.submit(o)
+		k.submit(o)
 		return
 	case err != nil:
 	case o.simple:
 		if r.Freed, err = protocol.DecodeFree(o.Cmd.Val(), o.place); err == nil && !r.Freed {
 			o.simple = false
-			m.submit(o)
+			k.submit(o)
 			return
 		}
 		r.Released = r.Freed
 	case o.rests:
-		r.Released, err = m.rested(o)
+		r.Released, err = k.rested(o)
 	case o.keeps:
 		var stays bool
-		if r.Released, stays, err = m.mayStay(o, now); r.Released && !stays || err != nil {
+		if r.Released, stays, err = k.mayStay(o, now); r.Released && !stays || err != nil {
 			o.keeps, o.Uncertain = false, true // until now it was his
-			m.submit(o)
+			k.submit(o)
 			return
 		}
 	default:
 		r, err = protocol.DecodeRelease(o.Cmd.Val())
 	}
 	if err != nil && protocol.IsDenied(err) && !o.plain {
-		m.releasePlainly(o)
+		k.releasePlainly(o)
 		return
 	}
 	switch {
 	case err != nil:
-		l.AnswerUnlock(err)
-		if m.Ended != nil && l.Token == 0 {
+		t.AnswerUnlock(err)
+		if k.Ended != nil && t.Token == 0 {
 			break // all has been said
 		}
-		if m.Closed && m.CloseErr == nil {
-			m.CloseErr = err
+		if k.Closed && k.CloseErr == nil {
+			k.CloseErr = err
 		}
-		m.Warn("release failed, the lease has to run out",
-			"key", l.Key, "owner", ownvalue.ID(l.Value), "error", err)
-	case !r.Released && l.Token != 0 && errors.Is(l.Reason(), fault.ErrReleased) && !o.Uncertain:
+		k.Warn("release failed, the lease has to run out",
+			"key", t.Key, "owner", ownvalue.ID(t.Value), "error", err)
+	case !r.Released && t.Token != 0 && errors.Is(t.Reason(), fault.ErrReleased) && !o.Uncertain:
 		// Not so after an attempt whose answer was lost: that one may have
 		// released it.
-		l.AnswerUnlock(fault.Causes(fault.ErrNotHeld, fault.ErrLost, fault.ErrTakenAway))
-		l.ReportFoundLost()
-		m.Warn("lock was lost before it was released",
-			"key", l.Key, "owner", ownvalue.ID(l.Value), "token", l.Token)
+		t.AnswerUnlock(fault.Causes(fault.ErrNotHeld, fault.ErrLost, fault.ErrTakenAway))
+		t.ReportFoundLost()
+		k.Warn("lock was lost before it was released",
+			"key", t.Key, "owner", ownvalue.ID(t.Value), "token", t.Token)
 	}
-	if r.Foreign && l.Token == 0 {
-		m.leftBehind(l)
+	if r.Foreign && t.Token == 0 {
+		k.leftBehind(t)
 	} else {
-		m.forget(l)
+		k.forget(t)
 	}
 
 	if r.Handed {
-		next := m.tickets[r.Seq]
+		next := k.tickets[r.Seq]
 		switch {
 		case next == nil:
-			m.giveBack(protocol.Grant{Seq: r.Seq, Key: l.Key, Value: r.Value})
-		case m.hasCrossed(next, r.Server): // it has had to join again since
-		case m.Opts.Replicas > 0, !next.isOf(next.line.slot):
-			m.heardGrant(next)
-			m.confirm(next)
+			k.giveBack(protocol.Grant{Seq: r.Seq, Key: t.Key, Value: r.Value})
+		case k.hasCrossed(next, r.Server): // it has had to join again since
+		case k.Opts.Replicas > 0, !next.isOf(next.line.slot):
+			k.heardGrant(next)
+			k.confirm(next)
 		default:
-			m.heardGrant(next)
-			m.granted(next, r.Token, o.Sent.Add(next.TTL-clock.Drift(next.TTL)), now)
+			k.heardGrant(next)
+			k.granted(next, r.Token, o.Sent.Add(next.TTL-clock.Drift(next.TTL)), now)
 			next.wasGranted(o.Sent, r.Server)
 		}
 	}
 	// An answer that was lost may have held a grant; and a key that is free
 	// although somebody stands in line says that the queue was lost.
-	if ln != nil && !m.Closed && (o.Uncertain || r.Freed && ln.firstInQueue() != nil) {
-		m.look(ln)
+	if ln != nil && !k.Closed && (o.Uncertain || r.Freed && ln.firstInQueue() != nil) {
+		k.look(ln)
 	}
 }
 
 // giveBack releases a grant that nobody here waits for any more. Of a chosen value it
 // may be a message that came twice, and the key another's by now.
-func (m *Keeper) giveBack(g protocol.Grant) {
+func (k *Keeper) giveBack(g protocol.Grant) {
 	if lock.IsChosen(g.Seq) {
-		m.Warn("a grant that nobody waits for has to run out", "key", g.Key, "owner", ownvalue.ID(g.Value))
+		k.Warn("a grant that nobody waits for has to run out", "key", g.Key, "owner", ownvalue.ID(g.Value))
 		return
 	}
-	m.LogLater(slog.LevelDebug, "giving back a grant that nobody waits for", []any{"key", g.Key, "owner", ownvalue.ID(g.Value)})
-	x := m.orphan(g.Key, g.Value)
+	k.LogLater(slog.LevelDebug, "giving back a grant that nobody waits for", []any{"key", g.Key, "owner", ownvalue.ID(g.Value)})
+	x := k.orphan(g.Key, g.Value)
 	if g.Kind != "" {
 		x.Amend().Share = &mode.Sharing{Kind: g.Kind}
 	}
-	m.submit(&op{kind: opRelease, lock: x})
+	k.submit(&op{kind: opRelease, lock: x})
 }
 
 // orphan stands for a lock that is gone, or never was, to clean up after it.
-func (m *Keeper) orphan(key, value string) *ticket {
-	return newLine(key, m.slotOf(key)).issue(m.Orphan(key, value))
+func (k *Keeper) orphan(key, value string) *ticket {
+	return newLine(key, k.slotOf(key)).issue(k.Orphan(key, value))
 }
 
 // orphanOf stands for a lock and for its place in the line.
-func (m *Keeper) orphanOf(l *ticket) *ticket {
-	x := m.orphan(l.Key, l.Value)
-	x.Seq, x.TTL, x.joined = l.Seq, l.TTL, true
-	if l.IsShared() {
-		x.Amend().Share = l.Options.Share
+func (k *Keeper) orphanOf(t *ticket) *ticket {
+	x := k.orphan(t.Key, t.Value)
+	x.Seq, x.TTL, x.joined = t.Seq, t.TTL, true
+	if t.IsShared() {
+		x.Amend().Share = t.Options.Share
 	}
 	return x
 }

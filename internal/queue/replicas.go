@@ -14,16 +14,16 @@ import (
 
 // checkReplicas refuses a timeout at which the client would not wait for the
 // answer.
-func (m *Keeper) checkReplicas() error {
+func (k *Keeper) checkReplicas() error {
 	var read time.Duration
-	switch c := m.client.(type) {
+	switch c := k.client.(type) {
 	case interface{ Options() *redis.Options }:
 		read = c.Options().ReadTimeout
 	case interface{ Options() *redis.ClusterOptions }:
 		read = c.Options().ReadTimeout
 	}
-	if m.Opts.Replicas > 0 && read > 0 && m.Opts.ReplicaTimeout >= read {
-		return fault.Invalid("replicas: timeout %v is not below the client's ReadTimeout %v", m.Opts.ReplicaTimeout, read)
+	if k.Opts.Replicas > 0 && read > 0 && k.Opts.ReplicaTimeout >= read {
+		return fault.Invalid("replicas: timeout %v is not below the client's ReadTimeout %v", k.Opts.ReplicaTimeout, read)
 	}
 	return nil
 }
@@ -71,18 +71,18 @@ func (b *batch) confirmedBy() int {
 
 // replicated tells whether enough replicas have an acquisition that was answered
 // just now. If they were not asked, they are; if they are too few, it fails.
-func (m *Keeper) replicated(o *op) bool {
-	l := o.lock
+func (k *Keeper) replicated(o *op) bool {
+	t := o.lock
 	switch {
-	case m.Opts.Replicas == 0 || l.State() != lock.Waiting || o.replicas >= m.Opts.Replicas:
+	case k.Opts.Replicas == 0 || t.State() != lock.Waiting || o.replicas >= k.Opts.Replicas:
 		return true
 	case o.replicas == notAsked:
-		m.confirm(l)
+		k.confirm(t)
 	case o.replicas == notAllowed:
-		l.Abandon(fault.Causes(fault.ErrNotAcquired, errNoWait))
+		t.Abandon(fault.Causes(fault.ErrNotAcquired, errNoWait))
 	default:
-		l.Abandon(fault.Causes(fault.ErrNotAcquired, fmt.Errorf("%d of %d replicas confirmed it within %v",
-			o.replicas, m.Opts.Replicas, m.Opts.ReplicaTimeout)))
+		t.Abandon(fault.Causes(fault.ErrNotAcquired, fmt.Errorf("%d of %d replicas confirmed it within %v",
+			o.replicas, k.Opts.Replicas, k.Opts.ReplicaTimeout)))
 	}
 	return false
 }

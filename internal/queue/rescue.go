@@ -25,14 +25,14 @@ import (
 func (a asker) Rescue(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 	s, stall := a.shard, a.Way().Stretch(pipeline.StallAfter)
 	for _, o := range b.Requests {
-		l := o.lock
+		t := o.lock
 		switch {
-		case o.acquires() && l.State() != lock.Waiting && !l.HasChosenValue(), o.kind == opProbe:
+		case o.acquires() && t.State() != lock.Waiting && !t.HasChosenValue(), o.kind == opProbe:
 			s.giveUp(o, now)
 			continue
-		case o.extends() && l.State() == lock.Held:
-		case o.acquires() && l.State() == lock.Waiting && !l.HasChosenValue(): // a copy may come late
-		case o.kind == opRelease && !l.HasChosenValue() && (l.IsAwaited() || o.lock.MayBeLeased(o.Since, now)):
+		case o.extends() && t.State() == lock.Held:
+		case o.acquires() && t.State() == lock.Waiting && !t.HasChosenValue(): // a copy may come late
+		case o.kind == opRelease && !t.HasChosenValue() && (t.IsAwaited() || o.lock.MayBeLeased(o.Since, now)):
 		default:
 			continue
 		}
@@ -40,7 +40,7 @@ func (a asker) Rescue(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 			o.Copies = &server.Copies{N: 1}
 		}
 		most := server.MaxCopies
-		if o.kind == opRelease && !l.IsAwaited() {
+		if o.kind == opRelease && !t.IsAwaited() {
 			most = server.CopiesAtOnce // thousands may have given up
 		}
 		more, at := o.Copies.More(now, stall, most)
@@ -54,7 +54,7 @@ func (a asker) Rescue(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 			o.wasRepeated()
 		}
 		x := &op{
-			kind: o.kind, lock: l, ttl: o.ttl, answer: o.answer,
+			kind: o.kind, lock: t, ttl: o.ttl, answer: o.answer,
 			simple: o.simple, rests: o.rests, join: o.join, look: o.look, rejoin: o.rejoin, repeated: o.repeated,
 			Attempt: server.Attempt{Copies: o.Copies, Attempts: o.Attempts, Since: o.Since, Uncertain: o.Uncertain},
 		}
@@ -86,7 +86,7 @@ func (s *shard) giveUp(o *op, now time.Time) {
 
 // isDecisive tells whether the answer to an acquire or a release that was sent several
 // times is the one that counts.
-func (m *Keeper) isDecisive(o *op, err error) bool {
+func (k *Keeper) isDecisive(o *op, err error) bool {
 	late, settled := o.Copies.Answered, o.Failure.Settled()
 	if !late && !settled && (o.Failure.Refused() || o.Copies.N > 1) && o.Copies.Keep() {
 		return true
@@ -94,9 +94,9 @@ func (m *Keeper) isDecisive(o *op, err error) bool {
 	counts := o.Copies.Decides(!settled)
 	switch {
 	case late && o.kind == opRelease:
-		m.lateRelease(o, err)
+		k.lateRelease(o, err)
 	case late:
-		m.late(o, err)
+		k.late(o, err)
 	case counts && (!settled || o.kind == opRelease):
 		o.Copies = nil // it may be tried again, alone
 	}
@@ -106,18 +106,18 @@ func (m *Keeper) isDecisive(o *op, err error) bool {
 // lateRelease takes in the answer to a release that was answered before, over another
 // connection. It may be the one that was carried out, and tell of a grant: the other
 // has then found that the key was not the lock's any more.
-func (m *Keeper) lateRelease(o *op, err error) {
+func (k *Keeper) lateRelease(o *op, err error) {
 	if err != nil || o.simple {
 		return
 	}
 	if r, err := protocol.DecodeRelease(o.Cmd.Val()); err == nil && r.Handed {
-		next := m.tickets[r.Seq]
+		next := k.tickets[r.Seq]
 		switch {
 		case next == nil:
-			m.giveBack(protocol.Grant{Seq: r.Seq, Key: o.lock.Key, Value: r.Value})
-		case !m.hasCrossed(next, r.Server):
-			m.heardGrant(next)
-			m.confirm(next)
+			k.giveBack(protocol.Grant{Seq: r.Seq, Key: o.lock.Key, Value: r.Value})
+		case !k.hasCrossed(next, r.Server):
+			k.heardGrant(next)
+			k.confirm(next)
 		}
 	}
 }
@@ -125,40 +125,40 @@ func (m *Keeper) lateRelease(o *op, err error) {
 // late takes in the answer to an acquire that was answered before, over another
 // connection. It may have done more: what it left in Redis belongs to the lock, or
 // to nobody if that is gone by now.
-func (m *Keeper) late(o *op, err error) {
-	l := o.lock
+func (k *Keeper) late(o *op, err error) {
+	t := o.lock
 	r := protocol.AcquireReply{Held: o.Cmd.Err() == nil}
 	if o.kind == opAcquire && err == nil {
 		r, err = protocol.DecodeAcquire(o.Cmd.Val())
 	}
-	if err != nil && !r.Held && (!o.Failure.MayHaveRun() || o.Copies.N > 0 || m.HasClosed()) {
+	if err != nil && !r.Held && (!o.Failure.MayHaveRun() || o.Copies.N > 0 || k.HasClosed()) {
 		return // it has done nothing, or another copy is still to tell; after Close nobody goes on asking
 	}
-	m.turned(l.Key, r)
+	k.turned(t.Key, r)
 	if err == nil && !r.Held && !o.join {
 		return
 	}
-	switch l.State() {
+	switch t.State() {
 	case lock.Leaving:
-		l.lateAcquire = true // it may have run before the release, or after
+		t.lateAcquire = true // it may have run before the release, or after
 	case lock.Gone, lock.Lost:
-		m.undoLate(l)
+		k.undoLate(t)
 	case lock.Waiting:
-		l.trace, l.joined = true, l.joined || o.join
-		if r.Held || l.score != 0 && r.Score > l.score { // a place behind its own
-			m.confirm(l)
+		t.trace, t.joined = true, t.joined || o.join
+		if r.Held || t.score != 0 && r.Score > t.score { // a place behind its own
+			k.confirm(t)
 		}
 	default:
-		l.joined = l.joined || o.join // to be looked for as it is released
+		t.joined = t.joined || o.join // to be looked for as it is released
 	}
 }
 
 // undoLate removes what a late acquire has left of a lock that is gone, or lost. A loss is told
 // a little early: until its time is over the lock is still promised to its caller.
-func (m *Keeper) undoLate(l *ticket) {
-	if l.Detached { // the key may be in use by another process
-		m.standDown(l)
+func (k *Keeper) undoLate(t *ticket) {
+	if t.Detached { // the key may be in use by another process
+		k.standDown(t)
 		return
 	}
-	l.AfterPromise(func() { m.submit(&op{kind: opRelease, lock: m.orphanOf(l)}) })
+	t.AfterPromise(func() { k.submit(&op{kind: opRelease, lock: k.orphanOf(t)}) })
 }

@@ -16,7 +16,7 @@ type asker struct{ *shard }
 
 // submit hands an op over to be sent once the caller, who holds the mutex, lets go of
 // it with exit. So what is submitted together is sent together, and in order.
-func (m *Keeper) submit(o *op) { m.shardOf(o.slot()).Submit(o) }
+func (k *Keeper) submit(o *op) { k.shardOf(o.slot()).Submit(o) }
 
 // Submit submits what could not be sent where it was to be: its slot may have moved.
 func (a asker) Submit(o *op) { a.m.submit(o) }
@@ -42,19 +42,19 @@ func (a asker) Stalled() { a.m.topology.suspect(a.m) }
 
 // TakeIn takes in the replies to a batch. It returns what is to be sent again, and whether the server has failed.
 func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
-	s, m, b := a.shard, a.m, sent.Packed.(*batch)
+	s, k, b := a.shard, a.m, sent.Packed.(*batch)
 	if len(b.raises) > 0 {
 		s.takeInFences(b, now)
 	}
 	cut := b.IsCut()
-	m.Expect(len(b.Requests))
+	k.Expect(len(b.Requests))
 	for _, o := range b.Requests {
 		err := o.Classify(o.err(), cut)
 		if err != nil {
 			s.proven = s.proven && !protocol.IsDenied(err)
 		}
 		if o.kind == opClaim && (err != nil && o.draw.unanswered() || o.hasBegunFence()) {
-			m.mendFence(o.slot())
+			k.mendFence(o.slot())
 		}
 		if o.Failure == protocol.ClientEnded {
 			if s.mayFollow(b) { // the cluster's client closes those of servers that have left it
@@ -64,10 +64,10 @@ func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, fa
 				continue
 			}
 			s.ClientEnded = true
-			m.ClientClosed(err)
+			k.ClientClosed(err)
 		}
 		switch {
-		case (o.acquires() || o.kind == opRelease) && o.Copies != nil && !m.isDecisive(o, err):
+		case (o.acquires() || o.kind == opRelease) && o.Copies != nil && !k.isDecisive(o, err):
 			failed = failed || !o.Failure.Settled() && !o.Failure.Refused()
 			continue
 		case o.Failure == protocol.NoScript:
@@ -75,7 +75,7 @@ func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, fa
 			s.doubt() // it had the script: it may be another server
 			again = append(again, o)
 			continue
-		case !o.Failure.Settled() && !m.topology.strayed(err):
+		case !o.Failure.Settled() && !k.topology.strayed(err):
 			refused := o.Failure.Refused()
 			failed = failed || !refused
 			mayHaveRun := s.Failed(&o.Attempt, sent, err, now)
@@ -92,7 +92,7 @@ func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, fa
 			if o.acquires() {
 				o.lock.NoteReach(s.HasAnswered(), o.Failure == protocol.Unsent, now, (*lock.Tenure).Failure)
 			}
-			if !m.tryAgain(o, err, now) {
+			if !k.tryAgain(o, err, now) {
 				break
 			}
 			if refused && !redirected {
@@ -109,9 +109,9 @@ func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, fa
 		s.conclude(o, err, now)
 	}
 	if failed {
-		m.topology.suspect(m)
+		k.topology.suspect(k)
 	} else {
-		m.topology.heard()
+		k.topology.heard()
 		if s.events.doubted {
 			s.events.probeAll(now)
 		}

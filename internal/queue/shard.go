@@ -23,11 +23,11 @@ type shard struct {
 	events events
 }
 
-func (m *Keeper) newShard(client, node redis.UniversalClient) *shard {
-	s := &shard{m: m}
-	s.Init(&m.Home, &m.Sending, asker{s}, client, node)
+func (k *Keeper) newShard(client, node redis.UniversalClient) *shard {
+	s := &shard{m: k}
+	s.Init(&k.Home, &k.Sending, asker{s}, client, node)
 	s.events.init(s)
-	m.Servers = append(m.Servers, s)
+	k.Servers = append(k.Servers, s)
 	return s
 }
 
@@ -60,13 +60,13 @@ type slot struct {
 }
 
 // slotOf returns the slot of a key. The caller holds the mutex.
-func (m *Keeper) slotOf(key string) *slot {
-	number := m.topology.number(key)
-	sl := m.slots[number]
+func (k *Keeper) slotOf(key string) *slot {
+	number := k.topology.number(key)
+	sl := k.slots[number]
 	if sl == nil {
-		sl = newSlot(number, m.topology.tag(number), m.ID)
-		sl.keeper, sl.sharded = m, m.topology.sharded()
-		m.slots[number] = sl
+		sl = newSlot(number, k.topology.tag(number), k.ID)
+		sl.keeper, sl.sharded = k, k.topology.sharded()
+		k.slots[number] = sl
 	}
 	return sl
 }
@@ -82,8 +82,8 @@ func newSlot(number uint16, tag, manager string) *slot {
 }
 
 // allLines calls f for every line. The caller holds the mutex.
-func (m *Keeper) allLines(f func(*line)) {
-	for _, sl := range m.slots {
+func (k *Keeper) allLines(f func(*line)) {
+	for _, sl := range k.slots {
 		for _, ln := range sl.lines {
 			f(ln)
 		}
@@ -92,19 +92,19 @@ func (m *Keeper) allLines(f func(*line)) {
 
 // shardOf returns the shard that serves the slot, as far as is known. The caller
 // holds the mutex.
-func (m *Keeper) shardOf(sl *slot) *shard { return m.topology.shardOf(m, sl) }
+func (k *Keeper) shardOf(sl *slot) *shard { return k.topology.shardOf(k, sl) }
 
-func (t *clusterTopology) shardOf(m *Keeper, sl *slot) *shard {
+func (t *clusterTopology) shardOf(k *Keeper, sl *slot) *shard {
 	if !t.known {
-		return m.Servers[0]
+		return k.Servers[0]
 	}
 	node, err := t.cluster.MasterForKey(context.Background(), sl.key) // from memory
 	if err != nil {
-		return m.Servers[0] // where the client goes on to look for the cluster
+		return k.Servers[0] // where the client goes on to look for the cluster
 	}
 	s := t.byNode[node]
 	if s == nil {
-		s = m.newShard(m.client, node)
+		s = k.newShard(k.client, node)
 		t.byNode[node] = s
 	}
 	return s
@@ -129,49 +129,49 @@ type clusterTopology struct {
 
 // suspect has the topology looked at anew, now and until all is well: something
 // failed that may have to do with it. The caller holds the mutex.
-func (t *clusterTopology) suspect(m *Keeper) {
-	if t.surveying || m.Closed {
+func (t *clusterTopology) suspect(k *Keeper) {
+	if t.surveying || k.Closed {
 		return
 	}
 	t.surveying = true
 	t.cluster.ReloadState(context.Background()) // in the background
 	time.AfterFunc(pipeline.Backoff(t.surveys), func() {
-		m.Mu.Lock()
-		defer m.Exit()
+		k.Mu.Lock()
+		defer k.Exit()
 		t.surveying = false
-		if !m.Closed {
-			t.survey(m)
+		if !k.Closed {
+			t.survey(k)
 		}
 	})
 }
 
 // survey moves whatever is not where the client now says that its slot is:
 // requests to be sent, and subscriptions.
-func (t *clusterTopology) survey(m *Keeper) {
+func (t *clusterTopology) survey(k *Keeper) {
 	amiss := false
-	for _, s := range slices.Clone(m.Servers) {
+	for _, s := range slices.Clone(k.Servers) {
 		for _, o := range s.TakeBack() {
-			m.submit(o)
+			k.submit(o)
 		}
 		amiss = amiss || s.IsAmiss(time.Now())
 	}
-	for _, sl := range m.slots {
+	for _, sl := range k.slots {
 		if len(sl.lines) == 0 || sl.at == nil && !sl.wanted() {
 			continue
 		}
-		if s := m.shardOf(sl); sl.at != s {
-			m.unlisten(sl)
-			m.listen(sl)
+		if s := k.shardOf(sl); sl.at != s {
+			k.unlisten(sl)
+			k.listen(sl)
 		}
 		amiss = amiss || sl.wanted() && !sl.ready
 	}
-	t.drop(m)
+	t.drop(k)
 	if !amiss {
 		t.surveys = 0
 		return
 	}
 	t.surveys++
-	t.suspect(m)
+	t.suspect(k)
 }
 
 // heard: the client has had answers, so it knows which server has which slot.
@@ -181,13 +181,13 @@ func (t *clusterTopology) heard() {
 
 // drop forgets shards that have nothing to do: they may be gone for good. Those
 // that are not come back with the next request.
-func (t *clusterTopology) drop(m *Keeper) {
+func (t *clusterTopology) drop(k *Keeper) {
 	for node, s := range t.byNode {
 		if !s.IsIdle() || s.events.Runs() {
 			continue
 		}
 		delete(t.byNode, node)
-		m.Servers = slices.DeleteFunc(m.Servers, func(other *shard) bool { return other == s })
+		k.Servers = slices.DeleteFunc(k.Servers, func(other *shard) bool { return other == s })
 		s.Close()
 	}
 }

@@ -31,24 +31,24 @@ type events struct {
 }
 
 func (e *events) init(s *shard) {
-	m := s.m
+	k := s.m
 	e.s = s
 	e.slots = make(map[string]*slot)
-	e.Init(m.keyspace, pubsub.Home{
+	e.Init(k.keyspace, pubsub.Home{
 		Way: s.Way(), Client: s.Node,
-		First: protocol.GrantChannel, Needed: true, Sharded: m.topology.sharded(),
+		First: protocol.GrantChannel, Needed: true, Sharded: k.topology.sharded(),
 	}, e)
 }
 
 // listen has the slot's grant channel subscribed to where the slot is. The caller
 // holds the mutex.
-func (m *Keeper) listen(sl *slot) {
-	if sl.at != nil || m.Closed {
+func (k *Keeper) listen(sl *slot) {
+	if sl.at != nil || k.Closed {
 		return
 	}
-	s := m.shardOf(sl)
+	s := k.shardOf(sl)
 	if s.Node == nil {
-		m.topology.suspect(m) // comes back when it is known
+		k.topology.suspect(k) // comes back when it is known
 		return
 	}
 	sl.at = s
@@ -64,7 +64,7 @@ func (m *Keeper) listen(sl *slot) {
 }
 
 // unlisten ends what listen began. The caller holds the mutex.
-func (m *Keeper) unlisten(sl *slot) {
+func (k *Keeper) unlisten(sl *slot) {
 	if sl.at == nil {
 		return
 	}
@@ -99,28 +99,28 @@ func (e *events) LeaveUnneeded() {
 }
 
 func (e *events) Interrupted(err error, first bool) {
-	m := e.s.m
+	k := e.s.m
 	e.s.doubt() // the next connection may lead to another server
 	for _, sl := range e.slots {
 		sl.ready = false
 	}
 	e.Reset()
-	if m.Closed || e.IsUnused() {
+	if k.Closed || e.IsUnused() {
 		return
 	}
-	m.topology.suspect(m)
+	k.topology.suspect(k)
 	if first {
-		m.Warn("subscription interrupted", "error", err)
+		k.Warn("subscription interrupted", "error", err)
 	}
 	switch protocol.Classify(err) {
 	case protocol.Final:
 		for _, sl := range e.slots {
-			m.refuseWaiters(sl, err)
+			k.refuseWaiters(sl, err)
 		}
 	case protocol.ClientEnded: // perhaps: a request will tell
 		for _, sl := range e.slots {
 			for _, ln := range sl.lines {
-				m.look(ln)
+				k.look(ln)
 			}
 		}
 	}

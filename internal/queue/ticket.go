@@ -36,14 +36,14 @@ type ticket struct {
 }
 
 // issue gives a tenure of the line's key its ticket.
-func (ln *line) issue(t *lock.Tenure) *ticket {
-	l := &ln.founder
-	if l.Tenure != nil {
-		l = new(ticket)
+func (ln *line) issue(tenure *lock.Tenure) *ticket {
+	t := &ln.founder
+	if t.Tenure != nil {
+		t = new(ticket)
 	}
-	l.Tenure, l.line, l.valueArg = t, ln, t.Value
-	t.Agent, t.Line = l, &ln.Line
-	return l
+	t.Tenure, t.line, t.valueArg = tenure, ln, tenure.Value
+	tenure.Agent, tenure.Line = t, &ln.Line
+	return t
 }
 
 // ticketOf returns the ticket of a tenure that is no guest, or nil for nil.
@@ -55,167 +55,167 @@ func ticketOf(t *lock.Tenure) *ticket {
 }
 
 // next returns the waiter behind this one, or nil.
-func (l *ticket) next() *ticket { return ticketOf(l.Next) }
+func (t *ticket) next() *ticket { return ticketOf(t.Next) }
 
 // keeper returns the keeper that has issued the ticket.
-func (l *ticket) keeper() *Keeper { return l.line.slot.keeper }
+func (t *ticket) keeper() *Keeper { return t.line.slot.keeper }
 
 // Enter begins to acquire the key.
-func (l *ticket) Enter() {
-	m := l.keeper()
+func (t *ticket) Enter() {
+	k := t.keeper()
 	switch {
-	case m.takeUp(l):
-	case l.Options.Steals != "":
-		m.steal(l)
-	case l.Try && l.line.seemsFree(l.Began) && l.Options.Resumes == "":
-		m.claim(l)
-	case l.Try:
-		m.sendAcquire(&op{kind: opAcquire, lock: l})
+	case k.takeUp(t):
+	case t.Options.Steals != "":
+		k.steal(t)
+	case t.Try && t.line.seemsFree(t.Began) && t.Options.Resumes == "":
+		k.claim(t)
+	case t.Try:
+		k.sendAcquire(&op{kind: opAcquire, lock: t})
 	default:
-		if l.line.unsent == nil {
-			l.line.unsent = l
+		if t.line.unsent == nil {
+			t.line.unsent = t
 		}
-		m.pump(l.line, l.Began)
+		k.pump(t.line, t.Began)
 	}
 }
 
 // hold makes a waiter the holder.
-func (m *Keeper) hold(l *ticket, token int64, validUntil, now time.Time) {
-	l.own, l.asOf = true, 0
+func (k *Keeper) hold(t *ticket, token int64, validUntil, now time.Time) {
+	t.own, t.asOf = true, 0
 	// A request that is still under way may put it back into the queue.
-	l.joined = l.inFlight || l.joinRepeated
-	l.line.moved(now)
-	l.Hold(token, validUntil, now)
-	if l.line.First != nil {
-		m.beginRelay(l, now)
+	t.joined = t.inFlight || t.joinRepeated
+	t.line.moved(now)
+	t.Hold(token, validUntil, now)
+	if t.line.First != nil {
+		k.beginRelay(t, now)
 	}
 }
 
 // Leave takes the waiter out of the line.
-func (l *ticket) Leave(now time.Time) {
-	if l.line.unsent == l {
-		l.line.unsent = l.next()
+func (t *ticket) Leave(now time.Time) {
+	if t.line.unsent == t {
+		t.line.unsent = t.next()
 	}
-	l.line.Remove(l.Tenure)
-	l.keeper().tidy(l.line, now)
+	t.line.Remove(t.Tenure)
+	t.keeper().tidy(t.line, now)
 }
 
 // Extend asks for a longer lease.
-func (l *ticket) Extend(ttl time.Duration, answer chan error) {
-	l.keeper().submit(&op{kind: opExtend, lock: l, ttl: ttl, answer: answer, Attempt: server.Attempt{Copies: &server.Copies{N: 1}}})
+func (t *ticket) Extend(ttl time.Duration, answer chan error) {
+	t.keeper().submit(&op{kind: opExtend, lock: t, ttl: ttl, answer: answer, Attempt: server.Attempt{Copies: &server.Copies{N: 1}}})
 }
 
 // Lost leaves the key alone from now on: it is another's, or about to expire.
-func (l *ticket) Lost() {
-	m := l.keeper()
-	l.own = false
+func (t *ticket) Lost() {
+	k := t.keeper()
+	t.own = false
 	// A late message that grants it must not be taken for one that nobody waits for.
-	l.AfterPromise(func() { m.disown(l) })
-	l.LeaveRelay()
-	m.endLeft(l)
+	t.AfterPromise(func() { k.disown(t) })
+	t.LeaveRelay()
+	k.endLeft(t)
 }
 
 // Release gives the key back, or leaves the queue, unless the key lingers.
-func (l *ticket) Release(was lock.State) {
-	m := l.keeper()
+func (t *ticket) Release(was lock.State) {
+	k := t.keeper()
 	if was == lock.Held {
-		if m.layBy(l) {
+		if k.layBy(t) {
 			return
 		}
-		if l.line.pace > 0 && l.Cohort == nil {
-			l.line.kept(time.Since(l.HeldSince()))
+		if t.line.pace > 0 && t.Cohort == nil {
+			t.line.kept(time.Since(t.HeldSince()))
 		}
 	}
-	l.trace = l.trace || was != lock.Waiting
-	m.cleanUp(l)
+	t.trace = t.trace || was != lock.Waiting
+	k.cleanUp(t)
 }
 
 // Awaited does nothing: the one answer to the release answers Unlock.
-func (l *ticket) Awaited() {}
+func (t *ticket) Awaited() {}
 
 // Progress returns how far the acquisition has come.
-func (l *ticket) Progress() lock.Progress {
-	return lock.Progress{Asking: l.inFlight, Waits: l.joined, Joined: l.score}
+func (t *ticket) Progress() lock.Progress {
+	return lock.Progress{Asking: t.inFlight, Waits: t.joined, Joined: t.score}
 }
 
 // Overdue returns why a TryLock had no answer in time.
-func (l *ticket) Overdue(within time.Duration) error {
-	err := server.Overdue(within, l.Failure(), l.keeper().orFar(l, nil)...)
-	if l.TTL <= lock.MaxTry { // a grant comes too late
+func (t *ticket) Overdue(within time.Duration) error {
+	err := server.Overdue(within, t.Failure(), t.keeper().orFar(t, nil)...)
+	if t.TTL <= lock.MaxTry { // a grant comes too late
 		return fault.Causes(fault.ErrNotAcquired, err)
 	}
 	return err
 }
 
 // forget ends a leaving tenure: nothing in Redis names it any more, or nothing can be done about it.
-func (m *Keeper) forget(l *ticket) {
-	l.trace, l.joined = false, false
-	m.disown(l)
-	l.Forget()
-	if l.lateAcquire {
-		l.lateAcquire = false
-		m.undoLate(l)
+func (k *Keeper) forget(t *ticket) {
+	t.trace, t.joined = false, false
+	k.disown(t)
+	t.Forget()
+	if t.lateAcquire {
+		t.lateAcquire = false
+		k.undoLate(t)
 	}
 }
 
 // member is what stands for the lock in the queue.
-func (l *ticket) member() string {
-	return protocol.Member{Manager: l.keeper().ID, TTL: l.TTL, Seq: l.Seq, Value: l.Value, Kind: l.KindText()}.String()
+func (t *ticket) member() string {
+	return protocol.Member{Manager: t.keeper().ID, TTL: t.TTL, Seq: t.Seq, Value: t.Value, Kind: t.KindText()}.String()
 }
 
 // ttlArg returns the TTL in ms as an argument of commands. Most locks have that of the one before, and share it. The caller
 // holds the manager's mutex.
-func (l *ticket) ttlArg() any {
-	m, ms := l.keeper(), l.TTL.Milliseconds()
-	if last, ok := m.ttlArg.(int64); !ok || last != ms {
-		m.ttlArg = ms
+func (t *ticket) ttlArg() any {
+	k, ms := t.keeper(), t.TTL.Milliseconds()
+	if last, ok := k.ttlArg.(int64); !ok || last != ms {
+		k.ttlArg = ms
 	}
-	return m.ttlArg
+	return k.ttlArg
 }
 
 // disown has messages that name the lock no longer find it.
-func (m *Keeper) disown(l *ticket) {
-	delete(m.stays.lent, l)
-	if m.tickets[l.Seq] == l {
-		delete(m.tickets, l.Seq)
+func (k *Keeper) disown(t *ticket) {
+	delete(k.stays.lent, t)
+	if k.tickets[t.Seq] == t {
+		delete(k.tickets, t.Seq)
 	}
-	m.named.Remove(l.Tenure)
+	k.named.Remove(t.Tenure)
 }
 
 // cleanUp removes what Redis may have of a leaving lock, unless an acquire under
 // way has to be answered first.
-func (m *Keeper) cleanUp(l *ticket) {
+func (k *Keeper) cleanUp(t *ticket) {
 	switch {
-	case l.IsMember():
-		m.forget(l) // Redis has the cohort's
-	case l.inFlight, l.releasing, l.IsConverted(), l.IsAsking():
-	case l.trace && (l.joined || l.mayOwn()):
-		l.releasing = true
-		rests := l.MustRest()
-		simple := !rests && l.neverQueued() && l.line.slot.lines[l.Key] == nil
-		keeps := simple && l.mayLinger() && m.stays.lent[l] == nil && errors.Is(l.Reason(), fault.ErrReleased) &&
-			m.shardOf(l.line.slot).Way().Takes() < l.Options.LingerFor()
-		m.submit(&op{
-			kind: opRelease, lock: l, simple: simple && !keeps, rests: rests, keeps: keeps, yields: keeps,
-			Attempt: server.Attempt{Since: l.ReleaseSince()},
+	case t.IsMember():
+		k.forget(t) // Redis has the cohort's
+	case t.inFlight, t.releasing, t.IsConverted(), t.IsAsking():
+	case t.trace && (t.joined || t.mayOwn()):
+		t.releasing = true
+		rests := t.MustRest()
+		simple := !rests && t.neverQueued() && t.line.slot.lines[t.Key] == nil
+		keeps := simple && t.mayLinger() && k.stays.lent[t] == nil && errors.Is(t.Reason(), fault.ErrReleased) &&
+			k.shardOf(t.line.slot).Way().Takes() < t.Options.LingerFor()
+		k.submit(&op{
+			kind: opRelease, lock: t, simple: simple && !keeps, rests: rests, keeps: keeps, yields: keeps,
+			Attempt: server.Attempt{Since: t.ReleaseSince()},
 		})
 	default:
-		m.forget(l)
+		k.forget(t)
 	}
 }
 
 // neverQueued tells a lock that was acquired alone and without standing in the queue, as far
 // as is known.
-func (l *ticket) neverQueued() bool {
-	return l.Token != 0 && !l.joined && l.score == 0 && !l.IsShared()
+func (t *ticket) neverQueued() bool {
+	return t.Token != 0 && !t.joined && t.score == 0 && !t.IsShared()
 }
 
 // orFar adds to why a lock came too late that it has to, where the way is longer than
 // the TTL.
-func (m *Keeper) orFar(l *ticket, reasons []error) []error {
-	way := m.shardOf(l.line.slot).Way().Estimate()
-	if way < l.TTL {
+func (k *Keeper) orFar(t *ticket, reasons []error) []error {
+	way := k.shardOf(t.line.slot).Way().Estimate()
+	if way < t.TTL {
 		return reasons
 	}
-	return append(reasons, fmt.Errorf("a round trip to Redis takes %v, and the TTL is %v", way.Round(time.Millisecond), l.TTL))
+	return append(reasons, fmt.Errorf("a round trip to Redis takes %v, and the TTL is %v", way.Round(time.Millisecond), t.TTL))
 }

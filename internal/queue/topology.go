@@ -16,16 +16,16 @@ import (
 type topology interface {
 	number(key string) uint16           // of the slot that the key is in
 	tag(number uint16) string           // which hashes to that slot; empty if there is only one
-	shardOf(m *Keeper, sl *slot) *shard // which has the slot, as far as is known
+	shardOf(k *Keeper, sl *slot) *shard // which has the slot, as far as is known
 	sharded() bool                      // channels belong to slots, and the client follows redirections
 	strayed(err error) bool             // the error is that of a topology which the client does not know of
 
-	servers(ctx context.Context, m *Keeper) ([]redis.UniversalClient, error) // all that take writes; without the mutex
+	servers(ctx context.Context, k *Keeper) ([]redis.UniversalClient, error) // all that take writes; without the mutex
 
-	suspect(m *Keeper)           // something failed that may have to do with the topology
+	suspect(k *Keeper)           // something failed that may have to do with the topology
 	heard()                      // the client has had answers
-	idle(m *Keeper, sl *slot)    // nobody waits in the slot any more
-	unheard(m *Keeper, sl *slot) // its server does not hear that the manager is subscribed
+	idle(k *Keeper, sl *slot)    // nobody waits in the slot any more
+	unheard(k *Keeper, sl *slot) // its server does not hear that the manager is subscribed
 }
 
 // oneServer is the topology of a single server, and, for each of them, of the nodes of a
@@ -34,7 +34,7 @@ type oneServer struct{}
 
 func (oneServer) number(string) uint16              { return 0 }
 func (oneServer) tag(uint16) string                 { return "" }
-func (oneServer) shardOf(m *Keeper, _ *slot) *shard { return m.Servers[0] }
+func (oneServer) shardOf(k *Keeper, _ *slot) *shard { return k.Servers[0] }
 func (oneServer) sharded() bool                     { return false }
 func (oneServer) suspect(*Keeper)                   {}
 func (oneServer) heard()                            {}
@@ -50,11 +50,11 @@ func (t *clusterTopology) number(key string) uint16    { return protocol.SlotOf(
 func (t *clusterTopology) tag(number uint16) string    { return protocol.SlotTag(number) }
 func (t *clusterTopology) sharded() bool               { return true }
 func (t *clusterTopology) strayed(error) bool          { return false }
-func (t *clusterTopology) idle(m *Keeper, sl *slot)    { m.unlisten(sl) }
+func (t *clusterTopology) idle(k *Keeper, sl *slot)    { k.unlisten(sl) }
 func (t *clusterTopology) unheard(_ *Keeper, sl *slot) { sl.at.events.astray(sl) }
 
-func (oneServer) servers(_ context.Context, m *Keeper) (all []redis.UniversalClient, err error) {
-	for _, s := range m.Servers {
+func (oneServer) servers(_ context.Context, k *Keeper) (all []redis.UniversalClient, err error) {
+	for _, s := range k.Servers {
 		all = append(all, s.Node)
 	}
 	return all, nil

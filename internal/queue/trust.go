@@ -85,9 +85,9 @@ func (sl *slot) doubt() {
 }
 
 // wasSeen notes when, by the server's clock, the lock stood in the line.
-func (l *ticket) wasSeen(sent time.Time, server time.Duration) {
-	if t := &l.line.slot.trust; !sent.Before(t.doubted) {
-		l.asOf, l.epoch = server, t.epoch
+func (t *ticket) wasSeen(sent time.Time, server time.Duration) {
+	if trust := &t.line.slot.trust; !sent.Before(trust.doubted) {
+		t.asOf, t.epoch = server, trust.epoch
 	}
 }
 
@@ -105,15 +105,15 @@ func (*probes) tryAgain(_ *Keeper, o *op, _ error, _ time.Time) bool {
 	return o.Attempts < server.MaxAttempts
 }
 
-func (*probes) complete(m *Keeper, o *op, s *shard, err error, now time.Time) {
-	m.probed(o, s, err, now)
+func (*probes) complete(k *Keeper, o *op, s *shard, err error, now time.Time) {
+	k.probed(o, s, err, now)
 }
 
 // probe asks the server of a slot whether it hears this manager.
-func (m *Keeper) probe(sl *slot) {
-	if !sl.trust.probing && sl.ready && !m.Closed && m.Ended == nil {
+func (k *Keeper) probe(sl *slot) {
+	if !sl.trust.probing && sl.ready && !k.Closed && k.Ended == nil {
 		sl.trust.probing = true
-		m.submit(&op{kind: opProbe, about: sl})
+		k.submit(&op{kind: opProbe, about: sl})
 	}
 }
 
@@ -137,7 +137,7 @@ func (e *events) probeAll(now time.Time) {
 //
 // Invariant: heard means that one server, the one by whose clock grants are dated, has
 // said so since the last doubt.
-func (m *Keeper) probed(o *op, s *shard, err error, now time.Time) {
+func (k *Keeper) probed(o *op, s *shard, err error, now time.Time) {
 	sl := o.about
 	t := &sl.trust
 	t.probing, t.refused, t.at = false, err != nil, o.Sent
@@ -154,42 +154,42 @@ func (m *Keeper) probed(o *op, s *shard, err error, now time.Time) {
 	case err != nil:
 		sl.at.events.doubted = true // asked again with the next answer
 	case o.Sent.Before(sl.readyAt), o.Sent.Before(t.doubted):
-		m.probe(sl) // it was about the subscription before, or the server
+		k.probe(sl) // it was about the subscription before, or the server
 	case o.follow:
 		// Answered by a server that the slot is on its way to, or has come to: the
 		// topology is looked at for that, and the subscription moves.
 	case receivers > 0:
 		if t.deaf >= maxDeaf {
-			m.Warn("Redis hears this manager again")
+			k.Warn("Redis hears this manager again")
 		}
 		t.heard, t.deaf = true, 0
 	case receivers < 0:
 		// Grants are confirmed one by one, which is safe.
 		if !t.told {
 			t.told = true
-			m.Warn("the user lacks the right +pubsub|numsub, in a cluster +pubsub|shardnumsub: " +
+			k.Warn("the user lacks the right +pubsub|numsub, in a cluster +pubsub|shardnumsub: " +
 				"each lock that is handed over costs a round trip more, and waiters that died cost their TTL")
 		}
 	default:
 		t.deaf++
-		m.deafened(sl)
+		k.deafened(sl)
 	}
 }
 
 // deafened has a slot's channel subscribed to anew that the server does not hear. If
 // that does not help, as where a proxy leads subscriptions elsewhere, it is tried
 // again now and then, and lookBy has the lines looked after by the clock.
-func (m *Keeper) deafened(sl *slot) {
+func (k *Keeper) deafened(sl *slot) {
 	if sl.trust.deaf == maxDeaf {
-		m.LogLater(slog.LevelError, "Redis does not hear this manager, although it is subscribed: waiters of other processes pass its own. "+
+		k.LogLater(slog.LevelError, "Redis does not hear this manager, although it is subscribed: waiters of other processes pass its own. "+
 			"Is there a proxy, or a client that subscribes at a replica?", nil)
 	}
-	m.topology.unheard(m, sl)
+	k.topology.unheard(k, sl)
 }
 
 // isOf tells whether a time of the server's clock can be compared with that at which
 // the lock was last seen waiting, or of one that was not seen yet, whether all that it sent
 // went to the server of now.
-func (l *ticket) isOf(sl *slot) bool {
-	return l.epoch == sl.trust.epoch || l.asOf == 0 && l.Began.After(sl.trust.doubted)
+func (t *ticket) isOf(sl *slot) bool {
+	return t.epoch == sl.trust.epoch || t.asOf == 0 && t.Began.After(sl.trust.doubted)
 }

@@ -19,7 +19,7 @@ import (
 // it there, at whatever time, so nothing of this matters to it.
 
 // mayOwn tells whether a value that is like the lock's may be its own doing.
-func (l *ticket) mayOwn() bool { return l.own || !l.HasChosenValue() }
+func (t *ticket) mayOwn() bool { return t.own || !t.HasChosenValue() }
 
 // spares tells that a release, if it is sent now, leaves the key alone even where that has
 // the lock's value. One that is of nobody else is never spared. One of the caller's choice
@@ -27,21 +27,21 @@ func (l *ticket) mayOwn() bool { return l.own || !l.HasChosenValue() }
 // an attempt of its own; so a release that comes late, whatever has held it up, says
 // so. The caller holds the mutex, as for all here.
 func (o *op) spares(now time.Time) bool {
-	l := o.lock
-	return l.HasChosenValue() && (!l.own || l.HasOutlived(o.Since, now))
+	t := o.lock
+	return t.HasChosenValue() && (!t.own || t.HasOutlived(o.Since, now))
 }
 
 // heardGrant: a waiter here was made the holder. One with a chosen value that has left
 // the line meanwhile gives the key back.
-func (m *Keeper) heardGrant(l *ticket) {
-	if l.Token != 0 {
+func (k *Keeper) heardGrant(t *ticket) {
+	if t.Token != 0 {
 		return // it was held: the message came twice
 	}
-	l.own = true
-	if l.State() == lock.Leaving && l.HasChosenValue() {
-		l.trace = true
-		l.doubt = l.inFlight // it is not what that will be answered
-		m.cleanUp(l)
+	t.own = true
+	if t.State() == lock.Leaving && t.HasChosenValue() {
+		t.trace = true
+		t.doubt = t.inFlight // it is not what that will be answered
+		k.cleanUp(t)
 	}
 }
 
@@ -52,68 +52,68 @@ func (m *Keeper) heardGrant(l *ticket) {
 // unless that lease is over.
 //
 // One who follows another here was taken out of the line while that one had the key. What has granted it to him was before that.
-func (m *Keeper) hasCrossed(l *ticket, server time.Duration) bool {
-	if l.IsFollowing() {
+func (k *Keeper) hasCrossed(t *ticket, server time.Duration) bool {
+	if t.IsFollowing() {
 		return true
 	}
-	if !l.isOf(l.line.slot) || server >= l.asOf {
+	if !t.isOf(t.line.slot) || server >= t.asOf {
 		return false
 	}
-	if l.HasChosenValue() && l.asOf-server < l.TTL {
-		m.heardGrant(l)
-		m.confirm(l)
+	if t.HasChosenValue() && t.asOf-server < t.TTL {
+		k.heardGrant(t)
+		k.confirm(t)
 	}
 	return true
 }
 
 // wasGranted notes when, by the server's clock, the key was last the lock's.
-func (l *ticket) wasGranted(sent time.Time, server time.Duration) {
-	if l.State() == lock.Held && server > l.asOf {
-		l.wasSeen(sent, server)
+func (t *ticket) wasGranted(sent time.Time, server time.Duration) {
+	if t.State() == lock.Held && server > t.asOf {
+		t.wasSeen(sent, server)
 	}
 }
 
 // hasLost tells that the key was another's after the lock was granted, or free, as the answer to a request says that
 // crossed the grant: hasCrossed, the other way round.
-func (l *ticket) hasLost(o *op, r protocol.AcquireReply) bool {
-	t := &l.line.slot.trust
-	if l.State() != lock.Held || l.asOf == 0 || r.Server <= l.asOf || l.epoch != t.epoch || o.Sent.Before(t.doubted) || l.IsVoid(o.Sent) {
+func (t *ticket) hasLost(o *op, r protocol.AcquireReply) bool {
+	trust := &t.line.slot.trust
+	if t.State() != lock.Held || t.asOf == 0 || r.Server <= t.asOf || t.epoch != trust.epoch || o.Sent.Before(trust.doubted) || t.IsVoid(o.Sent) {
 		return false
 	}
-	return r.Held && r.Absent || !r.Held && r.Holder != l.Value
+	return r.Held && r.Absent || !r.Held && r.Holder != t.Value
 }
 
 // leftBehind takes in that the key has the value of a waiter that has left the line,
 // and that this waiter does not know of any grant. If there is one, it is on its way
 // here, and is waited for; else the key is another's, who goes by the same value.
-func (m *Keeper) leftBehind(l *ticket) {
-	l.AnswerUnlock(nil)
-	l.releasing, l.trace, l.joined = false, false, false
-	m.named.Remove(l.Tenure) // others may use the value
+func (k *Keeper) leftBehind(t *ticket) {
+	t.AnswerUnlock(nil)
+	t.releasing, t.trace, t.joined = false, false, false
+	k.named.Remove(t.Tenure) // others may use the value
 	switch {
-	case l.own: // heard since
-		m.heardGrant(l)
-	case m.Closed:
-		m.forget(l)
+	case t.own: // heard since
+		k.heardGrant(t)
+	case k.Closed:
+		k.forget(t)
 	default:
-		time.AfterFunc(l.TTL, func() {
-			m.Mu.Lock()
-			defer m.Exit()
-			if l.State() == lock.Leaving && !l.releasing {
-				m.forget(l)
+		time.AfterFunc(t.TTL, func() {
+			k.Mu.Lock()
+			defer k.Exit()
+			if t.State() == lock.Leaving && !t.releasing {
+				k.forget(t)
 			}
 		})
 	}
 }
 
 // forgetLeavers forgets those whose grants Close does not wait for.
-func (m *Keeper) forgetLeavers() {
-	for _, l := range m.tickets {
-		if l.Detached {
-			m.disown(l)
+func (k *Keeper) forgetLeavers() {
+	for _, t := range k.tickets {
+		if t.Detached {
+			k.disown(t)
 		}
-		if l.State() == lock.Leaving && l.HasChosenValue() && !l.inFlight && !l.releasing {
-			m.forget(l)
+		if t.State() == lock.Leaving && t.HasChosenValue() && !t.inFlight && !t.releasing {
+			k.forget(t)
 		}
 	}
 }

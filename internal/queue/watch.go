@@ -7,8 +7,8 @@ import (
 )
 
 // watch subscribes to the events of a line's key. The caller holds the mutex.
-func (m *Keeper) watch(ln *line) {
-	if m.Opts.Keyspace == lock.KeyspaceOff {
+func (k *Keeper) watch(ln *line) {
+	if k.Opts.Keyspace == lock.KeyspaceOff {
 		return
 	}
 	ln.watched, ln.moves().noise = true, 0
@@ -18,7 +18,7 @@ func (m *Keeper) watch(ln *line) {
 }
 
 // unwatch ends what watch began. The caller holds the mutex.
-func (m *Keeper) unwatch(ln *line) {
+func (k *Keeper) unwatch(ln *line) {
 	ln.watched = false
 	if at := ln.slot.at; at != nil {
 		at.events.Unwatch(ln.Key)
@@ -49,8 +49,8 @@ func (e *events) look(channel string) {
 // asked for: where many watch, the events themselves slow the line down, and it would never reach that.
 // The caller holds the mutex.
 func (e *events) heardNoise(channel string, now time.Time) {
-	m, ln := e.s.m, e.Watched[channel]
-	if ln == nil || m.Closed {
+	k, ln := e.s.m, e.Watched[channel]
+	if ln == nil || k.Closed {
 		return
 	}
 	mo := ln.moves()
@@ -59,9 +59,9 @@ func (e *events) heardNoise(channel string, now time.Time) {
 	}
 	mo.noiseAt = now
 	if mo.noise++; mo.noise >= noiseLimit {
-		m.unwatch(ln)
+		k.unwatch(ln)
 		mo.calm = min(quiet+2*mo.calm, maxQuiet)
 		mo.movedAt, mo.watchAt = now, now.Add(quiet+mo.calm)
-		m.setTimer(ln, now)
+		k.setTimer(ln, now)
 	}
 }

@@ -11,9 +11,9 @@ import (
 )
 
 // WantedBy takes in that somebody waits for a key.
-func (m *Keeper) WantedBy(w protocol.Wanted) {
-	m.cutShort(w.Key)
-	for _, part := range m.Watching(w.Key) {
+func (k *Keeper) WantedBy(w protocol.Wanted) {
+	k.cutShort(w.Key)
+	for _, part := range k.Watching(w.Key) {
 		if slices.Contains(w.Locks, part.InRedis().Seq) {
 			part.MarkContended()
 		}
@@ -21,28 +21,28 @@ func (m *Keeper) WantedBy(w protocol.Wanted) {
 }
 
 // AskWhoWaits finds out whether somebody stands in line behind a lock that is held.
-func (m *Keeper) AskWhoWaits(l *lock.Tenure) {
-	for _, r := range m.witness.Desk.Runners() {
-		r.Send(&inspect.Errand{Args: []any{"zrange", protocol.QueueOf(l.Key), 0, 1}, Done: func(reply any, _ error) {
+func (k *Keeper) AskWhoWaits(t *lock.Tenure) {
+	for _, r := range k.witness.Desk.Runners() {
+		r.Send(&inspect.Errand{Args: []any{"zrange", protocol.QueueOf(t.Key), 0, 1}, Done: func(reply any, _ error) {
 			members, _ := reply.([]any)
 			// A late request may have put the holder himself there.
-			if slices.ContainsFunc(members, func(member any) bool { return member != ticketOf(l.InRedis()).member() }) {
-				l.MarkContended()
+			if slices.ContainsFunc(members, func(member any) bool { return member != ticketOf(t.InRedis()).member() }) {
+				t.MarkContended()
 			}
 		}})
 	}
 }
 
 // Waiter returns no owner value: the queue in Redis shows that somebody waits.
-func (m *Keeper) Waiter(*lock.Line) string { return "" }
+func (k *Keeper) Waiter(*lock.Line) string { return "" }
 
 // WhoHolds asks Redis who holds the key that a tenure waits for.
-func (m *Keeper) WhoHolds(t *lock.Tenure, _ time.Time, tell func(args []any)) {
-	m.witness.Desk.Ask(t.Key, true, func(info inspect.Info, err error) { tell(ticketOf(t).whoHolds(info, err)) })
+func (k *Keeper) WhoHolds(t *lock.Tenure, _ time.Time, tell func(args []any)) {
+	k.witness.Desk.Ask(t.Key, true, func(info inspect.Info, err error) { tell(ticketOf(t).whoHolds(info, err)) })
 }
 
 // whoHolds returns for the log who has the key, and where in the line the lock stands.
-func (l *ticket) whoHolds(info inspect.Info, err error) (args []any) {
+func (t *ticket) whoHolds(info inspect.Info, err error) (args []any) {
 	if err != nil {
 		return []any{"error", err}
 	}
@@ -59,9 +59,9 @@ func (l *ticket) whoHolds(info inspect.Info, err error) (args []any) {
 			args = append(args, "lease left", p.Left)
 		}
 	}
-	id, joined := ownvalue.ID(l.Value), time.UnixMicro(l.score)
+	id, joined := ownvalue.ID(t.Value), time.UnixMicro(t.score)
 	place := slices.IndexFunc(info.Queue, func(p inspect.Party) bool {
-		return p.ID == id && (!l.HasChosenValue() || p.Since.Equal(joined)) // chosen values have one id
+		return p.ID == id && (!t.HasChosenValue() || p.Since.Equal(joined)) // chosen values have one id
 	})
 	if place >= 0 {
 		args = append(args, "place", place+1)

@@ -65,30 +65,30 @@ const (
 
 // proceed sends what is next for a lock at a node, unless something is under way
 // there. The caller holds the mutex, as for all here.
-func (m *Keeper) proceed(l *candidate, node int) {
-	st := &l.ballot.stands[node]
+func (k *Keeper) proceed(t *candidate, node int) {
+	st := &t.ballot.stands[node]
 	if st.op != nil {
 		return
 	}
 	if st.wipe && !st.trace {
 		st.wipe, st.freed = false, notAsked
 	}
-	if s := m.Servers[node]; st.wipe && m.Closed && s.Fails() && !m.HasClosed() {
+	if s := k.Servers[node]; st.wipe && k.Closed && s.Fails() && !k.HasClosed() {
 		// Close would have to wait for it once more.
 		st.wipe, st.trace, st.freed, st.err = false, false, releaseFailed, fault.ErrNoAnswer
 	}
 	switch {
 	case st.wipe:
 		st.op = &op{
-			kind: opNodeRelease, lock: l, node: node, value: st.value,
-			Attempt: server.Attempt{Since: l.ReleaseSince()},
+			kind: opNodeRelease, lock: t, node: node, value: st.value,
+			Attempt: server.Attempt{Since: t.ReleaseSince()},
 		}
-	case st.next != nil && st.next.kind == opVote && st.next.value == l.valueArg && l.ballot.bars(node):
+	case st.next != nil && st.next.kind == opVote && st.next.value == t.valueArg && t.ballot.bars(node):
 		// The release that it had to wait for may have been sent twice.
 		v := st.next.vote
 		st.next = nil
 		v.Answers[node] = quorum.Answer{Verdict: protocol.None, Err: errLateRelease}
-		m.count(v, time.Now())
+		k.count(v, time.Now())
 		return
 	case st.next != nil:
 		st.op, st.next = st.next, nil
@@ -97,47 +97,47 @@ func (m *Keeper) proceed(l *candidate, node int) {
 	default:
 		return
 	}
-	m.submit(st.op)
+	k.submit(st.op)
 }
 
 // withdraw takes back what has not been sent to a node yet, except a release.
-func (m *Keeper) withdraw(l *candidate, node int) {
-	st := &l.ballot.stands[node]
+func (k *Keeper) withdraw(t *candidate, node int) {
+	st := &t.ballot.stands[node]
 	st.next = nil
-	if o := st.op; o != nil && o.kind != opNodeRelease && m.Servers[node].Withdraw(o) {
+	if o := st.op; o != nil && o.kind != opNodeRelease && k.Servers[node].Withdraw(o) {
 		st.op, st.trace = nil, o.Uncertain
 	}
 }
 
 // takeBack releases whatever any node has of the lock or may have, those that have
 // not answered included.
-func (m *Keeper) takeBack(l *candidate) {
-	for i := range l.ballot.stands {
-		m.withdraw(l, i)
-		st := &l.ballot.stands[i]
+func (k *Keeper) takeBack(t *candidate) {
+	for i := range t.ballot.stands {
+		k.withdraw(t, i)
+		st := &t.ballot.stands[i]
 		st.wipe, st.freed = true, releasePending
-		m.proceed(l, i)
+		k.proceed(t, i)
 	}
 }
 
 // wipe is cleanUp for a quorum.
-func (m *Keeper) wipe(l *candidate) {
-	b := l.ballot
+func (k *Keeper) wipe(t *candidate) {
+	b := t.ballot
 	if b == nil {
-		m.forget(l)
+		k.forget(t)
 		return
 	}
 	if v := b.vote; v != nil {
 		v.decide()
 		v.timer.Stop()
 	}
-	m.takeBack(l)
-	m.countReleases(l)
+	k.takeBack(t)
+	k.countReleases(t)
 }
 
 // nodeReleased takes in the answer of release.lua.
-func (m *Keeper) nodeReleased(o *op, err error) {
-	l, st := o.lock, &o.lock.ballot.stands[o.node]
+func (k *Keeper) nodeReleased(o *op, err error) {
+	t, st := o.lock, &o.lock.ballot.stands[o.node]
 	var r protocol.ReleaseReply
 	if err == nil {
 		r, err = protocol.DecodeRelease(o.Cmd.Val())
@@ -145,9 +145,9 @@ func (m *Keeper) nodeReleased(o *op, err error) {
 	switch {
 	case err != nil:
 		st.freed, st.err = releaseFailed, err
-		if m.Ended == nil || l.Token != 0 {
-			m.Warn("release failed at a node, the lease has to run out",
-				"key", l.Key, "owner", ownvalue.ID(l.Value), "node", o.node+1, "error", err)
+		if k.Ended == nil || t.Token != 0 {
+			k.Warn("release failed at a node, the lease has to run out",
+				"key", t.Key, "owner", ownvalue.ID(t.Value), "node", o.node+1, "error", err)
 		}
 	case r.Released || o.Uncertain: // an attempt whose answer was lost may have done it
 		st.freed = releaseDone
@@ -155,7 +155,7 @@ func (m *Keeper) nodeReleased(o *op, err error) {
 		st.freed = valueMissing
 	}
 	st.trace, st.wipe = false, false
-	if o.value == l.valueArg && (err != nil || o.Uncertain) {
+	if o.value == t.valueArg && (err != nil || o.Uncertain) {
 		st.lateRelease = time.Now().Add(maxDelay)
 	}
 }
@@ -164,50 +164,50 @@ func (m *Keeper) nodeReleased(o *op, err error) {
 // has may still arrive somewhere, sent over a connection that failed: it would take
 // a later vote away. A caller's own value has to stay; the lock goes without such
 // a node then.
-func (m *Keeper) rename(l *candidate) {
-	if l.Options.Value != "" || !slices.ContainsFunc(l.ballot.stands, func(st stand) bool { return !st.lateRelease.IsZero() }) {
+func (k *Keeper) rename(t *candidate) {
+	if t.Options.Value != "" || !slices.ContainsFunc(t.ballot.stands, func(st stand) bool { return !st.lateRelease.IsZero() }) {
 		return
 	}
 	secret, err := ownvalue.Draw(context.Background())
 	if err != nil {
 		return
 	}
-	m.named.Remove(l.Tenure)
-	l.Value = secret.Value(m.ID, l.Seq)
-	l.valueArg = l.Value
-	m.named.Add(l.Tenure)
-	for i := range l.ballot.stands {
-		l.ballot.stands[i].lateRelease = time.Time{}
+	k.named.Remove(t.Tenure)
+	t.Value = secret.Value(k.ID, t.Seq)
+	t.valueArg = t.Value
+	k.named.Add(t.Tenure)
+	for i := range t.ballot.stands {
+		t.ballot.stands[i].lateRelease = time.Time{}
 	}
 }
 
 // succeed lets a new lock go by the owner value of one whose caller is done with it,
 // although some nodes owe the answer to its release. The lock goes without these until they
 // have answered. It returns the ballot of the new lock, or nil if no majority is left.
-func (m *Keeper) succeed(other *candidate) *ballot {
+func (k *Keeper) succeed(other *candidate) *ballot {
 	if other.State() != lock.Leaving || other.IsAwaited() {
 		return nil
 	}
-	b := &ballot{stands: make([]stand, len(m.Servers)), before: other}
-	if b.barred(m.majority) {
+	b := &ballot{stands: make([]stand, len(k.Servers)), before: other}
+	if b.barred(k.majority) {
 		return nil
 	}
 	return b
 }
 
 // precursor returns the lock that goes by the owner value of one that is forgotten, as it did before it.
-func (m *Keeper) precursor(l *candidate) *candidate {
-	if l.ballot == nil {
+func (k *Keeper) precursor(t *candidate) *candidate {
+	if t.ballot == nil {
 		return nil
 	}
-	return l.ballot.owing()
+	return t.ballot.owing()
 }
 
 // disclaims: what the nodes have from here on is no longer the lock's.
-func (m *Keeper) disclaims(l *candidate) {
-	if l.ballot != nil {
-		for i := range l.ballot.stands {
-			l.ballot.stands[i].trace = false
+func (k *Keeper) disclaims(t *candidate) {
+	if t.ballot != nil {
+		for i := range t.ballot.stands {
+			t.ballot.stands[i].trace = false
 		}
 	}
 }
@@ -265,23 +265,23 @@ func (b *ballot) isLost(majority int) bool {
 
 // Awaited has Unlock wait for the answers to the releases, and for none that is overdue if it
 // need not: enough nodes may never have had the lock.
-func (l *candidate) Awaited() {
-	m := l.line.keeper
-	m.countReleases(l)
-	if l.IsAwaited() && slices.ContainsFunc(l.ballot.stands, func(st stand) bool { return st.freed == notAsked }) {
-		time.AfterFunc(quorum.Timeout(l.TTL)+time.Millisecond, func() {
-			m.Mu.Lock()
-			defer m.Exit()
-			m.countReleases(l)
+func (t *candidate) Awaited() {
+	k := t.line.keeper
+	k.countReleases(t)
+	if t.IsAwaited() && slices.ContainsFunc(t.ballot.stands, func(st stand) bool { return st.freed == notAsked }) {
+		time.AfterFunc(quorum.Timeout(t.TTL)+time.Millisecond, func() {
+			k.Mu.Lock()
+			defer k.Exit()
+			k.countReleases(t)
 		})
 	}
 }
 
 // expectsAnswer tells that a node owes the answer to a release which is to come soon.
-func (m *Keeper) expectsAnswer(l *candidate) bool {
-	now, timeout := time.Now(), quorum.Timeout(l.TTL)
-	for i, st := range l.ballot.stands {
-		if st.freed == releasePending && !m.Servers[i].IsAway(now, timeout) {
+func (k *Keeper) expectsAnswer(t *candidate) bool {
+	now, timeout := time.Now(), quorum.Timeout(t.TTL)
+	for i, st := range t.ballot.stands {
+		if st.freed == releasePending && !k.Servers[i].IsAway(now, timeout) {
 			return true
 		}
 	}
@@ -290,39 +290,39 @@ func (m *Keeper) expectsAnswer(l *candidate) bool {
 
 // countReleases tells Unlock as soon as a majority of nodes says what became of the lock,
 // and forgets the lock once no node has anything of it.
-func (m *Keeper) countReleases(l *candidate) {
-	if l.State() != lock.Leaving {
+func (k *Keeper) countReleases(t *candidate) {
+	if t.State() != lock.Leaving {
 		return
 	}
 	var count [releaseFailed + 1]int
 	idle := true
-	for i := range l.ballot.stands {
-		st := &l.ballot.stands[i]
+	for i := range t.ballot.stands {
+		st := &t.ballot.stands[i]
 		count[st.freed]++
 		idle = idle && st.op == nil
 	}
-	need := m.majority
-	wasHeld := l.Token != 0 && errors.Is(l.Reason(), fault.ErrReleased)
+	need := k.majority
+	wasHeld := t.Token != 0 && errors.Is(t.Reason(), fault.ErrReleased)
 	free, lacking := count[releaseDone]+count[notAsked], count[valueMissing]+count[notAsked]
 	switch {
-	case !l.IsAwaited():
+	case !t.IsAwaited():
 	case count[releaseDone] >= need || !wasHeld && free+count[valueMissing] >= need:
-		l.AnswerUnlock(nil)
-	case free >= need && count[releaseDone] > 0 && !m.expectsAnswer(l):
-		l.AnswerUnlock(nil)
+		t.AnswerUnlock(nil)
+	case free >= need && count[releaseDone] > 0 && !k.expectsAnswer(t):
+		t.AnswerUnlock(nil)
 	case lacking >= need:
-		l.AnswerUnlock(fault.Causes(fault.ErrNotHeld, fault.ErrLost, fault.ErrTakenAway))
-		l.ReportFoundLost()
-		m.Warn("lock was lost before it was released",
-			"key", l.Key, "owner", ownvalue.ID(l.Value), "token", l.Token)
+		t.AnswerUnlock(fault.Causes(fault.ErrNotHeld, fault.ErrLost, fault.ErrTakenAway))
+		t.ReportFoundLost()
+		k.Warn("lock was lost before it was released",
+			"key", t.Key, "owner", ownvalue.ID(t.Value), "token", t.Token)
 	case free+count[releasePending] < need && lacking+count[releasePending] < need:
-		l.AnswerUnlock(l.ballot.notReleased())
+		t.AnswerUnlock(t.ballot.notReleased())
 	}
 	if idle {
-		if m.Closed && m.CloseErr == nil && m.Ended == nil && free+count[valueMissing] < need {
-			m.CloseErr = l.ballot.notReleased()
+		if k.Closed && k.CloseErr == nil && k.Ended == nil && free+count[valueMissing] < need {
+			k.CloseErr = t.ballot.notReleased()
 		}
-		m.forget(l)
+		k.forget(t)
 	}
 }
 
@@ -359,12 +359,12 @@ func (b *ballot) outOfReach(majority int) bool {
 }
 
 // reachesMajority tells whether a majority of nodes has ever answered.
-func (m *Keeper) reachesMajority() bool {
+func (k *Keeper) reachesMajority() bool {
 	reached := 0
-	for _, s := range m.Servers {
+	for _, s := range k.Servers {
 		if s.HasAnswered() {
 			reached++
 		}
 	}
-	return reached >= m.majority
+	return reached >= k.majority
 }

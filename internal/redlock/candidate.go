@@ -16,14 +16,14 @@ type candidate struct {
 }
 
 // nominate makes a tenure of the line's key a candidate.
-func (ln *line) nominate(t *lock.Tenure) *candidate {
-	l := &ln.founder
-	if l.Tenure != nil {
-		l = new(candidate)
+func (ln *line) nominate(tenure *lock.Tenure) *candidate {
+	t := &ln.founder
+	if t.Tenure != nil {
+		t = new(candidate)
 	}
-	l.Tenure, l.line, l.valueArg = t, ln, t.Value
-	t.Agent, t.Line = l, &ln.Line
-	return l
+	t.Tenure, t.line, t.valueArg = tenure, ln, tenure.Value
+	tenure.Agent, tenure.Line = t, &ln.Line
+	return t
 }
 
 // candidateOf returns the candidate of a tenure that is no guest, or nil for nil.
@@ -35,57 +35,57 @@ func candidateOf(t *lock.Tenure) *candidate {
 }
 
 // Enter begins to acquire the key.
-func (l *candidate) Enter() {
-	m := l.line.keeper
+func (t *candidate) Enter() {
+	k := t.line.keeper
 	switch {
-	case l.Try:
-		l.line.trying++
-		m.try(l)
-	case l.line.first() == l:
-		m.compete(l.line, l.line.competeAt(time.Now()))
+	case t.Try:
+		t.line.trying++
+		k.try(t)
+	case t.line.first() == t:
+		k.compete(t.line, t.line.competeAt(time.Now()))
 	}
 }
 
 // Leave takes the waiter out of the line, and lets the next one move up.
-func (l *candidate) Leave(now time.Time) {
-	m := l.line.keeper
-	if l.State() == lock.Held {
-		l.line.Holder = l.Tenure
+func (t *candidate) Leave(now time.Time) {
+	k := t.line.keeper
+	if t.State() == lock.Held {
+		t.line.Holder = t.Tenure
 	}
-	m.moveUp(l)
-	l.line.Remove(l.Tenure)
-	m.tidy(l.line, now)
+	k.moveUp(t)
+	t.line.Remove(t.Tenure)
+	k.tidy(t.line, now)
 }
 
 // Extend lets the nodes vote on a longer lease.
-func (l *candidate) Extend(ttl time.Duration, answer chan error) {
-	l.line.keeper.voteOnExtension(&extension{lock: l, ttl: ttl, answer: answer})
+func (t *candidate) Extend(ttl time.Duration, answer chan error) {
+	t.line.keeper.voteOnExtension(&extension{lock: t, ttl: ttl, answer: answer})
 }
 
 // Lost lets the next waiter compete.
-func (l *candidate) Lost() {
-	m := l.line.keeper
-	if l.HasChosenValue() {
-		m.disclaims(l)
+func (t *candidate) Lost() {
+	k := t.line.keeper
+	if t.HasChosenValue() {
+		k.disclaims(t)
 	}
-	l.AfterPromise(func() { m.disown(l) })
-	m.vacated(l)
+	t.AfterPromise(func() { k.disown(t) })
+	k.vacated(t)
 }
 
 // Release removes the owner value from every node that may have it, and lets the next waiter compete.
-func (l *candidate) Release(lock.State) {
-	m := l.line.keeper
-	m.wipe(l)
-	m.vacated(l)
+func (t *candidate) Release(lock.State) {
+	k := t.line.keeper
+	k.wipe(t)
+	k.vacated(t)
 }
 
 // Progress reports the candidate as waiting once a majority has answered.
-func (l *candidate) Progress() lock.Progress {
-	return lock.Progress{Waits: l.ballot != nil && l.ballot.known}
+func (t *candidate) Progress() lock.Progress {
+	return lock.Progress{Waits: t.ballot != nil && t.ballot.known}
 }
 
 // Overdue returns why a TryLock had no answer in time.
-func (l *candidate) Overdue(within time.Duration) error { return server.Overdue(within, l.Failure()) }
+func (t *candidate) Overdue(within time.Duration) error { return server.Overdue(within, t.Failure()) }
 
 // answersSoFar returns why a tenure has no majority yet.
 func answersSoFar(t *lock.Tenure) error {
@@ -96,17 +96,17 @@ func answersSoFar(t *lock.Tenure) error {
 }
 
 // forget ends a leaving tenure: no node has anything of it, or nothing can be done about it.
-func (m *Keeper) forget(l *candidate) {
-	l.Forget()
-	m.disown(l)
+func (k *Keeper) forget(t *candidate) {
+	t.Forget()
+	k.disown(t)
 }
 
 // disown gives the tenure's name back, to the one that had it before if that is not forgotten yet.
-func (m *Keeper) disown(l *candidate) {
-	if !m.named.Remove(l.Tenure) {
+func (k *Keeper) disown(t *candidate) {
+	if !k.named.Remove(t.Tenure) {
 		return
 	}
-	if other := m.precursor(l); other != nil {
-		m.named.Add(other.Tenure)
+	if other := k.precursor(t); other != nil {
+		k.named.Add(other.Tenure)
 	}
 }

@@ -18,12 +18,12 @@ import (
 var errNoLine = fault.Invalid("a quorum has no line: readers and permits need a single server, a Sentinel or a cluster")
 
 // Check refuses whatever needs several steps to be done as one, which independent nodes cannot do.
-func (m *Keeper) Check(ttl time.Duration, o *lock.LockOptions) error {
+func (k *Keeper) Check(ttl time.Duration, o *lock.LockOptions) error {
 	switch {
 	case ttl < minQuorumTTL:
 		return fault.Invalid("ttl is %v: want %v or more of a quorum, which takes %v off for drift", ttl, minQuorumTTL, quorumDrift)
-	case m.Opts.Guard > 0 && ttl > m.Opts.Guard:
-		return fault.Invalid("ttl is %v: the restart guard is for %v or less", ttl, m.Opts.Guard)
+	case k.Opts.Guard > 0 && ttl > k.Opts.Guard:
+		return fault.Invalid("ttl is %v: the restart guard is for %v or less", ttl, k.Opts.Guard)
 	case o.Share != nil:
 		return errNoLine
 	case o.MinHold > 0:
@@ -37,7 +37,7 @@ func (m *Keeper) Check(ttl time.Duration, o *lock.LockOptions) error {
 }
 
 // SetLimit fails: a quorum has no semaphores.
-func (m *Keeper) SetLimit(context.Context, string, int64) error { return errNoLine }
+func (k *Keeper) SetLimit(context.Context, string, int64) error { return errNoLine }
 
 // checkNodes tells servers that cannot be a quorum, as far as can be seen.
 func checkNodes(clients []redis.UniversalClient) error {

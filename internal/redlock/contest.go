@@ -33,24 +33,24 @@ const (
 	maxTrySplits = 3
 )
 
-func (m *Keeper) contestOf(ln *line) *quorum.Contest {
+func (k *Keeper) contestOf(ln *line) *quorum.Contest {
 	if ln.contest == nil {
-		ln.contest = quorum.NewContest(len(m.Servers))
+		ln.contest = quorum.NewContest(len(k.Servers))
 	}
 	return ln.contest
 }
 
 // try has a TryLock compete, which is for a key that nobody waits for: not before those here,
 // nor before others who are to come first.
-func (m *Keeper) try(l *candidate) {
-	ln, now := l.line, time.Now()
+func (k *Keeper) try(t *candidate) {
+	ln, now := t.line, time.Now()
 	switch {
-	case ln.first() != nil, ln.contest != nil && ln.contest.Yield.After(l.AnswerBy()):
-		m.witness.Refuse(l.Tenure, fault.ErrNotAcquired)
+	case ln.first() != nil, ln.contest != nil && ln.contest.Yield.After(t.AnswerBy()):
+		k.witness.Refuse(t.Tenure, fault.ErrNotAcquired)
 	case ln.contest != nil && ln.contest.Yield.After(now):
-		m.retry(l, ln.contest.Yield)
+		k.retry(t, ln.contest.Yield)
 	default:
-		m.campaign(l)
+		k.campaign(t)
 	}
 }
 
@@ -74,38 +74,38 @@ func (ln *line) competeAt(now time.Time) time.Time {
 }
 
 // compete has the first here try for the key at the given time, or now.
-func (m *Keeper) compete(ln *line, at time.Time) {
+func (k *Keeper) compete(ln *line, at time.Time) {
 	ln.lookAt = time.Time{}
-	l, now := ln.first(), time.Now()
+	t, now := ln.first(), time.Now()
 	switch {
-	case m.Closed || l == nil || l.ballot != nil && l.ballot.vote != nil:
+	case k.Closed || t == nil || t.ballot != nil && t.ballot.vote != nil:
 	case at.After(now):
 		ln.lookAt = at
-		m.setTimer(ln, now)
+		k.setTimer(ln, now)
 	default:
-		m.campaign(l)
+		k.campaign(t)
 	}
 }
 
 // moveUp has the next one compete when the first is about to leave the line.
-func (m *Keeper) moveUp(l *candidate) {
-	ln := l.line
+func (k *Keeper) moveUp(t *candidate) {
+	ln := t.line
 	switch {
-	case l.Try:
+	case t.Try:
 		ln.trying--
-	case ln.first() == l && l.Next != nil && !m.Closed:
+	case ln.first() == t && t.Next != nil && !k.Closed:
 		now := time.Now()
 		ln.lookAt = ln.competeAt(now)
-		m.setTimer(ln, now)
+		k.setTimer(ln, now)
 	}
 }
 
 // vacated: the lock is no longer held here. Others who want it come first, so that
 // no process keeps a key to itself; without any the next one here follows at
 // once, and its claims go along with the release.
-func (m *Keeper) vacated(l *candidate) {
-	ln := l.line
-	if ln.Holder != l.Tenure {
+func (k *Keeper) vacated(t *candidate) {
+	ln := t.line
+	if ln.Holder != t.Tenure {
 		return
 	}
 	ln.Holder = nil
@@ -114,74 +114,74 @@ func (m *Keeper) vacated(l *candidate) {
 		ln.Contended = now
 		c.Yield = now.Add(c.Spread(now) + c.Delay(now))
 	}
-	m.compete(ln, ln.competeAt(now))
-	m.tidy(ln, now)
+	k.compete(ln, ln.competeAt(now))
+	k.tidy(ln, now)
 }
 
 // polls tells whether the line's first hears of no release, and has to ask for the key
 // every so often; not of a subscription that is only just being made.
-func (m *Keeper) polls(ln *line, now time.Time) bool {
+func (k *Keeper) polls(ln *line, now time.Time) bool {
 	c := ln.contest
-	return c != nil && c.Polls && m.heard(c) < m.majority &&
-		(m.Opts.Keyspace == lock.KeyspaceOff || now.Sub(c.PollAt) > subscribing)
+	return c != nil && c.Polls && k.heard(c) < k.majority &&
+		(k.Opts.Keyspace == lock.KeyspaceOff || now.Sub(c.PollAt) > subscribing)
 }
 
 // elected: a majority of nodes has the lock's value, and its token.
-func (m *Keeper) elected(v *vote, now time.Time) {
-	l := v.lock
-	b, ln := l.ballot, l.line
+func (k *Keeper) elected(v *vote, now time.Time) {
+	t := v.lock
+	b, ln := t.ballot, t.line
 	b.rounds, b.splits, b.known = 0, 0, true
 	for _, a := range v.Answers {
-		if a.Rival != "" && a.Rival != m.ID {
-			m.contestOf(ln).RivalAt = now
+		if a.Rival != "" && a.Rival != k.ID {
+			k.contestOf(ln).RivalAt = now
 		}
 	}
 	if c := ln.contest; c != nil {
-		c.Saw(l.Value, &v.Count, now)
+		c.Saw(t.Value, &v.Count, now)
 		c.Calm()
 	}
-	validUntil := v.Began.Add(l.TTL - m.Drift(l.TTL))
+	validUntil := v.Began.Add(t.TTL - k.Drift(t.TTL))
 	switch {
-	case m.Stopping:
-		l.Abandon(fault.ErrClosed)
-	case l.Ctx().Err() != nil:
-		l.Abandon(fault.OfContext(l.Ctx(), l.Failure()))
+	case k.Stopping:
+		t.Abandon(fault.ErrClosed)
+	case t.Ctx().Err() != nil:
+		t.Abandon(fault.OfContext(t.Ctx(), t.Failure()))
 	case now.Before(validUntil):
 		b.won = v
-		l.Hold(v.Token, validUntil, now)
-	case l.Stale < server.MaxAttempts:
-		l.Stale++
-		m.takeBack(l)
-		m.retry(l, now.Add(pipeline.Backoff(int(l.Stale))))
+		t.Hold(v.Token, validUntil, now)
+	case t.Stale < server.MaxAttempts:
+		t.Stale++
+		k.takeBack(t)
+		k.retry(t, now.Add(pipeline.Backoff(int(t.Stale))))
 	default:
-		l.Abandon(fault.Causes(fault.ErrNotAcquired, fault.ErrLate))
+		t.Abandon(fault.Causes(fault.ErrNotAcquired, fault.ErrLate))
 	}
 }
 
 // outvoted: the lock got no majority. What it got is given back, and it tries
 // again later.
-func (m *Keeper) outvoted(v *vote, now time.Time) {
-	l := v.lock
-	b, ln := l.ballot, l.line
-	m.takeBack(l)
+func (k *Keeper) outvoted(v *vote, now time.Time) {
+	t := v.lock
+	b, ln := t.ballot, t.line
+	k.takeBack(t)
 
-	if v.Answered() < m.majority {
-		l.SetFailure(v.noMajority())
+	if v.Answered() < k.majority {
+		t.SetFailure(v.noMajority())
 		if b.rounds++; b.rounds == 1 {
 			b.since = v.Began
 		}
-		if b.barred(m.majority) {
-			l.Abandon(fault.Causes(fault.ErrNotAcquired, l.Failure())) // to try again would be in vain
+		if b.barred(k.majority) {
+			t.Abandon(fault.Causes(fault.ErrNotAcquired, t.Failure())) // to try again would be in vain
 			return
 		}
 		// With a short TTL four votes are over while a busy machine takes a breath.
-		patient := !l.Try && v.HasSilent() && now.Sub(b.since) < quorum.MaxPatience
-		tried := b.rounds >= server.MaxAttempts || l.Try && now.Sub(b.since) >= 2*l.TTL/3
-		if !b.known && tried && !patient || m.Ended != nil {
-			l.Abandon(l.Failure())
+		patient := !t.Try && v.HasSilent() && now.Sub(b.since) < quorum.MaxPatience
+		tried := b.rounds >= server.MaxAttempts || t.Try && now.Sub(b.since) >= 2*t.TTL/3
+		if !b.known && tried && !patient || k.Ended != nil {
+			t.Abandon(t.Failure())
 			return
 		}
-		m.retry(l, now.Add(pipeline.Backoff(b.rounds)))
+		k.retry(t, now.Add(pipeline.Backoff(b.rounds)))
 		return
 	}
 	b.rounds, b.known = 0, true
@@ -193,31 +193,31 @@ func (m *Keeper) outvoted(v *vote, now time.Time) {
 	} else {
 		b.splits++
 	}
-	if l.Try && (taken || b.splits >= maxTrySplits) {
-		m.witness.Refuse(l.Tenure, fault.ErrNotAcquired)
+	if t.Try && (taken || b.splits >= maxTrySplits) {
+		k.witness.Refuse(t.Tenure, fault.ErrNotAcquired)
 		return
 	}
-	if m.Opts.MaxQueue > 0 && ln.Length > m.Opts.MaxQueue {
+	if k.Opts.MaxQueue > 0 && ln.Length > k.Opts.MaxQueue {
 		ln.Last.Abandon(fault.ErrQueueFull)
 	}
-	l.ReportQueued(now)
-	c := m.contestOf(ln)
-	if m.rivals(v) {
+	t.ReportQueued(now)
+	c := k.contestOf(ln)
+	if k.rivals(v) {
 		c.RivalAt = now
 	}
-	if !ln.watched && !l.Try {
-		m.watch(ln)
+	if !ln.watched && !t.Try {
+		k.watch(ln)
 	}
 	if taken {
 		c.Saw(holder, &v.Count, now)
 	}
-	m.retry(l, c.Learn(&v.Count, b.splits, m.heard(c), now))
+	k.retry(t, c.Learn(&v.Count, b.splits, k.heard(c), now))
 }
 
 // rivals tells whether anybody but this manager has part in the key.
-func (m *Keeper) rivals(v *vote) bool {
+func (k *Keeper) rivals(v *vote) bool {
 	for _, a := range v.Answers {
-		if a.Verdict == protocol.No && m.named.Find(v.lock.Key, a.Holder) == nil {
+		if a.Verdict == protocol.No && k.named.Find(v.lock.Key, a.Holder) == nil {
 			return true
 		}
 	}
@@ -225,9 +225,9 @@ func (m *Keeper) rivals(v *vote) bool {
 }
 
 // heard returns from how many nodes events of the key arrive.
-func (m *Keeper) heard(c *quorum.Contest) (n int) {
+func (k *Keeper) heard(c *quorum.Contest) (n int) {
 	for i, hears := range c.Hears {
-		if hears && m.Servers[i].events.On {
+		if hears && k.Servers[i].events.On {
 			n++
 		}
 	}
@@ -235,23 +235,23 @@ func (m *Keeper) heard(c *quorum.Contest) (n int) {
 }
 
 // retry has the lock compete again at the given time.
-func (m *Keeper) retry(l *candidate, at time.Time) {
-	if l.State() != lock.Waiting {
+func (k *Keeper) retry(t *candidate, at time.Time) {
+	if t.State() != lock.Waiting {
 		return
 	}
-	if !l.Try {
-		m.compete(l.line, at)
+	if !t.Try {
+		k.compete(t.line, at)
 		return
 	}
 	time.AfterFunc(time.Until(at), func() {
-		m.Mu.Lock()
-		defer m.ExitAndSend(context.Background(), lock.MaxUnlock)
+		k.Mu.Lock()
+		defer k.ExitAndSend(context.Background(), lock.MaxUnlock)
 		switch {
-		case l.State() != lock.Waiting:
-		case m.Stopping:
-			l.Abandon(fault.ErrClosed)
+		case t.State() != lock.Waiting:
+		case k.Stopping:
+			t.Abandon(fault.ErrClosed)
 		default:
-			m.campaign(l)
+			k.campaign(t)
 		}
 	})
 }

@@ -19,21 +19,21 @@ type events struct {
 }
 
 // watch subscribes to the events of a line's key on all nodes.
-func (m *Keeper) watch(ln *line) {
-	if m.Opts.Keyspace == lock.KeyspaceOff {
+func (k *Keeper) watch(ln *line) {
+	if k.Opts.Keyspace == lock.KeyspaceOff {
 		return
 	}
 	ln.watched = true
-	for _, s := range m.Servers {
+	for _, s := range k.Servers {
 		s.events.Watch(ln.Key, ln)
 		s.events.Start()
 	}
 }
 
 // unwatch ends what watch began.
-func (m *Keeper) unwatch(ln *line) {
+func (k *Keeper) unwatch(ln *line) {
 	ln.watched = false
-	for _, s := range m.Servers {
+	for _, s := range k.Servers {
 		s.events.Unwatch(ln.Key)
 	}
 }
@@ -52,12 +52,12 @@ func (e *events) Misplaced(error) {}
 func (e *events) Silent()         {}
 
 func (e *events) Interrupted(err error, first bool) {
-	m := e.s.m
+	k := e.s.m
 	e.s.ForgetClock() // the next connection may lead to another server
 	e.Reset()
-	m.deaf(e)
-	if first && !m.Closed && !e.IsUnused() {
-		m.Warn("subscription interrupted", "error", err)
+	k.deaf(e)
+	if first && !k.Closed && !e.IsUnused() {
+		k.Warn("subscription interrupted", "error", err)
 	}
 }
 
@@ -87,26 +87,26 @@ func (e *events) Heard(channel, event string) {
 
 // watching: from here on events of the channel arrive. Those before may have been
 // missed.
-func (m *Keeper) watching(e *events, channel string) {
+func (k *Keeper) watching(e *events, channel string) {
 	ln := e.Watched[channel]
-	if ln == nil || m.Closed {
+	if ln == nil || k.Closed {
 		return
 	}
-	c := m.contestOf(ln)
-	c.Hears[slices.Index(m.Servers, e.s)] = true
-	if m.heard(c) != m.majority || ln.first() == nil {
+	c := k.contestOf(ln)
+	c.Hears[slices.Index(k.Servers, e.s)] = true
+	if k.heard(c) != k.majority || ln.first() == nil {
 		return
 	}
 	if b := ln.first().ballot; b != nil && b.vote != nil {
 		c.Again = true
 	} else {
-		m.compete(ln, time.Now())
+		k.compete(ln, time.Now())
 	}
 }
 
 // deaf: no events arrive any more.
-func (m *Keeper) deaf(e *events) {
-	node := slices.Index(m.Servers, e.s)
+func (k *Keeper) deaf(e *events) {
+	node := slices.Index(k.Servers, e.s)
 	for _, ln := range e.Watched {
 		if ln.contest != nil {
 			ln.contest.Hears[node] = false
@@ -117,18 +117,18 @@ func (m *Keeper) deaf(e *events) {
 // freed takes in an event that says that the key is free on a node. Only a
 // majority of nodes wakes the first here, and after a random delay: all other
 // managers have heard it too.
-func (m *Keeper) freed(e *events, channel string) {
+func (k *Keeper) freed(e *events, channel string) {
 	ln := e.Watched[channel]
-	if ln == nil || m.Closed {
+	if ln == nil || k.Closed {
 		return
 	}
 	now := time.Now()
-	c, node := m.contestOf(ln), slices.Index(m.Servers, e.s)
+	c, node := k.contestOf(ln), slices.Index(k.Servers, e.s)
 	c.FreeAt[node], c.FreedAt[node] = now, now
 	if ln.first() == nil || ln.lookAt.IsZero() || ln.lookAt.Sub(now) <= c.Spread(now) || c.Yield.After(now) {
 		return // voting, or about to, or after the others
 	}
-	if free := c.MajorityFree(m.majority); !free.IsZero() && !free.After(now) {
-		m.compete(ln, now.Add(c.Delay(now)))
+	if free := c.MajorityFree(k.majority); !free.IsZero() && !free.After(now) {
+		k.compete(ln, now.Add(c.Delay(now)))
 	}
 }

@@ -25,10 +25,10 @@ type extension struct {
 // voteOnExtension asks the nodes that have the lock for what o asks for. Another may have its
 // owner value, but not for long: one that is about to release it, or from which another lock
 // by the same value has it.
-func (m *Keeper) voteOnExtension(o *extension) {
-	v := m.newVote(o.lock)
-	v.extension, v.ops = o, make([]*op, len(m.Servers))
-	for i, s := range m.Servers {
+func (k *Keeper) voteOnExtension(o *extension) {
+	v := k.newVote(o.lock)
+	v.extension, v.ops = o, make([]*op, len(k.Servers))
+	for i, s := range k.Servers {
 		v.ops[i] = &op{
 			kind: opNodeExtend, lock: o.lock, vote: v, node: i,
 			Attempt: server.Attempt{Copies: &server.Copies{N: 1}},
@@ -45,12 +45,12 @@ func (m *Keeper) voteOnExtension(o *extension) {
 			v.ops[i].Copies.Answered = true // see campaign
 			continue
 		}
-		m.submit(v.ops[i])
+		k.submit(v.ops[i])
 	}
 }
 
 // nodeExtended takes in the answer of extend.lua.
-func (m *Keeper) nodeExtended(o *op, err error, now time.Time) {
+func (k *Keeper) nodeExtended(o *op, err error, now time.Time) {
 	if !o.Copies.Decides(err != nil) {
 		return // another copy has been answered, or may be
 	}
@@ -71,7 +71,7 @@ func (m *Keeper) nodeExtended(o *op, err error, now time.Time) {
 	default:
 		*a = quorum.Answer{Verdict: protocol.Yes, Lease: time.Duration(min(lease, clock.MaxTTL.Milliseconds())) * time.Millisecond}
 	}
-	m.countExtension(o.vote, now)
+	k.countExtension(o.vote, now)
 }
 
 // trust takes in that a majority has had the lock all the time until then: nodes that were in doubt have it as well.
@@ -85,7 +85,7 @@ func (b *ballot) trust(until time.Time) {
 }
 
 // countExtension decides the vote on an extension if that can be done.
-func (m *Keeper) countExtension(v *vote, now time.Time) {
+func (k *Keeper) countExtension(v *vote, now time.Time) {
 	if v.decided {
 		return
 	}
@@ -106,7 +106,7 @@ func (m *Keeper) countExtension(v *vote, now time.Time) {
 			undecided++
 		}
 	}
-	need := m.majority
+	need := k.majority
 	if undecided == 0 && !b.gone { // nobody else can have had the lock
 		ayes += doubtful
 	}
@@ -116,32 +116,32 @@ func (m *Keeper) countExtension(v *vote, now time.Time) {
 		b.trust(v.Began)
 		v.lock.CheckLease(now) // too late is too late, whoever has had it in between
 		v.lock.ExtensionEnded(v.extension.answer, v.Began, lease.Milliseconds(), nil, now)
-		m.askMissing(v.lock)
+		k.askMissing(v.lock)
 	case noes >= need:
 		v.decided = true
 		v.lock.ExtensionEnded(v.extension.answer, v.Began, -1, nil, now)
 	case ayes+undecided < need && noes+undecided < need && (b.gone || undecided == 0 || ayes+doubtful+undecided < need):
 		v.decided = true
-		m.extensionFailed(v, now)
+		k.extensionFailed(v, now)
 	}
 }
 
 // extensionFailed: nobody knows whether the lock has a majority. A caller's
 // extension is tried again, within the lease; a renewal has its own next time.
-func (m *Keeper) extensionFailed(v *vote, now time.Time) {
-	o, l := v.extension, v.lock
+func (k *Keeper) extensionFailed(v *vote, now time.Time) {
+	o, t := v.extension, v.lock
 	o.attempts++
-	if o.answer == nil || o.attempts >= server.MaxAttempts || m.Closed || l.State() != lock.Held || !now.Before(l.ValidUntil) {
-		l.ExtensionEnded(o.answer, v.Began, 0, v.noMajority(), now)
+	if o.answer == nil || o.attempts >= server.MaxAttempts || k.Closed || t.State() != lock.Held || !now.Before(t.ValidUntil) {
+		t.ExtensionEnded(o.answer, v.Began, 0, v.noMajority(), now)
 		return
 	}
 	time.AfterFunc(pipeline.Backoff(o.attempts), func() {
-		m.Mu.Lock()
-		defer m.Exit()
-		if m.Closed || l.State() != lock.Held {
-			l.ExtensionEnded(o.answer, v.Began, 0, v.noMajority(), time.Now())
+		k.Mu.Lock()
+		defer k.Exit()
+		if k.Closed || t.State() != lock.Held {
+			t.ExtensionEnded(o.answer, v.Began, 0, v.noMajority(), time.Now())
 			return
 		}
-		m.voteOnExtension(o)
+		k.voteOnExtension(o)
 	})
 }

@@ -52,7 +52,7 @@ func New(book *lock.Book, clients []redis.UniversalClient) (*Keeper, error) {
 		return nil, fault.Invalid("replicas: the nodes of a quorum have none that count")
 	}
 	fence, grants, _ := protocol.SharedNames("")
-	m := &Keeper{
+	k := &Keeper{
 		Book: book, majority: len(clients)/2 + 1, idArg: book.ID, fence: fence, grants: grants,
 		lines: make(map[string]*line), named: make(lock.Names),
 		keyspace: keyspace.Settings{
@@ -60,81 +60,81 @@ func New(book *lock.Book, clients []redis.UniversalClient) (*Keeper, error) {
 			Unheard: "a key that others hold is asked for several times a second",
 		},
 	}
-	if m.Opts.Guard > 0 {
+	if k.Opts.Guard > 0 {
 		// The server counts its uptime in whole seconds, and may not have had all of the first.
-		m.minUptime = int64((m.Opts.Guard+time.Second-1)/time.Second) + 1
+		k.minUptime = int64((k.Opts.Guard+time.Second-1)/time.Second) + 1
 	}
-	m.InitFleet(&book.Home, maxVotes, len(clients)-m.majority, book.FailAll)
+	k.InitFleet(&book.Home, maxVotes, len(clients)-k.majority, book.FailAll)
 	var sources []witness.Source
 	for _, client := range clients {
-		s := m.addNode(client)
+		s := k.addNode(client)
 		sources = append(sources, witness.Source{Client: client, Way: s.Way(), ConnectWithin: s.events.ConnectWithin, AllEvents: true})
 	}
-	if m.Opts.Keyspace == lock.KeyspaceRequired {
-		if err := m.configureNodes(m.majority); err != nil {
+	if k.Opts.Keyspace == lock.KeyspaceRequired {
+		if err := k.configureNodes(k.majority); err != nil {
 			return nil, err
 		}
 	}
-	m.witness = witness.New(book, m, sources)
-	book.Employ(m, m.witness, lock.Terms{Drift: quorumDrift, Reserved: protocol.Reserved})
-	return m, nil
+	k.witness = witness.New(book, k, sources)
+	book.Employ(k, k.witness, lock.Terms{Drift: quorumDrift, Reserved: protocol.Reserved})
+	return k, nil
 }
 
 // Witness returns the witness that the keeper has given its book.
-func (m *Keeper) Witness() *witness.Witness { return m.witness }
+func (k *Keeper) Witness() *witness.Witness { return k.witness }
 
 // Masters returns the clients of all nodes.
-func (m *Keeper) Masters(context.Context) (all []redis.UniversalClient, err error) {
-	for _, s := range m.Servers {
+func (k *Keeper) Masters(context.Context) (all []redis.UniversalClient, err error) {
+	for _, s := range k.Servers {
 		all = append(all, s.Node)
 	}
 	return all, nil
 }
 
 // Admit makes a new tenure a candidate.
-func (m *Keeper) Admit(t *lock.Tenure, secret ownvalue.Secret) error {
-	if ln := m.lines[t.Key]; ln != nil && t.FindsFull(&ln.Line, ln.mayBeFree()) {
+func (k *Keeper) Admit(t *lock.Tenure, secret ownvalue.Secret) error {
+	if ln := k.lines[t.Key]; ln != nil && t.FindsFull(&ln.Line, ln.mayBeFree()) {
 		return fault.ErrQueueFull
 	}
 	var b *ballot
-	if other := m.named.Namesake(t); other != nil {
-		if b = m.succeed(candidateOf(other)); b == nil {
+	if other := k.named.Namesake(t); other != nil {
+		if b = k.succeed(candidateOf(other)); b == nil {
 			return lock.ErrValueInUse
 		}
 	}
 	if !t.HasChosenValue() {
-		t.Value = secret.Value(m.ID, t.Seq)
+		t.Value = secret.Value(k.ID, t.Seq)
 	}
-	m.named.Add(t)
-	m.lineOf(t.Key).nominate(t).ballot = b
+	k.named.Add(t)
+	k.lineOf(t.Key).nominate(t).ballot = b
 	return nil
 }
 
 // Lines calls f for every line.
-func (m *Keeper) Lines(f func(*lock.Line)) {
-	for _, ln := range m.lines {
+func (k *Keeper) Lines(f func(*lock.Line)) {
+	for _, ln := range k.lines {
 		f(&ln.Line)
 	}
 }
 
 // TurnAway does nothing: every waiter stands in a line, and every key has a caller.
-func (m *Keeper) TurnAway() {}
+func (k *Keeper) TurnAway() {}
 
 // Stop ends all timers, and leaves further sending to Join.
-func (m *Keeper) Stop() {
-	m.StopSending()
-	for _, ln := range m.lines {
+func (k *Keeper) Stop() {
+	k.StopSending()
+	for _, ln := range k.lines {
 		ln.stopTimer()
 	}
 }
 
 // configureNodes switches keyspace events on, as KeyspaceRequired wants it. A
 // majority of nodes is enough: no more is needed to hold a lock.
-func (m *Keeper) configureNodes(majority int) error {
-	errs := make([]error, len(m.Servers))
+func (k *Keeper) configureNodes(majority int) error {
+	errs := make([]error, len(k.Servers))
 	var wg sync.WaitGroup
-	for i, s := range m.Servers {
-		wg.Go(func() { errs[i] = m.keyspace.Require(context.Background(), s.Node) })
+	for i, s := range k.Servers {
+		wg.Go(func() { errs[i] = k.keyspace.Require(context.Background(), s.Node) })
 	}
 	wg.Wait()
 	reasons := slices.DeleteFunc(slices.Clone(errs), func(err error) bool { return err == nil })
@@ -146,11 +146,11 @@ func (m *Keeper) configureNodes(majority int) error {
 }
 
 // Load returns how many requests are kept, and how many nodes are away.
-func (m *Keeper) Load(now time.Time) (requests, nodes int) {
-	for _, node := range m.Servers {
+func (k *Keeper) Load(now time.Time) (requests, nodes int) {
+	for _, node := range k.Servers {
 		if node.IsAway(now, quorum.MaxTimeout) {
 			nodes++
 		}
 	}
-	return m.Requests(), nodes
+	return k.Requests(), nodes
 }

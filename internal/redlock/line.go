@@ -29,11 +29,11 @@ type line struct {
 }
 
 // lineOf returns the line of a key, a new one if need be.
-func (m *Keeper) lineOf(key string) *line {
-	ln := m.lines[key]
+func (k *Keeper) lineOf(key string) *line {
+	ln := k.lines[key]
 	if ln == nil {
-		ln = &line{Line: lock.Line{Key: key}, keeper: m, lockArg: key}
-		m.lines[key] = ln
+		ln = &line{Line: lock.Line{Key: key}, keeper: k, lockArg: key}
+		k.lines[key] = ln
 	}
 	return ln
 }
@@ -50,9 +50,9 @@ func (ln *line) scriptKeys() []any {
 }
 
 // setTimer makes tick run at lookAt.
-func (m *Keeper) setTimer(ln *line, now time.Time) {
+func (k *Keeper) setTimer(ln *line, now time.Time) {
 	if ln.timer == nil {
-		ln.timer = time.AfterFunc(ln.lookAt.Sub(now), func() { m.tick(ln) })
+		ln.timer = time.AfterFunc(ln.lookAt.Sub(now), func() { k.tick(ln) })
 	} else {
 		ln.timer.Reset(ln.lookAt.Sub(now))
 	}
@@ -65,34 +65,34 @@ func (ln *line) stopTimer() {
 }
 
 // tick lets the first waiter compete when that is due. The caller does not hold the mutex.
-func (m *Keeper) tick(ln *line) {
-	m.Mu.Lock()
-	defer m.Exit()
+func (k *Keeper) tick(ln *line) {
+	k.Mu.Lock()
+	defer k.Exit()
 	switch now := time.Now(); {
-	case m.Closed || m.lines[ln.Key] != ln:
+	case k.Closed || k.lines[ln.Key] != ln:
 	case ln.Length == 0:
 		ln.lookAt = time.Time{}
-		m.tidy(ln, now)
+		k.tidy(ln, now)
 	case now.Before(ln.lookAt):
-		m.setTimer(ln, now)
+		k.setTimer(ln, now)
 	case !ln.lookAt.IsZero():
-		m.compete(ln, now)
+		k.compete(ln, now)
 	}
 }
 
 // tidy drops a line that has nothing to do.
-func (m *Keeper) tidy(ln *line, now time.Time) {
-	if ln.Length > 0 || ln.trying > 0 || ln.Holder != nil || m.lines[ln.Key] != ln {
+func (k *Keeper) tidy(ln *line, now time.Time) {
+	if ln.Length > 0 || ln.trying > 0 || ln.Holder != nil || k.lines[ln.Key] != ln {
 		return
 	}
-	if until := ln.Contended.Add(lock.LineMemory); until.After(now) && !m.Closed {
+	if until := ln.Contended.Add(lock.LineMemory); until.After(now) && !k.Closed {
 		ln.lookAt = until
-		m.setTimer(ln, now)
+		k.setTimer(ln, now)
 		return
 	}
-	delete(m.lines, ln.Key)
+	delete(k.lines, ln.Key)
 	ln.stopTimer()
 	if ln.watched {
-		m.unwatch(ln)
+		k.unwatch(ln)
 	}
 }

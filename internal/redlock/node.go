@@ -21,17 +21,17 @@ type node struct {
 	events events
 }
 
-func (m *Keeper) addNode(client redis.UniversalClient) *node {
-	s := &node{m: m}
-	s.Init(&m.Home, &m.Sending, s, client, client)
+func (k *Keeper) addNode(client redis.UniversalClient) *node {
+	s := &node{m: k}
+	s.Init(&k.Home, &k.Sending, s, client, client)
 	s.events.s = s
-	s.events.Init(m.keyspace, pubsub.Home{Way: s.Way(), Client: client, First: protocol.GrantChannel}, &s.events)
-	m.Servers = append(m.Servers, s)
+	s.events.Init(k.keyspace, pubsub.Home{Way: s.Way(), Client: client, First: protocol.GrantChannel}, &s.events)
+	k.Servers = append(k.Servers, s)
 	return s
 }
 
 // submit hands a request to its node, which sends it once the mutex is released.
-func (m *Keeper) submit(o *op) { m.Servers[o.node].Submit(o) }
+func (k *Keeper) submit(o *op) { k.Servers[o.node].Submit(o) }
 
 // Unsubscribe closes the node's subscription.
 func (s *node) Unsubscribe() { s.events.Close() }
@@ -69,13 +69,13 @@ func (s *node) Pack(b *pipeline.Batch[*op]) {
 
 // TakeIn handles the replies to a batch. It returns the requests to send again, and whether the node has failed.
 func (s *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
-	m, cut := s.m, b.IsCut()
-	m.Expect(len(b.Requests))
+	k, cut := s.m, b.IsCut()
+	k.Expect(len(b.Requests))
 	for _, o := range b.Requests {
 		err := o.Classify(o.Cmd.Err(), cut)
 		if o.Failure == protocol.ClientEnded {
 			s.ClientEnded = true
-			m.ClientClosed(err)
+			k.ClientClosed(err)
 		}
 		switch {
 		case o.Failure == protocol.NoScript:
@@ -91,7 +91,7 @@ func (s *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, faile
 			if server.MayBeReplaced(err) {
 				s.ForgetClock()
 			}
-			if !m.tryAgain(o, err, now) {
+			if !k.tryAgain(o, err, now) {
 				break
 			}
 			if o.Failure.Refused() {
@@ -101,17 +101,17 @@ func (s *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, faile
 			}
 			continue
 		}
-		o.kind.complete(m, o, s, err, now)
+		o.kind.complete(k, o, s, err, now)
 	}
 	return again, failed
 }
 
 // tryAgain reports whether a request is sent once more after an attempt that settled nothing.
-func (m *Keeper) tryAgain(o *op, err error, now time.Time) bool {
-	if m.Closed {
-		return o.kind == opNodeRelease && o.ReleasesAgainClosed(&m.Home, o.lock.IsAwaited())
+func (k *Keeper) tryAgain(o *op, err error, now time.Time) bool {
+	if k.Closed {
+		return o.kind == opNodeRelease && o.ReleasesAgainClosed(&k.Home, o.lock.IsAwaited())
 	}
-	return o.kind.tryAgain(m, o, err, now)
+	return o.kind.tryAgain(k, o, err, now)
 }
 
 // Rescue sends the extensions of a stalled batch again. Other requests are never copied: a node has at most one of

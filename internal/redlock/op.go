@@ -19,10 +19,10 @@ type kind interface {
 	command(o *op, args []any, manager any, have *protocol.Loaded) []any
 
 	// tryAgain reports whether an open manager sends the request once more after an attempt that settled nothing.
-	tryAgain(m *Keeper, o *op, err error, now time.Time) bool
+	tryAgain(k *Keeper, o *op, err error, now time.Time) bool
 
 	// complete handles the answer, or the failure after which the request is given up.
-	complete(m *Keeper, o *op, s *node, err error, now time.Time)
+	complete(k *Keeper, o *op, s *node, err error, now time.Time)
 }
 
 // An op is one request to one node.
@@ -61,22 +61,22 @@ type (
 )
 
 func (*votes) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
-	l, ln, waits, polls := o.lock, o.lock.line, any(""), false
-	if !l.Try {
+	t, ln, waits, polls := o.lock, o.lock.line, any(""), false
+	if !t.Try {
 		// Nobody is his own rival. While the key is held here, to say so would hide those
 		// who are: only the last that was refused is known.
 		if ln.Holder == nil {
 			waits = manager
 		}
-		polls = l.line.keeper.polls(ln, time.Now())
+		polls = t.line.keeper.polls(ln, time.Now())
 	}
 	ttl := o.vote.ttlArg
-	if lease := l.ValidUntil.Sub(o.Sent); l.State() == lock.Held && lease > l.TTL { // it was extended
-		ttl = (lease + l.line.keeper.Drift(lease)).Milliseconds()
+	if lease := t.ValidUntil.Sub(o.Sent); t.State() == lock.Held && lease > t.TTL { // it was extended
+		ttl = (lease + t.line.keeper.Drift(lease)).Milliseconds()
 	}
 	return protocol.Vote{
-		Lock: l.Key, Key: ln.lockArg, Value: o.value, Fence: ln.keeper.fence, TTL: ttl, Token: o.vote.Token,
-		MinUptime: l.line.keeper.minUptime, Waits: waits, Polls: polls, Foreign: l.HasChosenValue() && !o.Uncertain,
+		Lock: t.Key, Key: ln.lockArg, Value: o.value, Fence: ln.keeper.fence, TTL: ttl, Token: o.vote.Token,
+		MinUptime: t.line.keeper.minUptime, Waits: waits, Polls: polls, Foreign: t.HasChosenValue() && !o.Uncertain,
 	}.Append(args, have)
 }
 
@@ -86,18 +86,18 @@ func (*confirmations) command(o *op, args []any, _ any, have *protocol.Loaded) [
 }
 
 func (*nodeExtensions) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
-	l, ttl := o.lock, o.vote.extension.ttl
+	t, ttl := o.lock, o.vote.extension.ttl
 	if o.vote.extension.answer == nil {
-		ttl = l.RenewalTTL(o.Sent)
+		ttl = t.RenewalTTL(o.Sent)
 	}
-	return protocol.Extend{Key: l.line.lockArg, Value: l.valueArg, TTL: ttl}.Append(args, have)
+	return protocol.Extend{Key: t.line.lockArg, Value: t.valueArg, TTL: ttl}.Append(args, have)
 }
 
 func (*nodeReleases) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
-	l, ln := o.lock, o.lock.line
+	t, ln := o.lock, o.lock.line
 	return protocol.Release{
 		Keys: ln.scriptKeys(), Value: o.value, Manager: manager, Grants: ln.keeper.grants,
-		Member: "", Foreign: l.HasChosenValue() && l.HasOutlived(o.Since, o.Sent),
+		Member: "", Foreign: t.HasChosenValue() && t.HasOutlived(o.Since, o.Sent),
 	}.Append(args, have)
 }
 
@@ -110,50 +110,50 @@ func (*nodeExtensions) tryAgain(_ *Keeper, o *op, _ error, now time.Time) bool {
 	return o.lock.State() == lock.Held && now.Before(o.lock.ValidUntil) && o.Attempts < server.MaxAttempts && o.IsNeeded()
 }
 
-func (*nodeReleases) tryAgain(m *Keeper, o *op, err error, now time.Time) bool {
+func (*nodeReleases) tryAgain(k *Keeper, o *op, err error, now time.Time) bool {
 	st := &o.lock.ballot.stands[o.node]
 	st.err = err
 	if o.Attempts < o.ReleaseAttempts() {
 		return true
 	}
 	st.freed = releaseFailed
-	m.countReleases(o.lock)
+	k.countReleases(o.lock)
 	return o.lock.MayBeLeased(o.Since, now)
 }
 
-func (*votes) complete(m *Keeper, o *op, s *node, err error, now time.Time) {
+func (*votes) complete(k *Keeper, o *op, s *node, err error, now time.Time) {
 	o.lock.ballot.stands[o.node].op = nil
-	m.nodeVoted(o, s, err, now)
-	m.nodeAnswered(o)
+	k.nodeVoted(o, s, err, now)
+	k.nodeAnswered(o)
 }
 
-func (*confirmations) complete(m *Keeper, o *op, _ *node, err error, now time.Time) {
+func (*confirmations) complete(k *Keeper, o *op, _ *node, err error, now time.Time) {
 	o.lock.ballot.stands[o.node].op = nil
-	m.nodeConfirmed(o, err, now)
-	m.nodeAnswered(o)
+	k.nodeConfirmed(o, err, now)
+	k.nodeAnswered(o)
 }
 
-func (*nodeReleases) complete(m *Keeper, o *op, _ *node, err error, _ time.Time) {
+func (*nodeReleases) complete(k *Keeper, o *op, _ *node, err error, _ time.Time) {
 	o.lock.ballot.stands[o.node].op = nil
-	m.nodeReleased(o, err)
-	m.nodeAnswered(o)
+	k.nodeReleased(o, err)
+	k.nodeAnswered(o)
 }
 
-func (*nodeExtensions) complete(m *Keeper, o *op, _ *node, err error, now time.Time) {
-	m.nodeExtended(o, err, now)
-	m.checkMajority(o.lock)
+func (*nodeExtensions) complete(k *Keeper, o *op, _ *node, err error, now time.Time) {
+	k.nodeExtended(o, err, now)
+	k.checkMajority(o.lock)
 }
 
 // nodeAnswered has the next request about a lock sent to a node that has answered the last one.
-func (m *Keeper) nodeAnswered(o *op) {
-	m.proceed(o.lock, o.node)
-	m.countReleases(o.lock)
-	m.checkMajority(o.lock)
+func (k *Keeper) nodeAnswered(o *op) {
+	k.proceed(o.lock, o.node)
+	k.countReleases(o.lock)
+	k.checkMajority(o.lock)
 }
 
 // checkMajority: what a vote was decided without counts all the same.
-func (m *Keeper) checkMajority(l *candidate) {
-	if l.State() == lock.Held && l.ballot.isLost(m.majority) {
-		l.Lose(fault.ErrTakenAway)
+func (k *Keeper) checkMajority(t *candidate) {
+	if t.State() == lock.Held && t.ballot.isLost(k.majority) {
+		t.Lose(fault.ErrTakenAway)
 	}
 }

@@ -5,31 +5,31 @@ import "github.com/redislock/redislock/internal/lock"
 // This file shows tests what users cannot see. Its methods take the mutex themselves.
 
 // Remembered returns how many tenures the keeper can find by their names.
-func (m *Keeper) Remembered() int {
-	m.Mu.Lock()
-	defer m.Mu.Unlock()
-	return len(m.named)
+func (k *Keeper) Remembered() int {
+	k.Mu.Lock()
+	defer k.Mu.Unlock()
+	return len(k.named)
 }
 
 // Idle reports whether nothing is kept for any lock, except for copies of requests that were answered already.
-func (m *Keeper) Idle() bool {
-	m.Mu.Lock()
-	defer m.Mu.Unlock()
-	n := len(m.named) + m.Pending()
-	m.Lines(func(ln *lock.Line) { n += ln.Length })
-	for _, s := range m.Servers {
+func (k *Keeper) Idle() bool {
+	k.Mu.Lock()
+	defer k.Mu.Unlock()
+	n := len(k.named) + k.Pending()
+	k.Lines(func(ln *lock.Line) { n += ln.Length })
+	for _, s := range k.Servers {
 		n += s.Backlog() + s.Unanswered(func(*op) bool { return true })
 	}
 	return n == 0
 }
 
 // Hears returns from how many nodes the events of a key arrive.
-func (m *Keeper) Hears(key string) int {
-	m.Mu.Lock()
-	defer m.Mu.Unlock()
-	ln := m.lines[key]
+func (k *Keeper) Hears(key string) int {
+	k.Mu.Lock()
+	defer k.Mu.Unlock()
+	ln := k.lines[key]
 	if ln == nil || ln.contest == nil {
 		return 0
 	}
-	return m.heard(ln.contest)
+	return k.heard(ln.contest)
 }

@@ -48,53 +48,53 @@ const (
 // newVote begins a vote. Nodes that are away count as no answer from the start: a
 // result that hangs on them is not waited for, unless there is no majority
 // without them. The caller holds the mutex, as for all here.
-func (m *Keeper) newVote(l *candidate) *vote {
-	v := &vote{lock: l, Count: quorum.Count{
-		Majority: m.majority, Answers: make([]quorum.Answer, len(m.Servers)), Began: time.Now(), TTL: l.TTL, Left: l.TTL,
+func (k *Keeper) newVote(t *candidate) *vote {
+	v := &vote{lock: t, Count: quorum.Count{
+		Majority: k.majority, Answers: make([]quorum.Answer, len(k.Servers)), Began: time.Now(), TTL: t.TTL, Left: t.TTL,
 	}}
 	away := 0
-	for i, s := range m.Servers {
-		if s.IsAway(v.Began, quorum.Timeout(l.TTL)) {
+	for i, s := range k.Servers {
+		if s.IsAway(v.Began, quorum.Timeout(t.TTL)) {
 			away++
 			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: fault.ErrNoAnswer}
 		}
 	}
-	if len(m.Servers)-away < m.majority {
+	if len(k.Servers)-away < k.majority {
 		clear(v.Answers)
 	}
-	v.timer = time.AfterFunc(quorum.Timeout(l.TTL), func() {
-		m.Mu.Lock()
-		defer m.Exit()
-		m.voteOverdue(v)
+	v.timer = time.AfterFunc(quorum.Timeout(t.TTL), func() {
+		k.Mu.Lock()
+		defer k.Exit()
+		k.voteOverdue(v)
 	})
 	return v
 }
 
 // campaign has all nodes vote for a lock that waits.
-func (m *Keeper) campaign(l *candidate) {
-	if l.ballot == nil {
-		l.ballot = &ballot{stands: make([]stand, len(m.Servers))}
+func (k *Keeper) campaign(t *candidate) {
+	if t.ballot == nil {
+		t.ballot = &ballot{stands: make([]stand, len(k.Servers))}
 	}
-	m.rename(l)
-	v := m.newVote(l)
-	l.ballot.vote = v
-	v.Token, v.ttlArg = m.propose(v.Began), l.TTL.Milliseconds()
-	for i, s := range m.Servers {
+	k.rename(t)
+	v := k.newVote(t)
+	t.ballot.vote = v
+	v.Token, v.ttlArg = k.propose(v.Began), t.TTL.Milliseconds()
+	for i, s := range k.Servers {
 		if v.Answers[i].Verdict == protocol.None && s.Backlog() > 0 {
 			continue // one request is enough to see whether it is back
 		}
-		if l.ballot.bars(i) {
+		if t.ballot.bars(i) {
 			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errLateRelease}
 			continue
 		}
-		l.ballot.stands[i].next = &op{kind: opVote, lock: l, vote: v, node: i, value: l.valueArg}
-		m.proceed(l, i)
+		t.ballot.stands[i].next = &op{kind: opVote, lock: t, vote: v, node: i, value: t.valueArg}
+		k.proceed(t, i)
 	}
 }
 
 // nodeVoted takes in the answer of vote.lua.
-func (m *Keeper) nodeVoted(o *op, s *node, err error, now time.Time) {
-	l, v, st := o.lock, o.vote, &o.lock.ballot.stands[o.node]
+func (k *Keeper) nodeVoted(o *op, s *node, err error, now time.Time) {
+	t, v, st := o.lock, o.vote, &o.lock.ballot.stands[o.node]
 	var r protocol.VoteReply
 	if err == nil {
 		r, err = protocol.DecodeVote(o.Cmd.Val())
@@ -104,9 +104,9 @@ func (m *Keeper) nodeVoted(o *op, s *node, err error, now time.Time) {
 	}
 	if err == nil {
 		s.ReadClock(o.Sent, now, r.Server)
-		m.highest = max(m.highest, r.Token)
+		k.highest = max(k.highest, r.Token)
 		if r.Verdict == protocol.None {
-			err = fmt.Errorf("started %v ago: no vote before %v", r.Uptime, m.Opts.Guard)
+			err = fmt.Errorf("started %v ago: no vote before %v", r.Uptime, k.Opts.Guard)
 		}
 		st.trace = r.Verdict == protocol.Yes || r.Verdict == protocol.None && o.Uncertain
 		if r.Verdict == protocol.Yes {
@@ -128,8 +128,8 @@ func (m *Keeper) nodeVoted(o *op, s *node, err error, now time.Time) {
 	if o.Failure == protocol.Unsent {
 		st.unreached = err
 	}
-	l.NoteReach(m.reachesMajority(), l.ballot.outOfReach(m.majority), now, answersSoFar)
-	if l.State() == lock.Lost || v.Lost {
+	t.NoteReach(k.reachesMajority(), t.ballot.outOfReach(k.majority), now, answersSoFar)
+	if t.State() == lock.Lost || v.Lost {
 		st.wipe = true // of no more use to anybody
 	}
 	switch a := &v.Answers[o.node]; {
@@ -139,51 +139,51 @@ func (m *Keeper) nodeVoted(o *op, s *node, err error, now time.Time) {
 		// with a token from in between.
 		a.Verdict, a.Err = protocol.None, errLateVote
 	default:
-		m.confirmToken(v, o.node)
+		k.confirmToken(v, o.node)
 	}
-	m.count(v, now)
-	if l.State() == lock.Held {
-		m.reinforce(v)
+	k.count(v, now)
+	if t.State() == lock.Held {
+		k.reinforce(v)
 	}
 }
 
 // count decides the vote for a lock if that can be done.
-func (m *Keeper) count(v *vote, now time.Time) {
+func (k *Keeper) count(v *vote, now time.Time) {
 	if v.decided {
 		return
 	}
 	sure, undecided := v.Tally()
-	if !v.Agreed && !v.Lost && sure >= m.majority {
+	if !v.Agreed && !v.Lost && sure >= k.majority {
 		// The token is the lock's once a majority of nodes has it for its last: most often
 		// all have answered the same.
 		v.Agree()
 		v.timer.Reset(quorum.Timeout(v.lock.TTL))
 		for i := range v.Answers {
-			m.confirmToken(v, i)
+			k.confirmToken(v, i)
 		}
 		sure, undecided = v.Tally()
 	}
-	if !v.Lost && sure >= m.majority {
+	if !v.Lost && sure >= k.majority {
 		v.decide()
-		m.elected(v, now)
+		k.elected(v, now)
 		return
 	}
-	if !v.Lost && sure+undecided < m.majority {
+	if !v.Lost && sure+undecided < k.majority {
 		v.Lost = true
-		m.concede(v)
+		k.concede(v)
 	}
 	// What is still to come tells when it is worth to try again.
 	if _, taken := v.Winner(); v.Lost && (undecided == 0 || taken) {
 		v.decide()
 		v.timer.Stop()
-		m.outvoted(v, now)
+		k.outvoted(v, now)
 	}
 }
 
 // reinforce has the nodes asked once more that have not voted for a lock which is
 // held: one of the others may be lost later. A node that said no may have had a
 // value that was about to be released.
-func (m *Keeper) reinforce(v *vote) {
+func (k *Keeper) reinforce(v *vote) {
 	missing := false
 	for _, a := range v.Answers {
 		missing = missing || a.Verdict == protocol.No || a.Verdict == protocol.None
@@ -193,9 +193,9 @@ func (m *Keeper) reinforce(v *vote) {
 	}
 	v.again = true
 	time.AfterFunc(reinforceAfter, func() {
-		m.Mu.Lock()
-		defer m.Exit()
-		m.askMissing(v.lock)
+		k.Mu.Lock()
+		defer k.Exit()
+		k.askMissing(v.lock)
 	})
 }
 
@@ -203,22 +203,22 @@ func (m *Keeper) reinforce(v *vote) {
 //
 // Invariant: somebody else may have been granted the lock in between only if a majority had lost it. Then one of
 // those asked has a higher token from that, and is in doubt until the others have confirmed the lock.
-func (m *Keeper) askMissing(l *candidate) {
-	for i, s := range m.Servers {
-		st := &l.ballot.stands[i]
-		if l.State() == lock.Held && !m.Closed && st.op == nil && !st.trace && !l.ballot.bars(i) && s.Backlog() == 0 {
-			st.next = &op{kind: opVote, lock: l, vote: l.ballot.won, node: i, value: l.valueArg}
-			m.proceed(l, i)
+func (k *Keeper) askMissing(t *candidate) {
+	for i, s := range k.Servers {
+		st := &t.ballot.stands[i]
+		if t.State() == lock.Held && !k.Closed && st.op == nil && !st.trace && !t.ballot.bars(i) && s.Backlog() == 0 {
+			st.next = &op{kind: opVote, lock: t, vote: t.ballot.won, node: i, value: t.valueArg}
+			k.proceed(t, i)
 		}
 	}
 }
 
 // concede gives back at once what a lost vote has got so far.
-func (m *Keeper) concede(v *vote) {
+func (k *Keeper) concede(v *vote) {
 	for i := range v.Answers {
 		if v.Answers[i].Verdict == protocol.Yes {
 			v.lock.ballot.stands[i].wipe = true
-			m.proceed(v.lock, i)
+			k.proceed(v.lock, i)
 		}
 	}
 }
@@ -230,16 +230,16 @@ func (v *vote) decide() {
 
 // confirmToken has a node that agreed take over the lock's token, if it is not
 // there yet.
-func (m *Keeper) confirmToken(v *vote, node int) {
+func (k *Keeper) confirmToken(v *vote, node int) {
 	a, st := v.Answers[node], &v.lock.ballot.stands[node]
 	if a.Verdict == protocol.Yes && a.Token < v.Token && st.op == nil {
 		st.next = &op{kind: opConfirm, lock: v.lock, vote: v, node: node, value: v.lock.valueArg}
-		m.proceed(v.lock, node)
+		k.proceed(v.lock, node)
 	}
 }
 
 // nodeConfirmed takes in the answer of confirm.lua.
-func (m *Keeper) nodeConfirmed(o *op, err error, now time.Time) {
+func (k *Keeper) nodeConfirmed(o *op, err error, now time.Time) {
 	v := o.vote
 	a := &v.Answers[o.node]
 	confirmed, ok := protocol.AsInt(o.Cmd.Val())
@@ -255,7 +255,7 @@ func (m *Keeper) nodeConfirmed(o *op, err error, now time.Time) {
 		a.Verdict, a.Err = protocol.None, fault.ErrTakenAway
 		o.lock.ballot.stands[o.node].trace = false
 	}
-	m.count(v, now)
+	k.count(v, now)
 }
 
 // measure takes in what is left of a lease that is to be longer: another extension may have been confirmed meanwhile.
@@ -267,24 +267,24 @@ func (v *vote) measure() {
 
 // voteOverdue goes on without the nodes that have not answered in time. What could
 // not even be sent is dropped, so that nothing piles up for a node that hangs.
-func (m *Keeper) voteOverdue(v *vote) {
+func (k *Keeper) voteOverdue(v *vote) {
 	now := time.Now()
 	again := false
 	v.measure()
 	patient := v.IsPatient(now)
-	for i := range m.Servers {
+	for i := range k.Servers {
 		o := v.outstanding(i)
-		if o != nil && (patient || m.isBusy(o, now) && now.Sub(v.Began) < v.lock.TTL/2) {
+		if o != nil && (patient || k.isBusy(o, now) && now.Sub(v.Began) < v.lock.TTL/2) {
 			again = true
 			continue
 		}
 		if v.extension != nil {
-			if o := v.ops[i]; !o.Copies.Answered && m.Servers[i].Withdraw(o) {
+			if o := v.ops[i]; !o.Copies.Answered && k.Servers[i].Withdraw(o) {
 				o.Copies.Answered = true
 			}
 		} else if v.outstanding(i) != nil {
-			m.withdraw(v.lock, i)
-			m.proceed(v.lock, i)
+			k.withdraw(v.lock, i)
+			k.proceed(v.lock, i)
 		}
 		if v.IsPending(i) {
 			v.Answers[i].Verdict, v.Answers[i].Err = protocol.None, fault.ErrNoAnswer
@@ -294,11 +294,11 @@ func (m *Keeper) voteOverdue(v *vote) {
 		v.timer.Reset(quorum.Timeout(v.lock.TTL) / 2)
 	}
 	if v.extension != nil {
-		m.countExtension(v, now)
+		k.countExtension(v, now)
 		return
 	}
-	m.count(v, now)
-	m.countReleases(v.lock)
+	k.count(v, now)
+	k.countReleases(v.lock)
 }
 
 // outstanding returns the vote's request to a node that has not been answered.
@@ -320,9 +320,9 @@ func (v *vote) outstanding(node int) *op {
 
 // isBusy tells that a node that does answer has not had this request for long: it
 // stood behind many others here.
-func (m *Keeper) isBusy(o *op, now time.Time) bool {
+func (k *Keeper) isBusy(o *op, now time.Time) bool {
 	timeout := quorum.Timeout(o.lock.TTL)
-	return !m.Servers[o.node].IsAway(now, timeout) && (o.Sent.IsZero() || now.Sub(o.Sent) < timeout)
+	return !k.Servers[o.node].IsAway(now, timeout) && (o.Sent.IsZero() || now.Sub(o.Sent) < timeout)
 }
 
 // noMajority says why too few nodes have answered.
@@ -333,9 +333,9 @@ func (v *vote) noMajority() error {
 
 // propose returns a token that all nodes can agree to, most often: above all that
 // were seen, and not below any server's clock.
-func (m *Keeper) propose(now time.Time) int64 {
-	token := m.highest + 1
-	for _, s := range m.Servers {
+func (k *Keeper) propose(now time.Time) int64 {
+	token := k.highest + 1
+	for _, s := range k.Servers {
 		if c := &s.Clock; c.Known() {
 			token = max(token, c.About(now).Microseconds())
 		}

@@ -13,8 +13,8 @@ import (
 )
 
 // WantedBy takes in that another manager waits for a key.
-func (m *Keeper) WantedBy(w protocol.Wanted) {
-	if ln := m.lines[w.Key]; ln != nil && ln.Holder != nil && slices.Contains(w.Locks, ln.Holder.Seq) {
+func (k *Keeper) WantedBy(w protocol.Wanted) {
+	if ln := k.lines[w.Key]; ln != nil && ln.Holder != nil && slices.Contains(w.Locks, ln.Holder.Seq) {
 		ln.Holder.MarkContended()
 	}
 }
@@ -30,28 +30,28 @@ func (ln *line) whoHolds(now time.Time) (args []any) {
 }
 
 // WhoHolds tells what is known here, without asking the nodes.
-func (m *Keeper) WhoHolds(t *lock.Tenure, now time.Time, tell func(args []any)) {
+func (k *Keeper) WhoHolds(t *lock.Tenure, now time.Time, tell func(args []any)) {
 	tell(candidateOf(t).line.whoHolds(now))
 }
 
 // AskWhoWaits looks at the line here. There is none in Redis: other managers have rung, and will ring again.
-func (m *Keeper) AskWhoWaits(l *lock.Tenure) {
-	if l.Line.First != nil {
-		l.MarkContended()
+func (k *Keeper) AskWhoWaits(t *lock.Tenure) {
+	if t.Line.First != nil {
+		t.MarkContended()
 	}
 }
 
 // Waiter returns the owner value of the first waiter.
-func (m *Keeper) Waiter(ln *lock.Line) string { return ln.First.Value }
+func (k *Keeper) Waiter(ln *lock.Line) string { return ln.First.Value }
 
 // Broken does nothing: Break has deleted the key.
-func (m *Keeper) Broken(string, *lock.Tenure) {}
+func (k *Keeper) Broken(string, *lock.Tenure) {}
 
 // Break takes a key away from its holder. The caller does not hold the mutex.
-func (m *Keeper) Break(ctx context.Context, key, holderID string, b witness.Breaking) error {
+func (k *Keeper) Break(ctx context.Context, key, holderID string, b witness.Breaking) error {
 	if b.Grace > 0 {
 		return fault.Invalid("WithBreakGrace: the nodes of a quorum cannot keep a key taken together")
 	}
-	_, err := m.witness.TakeAway(ctx, key, holderID, b, witness.Site{Fence: m.fence, Grants: m.grants})
+	_, err := k.witness.TakeAway(ctx, key, holderID, b, witness.Site{Fence: k.fence, Grants: k.grants})
 	return err
 }

@@ -25,22 +25,22 @@ type Attempt struct {
 }
 
 // Sending records that the request goes out now.
-func (o *Attempt) Sending(now time.Time) {
-	o.Sent = now
-	if o.Copies != nil {
-		o.Copies.Aside = false
+func (a *Attempt) Sending(now time.Time) {
+	a.Sent = now
+	if a.Copies != nil {
+		a.Copies.Aside = false
 	}
 }
 
 // Classify records the outcome of an attempt, and returns its error in the form that callers get. cut says that
 // Close has cut the batch short.
-func (o *Attempt) Classify(err error, cut bool) error {
-	o.Failure = protocol.Success
+func (a *Attempt) Classify(err error, cut bool) error {
+	a.Failure = protocol.Success
 	if err != nil {
 		if cut && errors.Is(err, context.Canceled) {
 			err = fault.ErrClosed // no caller's context goes with a batch
 		}
-		o.Failure = protocol.Classify(err)
+		a.Failure = protocol.Classify(err)
 	}
 	return err
 }
@@ -56,8 +56,8 @@ const (
 )
 
 // ReleaseAttempts returns how often a release is tried before Unlock is told that it fails.
-func (o *Attempt) ReleaseAttempts() int32 {
-	if o.Failure.Refused() {
+func (a *Attempt) ReleaseAttempts() int32 {
+	if a.Failure.Refused() {
 		return MaxRefusals
 	}
 	return maxReleaseAttempts
@@ -65,11 +65,11 @@ func (o *Attempt) ReleaseAttempts() int32 {
 
 // ReleasesAgainClosed reports whether a closed manager sends a release again: a few times while Close goes on, and
 // after that as often as ever, if a caller waits in Unlock.
-func (o *Attempt) ReleasesAgainClosed(h *home.Home, awaited bool) bool {
+func (a *Attempt) ReleasesAgainClosed(h *home.Home, awaited bool) bool {
 	if h.HasClosed() {
-		return awaited && o.Attempts < o.ReleaseAttempts()
+		return awaited && a.Attempts < a.ReleaseAttempts()
 	}
-	return o.Failure != protocol.Unsent && o.Attempts < maxClosingAttempts
+	return a.Failure != protocol.Unsent && a.Attempts < maxClosingAttempts
 }
 
 // Overdue returns why a call fails that Redis has not served within the given time. last is the last failure, if any,

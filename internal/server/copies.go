@@ -31,17 +31,17 @@ func (c *Copies) Keep() bool {
 
 // IsAnswered tells that another copy was answered before this one was sent, which is
 // dropped then.
-func (o *Attempt) IsAnswered() bool {
-	if o.Copies == nil || !o.Copies.Answered {
+func (a *Attempt) IsAnswered() bool {
+	if a.Copies == nil || !a.Copies.Answered {
 		return false
 	}
-	o.Copies.N--
+	a.Copies.N--
 	return true
 }
 
 // IsNeeded tells of an extension that has failed whether it is sent again.
-func (o *Attempt) IsNeeded() bool {
-	return !o.Copies.Answered && (o.Copies.N <= 1 || o.Copies.Keep())
+func (a *Attempt) IsNeeded() bool {
+	return !a.Copies.Answered && (a.Copies.N <= 1 || a.Copies.Keep())
 }
 
 // One is sent over yet another connection up to copiesAtOnce times as soon as those
@@ -71,4 +71,4 @@ func (c *Copies) More(now time.Time, stall time.Duration, most int) (bool, time.
 }
 
 // isOpen reports whether no copy of the request was answered.
-func (o *Attempt) isOpen() bool { return o.Copies == nil || !o.Copies.Answered }
+func (a *Attempt) isOpen() bool { return a.Copies == nil || !a.Copies.Answered }

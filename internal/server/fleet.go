@@ -34,16 +34,16 @@ type Fleet[S Member] struct {
 
 // InitFleet prepares an empty fleet that sends batches of up to most requests, and that works without spare of its
 // servers. It calls failAll once the clients of more than that were closed.
-func (m *Fleet[S]) InitFleet(h *home.Home, most, spare int, failAll func(error)) {
+func (f *Fleet[S]) InitFleet(h *home.Home, most, spare int, failAll func(error)) {
 	ctx, endCtx := context.WithCancel(context.Background())
-	m.home, m.spare, m.failAll, m.endCtx = h, spare, failAll, endCtx
-	m.Sending = pipeline.Group{Monitor: &h.Mu, Context: ctx, Most: most, Drain: m.drain}
+	f.home, f.spare, f.failAll, f.endCtx = h, spare, failAll, endCtx
+	f.Sending = pipeline.Group{Monitor: &h.Mu, Context: ctx, Most: most, Drain: f.drain}
 }
 
 // StopSending leaves all further sending to Join.
-func (m *Fleet[S]) StopSending() {
-	m.Sending.Close()
-	for _, s := range m.Servers {
+func (f *Fleet[S]) StopSending() {
+	f.Sending.Close()
+	for _, s := range f.Servers {
 		s.Close()
 	}
 }
@@ -57,61 +57,61 @@ const (
 
 // Join has Redis told what it has to know, and ends and joins the goroutines, as far as
 // that can be done in time.
-func (m *Fleet[S]) Join() error {
+func (f *Fleet[S]) Join() error {
 	within, cancel := context.WithTimeout(context.Background(), home.CloseWithin)
 	defer cancel()
 	firstHalf, cancel := context.WithTimeout(within, closeWaits)
 	defer cancel()
 
-	answered := home.Joins(firstHalf, m.Sending.Join)
-	m.home.Mu.Lock()
-	m.home.SendRest = m.drain
-	m.Sending.Drained()
+	answered := home.Joins(firstHalf, f.Sending.Join)
+	f.home.Mu.Lock()
+	f.home.SendRest = f.drain
+	f.Sending.Drained()
 	if !answered {
-		for _, s := range m.Servers {
+		for _, s := range f.Servers {
 			s.Anticipate()
 		}
 	}
-	m.home.Mu.Unlock()
-	ended := home.Joins(within, m.drain)
+	f.home.Mu.Unlock()
+	ended := home.Joins(within, f.drain)
 
-	m.home.EndQuit()
+	f.home.EndQuit()
 	ended = home.Joins(within, func() {
-		for _, s := range m.Servers {
+		for _, s := range f.Servers {
 			s.Unsubscribe()
 		}
-		m.home.Running.Wait()
+		f.home.Running.Wait()
 	}) && ended
-	ended = home.Joins(within, m.Sending.Join) && ended
+	ended = home.Joins(within, f.Sending.Join) && ended
 
-	m.home.Mu.Lock()
-	defer m.home.Mu.Unlock()
-	m.endCtx()
-	m.Sending.Context = context.Background() // of what follows from answers that are still to come
-	if !ended && m.home.CloseErr == nil && !m.enough(S.IsDone) {
-		m.home.CloseErr = fault.NoAnswerWithin(home.CloseWithin)
+	f.home.Mu.Lock()
+	defer f.home.Mu.Unlock()
+	f.endCtx()
+	f.Sending.Context = context.Background() // of what follows from answers that are still to come
+	if !ended && f.home.CloseErr == nil && !f.enough(S.IsDone) {
+		f.home.CloseErr = fault.NoAnswerWithin(home.CloseWithin)
 	}
-	return m.home.CloseErr
+	return f.home.CloseErr
 }
 
 // enough reports whether a condition holds for as many servers as the manager needs.
-func (m *Fleet[S]) enough(is func(S) bool) bool {
+func (f *Fleet[S]) enough(is func(S) bool) bool {
 	missing := 0
-	for _, s := range m.Servers {
+	for _, s := range f.Servers {
 		if !is(s) {
 			missing++
 		}
 	}
-	return missing <= m.spare
+	return missing <= f.spare
 }
 
 // drain sends what is left, now that the senders have ended. What one server answers may
 // call for something from another.
-func (m *Fleet[S]) drain() {
+func (f *Fleet[S]) drain() {
 	for busy := true; busy; {
-		m.home.Mu.Lock()
-		shards := slices.Clone(m.Servers)
-		m.home.Mu.Unlock()
+		f.home.Mu.Lock()
+		shards := slices.Clone(f.Servers)
+		f.home.Mu.Unlock()
 		sent := make([]bool, len(shards))
 		var senders sync.WaitGroup
 		for i, s := range shards {
@@ -125,18 +125,18 @@ func (m *Fleet[S]) drain() {
 // ClientClosed: nothing can be sent any more through the client of this shard, nor will
 // ever be. Where the others are no majority, nobody can be served: all who wait
 // are told.
-func (m *Fleet[S]) ClientClosed(err error) {
-	if m.home.Ended != nil || m.enough(func(s S) bool { return !s.HasEnded() }) {
+func (f *Fleet[S]) ClientClosed(err error) {
+	if f.home.Ended != nil || f.enough(func(s S) bool { return !s.HasEnded() }) {
 		return
 	}
-	m.home.Ended = err
-	m.home.Warn("the client was closed before the manager: nothing can be acquired, renewed or released", "error", err)
-	m.failAll(err)
+	f.home.Ended = err
+	f.home.Warn("the client was closed before the manager: nothing can be acquired, renewed or released", "error", err)
+	f.failAll(err)
 }
 
 // Requests returns how many are kept: under way, or to be sent.
-func (m *Fleet[S]) Requests() (n int) {
-	for _, s := range m.Servers {
+func (f *Fleet[S]) Requests() (n int) {
+	for _, s := range f.Servers {
 		n += s.Requests()
 	}
 	return n

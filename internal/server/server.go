@@ -70,10 +70,10 @@ func (s *Server[R]) ReadClock(sent, received time.Time, server time.Duration) (c
 }
 
 // Failed counts an attempt that has settled nothing. It reports whether Redis may have carried it out all the same.
-func (s *Server[R]) Failed(o *Attempt, b *pipeline.Batch[R], err error, now time.Time) (mayHaveRun bool) {
-	s.amiss(o, err, now)
-	o.Attempts++
-	return o.Failure.MayHaveRun() && b.WasWritten() // a limiter may have refused to send it
+func (s *Server[R]) Failed(a *Attempt, b *pipeline.Batch[R], err error, now time.Time) (mayHaveRun bool) {
+	s.amiss(a, err, now)
+	a.Attempts++
+	return a.Failure.MayHaveRun() && b.WasWritten() // a limiter may have refused to send it
 }
 
 // MayBeReplaced reports whether an error suggests that another server answers at the address from now on.
@@ -104,14 +104,14 @@ const (
 
 // amiss takes in that an op failed which may be served yet, and tells of it once that
 // has gone on for long.
-func (s *Server[R]) amiss(o *Attempt, err error, now time.Time) {
-	if o.Since.IsZero() {
-		o.Since = now
+func (s *Server[R]) amiss(a *Attempt, err error, now time.Time) {
+	if a.Since.IsZero() {
+		a.Since = now
 	}
-	if now.Sub(o.Since) < tellAfter || now.Sub(s.toldAt) < tellAgain {
+	if now.Sub(a.Since) < tellAfter || now.Sub(s.toldAt) < tellAgain {
 		return
 	}
 	s.toldAt = now
 	s.home.Warn("requests are not served, and are sent again", "error", err,
-		"for", now.Sub(o.Since).Round(100*time.Millisecond), "waiting for", o.Failure.Awaited())
+		"for", now.Sub(a.Since).Round(100*time.Millisecond), "waiting for", a.Failure.Awaited())
 }

@@ -48,21 +48,21 @@ type Site struct {
 //
 // Invariant: only the owner value by which the holder was found is replaced, so that whoever
 // comes after him loses nothing.
-func (m *Witness) TakeAway(ctx context.Context, key, holderID string, b Breaking, at Site) (*Wreck, error) {
-	value, share, err := m.findHolder(ctx, key, holderID)
+func (w *Witness) TakeAway(ctx context.Context, key, holderID string, b Breaking, at Site) (*Wreck, error) {
+	value, share, err := w.findHolder(ctx, key, holderID)
 	if err != nil {
 		return nil, err
 	}
 	if b.Alone && share != nil {
 		return nil, fault.Invalid("WithSteal: the holder shares the key with others")
 	}
-	w := &Wreck{Key: key, Share: share}
+	wreck := &Wreck{Key: key, Share: share}
 	manager, _, _ := ownvalue.Parse(value)
-	m.Mu.Lock()
-	who := m.Desk.Identity()
+	w.Mu.Lock()
+	who := w.Desk.Identity()
 	told := protocol.Broken{Value: value, By: inspect.NameOf(who.Owner, who.Host, who.PID), Reason: b.Reason}
 	keys := append(protocol.ScriptKeys(key, key, at.Fence)[1:], protocol.AboutOf(key), protocol.BrokenOf(key))
-	m.Mu.Unlock()
+	w.Mu.Unlock()
 	grace, kind := any(""), any("")
 	if b.Grace >= 0 {
 		grace = b.Grace.Milliseconds()
@@ -71,11 +71,11 @@ func (m *Witness) TakeAway(ctx context.Context, key, holderID string, b Breaking
 		kind = share.Kind
 	}
 	if at.Keeps {
-		w.Value = protocol.BrokenValue(value)
+		wreck.Value = protocol.BrokenValue(value)
 	}
 	broken, gone := 0, 0
-	answers, err := m.askServers(ctx, func() *inspect.Errand {
-		return inspect.Call("break.lua", keys, value, w.Value, grace, leaderGrace.Milliseconds(), at.Grants, kind,
+	answers, err := w.askServers(ctx, func() *inspect.Errand {
+		return inspect.Call("break.lua", keys, value, wreck.Value, grace, leaderGrace.Milliseconds(), at.Grants, kind,
 			ownvalue.ID(value), protocol.BrokenMargin.Milliseconds(), protocol.NoticeChannel+manager, told.String())
 	}, func(a serverAnswer, majority int) bool {
 		left, ok := protocol.AsInt(a.reply)
@@ -85,7 +85,7 @@ func (m *Witness) TakeAway(ctx context.Context, key, holderID string, b Breaking
 			gone++
 		default:
 			broken++
-			w.Grace = time.Duration(left) * time.Millisecond
+			wreck.Grace = time.Duration(left) * time.Millisecond
 		}
 		return broken >= majority || gone >= majority
 	})
@@ -97,21 +97,21 @@ func (m *Witness) TakeAway(ctx context.Context, key, holderID string, b Breaking
 	case broken <= len(answers)/2:
 		return nil, undecided(answers)
 	}
-	m.Log.Info("redislock: lock broken", "key", key, "owner", ownvalue.ID(value), "grace", w.Grace, "reason", b.Reason)
-	if manager == m.ID { // it may not listen yet
-		m.Mu.Lock()
-		m.wasBroken(told)
-		m.Exit()
+	w.Log.Info("redislock: lock broken", "key", key, "owner", ownvalue.ID(value), "grace", wreck.Grace, "reason", b.Reason)
+	if manager == w.ID { // it may not listen yet
+		w.Mu.Lock()
+		w.wasBroken(told)
+		w.Exit()
 	}
-	return w, nil
+	return wreck, nil
 }
 
 var errNotThatOne = fault.Causes(fault.ErrNotHeld, errors.New("the holder that was named does not hold the key, or not any more"))
 
 // findHolder returns the owner value of who holds a key and goes by that id, and how he shares it.
-func (m *Witness) findHolder(ctx context.Context, key, id string) (value string, share *mode.Sharing, err error) {
+func (w *Witness) findHolder(ctx context.Context, key, id string) (value string, share *mode.Sharing, err error) {
 	phase := ""
-	answers, err := m.askServers(ctx, func() *inspect.Errand { return &inspect.Errand{Args: []any{"get", key}} },
+	answers, err := w.askServers(ctx, func() *inspect.Errand { return &inspect.Errand{Args: []any{"get", key}} },
 		func(a serverAnswer, _ int) bool {
 			switch text, _ := a.reply.(string); {
 			case ownvalue.ID(text) == id:
@@ -136,7 +136,7 @@ func (m *Witness) findHolder(ctx context.Context, key, id string) (value string,
 		}
 		return "", nil, errNotThatOne
 	}
-	answers, err = m.askServers(ctx, func() *inspect.Errand {
+	answers, err = w.askServers(ctx, func() *inspect.Errand {
 		return &inspect.Errand{Args: []any{"zrange", protocol.KeysOf(key).Sharers, 0, -1}}
 	}, func(serverAnswer, int) bool { return true })
 	if err == nil {
@@ -182,7 +182,7 @@ func undecided(answers []serverAnswer) error {
 
 // askServers has all servers run an errand, and returns their answers: as soon as enough says so of one
 // that has come, or once all are there. It is called without the mutex, and calls enough without it.
-func (m *Witness) askServers(ctx context.Context, request func() *inspect.Errand, enough func(a serverAnswer, majority int) bool) ([]serverAnswer, error) {
+func (w *Witness) askServers(ctx context.Context, request func() *inspect.Errand, enough func(a serverAnswer, majority int) bool) ([]serverAnswer, error) {
 	if ctx.Err() != nil {
 		return nil, fault.OfContext(ctx, nil)
 	}
@@ -190,15 +190,15 @@ func (m *Witness) askServers(ctx context.Context, request func() *inspect.Errand
 		i int
 		serverAnswer
 	}
-	m.Mu.Lock()
-	runners := m.Desk.Runners()
+	w.Mu.Lock()
+	runners := w.Desk.Runners()
 	heard := make(chan numbered, len(runners)) // room for those that come when nobody waits any more
 	for i, r := range runners {
 		e := request()
 		e.Done = func(reply any, err error) { heard <- numbered{i, serverAnswer{reply, err}} }
 		r.Send(e)
 	}
-	m.Exit()
+	w.Exit()
 	answers := slices.Repeat([]serverAnswer{{err: fault.ErrNoAnswer}}, len(runners))
 	timer := time.NewTimer(MaxInspect)
 	defer timer.Stop()
@@ -214,7 +214,7 @@ func (m *Witness) askServers(ctx context.Context, request func() *inspect.Errand
 			}
 		case <-ctx.Done():
 			return nil, fault.OfContext(ctx, nil)
-		case <-m.Quit.Done():
+		case <-w.Quit.Done():
 			return nil, fault.ErrClosed
 		case <-timer.C:
 			return nil, fault.NoAnswerWithin(MaxInspect)
@@ -224,22 +224,22 @@ func (m *Witness) askServers(ctx context.Context, request func() *inspect.Errand
 }
 
 // wasBroken takes in that a lock here was taken away. The caller holds the mutex.
-func (m *Witness) wasBroken(b protocol.Broken) {
-	for l := range m.AllHeld {
-		if l.Value != b.Value {
+func (w *Witness) wasBroken(b protocol.Broken) {
+	for t := range w.AllHeld {
+		if t.Value != b.Value {
 			continue
 		}
 		detail := fmt.Sprintf("by %q", b.By)
 		if b.Reason != "" {
 			detail += ": " + b.Reason
 		}
-		l = l.InRedis()
-		l.Lose(fault.Causes(fault.ErrBroken, errors.New(detail)))
-		l.WaiveRest()
-		m.keeper.Broken(b.Value, l)
+		t = t.InRedis()
+		t.Lose(fault.Causes(fault.ErrBroken, errors.New(detail)))
+		t.WaiveRest()
+		w.keeper.Broken(b.Value, t)
 		return
 	}
-	m.keeper.Broken(b.Value, nil)
+	w.keeper.Broken(b.Value, nil)
 }
 
 // MaxInspect is how long Inspect waits for an answer.

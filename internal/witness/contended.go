@@ -11,12 +11,12 @@ import (
 )
 
 // AskWhoWaits finds out whether somebody waits for the key of a held tenure.
-func (m *Witness) AskWhoWaits(l *lock.Tenure) {
-	if l.IsFollowed() {
-		l.MarkContended()
+func (w *Witness) AskWhoWaits(t *lock.Tenure) {
+	if t.IsFollowed() {
+		t.MarkContended()
 		return
 	}
-	m.keeper.AskWhoWaits(l)
+	w.keeper.AskWhoWaits(t)
 }
 
 // ringAgain is how long after that the same holder is told once more: the message may be lost, and
@@ -24,16 +24,16 @@ func (m *Witness) AskWhoWaits(l *lock.Tenure) {
 const ringAgain = time.Second
 
 // Queued has the holder told that a lock waits for its turn, if it still does after a moment.
-func (m *Witness) Queued(l *lock.Tenure, now time.Time) {
-	ln := l.Line
-	if l.Try || l.HasEnded() {
+func (w *Witness) Queued(t *lock.Tenure, now time.Time) {
+	ln := t.Line
+	if t.Try || t.HasEnded() {
 		return
 	}
 	if ln.Bell == nil {
 		ln.Bell = new(lock.Bell)
 	}
-	if holder := ln.Seen().Holder; l.InRedis().Agent.Progress().Waits && holder != ln.Bell.Holder && ownvalue.Lingers(holder) {
-		m.ringAt(ln, now, now) // perhaps nobody has the lock
+	if holder := ln.Seen().Holder; t.InRedis().Agent.Progress().Waits && holder != ln.Bell.Holder && ownvalue.Lingers(holder) {
+		w.ringAt(ln, now, now) // perhaps nobody has the lock
 		return
 	}
 	if !ln.Bell.At.IsZero() {
@@ -43,25 +43,25 @@ func (m *Witness) Queued(l *lock.Tenure, now time.Time) {
 	if again := ln.Bell.Rung.Add(ringAgain); ln.Bell.Holder == ln.Seen().Holder && again.After(at) {
 		at = again
 	}
-	m.ringAt(ln, at, now)
+	w.ringAt(ln, at, now)
 }
 
 // ringAt sets when the bell of a line is rung.
-func (m *Witness) ringAt(ln *lock.Line, at, now time.Time) {
+func (w *Witness) ringAt(ln *lock.Line, at, now time.Time) {
 	if ln.Bell.At.IsZero() {
-		m.notices.bells = append(m.notices.bells, ln)
+		w.notices.bells = append(w.notices.bells, ln)
 	}
 	ln.Bell.At = at
-	m.ringBy(at, now)
+	w.ringBy(at, now)
 }
 
-func (m *Witness) ringBy(at, now time.Time) {
-	n := &m.notices
+func (w *Witness) ringBy(at, now time.Time) {
+	n := &w.notices
 	switch {
 	case !n.ringAt.IsZero() && !at.Before(n.ringAt):
 		return
 	case n.ringing == nil:
-		n.ringing = time.AfterFunc(at.Sub(now), m.ring)
+		n.ringing = time.AfterFunc(at.Sub(now), w.ring)
 	default:
 		n.ringing.Reset(at.Sub(now))
 	}
@@ -69,12 +69,12 @@ func (m *Witness) ringBy(at, now time.Time) {
 }
 
 // ring tells the holders of all keys for which somebody has waited for a moment.
-func (m *Witness) ring() {
-	m.Mu.Lock()
-	defer m.Exit()
-	n, now := &m.notices, time.Now()
+func (w *Witness) ring() {
+	w.Mu.Lock()
+	defer w.Exit()
+	n, now := &w.notices, time.Now()
 	n.ringAt = time.Time{}
-	if m.Closed {
+	if w.Closed {
 		return
 	}
 	var next time.Time
@@ -92,14 +92,14 @@ func (m *Witness) ring() {
 		}
 		b.At, b.Rung, b.Holder = time.Time{}, now, ln.Seen().Holder
 		if manager, _, ok := ownvalue.Parse(b.Holder); ok {
-			m.Desk.Acquaint(map[string]bool{manager: true}, func() {}) // those whose context ends ask nobody: see refuse
+			w.Desk.Acquaint(map[string]bool{manager: true}, func() {}) // those whose context ends ask nobody: see refuse
 		}
-		k, waits := protocol.KeysOf(ln.Key), m.keeper.Waiter(ln)
+		k, waits := protocol.KeysOf(ln.Key), w.keeper.Waiter(ln)
 		keys := []any{ln.Key, k.Sharers, k.Queue}
-		if len(m.Opts.Observers) > 0 {
+		if len(w.Opts.Observers) > 0 {
 			keys = append(keys, protocol.AboutOf(ln.Key))
 		}
-		for _, r := range m.Desk.Runners() {
+		for _, r := range w.Desk.Runners() {
 			e := inspect.Call("ring.lua", keys, protocol.NoticeChannel, waits)
 			e.Done = func(reply any, _ error) {
 				if holder, r := protocol.DecodeRung(reply); holder != "" && r.ID == ownvalue.ID(holder) {
@@ -111,6 +111,6 @@ func (m *Witness) ring() {
 		return true
 	})
 	if !next.IsZero() {
-		m.ringBy(next, now)
+		w.ringBy(next, now)
 	}
 }

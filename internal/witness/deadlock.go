@@ -31,22 +31,22 @@ const (
 // youngest wait fails, and all managers agree on which that is.
 
 // Chase begins to look for a deadlock from a tenure that waits.
-func (m *Witness) Chase(l *lock.Tenure) { m.beginChase(l, nil) }
+func (w *Witness) Chase(t *lock.Tenure) { w.beginChase(t, nil) }
 
 // beginChase sends a chase from a lock that waits, for the first time or once more.
-func (m *Witness) beginChase(l *lock.Tenure, before []uint64) {
-	if l.State() == lock.Waiting && l.BlockedOn() == l {
-		m.chase(protocol.Chase{Manager: m.ID, Wait: l.Seq, Before: before}, l)
+func (w *Witness) beginChase(t *lock.Tenure, before []uint64) {
+	if t.State() == lock.Waiting && t.BlockedOn() == t {
+		w.chase(protocol.Chase{Manager: w.ID, Wait: t.Seq, Before: before}, t)
 	}
 }
 
 // chase sends a chase on: from a lock that waits here to those who have its key.
-func (m *Witness) chase(c protocol.Chase, l *lock.Tenure) {
+func (w *Witness) chase(c protocol.Chase, t *lock.Tenure) {
 	if len(c.Links) == maxLinks {
 		return
 	}
-	m.Desk.AskOf(l.Key, func(s protocol.Standing, err error) {
-		if err != nil || l.State() != lock.Waiting || m.Closed || s.OfPermits() {
+	w.Desk.AskOf(t.Key, func(s protocol.Standing, err error) {
+		if err != nil || t.State() != lock.Waiting || w.Closed || s.OfPermits() {
 			return
 		}
 		holders := []string{s.Holder}
@@ -63,111 +63,111 @@ func (m *Witness) chase(c protocol.Chase, l *lock.Tenure) {
 			}
 			next := c
 			next.Links = append(slices.Clip(c.Links), protocol.Link{
-				Key:    []byte(l.Key),
-				Waiter: protocol.End{Manager: m.ID, Number: l.Seq, ID: ownvalue.ID(l.Value), Since: l.Began.UnixMicro()},
+				Key:    []byte(t.Key),
+				Waiter: protocol.End{Manager: w.ID, Number: t.Seq, ID: ownvalue.ID(t.Value), Since: t.Began.UnixMicro()},
 				Holder: protocol.End{Manager: manager, Number: number, ID: ownvalue.ID(value)},
 			})
-			m.notify(manager, next, func() { m.chased(next) })
+			w.notify(manager, next, func() { w.chased(next) })
 		}
 	})
 }
 
 // notify sends a message to another manager, or calls here, once the caller is done, if it is this one.
-func (m *Witness) notify(manager string, message fmt.Stringer, here func()) {
-	if manager == m.ID {
-		m.Mu.Later(func() {
-			m.Mu.Lock()
-			defer m.Exit()
+func (w *Witness) notify(manager string, message fmt.Stringer, here func()) {
+	if manager == w.ID {
+		w.Mu.Later(func() {
+			w.Mu.Lock()
+			defer w.Exit()
 			here()
 		})
 		return
 	}
-	for _, r := range m.Desk.Runners() {
+	for _, r := range w.Desk.Runners() {
 		r.Send(&inspect.Errand{Args: []any{"publish", protocol.NoticeChannel + manager, message.String()}})
 	}
 }
 
 // chased takes in a chase that has come to a lock of this manager.
-func (m *Witness) chased(c protocol.Chase) {
+func (w *Witness) chased(c protocol.Chase) {
 	holder := c.Links[len(c.Links)-1].Holder
-	if m.Closed || !m.isFirstCopy(c) {
+	if w.Closed || !w.isFirstCopy(c) {
 		return
 	}
-	for l := range m.AllHeld {
-		if !l.InSession() || l.IsLeft() || l.InRedis().Seq != holder.Number || ownvalue.ID(l.Value) != holder.ID {
+	for t := range w.AllHeld {
+		if !t.InSession() || t.IsLeft() || t.InRedis().Seq != holder.Number || ownvalue.ID(t.Value) != holder.ID {
 			continue
 		}
-		wait := l.BlockedOn()
+		wait := t.BlockedOn()
 		switch {
 		case wait == nil: // it is at work
-		case c.Manager == m.ID && c.Wait == wait.Seq:
-			m.cameBack(c, wait)
+		case c.Manager == w.ID && c.Wait == wait.Seq:
+			w.cameBack(c, wait)
 		case !slices.ContainsFunc(c.Links, func(link protocol.Link) bool { // a circle that others are in
-			return link.Waiter.Manager == m.ID && link.Waiter.Number == wait.Seq
+			return link.Waiter.Manager == w.ID && link.Waiter.Number == wait.Seq
 		}):
-			m.chase(c, wait)
+			w.chase(c, wait)
 		}
 	}
 }
 
 // isFirstCopy reports whether a chase comes for the first time: in a quorum each node passes it on.
-func (m *Witness) isFirstCopy(c protocol.Chase) bool {
-	if len(m.sources) == 1 {
+func (w *Witness) isFirstCopy(c protocol.Chase) bool {
+	if len(w.sources) == 1 {
 		return true
 	}
 	text := c.String()
-	if m.chases[text] {
+	if w.chases[text] {
 		return false
 	}
-	if m.chases == nil || len(m.chases) > 1000 {
-		m.chases = make(map[string]bool)
+	if w.chases == nil || len(w.chases) > 1000 {
+		w.chases = make(map[string]bool)
 	}
-	m.chases[text] = true
+	w.chases[text] = true
 	return true
 }
 
 // cameBack takes in a chase that began with a lock which waits here, and has found a circle.
-func (m *Witness) cameBack(c protocol.Chase, l *lock.Tenure) {
+func (w *Witness) cameBack(c protocol.Chase, t *lock.Tenure) {
 	if !c.IsSecond() {
 		if c.Before == nil {
-			m.beginChase(l, c.Digest())
+			w.beginChase(t, c.Digest())
 		}
 		return
 	}
 	youngest := slices.MaxFunc(c.Links, func(a, b protocol.Link) int { return a.Waiter.Compare(b.Waiter) }).Waiter
-	if youngest.Manager != m.ID || youngest.Number != l.Seq {
-		m.notify(youngest.Manager, protocol.Suspect{Manager: youngest.Manager, Wait: youngest.Number}, func() { m.suspected(youngest.Number) })
+	if youngest.Manager != w.ID || youngest.Number != t.Seq {
+		w.notify(youngest.Manager, protocol.Suspect{Manager: youngest.Manager, Wait: youngest.Number}, func() { w.suspected(youngest.Number) })
 		return
 	}
 	managers := make(map[string]bool)
 	for _, link := range c.Links {
 		managers[link.Holder.Manager] = true
 	}
-	m.Desk.Acquaint(managers, func() {
-		if l.State() == lock.Waiting {
-			l.BreakDeadlock(m.deadlockOf(c))
+	w.Desk.Acquaint(managers, func() {
+		if t.State() == lock.Waiting {
+			t.BreakDeadlock(w.deadlockOf(c))
 		}
 	})
 }
 
 // suspected takes in that one who waits here may have to give way.
-func (m *Witness) suspected(number uint64) {
-	m.Lines(func(ln *lock.Line) {
-		for l := ln.First; l != nil; l = l.Next {
-			for _, each := range append(l.Members(), l) {
+func (w *Witness) suspected(number uint64) {
+	w.Lines(func(ln *lock.Line) {
+		for t := ln.First; t != nil; t = t.Next {
+			for _, each := range append(t.Members(), t) {
 				if each.Seq == number && !each.IsCohort() {
-					m.beginChase(each, nil)
+					w.beginChase(each, nil)
 				}
 			}
 		}
 	})
 }
 
-func (m *Witness) deadlockOf(c protocol.Chase) error {
+func (w *Witness) deadlockOf(c protocol.Chase) error {
 	var cycle []Edge
 	party := func(end protocol.End) (p inspect.Party) {
 		p.ID = end.ID
-		m.Desk.Name(&p, end.Manager)
+		w.Desk.Name(&p, end.Manager)
 		return p
 	}
 	for _, link := range c.Links {

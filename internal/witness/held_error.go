@@ -34,58 +34,58 @@ const (
 // has just said so: meanwhile the lock waits on, and may be granted. Nothing is asked where the
 // context has ended: the call returns at once then, and with it perhaps a thousand others. Nor for
 // one of several keys, as the call has others meanwhile that it cannot use.
-func (m *Witness) Refuse(l *lock.Tenure, reason error) {
+func (w *Witness) Refuse(t *lock.Tenure, reason error) {
 	now := time.Now()
-	l.SetRefusal(fault.Causes(reason, NewHeldError(m.seenIn(l.Line, now), l.Place(inspect.MaxParties))))
-	if m.Closed || l.Ctx().Err() != nil || l.Try && (l.IsPart() || m.isFresh(l.Line, now)) {
-		l.Abandon(l.Refusal())
+	t.SetRefusal(fault.Causes(reason, NewHeldError(w.seenIn(t.Line, now), t.Place(inspect.MaxParties))))
+	if w.Closed || t.Ctx().Err() != nil || t.Try && (t.IsPart() || w.isFresh(t.Line, now)) {
+		t.Abandon(t.Refusal())
 		return
 	}
 	limit := maxTelling
-	if l.Try {
-		limit = min(limit, l.AnswerBy().Sub(now)) // TryLock takes no longer than its TTL
+	if t.Try {
+		limit = min(limit, t.AnswerBy().Sub(now)) // TryLock takes no longer than its TTL
 	}
 	overdue := time.AfterFunc(limit, func() {
-		m.Mu.Lock()
-		defer m.Exit()
-		if l.State() == lock.Waiting {
-			l.Abandon(l.Refusal())
+		w.Mu.Lock()
+		defer w.Exit()
+		if t.State() == lock.Waiting {
+			t.Abandon(t.Refusal())
 		}
 	})
-	m.Desk.Ask(l.Key, !l.Try, func(info inspect.Info, err error) {
+	w.Desk.Ask(t.Key, !t.Try, func(info inspect.Info, err error) {
 		overdue.Stop()
-		if l.State() != lock.Waiting {
+		if t.State() != lock.Waiting {
 			return
 		}
 		if err == nil {
-			place := placeIn(l, info.Queue)
+			place := placeIn(t, info.Queue)
 			info.Queue = nil
-			l.SetRefusal(fault.Causes(reason, NewHeldError(info, place)))
+			t.SetRefusal(fault.Causes(reason, NewHeldError(info, place)))
 		}
-		l.Abandon(l.Refusal())
+		t.Abandon(t.Refusal())
 	})
 }
 
 // isFresh tells that there is no more to be learnt of who holds the key than is known.
-func (m *Witness) isFresh(ln *lock.Line, now time.Time) bool {
+func (w *Witness) isFresh(ln *lock.Line, now time.Time) bool {
 	seen := ln.Seen()
 	if seen.Holder == "" || now.Sub(seen.At) > freshFor {
 		return false
 	}
 	s := protocol.Standing{Holder: seen.Holder}
 	manager, _, ok := ownvalue.Parse(s.Holder)
-	return !ok && !s.IsShared() || ok && m.Desk.Knows(manager, now)
+	return !ok && !s.IsShared() || ok && w.Desk.Knows(manager, now)
 }
 
 // seenIn returns what is known here of how things stand with a key.
-func (m *Witness) seenIn(ln *lock.Line, now time.Time) inspect.Info {
+func (w *Witness) seenIn(ln *lock.Line, now time.Time) inspect.Info {
 	info := inspect.Info{Key: ln.Key, QueueLen: ln.Length, At: now}
 	if s := ln.Seen(); s.Holder != "" {
 		left := s.Lease
 		if left >= 0 {
 			left = max(0, left-now.Sub(s.At))
 		}
-		standing := m.Desk.InfoOf(ln.Key, protocol.Standing{Held: true, Holder: s.Holder, Lease: left})
+		standing := w.Desk.InfoOf(ln.Key, protocol.Standing{Held: true, Holder: s.Holder, Lease: left})
 		info.Mode, info.Holders, info.At = standing.Mode, standing.Holders, s.At
 	}
 	return info
@@ -93,10 +93,10 @@ func (m *Witness) seenIn(ln *lock.Line, now time.Time) inspect.Info {
 
 // placeIn returns which place a waiter has in the line of all processes, of which the first
 // are given.
-func placeIn(l *lock.Tenure, queue []inspect.Party) int {
-	score := l.InRedis().Agent.Progress().Joined
-	if l.Try || score == 0 || len(queue) == 0 || l.IsFollowing() {
-		return l.Place(inspect.MaxParties)
+func placeIn(t *lock.Tenure, queue []inspect.Party) int {
+	score := t.InRedis().Agent.Progress().Joined
+	if t.Try || score == 0 || len(queue) == 0 || t.IsFollowing() {
+		return t.Place(inspect.MaxParties)
 	}
 	joined := time.UnixMicro(score)
 	before := slices.IndexFunc(queue, func(p inspect.Party) bool { return !p.Since.Before(joined) })

@@ -49,63 +49,63 @@ func (n *notices) stop() {
 
 // Attend is called as a lock was acquired, or extended. The caller holds the mutex, as for all here that
 // does not say otherwise.
-func (m *Witness) Attend(l *lock.Tenure, now time.Time) {
-	n := &m.notices
-	if l.State() != lock.Held {
+func (w *Witness) Attend(t *lock.Tenure, now time.Time) {
+	n := &w.notices
+	if t.State() != lock.Held {
 		return
 	}
 	switch {
 	case !n.listens && n.starting == nil:
-		n.starting = time.AfterFunc(quiet, m.hearNotices)
+		n.starting = time.AfterFunc(quiet, w.hearNotices)
 	case n.listens && now.Sub(n.probed) > probeAfter:
 		n.probed = now
 		for _, e := range n.ears {
 			e.probe()
 		}
 	}
-	m.watchSoon()
-	if m.IsWatched(l.Key) {
-		m.AskWhoWaits(l)
+	w.watchSoon()
+	if w.IsWatched(t.Key) {
+		w.AskWhoWaits(t)
 	}
 }
 
 // hearNotices has the manager listen from the first lock on that is held for longer than a
 // moment: nobody has anything to say of others.
-func (m *Witness) hearNotices() {
-	m.Mu.Lock()
-	defer m.Exit()
-	n := &m.notices
+func (w *Witness) hearNotices() {
+	w.Mu.Lock()
+	defer w.Exit()
+	n := &w.notices
 	n.starting = nil
-	if m.Closed || n.listens || m.Holding() == 0 {
+	if w.Closed || n.listens || w.Holding() == 0 {
 		return
 	}
-	if rest := time.Until(m.HoldingSince().Add(quiet)); rest > 0 {
-		n.starting = time.AfterFunc(rest, m.hearNotices)
+	if rest := time.Until(w.HoldingSince().Add(quiet)); rest > 0 {
+		n.starting = time.AfterFunc(rest, w.hearNotices)
 		return
 	}
-	m.ListenToOthers()
+	w.ListenToOthers()
 }
 
-func (m *Witness) ListenToOthers() {
-	n := &m.notices
-	if m.Closed || n.listens {
+func (w *Witness) ListenToOthers() {
+	n := &w.notices
+	if w.Closed || n.listens {
 		return
 	}
 	n.listens, n.probed = true, time.Now()
 	if n.ears == nil {
-		for _, s := range m.sources {
-			n.ears = append(n.ears, &ear{m: m, Source: s, watched: make(map[string]*lock.Tenure)})
+		for _, s := range w.sources {
+			n.ears = append(n.ears, &ear{m: w, Source: s, watched: make(map[string]*lock.Tenure)})
 		}
 	}
 	for _, e := range n.ears {
 		if !e.runs {
 			e.runs = true
-			m.Running.Go(e.run)
+			w.Running.Go(e.run)
 		}
 	}
-	if n.watching == nil && m.watchesHolds() {
+	if n.watching == nil && w.watchesHolds() {
 		n.watches = true
-		n.watching = time.AfterFunc(watchAfter, m.watchHolds)
+		n.watching = time.AfterFunc(watchAfter, w.watchHolds)
 	}
 }
 
@@ -128,31 +128,31 @@ type ear struct {
 // run listens until the manager is closed, which joins it, or the connection fails while no lock
 // is held.
 func (e *ear) run() {
-	m := e.m
+	w := e.m
 	pause := pipeline.MinPause
 	for failures := 0; ; failures++ {
 		client := pipeline.Patient(e.Client, e.ConnectWithin(failures), 0)
-		if m.watchesHolds() {
-			db, unknown := keyspace.DatabaseOf(m.Quit, client)
-			m.Mu.Lock()
+		if w.watchesHolds() {
+			db, unknown := keyspace.DatabaseOf(w.Quit, client)
+			w.Mu.Lock()
 			e.db, e.blind = db, unknown != nil
-			m.Mu.Unlock()
+			w.Mu.Unlock()
 		}
-		if pubsub.Hear(m.Quit, client, protocol.NoticeChannel+m.ID, 0, e.heard) {
+		if pubsub.Hear(w.Quit, client, protocol.NoticeChannel+w.ID, 0, e.heard) {
 			pause, failures = pipeline.MinPause, 0
 		}
-		m.Mu.Lock()
+		w.Mu.Lock()
 		e.over, e.blind = nil, false
 		clear(e.watched)
-		if m.Closed || m.Ended != nil || m.Holding() == 0 {
-			e.runs, m.notices.listens = false, false
-			m.Exit()
+		if w.Closed || w.Ended != nil || w.Holding() == 0 {
+			e.runs, w.notices.listens = false, false
+			w.Exit()
 			return
 		}
-		m.Exit()
+		w.Exit()
 		select {
 		case <-time.After(pause):
-		case <-m.Quit.Done():
+		case <-w.Quit.Done():
 			return
 		}
 		pause = pipeline.NextPause(pause)
@@ -161,17 +161,17 @@ func (e *ear) run() {
 
 // probe has the connection ended over which nothing arrives any more.
 func (e *ear) probe() {
-	m, over, count := e.m, e.over, e.count
+	w, over, count := e.m, e.over, e.count
 	if over == nil {
 		return
 	}
 	limit := e.Way.Stretch(pubsub.PongTimeout)
-	m.Mu.Later(func() {
+	w.Mu.Later(func() {
 		_ = over.Ping(pubsub.Once)
 		time.AfterFunc(limit, func() {
-			m.Mu.Lock()
+			w.Mu.Lock()
 			deaf := e.over == over && e.count == count
-			m.Mu.Unlock()
+			w.Mu.Unlock()
 			if deaf {
 				_ = over.Close() // run notices, and listens anew
 			}
@@ -181,22 +181,22 @@ func (e *ear) probe() {
 
 // heard takes in what arrives. The caller does not hold the mutex.
 func (e *ear) heard(over *redis.PubSub, message any) {
-	m := e.m
-	m.Mu.Lock()
-	defer m.Exit()
+	w := e.m
+	w.Mu.Lock()
+	defer w.Exit()
 	e.count++
-	if m.Closed {
+	if w.Closed {
 		return
 	}
 	switch message := message.(type) {
 	case *redis.Subscription:
-		switch l := e.watched[message.Channel]; {
+		switch t := e.watched[message.Channel]; {
 		case message.Kind != "subscribe":
-		case message.Channel == protocol.NoticeChannel+m.ID:
+		case message.Channel == protocol.NoticeChannel+w.ID:
 			e.over = over
-			m.makeUpForSilence()
-		case l != nil && l.State() == lock.Held:
-			m.check(l) // the key may have gone before its events were heard
+			w.makeUpForSilence()
+		case t != nil && t.State() == lock.Held:
+			w.check(t) // the key may have gone before its events were heard
 		}
 	case error:
 		e.blind = true
@@ -204,55 +204,55 @@ func (e *ear) heard(over *redis.PubSub, message any) {
 			e.mayNotHear(message)
 		}
 	case *redis.Message:
-		if l := e.watched[message.Channel]; l != nil {
-			e.event(l, message)
+		if t := e.watched[message.Channel]; t != nil {
+			e.event(t, message)
 			return
 		}
 		switch notice := protocol.DecodeNotice(message.Payload).(type) {
 		case protocol.Wanted:
-			m.keeper.WantedBy(notice)
+			w.keeper.WantedBy(notice)
 		case protocol.Broken:
-			m.wasBroken(notice)
+			w.wasBroken(notice)
 		case protocol.Chase:
-			m.chased(notice)
+			w.chased(notice)
 		case protocol.Suspect:
-			m.suspected(notice.Wait)
+			w.suspected(notice.Wait)
 		}
 	}
 }
 
 // mayNotHear takes in that the user may not subscribe to the manager's channel.
 func (e *ear) mayNotHear(err error) {
-	m := e.m
-	if m.IsNews(protocol.NoticeChannel) {
-		m.Mu.Later(func() {
-			m.Log.Info("redislock: holders hear late of who breaks their locks, and nothing of who waits", "error", err)
+	w := e.m
+	if w.IsNews(protocol.NoticeChannel) {
+		w.Mu.Later(func() {
+			w.Log.Info("redislock: holders hear late of who breaks their locks, and nothing of who waits", "error", err)
 		})
 	}
 }
 
 // makeUpForSilence asks for what may have been told before anybody listened.
-func (m *Witness) makeUpForSilence() {
-	m.watchSoon()
-	for l := range m.AllHeld {
-		m.check(l)
-		if m.IsWatched(l.Key) {
-			m.AskWhoWaits(l)
+func (w *Witness) makeUpForSilence() {
+	w.watchSoon()
+	for t := range w.AllHeld {
+		w.check(t)
+		if w.IsWatched(t.Key) {
+			w.AskWhoWaits(t)
 		}
 	}
 }
 
 // check finds out whether a lock that is held has its key still.
-func (m *Witness) check(l *lock.Tenure) {
+func (w *Witness) check(t *lock.Tenure) {
 	member := ""
-	if l.IsShared() {
-		member = fmt.Sprint(l.Options.Share.Weight, ":", l.Value)
+	if t.IsShared() {
+		member = fmt.Sprint(t.Options.Share.Weight, ":", t.Value)
 	}
-	sent, value := time.Now(), l.Value
-	runners := m.Desk.Runners()
+	sent, value := time.Now(), t.Value
+	runners := w.Desk.Runners()
 	missing, loss := 0, any(nil)
 	for _, r := range runners {
-		e := inspect.Call("check.lua", []any{l.Key, protocol.KeysOf(l.Key).Sharers, protocol.BrokenOf(l.Key)}, value, member)
+		e := inspect.Call("check.lua", []any{t.Key, protocol.KeysOf(t.Key).Sharers, protocol.BrokenOf(t.Key)}, value, member)
 		e.Done = func(reply any, err error) {
 			if err != nil || reply == int64(1) {
 				return
@@ -261,13 +261,13 @@ func (m *Witness) check(l *lock.Tenure) {
 				loss = protocol.DecodeNotice(text)
 			}
 			missing++
-			if missing != len(runners)/2+1 || l.State() != lock.Held || l.Value != value || l.IsVoid(sent) {
+			if missing != len(runners)/2+1 || t.State() != lock.Held || t.Value != value || t.IsVoid(sent) {
 				return
 			}
 			if b, ok := loss.(protocol.Broken); ok && b.Value == value {
-				m.wasBroken(b)
+				w.wasBroken(b)
 			} else {
-				l.Lose(fault.ErrTakenAway)
+				t.Lose(fault.ErrTakenAway)
 			}
 		}
 		r.Send(e)
@@ -286,8 +286,8 @@ const (
 	maxWatch = 500
 )
 
-func (m *Witness) watchSoon() {
-	if n := &m.notices; n.watching != nil && !n.watches {
+func (w *Witness) watchSoon() {
+	if n := &w.notices; n.watching != nil && !n.watches {
 		n.watches = true
 		n.watching.Reset(watchAfter)
 	}
@@ -295,28 +295,28 @@ func (m *Witness) watchSoon() {
 
 // watchesHolds reports whether the events of keys that are held are listened to. In a cluster they are told by a
 // key's own master alone.
-func (m *Witness) watchesHolds() bool {
-	return m.Opts.Keyspace != lock.KeyspaceOff && m.sources[0].AllEvents
+func (w *Witness) watchesHolds() bool {
+	return w.Opts.Keyspace != lock.KeyspaceOff && w.sources[0].AllEvents
 }
 
 // watchHolds subscribes to the events of the keys of locks that have been held for long. So a
 // deletion by another program is noticed before the next renewal, where events are on: nobody
 // switches them on for that.
-func (m *Witness) watchHolds() {
-	m.Mu.Lock()
-	defer m.Exit()
-	n, now := &m.notices, time.Now()
+func (w *Witness) watchHolds() {
+	w.Mu.Lock()
+	defer w.Exit()
+	n, now := &w.notices, time.Now()
 	n.watches = false
-	if m.Closed || m.Holding() > maxWatched {
+	if w.Closed || w.Holding() > maxWatched {
 		return
 	}
-	for l := range m.AllHeld {
-		if now.Sub(l.HeldSince()) < watchAfter {
+	for t := range w.AllHeld {
+		if now.Sub(t.HeldSince()) < watchAfter {
 			n.watches = true
 			continue
 		}
 		for _, e := range n.ears {
-			e.watch(l)
+			e.watch(t)
 		}
 	}
 	for _, e := range n.ears {
@@ -329,12 +329,12 @@ func (m *Witness) watchHolds() {
 }
 
 // watch has the events of a lock's key subscribed to with the next command.
-func (e *ear) watch(l *lock.Tenure) {
-	channel := protocol.KeyspaceChannel(e.db, l.Key)
+func (e *ear) watch(t *lock.Tenure) {
+	channel := protocol.KeyspaceChannel(e.db, t.Key)
 	if before := e.watched[channel]; e.over == nil || e.blind || len(e.toWatch) == maxWatch || before != nil && before.State() == lock.Held {
 		return
 	}
-	e.watched[channel] = l
+	e.watched[channel] = t
 	e.toWatch = append(e.toWatch, channel)
 }
 
@@ -347,20 +347,20 @@ func (e *ear) subscribe() {
 
 // event takes in what happens to the key of a lock, or to one that was. Its own release is the last event
 // that it needs.
-func (e *ear) event(l *lock.Tenure, event *redis.Message) {
-	m := e.m
-	if l.State() != lock.Held {
+func (e *ear) event(t *lock.Tenure, event *redis.Message) {
+	w := e.m
+	if t.State() != lock.Held {
 		delete(e.watched, event.Channel)
 		over := e.over
-		m.Mu.Later(func() { _ = over.Unsubscribe(pubsub.Once, event.Channel) })
+		w.Mu.Later(func() { _ = over.Unsubscribe(pubsub.Once, event.Channel) })
 		return
 	}
 	if !keyspace.Freeing[event.Payload] {
 		return
 	}
-	for other := range m.AllHeld {
-		if other.Key == l.Key {
-			m.check(other)
+	for other := range w.AllHeld {
+		if other.Key == t.Key {
+			w.check(other)
 		}
 	}
 }

@@ -23,16 +23,16 @@ type slowWait struct {
 const maxSlow = 10
 
 // Waits has the timer run when the lock has waited for long.
-func (m *Witness) Waits(*lock.Tenure) {
-	if s := &m.slow; m.Opts.SlowWait > 0 && !s.running {
-		s.set(m, m.Opts.SlowWait)
+func (w *Witness) Waits(*lock.Tenure) {
+	if s := &w.slow; w.Opts.SlowWait > 0 && !s.running {
+		s.set(w, w.Opts.SlowWait)
 	}
 }
 
-func (s *slowWaits) set(m *Witness, wait time.Duration) {
+func (s *slowWaits) set(w *Witness, wait time.Duration) {
 	s.running = true
 	if s.timer == nil {
-		s.timer = time.AfterFunc(wait, m.findSlow)
+		s.timer = time.AfterFunc(wait, w.findSlow)
 	} else {
 		s.timer.Reset(wait)
 	}
@@ -47,35 +47,35 @@ func (s *slowWaits) stop() {
 
 // findSlow has the log told of those who have waited for long, and sets the timer for the
 // next. Whoever came first to a line here is its first, so nobody else is looked at.
-func (m *Witness) findSlow() {
-	m.Mu.Lock()
-	defer m.Exit()
-	s, d, now := &m.slow, m.Opts.SlowWait, time.Now()
+func (w *Witness) findSlow() {
+	w.Mu.Lock()
+	defer w.Exit()
+	s, d, now := &w.slow, w.Opts.SlowWait, time.Now()
 	s.running = false
-	if m.Closed {
+	if w.Closed {
 		return
 	}
 	told := make(map[string]slowWait)
 	var slow []*lock.Tenure
 	next := time.Time{}
-	m.Lines(func(ln *lock.Line) {
-		l := ln.First
-		if l == nil {
+	w.Lines(func(ln *lock.Line) {
+		t := ln.First
+		if t == nil {
 			return
 		}
-		due := l.Began.Add(d)
+		due := t.Began.Add(d)
 		if last, ok := s.told[ln.Key]; ok {
 			told[ln.Key] = last
 			if again := last.at.Add(d); again.After(due) {
 				due = again
 			}
-			if last.seq == l.Seq {
+			if last.seq == t.Seq {
 				due = now.Add(d) // who comes after it may have waited for as long
 			}
 		}
 		if !due.After(now) && len(slow) < maxSlow {
-			slow = append(slow, l)
-			told[ln.Key] = slowWait{l.Seq, now}
+			slow = append(slow, t)
+			told[ln.Key] = slowWait{t.Seq, now}
 			due = now.Add(d)
 		}
 		if next.IsZero() || due.Before(next) {
@@ -84,20 +84,20 @@ func (m *Witness) findSlow() {
 	})
 	s.told = told
 	if !next.IsZero() {
-		s.set(m, max(next.Sub(now), d/10))
+		s.set(w, max(next.Sub(now), d/10))
 	}
-	for _, l := range slow {
-		m.tellSlow(l, now)
+	for _, t := range slow {
+		w.tellSlow(t, now)
 	}
 }
 
 // tellSlow logs that a lock has waited for long, once it is known for whom.
-func (m *Witness) tellSlow(l *lock.Tenure, now time.Time) {
-	args := []any{"key", l.Key, "waited", now.Sub(l.Began).Round(time.Millisecond), "waiters", l.Line.Length}
+func (w *Witness) tellSlow(t *lock.Tenure, now time.Time) {
+	args := []any{"key", t.Key, "waited", now.Sub(t.Began).Round(time.Millisecond), "waiters", t.Line.Length}
 	const text = "a caller has waited for long"
-	m.keeper.WhoHolds(l, now, func(holder []any) {
-		if !m.Closed { // else nobody waits any more
-			m.Warn(text, append(args, holder...)...)
+	w.keeper.WhoHolds(t, now, func(holder []any) {
+		if !w.Closed { // else nobody waits any more
+			w.Warn(text, append(args, holder...)...)
 		}
 	})
 }

@@ -61,29 +61,29 @@ const (
 
 // New returns the witness of a book.
 func New(book *lock.Book, keeper Keeper, sources []Source) *Witness {
-	m := &Witness{Book: book, keeper: keeper, sources: sources}
-	m.Desk.Home = inspect.Home{
-		Monitor: &m.Mu, Context: m.Quit, Running: &m.Running, IsClosed: func() bool { return m.Closed }, Closed: fault.ErrClosed,
-		Clients: m.clients, ID: m.ID, Owner: m.Opts.Owner,
+	w := &Witness{Book: book, keeper: keeper, sources: sources}
+	w.Desk.Home = inspect.Home{
+		Monitor: &w.Mu, Context: w.Quit, Running: &w.Running, IsClosed: func() bool { return w.Closed }, Closed: fault.ErrClosed,
+		Clients: w.clients, ID: w.ID, Owner: w.Opts.Owner,
 	}
-	return m
+	return w
 }
 
-func (m *Witness) clients() (all []redis.UniversalClient) {
-	for _, s := range m.sources {
+func (w *Witness) clients() (all []redis.UniversalClient) {
+	for _, s := range w.sources {
 		all = append(all, s.Client)
 	}
 	return all
 }
 
 // Stop ends the timers that would keep a closed manager in memory.
-func (m *Witness) Stop() {
-	m.slow.stop()
-	m.notices.stop()
+func (w *Witness) Stop() {
+	w.slow.stop()
+	w.notices.stop()
 }
 
 // Mute keeps the witness from sending or subscribing. It is for tests.
-func (m *Witness) Mute() {
-	m.Desk.IsClosed = func() bool { return true }
-	m.notices.listens, m.notices.ringAt = true, time.Now()
+func (w *Witness) Mute() {
+	w.Desk.IsClosed = func() bool { return true }
+	w.notices.listens, w.notices.ringAt = true, time.Now()
 }
