@@ -1,7 +1,7 @@
--- Stands before the caller's script, and ends it if its token is stale.
---   KEYS     the script's own, and behind them that of the highest token seen
---   ARGV     the script's own, and behind them the caller's token
---   replies  the error "STALE highest"; else what the script does
+-- This check runs before the caller's script, and aborts it if the token is stale.
+--   KEYS     the script's own, followed by the key of the highest token seen
+--   ARGV     the script's own, followed by the caller's token
+--   replies  the error "STALE highest", or else the script's reply
 --
 -- Tokens are compared as text, the longer being the higher: Lua's numbers are not exact
 -- above 2^53.

@@ -1,13 +1,10 @@
-// Package fence is the other half of fencing tokens: the check where the holder of a lock
-// writes.
+// Package fence is the other half of fencing tokens: it checks them in the storage that a lock's holder writes to.
 //
-// A lock of several machines is a lease. Its holder may be paused for longer than that, by
-// the garbage collector, a page fault, or a virtual machine that moves, and write when it
-// wakes, although another holds the lock by now. To look at the lock before the write does
-// not help: the pause may come between the two. No lock service can keep this from
-// happening, but whoever stores the data can. Every lock has a number that is higher than
-// that of each holder before, [redislock.Lock.Token]; the storage remembers the highest
-// that it has seen, and refuses lower ones:
+// A distributed lock is a lease. The garbage collector, a page fault, or the migration of a virtual machine may pause
+// the holder beyond its lease. It may then write when it wakes, although the lock has a new holder. Checking the lock
+// before the write does not help, because the pause may come between the two. No lock service can prevent this, but the
+// storage can. Every lock has a fencing token, [redislock.Lock.Token], that is higher than that of every earlier
+// holder. The storage remembers the highest token it has seen and refuses lower ones:
 //
 //	tx, err := db.BeginTx(ctx, nil)
 //	…
@@ -18,44 +15,38 @@
 //	… // read, decide, write
 //	return tx.Commit()
 //
-// The table for it is made by the statement that [Schema] returns. Whatever the data is in,
-// check and write are one step, as anything may happen between two:
+// [Schema] returns the statement that creates the table for Check. In every kind of storage, the check and the write
+// form one atomic step, because anything could happen between two steps:
 //
 //   - [Check] is part of a transaction in PostgreSQL, MySQL, MariaDB or SQLite.
 //   - [Eval] runs a script that writes to Redis.
-//   - [Guard] has a function write that changes what a process keeps in memory.
-//   - [Handler] serves HTTP requests that bring the token in a header, and [Transport]
-//     sends it there.
+//   - [Guard] runs a function that changes state in a process's memory.
+//   - [Handler] serves HTTP requests that carry the token in a header, and [Transport] adds that header.
 //
 // # What it takes
 //
-// All who write check. Who holds the lock checks also when it only reads what it will
-// decide on: else an earlier holder may still write between that and the decision.
+// Every writer must check its token. A holder must also check when it only reads data to base a decision on. Otherwise
+// an earlier holder may still write between the read and the decision.
 //
-// The resource is called as the lock is, [redislock.Lock.Key]. Tokens of different locks
-// say nothing about each other.
+// Name the resource after the lock's key, [redislock.Lock.Key]. Tokens of different locks are not comparable.
 //
-// One lock is one writer. What several goroutines write with the same token, they have to
-// put in order themselves.
+// One lock counts as one writer. Goroutines that write with the same token must order their writes themselves.
 //
 // # What it does not promise
 //
-// A stale holder is refused once its successor has been here, and not before: what it wrote
-// until then counts as written before the successor came, who sees it.
+// A stale holder is refused only once its successor has checked its own token. Earlier writes by the stale holder count
+// as made before the successor arrived, and the successor sees them.
 //
-// Tokens are only as good as their source. Those of redislock rise over restarts and
-// failovers of Redis; if its clock goes back by more than an outage lasts they may not.
+// Tokens are only as good as their source. Tokens from redislock increase across restarts and failovers of Redis, but
+// may fail to if the server's clock goes back by more than the outage lasts.
 //
-// What has gone out cannot be fenced: an e-mail, or a payment at a service that does not
-// know the token.
+// External effects cannot be fenced, such as an e-mail, or a payment through a service that does not know the token.
 //
 // # Where the idea is from
 //
-// Chubby's locks have such numbers, called sequencers, which servers check (Burrows, The
-// Chubby lock service for loosely-coupled distributed systems, 2006). That a lock with a
-// lease is not safe without them is the argument of Martin Kleppmann, How to do distributed
-// locking, 2016: https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html
+// Chubby's locks have such numbers, called sequencers, which servers check (Burrows, The Chubby lock service for
+// loosely-coupled distributed systems, 2006). Martin Kleppmann argues that a lock with a lease is not safe without them
+// in How to do distributed locking, 2016: https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html
 //
-// What each storage needs, how long calls wait, and how old tokens are cleared away stands
-// in docs/fencing.md.
+// See docs/fencing.md for what each kind of storage needs, how long calls wait, and how to clean up old tokens.
 package fence

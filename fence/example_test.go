@@ -100,8 +100,7 @@ func ExampleEval() {
 	// fence: "order:42": stale fencing token 33: 34 has been here
 }
 
-// A service lets nobody write whose lock is another's by now. Its clients send the token of
-// the lock that they hold.
+// A service refuses writes from clients whose lock has passed to another holder. Each client sends its lock's token.
 func ExampleHandler() {
 	orders := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(w, "paid")

@@ -7,12 +7,11 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// ErrStale is for errors.Is: a higher token has been seen for the resource. The caller
-// has lost its lock, another has had it since, and nothing may be written. The error is
-// a *StaleError.
+// ErrStale means that a higher token has been seen for the resource. The caller has lost its lock to a later holder and
+// must not write. Test for it with errors.Is; the error itself is a *StaleError.
 var ErrStale = errors.New("stale fencing token")
 
-// StaleError says whose token was too low.
+// StaleError describes a token that was too low.
 type StaleError struct {
 	Resource string
 	Token    int64 // the one that was refused
@@ -23,14 +22,13 @@ func (e *StaleError) Error() string {
 	return fmt.Sprintf("fence: %q: stale fencing token %d: %d has been here", e.Resource, e.Token, e.Highest)
 }
 
-// Unwrap makes it match ErrStale.
+// Unwrap returns ErrStale, so that errors.Is matches it.
 func (e *StaleError) Unwrap() error { return ErrStale }
 
-// maxResource is how long the name of a resource may be, in bytes: what the index of
-// every database can take.
+// maxResource is the maximum length of a resource name in bytes. Every supported database can index that much.
 const maxResource = 512
 
-// valid tells what no guard is to be asked.
+// valid returns an error if the resource name or the token is invalid.
 func valid(resource string, token int64) error {
 	switch {
 	case token <= 0:

@@ -6,36 +6,34 @@ import (
 	"time"
 )
 
-// Guard is the check for a service that keeps its state in memory: it remembers the
-// highest token of each resource, and has one caller at a time write. It knows what has
-// come to this process alone. The zero value is ready to use.
+// Guard checks fencing tokens for a service that keeps its state in memory. It remembers the highest token for each
+// resource and lets one caller at a time write. It knows only the tokens that this process has seen. The zero value is
+// ready to use.
 type Guard struct {
-	// Forget bounds the memory: a resource is forgotten when nobody has come for it for
-	// at least so long, and a holder that was paused for longer than that is let in
-	// again. Take a day, say. A resource costs some 200 bytes and its name. The default,
-	// 0, forgets none. It is to be set before the first use.
+	// Forget limits memory use: a resource is forgotten once it has been unused for at least this long, for example a
+	// day. A holder that was paused for longer is then accepted again. A resource costs about 200 bytes plus its name.
+	// The default, 0, forgets nothing. Set Forget before the first use.
 	Forget time.Duration
 
 	mu        sync.Mutex
 	resources map[string]*record
-	sweepAt   int // so many resources are worth a look at which can be forgotten
+	sweepAt   int // the number of resources that triggers the next sweep
 }
 
-// A record is what a Guard knows of a resource.
+// A record is a Guard's state for one resource.
 type record struct {
-	// turn has a value in it while somebody writes, who alone may touch highest.
+	// turn holds a value while a caller writes. Only that caller may access highest.
 	turn    chan struct{}
 	highest int64
 
 	// Guarded by Guard.mu.
-	callers int // who write or wait for it
+	callers int // callers that are writing or waiting to write
 	left    time.Time
 }
 
-// Do runs write, unless a higher token has been seen for the resource: then it fails with
-// ErrStale. The same token passes any number of times. No other call of the resource runs
-// meanwhile: Do waits until it is its turn, or fails with the cause of ctx. Otherwise it
-// returns what write does.
+// Do runs write and returns its result, or fails with ErrStale if a higher token has been seen for the resource. The
+// same token passes any number of times. Calls for one resource run one at a time: Do waits for its turn, and fails
+// with the cause of ctx if ctx ends first.
 func (g *Guard) Do(ctx context.Context, resource string, token int64, write func() error) error {
 	if err := valid(resource, token); err != nil {
 		return err
@@ -78,11 +76,11 @@ func (g *Guard) leave(r *record) {
 	r.left = time.Now()
 }
 
-// minSweep is how many resources a Guard keeps without a look at them.
+// minSweep is how many resources a Guard keeps before it starts to sweep.
 const minSweep = 1024
 
-// sweep forgets what may be forgotten, each time that there are twice as many resources as
-// were left the last time: so a call costs the same on average, however many there are.
+// sweep removes the resources that have been unused for Forget. It does so only when the number of resources has
+// doubled since the last sweep, so the average cost of a call is constant.
 func (g *Guard) sweep() {
 	if g.Forget <= 0 || len(g.resources) < max(g.sweepAt, minSweep) {
 		return

@@ -39,7 +39,7 @@ func TestGuardRefusesStaleTokens(t *testing.T) {
 	require.Equal(t, failed, guard.Do(ctx, "a", 34, func() error { return failed }))
 }
 
-// A successor waits until the writes of the holder before it are over, or its context is.
+// A successor waits until the previous holder has finished writing, or until its own context ends.
 func TestGuardHasOneWriteAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var guard fence.Guard
@@ -93,7 +93,7 @@ func TestGuardForgetsWhatNobodyComesForAnyMore(t *testing.T) {
 
 func TestTokensOfConcurrentWritersRise(t *testing.T) {
 	var guard fence.Guard
-	var written []int64 // without a lock: the guard is one
+	var written []int64 // needs no mutex: the guard serializes the writes
 	var wait sync.WaitGroup
 	for i := range int64(8) {
 		wait.Go(func() {

@@ -10,18 +10,17 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// Header carries a lock's fencing token to a service that checks it. Its value is the
-// token, a space, and the name of the resource, in which a space, a percent sign, and
-// whatever is not ASCII is percent-encoded as in a URL:
+// Header carries a lock's fencing token to a service that checks it. Its value is the token, a space, and the resource
+// name. Spaces, percent signs and non-ASCII characters in the name are percent-encoded as in a URL:
 //
 //	Lock-Token: 1795317900112233 order:42
 //
 // WebDAV has a header of this name too, with another meaning.
 const Header = "Lock-Token"
 
-// FromRequest returns what the request's header says, for a service that checks the token
-// where it writes, with Check or Eval. Without the header the token is 0, which these
-// refuse. The client has chosen the name: compare it with what the request is about.
+// FromRequest returns the resource and the token from the request's header, for a service that checks the token in its
+// storage with Check or Eval. Without the header the token is 0, which both refuse. The client chooses the resource
+// name, so verify that it matches the subject of the request.
 func FromRequest(r *http.Request) (resource string, token int64, err error) {
 	values := r.Header.Values(Header)
 	if len(values) == 0 {
@@ -49,8 +48,8 @@ func FromRequest(r *http.Request) (resource string, token int64, err error) {
 //	428 Precondition Required  there is no header
 //	503 Service Unavailable    the request ended before it was its turn
 //
-// with a line of text. Of a service with several processes each would see only a part of
-// the tokens: there, check where all of them write, with the token of FromRequest.
+// with a line of text. If a service has several processes, each would see only some of the tokens. In that case, get
+// the token with FromRequest and check it in the storage that they all write to.
 type Handler struct {
 	Next     http.Handler
 	Guard    *Guard // may be shared with other handlers; default: one of its own
@@ -89,13 +88,11 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// Transport adds the header to each request whose context is of a lock, as the one that
-// [redislock.LockManager.Do] gives its function and those that [redislock.Lock.Context]
-// makes. A request that has the header already is sent as it is. A lock that was not
-// acquired fails the request.
+// Transport adds the header to each request whose context belongs to a lock, such as a context from
+// [redislock.LockManager.Do] or [redislock.Lock.Context]. A request that already has the header is sent unchanged. The
+// request fails if the lock was not acquired.
 //
-// Whoever is sent a request learns the lock's key: use it for a client that talks to your
-// own services.
+// The recipient of a request learns the lock's key, so use Transport for clients that talk to your own services.
 type Transport struct {
 	Base http.RoundTripper // default: http.DefaultTransport
 }

@@ -94,7 +94,7 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// closer tells whether it was closed.
+// A closer records whether it was closed.
 type closer struct {
 	io.Reader
 	closed bool

@@ -15,21 +15,19 @@ import (
 //go:embed check.lua
 var checkScript string
 
-// Eval runs a Lua script that writes to Redis, as client.Eval does, unless a higher token
-// has been seen for the resource: then nothing is done, and it fails with ErrStale. Check
-// and script are one step. The same token passes any number of times.
+// Eval runs a Lua script that writes to Redis, as client.Eval does. If a higher token has been seen for the resource,
+// it does nothing and fails with ErrStale. The check and the script form one atomic step. The same token passes any
+// number of times.
 //
 //	fence.Eval(ctx, client, lock.Key(), lock.Token(),
 //		`return redis.call('SET', KEYS[1], ARGV[1])`, []string{"order:42:state"}, "paid")
 //
-// The highest token stands in a key of its own, redislock:highest:{resource}, for a week
-// after the last call; a holder that was paused for longer is let in again. In a Redis
-// Cluster the script's keys have to be in the slot of the resource's name, as
-// "{order:42}:state" is in that of "order:42".
+// The highest token is stored in its own key, redislock:highest:{resource}, for a week after the last call. A holder
+// that was paused for longer is accepted again. In a Redis Cluster the script's keys must be in the same slot as the
+// resource name, for example "{order:42}:state" for "order:42".
 //
-// A script without a result returns nil. The call takes one round trip, two if the server
-// does not know the script yet, and lasts as long as ctx and the client's time-outs let
-// it. A client that repeats requests may run the script twice.
+// A script without a result returns nil. The call takes one round trip, or two if the server does not know the script
+// yet, and is limited by ctx and the client's timeouts. A client that retries requests may run the script twice.
 func Eval(ctx context.Context, client redis.Scripter, resource string, token int64, script string, keys []string, args ...any) (any, error) {
 	if err := valid(resource, token); err != nil {
 		return nil, err

@@ -20,7 +20,7 @@ func TestEvalWritesUnlessTheTokenIsStale(t *testing.T) {
 		require.Nil(t, reply)
 		return err
 	}
-	// By the number, and not by the text; also where Lua's numbers are not exact.
+	// Tokens are ordered as numbers, not as text, even where Lua's numbers are not exact.
 	const high = 1<<53 + 1
 	for _, token := range []int64{9, 10, high - 1, high} {
 		require.NoError(t, set(token, "new"))
@@ -44,8 +44,8 @@ func TestEvalWritesUnlessTheTokenIsStale(t *testing.T) {
 	require.EqualError(t, err, "STALE bread")
 }
 
-// In a cluster all keys of a script have to be in one slot. The key of the highest token is in
-// that of the resource's name, also if the name has braces that make no tag.
+// In a cluster all keys of a script must be in one slot. The key of the highest token is in the slot of the resource
+// name, even if the name has braces that form no hash tag.
 func TestHighestTokenIsInTheSlotOfTheResource(t *testing.T) {
 	for _, resource := range []string{"order:42", "{a}b", "a}b", "a{b", "{}a", "{}a}", "a{}{b}"} {
 		t.Run(resource, func(t *testing.T) {

@@ -6,38 +6,35 @@ import (
 	"fmt"
 )
 
-// Dialect is the SQL of a kind of database.
+// Dialect identifies the SQL dialect of a database.
 type Dialect int
 
-// The databases that Check and Schema know.
+// Check and Schema support these databases.
 const (
 	PostgreSQL Dialect = iota + 1
 	MySQL              // and MariaDB
 	SQLite             // 3.35 or newer
 )
 
-// Schema returns the statement that creates the table fencing_tokens, unless it is there.
-// It has a row for each resource: its name and the highest token seen.
+// Schema returns the statement that creates the table fencing_tokens if it does not exist. The table has one row per
+// resource, with its name and the highest token seen.
 //
-// Run it as any other migration: where two processes create a table at the same moment,
-// PostgreSQL may fail one of them.
+// Run it like any other migration: if two processes create a table at the same moment, PostgreSQL may fail one of them.
 func Schema(d Dialect) string { return dialects[d].schema }
 
-// Check raises the highest token that the database has seen for the resource to token,
-// as a part of tx, or fails with ErrStale if a higher one was there. The resource is
-// best called as the lock is, [redislock.Lock.Key]: 1 to 512 bytes, of which each counts.
+// Check records token as the highest token for the resource, as part of tx, or fails with ErrStale if the database has
+// seen a higher one. It is best to name the resource after the lock's key, [redislock.Lock.Key]. The name must be 1 to
+// 512 bytes long and is compared byte for byte.
 //
-// Call it first in every transaction of a lock's holder, also in those that only read
-// what is to be decided on. If it fails, roll back. The same token passes any number of
-// times.
+// Call Check first in every transaction of a lock's holder, even one that only reads data to base a decision on. If it
+// fails, roll back. The same token passes any number of times.
 //
-// From a successful Check to the end of tx no other transaction passes one for the same
-// resource: it waits for as long as the database lets it, or until ctx ends. So a holder
-// that is paused in the middle of a transaction keeps its successor waiting, until the
-// database ends the transaction: see docs/fencing.md for the setting.
+// From a successful Check until the end of tx, Check blocks in other transactions for the same resource, for as long as
+// the database allows or until ctx ends. A holder that is paused in the middle of a transaction therefore keeps its
+// successor waiting until the database ends the transaction: see docs/fencing.md for the setting.
 //
-// Errors of the database are returned as they are. Deadlocks and failures to serialize
-// are among them, as of any statement that writes: then begin a new transaction.
+// Database errors are returned unchanged. As with any statement that writes, they include deadlocks and serialization
+// failures; after those, begin a new transaction.
 func Check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token int64) error {
 	if err := valid(resource, token); err != nil {
 		return err
@@ -46,18 +43,17 @@ func Check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token in
 	if err != nil {
 		return err
 	}
-	if highest < token { // say a proxy has dropped it; that must not pass for a check
+	if highest < token { // a proxy may have dropped the value; that must not count as a successful check
 		return fmt.Errorf("fence: %q: the database answers that the highest token is %d, after it was raised to %d", resource, highest, token)
 	}
 	return compare(resource, token, highest)
 }
 
-// raise returns the highest token, that of this call included.
+// raise records token and returns the highest token seen, including this one.
 //
-// The row is written, and so locked, whether the token is higher, the same or lower; and
-// it is the latest that counts, not what a snapshot shows. So of two transactions the
-// second waits for the first, and then sees its token, at each level of isolation; or the
-// database fails it.
+// The row is written, and thus locked, whether the token is higher, equal or lower, and the statement uses the latest
+// version of the row, not a snapshot. At every isolation level, the second of two transactions therefore waits for the
+// first and then sees its token, or is aborted by the database.
 func raise(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token int64) (highest int64, err error) {
 	switch d {
 	case PostgreSQL, SQLite:
@@ -83,9 +79,9 @@ var dialects = map[Dialect]struct{ schema, raise string }{
 			ON CONFLICT (resource) DO UPDATE SET token = greatest(fencing_tokens.token, excluded.token)
 			RETURNING token`,
 	},
-	// Its collations take "a" for "A": hence the bytes. It has no RETURNING, and whether a
-	// row counts as affected depends on the connection. What it tells in any case is the
-	// value that LAST_INSERT_ID was given, which its manual recommends for this.
+	// MySQL's collations treat "a" and "A" as equal, so the column is binary. MySQL has no RETURNING, and whether a row
+	// counts as affected depends on the connection. It always reports the value passed to LAST_INSERT_ID, which its
+	// manual recommends for this purpose.
 	MySQL: {
 		schema: `CREATE TABLE IF NOT EXISTS fencing_tokens (
 			resource varbinary(512) PRIMARY KEY,

@@ -1,5 +1,5 @@
 # Alert rules for Prometheus on the metrics of redislock/otel. The times are for locks with a TTL of
-# 30 s or less: set them to what your callers bear.
+# 30 s or less: set them to what your callers can tolerate.
 groups:
   - name: redislock
     rules:

@@ -1,12 +1,11 @@
-// Package redislockotel has OpenTelemetry see the locks of a redislock.LockManager: metrics of
-// how long callers wait and hold, of losses and of renewals, and spans in the traces that the
-// callers are part of.
+// Package redislockotel reports the locks of a redislock.LockManager to OpenTelemetry. It records metrics for wait
+// times, hold times, losses and renewals, and adds spans to the callers' traces.
 //
 //	manager, err := redislock.NewLockManager(client, redislockotel.New())
 //
-// Metrics have the attribute redislock.class, where redislock.WithClass is given, and others of
-// few values. They never have the key, as there is no end to keys.
+// Metrics have the attribute redislock.class if redislock.WithClass is given, and other low-cardinality attributes.
+// They never include the key, because the number of keys is unbounded.
 //
-// Which metrics there are stands in docs/observing.md. The files grafana.json and alerts.yaml
-// are a dashboard and alert rules for them, as a Prometheus has them.
+// See docs/observing.md for the list of metrics. The files grafana.json and alerts.yaml contain a dashboard and alert
+// rules that use the metrics' Prometheus names.
 package redislockotel

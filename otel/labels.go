@@ -9,13 +9,13 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// labels are what metrics are told apart by. Of each there are few values, so that there are few
-// of them in all, and each set of attributes is made only once.
+// labels distinguish the series of a metric. Each label has few values, so there are few combinations, and each
+// attribute set is built only once.
 type labels struct {
-	class            string         // empty: none
-	mode             redislock.Mode // 0: of all modes
-	attribute, value string         // one more; empty: none
-	wait             string         // "immediate" or "queued"; empty: it is not about a wait
+	class            string         // empty if there is no class
+	mode             redislock.Mode // 0 for all modes
+	attribute, value string         // an extra attribute; empty if there is none
+	wait             string         // "immediate" or "queued"; empty if the metric is not about a wait
 }
 
 func (t *telemetry) attributesOf(l labels) []attribute.KeyValue {
@@ -36,12 +36,12 @@ func (t *telemetry) attributesOf(l labels) []attribute.KeyValue {
 	return all
 }
 
-// with returns them as metrics want them.
+// with returns the labels as a measurement option.
 func (t *telemetry) with(l labels) metric.MeasurementOption {
 	return t.setOf(l)[0].(metric.MeasurementOption)
 }
 
-// setOf returns them as histograms do: a slice, so that none is made for each lock.
+// setOf returns the labels as options for a histogram. The slice is cached to avoid an allocation per lock.
 func (t *telemetry) setOf(l labels) []metric.RecordOption {
 	if set, ok := (*t.sets.Load())[l]; ok {
 		return set

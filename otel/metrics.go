@@ -9,18 +9,17 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// buckets are for waits and holds, in seconds.
+// buckets are the histogram boundaries for wait and hold times, in seconds.
 var buckets = []float64{0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10, 60, 300, 1800}
 
-// A figure is read from the counts of a class, whenever metrics are collected. So locks cost
-// nothing for it.
+// A figure is a metric that is read from the counts of a class at collection time, so it adds no cost to locking.
 type figure struct {
 	instrument       metric.Int64Observable
-	attribute, value string // one more than the class; empty: none
+	attribute, value string // an attribute in addition to the class; empty if there is none
 	of               func(c redislock.Counts) int64
 }
 
-// instrument makes all metrics.
+// instrument creates all metrics.
 func (t *telemetry) instrument(meter metric.Meter) error {
 	var errs []error
 	check := func(err error) { errs = append(errs, err) }

@@ -25,20 +25,18 @@ func newConfig(opts []Option) config {
 	return c
 }
 
-// WithMeterProvider sets where the metrics go. Default: otel.GetMeterProvider, as it is when New
-// is called.
+// WithMeterProvider sets where the metrics go. Default: the result of otel.GetMeterProvider when New is called.
 func WithMeterProvider(p metric.MeterProvider) Option { return func(c *config) { c.meters = p } }
 
-// WithTracerProvider sets where the spans go. Default: otel.GetTracerProvider, as it is when New
-// is called.
+// WithTracerProvider sets where the spans go. Default: the result of otel.GetTracerProvider when New is called.
 func WithTracerProvider(p trace.TracerProvider) Option { return func(c *config) { c.tracers = p } }
 
-// WithAttributes adds attributes to all metrics and spans, say to tell the locks in one Redis from
-// those in another. Default: none.
+// WithAttributes adds attributes to all metrics and spans, for example to distinguish the locks in one Redis from those
+// in another. Default: none.
 func WithAttributes(attributes ...attribute.KeyValue) Option {
 	return func(c *config) { c.attributes = append(c.attributes, attributes...) }
 }
 
-// WithKeys has spans, and never metrics, show the key as redislock.key. Default: they do not, as
-// keys may name customers.
+// WithKeys adds the key to spans, but never to metrics, as redislock.key. Default: spans omit the key, because keys may
+// identify customers.
 func WithKeys() Option { return func(c *config) { c.keys = true } }

@@ -22,7 +22,7 @@ import (
 	redislockotel "github.com/redislock/redislock/otel"
 )
 
-// scrape returns what a Prometheus gets of a service that has used a lock.
+// scrape returns the text that Prometheus scrapes from a service that has used a lock.
 func scrape(t *testing.T) string {
 	client, _ := connect(t)
 	registry := prometheus.NewRegistry()
@@ -45,7 +45,7 @@ func scrape(t *testing.T) string {
 	return string(text)
 }
 
-// expressions returns all that a dashboard or rules ask for, under the key "expr".
+// expressions returns all queries in a dashboard or rule file, found under the key "expr".
 func expressions(document any) (all []string) {
 	switch d := document.(type) {
 	case map[string]any:
@@ -63,7 +63,7 @@ func expressions(document any) (all []string) {
 	return all
 }
 
-// A dashboard that asks for names that no Prometheus has is empty, and an alert is silent.
+// If a query uses a name that Prometheus does not have, the dashboard stays empty or the alert never fires.
 func TestDashboardAndAlertsAskForWhatPrometheusHas(t *testing.T) {
 	text := scrape(t)
 	require.Contains(t, text, `redislock_class="order"`)

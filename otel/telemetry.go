@@ -15,11 +15,10 @@ import (
 
 const scope = "github.com/redislock/redislock/otel"
 
-// New returns an option for NewLockManager or NewQuorumManager. Several managers may have the
-// same one: their figures are added up. Two that are to be told apart need options of their own,
-// with different attributes.
+// New returns an option for NewLockManager or NewQuorumManager. If several managers share the option, their metrics are
+// summed. To distinguish managers, give each its own option with different attributes.
 //
-// What goes wrong with the metrics is told to the error handler of OpenTelemetry, and harms no lock.
+// Errors from the metrics go to OpenTelemetry's error handler and do not affect any lock.
 func New(opts ...Option) redislock.Option { return redislock.WithObserver(newTelemetry(opts)) }
 
 func newTelemetry(opts []Option) *telemetry {
@@ -43,20 +42,20 @@ type telemetry struct {
 	tracer trace.Tracer
 
 	wait, hold, left metric.Float64Histogram
-	sets             atomic.Pointer[map[labels][]metric.RecordOption] // each map is left as it is; mu guards the change
+	sets             atomic.Pointer[map[labels][]metric.RecordOption] // copied on write, under mu
 
 	chain chain
 
 	mu       sync.Mutex // guards what follows
 	managers map[*redislock.LockManager]bool
-	past     map[string]redislock.Counts // of managers that were closed, by class
-	dropped  uint64                      // likewise
+	past     map[string]redislock.Counts // counts of closed managers, by class
+	dropped  uint64                      // events dropped by closed managers
 }
 
 var _ redislock.Attacher = (*telemetry)(nil)
 
-// Attach has the manager's Stats read whenever metrics are collected, until it is closed.
-// Counters do not fall then: they go on with what it had.
+// Attach includes the manager's Stats in every collection of metrics until the manager is closed. Its final counts are
+// then kept, so that counters do not decrease.
 func (t *telemetry) Attach(m *redislock.LockManager) (detach func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -74,7 +73,7 @@ func (t *telemetry) Attach(m *redislock.LockManager) (detach func()) {
 	}
 }
 
-// classesOf returns what there is by class; of a manager without classes all is of "".
+// classesOf returns the counts by class. For a manager without classes, everything is in the class "".
 func classesOf(s redislock.Stats) map[string]redislock.Counts {
 	if s.Classes != nil {
 		return s.Classes
@@ -113,11 +112,11 @@ func (t *telemetry) Observe(e redislock.Event) {
 		if l.wait = "queued"; !e.Queued {
 			l.wait = "immediate"
 		}
-		t.wait.Record(e.Ctx, e.Wait.Seconds(), t.setOf(l)...) // which samples the trace
+		t.wait.Record(e.Ctx, e.Wait.Seconds(), t.setOf(l)...) // the context lets it sample the trace
 		t.span(e, "lock", e.Wait, l, awaited)
 	case redislock.EventReleased, redislock.EventLost:
 		if e.Hold == 0 && e.Kind == redislock.EventLost {
-			return // the release has found it, and was recorded
+			return // the release discovered the loss and has already been recorded
 		}
 		l.attribute, l.value = "redislock.end", endOf(e)
 		t.hold.Record(e.Ctx, e.Hold.Seconds(), t.setOf(l)...)
@@ -129,7 +128,7 @@ func (t *telemetry) Observe(e redislock.Event) {
 	}
 }
 
-// resultOf tells what came of a call, in few words.
+// resultOf returns a short label for the outcome of a call.
 func resultOf(e redislock.Event) string {
 	switch err := e.Err; {
 	case err == nil:

@@ -11,7 +11,7 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// There are as many events as locks.
+// Allocations matter here because every lock produces events.
 func TestMetricsAllocateNothingForALock(t *testing.T) {
 	observer := newTelemetry([]Option{WithMeterProvider(sdkmetric.NewMeterProvider(sdkmetric.WithReader(sdkmetric.NewManualReader())))})
 	e := redislock.Event{Class: "order", Mode: redislock.Exclusive, Wait: time.Millisecond, Hold: time.Second, Ctx: context.Background()}

@@ -121,7 +121,7 @@ func TestMetricsSayWhatHasBecomeOfLocks(t *testing.T) {
 	require.NoError(t, waiter.Wait().Err)
 	server.Del("order:1")
 	require.ErrorIs(t, waiter.Unlock(), redislock.ErrLost)
-	require.NoError(t, m.Close()) // all events are told
+	require.NoError(t, m.Close()) // delivers all events
 	require.NoError(t, other.Close())
 
 	after := collect(t, reader)
@@ -197,7 +197,8 @@ func TestSpansArePartOfTheCallersTrace(t *testing.T) {
 	require.Equal(t, []string{"lock order", "lock order", "hold order"}, names)
 }
 
-// Of the first holder the process knows the trace by itself. That of the second is another's, whose note says it.
+// The process already knows the first holder's trace. The second holder is in another process, and its note names its
+// trace.
 func TestSpanOfAWaitIsLinkedToTheHolders(t *testing.T) {
 	client, _ := connect(t)
 	spans := tracetest.NewInMemoryExporter()
@@ -237,7 +238,7 @@ func TestSpanOfAWaitIsLinkedToTheHolders(t *testing.T) {
 	require.NoError(t, waiter.Unlock())
 	require.Equal(t, []string{report}, linksOf(served))
 
-	// What another process says of itself is asked for in the course of a wait. That may take long on a busy machine.
+	// The other process's note is fetched during the wait, which may take a long time on a busy machine.
 	for name, ends := range map[string]func(context.Context, *redislock.Lock, time.Duration){
 		"served by another process": func(ctx context.Context, holder *redislock.Lock, after time.Duration) {
 			waiter := m.Lock(ctx, holder.Key(), time.Minute)

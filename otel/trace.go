@@ -15,9 +15,8 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// span adds a span to the trace that the caller is part of. It has ended already, as events come
-// after the fact: so it has no children. Locks of callers that are not traced have none, as
-// each of them would be a trace of its own.
+// span adds a span to the caller's trace. Events arrive after the fact, so the span has already ended and has no
+// children. Untraced callers get no spans, because each span would become a separate trace.
 func (t *telemetry) span(e redislock.Event, name string, took time.Duration, l labels, awaited trace.SpanContext) {
 	if !trace.SpanContextFromContext(e.Ctx).IsValid() {
 		return
@@ -36,14 +35,15 @@ func (t *telemetry) span(e redislock.Event, name string, took time.Duration, l l
 	span.End(trace.WithTimestamp(e.At))
 }
 
-// maxTraced is how many locks are remembered. There are more only where events were dropped that told of their end.
+// maxTraced limits how many locks are remembered. It is reached only if the events that reported their end were
+// dropped.
 const maxTraced = 10_000
 
-// A chain knows which traces the holders of keys are part of, as far as they are of this process.
+// A chain tracks the traces of the holders in this process.
 type chain struct {
 	mu      sync.Mutex                   // guards what follows
 	holders map[string]tracedHolder      // by key
-	awaited map[string]trace.SpanContext // by the id of who waits: the holder as he began to
+	awaited map[string]trace.SpanContext // by waiter id: the holder's span when the wait began
 }
 
 type tracedHolder struct {
@@ -51,7 +51,7 @@ type tracedHolder struct {
 	span trace.SpanContext
 }
 
-// follow takes in an event, and returns the span of the holder whom the lock has waited for.
+// follow processes an event and returns the span of the holder that the lock waited for.
 func (c *chain) follow(e redislock.Event) (awaited trace.SpanContext) {
 	span := trace.SpanContextFromContext(e.Ctx)
 	c.mu.Lock()
@@ -65,7 +65,7 @@ func (c *chain) follow(e redislock.Event) (awaited trace.SpanContext) {
 	holder, held := c.holders[e.Key]
 	switch e.Kind {
 	case redislock.EventQueued:
-		if held && span.IsValid() && e.ID != "chosen" { // which others may be called as well
+		if held && span.IsValid() && e.ID != "chosen" { // this id is not unique
 			c.awaited[e.ID] = holder.span
 		}
 	case redislock.EventAcquired, redislock.EventFailed:
@@ -85,8 +85,8 @@ func (c *chain) follow(e redislock.Event) (awaited trace.SpanContext) {
 	return awaited
 }
 
-// linksTo links the traces of those who had the key that was waited for: of the one of this process, and of
-// those the notes of whose locks say it.
+// linksTo returns links to the traces of the holders that a caller waited for: the holder in this process, and holders
+// whose notes name their trace.
 func linksTo(awaited trace.SpanContext, e redislock.Event) (links []trace.Link) {
 	if awaited.IsValid() {
 		links = append(links, trace.Link{SpanContext: awaited})

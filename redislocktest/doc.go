@@ -1,6 +1,5 @@
-// Package redislocktest is for the unit tests of services that use redislock: it gives them a
-// LockManager with a Redis in the same process, and has happen what a service must be ready
-// for.
+// Package redislocktest supports unit tests of services that use redislock. It provides a LockManager with an
+// in-process Redis, and simulates the situations that a service must be ready for.
 //
 //	locks := redislocktest.New(t)
 //	service := NewService(locks.LockManager)
@@ -15,27 +14,24 @@
 //
 // # Time
 //
-// Where time matters, run the test in a bubble of [testing/synctest]. Sleeping costs nothing
-// there, and Redis goes by the same clock as your code: after time.Sleep(30*time.Second)
-// leases of 30 s have ended in Redis and for their holders, and not a moment sooner.
+// If time matters, run the test in a [testing/synctest] bubble. Sleeping costs nothing there, and Redis uses the same
+// clock as your code: after time.Sleep(30*time.Second), and not a moment sooner, leases of 30 s have ended both in
+// Redis and for their holders.
 //
 //	synctest.Test(t, func(t *testing.T) {
 //		locks := redislocktest.New(t) // in the bubble, with its t
 //		…
 //	})
 //
-// The clock of a bubble stands still while a goroutine waits for a socket. So use
-// httptest.NewRecorder there and not httptest.NewServer. Code that needs a real connection, to
-// a database say, is tested without a bubble: everything works there as well, but in real
-// time, so keep TTLs short.
+// A bubble's clock stops while a goroutine waits for a socket, so use httptest.NewRecorder there instead of
+// httptest.NewServer. Test code that needs a real connection, for example to a database, outside a bubble. Everything
+// works there too, but in real time, so keep TTLs short.
 //
 // # What differs from a real Redis
 //
-// The server is miniredis, a single one that has no replicas and tells nobody of keys that are
-// deleted:
+// The server is a single miniredis, which has no replicas and sends no notifications when keys are deleted:
 //
-//   - redislock.WithReplicas has every acquisition fail, and KeyspaceRequired has New fail.
-//     Leave these options out.
-//   - A lock is taken away by Lose. If a test deletes its key by hand, who waits for it may
-//     find out half a minute later.
+//   - redislock.WithReplicas makes every acquisition fail, and KeyspaceRequired makes New fail. Leave these options
+//     out.
+//   - Use Lose to take a lock away. If a test deletes the key directly, waiters may take half a minute to notice.
 package redislocktest

@@ -15,9 +15,8 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A Manager is a [redislock.LockManager] for the code under test, with a Redis of its own
-// whose fate is the test's to decide. Code that wants the plain type gets the field
-// LockManager.
+// A Manager is a [redislock.LockManager] for the code under test, with its own Redis that the test controls. Pass the
+// LockManager field to code that needs the plain type.
 //
 // Its methods may be called from any goroutine.
 type Manager struct {
@@ -26,18 +25,17 @@ type Manager struct {
 	t      testing.TB
 	opts   []redislock.Option
 	server *miniredis.Miniredis
-	wire   *wire                  // of the code under test
-	well   *wire                  // one that never fails
-	others *redislock.LockManager // of Hold, over the latter
+	wire   *wire                  // used by the code under test
+	well   *wire                  // a wire that never fails
+	others *redislock.LockManager // used by Hold; connects through well
 
-	mu       sync.Mutex // guards what is to be closed
+	mu       sync.Mutex // guards managers and clients
 	managers []*redislock.LockManager
 	clients  []*redis.Client
 }
 
-// New returns a manager with an empty Redis in this process. In a bubble of testing/synctest
-// it is called there, with the bubble's t. What this package makes is closed at the end of
-// the test.
+// New returns a manager with an empty in-process Redis. With testing/synctest, call it inside the bubble, with the
+// bubble's t. Everything that this package creates is closed at the end of the test.
 //
 // The options are those of [redislock.NewLockManager]. New fails the test if they are refused.
 func New(t testing.TB, opts ...redislock.Option) *Manager {
@@ -58,13 +56,12 @@ func (m *Manager) Another() *redislock.LockManager {
 	return m.newManager(m.wire)
 }
 
-// Client returns a new client of the Redis: for code that makes its LockManager itself, and
-// has to close that before the test ends; and for whatever else needs a Redis.
+// Client returns a new client for the test's Redis. Use it for code that creates its own LockManager (which it must
+// close before the test ends), and for anything else that needs a Redis.
 func (m *Manager) Client() *redis.Client { return m.newClient(m.wire) }
 
-// Hold has somebody else hold the lock of a key: another process, which does not renew it.
-// So it is free again after ttl, or once the test calls Unlock of what Hold returns. That
-// process can reach Redis whatever Down and Slow say.
+// Hold simulates another process that holds the key and does not renew it. The key is free again after ttl, or once the
+// test unlocks the returned lock. Down and Slow do not affect that process.
 //
 // It fails the test, and returns nil, if the key is taken or somebody waits for it.
 func (m *Manager) Hold(key string, ttl time.Duration) *redislock.Lock {
@@ -76,13 +73,12 @@ func (m *Manager) Hold(key string, ttl time.Duration) *redislock.Lock {
 	return lock
 }
 
-// Lose takes the lock of a key away from whoever holds it, as somebody does who deletes the
-// key, or a failover that forgets it. The next in line gets it, or who asks at that moment, which
-// may be the one who has lost it.
+// Lose takes the lock on a key away from its holder, as deleting the key or losing it in a failover would. The lock
+// goes to the next waiter or to a caller that asks at that moment, which may be the former holder.
 //
-// The holder is told when it would be in production: at once if it has had the lock for some
-// seconds; else by its next renewal, which comes after a third of the TTL, or without
-// WithAutoRenew at the end of its lease. In a bubble that takes no real time.
+// The holder finds out when it would in production: at once if it has held the lock for a few seconds, and otherwise at
+// its next renewal, after a third of the TTL, or without WithAutoRenew at the end of its lease. In a bubble that takes
+// no real time.
 //
 // It fails the test if nobody holds the key.
 func (m *Manager) Lose(key string) {
@@ -95,22 +91,22 @@ func (m *Manager) Lose(key string) {
 	m.server.Publish(protocol.KeyspaceChannel(0, name), "del") // as Redis would
 }
 
-// inRedis returns what a key is called in Redis, where it has the prefix of the options.
+// inRedis returns the key in Redis, including the prefix from the options.
 func (m *Manager) inRedis(key string) string {
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	return m.others.Lock(ended, key, time.Second).Key() // which sends nothing
+	return m.others.Lock(ended, key, time.Second).Key() // sends nothing, because the context has ended
 }
 
-// Down has Redis be gone until Up is called: connections end, and new ones are refused. It
-// keeps its keys, and their leases go on.
+// Down makes Redis unreachable until Up is called: connections are closed and new ones are refused. Redis keeps its
+// keys, and their leases keep running.
 func (m *Manager) Down() { m.wire.setDown(true) }
 
-// Up ends Down.
+// Up makes Redis reachable again after Down.
 func (m *Manager) Up() { m.wire.setDown(false) }
 
-// Slow has each request reach Redis later by delay, also those under way. With a delay of an
-// hour Redis hangs; with 0 all is as before.
+// Slow delays every request to Redis by delay, including requests in flight. A delay of an hour makes Redis hang; 0
+// restores normal operation.
 func (m *Manager) Slow(delay time.Duration) { m.wire.setDelay(delay) }
 
 func (m *Manager) newManager(by *wire, more ...redislock.Option) *redislock.LockManager {
@@ -131,7 +127,7 @@ const plenty = 10000
 
 func (m *Manager) newClient(by *wire) *redis.Client {
 	client := redis.NewClient(&redis.Options{
-		Addr:   "127.0.0.1:6379", // for messages: nobody goes there, and no name is looked up
+		Addr:   "127.0.0.1:6379", // only for messages; never dialed or resolved
 		Dialer: by.dial,
 		// Nobody may have to wait for a connection: the timers for that are shared by all
 		// clients of a process, and one that comes from a bubble ends the process that uses
@@ -146,8 +142,8 @@ func (m *Manager) newClient(by *wire) *redis.Client {
 	return client
 }
 
-// close ends everything. Redis is well again before that, so that nobody waits for an answer.
-// What managers and clients say of their end does not concern the test.
+// close closes everything. It restores Redis first, so that nothing waits for an answer. Errors from closing managers
+// and clients do not concern the test.
 func (m *Manager) close() {
 	m.Up()
 	m.Slow(0)
@@ -169,6 +165,5 @@ func (m *Manager) close() {
 	m.server.Close()
 }
 
-// inBubble tells whether the caller is in a bubble of testing/synctest: the clock there
-// begins with the year 2000.
+// inBubble reports whether the caller is in a testing/synctest bubble, whose clock starts in the year 2000.
 func inBubble() bool { return time.Now().Year() < 2025 }

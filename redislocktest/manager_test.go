@@ -79,7 +79,7 @@ func TestNextInLineGetsWhatIsLost(t *testing.T) {
 	})
 }
 
-// So a test can have this process be cut off, and another take over.
+// This lets a test cut off this process while another takes over.
 func TestOthersAreNotCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
@@ -149,8 +149,8 @@ func stacks() string {
 	return string(text[:runtime.Stack(text, true)])
 }
 
-// The timers of callers who wait for a connection are shared by all clients of a process.
-// One from a bubble would end the process when it is used outside.
+// All clients in a process share the timers used to wait for a connection. A timer from a bubble would crash the
+// process when used outside it.
 func TestNobodyWaitsForAConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
@@ -166,7 +166,7 @@ func TestNobodyWaitsForAConnection(t *testing.T) {
 	})
 }
 
-// As the package's documentation says.
+// The package documentation describes this behaviour.
 func TestWithReplicasNothingIsAcquired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t, redislock.WithReplicas(1, time.Second))

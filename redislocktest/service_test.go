@@ -14,7 +14,7 @@ import (
 	"github.com/redislock/redislock/redislocktest"
 )
 
-// This file is documentation: docs/testing.md shows what stands here.
+// This file is documentation: docs/testing.md quotes it.
 
 // A shop is the service under test.
 type shop struct {

@@ -11,13 +11,13 @@ import (
 	"github.com/alicebob/miniredis/v2"
 )
 
-// A wire leads from the clients under test to the server. It is made of pipes within the
-// process: a goroutine that waits for a socket would stop the clock of a bubble.
+// A wire connects the clients under test to the server. It uses in-process pipes, because a goroutine that waits for a
+// socket would stop the clock of a bubble.
 type wire struct {
 	server *miniredis.Miniredis
 
 	mu      sync.Mutex // guards what follows
-	down    bool       // no connection is to be had
+	down    bool       // whether connections are refused
 	delay   time.Duration
 	changed chan struct{} // closed when delay changes, and replaced
 	conns   map[*conn]struct{}
@@ -57,7 +57,7 @@ func (w *wire) setDown(down bool) {
 	}
 }
 
-// setDelay also holds for what is under way.
+// setDelay sets the delay, which also applies to data in flight.
 func (w *wire) setDelay(delay time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -66,8 +66,8 @@ func (w *wire) setDelay(delay time.Duration) {
 	w.changed = make(chan struct{})
 }
 
-// arrives waits until it is time for what was written at the given moment to reach the
-// server. It returns false if the connection has ended by then.
+// arrives waits until data written at the given time is due at the server. It reports whether the connection is still
+// open by then.
 func (w *wire) arrives(written time.Time, ended <-chan struct{}) bool {
 	for {
 		w.mu.Lock()
@@ -86,9 +86,8 @@ func (w *wire) arrives(written time.Time, ended <-chan struct{}) bool {
 	}
 }
 
-// A conn is a client's end of a pipe to the server. It has a buffer, as sockets have and
-// pipes have not: a client that writes much does not read meanwhile, and the server that
-// answers must not wait for it.
+// A conn is a client's end of a pipe to the server. Like a socket, and unlike a plain pipe, it has a buffer: a client
+// does not read during a large write, and the server must not have to wait for it to answer.
 type conn struct {
 	net.Conn
 	wire    *wire
@@ -97,13 +96,13 @@ type conn struct {
 	once    sync.Once
 }
 
-// A piece is what was written by one call.
+// A piece is the data from one call to Write.
 type piece struct {
 	data []byte
 	at   time.Time
 }
 
-// carry takes to the server what is written, until the connection ends.
+// carry forwards written data to the server until the connection ends.
 func (c *conn) carry() {
 	for {
 		select {
@@ -136,19 +135,18 @@ func (c *conn) Read(p []byte) (int, error) {
 		select {
 		case <-c.ended:
 			err = reset("read")
-		default: // the deadline, say
+		default: // for example, the deadline has passed
 		}
 	}
 	return n, err
 }
 
-// reset is what the network says of a connection that is no more.
+// reset returns the network error for a connection that has ended.
 func reset(op string) error {
 	return &net.OpError{Op: op, Net: "tcp", Err: syscall.ECONNRESET}
 }
 
-// SetDeadline is for reading alone: what is written is in the buffer at once, and may
-// reach the server later than that.
+// SetDeadline applies only to reads. Writes enter the buffer at once and may reach the server after the deadline.
 func (c *conn) SetDeadline(t time.Time) error    { return c.SetReadDeadline(t) }
 func (c *conn) SetWriteDeadline(time.Time) error { return nil }
 
