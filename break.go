@@ -10,21 +10,21 @@ import (
 	"github.com/redislock/redislock/internal/witness"
 )
 
-// How a lock is taken from its holder, goes on in another process, or outlasts its release.
+// This file covers taking a lock from its holder, resuming it in another process, and keeping its key after release.
 
-// Break takes a lock away from the holder that was seen: holderID is the Party.ID of one of
-// Info.Holders, as Inspect and HeldError have them. If somebody else holds the key by now, or nobody,
-// it changes nothing, and fails with ErrNotHeld. Of several who hold a key together the others keep it.
+// Break takes a lock away from a specific holder. holderID is the Party.ID of one of Info.Holders, as reported by
+// Inspect or HeldError. If the key is free by now or has a different holder, Break changes nothing and fails with
+// ErrNotHeld. If several holders share the key, the others keep it.
 //
-// The holder is told at once, whether his lock is renewed or not: Done is closed, his context ends, and
-// Err is an ErrBroken with the reason. Then the key goes to the next in line; with a grace, or
-// if the holder is a leader, as soon as he unlocks, and after that time at the latest. A holder that does not
-// hear of it, as he is cut off from Redis, works on until his lease ends or his next renewal:
-// a storage that checks fencing tokens refuses his writes.
+// The holder is notified at once, whether or not its lock is being renewed: Done is closed, its context ends, and Err
+// returns ErrBroken with the reason. The key then goes to the next waiter. With WithBreakGrace, or if the holder is a
+// leader, the handover waits until the holder unlocks or the grace period ends. A holder that is cut off from Redis
+// misses the notification and keeps working until its lease ends or until its next renewal; storage that checks fencing
+// tokens refuses its writes.
 //
-// A lock with WithValue, and that of another program, cannot be told from its successor: it is refused with
-// ErrInvalidArgument. Break waits for Redis until ctx ends, and no longer than 10 s; after another error than these
-// the lock may have been broken.
+// A lock that uses WithValue or belongs to another program cannot be distinguished from its successor, so Break refuses
+// it with ErrInvalidArgument. Break waits for Redis until ctx ends, for at most 10 s. After any error other than
+// ErrNotHeld and ErrInvalidArgument, the lock may have been broken.
 func (m *LockManager) Break(ctx context.Context, key, holderID string, opts ...BreakOption) error {
 	return m.manager.Break(ctx, key, holderID, opts)
 }
@@ -32,9 +32,9 @@ func (m *LockManager) Break(ctx context.Context, key, holderID string, opts ...B
 // BreakOption configures one call of Break.
 type BreakOption = manager.BreakOption
 
-// WithBreakGrace has the key stay taken for d after the holder was told, 0 or more, so that he can end
-// what he is doing: it is handed on as soon as he unlocks, and after d in any case. A quorum
-// refuses it, but for 0. Default: 5 s for a leader (see Lead), and none for others.
+// WithBreakGrace keeps the key taken for d (0 or more) after the holder is notified, so that the holder can finish its
+// work. The key is handed over as soon as the holder unlocks, and after d at the latest. A quorum accepts only 0.
+// Default: 5 s for a leader (see Lead), and no grace period for other holders.
 func WithBreakGrace(d time.Duration) BreakOption {
 	return func(b *witness.Breaking) error {
 		if d < 0 || d > clock.MaxTTL {
@@ -45,8 +45,8 @@ func WithBreakGrace(d time.Duration) BreakOption {
 	}
 }
 
-// WithReason sets what the holder is told, in the message of his error: 1 to 512 bytes of printable
-// text. It is no secret. Default: nothing but who has broken the lock.
+// WithReason sets the reason that appears in the holder's error message: 1 to 512 bytes of printable text. The reason
+// is not secret. Default: the message only says who broke the lock.
 func WithReason(reason string) BreakOption {
 	return func(b *witness.Breaking) error {
 		if reason == "" || len(reason) > maxReason || !isPrintable(reason) {
@@ -59,13 +59,13 @@ func WithReason(reason string) BreakOption {
 
 const maxReason = 512
 
-// WithSteal takes the lock away from the holder that was seen, by his Party.ID as for Break, and
-// acquires it before all who stand in the line. He is told a round trip before that, and has no grace, also if he
-// leads. If somebody else holds the key by now, or nobody, the call is what it would be without this option: it
-// takes nothing away, and waits for its turn or fails.
+// WithSteal takes the lock away from a specific holder, identified by its Party.ID as for Break, and acquires it ahead
+// of all waiters. The holder is notified one round trip earlier and gets no grace period, even if it is a leader. If
+// the key is free by now or has a different holder, the option has no effect: the call takes nothing away, and waits
+// for its turn or fails.
 //
-// It is for Lock, Acquire, Do, TryLock and TryDo, on one server or a cluster, and not together with WithValue.
-// Default: nobody loses his lock.
+// It applies to Lock, Acquire, Do, TryLock and TryDo, on a single server or a cluster, and cannot be combined with
+// WithValue. Default: no holder loses its lock.
 func WithSteal(holderID string) LockOption {
 	return func(o *lock.LockOptions) error {
 		if err := manager.CheckHolder(holderID); err != nil {
@@ -76,43 +76,38 @@ func WithSteal(holderID string) LockOption {
 	}
 }
 
-// Handle returns a text by which another process can go on with the lock: see
-// LockManager.Resume. It stays the same while the lock is held, and after Detach. It is empty
-// if the lock is not held or its mode is being changed, if it is of a quorum, of several keys, of a reader or of permits, or
-// if it has an owner value of the caller's choice (WithValue), which may be another lock's as
-// well. It returns at once.
+// Handle returns a string with which another process can take over the lock: see LockManager.Resume. The handle stays
+// the same while the lock is held, and after Detach. It is empty if the lock is not held or is changing its mode. It is
+// also empty for quorum locks, locks on several keys, read locks, permits, and locks that use WithValue, since another
+// lock may have the same owner value. Handle returns at once.
 //
-// The handle is a secret: whoever has it, and may use Redis, can take over the lock. It is
-// a plain string, and nothing keeps it out of logs. It has only letters, digits, "-", "_"
-// and ".".
+// The handle is a secret: anyone who has it and has access to Redis can take over the lock. It is a plain string, and
+// nothing keeps it out of logs. It contains only letters, digits, "-", "_" and ".".
 func (l *Lock) Handle() string { return l.in().Handle() }
 
-// Detach lets go of a lock without releasing it: from here on it is renewed no longer, and
-// the key stays taken until its lease ends, or another process goes on with it by its Handle.
-// To this process it is released: Done is closed, Err is ErrReleased, and Unlock returns
-// ErrNotHeld and does nothing, so that a deferred one may stay. It returns at once.
+// Detach lets go of a lock without releasing it. Renewal stops, and the key stays taken until its lease ends or another
+// process resumes the lock with its Handle. In this process the lock counts as released: Done is closed, Err returns
+// ErrReleased, and Unlock does nothing but return ErrNotHeld, so a deferred Unlock is harmless. Detach returns at once.
 //
-// It fails with ErrNotHeld if the lock is not held, together with ErrLost if it was lost, and
-// with ErrInvalidArgument if it is of a quorum, of several keys, of a reader or of permits.
+// It fails with ErrNotHeld if the lock is not held; the error also matches ErrLost if the lock was lost. It fails with
+// ErrInvalidArgument for quorum locks, locks on several keys, read locks and permits.
 func (l *Lock) Detach() error { return l.in().Detach() }
 
-// Resume goes on with a lock that another process has acquired and, as a rule, detached: by
-// its Handle. The lock that it returns is like one of TryLock: it has the key, an owner value
-// of its own, and a higher fencing token. Its lease ends ttl from now, or when the old one
-// ends if that is later.
+// Resume uses a Handle to take over a lock that another process has acquired and, usually, detached. The returned lock
+// is like one from TryLock: it holds the key, and has its own owner value and a higher fencing token. Its lease ends
+// ttl from now, or when the old lease ends if that is later.
 //
-// A handle is good for one call: another gets ErrNotHeld, as does one that comes after the lease
-// has ended. Whoever has not detached the lock has lost it, as his next renewal, Extend or Unlock
-// tells him; a storage that checks tokens refuses his writes at once.
+// A handle can be used once. A second call fails with ErrNotHeld, as does a call after the lease has ended. If the
+// previous holder did not detach, it loses the lock and finds out at its next renewal, Extend or Unlock; storage that
+// checks fencing tokens refuses its writes at once.
 //
-// ErrInvalidArgument says that the text is no handle, that it is of a manager with another
-// prefix, that this manager is of a quorum, or that the options have WithValue, which a lock
-// that was resumed cannot have. Other options count as they do for TryLock, WithMinHold from now
-// on: the one of before is forgotten.
+// Resume fails with ErrInvalidArgument if the string is not a handle, if the handle comes from a manager with a
+// different prefix, if this manager uses a quorum, or if the options include WithValue, which a resumed lock cannot
+// have. Other options work as they do for TryLock. WithMinHold counts from now, and any earlier minimum hold is
+// dropped.
 //
-// Resume waits for nothing but Redis's answer, for ttl at most and no longer than 5 s. If it
-// fails for want of one, or as ctx ends, the lock may have been taken over all the same. Then
-// it is released.
+// Resume waits only for Redis's answer, for at most ttl or 5 s, whichever is shorter. If it fails because no answer
+// came or ctx ended, it may still have taken over the lock. In that case the lock is released.
 func (m *LockManager) Resume(ctx context.Context, handle string, ttl time.Duration, opts ...LockOption) (*Lock, error) {
 	l := new(Lock)
 	if err := m.manager.Resume(ctx, &l.lock, handle, ttl, opts); err != nil {
@@ -121,18 +116,16 @@ func (m *LockManager) Resume(ctx context.Context, handle string, ttl time.Durati
 	return l.acquired()
 }
 
-// WithMinHold keeps the key taken for d, more than 0, from the acquisition on, although the
-// lock is released sooner and whatever becomes of the process: so that what is to be done
-// once in a while is not done once more by one whose clock is a little late, or that a
-// device is left alone for a moment. What exceeds whole milliseconds is rounded up.
+// WithMinHold keeps the key taken for d after the acquisition, even if the lock is released sooner or the process ends.
+// Use it to keep a process whose clock is slightly behind from running a periodic job a second time, or to leave a
+// device alone for a moment. d must be positive and is rounded up to whole milliseconds.
 //
-// The lease is the longer one of ttl and d from the start. WithAutoRenew prolongs it by ttl;
-// its longest hold may not be below d. Unlock returns at once, without an error, as do
-// Close and Shutdown: none of them waits for d. Until then everybody finds the key taken, this
-// process included, and those who stand in the line wait: they are served within a moment
-// after d. An acquisition that fails leaves nothing taken, and nor does a d that is over.
+// The initial lease is the longer of ttl and d. WithAutoRenew renews it by ttl, and its maxHold must be at least d.
+// Unlock, Close and Shutdown do not wait for d: they return at once, without an error. Until d has passed, every caller
+// finds the key taken, even in this process; waiters are served shortly afterwards. The key does not stay taken if the
+// acquisition fails, or if d has already passed at the release.
 //
-// A quorum refuses it. Default: a key is handed on as soon as its lock is released.
+// A quorum refuses this option. Default: a key is handed over as soon as its lock is released.
 func WithMinHold(d time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
 		if d <= 0 || d > clock.MaxTTL {

@@ -1,8 +1,7 @@
 // Package redislock provides fair distributed locks on Redis.
 //
-// A [LockManager] acquires locks by key. Callers that find a key taken stand in
-// one line, over all processes that use the same Redis, and get the lock in the
-// order in which they joined:
+// A [LockManager] acquires locks by key. Callers that find a key taken wait in one line, shared by all processes that
+// use the same Redis, and get the lock in the order in which they joined:
 //
 //	manager, err := redislock.NewLockManager(client) // a go-redis client
 //	…
@@ -12,49 +11,43 @@
 //		return result.Err
 //	}
 //
-// Lock returns at once, Wait when it is the caller's turn or ctx has ended. Unlock
-// may be deferred straight away, whatever comes of the acquisition. A release
-// makes the next live waiter the holder in the same step; nobody polls.
+// Lock returns at once. Wait returns when it is the caller's turn or ctx has ended. Unlock may be deferred straight
+// away, whether or not the acquisition succeeds. A release makes the next live waiter the holder in the same step;
+// nobody polls.
 //
 // # Leases
 //
-// A lock lasts for its TTL and then ends by itself, so that a crashed holder does
-// not block others for ever. [WithAutoRenew] prolongs it for as long as the
-// process lives, up to a limit; [Lock.Extend] does it by hand. [Lock.Done] and
-// [Lock.Err] tell when and why a lock was lost, at the latest when its lease ends
-// by the process's own monotonic clock ([Lock.ValidUntil]), whether Redis can be
-// reached or not.
+// A lock lasts for its TTL and then expires, so that a crashed holder does not block others forever. [WithAutoRenew]
+// renews this lease for as long as the process lives, up to a limit; [Lock.Extend] extends it manually. [Lock.Done] and
+// [Lock.Err] report when and why a lock was lost. They do so no later than the end of the lease on the process's own
+// monotonic clock ([Lock.ValidUntil]), whether or not Redis can be reached.
 //
 // # Ending
 //
-// A service that is told to end calls [LockManager.Shutdown], which waits until all
-// locks are released, and has nobody wait for more. [LockManager.Close] ends the
-// manager at once, and with it the renewal of locks that are in use.
+// A service that is asked to stop calls [LockManager.Shutdown], which turns away waiters and new calls, and waits until
+// all locks are released. [LockManager.Close] stops the manager at once, including the renewal of locks that are in
+// use.
 //
 // # Guarantees
 //
-// At most one caller holds a key at a time, within its lease, over all programs
-// that set the key with SET NX PX and delete it after checking its value. Waiters
-// are served first come, first served; a process that died is skipped. Every
-// waiter is served within a second of the lease before it being over, even if
-// every message from Redis is lost. Calls that fail or are cancelled leave
-// nothing in Redis.
+// At most one caller at a time holds a key within its lease. This is true across all programs that set the key with SET
+// NX PX and check its value before deleting it. Waiters get the lock first come, first served; a process that has died
+// is skipped. Every waiter is served within a second of the end of the preceding lease, even if every message from
+// Redis is lost. Calls that fail or are cancelled leave nothing in Redis.
 //
 // # Caveats
 //
-// A process that is paused between checking its lock and writing may write after
-// its lease has ended. Have the storage remember the highest [Lock.Token] it has
-// seen and refuse lower ones; tokens rise with every holder of a key, also over
-// restarts and failovers of Redis.
+// A process that is paused between checking its lock and writing may write after its lease has ended. Make the storage
+// remember the highest [Lock.Token] it has seen and refuse lower ones. These fencing tokens increase with every holder
+// of a key, even across restarts and failovers of Redis.
 //
-// Redis replicates asynchronously: a failover may forget a lock that is held. So
-// do FLUSHALL, a restart without persistence, and eviction.
+// Redis replicates asynchronously, so a failover may lose a lock that is held. FLUSHALL, a restart without persistence,
+// and eviction also lose locks.
 //
-// When a lease ends without a release, one newcomer may slip in before the line
-// is looked at.
+// When a lease ends without a release, one newcomer may slip in ahead of the line.
 //
-// What a Redis Cluster, Sentinel, and a quorum over several masters
-// ([NewQuorumManager]) promise differently stands in docs/redis.md.
+// See docs/redis.md for how the guarantees differ with Redis Cluster, Sentinel, and a quorum of several masters
+// ([NewQuorumManager]).
 //
-// How it works, with every key and script, stands in docs/protocol.md.
+// See docs/protocol.md for how the locks work, including every key and script.
 package redislock

@@ -11,78 +11,74 @@ import (
 	"github.com/redislock/redislock/internal/witness"
 )
 
-// The sentinels, for errors.Is.
+// These are the sentinel errors, for use with errors.Is.
 var (
-	// ErrNotAcquired: TryLock found the key taken, or it was not a waiter's turn
-	// within WithWaitTimeout, or a lock was granted but its lease had run out
-	// before the grant arrived.
+	// ErrNotAcquired means that TryLock found the key taken, that a waiter's turn did not come within WithWaitTimeout,
+	// or that a lock was granted but its lease ran out before the grant arrived.
 	ErrNotAcquired = fault.ErrNotAcquired
 
-	// ErrNotHeld: Unlock or Extend of a lock that is not held: never acquired,
-	// released before, or lost.
+	// ErrNotHeld means that Unlock or Extend was called on a lock that was never acquired, was already released, or was
+	// lost.
 	ErrNotHeld = fault.ErrNotHeld
 
-	// ErrLost: the lock was held and is no longer, without having been
-	// released: its lease ran out, or somebody removed the key.
+	// ErrLost means that a held lock ended without a release: its lease ran out, or somebody removed the key.
 	ErrLost = fault.ErrLost
 
-	// ErrReleased: Unlock was called. Lock.Err reports it after a release, Wait
-	// when the lock left the line before its turn.
+	// ErrReleased means that Unlock was called. Lock.Err returns it after a release, and Wait returns it if the lock
+	// left the line before its turn.
 	ErrReleased = fault.ErrReleased
 
-	// ErrReentrant: the context of the call is of a lock that holds this very key, as
-	// the one that Do gives its function, or of a session that does: the call would wait for
-	// its own caller. See WithReentry, and LockManager.Session for work that is to wait.
+	// ErrReentrant means that the call would wait for its own caller: its context belongs to a lock or a session that
+	// already holds the key, like the context that Do passes to its function. See WithReentry, or LockManager.Session
+	// for work that should wait.
 	ErrReentrant = fault.ErrReentrant
 
-	// ErrClosed: the manager was closed, or is being shut down.
+	// ErrClosed means that the manager is closed or is shutting down.
 	ErrClosed = fault.ErrClosed
 
-	// ErrQueueFull: as many callers of this manager as WithMaxQueue allows wait
-	// for the key already.
+	// ErrQueueFull means that this manager already has as many waiters for the key as WithMaxQueue allows.
 	ErrQueueFull = fault.ErrQueueFull
 
-	// ErrLimit: a Semaphore has fewer permits than are wanted, or another number of them
-	// than the caller names. The message has both.
+	// ErrLimit means that a Semaphore's limit is lower than the number of permits requested, or differs from the limit
+	// that the caller specified. The message includes both numbers.
 	ErrLimit = fault.ErrLimit
 
-	// ErrInvalidArgument: an argument or an option cannot be used. The message
-	// names it. Nothing was sent.
+	// ErrInvalidArgument means that an argument or an option cannot be used. The message names it. Nothing was sent.
 	ErrInvalidArgument = fault.ErrInvalidArgument
 )
 
-// ErrBroken: the lock was taken away by Break or WithSteal. It is an ErrLost too. The message has
-// who has done that, and the reason that he gave.
+// ErrBroken means that Break or WithSteal took the lock away. The error also matches ErrLost. Its message says who
+// broke the lock and what reason they gave.
 var ErrBroken = fault.ErrBroken
 
-// Error is the type of the errors that this package returns, and of those that
-// contexts of Do and Lock.Context end with. It reads as one line.
+// Error is the type of the errors that this package returns, and of the causes with which the contexts from Do and
+// Lock.Context end. Its message is a single line.
 type Error struct {
-	// Op is the call, in small letters: "lock", "trylock", "unlock", "new", and so on. What
-	// Wait and Err tell of a lock has that by which it was to be acquired.
+	// Op is the name of the call in lower case: "lock", "trylock", "unlock", "new", and so on. Errors from Wait and Err
+	// name the call that started the acquisition.
 	Op  string
-	Key string // the key in Redis, prefix included; empty where none is concerned
+	Key string // the key in Redis, prefix included; empty if no key is involved
 	Err error
 }
 
 func (e *Error) Error() string {
-	reason := strings.ReplaceAll(e.Err.Error(), "\n", "; ") // of others' errors
+	reason := strings.ReplaceAll(e.Err.Error(), "\n", "; ") // errors from other packages may span lines
 	if e.Key == "" {
 		return "redislock: " + e.Op + ": " + reason
 	}
 	return fmt.Sprintf("redislock: %s %q: %s", e.Op, e.Key, reason)
 }
 
-// Unwrap returns what errors.Is and errors.As look into.
+// Unwrap returns the underlying error, for errors.Is and errors.As.
 func (e *Error) Unwrap() error { return e.Err }
 
-// ErrDeadlock: sessions wait for each other in a circle, and this call is the one that gives way.
-// The error has a *DeadlockError with the circle.
+// ErrDeadlock means that sessions are waiting for each other in a cycle, and this call was chosen to fail. The error
+// wraps a *DeadlockError that describes the cycle.
 var ErrDeadlock = errors.New("deadlock")
 
-// A DeadlockError says who waits for whom in a circle.
+// A DeadlockError describes a cycle of sessions that wait for each other.
 type DeadlockError struct {
-	Cycle []Edge // each Holder is of the session that is the next Waiter
+	Cycle []Edge // each Holder belongs to the same session as the next Waiter
 }
 
 // An Edge is one wait: Waiter wants the key that Holder has.
@@ -91,7 +87,7 @@ type Edge struct {
 	Holder, Waiter Party
 }
 
-// Error names the owners as WithOwner has them.
+// Error describes the cycle, using the names set by WithOwner.
 func (e *DeadlockError) Error() string {
 	var waits []string
 	for _, edge := range e.Cycle {
@@ -100,10 +96,10 @@ func (e *DeadlockError) Error() string {
 	return "deadlock: " + strings.Join(waits, "; ")
 }
 
-// Is has errors.Is find ErrDeadlock.
+// Is reports whether target is ErrDeadlock.
 func (e *DeadlockError) Is(target error) bool { return target == ErrDeadlock }
 
-// What callers are told is of the types of this package, which those below cannot name.
+// init lets the internal packages, which cannot import this one, return its error types to callers.
 func init() {
 	lock.NewError = func(call, key string, reason error) error { return &Error{call, key, reason} }
 	witness.NewHeldError = func(info inspect.Info, place int) error { return &HeldError{infoOf(info), place} }

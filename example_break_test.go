@@ -58,7 +58,7 @@ func ExampleLockManager_Break() {
 	// true
 }
 
-// A new version of a service takes over from the old one, ahead of all who wait.
+// A new version of a service takes over from the old one, ahead of all waiters.
 func ExampleWithSteal() {
 	client, closeAll := connect()
 	defer closeAll()

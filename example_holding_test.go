@@ -11,8 +11,7 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// Of all processes one sends the report, also if the clock of another is late by some
-// seconds and the report is sent at once.
+// Only one process sends the report, even if sending takes no time and another process's clock is a few seconds behind.
 func ExampleWithMinHold() {
 	client, closeAll := connect()
 	defer closeAll()

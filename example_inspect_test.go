@@ -9,7 +9,7 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// Whoever finds a key taken is told who has it.
+// A caller that finds a key taken learns who holds it.
 func ExampleHeldError() {
 	client, closeAll := connect()
 	defer closeAll()

@@ -9,8 +9,8 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// Of all instances of a service one does what has to be done in one place, until it is told
-// to end; then another goes on.
+// One instance of a service does the work that must run in a single place. When it is asked to stop, another takes
+// over.
 func ExampleLockManager_Lead() {
 	client, closeAll := connect()
 	defer closeAll()
@@ -32,7 +32,7 @@ func ExampleLockManager_Lead() {
 	// <nil>
 }
 
-// The others send to the leader what is for it.
+// The other instances look up the leader to forward work to it.
 func ExampleLockManager_Leader() {
 	client, closeAll := connect()
 	defer closeAll()
@@ -64,7 +64,7 @@ func ExampleLockManager_Leader() {
 	// send it to 10.0.0.1:8080
 }
 
-// A scheduler asks before each job whether it is this instance that is to run it.
+// Before each job, a scheduler asks whether this instance should run it.
 func ExampleElector() {
 	client, closeAll := connect()
 	defer closeAll()

@@ -55,7 +55,7 @@ func ExampleLockManager_Stats() {
 	// orders held: 1
 }
 
-// The log names who keeps others waiting.
+// The log names the holder that keeps others waiting.
 func ExampleWithSlowWait() {
 	client, closeAll := connect()
 	defer closeAll()

@@ -9,7 +9,7 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// Two requests want the same two accounts, each in another order. One of them gives way.
+// Two requests lock the same two accounts in opposite order. One of them gives way.
 func ExampleLockManager_Session() {
 	client, closeAll := connect()
 	defer closeAll()
@@ -40,7 +40,7 @@ func ExampleLockManager_Session() {
 	// <nil>
 }
 
-// A function locks what its caller may have locked already.
+// A function locks a key that its caller may already hold.
 func ExampleWithReentry() {
 	client, closeAll := connect()
 	defer closeAll()

@@ -10,8 +10,8 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// Money goes from one account to another. Somebody else may send some the other way at the
-// same moment: neither waits for ever.
+// Money moves from one account to another. A transfer in the opposite direction at the same moment cannot cause a
+// deadlock.
 func ExampleLockManager_DoAll() {
 	client, closeAll := connect()
 	defer closeAll()

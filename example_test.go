@@ -148,7 +148,7 @@ func ExampleLockManager_Acquire() {
 	// Output: redislock: acquire "report": lock not acquired: its turn did not come within 200ms: held by "billing", place 1 in the line
 }
 
-// One of all processes does what is due, the others go on without.
+// One process runs the job that is due, and the others skip it.
 func ExampleLockManager_TryDo() {
 	client, closeAll := connect()
 	defer closeAll()
@@ -221,8 +221,7 @@ func ExampleSemaphore_Do() {
 	// <nil>
 }
 
-// A service that is told to end lets the work under way come to its end, for as long as
-// it is given.
+// A service that is asked to stop lets the work in progress finish, within the time it is given.
 func ExampleLockManager_Shutdown() {
 	client, closeAll := connect()
 	defer closeAll()
@@ -314,8 +313,8 @@ func ExampleNewQuorumManager() {
 	// Output: true
 }
 
-// Callers of one process who want the same key pass it on among themselves. With this option each gets it from Redis,
-// and Unlock returns when Redis has confirmed it.
+// By default, callers in one process hand a key over among themselves. With this option each gets the key from Redis,
+// and Unlock returns when Redis has confirmed the release.
 func ExampleWithoutLocalHandover() {
 	client, closeAll := connect()
 	defer closeAll()

@@ -6,30 +6,26 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// KeyspaceMode says what a manager does about Redis keyspace notifications.
-// They make it prompt when a key that a foreign client held is deleted, renamed
-// or evicted; releases by this library and leases that run out need none.
+// KeyspaceMode controls how a manager uses Redis keyspace notifications. They let it react promptly when a key held by
+// a foreign client is deleted, renamed or evicted. They are not needed for releases by this library or for leases that
+// run out.
 type KeyspaceMode int
 
 const (
-	// KeyspaceAuto subscribes to the events of the keys that are waited for.
-	// When a line first stands still it switches on, by CONFIG SET, the flags that
-	// it needs ("Kgxe") beside those that are on, and logs that at Info, with the
-	// flags before and after. Where CONFIG is forbidden, or the flags cannot be
-	// merged without a loss, it says so once in the log and works without.
-	// This is the default.
+	// KeyspaceAuto subscribes to the events of keys that have waiters. The first time a line stalls, the manager uses
+	// CONFIG SET to add the flags it needs ("Kgxe") to those already enabled, and logs the old and new flags at level
+	// Info. If CONFIG is forbidden, or the flags cannot be merged without loss, it logs that once and works without
+	// them. This is the default.
 	KeyspaceAuto KeyspaceMode = iota
 
-	// KeyspaceRequired is KeyspaceAuto, but NewLockManager fails unless it
-	// can read in Redis that the flags are on, or switch them on, and can tell the
-	// number of the database; after 5 s at most, where Redis does not answer.
+	// KeyspaceRequired is like KeyspaceAuto, but NewLockManager fails unless it can verify or enable the flags and
+	// determine the database number. If Redis does not answer, it fails after at most 5 s.
 	KeyspaceRequired
 
 	// KeyspaceOff neither subscribes to events nor touches the configuration.
 	KeyspaceOff
 
-	// KeyspacePassive subscribes to events where they are on, and never writes the
-	// configuration.
+	// KeyspacePassive subscribes to events if they are enabled, and never changes the configuration.
 	KeyspacePassive
 )
 
@@ -48,8 +44,7 @@ func (mode KeyspaceMode) String() string {
 	return fmt.Sprintf("KeyspaceMode(%d)", int(mode))
 }
 
-// WithKeyspaceEvents sets what the manager does about keyspace notifications.
-// Default: KeyspaceAuto.
+// WithKeyspaceEvents sets how the manager uses keyspace notifications. Default: KeyspaceAuto.
 func WithKeyspaceEvents(mode KeyspaceMode) Option {
 	return func(o *lock.Options) error {
 		if mode < KeyspaceAuto || mode > KeyspacePassive {

@@ -12,28 +12,26 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// Lead has one process lead among all that call it with this key: it waits in the line for
-// the key, runs fn when it is its turn, and holds the lock for as long as fn runs. The next
-// one leads as soon as fn has returned.
+// Lead elects one leader among all processes that call it with this key. It waits in the key's line, runs fn when its
+// turn comes, and holds the lock for as long as fn runs. The next process leads as soon as fn has returned.
 //
-// The context that fn gets is that of Lock.Context. It ends when ctx does, when Shutdown or
-// Close is called, and when the lock is lost: before the lease is over, and so before another
-// can lead. fn should return then. The lock is renewed until fn has returned, or panicked, and
-// released only after that: as long as fn goes on nobody else leads, and the log says so at
-// level Error, each ttl. WithAutoRenew bounds how long a term may last; default: UntilUnlock.
+// fn receives a context from Lock.Context and should return when it ends. The context ends when ctx ends, when Shutdown
+// or Close is called, and when the lock is lost. In the last case it ends before the lease does, and thus before
+// another process can lead. The lock is renewed until fn returns or panics, and is released only then. While fn
+// outlives its context nobody else leads, and this is logged at level Error once every ttl. WithAutoRenew limits the
+// length of a term; the default is UntilUnlock.
 //
-// What ends a lease early in Redis, such as a deletion of the key or a failover, is noticed at
-// the next renewal, after a third of ttl. Two may lead until then, which the fencing token
-// tells apart: FromContext(ctx).Token().
+// If the lease ends early in Redis, for example through deletion of the key or a failover, the leader notices at the
+// next renewal, after a third of ttl. Until then there may be two leaders, which their fencing tokens distinguish:
+// FromContext(ctx).Token().
 //
-// Lead returns what fn returned, if the lock was held until then. After a loss it stands in the
-// line again; likewise, after 0.05 to 10 s, where Redis or the network fails. What fn or they
-// said is in the log then. Beside fn only these end it: the end of ctx, ErrClosed, a client that
-// was closed, ErrInvalidArgument, and ErrReentrant, where ctx is of a lock that holds the key.
-// It returns as soon as fn and Unlock do.
+// Lead returns the result of fn if the lock was held until fn returned. If the lock was lost, or Redis or the network
+// fails, Lead logs the error and rejoins the line after 0.05 to 10 s. Apart from fn returning, only these conditions
+// end Lead: the end of ctx, ErrClosed, a closed client, ErrInvalidArgument, and ErrReentrant (ctx belongs to a lock
+// that holds the key). Lead returns as soon as fn and Unlock have returned.
 //
-// ttl is how long nobody leads after a leader has died: 10 s, say. Of the options, WithValue and
-// WithWaitTimeout are refused.
+// ttl is how long there is no leader after a leader dies, for example 10 s. The options WithValue and WithWaitTimeout
+// are refused.
 func (m *LockManager) Lead(ctx context.Context, key string, ttl time.Duration, fn func(ctx context.Context) error, opts ...LockOption) error {
 	if fn == nil {
 		return m.failure(lock.CallLead, key, invalid("function is nil"))
@@ -45,9 +43,9 @@ func (m *LockManager) Lead(ctx context.Context, key string, ttl time.Duration, f
 	})
 }
 
-// WithProclaim sets what the leader is known by: its address, say, which LockManager.Leader
-// tells others. It has up to 512 bytes. For Lead and Elector, and not in a quorum, which has no
-// record of that. Default: nothing.
+// WithProclaim sets a value of up to 512 bytes that the leader publishes, such as its address. Other processes read it
+// with LockManager.Leader. The option applies to Lead and Elector, but not in a quorum, which keeps no record of the
+// leader. Default: no value.
 func WithProclaim(value string) LockOption {
 	return func(o *lock.LockOptions) error {
 		if value == "" || len(value) > maxProclaim {
@@ -60,27 +58,27 @@ func WithProclaim(value string) LockOption {
 
 const maxProclaim = 512
 
-// An Elector keeps an eye on whether this process leads, for code that asks again and again,
-// such as a scheduler before each of its jobs. Who has one function to run while he leads wants
-// Lead: only that has the next leader wait until the work has stopped.
+// An Elector tracks whether this process is the leader, for code that asks repeatedly, such as a scheduler before each
+// job. To run a single function as the leader, use Lead: only Lead makes the next leader wait until the work has
+// stopped.
 type Elector struct {
 	manager *LockManager
 	key     string
 	ttl     time.Duration
 	opts    []LockOption
 	began   atomic.Bool
-	term    atomic.Pointer[context.Context] // nil: it does not lead
+	term    atomic.Pointer[context.Context] // nil while this process is not the leader
 }
 
-// Elector returns an elector for the key, which campaigns once Run is called. Arguments are those
-// of Lead; Run tells if they cannot be used.
+// Elector returns an elector for the key, which campaigns once Run is called. The arguments are the same as for Lead;
+// Run returns an error if they are invalid.
 func (m *LockManager) Elector(key string, ttl time.Duration, opts ...LockOption) *Elector {
 	return &Elector{manager: m, key: key, ttl: ttl, opts: opts}
 }
 
-// Run campaigns, leads and campaigns again until ctx ends, or for another reason that ends
-// Lead, and returns that reason: never nil. If it leads then, the lock is released first. It
-// can be called once; a second call fails with ErrInvalidArgument.
+// Run campaigns, leads and campaigns again until ctx ends or another condition ends Lead. It returns the reason, which
+// is never nil. If this process is the leader at that point, Run releases the lock first. Run can be called once; a
+// second call fails with ErrInvalidArgument.
 func (e *Elector) Run(ctx context.Context) error {
 	m := e.manager
 	if e.began.Swap(true) {
@@ -101,16 +99,16 @@ func (e *Elector) Run(ctx context.Context) error {
 	return m.failure(lock.CallLead, e.key, ErrClosed)
 }
 
-// IsLeader tells whether this process leads now, by its own clock and without asking Redis.
-// What follows may take longer than the term does: see Context.
+// IsLeader reports whether this process is the leader now, by its own clock and without asking Redis. Work that starts
+// afterwards may outlast the term: see Context.
 func (e *Elector) IsLeader() bool {
 	_, _, leads := e.Context()
 	return leads
 }
 
-// Context returns a context that ends with the term, as that which Lead gives its function, and
-// the term's number, which is its fencing token; or an ended context, 0 and false if this process
-// does not lead. It returns at once.
+// Context returns a context that ends with the term, like the one that Lead passes to its function, and the term's
+// number, which is its fencing token. If this process is not the leader, it returns a cancelled context, 0 and false.
+// It returns at once.
 func (e *Elector) Context() (ctx context.Context, term int64, leads bool) {
 	if current := e.term.Load(); current != nil {
 		if l := FromContext(*current); l.Err() == nil && (*current).Err() == nil {
@@ -120,31 +118,31 @@ func (e *Elector) Context() (ctx context.Context, term int64, leads bool) {
 	return noTerm, 0, false
 }
 
-// noTerm is the context of who does not lead.
+// noTerm is the cancelled context of an elector that is not the leader.
 var noTerm = func() context.Context {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	cancel(&Error{lock.CallLead, "", ErrNotHeld})
 	return ctx
 }()
 
-// ErrNoLeader: nobody leads now.
+// ErrNoLeader means that there is currently no leader.
 var ErrNoLeader = errors.New("nobody leads")
 
-// A Leader is who leads. The number of its term is Token, which rises from leader to leader.
-// The zero Leader is none.
+// A Leader describes the process that leads. Token is the number of its term and increases from leader to leader. The
+// zero Leader means that there is no leader.
 type Leader struct {
 	Party
-	Value string // what it is known by: see WithProclaim
+	Value string // the value set by WithProclaim
 }
 
-// Leader tells who leads, or fails with ErrNoLeader. The leader may have changed by the time
-// that the caller reads this.
+// Leader returns the current leader, or fails with ErrNoLeader. The leader may have changed by the time the caller
+// reads the result.
 //
-// Within a round trip of its election a leader is known by ID and Left alone, as is one who
-// holds the key by another call than Lead: Token is 0.
+// For one round trip after an election, only the leader's ID and Left are known, and Token is 0. The same is true of a
+// holder that acquired the key through a call other than Lead.
 //
-// It asks Redis once, and waits for the answer until ctx ends, and no longer than 5 s. In a
-// quorum it fails with ErrInvalidArgument, as there is no record of who leads.
+// Leader asks Redis once and waits for the answer until ctx ends, for at most 5 s. It fails with ErrInvalidArgument in
+// a quorum, which keeps no record of the leader.
 func (m *LockManager) Leader(ctx context.Context, key string) (Leader, error) {
 	leader, err := m.manager.Office.Leader(ctx, lock.CallLeader, key)
 	if err == nil && leader.ID == "" {
@@ -156,16 +154,16 @@ func (m *LockManager) Leader(ctx context.Context, key string) (Leader, error) {
 	return leaderOf(leader), nil
 }
 
-// Leaders yields who leads now, and then each change: the zero Leader where nobody leads. Of
-// changes that follow each other quickly only the last may be told; terms rise.
+// Leaders yields the current leader and then each change, with the zero Leader when there is no leader. If changes come
+// in quick succession, it may yield only the last. Term numbers increase.
 //
-// It goes on until the loop is left, or ends with an error: that of ctx, ErrClosed, that of a
-// client that was closed, or ErrInvalidArgument, as in a quorum. Other failures pass, and are
-// in the log.
+// The sequence continues until the caller leaves the loop, or ends with one of these errors: the error of ctx,
+// ErrClosed, the error of a closed client, or ErrInvalidArgument (in a quorum, for example). Other failures are treated
+// as temporary and logged.
 //
-// A change is told at once, and the death of a leader when its lease ends. That takes a
-// connection of its own; while nothing changes, Redis is asked once a lease, and every 10 s
-// where that is longer or nobody leads.
+// A change is reported at once, and the death of a leader is reported when its lease ends. Leaders uses a dedicated
+// connection. While nothing changes, it asks Redis once per lease, or every 10 s if the lease is longer or there is no
+// leader.
 func (m *LockManager) Leaders(ctx context.Context, key string) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		m.manager.Office.Leaders(ctx, key)(func(l leader.Leader, err error) bool { return yield(leaderOf(l), err) })

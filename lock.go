@@ -9,16 +9,15 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// A Lock is one acquisition of a key, or of several, from the call of Lock on. Its methods may
-// be called from any goroutine. A nil *Lock, as TryLock and Acquire return it with an
-// error, and the zero Lock are locks that were never acquired: no method panics or
-// blocks.
+// A Lock represents one acquisition of one or more keys, starting with the call to Lock. Its methods may be called from
+// any goroutine. The zero Lock and a nil *Lock (which TryLock and Acquire return with an error) behave like locks that
+// were never acquired: no method panics or blocks.
 //
-// Wait, Unlock, Release and Extend wait for others, and say for how long. All other
-// methods return at once.
+// Wait, Unlock, Release, Extend, Downgrade and TryUpgrade can block, and each documents for how long. All other methods
+// return at once.
 type Lock struct{ lock lock.Lock }
 
-// in returns what the lock is made of, which is nil of a nil Lock.
+// in returns the internal lock, or nil if l is nil.
 func (l *Lock) in() *lock.Lock {
 	if l == nil {
 		return nil
@@ -26,23 +25,21 @@ func (l *Lock) in() *lock.Lock {
 	return &l.lock
 }
 
-// Wait blocks until the lock is acquired or has failed, and tells which. It
-// ends with the context that was given to Lock, after WithWaitTimeout, or with the
-// manager. It gives the same answer however often, and from however many
-// goroutines, it is called.
+// Wait blocks until the acquisition succeeds or fails, and returns the outcome. The acquisition fails when the context
+// passed to Lock ends, WithWaitTimeout expires, or the manager is closed. Wait returns the same result on every call,
+// from any number of goroutines.
 func (l *Lock) Wait() Result { return Result(l.in().Wait()) }
 
 // Settled returns a channel that is closed when Wait would not block: the lock was
 // acquired, or has failed.
 func (l *Lock) Settled() <-chan struct{} { return l.in().Settled() }
 
-// Key returns the key in Redis, prefix included. A lock of several keys has none of its
-// own, nor a value or a token: see Tokens.
+// Key returns the key in Redis, prefix included. A lock on several keys has no key, owner value or fencing token of its
+// own: see Tokens.
 func (l *Lock) Key() string { return l.in().Name() }
 
-// Value returns the owner value that Redis stores under the key while this lock
-// holds it. In a quorum it may change until then, unless it is of the caller's
-// choice.
+// Value returns the owner value that Redis stores under the key while this lock holds it. In a quorum the value may
+// change until the lock is acquired, unless it was set by WithValue.
 func (l *Lock) Value() string { return l.in().View().Value }
 
 // Token returns the fencing token: a number greater than that of every earlier
@@ -51,10 +48,9 @@ func (l *Lock) Value() string { return l.in().View().Value }
 // (Kleppmann, How to do distributed locking). It is 0 before the acquisition.
 func (l *Lock) Token() int64 { return l.in().View().Token }
 
-// ValidUntil returns when the lease ends as far as this process knows: counted
-// on its monotonic clock from before the request was sent, less 1 % for clock
-// drift, so never later than the key expires in Redis. It moves on with every
-// confirmed extension. It is the zero time before the acquisition.
+// ValidUntil returns when the lease ends, as far as this process knows. The lease is measured on the monotonic clock
+// from before the request was sent, less 1% for clock drift, so the result is never later than the key's expiry in
+// Redis. It advances with every confirmed extension. It is the zero time before the acquisition.
 func (l *Lock) ValidUntil() time.Time { return l.in().View().ValidUntil }
 
 // Done returns a channel that is closed when the lock is no longer held, for
@@ -63,73 +59,64 @@ func (l *Lock) ValidUntil() time.Time { return l.in().View().ValidUntil }
 // was never acquired.
 func (l *Lock) Done() <-chan struct{} { return l.in().Done() }
 
-// Err tells why the lock is not held: nil while it is held or still waited for;
-// else an *Error, always the same, around ErrReleased, ErrLost (and the cause), or the
-// reason that Wait gave.
+// Err returns the reason why the lock is not held, or nil while it is held or still waiting. The error is always the
+// same *Error. It wraps ErrReleased, ErrLost (and its cause), or the reason that Wait returned.
 func (l *Lock) Err() error { return l.in().Err() }
 
-// Contended returns a channel that is closed when somebody else waits for the key while this lock
-// holds it: so that a holder who could go on for long lets others have their turn. It is told once,
-// and he who has waited may have left by then. It is never closed if nobody comes, also when the
-// lock ends: look at Done as well.
+// Contended returns a channel that is closed when another caller waits for the key while this lock holds it, so that a
+// long-running holder can let others have their turn. The signal comes only once, and the waiter may have left by then.
+// If no waiter comes, the channel stays open even after the lock ends, so select on Done as well.
 //
-// A reader is told of a writer, and who has permits of those who wait for some; not of others who
-// hold the key beside them. Of a lock of several keys any of them counts. Callers of this library
-// are told of within some 20 ms, in whichever process they wait; those who only try, and other programs,
-// leave no trace. Contended returns at once. Of a nil lock the channel is nil.
+// A reader is notified of a waiting writer, and a holder of permits is notified of callers that wait for permits; other
+// holders of the key do not count. For a lock on several keys, a waiter for any of them counts. Waiters that use this
+// library are noticed within about 20 ms, in any process. Calls that only try, and other programs, go unnoticed.
+// Contended returns at once. For a nil lock it returns a nil channel.
 func (l *Lock) Contended() <-chan struct{} { return l.in().Contended() }
 
-// Extend prolongs the lease to end ttl from now. A lease that ends later already
-// is left as it is. ttl is at least 1 ms; what exceeds whole milliseconds is cut
-// off.
+// Extend extends the lease to end ttl from now. A lease that already ends later is left unchanged. ttl must be at least
+// 1 ms and is truncated to whole milliseconds.
 //
-// It waits for Redis's answer until ctx ends, or the lease, and no longer than 10 s.
+// It waits for Redis's answer until ctx or the lease ends, for at most 10 s.
 //
-// It fails with ErrNotHeld if the lock is not held, together with ErrLost if it
-// turns out to have been lost. After any other error the lease may have been
-// prolonged in Redis, and ValidUntil does not count on it.
+// It fails with ErrNotHeld if the lock is not held; the error also matches ErrLost if the lock turns out to be lost.
+// After any other error the lease may have been extended in Redis, but ValidUntil does not assume that it was.
 func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error { return l.in().Extend(ctx, ttl) }
 
-// Unlock releases the lock to the next in line. It removes the key only if it
-// still holds this lock's value. On a lock that is still waiting it leaves the
-// line, and Wait then returns ErrReleased.
+// Unlock releases the lock and hands it over to the next waiter. It removes the key only if the key still contains this
+// lock's owner value. A lock that is still waiting leaves the line, and Wait then returns ErrReleased.
 //
-// It is right to defer Unlock straight after Lock: it returns ErrNotHeld, and
-// does no harm, where the lock was never acquired or was released before, and
-// ErrNotHeld together with ErrLost where it was lost.
+// It is safe to defer Unlock straight after Lock. If the lock was never acquired or is already released, Unlock does no
+// harm and returns ErrNotHeld. If the lock was lost, the error matches both ErrNotHeld and ErrLost.
 //
-// Where callers of this manager pass the lock on among themselves, it returns as soon as the
-// next has it, and Redis may hear of it later: see WithoutLocalHandover. Else it waits for
-// Redis to confirm, for one TTL at most and no longer than 10 s,
-// and takes no context: a release has to go through also when the caller's context
-// has ended. If Redis cannot be reached in several attempts it returns what the
-// network said, and if it does not answer in time an error that says so
-// (context.DeadlineExceeded); the manager goes on trying until the lease ends by itself. After a reply that was
-// lost it returns nil if the key is not this lock's any more: the first attempt
-// may have released it, or the lock may have been lost before. It does not wait
-// where the caller has nothing to lose by it: a lock that was lost or has failed
-// is cleaned up after behind his back. Of a manager that was closed nobody is left to
-// do that: then Unlock does, and waits for it as for any other.
+// When callers of this manager hand the lock over among themselves, Unlock returns as soon as the next one holds it,
+// and Redis may be informed later: see WithoutLocalHandover. Otherwise Unlock waits for Redis to confirm, for at most
+// one TTL or 10 s, whichever is shorter. It takes no context, because a release must go through even if the caller's
+// context has ended.
+//
+// Unlock returns the network error if several attempts fail to reach Redis, and context.DeadlineExceeded if Redis does
+// not answer in time; the manager keeps trying until the lease runs out. After a lost reply, Unlock returns nil if the
+// key no longer belongs to this lock: the first attempt may have released it, or the lock may have been lost earlier.
+//
+// Unlock does not wait if the caller has nothing to gain: a lost or failed lock is cleaned up in the background. A
+// closed manager cannot do that, so Unlock then does the cleanup itself and waits as for any other release.
 func (l *Lock) Unlock() error { return l.in().Unlock() }
 
-// Release is Unlock, but waits for no longer than ctx lasts. The release is sent in any
-// case, also if ctx has ended before; when ctx ends before Redis has confirmed, Release
-// returns the context's error, and the manager goes on until the lease ends.
+// Release is like Unlock, but stops waiting when ctx ends. The release is always sent, even if ctx has already ended.
+// If ctx ends before Redis confirms, Release returns the context's error, and the manager keeps trying until the lease
+// ends.
 func (l *Lock) Release(ctx context.Context) error { return l.in().Release(ctx) }
 
-// Context returns a context that ends when the lock is no longer held, as Done tells
-// it, with Err as its context.Cause; or when parent ends; or when cancel is called,
-// which is to be done in any case, as it lets go of what the lock remembers of the
-// context. FromContext finds the lock in it. That of a lock that still waits goes on
-// until it has failed or was held. It returns at once.
+// Context returns a context that ends when the lock's Done channel is closed, with Err as its context.Cause. It also
+// ends when parent ends or cancel is called. Always call cancel, so that the lock drops its reference to the context.
+// FromContext retrieves the lock from the context. If the lock is still waiting, the context lasts until the
+// acquisition fails or the acquired lock ends. Context returns at once.
 func (l *Lock) Context(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
 	return l.in().Context(parent, l)
 }
 
-// FromContext returns the lock that ctx is of, say for its fencing token: that which
-// Do holds for the function that was given ctx, or whose Context method made it; of
-// several the innermost. It is nil if ctx is of no lock. Whether the lock is held still,
-// the lock itself tells.
+// FromContext returns the lock that ctx belongs to, for example to read its fencing token. This is the lock that Do
+// holds for the function that received ctx, or the lock whose Context method created ctx. FromContext returns the
+// innermost lock if there are several, and nil if there is none. Ask the lock itself whether it is still held.
 func FromContext(ctx context.Context) *Lock {
 	l, _ := lock.FaceIn(ctx).(*Lock)
 	return l
@@ -139,5 +126,5 @@ func FromContext(ctx context.Context) *Lock {
 // the owner value.
 func (l *Lock) Format(f fmt.State, verb rune) { l.in().Format(f, verb) }
 
-// LogValue has slog write the key, the id and the state of the lock.
+// LogValue returns the key, the id and the state of the lock for slog.
 func (l *Lock) LogValue() slog.Value { return l.in().LogValue() }

@@ -14,8 +14,8 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// These are tests of what callers see, on a Redis in memory. What the library promises is tested in internal/integration, on
-// real ones.
+// These tests cover the public API on an in-memory Redis. The library's guarantees are tested on real servers in
+// internal/integration.
 
 var ctx = context.Background()
 
@@ -45,7 +45,7 @@ func TestLockIsHeldUntilItIsUnlocked(t *testing.T) {
 	require.ErrorIs(t, l.Unlock(), redislock.ErrNotHeld)
 }
 
-// A context leads to the lock that it is of, and ends with the error that the lock has.
+// A lock's context carries the lock and ends with the lock's error.
 func TestContextHasItsLock(t *testing.T) {
 	l, err := newManager(t).Acquire(ctx, "key", time.Minute)
 	require.NoError(t, err)
@@ -58,7 +58,7 @@ func TestContextHasItsLock(t *testing.T) {
 	require.Same(t, l.Err(), context.Cause(of))
 }
 
-// All errors are of the types that this package documents, whatever it is made of.
+// All errors have the types that this package documents, whichever internal package creates them.
 func TestErrorsAreOfTheirTypes(t *testing.T) {
 	m := newManager(t, redislock.WithOwner("billing"))
 	l, err := m.Acquire(ctx, "key", time.Minute)

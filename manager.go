@@ -15,56 +15,50 @@ import (
 // A LockManager acquires locks in one Redis. A process needs one of them for
 // each Redis; its methods may be called from any goroutine.
 //
-// It has two goroutines that send, more only while a connection is stuck, and
-// one that listens to Redis from the first time a caller has to wait; in a
-// cluster, for each master. Close ends them all.
+// A manager runs two goroutines that send requests, and more only while a connection is stuck. Another goroutine
+// listens to Redis from the first time a caller has to wait. In a cluster, these numbers apply to each master. Close
+// stops them all.
 type LockManager struct{ manager manager.Manager }
 
-// NewLockManager returns a manager that works through client, which it neither
-// closes nor configures: of a single Redis, 6.2 or newer, or a server compatible
-// with that; of one that Sentinel watches over (redis.NewFailoverClient); or of a
-// Redis Cluster, 7.0 or newer (redis.NewClusterClient). All who share locks have
-// to come by the same of these ways. A redis.Ring is refused.
+// NewLockManager returns a manager that uses client, which it neither closes nor configures. The client may connect to
+// a single Redis 6.2 or newer (or a compatible server), to a Redis monitored by Sentinel (redis.NewFailoverClient), or
+// to a Redis Cluster 7.0 or newer (redis.NewClusterClient). All processes that share locks must use the same one of
+// these three kinds of client. A redis.Ring is refused.
 //
-// Nothing is sent, except with KeyspaceRequired: then it takes up to 5 s to fail where
-// Redis does not answer, and else returns at once.
+// NewLockManager sends nothing and returns at once, except with KeyspaceRequired, where it takes up to 5 s to fail if
+// Redis does not answer.
 func NewLockManager(client redis.UniversalClient, opts ...Option) (*LockManager, error) {
 	m := new(LockManager)
 	return m.opened(m.manager.Open(client, opts))
 }
 
-// NewQuorumManager returns a manager whose locks are each held on a majority of
-// independent Redis masters: Redlock, as the distlock page has it
-// (https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/). The
-// locks outlive the loss of any minority of the nodes, and cost a round trip to
-// all of them at once. clients are those of at least 3 servers, an odd number,
-// none of which replicates another. All who share locks have to name the same
+// NewQuorumManager returns a manager that holds each lock on a majority of independent Redis masters. This is the
+// Redlock algorithm (https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/). The locks survive the
+// loss of any minority of the nodes, and cost one round trip to all nodes in parallel. clients must connect to an odd
+// number of servers, at least 3, none of which replicates another. All processes that share locks must use the same
 // servers.
 //
-// What is different from a single Redis:
+// A quorum differs from a single Redis in these ways:
 //
-//   - Callers of this manager are served in their order. Between managers there
-//     is no line: each has its first caller try, at random moments after the key
-//     has become free, and after a release it stands back for the others.
-//   - ValidUntil is another 2 ms earlier, and a TTL is at least 5 ms.
-//   - A node that lost its keys in a restart may help a second holder to a
-//     majority while the lease of the first lasts: see WithRestartGuard. The
-//     same goes for a server's clock that jumps. Who begins after another has
-//     returned has the higher token all the same, if the servers' clocks differ by
-//     less than the restart took. Where a lock
-//     guards data, have the storage check the token: no lease, on however many
-//     servers, stops a holder that was paused beyond it.
-//   - A call fails, if it has never heard from a majority of nodes, after four
-//     votes, or 2 s where they refuse connections; if nodes were merely too slow, Lock goes on for a second at least. The
-//     error is none of the sentinels, and has what each node said. A call that has
-//     heard from a majority goes on trying within its context.
-//   - Nodes that are missing for a majority have a third of the TTL to answer, at most a
-//     second; the others a tenth, at most 250 ms. So a TTL below 100 ms fails where the
-//     machines or the network are busy. Give a lease ten round trips or more: the first
-//     call has to connect, which takes five.
+//   - Callers of this manager are served in order, but there is no line between managers. Each manager's first waiter
+//     tries at random moments after the key becomes free, and after a release the manager backs off to give the others
+//     a chance.
+//   - ValidUntil is another 2 ms earlier, and the TTL must be at least 5 ms.
+//   - A node that lost its keys in a restart may give a second holder a majority while the first holder's lease lasts:
+//     see WithRestartGuard. So may a node whose clock jumps. A call that starts after another has returned still gets
+//     the higher fencing token, provided that the nodes' clocks differ by less than the restart took. If a lock guards
+//     data, make the storage check the token: no lease, on however many nodes, stops a holder that was paused beyond
+//     its end.
+//   - A call that has never heard from a majority of nodes fails after four votes, or after 2 s if they refuse
+//     connections. If the nodes were merely too slow, Lock keeps trying for at least a second. The error matches no
+//     sentinel and includes each node's response. A call that has heard from a majority keeps trying until its context
+//     ends.
+//   - Nodes that are still needed for a majority get a third of the TTL to answer, at most a second; the others get a
+//     tenth, at most 250 ms. A TTL below 100 ms therefore fails when the machines or the network are busy. Choose a TTL
+//     of ten round trips or more: the first call has to connect, which takes five.
 //
-// Nothing is sent, except with KeyspaceRequired: then it waits for all nodes, for up to
-// 5 s, and fails unless a majority has the events.
+// NewQuorumManager sends nothing, except with KeyspaceRequired, where it waits up to 5 s for all nodes and fails unless
+// a majority has keyspace events enabled.
 func NewQuorumManager(clients []redis.UniversalClient, opts ...Option) (*LockManager, error) {
 	m := new(LockManager)
 	return m.opened(m.manager.OpenQuorum(clients, opts))
@@ -79,14 +73,12 @@ func (m *LockManager) opened(err error) (*LockManager, error) {
 	return m, nil
 }
 
-// Lock starts to acquire the key and returns at once; Wait tells the outcome.
-// Acquire does both.
-// Callers get the lock in the order in which Redis received their requests,
-// over all processes. A caller whose turn has not come when ctx ends leaves the
-// line. Once acquired, the lock lasts for ttl, whatever becomes of ctx.
+// Lock starts to acquire the key and returns at once; Wait returns the outcome. Acquire combines the two. Callers in
+// all processes get the lock in the order in which Redis received their requests. A caller whose turn has not come when
+// ctx ends leaves the line. Once acquired, the lock lasts for ttl, even if ctx ends.
 //
-// The key in Redis is the manager's prefix and key. It may not begin with
-// "redislock:". ttl is at least 1 ms; what exceeds whole milliseconds is cut off.
+// The key in Redis is the manager's prefix followed by key. It must not begin with "redislock:". ttl must be at least
+// 1 ms and is truncated to whole milliseconds.
 func (m *LockManager) Lock(ctx context.Context, key string, ttl time.Duration, opts ...LockOption) *Lock {
 	return m.start(ctx, lock.CallLock, key, ttl, opts)
 }
@@ -97,7 +89,7 @@ func (m *LockManager) start(ctx context.Context, call, key string, ttl time.Dura
 	return l
 }
 
-// acquired returns the lock once it is held, or nil and why not.
+// acquired returns the lock once it is held, or nil and an error.
 func (l *Lock) acquired() (*Lock, error) {
 	if r := l.lock.Wait(); r.Err != nil {
 		return nil, r.Err
@@ -105,26 +97,24 @@ func (l *Lock) acquired() (*Lock, error) {
 	return l, nil
 }
 
-// Acquire is Lock and Wait in one: it returns the lock once it is held, or nil and the
-// reason why not. It waits for its turn: until ctx ends, or for WithWaitTimeout.
-// Arguments are those of Lock.
+// Acquire combines Lock and Wait: it returns the lock once it is held, or nil and an error. It waits for its turn until
+// ctx ends or WithWaitTimeout expires. The arguments are the same as for Lock.
 func (m *LockManager) Acquire(ctx context.Context, key string, ttl time.Duration, opts ...LockOption) (*Lock, error) {
 	return m.start(ctx, lock.CallAcquire, key, ttl, opts).acquired()
 }
 
-// TryLock acquires the key if it is free and nobody waits for it, and fails with
-// ErrNotAcquired otherwise, and a *HeldError that says who has it. It never waits for a
-// holder, only for Redis's answer. Arguments are those of Lock.
+// TryLock acquires the key if it is free and has no waiters. Otherwise it fails with ErrNotAcquired and a *HeldError
+// that describes the holder. It never waits for a holder, only for Redis's answer. The arguments are the same as for
+// Lock.
 func (m *LockManager) TryLock(ctx context.Context, key string, ttl time.Duration, opts ...LockOption) (*Lock, error) {
 	return m.start(ctx, lock.CallTryLock, key, ttl, opts).acquired()
 }
 
-// A Doer runs functions while holding a lock. A LockManager is one. Code that needs no more
-// than this can ask for a Doer, and be given one by its tests that has no Redis: such a fake
-// calls fn, or does not. FromContext returns nil to that fn, which is a Lock that was never
-// acquired, and harmless.
+// A Doer runs functions while holding a lock. LockManager implements it. Code that needs nothing more can accept a
+// Doer, so that its tests can pass a fake that needs no Redis and simply calls fn or skips it. In that fn, FromContext
+// returns nil, which is harmless and behaves like a Lock that was never acquired.
 //
-// Nothing will be added to it, so a type that implements it goes on to do so.
+// No methods will be added to this interface, so existing implementations will remain valid.
 type Doer interface {
 	Do(ctx context.Context, key string, ttl time.Duration, fn func(ctx context.Context) error, opts ...LockOption) error
 	TryDo(ctx context.Context, key string, ttl time.Duration, fn func(ctx context.Context) error, opts ...LockOption) (ran bool, err error)
@@ -132,19 +122,17 @@ type Doer interface {
 
 var _ Doer = (*LockManager)(nil)
 
-// Do runs fn while holding the lock: it acquires the key as Lock does, runs fn,
-// and releases the lock. The context that fn gets is that of Lock.Context: it is
-// cancelled, with Err as the cause, as soon as the lock is lost; fn should stop then.
-// FromContext gives fn the lock, and so the fencing token. Without WithAutoRenew
-// that is at the latest one ttl after the acquisition.
+// Do runs fn while holding the lock: it acquires the key as Lock does, runs fn, and releases the lock. fn receives a
+// context from Lock.Context, which is cancelled as soon as the lock is lost, with Err as the cause; fn should then
+// stop. Without WithAutoRenew, that happens at most one ttl after the acquisition. fn can get the lock and its fencing
+// token with FromContext.
 //
-// It returns the reason why the lock was not acquired, or else what fn returned;
-// together with ErrLost if the lock was lost meanwhile, or with what the network said
-// if it could not be released. Both can be found with errors.Is. It takes as long as
-// Acquire, fn and Unlock do.
+// Do returns the reason why the lock was not acquired, or else the result of fn. That result is joined with ErrLost if
+// the lock was lost in the meantime, or with the network error if the lock could not be released; errors.Is finds both
+// parts. Do takes as long as Acquire, fn and Unlock together.
 //
-// A call of the same manager for the same key with the context that fn gets would wait for
-// fn itself: it fails with ErrReentrant at once, as long as the lock is held.
+// A call that uses fn's context to ask the same manager for the same key would wait for fn itself. While the lock is
+// held, such a call fails at once with ErrReentrant.
 func (m *LockManager) Do(ctx context.Context, key string, ttl time.Duration, fn func(ctx context.Context) error, opts ...LockOption) error {
 	return m.do(ctx, lock.CallDo, key, ttl, fn, opts)
 }
@@ -160,9 +148,9 @@ func (m *LockManager) do(ctx context.Context, call, key string, ttl time.Duratio
 	return l.lock.Run(l, fn)
 }
 
-// TryDo is Do for a key that is free and that nobody waits for: ran tells whether fn
-// was run, and err is that of Do. If the key is taken, it returns false and nil. It never
-// waits for a holder, only for Redis's answer, and for fn.
+// TryDo is like Do, but runs fn only if the key is free and has no waiters. ran reports whether fn was run, and err is
+// the same as for Do. If the key is taken, TryDo returns false and nil. It never waits for a holder, only for Redis's
+// answer and for fn.
 func (m *LockManager) TryDo(ctx context.Context, key string, ttl time.Duration, fn func(ctx context.Context) error, opts ...LockOption) (ran bool, err error) {
 	if fn == nil {
 		return false, m.failure(lock.CallTryDo, key, invalid("function is nil"))
@@ -177,46 +165,41 @@ func (m *LockManager) TryDo(ctx context.Context, key string, ttl time.Duration, 
 	return true, l.lock.Run(l, fn)
 }
 
-// failure returns the error of a call for a key that came to nothing.
+// failure returns the *Error for a failed call on key.
 func (m *LockManager) failure(call, key string, reason error) error {
 	return &Error{call, m.manager.KeyOf(key), reason}
 }
 
-// Shutdown ends the manager without taking a lock away from anybody: who waits gets
-// ErrClosed at once, as do new calls; who holds a lock goes on, with its renewals,
-// until he releases it or loses it, or until ctx ends. Then it calls Close. Leaders (see
-// Lead) have their contexts ended at once, and hold on until they have returned. Services
-// want it when they are told to end, once they take in no more work:
+// Shutdown stops the manager without taking a lock away from any holder. Waiters and new calls fail at once with
+// ErrClosed. Holders keep their locks, and renewals continue, until the locks are released or lost, or until ctx ends.
+// Shutdown then calls Close. The contexts of leaders (see Lead) end at once, but leaders keep their locks until their
+// functions return. A service that is asked to stop should call Shutdown once it no longer accepts work:
 //
 //	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 //	defer cancel()
 //	err := manager.Shutdown(ctx)
 //
-// It returns nil if all locks were released or lost in time and Close returned nil. If
-// ctx ends first, it returns why, together with how many locks are still held: they
-// are no longer renewed, can still be unlocked, and end with their leases. It takes as
-// long as the locks are held, but no longer than until ctx ends, and as long as Close
-// does. A function that Do runs, or whoever else holds a lock, must not wait for it.
+// Shutdown returns nil if all locks were released or lost in time and Close returned nil. If ctx ends first, the error
+// says why it ended and how many locks are still held. Those locks are no longer renewed, can still be unlocked, and
+// end with their leases. Shutdown blocks until no lock is held or ctx ends, plus the time that Close takes. A holder,
+// such as a function run by Do, must not wait for it.
 func (m *LockManager) Shutdown(ctx context.Context) error { return m.manager.Shutdown(ctx) }
 
-// Close ends the manager at once: it fails all who wait with ErrClosed, stops renewals,
-// also of locks that are in use, and returns when every goroutine of the manager has
-// ended. Locks that are held stay held until
-// their lease ends, with Done to tell, and can still be unlocked. It returns an
-// error if Redis could not be told that the waiters have left; it then finds out
-// by itself when it is their turn.
+// Close stops the manager at once. It fails all waiters with ErrClosed, stops renewals, even of locks that are in use,
+// and returns when all of the manager's goroutines have exited. Held locks stay held until their lease ends, which Done
+// signals, and can still be unlocked. Close returns an error if it could not tell Redis that the waiters have left;
+// Redis then finds out when their turn comes.
 //
-// Close takes no more than 2 s. Where Redis has not answered by then it returns an
-// error that says so (context.DeadlineExceeded). What still waits for an answer is
-// left to end by itself, with the client's time-outs, after 5 to 30 s of a redis.Client;
-// what Redis does late until then is undone, but not once the process has ended: a
-// key that was just being acquired may then be taken for one TTL. An observer that blocks is
-// left behind as well, after 1 s, with an error that says so.
+// Close takes at most 2 s. If Redis has not answered by then, the error matches context.DeadlineExceeded. Pending
+// requests are left to run into the client's timeouts, which takes 5 to 30 s with a redis.Client. If Redis executes
+// them late, within that time, their effects are undone. That is not possible once the process has exited, so a key
+// that was just being acquired may then stay taken for one TTL. Close also abandons a blocked observer after 1 s, and
+// reports that in its error.
 //
-// A service that ends while locks are in use wants Shutdown, which waits for them.
+// A service that stops while locks are in use should call Shutdown, which waits for them.
 func (m *LockManager) Close() error { return m.manager.Close() }
 
-// Format prints whose manager it is, whatever the verb: it knows owner values.
+// Format prints only the manager's owner name, whatever the verb, because its fields contain secret owner values.
 func (m *LockManager) Format(f fmt.State, _ rune) {
 	if m == nil || m.manager.IsNone() {
 		fmt.Fprint(f, "redislock.LockManager(none)")
@@ -225,5 +208,5 @@ func (m *LockManager) Format(f fmt.State, _ rune) {
 	fmt.Fprintf(f, "redislock.LockManager(%q)", m.manager.Owner())
 }
 
-// LogValue has slog write whose manager it is.
+// LogValue returns the manager's owner name for slog.
 func (m *LockManager) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(m)) }

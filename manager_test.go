@@ -29,7 +29,7 @@ func TestDoRunsItsFunctionWithTheLock(t *testing.T) {
 	require.True(t, ran)
 }
 
-// Each call is named by the errors that it returns.
+// Each error names the call that returned it.
 func TestErrorsNameTheirCalls(t *testing.T) {
 	m := newManager(t)
 	do := func(context.Context) error { return nil }
@@ -51,7 +51,7 @@ func TestErrorsNameTheirCalls(t *testing.T) {
 	}
 }
 
-// What observers, Stats and Inspect tell of a lock is what callers know of it.
+// Observers, Stats and Inspect agree with what callers know about a lock.
 func TestLocksAreSeenAsTheyAre(t *testing.T) {
 	events := make(chan redislock.Event, 10)
 	m := newManager(t,

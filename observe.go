@@ -8,70 +8,69 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// An Event is something that happened to a lock. Of each lock there is EventQueued at most
-// once, then either EventAcquired or EventFailed, and after EventAcquired either EventReleased
-// or EventLost at last. Durations are measured on this process's monotonic clock.
+// An Event is something that happened to a lock. Each lock produces at most one EventQueued, then either EventAcquired
+// or EventFailed. EventAcquired is eventually followed by either EventReleased or EventLost. Durations are measured on
+// this process's monotonic clock.
 //
-// Fields may be added, so name them in literals.
+// Fields may be added, so use keyed struct literals.
 type Event struct {
 	Kind  EventKind
 	Key   string // the key in Redis, prefix included
-	Class string // what WithClass says of the key; empty without
+	Class string // the key's class; empty without WithClass
 	Mode  Mode
 
-	// ID names the acquisition, as "owner" does in the log. Nobody can tell the owner value by
-	// it. It is "chosen" of a lock with WithValue, and in a quorum may change until the
-	// lock is acquired.
+	// ID identifies the acquisition, like "owner" in the log. It does not reveal the owner value. For a lock that uses
+	// WithValue it is the string "chosen". In a quorum it may change until the lock is acquired.
 	ID string
 
-	Wait   time.Duration // from the call to its outcome; of EventQueued, until now
-	Queued bool          // it has had to wait for its turn
-	Hold   time.Duration // for how long it has been held; 0 before that
-	Left   time.Duration // what is left of the lease; of EventExtended, what was before it
-	TTL    time.Duration // as the caller has it
+	Wait   time.Duration // time from the call to its outcome; for EventQueued, the time so far
+	Queued bool          // whether the caller had to wait for its turn
+	Hold   time.Duration // how long the lock has been held; 0 before the acquisition
+	Left   time.Duration // time left on the lease; for EventExtended, before the extension
+	TTL    time.Duration // the TTL that the caller requested
 
-	// Err is the reason of EventFailed and EventLost, an *Error; and that of an EventExtended
-	// that tells of a failure. It is nil else.
+	// Err is the reason for EventFailed and EventLost, as an *Error, and for an EventExtended that reports a failure.
+	// Otherwise it is nil.
 	Err error
 
-	// HolderNote is the note (see WithNote) of a lock that had to be waited for, of EventAcquired and EventFailed.
-	// Nobody is asked for it: it comes by the way, once a caller has waited for some 20 ms, and again after a second at the earliest. So it
-	// is nil of many waits. It is not to be changed.
+	// HolderNote is the note (see WithNote) of the holder that the caller waited for, in EventAcquired and EventFailed.
+	// No request is made just for the note: it arrives as a by-product once a caller has waited about 20 ms, and then
+	// at most once a second. It is therefore nil for many waits. Do not modify it.
 	HolderNote map[string]string
 
-	// Expired tells of EventLost that the lease ran out. Else the key was taken away: it was gone,
-	// or had another owner.
+	// Expired reports, for EventLost, whether the lease ran out. If not, the key was taken away: it was gone or had
+	// another owner.
 	Expired bool
 
 	At time.Time // when it happened
 
-	// Ctx is the context that the caller has given to Lock, say for the trace that it is part
-	// of. It may have ended. Observe is not to keep it.
+	// Ctx is the context that the caller passed to Lock, which gives access to its trace, for example. It may have
+	// ended. Observe must not retain it.
 	Ctx context.Context
 }
 
-// EventKind is what an Event tells of.
+// EventKind says what happened in an Event.
 type EventKind uint8
 
 const (
-	// EventQueued: the key is taken, and the caller waits for his turn.
+	// EventQueued means that the key is taken and the caller is waiting for its turn.
 	EventQueued EventKind = iota + 1
 
-	// EventAcquired: the lock is held.
+	// EventAcquired means that the lock is held.
 	EventAcquired
 
-	// EventFailed: the call has ended without the lock, for the reason in Err.
+	// EventFailed means that the call ended without the lock, for the reason in Err.
 	EventFailed
 
-	// EventExtended: a lease was prolonged, by WithAutoRenew or by Extend; or, with Err, could
-	// not be: the lock is held all the same, until its lease ends.
+	// EventExtended means that WithAutoRenew or Extend extended the lease. If Err is set, the extension failed, but the
+	// lock is still held until its lease ends.
 	EventExtended
 
-	// EventReleased: Unlock was called, or Release, while the lock was held.
+	// EventReleased means that Unlock or Release was called while the lock was held.
 	EventReleased
 
-	// EventLost: the lease ran out, or the key was taken away. Where that is found only as the
-	// lock is released, it comes after EventReleased, and Hold is 0.
+	// EventLost means that the lease ran out or the key was taken away. If only the release discovers the loss,
+	// EventLost follows EventReleased and Hold is 0.
 	EventLost
 )
 
@@ -84,32 +83,31 @@ func (k EventKind) String() string {
 	return fmt.Sprintf("EventKind(%d)", uint8(k))
 }
 
-// An Observer is told what happens to the locks of a manager: see WithObserver.
+// An Observer receives the events of a manager's locks: see WithObserver.
 type Observer interface{ Observe(e Event) }
 
-// ObserverFunc is a function that is an Observer.
+// ObserverFunc adapts a function to the Observer interface.
 type ObserverFunc func(e Event)
 
 // Observe calls f.
 func (f ObserverFunc) Observe(e Event) { f(e) }
 
-// An Attacher is an Observer that reads the manager's Stats as well. Attach is called with each
-// new manager that has it as its observer, before the constructor returns. The function that it
-// returns is called as the manager closes, after the last event; it may be nil.
+// An Attacher is an Observer that also reads the manager's Stats. Each new manager that uses it as an observer calls
+// Attach before the constructor returns. The manager calls detach when it closes, after the last event; detach may be
+// nil.
 type Attacher interface {
 	Observer
 	Attach(m *LockManager) (detach func())
 }
 
-// WithObserver has o told of all that happens to the manager's locks, in the order in which it
-// happened. It may be given more than once: each observer is told in turn.
+// WithObserver sends all events of the manager's locks to o, in the order in which they happened. The option may be
+// given more than once; the observers are called in turn.
 //
-// Observe is called by one goroutine of the manager's, and by no caller of it: so it may take
-// its time, call the manager, and panic, which is logged. Up to 8,192 events wait for
-// it. What happens beyond that is not told, but counted in Stats.EventsDropped. Close waits
-// until all was told, for a second at most: it leaves an observer behind that takes longer,
-// and says so in its error. What happens after Close is not told. What waits
-// for a slow observer takes up to 4 MB of memory. Default: none.
+// Observe runs on a single goroutine of the manager, never on a caller's. It may therefore take its time, call the
+// manager, or panic (the panic is logged). Up to 8,192 events, using up to 4 MB of memory, are buffered for a slow
+// observer. Further events are dropped and counted in Stats.EventsDropped. Close waits up to a second for all events to
+// be delivered; it abandons an observer that takes longer, and reports that in its error. Events after Close are not
+// delivered. Default: none.
 func WithObserver(o Observer) Option {
 	return func(opts *lock.Options) error {
 		if o == nil {
@@ -120,7 +118,7 @@ func WithObserver(o Observer) Option {
 	}
 }
 
-// observer is what the packages below know of an Observer.
+// observer adapts an Observer for the internal packages.
 type observer struct{ of Observer }
 
 func (o observer) Observe(e lock.Event) {
@@ -137,10 +135,10 @@ func (o observer) Attach(m any) (detach func()) {
 	return nil
 }
 
-// WithClass groups keys for Stats and events, such as all orders by "order". class is given
-// the key in Redis, prefix included, by the goroutine that wants the lock: so it has to be
-// quick, and to bear being called by many at a time. There can be 100 classes; keys of
-// more are counted as "other". Default: no classes.
+// WithClass groups keys into classes for Stats and events, for example all orders under "order". class receives the key
+// in Redis, prefix included. It runs on the goroutine that requests the lock, so it must be fast and safe for
+// concurrent use. There can be up to 100 classes; keys of any further class are counted as "other". Default: no
+// classes.
 func WithClass(class func(key string) string) Option {
 	return func(opts *lock.Options) error {
 		if class == nil {
@@ -151,59 +149,58 @@ func WithClass(class func(key string) string) Option {
 	}
 }
 
-// Stats are figures on a manager and its locks.
+// Stats holds statistics about a manager and its locks.
 type Stats struct {
-	Counts // of all keys
+	Counts // totals for all keys
 
-	// Classes has the same by class, where WithClass is given. It is nil else.
+	// Classes holds the counts for each class. It is nil without WithClass.
 	Classes map[string]Counts
 
-	// Requests is how many requests to Redis, or to all of its nodes, were not answered yet, or
-	// not even sent. It stays high where Redis does not keep up.
+	// Requests is the number of unsent or unanswered requests to Redis, summed over all nodes. It stays high if Redis
+	// cannot keep up.
 	Requests int
 
-	// NodesAway is how many nodes of a quorum cannot be reached, or owe an answer for
-	// long: votes do not wait for them. It is 0 without a quorum.
+	// NodesAway is the number of quorum nodes that are unreachable or whose answer is long overdue. Votes do not wait
+	// for them. It is 0 without a quorum.
 	NodesAway int
 
-	// EventsDropped is how many events the observers were not told of, as they are too slow.
+	// EventsDropped is the number of events dropped because the observers were too slow.
 	EventsDropped uint64
 }
 
-// Counts are figures on locks. Those of a quorum are of the quorum, not of each node.
+// Counts holds statistics about locks. In a quorum they refer to the quorum as a whole, not to each node.
 type Counts struct {
-	// How things are now.
+	// These fields describe the current state.
 
-	Waiting    int           // calls that are neither served nor have failed
+	Waiting    int           // calls that have neither succeeded nor failed yet
 	Held       int           // locks that are held
-	OldestWait time.Duration // how long the one has waited who has waited longest; 0: nobody waits in line
+	OldestWait time.Duration // the longest current wait; 0 if nobody waits in line
 
-	// What has happened since the manager was made.
+	// These fields are totals since the manager was created.
 
-	Acquired     uint64        // locks
-	Handovers    uint64        // those of them that had to be waited for
+	Acquired     uint64        // locks that were acquired
+	Handovers    uint64        // acquired locks whose callers had to wait
 	Queued       uint64        // calls that found the key taken, and had to wait for their turn
-	WaitDuration time.Duration // which those that acquired a lock have waited, in all
+	WaitDuration time.Duration // total wait of the calls that acquired a lock
 	Taken        uint64        // calls of TryLock and TryDo that found the key taken
 	Failed       uint64        // other calls that ended without the lock
-	Deadlocks    uint64        // those of them that gave way in a deadlock
+	Deadlocks    uint64        // failed calls that gave way in a deadlock
 
-	Extended         uint64 // leases that were prolonged
-	ExtendedLate     uint64 // those of them of which less than a third was left
-	ExtensionsFailed uint64 // requests to prolong a lease that were given up
+	Extended         uint64 // extensions of a lease
+	ExtendedLate     uint64 // extensions made with less than a third of the lease left
+	ExtensionsFailed uint64 // extension requests that were abandoned
 
-	Released  uint64 // locks
+	Released  uint64 // locks that were released
 	Expired   uint64 // locks that were lost because their lease ran out
 	TakenAway uint64 // locks that were lost because the key was gone, or had another owner
-	Broken    uint64 // those of them that Break or WithSteal took away
+	Broken    uint64 // the part of TakenAway caused by Break or WithSteal
 }
 
-// Add returns the sums, of several managers say, and the longer OldestWait.
+// Add returns the sum of c and o, for example to combine several managers. OldestWait is the longer of the two.
 func (c Counts) Add(o Counts) Counts { return Counts(lock.Counts(c).Add(lock.Counts(o))) }
 
-// Stats returns figures on the manager, also after Close. It returns at once, and asks
-// nobody. It looks at each key that callers of this manager wait for, and holds the manager up
-// for that long.
+// Stats returns the manager's statistics, even after Close. It returns at once and sends no request. It visits each key
+// that this manager's callers are waiting for, and blocks the manager while it does.
 func (m *LockManager) Stats() Stats {
 	s := m.manager.Stats()
 	stats := Stats{Counts: Counts(s.Counts), Requests: s.Requests, NodesAway: s.NodesAway, EventsDropped: s.EventsDropped}
@@ -216,14 +213,14 @@ func (m *LockManager) Stats() Stats {
 	return stats
 }
 
-// WithSlowWait has the log tell of callers that wait for longer than d, 1 ms at least. There is
-// one warning for a key, about the caller of this manager who came first; the next comes when
-// he no longer waits, and not before d has passed again. It says who holds the key, by name (see
-// WithOwner) and by the id that the log of that process has as "owner", for how long if his lock has a
-// note, what is left of his lease, and which place in the line the caller has, if it is one of the
-// first 100. Redis is asked for that, once for each warning; a quorum is not, and has no names or
-// places. A warning may be late by a tenth of d.
-// Default: no warnings.
+// WithSlowWait logs a warning when a caller waits longer than d, which must be at least 1 ms. There is one warning per
+// key, about this manager's earliest waiter. The next warning comes only after that caller has stopped waiting and d
+// has passed again. A warning may be late by a tenth of d.
+//
+// The warning identifies the holder by name (see WithOwner) and by the id that the holder's own log shows as "owner".
+// It also gives how long the lock has been held (if it has a note), the time left on its lease, and the waiter's place
+// in the line (if among the first 100). This takes one request to Redis per warning. In a quorum no request is made,
+// and warnings have no names or places. Default: no warnings.
 func WithSlowWait(d time.Duration) Option {
 	return func(o *lock.Options) error {
 		if d < time.Millisecond {
@@ -234,10 +231,9 @@ func WithSlowWait(d time.Duration) Option {
 	}
 }
 
-// WithProfile has the profile "redislock.held" of runtime/pprof show the locks of this manager
-// that are held, by where in the program they were acquired: the stack of the first who got
-// to know, by Wait or Acquire, say, or by Do. net/http/pprof offers it as
-// /debug/pprof/redislock.held?debug=1. It costs about a microsecond a lock. Default: locks are
+// WithProfile adds this manager's held locks to the runtime/pprof profile "redislock.held". Each lock appears with the
+// stack of the first caller that learned of the acquisition, for example through Wait, Acquire or Do. net/http/pprof
+// serves the profile at /debug/pprof/redislock.held?debug=1. It costs about a microsecond per lock. Default: locks are
 // not in the profile.
 func WithProfile() Option {
 	return func(o *lock.Options) error {

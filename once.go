@@ -9,29 +9,26 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// Once gets a value that is slow to make, such as an entry of a cache, and has one process
-// make it if it is not there, while the others wait: when it expires, whatever makes it is
-// asked once and not by everybody. get looks for the value, and tells whether it is there.
-// load makes it, and has to put it where get finds it.
+// Once returns a value that is slow to compute, such as a cache entry. If the value is missing, one process loads it
+// while the others wait, so that an expiry causes one load instead of one per caller. get looks up the value and
+// reports whether it was found. load computes the value and must store it where get finds it.
 //
-// If get finds nothing, Once acquires the key, as Do does, looks once more, and calls load if
-// there is nothing still. Of a manager's callers of one key only one at a time goes that far;
-// the others wait for it, and get the value by themselves. So the key's line has no more than
-// one caller of each process. Both functions are called with ctx, or with a context that is
-// made from it and ends with the lock: FromContext has the fencing token there.
+// If get finds nothing, Once acquires the key as Do does, calls get again, and calls load if the value is still
+// missing. Only one caller per manager and key does this at a time; the others wait for it and then call get
+// themselves. The key's line therefore has at most one caller from each process. Both functions receive either ctx or a
+// context derived from it that ends with the lock; FromContext on the latter gives access to the fencing token.
 //
-//   - load takes long: the lock is renewed for as long as it runs. Who waits does so until
-//     his own ctx ends; to bound it for all, load has to bound itself.
-//   - The process of load dies: ttl later the next one loads.
-//   - load, or get before it, fails: Once returns that error as it is, also to those callers of this
-//     manager who were waiting for that very call. Those of other processes try for themselves.
-//   - The ctx of the caller who loads ends: he gets what load makes of that, and one of the others
-//     loads.
-//   - The lock is lost while load runs: its context ends. What it returns without an error all the
-//     same is returned. Then two processes may have loaded.
+//   - If load takes long, the lock is renewed for as long as it runs. Each waiter waits until its own ctx ends; to
+//     limit the wait for all of them, load must limit its own time.
+//   - If the loading process dies, the next process loads ttl later.
+//   - If load or the preceding get fails, Once returns that error unchanged, also to this manager's callers that were
+//     waiting for that call. Callers in other processes make their own attempt.
+//   - If the loading caller's ctx ends, that caller gets whatever load returns, and another caller loads.
+//   - If the lock is lost while load runs, load's context ends. If load still succeeds, Once returns its value. Two
+//     processes may then have loaded.
 //
-// What Do would refuse is refused before get is called: ErrInvalidArgument. Once takes as
-// long as get takes, if that finds the value, and else as long as the lock and load do.
+// Arguments that Do would refuse cause ErrInvalidArgument before get is called. Once takes as long as get if get finds
+// the value, and otherwise as long as the acquisition and load.
 func Once[T any](
 	ctx context.Context, m *LockManager, key string, ttl time.Duration,
 	get func(context.Context) (value T, found bool, err error), load func(context.Context) (T, error),
@@ -93,23 +90,23 @@ func loadLocked[T any](
 		return err
 	})
 	if err == nil {
-		return value, nil // which is there, whatever has become of the lock
+		return value, nil // the value exists, whatever has happened to the lock
 	}
 	return value, held
 }
 
-// loads has what this process is about to load: a *loading for each loadID.
+// loads maps each loadID that this process is about to load to its *loading.
 var loads sync.Map
 
-// A loadID names what a manager's callers wait for together. The context of load has it as a
-// key, so that a call from there does not wait for itself.
+// A loadID identifies a load that a manager's callers wait for together. It is also a key in the context of load, so
+// that a nested call does not wait for itself.
 type loadID struct {
 	manager *LockManager
 	key     string
 }
 
-// loading is what one caller does while others of the same manager wait.
+// A loading is one caller's load in progress, which other callers of the same manager wait for.
 type loading struct {
 	ended chan struct{}
-	err   error // for them; set before ended is closed
+	err   error // the error for the waiters; set before ended is closed
 }

@@ -16,9 +16,8 @@ import (
 // Option configures a LockManager.
 type Option = lock.Option
 
-// WithPrefix puts prefix in front of every key that callers name. It is part of
-// the key in Redis, so that lockers in other languages have to use it too.
-// Default: none.
+// WithPrefix prepends prefix to every key that callers pass. The prefix is part of the key in Redis, so lock clients in
+// other languages must use it too. Default: none.
 func WithPrefix(prefix string) Option {
 	return func(o *lock.Options) error {
 		if strings.HasPrefix(prefix, protocol.Reserved) {
@@ -41,13 +40,12 @@ func WithLogger(log *slog.Logger) Option {
 	}
 }
 
-// WithOwner sets by what name people find this manager's locks and waiters: in Inspect, and in
-// the errors of those who find a key taken. It is no secret, and may be shown to anybody. It
-// has 1 to 128 bytes of printable text. Default: host/pid/program, of which errors show
-// the program.
+// WithOwner sets the name under which this manager's holders and waiters appear in Inspect, and in the errors of
+// callers that find a key taken. The name is not secret and may be shown to anybody. It must be 1 to 128 bytes of
+// printable text. Default: host/pid/program, of which errors show only the program.
 //
-// The name, the host and the process id are kept in Redis, for 6 hours after the manager is gone.
-// They are written behind the first lock, once an hour.
+// The name, the host and the process id stay in Redis for 6 hours after the manager is gone. They are written after the
+// first lock, and then once an hour.
 func WithOwner(name string) Option {
 	return func(o *lock.Options) error {
 		if name == "" || len(name) > maxOwner || !isPrintable(name) {
@@ -58,15 +56,14 @@ func WithOwner(name string) Option {
 	}
 }
 
-// WithReplicas makes an acquisition count only once n replicas have it. One that
-// they have not confirmed within timeout (1 ms or more, in whole milliseconds, and
-// less than the client's ReadTimeout) is given back, and fails with ErrNotAcquired
-// and how many there were. Default: replicas are not waited for.
+// WithReplicas makes an acquisition succeed only once n replicas have confirmed it. If they do not confirm within
+// timeout, the lock is released and the call fails with ErrNotAcquired; the message says how many did confirm. timeout
+// is counted in whole milliseconds, and must be at least 1 ms and less than the client's ReadTimeout. Default: the
+// manager does not wait for replicas.
 //
-// It makes it rarer that a failover forgets a lock that is held, and does not rule
-// it out: the replica that is promoted may be another one. Every acquisition takes
-// longer by the way to the replicas and back, and a handover by a round trip of
-// the new holder's. Source of the idea: the WAIT command of Redis.
+// This makes it less likely that a failover loses a held lock, but does not rule it out: the promoted replica may not
+// be one that confirmed. Every acquisition takes an extra round trip to the replicas, and a handover takes an extra
+// round trip by the new holder. The idea comes from the WAIT command of Redis.
 func WithReplicas(n int, timeout time.Duration) Option {
 	return func(o *lock.Options) error {
 		if n < 1 {
@@ -80,15 +77,13 @@ func WithReplicas(n int, timeout time.Duration) Option {
 	}
 }
 
-// WithRestartGuard keeps nodes of a quorum from voting until they have been up
-// for maxTTL, which is to be the longest TTL that anybody uses on them; locks of
-// this manager with a longer one are refused. A node that comes back without its
-// keys would else help a second holder to a majority. It asks the servers for
-// their uptime, so none votes for the first maxTTL after its own start either.
+// WithRestartGuard keeps the nodes of a quorum from voting until they have been up for maxTTL. Without it, a node that
+// restarts without its keys could give a second holder a majority. maxTTL must be the longest TTL that any client uses
+// on the nodes; this manager refuses locks with a longer one. The guard relies on each node's uptime, so a node that
+// starts for the first time does not vote for maxTTL either.
 //
-// The same can be had of the servers: with appendonly yes and appendfsync always
-// they come back with their keys; or have them started that much later.
-// For NewQuorumManager only. Default: no guard.
+// You can get the same protection from the servers: set appendonly yes and appendfsync always so that they keep their
+// keys, or delay their restart by maxTTL. This option is for NewQuorumManager only. Default: no guard.
 func WithRestartGuard(maxTTL time.Duration) Option {
 	return func(o *lock.Options) error {
 		if maxTTL < time.Millisecond || maxTTL > maxGuard {
@@ -99,25 +94,24 @@ func WithRestartGuard(maxTTL time.Duration) Option {
 	}
 }
 
-// maxGuard is a time for which nobody would keep a node from voting.
+// maxGuard is longer than any reasonable restart guard.
 const maxGuard = 100 * 24 * time.Hour
 
-// WithoutLocalHandover has each lock handed over by way of Redis. Without this option callers of one manager who
-// stand in the line one straight behind the other pass a lock on in memory, as long as each keeps it for moments:
-// that is many times as fast where one process wants a key again and again. The order is the same, and each has a
-// fencing token of his own.
+// WithoutLocalHandover makes every handover go through Redis. By default, callers of one manager that are next to each
+// other in the line hand a lock over in memory, as long as each holds it only briefly. That is many times faster when
+// one process locks a key repeatedly. The order is the same, and each holder has its own fencing token.
 //
-// What differs there:
-//   - Unlock may return before Redis has heard of it. If the key was taken away meanwhile, who has the lock as that is
-//     noticed is told, some 5 ms later, and not who had it before.
-//   - Value is the same for all who passed the lock on, and so is Party.ID: Break takes the lock away from
-//     the one who has it as the call arrives.
-//   - Inspect does not have those in its queue who get the lock from another caller of their process within 50 ms.
+// A local handover differs in these ways:
+//   - Unlock may return before Redis knows of the release. If the key was taken away in the meantime, that is noticed
+//     about 5 ms later. Only the holder at that moment is notified, not the earlier ones.
+//   - Holders that hand the lock over locally share one Value and one Party.ID. Break takes the lock away from
+//     whichever of them holds it when the call arrives.
+//   - The queue that Inspect returns omits waiters that get the lock from another caller in their process within 50 ms.
 //
-// Only locks of one key are passed on that are held alone, with the same TTL of at least 200 ms and the same
-// WithAutoRenew. Others are handed over by way of Redis: those of TryLock, LockAll and Lead, of a session, with WithValue,
-// WithMinHold, WithNote, WithSteal or WithReentry, and all of a quorum, or of a manager with WithReplicas or WithMaxQueue.
-// Source of the idea: Dice, Marathe and Shavit, Lock Cohorting.
+// Local handover applies only to exclusive locks on a single key that have the same TTL, of at least 200 ms, and the
+// same WithAutoRenew. Other locks go through Redis: locks from TryLock, LockAll and Lead; locks in a session; locks
+// that use WithValue, WithMinHold, WithNote, WithSteal or WithReentry; and all locks of a manager that uses a quorum,
+// WithReplicas or WithMaxQueue. The idea comes from "Lock Cohorting" by Dice, Marathe and Shavit.
 func WithoutLocalHandover() Option {
 	return func(o *lock.Options) error {
 		o.Direct = true
@@ -128,14 +122,13 @@ func WithoutLocalHandover() Option {
 // LockOption configures one acquisition.
 type LockOption = lock.LockOption
 
-// UntilUnlock is for WithAutoRenew: there is no longest hold.
+// UntilUnlock, passed to WithAutoRenew, renews a lock without a time limit.
 const UntilUnlock time.Duration = math.MaxInt64
 
-// WithAutoRenew prolongs the lease by its TTL, every third of a TTL, for as
-// long as the lock is held but for no longer than maxHold, counted from the
-// acquisition: a process that is stuck does not hold for ever. maxHold may not
-// be below the TTL; UntilUnlock, as all above 100 years, is no limit. Default: no
-// renewal, the lock lasts for one TTL.
+// WithAutoRenew renews the lease for another TTL, every third of a TTL, while the lock is held. maxHold, counted from
+// the acquisition, limits the renewal, so that a stuck process does not hold the lock forever. maxHold must be at least
+// the TTL. UntilUnlock, like any value above 100 years, means no limit. Default: no renewal; the lock lasts for one
+// TTL.
 func WithAutoRenew(maxHold time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
 		if maxHold <= 0 {
@@ -146,22 +139,23 @@ func WithAutoRenew(maxHold time.Duration) LockOption {
 	}
 }
 
-// WithLinger has the key stay with the manager for d after its lock was released, if nobody waits for it: the next
-// call of the same manager with this option and the same TTL has it at once, without a word to Redis, and so have
-// those after it until d is over. Want 1 to 10 ms, and no more than a tenth of the TTL. Default: the
-// key is free as soon as Unlock returns. It is for keys that one process uses again and again.
+// WithLinger lets the manager keep the key for d after the lock is released, if the key has no waiters. Until d has
+// passed, calls on the same manager with this option and the same TTL get the lock at once, without contacting Redis.
+// Use it for keys that one process locks repeatedly. d must be 1 to 10 ms, and at most a tenth of the TTL. Default: the
+// key is free as soon as Unlock returns.
 //
-// What it costs:
-//   - Who comes to wait has the key given up, which takes two round trips more; if that notice is missed, he waits for up to d,
-//     however often the key is used meanwhile. The TryLock of others may fail although nobody
-//     has the lock. If the process dies in that time, the key stays taken until its lease ends.
-//   - If Redis loses the key, a lock may be had here for up to d after that. Who has it then is told; who has unlocked
-//     it before has seen Unlock return nil.
-//   - Value and the id that Inspect shows are the same for all who had the key in one stay.
+// Lingering has these costs:
+//   - A new waiter must ask the manager to give up the key, which takes two extra round trips. If that notice is
+//     missed, the waiter waits for up to d, however often the key is used in the meantime. TryLock on other managers
+//     may fail although nobody holds the lock. If the process dies while the key lingers, the key stays taken until its
+//     lease ends.
+//   - If Redis loses the key, this manager may still grant the lock for up to d. The holder at the end of that time is
+//     notified, but Unlock has already returned nil to earlier holders.
+//   - All holders during one period of lingering share one Value and one id in Inspect.
 //
-// Each holder has a fencing token of his own. Where others wait, in a session, of a quorum and with
-// WithReplicas the key is released as without the option. RLock, permits, LockAll, Lead, Resume, WithValue,
-// WithMinHold, WithNote, WithSteal and WithReentry do not go with it. Source of the idea: the glocks of GFS2, and Chubby.
+// Each holder has its own fencing token. The option has no effect if the key has waiters, in a session, in a quorum, or
+// with WithReplicas. It cannot be combined with RLock, permits, LockAll, Lead, Resume, WithValue, WithMinHold,
+// WithNote, WithSteal or WithReentry. The idea comes from the glocks of GFS2 and from Chubby.
 func WithLinger(d time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
 		if d < time.Millisecond || d > lock.MaxLinger {
@@ -172,23 +166,19 @@ func WithLinger(d time.Duration) LockOption {
 	}
 }
 
-// WithValue sets the owner value that Redis stores under the key, for the sake
-// of other programs that look at it. Whoever knows the value of a lock can release it.
+// WithValue sets the owner value that Redis stores under the key, for other programs that read it. Anyone who knows a
+// lock's owner value can release the lock.
 //
-// It should be different for every acquisition. Locks of several managers that have the
-// same value exclude each other as long as no answer is lost: a lock counts a value that it
-// finds under the key as its own only if it may have put it there itself. After an attempt
-// whose answer was lost it may have, and may take another's key for its own. Where a message
-// of a grant was lost, the key stays until its lease ends. A release that the network
-// delays until after the lease is over releases the next lock of that value, and an
-// extension prolongs it.
+// The value should be different for every acquisition. Locks of different managers with the same value exclude each
+// other as long as no reply is lost, because a lock treats the value under the key as its own only if it could have
+// written it. After a lost reply that is possible, so the lock may mistake another holder's key for its own. If a grant
+// message is lost, the key stays taken until its lease ends. If the network delays a release or an extension until
+// after the lease, it releases or extends the next lock with the same value.
 //
-// A request with such a value is not sent again over another connection while the first is
-// silent, and holds up the others of this manager who want the key, for 5 s at most with the
-// client's default time-outs. In one manager two locks on one key may not have the same
-// value at a time: one that was given up counts until Redis has answered.
-// Default: manager.number.secret, of the manager's id, the lock's number in it, and 96
-// random bits.
+// A request with such a value is not resent over another connection while the first is silent. It blocks this manager's
+// other callers for the key, for at most 5 s with the client's default timeouts. Within one manager, two locks on one
+// key must not have the same value at the same time; an abandoned lock counts until Redis has answered. Default:
+// manager.number.secret, made of the manager's id, the lock's number within the manager, and 96 random bits.
 func WithValue(value string) LockOption {
 	return func(o *lock.LockOptions) error {
 		if value == "" {
@@ -199,12 +189,11 @@ func WithValue(value string) LockOption {
 	}
 }
 
-// WithWaitTimeout has a call give up if it is not its turn within d, more than 0: it
-// leaves the line, and fails with ErrNotAcquired, not with context.DeadlineExceeded. It may
-// take up to 100 ms more to be told who has the key: see HeldError.
-// Unlike a deadline of the context it bounds the wait alone: the function that Do runs
-// keeps the context as it is. For Lock, Acquire and Do; calls that do not wait refuse
-// it. Default: the wait lasts for as long as the context.
+// WithWaitTimeout makes a call give up if its turn does not come within d, which must be positive. The call leaves the
+// line and fails with ErrNotAcquired, not with context.DeadlineExceeded. It may take up to 100 ms longer to find out
+// who holds the key: see HeldError. Unlike a context deadline, the timeout limits only the wait and does not affect the
+// context of the function that Do runs. The option applies to Lock, Acquire and Do; calls that do not wait refuse it.
+// Default: the call waits until its context ends.
 func WithWaitTimeout(d time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
 		if d <= 0 {
@@ -215,8 +204,8 @@ func WithWaitTimeout(d time.Duration) LockOption {
 	}
 }
 
-// WithNote says what people should know of the lock while it is held, such as the job that it
-// is for: Inspect shows it. It is no secret. A note has up to 8 pairs, and 512 bytes in all.
+// WithNote attaches information for people to the lock, such as the job it is for. Inspect shows the note while the
+// lock is held, so it is not secret. A note may have up to 8 pairs and 512 bytes in total.
 //
 // It costs one more request, behind the acquisition, and one behind each extension, for which
 // nobody waits; others see it once that is done. It cannot be had together with WithValue. Default: none.

@@ -22,68 +22,67 @@ func WithMaxQueue(n int) Option {
 	}
 }
 
-// Inspect tells who holds a key, and who waits for it. It may be different by the time that the
-// caller reads this. It changes nothing, and asks Redis once, and once more where somebody
-// is named of whom this manager has not heard before.
+// Inspect returns the holders and waiters of a key. They may have changed by the time the caller reads the result.
+// Inspect changes nothing. It asks Redis once, and once more if the answer names an owner that this manager does not
+// know yet.
 //
-// In a quorum the holder is who has the key on a majority of nodes. There is no queue there, as
-// there is no line between managers. Where the nodes that answer cannot tell whether anybody
-// has a majority, it is an error that says what each of them said.
+// In a quorum, the holder is the one that has the key on a majority of nodes. The queue is empty, because there is no
+// line between managers. If the nodes' answers leave it open whether anybody has a majority, Inspect returns an error
+// that includes each answer.
 //
-// It waits until ctx ends, and no longer than 5 s.
+// It waits until ctx ends, for at most 5 s.
 func (m *LockManager) Inspect(ctx context.Context, key string) (Info, error) {
 	info, err := m.manager.Inspect(ctx, key)
 	return infoOf(info), err
 }
 
-// Locks yields the locks that are held, in no order: those whose key, after the manager's prefix,
-// matches the pattern, which is as that of Redis's KEYS: "order:*", say. Each comes once. One
-// that is held all the while does come; another may have been released by the time that the
-// caller reads this. Queue is left out, and QueueLen tells how many wait.
+// Locks yields, in no particular order, the held locks whose key matches pattern after the manager's prefix. The
+// pattern has the syntax of the Redis KEYS command, for example "order:*". Each lock appears once. A lock that is held
+// throughout the scan always appears; others may have been released by the time the caller sees them. Queue is omitted,
+// but QueueLen gives the number of waiters.
 //
-// It goes through all keys of the database, in steps of 1,000, between which Redis serves
-// others. It is for people, not for what services do all the time. Locks by WithValue, and those
-// of other programs, cannot be told from other strings, and are left out: Inspect shows them.
+// Locks scans all keys of the database in steps of 1,000, between which Redis serves other clients. It is meant for
+// people, not for routine use by services. Locks that use WithValue or belong to other programs look like any other
+// string and are omitted; Inspect does show them.
 //
-// An error that concerns one server, or some keys, is yielded once, and the loop goes on with the next.
-// When ctx ends, or the manager is closed, it yields that as the last. Each step takes no longer
-// than ctx lasts.
+// An error that affects one server or some keys is yielded once, and the scan continues with the rest. When ctx ends or
+// the manager is closed, that error is yielded last. No step outlasts ctx.
 func (m *LockManager) Locks(ctx context.Context, pattern string) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
 		m.manager.Locks(ctx, pattern)(func(info inspect.Info, err error) bool { return yield(infoOf(info), err) })
 	}
 }
 
-// Info is how things stand with a key: who holds it, and who waits for it.
+// Info describes the state of a key: who holds it, and who waits for it.
 type Info struct {
 	Key  string // in Redis, prefix included
-	Mode Mode   // in which it is held; 0 if it is free
+	Mode Mode   // the mode in which the key is held; 0 if it is free
 	Free bool   // nobody holds it
 
-	// Holders and Queue have the first 100 each; the queue in the order in which they will be
-	// served. QueueLen is how many stand in it.
+	// Holders and Queue list the first 100 holders and waiters. Queue is in the order in which the waiters will be
+	// served. QueueLen is the total number of waiters.
 	Holders  []Party
 	Queue    []Party
 	QueueLen int
 
 	Limit int64     // how many permits there are; 0 for a lock
-	At    time.Time // when this was so, by the server's clock
+	At    time.Time // when this snapshot was taken, by the server's clock
 }
 
-// A Party is who holds a lock, or waits for it, as others may see it.
+// A Party is a holder or a waiter, as others may see it.
 type Party struct {
-	ID     string            // names one acquisition; it tells nobody the owner value
-	Owner  string            // who it is, for people
-	Host   string            // of the process
-	PID    int               // of the process
-	Note   map[string]string // for people
+	ID     string            // identifies one acquisition without revealing the owner value
+	Owner  string            // the human-readable name: see WithOwner
+	Host   string            // the host of its process
+	PID    int               // the id of its process
+	Note   map[string]string // information for people: see WithNote
 	Mode   Mode
 	Weight int64         // how many permits; 1 for a lock
 	Since  time.Time     // when it got the lock or joined the line, by the server's clock
-	Left   time.Duration // of the lease; negative: it has no end
-	Token  int64         // the fencing token, 0 where it is not known
-	// Foreign tells that the owner value is not of this library's making. Nothing else is
-	// known then but how long the lease lasts.
+	Left   time.Duration // time left on the lease; negative if it never expires
+	Token  int64         // the fencing token; 0 if unknown
+	// Foreign reports whether the owner value was generated outside this library. If it was, only the time left on the
+	// lease is known.
 	Foreign bool
 }
 
@@ -108,20 +107,20 @@ func partiesOf(all []inspect.Party) (parties []Party) {
 	return parties
 }
 
-// HeldError says who has the key that was not to be had. It stands in the chain of errors of a
-// call that found the key taken, or whose turn did not come in time: errors.As finds it
-// there. It matches no sentinel, and changes nothing in what the error is otherwise.
+// HeldError describes the holder of a key that could not be acquired. Use errors.As to find it in the error of a call
+// that found the key taken or whose turn did not come in time. It matches no sentinel and does not change what else the
+// error matches.
 //
-// A call that was refused, or whose WithWaitTimeout is over, asks Redis who that is, for up to 100 ms.
-// One whose context ends returns at once, with what was last heard: see Info.At. Holders may be
-// empty, where nothing was known, or where the holder had just gone.
+// A call that was refused, or whose WithWaitTimeout expired, spends up to 100 ms asking Redis for the holder. A call
+// whose context ends returns at once with the last known state: see Info.At. Holders may be empty if nothing was known
+// or the holder had just left.
 type HeldError struct {
 	Info  Info // without Queue
-	Place int  // which place in the line the caller had, from 1, as far as is known; 0: none
+	Place int  // the caller's last known place in the line, starting at 1; 0 if none
 }
 
-// Error names the holder as WithOwner has it, and neither host nor process nor note: errors
-// may be shown to anybody.
+// Error identifies the holder by the name set with WithOwner. It omits the host, the process and the note, because
+// errors may be shown to anybody.
 func (e *HeldError) Error() string {
 	text := "the key is taken"
 	if len(e.Info.Holders) > 0 {
@@ -135,5 +134,5 @@ func (e *HeldError) Error() string {
 	return text
 }
 
-// name returns what may be shown of the owner to anybody.
+// name returns the part of the owner name that may be shown to anybody.
 func (p *Party) name() string { return inspect.NameOf(p.Owner, p.Host, p.PID) }

@@ -4,20 +4,19 @@ import "time"
 
 // Result is the outcome of an acquisition.
 type Result struct {
-	// Err is nil if the lock is held. Else it is an *Error around the reason:
-	// the context's error, ErrClosed, ErrQueueFull, ErrReleased (Unlock was
-	// called first), ErrInvalidArgument, or what Redis or the network said.
+	// Err is nil if the lock was acquired. Otherwise it is an *Error that wraps the reason: the context's error,
+	// ErrClosed, ErrQueueFull, ErrReleased (Unlock was called first), ErrInvalidArgument, or a Redis or network error.
 	Err error
 
-	// Token is the fencing token, 0 without the lock. See Lock.Token.
+	// Token is the fencing token, or 0 if the lock was not acquired. See Lock.Token.
 	Token int64
 
-	// ValidUntil is when the lease ended as it was granted. See Lock.ValidUntil.
+	// ValidUntil is the end of the lease as granted. Extensions move Lock.ValidUntil, but not this field.
 	ValidUntil time.Time
 
-	// Waited is the time from the call of Lock to the outcome.
+	// Waited is the time from the call to Lock until the outcome.
 	Waited time.Duration
 }
 
-// OK tells whether the lock was acquired.
+// OK reports whether the lock was acquired.
 func (r Result) OK() bool { return r.Err == nil }

@@ -10,17 +10,17 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// Mode says beside whom a lock is held. The zero Mode is none: that of a nil or zero Lock.
+// Mode says whether and how a lock shares its key. The zero Mode, "none", is the mode of a nil or zero Lock.
 type Mode uint8
 
 const (
-	// Exclusive: by one alone, as Lock, TryLock and Do have it.
+	// Exclusive means that the key has a single holder, as with Lock, TryLock and Do.
 	Exclusive Mode = iota + 1
 
-	// Shared: beside other readers, as RLock has it.
+	// Shared means that the key is shared with other readers, as with RLock.
 	Shared
 
-	// Permits: beside others of a Semaphore, as long as there are permits left.
+	// Permits means that the key is shared with other holders of a Semaphore, as long as permits are left.
 	Permits
 )
 
@@ -34,10 +34,10 @@ func (m Mode) String() string {
 	return fmt.Sprintf("Mode(%d)", uint8(m))
 }
 
-// MarshalText returns what String does.
+// MarshalText returns the same text as String.
 func (m Mode) MarshalText() ([]byte, error) { return []byte(m.String()), nil }
 
-// UnmarshalText reads what MarshalText has written.
+// UnmarshalText parses the output of MarshalText.
 func (m *Mode) UnmarshalText(text []byte) error {
 	for mode := Exclusive; mode <= Permits; mode++ {
 		if string(text) == strings.ToLower(mode.String()) {
@@ -52,64 +52,61 @@ func (m *Mode) UnmarshalText(text []byte) error {
 	return invalid("mode is %q: want exclusive, shared or permits", text)
 }
 
-// RLock starts to acquire the key for reading, and returns at once: any number of readers
-// hold it together, and nobody else meanwhile. Readers and writers (Lock, TryLock, Do) stand
-// in the same line, first come, first served: who comes after a writer that waits is not let
-// in before it, so that neither starve. Arguments, and all methods of the Lock, are those of
-// Lock.
+// RLock starts to acquire the key for reading and returns at once. Any number of readers can hold the key together, and
+// they exclude all other callers. Readers and writers (Lock, TryLock, Do) wait in the same line, first come, first
+// served. A reader never overtakes a waiting writer, so neither side starves. The arguments and the methods of the
+// returned lock are the same as for Lock.
 //
-// Each reader has a lease of its own. One that dies keeps a writer waiting for the rest of
-// its own lease, whatever the others do. All who read at a time have the same fencing token,
-// which is above that of each writer before and below that of each writer after them.
+// Each reader has its own lease. A reader that dies keeps a writer waiting for the rest of that lease, whatever the
+// other readers do. Concurrent readers share one fencing token, which is higher than that of every earlier writer and
+// lower than that of every later writer.
 //
-// It refuses WithValue, and does not work in a quorum, where no line could keep writers from
-// starving. Source of the idea: sync.RWMutex, and the fair queues of semaphores.
+// RLock refuses WithValue. It does not work in a quorum, which has no line to keep writers from starving. The idea
+// comes from sync.RWMutex and the fair queues of semaphores.
 func (m *LockManager) RLock(ctx context.Context, key string, ttl time.Duration, opts ...LockOption) *Lock {
 	return m.start(ctx, lock.CallRLock, key, ttl, with(opts, reading))
 }
 
-// TryRLock acquires the key for reading if no writer holds it and nobody waits for it, and
-// fails with ErrNotAcquired otherwise. It never waits for others, only for Redis's answer.
-// Arguments are those of RLock.
+// TryRLock acquires the key for reading if no writer holds it and it has no waiters, and fails with ErrNotAcquired
+// otherwise. It never waits for others, only for Redis's answer. The arguments are the same as for RLock.
 func (m *LockManager) TryRLock(ctx context.Context, key string, ttl time.Duration, opts ...LockOption) (*Lock, error) {
 	return m.start(ctx, lock.CallTryRLock, key, ttl, with(opts, reading)).acquired()
 }
 
-// RDo is Do for reading: it runs fn while holding the key beside other readers.
+// RDo is like Do, but runs fn while holding a read lock, which other readers may share.
 func (m *LockManager) RDo(ctx context.Context, key string, ttl time.Duration, fn func(ctx context.Context) error, opts ...LockOption) error {
 	return m.do(ctx, lock.CallRDo, key, ttl, fn, with(opts, reading))
 }
 
-// reading has a lock held beside other readers.
+// reading is the option that requests a read lock.
 func reading(o *lock.LockOptions) error {
 	o.Share = protocol.Reader
 	return nil
 }
 
-// with returns the options and one more, in memory of its own.
+// with returns a copy of opts with opt appended.
 func with(opts []LockOption, opt LockOption) []LockOption {
 	return append(opts[:len(opts):len(opts)], opt)
 }
 
-// Mode returns how the lock is held, or is to be.
+// Mode returns the mode in which the lock is held or requested.
 func (l *Lock) Mode() Mode { return Mode(l.in().View().Mode) }
 
-// Downgrade turns a writer's lock into a reader's, without anybody else having the key in
-// between: readers who stand first in the line get in with it. The lock has another fencing
-// token from then on, that of all who read now. ValidUntil stays as it is.
+// Downgrade turns a write lock into a read lock, without anybody else holding the key in between. Readers at the front
+// of the line are admitted along with it. The lock gets a new fencing token, which all current readers share.
+// ValidUntil does not change.
 //
-// It returns when Redis has confirmed it, or with ctx; the manager goes on with it until the
-// lease ends. So the caller is to write no more, whatever it returns. It fails with
-// ErrNotHeld if the lock is not held, together with ErrLost if it was lost. A reader's lock
-// is left as it is. Of a semaphore, a quorum, and with WithValue it is refused.
+// Downgrade returns when Redis confirms or ctx ends; the manager keeps trying until the lease ends. The caller must
+// therefore stop writing, whatever the result. Downgrade fails with ErrNotHeld if the lock is not held; the error also
+// matches ErrLost if the lock was lost. A read lock is left unchanged. Permits, quorum locks and locks that use
+// WithValue are refused.
 func (l *Lock) Downgrade(ctx context.Context) error { return l.in().Downgrade(ctx, protocol.Reader) }
 
-// TryUpgrade turns a reader's lock into a writer's, if nobody else reads: it fails with
-// ErrNotAcquired otherwise, and the lock stays a reader's. It never waits for others, as two
-// readers would wait for each other, and does not heed the line: a writer that waits goes on
-// waiting. The lock has another fencing token from then on.
+// TryUpgrade turns a read lock into a write lock if there are no other readers. Otherwise it fails with ErrNotAcquired,
+// and the lock remains a read lock. It never waits for others, because two upgrading readers would deadlock. It ignores
+// the line, so a waiting writer keeps waiting. The upgraded lock has a new fencing token.
 //
-// It returns when Redis has confirmed it, or with ctx: the lock is a reader's then, and the
-// manager sees to it that it stays one. Other errors, and what is refused, are those of
-// Downgrade; and a manager with WithReplicas refuses it, as no replica is asked.
+// TryUpgrade returns when Redis confirms or ctx ends. If ctx ends first, the manager ensures that the lock remains a
+// read lock. Other errors and restrictions are the same as for Downgrade. A manager that uses WithReplicas also refuses
+// the call, because no replica is asked to confirm an upgrade.
 func (l *Lock) TryUpgrade(ctx context.Context) error { return l.in().TryUpgrade(ctx) }

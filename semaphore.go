@@ -16,29 +16,27 @@ type Semaphore struct {
 	limit   int64
 }
 
-// Semaphore returns the semaphore of a key, which has so many permits: 1 to 2^46. It sends
-// nothing. All who use the key at a time have to name the same limit; else their calls fail
-// with ErrLimit, unless SetLimit has set one for all of them.
+// Semaphore returns the semaphore for a key, with limit permits (1 to 2^46). It sends nothing. All callers that use the
+// key at the same time must specify the same limit. Otherwise their calls fail with ErrLimit, unless SetLimit has set a
+// limit for all of them.
 //
-// Callers stand in the line of the key, first come, first served. Who wants several permits
-// and is first is not passed by those who want fewer. Permits, readers and the lock of one
-// key exclude each other. It does not work in a quorum. Source of the idea: the weighted
-// semaphore of golang.org/x/sync.
+// Callers wait in the key's line, first come, first served. If the first waiter needs several permits, waiters that
+// need fewer do not overtake it. Permits, read locks and the exclusive lock on one key exclude each other. Semaphores
+// do not work in a quorum. The idea comes from the weighted semaphore of golang.org/x/sync.
 func (m *LockManager) Semaphore(key string, limit int64) *Semaphore {
 	return &Semaphore{m, key, limit}
 }
 
-// Acquire waits for n permits, 1 or more, until ctx ends, and returns a lock that stands for
-// them: Unlock gives them back, and a lease ends as that of any lock. It fails with ErrLimit
-// at once if there are fewer in all. The lock's token orders acquisitions, but fences
-// nobody off, as others rightly hold permits with lower ones. Other arguments are
-// those of Lock; WithValue is refused.
+// Acquire waits for n permits (1 or more) until ctx ends, and returns a lock that represents them. Unlock releases the
+// permits, and their lease ends like that of any lock. Acquire fails at once with ErrLimit if n exceeds the limit. The
+// lock's token orders acquisitions but cannot be used for fencing, because other legitimate holders have lower tokens.
+// The other arguments are the same as for Lock; WithValue is refused.
 func (s *Semaphore) Acquire(ctx context.Context, n int64, ttl time.Duration, opts ...LockOption) (*Lock, error) {
 	return s.manager.start(ctx, lock.CallAcquire, s.key, ttl, with(opts, s.permits(n))).acquired()
 }
 
-// TryAcquire takes n permits if so many are left and nobody waits for any, and fails with
-// ErrNotAcquired otherwise. It never waits for others, only for Redis's answer.
+// TryAcquire takes n permits if that many are available and there are no waiters, and fails with ErrNotAcquired
+// otherwise. It never waits for others, only for Redis's answer.
 func (s *Semaphore) TryAcquire(ctx context.Context, n int64, ttl time.Duration, opts ...LockOption) (*Lock, error) {
 	return s.manager.start(ctx, lock.CallTryAcquire, s.key, ttl, with(opts, s.permits(n))).acquired()
 }
@@ -48,16 +46,16 @@ func (s *Semaphore) Do(ctx context.Context, n int64, ttl time.Duration, fn func(
 	return s.manager.do(ctx, lock.CallDo, s.key, ttl, fn, with(opts, s.permits(n)))
 }
 
-// permits has a lock stand for n permits.
+// permits returns the option that requests n permits.
 func (s *Semaphore) permits(n int64) LockOption { return manager.Permitted(n, s.limit) }
 
-// SetLimit has the semaphore have so many permits, whatever its callers name, from now on and
-// until it is set anew; 0 has it go by what they name again. More permits let waiters in at
-// once. If there are fewer, who holds some keeps them until he is done; who waits for more
-// than there are fails with ErrLimit, once he is first in the line at the latest.
+// SetLimit sets the semaphore's number of permits, overriding the limit that its callers specify, until it is set
+// again. A limit of 0 removes the override. Raising the limit admits waiters at once. If the limit is lowered, holders
+// keep their permits until they are done. A waiter that needs more than the new limit fails with ErrLimit, at the
+// latest when it reaches the front of the line.
 //
-// It returns when Redis has confirmed it, ctx has ended, or after the client's time-outs; after
-// an error it may have been set.
+// SetLimit returns when Redis confirms, ctx ends, or the client times out. After an error the limit may still have been
+// set.
 func (s *Semaphore) SetLimit(ctx context.Context, limit int64) error {
 	if err := s.manager.manager.SetLimit(ctx, s.key, s.limit, limit); err != nil {
 		return s.manager.failure(lock.CallSetLimit, s.key, err)

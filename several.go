@@ -7,23 +7,20 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// LockAll starts to acquire several keys together and returns at once; Wait tells the
-// outcome: the caller has all of them, or none. The Lock stands for the whole. It is lost as
-// soon as one of its keys is, and Unlock releases them all.
+// LockAll starts to acquire several keys together and returns at once. Wait returns the outcome: the caller holds
+// either all keys or none. The Lock represents the whole set. It is lost as soon as one of its keys is lost, and Unlock
+// releases them all.
 //
-// Free keys take one round trip, however many there are. Others are waited for one after
-// another, in the order of their names in Redis, while those before them are kept and
-// renewed. So calls of LockAll never wait for each other in a circle, in whatever order they
-// name their keys. Who calls Lock, or LockAll, while he has another lock already may still
-// do so.
+// Free keys take one round trip, however many there are. LockAll waits for taken keys one after another, in the order
+// of their names in Redis, while it keeps and renews the keys that sort earlier. Calls to LockAll therefore never
+// deadlock with each other, in whatever order they list their keys. A caller that already holds another lock when it
+// calls Lock or LockAll can still deadlock.
 //
-// A key that is named twice counts once. ttl and the options are for all keys together, as
-// those of Lock are for one: the lease, and the longest hold of WithAutoRenew, begin when
-// the last key is acquired. WithValue, WithMinHold and WithNote are refused with
-// ErrInvalidArgument, as is a call without keys.
+// A key that is listed twice counts once. ttl and the options work as for Lock and apply to all keys together: the
+// lease and the maxHold of WithAutoRenew begin when the last key is acquired. WithValue, WithMinHold and WithNote are
+// refused with ErrInvalidArgument, as is a call without keys.
 //
-// Once ctx has ended Wait takes up to 100 ms more: until Redis has confirmed that the keys
-// are free which the call had.
+// After ctx ends, Wait blocks for up to 100 ms more, until Redis confirms the release of the keys acquired so far.
 func (m *LockManager) LockAll(ctx context.Context, keys []string, ttl time.Duration, opts ...LockOption) *Lock {
 	l := new(Lock)
 	m.manager.StartAll(ctx, &l.lock, lock.CallLockAll, keys, ttl, opts)
@@ -44,7 +41,6 @@ func (m *LockManager) DoAll(ctx context.Context, keys []string, ttl time.Duratio
 	return l.lock.Run(l, fn)
 }
 
-// Tokens returns the fencing token of each key that the lock is of, by its name in Redis,
-// prefix included: as Key and Token do for a lock of one key. It is nil before the
-// acquisition.
+// Tokens returns the fencing token for each of the lock's keys, indexed by the key in Redis, prefix included. It
+// corresponds to Key and Token for a lock on one key. It returns nil before the acquisition.
 func (l *Lock) Tokens() map[string]int64 { return l.in().Tokens() }
