@@ -2,10 +2,9 @@ package protocol
 
 import "time"
 
-// How each request is written as a command. Each type here is one kind of request, and its
-// method appends the command to the arguments of a pipeline. What many commands have in
-// common is an `any` here, so that the caller can keep it: boxing it anew for each command
-// would cost more than all the rest.
+// This file encodes requests as commands. Each type is one kind of request, and its method appends the command to the
+// arguments of a pipeline. Values that many commands share have type `any`, so that the caller can box them once:
+// boxing them for each command would cost more than all the rest.
 
 // Claim takes a key that is thought to be free, without a script.
 type Claim struct {
@@ -25,7 +24,7 @@ type Draw struct {
 
 func (c Draw) Append(args []any) []any { return append(args, "incrby", c.Fence, c.N) }
 
-// Wait has Redis answer once so many replicas have what was written over the connection.
+// Wait asks Redis to reply once the given number of replicas have the connection's writes.
 type Wait struct {
 	Replicas int
 	Timeout  time.Duration
@@ -40,12 +39,12 @@ type Acquire struct {
 	Keys       []any // see ScriptKeys
 	Value, TTL any
 	Join       bool // wait in the line, if the key is taken
-	Manager    any  // its id
-	Grants     any  // what grant channels begin with
+	Manager    any  // the manager's id
+	Grants     any  // the prefix of grant channels
 	Seq        uint64
 	Score      any  // the place in the line; "?" if there may be one that is not known, "" if there is none
-	Foreign    bool // the value, where it is found, is another's
-	Kind       any  // of who holds the key beside others; nil: exclusive
+	Foreign    bool // a matching value in the key belongs to another lock
+	Kind       any  // the kind of a sharer; nil: exclusive
 }
 
 func (c Acquire) Append(args []any, have *Loaded) []any {
@@ -64,7 +63,7 @@ type Release struct {
 	Keys            []any // see ScriptKeys
 	Value           any
 	Manager, Grants any // as for Acquire
-	Member          any // of the queue, to be taken out of it; "" if there is none
+	Member          any // the queue member to remove; "" if there is none
 	Foreign         bool
 	Kind            any // as for Acquire
 }
@@ -89,7 +88,7 @@ type Extend struct {
 	Key, Value any
 	TTL        time.Duration
 	Kind       any   // as for Acquire
-	Keys       []any // see ScriptKeys: of who holds the key beside others
+	Keys       []any // sharers only: see ScriptKeys
 }
 
 func (c Extend) Append(args []any, have *Loaded) []any {
@@ -109,9 +108,9 @@ func (c Raise) Append(args []any, have *Loaded) []any {
 
 // Probe calls probe.lua.
 type Probe struct {
-	Key     string // that is never there
-	Channel string // of the manager's grants
-	Sharded bool   // the channel is
+	Key     string // a key that never exists
+	Channel string // the manager's grant channel
+	Sharded bool   // whether the channel is sharded
 }
 
 func (c Probe) Append(args []any, have *Loaded) []any {
@@ -148,13 +147,13 @@ func (c Convert) Append(args []any, have *Loaded) []any {
 // Vote calls vote.lua.
 type Vote struct {
 	Lock       string
-	Key, Value any // key: lock as an argument
+	Key, Value any // Key is Lock, boxed
 	Fence      any
 	TTL        any   // in ms
-	Token      int64 // that is proposed
+	Token      int64 // the proposed token
 	MinUptime  int64 // of the server, in s
 	Waits      any   // the manager's id, if it goes on to wait for a key that another one holds; else ""
-	Polls      bool  // it then hears of no release
+	Polls      bool  // the manager polls while it waits, as it receives no release events
 	Foreign    bool
 }
 
@@ -178,8 +177,7 @@ func (c Confirm) Append(args []any, have *Loaded) []any {
 	return append(confirmScript.appendCall(args, have), 2, c.Key, c.Fence, c.Value, c.Token)
 }
 
-// appendForeign tells a script, where that is so, that the owner value is another's if it
-// is found.
+// appendForeign tells a script, if foreign is set, that a matching owner value belongs to another lock.
 func appendForeign(args []any, foreign bool) []any {
 	if foreign {
 		args = append(args, "foreign")
@@ -187,19 +185,19 @@ func appendForeign(args []any, foreign bool) []any {
 	return args
 }
 
-// appendRest appends what goes without saying of most: nothing then.
+// appendRest appends the optional arguments, which most requests do not have.
 func appendRest(args []any, foreign bool, kind any) []any {
 	if kind == nil {
 		return appendForeign(args, foreign)
 	}
-	return append(args, "", kind) // a value of the caller's choice has nobody beside him
+	return append(args, "", kind) // a sharer never has a value chosen by the caller
 }
 
 // KeyArgs is an array that has room for just what ScriptKeys returns.
 type KeyArgs [7]any
 
-// ScriptKeys returns how many keys acquire.lua and release.lua are given, and the keys. The
-// lock's own key is given as an argument as well.
+// ScriptKeys returns the number of keys that acquire.lua and release.lua take, followed by the keys. key is the same as
+// lock, boxed as a command argument.
 func ScriptKeys(lock string, key, fence any) []any {
 	k := KeysOf(lock)
 	return []any{6, key, k.Queue, fence, k.Shortest, k.Skipped, k.Sharers}

@@ -8,8 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A Failure is what an error says of the request that it befell. Classify is the one
-// place that decides that; everybody else asks the failure.
+// A Failure is what an error means for the failed request. Only Classify decides this; all other code uses the Failure.
 type Failure uint8
 
 const (
@@ -17,23 +16,23 @@ const (
 	Empty                      // Redis has answered: nil
 	Final                      // Redis has answered, and would answer the same again
 	NoScript                   // not carried out: Redis does not know the script
-	Elsewhere                  // nor here: a cluster has the key on another server
-	Changing                   // nor: the server, or the cluster, is about to serve again
-	Replica                    // nor: the server is a replica, which may be about to become a master, or never
-	Unready                    // nor: Redis may take it later
+	Elsewhere                  // not carried out: a cluster has the key on another server
+	Changing                   // not carried out: the server, or the cluster, is about to serve again
+	Replica                    // not carried out: the server is a replica, which may or may not become a master
+	Unready                    // not carried out: Redis may accept it later
 	Unsent                     // there was no connection to send it over, or none that Redis would serve
-	Unanswered                 // it may have been carried out, or not
+	Unanswered                 // it may or may not have been carried out
 	ClientEnded                // the client was closed, for ever
 )
 
-// Settled tells that there is nothing to be tried again.
+// Settled reports whether there is nothing to retry.
 func (f Failure) Settled() bool { return f <= Final || f == ClientEnded }
 
-// Refused tells that Redis has answered, and has done nothing: not yet, or not here.
+// Refused reports whether Redis answered without running the request, which may succeed later or elsewhere.
 func (f Failure) Refused() bool { return NoScript <= f && f <= Unready }
 
-// MayHaveRun tells of a request that failed whether Redis may have carried it out, in
-// part at least: a script stops where it fails.
+// MayHaveRun reports whether Redis may have carried out a failed request, at least in part: a script stops where it
+// fails.
 func (f Failure) MayHaveRun() bool { return f == Empty || f == Final || f == Unanswered }
 
 // Awaited says, for the log, what has to happen before the request can be served.
@@ -51,7 +50,7 @@ func (f Failure) Awaited() string {
 	return "an answer"
 }
 
-// Classify tells what an error of a command says of it.
+// Classify returns what an error means for the command that got it.
 func Classify(err error) Failure {
 	if err == nil {
 		return Success
@@ -89,7 +88,7 @@ func classifyAnswer(answer redis.Error) Failure {
 		return Changing
 	case "READONLY", "MASTERDOWN":
 		return Replica
-	case "BUSY", "OOM", "MISCONF", "NOREPLICAS", "UNBLOCKED": // the last of WAIT, as by CLIENT UNBLOCK
+	case "BUSY", "OOM", "MISCONF", "NOREPLICAS", "UNBLOCKED": // UNBLOCKED: WAIT was interrupted, as by CLIENT UNBLOCK
 		return Unready
 	case "NOAUTH", "WRONGPASS", "DENIED": // DENIED: protected mode
 		return Unsent
@@ -105,17 +104,16 @@ func classifyAnswer(answer redis.Error) Failure {
 	return Final
 }
 
-// errorCode returns the first word of what Redis said, by which its errors are told
-// apart, and all of it, without what is put in front where a script ran into the
-// error. As a script raised it, or had it from pcall and returned it:
+// errorCode returns the first word of a Redis error, which identifies it, and the whole text. It strips the prefix that
+// is added when a script raises the error, or gets it from pcall and returns it:
 //
 //	READONLY You can't …                     Redis 7 and newer, Valkey
 //	ERR Error running script (call to f_6d…): @user_script:5: @user_script: 5: -READONLY You can't …
 //	@user_script: 5: -READONLY You can't …   both of Redis 6.2
 //
-// Only what stands at the beginning counts: further on there may be keys and values.
+// Only the beginning counts, as the rest may contain keys and values.
 func errorCode(message string) (code, text string) {
-	text = strings.TrimPrefix(message, "ERR ") // which some servers put in front of all
+	text = strings.TrimPrefix(message, "ERR ") // some servers put this before every error
 	if rest, ok := strings.CutPrefix(text, "Error running script (call to "); ok {
 		if name, rest, ok := strings.Cut(rest, "): "); ok && !strings.Contains(name, " ") {
 			text = rest
@@ -132,7 +130,7 @@ func errorCode(message string) (code, text string) {
 	return code, text
 }
 
-// cutScriptLine takes the line of a script off the beginning: "@user_script: 5: ".
+// cutScriptLine removes a leading script position, such as "@user_script: 5: ".
 func cutScriptLine(text string) (rest string, ok bool) {
 	rest, ok = strings.CutPrefix(text, "@user_script:")
 	if !ok {
@@ -154,8 +152,8 @@ func forbidden(text string) string {
 	return strings.ToLower(name)
 }
 
-// WithoutRequest takes off what Redis repeats of a request that it does not know. There
-// may be an owner value in that, which nobody is to see.
+// WithoutRequest strips the arguments that Redis echoes in the error for an unknown command. They may contain an owner
+// value, which must stay secret.
 func WithoutRequest(err error) error {
 	if err == nil || !IsAnswer(err) {
 		return err
@@ -171,23 +169,23 @@ type answerText string
 
 func (e answerText) Error() string { return string(e) }
 
-// RedisError has it count as an answer.
+// RedisError marks the error as a reply from Redis.
 func (answerText) RedisError() {}
 
-// IsAnswer tells errors that Redis has answered, to whatever, from all others.
+// IsAnswer reports whether err is an error reply from Redis, to any command.
 func IsAnswer(err error) bool {
 	var answer redis.Error
 	return errors.As(err, &answer)
 }
 
-// setUpError is what Redis answered while a connection was set up, so that what was to
-// be sent over it was not: a password that was changed, a database that there is not.
+// setUpError is an error that Redis returned while a connection was being set up, such as for a changed password or a
+// missing database. The request itself was not sent.
 type setUpError struct{ error }
 
 func (e *setUpError) Unwrap() error { return e.error }
 
-// InSetUp marks an error of a connection that was being set up. Others than those that
-// Redis answered tell by themselves whether anything was sent.
+// InSetUp marks an error reply as received during connection setup. Other errors are returned unchanged, as they
+// already show whether anything was sent.
 func InSetUp(err error) error {
 	if err == nil || !IsAnswer(err) {
 		return err
@@ -195,34 +193,33 @@ func InSetUp(err error) error {
 	return &setUpError{err}
 }
 
-// Answered returns the first word of what Redis answered to a request, and all of it: see
-// errorCode.
+// Answered returns the first word and the whole text of Redis's error reply to a request. See errorCode.
 func Answered(err error) (code, text string) {
 	if err == nil {
 		return "", ""
 	}
-	var answer redis.Error // which takes memory
+	var answer redis.Error // this allocates
 	if !errors.As(err, &answer) || errors.As(err, new(*setUpError)) {
 		return "", ""
 	}
 	return errorCode(answer.Error())
 }
 
-// IsForbidden tells a NOPERM, about the command if one is named.
+// IsForbidden reports whether err is a NOPERM error and, unless command is empty, is about that command.
 func IsForbidden(err error, command string) bool {
 	code, text := Answered(err)
 	return code == "NOPERM" && (command == "" || forbidden(text) == command)
 }
 
-// IsUnknown tells that the server does not know the command.
+// IsUnknown reports whether err says that the server does not know the command.
 func IsUnknown(err error, command string) bool {
 	_, text := Answered(err)
 	text, ok := strings.CutPrefix(strings.ToLower(text), "unknown command ")
 	return ok && strings.HasPrefix(text[min(1, len(text)):], command) // in quotes of one kind or another
 }
 
-// IsDenied tells that Redis does not let this user do it, in a script or at all, or
-// nobody, as where the command was renamed.
+// IsDenied reports whether Redis denies a command, inside a script or outside, to this user or to everybody, as when
+// the command was renamed.
 func IsDenied(err error) bool {
 	code, text := Answered(err)
 	if code == "NOPERM" {
@@ -242,7 +239,7 @@ func IsDenied(err error) bool {
 	return ok && found && strings.Count(server, " ") <= 1
 }
 
-// IsTimeout reports whether a server has been silent for too long, and not that a connection was broken.
+// IsTimeout reports whether err means that a server was silent for too long, as opposed to a broken connection.
 func IsTimeout(err error) bool {
 	var slow net.Error
 	return errors.As(err, &slow) && slow.Timeout()

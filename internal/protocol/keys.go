@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// Reserved begins the name of everything the library keeps in Redis beside the
-// lock keys themselves. A lock key may not begin with it.
+// Reserved is the prefix of everything that the library keeps in Redis other than the lock keys themselves. A lock key
+// may not begin with it.
 const Reserved = "redislock:"
 
 const (
@@ -20,29 +20,27 @@ const (
 	SkippedKeys  = Reserved + "skipped:"
 	sharerKeys   = Reserved + "sharers:"
 
-	// probeKey is never there: whoever may not remove it is no master.
+	// probeKey never exists. A server that refuses to delete it is not a master.
 	probeKey = Reserved + "probe"
 
 	// rivalKeys, followed by the lock key, holds which manager was last refused by
 	// a node of a quorum.
 	rivalKeys = Reserved + "rival:"
 
-	// pollKeys, followed by the lock key, is there while a manager waits for it that
-	// hears of no release.
+	// pollKeys, followed by the lock key, exists while a waiting manager polls because it receives no release events.
 	pollKeys = Reserved + "poll:"
 
-	// highestKeys, followed by the name of a resource, holds the highest token that
-	// writes to it have had.
+	// highestKeys, followed by the name of a resource, holds the highest token of any write to that resource.
 	highestKeys = Reserved + "highest:"
 
-	// aboutKeys, followed by the lock key, holds what the holder says of itself. Where it is
-	// a leader, that is also the name of the channel that tells when there is another.
+	// aboutKeys, followed by the lock key, holds the holder's description of itself. For a leader, it is also the name
+	// of the channel that announces a change of leader.
 	aboutKeys = Reserved + "about:"
 
-	// brokenKeys, followed by the lock key, holds who has lost it last by break.lua.
+	// brokenKeys, followed by the lock key, records the last holder broken by break.lua.
 	brokenKeys = Reserved + "broken:"
 
-	// managerKeys, followed by a manager's id, holds who that is.
+	// managerKeys, followed by a manager's id, holds that manager's identity.
 	managerKeys = Reserved + "manager:"
 
 	// GrantChannel, followed by a manager's id, is the channel on which that
@@ -58,13 +56,13 @@ type Keys struct {
 	Queue    string // sorted set: the waiters, by the time they joined
 	Shortest string // string: the shortest TTL among them, in ms
 	Skipped  string // sorted set: those that were skipped as dead, by the time they joined
-	Sharers  string // sorted set: those who hold the lock together: see sharing.lua
+	Sharers  string // sorted set: the holders that share the lock; see sharing.lua
 }
 
 // KeysOf returns the keys of a lock.
 func KeysOf(lock string) Keys {
 	side := sideKey("", lock)
-	all := queueKeys + side + shortestKeys + side + SkippedKeys + side + sharerKeys + side // in one piece of memory
+	all := queueKeys + side + shortestKeys + side + SkippedKeys + side + sharerKeys + side // one allocation
 	queue := len(queueKeys) + len(side)
 	shortest := queue + len(shortestKeys) + len(side)
 	skipped := shortest + len(SkippedKeys) + len(side)
@@ -80,21 +78,20 @@ func KeysOf(lock string) Keys {
 // QueueOf returns the key of the queue alone, which is all that a simple release needs.
 func QueueOf(lock string) string { return sideKey(queueKeys, lock) }
 
-// AboutOf returns the key of the record of what the holder says of itself, which is also the
-// name of the channel that tells when another one leads.
+// AboutOf returns the key of the holder's record, which is also the name of the channel that announces a change of
+// leader.
 func AboutOf(lock string) string { return sideKey(aboutKeys, lock) }
 
-// BrokenOf returns the key of the record of who has lost a lock last by break.lua.
+// BrokenOf returns the key that records the last holder broken by break.lua.
 func BrokenOf(lock string) string { return sideKey(brokenKeys, lock) }
 
-// ManagerOf returns the key that tells who a manager is.
+// ManagerOf returns the key that holds a manager's identity.
 func ManagerOf(id string) string { return managerKeys + id }
 
-// HighestOf returns the key of the highest token that writes to a resource have had: see the
-// package fence.
+// HighestOf returns the key that holds the highest token of any write to a resource. See package fence.
 func HighestOf(resource string) string { return sideKey(highestKeys, resource) }
 
-// sideKey returns the side key that begins so.
+// sideKey returns the lock's side key with the given prefix.
 func sideKey(begin, lock string) string {
 	// Redis hashes what stands between the first "{" and the first "}" after
 	// it, if anything does, and else the whole key.
@@ -110,8 +107,7 @@ func sideKey(begin, lock string) string {
 	return begin + "{" + lock + "}"
 }
 
-// KeyspaceChannel returns the channel on which Redis tells the events of a key, by the number
-// of the database that the key is in.
+// KeyspaceChannel returns the channel on which Redis publishes the events of a key in the given database.
 func KeyspaceChannel(database int, key string) string {
 	return "__keyspace@" + strconv.Itoa(database) + "__:" + key
 }
@@ -167,9 +163,8 @@ var slotTags = sync.OnceValue(func() *[slots]uint32 {
 	return &tags
 })
 
-// SharedNames returns what the keys of a slot share: the key of the fence, what grant
-// channels begin with, and a key that is never there. tag hashes to the slot; without a
-// cluster it is empty.
+// SharedNames returns the names that the keys of a slot share: the key of the fence, the prefix of grant channels, and
+// a key that never exists. tag hashes to the slot; without a cluster it is empty.
 func SharedNames(tag string) (fence, grants, probe string) {
 	fence, grants, probe = FenceKey, GrantChannel, probeKey
 	if tag != "" {

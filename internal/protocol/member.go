@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// A Member is what stands for a waiter in the queue: manager:ttl:seq:kind:value.
+// A Member represents a waiter in the queue: manager:ttl:seq:kind:value.
 //
-// Different versions of a program share a queue while one replaces the other. So this form
-// is for ever. What newer versions have to add goes into the kind, which has no colon; and
-// who does not understand that makes the waiter the only holder, which is always safe.
+// Two versions of a program share a queue while one replaces the other, so this format must never change. Anything that
+// newer versions add goes into the kind, which has no colon. A script that does not understand a kind makes the waiter
+// the only holder, which is always safe.
 type Member struct {
 	Manager string // the id of the waiter's manager
 	TTL     time.Duration
@@ -20,13 +20,13 @@ type Member struct {
 	Kind    string // version, mode and weight; empty: exclusive
 }
 
-// exclusive says: version 1, exclusive, weight 1. acquire.lua writes the same.
+// exclusive is the kind for version 1, exclusive mode, weight 1. acquire.lua writes the same string.
 const exclusive = "1x1"
 
-// KindOfReader is that of one who holds the lock beside others of this kind.
+// KindOfReader is the kind of a reader, which shares the lock with other readers.
 const KindOfReader = "1s1"
 
-// KindOfPermits is that of one who holds so many permits, of as many as there are to be.
+// KindOfPermits returns the kind of a caller that holds weight permits out of limit.
 func KindOfPermits(weight, limit int64) string { return fmt.Sprintf("1p%d/%d", weight, limit) }
 
 func (m Member) String() string {
@@ -51,7 +51,7 @@ func (m Member) Kinds() (mode uint8, weight int64) {
 	return 1, 1
 }
 
-// ParseMember reads a member of whatever kind. It reports whether it is one.
+// ParseMember parses a member of any kind. It reports whether text is a valid member.
 func ParseMember(text string) (Member, bool) {
 	parts := strings.SplitN(text, ":", 5)
 	if len(parts) != 5 {

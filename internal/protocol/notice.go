@@ -7,40 +7,39 @@ import (
 	"time"
 )
 
-// NoticeChannel, followed by a manager's id, is the channel on which that manager hears of
-// what concerns the locks that it holds.
+// NoticeChannel, followed by a manager's id, is the channel on which that manager receives notices about the locks that
+// it holds.
 const NoticeChannel = Reserved + "notice:"
 
-// brokenValues begin the value of a key whose holder has lost it by break.lua, until it is
-// handed on. What follows is his owner value.
+// brokenValues is the prefix that break.lua puts before the holder's owner value, until the key is handed over.
 const brokenValues = "B."
 
-// BrokenValue returns what a key has instead of an owner value that was broken.
+// BrokenValue returns the value that replaces the owner value of a broken lock.
 func BrokenValue(owner string) string { return brokenValues + owner }
 
-// IsBroken reports whether a value stands for a holder who was broken.
+// IsBroken reports whether a value is that of a broken lock.
 func IsBroken(value string) bool { return strings.HasPrefix(value, brokenValues) }
 
-// BrokenMargin is for how much longer than it is to rest a key stays taken that was broken, if
-// nobody hands it on: who has broken it is to find it so, a few round trips later.
+// BrokenMargin is how long a broken key stays taken after its grace period if nobody hands it over. The caller that
+// broke it must still find it taken a few round trips later.
 const BrokenMargin = time.Second
 
-// A Wanted says that somebody waits for a key that this manager's locks of these numbers hold.
+// A Wanted says that somebody waits for a key held by this manager's locks with the given numbers.
 type Wanted struct {
 	Locks []uint64
 	Key   string
 }
 
-// A Broken tells the holder that his lock was taken away.
+// A Broken tells a holder that its lock was taken away.
 type Broken struct {
-	Value  string `json:"-"`            // his owner value
-	By     string `json:"by,omitempty"` // who has done it, for people
+	Value  string `json:"-"`            // the holder's owner value
+	By     string `json:"by,omitempty"` // who broke the lock, for display
 	Reason string `json:"reason,omitempty"`
 }
 
 // String returns the message.
 func (b Broken) String() string {
-	text, _ := json.Marshal(b) // strings can always be written
+	text, _ := json.Marshal(b) // cannot fail for strings
 	return "broken " + b.Value + " " + string(text)
 }
 

@@ -6,9 +6,9 @@ import "time"
 type Relay struct {
 	Keys       []any         // see ScriptKeys
 	Value, TTL any           // as for Acquire
-	Until      time.Duration // by the server's clock: the line is left alone after that
+	Until      time.Duration // deadline for changing the line, on the server's clock
 	Next       []any         // queue members that are to be taken out of the line
-	Back       []any         // or else places and queue members, in turn, that are to be put back
+	Back       []any         // alternatively, pairs of a score and a queue member to put back
 }
 
 // Append appends the call. The script is sent along if Redis is not known to have it.
@@ -23,16 +23,16 @@ func (c Relay) Append(args []any, known bool) []any {
 	return append(append(args, "next"), c.Next...)
 }
 
-// RelayReply is the reply of relay.lua. All is zero for who does not hold the key any more.
+// RelayReply is the reply of relay.lua. It is zero if the caller no longer holds the key.
 type RelayReply struct {
 	Held  bool
-	Late  bool // it has changed nothing
+	Late  bool // the request came too late, and changed nothing
 	Lease time.Duration
-	Taken int   // how many of the queue members
-	Token int64 // the last that was drawn for them
+	Taken int   // how many members were taken out of the line
+	Token int64 // the last token drawn for them
 }
 
-// DecodeRelay reads the reply of relay.lua, which was given so many queue members.
+// DecodeRelay reads the reply of a relay.lua call with the given number of queue members.
 func DecodeRelay(v any, members int) (r RelayReply, err error) {
 	if n, ok := AsInt(v); ok && (n == -2 || n == -3) {
 		r.Late = n == -3

@@ -10,30 +10,29 @@ import (
 	"github.com/redislock/redislock/internal/clock"
 )
 
-// Decoding of what Redis says: replies of the scripts, and grant messages.
-// What does not fit is an error, never a guess.
+// This file decodes script replies and grant messages. Malformed input is an error; the decoders never guess.
 
 // AcquireReply is the reply of acquire.lua.
 type AcquireReply struct {
 	Held    bool
-	Behind  bool          // joined, and that is all: another waiter looks after the line
-	Unaware bool          // behind only: that one is of another manager, and this one knows nothing of the line yet
+	Behind  bool          // joined without further details, as another waiter maintains the line
+	Unaware bool          // Behind only: that waiter is another manager's, so the line is still unknown here
 	Server  time.Duration // the server's clock
 	Lease   time.Duration // left to the holder; negative: without end
 
 	Token  int64 // held only
 	Absent bool  // held only: the caller did not stand in the line
 
-	// Neither held nor behind; the last four of those who joined only. The score
-	// is there for who is behind, too.
+	// These are set if neither Held nor Behind is, the last four only if the caller joined. Score is also set with
+	// Behind.
 	Holder   string
 	Turn     uint64 // this manager's waiter who has just become the holder
 	Score    int64
 	Added    bool
 	Shortest time.Duration
-	Again    time.Duration // when to look whether those before live, as nothing else is in the way; 0: no need
+	Again    time.Duration // when to check that the waiters ahead are alive, if only they block the caller; else 0
 
-	Limit int64 // of permits, if that is why the caller cannot have them; else 0
+	Limit int64 // the number of permits, if that is why the caller was refused; else 0
 }
 
 // DecodeAcquire reads the reply of acquire.lua.
@@ -77,14 +76,13 @@ func DecodeAcquire(v any) (r AcquireReply, err error) {
 
 // ConvertReply is the reply of convert.lua.
 type ConvertReply struct {
-	Done, Shared bool          // shared: it is not, as others hold the key as well
-	Token        int64         // done only, as all below
+	Done, Shared bool          // Shared: not done, as others hold the key as well
+	Token        int64         // set only if Done, like the fields below
 	Server       time.Duration // the server's clock
 	Lease        time.Duration // left to the holder; negative: without end
 }
 
-// DecodeConvert reads the reply of convert.lua. One that is neither done nor shared is not
-// held any more.
+// DecodeConvert reads the reply of convert.lua. If neither Done nor Shared is set, the lock is no longer held.
 func DecodeConvert(v any) (r ConvertReply, err error) {
 	switch v {
 	case int64(0):
@@ -103,9 +101,9 @@ func DecodeConvert(v any) (r ConvertReply, err error) {
 type ReleaseReply struct {
 	Released bool
 	Freed    bool // nobody was waiting
-	Foreign  bool // the key has the value, though not by the lock's own doing as far as is known
+	Foreign  bool // the key has the value, but this lock is not known to have set it
 
-	// The waiter of this manager who is the holder now.
+	// These fields describe this manager's waiter, if it is now the holder.
 	Handed bool
 	Server time.Duration // the server's clock
 	Seq    uint64
@@ -137,13 +135,13 @@ func DecodeRelease(v any) (r ReleaseReply, err error) {
 	return r, err
 }
 
-// DecodeFree reads the reply of free.lua, about the lock with that number in the call.
+// DecodeFree reads the reply of free.lua for the lock at the given position in the call.
 func DecodeFree(v any, place int) (freed bool, err error) {
 	if _, ok := v.(int64); ok {
 		return true, nil
 	}
 	f := fields(v, &err)
-	f.int(0) // there is one at least
+	f.int(0) // there must be at least one
 	for i := range f.values {
 		if f.int(i) == int64(place) {
 			return false, err
@@ -159,7 +157,7 @@ const (
 	Open Verdict = iota // not answered yet
 	Yes
 	No
-	None // failed, or not to be waited for; may turn into another yet
+	None // failed, or no longer waited for; may still become another verdict
 )
 
 // VoteReply is the reply of vote.lua.
@@ -167,12 +165,12 @@ type VoteReply struct {
 	Verdict Verdict
 	Server  time.Duration // the server's clock
 
-	Token  int64  // yes
-	Rival  string // yes
+	Token  int64  // set for Yes
+	Rival  string // set for Yes
 	Lease  time.Duration
 	Holder string
-	Polled bool          // yes or no: see vote.lua
-	Uptime time.Duration // none: too short
+	Polled bool          // set for Yes and No: see vote.lua
+	Uptime time.Duration // set for None: the uptime, which is too short
 }
 
 // DecodeVote reads the reply of vote.lua.
@@ -193,8 +191,8 @@ func DecodeVote(v any) (r VoteReply, err error) {
 	return r, err
 }
 
-// HasVoted reports whether the node may have voted for another since it last knew the token. One that draws from its
-// clock has not voted for anybody of late.
+// HasVoted reports whether the node may have voted for another lock since it last saw the token. A node that draws its
+// token from its clock has not voted recently.
 func (r VoteReply) HasVoted(token int64) bool {
 	return r.Token > token+1 && r.Token != r.Server.Microseconds()
 }
@@ -219,7 +217,7 @@ type Grant struct {
 	Seq    uint64
 	Key    string
 	Value  string
-	Kind   string // of who holds the key beside others; empty: exclusive
+	Kind   string // the kind of a sharer; empty: exclusive
 }
 
 // DecodeGrant reads a message on a grant channel.
@@ -230,7 +228,7 @@ func DecodeGrant(message string) (g Grant, err error) {
 		field, after, _ := strings.Cut(rest, " ")
 		n, err := strconv.ParseInt(field, 10, 64)
 		if err != nil || n < 0 {
-			return g, fmt.Errorf("grant message: field %d is no number", i+1) // and may be part of an owner value
+			return g, fmt.Errorf("grant message: field %d is no number", i+1) // its text may be part of an owner value
 		}
 		numbers[i], rest = n, after
 	}
@@ -276,7 +274,7 @@ func DecodeShares(message string) ([]Grant, error) {
 		}
 		grants = append(grants, Grant{
 			Token: token, Server: server, Seq: seq, Key: key, Value: fields[i+2],
-			Kind: "1s" + strconv.FormatInt(weight, 10), // to give it back the weight is enough
+			Kind: "1s" + strconv.FormatInt(weight, 10), // the weight is enough to release it
 		})
 	}
 	return grants, nil
@@ -313,14 +311,13 @@ func (r reader) int(i int) int64 {
 	return 0
 }
 
-// IsWhole tells that a reply has come, and to its end: of an array that was cut off the client
-// makes one that is nil.
+// IsWhole reports whether a complete reply has arrived. The client turns a truncated array into a nil slice.
 func IsWhole(v any) bool {
 	values, isArray := v.([]any)
 	return v != nil && (!isArray || values != nil)
 }
 
-// AsInt returns the number that a reply is, in any of the shapes that RESP2 and RESP3 give it.
+// AsInt converts a reply to an integer, from any of the forms that RESP2 and RESP3 use.
 func AsInt(v any) (int64, bool) {
 	switch v := v.(type) {
 	case int64:

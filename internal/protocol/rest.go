@@ -2,17 +2,15 @@ package protocol
 
 import "time"
 
-// restingValues begin the value of a key that rests: see rest.lua. What follows names the
-// acquisition that has ended.
+// restingValues is the prefix of the value of a resting key (see rest.lua). The remainder names the acquisition that
+// has ended.
 const restingValues = "M."
 
-// RestingValue returns the value of a key that rests after the acquisition of that name,
-// which no other has.
+// RestingValue returns the value of a key that rests after the named acquisition. The name must be unique.
 func RestingValue(acquisition string) string { return restingValues + acquisition }
 
-// restGrace is for how much longer than it is to rest a key stays taken if nobody hands it
-// on: the manager that does, a round trip late, is to find it, so that nobody comes before
-// those who wait.
+// restGrace is how long a key stays taken after its rest if nobody hands it over. The manager's release arrives a round
+// trip late and must still find the key, so that nobody gets ahead of the waiters.
 const restGrace = 100 * time.Millisecond
 
 // Rest calls rest.lua.

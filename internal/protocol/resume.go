@@ -16,15 +16,15 @@ func (c Resume) Append(args []any, have *Loaded) []any {
 	return append(args, c.Had, c.Value, c.TTL)
 }
 
-// A Handle is what another process needs to go on with a lock.
+// A Handle is what another process needs to take over a lock.
 type Handle struct {
-	Prefix, Name string // of the key: that of the manager, and what the caller has named
+	Prefix, Name string // the parts of the key: the manager's prefix and the name that the caller gave
 	Value        string // the owner value
 }
 
 const handleVersion = "redislock1"
 
-// String writes it without any character that has a meaning in URLs, shells or JSON.
+// String encodes the handle without any character that has a meaning in URLs, shells or JSON.
 func (h Handle) String() string {
 	parts := []string{handleVersion}
 	for _, part := range []string{h.Prefix, h.Name, h.Value} {
@@ -33,7 +33,7 @@ func (h Handle) String() string {
 	return strings.Join(parts, ".")
 }
 
-// ParseHandle reads a handle. It reports whether it is one.
+// ParseHandle parses a handle. It reports whether text is a valid handle.
 func ParseHandle(text string) (h Handle, ok bool) {
 	parts := strings.Split(text, ".")
 	if len(parts) != 4 || parts[0] != handleVersion {

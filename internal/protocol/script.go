@@ -7,8 +7,7 @@ import (
 	"strings"
 )
 
-// The scripts. What they are given, what they answer and what holds throughout
-// stands at the head of each.
+// These are the scripts. Each file begins with its arguments, its reply and its invariants.
 var (
 	//go:embed lua
 	texts embed.FS
@@ -40,19 +39,18 @@ func newScript(index int, name string) *script {
 	return &script{index, TextOf(name), DigestOf(name)}
 }
 
-// DigestOf returns what EVALSHA calls a script by.
+// DigestOf returns the digest that identifies a script to EVALSHA.
 func DigestOf(name string) string {
 	sum := sha1.Sum([]byte(TextOf(name)))
 	return hex.EncodeToString(sum[:])
 }
 
-// TextOf returns the text of a script with those that it includes, each at the
-// place where it is needed first: to define a function takes time as well. Nobody
-// else puts scripts together.
+// TextOf returns the text of a script with its includes expanded. Each include is placed where it is first needed,
+// because even defining a function takes time. No other code assembles scripts.
 func TextOf(name string) string {
 	file, err := texts.ReadFile("lua/" + name)
 	if err != nil {
-		panic(err) // they are part of the program
+		panic(err) // the scripts are embedded in the program
 	}
 	var text strings.Builder
 	for line := range strings.Lines(string(file)) {
@@ -64,8 +62,7 @@ func TextOf(name string) string {
 	return text.String()
 }
 
-// Loaded tells which scripts Redis is thought to have. Wrong guesses are
-// answered NOSCRIPT and mended by the sender.
+// Loaded records which scripts Redis is thought to have. A wrong guess gets NOSCRIPT, and the sender corrects it.
 type Loaded [scripts]bool
 
 // appendCall appends the beginning of EVALSHA, or of EVAL where the script has

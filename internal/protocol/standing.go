@@ -10,20 +10,20 @@ import (
 	"github.com/redislock/redislock/internal/clock"
 )
 
-// What people are told of locks: who holds them, who waits, and who that is.
+// This file holds the information about locks that is shown to people: holders, waiters and their identities.
 
-// A Standing is how things stand with a lock: the reply of inspect.lua.
+// A Standing is the state of a lock, as inspect.lua returns it.
 type Standing struct {
 	Server  time.Duration // the server's clock
 	Held    bool
 	Holder  string        // the owner value; empty where the key is of another type
 	Lease   time.Duration // left to the holder; negative: without end
-	Waiting int64         // how many stand in the line
-	Queue   []Waiter      // the first of them
+	Waiting int64         // the number of waiters
+	Queue   []Waiter      // the first waiters
 	Record  Record        // of the holder, or of an earlier one
 
-	Sharers []Sharer // the first of those who hold the lock together; empty: one alone does, or nobody
-	Token   int64    // sharers only: that all of them have
+	Sharers []Sharer // the first sharers; empty if the lock is exclusive or free
+	Token   int64    // sharers only: their common token
 	Limit   int64    // permits only: how many there are
 }
 
@@ -31,17 +31,17 @@ type Standing struct {
 type Sharer struct {
 	Value  string // the owner value
 	Weight int64
-	Lease  time.Duration // left to it
+	Lease  time.Duration // its remaining lease
 }
 
-// IsResting reports whether a lock is kept taken after its holder was done with it, or has lost
-// it by break.lua: nobody holds it then.
+// IsResting reports whether the key is kept taken after its holder released it or lost it to break.lua. Nobody holds
+// the lock then.
 func (s Standing) IsResting() bool {
 	return strings.HasPrefix(s.Holder, restingValues) || IsBroken(s.Holder)
 }
 
-// IsShared reports whether the lock is held by several, or could be: the key has the id of
-// their phase, see sharing.lua. Sharers are not known if only the key itself was asked for.
+// IsShared reports whether the lock can have several holders, that is, whether the key has the id of a phase (see
+// sharing.lua). Sharers is unknown if only the key itself was read.
 func (s Standing) IsShared() bool {
 	kind, rest, _ := strings.Cut(s.Holder, ".")
 	token, _, found := strings.Cut(rest, ".")
@@ -49,18 +49,18 @@ func (s Standing) IsShared() bool {
 	return found && err == nil && (kind == "S" || kind == "P")
 }
 
-// OfPermits reports whether the sharers have permits, and are no readers.
+// OfPermits reports whether the sharers are holders of permits rather than readers.
 func (s Standing) OfPermits() bool { return strings.HasPrefix(s.Holder, "P.") }
 
-// ParseSharer returns the owner value and the weight of a sharer, if that is what a member of the
-// sorted set of sharing.lua stands for.
+// ParseSharer returns the owner value and the weight in a member of the sorted set of sharing.lua. It reports whether
+// the member represents a sharer.
 func ParseSharer(member string) (value string, weight int64, ok bool) {
 	text, value, found := strings.Cut(member, ":")
 	weight, err := strconv.ParseInt(text, 10, 64)
 	return value, weight, found && err == nil
 }
 
-// decodeSharers reads the sorted set of sharing.lua, if it is of the phase that the key is in.
+// decodeSharers reads the sorted set of sharing.lua, if it belongs to the key's current phase.
 func (s *Standing) decodeSharers(f reader) {
 	scores := make(map[string]int64)
 	var sharers []Sharer
@@ -79,7 +79,7 @@ func (s *Standing) decodeSharers(f reader) {
 	if _, ok := scores[s.Holder]; !ok {
 		return
 	}
-	s.Held = len(sharers) > 0 // else the leases of all are over
+	s.Held = len(sharers) > 0 // otherwise all leases have ended
 	parts := strings.SplitN(s.Holder, ".", 3)
 	s.Sharers, s.Limit = sharers, scores["declared"]
 	s.Token, _ = strconv.ParseInt(parts[1], 10, 64)
@@ -94,17 +94,17 @@ type Waiter struct {
 	Score int64 // when it joined, by the server's clock, in microseconds
 }
 
-// A Record is what a holder says of itself, for people. All but ID may be missing.
+// A Record is a holder's description of itself, for display. Any field but ID may be missing.
 type Record struct {
-	ID    string // of the owner value: whose record it is
+	ID    string // the id of the owner value that the record belongs to
 	Since time.Time
 	Token int64
 	Owner string
 	Note  map[string]string
 }
 
-// DecodeStanding reads the reply of inspect.lua. What others may have left in the queue or in the
-// record, and cannot be understood, is left out.
+// DecodeStanding reads the reply of inspect.lua. It skips entries that it does not understand, which other programs may
+// have left in the queue or the record.
 func DecodeStanding(v any) (s Standing, err error) {
 	f := fields(v, &err)
 	s.Server = f.time(0)
@@ -127,8 +127,8 @@ func DecodeStanding(v any) (s Standing, err error) {
 	return s, nil
 }
 
-// DecodeRung reads what the reply of ring.lua says of the holder: the owner value, and the record, which may be an earlier
-// holder's. Both are empty if there is none.
+// DecodeRung reads the holder's owner value and the record from the reply of ring.lua. The record may be an earlier
+// holder's. Both are empty if there is no record.
 func DecodeRung(v any) (holder string, r Record) {
 	reply, _ := v.([]any)
 	if len(reply) < 3 {
@@ -172,26 +172,26 @@ func decodeRecord(pairs []any) (r Record) {
 	return r
 }
 
-// Args returns the fields of the record that describe.lua is given, each before its value.
+// Args returns the record as field-value pairs for describe.lua.
 func (r Record) Args() []any {
-	note, _ := json.Marshal(r.Note) // strings can always be written
+	note, _ := json.Marshal(r.Note) // cannot fail for strings
 	return []any{"token", r.Token, "owner", r.Owner, "note", string(note)}
 }
 
-// An Identity is who a manager is, for people. It is the same for as long as the manager lasts.
+// An Identity describes a manager, for display. It does not change during the manager's lifetime.
 type Identity struct {
 	Owner string `json:"owner"`
 	Host  string `json:"host"`
 	PID   int    `json:"pid"`
 }
 
-// Encode returns what the directory has of it.
+// Encode returns the identity's directory entry.
 func (i Identity) Encode() string {
 	text, _ := json.Marshal(i)
 	return string(text)
 }
 
-// DecodeIdentity reads what the directory has of a manager.
+// DecodeIdentity reads a manager's directory entry.
 func DecodeIdentity(text string) (i Identity, err error) {
 	err = json.Unmarshal([]byte(text), &i)
 	if err == nil && i == (Identity{}) {
@@ -203,7 +203,7 @@ func DecodeIdentity(text string) (i Identity, err error) {
 	return i, nil
 }
 
-// Endless returns a lease so that the longest is the greatest: one without end is negative in Redis.
+// Endless makes leases comparable: it maps a lease without expiry, which is negative in Redis, to MaxTTL.
 func Endless(lease time.Duration) time.Duration {
 	if lease < 0 {
 		return clock.MaxTTL

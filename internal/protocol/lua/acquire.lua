@@ -1,28 +1,28 @@
--- Acquire the lock, or join its line, or look after a place in it.
+-- Acquire the lock, join its line, or maintain a place in the line.
 --
 -- KEYS  1 lock, 2 queue, 3 fence, 4 shortest, 5 skipped, 6 sharers
 -- ARGV  1 owner value   2 ttl in ms        3 'join' to wait, 'try' not to
 --       4 manager id    5 channel prefix   6 seq of the waiter
 --       7 score of an earlier join, '' if there was none, '?' if it was not answered
---       8 'foreign' if the key cannot have the owner value by the caller's own doing:
---         it is another's then, who goes by the same value; else nothing or ''
---       9 the kind of who wants to hold the key beside others: see sharing.lua; else nothing
+--       8 'foreign' if the caller cannot have put the owner value in the key, so that a match
+--         is another holder that uses the same value; else nothing or ''
+--       9 the kind, if the caller wants to share the key (see sharing.lua); else nothing
 -- Reply {1, seconds, microseconds, token, lease, absent}: held; lease is the time
 --       left in ms (-1: none set); absent is 1 if the caller did not stand in the
 --       line.
 --       {2, seconds, microseconds}: joined, straight behind another waiter of
---       this manager with the same ttl, who has seen to all else. The time is the
+--       this manager with the same ttl, which has done the bookkeeping. The time is the
 --       place in the line, in microseconds.
---       {2, seconds, microseconds, 1}: likewise, but behind one of another manager:
---       this one knows nothing of the line yet, and asks if it still stands there soon.
+--       {2, seconds, microseconds, 1}: likewise, but behind a waiter of another manager.
+--       This manager knows nothing about the line yet, and asks soon if it is still waiting.
 --       {0, seconds, microseconds, lease, holder, next, score, added, shortest, again}:
 --       taken by the owner value `holder`; `next` is the seq of this manager's
---       waiter if it became the holder just now, else ''. Of 'join' only:
+--       waiter if it became the holder just now, else ''. For 'join' only:
 --       `score` is the place in the line, `added` is 1 if it had to be
---       (re)created, `shortest` is the shortest ttl in ms among those who have
---       joined this line; `again` only if the caller would be let in but for those before
---       him in the line: in how many ms he looks whether they still live.
---       {3, limit}: there are other permits, or fewer, than the caller names.
+--       (re)created, `shortest` is the shortest ttl in ms among the waiters that have
+--       joined this line. `again` is set only if nothing but the waiters ahead blocks the
+--       caller: it is the time in ms until the caller should check that they are alive.
+--       {3, limit}: the limit differs from the caller's, or is below the permits it wants.
 --
 -- Invariants: the lock never goes to a newcomer while a live waiter stands in
 -- the queue. Running it again, after a reply that was lost or a restart,
@@ -84,7 +84,7 @@ if join then
     local place = tonumber(redis.call('ZSCORE', KEYS[2], member))
     if newcomer or place <= tonumber(score) then
       score = place
-    else -- a request that came late has put it behind its own place
+    else -- a late request has put the waiter behind its proper place
       redis.call('ZADD', KEYS[2], score, member)
     end
   elseif newcomer then
@@ -93,7 +93,7 @@ if join then
     if first or last[2] ~= member then
       -- The clock orders the line; the last place wins over a clock set back.
       local before = first and 0 or redis.call('ZRANGE', KEYS[2], '-1', '-1', 'WITHSCORES')[2]
-      -- Nor does it stand before those who were passed over, and may come back.
+      -- A newcomer also goes behind the skipped waiters, which may come back.
       local passed = redis.pcall('ZRANGE', KEYS[5], '-1', '-1', 'WITHSCORES')[2] or 0
       before = math.max(tonumber(before), tonumber(passed))
       if before >= tonumber(score) then
@@ -104,8 +104,8 @@ if join then
       if string.sub(last[1], 1, #kin) == kin then
         return {2, time[1], time[2]}
       end
-      -- The one before has told of his ttl, and seen to it that the queue is kept. A line
-      -- that always moves has to be kept as well: for that is every 16th second.
+      -- The waiter ahead has recorded its ttl and kept the queue alive. A line that always moves has to be kept alive
+      -- too, so this shortcut is off during every 16th second.
       local ttl = string.match(last[1], '^[^:]*:(%d+):%d+:[^:]*:')
       if ttl and tonumber(ttl) <= tonumber(ARGV[2]) and time[1] % 16 < 15 then
         return {2, time[1], time[2], 1}
@@ -118,7 +118,7 @@ local turn, blocked, again = '', false, nil
 if not holder then
   -- include handover.lua
 
-  -- Expired, deleted or evicted under waiters: the first of them is next.
+  -- The key expired, or was deleted or evicted, while it had waiters. The first of them is next.
   local next, failure = handover(ARGV[4], ARGV[5], kind and member)
   if failure then
     return failure
@@ -141,7 +141,7 @@ if not holder then
   end
 elseif sharers and (join or sharers.fits(kind or '')) then -- somebody may fit now, as after a death
   local _, stands = sharers.serve(ARGV[5], member)
-  if not join and not stands and sharers.fits(kind) then -- nobody who waits can be told
+  if not join and not stands and sharers.fits(kind) then -- no waiter can be notified
     sharers.admit(kind, ARGV[1], ARGV[2])
   end
   blocked = join and kind
@@ -155,8 +155,8 @@ if kind then
 end
 local rank = blocked and sharers.fits(kind) and redis.call('ZRANK', KEYS[2], member)
 if rank then
-  -- Nobody is told when one of those before him dies. So he looks, the next in the line first:
-  -- soon, or in a hundredth of the time for which the first has waited.
+  -- Nobody is told when a waiter ahead dies, so the caller has to look, the sooner the nearer the front it is. It looks
+  -- shortly, or after a hundredth of the time that the first waiter has waited.
   local stood = time[1] * 1000000 + time[2] - redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES')[2]
   again = math.max(80 * rank, stood / 100000)
 end

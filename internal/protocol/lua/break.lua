@@ -1,24 +1,22 @@
--- Take a lock away from one who holds it, and tell him.
+-- Take a lock away from a holder, and notify that holder.
 --
--- KEYS  as of acquire.lua, and 7 record of who leads, 8 of who has lost
---       the lock last by this script
--- ARGV  1 owner value   2 value that is nobody's, by which the key stays taken until it is
---         handed on; '' to remove it: of a quorum
---       3 for how long the holder is left alone with the key, in ms; '' for the time of 4 if
---         he leads, and else none
---       4 that time, in ms   5 channel prefix of those who wait
---       6 the kind of who holds the key beside others: see sharing.lua; else ''
---       7 id of the owner value, as the record has it
---       8 for how much longer the key stays taken if nobody hands it on then, in ms
---       9 channel of the holder's manager   10 what he is told
--- Reply the time left in ms until the key is to be handed on, or -2: not a holder (any more)
+-- KEYS  as for acquire.lua, and 7 leader record, 8 record of the last holder broken by this script
+-- ARGV  1 owner value   2 placeholder value that keeps the key taken until the handover;
+--         '' to delete the key, in a quorum
+--       3 grace period for which the holder is left alone, in ms; '' means ARGV[4] for a
+--         leader, and none otherwise
+--       4 a leader's grace period, in ms   5 channel prefix of the waiters
+--       6 the kind, if the holder shares the key (see sharing.lua); else ''
+--       7 id of the owner value, as in the record
+--       8 how long the key stays taken after the grace period if nobody hands it over, in ms
+--       9 channel of the holder's manager   10 the message for the holder
+-- Reply the time left in ms until the handover is due, or -2: not a holder (any more)
 --
--- A replica is refused, also if the key there is not the holder's.
+-- A replica refuses the script, even if its copy of the key has another value.
 --
--- Invariants: only the value that is named is replaced, so no successor loses anything. No
--- extension or release that the holder has sent before matches the new one. Whoever waits
--- looks at the line when the lease ends that he knows of: where the key comes free sooner than that,
--- he is told. Running it again changes nothing.
+-- Invariants: only the named value is replaced, so no successor loses anything. No extension or release that the holder
+-- sent earlier matches the new value. Waiters look at the line at the end of the lease that they know of, so they are
+-- notified if the key will be free sooner. Running it again changes nothing.
 
 -- include draw.lua
 -- include sharing.lua
@@ -29,7 +27,7 @@ if type(holder) == 'table' and not string.find(holder.err, 'WRONGTYPE', 1, true)
   return holder
 end
 
--- leaseOf returns what the holder by that value has left of his lease, in ms, nil if it is none.
+-- leaseOf returns the remaining lease of the holder with that value, in ms, or nil if there is no such holder.
 local function leaseOf(value)
   if ARGV[6] ~= '' then
     local reply = sharing(time).held(ARGV[6], value, 0)
@@ -65,7 +63,7 @@ elseif ARGV[2] ~= '' then
 else
   redis.call('DEL', KEYS[1])
 end
--- Who does not hear it finds it as he asks, for as long as he may believe in his lease.
+-- A holder that misses the message finds this record when it asks, for as long as it may believe in its lease.
 redis.call('SET', KEYS[8], ARGV[10], 'PX', lease < 1000 and 1000 or lease)
 redis.pcall('PUBLISH', ARGV[9], ARGV[10])
 if lease < 0 or lease > stays then

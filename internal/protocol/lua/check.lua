@@ -1,11 +1,11 @@
--- Tell a holder who has heard nothing for a while whether he has missed that his lock is gone.
+-- Tell a holder that has heard nothing for a while whether it has missed the loss of its lock.
 --
--- KEYS  1 lock, 2 sharers, 3 record of who has lost the lock last by break.lua
--- ARGV  1 owner value   2 member of the sharers, if he holds the key beside others; else ''
--- Reply 1: he holds the lock
---       0, or the record if there is one: he does not, or not any more
+-- KEYS  1 lock, 2 sharers, 3 record of the last holder broken by break.lua
+-- ARGV  1 owner value   2 member of the sharers, if the caller shares the key; else ''
+-- Reply 1: the caller holds the lock
+--       0, or the record if there is one: the caller does not hold it (any more)
 --
--- A replica is refused, also if the key there is not the owner's.
+-- A replica refuses the script, even if its copy of the key has another value.
 --
 -- Invariant: changes nothing.
 

@@ -1,12 +1,11 @@
--- Confirm the token of a lock that has a majority: the part that one node has.
+-- Confirm, on one node, the token of a lock that has a majority.
 --
 -- KEYS  1 lock, 2 fence
 -- ARGV  1 owner value   2 token
 -- Reply 1: the key holds the value, and the fence is at the token or above
 --       0: not the holder (any more)
 --
--- Invariant: the fence never falls, so that whoever gets this node's vote next
--- has a higher token.
+-- Invariant: the fence never falls, so the next lock to get this node's vote has a higher token.
 
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then
   return 0

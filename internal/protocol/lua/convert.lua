@@ -1,16 +1,15 @@
--- Turn a lock that is held into one of another mode: a writer's into a reader's, which others
--- may join, or back if nobody else reads.
+-- Change the mode of a held lock: from a writer's to a reader's, which other readers may join, or back if there is no
+-- other reader.
 --
--- KEYS  as of acquire.lua
+-- KEYS  as for acquire.lua
 -- ARGV  1 owner value   2 its kind, '' if it is exclusive: see sharing.lua
 --       3 the owner value from now on   4 its kind   5 channel prefix
 -- Reply {1, seconds, microseconds, token, lease}: done
 --       0: others hold the key as well
 --       -2: not the holder (any more)
 --
--- Invariants: an owner value stands for one hold in one mode, so that no request from before
--- means the lock as it is now. Nobody else has the key in between, and the lease stays as it
--- is. Running it again changes nothing but the token.
+-- Invariants: an owner value stands for one hold in one mode, so no earlier request matches the converted lock. Nobody
+-- else has the key in between, and the lease is unchanged. Running it again changes nothing but the token.
 
 -- include draw.lua
 -- include sharing.lua
@@ -28,10 +27,10 @@ if ARGV[4] ~= '' then
   if not reply and holder == ARGV[1] then
     local lease = redis.call('PTTL', KEYS[1])
     if lease < 0 then
-      lease = 3153600000000 -- somebody has taken its end off: 100 years
+      lease = 3153600000000 -- somebody has removed the TTL: use 100 years
     end
     lease = math.max(lease, 1)
-    sharers.settle(nil) -- who has it lets it go, and is the first to have it anew
+    sharers.settle(nil) -- the writer gives the key up, and becomes its first sharer
     sharers.admit(ARGV[4], ARGV[3], lease)
     sharers.serve(ARGV[5])
     reply = sharers.held(ARGV[4], ARGV[3], 0)

@@ -1,12 +1,12 @@
--- Have the record of a lock say what its holder wants others to know.
+-- Write the holder's description of itself to the lock's record.
 --
 -- KEYS  1 lock, 2 record
 -- ARGV  1 owner value   2 its id, which may be shown   3 for how long the caller has held
 --       the lock, in ms   4 and on: further fields of the record, each before its value
 -- Reply 1: written; 0: the caller is not the holder
 --
--- Invariants: only the holder writes the record, in the same step in which the key is seen
--- to have its value. The record ends with the lease.
+-- Invariants: only the holder writes the record, atomically with the check of its owner value. The record expires with
+-- the lease.
 
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then
   return 0

@@ -5,10 +5,9 @@
 --   time     reply of TIME
 --   lag      how far the token may be behind the server's clock, in us
 --
--- Invariant: a token is greater than the one before, and hardly below the clock,
--- so that tokens rise even when the fence itself was lost. It is a number:
--- tostring would round it, and Redis takes long over numbers that it is called
--- with.
+-- Invariant: a token is greater than the previous one, and at most slightly below the clock, so tokens rise even if the
+-- fence itself was lost. The token is a Lua number: tostring would round it, and Redis is slow to convert numbers that
+-- are passed as arguments.
 
 local function draw(fence, time, lag)
   local now = time[1] * 1000000 + time[2]

@@ -1,11 +1,11 @@
--- Prolong the lease of the lock.
+-- Extend the lease of the lock.
 --
--- KEYS  1 lock; of a sharer all those of acquire.lua
+-- KEYS  1 lock; for a sharer, all the keys of acquire.lua
 -- ARGV  1 owner value   2 ttl in ms, from now
---       3 the kind of who holds the key beside others: see sharing.lua; else nothing
+--       3 the kind, if the caller shares the key (see sharing.lua); else nothing
 -- Reply the time left in ms, or -2: not the holder (any more)
 --
--- A replica is refused, also if the key there is not the owner's.
+-- A replica refuses the script, even if its copy of the key has another value.
 --
 -- Invariant: a lease is never shortened, so a duplicate that arrives late, after
 -- a longer extension, takes nothing away.

@@ -1,22 +1,20 @@
--- Release locks that nobody is known to wait for: what release.lua does, where it
--- is as simple as that, for as many as there are.
+-- Release any number of locks that have no known waiters. This is the simple case of release.lua.
 --
 -- KEYS  1 to n the locks, n+1 to 2n their queues
 -- ARGV  1 to n the owner values
 -- Reply a number: all are released and free
---       else the numbers of those for which nothing was done: they are for release.lua
+--       else the positions of the locks that were left alone and need release.lua
 --
--- Invariant: of each lock only the owner's own value is removed, and only if nobody
--- stands in the queue.
+-- Invariant: a key is removed only if it has the owner's value and its queue is empty.
 
 local n = #ARGV
-if n == 1 then -- which takes a third more the other way
+if n == 1 then -- the general path takes a third longer for one lock
   if redis.pcall('GET', KEYS[1]) ~= ARGV[1] or redis.call('EXISTS', KEYS[2]) == 1 then
     return {1}
   end
-  return redis.pcall('DEL', KEYS[1]) -- a refusal is replied as Redis said it
+  return redis.pcall('DEL', KEYS[1]) -- return Redis's refusal unchanged
 end
-local values = redis.call('MGET', unpack(KEYS, 1, n)) -- false for what is no string
+local values = redis.call('MGET', unpack(KEYS, 1, n)) -- false for a key that is not a string
 local queues = redis.call('EXISTS', unpack(KEYS, n + 1))
 local free, left = {}, {}
 for i = 1, n do

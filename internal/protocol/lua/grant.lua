@@ -1,7 +1,6 @@
--- Included where a waiter that can be told becomes the holder: own, manager, ttl, seq and
--- value say who that is, as in handover.lua, and channel how managers are told. It sets time,
--- token, and told: a table where it was forbidden to tell him. The number that PUBLISH returns
--- changes nothing any more.
+-- This fragment makes a reachable waiter the holder. own, manager, ttl, seq and value identify the waiter, as in
+-- handover.lua, and channel is the prefix of the grant channels. It sets time, token and told, which is a table if
+-- publishing was forbidden. The count that PUBLISH returns no longer matters at this point.
 
 local time = redis.call('TIME')
 local token = draw(KEYS[3], time, 10000)

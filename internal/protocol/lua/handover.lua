@@ -1,41 +1,33 @@
--- Shared by acquire.lua and release.lua, which include it after draw.lua where
--- they cannot do without.
+-- Shared by acquire.lua and release.lua, which include it after draw.lua, only on the paths that need it.
 --
--- handover(self, channel, asks, found) makes the first waiter that can be told the holder.
+-- handover(self, channel, asks, found) grants the lock to the first waiter that can be notified.
 --   KEYS     1 lock, 2 queue, 3 fence, 4 shortest, 5 skipped, 6 sharers
 --   self     id of the calling manager: its own waiters are told by the reply
 --   channel  prefix of the managers' grant channels; in a cluster it has a {tag}
 --            of the lock's slot, and the sharded commands know who listens
---   asks     the queue member of a caller who is told by the reply, though it wants to
---            hold the key beside others; else nil
+--   asks     the caller's queue member, if it wants to share the key but is still told
+--            by the reply; else nil
 --   found    the first member of the queue and its score, if it was popped already; else nil
--- Returns nil when nobody can be told; nil and the error, for the script to
--- reply, when Redis does not let it look; else a table: own (the waiter is one of
--- the calling manager's), seq, value, ttl, token, and time (reply of TIME).
--- Where it is nil without an error, the third value tells whether somebody stands
--- in the queue all the same.
+-- It returns a table: own (the waiter belongs to the calling manager), seq, value, ttl, token, and time (reply of
+-- TIME). If Redis refuses access to the queue, it returns nil and the error, for the script to return. If no waiter can
+-- be notified, it returns nil and no error, and the third value reports whether the queue still has waiters.
 --
--- Whether a manager listens is asked before anything is written, once for each.
--- What PUBLISH returns would come too late: the message is out by then, and who is
--- subscribed at a replica gets it although this server has counted nobody. It also
--- counts those who listen by pattern.
+-- The script checks once for each manager whether it listens, before it writes anything. The result of PUBLISH would
+-- come too late: the message is out by then, and a subscriber at a replica gets it even though this server counted
+-- nobody. PUBLISH also counts pattern subscribers.
 --
--- Invariants: a grant message exists only if this script set the key to its value,
--- and no other script has handed the same token to anybody else. A waiter leaves
--- the queue here only to become the holder in the same step, or because one
--- behind it does and no connection listens for its manager. Its place is
--- remembered for a minute then: it may be alive, cut off for the moment, and not
--- know its place because the answer to its joining was lost. Where nobody can be
--- told, as after a failover that the managers have not noticed yet, the line stays
--- as it is.
+-- Invariants: a grant message exists only if this script set the key to its value, and no other script has handed the
+-- same token to anybody else. A waiter leaves the queue here only to become the holder in the same step, or because its
+-- manager does not listen and a waiter behind it becomes the holder. Its place is then remembered for a minute: it may
+-- be alive, briefly cut off, and unaware of its place because the reply to its join was lost. If no waiter can be
+-- notified, as after a failover that the managers have not noticed yet, the line is unchanged.
 --
--- Managers that do not listen here are sent "look key". They hear it if they are
--- subscribed at a replica of this server, and mend that.
+-- Managers that do not listen here are sent "look key". They receive it if they are subscribed at a replica of this
+-- server, and then repair their subscription.
 --
--- A queue member is manager:ttl:seq:kind:value. The kind is 1x1: version 1, exclusive,
--- weight 1; or one of those that sharing.lua knows, who are let in together. Of others, by
--- newer versions of the library, the waiter becomes the only holder all the same: that is
--- always safe. What is no such member stays where it is.
+-- A queue member is manager:ttl:seq:kind:value. The kind is 1x1 (version 1, exclusive, weight 1), or one of the kinds
+-- in sharing.lua, whose waiters are admitted together. A waiter of an unknown kind, from a newer version of the
+-- library, becomes the only holder, which is always safe. An entry that is not a valid member stays where it is.
 --
 -- A grant message is
 -- "token seconds microseconds seq #key key value": digits and lengths first,
@@ -43,8 +35,8 @@
 
 -- include tell.lua
 
--- putBack has a member that was popped stand where it stood. If it stood alone, the queue
--- was gone for a moment and its time to live with it: that is the same as of "shortest".
+-- putBack returns a popped member to its place. If it was the only member, popping it deleted the queue and its TTL,
+-- which is restored from "shortest".
 local function putBack(member, score)
   redis.call('ZADD', KEYS[2], score, member)
   if redis.call('PTTL', KEYS[2]) == -1 then
@@ -52,19 +44,18 @@ local function putBack(member, score)
   end
 end
 
--- The first member is the next holder as a rule, so it is popped at once, and put back
--- where it cannot be told.
+-- The first member is usually the next holder, so it is popped at once, and put back if it cannot be notified.
 local function handover(self, channel, asks, found)
   local next
   local deaf -- managers that do not listen, as keys, and in order
-  local passed -- score and member of those who cannot be told, in order
+  local passed -- score and member of each waiter that cannot be notified, in order
   local rank, popped = 0, true
   found = found or redis.pcall('ZPOPMIN', KEYS[2])
   repeat
     if found.err and not string.find(found.err, 'WRONGTYPE', 1, true) then
-      return nil, found -- a refusal is replied as Redis said it
+      return nil, found -- return Redis's refusal unchanged
     end
-    for i = 1, #found, 2 do -- nobody can stand in what is no queue
+    for i = 1, #found, 2 do -- a key of the wrong type has no waiters
       local manager, ttl, seq, kind, value = string.match(found[i], '^([^:]*):(%d+):(%d+):([^:]*):(.*)$')
       local shares = kind and kind ~= '1x1' and sharing(redis.call('TIME')).knows(kind)
       local own = manager == self and not shares
@@ -86,7 +77,7 @@ local function handover(self, channel, asks, found)
         if next then
           return next
         end
-        return handover(self, channel, asks) -- it was sent away
+        return handover(self, channel, asks) -- the waiter was refused
       end
       if hears then
         if not popped then
@@ -104,7 +95,7 @@ local function handover(self, channel, asks, found)
         deaf[manager] = true
         skip({found[i + 1], found[i]})
         passed, rank, popped = nil, 0, false
-        break -- to look anew
+        break -- to read the queue again
       end
       if popped then
         putBack(found[i], found[i + 1])

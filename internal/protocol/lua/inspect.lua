@@ -1,13 +1,13 @@
--- Tell how things stand with a lock.
+-- Report the state of a lock.
 --
--- KEYS  1 lock, 2 queue, 3 record of what the holder says of itself, 4 sharers: see sharing.lua
--- ARGV  1 'queue' to have those named who wait, else ''
+-- KEYS  1 lock, 2 queue, 3 the holder's record, 4 sharers: see sharing.lua
+-- ARGV  1 'queue' to list the waiters, else ''
 -- Reply {seconds, microseconds, held, holder, lease, waiting, queue, record, sharers}:
 --       the server's clock; held is 1 if the key is there, and `holder` its value, ''
---       where that is no string; `lease` is the time left in ms (-1: none set);
---       `waiting` is how many stand in the line, `queue` has member and score of the
+--       if it is not a string; `lease` is the time left in ms (-1: none set);
+--       `waiting` is the number of waiters, `queue` has member and score of the
 --       first 100 of them, `record` each field and its value, and `sharers` member and
---       score of the first 100 of those who hold the key together
+--       score of the first 100 sharers
 --
 -- The record may be an earlier holder's: it counts only if its id is that of the value.
 --
@@ -17,7 +17,7 @@ local time = redis.call('TIME')
 local holder = redis.pcall('GET', KEYS[1])
 if type(holder) == 'table' then
   if not string.find(holder.err, 'WRONGTYPE', 1, true) then
-    return holder -- a refusal is replied as Redis said it
+    return holder -- return Redis's refusal unchanged
   end
   holder = ''
 end
@@ -28,8 +28,7 @@ local function ask(...)
   return not (type(reply) == 'table' and reply.err) and reply or nil
 end
 
--- What every user may do who takes locks is enough where the line is short, and has no
--- record.
+-- If the line is short and there is no record, the permissions needed to take a lock are enough.
 local queue = ask('ZRANGE', KEYS[2], 0, 99, 'WITHSCORES') or {}
 local waiting = #queue / 2
 if waiting == 100 then

@@ -1,8 +1,8 @@
--- Shared by the scripts that put waiters into a line: has it kept. It defines shortest, the shortest TTL of those who
--- stand there, and goes by lease, what is left of the key's, and first, which is true if nobody stood there before.
+-- Shared by the scripts that add waiters to a line. It keeps the queue alive and defines shortest, the shortest TTL
+-- among the waiters. It uses lease, the key's remaining lease, and first, which is true if the queue was empty before.
 --
--- Waiters look after the line once a lease at least, so this outlives it; when
--- they are all gone the line goes too.
+-- Waiters look at the line at least once per lease, so the queue has to outlive the lease. It expires once they are all
+-- gone.
 local keep = math.min(math.max(lease, 0), 4e12) + 60000
 local shortest = redis.call('GET', KEYS[4])
 local shorter = not shortest or tonumber(ARGV[2]) < tonumber(shortest)

@@ -1,4 +1,4 @@
--- Tell who holds the lock, and what the record says of who leads.
+-- Return the holder of the lock and the leader record.
 --
 -- KEYS  1 lock, 2 record
 -- ARGV  fields of the record
@@ -6,7 +6,7 @@
 --       {owner value, lease, …}: the lease in ms, -1 if it has no end, and the fields, nil
 --       for those that are not there
 --
--- The record may be of an earlier leader: it counts only if its id is that of the owner value.
+-- The record may be an earlier leader's: it counts only if its id is that of the owner value.
 
 local value = redis.call('GET', KEYS[1])
 if not value then

@@ -1,10 +1,10 @@
--- Set how many permits a semaphore has, whatever its callers name.
+-- Set the number of permits of a semaphore, overriding the limit that its callers name.
 --
--- KEYS  as of acquire.lua
--- ARGV  1 the number; 0 to go by what callers name again   2 channel prefix
+-- KEYS  as for acquire.lua
+-- ARGV  1 the number; 0 to use the callers' limit again   2 channel prefix
 -- Reply 1
 --
--- Invariant: nobody loses a permit. Until enough of them have come back nobody is let in.
+-- Invariant: no holder loses a permit. No waiter is admitted until enough permits have been released.
 
 -- include draw.lua
 -- include sharing.lua

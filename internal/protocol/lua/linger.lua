@@ -1,15 +1,15 @@
--- Keep the key of a lock that was released, if nobody stands in the line for it: the manager gives it to
--- its own callers for a few milliseconds (WithLinger).
+-- Keep the key of a released lock if it has no waiters, so that the manager can give it to its own callers for a few
+-- milliseconds (WithLinger).
 --
 -- KEYS  1 lock, 2 queue, 3 fence
--- ARGV  1 owner value   2 ttl in ms, from now   3 how many of them may have the lock
--- Reply the last of as many tokens that were drawn for them
---       -1: nothing was changed, as somebody stands in the line, or tokens would be ahead of the clock
+-- ARGV  1 owner value   2 ttl in ms, from now   3 how many callers may get the lock
+-- Reply the last of the tokens drawn, one for each of those callers
+--       -1: nothing was changed, as there is a waiter, or tokens would be ahead of the clock
 --       -2: not the holder (any more)
 --
--- Invariants: tokens are drawn only while the key has the owner value. So they are greater than those of
--- all who had it before, and smaller than those of all who get it later. Nor is the fence ahead of the clock by more than it may be
--- behind: it begins anew from there if it is lost. A lease is never shortened.
+-- Invariants: tokens are drawn only while the key has the owner value, so they are above those of all earlier holders
+-- and below those of all later ones. The fence gets no further ahead of the clock than it may lag behind, because a
+-- lost fence restarts at the clock. A lease is never shortened.
 
 local holder = redis.pcall('GET', KEYS[1])
 if holder ~= ARGV[1] then
@@ -32,5 +32,5 @@ if redis.call('PTTL', KEYS[1]) < tonumber(ARGV[2]) then
 end
 draw(KEYS[3], time, 10000)
 local last = redis.call('INCRBY', KEYS[3], ARGV[3] - 1)
-redis.call('PEXPIRE', KEYS[3], '86400000') -- it may be ahead of the clock for long, and draw says so only if it is behind
+redis.call('PEXPIRE', KEYS[3], '86400000') -- the fence may stay ahead of the clock, and then draw sets no TTL
 return last

@@ -1,8 +1,7 @@
 -- Ask whether this server, which takes writes, hears a manager: whether a connection
 -- is subscribed to the manager's grant channel here.
 --
--- KEYS  1 a key that is never there, in the slot of the channel: removing it is
---       what a replica would refuse
+-- KEYS  1 a key that never exists, in the slot of the channel; a replica refuses to delete it
 -- ARGV  1 the grant channel   2 'NUMSUB', in a cluster 'SHARDNUMSUB'
 -- Reply {number, seconds, microseconds}: how many connections, or -1 where it is
 --       forbidden to ask; the server's clock
@@ -11,7 +10,7 @@
 
 local removed = redis.pcall('DEL', KEYS[1])
 if type(removed) == 'table' then
-  return removed -- a refusal is replied as Redis said it
+  return removed -- return Redis's refusal unchanged
 end
 local time = redis.call('TIME')
 local count = redis.pcall('PUBSUB', ARGV[2], ARGV[1])

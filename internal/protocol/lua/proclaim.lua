@@ -1,5 +1,4 @@
--- Have the record of who leads say what is true of the caller: that it leads, or that it
--- does not.
+-- Update the leader record to reflect whether the caller leads.
 --
 -- KEYS  1 lock, 2 record
 -- ARGV  1 owner value   2 its id, which may be shown
@@ -9,15 +8,14 @@
 -- Reply 1: the caller leads, and the record is its own
 --       0: it does not, and no record says that it does
 --
--- Whoever has subscribed to the channel that is called like the record is told of a change.
+-- A change is published on the channel that has the same name as the record.
 --
--- Invariant: only the holder writes the record, in the same step in which the key is seen to
--- have its value, and only who has written it removes it. So one who has lost the lock, and
--- comes late, leaves his successor's record alone.
+-- Invariant: only the holder writes the record, atomically with the check of its owner value, and only the record's
+-- author removes it. So a late call from a former holder leaves its successor's record alone.
 
 local leads = redis.call('GET', KEYS[1]) == ARGV[1]
 local own = redis.call('HGET', KEYS[2], 'id') == ARGV[2]
-local said = own and redis.call('HEXISTS', KEYS[2], 'proclaim') == 1 -- the rest may be there before
+local said = own and redis.call('HEXISTS', KEYS[2], 'proclaim') == 1 -- the other fields may be written earlier
 if leads then
   if not own then
     redis.call('DEL', KEYS[2]) -- an earlier holder's
@@ -30,6 +28,6 @@ elseif own then
   redis.call('DEL', KEYS[2])
 end
 if leads ~= said then
-  redis.pcall('PUBLISH', KEYS[2], ARGV[2]) -- who may not do that is found by those who look
+  redis.pcall('PUBLISH', KEYS[2], ARGV[2]) -- if this is forbidden, observers find the change when they look
 end
 return leads and 1 or 0

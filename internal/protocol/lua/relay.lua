@@ -1,19 +1,19 @@
--- Keep a lock that a manager passes on from one of its callers to the next, and take those out of the
--- line who are next, or put them back.
+-- Keep a lock that a manager passes from one of its callers to the next, and take the next waiters out of the line, or
+-- put them back.
 --
--- KEYS  as of acquire.lua
+-- KEYS  as for acquire.lua
 -- ARGV  1 owner value   2 ttl in ms, from now
 --       3 the last moment at which the line may be changed, in us of the server's clock
---       4 'next'; 5 and on: queue members of the manager, in the order in which it thinks that they stand
---         'back'; 5 and on: in turn the places that members had, and the members
--- Reply {lease, taken, token}: the time left in ms, how many of them stood first in the line, one
---       straight behind the other, and the last of as many tokens that were drawn for them
---       -2: not the holder (any more)   -3: it comes too late, and has changed nothing
+--       4 'next'; 5 and on: the manager's queue members, in the order that it expects
+--         'back'; 5 and on: pairs of a former score and its member
+-- Reply {lease, taken, token}: the time left in ms, how many of the members were consecutive at the
+--       front of the line, and the last of the tokens drawn, one for each of them
+--       -2: not the holder (any more)   -3: the request came too late, and changed nothing
 --
--- Invariants: who is taken out of the line gets the key before all who stand in it, or has his old place again
--- before they do. A request that comes when nobody waits for the answer any more changes nothing. Tokens are
--- drawn only while the key has the owner value. So they are greater than those of all who had it before, and
--- smaller than those of all who get it later. A lease is never shortened.
+-- Invariants: a waiter that is taken out of the line gets the key, or its old place back, before any waiter in the line
+-- gets the key. A request that arrives after the manager has stopped waiting for it changes nothing. Tokens are drawn
+-- only while the key has the owner value, so they are above those of all earlier holders and below those of all later
+-- ones. A lease is never shortened.
 
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then
   -- include replica.lua
@@ -34,7 +34,7 @@ end
 if ARGV[4] == 'back' then
   local line, now = redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES'), time[1] * 1000000 + time[2]
   if line[2] and tonumber(line[2]) <= now and tonumber(ARGV[#ARGV - 1]) > now then
-    -- The clock was set back, or is another server's. Who has joined by it came later all the same.
+    -- The clock was set back, or is another server's. Waiters that joined by this clock still came later.
     local first = tonumber(line[2])
     for i = #ARGV - 1, 5, -2 do
       first = math.min(first - 1, tonumber(ARGV[i]))
@@ -42,7 +42,7 @@ if ARGV[4] == 'back' then
     end
   end
   redis.call('ZADD', KEYS[2], 'NX', unpack(ARGV, 5))
-  local first = true -- they may have been all who stood there
+  local first = true -- they may have been the only waiters
   -- include keep.lua
   return {lease, 0, 0}
 end

@@ -3,9 +3,9 @@
 -- KEYS  1 lock, 2 queue, 3 fence, 4 shortest, 5 skipped, 6 sharers
 -- ARGV  1 owner value   2 manager id   3 channel prefix
 --       4 queue member of a waiter that may stand in the line, or ''
---       5 'foreign' if the key cannot have the owner value by the caller's own doing, as
---         far as he knows: it is left alone; else nothing or ''
---       6 the kind of who holds the key beside others: see sharing.lua; else nothing
+--       5 'foreign' if, as far as it knows, the caller cannot have put the owner value in the
+--         key, which is then left alone; else nothing or ''
+--       6 the kind, if the caller shares the key (see sharing.lua); else nothing
 -- Reply 0: not the holder (any more); the waiter has left the line
 --       1: released and free
 --       2: released, and handed to a waiter of another manager, or others hold it as well
@@ -13,9 +13,8 @@
 --       {3, seconds, microseconds, seq, token, value}: released and handed to
 --       this manager's waiter `seq`, whose owner value is `value`
 --
--- Invariants: only the owner's own value is ever removed. While a waiter that can
--- be told stands in the queue the lock key is never absent. Running it again is
--- harmless.
+-- Invariants: only the owner's own value is ever removed. The lock key is never absent while the queue has a waiter
+-- that can be notified. Running it again is harmless.
 
 -- include draw.lua
 -- include sharing.lua
@@ -37,18 +36,18 @@ if holder ~= ARGV[1] then
   local released = ARGV[6] and sharers.leave(ARGV[6], ARGV[1])
   if not released or sharers.settle(holder) then
     if released or left then
-      sharers.serve(ARGV[3]) -- who was kept out by this one may fit now
+      sharers.serve(ARGV[3]) -- waiters that the caller blocked may fit now
     end
     return released and 2 or 0
   end
-  sharers.forget() -- the last of them has the key to himself as he leaves
+  sharers.forget() -- the last sharer releases the key like an exclusive holder
 end
 if ARGV[5] == 'foreign' then
   return 4
 end
 
--- The first in the line is the next holder as a rule. This is most of what a handover costs, so
--- little is made before it that only others need, functions included.
+-- The first waiter is usually the next holder. This path is most of the cost of handovers, so little that only other
+-- paths need is defined before it, functions included.
 local found = redis.pcall('ZPOPMIN', KEYS[2])
 if found[1] then
   local manager, ttl, seq, kind, value = string.match(found[1], '^([^:]*):(%d+):(%d+):([^:]*):(.*)$')

@@ -1,8 +1,7 @@
--- Shared by the scripts that tell an owner that the key is not his, without having
--- written anything.
+-- Shared by the scripts that tell a caller that it does not hold the key, without having written anything.
 --
--- refusal is what Redis answers if this server is a replica, for the script to reply,
--- else nil. What a replica has may be old, or of a history that was lost.
+-- If this server is a replica, refusal is its error, for the script to return; otherwise it is nil. A replica's data
+-- may be stale, or belong to a history that was lost.
 
 local refusal = redis.pcall('ZREM', KEYS[1], '') -- changes nothing, whatever the key is
 if type(refusal) ~= 'table' or not string.find(refusal.err, 'READONLY', 1, true) then

@@ -1,23 +1,21 @@
--- Release a lock before the shortest time is over for which its key is to be taken
--- (WithMinHold): the key rests, under a value that is nobody's.
+-- Release a lock before its minimum hold (WithMinHold) is over. The key rests under a value that belongs to no lock.
 --
 -- KEYS  1 lock, 2 queue
--- ARGV  1 owner value   2 value of the rest
---       3 for how long the key is to rest, in ms, as far as the caller knows
---       4 for how much longer it stays if nobody hands it on then, in ms
+-- ARGV  1 owner value   2 value of the resting key
+--       3 how long the key should rest, in ms, as far as the caller knows
+--       4 how long it stays taken after that if nobody hands it over, in ms
 --       5 channel prefix
 --       6 queue member of a waiter that may stand in the line, or ''
 -- Reply the time left in ms until the key is to be handed on, or -2: not the holder
 --       (any more)
 --
--- A replica is refused, also if the key there is not the owner's.
+-- A replica refuses the script, even if its copy of the key has another value.
 --
--- Invariants: only the owner's own value is replaced, and by one that no extension or
--- release of his matches. The lease was no shorter than the shortest hold, so what is left
--- of it is no less than what is left of that: the rest lasts for the lesser of that and of
--- what the caller says. Whoever waits looks at the line when the lease ends that he knows
--- of. So where the key comes free sooner than that, the managers of the first waiters are
--- sent "look key". Running it again changes nothing.
+-- Invariants: only the owner's own value is replaced, and none of the owner's extensions or releases matches the new
+-- value. The lease was at least as long as the minimum hold, so the remaining lease covers the remaining hold: the key
+-- rests for the remaining lease or the time that the caller gives, whichever is less. Waiters look at the line at the
+-- end of the lease that they know of, so if the key will be free sooner, the managers of the first waiters are sent
+-- "look key". Running it again changes nothing.
 
 if ARGV[6] ~= '' then
   redis.pcall('ZREM', KEYS[2], ARGV[6])

@@ -1,20 +1,18 @@
--- Go on with a lock that was acquired by another process, under an owner value of one's
--- own.
+-- Take over a lock that another process acquired, under a new owner value.
 --
--- KEYS  1 lock, 2 queue, 3 fence, 4 shortest, 5 skipped; those of the line are only named, so
---       that whoever may not use them is refused as by acquire.lua
+-- KEYS  1 lock, 2 queue, 3 fence, 4 shortest, 5 skipped; the line's keys are named only so
+--       that a user without access to them is refused, as by acquire.lua
 -- ARGV  1 owner value of the handle   2 new owner value   3 ttl in ms
 -- Reply {1, seconds, microseconds, token, lease, 0}: held by the new value; lease is the
 --       time left in ms
 --       {0, seconds, microseconds, lease, holder, ''}: the key has another value, `holder`,
---       or none: '' then
+--       or does not exist, in which case `holder` is ''
 --
--- A replica is refused, also if the key there is another's.
+-- A replica refuses the script, even if its copy of the key has another value.
 --
--- Invariants: of all who have the same handle one at most gets the lock, as the value that it
--- names is gone with that. Whoever held it before has a lower token, and no request of his
--- finds his value any more. The lease is never shortened. Running it again, after a reply that
--- was lost, changes nothing but the token: it finds the new value.
+-- Invariants: at most one of the callers with the same handle gets the lock, as that replaces the handle's value. The
+-- previous holder has a lower token, and its requests no longer match. The lease is never shortened. Running it again
+-- after a lost reply changes nothing but the token, as it finds the new value.
 
 -- include draw.lua
 

@@ -1,20 +1,17 @@
--- Tell those who hold a lock that somebody waits for it.
+-- Tell the holders of a lock that somebody waits for it.
 --
--- KEYS  1 lock, 2 sharers, 3 queue, 4 record of what the holder says of itself, if the caller
---       wants to know it
+-- KEYS  1 lock, 2 sharers, 3 queue, 4 the holder's record, if the caller wants it
 -- ARGV  1 prefix of the channels of managers
---       2 of a quorum, which has no queue: how the owner value of who waits begins; else ''
+--       2 in a quorum, which has no queue: the prefix of the waiter's owner value; else ''
 -- Reply {managers, holder, record}: how many managers were told; the owner value of the holder, and
 --       each field of the record and its value, if it was asked for, and there is one
 --
 -- The record may be an earlier holder's: it counts only if its id is that of the value.
 --
--- Each manager is told once, by "wanted", the numbers of its locks that hold the key, with
--- commas in between, and the key. Who waits stands in the line because he does not fit beside
--- those who hold the key, or because somebody before him does not.
+-- Each manager gets one message: "wanted", the comma-separated numbers of its locks that hold the key, and the key. A
+-- waiter is in the line because it, or a waiter ahead of it, does not fit alongside the holders.
 --
--- Invariants: changes nothing. Nobody is told who holds the key because it has become the turn of
--- the one who waited.
+-- Invariants: changes nothing. If the waiter has become the holder meanwhile, it is not told of its own wait.
 
 local holder = redis.pcall('GET', KEYS[1])
 if type(holder) ~= 'string' then
@@ -32,7 +29,7 @@ if string.find(holder, '^[SP]%.') then -- several hold it: see sharing.lua
 end
 local numbers, managers = {}, {}
 for _, value in ipairs(values) do
-  local manager, number = string.match(value, '^([%w_-][%w_-]+)%.(%d+)%.') -- one letter is no manager
+  local manager, number = string.match(value, '^([%w_-][%w_-]+)%.(%d+)%.') -- one letter is not a manager id
   if manager and numbers[manager] then
     numbers[manager] = numbers[manager] .. ',' .. number
   elseif manager then

@@ -1,21 +1,20 @@
--- Included by the scripts that may meet a key which several hold at once: readers, or
--- holders of permits. They are its sharers.
+-- Included by the scripts that may find a key with several holders: readers, or holders of permits. These are the key's
+-- sharers.
 --
 -- A phase lasts from the first sharer of a key to the last. Meanwhile the lock key holds the
 -- phase's id: "S" for readers or "P" for permits, the fencing token, and the owner value of
--- who has opened it, with dots in between. KEYS[6] is a sorted set that has
---   weight:owner value  of each sharer, by the end of its lease in ms of the server's clock
---   the id              by minus the weights that are taken
---   declared            by minus the limit that those name who have permits
---   limit               by minus the limit that was set in its place; this one stays for ever
+-- the first sharer, separated by dots. KEYS[6] is a sorted set with these members and scores:
+--   weight:owner value  (one per sharer) the end of its lease, in ms of the server's clock
+--   the id              minus the total weight that is taken
+--   declared            minus the limit that the holders of permits name
+--   limit               minus the limit that was set to override it; this member stays for ever
 --
--- Invariants: an id never comes back, and sharers count only while the lock key holds the id
--- that the set has. The lock key lasts no less long than any of their leases, and hardly
--- longer: who takes it by SET NX knows nothing else. Nobody is let in beside others who does
--- not fit, nor before somebody who stands in the line and can be told.
+-- Invariants: an id is never reused, and sharers count only while the lock key matches the id in the set. The lock key
+-- lasts at least as long as every lease, and barely longer, because a program that uses SET NX sees nothing else. A
+-- caller is never admitted if it does not fit, or ahead of a waiter that can be notified.
 --
--- sharing(time) returns what there is to be done with them, after settle has been told what
--- the lock key holds. time is the reply of TIME.
+-- sharing(time) returns the operations on sharers. Call settle with the value of the lock key before any of the others.
+-- time is the reply of TIME.
 
 local sharers
 local function sharing(time)
@@ -24,7 +23,7 @@ local function sharing(time)
   end
   -- include tell.lua
   local now = time[1] * 1000 + math.floor(time[2] / 1000)
-  local id, taken, alone = nil, 0, false -- of the phase that the key is in; one alone holds it
+  local id, taken, alone = nil, 0, false -- the current phase's id and total weight; whether the holder is exclusive
   sharers = {}
 
   -- A kind is 1s1 for a reader, and 1p3/5 for three permits of five.
@@ -50,15 +49,14 @@ local function sharing(time)
     end
   end
 
-  -- settle takes those out whose leases are over: in the first ms after their ends, as Redis
-  -- does with keys. Callers count on that. It returns what the lock key holds, or nil if it is
-  -- free now.
+  -- settle removes the sharers whose leases have ended. A lease expires in the first ms after its end, like a Redis
+  -- key, and callers rely on that. settle returns the value of the lock key, or nil if the key is now free.
   function sharers.settle(holder)
     id, taken, alone = nil, 0, false
     local count = holder and string.find(holder, '^[SP]%.') and redis.call('ZSCORE', KEYS[6], holder)
     if not count then
       alone = holder ~= nil and holder ~= false
-      return holder -- if its sharers were lost, the key is left to its time
+      return holder -- if the set of sharers was lost, the key is left to expire
     end
     id, taken = holder, -count
     local over = redis.call('ZRANGE', KEYS[6], '(0', '(' .. now, 'BYSCORE')
@@ -75,8 +73,8 @@ local function sharing(time)
     return id
   end
 
-  -- outlive has the key last as long as a lease does, and the set longer. The key lasts a
-  -- little more, so that of many renewals at a time few need to put that off.
+  -- outlive makes the key last as long as a lease, and the set longer. The key gets some slack, so that few of many
+  -- simultaneous renewals need to extend it.
   local slack = 200 -- ms
   local function outlive(ends, ttl, opened)
     local left = ends - now + math.min(math.ceil(ttl / 10), slack)
@@ -101,8 +99,7 @@ local function sharing(time)
     return mode == 's' or taken + weight <= limit(declared)
   end
 
-  -- forget removes what is known of a phase that is over, as the lock key is set anew or
-  -- removed.
+  -- forget removes the data of a finished phase when the lock key is overwritten or deleted.
   function sharers.forget()
     local set = redis.call('ZSCORE', KEYS[6], 'limit')
     redis.call('DEL', KEYS[6])
@@ -111,7 +108,7 @@ local function sharing(time)
     end
   end
 
-  -- admit lets a sharer in that fits.
+  -- admit adds a sharer, which must fit.
   function sharers.admit(kind, value, ttl)
     local mode, weight, declared = parse(kind)
     local opened = not id
@@ -128,13 +125,13 @@ local function sharing(time)
     outlive(now + ttl, tonumber(ttl), opened)
   end
 
-  -- serve lets those in who stand first in the line, for as long as they fit. Each of their
-  -- managers, the caller's too, gets one message for all of them:
-  -- "share token seconds microseconds #key key" and " seq weight value" of each.
-  -- Who wants more permits than there are, since their number was set, is sent away with
-  -- "limit key", as is who names another limit than those who hold some. Who asks is told by
-  -- the reply. Where somebody stands first who does not fit beside those who were let in, the
-  -- manager of the next who would is sent "look key": he passes if the first has died. It returns what handover does, and whether somebody stands first who can be told.
+  -- serve admits waiters from the front of the line for as long as they fit. Each of their managers, including the
+  -- caller's, gets one message: "share token seconds microseconds #key key", then " seq weight value" for each waiter.
+  -- A waiter that wants more permits than a newly set limit allows, or names a different limit than the holders, is
+  -- refused with "limit key". The member in asks is told by the reply. If the first remaining waiter does not fit
+  -- alongside those admitted, the manager of the next that would fit is sent "look key", so that its waiter can pass if
+  -- the first has died. serve returns the same result as handover, and whether a waiter that can be notified remains at
+  -- the front.
   function sharers.serve(channel, asks)
     local hears, told, messages = {}, {}, {} -- by manager; the managers, in order; by manager
     local deaf, passed, first, stands, refused = {}, {}, nil, false, {}
@@ -171,7 +168,7 @@ local function sharing(time)
         elseif manager then
           sharers.admit(kind, value, ttl)
           first = first or {own = false, seq = seq, value = id, ttl = ttl, time = time}
-          if #passed > 0 then -- as one behind them is served
+          if #passed > 0 then -- they are skipped, as a waiter behind them is served
             for j = 2, #passed, 2 do
               gone[#gone + 1] = passed[j]
             end
@@ -206,30 +203,30 @@ local function sharing(time)
   -- alone reports whether there is one sharer, with a weight of one.
   function sharers.alone() return taken == 1 end
 
-  -- token returns that of the phase, which all of them have.
+  -- token returns the token of the phase, which all its sharers have.
   function sharers.token() return string.match(id, '^..(%d+)') end
 
-  -- leaseOf returns what a sharer has left of its lease, in ms; nil if it is none.
+  -- leaseOf returns a sharer's remaining lease in ms, or nil if there is no such sharer.
   local function leaseOf(kind, value)
     local mode, weight = parse(kind)
     local ends = id and redis.call('ZSCORE', KEYS[6], weight .. ':' .. value)
     return ends and ends - now or nil
   end
 
-  -- held returns the reply of acquire.lua to a sharer, nil if the caller is none.
+  -- held returns the reply of acquire.lua for a sharer, or nil if the caller is not a sharer.
   function sharers.held(kind, value, absent)
     local lease = leaseOf(kind, value)
     return lease and {1, time[1], time[2], sharers.token(), lease, absent} or nil
   end
 
-  -- soonest returns in how many ms a lease ends, of several the first.
+  -- soonest returns the time in ms until the earliest lease ends.
   function sharers.soonest()
     local first = id and redis.call('ZRANGE', KEYS[6], '(0', '+inf', 'BYSCORE', 'LIMIT', 0, 1, 'WITHSCORES')
     return first and first[2] - now or redis.call('PTTL', KEYS[1])
   end
 
-  -- refused returns the limit that keeps somebody out for good, nil if none does: he wants
-  -- more permits, or names another limit than those who hold some.
+  -- refused returns the limit that keeps a caller out for good, or nil if none does. Such a caller wants more permits
+  -- than exist, or names a different limit than the holders.
   function sharers.refused(kind)
     local mode, weight, declared = parse(kind)
     if mode ~= 'p' then
@@ -244,7 +241,7 @@ local function sharing(time)
     return (weight > most or most ~= declared) and most or nil
   end
 
-  -- prolong has a lease end ttl from now, if it ends sooner. It returns what is left.
+  -- prolong extends a lease to ttl from now, if it would end sooner. It returns the remaining lease.
   function sharers.prolong(kind, value, ttl)
     local lease = leaseOf(kind, value)
     if lease and lease < ttl then
@@ -266,7 +263,7 @@ local function sharing(time)
     redis.call('ZADD', KEYS[6], -taken, id)
     local last = redis.call('ZRANGE', KEYS[6], -1, -1, 'WITHSCORES')[2] - now
     if last > 0 and redis.call('PTTL', KEYS[1]) > last + slack then
-      redis.call('PEXPIRE', KEYS[1], last) -- the longest lease was his
+      redis.call('PEXPIRE', KEYS[1], last) -- this sharer had the longest lease
     end
     return true
   end

@@ -1,4 +1,4 @@
--- Included by the scripts that tell managers something.
+-- Included by the scripts that send messages to managers.
 
 -- include listens.lua
 
@@ -7,8 +7,7 @@ local function publish(manager, channel, message)
   return redis.pcall(sharded and 'SPUBLISH' or 'PUBLISH', channel .. manager, message)
 end
 
--- skip(members) remembers the places of those who are passed over: score and member
--- of each.
+-- skip(members) remembers the places of skipped waiters. members holds the score and member of each.
 local function skip(members)
   local last = {} -- as many as are remembered
   for i = math.max(1, #members - 1999), #members do

@@ -1,19 +1,19 @@
--- Vote for a lock: the part that one node has in a quorum.
+-- Cast one node's vote for a lock in a quorum.
 --
 -- KEYS  1 lock, 2 fence, 3 rival, 4 poll
 -- ARGV  1 owner value   2 ttl in ms   3 token that is proposed
 --       4 how many seconds the server must have been up, 0 for any
 --       5 manager id if the caller goes on to wait, and the key is not held by another
---         of the same manager; else ''
---       6 1 if it then hears of no release, and asks every so often; else ''
---       7 'foreign' if the key cannot have the owner value by the caller's own doing: it
---         is another's then, who goes by the same value; else nothing
+--         lock of the same manager; else ''
+--       6 1 if the caller receives no release events while it waits, and polls; else ''
+--       7 'foreign' if the caller cannot have put the owner value in the key, so that a match
+--         is another holder that uses the same value; else nothing
 -- Reply {1, seconds, microseconds, token, rival, poll}: yes, the key holds the
 --       value, for ttl from now or longer; rival is the id of the manager that
---       was refused last, '' if there was none of late; poll is 1 if there was of
---       late one that hears of no release, else 0
---       {0, seconds, microseconds, lease, holder, poll}: no, it holds another,
---       for another `lease` ms (-1: without end)
+--       was refused last, '' if none was refused recently; poll is 1 if a polling
+--       manager was refused recently, else 0
+--       {0, seconds, microseconds, lease, holder, poll}: no, the key holds another value
+--       for `lease` more ms (-1: no expiry)
 --       {2, seconds, microseconds, uptime}: no vote, the server was started only
 --       `uptime` seconds ago
 --
@@ -24,7 +24,7 @@
 -- changes nothing but token and lease.
 
 local time = redis.call('TIME')
-local values = redis.call('MGET', unpack(KEYS)) -- which takes a key of another type for none
+local values = redis.call('MGET', unpack(KEYS)) -- MGET treats a key of another type as missing
 local holder, poll = values[1], values[4] and 1 or 0
 if holder and (holder ~= ARGV[1] or ARGV[7] == 'foreign') then
   if ARGV[5] ~= '' then
@@ -51,7 +51,7 @@ elseif redis.call('PTTL', KEYS[1]) < tonumber(ARGV[2]) then
 end
 
 local last = values[2] and tonumber(values[2]) or 0
-if not (last >= 0 and last < 9007199254740991) then -- nor if it is NaN
+if not (last >= 0 and last < 9007199254740991) then -- also catches NaN
   last = 0
 end
 local token = math.max(last + 1, tonumber(ARGV[3]))
