@@ -1,15 +1,15 @@
-// Package clock carries times from a server's clock to this process's own and back, and never to one too late: so a
-// lease is never believed in for longer than the server has it.
+// Package clock converts times between a server's clock and this process's clock. It always errs on the early side, so
+// the process never relies on a lease for longer than the server keeps it.
 package clock
 
 import "time"
 
-// Drift is what a lease of the given length loses to clocks that do not run at
-// the same rate: 1 %, the factor of the distlock page.
+// Drift returns how much of a lease to deduct for clocks that run at different rates: 1 %, the factor on the distlock
+// page.
 func Drift(lease time.Duration) time.Duration { return lease / 100 }
 
-// skew is the share by which two clocks are taken to differ in rate while
-// times are carried from one to the other: 0.1 %, twice what NTP slews at most.
+// skew returns how far two clocks are assumed to diverge over d when a time is converted: 0.1 %, twice NTP's maximum
+// slew.
 func skew(d time.Duration) time.Duration { return d.Abs() / 1000 }
 
 // A Server relates the server's wall clock to the monotonic clock of this
@@ -23,19 +23,18 @@ type Server struct {
 // maxAge is how old a reading may grow before any newer one is better.
 const maxAge = 10 * time.Second
 
-// precision is how far apart readings of one clock may be beside that.
+// precision is how far readings of one clock may disagree, in addition to skew.
 const precision = time.Millisecond
 
-// Observe takes in a reading, if it is better than the one it has: taken over a
-// shorter round trip, or much newer.
+// Observe keeps a reading if it is better than the current one: taken over a shorter round trip, or much newer.
 func (c *Server) Observe(sent, received time.Time, server time.Duration) {
 	if !c.Known() || received.Sub(sent) <= c.received.Sub(c.sent) || received.Sub(c.received) > maxAge {
 		*c = Server{sent, received, server}
 	}
 }
 
-// Contradicts reports whether a reading cannot be of the clock that is known: another
-// server answers now, or its clock was set.
+// Contradicts reports whether a reading cannot come from the known clock, because another server now answers or the
+// clock was set.
 func (c *Server) Contradicts(sent, received time.Time, server time.Duration) bool {
 	if !c.Known() {
 		return false

@@ -1,9 +1,9 @@
-// Package inspect finds out who has a key and who waits for it, and who those are: by name, host and process. No lock is
-// acquired, renewed or released by it, but for what is taken away on demand: what fails here costs a name, a hint, or an early
-// word of a loss. It knows no lock either.
+// Package inspect finds the holders and waiters of a key, and identifies them by name, host and process. It knows
+// nothing of the manager's locks and never acquires, renews or releases one, except for locks that are broken on
+// request. A failure here costs only a name, a hint, or early notice of a loss.
 //
-// A [Desk] runs errands to Redis beside what locks need: over one connection to each server at a time, however much there is to
-// ask. Who wants to know the same at the same time shares the answer.
+// A [Desk] sends errands to Redis separately from lock traffic, over at most one connection to each server at a time,
+// however many errands there are. Callers that ask the same question at the same time share the answer.
 package inspect
 
 import (
@@ -15,22 +15,22 @@ import (
 	"github.com/redislock/redislock/internal/monitor"
 )
 
-// A Home is what a desk has of the manager that it belongs to.
+// A Home holds what a desk needs from its manager.
 type Home struct {
 	Monitor  *monitor.Monitor // guards the desk as well
 	Context  context.Context  // ends with the manager
-	Running  *sync.WaitGroup  // of the goroutines that Close waits for
+	Running  *sync.WaitGroup  // counts the goroutines that Close waits for
 	IsClosed func() bool
-	Closed   error                          // what errands are answered once the manager is closed
+	Closed   error                          // the error that errands get once the manager is closed
 	Clients  func() []redis.UniversalClient // of the servers that have all keys
 	ID       string                         // of the manager
-	Owner    string                         // what people call it by; empty: the default
+	Owner    string                         // the manager's display name; empty: the default
 }
 
-// A Desk is where a manager asks how things stand. Whoever calls a method holds the monitor.
+// A Desk answers a manager's questions about the state of keys. Callers of its methods hold the monitor.
 type Desk struct {
 	Home
-	runners   []*Runner // by server; nil: there were none yet
+	runners   []*Runner // one per server; nil until first used
 	questions map[questionKey]*question
 	directory directory
 }

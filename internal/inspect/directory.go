@@ -10,41 +10,41 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// Who is who. An owner value tells which manager has a lock; a directory in Redis has who that
-// manager is, for people. What it says of a manager never changes, so it can be kept. It does
-// no harm where this fails: a user who may not write the directory is nameless.
+// An owner value shows which manager holds a lock, and a directory in Redis holds that manager's human-readable
+// identity. An entry never changes, so it can be cached. Failures are harmless: a manager whose Redis user may not
+// write the directory just has no name.
 
 const (
-	// listedFor is how long the directory has a manager that is gone, and listAgain how often
-	// one that is there sees to its entry.
+	// listedFor is how long the directory keeps the entry of a manager that is gone, and listAgain is how often a live
+	// manager refreshes its entry.
 	listedFor = 6 * time.Hour
 	listAgain = time.Hour
 
-	// listedFirst is the same for a manager that has only just begun: a command that takes a
-	// lock and ends leaves nothing behind for hours.
+	// listedFirst replaces listedFor for a new manager, so that a command that takes a lock and exits leaves nothing
+	// behind for hours.
 	listedFirst = 10 * time.Minute
 
-	// listSoon is when it tries again after a failure.
+	// listSoon is the delay before a failed write of the entry is retried.
 	listSoon = 10 * time.Second
 
-	// strangerFor is how long a manager that the directory does not have is not asked for again.
+	// strangerFor is how long the absence of a manager from the directory is cached.
 	strangerFor = 10 * time.Second
 
-	// newcomer is when it is asked for once more at first: the entry of one that has only just
-	// begun may be on its way.
+	// newcomer is the delay before a missing entry is looked up a second time: a new manager's entry may still be on
+	// its way.
 	newcomer = 25 * time.Millisecond
 
 	// maxKnown bounds how many managers are remembered.
 	maxKnown = 10_000
 )
 
-// A directory is what a manager knows of others. Guarded by the monitor.
+// A directory is what a manager knows about other managers. It is guarded by the monitor.
 type directory struct {
 	self   protocol.Identity
-	listAt time.Time // when its own entry is to be written; zero: it never was
-	listed time.Time // until when it is there
+	listAt time.Time // when to write this manager's entry next; zero: never written
+	listed time.Time // when that entry expires
 	known  map[string]acquaintance
-	asked  map[string][]func() // by manager: who waits for what the directory says of it
+	asked  map[string][]func() // callbacks that wait for an entry, by manager id
 }
 
 type acquaintance struct {
@@ -60,7 +60,7 @@ var hostName = sync.OnceValue(func() string {
 	return name
 })
 
-// Identity returns who the manager is.
+// Identity returns the manager's identity.
 func (d *Desk) Identity() protocol.Identity {
 	self := &d.directory.self
 	if self.Owner == "" {
@@ -72,7 +72,7 @@ func (d *Desk) Identity() protocol.Identity {
 	return *self
 }
 
-// List has others see who the manager is, for as long as it has locks with such a TTL.
+// List publishes the manager's identity, for at least as long as a lock with the given TTL lasts.
 func (d *Desk) List(ttl time.Duration, now time.Time) {
 	who := &d.directory
 	if now.Before(who.listAt) && !now.Add(ttl).After(who.listed) {
@@ -96,7 +96,7 @@ func (d *Desk) List(ttl time.Duration, now time.Time) {
 	}
 }
 
-// Name says who the manager of a party is, as far as is known.
+// Name fills in p with the identity of the given manager, as far as it is known.
 func (d *Desk) Name(p *Party, manager string) {
 	who := d.directory.known[manager].who
 	if manager == d.ID {
@@ -105,14 +105,13 @@ func (d *Desk) Name(p *Party, manager string) {
 	p.Owner, p.Host, p.PID = who.Owner, who.Host, who.PID
 }
 
-// Knows tells that there is nothing to be learnt of a manager at present.
+// Knows reports whether there is currently no need to look a manager up.
 func (d *Desk) Knows(manager string, now time.Time) bool {
 	a, ok := d.directory.known[manager]
 	return manager == d.ID || ok && (a.who.Owner != "" || now.Before(a.until))
 }
 
-// Acquaint has f called once the directory has been asked for those managers that are not
-// known. It may be called before Acquaint returns.
+// Acquaint looks up the unknown managers in the directory, and then calls f, possibly before Acquaint returns.
 func (d *Desk) Acquaint(managers map[string]bool, f func()) {
 	open, now := 1, time.Now()
 	done := func() {
@@ -129,8 +128,8 @@ func (d *Desk) Acquaint(managers map[string]bool, f func()) {
 	done()
 }
 
-// inquire has done called once the directory was asked for a manager. Who wants to know it at the same time, such as
-// of each of its keys, shares the answer.
+// inquire looks a manager up in the directory, and then calls done. Concurrent inquiries, such as one for each of the
+// manager's keys, share the answer.
 func (d *Desk) inquire(id string, done func()) {
 	asked := d.directory.asked
 	if asked == nil {
@@ -150,7 +149,7 @@ func (d *Desk) inquire(id string, done func()) {
 	})
 }
 
-// lookUp asks the directory for a manager, and once more after a while if it does not have it.
+// lookUp reads a manager's directory entry. If the entry is missing, it retries once after a delay.
 func (d *Desk) lookUp(id string, again time.Duration, done func()) {
 	runners := d.Runners()
 	open, found := len(runners), false

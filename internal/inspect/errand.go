@@ -9,25 +9,25 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// An Errand is a command that does nothing to a lock, as a rule: it asks how things stand with a key, or tells
-// others who somebody is. Errands go beside what locks need, over one connection to each server
-// at a time, however many there are. They may be carried out twice.
+// An Errand is a command that usually changes no lock: it asks for the state of a key, or publishes an identity.
+// Errands are sent separately from lock traffic, over one connection to each server at a time, however many there are.
+// They may run twice.
 type Errand struct {
 	Args []any
-	Done func(reply any, err error) // takes in the answer, once, with the monitor held; nil: nobody minds
+	Done func(reply any, err error) // called once with the reply, with the monitor held; may be nil
 
-	script string // the text of the script that Args call by its digest; empty: they call none
-	sent   bool   // the answer may be older than what is asked from now on
+	script string // the text of the script whose digest is in Args; empty if there is none
+	sent   bool   // already sent, so the reply may be too old for a new question
 	cmd    pipeline.Command
 }
 
-// Call returns the errand of calling a script.
+// Call returns an errand that calls a script.
 func Call(name string, keys []any, args ...any) *Errand {
 	call := append([]any{"evalsha", protocol.DigestOf(name), len(keys)}, keys...)
 	return &Errand{Args: append(call, args...), script: protocol.TextOf(name)}
 }
 
-// A Runner runs the errands to one server, or to all of a cluster. Guarded by the monitor.
+// A Runner runs the errands for one server, or for a whole cluster. It is guarded by the monitor.
 type Runner struct {
 	desk    *Desk
 	client  redis.UniversalClient
@@ -39,14 +39,14 @@ const (
 	// maxErrands is how many errands go out together.
 	maxErrands = 200
 
-	// maxAttempts is how often one is sent whose connection breaks.
+	// maxAttempts is how many times an errand is sent if its connection breaks.
 	maxAttempts = 4
 
-	// errandTime is how long a server may take to answer, where the client does not give it less.
+	// errandTime is how long a server may take to reply, unless the client's time-out is shorter.
 	errandTime = time.Second
 )
 
-// Runners returns one for each server that has all keys.
+// Runners returns a Runner for each server that has all keys.
 func (d *Desk) Runners() []*Runner {
 	if d.runners == nil {
 		for _, client := range d.Clients() {
@@ -56,7 +56,8 @@ func (d *Desk) Runners() []*Runner {
 	return d.runners
 }
 
-// Send has an errand run once the caller lets go of the monitor by Exit. Done may be called before Send returns.
+// Send schedules an errand to run once the caller releases the monitor with Exit. Done may be called before Send
+// returns.
 func (r *Runner) Send(e *Errand) {
 	if r.desk.IsClosed() {
 		e.answered(nil, r.desk.Closed)
@@ -108,10 +109,10 @@ func (r *Runner) run() {
 	}
 }
 
-// exchange sends errands by the client with a time-out of their own. Before go-redis 9.24 that also
-// hides them from its hooks: there are owner values in some, and no trace is to have these. It sends
-// once more what a connection has failed that had broken before, or over which Redis has refused to serve the client, as
-// while a password is changed; and what calls a script that the server does not know.
+// exchange sends errands through the client, with their own time-out. Before go-redis 9.24, that also hides them from
+// the client's hooks; some contain owner values, which must not appear in traces. It retries an errand if the
+// connection had already broken, if Redis refused to serve the connection, as during a password change, or if the
+// server does not know the script.
 func (r *Runner) exchange(batch []*Errand) {
 	client := pipeline.Patient(r.client, errandTime, 0)
 	for attempts := 1; len(batch) > 0; attempts++ {
@@ -126,7 +127,7 @@ func (r *Runner) exchange(batch []*Errand) {
 		for _, e := range batch {
 			err := e.cmd.Err()
 			if err == nil && e.cmd.Val() == nil {
-				err = failure // the client leaves its commands alone where it has no connection
+				err = failure // without a connection, the client sets no error on the commands
 			}
 			e.cmd.SetErr(protocol.WithoutRequest(err))
 			f := protocol.Classify(err)

@@ -8,7 +8,7 @@ import (
 	"github.com/redislock/redislock/internal/mode"
 )
 
-// Info is that of the public package, which says what it has.
+// Info mirrors the type in the public package, which documents its fields.
 type Info struct {
 	Key      string
 	Mode     mode.Mode
@@ -20,7 +20,7 @@ type Info struct {
 	At       time.Time
 }
 
-// Party is that of the public package, which says what it has.
+// Party mirrors the type in the public package, which documents its fields.
 type Party struct {
 	ID      string
 	Owner   string
@@ -35,11 +35,11 @@ type Party struct {
 	Foreign bool
 }
 
-// MaxParties is how many of those who wait are named.
+// MaxParties is the maximum number of waiters that are listed.
 const MaxParties = 100
 
-// NameOf returns what may be shown of an owner to anybody: of the default name, which begins
-// with host and process, only the program.
+// NameOf returns the part of an owner's name that may be shown to anybody. For the default name, which begins with the
+// host and process, that is only the program.
 func NameOf(owner, host string, pid int) string {
 	return strings.TrimPrefix(owner, fmt.Sprintf("%s/%d/", host, pid))
 }

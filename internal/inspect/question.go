@@ -18,13 +18,13 @@ import (
 type question struct {
 	desk     *Desk
 	key      string
-	queue    bool // whether those who wait are to be named
+	queue    bool // whether to list the waiters
 	errands  []*Errand
 	answers  []protocol.Standing // by server
 	errs     []error             // likewise; fault.ErrNoAnswer: not answered yet
 	answered bool
-	tell     []func(Info, error)              // who has asked
-	raw      []func(protocol.Standing, error) // who wants to know it as Redis says it
+	tell     []func(Info, error)              // the callbacks of Ask
+	raw      []func(protocol.Standing, error) // the callbacks of AskOf
 }
 
 type questionKey struct {
@@ -32,22 +32,22 @@ type questionKey struct {
 	queue bool
 }
 
-// Ask has tell called, with the monitor held, with how things stand with a key. Who asks at the same time
-// shares the answer. tell may be called before Ask returns.
+// Ask fetches the state of a key and passes it to tell, with the monitor held. Concurrent callers share the answer.
+// tell may be called before Ask returns.
 func (d *Desk) Ask(key string, queue bool, tell func(Info, error)) {
 	q := d.questionOf(key, queue)
 	q.tell = append(q.tell, tell)
 	q.put()
 }
 
-// AskOf has tell called with how things stand with a key as Redis says it: without those who wait.
+// AskOf passes the state of a key to tell as Redis reports it, without the list of waiters.
 func (d *Desk) AskOf(key string, tell func(protocol.Standing, error)) {
 	q := d.questionOf(key, false)
 	q.raw = append(q.raw, tell)
 	q.put()
 }
 
-// questionOf returns the question about a key that is still to be put, or a new one.
+// questionOf returns the unsent question about a key, or a new one.
 func (d *Desk) questionOf(key string, queue bool) *question {
 	name := questionKey{key, queue}
 	if q := d.questions[name]; q != nil && !slices.ContainsFunc(q.errands, func(e *Errand) bool { return e.sent }) {
@@ -65,7 +65,7 @@ func (d *Desk) questionOf(key string, queue bool) *question {
 	return q
 }
 
-// put puts the question, unless that was done.
+// put sends the question, unless it has been sent already.
 func (q *question) put() {
 	if q.errands != nil {
 		return
@@ -90,7 +90,7 @@ func (q *question) put() {
 	}
 }
 
-// count takes in what the servers have answered so far.
+// count evaluates the answers received so far.
 func (q *question) count() {
 	if q.answered {
 		return
@@ -140,8 +140,8 @@ func (q *question) conclude(info Info, err error) {
 	}
 }
 
-// majority returns how things stand with the key as a majority of servers has it, of one server
-// as it says. It is an error if that cannot be told.
+// majority returns the state of the key on a majority of servers, or on the only server. It returns an error if the
+// answers are inconclusive.
 func (q *question) majority() (protocol.Standing, error) {
 	need := len(q.answers)/2 + 1
 	count, answered := make(map[string][]protocol.Standing), 0
@@ -175,13 +175,13 @@ func (q *question) majority() (protocol.Standing, error) {
 		return s, nil
 	}
 	if answered >= need && most+len(q.answers)-answered < need {
-		last.Held, last.Holder, last.Lease = false, "", 0 // one may have it on too few servers
+		last.Held, last.Holder, last.Lease = false, "", 0 // a minority of servers may still have the key
 		return last, nil
 	}
 	return protocol.Standing{}, q.undecided(answered)
 }
 
-// undecided says why nobody can tell who holds the key.
+// undecided returns an error that explains why the holder cannot be determined.
 func (q *question) undecided(answered int) error {
 	if len(q.errs) == 1 {
 		return q.errs[0]
@@ -200,7 +200,7 @@ func (q *question) undecided(answered int) error {
 	return fault.Causes(reasons...)
 }
 
-// InfoOf puts what Redis has said into words for people.
+// InfoOf converts the state that Redis reported into an Info for display.
 func (d *Desk) InfoOf(key string, s protocol.Standing) Info {
 	info := Info{Key: key, Free: !s.Held, QueueLen: int(s.Waiting), At: time.UnixMicro(s.Server.Microseconds())}
 	switch {
@@ -212,7 +212,7 @@ func (d *Desk) InfoOf(key string, s protocol.Standing) Info {
 		}
 		for _, x := range s.Sharers {
 			if protocol.IsBroken(x.Value) {
-				continue // what it had comes free soon
+				continue // its share will soon be free
 			}
 			p := d.holder(x.Value, x.Lease)
 			p.Mode, p.Weight, p.Token = info.Mode, x.Weight, s.Token
@@ -237,7 +237,7 @@ func (d *Desk) InfoOf(key string, s protocol.Standing) Info {
 	return info
 }
 
-// holder returns who holds a key that has the value.
+// holder returns the Party that holds a key with the given value.
 func (d *Desk) holder(value string, left time.Duration) Party {
 	p := Party{ID: ownvalue.ID(value), Mode: mode.Exclusive, Weight: 1, Left: left}
 	id, _, ok := ownvalue.Parse(value)

@@ -1,11 +1,11 @@
-// Package monitor is the one mutex of a manager, and what is put off until it is let go.
+// Package monitor provides a manager's single mutex, and defers work until that mutex is released.
 package monitor
 
 import "sync"
 
-// A Monitor guards all that a manager knows. While it is held nothing is sent, and no code runs that is not the
-// library's: Exit does both, and lets go of the mutex first. So whoever may have changed anything leaves by Exit, and
-// only who has merely looked leaves by Unlock.
+// A Monitor guards all of a manager's state. While it is held, nothing is sent and no code from outside the library
+// runs; Exit does both, after it releases the mutex. So code that may have changed anything must leave with Exit, and
+// only code that merely read may use Unlock.
 type Monitor struct {
 	sync.Mutex
 	touched []Leaver
@@ -13,7 +13,7 @@ type Monitor struct {
 	later   []func()
 }
 
-// A Leaver has something to do as the mutex is let go.
+// A Leaver has work to do just before the mutex is released.
 type Leaver interface {
 	Leave() // is called with the mutex held
 }
@@ -23,7 +23,7 @@ type Waker interface {
 	Wake() // is called when the mutex is free
 }
 
-// Exit has all who are touched leave, lets go of the mutex, and does what was put off until then.
+// Exit calls Leave on every touched Leaver, releases the mutex, and runs the deferred work.
 func (m *Monitor) Exit() {
 	for _, l := range m.touched {
 		l.Leave()
@@ -40,21 +40,21 @@ func (m *Monitor) Exit() {
 	}
 }
 
-// Touch has Exit call l.Leave. The caller sees to it that l is touched once at a time.
+// Touch schedules l.Leave for the next Exit. The caller must not touch l again until then.
 func (m *Monitor) Touch(l Leaver) { m.touched = append(m.touched, l) }
 
-// Later has Exit call f once the mutex is free.
+// Later schedules f to be called by Exit once the mutex is free.
 func (m *Monitor) Later(f func()) { m.later = append(m.later, f) }
 
-// PutOff returns what Exit is to call once the mutex is free, and has it not do so: for tests.
+// PutOff removes and returns the functions scheduled with Later. It is for tests.
 func (m *Monitor) PutOff() []func() {
 	later := m.later
 	m.later = nil
 	return later
 }
 
-// Waker returns who is to wake others, or nil.
+// Waker returns the Waker that Exit will call, or nil.
 func (m *Monitor) Waker() Waker { return m.waker }
 
-// WakeBy has Exit call w.Wake once the mutex is free.
+// WakeBy schedules w.Wake to be called by Exit once the mutex is free.
 func (m *Monitor) WakeBy(w Waker) { m.waker = w }

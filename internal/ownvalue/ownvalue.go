@@ -15,9 +15,9 @@ import (
 // one acquisition alone. Whoever knows the value can release the lock.
 type Secret struct {
 	text  [secretLen]byte
-	whole string // the value, where a program has foreseen it
+	whole string // the entire value, if a program supplied it: see Foresee
 
-	// Lingers has the value say that the key may stay taken after its lock was released.
+	// Lingers marks the value to show that the key may stay taken after its lock is released.
 	Lingers bool
 }
 
@@ -34,8 +34,8 @@ var Draw = func(context.Context) (s Secret, err error) {
 // encoding has no character that means something in a queue member or in a hash tag.
 var encoding = base64.RawURLEncoding
 
-// Value returns the owner value manager.number.secret: so whoever reads a key in Redis can
-// tell which manager holds it, and by which of its locks.
+// Value returns the owner value manager.number.secret, so that a key in Redis shows which manager holds it, and with
+// which of its locks.
 func (s Secret) Value(manager string, number uint64) string {
 	if s.whole != "" {
 		return s.whole
@@ -57,19 +57,19 @@ func Lingers(value string) bool {
 	return len(value) > secretLen && strings.HasSuffix(value[:len(value)-secretLen], "."+lingerMark)
 }
 
-// Parse returns what an owner value tells of the lock that it is of. It reports whether this
-// library has made it. Newer versions may have put more between number and secret.
+// Parse returns the manager and the lock number in an owner value. It reports whether this library generated the value.
+// Newer versions may put more parts between the number and the secret.
 func Parse(value string) (manager string, number uint64, ok bool) {
 	manager, rest, _ := strings.Cut(value, ".")
 	digits, rest, found := strings.Cut(rest, ".")
-	if !found || len(manager) == 1 { // S, P and M stand before what is no owner's, with a value in it
+	if !found || len(manager) == 1 { // the prefixes S, P and M mark values that only contain an owner value
 		return "", 0, false
 	}
 	secret := rest[strings.LastIndexByte(rest, '.')+1:]
 	if len(secret) != secretLen {
 		return "", 0, false
 	}
-	var random [secretLen]byte // with room for what is no secret
+	var random [secretLen]byte // with room for input that is not a valid secret
 	_, err := encoding.Decode(random[:], []byte(secret))
 	number, numberErr := strconv.ParseUint(digits, 10, 64)
 	if err != nil || numberErr != nil {
@@ -78,8 +78,8 @@ func Parse(value string) (manager string, number uint64, ok bool) {
 	return manager, number, true
 }
 
-// ID returns a name for an owner value that may be shown: nobody can tell the value by it.
-// One of the caller's choice might be guessed and compared, so it has none of its own.
+// ID returns a name for an owner value that is safe to show, as it does not reveal the value. A value chosen by the
+// caller could be guessed and checked against its ID, so all such values share one ID.
 func ID(value string) string {
 	if _, _, ok := Parse(value); !ok {
 		return "chosen"
@@ -93,10 +93,9 @@ func ID(value string) string {
 
 type key struct{}
 
-// Foresee has Draw take the value from the context, if With has put one there: for
-// programs that check the library, and have to know beforehand which acquisition a
-// value is of. A value of theirs has to be as unique as a random one. It is called
-// before any manager is made.
+// Foresee makes Draw take the value from the context, if With has put one there. It is for programs that check the
+// library and need to know in advance which acquisition a value belongs to. Their values must be as unique as random
+// ones. Call it before creating any manager.
 func Foresee() {
 	random := Draw
 	Draw = func(ctx context.Context) (Secret, error) {

@@ -8,50 +8,50 @@ import (
 )
 
 const (
-	// MaxBatch is how many requests go out together. As the monitor is held while a batch is put together, and while
-	// its answers are taken in, this bounds how long everybody else has to wait for it, however much there is to send.
+	// MaxBatch is the maximum number of requests in a batch. The monitor is held while a batch is assembled and while
+	// its replies are processed, so this bounds how long others wait for the monitor, however large the backlog.
 	MaxBatch = 1000
 
-	// maxFirst is how many requests that go first go out together, beside the others. All of them may be more than is
-	// answered before the batch counts as stalled; and others have to wait for it.
+	// maxFirst is how many GoesFirst requests a batch may have in addition. Without a limit, the batch could count as
+	// stalled before all were answered, and other requests would have to wait for it.
 	maxFirst = 500
 )
 
-// A Batch is what is sent as one pipeline.
+// A Batch is a set of requests that is sent as one pipeline.
 type Batch[R any] struct {
-	Number   uint64 // of the group's batches, from 1
+	Number   uint64 // sequence number within the group, from 1
 	Requests []R
 	Began    time.Time // before anything was sent
 	Full     bool      // there was more to send
 
-	// What User.Pack makes of it.
+	// User.Pack sets these fields.
 
 	Cmds   []redis.Cmder
 	Follow bool          // a request has to follow a redirection
-	Wait   time.Duration // how long the server may take beside what it takes for others
+	Wait   time.Duration // extra time that the server may take for this batch
 	Packed any           // for User.TakeIn
 
-	one      [1]R            // where Requests is, as a rule: a lone request costs no more memory
-	first    noted           // of Cmds, as it is sent
-	ctx      context.Context // ended by Close for those that wait for a connection
-	answered bool            // by the server, be it with errors
-	behind   []R             // requests that were to be sent after it: see User.Screen
-	rescued  bool            // its requests were sent again, as often as they are to be
-	rescueAt time.Time       // when they may be sent again once more; zero: when it is due
+	one      [1]R            // the usual backing array of Requests, so a lone request allocates nothing more
+	first    noted           // wraps the first of Cmds when it is sent
+	ctx      context.Context // cancelled by Close, to end the wait for a connection
+	answered bool            // the server replied, even if with errors
+	behind   []R             // requests that have to be sent after this batch: see User.After
+	rescued  bool            // its requests will not be resent any more
+	rescueAt time.Time       // when they may next be resent; zero: when the batch stalls
 }
 
-// WasWritten reports whether it had a connection, so that the server may have got it.
+// WasWritten reports whether the batch got a connection, so that the server may have received it.
 func (b *Batch[R]) WasWritten() bool { return b.first.written.Load() > 0 }
 
 // IsCut reports whether Close has ended its wait for a connection.
 func (b *Batch[R]) IsCut() bool { return b.ctx.Err() != nil }
 
-// HoldsUp reports whether a request may be sent after the batch, and not while it is under way. Nobody waits for one that
-// has stalled.
+// HoldsUp reports whether a request that must follow the batch still has to wait for it. Nothing waits for a stalled
+// batch.
 func (b *Batch[R]) HoldsUp() bool { return !b.rescued && b.rescueAt.IsZero() }
 
-// Take makes a batch of what is to be sent, or of as much of it as one may have. It returns nil if there is nothing, or
-// nothing that may go now. The caller holds the monitor.
+// Take builds a batch from as many pending requests as fit. It returns nil if there are none, or if none may be sent
+// now. The caller holds the monitor.
 func (s *Server[R]) Take() *Batch[R] {
 	b := &Batch[R]{ctx: s.group.Context, Began: time.Now()}
 	if b.Requests = s.next(b.one[:0]); len(b.Requests) == 0 {
@@ -68,7 +68,7 @@ func (s *Server[R]) Take() *Batch[R] {
 	return b
 }
 
-// next takes the next requests out of what is to be sent, into the room that is given if that is enough.
+// next removes and returns the next pending requests. It reuses the given slice if that is large enough.
 func (s *Server[R]) next(requests []R) []R {
 	limit := MaxBatch
 	switch {
@@ -101,7 +101,7 @@ func (s *Server[R]) next(requests []R) []R {
 	return requests
 }
 
-// submitBehind submits what has waited behind the batch.
+// submitBehind submits the requests that waited for the batch.
 func (s *Server[R]) submitBehind(b *Batch[R]) {
 	for _, r := range b.behind {
 		s.user.Submit(r)

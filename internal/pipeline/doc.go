@@ -1,16 +1,16 @@
-// Package pipeline sends requests to servers: when, how many of them together, and over how many connections. It knows
-// requests and servers, and nothing of what is asked for; what follows from an answer, or from none, is the User's.
+// Package pipeline sends requests to servers. It decides when to send them, how many together, and over how many
+// connections. It does not know what the requests mean; the User handles replies and their absence.
 //
-// With nothing under way a request is sent at once, alone; what comes while others are under way goes out together as one
-// pipeline when the way is free. Idle callers pay no delay, busy ones share system calls.
+// With nothing in flight, a request is sent at once, alone. Requests that arrive while others are in flight go out as
+// one pipeline when there is room for another batch. Idle callers pay no delay, and busy ones share system calls.
 //
 // Invariants:
-//   - Nothing is sent while the monitor is held: requests are submitted under it, and sent as it is let go. So what is
-//     submitted together is sent together, and in order.
-//   - A request stands in one list, or is in one batch that is under way, until User.TakeIn has it.
-//   - Something that is to be sent will be: somebody is sending and takes it next, or a timer is set.
+//   - Nothing is sent while the monitor is held: requests are submitted under it, and sent when it is released. So
+//     requests that are submitted together are sent together, and in order.
+//   - A request is in one list, or in one batch in flight, until it is passed to User.TakeIn.
+//   - Every pending request will be sent: either a sending goroutine takes it next, or a timer is set.
 //
-// What goes wrong: a batch that has not been answered in time no longer counts (Server.dueBy), so that what comes after it
-// goes over another connection, and the User may send its requests again (User.Rescue). A server that fails is left alone for
-// a moment that grows. How long all of this takes follows from how long the way to the server is (RoundTrip).
+// A batch that is not answered in time stalls and no longer counts as in flight (Server.dueBy). Later requests then use
+// another connection, and the User may resend the batch's requests (User.Rescue). A failing server is retried with a
+// growing back-off. The time limits depend on the round trip to the server (RoundTrip).
 package pipeline

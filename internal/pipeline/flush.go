@@ -10,9 +10,8 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// flush sends a batch and whatever comes after it. It is started by Leave. A few
-// are kept for the next time, as growing a new stack each time costs as much as
-// a system call; Close ends them, and Join joins them.
+// flush sends a batch and any that follow it. Leave starts it as a goroutine. A few of these goroutines are kept for
+// reuse, as growing a new stack costs as much as a system call; Close ends them, and Join waits for them.
 func (s *Server[R]) flush(b *Batch[R]) {
 	defer s.group.flushes.Done()
 	var pipes pipes
@@ -23,18 +22,18 @@ func (s *Server[R]) flush(b *Batch[R]) {
 	s.group.Monitor.Lock()
 	drained := s.group.drained
 	s.group.Monitor.Unlock()
-	if drained { // an answer that came so late may call for more
+	if drained { // a reply this late may have caused more requests
 		s.group.Drain()
 	}
 }
 
-// Drain sends what is left for the server, a few times what fails. It reports whether there was
-// anything. The caller does not hold the monitor.
+// Drain sends the server's remaining requests, and retries failed ones a few times. It reports whether there were any.
+// The caller does not hold the monitor.
 func (s *Server[R]) Drain() bool {
 	for round := 0; ; round++ {
 		s.group.Monitor.Lock()
 		s.resend(time.Now())
-		b := s.Take() // nil also where all has to come after what is under way
+		b := s.Take() // also nil if all requests wait for batches in flight
 		s.group.Monitor.Exit()
 		if b == nil {
 			return round > 0
@@ -81,8 +80,8 @@ func (s *Server[R]) park() *Batch[R] {
 	}
 }
 
-// takeSoon returns the next batch once those have run who may have something to send along. The
-// caller has set waking. It returns nil if others have sent it meanwhile, or will.
+// takeSoon yields, so that goroutines about to submit can join the next batch, and then returns that batch. The caller
+// has set waking. It returns nil if another goroutine has sent the requests or will send them.
 func (s *Server[R]) takeSoon() *Batch[R] {
 	runtime.Gosched()
 	s.group.Monitor.Lock()
@@ -94,14 +93,14 @@ func (s *Server[R]) takeSoon() *Batch[R] {
 	return s.Take()
 }
 
-// pipes are what a goroutine has sent batches by: to the client, and to the node. It is the only one to use them.
+// pipes holds the pipelines that one goroutine reuses, for the client and for the node. They are not shared.
 type pipes [2]redis.Pipeliner
 
-// pipeFor returns what the batch is to be sent by: that of the batch before, where the client is go-redis's own.
+// pipeFor returns the pipeline for a batch. It reuses the previous one if the client is go-redis's own.
 func (s *Server[R]) pipeFor(b *Batch[R], before *pipes) redis.Pipeliner {
 	client, patient, last := s.client, s.patientClient, &before[0]
 	if s.node != nil && !b.Follow {
-		client, patient, last = s.node, s.patientNode, &before[1] // the shorter way
+		client, patient, last = s.node, s.patientNode, &before[1] // directly to the node
 	}
 	if b.Wait > 0 {
 		return Patient(client, MaxAnswerTime, b.Wait).Pipeline()
@@ -119,9 +118,8 @@ func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 	b.Cmds[0] = &b.first
 	_ = pipe.BatchProcess(b.ctx, b.Cmds...)
 	if _, err := pipe.Exec(b.ctx); err != nil {
-		// Each command has its own error, but for some that befall the whole. Where
-		// the connection fails half-way, the client stamps its error also on
-		// those that were answered before.
+		// Each command has its own error, except for some errors that affect the whole pipeline. If the connection
+		// fails half-way, the client also sets its error on the commands that were already answered.
 		for _, cmd := range b.Cmds {
 			switch c := cmd.(interface {
 				redis.Cmder
@@ -130,9 +128,9 @@ func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 			case protocol.IsWhole(c.Val()) && !protocol.IsAnswer(c.Err()):
 				c.SetErr(nil)
 			case c.Err() == nil && c.Val() == nil:
-				c.SetErr(protocol.InSetUp(err)) // the client leaves its commands alone then
+				c.SetErr(protocol.InSetUp(err)) // the client does not set a setup error on the commands
 			case b.first.written.Load() == 0:
-				c.SetErr(protocol.InSetUp(c.Err())) // or stamps them, from go-redis 9.24 on
+				c.SetErr(protocol.InSetUp(c.Err())) // from go-redis 9.24 on, it does
 			default:
 				c.SetErr(protocol.WithoutRequest(c.Err()))
 			}
@@ -142,9 +140,8 @@ func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 	b.answered = err == nil || protocol.IsAnswer(err)
 }
 
-// complete has the User take in the replies, and returns the next batch, if there is one. Or it reports
-// that there will be one, which is to be taken soon: most of those who were answered just now
-// have something to send next.
+// complete passes the replies to the User, and returns the next batch, if there is one. Or it reports that the next
+// batch should be taken after yielding, because most callers that just got a reply are about to send again.
 func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 	s.group.Monitor.Lock()
 	defer s.group.Monitor.Exit()
@@ -184,8 +181,7 @@ func (s *Server[R]) watchIn(d time.Duration) {
 	time.AfterFunc(d, s.watchBatches)
 }
 
-// watchBatches has the User rescue those that have stalled. It runs as long as there are any
-// under way.
+// watchBatches asks the User to rescue stalled batches. It reschedules itself as long as batches are in flight.
 func (s *Server[R]) watchBatches() {
 	s.group.Monitor.Lock()
 	defer s.group.Monitor.Exit()
@@ -219,8 +215,8 @@ func (s *Server[R]) watchBatches() {
 	}
 }
 
-// rescue has the User send copies, unless a connection is just being made, which these would have to wait for
-// as well. It returns when there may be more to do, or zero.
+// rescue asks the User to send copies of a batch's requests, unless a connection is being made, for which the copies
+// would have to wait too. It returns when to check again, or the zero time.
 func (s *Server[R]) rescue(b *Batch[R], now time.Time) time.Time {
 	s.submitBehind(b)
 	if slices.ContainsFunc(s.underWay, func(other *Batch[R]) bool { return !other.WasWritten() && now.Before(s.dueBy(other)) }) {

@@ -2,29 +2,29 @@ package pipeline
 
 import "time"
 
-// A Request is one thing to be asked of a server. It belongs to the server from Submit on, until that has handed it
-// to User.TakeIn. R is the type itself, a pointer to what embeds an Entry.
+// A Request is one request to a server. The Server owns it from Submit until it is passed to User.TakeIn. R is the
+// implementing type, a pointer to a struct that embeds an Entry.
 type Request[R any] interface {
 	comparable
 
-	// Place returns where the request stands: always the same one.
+	// Place returns the request's Entry, which is always the same one.
 	Place() *Entry[R]
 
-	// IsUrgent reports whether somebody else waits for the outcome, or may.
+	// IsUrgent reports whether anybody else waits, or may wait, for the outcome.
 	IsUrgent() bool
 
-	// GoesFirst reports whether it is sent before those that do not, however many they are.
+	// GoesFirst reports whether the request is sent ahead of all ordinary requests, however many there are.
 	GoesFirst() bool
 }
 
-// An Entry is what a server knows of a request. The zero Entry is that of a request that is not to be sent.
+// An Entry is a server's state for one request. The zero Entry means that the request is not pending.
 type Entry[R any] struct {
-	in         *int // the length of the list that it stands in; nil: it stands in none
+	in         *int // points to the length of the list that holds the request; nil if none does
 	prev, next R
-	resumeAt   time.Time // it was put aside: when it is sent again
+	resumeAt   time.Time // when to resend a request that was put aside
 }
 
-// Place is that of Request, for whoever embeds the Entry.
+// Place implements Request.Place for types that embed the Entry.
 func (p *Entry[R]) Place() *Entry[R] { return p }
 
 // A list holds requests in the order in which they are to be sent. A request is in one at most.

@@ -9,21 +9,21 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// How long a server is waited for follows from how long it takes to answer, as far
-// as that is known, and not from the client's time-outs, which may be long, or none.
+// The time limits for a server derive from its measured response time, where that is known, and not from the client's
+// time-outs, which may be long or absent.
 
-// A RoundTrip is the shortest time in which a server has answered of late: of all
-// that an answer takes, what the way takes. The mean would tell of the load.
+// A RoundTrip tracks a server's shortest recent response time, which is the network's share of a response. The mean
+// would reflect the load instead.
 type RoundTrip struct {
-	began    time.Time     // of the window
+	began    time.Time     // the start of the window
 	shortest time.Duration // in the window; 0: not known
 	before   time.Duration // in the window before it
-	Recent   time.Duration // what answers take now, load included
+	Recent   time.Duration // the current response time, including load
 }
 
 const roundTripWindow = 10 * time.Second
 
-// Observe takes in how long an answer took.
+// Observe records how long a reply took.
 func (r *RoundTrip) Observe(took time.Duration, now time.Time) {
 	took = max(took, 1) // fake time may stand still
 	if now.Sub(r.began) >= roundTripWindow {
@@ -44,20 +44,19 @@ func (r *RoundTrip) Estimate() time.Duration {
 // Takes returns how long an answer takes now, load included.
 func (r *RoundTrip) Takes() time.Duration { return max(r.Estimate(), r.Recent) }
 
-// apart is how long a request waits, about, for a batch to come back, where as many are
-// under way as may be.
+// apart is roughly how long a request waits for a batch to return when the maximum number is in flight.
 const apart = 125 * time.Microsecond
 
-// jitter is how many times as long as the shortest an answer may take without anybody being busy.
+// jitter is the factor by which a reply may be slower than the fastest without indicating load.
 const jitter = 1.25
 
-// atOnce returns how many batches may be under way at a time. Whoever finds the way taken waits for
-// one of them to come back: with two that is half of a round trip, which is little on
-// loopback, and much between machines. So there may be one for each bit of the round trip.
+// atOnce returns how many batches may be in flight at a time. At the limit, a request waits for one of them to return.
+// With two batches that takes half a round trip, which is short on loopback but long between machines. So the limit is
+// the round trip divided by apart.
 //
-// Where answers take longer than the way does, somebody is busy, whom many small batches would keep
-// busier yet. Then there are fewer, and they grow. So the way is the shortest of late: a
-// mean would take load for distance, and call for more of what is the trouble.
+// If replies take longer than the bare round trip, one side is busy, and many small batches would make it busier. The
+// limit then falls, and batches grow. This is why the estimate is the shortest recent round trip: a mean would mistake
+// load for distance, and allow even more batches.
 func (s *Server[R]) atOnce() int {
 	way := s.way.Estimate()
 	n := float64(min(int(way/apart), s.mostAtOnce))
@@ -65,47 +64,45 @@ func (s *Server[R]) atOnce() int {
 	return max(minAtOnce, int(math.Round(n*idle*idle)))
 }
 
-// atOnceBy returns how many batches may be under way at most for a client with so many
-// connections: no more than half of them, as the application needs some too.
+// atOnceBy returns the maximum number of batches in flight for a client with the given number of connections: no more
+// than half of them, as the application needs some too.
 func atOnceBy(connections int) int {
 	return min(max(minAtOnce, connections/2), maxAtOnce)
 }
 
-// HasAnswered reports whether the server ever has.
+// HasAnswered reports whether the server has ever replied.
 func (s *Server[R]) HasAnswered() bool { return s.way.Estimate() > 0 }
 
-// Stretch returns a time limit that was made for a short way, for the way there is.
+// Stretch adapts a time limit that was chosen for a short round trip to the measured round trip.
 func (r *RoundTrip) Stretch(limit time.Duration) time.Duration {
 	return min(max(limit, 4*r.Estimate()), max(limit, maxPatient))
 }
 
 const (
-	// StallAfter is when a batch no longer counts, unless the way is long: its
-	// connection may be dead, and what comes after it is sent over another one.
+	// StallAfter is the time after which a batch counts as stalled, unless the round trip is long. Its connection may
+	// be dead, so later requests use another one.
 	StallAfter = 250 * time.Millisecond
 
-	// FirstStall is the same while nobody knows how long the way is.
+	// FirstStall replaces StallAfter while the round trip is unknown.
 	FirstStall = time.Second
 
-	// connectAfter is when a batch no longer counts that still waits for a connection. A
-	// new one takes five round trips.
+	// connectAfter is the time after which a batch that still waits for a connection counts as stalled. A new
+	// connection takes five round trips.
 	connectAfter = time.Second
 
-	// firstConnect is the same while nobody knows how long the way is.
+	// firstConnect replaces connectAfter while the round trip is unknown.
 	firstConnect = 5 * time.Second
 
-	// maxPatient bounds how long these become where the way is long.
+	// maxPatient bounds how far these limits are stretched for a long round trip.
 	maxPatient = 5 * time.Second
 
-	// MaxAnswerTime bounds how long a connection is given to answer, where the client
-	// would wait for longer or for ever: it keeps a place, and an application's
-	// connection.
+	// MaxAnswerTime bounds the wait for a reply if the client would wait longer or for ever. A hanging batch occupies a
+	// place (see maxPlaces) and one of the application's connections.
 	MaxAnswerTime = 5 * time.Second
 )
 
-// dueBy returns when a batch should have been answered, counted from when it was
-// written, as making a connection takes several round trips. Redis may take its time
-// over many requests.
+// dueBy returns the deadline for a batch's reply. It counts from when the batch was written, as making a connection
+// takes several round trips, and allows Redis extra time for each request.
 func (s *Server[R]) dueBy(b *Batch[R]) time.Time {
 	known := s.way.Estimate() > 0
 	written := time.Duration(b.first.written.Load())
@@ -122,12 +119,12 @@ func (s *Server[R]) dueBy(b *Batch[R]) time.Time {
 	return b.Began.Add(written + time.Duration(len(b.Requests))*100*time.Microsecond)
 }
 
-// noted is the first command of a batch: the client asks for its arguments as it
-// writes them, so they tell when a connection was had.
+// noted wraps the first command of a batch. The client calls Args when it writes the command, which reveals when the
+// batch got a connection.
 type noted struct {
 	*redis.Cmd
 	began   time.Time
-	written atomic.Int64 // how long after that, in ns; 0: not yet
+	written atomic.Int64 // time from began to the write, in ns; 0: not written yet
 }
 
 func (c *noted) Args() []any {
@@ -135,14 +132,13 @@ func (c *noted) Args() []any {
 	return c.Cmd.Args()
 }
 
-// NoRetry is that of Command.
+// NoRetry is the same as Command.NoRetry.
 func (*noted) NoRetry() bool { return true }
 
-// Patient returns the client with read and write time-outs of MaxAnswerTime where its
-// own are longer, or none. Where Redis may take the time wait before it answers, that
-// is added, as far as the client's ReadTimeout allows. It shares connections and hooks with the client. Of other
-// implementations than go-redis's the time-outs cannot be changed, nor are they
-// known; the sender gives up on them, and forgets them as they come back.
+// Patient returns the client with read and write time-outs of MaxAnswerTime if its own are longer or absent. If Redis
+// may block for wait before it replies, that time is added, as far as the client's ReadTimeout allows. The result
+// shares connections and hooks with the client. The time-outs of implementations other than go-redis's can be neither
+// read nor changed; the sender gives up on their calls, and forgets them when they return.
 func Patient(client redis.UniversalClient, most, wait time.Duration) redis.UniversalClient {
 	c, ok := client.(*redis.Client)
 	if !ok {
@@ -167,11 +163,11 @@ func Patient(client redis.UniversalClient, most, wait time.Duration) redis.Unive
 
 var _ redis.Cmder = new(noted)
 
-// A Command is a redis.Cmd that the client sends once: attempts after a failure
-// are the User's, who has to know that there was one.
+// A Command is a redis.Cmd that the client sends only once. Retries are left to the User, which has to know that an
+// attempt failed.
 type Command struct{ *redis.Cmd }
 
-// NoRetry tells the client so.
+// NoRetry tells the client not to retry the command.
 func (Command) NoRetry() bool { return true }
 
 // NewCommand returns a command that was not sent yet.

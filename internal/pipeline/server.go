@@ -12,31 +12,29 @@ import (
 )
 
 const (
-	// minAtOnce is how many batches may be under way at a time, however short the way is.
-	// With two, a release need not wait for the answer to somebody's request.
+	// minAtOnce is how many batches may be in flight at a time, however short the round trip. With two, a release need
+	// not wait for the reply to another caller's request.
 	minAtOnce = 2
 
-	// maxAtOnce is the same where the way is long: see atOnce.
+	// maxAtOnce is the corresponding limit for long round trips. See atOnce.
 	maxAtOnce = 8
 
-	// maxStalled bounds the batches that no longer count, as long as none has been
-	// waited for for long.
+	// maxStalled bounds the number of stalled batches, as long as none has been stalled for long.
 	maxStalled = 6
 
-	// maxPlaces bounds all batches that are under way. Beyond maxAtOnce+maxStalled there is one
-	// more place for each two stalls that the oldest of them has lasted: whatever hangs
-	// for how long, what has to be sent is, and yet not so much that it crowds out an
-	// application.
+	// maxPlaces bounds all batches in flight. Beyond maxAtOnce+maxStalled, there is one more place for every two stall
+	// periods that the oldest batch has lasted. So pending requests are sent however long others hang, but without
+	// crowding out the application.
 	maxPlaces = 64
 
 	// MaxBackoff bounds the pause after many failures.
 	MaxBackoff = 500 * time.Millisecond
 )
 
-// A User is what the requests to a server are about. All its methods are called with the monitor held.
+// A User encodes the requests to a server and handles their replies. All its methods are called with the monitor held.
 type User[R any] interface {
-	// IsSettled reports whether a request that is about to be sent was answered meanwhile, as another copy of it was. It
-	// is dropped then.
+	// IsSettled reports whether another copy of a request that is about to be sent has been answered. If so, the
+	// request is dropped.
 	IsSettled(r R) bool
 
 	// After returns the batch under way that a request may not overtake, or nil.
@@ -45,31 +43,32 @@ type User[R any] interface {
 	// Pack makes the commands of a batch.
 	Pack(b *Batch[R])
 
-	// TakeIn takes in the answers to a batch. It returns what is to be sent again, before all others, and whether the
-	// server has failed, so that it is to be left alone for a moment.
+	// TakeIn processes the replies to a batch. It returns the requests to resend, ahead of all others, and whether the
+	// server has failed and needs a back-off.
 	TakeIn(b *Batch[R], now time.Time) (again []R, failed bool)
 
-	// Rescue submits copies of what somebody waits for in a batch that has stalled. It returns when there may be more to do, or
-	// zero.
+	// Rescue submits copies of those requests in a stalled batch that somebody waits for. It returns when to check
+	// again, or the zero time.
 	Rescue(b *Batch[R], now time.Time) (next time.Time)
 
-	// IsInVain reports whether a request that was put aside need not be sent any more. It takes in that there is no answer.
+	// IsInVain reports whether a request that was put aside no longer needs to be sent. If so, it also handles the lack
+	// of a reply.
 	IsInVain(r R, now time.Time) bool
 
-	// Submit submits a request anew, which another server may have to have by now.
+	// Submit resubmits a request, which may belong to another server by now.
 	Submit(r R)
 
-	// Stalled is told that batches have not been answered in time.
+	// Stalled is called when batches have not been answered in time.
 	Stalled()
 }
 
-// A Group is what the servers of a manager have in common.
+// A Group holds the state that a manager's servers share.
 type Group struct {
 	Monitor *monitor.Monitor
-	Context context.Context // of what is sent
-	Most    int             // requests of a batch, beside those that go first
+	Context context.Context // the context of all batches
+	Most    int             // maximum requests per batch, not counting those that go first
 
-	// Drain sends what is left, at all servers. It is called without the monitor once Drained was: see Drained.
+	// Drain sends the remaining requests of all servers. It is called without the monitor, after Drained was called.
 	Drain func()
 
 	still   bool // see Still
@@ -79,50 +78,51 @@ type Group struct {
 	flushes sync.WaitGroup
 }
 
-// Close has nothing sent any more but by Drain. The caller holds the monitor.
+// Close stops all sending, except by Drain. The caller holds the monitor.
 func (g *Group) Close() { g.closed = true }
 
-// Still has nothing sent any more, so that a test can take what is to be. The caller holds the monitor.
+// Still stops all sending, so that a test can take the pending requests. The caller holds the monitor.
 func (g *Group) Still() { g.still = true }
 
-// Drained says that what was left has been sent: who has more to send has to call Drain. The caller holds the monitor.
+// Drained records that the remaining requests have been sent. Code that submits more afterwards has to call Drain. The
+// caller holds the monitor.
 func (g *Group) Drained() { g.drained = true }
 
 // Join waits until no goroutine sends any more. The caller has closed all servers.
 func (g *Group) Join() { g.flushes.Wait() }
 
-// A Server is one that requests are sent to. Guarded by the group's monitor.
+// A Server sends requests to one Redis server. It is guarded by the group's monitor.
 type Server[R Request[R]] struct {
 	group *Group
 	user  User[R]
 
 	client redis.UniversalClient // follows redirections
-	node   redis.UniversalClient // of this server, whatever it serves; nil: not known which
+	node   redis.UniversalClient // connects to this server, whatever it serves; nil if the server is unknown
 
 	patientClient, patientNode redis.UniversalClient // see Patient
 
 	pending  list[R]   // to be sent
 	first    list[R]   // likewise, before the others
-	urgent   bool      // some of that others may wait for
-	aside    list[R]   // by a server that is to be asked again after a while
+	urgent   bool      // others may be waiting for one of these requests
+	aside    list[R]   // refused by the server, to be retried after a while
 	resendAt time.Time // when the first of those is sent again; zero: there is none
 	underWay []*Batch[R]
 
 	way        RoundTrip
-	mostAtOnce int // batches, by the client's connections
+	mostAtOnce int // the limit on batches in flight that the client's pool allows
 
 	parked int            // goroutines that wait for work
-	work   chan *Batch[R] // holds no more than were parked; nil: to be taken in person; closed by Close
-	waking bool           // a goroutine is about to do that
+	work   chan *Batch[R] // at most one item per parked goroutine; nil means call takeSoon; closed by Close
+	waking bool           // a goroutine is about to take a batch in takeSoon
 
 	failures int       // batches in a row that failed
-	resumeAt time.Time // after failures: send nothing before
-	touched  bool      // the monitor knows that it is to leave
+	resumeAt time.Time // the end of the back-off after failures
+	touched  bool      // the monitor will call Leave
 	wakeup   bool      // a timer will call Leave
-	watching bool      // and one watchBatches
+	watching bool      // a timer will call watchBatches
 }
 
-// Init makes the server ready. client follows redirections; node is that of this server, whatever it serves, or nil.
+// Init prepares the server. client follows redirections. node connects to this server, whatever it serves, or is nil.
 func (s *Server[R]) Init(group *Group, user User[R], client, node redis.UniversalClient) {
 	s.group, s.user, s.client, s.node = group, user, client, node
 	s.patientClient, s.patientNode = Patient(client, MaxAnswerTime, 0), Patient(node, MaxAnswerTime, 0)
@@ -136,7 +136,7 @@ func (s *Server[R]) Init(group *Group, user User[R], client, node redis.Universa
 // Close ends the goroutines that send, as soon as nothing is under way.
 func (s *Server[R]) Close() { close(s.work) }
 
-// Submit hands a request over to be sent once the caller, who holds the monitor, lets go of it with Exit.
+// Submit adds a request, to be sent once the caller, which holds the monitor, releases it with Exit.
 func (s *Server[R]) Submit(r R) {
 	s.listOf(r).push(r)
 	s.urgent = s.urgent || r.IsUrgent()
@@ -162,7 +162,7 @@ func (s *Server[R]) Withdraw(r R) bool {
 	return false
 }
 
-// TakeBack takes back all that is to be sent as soon as possible, and returns it in order.
+// TakeBack removes all pending requests, except those put aside, and returns them in order.
 func (s *Server[R]) TakeBack() (requests []R) {
 	for _, q := range []*list[R]{&s.first, &s.pending} {
 		for q.length > 0 {
@@ -172,10 +172,10 @@ func (s *Server[R]) TakeBack() (requests []R) {
 	return requests
 }
 
-// Backlog returns how many requests are to be sent, beside those that were put aside.
+// Backlog returns the number of pending requests, not counting those put aside.
 func (s *Server[R]) Backlog() int { return s.first.length + s.pending.length }
 
-// Owes reports whether requests are to be sent, be it after a while.
+// Owes reports whether any requests remain to be sent, including those put aside.
 func (s *Server[R]) Owes() bool { return s.Backlog()+s.aside.length > 0 }
 
 // Requests returns how many requests the server has: under way, or to be sent.
@@ -201,7 +201,7 @@ func (s *Server[R]) IsAmiss(now time.Time) bool {
 // Fails reports whether the last batch has failed.
 func (s *Server[R]) Fails() bool { return s.failures > 0 }
 
-// Hangs reports whether the server has owed an answer for longer than it may take.
+// Hangs reports whether a batch has been unanswered for longer than timeout.
 func (s *Server[R]) Hangs(now time.Time, timeout time.Duration) bool {
 	return len(s.underWay) > 0 && now.Sub(s.underWay[0].Began) > timeout
 }
@@ -211,10 +211,10 @@ func (s *Server[R]) IsAway(now time.Time, timeout time.Duration) bool {
 	return s.Fails() || s.Hangs(now, timeout)
 }
 
-// Way returns how long the way to the server is.
+// Way returns the server's round-trip estimate.
 func (s *Server[R]) Way() *RoundTrip { return &s.way }
 
-// Touch has the monitor look after the server as it is let go: what is to be sent may go out.
+// Touch schedules Leave for when the monitor is released, so that pending requests can go out.
 func (s *Server[R]) Touch() {
 	if !s.touched {
 		s.touched = true
@@ -222,9 +222,8 @@ func (s *Server[R]) Touch() {
 	}
 }
 
-// Leave starts a flush where one is due. What nobody else waits for, and what is not
-// the only request, lets those run first who may have something to send along: a few
-// callers at a time make fewer and larger batches so.
+// Leave starts a flush if one is due. A request that is neither urgent nor alone yields first, so that goroutines about
+// to submit join its batch. A few concurrent callers thus make fewer and larger batches.
 func (s *Server[R]) Leave() {
 	s.touched = false
 	if s.waking && !s.urgent || !s.mayStart() {
@@ -245,8 +244,7 @@ func (s *Server[R]) Leave() {
 	s.work <- s.Take()
 }
 
-// mayStart reports whether something can be sent now. If it may be later, Leave will
-// be called then.
+// mayStart reports whether a batch can be sent now. If it has to wait, Leave will be called later.
 func (s *Server[R]) mayStart() bool {
 	if s.Backlog() == 0 || s.group.closed || s.group.still { // Close sends what is left
 		return false
@@ -289,7 +287,7 @@ func (s *Server[R]) places(now time.Time) int {
 	return min(n, maxPlaces)
 }
 
-// leaveIn has Leave called later, however often it is asked to in the meantime.
+// leaveIn schedules a call of Leave after d, unless one is already scheduled.
 func (s *Server[R]) leaveIn(d time.Duration) {
 	if s.wakeup {
 		return
@@ -303,15 +301,15 @@ func (s *Server[R]) leaveIn(d time.Duration) {
 	})
 }
 
-// PutAside has a request sent again at the given time that the server was not ready for. Others need not suffer:
-// what has no memory for a waiter has some for a release.
+// PutAside schedules a request that the server was not ready for to be resent at the given time. Other requests are not
+// delayed: a server that has no memory for a new waiter can still run a release.
 func (s *Server[R]) PutAside(r R, until, now time.Time) {
 	r.Place().resumeAt = until
 	s.aside.push(r)
 	s.resendBy(until, now)
 }
 
-// resendBy has what was put aside sent again at the given time, or before.
+// resendBy schedules a call of resend for no later than the given time.
 func (s *Server[R]) resendBy(at, now time.Time) {
 	if !s.resendAt.IsZero() && !at.Before(s.resendAt) {
 		return
@@ -320,17 +318,17 @@ func (s *Server[R]) resendBy(at, now time.Time) {
 	time.AfterFunc(at.Sub(now), func() {
 		s.group.Monitor.Lock()
 		defer s.group.Monitor.Exit()
-		if s.resendAt.Equal(at) { // else another timer has seen to it, or will
+		if s.resendAt.Equal(at) { // otherwise another timer is responsible
 			s.resend(time.Now())
 		}
 	})
 }
 
-// resend sends what was put aside until now, but for what is in vain.
+// resend submits the requests that were put aside and are now due, except those that are no longer needed.
 func (s *Server[R]) resend(now time.Time) {
 	s.resendAt = time.Time{}
 	var next time.Time
-	soon := now.Add(time.Duration(s.aside.length) * time.Microsecond) // many are not gone through for each
+	soon := now.Add(time.Duration(s.aside.length) * time.Microsecond) // avoids scanning a long list once per request
 	for range s.aside.length {
 		r := s.aside.pop()
 		at := r.Place().resumeAt
@@ -350,7 +348,7 @@ func (s *Server[R]) resend(now time.Time) {
 	}
 }
 
-// Backoff returns how long to wait after so many failures.
+// Backoff returns how long to wait after the given number of failures.
 func Backoff(failures int) time.Duration {
 	d := min(10*time.Millisecond<<min(failures, 10), MaxBackoff)
 	return d/2 + rand.N(d/2)

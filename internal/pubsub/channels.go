@@ -8,9 +8,9 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// The channels that a subscription is to have, and how it comes by them.
+// This file tracks the channels that a subscription should have, and subscribes to them.
 
-// Change has a channel subscribed to, or left. The caller holds the monitor.
+// Change schedules subscribing to a channel, or leaving it. The caller holds the monitor.
 func (s *Subscription) Change(channel string, subscribe bool) {
 	if !s.open || s.user.IsClosed() {
 		return // begin will do it
@@ -70,9 +70,9 @@ func (s *Subscription) sync() {
 	}
 }
 
-// isOutdated takes in that the server has confirmed something of a channel, and reports whether that says nothing of the present:
-// it answers our own request to leave, or one that was sent before it. The channel may be wanted again by now. To take such an
-// answer for the present would have the User give the channel up, or count on it while the server does not have it.
+// isOutdated records a confirmation for a channel, and reports whether it is stale, because it answers our own request
+// to leave or an earlier request. The channel may be wanted again by now. If such a confirmation were treated as
+// current, the User would give the channel up, or rely on it while it is not subscribed.
 func (s *Subscription) isOutdated(channel string, left bool) bool {
 	s.home.Monitor.Lock()
 	defer s.home.Monitor.Unlock()
@@ -87,15 +87,15 @@ func (s *Subscription) isOutdated(channel string, left bool) bool {
 	return true
 }
 
-// refused takes in that the server has answered with an error, which does not say to what. It may stand in place of a
-// confirmation, so none is waited for any more.
+// refused handles an error reply, which does not say which request it answers. It may replace a confirmation, so no
+// confirmations are expected any more.
 func (s *Subscription) refused() {
 	s.home.Monitor.Lock()
 	defer s.home.Monitor.Unlock()
 	clear(s.leaving)
 }
 
-// changes are channels to subscribe to and to leave, of those that come first and of the others.
+// changes lists the channels to subscribe to and to leave: the first channels (see Home.First), and the others.
 type changes struct{ join, leave, watch, unwatch []string }
 
 func (c *changes) add(channel string, subscribe, first bool) {
@@ -111,8 +111,8 @@ func (c *changes) add(channel string, subscribe, first bool) {
 	}
 }
 
-// sendFirst carries out what concerns the channels that come first. Sharded ones go one by one:
-// those of a command have to be of one slot.
+// sendFirst sends the changes to the first channels. Sharded channels go one by one, as all channels of a command have
+// to be in one slot.
 func (c *changes) sendFirst(ctx context.Context, over *redis.PubSub, sharded bool) error {
 	join, leave := over.Subscribe, over.Unsubscribe
 	if sharded {
@@ -131,7 +131,7 @@ func (c *changes) sendFirst(ctx context.Context, over *redis.PubSub, sharded boo
 	return nil
 }
 
-// sendOthers carries out what concerns the others.
+// sendOthers sends the changes to the other channels.
 func (c *changes) sendOthers(ctx context.Context, over *redis.PubSub, apart bool) error {
 	watch := slices.Chunk(c.watch, max(1, len(c.watch)))
 	if apart {

@@ -1,16 +1,17 @@
-// Package pubsub keeps a subscription to a server: one connection, over which the messages of some channels arrive. It knows
-// channels and connections, and nothing of what is told on a channel; that is the User's.
+// Package pubsub maintains a subscription to a server: one connection that delivers the messages of some channels. It
+// handles channels and connections, and leaves the meaning of the messages to the User.
 //
-// States: it runs from Start until nothing is listened to any more; while it runs, a connection is being made, or open.
+// A subscription runs from Start until there is nothing left to listen for. While it runs, its connection is either
+// being made or open.
 //
 // Invariants:
-//   - What is to be subscribed to is what User.Channels says as a connection begins, and each Change since.
-//   - Of a channel that comes first the User is not told what was answered up to our last request to leave it.
-//   - A connection over which nothing arrives any more is noticed: by a ping after a silence, or at once where somebody
-//     misses a message and calls Suspect.
-//   - go-redis connects again by itself inside a call that finds its connection broken. It is kept from that (see Once), as
-//     whoever listens has to know that messages may have been missed.
+//   - The wanted channels are those that User.Channels returns when a connection begins, plus each later Change.
+//   - For a first channel (see Home.First), the User sees no replies up to our last request to leave it.
+//   - A silent connection is noticed: by a ping after an idle period, or at once if a caller misses a message and
+//     calls Suspect.
+//   - go-redis reconnects by itself inside a call that finds its connection broken. This package prevents that (see
+//     Once), as the listener has to know that it may have missed messages.
 //
-// What goes wrong: a connection that fails is made anew, at most a quarter of a second later, and the User is told. What a
-// server refuses is the User's to judge.
+// If a connection fails, the User is told, and a new one is made at most a quarter of a second later. The User decides
+// what to do about a server's refusals.
 package pubsub

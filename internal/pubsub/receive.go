@@ -12,10 +12,9 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// Once is a context that has ended. go-redis's PubSub connects again by itself inside a call that
-// finds the connection broken, for as long as a dial takes, before it says so;
-// under this context it cannot, and all else it does as ever, as it heeds deadlines
-// only.
+// Once is a cancelled context. When a call finds its connection broken, go-redis's PubSub reconnects by itself, and
+// reports the error only after the dial. With this context it cannot dial. Everything else works as usual, as PubSub
+// otherwise heeds only deadlines.
 var Once = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -27,7 +26,7 @@ var (
 	errClosed = errors.New("closed")
 )
 
-// receive takes in messages until the connection fails or goes silent.
+// receive processes messages until the connection fails or goes silent.
 func (s *Subscription) receive(over *redis.PubSub) error {
 	up, pinged := false, false
 	for {
@@ -69,8 +68,8 @@ func (s *Subscription) receive(over *redis.PubSub) error {
 			s.user.Misplaced(err)
 			continue
 		case up && protocol.Classify(err) == protocol.Unready:
-			// Somebody's script runs for long: it will do later. The connection is well, and
-			// those who stand in a line must not seem to have gone.
+			// The server is busy with a long script, so retry later. The connection is healthy and has to stay open, or
+			// the waiters would seem to be gone.
 			pinged = false
 			time.AfterFunc(pipeline.MaxBackoff, func() { s.user.Postponed(over) })
 			continue
@@ -106,24 +105,24 @@ func (s *Subscription) receive(over *redis.PubSub) error {
 	}
 }
 
-// Hear listens to a channel over one connection, until that fails or ctx ends, and tells
-// whether it ever had one. It sees to it that the connection is well once nothing has arrived for so long;
-// 0: it does not. took is given what arrives, and as an error what the user may not subscribe to: the
-// channel, or others that were asked for over the connection.
+// Hear listens to a channel over one connection, until the connection fails or ctx ends, and reports whether it was
+// ever connected. It pings the server when nothing has arrived for the time given by silence; 0 turns this off. took
+// receives every message, and an error if the Redis user may not subscribe to the channel, or to others that were
+// requested over the connection.
 func Hear(ctx context.Context, client redis.UniversalClient, channel string, silence time.Duration, took func(over *redis.PubSub, message any)) (connected bool) {
-	over := client.Subscribe(Once) // to nothing, which sends nothing
+	over := client.Subscribe(Once) // without channels, this sends nothing
 	defer over.Close()
 	within, cancel := context.WithTimeout(ctx, pipeline.MaxAnswerTime)
 	defer cancel()
 	if over.Subscribe(within, channel) != nil {
 		return false
 	}
-	// Close would wait for a connection that is being made. This one is.
+	// Close would wait for a connection that is being made, but this one is already established.
 	defer context.AfterFunc(ctx, func() { _ = over.Close() })()
 	for pinged := false; ; {
 		message, err := over.ReceiveTimeout(Once, silence)
 		switch {
-		case err == nil: // also where it says that the subscription has begun: something may have been missed
+		case err == nil: // includes the confirmation of the subscription, before which messages may have been missed
 			connected, pinged = true, false
 			took(over, message)
 		case protocol.IsForbidden(err, ""):

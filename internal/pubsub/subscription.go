@@ -13,67 +13,67 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A User is what the channels are about.
+// A User chooses the channels of a subscription and handles their messages.
 type User interface {
 	// These are called with the monitor held.
 
-	// IsClosed reports whether nothing is to be sent any more.
+	// IsClosed reports whether all sending should stop.
 	IsClosed() bool
 
-	// HasEnded reports whether the client was closed, so that no other connection is to be had.
+	// HasEnded reports whether the client was closed, so that no new connection can be made.
 	HasEnded() bool
 
 	// IsUnused reports whether there is nothing to listen for.
 	IsUnused() bool
 
-	// LeaveUnneeded gives up channels that nobody needs at present: the server cannot be reached.
+	// LeaveUnneeded gives up channels that nobody needs at present. It is called when the server is unreachable.
 	LeaveUnneeded()
 
-	// Channels returns what is to be subscribed to: first what the connection begins with.
+	// Channels returns the channels to subscribe to: the first ones, with which a connection begins, and the others.
 	Channels() (first, others []string)
 
-	// Interrupted is told that nothing arrives any more, and whether that is news.
+	// Interrupted is called when messages stop arriving. first reports whether this is the first failure in a row.
 	Interrupted(err error, first bool)
 
 	// The others are called without it.
 
-	// Opened is told that messages of a channel arrive from here on. An error ends the connection.
+	// Opened is called when a channel begins to deliver messages. An error ends the connection.
 	Opened(channel string) error
 
-	// Left is told that a channel was left: of those that come first only if the server has done so unasked.
+	// Left is called when a channel was left. For a first channel, it is called only if the server dropped it unasked.
 	Left(channel string)
 
-	// Heard takes in a message.
+	// Heard handles a message.
 	Heard(channel, message string)
 
-	// Silent is told that nothing has arrived for a while.
+	// Silent is called when nothing has arrived for a while.
 	Silent()
 
-	// Misplaced takes in that another server has a channel.
+	// Misplaced is called when a channel belongs to another server.
 	Misplaced(err error)
 
-	// Forbidden takes in that some of the other channels may not be subscribed to.
+	// Forbidden is called when the server forbids subscribing to some of the other channels.
 	Forbidden(over *redis.PubSub, err error)
 
-	// Postponed is told that the server was busy, and may not have carried out what it was asked for.
+	// Postponed is called when the server was busy, and may not have carried out a request.
 	Postponed(over *redis.PubSub)
 
-	// Check sees to it that the server tells what the other channels are to tell. It returns false where they are not to be
-	// subscribed to for now, and whether they are to be asked for anew.
+	// Check makes sure that the server publishes on the other channels. It reports whether they are worth subscribing
+	// to for now, and whether they have to be requested again.
 	Check(over *redis.PubSub) (useful, anew bool)
 }
 
-// A Home is where a subscription belongs.
+// A Home holds what a subscription needs from its owner.
 type Home struct {
 	Monitor *monitor.Monitor
 	Context context.Context // ends with the User
-	Running *sync.WaitGroup // of the User's goroutines
+	Running *sync.WaitGroup // counts the User's goroutines
 	Way     *pipeline.RoundTrip
 	Client  redis.UniversalClient // of the server
 
-	First   string // what the names of the channels begin with that a connection begins with
-	Needed  bool   // without which it is of no use
-	Sharded bool   // they are those of a cluster's slots
+	First   string // the prefix of the first channels, with which a connection begins
+	Needed  bool   // the connection is useless without the first channels
+	Sharded bool   // the first channels are sharded by cluster slot
 }
 
 // A Subscription is guarded by the monitor.
@@ -82,18 +82,18 @@ type Subscription struct {
 	user User
 
 	runs    bool
-	heard   atomic.Uint64   // messages; not guarded
-	suspect bool            // it is being looked whether messages arrive
+	heard   atomic.Uint64   // the number of messages received; not guarded
+	suspect bool            // a check that messages still arrive is in progress
 	over    *redis.PubSub   // nil: no connection
 	open    bool            // changes can be sent over it
 	changed map[string]bool // channels to subscribe to or, if false, to leave
-	leaving map[string]int  // of those that come first: requests to leave that were not answered yet
+	leaving map[string]int  // the unanswered requests to leave each first channel
 	syncing bool            // a goroutine carries out the changes
 
-	// Checked: User.Check was called for this connection, and need not be again.
+	// Checked is set if User.Check was called for this connection and need not be called again.
 	Checked bool
 
-	// Apart has each of the other channels asked for by itself, so that one which is forbidden keeps none from the others.
+	// Apart requests each of the other channels separately, so that a forbidden one does not block the rest.
 	Apart bool
 }
 
@@ -101,19 +101,19 @@ const (
 	idleBeforePing = 3 * time.Second
 	beginTimeout   = 700 * time.Millisecond // for the first answer: callers wait for it, a second at most
 
-	// PongTimeout is how long the answer to a ping may take, where the way is short.
+	// PongTimeout is how long the reply to a ping may take if the round trip is short.
 	PongTimeout = time.Second
 
-	// connectTimeout is how long the first attempt to connect may take, where the way is
-	// short, and the next ones twice as long each, up to maxConnect.
+	// connectTimeout is how long the first attempt to connect may take if the round trip is short. It doubles for each
+	// further attempt, up to maxConnect.
 	connectTimeout = 250 * time.Millisecond
 	maxConnect     = 5 * time.Second
 
 	// maxBackoff bounds the pause before the next attempt.
 	maxBackoff = 250 * time.Millisecond
 
-	// maxUnneeded is how many attempts in a row may fail before, with nobody waiting, the
-	// next one is left to whoever waits first: each costs the server a connection.
+	// maxUnneeded is how many attempts in a row may fail before a subscription without waiters stops trying until the
+	// next waiter arrives. Each attempt costs the server a connection.
 	maxUnneeded = 6
 )
 
@@ -122,7 +122,7 @@ func (s *Subscription) Init(home Home, user User) {
 	s.home, s.user, s.changed, s.leaving = home, user, make(map[string]bool), make(map[string]int)
 }
 
-// Start begins to listen, unless it does already. The caller holds the monitor.
+// Start starts the subscription, unless it is already running. The caller holds the monitor.
 func (s *Subscription) Start() {
 	if !s.runs && !s.user.IsClosed() {
 		s.runs = true
@@ -131,17 +131,17 @@ func (s *Subscription) Start() {
 	}
 }
 
-// Runs reports whether it listens, or is about to.
+// Runs reports whether the subscription is listening or connecting.
 func (s *Subscription) Runs() bool { return s.runs }
 
-// IsOver reports whether the connection is the one that there is.
+// IsOver reports whether over is the current connection.
 func (s *Subscription) IsOver(over *redis.PubSub) bool { return s.over == over }
 
-// Pretend has the subscription take a connection for its own: for tests.
+// Pretend makes over the current connection. It is for tests.
 func (s *Subscription) Pretend(over *redis.PubSub) { s.over = over }
 
-// ConnectWithin returns how long connecting may take after it has failed so often. A new
-// connection takes five round trips. The caller does not hold the monitor.
+// ConnectWithin returns how long connecting may take after the given number of failures. A new connection takes five
+// round trips. The caller does not hold the monitor.
 func (s *Subscription) ConnectWithin(failures int) time.Duration {
 	s.home.Monitor.Lock()
 	defer s.home.Monitor.Unlock()
@@ -152,28 +152,27 @@ func (s *Subscription) ConnectWithin(failures int) time.Duration {
 	return min(limit<<min(failures, 10), maxConnect)
 }
 
-// within stretches a time limit for where the way is long.
+// within stretches a time limit if the round trip is long.
 func (s *Subscription) within(limit time.Duration) time.Duration {
 	s.home.Monitor.Lock()
 	defer s.home.Monitor.Unlock()
 	return s.home.Way.Stretch(limit)
 }
 
-// newPubSub returns a PubSub that sends nothing yet, and a function after which it does
-// not connect any more.
+// newPubSub returns a PubSub that has sent nothing yet, and a function that stops it from connecting again.
 func (s *Subscription) newPubSub(limit time.Duration) (over *redis.PubSub, last func()) {
 	c, ok := s.home.Client.(*redis.Client)
 	if !ok {
 		return s.home.Client.Subscribe(Once), func() {}
 	}
-	c = c.WithTimeout(limit) // its own options; greetings are waited for no longer
+	c = c.WithTimeout(limit) // copies the options, and limits the wait for the handshake
 	return c.Subscribe(Once), func() {
-		c.Options().Network = "none" // for dialers that do not heed contexts, as TLS's
+		c.Options().Network = "none" // for dialers that ignore contexts, such as the TLS dialer
 	}
 }
 
-// Suspect has the subscription looked at now, and not only once it has been silent for
-// long: a message that should have come has not. The caller holds the monitor.
+// Suspect checks the connection now instead of after a long silence, because an expected message has not arrived. The
+// caller holds the monitor.
 func (s *Subscription) Suspect() {
 	over := s.over
 	if !s.open || s.suspect || s.user.IsClosed() {
@@ -193,15 +192,15 @@ func (s *Subscription) Suspect() {
 	})
 }
 
-// Renew has everything subscribed to anew over another connection. The caller holds the monitor.
+// Renew resubscribes to all channels over a new connection. The caller holds the monitor.
 func (s *Subscription) Renew() {
 	if over := s.over; over != nil {
-		s.home.Monitor.Later(func() { _ = over.Close() }) // which may have to wait for a dial
+		s.home.Monitor.Later(func() { _ = over.Close() }) // Close may have to wait for a dial
 	}
 }
 
-// Close ends the connection, and so the goroutines that use it. One that is being made
-// is left to begin, as PubSub.Close would have to wait for it.
+// Close ends the connection, and with it the goroutines that use it. The begin method handles a connection that is
+// still being made, as PubSub.Close would have to wait for it.
 func (s *Subscription) Close() {
 	s.home.Monitor.Lock()
 	over, open := s.over, s.open

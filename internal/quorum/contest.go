@@ -8,39 +8,38 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A Contest is what a manager knows of others that want a key.
+// A Contest is what a manager knows about its competitors for a key.
 type Contest struct {
 	FreeAt  []time.Time // when each node's key is free, as far as is known; zero: unknown
-	FreedAt []time.Time // when an event last said so of a node
-	Hears   []bool      // the key's events are subscribed to at the node
-	Again   bool        // events have begun to arrive during a vote
+	FreedAt []time.Time // when an event last reported the key free on each node
+	Hears   []bool      // whether the manager is subscribed to the key's events on each node
+	Again   bool        // events began to arrive during a vote
 
-	Polls  bool      // too few events arrive here to hear of a release
-	PollAt time.Time // since when, if it does
-	Polled bool      // somebody who waits, here or elsewhere, asks so
-	Holder string    // whose value a majority had when that was last known
-	Since  time.Time // when it was first seen there
+	Polls  bool      // this manager polls, as too few nodes send it events
+	PollAt time.Time // when it began to poll
+	Polled bool      // some waiter, of this manager or another, polls
+	Holder string    // the owner value last known to have a majority
+	Since  time.Time // when that value was first seen
 
-	Window  time.Duration // what the random delays are drawn from, or more: see Spread
+	Window  time.Duration // the minimum range of the random delays: see Spread
 	RivalAt time.Time     // when somebody else was last known to want the key
-	Yield   time.Time     // the others come first until then
+	Yield   time.Time     // until when other managers go first
 }
 
 const (
 	minWindow = 700 * time.Microsecond
 	maxWindow = 50 * time.Millisecond // unless votes take long
 
-	// maxSplitWindow is for votes that nobody wins, again and again: somebody left
-	// keys on some nodes, and others are away. And for those that take long.
+	// maxSplitWindow applies when votes are slow, or when nobody wins again and again, as when keys were left on some
+	// nodes and other nodes are down.
 	maxSplitWindow = 500 * time.Millisecond
 
-	// minPoll and maxPoll bound how often who hears of no release asks for the key, on
-	// average.
+	// minPoll and maxPoll bound the average polling interval of a manager that receives no release events.
 	minPoll = 10 * time.Millisecond
 	maxPoll = 100 * time.Millisecond
 )
 
-// NewContest returns that of a key of which nothing is known yet.
+// NewContest returns the Contest for a key about which nothing is known yet.
 func NewContest(nodes int) *Contest {
 	return &Contest{
 		FreeAt: make([]time.Time, nodes), FreedAt: make([]time.Time, nodes), Hears: make([]bool, nodes),
@@ -48,17 +47,15 @@ func NewContest(nodes int) *Contest {
 	}
 }
 
-// pollEvery is how often who hears of no release asks for the key. The longer it has
-// been taken, the less often: what is lost between a release and the next time is a
-// fraction of how long it was held, and so is what it costs to ask. All managers come
-// to about the same, as all saw the holder come.
+// pollEvery returns the polling interval of a manager that receives no release events. It grows with the time for which
+// the key has been held, so both the delay after a release and the cost of polling are a fraction of the hold time. All
+// managers compute about the same interval, as they all saw the holder arrive.
 func (c *Contest) pollEvery(now time.Time) time.Duration {
 	return max(minPoll, min(now.Sub(c.Since)/2, maxPoll))
 }
 
-// Spread is what the random delays are drawn from. Where somebody polls, it is the
-// time from one of his tries to the next: so none of those who hear of a release at once
-// is more likely to come first than he is.
+// Spread returns the range from which random delays are drawn. If a manager polls, the range covers its polling
+// interval, so that managers that learn of a release at once are no more likely to win than it is.
 func (c *Contest) Spread(now time.Time) time.Duration {
 	if c.Polled {
 		return max(c.Window, c.pollEvery(now))
@@ -69,7 +66,7 @@ func (c *Contest) Spread(now time.Time) time.Duration {
 // Delay returns a random delay before a try.
 func (c *Contest) Delay(now time.Time) time.Duration { return rand.N(c.Spread(now)) }
 
-// Saw takes in who has the key, and whether somebody polls for it.
+// Saw records who holds the key, and whether any manager polls for it.
 func (c *Contest) Saw(holder string, v *Count, now time.Time) {
 	if c.Holder != holder {
 		c.Holder, c.Since = holder, now
@@ -77,11 +74,11 @@ func (c *Contest) Saw(holder string, v *Count, now time.Time) {
 	c.Polled = slices.ContainsFunc(v.Answers, func(a Answer) bool { return a.Polled })
 }
 
-// Calm takes in a vote that somebody has won.
+// Calm narrows the window after a vote that somebody won.
 func (c *Contest) Calm() { c.Window = max(c.Window/2, minWindow) }
 
-// Learn takes in what a lost vote tells, and returns when to try again. splits is how many votes in a row nobody has won, this one
-// included, and heard from how many nodes events of the key arrive.
+// Learn records the answers to a lost vote, and returns when to try again. splits is the number of consecutive votes
+// that nobody won, including this one. heard is the number of nodes that deliver the key's events.
 func (c *Contest) Learn(v *Count, splits, heard int, now time.Time) time.Time {
 	for i, a := range v.Answers {
 		switch {
@@ -98,8 +95,8 @@ func (c *Contest) Learn(v *Count, splits, heard int, now time.Time) time.Time {
 		return now
 	}
 	if _, taken := v.Winner(); !taken {
-		// Who comes during the vote of another splits it: so the delays are to be longer than a vote takes. One
-		// that took very long was held up by something else.
+		// Overlapping votes split the nodes, so the delays have to be longer than a vote. A vote that took very long
+		// was held up by something else.
 		took := min(now.Sub(v.Began), maxSplitWindow/4)
 		c.Window = min(2*max(c.Window, took), max(maxWindow, min(8*took, maxSplitWindow)))
 		most := c.Window << max(0, min(splits, 12)-8)
@@ -124,8 +121,7 @@ func (c *Contest) Learn(v *Count, splits, heard int, now time.Time) time.Time {
 	return at
 }
 
-// MajorityFree returns when the key will be free on a majority of nodes, as far as
-// is known; zero if it is not.
+// MajorityFree returns when the key will be free on a majority of nodes, or the zero time if that is unknown.
 func (c *Contest) MajorityFree(majority int) time.Time {
 	var known []time.Time
 	for _, at := range c.FreeAt {

@@ -14,23 +14,23 @@ import (
 // An Answer is that of one node.
 type Answer struct {
 	Verdict protocol.Verdict
-	Token   int64         // yes: the node's fence has reached it
-	Lease   time.Duration // no; yes to an extension: what the key has left
-	Holder  string        // no: whose value the key has
-	Rival   string        // yes: see vote.lua
-	Polled  bool          // of a yes and of a no: somebody asks for the key again and again
-	Err     error         // none: why
+	Token   int64         // for Yes: a token that the node's fence has reached
+	Lease   time.Duration // for No, and for Yes to an extension: the key's remaining lease
+	Holder  string        // for No: the owner value in the key
+	Rival   string        // for Yes: see vote.lua
+	Polled  bool          // for Yes and No: a manager polls for the key
+	Err     error         // for None: the reason
 }
 
-// A Count has the answers to one vote: for a lock, or on a longer lease.
+// A Count holds the answers to one vote, on a lock or on an extension.
 type Count struct {
 	Majority int
 	Answers  []Answer      // by node
 	Began    time.Time     // before anything was sent
 	TTL      time.Duration // of the lock
-	Left     time.Duration // of a lease that is to be longer; for a new lock, TTL
+	Left     time.Duration // what remains of the lease being extended; for a new lock, TTL
 	Token    int64         // the one proposed; once a majority has agreed, the lock's
-	Agreed   bool          // a majority has, and is to confirm the token
+	Agreed   bool          // a majority has agreed, and has to confirm the token
 	Lost     bool          // no majority can agree any more
 }
 
@@ -38,7 +38,7 @@ const (
 	// MaxTimeout bounds Timeout.
 	MaxTimeout = 250 * time.Millisecond
 
-	// MaxPatience bounds that.
+	// MaxPatience bounds how long a vote waits for a majority to answer.
 	MaxPatience = time.Second
 )
 
@@ -48,13 +48,13 @@ func Timeout(ttl time.Duration) time.Duration {
 	return min(max(ttl/10, min(ttl/3, 10*time.Millisecond)), MaxTimeout)
 }
 
-// patience returns how long a vote waits where too few have answered to make a majority: a third of the lease, so that a
-// lease of a few round trips is enough. Of one that is to be extended it is a third of what is left, as there has to be time for another
-// try.
+// patience returns how long a vote waits while too few nodes have answered for a majority. It is a third of the lease,
+// so that a lease of a few round trips is enough. For an extension it is a third of the remaining lease, which leaves
+// time for another try.
 func (c *Count) patience() time.Duration { return min(c.TTL/3, c.Left/3, MaxPatience) }
 
-// IsPatient reports whether the vote goes on without a majority. One that has agreed is given the same time once more
-// to confirm the token.
+// IsPatient reports whether the vote should keep waiting for a majority. A majority that has agreed gets the same time
+// again to confirm the token.
 func (c *Count) IsPatient(now time.Time) bool {
 	if sure, _ := c.Tally(); c.Agreed && sure < c.Majority {
 		return now.Sub(c.Began) < 2*c.patience()
@@ -62,7 +62,7 @@ func (c *Count) IsPatient(now time.Time) bool {
 	return c.Answered() < c.Majority && now.Sub(c.Began) < c.patience()
 }
 
-// Tally returns how many nodes agree, to the token too, and how many may yet.
+// Tally returns how many nodes agree, including on the token, and how many are undecided.
 func (c *Count) Tally() (sure, undecided int) {
 	for i, a := range c.Answers {
 		switch {
@@ -75,14 +75,14 @@ func (c *Count) Tally() (sure, undecided int) {
 	return sure, undecided
 }
 
-// IsPending reports whether a node's answer is waited for.
+// IsPending reports whether the vote is still waiting for the node's answer.
 func (c *Count) IsPending(node int) bool {
 	a := c.Answers[node]
 	return a.Verdict == protocol.Open || !c.Lost && a.Verdict == protocol.Yes && c.Agreed && a.Token < c.Token
 }
 
-// Agree takes in that a majority has agreed. The token is above that of every earlier holder, as one node at least had
-// part in both.
+// Agree records that a majority has agreed. The token is above that of every earlier holder, as the two majorities
+// share at least one node.
 func (c *Count) Agree() {
 	c.Agreed, c.Token = true, 0
 	for _, a := range c.Answers {
@@ -92,7 +92,7 @@ func (c *Count) Agree() {
 	}
 }
 
-// Winner tells whether another has a majority, and whose value that is.
+// Winner reports whether another lock has a majority, and returns its owner value.
 func (c *Count) Winner() (holder string, taken bool) {
 	for _, a := range c.Answers {
 		count := 0
@@ -108,7 +108,7 @@ func (c *Count) Winner() (holder string, taken bool) {
 	return "", false
 }
 
-// LeaseOf returns for how long one who has a majority keeps it, as the nodes answered.
+// LeaseOf returns how long holder will keep its majority, according to the nodes' answers.
 func (c *Count) LeaseOf(holder string) time.Duration {
 	var leases []time.Duration
 	for _, a := range c.Answers {
@@ -130,8 +130,8 @@ func (c *Count) Answered() (n int) {
 	return n
 }
 
-// HasSilent reports that a node has not answered in time, and said nothing that would
-// make it useless to ask again.
+// HasSilent reports whether some node has not answered in time, and has said nothing that would make it useless to ask
+// again.
 func (c *Count) HasSilent() bool {
 	return slices.ContainsFunc(c.Answers, func(a Answer) bool { return a.Err == fault.ErrNoAnswer }) //nolint:errorlint // it is that very one
 }
@@ -146,7 +146,7 @@ func (c *Count) NoMajority(unreached func(node int) error) (reasons []error) {
 	for i, a := range c.Answers {
 		err := a.Err
 		if dial := unreached(i); a.Verdict != protocol.Yes && a.Verdict != protocol.No && dial != nil {
-			err = dial // the time it took says less
+			err = dial // this is more informative than a time-out
 		}
 		if err != nil {
 			reasons = append(reasons, fmt.Errorf("node %d of %d: %w", i+1, len(c.Answers), err))

@@ -1,13 +1,14 @@
-// Package quorum counts the answers of the nodes of a quorum, and says when to ask them again. It does no I/O, and
-// knows nothing of callers: whoever asks the nodes has their answers counted here, and does what follows.
+// Package quorum counts the answers of a quorum's nodes, and decides when to ask them again. It does no I/O and knows
+// nothing about callers: the code that asks the nodes passes their answers in, and acts on the result.
 //
 // # One vote
 //
-// All nodes are asked at once ([Count]). A majority that agrees has the lock, and its token once a majority of nodes has that for
-// its last. It is decided once: as soon as a majority has agreed, or none can any more.
+// All nodes are asked at once ([Count]). The lock is won when a majority agrees, and its token is valid once a majority
+// has stored it as the latest token. A vote is decided once: as soon as a majority has agreed, or no majority can.
 //
-// # Many who want the same
+// # Competing managers
 //
-// There is no line between managers: each has its first caller try ([Contest]). Whoever comes during the vote of another
-// splits it, and then nobody has a majority. So they come at random moments, which are the further apart the longer votes take.
+// There is no line between managers: the first caller of each one competes ([Contest]). Overlapping votes split the
+// nodes, and then nobody has a majority. So managers vote at random moments, spread further apart the longer votes
+// take.
 package quorum
