@@ -28,17 +28,17 @@ type claim struct {
 	acquire func(ctx context.Context) (release func() error, err error)
 }
 
-// A tally is what one caller has to tell. It is the caller's alone while he works.
+// A tally holds the measurements of one caller. Only that caller uses it while it runs.
 type tally struct {
 	acquired int
 	settled  int             // of these, when the line had formed
 	crossed  int             // and those that another process had had last
-	called   time.Duration   // when he last began
-	last     time.Duration   // when he was done
-	hung     bool            // he did not come back of himself
+	called   time.Duration   // when the caller's last call began
+	last     time.Duration   // when the caller finished
+	hung     bool            // the caller did not return by itself
 	acquire  []time.Duration // from the call to holding the lock
-	pair     []time.Duration // from the call to the release's answer; if he hung, the last until then
-	handoff  []time.Duration // from the release's begin to the next holder's return, if he was waiting by then
+	pair     []time.Duration // from the call to the release's answer; a hung caller's last entry is partial
+	handoff  []time.Duration // from the release's start to the next holder's return, if it was waiting by then
 	err      error
 }
 
@@ -50,7 +50,7 @@ type drive struct {
 	names  []string
 	claims []claim       // of each caller
 	room   int           // in each key
-	hold   time.Duration // for how long a caller keeps what he has
+	hold   time.Duration // how long a caller holds a lock
 	formed time.Duration // when the lines are taken to have formed
 
 	patience time.Duration // with callers, after all were told to stop

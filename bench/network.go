@@ -164,8 +164,7 @@ func (w *way) close() {
 	_ = w.cmd.Wait()
 }
 
-// isProxy tells whether this process is meant to be a proxy, and if so, is one until its
-// standard input ends.
+// isProxy reports whether this process is meant to be a proxy, and if so, runs as one until its standard input ends.
 func isProxy() bool {
 	if len(os.Args) != 5 || os.Args[1] != proxyCommand {
 		return false

@@ -89,7 +89,7 @@ type use struct {
 	parked    bool // waiting, not working
 }
 
-// contended tells whether callers wait for each other.
+// contended reports whether callers wait for each other.
 func (u use) contended() bool { return u.keys < u.callers }
 
 // settings are what can be chosen about a peer. Zero is its default.

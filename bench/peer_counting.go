@@ -7,9 +7,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// The least that a lock for readers takes: a count of them beside the writer's key. It
-// has one lease for all readers, and keeps no writer's place: he is served when there
-// happens to be no reader.
+// This is the minimal read lock: a count of readers next to the writer's key. It has one lease for all readers, and
+// keeps no place for a writer, which is served when there happens to be no reader.
 var countingPeer = contender{
 	name: "a count of readers", role: floor, only: ofReaders, polling: true,
 	open: func(addrs []string, ttl time.Duration, s settings) (peer, error) {

@@ -42,7 +42,7 @@ var (
 type lineRules struct {
 	// stand puts a value into the line; or else it has the key.
 	stand func(ctx context.Context, p *lineProcess, key, value string, seq int64) (held bool, err error)
-	// hand gives the key to the next. own is his value, if he is of this process.
+	// hand gives the key to the next waiter. own is that waiter's owner value, if it belongs to this process.
 	hand func(ctx context.Context, p *lineProcess, key, value string) (own string, err error)
 	// granted reads the value out of a message to the process.
 	granted func(message string) string

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// Who sits in a read of go-redis cannot be called away when his context is cancelled. So a call that is to return
-// promptly has to leave the request to another goroutine. This floor does that, draws a token, and does nothing else.
+// A goroutine that is blocked in a go-redis read cannot be interrupted when its context is cancelled. So a call that is
+// to return promptly has to leave the request to another goroutine. This floor does that, draws a token, and does
+// nothing else.
 var promptPeer = contender{
 	name: "SET NX PX and INCR, cancellable", role: floor, alone: true,
 	open: func(addrs []string, ttl time.Duration, s settings) (peer, error) {

@@ -185,7 +185,7 @@ func (d *document) byPeer(columns ...column) {
 	d.table(head, rows)
 }
 
-// shown tells whether any of the scenarios was measured on loopback.
+// shown reports whether any of the scenarios was measured on loopback.
 func (d *document) shown(prefix string) bool {
 	for _, s := range d.samples.scenarios() {
 		if _, roundTrip := wayOf(s); roundTrip == "" && strings.HasPrefix(s, prefix) {

@@ -28,7 +28,7 @@ type scenario struct {
 	measure method
 }
 
-// admits tells whether a contender takes part.
+// admits reports whether a contender takes part.
 func (s scenario) admits(c contender) bool {
 	return c.on == s.on && s.takes(c) && (c.only == "" || c.only == kindOf(s.name))
 }

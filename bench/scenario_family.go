@@ -27,8 +27,8 @@ func kindOf(scenario string) kind {
 // nobody keeps it, there is nothing to share.
 const moment = time.Millisecond
 
-// reading has ten callers read and one write, each in a process of his own. Who has no
-// lock for readers lets them in one by one.
+// reading runs ten readers and one writer, each in its own process. A library without a read lock lets the readers in
+// one by one.
 func reading() scenario {
 	s := throughput(string(ofReaders)+"/10+1", use{processes: 11, callers: 11, keys: 1})
 	s.takes = func(c contender) bool { return queuers(c) || c.only == ofReaders }
@@ -70,10 +70,9 @@ func permitted() scenario {
 	return s
 }
 
-// gathering has 60 callers of 3 processes each want two of six keys: every pair in both
-// orders, twice. Who takes them one by one, in the order in which they are named, soon
-// waits for somebody who waits for him: such callers are called back after a while, and
-// count as hung.
+// gathering runs 60 callers in 3 processes, each of which wants two of six keys: every pair in both orders, twice.
+// Callers that take the keys one by one, in the order named, soon deadlock. They are cancelled after a while, and count
+// as hung.
 func gathering(quick bool) scenario {
 	s := throughput(string(ofSeveral)+"/2of6", use{processes: 3, callers: 60, keys: 6})
 	s.takes = func(c contender) bool { return c.role == ours || c.name == redsyncPeer.name || c.only == ofSeveral }

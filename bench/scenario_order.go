@@ -45,7 +45,7 @@ func measureOrder(ctx context.Context, b *bench, _ contender, peers []peer) (fig
 				mu.Unlock()
 				err = release()
 			} else if ctx.Err() != nil {
-				return // he hung
+				return // the caller hung
 			}
 			mu.Lock()
 			failed = errors.Join(failed, err)
@@ -85,8 +85,7 @@ func inversions(served []int) float64 {
 	return float64(wrong) / float64(pairs)
 }
 
-// overtaken returns how many that came later were served before him whom that
-// happened to most.
+// overtaken returns the largest number of later arrivals that were served before any one caller.
 func overtaken(served []int) (most int) {
 	for i, who := range served {
 		before := 0

@@ -38,7 +38,7 @@ func parkedAtHome(n int, quick bool) scenario {
 	return s
 }
 
-// parkedApart has each caller come with a context of his own, as those who serve requests do.
+// parkedApart gives each caller its own context, as request handlers have.
 func parkedApart(n int, quick bool) scenario {
 	s := parking{n: n, apart: true}.scenario(quick)
 	s.name, s.rounds = s.name+"-contexts", 1

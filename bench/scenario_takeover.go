@@ -72,7 +72,7 @@ func (t taking) measure(ctx context.Context, b *bench, c contender, peers []peer
 		case err == nil:
 		case ctx.Err() == nil:
 			return nil, err
-		default: // his time was up
+		default: // the caller's time was up
 			never++
 		}
 	}
@@ -80,7 +80,7 @@ func (t taking) measure(ctx context.Context, b *bench, c contender, peers []peer
 		return nil, fmt.Errorf("taken over %v before the lease ended", -early)
 	}
 	slices.Sort(late)
-	return figures{ // who never had it counts with the time he waited
+	return figures{ // a caller that never got the key counts with the time it waited
 		"late-p50-ms": millis(percentile(late, 50)),
 		"late-max-ms": millis(late[len(late)-1]),
 		"never-%":     100 * float64(never) / float64(t.keys),

@@ -82,8 +82,8 @@ var (
 	costing   = several(median("commands/pair", 1), median("reads/pair", 1), median("server-us/pair", 1), median("client-us/pair", 1))
 )
 
-// lasting shows how long acquire and release took. Where a caller was not done, it
-// is how long he was given.
+// lasting shows how long acquire and release took. For a caller that did not finish, it shows the time that the caller
+// was given.
 func lasting(of func(string) summary) string {
 	longest := short(of("pair-max-us").median / 1000)
 	switch {

@@ -115,8 +115,7 @@ func TestCallsReturnAsTheLeaseEndsWhileRedisStandsStill(t *testing.T) {
 	})
 }
 
-// Nobody else sends what a manager that is closed has still to release: who does it
-// himself does not wait for Redis longer than he would otherwise.
+// After Close, a caller has to send its release itself. It still waits no longer for Redis than it would otherwise.
 func TestUnlockIsBoundedAmidCloseAndAfterIt(t *testing.T) {
 	for name, afterwards := range map[string]bool{"amid": false, "after": true} {
 		t.Run(name, func(t *testing.T) {

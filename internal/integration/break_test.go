@@ -122,8 +122,7 @@ func TestKeyIsFreeWhenBreakReturns(t *testing.T) {
 	})
 }
 
-// The holder is told within a round trip, although nothing renews his lock, and the next in
-// line has the key at once.
+// The holder is told within a round trip, although nothing renews its lock, and the next in line has the key at once.
 func TestBreakTellsTheHolderAndServesTheNext(t *testing.T) {
 	var log bytes.Buffer
 	inBubbleOf(t, &bubble{own: []redislock.Option{redislock.WithLogger(slog.New(slog.NewTextHandler(&log, nil)))}}, func(t *testing.T, b *bubble) {
@@ -186,7 +185,7 @@ func TestBreakTakesNothingFromOthers(t *testing.T) {
 		}
 		require.NoError(t, l.Extend(ctx, time.Hour))
 
-		// It comes to be another's while his lock is on its way to be broken.
+		// The key passes to another holder while the request to break the lock is in flight.
 		operator := b.another(t)
 		require.ErrorIs(t, operator.manager.Break(ctx, "key", "0123456789ab"), redislock.ErrNotHeld)
 		operator.delay.Store(int64(50 * time.Millisecond))
@@ -236,7 +235,7 @@ func TestGraceLastsAsLongAsItIsSaid(t *testing.T) {
 	}
 }
 
-// Nobody leads beside a leader whose lock was broken, for as long as his function needs to end.
+// After a leader's lock is broken, nobody else leads until the leader's function has returned.
 func TestBrokenLeaderHasGrace(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		next := b.another(t)
@@ -306,7 +305,7 @@ func TestBreakOfOneWhoHasPermits(t *testing.T) {
 	})
 }
 
-// Who hears nothing for a while learns of it when he does again, though he renews nothing.
+// A holder that receives no messages for a while learns of the break once it does again, even without renewals.
 func TestHolderWhoWasCutOffIsToldLater(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		operator := b.another(t)

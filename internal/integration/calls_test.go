@@ -93,7 +93,7 @@ func TestTryDoRunsNowOrNotAtAll(t *testing.T) {
 	})
 }
 
-// Who calls with the context of a lock that holds the key would wait for himself.
+// A caller that passes the context of a lock that holds the key would wait for itself.
 func TestOwnContextIsRefusedWhileItsLockIsHeld(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		m, other := b.manager, b.another(t).manager

@@ -13,8 +13,7 @@ import (
 
 // What is left of a call that nobody waits for any more. See also copies_test.go.
 
-// A caller has gone when his request reaches Redis, and the answer is lost: the key that it
-// took is given back.
+// A caller has left by the time its request reaches Redis, and the answer is lost: the key that it took is given back.
 func TestCancelledCallWhoseRequestComesLate(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		w := newWire(b)

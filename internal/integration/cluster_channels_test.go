@@ -29,8 +29,8 @@ func (c leavingConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// The server confirms a SUNSUBSCRIBE in the very words by which it says that a slot has moved. Taken for that, the channel would
-// be given up under a caller who has come meanwhile, and others would pass him.
+// The server confirms a SUNSUBSCRIBE with the same message that announces a moved slot. If the manager confused the
+// two, it would give up the channel of a waiter that has arrived meanwhile, and others would overtake that waiter.
 func TestClusterWaiterComesAsTheChannelIsLeft(t *testing.T) {
 	c := redistest.StartCluster(t, 3, 0)
 	client, came := c.Client(nil), make(chan struct{})

@@ -76,7 +76,7 @@ func TestReadersWhoComeTogether(t *testing.T) {
 	})
 }
 
-// Each leaves the line for reasons of his own, and the last takes their place with him.
+// Each member of a cohort leaves the line independently, and the last one gives up their shared place.
 func TestReadersLeaveACohort(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		writer := acquire(t, b.manager, "key", time.Hour)
@@ -110,8 +110,8 @@ func TestReadersLeaveACohort(t *testing.T) {
 	})
 }
 
-// A lease that one of them has prolonged is his alone. Who waits is served as soon as the last
-// lease is over, or given back.
+// A lease that one member has extended belongs to that member alone. A waiter is served as soon as the last lease has
+// expired or is released.
 func TestReadersOfACohortHaveLeasesOfTheirOwn(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		readers, writer := cohort(t, b, 3, 10*time.Second)

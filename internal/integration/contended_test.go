@@ -46,8 +46,7 @@ func suiteContended(t *testing.T, on *site) {
 	serve(t, writer)
 }
 
-// told waits for a while, and returns after how long a holder was told that somebody waits; -1: he
-// was not.
+// told waits for a while, and returns how long it took until the holder was told of a waiter, or -1 if it was not.
 func told(l *redislock.Lock) time.Duration {
 	began := time.Now()
 	select {
@@ -70,7 +69,7 @@ func TestHolderIsToldThatSomebodyWaits(t *testing.T) {
 			require.LessOrEqual(t, told(l), 25*time.Millisecond)
 			require.NotEqual(t, time.Duration(-1), told(l))
 
-			// Who gets the lock with somebody behind him is told as well, and the last is not.
+			// A caller that gets the lock with a waiter behind it is told as well; the last in line is not.
 			require.NoError(t, l.Unlock())
 			require.NoError(t, waiting.Wait().Err)
 			synctest.Wait()
@@ -105,7 +104,7 @@ func TestNextHolderIsNotToldOfHimself(t *testing.T) {
 	})
 }
 
-// Who has said that he waits gets the lock before that arrives, and is not told of himself.
+// A waiter that gets the lock before its own announcement arrives is not told about itself.
 func TestWaiterIsNotToldOfHimself(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		other := b.another(t)

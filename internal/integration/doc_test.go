@@ -1,3 +1,3 @@
-// Package integration has the tests of what the library promises, by its public calls, with servers, clients and networks as
-// users have them. What can be tested without any of these is tested beside its code.
+// Package integration tests the library's guarantees through its public API, with the kinds of servers, clients and
+// networks that users have. Tests that need none of these are next to the code that they test.
 package integration

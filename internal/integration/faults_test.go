@@ -100,8 +100,8 @@ func TestNoWakeUpIsLostWithScriptFlush(t *testing.T) {
 	requireClean(t, client)
 }
 
-// The queue, the fence and the lock itself are lost: whoever waits still gets
-// the lock, once the one he waits for is released or its lease has ended.
+// The queue, the fence and the lock itself are lost: a waiter still gets the lock, once the one it waits for is
+// released or its lease has ended.
 func TestNoWakeUpIsLostWithFlushAll(t *testing.T) {
 	server := redistest.Start(t)
 	client := server.Client(nil)

@@ -75,8 +75,8 @@ func TestRefusalDoesNotWaitForWhoHasTheKey(t *testing.T) {
 	})
 }
 
-// A call whose context ends returns at once, and says by name who has the key, although this manager has
-// never heard of him before.
+// A call whose context ends returns at once, and names the holder of the key, although this manager has never heard of
+// that holder before.
 func TestEndedContextNamesTheHolder(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		holder := acquire(t, b.another(t).manager, "key", time.Hour)

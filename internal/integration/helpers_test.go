@@ -180,9 +180,8 @@ func countStandstills() {
 	}
 }
 
-// excused tells whether a call failed for want of a majority, and for no other reason
-// than that the machine stood still meanwhile: there have been more standstills than
-// before it.
+// excused reports whether a call missed a majority only because the machine stalled meanwhile, that is, the count of
+// standstills has risen since before the call.
 func excused(err error, before int64) bool {
 	return err != nil && strings.Contains(err.Error(), "no majority: ") && standstills.Load() > before
 }

@@ -43,9 +43,8 @@ func (b *logBuffer) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(b, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
-// awaitEvents waits until a manager with waiters for a key hears the key's events
-// and has taken the look that follows the subscription: from then on nothing but
-// an event tells that the key was freed.
+// awaitEvents waits until a manager with waiters for a key hears the key's events and has taken the look that follows
+// the subscription: from then on only an event can reveal that the key was freed.
 func awaitEvents(t *testing.T, m *redislock.LockManager, client *redis.Client, key string) {
 	t.Helper()
 	channel := fmt.Sprintf("__keyspace@%d__:%s", client.Options().DB, key)

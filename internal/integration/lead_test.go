@@ -62,8 +62,8 @@ func TestLeaderIsSucceededWhenItsFunctionReturns(t *testing.T) {
 	})
 }
 
-// G17: whoever resigns is still the leader until his function has returned, however long that
-// takes, and the log says so. Then the next leads at once.
+// G17: a leader that resigns remains the leader until its function has returned, however long that takes, and the log
+// says so. Then the next candidate leads at once.
 func TestNobodyLeadsBesideAFunctionThatDoesNotReturn(t *testing.T) {
 	log := new(logBuffer)
 	inBubbleOf(t, &bubble{own: []redislock.Option{redislock.WithLogger(log.logger())}}, func(t *testing.T, b *bubble) {

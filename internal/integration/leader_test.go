@@ -62,8 +62,8 @@ func TestLeaderIsKnownToOthers(t *testing.T) {
 	})
 }
 
-// Somebody holds the key who does not say that he leads: neither the record of an earlier leader is
-// his, nor his owner value shown.
+// The key's holder has not announced itself as leader. An earlier leader's record is not attributed to it, and its
+// owner value is not shown.
 func TestHolderThatDoesNotLeadHasNoTerm(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		terms, result := lead(ctx, b.manager, time.Minute, redislock.WithProclaim("old"))

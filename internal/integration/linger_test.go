@@ -33,7 +33,7 @@ func (b *bubble) loseNotices(t *testing.T) {
 	})
 }
 
-// Redis hears nothing of those who follow; each has a token of his own.
+// Later callers get the key without contacting Redis, and each has its own fencing token.
 func TestLingeringKeyIsHadWithoutRedis(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		first := acquire(t, b.manager, "key", time.Minute, lingering)
@@ -87,7 +87,7 @@ func TestLingeringKeyIsGivenUpInTime(t *testing.T) {
 	})
 }
 
-// Who comes to wait does not do so until the stay is over: the key is his as soon as nobody has the lock.
+// A new waiter does not have to wait until the stay is over: it gets the key as soon as nobody holds the lock.
 func TestLingeringKeyIsGivenUpForWhoWaits(t *testing.T) {
 	for _, inUse := range []time.Duration{0, 2 * time.Millisecond} {
 		inBubble(t, func(t *testing.T, b *bubble) {

@@ -260,8 +260,7 @@ func TestKeysAndValuesMayHoldAnyByte(t *testing.T) {
 	})
 }
 
-// Those whose requests are answered together hear of it all the same, each by the way that he
-// asked by.
+// Callers whose requests are answered together are all notified, each in the way that it asked for.
 func TestManyWhoAreAnsweredTogetherAreAllTold(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		var locks []*redislock.Lock

@@ -103,8 +103,8 @@ func TestWaitersAreServedAfterTheShortestHoldOfOneWhoIsGone(t *testing.T) {
 	}
 }
 
-// One who has just joined is answered how long the lease lasts, and hears that the key comes
-// free sooner before he gets that answer.
+// A waiter that has just joined hears that the key will be free sooner, before it gets the reply that says how long the
+// lease lasts.
 func TestWaiterHearsOfTheRestBeforeItsPlace(t *testing.T) {
 	inBubbleOf(t, withoutEvents(), func(t *testing.T, b *bubble) {
 		other := b.another(t)

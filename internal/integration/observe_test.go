@@ -318,7 +318,7 @@ func TestEventKindsHaveNames(t *testing.T) {
 	require.Equal(t, "EventKind(99)", fmt.Sprint(redislock.EventKind(99)))
 }
 
-// Of who has waited for a lock its note is told, and to nobody that of one that he has not waited for.
+// The event of a caller that waited carries the note of the lock it waited for, and never that of another lock.
 func TestObserverIsToldWhoseLockWasWaitedFor(t *testing.T) {
 	observed(t, func(t *testing.T, b *bubble, w *witness) {
 		note := map[string]string{"job": "42"}

@@ -141,7 +141,7 @@ func TestAnotherLoadsAfterTheLoaderHasDied(t *testing.T) {
 	})
 }
 
-// The end of a caller's context is his own affair, whether he loads or waits.
+// The end of a caller's context affects only that caller, whether it loads or waits.
 func TestCancelledCallOfOnceIsNobodyElses(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		c := &cache{takes: 10 * time.Second}

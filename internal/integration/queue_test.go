@@ -44,9 +44,9 @@ func TestWaitIsNotTiedToTheTTL(t *testing.T) {
 	})
 }
 
-// A holder with a short lease that was handed the lock by one with a long lease,
-// and died: those behind do not wait for the end of the long lease. Without keyspace
-// events, as who asks for them, and is refused, looks at the line when he asks again.
+// A holder with a long lease hands the lock to one with a short lease, which dies. The waiters behind it do not wait
+// for the end of the long lease. Keyspace events are off, because a manager that is refused them looks at the line when
+// it asks again.
 func TestShortLeaseInALineOfLongOnes(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		other, err := redislock.NewLockManager(b.client, redislock.WithKeyspaceEvents(redislock.KeyspaceOff))
@@ -101,8 +101,8 @@ func TestParkedWaitersAreQuiet(t *testing.T) {
 		synctest.Wait()
 		before := b.server.CommandCount()
 		time.Sleep(10 * time.Minute)
-		// Commands inside scripts count too: ten in a look, after which the holder is told with five,
-		// three in a renewal, after which his connection for that is probed, and two in a probe of the subscription.
+		// Commands inside scripts count too: ten in a look, and then five to notify the holder; three in a renewal,
+		// after which the holder's connection for notifications is probed; and two in a probe of the subscription.
 		looks, renewals, pings, probes := 10*60/30, 10*60/10, 10*60/3, 10*60/10
 		// This server has no CONFIG. It is asked for it again, ever more rarely, and the line
 		// is looked after then.
@@ -133,8 +133,7 @@ func TestWaitersOutlastALoadingRedis(t *testing.T) {
 	})
 }
 
-// And so does a new caller while Redis says that it will be ready: for as long as
-// his context lasts.
+// And so does a new caller while Redis says that it will be ready: for as long as its context lasts.
 func TestNewCallersOutlastAFailover(t *testing.T) {
 	for _, refusal := range []string{
 		"LOADING Redis is loading the dataset in memory",
@@ -181,8 +180,7 @@ func TestWaiterServedByATryLockIsToldAtOnce(t *testing.T) {
 	})
 }
 
-// A grant whose message was lost is found by whoever looks next, though another
-// stands before him.
+// A grant whose message was lost is found by the next waiter that looks, even if it is not first in line.
 func TestLookFindsTheGrantOfANeighbour(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		require.NoError(t, b.server.Set("key", "foreign"))
@@ -341,7 +339,7 @@ func TestLineIsKeptWhileItIsLookedAfter(t *testing.T) {
 	})
 }
 
-// Likewise a line in which nobody stands for so long that he would look, but always somebody.
+// The same holds for a line that is never empty, but in which no waiter stays long enough to look.
 func TestLineThatAlwaysMovesIsKept(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		var callers sync.WaitGroup

@@ -211,11 +211,10 @@ func TestQuorumWaitersAreNoHerd(t *testing.T) {
 	require.NoError(t, holder.Unlock())
 }
 
-// A manager that hears of no release gets as many locks as each of those that do,
-// however long they are held: in fake time, where nothing but the random delays
-// decides. The locks go on until everybody has had more than a seventh of them, where a
-// quarter is his share, or until there have been so many that chance alone leaves nobody
-// so far behind, not once in a billion runs.
+// A manager that hears of no release gets as many locks as each of those that do, however long they are held: in fake
+// time, where nothing but the random delays decides. The locks go on until every manager has had more than a seventh of
+// them, where a quarter is its share, or until there have been so many that chance alone leaves nobody so far behind,
+// not once in a billion runs.
 func TestQuorumWhoHearsOfNoReleaseHasItsShare(t *testing.T) {
 	off := redislock.WithKeyspaceEvents(redislock.KeyspaceOff)
 	for name, c := range map[string]struct {

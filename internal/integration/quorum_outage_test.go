@@ -91,8 +91,8 @@ func TestQuorumLockOutlivesNodesThatRestartInTurn(t *testing.T) {
 	})
 }
 
-// TryLock is for a key that nobody waits for. Somebody waits in the same process as the key
-// becomes free, and has not noticed yet: TryLock does not take it before him.
+// TryLock is for a key that nobody waits for. If a waiter in the same process has not yet noticed that the key is free,
+// TryLock does not take the key ahead of it.
 func TestQuorumTryLockPassesNobodyWhoWaitsHere(t *testing.T) {
 	inQuorumBubble(t, 3, func(t *testing.T, q *quorumBubble) {
 		a, b := q.process(), q.process()
@@ -282,7 +282,7 @@ func TestQuorumLossThatIsToldTooLateCounts(t *testing.T) {
 		p := q.process()
 		p.ways[2].frozen.Store(true)
 		warm := acquire(t, p.LockManager, "warm", time.Minute)
-		time.Sleep(time.Second) // the node is known to be away, and nobody asks after his key out of turn
+		time.Sleep(time.Second) // the node is known to be down, and nobody asks for a key out of turn
 		require.NoError(t, warm.Unlock())
 		l := acquire(t, p.LockManager, "key", 60*time.Millisecond, redislock.WithAutoRenew(time.Hour))
 		for i, server := range q.servers {

@@ -17,8 +17,8 @@ import (
 
 var relays = flag.Int("relays", 4, "how many runs of TestRelaysThroughFaults")
 
-// Nobody asks Redis before he passes the lock on. If the key has gone, one more gets the lock, is told soon, and
-// those behind him go on.
+// A holder does not ask Redis before it passes the lock on. If the key is gone, one more caller gets the lock and soon
+// learns of the loss, and the waiters behind it carry on.
 func TestRelayNoticesThatTheKeyIsGone(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		waiting := b.relay(t)
@@ -76,8 +76,8 @@ func TestRelayOutlivesALeaseThatRunsOut(t *testing.T) {
 	})
 }
 
-// The lease of the key may have been prolonged once more than that of who has the lock. Its end is told to him a little
-// early.
+// The key's lease may have been extended once more than the holder's. The holder is told of the end of its lease a
+// little early.
 func TestRelayGivesNothingBackBeforeALeaseIsOver(t *testing.T) {
 	for range 3 { // now and then a request finds a connection that Redis had not answered, and waits
 		inBubble(t, func(t *testing.T, b *bubble) {
@@ -90,7 +90,7 @@ func TestRelayGivesNothingBackBeforeALeaseIsOver(t *testing.T) {
 			require.NoError(t, last.Wait().Err)
 			time.Sleep(20 * time.Millisecond) // Redis is asked whether the key is theirs
 			b.frozen.Store(true)
-			time.Sleep(time.Until(last.ValidUntil()) - 5*time.Millisecond - time.Microsecond) // just before he is told
+			time.Sleep(time.Until(last.ValidUntil()) - 5*time.Millisecond - time.Microsecond) // just before the holder is told
 			b.frozen.Store(false)
 			<-last.Done()
 			require.NoError(t, behind.Wait().Err)
@@ -282,8 +282,8 @@ func TestNobodyWaitsForALeaseThatNobodyHas(t *testing.T) {
 	})
 }
 
-// A message that grants the key to one who waits here is older than his place in the relay. To give that grant back would
-// take the key away from him once he has it, if the release is held up.
+// A grant message for a local waiter is older than the waiter's place in the relay. If that grant were given back and
+// the release were delayed, it would remove the key after the waiter has got it.
 func TestOldGrantIsNotGivenBackForWhoFollows(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		holder, waiting := b.queue(t, 6)
@@ -407,8 +407,9 @@ func TestRelayWhereTheWayGrowsLonger(t *testing.T) {
 	})
 }
 
-// Those who were to have the lock in memory stand in the line again, each by itself, after Redis could not be reached until
-// the lease was over. One behind them has lost his place meanwhile, as nobody could tell him. That the first has his tells nothing of that.
+// Redis is unreachable until the lease is over, so the waiters of a relay rejoin the line, each by itself. A waiter
+// behind them has lost its place meanwhile, because it could not be notified. The first waiter still has its place,
+// which reveals nothing about that loss.
 func TestWhoStandsBehindARelayIsNotForgotten(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		waiting := b.relay(t)

@@ -238,7 +238,7 @@ func TestManyCallersOfOneProcess(t *testing.T) {
 	})
 }
 
-// An extension beyond the TTL is for its caller alone: the next gets a lease of his own from Redis.
+// An extension beyond the TTL is for its caller alone: the next holder gets a lease of its own from Redis.
 func TestRelayEndsWithALongerLease(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		waiting := b.relay(t)
@@ -292,7 +292,7 @@ func TestNobodyPassesWhoStandsInTheLineAgain(t *testing.T) {
 	})
 }
 
-// Who has prolonged a lease by a little has not asked for longer than he has.
+// A small extension of the lease does not count as a more recent check with Redis than it was.
 func TestLockIsNotPassedOnByAnExtension(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		waiting := b.relay(t)
@@ -307,7 +307,7 @@ func TestLockIsNotPassedOnByAnExtension(t *testing.T) {
 	})
 }
 
-// Who has asked for that while he waited is told that others wait.
+// A holder that called Contended while it was waiting is told that others wait.
 func TestRelayTellsThatOthersWait(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		waiting := b.relay(t)
@@ -333,7 +333,7 @@ func TestMaxQueueCountsAllWhoWait(t *testing.T) {
 	})
 }
 
-// Whoever has passed the lock on does not have it any more: nobody waits for what he waits for.
+// A caller that has passed the lock on no longer holds it, so nobody depends on the keys that it waits for.
 func TestNoDeadlockWithWhoHadTheLockBefore(t *testing.T) {
 	b := &bubble{own: []redislock.Option{redislock.WithDeadlockTimeout(10 * time.Millisecond)}}
 	inBubbleOf(t, b, func(t *testing.T, b *bubble) {
@@ -362,7 +362,7 @@ func TestNoDeadlockWithWhoHadTheLockBefore(t *testing.T) {
 	})
 }
 
-// Who gives up is told which place he had, wherever he waited.
+// A waiter that gives up is told which place it had, wherever it waited.
 func TestRelayKnowsThePlaces(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		holder, waiting := b.queue(t, 3)
@@ -406,7 +406,7 @@ func TestLineIsSeenByOthers(t *testing.T) {
 	})
 }
 
-// Whoever looks after the line just as he is taken out of it is not passed over.
+// A waiter that looks at the line just as it is taken out of it is not passed over.
 func TestRelayKeepsTheOrderWhileSomebodyLooks(t *testing.T) {
 	for at := time.Second - 12*time.Millisecond; at < time.Second+4*time.Millisecond; at += time.Millisecond {
 		inBubble(t, func(t *testing.T, b *bubble) {

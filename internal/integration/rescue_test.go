@@ -119,9 +119,8 @@ func TestRequestThatComesWhenItsCallerHasGone(t *testing.T) {
 	})
 }
 
-// A waiter lost its place, and its first request, which comes late, gives it the last
-// one: it goes back to its own. Without keyspace events, as who asks for them, and is
-// refused, looks at the line when he asks again.
+// A waiter lost its place, and its first request, which comes late, gives it the last one: it goes back to its own.
+// Keyspace events are off, because a manager that is refused them looks at the line when it asks again.
 func TestLateJoinDoesNotCostThePlace(t *testing.T) {
 	b := &bubble{own: []redislock.Option{redislock.WithKeyspaceEvents(redislock.KeyspaceOff)}}
 	inBubbleOf(t, b, func(t *testing.T, b *bubble) {

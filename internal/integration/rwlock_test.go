@@ -88,8 +88,8 @@ func TestDeadReaderDelaysAWriterByItsOwnLease(t *testing.T) {
 	}
 }
 
-// Redis counts in whole ms, and lets nobody in before the last of them is over: until then a
-// reader counts on his lease.
+// Redis counts in whole ms, and lets nobody in before the last of them is over: until then a reader counts on its
+// lease.
 func TestReadersLeaseEndsNoEarlierThanHeIsTold(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		for _, past := range []time.Duration{0, 500 * time.Microsecond, 999 * time.Microsecond} {
@@ -103,8 +103,8 @@ func TestReadersLeaseEndsNoEarlierThanHeIsTold(t *testing.T) {
 	})
 }
 
-// A writer stands first in the line, and a reader behind him who could read. When the writer's
-// process dies, nobody is told; but the reader is in soon, though those who read do so for long.
+// A writer is first in line, followed by a reader that could join the current readers. When the writer's process dies,
+// nobody is told, but the reader gets in soon, although the current readers hold the key for a long time.
 func TestReaderPassesAWriterWhoHasDied(t *testing.T) {
 	for _, stood := range []time.Duration{10 * time.Millisecond, time.Second} {
 		inBubbleOf(t, withoutEvents(), func(t *testing.T, b *bubble) {
@@ -218,7 +218,7 @@ func TestReadersWhoMissTheirGrant(t *testing.T) {
 		var readers []*redislock.Lock
 		for range 5 {
 			readers = append(readers, other.manager.RLock(ctx, "key", 10*time.Second))
-			synctest.Wait() // so that each stands in the line by himself
+			synctest.Wait() // so that each stands in the line by itself
 		}
 		other.deafen()
 		start := time.Now()

@@ -98,7 +98,7 @@ func TestDeadlockOfSessionsThatHadNothing(t *testing.T) {
 	})
 }
 
-// Who waits for long, but not for himself, is left alone.
+// A session that waits for a long time, but not for itself, is left alone.
 func TestNoDeadlockIsSeenWhereThereIsNone(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		m, other := b.manager, b.another(t).manager
@@ -212,7 +212,7 @@ func TestDeadlockOfAllKinds(t *testing.T) {
 	})
 }
 
-// Whoever asks for what his own session has is told at once, unless he says that he means it.
+// A caller that asks for a key held by its own session is told at once, unless it says that this is intended.
 func TestSessionDoesNotWaitForItself(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		m, s := b.manager, b.manager.Session(ctx)

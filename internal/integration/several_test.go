@@ -156,8 +156,8 @@ func TestKeysAreRenewedWhileOthersAreWaitedFor(t *testing.T) {
 	})
 }
 
-// a is lost while c is waited for. Who took it again while he has b would wait against the
-// order: so b is given back first, and the call goes on from a (RULES 3.2).
+// a is lost while the call waits for c. Taking a again while holding b would violate the lock order, so b is released
+// first, and the call continues from a (RULES 3.2).
 func TestKeyThatIsLostDuringTheWaitIsWaitedForAnew(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		other := b.another(t)

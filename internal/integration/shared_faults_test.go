@@ -138,8 +138,8 @@ func (x *tenure) finish(l *redislock.Lock, random *rand.Rand, dies int) *tenure 
 	return x
 }
 
-// G14, G15: whatever happens to connections and holders, nobody is beside whom he excludes;
-// and when all is well again the key is free.
+// G14, G15: whatever happens to connections and holders, locks that exclude each other are never held together, and
+// when all is well again the key is free.
 func TestSharersThroughFaults(t *testing.T) {
 	three := trouble{processes: 3, callers: []int{0, 1, 2, 0, 1, 2, 0, 1, 2, 0, 1, 2}, lasts: 20 * time.Second, every: 500, deaf: 2000, fewest: 20}
 	for seed := range uint64(rounds(4)) {

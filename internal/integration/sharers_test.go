@@ -37,8 +37,8 @@ func TestAsManyPermitsAsThereCanBe(t *testing.T) {
 	})
 }
 
-// G15: who names another limit than those who have permits is told so when his turn comes,
-// though neither had any when he came.
+// G15: a waiter whose limit differs from that of the permit holders is told when its turn comes, even though none of
+// them held permits when it joined.
 func TestOtherLimitIsFoundInTheLine(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		l := acquire(t, b.manager, "key", time.Minute)
@@ -246,7 +246,7 @@ func TestCloseWhileModeAndLimitChange(t *testing.T) {
 	})
 }
 
-// Nobody lets a reader in who has died while he waited: the key would be taken for his lease.
+// A reader that died while waiting is not let in, as it would block the key for its whole lease.
 func TestDeadReaderIsNotLetIn(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		holder := read(t, b.manager, "key", time.Hour)

@@ -21,7 +21,7 @@ type room struct {
 	token  int64
 }
 
-// enter is called by a holder; tokens tells whether they are to rise.
+// enter is called by a holder. If tokens is set, fencing tokens must rise.
 func (r *room) enter(t *testing.T, token int64, tokens bool) {
 	if r.inside.Add(1) != 1 {
 		t.Error("two holders at once")

@@ -88,7 +88,7 @@ func suiteExtend(t *testing.T, on *site) {
 	require.Empty(t, on.owner(t, key))
 }
 
-// The holder learns that his key is gone when he next has to do with it.
+// The holder learns that its key is gone at its next operation on the key.
 func suiteKeyIsDeleted(t *testing.T, on *site) {
 	key, m := on.key(t, "key"), on.manager(t)
 	l := acquire(t, m, key, time.Minute)
@@ -167,8 +167,7 @@ func suiteLeaseIsTakenOver(t *testing.T, on *site) {
 	}
 }
 
-// A holder that is cut off from Redis knows that he has lost the lock before
-// anybody else gets it.
+// A holder that is cut off from Redis knows that it has lost the lock before anybody else gets it.
 func suiteHolderIsCutOff(t *testing.T, on *site) {
 	m := on.manager(t)
 	withShortLease(t, func(ttl time.Duration) bool {

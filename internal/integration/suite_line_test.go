@@ -108,7 +108,7 @@ func suiteContextEndsTheWait(t *testing.T, on *site) {
 		require.ErrorIs(t, r.Err, context.DeadlineExceeded)
 		require.ErrorIs(t, r.Err, reason)
 		require.NotErrorIs(t, r.Err, context.Canceled)
-		// One who had not joined yet when he left may do so, and leave once more.
+		// A waiter that left before it had joined may still join, and then leaves again.
 		eventually(t, "he has left for good", func() bool { return m.Stats().Requests == 0 })
 		on.awaitWaiting(t, key, 0)
 	}

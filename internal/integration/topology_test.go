@@ -206,7 +206,7 @@ func (on *site) owner(t *testing.T, key string) string {
 	return ""
 }
 
-// anyHas tells whether any node has the value under the key.
+// anyHas reports whether any node has the value under the key.
 func (on *site) anyHas(t *testing.T, key, value string) bool {
 	t.Helper()
 	for _, node := range on.nodes {
@@ -289,7 +289,7 @@ func (on *site) tryForeign(key, value string, ttl time.Duration) (bool, error) {
 	return false, err
 }
 
-// releaseForeign undoes tryForeign, and tells whether the key was held until now.
+// releaseForeign undoes tryForeign, and reports whether the key was held until now.
 func (on *site) releaseForeign(key, value string) (bool, error) {
 	had := 0
 	for _, node := range on.nodes {
@@ -333,8 +333,7 @@ func (on *site) servers(t *testing.T) (all []redis.UniversalClient) {
 	return all
 }
 
-// listens tells whether a server has a connection on which the manager hears of
-// grants.
+// listens reports whether a server has a connection on which the manager hears of grants.
 func (on *site) listens(t *testing.T, m *redislock.LockManager) bool {
 	t.Helper()
 	for _, server := range on.servers(t) {

@@ -239,8 +239,8 @@ func TestLateReleaseSparesALaterLockByTheSameValue(t *testing.T) {
 	}
 }
 
-// Likewise the release of one whose answer was lost, so that he does not know what he
-// has, and who has gone since.
+// The same holds for the release of a caller that has left, and whose answer was lost, so that it does not know whether
+// it holds the key.
 func TestLateReleaseOfOneWhoHasGoneSparesALaterLockByTheSameValue(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		other, w := b.another(t), newWire(b)

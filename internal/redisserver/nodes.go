@@ -62,7 +62,7 @@ func parseNodes(text string) ([]node, error) {
 
 func (n node) is(flag string) bool { return slices.Contains(n.flags, flag) }
 
-// isWell tells whether the server that said this of n can speak to it.
+// isWell reports whether the server that listed n can reach it.
 func (n node) isWell() bool { return n.connected && !n.is("fail") && !n.is("fail?") }
 
 func (n node) serves(slot int) bool {

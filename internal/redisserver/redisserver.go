@@ -1,5 +1,5 @@
-// Package redisserver runs redis-servers of one's own: for tests (which use it by
-// way of redistest), for the chaos run, and for benchmarks.
+// Package redisserver runs private redis-servers for tests (which use it through redistest), for the chaos run, and for
+// benchmarks.
 package redisserver
 
 import (
@@ -102,7 +102,7 @@ func (s *Server) Run() error {
 	}
 }
 
-// ping tells whether the server answers, and has read its files.
+// ping returns an error unless the server answers and has loaded its files.
 func (s *Server) ping() error {
 	conn, err := net.DialTimeout("tcp", s.Addr, time.Second)
 	if err != nil {

@@ -18,7 +18,7 @@ func portOf(s *redisserver.Server) string {
 	return port
 }
 
-// gone tells whether nobody listens on the server's port.
+// gone reports whether nobody listens on the server's port.
 func gone(s *redisserver.Server) bool {
 	conn, err := net.Dial("tcp", s.Addr)
 	if err == nil {
@@ -27,7 +27,7 @@ func gone(s *redisserver.Server) bool {
 	return err != nil
 }
 
-// follows tells whether a server is a replica of the master, and in sync.
+// follows reports whether a server is a replica of the master, and in sync.
 func follows(client *redis.Client, master *redisserver.Server) bool {
 	info := client.Info(context.Background(), "replication").Val()
 	return strings.Contains(info, "role:slave") && strings.Contains(info, "master_port:"+portOf(master)+"\r\n") &&

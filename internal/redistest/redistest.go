@@ -1,6 +1,5 @@
-// Package redistest starts redis-servers for tests: each on a free port of the
-// loopback interface, with its files in a temporary folder, and gone with the
-// test.
+// Package redistest starts redis-servers for tests. Each listens on a free loopback port, keeps its files in a
+// temporary folder, and is removed when the test ends.
 package redistest
 
 import (

@@ -1,20 +1,18 @@
-// All runs the tests of several modules. It goes on after those that fail, and says at
-// the end which did.
+// All runs the tests of several modules. It continues after failures, and lists them at the end.
 //
 //	go run ./all [-heavy] [-skip tests] [-jobs n] [-race=false] [-v] module...
 //
-// A module is a folder with a go.mod. Each package's tests run in processes of their
-// own, several at a time: they wait for servers and time-outs more than they work. The
-// tests within a process run one after another, so that what they count, such as
-// goroutines, is theirs. They run as soon as they are built, while the next are.
+// A module is a folder with a go.mod. Each package's tests run in processes of their own, several at a time: they wait
+// for servers and time-outs more than they work. The tests within a process run one after another, so that what they
+// count, such as goroutines, is theirs. A package's tests start as soon as they are built, while the next ones are
+// still being built.
 //
-// A few tests are about real time, and other processes may take it from them. So what has
-// failed runs again at the end, alone, and has to pass three times in a row. What does is
-// named in the summary, with what it said before, as a test that is to be mended. More than
-// three such tests are a failure, and a data race, a panic or a time-out always is.
+// A few tests depend on real time, and other processes may starve them. So a failed test runs again at the end, alone,
+// and has to pass three times in a row. If it does, the summary names it, with its earlier output, as a test to be
+// fixed. More than three such tests fail the run, as does any data race, panic or time-out.
 //
-// Without -heavy, tests that are heavy by nature are left out, and at the end it says
-// which; and those that repeat something do so less often, as go test -short demands.
+// Without -heavy, inherently heavy tests are skipped and listed at the end, and tests that repeat something do so less
+// often, as with go test -short.
 package main
 
 import (

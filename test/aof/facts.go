@@ -109,7 +109,7 @@ const (
 	skippedPrefix = reserved + "skipped:"
 )
 
-// isFence tells whether a key is a counter of tokens. A cluster has one for each slot.
+// isFence reports whether a key is a counter of tokens. A cluster has one for each slot.
 func isFence(name string) bool { return name == fenceKey || strings.HasPrefix(name, fenceKey+":") }
 
 // lockOfQueue returns the lock key that a queue belongs to.

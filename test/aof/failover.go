@@ -73,7 +73,7 @@ func ReadFollowed(dirs ...string) (all []Entry, err error) {
 
 func isMark(e Entry) bool { return len(e.Args) > 1 && isMarkKey(e.Args[1]) }
 
-// isMarkKey tells whether a key is for marks. In a cluster it carries a tag.
+// isMarkKey reports whether a key is for marks. In a cluster it carries a tag.
 func isMarkKey(name string) bool { return name == MarkKey || strings.HasPrefix(name, MarkKey+":") }
 
 // Merge puts what was lost into the history of what was not: all that a master had

@@ -1,11 +1,11 @@
 // Package aof reads the append-only files of a Redis 7 server as the record of
 // what truly happened: every write, in the order in which the server made it.
 //
-// The server has to run with Settings. What Redis 7.0.15 writes, as found out on a real server:
+// The server has to run with Settings. This is what Redis 7.0.15 writes, as observed on a real server:
 //
 //   - SET with NX and PX becomes SET key value PXAT ms. The time is the clock's at
 //     that very SET, also inside a script; PEXPIRE becomes PEXPIREAT.
-//   - What a script or a transaction writes stands between MULTI and EXEC, unless
+//   - The writes of a script or a transaction are between MULTI and EXEC, unless
 //     it is one command only. An expired key that it comes across is unlinked in
 //     there.
 //   - ZPOPMIN does not name what it popped, so the sorted sets have to be replayed.
@@ -15,7 +15,7 @@
 //   - #TS: is written before the first command of a new second. It is the time at
 //     which that command began, and never goes back.
 //   - PEXPIRE with 0 or less reads UNLINK, too. FLUSHALL stands as it was sent.
-//   - The file is written before the answers are sent: what a client knows of is
+//   - The file is written before the answers are sent: every write that a client knows of is
 //     in there.
 package aof
 

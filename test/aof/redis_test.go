@@ -143,7 +143,7 @@ func inPace(t *testing.T, test func(p *pace) bool) {
 	t.Error("the history is not what it should be")
 }
 
-// same tells whether a story is told as it should be.
+// same reports whether a story is told as it should be.
 func same(t *testing.T, want, told string) bool {
 	t.Helper()
 	if want != told {

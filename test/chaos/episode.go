@@ -178,7 +178,7 @@ func (e *episode) finish() {
 	}
 }
 
-// hasHurt tells whether the fault has had an effect, if it is to have any.
+// hasHurt reports whether the fault has had an effect, if it is to have any.
 func (e *episode) hasHurt() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

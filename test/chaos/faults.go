@@ -33,8 +33,8 @@ type fault struct {
 	inject       func(*episode)
 }
 
-// besides tells whether readers, permits and several keys are a part of the episode. A quorum has
-// none of the first; and where Redis forgets, what they are promised is that of all locks.
+// besides reports whether the episode includes readers, permits and several keys. A quorum has no readers or permits,
+// and where Redis loses data they have only the guarantees that all locks have.
 func (f fault) besides() bool { return f.on != quorum && f.second == check.SecondClass{} }
 
 // kinds are those of sites, and how the names of faults on them begin.

@@ -266,7 +266,7 @@ func (p *proxy) take(one *pipe) {
 	}
 }
 
-// pass tells whether the connection lives on.
+// pass reports whether the connection lives on.
 func (p *proxy) pass(one *pipe, data []byte) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

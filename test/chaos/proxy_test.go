@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Who is shunned loses his connection and gets no other, and nobody else notices.
+// A shunned client loses its connection and gets no other, and nobody else notices.
 func TestProxyShunsOneHost(t *testing.T) {
 	echo, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

@@ -69,7 +69,7 @@ func (r *run) checkExtended(o *op) {
 		}
 		r.examined(guarantee, checker, 1)
 		_, latest := r.gone(o.hold)
-		again := slices.ContainsFunc(o.holds, func(h *aof.Hold) bool { // a request that was under way has taken the free key for him
+		again := slices.ContainsFunc(o.holds, func(h *aof.Hold) bool { // a request in flight took the free key for this caller
 			_, till := r.gone(h)
 			return h.End == 0 || till >= asked.At-clockError
 		})

@@ -1,17 +1,17 @@
 // Package check compares what the processes of a test run saw, and what the
 // server's append-only file says truly happened, with what the library promises.
 //
-// Every checker takes O(n log n). It reports how many facts it looked at, so that
-// one which looked at nothing shows.
+// Every checker takes O(n log n). It reports how many facts it looked at, so that a checker that looked at nothing
+// stands out.
 //
-// What it takes for granted of the events:
+// The package assumes the following about the events:
 //
 //   - The owner value names the acquisition, and no two share one. Those that
 //     begin with "foreign:" are other programs', which leave no events.
 //   - A process that was killed comes back under another name. Redis is a process
 //     with a name of its own, if it is ever stopped.
 //   - Call, Cancel, Extend, Write and Unlock are written before, the others after
-//     what they tell of. Cancel is there also where the context has a deadline.
+//     the action they record. Cancel is also written where the context has a deadline.
 //   - Every caller that was granted a lock waits for Done until it unlocks, and
 //     notes Done with Err, Is, and the ValidUntil of that moment. Without that
 //     ValidUntil, the loss of a renewed lock is checked against the deadline in
@@ -56,9 +56,8 @@ type Input struct {
 	// event; without one there is no check of liveness.
 	HealedAt int64
 
-	// Undisturbed tells that nothing was done to a process, to its connections,
-	// or to the server they lead to. Default: nothing was done to anybody, if
-	// there is no Fault event, and the process was neither stopped nor killed.
+	// Undisturbed reports whether nothing was done to a process, to its connections, or to the server they lead to. By
+	// default that is true if there is no Fault event, and the process was neither stopped nor killed.
 	Undisturbed func(process string) bool
 
 	// SecondClass names the faults of the run under which exclusion may break.
@@ -275,7 +274,7 @@ func (r *run) span(step int) (earliest, latest int64) {
 	return r.mono(from), r.mono(to)
 }
 
-// steady tells that the server's clock can be compared with the processes'.
+// steady reports whether the server's clock can be compared with the processes'.
 func (r *run) steady() bool { return !r.SecondClass.ClockJump }
 
 // clockError is how far the conversion between the clocks is trusted.

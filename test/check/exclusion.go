@@ -77,9 +77,8 @@ func (o *op) history() *aof.Fork {
 	return o.hold.Lost
 }
 
-// takenAway tells whether a fault that the run admits to ended the hold of
-// before, ahead of after's; or had it, or its prolongation, in a history that was lost, of
-// which after's knows nothing.
+// takenAway reports whether a fault that the run allows ended before's hold ahead of after's, or left that hold or its
+// extension in a lost history that after's hold knows nothing about.
 func (r *run) takenAway(before, after *op) bool {
 	if before.hold == nil || after.hold == nil {
 		return false
@@ -92,8 +91,8 @@ func (r *run) takenAway(before, after *op) bool {
 	return r.bySecondClass(before.hold) && before.hold.EndStep <= after.hold.Step
 }
 
-// twoMasters tells whether two servers may have taken themselves for the master at that
-// time, by a fault that the run admits to.
+// twoMasters reports whether two servers may have both acted as master at that time, because of a fault that the run
+// allows.
 func (r *run) twoMasters(at int64) bool {
 	return r.SecondClass.Failover && slices.ContainsFunc(r.log.Forks, func(fork *aof.Fork) bool {
 		from, _ := r.span(fork.Forked)
@@ -120,7 +119,7 @@ func (r *run) gone(hold *aof.Hold) (earliest, latest int64) {
 	return earliest, latest
 }
 
-// bySecondClass tells whether a fault that the run admits to may have ended a hold.
+// bySecondClass reports whether a fault that the run allows may have ended a hold.
 func (r *run) bySecondClass(hold *aof.Hold) bool {
 	s := r.SecondClass
 	switch hold.End {
@@ -138,9 +137,8 @@ func (r *run) bySecondClass(hold *aof.Hold) bool {
 	return false
 }
 
-// learnt tells whether a caller whose lock was taken away was told when it asked,
-// or never asked, or had no longer anything to be told of when it was. An Unlock whose
-// reply was lost may return nil.
+// learnt reports whether a caller whose lock was taken away was told when it asked, or never asked, or no longer had
+// anything to learn by then. An Unlock whose reply was lost may return nil.
 func (r *run) learnt(o *op) bool {
 	if o.done != nil && is(o.done, "lost") {
 		return true

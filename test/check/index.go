@@ -49,7 +49,7 @@ func (o *op) lastValid() (last int64) {
 	return last
 }
 
-// believes returns the time within which the caller could take the lock for his.
+// believes returns the interval in which the caller could assume that it held the lock.
 func (o *op) believes() (from, to int64) {
 	from, to = o.granted.At, math.MaxInt64
 	if valid := o.lastValid(); valid != 0 {
@@ -77,7 +77,7 @@ type process struct {
 	pauses         intervals
 }
 
-// pausedBetween tells whether the process did not run at some time in between.
+// pausedBetween reports whether the process did not run at some time in between.
 func (p *process) pausedBetween(from, to int64) bool { return p.pauses.overlap(from, to) > 0 }
 
 func (r *run) process(name string) *process {
@@ -89,7 +89,7 @@ func (r *run) process(name string) *process {
 	return p
 }
 
-// undisturbed tells that nothing was done that may have hurt the process.
+// undisturbed reports whether nothing was done that may have hurt the process.
 func (r *run) undisturbed(p *process) bool {
 	if r.Undisturbed != nil {
 		return r.Undisturbed(p.name) && !p.disturbed
@@ -262,7 +262,7 @@ func (r *run) attach() {
 	}
 }
 
-// is tells whether an event's error is the sentinel of that name.
+// is reports whether an event's error is the sentinel of that name.
 func is(e *history.Event, sentinel string) bool {
 	return slices.Contains(strings.Fields(e.Is), sentinel)
 }

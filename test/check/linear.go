@@ -241,7 +241,7 @@ func (r *run) passedOn(o *op, add func(s step, from, to int64)) *op {
 	return last
 }
 
-// within tells whether a hold lasted at a step.
+// within reports whether a hold lasted at a step.
 func within(hold *aof.Hold, at int) bool {
 	return hold.Step < at && (hold.End == 0 || hold.EndStep > at)
 }

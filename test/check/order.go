@@ -17,11 +17,10 @@ import (
 // at the first ZADD and not at the scores, and thereby checks the scores, too: a
 // score that is out of order, or not the old one, has the wrong one popped.
 //
-// A waiter that has become the holder has had its turn. If it never heard of that,
-// and its lease is over, it looks at the line again, in its old place as well; but
-// if the answer to its joining was lost, too, nobody knows that place any more, and
-// it joins anew. Nor has a place to keep who joined at a master that was replaced, and
-// of whom the one in its place had not heard: those who joined there may be before him.
+// A waiter that has become the holder has had its turn. If it never heard of that, and its lease is over, it looks at
+// the line again, in its old place as well; but if the answer to its joining was lost, too, nobody knows that place any
+// more, and it joins anew. A waiter also loses its place if it joined at a master whose replacement never heard of it:
+// waiters that joined at the new master may be ahead of it.
 //
 // Besides:
 //   - nobody who has not joined gets the key over the heads of those who have,
@@ -138,7 +137,7 @@ func (l *line) join(f *aof.Fact, w *waiter) {
 		w.place, w.score, w.before = w.before.place, f.Score, nil
 		heap.Init(&l.inLine)
 	}
-	// Where the clock jumps, who was served in vain has his old place among others that were given out since.
+	// If the clock jumps, a waiter whose grant went unused has its old place among places that were assigned later.
 	w.adrift = w.adrift || l.SecondClass.ClockJump && w.served && !w.inLine
 	if w.follows = ""; !w.inLine {
 		w.inLine = true

@@ -19,7 +19,7 @@ const minRelay = 200 * time.Millisecond
 // it then.
 func (r *run) mayLead(o *op) int64 { return int64(max(5*time.Millisecond, o.ttl/8) + r.Slack) }
 
-// members returns who had the lock by an owner's value, himself first.
+// members returns the callers that held the lock under o's owner value, starting with o.
 func (o *op) members() []*op {
 	if o.base != nil {
 		o = o.base
@@ -27,11 +27,11 @@ func (o *op) members() []*op {
 	return append([]*op{o}, o.run...)
 }
 
-// mayBePassedOn tells whether Redis may be asked who follows an owner.
+// mayBePassedOn reports whether Redis may be asked who follows an owner.
 func (o *op) mayBePassedOn() bool { return !o.try && o.ttl >= minRelay }
 
-// mayBeUnheard tells whether Unlock may have returned before Redis had heard of it: somebody followed, or Redis was
-// being asked who does. If the key was gone, nobody had been told.
+// mayBeUnheard reports whether Unlock may have returned before Redis had heard of it: somebody followed, or Redis was
+// being asked who follows. If the key was gone, nobody had been told.
 func (r *run) mayBeUnheard(o *op, gone int64) bool {
 	if o.unlock == nil || !o.mayBePassedOn() || o.unlock.At > gone+r.mayLead(o) {
 		return false

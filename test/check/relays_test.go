@@ -90,7 +90,7 @@ func TestLocksThatArePassedOnAreChecked(t *testing.T) {
 	}
 }
 
-// Somebody unlocks before Lock has returned. He notes that he had the lock when the next has it.
+// A caller unlocks before Lock has returned. It records that it held the lock only when the next caller holds it.
 func TestGrantMayBeNotedWhenTheNextHasTheLock(t *testing.T) {
 	w := newWorld()
 	passing(w)

@@ -69,8 +69,8 @@ type belief struct {
 	from, to int64
 }
 
-// beliefs returns what the caller could take for true. Who turns his lock into a reader's does
-// not write from the call on; who turns it into a writer's writes once he has been told.
+// beliefs returns what the caller could assume to be true. A caller that downgrades its lock stops writing when it
+// makes the call; one that upgrades starts writing once it has the answer.
 func (o *op) beliefs() (all []belief) {
 	m := protocol.Member{Kind: o.call.Beside}
 	mode, weight := m.Kinds()
@@ -91,8 +91,8 @@ func (o *op) beliefs() (all []belief) {
 	return append(all, belief{o, mode, weight, from, to})
 }
 
-// checkTogether: nobody believes that he holds a key beside a writer, readers beside holders of
-// permits, or more permits than there are.
+// checkTogether checks that, as far as the callers believe, nobody holds a key together with a writer, no reader holds
+// it together with permit holders, and the permits held do not exceed the limit.
 func (r *run) checkTogether(key string) {
 	var all []belief
 	most := int64(0)
@@ -160,7 +160,7 @@ func (o owners) Kept(name string, step sharers.Step) string {
 	}
 	switch _, end := op.believes(); {
 	case op.unlock != nil && to >= op.unlock.At-clockError:
-	case to >= end && (op.done != nil || op.process.killed == math.MaxInt64): // he had been told of its end
+	case to >= end && (op.done != nil || op.process.killed == math.MaxInt64): // the caller knew of its end
 	default:
 		return "and had not let go of it"
 	}
@@ -198,7 +198,7 @@ func (r *run) replay(name string) *sharers.Ledger {
 	return ledger
 }
 
-// change does what an entry did to a key. It tells whether that has changed, and whether by a fault.
+// change applies an entry to a key. It reports whether the key changed, and whether a fault caused the change.
 func change(s *sharers.State, sets map[string]*map[string]float64, name string, e aof.Entry) (touched, lost bool) {
 	args := e.Args[1:]
 	switch e.Args[0] {
@@ -271,9 +271,8 @@ func changeSet(set map[string]float64, command string, args []string) bool {
 
 func parseInt(text string) (int64, error) { return strconv.ParseInt(text, 10, 64) }
 
-// checkTruth: who was told that he holds the key does so in Redis, for as long as he was told;
-// and who has released it, or was told that he does not get it, leaves nothing behind. So a call for
-// several keys has all or none.
+// checkTruth checks that a caller that was granted the key holds it in Redis for as long as it was told, and that a
+// caller that released it or was refused leaves nothing behind. So a call for several keys holds all or none.
 func (r *run) checkTruth(key string, l *sharers.Ledger) {
 	holds := make(map[string][]*sharers.Hold)
 	for _, h := range l.Holds {
@@ -311,7 +310,7 @@ func (r *run) checkTruth(key string, l *sharers.Ledger) {
 // is undone once it has been answered.
 const atOnce = int64(200e6)
 
-// checkNone looks at what Redis has by the value of o, which others may have used with him.
+// checkNone checks what Redis holds under o's owner value, which other callers may have shared.
 func (r *run) checkNone(o *op, holds []*sharers.Hold, others []*op) {
 	last := int64(0)
 	for _, other := range others {

@@ -105,8 +105,7 @@ func (r *run) checkSerial(key string, granted []*op) {
 	}
 }
 
-// refusedForLost tells whether somebody whose grant was lost had been to the resource
-// with a higher token.
+// refusedForLost reports whether a holder whose grant was lost had accessed the resource with a higher token.
 func (r *run) refusedForLost(o *op, refused *history.Event) bool {
 	return slices.ContainsFunc(r.byKey[o.key], func(other *op) bool {
 		return other.granted != nil && r.apart(o, other) && other.granted.Token > o.granted.Token &&
@@ -117,8 +116,8 @@ func (r *run) refusedForLost(o *op, refused *history.Event) bool {
 // mayLag is how far a token may be behind the clock, in microseconds, and a little more.
 const mayLag = 11_000
 
-// apart tells whether two were granted by servers that knew nothing of each other, one
-// of which was in the other's place.
+// apart reports whether two locks were granted by servers that knew nothing of each other, one of which had replaced
+// the other.
 func (r *run) apart(a, b *op) bool {
 	return r.SecondClass.Failover && a.history() != b.history()
 }

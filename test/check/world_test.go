@@ -145,7 +145,7 @@ func (w *world) draw() int64 {
 	return w.fence
 }
 
-// tell has the caller learn of his grant, unless his process is dead.
+// tell notifies the caller of its grant, unless its process is dead.
 func (w *world) tell(a *acquisition, token int64) {
 	valid := w.now + a.ttl*990_000
 	if w.dead[a.process] {

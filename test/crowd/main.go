@@ -1,11 +1,11 @@
-// Crowd has many processes hold and want many locks, until it is interrupted: for looking at what
-// shows them.
+// Crowd runs many processes that hold and wait for many locks, until it is interrupted. Use it to try out the tools
+// that display locks.
 //
 //	go run ./crowd [-locks n] [-waiters n] [-processes n] [-hold duration] [-url redis://…]
 //
-// in the folder test. Without an URL it starts a redis-server of its own, and says where that is.
-// Each caller takes its lock again and again, so as many hold and wait all the time. Some locks are
-// wanted more than others.
+// Run it in the folder test. Without a URL it starts a redis-server of its own, and prints its address. Each caller
+// takes its lock again and again, so the numbers of holders and waiters stay constant. Some locks are wanted more than
+// others.
 package main
 
 import (

@@ -1,9 +1,9 @@
-// Durations measures how long each call takes with Redis near, far away, frozen and
-// gone, under contexts that have no end.
+// Durations measures how long each call takes with Redis near, far away, frozen and gone, under contexts that never
+// end.
 //
 //	go run ./durations [-report ../docs/durations.md]
 //
-// in the folder test. It needs a redis-server, and takes about a minute.
+// Run it in the folder test. It needs a redis-server, and takes about a minute.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Package fence_test tries the fence on real databases.
+// Package fence_test tests the fence on real databases.
 package fence_test
 
 import (

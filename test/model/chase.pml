@@ -83,7 +83,7 @@ byte at[N], atnum[N];	/* the session that it is at, and the number of the lock t
 byte links[N];
 byte has[N], hasnum[N];	/* what Redis has answered */
 byte young[N], youngnum[N], youngsince[N];
-/* The links of the first round: who waits, the number of his lock, and that of who has the key. */
+/* The links of the first round: the waiter, the number of its lock, and that of the key's holder. */
 byte ls[N*KEYS], lw[N*KEYS], lh[N*KEYS];
 
 /* Scratch, dead between steps. */
@@ -143,7 +143,7 @@ inline beginChase(o, round)
 	young[o] = 0; youngnum[o] = 0; youngsince[o] = 0
 }
 
-/* Redis has told who has the key that session at[o] waits for. It is y, by his lock v. */
+/* Redis has named the holder of the key that session at[o] waits for. It is y, with its lock v. */
 inline chase(o)
 {
 	pos = o*KEYS + links[o];
@@ -157,7 +157,7 @@ inline chase(o)
 	:: else ->
 		ls[pos] = k; lw[pos] = atnum[o]; lh[pos] = v;
 		if
-#ifdef BREAK_TIES	/* of two that began at the same time each is the younger to himself */
+#ifdef BREAK_TIES	/* of two waits that began at the same time each considers itself the younger */
 		:: youngnum[o] == 0 || since[k] > youngsince[o] ->
 #else
 		:: youngnum[o] == 0 || since[k] > youngsince[o] || (since[k] == youngsince[o] && k > young[o]) ->

@@ -23,7 +23,7 @@
  *   DELETES=0      times that a foreign program deletes the key. It may take it for itself then
  *   FLUSHES=0      times that Redis loses everything
  *   FAILOVER       a replica takes over that lacks all that was written since some moment
- *   AWAY=c         caller c was cut off, and lost his place; he comes back to it at any moment
+ *   AWAY=c         caller c was cut off, and lost its place; it comes back to it at any moment
  *   TOKENS         tokens are checked
  *   PROMPT         a tick comes only when nothing is under way and no timer is due
  *   TICKS=t        so many ticks; without it, any number
@@ -120,10 +120,10 @@ byte fails = 2;
 
 byte st[N];
 byte valid[N];		/* ticks until ValidUntil */
-byte relayOf[N];		/* the first of the relay that he is in, plus 1 */
-bit  asked[N];		/* Redis is asked about his place in the line, or is about to be */
+byte relayOf[N];		/* the first caller of this caller's relay, plus 1 */
+bit  asked[N];		/* Redis is asked about its place in the line, or is about to be */
 bit  doubt[N];
-bit  pardon[N];		/* he has lost his place by a fault: others may pass him */
+bit  pardon[N];		/* it has lost its place by a fault: others may pass it */
 byte looking[2];	/* of each process, after the line: 0: no timer; 1: it is due; else in how many ticks, plus 1 */
 
 typedef Relay {		/* by the first of it, whose value the key has */
@@ -154,7 +154,7 @@ typedef Relay {		/* by the first of it, whose value the key has */
 };
 Relay r[N];
 
-/* --- the network: one request of each caller, and the message that he holds the lock --- */
+/* --- the network: one request of each caller, and the message that it holds the lock --- */
 
 #define JOIN	1	/* acquire.lua */
 #define LOOK	2	/* likewise, by the timer */
@@ -632,7 +632,7 @@ inline answered(i)
 	fi
 }
 
-inline told(i)		/* the message that he holds the lock */
+inline told(i)		/* the message that it holds the lock */
 {
 	v = (TTL > ga[i] -> TTL - ga[i] : 0);
 	gm[i] = 0; ga[i] = 0;
@@ -685,7 +685,7 @@ inline time()
 		if :: r[q].lost != 0 && r[q].lost < LEAD+2 -> r[q].lost++ :: else fi;
 #ifdef PROMPT
 		if :: r[q].blind -> r[q].blind++ :: else fi;
-		assert(r[q].blind <= LEAD+2);	/* he is told */
+		assert(r[q].blind <= LEAD+2);	/* the holder is told */
 #endif
 	};
 	sooner(looking[0]); sooner(looking[1])
@@ -714,7 +714,7 @@ inline check()
 	seen = 0; some = 0;
 	for (q : 0 .. N-1) {
 		h = (relayOf[q] != 0 -> relayOf[q]-1 : q);
-		/* Who has it has it in Redis, for as long as he believes, unless a fault took it away. */
+		/* A holder has the key in Redis for as long as it believes, unless a fault took it away. */
 		assert(!has(q) || r[h].lost || (key == h+1 && (pttl >= valid[q] || shaken)));
 		/* Of one relay nobody has it beside another. */
 		assert(!has(q) || !among(h, seen));
@@ -757,7 +757,7 @@ endless:	do
 	od
 }
 
-/* What comes and goes for a caller, and his timers. */
+/* The messages and timers of a caller. */
 proctype Wire(byte i)
 {
 endless:	do

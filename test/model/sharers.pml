@@ -17,7 +17,7 @@
  *   RENEW          holders extend their leases
  *   NOGRANTS       no message ever arrives
  *   PROMPT         a tick comes only when nothing is under way and no timer is due; then
- *                  it is checked how long the first in the line waits for what he could have
+ *                  the model checks how long the first waiter waits for a lock that it could have
  *   LIVE           nobody waits forever, as an LTL formula
  *   BREAK_...      deliberate errors
  */
@@ -319,7 +319,7 @@ inline acquire(i, join, score)
 #ifndef BREAK_JUMP		/* readers join readers whoever waits */
 	direct = direct && x == 0;
 #endif
-#ifdef BREAK_TWICE		/* whoever asks is let in, though he may be in already */
+#ifdef BREAK_TWICE		/* any caller is let in, though it may be in already */
 	direct = direct || (shares(i) && x == 0 && fits(i));
 #endif
 	if
@@ -356,7 +356,7 @@ inline acquired(i, join)
 	found(i);
 	if :: rheld[i] -> sc[i] = 0 :: else fi;
 	if
-	:: !rheld[i] && behind -> rlook[i] = 2		/* he asks soon for what he has to know */
+	:: !rheld[i] && behind -> rlook[i] = 2		/* the waiter asks soon for what it has to know */
 	:: !rheld[i] && !behind && join ->
 		/* When to look: as the first lease ends, or one that may begin since. */
 		v = pttl;
@@ -505,7 +505,7 @@ inline older(t) { if :: t < 3 -> t++ :: else fi }
 inline time()
 {
 #ifdef PROMPT
-	/* The first in the line who can be told, if he lives and running leases leave room for him */
+	/* The first waiter that can be notified, if it is alive and running leases leave room for it */
 	after(0);
 	do
 	:: x != 0 && !heard[x-1] -> last = sc[x-1]; after(last)
@@ -562,7 +562,7 @@ inline check()
 {
 	v = 0; c = 0; s = 0;		/* permits, writers and readers that are believed in */
 	for (q : 0 .. N-1) {
-		/* Who believes to hold does, for as long as he believes, and so does the key. */
+		/* A holder's lease, and the key, last as long as the holder believes. */
 		assert(!holds(q) || pttl >= valid[q]);
 		assert(!holds(q) || shares(q) || key == q+1);
 		assert(!holds(q) || !shares(q) || (key == phase(q) && known && sh[q] > valid[q]));

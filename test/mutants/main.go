@@ -4,7 +4,7 @@
 //	go run ./mutants [-run regexp] [-share i/n] [-jobs n] [-all | -seeds n | -chaos time] [-v]
 //	go run ./mutants -check
 //
-// in the folder test. It needs what the tests need: a redis-server.
+// Run it in the folder test. It needs what the tests need: a redis-server.
 //
 // A mutant is a patch in this folder, NN-name.patch: a header, and a unified
 // diff (as of git diff) of files of the root module.
@@ -27,13 +27,13 @@
 // change, and run it alone: go run ./mutants -run name. If no test fails, write
 // that test first.
 //
-// With -check no test runs: it only sees that each patch applies and compiles.
+// With -check no test runs; the program only checks that each patch applies and compiles.
 //
 // With -seeds n the simulation takes the place of the tests: after how many seeds,
 // of n, does it notice each mutant? It need not notice all.
 //
-// With -chaos 2m the chaos run takes that place, for those mutants that name a fault: it
-// has to notice each within that time, and nothing without the mutant. See chaos.go.
+// With -chaos 2m the chaos run replaces the tests, for those mutants that name a fault: it has to notice each within
+// that time, and nothing without the mutant. See chaos.go.
 package main
 
 import (

@@ -1,17 +1,17 @@
-// Overhead measures what it costs a service to be watched, in one run on one Redis:
+// Overhead measures what monitoring costs a service, in one run on one Redis:
 //
 //	go run ./overhead [-rounds n] [-for duration]
 //
-// in the folder test. 64 callers take locks as fast as they can, each on a key of its own or all on
-// four keys, through a manager
+// Run it in the folder test. 64 callers take locks as fast as they can, each on a key of its own or all on four keys,
+// through a manager
 //
 //   - that nobody looks at,
 //   - whose locks another process lists each second, as redislock ls and the page do,
 //   - that has metrics and traces (the module otel), and a page (ui) that somebody looks at.
 //
-// The three take turns in each round. It prints the medians of the ratios to the first: of the locks a
-// second, and of the CPU time that a lock takes this process and Redis. On a machine that others keep busy
-// the second tells more.
+// The three take turns in each round. The program prints the medians of the ratios to the first: of the locks a second,
+// and of the CPU time that a lock takes this process and Redis. On a machine that others keep busy the CPU time is the
+// better measure.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Package page writes into pages of the documentation what a program has found.
+// Package page writes a program's results into pages of the documentation.
 package page
 
 import (

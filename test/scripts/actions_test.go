@@ -66,8 +66,8 @@ func (w *world) rejoin(t *rapid.T) {
 	w.do(t, call{verb: "acquire", by: by, join: true, score: by.score, unsure: rapid.Bool().Draw(t, "unsure")})
 }
 
-// lateJoin is the first request of one who was skipped, after another that was sent in
-// its place; and then he comes back.
+// lateJoin delivers the first request of a skipped waiter after the request that replaced it. Then the waiter comes
+// back.
 func (w *world) lateJoin(t *rapid.T) {
 	by := w.oneSkipped(t)
 	known := by.score

@@ -25,8 +25,7 @@ func sameResult(a, b result, slack int64) string {
 
 func sign(n int64) int64 { return min(1, max(-1, n)) }
 
-// within tells whether a TTL is what it should be, after up to slack ms. What
-// should be 1 may be 2: see call.
+// within reports whether a TTL is what it should be, after up to slack ms. What should be 1 may be 2: see call.
 func within(want, got, slack int64) bool {
 	return want == got || want >= 0 && got >= 0 && got <= want+1 && got >= want-slack
 }

@@ -226,8 +226,8 @@ func (w *world) hold() {
 	}
 }
 
-// mayRefresh tells whether a line's time to live is so near the end of what is kept
-// as it is that the time which the call took decides.
+// mayRefresh reports whether the queue's TTL is so close to the threshold for refreshing it that the duration of the
+// call decides.
 func (w *world) mayRefresh(c call, r result, slack int64) bool {
 	line, ok := w.models[0].db[c.by.queue]
 	if c.verb != "acquire" || !c.join || r.what != "taken" || !ok {
@@ -250,8 +250,8 @@ func (w *world) understand(t *rapid.T, i int, c call, a answer) result {
 	return understand(c, a.replies)
 }
 
-// blurred tells whether a lease may or may not have run out on the redis-server
-// while the call ran. Nothing more can be said in this case then.
+// blurred reports whether a lease may or may not have run out on the redis-server while the call ran. Nothing more can
+// be said in this case then.
 func (w *world) blurred(got [2]answer) bool {
 	for _, st := range []state{w.models[0].db, got[0].state} {
 		for _, e := range st {
@@ -282,7 +282,7 @@ func (w *world) alignFence() {
 	}
 }
 
-// spoilt tells whether a key that the scripts use is of the wrong type.
+// spoilt reports whether a key that the scripts use is of the wrong type.
 func (w *world) spoilt(p place) bool {
 	db := w.models[0].db
 	wrong := func(key, kind string) bool { e, ok := db[key]; return ok && e.kind != kind }

@@ -1,8 +1,8 @@
-// Package sharers checks what Redis has of a lock key that readers, writers and holders of
-// permits are after, one step after another, against what the library promises of them.
+// Package sharers follows, step by step, the state in Redis of a key that readers, writers and permit holders compete
+// for, and checks it against the library's guarantees.
 //
-// A step is a command or a script: all that it changes takes effect together. So it is not
-// looked at in which way a script does something, only at what it leaves.
+// A step is a command or a script, whose changes take effect together. So only the state that a script leaves is
+// checked, not how the script gets there.
 package sharers
 
 import (
@@ -37,11 +37,11 @@ type Owners interface {
 	// each attempt at a key. It is empty if nobody knows the value.
 	Name(value string) string
 
-	// Kept says what is wrong about a lease that has ended early, and by the owner alone: that
-	// he had not let go of it. It is empty if nothing is.
+	// Kept describes the violation if a lease ended early although its owner had not given it up. It considers only the
+	// owner, and returns "" if nothing is wrong.
 	Kept(name string, step Step) string
 
-	// Hears tells whether a waiter can surely be told that it is his turn.
+	// Hears reports whether a waiter is certain to receive its grant.
 	Hears(name string) bool
 }
 
@@ -74,8 +74,8 @@ type Ledger struct {
 	lapsed  bool            // the last lease ended by itself, or by a fault
 }
 
-// A place in the line is that of who joined first. Who has had his turn has none any more,
-// unless he comes back to the very same, not having heard of it.
+// A place in the line is set by the first join. A waiter that has had its turn has no place any more, unless it missed
+// the grant and comes back to the very same place.
 type place struct {
 	number int
 	score  float64
@@ -135,7 +135,7 @@ func (l *Ledger) Has(name string) (found []*Hold) {
 	return found
 }
 
-// Held tells whether a lease runs at that time, by the server's clock in ms.
+// Held reports whether a lease runs at that time, by the server's clock in ms.
 func (l *Ledger) Held(now int64) bool {
 	for _, h := range l.holds {
 		if h.Ends > now {
@@ -225,9 +225,8 @@ func (l *Ledger) line(before, after State) {
 	}
 }
 
-// ended checks that leases end by their time, or as their owners want it. It returns who has
-// come to the key and had not just had it in another mode; and whether somebody has given up
-// what he had.
+// ended checks that leases end only by expiry or at their owners' request. It returns the new holders that did not just
+// hold the key in another mode, and reports whether any holder gave up its hold.
 func (l *Ledger) ended(before State, gone, come []*Hold, step Step) ([]*Hold, bool) {
 	released := false
 	for _, h := range gone {
@@ -290,7 +289,7 @@ func (l *Ledger) let(before, after State, come []*Hold, step Step) {
 	latest, behind := 0, ""
 	for _, h := range come {
 		at := last
-		// Who has not heard that he had got in comes back to his place, and may get in at once.
+		// A waiter that missed its grant comes back to its place, and may get in at once.
 		if p := l.byValue[h.Value]; p != nil {
 			at, p.served = p.number, true
 		}
@@ -330,9 +329,8 @@ func (l *Ledger) someLeft(before, after State) bool {
 	return false
 }
 
-// servedAll checks that nobody stands first in the line who fits. It is so after each release,
-// and after somebody has left the line. Then a writer may be left to his own look, which comes as the
-// last lease is over.
+// servedAll checks that the first waiter in line could not be let in. This must hold after each release, and after
+// somebody has left the line. Then a writer may be left to its own look, which comes as the last lease is over.
 func (l *Ledger) servedAll(after State, step Step, released bool) {
 	first := ""
 	for member := range after.Queue {

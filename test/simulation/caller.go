@@ -66,7 +66,7 @@ func (c *caller) run() {
 	}
 }
 
-// over tells whether the caller's process has ended.
+// over reports whether the caller's process has ended.
 func (c *caller) over() bool {
 	c.truth.net.mu.Lock()
 	defer c.truth.net.mu.Unlock()

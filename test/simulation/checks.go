@@ -30,7 +30,7 @@ func (t *truth) wasGranted(a *attempt, l *redislock.Lock, r redislock.Result) {
 	k, now := a.key, t.now()
 	a.lock, a.waiting, a.granted, a.token = l, false, true, r.Token
 	if drawn, ok := a.tokens[r.Token]; ok && a.robbed {
-		a.drawn = drawn // he may hear of the grant that he has lost, and not of the one since
+		a.drawn = drawn // the caller may hear of the grant that it lost, and not of the later one
 	}
 	until := t.at(r.ValidUntil)
 	t.story.add("%s holds %s until %s, token %d", a, k.name, seconds(until), r.Token)
@@ -151,13 +151,13 @@ func (t *truth) wasUnlocked(a *attempt, err error, took time.Duration) {
 	}
 }
 
-// calm tells whether there was no trouble since then. What Redis had refused is
-// sent again within a second of the healing.
+// calm reports whether there was no trouble since then. A request that Redis refused is sent again within a second of
+// the healing.
 func (t *truth) calm(since time.Duration) bool {
 	return !t.troubled || t.healed != 0 && since > t.healed+time.Second
 }
 
-// alive tells whether an attempt waits in a process that runs.
+// alive reports whether an attempt waits in a process that runs.
 func (a *attempt) alive() bool {
 	return a.waiting && !a.try && !a.aside && !a.ended && a.process != nil && !a.process.gone && !a.process.closing
 }
@@ -179,9 +179,8 @@ func (t *truth) wasFree(k *keyTruth) {
 	}
 }
 
-// excluded returns until when a waiter could not be served: he was skipped, or passed
-// over, as his process did not listen. He looks when it listens again, or else when the
-// lease that he knows of is over.
+// excluded returns until when a waiter could not be served: it was skipped, or passed over, as its process did not
+// listen. It looks when it listens again, or else when the lease that it knows of is over.
 func (t *truth) excluded(a *attempt) time.Duration {
 	switch {
 	case !a.skipped && !a.queued:
@@ -225,7 +224,7 @@ func (t *truth) looked(a *attempt) {
 	allowed := 3 + int(idle/max(k.shortest, 500*time.Millisecond))
 	for _, x := range k.attempts {
 		if x.process == p && x.waiting {
-			allowed++ // who has lost his place joins again, once
+			allowed++ // a waiter that has lost its place joins again, once
 		}
 	}
 	if k.looks[p] > allowed {
@@ -252,8 +251,7 @@ func (t *truth) isClean() {
 	}
 }
 
-// excused tells whether something of the attempt may be left until its TTL is
-// over.
+// excused reports whether something of the attempt may be left until its TTL is over.
 func (t *truth) excused(a *attempt) bool {
 	return a.process == nil || a.process.gone || a.process.unclean || a.ghost || t.troubled && a.over < t.healed
 }

@@ -109,7 +109,7 @@ func (n *network) dial(ctx context.Context, p *process) (net.Conn, error) {
 	return c, nil
 }
 
-// ofSubscription tells whether the caller is a PubSub of the client.
+// ofSubscription reports whether the caller is a PubSub of the client.
 func ofSubscription() bool {
 	pcs := make([]uintptr, 64)
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs)])

@@ -85,9 +85,9 @@ func (t *truth) hasJoined(key, member string) {
 	if t.putBack(a) || t.comesBack(a, key, member) {
 		return
 	}
-	// Who does not know his place, as the answer was lost, cannot claim it again
-	// after the line was lost as well. A request that was long under way may come
-	// when its caller has gone, or after another that was sent in its place.
+	// A waiter that does not know its place, as the answer was lost, cannot claim it again after the line was lost as
+	// well. A request that was long under way may come when its caller has gone, or after another that was sent in its
+	// place.
 	c := t.current
 	fresh := c.args[6] == ""
 	if fresh && a.knows && a.waiting && !c.conn.closed {
@@ -117,8 +117,7 @@ func (t *truth) hasJoined(key, member string) {
 	t.touch(a.key)
 }
 
-// putBack tells whether a member that is added was popped by the same script, which has
-// found that it cannot be told.
+// putBack reports whether a member that is added was popped by the same script, which has found that it cannot be told.
 func (t *truth) putBack(a *attempt) bool {
 	at := slices.Index(t.current.popped, a)
 	if at < 0 {

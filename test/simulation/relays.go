@@ -8,8 +8,8 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// Callers of one process pass a lock on without a word to Redis, which has the key by the owner value of
-// the first of them all the while: theirs is his run. relay.lua takes them out of the line for that.
+// Callers of one process pass a lock on without contacting Redis, where the key keeps the first caller's owner value
+// throughout, so they all belong to that caller's run. relay.lua takes them out of the line beforehand.
 
 // A relay is how it goes with an attempt in this.
 type relay struct {
@@ -70,8 +70,8 @@ func (t *truth) wereTaken(c *call) {
 	}
 }
 
-// comesBack tells whether a member that is added to a queue has its place there again, which relay.lua had taken
-// from it.
+// comesBack reports whether a member that is added to a queue has its place there again, which relay.lua had taken from
+// it.
 func (t *truth) comesBack(a *attempt, key, member string) bool {
 	if t.current.script != "relay" {
 		return false
@@ -143,8 +143,8 @@ func (a *attempt) whenOver() time.Duration {
 	return over
 }
 
-// isPassed tells whether an attempt is overtaken by who is granted its key now: it was taken out of the line to have
-// the lock by another's value, and waits for that.
+// isPassed reports whether an attempt is overtaken by the caller that is now granted its key: the attempt was taken out
+// of the line to get the lock under another's owner value, and is still waiting.
 //
 // Its place is lost where Redis does not answer until the lease is over, which it is taken to be a little early.
 func (t *truth) isPassed(a *attempt) bool {

@@ -74,7 +74,7 @@ type call struct {
 	byFault   bool
 }
 
-// releases tells whether the call is a release of the key by the owner of that value.
+// releases reports whether the call is a release of the key by the owner of that value.
 func (c *call) releases(key, value string) bool {
 	switch c.script {
 	case "release":

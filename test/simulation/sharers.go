@@ -22,7 +22,7 @@ import (
 // sharedKeys are these. They go by names of which no other key has a part.
 var sharedKeys = []string{"shared-1", "shared-2"}
 
-// isShared tells whether a key is one of them, or kept beside one.
+// isShared reports whether a key is one of them, or kept beside one.
 func isShared(key string) bool { return strings.Contains(key, "shared-") }
 
 const permits = 5 // of each key
@@ -96,7 +96,7 @@ func (s *shares) Kept(name string, _ sharers.Step) string {
 func (s *shares) Hears(name string) bool {
 	a := s.byName[name]
 	return a != nil && s.listens(a.process) && !a.ghost && a.called >= s.setBack &&
-		s.now() > a.process.listens+slack // else the key may have come free before, and he looks only now
+		s.now() > a.process.listens+slack // else the key may have come free before, and the waiter looks only now
 }
 
 func (s *shares) believes(a *share) bool {
@@ -361,8 +361,8 @@ func (c *caller) checkPromptly(ctx context.Context, a *share, err error) {
 	}
 }
 
-// convert turns a writer's lock into a reader's, or back. Who downgrades writes no more from then
-// on; who upgrades writes once he has been told.
+// convert turns a writer's lock into a reader's, or back. A caller that downgrades stops writing at once; one that
+// upgrades starts writing once it has the answer.
 func (c *caller) convert(a *share, l *redislock.Lock) {
 	s := c.truth.shares
 	ctx, cancel := context.WithTimeout(ownvalue.WithEach(context.Background(), a.value), a.ttl)

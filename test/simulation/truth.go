@@ -199,7 +199,7 @@ func (t *truth) end(c *call) {
 	t.current = nil
 }
 
-// listens tells whether Redis thinks that messages reach the process.
+// listens reports whether Redis thinks that messages reach the process.
 func (t *truth) listens(p *process) bool {
 	return p.id != "" && t.server.listeners(grantChannel+p.id) > 0
 }
@@ -214,7 +214,7 @@ const (
 
 func isSideKey(key string) bool { return strings.HasPrefix(key, "redislock:") }
 
-// isOther tells whether a key that has changed is none of those that one holds alone.
+// isOther reports whether a key that has changed is none of those that one holds alone.
 func (t *truth) isOther(key string) bool {
 	if isShared(key) {
 		t.shares.changed = true
@@ -437,8 +437,8 @@ func (t *truth) wasProlonged(key, value string, expires int64) {
 	t.server.expireLater(expires)
 }
 
-// believes tells whether a caller was told that he holds the lock, has not let
-// go of it, and has not been told of its loss.
+// believes reports whether a caller was told that it holds the lock, has not let go of it, and has not been told of its
+// loss.
 func (t *truth) believes(a *attempt) bool {
 	return a.granted && !a.unlocked && !a.done && a.process != nil && !a.process.gone &&
 		t.now() < t.at(a.lock.ValidUntil())

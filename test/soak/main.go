@@ -1,13 +1,12 @@
-// Soak runs, for hours, all that finds faults by chance, in turn, and ends with one table.
+// Soak runs all randomized checks in turn, for hours, and ends with one table.
 //
 //	go run ./soak [-for 1h] [-seed n] [-servers folder] [-report ../docs/reliability.md]
 //
-// in the folder test. A round is a chaos run of every kind of fault, thousands of seeds of
-// the simulation, the root module's tests that live on chance, the scripts beside their
-// model, and all fuzz targets; each with other seeds than the round before. Rounds follow
-// one another until the time is over. With a folder of servers, as test/servers/run.sh
-// makes it, each round runs on the next of them. It goes on after what fails, keeps what
-// that has said, and fails at the end.
+// Run it in the folder test. A round is a chaos run of every kind of fault, thousands of seeds of the simulation, the
+// root module's randomized tests, the scripts against their model, and all fuzz targets; each with other seeds than the
+// round before. Rounds follow one another until the time is over. With a folder of servers, as test/servers/run.sh
+// makes it, each round runs on the next of them. Soak continues after a failure, keeps its output, and fails at the
+// end.
 package main
 
 import (

@@ -63,7 +63,7 @@ func (s *soak) build(ctx context.Context) error {
 	return nil
 }
 
-// has tells whether there is a test whose name matches.
+// has reports whether there is a test whose name matches.
 func (t suite) has(pattern string) bool {
 	return slices.ContainsFunc(t.names, regexp.MustCompile(pattern).MatchString)
 }

@@ -1,10 +1,9 @@
-// Together has readers, writers, holders of permits and of several keys meet, in processes of
-// their own, and measures what the library promises of them: first on one server, then on a
-// cluster of three.
+// Together runs competing readers, writers, and holders of permits and of several keys in processes of their own, and
+// measures what the library promises of them: first on one server, then on a cluster of three.
 //
 //	go run ./together [-report ../docs/reliability.md]
 //
-// in the folder test. It needs a redis-server, and takes about a minute.
+// Run it in the folder test. It needs a redis-server, and takes about a minute.
 package main
 
 import (
@@ -221,7 +220,7 @@ func (c *crew) inLine(key string, n int64) error {
 	return errors.New("not in line: " + key)
 }
 
-// A hold is a lock from when its caller had it, for as long as he could count on it.
+// A hold is the period from when a caller got a lock until it could no longer rely on it.
 type hold struct {
 	event
 	called, to int64

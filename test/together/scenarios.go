@@ -195,8 +195,7 @@ func pairs(c *crew) ([]row, error) {
 // quiet is how long a line has stood still as the writer goes.
 const quiet = time.Second
 
-// lines has a reader hold the key, a writer wait first in the line, and a reader behind him. The
-// writer goes.
+// lines sets up a reader that holds the key, a writer first in line, and a reader behind it. Then the writer leaves.
 func lines(c *crew) ([]row, error) {
 	const times, ttl = 5, 10 * time.Second
 	ways := []struct {
