@@ -1,7 +1,6 @@
-// Package asynqlock has several instances of a service share what asynq
-// (github.com/hibiken/asynq) leaves to each of them: [RunScheduler] runs the scheduler of
-// periodic tasks in one instance, so that a task is enqueued once and not once in each instance;
-// and [Limit] bounds how many tasks of a kind are processed at a time, over all servers.
+// Package asynqlock coordinates asynq (github.com/hibiken/asynq) across the instances of a service. [RunScheduler] runs
+// the scheduler of periodic tasks in one instance, so that a task is enqueued once rather than once per instance.
+// [Limit] bounds how many tasks of a kind are processed at a time across all servers.
 package asynqlock
 
 import (
@@ -11,7 +10,7 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// lease is how long what a process holds outlives the process.
+// lease is how long a lock outlives the process that holds it.
 const lease = 15 * time.Second
 
 func invalid(text string) error {

@@ -12,27 +12,27 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// ErrPutBack is what becomes of a task that was not processed, as so many others of its key
-// are as Limit allows, or as Redis could not be asked. It has yet to be processed.
+// ErrPutBack means that a task was not processed, because its key had reached the limit set by Limit or because Redis
+// could not be reached. The task still has to be processed.
 var ErrPutBack = errors.New("task put back")
 
-// Limit returns a middleware that has no more than n tasks with the same key be processed at a
-// time, over all servers that use it with the same n. Tasks whose key is empty have no limit.
+// Limit returns a middleware that processes at most n tasks with the same key at a time, across all servers that use it
+// with the same n. Tasks whose key is empty have no limit.
 //
-// A task for which there is no room is put back, so that the worker is free for others: the
-// handler fails with [ErrPutBack]. That is to count neither as a failure nor as one of the
-// task's retries, and the task is to come again soon, which asynq has to be told:
+// Each running task occupies one of n places. If none is free, the task is put back to free the worker: the handler
+// fails with [ErrPutBack]. Configure asynq to count this as neither a failure nor a retry, and to deliver the task
+// again soon:
 //
 //	asynq.Config{IsFailure: asynqlock.IsFailure, RetryDelayFunc: asynqlock.RetryDelay}
 //
-// A task that has no retries left would be archived instead of put back. So it waits until
-// there is room, for as long as its context lasts, and keeps its worker.
+// A task that has no retries left would be archived instead of put back, so it keeps its worker and waits for a place
+// until its context ends.
 //
-// The context that the handler gets ends when the task's place is lost. A handler that goes on
-// although its context has ended keeps its place.
+// The handler's context ends when the task's place is lost. A handler that keeps running after its context has ended
+// keeps its place.
 //
-// In Redis the places have the manager's prefix, the key, and ":" and a number as their keys.
-// The error matches [redislock.ErrInvalidArgument].
+// The Redis key of a place consists of the manager's prefix, the key, ":" and a number. Any error from Limit matches
+// [redislock.ErrInvalidArgument].
 func Limit(locks *redislock.LockManager, n int, key func(*asynq.Task) string) (asynq.MiddlewareFunc, error) {
 	switch {
 	case locks == nil || key == nil:
@@ -50,7 +50,7 @@ func Limit(locks *redislock.LockManager, n int, key func(*asynq.Task) string) (a
 			if err != nil {
 				return fmt.Errorf("asynqlock: %w: %w", ErrPutBack, err)
 			}
-			defer func() { _ = lock.Unlock() }() // what the handler did counts, and the manager logs the rest
+			defer func() { _ = lock.Unlock() }() // the handler's result counts; the manager logs a failed release
 			ctx, cancel := lock.Context(ctx)
 			defer cancel()
 			return next.ProcessTask(ctx, task)
@@ -77,12 +77,12 @@ func place(ctx context.Context, locks *redislock.LockManager, key string, n int)
 
 func placeKey(key string, i int) string { return fmt.Sprintf("%s:%d", key, i) }
 
-// IsFailure is for the field of that name of [asynq.Config]: a task that was put back has not
-// failed.
+// IsFailure is meant for the IsFailure field of [asynq.Config]. It reports whether err is a failure; putting a task
+// back is not.
 func IsFailure(err error) bool { return err != nil && !errors.Is(err, ErrPutBack) }
 
-// RetryDelay is for the field RetryDelayFunc of [asynq.Config]: a task that was put back comes
-// again after 1 to 3 s, others as by [asynq.DefaultRetryDelayFunc].
+// RetryDelay is meant for the RetryDelayFunc field of [asynq.Config]. It delays a task that was put back by 1 to 3 s,
+// and uses [asynq.DefaultRetryDelayFunc] for other tasks.
 func RetryDelay(n int, err error, task *asynq.Task) time.Duration {
 	if errors.Is(err, ErrPutBack) {
 		return time.Second + rand.N(2*time.Second)

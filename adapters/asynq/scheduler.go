@@ -11,7 +11,7 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// A Scheduler enqueues tasks by a plan.
+// A Scheduler enqueues tasks on a schedule.
 type Scheduler interface {
 	Start() error
 	Shutdown()
@@ -22,19 +22,17 @@ var (
 	_ Scheduler = (*asynq.PeriodicTaskManager)(nil)
 )
 
-// RunScheduler runs a scheduler in one instance, the leader, of all that call it with the same
-// key. It returns nil when ctx has ended and the scheduler is shut down; until then it waits for
-// its turn to lead, or leads. After a loss of the lock it shuts the scheduler down, and waits for
-// its turn again.
+// RunScheduler elects a leader among the instances that call it with the same key, and runs a scheduler there. It
+// returns nil once ctx has ended and the scheduler is shut down; until then it either leads or waits for its turn. If
+// the lock is lost, it shuts the scheduler down and waits again.
 //
-// A scheduler that was shut down cannot be started again, so newScheduler makes one for each
-// term, and registers the tasks. If it fails, or Start does, another instance leads, and
-// RunScheduler returns the error. It also returns an error that matches
-// [redislock.ErrClosed] when the lock manager is closed, and [redislock.ErrInvalidArgument].
+// A scheduler cannot be restarted after shutdown, so newScheduler creates one for each term and registers the tasks. If
+// newScheduler or Start fails, another instance takes over and RunScheduler returns the error. Other errors match
+// [redislock.ErrClosed], if the lock manager is closed, or [redislock.ErrInvalidArgument].
 //
-// When ctx ends in the leader, another instance leads at once; when the leader crashes, or loses
-// Redis, within 15 s. Tasks that are due in between are not enqueued; and one that is due just
-// then may be enqueued twice if the clocks differ.
+// Another instance takes over at once when the leader's ctx ends, and within 15 s when the leader crashes or loses
+// Redis. Tasks that are due in between are not enqueued. If the clocks differ, a task that is due at the moment of the
+// handover may be enqueued twice.
 func RunScheduler(ctx context.Context, locks *redislock.LockManager, key string, newScheduler func() (Scheduler, error)) error {
 	if ctx == nil || locks == nil || newScheduler == nil {
 		return invalid("context, lock manager and a function that makes the scheduler are all needed")
@@ -60,14 +58,13 @@ func RunScheduler(ctx context.Context, locks *redislock.LockManager, key string,
 	}
 }
 
-// retryAfter is how long an instance rests that could not ask for the lock, after all that the
-// library has done about it.
+// retryAfter is how long an instance pauses when its request for the lock has failed despite the library's own retries.
 const retryAfter = time.Second
 
-// lead runs a scheduler until the lock is lost or ctx ends. The lock is released only when the
-// scheduler enqueues no more.
+// lead runs a scheduler until the lock is lost or ctx ends. It releases the lock only after the scheduler has stopped
+// enqueuing.
 func lead(ctx context.Context, lock *redislock.Lock, newScheduler func() (Scheduler, error)) error {
-	defer func() { _ = lock.Unlock() }() // the manager goes on trying, and logs what came of it
+	defer func() { _ = lock.Unlock() }() // the manager keeps trying, and logs the outcome
 	scheduler, err := newScheduler()
 	if err != nil {
 		return fmt.Errorf("asynqlock: make the scheduler: %w", err)

@@ -1,5 +1,5 @@
-// Package certmagiclock gives any storage of CertMagic, and so of Caddy, the locks of
-// redislock: certificates are obtained and renewed once by all instances of a service.
+// Package certmagiclock adds redislock's locks to any CertMagic (and thus Caddy) storage, so that each certificate is
+// obtained and renewed only once across all instances of a service.
 package certmagiclock
 
 import (
@@ -18,14 +18,12 @@ import (
 // that time without anybody losing a lock.
 const lease = 30 * time.Second
 
-// Wrap returns a storage that keeps everything in the given one but locks by manager. Its
-// locks last until CertMagic releases them, as they are renewed, and for 30 s after a crash.
-// All instances need managers on the same Redis with the same prefix. The keys of the
-// locks begin with "certmagic:".
+// Wrap returns a storage that keeps its data in the given storage but uses manager for locking. Locks are renewed until
+// CertMagic releases them, and last for 30 s after a crash. All instances need managers on the same Redis with the same
+// prefix. The lock keys begin with "certmagic:".
 //
-// The storage also implements [certmagic.TryLocker] and [certmagic.LockLeaseRenewer]. An
-// instance that has lost its lock, because Redis was gone for too long say, gets in line
-// again before CertMagic's next attempt.
+// The storage also implements [certmagic.TryLocker] and [certmagic.LockLeaseRenewer]. An instance that has lost its
+// lock, for example because Redis was down for too long, gets in line again before CertMagic's next attempt.
 func Wrap(storage certmagic.Storage, manager *redislock.LockManager) certmagic.Storage {
 	return &lockedStorage{Storage: storage, manager: manager, holds: make(map[string]*hold)}
 }
@@ -38,12 +36,12 @@ type lockedStorage struct {
 	holds map[string]*hold
 }
 
-// A hold is the one use of a name in this process, from before its lock is acquired until
-// Unlock. Unlock is told nothing but the name. So a second caller is kept out until then,
-// even if the first has lost its lock: else one would release the lock of the other.
+// A hold reserves a name within this process, from before its lock is acquired until Unlock. Because Unlock receives
+// only the name, a second caller is kept out until then, even if the first has lost its lock. Otherwise one caller
+// would release the other's lock.
 type hold struct {
 	lock *redislock.Lock // guarded by the storage's mutex; nil until it is acquired
-	over chan struct{}   // closed when the next one may have the name
+	over chan struct{}   // closed when the next caller may take the name
 }
 
 func (s *lockedStorage) Lock(ctx context.Context, name string) error {
@@ -88,11 +86,10 @@ func (s *lockedStorage) Unlock(ctx context.Context, name string) error {
 	return lock.Release(context.WithoutCancel(ctx))
 }
 
-// RenewLockLease is called before each attempt to obtain a certificate. The lease is renewed
-// anyway, and is not prolonged by as much as CertMagic asks for, which is up to 6 hours: for
-// so long nobody could take over from a process that has crashed. Instead this makes sure
-// that the lock is held. One that was lost is acquired anew: CertMagic would make all further
-// attempts in vain otherwise, for a month. It looks for the certificate again afterwards.
+// RenewLockLease makes sure that the lock is held. CertMagic calls it before each attempt to obtain a certificate. The
+// lease is renewed anyway, so the requested duration of up to 6 hours is ignored: nobody could take over from a crashed
+// process for that long. A lost lock is acquired again, because otherwise CertMagic would keep retrying in vain for a
+// month. Afterwards CertMagic checks again whether the certificate exists.
 func (s *lockedStorage) RenewLockLease(ctx context.Context, name string, _ time.Duration) error {
 	s.mu.Lock()
 	h := s.holds[name]
@@ -125,7 +122,7 @@ func (s *lockedStorage) acquire(ctx context.Context, name string) (*redislock.Lo
 	return s.manager.Acquire(ctx, key(name), lease, redislock.WithAutoRenew(redislock.UntilUnlock))
 }
 
-// begin takes the name for the caller, or returns who has it.
+// begin reserves the name for the caller, or returns the existing hold.
 func (s *lockedStorage) begin(name string) (h *hold, taken bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -136,7 +133,7 @@ func (s *lockedStorage) begin(name string) (h *hold, taken bool) {
 	return h, taken
 }
 
-// settle takes in what came of an acquisition.
+// settle records the outcome of an acquisition.
 func (s *lockedStorage) settle(name string, h *hold, lock *redislock.Lock, err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -148,7 +145,7 @@ func (s *lockedStorage) settle(name string, h *hold, lock *redislock.Lock, err e
 	return nil
 }
 
-// end lets the next one have the name. The mutex is held.
+// end frees the name for the next caller. The mutex must be held.
 func (s *lockedStorage) end(name string, h *hold) {
 	delete(s.holds, name)
 	close(h.over)

@@ -11,24 +11,24 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// Jobs adds jobs to a [cron.Cron], each of which runs once over all instances that have a job
-// of that name. Its methods may be called from any goroutine.
+// Jobs adds jobs to a [cron.Cron]. Each job runs once across all instances that have a job of that name. The methods
+// may be called from any goroutine.
 type Jobs struct {
-	ctx   context.Context // of the jobs, which cron gives none
+	ctx   context.Context // parent of the jobs' contexts; cron provides none
 	cron  *cron.Cron
 	locks *redislock.LockManager
 	log   cron.Logger
 	now   func() time.Time
 }
 
-// New returns the Jobs of c. When ctx ends, so do the contexts of jobs that run, and no more
-// are started. log is told at Error which job did not run, or lost its lock, and why; and at
-// Info which was left to another instance.
+// New returns the Jobs of c. When ctx ends, the contexts of running jobs end and no more jobs start. A job that did not
+// run or lost its lock is reported to log.Error with the reason; a job left to another instance is reported to
+// log.Info.
 //
-// [redislock.LockManager.Shutdown] waits for a minute after the last start of a job here; Close
-// does not, and no instance needs to wait for it.
+// [redislock.LockManager.Shutdown] waits until a minute after this instance last started a job. Close does not, and no
+// instance needs that wait.
 //
-// The error matches [redislock.ErrInvalidArgument].
+// Any error matches [redislock.ErrInvalidArgument].
 func New(ctx context.Context, c *cron.Cron, locks *redislock.LockManager, log cron.Logger) (*Jobs, error) {
 	if ctx == nil || c == nil || locks == nil || log == nil {
 		return nil, fmt.Errorf("cronlock: %w: context, cron, lock manager and logger are all needed", redislock.ErrInvalidArgument)
@@ -36,11 +36,11 @@ func New(ctx context.Context, c *cron.Cron, locks *redislock.LockManager, log cr
 	return &Jobs{ctx, c, locks, log, time.Now}, nil
 }
 
-// AddFunc is [cron.Cron.AddFunc] for a job that all instances know by its name. spec is one
-// of [cron.ParseStandard]; for others there is Schedule.
+// AddFunc is like [cron.Cron.AddFunc] for a job that has the same name in all instances. It parses spec with
+// [cron.ParseStandard]; use Schedule for other formats.
 //
-// In Redis the job's lock has the manager's prefix and the name as its key, and there is a
-// second key with "@" and the time of the run behind that.
+// The Redis key of the job's lock is the manager's prefix followed by the name. A second key appends "@" and the time
+// of the run.
 func (j *Jobs) AddFunc(name, spec string, fn func(ctx context.Context)) (cron.EntryID, error) {
 	schedule, err := cron.ParseStandard(spec)
 	if err != nil {
@@ -49,13 +49,12 @@ func (j *Jobs) AddFunc(name, spec string, fn func(ctx context.Context)) (cron.En
 	return j.Schedule(name, schedule, fn), nil
 }
 
-// Schedule is [cron.Cron.Schedule] for a job that all instances know by its name. The
-// schedule has to plan the same times in all of them. So "@every 5m" is counted from midnight, and
-// not from the start of the instance; and unless the schedule has a location, that of the Cron
-// has to be the same everywhere.
+// Schedule is like [cron.Cron.Schedule] for a job that has the same name in all instances. The schedule must yield the
+// same times in all of them. Therefore "@every 5m" counts from midnight, not from the start of the instance, and the
+// Cron's location must be the same everywhere unless the schedule has its own.
 //
-// The context that fn gets ends when the job's lock is lost; [redislock.FromContext] finds the
-// lock in it, and so the fencing token.
+// The context passed to fn ends when the job's lock is lost. Use [redislock.FromContext] on it to get the lock and its
+// fencing token.
 func (j *Jobs) Schedule(name string, schedule cron.Schedule, fn func(ctx context.Context)) cron.EntryID {
 	if every, ok := schedule.(cron.ConstantDelaySchedule); ok {
 		schedule = aligned(every)
@@ -63,7 +62,7 @@ func (j *Jobs) Schedule(name string, schedule cron.Schedule, fn func(ctx context
 	return j.cron.Schedule(schedule, &job{j, name, schedule, fn})
 }
 
-// A job is what cron starts.
+// A job implements cron.Job.
 type job struct {
 	*Jobs
 	name     string
@@ -71,7 +70,7 @@ type job struct {
 	fn       func(ctx context.Context)
 }
 
-// Run runs the job, unless another instance runs it, or has done so.
+// Run runs the job, unless another instance is running it or has already run it.
 func (j *job) Run() {
 	tick, ok := due(j.schedule, j.now().In(j.cron.Location()))
 	if !ok {

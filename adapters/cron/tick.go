@@ -11,22 +11,22 @@ import (
 )
 
 const (
-	// lease is how long what a process holds outlives the process.
+	// lease is how long a lock outlives the process that holds it.
 	lease = 15 * time.Second
 
-	// remembered is how long Redis knows that a job was started for a certain time.
+	// remembered is how long Redis remembers that a scheduled run was started.
 	remembered = time.Minute
 
-	// late is how long after its time a job is started at the latest, by an instance that was
-	// paused, say. It is so much less than remembered that Redis knows whether another
-	// instance has started it, also if clocks differ and Redis takes its time to answer.
+	// late is the longest delay with which a job is still started, for example after the instance was paused. It is far
+	// enough below remembered that Redis still knows whether another instance has started the job, even if clocks
+	// differ and Redis is slow to answer.
 	late = 30 * time.Second
 )
 
 var errLate = errors.New("the instance comes more than 30s late, and cannot tell whether another one has run the job")
 
-// due returns the last time until now for which a job is planned. Cron does not tell a job for
-// which time it is started.
+// due returns the job's latest scheduled time that is not after now. Cron does not tell a job which scheduled time it
+// was started for.
 func due(schedule cron.Schedule, now time.Time) (tick time.Time, ok bool) {
 	for next := schedule.Next(now.Add(-late)); !next.IsZero() && !next.After(now); next = schedule.Next(next) {
 		tick, ok = next, true
@@ -34,17 +34,16 @@ func due(schedule cron.Schedule, now time.Time) (tick time.Time, ok bool) {
 	return tick, ok
 }
 
-// aligned plans the same times in every process, other than cron.ConstantDelaySchedule, which
-// counts from when it is asked first.
+// aligned yields the same times in every process, unlike cron.ConstantDelaySchedule, which counts from its first use.
 type aligned cron.ConstantDelaySchedule
 
 func (a aligned) Next(t time.Time) time.Time { return t.Truncate(a.Delay).Add(a.Delay) }
 
-// take acquires the lock of a job for the run that is planned for tick. It fails if another
-// instance has started that run, or still has an earlier one.
+// take acquires a job's lock for the run scheduled at tick. It fails if another instance has started that run or is
+// still busy with an earlier one.
 //
-// A mark under a key of its own tells of the former. It is not released with the lock, and its
-// lease is so short that it does not matter whether this process lives to release it.
+// A mark under a separate key records that the run has started. The mark is not released with the lock, and its lease
+// is so short that it does not matter whether this process lives to release it.
 func take(ctx context.Context, locks *redislock.LockManager, name string, tick time.Time) (*redislock.Lock, error) {
 	mark, err := locks.TryLock(ctx, name+"@"+tick.UTC().Format(time.RFC3339Nano), remembered+remembered/4)
 	if err != nil {
@@ -52,7 +51,7 @@ func take(ctx context.Context, locks *redislock.LockManager, name string, tick t
 	}
 	lock, err := locks.TryLock(ctx, name, lease, redislock.WithAutoRenew(redislock.UntilUnlock))
 	if err != nil {
-		_ = mark.Unlock() // else its lease ends soon
+		_ = mark.Unlock() // if this fails, the lease ends soon anyway
 		return nil, err
 	}
 	time.AfterFunc(remembered, func() { _ = mark.Unlock() })

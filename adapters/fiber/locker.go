@@ -1,5 +1,5 @@
-// Package fiberlock has the idempotency middleware of fiber work over several instances of a
-// service: of the requests with one key, one is carried out at a time.
+// Package fiberlock makes fiber's idempotency middleware work across several instances of a service: requests with the
+// same key are handled one at a time.
 package fiberlock
 
 import (
@@ -18,13 +18,13 @@ import (
 // lease is how long a request that was cut short by a crash keeps others with its key out.
 const lease = 30 * time.Second
 
-// New returns a Locker for the Config of [idempotency.New]. All instances need managers on
-// the same Redis with the same prefix, and one Storage. The keys of the locks are
-// "idempotency:lock:" and a digest, as whoever knows the key of a request may get its answer.
+// New returns a Locker for the Config of [idempotency.New]. All instances need managers on the same Redis with the same
+// prefix, and a shared Storage. A lock key is "idempotency:lock:" followed by a digest, because anyone who knows a
+// request's key may get its response.
 //
-// A request waits for no longer than wait for another one with its key, and then fails with
-// the status 409; fiber does not say when its client has gone. It fails with 503 if Redis
-// cannot be reached. In both cases the error has the cause, and does not show it to clients.
+// A request waits for another with the same key for at most wait, and then fails with status 409; fiber does not report
+// when a client disconnects. The request fails with 503 if Redis cannot be reached. In both cases the error wraps the
+// cause without showing it to clients.
 func New(manager *redislock.LockManager, wait time.Duration) idempotency.Locker {
 	return &locker{manager: manager, wait: wait, holds: make(map[string]*hold)}
 }
@@ -37,12 +37,12 @@ type locker struct {
 	holds map[string]*hold
 }
 
-// A hold is the one use of a key in this process, from before its lock is acquired until
-// Unlock. Unlock is told nothing but the key. So a second request is kept out until then,
-// even if the first has lost its lock: else one would release the lock of the other.
+// A hold reserves a key within this process, from before its lock is acquired until Unlock. Because Unlock receives
+// only the key, a second request is kept out until then, even if the first has lost its lock. Otherwise one request
+// would release the other's lock.
 type hold struct {
 	lock *redislock.Lock // set before Lock returns, and read by the same request
-	over chan struct{}   // closed when the next one may have the key
+	over chan struct{}   // closed when the next request may take the key
 }
 
 func (l *locker) Lock(key string) error {
@@ -80,7 +80,7 @@ func (l *locker) Unlock(key string) error {
 	return h.lock.Unlock()
 }
 
-// begin gives the key to h, or returns who has it.
+// begin reserves the key for h, or returns the existing hold.
 func (l *locker) begin(name string, h *hold) (before *hold) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -90,7 +90,7 @@ func (l *locker) begin(name string, h *hold) (before *hold) {
 	return before
 }
 
-// end lets the next one have the key, and returns who had it.
+// end frees the key for the next request and returns the hold that had it.
 func (l *locker) end(name string) *hold {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -107,7 +107,7 @@ func digest(key string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// A refusal is what fiber answers a request with, and why.
+// A refusal pairs the status that fiber responds with and its cause.
 type refusal struct {
 	status *fiber.Error
 	cause  error

@@ -12,28 +12,27 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// An Elector has all jobs run in one instance, the leader. It is made for
-// [gocron.WithDistributedElector].
+// An Elector makes all jobs run in one instance, the leader. Pass it to [gocron.WithDistributedElector].
 //
-// When the leader is closed, another instance leads at once; when it crashes, or loses
-// Redis, within 15 s. Around that moment a run may be left out, or take place in both, one
-// after the other, if their clocks differ. Where that matters use a [Locker].
+// Another instance takes over at once when the leader is closed, and within 15 s when it crashes or loses Redis. Around
+// that moment a run may be skipped or, if the clocks differ, take place in both instances, one after the other. If that
+// matters, use a [Locker].
 type Elector struct {
 	locks *redislock.LockManager
 	key   string
-	term  atomic.Pointer[redislock.Lock] // the last one; nil before the first
+	term  atomic.Pointer[redislock.Lock] // the lock of the latest term; nil before the first
 
 	resign   context.CancelFunc
 	resigned chan struct{} // closed when lead has ended
-	err      error         // of the last release; to be read after that
+	err      error         // error of the last release; read it only after resigned is closed
 }
 
 var _ gocron.Elector = (*Elector)(nil)
 
-// NewElector returns an Elector that campaigns until it is closed. All instances that name
-// the same key have one leader.
+// NewElector returns an Elector that campaigns until it is closed. All instances that use the same key share one
+// leader.
 //
-// The error matches [redislock.ErrInvalidArgument].
+// Any error matches [redislock.ErrInvalidArgument].
 func NewElector(locks *redislock.LockManager, key string) (*Elector, error) {
 	if locks == nil {
 		return nil, invalid("the lock manager is nil")
@@ -57,15 +56,13 @@ func (e *Elector) campaign(ctx context.Context) *redislock.Lock {
 	return e.locks.Lock(ctx, e.key, lease, redislock.WithAutoRenew(redislock.UntilUnlock))
 }
 
-// retryAfter is how long a campaign rests that has failed, after all that the library has
-// done about it.
+// retryAfter is the pause after a campaign that has failed despite the library's own retries.
 const retryAfter = time.Second
 
-// lead waits in line for the lock, is the leader for as long as it holds it, and begins
-// again. Close ends it, and waits for that; so does the end of the lock manager.
+// lead waits in line for the lock, leads for as long as it holds it, and starts over. Close stops it and waits for it
+// to return. Closing the lock manager also stops it.
 //
-// Each lock that was asked for is released here, also if ctx has ended meanwhile: it would be
-// renewed for ever.
+// Every requested lock is released here, even if ctx has ended meanwhile; otherwise it would be renewed forever.
 func (e *Elector) lead(ctx context.Context, lock *redislock.Lock) {
 	defer close(e.resigned)
 	for {
@@ -95,8 +92,8 @@ func (e *Elector) lead(ctx context.Context, lock *redislock.Lock) {
 	}
 }
 
-// IsLeader is for gocron: it returns nil if this instance is the leader, and else an error that
-// matches [redislock.ErrNotHeld]. It asks nobody, and returns at once.
+// IsLeader is called by gocron. It returns nil if this instance is the leader, and otherwise an error that matches
+// [redislock.ErrNotHeld]. It returns at once, without a round trip.
 func (e *Elector) IsLeader(context.Context) error {
 	lock := e.term.Load()
 	if lock == nil {
@@ -108,17 +105,16 @@ func (e *Elector) IsLeader(context.Context) error {
 	return nil
 }
 
-// Context returns a context for what a job does: it ends when this instance is no longer the
-// leader, and with parent, which is the context that gocron gives the job.
-// [redislock.FromContext] finds the lock in it, and so the fencing token. A job calls cancel
-// when it ends.
+// Context returns a context for a job's work. It ends when this instance stops being the leader, or when parent, the
+// context that gocron gives the job, ends. Use [redislock.FromContext] on it to get the lock and its fencing token. The
+// job must call cancel when it is done.
 func (e *Elector) Context(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
 	return e.term.Load().Context(parent)
 }
 
-// Close resigns, and has another instance lead. It is called after the scheduler was shut
-// down, so that no job runs here any more, and before the lock manager is. It waits for Redis,
-// for 10 s at most; if it returns an error, another instance leads within 15 s.
+// Close resigns, so that another instance can lead. Call it after shutting down the scheduler, so that no job still
+// runs here, and before shutting down the lock manager. It waits at most 10 s for Redis. If it returns an error,
+// another instance takes over within 15 s.
 func (e *Elector) Close() error {
 	e.resign()
 	<-e.resigned

@@ -11,13 +11,12 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// A Locker has each run of a job take place in one instance alone. It is made for
-// [gocron.WithDistributedLocker], or for one job by [gocron.WithDistributedJobLocker].
+// A Locker ensures that each run of a job takes place in only one instance. Pass it to [gocron.WithDistributedLocker],
+// or to [gocron.WithDistributedJobLocker] for a single job.
 //
-// A job is known by its name: give it one with [gocron.WithName]. By default it is that of
-// the Go function, which may be another one in the next version of the program. In Redis
-// the lock has the manager's prefix and the name as its key, and there is a second key with
-// ":started" behind that.
+// A job is identified by its name, so give it one with [gocron.WithName]. The default is the name of the Go function,
+// which may change in the next version of the program. The Redis key of the lock is the manager's prefix followed by
+// the name. A second key appends ":started".
 type Locker struct {
 	locks   *redislock.LockManager
 	minHold time.Duration
@@ -28,16 +27,15 @@ type Locker struct {
 
 var _ gocron.Locker = (*Locker)(nil)
 
-// NewLocker returns a Locker. A job that has started is not started again, by any instance,
-// for minHold: so a job that is over within a moment does not run once more in an instance
-// whose clock is a little late. minHold has to be longer than twice the difference of the
-// clocks, and shorter than the time between two runs by that difference; half of that time
-// is right, but no more than a minute is needed. It is 4 ms or more.
+// NewLocker returns a Locker. Once a job has started, no instance starts it again for minHold, so a very short job does
+// not run a second time in an instance whose clock is slightly behind. minHold must be longer than twice the clock
+// skew, and shorter than the interval between runs minus the skew. Half the interval is a good value, but more than a
+// minute is not needed. The minimum is 4 ms.
 //
-// [redislock.LockManager.Shutdown] waits for minHold after the last start of a job here; Close
-// does not, and no instance needs to wait for it.
+// [redislock.LockManager.Shutdown] waits until minHold after this instance last started a job. Close does not, and no
+// instance needs that wait.
 //
-// The error matches [redislock.ErrInvalidArgument].
+// Any error matches [redislock.ErrInvalidArgument].
 func NewLocker(locks *redislock.LockManager, minHold time.Duration) (*Locker, error) {
 	switch {
 	case locks == nil:
@@ -52,13 +50,11 @@ func invalid(format string, args ...any) error {
 	return fmt.Errorf("gocronlock: %w: %w", redislock.ErrInvalidArgument, fmt.Errorf(format, args...))
 }
 
-// Lock is for gocron. It fails with [redislock.ErrNotAcquired] if the job runs in another
-// instance, or ran there a moment ago; then, and after any other error, gocron skips this
-// run, and tells a listener of [gocron.AfterLockError]. It never waits for the other
-// instance; for Redis it waits half of the shortest hold at most.
+// Lock is called by gocron. It fails with [redislock.ErrNotAcquired] if the job is running in another instance, or ran
+// there a moment ago. After this or any other error, gocron skips the run and calls the [gocron.AfterLockError]
+// listener. Lock never waits for the other instance, and waits at most half of minHold for Redis.
 func (l *Locker) Lock(ctx context.Context, name string) (gocron.Lock, error) {
-	// By an answer that comes later than that, the job may have run elsewhere, and nothing
-	// in Redis tells of it any more.
+	// If the reply takes longer than this, the job may have run elsewhere with no trace of it left in Redis.
 	ctx, cancel := context.WithTimeout(ctx, l.minHold/2)
 	defer cancel()
 	lock, err := take(ctx, l.locks, name, l.minHold)
@@ -71,16 +67,15 @@ func (l *Locker) Lock(ctx context.Context, name string) (gocron.Lock, error) {
 	return &held{l, name, lock}, nil
 }
 
-// Context returns a context for what a job does: it ends when the job's lock is lost, and
-// with parent, which is the context that gocron gives the job. [redislock.FromContext] finds
-// the lock in it, and so the fencing token. A job calls it first, with its name, and cancel
-// when it ends:
+// Context returns a context for a job's work. It ends when the job's lock is lost, or when parent, the context that
+// gocron gives the job, ends. Use [redislock.FromContext] on it to get the lock and its fencing token. A job calls
+// Context first, with its own name, and calls cancel when it is done:
 //
 //	func report(ctx context.Context) error {
 //		ctx, cancel := locker.Context(ctx, "report")
 //		defer cancel()
 //
-// Of a job that does not run under this Locker the context has ended from the start.
+// If the job is not running under this Locker, the returned context has already ended.
 func (l *Locker) Context(parent context.Context, name string) (ctx context.Context, cancel context.CancelFunc) {
 	l.mu.Lock()
 	lock := l.running[name]
@@ -95,11 +90,11 @@ type held struct {
 	lock   *redislock.Lock
 }
 
-// Unlock releases the lock. It does not heed the context: gocron up to v2.23.1 gives it one
-// that has ended if the job was removed, or the scheduler shut down, during the run.
+// Unlock releases the lock. It ignores the context, because gocron up to v2.23.1 passes one that has already ended if
+// the job was removed, or the scheduler shut down, during the run.
 func (h *held) Unlock(context.Context) error {
 	h.locker.mu.Lock()
-	if h.locker.running[h.name] == h.lock { // not so if it was lost, and the job has started again
+	if h.locker.running[h.name] == h.lock { // false if the lock was lost and the job has started again
 		delete(h.locker.running, h.name)
 	}
 	h.locker.mu.Unlock()

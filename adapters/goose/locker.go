@@ -1,6 +1,5 @@
-// Package gooselock has the migrations of goose run once, however many instances of a
-// service start together. It needs nothing of the database, so it is for those without
-// advisory locks, and for PostgreSQL behind PgBouncer.
+// Package gooselock makes goose migrations run once, however many instances of a service start together. It needs no
+// support from the database, so it suits databases without advisory locks, and PostgreSQL behind PgBouncer.
 package gooselock
 
 import (
@@ -18,16 +17,14 @@ import (
 // that time without anybody losing the lock.
 const lease = 30 * time.Second
 
-// New returns a Locker for [github.com/pressly/goose/v3.WithLocker]. All instances need
-// managers on the same Redis and name the same key, which is that of the lock in Redis: one
-// for each database.
+// New returns a Locker for [github.com/pressly/goose/v3.WithLocker]. All instances need managers on the same Redis and
+// must pass the same key, which names the lock in Redis. Use one key per database.
 //
-// The lock is renewed until goose releases it. It lasts for 30 s after a crash. Instances
-// wait for their turn until the context that they gave to goose ends. The options change
-// that: see [redislock.WithWaitTimeout].
+// The lock is renewed until goose releases it, and lasts for 30 s after a crash. Instances wait for their turn until
+// the context that they passed to goose ends. Options can change that; see [redislock.WithWaitTimeout].
 //
-// If the lock is lost in the middle, goose goes on, and then returns [redislock.ErrLost]
-// besides the results.
+// If the lock is lost during the migrations, goose continues, and then returns [redislock.ErrLost] along with the
+// results.
 func New(manager *redislock.LockManager, key string, opts ...redislock.LockOption) lock.Locker {
 	renew := []redislock.LockOption{redislock.WithAutoRenew(redislock.UntilUnlock)}
 	return &locker{manager: manager, key: key, opts: append(renew, opts...), turn: make(chan struct{}, 1)}
@@ -38,10 +35,10 @@ type locker struct {
 	key     string
 	opts    []redislock.LockOption
 
-	// turn is full while somebody in this process has the lock or waits in Redis. Unlock does
-	// not say whose lock it means, so there may be only one, also if that was lost.
+	// turn is full while a caller in this process holds the lock or waits in Redis. Unlock is not told which lock to
+	// release, so only one may exist at a time, even if it was lost.
 	turn chan struct{}
-	held *redislock.Lock // belongs to who has the turn
+	held *redislock.Lock // owned by the caller that filled turn
 }
 
 func (l *locker) Lock(ctx context.Context, _ *sql.DB) error {

@@ -7,8 +7,7 @@ import (
 	"net/http"
 )
 
-// An answer is what a handler has written. It is an [http.ResponseWriter], and kept in Redis
-// as JSON.
+// An answer is a handler's recorded response. It implements [http.ResponseWriter] and is stored in Redis as JSON.
 type answer struct {
 	Request string // the digest of the request that it belongs to
 	Status  int
@@ -19,7 +18,7 @@ type answer struct {
 func (a *answer) Header() http.Header { return a.Head }
 
 func (a *answer) WriteHeader(status int) {
-	if a.Status == 0 && status >= http.StatusOK { // those below announce an answer, and are none
+	if a.Status == 0 && status >= http.StatusOK { // a 1xx status only announces the response
 		a.Status = status
 	}
 }
@@ -30,7 +29,7 @@ func (a *answer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// final tells whether the request is done with. Else the client may try again.
+// final reports whether the response is final. If it is not, the client may try again.
 func (a *answer) final() bool {
 	return a.Status < http.StatusInternalServerError && a.Status != http.StatusTooManyRequests
 }
@@ -50,7 +49,7 @@ func (c *Config) find(ctx context.Context, name string) (*answer, error) {
 	return a, json.Unmarshal(value, a)
 }
 
-// keep lets the first answer stand, should there be two because a lock was lost.
+// keep stores an answer. If a lost lock has led to two answers, the first one stays.
 func (c *Config) keep(ctx context.Context, name string, a *answer) error {
 	value, err := json.Marshal(a)
 	if err != nil {

@@ -1,6 +1,6 @@
-// Package idempotency has a request that is sent again, with the same Idempotency-Key, get
-// the answer of the first instead of being carried out twice. It works over all instances of
-// a service. See the draft "The Idempotency-Key HTTP Header Field" of the IETF.
+// Package idempotency answers a request that is resent with the same Idempotency-Key by replaying the first response,
+// so that the request is not executed twice. It works across all instances of a service. See the IETF draft "The
+// Idempotency-Key HTTP Header Field".
 package idempotency
 
 import (
@@ -22,35 +22,33 @@ import (
 // lease is how long a request that was cut short by a crash keeps others with its key out.
 const lease = 30 * time.Second
 
-// A Config is for [New].
+// A Config configures [New].
 type Config struct {
 	Locks *redislock.LockManager // required; the keys of its locks begin with "idempotency:lock:"
-	Redis redis.UniversalClient  // required; it keeps the answers, as "idempotency:answer:…"
+	Redis redis.UniversalClient  // required; stores the responses under "idempotency:answer:…"
 
-	// Caller returns who sends a request, such as the ID of the user who is logged in, and
-	// the same when the request is sent again. Nobody is given an answer to somebody else's
-	// request, even if he knows or guesses the key. Required.
+	// Caller identifies the sender of a request, for example by the ID of the logged-in user. It must return the same
+	// value when the request is resent. Callers never get the response to another caller's request, even if they know
+	// or guess the key. Caller is required.
 	Caller func(*http.Request) string
 
-	Lifetime time.Duration // of an answer; default 24 h
-	Wait     time.Duration // for a request with the same key that is under way; default 30 s
-	MaxBody  int64         // of requests with a key, in bytes; default 1 MiB
+	Lifetime time.Duration // how long a response is stored; default 24 h
+	Wait     time.Duration // how long to wait for a running request with the same key; default 30 s
+	MaxBody  int64         // largest body of a request with a key, in bytes; default 1 MiB
 }
 
 // New returns a middleware for all handlers of requests that change something.
 //
-// Requests with a key are carried out one at a time. The others wait, and get the answer. It
-// is kept before it is sent, but for those with 429 and from 500 on, after which a client may
-// try again with the same key. A request that is under way is carried out to its end if its
-// client goes away, as that is when clients send it again: the handler's context ends only
-// when the lock is lost.
+// Requests with the same key are executed one at a time; the others wait and get the same response. A response is
+// stored before it is sent, unless its status is 429, or 500 and above, after which the client may retry with the same
+// key. A running request is completed even if its client disconnects, because that is when clients resend it: the
+// handler's context ends only when the lock is lost.
 //
-// Requests are answered by the middleware itself with 409 if one with the same key was still
-// under way after Wait, 413 if the body is too large, 422 if the key belongs to a request
-// that was different, and 503 if Redis cannot be reached. Then nothing was done. Requests
-// without a key, or with a method that changes nothing, are passed on as they are.
+// The middleware itself responds with 409 if a request with the same key is still running after Wait, 413 if the body
+// is too large, 422 if the key belongs to a different request, and 503 if Redis cannot be reached. In these cases the
+// handler is not called. Requests without a key, or with a method that changes nothing, pass through unchanged.
 //
-// The handler's answer is sent when it is complete: it cannot be flushed earlier.
+// The handler's response is sent when it is complete; it cannot be flushed earlier.
 func New(c Config) (func(http.Handler) http.Handler, error) {
 	if c.Locks == nil || c.Redis == nil || c.Caller == nil {
 		return nil, fmt.Errorf("%w: Locks, Redis and Caller are required", redislock.ErrInvalidArgument)
@@ -122,13 +120,13 @@ func (c *Config) serve(w http.ResponseWriter, r *http.Request, next http.Handler
 		a.Status = http.StatusOK
 	}
 	if a.final() && lock.Err() == nil {
-		// If Redis does not take it, the client had better have the answer all the same.
+		// The client should get the response even if Redis fails to store it.
 		_ = c.keep(context.WithoutCancel(ctx), name, &a)
 	}
 	a.send(w)
 }
 
-// replay answers a request whose outcome is known, or may be known but Redis does not tell.
+// replay responds to a request if its outcome is stored, or if Redis cannot say whether it is.
 func (c *Config) replay(w http.ResponseWriter, r *http.Request, name, request string) (answered bool) {
 	a, err := c.find(r.Context(), name)
 	switch {
@@ -150,8 +148,8 @@ func unavailable(w http.ResponseWriter) {
 	http.Error(w, "cannot tell whether this request was carried out before", http.StatusServiceUnavailable)
 }
 
-// digest returns a name of fixed length. No other parts have the same one: each has its
-// length in front.
+// digest hashes the parts into a name of fixed length. Each part is prefixed with its length, so different parts give
+// different names.
 func digest(parts ...string) string {
 	hash := sha256.New()
 	for _, part := range parts {

@@ -1,6 +1,5 @@
-// Package migratelock has the migrations of golang-migrate run once, however many instances
-// of a service start together. It is for databases whose drivers lock nothing but the
-// process, such as SQLite, and for those whose locks get stuck.
+// Package migratelock makes golang-migrate's migrations run once, however many instances of a service start together.
+// It is for databases whose drivers lock only within the process, such as SQLite, and for those whose locks get stuck.
 package migratelock
 
 import (
@@ -18,17 +17,16 @@ import (
 // that time without anybody losing the lock.
 const lease = 30 * time.Second
 
-// Wrap returns a driver that works by the given one but locks by manager, for
-// [github.com/golang-migrate/migrate/v4.NewWithDatabaseInstance]. All instances need managers
-// on the same Redis and name the same key, which is that of the lock in Redis: one for each
-// database.
+// Wrap returns a driver that delegates to db but uses manager for locking. Pass it to
+// [github.com/golang-migrate/migrate/v4.NewWithDatabaseInstance]. All instances need managers on the same Redis and
+// must pass the same key, which names the lock in Redis. Use one key per database.
 //
-// timeout is the LockTimeout of the [github.com/golang-migrate/migrate/v4.Migrate], which is
-// DefaultLockTimeout there, 15 s, unless it was set. Who has waited for nine tenths of it gets
-// [database.ErrLocked]: migrate leaves a lock locked that is acquired after the time-out.
+// timeout is the LockTimeout of the [github.com/golang-migrate/migrate/v4.Migrate], which defaults to
+// DefaultLockTimeout (15 s). A waiter gets [database.ErrLocked] after nine tenths of it, because migrate never releases
+// a lock that is acquired after the timeout.
 //
-// The lock is renewed until migrate releases it, and lasts for 30 s after a crash. If it is
-// lost in the middle, no further migration begins, and migrate returns [redislock.ErrLost].
+// The lock is renewed until migrate releases it, and lasts for 30 s after a crash. If it is lost during the migrations,
+// no further migration begins, and migrate returns [redislock.ErrLost].
 func Wrap(db database.Driver, manager *redislock.LockManager, key string, timeout time.Duration) database.Driver {
 	return &driver{Driver: db, manager: manager, key: key, wait: timeout - timeout/10}
 }
@@ -38,7 +36,7 @@ type driver struct {
 	manager *redislock.LockManager
 	key     string
 	wait    time.Duration
-	held    *redislock.Lock // migrate calls Lock, Unlock and what is between them in turn
+	held    *redislock.Lock // migrate calls Lock, Unlock and the methods in between sequentially
 }
 
 func (d *driver) Lock() error {
@@ -54,9 +52,8 @@ func (d *driver) Lock() error {
 	return nil
 }
 
-// Unlock does not fail where a lock was held: Migrate would take itself for locked for ever.
-// A loss is reported by SetVersion, and where Redis cannot be reached the manager goes on
-// trying.
+// Unlock never fails if a lock was held, because Migrate would then consider itself locked forever. SetVersion reports
+// a lost lock, and the manager keeps trying if Redis cannot be reached.
 func (d *driver) Unlock() error {
 	if d.held == nil {
 		return database.ErrNotLocked
@@ -72,9 +69,8 @@ func (d *driver) Close() error {
 	return d.Driver.Close()
 }
 
-// SetVersion is called before each migration, with dirty, and after it. If the lock was lost
-// it fails, which ends the migrations. What a migration has done is noted all the same, so
-// that they can go on there.
+// SetVersion is called before each migration, with dirty set, and after it. It fails if the lock was lost, which stops
+// the migrations. A completed migration is still recorded, so that the next run can resume from there.
 func (d *driver) SetVersion(version int, dirty bool) error {
 	var lost error
 	if d.held != nil {

@@ -1,6 +1,5 @@
-// Package tusdlock has several instances of tusd share their uploads: one request at a time
-// works on an upload, and a client that comes back on another instance takes over within a
-// moment from the request that it has lost.
+// Package tusdlock lets several instances of tusd share their uploads. One request at a time works on an upload, and a
+// client that reconnects to another instance quickly takes over from its broken request.
 package tusdlock
 
 import (
@@ -14,23 +13,23 @@ import (
 )
 
 const (
-	// lease is how long the lock of a process outlives it that has crashed. It is less than
-	// the 20 s for which tusd lets a request wait, so that its client gets through.
+	// lease is how long a lock outlives a process that has crashed. It is less than the 20 s for which tusd lets a
+	// request wait, so that a waiting client gets through.
 	lease = 10 * time.Second
 
-	// settling is how long a request is left alone with its lock. tusd forgets that it was
-	// interrupted if that happens before it reads the body, and then goes on to its end.
+	// settling is how long a request holds its lock before it can be interrupted. tusd forgets an interruption that
+	// comes before it reads the body, and then runs the request to completion.
 	settling = 500 * time.Millisecond
 )
 
 // A Locker is the [handler.Locker] of one instance of tusd.
 type Locker struct{ manager *redislock.LockManager }
 
-// New returns a Locker that locks by manager. All instances need managers on the same Redis
-// with the same prefix. The keys of the locks begin with "tusd:".
+// New returns a Locker that uses manager. All instances need managers on the same Redis with the same prefix. The lock
+// keys begin with "tusd:".
 func New(manager *redislock.LockManager) *Locker { return &Locker{manager} }
 
-// UseIn has the composer use this Locker.
+// UseIn registers this Locker with the composer.
 func (l *Locker) UseIn(composer *handler.StoreComposer) { composer.UseLocker(l) }
 
 // NewLock returns the lock of an upload for one request. It sends nothing.
@@ -44,9 +43,9 @@ type lock struct {
 	held    *redislock.Lock
 }
 
-// Lock waits for its turn, which has who holds the upload asked to let go of it. It fails
-// with [handler.ErrLockTimeout] when ctx ends. requestUnlock is called when somebody else
-// wants the upload, and when the lock was lost.
+// Lock waits for its turn, which prompts the current holder to release the upload. It fails with
+// [handler.ErrLockTimeout] when ctx ends. requestUnlock is called when another request wants the upload, or when the
+// lock is lost.
 func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {
 	held, err := l.manager.Acquire(ctx, l.key, lease, redislock.WithAutoRenew(redislock.UntilUnlock))
 	switch {
@@ -74,5 +73,5 @@ func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {
 	return nil
 }
 
-// Unlock waits for Redis for no longer than 10 s.
+// Unlock releases the lock. It waits at most 10 s for Redis.
 func (l *lock) Unlock() error { return l.held.Unlock() }
