@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// maxLines is how many lines are read to find what holders wait for: those of the locks that
-	// were held for longest, as it takes a while until anybody asks why they are.
+	// maxLines is how many lines are read to find out what holders are waiting for. The locks held longest are chosen,
+	// because it takes a while before anybody asks why a lock is still held.
 	maxLines = 100
 
-	// maxSkew is by how much the clocks of a cluster's servers may differ.
+	// maxSkew is how much the clocks of a cluster's servers may differ.
 	maxSkew = time.Second
 )
 
-// A process is who can have one lock and wait for another. Which of its locks go together nobody
-// can tell from outside: only the manager knows its sessions.
+// A process can hold one lock while it waits for another. An outsider cannot tell which of its locks belong together,
+// because only the manager knows its sessions.
 type process struct {
 	owner, host string
 	pid         int
@@ -29,7 +29,7 @@ type process struct {
 
 func processOf(p *redislock.Party) process { return process{p.Owner, p.Host, p.PID} }
 
-// A link is a key, and what the process that holds it waits for.
+// A link connects a key to the key that its holder's process is waiting for.
 type link struct {
 	Key    string       `json:"key"`
 	Holder survey.Party `json:"holder"`
@@ -38,14 +38,14 @@ type link struct {
 	Others int          `json:"others,omitempty"` // how many other keys it waits for
 }
 
-// A wait is for a key, since a time by the server's clock.
+// A wait records which key is waited for and since when, by the server's clock.
 type wait struct {
 	key   string
 	since time.Time
 }
 
-// readLinks returns the link of each lock, by key. Of several holders it has the one that has waited
-// for longest.
+// readLinks returns the link of each lock, by key. If a lock has several holders, it picks the one that has waited
+// longest.
 func readLinks(ctx context.Context, m *redislock.LockManager, r *survey.Reading) map[string]link {
 	waits := readWaits(ctx, m, r)
 	links := make(map[string]link, len(r.Locks))
@@ -67,7 +67,7 @@ func linkOf(l *survey.Lock, p *redislock.Party, waits map[process][]wait) link {
 	to := link{Key: l.Key, Holder: survey.Parties([]redislock.Party{*p})[0]}
 	found := 0
 	for _, w := range waits[processOf(p)] {
-		// It is not the holder himself who waits for the same lock, or has waited since before he had it.
+		// A waiter for the same lock, or one that was already waiting before the grant, is not the holder itself.
 		if w.key == l.Key || w.since.Add(maxSkew).Before(p.Since) {
 			continue
 		}
@@ -80,7 +80,7 @@ func linkOf(l *survey.Lock, p *redislock.Party, waits map[process][]wait) link {
 	return to
 }
 
-// readWaits returns what each process waits for, each key once, as far as those lines tell.
+// readWaits returns the keys that each process waits for, without duplicates, based on at most maxLines lines.
 func readWaits(ctx context.Context, m *redislock.LockManager, r *survey.Reading) map[process][]wait {
 	var wanted []*survey.Lock
 	for i := range r.Locks {
@@ -94,14 +94,14 @@ func readWaits(ctx context.Context, m *redislock.LockManager, r *survey.Reading)
 	var all sync.WaitGroup
 	for i, l := range wanted {
 		all.Go(func() { // ends within 5 s, as Inspect does
-			infos[i], _ = m.Inspect(ctx, withoutPrefix(m, l.Key)) // of one that fails nothing is known
+			infos[i], _ = m.Inspect(ctx, withoutPrefix(m, l.Key)) // a line that cannot be read is left out
 		})
 	}
 	all.Wait()
 	waits := make(map[process][]wait)
 	for _, info := range infos {
 		seen := make(map[process]bool)
-		for i := range info.Queue { // the first one of a process has waited for longest
+		for i := range info.Queue { // a process's first waiter has waited longest
 			p := &info.Queue[i]
 			if of := processOf(p); p.Host != "" && !seen[of] {
 				seen[of] = true
@@ -112,9 +112,9 @@ func readWaits(ctx context.Context, m *redislock.LockManager, r *survey.Reading)
 	return waits
 }
 
-// chainFrom returns who keeps those waiting who wait for a key: its holder, the holder of what that
-// one waits for, and so on, to one who waits for nothing, or to a key that is in the chain already:
-// then it ends in a circle. It is empty if the holder waits for nothing.
+// chainFrom returns the holders that block a key's waiters: the key's holder, the holder of the key that this one waits
+// for, and so on. The chain ends at a holder that waits for nothing or, with circle set, at a key that is already in
+// it. It is empty if the first holder waits for nothing.
 func chainFrom(key string, links map[string]link) (chain []link, circle bool) {
 	seen := make(map[string]bool)
 	for l, held := links[key]; held; l, held = links[key] {

@@ -1,5 +1,5 @@
-// Package redislockui is a page for operators: which locks are held, by whom and for how long, who
-// waits for them, who waits for whom, and which were lost. It is a handler to mount in a service:
+// Package redislockui provides a web page for operators. It shows which locks are held, by whom and for how long, who
+// waits for them, who waits for whom, and which locks were lost. The page is a handler that you mount in a service:
 //
 //	page, err := redislockui.New()
 //	…
@@ -7,12 +7,12 @@
 //	…
 //	mux.Handle("/locks/", page)
 //
-// The page is live: it has what Redis says by server-sent events. All who look share one reading of
-// Redis, and while nobody looks there is none.
+// The page updates live through server-sent events. All viewers share one reading of Redis, and Redis is not read while
+// there are no viewers.
 //
-// Who may see it is for the service to say, as for its other pages: by a handler around this one,
-// or an address that only some can reach. It shows keys, names of hosts, process ids and notes, and
-// never an owner value. It changes nothing, unless WithBreak allows it.
+// Access control is up to the service, as for its other pages: wrap the handler, or serve it on a restricted address.
+// The page shows keys, host names, process IDs and notes, but never an owner value. It changes nothing unless WithBreak
+// allows it.
 //
-// The command redislock serve has the same page for those who have no service to mount it in.
+// If you have no service to mount it in, the command "redislock serve" offers the same page.
 package redislockui

@@ -21,13 +21,13 @@ var files embed.FS
 
 var static, _ = fs.Sub(files, "static")
 
-// What the page is built of is its own, so nothing that comes from a key or a note is ever run, nor
-// anything loaded from elsewhere.
+// policy allows only the page's own resources, so nothing from a key or a note is ever executed, and nothing is loaded
+// from elsewhere.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// ServeHTTP serves the page, and what it consists of, by the last element of the path alone: so it
-// does not matter below which path it is mounted, nor whether that is stripped.
+// ServeHTTP serves the page and its resources. It routes by the last path element only, so the page can be mounted
+// under any path, whether or not that prefix is stripped.
 func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Security-Policy", policy)
@@ -67,11 +67,11 @@ var index = template.Must(template.ParseFS(static, "index.html"))
 
 func (p *Page) serveIndex(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	_ = index.Execute(w, map[string]string{"Title": p.title}) // fails only if nobody reads any more
+	_ = index.Execute(w, map[string]string{"Title": p.title}) // fails only if the client is gone
 }
 
-// serveJSON writes the locks that the query names, without bounds: an array with one object in each
-// line. With a key in the query it is the object of that, with its line.
+// serveJSON writes all locks that match the query, without a limit, as an array with one object per line of text. If
+// the query names a key, it writes only that key's object, including its waiters.
 func (p *Page) serveJSON(w http.ResponseWriter, r *http.Request) {
 	wanted, err := wishOf(r.URL.Query())
 	if err != nil {
@@ -101,7 +101,7 @@ func (p *Page) serveJSON(w http.ResponseWriter, r *http.Request) {
 			all = append(all, l.State())
 		}
 	}
-	if failure != nil { // half an answer would be taken for the whole by a script
+	if failure != nil { // a script would mistake a partial answer for a complete one
 		http.Error(w, failure.Error(), http.StatusBadGateway)
 		return
 	}
@@ -123,11 +123,11 @@ func (p *Page) serveJSON(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintln(w, "]")
 }
 
-// maxReason is how much of a reason is passed on, in bytes.
+// maxReason is the maximum length of a reason, in bytes.
 const maxReason = 500
 
-// serveBreak takes a lock from its holder. The token comes in a header that only the page's own
-// script can send, and in no cookie: so no other site can have a browser do it.
+// serveBreak takes a lock from its holder. The token comes in a header that only the page's own script can send, never
+// in a cookie, so no other site can make a browser break a lock.
 func (p *Page) serveBreak(w http.ResponseWriter, r *http.Request) {
 	if p.token == "" {
 		http.Error(w, "this page only looks: see WithBreak", http.StatusForbidden)
@@ -162,16 +162,16 @@ func (p *Page) serveBreak(w http.ResponseWriter, r *http.Request) {
 }
 
 const (
-	// maxStreams bounds how many browsers look at a time.
+	// maxStreams bounds how many browsers view the page at a time.
 	maxStreams = 100
 
-	// maxSilence is after what time there is an event although nothing is new, so that the browser
-	// knows that the connection is alive; and maxWrite for how long one may take to read it.
+	// maxSilence is the time after which an event is sent even if nothing has changed, so that the browser knows that
+	// the connection is alive. maxWrite is how long a browser may take to read an event.
 	maxSilence = 5 * time.Second
 	maxWrite   = 10 * time.Second
 )
 
-// serveEvents sends a view at once, and again after each reading; of a chosen key each second.
+// serveEvents sends a view at once and after each reading, and also every second if a key is chosen.
 func (p *Page) serveEvents(w http.ResponseWriter, r *http.Request) {
 	wanted, err := wishOf(r.URL.Query())
 	if err != nil {
@@ -184,10 +184,10 @@ func (p *Page) serveEvents(w http.ResponseWriter, r *http.Request) {
 	}
 	defer p.leave()
 	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("X-Accel-Buffering", "no") // which proxies that would collect it understand
+	w.Header().Set("X-Accel-Buffering", "no") // tells proxies not to buffer the stream
 	out := http.NewResponseController(w)
 	send := func(v *view) error {
-		_ = out.SetWriteDeadline(time.Now().Add(maxWrite)) // where the server knows of deadlines
+		_ = out.SetWriteDeadline(time.Now().Add(maxWrite)) // if the server supports deadlines
 		data, err := json.Marshal(v)
 		if err == nil {
 			_, err = fmt.Fprintf(w, "retry: 1000\ndata: %s\n\n", data)
@@ -204,7 +204,7 @@ func (p *Page) serveEvents(w http.ResponseWriter, r *http.Request) {
 		reading, changed, failure := p.latest()
 		if news || wanted.key != "" || time.Since(sent) >= maxSilence {
 			if send(p.view(r.Context(), wanted, reading, failure)) != nil {
-				return // nobody reads any more
+				return // the client is gone
 			}
 			sent = time.Now()
 		}

@@ -7,11 +7,11 @@ const (
 	slots    = 180 // a quarter of an hour
 )
 
-// A slot is what happened in some seconds. The first two are of all processes, and known only while
-// somebody looks at the page; the others of this process, and known at all times.
+// A slot records the activity during one slotTime. The first two fields cover all processes and are known only while
+// the page has viewers. The others cover this process and are always known.
 type slot struct {
-	Waiting   *int     // the most that waited
-	Handovers *float64 // the most a second
+	Waiting   *int     // peak number of waiters
+	Handovers *float64 // peak handovers per second
 
 	OwnHandovers int
 	OwnLosses    int
@@ -21,7 +21,7 @@ type slot struct {
 type history struct {
 	ring  [slots]slot
 	last  int64 // the number of the newest slot, counted from 1970
-	began int64 // that of the first one that knows of this process
+	began int64 // the number of the first slot with data on this process
 }
 
 func historyFrom(now time.Time) history {
@@ -29,7 +29,7 @@ func historyFrom(now time.Time) history {
 	return history{last: n, began: n}
 }
 
-// at returns the slot of a time, which has to be about now.
+// at returns the slot for t, which must be close to the current time.
 func (h *history) at(t time.Time) *slot {
 	n := t.UnixNano() / int64(slotTime)
 	if n > h.last {
@@ -38,20 +38,20 @@ func (h *history) at(t time.Time) *slot {
 		}
 		h.last = n
 	}
-	if n <= h.last-slots { // an event that has waited for long, or a clock that was set back
+	if n <= h.last-slots { // a long-delayed event, or a clock that was set back
 		n = h.last - slots + 1
 	}
 	return &h.ring[n%slots]
 }
 
-// plots is the history as JSON: values one slot after another, the last one incomplete.
+// plots is the JSON form of the history, with one value per slot. The last slot is incomplete.
 type plots struct {
 	End       int64      `json:"end"`  // when the last slot ends, in ms since 1970
 	Step      int64      `json:"step"` // ms
 	Waiting   []*int     `json:"waiting"`
 	Handovers []*float64 `json:"handovers"`
 
-	OwnHandovers []*float64 `json:"own_handovers,omitempty"` // a second
+	OwnHandovers []*float64 `json:"own_handovers,omitempty"` // per second
 	OwnLosses    []int      `json:"own_losses,omitempty"`
 }
 
@@ -73,7 +73,7 @@ func (h *history) plots(now time.Time, own bool) plots {
 	return p
 }
 
-// atLeast returns a pointer to the greater one.
+// atLeast returns a pointer to the greater of *have and n.
 func atLeast[N int | float64](have *N, n N) *N {
 	if have != nil && *have > n {
 		return have

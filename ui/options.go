@@ -12,17 +12,17 @@ type Option func(*options) error
 type options struct {
 	title   string
 	pattern string
-	token   string // that allows to break a lock; empty: nobody may
+	token   string // authorizes breaking a lock; if empty, nobody may break one
 }
 
-// WithTitle says what the page is about, such as "orders, production": operators have many tabs.
-// Default: "redislock".
+// WithTitle sets the page's title, such as "orders, production", which helps operators tell their tabs apart. Default:
+// "redislock".
 func WithTitle(title string) Option {
 	return func(o *options) error { o.title = title; return nil }
 }
 
-// WithPattern has the page show no other locks than those whose key, after the manager's
-// prefix, matches the pattern, as LockManager.Locks has it. Default: "*", all.
+// WithPattern limits the page to locks whose key, after the manager's prefix, matches the pattern, as in
+// LockManager.Locks. Default: "*", which matches all locks.
 func WithPattern(pattern string) Option {
 	return func(o *options) error {
 		if pattern == "" {
@@ -33,12 +33,12 @@ func WithPattern(pattern string) Option {
 	}
 }
 
-// minToken is the shortest token that is not guessed over the network.
+// minToken is the minimum length at which a token cannot be guessed over the network.
 const minToken = 16
 
-// WithBreak lets operators take locks away, by LockManager.Break, who know the token, which has to
-// have 16 characters or more: the page asks for it, and for a reason, each time. Requests of other
-// sites are refused, and the token is in no cookie. Default: the page only looks.
+// WithBreak lets operators who know the token take locks away with LockManager.Break. The token must have at least 16
+// characters. The page asks for it, and for a reason, each time. Cross-site requests are refused, and the token is
+// never stored in a cookie. By default the page is read-only.
 func WithBreak(token string) Option {
 	return func(o *options) error {
 		if len(token) < minToken {

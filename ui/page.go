@@ -14,20 +14,19 @@ import (
 // maxMishaps is how many lost locks and deadlocks the page remembers.
 const maxMishaps = 100
 
-// A Page is a handler for the page and what it needs. Mount it below any path that ends in a
-// slash. As the observer of a manager it reads Redis through that, and knows of each lock that the
-// process loses. Several managers may have the same page: it reads through the first that is open,
-// so they are to be of the same Redis, and have the same prefix.
+// A Page is the handler for the page and its resources. Mount it under any path that ends in a slash. As a manager's
+// observer, it reads Redis through that manager and learns of each lock that the process loses. Several managers may
+// share a page. It reads through the first open one, so they must use the same Redis and the same prefix.
 type Page struct {
 	options
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
-	work   sync.WaitGroup // what asks Redis; begun under mu, unless ctx has ended
+	work   sync.WaitGroup // goroutines that query Redis; started under mu, unless ctx has ended
 
 	mu       sync.Mutex // guards what follows
 	managers []*redislock.LockManager
-	streams  int  // that are open
-	busy     bool // the process has had locks, and is not only here to look
+	streams  int  // number of open streams
+	busy     bool // the process has used locks, and does not only observe
 	past     redislock.Counts
 	mishaps  []mishap // the newest last
 	history  history
@@ -37,8 +36,8 @@ type Page struct {
 
 var _ redislock.Attacher = (*Page)(nil)
 
-// A mishap is a lock that somebody relied on, and no longer had; or one that he has not got because
-// he would have waited in a circle.
+// A mishap is a lock that was lost while its holder relied on it, or one that was refused because waiting for it would
+// have deadlocked.
 type mishap struct {
 	At     time.Time `json:"at"`
 	Key    string    `json:"key"`
@@ -47,7 +46,7 @@ type mishap struct {
 	Held   float64   `json:"held_seconds,omitempty"`
 }
 
-// New returns a page that is to be given to a manager, by redislock.WithObserver.
+// New returns a page. Pass it to a manager with redislock.WithObserver.
 func New(opts ...Option) (*Page, error) {
 	p := &Page{options: options{title: "redislock", pattern: "*"}, looks: make(map[string]*look)}
 	for _, opt := range opts {
@@ -61,8 +60,8 @@ func New(opts ...Option) (*Page, error) {
 	return p, nil
 }
 
-// Close ends all streams to browsers, and refuses new ones. http.Server.Shutdown waits for them, so
-// have it called there: server.RegisterOnShutdown(page.Close). The page goes on observing.
+// Close ends all streams to browsers and refuses new ones. http.Server.Shutdown waits for open streams, so register
+// Close with server.RegisterOnShutdown(page.Close). The page keeps observing.
 func (p *Page) Close() {
 	p.mu.Lock()
 	p.cancel()
@@ -70,7 +69,7 @@ func (p *Page) Close() {
 	p.work.Wait()
 }
 
-// Attach has the page read Redis through the manager until that closes. NewLockManager calls it.
+// Attach makes the page read Redis through m until m closes. NewLockManager calls it.
 func (p *Page) Attach(m *redislock.LockManager) (detach func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -85,7 +84,7 @@ func (p *Page) Attach(m *redislock.LockManager) (detach func()) {
 	}
 }
 
-// Observe takes note of handovers, losses and deadlocks. The manager calls it.
+// Observe records handovers, losses and deadlocks. The manager calls it.
 func (p *Page) Observe(e redislock.Event) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -108,7 +107,7 @@ func (p *Page) remember(e redislock.Event) {
 	p.busy = true
 	reason := e.Err
 	if of, ok := errors.AsType[*redislock.Error](reason); ok {
-		reason = of.Err // the key stands beside it
+		reason = of.Err // the key is shown separately
 	}
 	if len(p.mishaps) == maxMishaps {
 		p.mishaps = slices.Delete(p.mishaps, 0, 1)
@@ -116,7 +115,7 @@ func (p *Page) remember(e redislock.Event) {
 	p.mishaps = append(p.mishaps, mishap{At: e.At, Key: e.Key, ID: e.ID, Reason: reason.Error(), Held: e.Hold.Seconds()})
 }
 
-// own is what this process has to do with locks.
+// own holds the lock statistics of this process.
 type own struct {
 	Held         int     `json:"held"`
 	Waiting      int     `json:"waiting"`
@@ -124,12 +123,12 @@ type own struct {
 	Acquired     uint64  `json:"acquired"`
 	ExtendedLate uint64  `json:"extended_late"`
 	Lost         uint64  `json:"lost"`
-	Broken       uint64  `json:"broken"` // of those
+	Broken       uint64  `json:"broken"` // included in Lost
 	Deadlocks    uint64  `json:"deadlocks"`
-	Dropped      uint64  `json:"events_dropped,omitempty"` // so that some of these are only counted
+	Dropped      uint64  `json:"events_dropped,omitempty"` // if not 0, some mishaps may be counted but not listed
 }
 
-// ownNow returns the figures of this process, or nil if it only looks.
+// ownNow returns the statistics of this process, or nil if it only observes.
 func (p *Page) ownNow() *own {
 	p.mu.Lock()
 	managers, counts, busy := slices.Clone(p.managers), p.past, p.busy

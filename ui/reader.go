@@ -11,31 +11,31 @@ import (
 )
 
 const (
-	// Redis is read each second for those who look. minPause is a little less, as they come by a
-	// clock of their own. Readings may take that part of all time, a fifth: what keeps Redis busy
-	// for long is done less often. One that was slow once, and one that has read nothing, do not count.
+	// Redis is read every second while there are viewers. minPause is a little shorter, because each viewer has its own
+	// ticker. Readings may take up 1/readingShare of the time, a fifth, so readings that keep Redis busy for long
+	// happen less often. A single slow reading does not count, nor does one that has read nothing.
 	minPause     = 900 * time.Millisecond
 	readingShare = 5
 
 	maxReading = 30 * time.Second
-	maxIdle    = 10 * time.Second // after which nobody wants to see the reading before
+	maxIdle    = 10 * time.Second // idle time after which the previous reading is too old to show
 )
 
-// A reader has the newest reading of all locks, which all viewers share. Guarded by the page's mutex.
+// A reader holds the newest reading of all locks, which all viewers share. The page's mutex guards it.
 type reader struct {
-	survey  *survey.Survey // of the goroutine that reads
+	survey  *survey.Survey // owned by the reading goroutine
 	reading bool
 	due     time.Time       // when the next reading may begin
-	took    time.Duration   // of the newest that has read something
-	ended   time.Time       // when the newest did, whatever came of it
-	latest  *survey.Reading // nil: there is none that is worth showing
-	links   map[string]link // of the same time; nil: nobody has chosen a key
-	failure error           // why there is no newer one
-	changed chan struct{}   // closed, and made anew, after each reading
+	took    time.Duration   // duration of the newest reading that has read something
+	ended   time.Time       // when the newest reading ended, whatever its outcome
+	latest  *survey.Reading // nil if no reading is worth showing
+	links   map[string]link // read along with latest; nil if no viewer has chosen a key
+	failure error           // why there is no newer reading
+	changed chan struct{}   // closed and replaced after each reading
 }
 
-// latest returns the newest reading, or nil; a channel that is closed as soon as there is news; and
-// why there is no newer one. It begins a reading if one is due: so there is none while nobody asks.
+// latest returns the newest reading (or nil), a channel that is closed on the next update, and the error that prevented
+// a newer reading. It starts a reading if one is due, so Redis is read only on demand.
 func (p *Page) latest() (r *survey.Reading, changed <-chan struct{}, failure error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -51,7 +51,7 @@ func (p *Page) latest() (r *survey.Reading, changed <-chan struct{}, failure err
 	return p.reader.latest, p.reader.changed, p.reader.failure
 }
 
-// read reads all locks once. There is one at a time. It ends within maxReading, or with Close.
+// read reads all locks once. Only one call runs at a time. It returns within maxReading, or on Close.
 func (p *Page) read(idle bool) {
 	ctx, cancel := context.WithTimeout(p.ctx, maxReading)
 	defer cancel()
@@ -84,10 +84,10 @@ func (p *Page) read(idle bool) {
 		p.reader.due = later(p.reader.due, now.Add((readingShare-1)*min(took, p.reader.took)))
 		p.reader.took = took
 		p.reader.latest, p.reader.links = r, links
-		for t := now; !t.Before(before); t = t.Add(-slotTime) { // also where there was no time for a reading
+		for t := now; !t.Before(before); t = t.Add(-slotTime) { // includes slots that had no reading
 			s := p.history.at(t)
 			s.Waiting = atLeast(s.Waiting, r.Waiting)
-			if !idle && r.Since > 0 { // else the reading before is too long ago to tell how often holders change, or has just been
+			if !idle && r.Since > 0 { // otherwise the previous reading is too old or too recent to give a rate
 				s.Handovers = atLeast(s.Handovers, float64(r.Handovers)/r.Since.Seconds())
 			}
 		}
@@ -96,7 +96,7 @@ func (p *Page) read(idle bool) {
 	p.reader.changed = make(chan struct{})
 }
 
-// chosen reports whether somebody looks at a key.
+// chosen reports whether any viewer has chosen a key.
 func (p *Page) chosen() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -108,7 +108,7 @@ func (p *Page) chosen() bool {
 	return false
 }
 
-// manager returns the one through which Redis is read.
+// manager returns the manager through which Redis is read.
 func (p *Page) manager() (*redislock.LockManager, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -118,15 +118,15 @@ func (p *Page) manager() (*redislock.LockManager, error) {
 	return p.managers[0], nil
 }
 
-// A look is how things stand with one key. Who asks within a second shares it.
+// A look is the state of one key. Callers that ask within the same second share it.
 type look struct {
 	at   time.Time
-	done chan struct{} // closed when the rest is there
+	done chan struct{} // closed once info and err are set
 	info redislock.Info
 	err  error
 }
 
-// inspect tells who holds a key and who waits for it, as of the last second. The key is that in Redis.
+// inspect returns the holders and waiters of a key, as of the last second. key is the full key in Redis.
 func (p *Page) inspect(ctx context.Context, key string) (redislock.Info, error) {
 	now := time.Now()
 	p.mu.Lock()
@@ -160,9 +160,9 @@ func (p *Page) inspect(ctx context.Context, key string) (redislock.Info, error) 
 	}
 }
 
-// withoutPrefix returns what the manager's calls want of a key in Redis.
+// withoutPrefix strips the manager's prefix from a Redis key, as the manager's methods expect.
 func withoutPrefix(m *redislock.LockManager, key string) string {
-	// Nobody tells the prefix but errors, which name the whole key. Nothing is sent for an empty one.
+	// Only errors reveal the prefix, because they name the full key. An empty key fails without a round trip.
 	_, err := m.Inspect(context.Background(), "")
 	if of, ok := errors.AsType[*redislock.Error](err); ok {
 		return strings.TrimPrefix(key, of.Key)

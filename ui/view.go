@@ -14,17 +14,17 @@ import (
 	"github.com/redislock/redislock/ui/survey"
 )
 
-// A wish is what a viewer wants to see.
+// A wish describes what a viewer wants to see.
 type wish struct {
 	search string // see matches
 	sort   string // see survey.Orders
 	rows   int
-	key    string // of which the line is shown; empty: none
+	key    string // the key whose line is shown, if any
 }
 
 const (
 	defaultRows = 100
-	maxRows     = 1000 // that a browser gets with each event
+	maxRows     = 1000 // the most rows that a browser gets per event
 )
 
 func wishOf(query url.Values) (wish, error) {
@@ -42,8 +42,8 @@ func wishOf(query url.Values) (wish, error) {
 	return w, nil
 }
 
-// matches tells whether each word of a search, in small letters, is in the key or in what is known of
-// a holder. A word that ends in * is what the key begins with.
+// matches reports whether each lowercase search word occurs in the key or in a holder's details. A word that ends in *
+// matches a prefix of the key.
 func matches(l *survey.Lock, words []string) bool {
 	for _, word := range words {
 		if prefix, ok := strings.CutSuffix(word, "*"); ok {
@@ -67,7 +67,7 @@ func matches(l *survey.Lock, words []string) bool {
 	return true
 }
 
-// found returns the locks that a viewer searches for, in his order.
+// found returns the locks that match the viewer's search, in the requested order.
 func (w wish) found(r *survey.Reading) []*survey.Lock {
 	words := strings.Fields(strings.ToLower(w.search))
 	var all []*survey.Lock
@@ -92,7 +92,7 @@ type view struct {
 	Contended int            `json:"contended"`
 	Found     int            `json:"found"`
 	Rows      []survey.State `json:"rows"`
-	Longest   *survey.State  `json:"longest,omitempty"` // who has kept others waiting for longest
+	Longest   *survey.State  `json:"longest,omitempty"` // the lock held longest among those with waiters
 	Key       *detail        `json:"key,omitempty"`
 	Plots     plots          `json:"plots"`
 	Own       *own           `json:"own,omitempty"`
@@ -100,7 +100,7 @@ type view struct {
 	CanBreak  bool           `json:"can_break"`
 }
 
-// A detail is how things stand with the key that a viewer has chosen.
+// A detail is the state of the key that a viewer has chosen.
 type detail struct {
 	survey.State
 	Failure string `json:"failure,omitempty"`
@@ -151,7 +151,7 @@ func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure erro
 	return v
 }
 
-// stateOf adds for how long the holder was seen, if the last reading has the same one.
+// stateOf converts info to a State, and adds how long the holder has been seen if the last reading has the same holder.
 func (p *Page) stateOf(info redislock.Info, r *survey.Reading) survey.State {
 	s := survey.StateOf(info)
 	if r == nil || len(info.Holders) == 0 {

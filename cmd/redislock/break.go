@@ -16,13 +16,13 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// A breaking is what is asked of the command break.
+// A breaking holds the arguments of the break command.
 type breaking struct {
 	key, id string
 	reason  string
 	grace   time.Duration
-	given   bool // the grace is
-	sure    bool // nobody is to be asked
+	given   bool // --grace was set
+	sure    bool // do not ask for confirmation
 	answers io.Reader
 }
 
@@ -88,7 +88,7 @@ func (a *app) breakLock(ctx context.Context, m *redislock.LockManager, b breakin
 	return nil
 }
 
-// holder returns whom to take the lock away from.
+// holder returns the holder whose lock is to be broken.
 func (b breaking) holder(info redislock.Info) (redislock.Party, error) {
 	for _, p := range info.Holders {
 		if p.ID == b.id || b.id == "" && len(info.Holders) == 1 {
@@ -97,7 +97,7 @@ func (b breaking) holder(info redislock.Info) (redislock.Party, error) {
 	}
 	switch {
 	case b.id != "":
-		return redislock.Party{ID: b.id}, nil // one of more than are named, or one who has gone
+		return redislock.Party{ID: b.id}, nil // a holder beyond those listed, or one that has gone
 	case len(info.Holders) > 1:
 		return redislock.Party{}, &exit{codeUsage, fmt.Errorf("%d hold the key together: name one by its ID (see redislock inspect)", len(info.Holders))}
 	}
@@ -111,7 +111,7 @@ func called(p redislock.Party) string {
 	return fmt.Sprintf("%s (host %s, pid %s)", shown(p.Owner), shown(p.Host), number(p.PID))
 }
 
-// confirm asks whether to go on. No answer is none.
+// confirm asks whether to proceed. No answer counts as no.
 func (a *app) confirm(ctx context.Context, b breaking, holder redislock.Party) error {
 	fmt.Fprintf(a.errOut, "Take %s away from %s? [y/N] ", shown(b.key), called(holder))
 	answer := make(chan string, 1)

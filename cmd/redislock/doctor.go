@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// A finding is what doctor says of one thing.
+// A finding is the result of one of doctor's checks.
 type finding struct {
 	Server string `json:"server"`
 	Check  string `json:"check"`
@@ -30,21 +30,21 @@ type level string
 
 const (
 	good    level = "ok"
-	warning level = "warning" // locks work, and something is worse than it could be
+	warning level = "warning" // locks work, but not as well as they could
 	bad     level = "problem" // locks fail, or do not keep their promises
 )
 
-// An examination goes through the servers, several at a time in a cluster.
+// An examination checks the servers, several at a time in a cluster.
 type examination struct {
-	key    string // which it may lock
+	key    string // a key that doctor may lock
 	quorum bool
 
 	mu       sync.Mutex
 	findings []finding
-	offsets  []time.Duration // of the servers' clocks, by this machine's
+	offsets  []time.Duration // offsets of the servers' clocks from this machine's
 }
 
-// How long all questions to one server may take.
+// examineWithin bounds the total time of all requests to one server.
 const examineWithin = 20 * time.Second
 
 func (a *app) doctorCommand() *cobra.Command {
@@ -138,7 +138,7 @@ func (x *examination) add(server, check string, l level, format string, args ...
 	x.findings = append(x.findings, finding{server, check, l, fmt.Sprintf(format, args...)})
 }
 
-// server looks at one server. It fails only if that cannot be reached.
+// server examines one server. It fails only if the server cannot be reached.
 func (x *examination) server(ctx context.Context, node *redis.Client) error {
 	if err := node.Ping(ctx).Err(); err != nil && !isAnswer(err) {
 		return err
@@ -156,13 +156,13 @@ func (x *examination) server(ctx context.Context, node *redis.Client) error {
 	return nil
 }
 
-// isAnswer tells what Redis says from what the network does.
+// isAnswer reports whether err is a reply from Redis rather than a network error.
 func isAnswer(err error) bool {
 	_, ok := errors.AsType[redis.Error](err)
 	return ok
 }
 
-// roundTrip measures the way to the server, and its clock: the quickest answer knows it best.
+// roundTrip measures the round trip to the server and its clock offset. The fastest reply gives the best estimate.
 func (x *examination) roundTrip(ctx context.Context, name string, node *redis.Client) {
 	shortest, offset := time.Duration(0), time.Duration(0)
 	for range 10 {
@@ -184,7 +184,7 @@ func (x *examination) roundTrip(ctx context.Context, name string, node *redis.Cl
 	x.add(name, "round trip", l, "%v; a free lock takes two", shortest.Round(10*time.Microsecond))
 	l = good
 	if offset.Abs() > time.Second {
-		l = warning // locks do not go by it: times that people compare do
+		l = warning // locks do not depend on it, but timestamps that people compare do
 	}
 	x.add(name, "clock", l, "%v from this machine's, to within %v", offset.Round(time.Millisecond), (shortest / 2).Round(10*time.Microsecond))
 	x.mu.Lock()
@@ -192,7 +192,7 @@ func (x *examination) roundTrip(ctx context.Context, name string, node *redis.Cl
 	x.offsets = append(x.offsets, offset)
 }
 
-// clocks compares those of a quorum's nodes: a token may come from any of them.
+// clocks compares the clocks of a quorum's nodes, because a fencing token may come from any of them.
 func (x *examination) clocks() {
 	if !x.quorum || len(x.offsets) < 2 {
 		return
@@ -202,7 +202,7 @@ func (x *examination) clocks() {
 	}
 }
 
-// fields reads what INFO says.
+// fields parses the reply to INFO.
 func fields(text string) map[string]string {
 	all := make(map[string]string)
 	for lines := bufio.NewScanner(strings.NewReader(text)); lines.Scan(); {
@@ -264,7 +264,7 @@ func (x *examination) persistence(ctx context.Context, name string, node *redis.
 	}
 }
 
-// older compares the first two numbers of versions.
+// older reports whether the first version is older than the second, by major and minor number.
 func older(version, than string) bool {
 	v, w := strings.Split(version, "."), strings.Split(than, ".")
 	for i := range min(2, len(v), len(w)) {
@@ -286,7 +286,7 @@ func (x *examination) events(ctx context.Context, name string, node *redis.Clien
 	}
 	have := settings[flag]
 	missing := ""
-	for _, f := range "Kgxe" { // A has all but K
+	for _, f := range "Kgxe" { // A includes all of these but K
 		if !strings.ContainsRune(have, f) && (f == 'K' || !strings.Contains(have, "A")) {
 			missing += string(f)
 		}
@@ -299,8 +299,7 @@ func (x *examination) events(ctx context.Context, name string, node *redis.Clien
 	x.add(name, "keyspace events", good, "%s is %q", flag, have)
 }
 
-// handover has one caller wait for another, each with a manager of its own, as two processes
-// would.
+// handover makes one caller wait for another. Each has its own manager, as two processes would.
 func (x *examination) handover(ctx context.Context, a *app, clients []redis.UniversalClient) {
 	const check = "handover"
 	ctx, cancel := context.WithTimeout(ctx, examineWithin)

@@ -18,7 +18,7 @@ import (
 	"github.com/redislock/redislock/ui/survey"
 )
 
-// show prints how things stand with a key.
+// show prints the state of a key.
 func (a *app) show(info redislock.Info, proclaimed string) {
 	if a.json {
 		s := survey.StateOf(info)
@@ -65,7 +65,7 @@ func (a *app) show(info redislock.Info, proclaimed string) {
 	table.print(a.out)
 }
 
-// shown returns text from Redis as it may go to a terminal: anybody may have written it.
+// shown makes text from Redis safe for a terminal, since anybody may have written it.
 func shown(s string) string {
 	if s == "" {
 		return "-"
@@ -90,7 +90,7 @@ func left(d time.Duration) string {
 	return d.Round(100 * time.Millisecond).String()
 }
 
-// A table has its columns as wide as they need to be.
+// A table sizes its columns to fit their contents.
 type table struct{ rows [][]string }
 
 func newTable(head ...string) *table { return &table{[][]string{head}} }
@@ -98,7 +98,7 @@ func newTable(head ...string) *table { return &table{[][]string{head}} }
 func (t *table) row(cells ...string) { t.rows = append(t.rows, cells) }
 
 func (t *table) print(w io.Writer) {
-	whole := bufio.NewWriter(w) // else each cell is a system call, and another for what is between them
+	whole := bufio.NewWriter(w) // avoids one system call per cell and another per gap
 	columns := tabwriter.NewWriter(whole, 0, 0, 2, ' ', 0)
 	for _, row := range t.rows {
 		fmt.Fprintln(columns, strings.TrimRight(strings.Join(row, "\t"), "\t"))

@@ -9,14 +9,14 @@ import (
 	"syscall"
 )
 
-// gateName is the name under which this program runs before the command does, in the same process.
+// gateName is the name under which this program runs in the child process before it executes the command.
 const gateName = "redislock-gate"
 
 // gateFile is the far end of a gate: the first of exec.Cmd's ExtraFiles.
 const gateFile = 3
 
-// gate becomes the command as soon as it is told that the guard watches the process. If whoever should say so is
-// gone, nobody renews the lock: then the command never begins. What keeps it from that is sent back.
+// gate executes the command as soon as the parent confirms that the guard is watching this process. If the parent is
+// gone, nobody renews the lock, so the command never starts. If exec fails, gate sends back the error number.
 func gate(path string, argv []string) {
 	syscall.CloseOnExec(gateFile)
 	told := os.NewFile(gateFile, "gate")
@@ -29,7 +29,7 @@ func gate(path string, argv []string) {
 	os.Exit(codeCannotRun)
 }
 
-// newGate returns the two ends of what connects this process with one that waits.
+// newGate returns the two ends of a socket that connects this process to the waiting child.
 func newGate() (near, far *os.File, err error) {
 	syscall.ForkLock.RLock() // nobody else may inherit them
 	defer syscall.ForkLock.RUnlock()
@@ -43,14 +43,14 @@ func newGate() (near, far *os.File, err error) {
 	return os.NewFile(uintptr(ends[0]), "gate"), os.NewFile(uintptr(ends[1]), "gate"), nil
 }
 
-// pass lets the command begin, and returns why it cannot.
+// pass lets the command start, and returns an error if it cannot.
 func pass(near *os.File) error {
 	if _, err := near.Write([]byte{1}); err != nil {
 		return err
 	}
 	answer := make([]byte, 1)
 	if n, err := near.Read(answer); n == 0 && errors.Is(err, io.EOF) {
-		return nil // closed, as it has begun
+		return nil // the far end was closed because the command has started
 	} else if err != nil {
 		return err
 	}

@@ -14,19 +14,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A group is a command and all that it has started, as far as that has not left for a process
-// group or a session of its own.
+// A group is a command and all processes that it has started, except those that have moved to their own process group
+// or session.
 type group struct {
-	id       int // that of the command's process
+	id       int // the command's process ID
 	cmd      *exec.Cmd
-	exited   chan struct{} // closed when the command has ended; what it has started may go on
-	terminal bool          // the group has the foreground of the terminal
+	exited   chan struct{} // closed when the command has exited; its children may still run
+	terminal bool          // the group is in the terminal's foreground
 }
 
 // startGroup starts the command with the standard streams of this process, once the guard watches its group.
 //
-// Where it is alone with the terminal it gets the foreground, so that it can read and Ctrl-C
-// reaches it. In a pipeline the others may want to read from there, such as a pager.
+// If the command has the terminal to itself, it gets the foreground, so that it can read input and receive Ctrl-C. In a
+// pipeline, other programs, such as a pager, may need to read from the terminal.
 func startGroup(argv, env []string, guard *watchman) (*group, error) {
 	path, err := exec.LookPath(argv[0])
 	if err != nil {
@@ -52,8 +52,8 @@ func startGroup(argv, env []string, guard *watchman) (*group, error) {
 		return nil, err
 	}
 	g.id = cmd.Process.Pid
-	go func() { // ends with the command, which end sees to
-		_ = cmd.Wait() // what came of it is in cmd.ProcessState
+	go func() { // returns when the command exits, which g.end ensures
+		_ = cmd.Wait() // the outcome is in cmd.ProcessState
 		close(g.exited)
 	}()
 	if err := guard.watch(g.id); err != nil {
@@ -73,7 +73,7 @@ func inForeground(f *os.File) bool {
 	return err == nil && foreground == syscall.Getpgrp()
 }
 
-// signal sends a signal to each process of the group. There being none is no error.
+// signal sends a signal to each process of the group. An empty group is not an error.
 func (g *group) signal(sig syscall.Signal) error {
 	err := syscall.Kill(-g.id, sig)
 	if errors.Is(err, syscall.ESRCH) {
@@ -82,23 +82,22 @@ func (g *group) signal(sig syscall.Signal) error {
 	return err
 }
 
-// How long to wait for processes that were killed. They do nothing more but what the kernel was
-// just doing for them, such as a write to a disk. Some may be there for longer, and are dead:
-// where process 1, which inherits orphans, is slow to take note of their end.
+// killedWithin is how long to wait for killed processes. They only finish the kernel operation in progress, such as a
+// disk write. Some may linger as zombies if process 1, which inherits orphans, is slow to reap them.
 const killedWithin = time.Second
 
-// end ends all processes of the group: SIGTERM at first, and SIGKILL after grace. The error says
-// why some may be left, as those of another user.
+// end terminates all processes of the group with SIGTERM and, after grace, SIGKILL. An error explains why some may be
+// left, for example because they belong to another user.
 func (g *group) end(grace time.Duration) error {
 	err := g.signal(syscall.SIGTERM)
-	_ = g.signal(syscall.SIGCONT) // who is stopped hears nothing else
+	_ = g.signal(syscall.SIGCONT) // a stopped process cannot handle SIGTERM
 	if !g.goneWithin(grace) {
 		if err = g.signal(syscall.SIGKILL); err == nil {
 			g.goneWithin(killedWithin)
 		}
 	}
 	if g.terminal {
-		// To take the foreground back from the background stops a process, unless it ignores that.
+		// A background process that takes back the foreground is stopped unless it ignores SIGTTOU.
 		signal.Ignore(syscall.SIGTTOU)
 		_ = unix.IoctlSetPointerInt(int(os.Stdin.Fd()), unix.TIOCSPGRP, syscall.Getpgrp())
 		signal.Reset(syscall.SIGTTOU)
@@ -106,8 +105,8 @@ func (g *group) end(grace time.Duration) error {
 	return err
 }
 
-// goneWithin waits for d at most until no process of the group is left, and tells whether that
-// is so. Nothing tells of the end of processes that others have started, so it looks.
+// goneWithin waits up to d for all processes of the group to exit, and reports whether they did. It polls, because a
+// process is notified only when its own children exit.
 func (g *group) goneWithin(d time.Duration) bool {
 	deadline := time.After(d)
 	select {
@@ -118,7 +117,7 @@ func (g *group) goneWithin(d time.Duration) bool {
 	pause := time.NewTicker(5 * time.Millisecond)
 	defer pause.Stop()
 	for {
-		// As process 1 of a container this one inherits orphans, and has to take note of their end.
+		// As process 1 of a container, this process inherits orphans and has to reap them.
 		_, _ = syscall.Wait4(-g.id, nil, syscall.WNOHANG, nil)
 		if errors.Is(syscall.Kill(-g.id, 0), syscall.ESRCH) {
 			return true
@@ -131,7 +130,7 @@ func (g *group) goneWithin(d time.Duration) bool {
 	}
 }
 
-// code returns the exit code of the command as shells have it, once it has ended.
+// code returns the exit code of the finished command as a shell would report it.
 func (g *group) code() int {
 	if status, ok := g.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		return codeSignal + int(status.Signal())

@@ -17,10 +17,9 @@ import (
 // guardName is the name under which this program runs a second time, as the guard.
 const guardName = "redislock-guard"
 
-// guard ends the process group that it was told of last as soon as the process that has told it
-// is gone, however that has ended: nobody would renew the lock, and the command would go on
-// beside the next holder. It ignores signals, as whoever stops a service may send one to each of
-// its processes.
+// guard kills the process group that its parent named last, as soon as the parent is gone for any reason. Nobody would
+// renew the lock, and the command would keep running alongside the next holder. guard ignores signals, because stopping
+// a service may send one to each of its processes.
 func guard(in io.Reader) {
 	signal.Ignore()
 	group := 0
@@ -32,7 +31,7 @@ func guard(in io.Reader) {
 	}
 }
 
-// A watchman is the guard as the process sees it that is guarded.
+// A watchman is the guarded process's handle on the guard.
 type watchman struct {
 	cmd  *exec.Cmd
 	tell *os.File // closes with this process, whatever ends it
@@ -59,7 +58,7 @@ func startWatchman() (*watchman, error) {
 	return &watchman{cmd, tell}, nil
 }
 
-// watch names the process group to end; 0: none.
+// watch tells the guard which process group to kill; 0 means none.
 func (w *watchman) watch(group int) error {
 	_, err := fmt.Fprintln(w.tell, group)
 	return err

@@ -1,11 +1,10 @@
 //go:build unix
 
-// Redislock is the command for operators and shell scripts: it runs commands while a lock is
-// held, and shows who holds which, and who waits. The README has its commands and exit codes.
+// Redislock is a tool for operators and shell scripts. It runs commands while holding a lock, and shows the holders and
+// waiters of locks. The README lists its commands and exit codes.
 //
-// group.go has the processes of a command, guard.go what ends them if this process is killed,
-// gate.go what has them begin only when the guard is there, and supervise.go the rule that none
-// of them outlives the lock.
+// group.go manages a command's processes, guard.go kills them if this process is killed, gate.go delays their start
+// until the guard is watching, and supervise.go ensures that none of them outlives the lock.
 package main
 
 import (
@@ -24,8 +23,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Exit codes beside those of the command that is run. The first four are those of sysexits.h
-// that come closest, the last two are what shells say.
+// These are redislock's own exit codes, as opposed to the command's. The first four are the closest matches in
+// sysexits.h; 126 to 128 follow the convention of shells.
 const (
 	codeUsage       = 64
 	codeUnreachable = 69
@@ -33,8 +32,8 @@ const (
 	codeLost        = 76
 	codeCannotRun   = 126
 	codeNotFound    = 127
-	codeSignal      = 128 // and the signal's number
-	codeUnhealthy   = 1   // of doctor
+	codeSignal      = 128 // plus the signal's number
+	codeUnhealthy   = 1   // doctor found a problem
 )
 
 func main() {
@@ -46,11 +45,11 @@ func main() {
 		gate(os.Args[1], os.Args[2:])
 		return
 	}
-	logging.Disable() // of the client: what matters of it is in the library's errors and log
+	logging.Disable() // the client's log; the library's errors and log cover what matters
 	os.Exit(execute(os.Args[1:], os.Stdout, os.Stderr))
 }
 
-// An exit ends the process with a code. Without an error nothing is said about it.
+// An exit ends the process with a code. If err is nil, nothing is printed.
 type exit struct {
 	code int
 	err  error
@@ -65,7 +64,7 @@ func (e *exit) Error() string {
 
 func (e *exit) Unwrap() error { return e.err }
 
-// app is what all commands share.
+// app holds the state that all commands share.
 type app struct {
 	server server
 	json   bool
@@ -102,7 +101,7 @@ func execute(args []string, out, errOut io.Writer) int {
 	if err == nil {
 		return 0
 	}
-	// What the commands return is an exit; all else comes from the parser of arguments.
+	// Commands return an exit; any other error comes from the argument parser.
 	e, ok := errors.AsType[*exit](err)
 	if !ok {
 		e = &exit{codeUsage, fmt.Errorf("%w (see redislock --help)", err)}
@@ -115,13 +114,13 @@ func execute(args []string, out, errOut io.Writer) int {
 
 func (a *app) complain(e *exit) {
 	if !a.json {
-		// Errors of the library begin like that.
+		// The library's errors already have this prefix.
 		fmt.Fprintln(a.errOut, "redislock:", strings.TrimPrefix(e.err.Error(), "redislock: "))
 		return
 	}
 	report := struct {
 		Error   string         `json:"error"`
-		Code    int            `json:"code,omitempty"` // without one it is a warning
+		Code    int            `json:"code,omitempty"` // omitted for a warning
 		Holders []survey.Party `json:"holders,omitempty"`
 	}{Error: e.err.Error(), Code: e.code}
 	if held, ok := errors.AsType[*redislock.HeldError](e.err); ok {
@@ -130,15 +129,15 @@ func (a *app) complain(e *exit) {
 	a.print(a.errOut, report)
 }
 
-// print writes one object in one line. Where nobody reads any more, SIGPIPE ends what only prints;
-// a command that runs is to run to its end.
+// print writes v as one line of JSON and ignores errors. If the reader is gone, SIGPIPE ends the subcommands that only
+// print, while a supervised command should run to completion.
 func (a *app) print(w io.Writer, v any) {
 	encoder := json.NewEncoder(w)
 	encoder.SetEscapeHTML(false)
 	_ = encoder.Encode(v)
 }
 
-// log returns the option that has the library's warnings on standard error.
+// log returns the option that sends the library's warnings to standard error.
 func (a *app) log() redislock.Option {
 	options := &slog.HandlerOptions{Level: slog.LevelWarn}
 	if a.json {

@@ -11,15 +11,15 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A right is what a user has to be allowed, and a command that shows whether he is. Without a
-// name it only tidies up.
+// A right is a permission that the Redis user needs, with a command that tests for it. An entry without a name only
+// cleans up.
 type right struct {
 	name string
 	args []any
 }
 
-// rightsFor returns what each user needs, and what some features need besides. The commands
-// change nothing but the scratch keys, which last for a minute at most.
+// rightsFor returns the rights that every user needs, and those that only some features need. The commands change
+// nothing but the scratch keys, which last for a minute at most.
 func rightsFor(key, scratch string) (needed, useful []right) {
 	text, count, set, hash := scratch, scratch+":count", scratch+":set", scratch+":hash"
 	needed = []right{
@@ -62,8 +62,8 @@ func rightsFor(key, scratch string) (needed, useful []right) {
 	return needed, useful
 }
 
-// rights tries what the user may do. A node of a cluster looks at rights before it sends
-// somebody on to another one, so any key will do.
+// rights tests the user's permissions. A cluster node checks permissions before it redirects a client, so any key will
+// do.
 func (x *examination) rights(ctx context.Context, name string, node *redis.Client) {
 	needed, useful := rightsFor(x.key, "redislock:doctor:"+rand.Text())
 	lacks := func(rights []right) (missing []string, err error) {

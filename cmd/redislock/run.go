@@ -15,8 +15,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// How long the release may take: nobody waits for it but the next holder, and the lease ends by
-// itself.
+// releaseWithin is how long the release may take. Only the next holder waits for it, and the lease expires anyway.
 const releaseWithin = 5 * time.Second
 
 func (a *app) runCommand() *cobra.Command {
@@ -88,7 +87,7 @@ code when that ends by itself. Where Redis cannot be reached it goes on trying.`
 					err := m.Lead(ctx, j.key, j.ttl, func(term context.Context) error {
 						outcome = j.run(redislock.FromContext(term))
 						if !errors.Is(outcome, errTermOver) {
-							stop(outcome) // it is not to run again, also if the lock turns out to have been lost
+							stop(outcome) // do not run it again, even if the lock turns out to have been lost
 						}
 						return nil
 					}, opts...)
@@ -98,7 +97,7 @@ code when that ends by itself. Where Redis cannot be reached it goes on trying.`
 					if !errors.Is(outcome, errTermOver) {
 						return outcome
 					}
-					// The command was ended just before the lease was over, or asked for.
+					// The command was terminated because the lease was about to expire or the lock was asked for.
 				}
 			})
 		},
@@ -108,8 +107,8 @@ code when that ends by itself. Where Redis cannot be reached it goes on trying.`
 	return cmd
 }
 
-// orUnreachable tells a wait that was over before Redis has said anything from one for a key that
-// is taken, of which the error says who has it.
+// orUnreachable distinguishes a wait that ended before Redis replied from a wait for a taken key, whose error names the
+// holder.
 func orUnreachable(ctx context.Context, m *redislock.LockManager, key string, err error) error {
 	if _, taken := errors.AsType[*redislock.HeldError](err); taken || !errors.Is(err, redislock.ErrNotAcquired) {
 		return err
@@ -133,8 +132,8 @@ func (a *app) supervised(parent context.Context, j *job, do func(context.Context
 		return &exit{codeCannotRun, fmt.Errorf("cannot start the guard: %w", err)}
 	}
 	defer j.guard.stop()
-	// That nobody reads the log any more is no reason to end, nor to say another exit code: so
-	// this is caught until the process ends.
+	// A log that has lost its reader must neither end the process nor change its exit code, so SIGPIPE is caught until
+	// the process ends.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	ctx, signals := openSwitchboard(parent, withCommand...)
 	defer signals.close()
@@ -142,11 +141,10 @@ func (a *app) supervised(parent context.Context, j *job, do func(context.Context
 	return failure(do(ctx, m))
 }
 
-// release gives the lock back after the command has ended with the outcome, and returns what is
-// to be said of both.
+// release releases the lock after the command has ended with the given outcome, and returns the combined result.
 func release(lock *redislock.Lock, outcome error, a *app) error {
 	if errors.Is(outcome, errTermOver) {
-		// The lease is over in a moment. Redis is told, and not waited for.
+		// The lease is about to expire, so send the release but wait only briefly.
 		ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 		defer cancel()
 		_ = lock.Release(ctx)

@@ -17,8 +17,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// breakToken names the variable with the token of the page. A command line would show it to all
-// users of the machine.
+// breakToken names the environment variable that holds the page's token. A command-line argument would be visible to
+// all users of the machine.
 const breakToken = "REDISLOCK_BREAK_TOKEN"
 
 func (a *app) serveCommand() *cobra.Command {
@@ -94,13 +94,13 @@ func (a *app) serve(ctx context.Context, page *redislockui.Page, address string)
 	bounded, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	_ = server.Shutdown(bounded)
-	_ = server.Close() // who has not read to the end by now does without
+	_ = server.Close() // cuts off clients that are still reading
 	<-ended
 	return context.Cause(ctx)
 }
 
-// onlyLocal refuses requests that were made for another host: a site that people visit may have
-// its name lead to this machine, and read the page through their browsers.
+// onlyLocal refuses requests addressed to another host. A website could otherwise point its own name at this machine
+// and read the page through its visitors' browsers.
 func onlyLocal(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := (&url.URL{Host: r.Host}).Hostname()

@@ -12,14 +12,14 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// server says where Redis is, and what it is.
+// server describes the addresses and topology of Redis.
 type server struct {
 	urls            []string
 	quorum, cluster bool
 	sentinel        string // the master's name
 }
 
-// clients returns one client; of a quorum one for each node.
+// clients returns a single client or, for a quorum, one per node.
 func (s server) clients() ([]redis.UniversalClient, error) {
 	urls := s.urls
 	if len(urls) == 0 {
@@ -36,12 +36,12 @@ func (s server) clients() ([]redis.UniversalClient, error) {
 }
 
 func (s server) open(urls []string) ([]redis.UniversalClient, error) {
-	// Each URL is looked at before a client is made, which would have to be closed.
+	// Parse all URLs first, so that an error leaves no client to close.
 	var nodes []*redis.Options
 	var addrs []string
 	for i, url := range urls {
 		if i == 0 && (s.cluster || s.sentinel != "") {
-			continue // may have parameters that a single server has not
+			continue // may have parameters that are invalid for a single server
 		}
 		node, err := redis.ParseURL(url)
 		if err != nil {
@@ -75,8 +75,8 @@ func (s server) open(urls []string) ([]redis.UniversalClient, error) {
 	return clients, nil
 }
 
-// unreadable does not show the URL, which may have a password; nor the error of package url,
-// which has it as well.
+// unreadable returns the error for an invalid URL. It omits the URL, which may contain a password, and the error from
+// package url, which quotes the URL.
 func unreadable(i int, err error) error {
 	text := err.Error()
 	if !strings.HasPrefix(text, "redis: ") {
@@ -85,7 +85,7 @@ func unreadable(i int, err error) error {
 	return fmt.Errorf("URL %d: %s", i+1, strings.TrimPrefix(text, "redis: "))
 }
 
-// connect returns a manager, and what closes it and its clients. Nothing is sent.
+// connect returns a manager and a function that closes it and its clients. It sends nothing to Redis.
 func (a *app) connect(opts ...redislock.Option) (m *redislock.LockManager, closeAll func(), err error) {
 	clients, err := a.server.clients()
 	if err != nil {
@@ -102,7 +102,7 @@ func (a *app) connect(opts ...redislock.Option) (m *redislock.LockManager, close
 		return nil, nil, failure(err)
 	}
 	return m, func() {
-		_ = m.Close() // what it could not tell Redis ends with the leases
+		_ = m.Close() // anything it could not release expires with its lease
 		closeClients()
 	}, nil
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// onlyLooks is for commands that are to leave the server's configuration as it is.
+// onlyLooks is the option for commands that must not change the server's configuration.
 var onlyLooks = redislock.WithKeyspaceEvents(redislock.KeyspaceOff)
 
 func (a *app) lsCommand() *cobra.Command {
@@ -42,7 +42,7 @@ func (a *app) list(ctx context.Context, m *redislock.LockManager, pattern string
 	var failures []error
 	for info, err := range m.Locks(ctx, pattern) {
 		if err != nil {
-			failures = append(failures, err) // of one server or key: the others go on
+			failures = append(failures, err) // one server or key failed; continue with the others
 			continue
 		}
 		if a.json {
@@ -77,14 +77,14 @@ func (a *app) inspectCommand() *cobra.Command {
 	}
 }
 
-// proclaimed returns what the leader is known by, if the key has one that says so.
+// proclaimed returns the value that the key's leader has proclaimed, if any.
 func (a *app) proclaimed(ctx context.Context, m *redislock.LockManager, key string) string {
 	if a.server.quorum {
-		return "" // which has no record of that
+		return "" // a quorum does not record it
 	}
 	leader, err := m.Leader(ctx, key)
 	if err != nil {
-		return "" // nobody leads, or it may not be looked at: the rest is worth showing
+		return "" // no leader, or no permission to read it; the rest is still worth showing
 	}
 	return leader.Value
 }
@@ -121,7 +121,7 @@ func (a *app) watch(ctx context.Context, m *redislock.LockManager, key string, e
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case err != nil && last == nil:
-			return err // it never went well
+			return err // no request has succeeded yet
 		case err != nil:
 			if !failing {
 				a.complain(&exit{0, err})
@@ -142,7 +142,8 @@ func (a *app) watch(ctx context.Context, m *redislock.LockManager, key string, e
 	}
 }
 
-// whoIsThere has what is a change to people: neither the time nor what is left of a lease.
+// whoIsThere returns the parts of info whose changes are worth showing, which excludes the time and the remaining
+// lease.
 func whoIsThere(info redislock.Info) [][]string {
 	ids := [][]string{{}, {fmt.Sprint(info.QueueLen)}}
 	for _, p := range info.Holders {

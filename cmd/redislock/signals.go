@@ -12,27 +12,24 @@ import (
 	"syscall"
 )
 
-// ending has the signals by which people and service managers ask a process to end.
+// ending lists the signals with which people and service managers ask a process to exit.
 var ending = []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM}
 
-// A switchboard passes signals on to the command while it runs, and ends the wait for the lock
-// while none does.
+// A switchboard forwards signals to the running command. While no command runs, a signal ends the wait for the lock.
 //
-// Invariant: a signal that asks to end either reaches the command, or keeps it from being
-// started.
+// Invariant: a termination signal either reaches the command or prevents it from starting.
 type switchboard struct {
 	stop     context.CancelCauseFunc
 	incoming chan os.Signal
 	done     chan struct{} // closed when its goroutine has ended
 
 	mu    sync.Mutex
-	group *group // what runs now
+	group *group // the running command
 	asked error  // an exit, once somebody has asked this process to end
 }
 
-// withCommand has the signals that matter where there is a command, beside those that end.
-// SIGTSTP would stop this process, and so the renewal of the lock, but not the command: it is
-// caught, and nothing is done about it.
+// withCommand lists the signals that matter, in addition to ending, when a command is run. SIGTSTP would stop this
+// process, and with it the lock's renewal, but not the command, so it is caught and dropped.
 var withCommand = []syscall.Signal{syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGCHLD, syscall.SIGTSTP}
 
 // openSwitchboard returns a context that ends, with an exit as its cause, when the process is
@@ -41,7 +38,7 @@ func openSwitchboard(parent context.Context, more ...syscall.Signal) (context.Co
 	ctx, stop := context.WithCancelCause(parent)
 	s := &switchboard{stop: stop, incoming: make(chan os.Signal, 16), done: make(chan struct{})}
 	for _, sig := range slices.Concat(ending, more) {
-		if !signal.Ignored(sig) { // as nohup has it: the command ignores it as well
+		if !signal.Ignored(sig) { // an ignored signal (as under nohup) stays ignored, for the command too
 			signal.Notify(s.incoming, sig)
 		}
 	}
@@ -49,7 +46,7 @@ func openSwitchboard(parent context.Context, more ...syscall.Signal) (context.Co
 	return ctx, s
 }
 
-// serve ends with close, which waits for it.
+// serve delivers signals until close is called, which waits for it.
 func (s *switchboard) serve() {
 	defer close(s.done)
 	for sig := range s.incoming {
@@ -75,8 +72,8 @@ func (s *switchboard) deliver(sig syscall.Signal) {
 	switch {
 	case sig == syscall.SIGTSTP:
 	case sig == syscall.SIGCHLD:
-		// Ctrl-Z has stopped the command: nobody could continue it, as the shell waits for this
-		// process, and it would keep the lock.
+		// Resume a command that Ctrl-Z has stopped. It would keep the lock, and nobody else could resume it, because
+		// the shell is waiting for this process.
 		if s.group != nil && s.group.terminal {
 			_ = s.group.signal(syscall.SIGCONT)
 		}

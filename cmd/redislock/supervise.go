@@ -22,7 +22,7 @@ type job struct {
 	key     string
 	argv    []string
 	ttl     time.Duration
-	grace   time.Duration // from SIGTERM to SIGKILL, where the lock is lost
+	grace   time.Duration // time from SIGTERM to SIGKILL when the lock is lost
 	signals *switchboard
 	guard   *watchman
 }
@@ -37,7 +37,7 @@ func (j *job) flags(cmd *cobra.Command) {
 	cmd.Flags().DurationVar(&j.grace, "grace", 0, "how long the command has to end after SIGTERM, if the lock is lost; a third of the TTL at most (default 500ms, or that)")
 }
 
-// parse takes KEY -- COMMAND …, and finds the command before anything is waited for.
+// parse reads KEY -- COMMAND …, and looks up the command before any waiting begins.
 func (j *job) parse(cmd *cobra.Command, args []string) error {
 	if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
 		return &exit{codeUsage, fmt.Errorf("want: %s", cmd.UseLine())}
@@ -53,7 +53,7 @@ func (j *job) parse(cmd *cobra.Command, args []string) error {
 	return notStarted(err)
 }
 
-// owner is by what name others see the command: without its arguments, which may have secrets.
+// owner sets the name under which others see the command. It omits the arguments, which may contain secrets.
 func (j *job) owner() redislock.Option {
 	name := strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) || r == unicode.ReplacementChar {
@@ -64,8 +64,8 @@ func (j *job) owner() redislock.Option {
 	return redislock.WithOwner(strings.ToValidUTF8(name[:min(len(name), 100)], ""))
 }
 
-// note tells others that it is this program that holds the lock. Of locks with a note they also
-// see the token, and since when they are held.
+// note tells others that this program holds the lock. A note also lets them see the fencing token and when the lock was
+// acquired.
 func note(cmd *cobra.Command) redislock.LockOption {
 	return redislock.WithNote(map[string]string{"by": cmd.CommandPath()})
 }
@@ -80,16 +80,15 @@ func notStarted(err error) error {
 	return &exit{codeCannotRun, err}
 }
 
-// errTermOver: the command was ended because the lock was lost, or about to be.
+// errTermOver means that the command was terminated because the lock was lost, or about to be lost.
 var errTermOver = errors.New("lost the lock, and ended the command")
 
 // run runs the command while the lock is held, and returns an exit with its code, or
 // errTermOver.
 //
-// Invariant: when the lease is over by the clock of this process, no process of the command is
-// left. Another may hold the lock from then on. So they are told to end a grace before it,
-// although a renewal might still come through. Where the key was taken away before its time,
-// this is noticed with the next renewal, and they have the grace from then on.
+// Invariant: when the lease expires by this process's clock, none of the command's processes is left, because the lock
+// may have a new holder from then on. They are therefore told to exit one grace period earlier, even though a renewal
+// might still succeed. If the key was taken away early, the next renewal notices it, and the grace period starts then.
 func (j *job) run(lock *redislock.Lock) error {
 	g, err := j.signals.connect(func() (*group, error) {
 		g, err := startGroup(j.argv, []string{"REDISLOCK_KEY=" + j.key, "REDISLOCK_TOKEN=" + strconv.FormatInt(lock.Token(), 10)}, j.guard)
@@ -102,7 +101,7 @@ func (j *job) run(lock *redislock.Lock) error {
 	if lost {
 		grace = max(0, min(grace, time.Until(lock.ValidUntil()))) // none, if this process was stopped for long
 	}
-	ended := g.end(grace) // also what the command has left behind: it would go on without the lock
+	ended := g.end(grace) // includes leftover processes, which would run on without the lock
 	_ = j.guard.watch(0)
 	j.signals.disconnect()
 	if ended != nil {
@@ -112,15 +111,14 @@ func (j *job) run(lock *redislock.Lock) error {
 	case !lost:
 		return &exit{g.code(), ended}
 	case ended != nil:
-		return &exit{codeLost, ended} // to start it again beside itself would be worse still
+		return &exit{codeLost, ended} // starting a second copy alongside it would be even worse
 	case cause != nil:
 		return fmt.Errorf("%w: %w", errTermOver, cause)
 	}
 	return fmt.Errorf("%w: the lease on %q could not be prolonged in time", errTermOver, lock.Key())
 }
 
-// await waits until the command has ended, or has to, and tells whether that is because of the
-// lock.
+// await waits until the command has exited or must be terminated, and reports whether the lock is the reason.
 func (j *job) await(lock *redislock.Lock, g *group) (lost bool) {
 	for {
 		select {
@@ -129,7 +127,7 @@ func (j *job) await(lock *redislock.Lock, g *group) (lost bool) {
 		case <-lock.Done():
 			return true
 		case <-time.After(time.Until(lock.ValidUntil()) - j.grace):
-			if time.Until(lock.ValidUntil()) <= j.grace { // else it was renewed, as a rule
+			if time.Until(lock.ValidUntil()) <= j.grace { // otherwise the lease has usually been renewed
 				return true
 			}
 		}

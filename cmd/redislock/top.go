@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A board is what top shows.
+// A board holds the display settings of top.
 type board struct {
 	every time.Duration
 	sort  string
@@ -66,9 +66,9 @@ type reading struct {
 	Locks     int            `json:"locks"`
 	Waiting   int            `json:"waiting"`
 	Contended int            `json:"contended"` // locks that somebody waits for
-	Handovers int            `json:"handovers"` // that were seen since the line before
+	Handovers int            `json:"handovers"` // handovers seen since the previous line of output
 	Top       []survey.State `json:"top"`
-	Error     string         `json:"error,omitempty"` // some may be missing
+	Error     string         `json:"error,omitempty"` // if set, some locks may be missing
 }
 
 func (a *app) top(ctx context.Context, m *redislock.LockManager, pattern string, b board) error {
@@ -79,8 +79,8 @@ func (a *app) top(ctx context.Context, m *redislock.LockManager, pattern string,
 		isTerminal = err == nil
 	}
 	if isTerminal {
-		fmt.Fprint(screen, "\x1b[?1049h\x1b[?25l")       // another page, without a cursor
-		defer fmt.Fprint(screen, "\x1b[?25h\x1b[?1049l") // as it was
+		fmt.Fprint(screen, "\x1b[?1049h\x1b[?25l")       // switch to the alternate screen and hide the cursor
+		defer fmt.Fprint(screen, "\x1b[?25h\x1b[?1049l") // restore both
 	}
 	var s survey.Survey
 	for first := true; ; first = false {
@@ -129,7 +129,7 @@ func (a *app) printReading(r *survey.Reading, b board) {
 func draw(screen *os.File, r *survey.Reading) {
 	size, err := unix.IoctlGetWinsize(int(screen.Fd()), unix.TIOCGWINSZ)
 	if err != nil || size.Row == 0 || size.Col == 0 {
-		size = &unix.Winsize{Row: 24, Col: 80} // of those that do not say
+		size = &unix.Winsize{Row: 24, Col: 80} // for terminals that report no size
 	}
 	var text, frame bytes.Buffer
 	writeBoard(&text, r, max(1, int(size.Row)-4))
@@ -158,7 +158,7 @@ func writeBoard(w io.Writer, r *survey.Reading, rows int) {
 	}
 	t := newTable("WAITING", "HELD FOR", "LEASE LEFT", "KEY", "MODE", "HOLDER", "HOST", "PID")
 	for _, l := range r.Locks[:min(rows, len(r.Locks))] {
-		holder, host, pid, lease := "(nobody)", "-", "-", "-" // as WithMinHold has it
+		holder, host, pid, lease := "(nobody)", "-", "-", "-" // WithMinHold can keep a key without a holder
 		if len(l.Holders) > 0 {
 			p := l.Holders[0]
 			holder, host, pid, lease = shown(p.Owner), shown(p.Host), number(p.PID), left(p.Left)

@@ -4,7 +4,7 @@ package main
 
 import "github.com/spf13/cobra"
 
-// tryCommand is run --try, under the name by which the library has it.
+// tryCommand is run --try under the name that the library uses.
 func (a *app) tryCommand() *cobra.Command {
 	cmd := a.runCommand()
 	cmd.Use = "try KEY [flags] -- COMMAND [ARGUMENT]..."

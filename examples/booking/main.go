@@ -3,8 +3,8 @@
 // Redis: a lock per student keeps them from selling the same hour twice, and the
 // fencing token keeps out whoever lost the lock without noticing.
 //
-// store.go has the logic that oversells by itself and the check of the token,
-// server.go has the lock.
+// store.go contains the booking logic, which would oversell on its own, and the token check. server.go contains the
+// locking.
 package main
 
 import (
@@ -29,8 +29,7 @@ import (
 
 const (
 	startTimeout = 10 * time.Second
-	// Requests that wait for a lock when the service is told to stop get to
-	// their end first.
+	// stopTimeout lets requests that are waiting for a lock finish before the service stops.
 	stopTimeout = lockWait + 5*time.Second
 )
 

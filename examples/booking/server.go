@@ -16,10 +16,8 @@ import (
 )
 
 const (
-	// lockLease is how long a lock lasts if nobody releases it, and so how long
-	// a student is blocked by a process that died. It is far above the time
-	// that one booking takes. If a booking takes longer all the same, the token
-	// is what keeps the hours right.
+	// lockLease is how long a lock lasts if nobody releases it, and thus how long a dead process blocks a student. It
+	// is far longer than one booking takes. If a booking does take longer, the fencing token keeps the hours correct.
 	lockLease = 5 * time.Second
 
 	// lockWait is how long a request stands in line for a student.
@@ -30,7 +28,7 @@ const (
 	maxBody   = 16 << 10
 )
 
-// errNoLock: the student's lock was not to be had in time.
+// errNoLock means that the student's lock was not acquired in time.
 var errNoLock = errors.New("lock not acquired")
 
 var studentID = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
@@ -55,8 +53,7 @@ func (s *server) handler() http.Handler {
 	return mux
 }
 
-// locked runs fn while this process holds the student's lock. The token that fn
-// gets goes along with everything it reads or writes.
+// locked runs fn while this process holds the student's lock. fn must pass the fencing token with every read and write.
 func (s *server) locked(ctx context.Context, student string, fn func(token int64) error) error {
 	// The request's context: a client that hangs up leaves the line.
 	waiting, cancel := context.WithTimeout(ctx, s.wait)
@@ -202,7 +199,7 @@ func pathStudent(r *http.Request) (string, error) {
 	return id, nil
 }
 
-// readBody decodes the one JSON object that the body has to be.
+// readBody decodes the body, which must be exactly one JSON object.
 func readBody(r *http.Request, into any) error {
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields()

@@ -14,21 +14,20 @@ var (
 	errNoStudent = errors.New("no such student")
 	errNoHours   = errors.New("no hours left")
 
-	// errStaleToken: a later holder of the student's lock has been here. The
-	// caller's lease ran out before it was done, and it changed nothing.
+	// errStaleToken means that a later holder of the student's lock has used the row. The caller's lease ran out before
+	// it was done, and it changed nothing.
 	errStaleToken = errors.New("stale fencing token")
 )
 
 // A store keeps students and their bookings in a SQLite file, which several
 // processes may share.
 //
-// Every student has the highest fencing token seen so far, and whoever comes
-// with a lower one is refused. An equal one is let in: it is the same holder,
-// who comes more than once.
+// Each student's row records the highest fencing token seen so far, and lower tokens are refused. An equal token is
+// accepted, because it comes from the same holder.
 type store struct {
 	db *sql.DB
 
-	// betweenReadAndWrite, if set by a test, stops the world where it hurts.
+	// betweenReadAndWrite lets a test pause a booking at the worst moment.
 	betweenReadAndWrite func()
 }
 
@@ -49,7 +48,7 @@ func openStore(path string) (*store, error) {
 
 func (s *store) close() error { return s.db.Close() }
 
-// prepare creates what is missing.
+// prepare creates any missing tables.
 func (s *store) prepare(ctx context.Context) error {
 	_, err := s.db.ExecContext(ctx, `
 		CREATE TABLE IF NOT EXISTS students (
@@ -66,7 +65,7 @@ func (s *store) prepare(ctx context.Context) error {
 	return err
 }
 
-// setHours gives the student so many hours, and makes the student if need be.
+// setHours sets the student's hours, creating the student if necessary.
 func (s *store) setHours(ctx context.Context, student string, hours int, token int64) error {
 	result, err := s.db.ExecContext(ctx, `
 		INSERT INTO students (id, hours, token) VALUES (?, ?, ?)
@@ -80,8 +79,7 @@ func (s *store) setHours(ctx context.Context, student string, hours int, token i
 
 // book sells one of the student's hours and returns how many are left.
 //
-// It reads, decides and writes. Two at once, without a lock, read the same hours
-// and sell the last one twice.
+// It reads, decides and writes. Without a lock, two concurrent calls read the same hours and sell the last one twice.
 func (s *store) book(ctx context.Context, student, lesson string, token int64) (remaining int, err error) {
 	hours, err := s.readHours(ctx, student, token)
 	if err != nil {
@@ -96,9 +94,8 @@ func (s *store) book(ctx context.Context, student, lesson string, token int64) (
 	return hours - 1, s.writeBooking(ctx, student, lesson, hours-1, token)
 }
 
-// readHours leaves the token behind as it reads. Were it left only by the
-// write, an earlier holder could still write after this read, and this holder
-// would then overwrite what it has not seen.
+// readHours records the token as it reads. If only the write recorded it, an earlier holder could still write after
+// this read, and this holder would then overwrite a change that it has not seen.
 func (s *store) readHours(ctx context.Context, student string, token int64) (hours int, err error) {
 	err = s.db.QueryRowContext(ctx, `
 		UPDATE students SET token = ?1 WHERE id = ?2 AND token <= ?1
@@ -112,7 +109,7 @@ func (s *store) readHours(ctx context.Context, student string, token int64) (hou
 	return hours, err
 }
 
-// writeBooking writes what book has decided, all of it or nothing.
+// writeBooking stores the booking and the remaining hours atomically.
 func (s *store) writeBooking(ctx context.Context, student, lesson string, hours int, token int64) error {
 	tx, err := s.db.BeginTx(ctx, nil)
 	if err != nil {
@@ -134,8 +131,7 @@ func (s *store) writeBooking(ctx context.Context, student, lesson string, hours 
 	return tx.Commit()
 }
 
-// refusedUnlessOne tells a write that the token's check let through, and so
-// changed a row, from one that it did not.
+// refusedUnlessOne returns errStaleToken if a write changed no row, which means that it failed the token check.
 func refusedUnlessOne(result sql.Result) error {
 	changed, err := result.RowsAffected()
 	if err != nil {
@@ -147,7 +143,7 @@ func refusedUnlessOne(result sql.Result) error {
 	return nil
 }
 
-// account is where a student stands.
+// account is a student's current balance.
 type account struct {
 	Student string `json:"student"`
 	Hours   int    `json:"hours"`

@@ -1,5 +1,4 @@
-// Quickstart: several callers want one key, and get it one after another in the
-// order in which they came.
+// Quickstart shows several callers that want the same key and get it one after another, in order of arrival.
 //
 // It runs on an embedded miniredis, unless REDIS_URL names a Redis. Started twice
 // at once on the same Redis, the two processes share one line.
@@ -65,7 +64,7 @@ func run(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// work is what a caller does: wait for its turn, work, and let go.
+// work waits for the caller's turn, does some work, and releases the lock.
 func work(ctx context.Context, manager *redislock.LockManager, caller int) error {
 	lock := manager.Lock(ctx, "quickstart", ttl)
 	defer lock.Unlock()
@@ -79,8 +78,7 @@ func work(ctx context.Context, manager *redislock.LockManager, caller int) error
 	return nil
 }
 
-// connect returns a client of the Redis that REDIS_URL names, or of one of its
-// own that lives in this process.
+// connect returns a client for the Redis at REDIS_URL or, if that is unset, for one embedded in this process.
 func connect() (*redis.Client, string, error) {
 	if url := os.Getenv("REDIS_URL"); url != "" {
 		options, err := redis.ParseURL(url)

@@ -323,7 +323,7 @@ document.addEventListener("keydown", (e) => {
   }
 });
 
-// chainOf tells who keeps whom waiting: the holder of the chosen key, who holds what he waits for, and so on.
+// chainOf tells who keeps whom waiting: the holder of the chosen key, who holds what it waits for, and so on.
 function chainOf(lock) {
   const links = lock.chain.map((l) => {
     const li = make("li", {}, make("b", {}, name(l.holder)), make("span", { className: "facts" }, ` ${place(l.holder)} `),

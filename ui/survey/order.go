@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Orders has the orders in which operators look at locks, by name.
+// Orders holds the sort orders for locks, by name.
 var Orders = map[string]func(a, b *Lock) int{
-	// The longest line first, and of equal ones that which has had its holder for longest.
+	// The longest line comes first. Ties go to the lock that has been held longest.
 	"waiting": func(a, b *Lock) int {
 		return cmp.Or(cmp.Compare(b.QueueLen, a.QueueLen), cmp.Compare(b.For, a.For), cmp.Compare(a.Key, b.Key))
 	},
@@ -17,7 +17,7 @@ var Orders = map[string]func(a, b *Lock) int{
 	"key":   func(a, b *Lock) int { return cmp.Compare(a.Key, b.Key) },
 }
 
-// left returns what is left of the lease that ends first.
+// left returns the time remaining on the lease that ends first.
 func (l *Lock) left() time.Duration {
 	least := time.Duration(math.MaxInt64)
 	for _, p := range l.Holders {

@@ -6,8 +6,8 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// State is an Info as JSON: what the command prints with --json, and what the page has under
-// locks.json. Its fields stay, as scripts read them.
+// State is the JSON form of an Info. The command prints it with --json, and the page serves it as locks.json. Its
+// fields are stable, because scripts read them.
 type State struct {
 	Key      string    `json:"key"`
 	Free     bool      `json:"free"`
@@ -15,13 +15,13 @@ type State struct {
 	Limit    int64     `json:"limit,omitempty"`        // how many permits there are
 	For      *float64  `json:"held_seconds,omitempty"` // see Lock.For
 	Holders  []Party   `json:"holders"`
-	Queue    []Party   `json:"queue,omitempty"` // the first 100; lists leave it out
+	Queue    []Party   `json:"queue,omitempty"` // the first 100 waiters; omitted in lists of locks
 	Waiting  int       `json:"waiting"`
-	Proclaim string    `json:"proclaim,omitempty"` // what the leader is known by
+	Proclaim string    `json:"proclaim,omitempty"` // the value that the leader has proclaimed
 	At       time.Time `json:"at"`
 }
 
-// Party is one who holds a lock or waits for it, as JSON.
+// Party is the JSON form of a holder or a waiter.
 type Party struct {
 	ID      string            `json:"id"`
 	Owner   string            `json:"owner,omitempty"`
@@ -31,24 +31,24 @@ type Party struct {
 	Mode    string            `json:"mode"`
 	Weight  int64             `json:"weight"`
 	Since   *time.Time        `json:"since,omitempty"`
-	Left    *float64          `json:"left_seconds,omitempty"` // of a holder's lease; none: it has no end
+	Left    *float64          `json:"left_seconds,omitempty"` // a holder's remaining lease; nil if it never expires
 	Token   int64             `json:"token,omitempty"`
 	Foreign bool              `json:"foreign,omitempty"`
 }
 
-// StateOf returns what JSON has of an Info.
+// StateOf returns the JSON form of an Info.
 func StateOf(info redislock.Info) State {
 	s := State{
 		Key: info.Key, Free: info.Free, Mode: info.Mode.String(), Limit: info.Limit,
 		Holders: Parties(info.Holders), Queue: Parties(info.Queue), Waiting: info.QueueLen, At: info.At,
 	}
 	for i := range s.Queue {
-		s.Queue[i].Left = nil // who waits has no lease
+		s.Queue[i].Left = nil // a waiter has no lease
 	}
 	return s
 }
 
-// State returns what JSON has of the lock.
+// State returns the JSON form of the lock.
 func (l *Lock) State() State {
 	s := StateOf(l.Info)
 	seconds := l.For.Seconds()
@@ -56,7 +56,7 @@ func (l *Lock) State() State {
 	return s
 }
 
-// Parties returns what JSON has of holders.
+// Parties returns the JSON form of holders.
 func Parties(of []redislock.Party) []Party {
 	all := make([]Party, len(of))
 	for i, p := range of {

@@ -1,5 +1,5 @@
-// Package survey reads which locks there are, time and again, and adds what one reading does not
-// tell: for how long a holder is there, and how often holders change.
+// Package survey reads the list of locks repeatedly, and derives two things that a single reading cannot show: how long
+// a holder has held its lock, and how often holders change.
 package survey
 
 import (
@@ -10,49 +10,47 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// A Lock is one that is held.
+// A Lock describes a lock that is held.
 type Lock struct {
 	redislock.Info // without Queue
 
-	// For is how long its holder has it; of several, the one who has been there for longest. It
-	// is exact where the lock has a note, and else counts from the reading that found him first.
+	// For is how long the holder has held the lock; with several holders, it is the longest such time. It is exact if
+	// the lock has a note, and otherwise counts from the first reading that saw the holder.
 	For time.Duration
 }
 
-// A Reading is all locks, as they were found one after another.
+// A Reading lists all locks, as they were found one after another.
 type Reading struct {
 	At        time.Time     // when it was complete, by this machine's clock
-	Took      time.Duration // from the first question to the last answer
-	Locks     []Lock        // in no order
-	Waiting   int           // in all lines
-	Contended int           // locks that somebody waits for
+	Took      time.Duration // time from the first request to the last reply
+	Locks     []Lock        // in no particular order
+	Waiting   int           // number of waiters in all lines
+	Contended int           // number of locks with waiters
 
-	// Handovers is how many holders are new since the reading before, of locks that were waited
-	// for then. Who has come and gone in the meantime is not among them. A reading that has found
-	// nothing but errors does not count.
+	// Handovers counts the holders that are new since the previous reading, on locks that had waiters then. It misses
+	// holders that came and went in between. A reading that found nothing but errors does not count.
 	Handovers int
-	Since     time.Duration // how long the reading before is ago; 0: it is the first
+	Since     time.Duration // time since the previous reading; 0 for the first
 
-	// Err says which servers or keys could not be read; nil: none. The others are there.
+	// Err says which servers or keys could not be read, if any. The reading still covers the others.
 	Err error
 }
 
-// A Survey remembers from one reading to the next. The zero value is ready. It is for one
-// goroutine at a time.
+// A Survey keeps state from one reading to the next. The zero value is ready to use. A Survey is not safe for
+// concurrent use.
 type Survey struct {
 	holders map[string]sighting // by ID
 	lines   map[string]bool     // keys that were waited for
 	last    time.Time           // when the last reading was complete
 }
 
-// A sighting is from when to when a holder was seen, by the server's clock.
+// A sighting records when a holder was first and last seen, by the server's clock.
 type sighting struct{ first, last time.Time }
 
-// remembered is for how long a holder is remembered that a reading lacks because of an error.
+// remembered is how long a holder is remembered while errors keep it out of the readings.
 const remembered = time.Minute
 
-// Read reads all locks whose key matches the pattern, as LockManager.Locks does, which bounds how
-// long it takes by ctx alone.
+// Read reads all locks whose key matches the pattern. As with LockManager.Locks, only ctx bounds how long it takes.
 func (s *Survey) Read(ctx context.Context, m *redislock.LockManager, pattern string) *Reading {
 	r := &Reading{}
 	began := time.Now()
@@ -92,9 +90,9 @@ func (s *Survey) Read(ctx context.Context, m *redislock.LockManager, pattern str
 		r.Since = r.At.Sub(s.last)
 	}
 	if r.Err != nil && len(r.Locks) == 0 {
-		return r // the next is compared with the one before this
+		return r // the next reading is compared with the previous one
 	}
-	if r.Err != nil { // who is missing may be there all the same
+	if r.Err != nil { // a missing holder may still hold its lock
 		for id, seen := range s.holders {
 			if _, again := holders[id]; !again && r.At.Sub(seen.last) < remembered {
 				holders[id] = seen
