@@ -17,7 +17,7 @@
 #               PROCESSES=300 with real processes
 # make servers  all tests on other servers and versions, which it installs; ON="redis8 valkey9", QUICK=1; docs/servers.md
 # make clients  the suite with all kinds of clients, on several versions of go-redis; GOREDIS=v9.21.0; docs/servers.md
-# make newest   the tests of the root module with the newest go-redis
+# make newest   the tests of the root module and the integration tests with the newest go-redis
 # make soak     chaos, simulation, tests that live on chance, scripts and fuzzing in turn, for hours; FOR=8h, SERVERS=folder
 # make fuzz     fuzzes each target for a while, or some: FUZZ="FuzzKeys FuzzFlags"
 # make bench    compares with other libraries, and the commit EARLIER, in about 35 minutes; writes bench/results.*, docs/performance.md and its plots
@@ -121,7 +121,7 @@ simulate:
 		$(GO) test -timeout 0 -v ./simulation -run '^TestSeeds$$' -seeds $(SEEDS) -first $$(date +%s)
 
 deadlocks: redis
-	$(GO) test -timeout 0 -run '^TestDeadlocks(InRandomGraphs|ThroughProcesses)$$' -graphs $(GRAPHS) -processes $(PROCESSES) ./internal/integration
+	$(GO) -C test test -timeout 0 -run '^TestDeadlocks(InRandomGraphs|ThroughProcesses)$$' -graphs $(GRAPHS) -processes $(PROCESSES) ./integration
 
 servers: cc
 	test/servers/run.sh $(if $(QUICK),-quick) $(ON)
@@ -130,22 +130,23 @@ clients: redis cc
 	test/clients/run.sh $(GOREDIS)
 
 newest: redis cc
-	temp=$$(mktemp -d) && trap 'rm -rf "$$temp"' EXIT && cp go.mod go.sum "$$temp" && \
-		$(GO) get -modfile="$$temp/go.mod" github.com/redis/go-redis/v9@latest && \
-		(cd test && $(GO) build -o "$$temp/all" ./all) && GO=$(GO) GOFLAGS=-modfile="$$temp/go.mod" "$$temp/all" .
+	cd test && temp=$$(mktemp -d) && trap 'rm -rf "$$temp"' EXIT && $(GO) build -o "$$temp/all" ./all && \
+		for tests in .:integration ..:.; do (cd $${tests%:*} && cp go.mod go.sum "$$temp" && \
+			$(GO) get -modfile="$$temp/go.mod" github.com/redis/go-redis/v9@latest && \
+			GO=$(GO) GOFLAGS=-modfile="$$temp/go.mod" "$$temp/all" $${tests#*:}) || exit 1; done
 
 soak: FOR = 1h
 soak: redis cc
 	cd test && $(GO) run ./soak -for $(FOR) $(SEED:%=-seed %) $(SERVERS:%=-servers %) -report ../docs/reliability.md
 
 fuzz: # a target is written package:name here, as each package has its own
-	list=$$($(GO) test -list '^Fuzz' ./...) || { echo "$$list" >&2; exit 1; }; \
+	list=$$($(GO) test -list '^Fuzz' ./... && $(GO) -C test test -list '^Fuzz' ./integration) || { echo "$$list" >&2; exit 1; }; \
 	all=$$(echo "$$list" | awk '/^Fuzz/ { names[n++] = $$1 } /^ok/ { for (i = 0; i < n; i++) print $$2 ":" names[i]; n = 0 }'); \
 	[ -n "$$all" ] || { echo "there is nothing to fuzz" >&2; exit 1; }; \
 	for name in $(FUZZ); do \
 		targets=$$(echo "$$all" | grep -E "(^|:)$$name$$") || { echo "no target is called $$name" >&2; exit 1; }; \
 		for target in $$targets; do \
-			$(GO) test -run '^$$' -fuzz "^$${target#*:}$$" -fuzztime $(FUZZTIME) "$${target%:*}" || exit 1; done; done
+			dir=.$${target#*/redislock/redislock}; $(GO) -C "$${dir%:*}" test -run '^$$' -fuzz "^$${target#*:}$$" -fuzztime $(FUZZTIME) . || exit 1; done; done
 
 bench: redis
 	bench/earlier.sh $(EARLIER) -for 700ms -out . -report ../docs/performance.md -plots ../docs/performance
@@ -157,4 +158,4 @@ bench-quick: redis
 	cd bench && $(GO) run . -quick
 
 microbench: redis
-	$(GO) test -run '^$$' -bench . -count 6 ./internal/integration
+	$(GO) -C test test -run '^$$' -bench . -count 6 ./integration

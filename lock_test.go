@@ -15,7 +15,7 @@ import (
 )
 
 // These tests cover the public API on an in-memory Redis. The library's guarantees are tested on real servers in
-// internal/integration.
+// test/integration.
 
 var ctx = context.Background()
 

@@ -48,7 +48,6 @@ var floors = []struct {
 	{"redisserver", nil},
 	{"redistest", []string{"redisserver"}},
 	{"inside", []string{"", "keyspace", "manager", "queue", "redlock"}},
-	{"integration", nil},
 }
 
 // onTheRoot has the packages for users that stand on the root.

@@ -2,7 +2,7 @@
 //
 //	go run ./all [-heavy] [-skip tests] [-jobs n] [-race=false] [-v] module...
 //
-// A module is a folder with a go.mod. Each package's tests run in processes of their own, several at a time: they wait
+// A module is a folder with a go.mod, or one below it. Each package's tests run in processes of their own, several at a time: they wait
 // for servers and time-outs more than they work. The tests within a process run one after another, so that what they
 // count, such as goroutines, is theirs. A package's tests start as soon as they are built, while the next ones are
 // still being built.
@@ -47,7 +47,7 @@ type plan struct {
 }
 
 var plans = map[string]plan{
-	"github.com/redislock/redislock/internal/integration": {
+	"github.com/redislock/redislock/test/integration": {
 		parts: []string{
 			"^TestSuite$/^quorum",
 			"^TestSuite$",

@@ -9,7 +9,7 @@
 # has a go.mod of its own, in a temporary folder. It says of each kind how many tests
 # passed, and in what time.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/.."
 lowest=v9.19.0
 jobs=3 # processes; they wait more than they work
 
@@ -29,7 +29,7 @@ for version; do
 	mkdir "$dir"
 	cp go.mod go.sum "$dir"
 	go get -modfile="$dir/go.mod" "github.com/redis/go-redis/v9@$version" 2>/dev/null
-	go test -modfile="$dir/go.mod" -race -c -o "$dir/suite.test" ./internal/integration
+	go test -modfile="$dir/go.mod" -race -c -o "$dir/suite.test" ./integration
 	echo "go-redis $(go list -modfile="$dir/go.mod" -m -f '{{.Version}}' github.com/redis/go-redis/v9), $(redis-server --version)"
 	processes=()
 	for ((job = 0; job < jobs; job++)); do

@@ -14,7 +14,7 @@
 //
 // breaks names the guarantee, as docs/protocol.md has it, and says in which way.
 // caught names the one test that has to fail, the narrowest and quickest there
-// is, in internal/integration or, as in "caught: test/simulation TestLine", in
+// is, in test/integration or, as in "caught: test/simulation TestLine", in
 // another package. Optional are:
 //
 //	count: 20     how often the test is run at most, where chance is involved

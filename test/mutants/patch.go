@@ -67,7 +67,7 @@ func (m *mutant) simulate(seeds int) {
 }
 
 func parse(name, text string) (*mutant, error) {
-	m := &mutant{name: name, pkg: "internal/integration", count: 1, limit: 20 * time.Second}
+	m := &mutant{name: name, pkg: "test/integration", count: 1, limit: 20 * time.Second}
 	header, diff, found := strings.Cut("\n"+text, "\n--- ")
 	if !found {
 		return nil, errors.New("no diff")

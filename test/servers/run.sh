@@ -106,19 +106,19 @@ for name; do
 	if [[ $version =~ v=([0-9]+)\. ]] && [ "${BASH_REMATCH[1]}" -lt 7 ]; then
 		echo "left out, as it takes 7.0: chaos, and tests called like $sharded"
 		if [ -n "$quick" ]; then
-			on go test -race -count 1 -run '^TestSuite$' -skip "$sharded" ./internal/integration
+			on go -C test test -race -count 1 -run '^TestSuite$' -skip "$sharded" ./integration
 		else
-			on go -C test run ./all -skip "$sharded" ../.
+			on go -C test run ./all -skip "$sharded" ../. integration
 		fi
 		on go -C test test -race -count 1 ./scripts
 	elif [ -n "$quick" ]; then
-		on go test -race -count 1 -run '^TestSuite$' ./internal/integration
-		on go test -race -count 1 -run "$clients" ./internal/integration
+		on go -C test test -race -count 1 -run '^TestSuite$' ./integration
+		on go -C test test -race -count 1 -run "$clients" ./integration
 		on go -C test test -race -count 1 ./scripts
 		on go -C test run -race ./chaos -for 30s -seed 1 -fault '^(none|Cluster: planned failover|Sentinel: kill -9 of the master|quorum: faults of one node)$'
 	else
-		on go -C test run ./all ../.
-		on go test -race -count 1 -run "$clients" ./internal/integration
+		on go -C test run ./all ../. integration
+		on go -C test test -race -count 1 -run "$clients" ./integration
 		on go -C test test -race -count 1 ./scripts ./aof ./check
 		on go -C test run -race ./chaos -for 10m -seed 1
 	fi

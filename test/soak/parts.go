@@ -43,7 +43,7 @@ func (s *soak) build(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for i, dir := range strings.Fields(list) {
+	for i, dir := range append(strings.Fields(list), "integration") {
 		t := suite{dir: dir, binary: s.binary(fmt.Sprint("tests-", i))}
 		if _, err := goCommand(ctx, dir, "test", "-race", "-c", "-o", t.binary, "."); err != nil {
 			return err
