@@ -1,14 +1,11 @@
 package redislock
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/redislock/redislock/internal/fault"
-	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
-	"github.com/redislock/redislock/internal/witness"
 )
 
 // These are the sentinel errors, for use with errors.Is.
@@ -72,44 +69,9 @@ func (e *Error) Error() string {
 // Unwrap returns the underlying error, for errors.Is and errors.As.
 func (e *Error) Unwrap() error { return e.Err }
 
-// ErrDeadlock means that sessions are waiting for each other in a cycle, and this call was chosen to fail. The error
-// wraps a *DeadlockError that describes the cycle.
-var ErrDeadlock = errors.New("deadlock")
-
-// A DeadlockError describes a cycle of sessions that wait for each other.
-type DeadlockError struct {
-	Cycle []Edge // each Holder belongs to the same session as the next Waiter
-}
-
-// An Edge is one wait: Waiter wants the key that Holder has.
-type Edge struct {
-	Key            string // in Redis, prefix included
-	Holder, Waiter Party
-}
-
-// Error describes the cycle, using the names set by WithOwner.
-func (e *DeadlockError) Error() string {
-	var waits []string
-	for _, edge := range e.Cycle {
-		waits = append(waits, fmt.Sprintf("%q waits for %q, which %q has", edge.Waiter.name(), edge.Key, edge.Holder.name()))
-	}
-	return "deadlock: " + strings.Join(waits, "; ")
-}
-
-// Is reports whether target is ErrDeadlock.
-func (e *DeadlockError) Is(target error) bool { return target == ErrDeadlock }
-
 // init lets the internal packages, which cannot import this one, return its error types to callers.
 func init() {
 	lock.NewError = func(call, key string, reason error) error { return &Error{call, key, reason} }
-	witness.NewHeldError = func(info inspect.Info, place int) error { return &HeldError{infoOf(info), place} }
-	witness.NewDeadlockError = func(cycle []witness.Edge) error {
-		e := &DeadlockError{}
-		for _, edge := range cycle {
-			e.Cycle = append(e.Cycle, Edge{edge.Key, partyOf(edge.Holder), partyOf(edge.Waiter)})
-		}
-		return e
-	}
 }
 
 func invalid(format string, args ...any) error { return fault.Invalid(format, args...) }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/witness"
 )
 
 // WithMaxQueue limits how many callers of this manager may wait for one key;
@@ -136,3 +137,8 @@ func (e *HeldError) Error() string {
 
 // name returns the part of the owner name that may be shown to anybody.
 func (p *Party) name() string { return inspect.NameOf(p.Owner, p.Host, p.PID) }
+
+// init lets the internal packages return a *HeldError.
+func init() {
+	witness.NewHeldError = func(info inspect.Info, place int) error { return &HeldError{infoOf(info), place} }
+}

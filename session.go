@@ -2,9 +2,13 @@ package redislock
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/witness"
 )
 
 // Session returns a context for one flow of work that may hold several locks, such as serving a request. Locks acquired
@@ -53,5 +57,43 @@ func WithDeadlockTimeout(d time.Duration) Option {
 		}
 		o.Deadlock = d
 		return nil
+	}
+}
+
+// ErrDeadlock means that sessions are waiting for each other in a cycle, and this call was chosen to fail. The error
+// wraps a *DeadlockError that describes the cycle.
+var ErrDeadlock = errors.New("deadlock")
+
+// A DeadlockError describes a cycle of sessions that wait for each other.
+type DeadlockError struct {
+	Cycle []Edge // each Holder belongs to the same session as the next Waiter
+}
+
+// An Edge is one wait: Waiter wants the key that Holder has.
+type Edge struct {
+	Key            string // in Redis, prefix included
+	Holder, Waiter Party
+}
+
+// Error describes the cycle, using the names set by WithOwner.
+func (e *DeadlockError) Error() string {
+	var waits []string
+	for _, edge := range e.Cycle {
+		waits = append(waits, fmt.Sprintf("%q waits for %q, which %q has", edge.Waiter.name(), edge.Key, edge.Holder.name()))
+	}
+	return "deadlock: " + strings.Join(waits, "; ")
+}
+
+// Is reports whether target is ErrDeadlock.
+func (e *DeadlockError) Is(target error) bool { return target == ErrDeadlock }
+
+// init lets the internal packages return a *DeadlockError.
+func init() {
+	witness.NewDeadlockError = func(cycle []witness.Edge) error {
+		e := &DeadlockError{}
+		for _, edge := range cycle {
+			e.Cycle = append(e.Cycle, Edge{edge.Key, partyOf(edge.Holder), partyOf(edge.Waiter)})
+		}
+		return e
 	}
 }
