@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The sentinels of the public package, which says what each means.
+// These are the sentinel errors of the public package, which documents them.
 var (
 	ErrNotAcquired     = errors.New("lock not acquired")
 	ErrNotHeld         = errors.New("lock not held")
@@ -20,7 +20,7 @@ var (
 	ErrInvalidArgument = errors.New("invalid argument")
 )
 
-// The causes that come wrapped in others.
+// These causes are wrapped in other errors.
 var (
 	ErrNoAnswer  = errors.New("no answer from Redis")
 	ErrLate      = errors.New("the lease had run out when the grant arrived")
@@ -32,8 +32,7 @@ var (
 // can be found with errors.Is and errors.As.
 func Causes(reasons ...error) error { return &chain{reasons} }
 
-// A chain is used by its pointer alone: errors are compared, and to compare
-// slices is a panic.
+// A chain is only used through a pointer, because errors get compared and comparing slices panics.
 type chain struct{ reasons []error }
 
 func (c *chain) Error() string {
@@ -64,12 +63,12 @@ func Invalid(format string, args ...any) error {
 	return Causes(ErrInvalidArgument, fmt.Errorf(format, args...))
 }
 
-// NoAnswerWithin says how long Redis was waited for.
+// NoAnswerWithin returns an ErrNoAnswer that says how long the call waited for Redis.
 func NoAnswerWithin(d time.Duration) error {
 	return Causes(fmt.Errorf("%w within %v", ErrNoAnswer, d), context.DeadlineExceeded)
 }
 
-// ErrBroken: the lock was taken away by Break or WithSteal.
+// ErrBroken means that the lock was taken away by Break or WithSteal.
 var ErrBroken error = brokenError{}
 
 type brokenError struct{}

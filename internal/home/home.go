@@ -64,24 +64,24 @@ func (h *Home) IsNews(topic string) bool {
 	return first
 }
 
-// What a manager knows is guarded by its one mutex: see the package monitor.
-
-// Exit lets go of the mutex, has what was submitted meanwhile sent, wakes a crowd of
-// callers who have their answers, and lets the user's log handler take the time that it needs.
+// Exit releases the mutex and then does the deferred work: it sends the submitted requests, wakes a crowd of callers
+// that have their answers, and calls the user's log handler, which may be slow. See the package monitor.
 func (h *Home) Exit() { h.Mu.Exit() }
 
+// Warn logs a warning at the next Exit. The caller holds the mutex.
 func (h *Home) Warn(text string, args ...any) { h.LogLater(slog.LevelWarn, text, args) }
 
+// LogLater logs a record at the next Exit. The caller holds the mutex.
 func (h *Home) LogLater(level slog.Level, text string, args []any) {
 	h.Mu.Later(func() { h.Log.Log(context.Background(), level, "redislock: "+text, args...) })
 }
 
-// HasClosed tells that Close is done.
+// HasClosed reports whether Close is done.
 func (h *Home) HasClosed() bool {
 	return IsClosed(h.CloseDone)
 }
 
-// Joins calls f in a goroutine of its own and tells whether it has returned by then.
+// Joins calls f in a new goroutine, and reports whether f returned before ctx ended.
 func Joins(ctx context.Context, f func()) bool {
 	done := make(chan struct{})
 	go func() {
@@ -96,6 +96,7 @@ func Joins(ctx context.Context, f func()) bool {
 	}
 }
 
+// IsClosed reports whether c, a channel on which nothing is sent, is closed.
 func IsClosed(c chan struct{}) bool {
 	select {
 	case <-c:
@@ -105,8 +106,8 @@ func IsClosed(c chan struct{}) bool {
 	}
 }
 
-// InBackground runs f in a goroutine that Close waits for, unless that has begun. f is to end
-// with m.quit.
+// InBackground runs f in a goroutine that Close waits for. It does nothing once Close has begun. f must return when
+// Quit ends.
 func (h *Home) InBackground(f func()) {
 	h.Mu.Lock()
 	defer h.Mu.Unlock()
@@ -115,8 +116,8 @@ func (h *Home) InBackground(f func()) {
 	}
 }
 
-// ExitAndSend is exit, for one who may have to send what nobody else does, and waits for
-// no answer but that: no longer than ctx lasts, or the given time.
+// ExitAndSend calls Exit, and then SendRest if Close has stopped the goroutines that send. It waits for SendRest until
+// ctx ends or longest has passed.
 func (h *Home) ExitAndSend(ctx context.Context, longest time.Duration) {
 	sendRest := h.SendRest
 	h.Exit()

@@ -10,9 +10,9 @@ import (
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
-// How a call becomes a lock that waits, and how it stops to.
+// This file turns a call into a waiting lock, and ends waits that take too long.
 
-// Start puts a new lock on its way: verb is the call of the public package that it comes with, and l is empty.
+// Start begins an acquisition in l, which must be empty. verb names the public call that asked for it.
 func (book *Book) Start(ctx context.Context, l *Lock, verb, name string, ttl time.Duration, opts []LockOption) {
 	book.prepare(ctx, l, verb, book.Opts.Prefix+name, ttl)
 	var around *holding
@@ -39,7 +39,7 @@ func (book *Book) Start(ctx context.Context, l *Lock, verb, name string, ttl tim
 	book.begin(ctx, l, secret, around, err)
 }
 
-// prepare has an empty lock begin.
+// prepare initializes an empty lock.
 func (book *Book) prepare(ctx context.Context, l *Lock, verb, key string, ttl time.Duration) {
 	l.book, l.verb, l.Key, l.ctx = book, verb, key, ctx
 	l.TTL, l.Options = ttl.Truncate(time.Millisecond), &noOptions
@@ -48,8 +48,7 @@ func (book *Book) prepare(ctx context.Context, l *Lock, verb, key string, ttl ti
 	l.Try, l.heapAt = tries(verb), -1
 }
 
-// begin puts a new lock on its way, or fails it: for err, or for what admit says. The
-// caller holds the mutex.
+// begin starts to acquire a new lock, or fails it with err or with the error of admit. The caller holds the mutex.
 func (book *Book) begin(ctx context.Context, l *Lock, secret ownvalue.Secret, around *holding, err error) {
 	if err == nil && l.Options.Reenters {
 		if outer := book.reentrant(l.Key, around, l.Began); outer != nil && l.reenter(outer) {
@@ -77,8 +76,8 @@ func (book *Book) begin(ctx context.Context, l *Lock, secret ownvalue.Secret, ar
 	l.Agent.Enter()
 }
 
-// admit gives the lock its place in the line here, and its owner value, unless it may not
-// have one. around is what its context says of other locks.
+// admit gives the lock its place in the local line and its owner value, or returns why it is refused. around lists the
+// other locks that its context carries.
 func (l *Lock) admit(secret ownvalue.Secret, around *holding) error {
 	book := l.book
 	if book.Stopping {
@@ -104,7 +103,7 @@ func (l *Lock) admit(secret ownvalue.Secret, around *holding) error {
 	return nil
 }
 
-// heed has the wait end with ctx, or after WithWaitTimeout, until heedNoMore is called.
+// heed makes the wait end with ctx, or after WithWaitTimeout, until heedNoMore is called.
 func (l *Lock) heed(ctx context.Context) {
 	l.book.joinVigil(ctx, l)
 	if l.Options.Wait > 0 {
@@ -113,7 +112,7 @@ func (l *Lock) heed(ctx context.Context) {
 	}
 }
 
-// untilServed has f called once the lock does not wait any more.
+// untilServed arranges for f to be called when the lock stops waiting.
 func (l *Lock) untilServed(f func()) {
 	x := l.setExtras()
 	if before := x.served; before != nil {
@@ -147,8 +146,8 @@ func (l *Lock) waitedEnough() {
 	l.miss(fault.Causes(reasons...))
 }
 
-// miss has a lock give up because its context or its time to wait has ended, and its turn has not
-// come. If the key is known to be taken, it is told who has it.
+// miss abandons a lock whose context or wait timeout ended before its turn came. If the key is known to be taken, the
+// error names the holder.
 func (l *Lock) miss(reason error) {
 	book := l.book
 	switch ln := l.Line; {
@@ -161,7 +160,7 @@ func (l *Lock) miss(reason error) {
 	}
 }
 
-// IsRefused tells a TryLock that has found the key taken, and has failed for nothing else. The caller does not hold the mutex.
+// IsRefused reports whether a TryLock failed only because the key was taken. The caller does not hold the mutex.
 func (l *Lock) IsRefused() bool {
 	l.book.Mu.Lock()
 	defer l.book.Mu.Unlock()

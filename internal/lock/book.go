@@ -9,7 +9,7 @@ import (
 	"github.com/redislock/redislock/internal/home"
 )
 
-// A Book has the locks of one manager.
+// A Book keeps track of the locks of one manager.
 type Book struct {
 	home.Home
 	Opts Options
@@ -22,12 +22,12 @@ type Book struct {
 
 	// The rest is guarded by the mutex.
 	seq       uint64
-	vigil     *vigil // the last one that was begun, as long as it has locks
+	vigil     *vigil // the newest vigil, as long as it has locks
 	renewals  renewals
 	holds     holds
 	bundles   List // the locks of several keys that are waited for
 	unlocking unlocking
-	wanted    map[string][]*Lock // by key, the locks that are to know when somebody waits
+	wanted    map[string][]*Lock // by key, the locks that watch for waiters
 
 	tallies     map[string]*tally // by class
 	observation *observation      // nil if there are no observers
@@ -41,7 +41,7 @@ const (
 	maxAtOnce = 1000
 )
 
-// Init prepares an empty Book. It takes calls once Employ was called.
+// Init prepares an empty Book. The Book accepts calls once Employ has been called.
 func (book *Book) Init(opts []Option) error {
 	book.Opts.Deadlock = defaultDeadlockTimeout
 	for _, opt := range opts {
@@ -61,25 +61,25 @@ func (book *Book) Init(opts []Option) error {
 
 // Terms are the constants of a Keeper.
 type Terms struct {
-	Drift    time.Duration // what a lease loses beside 1 %
+	Drift    time.Duration // deducted from every lease, in addition to 1%
 	Reserved string        // keys that begin with this are the keeper's own
 }
 
-// Employ sets who acts for the Book.
+// Employ sets the keeper and the witness that act for the Book.
 func (book *Book) Employ(keeper Keeper, witness Witness, terms Terms) {
 	book.keeper, book.witness, book.terms = keeper, witness, terms
 }
 
-// IsNone tells a nil manager, and one that was never opened.
+// IsNone reports whether the Book is nil or was never initialized.
 func (book *Book) IsNone() bool { return book == nil || book.CloseDone == nil }
 
-// since returns a moment as locks note it, in a third of the memory of a time.Time.
+// since returns t as an offset from when the Book was opened, which takes a third of the memory of a time.Time.
 func (book *Book) since(t time.Time) time.Duration { return t.Sub(book.opened) }
 
-// KeyOf returns what a key that callers name is called in Redis.
+// KeyOf returns the key in Redis for a name that a caller gives.
 func (book *Book) KeyOf(name string) string { return book.Opts.Prefix + name }
 
-// Drift is what a lease of this manager loses.
+// Drift returns how much this manager deducts from a lease for clock drift.
 func (book *Book) Drift(lease time.Duration) time.Duration {
 	return clock.Drift(lease) + book.terms.Drift
 }

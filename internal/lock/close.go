@@ -6,8 +6,8 @@ import (
 	"github.com/redislock/redislock/internal/fault"
 )
 
-// Close ends the manager at once: it fails all who wait with ErrClosed, stops renewals, also of locks that are in
-// use, and returns when every goroutine of the manager has ended.
+// Close ends the manager at once. It fails all waiters with ErrClosed, stops renewals, even of locks that are in use,
+// and returns when every goroutine of the manager has ended.
 func (book *Book) Close() error {
 	if err := book.close(); err != nil {
 		return NewError(CallClose, "", err)
@@ -36,8 +36,8 @@ func (book *Book) close() error {
 	return book.endObserving(began, book.keeper.Join())
 }
 
-// turnAway has leaders resign, and fails all who wait, a number at a time: others have
-// something to do meanwhile. The caller holds the mutex, and has seen to it that nobody comes in.
+// turnAway makes leaders resign and fails all waiters. It releases the mutex between batches, so that other work can go
+// on. The caller holds the mutex and has made sure that no new lock is admitted.
 func (book *Book) turnAway() {
 	book.EndServing()
 	for t := book.bundles.First; t != nil; t = t.Next {

@@ -7,30 +7,29 @@ import (
 	"github.com/redislock/redislock/internal/fault"
 )
 
-// A Cohort is readers of this manager who came to a key one after another while nothing could
-// be sent for it. They ask for it together: Redis has one lock of them, with one place in the
-// line and one lease, however many they are.
+// A Cohort is a group of this manager's readers that came to a key one after another while nothing could be sent for
+// it. They ask for the key together: however many they are, Redis sees one tenure, with one place in the line and one
+// lease.
 //
 // Invariants:
-//   - Its members stood next to each other in the line, and none was sent before. Nobody comes in
+//   - The members stood next to each other in the line, and no request had been sent for any of them. No member joins
 //     later. So none of them passes a writer.
-//   - They want the same, and get it at the same moment. So their one lease ends when the lease of
-//     each would.
-//   - Redis has the lock for as long as there are members: the last to leave gives it back.
+//   - They ask for the same thing and get it at the same moment. So the shared lease ends when each member's would.
+//   - Redis keeps the tenure as long as there are members. The last one to leave releases it.
 //
 // The members' own leases are kept here. If a process dies, the longest of them counts.
 //
-// A Tenure that was entered again is the lock of an open cohort: see WithReentry. So is one that is passed
-// on from its caller to others, who have it one after another: see relay. Guarded by the manager's mutex.
+// A tenure that was re-entered has an open cohort: see WithReentry. So does a tenure that its caller hands over to
+// others, which hold it one after another: see Relay. A Cohort is guarded by the manager's mutex.
 type Cohort struct {
 	Tenure  *Tenure   // what Redis has
 	Relay   Relay     // nil: the members have the key together
-	Open    bool      // somebody outside has it as well; else it is of the members alone
-	Members []*Tenure // who wait, or read
-	last    *Tenure   // who left last
-	renews  *Tenure   // for whom alone an open one is renewed; nil: for nobody, or all
+	Open    bool      // the tenure has a caller of its own, besides the members
+	Members []*Tenure // the members that wait or hold
+	last    *Tenure   // the member that left last
+	renews  *Tenure   // the only member for which an open cohort is renewed; nil if none, or all
 
-	extends map[chan error]*Tenure // whose call of Extend an answer is for
+	extends map[chan error]*Tenure // the member that each pending extension is for
 }
 
 // A Relay hands the tenure of a cohort from one member to the next. A Keeper that can do so without asking Redis
@@ -42,7 +41,7 @@ type Relay interface {
 	Dissolve()      // puts the waiting members back into the line
 }
 
-// NewCohort returns a cohort without members, whose tenure is like that of a reader that waits.
+// NewCohort returns a cohort without members. Its tenure is modeled on first, a waiting reader.
 func NewCohort(first *Tenure) *Cohort {
 	t := &Tenure{
 		book: first.book, Key: first.Key, Options: first.Options, Value: first.Value, TTL: first.TTL,
@@ -58,13 +57,13 @@ func (c *Cohort) Add(t *Tenure) {
 	c.Members = append(c.Members, t)
 }
 
-// Dismiss takes a waiting member out, which goes on alone.
+// Dismiss removes a waiting member, which then goes on alone.
 func (c *Cohort) Dismiss(t *Tenure) {
 	c.removeInOrder(t)
 	t.Cohort, t.cohortAt = nil, 0
 }
 
-// InRedis returns the lock that Redis has: that of a cohort for its members, else l itself.
+// InRedis returns the tenure that Redis knows: the cohort's if t is a member, otherwise t itself.
 func (t *Tenure) InRedis() *Tenure {
 	if t.Cohort == nil {
 		return t
@@ -72,13 +71,14 @@ func (t *Tenure) InRedis() *Tenure {
 	return t.Cohort.Tenure
 }
 
-// IsCohort reports whether l is what Redis has of a cohort, and no caller has it.
+// IsCohort reports whether t is the tenure of a cohort and has no caller of its own.
 func (t *Tenure) IsCohort() bool { return t.Cohort != nil && t.Cohort.Tenure == t && !t.Cohort.Open }
 
-// IsMember reports whether Redis has a lock in place of l.
+// IsMember reports whether the tenure of a cohort stands for t in Redis.
 func (t *Tenure) IsMember() bool { return t.Cohort != nil && t.Cohort.Tenure != t }
 
-// Members returns the members of a cohort that may leave meanwhile, and none of any other lock.
+// Members returns the members of the cohort whose tenure is t, or nil for any other tenure. The slice is a copy, so
+// members may leave during a loop over it.
 func (t *Tenure) Members() []*Tenure {
 	if t.Cohort == nil || t.Cohort.Tenure != t {
 		return nil
@@ -86,7 +86,7 @@ func (t *Tenure) Members() []*Tenure {
 	return slices.Clone(t.Cohort.Members)
 }
 
-// letIn has the members hold the lock that the cohort has got.
+// letIn passes the cohort's grant on to its members.
 func (book *Book) letIn(c *Cohort, now time.Time) {
 	book.Expect(len(c.Members))
 	for _, t := range c.Tenure.Members() {
@@ -107,12 +107,11 @@ func (t *Tenure) LetInOne(now time.Time) {
 		t.Token = r.Token()
 	}
 	t.caller.heedNoMore()
-	book.unlocking.locks.Remove(t) // of a TryLock
+	book.unlocking.locks.Remove(t) // a TryLock is listed there
 	t.caller.granted(now)
 }
 
-// leaveCohort takes out a member that neither waits nor reads any more, and gives the lock back
-// with the last.
+// leaveCohort removes a member that no longer waits or holds. The last one to leave releases the cohort's tenure.
 func (t *Tenure) leaveCohort() {
 	book := t.book
 	if !t.IsMember() || t.cohortAt < 0 {
@@ -164,7 +163,7 @@ func (c *Cohort) removeInOrder(t *Tenure) {
 	t.cohortAt = -1
 }
 
-// mirror has the members know what has become of their lock.
+// mirror copies the owner value, fencing token and mode of a cohort's tenure to its members.
 func (t *Tenure) mirror() {
 	for _, member := range t.Members() {
 		member.Value = t.Value
@@ -172,8 +171,8 @@ func (t *Tenure) mirror() {
 	}
 }
 
-// await has the answer to an extension of the cohort's lock count for one member alone: a lease
-// that another wants is not his.
+// await records which member an extension of the cohort's tenure is for: a member does not get a lease that another one
+// asked for.
 func (c *Cohort) await(answer chan error, t *Tenure) {
 	if c.extends == nil {
 		c.extends = make(map[chan error]*Tenure)
@@ -181,8 +180,8 @@ func (c *Cohort) await(answer chan error, t *Tenure) {
 	c.extends[answer] = t
 }
 
-// asker returns the lock on behalf of which an extension was asked for. It is called once, with
-// the answer. Of a renewal that is the cohort's own.
+// asker returns the tenure that asked for an extension; for a renewal, that is t itself. It is called once, when the
+// answer arrives.
 func (t *Tenure) asker(answer chan error) *Tenure {
 	if t.Cohort == nil || answer == nil {
 		return t
@@ -195,7 +194,7 @@ func (t *Tenure) asker(answer chan error) *Tenure {
 	return asker
 }
 
-// prolonged moves on the leases of those who are to have a longer one.
+// prolonged extends the lease of t and of the members that the extension applies to.
 func (t *Tenure) prolonged(asker *Tenure, validUntil time.Time) {
 	t.Prolong(validUntil)
 	if asker != t && !t.Cohort.Open {
@@ -209,18 +208,18 @@ func (t *Tenure) prolonged(asker *Tenure, validUntil time.Time) {
 	}
 }
 
-// IsAsking reports whether Redis is asked who follows one who has got the key from it.
+// IsAsking reports whether t is the tenure of a relay that is asking Redis which waiters follow.
 func (t *Tenure) IsAsking() bool {
 	return t.Cohort != nil && t.Cohort.Tenure == t && t.Cohort.Relay != nil && t.Cohort.Relay.IsAsking()
 }
 
-// IsFollowed reports whether somebody here gets the lock next.
+// IsFollowed reports whether a local waiter gets the key next.
 func (t *Tenure) IsFollowed() bool {
 	c := t.Cohort
 	return c != nil && c.Relay != nil && slices.ContainsFunc(c.Members, func(other *Tenure) bool { return other.state == Waiting && !other.IsGuest() })
 }
 
-// IsFollowing reports whether the lock was taken out of the line, to be had from others here.
+// IsFollowing reports whether the tenure was taken out of the line to get the key by local handover.
 func (t *Tenure) IsFollowing() bool { return t.IsMember() && t.Cohort.Relay != nil }
 
 // Held returns how many members of a relay have the lock: 1 or 0.
@@ -231,8 +230,7 @@ func (c *Cohort) Held() int {
 	return 0
 }
 
-// Place returns which place a waiter has among those here; one more than are counted, if there
-// are more before it.
+// Place returns the position of a waiter among the local waiters. It stops counting along the line at most+1.
 func (t *Tenure) Place(most int) int {
 	if t.Try {
 		return 0

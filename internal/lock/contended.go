@@ -6,8 +6,8 @@ import (
 	"github.com/redislock/redislock/internal/home"
 )
 
-// Contended returns a channel that is closed when somebody else waits for the key while this lock holds it: so that a
-// holder who could go on for long lets others have their turn.
+// Contended returns a channel that is closed when somebody else waits for the key while this lock holds it. A holder
+// that could go on for a long time can then give others their turn.
 func (l *Lock) Contended() <-chan struct{} {
 	if l.isNone() {
 		return nil
@@ -24,12 +24,12 @@ func (l *Lock) Contended() <-chan struct{} {
 	return l.extras().contended
 }
 
-// How the holder gets to know: whoever waits has the managers of the holders told, once he has stood in line
-// for a moment. So a line that moves costs nothing. Those who stood in line before are found by
-// asking: as the lock is acquired, or as somebody wants to know.
+// A holder learns of waiters in two ways. A waiter notifies the holders' managers once it has stood in line for a
+// moment, so a line that moves costs nothing. Earlier waiters are found by asking Redis, when the lock is acquired or
+// when Contended is called.
 
-// watchContention has a lock know when somebody waits for one of its keys. The caller holds the mutex, as for
-// all here.
+// watchContention registers the lock to be told when somebody waits for one of its keys. The caller holds the mutex,
+// here and in the rest of this file.
 func (l *Lock) watchContention() {
 	book := l.book
 	keys := []string{l.Key}
@@ -58,15 +58,14 @@ func (book *Book) unwatch(l *Lock, keys []string) {
 	}
 }
 
-// MarkContended tells those who want to know it of a lock, or of one of several keys that it is
-// part of.
+// MarkContended closes the Contended channel of the tenure's lock, or of the lock of several keys that it is part of.
 func (part *Tenure) MarkContended() {
 	book := part.book
 	if part.state != Held {
 		return
 	}
 	if part.extras().contended == nil {
-		part.setExtras().contended = noLockEnded // for who asks later
+		part.setExtras().contended = noLockEnded // for later calls of Contended
 	}
 	for _, l := range slices.Clone(book.wanted[part.Key]) {
 		if l.of(part.Key) != part.caller {

@@ -11,15 +11,14 @@ import (
 
 type contextKey struct{}
 
-// holding is what a context says of locks: the one that it is of, and those of the
-// contexts that it was made from.
+// A holding is the value that ties a context to its lock, and to the locks of its parent contexts.
 type holding struct {
-	lock    *Lock // nil: it is of a session alone
-	face    any   // what callers have of it
+	lock    *Lock // nil if the context only begins a session
+	face    any   // the lock's public value
 	outer   *holding
-	begins  bool     // a session, which knows nothing of the locks outside
-	session *session // that the context is of
-	own     session  // is that, where the context has begun it
+	begins  bool     // a session begins here, and ignores the outer locks
+	session *session // the session that the context belongs to
+	own     session  // storage for that session, if this context began it
 }
 
 func holdingOf(ctx context.Context) *holding {
@@ -27,7 +26,7 @@ func holdingOf(ctx context.Context) *holding {
 	return h
 }
 
-// FaceIn returns what callers have of the lock that ctx is of, of several the innermost; nil if it is of none.
+// FaceIn returns the public value of the innermost lock that ctx belongs to, or nil if there is none.
 func FaceIn(ctx context.Context) any {
 	for h := holdingOf(ctx); h != nil; h = h.outer {
 		if h.lock != nil {
@@ -37,9 +36,8 @@ func FaceIn(ctx context.Context) any {
 	return nil
 }
 
-// Context returns a context that ends when the lock is no longer held, as Done tells it, with Err as its
-// context.Cause; or when parent ends; or when cancel is called, which is to be done in any case, as it lets go of
-// what the lock remembers of the context.
+// Context returns a context that ends when the lock is no longer held (see Done), with Err as its context.Cause. It
+// also ends when parent ends or cancel is called. Always call cancel: it frees what the lock keeps for the context.
 func (l *Lock) Context(parent context.Context, face any) (ctx context.Context, cancel context.CancelFunc) {
 	h := &holding{lock: l, face: face, outer: holdingOf(parent)}
 	h.session = &h.own
@@ -74,9 +72,8 @@ func (l *Lock) Context(parent context.Context, face any) (ctx context.Context, c
 	}
 }
 
-// A watcher is one context that ends with the lock. Those of a lock are in a list,
-// so that it takes no longer to leave it where there are many. Guarded by the
-// manager's mutex.
+// A watcher is one context that ends with the lock. The watchers of a lock form a linked list, so removing one takes
+// constant time. They are guarded by the manager's mutex.
 type watcher struct {
 	lock       *Lock // nil: not in the list
 	end        context.CancelCauseFunc
@@ -105,9 +102,8 @@ func (w *watcher) remove() {
 	w.lock, w.prev, w.next = nil, nil, nil
 }
 
-// reentrant returns the lock of this very key that a context is of, in h, or that the session
-// holds which was begun with it: whoever waits for the key with that context waits for himself.
-// The caller holds the mutex.
+// reentrant returns the held lock on key that belongs to the context of h, or to the session begun with that context. A
+// caller that waited for the key with that context would wait for itself. The caller holds the mutex.
 func (book *Book) reentrant(key string, h *holding, now time.Time) *Lock {
 	for ; h != nil; h = h.outer {
 		if l := book.heldOf(key, h.lock, now); l != nil {
@@ -145,7 +141,7 @@ func (book *Book) heldOf(key string, l *Lock, now time.Time) *Lock {
 	return l
 }
 
-// Run runs fn while the lock is held, and releases it. face is what callers have of the lock.
+// Run runs fn while the lock is held, and then releases the lock. face is the lock's public value.
 func (l *Lock) Run(face any, fn func(ctx context.Context) error) (err error) {
 	defer func() {
 		if released := l.Relinquish(context.Background()); released != nil {
@@ -157,17 +153,16 @@ func (l *Lock) Run(face any, fn func(ctx context.Context) error) (err error) {
 	return fn(ctx)
 }
 
-// doneWith returns the error of Do: what fn returned, and what came of the release,
-// each said once.
+// doneWith returns the error of Do. It combines the errors of fn and of the release, and repeats no reason.
 func (l *Lock) doneWith(err, released error) error {
 	reason := fmt.Errorf("release failed: %w", released)
 	switch lost := l.Err(); {
 	case errors.Is(err, lost):
-		return err // it tells of the loss already
+		return err // err already reports the loss
 	case errors.Is(lost, fault.ErrLost):
 		reason = l.reason
 	case errors.Is(released, fault.ErrLost):
-		reason = fault.Causes(fault.ErrLost, fault.ErrTakenAway) // which only the release has found
+		reason = fault.Causes(fault.ErrLost, fault.ErrTakenAway) // only the release noticed the loss
 	case errors.Is(released, fault.ErrNotHeld):
 		return err // fn has released it
 	}

@@ -10,11 +10,10 @@ import (
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
-// A Conversion turns a lock that is held into one of another mode.
+// A Conversion changes the mode of a held tenure.
 //
-// Invariant: an owner value stands for one hold in one mode. So the lock gets a new one, and
-// what was sent before tells nothing of it. Until Redis has answered, the lock is neither
-// released nor taken for lost.
+// Invariant: an owner value stands for one hold in one mode. So the tenure gets a new value, and answers to earlier
+// requests say nothing about it. Until Redis has answered, the tenure is neither released nor considered lost.
 type Conversion struct {
 	Tenure *Tenure
 	To     *mode.Sharing // nil: exclusive
@@ -78,7 +77,7 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	case l.isOthers() && l.Cohort.Open:
 		err = fault.Invalid("the lock was entered again: see WithReentry")
 	case l.isOthers():
-		err = fault.ErrNotAcquired // they read as well
+		err = fault.ErrNotAcquired // other members of the cohort still read
 	}
 	if err != nil {
 		book.Exit()
@@ -102,14 +101,13 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	return fault.OfContext(ctx, nil)
 }
 
-// IsConverted reports whether the lock's mode is being changed. The caller holds the mutex, as for
-// all below.
+// IsConverted reports whether the tenure's mode is being changed.
 func (t *Tenure) IsConverted() bool {
 	return t.extras().conversion != nil && t.extras().conversion.ended.IsZero()
 }
 
-// IsVoid reports whether a request about the lock was sent before its mode was changed: what
-// it was answered is about another owner value.
+// IsVoid reports whether a request was sent before a change of the tenure's mode ended. The answer to such a request is
+// about another owner value.
 func (t *Tenure) IsVoid(sent time.Time) bool {
 	return t.IsConverted() || t.extras().conversion != nil && !sent.After(t.extras().conversion.ended)
 }
@@ -137,7 +135,7 @@ func (c *Conversion) End(token int64, err error, now time.Time) {
 		t.Value, t.Amend().Share = c.Value, c.To
 		if t.state == Held {
 			t.Token = token
-			book.witness.Present(t, now) // which is by the owner value
+			book.witness.Present(t, now) // the record is kept by owner value
 		}
 		t.mirror()
 	case errors.Is(err, fault.ErrTakenAway):
@@ -149,7 +147,7 @@ func (c *Conversion) End(token int64, err error, now time.Time) {
 	c.answer <- err
 	if err == nil && c.unheard && c.To == nil && t.state == Held && !book.Closed {
 		if secret, err := ownvalue.Draw(context.Background()); err == nil {
-			t.beginConversion(from, secret) // as its caller believes
+			t.beginConversion(from, secret) // back to the mode that the caller believes it has
 		}
 	}
 }

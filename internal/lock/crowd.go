@@ -2,11 +2,10 @@ package lock
 
 import "sync"
 
-// A crowd are callers who get their answers all at once. Each of them wants the mutex next, as
-// a rule, and would stand before it if he were woken while it is held. A few are woken at
-// once: that is quicker for them.
+// A crowd is a group of callers that get their answers at the same time. Each of them usually needs the mutex next, and
+// would block on it if it were woken while the mutex is held. A small group is woken immediately, which is faster.
 type crowd struct {
-	released []*Tenure // wait in Unlock
+	released []*Tenure // their callers wait in Unlock
 	settled  []settlement
 }
 
@@ -17,20 +16,20 @@ type settlement struct {
 	settled chan struct{} // nil: nobody has asked for it
 }
 
-// crowdSize is how many requests are answered together to a crowd.
+// crowdSize is the smallest number of simultaneous answers that makes a crowd.
 const crowdSize = 16
 
 var crowds = sync.Pool{New: func() any { return new(crowd) }}
 
-// Expect has those whose requests are about to be answered woken by exit, if they are a crowd.
-// The caller holds the mutex.
+// Expect announces that requests are about to be answered. If their callers make a crowd, they are not woken until
+// Exit. The caller holds the mutex.
 func (book *Book) Expect(answers int) {
 	if book.Mu.Waker() == nil && answers >= crowdSize {
 		book.Mu.WakeBy(crowds.Get().(*crowd))
 	}
 }
 
-// crowd returns whom exit is to wake, or nil: they are woken at once.
+// crowd returns the callers that Exit will wake, or nil if callers are woken immediately.
 func (book *Book) crowd() *crowd {
 	c, _ := book.Mu.Waker().(*crowd)
 	return c
@@ -43,7 +42,7 @@ func (s settlement) tell() {
 	}
 }
 
-// Wake starts with those who are done, so that the new holders run first.
+// Wake wakes the crowd. It starts with the callers in Unlock, so that the new holders run first.
 func (c *crowd) Wake() {
 	for _, t := range c.released {
 		t.cleaned.Done()

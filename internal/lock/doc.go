@@ -1,4 +1,4 @@
-// Package lock has the states of a lock and the calls that move them on. It knows no Redis: it asks a [Keeper].
+// Package lock has the states of a lock and the calls that change them. It knows nothing of Redis: it asks a [Keeper].
 //
 // # States
 //
@@ -7,9 +7,9 @@
 // handover are several locks on one tenure (a [Cohort]); a lock of several keys has a tenure for each; and a tenure
 // that is only cleaned up has no lock.
 //
-// A tenure waits, is held, may be lost, is leaving, and is gone. [State] has the table, and transitions.go one function
-// for each transition. Beside them only LetInOne moves the member of a cohort on, and several.go and gather.go a lock
-// of several keys. No other package can set the state.
+// A tenure waits, is held, may be lost, is leaving, and is gone. [State] has the table, and transitions.go has one
+// function for each transition. Apart from those, only begin (for a call that is refused at once), LetInOne (for a
+// member of a cohort), and several.go and gather.go (for a lock of several keys) set the state. No other package can.
 //
 // # Invariants
 //

@@ -12,10 +12,10 @@ var (
 	errResumed    = errors.New("another process has resumed it, or its lease has ended")
 )
 
-// What callers are told has types of the public package, which sets these functions as the program begins: it cannot be
-// named here.
+// The errors that callers get have a type of the public package, which cannot be imported here. That package replaces
+// NewError when the program starts.
 var (
-	// NewError returns the error of a call for a key; which is empty where none is concerned.
+	// NewError returns the error of a call. key is empty if the call concerns no key.
 	NewError = func(call, key string, reason error) error { return fmt.Errorf("%s %q: %w", call, key, reason) }
 )
 
@@ -52,7 +52,7 @@ const (
 	CallLeaders    = "leaders"
 )
 
-// tries tells the calls that never wait for their turn.
+// tries reports whether a call never waits for its turn.
 func tries(call string) bool {
 	switch call {
 	case CallTryLock, CallTryDo, CallTryRLock, CallTryAcquire, CallResume:

@@ -7,7 +7,7 @@ import (
 	"github.com/redislock/redislock/internal/mode"
 )
 
-// Event is that of the public package, which says what it has.
+// Event mirrors the public type, which documents the fields.
 type Event struct {
 	Kind       EventKind
 	Key        string
@@ -26,9 +26,10 @@ type Event struct {
 	Ctx        context.Context
 }
 
-// EventKind is that of the public package, which says what each means.
+// EventKind mirrors the public type, which documents the values.
 type EventKind uint8
 
+// The kinds of events.
 const (
 	EventQueued EventKind = iota + 1
 	EventAcquired
@@ -42,7 +43,7 @@ const (
 type Observer interface {
 	Observe(e Event)
 
-	// Attach is called with what callers have of a new manager, before anything happens. What it returns is called as the
-	// manager closes; it may be nil.
+	// Attach is called with the public value of a new manager, before any event. detach, which may be nil, is called
+	// when the manager closes.
 	Attach(face any) (detach func())
 }

@@ -50,7 +50,7 @@ func (l *Lock) extend(ctx context.Context, ttl time.Duration) error {
 	return l.awaitExtension(ctx, answer)
 }
 
-// askToExtend returns where the outcome is told, once. The caller holds the mutex.
+// askToExtend requests an extension and returns a channel that receives the outcome once. The caller holds the mutex.
 func (l *Lock) askToExtend(ttl time.Duration) chan error {
 	answer := make(chan error, 1)
 	if ttl > l.TTL {
@@ -95,9 +95,9 @@ func (l *Lock) awaitExtension(ctx context.Context, answer chan error) error {
 	}
 }
 
-// ExtensionEnded tells the outcome of an extension to whoever waits for it. lease
-// is what was left of the lease, or more, at some moment after sent, in ms;
-// negative: the lock has another holder.
+// ExtensionEnded records the outcome of an extension and passes it to the caller that waits for it. At some moment
+// after sent, lease milliseconds or more were left of the lease. A negative lease means that the key has another
+// holder.
 func (t *Tenure) ExtensionEnded(answer chan error, sent time.Time, lease int64, err error, now time.Time) {
 	book := t.book
 	asker := t.asker(answer)
@@ -115,7 +115,7 @@ func (t *Tenure) ExtensionEnded(answer chan error, sent time.Time, lease int64, 
 		d := time.Duration(min(lease, clock.MaxTTL.Milliseconds())) * time.Millisecond
 		validUntil := sent.Add(d - book.Drift(d))
 		if answer == nil && !t.renewal.end.IsZero() && validUntil.After(t.renewal.end) {
-			validUntil = t.renewal.end // Redis may be late with a renewal, we are not
+			validUntil = t.renewal.end // a renewal that Redis ran late must not prolong the longest hold
 		}
 		t.prolonged(asker, validUntil)
 		book.witness.Present(t, now)
@@ -126,7 +126,7 @@ func (t *Tenure) ExtensionEnded(answer chan error, sent time.Time, lease int64, 
 		return
 	}
 	if asker.state != Held {
-		err = asker.notHeld() // whatever became of the request: others may have found it lost
+		err = asker.notHeld() // whatever this request's outcome: another may have found the lock lost
 	}
 	if answer == nil {
 		book.renewals.renewed(book, t, now)

@@ -7,8 +7,8 @@ import (
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
-// Whoever knows an owner value can release the lock, so none is to get into logs because
-// somebody printed a lock, or a manager. See ownvalue.ID for what is shown in its place.
+// Anybody who knows an owner value can release the lock, so printing a lock or a manager must not reveal one. See
+// ownvalue.ID for what is shown instead.
 
 // Format prints the key, the id and the state of the lock, whatever the verb.
 func (l *Lock) Format(f fmt.State, _ rune) {
@@ -20,7 +20,7 @@ func (l *Lock) Format(f fmt.State, _ rune) {
 	fmt.Fprintf(f, "redislock.Lock(%q, id %s, %s)", l.Key, id, state)
 }
 
-// LogValue has slog write the key, the id and the state of the lock.
+// LogValue returns the key, the id and the state of the lock for slog.
 func (l *Lock) LogValue() slog.Value {
 	if l.isNone() {
 		return slog.StringValue("none")

@@ -12,36 +12,34 @@ import (
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
-// A bundle is what a Lock of several keys has beside others: a lock for each key. These
-// are like any other, but nobody outside has them.
+// A bundle is the extra state of a Lock of several keys: one lock for each key. These are ordinary locks, but no caller
+// sees them.
 //
-// A goroutine, gather, acquires the keys. It asks for all of them in one flight: for a longer
-// lease of those that it has, and for the others as TryLock does. If all say yes, all are held.
-// Else it gives back whatever comes after the first key that does not, waits for that one in its
-// line, and asks again.
+// A goroutine, gather, acquires the keys. It asks for all of them in one round trip: it extends those that it holds,
+// and tries the others as TryLock does. If every request succeeds, all keys are held. Otherwise it releases the keys
+// after the first one that failed, waits in line for that one, and asks again.
 //
 // Invariants:
-//   - Who waits for a key has none that comes after it. The order of the keys is the same in all
-//     programs, and may never change: bytewise, by the whole name in Redis. So there is no circle
-//     of callers who wait for each other: one of them would have to wait for a key that comes
-//     before another which he has.
-//   - The whole is held only if all keys have said yes in one and the same flight. One that was had
-//     before may be lost, without anybody having been told, by the time that the last is granted.
+//   - A caller that waits for a key holds no key that sorts after it. The order is the same in all programs and must
+//     never change: bytewise, by the whole name in Redis. So callers cannot wait for each other in a cycle: one of them
+//     would have to wait for a key that sorts before one that it holds.
+//   - The whole is held only if all keys were confirmed in the same round trip. A key that was acquired earlier may
+//     have been lost unnoticed by the time the last one is granted.
 type bundle struct {
 	keys    []string                // in Redis, in order, each once
-	classes map[string]string       // what WithClass says of each
-	around  *holding                // what the caller's context says of other locks
-	session *session                // that the keys are held in
+	classes map[string]string       // the class of each key: see WithClass
+	around  *holding                // the other locks that the caller's context carries
+	session *session                // the session in which the keys are held
 	ctx     context.Context         // ends when the keys are wanted no longer
 	cancel  context.CancelCauseFunc // see end
-	lost    chan struct{}           // has something once a lock was lost, while others are waited for
+	lost    chan struct{}           // signals that a key was lost during the wait for another
 
 	// Guarded by the manager's mutex, and written by gather alone.
-	locks []*Lock // of the first keys: those that are held, and then those that are asked for
+	locks []*Lock // for the first keys: the held locks, then the requested ones
 }
 
 const (
-	// maxLosses is how often keys may be lost that a call has had, while it waits for others.
+	// maxLosses is how often a call may lose keys that it holds while it waits for others.
 	maxLosses = 10
 
 	// releaseWithin is how long a call that has failed waits until its keys are released.
@@ -51,7 +49,7 @@ const (
 // An ending is the cause of a bundle's context that did not end with the caller's.
 type ending struct{ error }
 
-// end has gather give up, for the first reason that is given.
+// end makes gather give up. The first reason that is given counts.
 func (b *bundle) end(reason error) { b.cancel(ending{reason}) }
 
 // whyEnded returns the reason why the keys are wanted no longer, and the last failure to
@@ -67,8 +65,7 @@ func (b *bundle) whyEnded(caller context.Context, last error) error {
 	return own.error
 }
 
-// gather gets all keys or none, and has Wait tell which. It ends with the wait, and is
-// joined by Close.
+// gather acquires all keys or none, and sets the result of Wait. It ends when the wait does, and Close waits for it.
 func (l *Lock) gather() {
 	book := l.book
 	defer book.Running.Done()
@@ -96,7 +93,7 @@ func (l *Lock) gather() {
 	}
 	released := book.releaseAll(b.locks)
 	book.ExitAndSend(within, releaseWithin)
-	_ = book.awaitReleases(within, released) // the log tells, and the manager goes on
+	_ = book.awaitReleases(within, released) // failures are logged, and the manager keeps trying
 
 	book.Mu.Lock()
 	defer book.Exit()
@@ -106,8 +103,8 @@ func (l *Lock) gather() {
 	}
 }
 
-// takeAll returns once all keys are held, or why not, and which is missing. The caller does
-// not hold the mutex.
+// takeAll returns once all keys are held. If it fails, it returns the index of the missing key and the reason. The
+// caller does not hold the mutex.
 func (l *Lock) takeAll() (missing int, reason error) {
 	var loss error
 	had := 0
@@ -131,12 +128,12 @@ func (l *Lock) takeAll() (missing int, reason error) {
 			had = 0 // this one is counted
 		}
 	}
-	// Nothing was lost that the caller had: he is not to find ErrLost.
+	// The caller never held the lock, so the error must not match ErrLost.
 	return missing, fault.Causes(fault.ErrNotAcquired, fmt.Errorf("%d times a key was lost while others were waited for, lastly: %v", maxLosses+1, loss))
 }
 
-// askAll asks for all keys together, and makes l held if every one says yes. Else it returns which
-// is the first that does not, and why. The caller does not hold the mutex.
+// askAll asks for all keys together, and moves l to Held if it gets every one. Otherwise it returns the index of the
+// first key that failed, and the reason. The caller does not hold the mutex.
 func (l *Lock) askAll() (n int, reason error) {
 	book := l.book
 	b := l.bundle
@@ -172,8 +169,8 @@ func (l *Lock) askAll() (n int, reason error) {
 	return l.holdAll()
 }
 
-// waitFor gives back the locks from the n-th on, and waits until the n-th key is held, or
-// until one of those before it is lost, and why. The caller does not hold the mutex.
+// waitFor releases the locks from index n on, and waits until key n is held. If an earlier key is lost first, it
+// returns the cause as lost. The caller does not hold the mutex.
 func (l *Lock) waitFor(n int) (lost, reason error) {
 	book := l.book
 	b := l.bundle
@@ -188,7 +185,7 @@ func (l *Lock) waitFor(n int) (lost, reason error) {
 	}
 	if tried := b.locks[n]; tried.unreached && tried.Token == 0 && tried.state != Held {
 		book.Exit()
-		return nil, tried.reason // to connect once more would take longer than a call may
+		return nil, tried.reason // connecting again would exceed the call's time limit
 	}
 	book.keep(b, n)
 	next := l.addPart(b.keys[n], false, secrets[0])
@@ -222,7 +219,7 @@ func drawSecrets(ctx context.Context, n int) ([]ownvalue.Secret, error) {
 	return secrets, nil
 }
 
-// addPart puts the lock of the next key on its way, which is renewed until all are held.
+// addPart starts to acquire the next key. Its lock is renewed until all keys are held.
 func (l *Lock) addPart(key string, try bool, secret ownvalue.Secret) *Lock {
 	book := l.book
 	b := l.bundle
@@ -239,8 +236,8 @@ func (l *Lock) addPart(key string, try bool, secret ownvalue.Secret) *Lock {
 	return p
 }
 
-// holdAll moves a lock of several keys from waiting to held, unless one is lost or the keys are
-// wanted no longer. Then it returns as ask does.
+// holdAll moves a lock of several keys from Waiting to Held, unless a key is lost or the keys are no longer wanted. Its
+// results are those of askAll.
 func (l *Lock) holdAll() (n int, reason error) {
 	book := l.book
 	b, now := l.bundle, time.Now()
@@ -263,11 +260,10 @@ func (l *Lock) holdAll() (n int, reason error) {
 	return len(b.keys), nil
 }
 
-// last returns the number of the last lock, that is of the key which was waited for; 0: there is
-// none yet.
+// last returns the index of the last lock, whose key was waited for, or 0 if there is no lock yet.
 func (b *bundle) last() int { return max(len(b.locks)-1, 0) }
 
-// keep gives back the locks from the n-th on.
+// keep keeps the first n locks and releases the rest.
 func (book *Book) keep(b *bundle, n int) {
 	book.releaseAll(b.locks[n:])
 	b.locks = b.locks[:n]

@@ -6,7 +6,7 @@ import (
 	"github.com/redislock/redislock/internal/fault"
 )
 
-// Handle returns a text by which another process can go on with the lock: see Resume.
+// Handle returns a string with which another process can take over the lock: see Resume.
 func (l *Lock) Handle() string {
 	if l.isNone() {
 		return ""
@@ -20,12 +20,12 @@ func (l *Lock) Handle() string {
 		return ""
 	}
 	l.Sole = true
-	l.LeaveRelay() // or the next here would have the key by the same value, and lose it to who has the handle
+	l.LeaveRelay() // or the next local holder would reuse the owner value, and lose the key to the handle's user
 	return changer.Handle(&l.Tenure)
 }
 
-// Detach lets go of a lock without releasing it: from here on it is renewed no longer, and the key stays taken until
-// its lease ends, or another process goes on with it by its Handle.
+// Detach gives up a lock without releasing it. The lock is no longer renewed, and the key stays taken until its lease
+// ends or another process resumes it with its Handle.
 func (l *Lock) Detach() error {
 	if l.isNone() {
 		return NewError(CallDetach, "", fault.ErrNotHeld)
@@ -49,7 +49,7 @@ func (l *Lock) Detach() error {
 	default:
 		l.InRedis().detach()
 		changer.Detached(l.InRedis())
-		if l.IsMember() { // who has become a writer
+		if l.IsMember() { // a reader that has become a writer
 			l.End()
 			l.Detached = true
 		}
@@ -58,7 +58,7 @@ func (l *Lock) Detach() error {
 	return NewError(CallDetach, l.Key, err)
 }
 
-// WhyRefused is why a lock failed that does not wait, and whose key is another's.
+// WhyRefused returns the error for a call that does not wait and has found that the key has another holder.
 func (t *Tenure) WhyRefused() error {
 	if t.caller.verb == CallResume {
 		return fault.Causes(fault.ErrNotHeld, errResumed)

@@ -62,7 +62,7 @@ func (*played) Chase(*Tenure)                  {}
 func (*played) ListenToOthers()                {}
 func (*played) AskWhoWaits(*Tenure)            {}
 
-// An actor is the Agent of a played keeper. It forgets a tenure at once that was never held.
+// An actor is the Agent of a played keeper. It immediately forgets a tenure that was never held.
 type actor struct {
 	p *played
 	t *Tenure
@@ -93,7 +93,7 @@ func lockOf(m *Book, key string, ttl time.Duration, opts ...LockOption) *Lock {
 	return l
 }
 
-// observerFunc is a function that is told what happens.
+// observerFunc adapts a function to Observer.
 type observerFunc func(e Event)
 
 func (f observerFunc) Observe(e Event) { f(e) }

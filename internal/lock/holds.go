@@ -2,27 +2,25 @@ package lock
 
 import "time"
 
-// holds are the locks that are held, by when the loss of each is due: one timer
-// for all of them. Guarded by the manager's mutex.
+// holds tracks the held tenures by when their loss is due, with one timer for all of them. It is guarded by the
+// manager's mutex.
 //
-// Invariant: a lock is in recent or in the heap exactly while it is held, and the timer
-// runs at its loss or sooner. So a loss is told and logged when it happens, whether
-// anybody looks or not.
+// Invariant: a tenure is in recent or in the heap exactly while it is held, and the timer fires at its loss or sooner.
+// So a loss is signalled and logged when it happens, whether or not anybody checks.
 //
-// Most locks are released long before any loss is due. So they are merely listed at
-// first, and those that are left get into the heap as the timer runs. An extension leaves a
-// lock where it is: it is moved on when its turn comes. So one that is renewed again and
-// again costs a move in a TTL.
+// Most tenures are released long before any loss is due. So they are only listed at first, and those that remain move
+// into the heap when the timer fires. An extension leaves a tenure in place until its old time comes up. So a tenure
+// that is renewed again and again costs one move per TTL.
 type holds struct {
 	recent List
 	due    []dueLoss // a heap, the earliest first
 	base   time.Time
 	timer  *time.Timer
-	at     time.Duration // when the timer runs; 0: it does not
-	empty  chan struct{} // closed once no lock is held, for Shutdown; nil: nobody waits for that
+	at     time.Duration // when the timer fires; 0 if it is not set
+	empty  chan struct{} // closed once no lock is held; nil unless Shutdown waits
 }
 
-// A dueLoss is short, as there may be many.
+// A dueLoss is an entry of the heap. It is kept small, because there may be many.
 type dueLoss struct {
 	at   time.Duration // since base
 	lock *Tenure
@@ -32,15 +30,15 @@ type dueLoss struct {
 // signal is there by then.
 func lossMargin(ttl time.Duration) time.Duration { return min(ttl/50, 5*time.Millisecond) }
 
-// lossDue returns when the loss of a held lock is due, as things stand.
+// lossDue returns when the loss of a held tenure is due, given its current lease.
 func (h *holds) lossDue(t *Tenure) time.Duration {
 	return t.ValidUntil.Add(-lossMargin(t.TTL)).Sub(h.base)
 }
 
-// add takes in a lock that is held from now on.
+// add starts to track a tenure that has just been granted.
 func (h *holds) add(book *Book, t *Tenure, now time.Time) {
 	if h.base.IsZero() {
-		h.base = now.Add(-time.Second) // so that 0 is no time at which anything is due
+		h.base = now.Add(-time.Second) // so that nothing is ever due at 0
 	}
 	t.holdAt = -1
 	h.recent.Push(t)
@@ -50,7 +48,7 @@ func (h *holds) add(book *Book, t *Tenure, now time.Time) {
 // count returns how many locks are held.
 func (h *holds) count() int { return h.recent.Length + len(h.due) }
 
-// remove takes out a lock that is held no longer.
+// remove stops tracking a tenure that is no longer held.
 func (h *holds) remove(book *Book, t *Tenure) {
 	if t.holdAt < 0 {
 		h.recent.Remove(t)
@@ -78,7 +76,7 @@ func (h *holds) removeDue(i int) {
 	}
 }
 
-// stopUnused has no timer keep a closed manager in memory.
+// stopUnused stops the timer if nothing is held, so that it does not keep a closed manager in memory.
 func (h *holds) stopUnused() {
 	if h.count() == 0 && h.timer != nil {
 		h.timer.Stop()
@@ -86,8 +84,8 @@ func (h *holds) stopUnused() {
 	}
 }
 
-// setTimer has the timer run when a loss is due, or sooner: as most locks are released
-// long before, it is left to run, and hardly ever set.
+// setTimer makes the timer fire at due or sooner. Most locks are released long before that, so the timer is left
+// running and rarely needs to be set.
 func (h *holds) setTimer(book *Book, due time.Duration, now time.Time) {
 	if h.at != 0 && h.at <= due {
 		return
@@ -101,7 +99,7 @@ func (h *holds) setTimer(book *Book, due time.Duration, now time.Time) {
 	}
 }
 
-// losses tells those that are due.
+// losses signals the losses that are due. The timer calls it, without the mutex.
 func (book *Book) losses() {
 	book.Mu.Lock()
 	defer book.Exit()
@@ -157,7 +155,7 @@ func (h *holds) down(i int) {
 	h.put(i, e)
 }
 
-// AllHeld yields the locks that are held, which may end meanwhile.
+// AllHeld yields the held tenures. They may end during the iteration.
 func (book *Book) AllHeld(yield func(*Tenure) bool) {
 	h := &book.holds
 	locks := make([]*Tenure, 0, h.count())
@@ -174,8 +172,7 @@ func (book *Book) AllHeld(yield func(*Tenure) bool) {
 	}
 }
 
-// released returns a channel that is closed once no lock is held. The caller holds the
-// manager's mutex.
+// released returns a channel that is closed once no lock is held.
 func (h *holds) released() <-chan struct{} {
 	if h.count() == 0 {
 		return noLockEnded
@@ -189,7 +186,8 @@ func (h *holds) released() <-chan struct{} {
 // Holding returns how many locks are held.
 func (book *Book) Holding() int { return book.holds.count() }
 
-// HoldingSince returns when the oldest held lock was acquired, or the zero time if that is long ago. A lock is held.
+// HoldingSince returns when the oldest held lock was acquired, or the zero time if that was long ago. At least one lock
+// must be held.
 func (book *Book) HoldingSince() time.Time {
 	if len(book.holds.due) > 0 {
 		return time.Time{}

@@ -27,13 +27,14 @@ func (t *Tenure) FindsFull(ln *Line, mayBeFree bool) bool {
 	return t.book.Opts.MaxQueue > 0 && !t.Try && queued >= t.book.Opts.MaxQueue
 }
 
-// A Sighting is who had a key when Redis last said so.
+// A Sighting records the holder of a key as Redis last reported it.
 type Sighting struct {
 	Holder string        // the owner value; empty: none was seen
-	Lease  time.Duration // that was left to it; negative: without end
+	Lease  time.Duration // the remaining lease; negative if it never ends
 	At     time.Time
 }
 
+// Sees records the holder that Redis has reported. It ignores an empty holder.
 func (ln *Line) Sees(holder string, lease time.Duration, now time.Time) {
 	if holder != "" {
 		if ln.sighting == nil {
@@ -43,6 +44,7 @@ func (ln *Line) Sees(holder string, lease time.Duration, now time.Time) {
 	}
 }
 
+// Seen returns the last sighting, or the zero Sighting if there is none.
 func (ln *Line) Seen() Sighting {
 	if ln.sighting == nil {
 		return Sighting{}
@@ -50,17 +52,17 @@ func (ln *Line) Seen() Sighting {
 	return *ln.sighting
 }
 
-// A Bell is by what the holder of a line's key is told that somebody waits here.
+// A Bell tells the holder of a line's key that this manager has a waiter.
 type Bell struct {
-	At     time.Time // when it is to be rung; zero: it is not
-	Rung   time.Time // when it was last
-	Holder string    // who had the key then, as far as was known
+	At     time.Time // when to ring it; zero if that is not scheduled
+	Rung   time.Time // when it was last rung
+	Holder string    // the holder at that time, as far as it was known
 
-	Note map[string]string // what the holder said of himself when it was rung, for the observers
+	Note map[string]string // the holder's note when the bell was rung, for the observers
 	AsOf time.Time         // when that was
 }
 
-// noteOf returns the note of a lock that the given one has waited for; nil if none is known.
+// noteOf returns the note of a holder that l has waited for, or nil if none is known.
 func (b *Bell) noteOf(l *Lock) map[string]string {
 	if b == nil || b.AsOf.Before(l.Began) {
 		return nil

@@ -1,13 +1,12 @@
 package lock
 
-// A List holds locks in the order in which they came. A lock is in one list at
-// most. Guarded by the manager's mutex.
+// A List holds tenures in order of arrival. A tenure is in at most one list. A List is guarded by the manager's mutex.
 type List struct {
 	First, Last *Tenure
 	Length      int
 }
 
-// Push puts a lock at the end.
+// Push appends t to the list.
 func (q *List) Push(t *Tenure) {
 	t.list = q
 	t.prev = q.Last
@@ -20,7 +19,7 @@ func (q *List) Push(t *Tenure) {
 	q.Length++
 }
 
-// Insert puts a lock before another one.
+// Insert puts t before next.
 func (q *List) Insert(t, next *Tenure) {
 	t.list, t.prev, t.Next = q, next.prev, next
 	if t.prev == nil {
@@ -32,7 +31,7 @@ func (q *List) Insert(t, next *Tenure) {
 	q.Length++
 }
 
-// Remove takes a lock out, wherever it stands.
+// Remove takes t out of the list, if it is in it.
 func (q *List) Remove(t *Tenure) {
 	if t.list != q {
 		return

@@ -27,11 +27,11 @@ type Lock struct {
 
 	bundle  *bundle  // nil unless it is of several keys: see several.go
 	session *session // the session that it was acquired in, or nil
-	tally   *tally   // counts what becomes of it
+	tally   *tally   // the statistics of its class
 	vigil   *vigil   // listens to its context while it waits, or nil
 }
 
-// noLock is what a nil or zero Lock says of itself.
+// noLock and noLockEnded are the error and the closed channel that a nil or zero Lock returns.
 var (
 	noLock = sync.OnceValue(func() error {
 		return NewError(CallLock, "", fault.Causes(fault.ErrNotAcquired, errors.New("the Lock is nil, or not of a manager")))
@@ -45,10 +45,10 @@ func closedChannel() chan struct{} {
 	return c
 }
 
-// isNone tells a nil or zero Lock.
+// isNone reports whether l is nil or the zero Lock.
 func (l *Lock) isNone() bool { return l == nil || l.book == nil }
 
-// Wait blocks until the lock is acquired or has failed, and tells which.
+// Wait blocks until the lock is acquired or has failed, and returns the result.
 func (l *Lock) Wait() Result {
 	if l.isNone() {
 		return Result{Err: noLock()}
@@ -68,7 +68,7 @@ func (l *Lock) Settled() <-chan struct{} {
 	settled := l.extras().settled
 	l.book.Mu.Unlock()
 	if settled == nil {
-		l.outcome.read() // it is being told, or was
+		l.outcome.read() // the result is set, or is about to be
 		return noLockEnded
 	}
 	return settled
@@ -92,8 +92,8 @@ func (l *Lock) Done() <-chan struct{} {
 	return l.extras().done
 }
 
-// Err tells why the lock is not held: nil while it is held or still waited for; else an *Error, always the same,
-// around ErrReleased, ErrLost (and the cause), or the reason that Wait gave.
+// Err returns why the lock is not held, or nil while it is held or waits. The error is always the same *Error, and
+// wraps ErrReleased, ErrLost (and the cause), or the reason that Wait gave.
 func (l *Lock) Err() error {
 	if l.isNone() {
 		return noLock()
@@ -120,7 +120,7 @@ type View struct {
 	Mode       mode.Mode
 }
 
-// View returns how the lock stands at present. The caller does not hold the mutex.
+// View returns a snapshot of the lock. The caller does not hold the mutex.
 func (l *Lock) View() View {
 	if l.isNone() {
 		return View{}

@@ -8,13 +8,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Go hands out memory in pieces of certain sizes, so one more field may cost each lock 32 bytes. What few locks need belongs
+// Go allocates memory in size classes, so one more field may cost each lock 32 bytes. Fields that few locks need belong
 // in extras.
 func TestSizes(t *testing.T) {
 	require.LessOrEqual(t, unsafe.Sizeof(Lock{}), uintptr(384))
 }
 
-// A lock would get the options of another if one of them were not compared, as a new one may not be.
+// If equal missed a field, such as a newly added one, a lock could get the options of another.
 func TestOptionsThatDifferAreNotShared(t *testing.T) {
 	require.True(t, new(LockOptions).equal(new(LockOptions)))
 	for field := range reflect.TypeFor[LockOptions]().Fields() {

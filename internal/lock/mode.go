@@ -2,7 +2,7 @@ package lock
 
 import "github.com/redislock/redislock/internal/mode"
 
-// Mode returns the same. The caller holds the mutex, as for all below.
+// Mode returns the mode in which the tenure holds or wants the key.
 func (t *Tenure) Mode() mode.Mode {
 	if !t.IsShared() {
 		return mode.Exclusive
@@ -10,8 +10,7 @@ func (t *Tenure) Mode() mode.Mode {
 	return t.Options.Share.Mode
 }
 
-// Kind returns what scripts are told of who holds the key beside others; nil for who holds
-// it alone.
+// Kind returns the script argument that describes a shared tenure, or nil for an exclusive one.
 func (t *Tenure) Kind() any {
 	if t.Options.Share == nil {
 		return nil
@@ -19,11 +18,11 @@ func (t *Tenure) Kind() any {
 	return t.Options.Share.Kind
 }
 
-// KindText returns the same as a string.
+// KindText returns Kind as a string.
 func (t *Tenure) KindText() string {
 	text, _ := t.Kind().(string)
 	return text
 }
 
-// IsShared reports whether the lock is held beside others, or is to be.
+// IsShared reports whether the tenure holds or wants the key in a mode that admits other holders.
 func (t *Tenure) IsShared() bool { return t.Options.Share != nil }

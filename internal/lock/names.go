@@ -8,7 +8,7 @@ type Names map[[2]string]*Tenure
 // ErrValueInUse refuses a second lock with the same chosen value.
 var ErrValueInUse = fault.Invalid("owner value is in use by another lock on this key")
 
-// Add lets a tenure be found, in place of any other of the same name.
+// Add registers a tenure, replacing any other of the same name.
 func (n Names) Add(t *Tenure) { n[[2]string{t.Key, t.Value}] = t }
 
 // Find returns the tenure of that name, or nil.

@@ -13,24 +13,23 @@ import (
 )
 
 const (
-	// maxEvents is how many events wait for the observers.
+	// maxEvents is how many events may wait for the observers.
 	maxEvents = 8192
 
-	// maxKept is for how many events room is kept once they were told.
+	// maxKept is the capacity, in events, of the largest buffer that is reused after delivery.
 	maxKept = 512
 
-	// maxObserving is how long Close waits for the observers, and minObserving how long in any
-	// case, where Redis has taken all the time that Close has.
+	// maxObserving is the longest that Close waits for the observers. They get minObserving even if Redis has used up
+	// all the time that Close has.
 	maxObserving = time.Second
 	minObserving = 50 * time.Millisecond
 )
 
 var errObserver = errors.New("an observer blocks, and is left behind")
 
-// An observation tells the observers of a manager. What happens is put into events while the
-// manager's mutex is held, so they are in order, and one goroutine at a time takes them out, as
-// many as there are: so it wants the mutex seldom, and is seldom woken. It begins with the
-// manager, and ends with Close.
+// An observation delivers events to the observers of a manager. Events are appended to news under the manager's mutex,
+// so they are in order. A single goroutine takes all pending events at once, so it rarely needs the mutex and is rarely
+// woken. It starts with the manager and ends with Close.
 type observation struct {
 	m         *Book
 	observers []Observer
@@ -39,31 +38,31 @@ type observation struct {
 	abandoned atomic.Bool   // Close does not wait any longer
 	woken     chan struct{} // has room for one
 	wake      func()        // sends to woken
-	untold    atomic.Int64  // how many events the goroutine has taken, and not begun with
+	untold    atomic.Int64  // how many events the goroutine has taken but not begun to deliver
 
 	// Guarded by the manager's mutex.
 
-	news   []occurrence // which the goroutine has not taken
-	asleep bool         // it waits to be woken
-	last   bool         // there will be no more
+	news   []occurrence // the events that the goroutine has not taken yet
+	asleep bool         // the goroutine waits to be woken
+	last   bool         // there will be no more events
 
 	// The rest belongs to the goroutine.
 
 	taken  []occurrence
 	event  Event
-	next   int                             // which observer is to be told of the event
-	ids    [256]struct{ value, id string } // of locks that there were events of
+	next   int                             // the observer that gets the event next
+	ids    [256]struct{ value, id string } // cached ids of the locks in recent events
 	logged bool
 }
 
-// An occurrence is an event, but for what takes time to find out.
+// An occurrence is an event without its ID, which takes time to compute.
 type occurrence struct {
 	event Event
 	seq   uint64 // of the lock
 	value string // the owner value
 }
 
-// StartObserving has the observers told from now on. The manager is complete, and face is what callers have of it.
+// StartObserving starts to deliver events. The manager must be complete, and face is its public value.
 func (book *Book) StartObserving(face any) {
 	if len(book.Opts.Observers) == 0 {
 		return
@@ -85,8 +84,8 @@ func (book *Book) StartObserving(face any) {
 	go o.run()
 }
 
-// run tells the observers one after another. One that panics, or ends the goroutine as a
-// failing test does, is passed over this once, and a new goroutine goes on.
+// run calls the observers one after another. If one panics, or ends the goroutine as a failing test does, it is skipped
+// for this event and a new goroutine takes over.
 func (o *observation) run() {
 	done := false
 	defer func() {
@@ -119,7 +118,7 @@ func (o *observation) step() bool {
 	}
 	rest := o.untold.Load()
 	if rest == 0 {
-		o.event = Event{} // which may be the last for long, and has a context
+		o.event = Event{} // do not keep its context alive until the next event
 		return o.take()
 	}
 	next := &o.taken[len(o.taken)-int(rest)]
@@ -130,8 +129,8 @@ func (o *observation) step() bool {
 	return true
 }
 
-// take takes all events that there are, or waits for some. It reports whether there are any, and not
-// the last was told.
+// take takes all pending events, or waits for some. It reports whether it got any, which is false only after the last
+// event was delivered.
 func (o *observation) take() bool {
 	for {
 		o.m.Mu.Lock()
@@ -147,11 +146,11 @@ func (o *observation) take() bool {
 			return len(o.taken) > 0
 		}
 		<-o.woken
-		runtime.Gosched() // others who can run may have more to tell: the more at a time, the less each costs
+		runtime.Gosched() // other goroutines may add events, and larger batches cost less per event
 	}
 }
 
-// idOf returns the id of a lock. What is told of one follows soon on what was told before.
+// idOf returns the id of a lock. It caches ids, because the events of one lock come close together.
 func (o *observation) idOf(e *occurrence) string {
 	known := &o.ids[e.seq%uint64(len(o.ids))]
 	if known.value != e.value || known.id == "" {
@@ -160,7 +159,7 @@ func (o *observation) idOf(e *occurrence) string {
 	return known.id
 }
 
-// add has the observers told of an event, unless too many wait. The caller holds the manager's mutex.
+// add queues an event unless too many are pending, and reports whether it did. The caller holds the manager's mutex.
 func (o *observation) add(e occurrence) bool {
 	if len(o.news)+int(o.untold.Load()) >= maxEvents {
 		return false
@@ -170,7 +169,7 @@ func (o *observation) add(e occurrence) bool {
 	return true
 }
 
-// rouse has the goroutine woken once the manager's mutex is free.
+// rouse wakes the goroutine once the manager's mutex is released.
 func (o *observation) rouse() {
 	if o.asleep {
 		o.asleep = false
@@ -187,8 +186,8 @@ func (o *observation) complain(reason any) {
 	o.m.Log.Error("redislock: an observer panics, this is not logged again", "panic", reason, "stack", string(debug.Stack()))
 }
 
-// endObserving returns when all was told, and err, or that it was not in time. Close began at
-// the given time.
+// endObserving waits until all events are delivered and returns err. If time runs out, it adds errObserver. began is
+// when Close began.
 func (book *Book) endObserving(began time.Time, err error) error {
 	book.Mu.Lock()
 	o := book.observation

@@ -9,7 +9,7 @@ import (
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
-// What nobody has asked for costs nothing to speak of.
+// Without observers, reporting costs next to nothing.
 func TestCountingAllocatesNothing(t *testing.T) {
 	m := newPlayed(t).Book
 	l := lockOf(m, "key", time.Minute)

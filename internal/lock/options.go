@@ -11,9 +11,10 @@ import (
 	"github.com/redislock/redislock/internal/mode"
 )
 
-// KeyspaceMode is that of the public package, which says what each means.
+// KeyspaceMode mirrors the public type, which documents the values.
 type KeyspaceMode int
 
+// The keyspace modes.
 const (
 	KeyspaceAuto KeyspaceMode = iota
 	KeyspaceRequired
@@ -24,22 +25,22 @@ const (
 // Option configures a manager.
 type Option func(*Options) error
 
-// Options are those of a manager. The functions of the public package that set them check them, too.
+// Options are the settings of a manager. The public functions that set them also validate them.
 type Options struct {
 	Prefix   string
 	Log      *slog.Logger
 	MaxQueue int
 	Keyspace KeyspaceMode
-	Owner    string        // what people call the manager by; empty: the default
-	Guard    time.Duration // that nodes of a quorum have to have been up
+	Owner    string        // the manager's name for people; empty for the default
+	Guard    time.Duration // how long the nodes of a quorum must have been up
 
-	Replicas       int // that have to confirm an acquisition
+	Replicas       int // how many replicas must confirm an acquisition
 	ReplicaTimeout time.Duration
 
 	Observers []Observer
-	Class     func(key string) string // nil: there are none
-	SlowWait  time.Duration           // after which the log is told; 0: never
-	Deadlock  time.Duration           // after which a wait is looked into; 0: never
+	Class     func(key string) string // nil if keys have no classes
+	SlowWait  time.Duration           // a longer wait is logged; 0: never
+	Deadlock  time.Duration           // a longer wait is checked for deadlocks; 0: never
 	Direct    bool                    // see WithoutLocalHandover
 	Profile   bool
 }
@@ -47,28 +48,28 @@ type Options struct {
 // LockOption configures one acquisition.
 type LockOption func(*LockOptions) error
 
-// LockOptions are those of one acquisition.
+// LockOptions are the settings of one acquisition.
 type LockOptions struct {
 	Renew   bool
-	Linger  int32 // how long the key may stay with the manager, in us; 0: it does not
+	Linger  int32 // how long the key may stay with the manager, in µs; 0: not at all
 	MaxHold time.Duration
 	Value   string
 	Wait    time.Duration // 0: for as long as the context lasts
 	Share   *mode.Sharing // nil: exclusive
 
-	Proclaim string        // what the leader is known by
-	MinHold  time.Duration // the key stays taken for so long at least
-	ttl      time.Duration // as the caller has it: by which WithAutoRenew prolongs the lease
+	Proclaim string        // the name under which the leader is known
+	MinHold  time.Duration // the key stays taken at least this long
+	ttl      time.Duration // the TTL that the caller gave, which renewals use
 	Resumes  string        // the owner value of the lock to go on with: see Resume
 	Steals   string        // the id of the holder whose lock it takes away: see WithSteal
-	Reenters bool          // it may have what its session has: see WithReentry
+	Reenters bool          // it may share a key that its session holds: see WithReentry
 	Note     map[string]string
 }
 
-// noOptions are those of all locks whose callers give none. Nobody changes them.
+// noOptions is shared by all locks whose callers give no options. It is never changed.
 var noOptions LockOptions
 
-// Parse checks everything that a caller says of one acquisition. It returns the options, also with an error.
+// Parse validates the arguments of one acquisition. It returns options even if it returns an error.
 func (book *Book) Parse(ctx context.Context, verb, name string, ttl time.Duration, opts []LockOption) (*LockOptions, error) {
 	if err := book.CheckKey(ctx, name); err != nil {
 		return &noOptions, err
@@ -80,7 +81,7 @@ func (book *Book) Parse(ctx context.Context, verb, name string, ttl time.Duratio
 	if err := book.setAll(verb, ttl, opts, o); err != nil || !o.Renew {
 		return o, err
 	}
-	// Locks that are renewed stay for long. Most have the options of the one before, and share them.
+	// Renewed locks live long. Most have the same options as the previous one, so they share them.
 	if last := book.lastOptions.Load(); last != nil && last.equal(o) {
 		return last, nil
 	}
@@ -88,7 +89,7 @@ func (book *Book) Parse(ctx context.Context, verb, name string, ttl time.Duratio
 	return o, nil
 }
 
-// equal reports whether one may stand for the other. Those with a note never do.
+// equal reports whether o and p are interchangeable. Options with a note never are.
 func (o *LockOptions) equal(p *LockOptions) bool {
 	return o.Renew == p.Renew && o.Linger == p.Linger && o.MaxHold == p.MaxHold && o.Value == p.Value && o.Wait == p.Wait &&
 		o.Share == p.Share && o.Proclaim == p.Proclaim && o.MinHold == p.MinHold && o.ttl == p.ttl && o.Resumes == p.Resumes &&
@@ -139,6 +140,7 @@ func (book *Book) setAll(verb string, ttl time.Duration, opts []LockOption, o *L
 	return book.keeper.Check(ttl, o)
 }
 
+// CheckKey refuses a nil context, and a key that is empty or reserved.
 func (book *Book) CheckKey(ctx context.Context, name string) error {
 	switch {
 	case ctx == nil:
@@ -189,7 +191,7 @@ func (o *LockOptions) checkSteal(verb string) error {
 	return nil
 }
 
-// checkLeading refuses what only leaders have, and what they have no use for.
+// checkLeading refuses a leader's options on other calls, and options that a leader cannot use.
 func (o *LockOptions) checkLeading(verb string) error {
 	switch {
 	case verb != CallLead && o.Proclaim != "":
@@ -204,8 +206,8 @@ func (o *LockOptions) checkLeading(verb string) error {
 	return nil
 }
 
-// checkNote refuses a note on a lock that its record could not be told to belong to: others may
-// go by the same value.
+// checkNote refuses a note on a lock with a chosen owner value. Other locks may use the same value, so the note's
+// record could not be attributed to this one.
 func (o *LockOptions) checkNote() error {
 	if len(o.Note) > 0 && o.Value != "" {
 		return fault.Invalid("WithNote: a lock with a value of the caller's choice can have none")
@@ -226,6 +228,7 @@ func (o *LockOptions) checkLinger(verb string, ttl time.Duration) error {
 	return nil
 }
 
+// LingerFor returns Linger as a duration.
 func (o *LockOptions) LingerFor() time.Duration { return time.Duration(o.Linger) * time.Microsecond }
 
 // MaxLinger bounds how long a key may stay with the manager after its release.

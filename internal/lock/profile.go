@@ -5,18 +5,18 @@ import (
 	"sync"
 )
 
-// profileName is that of the profile in runtime/pprof.
+// profileName is the name of the profile in runtime/pprof.
 const profileName = "redislock.held"
 
-// heldProfile has the locks that are held, each with the stack of who has waited for it.
+// heldProfile lists the held locks, each with the stack of the goroutine that waited for it.
 var heldProfile = sync.OnceValue(func() *pprof.Profile {
 	if p := pprof.Lookup(profileName); p != nil {
-		return p // of another copy of this package in the program
+		return p // another copy of this package in the program registered it
 	}
 	return pprof.NewProfile(profileName)
 })
 
-// profiled puts a lock that was acquired into the profile, by the stack of who gets to know.
+// profiled adds an acquired lock to the profile, with the stack of the goroutine that reads the result.
 func (l *Lock) profiled(r Result) Result {
 	if r.Err == nil && l.book.Opts.Profile {
 		l.addToProfile()

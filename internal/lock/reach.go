@@ -3,17 +3,16 @@ package lock
 import "time"
 
 const (
-	// maxUnreached is how long a call may take that cannot even connect to a Redis that
-	// was never heard from, and maxLosing to one that was.
+	// maxUnreached is how long a call may take if it cannot connect to a server that has never answered. maxLosing is
+	// the limit if the server has answered before.
 	maxUnreached = 1800 * time.Millisecond
 	maxLosing    = 5 * time.Second
 )
 
-// NoteReach takes in whether a waiter's attempt to reach Redis, so many nodes of a quorum
-// that no majority is left, has failed for want of a connection. Such attempts may
-// take long, as the client dials several times in each: a call that does not stand in the
-// line, nor knows the key to be taken, fails in time all the same. reached tells whether
-// anybody there was ever heard from. why returns the error of the call.
+// NoteReach records, as dial, whether a waiter's attempt failed because it could not connect to Redis (in a quorum: to
+// so many nodes that no majority is left). Such attempts can be slow, because the client dials several times in each. A
+// timer makes sure that the call still fails in time, unless it stands in the line or knows that the key is taken.
+// reached says whether any server has ever answered. why returns the error of the call.
 func (t *Tenure) NoteReach(reached, dial bool, now time.Time, why func(*Tenure) error) {
 	book := t.book
 	t.unreached = dial

@@ -20,11 +20,11 @@ func (o *LockOptions) checkReentry(verb string) error {
 	return nil
 }
 
-// reenter has a new lock share what its session has in Redis. It reports whether that can be.
-// The caller holds the mutex, as for all below.
+// reenter lets a new lock share the tenure that its session holds, and reports whether that is possible. The caller
+// holds the mutex, here and in the rest of this file.
 //
-// Who shares it forms a cohort around the first lock, which somebody outside has as well: he may
-// unlock it before the others do.
+// The locks that share the tenure form an open cohort around the first lock, whose caller may unlock it before the
+// others do.
 func (l *Lock) reenter(outer *Lock) bool {
 	book := l.book
 	if !l.IsShared() && outer.IsShared() || outer.InRedis().IsConverted() || outer.Mode() == mode.Permits || outer.HasChosenValue() {
@@ -60,11 +60,11 @@ func (l *Lock) reenter(outer *Lock) bool {
 		book.unlocking.try(book, &l.Tenure, now)
 	}
 	l.heed(l.ctx)
-	l.askToExtend(l.TTL) // see extensionEnded
+	l.askToExtend(l.TTL) // see ExtensionEnded
 	return true
 }
 
-// entered takes in whether the lease is long enough now for one who waits for that.
+// entered ends the wait of a re-entry that needed a longer lease. err is the outcome of the extension.
 func (t *Tenure) entered(err error, now time.Time) {
 	if err != nil {
 		t.Abandon(err)
@@ -73,7 +73,7 @@ func (t *Tenure) entered(err error, now time.Time) {
 	}
 }
 
-// stepAside has a lock that others have entered end for its caller alone.
+// stepAside ends a lock for its own caller only. Its tenure stays held for the members of its cohort.
 func (l *Lock) stepAside() {
 	l.setReason(fault.ErrReleased)
 	l.reportReleased()
@@ -84,12 +84,12 @@ func (l *Lock) stepAside() {
 	}
 }
 
-// isEntered reports whether others have entered a lock that somebody outside has.
+// isEntered reports whether t is the tenure of an open cohort that has members, or is asking Redis who follows.
 func (t *Tenure) isEntered() bool {
 	return t.Cohort != nil && t.Cohort.Tenure == t && t.Cohort.Open && (len(t.Cohort.Members) > 0 || t.IsAsking())
 }
 
-// isOthers reports whether others have the same lock in Redis.
+// isOthers reports whether other locks share the same tenure in Redis.
 func (t *Tenure) isOthers() bool {
 	c := t.Cohort
 	return c != nil && (len(c.Members) > 1 || len(c.Members) == 1 && c.Open && !c.Tenure.left)

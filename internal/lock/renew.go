@@ -7,25 +7,25 @@ import (
 	"github.com/redislock/redislock/internal/clock"
 )
 
-// renewals prolongs the leases of locks with WithAutoRenew: one timer for all of
-// them, and those that are due go out together. Guarded by the manager's mutex.
+// renewals prolongs the leases of tenures with WithAutoRenew. One timer serves all of them, and the renewals that are
+// due are sent together. It is guarded by the manager's mutex.
 //
-// Invariant: a lock is in the heap, or a renewal of it is under way, from hold
-// until it is no longer held or its longest hold is in sight.
+// Invariant: a tenure is in the heap, or its renewal is under way, from Hold until it is no longer held or its lease
+// reaches the end of its longest hold.
 type renewals struct {
 	due   renewalHeap
 	timer *time.Timer
 }
 
-// A renewal is what a lock with WithAutoRenew has beside others.
+// A renewal is the extra state of a tenure with WithAutoRenew.
 type renewal struct {
-	ttl    time.Duration // by which the lease is prolonged; the first may have been longer
+	ttl    time.Duration // the TTL of each renewal; the first lease may have been longer
 	at     time.Duration // when the next one is due: see since
 	end    time.Time     // when the longest hold is over; zero: never
 	capped bool          // renewed up to the end
 }
 
-// newRenewal returns that of a lock that is held from now on.
+// newRenewal returns the renewal state for a hold that begins now.
 func newRenewal(o *LockOptions, now time.Time) *renewal {
 	r := &renewal{ttl: o.ttl}
 	if o.MaxHold <= clock.MaxTTL {
@@ -34,7 +34,7 @@ func newRenewal(o *LockOptions, now time.Time) *renewal {
 	return r
 }
 
-// ttlAt returns by what the lease is prolonged if that is sent now: not beyond the longest hold.
+// ttlAt returns the TTL for a renewal that is sent now, capped at the end of the longest hold.
 func (r *renewal) ttlAt(now time.Time) time.Duration {
 	if r.end.IsZero() {
 		return r.ttl
@@ -42,10 +42,10 @@ func (r *renewal) ttlAt(now time.Time) time.Duration {
 	return max(time.Millisecond, min(r.ttl, r.end.Sub(now).Truncate(time.Millisecond)))
 }
 
-// RenewShare is how often a lease is renewed: this many times in a TTL.
+// RenewShare is how many times a lease is renewed per TTL.
 const RenewShare = 3
 
-// maxRenewals bounds how often it is tried.
+// maxRenewals bounds how many renewals are attempted per TTL.
 const maxRenewals = 30
 
 // add schedules the next renewal.
@@ -91,8 +91,7 @@ func (r *renewals) stop() {
 	r.due = nil
 }
 
-// renew sends the renewals that are due, and those that nearly are along with
-// them.
+// renew sends the renewals that are due or nearly due.
 func (book *Book) renew() {
 	book.Mu.Lock()
 	defer book.Exit()
@@ -100,7 +99,7 @@ func (book *Book) renew() {
 		return
 	}
 	now := time.Now()
-	for n := 0; n < maxAtOnce && len(book.renewals.due) > 0; n++ { // the rest at once, after others
+	for n := 0; n < maxAtOnce && len(book.renewals.due) > 0; n++ { // the timer fires again at once for the rest
 		t := book.renewals.due[0]
 		if t.renewal.at-book.since(now) > t.renewal.ttl/20 {
 			break

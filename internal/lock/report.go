@@ -8,8 +8,8 @@ import (
 	"github.com/redislock/redislock/internal/fault"
 )
 
-// The functions below are called where a lock moves on. They count, and tell the observers if
-// there are any. The caller holds the mutex.
+// The functions in this file are called when a lock changes state. They update the statistics and tell the observers,
+// if there are any. The caller holds the mutex.
 
 func (l *Lock) reportWaiting() {
 	book := l.book
@@ -22,7 +22,7 @@ func (l *Lock) reportWaiting() {
 	}
 }
 
-// ReportQueued: the key was found taken. It may be called again.
+// ReportQueued records that the key was found taken. It may be called more than once.
 func (t *Tenure) ReportQueued(now time.Time) {
 	book := t.book
 	book.witness.Queued(t, now)
@@ -40,7 +40,7 @@ func (t *Tenure) ReportQueued(now time.Time) {
 }
 
 func (l *Lock) reportHeld(now time.Time) {
-	if l.InRedis().Agent.Progress().Asking { // the grant has overtaken the answer that would have said so
+	if l.InRedis().Agent.Progress().Asking { // the grant overtook the answer that the key was taken
 		l.ReportQueued(now)
 	}
 	l.tally.Waiting--
@@ -54,7 +54,7 @@ func (l *Lock) reportHeld(now time.Time) {
 	l.tell(EventAcquired, now, nil)
 }
 
-// reportFailed: the call has ended without the lock; refused at once, or after it had waited.
+// reportFailed records that the call ended without the lock. refused means that it failed before it began to wait.
 func (l *Lock) reportFailed(now time.Time, refused bool) {
 	if !refused {
 		l.tally.Waiting--
@@ -69,7 +69,7 @@ func (l *Lock) reportFailed(now time.Time, refused bool) {
 
 func (t *Tenure) reportReleased() {
 	if t.IsCohort() {
-		return // its members are who counts
+		return // only its members are counted
 	}
 	t.caller.tally.Held--
 	t.caller.tally.Released++
@@ -91,7 +91,7 @@ func (l *Lock) reportLost() {
 	l.tell(EventLost, time.Time{}, nil)
 }
 
-// ReportFoundLost: a release has found the lock gone, of which nobody had heard.
+// ReportFoundLost records a loss that went unnoticed until the release.
 func (t *Tenure) ReportFoundLost() {
 	if t.IsCohort() {
 		t = t.Cohort.last
@@ -100,8 +100,8 @@ func (t *Tenure) ReportFoundLost() {
 	t.caller.tell(EventLost, time.Time{}, nil)
 }
 
-// reportExtension: an extension was answered, or has failed. lease is negative if the lock has
-// another holder, which is a loss.
+// reportExtension records that an extension was answered or has failed. lease is negative if the key has another
+// holder, which is a loss.
 func (t *Tenure) reportExtension(lease int64, err error, now time.Time) {
 	if t.IsCohort() {
 		for _, member := range t.Members() {
@@ -122,8 +122,7 @@ func (t *Tenure) reportExtension(lease int64, err error, now time.Time) {
 	t.caller.tell(EventExtended, now, err)
 }
 
-// tell has the observers told of what happened to a lock, at the given time or, if that is
-// zero, just now. failure is that of an extension.
+// tell queues an event for the observers. A zero now means the current time. failure is the error of an extension.
 func (l *Lock) tell(kind EventKind, now time.Time, failure error) {
 	book := l.book
 	o := book.observation
@@ -138,7 +137,7 @@ func (l *Lock) tell(kind EventKind, now time.Time, failure error) {
 		Wait: l.waited, Queued: l.queued, TTL: l.TTL, At: now, Ctx: l.ctx,
 	}
 	if e.Ctx == nil {
-		e.Ctx = context.Background() // the call was refused for that
+		e.Ctx = context.Background() // the call was refused for its nil context
 	}
 	if l.queued && (kind == EventAcquired || kind == EventFailed) {
 		e.HolderNote = l.Line.Bell.noteOf(l)
@@ -148,7 +147,7 @@ func (l *Lock) tell(kind EventKind, now time.Time, failure error) {
 		e.Wait = now.Sub(l.Began)
 	case kind == EventFailed:
 		e.Wait, e.Err = now.Sub(l.Began), l.why()
-	case kind == EventLost && l.state == Leaving: // found by the release, which has told how long it was held
+	case kind == EventLost && l.state == Leaving: // found by the release, whose event had the hold time
 		e.Err = NewError(l.verb, l.Key, fault.Causes(fault.ErrLost, fault.ErrTakenAway))
 	default:
 		e.Hold = now.Sub(l.Began) - l.waited
@@ -164,7 +163,7 @@ func (l *Lock) tell(kind EventKind, now time.Time, failure error) {
 	}
 }
 
-// classOf returns what WithClass says of a key, unless the call was refused for its arguments.
+// classOf returns the class of a key (see WithClass), or "" if the call was refused for its arguments.
 func (o *Options) classOf(key string, refused error) string {
 	if o.Class == nil || refused != nil {
 		return ""

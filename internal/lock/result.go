@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Result is that of the public package, which says what it has.
+// Result mirrors the public type, which documents the fields.
 type Result struct {
 	Err        error
 	Token      int64
@@ -13,15 +13,15 @@ type Result struct {
 	Waited     time.Duration
 }
 
-// outcome is a Result that is told once and read any number of times. Whoever comes before it is told gets it over a
-// channel of one, and puts it back. The channel is there only while somebody is blocked on it.
+// An outcome is a Result that is set once and read any number of times. A reader that comes early receives it from a
+// channel of capacity one, and puts it back. The channel exists only while a reader is blocked on it.
 type outcome struct {
 	mu      sync.Mutex // guards what follows
 	told    *Result
 	results chan *Result
 }
 
-// tell is called once.
+// tell sets the result. It is called once.
 func (o *outcome) tell(r Result) {
 	o.mu.Lock()
 	results := o.results

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// A session is one flow of work: what it does comes one after another. It may hold several locks,
-// and while it waits for another one it gives none of them back. By that deadlocks are found.
+// A session is one sequential flow of work. It may hold several locks, and it releases none of them while it waits for
+// another. Deadlock detection relies on this.
 //
-// The locks are those that were acquired with its contexts. Who has ended is dropped when the
-// next one comes. Guarded by the manager's mutex.
+// Its locks are those that were acquired with its contexts. Ended locks are dropped as new ones are added. A session is
+// guarded by the manager's mutex.
 type session struct {
 	manager *Book
-	first   *Lock // whose Context has made the session; nil: Session has
+	first   *Lock // the lock whose Context began the session; nil if Session began it
 	others  []*Lock
 }
 
@@ -25,7 +25,7 @@ func (book *Book) Session(ctx context.Context) context.Context {
 	return context.WithValue(ctx, contextKey{}, h)
 }
 
-// sessionIn returns the manager's session that a context is of, in h, or nil.
+// sessionIn returns this manager's session that the context of h belongs to, or nil.
 func (book *Book) sessionIn(h *holding) *session {
 	for ; h != nil; h = h.outer {
 		if h.session.manager == book {
@@ -35,7 +35,7 @@ func (book *Book) sessionIn(h *holding) *session {
 	return nil
 }
 
-// add takes in a lock that is wanted from now on. The caller holds the mutex, as for all below.
+// add adds a newly requested lock to the session.
 func (s *session) add(l *Lock) {
 	if len(s.others) == cap(s.others) {
 		s.others = slices.DeleteFunc(s.others, (*Lock).HasEnded)
@@ -43,7 +43,7 @@ func (s *session) add(l *Lock) {
 	s.others = append(s.others, l)
 }
 
-// locks returns those that the session holds, and those that it waits for.
+// locks yields the locks that the session holds or waits for.
 func (s *session) locks(yield func(*Lock) bool) {
 	if s.first != nil && !s.first.HasEnded() && !yield(s.first) {
 		return
@@ -79,8 +79,7 @@ func (s *session) holds() bool {
 	return false
 }
 
-// suspect has it looked, for as long as a lock waits, whether it waits for itself. The caller holds the mutex, as for
-// all here.
+// suspect schedules deadlock checks for as long as the lock waits. The caller holds the mutex.
 func (l *Lock) suspect() {
 	book := l.book
 	if book.Opts.Deadlock == 0 || l.Try || l.suspected || l.session == nil || !l.session.holds() {
@@ -102,8 +101,8 @@ func (l *Lock) suspect() {
 	l.untilServed(func() { timer.Stop() })
 }
 
-// suspectOthers does so for those that the session of a lock still waits for, as it has got that one:
-// for as long as it had none, nobody waited for it.
+// suspectOthers calls suspect for the locks that the session still waits for, now that it holds l. While the session
+// held nothing, nobody could be waiting for it.
 func (l *Lock) suspectOthers() {
 	for other := range l.session.locks {
 		if other.state == Waiting {
@@ -115,7 +114,7 @@ func (l *Lock) suspectOthers() {
 // InSession reports whether the tenure's caller is part of a session.
 func (t *Tenure) InSession() bool { return t.caller != nil && t.caller.session != nil }
 
-// BeganSession reports whether that session began with this lock's own context.
+// BeganSession reports whether the caller's session began with this lock's own context.
 func (t *Tenure) BeganSession() bool { return t.InSession() && t.caller.session.first == t.caller }
 
 // BlockedOn returns the one tenure that the caller's session waits for, or nil.

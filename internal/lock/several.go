@@ -9,8 +9,7 @@ import (
 	"github.com/redislock/redislock/internal/fault"
 )
 
-// Tokens returns the fencing token of each key that the lock is of, by its name in Redis, prefix included: as Key and
-// Token do for a lock of one key.
+// Tokens returns the fencing token of each of the lock's keys, indexed by the name in Redis, prefix included.
 func (l *Lock) Tokens() map[string]int64 {
 	if l.isNone() {
 		return nil
@@ -30,7 +29,7 @@ func (l *Lock) Tokens() map[string]int64 {
 	return tokens
 }
 
-// StartAll puts a new lock of several keys on its way, and has them gathered.
+// StartAll is Start for several keys. It starts the goroutine that gathers them.
 func (book *Book) StartAll(ctx context.Context, l *Lock, verb string, names []string, ttl time.Duration, opts []LockOption) {
 	book.prepare(ctx, l, verb, "", ttl)
 	b := &bundle{lost: make(chan struct{}, 1)}
@@ -62,8 +61,8 @@ func (book *Book) StartAll(ctx context.Context, l *Lock, verb string, names []st
 	go l.gather()
 }
 
-// parseAll checks everything that a caller says, and sets the lock's options and keys. l.key
-// is the one that an error is about.
+// parseAll validates the arguments, and sets the lock's options and keys. After an error, l.Key is the key that the
+// error is about.
 func (l *Lock) parseAll(names []string, ttl time.Duration, opts []LockOption) error {
 	book := l.book
 	if len(names) == 0 {
@@ -93,7 +92,7 @@ func (l *Lock) parseAll(names []string, ttl time.Duration, opts []LockOption) er
 	return nil
 }
 
-// admitAll tells why the keys cannot be had, before anything is sent. The caller holds the mutex.
+// admitAll returns why the call is refused before anything is sent, or nil. The caller holds the mutex.
 func (l *Lock) admitAll() error {
 	book := l.book
 	if book.Stopping {
@@ -108,8 +107,8 @@ func (l *Lock) admitAll() error {
 	return nil
 }
 
-// fail moves a lock of several keys from waiting to gone. The caller holds the mutex, as for all
-// below that do not say otherwise.
+// fail moves a lock of several keys from Waiting to Gone. The caller holds the mutex, here and in the rest of this file
+// unless a comment says otherwise.
 func (l *Lock) fail(reason error) {
 	l.state = Gone
 	l.book.bundles.Remove(&l.Tenure)
@@ -118,8 +117,7 @@ func (l *Lock) fail(reason error) {
 	l.settle(Result{Err: l.why(), Waited: time.Since(l.Began)})
 }
 
-// partEnded takes in that the lock of a key is not held any more: if it was lost, so is the
-// whole.
+// partEnded handles the end of the lock on one key. If that lock was lost, so is the whole.
 func (l *Lock) partEnded(p *Lock) {
 	switch {
 	case p.state != Lost:
@@ -196,7 +194,7 @@ func (book *Book) releaseAll(locks []*Lock) (released []*Lock) {
 			p.End()
 		case Lost:
 			p.End()
-			continue // nobody waits for that: see Unlock
+			continue // nobody waits for this release: see Relinquish
 		default:
 			continue
 		}
@@ -232,7 +230,7 @@ func (book *Book) awaitReleases(ctx context.Context, released []*Lock) error {
 	return fault.Causes(reasons...)
 }
 
-// unlockAll is unlock for several keys. The caller does not hold the mutex.
+// unlockAll is Relinquish for several keys. The caller does not hold the mutex.
 func (l *Lock) unlockAll(ctx context.Context) error {
 	book, b := l.book, l.bundle
 	book.Mu.Lock()
@@ -262,7 +260,7 @@ func (l *Lock) unlockAll(ctx context.Context) error {
 	return err
 }
 
-// extendAll asks for longer leases, and returns where each outcome is told.
+// extendAll asks for longer leases, and returns the channels that receive the outcomes.
 func (book *Book) extendAll(locks []*Lock, ttl time.Duration) (answers []chan error) {
 	for _, p := range locks {
 		answers = append(answers, p.askToExtend(ttl))
@@ -270,8 +268,7 @@ func (book *Book) extendAll(locks []*Lock, ttl time.Duration) (answers []chan er
 	return answers
 }
 
-// extend is the rest of Lock.extend for several keys: it lets go of the mutex, and waits for no
-// longer than that does.
+// extend is the rest of Lock.extend for several keys. It releases the mutex, and waits no longer than for one key.
 func (b *bundle) extend(ctx context.Context, book *Book, ttl time.Duration) error {
 	answers := book.extendAll(b.locks, ttl)
 	book.Exit()

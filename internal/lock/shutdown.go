@@ -7,8 +7,8 @@ import (
 	"github.com/redislock/redislock/internal/fault"
 )
 
-// Shutdown ends the manager without taking a lock away from anybody: who waits gets ErrClosed at once, as do new
-// calls; who holds a lock goes on, with its renewals, until he releases it or loses it, or until ctx ends.
+// Shutdown ends the manager without taking a lock away from anybody. Waiters and new calls get ErrClosed at once. A
+// holder keeps its lock, with renewals, until it releases or loses the lock, or until ctx ends.
 func (book *Book) Shutdown(ctx context.Context) error {
 	if ctx == nil {
 		return NewError(CallShutdown, "", fault.Invalid("context is nil"))
@@ -32,7 +32,7 @@ func (book *Book) Shutdown(ctx context.Context) error {
 		if ctx.Err() != nil {
 			reasons = append(reasons, fault.OfContext(ctx, held))
 		} else {
-			reasons = append(reasons, fault.ErrClosed, held) // by a call of Close
+			reasons = append(reasons, fault.ErrClosed, held) // Close was called meanwhile
 		}
 	}
 	if err := book.close(); err != nil {

@@ -2,7 +2,7 @@ package lock
 
 import "time"
 
-// Stats is that of the public package, which says what it has.
+// Stats mirrors the public type, which documents the fields.
 type Stats struct {
 	Counts
 	Classes       map[string]Counts
@@ -11,7 +11,7 @@ type Stats struct {
 	EventsDropped uint64
 }
 
-// Counts is that of the public package, which says what it has.
+// Counts mirrors the public type, which documents the fields.
 type Counts struct {
 	Waiting          int
 	Held             int
@@ -32,16 +32,16 @@ type Counts struct {
 	Broken           uint64
 }
 
-// A tally counts for a class of keys. Guarded by the manager's mutex, as all here.
+// A tally has the counts of one class of keys. It is guarded by the manager's mutex.
 type tally struct {
 	class string
 	Counts
 }
 
-// maxClasses is how many classes are counted apart.
+// maxClasses is how many classes are counted separately.
 const maxClasses = 100
 
-// otherClass is that of keys whose class came too late.
+// otherClass stands for all classes that appear after maxClasses is reached.
 const otherClass = "other"
 
 func (book *Book) tallyOf(class string) *tally {
@@ -59,7 +59,7 @@ func (book *Book) tallyOf(class string) *tally {
 	return t
 }
 
-// Stats returns figures on the manager, also after Close.
+// Stats returns the manager's statistics, even after Close.
 func (book *Book) Stats() Stats {
 	if book.IsNone() {
 		return Stats{}
@@ -90,7 +90,7 @@ func (book *Book) Stats() Stats {
 	return s
 }
 
-// Add returns the sums, of several managers say, and the longer OldestWait.
+// Add returns the sums of c and o, with the longer OldestWait. It can combine the counts of several managers.
 func (c Counts) Add(o Counts) Counts {
 	return Counts{
 		Waiting:          c.Waiting + o.Waiting,

@@ -8,22 +8,23 @@ import (
 	"github.com/redislock/redislock/internal/fault"
 )
 
-// State is where a lock stands. The functions named move it on, nobody else:
+// State is the state of a tenure. These functions change it (the package documentation lists the exceptions):
 //
-//	waiting -> held      hold
-//	waiting -> leaving   abandon
-//	held    -> leaving   end (Unlock)
-//	held    -> lost      lose
-//	held    -> gone      Detach
-//	lost    -> leaving   end (Unlock)
-//	leaving -> gone      forget
+//	Waiting -> Held      Hold
+//	Waiting -> Leaving   Abandon
+//	Held    -> Leaving   End (Unlock)
+//	Held    -> Lost      Lose
+//	Held    -> Gone      detach (Detach)
+//	Lost    -> Leaving   End (Unlock)
+//	Leaving -> Gone      Forget
 type State uint8
 
+// The states of a tenure.
 const (
 	Waiting State = iota // no answer yet
 	Held
 	Lost    // was held, no longer is; the key may still be there
-	Leaving // the caller has his answer; something may still be in Redis
+	Leaving // the caller has its answer; something may still be in Redis
 	Gone    // nothing is left to do
 )
 
@@ -56,7 +57,7 @@ type Tenure struct {
 	left      bool  // its caller has unlocked it, and it is held on for others: see reentry.go
 	unlocking bool  // Unlock waits for cleaned
 	unreached bool  // the last attempt could not connect
-	failing   bool  // a timer will end the wait if that stays so
+	failing   bool  // a timer will end the wait if Redis stays unreachable
 	heapAt    int32 // index in the renewals, -1 outside
 	holdAt    int32 // index in the heap of the holds, -1 outside
 	cohortAt  int32 // index in the cohort, -1 once it has left
@@ -117,30 +118,30 @@ func (t *Tenure) SetFailure(err error) { t.setExtras().failure = err }
 // Refusal returns the error with which the call is about to fail because the key is taken, or nil.
 func (t *Tenure) Refusal() error { return t.extras().refusal }
 
-// SetRefusal records that error.
+// SetRefusal sets the error that Refusal returns.
 func (t *Tenure) SetRefusal(err error) {
 	t.book.unlocking.locks.Remove(t) // a TryLock has had its answer in time
 	t.setExtras().refusal = err
 }
 
-// extras are what most locks do without. They stand apart, as there may be very many locks: see TestSizes. Guarded by the
-// manager's mutex.
+// extras has the fields that most tenures do not need. They are kept apart because there may be very many locks: see
+// TestSizes. They are guarded by the manager's mutex.
 type extras struct {
 	failure error // the last failure to reach Redis
-	refusal error // what the lock is about to be told of who has the key; nil: nothing
+	refusal error // see Refusal
 	err     error // what Err returns, once somebody has asked
 
 	done      chan struct{} // made by Done
 	settled   chan struct{} // made by Settled
 	contended chan struct{} // made by Contended
-	watchers  *watcher      // the first of those that Context has made
+	watchers  *watcher      // the head of the list of watchers
 	served    func()        // is called once the lock does not wait any more
 
-	restUntil  *time.Time  // the key is to be taken until then: see minhold.go; nil: for no longer than it is held
+	restUntil  *time.Time  // the key stays taken until then, or nil: see queue/minhold.go
 	conversion *Conversion // the last change of its mode; nil: there was none
 }
 
-// extras returns the lock's extras, to be read.
+// extras returns a copy of the tenure's extras, for reading.
 func (t *Tenure) extras() extras {
 	if t.extra == nil {
 		return extras{}
@@ -148,7 +149,7 @@ func (t *Tenure) extras() extras {
 	return *t.extra
 }
 
-// setExtras returns them to be changed.
+// setExtras returns the tenure's extras for writing, and allocates them if necessary.
 func (t *Tenure) setExtras() *extras {
 	if t.extra == nil {
 		t.extra = new(extras)
@@ -156,11 +157,10 @@ func (t *Tenure) setExtras() *extras {
 	return t.extra
 }
 
-// HasEnded tells that the lock is not held, and will not be.
+// HasEnded reports whether the tenure's caller neither holds the key nor waits for it.
 func (t *Tenure) HasEnded() bool { return t.state != Waiting && t.state != Held || t.left }
 
-// notHeld returns why a call fails that needs the lock held: with what it was lost for, if it was.
-// The caller holds the mutex.
+// notHeld returns the error for a call that needs a held lock. If the tenure was lost, the error includes the cause.
 func (t *Tenure) notHeld() error {
 	if t.state == Lost {
 		return fault.Causes(fault.ErrNotHeld, t.reason)
@@ -168,25 +168,27 @@ func (t *Tenure) notHeld() error {
 	return fault.ErrNotHeld
 }
 
-// HeldSince returns when a lock that is held was acquired.
+// HeldSince returns when a held tenure was acquired.
 func (t *Tenure) HeldSince() time.Time { return t.Began.Add(t.waited) }
 
+// HasChosenValue reports whether the caller chose the owner value.
 func (t *Tenure) HasChosenValue() bool { return t.Options.Value != "" }
 
-// Amend returns options of the lock's own, which may be changed. The caller holds the manager's mutex.
+// Amend gives the tenure its own copy of its options, and returns the copy, which may be changed.
 func (t *Tenure) Amend() *LockOptions {
 	o := *t.Options
 	t.Options = &o
 	return &o
 }
 
-// Locks with a value of the caller's choice have odd numbers: of a grant to one that
-// is gone nothing else is known than its number.
+// seqStep leaves the odd sequence numbers to tenures with a chosen owner value. When a grant arrives for a tenure that
+// is gone, the number is all that is known about it.
 const seqStep = 2
 
+// IsChosen reports whether a sequence number belongs to a tenure with a chosen owner value.
 func IsChosen(seq uint64) bool { return seq%seqStep == 1 }
 
-// number gives a new lock its number.
+// number gives a new tenure its sequence number.
 func (book *Book) number(t *Tenure) {
 	book.seq += seqStep
 	t.Seq = book.seq
@@ -195,14 +197,13 @@ func (book *Book) number(t *Tenure) {
 	}
 }
 
-// MustRest tells that the lock, which is about to be released, was held for less than it
-// was to be.
+// MustRest reports whether the tenure, which is about to be released, was held for less than its minimum hold.
 func (t *Tenure) MustRest() bool {
 	until := t.extras().restUntil
 	return until != nil && time.Now().Before(*until)
 }
 
-// ReleaseSince returns op.since of a release that is made now.
+// ReleaseSince returns the start time to record for a new release: now if the owner value was chosen, otherwise zero.
 func (t *Tenure) ReleaseSince() (now time.Time) {
 	if t.HasChosenValue() {
 		now = time.Now()
@@ -210,7 +211,7 @@ func (t *Tenure) ReleaseSince() (now time.Time) {
 	return now
 }
 
-// RestUntil returns until when the key must stay taken. MustRest has reported that it must.
+// RestUntil returns until when the key must stay taken. Call it only after MustRest has reported true.
 func (t *Tenure) RestUntil() time.Time { return *t.extras().restUntil }
 
 // WaiveRest lets the key come free with the release, whatever WithMinHold said.

@@ -8,9 +8,9 @@ import (
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
-// The transitions of a lock, a function for each: see state. The caller of everything here holds the mutex.
+// This file has one function for each transition of a tenure: see State. All of them are called with the mutex held.
 
-// Hold moves a waiting lock to held.
+// Hold moves a waiting tenure to Held.
 func (t *Tenure) Hold(token int64, validUntil, now time.Time) {
 	book := t.book
 	t.state = Held
@@ -43,8 +43,8 @@ func (l *Lock) granted(now time.Time) {
 	l.settle(Result{Token: l.Token, ValidUntil: l.ValidUntil, Waited: now.Sub(l.Began)})
 }
 
-// Abandon moves a waiting lock to leaving: reason is the caller's answer, and
-// whatever Redis has of the lock is cleaned up after it.
+// Abandon moves a waiting tenure to Leaving. The caller gets reason as its answer, and whatever Redis has of the tenure
+// is cleaned up afterwards.
 func (t *Tenure) Abandon(reason error) {
 	t.state = Leaving
 	t.setReason(reason)
@@ -63,7 +63,7 @@ func (t *Tenure) Abandon(reason error) {
 	t.leaveCohort()
 }
 
-// End moves a held or lost lock to leaving, on behalf of Unlock.
+// End moves a held or lost tenure to Leaving, on behalf of Unlock.
 func (t *Tenure) End() {
 	was := t.state
 	if was == Held {
@@ -77,7 +77,7 @@ func (t *Tenure) End() {
 	}
 }
 
-// release has the servers cleaned of a tenure that was in the given state until now.
+// release starts to remove from the servers a tenure that was in the given state until now.
 func (t *Tenure) release(was State) {
 	if t.IsGuest() {
 		t.Forget()
@@ -92,7 +92,7 @@ func (t *Tenure) detach() {
 	t.state, t.Detached = Gone, true
 }
 
-// putDown has a held lock end for its caller, who has released it.
+// putDown ends a held tenure for its caller, which has released it.
 func (t *Tenure) putDown() {
 	book := t.book
 	book.renewals.remove(t)
@@ -104,8 +104,7 @@ func (t *Tenure) putDown() {
 	}
 }
 
-// Lose moves a held lock to lost. Redis is left alone: the key is another's or
-// about to expire.
+// Lose moves a held tenure to Lost. Redis is left alone: the key has another holder or is about to expire.
 func (t *Tenure) Lose(cause error) {
 	book := t.book
 	t.state = Lost
@@ -119,7 +118,7 @@ func (t *Tenure) Lose(cause error) {
 		t.Agent.Lost()
 	}
 	for _, member := range t.Members() {
-		if member.state == Waiting { // for a longer lease
+		if member.state == Waiting { // a re-entry that waits for a longer lease
 			member.Abandon(fault.Causes(fault.ErrLost, cause))
 		} else {
 			member.Lose(cause)
@@ -133,8 +132,8 @@ func (t *Tenure) Lose(cause error) {
 	book.Warn("lock lost", "key", t.Key, "owner", ownvalue.ID(t.Value), "token", t.Token, "cause", cause)
 }
 
-// Promised returns for how long a lock that was lost is its caller's all the same: the end of
-// a lease is told a little early.
+// Promised returns how much longer a lost tenure still belongs to its caller, because the end of a lease is signalled a
+// little early.
 func (t *Tenure) Promised() time.Duration {
 	if t.state != Lost || !errors.Is(t.reason, errLeaseEnded) && !errors.Is(t.reason, errMaxHold) {
 		return 0
@@ -142,8 +141,7 @@ func (t *Tenure) Promised() time.Duration {
 	return time.Until(t.ValidUntil)
 }
 
-// Forget moves a leaving lock to gone: nothing in Redis names it any more, or
-// nothing can be done about it.
+// Forget moves a leaving tenure to Gone: nothing in Redis names it any more, or nothing can be done about it.
 func (t *Tenure) Forget() {
 	t.state = Gone
 	t.AnswerUnlock(nil)
@@ -185,7 +183,7 @@ func (t *Tenure) tellEnd() {
 	}
 }
 
-// setReason sets why the lock is not held, from now on.
+// setReason records why the tenure is not held.
 func (t *Tenure) setReason(reason error) {
 	t.reason = reason
 	if t.extra != nil {
@@ -205,7 +203,7 @@ func (l *Lock) why() error {
 	return l.extras().err
 }
 
-// settle has Settled and Wait told the outcome.
+// settle delivers the result to Settled and Wait.
 func (l *Lock) settle(r Result) {
 	s := settlement{&l.outcome, r, l.extras().settled}
 	if c := l.book.crowd(); c != nil {
@@ -215,8 +213,8 @@ func (l *Lock) settle(r Result) {
 	}
 }
 
-// finish tells whoever listens that the lock is not held. Contexts come first: who has
-// seen Done closed finds them ended.
+// finish signals that the lock is not held. It ends the contexts first, so a caller that sees Done closed finds them
+// ended.
 func (l *Lock) finish() {
 	for l.extras().watchers != nil {
 		w := l.extras().watchers
@@ -228,7 +226,7 @@ func (l *Lock) finish() {
 	}
 }
 
-// CheckLease notices that a held lock's lease has run out.
+// CheckLease moves a held tenure to Lost if its lease has run out.
 func (t *Tenure) CheckLease(now time.Time) {
 	if t.caller != nil && t.caller.bundle != nil {
 		t.caller.bundle.checkLeases(now)
@@ -250,7 +248,7 @@ func (t *Tenure) leaseEnded() {
 	t.Lose(cause)
 }
 
-// Prolong moves the lease on after Redis has confirmed it.
+// Prolong extends the lease after Redis has confirmed the extension.
 func (t *Tenure) Prolong(validUntil time.Time) {
 	if validUntil.After(t.ValidUntil) {
 		t.ValidUntil = validUntil

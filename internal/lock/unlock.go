@@ -24,6 +24,7 @@ func (l *Lock) Release(ctx context.Context) error {
 	return nil
 }
 
+// Relinquish is Release, but its error names neither the call nor the key. The caller does not hold the mutex.
 func (l *Lock) Relinquish(ctx context.Context) error {
 	if l.isNone() {
 		return fault.ErrNotHeld
@@ -58,7 +59,7 @@ func (l *Lock) Relinquish(ctx context.Context) error {
 		return fault.ErrNotHeld
 	}
 	released := l.InRedis()
-	if released.state != Leaving { // there was nothing to clean up, or others here read on
+	if released.state != Leaving { // there was nothing to clean up, or other locks still use the tenure
 		book.Exit()
 		return nil
 	}
@@ -86,32 +87,30 @@ func (t *Tenure) ExitAndWait(ctx context.Context) error {
 	sendRest := book.SendRest
 	book.Exit()
 	if sendRest != nil {
-		go sendRest() // it ends with the client's time-outs, which are no bound for this call
+		go sendRest() // only the client's timeouts bound it, and this call must not wait for those
 	}
 	t.cleaned.Wait()
 	return t.cleanErr
 }
 
-// MaxUnlock is how long Unlock waits for Redis to confirm, where the TTL is longer.
+// MaxUnlock is how long Unlock waits for Redis to confirm, unless the TTL is shorter.
 const MaxUnlock = 10 * time.Second
 
-// MaxTry is how long TryLock waits for Redis's answer, where the TTL is longer.
+// MaxTry is how long TryLock waits for Redis's answer, unless the TTL is shorter.
 const MaxTry = 5 * time.Second
 
-// unlocking are the locks for whose release somebody waits in Unlock, and those for
-// which somebody waits in TryLock. One timer watches over all of them. Guarded by the
-// manager's mutex.
+// unlocking lists the tenures for which a caller waits in Unlock or TryLock. One timer watches all their deadlines. It
+// is guarded by the manager's mutex.
 type unlocking struct {
 	locks List
 	timer *time.Timer
-	at    time.Time // when the timer runs; zero: it does not
+	at    time.Time // when the timer fires; zero if it is not set
 }
 
 // AnswerBy returns until when Unlock or TryLock waits.
 func (t *Tenure) AnswerBy() time.Time { return t.book.opened.Add(t.deadline) }
 
-// add has Unlock wait until confirmed is called, which is to be a TTL from now
-// at the latest.
+// add makes Unlock wait until AnswerUnlock is called, which happens within one TTL.
 func (u *unlocking) add(book *Book, t *Tenure, now time.Time) {
 	t.unlocking, t.deadline = true, book.since(now)+min(t.TTL, MaxUnlock)
 	t.cleaned.Add(1)
@@ -119,15 +118,15 @@ func (u *unlocking) add(book *Book, t *Tenure, now time.Time) {
 	u.setTimer(book, t.AnswerBy(), now)
 }
 
-// try has TryLock wait for a TTL at most: what is granted later is of no use.
+// try limits the wait of TryLock to one TTL at most, because a later grant is of no use.
 func (u *unlocking) try(book *Book, t *Tenure, now time.Time) {
 	t.deadline = book.since(now) + min(t.TTL, MaxTry)
 	u.locks.Push(t)
 	u.setTimer(book, t.AnswerBy(), now)
 }
 
-// setTimer has the timer run at the given time, or sooner. It is hardly ever
-// set: all is answered long before it runs, and it is left to run.
+// setTimer makes the timer fire at the given time or sooner. Answers usually come long before that, so the timer is
+// left running and rarely needs to be set.
 func (u *unlocking) setTimer(book *Book, at, now time.Time) {
 	if !u.at.IsZero() && !at.Before(u.at) {
 		return
@@ -140,7 +139,7 @@ func (u *unlocking) setTimer(book *Book, at, now time.Time) {
 	}
 }
 
-// unlockOverdue lets those return who have waited for as long as they are to.
+// unlockOverdue fails the calls whose deadline has passed.
 func (book *Book) unlockOverdue() {
 	book.Mu.Lock()
 	defer book.Exit()

@@ -7,22 +7,22 @@ import (
 	"github.com/redislock/redislock/internal/fault"
 )
 
-// A vigil ends the waits of locks when their contexts end. Calls that come one after another with contexts that end
-// together share one: to listen to a context takes a third as much memory as all else of a waiter.
+// A vigil ends the waits of locks when their contexts end. Consecutive calls whose contexts end together share one
+// vigil, because listening to a context takes a third as much memory as all the rest of a waiter.
 //
-// Invariants: a lock is in a vigil only while it waits, and a vigil listens only while it has locks. Nobody joins one that has
-// seen the end. Guarded by the manager's mutex.
+// Invariants: a lock is in a vigil only while it waits, and a vigil listens only while it has locks. No lock joins a
+// vigil that has seen its context end. A vigil is guarded by the manager's mutex.
 type vigil struct {
-	done  <-chan struct{} // of all their contexts
+	done  <-chan struct{} // the Done channel that their contexts share
 	stop  func() bool
 	locks []*Lock  // in the order in which they came
-	one   [1]*Lock // where locks is as long as it has no more
+	one   [1]*Lock // backs locks while there is only one
 }
 
-// maxVigil bounds how long the mutex is held as a context ends.
+// maxVigil limits the locks in a vigil, and so how long the mutex is held when a context ends.
 const maxVigil = 64
 
-// joinVigil has the wait of a lock end with ctx.
+// joinVigil makes the wait of a lock end with ctx.
 func (book *Book) joinVigil(ctx context.Context, l *Lock) {
 	done := ctx.Done()
 	if done == nil {
@@ -37,7 +37,7 @@ func (book *Book) joinVigil(ctx context.Context, l *Lock) {
 	l.vigil.locks = append(l.vigil.locks, l)
 }
 
-// leaveVigil has the end of its context mean nothing to a lock any more.
+// leaveVigil stops watching the lock's context.
 func (l *Lock) leaveVigil() {
 	book := l.book
 	v := l.vigil
@@ -55,7 +55,7 @@ func (l *Lock) leaveVigil() {
 	}
 }
 
-// contextEnded has all locks of a vigil give up. The caller does not hold the mutex.
+// contextEnded ends the waits of all locks in a vigil. The caller does not hold the mutex.
 func (book *Book) contextEnded(v *vigil) {
 	book.Mu.Lock()
 	defer book.Exit()

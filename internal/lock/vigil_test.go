@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The end of a context ends the waits of all who came with it, also if others of them have left before, and of nobody else.
+// The end of a context ends all waits that use it, even if some have left earlier, and no other waits.
 func TestContextEndsItsOwnWaitsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newPlayed(t).Book
