@@ -8,7 +8,7 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// The requests by which a lock is acquired. What follows from their answers stands in answer.go.
+// These requests acquire a lock. Their answers are handled in answer.go.
 
 var (
 	opClaim   kind = &claims{}   // plain SET NX and a token: for a key thought to be free
@@ -52,8 +52,8 @@ func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) 
 	}.Append(args, have)
 }
 
-// tryAgain: somebody still waits for it, who is not to be told yet. One who stands in the line waits for Redis to
-// come back.
+// tryAgain reports whether a caller still waits for the request and should not be told of the failure yet. A waiter
+// that stands in the queue waits for Redis to come back.
 func (awaited) tryAgain(_ *Keeper, o *op, _ error, now time.Time) bool {
 	t := o.lock
 	return t.State() == lock.Waiting && (t.joined || o.Attempts < server.MaxAttempts || o.maySoonBeServed(now))
@@ -71,7 +71,7 @@ func (*acquires) complete(k *Keeper, o *op, s *shard, err error, now time.Time) 
 	k.goOn(o, now)
 }
 
-// hasLanded: no acquire of the lock is under way any more.
+// hasLanded records that the ticket's acquire is no longer under way.
 func (o *op) hasLanded() {
 	t, ln := o.lock, o.lock.line
 	t.inFlight = false

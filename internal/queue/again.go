@@ -6,8 +6,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// tryAgain decides whether an op that failed unsettled is sent once more, and
-// prepares it for that.
+// tryAgain reports whether to resend an op whose failure has settled nothing, and prepares the op to be resent.
 func (k *Keeper) tryAgain(o *op, err error, now time.Time) bool {
 	if o.lock != nil {
 		o.lock.SetFailure(err)
@@ -18,13 +17,13 @@ func (k *Keeper) tryAgain(o *op, err error, now time.Time) bool {
 	return o.kind.tryAgain(k, o, err, now)
 }
 
-// maxReplicaTime is for how long one who does not stand in a line, and whose context
-// sets no time, is refused by a replica before he is told so. A failover takes less; the
-// address of a replica stays what it is.
+// maxReplicaTime is how long a replica may refuse a caller before the caller is told, if that caller is not in the
+// queue and its context has no deadline. A failover takes less time, whereas waiting does not help if the address is a
+// replica's.
 const maxReplicaTime = 10 * time.Second
 
-// maySoonBeServed tells whether to wait for servers that are changing their parts: all
-// do so that have refused a call from the start. TryLock has a timer of its own.
+// maySoonBeServed reports whether to wait for servers that are changing roles. Any server that has refused a call from
+// the start counts as one. TryLock has a timer of its own.
 func (o *op) maySoonBeServed(now time.Time) bool {
 	refusedFor := now.Sub(o.Since)
 	switch o.Failure {

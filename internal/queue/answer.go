@@ -16,10 +16,9 @@ var (
 	errNoWait  = errors.New("replicas cannot be asked: Redis refuses WAIT")
 )
 
-// What follows from each answer, and from none. The caller of everything here
-// holds the mutex.
+// This file handles grants, the answers to acquires, and the lack of an answer.
 
-// tend keeps the line going after an acquire of it was answered.
+// tend keeps the line going after one of its acquires was answered.
 func (k *Keeper) tend(ln *line, looked bool, now time.Time) {
 	if ln.lookAgain || looked && ln.moves().lookAt.IsZero() {
 		ln.lookAgain = false
@@ -28,14 +27,14 @@ func (k *Keeper) tend(ln *line, looked bool, now time.Time) {
 	k.pump(ln, now)
 }
 
-// claimed takes in the answer to SET NX and to the drawing of a token.
+// claimed handles the answer to SET NX and to the drawing of a token.
 func (k *Keeper) claimed(o *op, err error, now time.Time) {
 	t := o.lock
 	if err == nil {
 		token, ok := o.token()
-		o.Uncertain, t.own = true, true // for whatever comes to pass from here on
+		o.Uncertain, t.own = true, true // whatever happens from here on
 		if t.State() == lock.Waiting && (!ok || o.hasBegunFence()) {
-			// The script draws a token that begins anew from the server's clock.
+			// The script draws a token from a fence that restarts at the server's clock.
 			k.sendAcquire(&op{kind: opAcquire, lock: t})
 			return
 		}
@@ -58,8 +57,8 @@ func (k *Keeper) claimed(o *op, err error, now time.Time) {
 	k.acquireFailed(o, err)
 }
 
-// mendFence raises a fence that a claim has begun and nobody may draw from soon: it has
-// no time to live before that.
+// mendFence raises a fence that a claim has created and that may not be drawn from again soon. The fence has no TTL
+// until it is raised.
 func (k *Keeper) mendFence(sl *slot) {
 	if !sl.mending {
 		sl.mending = true
@@ -67,7 +66,7 @@ func (k *Keeper) mendFence(sl *slot) {
 	}
 }
 
-// acquired takes in the answer of acquire.lua.
+// acquired handles the answer of acquire.lua.
 func (k *Keeper) acquired(o *op, s *shard, err error, now time.Time) {
 	t, ln := o.lock, o.lock.line
 	var r protocol.AcquireReply
@@ -80,7 +79,7 @@ func (k *Keeper) acquired(o *op, s *shard, err error, now time.Time) {
 	}
 	if err != nil {
 		o.Uncertain = o.Uncertain || o.Failure.MayHaveRun()
-		t.own = t.own || o.Failure == protocol.Success || o.Failure.MayHaveRun() // success: it is not understood
+		t.own = t.own || o.Failure == protocol.Success || o.Failure.MayHaveRun() // Success: an unreadable reply
 		t.joined = t.joined || o.join && o.Uncertain
 		k.acquireFailed(o, err)
 		return
@@ -106,7 +105,7 @@ func (k *Keeper) acquired(o *op, s *shard, err error, now time.Time) {
 	if r.Held {
 		t.own = true
 		if r.Lease < 0 {
-			r.Lease = t.TTL // the TTL was taken off: trust in what was asked for
+			r.Lease = t.TTL // the key's TTL was removed: assume the requested one
 		}
 		stood := t.joined
 		if k.replicated(o) {
@@ -143,7 +142,7 @@ func (k *Keeper) acquired(o *op, s *shard, err error, now time.Time) {
 	t.wasSeen(o.Sent, r.Server)
 	ln.Contended = now
 	switch {
-	case r.Unaware: // those who have the lock soon need not know more
+	case r.Unaware: // waiters that get the lock soon need not know more
 		k.lookBy(ln, now, shortestLook)
 	case !r.Behind:
 		ln.moves().shortest = r.Shortest
@@ -163,20 +162,19 @@ func (k *Keeper) acquired(o *op, s *shard, err error, now time.Time) {
 	}
 }
 
-// checkCompany takes in whether a waiter had lost its place in the queue: then the others
-// here may have lost theirs. Whoever came first is the first to lose it. So where an
-// earlier copy of the request may have given the place back, and nobody knows what it was
-// answered, the first of the others tells.
+// checkCompany handles the news of whether a waiter had lost its place in the queue. If it had, the other local waiters
+// may have lost theirs. The earliest waiter is the first to lose its place. So if an earlier copy of the request, whose
+// answer is unknown, may have restored the place, the first of the other waiters is checked instead.
 func (k *Keeper) checkCompany(o *op, absent bool) {
 	t, ln := o.lock, o.lock.line
 	switch {
 	case o.rejoin, k.Closed:
 	case absent:
 		if at := ln.slot.at; at != nil {
-			at.events.Suspect() // we may have been skipped as nobody was heard to listen
+			at.events.Suspect() // we may have been skipped because Redis saw no subscriber
 		}
 		k.rejoin(ln)
-	case t.returned: // which says nothing of those who have not
+	case t.returned: // this says nothing about waiters that have not returned
 		if next := ln.neverLeft(); next != nil {
 			k.confirm(next)
 		}
@@ -184,32 +182,31 @@ func (k *Keeper) checkCompany(o *op, absent bool) {
 		if next := ln.joinedBeside(t); next != nil {
 			k.confirm(next)
 		}
-	case o.look && t.joinRepeated && o.Sent.Sub(ln.slot.readyAt) < shortestLook: // a late copy may have done so while nobody listened
+	case o.look && t.joinRepeated && o.Sent.Sub(ln.slot.readyAt) < shortestLook: // a late copy may have rejoined while nobody listened
 		if next := ln.firstJoined(func(x *ticket) bool { return !x.joinRepeated }); next != nil {
 			k.confirm(next)
 		}
 	}
 }
 
-// checkSharers has the next waiter ask who may hold the key beside one that has found itself
-// a holder by asking: they were let in together, and the message that was to tell them may
-// be lost.
+// checkSharers confirms the next waiter if it may share the key with t, which has learned by asking that it is a
+// holder. The two were let in together, and the grant message may be lost.
 func (k *Keeper) checkSharers(ln *line, t *ticket) {
 	if next := ln.joinedBeside(t); t.IsShared() && next != nil && next.IsShared() {
 		k.confirm(next)
 	}
 }
 
-// standDown has a lock that was granted leave the line again. A request that crossed the
-// grant found its value under the key, could not tell whose it is, as others may go by the
-// same, and had it join anew. It would be granted the key once more when it is long over.
+// standDown takes a granted lock out of the queue again. A request that crossed the grant found the lock's value in the
+// key, could not tell whose it was because others may use the same value, and joined the queue again. Left there, the
+// lock would be granted the key once more, long after it has ended.
 func (k *Keeper) standDown(t *ticket) {
 	x := k.orphanOf(t)
 	x.Amend().Value, x.Token = t.Value, t.Token // which leaves the key alone
 	k.submit(&op{kind: opRelease, lock: x})
 }
 
-// turned takes in that a script found the key free, and whose turn it was.
+// turned handles the news that a script found the key free and gave it to the waiter whose turn it was.
 func (k *Keeper) turned(key string, r protocol.AcquireReply) {
 	if r.Turn == 0 {
 		return
@@ -247,7 +244,7 @@ func (k *Keeper) confirm(t *ticket) {
 	k.sendAcquire(&op{kind: opAcquire, lock: t, join: t.joined})
 }
 
-// taken: the key has another holder, and the lock has not joined the line.
+// taken handles the news that the key has another holder, for a ticket that has not joined the queue.
 func (k *Keeper) taken(t *ticket, now time.Time) {
 	ln := t.line
 	ln.Contended = now
@@ -256,7 +253,7 @@ func (k *Keeper) taken(t *ticket, now time.Time) {
 	case t.Try:
 		k.witness.Refuse(t.Tenure, t.WhyRefused())
 	default:
-		if t.Options.Resumes != "" { // of one who steals: see WithSteal
+		if t.Options.Resumes != "" { // the caller is stealing: see WithSteal
 			t.Amend().Resumes = ""
 		}
 		ln.sendAgain(t)
@@ -266,7 +263,7 @@ func (k *Keeper) taken(t *ticket, now time.Time) {
 	}
 }
 
-// acquireFailed: an acquire was refused, or is given up.
+// acquireFailed handles an acquire that was refused or is given up.
 func (k *Keeper) acquireFailed(o *op, err error) {
 	t := o.lock
 	if !o.Uncertain && !t.joined {
@@ -283,10 +280,10 @@ func (k *Keeper) acquireFailed(o *op, err error) {
 	}
 }
 
-// granted: the key holds the lock's value, until validUntil at least.
+// granted handles the news that the key holds the ticket's value until validUntil at least.
 func (k *Keeper) granted(t *ticket, token int64, validUntil, now time.Time) {
 	if t.State() != lock.Waiting {
-		return // known already, or on its way to be given back
+		return // already known, or about to be given back
 	}
 	ln := t.line
 	switch {
@@ -311,8 +308,7 @@ func (k *Keeper) granted(t *ticket, token int64, validUntil, now time.Time) {
 	}
 }
 
-// grantedElsewhere takes in a message that another manager's release made a
-// waiter of this one the holder.
+// grantedElsewhere handles a message that another manager's release made a waiter of this one the holder.
 func (k *Keeper) grantedElsewhere(g protocol.Grant, s *shard, now time.Time) {
 	t := k.tickets[g.Seq]
 	if t == nil || t.Key != g.Key || t.Value != g.Value {

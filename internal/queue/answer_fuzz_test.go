@@ -16,7 +16,7 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// anyReply makes, from any bytes, what go-redis may make of any reply.
+// anyReply turns arbitrary bytes into a value that go-redis could return as a reply.
 func anyReply(data *[]byte, depth int) any {
 	take := func(n int) string {
 		n = min(n, len(*data))
@@ -68,8 +68,7 @@ func anyReply(data *[]byte, depth int) any {
 	return list
 }
 
-// No reply panics, none hangs a caller, and none gives a lease beyond the
-// longest there is.
+// No reply causes a panic, hangs a caller, or gives a lease longer than the maximum.
 func FuzzAnyReply(f *testing.F) {
 	const list, text, odd = 12*6 + 10, 4, 1 // kinds of anyReply, and how many or which
 	f.Add([]byte{})
@@ -169,8 +168,8 @@ func checkAnyReply(t *testing.T, o *op, now time.Time) {
 	require.False(t, l.ValidUntil.After(now.Add(clock.MaxTTL)), "a lease beyond the longest")
 }
 
-// Who joins behind another of this manager is told no lease. He counts on the look
-// that is set for that one, and asks where there is none any more.
+// A waiter that joins behind another of the same manager is not told the lease. It relies on the look that is scheduled
+// for the other waiter, and asks Redis if none is scheduled any more.
 func TestWhoIsBehindAnotherIsLookedAfter(t *testing.T) {
 	for _, set := range []bool{true, false} {
 		m, l := newStill(t, "key")

@@ -12,7 +12,7 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// How much goes out together, and by which commands.
+// This file decides how many requests go out together, and as which commands.
 const (
 
 	// maxFrees is how many locks are released by one call, which Redis does in some
@@ -32,13 +32,13 @@ const (
 type batch struct {
 	*pipeline.Batch[*op]
 	args   []any    // of all commands, in one piece of memory
-	raises []*raise // one for each fence that claims of the batch need it for
+	raises []*raise // one for each fence that the batch's claims need raised
 	draws  []*draw
 	wait   pipeline.Command // WAIT for replicas, if they matter to what the batch writes
 	freed  map[string]bool  // the keys that it releases and others may count on; see frees
 	yields bool             // it releases keys that have stayed: see linger.go
 
-	// Where a small batch has its commands, their arguments, and its draw: it is one piece of memory.
+	// A small batch keeps its commands, their arguments and its draw here, so that it needs only one allocation.
 	fewCmds [5]redis.Cmder
 	fewArgs [16]any
 	oneDraw [1]*draw
@@ -48,7 +48,7 @@ type batch struct {
 type raise struct {
 	slot  *slot
 	cmd   pipeline.Command
-	floor int64 // the fence is above it as the claims draw
+	floor int64 // the fence is above this when the claims draw
 }
 
 var opRaise kind = &raises{} // raise.lua by itself
@@ -62,24 +62,24 @@ func (*raises) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
 }
 
 func (*raises) tryAgain(_ *Keeper, o *op, _ error, _ time.Time) bool {
-	return o.Attempts < server.MaxRefusals // nobody else may see to it
+	return o.Attempts < server.MaxRefusals // there may be nobody else to raise the fence
 }
 
 func (*raises) complete(_ *Keeper, o *op, _ *shard, _ error, _ time.Time) {
 	o.about.mending = false
 }
 
-// A draw is the INCRBY that draws the tokens of several claims. It comes after them:
-// each has the key by then, or will not use its token.
+// A draw is the INCRBY that draws the tokens of several claims. It comes after them, so each claim either has the key
+// by then or will not use its token.
 type draw struct {
 	slot  *slot
 	n     int // tokens
 	cmd   pipeline.Command
-	raise *raise // what goes before the claims, if anything does
-	floor int64  // the fence was above it as they drew
+	raise *raise // precedes the claims; may be nil
+	floor int64  // the fence was above this when they drew
 }
 
-// unanswered tells that the draw may have been carried out, and begun a fence that was lost.
+// unanswered reports whether the draw got no answer. It may then have run and recreated a lost fence.
 func (d *draw) unanswered() bool { return protocol.Classify(d.cmd.Err()) == protocol.Unanswered }
 
 // Pack makes the commands of a batch.
@@ -128,7 +128,7 @@ func (a asker) Pack(sent *pipeline.Batch[*op]) {
 	s.askReplicas(b)
 }
 
-// argsOf returns how many arguments the ops have, or some more.
+// argsOf returns an upper bound on the number of arguments that the ops need.
 func argsOf(ops []*op) int {
 	frees, claims, n := 0, 0, 0
 	for _, o := range ops {
@@ -155,10 +155,9 @@ func (b *batch) add(args []any) pipeline.Command {
 	return cmd
 }
 
-// After returns the batch, if there is one, behind which an acquire has to wait:
-// it is under way, and has a release of the key, which was to be sent
-// before. Whoever counted on that would find the key taken, if this were sent over
-// another connection meanwhile. Nobody waits for a batch that has stalled.
+// After returns the batch that an acquire has to wait for, or nil. Such a batch is under way and has a release of the
+// key that must arrive first. If the acquire overtook it on another connection, a caller that counts on the release
+// would find the key taken. No request waits for a batch that has stalled.
 func (a asker) After(o *op, underWay []*pipeline.Batch[*op]) *pipeline.Batch[*op] {
 	if !o.acquires() {
 		return nil
@@ -171,8 +170,8 @@ func (a asker) After(o *op, underWay []*pipeline.Batch[*op]) *pipeline.Batch[*op
 	return nil
 }
 
-// frees tells whether the batch releases a key that somebody may count on before Unlock has returned: it was full, or
-// the key has stayed here.
+// frees reports whether the batch has a release of the key that a caller may count on before Unlock has returned. That
+// is the case if the batch was full or the key has lingered here.
 func (b *batch) frees(key string) bool {
 	if (b.Full || b.yields) && b.freed == nil {
 		b.freed = make(map[string]bool)
@@ -185,8 +184,8 @@ func (b *batch) frees(key string) bool {
 	return b.freed[key]
 }
 
-// A share is where a batch has what it does for the keys of a slot: indices, or -1.
-// It is the slot's, and counts for one batch.
+// A share locates a batch's commands for the keys of one slot, as indices or -1. It is stored in the slot and is valid
+// for one batch.
 type share struct {
 	of                 uint64 // the batch's number
 	frees, raise, draw int
@@ -200,7 +199,7 @@ func (b *batch) shareOf(sl *slot) *share {
 	return &sl.share
 }
 
-// drawFor has a token drawn for a claim, and the fence raised before that.
+// drawFor adds a claim to a draw, and raises the fence first if necessary.
 func (s *shard) drawFor(b *batch, o *op) {
 	sl := o.slot()
 	at := &b.shareOf(sl).draw
@@ -217,8 +216,8 @@ func (b *batch) addDraw(d *draw) {
 	d.cmd = b.add(protocol.Draw{Fence: d.slot.fence, N: d.n}.Append(b.args))
 }
 
-// freeTogether has the simple releases of the batch done by as few calls as can be.
-// They go first, and so never after a claim that counts on them.
+// freeTogether packs the simple releases of the batch into as few calls as possible. They go first, so they never
+// follow a claim that counts on them.
 func (s *shard) freeTogether(b *batch) {
 	var one [1][]*op
 	calls := one[:0] // of one slot each
@@ -242,8 +241,8 @@ func (s *shard) freeTogether(b *batch) {
 	}
 }
 
-// scriptsAt returns which scripts are known where the batch goes. Where it is
-// redirected to none may be, and a raise that fails costs its claims dearly.
+// scriptsAt returns the scripts that the batch's server is known to have. The target of a redirection may have none,
+// and a failed raise is expensive for its claims.
 func (s *shard) scriptsAt(b *batch) *protocol.Loaded {
 	if b.Follow {
 		return new(protocol.Loaded)
@@ -251,7 +250,7 @@ func (s *shard) scriptsAt(b *batch) *protocol.Loaded {
 	return &s.Loaded
 }
 
-// raiseFence has the fence raised before claims, unless it was of late: then it returns nil.
+// raiseFence adds a raise of the fence ahead of the claims. It returns nil if the fence was raised recently.
 func (s *shard) raiseFence(b *batch, sl *slot) *raise {
 	if b.Began.Sub(sl.raised) <= fenceAge {
 		return nil
@@ -267,7 +266,7 @@ func (s *shard) raiseFence(b *batch, sl *slot) *raise {
 	return b.raises[*at]
 }
 
-// takeInFences takes in what became of the fences that claims of a batch have drawn from.
+// takeInFences records the state of the fences that the claims of a batch have drawn from.
 func (s *shard) takeInFences(b *batch, now time.Time) {
 	for _, r := range b.raises {
 		s.fenceRaised(b, r, now)
@@ -279,7 +278,7 @@ func (s *shard) takeInFences(b *batch, now time.Time) {
 	}
 }
 
-// fenceRaised takes in the answer of raise.lua.
+// fenceRaised handles the answer of raise.lua.
 func (s *shard) fenceRaised(b *batch, r *raise, now time.Time) {
 	err := r.cmd.Err()
 	var server time.Duration
@@ -290,7 +289,7 @@ func (s *shard) fenceRaised(b *batch, r *raise, now time.Time) {
 		if protocol.Classify(err) == protocol.NoScript {
 			s.Loaded = protocol.Loaded{}
 		}
-		r.floor = math.MaxInt64 // the claims have drawn from nobody knows what
+		r.floor = math.MaxInt64 // the claims have drawn from a fence of unknown value
 		return
 	}
 	s.observe(b.Began, now, server)

@@ -11,7 +11,7 @@ import (
 	"github.com/redislock/redislock/internal/witness"
 )
 
-// Break takes a key away from its holder, and hands it on. The caller does not hold the mutex.
+// Break takes a key away from its holder, and hands it on. It is called without the mutex.
 func (k *Keeper) Break(ctx context.Context, key, holderID string, b witness.Breaking) error {
 	w, err := k.takeAway(ctx, key, holderID, b)
 	if err != nil {
@@ -31,7 +31,7 @@ func (k *Keeper) Break(ctx context.Context, key, holderID string, b witness.Brea
 	return nil
 }
 
-// takeAway breaks a lock and keeps its key taken. The caller does not hold the mutex.
+// takeAway breaks a lock and keeps its key taken. It is called without the mutex.
 func (k *Keeper) takeAway(ctx context.Context, key, holderID string, b witness.Breaking) (*witness.Wreck, error) {
 	k.Mu.Lock()
 	sl := k.slotOf(key)
@@ -42,7 +42,7 @@ func (k *Keeper) takeAway(ctx context.Context, key, holderID string, b witness.B
 // Broken makes sure that a key which was taken away is handed on, and that its owner value is not used again.
 func (k *Keeper) Broken(value string, tenure *lock.Tenure) {
 	if tenure != nil {
-		ticketOf(tenure).valueArg = protocol.BrokenValue(value) // by which Unlock hands the key on
+		ticketOf(tenure).valueArg = protocol.BrokenValue(value) // Unlock hands the key on with this value
 		return
 	}
 	for t := range k.AllAwaited {
@@ -57,13 +57,13 @@ func (k *Keeper) Broken(value string, tenure *lock.Tenure) {
 	}
 }
 
-// steal puts a new lock on its way that takes another's away: it breaks that, and goes on with what is left
-// of it. The caller holds the mutex.
+// steal starts an acquisition that takes the key from another holder. It breaks that holder's lock and resumes what is
+// left of it.
 func (k *Keeper) steal(t *ticket) {
 	id := t.Options.Steals
 	t.Amend().Steals = ""
 	k.Running.Go(func() { // so that Close joins it
-		// Who gives up in the middle leaves a key that is to be handed on: so the answer is waited for.
+		// A caller that gives up midway leaves a key that must be handed on, so wait for the answer.
 		w, err := k.takeAway(context.WithoutCancel(t.Ctx()), t.Key, id, witness.Breaking{Alone: true})
 		k.Mu.Lock()
 		defer k.Exit()
@@ -82,7 +82,7 @@ func (k *Keeper) steal(t *ticket) {
 	})
 }
 
-// orphanOfWreck stands for a lock that has the wreck's value. The caller holds the mutex.
+// orphanOfWreck returns an orphan with the wreck's value.
 func (k *Keeper) orphanOfWreck(w *witness.Wreck) *ticket {
 	x := k.orphan(w.Key, w.Value)
 	x.Amend().Share = w.Share

@@ -6,8 +6,8 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// unite makes a cohort of those who are to be sent next, if there are several who can be one. With
-// WithMaxQueue each has to be counted, and goes alone.
+// unite makes a cohort of the next unsent waiters, if several of them can form one. With WithMaxQueue each waiter has
+// to be counted, so it goes alone.
 func (k *Keeper) unite(ln *line) {
 	first := ln.unsent
 	if first == nil || first.next() == nil || k.Opts.MaxQueue > 0 || !first.joins(first.next()) {
@@ -24,12 +24,12 @@ func (k *Keeper) unite(ln *line) {
 	}
 }
 
-// joins reports whether two readers who were not yet sent can be of one cohort.
+// joins reports whether two unsent readers can be in one cohort.
 func (t *ticket) joins(other *ticket) bool {
 	return t.isFresh() && other.isFresh() && t.isLike(other)
 }
 
-// isLike reports whether what is done for the lease of one will do for the other.
+// isLike reports whether one lease, renewed in the same way, suits both tickets.
 func (t *ticket) isLike(other *ticket) bool {
 	a, b := t.Options, other.Options
 	return t.TTL == other.TTL && a.Renew == b.Renew && a.MaxHold == b.MaxHold

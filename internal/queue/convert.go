@@ -17,13 +17,13 @@ func (k *Keeper) Convert(c *lock.Conversion) {
 	if to != nil {
 		ask.ToKind = to.Kind.(string)
 	}
-	// The lease is not renewed meanwhile. To ask twice does no harm.
+	// The lease is not renewed meanwhile. Asking twice does no harm.
 	k.askUntil(t.TTL/16, func(patience time.Duration) (any, error) {
 		return k.request(t.line.slot, patience, ask.Append(nil, new(protocol.Loaded)))
 	}, func(_ time.Time, v any, err error) bool { return k.converted(c, v, err) })
 }
 
-// converted takes in what Redis says. It reports whether it is to be asked again.
+// converted handles the answer to a conversion. It reports whether to ask again.
 func (k *Keeper) converted(c *lock.Conversion, v any, err error) bool {
 	t, now := ticketOf(c.Tenure), time.Now()
 	var r protocol.ConvertReply

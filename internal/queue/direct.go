@@ -9,9 +9,9 @@ import (
 	"github.com/redislock/redislock/internal/pipeline"
 )
 
-// askUntil has Redis asked again and again until heard, which is called with the mutex held, tells that this
-// will do. A connection may have gone silent: the first is given patience to answer, and each after it
-// twice as long.
+// askUntil calls ask repeatedly in a new goroutine until heard returns false. It calls ask without the mutex and heard
+// with it. Because a connection may have gone silent, the first attempt has patience to get an answer, and each later
+// one twice as long as the one before.
 func (k *Keeper) askUntil(patience time.Duration, ask func(patience time.Duration) (any, error), heard func(sent time.Time, v any, err error) (again bool)) {
 	k.Running.Add(1) // so that Close joins it
 	go func() {
@@ -23,7 +23,7 @@ func (k *Keeper) askUntil(patience time.Duration, ask func(patience time.Duratio
 			again, sendRest := heard(sent, v, err), k.SendRest
 			k.Exit()
 			if !again {
-				if sendRest != nil { // nobody else sends what has followed from it
+				if sendRest != nil { // nobody else sends the requests that heard submitted
 					sendRest()
 				}
 				return
@@ -33,20 +33,21 @@ func (k *Keeper) askUntil(patience time.Duration, ask func(patience time.Duratio
 	}()
 }
 
-// request has Redis carry out one command that goes by itself, and may be sent again by the
-// client. A connection gets the given time to answer, or less if the client gives it less. It
-// is called without the mutex.
+// request sends one command outside any batch; the client may resend it. A connection gets the given time to answer, or
+// less if the client's timeout is shorter. It is called without the mutex.
 func (k *Keeper) request(sl *slot, patience time.Duration, args []any) (any, error) {
 	return k.clientFor(sl, patience).Do(context.Background(), args...).Result()
 }
 
-// requestOnce is request for what is not to be carried out twice without the manager's knowledge.
+// requestOnce is like request, for a command that must not run twice without the manager's knowledge. It is called
+// without the mutex.
 func (k *Keeper) requestOnce(sl *slot, patience time.Duration, args []any) (any, error) {
 	cmd := pipeline.NewCommand(args...)
 	_ = k.clientFor(sl, patience).Process(context.Background(), cmd)
 	return cmd.Result()
 }
 
+// clientFor returns a client for the slot that waits at most patience for an answer. It is called without the mutex.
 func (k *Keeper) clientFor(sl *slot, patience time.Duration) redis.UniversalClient {
 	k.Mu.Lock()
 	defer k.Mu.Unlock()

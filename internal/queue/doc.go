@@ -20,5 +20,5 @@
 // # Failures
 //
 // A failed request is sent again for as long as it may help somebody (again.go), and over another connection if one has
-// gone silent (rescue.go). Whatever a late request has done for nobody is undone.
+// gone silent (rescue.go). If nobody wants the effect of a late request, it is undone.
 package queue

@@ -42,10 +42,10 @@ func (*extensions) complete(k *Keeper, o *op, _ *shard, err error, now time.Time
 	k.extended(o, err, now)
 }
 
-// extended takes in the answer of extend.lua.
+// extended handles the answer of extend.lua.
 func (k *Keeper) extended(o *op, err error, now time.Time) {
 	if !o.Copies.Decides(err != nil) {
-		return // another copy has been answered, or may be
+		return // another copy has been answered, or may still be answered
 	}
 	var lease int64
 	if err == nil {

@@ -18,8 +18,6 @@ func (k *Keeper) Handle(t *lock.Tenure) string {
 // Invariant: nothing of this manager removes the owner value of a lock that was detached, as
 // another process may count on it. It only takes the lock out of the queue, where a late
 // request may have put it.
-//
-// The caller holds the mutex.
 func (k *Keeper) Detached(tenure *lock.Tenure) {
 	t := ticketOf(tenure)
 	if t.joined {
@@ -28,7 +26,7 @@ func (k *Keeper) Detached(tenure *lock.Tenure) {
 	wasGranted := k.tickets[t.Seq] == t
 	k.disown(t)
 	if wasGranted && !k.Closed {
-		// The message may come once more, and must not be taken for one that nobody waits for.
+		// The grant may arrive again, and must not be mistaken for one that nobody waits for.
 		k.tickets[t.Seq] = t
 		time.AfterFunc(time.Until(t.ValidUntil), func() {
 			k.Mu.Lock()

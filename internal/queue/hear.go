@@ -11,9 +11,9 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// What follows from what a subscription hears.
+// This file handles the messages that a subscription receives.
 
-// Postponed asks again for what may have been refused.
+// Postponed asks again for the channels that may have been refused. It is called without the mutex.
 func (e *events) Postponed(ps *redis.PubSub) {
 	e.s.m.Mu.Lock()
 	defer e.s.m.Exit()
@@ -28,8 +28,8 @@ func (e *events) Postponed(ps *redis.PubSub) {
 	e.WatchAgain()
 }
 
-// Opened: from here on messages of the channel arrive. Those before may have
-// been missed.
+// Opened is called once the channel's messages begin to arrive. Earlier ones may have been missed. It is called without
+// the mutex.
 func (e *events) Opened(channel string) error {
 	k := e.s.m
 	k.Mu.Lock()
@@ -52,7 +52,7 @@ func (e *events) Opened(channel string) error {
 	return nil
 }
 
-// Left: the slot of a grant channel has left the server.
+// Left is called when the slot of a grant channel has left the server. It is called without the mutex.
 func (e *events) Left(channel string) {
 	k := e.s.m
 	k.Mu.Lock()
@@ -62,7 +62,8 @@ func (e *events) Left(channel string) {
 	}
 }
 
-// Misplaced takes in that a slot is not the server's: "MOVED slot address".
+// Misplaced handles the error "MOVED slot address", which says that another server has the slot. It is called without
+// the mutex.
 func (e *events) Misplaced(err error) {
 	k := e.s.m
 	k.Mu.Lock()
@@ -76,13 +77,13 @@ func (e *events) Misplaced(err error) {
 	}
 }
 
-// astray has the slot looked for elsewhere. The caller holds the mutex.
+// astray unsubscribes from the slot's channels and starts a search for its server.
 func (e *events) astray(sl *slot) {
 	e.s.m.unlisten(sl)
 	e.s.m.topology.suspect(e.s.m)
 }
 
-// told takes in a message on a grant channel.
+// told handles a message on a grant channel. It is called without the mutex.
 func (e *events) told(channel, message string) {
 	kind, rest, _ := strings.Cut(message, " ")
 	switch kind {
@@ -98,7 +99,7 @@ func (e *events) told(channel, message string) {
 	}
 }
 
-// granted takes in that waiters here were made holders.
+// granted handles the message that local waiters were made holders. It is called without the mutex.
 func (e *events) granted(grants []protocol.Grant, err error) {
 	k := e.s.m
 	if err != nil {
@@ -114,7 +115,8 @@ func (e *events) granted(grants []protocol.Grant, err error) {
 	}
 }
 
-// limited takes in that somebody here was sent away, who can never have his permits.
+// limited handles the message that a local waiter was turned away because it can never have its permits. It is called
+// without the mutex.
 func (e *events) limited(channel, key string) {
 	k := e.s.m
 	k.Mu.Lock()
@@ -128,9 +130,9 @@ func (e *events) limited(channel, key string) {
 	}
 }
 
-// passedOver takes in that a waiter here was skipped, or a line left alone, since the
-// server that serves the key does not hear this manager: the message has come by way
-// of one of its replicas. Or the key comes free sooner than was said: see rest.lua.
+// passedOver handles the message that a local waiter was skipped, or a line left alone, because the key's server does
+// not hear this manager; the message has then come through one of its replicas. It may also mean that the key comes
+// free sooner than announced: see rest.lua. It is called without the mutex.
 func (e *events) passedOver(channel, key string) {
 	k := e.s.m
 	k.Mu.Lock()
@@ -142,12 +144,12 @@ func (e *events) passedOver(channel, key string) {
 	sl.doubt()
 	k.probe(sl)
 	if ln := sl.lines[key]; ln != nil {
-		ln.lookAgain = ln.lookAgain || ln.acquiring > 0 // what that is answered may be from before
+		ln.lookAgain = ln.lookAgain || ln.acquiring > 0 // the pending answer may be older than this message
 		k.look(ln)
 	}
 }
 
-// refuseWaiters fails those who cannot wait because grants cannot arrive.
+// refuseWaiters fails the callers that cannot wait because grants cannot arrive.
 func (k *Keeper) refuseWaiters(sl *slot, err error) {
 	for _, ln := range sl.lines {
 		for t := ln.unsent; t != nil; t = ln.unsent {

@@ -39,7 +39,8 @@ type Keeper struct {
 
 var _ lock.Changer = (*Keeper)(nil)
 
-// New returns the keeper of a book, which works through the client of one server, of a Sentinel or of a cluster.
+// New returns the keeper of a book. The client may be for a single server, a Sentinel or a cluster. It is called
+// without the mutex.
 func New(book *lock.Book, client redis.UniversalClient) (*Keeper, error) {
 	if server.IsNil(client) {
 		return nil, fault.Invalid("client is nil")
@@ -73,7 +74,7 @@ func New(book *lock.Book, client redis.UniversalClient) (*Keeper, error) {
 	return k, nil
 }
 
-// findServers chooses the topology, and makes the first shard.
+// findServers chooses the topology and makes the first shard. It is called without the mutex.
 func (k *Keeper) findServers() error {
 	if c, ok := k.client.(server.Cluster); ok {
 		k.topology = &clusterTopology{cluster: c, byNode: make(map[*redis.Client]*shard)}
@@ -90,15 +91,15 @@ func (k *Keeper) findServers() error {
 	return nil
 }
 
-// Witness returns the witness that the keeper has given its book.
+// Witness returns the witness that the keeper has given its book. It does not need the mutex.
 func (k *Keeper) Witness() *witness.Witness { return k.witness }
 
-// Masters returns the clients of all servers that take writes. The caller does not hold the mutex.
+// Masters returns the clients of all servers that take writes. It is called without the mutex.
 func (k *Keeper) Masters(ctx context.Context) ([]redis.UniversalClient, error) {
 	return k.topology.servers(ctx, k)
 }
 
-// Check accepts every TTL and every option.
+// Check accepts every TTL and every option. It is called without the mutex.
 func (k *Keeper) Check(time.Duration, *lock.LockOptions) error { return nil }
 
 // Admit gives a new tenure its ticket.
@@ -150,7 +151,7 @@ func (k *Keeper) Stop() {
 	k.allLines((*line).stopTimer)
 }
 
-// Unsubscribe closes the shard's subscription.
+// Unsubscribe closes the shard's subscription. It is called without the mutex.
 func (s *shard) Unsubscribe() { s.events.Close() }
 
 // IsDone reports whether every request that matters to Close was answered.
@@ -158,9 +159,8 @@ func (s *shard) IsDone() bool {
 	return !s.Owes() && s.Unanswered(func(o *op) bool { return !o.extends() && o.kind != opProbe }) == 0
 }
 
-// Anticipate releases what acquires may take that have not been answered: this process
-// may end before they are. If they are, what they have taken is released once more.
-// The caller holds the mutex.
+// Anticipate releases the keys that unanswered acquires may take, because this process may end before the answers come.
+// If they do come, the keys that were taken are released once more.
 func (s *shard) Anticipate() {
 	k := s.m
 	for _, b := range s.UnderWay() {

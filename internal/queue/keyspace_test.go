@@ -7,7 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Each handover is told to all who watch the key, which slows a long line down to a few in 20 ms. They stop watching all the same.
+// Redis reports each handover to every watcher of the key, which slows a long line down to a few handovers in 20 ms.
+// The watchers must stop watching even at that rate.
 func TestLineIsWatchedOnlyIfItStandsStill(t *testing.T) {
 	for apart, watched := range map[time.Duration]bool{time.Millisecond: false, quiet / 2: false, quiet: false, quiet + 1: true} {
 		m, l := newStill(t, "key")

@@ -10,7 +10,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// SetLimit sets how many permits the semaphore of a key has. The caller does not hold the mutex.
+// SetLimit sets how many permits the semaphore of a key has. It is called without the mutex.
 func (k *Keeper) SetLimit(ctx context.Context, key string, limit int64) error {
 	k.Mu.Lock()
 	if k.Stopping {
@@ -37,7 +37,7 @@ func (k *Keeper) SetLimit(ctx context.Context, key string, limit int64) error {
 	}
 }
 
-// beyond says why a caller can never have its permits.
+// beyond returns the reason why a caller can never have its permits.
 func (t *ticket) beyond(limit int64) error {
 	s := t.Options.Share
 	if s.Weight <= limit {
@@ -46,8 +46,8 @@ func (t *ticket) beyond(limit int64) error {
 	return fault.Causes(fault.ErrLimit, fmt.Errorf("%d permits are wanted of %d", s.Weight, limit))
 }
 
-// askOfLimit has those ask who may want more permits than there are, or name another limit
-// than is in force: Redis has sent somebody here away for that. The caller holds the mutex.
+// askOfLimit confirms the waiters that may want more permits than there are, or name a limit other than the one in
+// force. Redis has turned a local waiter away for one of these reasons.
 func (k *Keeper) askOfLimit(ln *line) {
 	for t := ln.first(); t != ln.unsent; t = t.next() {
 		if t.joined && t.Mode() == mode.Permits {

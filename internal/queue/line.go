@@ -8,15 +8,14 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A line is this manager's part of the line for one key: the callers that wait
-// here, in the order in which they came. The line of all processes is the
-// queue in Redis. Guarded by the manager's mutex.
+// A line is this manager's part of the line for one key: the callers that wait here, in the order in which they came.
+// The line of all processes is the queue in Redis. It is guarded by the manager's mutex.
 //
 // Invariants:
 //   - at most one batch of acquires of a line is under way, and newcomers are
 //     held back until it is answered, so that they join in the order in which
 //     they called;
-//   - those who were not yet sent are the last in the line here;
+//   - unsent waiters are the last in the line;
 //   - a line with waiters has lookAt set, or an acquire for one of them under
 //     way: no wake-up can be lost for good;
 //   - a line is in its slot for as long as it has waiters or acquires
@@ -26,12 +25,12 @@ type line struct {
 	slot *slot
 
 	lockArg any               // the key, as an argument of commands
-	args    *protocol.KeyArgs // what scripts get; nil: none has needed them
+	args    *protocol.KeyArgs // the key arguments of scripts; nil until needed
 
-	unsent *ticket // the first of those who were not yet sent to Redis; nil: all were
+	unsent *ticket // the first waiter not yet sent to Redis; nil if all were sent
 
-	acquiring int32 // acquires under way, of those who wait here
-	trying    int32 // and those of TryLock
+	acquiring int32 // acquires under way for waiters
+	trying    int32 // acquires under way for TryLock
 	claiming  bool  // the one under way is a claim
 	lookAgain bool  // something happened while a look was under way
 	watched   bool  // subscribed to the key's events
@@ -43,15 +42,16 @@ type line struct {
 
 }
 
-// motion is what a line needs only if somebody has to wait in it: to be looked after, and to tell whether it stands still.
+// motion is the state that a line needs only if somebody has to wait in it: when to look at the line, and whether it
+// stands still.
 type motion struct {
 	timer    *time.Timer   // runs tick
-	lookAt   time.Time     // when to look after the line; zero if that is not set
+	lookAt   time.Time     // when to look at the line; zero: not set
 	shortest time.Duration // the shortest lease that may be handed out ahead of us
 
 	watchAt time.Time     // when to subscribe to the key's events; zero: not set
 	movedAt time.Time     // when a waiter here last became the holder
-	calm    time.Duration // how much longer than quiet the line must have stood still
+	calm    time.Duration // added to quiet; grows each time watching is given up
 	noise   int32         // events in a row that freed nothing
 	noiseAt time.Time     // when the last of them came
 }
@@ -64,14 +64,14 @@ func (ln *line) moves() *motion {
 	return ln.motion
 }
 
-// moved takes in that a waiter here has become the holder. That is of no account before anybody has had to wait.
+// moved records that a local waiter has become the holder. That does not matter until somebody has had to wait.
 func (ln *line) moved(now time.Time) {
 	if ln.motion != nil {
 		ln.motion.movedAt = now
 	}
 }
 
-// stopTimer has the line looked after no more.
+// stopTimer cancels the next look at the line.
 func (ln *line) stopTimer() {
 	if ln.motion != nil && ln.motion.timer != nil {
 		ln.motion.timer.Stop()
@@ -80,19 +80,17 @@ func (ln *line) stopTimer() {
 
 const (
 
-	// unboundedLook is how often a key is looked after whose holder set no TTL.
+	// unboundedLook is how often to look at a key whose holder set no TTL.
 	unboundedLook = time.Second
 
-	// shortestLook bounds how often a line is looked after on account of short
-	// leases that may have been handed out in it.
+	// shortestLook bounds how often a line is looked at because short leases may have been granted in it.
 	shortestLook = 500 * time.Millisecond
 
 	// quiet is how long a line must stand still before its key's events are
 	// subscribed to. A line that moves needs none.
 	quiet = 20 * time.Millisecond
 
-	// maxQuiet bounds how long that becomes for a line that had to be left alone
-	// again: it doubles each time.
+	// maxQuiet bounds the quiet period, which doubles each time watching the key has to be given up.
 	maxQuiet = time.Second
 
 	// noiseLimit is how many events that free nothing may come, each within quiet of the one before,
@@ -100,7 +98,7 @@ const (
 	noiseLimit = 8
 )
 
-// lineIn returns the line for a key, a new one if need be. The caller holds the mutex.
+// lineIn returns the line for a key, a new one if need be.
 func (k *Keeper) lineIn(sl *slot, key string) *line {
 	ln := sl.lines[key]
 	if ln == nil {
@@ -118,8 +116,8 @@ func newLine(key string, sl *slot) *line {
 func (ln *line) first() *ticket { return ticketOf(ln.First) }
 func (ln *line) last() *ticket  { return ticketOf(ln.Last) }
 
-// scriptKeys returns the arguments of scripts that name the keys. Many a line
-// is gone before it needs them.
+// scriptKeys returns the script arguments that name the keys. They are built on demand, since many lines never need
+// them.
 func (ln *line) scriptKeys() []any {
 	if ln.args == nil {
 		ln.args = (*protocol.KeyArgs)(protocol.ScriptKeys(ln.Key, ln.lockArg, ln.slot.fence))
@@ -134,7 +132,7 @@ func (ln *line) queueArg() any { return protocol.QueueOf(ln.Key) }
 // firstInQueue returns the first waiter that stands in the queue in Redis.
 func (ln *line) firstInQueue() *ticket { return ln.joinedBeside(nil) }
 
-// joinedBeside returns the first one but for the given one.
+// joinedBeside returns the first waiter in the queue apart from other.
 func (ln *line) joinedBeside(other *ticket) *ticket {
 	return ln.firstJoined(func(t *ticket) bool { return t != other })
 }
@@ -144,7 +142,7 @@ func (ln *line) neverLeft() *ticket {
 	return ln.firstJoined(func(t *ticket) bool { return !t.returned })
 }
 
-// firstJoined returns the first waiter that stands in the queue and is as asked for; nil if none is.
+// firstJoined returns the first waiter that stands in the queue and satisfies the predicate, or nil.
 func (ln *line) firstJoined(is func(*ticket) bool) *ticket {
 	for t := ln.first(); t != ln.unsent; t = t.next() {
 		if t.joined && is(t) {
@@ -154,7 +152,7 @@ func (ln *line) firstJoined(is func(*ticket) bool) *ticket {
 	return nil
 }
 
-// takeUnsent takes the first out of those who were not yet sent, or a cohort of the first.
+// takeUnsent takes the first unsent waiter, or a cohort of the first few.
 func (k *Keeper) takeUnsent(ln *line) *ticket {
 	k.unite(ln)
 	t := ln.unsent
@@ -164,21 +162,21 @@ func (k *Keeper) takeUnsent(ln *line) *ticket {
 	return t
 }
 
-// sendAgain has a waiter that does not stand in the queue sent anew, before those who
-// came after it. Another one may be about to be sent anew as well, who came earlier.
+// sendAgain marks a waiter that is not in the queue as unsent, ahead of those that came after it. An earlier waiter may
+// be marked already.
 func (ln *line) sendAgain(t *ticket) {
 	if ln.unsent == nil || t.Seq < ln.unsent.Seq {
 		ln.unsent = t
 	}
 }
 
-// seemsFree tells whether a plain claim is worth a try: nobody waits or is
-// being served here, and the key was not found taken of late.
+// seemsFree reports whether a plain claim is worth a try: nobody waits or is being served here, and the key was not
+// found taken recently.
 func (ln *line) seemsFree(now time.Time) bool {
 	return ln.acquiring == 0 && ln.firstInQueue() == nil && now.Sub(ln.Contended) > lock.LineMemory
 }
 
-// pump sends what can be sent of a line. The caller holds the mutex.
+// pump sends the acquires of as many unsent waiters as can go now.
 func (k *Keeper) pump(ln *line, now time.Time) {
 	if ln.acquiring > 0 || ln.unsent == nil || k.Closed {
 		return
@@ -203,8 +201,7 @@ func (k *Keeper) pump(ln *line, now time.Time) {
 	}
 }
 
-// claim tries for a key that is thought to be free: by plain commands, unless others may
-// hold it as well. The caller holds the mutex.
+// claim tries for a key that is thought to be free: by plain commands, unless others may hold it as well.
 func (k *Keeper) claim(t *ticket) {
 	if t.IsShared() {
 		k.sendAcquire(&op{kind: opAcquire, lock: t})
@@ -213,7 +210,7 @@ func (k *Keeper) claim(t *ticket) {
 	}
 }
 
-// sendAcquire sends an opClaim or opAcquire. The caller holds the mutex.
+// sendAcquire sends an opClaim or opAcquire.
 func (k *Keeper) sendAcquire(o *op) {
 	t := o.lock
 	o.Uncertain = t.trace // the key may hold its value from before
@@ -229,8 +226,7 @@ func (k *Keeper) sendAcquire(o *op) {
 	k.submit(o)
 }
 
-// look has Redis tell how the line stands, and takes the lock if it is free and
-// it is our turn. The caller holds the mutex.
+// look asks Redis for the state of the line, and takes the lock if it is free and it is our turn.
 func (k *Keeper) look(ln *line) {
 	t := ln.firstInQueue()
 	switch {
@@ -243,8 +239,7 @@ func (k *Keeper) look(ln *line) {
 	}
 }
 
-// rejoin has all waiters of the line join again, each in its old place, after
-// the queue in Redis was found to have lost them. The caller holds the mutex.
+// rejoin puts all waiters of the line back in their old places, after the queue in Redis was found to have lost them.
 func (k *Keeper) rejoin(ln *line) {
 	k.Warn("line was lost in Redis, joining again", "key", ln.Key, "waiters", ln.Length)
 	for t := ln.first(); t != nil; t = t.next() {
@@ -256,9 +251,8 @@ func (k *Keeper) rejoin(ln *line) {
 	}
 }
 
-// lookBy sets when to look after the line: when the holder's lease is over, or
-// sooner if a shorter lease may be handed out before that. The caller holds
-// the mutex.
+// lookBy schedules the next look at the line: when the holder's lease is over, or sooner if a shorter lease may be
+// granted before then.
 //
 // Looking once in the shortest lease of the line is enough: a lease that began
 // after the last look cannot end before the next.
@@ -297,7 +291,7 @@ func (k *Keeper) setTimer(ln *line, now time.Time) {
 	}
 }
 
-// tick runs when the line's timer does.
+// tick runs when the line's timer fires. It is called without the mutex.
 func (k *Keeper) tick(ln *line) {
 	k.Mu.Lock()
 	defer k.Exit()
@@ -313,7 +307,7 @@ func (k *Keeper) tick(ln *line) {
 	k.lookIfDue(ln, now)
 }
 
-// lookIfDue looks after the line when that is due, or has its key's events subscribed to.
+// lookIfDue looks at the line and subscribes to its key's events, each if it is due.
 func (k *Keeper) lookIfDue(ln *line, now time.Time) {
 	if mo := ln.moves(); !mo.watchAt.IsZero() && !now.Before(mo.watchAt) {
 		if still := now.Sub(mo.movedAt); still < quiet+mo.calm {
@@ -334,9 +328,8 @@ func (k *Keeper) lookIfDue(ln *line, now time.Time) {
 	k.setTimer(ln, now)
 }
 
-// knock tries for the lock on behalf of the first here, while there is no
-// subscription, without which nobody can wait in the queue. The caller holds
-// the mutex.
+// knock tries to get the lock for the first local waiter while there is no subscription. Nobody can wait in the queue
+// without one.
 func (k *Keeper) knock(ln *line) {
 	if ln.acquiring > 0 {
 		return
@@ -346,7 +339,7 @@ func (k *Keeper) knock(ln *line) {
 	}
 }
 
-// tidy drops a line that has nothing to do. The caller holds the mutex.
+// tidy drops a line that has nothing to do.
 func (k *Keeper) tidy(ln *line, now time.Time) {
 	if ln.Length > 0 || ln.acquiring > 0 || ln.trying > 0 || ln.slot.lines[ln.Key] != ln {
 		return

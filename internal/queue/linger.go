@@ -6,57 +6,56 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A stay is that of a key with this manager after its lock was released (WithLinger). Redis has the key taken, by
-// the owner value of that lock, and the next caller here has it at once, by that value. So has the next
-// after him, until the stay is over.
+// A stay is the time for which a key remains with this manager after its lock was released (WithLinger). In Redis the
+// key keeps that lock's owner value, and the next local caller gets it at once under that value. Later callers do too,
+// until the stay is over.
 //
 // Invariants:
-//   - A stay is over a few milliseconds after Redis has said that nobody stands in the line, however often the key is
-//     used meanwhile. Then the key is released in Redis, by the caller who has it or by letGo, before
-//     anything is sent for the next.
-//   - Nothing is under way that may remove the owner value, and nobody else goes by it: he would take the key from who has
-//     it next. A release is sent again only when a stay would long be over, and once one was sent nobody gets the lock by
-//     that value any more.
+//   - A stay is over a few milliseconds after Redis has said that the queue is empty, however often the key is used
+//     meanwhile. Then its holder or letGo releases the key in Redis, before anything is sent for the next caller.
+//   - No request that may remove the owner value is under way, and nobody else uses the value: either would take the
+//     key from its next holder. A release is resent only when a stay would long be over, and once one was sent, nobody
+//     gets the lock under that value any more.
 //   - Tokens were drawn while the key had the value, and are given out in order.
-//   - One caller at most has the key. Who has it is a lock like any other, which Redis knows by its value.
+//   - At most one caller has the key. Its lock is like any other, and Redis knows it by its value.
 type stay struct {
 	key, value string
 	seq        uint64        // of the lock whose value it is
-	ttl        time.Duration // of all who have it
-	token      int64         // the last that was given out
-	first      int64         // the first that was drawn
-	last       int64         // the last
+	ttl        time.Duration // the TTL of all its holders
+	token      int64         // the last token given out
+	first      int64         // the first token drawn
+	last       int64         // the last token drawn
 	until      time.Time     // when it is over
 	validUntil time.Time     // when the lease ends
 	timer      *time.Timer   // runs endStay
 	wanted     bool          // somebody waits elsewhere
 }
 
-// stays are all of a manager. Guarded by its mutex.
+// stays holds all stays of a manager. It is guarded by the manager's mutex.
 type stays struct {
-	keys   map[string]*stay  // of those that nobody has at the moment
-	lent   map[*ticket]*stay // and of others who has them
-	timed  map[string]*stay  // of both, until their time is over
-	tokens int               // how many are drawn for one
+	keys   map[string]*stay  // the stays without a holder, by key
+	lent   map[*ticket]*stay // the other stays, by holder
+	timed  map[string]*stay  // both kinds, until their time is over
+	tokens int               // how many tokens to draw for a stay
 
-	listened time.Time // when one last saw to it that the manager hears who waits
+	listened time.Time // when a stay last made sure that the manager hears of waiters
 }
 
 const (
 
-	// brokenStay is how long whoever has broken a lock that nobody had has to hand on the key, or to have it.
+	// brokenStay is how long a caller that has broken a lingering lock has to hand the key on or take it.
 	brokenStay = 100 * time.Millisecond
 
-	// listenAgain bounds how often stays have a connection made for notices, which the server may refuse each time.
+	// listenAgain bounds how often stays open a connection for notices, which the server may refuse each time.
 	listenAgain = 3 * time.Second
 
-	// How many tokens are drawn at a time: more if they were used up. Those that nobody uses are wasted, and bring
-	// the fence ahead of the clock, which it begins anew from if it is lost.
+	// These bound how many tokens are drawn at a time; the number grows when they are used up. Unused tokens are wasted
+	// and push the fence ahead of the clock, from which it restarts if it is lost.
 	minStayTokens = 16
 	maxStayTokens = 4096
 )
 
-// mayLinger reports whether the key may stay with the manager once the lock is released. The caller holds the mutex, as for all below.
+// mayLinger reports whether the key may stay with the manager once the lock is released.
 func (t *ticket) mayLinger() bool {
 	k := t.keeper()
 	return t.Options.Linger > 0 && !k.Stopping && k.Ended == nil && k.Opts.Replicas == 0 &&
@@ -64,7 +63,7 @@ func (t *ticket) mayLinger() bool {
 		t.isQuiet() && !t.joined && !t.copied && !t.Sole
 }
 
-// askToKeep appends the call that has Redis keep the key of a lock that is released.
+// askToKeep appends the call that asks Redis to keep the key of a released lock.
 func (o *op) askToKeep(args []any, have *protocol.Loaded) []any {
 	t, ln := o.lock, o.lock.line
 	o.place = min(max(t.keeper().stays.tokens, minStayTokens), maxStayTokens)
@@ -73,8 +72,8 @@ func (o *op) askToKeep(args []any, have *protocol.Loaded) []any {
 	}.Append(args, have)
 }
 
-// mayStay takes in the answer of linger.lua: whether the key was the lock's until now, and whether it stays. If not, it is to be
-// released.
+// mayStay handles the answer of linger.lua. It reports whether the key was the lock's until now, and whether it stays.
+// A key that does not stay must be released.
 func (k *Keeper) mayStay(o *op, now time.Time) (released, stays bool, err error) {
 	t := o.lock
 	r, err := protocol.DecodeLinger(o.Cmd.Val())
@@ -84,10 +83,10 @@ func (k *Keeper) mayStay(o *op, now time.Time) (released, stays bool, err error)
 		return false, false, err
 	case r.Last == 0, t.line.slot.lines[t.Key] != nil: // somebody waits, here or elsewhere
 		return true, false, nil
-	case !now.Before(until): // the way is too long
+	case !now.Before(until): // the round trip is too long
 		k.stays.tokens = o.place / 2
 		return true, false, nil
-	case !t.mayLinger(), !t.IsAwaited(), first <= t.Token: // nobody looks whether it is broken any more, or has looked
+	case !t.mayLinger(), !t.IsAwaited(), first <= t.Token: // a break would go unnoticed, or may have been missed
 		return true, false, nil
 	}
 	s := &stay{
@@ -115,8 +114,8 @@ func (s *stays) add(x *stay) {
 	s.keys[x.key] = x
 }
 
-// takeUp has a new lock get the key at once that stays here, if it may, and else sees to it that the key is released before
-// anything is sent for the lock.
+// takeUp gives a lingering key to a new lock at once, and reports whether it did. If the lock may not have the key, the
+// key is released before anything is sent for the lock.
 func (k *Keeper) takeUp(t *ticket) bool {
 	s := k.stays.keys[t.Key]
 	if s == nil {
@@ -138,8 +137,8 @@ func (k *Keeper) takeUp(t *ticket) bool {
 // lasts reports whether another caller may have the key.
 func (s *stay) lasts(now time.Time) bool { return now.Before(s.until) && s.token < s.last }
 
-// layBy moves a held lock to gone that got its key in memory, and leaves the key there for the next. It reports whether that
-// can be: else the key is to be released.
+// layBy forgets a held lock that got its key in memory, and keeps the key for the next caller. It reports whether that
+// was possible; otherwise the key must be released.
 func (k *Keeper) layBy(t *ticket) bool {
 	s := k.stays.lent[t]
 	switch {
@@ -164,7 +163,7 @@ func (k *Keeper) cutShort(key string) {
 	}
 }
 
-// endStay releases a key whose stay is over, unless somebody has it: then he does.
+// endStay releases a key whose stay is over. If the key has a holder, the release is left to that holder.
 func (k *Keeper) endStay(s *stay) {
 	k.stays.stopTimer(s)
 	if k.stays.keys[s.key] == s {
@@ -183,7 +182,7 @@ func (s *stays) stopTimer(x *stay) {
 func (k *Keeper) letGo(s *stay) {
 	k.drop(s)
 	x := k.orphan(s.key, s.value)
-	x.TTL = s.ttl // for so long it is tried
+	x.TTL = s.ttl // how long the release is retried
 	k.submit(&op{kind: opRelease, lock: x, simple: !s.wanted, yields: true})
 }
 
@@ -194,7 +193,7 @@ func (k *Keeper) drop(s *stay) {
 	k.stays.learn(s)
 }
 
-// learn takes in how many tokens were used up in a stay that is over.
+// learn adjusts the number of tokens to draw, based on how many a finished stay has used.
 func (s *stays) learn(x *stay) {
 	drawn := int(x.last - x.first + 1)
 	if used := int(x.token - x.first + 1); used == drawn {

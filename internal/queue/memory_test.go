@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Go hands out memory in pieces of certain sizes, so one more field may cost each waiter or key 16 bytes or more.
+// Go allocates memory in size classes, so one more field may cost each waiter or key 16 bytes or more.
 func TestSizes(t *testing.T) {
 	require.LessOrEqual(t, unsafe.Sizeof(ticket{}), uintptr(64))
 	require.LessOrEqual(t, unsafe.Sizeof(line{}), uintptr(224))

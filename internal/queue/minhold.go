@@ -7,20 +7,18 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A key whose lock was released before its shortest hold is over rests until then: under a
-// value that stands for no lock, so that nothing that was sent for the released one has an
-// effect on it. The manager hands it on; if it is gone by then, the lease of the rest ends,
-// and those who wait look at the line, as at the end of any lease.
+// If a lock is released before its minimum hold is over, its key rests until then. The key gets a value that belongs to
+// no lock, so no request sent for the released lock affects it. Afterwards the manager hands the key on. If the manager
+// is gone by then, the lease of the rest ends and the waiters look at the line, as at the end of any lease.
 //
-// Invariants: a key rests from the release on until its shortest hold is over, and hardly
-// longer. Nobody is handed it before.
+// Invariants: a key rests from the release until its minimum hold is over, and hardly longer. It is not handed over
+// earlier.
 
-// resting are the keys that this manager has to hand on, by their values. Guarded by the
-// manager's mutex.
+// resting has the timers of the keys that this manager must hand on, by value. It is guarded by the manager's mutex.
 type resting map[string]*time.Timer
 
-// restingValue returns what the key of a lock that was released has while it rests. A value
-// of the caller's choice may be another lock's as well, the number is not.
+// restingValue returns the value that the key of a released lock has while it rests. Another lock may have the same
+// chosen value, but not the same sequence number.
 func (t *ticket) restingValue() string {
 	if t.HasChosenValue() {
 		return protocol.RestingValue(fmt.Sprint(t.keeper().ID, ".", t.Seq))
@@ -28,7 +26,7 @@ func (t *ticket) restingValue() string {
 	return protocol.RestingValue(t.Value)
 }
 
-// rested takes in the answer of rest.lua: whether the key was the lock's until now.
+// rested handles the answer of rest.lua. It reports whether the key was the lock's until now.
 func (k *Keeper) rested(o *op) (released bool, err error) {
 	left, ok := protocol.AsInt(o.Cmd.Val())
 	if !ok {
@@ -44,7 +42,7 @@ func (k *Keeper) rested(o *op) (released bool, err error) {
 	return true, nil
 }
 
-// handOnAfter releases a key after d that rests by the value of x.
+// handOnAfter schedules the release, after d, of a key that rests under the value of x.
 func (k *Keeper) handOnAfter(x *ticket, d time.Duration) {
 	if k.resting == nil {
 		k.resting = make(resting)
@@ -59,7 +57,7 @@ func (k *Keeper) handOnAfter(x *ticket, d time.Duration) {
 	})
 }
 
-// stop leaves the keys to the ends of their leases.
+// stop cancels the timers and leaves the keys to expire.
 func (r resting) stop() {
 	for value, timer := range r {
 		timer.Stop()

@@ -8,21 +8,21 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// A kind is what a request is for. Each is a type of its own, which stands beside what it is about: so a new one is a
-// new file. Whoever calls a method holds the manager's mutex.
+// A kind is the purpose of a request. Each kind is a type of its own, declared beside the feature that it serves, so a
+// new kind is a new file.
 type kind interface {
-	// room returns how many arguments the command has, or some more: to make room for them later costs more than all else.
+	// room returns an upper bound on the command's arguments. Making room for them later costs more than all the rest.
 	room(o *op) int
 
 	// command appends the command that carries out the request.
 	command(o *op, args []any, manager any, have *protocol.Loaded) []any
 
-	// tryAgain decides whether a request that has failed, unsettled, is sent once more, and prepares it for that. The
-	// manager is open.
+	// tryAgain reports whether to resend a request whose failure has settled nothing, and prepares it to be resent. It
+	// is called only while the manager is open.
 	tryAgain(k *Keeper, o *op, err error, now time.Time) bool
 
-	// complete takes in the answer. err is nil or redis.Nil, the error that Redis answered, or the failure after which it is
-	// not tried again.
+	// complete handles the answer. err is nil or redis.Nil, the error that Redis answered, or the failure after which
+	// it is not tried again.
 	complete(k *Keeper, o *op, s *shard, err error, now time.Time)
 }
 
@@ -36,7 +36,7 @@ type op struct {
 	kind   kind
 	simple bool // opRelease: nobody is known to wait, free.lua may do
 	join   bool // opAcquire: wait in the line
-	look   bool // opAcquire: looks after the line, for all who wait here
+	look   bool // opAcquire: looks at the line for all local waiters
 	rejoin bool // opAcquire: part of a rejoin
 	plain  bool // opRelease: was done by plain commands
 	rests  bool // opRelease: the key is to stay taken for a while, see minhold.go
@@ -46,24 +46,24 @@ type op struct {
 	repeated bool // there were several copies: an answer may tell of what another one did
 	follow   bool // it has to follow a redirection
 
-	lock  *ticket // nil: it is about no lock, but about the slot
-	about *slot   // of such a one
+	lock  *ticket // nil if the request is about a slot
+	about *slot   // that slot, if lock is nil
 
 	ttl    time.Duration // of an extension
 	answer chan error    // of an extension that a caller asks for: buffered, gets the outcome
 
-	place    int   // its number among those, from 1; of a claim: among those that draw together; of one that keeps the key: how many tokens are drawn
-	draw     *draw // opClaim: of the token
-	replicas int   // that have confirmed it, or notAsked
+	place    int   // position, from 1, in its call of free.lua or its draw; with keeps, the number of tokens drawn
+	draw     *draw // opClaim: draws its token
+	replicas int   // how many replicas have confirmed it, or notAsked or notAllowed
 }
 
-// acquires tells the kinds for which a caller waits to become the holder.
+// acquires reports whether the request is meant to make a caller the holder.
 func (o *op) acquires() bool { return o.kind == opClaim || o.kind == opAcquire }
 
 // extends reports whether the request prolongs a lease.
 func (o *op) extends() bool { return o.kind == opExtend }
 
-// slot returns where the keys are that the request is about.
+// slot returns the slot of the request's keys.
 func (o *op) slot() *slot {
 	if o.lock == nil {
 		return o.about
@@ -71,10 +71,11 @@ func (o *op) slot() *slot {
 	return o.lock.line.slot
 }
 
-// IsUrgent reports whether others wait for the outcome, or may.
+// IsUrgent reports whether anybody else waits, or may wait, for the outcome.
 func (o *op) IsUrgent() bool { return o.kind != opClaim && !o.simple && !o.keeps }
 
-// GoesFirst reports whether it is sent before others: no lease should end behind what thousands ask for.
+// GoesFirst reports whether the request is sent before others. No lease should end because its extension waits behind
+// thousands of requests.
 func (o *op) GoesFirst() bool { return o.kind == opExtend }
 
 // err returns what went wrong with the op's commands, redis.Nil included.
@@ -85,13 +86,13 @@ func (o *op) err() error {
 	return o.draw.cmd.Err()
 }
 
-// token returns what a claim has drawn.
+// token returns the fencing token that a claim has drawn.
 func (o *op) token() (int64, bool) {
 	last, ok := protocol.AsInt(o.draw.cmd.Val())
 	return last - int64(o.draw.n-o.place), ok
 }
 
-// hasBegunFence tells that the fence was lost, and that INCRBY has begun one far too low.
+// hasBegunFence reports whether the fence was lost and INCRBY has created one that is far too low.
 func (o *op) hasBegunFence() bool {
 	token, ok := o.token()
 	return ok && token <= o.draw.floor
@@ -108,5 +109,5 @@ func (o *op) wasRepeated() {
 	}
 }
 
-// halfDone tells a claim that set the key and failed to draw a token.
+// halfDone reports whether the request is a claim that set the key and failed to draw a token.
 func (o *op) halfDone() bool { return o.kind == opClaim && o.Cmd.Err() == nil && o.err() != nil }

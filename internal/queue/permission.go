@@ -11,23 +11,21 @@ import (
 	"github.com/redislock/redislock/internal/pipeline"
 )
 
-// What a user of Redis is allowed to do is found out before anything has an effect: a
-// claim by plain commands would set the key, be refused all that follows, and be
-// refused the release as well. So the first acquisitions at a server go by script,
-// which Redis refuses as a whole, until one has been carried out there.
+// The keeper finds out what the Redis user may do before anything has an effect. Otherwise a claim by plain commands
+// could set the key and be refused everything that follows, including the release. So acquisitions at a server use a
+// script, which Redis refuses as a whole, until one has been carried out there.
 //
-// What is forbidden later is undone by plain commands, as far as these are allowed.
+// If a permission is withdrawn later, plain commands clean up, as far as they are allowed.
 
 // plainTimeout bounds how long Redis may take over plain commands.
 const plainTimeout = 2 * time.Second
 
-// releasePlainly releases a lock without a script, which Redis has refused. Whoever
-// stands in the line finds the key free when he looks. The goroutine ends by itself,
-// and is joined by Close. The caller holds the mutex.
+// releasePlainly releases a lock with plain commands after Redis has refused the script. Waiters find the key free at
+// their next look. The goroutine ends by itself, and Close joins it.
 func (k *Keeper) releasePlainly(o *op) {
 	t, s, refusal := o.lock, k.shardOf(o.slot()), o.err()
 	o.simple, o.keeps, o.plain = false, false, true
-	if o.rests || t.IsShared() || o.spares(time.Now()) { // what rests is not to be free yet
+	if o.rests || t.IsShared() || o.spares(time.Now()) { // a resting key must not be freed yet
 		k.released(o, refusal, time.Now())
 		return
 	}
@@ -50,7 +48,7 @@ func (k *Keeper) releasePlainly(o *op) {
 			}
 			return err
 		}, t.Key)
-		// A claim may have begun a fence, and nobody may give it a time to live by script.
+		// A claim may have created a fence, and no script is allowed to give it a TTL.
 		s.Client.PExpire(ctx, t.line.slot.fence.(string), 24*time.Hour)
 
 		k.Mu.Lock()

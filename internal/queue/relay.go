@@ -11,50 +11,50 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A relay is an open cohort of callers who want a key alone. The first of them has got it from Redis, and
-// they pass it on from one to the next, in the order in which they stood in the line.
+// A relay is an open cohort of callers that each want a key exclusively. The first member got the key from Redis, and
+// the members pass it on in the order in which they stood in the line.
 //
 // Invariants:
-//   - One of them at most has the lock, and only while the cohort's lock is held.
-//   - The lock is passed on only if Redis has said of late that the key is still theirs, and is asked
-//     again soon after that. So if the key was deleted, or its server has lost it, nobody gets the
-//     lock later than maxLead after that, and who does is told as soon again.
-//   - Who is taken out of the line in Redis was first there. Tokens are drawn in the same step, and given
-//     out in order.
-//   - Only the last of them gives the key back, and not while Redis is asked something. So those who are put
-//     back into the line have their old places before anybody else gets the key.
-//   - Nobody waits here for long, where others do not see him: no more are taken out of the line than will have the
-//     lock soon, and if one of them keeps it for a while, the others are put back.
+//   - At most one member has the lock, and only while the cohort's tenure is held.
+//   - The lock is passed on only if Redis has recently said that the key is still the relay's, and Redis is asked again
+//     soon afterwards. So if the key was deleted, or its server has lost it, nobody gets the lock more than maxLead
+//     later, and a member that does get it is told within the same time again.
+//   - Waiters are taken only from the head of the queue. Their tokens are drawn in the same step, and given out in
+//     order.
+//   - Only the last member gives the key back, and not while a request is under way. So members that are put back into
+//     the queue have their old places before anybody else gets the key.
+//   - No member waits for long in the relay, where other processes cannot see it. Only waiters that will get the lock
+//     soon are taken out of the queue, and if one keeps the lock for a while, the others are put back.
 type relay struct {
 	lock.Cohort
 
-	holder *ticket     // who has had the lock last; nil: the next may have it
-	token  int64       // of that one
-	tokens []int64     // for those who wait, in order; there may be more
-	since  time.Time   // when he got it
-	heard  time.Time   // when Redis was last asked that has said that the key is theirs
-	back   []*ticket   // who are to be put back into the line
+	holder *ticket     // the latest holder; nil: the next member may have the lock
+	token  int64       // that holder's token
+	tokens []int64     // for the waiting members, in order; some may be spare
+	since  time.Time   // when the holder got the lock
+	heard  time.Time   // when the last request that confirmed the key was sent
+	back   []*ticket   // the waiters to put back into the queue
 	timer  *time.Timer // runs lookAt
-	lookAt time.Time   // when; zero: it does not
-	asking bool        // Redis, who follows
+	lookAt time.Time   // when the timer fires; zero: not set
+	asking bool        // Redis is being asked who follows
 	over   bool        // nobody follows any more
 	barred bool        // Redis refuses to be asked
 }
 
 const (
-	maxRelay    = 64 // who are taken out of the line together
-	firstRelay  = 8  // likewise, as long as nobody knows for how long each has the lock
-	minRelay    = 2  // for fewer it takes as many requests as to hand the key over
+	maxRelay    = 64 // the most waiters that are taken out of the queue together
+	firstRelay  = 8  // the same limit while the line's pace is unknown
+	minRelay    = 2  // with fewer, a relay takes as many requests as ordinary handovers
 	minRelayTTL = 200 * time.Millisecond
 
-	// maxLead is how long ago Redis may have been asked as the lock is passed on, unless the way is long.
+	// maxLead is how old the last confirmation by Redis may be when the lock is passed on, unless round trips are long.
 	maxLead = 5 * time.Millisecond
 
-	// maxStill is for how long one may keep the lock before the others are put back, unless the way is long, and how
-	// soon those get it who are taken out of the line. To hand it over by way of Redis takes little beside that.
+	// maxStill is how long a member may keep the lock before the others are put back, unless round trips are long. It
+	// is also how soon waiters taken out of the queue get the lock. A handover through Redis is quick by comparison.
 	maxStill = 50 * time.Millisecond
 
-	// minTimely is how late a request may come, unless the way is long, and still change the line.
+	// minTimely is how late a request may arrive and still change the queue, unless round trips are long.
 	minTimely = 20 * time.Millisecond
 )
 
@@ -83,7 +83,7 @@ func (r *relay) Left(t *lock.Tenure) {
 	}
 }
 
-// takesTurns reports whether a lock may be one of a relay. The caller holds the mutex, as for all below.
+// takesTurns reports whether the ticket may be a member of a relay.
 func (t *ticket) takesTurns() bool {
 	o, k := t.Options, t.keeper()
 	return !k.Opts.Direct && !t.IsShared() && !t.InSession() && !t.IsPart() && !t.Try && t.TTL >= minRelayTTL &&
@@ -96,8 +96,8 @@ func (t *ticket) isQuiet() bool {
 	return !t.inFlight && !t.joinRepeated && !t.doubt && !t.lateAcquire && t.Stale == 0
 }
 
-// followers returns those who seem to be next in the line, one straight behind the other, and may have the
-// lock after l: so many at most.
+// followers returns the waiters that seem to be next in the queue, one directly behind the other, and may have the lock
+// after t. It returns no more than most.
 func (k *Keeper) followers(t *ticket, most int) (next []*ticket) {
 	ln := t.line.slot.lines[t.Key]
 	if ln == nil {
@@ -115,7 +115,7 @@ func (k *Keeper) followers(t *ticket, most int) (next []*ticket) {
 	return next
 }
 
-// mostFollowers returns how many may be taken out of the line so that each has the lock soon.
+// mostFollowers returns how many waiters may be taken out of the queue so that each gets the lock soon.
 func (k *Keeper) mostFollowers(t *ticket) int {
 	if t.line.pace == 0 {
 		return firstRelay
@@ -123,7 +123,7 @@ func (k *Keeper) mostFollowers(t *ticket) int {
 	return int(min(maxRelay, k.stillAfter(t)/t.line.pace))
 }
 
-// kept takes in for how long one here has had the lock.
+// kept records how long a local holder has had the lock.
 func (ln *line) kept(d time.Duration) {
 	if ln.pace == 0 {
 		ln.pace = d
@@ -131,7 +131,7 @@ func (ln *line) kept(d time.Duration) {
 	ln.pace = max(1, ln.pace+(d-ln.pace)/4)
 }
 
-// beginRelay has others follow one who has just got the key from Redis.
+// beginRelay starts a relay, if possible, behind a holder that has just got the key from Redis.
 func (k *Keeper) beginRelay(t *ticket, now time.Time) {
 	if t.takesTurns() && t.isQuiet() && t.Cohort == nil && t.ValidUntil.Sub(now) > t.TTL/2 &&
 		len(k.followers(t, minRelay)) > 0 && k.leadOf(t) > 0 && k.mostFollowers(t) >= minRelay {
@@ -142,7 +142,7 @@ func (k *Keeper) beginRelay(t *ticket, now time.Time) {
 	}
 }
 
-// leadOf returns how long ago Redis may have been asked as a lock is passed on; 0: it takes too long to ask.
+// leadOf returns how old the last confirmation by Redis may be when a lock is passed on, or 0 if asking takes too long.
 func (k *Keeper) leadOf(t *ticket) time.Duration {
 	takes := k.shardOf(t.line.slot).Way().Takes()
 	if lead := min(max(maxLead, 3*takes), t.TTL/8); takes <= lead {
@@ -151,16 +151,16 @@ func (k *Keeper) leadOf(t *ticket) time.Duration {
 	return 0
 }
 
-// stillAfter returns for how long one may keep the lock before the others are put back.
+// stillAfter returns how long a member may keep the lock before the others are put back.
 func (k *Keeper) stillAfter(t *ticket) time.Duration {
 	return min(max(maxStill, 10*k.shardOf(t.line.slot).Way().Takes()), t.TTL/4)
 }
 
-// follow has the next get the lock after one who had it. l has left.
+// follow passes the lock to the next member if t, which has left, was the holder.
 func (k *Keeper) follow(c *lock.Cohort, t *ticket) {
 	r := relayOf(c)
 	if r.holder == t {
-		if rest := t.Promised(); rest > 0 { // the end of a lease is told a little early
+		if rest := t.Promised(); rest > 0 { // the end of a lease is reported a little early
 			time.AfterFunc(rest, func() {
 				k.Mu.Lock()
 				defer k.Exit()
@@ -178,7 +178,8 @@ func (k *Keeper) follow(c *lock.Cohort, t *ticket) {
 	k.passOn(c, time.Now())
 }
 
-// passOn gives the lock to the next, if nobody has it, or asks Redis first. The last of them gives it back.
+// passOn gives the lock to the next member if nobody has it, or asks Redis first. When no member is left, it releases
+// the key.
 func (k *Keeper) passOn(c *lock.Cohort, now time.Time) {
 	r, t := relayOf(c), ticketOf(c.Tenure)
 	switch {
@@ -221,7 +222,7 @@ func (k *Keeper) passOn(c *lock.Cohort, now time.Time) {
 	}
 }
 
-// lookAfter has the relay looked after in a while, or sooner.
+// lookAfter schedules lookAt to run after the given time, unless it is due sooner.
 func (k *Keeper) lookAfter(c *lock.Cohort, after time.Duration, now time.Time) {
 	r, at := relayOf(c), now.Add(after)
 	switch {
@@ -235,7 +236,8 @@ func (k *Keeper) lookAfter(c *lock.Cohort, after time.Duration, now time.Time) {
 	r.lookAt = at
 }
 
-// lookAt finds a lock that is not passed on any more, and one who has it and has not heard that the key is theirs.
+// lookAt dissolves a relay whose lock is no longer being passed on, and asks Redis if the key has not been confirmed
+// since the holder got it. It is called without the mutex.
 func (k *Keeper) lookAt(c *lock.Cohort) {
 	k.Mu.Lock()
 	defer k.Exit()
@@ -257,8 +259,8 @@ func (k *Keeper) lookAt(c *lock.Cohort) {
 	}
 }
 
-// askWhoFollows has Redis prolong the lease, put those back into the line who are to be, or else take those
-// out who are next. Nothing else is sent about their places meanwhile.
+// askWhoFollows asks Redis to prolong the lease, and either to put the waiters in relay.back into the queue again or to
+// take the next ones out. No other request about their places is sent meanwhile.
 func (k *Keeper) askWhoFollows(c *lock.Cohort) {
 	r, t := relayOf(c), ticketOf(c.Tenure)
 	if r.asking {
@@ -277,7 +279,7 @@ func (k *Keeper) askWhoFollows(c *lock.Cohort) {
 	}
 	known, until := true, time.Time{}
 	k.askUntil(max(4*s.Way().Takes(), min(pipeline.StallAfter, t.TTL/8)), func(patience time.Duration) (v any, err error) {
-		time.Sleep(time.Until(until)) // what was sent before comes too late from then on
+		time.Sleep(time.Until(until)) // after this, the previous attempt is too late to take effect
 		k.Mu.Lock()
 		until = time.Now().Add(max(minTimely, min(4*s.Way().Takes(), patience)))
 		ask := protocol.Relay{Keys: t.line.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Until: s.Clock.At(until)}
@@ -310,15 +312,15 @@ func (k *Keeper) askWhoFollows(c *lock.Cohort) {
 	})
 }
 
-// heardWhoFollows takes in what Redis says.
+// heardWhoFollows handles the answer to askWhoFollows.
 func (k *Keeper) heardWhoFollows(c *lock.Cohort, back, next []*ticket, sent time.Time, reply protocol.RelayReply, err error) {
 	r, t, now := relayOf(c), ticketOf(c.Tenure), time.Now()
-	if err == nil { // nothing else may be sent for as long as they have the lock
+	if err == nil { // this may be the only request while the relay has the lock
 		k.shardOf(t.line.slot).Way().Observe(now.Sub(sent), now)
 	}
 	r.asking = false
 	if taken := int64(reply.Taken); taken > 0 && reply.Token-taken < r.lastToken() {
-		// Another server has taken over, which lacks what the last one drew.
+		// Another server has taken over, and it lacks the last one's latest draws.
 		r.over, r.back, reply.Taken = true, append(r.back, next[:taken]...), 0
 		next = next[taken:]
 	}
@@ -352,7 +354,7 @@ func (k *Keeper) heardWhoFollows(c *lock.Cohort, back, next []*ticket, sent time
 	default:
 		r.heard = sent
 		t.Prolong(sent.Add(reply.Lease - k.Drift(reply.Lease)))
-		if r.holder != nil && !t.Options.Renew { // else that is seen to
+		if r.holder != nil && !t.Options.Renew { // with renewals, this happens anyway
 			r.holder.Prolong(t.ValidUntil)
 		}
 		k.lookAfter(c, maxLead, now)

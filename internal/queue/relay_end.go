@@ -6,9 +6,9 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// How a relay ends, and what becomes of those who followed in it. The caller of everything here holds the mutex.
+// This file handles the end of a relay, and what becomes of its waiting members.
 
-// placeKnown goes on with a waiter about whose place in the line Redis was asked.
+// placeKnown continues with a waiter after Redis was asked about its place in the queue.
 func (k *Keeper) placeKnown(t *ticket, stands bool) {
 	switch {
 	case t.State() == lock.Leaving && !t.releasing:
@@ -20,8 +20,8 @@ func (k *Keeper) placeKnown(t *ticket, stands bool) {
 	}
 }
 
-// endLeft has what is left of the key go to the next if it was lost between two of them: nobody will unlock it. A request
-// that was not answered may have prolonged the lease.
+// endLeft releases what is left of a key that was lost between two holders of a relay, since nobody will unlock it. An
+// unanswered request may have prolonged the lease.
 func (k *Keeper) endLeft(t *ticket) {
 	if !t.IsLeft() || t.Cohort.Relay == nil || relayOf(t.Cohort).holder != nil {
 		return
@@ -35,7 +35,7 @@ func (k *Keeper) endLeft(t *ticket) {
 	})
 }
 
-// standAgain has a waiter take the place in the line again that he had, if he has lost it.
+// standAgain restores a waiter's place in the queue, if it has lost it.
 func (k *Keeper) standAgain(t *ticket) {
 	t.returned = true
 	if t.inFlight {
@@ -45,8 +45,8 @@ func (k *Keeper) standAgain(t *ticket) {
 	}
 }
 
-// dissolve has those who wait in a relay stand in the line again. As long as the key is theirs it cannot go to
-// anybody else before that.
+// dissolve puts the waiting members of a relay back into the line. As long as the key is the relay's, nobody else can
+// get it before they are back.
 func (k *Keeper) dissolve(c *lock.Cohort) {
 	r, t, now := relayOf(c), ticketOf(c.Tenure), time.Now()
 	r.over = true

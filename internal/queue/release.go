@@ -13,8 +13,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// What follows from the release of a lock, and what is released that nobody here waits for. The caller of
-// everything here holds the mutex.
+// This file handles the release of locks, and of grants that no local caller waits for.
 
 var opRelease kind = &releases{} // release.lua, or free.lua where nobody is known to wait, or rest.lua, or linger.lua
 
@@ -52,7 +51,7 @@ func (*releases) tryAgain(_ *Keeper, o *op, err error, now time.Time) bool {
 	if o.Attempts < o.ReleaseAttempts() {
 		return true
 	}
-	o.lock.AnswerUnlock(err) // it may take long, and Unlock must not
+	o.lock.AnswerUnlock(err) // retrying may take long, and Unlock must not wait for it
 	return o.lock.MayBeLeased(o.Since, now)
 }
 
@@ -75,7 +74,7 @@ func appendFree(args []any, ops []*op, have *protocol.Loaded) []any {
 	return args
 }
 
-// released takes in the answer of release.lua, or of free.lua.
+// released handles the answer of release.lua, or of free.lua.
 func (k *Keeper) released(o *op, err error, now time.Time) {
 	t := o.lock
 	ln := t.line.slot.lines[t.Key]
@@ -98,7 +97,7 @@ func (k *Keeper) released(o *op, err error, now time.Time) {
 	case o.keeps:
 		var stays bool
 		if r.Released, stays, err = k.mayStay(o, now); r.Released && !stays || err != nil {
-			o.keeps, o.Uncertain = false, true // until now it was his
+			o.keeps, o.Uncertain = false, true // the key was the lock's until now
 			k.submit(o)
 			return
 		}
@@ -113,7 +112,7 @@ func (k *Keeper) released(o *op, err error, now time.Time) {
 	case err != nil:
 		t.AnswerUnlock(err)
 		if k.Ended != nil && t.Token == 0 {
-			break // all has been said
+			break // the cause has been reported already
 		}
 		if k.Closed && k.CloseErr == nil {
 			k.CloseErr = err
@@ -121,8 +120,7 @@ func (k *Keeper) released(o *op, err error, now time.Time) {
 		k.Warn("release failed, the lease has to run out",
 			"key", t.Key, "owner", ownvalue.ID(t.Value), "error", err)
 	case !r.Released && t.Token != 0 && errors.Is(t.Reason(), fault.ErrReleased) && !o.Uncertain:
-		// Not so after an attempt whose answer was lost: that one may have
-		// released it.
+		// This does not apply after an attempt whose answer was lost, which may have released the key.
 		t.AnswerUnlock(fault.Causes(fault.ErrNotHeld, fault.ErrLost, fault.ErrTakenAway))
 		t.ReportFoundLost()
 		k.Warn("lock was lost before it was released",
@@ -156,8 +154,8 @@ func (k *Keeper) released(o *op, err error, now time.Time) {
 	}
 }
 
-// giveBack releases a grant that nobody here waits for any more. Of a chosen value it
-// may be a message that came twice, and the key another's by now.
+// giveBack releases a grant that no local caller waits for any more. It leaves the grant of a chosen value alone: the
+// message may be a duplicate, and the key may have another holder by now.
 func (k *Keeper) giveBack(g protocol.Grant) {
 	if lock.IsChosen(g.Seq) {
 		k.Warn("a grant that nobody waits for has to run out", "key", g.Key, "owner", ownvalue.ID(g.Value))
@@ -171,12 +169,12 @@ func (k *Keeper) giveBack(g protocol.Grant) {
 	k.submit(&op{kind: opRelease, lock: x})
 }
 
-// orphan stands for a lock that is gone, or never was, to clean up after it.
+// orphan returns a ticket for cleaning up after a lock that is gone or never existed.
 func (k *Keeper) orphan(key, value string) *ticket {
 	return newLine(key, k.slotOf(key)).issue(k.Orphan(key, value))
 }
 
-// orphanOf stands for a lock and for its place in the line.
+// orphanOf returns an orphan that stands for t and its place in the queue.
 func (k *Keeper) orphanOf(t *ticket) *ticket {
 	x := k.orphan(t.Key, t.Value)
 	x.Seq, x.TTL, x.joined = t.Seq, t.TTL, true

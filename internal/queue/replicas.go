@@ -12,8 +12,8 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// checkReplicas refuses a timeout at which the client would not wait for the
-// answer.
+// checkReplicas refuses a replica timeout so long that the client would not wait for the answer. It is called without
+// the mutex.
 func (k *Keeper) checkReplicas() error {
 	var read time.Duration
 	switch c := k.client.(type) {
@@ -28,7 +28,7 @@ func (k *Keeper) checkReplicas() error {
 	return nil
 }
 
-// About replicas, in place of their number.
+// These values take the place of a number of replicas.
 const (
 	notAsked   = -1
 	notAllowed = -2 // Redis refuses WAIT, for good
@@ -69,8 +69,8 @@ func (b *batch) confirmedBy() int {
 	return notAsked
 }
 
-// replicated tells whether enough replicas have an acquisition that was answered
-// just now. If they were not asked, they are; if they are too few, it fails.
+// replicated reports whether enough replicas have an acquisition that was just answered. If they were not asked, it
+// asks them. If too few have it, the acquisition fails.
 func (k *Keeper) replicated(o *op) bool {
 	t := o.lock
 	switch {

@@ -10,18 +10,16 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// A connection may go silent without being cut, and the client's time-outs are longer
-// than anybody cares to wait. So what is not answered in time is sent again over
-// another connection, and the first answer counts. What was sent first may still be
-// carried out, at any time later.
+// A connection may go silent without being cut, and the client's timeouts are longer than anybody cares to wait. So a
+// request that is not answered in time is sent again over another connection, and the first answer counts. The original
+// may still be carried out at any later time.
 //
 // Invariant: whatever a late request does in Redis is the lock's, if that is still
 // waiting or held, and is undone otherwise.
 
-// Rescue sends again what somebody waits for in a batch that has stalled. It returns
-// when there may be more to do, or zero. A release is sent again only if its owner
-// value is this lock's alone: a late copy would release the next lock that goes by it. A
-// node of a quorum gets none: it has one request about a lock at a time.
+// Rescue resends the requests of a stalled batch that somebody waits for. It returns the time at which there may be
+// more to do, or zero. A release is resent only if its owner value is unique to the lock, because a late copy would
+// release the next lock that uses the value.
 func (a asker) Rescue(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 	s, stall := a.shard, a.Way().Stretch(pipeline.StallAfter)
 	for _, o := range b.Requests {
@@ -66,9 +64,9 @@ func (a asker) Rescue(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 	return next
 }
 
-// giveUp takes a request for unanswered that no caller waits for, while other things do. After
-// the answer to an acquire would come the release of its lock, whose caller has left
-// meanwhile, and the next acquire of its line. What it may still do is for late.
+// giveUp treats a request as unanswered when no caller waits for it but other work does. An acquire whose caller has
+// left holds up the release of its lock and the next acquire of its line. Keeper.late handles any effect that the
+// request still has.
 func (s *shard) giveUp(o *op, now time.Time) {
 	if o.Copies == nil {
 		o.Copies = &server.Copies{N: 1}
@@ -77,15 +75,14 @@ func (s *shard) giveUp(o *op, now time.Time) {
 	}
 	o.Copies.Answered = true
 	if o.acquires() {
-		o.lock.own = true // its commands may be read by whoever sends them alone
+		o.lock.own = true // only the sending goroutine may read the request's commands
 	}
 	o.wasRepeated()
 	o.Failure = protocol.Unanswered
 	o.kind.complete(s.m, o, s, fault.ErrNoAnswer, now)
 }
 
-// isDecisive tells whether the answer to an acquire or a release that was sent several
-// times is the one that counts.
+// isDecisive reports whether the answer to an acquire or a release that was sent several times is the one that counts.
 func (k *Keeper) isDecisive(o *op, err error) bool {
 	late, settled := o.Copies.Answered, o.Failure.Settled()
 	if !late && !settled && (o.Failure.Refused() || o.Copies.N > 1) && o.Copies.Keep() {
@@ -103,9 +100,8 @@ func (k *Keeper) isDecisive(o *op, err error) bool {
 	return counts
 }
 
-// lateRelease takes in the answer to a release that was answered before, over another
-// connection. It may be the one that was carried out, and tell of a grant: the other
-// has then found that the key was not the lock's any more.
+// lateRelease handles the answer to a release that was already answered over another connection. This copy may be the
+// one that took effect, and may report a grant. The other copy then found that the key was no longer the lock's.
 func (k *Keeper) lateRelease(o *op, err error) {
 	if err != nil || o.simple {
 		return
@@ -122,9 +118,8 @@ func (k *Keeper) lateRelease(o *op, err error) {
 	}
 }
 
-// late takes in the answer to an acquire that was answered before, over another
-// connection. It may have done more: what it left in Redis belongs to the lock, or
-// to nobody if that is gone by now.
+// late handles the answer to an acquire that was answered before, over another connection. It may have done more: what
+// it left in Redis belongs to the lock, or to nobody if that is gone by now.
 func (k *Keeper) late(o *op, err error) {
 	t := o.lock
 	r := protocol.AcquireReply{Held: o.Cmd.Err() == nil}
@@ -132,7 +127,7 @@ func (k *Keeper) late(o *op, err error) {
 		r, err = protocol.DecodeAcquire(o.Cmd.Val())
 	}
 	if err != nil && !r.Held && (!o.Failure.MayHaveRun() || o.Copies.N > 0 || k.HasClosed()) {
-		return // it has done nothing, or another copy is still to tell; after Close nobody goes on asking
+		return // it had no effect, or another copy will tell; nothing is asked after Close
 	}
 	k.turned(t.Key, r)
 	if err == nil && !r.Held && !o.join {
@@ -149,12 +144,12 @@ func (k *Keeper) late(o *op, err error) {
 			k.confirm(t)
 		}
 	default:
-		t.joined = t.joined || o.join // to be looked for as it is released
+		t.joined = t.joined || o.join // the release must look for it in the queue
 	}
 }
 
-// undoLate removes what a late acquire has left of a lock that is gone, or lost. A loss is told
-// a little early: until its time is over the lock is still promised to its caller.
+// undoLate removes what a late acquire has left of a lock that is gone or lost. A loss is reported a little early, and
+// the lock is still promised to its caller until its time is over.
 func (k *Keeper) undoLate(t *ticket) {
 	if t.Detached { // the key may be in use by another process
 		k.standDown(t)

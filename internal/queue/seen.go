@@ -1,18 +1,19 @@
 package queue
 
-// This file shows tests what users cannot see. Its methods take the mutex themselves.
+// This file shows tests what users cannot see.
 
-// NoiseLimit is after how many events that free nothing a key is no longer watched.
+// NoiseLimit is the number of events that free nothing after which a key is no longer watched.
 const NoiseLimit = noiseLimit
 
-// Remembered returns how many tenures the keeper can find by their numbers or names.
+// Remembered returns how many tenures the keeper can find by their numbers or names. It is called without the mutex.
 func (k *Keeper) Remembered() int {
 	k.Mu.Lock()
 	defer k.Mu.Unlock()
 	return len(k.tickets) + len(k.named)
 }
 
-// Idle reports whether nothing is kept for any lock, except for copies of requests that were answered already.
+// Idle reports whether nothing is kept for any lock, except for copies of requests that were answered already. It is
+// called without the mutex.
 func (k *Keeper) Idle() bool {
 	k.Mu.Lock()
 	defer k.Mu.Unlock()
@@ -24,8 +25,8 @@ func (k *Keeper) Idle() bool {
 	return n == 0
 }
 
-// HasHeard tells whether an event of the key that frees nothing has come, and no
-// look at the key is under way.
+// HasHeard reports whether an event of the key that frees nothing has come, and no look at the key is under way. It is
+// called without the mutex.
 func (k *Keeper) HasHeard(key string) bool {
 	k.Mu.Lock()
 	defer k.Mu.Unlock()
@@ -33,7 +34,7 @@ func (k *Keeper) HasHeard(key string) bool {
 	return ln != nil && ln.moves().noise > 0 && ln.acquiring == 0 && !ln.lookAgain
 }
 
-// Watches tells whether the manager is subscribed to the events of a key.
+// Watches reports whether the manager is subscribed to the events of a key. It is called without the mutex.
 func (k *Keeper) Watches(key string) bool {
 	k.Mu.Lock()
 	defer k.Mu.Unlock()
@@ -41,21 +42,21 @@ func (k *Keeper) Watches(key string) bool {
 	return ln != nil && ln.watched && ln.slot.at != nil && ln.slot.at.events.IsSettled()
 }
 
-// Listens tells whether the manager takes itself to hear of grants of the key.
+// Listens reports whether the manager believes that grants of the key reach it. It is called without the mutex.
 func (k *Keeper) Listens(key string) bool {
 	k.Mu.Lock()
 	defer k.Mu.Unlock()
 	return k.slotOf(key).ready
 }
 
-// Surveys tells whether the manager looks for the servers that its slots are at.
+// Surveys reports whether the manager is searching for the servers of its slots. It is called without the mutex.
 func (k *Keeper) Surveys() bool {
 	k.Mu.Lock()
 	defer k.Mu.Unlock()
 	return k.topology.(*clusterTopology).surveying
 }
 
-// LookAt has the line of a key looked after now.
+// LookAt looks at the line of a key now. It is called without the mutex.
 func (k *Keeper) LookAt(key string) {
 	k.Mu.Lock()
 	defer k.Exit()

@@ -8,17 +8,17 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// What a manager sends goes out in batches, one pipeline each: see the package pipeline, which knows when. What
-// follows from how a batch fared stands here, and what follows from each answer in answer.go.
+// Requests go out in batches, one Redis pipeline each; package pipeline decides when. This file handles the outcome of
+// a batch, and the kind of each request handles its answer.
 
-// An asker is what the pipeline to a server knows of who uses it.
+// An asker is a shard as its pipeline sees it. It implements pipeline.User.
 type asker struct{ *shard }
 
-// submit hands an op over to be sent once the caller, who holds the mutex, lets go of
-// it with exit. So what is submitted together is sent together, and in order.
+// submit hands over an op to be sent once the caller releases the mutex with Exit. Ops that are submitted together are
+// therefore sent together, and in order.
 func (k *Keeper) submit(o *op) { k.shardOf(o.slot()).Submit(o) }
 
-// Submit submits what could not be sent where it was to be: its slot may have moved.
+// Submit resubmits a request that could not be sent to its server. Its slot may have moved.
 func (a asker) Submit(o *op) { a.m.submit(o) }
 
 // IsSettled reports whether another copy of the request was answered.
@@ -37,10 +37,10 @@ func (a asker) IsInVain(o *op, now time.Time) bool {
 	return false
 }
 
-// Stalled has the topology looked at, as servers may have changed.
+// Stalled starts a check of the topology, because servers may have changed.
 func (a asker) Stalled() { a.m.topology.suspect(a.m) }
 
-// TakeIn takes in the replies to a batch. It returns what is to be sent again, and whether the server has failed.
+// TakeIn handles the replies to a batch. It returns the requests to resend, and whether the server has failed.
 func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
 	s, k, b := a.shard, a.m, sent.Packed.(*batch)
 	if len(b.raises) > 0 {
@@ -57,7 +57,7 @@ func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, fa
 			k.mendFence(o.slot())
 		}
 		if o.Failure == protocol.ClientEnded {
-			if s.mayFollow(b) { // the cluster's client closes those of servers that have left it
+			if s.mayFollow(b) { // a cluster client closes the clients of servers that have left
 				s.mayHaveMoved(o, err)
 				o.follow = true
 				again = append(again, o)
@@ -119,9 +119,9 @@ func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, fa
 	return again, failed
 }
 
-// conclude takes in the answer to an op that is not sent again. Of several copies a refusal
-// counts as the answer from now on, unless another was answered meanwhile; any other
-// failure does if it is the last, or nobody waits for the lock any more.
+// conclude handles the answer to an op that is not sent again. If there are several copies, a refusal now counts as the
+// answer, unless another copy was answered meanwhile. Any other failure counts if it is the last copy's, or if nobody
+// waits for the lock any more.
 func (s *shard) conclude(o *op, err error, now time.Time) {
 	if c := o.Copies; c != nil && !o.extends() && !o.Failure.Settled() {
 		c.Aside = false
@@ -133,13 +133,13 @@ func (s *shard) conclude(o *op, err error, now time.Time) {
 	o.kind.complete(s.m, o, s, err, now)
 }
 
-// mayFollow tells whether the cluster's client may know better where to send what
-// the client of one of its servers was closed for.
+// mayFollow reports whether the cluster's client may know where to send a batch that failed because the client of one
+// of its servers was closed.
 func (s *shard) mayFollow(b *batch) bool {
 	return s.m.topology.sharded() && s.Node != nil && !b.Follow
 }
 
-// refuse puts an op aside that Redis was not ready for.
+// refuse puts aside an op that Redis was not ready for.
 func (s *shard) refuse(o *op, now time.Time) {
 	s.m.topology.suspect(s.m)
 	s.PutAside(o, now.Add(pipeline.Backoff(int(o.Attempts))), now)

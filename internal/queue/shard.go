@@ -12,10 +12,8 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// A shard is one of the servers that the locks are kept on: the only one, a
-// master of a cluster, or a node of a quorum. It has a pipeline and a subscription
-// of its own, so that a server that is slow or gone holds up nobody but who needs
-// it.
+// A shard is a server that keeps locks: the only one, or a master of a cluster. It has its own pipeline and
+// subscription, so a server that is slow or gone holds up only the callers that need it.
 type shard struct {
 	server.Server[*op]
 	m      *Keeper
@@ -23,6 +21,7 @@ type shard struct {
 	events events
 }
 
+// newShard adds a shard. It is also called without the mutex during New, before the keeper is shared.
 func (k *Keeper) newShard(client, node redis.UniversalClient) *shard {
 	s := &shard{m: k}
 	s.Init(&k.Home, &k.Sending, asker{s}, client, node)
@@ -31,35 +30,34 @@ func (k *Keeper) newShard(client, node redis.UniversalClient) *shard {
 	return s
 }
 
-// A slot is a hash slot: the keys in it are on the same server, now and after they
-// have moved to another one, and share a fence and, for each manager, a grant
-// channel. Without a cluster all keys are in one slot. Guarded by the manager's
-// mutex.
+// A slot is a hash slot: the keys in it are on the same server, now and after they have moved to another one, and share
+// a fence and, for each manager, a grant channel. Without a cluster all keys are in one slot. It is guarded by the
+// manager's mutex.
 type slot struct {
 	keeper *Keeper
 	number uint16           // 0 without a cluster
-	key    string           // one that is in this slot, to ask for its server; empty without a cluster
+	key    string           // a key in this slot, for finding its server; empty without a cluster
 	lines  map[string]*line // by the key in Redis
 
 	fence   any    // key of the fence, as an argument
 	probe   string // a key of this slot that is never there
-	grants  any    // what grant channels begin with, as an argument
+	grants  any    // the prefix of grant channels, as an argument
 	channel string // this manager's grant channel
-	sharded bool   // it belongs to the slot, as all do in a cluster
+	sharded bool   // the channel belongs to the slot, as all do in a cluster
 
-	floor   int64     // the fence is known to be above it
+	floor   int64     // the fence is known to be above this
 	raised  time.Time // when it was last raised to the server's clock, or later
-	mending bool      // a claim has begun it, and opRaise is to give it a time to live
+	mending bool      // a claim has created the fence, and opRaise will give it a TTL
 	share   share     // of the batch that is being put together
 
-	at    *shard // whose subscription is to have the grant channel; nil: none
-	ready bool   // it has: grants arrive
+	at    *shard // the shard that should subscribe to the grant channel; nil: none
+	ready bool   // it has subscribed, so grants arrive
 
-	readyAt time.Time // since when
-	trust   trust     // in what arrives
+	readyAt time.Time // when ready was set
+	trust   trust     // whether grants are believed
 }
 
-// slotOf returns the slot of a key. The caller holds the mutex.
+// slotOf returns the slot of a key.
 func (k *Keeper) slotOf(key string) *slot {
 	number := k.topology.number(key)
 	sl := k.slots[number]
@@ -81,7 +79,7 @@ func newSlot(number uint16, tag, manager string) *slot {
 	}
 }
 
-// allLines calls f for every line. The caller holds the mutex.
+// allLines calls f for every line.
 func (k *Keeper) allLines(f func(*line)) {
 	for _, sl := range k.slots {
 		for _, ln := range sl.lines {
@@ -90,8 +88,7 @@ func (k *Keeper) allLines(f func(*line)) {
 	}
 }
 
-// shardOf returns the shard that serves the slot, as far as is known. The caller
-// holds the mutex.
+// shardOf returns the shard that serves the slot, as far as is known.
 func (k *Keeper) shardOf(sl *slot) *shard { return k.topology.shardOf(k, sl) }
 
 func (t *clusterTopology) shardOf(k *Keeper, sl *slot) *shard {
@@ -110,14 +107,13 @@ func (t *clusterTopology) shardOf(k *Keeper, sl *slot) *shard {
 	return s
 }
 
-// clusterTopology is which master of a cluster serves which slot. The client knows it;
-// here it is for keeping apart what goes to different servers, and for having the
-// subscriptions where the keys are.
+// clusterTopology tracks which master of a cluster serves which slot. The client knows this too; the keeper needs it to
+// separate the requests for different servers, and to subscribe where the keys are.
 //
-// Until the client has first heard from the cluster, which it does with the first
-// request, all goes through the shard that came first and has no node of its own.
+// The client first hears from the cluster with the first request. Until then everything goes through the first shard,
+// which has no node of its own.
 //
-// Guarded by the manager's mutex.
+// It is guarded by the manager's mutex.
 type clusterTopology struct {
 	cluster server.Cluster
 	known   bool
@@ -127,8 +123,7 @@ type clusterTopology struct {
 	surveys   int  // in a row
 }
 
-// suspect has the topology looked at anew, now and until all is well: something
-// failed that may have to do with it. The caller holds the mutex.
+// suspect rechecks the topology, now and until all is well, after a failure that it may have caused.
 func (t *clusterTopology) suspect(k *Keeper) {
 	if t.surveying || k.Closed {
 		return
@@ -145,8 +140,7 @@ func (t *clusterTopology) suspect(k *Keeper) {
 	})
 }
 
-// survey moves whatever is not where the client now says that its slot is:
-// requests to be sent, and subscriptions.
+// survey moves unsent requests and subscriptions to the servers that the client now names for their slots.
 func (t *clusterTopology) survey(k *Keeper) {
 	amiss := false
 	for _, s := range slices.Clone(k.Servers) {
@@ -174,7 +168,7 @@ func (t *clusterTopology) survey(k *Keeper) {
 	t.suspect(k)
 }
 
-// heard: the client has had answers, so it knows which server has which slot.
+// heard records that the client has had answers, so it knows which server has which slot.
 func (t *clusterTopology) heard() {
 	t.known = true
 }
@@ -192,7 +186,7 @@ func (t *clusterTopology) drop(k *Keeper) {
 	}
 }
 
-// wanted tells whether callers wait for grants in this slot.
+// wanted reports whether callers wait for grants in this slot.
 func (sl *slot) wanted() bool {
 	for _, ln := range sl.lines {
 		if ln.Length > 0 {

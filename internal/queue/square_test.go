@@ -11,9 +11,9 @@ import (
 	"github.com/redislock/redislock/internal/pipeline"
 )
 
-// However many there are, each costs the same: all this is done under the one mutex.
-// Work that grew with the square of the number would take ten times as long and more.
-// What counts is the processor's time: others may be busy on this machine.
+// Each caller or request must cost the same however many there are, because all this work is done under the one mutex.
+// Quadratic work would take at least ten times as long. The test measures processor time, since the machine may be
+// busy.
 func TestWorkDoesNotGrowWithItsSquare(t *testing.T) {
 	const many, limit = 100_000, 10 * time.Second
 	within := func(t *testing.T) func() {
@@ -27,8 +27,7 @@ func TestWorkDoesNotGrowWithItsSquare(t *testing.T) {
 			}
 		}
 	}
-	// crowd has very many callers ask for a key that was found taken just now, before
-	// anybody can wait for it in Redis.
+	// crowd makes very many callers ask for a key that was just found taken, before any can wait for it in Redis.
 	crowd := func(t *testing.T) (*Keeper, *line) {
 		check := within(t)
 		m, l := newStill(t, "key")
@@ -36,7 +35,7 @@ func TestWorkDoesNotGrowWithItsSquare(t *testing.T) {
 		m.Mu.Lock()
 		ln.Remove(l.Tenure)
 		ln.Contended = time.Now().Add(time.Hour)
-		ln.moves().timer = time.NewTimer(time.Hour) // which has nobody look
+		ln.moves().timer = time.NewTimer(time.Hour) // a timer that triggers no look
 		m.Mu.Unlock()
 		for range many {
 			lockOf(m, "key", time.Hour)
@@ -103,8 +102,7 @@ func processorTime(t *testing.T) time.Duration {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
-// Nor do very many callers who join a line go out at a time: a batch of them does, and
-// the next when that was answered.
+// When very many callers join a line, they are sent one batch at a time, each after the previous one was answered.
 func TestVeryManyJoinBatchByBatch(t *testing.T) {
 	m, l := newStill(t, "key")
 	m.Mu.Lock()
@@ -130,7 +128,7 @@ func TestVeryManyJoinBatchByBatch(t *testing.T) {
 	require.IsIncreasing(t, seqs)
 }
 
-// Extensions do not wait behind what very many others ask for.
+// Extensions do not wait behind a large backlog of other requests.
 func TestExtensionsGoOutFirst(t *testing.T) {
 	m, l := newStill(t, "key")
 	m.Mu.Lock()

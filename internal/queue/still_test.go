@@ -14,7 +14,8 @@ import (
 // nowhere is a client that is not used.
 var nowhere = redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
 
-// newStill returns a keeper that sends nothing, and a ticket that stands in the queue of the key.
+// newStill returns a keeper that sends nothing, and a ticket that stands in the queue of the key. It is called without
+// the mutex.
 func newStill(t *testing.T, key string) (*Keeper, *ticket) {
 	book := new(lock.Book)
 	require.NoError(t, book.Init(nil))
@@ -36,7 +37,7 @@ func newStill(t *testing.T, key string) (*Keeper, *ticket) {
 	return m, l
 }
 
-// addUnsent puts another waiter into a line, and sends nothing for it. The caller holds the mutex.
+// addUnsent puts another waiter into a line, and sends nothing for it.
 func addUnsent(m *Keeper, ln *line) *ticket {
 	ln.acquiring++
 	m.Mu.Unlock()
@@ -46,7 +47,7 @@ func addUnsent(m *Keeper, ln *line) *ticket {
 	return l
 }
 
-// lockOf starts to acquire a key, as callers do.
+// lockOf starts to acquire a key, as callers do. It is called without the mutex.
 func lockOf(m *Keeper, key string, ttl time.Duration) *ticket {
 	l := new(lock.Lock)
 	m.Start(context.Background(), l, lock.CallLock, key, ttl, nil)

@@ -16,9 +16,8 @@ import (
 // them. It starts when a caller first has to wait, and ends with the manager, or
 // when a cluster has moved everything elsewhere.
 //
-// Everything it delivers makes things faster and nothing depends on it: a
-// message that is lost is made up for by the look at the end of the lease, and a
-// subscription that was interrupted by a look at every line.
+// Everything it delivers makes things faster, and nothing depends on it. The look at the end of the lease makes up for
+// a lost message, and a look at every line makes up for an interrupted subscription.
 type events struct {
 	s *shard
 
@@ -30,6 +29,7 @@ type events struct {
 
 }
 
+// init prepares the subscription of a new shard. During New it is called without the mutex.
 func (e *events) init(s *shard) {
 	k := s.m
 	e.s = s
@@ -40,15 +40,14 @@ func (e *events) init(s *shard) {
 	}, e)
 }
 
-// listen has the slot's grant channel subscribed to where the slot is. The caller
-// holds the mutex.
+// listen subscribes to the slot's grant channel at the slot's server.
 func (k *Keeper) listen(sl *slot) {
 	if sl.at != nil || k.Closed {
 		return
 	}
 	s := k.shardOf(sl)
 	if s.Node == nil {
-		k.topology.suspect(k) // comes back when it is known
+		k.topology.suspect(k) // calls listen again once the server is known
 		return
 	}
 	sl.at = s
@@ -63,7 +62,7 @@ func (k *Keeper) listen(sl *slot) {
 	e.Start()
 }
 
-// unlisten ends what listen began. The caller holds the mutex.
+// unlisten ends what listen began.
 func (k *Keeper) unlisten(sl *slot) {
 	if sl.at == nil {
 		return
@@ -79,17 +78,20 @@ func (k *Keeper) unlisten(sl *slot) {
 	sl.at, sl.ready = nil, false
 }
 
-// What follows, here and in hear.go, is that of pubsub.User.
+// The exported methods below and in hear.go implement pubsub.User.
 
+// IsUnused reports whether no channel is wanted.
 func (e *events) IsUnused() bool { return len(e.slots)+len(e.Watched) == 0 }
+
+// HasEnded reports whether the manager or the shard's client has ended.
 func (e *events) HasEnded() bool { return e.s.m.Ended != nil || e.s.ClientEnded }
 
+// Channels returns the grant channels, which come first, and the channels of the watched keys.
 func (e *events) Channels() (first, others []string) {
 	return slices.Collect(maps.Keys(e.slots)), slices.Collect(maps.Keys(e.Watched))
 }
 
-// LeaveUnneeded gives up the grant channels for which nobody waits: whoever does next has
-// them subscribed to anew.
+// LeaveUnneeded gives up the grant channels on which nobody waits. The next waiter subscribes again.
 func (e *events) LeaveUnneeded() {
 	for _, sl := range e.slots {
 		if !sl.wanted() {
@@ -98,6 +100,7 @@ func (e *events) LeaveUnneeded() {
 	}
 }
 
+// Interrupted handles the loss of the subscription. If the error is final, it fails the unsent waiters.
 func (e *events) Interrupted(err error, first bool) {
 	k := e.s.m
 	e.s.doubt() // the next connection may lead to another server
@@ -126,6 +129,7 @@ func (e *events) Interrupted(err error, first bool) {
 	}
 }
 
+// Heard handles a message on a grant channel, or a keyspace event. It is called without the mutex.
 func (e *events) Heard(channel, message string) {
 	if strings.HasPrefix(channel, protocol.GrantChannel) {
 		e.told(channel, message)
@@ -134,6 +138,7 @@ func (e *events) Heard(channel, message string) {
 	}
 }
 
+// Silent probes the slots that are due when nothing has arrived for a while. It is called without the mutex.
 func (e *events) Silent() {
 	e.s.m.Mu.Lock()
 	defer e.s.m.Exit()

@@ -11,8 +11,8 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// What a subscription delivers has the line looked after if it says that its key
-// was freed, and else changes nothing. No message panics.
+// An event causes a look at the line if it says that the key was freed, and otherwise changes nothing. No message
+// causes a panic.
 func FuzzEvents(f *testing.F) {
 	for _, key := range []string{"a", "order:42", "{tag}rest", "a}b{c}d", "{", "}", ":", "\x00", "}\xff{", "a b", "ключ", strings.Repeat("x", 10_000)} {
 		f.Add(key, "__keyspace@0__:"+key, "del", uint8(1))
@@ -40,8 +40,7 @@ func FuzzEvents(f *testing.F) {
 	})
 }
 
-// Whatever comes over the grant channel, a lock is granted only by what names
-// it, and anything else that can be understood is given back.
+// A lock is granted only by a message that names it. Any other grant that can be decoded is given back.
 func FuzzGrantToWaiter(f *testing.F) {
 	f.Add("key", "1795315007927871 1795315007 927870 7 3 keyvalue")
 	f.Add("key", "1795315007927871 1795315007 927870 7 3 keyother")

@@ -11,8 +11,8 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// A ticket is how a tenure stands with Redis: what is under way for it, and what Redis may have of it. It implements
-// lock.Agent, and is guarded by the manager's mutex.
+// A ticket is the state of a tenure towards Redis: the requests under way for it, and the traces that it may have left
+// there. It implements lock.Agent, and is guarded by the manager's mutex.
 type ticket struct {
 	*lock.Tenure
 	line     *line
@@ -27,7 +27,7 @@ type ticket struct {
 	trace        bool // the key may hold its value, or the queue its member
 	joined       bool // the queue may hold its member
 	doubt        bool // a grant came while a request was under way: ask for the lease once that is answered
-	own          bool // the key may hold its value by its own doing: see value.go
+	own          bool // it may itself have put its value in the key: see value.go
 	lateAcquire  bool // a late acquire may have left something in Redis
 	joinRepeated bool // a request to join was sent more than once, and may arrive at any time
 	copied       bool // an acquire was sent more than once, and may be answered at any time
@@ -109,7 +109,7 @@ func (t *ticket) Extend(ttl time.Duration, answer chan error) {
 func (t *ticket) Lost() {
 	k := t.keeper()
 	t.own = false
-	// A late message that grants it must not be taken for one that nobody waits for.
+	// A late grant message must not be mistaken for one that nobody waits for.
 	t.AfterPromise(func() { k.disown(t) })
 	t.LeaveRelay()
 	k.endLeft(t)
@@ -158,13 +158,13 @@ func (k *Keeper) forget(t *ticket) {
 	}
 }
 
-// member is what stands for the lock in the queue.
+// member returns the string that stands for the ticket in the queue.
 func (t *ticket) member() string {
 	return protocol.Member{Manager: t.keeper().ID, TTL: t.TTL, Seq: t.Seq, Value: t.Value, Kind: t.KindText()}.String()
 }
 
-// ttlArg returns the TTL in ms as an argument of commands. Most locks have that of the one before, and share it. The caller
-// holds the manager's mutex.
+// ttlArg returns the TTL in ms as an argument of commands. Most locks have the same TTL as the previous one, and share
+// the argument.
 func (t *ticket) ttlArg() any {
 	k, ms := t.keeper(), t.TTL.Milliseconds()
 	if last, ok := k.ttlArg.(int64); !ok || last != ms {
@@ -173,7 +173,7 @@ func (t *ticket) ttlArg() any {
 	return k.ttlArg
 }
 
-// disown has messages that name the lock no longer find it.
+// disown unregisters the ticket, so that messages that name it no longer find it.
 func (k *Keeper) disown(t *ticket) {
 	delete(k.stays.lent, t)
 	if k.tickets[t.Seq] == t {
@@ -187,7 +187,7 @@ func (k *Keeper) disown(t *ticket) {
 func (k *Keeper) cleanUp(t *ticket) {
 	switch {
 	case t.IsMember():
-		k.forget(t) // Redis has the cohort's
+		k.forget(t) // Redis knows only the cohort's tenure
 	case t.inFlight, t.releasing, t.IsConverted(), t.IsAsking():
 	case t.trace && (t.joined || t.mayOwn()):
 		t.releasing = true
@@ -204,14 +204,12 @@ func (k *Keeper) cleanUp(t *ticket) {
 	}
 }
 
-// neverQueued tells a lock that was acquired alone and without standing in the queue, as far
-// as is known.
+// neverQueued reports whether the lock was acquired exclusively and, as far as is known, without standing in the queue.
 func (t *ticket) neverQueued() bool {
 	return t.Token != 0 && !t.joined && t.score == 0 && !t.IsShared()
 }
 
-// orFar adds to why a lock came too late that it has to, where the way is longer than
-// the TTL.
+// orFar adds one more reason why a lock came too late, if the round trip is at least as long as the TTL.
 func (k *Keeper) orFar(t *ticket, reasons []error) []error {
 	way := k.shardOf(t.line.slot).Way().Estimate()
 	if way < t.TTL {

@@ -10,15 +10,14 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// A topology tells which server has which key. There are two: oneServer has them all, and
-// the masters of a clusterTopology have a part of the hash slots each. Whoever calls a
-// method holds the mutex.
+// A topology says which server has which key. With oneServer a single server has them all, and with clusterTopology
+// each master has some of the hash slots.
 type topology interface {
-	number(key string) uint16           // of the slot that the key is in
-	tag(number uint16) string           // which hashes to that slot; empty if there is only one
-	shardOf(k *Keeper, sl *slot) *shard // which has the slot, as far as is known
-	sharded() bool                      // channels belong to slots, and the client follows redirections
-	strayed(err error) bool             // the error is that of a topology which the client does not know of
+	number(key string) uint16           // the number of the key's slot
+	tag(number uint16) string           // a tag that hashes to the slot; empty if there is only one
+	shardOf(k *Keeper, sl *slot) *shard // the slot's shard, as far as is known
+	sharded() bool                      // channels belong to slots, and the client follows redirections; needs no mutex
+	strayed(err error) bool             // the error comes from a topology that the client does not know
 
 	servers(ctx context.Context, k *Keeper) ([]redis.UniversalClient, error) // all that take writes; without the mutex
 
@@ -28,8 +27,7 @@ type topology interface {
 	unheard(k *Keeper, sl *slot) // its server does not hear that the manager is subscribed
 }
 
-// oneServer is the topology of a single server, and, for each of them, of the nodes of a
-// quorum.
+// oneServer is the topology of a single server, which may be behind a Sentinel.
 type oneServer struct{}
 
 func (oneServer) number(string) uint16              { return 0 }
@@ -41,7 +39,7 @@ func (oneServer) heard()                            {}
 func (oneServer) idle(*Keeper, *slot)               {}
 func (oneServer) unheard(_ *Keeper, sl *slot)       { sl.at.events.Renew() }
 
-// strayed tells that the server is part of a cluster.
+// strayed reports whether the error says that the server is part of a cluster.
 func (oneServer) strayed(err error) bool {
 	return server.IsOfCluster(err)
 }
@@ -53,6 +51,7 @@ func (t *clusterTopology) strayed(error) bool          { return false }
 func (t *clusterTopology) idle(k *Keeper, sl *slot)    { k.unlisten(sl) }
 func (t *clusterTopology) unheard(_ *Keeper, sl *slot) { sl.at.events.astray(sl) }
 
+// servers returns the clients of all servers that take writes. It is called without the mutex.
 func (oneServer) servers(_ context.Context, k *Keeper) (all []redis.UniversalClient, err error) {
 	for _, s := range k.Servers {
 		all = append(all, s.Node)
@@ -60,6 +59,7 @@ func (oneServer) servers(_ context.Context, k *Keeper) (all []redis.UniversalCli
 	return all, nil
 }
 
+// servers returns the clients of all servers that take writes. It is called without the mutex.
 func (t *clusterTopology) servers(ctx context.Context, _ *Keeper) ([]redis.UniversalClient, error) {
 	var (
 		mu  sync.Mutex

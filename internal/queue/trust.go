@@ -8,45 +8,41 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// A subscription that was made, and whose server answers every ping, may be of no
-// use: the keys can have moved to another server since, by a failover, behind one
-// address or by a proxy, while the old one lives on. It has become a replica then,
-// and delivers what the new master publishes, although that counts nobody who listens.
-// So a grant says that the key was given to a waiter, and does not say when, by the
-// clock that is known here.
+// A subscription may be useless even though its server answers every ping. The keys may have moved to another server,
+// by a failover, behind one address or through a proxy, while the old server lives on. The old server is then a replica
+// and delivers the new master's messages, although the master counts no subscriber. So a grant says that the key was
+// given to a waiter, but not when that was by the clock that is known here.
 //
 // Invariant: a grant is believed only if, since the subscription was made and since
 // anything happened that may have to do with another server, the server that takes
 // the writes has said that it hears this manager. Any other grant is confirmed by
 // asking. Whether it is believed or not, nobody else was told the same token.
 
-// trust is what is known of a slot's grant channel. Guarded by the manager's mutex.
+// trust is what is known of a slot's grant channel. It is guarded by the manager's mutex.
 type trust struct {
-	heard   bool      // the server said so, and nothing has happened since
+	heard   bool      // the server said that it hears this manager, and nothing has happened since
 	at      time.Time // when it was last asked
-	epoch   uint32    // how often that has ended: times of its clock from before are of another
+	epoch   uint32    // counts doubts; times from an earlier epoch may be from another clock
 	probing bool      // a probe is under way
-	refused bool      // the last probe was
+	refused bool      // the last probe was refused
 	deaf    int       // subscriptions in a row that it did not hear
-	told    bool      // the log has been
+	told    bool      // the missing permission has been logged
 
-	doubted time.Time // the answers to what was sent before count for nothing here
+	doubted time.Time // answers to requests sent before this do not count here
 }
 
 const (
 	// probeAfter is how often a subscription that somebody needs is probed.
 	probeAfter = 10 * time.Second
 
-	// maxDeaf is how many subscriptions in a row may turn out not to be heard before
-	// it is said aloud, and the lines are looked after by the clock.
+	// maxDeaf is how many subscriptions in a row may go unheard before that is logged and the lines are polled.
 	maxDeaf = 2
 )
 
-// doubt has every grant confirmed until the server has said once more that it hears
-// this manager. The caller holds the mutex, as for all here.
+// doubt requires every grant to be confirmed until the server has said again that it hears this manager.
 //
-// What is still on its way may be the answer of the server of before. It tells neither
-// that the manager is heard nor what the clock shows.
+// An answer that is still under way may come from the previous server. It shows neither that the manager is heard nor
+// what the clock reads.
 func (s *shard) doubt() {
 	s.ForgetClock()
 	s.doubtGrants()
@@ -60,8 +56,7 @@ func (s *shard) doubtGrants() {
 	s.events.doubted = true
 }
 
-// mayHaveMoved has grants doubted after a failure that may come of a move of the keys
-// to another server.
+// mayHaveMoved puts grants in doubt after a failure that may mean that the keys have moved to another server.
 func (s *shard) mayHaveMoved(o *op, err error) {
 	switch {
 	case protocol.Classify(err) == protocol.Elsewhere:
@@ -72,7 +67,7 @@ func (s *shard) mayHaveMoved(o *op, err error) {
 	}
 }
 
-// observe takes in a reading of the server's clock.
+// observe records a reading of the server's clock.
 func (s *shard) observe(sent, received time.Time, server time.Duration) {
 	if s.ReadClock(sent, received, server) {
 		s.doubtGrants()
@@ -117,8 +112,8 @@ func (k *Keeper) probe(sl *slot) {
 	}
 }
 
-// probeAll probes all slots that are to be: whose grants are in doubt, or were last
-// confirmed long ago while somebody waits for one.
+// probeAll probes the slots that are due: those whose grants are in doubt, and those that have waiters and were last
+// probed long ago.
 func (e *events) probeAll(now time.Time) {
 	e.doubted = false
 	for _, sl := range e.slots {
@@ -133,10 +128,10 @@ func (e *events) probeAll(now time.Time) {
 	}
 }
 
-// probed takes in the answer of probe.lua.
+// probed handles the answer of probe.lua.
 //
-// Invariant: heard means that one server, the one by whose clock grants are dated, has
-// said so since the last doubt.
+// Invariant: heard means that, since the last doubt, the server whose clock dates the grants has said that it hears
+// this manager.
 func (k *Keeper) probed(o *op, s *shard, err error, now time.Time) {
 	sl := o.about
 	t := &sl.trust
@@ -147,17 +142,17 @@ func (k *Keeper) probed(o *op, s *shard, err error, now time.Time) {
 		receivers, server, err = protocol.DecodeProbe(o.Cmd.Val())
 	}
 	if err == nil && !o.follow {
-		s.observe(o.Sent, now, server) // which may find that it is another one's
+		s.observe(o.Sent, now, server) // this may find that the clock is another server's
 	}
 	switch {
 	case sl.at == nil || !sl.ready:
 	case err != nil:
 		sl.at.events.doubted = true // asked again with the next answer
 	case o.Sent.Before(sl.readyAt), o.Sent.Before(t.doubted):
-		k.probe(sl) // it was about the subscription before, or the server
+		k.probe(sl) // the answer was about the previous subscription or server
 	case o.follow:
-		// Answered by a server that the slot is on its way to, or has come to: the
-		// topology is looked at for that, and the subscription moves.
+		// The answer came from a server that the slot is moving to or has moved to. That causes a check of the
+		// topology, which moves the subscription.
 	case receivers > 0:
 		if t.deaf >= maxDeaf {
 			k.Warn("Redis hears this manager again")
@@ -176,9 +171,8 @@ func (k *Keeper) probed(o *op, s *shard, err error, now time.Time) {
 	}
 }
 
-// deafened has a slot's channel subscribed to anew that the server does not hear. If
-// that does not help, as where a proxy leads subscriptions elsewhere, it is tried
-// again now and then, and lookBy has the lines looked after by the clock.
+// deafened renews a slot's subscription that the server does not hear. If that does not help, as when a proxy routes
+// subscriptions elsewhere, it is retried now and then, and lookBy polls the lines.
 func (k *Keeper) deafened(sl *slot) {
 	if sl.trust.deaf == maxDeaf {
 		k.LogLater(slog.LevelError, "Redis does not hear this manager, although it is subscribed: waiters of other processes pass its own. "+
@@ -187,9 +181,8 @@ func (k *Keeper) deafened(sl *slot) {
 	k.topology.unheard(k, sl)
 }
 
-// isOf tells whether a time of the server's clock can be compared with that at which
-// the lock was last seen waiting, or of one that was not seen yet, whether all that it sent
-// went to the server of now.
+// isOf reports whether a time on the server's clock can be compared with the time at which the ticket was last seen
+// waiting. For a ticket that has not been seen yet, it reports whether all its requests went to the current server.
 func (t *ticket) isOf(sl *slot) bool {
 	return t.epoch == sl.trust.epoch || t.asOf == 0 && t.Began.After(sl.trust.doubted)
 }

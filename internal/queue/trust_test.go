@@ -16,8 +16,8 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// newHeard returns a manager that sends nothing, a lock of it that stands in line,
-// and the grant that makes it the holder. The server has said that it hears it.
+// newHeard returns a keeper that sends nothing, a ticket that stands in the queue, and the grant that makes it the
+// holder. The server has said that it hears the keeper. It is called without the mutex.
 func newHeard(t *testing.T) (*Keeper, *ticket, protocol.Grant) {
 	m, l := newStill(t, "key")
 	m.Mu.Lock()
@@ -31,8 +31,7 @@ func newHeard(t *testing.T) (*Keeper, *ticket, protocol.Grant) {
 	return m, l, protocol.Grant{Token: 1, Server: time.Hour + time.Millisecond, Seq: l.Seq, Key: l.Key, Value: l.Value}
 }
 
-// requireAsked checks that the lock's manager asks whether it holds, and believes
-// nothing until then.
+// requireAsked checks that the keeper asks Redis whether the ticket is the holder, and believes nothing until then.
 func requireAsked(t *testing.T, m *Keeper, l *ticket, why string) {
 	t.Helper()
 	require.Equal(t, lock.Waiting, l.State(), why)
@@ -44,8 +43,8 @@ func requireAsked(t *testing.T, m *Keeper, l *ticket, why string) {
 	t.Fatal(why + ": a grant was neither believed nor confirmed")
 }
 
-// All here were passed over, and a late copy of a request has put the first of them back. That he has his place says nothing
-// of the others then.
+// All local waiters were passed over, and a late copy of a request has put the first one back. Its having a place then
+// says nothing about the others.
 func TestWhoseRequestsMayComeLateDoesNotTellOfOthers(t *testing.T) {
 	m, first, _ := newHeard(t)
 	second := addUnsent(m, first.line)
@@ -108,7 +107,7 @@ type refusal string
 func (r refusal) Error() string { return string(r) }
 func (refusal) RedisError()     {}
 
-// What says nothing about the server leaves the grants as they are.
+// A failure that says nothing about the server does not put grants in doubt.
 func TestGrantIsBelievedAfterARefusal(t *testing.T) {
 	m, l, g := newHeard(t)
 	m.Servers[0].mayHaveMoved(&op{kind: opAcquire, lock: l}, refusal("OOM command not allowed when used memory > 'maxmemory'."))
@@ -116,14 +115,14 @@ func TestGrantIsBelievedAfterARefusal(t *testing.T) {
 	require.Equal(t, lock.Held, l.State())
 }
 
-// A server that hears us may be another than that by whose clock a waiter was last
-// seen in the line: which came first cannot be told.
+// The server that hears us may not be the one by whose clock a waiter was last seen in the queue. The order of the two
+// events is then unknown.
 func TestGrantOlderThanAnotherServersClockIsConfirmed(t *testing.T) {
 	m, l, g := newHeard(t)
 	sl := l.line.slot
 	sl.doubt()
 	sl.trust.heard = true
-	l.asOf = g.Server + time.Hour // by the other one's
+	l.asOf = g.Server + time.Hour // by the other server's clock
 	m.grantedElsewhere(g, m.Servers[0], time.Now())
 	requireAsked(t, m, l, "the clock of another server")
 
@@ -168,7 +167,7 @@ func TestProbe(t *testing.T) {
 		m.Servers[0].Clock, m.Servers[0].Doubted, sl.trust.doubted = clock.Server{}, time.Time{}, time.Time{}
 		m.probed(o, m.Servers[0], err, sent)
 	}
-	renewed := func(m *Keeper) bool { // or is to be
+	renewed := func(m *Keeper) bool { // or is about to be renewed
 		return len(m.Mu.PutOff()) > 0
 	}
 	m, l, _ := newHeard(t)
@@ -235,7 +234,7 @@ func TestProbeThatWasRedirectedTellsNothing(t *testing.T) {
 	require.Zero(t, sl.trust.deaf)
 }
 
-// Who waits has the subscription probed while nothing comes of it.
+// A silent subscription is probed while somebody waits.
 func TestSubscriptionIsProbedWhileSomebodyWaits(t *testing.T) {
 	m, l, g := newHeard(t)
 	e, sl := &m.Servers[0].events, l.line.slot
@@ -246,7 +245,7 @@ func TestSubscriptionIsProbedWhileSomebodyWaits(t *testing.T) {
 	require.True(t, sl.trust.probing)
 
 	sl.trust.probing = false
-	m.grantedElsewhere(g, m.Servers[0], now.Add(probeAfter)) // which never is silent
+	m.grantedElsewhere(g, m.Servers[0], now.Add(probeAfter)) // a subscription that is never silent
 	require.True(t, sl.trust.probing)
 
 	sl.trust.probing = false
@@ -257,9 +256,8 @@ func TestSubscriptionIsProbedWhileSomebodyWaits(t *testing.T) {
 
 var _ redis.Error = refusal("")
 
-// What was on its way as the doubt came may be the answer of the server of before: it
-// says neither that the manager is heard, nor what the clock shows, nor when a waiter
-// was seen in the line by it.
+// An answer that was under way when the doubt arose may come from the previous server. It does not show that the
+// manager is heard, what the clock reads, or when a waiter was seen in the queue.
 func TestAnswersFromBeforeTheDoubtCountForNothing(t *testing.T) {
 	m, l, g := newHeard(t)
 	s, sl := m.Servers[0], l.line.slot
@@ -333,8 +331,8 @@ func TestGrantOfAChosenValueThatCrossesWithALook(t *testing.T) {
 	}
 }
 
-// The key is lost as its holder is told of the grant, and a request of his finds it with another. Whichever of the
-// two he hears first, he does not believe that the lock is his.
+// The key is lost while its holder is being told of the grant, and one of the holder's requests finds the key with
+// another owner. Whichever news arrives first, the holder does not go on believing that it has the lock.
 func TestLossThatCrossesWithTheGrant(t *testing.T) {
 	for after, state := range map[time.Duration]lock.State{-time.Millisecond: lock.Held, time.Millisecond: lock.Lost} {
 		for _, free := range []bool{false, true} {
@@ -361,8 +359,8 @@ func TestLossThatCrossesWithTheGrant(t *testing.T) {
 	}
 }
 
-// The answer that made somebody the holder may be that of the server of before. Its time says nothing beside that of
-// another one, nor does an answer that is older than what is known.
+// The answer that made a waiter the holder may come from the previous server. Its time cannot be compared with another
+// server's, and an answer that is older than what is known says nothing either.
 func TestGrantIsDatedByTheServerOfNow(t *testing.T) {
 	m, l, g := newHeard(t)
 	sl, before := l.line.slot, time.Now()

@@ -7,32 +7,30 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// Owner values of the caller's choice (WithValue). Several managers may use the same
-// one: that a key has a lock's value does not tell whose it is then.
+// This file handles owner values that the caller chooses (WithValue). Several managers may use the same one, so finding
+// a lock's value in a key does not show whose the key is.
 //
 // Invariant: a lock counts a value that it finds as its own, and removes it, only if
 // it may have put it there itself: an attempt of its own may have arrived, or a grant
 // of it was heard; and only while its lease may last. In doubt the key is left to
 // the end of its lease.
 //
-// A value of the library's own making is random. Whoever finds that in a key has put
-// it there, at whatever time, so nothing of this matters to it.
+// A value that the library makes is random. A lock that finds such a value of its own in a key must have put it there
+// at some time, so none of this applies to it.
 
-// mayOwn tells whether a value that is like the lock's may be its own doing.
+// mayOwn reports whether a matching value in the key may have been put there for this ticket.
 func (t *ticket) mayOwn() bool { return t.own || !t.HasChosenValue() }
 
-// spares tells that a release, if it is sent now, leaves the key alone even where that has
-// the lock's value. One that is of nobody else is never spared. One of the caller's choice
-// may be another's as soon as the lease is over that the lock had, or may have got from
-// an attempt of its own; so a release that comes late, whatever has held it up, says
-// so. The caller holds the mutex, as for all here.
+// spares reports whether a release that is sent now must leave the key alone even if it has the lock's value. A random
+// value is never spared. A chosen value may be another holder's as soon as the lease that the lock had, or may have got
+// from one of its attempts, is over. So a late release tells Redis to spare it, whatever caused the delay.
 func (o *op) spares(now time.Time) bool {
 	t := o.lock
 	return t.HasChosenValue() && (!t.own || t.HasOutlived(o.Since, now))
 }
 
-// heardGrant: a waiter here was made the holder. One with a chosen value that has left
-// the line meanwhile gives the key back.
+// heardGrant records that a local waiter was made the holder. A waiter with a chosen value that has left the line
+// meanwhile gives the key back.
 func (k *Keeper) heardGrant(t *ticket) {
 	if t.Token != 0 {
 		return // it was held: the message came twice
@@ -40,18 +38,17 @@ func (k *Keeper) heardGrant(t *ticket) {
 	t.own = true
 	if t.State() == lock.Leaving && t.HasChosenValue() {
 		t.trace = true
-		t.doubt = t.inFlight // it is not what that will be answered
+		t.doubt = t.inFlight // the pending answer will not reflect this grant
 		k.cleanUp(t)
 	}
 }
 
-// hasCrossed tells that a waiter, which was made the holder at that time of the server's
-// clock, has been seen in line since. One with a random value has lost the key again in
-// between, as it would have found its value there. One with a chosen value may have found
-// it, and taken it for another's, as it had not heard of the grant: it asks once more,
-// unless that lease is over.
+// hasCrossed reports whether a waiter that was made the holder at the given server time has been seen in the queue
+// since. A waiter with a random value has then lost the key in between, or it would have found its value there. A
+// waiter with a chosen value may have found it and, not knowing of the grant, mistaken it for another's. It asks once
+// more, unless that lease is over.
 //
-// One who follows another here was taken out of the line while that one had the key. What has granted it to him was before that.
+// A follower in a relay was taken out of the queue while another member had the key, so any grant to it is older.
 func (k *Keeper) hasCrossed(t *ticket, server time.Duration) bool {
 	if t.IsFollowing() {
 		return true
@@ -73,8 +70,8 @@ func (t *ticket) wasGranted(sent time.Time, server time.Duration) {
 	}
 }
 
-// hasLost tells that the key was another's after the lock was granted, or free, as the answer to a request says that
-// crossed the grant: hasCrossed, the other way round.
+// hasLost reports whether the answer to a request that crossed the grant shows that the key was free, or another's,
+// after the grant. It is the reverse of hasCrossed.
 func (t *ticket) hasLost(o *op, r protocol.AcquireReply) bool {
 	trust := &t.line.slot.trust
 	if t.State() != lock.Held || t.asOf == 0 || r.Server <= t.asOf || t.epoch != trust.epoch || o.Sent.Before(trust.doubted) || t.IsVoid(o.Sent) {
@@ -83,15 +80,15 @@ func (t *ticket) hasLost(o *op, r protocol.AcquireReply) bool {
 	return r.Held && r.Absent || !r.Held && r.Holder != t.Value
 }
 
-// leftBehind takes in that the key has the value of a waiter that has left the line,
-// and that this waiter does not know of any grant. If there is one, it is on its way
-// here, and is waited for; else the key is another's, who goes by the same value.
+// leftBehind handles the news that the key has the value of a waiter that has left the line and knows of no grant. If
+// there is a grant, its message is under way, and the ticket waits for it. Otherwise the key belongs to another holder
+// that uses the same value.
 func (k *Keeper) leftBehind(t *ticket) {
 	t.AnswerUnlock(nil)
 	t.releasing, t.trace, t.joined = false, false, false
 	k.named.Remove(t.Tenure) // others may use the value
 	switch {
-	case t.own: // heard since
+	case t.own: // the grant has arrived meanwhile
 		k.heardGrant(t)
 	case k.Closed:
 		k.forget(t)
@@ -106,7 +103,7 @@ func (k *Keeper) leftBehind(t *ticket) {
 	}
 }
 
-// forgetLeavers forgets those whose grants Close does not wait for.
+// forgetLeavers forgets the tickets whose grants Close does not wait for.
 func (k *Keeper) forgetLeavers() {
 	for _, t := range k.tickets {
 		if t.Detached {

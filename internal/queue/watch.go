@@ -6,7 +6,7 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// watch subscribes to the events of a line's key. The caller holds the mutex.
+// watch subscribes to the events of a line's key.
 func (k *Keeper) watch(ln *line) {
 	if k.Opts.Keyspace == lock.KeyspaceOff {
 		return
@@ -17,7 +17,7 @@ func (k *Keeper) watch(ln *line) {
 	}
 }
 
-// unwatch ends what watch began. The caller holds the mutex.
+// unwatch ends what watch began.
 func (k *Keeper) unwatch(ln *line) {
 	ln.watched = false
 	if at := ln.slot.at; at != nil {
@@ -25,7 +25,7 @@ func (k *Keeper) unwatch(ln *line) {
 	}
 }
 
-// event takes in a keyspace event.
+// event handles a keyspace event. It is called without the mutex.
 func (e *events) event(channel string, frees bool) {
 	e.s.m.Mu.Lock()
 	defer e.s.m.Exit()
@@ -37,17 +37,16 @@ func (e *events) event(channel string, frees bool) {
 	}
 }
 
-// look has the line of a key looked after that may be free. The caller holds the mutex.
+// look looks at the line of a watched key that may be free.
 func (e *events) look(channel string) {
 	if ln := e.Watched[channel]; ln != nil && !e.s.m.Closed {
 		e.s.m.look(ln)
 	}
 }
 
-// heardNoise counts events that free nothing. Every handover sets the key, and
-// Redis tells all who watch it. A line that never stands still does not need watching. No higher rate is
-// asked for: where many watch, the events themselves slow the line down, and it would never reach that.
-// The caller holds the mutex.
+// heardNoise counts events that free nothing. Every handover sets the key, and Redis tells all its watchers. A line
+// that never stands still does not need watching. The threshold rate is no higher because, with many watchers, the
+// events themselves slow the line down, and it would never reach a higher one.
 func (e *events) heardNoise(channel string, now time.Time) {
 	k, ln := e.s.m, e.Watched[channel]
 	if ln == nil || k.Closed {

@@ -10,7 +10,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// WantedBy takes in that somebody waits for a key.
+// WantedBy handles the notice that somebody waits for a key.
 func (k *Keeper) WantedBy(w protocol.Wanted) {
 	k.cutShort(w.Key)
 	for _, part := range k.Watching(w.Key) {
@@ -25,7 +25,7 @@ func (k *Keeper) AskWhoWaits(t *lock.Tenure) {
 	for _, r := range k.witness.Desk.Runners() {
 		r.Send(&inspect.Errand{Args: []any{"zrange", protocol.QueueOf(t.Key), 0, 1}, Done: func(reply any, _ error) {
 			members, _ := reply.([]any)
-			// A late request may have put the holder himself there.
+			// A late request may have put the holder itself there.
 			if slices.ContainsFunc(members, func(member any) bool { return member != ticketOf(t.InRedis()).member() }) {
 				t.MarkContended()
 			}
@@ -41,12 +41,12 @@ func (k *Keeper) WhoHolds(t *lock.Tenure, _ time.Time, tell func(args []any)) {
 	k.witness.Desk.Ask(t.Key, true, func(info inspect.Info, err error) { tell(ticketOf(t).whoHolds(info, err)) })
 }
 
-// whoHolds returns for the log who has the key, and where in the line the lock stands.
+// whoHolds returns log attributes that say who has the key and where the ticket stands in the queue.
 func (t *ticket) whoHolds(info inspect.Info, err error) (args []any) {
 	if err != nil {
 		return []any{"error", err}
 	}
-	if len(info.Holders) > 0 { // of several the first whose lease ends
+	if len(info.Holders) > 0 { // of several holders, the one whose lease ends first
 		p := info.Holders[0]
 		args = append(args, "holder", p.ID)
 		if p.Owner != "" {
