@@ -17,9 +17,8 @@ import (
 
 const module = "github.com/redislock/redislock"
 
-// floors has each package below the root, and those of the module that it may import. They
-// stand further up in the list, so nothing runs in a circle. The root may import all of the
-// library.
+// floors lists each package below the root, with the packages of the module that it may import. Those come earlier in
+// the list, so there are no cycles. The root may import the whole library.
 var floors = []struct {
 	name    string
 	imports []string
@@ -53,7 +52,7 @@ var floors = []struct {
 // onTheRoot has the packages for users that stand on the root.
 var onTheRoot = []string{"fence", "redislocktest"}
 
-// What the docs say of a file is of one that there is.
+// Every file that the docs name exists.
 func TestFilesThatTheDocsNameExist(t *testing.T) {
 	pages, err := filepath.Glob("../docs/*.md")
 	require.NoError(t, err)
@@ -84,9 +83,8 @@ func TestFilesOfTheArchitectureAreWhereItSays(t *testing.T) {
 	}
 }
 
-// A package imports no more of the module than the table says, so that each can be read
-// without those above it; and every package is in the table. What stands on the root, such
-// as fence, uses what everybody can use, and the names of keys in Redis.
+// Every package is in the table and imports only what the table allows, so that it can be read without those above it.
+// Packages built on the root, such as fence, use only the public API and the names of keys in Redis.
 func TestPackagesKeepToTheirFloors(t *testing.T) {
 	cmd := exec.Command("go", "list", "-f", "{{.ImportPath}}{{range .Imports}} {{.}}{{end}}", "./...")
 	cmd.Dir = ".."
@@ -119,7 +117,7 @@ func TestPackagesKeepToTheirFloors(t *testing.T) {
 	for _, name := range onTheRoot {
 		require.Contains(t, string(page), "| `"+name+"` |", "docs/architecture.md does not name it")
 	}
-	above := []string{""} // the root, which what is for tests may import
+	above := []string{""} // the root, which packages for tests may import
 	for _, floor := range floors {
 		imports, exists := found[floor.name]
 		require.True(t, exists, "%s is in the table, and nowhere else", floor.name)
@@ -135,8 +133,8 @@ func TestPackagesKeepToTheirFloors(t *testing.T) {
 	require.Empty(t, found, "these are not in the table")
 }
 
-// What services are built of has no server and no tests in it, and their tests get no more
-// of others' packages by redislocktest than the server in memory. The states of a lock know no Redis.
+// The packages that services import pull in no server and no test code. The only third-party package that redislocktest
+// adds is the in-memory server. The package lock does not depend on Redis.
 func TestUsersBuildNoMoreThanTheyNeed(t *testing.T) {
 	for name, unwanted := range map[string][]string{
 		module:                    {"testing", "github.com/alicebob/miniredis/v2", "github.com/stretchr/testify"},

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// logged has, by level, how the source names what it logs.
+// logged holds, by level, the pattern that finds log messages in the source.
 var logged = map[string]*regexp.Regexp{
 	"Error": regexp.MustCompile(`(?:slog\.LevelError, |Log\.Error\()"(?:redislock: )?([^"]+)"`),
 	"Warn":  regexp.MustCompile(`(?:\.Warn\(|const text = )"(?:redislock: )?([^"]+)"`),

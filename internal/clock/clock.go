@@ -1,5 +1,3 @@
-// Package clock converts times between a server's clock and this process's clock. It always errs on the early side, so
-// the process never relies on a lease for longer than the server keeps it.
 package clock
 
 import "time"

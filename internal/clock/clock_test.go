@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Whenever within the round trip the server read its clock, and though clocks
-// differ in rate: a time of the server's is never carried to one too late.
+// A server's time is never converted to one that is too late, whenever in the round trip the server read its clock, and
+// even if the clocks differ in rate.
 func TestClockErrsOnTheSafeSide(t *testing.T) {
 	const roundTrip, since = 400 * time.Millisecond, 9 * time.Second
 	sent := time.Now()

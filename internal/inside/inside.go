@@ -1,5 +1,3 @@
-// Package inside shows tests what cannot be seen of a manager from outside. It stands between them and the package lock, so that
-// they need not be compiled anew for each change of that.
 package inside
 
 import (
@@ -26,32 +24,31 @@ func Of(m *redislock.LockManager) Manager {
 	return Manager{(*manager.Manager)(reflect.ValueOf(m).Elem().FieldByName("manager").Addr().UnsafePointer())}
 }
 
-// ID is what names the manager in queues and channels.
+// ID returns the manager's name in queues and channels.
 func (m Manager) ID() string { return m.of.ID }
 
-// Idle tells whether the manager keeps nothing in memory for any lock.
+// Idle reports whether the manager keeps nothing in memory for any lock.
 func (m Manager) Idle() bool { return m.of.Keeper().(keeper).Idle() }
 
 // Remembered returns how many locks the manager can find by their names.
 func (m Manager) Remembered() int { return m.of.Keeper().(keeper).Remembered() }
 
-// HasHeard tells whether an event of the key that frees nothing has come, and no
-// look at the key is under way.
+// HasHeard reports whether an event of the key that frees nothing has come, and no look at the key is under way.
 func (m Manager) HasHeard(key string) bool { return m.of.Keeper().(*queue.Keeper).HasHeard(key) }
 
-// Watches tells whether the manager is subscribed to the events of a key.
+// Watches reports whether the manager is subscribed to the events of a key.
 func (m Manager) Watches(key string) bool { return m.of.Keeper().(*queue.Keeper).Watches(key) }
 
 // Hears returns from how many nodes of a quorum events of the key arrive.
 func (m Manager) Hears(key string) int { return m.of.Keeper().(*redlock.Keeper).Hears(key) }
 
-// Listens tells whether the manager takes itself to hear of grants of the key.
+// Listens reports whether the manager believes that it hears the key's grants.
 func (m Manager) Listens(key string) bool { return m.of.Keeper().(*queue.Keeper).Listens(key) }
 
-// Surveys tells whether the manager looks for the servers that its slots are at.
+// Surveys reports whether the manager is finding out which servers have its slots.
 func (m Manager) Surveys() bool { return m.of.Keeper().(*queue.Keeper).Surveys() }
 
-// LookAt has the line of a key looked after now.
+// LookAt triggers a look at the line of a key now.
 func (m Manager) LookAt(key string) { m.of.Keeper().(*queue.Keeper).LookAt(key) }
 
 // MissingFlags returns what has to be added to notify-keyspace-events.

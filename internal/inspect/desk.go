@@ -1,9 +1,3 @@
-// Package inspect finds the holders and waiters of a key, and identifies them by name, host and process. It knows
-// nothing of the manager's locks and never acquires, renews or releases one, except for locks that are broken on
-// request. A failure here costs only a name, a hint, or early notice of a loss.
-//
-// A [Desk] sends errands to Redis separately from lock traffic, over at most one connection to each server at a time,
-// however many errands there are. Callers that ask the same question at the same time share the answer.
 package inspect
 
 import (

@@ -14,7 +14,8 @@ func held(holder string, lease time.Duration) protocol.Standing {
 	return protocol.Standing{Held: true, Holder: holder, Lease: lease}
 }
 
-// Who has the key on most servers has it, for as long as most of them keep it for him. Where that cannot be told, each is quoted.
+// The holder is the owner on a majority of servers, for as long as a majority keeps its key. If that cannot be
+// determined, each server's answer is quoted.
 func TestMajoritySaysWhoHasTheKey(t *testing.T) {
 	gone := errors.New("connection refused")
 	free := protocol.Standing{}
@@ -49,7 +50,7 @@ func TestMajoritySaysWhoHasTheKey(t *testing.T) {
 	}
 }
 
-// What may be shown of an owner to anybody says neither host nor process.
+// The public form of an owner's name reveals neither host nor process.
 func TestDefaultNameIsShownWithoutHostAndProcess(t *testing.T) {
 	d := &Desk{Home: Home{ID: "manager"}}
 	var p Party

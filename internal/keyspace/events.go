@@ -24,7 +24,7 @@ type Events[L any] struct {
 	refusals refusals
 }
 
-// Init prepares an empty subscription. It fills in the fields of where that the settings have.
+// Init prepares an empty subscription. It completes the argument where from the settings.
 func (e *Events[L]) Init(settings Settings, where pubsub.Home, user pubsub.User) {
 	e.settings, e.client, e.Watched = settings, where.Client, make(map[string]L)
 	if c, ok := e.client.(interface{ Options() *redis.Options }); ok {
@@ -53,6 +53,7 @@ func (e *Events[L]) WatchAgain() {
 	}
 }
 
+// Watch subscribes to the events of a key, and keeps ln for it.
 func (e *Events[L]) Watch(key string, ln L) {
 	channel := e.Channel(key)
 	e.Watched[channel] = ln
@@ -61,18 +62,19 @@ func (e *Events[L]) Watch(key string, ln L) {
 	} // else askAgain will
 }
 
+// Unwatch stops watching a key.
 func (e *Events[L]) Unwatch(key string) {
 	channel := e.Channel(key)
 	delete(e.Watched, channel)
 	e.Change(channel, false)
 }
 
-// refusals is what a server has refused of keyspace events. It may come to permit them,
-// so it is asked again, ever more rarely: nothing that was refused once counts for ever.
+// refusals tracks a server's refusals of keyspace events. The server may permit them later, so it is asked again at
+// growing intervals.
 type refusals struct {
 	refused bool        // keyspace events may not be subscribed to at present
 	n       int         // how often in a row something was refused
-	at      time.Time   // when that was last so
+	at      time.Time   // the time of the last refusal
 	timer   *time.Timer // runs askAgain; nil: nothing is refused
 }
 
@@ -84,7 +86,7 @@ const (
 	maxAskAgain = 30 * time.Second
 )
 
-// add notes a refusal, and has f called when the server is to be asked again.
+// add records a refusal, and schedules f for when the server should be asked again.
 func (r *refusals) add(now time.Time, f func()) {
 	if now.Sub(r.at) > 2*maxAskAgain {
 		r.n = 0
@@ -96,8 +98,7 @@ func (r *refusals) add(now time.Time, f func()) {
 	}
 }
 
-// end forgets what was refused over a connection: over the next one everything is asked
-// for anyway.
+// end forgets the refusals of a connection. The next connection asks for everything anyway.
 func (r *refusals) end() {
 	r.refused = false
 	if r.timer != nil {
@@ -106,23 +107,21 @@ func (r *refusals) end() {
 	}
 }
 
-// Forbidden takes in that the keyspace events that were asked for over a connection may
-// not be subscribed to.
+// Forbidden records that the keyspace events that were asked for over a connection may not be subscribed to.
 func (e *Events[L]) Forbidden(ps *redis.PubSub, err error) {
 	e.refuse(ps, "keyspace events may not be subscribed to", err, true)
 }
 
-// nameless takes in that it is not known which database the keys are in, and so what their
-// events are called. None are asked for until it is: those of another database tell of
-// other keys by the same names.
+// nameless records that the keys' database, and so the names of their channels, are unknown. Nothing is subscribed to
+// until they are known: another database's events are about other keys with the same names.
 func (e *Events[L]) nameless(ps *redis.PubSub, err error) {
 	e.settings.Mu.Lock()
-	e.Checked = e.Checked && !e.IsOver(ps) // what is asked for meanwhile has no name either
+	e.Checked = e.Checked && !e.IsOver(ps) // keys that are watched meanwhile have no channel name either
 	e.settings.Mu.Unlock()
 	e.refuse(ps, "keyspace events are not asked for", err, true)
 }
 
-// configured takes in what came of the attempt to see to the server's flags.
+// configured handles the outcome of the attempt to set the server's flags.
 func (e *Events[L]) configured(ps *redis.PubSub, err error) {
 	if err != nil {
 		e.refuse(ps, "keyspace events may be off", err, false)
@@ -160,7 +159,7 @@ func (e *Events[L]) askAgain(ps *redis.PubSub) {
 	for channel := range e.Watched {
 		e.Change(channel, true)
 		if !refused {
-			break // one is enough to have the flags seen to
+			break // one is enough to trigger a check of the flags
 		}
 	}
 }
@@ -176,8 +175,8 @@ func (s Settings) logOnce(text string, err error) {
 	s.Log.Info("redislock: "+text+": "+s.Unheard, "error", err)
 }
 
-// learnDatabase asks which database the keys are in. It reports whether the channels
-// have other names by that, and are to be subscribed to once more.
+// learnDatabase asks which database the keys are in. It reports whether that renames the channels, which must then be
+// subscribed to again.
 func (e *Events[L]) learnDatabase(ctx context.Context) (renamed bool, err error) {
 	db, err := DatabaseOf(ctx, e.client)
 	if err != nil {
@@ -200,8 +199,7 @@ func (e *Events[L]) learnDatabase(ctx context.Context) (renamed bool, err error)
 	return true, nil
 }
 
-// Check sees to the server's flags for keyspace events, once it is known which database they
-// are to be of.
+// Check learns the database, and then makes sure that the server has the flags for keyspace events.
 func (e *Events[L]) Check(over *redis.PubSub) (useful, anew bool) {
 	renamed, unknown := e.learnDatabase(e.settings.Quit)
 	if unknown != nil {

@@ -19,7 +19,7 @@ import (
 type Settings struct {
 	*home.Home
 	Passive bool   // the server's configuration is never changed
-	Unheard string // what follows where no events arrive, for the log
+	Unheard string // the consequence of missing events, for the log
 }
 
 // Masters is a client that knows the masters of a cluster.
@@ -27,17 +27,14 @@ type Masters interface {
 	ForEachMaster(ctx context.Context, f func(context.Context, *redis.Client) error) error
 }
 
-// Keyspace events: what Redis tells of keys that other programs free.
-
-// Freeing are the events after which a key may be free.
+// Freeing is the set of events after which a key may be free.
 var Freeing = map[string]bool{"expired": true, "del": true, "evicted": true, "rename_from": true, "move_from": true}
 
 // eventsTimeout is how long it may take to ask a server for its flags, and to set them.
 const eventsTimeout = 5 * time.Second
 
-// configure sees to it that a server has the flags for the events that the manager
-// needs: it adds them to those that the server has, unless it may not. An error says
-// that events may be off.
+// configure adds the flags that the manager needs to those of the server, if it is allowed to. An error means that
+// events may be off.
 //
 // Invariant: no flag that is on is switched off.
 func (s Settings) configure(ctx context.Context, server redis.UniversalClient) error {
@@ -70,7 +67,7 @@ func (s Settings) configure(ctx context.Context, server redis.UniversalClient) e
 	return nil
 }
 
-// nameOf returns how the log calls a server.
+// nameOf returns a server's name for the log.
 func nameOf(client redis.UniversalClient) string {
 	if c, ok := client.(interface{ Options() *redis.Options }); ok {
 		return c.Options().Addr
@@ -78,10 +75,9 @@ func nameOf(client redis.UniversalClient) string {
 	return fmt.Sprintf("of a %T", client)
 }
 
-// DatabaseOf returns the number of the database that a client is in, which the names
-// of its events have. The server knows: by the client's options alone it cannot be told
-// where a connection is led to another one as it is made, nor where the client is
-// wrapped into another type.
+// DatabaseOf returns the number of a client's database, which is part of its event channels' names. It asks the server,
+// because the client's options do not tell if a connection switches databases during setup, or if the client is wrapped
+// in another type.
 func DatabaseOf(ctx context.Context, client redis.UniversalClient) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
 	defer cancel()
@@ -103,7 +99,7 @@ func DatabaseOf(ctx context.Context, client redis.UniversalClient) (int, error) 
 // requireWithin is how long it takes at most to make a manager with KeyspaceRequired.
 const requireWithin = 5 * time.Second
 
-// Require is configure for KeyspaceRequired, which also wants to know the database.
+// Require configures a server for KeyspaceRequired, which also demands that the database is known.
 func (s Settings) Require(ctx context.Context, server redis.UniversalClient) error {
 	return inTime(ctx, func(ctx context.Context) error {
 		if err := s.configure(ctx, server); err != nil {
@@ -114,7 +110,7 @@ func (s Settings) Require(ctx context.Context, server redis.UniversalClient) err
 	})
 }
 
-// RequireOfAll is require for each master of a cluster.
+// RequireOfAll calls Require for each master of a cluster.
 func (s Settings) RequireOfAll(c Masters) error {
 	return inTime(context.Background(), func(ctx context.Context) error {
 		return c.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error {
@@ -123,8 +119,8 @@ func (s Settings) RequireOfAll(c Masters) error {
 	})
 }
 
-// inTime calls f, and returns within requireWithin whatever the client's time-outs are: f
-// is left to end with these then, and begins nothing any more, as its context has ended.
+// inTime calls f, and returns within requireWithin. After that, f is left to run into the client's time-outs, and
+// starts nothing new because its context has ended.
 func inTime(ctx context.Context, f func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, requireWithin)
 	defer cancel()

@@ -52,9 +52,8 @@ func FuzzFlags(f *testing.F) {
 	})
 }
 
-// Each flag and many sets of them, as a real Redis understands and rewrites
-// them. Without n, which Redis 7.0 does not tell of beside A; so there the flags are left
-// alone.
+// This tests each flag and many sets of flags as a real Redis understands and rewrites them. It omits n, which Redis
+// 7.0 does not report beside A; in that case the flags are left alone.
 func TestFlagsOnRedis(t *testing.T) {
 	client := redistest.Start(t).Client(nil)
 	ctx := context.Background()

@@ -9,8 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What Redis refuses for ever is asked for ever more rarely; what it refuses after a
-// long time of peace, soon again.
+// Repeated refusals are retried ever more rarely. A refusal after a long quiet time is retried soon.
 func TestRefusedForEverIsAskedForRarely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex

@@ -36,10 +36,10 @@ func New(book *lock.Book, client redis.UniversalClient, desk *inspect.Desk) *Off
 // WithoutRecord returns an office whose leaders nobody can look up.
 func WithoutRecord(book *lock.Book) *Office { return &Office{book, nowhere{}} }
 
-// Lead waits in the line for a key, runs fn when it is its turn, and holds the lock for as long as fn runs; again and again, until
-// fn has returned while it was held.
+// Lead waits in the line for a key, runs fn when its turn comes, and holds the lock while fn runs. It repeats this
+// until fn returns with the lock still held.
 //
-// begin puts a new lock on its way, and returns what callers have of it as well.
+// begin starts to acquire a new lock, and also returns the public value that callers see.
 func (o *Office) Lead(ctx context.Context, fn func(ctx context.Context) error, begin func() (l *lock.Lock, face any)) error {
 	var pause time.Duration
 	for {
@@ -69,17 +69,16 @@ func (o *Office) Lead(ctx context.Context, fn func(ctx context.Context) error, b
 	}
 }
 
-// isFinal tells a failure that would come again, however often it is tried.
+// isFinal reports whether a failure would recur on every retry.
 func isFinal(err error) bool {
 	return errors.Is(err, fault.ErrInvalidArgument) || errors.Is(err, fault.ErrClosed) || errors.Is(err, fault.ErrReentrant) ||
 		protocol.Classify(err) == protocol.ClientEnded
 }
 
-// serveTerm runs fn while the lock is held, and releases the lock, whichever way fn ends. It
-// tells whether fn has run, and the lock was held until then.
+// serveTerm runs fn while the lock is held, and releases the lock, whichever way fn ends. It reports whether fn has
+// run, and the lock was held until then.
 //
-// Invariant: the context of fn ends before the lock can be another's, and the lock is given up
-// only after fn has ended.
+// Invariant: the context of fn ends before the lock can be another's, and the lock is given up only after fn has ended.
 func (o *Office) serveTerm(ctx context.Context, l *lock.Lock, face any, fn func(context.Context) error) (served bool, err error) {
 	mandate, resign := context.WithCancelCause(ctx)
 	stopHeeding := context.AfterFunc(o.Serving, func() { resign(lock.NewError(lock.CallLead, l.Key, fault.ErrClosed)) })
@@ -103,8 +102,8 @@ func (o *Office) serveTerm(ctx context.Context, l *lock.Lock, face any, fn func(
 	return served, fn(term)
 }
 
-// stepDown releases the lock after a term, and tells whether it was held until then. err is
-// what the function returned: what is not told to the caller is in the log.
+// stepDown releases the lock after a term, and reports whether it was held until then. err is the function's result.
+// Errors that the caller does not get are logged.
 func (o *Office) stepDown(l *lock.Lock, err error) (held bool) {
 	released := l.Relinquish(context.Background())
 	if errors.Is(released, fault.ErrLost) {
@@ -121,9 +120,8 @@ func (o *Office) stepDown(l *lock.Lock, err error) (held bool) {
 	return true
 }
 
-// awaitReturn says in the log that the function of a leader goes on although its context has
-// ended: each TTL, but no more than once a second. Lead begins it in a goroutine when that
-// context ends; it lasts until the function has returned.
+// awaitReturn logs that a leader's function is still running after its context has ended: once per TTL, but at most
+// once a second. It runs in a goroutine from the end of that context until the function returns.
 func (o *Office) awaitReturn(l *lock.Lock, returned <-chan struct{}) {
 	ended := time.Now()
 	ticker := time.NewTicker(max(l.TTL, time.Second))

@@ -10,7 +10,7 @@ import (
 	"github.com/redislock/redislock/internal/pipeline"
 )
 
-// Leader is that of the public package, which says what it has.
+// Leader mirrors redislock.Leader, which documents the fields.
 type Leader struct {
 	inspect.Party
 	Value string
@@ -21,10 +21,10 @@ func (o *Office) Leaders(ctx context.Context, key string) iter.Seq2[Leader, erro
 	return func(yield func(Leader, error) bool) {
 		var (
 			news   <-chan struct{}
-			shown  Leader // last
+			shown  Leader // the last leader yielded
 			told   bool   // one was shown
 			term   int64  // the latest that was seen
-			silent string // the id of one who has just come, and has not said yet who it is
+			silent string // the id of a new leader that has not identified itself yet
 			pause  time.Duration
 		)
 		for {
@@ -33,7 +33,7 @@ func (o *Office) Leaders(ctx context.Context, key string) iter.Seq2[Leader, erro
 				yield(Leader{}, lock.NewError(lock.CallLeaders, o.Opts.Prefix+key, err))
 				return
 			}
-			if news == nil { // what was given is right, then
+			if news == nil { // the arguments have proved valid
 				var stop func()
 				news, stop = o.record.hearOfLeaders(o.Opts.Prefix + key)
 				defer stop()
@@ -45,7 +45,7 @@ func (o *Office) Leaders(ctx context.Context, key string) iter.Seq2[Leader, erro
 				pause = pipeline.NextPause(pause)
 				wait = pause
 			case now.Token != 0 && now.Token < term:
-				// A replica has become the master that had not heard of the later one.
+				// A replica that had not heard of the later term has become the master.
 			case now.ID != "" && now.Token == 0 && now.ID != shown.ID && now.ID != silent:
 				silent, wait = now.ID, pipeline.MinPause
 			default:

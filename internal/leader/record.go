@@ -38,9 +38,8 @@ type inRedis struct {
 	desk   *inspect.Desk
 }
 
-// hearOfLeaders subscribes to what proclaim.lua tells of the key. There is something in the
-// channel when it may be that another leads. Close waits for the goroutine, which ends with
-// stop.
+// hearOfLeaders subscribes to what proclaim.lua publishes about the key. news receives a value whenever the leader may
+// have changed. stop ends the goroutine, which Close waits for.
 func (r *inRedis) hearOfLeaders(key string) (news <-chan struct{}, stop func()) {
 	heard := make(chan struct{}, 1)
 	wanted, stop := context.WithCancel(r.Quit)
@@ -134,9 +133,9 @@ func readLeader(reply []any) (Leader, error) {
 	return leader, nil
 }
 
-// proclaim keeps the record of who leads, from when the lock was acquired until it is
-// released, or the manager is closed. What it does last is to have the record say what is true
-// then. It goes on its own, so that neither the leader's work nor the next leader waits for it.
+// proclaim maintains the leader record from the acquisition until the lock is released or the manager is closed, and
+// then updates it one last time. It runs on its own, so that neither the leader's work nor the next leader waits for
+// it.
 func (r *inRedis) proclaim(l *lock.Lock, released <-chan struct{}) {
 	began := time.Now()
 	r.Mu.Lock()

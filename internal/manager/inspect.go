@@ -22,19 +22,19 @@ func (m *Manager) Inspect(ctx context.Context, key string) (inspect.Info, error)
 	return a.info, nil
 }
 
-// inspected is how things stand with a key, or why nobody knows.
+// inspected is the state of a key, or the reason why it is unknown.
 type inspected struct {
 	info inspect.Info
 	err  error
 }
 
-// inspect asks how things stand with each of the keys and, if queue is set, who waits.
+// inspect fetches the state of each key and, if queue is set, its waiters.
 func (m *Manager) inspect(ctx context.Context, queue bool, keys ...string) []inspected {
 	type answer struct {
 		i int
 		inspected
 	}
-	answers := make(chan answer, len(keys)) // room for those that come when nobody waits any more
+	answers := make(chan answer, len(keys)) // room for answers that come when nobody waits any more
 	all, open := make([]inspected, len(keys)), make(map[int]bool)
 	if ctx.Err() == nil {
 		m.Mu.Lock()

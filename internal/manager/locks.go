@@ -23,12 +23,12 @@ const (
 	// millisecond.
 	scanCount = 1000
 
-	// maxValue is as much as is read of a value to tell whether it is an owner value.
+	// maxValue is how much of a value is read to decide whether it is an owner value.
 	maxValue = 128
 )
 
-// Locks yields the locks that are held, in no order: those whose key, after the manager's prefix, matches the
-// pattern, which is as that of Redis's KEYS: "order:*", say.
+// Locks yields, in no order, the held locks whose key matches the pattern after the manager's prefix. The pattern has
+// the syntax of Redis's KEYS, such as "order:*".
 func (m *Manager) Locks(ctx context.Context, pattern string) iter.Seq2[inspect.Info, error] {
 	return func(yield func(inspect.Info, error) bool) {
 		switch {
@@ -89,7 +89,7 @@ func (w *walk) show(keys []string) bool {
 		key string
 		err error
 	}
-	failed := make(map[string][]failure) // by what is said: all keys of a server that does not answer fail alike
+	failed := make(map[string][]failure) // by message: all keys of a silent server fail alike
 	for i, a := range w.m.inspect(w.ctx, false, keys...) {
 		if a.err != nil {
 			failed[a.err.Error()] = append(failed[a.err.Error()], failure{keys[i], a.err})
@@ -109,7 +109,7 @@ func (w *walk) show(keys []string) bool {
 	return true
 }
 
-// fail yields an error, and reports whether to go on: it is the last if no other step can do better.
+// fail yields an error, and reports whether to go on. The walk ends if no later step can do better.
 func (w *walk) fail(key string, err error) bool {
 	return w.yield(inspect.Info{}, lock.NewError(lock.CallLocks, key, err)) && w.ctx.Err() == nil && !errors.Is(err, fault.ErrClosed)
 }
@@ -139,7 +139,7 @@ func scan(ctx context.Context, server redis.UniversalClient, cursor uint64, patt
 	if _, err := pipe.Exec(ctx); err != nil && !protocol.IsAnswer(err) {
 		return page, err
 	}
-	for i, key := range keys { // one of another type, or that has moved, is an error of its own
+	for i, key := range keys { // a key that has another type, or has moved, gets its own error
 		if _, _, ok := ownvalue.Parse(values[i].Val()); ok {
 			page.keys = append(page.keys, key)
 		}
@@ -152,8 +152,8 @@ func globOf(text string) string {
 	return strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`, "]", `\]`).Replace(text)
 }
 
-// inTheEnd calls f, which asks Redis, in a goroutine that Close joins, and returns as soon as ctx ends,
-// whatever the client's time-outs are: f is left to end with these then.
+// inTheEnd calls f, which asks Redis, in a goroutine that Close joins. It returns as soon as ctx ends, and then leaves
+// f to run into the client's time-outs.
 func inTheEnd[T any](ctx context.Context, m *Manager, f func() (T, error)) (T, error) {
 	type result struct {
 		value T

@@ -59,7 +59,7 @@ func (m *Manager) OpenQuorum(clients []redis.UniversalClient, opts []lock.Option
 // Keeper returns the keeper. It is for tests.
 func (m *Manager) Keeper() Keeper { return m.keeper }
 
-// Resume goes on with a lock that another process has acquired and, as a rule, detached: by its Handle.
+// Resume takes over a lock by its Handle. Another process has acquired the lock and usually detached it.
 func (m *Manager) Resume(ctx context.Context, l *lock.Lock, handle string, ttl time.Duration, opts []lock.LockOption) error {
 	h, ok := protocol.ParseHandle(handle)
 	_, able := m.keeper.(lock.Changer)
@@ -88,7 +88,7 @@ func (m *Manager) Resume(ctx context.Context, l *lock.Lock, handle string, ttl t
 	return nil
 }
 
-// Owner returns by what name people know the manager.
+// Owner returns the manager's display name.
 func (m *Manager) Owner() string {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()

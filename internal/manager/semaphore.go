@@ -9,10 +9,10 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// maxPermits is what scripts can count: Lua writes whole numbers of up to 14 digits out.
+// maxPermits is the most that scripts can count: Lua prints integers of up to 14 digits in full.
 const maxPermits = 1 << 46
 
-// Permitted has a lock stand for n permits of a semaphore that has so many.
+// Permitted makes a lock take n permits of a semaphore with the given limit.
 func Permitted(n, limit int64) lock.LockOption {
 	return func(o *lock.LockOptions) error {
 		switch {
@@ -26,8 +26,8 @@ func Permitted(n, limit int64) lock.LockOption {
 	}
 }
 
-// SetLimit has the semaphore of a key have so many permits from now on, whatever its callers name; 0 has it go by that again.
-// The caller names `named`.
+// SetLimit overrides the limit that the callers of a semaphore specify; a limit of 0 removes the override. named is the
+// limit that this caller specifies.
 func (m *Manager) SetLimit(ctx context.Context, name string, named, limit int64) error {
 	if _, err := m.Parse(ctx, lock.CallSetLimit, name, time.Second, []lock.LockOption{Permitted(1, named)}); err != nil {
 		return err

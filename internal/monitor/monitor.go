@@ -1,4 +1,3 @@
-// Package monitor provides a manager's single mutex, and defers work until that mutex is released.
 package monitor
 
 import "sync"

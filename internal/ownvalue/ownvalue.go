@@ -1,4 +1,3 @@
-// Package ownvalue makes the owner values of locks.
 package ownvalue
 
 import (

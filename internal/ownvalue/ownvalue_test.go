@@ -28,7 +28,7 @@ func TestValueTellsWhoseItIs(t *testing.T) {
 	}
 }
 
-// What is shown of a value gives nothing of it away, and tells values apart.
+// An ID reveals nothing of its value, and tells values apart.
 func TestIDShowsNothing(t *testing.T) {
 	first, err := Draw(context.Background())
 	require.NoError(t, err)

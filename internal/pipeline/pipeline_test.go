@@ -25,7 +25,7 @@ type asked struct {
 func (r *asked) IsUrgent() bool  { return r.urgent }
 func (r *asked) GoesFirst() bool { return r.first }
 
-// An arrival is what a batch has as it reaches the server, which answers by the channel; nil: that all is well.
+// An arrival is the content of a batch that reaches the server. The server answers on the channel; nil means success.
 type arrival struct {
 	names  []string
 	answer chan error
@@ -143,7 +143,7 @@ func (u *user) submit(names ...string) {
 	}
 }
 
-// arrives checks what the next batch to arrive has, and returns by what it is answered.
+// arrives checks the content of the next batch, and returns the channel that answers it.
 func (u *user) arrives(names ...string) chan<- error {
 	u.t.Helper()
 	synctest.Wait()
@@ -192,7 +192,7 @@ func TestWhatComesWhileOthersAreUnderWayGoesTogether(t *testing.T) {
 	})
 }
 
-// What has failed is sent again before all that came later; a server that goes on failing is left alone for a moment.
+// A failed request is sent again before all later ones. A server that keeps failing is left alone for a moment.
 func TestWhatHasFailedGoesFirst(t *testing.T) {
 	start(t, func(u *user) {
 		u.again["a"] = 2
@@ -233,7 +233,7 @@ func TestWhatIsRefusedIsPutAside(t *testing.T) {
 	})
 }
 
-// What stands behind a request of a batch under way follows it, and does not wait for one that has stalled.
+// A request that must follow one under way does follow it, but does not wait for a batch that has stalled.
 func TestOvertaking(t *testing.T) {
 	start(t, func(u *user) {
 		u.after["b"], u.after["d"] = "a", "c"
@@ -267,7 +267,7 @@ func TestStalledBatchesDoNotCount(t *testing.T) {
 		a := u.arrives("a")
 		u.submit("b")
 		b := u.arrives("b")
-		for i := 2; i < maxAtOnce; i++ { // as many as the way is long for
+		for i := 2; i < maxAtOnce; i++ { // as many as the round trip allows
 			u.submit("more")
 			defer func(more chan<- error) { more <- nil }(u.arrives("more"))
 		}
@@ -283,7 +283,7 @@ func TestStalledBatchesDoNotCount(t *testing.T) {
 	})
 }
 
-// After Close nothing is sent but by Drain, and that sends all.
+// After Close only Drain sends, and it sends everything.
 func TestDrain(t *testing.T) {
 	start(t, func(u *user) {
 		u.mon.Lock()
@@ -329,8 +329,8 @@ func (a answers) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPip
 	return func(context.Context, []redis.Cmder) error { return errors.New(string(a)) }
 }
 
-// What has to follow a redirection goes by the client that can, whatever the same goroutine has sent to the node before,
-// and the other way round.
+// A redirected request uses the client that follows redirections, whatever the same goroutine has sent to the node
+// before, and vice versa.
 func TestWhatFollowsARedirectionHasAPipeOfItsOwn(t *testing.T) {
 	var s Server[*asked]
 	client, node := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"}), redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The longer the way, the more batches may be under way; the busier it is there, the fewer.
+// A longer round trip allows more batches under way; a busier server allows fewer.
 func TestBatchesUnderWayFollowFromTheWayAndFromTheLoad(t *testing.T) {
 	for _, test := range []struct {
 		way, recent time.Duration

@@ -8,8 +8,8 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// Managers number their locks alike. So a second round may lead through others than the first, by
-// the same numbers: then its links are not those that stood before.
+// All managers number their locks alike. So a second round may pass through other managers with the same numbers, and
+// then its links are not those of the first round.
 func TestRoundThroughOtherManagers(t *testing.T) {
 	around := func(managers ...string) (c protocol.Chase) {
 		for i, m := range managers {

@@ -12,8 +12,8 @@ type said string
 func (a said) Error() string { return string(a) }
 func (said) RedisError()     {}
 
-// What a server does not know or allow, each says in words of its own. As seen on
-// Redis 6.2.16, 7.0.15 and 8.0.6, Redict 7.3.6, Valkey 8.1.1 and 9.1.2.
+// Each server has its own wording for an unknown or forbidden command. These were seen on Redis 6.2.16, 7.0.15 and
+// 8.0.6, Redict 7.3.6, Valkey 8.1.1 and 9.1.2.
 func TestDenialIsKnownInTheWordsOfEachServer(t *testing.T) {
 	for _, text := range []string{
 		"ERR unknown command `evalsha`, with args beginning with: `a`, ",

@@ -22,7 +22,7 @@ func (answerError) RedisError()     {}
 
 const sha = "c664a3bf70bd1d45c4284ffebb65a6f2299bfc9f"
 
-// How a script passes on what a command in it was refused with, by server; %s is that.
+// passedOn shows, by server, how a script reports the error of one of its commands; %s is that error.
 var passedOn = map[string]string{
 	"6.2, raised":        "ERR Error running script (call to f_" + sha + "): @user_script:58: @user_script: 58: -%s ",
 	"6.2, returned":      "@user_script: 31: -%s  ",
@@ -121,8 +121,8 @@ func TestWhatIsSaidOfAConnectionIsNoAnswer(t *testing.T) {
 	require.NoError(t, InSetUp(nil))
 }
 
-// Only what Redis itself puts in front counts: no key, value or argument that it repeats
-// is taken for its word, whatever is in it.
+// Only the prefix that Redis itself writes counts. A key, value or argument that it repeats is never taken for an error
+// code.
 func FuzzErrorCodes(f *testing.F) {
 	for text := range saidOf {
 		for _, form := range passedOn {

@@ -14,7 +14,7 @@ var OddKeys = []string{
 }
 
 func TestSlotIsThatOfRedis(t *testing.T) {
-	// CLUSTER KEYSLOT of Redis 7.0 says so.
+	// The slots come from CLUSTER KEYSLOT of Redis 7.0.
 	for key, slot := range map[string]uint16{
 		"123456789": 12739, "foo": 12182, "{user1000}.following": 3443, "user1000": 3443, "foo{}{bar}": 8363,
 		"foo{{bar}}zap": 4015, "{bar": 4015, "": 0,
@@ -78,7 +78,7 @@ func TestEverySlotHasATag(t *testing.T) {
 	}
 }
 
-// So do the fence and the grant channels of a cluster, and no two slots share one.
+// In a cluster, a slot's fence and grant channels hash to that slot, and no two slots share one.
 func TestWhatASlotSharesIsInIt(t *testing.T) {
 	seen := make(map[string]bool)
 	for number := range uint16(slots) {

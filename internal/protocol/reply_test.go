@@ -37,7 +37,7 @@ func FuzzGrant(f *testing.F) {
 		if err != nil {
 			return
 		}
-		// What was understood, was understood rightly.
+		// If the message was decoded, it was decoded correctly.
 		again, err := DecodeGrant(fmt.Sprintf("%d %d %d %d %d %s%s", g.Token, g.Server/time.Second,
 			g.Server%time.Second/time.Microsecond, g.Seq, len(g.Key), g.Key, g.Value))
 		require.NoError(t, err)

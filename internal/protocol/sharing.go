@@ -2,7 +2,7 @@ package protocol
 
 import "github.com/redislock/redislock/internal/mode"
 
-// Reader is that of all readers.
+// Reader is the sharing that all readers use.
 var Reader = &mode.Sharing{Mode: mode.Shared, Weight: 1, Kind: KindOfReader}
 
 // Permits returns the sharing of a lock that takes weight permits out of limit.

@@ -10,7 +10,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// What others have left in the queue or in the record, and is not understood, is left out.
+// Unrecognized entries that others have left in the queue or in the record are skipped.
 func TestStandingLeavesOutWhatItDoesNotUnderstand(t *testing.T) {
 	s, err := protocol.DecodeStanding([]any{
 		"1795315007", "927870", int64(1), "value", int64(-1), int64(3),

@@ -38,7 +38,7 @@ type reader struct {
 	checks        int
 }
 
-// read has a test listen to some channels in fake time.
+// read runs a test that listens to some channels in fake time.
 func read(t *testing.T, first, others []string, test func(t *testing.T, r *reader)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &reader{server: miniredis.NewMiniRedis(), first: first, others: others}
@@ -88,8 +88,8 @@ func (r *reader) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return r.conn, nil
 }
 
-// A wire swallows what is written, once it is silent. And it has a buffer, as sockets have and the pipes of miniredis have
-// not: who writes while the server does must not wait for it.
+// A wire discards writes once it is silent. It has a buffer, like a socket and unlike the pipes of miniredis, so that a
+// write does not block while the server is writing.
 type wire struct {
 	net.Conn
 	written chan []byte
@@ -204,7 +204,7 @@ func TestSubscriptionAsksForNothingInVain(t *testing.T) {
 	})
 }
 
-// A connection that has failed is made anew, and has all that is wanted by then.
+// A failed connection is replaced, and the new one has all channels that are wanted by then.
 func TestSubscriptionComesBack(t *testing.T) {
 	read(t, []string{"first"}, []string{"other"}, func(t *testing.T, r *reader) {
 		r.sinceThen()
@@ -219,8 +219,8 @@ func TestSubscriptionComesBack(t *testing.T) {
 	})
 }
 
-// Nothing comes over a connection that has gone silent, and nobody says so. A message that is missed has it looked at at
-// once, and a silence after a while.
+// A silent connection delivers nothing and reports no error. It is checked at once after a missed message, and
+// otherwise after a period of silence.
 func TestSubscriptionThatHasGoneSilentIsNoticed(t *testing.T) {
 	for name, after := range map[string]time.Duration{"suspected": PongTimeout, "by itself": idleBeforePing + PongTimeout} {
 		t.Run(name, func(t *testing.T) {

@@ -26,7 +26,7 @@ func count(answers ...Answer) *Count {
 	return &Count{Majority: len(answers)/2 + 1, Answers: answers, Began: time.Now(), TTL: time.Minute, Left: time.Minute}
 }
 
-// A token counts once a majority has it for its last.
+// A token counts once a majority has stored it as the latest.
 func TestTokenIsThatOfAMajority(t *testing.T) {
 	c := count(yes(5), yes(7), open)
 	sure, undecided := c.Tally()
@@ -42,7 +42,7 @@ func TestTokenIsThatOfAMajority(t *testing.T) {
 	require.Equal(t, 2, sure)
 }
 
-// Who has some nodes has nothing.
+// A minority of nodes wins nothing.
 func TestWinnerHasAMajority(t *testing.T) {
 	_, taken := count(no("a", 0), no("b", 0), yes(1)).Winner()
 	require.False(t, taken)
@@ -53,7 +53,7 @@ func TestWinnerHasAMajority(t *testing.T) {
 	require.Equal(t, time.Second, c.LeaseOf("a"), "with it a majority ends")
 }
 
-// A vote waits for those who are missing for a majority, for a third of the lease; and as long again for a token.
+// A vote waits a third of the lease for the nodes that a majority still needs, and as long again for a token.
 func TestPatience(t *testing.T) {
 	c := count(yes(1), open, open)
 	c.TTL, c.Left = 300*time.Millisecond, 300*time.Millisecond
@@ -84,7 +84,8 @@ func TestWhyThereIsNoMajority(t *testing.T) {
 	require.ErrorIs(t, reasons[2], refused, "the time it took says less")
 }
 
-// The key comes free on a majority before it does on all. Who hears of releases waits for that, and others ask.
+// The key becomes free on a majority before it does on all nodes. A waiter that hears releases waits for them; others
+// poll.
 func TestWhenToTryAgain(t *testing.T) {
 	now := time.Now()
 	c := NewContest(3)
@@ -101,7 +102,8 @@ func TestWhenToTryAgain(t *testing.T) {
 	require.Equal(t, now, c.Learn(count(no("a", time.Hour), no("a", time.Hour), open), 0, 3, now), "events have begun to come meanwhile")
 }
 
-// Votes that nobody wins are further apart the longer they take, within bounds, and near each other again after one that was won.
+// The longer split votes take, the further apart they move, within bounds. They move together again after a vote is
+// won.
 func TestSplitVotesMoveApart(t *testing.T) {
 	c := NewContest(3)
 	split := count(no("a", 0), no("b", 0), yes(1))

@@ -1,5 +1,3 @@
-// Package redisserver runs private redis-servers for tests (which use it through redistest), for the chaos run, and for
-// benchmarks.
 package redisserver
 
 import (

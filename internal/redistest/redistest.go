@@ -1,5 +1,3 @@
-// Package redistest starts redis-servers for tests. Each listens on a free loopback port, keeps its files in a
-// temporary folder, and is removed when the test ends.
 package redistest
 
 import (

@@ -15,41 +15,39 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// A ballot is how a lock stands with the nodes of a quorum. Guarded by the
-// manager's mutex.
+// A ballot is the state of a lock on the nodes of a quorum.
 //
-// Invariant: of claims, confirmations and releases of one lock, each node has at
-// most one under way. So a release never overtakes the claim that it undoes, nor
-// the next claim the release.
+// Invariant: each node has at most one claim, confirmation or release of a lock under way. So a release never overtakes
+// the claim that it undoes, and the next claim never overtakes the release.
 type ballot struct {
 	stands []stand    // by node
 	vote   *vote      // for the lock, not decided yet; nil: none
-	won    *vote      // the one that has got it the lock; nil: none yet
+	won    *vote      // the vote that won the lock; nil: none yet
 	rounds int        // votes in a row to which no majority answered
 	since  time.Time  // when the first of those began
 	splits int        // votes in a row in which nobody had a majority
 	known  bool       // a majority has answered once
 	gone   bool       // a node has lost the key since a majority confirmed the lock
-	before *candidate // went by the same owner value, and some nodes owed the answer to its release: see owing
+	before *candidate // an earlier lock with the same owner value and unanswered releases: see owing
 }
 
-// stand is how a lock stands with one node.
+// A stand is the state of a lock on one node.
 type stand struct {
 	op          *op       // under way
 	next        *op       // to be sent once that is answered
 	trace       bool      // the key may hold `value` there
 	given       time.Time // when the vote was sent that the node last said yes to
-	doubt       time.Time // when it did, if it may have voted for another since the lock was granted; zero: it has not
+	doubt       time.Time // the same, if the node may have voted for another lock since the grant; otherwise zero
 	value       any       // the owner value that was claimed with
-	lateRelease time.Time // until then a release of the lock's value may arrive that was sent over a connection that failed
-	wipe        bool      // and is to be released as soon as nothing else is under way
+	lateRelease time.Time // until then, a release that was sent over a failed connection may still arrive
+	wipe        bool      // the key is to be released as soon as nothing else is under way
 	freed       releaseState
 	err         error // the last failure to release it
 
 	unreached error // why there was no connection for the last claim; nil: there was
 }
 
-// maxDelay is for how long what was sent over a connection that failed may still arrive.
+// maxDelay is how long a request that was sent over a failed connection may still arrive.
 const maxDelay = time.Minute
 
 // releaseState is what came of the release at a node.
@@ -63,8 +61,7 @@ const (
 	releaseFailed                      // the node could not be reached in many attempts
 )
 
-// proceed sends what is next for a lock at a node, unless something is under way
-// there. The caller holds the mutex, as for all here.
+// proceed sends a lock's next request to a node, unless one is under way there.
 func (k *Keeper) proceed(t *candidate, node int) {
 	st := &t.ballot.stands[node]
 	if st.op != nil {
@@ -109,8 +106,7 @@ func (k *Keeper) withdraw(t *candidate, node int) {
 	}
 }
 
-// takeBack releases whatever any node has of the lock or may have, those that have
-// not answered included.
+// takeBack releases the lock on every node that may have it, including those that have not answered.
 func (k *Keeper) takeBack(t *candidate) {
 	for i := range t.ballot.stands {
 		k.withdraw(t, i)
@@ -120,7 +116,7 @@ func (k *Keeper) takeBack(t *candidate) {
 	}
 }
 
-// wipe is cleanUp for a quorum.
+// wipe cleans up after a lock that has ended, by releasing it on the nodes.
 func (k *Keeper) wipe(t *candidate) {
 	b := t.ballot
 	if b == nil {
@@ -135,7 +131,7 @@ func (k *Keeper) wipe(t *candidate) {
 	k.countReleases(t)
 }
 
-// nodeReleased takes in the answer of release.lua.
+// nodeReleased handles the answer of release.lua.
 func (k *Keeper) nodeReleased(o *op, err error) {
 	t, st := o.lock, &o.lock.ballot.stands[o.node]
 	var r protocol.ReleaseReply
@@ -160,10 +156,9 @@ func (k *Keeper) nodeReleased(o *op, err error) {
 	}
 }
 
-// rename gives a lock that competes another owner value if a release of the one it
-// has may still arrive somewhere, sent over a connection that failed: it would take
-// a later vote away. A caller's own value has to stay; the lock goes without such
-// a node then.
+// rename gives a competing lock a new owner value if a release of its current one, sent over a failed connection, may
+// still arrive and undo a later vote. A value that the caller chose cannot change, so such a lock does without that
+// node.
 func (k *Keeper) rename(t *candidate) {
 	if t.Options.Value != "" || !slices.ContainsFunc(t.ballot.stands, func(st stand) bool { return !st.lateRelease.IsZero() }) {
 		return
@@ -181,9 +176,8 @@ func (k *Keeper) rename(t *candidate) {
 	}
 }
 
-// succeed lets a new lock go by the owner value of one whose caller is done with it,
-// although some nodes owe the answer to its release. The lock goes without these until they
-// have answered. It returns the ballot of the new lock, or nil if no majority is left.
+// succeed lets a new lock reuse the owner value of a finished one whose release some nodes have not answered yet. The
+// new lock does without those nodes until they answer. It returns the new lock's ballot, or nil if no majority is left.
 func (k *Keeper) succeed(other *candidate) *ballot {
 	if other.State() != lock.Leaving || other.IsAwaited() {
 		return nil
@@ -195,7 +189,7 @@ func (k *Keeper) succeed(other *candidate) *ballot {
 	return b
 }
 
-// precursor returns the lock that goes by the owner value of one that is forgotten, as it did before it.
+// precursor returns the earlier lock that takes the owner value back when t is forgotten.
 func (k *Keeper) precursor(t *candidate) *candidate {
 	if t.ballot == nil {
 		return nil
@@ -203,7 +197,7 @@ func (k *Keeper) precursor(t *candidate) *candidate {
 	return t.ballot.owing()
 }
 
-// disclaims: what the nodes have from here on is no longer the lock's.
+// disclaims records that whatever the nodes hold from now on no longer belongs to the lock.
 func (k *Keeper) disclaims(t *candidate) {
 	if t.ballot != nil {
 		for i := range t.ballot.stands {
@@ -212,9 +206,8 @@ func (k *Keeper) disclaims(t *candidate) {
 	}
 }
 
-// owing returns the last lock before this one, by the same owner value, to whose release
-// some nodes owe the answer, or nil. It drops those that have been forgotten since; what may
-// still arrive of theirs counts against the node here.
+// owing returns the latest earlier lock with the same owner value whose release some nodes have not answered, or nil.
+// It drops the locks that have been forgotten since; their late releases count against the node in this ballot.
 func (b *ballot) owing() *candidate {
 	for b.before != nil && b.before.State() == lock.Gone {
 		done := b.before.ballot
@@ -232,8 +225,8 @@ func (b *ballot) owing() *candidate {
 	return b.before
 }
 
-// bars tells that a release of the lock's owner value may still arrive at the node, its own
-// or that of a lock before it: it would take a vote away.
+// bars reports whether a release of the owner value, by this lock or an earlier one, may still arrive at the node and
+// undo a vote.
 func (b *ballot) bars(node int) bool {
 	other := b.owing()
 	if time.Now().Before(b.stands[node].lateRelease) {
@@ -246,13 +239,13 @@ func (b *ballot) bars(node int) bool {
 	return st.trace || st.wipe || st.op != nil || other.ballot.bars(node)
 }
 
-// has tells that the node's key is the lock's, as far as is known, and stays so.
+// has reports whether the node's key belongs to the lock, as far as is known, and will stay that way.
 func (b *ballot) has(node int) bool {
 	st := &b.stands[node]
 	return st.trace && !st.wipe && st.op == nil && !b.bars(node)
 }
 
-// isLost reports that too few nodes are left that may have the lock.
+// isLost reports whether too few nodes are left that may have the lock.
 func (b *ballot) isLost(majority int) bool {
 	may := 0
 	for _, st := range b.stands {
@@ -263,8 +256,8 @@ func (b *ballot) isLost(majority int) bool {
 	return may < majority
 }
 
-// Awaited has Unlock wait for the answers to the releases, and for none that is overdue if it
-// need not: enough nodes may never have had the lock.
+// Awaited makes Unlock wait for the answers to the releases. It waits for overdue ones only if it must: enough nodes
+// may never have had the lock.
 func (t *candidate) Awaited() {
 	k := t.line.keeper
 	k.countReleases(t)
@@ -277,7 +270,7 @@ func (t *candidate) Awaited() {
 	}
 }
 
-// expectsAnswer tells that a node owes the answer to a release which is to come soon.
+// expectsAnswer reports whether some node is expected to answer a release soon.
 func (k *Keeper) expectsAnswer(t *candidate) bool {
 	now, timeout := time.Now(), quorum.Timeout(t.TTL)
 	for i, st := range t.ballot.stands {
@@ -326,7 +319,7 @@ func (k *Keeper) countReleases(t *candidate) {
 	}
 }
 
-// barred tells that no majority of nodes may vote on the lock any more: see rename.
+// barred reports whether no majority of nodes may vote on the lock any more: see rename.
 func (b *ballot) barred(majority int) bool {
 	able := 0
 	for i := range b.stands {
@@ -347,7 +340,7 @@ func (b *ballot) notReleased() error {
 	return fault.Causes(reasons...)
 }
 
-// outOfReach tells that no majority of nodes can be connected to, as far as is known.
+// outOfReach reports whether no majority of nodes can be connected to, as far as is known.
 func (b *ballot) outOfReach(majority int) bool {
 	within := 0
 	for _, st := range b.stands {
@@ -358,7 +351,7 @@ func (b *ballot) outOfReach(majority int) bool {
 	return within < majority
 }
 
-// reachesMajority tells whether a majority of nodes has ever answered.
+// reachesMajority reports whether a majority of nodes has ever answered.
 func (k *Keeper) reachesMajority() bool {
 	reached := 0
 	for _, s := range k.Servers {

@@ -39,7 +39,7 @@ func (k *Keeper) Check(ttl time.Duration, o *lock.LockOptions) error {
 // SetLimit fails: a quorum has no semaphores.
 func (k *Keeper) SetLimit(context.Context, string, int64) error { return errNoLine }
 
-// checkNodes tells servers that cannot be a quorum, as far as can be seen.
+// checkNodes returns an error if the clients evidently cannot form a quorum.
 func checkNodes(clients []redis.UniversalClient) error {
 	if n := len(clients); n < 3 || n%2 == 0 {
 		return fault.Invalid("a quorum of %d nodes: want an odd number, 3 or more", n)
@@ -57,7 +57,7 @@ func checkNodes(clients []redis.UniversalClient) error {
 			return fault.Invalid("%s is a %T, a Ring: a quorum is made of independent masters", name, client)
 		}
 		var keys []any
-		if reflect.ValueOf(client).Comparable() { // of a wrapper it may be not
+		if reflect.ValueOf(client).Comparable() { // a wrapper may not be comparable
 			keys = append(keys, client)
 		}
 		if c, ok := client.(interface{ Options() *redis.Options }); ok {
@@ -77,8 +77,7 @@ func checkNodes(clients []redis.UniversalClient) error {
 	return nil
 }
 
-// serverOf returns a name that is the same for all addresses that are known to be
-// of one server.
+// serverOf returns a name that is the same for all addresses known to belong to one server.
 func serverOf(o *redis.Options) string {
 	host, port, err := net.SplitHostPort(o.Addr)
 	if err != nil {

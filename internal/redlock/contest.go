@@ -12,24 +12,23 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// Waiting in a quorum. There is no queue in Redis: a majority of nodes cannot move
-// one on in one step. Callers of a manager stand in its line, and the first of
-// them competes with those of other managers.
+// This file implements waiting in a quorum. There is no queue in Redis, because a majority of nodes cannot advance one
+// atomically. A manager's callers stand in its line, and the first of them competes with other managers.
 
 const (
-	// holderLook is how long the next one waits for one of its own manager before it
-	// tries all the same, and has the key watched.
+	// holderLook is how long the next waiter waits for a holder of its own manager before it competes anyway and starts
+	// to watch the key.
 	holderLook = 100 * time.Millisecond
 
-	// rivalMemory is how long others are thought to want the key after they were last
-	// seen to: they try once a second at least.
+	// rivalMemory is how long other managers are assumed to want the key after they were last seen. They try at least
+	// once a second.
 	rivalMemory = 2500 * time.Millisecond
 
-	// subscribing is how long the subscription to a key's events may take to be made. Only
-	// who hears of no release for longer has the others go slowly for his sake.
+	// subscribing is how long it may take to subscribe to a key's events. A waiter makes the others slow down for it
+	// only if it cannot hear releases for longer than that.
 	subscribing = 250 * time.Millisecond
 
-	// maxTrySplits is after how many votes that nobody has won TryLock gives up.
+	// maxTrySplits is the number of votes without a winner after which TryLock gives up.
 	maxTrySplits = 3
 )
 
@@ -40,8 +39,8 @@ func (k *Keeper) contestOf(ln *line) *quorum.Contest {
 	return ln.contest
 }
 
-// try has a TryLock compete, which is for a key that nobody waits for: not before those here,
-// nor before others who are to come first.
+// try lets a TryLock compete for a key that nobody waits for. It overtakes neither local waiters nor other managers
+// whose turn it is.
 func (k *Keeper) try(t *candidate) {
 	ln, now := t.line, time.Now()
 	switch {
@@ -54,14 +53,13 @@ func (k *Keeper) try(t *candidate) {
 	}
 }
 
-// mayBeFree tells whether the first here may get the key without waiting.
+// mayBeFree reports whether the first waiter may get the key without waiting.
 func (ln *line) mayBeFree() bool {
 	return ln.Holder == nil && ln.first() != nil && (ln.first().ballot == nil || !ln.first().ballot.known)
 }
 
-// competeAt returns when the first here is to compete: at once; or when somebody else has
-// had the chance to; or, while the key is held here, for the first time after
-// holderLook, in case another program has freed it.
+// competeAt returns when the first waiter should compete: at once, or after another manager has had its chance. While
+// the key is held here, it first competes after holderLook, in case another program has freed the key.
 func (ln *line) competeAt(now time.Time) time.Time {
 	at := now
 	if ln.Holder != nil {
@@ -73,7 +71,7 @@ func (ln *line) competeAt(now time.Time) time.Time {
 	return at
 }
 
-// compete has the first here try for the key at the given time, or now.
+// compete makes the first waiter try for the key at the given time, or now.
 func (k *Keeper) compete(ln *line, at time.Time) {
 	ln.lookAt = time.Time{}
 	t, now := ln.first(), time.Now()
@@ -87,7 +85,7 @@ func (k *Keeper) compete(ln *line, at time.Time) {
 	}
 }
 
-// moveUp has the next one compete when the first is about to leave the line.
+// moveUp lets the next waiter compete when the first is about to leave the line.
 func (k *Keeper) moveUp(t *candidate) {
 	ln := t.line
 	switch {
@@ -100,9 +98,8 @@ func (k *Keeper) moveUp(t *candidate) {
 	}
 }
 
-// vacated: the lock is no longer held here. Others who want it come first, so that
-// no process keeps a key to itself; without any the next one here follows at
-// once, and its claims go along with the release.
+// vacated is called when the lock is no longer held here. Other managers that want it come first, so that no process
+// keeps a key to itself. If there are none, the next waiter follows at once, and its claims go along with the release.
 func (k *Keeper) vacated(t *candidate) {
 	ln := t.line
 	if ln.Holder != t.Tenure {
@@ -118,15 +115,15 @@ func (k *Keeper) vacated(t *candidate) {
 	k.tidy(ln, now)
 }
 
-// polls tells whether the line's first hears of no release, and has to ask for the key
-// every so often; not of a subscription that is only just being made.
+// polls reports whether the first waiter cannot hear releases and has to poll for the key. It reports false while a
+// subscription is only just being made.
 func (k *Keeper) polls(ln *line, now time.Time) bool {
 	c := ln.contest
 	return c != nil && c.Polls && k.heard(c) < k.majority &&
 		(k.Opts.Keyspace == lock.KeyspaceOff || now.Sub(c.PollAt) > subscribing)
 }
 
-// elected: a majority of nodes has the lock's value, and its token.
+// elected is called when a majority of nodes has the lock's owner value and token.
 func (k *Keeper) elected(v *vote, now time.Time) {
 	t := v.lock
 	b, ln := t.ballot, t.line
@@ -158,8 +155,7 @@ func (k *Keeper) elected(v *vote, now time.Time) {
 	}
 }
 
-// outvoted: the lock got no majority. What it got is given back, and it tries
-// again later.
+// outvoted is called when the lock got no majority. The lock releases the nodes that it won, and tries again later.
 func (k *Keeper) outvoted(v *vote, now time.Time) {
 	t := v.lock
 	b, ln := t.ballot, t.line
@@ -174,7 +170,7 @@ func (k *Keeper) outvoted(v *vote, now time.Time) {
 			t.Abandon(fault.Causes(fault.ErrNotAcquired, t.Failure())) // to try again would be in vain
 			return
 		}
-		// With a short TTL four votes are over while a busy machine takes a breath.
+		// With a short TTL, four votes can pass during one brief stall of a busy machine.
 		patient := !t.Try && v.HasSilent() && now.Sub(b.since) < quorum.MaxPatience
 		tried := b.rounds >= server.MaxAttempts || t.Try && now.Sub(b.since) >= 2*t.TTL/3
 		if !b.known && tried && !patient || k.Ended != nil {
@@ -214,7 +210,7 @@ func (k *Keeper) outvoted(v *vote, now time.Time) {
 	k.retry(t, c.Learn(&v.Count, b.splits, k.heard(c), now))
 }
 
-// rivals tells whether anybody but this manager has part in the key.
+// rivals reports whether anybody other than this manager has the key on some node.
 func (k *Keeper) rivals(v *vote) bool {
 	for _, a := range v.Answers {
 		if a.Verdict == protocol.No && k.named.Find(v.lock.Key, a.Holder) == nil {
@@ -234,7 +230,7 @@ func (k *Keeper) heard(c *quorum.Contest) (n int) {
 	return n
 }
 
-// retry has the lock compete again at the given time.
+// retry makes the lock compete again at the given time.
 func (k *Keeper) retry(t *candidate, at time.Time) {
 	if t.State() != lock.Waiting {
 		return

@@ -38,19 +38,24 @@ func (k *Keeper) unwatch(ln *line) {
 	}
 }
 
+// IsUnused reports whether no key is watched.
 func (e *events) IsUnused() bool { return len(e.Watched) == 0 }
+
+// HasEnded reports whether the manager has ended or the node's client was closed.
 func (e *events) HasEnded() bool { return e.s.m.Ended != nil || e.s.ClientEnded }
 
+// Channels returns the channels of the watched keys.
 func (e *events) Channels() (first, others []string) {
 	return nil, slices.Collect(maps.Keys(e.Watched))
 }
 
-// These concern grant channels, which a quorum does not have.
+// LeaveUnneeded and the next three methods do nothing: they concern grant channels, which a quorum does not have.
 func (e *events) LeaveUnneeded()  {}
 func (e *events) Left(string)     {}
 func (e *events) Misplaced(error) {}
 func (e *events) Silent()         {}
 
+// Interrupted handles the failure of the connection.
 func (e *events) Interrupted(err error, first bool) {
 	k := e.s.m
 	e.s.ForgetClock() // the next connection may lead to another server
@@ -61,6 +66,7 @@ func (e *events) Interrupted(err error, first bool) {
 	}
 }
 
+// Postponed asks again for the watched channels, unless the connection has been replaced.
 func (e *events) Postponed(over *redis.PubSub) {
 	e.s.m.Mu.Lock()
 	defer e.s.m.Exit()
@@ -69,6 +75,7 @@ func (e *events) Postponed(over *redis.PubSub) {
 	}
 }
 
+// Opened handles the confirmation of a subscription.
 func (e *events) Opened(channel string) error {
 	e.s.m.Mu.Lock()
 	defer e.s.m.Exit()
@@ -76,6 +83,7 @@ func (e *events) Opened(channel string) error {
 	return nil
 }
 
+// Heard handles an event of a key.
 func (e *events) Heard(channel, event string) {
 	e.s.m.Mu.Lock()
 	defer e.s.m.Exit()
@@ -85,8 +93,7 @@ func (e *events) Heard(channel, event string) {
 	}
 }
 
-// watching: from here on events of the channel arrive. Those before may have been
-// missed.
+// watching records that the channel's events arrive from now on. Earlier ones may have been missed.
 func (k *Keeper) watching(e *events, channel string) {
 	ln := e.Watched[channel]
 	if ln == nil || k.Closed {
@@ -104,7 +111,7 @@ func (k *Keeper) watching(e *events, channel string) {
 	}
 }
 
-// deaf: no events arrive any more.
+// deaf records that a node's events no longer arrive.
 func (k *Keeper) deaf(e *events) {
 	node := slices.Index(k.Servers, e.s)
 	for _, ln := range e.Watched {
@@ -114,9 +121,8 @@ func (k *Keeper) deaf(e *events) {
 	}
 }
 
-// freed takes in an event that says that the key is free on a node. Only a
-// majority of nodes wakes the first here, and after a random delay: all other
-// managers have heard it too.
+// freed handles an event that says that the key is free on a node. The first waiter wakes only once a majority is free,
+// and after a random delay, because all other managers have heard the event too.
 func (k *Keeper) freed(e *events, channel string) {
 	ln := e.Watched[channel]
 	if ln == nil || k.Closed {

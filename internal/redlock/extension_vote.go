@@ -12,7 +12,7 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// How the nodes of a quorum vote on a longer lease. The caller of everything here holds the mutex.
+// This file implements the vote on a longer lease.
 
 // An extension is a request for a longer lease, which may take several votes.
 type extension struct {
@@ -22,9 +22,8 @@ type extension struct {
 	attempts int
 }
 
-// voteOnExtension asks the nodes that have the lock for what o asks for. Another may have its
-// owner value, but not for long: one that is about to release it, or from which another lock
-// by the same value has it.
+// voteOnExtension sends the extension to the nodes that have the lock. Another node may have the owner value too, but
+// not for long: it is about to release the value, or has it from another lock with the same value.
 func (k *Keeper) voteOnExtension(o *extension) {
 	v := k.newVote(o.lock)
 	v.extension, v.ops = o, make([]*op, len(k.Servers))
@@ -49,10 +48,10 @@ func (k *Keeper) voteOnExtension(o *extension) {
 	}
 }
 
-// nodeExtended takes in the answer of extend.lua.
+// nodeExtended handles the answer of extend.lua.
 func (k *Keeper) nodeExtended(o *op, err error, now time.Time) {
 	if !o.Copies.Decides(err != nil) {
-		return // another copy has been answered, or may be
+		return // another copy was answered, or still may be answered
 	}
 	lease, ok := protocol.AsInt(o.Cmd.Val())
 	if err == nil && !ok {
@@ -74,7 +73,8 @@ func (k *Keeper) nodeExtended(o *op, err error, now time.Time) {
 	k.countExtension(o.vote, now)
 }
 
-// trust takes in that a majority has had the lock all the time until then: nodes that were in doubt have it as well.
+// trust records that a majority has held the lock continuously until the given time, which clears the nodes that were
+// in doubt.
 func (b *ballot) trust(until time.Time) {
 	b.gone = false
 	for i := range b.stands {
@@ -126,8 +126,8 @@ func (k *Keeper) countExtension(v *vote, now time.Time) {
 	}
 }
 
-// extensionFailed: nobody knows whether the lock has a majority. A caller's
-// extension is tried again, within the lease; a renewal has its own next time.
+// extensionFailed is called when it is unknown whether the lock has a majority. A caller's extension is retried within
+// the lease; a renewal follows its own schedule.
 func (k *Keeper) extensionFailed(v *vote, now time.Time) {
 	o, t := v.extension, v.lock
 	o.attempts++

@@ -128,8 +128,8 @@ func (k *Keeper) Stop() {
 	}
 }
 
-// configureNodes switches keyspace events on, as KeyspaceRequired wants it. A
-// majority of nodes is enough: no more is needed to hold a lock.
+// configureNodes switches keyspace events on for KeyspaceRequired. A majority of nodes is enough, as it is for holding
+// a lock.
 func (k *Keeper) configureNodes(majority int) error {
 	errs := make([]error, len(k.Servers))
 	var wg sync.WaitGroup

@@ -10,7 +10,7 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// What is asked of one node of a quorum. What follows from the answers of all stands in vote.go, extension_vote.go and
+// This file defines the requests to one node. The answers of all nodes are evaluated in vote.go, extension_vote.go and
 // ballot.go.
 
 // A kind is what a request is for. Each kind is a type of its own.
@@ -40,7 +40,7 @@ type op struct {
 // maxArgs is how many arguments a command has at most.
 const maxArgs = 16
 
-// IsUrgent reports true: a vote waits for every request, or may.
+// IsUrgent returns true, because a vote may be waiting for any request.
 func (o *op) IsUrgent() bool { return true }
 
 // GoesFirst reports false: a node gets its requests in the order in which they were made.
@@ -63,8 +63,8 @@ type (
 func (*votes) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
 	t, ln, waits, polls := o.lock, o.lock.line, any(""), false
 	if !t.Try {
-		// Nobody is his own rival. While the key is held here, to say so would hide those
-		// who are: only the last that was refused is known.
+		// A manager is not its own rival. Naming it while the key is held here would hide the real rivals, because only
+		// the last one that was refused is remembered.
 		if ln.Holder == nil {
 			waits = manager
 		}
@@ -101,7 +101,7 @@ func (*nodeReleases) command(o *op, args []any, manager any, have *protocol.Load
 	}.Append(args, have)
 }
 
-// A node that has failed to vote or to confirm counts as one that has not answered, and who waits will vote again anyway.
+// A node that fails to vote or to confirm counts as not having answered. A waiter will vote again anyway.
 
 func (*votes) tryAgain(*Keeper, *op, error, time.Time) bool         { return false }
 func (*confirmations) tryAgain(*Keeper, *op, error, time.Time) bool { return false }
@@ -144,14 +144,14 @@ func (*nodeExtensions) complete(k *Keeper, o *op, _ *node, err error, now time.T
 	k.checkMajority(o.lock)
 }
 
-// nodeAnswered has the next request about a lock sent to a node that has answered the last one.
+// nodeAnswered sends a lock's next request to a node that has answered the previous one.
 func (k *Keeper) nodeAnswered(o *op) {
 	k.proceed(o.lock, o.node)
 	k.countReleases(o.lock)
 	k.checkMajority(o.lock)
 }
 
-// checkMajority: what a vote was decided without counts all the same.
+// checkMajority checks that the lock still has a majority: answers count even after their vote was decided.
 func (k *Keeper) checkMajority(t *candidate) {
 	if t.State() == lock.Held && t.ballot.isLost(k.majority) {
 		t.Lose(fault.ErrTakenAway)

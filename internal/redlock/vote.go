@@ -17,9 +17,8 @@ var (
 	errLateVote    = errors.New("voted after the majority, for a higher token")
 )
 
-// A vote is one request to all nodes of a quorum, and its counting: for a lock, or
-// on an extension. It is decided once, as soon as a majority has agreed or none
-// can any more. Guarded by the manager's mutex.
+// A vote is one request to all nodes, for a lock or an extension, together with the count of the answers. It is decided
+// once, as soon as a majority has agreed or no majority can.
 type vote struct {
 	quorum.Count
 	lock    *candidate
@@ -28,7 +27,7 @@ type vote struct {
 	again   bool // nodes that are missing have been asked again, or will be
 	timer   *time.Timer
 
-	// On an extension only.
+	// These are set only for an extension.
 	extension *extension // whoever asked for it is told through this
 	ops       []*op      // by node
 }
@@ -37,17 +36,15 @@ type vote struct {
 const reinforceAfter = 50 * time.Millisecond
 
 const (
-	// quorumDrift is what distlock takes off a lease beside 1 %, for the precision
-	// of expiry.
+	// quorumDrift is what distlock deducts from a lease for the precision of expiry, in addition to 1 %.
 	quorumDrift = 2 * time.Millisecond
 
 	// minQuorumTTL leaves something of a lease after that.
 	minQuorumTTL = 5 * time.Millisecond
 )
 
-// newVote begins a vote. Nodes that are away count as no answer from the start: a
-// result that hangs on them is not waited for, unless there is no majority
-// without them. The caller holds the mutex, as for all here.
+// newVote begins a vote. Nodes that are away count as not answering from the start: the vote waits for them only if
+// there is no majority without them.
 func (k *Keeper) newVote(t *candidate) *vote {
 	v := &vote{lock: t, Count: quorum.Count{
 		Majority: k.majority, Answers: make([]quorum.Answer, len(k.Servers)), Began: time.Now(), TTL: t.TTL, Left: t.TTL,
@@ -70,7 +67,7 @@ func (k *Keeper) newVote(t *candidate) *vote {
 	return v
 }
 
-// campaign has all nodes vote for a lock that waits.
+// campaign asks all nodes to vote for a waiting lock.
 func (k *Keeper) campaign(t *candidate) {
 	if t.ballot == nil {
 		t.ballot = &ballot{stands: make([]stand, len(k.Servers))}
@@ -92,7 +89,7 @@ func (k *Keeper) campaign(t *candidate) {
 	}
 }
 
-// nodeVoted takes in the answer of vote.lua.
+// nodeVoted handles the answer of vote.lua.
 func (k *Keeper) nodeVoted(o *op, s *node, err error, now time.Time) {
 	t, v, st := o.lock, o.vote, &o.lock.ballot.stands[o.node]
 	var r protocol.VoteReply
@@ -154,8 +151,8 @@ func (k *Keeper) count(v *vote, now time.Time) {
 	}
 	sure, undecided := v.Tally()
 	if !v.Agreed && !v.Lost && sure >= k.majority {
-		// The token is the lock's once a majority of nodes has it for its last: most often
-		// all have answered the same.
+		// The token belongs to the lock once a majority has stored it as the latest. Usually all nodes answer with the
+		// same token.
 		v.Agree()
 		v.timer.Reset(quorum.Timeout(v.lock.TTL))
 		for i := range v.Answers {
@@ -172,7 +169,7 @@ func (k *Keeper) count(v *vote, now time.Time) {
 		v.Lost = true
 		k.concede(v)
 	}
-	// What is still to come tells when it is worth to try again.
+	// The outstanding answers will show when it is worth trying again.
 	if _, taken := v.Winner(); v.Lost && (undecided == 0 || taken) {
 		v.decide()
 		v.timer.Stop()
@@ -180,9 +177,8 @@ func (k *Keeper) count(v *vote, now time.Time) {
 	}
 }
 
-// reinforce has the nodes asked once more that have not voted for a lock which is
-// held: one of the others may be lost later. A node that said no may have had a
-// value that was about to be released.
+// reinforce schedules another request to the nodes that did not vote for a held lock, because one of the others may be
+// lost later. A node that refused may have had a value that was about to be released.
 func (k *Keeper) reinforce(v *vote) {
 	missing := false
 	for _, a := range v.Answers {
@@ -199,10 +195,10 @@ func (k *Keeper) reinforce(v *vote) {
 	})
 }
 
-// askMissing has the nodes vote that do not have a lock which is held.
+// askMissing asks the nodes that lack a held lock to vote for it.
 //
-// Invariant: somebody else may have been granted the lock in between only if a majority had lost it. Then one of
-// those asked has a higher token from that, and is in doubt until the others have confirmed the lock.
+// Invariant: somebody else can have been granted the lock in between only if a majority had lost it. In that case one
+// of the nodes asked has a higher token, and is in doubt until the others have confirmed the lock.
 func (k *Keeper) askMissing(t *candidate) {
 	for i, s := range k.Servers {
 		st := &t.ballot.stands[i]
@@ -228,8 +224,7 @@ func (v *vote) decide() {
 	v.lock.ballot.vote = nil
 }
 
-// confirmToken has a node that agreed take over the lock's token, if it is not
-// there yet.
+// confirmToken asks a node that agreed to store the lock's token, unless it has it already.
 func (k *Keeper) confirmToken(v *vote, node int) {
 	a, st := v.Answers[node], &v.lock.ballot.stands[node]
 	if a.Verdict == protocol.Yes && a.Token < v.Token && st.op == nil {
@@ -238,7 +233,7 @@ func (k *Keeper) confirmToken(v *vote, node int) {
 	}
 }
 
-// nodeConfirmed takes in the answer of confirm.lua.
+// nodeConfirmed handles the answer of confirm.lua.
 func (k *Keeper) nodeConfirmed(o *op, err error, now time.Time) {
 	v := o.vote
 	a := &v.Answers[o.node]
@@ -258,15 +253,15 @@ func (k *Keeper) nodeConfirmed(o *op, err error, now time.Time) {
 	k.count(v, now)
 }
 
-// measure takes in what is left of a lease that is to be longer: another extension may have been confirmed meanwhile.
+// measure records how much is left of the lease being extended: another extension may have been confirmed meanwhile.
 func (v *vote) measure() {
 	if v.extension != nil {
 		v.Left = v.lock.ValidUntil.Sub(v.Began)
 	}
 }
 
-// voteOverdue goes on without the nodes that have not answered in time. What could
-// not even be sent is dropped, so that nothing piles up for a node that hangs.
+// voteOverdue goes on without the nodes that have not answered in time. Unsent requests are dropped, so that nothing
+// piles up for a node that hangs.
 func (k *Keeper) voteOverdue(v *vote) {
 	now := time.Now()
 	again := false
@@ -318,8 +313,7 @@ func (v *vote) outstanding(node int) *op {
 	return nil
 }
 
-// isBusy tells that a node that does answer has not had this request for long: it
-// stood behind many others here.
+// isBusy reports whether a responsive node has not had the request for long, because it waited here behind many others.
 func (k *Keeper) isBusy(o *op, now time.Time) bool {
 	timeout := quorum.Timeout(o.lock.TTL)
 	return !k.Servers[o.node].IsAway(now, timeout) && (o.Sent.IsZero() || now.Sub(o.Sent) < timeout)
@@ -331,8 +325,7 @@ func (v *vote) noMajority() error {
 	return fault.Causes(v.NoMajority(func(node int) error { return v.lock.ballot.stands[node].unreached })...)
 }
 
-// propose returns a token that all nodes can agree to, most often: above all that
-// were seen, and not below any server's clock.
+// propose returns a token that all nodes can usually accept: above every token seen, and not below any server's clock.
 func (k *Keeper) propose(now time.Time) int64 {
 	token := k.highest + 1
 	for _, s := range k.Servers {

@@ -51,7 +51,7 @@ func lockOf(m *Keeper, key string, ttl time.Duration) *candidate {
 	return candidateOf(&l.Tenure)
 }
 
-// next takes out what is to be sent to a node.
+// next removes and returns the next request for a node.
 func (q *stillQuorum) next(node int) *op {
 	q.t.Helper()
 	s := q.Servers[node]
@@ -71,9 +71,8 @@ func agrees(token int64) any { return []any{int64(1), "1795315007", "927870", to
 
 var refuses any = []any{int64(0), "1795315007", "927870", int64(60000), "another", int64(0)}
 
-// While a majority is to confirm the token, a vote that comes late and is above it
-// is none: if a key was lost meanwhile, another may have had the lock with a token
-// from in between (LATEHIGHER in docs/model.md).
+// While a majority is confirming the token, a late vote with a higher token does not count: if a key was lost
+// meanwhile, somebody else may have held the lock with a token in between (LATEHIGHER in docs/model.md).
 func TestLateVoteAboveTheTokenDoesNotConfirmIt(t *testing.T) {
 	for late, want := range map[int64]lock.State{6: lock.Waiting, 5: lock.Held, 4: lock.Waiting} {
 		t.Run("", func(t *testing.T) {
@@ -186,8 +185,8 @@ func TestQuorumCallEndsWhereNoMajorityMayVote(t *testing.T) {
 	}
 }
 
-// A release of a caller's own value that is sent late leaves a node's key alone: it may be
-// another's by then, who goes by the same value.
+// A late release of a chosen owner value leaves a node's key alone: by then the key may belong to another holder with
+// the same value.
 func TestLateReleaseSparesAnEqualValueAtANode(t *testing.T) {
 	for _, rest := range []time.Duration{time.Minute, -time.Millisecond} {
 		t.Run("", func(t *testing.T) {
@@ -206,7 +205,7 @@ func TestLateReleaseSparesAnEqualValueAtANode(t *testing.T) {
 	}
 }
 
-// The process stands still during a vote that is split. The next ones do not wait for each other as if votes took so long.
+// The process stalls during a split vote. Later votes are not spaced out as if every vote took that long.
 func TestVoteThatWasHeldUpDelaysNoOthers(t *testing.T) {
 	q := newStillQuorum(t)
 	q.lock.ballot.vote.Began = time.Now().Add(-10 * time.Second)

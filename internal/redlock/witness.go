@@ -12,14 +12,14 @@ import (
 	"github.com/redislock/redislock/internal/witness"
 )
 
-// WantedBy takes in that another manager waits for a key.
+// WantedBy records that another manager waits for a key.
 func (k *Keeper) WantedBy(w protocol.Wanted) {
 	if ln := k.lines[w.Key]; ln != nil && ln.Holder != nil && slices.Contains(w.Locks, ln.Holder.Seq) {
 		ln.Holder.MarkContended()
 	}
 }
 
-// whoHolds returns for the log who has the key of a quorum, as far as is known here.
+// whoHolds returns log attributes that describe the key's holder, as far as it is known here.
 func (ln *line) whoHolds(now time.Time) (args []any) {
 	if c := ln.contest; ln.Holder != nil {
 		args = []any{"holder", ownvalue.ID(ln.Holder.Value)}

@@ -12,7 +12,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// An Attempt is how the sending of one request has gone so far.
+// An Attempt records how the sending of one request has gone so far.
 type Attempt struct {
 	Failure   protocol.Failure // the outcome of the last attempt
 	Uncertain bool             // an attempt has failed that may have reached Redis
@@ -45,7 +45,7 @@ func (a *Attempt) Classify(err error, cut bool) error {
 	return err
 }
 
-// What is sent again after a failure, and for how long. The caller of everything here holds the mutex.
+// These limits say how often a request is sent after failures.
 
 const (
 	MaxAttempts        = 4  // of a request that a caller waits for
@@ -63,8 +63,8 @@ func (a *Attempt) ReleaseAttempts() int32 {
 	return maxReleaseAttempts
 }
 
-// ReleasesAgainClosed reports whether a closed manager sends a release again: a few times while Close goes on, and
-// after that as often as ever, if a caller waits in Unlock.
+// ReleasesAgainClosed reports whether a closed manager retries a release. It does so a few times during Close, and
+// afterwards the usual number of times if a caller waits in Unlock.
 func (a *Attempt) ReleasesAgainClosed(h *home.Home, awaited bool) bool {
 	if h.HasClosed() {
 		return awaited && a.Attempts < a.ReleaseAttempts()

@@ -9,15 +9,15 @@ import (
 	"github.com/redislock/redislock/internal/pubsub"
 )
 
+// IsNil reports whether client is nil or holds a nil pointer.
 func IsNil(client redis.UniversalClient) bool {
 	return client == nil || reflect.ValueOf(client).Kind() == reflect.Pointer && reflect.ValueOf(client).IsNil()
 }
 
-// IsRing tells a redis.Ring, also in a client of another type: which has a method that
-// only a Ring has; or, where none but those of a UniversalClient are to be seen, it
-// cannot prepare a subscription to no channel, as by that it chooses the server. It
-// panics, or from go-redis 9.24 on makes one that only has an error. All others send
-// nothing for that.
+// IsRing reports whether client is a redis.Ring, even if wrapped in another type. It looks for a method that only a
+// Ring has. If a wrapper hides that, it prepares a subscription without channels. A Ring chooses the server by channel,
+// so it panics or, from go-redis 9.24 on, returns a subscription that only holds an error. Other clients send nothing
+// for such a subscription.
 func IsRing(client redis.UniversalClient) (yes bool) {
 	switch client.(type) {
 	case *redis.Client, Cluster:
@@ -28,7 +28,7 @@ func IsRing(client redis.UniversalClient) (yes bool) {
 	defer func() { yes = yes || recover() != nil }()
 	subscription := client.Subscribe(pubsub.Once)
 	_ = subscription.Close()
-	failed := reflect.ValueOf(subscription).Elem().FieldByName("stickyErr") // to ask it would take a connection
+	failed := reflect.ValueOf(subscription).Elem().FieldByName("stickyErr") // calling a method would take a connection
 	return failed.IsValid() && !failed.IsNil()
 }
 

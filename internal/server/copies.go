@@ -2,16 +2,16 @@ package server
 
 import "time"
 
-// Copies counts what is under way of one request.
+// Copies counts the copies of one request that are under way.
 type Copies struct {
 	N        int
 	Answered bool      // one of them was answered
 	Aside    bool      // one of them was refused or has failed, and is about to be sent again
-	next     time.Time // no other is made before; zero: no matter
+	next     time.Time // the earliest time for another copy; zero: any time
 }
 
-// Decides takes in that one of them was answered or has failed, and tells whether
-// that counts: the first answer does, or the last failure if there was none.
+// Decides records that a copy was answered or has failed, and reports whether that outcome counts. The first answer
+// counts, or else the last failure.
 func (c *Copies) Decides(failed bool) bool {
 	c.N--
 	if c.Answered || failed && c.N > 0 {
@@ -21,16 +21,15 @@ func (c *Copies) Decides(failed bool) bool {
 	return true
 }
 
-// Keep tells whether a copy that was refused, or has failed, is sent again, although others
-// are under way, which may never be answered. One is enough for that.
+// Keep reports whether a refused or failed copy is sent again although others, which may never be answered, are under
+// way. One such copy is enough.
 func (c *Copies) Keep() bool {
 	kept := !c.Aside
 	c.Aside = true
 	return kept
 }
 
-// IsAnswered tells that another copy was answered before this one was sent, which is
-// dropped then.
+// IsAnswered reports whether another copy was answered before this one was sent. If so, this one is dropped.
 func (a *Attempt) IsAnswered() bool {
 	if a.Copies == nil || !a.Copies.Answered {
 		return false
@@ -39,20 +38,20 @@ func (a *Attempt) IsAnswered() bool {
 	return true
 }
 
-// IsNeeded tells of an extension that has failed whether it is sent again.
+// IsNeeded reports whether a failed extension is sent again.
 func (a *Attempt) IsNeeded() bool {
 	return !a.Copies.Answered && (a.Copies.N <= 1 || a.Copies.Keep())
 }
 
-// One is sent over yet another connection up to copiesAtOnce times as soon as those
-// before it have stalled, and then after twice as long each time, up to maxCopies: a
-// client may keep many connections that are dead, and Redis may stand still.
+// Up to copiesAtOnce copies are sent, each over another connection, as soon as the earlier ones have stalled. After
+// that the delay doubles with each copy, up to maxCopies: a client may keep many dead connections, and Redis may be
+// stalled.
 const (
 	CopiesAtOnce = 3
 	MaxCopies    = 8
 )
 
-// More tells whether another copy is to be made, and else when there may be.
+// More reports whether to make another copy now and, if not, when one may be due.
 func (c *Copies) More(now time.Time, stall time.Duration, most int) (bool, time.Time) {
 	switch {
 	case c.Answered || c.N >= most:

@@ -7,6 +7,8 @@
 // of one request, and [Copies] the copies that were sent because a connection went silent. A [Fleet] sends in the
 // background until StopSending, and after that only through Join and the Home's SendRest.
 //
+// The manager's mutex guards all of them.
+//
 // # Invariants
 //
 //   - Of several copies exactly one outcome counts: the first answer, or else the last failure.

@@ -50,13 +50,11 @@ func (f *Fleet[S]) StopSending() {
 
 const (
 
-	// closeWaits is how long Close waits for what is under way before it sends over
-	// other connections what is left.
+	// closeWaits is how long Close waits for requests under way before it sends the rest over other connections.
 	closeWaits = home.CloseWithin / 2
 )
 
-// Join has Redis told what it has to know, and ends and joins the goroutines, as far as
-// that can be done in time.
+// Join sends the remaining requests, and ends and joins the goroutines, as far as time allows.
 func (f *Fleet[S]) Join() error {
 	within, cancel := context.WithTimeout(context.Background(), home.CloseWithin)
 	defer cancel()
@@ -87,7 +85,7 @@ func (f *Fleet[S]) Join() error {
 	f.home.Mu.Lock()
 	defer f.home.Mu.Unlock()
 	f.endCtx()
-	f.Sending.Context = context.Background() // of what follows from answers that are still to come
+	f.Sending.Context = context.Background() // for requests that follow from outstanding answers
 	if !ended && f.home.CloseErr == nil && !f.enough(S.IsDone) {
 		f.home.CloseErr = fault.NoAnswerWithin(home.CloseWithin)
 	}
@@ -105,8 +103,7 @@ func (f *Fleet[S]) enough(is func(S) bool) bool {
 	return missing <= f.spare
 }
 
-// drain sends what is left, now that the senders have ended. What one server answers may
-// call for something from another.
+// drain sends the remaining requests after the senders have ended. One server's answer may cause a request to another.
 func (f *Fleet[S]) drain() {
 	for busy := true; busy; {
 		f.home.Mu.Lock()
@@ -122,9 +119,8 @@ func (f *Fleet[S]) drain() {
 	}
 }
 
-// ClientClosed: nothing can be sent any more through the client of this shard, nor will
-// ever be. Where the others are no majority, nobody can be served: all who wait
-// are told.
+// ClientClosed is called when a server's client was closed for good. If too few servers remain, nobody can be served,
+// and all waiters fail.
 func (f *Fleet[S]) ClientClosed(err error) {
 	if f.home.Ended != nil || f.enough(func(s S) bool { return !s.HasEnded() }) {
 		return
@@ -134,7 +130,7 @@ func (f *Fleet[S]) ClientClosed(err error) {
 	f.failAll(err)
 }
 
-// Requests returns how many are kept: under way, or to be sent.
+// Requests returns how many requests are under way or unsent.
 func (f *Fleet[S]) Requests() (n int) {
 	for _, s := range f.Servers {
 		n += s.Requests()

@@ -96,14 +96,12 @@ func IsOfCluster(err error) bool {
 }
 
 const (
-	// tellAfter is for how long a request has been failing when the log says so, which
-	// it does once a minute at most.
+	// tellAfter is how long a request must keep failing before that is logged, at most once a minute.
 	tellAfter = 2500 * time.Millisecond
 	tellAgain = time.Minute
 )
 
-// amiss takes in that an op failed which may be served yet, and tells of it once that
-// has gone on for long.
+// amiss records the failure of a request that may still succeed, and logs it once the failures have lasted long.
 func (s *Server[R]) amiss(a *Attempt, err error, now time.Time) {
 	if a.Since.IsZero() {
 		a.Since = now

@@ -17,24 +17,23 @@ import (
 )
 
 const (
-	// leaderGrace is for how long a leader whose lock is broken may go on with what it has to
-	// end, unless the caller says otherwise.
+	// leaderGrace is how long a leader whose lock is broken has to finish its work, unless the caller says otherwise.
 	leaderGrace = 5 * time.Second
 )
 
-// Breaking is what is said of one call of Break.
+// Breaking holds the options of one call of Break.
 type Breaking struct {
 	Grace  time.Duration // negative: leaderGrace for a leader, and none for others
-	Alone  bool          // only who holds the key alone
+	Alone  bool          // break only an exclusive holder
 	Reason string
 }
 
 // A Wreck is what is left of a lock that was broken, until its key is handed on.
 type Wreck struct {
 	Key   string
-	Value string // that the key has, or one of its sharers
+	Value string // the value of the key, or of one of its sharers
 	Share *mode.Sharing
-	Grace time.Duration // for which it is left to the holder
+	Grace time.Duration // how long the key is left to the holder
 }
 
 // A Site is what the keeper says about the key of a lock that is to be broken.
@@ -43,11 +42,9 @@ type Site struct {
 	Keeps         bool // the key stays taken, with the value of the Wreck, until the keeper hands it on
 }
 
-// TakeAway breaks the lock of one who holds the key, and has him told. It is called without
-// the mutex.
+// TakeAway breaks the lock of one holder of the key, and notifies that holder. It is called without the mutex.
 //
-// Invariant: only the owner value by which the holder was found is replaced, so that whoever
-// comes after him loses nothing.
+// Invariant: only the owner value by which the holder was found is replaced, so a later holder loses nothing.
 func (w *Witness) TakeAway(ctx context.Context, key, holderID string, b Breaking, at Site) (*Wreck, error) {
 	value, share, err := w.findHolder(ctx, key, holderID)
 	if err != nil {
@@ -108,7 +105,7 @@ func (w *Witness) TakeAway(ctx context.Context, key, holderID string, b Breaking
 
 var errNotThatOne = fault.Causes(fault.ErrNotHeld, errors.New("the holder that was named does not hold the key, or not any more"))
 
-// findHolder returns the owner value of who holds a key and goes by that id, and how he shares it.
+// findHolder returns the owner value of the key's holder with the given id, and how that holder shares the key.
 func (w *Witness) findHolder(ctx context.Context, key, id string) (value string, share *mode.Sharing, err error) {
 	phase := ""
 	answers, err := w.askServers(ctx, func() *inspect.Errand { return &inspect.Errand{Args: []any{"get", key}} },
@@ -160,13 +157,13 @@ func (w *Witness) findHolder(ctx context.Context, key, id string) (value string,
 	return "", nil, errNotThatOne
 }
 
-// A serverAnswer is what one of the servers says that have all keys.
+// A serverAnswer is the answer of one Source.
 type serverAnswer struct {
 	reply any
-	err   error // errNoAnswer: none yet
+	err   error // fault.ErrNoAnswer: no answer yet
 }
 
-// undecided says why nobody can tell what has come of a request.
+// undecided returns an error that explains why the outcome of a request is unknown.
 func undecided(answers []serverAnswer) error {
 	var reasons []error
 	for i, a := range answers {
@@ -180,8 +177,8 @@ func undecided(answers []serverAnswer) error {
 	return fault.Causes(append([]error{errors.New("no majority of the nodes agrees")}, reasons...)...)
 }
 
-// askServers has all servers run an errand, and returns their answers: as soon as enough says so of one
-// that has come, or once all are there. It is called without the mutex, and calls enough without it.
+// askServers sends an errand to all servers. It returns their answers as soon as enough returns true for one of them,
+// or all have arrived. Both askServers and enough are called without the mutex.
 func (w *Witness) askServers(ctx context.Context, request func() *inspect.Errand, enough func(a serverAnswer, majority int) bool) ([]serverAnswer, error) {
 	if ctx.Err() != nil {
 		return nil, fault.OfContext(ctx, nil)
@@ -192,7 +189,7 @@ func (w *Witness) askServers(ctx context.Context, request func() *inspect.Errand
 	}
 	w.Mu.Lock()
 	runners := w.Desk.Runners()
-	heard := make(chan numbered, len(runners)) // room for those that come when nobody waits any more
+	heard := make(chan numbered, len(runners)) // room for answers that come when nobody waits any more
 	for i, r := range runners {
 		e := request()
 		e.Done = func(reply any, err error) { heard <- numbered{i, serverAnswer{reply, err}} }
@@ -223,7 +220,7 @@ func (w *Witness) askServers(ctx context.Context, request func() *inspect.Errand
 	return answers, nil
 }
 
-// wasBroken takes in that a lock here was taken away. The caller holds the mutex.
+// wasBroken records that a lock here was taken away.
 func (w *Witness) wasBroken(b protocol.Broken) {
 	for t := range w.AllHeld {
 		if t.Value != b.Value {

@@ -19,11 +19,11 @@ func (w *Witness) AskWhoWaits(t *lock.Tenure) {
 	w.keeper.AskWhoWaits(t)
 }
 
-// ringAgain is how long after that the same holder is told once more: the message may be lost, and
-// others may have come.
+// ringAgain is the delay before the same holder is told again: the message may be lost, and other waiters may have
+// come.
 const ringAgain = time.Second
 
-// Queued has the holder told that a lock waits for its turn, if it still does after a moment.
+// Queued tells the holder that a lock is waiting, if it still waits after a moment.
 func (w *Witness) Queued(t *lock.Tenure, now time.Time) {
 	ln := t.Line
 	if t.Try || t.HasEnded() {
@@ -92,7 +92,7 @@ func (w *Witness) ring() {
 		}
 		b.At, b.Rung, b.Holder = time.Time{}, now, ln.Seen().Holder
 		if manager, _, ok := ownvalue.Parse(b.Holder); ok {
-			w.Desk.Acquaint(map[string]bool{manager: true}, func() {}) // those whose context ends ask nobody: see refuse
+			w.Desk.Acquaint(map[string]bool{manager: true}, func() {}) // a call whose context ends asks nobody: see Refuse
 		}
 		k, waits := protocol.KeysOf(ln.Key), w.keeper.Waiter(ln)
 		keys := []any{ln.Key, k.Sharers, k.Queue}

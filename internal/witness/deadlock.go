@@ -11,7 +11,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// Edge is that of the public package, which says what it has.
+// Edge mirrors redislock.Edge, which documents the fields.
 type Edge struct {
 	Key            string
 	Holder, Waiter inspect.Party
@@ -19,16 +19,16 @@ type Edge struct {
 
 const (
 
-	// maxLinks is how long a circle may be that is found.
+	// maxLinks is the length of the longest cycle that can be found.
 	maxLinks = 100
 )
 
-// Every link of a circle is known to one manager: that its lock is held, by which session, and what that waits for. So
-// none has to be written down in Redis, where it could be out of date: see protocol.Chase. Each
-// wait and each hold has a number that never comes back in its manager.
+// Every link of a cycle is known to one manager: that its lock is held, by which session, and what that session waits
+// for. So no link has to be stored in Redis, where it could be out of date: see protocol.Chase. Each wait and each hold
+// has a number that its manager never reuses.
 //
-// Invariants: a call fails only if all links of its circle were there at one moment. Of one circle only the
-// youngest wait fails, and all managers agree on which that is.
+// Invariants: a call fails only if all links of its cycle existed at one moment. Only the youngest wait of a cycle
+// fails, and all managers agree on which that is.
 
 // Chase begins to look for a deadlock from a tenure that waits.
 func (w *Witness) Chase(t *lock.Tenure) { w.beginChase(t, nil) }
@@ -40,7 +40,7 @@ func (w *Witness) beginChase(t *lock.Tenure, before []uint64) {
 	}
 }
 
-// chase sends a chase on: from a lock that waits here to those who have its key.
+// chase forwards a chase from a lock that waits here to the holders of its key.
 func (w *Witness) chase(c protocol.Chase, t *lock.Tenure) {
 	if len(c.Links) == maxLinks {
 		return
@@ -72,7 +72,8 @@ func (w *Witness) chase(c protocol.Chase, t *lock.Tenure) {
 	})
 }
 
-// notify sends a message to another manager, or calls here, once the caller is done, if it is this one.
+// notify sends a message to another manager. If the recipient is this manager, it calls the function here instead, once
+// the caller is done.
 func (w *Witness) notify(manager string, message fmt.Stringer, here func()) {
 	if manager == w.ID {
 		w.Mu.Later(func() {
@@ -87,7 +88,7 @@ func (w *Witness) notify(manager string, message fmt.Stringer, here func()) {
 	}
 }
 
-// chased takes in a chase that has come to a lock of this manager.
+// chased handles a chase that has come to a lock of this manager.
 func (w *Witness) chased(c protocol.Chase) {
 	holder := c.Links[len(c.Links)-1].Holder
 	if w.Closed || !w.isFirstCopy(c) {
@@ -102,7 +103,7 @@ func (w *Witness) chased(c protocol.Chase) {
 		case wait == nil: // it is at work
 		case c.Manager == w.ID && c.Wait == wait.Seq:
 			w.cameBack(c, wait)
-		case !slices.ContainsFunc(c.Links, func(link protocol.Link) bool { // a circle that others are in
+		case !slices.ContainsFunc(c.Links, func(link protocol.Link) bool { // a cycle that others are in
 			return link.Waiter.Manager == w.ID && link.Waiter.Number == wait.Seq
 		}):
 			w.chase(c, wait)
@@ -126,7 +127,7 @@ func (w *Witness) isFirstCopy(c protocol.Chase) bool {
 	return true
 }
 
-// cameBack takes in a chase that began with a lock which waits here, and has found a circle.
+// cameBack handles a chase that began with a lock which waits here, and has found a cycle.
 func (w *Witness) cameBack(c protocol.Chase, t *lock.Tenure) {
 	if !c.IsSecond() {
 		if c.Before == nil {
@@ -150,7 +151,7 @@ func (w *Witness) cameBack(c protocol.Chase, t *lock.Tenure) {
 	})
 }
 
-// suspected takes in that one who waits here may have to give way.
+// suspected handles the notice that a local waiter may have to give way.
 func (w *Witness) suspected(number uint64) {
 	w.Lines(func(ln *lock.Line) {
 		for t := ln.First; t != nil; t = t.Next {

@@ -6,6 +6,9 @@
 // A [Witness] is silent until a lock has been held or waited for longer than a moment. Then it listens on the manager's
 // own channel at each [Source] (notice.go), and rings the holders that its waiters wait for (contended.go).
 //
+// The manager's mutex guards all state. Callers hold it, except for TakeAway and its helpers; timers and listening
+// goroutines take it themselves.
+//
 // # Invariants
 //
 //   - Exclusion and order never depend on a notice. A lost one only delays news.

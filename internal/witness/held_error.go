@@ -19,21 +19,20 @@ var (
 	NewDeadlockError = func(cycle []Edge) error { return fmt.Errorf("a deadlock of %d", len(cycle)) }
 )
 
-// Whoever does not get a key that another has is told who that is. The caller of everything here
-// holds the mutex.
+// A caller that fails to get a taken key is told who holds it.
 
 const (
-	// maxTelling is for how long a call that has failed waits to be told why.
+	// maxTelling is how long a call that has failed waits to be told why.
 	maxTelling = 100 * time.Millisecond
 
-	// freshFor is how long a holder that was seen is taken for the holder still.
+	// freshFor is how long a holder that was seen is assumed to still hold the key.
 	freshFor = 10 * time.Millisecond
 )
 
-// Refuse has a lock fail because another has the key. Redis is asked first who that is, unless it
-// has just said so: meanwhile the lock waits on, and may be granted. Nothing is asked where the
-// context has ended: the call returns at once then, and with it perhaps a thousand others. Nor for
-// one of several keys, as the call has others meanwhile that it cannot use.
+// Refuse fails a lock because its key is taken. It first asks Redis who the holder is, unless that was just reported;
+// meanwhile the lock keeps waiting, and may be granted. It does not ask if the context has ended, because that call
+// returns at once, perhaps with a thousand others. Nor does it ask for one of several keys, because the call would
+// meanwhile hold other keys that it cannot use.
 func (w *Witness) Refuse(t *lock.Tenure, reason error) {
 	now := time.Now()
 	t.SetRefusal(fault.Causes(reason, NewHeldError(w.seenIn(t.Line, now), t.Place(inspect.MaxParties))))
@@ -66,7 +65,7 @@ func (w *Witness) Refuse(t *lock.Tenure, reason error) {
 	})
 }
 
-// isFresh tells that there is no more to be learnt of who holds the key than is known.
+// isFresh reports whether asking Redis would reveal nothing new about the key's holder.
 func (w *Witness) isFresh(ln *lock.Line, now time.Time) bool {
 	seen := ln.Seen()
 	if seen.Holder == "" || now.Sub(seen.At) > freshFor {
@@ -77,7 +76,7 @@ func (w *Witness) isFresh(ln *lock.Line, now time.Time) bool {
 	return !ok && !s.IsShared() || ok && w.Desk.Knows(manager, now)
 }
 
-// seenIn returns what is known here of how things stand with a key.
+// seenIn returns the state of a key as far as it is known here.
 func (w *Witness) seenIn(ln *lock.Line, now time.Time) inspect.Info {
 	info := inspect.Info{Key: ln.Key, QueueLen: ln.Length, At: now}
 	if s := ln.Seen(); s.Holder != "" {
@@ -91,8 +90,7 @@ func (w *Witness) seenIn(ln *lock.Line, now time.Time) inspect.Info {
 	return info
 }
 
-// placeIn returns which place a waiter has in the line of all processes, of which the first
-// are given.
+// placeIn returns a waiter's place among the waiters of all processes, given the front of the queue.
 func placeIn(t *lock.Tenure, queue []inspect.Party) int {
 	score := t.InRedis().Agent.Progress().Joined
 	if t.Try || score == 0 || len(queue) == 0 || t.IsFollowing() {

@@ -15,27 +15,26 @@ import (
 	"github.com/redislock/redislock/internal/pubsub"
 )
 
-// What managers tell each other of locks that are held: that somebody waits (contended.go), and
-// that one was taken away (break.go). Each manager has a channel of its own for that, over a
-// connection of its own to each server that has all keys: so one that only ever holds hears it
-// as well, and in a cluster it need not follow its keys.
+// Managers send each other notices about held locks: that somebody waits (contended.go), and that a lock was broken
+// (break.go). Each manager has its own channel for them, and a separate connection to each Source. So a manager that
+// never waits hears them too, and in a cluster the connection need not follow the keys.
 //
-// No lock depends on it. What is missed is made up for: after each subscription Redis is asked
-// whether the locks that are held have their keys, and whether somebody waits.
+// No lock depends on a notice. To make up for missed ones, the witness asks Redis after each subscription whether the
+// held locks still have their keys, and whether somebody waits.
 
-// notices is what a manager has for that. Guarded by its mutex.
+// notices holds the connections and timers for notices. It is guarded by the manager's mutex.
 type notices struct {
 	ears     []*ear      // by server; nil: it has never listened
-	listens  bool        // with all of them
-	probed   time.Time   // when it was last seen to that they hear
-	starting *time.Timer // runs hearNotices; nil: no lock is held since, or it listens
+	listens  bool        // all ears listen
+	probed   time.Time   // when the ears were last probed
+	starting *time.Timer // runs hearNotices; nil if no lock was held since it ran, or the ears listen
 
 	ringing *time.Timer  // runs ring
 	ringAt  time.Time    // when; zero: it does not run
 	bells   []*lock.Line // whose holders are to be told that somebody waits here
 
 	watching *time.Timer // runs watchHolds; nil: there is no such connection
-	watches  bool        // it is about to
+	watches  bool        // watchHolds is scheduled
 }
 
 // stop ends what would keep a closed manager in memory.
@@ -47,8 +46,7 @@ func (n *notices) stop() {
 	}
 }
 
-// Attend is called as a lock was acquired, or extended. The caller holds the mutex, as for all here that
-// does not say otherwise.
+// Attend is called when a lock has been acquired or extended.
 func (w *Witness) Attend(t *lock.Tenure, now time.Time) {
 	n := &w.notices
 	if t.State() != lock.Held {
@@ -69,8 +67,8 @@ func (w *Witness) Attend(t *lock.Tenure, now time.Time) {
 	}
 }
 
-// hearNotices has the manager listen from the first lock on that is held for longer than a
-// moment: nobody has anything to say of others.
+// hearNotices starts to listen once a lock has been held for longer than a moment. There are no notices about shorter
+// holds.
 func (w *Witness) hearNotices() {
 	w.Mu.Lock()
 	defer w.Exit()
@@ -86,6 +84,7 @@ func (w *Witness) hearNotices() {
 	w.ListenToOthers()
 }
 
+// ListenToOthers starts to listen for notices at every Source.
 func (w *Witness) ListenToOthers() {
 	n := &w.notices
 	if w.Closed || n.listens {
@@ -116,13 +115,13 @@ type ear struct {
 
 	// Guarded by the manager's mutex.
 
-	runs    bool                    // run does
+	runs    bool                    // run is active
 	over    *redis.PubSub           // nil: there is no connection
-	count   uint64                  // of what has arrived
+	count   uint64                  // how many messages have arrived
 	blind   bool                    // keyspace events may not be subscribed to over it, or have unknown names
-	db      int                     // whose events they are
+	db      int                     // the database that the events belong to
 	watched map[string]*lock.Tenure // those whose keys' events are subscribed to, by channel
-	toWatch []string                // channels that are about to be
+	toWatch []string                // channels that are about to be subscribed to
 }
 
 // run listens until the manager is closed, which joins it, or the connection fails while no lock
@@ -159,7 +158,7 @@ func (e *ear) run() {
 	}
 }
 
-// probe has the connection ended over which nothing arrives any more.
+// probe closes the connection if nothing arrives over it any more.
 func (e *ear) probe() {
 	w, over, count := e.m, e.over, e.count
 	if over == nil {
@@ -179,7 +178,7 @@ func (e *ear) probe() {
 	})
 }
 
-// heard takes in what arrives. The caller does not hold the mutex.
+// heard handles what arrives. The caller does not hold the mutex.
 func (e *ear) heard(over *redis.PubSub, message any) {
 	w := e.m
 	w.Mu.Lock()
@@ -221,7 +220,7 @@ func (e *ear) heard(over *redis.PubSub, message any) {
 	}
 }
 
-// mayNotHear takes in that the user may not subscribe to the manager's channel.
+// mayNotHear records that the user may not subscribe to the manager's channel.
 func (e *ear) mayNotHear(err error) {
 	w := e.m
 	if w.IsNews(protocol.NoticeChannel) {
@@ -231,7 +230,7 @@ func (e *ear) mayNotHear(err error) {
 	}
 }
 
-// makeUpForSilence asks for what may have been told before anybody listened.
+// makeUpForSilence asks Redis for the news that may have been missed while nobody listened.
 func (w *Witness) makeUpForSilence() {
 	w.watchSoon()
 	for t := range w.AllHeld {
@@ -242,7 +241,7 @@ func (w *Witness) makeUpForSilence() {
 	}
 }
 
-// check finds out whether a lock that is held has its key still.
+// check finds out whether a held lock still has its key.
 func (w *Witness) check(t *lock.Tenure) {
 	member := ""
 	if t.IsShared() {
@@ -275,10 +274,10 @@ func (w *Witness) check(t *lock.Tenure) {
 }
 
 const (
-	// watchAfter is how long a lock has been held whose key's events are subscribed to.
+	// watchAfter is how long a lock must be held before its key is watched.
 	watchAfter = time.Second
 
-	// maxWatched is how many locks may be held for that.
+	// maxWatched is the largest number of held locks at which keys are still watched.
 	maxWatched = 10_000
 
 	// maxWatch is how many keys one command subscribes to. The rest follows a moment later: answers to all at
@@ -293,15 +292,14 @@ func (w *Witness) watchSoon() {
 	}
 }
 
-// watchesHolds reports whether the events of keys that are held are listened to. In a cluster they are told by a
-// key's own master alone.
+// watchesHolds reports whether the events of held keys are watched. In a cluster, only a key's own master publishes
+// them.
 func (w *Witness) watchesHolds() bool {
 	return w.Opts.Keyspace != lock.KeyspaceOff && w.sources[0].AllEvents
 }
 
-// watchHolds subscribes to the events of the keys of locks that have been held for long. So a
-// deletion by another program is noticed before the next renewal, where events are on: nobody
-// switches them on for that.
+// watchHolds subscribes to the key events of long-held locks, so that a deletion by another program is noticed before
+// the next renewal. This works only where events are on; they are not switched on for this purpose.
 func (w *Witness) watchHolds() {
 	w.Mu.Lock()
 	defer w.Exit()
@@ -328,7 +326,7 @@ func (w *Witness) watchHolds() {
 	}
 }
 
-// watch has the events of a lock's key subscribed to with the next command.
+// watch adds a lock's key to the next subscribe command.
 func (e *ear) watch(t *lock.Tenure) {
 	channel := protocol.KeyspaceChannel(e.db, t.Key)
 	if before := e.watched[channel]; e.over == nil || e.blind || len(e.toWatch) == maxWatch || before != nil && before.State() == lock.Held {
@@ -341,12 +339,12 @@ func (e *ear) watch(t *lock.Tenure) {
 func (e *ear) subscribe() {
 	channels, over := e.toWatch, e.over
 	if e.toWatch = nil; len(channels) > 0 {
-		e.m.Mu.Later(func() { _ = over.Subscribe(pubsub.Once, channels...) }) // without success: run notices
+		e.m.Mu.Later(func() { _ = over.Subscribe(pubsub.Once, channels...) }) // run notices a failure
 	}
 }
 
-// event takes in what happens to the key of a lock, or to one that was. Its own release is the last event
-// that it needs.
+// event handles an event on the key of a current or former lock. The lock's own release is the last event that it
+// needs.
 func (e *ear) event(t *lock.Tenure, event *redis.Message) {
 	w := e.m
 	if t.State() != lock.Held {

@@ -9,8 +9,8 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// Present has others see who the lock's manager is, and the lock's note if it has one, once
-// the lock is held or waits in the line, and with each extension.
+// Present publishes the manager's identity and the lock's note, if any. It is called once the lock is held or waits in
+// the line, and with each extension.
 func (w *Witness) Present(t *lock.Tenure, now time.Time) {
 	if w.Closed {
 		return

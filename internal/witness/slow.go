@@ -6,12 +6,11 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// slowWaits finds those who wait for long, by one timer for all. Guarded by the manager's
-// mutex.
+// slowWaits finds long waits, with one timer for all of them. It is guarded by the manager's mutex.
 type slowWaits struct {
 	timer   *time.Timer
 	running bool
-	told    map[string]slowWait // by key: the last of whom the log was told
+	told    map[string]slowWait // the last wait that was logged, by key
 }
 
 type slowWait struct {
@@ -22,7 +21,7 @@ type slowWait struct {
 // maxSlow is how many warnings there are at once. The others come a little later.
 const maxSlow = 10
 
-// Waits has the timer run when the lock has waited for long.
+// Waits makes sure that the timer fires once the lock has waited for a long time.
 func (w *Witness) Waits(*lock.Tenure) {
 	if s := &w.slow; w.Opts.SlowWait > 0 && !s.running {
 		s.set(w, w.Opts.SlowWait)
@@ -38,15 +37,15 @@ func (s *slowWaits) set(w *Witness, wait time.Duration) {
 	}
 }
 
-// stop is for a manager that is closed.
+// stop ends the timer when the manager is closed.
 func (s *slowWaits) stop() {
 	if s.timer != nil {
 		s.timer.Stop()
 	}
 }
 
-// findSlow has the log told of those who have waited for long, and sets the timer for the
-// next. Whoever came first to a line here is its first, so nobody else is looked at.
+// findSlow logs long waits, and sets the timer for the next one. It looks only at the first waiter of each line, which
+// has waited longest.
 func (w *Witness) findSlow() {
 	w.Mu.Lock()
 	defer w.Exit()
@@ -70,7 +69,7 @@ func (w *Witness) findSlow() {
 				due = again
 			}
 			if last.seq == t.Seq {
-				due = now.Add(d) // who comes after it may have waited for as long
+				due = now.Add(d) // the next waiter may have waited just as long
 			}
 		}
 		if !due.After(now) && len(slow) < maxSlow {
@@ -91,7 +90,7 @@ func (w *Witness) findSlow() {
 	}
 }
 
-// tellSlow logs that a lock has waited for long, once it is known for whom.
+// tellSlow logs a long wait, once the holder is known.
 func (w *Witness) tellSlow(t *lock.Tenure, now time.Time) {
 	args := []any{"key", t.Key, "waited", now.Sub(t.Began).Round(time.Millisecond), "waiters", t.Line.Length}
 	const text = "a caller has waited for long"

@@ -1,0 +1,22 @@
+// Package inspect finds the holders and waiters of a key, and identifies them by name, host and process. It knows
+// nothing of the manager's locks and never acquires, renews or releases one, except for locks that are broken on
+// request. A failure here costs only a name, a hint, or early notice of a loss.
+//
+// A [Desk] sends errands to Redis separately from lock traffic, over at most one connection to each server at a time,
+// however many errands there are. Callers that ask the same question at the same time share the answer.
+//
+// # States
+//
+// An [Errand] is pending, then sent, then answered. The desk also caches the identities of other managers. All state is
+// guarded by the manager's mutex.
+//
+// # Invariants
+//
+// An errand's Done is called once, with the mutex held. A caller shares only a question that has not been sent yet, so
+// no answer is older than its question.
+//
+// # Failures
+//
+// An errand is sent up to four times if its connection breaks, so it may run more than once. If the answers of several
+// servers are inconclusive, the question fails.
+package inspect
