@@ -18,8 +18,8 @@ import (
 // fn receives a context from Lock.Context and should return when it ends. The context ends when ctx ends, when Shutdown
 // or Close is called, and when the lock is lost. In the last case it ends before the lease does, and thus before
 // another process can lead. The lock is renewed until fn returns or panics, and is released only then. While fn
-// outlives its context nobody else leads, and this is logged at level Error once every ttl. WithAutoRenew limits the
-// length of a term; the default is UntilUnlock.
+// outlives its context nobody else leads, and this is logged at level Error once every ttl, but at most once a second.
+// WithAutoRenew limits the length of a term; the default is UntilUnlock.
 //
 // If the lease ends early in Redis, for example through deletion of the key or a failover, the leader notices at the
 // next renewal, after a third of ttl. Until then there may be two leaders, which their fencing tokens distinguish:

@@ -15,9 +15,9 @@ import (
 // A LockManager acquires locks in one Redis. A process needs one of them for
 // each Redis; its methods may be called from any goroutine.
 //
-// A manager runs two goroutines that send requests, and more only while a connection is stuck. Another goroutine
-// listens to Redis from the first time a caller has to wait. In a cluster, these numbers apply to each master. Close
-// stops them all.
+// A manager sends requests from two goroutines, or up to eight if round trips are long, and from more only while a
+// connection is stuck. Another goroutine listens to Redis from the first time a caller has to wait. In a cluster, these
+// numbers apply to each master. Close stops them all.
 type LockManager struct{ manager manager.Manager }
 
 // NewLockManager returns a manager that uses client, which it neither closes nor configures. The client may connect to

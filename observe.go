@@ -9,8 +9,8 @@ import (
 )
 
 // An Event is something that happened to a lock. Each lock produces at most one EventQueued, then either EventAcquired
-// or EventFailed. EventAcquired is eventually followed by either EventReleased or EventLost. Durations are measured on
-// this process's monotonic clock.
+// or EventFailed. EventAcquired is eventually followed by EventReleased or EventLost, or by both in that order if only
+// the release discovers the loss. Durations are measured on this process's monotonic clock.
 //
 // Fields may be added, so use keyed struct literals.
 type Event struct {

@@ -71,7 +71,7 @@ func loadLocked[T any](
 ) (value T, err error) {
 	if mine != nil {
 		defer func() {
-			if ctx.Err() == nil { // else it is the end of this call, and says nothing to others
+			if ctx.Err() == nil { // an error caused by this caller's context does not concern the waiters
 				mine.err = err
 			}
 			loads.Delete(id)

@@ -28,8 +28,8 @@ func WithPrefix(prefix string) Option {
 	}
 }
 
-// WithLogger sets where the manager logs. Owner values are never logged in
-// full. Default: nowhere.
+// WithLogger sets where the manager logs. Owner values are never logged, only IDs that do not reveal them. Default:
+// nowhere.
 func WithLogger(log *slog.Logger) Option {
 	return func(o *lock.Options) error {
 		if log == nil {
@@ -44,8 +44,9 @@ func WithLogger(log *slog.Logger) Option {
 // callers that find a key taken. The name is not secret and may be shown to anybody. It must be 1 to 128 bytes of
 // printable text. Default: host/pid/program, of which errors show only the program.
 //
-// The name, the host and the process id stay in Redis for 6 hours after the manager is gone. They are written after the
-// first lock, and then once an hour.
+// The name, the host and the process id are written to Redis after the first lock, and expire after 10 minutes. A
+// manager that is still in use after 5 minutes writes them again, and then about once an hour, each time for 6 hours.
+// They always outlast the TTL of the lock that caused the write.
 func WithOwner(name string) Option {
 	return func(o *lock.Options) error {
 		if name == "" || len(name) > maxOwner || !isPrintable(name) {
@@ -207,8 +208,8 @@ func WithWaitTimeout(d time.Duration) LockOption {
 // WithNote attaches information for people to the lock, such as the job it is for. Inspect shows the note while the
 // lock is held, so it is not secret. A note may have up to 8 pairs and 512 bytes in total.
 //
-// It costs one more request, behind the acquisition, and one behind each extension, for which
-// nobody waits; others see it once that is done. It cannot be had together with WithValue. Default: none.
+// A note costs one extra request after the acquisition and one after each extension. The caller does not wait for these
+// requests, and others see the note once it has been written. It cannot be combined with WithValue. Default: none.
 func WithNote(note map[string]string) LockOption {
 	note = maps.Clone(note)
 	return func(o *lock.LockOptions) error {

@@ -4,8 +4,9 @@ import "time"
 
 // Result is the outcome of an acquisition.
 type Result struct {
-	// Err is nil if the lock was acquired. Otherwise it is an *Error that wraps the reason: the context's error,
-	// ErrClosed, ErrQueueFull, ErrReleased (Unlock was called first), ErrInvalidArgument, or a Redis or network error.
+	// Err is nil if the lock was acquired. Otherwise it is an *Error that wraps the reason, such as the context's
+	// error, ErrNotAcquired (for example after WithWaitTimeout), ErrReentrant, ErrDeadlock, ErrLimit, ErrClosed,
+	// ErrQueueFull, ErrReleased (Unlock was called first), ErrInvalidArgument, or a Redis or network error.
 	Err error
 
 	// Token is the fencing token, or 0 if the lock was not acquired. See Lock.Token.

@@ -30,6 +30,9 @@ func (m *LockManager) Session(ctx context.Context) context.Context { return m.ma
 // add up. Unless the lock was already being renewed, WithAutoRenew applies from the reentry until this Lock is
 // unlocked. A reader may reenter a key that its session holds exclusively; the reverse still fails with ErrReentrant.
 //
+// A reentry ends a run of local handovers (see WithoutLocalHandover): the waiters that would have followed go back to
+// their places in the queue.
+//
 // If the session does not hold the key, the option has no effect. It cannot be combined with permits, LockAll, Lead,
 // WithValue, WithMinHold or WithNote. Default: reentry fails with ErrReentrant. The idea comes from Java's monitors.
 func WithReentry() LockOption {

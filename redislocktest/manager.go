@@ -41,7 +41,7 @@ type Manager struct {
 func New(t testing.TB, opts ...redislock.Option) *Manager {
 	t.Helper()
 	server := miniredis.NewMiniRedis()
-	server.ClockTTL(true) // keys expire by the clock that their holders go by
+	server.ClockTTL(true) // keys expire on the same clock that their holders use
 	m := &Manager{t: t, opts: opts, server: server, wire: newWire(server), well: newWire(server)}
 	t.Cleanup(m.close)
 	m.LockManager = m.newManager(m.wire)
@@ -129,11 +129,10 @@ func (m *Manager) newClient(by *wire) *redis.Client {
 	client := redis.NewClient(&redis.Options{
 		Addr:   "127.0.0.1:6379", // only for messages; never dialed or resolved
 		Dialer: by.dial,
-		// Nobody may have to wait for a connection: the timers for that are shared by all
-		// clients of a process, and one that comes from a bubble ends the process that uses
-		// it elsewhere.
+		// No request must ever wait for a connection. All clients of a process share the timers for that wait, and
+		// using a timer from a synctest bubble outside that bubble crashes the process.
 		PoolSize: plenty,
-		// miniredis does not know these.
+		// miniredis does not support maintenance notifications.
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
 	m.mu.Lock()
@@ -158,9 +157,9 @@ func (m *Manager) close() {
 		_ = client.Close()
 	}
 	if inBubble() {
-		time.Sleep(time.Minute) // all goroutines have to end in time, and some of a client's outlive it a little
+		time.Sleep(time.Minute) // a client's goroutines briefly outlive it, and must end before the bubble does
 	}
-	m.wire.setDown(true) // nobody dials from here on: that would race with miniredis's end
+	m.wire.setDown(true) // refuse new connections, which would race with closing miniredis
 	m.well.setDown(true)
 	m.server.Close()
 }

@@ -37,8 +37,8 @@ func WithPattern(pattern string) Option {
 const minToken = 16
 
 // WithBreak lets operators who know the token take locks away with LockManager.Break. The token must have at least 16
-// characters. The page asks for it, and for a reason, each time. Cross-site requests are refused, and the token is
-// never stored in a cookie. By default the page is read-only.
+// bytes. The page asks for it, and for a reason, each time. Cross-site requests are refused, and the token is never
+// stored in a cookie. By default the page is read-only.
 func WithBreak(token string) Option {
 	return func(o *options) error {
 		if len(token) < minToken {

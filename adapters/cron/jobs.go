@@ -50,8 +50,8 @@ func (j *Jobs) AddFunc(name, spec string, fn func(ctx context.Context)) (cron.En
 }
 
 // Schedule is like [cron.Cron.Schedule] for a job that has the same name in all instances. The schedule must yield the
-// same times in all of them. Therefore "@every 5m" counts from midnight, not from the start of the instance, and the
-// Cron's location must be the same everywhere unless the schedule has its own.
+// same times in all of them. Therefore "@every 5m" counts from the zero time in UTC (see [time.Time.Truncate]), not
+// from the start of the instance, and the Cron's location must be the same everywhere unless the schedule has its own.
 //
 // The context passed to fn ends when the job's lock is lost. Use [redislock.FromContext] on it to get the lock and its
 // fencing token.

@@ -44,9 +44,10 @@ type Config struct {
 // key. A running request is completed even if its client disconnects, because that is when clients resend it: the
 // handler's context ends only when the lock is lost.
 //
-// The middleware itself responds with 409 if a request with the same key is still running after Wait, 413 if the body
-// is too large, 422 if the key belongs to a different request, and 503 if Redis cannot be reached. In these cases the
-// handler is not called. Requests without a key, or with a method that changes nothing, pass through unchanged.
+// The middleware itself responds with 400 if the body cannot be read, 409 if a request with the same key is still
+// running after Wait, 413 if the body is too large, 422 if the key belongs to a different request, and 503 if Redis
+// cannot be reached. In these cases the handler is not called. Requests without a key, or with a method that changes
+// nothing, pass through unchanged.
 //
 // The handler's response is sent when it is complete; it cannot be flushed earlier.
 func New(c Config) (func(http.Handler) http.Handler, error) {

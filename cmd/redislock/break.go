@@ -30,11 +30,11 @@ func (a *app) breakCommand() *cobra.Command {
 	var b breaking
 	cmd := &cobra.Command{
 		Use:   "break KEY [ID]",
-		Short: "Take a lock away from who holds it",
-		Long: `Break takes a lock away from who holds it: the holder is told at once, and the next in line
-has it. It shows who that is, and asks before it does anything. With the ID of the holder,
-as inspect shows it, or with --yes it does not ask. A holder that was replaced meanwhile is not
-followed: nothing is taken from the next one.`,
+		Short: "Take a lock away from its holder",
+		Long: `Break takes a lock away from its holder. The holder is notified at once, and the next
+waiter gets the lock. Break first shows the holder and asks for confirmation, unless you
+pass --yes or the holder's ID as shown by inspect. If the holder has changed in the
+meantime, the new holder keeps the lock.`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			b.key, b.given, b.answers = args[0], cmd.Flags().Changed("grace"), cmd.InOrStdin()
@@ -45,9 +45,9 @@ followed: nothing is taken from the next one.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&b.reason, "reason", "", "what the holder is told")
-	flags.DurationVar(&b.grace, "grace", 0, "for how long the key stays taken, unless the holder is done before (default 5s for a leader, else 0)")
-	flags.BoolVarP(&b.sure, "yes", "y", false, "do not ask")
+	flags.StringVar(&b.reason, "reason", "", "the reason given to the holder")
+	flags.DurationVar(&b.grace, "grace", 0, "how long the key stays taken, unless the holder finishes sooner (default 5s for a leader, else 0)")
+	flags.BoolVarP(&b.sure, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 

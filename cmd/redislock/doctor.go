@@ -51,10 +51,10 @@ func (a *app) doctorCommand() *cobra.Command {
 	x := &examination{}
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "Say what the servers, the user and the topology lack",
-		Long: `Doctor connects, looks at each server, tries which commands the user may use, and hands a
-lock over from one caller to another. It changes no configuration. It exits with 1 if
-there is a problem.`,
+		Short: "Check the servers, the user's permissions and the topology",
+		Long: `Doctor examines each server, checks which commands the user may run, and hands a lock over
+from one caller to another. It changes no configuration. It exits with 1 if there is a
+problem.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			clients, err := a.server.clients()
@@ -71,7 +71,7 @@ there is a problem.`,
 			return a.examine(ctx, x, clients)
 		},
 	}
-	cmd.Flags().StringVar(&x.key, "key", "redislock-doctor", "a key that may be locked: for a user who may not use others")
+	cmd.Flags().StringVar(&x.key, "key", "redislock-doctor", "the key to test with, if the user may only lock certain keys")
 	return cmd
 }
 

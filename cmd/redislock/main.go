@@ -77,7 +77,7 @@ func execute(args []string, out, errOut io.Writer) int {
 	a := &app{out: out, errOut: errOut}
 	root := &cobra.Command{
 		Use:           "redislock",
-		Short:         "Run commands while a lock in Redis is held, and see who holds which",
+		Short:         "Run commands while holding a lock in Redis, and see who holds which lock",
 		SilenceUsage:  true,
 		SilenceErrors: true,
 
@@ -89,10 +89,10 @@ func execute(args []string, out, errOut io.Writer) int {
 	root.CompletionOptions.HiddenDefaultCmd = true
 	flags := root.PersistentFlags()
 	flags.StringArrayVar(&a.server.urls, "url", nil, "redis://user:password@host:port/database, or rediss:// for TLS; may be repeated (default $REDIS_URL, or redis://127.0.0.1:6379)")
-	flags.BoolVar(&a.server.quorum, "quorum", false, "the URLs are those of independent masters: locks are held on a majority of them")
-	flags.BoolVar(&a.server.cluster, "cluster", false, "the URLs are those of nodes of a Redis Cluster")
-	flags.StringVar(&a.server.sentinel, "sentinel", "", "the URLs are those of sentinels, and this is what they call the master")
-	flags.BoolVar(&a.json, "json", false, "print JSON, one object a line, also for errors and the log")
+	flags.BoolVar(&a.server.quorum, "quorum", false, "the URLs are independent masters: locks are held on a majority of them")
+	flags.BoolVar(&a.server.cluster, "cluster", false, "the URLs are nodes of a Redis Cluster")
+	flags.StringVar(&a.server.sentinel, "sentinel", "", "the URLs are sentinels, which know the master by this name")
+	flags.BoolVar(&a.json, "json", false, "print JSON, one object per line, also for errors and the log")
 	root.MarkFlagsMutuallyExclusive("quorum", "cluster", "sentinel")
 	root.AddCommand(a.runCommand(), a.tryCommand(), a.leadCommand(), a.breakCommand(), a.doctorCommand())
 	root.AddCommand(a.lsCommand(), a.topCommand(), a.inspectCommand(), a.watchCommand(), a.serveCommand())

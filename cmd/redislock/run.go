@@ -25,9 +25,10 @@ func (a *app) runCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run KEY [flags] -- COMMAND [ARGUMENT]...",
 		Short: "Run a command while the lock is held",
-		Long: `Run waits for its turn, runs the command while the lock is held, and exits with
-the command's code. If the lock is lost the command is ended, with all that it has
-started. It finds the key in REDISLOCK_KEY, and the fencing token in REDISLOCK_TOKEN.`,
+		Long: `Run waits for its turn, runs the command while holding the lock, and exits with the
+command's exit code. If the lock is lost, the command and the processes that it started are
+terminated. The command gets the key in REDISLOCK_KEY and the fencing token in
+REDISLOCK_TOKEN.`,
 		Example: "  redislock run --try nightly-backup -- /usr/local/bin/backup --all",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := j.parse(cmd, args); err != nil {
@@ -55,8 +56,8 @@ started. It finds the key in REDISLOCK_KEY, and the fencing token in REDISLOCK_T
 	}
 	j.flags(cmd)
 	cmd.Flags().BoolVar(&try, "try", false, "do not wait: fail if the key is taken")
-	cmd.Flags().DurationVar(&wait, "wait", 0, "wait for no longer than this (default: without end)")
-	cmd.Flags().DurationVar(&minHold, "min-hold", 0, "keep the key taken for this long, although the command is done sooner")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "maximum time to wait (default: no limit)")
+	cmd.Flags().DurationVar(&minHold, "min-hold", 0, "keep the key taken for this long, even if the command finishes sooner")
 	cmd.MarkFlagsMutuallyExclusive("try", "wait")
 	return cmd
 }
@@ -66,10 +67,10 @@ func (a *app) leadCommand() *cobra.Command {
 	var proclaim string
 	cmd := &cobra.Command{
 		Use:   "lead KEY [flags] -- COMMAND [ARGUMENT]...",
-		Short: "Run a command on one machine at a time, for as long as that leads",
-		Long: `Lead waits until this process leads, and runs the command. If it leads no longer the
-command is ended, and started again once it leads anew. Lead exits with the command's
-code when that ends by itself. Where Redis cannot be reached it goes on trying.`,
+		Short: "Run a command on one machine at a time, for as long as that machine leads",
+		Long: `Lead waits until this process is the leader, and runs the command. If it loses the
+leadership, it terminates the command and restarts it once it leads again. When the command
+exits by itself, lead exits with the same code. If Redis cannot be reached, it keeps trying.`,
 		Example: "  redislock lead scheduler -- /usr/local/bin/scheduler",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := j.parse(cmd, args); err != nil {
@@ -103,7 +104,7 @@ code when that ends by itself. Where Redis cannot be reached it goes on trying.`
 		},
 	}
 	j.flags(cmd)
-	cmd.Flags().StringVar(&proclaim, "proclaim", "", "what the leader is known by, such as its address: inspect shows it")
+	cmd.Flags().StringVar(&proclaim, "proclaim", "", "a value that identifies the leader, such as its address; shown by inspect")
 	return cmd
 }
 

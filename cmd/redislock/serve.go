@@ -26,13 +26,13 @@ func (a *app) serveCommand() *cobra.Command {
 	var breaks bool
 	cmd := &cobra.Command{
 		Use:   "serve [PATTERN]",
-		Short: "Show the locks on a live page, for browsers",
-		Long: `Serve has a page that shows which locks are held, by whom, and who waits, until it is
-interrupted. Only this machine can reach it, unless --listen says otherwise: whoever can
-reach it sees all. From elsewhere: ssh -L 8092:localhost:8092 HOST
+		Short: "Show the locks on a live web page",
+		Long: `Serve runs a web page that shows the held locks, their holders and their waiters, until it
+is interrupted. Only this machine can reach the page, unless --listen says otherwise. Anyone
+who can reach it sees everything. To connect from another machine: ssh -L 8092:localhost:8092 HOST
 
-With --break the page can take locks away from their holders, for those who know the token in
-$` + breakToken + `, of 16 characters or more. The page asks for it, and for a reason.`,
+With --break, users can take locks away from their holders if they know the token in
+$` + breakToken + ` (at least 16 bytes). The page asks for the token and a reason.`,
 		Example: "  redislock serve --title 'orders, production' 'order:*'\n" +
 			"  export " + breakToken + "=$(openssl rand -hex 16); redislock serve --break",
 		Args: cobra.MaximumNArgs(1),
@@ -59,8 +59,8 @@ $` + breakToken + `, of 16 characters or more. The page asks for it, and for a r
 		},
 	}
 	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8092", "address and port")
-	cmd.Flags().StringVar(&title, "title", "redislock", "what the page is called")
-	cmd.Flags().BoolVar(&breaks, "break", false, "let those who know the token in $"+breakToken+" take locks away")
+	cmd.Flags().StringVar(&title, "title", "redislock", "the title of the page")
+	cmd.Flags().BoolVar(&breaks, "break", false, "let users who know the token in $"+breakToken+" take locks away")
 	return cmd
 }
 

@@ -21,9 +21,9 @@ func (a *app) lsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls [PATTERN]",
 		Short: "List the locks that are held",
-		Long: `Ls lists the locks that are held, who holds them, and how many wait. The pattern is
-as that of Redis's KEYS: 'order:*', say. It goes through all keys of the database.
-Locks of other programs cannot be told from other strings, and are left out.`,
+		Long: `Ls lists the held locks, their holders and the number of waiters. The pattern has the
+syntax of Redis's KEYS, for example 'order:*'. Ls scans all keys of the database. Locks of
+other programs look like any other string, so they are left out.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			pattern := "*"
@@ -93,9 +93,10 @@ func (a *app) watchCommand() *cobra.Command {
 	var every time.Duration
 	cmd := &cobra.Command{
 		Use:   "watch KEY",
-		Short: "Show each change of who holds a lock and who waits for it",
-		Long: `Watch shows who holds a lock and who waits for it, now and after each change, until it
-is interrupted. It asks Redis every second, and does not see what has passed by then.`,
+		Short: "Show each change in the holders and waiters of a lock",
+		Long: `Watch shows the holders and waiters of a lock, now and after each change, until it is
+interrupted. It polls Redis every second by default, and misses states that begin and end
+between two polls.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if every < 10*time.Millisecond {
@@ -106,7 +107,7 @@ is interrupted. It asks Redis every second, and does not see what has passed by 
 			})
 		},
 	}
-	cmd.Flags().DurationVar(&every, "every", time.Second, "how often to ask")
+	cmd.Flags().DurationVar(&every, "every", time.Second, "how often to poll")
 	return cmd
 }
 

@@ -33,8 +33,8 @@ const (
 )
 
 func (j *job) flags(cmd *cobra.Command) {
-	cmd.Flags().DurationVar(&j.ttl, "ttl", defaultTTL, "how long the key stays taken if this machine dies; renewed every third of it")
-	cmd.Flags().DurationVar(&j.grace, "grace", 0, "how long the command has to end after SIGTERM, if the lock is lost; a third of the TTL at most (default 500ms, or that)")
+	cmd.Flags().DurationVar(&j.ttl, "ttl", defaultTTL, "how long the key stays taken if this machine dies; renewed every third of this time")
+	cmd.Flags().DurationVar(&j.grace, "grace", 0, "how long the command has to exit after SIGTERM if the lock is lost; at most a third of the TTL (default 500ms, or that third if it is less)")
 }
 
 // parse reads KEY -- COMMAND …, and looks up the command before any waiting begins.

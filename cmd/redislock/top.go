@@ -29,11 +29,11 @@ func (a *app) topCommand() *cobra.Command {
 	b := board{}
 	cmd := &cobra.Command{
 		Use:   "top [PATTERN]",
-		Short: "Show the locks that most wait for, live",
-		Long: `Top shows the locks with the longest lines, and for how long their holders have them,
-until it is interrupted. HELD FOR counts from when top has first seen the holder, unless
-the lock has a note. The pattern is as that of ls; like that, top goes through all keys
-of the database, and takes a fifth of the time for it at most.`,
+		Short: "Show the locks with the most waiters, live",
+		Long: `Top shows the locks with the most waiters, and how long they have been held, until it is
+interrupted. HELD FOR counts from when top first saw the holder, unless the lock has a note.
+The pattern is the same as for ls. Like ls, top scans all keys of the database; it spends at
+most a fifth of its time scanning.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
@@ -53,9 +53,9 @@ of the database, and takes a fifth of the time for it at most.`,
 			})
 		},
 	}
-	cmd.Flags().DurationVar(&b.every, "every", 2*time.Second, "how often to look")
-	cmd.Flags().StringVar(&b.sort, "sort", "waiting", "what comes first: waiting, held, lease or key")
-	cmd.Flags().IntVar(&b.rows, "rows", 20, "how many locks to show; a terminal has as many as fit")
+	cmd.Flags().DurationVar(&b.every, "every", 2*time.Second, "how often to refresh")
+	cmd.Flags().StringVar(&b.sort, "sort", "waiting", "sort by waiting, held, lease or key")
+	cmd.Flags().IntVar(&b.rows, "rows", 20, "how many locks to show; a terminal shows as many as fit")
 	return cmd
 }
 

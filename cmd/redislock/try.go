@@ -8,8 +8,8 @@ import "github.com/spf13/cobra"
 func (a *app) tryCommand() *cobra.Command {
 	cmd := a.runCommand()
 	cmd.Use = "try KEY [flags] -- COMMAND [ARGUMENT]..."
-	cmd.Short = "Run a command if the lock can be had at once"
-	cmd.Long = `Try does what run does with --try: if the key is taken it does not wait, and exits with 75.`
+	cmd.Short = "Run a command if the lock is available at once"
+	cmd.Long = `Try is the same as run --try: if the key is taken, it does not wait, and exits with 75.`
 	cmd.Example = "  redislock try nightly-backup -- /usr/local/bin/backup --all"
 	for _, name := range []string{"try", "wait"} {
 		_ = cmd.Flags().MarkHidden(name) // the flag exists

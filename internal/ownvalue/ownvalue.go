@@ -61,7 +61,7 @@ func Lingers(value string) bool {
 func Parse(value string) (manager string, number uint64, ok bool) {
 	manager, rest, _ := strings.Cut(value, ".")
 	digits, rest, found := strings.Cut(rest, ".")
-	if !found || len(manager) == 1 { // the prefixes S, P and M mark values that only contain an owner value
+	if !found || len(manager) == 1 { // the prefixes S, P, M and B mark values that are not themselves owner values
 		return "", 0, false
 	}
 	secret := rest[strings.LastIndexByte(rest, '.')+1:]

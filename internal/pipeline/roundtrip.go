@@ -135,10 +135,11 @@ func (c *noted) Args() []any {
 // NoRetry is the same as Command.NoRetry.
 func (*noted) NoRetry() bool { return true }
 
-// Patient returns the client with read and write time-outs of MaxAnswerTime if its own are longer or absent. If Redis
-// may block for wait before it replies, that time is added, as far as the client's ReadTimeout allows. The result
-// shares connections and hooks with the client. The time-outs of implementations other than go-redis's can be neither
-// read nor changed; the sender gives up on their calls, and forgets them when they return.
+// Patient returns the client with read and write time-outs no longer than most. If either of its own is longer or
+// absent, both become the shortest of most and those that it has. If Redis may block for wait before it replies, that
+// time is added, as far as the client's ReadTimeout allows. The result shares connections and hooks with the client.
+// The time-outs of implementations other than go-redis's can be neither read nor changed; the sender gives up on their
+// calls, and forgets them when they return.
 func Patient(client redis.UniversalClient, most, wait time.Duration) redis.UniversalClient {
 	c, ok := client.(*redis.Client)
 	if !ok {

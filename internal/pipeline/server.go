@@ -22,7 +22,7 @@ const (
 	// maxStalled bounds the number of stalled batches, as long as none has been stalled for long.
 	maxStalled = 6
 
-	// maxPlaces bounds all batches in flight. Beyond maxAtOnce+maxStalled, there is one more place for every two stall
+	// maxPlaces bounds all batches in flight. Beyond atOnce()+maxStalled, there is one more place for every two stall
 	// periods that the oldest batch has lasted. So pending requests are sent however long others hang, but without
 	// crowding out the application.
 	maxPlaces = 64

@@ -16,7 +16,7 @@ func (c Linger) Append(args []any, have *Loaded) []any {
 // LingerReply is the reply of linger.lua.
 type LingerReply struct {
 	Held bool  // the key was the owner's
-	Last int64 // the last token drawn; 0: somebody waits for the key
+	Last int64 // the last token drawn; 0 if not held, if there is a waiter, or if tokens would be too far ahead
 }
 
 // DecodeLinger reads the reply of linger.lua.

@@ -241,32 +241,34 @@ func shown(d time.Duration) string {
 
 const head = `# How long calls take
 
-As measured by ` + "`go run ./durations -report ../docs/durations.md`" + ` in the folder test, on one machine; the TTL is a minute, and no context ends.
-"Frozen" is a Redis that was stopped (SIGSTOP) and keeps its connections, "gone" one whose address refuses them, "wrong password"
-one that serves none of the client's connections. A quorum has 3 nodes, and all are in that state. The
-first ` + "`Lock`" + ` is that of a manager that has never reached Redis, the others have a connection. A
-connection takes five round trips to be made, and the first call of a script one more.
+These times were measured on one machine by ` + "`go run ./durations -report ../docs/durations.md`" + ` in the folder test. The
+TTL is a minute, and no context ends. A "frozen" Redis was stopped (SIGSTOP) and keeps its connections. One that is
+"gone" refuses connections. With "wrong password", Redis serves none of the client's connections. A quorum has 3 nodes,
+all in the same state. The first ` + "`Lock`" + ` uses a manager that has never reached Redis; the other calls already have a
+connection. Connecting takes five round trips, and the first call of a script takes one more.
 
 `
 
 const tail = `
-What is promised, with contexts that have no end:
+These limits are guaranteed even if the context never ends:
 
 | call | at most |
 |---|---|
-| ` + "`Lock`, `Wait`, `Do`" + ` | no bound: they wait for their turn. Where Redis, or a majority of a quorum's nodes, refuses connections: 2 s if it was never reached, else 5 s |
+| ` + "`Lock`" + `, ` + "`Wait`" + `, ` + "`Do`" + ` | no bound: they wait for their turn. If Redis, or a majority of a quorum's nodes, refuses connections: 2 s if it was never reached, else 5 s |
 | ` + "`TryLock`" + ` | 5 s, or the TTL if that is shorter |
 | ` + "`Extend`" + ` | 10 s, or until the lease ends |
-| ` + "`Unlock`" + ` | 10 s, or the TTL if that is shorter; the manager goes on behind it until the lease ends |
+| ` + "`Unlock`" + ` | 10 s, or the TTL if that is shorter; the manager keeps trying in the background until the lease ends |
 | ` + "`Close`" + ` | 2 s |
-| ` + "`NewLockManager`, `NewQuorumManager`" + ` | at once; with ` + "`KeyspaceRequired`" + ` 5 s |
+| ` + "`NewLockManager`" + `, ` + "`NewQuorumManager`" + ` | at once; with ` + "`KeyspaceRequired`" + ` 5 s |
 
-Every call that takes a context returns as that ends, whatever the client's time-outs are. ` + "`" + `Do` + "`" + ` and ` + "`" + `TryDo` + "`" + ` return when fn has, and the
-lock is released: like ` + "`" + `Unlock` + "`" + `, also after the context has ended.
+Every call that takes a context returns when the context ends, whatever the client's time-outs are. ` + "`Do`" + ` and ` + "`TryDo`" + `
+return once fn has returned and the lock is released. Like ` + "`Unlock`" + `, they wait for the release even after the context
+has ended.
 
-Where a client finds its server by others first, the time that this takes comes on top, and is the client's: a ` + "`" + `NewFailoverClient` + "`" + ` asks
-one sentinel after the other, each with its ` + "`" + `DialTimeout` + "`" + ` and retries; with all of them dead a first ` + "`" + `Lock` + "`" + ` without a deadline took 20 to
-30 s, one by a ` + "`" + `NewFailoverClusterClient` + "`" + ` up to 8 s, and one to a cluster of six dead addresses 2.4 to 4.9 s (go-redis 9.23).
+If a client must first discover its server, that adds time, which depends on the client. A ` + "`NewFailoverClient`" + ` asks the
+sentinels in turn, each with its ` + "`DialTimeout`" + ` and retries. With all sentinels dead, a first ` + "`Lock`" + ` without a deadline
+took 20 to 30 s, or up to 8 s with a ` + "`NewFailoverClusterClient`" + `. With a cluster of six dead addresses it took 2.4 to
+4.9 s (go-redis 9.23).
 `
 
 // slowly returns a dialer whose connections take a round trip for each answer.

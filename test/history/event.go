@@ -1,5 +1,5 @@
-// Package history records what the processes of a chaos run did and saw, and
-// checks it against the guarantees of the library.
+// Package history records what the processes of a chaos run did and saw. Package check compares that record with the
+// guarantees of the library.
 package history
 
 import (

@@ -57,7 +57,7 @@ func TestFreeKeysTakeOneRoundTrip(t *testing.T) {
 }
 
 // To keep c while b is waited for would be to wait against the order of the keys: somebody who
-// has b may wait for c (RULES 3.1).
+// has b may wait for c.
 func TestOnlyKeysBeforeTheMissingOneAreKept(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		other := b.another(t)
@@ -94,7 +94,7 @@ func TestKeysAfterTheMissingOneAreGivenBackAtOnce(t *testing.T) {
 }
 
 // The order is bytewise and by the whole name in Redis: managers with other prefixes keep to the
-// same one (RULES 3.5).
+// same one.
 func TestKeysAreWaitedForInTheOrderOfTheirNamesInRedis(t *testing.T) {
 	inBubbleOf(t, &bubble{own: []redislock.Option{redislock.WithPrefix("app:")}}, func(t *testing.T, b *bubble) {
 		plain := &bubble{server: b.server}
@@ -157,7 +157,7 @@ func TestKeysAreRenewedWhileOthersAreWaitedFor(t *testing.T) {
 }
 
 // a is lost while the call waits for c. Taking a again while holding b would violate the lock order, so b is released
-// first, and the call continues from a (RULES 3.2).
+// first, and the call continues from a.
 func TestKeyThatIsLostDuringTheWaitIsWaitedForAnew(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		other := b.another(t)
@@ -180,7 +180,7 @@ func TestKeyThatIsLostDuringTheWaitIsWaitedForAnew(t *testing.T) {
 }
 
 // a is lost just before c is granted, so that no renewal has told. All are held only once each
-// has said so after that (RULES 3.2).
+// has said so after that.
 func TestAllKeysAreAskedOnceTheLastIsGranted(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		other := b.another(t)
@@ -215,7 +215,7 @@ func TestKeysThatAreLostAgainAndAgainEndTheCall(t *testing.T) {
 }
 
 // The loss of one key is that of the whole. The others stay until Unlock, as work may be in
-// progress, but are renewed no longer (RULES 3.3).
+// progress, but are renewed no longer.
 func TestLossOfOneKeyIsTheLossOfAll(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		for _, unlocked := range []bool{true, false} {
@@ -244,8 +244,7 @@ func TestLossOfOneKeyIsTheLossOfAll(t *testing.T) {
 	})
 }
 
-// A key that the caller's own lock holds is not waited for, and nothing is sent for the others
-// (RULES 3.4).
+// A key that the caller's own lock holds is not waited for, and nothing is sent for the others.
 func TestSeveralKeysAndTheLocksOfTheContext(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		m := b.manager
@@ -289,7 +288,7 @@ func TestDoAllTellsOfALoss(t *testing.T) {
 	})
 }
 
-// What is the affair of one key is empty (RULES 3.6).
+// Properties that belong to a single key are empty.
 func TestLockOfSeveralKeysHasNoKeyOfItsOwn(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		l := b.manager.LockAll(ctx, []string{"a", "b"}, time.Minute)

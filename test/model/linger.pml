@@ -1,6 +1,6 @@
 /*
  * A key that stays with its manager for a moment after its lock was released (WithLinger):
- * internal/lock/linger.go. docs/model.md tells how to read this.
+ * internal/queue/linger.go. docs/model.md tells how to read this.
  *
  * One manager, whose callers have the key one after another, and another process, which stands in the line as soon as
  * it finds the key taken. What the manager sends may arrive at any time later, and in any order; it may be sent again

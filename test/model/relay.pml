@@ -3,8 +3,8 @@
  * time. docs/model.md says what is modelled, what is left out, and what is checked.
  *
  * One key. Callers 0 to N-1 stand in its line in this order; the first has just been granted
- * it. Inlines carry the names of what they mirror in relay.go, transitions.go, answer.go and the
- * scripts.
+ * it. Inlines carry the names of what they mirror in internal/queue (relay.go, relay_end.go, answer.go),
+ * internal/lock/transitions.go and the scripts.
  *
  * Options, by -D:
  *   N=4            callers, at most four
@@ -350,7 +350,7 @@ inline askWhoFollows(l)
 	fi
 }
 
-inline enter(who, drawn, whose)	/* hold, and letInOne. whose: its value is in the key */
+inline enter(who, drawn, whose)	/* hold, and LetInOne. whose: its value is in the key */
 {
 	st[who] = HELD;
 	for (k : 0 .. N-1) {	/* nobody is passed over */
@@ -582,7 +582,7 @@ inline unlockLost(i)
 	if
 	:: relayOf[i] != 0 ->
 		x = relayOf[i]-1; forget(i);
-		if :: st[x] == LOST -> end(x) :: else fi	/* endLost */
+		if :: st[x] == LOST -> end(x) :: else fi	/* EndLostRelay */
 	:: else -> end(i)
 	fi
 }

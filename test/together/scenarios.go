@@ -257,7 +257,7 @@ func lines(c *crew) ([]row, error) {
 				return nil, err
 			}
 		}
-		rows = append(rows, row{"A writer waits for a reader, and another reader behind him. After 1 s the writer " + way.what + ": the other is in after", "100 ms", span(took)})
+		rows = append(rows, row{"A writer waits for a reader, and a second reader waits behind the writer. After 1 s the writer " + way.what + ": the second reader has the lock after", "100 ms", span(took)})
 	}
 	return rows, nil
 }

@@ -1,6 +1,6 @@
 -- Take over a lock that another process acquired, under a new owner value.
 --
--- KEYS  1 lock, 2 queue, 3 fence, 4 shortest, 5 skipped; the line's keys are named only so
+-- KEYS  1 lock, 2 queue, 3 fence, 4 shortest, 5 skipped, 6 sharers; the line's keys are named only so
 --       that a user without access to them is refused, as by acquire.lua
 -- ARGV  1 owner value of the handle   2 new owner value   3 ttl in ms
 -- Reply {1, seconds, microseconds, token, lease, 0}: held by the new value; lease is the
