@@ -179,6 +179,8 @@ func (m *LockManager) failure(call, key string, reason error) error {
 //	defer cancel()
 //	err := manager.Shutdown(ctx)
 //
+// A holder may still reenter its own lock (WithReentry) until Close begins.
+//
 // Shutdown returns nil if all locks were released or lost in time and Close returned nil. If ctx ends first, the error
 // says why it ended and how many locks are still held. Those locks are no longer renewed, can still be unlocked, and
 // end with their leases. Shutdown blocks until no lock is held or ctx ends, plus the time that Close takes. A holder,

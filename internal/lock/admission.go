@@ -50,7 +50,7 @@ func (book *Book) prepare(ctx context.Context, l *Lock, verb, key string, ttl ti
 
 // begin starts to acquire a new lock, or fails it with err or with the error of admit. The caller holds the mutex.
 func (book *Book) begin(ctx context.Context, l *Lock, secret ownvalue.Secret, around *holding, err error) {
-	if err == nil && l.Options.Reenters {
+	if err == nil && l.Options.Reenters && !book.Closing && book.Ended == nil { // Shutdown lets holders finish
 		if outer := book.reentrant(l.Key, around, l.Began); outer != nil && l.reenter(outer) {
 			return
 		}

@@ -25,7 +25,8 @@ type Book struct {
 	vigil     *vigil // the newest vigil, as long as it has locks
 	renewals  renewals
 	holds     holds
-	bundles   List // the locks of several keys that are waited for
+	bundles   List           // the locks of several keys that are waited for
+	guests    map[*Lock]bool // the re-entries that wait; they stand in no line
 	unlocking unlocking
 	wanted    map[string][]*Lock // by key, the locks that watch for waiters
 
@@ -56,6 +57,7 @@ func (book *Book) Init(opts []Option) error {
 		heldProfile()
 	}
 	book.opened, book.tallies, book.wanted = time.Now(), make(map[string]*tally), make(map[string][]*Lock)
+	book.guests = make(map[*Lock]bool)
 	return book.Home.Init(book.Opts.Log)
 }
 

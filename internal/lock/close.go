@@ -24,6 +24,7 @@ func (book *Book) close() error {
 	}
 	defer close(book.CloseDone)
 	book.Closing, book.Stopping = true, true
+	book.failGuests(fault.ErrClosed)
 	book.turnAway()
 	book.Closed = true
 	book.keeper.Stop()
@@ -61,6 +62,7 @@ func (book *Book) turnAway() {
 // FailAll fails all waiters and ends the renewals, because nothing can be sent any more. The caller holds the mutex.
 func (book *Book) FailAll(err error) {
 	book.renewals.stop()
+	book.failGuests(err)
 	book.keeper.Lines(func(ln *Line) {
 		for ln.First != nil {
 			ln.First.Abandon(err)

@@ -27,7 +27,10 @@ type Cohort struct {
 	Open    bool      // the tenure has a caller of its own, besides the members
 	Members []*Tenure // the members that wait or hold
 	last    *Tenure   // the member that left last
-	renews  *Tenure   // the only member for which an open cohort is renewed; nil if none, or all
+	renews  *Tenure   // the re-entry for which the tenure is renewed; nil if it is for none, or for all
+
+	losers   int  // how many members are Lost and were not unlocked yet
+	lossTold bool // the tenure was lost, and its holders know that
 
 	extends map[chan error]*Tenure // the member that each pending extension is for
 }
@@ -119,8 +122,7 @@ func (t *Tenure) leaveCohort() {
 	}
 	c := t.Cohort
 	if c.renews == t {
-		c.renews = nil
-		c.Tenure.renewNoMore()
+		c.passRenewalsOn()
 	}
 	if c.Relay != nil {
 		c.removeInOrder(t)
@@ -202,7 +204,7 @@ func (t *Tenure) prolonged(asker *Tenure, validUntil time.Time) {
 		return
 	}
 	for _, member := range t.Members() {
-		if member.state == Held {
+		if member.state == Held && t.Cohort.isRenewedFor(member) {
 			member.Prolong(validUntil)
 		}
 	}
@@ -252,9 +254,11 @@ func (t *Tenure) LeaveRelay() {
 	}
 }
 
-// EndLostRelay releases what is left of a relay's lost key, once its last holder has unlocked it.
-func (t *Tenure) EndLostRelay() {
-	if t.IsFollowing() && !t.IsGuest() && t.Cohort.Tenure.state == Lost {
-		t.Cohort.Tenure.End()
+// EndLostCohort releases what is left of the lost tenure of t's cohort, once every caller that held it has unlocked.
+// Until then one of them may be using a grace period.
+func (t *Tenure) EndLostCohort() {
+	if c := t.Cohort; c.Tenure.state == Lost && c.losers == 0 && (!c.Open || c.Tenure.left) {
+		c.lossTold = true
+		c.Tenure.End()
 	}
 }

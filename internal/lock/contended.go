@@ -61,7 +61,7 @@ func (book *Book) unwatch(l *Lock, keys []string) {
 // MarkContended closes the Contended channel of the tenure's lock, or of the lock of several keys that it is part of.
 func (part *Tenure) MarkContended() {
 	book := part.book
-	if part.state != Held {
+	if part.state != Held || part.IsCohort() { // the members of a cohort are marked one by one
 		return
 	}
 	if part.extras().contended == nil {

@@ -65,7 +65,7 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 		err = l.notHeld()
 	case book.Closed:
 		err = fault.ErrClosed
-	case !able || l.bundle != nil || l.HasChosenValue() || l.Options.MinHold > 0 || from != nil && from.Mode != mode.Shared:
+	case !able || l.bundle != nil || l.HasChosenValue() || l.InRedis().Options.MinHold > 0 || from != nil && from.Mode != mode.Shared:
 		err = fault.Invalid("only readers and writers of one key can be turned into each other, without WithValue and WithMinHold, and not in a quorum")
 	case to == nil && book.Opts.Replicas > 0:
 		err = fault.Invalid("WithReplicas: no replica would have confirmed that the lock is a writer's")

@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"slices"
 	"time"
 
 	"github.com/redislock/redislock/internal/fault"
@@ -46,11 +47,7 @@ func (l *Lock) reenter(outer *Lock) bool {
 		l.session.add(l)
 	}
 	if l.Options.Renew && !base.Options.Renew {
-		c.renews = &l.Tenure
-		o := base.Amend()
-		o.Renew, o.MaxHold = true, l.Options.MaxHold
-		base.renewal = newRenewal(l.Options, now)
-		book.renewals.add(book, base, now)
+		c.renewFor(&l.Tenure, now)
 	}
 	if base.ValidUntil.Sub(now) >= l.TTL-book.Drift(l.TTL) {
 		l.LetInOne(now)
@@ -60,8 +57,50 @@ func (l *Lock) reenter(outer *Lock) bool {
 		book.unlocking.try(book, &l.Tenure, now)
 	}
 	l.heed(l.ctx)
+	book.guests[l] = true
+	l.untilServed(func() { delete(book.guests, l) })
 	l.askToExtend(l.TTL) // see ExtensionEnded
 	return true
+}
+
+// renewFor renews the cohort's tenure as a re-entry has asked for.
+func (c *Cohort) renewFor(guest *Tenure, now time.Time) {
+	base := c.Tenure
+	c.renews = guest
+	o := base.Amend()
+	o.Renew, o.MaxHold = true, guest.Options.MaxHold
+	base.renewal = newRenewal(guest.Options, guest.Began)
+	base.book.renewals.add(base.book, base, now)
+}
+
+// passRenewalsOn ends the renewals for a re-entry that leaves. They go on if another one has asked for them.
+func (c *Cohort) passRenewalsOn() {
+	c.renews = nil
+	c.Tenure.renewNoMore()
+	for _, t := range c.Members {
+		if t.IsGuest() && t.Options.Renew && !t.HasEnded() && c.Tenure.state == Held {
+			c.renewFor(t, time.Now())
+			return
+		}
+	}
+}
+
+// isRenewedFor reports whether a renewal counts for a member. One that a re-entry has asked for does not count for
+// the readers of other sessions that merely came at the same time.
+func (c *Cohort) isRenewedFor(t *Tenure) bool {
+	if c.Open || c.renews == nil || t.Options.Renew {
+		return true
+	}
+	return t.InSession() && slices.ContainsFunc(t.caller.session.others, func(l *Lock) bool {
+		return l.Cohort == c && l.Options.Renew && !l.HasEnded()
+	})
+}
+
+// failGuests fails the re-entries that wait for a longer lease.
+func (book *Book) failGuests(err error) {
+	for l := range book.guests {
+		l.Abandon(err)
+	}
 }
 
 // entered ends the wait of a re-entry that needed a longer lease. err is the outcome of the extension.

@@ -93,6 +93,9 @@ func (l *Lock) reportLost() {
 
 // ReportFoundLost records a loss that went unnoticed until the release.
 func (t *Tenure) ReportFoundLost() {
+	if t.Cohort != nil && t.Cohort.lossTold {
+		return
+	}
 	if t.IsCohort() {
 		t = t.Cohort.last
 	}

@@ -187,18 +187,9 @@ func (book *Book) releaseAll(locks []*Lock) (released []*Lock) {
 	now := time.Now()
 	for _, p := range locks {
 		p.CheckLease(now)
-		switch p.state {
-		case Waiting:
-			p.Abandon(fault.ErrReleased)
-		case Held:
-			p.End()
-		case Lost:
-			p.End()
-			continue // nobody waits for this release: see Relinquish
-		default:
-			continue
-		}
-		if p.state == Leaving {
+		awaited := !p.HasEnded() // nobody waits for the release of a lost lock: see Unlock
+		p.letGo()
+		if awaited && p.state == Leaving {
 			p.AwaitRelease(now)
 			released = append(released, p)
 		}

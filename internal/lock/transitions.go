@@ -72,8 +72,11 @@ func (t *Tenure) End() {
 	t.state = Leaving
 	t.release(was)
 	if t.IsMember() {
+		if was == Lost {
+			t.Cohort.losers--
+		}
 		t.leaveCohort()
-		t.EndLostRelay()
+		t.EndLostCohort()
 	}
 }
 
@@ -108,6 +111,9 @@ func (t *Tenure) putDown() {
 func (t *Tenure) Lose(cause error) {
 	book := t.book
 	t.state = Lost
+	if t.IsMember() {
+		t.Cohort.losers++
+	}
 	book.renewals.remove(t)
 	book.holds.remove(book, t)
 	if !t.left {

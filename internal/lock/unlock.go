@@ -39,25 +39,17 @@ func (l *Lock) Relinquish(ctx context.Context) error {
 	book.Mu.Lock()
 	now := time.Now()
 	l.CheckLease(now)
-	switch {
-	case l.left:
+	if l.left || l.state == Leaving || l.state == Gone {
 		book.Exit()
 		return fault.ErrNotHeld
-	case l.state == Waiting:
-		l.Abandon(fault.ErrReleased)
-	case l.state == Held && l.isEntered():
-		l.stepAside()
-	case l.state == Held:
-		l.End()
-	case l.state == Lost:
+	}
+	if l.state == Lost {
 		err := fault.Causes(fault.ErrNotHeld, l.reason)
-		l.End()
+		l.letGo()
 		book.ExitAndSend(ctx, min(l.TTL, MaxUnlock))
 		return err
-	default:
-		book.Mu.Unlock()
-		return fault.ErrNotHeld
 	}
+	l.letGo()
 	released := l.InRedis()
 	if released.state != Leaving { // there was nothing to clean up, or other locks still use the tenure
 		book.Exit()
@@ -65,6 +57,22 @@ func (l *Lock) Relinquish(ctx context.Context) error {
 	}
 	released.AwaitRelease(now)
 	return released.ExitAndWait(ctx)
+}
+
+// letGo ends a lock for its caller. Every unlock goes through it, so that no tenure ends while another lock uses it.
+func (l *Lock) letGo() {
+	switch {
+	case l.left:
+	case l.state == Waiting:
+		l.Abandon(fault.ErrReleased)
+	case l.state == Held && l.isEntered():
+		l.stepAside()
+	case l.state == Lost && l.Cohort != nil && !l.IsMember():
+		l.left = true
+		l.EndLostCohort()
+	case l.state == Held, l.state == Lost:
+		l.End()
+	}
 }
 
 // AwaitRelease records that a caller is about to wait for the release of a leaving tenure.
@@ -155,7 +163,7 @@ func (book *Book) unlockOverdue() {
 				context.DeadlineExceeded,
 			))
 		} else if !now.Before(t.AnswerBy()) {
-			t.Abandon(t.InRedis().Agent.Overdue(min(t.TTL, MaxTry)))
+			t.Abandon(t.overdue())
 		} else if next == nil || t.AnswerBy().Before(next.AnswerBy()) {
 			next = t
 		}
@@ -197,4 +205,13 @@ func (book *Book) AllAwaited(yield func(*Tenure) bool) {
 			return
 		}
 	}
+}
+
+// overdue returns why a TryLock had no answer in time.
+func (t *Tenure) overdue() error {
+	within := min(t.TTL, MaxTry)
+	if t.IsGuest() { // it has waited for a longer lease
+		return fault.NoAnswerWithin(within)
+	}
+	return t.Agent.Overdue(within)
 }

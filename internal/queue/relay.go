@@ -168,7 +168,7 @@ func (k *Keeper) follow(c *lock.Cohort, t *ticket) {
 					return
 				}
 				if k.passOn(c, time.Now()); t.State() != lock.Lost {
-					t.EndLostRelay()
+					t.EndLostCohort()
 				}
 			})
 			return
@@ -344,7 +344,7 @@ func (k *Keeper) heardWhoFollows(c *lock.Cohort, back, next []*ticket, sent time
 		k.tend(ln, false, now)
 	}
 	switch {
-	case t.State() != lock.Held, t.IsVoid(sent): // it is about another owner value
+	case t.State() != lock.Held, t.WasConverted(): // it is about another owner value
 		k.dissolve(c)
 	case err != nil, reply.Late:
 		r.barred = true

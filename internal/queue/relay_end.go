@@ -23,7 +23,7 @@ func (k *Keeper) placeKnown(t *ticket, stands bool) {
 // endLeft releases what is left of a key that was lost between two holders of a relay, since nobody will unlock it. An
 // unanswered request may have prolonged the lease.
 func (k *Keeper) endLeft(t *ticket) {
-	if !t.IsLeft() || t.Cohort.Relay == nil || relayOf(t.Cohort).holder != nil {
+	if !t.IsLeft() || t.Cohort.Relay == nil || relayOf(t.Cohort).holder != nil || t.Cohort.Held() > 0 {
 		return
 	}
 	time.AfterFunc(t.Promised(), func() {
