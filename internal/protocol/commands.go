@@ -177,6 +177,16 @@ func (c Confirm) Append(args []any, have *Loaded) []any {
 	return append(confirmScript.appendCall(args, have), 2, c.Key, c.Fence, c.Value, c.Token)
 }
 
+// Retract calls retract.lua. DecodeRelease reads its reply.
+type Retract struct {
+	Key, Value any
+	Foreign    bool
+}
+
+func (c Retract) Append(args []any, have *Loaded) []any {
+	return appendForeign(append(retractScript.appendCall(args, have), 1, c.Key, c.Value), c.Foreign)
+}
+
 // appendForeign tells a script, if foreign is set, that a matching owner value belongs to another lock.
 func appendForeign(args []any, foreign bool) []any {
 	if foreign {

@@ -174,7 +174,10 @@ func (answerText) RedisError() {}
 
 // IsAnswer reports whether err is an error reply from Redis, to any command.
 func IsAnswer(err error) bool {
-	var answer redis.Error
+	if err == nil {
+		return false
+	}
+	var answer redis.Error // this allocates
 	return errors.As(err, &answer)
 }
 

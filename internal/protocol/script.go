@@ -26,9 +26,10 @@ var (
 	resumeScript  = newScript(11, "resume.lua")
 	relayScript   = newScript(12, "relay.lua")
 	lingerScript  = newScript(13, "linger.lua")
+	retractScript = newScript(14, "retract.lua")
 )
 
-const scripts = 14
+const scripts = 15
 
 type script struct {
 	index     int // in Loaded

@@ -131,7 +131,7 @@ func (k *Keeper) wipe(t *candidate) {
 	k.countReleases(t)
 }
 
-// nodeReleased handles the answer of release.lua.
+// nodeReleased handles the answer of retract.lua.
 func (k *Keeper) nodeReleased(o *op, err error) {
 	t, st := o.lock, &o.lock.ballot.stands[o.node]
 	var r protocol.ReleaseReply

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/redislock/redislock/internal/lock"
-	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/quorum"
 )
 
@@ -16,8 +15,7 @@ type line struct {
 	lock.Line
 	keeper *Keeper
 
-	lockArg any   // the key, as an argument of commands
-	args    []any // the keys that scripts get; nil until one has needed them
+	lockArg any // the key, as an argument of commands
 
 	trying  int32           // how many calls of TryLock compete
 	watched bool            // the key's events are subscribed to
@@ -40,14 +38,6 @@ func (k *Keeper) lineOf(key string) *line {
 
 // first returns the first waiter, or nil.
 func (ln *line) first() *candidate { return candidateOf(ln.First) }
-
-// scriptKeys returns the arguments of scripts that name the keys.
-func (ln *line) scriptKeys() []any {
-	if ln.args == nil {
-		ln.args = protocol.ScriptKeys(ln.Key, ln.lockArg, ln.keeper.fence)
-	}
-	return ln.args
-}
 
 // setTimer makes tick run at lookAt.
 func (k *Keeper) setTimer(ln *line, now time.Time) {

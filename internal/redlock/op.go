@@ -50,7 +50,7 @@ var (
 	opVote        kind = &votes{}          // vote.lua
 	opConfirm     kind = &confirmations{}  // confirm.lua
 	opNodeExtend  kind = &nodeExtensions{} // extend.lua
-	opNodeRelease kind = &nodeReleases{}   // release.lua
+	opNodeRelease kind = &nodeReleases{}   // retract.lua
 )
 
 type (
@@ -93,11 +93,10 @@ func (*nodeExtensions) command(o *op, args []any, _ any, have *protocol.Loaded) 
 	return protocol.Extend{Key: t.line.lockArg, Value: t.valueArg, TTL: ttl}.Append(args, have)
 }
 
-func (*nodeReleases) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
-	t, ln := o.lock, o.lock.line
-	return protocol.Release{
-		Keys: ln.scriptKeys(), Value: o.value, Manager: manager, Grants: ln.keeper.grants,
-		Member: "", Foreign: t.HasChosenValue() && t.HasOutlived(o.Since, o.Sent),
+func (*nodeReleases) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
+	t := o.lock
+	return protocol.Retract{
+		Key: t.line.lockArg, Value: o.value, Foreign: t.HasChosenValue() && t.HasOutlived(o.Since, o.Sent),
 	}.Append(args, have)
 }
 

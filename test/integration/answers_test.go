@@ -72,7 +72,7 @@ func (f *fate) befall(ctx context.Context, cmds []redis.Cmder, next redis.Proces
 }
 
 func isRelease(cmd redis.Cmder) bool {
-	return isScript(cmd, "free.lua") || isScript(cmd, "release.lua")
+	return isScript(cmd, "free.lua") || isScript(cmd, "release.lua") || isScript(cmd, "retract.lua")
 }
 
 // isGreeting tells what the client sends by itself over a new connection.

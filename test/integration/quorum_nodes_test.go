@@ -149,7 +149,7 @@ func startBubbleNodes(t *testing.T) *bubbleNodes {
 // manager returns one with clients of its own. miniredis has no keyspace events: who
 // releases a key has them sent.
 func (ns *bubbleNodes) manager(opts ...redislock.Option) *redislock.LockManager {
-	text := protocol.TextOf("release.lua")
+	text := protocol.TextOf("retract.lua")
 	sha := redis.NewScript(text).Hash()
 	var all []redis.UniversalClient
 	for i, server := range ns.servers {

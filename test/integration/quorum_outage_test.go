@@ -31,7 +31,7 @@ func TestQuorumExtensionCountsOnNoNodeThatIsToReleaseTheKey(t *testing.T) {
 				for _, server := range q.servers[1:] {
 					require.NoError(t, server.Set("key", "foreign"))
 				}
-				a.ways[0].meets("release.lua", fate{before: 2500 * time.Millisecond})
+				a.ways[0].meets("retract.lua", fate{before: 2500 * time.Millisecond})
 				held := a.Lock(ctx, "key", 6*time.Second, opts...)
 				synctest.Wait()
 				for _, server := range q.servers[1:] {
@@ -115,11 +115,11 @@ func TestQuorumRemembersAReleaseOverSeveralLocks(t *testing.T) {
 		a, b := q.process(), q.process()
 		first := acquire(t, a.LockManager, "key", time.Minute, worker)
 		time.Sleep(200 * time.Millisecond)
-		a.ways[4].meets("release.lua", fate{lost: true}, fate{before: 1500 * time.Millisecond}) // it is sent twice
+		a.ways[4].meets("retract.lua", fate{lost: true}, fate{before: 1500 * time.Millisecond}) // it is sent twice
 		require.NoError(t, first.Unlock())
 		time.Sleep(50 * time.Millisecond)
 		second := acquire(t, a.LockManager, "key", time.Minute, worker)
-		a.ways[3].meets("release.lua", fate{before: 200 * time.Millisecond})
+		a.ways[3].meets("retract.lua", fate{before: 200 * time.Millisecond})
 		require.NoError(t, second.Unlock())
 		time.Sleep(50 * time.Millisecond)
 		third := acquire(t, a.LockManager, "key", time.Minute, worker)
@@ -144,7 +144,7 @@ func TestQuorumLockComesToANodeThatWasSlowToReleaseItsValue(t *testing.T) {
 		p := q.process()
 		before := acquire(t, p.LockManager, "key", 10*time.Second, worker)
 		time.Sleep(time.Second)
-		p.ways[2].meets("release.lua", fate{before: 10 * time.Millisecond})
+		p.ways[2].meets("retract.lua", fate{before: 10 * time.Millisecond})
 		require.NoError(t, before.Unlock())
 		held := acquire(t, p.LockManager, "key", 10*time.Second, worker)
 		time.Sleep(time.Second)
@@ -203,7 +203,7 @@ func TestQuorumLockComesToANodeWhoseAnswerWasLost(t *testing.T) {
 		for _, server := range q.servers[1:] { // another program has a majority
 			require.NoError(t, server.Set("key", "foreign"))
 		}
-		p.ways[0].meets("release.lua", fate{after: 100 * time.Millisecond, lost: true})
+		p.ways[0].meets("retract.lua", fate{after: 100 * time.Millisecond, lost: true})
 		l := p.Lock(ctx, "key", 6*time.Second, redislock.WithAutoRenew(time.Hour))
 		time.Sleep(5 * time.Millisecond)
 		for _, server := range q.servers[1:] {

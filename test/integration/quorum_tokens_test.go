@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/redistest"
 )
 
 // Tokens rise over the restart of each node in turn, without its keys, and over the
@@ -134,4 +135,25 @@ func TestQuorumTokenThatCannotBeConfirmed(t *testing.T) {
 	}
 	require.GreaterOrEqual(t, agreed, 2, "nodes that have the token %d", l.Token())
 	require.NoError(t, l.Unlock())
+}
+
+// A node deletes a key only if it has the owner value, and only if that value cannot be another holder's.
+func TestNodeReleasesOnlyTheOwnersValue(t *testing.T) {
+	client := redistest.Start(t).Client(nil)
+	released := func(key, value string, foreign bool) bool {
+		call := protocol.Retract{Key: key, Value: value, Foreign: foreign}.Append(nil, new(protocol.Loaded))
+		reply, err := client.Do(ctx, call...).Result()
+		require.NoError(t, err)
+		r, err := protocol.DecodeRelease(reply)
+		require.NoError(t, err)
+		return r.Released
+	}
+	require.NoError(t, client.Set(ctx, "key", "mine", time.Minute).Err())
+	require.NoError(t, client.LPush(ctx, "list", "mine").Err())
+	require.False(t, released("key", "another", false))
+	require.False(t, released("key", "mine", true))
+	require.False(t, released("list", "mine", false))
+	require.True(t, released("key", "mine", false))
+	require.False(t, released("key", "mine", false))
+	require.Equal(t, []string{"list"}, client.Keys(ctx, "*").Val())
 }
