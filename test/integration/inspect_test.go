@@ -31,7 +31,7 @@ func suiteInspect(t *testing.T, on *site) {
 	l := acquire(t, alice, key, time.Minute, redislock.WithNote(map[string]string{"job": "42"}))
 	eventually(t, "it is known who she is, and why", func() bool {
 		holder := look(key).Holders[0]
-		return holder.Note != nil && holder.Owner != ""
+		return holder.Note != nil && holder.Host != "" // the note and the directory entry are written apart
 	})
 	info = look(key)
 	require.False(t, info.Free)
