@@ -12,7 +12,7 @@ import (
 
 // logged holds, by level, the pattern that finds log messages in the source.
 var logged = map[string]*regexp.Regexp{
-	"Error": regexp.MustCompile(`(?:slog\.LevelError, |Log\.Error\()"(?:redislock: )?([^"]+)"`),
+	"Error": regexp.MustCompile(`(?:slog\.LevelError, |Log\.Error\(|\tcomplaint :?= )"(?:redislock: )?([^"]+)"`),
 	"Warn":  regexp.MustCompile(`(?:\.Warn\(|const text = )"(?:redislock: )?([^"]+)"`),
 	"Info":  regexp.MustCompile(`(?:e\.refuse\(ps, |Log\.Info\()"(?:redislock: )?([^"]+)"`),
 }

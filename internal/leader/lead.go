@@ -131,11 +131,11 @@ func (o *Office) awaitReturn(l *lock.Lock, returned <-chan struct{}) {
 		case <-returned:
 			return
 		case <-ticker.C:
-			text := "redislock: the function of a leader does not return although its context has ended: nobody else can lead"
+			complaint := "redislock: the function of a leader does not return although its context has ended: nobody else can lead"
 			if l.Err() != nil {
-				text = "redislock: the function of a leader does not return although it has lost the lock: another may lead beside it"
+				complaint = "redislock: the function of a leader does not return although it has lost the lock: another may lead beside it"
 			}
-			o.Log.Error(text, "key", l.Key, "token", l.View().Token, "since", time.Since(ended))
+			o.Log.Error(complaint, "key", l.Key, "token", l.View().Token, "since", time.Since(ended))
 		}
 	}
 }

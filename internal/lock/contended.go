@@ -59,19 +59,19 @@ func (book *Book) unwatch(l *Lock, keys []string) {
 }
 
 // MarkContended closes the Contended channel of the tenure's lock, or of the lock of several keys that it is part of.
-func (part *Tenure) MarkContended() {
-	book := part.book
-	if part.state != Held || part.IsCohort() { // the members of a cohort are marked one by one
+func (t *Tenure) MarkContended() {
+	book := t.book
+	if t.state != Held || t.IsCohort() { // the members of a cohort are marked one by one
 		return
 	}
-	if part.extras().contended == nil {
-		part.setExtras().contended = noLockEnded // for later calls of Contended
+	if t.extras().contended == nil {
+		t.setExtras().contended = noLockEnded // for later calls of Contended
 	}
-	for _, l := range slices.Clone(book.wanted[part.Key]) {
-		if l.of(part.Key) != part.caller {
+	for _, l := range slices.Clone(book.wanted[t.Key]) {
+		if l.of(t.Key) != t.caller {
 			continue
 		}
-		book.unwatch(l, []string{part.Key})
+		book.unwatch(l, []string{t.Key})
 		if !home.IsClosed(l.extras().contended) {
 			close(l.extras().contended)
 		}

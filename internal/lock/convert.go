@@ -69,7 +69,7 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 		err = fault.Invalid("only readers and writers of one key can be turned into each other, without WithValue and WithMinHold, and not in a quorum")
 	case to == nil && book.Opts.Replicas > 0:
 		err = fault.Invalid("WithReplicas: no replica would have confirmed that the lock is a writer's")
-	case l.InRedis().IsConverted():
+	case l.InRedis().IsConverting():
 		err = fault.Invalid("another call is changing the lock's mode")
 	case from == to:
 		book.Exit()
@@ -101,15 +101,15 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	return fault.OfContext(ctx, nil)
 }
 
-// IsConverted reports whether the tenure's mode is being changed.
-func (t *Tenure) IsConverted() bool {
+// IsConverting reports whether the tenure's mode is being changed.
+func (t *Tenure) IsConverting() bool {
 	return t.extras().conversion != nil && t.extras().conversion.ended.IsZero()
 }
 
 // IsVoid reports whether a request was sent before a change of the tenure's mode ended. The answer to such a request is
 // about another owner value.
 func (t *Tenure) IsVoid(sent time.Time) bool {
-	return t.IsConverted() || t.extras().conversion != nil && !sent.After(t.extras().conversion.ended)
+	return t.IsConverting() || t.extras().conversion != nil && !sent.After(t.extras().conversion.ended)
 }
 
 var errConverted = errors.New("the lock's mode was changed meanwhile")

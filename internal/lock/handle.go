@@ -16,7 +16,7 @@ func (l *Lock) Handle() string {
 	defer book.Exit()
 	l.CheckLease(time.Now())
 	changer, able := book.keeper.(Changer)
-	if l.state != Held && !l.Detached || l.left || l.HasChosenValue() || l.IsShared() || l.InRedis().IsConverted() || l.bundle != nil || !able {
+	if l.state != Held && !l.Detached || l.left || l.HasChosenValue() || l.IsShared() || l.InRedis().IsConverting() || l.bundle != nil || !able {
 		return ""
 	}
 	l.Sole = true
@@ -44,7 +44,7 @@ func (l *Lock) Detach() error {
 		err = l.notHeld()
 	case l.isOthers():
 		err = fault.Invalid("the lock was entered again: see WithReentry")
-	case l.InRedis().IsConverted():
+	case l.InRedis().IsConverting():
 		err = fault.Invalid("another call is changing the lock's mode")
 	default:
 		l.InRedis().detach()

@@ -31,7 +31,7 @@ var errObserver = errors.New("an observer blocks, and is left behind")
 // so they are in order. A single goroutine takes all pending events at once, so it rarely needs the mutex and is rarely
 // woken. It starts with the manager and ends with Close.
 type observation struct {
-	m         *Book
+	book      *Book
 	observers []Observer
 	detach    []func()
 	ended     chan struct{} // closed when the goroutine has ended
@@ -68,7 +68,7 @@ func (book *Book) StartObserving(face any) {
 		return
 	}
 	o := &observation{
-		m:         book,
+		book:      book,
 		observers: book.Opts.Observers,
 		ended:     make(chan struct{}),
 		woken:     make(chan struct{}, 1),
@@ -133,7 +133,7 @@ func (o *observation) step() bool {
 // event was delivered.
 func (o *observation) take() bool {
 	for {
-		o.m.Mu.Lock()
+		o.book.Mu.Lock()
 		if cap(o.taken) > maxKept {
 			o.taken = nil
 		}
@@ -141,7 +141,7 @@ func (o *observation) take() bool {
 		o.untold.Store(int64(len(o.taken)))
 		o.asleep = len(o.taken) == 0 && !o.last
 		asleep := o.asleep
-		o.m.Mu.Unlock()
+		o.book.Mu.Unlock()
 		if !asleep {
 			return len(o.taken) > 0
 		}
@@ -173,7 +173,7 @@ func (o *observation) add(e occurrence) bool {
 func (o *observation) rouse() {
 	if o.asleep {
 		o.asleep = false
-		o.m.Mu.Later(o.wake)
+		o.book.Mu.Later(o.wake)
 	}
 }
 
@@ -183,7 +183,7 @@ func (o *observation) complain(reason any) {
 		return
 	}
 	o.logged = true
-	o.m.Log.Error("redislock: an observer panics, this is not logged again", "panic", reason, "stack", string(debug.Stack()))
+	o.book.Log.Error("redislock: an observer panics, this is not logged again", "panic", reason, "stack", string(debug.Stack()))
 }
 
 // endObserving waits until all events are delivered and returns err. If time runs out, it adds errObserver. began is

@@ -34,7 +34,7 @@ func TestTellingOfAKnownLockAllocatesNothing(t *testing.T) {
 	secret, err := ownvalue.Draw(l.ctx)
 	require.NoError(t, err)
 	l.Value = secret.Value(m.ID, l.Seq)
-	o := &observation{m: m, observers: m.Opts.Observers, next: 1}
+	o := &observation{book: m, observers: m.Opts.Observers, next: 1}
 	m.observation = o
 	require.Zero(t, testing.AllocsPerRun(1000, func() {
 		m.Mu.Lock()

@@ -28,7 +28,7 @@ func (o *LockOptions) checkReentry(verb string) error {
 // others do.
 func (l *Lock) reenter(outer *Lock) bool {
 	book := l.book
-	if !l.IsShared() && outer.IsShared() || outer.InRedis().IsConverted() || outer.Mode() == mode.Permits || outer.HasChosenValue() {
+	if !l.IsShared() && outer.IsShared() || outer.InRedis().IsConverting() || outer.Mode() == mode.Permits || outer.HasChosenValue() {
 		return false
 	}
 	outer.LeaveRelay() // nobody may be handed the key until the new lock is released as well

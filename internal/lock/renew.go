@@ -151,10 +151,10 @@ func (h *renewalHeap) Pop() any {
 	return t
 }
 
-func (p *Tenure) renewNoMore() {
-	book := p.book
-	p.Amend().Renew = false
-	book.renewals.remove(p)
+func (t *Tenure) renewNoMore() {
+	book := t.book
+	t.Amend().Renew = false
+	book.renewals.remove(t)
 }
 
 // RenewalTTL returns by how much a renewal that is sent now prolongs the lease.

@@ -24,19 +24,19 @@ type (
 func (*claims) room(*op) int { return 6 }
 
 func (*acquires) room(o *op) int {
-	if o.lock.IsShared() || o.lock.HasChosenValue() {
+	if o.ticket.IsShared() || o.ticket.HasChosenValue() {
 		return 18
 	}
 	return 16 // which a batch has room for by itself
 }
 
 func (*claims) command(o *op, args []any, _ any, _ *protocol.Loaded) []any {
-	t := o.lock
+	t := o.ticket
 	return protocol.Claim{Key: t.line.lockArg, Value: t.valueArg, TTL: t.ttlArg()}.Append(args)
 }
 
 func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
-	t, ln := o.lock, o.lock.line
+	t, ln := o.ticket, o.ticket.line
 	if t.Options.Resumes != "" {
 		return protocol.Resume{Keys: ln.scriptKeys(), Had: t.Options.Resumes, Value: t.valueArg, TTL: t.ttlArg()}.Append(args, have)
 	}
@@ -55,7 +55,7 @@ func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) 
 // tryAgain reports whether a caller still waits for the request and should not be told of the failure yet. A waiter
 // that stands in the queue waits for Redis to come back.
 func (awaited) tryAgain(_ *Keeper, o *op, _ error, now time.Time) bool {
-	t := o.lock
+	t := o.ticket
 	return t.State() == lock.Waiting && (t.joined || o.Attempts < server.MaxAttempts || o.maySoonBeServed(now))
 }
 
@@ -73,7 +73,7 @@ func (*acquires) complete(k *Keeper, o *op, s *shard, err error, now time.Time) 
 
 // hasLanded records that the ticket's acquire is no longer under way.
 func (o *op) hasLanded() {
-	t, ln := o.lock, o.lock.line
+	t, ln := o.ticket, o.ticket.line
 	t.inFlight = false
 	if t.Try {
 		ln.trying--
@@ -85,7 +85,7 @@ func (o *op) hasLanded() {
 
 // goOn does what had to wait for the answer to an acquire.
 func (k *Keeper) goOn(o *op, now time.Time) {
-	t, ln := o.lock, o.lock.line
+	t, ln := o.ticket, o.ticket.line
 	if t.State() == lock.Leaving && !t.inFlight && !t.releasing {
 		k.cleanUp(t)
 	}

@@ -8,11 +8,11 @@ import (
 
 // tryAgain reports whether to resend an op whose failure has settled nothing, and prepares the op to be resent.
 func (k *Keeper) tryAgain(o *op, err error, now time.Time) bool {
-	if o.lock != nil {
-		o.lock.SetFailure(err)
+	if o.ticket != nil {
+		o.ticket.SetFailure(err)
 	}
 	if k.Closed {
-		return o.kind == opRelease && o.ReleasesAgainClosed(&k.Home, o.lock.IsAwaited())
+		return o.kind == opRelease && o.ReleasesAgainClosed(&k.Home, o.ticket.IsAwaited())
 	}
 	return o.kind.tryAgain(k, o, err, now)
 }
@@ -28,7 +28,7 @@ func (o *op) maySoonBeServed(now time.Time) bool {
 	refusedFor := now.Sub(o.Since)
 	switch o.Failure {
 	case protocol.Elsewhere, protocol.Changing, protocol.Replica:
-		_, bounded := o.lock.Ctx().Deadline()
+		_, bounded := o.ticket.Ctx().Deadline()
 		return bounded || o.Failure != protocol.Replica || refusedFor < maxReplicaTime
 	}
 	return false

@@ -29,13 +29,13 @@ func (k *Keeper) tend(ln *line, looked bool, now time.Time) {
 
 // claimed handles the answer to SET NX and to the drawing of a token.
 func (k *Keeper) claimed(o *op, err error, now time.Time) {
-	t := o.lock
+	t := o.ticket
 	if err == nil {
 		token, ok := o.token()
 		o.Uncertain, t.own = true, true // whatever happens from here on
 		if t.State() == lock.Waiting && (!ok || o.hasBegunFence()) {
 			// The script draws a token from a fence that restarts at the server's clock.
-			k.sendAcquire(&op{kind: opAcquire, lock: t})
+			k.sendAcquire(&op{kind: opAcquire, ticket: t})
 			return
 		}
 		if k.replicated(o) {
@@ -49,7 +49,7 @@ func (k *Keeper) claimed(o *op, err error, now time.Time) {
 			t.trace = false
 			k.taken(t, now)
 		case t.State() == lock.Waiting: // another copy of the request may have taken the key
-			k.sendAcquire(&op{kind: opAcquire, lock: t}) // which recognises its own value
+			k.sendAcquire(&op{kind: opAcquire, ticket: t}) // which recognises its own value
 		}
 		return
 	}
@@ -68,7 +68,7 @@ func (k *Keeper) mendFence(sl *slot) {
 
 // acquired handles the answer of acquire.lua.
 func (k *Keeper) acquired(o *op, s *shard, err error, now time.Time) {
-	t, ln := o.lock, o.lock.line
+	t, ln := o.ticket, o.ticket.line
 	var r protocol.AcquireReply
 	if err == nil {
 		r, err = protocol.DecodeAcquire(o.Cmd.Val())
@@ -98,7 +98,7 @@ func (k *Keeper) acquired(o *op, s *shard, err error, now time.Time) {
 		if !r.Held {
 			k.standDown(t)
 		} else if !t.HasChosenValue() { // the request has taken the free key, for nobody
-			k.submit(&op{kind: opRelease, lock: k.orphanOf(t)})
+			k.submit(&op{kind: opRelease, ticket: k.orphanOf(t)})
 		}
 		return
 	}
@@ -166,7 +166,7 @@ func (k *Keeper) acquired(o *op, s *shard, err error, now time.Time) {
 // may have lost theirs. The earliest waiter is the first to lose its place. So if an earlier copy of the request, whose
 // answer is unknown, may have restored the place, the first of the other waiters is checked instead.
 func (k *Keeper) checkCompany(o *op, absent bool) {
-	t, ln := o.lock, o.lock.line
+	t, ln := o.ticket, o.ticket.line
 	switch {
 	case o.rejoin, k.Closed:
 	case absent:
@@ -203,7 +203,7 @@ func (k *Keeper) checkSharers(ln *line, t *ticket) {
 func (k *Keeper) standDown(t *ticket) {
 	x := k.orphanOf(t)
 	x.Amend().Value, x.Token = t.Value, t.Token // which leaves the key alone
-	k.submit(&op{kind: opRelease, lock: x})
+	k.submit(&op{kind: opRelease, ticket: x})
 }
 
 // turned handles the news that a script found the key free and gave it to the waiter whose turn it was.
@@ -241,7 +241,7 @@ func (k *Keeper) confirm(t *ticket) {
 		return
 	}
 	t.doubt = false
-	k.sendAcquire(&op{kind: opAcquire, lock: t, join: t.joined})
+	k.sendAcquire(&op{kind: opAcquire, ticket: t, join: t.joined})
 }
 
 // taken handles the news that the key has another holder, for a ticket that has not joined the queue.
@@ -265,7 +265,7 @@ func (k *Keeper) taken(t *ticket, now time.Time) {
 
 // acquireFailed handles an acquire that was refused or is given up.
 func (k *Keeper) acquireFailed(o *op, err error) {
-	t := o.lock
+	t := o.ticket
 	if !o.Uncertain && !t.joined {
 		t.trace = false
 	}

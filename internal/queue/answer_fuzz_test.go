@@ -133,7 +133,7 @@ func FuzzAnyReply(f *testing.F) {
 
 func checkAnyReply(t *testing.T, o *op, now time.Time) {
 	m, l := newStill(t, "key")
-	o.lock, o.Sent = l, now
+	o.ticket, o.Sent = l, now
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	switch o.kind {
@@ -176,7 +176,7 @@ func TestWhoIsBehindAnotherIsLookedAfter(t *testing.T) {
 		m.Mu.Lock()
 		now := time.Now()
 		o := &op{
-			kind: opAcquire, lock: l, join: true,
+			kind: opAcquire, ticket: l, join: true,
 			Attempt: server.Attempt{Cmd: pipeline.NewCommand(), Sent: now},
 		}
 		o.Cmd.SetVal([]any{int64(2), "1795315007", "927870"})

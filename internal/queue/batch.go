@@ -97,11 +97,11 @@ func (a asker) Pack(sent *pipeline.Batch[*op]) {
 	for _, o := range b.Requests {
 		o.Sending(b.Began)
 		b.yields = b.yields || o.yields
-		if o.keeps && o.slot().lines[o.lock.Key] != nil { // somebody here wants the key by now
+		if o.keeps && o.slot().lines[o.ticket.Key] != nil { // somebody here wants the key by now
 			o.keeps, o.simple = false, true
 		}
 		if o.kind == opRelease && o.spares(b.Began) {
-			o.simple, o.rests, o.lock.own = false, false, false
+			o.simple, o.rests, o.ticket.own = false, false, false
 		}
 	}
 	s.freeTogether(b)
@@ -115,7 +115,7 @@ func (a asker) Pack(sent *pipeline.Batch[*op]) {
 		case o.kind == opClaim:
 			s.drawFor(b, o)
 		}
-		o.Cmd = b.add(o.kind.command(o, b.args, s.m.idArg, s.scriptsAt(b)))
+		o.Cmd = b.add(o.kind.command(o, b.args, s.keeper.idArg, s.scriptsAt(b)))
 		if o.kind == opClaim && o.draw.n == maxDraws {
 			b.addDraw(o.draw)
 		}
@@ -163,7 +163,7 @@ func (a asker) After(o *op, underWay []*pipeline.Batch[*op]) *pipeline.Batch[*op
 		return nil
 	}
 	for _, sent := range underWay {
-		if sent.Packed.(*batch).frees(o.lock.Key) && sent.HoldsUp() {
+		if sent.Packed.(*batch).frees(o.ticket.Key) && sent.HoldsUp() {
 			return sent
 		}
 	}
@@ -177,7 +177,7 @@ func (b *batch) frees(key string) bool {
 		b.freed = make(map[string]bool)
 		for _, o := range b.Requests {
 			if o.kind == opRelease && (b.Full || o.yields) {
-				b.freed[o.lock.Key] = true
+				b.freed[o.ticket.Key] = true
 			}
 		}
 	}

@@ -26,7 +26,7 @@ func (k *Keeper) Break(ctx context.Context, key, holderID string, b witness.Brea
 	}
 	x.TTL = lock.MaxUnlock
 	x.AwaitRelease(time.Now())
-	k.submit(&op{kind: opRelease, lock: x})
+	k.submit(&op{kind: opRelease, ticket: x})
 	_ = x.ExitAndWait(ctx) // if it fails, the key comes free by itself a moment later
 	return nil
 }
@@ -69,11 +69,11 @@ func (k *Keeper) steal(t *ticket) {
 		defer k.Exit()
 		switch {
 		case t.State() != lock.Waiting && err == nil:
-			k.submit(&op{kind: opRelease, lock: k.orphanOfWreck(w)})
+			k.submit(&op{kind: opRelease, ticket: k.orphanOfWreck(w)})
 		case t.State() != lock.Waiting:
 		case err == nil:
 			t.Amend().Resumes = w.Value
-			k.sendAcquire(&op{kind: opAcquire, lock: t})
+			k.sendAcquire(&op{kind: opAcquire, ticket: t})
 		case errors.Is(err, fault.ErrNotHeld):
 			t.Enter()
 		default:

@@ -14,14 +14,14 @@ var opExtend kind = &extensions{} // extend.lua
 type extensions struct{}
 
 func (*extensions) room(o *op) int {
-	if o.lock.IsShared() {
+	if o.ticket.IsShared() {
 		return 14
 	}
 	return 8
 }
 
 func (*extensions) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
-	t, ln := o.lock, o.lock.line
+	t, ln := o.ticket, o.ticket.line
 	if o.answer == nil {
 		o.ttl = t.RenewalTTL(o.Sent)
 	}
@@ -33,7 +33,7 @@ func (*extensions) command(o *op, args []any, _ any, have *protocol.Loaded) []an
 }
 
 func (*extensions) tryAgain(_ *Keeper, o *op, _ error, now time.Time) bool {
-	t := o.lock
+	t := o.ticket
 	return t.State() == lock.Held && now.Before(t.ValidUntil) &&
 		(o.answer == nil || o.Attempts < server.MaxAttempts || o.Failure.Refused()) && o.IsNeeded()
 }
@@ -54,5 +54,5 @@ func (k *Keeper) extended(o *op, err error, now time.Time) {
 			err = errors.New("unexpected reply to extend")
 		}
 	}
-	o.lock.ExtensionEnded(o.answer, o.Sent, lease, err, now)
+	o.ticket.ExtensionEnded(o.answer, o.Sent, lease, err, now)
 }

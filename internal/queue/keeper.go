@@ -162,13 +162,13 @@ func (s *shard) IsDone() bool {
 // Anticipate releases the keys that unanswered acquires may take, because this process may end before the answers come.
 // If they do come, the keys that were taken are released once more.
 func (s *shard) Anticipate() {
-	k := s.m
+	k := s.keeper
 	for _, b := range s.UnderWay() {
 		for _, o := range b.Requests {
-			if t := o.lock; o.acquires() && t.State() == lock.Leaving && t.inFlight && !t.HasChosenValue() {
+			if t := o.ticket; o.acquires() && t.State() == lock.Leaving && t.inFlight && !t.HasChosenValue() {
 				x := k.orphanOf(t)
 				x.joined = o.join || t.joined
-				k.submit(&op{kind: opRelease, lock: x})
+				k.submit(&op{kind: opRelease, ticket: x})
 			}
 		}
 	}

@@ -197,22 +197,22 @@ func (k *Keeper) pump(ln *line, now time.Time) {
 		return
 	}
 	for n := 0; n < pipeline.MaxBatch && ln.unsent != nil; n++ { // the rest once these are answered
-		k.sendAcquire(&op{kind: opAcquire, lock: k.takeUnsent(ln), join: true})
+		k.sendAcquire(&op{kind: opAcquire, ticket: k.takeUnsent(ln), join: true})
 	}
 }
 
 // claim tries for a key that is thought to be free: by plain commands, unless others may hold it as well.
 func (k *Keeper) claim(t *ticket) {
 	if t.IsShared() {
-		k.sendAcquire(&op{kind: opAcquire, lock: t})
+		k.sendAcquire(&op{kind: opAcquire, ticket: t})
 	} else {
-		k.sendAcquire(&op{kind: opClaim, lock: t})
+		k.sendAcquire(&op{kind: opClaim, ticket: t})
 	}
 }
 
 // sendAcquire sends an opClaim or opAcquire.
 func (k *Keeper) sendAcquire(o *op) {
-	t := o.lock
+	t := o.ticket
 	o.Uncertain = t.trace // the key may hold its value from before
 	t.inFlight, t.trace = true, true
 	if o.join {
@@ -235,7 +235,7 @@ func (k *Keeper) look(ln *line) {
 	case t.inFlight:
 		ln.lookAgain = true
 	default:
-		k.sendAcquire(&op{kind: opAcquire, lock: t, join: true, look: true})
+		k.sendAcquire(&op{kind: opAcquire, ticket: t, join: true, look: true})
 	}
 }
 
@@ -246,7 +246,7 @@ func (k *Keeper) rejoin(ln *line) {
 		switch {
 		case !t.joined, t.inFlight:
 		default:
-			k.sendAcquire(&op{kind: opAcquire, lock: t, join: true, rejoin: true})
+			k.sendAcquire(&op{kind: opAcquire, ticket: t, join: true, rejoin: true})
 		}
 	}
 }
@@ -335,7 +335,7 @@ func (k *Keeper) knock(ln *line) {
 		return
 	}
 	if t := k.takeUnsent(ln); t != nil {
-		k.sendAcquire(&op{kind: opAcquire, lock: t})
+		k.sendAcquire(&op{kind: opAcquire, ticket: t})
 	}
 }
 

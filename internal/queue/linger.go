@@ -65,7 +65,7 @@ func (t *ticket) mayLinger() bool {
 
 // askToKeep appends the call that asks Redis to keep the key of a released lock.
 func (o *op) askToKeep(args []any, have *protocol.Loaded) []any {
-	t, ln := o.lock, o.lock.line
+	t, ln := o.ticket, o.ticket.line
 	o.place = min(max(t.keeper().stays.tokens, minStayTokens), maxStayTokens)
 	return protocol.Linger{
 		Key: ln.lockArg, Queue: ln.queueArg(), Fence: ln.slot.fence, Value: t.valueArg, TTL: t.ttlArg(), Tokens: o.place,
@@ -75,7 +75,7 @@ func (o *op) askToKeep(args []any, have *protocol.Loaded) []any {
 // mayStay handles the answer of linger.lua. It reports whether the key was the lock's until now, and whether it stays.
 // A key that does not stay must be released.
 func (k *Keeper) mayStay(o *op, now time.Time) (released, stays bool, err error) {
-	t := o.lock
+	t := o.ticket
 	r, err := protocol.DecodeLinger(o.Cmd.Val())
 	first, until := r.Last-int64(o.place)+1, o.Sent.Add(t.Options.LingerFor())
 	switch {
@@ -183,7 +183,7 @@ func (k *Keeper) letGo(s *stay) {
 	k.drop(s)
 	x := k.orphan(s.key, s.value)
 	x.TTL = s.ttl // how long the release is retried
-	k.submit(&op{kind: opRelease, lock: x, simple: !s.wanted, yields: true})
+	k.submit(&op{kind: opRelease, ticket: x, simple: !s.wanted, yields: true})
 }
 
 // drop forgets a key that nobody has.

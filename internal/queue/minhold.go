@@ -38,7 +38,7 @@ func (k *Keeper) rested(o *op) (released bool, err error) {
 	if k.Closed {
 		return true, nil // the lease of the rest ends by itself
 	}
-	k.handOnAfter(k.orphan(o.lock.Key, o.lock.restingValue()), time.Duration(left)*time.Millisecond)
+	k.handOnAfter(k.orphan(o.ticket.Key, o.ticket.restingValue()), time.Duration(left)*time.Millisecond)
 	return true, nil
 }
 
@@ -52,7 +52,7 @@ func (k *Keeper) handOnAfter(x *ticket, d time.Duration) {
 		defer k.Exit()
 		if k.resting[x.Value] != nil {
 			delete(k.resting, x.Value)
-			k.submit(&op{kind: opRelease, lock: x})
+			k.submit(&op{kind: opRelease, ticket: x})
 		}
 	})
 }

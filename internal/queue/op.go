@@ -46,8 +46,8 @@ type op struct {
 	repeated bool // there were several copies: an answer may tell of what another one did
 	follow   bool // it has to follow a redirection
 
-	lock  *ticket // nil if the request is about a slot
-	about *slot   // that slot, if lock is nil
+	ticket *ticket // nil if the request is about a slot
+	about  *slot   // that slot, if lock is nil
 
 	ttl    time.Duration // of an extension
 	answer chan error    // of an extension that a caller asks for: buffered, gets the outcome
@@ -65,10 +65,10 @@ func (o *op) extends() bool { return o.kind == opExtend }
 
 // slot returns the slot of the request's keys.
 func (o *op) slot() *slot {
-	if o.lock == nil {
+	if o.ticket == nil {
 		return o.about
 	}
-	return o.lock.line.slot
+	return o.ticket.line.slot
 }
 
 // IsUrgent reports whether anybody else waits, or may wait, for the outcome.
@@ -102,10 +102,10 @@ func (o *op) hasBegunFence() bool {
 func (o *op) wasRepeated() {
 	o.Uncertain, o.repeated = true, true
 	if o.acquires() {
-		o.lock.copied = true
+		o.ticket.copied = true
 	}
 	if o.join {
-		o.lock.joinRepeated = true
+		o.ticket.joinRepeated = true
 	}
 }
 

@@ -23,7 +23,7 @@ const plainTimeout = 2 * time.Second
 // releasePlainly releases a lock with plain commands after Redis has refused the script. Waiters find the key free at
 // their next look. The goroutine ends by itself, and Close joins it.
 func (k *Keeper) releasePlainly(o *op) {
-	t, s, refusal := o.lock, k.shardOf(o.slot()), o.err()
+	t, s, refusal := o.ticket, k.shardOf(o.slot()), o.err()
 	o.simple, o.keeps, o.plain = false, false, true
 	if o.rests || t.IsShared() || o.spares(time.Now()) { // a resting key must not be freed yet
 		k.released(o, refusal, time.Now())

@@ -41,7 +41,7 @@ func (k *Keeper) standAgain(t *ticket) {
 	if t.inFlight {
 		t.doubt = true
 	} else {
-		k.sendAcquire(&op{kind: opAcquire, lock: t, join: true, rejoin: true})
+		k.sendAcquire(&op{kind: opAcquire, ticket: t, join: true, rejoin: true})
 	}
 }
 

@@ -27,7 +27,7 @@ func (*releases) room(o *op) int {
 }
 
 func (*releases) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
-	t, ln, member := o.lock, o.lock.line, any("")
+	t, ln, member := o.ticket, o.ticket.line, any("")
 	if o.keeps {
 		return o.askToKeep(args, have)
 	}
@@ -51,8 +51,8 @@ func (*releases) tryAgain(_ *Keeper, o *op, err error, now time.Time) bool {
 	if o.Attempts < o.ReleaseAttempts() {
 		return true
 	}
-	o.lock.AnswerUnlock(err) // retrying may take long, and Unlock must not wait for it
-	return o.lock.MayBeLeased(o.Since, now)
+	o.ticket.AnswerUnlock(err) // retrying may take long, and Unlock must not wait for it
+	return o.ticket.MayBeLeased(o.Since, now)
 }
 
 func (*releases) complete(k *Keeper, o *op, _ *shard, err error, now time.Time) {
@@ -63,20 +63,20 @@ func (*releases) complete(k *Keeper, o *op, _ *shard, err error, now time.Time) 
 func appendFree(args []any, ops []*op, have *protocol.Loaded) []any {
 	args = protocol.Free{N: len(ops)}.Append(args, have)
 	for _, o := range ops {
-		args = append(args, o.lock.line.lockArg)
+		args = append(args, o.ticket.line.lockArg)
 	}
 	for _, o := range ops {
-		args = append(args, o.lock.line.queueArg())
+		args = append(args, o.ticket.line.queueArg())
 	}
 	for _, o := range ops {
-		args = append(args, o.lock.valueArg)
+		args = append(args, o.ticket.valueArg)
 	}
 	return args
 }
 
 // released handles the answer of release.lua, or of free.lua.
 func (k *Keeper) released(o *op, err error, now time.Time) {
-	t := o.lock
+	t := o.ticket
 	ln := t.line.slot.lines[t.Key]
 	var r protocol.ReleaseReply
 	switch {
@@ -166,7 +166,7 @@ func (k *Keeper) giveBack(g protocol.Grant) {
 	if g.Kind != "" {
 		x.Amend().Share = &mode.Sharing{Kind: g.Kind}
 	}
-	k.submit(&op{kind: opRelease, lock: x})
+	k.submit(&op{kind: opRelease, ticket: x})
 }
 
 // orphan returns a ticket for cleaning up after a lock that is gone or never existed.

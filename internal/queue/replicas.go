@@ -38,7 +38,7 @@ const (
 // was written over its own connection, so the batch must not be spread over
 // several, as those that have to follow redirections may be.
 func (s *shard) askReplicas(b *batch) {
-	o := &s.m.Opts
+	o := &s.keeper.Opts
 	if o.Replicas == 0 || s.Node == nil || b.Follow {
 		return
 	}
@@ -72,7 +72,7 @@ func (b *batch) confirmedBy() int {
 // replicated reports whether enough replicas have an acquisition that was just answered. If they were not asked, it
 // asks them. If too few have it, the acquisition fails.
 func (k *Keeper) replicated(o *op) bool {
-	t := o.lock
+	t := o.ticket
 	switch {
 	case k.Opts.Replicas == 0 || t.State() != lock.Waiting || o.replicas >= k.Opts.Replicas:
 		return true

@@ -23,14 +23,14 @@ import (
 func (a asker) Rescue(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 	s, stall := a.shard, a.Way().Stretch(pipeline.StallAfter)
 	for _, o := range b.Requests {
-		t := o.lock
+		t := o.ticket
 		switch {
 		case o.acquires() && t.State() != lock.Waiting && !t.HasChosenValue(), o.kind == opProbe:
 			s.giveUp(o, now)
 			continue
 		case o.extends() && t.State() == lock.Held:
 		case o.acquires() && t.State() == lock.Waiting && !t.HasChosenValue(): // a copy may come late
-		case o.kind == opRelease && !t.HasChosenValue() && (t.IsAwaited() || o.lock.MayBeLeased(o.Since, now)):
+		case o.kind == opRelease && !t.HasChosenValue() && (t.IsAwaited() || o.ticket.MayBeLeased(o.Since, now)):
 		default:
 			continue
 		}
@@ -52,14 +52,14 @@ func (a asker) Rescue(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 			o.wasRepeated()
 		}
 		x := &op{
-			kind: o.kind, lock: t, ttl: o.ttl, answer: o.answer,
+			kind: o.kind, ticket: t, ttl: o.ttl, answer: o.answer,
 			simple: o.simple, rests: o.rests, join: o.join, look: o.look, rejoin: o.rejoin, repeated: o.repeated,
 			Attempt: server.Attempt{Copies: o.Copies, Attempts: o.Attempts, Since: o.Since, Uncertain: o.Uncertain},
 		}
 		if o.acquires() {
 			x.kind = opAcquire
 		}
-		s.m.submit(x)
+		s.keeper.submit(x)
 	}
 	return next
 }
@@ -75,11 +75,11 @@ func (s *shard) giveUp(o *op, now time.Time) {
 	}
 	o.Copies.Answered = true
 	if o.acquires() {
-		o.lock.own = true // only the sending goroutine may read the request's commands
+		o.ticket.own = true // only the sending goroutine may read the request's commands
 	}
 	o.wasRepeated()
 	o.Failure = protocol.Unanswered
-	o.kind.complete(s.m, o, s, fault.ErrNoAnswer, now)
+	o.kind.complete(s.keeper, o, s, fault.ErrNoAnswer, now)
 }
 
 // isDecisive reports whether the answer to an acquire or a release that was sent several times is the one that counts.
@@ -110,7 +110,7 @@ func (k *Keeper) lateRelease(o *op, err error) {
 		next := k.tickets[r.Seq]
 		switch {
 		case next == nil:
-			k.giveBack(protocol.Grant{Seq: r.Seq, Key: o.lock.Key, Value: r.Value})
+			k.giveBack(protocol.Grant{Seq: r.Seq, Key: o.ticket.Key, Value: r.Value})
 		case !k.hasCrossed(next, r.Server):
 			k.heardGrant(next)
 			k.confirm(next)
@@ -121,7 +121,7 @@ func (k *Keeper) lateRelease(o *op, err error) {
 // late handles the answer to an acquire that was answered before, over another connection. It may have done more: what
 // it left in Redis belongs to the lock, or to nobody if that is gone by now.
 func (k *Keeper) late(o *op, err error) {
-	t := o.lock
+	t := o.ticket
 	r := protocol.AcquireReply{Held: o.Cmd.Err() == nil}
 	if o.kind == opAcquire && err == nil {
 		r, err = protocol.DecodeAcquire(o.Cmd.Val())
@@ -155,5 +155,5 @@ func (k *Keeper) undoLate(t *ticket) {
 		k.standDown(t)
 		return
 	}
-	t.AfterPromise(func() { k.submit(&op{kind: opRelease, lock: k.orphanOf(t)}) })
+	t.AfterPromise(func() { k.submit(&op{kind: opRelease, ticket: k.orphanOf(t)}) })
 }

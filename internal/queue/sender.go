@@ -19,7 +19,7 @@ type asker struct{ *shard }
 func (k *Keeper) submit(o *op) { k.shardOf(o.slot()).Submit(o) }
 
 // Submit resubmits a request that could not be sent to its server. Its slot may have moved.
-func (a asker) Submit(o *op) { a.m.submit(o) }
+func (a asker) Submit(o *op) { a.keeper.submit(o) }
 
 // IsSettled reports whether another copy of the request was answered.
 func (a asker) IsSettled(o *op) bool { return o.IsAnswered() }
@@ -30,19 +30,19 @@ func (a asker) IsInVain(o *op, now time.Time) bool {
 	switch {
 	case o.IsAnswered():
 		return true
-	case o.acquires() && o.lock.State() != lock.Waiting:
-		a.conclude(o, o.lock.Failure(), now)
+	case o.acquires() && o.ticket.State() != lock.Waiting:
+		a.conclude(o, o.ticket.Failure(), now)
 		return true
 	}
 	return false
 }
 
 // Stalled starts a check of the topology, because servers may have changed.
-func (a asker) Stalled() { a.m.topology.suspect(a.m) }
+func (a asker) Stalled() { a.keeper.topology.suspect(a.keeper) }
 
 // TakeIn handles the replies to a batch. It returns the requests to resend, and whether the server has failed.
 func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
-	s, k, b := a.shard, a.m, sent.Packed.(*batch)
+	s, k, b := a.shard, a.keeper, sent.Packed.(*batch)
 	if len(b.raises) > 0 {
 		s.takeInFences(b, now)
 	}
@@ -84,13 +84,13 @@ func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, fa
 			}
 			o.Uncertain = o.Uncertain || o.halfDone()
 			if o.acquires() && (mayHaveRun || o.halfDone()) {
-				o.lock.own = true
+				o.ticket.own = true
 			}
 			redirected := o.Failure == protocol.Elsewhere && !o.follow
 			s.mayHaveMoved(o, err)
 			o.follow = o.Failure == protocol.Elsewhere
 			if o.acquires() {
-				o.lock.NoteReach(s.HasAnswered(), o.Failure == protocol.Unsent, now, (*lock.Tenure).Failure)
+				o.ticket.NoteReach(s.HasAnswered(), o.Failure == protocol.Unsent, now, (*lock.Tenure).Failure)
 			}
 			if !k.tryAgain(o, err, now) {
 				break
@@ -103,7 +103,7 @@ func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, fa
 			continue
 		}
 		if o.acquires() {
-			o.lock.Reached()
+			o.ticket.Reached()
 		}
 		o.replicas = b.replicas()
 		s.conclude(o, err, now)
@@ -125,22 +125,22 @@ func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, fa
 func (s *shard) conclude(o *op, err error, now time.Time) {
 	if c := o.Copies; c != nil && !o.extends() && !o.Failure.Settled() {
 		c.Aside = false
-		awaited := o.lock == nil || o.kind == opRelease || o.lock.State() == lock.Waiting
+		awaited := o.ticket == nil || o.kind == opRelease || o.ticket.State() == lock.Waiting
 		if !c.Decides(awaited && !o.Failure.Refused()) {
 			return
 		}
 	}
-	o.kind.complete(s.m, o, s, err, now)
+	o.kind.complete(s.keeper, o, s, err, now)
 }
 
 // mayFollow reports whether the cluster's client may know where to send a batch that failed because the client of one
 // of its servers was closed.
 func (s *shard) mayFollow(b *batch) bool {
-	return s.m.topology.sharded() && s.Node != nil && !b.Follow
+	return s.keeper.topology.sharded() && s.Node != nil && !b.Follow
 }
 
 // refuse puts aside an op that Redis was not ready for.
 func (s *shard) refuse(o *op, now time.Time) {
-	s.m.topology.suspect(s.m)
+	s.keeper.topology.suspect(s.keeper)
 	s.PutAside(o, now.Add(pipeline.Backoff(int(o.Attempts))), now)
 }

@@ -16,14 +16,14 @@ import (
 // subscription, so a server that is slow or gone holds up only the callers that need it.
 type shard struct {
 	server.Server[*op]
-	m      *Keeper
+	keeper *Keeper
 	proven bool // the server lets us run scripts, on the side keys too
 	events events
 }
 
 // newShard adds a shard. It is also called without the mutex during New, before the keeper is shared.
 func (k *Keeper) newShard(client, node redis.UniversalClient) *shard {
-	s := &shard{m: k}
+	s := &shard{keeper: k}
 	s.Init(&k.Home, &k.Sending, asker{s}, client, node)
 	s.events.init(s)
 	k.Servers = append(k.Servers, s)

@@ -68,7 +68,7 @@ func TestWorkDoesNotGrowWithItsSquare(t *testing.T) {
 		defer m.Mu.Unlock()
 		s := m.Servers[0]
 		for range many {
-			m.submit(&op{kind: opRelease, lock: l, simple: true})
+			m.submit(&op{kind: opRelease, ticket: l, simple: true})
 		}
 		for s.Backlog() > 0 {
 			require.LessOrEqual(t, len(s.Take().Requests), pipeline.MaxBatch)
@@ -83,7 +83,7 @@ func TestWorkDoesNotGrowWithItsSquare(t *testing.T) {
 		s := m.Servers[0]
 		ops := make([]*op, many)
 		for i := range ops {
-			ops[i] = &op{kind: opRelease, lock: l}
+			ops[i] = &op{kind: opRelease, ticket: l}
 			m.submit(ops[i])
 		}
 		check := within(t)
@@ -117,7 +117,7 @@ func TestVeryManyJoinBatchByBatch(t *testing.T) {
 	for _, n := range []int{pipeline.MaxBatch, pipeline.MaxBatch, pipeline.MaxBatch / 2} {
 		require.Equal(t, n, s.Backlog())
 		for _, o := range s.Take().Requests {
-			seqs = append(seqs, o.lock.Seq)
+			seqs = append(seqs, o.ticket.Seq)
 			o.Cmd = pipeline.NewCommand()
 			o.Cmd.SetVal([]any{int64(2), "1795315007", "927870"})
 			ln.moves().lookAt = time.Now()
@@ -134,9 +134,9 @@ func TestExtensionsGoOutFirst(t *testing.T) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	for range 10 * pipeline.MaxBatch {
-		m.submit(&op{kind: opRelease, lock: l, simple: true})
+		m.submit(&op{kind: opRelease, ticket: l, simple: true})
 	}
-	extension := &op{kind: opExtend, lock: l, ttl: time.Minute, answer: make(chan error, 1)}
+	extension := &op{kind: opExtend, ticket: l, ttl: time.Minute, answer: make(chan error, 1)}
 	m.submit(extension)
 	require.Contains(t, m.Servers[0].Take().Requests, extension)
 }

@@ -31,7 +31,7 @@ type events struct {
 
 // init prepares the subscription of a new shard. During New it is called without the mutex.
 func (e *events) init(s *shard) {
-	k := s.m
+	k := s.keeper
 	e.s = s
 	e.slots = make(map[string]*slot)
 	e.Init(k.keyspace, pubsub.Home{
@@ -84,7 +84,7 @@ func (k *Keeper) unlisten(sl *slot) {
 func (e *events) IsUnused() bool { return len(e.slots)+len(e.Watched) == 0 }
 
 // HasEnded reports whether the manager or the shard's client has ended.
-func (e *events) HasEnded() bool { return e.s.m.Ended != nil || e.s.ClientEnded }
+func (e *events) HasEnded() bool { return e.s.keeper.Ended != nil || e.s.ClientEnded }
 
 // Channels returns the grant channels, which come first, and the channels of the watched keys.
 func (e *events) Channels() (first, others []string) {
@@ -95,14 +95,14 @@ func (e *events) Channels() (first, others []string) {
 func (e *events) LeaveUnneeded() {
 	for _, sl := range e.slots {
 		if !sl.wanted() {
-			e.s.m.unlisten(sl)
+			e.s.keeper.unlisten(sl)
 		}
 	}
 }
 
 // Interrupted handles the loss of the subscription. If the error is final, it fails the unsent waiters.
 func (e *events) Interrupted(err error, first bool) {
-	k := e.s.m
+	k := e.s.keeper
 	e.s.doubt() // the next connection may lead to another server
 	for _, sl := range e.slots {
 		sl.ready = false
@@ -140,7 +140,7 @@ func (e *events) Heard(channel, message string) {
 
 // Silent probes the slots that are due when nothing has arrived for a while. It is called without the mutex.
 func (e *events) Silent() {
-	e.s.m.Mu.Lock()
-	defer e.s.m.Exit()
+	e.s.keeper.Mu.Lock()
+	defer e.s.keeper.Exit()
 	e.probeAll(time.Now())
 }

@@ -63,14 +63,14 @@ func FuzzGrantToWaiter(f *testing.F) {
 			// The clocks are not known yet, so Redis is asked.
 			require.Len(t, pending, 1)
 			require.Equal(t, opAcquire, pending[0].kind)
-			require.Same(t, l, pending[0].lock)
+			require.Same(t, l, pending[0].ticket)
 		case lock.IsChosen(g.Seq): // others may hold the key by that value
 			require.Empty(t, pending)
 			require.Equal(t, lock.Waiting, l.State())
 		default:
 			require.Len(t, pending, 1)
 			require.Equal(t, opRelease, pending[0].kind)
-			require.Equal(t, [2]string{g.Key, g.Value}, [2]string{pending[0].lock.Key, pending[0].lock.Value})
+			require.Equal(t, [2]string{g.Key, g.Value}, [2]string{pending[0].ticket.Key, pending[0].ticket.Value})
 			require.Equal(t, lock.Waiting, l.State())
 		}
 	})

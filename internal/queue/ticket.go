@@ -70,7 +70,7 @@ func (t *ticket) Enter() {
 	case t.Try && t.line.seemsFree(t.Began) && t.Options.Resumes == "":
 		k.claim(t)
 	case t.Try:
-		k.sendAcquire(&op{kind: opAcquire, lock: t})
+		k.sendAcquire(&op{kind: opAcquire, ticket: t})
 	default:
 		if t.line.unsent == nil {
 			t.line.unsent = t
@@ -102,7 +102,7 @@ func (t *ticket) Leave(now time.Time) {
 
 // Extend asks for a longer lease.
 func (t *ticket) Extend(ttl time.Duration, answer chan error) {
-	t.keeper().submit(&op{kind: opExtend, lock: t, ttl: ttl, answer: answer, Attempt: server.Attempt{Copies: &server.Copies{N: 1}}})
+	t.keeper().submit(&op{kind: opExtend, ticket: t, ttl: ttl, answer: answer, Attempt: server.Attempt{Copies: &server.Copies{N: 1}}})
 }
 
 // Lost leaves the key alone from now on: it is another's, or about to expire.
@@ -188,7 +188,7 @@ func (k *Keeper) cleanUp(t *ticket) {
 	switch {
 	case t.IsMember():
 		k.forget(t) // Redis knows only the cohort's tenure
-	case t.inFlight, t.releasing, t.IsConverted(), t.IsAsking():
+	case t.inFlight, t.releasing, t.IsConverting(), t.IsAsking():
 	case t.trace && (t.joined || t.mayOwn()):
 		t.releasing = true
 		rests := t.MustRest()
@@ -196,7 +196,7 @@ func (k *Keeper) cleanUp(t *ticket) {
 		keeps := simple && t.mayLinger() && k.stays.lent[t] == nil && errors.Is(t.Reason(), fault.ErrReleased) &&
 			k.shardOf(t.line.slot).Way().Takes() < t.Options.LingerFor()
 		k.submit(&op{
-			kind: opRelease, lock: t, simple: simple && !keeps, rests: rests, keeps: keeps, yields: keeps,
+			kind: opRelease, ticket: t, simple: simple && !keeps, rests: rests, keeps: keeps, yields: keeps,
 			Attempt: server.Attempt{Since: t.ReleaseSince()},
 		})
 	default:

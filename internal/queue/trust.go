@@ -123,7 +123,7 @@ func (e *events) probeAll(now time.Time) {
 		case !t.heard && (t.refused && rest < time.Second || t.deaf >= maxDeaf && rest < probeAfter):
 			e.doubted = true
 		default:
-			e.s.m.probe(sl)
+			e.s.keeper.probe(sl)
 		}
 	}
 }

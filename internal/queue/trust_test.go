@@ -36,7 +36,7 @@ func requireAsked(t *testing.T, m *Keeper, l *ticket, why string) {
 	t.Helper()
 	require.Equal(t, lock.Waiting, l.State(), why)
 	for _, o := range m.Servers[0].TakeBack() {
-		if o.kind == opAcquire && o.lock == l {
+		if o.kind == opAcquire && o.ticket == l {
 			return
 		}
 	}
@@ -49,7 +49,7 @@ func TestWhoseRequestsMayComeLateDoesNotTellOfOthers(t *testing.T) {
 	m, first, _ := newHeard(t)
 	second := addUnsent(m, first.line)
 	second.joined, first.line.unsent = true, nil
-	look := &op{kind: opAcquire, lock: first, join: true, look: true}
+	look := &op{kind: opAcquire, ticket: first, join: true, look: true}
 	m.checkCompany(look, false)
 	require.False(t, second.inFlight, "one look does for all, as a rule")
 
@@ -58,7 +58,7 @@ func TestWhoseRequestsMayComeLateDoesNotTellOfOthers(t *testing.T) {
 	requireAsked(t, m, second, "the place of the second")
 
 	second.inFlight = false
-	m.checkCompany(&op{kind: opAcquire, lock: first, join: true, repeated: true}, false)
+	m.checkCompany(&op{kind: opAcquire, ticket: first, join: true, repeated: true}, false)
 	requireAsked(t, m, second, "after any request that was sent twice")
 }
 
@@ -110,7 +110,7 @@ func (refusal) RedisError()     {}
 // A failure that says nothing about the server does not put grants in doubt.
 func TestGrantIsBelievedAfterARefusal(t *testing.T) {
 	m, l, g := newHeard(t)
-	m.Servers[0].mayHaveMoved(&op{kind: opAcquire, lock: l}, refusal("OOM command not allowed when used memory > 'maxmemory'."))
+	m.Servers[0].mayHaveMoved(&op{kind: opAcquire, ticket: l}, refusal("OOM command not allowed when used memory > 'maxmemory'."))
 	m.grantedElsewhere(g, m.Servers[0], time.Now())
 	require.Equal(t, lock.Held, l.State())
 }
@@ -129,7 +129,7 @@ func TestGrantOlderThanAnotherServersClockIsConfirmed(t *testing.T) {
 	m, l, g = newHeard(t)
 	l.line.slot.doubt()
 	o := &op{
-		kind: opRelease, lock: m.orphan("key", "another"),
+		kind: opRelease, ticket: m.orphan("key", "another"),
 		Attempt: server.Attempt{Cmd: pipeline.NewCommand()},
 	}
 	o.Cmd.SetVal([]any{int64(3), "3600", "1", "7", int64(2), l.Value})
@@ -300,7 +300,7 @@ func TestGrantOfAChosenValueThatCrossesWithALook(t *testing.T) {
 		"by message": func(m *Keeper, l *ticket, g protocol.Grant) { m.grantedElsewhere(g, m.Servers[0], time.Now()) },
 		"by an own release": func(m *Keeper, l *ticket, g protocol.Grant) {
 			o := &op{
-				kind: opRelease, lock: m.orphan("key", "another"),
+				kind: opRelease, ticket: m.orphan("key", "another"),
 				Attempt: server.Attempt{Cmd: pipeline.NewCommand()},
 			}
 			o.Cmd.SetVal([]any{int64(3), "3600", "1000", "7", int64(2), l.Value})
@@ -342,7 +342,7 @@ func TestLossThatCrossesWithTheGrant(t *testing.T) {
 			m.Servers[0].TakeBack()
 			began := m.Servers[0].Clock.Local(time.Hour) // whatever the time is by now, or another server seems to answer
 			o := &op{
-				kind: opAcquire, lock: l, join: true,
+				kind: opAcquire, ticket: l, join: true,
 				Attempt: server.Attempt{Sent: began, Cmd: pipeline.NewCommand()},
 			}
 			at := (g.Server + after).Microseconds()

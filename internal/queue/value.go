@@ -25,7 +25,7 @@ func (t *ticket) mayOwn() bool { return t.own || !t.HasChosenValue() }
 // value is never spared. A chosen value may be another holder's as soon as the lease that the lock had, or may have got
 // from one of its attempts, is over. So a late release tells Redis to spare it, whatever caused the delay.
 func (o *op) spares(now time.Time) bool {
-	t := o.lock
+	t := o.ticket
 	return t.HasChosenValue() && (!t.own || t.HasOutlived(o.Since, now))
 }
 

@@ -27,8 +27,8 @@ func (k *Keeper) unwatch(ln *line) {
 
 // event handles a keyspace event. It is called without the mutex.
 func (e *events) event(channel string, frees bool) {
-	e.s.m.Mu.Lock()
-	defer e.s.m.Exit()
+	e.s.keeper.Mu.Lock()
+	defer e.s.keeper.Exit()
 	e.On = true
 	if frees {
 		e.look(channel)
@@ -39,8 +39,8 @@ func (e *events) event(channel string, frees bool) {
 
 // look looks at the line of a watched key that may be free.
 func (e *events) look(channel string) {
-	if ln := e.Watched[channel]; ln != nil && !e.s.m.Closed {
-		e.s.m.look(ln)
+	if ln := e.Watched[channel]; ln != nil && !e.s.keeper.Closed {
+		e.s.keeper.look(ln)
 	}
 }
 
@@ -48,7 +48,7 @@ func (e *events) look(channel string) {
 // that never stands still does not need watching. The threshold rate is no higher because, with many watchers, the
 // events themselves slow the line down, and it would never reach a higher one.
 func (e *events) heardNoise(channel string, now time.Time) {
-	k, ln := e.s.m, e.Watched[channel]
+	k, ln := e.s.keeper, e.Watched[channel]
 	if ln == nil || k.Closed {
 		return
 	}

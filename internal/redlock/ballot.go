@@ -77,7 +77,7 @@ func (k *Keeper) proceed(t *candidate, node int) {
 	switch {
 	case st.wipe:
 		st.op = &op{
-			kind: opNodeRelease, lock: t, node: node, value: st.value,
+			kind: opNodeRelease, candidate: t, node: node, value: st.value,
 			Attempt: server.Attempt{Since: t.ReleaseSince()},
 		}
 	case st.next != nil && st.next.kind == opVote && st.next.value == t.valueArg && t.ballot.bars(node):
@@ -133,7 +133,7 @@ func (k *Keeper) wipe(t *candidate) {
 
 // nodeReleased handles the answer of retract.lua.
 func (k *Keeper) nodeReleased(o *op, err error) {
-	t, st := o.lock, &o.lock.ballot.stands[o.node]
+	t, st := o.candidate, &o.candidate.ballot.stands[o.node]
 	var r protocol.ReleaseReply
 	if err == nil {
 		r, err = protocol.DecodeRelease(o.Cmd.Val())

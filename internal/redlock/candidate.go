@@ -59,7 +59,7 @@ func (t *candidate) Leave(now time.Time) {
 
 // Extend lets the nodes vote on a longer lease.
 func (t *candidate) Extend(ttl time.Duration, answer chan error) {
-	t.line.keeper.voteOnExtension(&extension{lock: t, ttl: ttl, answer: answer})
+	t.line.keeper.voteOnExtension(&extension{candidate: t, ttl: ttl, answer: answer})
 }
 
 // Lost lets the next waiter compete.

@@ -125,7 +125,7 @@ func (k *Keeper) polls(ln *line, now time.Time) bool {
 
 // elected is called when a majority of nodes has the lock's owner value and token.
 func (k *Keeper) elected(v *vote, now time.Time) {
-	t := v.lock
+	t := v.candidate
 	b, ln := t.ballot, t.line
 	b.rounds, b.splits, b.known = 0, 0, true
 	for _, a := range v.Answers {
@@ -157,7 +157,7 @@ func (k *Keeper) elected(v *vote, now time.Time) {
 
 // outvoted is called when the lock got no majority. The lock releases the nodes that it won, and tries again later.
 func (k *Keeper) outvoted(v *vote, now time.Time) {
-	t := v.lock
+	t := v.candidate
 	b, ln := t.ballot, t.line
 	k.takeBack(t)
 
@@ -213,7 +213,7 @@ func (k *Keeper) outvoted(v *vote, now time.Time) {
 // rivals reports whether anybody other than this manager has the key on some node.
 func (k *Keeper) rivals(v *vote) bool {
 	for _, a := range v.Answers {
-		if a.Verdict == protocol.No && k.named.Find(v.lock.Key, a.Holder) == nil {
+		if a.Verdict == protocol.No && k.named.Find(v.candidate.Key, a.Holder) == nil {
 			return true
 		}
 	}

@@ -42,7 +42,7 @@ func (k *Keeper) unwatch(ln *line) {
 func (e *events) IsUnused() bool { return len(e.Watched) == 0 }
 
 // HasEnded reports whether the manager has ended or the node's client was closed.
-func (e *events) HasEnded() bool { return e.s.m.Ended != nil || e.s.ClientEnded }
+func (e *events) HasEnded() bool { return e.s.keeper.Ended != nil || e.s.ClientEnded }
 
 // Channels returns the channels of the watched keys.
 func (e *events) Channels() (first, others []string) {
@@ -57,7 +57,7 @@ func (e *events) Silent()         {}
 
 // Interrupted handles the failure of the connection.
 func (e *events) Interrupted(err error, first bool) {
-	k := e.s.m
+	k := e.s.keeper
 	e.s.ForgetClock() // the next connection may lead to another server
 	e.Reset()
 	k.deaf(e)
@@ -68,8 +68,8 @@ func (e *events) Interrupted(err error, first bool) {
 
 // Postponed asks again for the watched channels, unless the connection has been replaced.
 func (e *events) Postponed(over *redis.PubSub) {
-	e.s.m.Mu.Lock()
-	defer e.s.m.Exit()
+	e.s.keeper.Mu.Lock()
+	defer e.s.keeper.Exit()
 	if e.IsOver(over) { // a new connection asks for all channels anyway
 		e.WatchAgain()
 	}
@@ -77,19 +77,19 @@ func (e *events) Postponed(over *redis.PubSub) {
 
 // Opened handles the confirmation of a subscription.
 func (e *events) Opened(channel string) error {
-	e.s.m.Mu.Lock()
-	defer e.s.m.Exit()
-	e.s.m.watching(e, channel)
+	e.s.keeper.Mu.Lock()
+	defer e.s.keeper.Exit()
+	e.s.keeper.watching(e, channel)
 	return nil
 }
 
 // Heard handles an event of a key.
 func (e *events) Heard(channel, event string) {
-	e.s.m.Mu.Lock()
-	defer e.s.m.Exit()
+	e.s.keeper.Mu.Lock()
+	defer e.s.keeper.Exit()
 	e.On = true
 	if keyspace.Freeing[event] {
-		e.s.m.freed(e, channel)
+		e.s.keeper.freed(e, channel)
 	}
 }
 

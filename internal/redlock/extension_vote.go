@@ -16,31 +16,31 @@ import (
 
 // An extension is a request for a longer lease, which may take several votes.
 type extension struct {
-	lock     *candidate
-	ttl      time.Duration
-	answer   chan error // gets the outcome; nil for a renewal
-	attempts int
+	candidate *candidate
+	ttl       time.Duration
+	answer    chan error // gets the outcome; nil for a renewal
+	attempts  int
 }
 
 // voteOnExtension sends the extension to the nodes that have the lock. Another node may have the owner value too, but
 // not for long: it is about to release the value, or has it from another lock with the same value.
 func (k *Keeper) voteOnExtension(o *extension) {
-	v := k.newVote(o.lock)
+	v := k.newVote(o.candidate)
 	v.extension, v.ops = o, make([]*op, len(k.Servers))
 	for i, s := range k.Servers {
 		v.ops[i] = &op{
-			kind: opNodeExtend, lock: o.lock, vote: v, node: i,
+			kind: opNodeExtend, candidate: o.candidate, vote: v, node: i,
 			Attempt: server.Attempt{Copies: &server.Copies{N: 1}},
 		}
-		if !o.lock.ballot.has(i) {
+		if !o.candidate.ballot.has(i) {
 			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errNotThere}
-			if st := &o.lock.ballot.stands[i]; st.op == nil && !st.trace {
+			if st := &o.candidate.ballot.stands[i]; st.op == nil && !st.trace {
 				v.Answers[i].Verdict = protocol.No
 			}
 			v.ops[i].Copies.Answered = true
 			continue
 		}
-		if v.Answers[i].Verdict == protocol.None && s.Backlog() > 0 && s.Hangs(v.Began, quorum.Timeout(o.lock.TTL)) {
+		if v.Answers[i].Verdict == protocol.None && s.Backlog() > 0 && s.Hangs(v.Began, quorum.Timeout(o.candidate.TTL)) {
 			v.ops[i].Copies.Answered = true // see campaign
 			continue
 		}
@@ -63,8 +63,8 @@ func (k *Keeper) nodeExtended(o *op, err error, now time.Time) {
 		*a = quorum.Answer{Verdict: protocol.None, Err: err}
 	case lease < 0:
 		*a = quorum.Answer{Verdict: protocol.No}
-		o.lock.ballot.gone = true
-		if st := &o.lock.ballot.stands[o.node]; o.Sent.After(st.given) { // else it was given since
+		o.candidate.ballot.gone = true
+		if st := &o.candidate.ballot.stands[o.node]; o.Sent.After(st.given) { // else it was given since
 			st.trace = false
 		}
 	default:
@@ -90,7 +90,7 @@ func (k *Keeper) countExtension(v *vote, now time.Time) {
 		return
 	}
 	ayes, noes, undecided, lease := 0, 0, 0, clock.MaxTTL
-	doubtful, b := 0, v.lock.ballot
+	doubtful, b := 0, v.candidate.ballot
 	for i, a := range v.Answers {
 		switch a.Verdict {
 		case protocol.Yes:
@@ -114,12 +114,12 @@ func (k *Keeper) countExtension(v *vote, now time.Time) {
 	case ayes >= need:
 		v.decided = true
 		b.trust(v.Began)
-		v.lock.CheckLease(now) // too late is too late, whoever has had it in between
-		v.lock.ExtensionEnded(v.extension.answer, v.Began, lease.Milliseconds(), nil, now)
-		k.askMissing(v.lock)
+		v.candidate.CheckLease(now) // too late is too late, whoever has had it in between
+		v.candidate.ExtensionEnded(v.extension.answer, v.Began, lease.Milliseconds(), nil, now)
+		k.askMissing(v.candidate)
 	case noes >= need:
 		v.decided = true
-		v.lock.ExtensionEnded(v.extension.answer, v.Began, -1, nil, now)
+		v.candidate.ExtensionEnded(v.extension.answer, v.Began, -1, nil, now)
 	case ayes+undecided < need && noes+undecided < need && (b.gone || undecided == 0 || ayes+doubtful+undecided < need):
 		v.decided = true
 		k.extensionFailed(v, now)
@@ -129,7 +129,7 @@ func (k *Keeper) countExtension(v *vote, now time.Time) {
 // extensionFailed is called when it is unknown whether the lock has a majority. A caller's extension is retried within
 // the lease; a renewal follows its own schedule.
 func (k *Keeper) extensionFailed(v *vote, now time.Time) {
-	o, t := v.extension, v.lock
+	o, t := v.extension, v.candidate
 	o.attempts++
 	if o.answer == nil || o.attempts >= server.MaxAttempts || k.Closed || t.State() != lock.Held || !now.Before(t.ValidUntil) {
 		t.ExtensionEnded(o.answer, v.Began, 0, v.noMajority(), now)

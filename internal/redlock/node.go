@@ -17,12 +17,12 @@ import (
 // other.
 type node struct {
 	server.Server[*op]
-	m      *Keeper
+	keeper *Keeper
 	events events
 }
 
 func (k *Keeper) addNode(client redis.UniversalClient) *node {
-	s := &node{m: k}
+	s := &node{keeper: k}
 	s.Init(&k.Home, &k.Sending, s, client, client)
 	s.events.s = s
 	s.events.Init(k.keyspace, pubsub.Home{Way: s.Way(), Client: client, First: protocol.GrantChannel}, &s.events)
@@ -61,7 +61,7 @@ func (s *node) Pack(b *pipeline.Batch[*op]) {
 	args := slices.Grow(small.args[:0], maxArgs*len(b.Requests))
 	for _, o := range b.Requests {
 		o.Sending(b.Began)
-		args = o.kind.command(o, args[len(args):], s.m.idArg, &s.Loaded)
+		args = o.kind.command(o, args[len(args):], s.keeper.idArg, &s.Loaded)
 		o.Cmd = pipeline.NewCommand(slices.Clip(args)...)
 		b.Cmds = append(b.Cmds, o.Cmd)
 	}
@@ -69,7 +69,7 @@ func (s *node) Pack(b *pipeline.Batch[*op]) {
 
 // TakeIn handles the replies to a batch. It returns the requests to send again, and whether the node has failed.
 func (s *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
-	k, cut := s.m, b.IsCut()
+	k, cut := s.keeper, b.IsCut()
 	k.Expect(len(b.Requests))
 	for _, o := range b.Requests {
 		err := o.Classify(o.Cmd.Err(), cut)
@@ -109,7 +109,7 @@ func (s *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, faile
 // tryAgain reports whether a request is sent once more after an attempt that settled nothing.
 func (k *Keeper) tryAgain(o *op, err error, now time.Time) bool {
 	if k.Closed {
-		return o.kind == opNodeRelease && o.ReleasesAgainClosed(&k.Home, o.lock.IsAwaited())
+		return o.kind == opNodeRelease && o.ReleasesAgainClosed(&k.Home, o.candidate.IsAwaited())
 	}
 	return o.kind.tryAgain(k, o, err, now)
 }
@@ -118,7 +118,7 @@ func (k *Keeper) tryAgain(o *op, err error, now time.Time) bool {
 // them under way for a lock. It returns when there may be more to do, or zero.
 func (s *node) Rescue(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 	for _, o := range b.Requests {
-		if o.kind != opNodeExtend || o.lock.State() != lock.Held {
+		if o.kind != opNodeExtend || o.candidate.State() != lock.Held {
 			continue
 		}
 		more, at := o.Copies.More(now, s.Way().Stretch(pipeline.StallAfter), server.MaxCopies)
@@ -127,7 +127,7 @@ func (s *node) Rescue(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 		}
 		if more {
 			s.Submit(&op{
-				kind: o.kind, lock: o.lock, vote: o.vote, node: o.node,
+				kind: o.kind, candidate: o.candidate, vote: o.vote, node: o.node,
 				Attempt: server.Attempt{Copies: o.Copies, Attempts: o.Attempts, Since: o.Since},
 			})
 		}

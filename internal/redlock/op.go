@@ -30,11 +30,11 @@ type op struct {
 	pipeline.Entry[*op]
 	server.Attempt
 
-	kind  kind
-	lock  *candidate
-	vote  *vote // the vote that it is part of; nil for a release
-	node  int   // index in Keeper.Servers
-	value any   // the owner value, which may not be the lock's any more
+	kind      kind
+	candidate *candidate
+	vote      *vote // the vote that it is part of; nil for a release
+	node      int   // index in Keeper.Servers
+	value     any   // the owner value, which may not be the lock's any more
 }
 
 // maxArgs is how many arguments a command has at most.
@@ -61,7 +61,7 @@ type (
 )
 
 func (*votes) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
-	t, ln, waits, polls := o.lock, o.lock.line, any(""), false
+	t, ln, waits, polls := o.candidate, o.candidate.line, any(""), false
 	if !t.Try {
 		// A manager is not its own rival. Naming it while the key is held here would hide the real rivals, because only
 		// the last one that was refused is remembered.
@@ -81,12 +81,12 @@ func (*votes) command(o *op, args []any, manager any, have *protocol.Loaded) []a
 }
 
 func (*confirmations) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
-	ln := o.lock.line
+	ln := o.candidate.line
 	return protocol.Confirm{Key: ln.lockArg, Fence: ln.keeper.fence, Value: o.value, Token: o.vote.Token}.Append(args, have)
 }
 
 func (*nodeExtensions) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
-	t, ttl := o.lock, o.vote.extension.ttl
+	t, ttl := o.candidate, o.vote.extension.ttl
 	if o.vote.extension.answer == nil {
 		ttl = t.RenewalTTL(o.Sent)
 	}
@@ -94,7 +94,7 @@ func (*nodeExtensions) command(o *op, args []any, _ any, have *protocol.Loaded) 
 }
 
 func (*nodeReleases) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
-	t := o.lock
+	t := o.candidate
 	return protocol.Retract{
 		Key: t.line.lockArg, Value: o.value, Foreign: t.HasChosenValue() && t.HasOutlived(o.Since, o.Sent),
 	}.Append(args, have)
@@ -106,48 +106,48 @@ func (*votes) tryAgain(*Keeper, *op, error, time.Time) bool         { return fal
 func (*confirmations) tryAgain(*Keeper, *op, error, time.Time) bool { return false }
 
 func (*nodeExtensions) tryAgain(_ *Keeper, o *op, _ error, now time.Time) bool {
-	return o.lock.State() == lock.Held && now.Before(o.lock.ValidUntil) && o.Attempts < server.MaxAttempts && o.IsNeeded()
+	return o.candidate.State() == lock.Held && now.Before(o.candidate.ValidUntil) && o.Attempts < server.MaxAttempts && o.IsNeeded()
 }
 
 func (*nodeReleases) tryAgain(k *Keeper, o *op, err error, now time.Time) bool {
-	st := &o.lock.ballot.stands[o.node]
+	st := &o.candidate.ballot.stands[o.node]
 	st.err = err
 	if o.Attempts < o.ReleaseAttempts() {
 		return true
 	}
 	st.freed = releaseFailed
-	k.countReleases(o.lock)
-	return o.lock.MayBeLeased(o.Since, now)
+	k.countReleases(o.candidate)
+	return o.candidate.MayBeLeased(o.Since, now)
 }
 
 func (*votes) complete(k *Keeper, o *op, s *node, err error, now time.Time) {
-	o.lock.ballot.stands[o.node].op = nil
+	o.candidate.ballot.stands[o.node].op = nil
 	k.nodeVoted(o, s, err, now)
 	k.nodeAnswered(o)
 }
 
 func (*confirmations) complete(k *Keeper, o *op, _ *node, err error, now time.Time) {
-	o.lock.ballot.stands[o.node].op = nil
+	o.candidate.ballot.stands[o.node].op = nil
 	k.nodeConfirmed(o, err, now)
 	k.nodeAnswered(o)
 }
 
 func (*nodeReleases) complete(k *Keeper, o *op, _ *node, err error, _ time.Time) {
-	o.lock.ballot.stands[o.node].op = nil
+	o.candidate.ballot.stands[o.node].op = nil
 	k.nodeReleased(o, err)
 	k.nodeAnswered(o)
 }
 
 func (*nodeExtensions) complete(k *Keeper, o *op, _ *node, err error, now time.Time) {
 	k.nodeExtended(o, err, now)
-	k.checkMajority(o.lock)
+	k.checkMajority(o.candidate)
 }
 
 // nodeAnswered sends a lock's next request to a node that has answered the previous one.
 func (k *Keeper) nodeAnswered(o *op) {
-	k.proceed(o.lock, o.node)
-	k.countReleases(o.lock)
-	k.checkMajority(o.lock)
+	k.proceed(o.candidate, o.node)
+	k.countReleases(o.candidate)
+	k.checkMajority(o.candidate)
 }
 
 // checkMajority checks that the lock still has a majority: answers count even after their vote was decided.

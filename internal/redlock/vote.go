@@ -21,11 +21,11 @@ var (
 // once, as soon as a majority has agreed or no majority can.
 type vote struct {
 	quorum.Count
-	lock    *candidate
-	ttlArg  any // the TTL in ms, as an argument of commands
-	decided bool
-	again   bool // nodes that are missing have been asked again, or will be
-	timer   *time.Timer
+	candidate *candidate
+	ttlArg    any // the TTL in ms, as an argument of commands
+	decided   bool
+	again     bool // nodes that are missing have been asked again, or will be
+	timer     *time.Timer
 
 	// These are set only for an extension.
 	extension *extension // whoever asked for it is told through this
@@ -46,7 +46,7 @@ const (
 // newVote begins a vote. Nodes that are away count as not answering from the start: the vote waits for them only if
 // there is no majority without them.
 func (k *Keeper) newVote(t *candidate) *vote {
-	v := &vote{lock: t, Count: quorum.Count{
+	v := &vote{candidate: t, Count: quorum.Count{
 		Majority: k.majority, Answers: make([]quorum.Answer, len(k.Servers)), Began: time.Now(), TTL: t.TTL, Left: t.TTL,
 	}}
 	away := 0
@@ -84,14 +84,14 @@ func (k *Keeper) campaign(t *candidate) {
 			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errLateRelease}
 			continue
 		}
-		t.ballot.stands[i].next = &op{kind: opVote, lock: t, vote: v, node: i, value: t.valueArg}
+		t.ballot.stands[i].next = &op{kind: opVote, candidate: t, vote: v, node: i, value: t.valueArg}
 		k.proceed(t, i)
 	}
 }
 
 // nodeVoted handles the answer of vote.lua.
 func (k *Keeper) nodeVoted(o *op, s *node, err error, now time.Time) {
-	t, v, st := o.lock, o.vote, &o.lock.ballot.stands[o.node]
+	t, v, st := o.candidate, o.vote, &o.candidate.ballot.stands[o.node]
 	var r protocol.VoteReply
 	if err == nil {
 		r, err = protocol.DecodeVote(o.Cmd.Val())
@@ -154,7 +154,7 @@ func (k *Keeper) count(v *vote, now time.Time) {
 		// The token belongs to the lock once a majority has stored it as the latest. Usually all nodes answer with the
 		// same token.
 		v.Agree()
-		v.timer.Reset(quorum.Timeout(v.lock.TTL))
+		v.timer.Reset(quorum.Timeout(v.candidate.TTL))
 		for i := range v.Answers {
 			k.confirmToken(v, i)
 		}
@@ -191,7 +191,7 @@ func (k *Keeper) reinforce(v *vote) {
 	time.AfterFunc(reinforceAfter, func() {
 		k.Mu.Lock()
 		defer k.Exit()
-		k.askMissing(v.lock)
+		k.askMissing(v.candidate)
 	})
 }
 
@@ -203,7 +203,7 @@ func (k *Keeper) askMissing(t *candidate) {
 	for i, s := range k.Servers {
 		st := &t.ballot.stands[i]
 		if t.State() == lock.Held && !k.Closed && st.op == nil && !st.trace && !t.ballot.bars(i) && s.Backlog() == 0 {
-			st.next = &op{kind: opVote, lock: t, vote: t.ballot.won, node: i, value: t.valueArg}
+			st.next = &op{kind: opVote, candidate: t, vote: t.ballot.won, node: i, value: t.valueArg}
 			k.proceed(t, i)
 		}
 	}
@@ -213,23 +213,23 @@ func (k *Keeper) askMissing(t *candidate) {
 func (k *Keeper) concede(v *vote) {
 	for i := range v.Answers {
 		if v.Answers[i].Verdict == protocol.Yes {
-			v.lock.ballot.stands[i].wipe = true
-			k.proceed(v.lock, i)
+			v.candidate.ballot.stands[i].wipe = true
+			k.proceed(v.candidate, i)
 		}
 	}
 }
 
 func (v *vote) decide() {
 	v.decided = true
-	v.lock.ballot.vote = nil
+	v.candidate.ballot.vote = nil
 }
 
 // confirmToken asks a node that agreed to store the lock's token, unless it has it already.
 func (k *Keeper) confirmToken(v *vote, node int) {
-	a, st := v.Answers[node], &v.lock.ballot.stands[node]
+	a, st := v.Answers[node], &v.candidate.ballot.stands[node]
 	if a.Verdict == protocol.Yes && a.Token < v.Token && st.op == nil {
-		st.next = &op{kind: opConfirm, lock: v.lock, vote: v, node: node, value: v.lock.valueArg}
-		k.proceed(v.lock, node)
+		st.next = &op{kind: opConfirm, candidate: v.candidate, vote: v, node: node, value: v.candidate.valueArg}
+		k.proceed(v.candidate, node)
 	}
 }
 
@@ -248,7 +248,7 @@ func (k *Keeper) nodeConfirmed(o *op, err error, now time.Time) {
 		a.Verdict, a.Token = protocol.Yes, v.Token
 	default:
 		a.Verdict, a.Err = protocol.None, fault.ErrTakenAway
-		o.lock.ballot.stands[o.node].trace = false
+		o.candidate.ballot.stands[o.node].trace = false
 	}
 	k.count(v, now)
 }
@@ -256,7 +256,7 @@ func (k *Keeper) nodeConfirmed(o *op, err error, now time.Time) {
 // measure records how much is left of the lease being extended: another extension may have been confirmed meanwhile.
 func (v *vote) measure() {
 	if v.extension != nil {
-		v.Left = v.lock.ValidUntil.Sub(v.Began)
+		v.Left = v.candidate.ValidUntil.Sub(v.Began)
 	}
 }
 
@@ -269,7 +269,7 @@ func (k *Keeper) voteOverdue(v *vote) {
 	patient := v.IsPatient(now)
 	for i := range k.Servers {
 		o := v.outstanding(i)
-		if o != nil && (patient || k.isBusy(o, now) && now.Sub(v.Began) < v.lock.TTL/2) {
+		if o != nil && (patient || k.isBusy(o, now) && now.Sub(v.Began) < v.candidate.TTL/2) {
 			again = true
 			continue
 		}
@@ -278,22 +278,22 @@ func (k *Keeper) voteOverdue(v *vote) {
 				o.Copies.Answered = true
 			}
 		} else if v.outstanding(i) != nil {
-			k.withdraw(v.lock, i)
-			k.proceed(v.lock, i)
+			k.withdraw(v.candidate, i)
+			k.proceed(v.candidate, i)
 		}
 		if v.IsPending(i) {
 			v.Answers[i].Verdict, v.Answers[i].Err = protocol.None, fault.ErrNoAnswer
 		}
 	}
 	if again {
-		v.timer.Reset(quorum.Timeout(v.lock.TTL) / 2)
+		v.timer.Reset(quorum.Timeout(v.candidate.TTL) / 2)
 	}
 	if v.extension != nil {
 		k.countExtension(v, now)
 		return
 	}
 	k.count(v, now)
-	k.countReleases(v.lock)
+	k.countReleases(v.candidate)
 }
 
 // outstanding returns the vote's request to a node that has not been answered.
@@ -304,7 +304,7 @@ func (v *vote) outstanding(node int) *op {
 		}
 		return nil
 	}
-	st := &v.lock.ballot.stands[node]
+	st := &v.candidate.ballot.stands[node]
 	for _, o := range []*op{st.op, st.next} {
 		if o != nil && o.vote == v {
 			return o
@@ -315,14 +315,14 @@ func (v *vote) outstanding(node int) *op {
 
 // isBusy reports whether a responsive node has not had the request for long, because it waited here behind many others.
 func (k *Keeper) isBusy(o *op, now time.Time) bool {
-	timeout := quorum.Timeout(o.lock.TTL)
+	timeout := quorum.Timeout(o.candidate.TTL)
 	return !k.Servers[o.node].IsAway(now, timeout) && (o.Sent.IsZero() || now.Sub(o.Sent) < timeout)
 }
 
 // noMajority says why too few nodes have answered.
 func (v *vote) noMajority() error {
 	v.measure()
-	return fault.Causes(v.NoMajority(func(node int) error { return v.lock.ballot.stands[node].unreached })...)
+	return fault.Causes(v.NoMajority(func(node int) error { return v.candidate.ballot.stands[node].unreached })...)
 }
 
 // propose returns a token that all nodes can usually accept: above every token seen, and not below any server's clock.

@@ -17,8 +17,8 @@ import (
 // competes. Its mutex is held.
 type stillQuorum struct {
 	*Keeper
-	t    *testing.T
-	lock *candidate
+	t         *testing.T
+	candidate *candidate
 }
 
 func newStillQuorum(t *testing.T) *stillQuorum {
@@ -80,12 +80,12 @@ func TestLateVoteAboveTheTokenDoesNotConfirmIt(t *testing.T) {
 			q.answer(0, q.next(0), agrees(5))
 			q.answer(1, q.next(1), agrees(4)) // and has to confirm 5
 			q.answer(2, q.next(2), agrees(late))
-			require.Equal(t, want, q.lock.State(), late)
+			require.Equal(t, want, q.candidate.State(), late)
 			if want == lock.Waiting {
 				q.answer(1, q.next(1), int64(1)) // it does
 			}
-			require.Equal(t, lock.Held, q.lock.State(), late)
-			require.EqualValues(t, 5, q.lock.Token)
+			require.Equal(t, lock.Held, q.candidate.State(), late)
+			require.EqualValues(t, 5, q.candidate.Token)
 		})
 	}
 }
@@ -101,14 +101,14 @@ func TestVoteDoesNotFollowAReleaseThatMayArriveAgain(t *testing.T) {
 			q.answer(2, q.next(2), refuses)
 			release := q.next(0)
 			require.Equal(t, opNodeRelease, release.kind)
-			q.campaign(q.lock)
+			q.campaign(q.candidate)
 			require.Zero(t, q.Servers[0].Backlog())
 
 			release.Uncertain = uncertain
 			q.answer(0, release, int64(1))
 			if uncertain {
 				require.Zero(t, q.Servers[0].Backlog())
-				require.ErrorIs(t, q.lock.ballot.vote.Answers[0].Err, errLateRelease)
+				require.ErrorIs(t, q.candidate.ballot.vote.Answers[0].Err, errLateRelease)
 			} else {
 				require.Equal(t, opVote, q.next(0).kind)
 			}
@@ -143,7 +143,7 @@ func TestQuorumStandsBackAfterItsOwnRelease(t *testing.T) {
 	for node := range 3 {
 		q.answer(node, q.next(node), agrees(5))
 	}
-	require.Equal(t, lock.Held, q.lock.State())
+	require.Equal(t, lock.Held, q.candidate.State())
 	q.Mu.Unlock()
 	next := lockOf(q.Keeper, "key", time.Minute)
 	q.Mu.Lock()
@@ -153,7 +153,7 @@ func TestQuorumStandsBackAfterItsOwnRelease(t *testing.T) {
 	for _, s := range q.Servers {
 		s.events.Watched[s.events.Channel(ln.Key)] = ln
 	}
-	q.lock.End()
+	q.candidate.End()
 	for _, s := range q.Servers {
 		q.freed(&s.events, s.events.Channel(ln.Key))
 		require.Equal(t, c.Yield, ln.lookAt)
@@ -167,7 +167,7 @@ func TestQuorumCallEndsWhereNoMajorityMayVote(t *testing.T) {
 	for ghosts, ends := range []bool{false, false, true, true} {
 		t.Run("", func(t *testing.T) {
 			q := newStillQuorum(t)
-			l := q.lock
+			l := q.candidate
 			l.ballot.known = true // as the key was found taken before
 			for node := range 3 {
 				o := q.next(node)
@@ -191,7 +191,7 @@ func TestLateReleaseSparesAnEqualValueAtANode(t *testing.T) {
 	for _, rest := range []time.Duration{time.Minute, -time.Millisecond} {
 		t.Run("", func(t *testing.T) {
 			q := newStillQuorum(t)
-			l := q.lock
+			l := q.candidate
 			l.Amend().Value = "value"
 			for node := range 3 {
 				q.answer(node, q.next(node), agrees(5))
@@ -208,9 +208,9 @@ func TestLateReleaseSparesAnEqualValueAtANode(t *testing.T) {
 // The process stalls during a split vote. Later votes are not spaced out as if every vote took that long.
 func TestVoteThatWasHeldUpDelaysNoOthers(t *testing.T) {
 	q := newStillQuorum(t)
-	q.lock.ballot.vote.Began = time.Now().Add(-10 * time.Second)
+	q.candidate.ballot.vote.Began = time.Now().Add(-10 * time.Second)
 	q.answer(0, q.next(0), agrees(5))
 	q.answer(1, q.next(1), refuses)
 	q.answer(2, q.next(2), []any{int64(0), "1795315007", "927870", int64(60000), "a third", int64(0)})
-	require.LessOrEqual(t, q.lock.line.contest.Window, 500*time.Millisecond)
+	require.LessOrEqual(t, q.candidate.line.contest.Window, 500*time.Millisecond)
 }

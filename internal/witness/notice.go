@@ -93,7 +93,7 @@ func (w *Witness) ListenToOthers() {
 	n.listens, n.probed = true, time.Now()
 	if n.ears == nil {
 		for _, s := range w.sources {
-			n.ears = append(n.ears, &ear{m: w, Source: s, watched: make(map[string]*lock.Tenure)})
+			n.ears = append(n.ears, &ear{witness: w, Source: s, watched: make(map[string]*lock.Tenure)})
 		}
 	}
 	for _, e := range n.ears {
@@ -110,7 +110,7 @@ func (w *Witness) ListenToOthers() {
 
 // An ear is the connection to one server on which a manager hears what concerns its locks.
 type ear struct {
-	m *Witness
+	witness *Witness
 	Source
 
 	// Guarded by the manager's mutex.
@@ -127,7 +127,7 @@ type ear struct {
 // run listens until the manager is closed, which joins it, or the connection fails while no lock
 // is held.
 func (e *ear) run() {
-	w := e.m
+	w := e.witness
 	pause := pipeline.MinPause
 	for failures := 0; ; failures++ {
 		client := pipeline.Patient(e.Client, e.ConnectWithin(failures), 0)
@@ -160,7 +160,7 @@ func (e *ear) run() {
 
 // probe closes the connection if nothing arrives over it any more.
 func (e *ear) probe() {
-	w, over, count := e.m, e.over, e.count
+	w, over, count := e.witness, e.over, e.count
 	if over == nil {
 		return
 	}
@@ -180,7 +180,7 @@ func (e *ear) probe() {
 
 // heard handles what arrives. The caller does not hold the mutex.
 func (e *ear) heard(over *redis.PubSub, message any) {
-	w := e.m
+	w := e.witness
 	w.Mu.Lock()
 	defer w.Exit()
 	e.count++
@@ -222,7 +222,7 @@ func (e *ear) heard(over *redis.PubSub, message any) {
 
 // mayNotHear records that the user may not subscribe to the manager's channel.
 func (e *ear) mayNotHear(err error) {
-	w := e.m
+	w := e.witness
 	if w.IsNews(protocol.NoticeChannel) {
 		w.Mu.Later(func() {
 			w.Log.Info("redislock: holders hear late of who breaks their locks, and nothing of who waits", "error", err)
@@ -339,14 +339,14 @@ func (e *ear) watch(t *lock.Tenure) {
 func (e *ear) subscribe() {
 	channels, over := e.toWatch, e.over
 	if e.toWatch = nil; len(channels) > 0 {
-		e.m.Mu.Later(func() { _ = over.Subscribe(pubsub.Once, channels...) }) // run notices a failure
+		e.witness.Mu.Later(func() { _ = over.Subscribe(pubsub.Once, channels...) }) // run notices a failure
 	}
 }
 
 // event handles an event on the key of a current or former lock. The lock's own release is the last event that it
 // needs.
 func (e *ear) event(t *lock.Tenure, event *redis.Message) {
-	w := e.m
+	w := e.witness
 	if t.State() != lock.Held {
 		delete(e.watched, event.Channel)
 		over := e.over
