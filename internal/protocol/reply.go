@@ -3,6 +3,7 @@ package protocol
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -296,7 +297,7 @@ func fields(v any, err *error) reader {
 
 func (r reader) fail(i int) {
 	if *r.err == nil {
-		*r.err = fmt.Errorf("unexpected field %d in reply %q", i, r.values)
+		*r.err = fmt.Errorf("unexpected field %d in reply %q", i, slices.Clone(r.values)) // the copy keeps err off the heap
 	}
 }
 
