@@ -16,6 +16,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+const defaultRounds = 5
+
 func main() {
 	if isProxy() {
 		return
@@ -31,7 +33,7 @@ func main() {
 		ways  = flag.String("round-trip", "", "by how much longer to make round trips, such as 0,0.2ms,1ms: all is measured with each; empty: all without, and some with a few")
 		plots = flag.String("plots", "", "folder to draw plots into; empty: none")
 	)
-	flag.IntVar(&o.rounds, "rounds", 5, "how often everything is measured")
+	flag.IntVar(&o.rounds, "rounds", defaultRounds, "how often everything is measured; long scenarios less often, unless this is above the default")
 	flag.DurationVar(&o.span, "for", time.Second, "how long each measurement of throughput takes")
 	flag.BoolVar(&o.quick, "quick", false, "a short form, to see that all works: one round, -for 200ms, no 100,000 locks")
 	flag.BoolVar(&o.trial, "trial", false, "compare the settings that each peer could have, in place of the peers")

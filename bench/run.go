@@ -55,7 +55,7 @@ func (b *bench) leave() {
 func (b *bench) run(s scenario, all []contender) (samples []sample, err error) {
 	b.scenario = s
 	rounds := b.rounds
-	if s.rounds > 0 {
+	if s.rounds > 0 && rounds <= defaultRounds {
 		rounds = min(rounds, s.rounds)
 	}
 	all = slices.DeleteFunc(slices.Clone(all), func(c contender) bool { return !s.admits(c) })

@@ -21,7 +21,7 @@ type scenario struct {
 	patience time.Duration
 	deadlock bool // callers may wait for each other for ever: then that is the result, and no failure
 	use      use
-	rounds   int           // at most; 0: as many as asked for
+	rounds   int           // at most, unless more than defaultRounds are asked for; 0: as many as asked for
 	limit    time.Duration // after which it counts as hanging, over what it is meant to take
 	takes    func(c contender) bool
 	// measure has the peers, which are as many as use has processes, to itself.
