@@ -49,6 +49,7 @@ local function handover(self, channel, asks, found)
   local next
   local deaf -- managers that do not listen, as keys, and in order
   local passed -- score and member of each waiter that cannot be notified, in order
+  local unknown -- {entry, score} of each entry that is not a valid member
   local rank, popped = 0, true
   found = found or redis.pcall('ZPOPMIN', KEYS[2])
   repeat
@@ -83,6 +84,9 @@ local function handover(self, channel, asks, found)
         if not popped then
           redis.call('ZPOPMIN', KEYS[2], rank + 1)
         end
+        while unknown and #unknown > 0 do
+          putBack(unpack(table.remove(unknown)))
+        end
         if passed then
           skip(passed)
         end
@@ -105,6 +109,9 @@ local function handover(self, channel, asks, found)
         passed = passed or {}
         passed[#passed + 1] = found[i + 1]
         passed[#passed + 1] = found[i]
+      else
+        unknown = unknown or {}
+        unknown[#unknown + 1] = {found[i], found[i + 1]}
       end
       rank = rank + 1
     end
