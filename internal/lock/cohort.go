@@ -224,12 +224,14 @@ func (t *Tenure) IsFollowed() bool {
 // IsFollowing reports whether the tenure was taken out of the line to get the key by local handover.
 func (t *Tenure) IsFollowing() bool { return t.IsMember() && t.Cohort.Relay != nil }
 
-// Held returns how many members of a relay have the lock: 1 or 0.
-func (c *Cohort) Held() int {
-	if len(c.Members) > 0 && c.Members[0].state == Held {
-		return 1
+// Held returns how many members hold the lock. In a relay that is at most one, and its re-entries.
+func (c *Cohort) Held() (n int) {
+	for _, t := range c.Members {
+		if t.state == Held {
+			n++
+		}
 	}
-	return 0
+	return n
 }
 
 // Place returns the position of a waiter among the local waiters. It stops counting along the line at most+1.

@@ -88,7 +88,7 @@ func (c *Cohort) passRenewalsOn() {
 // isRenewedFor reports whether a renewal counts for a member. One that a re-entry has asked for does not count for
 // the readers of other sessions that merely came at the same time.
 func (c *Cohort) isRenewedFor(t *Tenure) bool {
-	if c.Open || c.renews == nil || t.Options.Renew {
+	if c.Open || t.Options.Renew {
 		return true
 	}
 	return t.InSession() && slices.ContainsFunc(t.caller.session.others, func(l *Lock) bool {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock/internal/fault"
+	"github.com/redislock/redislock/internal/ownvalue"
 )
 
 // The functions in this file are called when a lock changes state. They update the statistics and tell the observers,
@@ -96,6 +97,7 @@ func (t *Tenure) ReportFoundLost() {
 	if t.Cohort != nil && t.Cohort.lossTold {
 		return
 	}
+	t.book.Warn("lock was lost before it was released", "key", t.Key, "owner", ownvalue.ID(t.Value), "token", t.Token)
 	if t.IsCohort() {
 		t = t.Cohort.last
 	}
@@ -108,7 +110,9 @@ func (t *Tenure) ReportFoundLost() {
 func (t *Tenure) reportExtension(lease int64, err error, now time.Time) {
 	if t.IsCohort() {
 		for _, member := range t.Members() {
-			member.reportExtension(lease, err, now)
+			if t.Cohort.isRenewedFor(member) {
+				member.reportExtension(lease, err, now)
+			}
 		}
 	}
 	switch {

@@ -130,6 +130,9 @@ func (t *Tenure) Lose(cause error) {
 			member.Lose(cause)
 		}
 	}
+	if t.left && t.Cohort.Relay == nil {
+		t.EndLostCohort() // its members may all have been waiting
+	}
 	if t.IsCohort() || t.left {
 		return
 	}

@@ -123,8 +123,6 @@ func (k *Keeper) released(o *op, err error, now time.Time) {
 		// This does not apply after an attempt whose answer was lost, which may have released the key.
 		t.AnswerUnlock(fault.Causes(fault.ErrNotHeld, fault.ErrLost, fault.ErrTakenAway))
 		t.ReportFoundLost()
-		k.Warn("lock was lost before it was released",
-			"key", t.Key, "owner", ownvalue.ID(t.Value), "token", t.Token)
 	}
 	if r.Foreign && t.Token == 0 {
 		k.leftBehind(t)

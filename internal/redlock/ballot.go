@@ -306,8 +306,6 @@ func (k *Keeper) countReleases(t *candidate) {
 	case lacking >= need:
 		t.AnswerUnlock(fault.Causes(fault.ErrNotHeld, fault.ErrLost, fault.ErrTakenAway))
 		t.ReportFoundLost()
-		k.Warn("lock was lost before it was released",
-			"key", t.Key, "owner", ownvalue.ID(t.Value), "token", t.Token)
 	case free+count[releasePending] < need && lacking+count[releasePending] < need:
 		t.AnswerUnlock(t.ballot.notReleased())
 	}

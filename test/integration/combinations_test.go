@@ -225,3 +225,20 @@ func TestResumeAfterLocalHandover(t *testing.T) {
 		})
 	}
 }
+
+// The outer lock was unlocked, and the inner one waits for a longer lease that Redis has granted but never confirms.
+// When the lease that is known here ends, nobody is left to unlock, so the manager releases the key.
+func TestKeyThatIsLostBetweenOuterAndInnerLockIsReleased(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		outer := b.manager.Lock(ctx, "key", time.Second)
+		within := insideOf(t, outer)
+		b.server.SetTTL("key", time.Hour)
+		b.delay.Store(int64(2 * time.Second))
+		inner := b.manager.Lock(within, "key", time.Hour, redislock.WithReentry())
+		require.NoError(t, outer.Unlock())
+		require.ErrorIs(t, inner.Wait().Err, redislock.ErrLost)
+		b.delay.Store(0)
+		time.Sleep(10 * time.Second)
+		require.False(t, b.server.Exists("key"))
+	})
+}
