@@ -98,32 +98,32 @@ func TestSeveralKeysAreWantedInEveryOrder(t *testing.T) {
 // A peer that does not exclude is found out.
 func TestTwoHoldersAreNoticed(t *testing.T) {
 	u := use{processes: 1, callers: 4, keys: 1}
-	d := newDrive([]peer{open{}}, u)
+	d := newDrive([]peer{unguarded{}}, u)
 	d.hold = time.Millisecond // so that they meet on a busy machine too
 	_, _, _, err := sum(first(d.run(context.Background(), 50*time.Millisecond)))
 	require.ErrorContains(t, err, "too many hold key0")
 
 	// Nor does it keep a writer from readers.
-	d = newDrive([]peer{open{}}, u)
+	d = newDrive([]peer{unguarded{}}, u)
 	d.room, d.hold = 4, time.Millisecond
 	d.claims[0].takes = d.room
 	_, _, _, err = sum(first(d.run(context.Background(), 50*time.Millisecond)))
 	require.ErrorContains(t, err, "too many hold key0")
 
 	// As many as there is room for are no fault.
-	d = newDrive([]peer{open{}}, u)
+	d = newDrive([]peer{unguarded{}}, u)
 	d.room, d.hold = 4, time.Millisecond
 	_, _, _, err = sum(first(d.run(context.Background(), 50*time.Millisecond)))
 	require.NoError(t, err)
 }
 
-// open lets everybody in.
-type open struct{}
+// unguarded lets everybody in.
+type unguarded struct{}
 
-func (open) Acquire(context.Context, string) (func() error, error) {
+func (unguarded) Acquire(context.Context, string) (func() error, error) {
 	return func() error { return nil }, nil
 }
-func (open) Close() error { return nil }
+func (unguarded) Close() error { return nil }
 
 // A peer that hangs costs its row, not the run.
 func TestHangingPeerIsToldAndLeftBehind(t *testing.T) {

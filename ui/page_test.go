@@ -31,7 +31,7 @@ func TestAllViewersShareOneReadingEachSecond(t *testing.T) {
 		locks.Hold("order:42", time.Hour)
 		var browsers []*browser
 		for range 20 {
-			browsers = append(browsers, open(t, page, "key=order:42"))
+			browsers = append(browsers, openPage(t, page, "key=order:42"))
 			time.Sleep(37 * time.Millisecond)
 		}
 		time.Sleep(10 * time.Second)
@@ -58,7 +58,7 @@ func TestWhoHoldsAndWhoWaitsIsShown(t *testing.T) {
 			defer locks.Lock(t.Context(), "order:42", time.Minute).Unlock()
 		}
 		locks.Hold("order:7", time.Hour)
-		b := open(t, page, "key=app:order:42&rows=1")
+		b := openPage(t, page, "key=app:order:42&rows=1")
 		time.Sleep(28 * time.Second) // in the middle of what the plots have as one step
 		v := b.newest()
 		require.Equal(t, 2, v.Locks)
@@ -91,7 +91,7 @@ func TestLostLocksAreShown(t *testing.T) {
 		require.NoError(t, err)
 		<-lock.Done()
 		time.Sleep(time.Minute)
-		b := open(t, page, "")
+		b := openPage(t, page, "")
 		synctest.Wait()
 		v := b.newest()
 		require.Equal(t, 1, v.Own.Lost)
@@ -118,7 +118,7 @@ func TestDeadlocksAreShown(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, locks.Break(t.Context(), "a", info.Holders[0].ID))
 		<-a.Done()
-		b := open(t, page, "")
+		b := openPage(t, page, "")
 		synctest.Wait()
 		v := b.newest()
 		require.Equal(t, 1, v.Own.Deadlocks)
@@ -156,7 +156,7 @@ func TestWhoWaitsForWhomIsShown(t *testing.T) {
 		billing.Lock(t.Context(), "d", time.Hour)
 		shipping.Lock(t.Context(), "c", time.Hour)
 
-		b := open(t, page, "key=app:a")
+		b := openPage(t, page, "key=app:a")
 		time.Sleep(5 * time.Second)
 		key := b.newest().Key
 		require.Len(t, key.Chain, 3)
@@ -179,7 +179,7 @@ func TestWhoWaitsForWhomIsShown(t *testing.T) {
 		require.True(t, key.Circle)
 		b.leave()
 
-		b = open(t, page, "key=app:d")
+		b = openPage(t, page, "key=app:d")
 		time.Sleep(3 * time.Second)
 		require.Len(t, b.newest().Key.Chain, 4, "from outside into the circle")
 	})
@@ -196,7 +196,7 @@ func TestWhoWaitedBeforeHeHadTheLockIsNotItsHolder(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		_, err = other.Acquire(t.Context(), "b", time.Hour, redislock.WithNote(map[string]string{"job": "nightly"}))
 		require.NoError(t, err)
-		b := open(t, page, "key=b")
+		b := openPage(t, page, "key=b")
 		time.Sleep(3 * time.Second)
 		require.NotNil(t, b.newest().Key)
 		require.Empty(t, b.newest().Key.Chain)
@@ -207,7 +207,7 @@ func TestThePageSaysThatRedisIsGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, locks := observed(t)
 		locks.Hold("order:42", time.Hour)
-		b := open(t, page, "")
+		b := openPage(t, page, "")
 		time.Sleep(3 * time.Second)
 		require.Empty(t, b.newest().Failure)
 		locks.Down()
@@ -226,7 +226,7 @@ func TestThePageSaysThatRedisHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, locks := observed(t)
 		locks.Hold("order:42", time.Hour)
-		b := open(t, page, "")
+		b := openPage(t, page, "")
 		time.Sleep(3 * time.Second)
 		locks.Slow(time.Hour)
 		time.Sleep(time.Minute)
@@ -246,7 +246,7 @@ func TestPlotsHaveNoGapsWhereReadingsAreRare(t *testing.T) {
 		page, locks := observed(t)
 		locks.Hold("order:42", time.Hour)
 		locks.Slow(900 * time.Millisecond)
-		b := open(t, page, "")
+		b := openPage(t, page, "")
 		time.Sleep(5 * time.Minute)
 		require.Empty(t, b.newest().Failure)
 		readings := make(map[int64]bool)
@@ -295,7 +295,7 @@ func TestCloseEndsTheStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, locks := observed(t)
 		locks.Slow(time.Hour) // also while Redis hangs
-		b := open(t, page, "key=order:42")
+		b := openPage(t, page, "key=order:42")
 		time.Sleep(time.Second)
 		page.Close()
 		<-b.gone
@@ -335,7 +335,7 @@ func TestALockIsTakenAwayOnlyByWhoKnowsTheToken(t *testing.T) {
 	<-lock.Done()
 	require.ErrorIs(t, lock.Err(), redislock.ErrBroken)
 	require.ErrorContains(t, lock.Err(), "it hangs")
-	require.Equal(t, http.StatusConflict, post("it hangs", nil), "he has it no longer")
+	require.Equal(t, http.StatusConflict, post("it hangs", nil), "it has it no longer")
 
 	page, _ = observed(t)
 	require.Equal(t, http.StatusForbidden, post("x", nil), "without the option the page only looks")

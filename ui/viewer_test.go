@@ -89,8 +89,8 @@ func (b *browser) newest() view {
 	return b.views[len(b.views)-1]
 }
 
-// open has a browser look at the page until it leaves, or the test ends.
-func open(t *testing.T, page http.Handler, query string) *browser {
+// openPage has a browser look at the page until it leaves, or the test ends.
+func openPage(t *testing.T, page http.Handler, query string) *browser {
 	ctx, leave := context.WithCancel(t.Context())
 	b := &browser{t: t, leave: leave, gone: make(chan struct{}), header: make(http.Header)}
 	go func() {

@@ -56,7 +56,7 @@ func TestTopShowsTheLongestLineFirst(t *testing.T) {
 	top.signal(syscall.SIGINT)
 	require.Equal(t, codeSignal+int(syscall.SIGINT), top.code())
 
-	term := open(t, s, "trap : INT; stty rows 6 cols 60; $REDISLOCK top; echo code $?")
+	term := openTerminal(t, s, "trap : INT; stty rows 6 cols 60; $REDISLOCK top; echo code $?")
 	term.says("3 held, 1 waiting for 1 of them")
 	term.says("order:2")
 	term.types("\x03") // Ctrl-C

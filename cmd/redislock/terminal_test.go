@@ -22,7 +22,7 @@ type terminal struct {
 	cmd   *exec.Cmd
 }
 
-func open(t *testing.T, s site, script string) *terminal {
+func openTerminal(t *testing.T, s site, script string) *terminal {
 	t.Helper()
 	program, err := os.Executable()
 	require.NoError(t, err)
@@ -69,7 +69,7 @@ func (term *terminal) types(text string) {
 
 func TestTheCommandReadsFromTheTerminalAndGivesItBack(t *testing.T) {
 	s, _, _ := serve(t)
-	term := open(t, s, `$REDISLOCK run key -- sh -c 'echo first; read a; echo "got $a"'; echo second; read b; echo "then $b"`)
+	term := openTerminal(t, s, `$REDISLOCK run key -- sh -c 'echo first; read a; echo "got $a"'; echo second; read b; echo "then $b"`)
 	term.says("first")
 	term.types("one\n")
 	term.says("got one")
@@ -80,7 +80,7 @@ func TestTheCommandReadsFromTheTerminalAndGivesItBack(t *testing.T) {
 
 func TestCtrlCReachesTheCommandAndCtrlZDoesNotStopIt(t *testing.T) {
 	s, _, _ := serve(t)
-	term := open(t, s, `trap : INT; $REDISLOCK run key -- sh -c 'trap "exit 5" INT; echo ready; read a; echo "got $a"; while :; do sleep 0.05; done'; echo "code $?"`)
+	term := openTerminal(t, s, `trap : INT; $REDISLOCK run key -- sh -c 'trap "exit 5" INT; echo ready; read a; echo "got $a"; while :; do sleep 0.05; done'; echo "code $?"`)
 	term.says("ready")
 	term.types("\x1a") // Ctrl-Z
 	term.types("one\n")
@@ -91,7 +91,7 @@ func TestCtrlCReachesTheCommandAndCtrlZDoesNotStopIt(t *testing.T) {
 
 func TestOthersOfAPipelineKeepTheTerminal(t *testing.T) {
 	s, _, _ := serve(t)
-	term := open(t, s, `$REDISLOCK run key -- echo text | (read a; read b < /dev/tty; echo "got $a and $b")`)
+	term := openTerminal(t, s, `$REDISLOCK run key -- echo text | (read a; read b < /dev/tty; echo "got $a and $b")`)
 	term.types("one\n")
 	term.says("got text and one")
 }

@@ -57,7 +57,7 @@ func (l *Lock) Context(parent context.Context, face any) (ctx context.Context, c
 		l.session = &h.own
 	}
 	h.session = l.session
-	l.CheckLease(time.Now())
+	l.LoseIfExpired(time.Now())
 	if l.HasEnded() {
 		end(l.why())
 		return ctx, func() {}
@@ -132,7 +132,7 @@ func (book *Book) heldOf(key string, l *Lock, now time.Time) *Lock {
 	if l = l.of(key); l == nil {
 		return nil
 	}
-	if l.CheckLease(now); l.state != Held {
+	if l.LoseIfExpired(now); l.state != Held {
 		return nil
 	}
 	if l.left && l.Cohort.Relay != nil { // it was handed over to another caller

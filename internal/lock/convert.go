@@ -57,7 +57,7 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	}
 	book := l.book
 	book.Mu.Lock()
-	l.CheckLease(time.Now())
+	l.LoseIfExpired(time.Now())
 	l.LeaveRelay()
 	_, able := book.keeper.(Changer)
 	switch from := l.Options.Share; {

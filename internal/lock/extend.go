@@ -32,7 +32,7 @@ func (l *Lock) extend(ctx context.Context, ttl time.Duration) error {
 	}
 	book := l.book
 	book.Mu.Lock()
-	l.CheckLease(time.Now())
+	l.LoseIfExpired(time.Now())
 	switch {
 	case l.state != Held, l.left:
 		err := l.notHeld()
@@ -81,7 +81,7 @@ func (l *Lock) awaitExtension(ctx context.Context, answer chan error) error {
 		}
 		l.book.Mu.Lock()
 		now := time.Now()
-		l.CheckLease(now)
+		l.LoseIfExpired(now)
 		state, rest := l.state, min(limit.Sub(now), l.ValidUntil.Sub(now))
 		failure := l.notHeld()
 		l.book.Exit()
@@ -119,7 +119,7 @@ func (t *Tenure) ExtensionEnded(answer chan error, sent time.Time, lease int64, 
 		}
 		t.prolonged(asker, validUntil)
 		book.witness.Present(t, now)
-		t.CheckLease(now)
+		t.LoseIfExpired(now)
 	}
 	if asker.state == Waiting {
 		asker.entered(err, now)

@@ -14,7 +14,7 @@ func (l *Lock) Handle() string {
 	book := l.book
 	book.Mu.Lock()
 	defer book.Exit()
-	l.CheckLease(time.Now())
+	l.LoseIfExpired(time.Now())
 	changer, able := book.keeper.(Changer)
 	if l.state != Held && !l.Detached || l.left || l.HasChosenValue() || l.IsShared() || l.InRedis().IsConverting() || l.bundle != nil || !able {
 		return ""
@@ -33,7 +33,7 @@ func (l *Lock) Detach() error {
 	book := l.book
 	book.Mu.Lock()
 	defer book.Exit()
-	l.CheckLease(time.Now())
+	l.LoseIfExpired(time.Now())
 	changer, able := book.keeper.(Changer)
 	l.LeaveRelay()
 	var err error

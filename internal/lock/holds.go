@@ -118,7 +118,7 @@ func (book *Book) losses() {
 			h.down(0)
 			continue
 		}
-		t.CheckLease(now.Add(lossMargin(t.TTL)))
+		t.LoseIfExpired(now.Add(lossMargin(t.TTL)))
 	}
 	if len(h.due) > 0 {
 		h.setTimer(book, h.due[0].at, now)

@@ -100,7 +100,7 @@ func (l *Lock) Err() error {
 	}
 	l.book.Mu.Lock()
 	defer l.book.Exit()
-	l.CheckLease(time.Now())
+	l.LoseIfExpired(time.Now())
 	return l.why()
 }
 

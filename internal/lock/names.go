@@ -30,7 +30,7 @@ func (n Names) Namesake(t *Tenure) *Tenure {
 		return nil
 	}
 	if other := n.Find(t.Key, t.Value); other != nil {
-		other.CheckLease(t.Began)
+		other.LoseIfExpired(t.Began)
 	}
 	if other := n.Find(t.Key, t.Value); other != nil && other.state != Lost {
 		return other

@@ -105,7 +105,7 @@ func (book *Book) renew() {
 			break
 		}
 		heap.Remove(&book.renewals.due, 0)
-		t.CheckLease(now)
+		t.LoseIfExpired(now)
 		if t.state != Held {
 			continue
 		}

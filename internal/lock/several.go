@@ -157,7 +157,7 @@ func (l *Lock) of(key string) *Lock {
 // checkLeases notices leases that have run out.
 func (b *bundle) checkLeases(now time.Time) {
 	for _, p := range b.locks {
-		p.CheckLease(now)
+		p.LoseIfExpired(now)
 	}
 }
 
@@ -186,7 +186,7 @@ func (b *bundle) validUntil() time.Time {
 func (book *Book) releaseAll(locks []*Lock) (released []*Lock) {
 	now := time.Now()
 	for _, p := range locks {
-		p.CheckLease(now)
+		p.LoseIfExpired(now)
 		awaited := !p.HasEnded() // nobody waits for the release of a lost lock: see Unlock
 		p.letGo()
 		if awaited && p.state == Leaving {
@@ -225,7 +225,7 @@ func (book *Book) awaitReleases(ctx context.Context, released []*Lock) error {
 func (l *Lock) unlockAll(ctx context.Context) error {
 	book, b := l.book, l.bundle
 	book.Mu.Lock()
-	l.CheckLease(time.Now())
+	l.LoseIfExpired(time.Now())
 	var loss error
 	switch l.state {
 	case Waiting:

@@ -235,8 +235,8 @@ func (l *Lock) finish() {
 	}
 }
 
-// CheckLease moves a held tenure to Lost if its lease has run out.
-func (t *Tenure) CheckLease(now time.Time) {
+// LoseIfExpired moves a held tenure to Lost if its lease has run out.
+func (t *Tenure) LoseIfExpired(now time.Time) {
 	if t.caller != nil && t.caller.bundle != nil {
 		t.caller.bundle.checkLeases(now)
 		return

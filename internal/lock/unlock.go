@@ -38,7 +38,7 @@ func (l *Lock) Relinquish(ctx context.Context) error {
 	book := l.book
 	book.Mu.Lock()
 	now := time.Now()
-	l.CheckLease(now)
+	l.LoseIfExpired(now)
 	if l.left || l.state == Leaving || l.state == Gone {
 		book.Exit()
 		return fault.ErrNotHeld

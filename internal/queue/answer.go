@@ -270,7 +270,7 @@ func (k *Keeper) acquireFailed(o *op, err error) {
 		t.trace = false
 	}
 	switch {
-	case k.topology.strayed(err):
+	case k.topology.isUnexpectedCluster(err):
 		err = fault.Causes(err, errCluster)
 	case o.Failure == protocol.Replica:
 		err = fault.Causes(err, fault.ErrReplica)

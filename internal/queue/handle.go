@@ -24,14 +24,14 @@ func (k *Keeper) Detached(tenure *lock.Tenure) {
 		k.standDown(t)
 	}
 	wasGranted := k.tickets[t.Seq] == t
-	k.disown(t)
+	k.unindex(t)
 	if wasGranted && !k.Closed {
 		// The grant may arrive again, and must not be mistaken for one that nobody waits for.
 		k.tickets[t.Seq] = t
 		time.AfterFunc(time.Until(t.ValidUntil), func() {
 			k.Mu.Lock()
 			defer k.Exit()
-			k.disown(t)
+			k.unindex(t)
 		})
 	}
 }

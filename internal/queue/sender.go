@@ -75,7 +75,7 @@ func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, fa
 			s.doubt() // it had the script: it may be another server
 			again = append(again, o)
 			continue
-		case !o.Failure.Settled() && !k.topology.strayed(err):
+		case !o.Failure.Settled() && !k.topology.isUnexpectedCluster(err):
 			refused := o.Failure.Refused()
 			failed = failed || !refused
 			mayHaveRun := s.Failed(&o.Attempt, sent, err, now)

@@ -110,7 +110,7 @@ func (t *ticket) Lost() {
 	k := t.keeper()
 	t.own = false
 	// A late grant message must not be mistaken for one that nobody waits for.
-	t.AfterPromise(func() { k.disown(t) })
+	t.AfterPromise(func() { k.unindex(t) })
 	t.LeaveRelay()
 	k.endLeft(t)
 }
@@ -150,7 +150,7 @@ func (t *ticket) Overdue(within time.Duration) error {
 // forget ends a leaving tenure: nothing in Redis names it any more, or nothing can be done about it.
 func (k *Keeper) forget(t *ticket) {
 	t.trace, t.joined = false, false
-	k.disown(t)
+	k.unindex(t)
 	t.Forget()
 	if t.lateAcquire {
 		t.lateAcquire = false
@@ -173,8 +173,8 @@ func (t *ticket) ttlArg() any {
 	return k.ttlArg
 }
 
-// disown unregisters the ticket, so that messages that name it no longer find it.
-func (k *Keeper) disown(t *ticket) {
+// unindex unregisters the ticket, so that messages that name it no longer find it.
+func (k *Keeper) unindex(t *ticket) {
 	delete(k.stays.lent, t)
 	if k.tickets[t.Seq] == t {
 		delete(k.tickets, t.Seq)

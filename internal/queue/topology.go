@@ -17,7 +17,7 @@ type topology interface {
 	tag(number uint16) string           // a tag that hashes to the slot; empty if there is only one
 	shardOf(k *Keeper, sl *slot) *shard // the slot's shard, as far as is known
 	sharded() bool                      // channels belong to slots, and the client follows redirections; needs no mutex
-	strayed(err error) bool             // the error comes from a topology that the client does not know
+	isUnexpectedCluster(err error) bool // the error comes from a topology that the client does not know
 
 	servers(ctx context.Context, k *Keeper) ([]redis.UniversalClient, error) // all that take writes; without the mutex
 
@@ -39,17 +39,17 @@ func (oneServer) heard()                            {}
 func (oneServer) idle(*Keeper, *slot)               {}
 func (oneServer) unheard(_ *Keeper, sl *slot)       { sl.at.events.Renew() }
 
-// strayed reports whether the error says that the server is part of a cluster.
-func (oneServer) strayed(err error) bool {
+// isUnexpectedCluster reports whether the error says that the server is part of a cluster.
+func (oneServer) isUnexpectedCluster(err error) bool {
 	return server.IsOfCluster(err)
 }
 
-func (t *clusterTopology) number(key string) uint16    { return protocol.SlotOf(key) }
-func (t *clusterTopology) tag(number uint16) string    { return protocol.SlotTag(number) }
-func (t *clusterTopology) sharded() bool               { return true }
-func (t *clusterTopology) strayed(error) bool          { return false }
-func (t *clusterTopology) idle(k *Keeper, sl *slot)    { k.unlisten(sl) }
-func (t *clusterTopology) unheard(_ *Keeper, sl *slot) { sl.at.events.astray(sl) }
+func (t *clusterTopology) number(key string) uint16       { return protocol.SlotOf(key) }
+func (t *clusterTopology) tag(number uint16) string       { return protocol.SlotTag(number) }
+func (t *clusterTopology) sharded() bool                  { return true }
+func (t *clusterTopology) isUnexpectedCluster(error) bool { return false }
+func (t *clusterTopology) idle(k *Keeper, sl *slot)       { k.unlisten(sl) }
+func (t *clusterTopology) unheard(_ *Keeper, sl *slot)    { sl.at.events.astray(sl) }
 
 // servers returns the clients of all servers that take writes. It is called without the mutex.
 func (oneServer) servers(_ context.Context, k *Keeper) (all []redis.UniversalClient, err error) {

@@ -107,7 +107,7 @@ func (k *Keeper) leftBehind(t *ticket) {
 func (k *Keeper) forgetLeavers() {
 	for _, t := range k.tickets {
 		if t.Detached {
-			k.disown(t)
+			k.unindex(t)
 		}
 		if t.State() == lock.Leaving && t.HasChosenValue() && !t.inFlight && !t.releasing {
 			k.forget(t)

@@ -12,13 +12,13 @@ import (
 )
 
 var (
-	open = Answer{}
-	none = Answer{Verdict: protocol.None, Err: fault.ErrNoAnswer}
+	pending = Answer{}
+	none    = Answer{Verdict: protocol.None, Err: fault.ErrNoAnswer}
 )
 
-func yes(token int64) Answer { return Answer{Verdict: protocol.Yes, Token: token} }
+func voteFor(token int64) Answer { return Answer{Verdict: protocol.Yes, Token: token} }
 
-func no(holder string, lease time.Duration) Answer {
+func voteAgainst(holder string, lease time.Duration) Answer {
 	return Answer{Verdict: protocol.No, Holder: holder, Lease: lease}
 }
 
@@ -28,7 +28,7 @@ func count(answers ...Answer) *Count {
 
 // A token counts once a majority has stored it as the latest.
 func TestTokenIsThatOfAMajority(t *testing.T) {
-	c := count(yes(5), yes(7), open)
+	c := count(voteFor(5), voteFor(7), pending)
 	sure, undecided := c.Tally()
 	require.Equal(t, 2, sure)
 	require.Equal(t, 1, undecided)
@@ -44,9 +44,9 @@ func TestTokenIsThatOfAMajority(t *testing.T) {
 
 // A minority of nodes wins nothing.
 func TestWinnerHasAMajority(t *testing.T) {
-	_, taken := count(no("a", 0), no("b", 0), yes(1)).Winner()
+	_, taken := count(voteAgainst("a", 0), voteAgainst("b", 0), voteFor(1)).Winner()
 	require.False(t, taken)
-	c := count(no("a", time.Second), no("b", time.Hour), no("a", -1), no("a", time.Minute), open)
+	c := count(voteAgainst("a", time.Second), voteAgainst("b", time.Hour), voteAgainst("a", -1), voteAgainst("a", time.Minute), pending)
 	holder, taken := c.Winner()
 	require.True(t, taken)
 	require.Equal(t, "a", holder)
@@ -55,11 +55,11 @@ func TestWinnerHasAMajority(t *testing.T) {
 
 // A vote waits a third of the lease for the nodes that a majority still needs, and as long again for a token.
 func TestPatience(t *testing.T) {
-	c := count(yes(1), open, open)
+	c := count(voteFor(1), pending, pending)
 	c.TTL, c.Left = 300*time.Millisecond, 300*time.Millisecond
 	require.True(t, c.IsPatient(c.Began.Add(99*time.Millisecond)))
 	require.False(t, c.IsPatient(c.Began.Add(100*time.Millisecond)))
-	c.Answers[1] = yes(2)
+	c.Answers[1] = voteFor(2)
 	require.False(t, c.IsPatient(c.Began), "enough have answered")
 	c.Agree()
 	require.True(t, c.IsPatient(c.Began.Add(199*time.Millisecond)))
@@ -72,7 +72,7 @@ func TestPatience(t *testing.T) {
 
 func TestWhyThereIsNoMajority(t *testing.T) {
 	refused := errors.New("connection refused")
-	reasons := count(yes(1), none, none).NoMajority(func(node int) error {
+	reasons := count(voteFor(1), none, none).NoMajority(func(node int) error {
 		if node == 2 {
 			return refused
 		}
@@ -89,24 +89,24 @@ func TestWhyThereIsNoMajority(t *testing.T) {
 func TestWhenToTryAgain(t *testing.T) {
 	now := time.Now()
 	c := NewContest(3)
-	at := c.Learn(count(no("a", 200*time.Millisecond), no("a", 100*time.Millisecond), no("a", time.Hour)), 0, 3, now)
+	at := c.Learn(count(voteAgainst("a", 200*time.Millisecond), voteAgainst("a", 100*time.Millisecond), voteAgainst("a", time.Hour)), 0, 3, now)
 	require.WithinRange(t, at, now.Add(200*time.Millisecond), now.Add(205*time.Millisecond))
 	require.False(t, c.Polls)
 
 	c = NewContest(3)
-	at = c.Learn(count(no("a", time.Hour), no("a", time.Hour), open), 0, 1, now)
+	at = c.Learn(count(voteAgainst("a", time.Hour), voteAgainst("a", time.Hour), pending), 0, 1, now)
 	require.True(t, c.Polls)
 	require.WithinRange(t, at, now.Add(minPoll/2), now.Add(2*maxPoll))
 
 	c.Again = true
-	require.Equal(t, now, c.Learn(count(no("a", time.Hour), no("a", time.Hour), open), 0, 3, now), "events have begun to come meanwhile")
+	require.Equal(t, now, c.Learn(count(voteAgainst("a", time.Hour), voteAgainst("a", time.Hour), pending), 0, 3, now), "events have begun to come meanwhile")
 }
 
 // The longer split votes take, the further apart they move, within bounds. They move together again after a vote is
 // won.
 func TestSplitVotesMoveApart(t *testing.T) {
 	c := NewContest(3)
-	split := count(no("a", 0), no("b", 0), yes(1))
+	split := count(voteAgainst("a", 0), voteAgainst("b", 0), voteFor(1))
 	now := split.Began.Add(20 * time.Millisecond)
 	for splits := range 20 {
 		at := c.Learn(split, splits, 3, now)

@@ -68,7 +68,7 @@ func (t *candidate) Lost() {
 	if t.HasChosenValue() {
 		k.disclaims(t)
 	}
-	t.AfterPromise(func() { k.disown(t) })
+	t.AfterPromise(func() { k.unindex(t) })
 	k.vacated(t)
 }
 
@@ -98,11 +98,11 @@ func answersSoFar(t *lock.Tenure) error {
 // forget ends a leaving tenure: no node has anything of it, or nothing can be done about it.
 func (k *Keeper) forget(t *candidate) {
 	t.Forget()
-	k.disown(t)
+	k.unindex(t)
 }
 
-// disown gives the tenure's name back, to the one that had it before if that is not forgotten yet.
-func (k *Keeper) disown(t *candidate) {
+// unindex gives the tenure's name back, to the one that had it before if that is not forgotten yet.
+func (k *Keeper) unindex(t *candidate) {
 	if !k.named.Remove(t.Tenure) {
 		return
 	}

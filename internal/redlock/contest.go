@@ -73,12 +73,12 @@ func (ln *line) competeAt(now time.Time) time.Time {
 
 // compete makes the first waiter try for the key at the given time, or now.
 func (k *Keeper) compete(ln *line, at time.Time) {
-	ln.lookAt = time.Time{}
+	ln.voteAt = time.Time{}
 	t, now := ln.first(), time.Now()
 	switch {
 	case k.Closed || t == nil || t.ballot != nil && t.ballot.vote != nil:
 	case at.After(now):
-		ln.lookAt = at
+		ln.voteAt = at
 		k.setTimer(ln, now)
 	default:
 		k.campaign(t)
@@ -93,7 +93,7 @@ func (k *Keeper) moveUp(t *candidate) {
 		ln.trying--
 	case ln.first() == t && t.Next != nil && !k.Closed:
 		now := time.Now()
-		ln.lookAt = ln.competeAt(now)
+		ln.voteAt = ln.competeAt(now)
 		k.setTimer(ln, now)
 	}
 }

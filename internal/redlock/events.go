@@ -131,7 +131,7 @@ func (k *Keeper) freed(e *events, channel string) {
 	now := time.Now()
 	c, node := k.contestOf(ln), slices.Index(k.Servers, e.s)
 	c.FreeAt[node], c.FreedAt[node] = now, now
-	if ln.first() == nil || ln.lookAt.IsZero() || ln.lookAt.Sub(now) <= c.Spread(now) || c.Yield.After(now) {
+	if ln.first() == nil || ln.voteAt.IsZero() || ln.voteAt.Sub(now) <= c.Spread(now) || c.Yield.After(now) {
 		return // voting, or about to, or after the others
 	}
 	if free := c.MajorityFree(k.majority); !free.IsZero() && !free.After(now) {

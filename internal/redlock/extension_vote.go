@@ -114,7 +114,7 @@ func (k *Keeper) countExtension(v *vote, now time.Time) {
 	case ayes >= need:
 		v.decided = true
 		b.trust(v.Began)
-		v.candidate.CheckLease(now) // too late is too late, whoever has had it in between
+		v.candidate.LoseIfExpired(now) // too late is too late, whoever has had it in between
 		v.candidate.ExtensionEnded(v.extension.answer, v.Began, lease.Milliseconds(), nil, now)
 		k.askMissing(v.candidate)
 	case noes >= need:

@@ -19,7 +19,7 @@ type line struct {
 
 	trying  int32           // how many calls of TryLock compete
 	watched bool            // the key's events are subscribed to
-	lookAt  time.Time       // when the first waiter competes next; zero if that is not set
+	voteAt  time.Time       // when the first waiter competes next; zero if that is not set
 	timer   *time.Timer     // runs tick
 	contest *quorum.Contest // what is known of other managers, or nil
 
@@ -39,12 +39,12 @@ func (k *Keeper) lineOf(key string) *line {
 // first returns the first waiter, or nil.
 func (ln *line) first() *candidate { return candidateOf(ln.First) }
 
-// setTimer makes tick run at lookAt.
+// setTimer makes tick run at voteAt.
 func (k *Keeper) setTimer(ln *line, now time.Time) {
 	if ln.timer == nil {
-		ln.timer = time.AfterFunc(ln.lookAt.Sub(now), func() { k.tick(ln) })
+		ln.timer = time.AfterFunc(ln.voteAt.Sub(now), func() { k.tick(ln) })
 	} else {
-		ln.timer.Reset(ln.lookAt.Sub(now))
+		ln.timer.Reset(ln.voteAt.Sub(now))
 	}
 }
 
@@ -61,11 +61,11 @@ func (k *Keeper) tick(ln *line) {
 	switch now := time.Now(); {
 	case k.Closed || k.lines[ln.Key] != ln:
 	case ln.Length == 0:
-		ln.lookAt = time.Time{}
+		ln.voteAt = time.Time{}
 		k.tidy(ln, now)
-	case now.Before(ln.lookAt):
+	case now.Before(ln.voteAt):
 		k.setTimer(ln, now)
-	case !ln.lookAt.IsZero():
+	case !ln.voteAt.IsZero():
 		k.compete(ln, now)
 	}
 }
@@ -76,7 +76,7 @@ func (k *Keeper) tidy(ln *line, now time.Time) {
 		return
 	}
 	if until := ln.Contended.Add(lock.LineMemory); until.After(now) && !k.Closed {
-		ln.lookAt = until
+		ln.voteAt = until
 		k.setTimer(ln, now)
 		return
 	}

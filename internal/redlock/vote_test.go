@@ -156,9 +156,9 @@ func TestQuorumStandsBackAfterItsOwnRelease(t *testing.T) {
 	q.candidate.End()
 	for _, s := range q.Servers {
 		q.freed(&s.events, s.events.Channel(ln.Key))
-		require.Equal(t, c.Yield, ln.lookAt)
+		require.Equal(t, c.Yield, ln.voteAt)
 	}
-	require.NotZero(t, ln.lookAt)
+	require.NotZero(t, ln.voteAt)
 }
 
 // A caller's own value stays through all votes, so a node from which a release of it may

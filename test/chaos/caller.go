@@ -102,14 +102,14 @@ func (c *caller) acquire(op string) {
 			defer timer.Stop()
 		}
 		if result := lock.Wait(); !result.OK() {
-			a.failed(result.Err)
+			a.countFailed(result.Err)
 			return
 		}
 		a.use(lock)
 	case "try":
 		lock, err := c.manager.TryLock(ctx, a.key, a.ttl, options...)
 		if err != nil {
-			a.failed(err)
+			a.countFailed(err)
 			return
 		}
 		a.use(lock)
@@ -124,7 +124,7 @@ func (c *caller) acquire(op string) {
 			return nil
 		}, options...)
 		if !ran {
-			a.failed(err)
+			a.countFailed(err)
 			return
 		}
 		a.add(history.Event{Kind: history.Unlocked, Err: message(err), Is: history.Sentinels(err)})
@@ -142,7 +142,7 @@ func (a *acquisition) use(lock *redislock.Lock) {
 	a.unlock(lock)
 }
 
-func (a *acquisition) failed(err error) {
+func (a *acquisition) countFailed(err error) {
 	a.add(history.Event{Kind: history.Failed, Err: message(err), Is: history.Sentinels(err)})
 }
 

@@ -115,7 +115,7 @@ func main() {
 		}
 	}
 	// The line that tells test runners what happened.
-	fmt.Printf("%d passed, %d failed\n", len(rows)-failed(rows), failed(rows))
+	fmt.Printf("%d passed, %d failed\n", len(rows)-countFailed(rows), countFailed(rows))
 	if failures > 0 {
 		os.Exit(1)
 	}
@@ -238,7 +238,7 @@ func undisturbed(events []history.Event) func(process string) bool {
 // stories is how many violations of an episode are told at length.
 const stories = 3
 
-func failed(rows []row) (n int) {
+func countFailed(rows []row) (n int) {
 	for _, r := range rows {
 		if r.failures() > 0 {
 			n++

@@ -137,7 +137,7 @@ func TestChecksOfSharersFindWhatIsWrong(t *testing.T) {
 		{"G15", "permits", "six of five", func(in *check.Input) {
 			event(in.Events, history.Call, "e").Beside = protocol.KindOfPermits(3, 5)
 		}},
-		{"G14", "sharers", "a reader's entry is removed before he lets go", func(in *check.Input) {
+		{"G14", "sharers", "a reader's entry is removed before it lets go", func(in *check.Input) {
 			event(in.Events, history.Unlock, "b").At += 30e6
 		}},
 		{"G16", "all", "the other key was not taken", func(in *check.Input) {

@@ -342,7 +342,7 @@ func TestShutdownWaitsForTheHolders(t *testing.T) {
 		_, err := m.TryLock(ctx, "free", time.Minute)
 		requireError(t, err, "trylock", "free", "lock manager closed")
 		require.ErrorIs(t, m.Lock(ctx, "free", time.Minute).Wait().Err, redislock.ErrClosed)
-		require.NoError(t, expires.Extend(ctx, 25*time.Second), "a holder may extend his lease")
+		require.NoError(t, expires.Extend(ctx, 25*time.Second), "a holder may extend its lease")
 
 		time.Sleep(30 * time.Second)
 		require.ErrorIs(t, expires.Err(), redislock.ErrLost)

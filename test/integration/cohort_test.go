@@ -25,7 +25,7 @@ func cohort(t *testing.T, b *bubble, n int, ttl time.Duration, opts ...redislock
 	b.delay.Store(0)
 	synctest.Wait()
 	requireWaiting(t, readers...)
-	require.Equal(t, 1, waiters(t, b.client, "key"), "each stands in the line by himself")
+	require.Equal(t, 1, waiters(t, b.client, "key"), "each stands in the line by itself")
 	return readers, writer
 }
 

@@ -304,7 +304,7 @@ func TestQuorumWhoHearsOfNoReleaseKeepsNoKeyForHimself(t *testing.T) {
 			before := rounds.Load()
 			l := ns.manager().Lock(ctx, "key", time.Minute)
 			require.NoError(t, l.Wait().Err)
-			require.Less(t, rounds.Load()-before, int64(10), "locks of others before the one who came had his")
+			require.Less(t, rounds.Load()-before, int64(10), "locks of others before the one who came had its")
 			require.NoError(t, l.Unlock())
 		}
 		close(done)

@@ -191,7 +191,7 @@ func TestRelayPutsBackBeforeWhoJoinedByAClockThatWasSetBack(t *testing.T) {
 		want []string
 	}{
 		"joined since":                  {map[string]time.Duration{"late": -time.Second, "later": -time.Second / 2}, []string{"first", "second", "late", "later"}},
-		"one has his old place as well": {map[string]time.Duration{"earlier": time.Second / 20}, []string{"earlier", "first", "second"}},
+		"one has its old place as well": {map[string]time.Duration{"earlier": time.Second / 20}, []string{"earlier", "first", "second"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, b *bubble) {

@@ -109,7 +109,7 @@ func suiteContextEndsTheWait(t *testing.T, on *site) {
 		require.ErrorIs(t, r.Err, reason)
 		require.NotErrorIs(t, r.Err, context.Canceled)
 		// A waiter that left before it had joined may still join, and then leaves again.
-		eventually(t, "he has left for good", func() bool { return m.Stats().Requests == 0 })
+		eventually(t, "it has left for good", func() bool { return m.Stats().Requests == 0 })
 		on.awaitWaiting(t, key, 0)
 	}
 

@@ -751,9 +751,9 @@ proctype User(byte i)
 endless:	do
 	:: d_step { has(i) -> printf("%d: Unlock\n", i); unlock(i); check() }
 #if CANCELS > 0
-	:: d_step { waits(i) && cancels > 0 -> printf("%d: his context ends\n", i); cancels--; abandon(i); check() }
+	:: d_step { waits(i) && cancels > 0 -> printf("%d: its context ends\n", i); cancels--; abandon(i); check() }
 #endif
-	:: d_step { st[i] == LOST -> printf("%d: Unlock of what he has lost\n", i); unlockLost(i); check() }
+	:: d_step { st[i] == LOST -> printf("%d: Unlock of what it has lost\n", i); unlockLost(i); check() }
 	od
 }
 
@@ -768,10 +768,10 @@ endless:	do
 			if :: st[i] == DEAD -> clear(i) :: else fi;
 			check() }
 	:: d_step { ph[i] == DONE -> printf("%d: the answer of %d arrives, held %d\n", i, op[i], rheld[i]); answered(i); check() }
-	:: d_step { gm[i] -> printf("%d: is told that he has the lock\n", i); told(i); check() }
+	:: d_step { gm[i] -> printf("%d: is told that it has the lock\n", i); told(i); check() }
 	:: d_step { stray[i] -> printf("Redis runs the giving back of a grant of %d\n", i); stray[i] = 0; if :: key == i+1 -> handover(0) :: else fi; check() }
 	:: d_step { looks(i) -> printf("%d: looks after the line\n", i); looking[process(i)] = 0; send(i, LOOK); check() }
-	:: d_step { ends(i) -> printf("%d: his lease has ended\n", i);
+	:: d_step { ends(i) -> printf("%d: its lease has ended\n", i);
 			if :: relayOf[i] != 0 -> loseOne(i) :: else -> lose(i) fi; check() }
 
 	:: d_step { r[i].ph == SENT -> printf("Redis tells %d who follows, of %d, and puts back %d\n", i, r[i].next, r[i].places);

@@ -448,7 +448,7 @@ relay_deliberate_full() {
 	breaks relay-is-never-sure safety "$told" -DPROMPT -DFLUSHES=1 -DBREAK_NOTSURE
 	breaks relay-released-while-it-asks safety "$inLine" -DPROMPT -DBREAK_EARLYEND
 	breaks relay-served-stay-in-the-line safety "$onceMore" -DPROMPT -DBREAK_STAY
-	breaks relay-each-his-own-ttl safety "$theirs" -DPROMPT -DLEAD=1 -DTTL=3 -DBREAK_OWNTTL
+	breaks relay-each-its-own-ttl safety "$theirs" -DPROMPT -DLEAD=1 -DTTL=3 -DBREAK_OWNTTL
 	breaks relay-lease-from-the-answer safety "$theirs" -DTICKS=3 -DBREAK_ANSWERTIME
 	breaks relay-tokens-counted-on safety "$higher" -DPROMPT -DTOKENS -DBREAK_COUNTON
 	breaks relay-forgets-whom-it-took safety "$inLine" -DPROMPT -DLOSSES=1 -DBREAK_FORGET

@@ -199,7 +199,7 @@ func (b *bench) exec(ctx context.Context, binary, pkg, test string, count int, l
 var errSurvived = errors.New("SURVIVED")
 
 var (
-	failed  = regexp.MustCompile(`(?m)^ *--- FAIL: (\S+) \(`)
+	failing = regexp.MustCompile(`(?m)^ *--- FAIL: (\S+) \(`)
 	hanging = regexp.MustCompile(`(?m)^\t\t(\S+) \([0-9hms.]+\)$`)
 	crashed = regexp.MustCompile(`(?m)^(panic|fatal error|SIG[A-Z]+): .*$`)
 )
@@ -214,7 +214,7 @@ func verdict(output string, err error) (caughtBy string, _ error) {
 	case !errors.As(err, &exit):
 		return "", fmt.Errorf("not tested: %w", err)
 	}
-	names, how := failed, ""
+	names, how := failing, ""
 	if crash := crashed.FindString(output); strings.HasPrefix(crash, "panic: test timed out") {
 		names, how = hanging, " (hangs)"
 	} else if strings.HasPrefix(crash, "panic: deadlock: all goroutines") {
