@@ -69,5 +69,5 @@ func (c *Copies) More(now time.Time, stall time.Duration, most int) (bool, time.
 	return true, c.next
 }
 
-// isOpen reports whether no copy of the request was answered.
-func (a *Attempt) isOpen() bool { return a.Copies == nil || !a.Copies.Answered }
+// IsOpen reports whether no copy of the request was answered.
+func (a *Attempt) IsOpen() bool { return a.Copies == nil || !a.Copies.Answered }

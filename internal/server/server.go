@@ -14,7 +14,7 @@ import (
 // A Request embeds a pipeline.Entry and an Attempt.
 type Request[R any] interface {
 	pipeline.Request[R]
-	isOpen() bool
+	IsOpen() bool
 }
 
 // A Server is one Redis, its pipeline, and what the manager has learned about it. It is guarded by the manager's mutex.
@@ -46,7 +46,7 @@ func (s *Server[R]) HasEnded() bool { return s.ClientEnded }
 func (s *Server[R]) Unanswered(matters func(R) bool) (n int) {
 	for _, b := range s.UnderWay() {
 		for _, o := range b.Requests {
-			if o.isOpen() && matters(o) {
+			if o.IsOpen() && matters(o) {
 				n++
 			}
 		}
