@@ -42,7 +42,7 @@ const minToken = 16
 func WithBreak(token string) Option {
 	return func(o *options) error {
 		if len(token) < minToken {
-			return invalid("token has %d characters: want %d or more", len(token), minToken)
+			return invalid("token has %d bytes: want %d or more", len(token), minToken)
 		}
 		o.token = token
 		return nil
