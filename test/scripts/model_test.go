@@ -252,9 +252,8 @@ func (m *model) claim(c call, i int) result {
 
 var memberForm = regexp.MustCompile(`(?s)^([^:]*):(\d+):(\d+):[^:]*:(.*)$`)
 
-// promote makes the first live waiter the holder. The dead before it, and what
-// never was a waiter, are gone from the line then. Where nobody lives it stays, and
-// lives as long as what is known of it.
+// promote makes the first live waiter the holder. The dead before it leave the line then; an entry that is no
+// member stays. If nobody lives, the line stays too, for as long as what is known of it.
 func (m *model) promote(by *caller, clock span) (next grant, found bool) {
 	line := m.db[by.queue].zset
 	for i, s := range line {
@@ -266,14 +265,17 @@ func (m *model) promote(by *caller, clock span) (next grant, found bool) {
 			continue
 		}
 		for _, before := range line[:i] {
-			m.leave(by.queue, before.member)
 			if memberForm.MatchString(before.member) {
+				m.leave(by.queue, before.member)
 				m.leave(by.skipped, before.member)
 				m.enter(by.skipped, before)
 				m.expire(by.skipped, 60_000)
 			}
 		}
 		m.leave(by.queue, s.member)
+		if i == len(line)-1 && len(m.db[by.queue].zset) > 0 { // all were popped for a moment, and the queue with them
+			m.expire(by.queue, max(m.db[by.shortest].ttl, 60_000))
+		}
 		next.token = m.draw(clock, fenceLag)
 		next.manager, next.seq, next.key, next.value = part[1], part[3], by.lock, part[4]
 		ttl, _ := strconv.ParseInt(part[2], 10, 64)
