@@ -213,10 +213,10 @@ func (t *truth) touch(k *keyTruth) {
 }
 
 // looked counts the requests of those who stand in a line where nothing happens. At the
-// healing all copies of a request arrive that were under way.
+// healing all copies of a request arrive that were under way. So do, even later, those of a process that is gone.
 func (t *truth) looked(a *attempt) {
 	k, p := a.key, a.process
-	if t.healed == 0 || k.active < t.healed || t.now() < t.healed+slack {
+	if t.healed == 0 || k.active < t.healed || t.now() < t.healed+slack || p.gone {
 		return
 	}
 	k.looks[p]++
