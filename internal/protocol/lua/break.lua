@@ -59,12 +59,12 @@ if ARGV[6] ~= '' then
   sharers.leave(ARGV[6], ARGV[1])
   sharers.admit(ARGV[6], ARGV[2], stays)
 elseif ARGV[2] ~= '' then
-  redis.call('SET', KEYS[1], ARGV[2], 'PX', stays)
+  redis.call('SET', KEYS[1], ARGV[2], 'PX', string.format('%.0f', stays))
 else
   redis.call('DEL', KEYS[1])
 end
 -- A holder that misses the message finds this record when it asks, for as long as it may believe in its lease.
-redis.call('SET', KEYS[8], ARGV[10], 'PX', lease < 1000 and 1000 or lease)
+redis.call('SET', KEYS[8], ARGV[10], 'PX', string.format('%.0f', lease < 1000 and 1000 or lease))
 redis.pcall('PUBLISH', ARGV[9], ARGV[10])
 if lease < 0 or lease > stays then
   -- include hurry.lua

@@ -46,7 +46,7 @@ if holder ~= ARGV[3] then
   if not sharers.alone() then
     return 0
   end
-  redis.call('SET', KEYS[1], ARGV[3], 'PX', reply[5])
+  redis.call('SET', KEYS[1], ARGV[3], 'PX', string.format('%.0f', reply[5]))
   sharers.forget()
 end
 return {1, time[1], time[2], draw(KEYS[3], time, 10000), redis.call('PTTL', KEYS[1])}

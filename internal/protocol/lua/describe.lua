@@ -18,5 +18,5 @@ local time = redis.call('TIME')
 local since = time[1] * 1000 + math.floor(time[2] / 1000) - ARGV[3]
 redis.call('HSET', KEYS[2], 'id', ARGV[2], 'since', string.format('%.0f', since), unpack(ARGV, 4))
 local lease = redis.call('PTTL', KEYS[1])
-redis.call('PEXPIRE', KEYS[2], lease > 0 and lease or 60000)
+redis.call('PEXPIRE', KEYS[2], string.format('%.0f', lease > 0 and lease or 60000))
 return 1

@@ -40,7 +40,7 @@
 local function putBack(member, score)
   redis.call('ZADD', KEYS[2], score, member)
   if redis.call('PTTL', KEYS[2]) == -1 then
-    redis.call('PEXPIRE', KEYS[2], math.max(redis.call('PTTL', KEYS[4]), 60000))
+    redis.call('PEXPIRE', KEYS[2], string.format('%.0f', math.max(redis.call('PTTL', KEYS[4]), 60000)))
   end
 end
 

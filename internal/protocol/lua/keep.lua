@@ -10,6 +10,6 @@ if shorter then
   shortest = ARGV[2]
 end
 if shorter or first or redis.call('PTTL', KEYS[2]) < keep - 20000 then
-  redis.call('SET', KEYS[4], shortest, 'PX', keep)
-  redis.call('PEXPIRE', KEYS[2], keep)
+  redis.call('SET', KEYS[4], shortest, 'PX', string.format('%.0f', keep))
+  redis.call('PEXPIRE', KEYS[2], string.format('%.0f', keep))
 end

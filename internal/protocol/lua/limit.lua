@@ -13,7 +13,7 @@ local holder = redis.call('GET', KEYS[1])
 sharing(redis.call('TIME'))
 if ARGV[1] == '0' then
   redis.call('ZREM', KEYS[6], 'limit')
-  redis.call('PEXPIRE', KEYS[6], math.max(redis.call('PTTL', KEYS[1]), 0) + 60000)
+  redis.call('PEXPIRE', KEYS[6], string.format('%.0f', math.max(redis.call('PTTL', KEYS[1]), 0) + 60000))
 else
   redis.call('ZADD', KEYS[6], -ARGV[1], 'limit')
   redis.call('PEXPIRE', KEYS[6], '3153600000000') -- 100 years

@@ -36,7 +36,7 @@ local lease, rest = redis.call('PTTL', KEYS[1]), tonumber(ARGV[3])
 if lease >= 0 then
   rest = math.min(rest, lease)
 end
-redis.call('SET', KEYS[1], ARGV[2], 'PX', rest + ARGV[4])
+redis.call('SET', KEYS[1], ARGV[2], 'PX', string.format('%.0f', rest + ARGV[4]))
 if lease < 0 or lease > rest + ARGV[4] then
   -- include hurry.lua
 end

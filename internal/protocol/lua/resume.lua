@@ -26,6 +26,6 @@ if holder ~= ARGV[1] and holder ~= ARGV[2] then
 end
 if holder == ARGV[1] then
   lease = math.max(lease, tonumber(ARGV[3]))
-  redis.call('SET', KEYS[1], ARGV[2], 'PX', lease)
+  redis.call('SET', KEYS[1], ARGV[2], 'PX', string.format('%.0f', lease))
 end
 return {1, time[1], time[2], draw(KEYS[3], time, 10000), lease, 0}

@@ -79,14 +79,14 @@ local function sharing(time)
   local function outlive(ends, ttl, opened)
     local left = ends - now + math.min(math.ceil(ttl / 10), slack)
     if opened then
-      redis.call('SET', KEYS[1], id, 'PX', left)
+      redis.call('SET', KEYS[1], id, 'PX', string.format('%.0f', left))
     elseif now + redis.call('PTTL', KEYS[1]) < ends then
-      redis.call('PEXPIRE', KEYS[1], left)
+      redis.call('PEXPIRE', KEYS[1], string.format('%.0f', left))
     else
       return
     end
     if not redis.call('ZSCORE', KEYS[6], 'limit') then
-      redis.call('PEXPIRE', KEYS[6], left + 60000)
+      redis.call('PEXPIRE', KEYS[6], string.format('%.0f', left + 60000))
     end
   end
 
@@ -263,7 +263,7 @@ local function sharing(time)
     redis.call('ZADD', KEYS[6], -taken, id)
     local last = redis.call('ZRANGE', KEYS[6], -1, -1, 'WITHSCORES')[2] - now
     if last > 0 and redis.call('PTTL', KEYS[1]) > last + slack then
-      redis.call('PEXPIRE', KEYS[1], last) -- this sharer had the longest lease
+      redis.call('PEXPIRE', KEYS[1], string.format('%.0f', last)) -- this sharer had the longest lease
     end
     return true
   end
