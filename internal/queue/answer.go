@@ -183,7 +183,8 @@ func (k *Keeper) checkCompany(o *op, absent bool) {
 			k.confirm(next)
 		}
 	case o.look && t.joinRepeated && o.Sent.Sub(ln.slot.readyAt) < shortestLook: // a late copy may have rejoined while nobody listened
-		if next := ln.firstJoined(func(x *ticket) bool { return !x.joinRepeated }); next != nil {
+		// A waiter that was seen in the queue since the subscription was made need not be asked again.
+		if next := ln.firstJoined(func(x *ticket) bool { return !x.joinRepeated }); next != nil && !next.isOf(ln.slot) {
 			k.confirm(next)
 		}
 	}

@@ -54,10 +54,15 @@ func TestWhoseRequestsMayComeLateDoesNotTellOfOthers(t *testing.T) {
 	require.False(t, second.inFlight, "one look does for all, as a rule")
 
 	first.joinRepeated = true
+	first.line.slot.doubt() // as a new subscription does
 	m.checkCompany(look, false)
 	requireAsked(t, m, second, "the place of the second")
 
 	second.inFlight = false
+	second.wasSeen(time.Now(), time.Hour)
+	m.checkCompany(look, false)
+	require.False(t, second.inFlight, "once is enough for one subscription")
+
 	m.checkCompany(&op{kind: opAcquire, ticket: first, join: true, repeated: true}, false)
 	requireAsked(t, m, second, "after any request that was sent twice")
 }
