@@ -304,7 +304,9 @@ func (t *truth) wasSet(key, value string, expires int64, absent bool) {
 	k.owner, k.expires, k.told = a, t.server.when(expires), 0
 	a.owned++
 	t.draws++
-	a.drawn, a.relay = t.draws, relay{}
+	if a.relay = (relay{}); !a.granted { // a late copy of a request does not change when the caller's token was drawn
+		a.drawn = t.draws
+	}
 	a.knows = false // the grant has taken the place: if it comes too late, the next is at the end
 	a.since = t.now()
 	if a.undrawn = nil; c.name == "SET" {
