@@ -46,6 +46,8 @@ type line struct {
 // stands still.
 type motion struct {
 	timer    *time.Timer   // runs tick
+	tickAt   time.Time     // when the timer fires; zero: it is not set
+	setAt    time.Time     // when the timer was set
 	lookAt   time.Time     // when to look at the line; zero: not set
 	shortest time.Duration // the shortest lease that may be handed out ahead of us
 
@@ -71,7 +73,7 @@ func (ln *line) moved(now time.Time) {
 	}
 }
 
-// stopTimer cancels the next look at the line.
+// stopTimer cancels the next look at a line that has ended.
 func (ln *line) stopTimer() {
 	if ln.motion != nil && ln.motion.timer != nil {
 		ln.motion.timer.Stop()
@@ -277,16 +279,20 @@ func (k *Keeper) lookBy(ln *line, now time.Time, lease time.Duration) {
 	k.setTimer(ln, now)
 }
 
+// setTimer makes the timer fire when the next thing is due, or sooner. In a line that moves, that time recedes with
+// every handover. A timer that was only just set is then left running, because setting it may wake another thread.
 func (k *Keeper) setTimer(ln *line, now time.Time) {
 	mo, at := ln.moves(), ln.moves().lookAt
 	if at.IsZero() || !mo.watchAt.IsZero() && mo.watchAt.Before(at) {
 		at = mo.watchAt
 	}
-	switch {
-	case at.IsZero():
-	case mo.timer == nil:
+	if at.IsZero() || !mo.tickAt.IsZero() && !at.Before(mo.tickAt) && now.Sub(mo.setAt) < quiet/2 {
+		return
+	}
+	mo.tickAt, mo.setAt = at, now
+	if mo.timer == nil {
 		mo.timer = time.AfterFunc(at.Sub(now), func() { k.tick(ln) })
-	default:
+	} else {
 		mo.timer.Reset(at.Sub(now))
 	}
 }
@@ -295,6 +301,7 @@ func (k *Keeper) setTimer(ln *line, now time.Time) {
 func (k *Keeper) tick(ln *line) {
 	k.Mu.Lock()
 	defer k.Exit()
+	ln.motion.tickAt = time.Time{}
 	if k.Closed || ln.slot.lines[ln.Key] != ln {
 		return
 	}
