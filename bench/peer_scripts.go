@@ -23,9 +23,10 @@ var scriptsPeer = contender{
 
 var scriptedLine = lineRules{
 	stand: func(ctx context.Context, p *lineProcess, key, value string, seq int64) (bool, error) {
-		reply, err := libraryAcquire.Run(ctx, p.client, lineKeys(key),
-			value, p.ttl.Milliseconds(), "join", p.name, "", seq, "").Slice()
-		if err != nil {
+		answer, err := libraryAcquire.Run(ctx, p.client, lineKeys(key),
+			value, p.ttl.Milliseconds(), "join", p.name, "", seq, "").Result()
+		reply, long := answer.([]any) // the short reply says that it has joined
+		if err != nil || !long {
 			return false, err
 		}
 		if reply[0] == int64(0) && reply[5] != "" {

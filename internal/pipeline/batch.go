@@ -17,7 +17,8 @@ const (
 	maxFirst = 500
 )
 
-// A Batch is a set of requests that is sent as one pipeline.
+// A Batch is a set of requests that is sent as one pipeline. Its memory is reused once User.TakeIn has returned. Nothing
+// that the client gets may be part of it, as a hook may keep a command and its arguments.
 type Batch[R any] struct {
 	Number   uint64 // sequence number within the group, from 1
 	Requests []R
@@ -29,10 +30,10 @@ type Batch[R any] struct {
 	Cmds   []redis.Cmder
 	Follow bool          // a request has to follow a redirection
 	Wait   time.Duration // extra time that the server may take for this batch
-	Packed any           // for User.TakeIn
+	Packed any           // for User.TakeIn; Pack may reuse what it finds here
 
 	one      [1]R            // the usual backing array of Requests, so a lone request allocates nothing more
-	first    noted           // wraps the first of Cmds when it is sent
+	first    *noted          // wraps the first of Cmds when it is sent
 	ctx      context.Context // cancelled by Close, to end the wait for a connection
 	answered bool            // the server replied, even if with errors
 	behind   []R             // requests that have to be sent after this batch: see User.After
@@ -53,10 +54,15 @@ func (b *Batch[R]) HoldsUp() bool { return !b.rescued && b.rescueAt.IsZero() }
 // Take builds a batch from as many pending requests as fit. It returns nil if there are none, or if none may be sent
 // now. The caller holds the monitor.
 func (s *Server[R]) Take() *Batch[R] {
-	b := &Batch[R]{ctx: s.group.Context, Began: time.Now()}
+	if s.spare == nil {
+		s.spare = new(Batch[R])
+	}
+	b := s.spare
 	if b.Requests = s.next(b.one[:0]); len(b.Requests) == 0 {
 		return nil
 	}
+	s.spare = nil
+	b.ctx, b.first, b.Began = s.group.Context, new(noted), time.Now()
 	b.Full = s.pending.length > 0
 	s.underWay = append(s.underWay, b)
 	s.group.batches++

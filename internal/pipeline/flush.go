@@ -115,7 +115,7 @@ func (s *Server[R]) pipeFor(b *Batch[R], before *pipes) redis.Pipeliner {
 func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 	pipe := s.pipeFor(b, pipes)
 	b.first.Cmd, b.first.began = b.Cmds[0].(Command).Cmd, b.Began
-	b.Cmds[0] = &b.first
+	b.Cmds[0] = b.first
 	_ = pipe.BatchProcess(b.ctx, b.Cmds...)
 	if _, err := pipe.Exec(b.ctx); err != nil {
 		// Each command has its own error, except for some errors that affect the whole pipeline. If the connection
@@ -165,6 +165,7 @@ func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 		s.urgent = s.urgent || r.IsUrgent()
 	}
 	s.submitBehind(b)
+	*b, s.spare = Batch[R]{Packed: b.Packed}, b
 	if s.Backlog() == 0 || s.resumeAt.After(now) {
 		s.Touch()
 		return nil, false

@@ -107,6 +107,7 @@ type Server[R Request[R]] struct {
 	aside    list[R]   // refused by the server, to be retried after a while
 	resendAt time.Time // when the first of those is sent again; zero: there is none
 	underWay []*Batch[R]
+	spare    *Batch[R] // empty, for the next Take; may be nil
 
 	way        RoundTrip
 	mostAtOnce int // the limit on batches in flight that the client's pool allows

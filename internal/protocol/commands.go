@@ -34,10 +34,11 @@ func (c Wait) Append(args []any) []any {
 	return append(args, "wait", c.Replicas, c.Timeout.Milliseconds())
 }
 
-// Acquire calls acquire.lua.
+// Acquire calls acquire.lua, or try.lua.
 type Acquire struct {
 	Keys       []any // see ScriptKeys
 	Value, TTL any
+	Brief      bool // call try.lua; not with Join or Kind
 	Join       bool // wait in the line, if the key is taken
 	Manager    any  // the manager's id
 	Grants     any  // the prefix of grant channels
@@ -52,7 +53,11 @@ func (c Acquire) Append(args []any, have *Loaded) []any {
 	if c.Join {
 		mode = "join"
 	}
-	args = acquireScript.appendCall(args, have)
+	script := acquireScript
+	if c.Brief {
+		script = tryScript
+	}
+	args = script.appendCall(args, have)
 	args = append(args, c.Keys...)
 	args = append(args, c.Value, c.TTL, mode, c.Manager, c.Grants, c.Seq, c.Score)
 	return appendRest(args, c.Foreign, c.Kind)

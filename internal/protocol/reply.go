@@ -13,7 +13,7 @@ import (
 
 // This file decodes script replies and grant messages. Malformed input is an error; the decoders never guess.
 
-// AcquireReply is the reply of acquire.lua.
+// AcquireReply is the reply of acquire.lua or try.lua.
 type AcquireReply struct {
 	Held    bool
 	Behind  bool          // joined without further details, as another waiter maintains the line
@@ -38,6 +38,12 @@ type AcquireReply struct {
 
 // DecodeAcquire reads the reply of acquire.lua.
 func DecodeAcquire(v any) (r AcquireReply, err error) {
+	switch v := v.(type) {
+	case int64:
+		return decodeBehind(v)
+	case string:
+		return decodeFirst(v)
+	}
 	f := fields(v, &err)
 	kind := f.int(0)
 	if kind == 3 {
@@ -46,13 +52,7 @@ func DecodeAcquire(v any) (r AcquireReply, err error) {
 		}
 		return r, err
 	}
-	r.Held, r.Behind = kind == 1, kind == 2
-	r.Server = f.time(1)
-	if r.Behind {
-		r.Score = r.Server.Microseconds()
-		r.Unaware = len(f.values) > 3
-		return r, err
-	}
+	r.Held, r.Server = kind == 1, f.time(1)
 	if r.Held {
 		r.Token = f.int(3)
 		r.Lease = f.milliseconds(4)
@@ -73,6 +73,40 @@ func DecodeAcquire(v any) (r AcquireReply, err error) {
 		r.Again = f.milliseconds(9)
 	}
 	return r, err
+}
+
+// decodeBehind reads the reply of acquire.lua to a caller that has joined behind others: its place, or the negative.
+func decodeBehind(place int64) (AcquireReply, error) {
+	score := max(place, -place)
+	server, err := placeTime(score)
+	return AcquireReply{Behind: true, Unaware: place < 0, Server: server, Score: score}, err
+}
+
+// decodeFirst reads the reply of acquire.lua to a caller that has begun a line.
+func decodeFirst(text string) (AcquireReply, error) {
+	var numbers [3]int64
+	for i := range numbers {
+		digits, rest, found := strings.Cut(text, " ")
+		n, err := strconv.ParseInt(digits, 10, 64)
+		if err != nil || !found {
+			return AcquireReply{}, fmt.Errorf("unexpected field %d in a reply of text", i)
+		}
+		numbers[i], text = n, rest
+	}
+	server, err := placeTime(numbers[0])
+	return AcquireReply{
+		Server: server, Score: numbers[0], Added: true,
+		Lease: milliseconds(numbers[1]), Shortest: milliseconds(numbers[2]), Holder: text,
+	}, err
+}
+
+// placeTime returns the server's time that a new place in a line stands for.
+func placeTime(score int64) (time.Duration, error) {
+	server, ok := clockTime(score/1e6, score%1e6)
+	if !ok || score == 0 {
+		return 0, fmt.Errorf("unexpected place %d in a reply", score)
+	}
+	return server, nil
 }
 
 // ConvertReply is the reply of convert.lua.
@@ -312,10 +346,11 @@ func (r reader) int(i int) int64 {
 	return 0
 }
 
-// IsWhole reports whether a complete reply has arrived. The client turns a truncated array into a nil slice.
+// IsWhole reports whether a complete reply has arrived. The client turns a truncated array into a nil slice, and
+// a truncated string into an empty one, which no script replies.
 func IsWhole(v any) bool {
 	values, isArray := v.([]any)
-	return v != nil && (!isArray || values != nil)
+	return v != nil && v != "" && (!isArray || values != nil)
 }
 
 // AsInt converts a reply to an integer, from any of the forms that RESP2 and RESP3 use.
@@ -371,7 +406,9 @@ func clockTime(seconds, micros int64) (time.Duration, bool) {
 	return time.Duration(seconds)*time.Second + time.Duration(micros)*time.Microsecond, true
 }
 
-// milliseconds reads a time that may be longer than a time.Duration can be.
-func (r reader) milliseconds(i int) time.Duration {
-	return time.Duration(max(-1, min(r.int(i), clock.MaxTTL.Milliseconds()))) * time.Millisecond
+func (r reader) milliseconds(i int) time.Duration { return milliseconds(r.int(i)) }
+
+// milliseconds converts a time that may be longer than a time.Duration can be.
+func milliseconds(n int64) time.Duration {
+	return time.Duration(max(-1, min(n, clock.MaxTTL.Milliseconds()))) * time.Millisecond
 }

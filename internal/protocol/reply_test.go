@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"fmt"
+	"math"
 	"testing"
 	"time"
 
@@ -69,9 +70,26 @@ func TestRepliesOfBothProtocols(t *testing.T) {
 	}
 }
 
+func TestShortRepliesToAJoin(t *testing.T) {
+	const place = int64(1795315007927870)
+	server := time.Duration(place) * time.Microsecond
+	for reply, want := range map[any]AcquireReply{
+		place:  {Behind: true, Server: server, Score: place},
+		-place: {Behind: true, Unaware: true, Server: server, Score: place},
+		"1795315007927870 -1 2000 a b\x00 ": {
+			Server: server, Score: place, Added: true, Lease: -time.Millisecond, Shortest: 2 * time.Second, Holder: "a b\x00 ",
+		},
+	} {
+		r, err := DecodeAcquire(reply)
+		require.NoError(t, err)
+		require.Equal(t, want, r)
+	}
+}
+
 func TestReplyThatDoesNotFitIsAnError(t *testing.T) {
 	for _, reply := range []any{
-		nil, "OK", int64(1), []any{}, []any{int64(1)}, []any{int64(0), "1", "2", "x", "holder", ""},
+		int64(0), int64(math.MinInt64), int64(math.MaxInt64), "1 2 3", "0 2 3 holder", "-1 2 3 holder", "1 x 3 holder",
+		nil, "OK", []any{}, []any{int64(1)}, []any{int64(0), "1", "2", "x", "holder", ""},
 		[]any{int64(1), "1", "2", "3"}, []any{int64(0), "1", "2", int64(5), int64(7), ""},
 		[]any{int64(0), "1", "2", int64(5), "holder", "", int64(1)},
 		[]any{int64(0), "1", "2", int64(5), "holder", "-1"},

@@ -23,10 +23,10 @@ func TestHandleIsReadAsItWasWritten(t *testing.T) {
 }
 
 func TestReplyThatWasCutOffIsNotWhole(t *testing.T) {
-	for _, whole := range []any{int64(0), "", []any{}, []any{int64(1)}} {
+	for _, whole := range []any{int64(0), "OK", []any{}, []any{int64(1)}} {
 		require.True(t, IsWhole(whole))
 	}
-	for _, not := range []any{nil, []any(nil)} {
+	for _, not := range []any{nil, "", []any(nil)} {
 		require.False(t, IsWhole(not))
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"embed"
 	"encoding/hex"
 	"strings"
+	"sync"
 )
 
 // These are the scripts. Each file begins with its arguments, its reply and its invariants.
@@ -27,9 +28,10 @@ var (
 	relayScript   = newScript(12, "relay.lua")
 	lingerScript  = newScript(13, "linger.lua")
 	retractScript = newScript(14, "retract.lua")
+	tryScript     = newScript(15, "try.lua")
 )
 
-const scripts = 15
+const scripts = 16
 
 type script struct {
 	index     int // in Loaded
@@ -41,24 +43,43 @@ func newScript(index int, name string) *script {
 }
 
 // DigestOf returns the digest that identifies a script to EVALSHA.
-func DigestOf(name string) string {
-	sum := sha1.Sum([]byte(TextOf(name)))
-	return hex.EncodeToString(sum[:])
+func DigestOf(name string) string { return sourceOf(name).digest }
+
+// TextOf returns the text of a script with its includes expanded.
+func TextOf(name string) string { return sourceOf(name).text }
+
+type source struct{ text, digest string }
+
+// sources has the source of each script that was asked for, by name.
+var sources sync.Map
+
+func sourceOf(name string) source {
+	if s, ok := sources.Load(name); ok {
+		return s.(source)
+	}
+	text := assemble(name)
+	sum := sha1.Sum([]byte(text))
+	s := source{text, hex.EncodeToString(sum[:])}
+	sources.Store(name, s)
+	return s
 }
 
-// TextOf returns the text of a script with its includes expanded. Each include is placed where it is first needed,
-// because even defining a function takes time. No other code assembles scripts.
-func TextOf(name string) string {
+// assemble expands the includes of a script. Each include is placed where it is first needed, because even defining a
+// function takes time. Lines of comments and indentation are left out, as every manager sends the text once. No other
+// code assembles scripts.
+func assemble(name string) string {
 	file, err := texts.ReadFile("lua/" + name)
 	if err != nil {
 		panic(err) // the scripts are embedded in the program
 	}
 	var text strings.Builder
 	for line := range strings.Lines(string(file)) {
-		if included, ok := strings.CutPrefix(strings.TrimSpace(line), "-- include "); ok {
-			line = TextOf(included)
+		line = strings.TrimSpace(line)
+		if included, ok := strings.CutPrefix(line, "-- include "); ok {
+			text.WriteString(assemble(included))
+		} else if line != "" && !strings.HasPrefix(line, "--") {
+			text.WriteString(line + "\n")
 		}
-		text.WriteString(line)
 	}
 	return text.String()
 }

@@ -15,8 +15,8 @@ func TestScriptsPassComputedTTLsAsText(t *testing.T) {
 	sets, seen := regexp.MustCompile(`(?:'PX'|'PEXPIRE', [^,]+), (.*)`), 0
 	for _, file := range files {
 		for _, call := range sets.FindAllStringSubmatch(TextOf(file.Name()), -1) {
-			// ttl is text from a queue member.
-			require.Regexp(t, `^(string\.format\(|(ARGV\[\d+\]|'\d+'|\d{1,7}|ttl)\))`, call[1], file.Name())
+			// ttl is text from a queue member, and keep.lua formats keepText.
+			require.Regexp(t, `^(string\.format\(|(ARGV\[\d+\]|'\d+'|\d{1,7}|ttl|keepText)[,)])`, call[1], file.Name())
 			seen++
 		}
 	}

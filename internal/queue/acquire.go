@@ -12,7 +12,7 @@ import (
 
 var (
 	opClaim   kind = &claims{}   // plain SET NX and a token: for a key thought to be free
-	opAcquire kind = &acquires{} // acquire.lua, or resume.lua
+	opAcquire kind = &acquires{} // acquire.lua, or try.lua, or resume.lua
 )
 
 type (
@@ -27,7 +27,7 @@ func (*acquires) room(o *op) int {
 	if o.ticket.IsShared() || o.ticket.HasChosenValue() {
 		return 18
 	}
-	return 16 // which a batch has room for by itself
+	return 16
 }
 
 func (*claims) command(o *op, args []any, _ any, _ *protocol.Loaded) []any {
@@ -47,7 +47,7 @@ func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) 
 		score = "?"
 	}
 	return protocol.Acquire{
-		Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Join: o.join,
+		Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Join: o.join, Brief: o.brief,
 		Manager: manager, Grants: ln.slot.grants, Seq: t.Seq, Score: score, Foreign: !t.mayOwn(), Kind: t.Kind(),
 	}.Append(args, have)
 }

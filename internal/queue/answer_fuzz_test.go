@@ -79,7 +79,8 @@ func FuzzAnyReply(f *testing.F) {
 	f.Add([]byte{list, odd, 0, text + 12*4, text + 12*3, odd, 4, text + 12*8, text})        // taken, without end
 	f.Add([]byte{list, odd, 0, text + 12*4, text + 12*3, odd, 6, text + 12*8, text + 12*2}) // a negative turn
 	f.Add([]byte{12*9 + 10, odd, 0, text + 12*4, text + 12*3, odd, 6, text + 12*8, text, odd, 9, odd, 1, odd, 12})
-	f.Add([]byte{12*3 + 10, odd, 2, text + 12*4, text + 12*3})                          // behind another
+	f.Add([]byte{odd, 9})                                                               // behind another
+	f.Add(append([]byte{12*9 + 5}, "9 -1 50 h"...))                                     // first in line
 	f.Add([]byte{list, odd, 3, text + 12*4, text + 12*3, odd, 2, odd, 10, text + 12*8}) // released to our own
 	f.Add([]byte{list, odd, 3, text + 12*4, text + 12*3, odd, 4, odd, 10, text + 12*8}) // to a negative one
 	f.Add([]byte{12*1 + 10, odd, 2})
@@ -88,12 +89,13 @@ func FuzzAnyReply(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		v := anyReply(&data, 0)
-		if r, err := protocol.DecodeAcquire(v); err == nil && !r.Behind && r.Limit == 0 {
+		values, long := v.([]any)
+		if r, err := protocol.DecodeAcquire(v); err == nil && long && r.Limit == 0 {
 			at := 3
 			if r.Held {
 				at = 4
 			}
-			ms, _ := protocol.AsInt(v.([]any)[at])
+			ms, _ := protocol.AsInt(values[at])
 			switch {
 			case ms < 0:
 				require.Negative(t, r.Lease)
@@ -179,7 +181,7 @@ func TestWhoIsBehindAnotherIsLookedAfter(t *testing.T) {
 			kind: opAcquire, ticket: l, join: true,
 			Attempt: server.Attempt{Cmd: pipeline.NewCommand(), Sent: now},
 		}
-		o.Cmd.SetVal([]any{int64(2), "1795315007", "927870"})
+		o.Cmd.SetVal(int64(1795315007927870))
 		l.line.unsent, l.joined, l.inFlight, l.line.acquiring = nil, false, true, 1
 		if set {
 			m.lookBy(l.line, now, time.Minute)

@@ -38,9 +38,8 @@ type batch struct {
 	freed  map[string]bool  // the keys that it releases and others may count on; see frees
 	yields bool             // it releases keys that have stayed: see linger.go
 
-	// A small batch keeps its commands, their arguments and its draw here, so that it needs only one allocation.
+	// A small batch keeps the lists of its commands and its draws here, which saves their allocation.
 	fewCmds [5]redis.Cmder
-	fewArgs [16]any
 	oneDraw [1]*draw
 }
 
@@ -84,15 +83,15 @@ func (d *draw) unanswered() bool { return protocol.Classify(d.cmd.Err()) == prot
 
 // Pack makes the commands of a batch.
 func (a asker) Pack(sent *pipeline.Batch[*op]) {
-	s, b := a.shard, &batch{Batch: sent}
-	b.Packed = b
+	if sent.Packed == nil {
+		sent.Packed = new(batch)
+	}
+	s, b := a.shard, sent.Packed.(*batch)
+	b.Batch = sent
 	b.Follow = slices.ContainsFunc(b.Requests, func(o *op) bool { return o.follow })
-	b.Cmds, b.args, b.draws = b.fewCmds[:0], b.fewArgs[:0], b.oneDraw[:0]
+	b.Cmds, b.args, b.draws = b.fewCmds[:0], make([]any, 0, argsOf(b.Requests)), b.oneDraw[:0]
 	if n := len(b.Requests) + 4; n > cap(b.Cmds) {
 		b.Cmds = make([]redis.Cmder, 0, n)
-	}
-	if n := argsOf(b.Requests); n > cap(b.args) {
-		b.args = make([]any, 0, n)
 	}
 	for _, o := range b.Requests {
 		o.Sending(b.Began)
@@ -109,8 +108,9 @@ func (a asker) Pack(sent *pipeline.Batch[*op]) {
 		if o.simple {
 			continue // done by freeTogether
 		}
+		o.brief = o.kind == opClaim && !s.proven
 		switch {
-		case o.kind == opClaim && !s.proven:
+		case o.brief:
 			o.kind = opAcquire
 		case o.kind == opClaim:
 			s.drawFor(b, o)
@@ -221,16 +221,17 @@ func (b *batch) addDraw(d *draw) {
 func (s *shard) freeTogether(b *batch) {
 	var one [1][]*op
 	calls := one[:0] // of one slot each
-	for _, o := range b.Requests {
+	for i, o := range b.Requests {
 		if !o.simple {
 			continue
 		}
 		at := &b.shareOf(o.slot()).frees
 		if *at < 0 || len(calls[*at]) == maxFrees {
 			*at = len(calls)
-			calls = append(calls, nil)
+			calls = append(calls, b.Requests[i:i+1:i+1]) // a lone release needs no list of its own
+		} else {
+			calls[*at] = append(calls[*at], o)
 		}
-		calls[*at] = append(calls[*at], o)
 		o.place = len(calls[*at])
 	}
 	for _, ops := range calls {

@@ -35,6 +35,7 @@ type op struct {
 
 	kind   kind
 	simple bool // opRelease: nobody is known to wait, free.lua may do
+	brief  bool // opAcquire: this attempt stands in for a claim, and calls try.lua
 	join   bool // opAcquire: wait in the line
 	look   bool // opAcquire: looks at the line for all local waiters
 	rejoin bool // opAcquire: part of a rejoin

@@ -67,6 +67,9 @@ func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, fa
 			k.ClientClosed(err)
 		}
 		switch {
+		case o.brief && o.Failure == protocol.Empty && o.IsOpen(): // nothing was done: it takes acquire.lua
+			again = append(again, o)
+			continue
 		case (o.acquires() || o.kind == opRelease) && o.Copies != nil && !k.isDecisive(o, err):
 			failed = failed || !o.Failure.Settled() && !o.Failure.Refused()
 			continue
@@ -116,6 +119,7 @@ func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, fa
 			s.events.probeAll(now)
 		}
 	}
+	*b = batch{} // for the next Pack
 	return again, failed
 }
 

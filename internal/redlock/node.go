@@ -53,12 +53,8 @@ func (s *node) Stalled()                                               {}
 
 // Pack makes one command for each request.
 func (s *node) Pack(b *pipeline.Batch[*op]) {
-	small := new(struct { // a batch of one request takes one allocation
-		cmds [2]redis.Cmder
-		args [maxArgs]any
-	})
-	b.Cmds = slices.Grow(small.cmds[:0], len(b.Requests))
-	args := slices.Grow(small.args[:0], maxArgs*len(b.Requests))
+	b.Cmds = make([]redis.Cmder, 0, len(b.Requests))
+	args := make([]any, 0, maxArgs*len(b.Requests))
 	for _, o := range b.Requests {
 		o.Sending(b.Began)
 		args = o.kind.command(o, args[len(args):], s.keeper.idArg, &s.Loaded)

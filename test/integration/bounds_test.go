@@ -319,7 +319,7 @@ func TestNothingIsSentTwiceOverALongWay(t *testing.T) {
 					err := next(ctx, cmds)
 					for _, cmd := range cmds {
 						switch {
-						case cmd.Name() == "set" && cmd.Args()[3] == "nx", isScript(cmd, "acquire.lua"):
+						case cmd.Name() == "set" && cmd.Args()[3] == "nx", isAcquire(cmd):
 							claims.Add(1)
 						case isScript(cmd, "extend.lua"):
 							extensions.Add(1)
@@ -357,6 +357,9 @@ func isScript(cmd redis.Cmder, name string) bool {
 	args := cmd.Args()
 	return len(args) > 1 && (args[1] == protocol.TextOf(name) || args[1] == protocol.DigestOf(name))
 }
+
+// isAcquire reports whether the command calls a script that acquires a lock.
+func isAcquire(cmd redis.Cmder) bool { return isScript(cmd, "acquire.lua") || isScript(cmd, "try.lua") }
 
 // A TTL that is shorter than the way there cannot be held, and the error says why.
 func TestErrorSaysThatTheWayIsLongerThanTheTTL(t *testing.T) {

@@ -271,7 +271,7 @@ func TestReadersAtOnceCostWhatTwoDo(t *testing.T) {
 		var acquires, releases int
 		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 			for _, cmd := range cmds {
-				if isScript(cmd, "acquire.lua") {
+				if isAcquire(cmd) {
 					acquires++
 				} else if isRelease(cmd) {
 					releases++

@@ -129,7 +129,7 @@ func TestTwoWhoseGrantsCameTooLateAreBothServed(t *testing.T) {
 }
 
 func isAcquireOf(cmd redis.Cmder, l *redislock.Lock) bool {
-	return isScript(cmd, "acquire.lua") && slices.Contains(cmd.Args(), any(l.Value()))
+	return isAcquire(cmd) && slices.Contains(cmd.Args(), any(l.Value()))
 }
 
 // leaveQueue takes the waiters of a bubble out of the queue, as a handover does that finds

@@ -57,7 +57,7 @@ func (w *world) join(t *rapid.T) {
 func seldom(t *rapid.T) bool { return rapid.IntRange(0, 3).Draw(t, "foreign") == 0 }
 
 func (w *world) try(t *rapid.T) {
-	w.do(t, call{verb: "acquire", by: w.caller(t), foreign: seldom(t)})
+	w.do(t, call{verb: "acquire", by: w.caller(t), foreign: seldom(t), brief: rapid.Bool().Draw(t, "brief")})
 }
 
 // rejoin is a look after the line, and what follows when a line was lost.

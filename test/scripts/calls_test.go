@@ -47,6 +47,7 @@ type call struct {
 	verb string // "acquire", "release", "free", "extend" or "claim"
 	by   *caller
 
+	brief  bool     // acquire: try.lua goes first
 	join   bool     // acquire
 	score  [2]int64 // acquire: of an earlier join, or 0
 	unsure bool     // acquire: there may have been one that was not answered
@@ -88,7 +89,11 @@ func (c call) commands(s *texts, i int) [][]any {
 		} else if c.unsure {
 			score = "?"
 		}
-		return [][]any{c.ended(append(append([]any{"eval", s.acquire}, by.keys()...),
+		text := s.acquire
+		if c.brief {
+			text = "local tried = (function()\n" + s.try + "end)()\nif tried then return tried end\n" + text
+		}
+		return [][]any{c.ended(append(append([]any{"eval", text}, by.keys()...),
 			by.value, by.ttl, mode, by.manager, channel, by.seq, score))}
 	case "release":
 		return [][]any{c.ended(append(append([]any{"eval", s.release}, by.keys()...),
@@ -182,6 +187,16 @@ func understand(c call, replies []any) (r result) {
 			panic("not a reply of free")
 		}
 		return freed(left, len(c.all()))
+	case "acquire":
+		if place, ok := replies[0].(int64); ok && c.join && place > 0 {
+			return result{what: "behind", time: place, score: place, added: true}
+		} else if ok && c.join {
+			return result{what: "behind a stranger", time: -place, score: -place, added: true}
+		}
+		if text, ok := replies[0].(string); ok && c.join {
+			f := strings.SplitN(text, " ", 4)
+			return result{what: "taken", time: whole(f[0]), score: whole(f[0]), added: true, lease: whole(f[1]), shortest: whole(f[2]), holder: f[3]}
+		}
 	case "release":
 		if kind, ok := replies[0].(int64); ok {
 			return result{what: map[int64]string{0: "none", 1: "freed", 2: "handed", 4: "another's"}[kind]}
@@ -199,10 +214,6 @@ func understand(c call, replies []any) (r result) {
 	switch {
 	case kind == 1 && len(f) == 6:
 		r.what, r.token, r.lease, r.absent = "held", whole(f[3]), f[4].(int64), f[5].(int64) == 1
-	case kind == 2 && c.join && len(f) == 3:
-		r.what, r.score, r.added = "behind", r.time, true
-	case kind == 2 && c.join && len(f) == 4 && f[3].(int64) == 1:
-		r.what, r.score, r.added = "behind a stranger", r.time, true
 	case kind == 0 && (!c.join && len(f) == 6 || c.join && len(f) == 9):
 		r.what, r.lease, r.holder, r.turn = "taken", f[3].(int64), f[4].(string), f[5].(string)
 		if c.join {

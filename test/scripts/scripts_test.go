@@ -31,12 +31,12 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-type texts struct{ acquire, release, free, extend, raise string }
+type texts struct{ acquire, try, release, free, extend, raise string }
 
 func readScripts() *texts {
 	return &texts{
 		acquire: protocol.TextOf("acquire.lua"), release: protocol.TextOf("release.lua"), free: protocol.TextOf("free.lua"),
-		extend: protocol.TextOf("extend.lua"), raise: protocol.TextOf("raise.lua"),
+		extend: protocol.TextOf("extend.lua"), raise: protocol.TextOf("raise.lua"), try: protocol.TextOf("try.lua"),
 	}
 }
 

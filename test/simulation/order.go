@@ -202,7 +202,9 @@ func (t *truth) doubt(args []string) {
 // placed returns what is to be done when the answer to somebody who joined has
 // arrived.
 func (t *truth) placed(args []string, reply any) func() {
-	if fields, ok := reply.([]any); ok && len(fields) > 6 && strings.HasPrefix(strings.ToUpper(args[0]), "EVAL") {
+	fields, _ := reply.([]any)
+	_, began := reply.(string)
+	if (began || len(fields) > 6) && strings.HasPrefix(strings.ToUpper(args[0]), "EVAL") && scriptName(args[1]) == "acquire" {
 		if a := t.byValue[args[3+integer(args[2])]]; a != nil {
 			owned := a.owned
 			return func() { a.knows = a.owned == owned }

@@ -212,6 +212,7 @@ var scripts = func() map[string]string {
 	for _, name := range []string{"acquire", "break", "check", "convert", "extend", "free", "inspect", "probe", "raise", "relay", "release", "rest", "resume", "ring"} {
 		names[protocol.DigestOf(name+".lua")], names[protocol.TextOf(name+".lua")] = name, name
 	}
+	names[protocol.DigestOf("try.lua")], names[protocol.TextOf("try.lua")] = "acquire", "acquire" // its simple case
 	return names
 }()
 

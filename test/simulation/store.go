@@ -190,11 +190,15 @@ func (s *store) do(args []string) (reply any) {
 func (s *store) set(key, value string, options []string) any {
 	old := s.get(key)
 	var expires int64
-	absent := false
+	absent, reply := false, any(status("OK"))
 	for i := 0; i < len(options); i++ {
 		switch strings.ToUpper(options[i]) {
 		case "NX":
 			absent = true
+		case "GET":
+			if reply = nil; s.text(key) != nil {
+				reply = old.text
+			}
 		case "PX":
 			i++
 			expires = s.ms() + integer(options[i])
@@ -208,7 +212,7 @@ func (s *store) set(key, value string, options []string) any {
 	s.entries[key] = &entry{text: value, expires: expires}
 	s.watch.wasSet(key, value, expires, absent)
 	s.notify("set", key)
-	return status("OK")
+	return reply
 }
 
 // increment leaves the time to live as it is; a key that it begins has none.

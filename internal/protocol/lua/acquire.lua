@@ -10,11 +10,11 @@
 -- Reply {1, seconds, microseconds, token, lease, absent}: held; lease is the time
 --       left in ms (-1: none set); absent is 1 if the caller did not stand in the
 --       line.
---       {2, seconds, microseconds}: joined, straight behind another waiter of
---       this manager with the same ttl, which has done the bookkeeping. The time is the
---       place in the line, in microseconds.
---       {2, seconds, microseconds, 1}: likewise, but behind a waiter of another manager.
---       This manager knows nothing about the line yet, and asks soon if it is still waiting.
+--       A number: joined, straight behind another waiter of this manager with the
+--       same ttl, which has done the bookkeeping. The number is the server's clock
+--       in microseconds, and the place in the line. It costs much less than a table.
+--       Its negative: likewise, but behind a waiter of another manager. This manager
+--       knows nothing about the line yet, and asks soon if it is still waiting.
 --       {0, seconds, microseconds, lease, holder, next, score, added, shortest, again}:
 --       taken by the owner value `holder`; `next` is the seq of this manager's
 --       waiter if it became the holder just now, else ''. For 'join' only:
@@ -22,6 +22,8 @@
 --       (re)created, `shortest` is the shortest ttl in ms among the waiters that have
 --       joined this line. `again` is set only if nothing but the waiters ahead blocks the
 --       caller: it is the time in ms until the caller should check that they are alive.
+--       "score lease shortest holder": the same, more cheaply, for a caller that has
+--       begun a line. The score is the server's clock in microseconds.
 --       {3, limit}: the limit differs from the caller's, or is below the permits it wants.
 --
 -- Invariants: the lock never goes to a newcomer while a live waiter stands in
@@ -34,9 +36,8 @@
 
 local time = redis.call('TIME')
 local holder = redis.call('GET', KEYS[1])
-local kin = ARGV[4] .. ':' .. ARGV[2] .. ':'
 local kind = ARGV[9]
-local member = kin .. ARGV[6] .. ':' .. (kind or '1x1') .. ':' .. ARGV[1]
+local member = ARGV[4] .. ':' .. ARGV[2] .. ':' .. ARGV[6] .. ':' .. (kind or '1x1') .. ':' .. ARGV[1]
 
 if kind or holder and string.byte(holder, 2) == 46 then -- the dot in the id of a phase
   holder = sharing(time).settle(holder)
@@ -69,15 +70,15 @@ if not holder and redis.call('EXISTS', KEYS[2]) == 0 then
 end
 
 local join = ARGV[3] == 'join'
-local score, added, newcomer, first = ARGV[7], 0, false, false
+local score, added, newcomer, first, clock = ARGV[7], 0, false, false, nil
 if join then
   if score == '?' then
     local known = redis.pcall('ZSCORE', KEYS[5], member)
     score = type(known) == 'string' and known or ''
   end
   if score == '' then
-    score = time[1] .. string.format('%06d', time[2])
-    newcomer = true
+    clock = time[1] .. (#time[2] == 6 and time[2] or string.format('%06d', time[2]))
+    score, newcomer = clock, true
   end
   added = redis.call('ZADD', KEYS[2], 'NX', score, member)
   if added == 0 then
@@ -92,23 +93,23 @@ if join then
     first = #last == 1
     if first or last[2] ~= member then
       -- The clock orders the line; the last place wins over a clock set back.
-      local before = first and 0 or redis.call('ZRANGE', KEYS[2], '-1', '-1', 'WITHSCORES')[2]
+      local before = not first and redis.call('ZRANGE', KEYS[2], '-1', '-1', 'WITHSCORES')[2]
       -- A newcomer also goes behind the skipped waiters, which may come back.
-      local passed = redis.pcall('ZRANGE', KEYS[5], '-1', '-1', 'WITHSCORES')[2] or 0
-      before = math.max(tonumber(before), tonumber(passed))
-      if before >= tonumber(score) then
+      local passed = redis.pcall('ZRANGE', KEYS[5], '-1', '-1', 'WITHSCORES')[2]
+      before = (before or passed) and math.max(tonumber(before or 0), tonumber(passed or 0))
+      if before and before >= tonumber(score) then
         score = before + 1
         redis.call('ZADD', KEYS[2], score, member)
       end
-    elseif holder and ARGV[7] == '' and #last == 2 and not (kind and sharers.fits(kind)) then
-      if string.sub(last[1], 1, #kin) == kin then
-        return {2, time[1], time[2]}
+    elseif holder and ARGV[7] == '' and not (kind and sharers.fits(kind)) then
+      local now, manager, ttl = score + 0, string.match(last[1], '^([^:]*):(%d+):%d+:[^:]*:')
+      if manager == ARGV[4] and ttl == ARGV[2] then
+        return now
       end
       -- The waiter ahead has recorded its ttl and kept the queue alive. A line that always moves has to be kept alive
       -- too, so this shortcut is off during every 16th second.
-      local ttl = string.match(last[1], '^[^:]*:(%d+):%d+:[^:]*:')
-      if ttl and tonumber(ttl) <= tonumber(ARGV[2]) and time[1] % 16 < 15 then
-        return {2, time[1], time[2], 1}
+      if ttl and (ttl == ARGV[2] or tonumber(ttl) < tonumber(ARGV[2])) and now % 16e6 < 15e6 then
+        return -now
       end
     end
   end
@@ -166,4 +167,7 @@ if not join then
 end
 
 -- include keep.lua
+if first and score == clock and turn == '' and not again and lease < 2e9 then
+  return score .. string.format(' %d ', lease) .. shortest .. ' ' .. holder
+end
 return {0, time[1], time[2], lease, holder, turn, score, added, shortest, again}

@@ -1,0 +1,33 @@
+package queue
+
+import (
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/server"
+)
+
+// A first call that try.lua declines goes to acquire.lua. If the answer is late, it may be the only sign that a copy
+// of the request has taken the key.
+func TestFirstCallThatIsDeclined(t *testing.T) {
+	for _, late := range []bool{false, true} {
+		m, l := newStill(t, "key")
+		m.Mu.Lock()
+		s, o := m.Servers[0], &op{kind: opClaim, ticket: l}
+		m.sendAcquire(o)
+		b := s.Take()
+		if late {
+			o.Copies = &server.Copies{N: 1, Answered: true}
+		}
+		l.trace = false
+		o.Cmd.SetErr(redis.Nil)
+		again, failed := asker{s}.TakeIn(b, time.Now())
+		m.Mu.Unlock()
+		require.False(t, failed)
+		require.Equal(t, !late, len(again) == 1, "it is sent again")
+		require.Equal(t, late, l.trace, "the key may have its value")
+	}
+}
