@@ -27,7 +27,7 @@
 
 GO ?= go
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
-MODULES = . test bench examples/booking examples/recipes otel ui cmd/redislock
+MODULES = cmd/redislock test bench examples/booking examples/recipes ui . otel
 ADAPTERS = $(patsubst %/go.mod,%,$(wildcard adapters/*/go.mod)) # whose frameworks take long to build
 TESTED = $(filter-out bench,$(MODULES)) # it has many dependencies
 LINTED = $(MODULES) $(ADAPTERS)
@@ -40,13 +40,18 @@ EARLIER ?= 8fb6be4
 FUZZTIME ?= 30s
 FUZZ = $$all
 
+# Most of a first test run is compiling. So programs with the race detector are built without debug information and
+# inlining, and the detector leaves two interpreters alone: miniredis's Lua, and SQLite.
+FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false \
+	'-gcflags=github.com/yuin/gopher-lua/...=-dwarf=false -race=false' '-gcflags=modernc.org/...=-dwarf=false -race=false -N -l'"
+
 .PHONY: test adapters instances check format lint redis cc databases chromium tools chaos together mutants planted model simulate deadlocks servers clients newest soak fuzz bench bench-topologies bench-quick microbench
 
 test: redis cc databases
-	cd test && GO=$(GO) $(GO) run -race ./all $(HEAVY) $(TESTED:%=../%)
+	cd test && $(FAST) GO=$(GO) $(GO) run -race ./all $(HEAVY) $(TESTED:%=../%)
 
 adapters: redis cc
-	cd test && GO=$(GO) $(GO) run -race ./all $(ADAPTERS:%=../%)
+	cd test && $(FAST) GO=$(GO) $(GO) run -race ./all $(ADAPTERS:%=../%)
 
 instances: redis cc
 	for each in cron gocron tusd certmagic goose migrate; do \
@@ -58,13 +63,14 @@ share = $$(($$(date +%s) / 86400 % $(1) + 1))/$(1)
 check: HEAVY = -heavy -jobs 4
 check: TESTED = $(MODULES) $(shell n=$$(($$(date +%s) / 86400)); for each in $(ADAPTERS); do [ $$((n % 3)) -eq 0 ] && echo $$each; n=$$((n + 1)); done)
 check: LINTED = $(TESTED)
+check: export GOGC = 400
 check: export REDISLOCK_TEST_CLIENTS = $(shell echo $(call share,6))
 check: format tools chromium lint test
 	cd test && $(GO) run ./mutants -share $(call share,30)
 	cd test && $(GO) test -count=1 ./simulation -seeds 600
 	test/model/verify.sh small
-	cd test && $(GO) run -race ./chaos -for 90s -seed 1 -share $(call share,6)
-	test/servers/run.sh -quick today
+	cd test && $(FAST) $(GO) run -race ./chaos -for 90s -seed 1 -share $(call share,6)
+	$(FAST) test/servers/run.sh -quick today
 
 format:
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not gofmt-ed: $$unformatted"; exit 1; fi
@@ -124,7 +130,7 @@ deadlocks: redis
 	$(GO) -C test test -timeout 0 -run '^TestDeadlocks(InRandomGraphs|ThroughProcesses)$$' -graphs $(GRAPHS) -processes $(PROCESSES) ./integration
 
 servers: cc
-	test/servers/run.sh $(if $(QUICK),-quick) $(ON)
+	$(FAST) test/servers/run.sh $(if $(QUICK),-quick) $(ON)
 
 clients: redis cc
 	test/clients/run.sh $(GOREDIS)

@@ -49,12 +49,12 @@ type plan struct {
 var plans = map[string]plan{
 	"github.com/redislock/redislock/test/integration": {
 		parts: []string{
+			"^Test[D-JLM]",
 			"^TestSuite$/^quorum",
 			"^TestSuite$",
 			"^Test(Cluster|Sentinel|Acquisition|Client)",
 			"^Test(Quorum|NoWakeUp|Parked|Killed)",
 			"^Test(AutoRenew|Calls|Close|Connections|Grant|Names|Nobody|Wait)",
-			"^Test[D-M]",
 			"^Test[S-Z]",
 		},
 		heavy: "^TestSuiteOfClients$",
@@ -286,7 +286,7 @@ func (r *runner) start(ctx context.Context, part run, args ...string) (*exec.Cmd
 	cmd.Env = append(os.Environ(), "PWD="+part.dir)
 	cmd.WaitDelay = 5 * time.Second // a server that a test has left behind may hold the pipe
 	output, err := cmd.CombinedOutput()
-	if err == nil && bytes.Contains(output, []byte("testing: warning: no tests to run")) {
+	if err == nil && noTests.Match(output) {
 		err = errors.New("there is no such test")
 	}
 	return cmd, output, err
@@ -294,6 +294,7 @@ func (r *runner) start(ctx context.Context, part run, args ...string) (*exec.Cmd
 
 var (
 	failure = regexp.MustCompile(`(?m)^ *--- FAIL: (\S+) \(`)
+	noTests = regexp.MustCompile(`(?m)^testing: warning: no tests to run`)
 	fatal   = regexp.MustCompile(`(?m)DATA RACE|race detected|^panic: |^fatal error: `)
 )
 

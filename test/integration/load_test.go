@@ -74,6 +74,7 @@ func (l *load) hold(key string, lock *redislock.Lock) {
 // goesOn waits until so many more have been served.
 func (l *load) goesOn(n int64) {
 	l.t.Helper()
+	n = int64(rounds(int(n)))
 	want := l.served.Load() + n
 	for end := time.Now().Add(patience); l.served.Load() < want; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {

@@ -143,7 +143,8 @@ func suiteAllAtOnce(t *testing.T, on *site) {
 
 // Many goroutines of several managers on many keys, in every slot.
 func suiteStress(t *testing.T, on *site) {
-	const goroutines, rounds, keys = 64, 20, 32
+	const goroutines, keys = 64, 32
+	rounds := rounds(20)
 	managers := on.managers(t, 3)
 	patient, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

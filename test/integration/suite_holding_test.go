@@ -124,7 +124,7 @@ func suiteLinger(t *testing.T, on *site) {
 	for range 2 {
 		m := on.manager(t)
 		users.Go(func() {
-			for range 300 {
+			for range rounds(300) {
 				l := m.Lock(ctx, key, time.Minute, lingering)
 				if !assert.NoError(t, l.Wait().Err) {
 					return

@@ -97,7 +97,8 @@ func suiteOneOfSeveralKeysIsDeleted(t *testing.T, on *site) {
 // Sixty callers of three managers want two of six keys each, named in either order. Nobody waits
 // for ever, each key has one holder at a time, and every caller is served each time.
 func suiteCrowdWantsTwoKeysEach(t *testing.T, on *site) {
-	const callers, rounds, keys = 60, 2, 6
+	const keys = 6
+	callers, rounds := rounds(60), 2
 	managers, names := on.managers(t, 3), on.severalKeys(t, keys)
 	var rooms [keys]room
 	var wg sync.WaitGroup

@@ -344,7 +344,7 @@ func TestPlannedFailoversOfAClusterUnderLoad(t *testing.T) {
 		}
 		return replicas
 	}
-	for range 2 {
+	for range rounds(2) {
 		for _, replica := range replicas() {
 			promote(t, replica)
 			work.goesOn(300)

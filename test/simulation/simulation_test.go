@@ -81,8 +81,12 @@ func TestSeeds(t *testing.T) {
 
 // Stories in which the library was at fault, or this was taken for a fault. Not each try comes to the same moment.
 func TestSeedsThatHaveFailed(t *testing.T) {
+	tries := 5
+	if testing.Short() {
+		tries = 1
+	}
 	for _, seed := range []uint64{2004565, 3000870, 4002963, 4003348, 5001367, 8002731, 8002746, 1798167138, 1798169198, 1798169982, 1798171470, 1798172108} {
-		for range 5 {
+		for range tries {
 			var s *story
 			quietly(func() { s = simulate(t, seed) })
 			if len(s.violations) > 0 {
