@@ -268,6 +268,7 @@ func acquireLater(b *bubble) *redislock.Lock {
 // 64 readers who come and go at once cost Redis what two do: the first who is asked for, and the rest.
 func TestReadersAtOnceCostWhatTwoDo(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
+		b.delay.Store(int64(time.Millisecond)) // so that all have called before the first answer comes
 		var acquires, releases int
 		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 			for _, cmd := range cmds {
