@@ -59,8 +59,9 @@ var plans = map[string]plan{
 		},
 		heavy: "^TestSuiteOfClients$",
 	},
-	"github.com/redislock/redislock/ui":    {heavy: "^TestInABrowser$"},
-	"github.com/redislock/redislock/bench": {heavy: "^TestEach"}, // tries each peer
+	"github.com/redislock/redislock/internal/redisserver": {parts: []string{"^TestSentinels"}}, // waits long, so it starts early
+	"github.com/redislock/redislock/ui":                   {heavy: "^TestInABrowser$"},
+	"github.com/redislock/redislock/bench":                {heavy: "^TestEach"}, // tries each peer
 }
 
 // A run is one process: some tests of a package.
