@@ -408,3 +408,17 @@ func TestBothProtocols(t *testing.T) {
 		}
 	})
 }
+
+// A manager's first call has a script of its own.
+func TestFirstCallDoesNotJumpTheLine(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		m := newManager(t, b.client, redislock.WithKeyspaceEvents(redislock.KeyspaceOff))
+		require.NoError(t, b.client.Set(ctx, "key", "foreign", time.Minute).Err())
+		l := m.Lock(ctx, "key", time.Minute)
+		time.Sleep(time.Second)
+		require.NoError(t, b.client.Del(ctx, "key").Err())
+		_, err := b.manager.TryLock(ctx, "key", time.Minute)
+		require.ErrorIs(t, err, redislock.ErrNotAcquired)
+		serve(t, l)
+	})
+}
