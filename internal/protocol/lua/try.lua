@@ -1,6 +1,5 @@
 -- Acquire an exclusive lock without waiting. This is the simple case of acquire.lua, for a manager's first request to a
--- server. It fits into one packet, and a server whose keys are never contended need not keep the long script, which
--- would slow down the collection of garbage for all others.
+-- server. A process whose keys are never contended thus never sends the long script, and Redis need not keep it.
 --
 -- KEYS, ARGV and the reply are those of acquire.lua with 'try' and without a kind. The reply is nil if nothing was done
 -- and acquire.lua is needed.
