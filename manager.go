@@ -17,7 +17,7 @@ import (
 //
 // A manager sends requests from two goroutines, or up to eight if round trips are long, and from more only while a
 // connection is stuck. Another goroutine listens to Redis from the first time a caller has to wait. In a cluster, these
-// numbers apply to each master. Close stops them all.
+// numbers apply to each master. One more watches a context that call after call comes with. Close stops them all.
 type LockManager struct{ manager manager.Manager }
 
 // NewLockManager returns a manager that uses client, which it neither closes nor configures. The client may connect to

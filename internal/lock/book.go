@@ -22,7 +22,7 @@ type Book struct {
 
 	// The rest is guarded by the mutex.
 	seq       uint64
-	vigil     *vigil // the newest vigil, as long as it has locks
+	vigils    vigils
 	renewals  renewals
 	holds     holds
 	bundles   List           // the locks of several keys that are waited for

@@ -31,6 +31,7 @@ func (book *Book) close() error {
 	book.witness.Stop()
 	book.holds.stopUnused()
 	book.renewals.stop()
+	book.vigils.forget()
 	book.Exit()
 
 	began := time.Now()

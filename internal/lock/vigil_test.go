@@ -36,6 +36,86 @@ func TestContextEndsItsOwnWaitsAlone(t *testing.T) {
 				require.ErrorIs(t, l.Err(), l.ctx.Err(), "lock %d", i)
 			}
 		}
-		require.Nil(t, m.vigil)
+		require.Nil(t, m.vigils.latest)
 	})
+}
+
+// withStandingVigil returns a manager that has been called with ctx often enough to go on listening to it.
+func withStandingVigil(ctx context.Context, t *testing.T) *Book {
+	m := newPlayed(t).Book
+	for range standAfter + 1 {
+		require.NoError(t, waitWith(ctx, m, CallLock).Unlock())
+	}
+	require.True(t, m.vigils.latest.stands)
+	return m
+}
+
+func waitWith(ctx context.Context, m *Book, verb string) *Lock {
+	l := new(Lock)
+	m.Start(ctx, l, verb, "key", time.Minute, nil)
+	return l
+}
+
+// A standing vigil ends waits like any other, also after calls with another context have come.
+func TestStandingVigilEndsWaits(t *testing.T) {
+	for _, others := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(context.Background())
+			m := withStandingVigil(ctx, t)
+			l := waitWith(ctx, m, CallLock)
+			if others {
+				require.NoError(t, waitWith(t.Context(), m, CallLock).Unlock())
+			}
+			cancel()
+			synctest.Wait()
+			require.ErrorIs(t, l.Err(), context.Canceled)
+		})
+	}
+}
+
+// endsWhenAsked is a context that ends just after a call has found it alive.
+type endsWhenAsked struct {
+	context.Context
+	end func()
+}
+
+func (c endsWhenAsked) Err() error {
+	err := c.Context.Err()
+	if err == nil {
+		c.end()
+		synctest.Wait()
+	}
+	return err
+}
+
+func TestNoLockJoinsAVigilThatIsOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(context.Background())
+		l := waitWith(endsWhenAsked{ctx, cancel}, withStandingVigil(ctx, t), CallLock)
+		synctest.Wait()
+		require.ErrorIs(t, l.Err(), context.Canceled)
+	})
+}
+
+// Close waits for the goroutine of a standing vigil, which must therefore end although its context does not.
+func TestStandingVigilDoesNotOutliveItsUse(t *testing.T) {
+	for name, then := range map[string]func(context.Context, *testing.T, *Book){
+		"another context": func(_ context.Context, t *testing.T, m *Book) { waitWith(t.Context(), m, CallLock) },
+		"Close":           func(_ context.Context, t *testing.T, m *Book) { require.NoError(t, m.Close()) },
+		"Close during a TryLock": func(ctx context.Context, t *testing.T, m *Book) {
+			waitWith(ctx, m, CallTryLock)
+			require.NoError(t, m.Close())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
+				defer cancel()
+				m, began := withStandingVigil(ctx, t), time.Now()
+				then(ctx, t, m)
+				m.Running.Wait()
+				require.Zero(t, time.Since(began))
+			})
+		})
+	}
 }
