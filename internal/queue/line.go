@@ -111,7 +111,11 @@ func (k *Keeper) lineIn(sl *slot, key string) *line {
 }
 
 func newLine(key string, sl *slot) *line {
-	return &line{Line: lock.Line{Key: key}, slot: sl, lockArg: key}
+	arg := sl.lockArg
+	if !sl.wasLast(key) {
+		arg = key
+	}
+	return &line{Line: lock.Line{Key: key}, slot: sl, lockArg: arg}
 }
 
 // first and last return the waiters at the ends of the line, or nil.
@@ -127,9 +131,18 @@ func (ln *line) scriptKeys() []any {
 	return ln.args[:]
 }
 
-// queueArg returns the argument that names the queue, which is all that a simple
-// release needs.
-func (ln *line) queueArg() any { return protocol.QueueOf(ln.Key) }
+// queueArg returns the argument that names the queue, which is all that a simple release needs. The slot keeps the
+// arguments of one key, which saves three allocations for each lock of a key that is used again and again.
+func (ln *line) queueArg() any {
+	sl := ln.slot
+	if !sl.wasLast(ln.Key) {
+		sl.lockArg, sl.queueArg = ln.lockArg, protocol.QueueOf(ln.Key)
+	}
+	return sl.queueArg
+}
+
+// wasLast reports whether the slot has kept the arguments of the key.
+func (sl *slot) wasLast(key string) bool { return sl.lockArg == key }
 
 // firstInQueue returns the first waiter that stands in the queue in Redis.
 func (ln *line) firstInQueue() *ticket { return ln.joinedBeside(nil) }

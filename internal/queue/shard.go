@@ -55,6 +55,8 @@ type slot struct {
 
 	readyAt time.Time // when ready was set
 	trust   trust     // whether grants are believed
+
+	lockArg, queueArg any // of a key that was released lately: see line.queueArg
 }
 
 // slotOf returns the slot of a key.
