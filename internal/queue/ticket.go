@@ -122,6 +122,9 @@ func (t *ticket) Release(was lock.State) {
 		if k.layBy(t) {
 			return
 		}
+		if t.score != 0 {
+			k.witness.HadItsTurn(t.Tenure)
+		}
 		if t.line.pace > 0 && t.Cohort == nil {
 			t.line.kept(time.Since(t.HeldSince()))
 		}

@@ -27,7 +27,7 @@ type notices struct {
 	ears     []*ear      // by server; nil: it has never listened
 	listens  bool        // all ears listen
 	probed   time.Time   // when the ears were last probed
-	starting *time.Timer // runs hearNotices; nil if no lock was held since it ran, or the ears listen
+	starting *time.Timer // runs hearNotices; nil only if no lock is held, or the ears listen
 
 	ringing *time.Timer  // runs ring
 	ringAt  time.Time    // when; zero: it does not run
@@ -64,6 +64,15 @@ func (w *Witness) Attend(t *lock.Tenure, now time.Time) {
 	w.watchSoon()
 	if w.IsWatched(t.Key) {
 		w.AskWhoWaits(t)
+	}
+}
+
+// HadItsTurn is called when a lock that stood in line is released. In a long line, the timer that Attend has set would
+// fire in vain after every turn. In a short one it serves many turns, and is left running.
+func (w *Witness) HadItsTurn(t *lock.Tenure) {
+	n := &w.notices
+	if n.starting != nil && w.Holding() == 0 && t.HeldSince().Sub(t.Began) > quiet/2 && n.starting.Stop() {
+		n.starting = nil
 	}
 }
 
