@@ -45,10 +45,16 @@ func (book *Book) turnAway() {
 	for t := book.bundles.First; t != nil; t = t.Next {
 		t.caller.bundle.end(fault.ErrClosed)
 	}
+	for book.failWaiters() >= maxAtOnce {
+		// While the mutex was released, an answer may have moved waiters to where the pass had already been.
+	}
+}
+
+// failWaiters makes one pass over all waiters, and returns how many it found in lines.
+func (book *Book) failWaiters() (n int) {
 	book.keeper.TurnAway()
 	var lines []*Line
 	book.keeper.Lines(func(ln *Line) { lines = append(lines, ln) })
-	n := 0
 	for _, ln := range lines {
 		for ln.First != nil {
 			ln.First.Abandon(fault.ErrClosed)
@@ -58,6 +64,7 @@ func (book *Book) turnAway() {
 			}
 		}
 	}
+	return n
 }
 
 // FailAll fails all waiters and ends the renewals, because nothing can be sent any more. The caller holds the mutex.
