@@ -54,10 +54,13 @@ var plans = map[string]plan{
 			"^TestSuite$",
 			"^Test(Cluster|Sentinel|Acquisition|Client)",
 			"^Test(Quorum|NoWakeUp|Parked|Killed)",
-			"^Test(AutoRenew|Calls|Close|Connections|Grant|Names|Nobody|Wait)",
+			"^Test(AutoRenew|Calls|Close|Connections|Names|Nobody|Wait)",
 			"^Test[S-Z]",
 		},
-		heavy: "^TestSuiteOfClients$",
+		// But for the first, these run thousands of scripts in miniredis, and would prove nothing with fewer.
+		heavy: "^Test(SuiteOfClients|CloseTurnsVeryManyAway|LineThatAlwaysMovesIsKept|LossesOfManyLocksAreToldInTime|" +
+			"LingeringKeysDrawNoMoreTokensThanTimeGoesBy|ManyRenewalsGoOutInSeveralBatches|Quorum.*OverALongWay|" +
+			"QuorumWhoHearsOfNoReleaseHasItsShare)$",
 	},
 	"github.com/redislock/redislock/internal/redisserver": {parts: []string{"^TestSentinels"}}, // waits long, so it starts early
 	"github.com/redislock/redislock/ui":                   {heavy: "^TestInABrowser$"},

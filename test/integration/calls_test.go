@@ -196,7 +196,7 @@ func TestWaitTimeoutBoundsTheWaitAlone(t *testing.T) {
 func TestAutoRenewUntilUnlock(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		l := acquire(t, b.manager, "key", time.Hour, redislock.WithAutoRenew(redislock.UntilUnlock))
-		time.Sleep(5 * 24 * time.Hour)
+		time.Sleep(time.Duration(rounds(5)) * 24 * time.Hour)
 		require.NoError(t, l.Err())
 		require.Greater(t, b.server.TTL("key"), 30*time.Minute)
 		require.Greater(t, time.Until(l.ValidUntil()), 30*time.Minute)

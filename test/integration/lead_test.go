@@ -140,7 +140,7 @@ func TestManagerThatEndsResigns(t *testing.T) {
 				first := <-terms
 				waiting, waited := lead(ctx, b.manager, time.Minute)
 				others, otherResult := lead(ctx, b.another(t).manager, time.Minute)
-				time.Sleep(5 * time.Minute)
+				time.Sleep(time.Duration(rounds(20)) * time.Minute)
 				ended := make(chan error, 1)
 				go func() { ended <- end(b.manager) }()
 				<-first.ctx.Done()

@@ -102,7 +102,8 @@ func TestCallsOfOneGoroutineKeepTheirOrder(t *testing.T) {
 
 func TestNobodyHangsAndNobodyOverlaps(t *testing.T) {
 	onEach(t, func(t *testing.T, client *redis.Client) {
-		const managers, callers, rounds, keys = 3, 12, 15, 4
+		const managers, callers, keys = 3, 12, 4
+		rounds := rounds(15)
 		var inside [keys]atomic.Int32
 		var last [keys]atomic.Int64
 		var wg sync.WaitGroup

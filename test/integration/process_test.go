@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
 	"github.com/stretchr/testify/require"
+	lua "github.com/yuin/gopher-lua"
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/protocol"
@@ -30,6 +31,9 @@ func TestMain(m *testing.M) {
 		return
 	}
 	redis.SetLogger(&logging.VoidLogger{}) // of what fails on purpose
+	// miniredis makes a new interpreter for each call of a script. With stacks of the default size, that is much of what
+	// the tests cost. A script that needs more fails with "registry overflow" or "stack overflow".
+	lua.RegistrySize, lua.CallStackSize = 512, 16
 	go countStandstills()
 	os.Exit(m.Run())
 }

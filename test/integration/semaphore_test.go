@@ -134,7 +134,7 @@ func TestAllModesAtOnce(t *testing.T) {
 		for i := range 24 {
 			m, random := managers[i%3], rand.New(rand.NewPCG(uint64(i), 1))
 			callers.Go(func() {
-				for range 20 {
+				for range rounds(20) {
 					hold := func(held *atomic.Int64, n int64) func(context.Context) error {
 						return func(context.Context) error {
 							held.Add(n)
@@ -169,7 +169,7 @@ func TestAllModesAtOnce(t *testing.T) {
 			})
 		}
 		callers.Wait()
-		require.Greater(t, served.Load(), int64(24*20/2))
+		require.Greater(t, served.Load(), int64(24*rounds(20)/2))
 		synctest.Wait()
 		require.Equal(t, []string{protocol.FenceKey}, b.keys())
 	})

@@ -190,10 +190,8 @@ func suiteStress(t *testing.T, on *site) {
 // all asked for at once, since of a quorum on a slow machine nobody might be answered in
 // time.
 func suiteThousandLocks(t *testing.T, on *site) {
-	const n = 1000
-	m := on.manager(t)
-	var names [n]string
-	var locks [n]*redislock.Lock
+	n, m := rounds(1000), on.manager(t)
+	names, locks := make([]string, n), make([]*redislock.Lock, n)
 	for i := range n {
 		names[i] = on.key(t, fmt.Sprint("key", i))
 	}
