@@ -150,8 +150,10 @@ func SlotTag(slot uint16) string {
 	return strconv.Itoa(int(slotTags()[slot]))
 }
 
-// slotTags maps each slot to a number whose digits hash to it. Only keys with
-// a stray "}" need it, so it is made when the first one comes.
+// PrepareSlotTags does the work of the first call of SlotTag, which is to hash some 100,000 numbers.
+func PrepareSlotTags() { slotTags() }
+
+// slotTags maps each slot to a number whose digits hash to it. Only clusters and keys with a stray "}" need it.
 var slotTags = sync.OnceValue(func() *[slots]uint32 {
 	var tags [slots]uint32
 	for n, left := uint32(1), slots; left > 0; n++ {
