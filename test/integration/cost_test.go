@@ -62,7 +62,9 @@ func TestHandoverIsOneRoundTripOfTheReleaser(t *testing.T) {
 				}
 			})
 			// A ping or a look may fall into it, and each manager says once who it is, and once a second that somebody waits.
-			require.LessOrEqual(t, trips, int64(n+1+2*managers*(1+int(time.Since(start)/time.Second))))
+			// If a turn is slow, it also sets up connections for that.
+			const setUp = 10
+			require.LessOrEqual(t, trips, int64(n+1+setUp*managers+2*managers*(1+int(time.Since(start)/time.Second))))
 		})
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -144,9 +145,11 @@ func TestPlaceIsKeptAlthoughTheAnswerToJoiningWasLost(t *testing.T) {
 	way.Unlock()
 	awaitWaiters(t, direct, "key", 2)
 	queue := protocol.KeysOf("key").Queue
-	line := direct.ZRange(ctx, queue, 0, -1).Val()
-	require.Contains(t, line[0], forgotten.Value())
-	require.Contains(t, line[1], newcomer.Value())
+	// A copy of the first request that waited for a connection may arrive first, and puts the waiter last for a moment.
+	eventually(t, "the place is taken again", func() bool {
+		line := direct.ZRange(ctx, queue, 0, -1).Val()
+		return len(line) == 2 && strings.HasSuffix(line[0], forgotten.Value()) && strings.HasSuffix(line[1], newcomer.Value())
+	})
 
 	for _, l := range []*redislock.Lock{second, forgotten, newcomer} {
 		go func() { l.Wait(); _ = l.Unlock() }()
