@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"math/rand/v2"
 	"net"
 	"sync"
@@ -107,6 +108,9 @@ type pipe struct {
 	dead      bool     // something was dropped: nothing may follow
 	forgotten bool     // by forget
 }
+
+// maxParcels is how many pieces of data may be on their way in a pipe. Room for them is allocated with each connection.
+const maxParcels = 1 << 10
 
 type parcel struct {
 	data []byte
@@ -233,8 +237,8 @@ func (p *proxy) accept() {
 }
 
 func (p *proxy) connect(client, server *net.TCPConn) {
-	requests := &pipe{from: client, to: server, parcels: make(chan parcel, 1<<14)}
-	replies := &pipe{from: server, to: client, parcels: make(chan parcel, 1<<14), replies: true}
+	requests := &pipe{from: client, to: server, parcels: make(chan parcel, maxParcels)}
+	replies := &pipe{from: server, to: client, parcels: make(chan parcel, maxParcels), replies: true}
 	p.mu.Lock()
 	p.pipes[requests], p.pipes[replies] = true, true
 	p.mu.Unlock()
@@ -252,13 +256,13 @@ func (p *proxy) take(one *pipe) {
 		close(one.parcels)
 		p.mu.Unlock()
 	}()
+	buf := make([]byte, 32<<10)
 	for {
-		buf := make([]byte, 32<<10)
 		n, err := one.from.Read(buf)
 		if err != nil {
 			return
 		}
-		if !p.pass(one, buf[:n]) {
+		if !p.pass(one, bytes.Clone(buf[:n])) {
 			_ = one.to.SetLinger(0)
 			one.to.Close()
 			return
