@@ -169,8 +169,10 @@ func Check(in Input) Report {
 		checkOrder,
 		checkDead,
 		checkLiveness,
+		checkBounds,
 		checkAnswers,
 		checkClean,
+		checkGivenBack,
 		checkLinearizable,
 	} {
 		check(r)

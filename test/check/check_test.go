@@ -107,6 +107,26 @@ func TestEachCheckerFindsWhatIsWrong(t *testing.T) {
 			e := event(in.Events, history.Unlock, "a")
 			e.Kind = history.Cancel
 		}},
+		{"G13", "bounded calls", "Unlock takes longer than the TTL", usual, func(in *check.Input) {
+			event(in.Events, history.Unlocked, "a").At += 1500e6
+		}},
+		{"G13", "bounded calls", "a wait outlasts its context", usual, func(in *check.Input) {
+			cancel := *event(in.Events, history.Call, "c")
+			cancel.Kind = history.Cancel
+			in.Events = append(in.Events, cancel)
+		}},
+		{"G13", "bounded calls", "TryLock takes longer than the TTL", usual, func(in *check.Input) {
+			call := event(in.Events, history.Call, "c")
+			call.Method, call.TTL = "try", 10e6
+		}},
+		{"G9", "grants are given back", "a grant that nobody wants runs out", func(w *world) {
+			usual(w)
+			d := w.lock("d", "k", "p3", 1000, false)
+			w.unlock(d)
+			event(w.events, history.Granted, "d").Kind = history.Failed
+		}, func(in *check.Input) {
+			event(in.Events, history.Granted, "b").Kind = history.Failed
+		}},
 		{"G1", "deadlines", "set without a deadline", usual, func(in *check.Input) {
 			e := last(in.Entries, "SET", "k", "b")
 			e.Args = e.Args[:3]
