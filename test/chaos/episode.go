@@ -42,6 +42,8 @@ type episode struct {
 	resourceAddr string
 	log          *history.Log
 	proxies      [slots]proxies
+	openedAt     int64        // when the keys of the parked waiters were released
+	judged       check.Report // what the controller has seen for itself
 
 	power    sync.Mutex // held while Redis is stopped or restarted
 	rotation sync.Mutex // held while the workers' password changes
@@ -61,6 +63,7 @@ type outcome struct {
 	events   []history.Event
 	records  []record
 	leftover []check.Leftover
+	judged   check.Report
 	healedAt int64
 	injected map[string]int
 	broken   []string
@@ -72,6 +75,9 @@ func (e *episode) run(hurt time.Duration) (out outcome, err error) {
 	if e.log, err = history.Create(filepath.Join(e.dir, "controller.log"), "controller"); err != nil {
 		return out, err
 	}
+	running, over := context.WithCancel(context.Background())
+	defer over()
+	go watchOwnPulse(running, e.log) // the proxies stall with the controller
 	e.password = filepath.Join(e.dir, "password")
 	if err := e.publish(workers, firstPassword); err != nil {
 		return out, err
@@ -82,6 +88,9 @@ func (e *episode) run(hurt time.Duration) (out outcome, err error) {
 	e.server, _ = e.site.(*server)
 	defer e.site.close()
 	defer e.killAll()
+	if e.fault.parks() {
+		e.closeGates()
+	}
 	if err := e.startResource(); err != nil {
 		return out, err
 	}
@@ -114,14 +123,20 @@ func (e *episode) run(hurt time.Duration) (out outcome, err error) {
 	for _, p := range e.proxies {
 		p.heal()
 	}
-	for _, w := range e.current() {
-		_, _ = w.stdin.Write([]byte("healed\n")) // or it is gone
-	}
+	e.tellWorkers("healed")
 	time.Sleep(10 * time.Millisecond)
 	out.healedAt = history.Now()
 	e.log.Add(history.Event{At: out.healedAt, Kind: history.Healed})
 
 	time.Sleep(maxTTL + 500*time.Millisecond)
+	e.tellWorkers("stop")
+	if e.fault.parks() {
+		if e.fault.on != quorum { // which has no line, and whose waiters do poll
+			e.checkHeard()
+			e.checkQuiet()
+		}
+		e.openGates()
+	}
 	e.finish()
 	time.Sleep(maxTTL)
 	e.checkFlags()
@@ -140,6 +155,8 @@ func (e *episode) run(hurt time.Duration) (out outcome, err error) {
 		}
 		out.events = append(out.events, events...)
 	}
+	e.checkParked(out.events)
+	out.judged = e.judged
 	out.records, err = e.site.end(ttls(out.events))
 	return out, err
 }
@@ -155,6 +172,12 @@ func ttls(events []history.Event) func(value string) (int64, bool) {
 	return func(value string) (int64, bool) {
 		ttl, ok := asked[value]
 		return ttl, ok
+	}
+}
+
+func (e *episode) tellWorkers(line string) {
+	for _, w := range e.current() {
+		_, _ = fmt.Fprintln(w.stdin, line) // or it is gone
 	}
 }
 
@@ -183,6 +206,15 @@ func (e *episode) hasHurt() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.fault.none || len(e.injected) > 0
+}
+
+// judge records that a guarantee was put to the test, and what is wrong unless it has held.
+func (e *episode) judge(guarantee, checker string, held bool, format string, args ...any) {
+	r := &e.judged
+	r.Examined = append(r.Examined, check.Examined{Guarantee: guarantee, Checker: checker, Facts: 1})
+	if !held {
+		r.Violations = append(r.Violations, check.Violation{Guarantee: guarantee, Checker: checker, Text: fmt.Sprintf(format, args...)})
+	}
 }
 
 func (e *episode) complain(format string, args ...any) {

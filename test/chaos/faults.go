@@ -29,6 +29,7 @@ type fault struct {
 	ofServers    bool   // it is done to servers
 	still        bool   // which answer nobody meanwhile
 	crash        bool   // the workers kill themselves at a step of their conversation with Redis
+	skips        bool   // one worker is cut off when its parked waiters have their turns
 	movableClock bool
 	inject       func(*episode)
 }
@@ -51,7 +52,7 @@ func faults() (all []fault) {
 		{name: "stop a process for longer than a TTL", inject: stopProcess},
 		{name: "latency", inject: latency},
 		{name: "black hole", inject: func(e *episode) { e.hole(true, true) }},
-		{name: "connections reset", inject: reset},
+		{name: "connections reset", skips: true, inject: reset},
 		{name: "half-open connections", inject: halfOpen},
 		{name: "executed, then cut", inject: loseReplies},
 	}
@@ -99,7 +100,7 @@ func faults() (all []fault) {
 				fault{name: "the server's clock jumps", second: check.SecondClass{ClockJump: true}, movableClock: true, inject: moveClock},
 			)
 		case quorum:
-			own = append(own, fault{name: "faults of one node", inject: func(e *episode) { e.site.(*quorumSite).hurt(e) }})
+			own = append(own, ofOneNode()...)
 		default:
 			own = append(own, failovers(mixed)...)
 			if on.kind == cluster {

@@ -77,10 +77,12 @@ func main() {
 	rows := make([]row, len(chosen))
 	free := make(chan bool, max(*jobs, 1))
 	var all sync.WaitGroup
-	for i, f := range chosen {
+	// The last faults may be short of time. In a random order these are not all on one kind of site.
+	for done, i := range rand.New(rand.NewPCG(*seed, 0)).Perm(len(chosen)) {
+		f := chosen[i]
 		free <- true
 		// What was not used of the time is left to those that follow.
-		left := len(chosen) - i
+		left := len(chosen) - done
 		hurt := (*total-time.Since(began))*time.Duration(min(cap(free), left))/time.Duration(left) - overhead
 		all.Go(func() {
 			defer func() { <-free }()
@@ -135,7 +137,7 @@ func shareOf(all []fault, share string) (chosen []fault, err error) {
 }
 
 const (
-	overhead = 4 * time.Second // of an episode: start, drain, check
+	overhead = 7 * time.Second // of an episode: start, drain, check
 	shortest = time.Second     // that a fault is given
 )
 
@@ -168,7 +170,7 @@ func attack(f fault, seed uint64, beside int, dir string, hurt time.Duration) (r
 		}
 		fmt.Printf("%s: %v; once more\n", f.name, err)
 	}
-	r := row{fault: f, injected: out.injected, broken: out.broken}
+	r := row{fault: f, injected: out.injected, broken: out.broken, report: out.judged}
 	var tales []string
 	for i, one := range out.records {
 		in := check.Input{

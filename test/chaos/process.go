@@ -18,9 +18,18 @@ import (
 type process struct {
 	name  string
 	cmd   *exec.Cmd
-	stdin io.WriteCloser   // tells a worker that all is healed, and with its end to finish
+	stdin io.WriteCloser   // tells a worker how far the episode is: see runWorker
 	gone  chan struct{}    // closed when it has ended
 	state *os.ProcessState // how, once gone
+}
+
+func (p *process) lives() bool {
+	select {
+	case <-p.gone:
+		return false
+	default:
+		return true
+	}
 }
 
 // startResource starts the guarded resource, which runs until killAll.
@@ -50,7 +59,7 @@ func (e *episode) startWorker(slot int) error {
 	load := workload{
 		Name: name, Seed: e.rng.Uint64(), Log: filepath.Join(e.dir, name+".log"),
 		Reach: e.site.reach(), Via: e.proxies[slot].addrs(), Resource: e.resourceAddr, Password: e.password,
-		Managers: managers, Callers: callers, Keys: e.site.keys(), MinTTL: minTTL, MaxTTL: maxTTL,
+		Managers: managers, Callers: callers, Keys: e.site.keys(), MinTTL: minTTL, MaxTTL: maxTTL, Parks: e.fault.parks(),
 	}
 	if e.fault.besides() {
 		load.Beside = e.beside

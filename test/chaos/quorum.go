@@ -65,30 +65,35 @@ func (s *quorumSite) close() {
 	}
 }
 
-// hurt does something to one of the servers; the others are the majority.
-func (s *quorumSite) hurt(e *episode) {
-	hit := e.one(s.nodes())
-	others := append(slices.Clone(ofServers), ofServersBesides...)
-	switch n := e.below(int64(4 + len(others))); n {
-	case 0:
-		e.count("kill -9 of a node", "")
+// ofOneNode returns the faults that befall one server of a quorum; the others are the majority. Each is a fault of its
+// own, so that no run leaves one out by chance.
+func ofOneNode() (all []fault) {
+	add := func(name string, hurt func(e *episode, hit node)) {
+		all = append(all, fault{name: name, inject: func(e *episode) {
+			e.count(name, "")
+			hurt(e, e.one(e.site.nodes()))
+		}})
+	}
+	add("kill -9 of a node", func(e *episode, hit node) {
 		hit.Kill()
 		time.Sleep(e.upTo(500 * time.Millisecond))
 		e.must(hit.Run())
-	case 1:
-		e.count("black hole before a node", "")
+	})
+	add("black hole before a node", func(e *episode, hit node) {
 		e.weatherBefore(hit.Addr, weather{dropRequests: e.below(2) == 0, dropReplies: true}, e.upTo(2*maxTTL))
-	case 2:
-		e.count("latency of a node", "")
+	})
+	add("latency of a node", func(e *episode, hit node) {
 		e.weatherBefore(hit.Addr, weather{delay: e.upTo(50 * time.Millisecond), jitter: 1 + e.upTo(50*time.Millisecond)}, e.upTo(time.Second))
-	case 3:
-		e.count("half-open connections to a node", "")
+	})
+	add("half-open connections to a node", func(e *episode, hit node) {
 		for _, proxies := range e.proxies {
 			proxies[hit.Addr].forget()
 		}
-	default:
-		others[n-4].inject(e, []node{hit})
-	}
+	})
+	others := slices.Concat(ofServers, ofServersBesides)
+	return append(all, fault{name: "other faults of one node", inject: func(e *episode) {
+		others[e.below(int64(len(others)))].inject(e, []node{e.one(e.site.nodes())})
+	}})
 }
 
 // weatherBefore changes the weather between all workers and one server for a while.

@@ -44,7 +44,7 @@ func (r row) losses() string {
 }
 
 // judged are the guarantees that a history can break.
-var judged = []string{"G1", "G2", "G3", "G4", "G5", "G6", "G7", "G8", "G9", "G10", "G14", "G15", "G16", "G20"}
+var judged = []string{"G1", "G2", "G3", "G4", "G5", "G6", "G7", "G8", "G9", "G10", "G11", "G12", "G13", "G14", "G15", "G16", "G20"}
 
 // count tells how many faults were injected.
 func (r row) count() (n int) {

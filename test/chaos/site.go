@@ -105,16 +105,12 @@ func (e *episode) leftover() (left []check.Leftover, err error) {
 	return left, nil
 }
 
-// checkFlags complains where notifications that others had switched on are gone.
+// checkFlags checks that the notifications that others had switched on are still there.
 func (e *episode) checkFlags() {
 	for _, master := range e.site.masters() {
 		flags := master.admin.ConfigGet(context.Background(), "notify-keyspace-events").Val()["notify-keyspace-events"]
-		for _, flag := range foreignFlags {
-			if !strings.ContainsRune(flags, flag) {
-				e.complain("notifications that others had switched on are gone: %q", flags)
-				break
-			}
-		}
+		lacks := strings.ContainsFunc(foreignFlags, func(flag rune) bool { return !strings.ContainsRune(flags, flag) })
+		e.judge("G12", "flags", !lacks, "notifications that others had switched on are gone: %q", flags)
 	}
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +39,7 @@ type workload struct {
 	MinTTL   time.Duration
 	MaxTTL   time.Duration
 	Beside   int   // of so many calls in a hundred readers, permits and several keys are a part
+	Parks    bool  // see parked.go
 	CrashAt  int64 // kill -9 of itself at this step of the conversation with Redis; 0: never
 }
 
@@ -57,8 +59,10 @@ func runWorker(load workload) error {
 		return err
 	}
 	w := &worker{workload: load, log: log}
-	go w.watchOwnPulse()
+	go watchOwnPulse(context.Background(), log)
 
+	parking, giveUp := context.WithCancel(context.Background())
+	defer giveUp()
 	var running sync.WaitGroup
 	var managers []*redislock.LockManager
 	var clients []redis.UniversalClient
@@ -83,6 +87,11 @@ func runWorker(load workload) error {
 			return err
 		}
 		managers, clients = append(managers, manager), append(clients, own...)
+		for _, key := range load.Keys {
+			if load.Parks && rng.IntN(3) > 0 { // not everywhere, so that subscriptions still come and go
+				running.Go(func() { w.park(parking, manager, m, key) })
+			}
+		}
 		// Callers who want the same pass locks on among themselves, but for those of a quorum.
 		alike, callers := m%2 == 0 && len(own) == 1, load.Callers
 		if alike {
@@ -102,13 +111,15 @@ func runWorker(load workload) error {
 		}
 	}
 
-	// The controller writes something when no more faults are wanted, and ends
-	// standard input when it wants the worker to finish.
-	var word [1]byte
-	for _, err := os.Stdin.Read(word[:]); err == nil; _, err = os.Stdin.Read(word[:]) {
-		w.healed.Store(true)
-	}
+	// The controller writes a line when no more faults are wanted, and another when no more calls are. It ends standard
+	// input once the parked waiters can have their turns.
+	lines := bufio.NewScanner(os.Stdin)
+	lines.Scan()
+	w.healed.Store(true)
+	lines.Scan()
 	w.stop.Store(true)
+	lines.Scan()
+	time.AfterFunc(parkedPatience, giveUp)
 	running.Wait()
 	for _, manager := range managers {
 		if err := manager.Close(); err != nil {
@@ -147,15 +158,15 @@ func manage(clients []redis.UniversalClient, opts ...redislock.Option) (*redislo
 }
 
 // watchOwnPulse records when the process was not running: what is late then is
-// not the library's fault. It ends with the process.
-func (w *worker) watchOwnPulse() {
+// not the library's fault. It ends with ctx.
+func watchOwnPulse(ctx context.Context, log *history.Log) {
 	const beat = 5 * time.Millisecond
 	last := history.Now()
-	for {
+	for ctx.Err() == nil {
 		time.Sleep(beat)
 		now := history.Now()
 		if gap := now - last; gap > int64(4*beat) {
-			w.log.Add(history.Event{At: now, Kind: history.Stall, Took: gap})
+			log.Add(history.Event{At: now, Kind: history.Stall, Took: gap})
 		}
 		last = now
 	}

@@ -1,0 +1,177 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/ownvalue"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/test/check"
+	"github.com/redislock/redislock/test/history"
+)
+
+// The callers' short leases hide a whole kind of bug: a waiter that misses its grant, or whose subscription is dead, is
+// saved by the end of the lease. So some waiters are parked throughout an episode, behind a lease that outlasts it. When
+// the other callers have finished, the masters have to hear these waiters (G4) and fall quiet (G11). Then the controller
+// releases the keys, and each parked waiter has to get its turn (G5), and none before (G1).
+const (
+	parkedTTL = 24 * time.Hour
+
+	// parkedPatience is how long the turns may take. A subscription at a demoted server may go unnoticed for 10 s.
+	parkedPatience = 20 * time.Second
+
+	// Servers are quiet if they run no more than quietScripts in quietFor. Each parked waiter costs one in 10 s.
+	quietFor     = 500 * time.Millisecond
+	quietScripts = 2
+
+	gate = "foreign:gate" // the owner value with which the controller holds the keys
+)
+
+// parkedOf returns the key for parked waiters that is in the same slot as a key of the callers.
+func parkedOf(key string) string { return "{" + key + "}-parked" }
+
+// parks reports whether the episode has parked waiters. If Redis forgets their line without a sign, they may rightly
+// wait until the lease ends.
+func (f fault) parks() bool { return f.second == check.SecondClass{} || f.second.Failover }
+
+// park waits for one turn, and asks again whenever a fault makes it fail.
+func (w *worker) park(ctx context.Context, manager *redislock.LockManager, at int, key string) {
+	for n := 0; ; n++ {
+		value := fmt.Sprintf("%s/%d/%s/%d", w.Name, at, key, n)
+		lock, err := manager.Acquire(ownvalue.With(ctx, value), parkedOf(key), parkedTTL)
+		if err == nil || ctx.Err() != nil {
+			w.log.Add(history.Event{Kind: history.Woken, Key: key, Manager: at, Err: message(err)})
+			_ = lock.Unlock() // if the key stays, the next waiter reports that
+			return
+		}
+		time.Sleep(minTTL)
+	}
+}
+
+// mastersOf returns the servers on which a key is locked.
+func (e *episode) mastersOf(key string) []node {
+	if e.fault.on == quorum {
+		return e.site.masters()
+	}
+	return []node{e.site.master(key)}
+}
+
+// closeGates takes the keys of the parked waiters.
+func (e *episode) closeGates() {
+	for _, key := range e.site.keys() {
+		for _, master := range e.mastersOf(key) {
+			e.must(until("the gate is closed", func(ctx context.Context) error {
+				return master.admin.Set(ctx, parkedOf(key), gate, parkedTTL).Err()
+			}))
+		}
+	}
+}
+
+// openGates releases them, as a manager would.
+func (e *episode) openGates() {
+	if e.fault.skips && e.fault.on != quorum {
+		e.count("cut off at its turn", "w0.")
+		e.proxies[0].set(weather{refuse: true})
+		e.proxies[0].reset()
+		time.AfterFunc(maxTTL, e.proxies[0].heal)
+	}
+	e.openedAt = history.Now()
+	for _, key := range e.site.keys() {
+		name := parkedOf(key)
+		fence, grants := e.sharedNames(key)
+		release := protocol.Release{Keys: protocol.ScriptKeys(name, name, fence), Value: gate, Manager: "gate", Grants: grants, Member: ""}
+		for _, master := range e.mastersOf(key) {
+			e.must(until("the gate is opened", func(ctx context.Context) error {
+				return master.admin.Do(ctx, release.Append(nil, new(protocol.Loaded))...).Err()
+			}))
+		}
+	}
+}
+
+// sharedNames returns the fence of a key, and the prefix of its grant channels.
+func (e *episode) sharedNames(key string) (fence, grants string) {
+	tag := ""
+	if e.fault.on == cluster {
+		tag = protocol.SlotTag(protocol.SlotOf(key))
+	}
+	fence, grants, _ = protocol.SharedNames(tag)
+	return fence, grants
+}
+
+// checkHeard waits until each master counts a subscriber for each live waiter that is parked there. A release
+// would skip any other.
+func (e *episode) checkHeard() {
+	err := until("the masters hear all waiters", func(ctx context.Context) (err error) {
+		for _, key := range e.site.keys() {
+			err = cmp.Or(err, e.allAreHeard(ctx, key))
+		}
+		return err
+	})
+	e.judge("G4", "waiters are heard", err == nil, "%v", err)
+}
+
+func (e *episode) allAreHeard(ctx context.Context, key string) error {
+	admin := e.site.master(key).admin
+	count := admin.PubSubNumSub
+	if e.fault.on == cluster {
+		count = admin.PubSubShardNumSub
+	}
+	_, grants := e.sharedNames(key)
+	members, err := admin.ZRange(ctx, protocol.QueueOf(parkedOf(key)), 0, -1).Result()
+	for _, member := range members {
+		waiter, _ := protocol.ParseMember(member)
+		channel := grants + waiter.Manager
+		if p := e.owner(waiter.Value); p != nil && p.lives() && count(ctx, channel).Val()[channel] == 0 {
+			return fmt.Errorf("%s is not subscribed there", waiter.Value)
+		}
+	}
+	return err
+}
+
+// checkQuiet waits until the masters' own statistics show that nobody polls.
+func (e *episode) checkQuiet() {
+	err := until("the servers fall quiet", func(ctx context.Context) error {
+		before, err := e.scriptsRun(ctx)
+		if err != nil {
+			return err
+		}
+		time.Sleep(quietFor)
+		after, err := e.scriptsRun(ctx)
+		if err == nil && after-before > quietScripts {
+			err = fmt.Errorf("%d scripts in %v", after-before, quietFor)
+		}
+		return err
+	})
+	e.judge("G11", "quiet", err == nil, "%v", err)
+}
+
+// scriptsRun returns how many scripts the masters have run.
+func (e *episode) scriptsRun(ctx context.Context) (all int, err error) {
+	for _, master := range e.site.masters() {
+		info, err := master.admin.InfoMap(ctx, "commandstats").Result()
+		if err != nil {
+			return 0, err
+		}
+		for _, name := range []string{"cmdstat_eval", "cmdstat_evalsha"} {
+			calls := 0
+			_, _ = fmt.Sscanf(info["Commandstats"][name], "calls=%d", &calls) // a command that never ran is not listed
+			all += calls
+		}
+	}
+	return all, nil
+}
+
+// checkParked judges how the waits of the parked waiters have ended.
+func (e *episode) checkParked(events []history.Event) {
+	for _, woken := range events {
+		if woken.Kind != history.Woken {
+			continue
+		}
+		who := fmt.Sprintf("manager %d of %s", woken.Manager, woken.Process)
+		e.judge("G5", "parked waiters", woken.Err == "", "%s had no turn within %v of the release: %s", who, parkedPatience, woken.Err)
+		e.judge("G1", "parked waiters", woken.At > e.openedAt, "%s got %s before its release", who, parkedOf(woken.Key))
+	}
+}
