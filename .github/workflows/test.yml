@@ -29,7 +29,7 @@ jobs:
           - redis:8.0
           - redis:8.2
           - valkey/valkey:8.1
-          - valkey/valkey:9.0
+          - valkey/valkey:9.1
           - registry.redict.io/redict:7.3
     runs-on: ubuntu-latest
     timeout-minutes: 45

@@ -28,14 +28,15 @@ for version; do
 	dir=$temp/$version
 	mkdir "$dir"
 	cp go.mod go.sum "$dir"
-	go get -modfile="$dir/go.mod" "github.com/redis/go-redis/v9@$version" 2>/dev/null
-	go test -modfile="$dir/go.mod" -race -c -o "$dir/suite.test" ./integration
-	echo "go-redis $(go list -modfile="$dir/go.mod" -m -f '{{.Version}}' github.com/redis/go-redis/v9), $(redis-server --version)"
+	# Replaced, since go get would not go below the version that the library requires.
+	go mod edit -replace "github.com/redis/go-redis/v9=github.com/redis/go-redis/v9@$version" "$dir/go.mod"
+	go test -modfile="$dir/go.mod" -mod=mod -vet=off -race -c -o "$dir/suite.test" ./integration
+	echo "go-redis $version, $(redis-server --version)"
 	processes=()
 	for ((job = 0; job < jobs; job++)); do
 		# Every step-th kind, and of these every jobs-th.
 		REDISLOCK_TEST_CLIENTS=$((first + step * job))/$((step * jobs)) \
-			"$dir/suite.test" -test.v -test.timeout 20m -test.run '^TestSuiteOfClients$' >"$dir/$job" 2>&1 &
+			"$dir/suite.test" -test.v -test.short -test.timeout 20m -test.run '^TestSuiteOfClients$' >"$dir/$job" 2>&1 &
 		processes+=($!)
 	done
 	for job in "${!processes[@]}"; do

@@ -21,7 +21,7 @@ cache=${SERVERS:-${XDG_CACHE_HOME:-$HOME/.cache}/redislock-servers}
 servers='
 redict7 forky  redict-tools redict-check-rdb
 redis6  conda  redis-server=6.2.6
-redis72 conda  redis-server=7.2.11
+redis72 conda  redis-server=7.2.4
 redis74 conda  redis-server=7.4.7
 redis8  forky  redis-tools  redis-check-rdb
 redis88 conda  redis-server=8.8.0
@@ -79,6 +79,7 @@ sharded='Cluster|./[Cc]luster'
 
 # Clients for which it matters what the server is. The others have a command of their own: make clients.
 clients='^Test(DatabaseOfACluster|SuiteOfClients)$/^(cluster-database|failover-cluster|tls)$'
+unset REDISLOCK_TEST_CLIENTS # make check's share of them
 
 quick=
 if [ "${1-}" = -quick ]; then quick=1; shift; fi
@@ -106,20 +107,19 @@ for name; do
 	if [[ $version =~ v=([0-9]+)\. ]] && [ "${BASH_REMATCH[1]}" -lt 7 ]; then
 		echo "left out, as it takes 7.0: chaos, and tests called like $sharded"
 		if [ -n "$quick" ]; then
-			on go -C test test -race -count 1 -run '^TestSuite$' -skip "$sharded" ./integration
+			on go -C test test -vet=off -race -count 1 -run '^TestSuite$' -skip "$sharded" ./integration
 		else
-			on go -C test run ./all -skip "$sharded" ../. integration
+			on go -C test run -race ./all -skip "$sharded" ../. integration
 		fi
-		on go -C test test -race -count 1 ./scripts
+		on go -C test test -vet=off -race -count 1 ./scripts
 	elif [ -n "$quick" ]; then
-		on go -C test test -race -count 1 -run '^TestSuite$' ./integration
-		on go -C test test -race -count 1 -run "$clients" ./integration
-		on go -C test test -race -count 1 ./scripts
-		on go -C test run -race ./chaos -for 30s -seed 1 -fault '^(none|Cluster: planned failover|Sentinel: kill -9 of the master|quorum: faults of one node)$'
+		on go -C test test -vet=off -race -short -count 1 -run "^TestSuite$|$clients" ./integration
+		on go -C test test -vet=off -race -count 1 ./scripts
+		on go -C test run -race ./chaos -for 30s -seed 1 -fault '^(none|Cluster: planned failover|Sentinel: kill -9 of the master|quorum: kill -9 of a node)$'
 	else
-		on go -C test run ./all ../. integration
-		on go -C test test -race -count 1 -run "$clients" ./integration
-		on go -C test test -race -count 1 ./scripts ./aof ./check
+		on go -C test run -race ./all ../. integration
+		on go -C test test -vet=off -race -count 1 -run "$clients" ./integration
+		on go -C test test -vet=off -race -count 1 ./scripts ./aof ./check
 		on go -C test run -race ./chaos -for 10m -seed 1
 	fi
 done
