@@ -30,14 +30,14 @@ import (
 func main() {
 	var s soak
 	flag.DurationVar(&s.total, "for", time.Hour, "how long it takes in all, a part of a round more or less")
-	flag.DurationVar(&s.round, "round", 30*time.Minute, "about how long a round takes")
+	flag.DurationVar(&s.round, "round", time.Hour, "about how long a round takes")
 	flag.Uint64Var(&s.seed, "seed", uint64(time.Now().Unix()), "of the first round; each that follows has the next")
 	servers := flag.String("servers", "", "`folder` of servers, each a folder with its redis-server: each round runs on the next")
-	report := flag.String("report", "", "`page` to write the table into, between its marks, if nothing failed")
+	flag.StringVar(&s.report, "report", "", "`page` to write the table and that of the last chaos run into, between their marks, if nothing failed")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := s.run(ctx, *servers, *report); err != nil {
+	if err := s.run(ctx, *servers); err != nil {
 		fmt.Fprintln(os.Stderr, "soak:", err)
 		os.Exit(1)
 	}
@@ -47,6 +47,7 @@ func main() {
 type soak struct {
 	total, round time.Duration
 	seed         uint64
+	report       string
 
 	dir     string   // what failed is kept here, and what was built
 	suites  []suite  // of the root module
@@ -90,11 +91,11 @@ var parts = []part{
 	{"fuzzing", 0.08, false, fuzzing},
 }
 
-func (s *soak) run(ctx context.Context, servers, report string) (err error) {
+func (s *soak) run(ctx context.Context, servers string) (err error) {
 	if s.total <= 0 || s.round <= 0 {
 		return errors.New("-for and -round must be longer than nothing")
 	}
-	if err := s.findServers(servers); err != nil {
+	if err := s.findServers(ctx, servers); err != nil {
 		return err
 	}
 	if s.dir, err = os.MkdirTemp("", "soak-"); err != nil {
@@ -103,11 +104,12 @@ func (s *soak) run(ctx context.Context, servers, report string) (err error) {
 	if err := s.build(ctx); err != nil {
 		return err
 	}
+	fmt.Println("to watch it: tail -F", s.latest())
 	began := time.Now()
 	s.ends = began.Add(s.total)
 	for round := 0; time.Now().Before(s.ends) && ctx.Err() == nil; round++ {
 		for _, p := range parts {
-			if left := time.Until(s.ends); left > 0 && ctx.Err() == nil {
+			if (round == 0 || time.Now().Before(s.ends)) && ctx.Err() == nil { // every part runs at least once
 				s.one(ctx, p, round)
 			}
 		}
@@ -117,8 +119,8 @@ func (s *soak) run(ctx context.Context, servers, report string) (err error) {
 	if len(s.kept) > 0 || ctx.Err() != nil {
 		return errors.Join(ctx.Err(), fmt.Errorf("%d runs failed: %s", len(s.kept), strings.Join(s.kept, " ")))
 	}
-	if report != "" {
-		err = page.Write(report, "make soak", text)
+	if s.report != "" {
+		err = page.Write(s.report, "make soak", text)
 	}
 	return errors.Join(err, os.RemoveAll(s.dir))
 }
@@ -127,7 +129,10 @@ func (s *soak) run(ctx context.Context, servers, report string) (err error) {
 func (s *soak) one(ctx context.Context, p part, round int) {
 	folder := s.servers[round%len(s.servers)]
 	r := &run{soak: s, seed: s.seed + uint64(round), path: os.Getenv("PATH"), figures: make(map[string]int)}
-	r.budget = min(time.Duration(p.share*float64(min(s.round, s.total))), time.Until(s.ends))
+	r.budget = time.Duration(p.share * float64(min(s.round, s.total)))
+	if round > 0 {
+		r.budget = min(r.budget, time.Until(s.ends))
+	}
 	if folder != "" {
 		r.path = folder + string(filepath.ListSeparator) + r.path
 	}
@@ -168,7 +173,7 @@ func (s *soak) lineOf(part, server string) *line {
 }
 
 // findServers notes the servers that rounds run on.
-func (s *soak) findServers(folder string) error {
+func (s *soak) findServers(ctx context.Context, folder string) error {
 	if folder == "" {
 		s.servers = []string{""}
 		return nil
@@ -177,15 +182,19 @@ func (s *soak) findServers(folder string) error {
 	if err != nil {
 		return err
 	}
-	if len(programs) == 0 {
-		return fmt.Errorf("%s has no */redis-server", folder)
-	}
 	for _, program := range programs {
 		absolute, err := filepath.Abs(filepath.Dir(program))
 		if err != nil {
 			return err
 		}
+		if name := version(ctx, absolute); strings.HasPrefix(name, "Redis 6.") {
+			fmt.Println("left out, as the chaos run takes 7.0:", name)
+			continue
+		}
 		s.servers = append(s.servers, absolute)
+	}
+	if len(s.servers) == 0 {
+		return fmt.Errorf("%s has no */redis-server of version 7.0 or newer", folder)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -80,6 +81,9 @@ func goCommand(ctx context.Context, dir string, args ...string) (string, error) 
 
 func (s *soak) binary(name string) string { return filepath.Join(s.dir, name+".test") }
 
+// latest names the file with the output of the program that is running.
+func (s *soak) latest() string { return filepath.Join(s.dir, "latest.log") }
+
 // patience is how long something may take beyond its time before it counts as hanging.
 const patience = 15 * time.Minute
 
@@ -92,8 +96,15 @@ func (r *run) start(ctx context.Context, folder, name string, args ...string) er
 	// A test that hangs says where.
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) }
 	cmd.WaitDelay = 10 * time.Second
-	cmd.Env = append(os.Environ(), "PATH="+r.path)
-	cmd.Stdout, cmd.Stderr = &r.output, &r.output
+	// All kinds of clients would take longer than the tests' time.
+	cmd.Env = append(os.Environ(), "PATH="+r.path, fmt.Sprintf("REDISLOCK_TEST_CLIENTS=%d/12", r.seed%12+1))
+	latest, err := os.Create(r.latest())
+	if err != nil {
+		return err
+	}
+	defer latest.Close()
+	both := io.MultiWriter(&r.output, latest)
+	cmd.Stdout, cmd.Stderr = both, both
 	return cmd.Run()
 }
 
@@ -102,7 +113,7 @@ func chaos(ctx context.Context, r *run) error {
 	results := filepath.Join(r.dir, "chaos.json")
 	keep := filepath.Join(r.dir, fmt.Sprint("chaos-", r.seed))
 	failure := r.start(ctx, ".", r.binary("chaos"),
-		"-for", r.budget.String(), "-seed", fmt.Sprint(r.seed), "-results", results, "-keep", keep)
+		"-for", r.budget.String(), "-seed", fmt.Sprint(r.seed), "-jobs", "3", "-results", results, "-keep", keep, "-report", r.report)
 	text, err := os.ReadFile(results)
 	if err != nil {
 		return errors.Join(failure, err)
