@@ -107,6 +107,12 @@ func (e *episode) run(hurt time.Duration) (out outcome, err error) {
 	}
 
 	time.Sleep(300 * time.Millisecond)
+	if e.fault.rests {
+		time.Sleep(time.Second)
+		e.tellWorkers("stop")
+		e.checkQuiet()
+		hurt = 0 // once, since a second time may undo the first
+	}
 	for begun := time.Now(); time.Since(begun) < hurt || !e.hasHurt() && time.Since(begun) < hurt+patience; {
 		e.fault.inject(e)
 		time.Sleep(e.upTo(300 * time.Millisecond))

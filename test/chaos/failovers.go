@@ -27,6 +27,7 @@ var outlived = map[bool]string{true: "master stopped until it is replaced", fals
 func failovers(others []fault) []fault {
 	others = slices.DeleteFunc(slices.Clone(others), func(f fault) bool { return f.still })
 	handOver := func(e *episode) { e.site.(failingOver).handOver(e) }
+	kill := func(e *episode) { e.site.(failingOver).kill(e) }
 	amid := func(e *episode) {
 		var both sync.WaitGroup
 		both.Go(func() {
@@ -45,7 +46,9 @@ func failovers(others []fault) []fault {
 	return []fault{
 		{name: "planned failover", replaces: true, inject: handOver},
 		{name: "planned failover amid other faults", replaces: true, inject: amid},
-		{name: "kill -9 of the master", replaces: true, second: lost, inject: func(e *episode) { e.site.(failingOver).kill(e) }},
+		{name: "planned failover while all wait", replaces: true, rests: true, inject: handOver},
+		{name: "kill -9 of the master", replaces: true, second: lost, inject: kill},
+		{name: "kill -9 of the master while all wait", replaces: true, rests: true, second: lost, inject: kill},
 		{name: outlived[true], replaces: true, second: lost, inject: outlive(true)},
 		{name: outlived[false], replaces: true, second: lost, inject: outlive(false)},
 	}

@@ -30,6 +30,8 @@ type fault struct {
 	still        bool   // which answer nobody meanwhile
 	crash        bool   // the workers kill themselves at a step of their conversation with Redis
 	skips        bool   // one worker is cut off when its parked waiters have their turns
+	rests        bool   // only the parked waiters are there, so no failing request tells a manager of the fault
+	announced    bool   // the servers tell subscribers of it
 	movableClock bool
 	inject       func(*episode)
 }

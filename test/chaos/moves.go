@@ -53,6 +53,7 @@ func moves(others []fault) []fault {
 	others = slices.DeleteFunc(slices.Clone(others), func(f fault) bool { return f.ofServers })
 	return []fault{
 		{name: "slots moved", inject: moveSlot},
+		{name: "slots moved while all wait", rests: true, announced: true, inject: moveSlot},
 		{name: "slots moved amid other faults", inject: func(e *episode) {
 			var both sync.WaitGroup
 			both.Go(func() { others[e.below(int64(len(others)))].inject(e) })

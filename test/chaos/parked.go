@@ -20,8 +20,11 @@ import (
 const (
 	parkedTTL = 24 * time.Hour
 
-	// parkedPatience is how long the turns may take. A subscription at a demoted server may go unnoticed for 10 s.
+	// parkedPatience is how long the turns may take. A subscription at a demoted server is found by a probe, in 10 s.
 	parkedPatience = 20 * time.Second
+
+	// announcedPatience is how long a subscription may take to follow if it need not wait for that probe.
+	announcedPatience = 4 * time.Second
 
 	// Servers are quiet if they run no more than quietScripts in quietFor. Each parked waiter costs one in 10 s.
 	quietFor     = 500 * time.Millisecond
@@ -104,12 +107,16 @@ func (e *episode) sharedNames(key string) (fence, grants string) {
 // checkHeard waits until each master counts a subscriber for each live waiter that is parked there. A release
 // would skip any other.
 func (e *episode) checkHeard() {
+	began := time.Now()
 	err := until("the masters hear all waiters", func(ctx context.Context) (err error) {
 		for _, key := range e.site.keys() {
 			err = cmp.Or(err, e.allAreHeard(ctx, key))
 		}
 		return err
 	})
+	if took := time.Since(began); err == nil && e.fault.announced && took > announcedPatience {
+		err = fmt.Errorf("only after %v, although the servers told them", took)
+	}
 	e.judge("G4", "waiters are heard", err == nil, "%v", err)
 }
 

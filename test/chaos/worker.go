@@ -113,12 +113,14 @@ func runWorker(load workload) error {
 
 	// The controller writes a line when no more faults are wanted, and another when no more calls are. It ends standard
 	// input once the parked waiters can have their turns.
-	lines := bufio.NewScanner(os.Stdin)
-	lines.Scan()
-	w.healed.Store(true)
-	lines.Scan()
-	w.stop.Store(true)
-	lines.Scan()
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		switch lines.Text() {
+		case "healed":
+			w.healed.Store(true)
+		case "stop":
+			w.stop.Store(true)
+		}
+	}
 	time.AfterFunc(parkedPatience, giveUp)
 	running.Wait()
 	for _, manager := range managers {
