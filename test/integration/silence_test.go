@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
@@ -124,9 +125,10 @@ func TestTryLockThatGaveUpLeavesNothing(t *testing.T) {
 			server := redistest.Start(t)
 			observer, client := server.Client(nil), server.Client(nil)
 			m := newManager(t, client)
-			allAtOnce(t, m, 200, func(i int) string { return fmt.Sprint("warm", i) }) // over two connections
+			require.NoError(t, acquire(t, m, "warm", time.Minute).Unlock())
+			openConnections(t, client, 8) // the release needs one, even if the machine stalls and copies take others
 			server.Freeze()
-			within, cancel := context.WithTimeout(ctx, 100*time.Millisecond) // before it is sent over another connection
+			within, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 			defer cancel()
 			_, err := m.TryLock(within, "key", time.Hour)
 			require.ErrorIs(t, err, context.DeadlineExceeded)
@@ -249,4 +251,24 @@ func TestWaitTimeoutTellsOfASilentRedis(t *testing.T) {
 		b.frozen.Store(false)
 		time.Sleep(time.Minute) // the client gives up on its connections
 	})
+}
+
+// openConnections leaves n idle connections in the client's pool for pipelines.
+func openConnections(t *testing.T, client *redis.Client, n int) {
+	t.Helper()
+	var wg sync.WaitGroup
+	for range n {
+		wg.Go(func() {
+			pipe := client.Pipeline()
+			pipe.BLPop(ctx, 0, "connections")
+			if _, err := pipe.Exec(ctx); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	eventually(t, "all are in use", func() bool {
+		return client.InfoMap(ctx, "clients").Item("Clients", "blocked_clients") == fmt.Sprint(n)
+	})
+	require.NoError(t, client.RPush(ctx, "connections", make([]string, n)).Err())
+	finish(t, &wg)
 }
