@@ -69,7 +69,7 @@ func (s addressSite) handOver(e *episode) {
 
 func (s addressSite) kill(e *episode) {
 	e.count("kill -9 of the master", "")
-	e.must(s.pair.kill(s.promote(e)))
+	e.must(s.pair.kill(e, s.promote(e)))
 	e.work()
 }
 

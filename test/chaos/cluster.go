@@ -143,7 +143,7 @@ const electionsApart = 4500 * time.Millisecond
 
 func (s *clusterSite) kill(e *episode) {
 	e.count("kill -9 of a master", "")
-	e.must(s.pairs[e.below(3)].kill(func(int) error { return nil }))
+	e.must(s.pairs[e.below(3)].kill(e, func(int) error { return nil }))
 	e.work()
 }
 

@@ -185,7 +185,7 @@ const retryAfter = 6 * time.Second
 
 // kill kills the master, and has the replica take its place: promote sees to that. It
 // returns when the one that was killed has come back, and follows the other.
-func (p *pair) kill(promote func(heir int) error) error {
+func (p *pair) kill(e *episode, promote func(heir int) error) error {
 	p.check()
 	victim, heir := p.at, 1-p.at
 	p.servers[victim].Kill()
@@ -201,6 +201,9 @@ func (p *pair) kill(promote func(heir int) error) error {
 		return err
 	}
 	p.turn(heir)
+	if e.fault.rests {
+		e.checkHeard() // before the old master is back to redirect anybody
+	}
 	p.servers[victim].Args = slices.Clone(p.args[victim])
 	if p.follows {
 		host, port := hostAndPort(p.servers[heir])

@@ -108,7 +108,7 @@ func (s *sentinelSite) inStep(ctx context.Context, heir int) error {
 
 func (s *sentinelSite) kill(e *episode) {
 	e.count("kill -9 of the master", "")
-	e.must(s.pair.kill(func(int) error { return nil }))
+	e.must(s.pair.kill(e, func(int) error { return nil }))
 	e.work()
 }
 
