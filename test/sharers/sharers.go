@@ -29,6 +29,7 @@ type Step struct {
 	Number   int   // for people
 	From, To int64 // when it was: not before and not after, by the server's clock in ms
 	Lost     bool  // a fault has removed what was there
+	Unsure   bool  // whoever joins has never learned its place, as the reply was lost
 }
 
 // What the Ledger asks of the owners of values.
@@ -80,6 +81,7 @@ type place struct {
 	number int
 	score  float64
 	served bool
+	lost   bool // Redis has forgotten it, so only the waiter can know it
 }
 
 // last is the place of who has none.
@@ -152,7 +154,7 @@ func (l *Ledger) Step(after State, step Step) {
 		l.places, l.byValue, l.over = make(map[string]*place), make(map[string]*place), make(map[string]bool)
 	}
 	before := l.state
-	l.line(before, after)
+	l.line(before, after, step)
 	now := after.leases()
 	var gone, come []*Hold
 	for _, value := range slices.Sorted(maps.Keys(l.holds)) {
@@ -205,13 +207,21 @@ func (l *Ledger) name(value string) string {
 }
 
 // line gives those places who join.
-func (l *Ledger) line(before, after State) {
+func (l *Ledger) line(before, after State, step Step) {
+	if step.Lost {
+		for member, p := range l.places {
+			_, stays := after.Queue[member]
+			p.lost = !stays
+		}
+	}
 	var joined []string
 	for member, score := range after.Queue {
 		if _, there := before.Queue[member]; !there {
 			p := l.places[member]
-			if p == nil || p.served && p.score != score {
+			if p == nil || p.score != score && (p.served || p.lost && step.Unsure) {
 				joined = append(joined, member)
+			} else {
+				p.lost = false
 			}
 		}
 	}

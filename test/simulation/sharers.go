@@ -127,7 +127,7 @@ func (s *shares) ended(c *call) {
 			state.Value, state.Ends = e.text, e.expires
 		}
 		grants, held := l.Grants, l.Held(now)
-		l.Step(state, sharers.Step{From: now, To: now, Lost: c.byFault})
+		l.Step(state, sharers.Step{From: now, To: now, Lost: c.byFault, Unsure: c.script == "acquire" && c.args[6] == "?"})
 		if l.Grants > grants && !held {
 			s.wasFree(key, l)
 		}
