@@ -45,7 +45,7 @@ FUZZ = $$all
 FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false \
 	'-gcflags=github.com/yuin/gopher-lua/...=-dwarf=false -race=false' '-gcflags=modernc.org/...=-dwarf=false -race=false -N -l'"
 
-.PHONY: test adapters instances check format lint redis cc databases chromium tools chaos together mutants planted model simulate deadlocks servers clients newest soak fuzz bench bench-topologies bench-quick microbench
+.PHONY: test adapters instances check check-in-real-time check-meanwhile format lint redis cc databases chromium tools chaos together mutants planted model simulate deadlocks servers clients newest soak fuzz bench bench-topologies bench-quick microbench
 
 test: redis cc databases
 	cd test && $(FAST) GO=$(GO) $(GO) run -race ./all $(HEAVY) $(TESTED:%=../%)
@@ -65,12 +65,20 @@ check: TESTED = $(MODULES) $(shell n=$$(($$(date +%s) / 86400)); for each in $(A
 check: LINTED = $(TESTED)
 check: export GOGC = 400
 check: export REDISLOCK_TEST_CLIENTS = $(shell echo $(call share,6))
-check: format tools chromium lint test
-	cd test && $(GO) run ./mutants -share $(call share,30)
-	cd test && $(GO) test -count=1 ./simulation -seeds 600
-	test/model/verify.sh small
+check: format tools chromium test
+	$(MAKE) -j2 -Oline check-in-real-time check-meanwhile LINTED="$(LINTED)"
+
+# These wait much of the time, and need a processor promptly when they do not.
+check-in-real-time:
 	cd test && $(FAST) $(GO) run -race ./chaos -for 90s -seed 1 -share $(call share,6)
 	$(FAST) test/servers/run.sh -quick today
+	cd test && $(GO) run ./mutants -share $(call share,30)
+
+# These only compute, so they get the time that is left. With -race, the linters use what was compiled for the tests.
+check-meanwhile:
+	export $(FAST) && GOFLAGS="$$GOFLAGS -race" nice -n 19 $(MAKE) lint
+	cd test && nice -n 19 $(GO) test -count=1 ./simulation -seeds 600
+	nice -n 19 test/model/verify.sh small
 
 format:
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not gofmt-ed: $$unformatted"; exit 1; fi
@@ -133,7 +141,7 @@ servers: cc
 	$(FAST) test/servers/run.sh $(if $(QUICK),-quick) $(ON)
 
 clients: redis cc
-	test/clients/run.sh $(GOREDIS)
+	$(FAST) test/clients/run.sh $(GOREDIS)
 
 newest: redis cc
 	cd test && temp=$$(mktemp -d) && trap 'rm -rf "$$temp"' EXIT && $(GO) build -o "$$temp/all" ./all && \
