@@ -76,7 +76,7 @@ func (s *Standing) decodeSharers(f reader) {
 			scores[name] = -score
 		}
 	}
-	if _, ok := scores[s.Holder]; !ok {
+	if _, ok := scores[s.Holder]; !ok || !s.IsShared() {
 		return
 	}
 	s.Held = len(sharers) > 0 // otherwise all leases have ended

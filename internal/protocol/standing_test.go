@@ -30,6 +30,7 @@ func TestStandingLeavesOutWhatItDoesNotUnderstand(t *testing.T) {
 // No reply panics, and none gives a lease beyond the longest there is.
 func FuzzStanding(f *testing.F) {
 	f.Add("1795315007", "927870", int64(1), int64(5000), int64(1), "manager:1000:7:1x1:value", "1795315007000000", "note", `{"job":"42"}`)
+	f.Add("0", "0", int64(1), int64(5000), int64(1), "limit", "-5", "", "limit") // a foreign value, like an entry of the sharers
 	f.Add("-1", "1000000", int64(2), int64(1<<62), int64(-1), ":::::", "1e300", "since", "9223372036854775807")
 	f.Fuzz(func(t *testing.T, seconds, micros string, held, lease, waiting int64, member, score, field, value string) {
 		for _, reply := range []any{
