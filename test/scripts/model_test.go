@@ -103,12 +103,14 @@ func (m *model) acquire(c call, i int) result {
 			m.putBack = true
 		case r.added && r.score == 0:
 			r.score = clock.low // the end of the line
-			before := m.db[by.queue].zset
-			if len(before) == 0 { // but behind those who were passed over, and may come back
-				before = m.db[by.skipped].zset
+			behind := func(key string) {
+				if before := m.db[key].zset; len(before) > 0 {
+					r.score = max(r.score, before[len(before)-1].score+1)
+				}
 			}
-			if len(before) > 0 {
-				r.score = max(r.score, before[len(before)-1].score+1)
+			behind(by.queue)
+			if len(m.db[by.queue].zset) == 0 || r.score > clock.low { // the clock may have been set back
+				behind(by.skipped) // who were passed over, and may come back
 			}
 		}
 		if r.added {
