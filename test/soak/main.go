@@ -107,7 +107,8 @@ func (s *soak) run(ctx context.Context, servers string) (err error) {
 	fmt.Println("to watch it: tail -F", s.latest())
 	began := time.Now()
 	s.ends = began.Add(s.total)
-	for round := 0; time.Now().Before(s.ends) && ctx.Err() == nil; round++ {
+	// A chaos run takes minutes however little time it is given, so no round begins just before the end.
+	for round := 0; time.Until(s.ends) > min(s.round, s.total)/4 && ctx.Err() == nil; round++ {
 		for _, p := range parts {
 			if (round == 0 || time.Now().Before(s.ends)) && ctx.Err() == nil { // every part runs at least once
 				s.one(ctx, p, round)
