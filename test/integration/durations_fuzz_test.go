@@ -33,6 +33,7 @@ func FuzzDurations(f *testing.F) {
 		f.Add(int64(d), int64(oddDurations[len(oddDurations)-1-i]), int64(d))
 		f.Add(int64(d), int64(d), int64(math.MaxInt64))
 	}
+	f.Add(int64(century-40), int64(1), int64(century+31))
 	f.Fuzz(func(t *testing.T, ttl, extension, maxHold int64) {
 		inBubble(t, func(t *testing.T, b *bubble) {
 			c := &counted{bubble: b}
@@ -165,7 +166,9 @@ func checkRenewal(t *testing.T, b *counted, ttl, maxHold time.Duration) {
 		rest := time.Until(l.ValidUntil())
 		require.Positive(t, rest)
 		require.LessOrEqual(t, rest, b.server.TTL("key"))
-		require.LessOrEqual(t, rest, maxHold-held)
+		if maxHold <= century { // above that there is no limit
+			require.LessOrEqual(t, rest, maxHold-held)
+		}
 	}
 	if l.Err() == nil {
 		require.NoError(t, l.Unlock())
