@@ -74,11 +74,12 @@ check-in-real-time:
 	$(FAST) test/servers/run.sh -quick today
 	cd test && $(GO) run ./mutants -share $(call share,30)
 
-# These only compute, so they get the time that is left. With -race, the linters use what was compiled for the tests.
+# These only compute, so they give way, though not so far that a busy machine starves them.
+# With -race, the linters use what was compiled for the tests.
 check-meanwhile:
-	export $(FAST) && GOFLAGS="$$GOFLAGS -race" nice -n 19 $(MAKE) lint
-	cd test && nice -n 19 $(GO) test -count=1 ./simulation -seeds 600
-	nice -n 19 test/model/verify.sh small
+	export $(FAST) && GOFLAGS="$$GOFLAGS -race" nice -n 5 $(MAKE) lint
+	cd test && nice -n 5 $(GO) test -count=1 ./simulation -seeds 600
+	nice -n 5 test/model/verify.sh small
 
 format:
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not gofmt-ed: $$unformatted"; exit 1; fi
