@@ -194,6 +194,10 @@ func TestInABrowser(t *testing.T) {
 	for range 3 {
 		defer m.Lock(t.Context(), hostile, time.Hour).Unlock()
 	}
+	require.Eventually(t, func() bool { // if the other manager came first, breaking the lock would end the circle
+		info, err := m.Inspect(t.Context(), hostile)
+		return err == nil && len(info.Queue) == 3
+	}, patience, 10*time.Millisecond)
 	other, err := redislock.NewLockManager(redis.Client(nil), redislock.WithOwner("shipping"))
 	require.NoError(t, err)
 	t.Cleanup(func() { other.Close() })
