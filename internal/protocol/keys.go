@@ -130,19 +130,19 @@ func SlotOf(key string) uint16 {
 	return crc16(hashTag(key)) % slots
 }
 
-func crc16(s string) uint16 {
-	var crc uint16
+func crc16(s string) (crc uint16) {
 	for i := range len(s) {
-		crc ^= uint16(s[i]) << 8
-		for range 8 {
-			if crc&0x8000 != 0 {
-				crc = crc<<1 ^ 0x1021
-			} else {
-				crc <<= 1
-			}
-		}
+		crc = extendCRC(crc, s[i])
 	}
 	return crc
+}
+
+// extendCRC returns the checksum of a text followed by b, given that of the text.
+func extendCRC(crc uint16, b byte) uint16 {
+	// The polynomial is x^16 + x^12 + x^5 + 1. Dividing the top byte by it gives q; the shifts subtract q times it.
+	q := crc>>8 ^ uint16(b)
+	q ^= q >> 4
+	return crc<<8 ^ q<<12 ^ q<<5 ^ q
 }
 
 // SlotTag returns a short string that hashes to the slot.
@@ -150,15 +150,16 @@ func SlotTag(slot uint16) string {
 	return strconv.Itoa(int(slotTags()[slot]))
 }
 
-// PrepareSlotTags does the work of the first call of SlotTag, which is to hash some 100,000 numbers.
-func PrepareSlotTags() { slotTags() }
-
-// slotTags maps each slot to a number whose digits hash to it. Only clusters and keys with a stray "}" need it.
+// slotTags maps each slot to the smallest positive number whose digits hash to it. Only clusters and keys with a stray
+// "}" need it. It may be built under the manager's mutex and tries some 100,000 numbers, so it formats none of them.
 var slotTags = sync.OnceValue(func() *[slots]uint32 {
 	var tags [slots]uint32
+	crcs := make([]uint16, 1, 1<<17) // of each number so far
 	for n, left := uint32(1), slots; left > 0; n++ {
-		if slot := crc16(strconv.Itoa(int(n))) % slots; tags[slot] == 0 {
-			tags[slot] = n
+		crc := extendCRC(crcs[n/10], '0'+byte(n%10))
+		crcs = append(crcs, crc)
+		if tags[crc%slots] == 0 {
+			tags[crc%slots] = n
 			left--
 		}
 	}

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 
@@ -72,9 +73,15 @@ func TestNoTwoKeysShareASideKey(t *testing.T) {
 	}
 }
 
+// Tags are part of the names in Redis, so all versions of the library have to choose the same ones.
 func TestEverySlotHasATag(t *testing.T) {
-	for slot := range uint16(slots) {
-		require.Equal(t, slot, SlotOf("{"+SlotTag(slot)+"}}any{thing}"))
+	seen := make(map[uint16]bool)
+	for n := 1; len(seen) < slots; n++ {
+		tag := strconv.Itoa(n)
+		if slot := SlotOf("{" + tag + "}}any{thing}"); !seen[slot] {
+			seen[slot] = true
+			require.Equal(t, tag, SlotTag(slot))
+		}
 	}
 }
 

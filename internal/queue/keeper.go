@@ -78,7 +78,6 @@ func New(book *lock.Book, client redis.UniversalClient) (*Keeper, error) {
 func (k *Keeper) findServers() error {
 	if c, ok := k.client.(server.Cluster); ok {
 		k.topology = &clusterTopology{cluster: c, byNode: make(map[*redis.Client]*shard)}
-		protocol.PrepareSlotTags() // or the first call would, under the mutex
 		k.newShard(c, nil)
 		if k.Opts.Keyspace == lock.KeyspaceRequired {
 			return k.keyspace.RequireOfAll(c)
