@@ -62,6 +62,9 @@ func ParseSharer(member string) (value string, weight int64, ok bool) {
 
 // decodeSharers reads the sorted set of sharing.lua, if it belongs to the key's current phase.
 func (s *Standing) decodeSharers(f reader) {
+	if !s.IsShared() {
+		return
+	}
 	scores := make(map[string]int64)
 	var sharers []Sharer
 	for i := 0; i+1 < len(f.values); i += 2 {
@@ -76,7 +79,7 @@ func (s *Standing) decodeSharers(f reader) {
 			scores[name] = -score
 		}
 	}
-	if _, ok := scores[s.Holder]; !ok || !s.IsShared() {
+	if _, ok := scores[s.Holder]; !ok {
 		return
 	}
 	s.Held = len(sharers) > 0 // otherwise all leases have ended
