@@ -1,5 +1,5 @@
-# make test     installs what is missing and runs all tests, but for some that are heavy and those of the benchmark; it
-#               goes on after those that fail, and says at the end which did
+# make test     installs what is missing and runs the tests, except the heavy ones, which it names; it goes on after
+#               those that fail, and says at the end which did. With SCOPE= it leaves out no package of its modules
 # make check    what CI runs: format, vet, staticcheck, all tests, and short forms of what follows; of the
 #               adapters another third each day, of the mutants another thirtieth, of the faults of chaos another
 #               sixth, and another server
@@ -30,6 +30,8 @@ STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 MODULES = cmd/redislock test bench examples/booking examples/recipes ui . otel
 ADAPTERS = $(patsubst %/go.mod,%,$(wildcard adapters/*/go.mod)) # whose frameworks take long to build
 TESTED = $(filter-out bench,$(MODULES)) # it has many dependencies
+# Left to make check: packages whose dependencies take long to build, and the tests of the test tools.
+SCOPE = -leave '/(otel|ui|examples/(booking|recipes)|redisserver|test/(fence|all|aof|chaos|check|mutants|sharers))$$'
 LINTED = $(MODULES) $(ADAPTERS)
 FOR ?= 20m
 JOBS ?= 3
@@ -47,8 +49,9 @@ FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -l' -g
 
 .PHONY: test adapters instances check check-in-real-time check-meanwhile format lint redis cc databases chromium tools chaos together mutants planted model simulate deadlocks servers clients newest soak fuzz bench bench-topologies bench-quick microbench
 
-test: redis cc databases
-	cd test && $(FAST) GO=$(GO) $(GO) run -race ./all $(HEAVY) $(TESTED:%=../%)
+test: redis cc
+	@$(if $(findstring -leave,$(SCOPE)),,$(MAKE) -s databases)
+	cd test && $(FAST) GO=$(GO) $(GO) run -race ./all $(SCOPE) $(TESTED:%=../%)
 
 adapters: redis cc
 	cd test && $(FAST) GO=$(GO) $(GO) run -race ./all $(ADAPTERS:%=../%)
@@ -60,7 +63,7 @@ instances: redis cc
 # Shell: of so many parts another each day, such as 2/6.
 share = $$(($$(date +%s) / 86400 % $(1) + 1))/$(1)
 
-check: HEAVY = -heavy -jobs 4
+check: SCOPE = -heavy -jobs 4
 check: TESTED = $(MODULES) $(shell n=$$(($$(date +%s) / 86400)); for each in $(ADAPTERS); do [ $$((n % 3)) -eq 0 ] && echo $$each; n=$$((n + 1)); done)
 check: LINTED = $(TESTED)
 check: export GOGC = 400

@@ -1,6 +1,6 @@
 // All runs the tests of several modules. It continues after failures, and lists them at the end.
 //
-//	go run ./all [-heavy] [-skip tests] [-jobs n] [-race=false] [-v] module...
+//	go run ./all [-heavy] [-leave packages] [-skip tests] [-jobs n] [-race=false] [-v] module...
 //
 // A module is a folder with a go.mod, or one below it. Each package's tests run in processes of their own, several at a time: they wait
 // for servers and time-outs more than they work. The tests within a process run one after another, so that what they
@@ -12,7 +12,7 @@
 // fixed. More than three such tests fail the run, as does any data race, panic or time-out.
 //
 // Without -heavy, inherently heavy tests are skipped and listed at the end, and tests that repeat something do so less
-// often, as with go test -short.
+// often, as with go test -short. Packages that -leave names are not even built, and are listed too.
 package main
 
 import (
@@ -80,6 +80,7 @@ type runner struct {
 	jobs    int
 	race    bool
 	heavy   bool
+	leave   *regexp.Regexp // of import paths; or nil
 	skip    string
 	verbose bool
 	plans   map[string]plan
@@ -91,7 +92,7 @@ type runner struct {
 	failed []string
 	again  []repeat // that have failed beside others
 	shaky  []string // of those, what has passed alone
-	left   []string // heavy tests that were left out
+	left   []string // heavy tests and packages that were left out
 }
 
 // A repeat is a test that is to run alone.
@@ -108,6 +109,10 @@ const (
 func main() {
 	r := &runner{plans: plans, out: os.Stdout}
 	flag.BoolVar(&r.heavy, "heavy", false, "also run the tests that are heavy by nature")
+	flag.Func("leave", "leave out packages whose import path matches this regular `expression`", func(text string) (err error) {
+		r.leave, err = regexp.Compile(text)
+		return err
+	})
 	flag.BoolVar(&r.race, "race", true, "with the race detector")
 	flag.StringVar(&r.skip, "skip", "", "leave out tests that match, as go test -skip does")
 	flag.IntVar(&r.jobs, "jobs", 2*runtime.NumCPU()+1, "processes at a `time`")
@@ -158,7 +163,11 @@ func (r *runner) packages(ctx context.Context, modules []string) (all []run) {
 			continue
 		}
 		for line := range strings.Lines(string(list)) {
-			if pkg, dir, ok := strings.Cut(strings.TrimSpace(line), "\t"); ok {
+			switch pkg, dir, ok := strings.Cut(strings.TrimSpace(line), "\t"); {
+			case !ok:
+			case r.leave != nil && r.leave.MatchString(pkg):
+				r.left = append(r.left, pkg)
+			default:
 				binary := filepath.Join(r.temp, fmt.Sprint(len(all)), path.Base(pkg)+".test")
 				all = append(all, run{name: pkg, dir: dir, binary: binary})
 			}
@@ -351,7 +360,7 @@ func (r *runner) summary(took time.Duration) error {
 		fmt.Fprintf(r.out, "to be mended: failed beside others, see above, and passed %d times alone: %s\n", times, name)
 	}
 	if len(r.left) > 0 {
-		fmt.Fprintf(r.out, "%d heavy tests are left to make check: %s\n", len(r.left), strings.Join(r.left, ", "))
+		fmt.Fprintf(r.out, "left to make check: %s\n", strings.Join(r.left, ", "))
 	}
 	if len(r.failed) > 0 {
 		return fmt.Errorf("FAILED: %s", strings.Join(r.failed, "; "))

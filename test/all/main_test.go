@@ -5,6 +5,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -133,12 +134,20 @@ func TestHeavy(t *testing.T) { println("ran Heavy") }
 		t.Errorf("%d of 5 ran: %v", ran(out), err)
 	}
 	out, err = runOn(t, &runner{plans: plans, verbose: true}, module)
-	if err != nil || ran(out) != 4 || !strings.Contains(out, "1 heavy tests are left to make check: TestHeavy") {
+	if err != nil || ran(out) != 4 || !strings.Contains(out, "left to make check: TestHeavy") {
 		t.Errorf("%d of 4 ran: %v", ran(out), err)
 	}
 	for _, plans := range []map[string]plan{with("^TestNone$"), with("", "^TestNone$")} {
 		if _, err = runOn(t, &runner{plans: plans}, module); err == nil {
 			t.Error("a pattern that matches nothing is no error")
 		}
+	}
+}
+
+func TestPackagesThatAreLeftOutAreNamed(t *testing.T) {
+	module := write(t, "some", map[string]string{"fine": "func TestFine(t *testing.T) {}\n", "large": "var _ = notBuilt\n"})
+	out, err := runOn(t, &runner{leave: regexp.MustCompile("/large$")}, module)
+	if err != nil || !strings.Contains(out, "1 passed") || !strings.Contains(out, "left to make check: some/large") {
+		t.Errorf("want one package tested and the other named; error: %v", err)
 	}
 }
