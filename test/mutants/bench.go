@@ -19,10 +19,12 @@ import (
 
 // A bench is a copy of the repository in which one mutant is tested at a time.
 type bench struct {
-	root  string
-	all   bool
-	seeds int           // run the simulation, with so many; or 0
-	chaos time.Duration // run the chaos run, for at most so long; or 0
+	root   string
+	schema string // the root of the schema, which all benches share
+	active string // the mutant of the schema that is being tested
+	all    bool
+	seeds  int           // run the simulation, with so many; or 0
+	chaos  time.Duration // run the chaos run, for at most so long; or 0
 }
 
 // result is what became of a mutant.
@@ -50,9 +52,12 @@ func named(mutants []*mutant) map[string]*mutant {
 	return tests
 }
 
-var passed = regexp.MustCompile(`(?m)^ *--- PASS: (\S+) \(([\d.]+)s\)$`)
+var (
+	passed  = regexp.MustCompile(`(?m)^ *--- PASS: (\S+) \(([\d.]+)s\)$`)
+	routine = regexp.MustCompile(`(?m)^ *(=== [A-Z]+|--- PASS:) .*\n`)
+)
 
-// unbroken checks that all tests that are to fail on a mutant pass without.
+// unbroken compiles the schema, and checks that all tests that are to fail on a mutant pass without.
 func (b *bench) unbroken(ctx context.Context, mutants []*mutant) error {
 	type build struct {
 		pkg  string
@@ -68,13 +73,13 @@ func (b *bench) unbroken(ctx context.Context, mutants []*mutant) error {
 		builds[of][test] = true
 	}
 	for of, tests := range builds {
-		binary, err := b.compile(ctx, of.pkg, of.race)
+		binary, err := compile(ctx, b.schema, of.pkg, of.race)
 		if err != nil {
 			return fmt.Errorf("the unbroken library: %w", err)
 		}
 		output, err := b.execAll(ctx, binary, of.pkg, slices.Sorted(maps.Keys(tests)))
 		if err != nil {
-			return fmt.Errorf("tests fail on the unbroken library: %w\n%s", err, output)
+			return fmt.Errorf("tests fail on the unbroken library: %w\n%s", err, routine.ReplaceAllString(output, ""))
 		}
 		took := make(map[string]float64)
 		for _, match := range passed.FindAllStringSubmatch(output, -1) {
@@ -131,18 +136,11 @@ func (b *bench) try(ctx context.Context, m *mutant) (r result) {
 	if b.chaos > 0 {
 		return b.hunt(ctx, m, undo)
 	}
-	if !b.all {
-		name, _, _ := strings.Cut(m.test, "/")
-		putBack, err := prune(filepath.Join(b.root, filepath.FromSlash(m.pkg)), name)
-		defer func() { r.err = errors.Join(r.err, putBack()) }()
-		if err != nil {
-			return result{err: err}
-		}
-	}
-	binary, err := b.compile(ctx, m.pkg, m.race)
+	binary, err := b.binaryFor(ctx, m)
 	if err != nil {
 		return result{err: err}
 	}
+	b.active = m.name
 	test, count, limit := "^"+strings.ReplaceAll(m.test, "/", "$/^")+"$", m.count, m.limit
 	if b.all {
 		test, count, limit = ".", 1, allLimit
@@ -158,16 +156,36 @@ func (b *bench) try(ctx context.Context, m *mutant) (r result) {
 	return r
 }
 
-// compile builds the test binary of a package. The compiler is told to hurry:
-// most of a run is spent here.
-func (b *bench) compile(ctx context.Context, pkg string, race bool) (string, error) {
-	binary := filepath.Join(b.root, "mutant.test")
+// binaryFor returns the test binary for a mutant that has been applied.
+func (b *bench) binaryFor(ctx context.Context, m *mutant) (string, error) {
+	if m.inSchema {
+		return binaryOf(b.schema, m.pkg, m.race), nil
+	}
+	if b.all {
+		return compile(ctx, b.root, m.pkg, m.race)
+	}
+	name, _, _ := strings.Cut(m.test, "/")
+	putBack, err := prune(filepath.Join(b.root, filepath.FromSlash(m.pkg)), name)
+	if err != nil {
+		return "", errors.Join(err, putBack())
+	}
+	binary, err := compile(ctx, b.root, m.pkg, m.race)
+	return binary, errors.Join(err, putBack())
+}
+
+func binaryOf(root, pkg string, race bool) string {
+	return filepath.Join(root, filepath.FromSlash(pkg), fmt.Sprintf("race-%t.test", race))
+}
+
+// compile builds the test binary of a package, with the compiler told to hurry.
+func compile(ctx context.Context, root, pkg string, race bool) (string, error) {
+	binary := binaryOf(root, pkg, race)
 	args := []string{"test", "-c", "-gcflags=github.com/redislock/redislock/...=-N -l -dwarf=0", "-ldflags=-s -w", "-vet=off", "-o", binary}
 	if race {
 		args = append(args, "-race")
 	}
 	cmd := exec.CommandContext(ctx, "go", append(args, ".")...)
-	cmd.Dir = filepath.Join(b.root, filepath.FromSlash(pkg))
+	cmd.Dir = filepath.Join(root, filepath.FromSlash(pkg))
 	if output, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("does not compile: %w\n%s", err, output)
 	}
@@ -185,7 +203,7 @@ func (b *bench) exec(ctx context.Context, binary, pkg, test string, count int, l
 		cmd.Args = append(cmd.Args, "-seeds="+strconv.Itoa(b.seeds), "-limit=1")
 	}
 	cmd.Dir = filepath.Join(b.root, filepath.FromSlash(pkg))
-	cmd.Env = append(os.Environ(), "PWD="+cmd.Dir)
+	cmd.Env = append(os.Environ(), "PWD="+cmd.Dir, activeVariable+"="+b.active, rootVariable+"="+b.root)
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
 	cmd.WaitDelay = time.Second // a process that a test has left behind may hold the pipe

@@ -168,6 +168,7 @@ func run(ctx context.Context, only, share string, jobs int, like bench, table st
 	defer leave()
 
 	began := time.Now()
+	like.schema = filepath.Join(temp, "schema")
 	benches := make(chan *bench, jobs)
 	for i := range jobs {
 		b := like
@@ -178,6 +179,12 @@ func run(ctx context.Context, only, share string, jobs int, like bench, table st
 		benches <- &b
 	}
 	if like.chaos == 0 { // else each mutant is compared with the unbroken library by itself
+		if err := copyTree(root, like.schema, mutants); err != nil {
+			return err
+		}
+		if err := writeSchema(like.schema, mutants); err != nil {
+			return err
+		}
 		b := <-benches
 		if err := b.unbroken(ctx, mutants); err != nil {
 			return err

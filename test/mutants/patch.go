@@ -23,6 +23,8 @@ type mutant struct {
 	race   bool
 	fault  string // that the chaos run notices it amid: a regular expression, or empty
 	hunks  []hunk
+
+	inSchema bool // see schema.go
 }
 
 // A hunk is one change to one file. Where it goes is told by the lines that it
