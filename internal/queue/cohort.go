@@ -35,8 +35,10 @@ func (t *ticket) isLike(other *ticket) bool {
 	return t.TTL == other.TTL && a.Renew == b.Renew && a.MaxHold == b.MaxHold
 }
 
+// isFresh reports whether the ticket is of a reader that Redis knows nothing of, and will not hear of late. Undoing a
+// member's late request would release the tenure of the whole cohort.
 func (t *ticket) isFresh() bool {
-	return t.Options.Share == protocol.Reader && t.Options.Note == nil && t.Cohort == nil && !t.trace && !t.joined
+	return t.Options.Share == protocol.Reader && t.Options.Note == nil && t.Cohort == nil && !t.trace && !t.joined && !t.copied
 }
 
 // maxCohort bounds how long the mutex is held while the members are told.
