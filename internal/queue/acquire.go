@@ -32,11 +32,13 @@ func (*acquires) room(o *op) int {
 
 func (*claims) command(o *op, args []any, _ any, _ *protocol.Loaded) []any {
 	t := o.ticket
+	o.as = t.alias()
 	return protocol.Claim{Key: t.line.lockArg, Value: t.valueArg, TTL: t.ttlArg()}.Append(args)
 }
 
 func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
 	t, ln := o.ticket, o.ticket.line
+	o.as = t.alias()
 	if t.Options.Resumes != "" {
 		return protocol.Resume{Keys: ln.scriptKeys(), Had: t.Options.Resumes, Value: t.valueArg, TTL: t.ttlArg()}.Append(args, have)
 	}
@@ -86,6 +88,7 @@ func (o *op) hasLanded() {
 // goOn does what had to wait for the answer to an acquire.
 func (k *Keeper) goOn(o *op, now time.Time) {
 	t, ln := o.ticket, o.ticket.line
+	k.undoOutdated(o)
 	if t.State() == lock.Leaving && !t.inFlight && !t.releasing {
 		k.cleanUp(t)
 	}

@@ -207,12 +207,20 @@ func (k *Keeper) standDown(t *ticket) {
 	k.submit(&op{kind: opRelease, ticket: x})
 }
 
+// grantee returns the ticket that a grant is for, or nil if that ticket is gone or has another owner value by now.
+func (k *Keeper) grantee(seq uint64, value string) *ticket {
+	if t := k.tickets[seq]; t != nil && t.Value == value {
+		return t
+	}
+	return nil
+}
+
 // turned handles the news that a script found the key free and gave it to the waiter whose turn it was.
 func (k *Keeper) turned(key string, r protocol.AcquireReply) {
 	if r.Turn == 0 {
 		return
 	}
-	if x := k.tickets[r.Turn]; x != nil {
+	if x := k.grantee(r.Turn, r.Holder); x != nil {
 		k.heardGrant(x)
 		k.confirm(x)
 	} else {
@@ -311,8 +319,8 @@ func (k *Keeper) granted(t *ticket, token int64, validUntil, now time.Time) {
 
 // grantedElsewhere handles a message that another manager's release made a waiter of this one the holder.
 func (k *Keeper) grantedElsewhere(g protocol.Grant, s *shard, now time.Time) {
-	t := k.tickets[g.Seq]
-	if t == nil || t.Key != g.Key || t.Value != g.Value {
+	t := k.grantee(g.Seq, g.Value)
+	if t == nil || t.Key != g.Key {
 		k.giveBack(g)
 		return
 	}

@@ -5,8 +5,32 @@ import (
 
 	"github.com/redislock/redislock/internal/fault"
 	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/mode"
 	"github.com/redislock/redislock/internal/protocol"
 )
+
+// A conversion gives a ticket another owner value while acquires with the former one may be under way. Redis takes such
+// a request for a newcomer's: it may take the key, share it, or join the line.
+//
+// Invariant: a former value is released after each acquire that may have run later than the conversion.
+
+// An alias is an owner value with its mode, by which Redis knows a ticket.
+type alias struct {
+	value string
+	share *mode.Sharing // nil: exclusive
+}
+
+func (t *ticket) alias() alias { return alias{t.Value, t.Options.Share} }
+
+// undoOutdated releases what a finished acquire may have left under a former value. It reports whether the acquire was
+// sent with one.
+func (k *Keeper) undoOutdated(o *op) bool {
+	outdated := o.ticket.WasConverted() && o.as.value != o.ticket.Value
+	if outdated {
+		k.submit(&op{kind: opRelease, ticket: k.orphanAs(o.ticket, o.as)})
+	}
+	return outdated
+}
 
 // Convert asks Redis to change the mode of a tenure.
 func (k *Keeper) Convert(c *lock.Conversion) {
@@ -35,6 +59,9 @@ func (k *Keeper) converted(c *lock.Conversion, v any, err error) bool {
 	switch {
 	case err != nil:
 	case r.Done:
+		if t.joined || t.copied { // an acquire may have run after the conversion, and been answered first
+			k.submit(&op{kind: opRelease, ticket: k.orphanOf(t)})
+		}
 		t.valueArg = c.Value
 	case r.Shared:
 		err = fault.ErrNotAcquired

@@ -50,6 +50,8 @@ type op struct {
 	ticket *ticket // nil if the request is about a slot
 	about  *slot   // that slot, if lock is nil
 
+	as alias // of an acquire: what the ticket was called when the request was last sent
+
 	ttl    time.Duration // of an extension
 	answer chan error    // of an extension that a caller asks for: buffered, gets the outcome
 

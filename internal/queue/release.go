@@ -131,7 +131,7 @@ func (k *Keeper) released(o *op, err error, now time.Time) {
 	}
 
 	if r.Handed {
-		next := k.tickets[r.Seq]
+		next := k.grantee(r.Seq, r.Value)
 		switch {
 		case next == nil:
 			k.giveBack(protocol.Grant{Seq: r.Seq, Key: t.Key, Value: r.Value})
@@ -173,11 +173,14 @@ func (k *Keeper) orphan(key, value string) *ticket {
 }
 
 // orphanOf returns an orphan that stands for t and its place in the queue.
-func (k *Keeper) orphanOf(t *ticket) *ticket {
-	x := k.orphan(t.Key, t.Value)
+func (k *Keeper) orphanOf(t *ticket) *ticket { return k.orphanAs(t, t.alias()) }
+
+// orphanAs is like orphanOf, under an alias that t has or once had.
+func (k *Keeper) orphanAs(t *ticket, as alias) *ticket {
+	x := k.orphan(t.Key, as.value)
 	x.Seq, x.TTL, x.joined = t.Seq, t.TTL, true
-	if t.IsShared() {
-		x.Amend().Share = t.Options.Share
+	if as.share != nil {
+		x.Amend().Share = as.share
 	}
 	return x
 }

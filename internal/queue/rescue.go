@@ -107,7 +107,7 @@ func (k *Keeper) lateRelease(o *op, err error) {
 		return
 	}
 	if r, err := protocol.DecodeRelease(o.Cmd.Val()); err == nil && r.Handed {
-		next := k.tickets[r.Seq]
+		next := k.grantee(r.Seq, r.Value)
 		switch {
 		case next == nil:
 			k.giveBack(protocol.Grant{Seq: r.Seq, Key: o.ticket.Key, Value: r.Value})
@@ -130,7 +130,7 @@ func (k *Keeper) late(o *op, err error) {
 		return // it had no effect, or another copy will tell; nothing is asked after Close
 	}
 	k.turned(t.Key, r)
-	if err == nil && !r.Held && !o.join {
+	if err == nil && !r.Held && !o.join || k.undoOutdated(o) {
 		return
 	}
 	switch t.State() {

@@ -1,0 +1,122 @@
+package integration
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/inside"
+)
+
+// A lock may get another owner value: by a change of its mode, or in the company of other readers. A request that is
+// still under way names the former value. What it leaves in Redis is undone, and nothing else.
+
+// withEachLateFate runs a test with a request that is carried out late, and then answered or not.
+func withEachLateFate(t *testing.T, test func(t *testing.T, b *bubble, delayNext func())) {
+	for name, f := range map[string]fate{"answered": {before: late}, "unanswered": {before: late, lost: true}} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, b *bubble) {
+				w := newWire(b)
+				require.NoError(t, acquire(t, b.manager, "warm", time.Hour).Unlock())
+				test(t, b, func() { w.next.Store(&f) })
+			})
+		})
+	}
+}
+
+func TestLateAcquireOfAConvertedLockLeavesNothing(t *testing.T) {
+	withEachLateFate(t, func(t *testing.T, b *bubble, delayNext func()) {
+		delayNext()
+		writer := acquire(t, b.manager, "written", time.Hour)
+		require.NoError(t, writer.Downgrade(ctx))
+		require.NoError(t, writer.Unlock())
+
+		delayNext()
+		reader := b.manager.RLock(ctx, "read", time.Hour)
+		require.NoError(t, reader.Wait().Err)
+		require.NoError(t, reader.TryUpgrade(ctx))
+		require.NoError(t, reader.Downgrade(ctx))
+
+		time.Sleep(2 * late)
+		require.False(t, b.server.Exists("written"), "the key is taken for nobody")
+		require.NoError(t, reader.TryUpgrade(ctx), "it reads beside its former self")
+		require.NoError(t, reader.Unlock())
+	})
+}
+
+// slowConversions is a hook of a client that delays the answers of convert.lua.
+type slowConversions time.Duration
+
+func (slowConversions) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (slowConversions) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (d slowConversions) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if isScript(cmd, "convert.lua") {
+			defer time.Sleep(time.Duration(d))
+		}
+		return next(ctx, cmd)
+	}
+}
+
+// A writer is granted the key while it looks at the line, and becomes a reader before that look is answered. The look
+// has put a writer into the line, who would keep all other readers out.
+func TestLookThatCrossesADowngradeLeavesNoWaiter(t *testing.T) {
+	const lookTakes = 100 * time.Millisecond
+	for name, downgradeTakes := range map[string]time.Duration{"the look ends last": 0, "the downgrade ends last": 2 * lookTakes} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, b *bubble) {
+				w, other := newWire(b), b.another(t)
+				b.client.AddHook(slowConversions(downgradeTakes))
+				holder := acquire(t, other.manager, "key", time.Hour)
+				l := b.manager.Lock(ctx, "key", time.Hour)
+				time.Sleep(late)
+				w.next.Store(&fate{before: lookTakes})
+				inside.Of(b.manager).LookAt("key")
+				synctest.Wait()
+				require.NoError(t, holder.Unlock())
+				require.NoError(t, l.Wait().Err)
+				require.NoError(t, l.Downgrade(ctx))
+
+				time.Sleep(late)
+				reader, err := other.manager.TryRLock(ctx, "key", time.Hour)
+				require.NoError(t, err)
+				require.NoError(t, reader.Unlock())
+				require.NoError(t, l.Unlock())
+				require.False(t, b.server.Exists("key"))
+			})
+		})
+	}
+}
+
+// The first request of a reader ends when that reader has left, and those that came with it still read.
+func TestLateAcquireReleasesNothingOfOtherReaders(t *testing.T) {
+	withEachLateFate(t, func(t *testing.T, b *bubble, delayNext func()) {
+		other := b.another(t)
+		writer := acquire(t, other.manager, "key", time.Hour)
+		delayNext()
+		var readers []*redislock.Lock
+		for range 3 {
+			readers = append(readers, b.manager.RLock(ctx, "key", time.Hour))
+		}
+		time.Sleep(late / 2)
+		require.NoError(t, writer.Unlock())
+		serve(t, readers[0])
+		require.NoError(t, readers[1].Wait().Err)
+
+		time.Sleep(2 * late)
+		_, err := other.manager.TryLock(ctx, "key", time.Hour)
+		require.ErrorIs(t, err, redislock.ErrNotAcquired, "a writer beside readers")
+		serve(t, readers[1])
+		serve(t, readers[2])
+		require.False(t, b.server.Exists("key"))
+	})
+}
