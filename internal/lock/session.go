@@ -117,10 +117,11 @@ func (t *Tenure) InSession() bool { return t.caller != nil && t.caller.session !
 // BeganSession reports whether the caller's session began with this lock's own context.
 func (t *Tenure) BeganSession() bool { return t.InSession() && t.caller.session.first == t.caller }
 
-// BlockedOn returns the one tenure that the caller's session waits for, or nil.
+// BlockedOn returns the one tenure that the caller's session waits for, or nil. A re-entry does not count: it has the
+// key already, and waits only for Redis to extend the lease.
 func (t *Tenure) BlockedOn() *Tenure {
 	if t.InSession() {
-		if wait := t.caller.session.blocked(); wait != nil {
+		if wait := t.caller.session.blocked(); wait != nil && !wait.IsGuest() {
 			return &wait.Tenure
 		}
 	}

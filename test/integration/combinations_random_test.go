@@ -20,17 +20,39 @@ var mixes = flag.Uint64("mixes", 12, "how many random mixes of features to try")
 // wrong with Redis. So no lock is lost, only readers and re-entries hold the key together, every waiter is served, and
 // the key is free in the end.
 func TestFeaturesInRandomMixes(t *testing.T) {
+	eachMix(t, func(m *mix, _ *wire) {
+		time.Sleep(oneOf(m, 0, time.Millisecond, time.Millisecond, 7*time.Millisecond, 60*time.Millisecond))
+	})
+}
+
+// The same holds if requests are carried out long after another copy of them was answered. Some pauses are long enough
+// for the key to count as free again, so that callers begin with a claim, and not by joining the line.
+func TestFeaturesInRandomMixesWithLateRequests(t *testing.T) {
+	eachMix(t, func(m *mix, w *wire) {
+		time.Sleep(oneOf(m, 0, time.Millisecond, 60*time.Millisecond, 300*time.Millisecond, 1100*time.Millisecond))
+		if m.IntN(2) == 0 {
+			f := &fate{before: oneOf(m, 100*time.Millisecond, late/2, late), lost: m.IntN(4) == 0}
+			m.t.Logf("the next request: %+v", *f)
+			w.next.Store(f)
+		}
+	})
+}
+
+// eachMix plays random histories. between is called between two steps, with the wire of the busier manager.
+func eachMix(t *testing.T, between func(m *mix, w *wire)) {
 	for seed := range *mixes {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inBubble(t, func(t *testing.T, b *bubble) {
-				m := &mix{t: t, Rand: rand.New(rand.NewPCG(seed, 0))}
+				m, w := &mix{t: t, Rand: rand.New(rand.NewPCG(seed, 0))}, newWire(b)
 				managers := []*redislock.LockManager{b.manager, b.manager, b.manager, b.another(t).manager}
 				b.delay.Store(int64(seed%2) * int64(time.Millisecond))
 				defer b.delay.Store(0)
 				for range 60 {
 					m.step(oneOf(m, managers...))
-					time.Sleep(oneOf(m, 0, time.Millisecond, time.Millisecond, 7*time.Millisecond, 60*time.Millisecond))
+					between(m, w)
 				}
+				w.next.Store(nil)
+				time.Sleep(2 * late)
 				for len(m.calls) > 0 {
 					time.Sleep(time.Second / 4)
 					held := m.holders()
@@ -110,7 +132,7 @@ func (m *mix) step(manager *redislock.LockManager) {
 
 // arrive lets one caller, or several of the same kind, ask for the key.
 func (m *mix) arrive(manager *redislock.LockManager) {
-	kind := oneOf(m, "plain", "plain", "renewed", "lingering", "resting", "reader", "several")
+	kind := oneOf(m, "plain", "plain", "renewed", "lingering", "resting", "reader", "reader", "several")
 	opts := map[string][]redislock.LockOption{
 		"renewed":   {redislock.WithAutoRenew(time.Hour)},
 		"lingering": {redislock.WithLinger(10 * time.Millisecond)},

@@ -242,3 +242,21 @@ func TestKeyThatIsLostBetweenOuterAndInnerLockIsReleased(t *testing.T) {
 		require.False(t, b.server.Exists("key"))
 	})
 }
+
+// G18: an inner lock that waits for a slow extension is not deadlocked with its outer lock, even if the session is
+// examined meanwhile because it has got another lock.
+func TestInnerLockThatWaitsForItsLeaseIsNoDeadlock(t *testing.T) {
+	b := &bubble{own: []redislock.Option{redislock.WithDeadlockTimeout(10 * time.Millisecond)}}
+	inBubbleOf(t, b, func(t *testing.T, b *bubble) {
+		w := newWire(b)
+		outer := acquire(t, b.manager, "key", time.Minute)
+		session := insideOf(t, outer)
+		synctest.Wait()
+		w.next.Store(&fate{before: 200 * time.Millisecond})
+		inner := b.manager.Lock(session, "key", time.Hour, redislock.WithReentry())
+		synctest.Wait()
+		serve(t, b.manager.Lock(session, "other", time.Minute))
+		serve(t, inner)
+		require.NoError(t, outer.Unlock())
+	})
+}
