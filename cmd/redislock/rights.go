@@ -36,6 +36,7 @@ func rightsFor(key, scratch string) (needed, useful []right) {
 		{"", []any{"PEXPIRE", set, 60000}},
 		{"+zscore", []any{"ZSCORE", set, "x"}},
 		{"+zrange", []any{"ZRANGE", set, 0, 0}},
+		{"+zrank", []any{"ZRANK", set, "x"}},
 		{"+zrem", []any{"ZREM", set, "y"}},
 		{"+zremrangebyrank", []any{"ZREMRANGEBYRANK", set, 5, 6}},
 		{"+zpopmin", []any{"ZPOPMIN", set}},

@@ -3,6 +3,8 @@ package integration
 import (
 	"fmt"
 	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -20,7 +22,7 @@ import (
 var aclRules = []string{
 	"~app:*", "~redislock:*", "&redislock:*", "&__keyspace@*__:app:*",
 	"+set", "+get", "+mget", "+incr", "+incrby", "+del", "+exists", "+pexpire", "+pttl", "+time",
-	"+zadd", "+zpopmin", "+zrange", "+zrem", "+zremrangebyrank", "+zscore",
+	"+zadd", "+zpopmin", "+zrange", "+zrank", "+zrem", "+zremrangebyrank", "+zscore",
 	"+eval", "+evalsha", "+publish", "+pubsub|numsub", "+subscribe", "+unsubscribe", "+ping",
 }
 
@@ -69,6 +71,16 @@ func TestEachRightIsNeeded(t *testing.T) {
 	awaitWaiters(t, admin, "app:key", 2)
 	require.NoError(t, leaves.Unlock())
 	serve(t, behind)
+
+	reader := read(t, m, "key", time.Minute)
+	writer := m2.Lock(ctx, "key", time.Minute)
+	awaitWaiters(t, admin, "app:key", 1)
+	lateReader := m.RLock(ctx, "key", time.Minute)
+	awaitWaiters(t, admin, "app:key", 2)
+	require.NoError(t, reader.Unlock())
+	serve(t, writer)
+	serve(t, lateReader)
+
 	unused := func() (unused []string) {
 		stats := admin.Info(ctx, "commandstats").Val()
 		for _, rule := range rules {
@@ -85,6 +97,30 @@ func TestEachRightIsNeeded(t *testing.T) {
 		allAtOnce(t, m, 20, func(i int) string { return fmt.Sprint("key", i) })
 	}
 	require.Empty(t, aclDenials(t, admin, "config"))
+}
+
+// A test reaches only some paths of the scripts. So their texts are read: each command is in the line that users copy,
+// or is for a feature of which the page says that it needs more.
+func TestNoScriptNeedsAnUnnamedRight(t *testing.T) {
+	further := map[string][]string{
+		"break.lua": {"+hget", "+hexists"}, "describe.lua": {"+hget", "+hset"}, "inspect.lua": {"+hgetall", "+zcard"},
+		"leader.lua": {"+hmget"}, "proclaim.lua": {"+hget", "+hset", "+hexists"}, "ring.lua": {"+hgetall"}, "vote.lua": {"+info"},
+	}
+	page, err := os.ReadFile("../../docs/redis.md")
+	require.NoError(t, err)
+	scripts, err := filepath.Glob("../../internal/protocol/lua/*.lua")
+	require.NoError(t, err)
+	require.NotEmpty(t, scripts)
+	for _, script := range scripts {
+		text, err := os.ReadFile(script)
+		require.NoError(t, err)
+		name := filepath.Base(script)
+		for _, call := range regexp.MustCompile(`(?:call|ask)\('([A-Z]+)'`).FindAllSubmatch(text, -1) {
+			right := "+" + strings.Replace(strings.ToLower(string(call[1])), "pubsub", "pubsub|numsub", 1)
+			require.Contains(t, slices.Concat(aclRules, further[name]), right, name)
+			require.Regexp(t, regexp.QuoteMeta(right)+`\b`, string(page), name)
+		}
+	}
 }
 
 func TestAUserInAnotherDatabase(t *testing.T) {
