@@ -2,7 +2,6 @@ package keyspace
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"github.com/redislock/redislock/internal/fault"
 	"github.com/redislock/redislock/internal/home"
 	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
 )
 
 // Settings say how a manager treats keyspace events.
@@ -63,16 +63,34 @@ func (s Settings) configure(ctx context.Context, server redis.UniversalClient) e
 		return fmt.Errorf("CONFIG SET %s: %w", name, err)
 	}
 	s.Log.Info("redislock: keyspace events switched on: set "+name+" on the server to prevent that, or use KeyspacePassive",
-		"server", nameOf(server), "before", have, "after", have+missing)
+		"server", nameOf(ctx, server), "before", have, "after", have+missing)
 	return nil
 }
 
-// nameOf returns a server's name for the log.
-func nameOf(client redis.UniversalClient) string {
-	if c, ok := client.(interface{ Options() *redis.Options }); ok {
+// nameOf returns a server's address for the log. It asks the server if the client has none, as one of Sentinel, or is
+// wrapped in another type.
+func nameOf(ctx context.Context, client redis.UniversalClient) string {
+	if c, ok := client.(interface{ Options() *redis.Options }); ok && c.Options().Addr != protocol.SentinelAddr {
 		return c.Options().Addr
 	}
+	if addr, err := clientInfo(ctx, client, "laddr"); err == nil {
+		return addr
+	}
 	return fmt.Sprintf("of a %T", client)
+}
+
+// clientInfo returns a field of CLIENT INFO.
+func clientInfo(ctx context.Context, client redis.UniversalClient, name string) (string, error) {
+	info, err := pipeline.Patient(client, pipeline.MaxAnswerTime, 0).Do(ctx, "client", "info").Text()
+	if err != nil {
+		return "", err
+	}
+	for _, field := range strings.Fields(info) {
+		if value, ok := strings.CutPrefix(field, name+"="); ok {
+			return value, nil
+		}
+	}
+	return "", fmt.Errorf("CLIENT INFO has no field %s", name)
 }
 
 // DatabaseOf returns the number of a client's database, which is part of its event channels' names. It asks the server,
@@ -81,14 +99,9 @@ func nameOf(client redis.UniversalClient) string {
 func DatabaseOf(ctx context.Context, client redis.UniversalClient) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
 	defer cancel()
-	info, err := pipeline.Patient(client, pipeline.MaxAnswerTime, 0).Do(ctx, "client", "info").Text()
+	number, err := clientInfo(ctx, client, "db")
 	if err == nil {
-		for _, field := range strings.Fields(info) {
-			if number, ok := strings.CutPrefix(field, "db="); ok {
-				return strconv.Atoi(number)
-			}
-		}
-		err = errors.New("CLIENT INFO names no database")
+		return strconv.Atoi(number)
 	}
 	if c, ok := client.(interface{ Options() *redis.Options }); ok && c.Options().OnConnect == nil {
 		return c.Options().DB, nil

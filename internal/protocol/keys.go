@@ -10,6 +10,9 @@ import (
 // may not begin with it.
 const Reserved = "redislock:"
 
+// SentinelAddr is what the options of a client of Sentinel have in place of an address.
+const SentinelAddr = "FailoverClient"
+
 const (
 	// FenceKey holds the fencing tokens of all keys: one counter that never
 	// falls serves every key, and needs no clearing away.

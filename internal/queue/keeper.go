@@ -34,6 +34,7 @@ type Keeper struct {
 	relays   map[*lock.Cohort]bool // those in which somebody waits
 	stays    stays
 	resting  resting
+	glances  glances
 	ttlArg   any // the last TTL that was asked for
 }
 
@@ -56,6 +57,7 @@ func New(book *lock.Book, client redis.UniversalClient) (*Keeper, error) {
 			Unheard: "keys freed by other programs are noticed when their time to live ends",
 		},
 	}
+	k.glances.needed = mayFollowSentinel(client)
 	if err := k.checkReplicas(); err != nil {
 		return nil, err
 	}

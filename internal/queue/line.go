@@ -232,6 +232,7 @@ func (k *Keeper) sendAcquire(o *op) {
 	t.inFlight, t.trace = true, true
 	if o.join {
 		k.tickets[t.Seq] = t
+		k.glanceSoon()
 	}
 	if t.Try {
 		t.line.trying++

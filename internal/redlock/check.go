@@ -12,6 +12,7 @@ import (
 
 	"github.com/redislock/redislock/internal/fault"
 	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/server"
 )
 
@@ -62,7 +63,7 @@ func checkNodes(clients []redis.UniversalClient) error {
 		}
 		if c, ok := client.(interface{ Options() *redis.Options }); ok {
 			o := c.Options()
-			if o.Addr == "FailoverClient" {
+			if o.Addr == protocol.SentinelAddr {
 				return fault.Invalid("%s is of a Sentinel: a failover may lose votes", name)
 			}
 			keys = append(keys, serverOf(o))

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/redisserver"
 	"github.com/redislock/redislock/internal/redistest"
 )
@@ -64,6 +65,51 @@ func TestSentinelFailover(t *testing.T) {
 	require.NoError(t, holder.Unlock())
 	order.requireInOrder()
 	work.end()
+}
+
+// After SENTINEL FAILOVER the old master lives on as a master for some seconds, and nothing fails. Managers whose
+// callers only wait follow their clients all the same, long before their routine probe.
+func TestSentinelFailoverWhileAllWait(t *testing.T) {
+	for name, connect := range map[string]func(*redis.FailoverOptions) redis.UniversalClient{
+		"plain":   func(o *redis.FailoverOptions) redis.UniversalClient { return redis.NewFailoverClient(o) },
+		"wrapped": func(o *redis.FailoverOptions) redis.UniversalClient { return metered{redis.NewFailoverClient(o)} },
+		"cluster": func(o *redis.FailoverOptions) redis.UniversalClient { return redis.NewFailoverClusterClient(o) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := redistest.StartSentinels(t, 1, 1)
+			admin, client := s.Client(nil), connect(&redis.FailoverOptions{MasterName: s.Name, SentinelAddrs: s.Addrs()})
+			t.Cleanup(func() { client.Close() })
+			require.NoError(t, admin.Set(ctx, "key", "another's", time.Hour).Err())
+			l := newManager(t, client).Lock(ctx, "key", time.Hour)
+			awaitWaiters(t, admin, "key", 1)
+			require.NoError(t, waitForReplicas(admin, 1))
+
+			stalls, sentinel, heir := noteStalls(t), s.Node(s.Sentinels.Sentinels[0]), s.Node(s.Replicas[0])
+			eventually(t, "Sentinel begins", func() bool { return sentinel.Do(ctx, "sentinel", "failover", s.Name).Err() == nil })
+			eventually(t, "clients have left the old master", func() bool {
+				info, err := admin.ClientInfo(ctx).Result()
+				return err == nil && info.LAddr == s.Replicas[0].Addr
+			})
+			moved := time.Now()
+			eventually(t, "the manager listens to the heir", func() bool {
+				const grants = protocol.GrantChannel + "*"
+				return len(heir.PubSubChannels(ctx, grants).Val())+len(heir.PubSubShardChannels(ctx, grants).Val()) > 0
+			})
+			require.Less(t, time.Since(moved), 3*time.Second+stalls.allowance())
+			require.NoError(t, l.Unlock())
+		})
+	}
+}
+
+// The log names the server whose configuration was changed, also if the client has no address.
+func TestSentinelsMasterIsNamedInTheLog(t *testing.T) {
+	s := redistest.StartSentinels(t, 0, 1)
+	for _, client := range []redis.UniversalClient{s.Client(nil), metered{s.Client(nil)}} {
+		require.NoError(t, client.ConfigSet(ctx, "notify-keyspace-events", "").Err())
+		var log logBuffer
+		newManager(t, client, redislock.WithLogger(log.logger()), redislock.WithKeyspaceEvents(redislock.KeyspaceRequired))
+		require.Contains(t, log.String(), "server="+s.Master.Addr)
+	}
 }
 
 // waitForReplicas waits until the replicas have all that the master has.
