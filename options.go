@@ -174,7 +174,8 @@ func WithLinger(d time.Duration) LockOption {
 // other as long as no reply is lost, because a lock treats the value under the key as its own only if it could have
 // written it. After a lost reply that is possible, so the lock may mistake another holder's key for its own. If a grant
 // message is lost, the key stays taken until its lease ends. If the network delays a release or an extension until
-// after the lease, it releases or extends the next lock with the same value.
+// after the lease, it releases or extends the next lock with the same value. So does a lock whose key was deleted, until
+// it has learned of that.
 //
 // A request with such a value is not resent over another connection while the first is silent. It blocks this manager's
 // other callers for the key, for at most 5 s with the client's default timeouts. Within one manager, two locks on one
