@@ -10,7 +10,7 @@ cd "$(dirname "$0")"
 commit=$(git rev-parse --verify "$1^{commit}")
 shift
 [ $# -gt 0 ] || set -- -peers '^redislock(, earlier build)?$' -run '^(uncontended|contended|keys|processes|quorum|cluster)/[0-9x]+(-8keys)?$' \
-	-round-trip 0,1ms -rounds 7 -for 500ms
+	-round-trip 0,1ms -rounds 7 -for 500ms -run-off 40s
 
 temp=$(mktemp -d)
 trap 'rm -rf "$temp"' EXIT

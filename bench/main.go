@@ -35,6 +35,7 @@ func main() {
 	)
 	flag.IntVar(&o.rounds, "rounds", defaultRounds, "how often everything is measured; long scenarios less often, unless this is above the default")
 	flag.DurationVar(&o.span, "for", time.Second, "how long each measurement of throughput takes")
+	flag.DurationVar(&o.runOff, "run-off", 0, "for each scenario, how much longer to compare with an earlier build at most, while the result is unclear")
 	flag.BoolVar(&o.quick, "quick", false, "a short form, to see that all works: one round, -for 200ms, no 100,000 locks")
 	flag.BoolVar(&o.trial, "trial", false, "compare the settings that each peer could have, in place of the peers")
 	flag.StringVar(&o.profile, "cpuprofile", "", "`file` for a profile of the client over the whole run: name one scenario and one peer")
@@ -85,7 +86,7 @@ func (silent) Printf(context.Context, string, ...any) {}
 type options struct {
 	scenarios, peers *regexp.Regexp
 	rounds           int
-	span             time.Duration
+	span, runOff     time.Duration
 	profile          string // file for that of the CPU; empty: none
 	quick, trial     bool
 	roundTrips       []time.Duration // none: see usualWays
@@ -135,7 +136,11 @@ func measure(o options) (*results, error) {
 		if err != nil {
 			return nil, err
 		}
-		r.Samples = append(r.Samples, samples...)
+		more, err := b.runOff(samples, all, o.runOff)
+		if err != nil {
+			return nil, err
+		}
+		r.Samples = slices.Concat(r.Samples, samples, more)
 		fmt.Fprintf(os.Stderr, "%s: %v\n", s.name, time.Since(began).Round(100*time.Millisecond))
 	}
 	r.Took = time.Since(r.Date).Seconds()

@@ -77,7 +77,11 @@ func (r *results) document(on ...topology) *document {
 	d := new(document)
 	about := func(scenario string) bool { return slices.Contains(on, topologyOf(scenario)) }
 	for _, one := range r.Samples {
-		if about(one.Scenario) {
+		switch {
+		case !about(one.Scenario):
+		case one.RunOff:
+			d.runOffs = append(d.runOffs, one)
+		default:
 			d.samples = append(d.samples, one)
 		}
 	}
@@ -127,6 +131,7 @@ func (d *document) run(which string, r run) {
 type document struct {
 	strings.Builder
 	samples    samples
+	runOffs    samples // shorter rounds, kept out of the comparisons with others
 	contenders []contender
 }
 

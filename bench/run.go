@@ -17,6 +17,7 @@ type sample struct {
 	Peer     string  `json:"peer"`
 	Settings string  `json:"settings"`
 	Round    int     `json:"round"`
+	RunOff   bool    `json:"run_off,omitempty"` // see runoff.go
 	Figures  figures `json:"figures,omitempty"`
 	Failure  string  `json:"failure,omitempty"`
 }
@@ -67,22 +68,33 @@ func (b *bench) run(s scenario, all []contender) (samples []sample, err error) {
 			if hung[c.name] > 1 || c.slow && round > 0 {
 				continue
 			}
-			got, err := b.measure(c)
-			if err != nil && !errors.As(err, new(failure)) {
-				return nil, err // of the benchmark itself
-			}
-			one := sample{Scenario: s.name, Peer: c.name, Settings: c.best(s.use).String(), Round: round, Figures: got}
+			one, hangs, err := b.sample(c)
 			if err != nil {
-				one.Failure = err.Error()
-				if errors.Is(err, errHung) {
-					hung[c.name]++
-				}
-				fmt.Fprintf(b.log, "%s, %s, round %d: %v\n", s.name, c.name, round+1, err)
+				return nil, err
+			}
+			if hangs {
+				hung[c.name]++
 			}
 			samples = append(samples, one)
 		}
 	}
 	return samples, nil
+}
+
+// sample measures a contender in the current round. The contender's failure is part of the sample; an error is the
+// benchmark's own.
+func (b *bench) sample(c contender) (one sample, hangs bool, _ error) {
+	s := b.scenario
+	got, err := b.measure(c)
+	if err != nil && !errors.As(err, new(failure)) {
+		return sample{}, false, err
+	}
+	one = sample{Scenario: s.name, Peer: c.name, Settings: c.best(s.use).String(), Round: b.round, Figures: got}
+	if err != nil {
+		one.Failure = err.Error()
+		fmt.Fprintf(b.log, "%s, %s, round %d: %v\n", s.name, c.name, b.round+1, err)
+	}
+	return one, errors.Is(err, errHung), nil
 }
 
 // A failure is a contender's own, not the benchmark's.

@@ -53,6 +53,11 @@ func (s samples) of(scenario, peer, figure string) summary {
 // ratio returns how the figures of two peers compare, a to b, round by round: what
 // disturbs a round disturbs both.
 func (s samples) ratio(scenario, a, b, figure string) summary {
+	return summarize(s.ratios(scenario, a, b, figure))
+}
+
+// ratios returns the ratio of each round that both peers have completed, in any order.
+func (s samples) ratios(scenario, a, b, figure string) (ratios []float64) {
 	of := func(peer string) map[int]float64 {
 		values := make(map[int]float64)
 		for _, one := range s {
@@ -62,14 +67,13 @@ func (s samples) ratio(scenario, a, b, figure string) summary {
 		}
 		return values
 	}
-	var ratios []float64
 	others := of(b)
 	for round, value := range of(a) {
 		if other := others[round]; other != 0 {
 			ratios = append(ratios, value/other)
 		}
 	}
-	return summarize(ratios)
+	return ratios
 }
 
 // failure returns what went wrong with a peer in a scenario, if anything did.

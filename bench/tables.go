@@ -28,14 +28,25 @@ func (d *document) targets() {
 // earlier compares with an earlier build, where one took part.
 func (d *document) earlier() {
 	var rows [][]string
-	for _, scenario := range d.samples.scenarios() {
-		if v := d.samples.compare(scenario, redislockPeer.name, earlierName); v.measured {
-			rows = append(rows, []string{scenario, v.ours, v.against, v.ratio})
+	all := slices.Concat(d.samples, d.runOffs)
+	for _, scenario := range all.scenarios() {
+		v, ratios := all.compare(scenario, redislockPeer.name, earlierName), all.toEarlier(scenario)
+		if !v.measured {
+			continue
 		}
+		ratio, interval := hundredths(v.times), "–"
+		if v.times < keepsUp {
+			ratio = "**" + ratio + "**"
+		}
+		if low, high, ok := medianInterval(ratios); ok {
+			interval = hundredths(low) + "–" + hundredths(high)
+		}
+		rows = append(rows, []string{scenario, v.ours, v.against, ratio, interval, fmt.Sprint(len(ratios))})
 	}
 	if len(rows) > 0 {
 		d.title("Beside an earlier build")
-		d.table([]string{"scenario", "today", "earlier", "ratio"}, rows)
+		d.text("The ratio is the median of the rounds' ratios, those of a run-off included. It is bold if it is below %g.", keepsUp)
+		d.table([]string{"scenario", "today", "earlier", "ratio", "95 % interval", "rounds"}, rows)
 	}
 }
 
@@ -194,7 +205,7 @@ func (d *document) renewal() {
 // failures says what went wrong, in which rounds.
 func (d *document) failures() {
 	var rows [][]string
-	for _, one := range d.samples {
+	for _, one := range slices.Concat(d.samples, d.runOffs) {
 		trouble := strings.ReplaceAll(one.Failure, "\n", "; ")
 		if n := one.Figures["hung"]; n > 0 && trouble == "" {
 			trouble = fmt.Sprintf("%v of the callers still waited seconds after all others had gone", n)
