@@ -30,8 +30,8 @@ STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 MODULES = cmd/redislock test bench examples/booking examples/recipes ui . otel
 ADAPTERS = $(patsubst %/go.mod,%,$(wildcard adapters/*/go.mod)) # whose frameworks take long to build
 TESTED = $(filter-out bench,$(MODULES)) # it has many dependencies
-# Left to make check: packages whose dependencies take long to build, and the tests of the test tools.
-SCOPE = -leave '/(otel|ui|examples/(booking|recipes)|redisserver|test/(fence|all|aof|chaos|check|mutants|sharers))$$'
+# Left to make check: packages whose dependencies take long to build, the simulation, and the tests of the test tools.
+SCOPE = -leave '/(otel|ui|examples/(booking|recipes)|redisserver|test/(fence|simulation|all|aof|chaos|check|mutants|sharers))$$'
 LINTED = $(MODULES) $(ADAPTERS)
 FOR ?= 20m
 JOBS ?= 3
@@ -43,8 +43,11 @@ FUZZTIME ?= 30s
 FUZZ = $$all
 
 # Most of a first test run is compiling. So programs with the race detector are built without debug information and
-# inlining, and the detector leaves two interpreters alone: miniredis's Lua, and SQLite.
+# inlining, the integration tests are not optimized, and the detector leaves two servers alone: miniredis with its Lua,
+# and SQLite.
 FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false \
+	'-gcflags=github.com/redislock/redislock/test/integration=-dwarf=false -N -l' \
+	'-gcflags=github.com/alicebob/miniredis/...=-dwarf=false -race=false -l' \
 	'-gcflags=github.com/yuin/gopher-lua/...=-dwarf=false -race=false' '-gcflags=modernc.org/...=-dwarf=false -race=false -N -l'"
 
 .PHONY: test adapters instances check check-in-real-time check-meanwhile format lint redis cc databases chromium tools chaos together mutants planted model simulate deadlocks servers clients newest soak fuzz bench bench-topologies bench-quick microbench
@@ -167,10 +170,10 @@ fuzz: # a target is written package:name here, as each package has its own
 			dir=.$${target#*/redislock/redislock}; $(GO) -C "$${dir%:*}" test -run '^$$' -fuzz "^$${target#*:}$$" -fuzztime $(FUZZTIME) . || exit 1; done; done
 
 bench: redis
-	bench/earlier.sh $(EARLIER) -for 700ms -out . -report ../docs/performance.md -plots ../docs/performance
+	bench/earlier.sh $(EARLIER) -for 700ms -run-off 40s -out . -report ../docs/performance.md -plots ../docs/performance
 
 bench-topologies: redis
-	bench/earlier.sh $(EARLIER) -for 700ms -run '^(quorum|cluster)/' -merge -out . -report ../docs/performance.md
+	bench/earlier.sh $(EARLIER) -for 700ms -run-off 40s -run '^(quorum|cluster)/' -merge -out . -report ../docs/performance.md
 
 bench-quick: redis
 	cd bench && $(GO) run . -quick

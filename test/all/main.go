@@ -63,6 +63,7 @@ var plans = map[string]plan{
 			"QuorumWhoHearsOfNoReleaseHasItsShare)$",
 	},
 	"github.com/redislock/redislock/internal/redisserver": {parts: []string{"^TestSentinels"}}, // waits long, so it starts early
+	"github.com/redislock/redislock/internal/queue":       {heavy: "^TestWorkDoesNotGrowWithItsSquare$"},
 	"github.com/redislock/redislock/ui":                   {heavy: "^TestInABrowser$"},
 	"github.com/redislock/redislock/bench":                {heavy: "^TestEach"}, // tries each peer
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/redislock/redislock"
 )
 
-var mixes = flag.Uint64("mixes", 12, "how many random mixes of features to try")
+var mixes = flag.Int("mixes", 20, "how many random mixes of features to try")
 
 // Features that work alone may fail where they meet. Callers use them on one key in a random order, and nothing goes
 // wrong with Redis. So no lock is lost, only readers and re-entries hold the key together, every waiter is served, and
@@ -40,7 +40,7 @@ func TestFeaturesInRandomMixesWithLateRequests(t *testing.T) {
 
 // eachMix plays random histories. between is called between two steps, with the wire of the busier manager.
 func eachMix(t *testing.T, between func(m *mix, w *wire)) {
-	for seed := range *mixes {
+	for seed := range uint64(rounds(*mixes)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inBubble(t, func(t *testing.T, b *bubble) {
 				m, w := &mix{t: t, Rand: rand.New(rand.NewPCG(seed, 0))}, newWire(b)

@@ -113,15 +113,15 @@ func TestContextThatHasEndedSendsNothing(t *testing.T) {
 func TestGrantThatCrossesACancellationIsGivenOn(t *testing.T) {
 	onEach(t, func(t *testing.T, client *redis.Client) {
 		m, m2 := newManager(t, client), newManager(t, client)
-		won := 0
-		for i := range 300 {
+		won, n := 0, rounds(300)
+		for i := range n {
 			holder := acquire(t, m, "key", time.Minute)
 			cancellable, cancel := context.WithCancel(ctx)
 			crossing := m2.Lock(cancellable, "key", time.Minute)
 			awaitWaiters(t, client, "key", 1)
 			var wg sync.WaitGroup
 			wg.Go(func() {
-				for range i * 20 { // a little later each time
+				for range i * 6000 / n { // a little later each time
 					_ = i
 				}
 				cancel()
@@ -140,7 +140,7 @@ func TestGrantThatCrossesACancellationIsGivenOn(t *testing.T) {
 			require.Less(t, last.Wait().Waited, 10*time.Second)
 			require.NoError(t, last.Unlock())
 		}
-		t.Logf("granted %d times, cancelled %d times", won, 300-won)
+		t.Logf("granted %d times, cancelled %d times", won, n-won)
 		requireClean(t, client)
 	})
 }

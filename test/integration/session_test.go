@@ -145,7 +145,7 @@ func TestLinksOfDifferentTimesAreNoDeadlock(t *testing.T) {
 			defer other.delay.Store(0)
 			managers[i] = other.manager
 		}
-		for leaves := time.Second; leaves < 1500*time.Millisecond; leaves += 25 * time.Millisecond {
+		for leaves := time.Second; leaves < 1500*time.Millisecond; leaves += time.Second / 2 / time.Duration(rounds(20)) {
 			var held [3]*redislock.Lock
 			for i, m := range managers {
 				sessions[i] = m.Session(ctx)
