@@ -15,6 +15,10 @@ const (
 	// maxFirst is how many GoesFirst requests a batch may have in addition. Without a limit, the batch could count as
 	// stalled before all were answered, and other requests would have to wait for it.
 	maxFirst = 500
+
+	// maxCompany is how many ordinary requests may be pending for those that go first to share a batch with them. No
+	// reply counts before the whole batch is answered, and an overloaded server takes seconds for a full one.
+	maxCompany = 100
 )
 
 // A Batch is a set of requests that is sent as one pipeline. Its memory is reused once User.TakeIn has returned. Nothing
@@ -90,6 +94,11 @@ func (s *Server[R]) next(requests []R) []R {
 		if r := s.first.pop(); !s.user.IsSettled(r) {
 			requests = append(requests, r)
 		}
+	}
+	// Those go alone if many others are pending, but never twice in a row, so that the others do not starve.
+	s.wentAlone = !s.wentAlone && len(requests) > 0 && s.pending.length > maxCompany && !s.group.closed
+	if s.wentAlone {
+		return requests
 	}
 	limit += len(requests)
 	for s.pending.length > 0 && len(requests) < limit {

@@ -109,6 +109,8 @@ type Server[R Request[R]] struct {
 	underWay []*Batch[R]
 	spare    *Batch[R] // empty, for the next Take; may be nil
 
+	wentAlone bool // the latest batch has only requests that go first, though others were pending
+
 	way        RoundTrip
 	mostAtOnce int // the limit on batches in flight that the client's pool allows
 

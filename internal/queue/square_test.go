@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -128,7 +129,8 @@ func TestVeryManyJoinBatchByBatch(t *testing.T) {
 	require.IsIncreasing(t, seqs)
 }
 
-// Extensions do not wait behind a large backlog of other requests.
+// Extensions wait neither behind a large backlog of other requests, nor for the answers to them. And they do not starve
+// that backlog.
 func TestExtensionsGoOutFirst(t *testing.T) {
 	m, l := newStill(t, "key")
 	m.Mu.Lock()
@@ -138,5 +140,11 @@ func TestExtensionsGoOutFirst(t *testing.T) {
 	}
 	extension := &op{kind: opExtend, ticket: l, ttl: time.Minute, answer: make(chan error, 1)}
 	m.submit(extension)
-	require.Contains(t, m.Servers[0].Take().Requests, extension)
+	require.True(t, slices.Equal([]*op{extension}, m.Servers[0].Take().Requests))
+
+	extension = &op{kind: opExtend, ticket: l, ttl: time.Minute, answer: make(chan error, 1)}
+	m.submit(extension)
+	next := m.Servers[0].Take().Requests
+	require.Same(t, extension, next[0])
+	require.Equal(t, 1+pipeline.MaxBatch, len(next))
 }
