@@ -83,6 +83,8 @@ func TestSentinelFailoverWhileAllWait(t *testing.T) {
 			l := newManager(t, client).Lock(ctx, "key", time.Hour)
 			awaitWaiters(t, admin, "key", 1)
 			require.NoError(t, waitForReplicas(admin, 1))
+			// The tests' Sentinels are in a hurry, and would demote the old master at once.
+			require.NoError(t, s.Node(s.Master).Do(ctx, "acl", "setuser", "default", "-slaveof", "-replicaof").Err())
 
 			stalls, sentinel, heir := noteStalls(t), s.Node(s.Sentinels.Sentinels[0]), s.Node(s.Replicas[0])
 			eventually(t, "Sentinel begins", func() bool { return sentinel.Do(ctx, "sentinel", "failover", s.Name).Err() == nil })

@@ -25,6 +25,7 @@ const (
 	rootVariable   = "REDISLOCK_MUTANT_ROOT" // the copy of the repository from which Lua scripts are read
 
 	scriptLoader = "internal/protocol/script.go"
+	scriptFolder = "internal/protocol/lua/"
 
 	// support is added to each package of the schema that has a mutant.
 	support = `package %s
@@ -90,11 +91,16 @@ func insert(text []byte, insertions []insertion) []byte {
 
 var errAlone = errors.New("the mutant has to be compiled by itself")
 
-// insertions returns what a mutant adds to the schema, by file, or errAlone. A change to a script adds nothing.
+// insertions returns what a mutant adds to the schema, by file, or errAlone. A change to a script of
+// the protocol adds nothing.
 func (m *mutant) insertions(root string) (all map[string][]insertion, err error) {
 	before := make(map[string]source)
 	for _, h := range m.hunks {
-		if !strings.HasSuffix(h.file, ".lua") {
+		switch {
+		case strings.HasPrefix(h.file, scriptFolder):
+		case !strings.HasSuffix(h.file, ".go"): // it is embedded
+			return nil, errAlone
+		default:
 			if before[h.file], err = readSource(filepath.Join(root, h.file)); err != nil {
 				return nil, err
 			}
