@@ -30,8 +30,8 @@ STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 MODULES = cmd/redislock test bench examples/booking examples/recipes ui . otel
 ADAPTERS = $(patsubst %/go.mod,%,$(wildcard adapters/*/go.mod)) # whose frameworks take long to build
 TESTED = $(filter-out bench,$(MODULES)) # it has many dependencies
-# Left to make check: packages whose dependencies take long to build, the simulation, and the tests of the test tools.
-SCOPE = -leave '/(otel|ui|examples/(booking|recipes)|redisserver|test/(fence|simulation|all|aof|chaos|check|mutants|sharers))$$'
+# Left to make check: the modules on top of the library, the simulation, and the tests of the test tools.
+SCOPE = -leave '/(cmd/redislock|otel|ui|examples/(booking|recipes)|redisserver|test/(fence|simulation|all|aof|chaos|check|mutants|sharers))$$'
 LINTED = $(MODULES) $(ADAPTERS)
 FOR ?= 20m
 JOBS ?= 3
@@ -154,7 +154,7 @@ newest: redis cc
 	cd test && temp=$$(mktemp -d) && trap 'rm -rf "$$temp"' EXIT && $(GO) build -o "$$temp/all" ./all && \
 		for tests in .:integration ..:.; do (cd $${tests%:*} && cp go.mod go.sum "$$temp" && \
 			$(GO) get -modfile="$$temp/go.mod" github.com/redis/go-redis/v9@latest && \
-			GO=$(GO) GOFLAGS=-modfile="$$temp/go.mod" "$$temp/all" $${tests#*:}) || exit 1; done
+			GO=$(GO) GOFLAGS=-modfile="$$temp/go.mod" "$$temp/all" -heavy -skip '^TestSuiteOfClients$$' $${tests#*:}) || exit 1; done
 
 soak: FOR = 1h
 soak: redis cc

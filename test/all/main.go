@@ -43,7 +43,7 @@ import (
 // an error.
 type plan struct {
 	parts []string
-	heavy string // left to -heavy, where they are a part of their own; empty: none
+	heavy []string // further parts, which are left to -heavy
 }
 
 var plans = map[string]plan{
@@ -57,15 +57,23 @@ var plans = map[string]plan{
 			"^Test(AutoRenew|Calls|Close|Connections|Names|Nobody|Wait)",
 			"^Test[S-Z]",
 		},
-		// But for the first, these run thousands of scripts in miniredis, and would prove nothing with fewer.
-		heavy: "^Test(SuiteOfClients|CloseTurnsVeryManyAway|LineThatAlwaysMovesIsKept|LossesOfManyLocksAreToldInTime|" +
-			"LingeringKeysDrawNoMoreTokensThanTimeGoesBy|ManyRenewalsGoOutInSeveralBatches|Quorum.*OverALongWay|" +
-			"QuorumWhoHearsOfNoReleaseHasItsShare)$",
+		heavy: []string{
+			// But for the first, these run thousands of scripts in miniredis, and would prove nothing with fewer.
+			"^Test(SuiteOfClients|CloseTurnsVeryManyAway|LineThatAlwaysMovesIsKept|LossesOfManyLocksAreToldInTime|" +
+				"LingeringKeysDrawNoMoreTokensThanTimeGoesBy|ManyRenewalsGoOutInSeveralBatches|Quorum.*OverALongWay|" +
+				"QuorumWhoHearsOfNoReleaseHasItsShare)$",
+			// Random histories, loads, and days of fake time.
+			"^Test(.*ThroughFaults|.*InRandom.*|ClusterMasterKilled|ClusterSlotsMoveUnderLoad|NamesOfAnyBytes|" +
+				"AutoRenewUntilUnlock|ParkedWaitersAreQuiet|QuorumManagersExcludeEachOther|ManyCallersOfOneProcess|" +
+				"LocksLeftToExpireAreForgotten|WaitIsNotTiedToTheTTL|ConnectionsThatCannotBeSetUp)$",
+			// Variants of the four topologies.
+			"^TestSuite$/^(prefix|cluster-replicas|quorum-one-down|quorum-one-hung)$",
+		},
 	},
 	"github.com/redislock/redislock/internal/redisserver": {parts: []string{"^TestSentinels"}}, // waits long, so it starts early
-	"github.com/redislock/redislock/internal/queue":       {heavy: "^TestWorkDoesNotGrowWithItsSquare$"},
-	"github.com/redislock/redislock/ui":                   {heavy: "^TestInABrowser$"},
-	"github.com/redislock/redislock/bench":                {heavy: "^TestEach"}, // tries each peer
+	"github.com/redislock/redislock/internal/queue":       {heavy: []string{"^TestWorkDoesNotGrowWithItsSquare$"}},
+	"github.com/redislock/redislock/ui":                   {heavy: []string{"^TestInABrowser$"}},
+	"github.com/redislock/redislock/bench":                {heavy: []string{"^TestEach"}}, // tries each peer
 }
 
 // A run is one process: some tests of a package.
@@ -116,7 +124,7 @@ func main() {
 	})
 	flag.BoolVar(&r.race, "race", true, "with the race detector")
 	flag.StringVar(&r.skip, "skip", "", "leave out tests that match, as go test -skip does")
-	flag.IntVar(&r.jobs, "jobs", 2*runtime.NumCPU()+1, "processes at a `time`")
+	flag.IntVar(&r.jobs, "jobs", 4*runtime.NumCPU(), "processes at a `time`")
 	flag.BoolVar(&r.verbose, "v", false, "show what all tests print, not only those that fail")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -223,24 +231,14 @@ func goCommand(ctx context.Context, dir string, args ...string) ([]byte, error) 
 // divide makes the parts of a package's tests, the longest first.
 func (r *runner) divide(ctx context.Context, whole run) ([]run, error) {
 	p := r.plans[whole.name]
-	if p.heavy != "" && !r.heavy {
-		cmd := exec.CommandContext(ctx, whole.binary, "-test.list", p.heavy)
-		cmd.Dir = whole.dir
-		names, err := cmd.Output()
-		left := strings.Fields(string(names))
-		if err != nil || len(left) == 0 {
-			return nil, fmt.Errorf("no test is as heavy as %s says: %v", p.heavy, err)
+	patterns, skip := slices.Concat(p.heavy, p.parts), []string(nil)
+	if !r.heavy {
+		patterns, skip = slices.Clone(p.parts), slices.Clone(p.heavy)
+		for _, pattern := range p.heavy {
+			if err := r.leaveOut(ctx, whole, pattern); err != nil {
+				return nil, err
+			}
 		}
-		r.mu.Lock()
-		r.left = append(r.left, left...)
-		r.mu.Unlock()
-	}
-	patterns, skip := slices.Clone(p.parts), []string(nil)
-	switch {
-	case p.heavy != "" && r.heavy:
-		patterns = append([]string{p.heavy}, patterns...)
-	case p.heavy != "":
-		skip = append(skip, p.heavy)
 	}
 	var runs []run
 	for _, pattern := range append(patterns, "") {
@@ -260,6 +258,24 @@ func (r *runner) divide(ctx context.Context, whole run) ([]run, error) {
 		skip = append(skip, pattern)
 	}
 	return runs, nil
+}
+
+// leaveOut notes which tests of a package a heavy pattern leaves out.
+func (r *runner) leaveOut(ctx context.Context, whole run, pattern string) error {
+	tests, subtests, _ := strings.Cut(pattern, "/")
+	cmd := exec.CommandContext(ctx, whole.binary, "-test.list", tests)
+	cmd.Dir = whole.dir
+	output, err := cmd.Output()
+	names := strings.Fields(string(output))
+	if err != nil || len(names) == 0 {
+		return fmt.Errorf("no test is as heavy as %s says: %v", pattern, err)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, name := range names {
+		r.left = append(r.left, path.Join(name, strings.Trim(subtests, "^$")))
+	}
+	return nil
 }
 
 // test runs one process.

@@ -117,7 +117,7 @@ func TestHeavy(t *testing.T) { println("ran Heavy") }
 `
 	module := write(t, "parts", map[string]string{"some": tests})
 	with := func(heavy string, parts ...string) map[string]plan {
-		return map[string]plan{"parts/some": {parts: parts, heavy: heavy}}
+		return map[string]plan{"parts/some": {parts: parts, heavy: strings.Fields(heavy)}}
 	}
 	ran := func(out string) (n int) {
 		for _, name := range []string{"One", "Two a", "Two b", "Three", "Heavy"} {
@@ -136,6 +136,10 @@ func TestHeavy(t *testing.T) { println("ran Heavy") }
 	out, err = runOn(t, &runner{plans: plans, verbose: true}, module)
 	if err != nil || ran(out) != 4 || !strings.Contains(out, "left to make check: TestHeavy") {
 		t.Errorf("%d of 4 ran: %v", ran(out), err)
+	}
+	out, err = runOn(t, &runner{plans: with("^TestHeavy$ ^TestTwo$/^a$", "^TestTwo$"), verbose: true}, module)
+	if err != nil || ran(out) != 3 || !strings.Contains(out, "left to make check: TestHeavy, TestTwo/a") {
+		t.Errorf("%d of 3 ran: %v", ran(out), err)
 	}
 	for _, plans := range []map[string]plan{with("^TestNone$"), with("", "^TestNone$")} {
 		if _, err = runOn(t, &runner{plans: plans}, module); err == nil {

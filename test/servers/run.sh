@@ -109,7 +109,7 @@ for name; do
 		if [ -n "$quick" ]; then
 			on go -C test test -vet=off -race -count 1 -run '^TestSuite$' -skip "$sharded" ./integration
 		else
-			on go -C test run -race ./all -skip "$sharded" ../. integration
+			on go -C test run -race ./all -heavy -skip "^TestSuiteOfClients$|$sharded" ../. integration
 		fi
 		on go -C test test -vet=off -race -count 1 ./scripts
 	elif [ -n "$quick" ]; then
@@ -117,7 +117,7 @@ for name; do
 		on go -C test test -vet=off -race -count 1 ./scripts
 		on go -C test run -race ./chaos -for 30s -seed 1 -fault '^(none|Cluster: planned failover|Sentinel: kill -9 of the master|quorum: kill -9 of a node)$'
 	else
-		on go -C test run -race ./all ../. integration
+		on go -C test run -race ./all -heavy -skip '^TestSuiteOfClients$' ../. integration
 		on go -C test test -vet=off -race -count 1 -run "$clients" ./integration
 		on go -C test test -vet=off -race -count 1 ./scripts ./aof ./check
 		on go -C test run -race ./chaos -for 10m -seed 1
