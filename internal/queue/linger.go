@@ -60,7 +60,7 @@ func (t *ticket) mayLinger() bool {
 	k := t.keeper()
 	return t.Options.Linger > 0 && !k.Stopping && k.Ended == nil && k.Opts.Replicas == 0 &&
 		(!t.InSession() || t.BeganSession()) && t.Cohort == nil && !t.WasConverted() &&
-		t.isQuiet() && !t.joined && !t.copied && !t.Sole
+		t.isQuiet() && !t.joined && !t.Sole
 }
 
 // askToKeep appends the call that asks Redis to keep the key of a released lock.

@@ -91,9 +91,10 @@ func (t *ticket) takesTurns() bool {
 		o.Value == "" && o.MinHold == 0 && o.Note == nil && o.Proclaim == "" && o.Resumes == "" && o.Steals == "" && !o.Reenters
 }
 
-// isQuiet reports whether nothing is under way that may put a lock into the line in Redis, or find it there.
+// isQuiet reports whether nothing is under way that may put a lock into the line in Redis, or find it there. Only such a
+// lock may share its owner value with later ones, because undoing a late request releases that value.
 func (t *ticket) isQuiet() bool {
-	return !t.inFlight && !t.joinRepeated && !t.doubt && !t.lateAcquire && t.Stale == 0
+	return !t.inFlight && !t.copied && !t.doubt && !t.lateAcquire && t.Stale == 0
 }
 
 // followers returns the waiters that seem to be next in the queue, one directly behind the other, and may have the lock

@@ -13,14 +13,15 @@ import (
 	"github.com/redislock/redislock/internal/inside"
 )
 
-// A lock may get another owner value: by a change of its mode, or in the company of other readers. A request that is
-// still under way names the former value. What it leaves in Redis is undone, and nothing else.
+// A lock may get another owner value: by a change of its mode, in a local handover, or in the company of other readers.
+// A request that is still under way names the former value. What it leaves in Redis is undone, and nothing else.
 
 // withEachLateFate runs a test with a request that is carried out late, and then answered or not.
 func withEachLateFate(t *testing.T, test func(t *testing.T, b *bubble, delayNext func())) {
 	for name, f := range map[string]fate{"answered": {before: late}, "unanswered": {before: late, lost: true}} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, b *bubble) {
+			b := &bubble{own: []redislock.Option{redislock.WithKeyspaceEvents(redislock.KeyspaceOff)}} // so nobody looks by chance
+			inBubbleOf(t, b, func(t *testing.T, b *bubble) {
 				w := newWire(b)
 				require.NoError(t, acquire(t, b.manager, "warm", time.Hour).Unlock())
 				test(t, b, func() { w.next.Store(&f) })
@@ -118,5 +119,37 @@ func TestLateAcquireReleasesNothingOfOtherReaders(t *testing.T) {
 		serve(t, readers[1])
 		serve(t, readers[2])
 		require.False(t, b.server.Exists("key"))
+	})
+}
+
+// The first request of a caller fails when that caller has had its turn, and has passed the lock on.
+func TestLateAcquireReleasesNothingOfALocalHandover(t *testing.T) {
+	withEachLateFate(t, func(t *testing.T, b *bubble, delayNext func()) {
+		holder, ahead := b.queue(t, 8)
+		time.Sleep(2 * time.Second) // after which the key counts as free
+		require.NoError(t, holder.Unlock())
+		require.NoError(t, ahead[0].Wait().Err)
+		synctest.Wait() // all have left the line for a relay, so the next caller begins with a claim
+
+		delayNext()
+		var behind []*redislock.Lock
+		for range 4 {
+			behind = append(behind, b.manager.Lock(ctx, "key", time.Minute))
+		}
+		time.Sleep(late / 2)
+		for _, l := range append(ahead, behind[0]) {
+			require.NoError(t, l.Wait().Err)
+			synctest.Wait()
+			require.NoError(t, l.Unlock())
+		}
+		require.NoError(t, behind[1].Wait().Err)
+
+		time.Sleep(2 * late)
+		value, err := b.server.Get("key")
+		require.NoError(t, err)
+		require.Equal(t, behind[1].Value(), value, "the key was released under its holder")
+		for _, l := range behind[1:] {
+			serve(t, l)
+		}
 	})
 }
