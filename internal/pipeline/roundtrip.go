@@ -52,14 +52,15 @@ const jitter = 1.25
 
 // atOnce returns how many batches may be in flight at a time. At the limit, a request waits for one of them to return.
 // With two batches that takes half a round trip, which is short on loopback but long between machines. So the limit is
-// the round trip divided by apart.
+// the round trip divided by apart. Where each call goes to several servers, they share that limit, as a batch costs
+// this process the same wherever it goes.
 //
 // If replies take longer than the bare round trip, one side is busy, and many small batches would make it busier. The
 // limit then falls, and batches grow. This is why the estimate is the shortest recent round trip: a mean would mistake
 // load for distance, and allow even more batches.
 func (s *Server[R]) atOnce() int {
 	way := s.way.Estimate()
-	n := float64(min(int(way/apart), s.mostAtOnce))
+	n := float64(min(int(way/apart)/max(1, s.group.FanOut), s.mostAtOnce))
 	idle := min(1, jitter*float64(way)/float64(max(s.way.Takes(), 1)))
 	return max(minAtOnce, int(math.Round(n*idle*idle)))
 }

@@ -26,8 +26,16 @@ func TestBatchesUnderWayFollowFromTheWayAndFromTheLoad(t *testing.T) {
 		{100 * time.Millisecond, 100 * time.Millisecond, 10, 5},
 		{100 * time.Millisecond, 100 * time.Millisecond, 1, 2},
 	} {
-		s := &Server[*asked]{mostAtOnce: atOnceBy(test.connections)}
+		s := &Server[*asked]{group: new(Group), mostAtOnce: atOnceBy(test.connections)}
 		s.way.shortest, s.way.Recent = test.way, test.recent
 		require.Equal(t, test.want, s.atOnce(), "%+v", test)
+	}
+}
+
+func TestServersOfAQuorumShareWhatMayBeInFlight(t *testing.T) {
+	for way, want := range map[time.Duration]int{time.Millisecond: 2, 1500 * time.Microsecond: 4, 3 * time.Millisecond: 8} {
+		s := &Server[*asked]{group: &Group{FanOut: 3}, mostAtOnce: maxAtOnce}
+		s.way.shortest, s.way.Recent = way, way
+		require.Equal(t, want, s.atOnce(), way)
 	}
 }

@@ -67,6 +67,7 @@ type Group struct {
 	Monitor *monitor.Monitor
 	Context context.Context // the context of all batches
 	Most    int             // maximum requests per batch, not counting those that go first
+	FanOut  int             // to how many servers each call sends a request; 0 means one
 
 	// Drain sends the remaining requests of all servers. It is called without the monitor, after Drained was called.
 	Drain func()

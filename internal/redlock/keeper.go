@@ -65,6 +65,7 @@ func New(book *lock.Book, clients []redis.UniversalClient) (*Keeper, error) {
 		k.minUptime = int64((k.Opts.Guard+time.Second-1)/time.Second) + 1
 	}
 	k.InitFleet(&book.Home, maxVotes, len(clients)-k.majority, book.FailAll)
+	k.Sending.FanOut = len(clients)
 	var sources []witness.Source
 	for _, client := range clients {
 		s := k.addNode(client)
