@@ -62,9 +62,10 @@ type Agent interface {
 
 // Progress is how far an acquisition has come.
 type Progress struct {
-	Asking bool  // a request is under way
-	Waits  bool  // the key was found taken, and the tenure waits its turn
-	Joined int64 // when it joined the line of all processes, in µs of the server's clock; 0 if that is not known
+	Asking  bool  // a request is under way
+	Waits   bool  // the key was found taken, and the tenure waits its turn
+	Joined  int64 // when it joined the line of all processes, in µs of the server's clock; 0 if that is not known
+	Unaware bool  // it has joined behind a waiter of another manager, and is to look at the line soon
 }
 
 // A Changer is a Keeper that can also change a held tenure in one step.

@@ -137,6 +137,7 @@ func (k *Keeper) acquired(o *op, s *shard, err error, now time.Time) {
 		return
 	}
 	t.score, t.behind = r.Score, r.Behind && !r.Unaware
+	t.unaware = r.Unaware
 	k.witness.Present(t.Tenure, now)
 	t.ReportQueued(now)
 	t.wasSeen(o.Sent, r.Server)

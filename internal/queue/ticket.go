@@ -32,6 +32,7 @@ type ticket struct {
 	joinRepeated bool // a request to join was sent more than once, and may arrive at any time
 	copied       bool // an acquire was sent more than once, and may be answered at any time
 	behind       bool // it stands straight behind another waiter of this manager
+	unaware      bool // it stands behind a waiter of another manager, and Redis has said no more than that
 	returned     bool // it has taken its place in the queue again by itself
 }
 
@@ -138,7 +139,7 @@ func (t *ticket) Awaited() {}
 
 // Progress returns how far the acquisition has come.
 func (t *ticket) Progress() lock.Progress {
-	return lock.Progress{Asking: t.inFlight, Waits: t.joined, Joined: t.score}
+	return lock.Progress{Asking: t.inFlight, Waits: t.joined, Joined: t.score, Unaware: t.unaware}
 }
 
 // Overdue returns why a TryLock had no answer in time.

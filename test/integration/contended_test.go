@@ -231,3 +231,22 @@ func TestHandoversRingNobody(t *testing.T) {
 		}
 	})
 }
+
+// A waiter leaves it to the one ahead of it to tell the holder. If that one has left before, it makes up for it.
+func TestSecondWaiterTellsTheHolderIfTheFirstHasLeft(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		holder := acquire(t, b.manager, "key", time.Minute)
+		contended := holder.Contended()
+		time.Sleep(time.Second)
+		var waiting []*redislock.Lock
+		for range 2 {
+			other := b.another(t).manager
+			waiting = append(waiting, other.Lock(ctx, "key", time.Minute))
+			time.Sleep(time.Millisecond)
+		}
+		require.NoError(t, waiting[0].Unlock())
+		takes(t, 550*time.Millisecond, func() { <-contended })
+		require.NoError(t, holder.Unlock())
+		serve(t, waiting[1])
+	})
+}
