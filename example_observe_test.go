@@ -66,7 +66,7 @@ func ExampleWithSlowWait() {
 		return slog.Attr{} // who has the key, and for how long: other each time
 	}})
 	manager, _ := redislock.NewLockManager(client, redislock.WithOwner("billing"),
-		redislock.WithLogger(slog.New(warnings)), redislock.WithSlowWait(100*time.Millisecond))
+		redislock.WithLogger(slog.New(warnings)), redislock.WithSlowWait(2*time.Second))
 	defer manager.Close()
 
 	lock, err := manager.Acquire(context.Background(), "order:42", time.Minute)
@@ -75,9 +75,9 @@ func ExampleWithSlowWait() {
 		return
 	}
 	defer lock.Unlock()
-	_, err = manager.Acquire(context.Background(), "order:42", time.Minute, redislock.WithWaitTimeout(time.Second))
+	_, err = manager.Acquire(context.Background(), "order:42", time.Minute, redislock.WithWaitTimeout(4*time.Second))
 	fmt.Println(err)
 	// Output:
 	// msg="redislock: a caller has waited for long" key=order:42 place=1
-	// redislock: acquire "order:42": lock not acquired: its turn did not come within 1s: held by "billing", place 1 in the line
+	// redislock: acquire "order:42": lock not acquired: its turn did not come within 4s: held by "billing", place 1 in the line
 }

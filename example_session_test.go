@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/redislock/redislock"
@@ -16,6 +17,8 @@ func ExampleLockManager_Session() {
 	manager, _ := redislock.NewLockManager(client, redislock.WithDeadlockTimeout(50*time.Millisecond))
 	defer manager.Close()
 
+	var both sync.WaitGroup
+	both.Add(2)
 	transfer := func(from, to string) error {
 		ctx := manager.Session(context.Background())
 		first, err := manager.Acquire(ctx, from, time.Minute)
@@ -23,7 +26,8 @@ func ExampleLockManager_Session() {
 			return err
 		}
 		defer first.Unlock()
-		time.Sleep(100 * time.Millisecond)
+		both.Done()
+		both.Wait() // until the other one has its first account too
 		second, err := manager.Acquire(ctx, to, time.Minute)
 		if err != nil {
 			return err

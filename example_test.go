@@ -121,7 +121,7 @@ func ExampleLock_Token() {
 		fmt.Println(text, "written")
 	}
 
-	slow := manager.Lock(context.Background(), "file", 50*time.Millisecond)
+	slow := manager.Lock(context.Background(), "file", time.Second)
 	slow.Wait() // and then it falls asleep: its lease ends
 	next := manager.Lock(context.Background(), "file", 10*time.Second)
 	defer next.Unlock()
@@ -143,9 +143,9 @@ func ExampleLockManager_Acquire() {
 	first, _ := manager.Acquire(context.Background(), "report", time.Minute)
 	defer first.Unlock()
 	_, err := manager.Acquire(context.Background(), "report", time.Minute,
-		redislock.WithWaitTimeout(200*time.Millisecond)) // of which the context knows nothing
+		redislock.WithWaitTimeout(2*time.Second)) // of which the context knows nothing
 	fmt.Println(err)
-	// Output: redislock: acquire "report": lock not acquired: its turn did not come within 200ms: held by "billing", place 1 in the line
+	// Output: redislock: acquire "report": lock not acquired: its turn did not come within 2s: held by "billing", place 1 in the line
 }
 
 // One process runs the job that is due, and the others skip it.
@@ -248,7 +248,7 @@ func ExampleLock_Context() {
 	manager, _ := redislock.NewLockManager(client)
 	defer manager.Close()
 
-	lock, _ := manager.Acquire(context.Background(), "device", 50*time.Millisecond)
+	lock, _ := manager.Acquire(context.Background(), "device", time.Second)
 	defer lock.Unlock()
 	ctx, cancel := lock.Context(context.Background())
 	defer cancel()
@@ -263,7 +263,7 @@ func ExampleLock_Done() {
 	manager, _ := redislock.NewLockManager(client)
 	defer manager.Close()
 
-	lock := manager.Lock(context.Background(), "device", 50*time.Millisecond)
+	lock := manager.Lock(context.Background(), "device", time.Second)
 	defer lock.Unlock()
 	lock.Wait()
 	select {
@@ -283,10 +283,10 @@ func ExampleWithAutoRenew() {
 
 	// A short TTL, so that others need not wait long should this process die; and
 	// no more than an hour, should it get stuck.
-	lock := manager.Lock(context.Background(), "leader", 300*time.Millisecond, redislock.WithAutoRenew(time.Hour))
+	lock := manager.Lock(context.Background(), "leader", 3*time.Second, redislock.WithAutoRenew(time.Hour))
 	defer lock.Unlock()
 	lock.Wait()
-	time.Sleep(500 * time.Millisecond)
+	time.Sleep(4 * time.Second)
 	fmt.Println(lock.Err())
 	// Output: <nil>
 }
