@@ -47,7 +47,7 @@ func (t *truth) wasTaken(a *attempt) {
 		t.story.violation("G8: %s takes %s out of the line for %s, which is not its own", c.conn.process, a, k.name)
 	}
 	for _, x := range k.attempts {
-		if x.queued && x.order < a.order && !x.ghost && !a.ghost && (x.order > t.setBack || a.order <= t.setBack) {
+		if x.queued && x.order < a.order && !x.ghost && !a.ghost && !a.advanced && (x.order > t.setBack || a.order <= t.setBack) {
 			t.story.violation("G2: %s is taken out of the line for %s before %s, who joined it earlier", a, k.name, x)
 		}
 	}
@@ -81,7 +81,7 @@ func (t *truth) comesBack(a *attempt, key, member string) bool {
 	}
 	place := t.server.store.entries[key].scores[member]
 	if order, known := a.places[place]; !known && t.now() < t.behind {
-		a.places[place] = a.order // before those who have joined by a clock that was set back
+		a.places[place], a.advanced = a.order, true // before those who have joined by a clock that was set back
 	} else if !known || order != a.order {
 		t.story.violation("G2: %s is put back into the line for %s at another place", a, a.key.name)
 	}

@@ -85,7 +85,7 @@ func TestSeedsThatHaveFailed(t *testing.T) {
 	if testing.Short() {
 		tries = 1
 	}
-	for _, seed := range []uint64{2004565, 3000870, 4002963, 4003348, 5001367, 8002731, 8002746, 42007149, 1798167138, 1798169198, 1798169982, 1798171470, 1798172108} {
+	for _, seed := range []uint64{2004565, 3000870, 4002963, 4003348, 5001367, 8002731, 8002746, 42007149, 1798167138, 1798169198, 1798169982, 1798171470, 1798172108, 1798430714} {
 		for range tries {
 			var s *story
 			quietly(func() { s = simulate(t, seed) })

@@ -95,6 +95,8 @@ type attempt struct {
 	over     time.Duration // when its caller was done with it
 
 	relay
+
+	advanced bool // a relay has put it back at the head of the line, and not at its old place
 }
 
 func (a *attempt) String() string { return a.name }
