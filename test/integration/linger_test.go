@@ -248,6 +248,7 @@ func TestLingeringKeyThatIsTakenAway(t *testing.T) {
 		start := time.Now()
 		l := acquire(t, other, "key", time.Minute)
 		require.Equal(t, start, time.Now())
+		synctest.Wait() // until the notice has arrived
 		_, err = b.manager.TryLock(ctx, "key", time.Minute, lingering)
 		require.ErrorIs(t, err, redislock.ErrNotAcquired)
 		require.NoError(t, l.Unlock())
