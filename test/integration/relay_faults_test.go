@@ -271,6 +271,7 @@ func TestNobodyWaitsForALeaseThatNobodyHas(t *testing.T) {
 		waiting := b.relay(t)
 		time.Sleep(20 * time.Millisecond) // so that Redis is asked before the lock is passed on
 		digest := protocol.DigestOf("relay.lua")
+		b.loses.Store(&digest)
 		require.NoError(t, waiting[0].Unlock())
 		for start := time.Now(); time.Since(start) < time.Minute; time.Sleep(time.Millisecond) {
 			b.loses.Store(&digest)
