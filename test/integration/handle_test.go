@@ -101,6 +101,7 @@ func TestResumeThatWasGivenUpLeavesNothingTaken(t *testing.T) {
 		require.NoError(t, acquire(t, other.manager, "another", time.Minute).Unlock())
 		l := acquire(t, b.manager, "key", time.Hour)
 		require.NoError(t, l.Detach())
+		synctest.Wait() // or the line may be that of another reply
 		other.linesLeft.Store(1)
 		soon, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 		defer cancel()

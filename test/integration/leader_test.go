@@ -100,6 +100,9 @@ func TestLeadersTellsOfEachChange(t *testing.T) {
 		next := func(value string, at time.Time) redislock.Leader {
 			t.Helper()
 			s := <-seen
+			if value == "b" && s.err == nil && s.leader.Token == 0 { // a successor leads only once it has proclaimed itself
+				s = <-seen
+			}
 			require.NoError(t, s.err)
 			require.Equal(t, value, s.leader.Value)
 			require.Equal(t, value == "", s.leader.Token == 0)

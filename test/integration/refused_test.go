@@ -55,6 +55,7 @@ func TestUnlockIsTriedAgainByARedisThatTakesNoWrites(t *testing.T) {
 func TestRefusedAcquireOfOneWhoHasGone(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		require.NoError(t, acquire(t, b.manager, "warm", time.Minute).Unlock())
+		synctest.Wait() // until the manager has told the directory of itself
 		b.server.FlushAll()
 		var sent atomic.Int32
 		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {

@@ -378,6 +378,7 @@ func TestReplicaDoesNotTellOfLosses(t *testing.T) {
 
 	require.NoError(t, admin.Do(ctx, "replicaof", "no", "one").Err())
 	require.ErrorIs(t, held.Unlock(), redislock.ErrNotHeld)
+	eventually(t, "the release is through", func() bool { return manager.Stats().Requests == 0 }) // or Close reports a refusal
 }
 
 // A probe lies in a connection that is silent, of a client that waits for answers for ever.
