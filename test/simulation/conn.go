@@ -86,6 +86,7 @@ func (c *conn) request(args []string, first bool) {
 	n.server.truth.isAsked(args)
 	if c.upDead {
 		n.story.add("%v: %v is swallowed", c, command(args))
+		n.server.truth.swallowed = n.now()
 		return
 	}
 	t := max(n.now(), c.lastUp)
