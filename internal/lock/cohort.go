@@ -42,6 +42,10 @@ type Relay interface {
 	IsAsking() bool // reports whether Redis is being asked who follows
 	Left(t *Tenure) // is told that a caller neither holds nor waits any more
 	Dissolve()      // puts the waiting members back into the line
+
+	// Forming returns a channel that is closed when Redis has first said who follows, and how long that should take at
+	// most. The channel is nil if Redis has answered, or if somebody holds the lock.
+	Forming() (<-chan struct{}, time.Duration)
 }
 
 // NewCohort returns a cohort without members. Its tenure is modeled on first, a waiting reader.

@@ -52,11 +52,34 @@ func (l *Lock) Relinquish(ctx context.Context) error {
 	l.letGo()
 	released := l.InRedis()
 	if released.state != Leaving { // there was nothing to clean up, or other locks still use the tenure
-		book.Exit()
+		released.exitWhenFormed(ctx)
 		return nil
 	}
 	released.AwaitRelease(now)
 	return released.ExitAndWait(ctx)
+}
+
+// exitWhenFormed releases the mutex. If the tenure's relay does not know yet who follows, it waits for Redis to say so, as
+// it would otherwise have waited for the release. A caller that wants the key again then joins the line together with
+// its followers. A round trip earlier it would land among the callers of the previous process, and the runs of both would
+// get shorter with each turn. The lock is released in any case, so there is no error.
+func (t *Tenure) exitWhenFormed(ctx context.Context) {
+	var formed <-chan struct{}
+	var most time.Duration
+	if c := t.Cohort; c != nil && c.Relay != nil {
+		formed, most = c.Relay.Forming()
+	}
+	t.book.Exit()
+	if formed == nil {
+		return
+	}
+	late := time.NewTimer(min(most, MaxUnlock))
+	defer late.Stop()
+	select {
+	case <-formed:
+	case <-late.C:
+	case <-ctx.Done():
+	}
 }
 
 // letGo ends a lock for its caller. Every unlock goes through it, so that no tenure ends while another lock uses it.

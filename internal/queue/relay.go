@@ -28,17 +28,18 @@ import (
 type relay struct {
 	lock.Cohort
 
-	holder *ticket     // the latest holder; nil: the next member may have the lock
-	token  int64       // that holder's token
-	tokens []int64     // for the waiting members, in order; some may be spare
-	since  time.Time   // when the holder got the lock
-	heard  time.Time   // when the last request that confirmed the key was sent
-	back   []*ticket   // the waiters to put back into the queue
-	timer  *time.Timer // runs lookAt
-	lookAt time.Time   // when the timer fires; zero: not set
-	asking bool        // Redis is being asked who follows
-	over   bool        // nobody follows any more
-	barred bool        // Redis refuses to be asked
+	holder *ticket       // the latest holder; nil: the next member may have the lock
+	token  int64         // that holder's token
+	tokens []int64       // for the waiting members, in order; some may be spare
+	since  time.Time     // when the holder got the lock
+	heard  time.Time     // when the last request that confirmed the key was sent
+	back   []*ticket     // the waiters to put back into the queue
+	timer  *time.Timer   // runs lookAt
+	lookAt time.Time     // when the timer fires; zero: not set
+	formed chan struct{} // is closed, and set to nil, when Redis has first answered
+	asking bool          // Redis is being asked who follows
+	over   bool          // nobody follows any more
+	barred bool          // Redis refuses to be asked
 }
 
 const (
@@ -66,6 +67,15 @@ func (r *relay) Token() int64 { return r.token }
 
 // IsAsking reports whether Redis is being asked who follows.
 func (r *relay) IsAsking() bool { return r.asking }
+
+// Forming tells an unlocking caller how to wait for Redis's first answer: see lock.Relay.
+func (r *relay) Forming() (<-chan struct{}, time.Duration) {
+	if r.formed == nil || r.holder != nil {
+		return nil, 0
+	}
+	t := ticketOf(r.Tenure)
+	return r.formed, t.keeper().leadOf(t)
+}
 
 // Dissolve puts the waiting members back into the line.
 func (r *relay) Dissolve() { ticketOf(r.Tenure).keeper().dissolve(&r.Cohort) }
@@ -136,7 +146,7 @@ func (ln *line) kept(d time.Duration) {
 func (k *Keeper) beginRelay(t *ticket, now time.Time) {
 	if t.takesTurns() && t.isQuiet() && t.Cohort == nil && t.ValidUntil.Sub(now) > t.TTL/2 &&
 		len(k.followers(t, minRelay)) > 0 && k.leadOf(t) > 0 && k.mostFollowers(t) >= minRelay {
-		r := &relay{holder: t, token: t.Token, since: now}
+		r := &relay{holder: t, token: t.Token, since: now, formed: make(chan struct{})}
 		r.Cohort = lock.Cohort{Tenure: t.Tenure, Open: true, Relay: r}
 		t.Cohort = &r.Cohort
 		k.askWhoFollows(t.Cohort)
@@ -320,6 +330,10 @@ func (k *Keeper) heardWhoFollows(c *lock.Cohort, back, next []*ticket, sent time
 		k.shardOf(t.line.slot).Way().Observe(now.Sub(sent), now)
 	}
 	r.asking = false
+	if r.formed != nil {
+		defer close(r.formed) // at the end, because Go first runs the goroutine that it has woken last
+		r.formed = nil
+	}
 	if taken := int64(reply.Taken); taken > 0 && reply.Token-taken < r.lastToken() {
 		// Another server has taken over, and it lacks the last one's latest draws.
 		r.over, r.back, reply.Taken = true, append(r.back, next[:taken]...), 0

@@ -132,6 +132,45 @@ func TestRelayOverALongWay(t *testing.T) {
 	}
 }
 
+// The first of a relay returns from Unlock when Redis has said who follows, so that it cannot join the line a round trip
+// ahead of them. It does not wait for long, nor beyond its context.
+func TestFirstOfARelayLeavesWithTheOthers(t *testing.T) {
+	const way = time.Millisecond
+	ended, cancel := context.WithCancel(ctx)
+	cancel()
+	for name, c := range map[string]struct {
+		ctx    context.Context
+		answer string // the part of a request that gets no answer
+		takes  time.Duration
+	}{
+		"answered":      {ctx, "", way},
+		"unanswered":    {ctx, protocol.DigestOf("relay.lua"), 5 * time.Millisecond},
+		"context ended": {ended, "", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, b *bubble) {
+				for _, l := range b.relay(t) { // now Redis knows the script
+					serve(t, l)
+				}
+				holder, waiting := b.queue(t, 6)
+				if c.answer != "" {
+					b.swallows.Store(&c.answer)
+				}
+				b.delay.Store(int64(way))
+				require.NoError(t, holder.Unlock())
+				require.NoError(t, waiting[0].Wait().Err)
+				start := time.Now()
+				require.NoError(t, waiting[0].Release(c.ctx))
+				require.Equal(t, c.takes, time.Since(start))
+				require.Equal(t, name == "answered", closed(waiting[1].Settled()))
+				for _, l := range waiting[1:] {
+					serve(t, l)
+				}
+			})
+		})
+	}
+}
+
 func TestRelayIsRenewedForEachOfThem(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		waiting := b.relay(t, redislock.WithAutoRenew(2*time.Minute))
