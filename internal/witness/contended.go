@@ -32,10 +32,11 @@ func (w *Witness) Queued(t *lock.Tenure, now time.Time) {
 	if ln.Bell == nil {
 		ln.Bell = new(lock.Bell)
 	}
-	if t.InRedis().Agent.Progress().Unaware && len(w.Opts.Observers) == 0 {
+	progress := t.InRedis().Agent.Progress()
+	if progress.Unaware && len(w.Opts.Observers) == 0 {
 		return // the waiter ahead tells the holder; if it has gone, this one does after its first look
 	}
-	if holder := ln.Seen().Holder; t.InRedis().Agent.Progress().Waits && holder != ln.Bell.Holder && ownvalue.Lingers(holder) {
+	if holder := ln.Seen().Holder; progress.Waits && holder != ln.Bell.Holder && ownvalue.Lingers(holder) {
 		w.ringAt(ln, now, now) // perhaps nobody has the lock
 		return
 	}
