@@ -140,7 +140,7 @@ func measure(o options) (*results, error) {
 		if err != nil {
 			return nil, err
 		}
-		r.Samples = slices.Concat(r.Samples, samples, more)
+		r.Samples = append(append(r.Samples, samples...), more...)
 		fmt.Fprintf(os.Stderr, "%s: %v\n", s.name, time.Since(began).Round(100*time.Millisecond))
 	}
 	r.Took = time.Since(r.Date).Seconds()

@@ -84,7 +84,7 @@ func onTheWay(all []scenario, roundTrips []time.Duration, quick bool) (some []sc
 			}
 			takes := s.takes
 			s.takes = func(c contender) bool {
-				return takes(c) && (queuers(c) || c.name == rawPeer.name || c.ring || c.only != "" || c.name == lingerPeer.name)
+				return takes(c) && (queuers(c) || c.name == rawPeer.name || c.ring || c.only != "" || c.ownKeys > 0)
 			}
 			s.rounds = 3
 			some = append(some, s.over(way.roundTrip))

@@ -64,7 +64,7 @@ type contender struct {
 	polling bool // waiters try again and again
 
 	uncontended bool // takes part only where callers do not wait for each other
-	alone       bool // takes part only where there is one caller
+	ownKeys     int  // if not 0, takes part only where at most so many callers have a key each
 	line        bool // takes part only where all callers want one key
 	ring        bool // takes part only where one key goes from process to process
 	only        kind // takes part only in scenarios of this kind, if it is not ""

@@ -29,7 +29,7 @@ var directPeer = contender{
 
 // lingerPeer keeps a key for its next call.
 var lingerPeer = contender{
-	name: "redislock, WithLinger", role: variant, alone: true,
+	name: "redislock, WithLinger", role: variant, ownKeys: 1,
 	open: func(addrs []string, ttl time.Duration, s settings) (peer, error) {
 		p, err := openRedislock()(addrs, ttl, s)
 		if err != nil {

@@ -12,7 +12,7 @@ import (
 // keepsUp is the share of an earlier build's throughput that today's has to reach.
 const keepsUp = 0.97
 
-// runOff measures today's and the earlier build in further, shorter rounds, until it is clear on which side of keepsUp
+// runOff measures today's and the earlier build in further rounds, until it is clear on which side of keepsUp
 // their ratio lies, or limit has passed. The scenario has just been run, with the samples so far as its result.
 func (b *bench) runOff(soFar samples, all []contender, limit time.Duration) (more samples, err error) {
 	s := b.scenario
@@ -22,12 +22,11 @@ func (b *bench) runOff(soFar samples, all []contender, limit time.Duration) (mor
 	if len(soFar.toEarlier(s.name)) == 0 {
 		return nil, nil
 	}
-	short := *b
-	short.span = b.span / 3
+	next := *b
 	for end := time.Now().Add(limit); time.Now().Before(end) && !isClear(slices.Concat(soFar, more).toEarlier(s.name)); {
-		short.round++
+		next.round++
 		for i := range pair {
-			one, _, err := short.sample(pair[(i+short.round)%len(pair)])
+			one, _, err := next.sample(pair[(i+next.round)%len(pair)])
 			if err != nil {
 				return nil, err
 			}

@@ -12,8 +12,8 @@ import (
 func throughput(name string, u use) scenario {
 	u.ttl = ttl
 	takes := func(c contender) bool {
-		if c.alone {
-			return u.callers == 1
+		if c.ownKeys > 0 {
+			return u.callers <= c.ownKeys && !u.contended()
 		}
 		if c.line || c.ring {
 			return u.keys == 1 && u.callers > 1 && (u.processes > 1 || !c.ring)

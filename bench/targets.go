@@ -71,8 +71,9 @@ func (s samples) targetsOverANetwork() []verdict {
 	)
 	return []verdict{
 		s.faster("+ 1 ms, 16 goroutines", some, 1, s.bestPeer(some)),
+		s.limit(some, promptPeer.name, s.bestPeer(some)),
 		s.inRoundTrips("+ 1 ms, 16 goroutines: lock and unlock, median", some, "pair-p50-us", 2.2),
-		s.floorInRoundTrips(some, rawPeer.name, "pair-p50-us"),
+		s.floorInRoundTrips(some, promptPeer.name, "pair-p50-us"),
 		s.inRoundTrips("+ 1 ms, 16 goroutines: lock and unlock, 99th percentile", some, "pair-p99-us", 2.5),
 		s.floorInRoundTrips(some, rawPeer.name, "pair-p99-us"),
 		s.faster("+ 1 ms, 256 goroutines", many, 1.2, s.bestPeer(many)),
