@@ -20,8 +20,8 @@
 # make newest   the tests of the root module and the integration tests with the newest go-redis
 # make soak     chaos, simulation, tests that live on chance, scripts and fuzzing in turn, for hours; FOR=8h, SERVERS=folder
 # make fuzz     fuzzes each target for a while, or some: FUZZ="FuzzKeys FuzzFlags"
-# make bench    compares with other libraries, and the commit EARLIER, in about 45 minutes; writes bench/results.*, docs/performance.md and its plots
-# make bench-topologies  quorums and clusters alone, in 4 minutes; the rest of those files stays
+# make bench    compares with other libraries, and the commit EARLIER, in about 50 minutes; writes bench/results.*, docs/performance.md and its plots
+# make bench-topologies  quorums and clusters alone, in 12 minutes; the rest of those files stays
 # make bench-quick  a short form, to see that it works; writes nothing
 # make microbench   measures the hot paths, for benchstat
 
@@ -170,10 +170,10 @@ fuzz: # a target is written package:name here, as each package has its own
 			dir=.$${target#*/redislock/redislock}; $(GO) -C "$${dir%:*}" test -run '^$$' -fuzz "^$${target#*:}$$" -fuzztime $(FUZZTIME) . || exit 1; done; done
 
 bench: redis
-	bench/earlier.sh $(EARLIER) -for 700ms -run-off 40s -out . -report ../docs/performance.md -plots ../docs/performance
+	bench/earlier.sh $(EARLIER) -for 700ms -run-off 90s -out . -report ../docs/performance.md -plots ../docs/performance
 
 bench-topologies: redis
-	bench/earlier.sh $(EARLIER) -for 700ms -run-off 40s -run '^(quorum|cluster)/' -merge -out . -report ../docs/performance.md
+	bench/earlier.sh $(EARLIER) -for 700ms -run-off 90s -run '^(quorum|cluster)/' -merge -out . -report ../docs/performance.md
 
 bench-quick: redis
 	cd bench && $(GO) run . -quick
