@@ -71,7 +71,7 @@ func ExampleWithSteal() {
 	held, _ := old.Acquire(ctx, "printer", time.Hour)
 	_, err := next.TryLock(ctx, "printer", time.Hour)
 	var taken *redislock.HeldError
-	if errors.As(err, &taken) {
+	if errors.As(err, &taken) && len(taken.Info.Holders) > 0 {
 		lock, err := next.Acquire(ctx, "printer", time.Hour, redislock.WithSteal(taken.Info.Holders[0].ID))
 		fmt.Println("taken over:", err)
 		defer lock.Unlock()

@@ -22,7 +22,7 @@ func ExampleHeldError() {
 	defer lock.Unlock()
 	_, err := reports.TryLock(context.Background(), "order:42", time.Minute)
 	var held *redislock.HeldError
-	if errors.As(err, &held) {
+	if errors.As(err, &held) && len(held.Info.Holders) > 0 {
 		holder := held.Info.Holders[0]
 		fmt.Println(holder.Owner, "has it for less than", holder.Left.Round(time.Minute))
 	}

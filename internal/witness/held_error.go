@@ -21,13 +21,11 @@ var (
 
 // A caller that fails to get a taken key is told who holds it.
 
-const (
-	// maxTelling is how long a call that has failed waits to be told why.
-	maxTelling = 100 * time.Millisecond
+// MaxTelling is how long a call that has failed waits to be told why. Only tests in real time change it.
+var MaxTelling = 100 * time.Millisecond
 
-	// freshFor is how long a holder that was seen is assumed to still hold the key.
-	freshFor = 10 * time.Millisecond
-)
+// freshFor is how long a holder that was seen is assumed to still hold the key.
+const freshFor = 10 * time.Millisecond
 
 // Refuse fails a lock because its key is taken. It first asks Redis who the holder is, unless that was just reported;
 // meanwhile the lock keeps waiting, and may be granted. It does not ask if the context has ended, because that call
@@ -40,7 +38,7 @@ func (w *Witness) Refuse(t *lock.Tenure, reason error) {
 		t.Abandon(t.Refusal())
 		return
 	}
-	limit := maxTelling
+	limit := MaxTelling
 	if t.Try {
 		limit = min(limit, t.AnswerBy().Sub(now)) // TryLock takes no longer than its TTL
 	}

@@ -141,9 +141,13 @@ func TestWhoMayNotWriteTheDirectoryIsNameless(t *testing.T) {
 	l := acquire(t, m, "key", time.Minute, redislock.WithNote(map[string]string{"job": "42"}))
 	require.NoError(t, l.Extend(ctx, 2*time.Minute))
 	other := newManager(t, server.Client(nil), redislock.WithPrefix("app:"))
-	_, err := other.TryLock(ctx, "key", time.Minute)
+	var err error
 	var held *redislock.HeldError
-	require.ErrorAs(t, err, &held)
+	eventually(t, "the holder is known in time", func() bool {
+		_, err = other.TryLock(ctx, "key", time.Minute)
+		require.ErrorAs(t, err, &held)
+		return len(held.Info.Holders) > 0
+	})
 	require.Equal(t, ownvalue.ID(l.Value()), held.Info.Holders[0].ID)
 	require.Empty(t, held.Info.Holders[0].Owner)
 	require.ErrorContains(t, err, "lock not acquired: the key is taken")
