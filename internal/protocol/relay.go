@@ -26,7 +26,8 @@ func (c Relay) Append(args []any, known bool) []any {
 // RelayReply is the reply of relay.lua. It is zero if the caller no longer holds the key.
 type RelayReply struct {
 	Held  bool
-	Late  bool // the request came too late, and changed nothing
+	Late  bool          // the request came too late, and changed nothing
+	Now   time.Duration // the server's clock, if the request came too late
 	Lease time.Duration
 	Taken int   // how many members were taken out of the line
 	Token int64 // the last token drawn for them
@@ -34,11 +35,14 @@ type RelayReply struct {
 
 // DecodeRelay reads the reply of a relay.lua call with the given number of queue members.
 func DecodeRelay(v any, members int) (r RelayReply, err error) {
-	if n, ok := AsInt(v); ok && (n == -2 || n == -3) {
-		r.Late = n == -3
+	if n, ok := AsInt(v); ok && n == -2 {
 		return r, nil
 	}
 	f := fields(v, &err)
+	if f.int(0) == -3 {
+		r.Late, r.Now = true, f.time(1)
+		return r, err
+	}
 	r.Held, r.Lease, r.Taken, r.Token = true, f.milliseconds(0), int(f.int(1)), f.int(2)
 	if r.Taken < 0 || r.Taken > members {
 		f.fail(1)

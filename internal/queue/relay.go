@@ -312,6 +312,9 @@ func (k *Keeper) askWhoFollows(c *lock.Cohort) {
 		if err == nil {
 			reply, err = protocol.DecodeRelay(v, len(next))
 		}
+		if err == nil && reply.Late { // perhaps only by an old reading of the clock, and then the next would be late too
+			s.observeAnew(sent, time.Now(), reply.Now)
+		}
 		if err != nil && protocol.Classify(err) != protocol.Final || reply.Late {
 			if t.State() == lock.Held && !k.Closed && time.Now().Before(t.ValidUntil) {
 				back, next = append(back, next...), nil // they may have been taken out

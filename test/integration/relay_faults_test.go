@@ -183,6 +183,24 @@ func TestLateRequestLeavesTheLineAlone(t *testing.T) {
 	})
 }
 
+// A relay's requests carry a deadline on the server's clock. If the manager's idea of that clock is behind, they are
+// refused as late, but only once.
+func TestRelayLearnsTheTimeFromARefusal(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		holder, waiting := b.queue(t, 6)
+		b.delay.Store(int64(time.Millisecond))
+		defer b.delay.Store(0)
+		require.NoError(t, holder.Unlock())
+		require.NoError(t, waiting[0].Wait().Err) // Redis is about to be asked who follows
+		start := time.Now()
+		b.server.SetTime(start.Add(time.Second))
+		for _, l := range waiting {
+			serve(t, l)
+		}
+		require.Less(t, time.Since(start), 100*time.Millisecond)
+	})
+}
+
 // After a failover the clock may be behind. Who has joined by it while others were about to get the lock in memory stands
 // behind them, if they are put back.
 func TestRelayPutsBackBeforeWhoJoinedByAClockThatWasSetBack(t *testing.T) {

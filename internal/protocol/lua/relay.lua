@@ -8,7 +8,8 @@
 --         'back'; 5 and on: pairs of a former score and its member
 -- Reply {lease, taken, token}: the time left in ms, how many of the members were consecutive at the
 --       front of the line, and the last of the tokens drawn, one for each of them
---       -2: not the holder (any more)   -3: the request came too late, and changed nothing
+--       -2: not the holder (any more)
+--       {-3, seconds, us}: by this time of the server's clock the request came too late, and changed nothing
 --
 -- Invariants: a waiter that is taken out of the line gets the key, or its old place back, before any waiter in the line
 -- gets the key. A request that arrives after the manager has stopped waiting for it changes nothing. Tokens are drawn
@@ -21,7 +22,7 @@ if redis.call('GET', KEYS[1]) ~= ARGV[1] then
 end
 local time = ARGV[5] and redis.call('TIME')
 if time and time[1] * 1000000 + time[2] > tonumber(ARGV[3]) then
-  return -3
+  return {-3, time[1], time[2]}
 end
 
 -- include draw.lua
