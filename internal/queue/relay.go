@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/redislock/redislock/internal/clock"
 	"github.com/redislock/redislock/internal/fault"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
@@ -288,12 +289,12 @@ func (k *Keeper) askWhoFollows(c *lock.Cohort) {
 	for _, x := range next {
 		x.inFlight = true
 	}
-	known, until := true, time.Time{}
+	known, until, serverClock := true, time.Time{}, &s.Clock
 	k.askUntil(max(4*s.Way().Takes(), min(pipeline.StallAfter, t.TTL/8)), func(patience time.Duration) (v any, err error) {
 		time.Sleep(time.Until(until)) // after this, the previous attempt is too late to take effect
 		k.Mu.Lock()
 		until = time.Now().Add(max(minTimely, min(4*s.Way().Takes(), patience)))
-		ask := protocol.Relay{Keys: t.line.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Until: s.Clock.At(until)}
+		ask := protocol.Relay{Keys: t.line.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Until: serverClock.At(until)}
 		for _, x := range back {
 			ask.Back = append(ask.Back, x.score, x.member())
 		}
@@ -312,8 +313,12 @@ func (k *Keeper) askWhoFollows(c *lock.Cohort) {
 		if err == nil {
 			reply, err = protocol.DecodeRelay(v, len(next))
 		}
-		if err == nil && reply.Late { // perhaps only by an old reading of the clock, and then the next would be late too
-			s.observeAnew(sent, time.Now(), reply.Now)
+		if err == nil && reply.Late {
+			// The known reading of the clock may be too old, and then the next attempt would be late too. The new one
+			// serves this request alone, as it may come from a server that the client was redirected to.
+			serverClock = new(clock.Server)
+			serverClock.Observe(sent, time.Now(), reply.Now)
+			k.probe(t.line.slot)
 		}
 		if err != nil && protocol.Classify(err) != protocol.Final || reply.Late {
 			if t.State() == lock.Held && !k.Closed && time.Now().Before(t.ValidUntil) {

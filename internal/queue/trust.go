@@ -4,7 +4,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/redislock/redislock/internal/clock"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/server"
 )
@@ -72,14 +71,6 @@ func (s *shard) mayHaveMoved(o *op, err error) {
 func (s *shard) observe(sent, received time.Time, server time.Duration) {
 	if s.ReadClock(sent, received, server) {
 		s.doubtGrants()
-	}
-}
-
-// observeAnew is observe, for a reading that replaces the known one even if it is less precise.
-func (s *shard) observeAnew(sent, received time.Time, server time.Duration) {
-	if s.observe(sent, received, server); !sent.Before(s.Doubted) {
-		s.Clock = clock.Server{}
-		s.Clock.Observe(sent, received, server)
 	}
 }
 

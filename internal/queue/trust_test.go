@@ -401,15 +401,3 @@ func TestClockIsForgottenWithTheConnection(t *testing.T) {
 	require.True(t, sl.ready)
 	require.False(t, l.isOf(sl), "compared with the old clock")
 }
-
-// An old reading of the clock is precise, but may be so far behind by now that deadlines have passed when they are set.
-func TestNewReadingReplacesAMorePreciseOne(t *testing.T) {
-	s, start := new(shard), time.Now()
-	s.observe(start, start.Add(time.Millisecond), time.Hour)
-	sent, read := start.Add(9*time.Second), time.Hour+9008*time.Millisecond
-	received := sent.Add(2 * time.Millisecond)
-	s.observe(sent, received, read)
-	require.Less(t, s.Clock.At(received), read-10*time.Millisecond)
-	s.observeAnew(sent, received, read)
-	require.Equal(t, read, s.Clock.At(received))
-}
