@@ -331,34 +331,24 @@ func TestShortLeasesCauseNoStorm(t *testing.T) {
 // The key was set and the token refused: the caller gets the error, and nothing
 // stays behind.
 func TestFenceOfTheWrongType(t *testing.T) {
-	client := redistest.Start(t).Client(nil)
-	m := newManager(t, client)
-	refused := func(lock func() (*redislock.Lock, error)) {
-		t.Helper()
-		for range 100 { // a fence that was raised more than 10 ms ago is mended first
-			eventually(t, "the key is gone", func() bool { return client.Exists(ctx, "key").Val() == 0 })
-			require.NoError(t, client.Del(ctx, protocol.FenceKey).Err())
-			require.NoError(t, acquire(t, m, "key", time.Minute).Unlock())
-			require.NoError(t, client.Del(ctx, protocol.FenceKey).Err())
-			require.NoError(t, client.LPush(ctx, protocol.FenceKey, "not a number").Err())
-			l, err := lock()
-			if err != nil {
-				require.ErrorContains(t, err, "WRONGTYPE")
-				return
+	inBubble(t, func(t *testing.T, b *bubble) { // a fence that was raised more than 10 ms ago is mended first
+		for _, lock := range []func(context.Context, string, time.Duration, ...redislock.LockOption) (*redislock.Lock, error){
+			b.manager.TryLock, b.manager.Acquire,
+		} {
+			for range 2 { // the very first call is by script
+				require.NoError(t, acquire(t, b.manager, "key", time.Minute).Unlock())
 			}
-			require.NoError(t, l.Unlock())
+			b.server.Del(protocol.FenceKey)
+			_, err := b.server.Lpush(protocol.FenceKey, "not a number")
+			require.NoError(t, err)
+			_, err = lock(ctx, "key", time.Hour)
+			require.ErrorContains(t, err, "WRONGTYPE")
+			synctest.Wait()
+			require.False(t, b.server.Exists("key"))
+			b.server.Del(protocol.FenceKey)
 		}
-		t.Fatal("the fence is always mended")
-	}
-	refused(func() (*redislock.Lock, error) { return m.TryLock(ctx, "key", time.Hour) })
-	refused(func() (*redislock.Lock, error) {
-		l := m.Lock(ctx, "key", time.Hour)
-		return l, soon(t, l).Err
+		require.NoError(t, acquire(t, b.manager, "key", time.Minute).Unlock())
 	})
-	eventually(t, "the key is gone", func() bool { return client.Exists(ctx, "key").Val() == 0 })
-	require.NoError(t, client.Del(ctx, protocol.FenceKey).Err())
-	require.NoError(t, acquire(t, m, "key", time.Minute).Unlock())
-	requireClean(t, client)
 }
 
 // TryLock in a loop does not keep Lock from getting its turn.

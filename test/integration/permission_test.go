@@ -88,6 +88,8 @@ func TestWhatIsForbiddenLaterSparesAnEqualValue(t *testing.T) {
 	cancellable, cancel := context.WithCancel(ctx)
 	waiter := m.Lock(cancellable, "key", time.Hour, worker)
 	awaitWaiters(t, admin, "key", 1)
+	// Without the answer to a request that has stalled, the waiter could not know that the key is another's.
+	eventually(t, "all is answered", func() bool { return m.Stats().Requests == 0 })
 	require.NoError(t, admin.Do(ctx, "acl", "setuser", "locker", "-eval", "-evalsha").Err())
 	cancel()
 	require.ErrorIs(t, soon(t, waiter).Err, context.Canceled)

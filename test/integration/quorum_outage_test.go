@@ -425,8 +425,9 @@ func TestQuorumNothingPilesUpForANodeThatHangs(t *testing.T) {
 		most = max(most, m.Stats().Requests)
 	}
 	t.Logf("at most %d requests were kept", most)
-	require.Less(t, most, 50)
-	require.Less(t, inside.Of(m).Remembered(), 50)
+	// There were 900 requests. What is kept grows with the time that the node has hung, up to 64 batches.
+	require.Less(t, most, 150)
+	require.Less(t, inside.Of(m).Remembered(), 150)
 	ns.servers[2].Thaw()
 	eventually(t, "nothing is under way", inside.Of(m).Idle)
 	for i := range 7 {
