@@ -36,11 +36,8 @@ func (k *Keeper) WhoHolds(t *lock.Tenure, now time.Time, tell func(args []any)) 
 
 // AskWhoWaits looks at the line here. There is none in Redis: other managers have rung, and will ring again.
 func (k *Keeper) AskWhoWaits(t *lock.Tenure) {
-	for other := t.Line.First; other != nil; other = other.Next {
-		if !other.Try { // a TryLock stands there only until it is told who has the key
-			t.MarkContended()
-			return
-		}
+	if t.Line.First != nil {
+		t.MarkContended()
 	}
 }
 

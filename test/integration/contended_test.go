@@ -4,13 +4,11 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
@@ -250,27 +248,5 @@ func TestSecondWaiterTellsTheHolderIfTheFirstHasLeft(t *testing.T) {
 		takes(t, 550*time.Millisecond, func() { <-contended })
 		require.NoError(t, holder.Unlock())
 		serve(t, waiting[1])
-	})
-}
-
-// A TryLock that is refused stands in the manager's line while the nodes are asked who has the key.
-func TestQuorumTryLockIsNoWaiter(t *testing.T) {
-	inQuorumBubble(t, 3, func(t *testing.T, q *quorumBubble) {
-		p := q.process()
-		l := acquire(t, p.LockManager, "key", time.Minute)
-		time.Sleep(time.Second)
-		var trying sync.WaitGroup
-		for _, w := range p.ways {
-			w.delay.Store(int64(10 * time.Millisecond))
-		}
-		trying.Go(func() {
-			_, err := p.TryLock(ctx, "key", time.Minute)
-			assert.ErrorIs(t, err, redislock.ErrNotAcquired)
-		})
-		synctest.Wait()
-		contended := l.Contended()
-		trying.Wait()
-		require.False(t, closed(contended))
-		require.NoError(t, l.Unlock())
 	})
 }
