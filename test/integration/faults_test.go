@@ -348,6 +348,7 @@ func TestFenceOfTheWrongType(t *testing.T) {
 			b.server.Del(protocol.FenceKey)
 		}
 		require.NoError(t, acquire(t, b.manager, "key", time.Minute).Unlock())
+		requireClean(t, b.client)
 	})
 }
 
