@@ -33,8 +33,8 @@ func (k *Keeper) AskWhoWaits(t *lock.Tenure) {
 	}
 }
 
-// Waiter returns no owner value: the queue in Redis shows that somebody waits.
-func (k *Keeper) Waiter(*lock.Line) string { return "" }
+// WaitedFor returns no owner value: the queue in Redis shows that somebody waits, whoever the holder is.
+func (k *Keeper) WaitedFor(*lock.Line) string { return "" }
 
 // WhoHolds asks Redis who holds the key that a tenure waits for.
 func (k *Keeper) WhoHolds(t *lock.Tenure, _ time.Time, tell func(args []any)) {

@@ -41,8 +41,8 @@ func (k *Keeper) AskWhoWaits(t *lock.Tenure) {
 	}
 }
 
-// Waiter returns the owner value of the first waiter.
-func (k *Keeper) Waiter(ln *lock.Line) string { return ln.First.Value }
+// WaitedFor returns the owner value of the holder that was last found. Each vote that finds another rings again.
+func (k *Keeper) WaitedFor(ln *lock.Line) string { return ln.Seen().Holder }
 
 // Broken does nothing: Break has deleted the key.
 func (k *Keeper) Broken(string, *lock.Tenure) {}

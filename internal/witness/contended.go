@@ -98,13 +98,13 @@ func (w *Witness) ring() {
 		if manager, _, ok := ownvalue.Parse(b.Holder); ok {
 			w.Desk.Acquaint(map[string]bool{manager: true}, func() {}) // a call whose context ends asks nobody: see Refuse
 		}
-		k, waits := protocol.KeysOf(ln.Key), w.keeper.Waiter(ln)
+		k, waitedFor := protocol.KeysOf(ln.Key), w.keeper.WaitedFor(ln)
 		keys := []any{ln.Key, k.Sharers, k.Queue}
 		if len(w.Opts.Observers) > 0 {
 			keys = append(keys, protocol.AboutOf(ln.Key))
 		}
 		for _, r := range w.Desk.Runners() {
-			e := inspect.Call("ring.lua", keys, protocol.NoticeChannel, waits)
+			e := inspect.Call("ring.lua", keys, protocol.NoticeChannel, waitedFor)
 			e.Done = func(reply any, _ error) {
 				if holder, r := protocol.DecodeRung(reply); holder != "" && r.ID == ownvalue.ID(holder) {
 					b.Note, b.AsOf = r.Note, now

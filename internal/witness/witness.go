@@ -20,9 +20,9 @@ type Keeper interface {
 	// AskWhoWaits calls MarkContended, now or later, if somebody waits for the key of a held tenure.
 	AskWhoWaits(t *lock.Tenure)
 
-	// Waiter returns the owner value that proves to a holder that somebody waits in a line. It is empty if the queue
-	// in Redis shows that.
-	Waiter(ln *lock.Line) string
+	// WaitedFor returns the owner value of the only holder that may be told of a line's waiters. It is empty if the
+	// queue in Redis shows whether anybody waits.
+	WaitedFor(ln *lock.Line) string
 
 	// WhoHolds calls tell, now or later, with the log attributes of the holder that a tenure waits for.
 	WhoHolds(t *lock.Tenure, now time.Time, tell func(args []any))

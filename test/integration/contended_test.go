@@ -124,6 +124,63 @@ func TestWaiterIsNotToldOfHimself(t *testing.T) {
 	})
 }
 
+// A node of a quorum gets a waiter's announcement when the wait is over. It tells neither the waiter, which has taken
+// another owner value by then, nor the holder after it.
+func TestQuorumTellsNoLaterHolderOfAWait(t *testing.T) {
+	for _, later := range []string{"the waiter", "the holder after it"} {
+		t.Run(later, func(t *testing.T) {
+			inQuorumBubble(t, 3, func(t *testing.T, q *quorumBubble) {
+				holder, p := q.process(), q.process()
+				l := acquire(t, holder.LockManager, "key", time.Hour)
+				contended := l.Contended()
+				time.Sleep(time.Second)
+				q.servers[0].Del("key") // the waiter wins this node, and does not learn whether it has given it back
+				p.ways[0].meets("retract.lua", fate{after: 30 * time.Millisecond, lost: true})
+				next := p.Lock(ctx, "key", time.Hour)
+				time.Sleep(15 * time.Millisecond)
+				p.ways[1].delay.Store(int64(300 * time.Millisecond)) // for the announcement, which goes out after 20 ms
+				time.Sleep(10 * time.Millisecond)
+				p.ways[1].delay.Store(0)
+				require.True(t, closed(contended))
+				time.Sleep(75 * time.Millisecond)
+				require.NoError(t, l.Unlock())
+				require.NoError(t, next.Wait().Err)
+				if later != "the waiter" {
+					require.NoError(t, next.Unlock())
+					next = acquire(t, holder.LockManager, "key", time.Hour)
+				}
+				require.Equal(t, time.Duration(-1), told(next))
+				require.NoError(t, next.Unlock())
+			})
+		})
+	}
+}
+
+// A waiter on a quorum tells each holder that it waits for, of its own manager or of another.
+func TestQuorumTellsEachHolderOfAWaiter(t *testing.T) {
+	inQuorumBubble(t, 3, func(t *testing.T, q *quorumBubble) {
+		a, b, c := q.process(), q.process(), q.process()
+		l := acquire(t, a.LockManager, "key", time.Hour)
+		require.Equal(t, time.Duration(-1), told(l))
+		turns := make(chan *redislock.Lock)
+		for _, p := range []*quorumProcess{a, b, c} {
+			waiting := p.Lock(ctx, "key", time.Hour)
+			waiting.Contended()
+			go func() {
+				waiting.Wait()
+				turns <- waiting
+			}()
+			require.NotEqual(t, time.Duration(-1), told(l))
+		}
+		for range 3 {
+			require.NotEqual(t, time.Duration(-1), told(l))
+			require.NoError(t, l.Unlock())
+			l = <-turns
+		}
+		require.NoError(t, l.Unlock())
+	})
+}
+
 func TestReadersAreToldOfWriters(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		m, other := b.manager, b.another(t).manager

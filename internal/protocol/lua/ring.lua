@@ -2,7 +2,7 @@
 --
 -- KEYS  1 lock, 2 sharers, 3 queue, 4 the holder's record, if the caller wants it
 -- ARGV  1 prefix of the channels of managers
---       2 in a quorum, which has no queue: the prefix of the waiter's owner value; else ''
+--       2 in a quorum, which has no queue: the owner value of the holder that the waiter has found; else ''
 -- Reply {managers, holder, record}: how many managers were told; the owner value of the holder, and
 --       each field of the record and its value, if it was asked for, and there is one
 --
@@ -11,13 +11,14 @@
 -- Each manager gets one message: "wanted", the comma-separated numbers of its locks that hold the key, and the key. A
 -- waiter is in the line because it, or a waiter ahead of it, does not fit alongside the holders.
 --
--- Invariants: changes nothing. If the waiter has become the holder meanwhile, it is not told of its own wait.
+-- Invariants: changes nothing. A call that arrives late does not tell a later holder, such as the waiter itself, of a
+-- wait that is over.
 
 local holder = redis.pcall('GET', KEYS[1])
 if type(holder) ~= 'string' then
   return {0}
 end
-if ARGV[2] == '' and redis.call('EXISTS', KEYS[3]) == 0 or ARGV[2] ~= '' and string.find(holder, ARGV[2], 1, true) == 1 then
+if ARGV[2] == '' and redis.call('EXISTS', KEYS[3]) == 0 or ARGV[2] ~= '' and holder ~= ARGV[2] then
   return {0}
 end
 local values = {holder}
