@@ -79,7 +79,7 @@ func (k *Keeper) acquired(o *op, s *shard, err error, now time.Time) {
 	}
 	if err != nil {
 		o.Uncertain = o.Uncertain || o.Failure.MayHaveRun()
-		t.own = t.own || o.Failure == protocol.Success || o.Failure.MayHaveRun() // Success: an unreadable reply
+		t.own = t.own || o.Failure == protocol.Success || o.MayHaveSet(t.HasChosenValue()) // Success: an unreadable reply
 		t.joined = t.joined || o.join && o.Uncertain
 		k.acquireFailed(o, err)
 		return

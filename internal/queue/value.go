@@ -10,10 +10,9 @@ import (
 // This file handles owner values that the caller chooses (WithValue). Several managers may use the same one, so finding
 // a lock's value in a key does not show whose the key is.
 //
-// Invariant: a lock counts a value that it finds as its own, and removes it, only if
-// it may have put it there itself: an attempt of its own may have arrived, or a grant
-// of it was heard; and only while its lease may last. In doubt the key is left to
-// the end of its lease.
+// Invariant: a lock counts a value that it finds as its own, and removes it, only if it may have put it there itself:
+// an attempt of its own succeeded or was not answered, or a grant of it was heard; and only while its lease may last.
+// In doubt the key is left to the end of its lease.
 //
 // A value that the library makes is random. A lock that finds such a value of its own in a key must have put it there
 // at some time, so none of this applies to it.

@@ -96,7 +96,7 @@ func (k *Keeper) nodeVoted(o *op, s *node, err error, now time.Time) {
 	if err == nil {
 		r, err = protocol.DecodeVote(o.Cmd.Val())
 		o.Uncertain = o.Uncertain || err != nil
-	} else if o.Failure.MayHaveRun() {
+	} else if o.MayHaveSet(t.HasChosenValue()) {
 		o.Uncertain = true
 	}
 	if err == nil {

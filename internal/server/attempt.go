@@ -45,6 +45,13 @@ func (a *Attempt) Classify(err error, cut bool) error {
 	return err
 }
 
+// MayHaveSet reports whether a failed attempt to acquire may have put the lock's owner value in the key, so that the
+// value has to be removed. A script that Redis has ended with an error may have done so, too. But a value that the
+// caller has chosen may as well be another holder's, so it is left to the end of its lease.
+func (a *Attempt) MayHaveSet(chosenValue bool) bool {
+	return a.Failure.MayHaveRun() && !(chosenValue && a.Failure == protocol.Final)
+}
+
 // These limits say how often a request is sent after failures.
 
 const (

@@ -2,7 +2,6 @@ package integration
 
 import (
 	"context"
-	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/redistest"
 )
@@ -77,24 +77,59 @@ func TestWhatIsForbiddenLaterIsUndone(t *testing.T) {
 	}
 }
 
-// What is undone by plain commands is one's own: not the key of another who goes by the
-// same value.
+// What is undone after a refusal is one's own: not the key of another who goes by the same value.
 func TestWhatIsForbiddenLaterSparesAnEqualValue(t *testing.T) {
-	server := redistest.Start(t)
-	admin := server.Client(nil)
-	var log logBuffer
-	m := newManager(t, aclClient(t, server, []string{"~*", "&*", "+@all"}), redislock.WithLogger(log.logger()))
-	holder := acquire(t, newManager(t, admin), "key", time.Hour, worker)
-	cancellable, cancel := context.WithCancel(ctx)
-	waiter := m.Lock(cancellable, "key", time.Hour, worker)
-	awaitWaiters(t, admin, "key", 1)
-	// Without the answer to a request that has stalled, the waiter could not know that the key is another's.
-	eventually(t, "all is answered", func() bool { return m.Stats().Requests == 0 })
-	require.NoError(t, admin.Do(ctx, "acl", "setuser", "locker", "-eval", "-evalsha").Err())
-	cancel()
-	require.ErrorIs(t, soon(t, waiter).Err, context.Canceled)
-	eventually(t, "its release has been refused", func() bool { return strings.Contains(log.String(), "release failed") })
-	require.NoError(t, holder.Extend(ctx, time.Hour), "its key was removed")
+	for _, caller := range []string{"is cancelled", "looks at the key", "tries"} {
+		t.Run("the caller "+caller, func(t *testing.T) {
+			server := redistest.Start(t)
+			admin := server.Client(nil)
+			m := newManager(t, aclClient(t, server, []string{"~*", "&*", "+@all"}))
+			holder := acquire(t, newManager(t, admin, redislock.WithKeyspaceEvents(redislock.KeyspaceOff)), "key", time.Hour, worker)
+			forbid := func() {
+				// Without the answer to a request that has stalled, the caller could not know that the key is another's.
+				eventually(t, "all is answered", func() bool { return m.Stats().Requests == 0 })
+				require.NoError(t, admin.Do(ctx, "acl", "setuser", "locker", "-eval", "-evalsha").Err())
+			}
+			if caller == "tries" {
+				_, err := m.TryLock(ctx, "key", time.Hour, worker) // the next one will use a script
+				require.ErrorIs(t, err, redislock.ErrNotAcquired)
+				forbid()
+				_, err = m.TryLock(ctx, "key", time.Hour, worker)
+				require.Error(t, err)
+			} else {
+				cancellable, cancel := context.WithCancel(ctx)
+				defer cancel()
+				waiter := m.Lock(cancellable, "key", time.Hour, worker)
+				awaitEvents(t, m, admin, "key")
+				forbid()
+				if caller == "is cancelled" {
+					cancel()
+				} else {
+					require.NoError(t, admin.Publish(ctx, "__keyspace@0__:key", "del").Err())
+				}
+				require.Error(t, soon(t, waiter).Err)
+			}
+			eventually(t, "all is undone", inside.Of(m).Idle)
+			require.NoError(t, holder.Extend(ctx, time.Hour), "its key was removed")
+			require.NoError(t, holder.Unlock())
+		})
+	}
+}
+
+// The same on a quorum, whose nodes refuse a command of the vote, and none of the release.
+func TestQuorumRefusedVoteSparesAnEqualValue(t *testing.T) {
+	ns := startNodes(t, 3)
+	holder := acquire(t, ns.manager(), "key", time.Hour, worker)
+	eventually(t, "all nodes have the key", func() bool { return ns.holders("key", holder.Value()) == 3 })
+	var clients []redis.UniversalClient
+	for _, server := range ns.servers {
+		clients = append(clients, aclClient(t, server, []string{"~*", "&*", "+@all", "-time"}))
+	}
+	m := newQuorum(t, clients)
+	_, err := m.TryLock(ctx, "key", time.Hour, worker)
+	require.Error(t, err)
+	eventually(t, "all is undone", inside.Of(m).Idle)
+	require.Equal(t, 3, ns.holders("key", holder.Value()))
 	require.NoError(t, holder.Unlock())
 }
 
