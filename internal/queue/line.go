@@ -260,7 +260,9 @@ func (k *Keeper) rejoin(ln *line) {
 	k.Warn("line was lost in Redis, joining again", "key", ln.Key, "waiters", ln.Length)
 	for t := ln.first(); t != nil; t = t.next() {
 		switch {
-		case !t.joined, t.inFlight:
+		case !t.joined:
+		case t.inFlight: // an acquire restores its place, but a relay's question does not: see placeKnown
+			t.unplaced = true
 		default:
 			k.sendAcquire(&op{kind: opAcquire, ticket: t, join: true, rejoin: true})
 		}

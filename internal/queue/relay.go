@@ -353,7 +353,7 @@ func (k *Keeper) heardWhoFollows(c *lock.Cohort, back, next []*ticket, sent time
 			continue
 		}
 		x.line.Remove(x.Tenure)
-		x.joined, x.trace, x.doubt = false, false, false
+		x.joined, x.trace, x.doubt, x.unplaced = false, false, false, false
 		c.Add(x.Tenure)
 		r.tokens = append(r.tokens, reply.Token-int64(reply.Taken-1-i))
 		k.relays[c] = true

@@ -201,6 +201,34 @@ func TestRelayLearnsTheTimeFromARefusal(t *testing.T) {
 	})
 }
 
+// The queue is lost, and the first waiter learns of it as it gets the key. The others take their places again, although
+// a relay is just then asking Redis about them.
+func TestLostQueueIsRestoredWhileARelayAsks(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		other := b.another(t).manager
+		expires := acquire(t, other, "key", time.Second)
+		var waiting []*redislock.Lock
+		for range 5 {
+			waiting = append(waiting, b.manager.Lock(ctx, "key", time.Minute))
+			time.Sleep(time.Millisecond) // the server's clock tells them apart
+		}
+		time.Sleep(900 * time.Millisecond)
+		b.deafen() // a new subscription would be followed by a look, which mends the line too
+		time.Sleep(50 * time.Millisecond)
+		require.True(t, b.server.Del(protocol.KeysOf("key").Queue))
+		require.NoError(t, waiting[0].Wait().Err)
+		time.Sleep(100 * time.Millisecond)
+		require.Equal(t, 4, waiters(t, b.client, "key"))
+		b.deaf.Store(false)
+		time.Sleep(time.Second)
+		late := other.Lock(ctx, "key", time.Minute)
+		for _, l := range append(waiting, late) {
+			serve(t, l)
+		}
+		require.ErrorIs(t, expires.Unlock(), redislock.ErrLost)
+	})
+}
+
 // After a failover the clock may be behind. Who has joined by it while others were about to get the lock in memory stands
 // behind them, if they are put back.
 func TestRelayPutsBackBeforeWhoJoinedByAClockThatWasSetBack(t *testing.T) {
