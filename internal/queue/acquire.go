@@ -76,7 +76,7 @@ func (*acquires) complete(k *Keeper, o *op, s *shard, err error, now time.Time) 
 // hasLanded records that the ticket's acquire is no longer under way.
 func (o *op) hasLanded() {
 	t, ln := o.ticket, o.ticket.line
-	t.inFlight, t.unplaced = false, false
+	t.inFlight = false
 	if t.Try {
 		ln.trying--
 	} else {

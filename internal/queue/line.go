@@ -56,6 +56,8 @@ type motion struct {
 	calm    time.Duration // added to quiet; grows each time watching is given up
 	noise   int32         // events in a row that freed nothing
 	noiseAt time.Time     // when the last of them came
+
+	losses int // how often the queue in Redis was found to have lost the waiters
 }
 
 // moves returns the motion of a line in which somebody has to wait.
@@ -256,17 +258,25 @@ func (k *Keeper) look(ln *line) {
 }
 
 // rejoin puts all waiters of the line back in their old places, after the queue in Redis was found to have lost them.
+// An acquire that is under way restores a place by itself. A relay's question does not, so the relay watches losses.
 func (k *Keeper) rejoin(ln *line) {
+	ln.moves().losses++
 	k.Warn("line was lost in Redis, joining again", "key", ln.Key, "waiters", ln.Length)
 	for t := ln.first(); t != nil; t = t.next() {
 		switch {
-		case !t.joined:
-		case t.inFlight: // an acquire restores its place, but a relay's question does not: see placeKnown
-			t.unplaced = true
+		case !t.joined, t.inFlight:
 		default:
 			k.sendAcquire(&op{kind: opAcquire, ticket: t, join: true, rejoin: true})
 		}
 	}
+}
+
+// lossesOf returns how often the queue of a ticket's key was found lost, for as long as waiters here stand in it.
+func lossesOf(t *ticket) int {
+	if ln := t.line.slot.lines[t.Key]; ln != nil && ln.motion != nil {
+		return ln.motion.losses
+	}
+	return 0
 }
 
 // lookBy schedules the next look at the line: when the holder's lease is over, or sooner if a shorter lease may be

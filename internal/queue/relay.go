@@ -39,6 +39,7 @@ type relay struct {
 	lookAt time.Time     // when the timer fires; zero: not set
 	formed chan struct{} // is closed, and set to nil, when Redis has first answered
 	asking bool          // Redis is being asked who follows
+	losses int           // lossesOf the key when that began
 	over   bool          // nobody follows any more
 	barred bool          // Redis refuses to be asked
 }
@@ -278,7 +279,7 @@ func (k *Keeper) askWhoFollows(c *lock.Cohort) {
 	if r.asking {
 		return
 	}
-	r.asking = true
+	r.asking, r.losses = true, lossesOf(t)
 	s := k.shardOf(t.line.slot)
 	back, next := r.back, []*ticket(nil)
 	r.back = nil
@@ -347,20 +348,21 @@ func (k *Keeper) heardWhoFollows(c *lock.Cohort, back, next []*ticket, sent time
 		r.over, r.back, reply.Taken = true, append(r.back, next[:taken]...), 0
 		next = next[taken:]
 	}
+	intact := lossesOf(t) == r.losses // otherwise these waiters were left out when the others took their places again
 	for i, x := range next {
 		if x.inFlight = false; i >= reply.Taken || x.State() != lock.Waiting {
-			k.placeKnown(x, err == nil)
+			k.placeKnown(x, err == nil && intact)
 			continue
 		}
 		x.line.Remove(x.Tenure)
-		x.joined, x.trace, x.doubt, x.unplaced = false, false, false, false
+		x.joined, x.trace, x.doubt = false, false, false
 		c.Add(x.Tenure)
 		r.tokens = append(r.tokens, reply.Token-int64(reply.Taken-1-i))
 		k.relays[c] = true
 	}
 	for _, x := range back {
 		x.inFlight = false
-		k.placeKnown(x, reply.Held)
+		k.placeKnown(x, reply.Held && intact)
 	}
 	ln := t.line.slot.lines[t.Key]
 	if ln != nil && ln.lookAgain && !k.Closed {

@@ -10,7 +10,6 @@ import (
 
 // placeKnown continues with a waiter after Redis was asked about its place in the queue.
 func (k *Keeper) placeKnown(t *ticket, stands bool) {
-	stands, t.unplaced = stands && !t.unplaced, false
 	switch {
 	case t.State() == lock.Leaving && !t.releasing:
 		k.cleanUp(t) // which was waiting for this answer

@@ -34,7 +34,6 @@ type ticket struct {
 	behind       bool // it stands straight behind another waiter of this manager
 	unaware      bool // it stands behind a waiter of another manager, and Redis has said no more than that
 	returned     bool // it has taken its place in the queue again by itself
-	unplaced     bool // the queue was found lost while a request about it was under way
 }
 
 // issue gives a tenure of the line's key its ticket.
