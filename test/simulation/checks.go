@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/pipeline"
 )
 
 // The checks of what callers are told. All run under the network's mutex.
@@ -213,10 +214,11 @@ func (t *truth) touch(k *keyTruth) {
 }
 
 // looked counts the requests of those who stand in a line where nothing happens. At the
-// healing all copies of a request arrive that were under way. So do, even later, those of a process that is gone.
+// healing all copies of a request arrive that were under way, and after a back-off those that Redis had refused. So do,
+// even later, those of a process that is gone.
 func (t *truth) looked(a *attempt) {
 	k, p := a.key, a.process
-	if t.healed == 0 || k.active < t.healed || t.now() < t.healed+slack || p.gone {
+	if t.healed == 0 || k.active < t.healed || t.now() < t.healed+pipeline.MaxBackoff+slack || p.gone {
 		return
 	}
 	k.looks[p]++
