@@ -23,17 +23,19 @@ func withoutEvents() *bubble {
 	return &bubble{own: []redislock.Option{redislock.WithKeyspaceEvents(redislock.KeyspaceOff)}}
 }
 
-// servedAt returns a channel that tells when a waiter became the holder. It releases.
+// servedAt returns a channel that tells when a waiter became the holder. It tells only after it has released the lock,
+// as the test may then end and close the client.
 func servedAt(t *testing.T, l *redislock.Lock) <-chan time.Time {
 	at := make(chan time.Time, 1)
 	go func() {
 		if r := l.Wait(); r.Err != nil {
 			t.Error(r.Err)
 		}
-		at <- time.Now()
+		served := time.Now()
 		if err := l.Unlock(); err != nil {
 			t.Error(err)
 		}
+		at <- served
 	}()
 	return at
 }
