@@ -149,6 +149,9 @@ func (c *conn) reply(p []byte, answers bool, got func()) {
 	t := max(n.now()+n.weather.draw(c.random), c.lastDown)
 	c.lastDown = t + 1
 	n.at(t, func() {
+		if c.downDead && answers {
+			n.server.truth.swallowed = n.now()
+		}
 		if !c.downDead && !c.closed && c.broken == nil {
 			c.buffer = append(c.buffer, p...)
 			c.notify()

@@ -27,7 +27,7 @@ type truth struct {
 	passed    int           // how often a caller has passed a lock on to another
 	setBack   int           // how many had joined when the clock had last made up for what it was set back, by a failover
 	behind    time.Duration // until when it has not
-	swallowed time.Duration // when a silent connection last swallowed a request, which may be long after the healing
+	swallowed time.Duration // when a silent connection last swallowed a request or its answer, which may be long after the healing
 	former    int           // how many had joined by the clock from before that
 	current   *call
 	fence     int64         // as the store holds it; 0: not there
@@ -387,8 +387,10 @@ func (t *truth) leave(k *keyTruth, release bool) {
 				x, k.name, seconds(t.at(x.lock.ValidUntil())))
 		}
 	}
-	resent := t.swallowed != 0 && t.now() < t.swallowed+time.Second
-	if over := a.whenOver(); over != 0 && a.begun && !a.robbed && t.calm(over) && !resent && t.now() > over+slack && !a.process.gone && !a.process.closing {
+	// Each attempt of a relay waits about as long as all before it, so silent connections in a row add up.
+	over := a.whenOver()
+	resent := t.swallowed != 0 && t.now() < t.swallowed+time.Second+max(0, t.swallowed-over)
+	if over != 0 && a.begun && !a.robbed && t.calm(over) && !resent && t.now() > over+slack && !a.process.gone && !a.process.closing {
 		t.story.violation("G5: %s was left taken for %v after all were done to whom %s had passed it on", k.name, t.now()-over, a)
 	}
 }
