@@ -2,7 +2,9 @@ package redlock
 
 import (
 	"context"
+	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -21,27 +23,32 @@ type stillQuorum struct {
 	candidate *candidate
 }
 
-func newStillQuorum(t *testing.T) *stillQuorum {
-	book := new(lock.Book)
-	require.NoError(t, book.Init(nil))
-	book.Opts.Keyspace = lock.KeyspaceOff
-	m, err := New(book, []redis.UniversalClient{
-		redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"}),
-		redis.NewClient(&redis.Options{Addr: "127.0.0.1:2"}),
-		redis.NewClient(&redis.Options{Addr: "127.0.0.1:3"}),
-	})
-	require.NoError(t, err)
-	m.Sending.Still()
-	q := &stillQuorum{m, t, lockOf(m, "key", time.Minute)}
-	m.Mu.Lock()
-	t.Cleanup(func() {
-		for _, s := range m.Servers {
-			s.TakeBack()
+// withStillQuorum runs a test in fake time, which stands still too: no delay ends while the test runs.
+func withStillQuorum(t *testing.T, test func(t *testing.T, q *stillQuorum)) {
+	synctest.Test(t, func(t *testing.T) {
+		book := new(lock.Book)
+		require.NoError(t, book.Init(nil))
+		book.Opts.Keyspace = lock.KeyspaceOff
+		var clients []redis.UniversalClient
+		for node := range 3 {
+			client := redis.NewClient(&redis.Options{Addr: fmt.Sprint("127.0.0.1:", node+1)})
+			require.NoError(t, client.Close()) // so that nothing dials
+			clients = append(clients, client)
 		}
-		m.Closed = true // for timers that are still to come
-		m.Mu.Unlock()
+		m, err := New(book, clients)
+		require.NoError(t, err)
+		m.Sending.Still()
+		q := &stillQuorum{m, t, lockOf(m, "key", time.Minute)}
+		m.Mu.Lock()
+		defer func() {
+			for _, s := range m.Servers {
+				s.TakeBack()
+			}
+			m.Closed = true // for timers that are still to come
+			m.Mu.Unlock()
+		}()
+		test(t, q)
 	})
-	return q
 }
 
 // lockOf starts to acquire a key, as callers do.
@@ -75,8 +82,7 @@ var refuses any = []any{int64(0), "1795315007", "927870", int64(60000), "another
 // meanwhile, somebody else may have held the lock with a token in between (LATEHIGHER in docs/model.md).
 func TestLateVoteAboveTheTokenDoesNotConfirmIt(t *testing.T) {
 	for late, want := range map[int64]lock.State{6: lock.Waiting, 5: lock.Held, 4: lock.Waiting} {
-		t.Run("", func(t *testing.T) {
-			q := newStillQuorum(t)
+		withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
 			q.answer(0, q.next(0), agrees(5))
 			q.answer(1, q.next(1), agrees(4)) // and has to confirm 5
 			q.answer(2, q.next(2), agrees(late))
@@ -94,8 +100,7 @@ func TestLateVoteAboveTheTokenDoesNotConfirmIt(t *testing.T) {
 // arrive twice: it would take the vote away (SAMEVALUE in docs/model.md).
 func TestVoteDoesNotFollowAReleaseThatMayArriveAgain(t *testing.T) {
 	for _, uncertain := range []bool{false, true} {
-		t.Run("", func(t *testing.T) {
-			q := newStillQuorum(t)
+		withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
 			q.answer(0, q.next(0), agrees(5))
 			q.answer(1, q.next(1), refuses)
 			q.answer(2, q.next(2), refuses)
@@ -120,8 +125,7 @@ func TestVoteDoesNotFollowAReleaseThatMayArriveAgain(t *testing.T) {
 // before, which has to be released there.
 func TestNodeThatMayNotVoteIsCleanedUp(t *testing.T) {
 	for _, before := range []bool{false, true} {
-		t.Run("", func(t *testing.T) {
-			q := newStillQuorum(t)
+		withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
 			o := q.next(0)
 			o.Uncertain = before
 			q.answer(0, o, []any{int64(2), "1795315007", "927870", int64(1)})
@@ -139,34 +143,34 @@ func TestNodeThatMayNotVoteIsCleanedUp(t *testing.T) {
 // After a release a manager stands back for others that wait, also when the events of
 // its own release come.
 func TestQuorumStandsBackAfterItsOwnRelease(t *testing.T) {
-	q := newStillQuorum(t)
-	for node := range 3 {
-		q.answer(node, q.next(node), agrees(5))
-	}
-	require.Equal(t, lock.Held, q.candidate.State())
-	q.Mu.Unlock()
-	next := lockOf(q.Keeper, "key", time.Minute)
-	q.Mu.Lock()
-	ln := next.line
-	c := q.contestOf(ln)
-	c.RivalAt, c.Window = time.Now(), time.Hour
-	for _, s := range q.Servers {
-		s.events.Watched[s.events.Channel(ln.Key)] = ln
-	}
-	q.candidate.End()
-	for _, s := range q.Servers {
-		q.freed(&s.events, s.events.Channel(ln.Key))
-		require.Equal(t, c.Yield, ln.voteAt)
-	}
-	require.NotZero(t, ln.voteAt)
+	withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
+		for node := range 3 {
+			q.answer(node, q.next(node), agrees(5))
+		}
+		require.Equal(t, lock.Held, q.candidate.State())
+		q.Mu.Unlock()
+		next := lockOf(q.Keeper, "key", time.Minute)
+		q.Mu.Lock()
+		ln := next.line
+		c := q.contestOf(ln)
+		c.RivalAt, c.Window = time.Now(), time.Hour
+		for _, s := range q.Servers {
+			s.events.Watched[s.events.Channel(ln.Key)] = ln
+		}
+		q.candidate.End()
+		for _, s := range q.Servers {
+			q.freed(&s.events, s.events.Channel(ln.Key))
+			require.Equal(t, c.Yield, ln.voteAt)
+		}
+		require.NotZero(t, ln.voteAt)
+	})
 }
 
 // A caller's own value stays through all votes, so a node from which a release of it may
 // still arrive has no vote. Where that leaves no majority, the call ends and says so.
 func TestQuorumCallEndsWhereNoMajorityMayVote(t *testing.T) {
 	for ghosts, ends := range []bool{false, false, true, true} {
-		t.Run("", func(t *testing.T) {
-			q := newStillQuorum(t)
+		withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
 			l := q.candidate
 			l.ballot.known = true // as the key was found taken before
 			for node := range 3 {
@@ -189,8 +193,7 @@ func TestQuorumCallEndsWhereNoMajorityMayVote(t *testing.T) {
 // the same value.
 func TestLateReleaseSparesAnEqualValueAtANode(t *testing.T) {
 	for _, rest := range []time.Duration{time.Minute, -time.Millisecond} {
-		t.Run("", func(t *testing.T) {
-			q := newStillQuorum(t)
+		withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
 			l := q.candidate
 			l.Amend().Value = "value"
 			for node := range 3 {
@@ -207,10 +210,11 @@ func TestLateReleaseSparesAnEqualValueAtANode(t *testing.T) {
 
 // The process stalls during a split vote. Later votes are not spaced out as if every vote took that long.
 func TestVoteThatWasHeldUpDelaysNoOthers(t *testing.T) {
-	q := newStillQuorum(t)
-	q.candidate.ballot.vote.Began = time.Now().Add(-10 * time.Second)
-	q.answer(0, q.next(0), agrees(5))
-	q.answer(1, q.next(1), refuses)
-	q.answer(2, q.next(2), []any{int64(0), "1795315007", "927870", int64(60000), "a third", int64(0)})
-	require.LessOrEqual(t, q.candidate.line.contest.Window, 500*time.Millisecond)
+	withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
+		q.candidate.ballot.vote.Began = time.Now().Add(-10 * time.Second)
+		q.answer(0, q.next(0), agrees(5))
+		q.answer(1, q.next(1), refuses)
+		q.answer(2, q.next(2), []any{int64(0), "1795315007", "927870", int64(60000), "a third", int64(0)})
+		require.LessOrEqual(t, q.candidate.line.contest.Window, 500*time.Millisecond)
+	})
 }
