@@ -311,6 +311,7 @@ func TestCohortIsToldOfOthers(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, info.Holders, 1)
 		require.NoError(t, other.Break(ctx, "key", info.Holders[0].ID, redislock.WithReason("it is late")))
+		synctest.Wait() // the notice is on its way
 		for _, l := range readers {
 			require.ErrorIs(t, l.Err(), redislock.ErrBroken)
 			require.ErrorContains(t, l.Err(), "it is late")
