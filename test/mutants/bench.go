@@ -36,7 +36,8 @@ type result struct {
 }
 
 const (
-	allLimit = 5 * time.Minute
+	// allLimit is how long a part of the tests may take on the unbroken library, also on a busy machine.
+	allLimit = 15 * time.Minute
 
 	// slack is how many times as long as on the unbroken library a test may take,
 	// on this machine now, before that counts as hanging, whatever its limit.
