@@ -251,14 +251,12 @@ func suiteDoTellsOfALoss(t *testing.T, on *site) {
 			failure, ran := errors.New("failure"), false
 			err := m.Do(ctx, key, ttl, func(ctx context.Context) error {
 				ran = true
-				if opts != nil {
-					on.remove(t, key)
-				}
-				select {
-				case <-ctx.Done():
-				case <-time.After(patience):
-					t.Error("not cancelled")
-				}
+				eventually(t, "the context has ended", func() bool {
+					if opts != nil { // again and again, as a quorum may restore one node before the next has lost the key
+						on.remove(t, key)
+					}
+					return ctx.Err() != nil
+				})
 				require.ErrorIs(t, context.Cause(ctx), redislock.ErrLost)
 				return failure
 			}, opts...)
