@@ -137,9 +137,9 @@ func TestQuorumTellsNoLaterHolderOfAWait(t *testing.T) {
 				q.servers[0].Del("key") // the waiter wins this node, and does not learn whether it has given it back
 				p.ways[0].meets("retract.lua", fate{after: 30 * time.Millisecond, lost: true})
 				next := p.Lock(ctx, "key", time.Hour)
-				time.Sleep(15 * time.Millisecond)
-				p.ways[1].delay.Store(int64(300 * time.Millisecond)) // for the announcement, which goes out after 20 ms
-				time.Sleep(10 * time.Millisecond)
+				time.Sleep(20*time.Millisecond - time.Microsecond)
+				p.ways[1].delay.Store(int64(300 * time.Millisecond)) // for the announcement alone, which goes out after 20 ms
+				time.Sleep(2 * time.Microsecond)
 				p.ways[1].delay.Store(0)
 				require.True(t, closed(contended))
 				time.Sleep(75 * time.Millisecond)
