@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -83,7 +84,8 @@ func TestWhatIsForbiddenLaterSparesAnEqualValue(t *testing.T) {
 		t.Run("the caller "+caller, func(t *testing.T) {
 			server := redistest.Start(t)
 			admin := server.Client(nil)
-			m := newManager(t, aclClient(t, server, []string{"~*", "&*", "+@all"}))
+			var log logBuffer
+			m := newManager(t, aclClient(t, server, []string{"~*", "&*", "+@all"}), redislock.WithLogger(log.logger()))
 			holder := acquire(t, newManager(t, admin, redislock.WithKeyspaceEvents(redislock.KeyspaceOff)), "key", time.Hour, worker)
 			forbid := func() {
 				// Without the answer to a request that has stalled, the caller could not know that the key is another's.
@@ -104,10 +106,12 @@ func TestWhatIsForbiddenLaterSparesAnEqualValue(t *testing.T) {
 				forbid()
 				if caller == "is cancelled" {
 					cancel()
+					require.ErrorIs(t, soon(t, waiter).Err, context.Canceled)
 				} else {
 					require.NoError(t, admin.Publish(ctx, "__keyspace@0__:key", "del").Err())
+					require.Error(t, soon(t, waiter).Err)
 				}
-				require.Error(t, soon(t, waiter).Err)
+				eventually(t, "its release has been refused", func() bool { return strings.Contains(log.String(), "release failed") })
 			}
 			eventually(t, "all is undone", inside.Of(m).Idle)
 			require.NoError(t, holder.Extend(ctx, time.Hour), "its key was removed")
