@@ -36,8 +36,10 @@ type result struct {
 }
 
 const (
-	// allLimit is how long a part of the tests may take on the unbroken library, also on a busy machine.
-	allLimit = 15 * time.Minute
+	allLimit = 5 * time.Minute
+
+	// unbrokenLimit is how long a part of the tests may take on the unbroken library, also on a busy machine.
+	unbrokenLimit = 15 * time.Minute
 
 	// slack is how many times as long as on the unbroken library a test may take,
 	// on this machine now, before that counts as hanging, whatever its limit.
@@ -114,7 +116,7 @@ func (b *bench) execAll(ctx context.Context, binary, pkg string, tests []string)
 			names = append(names, tests[j])
 		}
 		running.Go(func() {
-			outputs[i], errs[i] = b.exec(ctx, binary, pkg, "^("+strings.Join(names, "|")+")$", 1, allLimit)
+			outputs[i], errs[i] = b.exec(ctx, binary, pkg, "^("+strings.Join(names, "|")+")$", 1, unbrokenLimit)
 		})
 	}
 	running.Wait()
