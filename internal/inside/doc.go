@@ -7,7 +7,7 @@
 //
 // # Invariants
 //
-// Only LookAt changes the manager; the other methods read.
+// Only LookAt and Rush change the manager; the other methods read.
 //
 // # Failures
 //

@@ -27,6 +27,9 @@ func Of(m *redislock.LockManager) Manager {
 // ID returns the manager's name in queues and channels.
 func (m Manager) ID() string { return m.of.ID }
 
+// Rush holds back all that would wait behind a rush of calls, until end is called.
+func (m Manager) Rush() (end func()) { return m.of.Mu.Rush() }
+
 // Idle reports whether the manager keeps nothing in memory for any lock.
 func (m Manager) Idle() bool { return m.of.Keeper().(keeper).Idle() }
 

@@ -115,7 +115,7 @@ func (e *Events[L]) Forbidden(ps *redis.PubSub, err error) {
 // nameless records that the keys' database, and so the names of their channels, are unknown. Nothing is subscribed to
 // until they are known: another database's events are about other keys with the same names.
 func (e *Events[L]) nameless(ps *redis.PubSub, err error) {
-	e.settings.Mu.Lock()
+	e.settings.Mu.LockFirst()
 	e.Checked = e.Checked && !e.IsOver(ps) // keys that are watched meanwhile have no channel name either
 	e.settings.Mu.Unlock()
 	e.refuse(ps, "keyspace events are not asked for", err, true)
@@ -127,14 +127,14 @@ func (e *Events[L]) configured(ps *redis.PubSub, err error) {
 		e.refuse(ps, "keyspace events may be off", err, false)
 		return
 	}
-	e.settings.Mu.Lock()
+	e.settings.Mu.LockFirst()
 	defer e.settings.Mu.Unlock()
 	e.On = e.On || e.IsOver(ps)
 }
 
 func (e *Events[L]) refuse(ps *redis.PubSub, text string, err error, subscribing bool) {
 	s := e.settings
-	s.Mu.Lock()
+	s.Mu.LockFirst()
 	if e.IsOver(ps) && !s.Closed {
 		if subscribing {
 			e.refusals.refused, e.Apart = true, true
@@ -148,7 +148,7 @@ func (e *Events[L]) refuse(ps *redis.PubSub, text string, err error, subscribing
 // askAgain asks for what was refused over the connection.
 func (e *Events[L]) askAgain(ps *redis.PubSub) {
 	s := e.settings
-	s.Mu.Lock()
+	s.Mu.LockFirst()
 	defer s.Exit()
 	if !e.IsOver(ps) {
 		return // a new connection has asked for all
@@ -166,7 +166,7 @@ func (e *Events[L]) askAgain(ps *redis.PubSub) {
 
 // logOnce logs once for each text that events are not to be counted on.
 func (s Settings) logOnce(text string, err error) {
-	s.Mu.Lock()
+	s.Mu.LockFirst()
 	news := s.IsNews(text)
 	s.Mu.Unlock()
 	if !news {
@@ -183,7 +183,7 @@ func (e *Events[L]) learnDatabase(ctx context.Context) (renamed bool, err error)
 		return false, err
 	}
 	s := e.settings
-	s.Mu.Lock()
+	s.Mu.LockFirst()
 	defer s.Mu.Unlock()
 	if db == e.db {
 		return false, nil

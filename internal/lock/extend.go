@@ -31,7 +31,7 @@ func (l *Lock) extend(ctx context.Context, ttl time.Duration) error {
 		return fault.OfContext(ctx, nil)
 	}
 	book := l.book
-	book.Mu.Lock()
+	book.Mu.LockAsHolder()
 	l.LoseIfExpired(time.Now())
 	switch {
 	case l.state != Held, l.left:
@@ -79,7 +79,7 @@ func (l *Lock) awaitExtension(ctx context.Context, answer chan error) error {
 			return fault.OfContext(ctx, nil)
 		case <-timer.C:
 		}
-		l.book.Mu.Lock()
+		l.book.Mu.LockAsHolder()
 		now := time.Now()
 		l.LoseIfExpired(now)
 		state, rest := l.state, min(limit.Sub(now), l.ValidUntil.Sub(now))

@@ -101,7 +101,7 @@ func (h *holds) setTimer(book *Book, due time.Duration, now time.Time) {
 
 // losses signals the losses that are due. The timer calls it, without the mutex.
 func (book *Book) losses() {
-	book.Mu.Lock()
+	book.Mu.LockFirst()
 	defer book.Exit()
 	h := &book.holds
 	h.at = 0

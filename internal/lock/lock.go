@@ -81,7 +81,7 @@ func (l *Lock) Done() <-chan struct{} {
 	if l.isNone() {
 		return noLockEnded
 	}
-	l.book.Mu.Lock()
+	l.book.Mu.LockAsHolder()
 	defer l.book.Mu.Unlock()
 	if l.extras().done == nil {
 		l.setExtras().done = make(chan struct{})
@@ -98,7 +98,7 @@ func (l *Lock) Err() error {
 	if l.isNone() {
 		return noLock()
 	}
-	l.book.Mu.Lock()
+	l.book.Mu.LockAsHolder()
 	defer l.book.Exit()
 	l.LoseIfExpired(time.Now())
 	return l.why()
@@ -125,7 +125,7 @@ func (l *Lock) View() View {
 	if l.isNone() {
 		return View{}
 	}
-	l.book.Mu.Lock()
+	l.book.Mu.LockAsHolder()
 	defer l.book.Mu.Unlock()
 	v := View{Value: l.Value, Token: l.Token, ValidUntil: l.ValidUntil, Mode: l.Mode()}
 	if l.bundle != nil && !l.ValidUntil.IsZero() {

@@ -93,7 +93,7 @@ func (r *renewals) stop() {
 
 // renew sends the renewals that are due or nearly due.
 func (book *Book) renew() {
-	book.Mu.Lock()
+	book.Mu.LockFirst()
 	defer book.Exit()
 	if book.Closed {
 		return

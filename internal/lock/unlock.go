@@ -172,7 +172,7 @@ func (u *unlocking) setTimer(book *Book, at, now time.Time) {
 
 // unlockOverdue fails the calls whose deadline has passed.
 func (book *Book) unlockOverdue() {
-	book.Mu.Lock()
+	book.Mu.LockFirst()
 	defer book.Exit()
 	u := &book.unlocking
 	u.at = time.Time{}

@@ -7,7 +7,9 @@
 //
 // # Invariants
 //
-// Deferred functions run once, in the order of scheduling, on the goroutine that calls Exit.
+// Deferred functions run once, in the order of scheduling, on the goroutine that calls Exit. However
+// many goroutines wait in Lock, only a bounded number of them gets the mutex before one that waits in LockFirst or
+// LockAsHolder.
 //
 // # Failures
 //

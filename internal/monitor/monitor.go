@@ -6,7 +6,9 @@ import "sync"
 // runs; Exit does both, after it releases the mutex. So code that may have changed anything must leave with Exit, and
 // only code that merely read may use Unlock.
 type Monitor struct {
-	sync.Mutex
+	mu             sync.Mutex
+	calls, holders gate
+
 	touched []Leaver
 	waker   Waker // nil: nobody is to be woken
 	later   []func()
@@ -21,6 +23,9 @@ type Leaver interface {
 type Waker interface {
 	Wake() // is called when the mutex is free
 }
+
+// Unlock releases the mutex, and leaves deferred work undone.
+func (m *Monitor) Unlock() { m.mu.Unlock() }
 
 // Exit calls Leave on every touched Leaver, releases the mutex, and runs the deferred work.
 func (m *Monitor) Exit() {

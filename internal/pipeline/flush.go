@@ -19,7 +19,7 @@ func (s *Server[R]) flush(b *Batch[R]) {
 		s.sendAll(b, &pipes)
 		b = s.park()
 	}
-	s.group.Monitor.Lock()
+	s.group.Monitor.LockFirst()
 	drained := s.group.drained
 	s.group.Monitor.Unlock()
 	if drained { // a reply this late may have caused more requests
@@ -31,7 +31,7 @@ func (s *Server[R]) flush(b *Batch[R]) {
 // The caller does not hold the monitor.
 func (s *Server[R]) Drain() bool {
 	for round := 0; ; round++ {
-		s.group.Monitor.Lock()
+		s.group.Monitor.LockFirst()
 		s.resend(time.Now())
 		b := s.Take() // also nil if all requests wait for batches in flight
 		s.group.Monitor.Exit()
@@ -39,7 +39,7 @@ func (s *Server[R]) Drain() bool {
 			return round > 0
 		}
 		s.sendAll(b, new(pipes))
-		s.group.Monitor.Lock()
+		s.group.Monitor.LockFirst()
 		failed := s.Backlog()+s.aside.length > 0
 		s.group.Monitor.Unlock()
 		if failed {
@@ -63,7 +63,7 @@ func (s *Server[R]) sendAll(b *Batch[R], pipes *pipes) {
 func (s *Server[R]) park() *Batch[R] {
 	m := s.group.Monitor
 	for {
-		m.Lock()
+		m.LockFirst()
 		if s.group.closed || s.parked >= minAtOnce && s.parked >= s.atOnce() {
 			m.Unlock()
 			return nil
@@ -84,7 +84,7 @@ func (s *Server[R]) park() *Batch[R] {
 // has set waking. It returns nil if another goroutine has sent the requests or will send them.
 func (s *Server[R]) takeSoon() *Batch[R] {
 	runtime.Gosched()
-	s.group.Monitor.Lock()
+	s.group.Monitor.LockFirst()
 	defer s.group.Monitor.Exit()
 	s.waking = false
 	if !s.mayStart() {
@@ -143,7 +143,7 @@ func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 // complete passes the replies to the User, and returns the next batch, if there is one. Or it reports that the next
 // batch should be taken after yielding, because most callers that just got a reply are about to send again.
 func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
-	s.group.Monitor.Lock()
+	s.group.Monitor.LockFirst()
 	defer s.group.Monitor.Exit()
 	at := slices.Index(s.underWay, b)
 	s.underWay = slices.Delete(s.underWay, at, at+1)
@@ -184,7 +184,7 @@ func (s *Server[R]) watchIn(d time.Duration) {
 
 // watchBatches asks the User to rescue stalled batches. It reschedules itself as long as batches are in flight.
 func (s *Server[R]) watchBatches() {
-	s.group.Monitor.Lock()
+	s.group.Monitor.LockFirst()
 	defer s.group.Monitor.Exit()
 	s.watching = false
 	if s.group.closed {

@@ -298,7 +298,7 @@ func (s *Server[R]) leaveIn(d time.Duration) {
 	}
 	s.wakeup = true
 	time.AfterFunc(d, func() {
-		s.group.Monitor.Lock()
+		s.group.Monitor.LockFirst()
 		defer s.group.Monitor.Exit()
 		s.wakeup = false
 		s.Touch()
@@ -320,7 +320,7 @@ func (s *Server[R]) resendBy(at, now time.Time) {
 	}
 	s.resendAt = at
 	time.AfterFunc(at.Sub(now), func() {
-		s.group.Monitor.Lock()
+		s.group.Monitor.LockFirst()
 		defer s.group.Monitor.Exit()
 		if s.resendAt.Equal(at) { // otherwise another timer is responsible
 			s.resend(time.Now())

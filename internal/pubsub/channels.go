@@ -31,7 +31,7 @@ func (s *Subscription) sync() {
 	m := s.home.Monitor
 	defer s.home.Running.Done()
 	for {
-		m.Lock()
+		m.LockFirst()
 		if len(s.changed) == 0 || !s.open || s.user.IsClosed() {
 			s.syncing = false
 			m.Unlock()
@@ -74,7 +74,7 @@ func (s *Subscription) sync() {
 // to leave or an earlier request. The channel may be wanted again by now. If such a confirmation were treated as
 // current, the User would give the channel up, or rely on it while it is not subscribed.
 func (s *Subscription) isOutdated(channel string, left bool) bool {
-	s.home.Monitor.Lock()
+	s.home.Monitor.LockFirst()
 	defer s.home.Monitor.Unlock()
 	if s.leaving[channel] == 0 {
 		return false
@@ -90,7 +90,7 @@ func (s *Subscription) isOutdated(channel string, left bool) bool {
 // refused handles an error reply, which does not say which request it answers. It may replace a confirmation, so no
 // confirmations are expected any more.
 func (s *Subscription) refused() {
-	s.home.Monitor.Lock()
+	s.home.Monitor.LockFirst()
 	defer s.home.Monitor.Unlock()
 	clear(s.leaving)
 }

@@ -50,7 +50,7 @@ func (s *Subscription) receive(over *redis.PubSub) error {
 				return fmt.Errorf("subscription is silent: %w", err)
 			}
 			s.user.Silent()
-			s.home.Monitor.Lock()
+			s.home.Monitor.LockFirst()
 			unused := s.user.IsUnused()
 			s.home.Monitor.Unlock()
 			if unused {

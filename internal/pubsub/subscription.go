@@ -143,7 +143,7 @@ func (s *Subscription) Pretend(over *redis.PubSub) { s.over = over }
 // ConnectWithin returns how long connecting may take after the given number of failures. A new connection takes five
 // round trips. The caller does not hold the monitor.
 func (s *Subscription) ConnectWithin(failures int) time.Duration {
-	s.home.Monitor.Lock()
+	s.home.Monitor.LockFirst()
 	defer s.home.Monitor.Unlock()
 	limit := pipeline.FirstStall
 	if way := s.home.Way.Estimate(); way > 0 {
@@ -154,7 +154,7 @@ func (s *Subscription) ConnectWithin(failures int) time.Duration {
 
 // within stretches a time limit if the round trip is long.
 func (s *Subscription) within(limit time.Duration) time.Duration {
-	s.home.Monitor.Lock()
+	s.home.Monitor.LockFirst()
 	defer s.home.Monitor.Unlock()
 	return s.home.Way.Stretch(limit)
 }
@@ -182,7 +182,7 @@ func (s *Subscription) Suspect() {
 	heard := s.heard.Load()
 	go func() { _ = over.Ping(Once) }()
 	time.AfterFunc(s.home.Way.Stretch(PongTimeout), func() {
-		s.home.Monitor.Lock()
+		s.home.Monitor.LockFirst()
 		s.suspect = false
 		deaf := s.over == over && s.heard.Load() == heard
 		s.home.Monitor.Unlock()
@@ -202,7 +202,7 @@ func (s *Subscription) Renew() {
 // Close ends the connection, and with it the goroutines that use it. The begin method handles a connection that is
 // still being made, as PubSub.Close would have to wait for it.
 func (s *Subscription) Close() {
-	s.home.Monitor.Lock()
+	s.home.Monitor.LockFirst()
 	over, open := s.over, s.open
 	s.home.Monitor.Unlock()
 	if open {
@@ -217,7 +217,7 @@ func (s *Subscription) run() {
 	for failures, dials := 0, 0; ; failures++ {
 		limit := s.ConnectWithin(dials)
 		over, last := s.newPubSub(limit)
-		m.Lock()
+		m.LockFirst()
 		if failures > maxUnneeded {
 			s.user.LeaveUnneeded()
 		}
@@ -242,7 +242,7 @@ func (s *Subscription) run() {
 		}
 		_ = over.Close()
 
-		m.Lock()
+		m.LockFirst()
 		s.over, s.open, s.Apart = nil, false, false
 		clear(s.leaving)
 		s.user.Interrupted(err, failures == 0)
@@ -259,7 +259,7 @@ func (s *Subscription) run() {
 // begin opens the connection with the channels that come first, and leaves the rest to sync.
 func (s *Subscription) begin(over *redis.PubSub, limit time.Duration, last func()) error {
 	m := s.home.Monitor
-	m.Lock()
+	m.LockFirst()
 	joined, _ := s.user.Channels()
 	m.Unlock()
 	ctx, cancel := context.WithTimeout(s.home.Context, limit)
@@ -273,7 +273,7 @@ func (s *Subscription) begin(over *redis.PubSub, limit time.Duration, last func(
 		return err
 	}
 
-	m.Lock()
+	m.LockFirst()
 	defer m.Unlock()
 	if s.user.IsClosed() {
 		return errClosed

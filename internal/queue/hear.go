@@ -15,7 +15,7 @@ import (
 
 // Postponed asks again for the channels that may have been refused. It is called without the mutex.
 func (e *events) Postponed(ps *redis.PubSub) {
-	e.s.keeper.Mu.Lock()
+	e.s.keeper.Mu.LockFirst()
 	defer e.s.keeper.Exit()
 	if !e.IsOver(ps) {
 		return // a new connection asks for all
@@ -32,7 +32,7 @@ func (e *events) Postponed(ps *redis.PubSub) {
 // the mutex.
 func (e *events) Opened(channel string) error {
 	k := e.s.keeper
-	k.Mu.Lock()
+	k.Mu.LockFirst()
 	defer k.Exit()
 	sl := e.slots[channel]
 	switch {
@@ -55,7 +55,7 @@ func (e *events) Opened(channel string) error {
 // Left is called when the slot of a grant channel has left the server. It is called without the mutex.
 func (e *events) Left(channel string) {
 	k := e.s.keeper
-	k.Mu.Lock()
+	k.Mu.LockFirst()
 	defer k.Exit()
 	if sl := e.slots[channel]; sl != nil {
 		e.astray(sl)
@@ -66,7 +66,7 @@ func (e *events) Left(channel string) {
 // the mutex.
 func (e *events) Misplaced(err error) {
 	k := e.s.keeper
-	k.Mu.Lock()
+	k.Mu.LockFirst()
 	defer k.Exit()
 	var number uint16
 	if _, scanned := fmt.Sscanf(err.Error(), "MOVED %d ", &number); scanned != nil {
@@ -106,7 +106,7 @@ func (e *events) granted(grants []protocol.Grant, err error) {
 		k.Log.Warn("redislock: grant message not understood", "error", err)
 		return
 	}
-	k.Mu.Lock()
+	k.Mu.LockFirst()
 	defer k.Exit()
 	for _, g := range grants {
 		if !k.Closed {
@@ -119,7 +119,7 @@ func (e *events) granted(grants []protocol.Grant, err error) {
 // without the mutex.
 func (e *events) limited(channel, key string) {
 	k := e.s.keeper
-	k.Mu.Lock()
+	k.Mu.LockFirst()
 	defer k.Exit()
 	sl := e.slots[channel]
 	if sl == nil || k.Closed {
@@ -135,7 +135,7 @@ func (e *events) limited(channel, key string) {
 // free sooner than announced: see rest.lua. It is called without the mutex.
 func (e *events) passedOver(channel, key string) {
 	k := e.s.keeper
-	k.Mu.Lock()
+	k.Mu.LockFirst()
 	defer k.Exit()
 	sl := e.slots[channel]
 	if sl == nil || k.Closed {

@@ -140,7 +140,7 @@ func (e *events) Heard(channel, message string) {
 
 // Silent probes the slots that are due when nothing has arrived for a while. It is called without the mutex.
 func (e *events) Silent() {
-	e.s.keeper.Mu.Lock()
+	e.s.keeper.Mu.LockFirst()
 	defer e.s.keeper.Exit()
 	e.probeAll(time.Now())
 }

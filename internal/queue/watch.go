@@ -27,7 +27,7 @@ func (k *Keeper) unwatch(ln *line) {
 
 // event handles a keyspace event. It is called without the mutex.
 func (e *events) event(channel string, frees bool) {
-	e.s.keeper.Mu.Lock()
+	e.s.keeper.Mu.LockFirst()
 	defer e.s.keeper.Exit()
 	e.On = true
 	if frees {

@@ -68,7 +68,7 @@ func (e *events) Interrupted(err error, first bool) {
 
 // Postponed asks again for the watched channels, unless the connection has been replaced.
 func (e *events) Postponed(over *redis.PubSub) {
-	e.s.keeper.Mu.Lock()
+	e.s.keeper.Mu.LockFirst()
 	defer e.s.keeper.Exit()
 	if e.IsOver(over) { // a new connection asks for all channels anyway
 		e.WatchAgain()
@@ -77,7 +77,7 @@ func (e *events) Postponed(over *redis.PubSub) {
 
 // Opened handles the confirmation of a subscription.
 func (e *events) Opened(channel string) error {
-	e.s.keeper.Mu.Lock()
+	e.s.keeper.Mu.LockFirst()
 	defer e.s.keeper.Exit()
 	e.s.keeper.watching(e, channel)
 	return nil
@@ -85,7 +85,7 @@ func (e *events) Opened(channel string) error {
 
 // Heard handles an event of a key.
 func (e *events) Heard(channel, event string) {
-	e.s.keeper.Mu.Lock()
+	e.s.keeper.Mu.LockFirst()
 	defer e.s.keeper.Exit()
 	e.On = true
 	if keyspace.Freeing[event] {

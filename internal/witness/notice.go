@@ -142,14 +142,14 @@ func (e *ear) run() {
 		client := pipeline.Patient(e.Client, e.ConnectWithin(failures), 0)
 		if w.watchesHolds() {
 			db, unknown := keyspace.DatabaseOf(w.Quit, client)
-			w.Mu.Lock()
+			w.Mu.LockFirst()
 			e.db, e.blind = db, unknown != nil
 			w.Mu.Unlock()
 		}
 		if pubsub.Hear(w.Quit, client, protocol.NoticeChannel+w.ID, 0, e.heard) {
 			pause, failures = pipeline.MinPause, 0
 		}
-		w.Mu.Lock()
+		w.Mu.LockFirst()
 		e.over, e.blind = nil, false
 		clear(e.watched)
 		if w.Closed || w.Ended != nil || w.Holding() == 0 {
@@ -177,7 +177,7 @@ func (e *ear) probe() {
 	w.Mu.Later(func() {
 		_ = over.Ping(pubsub.Once)
 		time.AfterFunc(limit, func() {
-			w.Mu.Lock()
+			w.Mu.LockFirst()
 			deaf := e.over == over && e.count == count
 			w.Mu.Unlock()
 			if deaf {
@@ -190,7 +190,7 @@ func (e *ear) probe() {
 // heard handles what arrives. The caller does not hold the mutex.
 func (e *ear) heard(over *redis.PubSub, message any) {
 	w := e.witness
-	w.Mu.Lock()
+	w.Mu.LockFirst()
 	defer w.Exit()
 	e.count++
 	if w.Closed {

@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/inside"
+	"github.com/redislock/redislock/internal/redistest"
 )
 
 // What has piled up while Redis stood still goes out in batches of bounded size, and
@@ -125,4 +127,39 @@ func TestCloseTurnsVeryManyAway(t *testing.T) {
 		require.Zero(t, waiters(t, b.client, "key"))
 		require.ErrorIs(t, other.manager.Lock(ctx, "key", time.Hour).Wait().Err, redislock.ErrClosed)
 	})
+}
+
+// However many calls wait for the manager's mutex, locks are renewed, extended and granted, and losses are signalled.
+// Here those calls never get their turn.
+func TestRushOfCallsHoldsUpNoHolder(t *testing.T) {
+	client := redistest.Start(t).Client(nil)
+	m, other := newManager(t, client), newManager(t, client)
+	before := acquire(t, other, "wanted", time.Minute)
+	waiter := m.Lock(ctx, "wanted", time.Minute)
+	awaitWaiters(t, client, "wanted", 1)
+	renewed := acquire(t, m, "renewed", 6*time.Second, redislock.WithAutoRenew(time.Hour))
+	short := acquire(t, m, "short", time.Second)
+	first := renewed.ValidUntil()
+
+	end := sync.OnceFunc(inside.Of(m).Rush())
+	defer end()
+	require.NoError(t, before.Unlock())
+	require.NoError(t, soon(t, waiter).Err)
+	answers := make(chan error, 3)
+	go func() {
+		answers <- waiter.Extend(ctx, time.Hour)
+		<-short.Done()
+		answers <- short.Err()
+		for renewed.ValidUntil().Equal(first) && renewed.Err() == nil {
+			time.Sleep(10 * time.Millisecond)
+		}
+		answers <- renewed.Err()
+	}()
+	require.NoError(t, receive(t, answers), "Extend")
+	require.ErrorIs(t, receive(t, answers), redislock.ErrLost)
+	require.NoError(t, receive(t, answers), "the renewed lock")
+	end()
+	require.NoError(t, waiter.Unlock())
+	require.NoError(t, renewed.Unlock())
+	require.ErrorIs(t, short.Unlock(), redislock.ErrLost)
 }
