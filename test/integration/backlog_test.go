@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -37,19 +38,20 @@ func TestNobodyOvertakesTheReleaseThatHeCountsOn(t *testing.T) {
 			if isGreeting(cmds) {
 				return next(ctx, cmds)
 			}
-			locks := 0
+			locks, first := 0, false
 			for _, cmd := range cmds {
 				if args := cmd.Args(); args[0] == "eval" || args[0] == "evalsha" {
 					locks += args[2].(int) / 2 // free.lua, most of them
+					first = first || slices.Contains(args, "key0")
 				}
 			}
 			mu.Lock()
 			most = max(most, locks)
 			mu.Unlock()
-			switch n := sent.Add(1); {
-			case n <= 2:
+			switch {
+			case sent.Add(1) <= 2:
 				<-open
-			case n == 3: // the first full one
+			case first && locks > 500: // the first full one, which need not be the first to get here
 				time.Sleep(200 * time.Millisecond)
 			}
 			return next(ctx, cmds)

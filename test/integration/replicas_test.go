@@ -226,14 +226,15 @@ func TestWaitForReplicasThatIsEndedIsBegunAnew(t *testing.T) {
 	require.NoError(t, client.Incr(ctx, "something").Err()) // that it lacks
 	go func() { _ = holder.Unlock() }()
 	ended := 0
-	eventually(t, "a WAIT is ended", func() bool {
+	eventually(t, "the key is handed over", func() bool { return client.Get(ctx, "key").Val() == next.Value() })
+	eventually(t, "WAITs are ended", func() bool {
 		for _, line := range strings.Split(client.ClientList(ctx).Val(), "\n") {
 			id, _, _ := strings.Cut(strings.TrimPrefix(line, "id="), " ")
 			if strings.Contains(line, "cmd=wait") && client.Do(ctx, "client", "unblock", id, "error").Val() == int64(1) {
 				ended++
 			}
 		}
-		return ended > 0
+		return ended >= 3 || closed(next.Settled()) // the first may be that of the request to join
 	})
 	replica.Thaw()
 	require.NoError(t, soon(t, next).Err)
