@@ -303,8 +303,8 @@ func TestQuorumLossThatIsToldTooLateCounts(t *testing.T) {
 func TestQuorumCountsOnNoNodeThatHasVotedForAnotherSince(t *testing.T) {
 	inQuorumBubble(t, 5, func(t *testing.T, q *quorumBubble) {
 		a, b := q.process(), q.process()
-		for _, w := range a.ways[3:] {
-			w.meets("vote.lua", fate{before: 20 * time.Millisecond})
+		for _, w := range a.ways[3:] { // before the holder first checks its key, after 20 ms, and would find it lost
+			w.meets("vote.lua", fate{before: 10 * time.Millisecond})
 		}
 		held := acquire(t, a.LockManager, "key", 9*time.Second)
 		for _, server := range q.servers[:2] {
