@@ -9,8 +9,9 @@ import "time"
 // So a loss is signalled and logged when it happens, whether or not anybody checks.
 //
 // Most tenures are released long before any loss is due. So they are only listed at first, and those that remain move
-// into the heap when the timer fires. An extension leaves a tenure in place until its old time comes up. So a tenure
-// that is renewed again and again costs one move per TTL.
+// into the heap when the timer fires. A loss is signalled only after that, so at most maxAtOnce are listed. An extension
+// leaves a tenure in place until its old time comes up. So a tenure that is renewed again and again costs one move per
+// TTL.
 type holds struct {
 	recent List
 	due    []dueLoss // a heap, the earliest first
@@ -42,7 +43,18 @@ func (h *holds) add(book *Book, t *Tenure, now time.Time) {
 	}
 	t.holdAt = -1
 	h.recent.Push(t)
+	h.shorten(maxAtOnce)
 	h.setTimer(book, h.lossDue(t), now)
+}
+
+// shorten moves the oldest of the recent tenures into the heap, until no more than n are left.
+func (h *holds) shorten(n int) {
+	for h.recent.Length > n {
+		t := h.recent.First
+		h.recent.Remove(t)
+		h.due = append(h.due, dueLoss{h.lossDue(t), t})
+		h.up(len(h.due) - 1)
+	}
 }
 
 // count returns how many locks are held.
@@ -106,11 +118,7 @@ func (book *Book) losses() {
 	h := &book.holds
 	h.at = 0
 	now := time.Now()
-	for t := h.recent.First; t != nil; t = h.recent.First {
-		h.recent.Remove(t)
-		h.due = append(h.due, dueLoss{h.lossDue(t), t})
-		h.up(len(h.due) - 1)
-	}
+	h.shorten(0)
 	for len(h.due) > 0 && h.due[0].at <= now.Sub(h.base) {
 		t := h.due[0].lock
 		if at := h.lossDue(t); at > h.due[0].at { // extended in the meantime
@@ -186,8 +194,8 @@ func (h *holds) released() <-chan struct{} {
 // Holding returns how many locks are held.
 func (book *Book) Holding() int { return book.holds.count() }
 
-// HoldingSince returns when the oldest held lock was acquired, or the zero time if that was long ago. At least one lock
-// must be held.
+// HoldingSince returns when the oldest held lock was acquired, or the zero time if that was long ago or very many
+// locks ago. At least one lock must be held.
 func (book *Book) HoldingSince() time.Time {
 	if len(book.holds.due) > 0 {
 		return time.Time{}

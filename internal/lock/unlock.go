@@ -178,7 +178,12 @@ func (book *Book) unlockOverdue() {
 	u.at = time.Time{}
 	now := time.Now()
 	var next *Tenure
+	rest := u.locks.Length - maxAtOnce
 	for t := u.locks.First; t != nil; {
+		if u.locks.Length <= rest { // others get the mutex, and the timer fires again at once
+			u.setTimer(book, now, now)
+			return
+		}
 		following := t.Next
 		if !now.Before(t.AnswerBy()) && t.unlocking {
 			t.AnswerUnlock(fault.Causes(
