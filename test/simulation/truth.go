@@ -41,7 +41,7 @@ type keyTruth struct {
 	name     string
 	owner    *attempt
 	expires  time.Duration // when the owner's lease ends
-	told     time.Duration // when it was to end, by the clock from before a failover; 0: there was none
+	told     time.Duration // when it was to end before a failover, or before a foreign program overwrote it; 0: neither happened
 	free     time.Duration // since when there is no owner
 	lease    time.Duration // when the last lease ended or would have
 	unclean  bool          // the last owner went without a release
@@ -289,10 +289,12 @@ func (t *truth) wasSet(key, value string, expires int64, absent bool) {
 	if c.conn != nil && (c.conn.closed || c.name == "SET" && a.over != 0) {
 		a.ghost = true
 	}
+	told := time.Duration(0)
 	if old := k.owner; old != nil {
 		switch {
 		case c.byFault:
 			old.robbed, old.gap = true, old.undrawn != nil
+			told = max(k.told, k.expires) // as after a deletion, nobody need notice before the old lease ends
 		case c.script != "release" || c.args[0] != old.value:
 			t.story.violation("G8: %s overwrites the lock of %s with %s", c.name, old, a)
 		case c.conn.process != old.process:
@@ -304,7 +306,7 @@ func (t *truth) wasSet(key, value string, expires int64, absent bool) {
 	}
 	t.checkOrder(k, a, c)
 	c.popped = slices.DeleteFunc(c.popped, func(x *attempt) bool { return x == a })
-	k.owner, k.expires, k.told = a, t.server.when(expires), 0
+	k.owner, k.expires, k.told = a, t.server.when(expires), told
 	a.owned++
 	t.draws++
 	if a.relay = (relay{}); !a.granted { // a late copy of a request does not change when the caller's token was drawn
