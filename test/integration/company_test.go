@@ -44,9 +44,11 @@ func together(t *testing.T, b *bubble, f func()) []redis.Cmder {
 	f()
 	synctest.Wait()
 	require.Nil(t, sent.Load())
-	close(gate)
+	gate <- struct{}{} // one alone, or what follows from the other's answer might be sent first
 	synctest.Wait()
 	require.NotNil(t, sent.Load())
+	close(gate)
+	synctest.Wait()
 	for _, l := range locks {
 		require.NoError(t, l.Wait().Err)
 		require.NoError(t, l.Unlock())
