@@ -211,8 +211,8 @@ func (s *Server[R]) watchBatches() {
 			next = at
 		}
 	}
-	if !next.IsZero() {
-		s.watchIn(max(next.Sub(now), time.Millisecond))
+	if !next.IsZero() { // Take does not move the timer, and a new batch may be due after StallAfter
+		s.watchIn(min(max(next.Sub(now), time.Millisecond), StallAfter))
 	}
 }
 

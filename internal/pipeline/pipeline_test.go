@@ -283,6 +283,26 @@ func TestStalledBatchesDoNotCount(t *testing.T) {
 	})
 }
 
+// The first batch may take long, as nothing is known of the server yet. That does not delay the rescue of a later one.
+func TestEachBatchIsRescuedWhenItIsDue(t *testing.T) {
+	start(t, func(u *user) {
+		u.submit("first of all")
+		first := u.arrives("first of all")
+		time.Sleep(StallAfter + time.Millisecond) // the timer has found that it is not due yet
+		u.submit("quick")
+		u.arrives("quick") <- nil
+		u.nothing()
+		first <- nil
+		u.nothing()
+		u.submit("silent")
+		silent := u.arrives("silent")
+		time.Sleep(StallAfter + time.Millisecond)
+		rescued := u.says(func() bool { return slices.Contains(u.copied, "silent") })
+		silent <- nil
+		require.True(t, rescued)
+	})
+}
+
 // After Close only Drain sends, and it sends everything.
 func TestDrain(t *testing.T) {
 	start(t, func(u *user) {
