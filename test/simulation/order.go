@@ -163,6 +163,9 @@ func (t *truth) hasLeft(key, member string, how removal) {
 	}
 	if a.queued {
 		a.excluded = t.excluded(a) // as it stood until now
+		if how == flushed {        // nobody tells it: it looks when the lease ends, whoever has had the key in between
+			a.excluded = max(a.excluded, a.key.expires)
+		}
 	}
 	a.queued = false
 	t.touch(a.key)
