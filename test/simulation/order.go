@@ -163,7 +163,8 @@ func (t *truth) hasLeft(key, member string, how removal) {
 	}
 	if a.queued {
 		a.excluded = t.excluded(a) // as it stood until now
-		if how == flushed {        // nobody tells it: it looks when the lease ends, whoever has had the key in between
+		// Nobody tells it of a flush: it looks when the lease ends, whoever has had the key in between.
+		if how == flushed {
 			a.excluded = max(a.excluded, a.key.expires)
 		}
 	}
