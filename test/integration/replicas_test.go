@@ -236,6 +236,7 @@ func TestWaitForReplicasThatIsEndedIsBegunAnew(t *testing.T) {
 		}
 		return ended >= 3 || closed(next.Settled()) // the first may be that of the request to join
 	})
+	require.Positive(t, ended, "no WAIT was ended")
 	replica.Thaw()
 	require.NoError(t, soon(t, next).Err)
 	require.NoError(t, next.Unlock())
