@@ -66,7 +66,7 @@ func (book *Book) begin(ctx context.Context, l *Lock, secret ownvalue.Secret, ar
 		return
 	}
 	if l.Try {
-		book.unlocking.try(book, &l.Tenure, l.Began)
+		l.limitTry(l.Began)
 	}
 	l.heed(ctx)
 	if l.session != nil {

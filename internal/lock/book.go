@@ -21,14 +21,14 @@ type Book struct {
 	lastOptions atomic.Pointer[LockOptions] // see Parse
 
 	// The rest is guarded by the mutex.
-	seq       uint64
-	vigils    vigils
-	renewals  renewals
-	holds     holds
-	bundles   List           // the locks of several keys that are waited for
-	guests    map[*Lock]bool // the re-entries that wait; they stand in no line
-	unlocking unlocking
-	wanted    map[string][]*Lock // by key, the locks that watch for waiters
+	seq      uint64
+	vigils   vigils
+	renewals renewals
+	holds    holds
+	bundles  List               // the locks of several keys that are waited for
+	guests   map[*Lock]bool     // the re-entries that wait; they stand in no line
+	awaited  timetable          // the tenures for which a caller waits in Unlock or TryLock
+	wanted   map[string][]*Lock // by key, the locks that watch for waiters
 
 	tallies     map[string]*tally // by class
 	observation *observation      // nil if there are no observers
@@ -58,6 +58,7 @@ func (book *Book) Init(opts []Option) error {
 	}
 	book.opened, book.tallies, book.wanted = time.Now(), make(map[string]*tally), make(map[string][]*Lock)
 	book.guests = make(map[*Lock]bool)
+	book.holds.fire, book.awaited.fire = book.losses, book.failOverdue
 	return book.Home.Init(book.Opts.Log)
 }
 

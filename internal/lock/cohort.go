@@ -52,7 +52,7 @@ type Relay interface {
 func NewCohort(first *Tenure) *Cohort {
 	t := &Tenure{
 		book: first.book, Key: first.Key, Options: first.Options, Value: first.Value, TTL: first.TTL,
-		Seq: first.Seq, Began: first.Began, heapAt: -1, holdAt: -1,
+		Seq: first.Seq, Began: first.Began, heapAt: -1,
 	}
 	t.Cohort = &Cohort{Tenure: t}
 	return t.Cohort
@@ -107,14 +107,13 @@ func (book *Book) letIn(c *Cohort, now time.Time) {
 
 // LetInOne moves a member from waiting to held.
 func (t *Tenure) LetInOne(now time.Time) {
-	book := t.book
 	t.state = Held
 	t.Token, t.ValidUntil = t.InRedis().Token, t.InRedis().ValidUntil
 	if r := t.Cohort.Relay; r != nil {
 		t.Token = r.Token()
 	}
 	t.caller.heedNoMore()
-	book.unlocking.locks.Remove(t) // a TryLock is listed there
+	t.answered() // it may be a TryLock
 	t.caller.granted(now)
 }
 

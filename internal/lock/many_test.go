@@ -29,12 +29,12 @@ func TestOverdueUnlocksFailInTurns(t *testing.T) {
 		}
 		left := 0
 		p.Mu.Lock()
-		p.Mu.Touch(leaverFunc(func() { left = p.unlocking.locks.Length })) // the next Exit is the timer's
+		p.Mu.Touch(leaverFunc(func() { left = p.awaited.count() })) // the next Exit is the timer's
 		p.Mu.Unlock()
 		time.Sleep(MaxUnlock)
 		p.does(func() {
 			require.Equal(t, 10, left, "after the first turn")
-			require.Zero(t, p.unlocking.locks.Length)
+			require.Zero(t, p.awaited.count())
 		})
 	})
 }

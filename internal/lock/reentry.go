@@ -54,7 +54,7 @@ func (l *Lock) reenter(outer *Lock) bool {
 		return true
 	}
 	if l.Try {
-		book.unlocking.try(book, &l.Tenure, now)
+		l.limitTry(now)
 	}
 	l.heed(l.ctx)
 	book.guests[l] = true

@@ -59,10 +59,10 @@ type Tenure struct {
 	unreached bool  // the last attempt could not connect
 	failing   bool  // a timer will end the wait if Redis stays unreachable
 	heapAt    int32 // index in the renewals, -1 outside
-	holdAt    int32 // index in the heap of the holds, -1 outside
+	entryAt   int32 // index in the heap of its timetable, if it is there
 	cohortAt  int32 // index in the cohort, -1 once it has left
 
-	list       *List // its Line, the recent holds, or the calls with a deadline
+	list       *List // its Line, or the recent ones of its timetable
 	prev, Next *Tenure
 
 	Token      int64
@@ -71,7 +71,7 @@ type Tenure struct {
 
 	cleaned  sync.WaitGroup // done by AnswerUnlock
 	cleanErr error          // the outcome of the release; it does not change after that
-	deadline time.Duration  // see AnswerBy
+	deadline time.Duration  // in its timetable: when its loss is due, or see AnswerBy
 
 	renewal *renewal // nil without WithAutoRenew, and before it is held
 	Cohort  *Cohort  // nil unless several locks share one tenure
@@ -120,7 +120,7 @@ func (t *Tenure) Refusal() error { return t.extras().refusal }
 
 // SetRefusal sets the error that Refusal returns.
 func (t *Tenure) SetRefusal(err error) {
-	t.book.unlocking.locks.Remove(t) // a TryLock has had its answer in time
+	t.answered() // a TryLock has had its answer in time
 	t.setExtras().refusal = err
 }
 

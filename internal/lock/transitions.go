@@ -34,8 +34,7 @@ func (t *Tenure) Hold(token int64, validUntil, now time.Time) {
 
 // granted tells the caller that it holds the lock, and watches the lease from now on.
 func (l *Lock) granted(now time.Time) {
-	book := l.book
-	book.holds.add(book, &l.Tenure, now)
+	l.beginHold(now)
 	if l.session != nil {
 		l.suspectOthers()
 	}
@@ -99,7 +98,7 @@ func (t *Tenure) detach() {
 func (t *Tenure) putDown() {
 	book := t.book
 	book.renewals.remove(t)
-	book.holds.remove(book, t)
+	t.endHold()
 	if !t.left {
 		t.setReason(fault.ErrReleased)
 		t.reportReleased()
@@ -115,7 +114,7 @@ func (t *Tenure) Lose(cause error) {
 		t.Cohort.losers++
 	}
 	book.renewals.remove(t)
-	book.holds.remove(book, t)
+	t.endHold()
 	if !t.left {
 		t.setReason(fault.Causes(fault.ErrLost, cause))
 		t.tellEnd()
@@ -172,13 +171,11 @@ func (t *Tenure) AfterPromise(f func()) {
 
 // leaveLine takes the tenure out of its line, and stops watching its context and its deadline.
 func (t *Tenure) leaveLine(now time.Time) {
-	book := t.book
 	if t.caller != nil {
 		t.caller.heedNoMore()
 	}
 	if t.Try {
-		book.unlocking.locks.Remove(t)
-		book.unlocking.tidy(book)
+		t.answered()
 	}
 	if !t.IsMember() {
 		t.Agent.Leave(now)

@@ -98,9 +98,13 @@ func (l *Lock) letGo() {
 	}
 }
 
-// AwaitRelease records that a caller is about to wait for the release of a leaving tenure.
+// AwaitRelease records that a caller is about to wait for the release of a leaving tenure. It waits until AnswerUnlock is
+// called, which happens within one TTL.
 func (t *Tenure) AwaitRelease(now time.Time) {
-	t.book.unlocking.add(t.book, t, now)
+	at := t.book.since(now)
+	t.unlocking = true
+	t.cleaned.Add(1)
+	t.book.awaited.add(t, at+min(t.TTL, MaxUnlock), at)
 	t.Agent.Awaited()
 }
 
@@ -130,76 +134,29 @@ const MaxUnlock = 10 * time.Second
 // MaxTry is how long TryLock waits for Redis's answer, unless the TTL is shorter.
 const MaxTry = 5 * time.Second
 
-// unlocking lists the tenures for which a caller waits in Unlock or TryLock. One timer watches all their deadlines. It
-// is guarded by the manager's mutex.
-type unlocking struct {
-	locks List
-	timer *time.Timer
-	at    time.Time // when the timer fires; zero if it is not set
-}
-
 // AnswerBy returns until when Unlock or TryLock waits.
 func (t *Tenure) AnswerBy() time.Time { return t.book.opened.Add(t.deadline) }
 
-// add makes Unlock wait until AnswerUnlock is called, which happens within one TTL.
-func (u *unlocking) add(book *Book, t *Tenure, now time.Time) {
-	t.unlocking, t.deadline = true, book.since(now)+min(t.TTL, MaxUnlock)
-	t.cleaned.Add(1)
-	u.locks.Push(t)
-	u.setTimer(book, t.AnswerBy(), now)
+// limitTry limits the wait of TryLock to one TTL at most, because a later grant is of no use.
+func (t *Tenure) limitTry(now time.Time) {
+	at := t.book.since(now)
+	t.book.awaited.add(t, at+min(t.TTL, MaxTry), at)
 }
 
-// try limits the wait of TryLock to one TTL at most, because a later grant is of no use.
-func (u *unlocking) try(book *Book, t *Tenure, now time.Time) {
-	t.deadline = book.since(now) + min(t.TTL, MaxTry)
-	u.locks.Push(t)
-	u.setTimer(book, t.AnswerBy(), now)
-}
-
-// setTimer makes the timer fire at the given time or sooner. Answers usually come long before that, so the timer is
-// left running and rarely needs to be set.
-func (u *unlocking) setTimer(book *Book, at, now time.Time) {
-	if !u.at.IsZero() && !at.Before(u.at) {
-		return
-	}
-	u.at = at
-	if u.timer == nil {
-		u.timer = time.AfterFunc(at.Sub(now), book.unlockOverdue)
-	} else {
-		u.timer.Reset(at.Sub(now))
-	}
-}
-
-// unlockOverdue fails the calls whose deadline has passed.
-func (book *Book) unlockOverdue() {
+// failOverdue fails the calls of Unlock and TryLock whose deadline has passed. The timer calls it, without the mutex.
+func (book *Book) failOverdue() {
 	book.Mu.LockFirst()
 	defer book.Exit()
-	u := &book.unlocking
-	u.at = time.Time{}
-	now := time.Now()
-	var next *Tenure
-	rest := u.locks.Length - maxAtOnce
-	for t := u.locks.First; t != nil; {
-		if u.locks.Length <= rest { // others get the mutex, and the timer fires again at once
-			u.setTimer(book, now, now)
+	book.awaited.serve(book.since(time.Now()), maxAtOnce, func(t *Tenure) {
+		if !t.unlocking {
+			t.Abandon(t.overdue())
 			return
 		}
-		following := t.Next
-		if !now.Before(t.AnswerBy()) && t.unlocking {
-			t.AnswerUnlock(fault.Causes(
-				fmt.Errorf("%w within %v, the manager goes on until the lease ends", fault.ErrNoAnswer, min(t.TTL, MaxUnlock)),
-				context.DeadlineExceeded,
-			))
-		} else if !now.Before(t.AnswerBy()) {
-			t.Abandon(t.overdue())
-		} else if next == nil || t.AnswerBy().Before(next.AnswerBy()) {
-			next = t
-		}
-		t = following
-	}
-	if next != nil {
-		u.setTimer(book, next.AnswerBy(), now)
-	}
+		t.AnswerUnlock(fault.Causes(
+			fmt.Errorf("%w within %v, the manager goes on until the lease ends", fault.ErrNoAnswer, min(t.TTL, MaxUnlock)),
+			context.DeadlineExceeded,
+		))
+	})
 }
 
 // AnswerUnlock lets Unlock return, once.
@@ -207,33 +164,25 @@ func (t *Tenure) AnswerUnlock(err error) {
 	if !t.unlocking {
 		return
 	}
-	u := &t.book.unlocking
 	t.unlocking, t.cleanErr = false, err
-	u.locks.Remove(t)
+	t.answered()
 	if c := t.book.crowd(); c != nil {
 		c.released = append(c.released, t)
 	} else {
 		t.cleaned.Done()
 	}
-	u.tidy(t.book)
 }
 
-// tidy stops the timer of a manager that is closed.
-func (u *unlocking) tidy(book *Book) {
-	if book.Closed && u.locks.Length == 0 && u.timer != nil {
-		u.timer.Stop()
-		u.at = time.Time{}
+// answered stops watching the deadline of Unlock or TryLock, if there is one.
+func (t *Tenure) answered() {
+	t.book.awaited.remove(t)
+	if t.book.Closed {
+		t.book.awaited.stopUnused()
 	}
 }
 
 // AllAwaited yields the tenures for which a caller waits in Unlock or TryLock.
-func (book *Book) AllAwaited(yield func(*Tenure) bool) {
-	for t := book.unlocking.locks.First; t != nil; t = t.Next {
-		if !yield(t) {
-			return
-		}
-	}
-}
+func (book *Book) AllAwaited(yield func(*Tenure) bool) { book.awaited.all(yield) }
 
 // overdue returns why a TryLock had no answer in time.
 func (t *Tenure) overdue() error {
