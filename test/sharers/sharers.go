@@ -76,12 +76,21 @@ type Ledger struct {
 }
 
 // A place in the line is set by the first join. A waiter that has had its turn has no place any more, unless it missed
-// the grant and comes back to the very same place.
+// the grant and comes back to the very same place. It may do so although a late request has given it another meanwhile.
 type place struct {
+	former *place // the place that the same member had before, or nil
 	number int
 	score  float64
 	served bool
 	lost   bool // Redis has forgotten it, so only the waiter can know it
+}
+
+// at returns the place with the given score among p and those before it, or nil.
+func (p *place) at(score float64) *place {
+	for p != nil && p.score != score {
+		p = p.former
+	}
+	return p
 }
 
 // last is the place of who has none.
@@ -216,8 +225,12 @@ func (l *Ledger) line(before, after State, step Step) {
 	}
 	var joined []string
 	for member, score := range after.Queue {
+		p := l.places[member]
+		if own := p.at(score); own != nil && own != p {
+			p = &place{former: p, number: own.number, score: score}
+			l.setPlace(member, p)
+		}
 		if _, there := before.Queue[member]; !there {
-			p := l.places[member]
 			if p == nil || p.score != score && (p.served || p.lost && step.Unsure) {
 				joined = append(joined, member)
 			} else {
@@ -228,10 +241,14 @@ func (l *Ledger) line(before, after State, step Step) {
 	slices.SortFunc(joined, func(a, b string) int { return cmp.Compare(after.Queue[a], after.Queue[b]) })
 	for _, member := range joined {
 		l.joined++
-		l.places[member] = &place{number: l.joined, score: after.Queue[member]}
-		if m, ok := protocol.ParseMember(member); ok {
-			l.byValue[m.Value] = l.places[member]
-		}
+		l.setPlace(member, &place{former: l.places[member], number: l.joined, score: after.Queue[member]})
+	}
+}
+
+func (l *Ledger) setPlace(member string, p *place) {
+	l.places[member] = p
+	if m, ok := protocol.ParseMember(member); ok {
+		l.byValue[m.Value] = p
 	}
 }
 

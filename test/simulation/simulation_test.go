@@ -74,7 +74,7 @@ func TestSeeds(t *testing.T) {
 	took := time.Since(began)
 	t.Logf("%d runs, %d failed, %.0f a second, %d lines a story, %d local handovers, %d runs with %d or more",
 		runs, failed, float64(runs)/took.Seconds(), lines/runs, passed, busy, manyPassed)
-	if runs >= 100 && busy < runs/3 {
+	if to-from >= 100 && busy < runs/3 {
 		t.Errorf("in less than a third of the runs callers have passed locks on")
 	}
 }
@@ -85,7 +85,7 @@ func TestSeedsThatHaveFailed(t *testing.T) {
 	if testing.Short() {
 		tries = 1
 	}
-	for _, seed := range []uint64{2004565, 3000870, 4002963, 4003348, 5001367, 8002731, 8002746, 42007149, 1798167138, 1798169198, 1798169982, 1798171470, 1798172108, 1798430714, 1798532836, 1798537510} {
+	for _, seed := range []uint64{2004565, 3000870, 4002963, 4003348, 5001367, 8002731, 8002746, 42007149, 101014105, 1798167138, 1798169198, 1798169982, 1798171470, 1798172108, 1798430714, 1798532836, 1798537510} {
 		for range tries {
 			var s *story
 			quietly(func() { s = simulate(t, seed) })
