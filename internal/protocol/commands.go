@@ -36,7 +36,7 @@ func (c Wait) Append(args []any) []any {
 
 // Acquire calls acquire.lua, or try.lua.
 type Acquire struct {
-	Keys       []any // see ScriptKeys
+	Keys       []any // see KeyArgs
 	Value, TTL any
 	Brief      bool // call try.lua; not with Join or Kind
 	Join       bool // wait in the line, if the key is taken
@@ -65,7 +65,7 @@ func (c Acquire) Append(args []any, have *Loaded) []any {
 
 // Release calls release.lua.
 type Release struct {
-	Keys            []any // see ScriptKeys
+	Keys            []any // see KeyArgs
 	Value           any
 	Manager, Grants any // as for Acquire
 	Member          any // the queue member to remove; "" if there is none
@@ -92,8 +92,8 @@ func (c Free) Append(args []any, have *Loaded) []any {
 type Extend struct {
 	Key, Value any
 	TTL        time.Duration
-	Kind       any   // as for Acquire
-	Keys       []any // sharers only: see ScriptKeys
+	Kind       any // as for Acquire
+	Sharers    any // the key of that name; only with a Kind
 }
 
 func (c Extend) Append(args []any, have *Loaded) []any {
@@ -101,7 +101,7 @@ func (c Extend) Append(args []any, have *Loaded) []any {
 	if c.Kind == nil {
 		return append(args, 1, c.Key, c.Value, c.TTL.Milliseconds())
 	}
-	return append(append(args, c.Keys...), c.Value, c.TTL.Milliseconds(), c.Kind)
+	return append(args, 2, c.Key, c.Sharers, c.Value, c.TTL.Milliseconds(), c.Kind)
 }
 
 // Raise calls raise.lua.
@@ -128,7 +128,7 @@ func (c Probe) Append(args []any, have *Loaded) []any {
 
 // SetLimit calls limit.lua.
 type SetLimit struct {
-	Keys   []any // see ScriptKeys
+	Keys   []any // see KeyArgs
 	Limit  int64
 	Grants any // as for Acquire
 }
@@ -139,7 +139,7 @@ func (c SetLimit) Append(args []any, have *Loaded) []any {
 
 // Convert calls convert.lua.
 type Convert struct {
-	Keys        []any // see ScriptKeys
+	Keys        []any // see KeyArgs
 	Value, Kind string
 	To, ToKind  string // the owner value and kind from now on
 	Grants      any    // as for Acquire
@@ -208,12 +208,24 @@ func appendRest(args []any, foreign bool, kind any) []any {
 	return append(args, "", kind) // a sharer never has a value chosen by the caller
 }
 
-// KeyArgs is an array that has room for just what ScriptKeys returns.
-type KeyArgs [7]any
+// KeyArgs has the number of keys that acquire.lua and release.lua take, followed by the keys.
+type KeyArgs [8]any
 
-// ScriptKeys returns the number of keys that acquire.lua and release.lua take, followed by the keys. key is the same as
-// lock, boxed as a command argument.
-func ScriptKeys(lock string, key, fence any) []any {
-	k := KeysOf(lock)
-	return []any{6, key, k.Queue, fence, k.Shortest, k.Skipped, k.Sharers}
+// NewKeyArgs names the keys of a lock. key is the same as lock, boxed as a command argument.
+//
+// In a cluster, absent is a key of the same slot that never exists; otherwise it is nil. No script uses that key, but
+// naming it makes Redis answer TRYAGAIN for as long as the slot migrates. Without it a script would start there if all
+// its keys happen to exist, and Redis would stop it half-way, at the first use of a key that it has deleted or emptied.
+func NewKeyArgs(lock string, key, fence, absent any) *KeyArgs {
+	k, n := KeysOf(lock), 6
+	if absent != nil {
+		n++
+	}
+	return &KeyArgs{n, key, k.Queue, fence, k.Shortest, k.Skipped, k.Sharers, absent}
 }
+
+// All returns the number and the keys.
+func (a *KeyArgs) All() []any { return a[:1+a[0].(int)] }
+
+// Sharers returns the key of the set of sharers.
+func (a *KeyArgs) Sharers() any { return a[6] }

@@ -4,7 +4,7 @@ import "time"
 
 // Relay calls relay.lua.
 type Relay struct {
-	Keys       []any         // see ScriptKeys
+	Keys       []any         // see KeyArgs
 	Value, TTL any           // as for Acquire
 	Until      time.Duration // deadline for changing the line, on the server's clock
 	Next       []any         // queue members that are to be taken out of the line

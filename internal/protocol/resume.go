@@ -7,7 +7,7 @@ import (
 
 // Resume calls resume.lua, whose reply is like that of acquire.lua.
 type Resume struct {
-	Keys            []any // see ScriptKeys
+	Keys            []any // see KeyArgs
 	Had, Value, TTL any   // had: the owner value of the handle
 }
 

@@ -27,7 +27,7 @@ func (*extensions) command(o *op, args []any, _ any, have *protocol.Loaded) []an
 	}
 	x := protocol.Extend{Key: ln.lockArg, Value: t.valueArg, TTL: o.ttl, Kind: t.Kind()}
 	if t.IsShared() {
-		x.Keys = ln.scriptKeys()
+		x.Sharers = ln.keyArgs().Sharers()
 	}
 	return x.Append(args, have)
 }

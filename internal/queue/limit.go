@@ -23,7 +23,7 @@ func (k *Keeper) SetLimit(ctx context.Context, key string, limit int64) error {
 	answer := make(chan error, 1)
 	go func() {
 		defer k.Running.Done()
-		ask := protocol.SetLimit{Keys: protocol.ScriptKeys(key, key, sl.fence), Limit: limit, Grants: sl.grants}
+		ask := protocol.SetLimit{Keys: protocol.NewKeyArgs(key, key, sl.fence, sl.absent).All(), Limit: limit, Grants: sl.grants}
 		_, err := pipeline.Persist(ctx, func() (any, error) {
 			return k.request(sl, pipeline.MaxAnswerTime, ask.Append(nil, new(protocol.Loaded)))
 		})

@@ -126,11 +126,13 @@ func (ln *line) last() *ticket  { return ticketOf(ln.Last) }
 
 // scriptKeys returns the script arguments that name the keys. They are built on demand, since many lines never need
 // them.
-func (ln *line) scriptKeys() []any {
+func (ln *line) scriptKeys() []any { return ln.keyArgs().All() }
+
+func (ln *line) keyArgs() *protocol.KeyArgs {
 	if ln.args == nil {
-		ln.args = (*protocol.KeyArgs)(protocol.ScriptKeys(ln.Key, ln.lockArg, ln.slot.fence))
+		ln.args = protocol.NewKeyArgs(ln.Key, ln.lockArg, ln.slot.fence, ln.slot.absent)
 	}
-	return ln.args[:]
+	return ln.args
 }
 
 // queueArg returns the argument that names the queue, which is all that a simple release needs. The slot keeps the

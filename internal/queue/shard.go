@@ -41,6 +41,7 @@ type slot struct {
 
 	fence   any    // key of the fence, as an argument
 	probe   string // a key of this slot that is never there
+	absent  any    // in a cluster that key, as an argument; else nil
 	grants  any    // the prefix of grant channels, as an argument
 	channel string // this manager's grant channel
 	sharded bool   // the channel belongs to the slot, as all do in a cluster
@@ -75,10 +76,14 @@ func (k *Keeper) slotOf(key string) *slot {
 // cluster it is empty.
 func newSlot(number uint16, tag, manager string) *slot {
 	fence, grants, probe := protocol.SharedNames(tag)
-	return &slot{
+	sl := &slot{
 		number: number, key: tag, lines: make(map[string]*line),
 		fence: fence, grants: grants, channel: grants + manager, probe: probe,
 	}
+	if tag != "" {
+		sl.absent = probe
+	}
+	return sl
 }
 
 // allLines calls f for every line.

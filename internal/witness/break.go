@@ -58,7 +58,8 @@ func (w *Witness) TakeAway(ctx context.Context, key, holderID string, b Breaking
 	w.Mu.Lock()
 	who := w.Desk.Identity()
 	told := protocol.Broken{Value: value, By: inspect.NameOf(who.Owner, who.Host, who.PID), Reason: b.Reason}
-	keys := append(protocol.ScriptKeys(key, key, at.Fence)[1:], protocol.AboutOf(key), protocol.BrokenOf(key))
+	// In a cluster the script removes no key, so it may run while its slot migrates.
+	keys := append(protocol.NewKeyArgs(key, key, at.Fence, nil).All()[1:], protocol.AboutOf(key), protocol.BrokenOf(key))
 	w.Mu.Unlock()
 	grace, kind := any(""), any("")
 	if b.Grace >= 0 {

@@ -85,7 +85,7 @@ func (e *episode) openGates() {
 	for _, key := range e.site.keys() {
 		name := parkedOf(key)
 		fence, grants := e.sharedNames(key)
-		release := protocol.Release{Keys: protocol.ScriptKeys(name, name, fence), Value: gate, Manager: "gate", Grants: grants, Member: ""}
+		release := protocol.Release{Keys: protocol.NewKeyArgs(name, name, fence, nil).All(), Value: gate, Manager: "gate", Grants: grants, Member: ""}
 		for _, master := range e.mastersOf(key) {
 			e.must(until("the gate is opened", func(ctx context.Context) error {
 				return master.admin.Do(ctx, release.Append(nil, new(protocol.Loaded))...).Err()

@@ -198,6 +198,112 @@ func TestClusterAmidAMove(t *testing.T) {
 	clean(t, c, client)
 }
 
+// A tryAgainHook notes the keys of the commands that Redis has answered with TRYAGAIN.
+type tryAgainHook struct{ args sync.Map }
+
+func (h *tryAgainHook) note(cmds ...redis.Cmder) {
+	for _, cmd := range cmds {
+		if redis.HasErrorPrefix(cmd.Err(), "TRYAGAIN") {
+			for _, arg := range cmd.Args() {
+				h.args.Store(fmt.Sprint(arg), true)
+			}
+		}
+	}
+}
+
+func (h *tryAgainHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (h *tryAgainHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		cmd.SetErr(next(ctx, cmd))
+		h.note(cmd)
+		return cmd.Err()
+	}
+}
+
+func (h *tryAgainHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		defer h.note(cmds...)
+		return next(ctx, cmds)
+	}
+}
+
+// A script could start in a slot that migrates if all its keys exist, and Redis would stop it at the first use of a key
+// that it has emptied. So whatever changes the line waits for the end of the move, at either server, and then succeeds.
+func TestClusterRunsNoScriptHalfWayAmidAMove(t *testing.T) {
+	c := redistest.StartCluster(t, 3, 0)
+	client := c.Client(nil)
+	refused := new(tryAgainHook)
+	hooked := func(o *redis.ClusterOptions) {
+		o.NewClient = func(node *redis.Options) *redis.Client {
+			client := redis.NewClient(node)
+			client.AddHook(refused)
+			return client
+		}
+	}
+	m, waiters := newManager(t, c.Client(hooked)), newManager(t, c.Client(hooked))
+	lock := func(m *redislock.LockManager, key string, reads bool) *redislock.Lock {
+		if reads {
+			return m.RLock(ctx, key, time.Minute)
+		}
+		return m.Lock(ctx, key, time.Minute)
+	}
+	unlock := func(holder, _ *redislock.Lock) error { return holder.Unlock() }
+	for name, tt := range map[string]struct {
+		holderReads, waiterReads bool
+		call                     func(holder, waiter *redislock.Lock) error
+		serves                   bool
+	}{
+		"a reader leaves to a writer": {true, false, unlock, true},
+		"a writer leaves to a reader": {false, true, unlock, true},
+		"a writer leaves to a writer": {false, false, unlock, true},
+		"the only waiter leaves":      {true, false, func(_, waiter *redislock.Lock) error { return waiter.Unlock() }, false},
+		"Downgrade":                   {false, true, func(holder, _ *redislock.Lock) error { return holder.Downgrade(ctx) }, true},
+		"TryUpgrade":                  {true, false, func(holder, _ *redislock.Lock) error { return holder.TryUpgrade(ctx) }, false},
+	} {
+		for _, at := range []string{"source", "target"} {
+			t.Run(name+" at the "+at, func(t *testing.T) {
+				key := t.Name()
+				keys, slot := protocol.KeysOf(key), slotOf(t, client, key)
+				holder := lock(m, key, tt.holderReads)
+				require.NoError(t, holder.Wait().Err)
+				waiter := lock(waiters, key, tt.waiterReads)
+				awaitWaiters(t, client, key, 1)
+				require.NoError(t, client.ZAdd(ctx, keys.Skipped, redis.Z{Score: 1, Member: "skipped earlier"}).Err())
+				require.NoError(t, client.ZAdd(ctx, keys.Sharers, redis.Z{Score: -1, Member: "S.1.earlier"}).Err())
+				fence, _, _ := protocol.SharedNames(protocol.SlotTag(uint16(slot)))
+				require.EqualValues(t, 6, client.Exists(ctx, key, keys.Queue, fence, keys.Shortest, keys.Skipped, keys.Sharers).Val())
+
+				to := other(t, c, slot)
+				require.NoError(t, c.BeginMove(slot, to))
+				if at == "target" {
+					require.NoError(t, c.MoveKeys(slot, to))
+				}
+				require.NoError(t, holder.Extend(ctx, 2*time.Minute), "a lease goes on meanwhile")
+
+				done := make(chan error, 1)
+				go func() { done <- tt.call(holder, waiter) }()
+				eventually(t, "the script is refused", func() bool {
+					_, ok := refused.args.Load(keys.Skipped) // which only the scripts that change a line name
+					return ok || len(done) > 0
+				})
+				require.Empty(t, done, "it has run amid the move")
+				require.NoError(t, c.MoveKeys(slot, to))
+				require.NoError(t, c.EndMove(slot, to))
+				require.NoError(t, receive(t, done))
+				if !tt.serves {
+					require.NoError(t, holder.Unlock())
+				}
+				if waiter.Err() == nil {
+					serve(t, waiter)
+				}
+				_ = holder.Unlock()
+				eventually(t, "the key is free", func() bool { return client.Exists(ctx, key, keys.Queue).Val() == 0 })
+			})
+		}
+	}
+}
+
 // kill -9 of a master under load: its replica takes over, and all go on.
 func TestClusterMasterKilled(t *testing.T) {
 	c := redistest.StartCluster(t, 3, 1)

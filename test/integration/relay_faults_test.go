@@ -161,7 +161,7 @@ func TestLateRequestLeavesTheLineAlone(t *testing.T) {
 		now := time.Duration(time.Now().UnixNano())
 		for _, late := range []bool{true, false} {
 			ask := protocol.Relay{
-				Keys: protocol.ScriptKeys("key", "key", protocol.FenceKey), Value: holder.Value(), TTL: 60000,
+				Keys: protocol.NewKeyArgs("key", "key", protocol.FenceKey, nil).All(), Value: holder.Value(), TTL: 60000,
 				Next: []any{members[0], members[1]}, Until: now + time.Second,
 			}
 			if late {
@@ -249,7 +249,7 @@ func TestRelayPutsBackBeforeWhoJoinedByAClockThatWasSetBack(t *testing.T) {
 					require.NoError(t, err)
 				}
 				ask := protocol.Relay{
-					Keys: protocol.ScriptKeys("key", "key", protocol.FenceKey), Value: holder.Value(), TTL: 60000,
+					Keys: protocol.NewKeyArgs("key", "key", protocol.FenceKey, nil).All(), Value: holder.Value(), TTL: 60000,
 					Back:  []any{now.Add(time.Second / 10).UnixMicro(), "first", now.Add(time.Second).UnixMicro(), "second"},
 					Until: time.Duration(now.Add(time.Second).UnixNano()),
 				}

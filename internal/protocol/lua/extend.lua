@@ -1,6 +1,6 @@
 -- Extend the lease of the lock.
 --
--- KEYS  1 lock; for a sharer, all the keys of acquire.lua
+-- KEYS  1 lock; for a sharer, 2 sharers. It names no others, so that it runs while its slot migrates
 -- ARGV  1 owner value   2 ttl in ms, from now
 --       3 the kind, if the caller shares the key (see sharing.lua); else nothing
 -- Reply the time left in ms, or -2: not the holder (any more)
@@ -11,6 +11,7 @@
 -- a longer extension, takes nothing away.
 
 if ARGV[3] then
+  local KEYS = {KEYS[1], [6] = KEYS[2]} -- as sharing.lua counts them
   -- include draw.lua
   -- include sharing.lua
   -- include replica.lua
