@@ -47,7 +47,7 @@ func (m *LockManager) Inspect(ctx context.Context, key string) (Info, error) {
 // string and are omitted; Inspect does show them.
 //
 // An error that affects one server or some keys is yielded once, and the scan continues with the rest. When ctx ends or
-// the manager is closed, that error is yielded last. No step outlasts ctx.
+// the manager is closed, that error is yielded last. No step outlasts ctx, or waits for Redis for over 10 s.
 func (m *LockManager) Locks(ctx context.Context, pattern string) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
 		m.manager.Locks(ctx, pattern)(func(info inspect.Info, err error) bool { return yield(infoOf(info), err) })

@@ -96,17 +96,17 @@ func (l *Lock) Mode() Mode { return Mode(l.in().View().Mode) }
 // of the line are admitted along with it. The lock gets a new fencing token, which all current readers share.
 // ValidUntil does not change.
 //
-// Downgrade returns when Redis confirms or ctx ends; the manager keeps trying until the lease ends. The caller must
-// therefore stop writing, whatever the result. Downgrade fails with ErrNotHeld if the lock is not held; the error also
-// matches ErrLost if the lock was lost. A read lock is left unchanged. Permits, quorum locks and locks that use
-// WithValue are refused.
+// Downgrade returns when Redis confirms, when ctx or the lease ends, or after 10 s; the manager keeps trying until the
+// lease ends. The caller must therefore stop writing, whatever the result. Downgrade fails with ErrNotHeld if the lock
+// is not held; the error also matches ErrLost if the lock was lost. A read lock is left unchanged. Permits, quorum locks
+// and locks that use WithValue are refused.
 func (l *Lock) Downgrade(ctx context.Context) error { return l.in().Downgrade(ctx, protocol.Reader) }
 
 // TryUpgrade turns a read lock into a write lock if there are no other readers. Otherwise it fails with ErrNotAcquired,
 // and the lock remains a read lock. It never waits for others, because two upgrading readers would deadlock. It ignores
 // the line, so a waiting writer keeps waiting. The upgraded lock has a new fencing token.
 //
-// TryUpgrade returns when Redis confirms or ctx ends. If ctx ends first, the manager ensures that the lock remains a
-// read lock. Other errors and restrictions are the same as for Downgrade. A manager that uses WithReplicas also refuses
-// the call, because no replica is asked to confirm an upgrade.
+// TryUpgrade waits for as long as Downgrade. If it returns before Redis has answered, the manager ensures that the lock
+// remains a read lock. Other errors and restrictions are the same as for Downgrade. A manager that uses WithReplicas also
+// refuses the call, because no replica is asked to confirm an upgrade.
 func (l *Lock) TryUpgrade(ctx context.Context) error { return l.in().TryUpgrade(ctx) }

@@ -20,6 +20,9 @@ import (
 // lease and the maxHold of WithAutoRenew begin when the last key is acquired. WithValue, WithMinHold and WithNote are
 // refused with ErrInvalidArgument, as is a call without keys.
 //
+// LockAll first tries all keys as TryLock does, and then waits as Lock does. So if Redis refuses to serve it, as a
+// replica does, it fails up to 5 s later than Lock would.
+//
 // After ctx ends, Wait blocks for up to 100 ms more, until Redis confirms the release of the keys acquired so far.
 func (m *LockManager) LockAll(ctx context.Context, keys []string, ttl time.Duration, opts ...LockOption) *Lock {
 	l := new(Lock)

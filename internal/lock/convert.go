@@ -85,20 +85,18 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	}
 	c := l.InRedis().beginConversion(to, secret)
 	book.Exit()
-	select {
-	case err := <-c.answer:
-		return err
-	case <-ctx.Done():
+	if err = l.awaitAnswer(ctx, c.answer); err == nil {
+		return nil
 	}
 	book.Mu.Lock()
 	defer book.Exit()
 	select {
-	case err := <-c.answer:
+	case err := <-c.answer: // it came just as the wait ended
 		return err
 	default:
 	}
 	c.unheard = true
-	return fault.OfContext(ctx, nil)
+	return err
 }
 
 // IsConverting reports whether the tenure's mode is being changed.

@@ -47,7 +47,7 @@ func (l *Lock) extend(ctx context.Context, ttl time.Duration) error {
 	}
 	answer := l.askToExtend(ttl)
 	book.Exit()
-	return l.awaitExtension(ctx, answer)
+	return l.awaitAnswer(ctx, answer)
 }
 
 // askToExtend requests an extension and returns a channel that receives the outcome once. The caller holds the mutex.
@@ -63,11 +63,11 @@ func (l *Lock) askToExtend(ttl time.Duration) chan error {
 	return answer
 }
 
-// maxExtend is how long Extend waits for Redis to confirm.
+// maxExtend is how long Extend, Downgrade and TryUpgrade wait for Redis to confirm.
 const maxExtend = 10 * time.Second
 
-// awaitExtension waits for an answer, until ctx or the lease ends, or maxExtend is over.
-func (l *Lock) awaitExtension(ctx context.Context, answer chan error) error {
+// awaitAnswer waits for an answer, until ctx or the lease ends, or maxExtend is over.
+func (l *Lock) awaitAnswer(ctx context.Context, answer chan error) error {
 	limit := time.Now().Add(maxExtend)
 	timer := time.NewTimer(min(maxExtend, time.Until(l.View().ValidUntil)))
 	defer timer.Stop()

@@ -156,7 +156,7 @@ func (l *Lock) askAll() (n int, reason error) {
 
 	for ; n < len(b.keys); n++ {
 		if n < held {
-			err = b.locks[n].awaitExtension(b.ctx, answers[n])
+			err = b.locks[n].awaitAnswer(b.ctx, answers[n])
 		} else {
 			err = errors.Unwrap(b.locks[n].Wait().Err) // without call and key
 		}

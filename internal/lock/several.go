@@ -266,7 +266,7 @@ func (b *bundle) extend(ctx context.Context, book *Book, ttl time.Duration) erro
 	within, cancel := context.WithTimeoutCause(ctx, maxExtend, fmt.Errorf("%w within %v", fault.ErrNoAnswer, maxExtend))
 	defer cancel()
 	for i, p := range b.locks {
-		if err := p.awaitExtension(within, answers[i]); err != nil {
+		if err := p.awaitAnswer(within, answers[i]); err != nil {
 			return fmt.Errorf("%q: %w", p.Key, err)
 		}
 	}

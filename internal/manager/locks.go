@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -152,8 +153,8 @@ func globOf(text string) string {
 	return strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`, "]", `\]`).Replace(text)
 }
 
-// inTheEnd calls f, which asks Redis, in a goroutine that Close joins. It returns as soon as ctx ends, and then leaves
-// f to run into the client's time-outs.
+// inTheEnd calls f, which asks Redis, in a goroutine that Close joins. It returns as soon as ctx ends or MaxCallTime
+// is over, and then leaves f to run into the client's time-outs.
 func inTheEnd[T any](ctx context.Context, m *Manager, f func() (T, error)) (T, error) {
 	type result struct {
 		value T
@@ -174,7 +175,11 @@ func inTheEnd[T any](ctx context.Context, m *Manager, f func() (T, error)) (T, e
 		answer <- result{value, err}
 	})
 	m.Mu.Unlock()
+	late := time.NewTimer(pipeline.MaxCallTime)
+	defer late.Stop()
 	select {
+	case <-late.C:
+		return none, fault.NoAnswerWithin(pipeline.MaxCallTime)
 	case r := <-answer:
 		return r.value, r.err
 	case <-ctx.Done():

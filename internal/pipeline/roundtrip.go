@@ -100,6 +100,10 @@ const (
 	// MaxAnswerTime bounds the wait for a reply if the client would wait longer or for ever. A hanging batch occupies a
 	// place (see maxPlaces) and one of the application's connections.
 	MaxAnswerTime = 5 * time.Second
+
+	// MaxCallTime bounds the wait for a call of the client outside the batches, which includes making a connection and
+	// the client's own retries.
+	MaxCallTime = 2 * MaxAnswerTime
 )
 
 // dueBy returns the deadline for a batch's reply. It counts from when the batch was written, as making a connection

@@ -255,9 +255,11 @@ These limits are guaranteed even if the context never ends:
 | call | at most |
 |---|---|
 | ` + "`Lock`" + `, ` + "`Wait`" + `, ` + "`Do`" + ` | no bound: they wait for their turn. If Redis, or a majority of a quorum's nodes, refuses connections: 2 s if it was never reached, else 5 s |
-| ` + "`TryLock`" + ` | 5 s, or the TTL if that is shorter |
-| ` + "`Extend`" + ` | 10 s, or until the lease ends |
+| ` + "`TryLock`" + `, ` + "`TryRLock`" + `, ` + "`TryAcquire`" + `, ` + "`Resume`" + ` | 5 s, or the TTL if that is shorter |
+| ` + "`Extend`" + `, ` + "`Downgrade`" + `, ` + "`TryUpgrade`" + ` | 10 s, or until the lease ends |
 | ` + "`Unlock`" + ` | 10 s, or the TTL if that is shorter; the manager keeps trying in the background until the lease ends |
+| ` + "`Inspect`" + `, ` + "`Leader`" + ` | 5 s |
+| ` + "`Break`" + `, ` + "`SetLimit`" + `, each step of ` + "`Locks`" + ` | 10 s |
 | ` + "`Close`" + ` | 2 s |
 | ` + "`NewLockManager`" + `, ` + "`NewQuorumManager`" + ` | at once; with ` + "`KeyspaceRequired`" + ` 5 s |
 

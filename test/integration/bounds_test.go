@@ -3,12 +3,14 @@ package integration
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
@@ -94,6 +96,58 @@ func TestCallsReturnInTimeWhileRedisStandsStill(t *testing.T) {
 		})
 		takes(t, 2*time.Second, func() { require.Error(t, m.Close()) })
 		takes(t, 0, func() { require.NoError(t, m.Close()) })
+	})
+}
+
+// So it is with all other calls that do not wait their turn.
+func TestOtherCallsReturnInTimeWhileRedisStandsStill(t *testing.T) {
+	onKindsOfClients(t, func(t *testing.T, b *bubble) {
+		m := b.manager
+		read := func(key string, ttl time.Duration) *redislock.Lock {
+			l, err := m.TryRLock(ctx, key, ttl)
+			require.NoError(t, err)
+			return l
+		}
+		writer, shortWriter := acquire(t, m, "writer", time.Hour), acquire(t, m, "short writer", 2*time.Second)
+		reader, shortReader := read("reader", time.Hour), read("short reader", 2*time.Second)
+		detached := acquire(t, m, "detached", time.Hour)
+		handle := detached.Handle()
+		require.NoError(t, detached.Detach())
+		several := m.LockAll(ctx, []string{"one", "two"}, time.Hour)
+		require.NoError(t, several.Wait().Err)
+		permits := m.Semaphore("permits", 5)
+		b.frozen.Store(true)
+
+		var calls sync.WaitGroup
+		fails := func(name string, most time.Duration, call func() error) {
+			calls.Go(func() {
+				began := time.Now()
+				assert.Error(t, call(), name)
+				assert.LessOrEqual(t, time.Since(began), most, name)
+			})
+		}
+		second := func(_ any, err error) error { return err }
+		fails("Downgrade", 10*time.Second, func() error { return writer.Downgrade(ctx) })
+		fails("Downgrade, short lease", 2*time.Second, func() error { return shortWriter.Downgrade(ctx) })
+		fails("TryUpgrade", 10*time.Second, func() error { return reader.TryUpgrade(ctx) })
+		fails("TryUpgrade, short lease", 2*time.Second, func() error { return shortReader.TryUpgrade(ctx) })
+		fails("Extend of several keys", 10*time.Second, func() error { return several.Extend(ctx, time.Hour) })
+		fails("SetLimit", 10*time.Second, func() error { return permits.SetLimit(ctx, 3) })
+		fails("TryAcquire", 5*time.Second, func() error { return second(permits.TryAcquire(ctx, 1, time.Hour)) })
+		fails("TryRLock", 5*time.Second, func() error { return second(m.TryRLock(ctx, "key", time.Hour)) })
+		fails("Resume", 5*time.Second, func() error { return second(m.Resume(ctx, handle, time.Hour)) })
+		fails("Inspect", 5*time.Second, func() error { return second(m.Inspect(ctx, "key")) })
+		fails("Leader", 5*time.Second, func() error { return second(m.Leader(ctx, "key")) })
+		fails("Break", 10*time.Second, func() error { return m.Break(ctx, "key", "0123456789ab") })
+		fails("Locks", 10*time.Second, func() error {
+			for _, err := range m.Locks(ctx, "*") {
+				return err
+			}
+			return nil
+		})
+		time.Sleep(time.Minute)
+		_ = m.Close()
+		calls.Wait()
 	})
 }
 
