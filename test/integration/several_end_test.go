@@ -138,5 +138,7 @@ func TestSeveralKeysOutlastAnOutage(t *testing.T) {
 		require.NoError(t, l.Wait().Err)
 		require.NoError(t, l.Unlock())
 		require.Empty(t, b.taken("a", "b"))
+		time.Sleep(time.Minute) // releases of the first attempts may hang on silent connections, which Close would report
+		require.Zero(t, b.manager.Stats().Requests)
 	})
 }
