@@ -30,6 +30,8 @@ type Step struct {
 	From, To int64 // when it was: not before and not after, by the server's clock in ms
 	Lost     bool  // a fault has removed what was there
 	Unsure   bool  // whoever joins has never learned its place, as the reply was lost
+
+	Claims float64 // the place that the request claims for its waiter, if that is known
 }
 
 // What the Ledger asks of the owners of values.
@@ -318,7 +320,7 @@ func (l *Ledger) let(before, after State, come []*Hold, step Step) {
 		at := last
 		// A waiter that missed its grant comes back to its place, and may get in at once.
 		if p := l.byValue[h.Value]; p != nil {
-			at, p.served = p.number, true
+			at, p.served = cmp.Or(p.at(step.Claims), p).number, true
 		}
 		// Where a lease has ended by itself, a newcomer may take the free key by SET NX.
 		if at == last && h.Mode == 1 && l.lapsed {

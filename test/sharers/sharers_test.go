@@ -133,23 +133,29 @@ func TestLedgerKnowsAllPlacesOfAWaiter(t *testing.T) {
 	b := protocol.Member{Manager: "m", Seq: 1, Kind: writer, Value: "b"}.String()
 	c := protocol.Member{Manager: "m", Seq: 2, Kind: writer, Value: "c"}.String()
 	for claimed, want := range map[float64][]string{10: nil, 11: {"G2: b got in before c, who joined the line earlier"}} {
-		var found []string
-		ledger := sharers.Ledger{Owners: owners{}, Broken: func(guarantee, text string, _ ...string) {
-			found = append(found, guarantee+": "+text)
-		}}
-		for i, state := range []sharers.State{
-			{Value: "a", Ends: 1000},
-			{Value: "a", Ends: 1000, Queue: map[string]float64{b: 10}},
-			{Value: "b", Ends: 250},
-			{Value: "a", Ends: 1000, Queue: map[string]float64{b: 20}}, // by a late request
-			{Value: "b", Ends: 450},
-			{Value: "a", Ends: 1000, Queue: map[string]float64{c: 30}},
-			{Value: "a", Ends: 1000, Queue: map[string]float64{b: claimed, c: 30}},
-			{Value: "b", Ends: 1000, Queue: map[string]float64{c: 30}},
-		} {
-			now := int64(100 * i)
-			ledger.Step(state, sharers.Step{Number: i, From: now, To: now})
+		for name, meanwhile := range map[string]map[string]float64{"it waits": {b: claimed, c: 30}, "it gets in at once": {b: 40, c: 30}} {
+			var found []string
+			ledger := sharers.Ledger{Owners: owners{}, Broken: func(guarantee, text string, _ ...string) {
+				found = append(found, guarantee+": "+text)
+			}}
+			for i, state := range []sharers.State{
+				{Value: "a", Ends: 1000},
+				{Value: "a", Ends: 1000, Queue: map[string]float64{b: 10}},
+				{Value: "b", Ends: 250},
+				{Value: "a", Ends: 1000, Queue: map[string]float64{b: 20}}, // by a late request
+				{Value: "b", Ends: 450},
+				{Value: "a", Ends: 1000, Queue: map[string]float64{c: 30}},
+				{Value: "a", Ends: 1000, Queue: meanwhile},
+			} {
+				now := int64(100 * i)
+				ledger.Step(state, sharers.Step{Number: i, From: now, To: now})
+			}
+			last := sharers.Step{From: 700, To: 700}
+			if meanwhile[b] != claimed {
+				last.Claims = claimed
+			}
+			ledger.Step(sharers.State{Value: "b", Ends: 1000, Queue: map[string]float64{c: 30}}, last)
+			require.Equal(t, want, found, "b claims %v, and %s", claimed, name)
 		}
-		require.Equal(t, want, found, "b claims %v", claimed)
 	}
 }

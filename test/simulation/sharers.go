@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -120,6 +121,11 @@ func (s *shares) ended(c *call) {
 		s.rob()
 	}
 	now := s.server.store.ms()
+	step := sharers.Step{From: now, To: now, Lost: c.byFault}
+	if c.script == "acquire" {
+		step.Unsure = c.args[6] == "?"
+		step.Claims, _ = strconv.ParseFloat(c.args[6], 64)
+	}
 	for _, key := range sharedKeys {
 		l, names := s.ledgers[key], protocol.KeysOf(key)
 		state := sharers.State{Sharers: s.set(names.Sharers), Queue: s.set(names.Queue)}
@@ -127,7 +133,7 @@ func (s *shares) ended(c *call) {
 			state.Value, state.Ends = e.text, e.expires
 		}
 		grants, held := l.Grants, l.Held(now)
-		l.Step(state, sharers.Step{From: now, To: now, Lost: c.byFault, Unsure: c.script == "acquire" && c.args[6] == "?"})
+		l.Step(state, step)
 		if l.Grants > grants && !held {
 			s.wasFree(key, l)
 		}
