@@ -20,15 +20,32 @@ func (w *Witness) Present(t *lock.Tenure, now time.Time) {
 	if len(t.Options.Note) == 0 || t.State() != lock.Held {
 		return
 	}
+	for _, r := range w.Desk.Runners() {
+		w.describe(t, r, describeAgain, now)
+	}
+}
+
+// describeAgain is the first pause after Redis has refused to write a note. It doubles with each refusal.
+const describeAgain = 250 * time.Millisecond
+
+// describe writes the note of a held lock to one server. If that refuses, as it does while the key's slot migrates,
+// describe tries again after the pause, unless an extension has made it write the note in the meantime.
+func (w *Witness) describe(t *lock.Tenure, r *inspect.Runner, pause time.Duration, now time.Time) {
 	record := protocol.Record{Token: t.Token, Owner: w.Desk.Identity().Owner, Note: t.Options.Note}
 	args := append([]any{t.Value, ownvalue.ID(t.Value), now.Sub(t.HeldSince()).Milliseconds()}, record.Args()...)
-	for _, r := range w.Desk.Runners() {
-		e := inspect.Call("describe.lua", []any{t.Key, protocol.AboutOf(t.Key)}, args...)
-		e.Done = func(_ any, err error) {
-			if protocol.IsDenied(err) {
-				t.Amend().Note = nil // it would be forbidden each time
-			}
+	e, lease := inspect.Call("describe.lua", []any{t.Key, protocol.AboutOf(t.Key)}, args...), t.ValidUntil
+	e.Done = func(_ any, err error) {
+		if protocol.IsDenied(err) {
+			t.Amend().Note = nil // it would be forbidden each time
+		} else if protocol.IsAnswer(err) {
+			time.AfterFunc(pause, func() {
+				w.Mu.Lock()
+				defer w.Exit()
+				if !w.Closed && t.State() == lock.Held && t.ValidUntil.Equal(lease) && len(t.Options.Note) > 0 {
+					w.describe(t, r, 2*pause, time.Now())
+				}
+			})
 		}
-		r.Send(e)
 	}
+	r.Send(e)
 }

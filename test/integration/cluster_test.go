@@ -172,7 +172,8 @@ func TestClusterSlotsMoveUnderLoad(t *testing.T) {
 func TestClusterAmidAMove(t *testing.T) {
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
-	m := newManager(t, c.Client(nil))
+	refused := new(tryAgainHook)
+	m := newManager(t, c.Client(refused.onNodes))
 	slot := slotOf(t, client, "{slot}")
 	to := other(t, c, slot)
 	l := acquire(t, m, "{slot}held", 10*time.Second)
@@ -187,6 +188,8 @@ func TestClusterAmidAMove(t *testing.T) {
 	require.NoError(t, err)
 	require.Greater(t, left, time.Minute)
 	free := acquire(t, m, "{slot}free", 10*time.Second)
+	noted := acquire(t, m, "{slot}noted", time.Minute, redislock.WithNote(map[string]string{"job": "42"}))
+	eventually(t, "the note is refused", func() bool { return refused.has(protocol.AboutOf("{slot}noted")) })
 
 	unlocked := make(chan error, 2)
 	go func() { unlocked <- l.Unlock() }()
@@ -195,11 +198,32 @@ func TestClusterAmidAMove(t *testing.T) {
 	require.NoError(t, receive(t, unlocked))
 	require.NoError(t, receive(t, unlocked))
 	serve(t, waiting)
+	eventually(t, "the note is written", func() bool {
+		info, err := m.Inspect(ctx, "{slot}noted")
+		return err == nil && info.Holders[0].Note["job"] == "42"
+	})
+	require.NoError(t, noted.Unlock())
+	require.NoError(t, client.Del(ctx, protocol.AboutOf("{slot}noted")).Err()) // it would end with the lease
 	clean(t, c, client)
 }
 
 // A tryAgainHook notes the keys of the commands that Redis has answered with TRYAGAIN.
 type tryAgainHook struct{ args sync.Map }
+
+// onNodes adds the hook to the clients of all nodes.
+func (h *tryAgainHook) onNodes(o *redis.ClusterOptions) {
+	o.NewClient = func(node *redis.Options) *redis.Client {
+		client := redis.NewClient(node)
+		client.AddHook(h)
+		return client
+	}
+}
+
+// has reports whether a command with that key was refused.
+func (h *tryAgainHook) has(key string) bool {
+	_, ok := h.args.Load(key)
+	return ok
+}
 
 func (h *tryAgainHook) note(cmds ...redis.Cmder) {
 	for _, cmd := range cmds {
@@ -234,14 +258,7 @@ func TestClusterRunsNoScriptHalfWayAmidAMove(t *testing.T) {
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
 	refused := new(tryAgainHook)
-	hooked := func(o *redis.ClusterOptions) {
-		o.NewClient = func(node *redis.Options) *redis.Client {
-			client := redis.NewClient(node)
-			client.AddHook(refused)
-			return client
-		}
-	}
-	m, waiters := newManager(t, c.Client(hooked)), newManager(t, c.Client(hooked))
+	m, waiters := newManager(t, c.Client(refused.onNodes)), newManager(t, c.Client(refused.onNodes))
 	lock := func(m *redislock.LockManager, key string, reads bool) *redislock.Lock {
 		if reads {
 			return m.RLock(ctx, key, time.Minute)
@@ -284,8 +301,7 @@ func TestClusterRunsNoScriptHalfWayAmidAMove(t *testing.T) {
 				done := make(chan error, 1)
 				go func() { done <- tt.call(holder, waiter) }()
 				eventually(t, "the script is refused", func() bool {
-					_, ok := refused.args.Load(keys.Skipped) // which only the scripts that change a line name
-					return ok || len(done) > 0
+					return refused.has(keys.Skipped) || len(done) > 0 // only the scripts that change a line name that key
 				})
 				require.Empty(t, done, "it has run amid the move")
 				require.NoError(t, c.MoveKeys(slot, to))
