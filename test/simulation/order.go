@@ -27,7 +27,7 @@ func (t *truth) checkOrder(k *keyTruth, a *attempt, c *call) {
 		case x.ghost || a.ghost: // has the place of some old request
 		case x == a || !x.queued && !t.isPassed(x) || a.order != 0 && a.order < x.order:
 		case x.order <= t.setBack && a.order > t.setBack, x.order <= t.former && a.order > t.former: // by clocks that cannot be compared
-		case x.owned > 0 && x.order <= t.setBack: // x has missed its turn, and its old place may be ahead of the clock
+		case (x.owned > 0 || x.wasOut) && x.order <= t.setBack: // x has missed its turn or was skipped, and its old place may be ahead of the clock
 		case a.advanced && x.order < a.order: // x was not in the line when a was taken out of it, so a's turn has come
 		case c.script == "acquire" && !a.queued && c.args[0] == a.value && !t.listens(x.process): // who asks gets a free key if nobody in the line can be told
 		case a.order != 0 && c.name != "SET":

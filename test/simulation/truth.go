@@ -78,6 +78,7 @@ type attempt struct {
 	asked    bool            // has joined without saying that it might have before
 	queued   bool            // stands in the queue
 	skipped  bool            // was taken out of it as its process did not listen
+	wasOut   bool            // likewise, at any time
 	excluded time.Duration   // until when it was so, at last
 	owned    int             // how often it became the owner
 	since    time.Duration
@@ -187,7 +188,7 @@ func (t *truth) end(c *call) {
 		t.story.violation("G3: %s is granted %s, and not told", c.toTell, c.toTell.key.name)
 	}
 	for _, a := range c.popped { // and not made the owner
-		a.skipped = true
+		a.skipped, a.wasOut = true, true
 		if t.listens(a.process) {
 			t.story.violation("G4: %s was skipped although its process listens", a)
 		}
