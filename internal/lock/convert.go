@@ -123,6 +123,16 @@ func (t *Tenure) beginConversion(to *mode.Sharing, secret ownvalue.Secret) *Conv
 // WasConverted reports whether the tenure's mode was ever asked to change.
 func (t *Tenure) WasConverted() bool { return t.extras().conversion != nil }
 
+// Rename gives the tenure the new owner value. A keeper calls it if Redis has refused the new mode, but not that value.
+func (c *Conversion) Rename(now time.Time) {
+	t := c.Tenure
+	t.Value = c.Value
+	if t.state == Held {
+		t.book.witness.Present(t, now) // the record is kept by owner value
+	}
+	t.mirror()
+}
+
 // End records the outcome of a conversion: the new token, or an error. ErrTakenAway means that the key was lost.
 func (c *Conversion) End(token int64, err error, now time.Time) {
 	t, book := c.Tenure, c.Tenure.book
@@ -130,12 +140,11 @@ func (c *Conversion) End(token int64, err error, now time.Time) {
 	c.ended = now
 	switch {
 	case err == nil:
-		t.Value, t.Amend().Share = c.Value, c.To
+		t.Amend().Share = c.To
 		if t.state == Held {
 			t.Token = token
-			book.witness.Present(t, now) // the record is kept by owner value
 		}
-		t.mirror()
+		c.Rename(now)
 	case errors.Is(err, fault.ErrTakenAway):
 		if t.state == Held {
 			t.Lose(fault.ErrTakenAway)

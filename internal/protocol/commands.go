@@ -143,10 +143,15 @@ type Convert struct {
 	Value, Kind string
 	To, ToKind  string // the owner value and kind from now on
 	Grants      any    // as for Acquire
+	Again       bool   // an earlier copy was not answered, and may still run
 }
 
 func (c Convert) Append(args []any, have *Loaded) []any {
-	return append(append(convertScript.appendCall(args, have), c.Keys...), c.Value, c.Kind, c.To, c.ToKind, c.Grants)
+	again := ""
+	if c.Again {
+		again = "again"
+	}
+	return append(append(convertScript.appendCall(args, have), c.Keys...), c.Value, c.Kind, c.To, c.ToKind, c.Grants, again)
 }
 
 // Vote calls vote.lua.

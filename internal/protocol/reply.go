@@ -112,6 +112,7 @@ func placeTime(score int64) (time.Duration, error) {
 // ConvertReply is the reply of convert.lua.
 type ConvertReply struct {
 	Done, Shared bool          // Shared: not done, as others hold the key as well
+	Renamed      bool          // Shared, but the lock has the new owner value
 	Token        int64         // set only if Done, like the fields below
 	Server       time.Duration // the server's clock
 	Lease        time.Duration // left to the holder; negative: without end
@@ -122,6 +123,8 @@ func DecodeConvert(v any) (r ConvertReply, err error) {
 	switch v {
 	case int64(0):
 		return ConvertReply{Shared: true}, nil
+	case int64(2):
+		return ConvertReply{Shared: true, Renamed: true}, nil
 	case int64(-2):
 		return r, nil
 	}

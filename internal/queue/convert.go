@@ -41,10 +41,13 @@ func (k *Keeper) Convert(c *lock.Conversion) {
 	if to != nil {
 		ask.ToKind = to.Kind.(string)
 	}
-	// The lease is not renewed meanwhile. Asking twice does no harm.
-	k.askUntil(t.TTL/16, func(patience time.Duration) (any, error) {
+	// The lease is not renewed meanwhile, so an attempt is soon given up.
+	k.askUntil(max(4*k.shardOf(t.line.slot).Way().Takes(), t.TTL/16), func(patience time.Duration) (any, error) {
 		return k.request(t.line.slot, patience, ask.Append(nil, new(protocol.Loaded)))
-	}, func(_ time.Time, v any, err error) bool { return k.converted(c, v, err) })
+	}, func(_ time.Time, v any, err error) bool {
+		ask.Again = ask.Again || !protocol.IsAnswer(err)
+		return k.converted(c, v, err)
+	})
 }
 
 // converted handles the answer to a conversion. It reports whether to ask again.
@@ -58,11 +61,15 @@ func (k *Keeper) converted(c *lock.Conversion, v any, err error) bool {
 	}
 	switch {
 	case err != nil:
-	case r.Done:
+	case r.Done, r.Renamed:
 		if t.joined || t.copied { // an acquire may have run after the conversion, and been answered first
 			k.submit(&op{kind: opRelease, ticket: k.orphanOf(t)})
 		}
 		t.valueArg = c.Value
+		if r.Renamed {
+			c.Rename(now)
+			err = fault.ErrNotAcquired
+		}
 	case r.Shared:
 		err = fault.ErrNotAcquired
 	default:

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -9,7 +10,6 @@ import (
 	"github.com/redislock/redislock/internal/fault"
 	"github.com/redislock/redislock/internal/home"
 	"github.com/redislock/redislock/internal/pipeline"
-	"github.com/redislock/redislock/internal/protocol"
 )
 
 // askUntil calls ask repeatedly in a new goroutine until heard returns false. It calls ask without the mutex and heard
@@ -36,38 +36,20 @@ func (k *Keeper) askUntil(patience time.Duration, ask func(patience time.Duratio
 	}()
 }
 
-// request sends one command outside any batch; the client may resend it. A connection gets the given time to answer, or
-// less if the client's timeout is shorter. It is called without the mutex.
+// request sends one command outside any batch, once: the caller has to know if a copy may still be under way. A
+// connection gets the given time to answer, or less if the client's timeout is shorter. It is called without the mutex.
 func (k *Keeper) request(sl *slot, patience time.Duration, args []any) (any, error) {
-	return bounded(k.clientFor(sl, patience), patience, redis.NewCmd(context.Background(), args...))
-}
-
-// requestOnce is like request, for a command that must not run twice without the manager's knowledge. It is called
-// without the mutex.
-func (k *Keeper) requestOnce(sl *slot, patience time.Duration, args []any) (any, error) {
 	client, cmd := k.clientFor(sl, patience), pipeline.NewCommand(args...)
-	if _, ok := client.(*redis.Client); !ok {
-		return bounded(client, patience, cmd)
+	if _, ok := client.(*redis.Client); ok {
+		_ = client.Process(context.Background(), cmd)
+		return cmd.Result()
 	}
-	_ = client.Process(context.Background(), cmd) // its time-outs are ours, and it does not retry
-	return cmd.Result()
-}
-
-// A command is what bounded sends.
-type command interface {
-	redis.Cmder
-	Result() (any, error)
-}
-
-// bounded sends a command, and gives up on it if the client takes longer than a new connection and an answer would with
-// that patience. Neither a client's retries can be limited, nor the time-outs of a cluster's or a wrapped client.
-func bounded(client redis.UniversalClient, patience time.Duration, cmd command) (any, error) {
-	const roundTrips = 6
-	most := min(roundTrips*max(patience, time.Millisecond), pipeline.MaxCallTime)
+	// The time-outs of a cluster's or a wrapped client cannot be changed, so the call is left behind. It gets twice the
+	// time, as it may have to make a connection first.
+	most := 2 * max(patience, time.Millisecond)
 	ctx, cancel := context.WithTimeout(context.Background(), most)
 	defer cancel()
-	var err error
-	if !home.Joins(ctx, func() { err = client.Process(ctx, cmd) }) || err != nil && !protocol.IsAnswer(err) && ctx.Err() != nil {
+	if !home.Joins(ctx, func() { _ = client.Process(ctx, cmd) }) || errors.Is(cmd.Err(), context.DeadlineExceeded) {
 		return nil, fault.NoAnswerWithin(most)
 	}
 	return cmd.Result()

@@ -20,21 +20,26 @@ func (k *Keeper) SetLimit(ctx context.Context, key string, limit int64) error {
 	sl := k.slotOf(key)
 	k.Running.Add(1) // so that Close joins it
 	k.Mu.Unlock()
+	within, cancel := context.WithTimeout(ctx, pipeline.MaxCallTime)
+	defer cancel()
 	answer := make(chan error, 1)
 	go func() {
 		defer k.Running.Done()
 		ask := protocol.SetLimit{Keys: protocol.NewKeyArgs(key, key, sl.fence, sl.absent).All(), Limit: limit, Grants: sl.grants}
-		_, err := pipeline.Persist(ctx, func() (any, error) {
-			return k.request(sl, pipeline.MaxAnswerTime, ask.Append(nil, new(protocol.Loaded)))
+		_, err := pipeline.Persist(within, func() (any, error) {
+			return k.clientFor(sl, pipeline.MaxAnswerTime).Do(context.Background(), ask.Append(nil, new(protocol.Loaded))...).Result()
 		})
 		answer <- err
 	}()
 	select {
 	case err := <-answer:
 		return err
-	case <-ctx.Done():
+	case <-within.Done():
+	}
+	if ctx.Err() != nil {
 		return fault.OfContext(ctx, nil)
 	}
+	return fault.NoAnswerWithin(pipeline.MaxCallTime)
 }
 
 // beyond returns the reason why a caller can never have its permits.

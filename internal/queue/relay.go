@@ -303,10 +303,10 @@ func (k *Keeper) askWhoFollows(c *lock.Cohort) {
 			ask.Next = append(ask.Next, x.member())
 		}
 		k.Mu.Unlock()
-		v, err = k.requestOnce(t.line.slot, patience, ask.Append(nil, known))
+		v, err = k.request(t.line.slot, patience, ask.Append(nil, known))
 		if known && protocol.Classify(err) == protocol.NoScript {
 			known = false
-			v, err = k.requestOnce(t.line.slot, patience, ask.Append(nil, known))
+			v, err = k.request(t.line.slot, patience, ask.Append(nil, known))
 		}
 		return v, err
 	}, func(sent time.Time, v any, err error) (again bool) {

@@ -2,6 +2,8 @@ package integration
 
 import (
 	"context"
+	"os"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -66,6 +68,63 @@ func (d slowConversions) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 		}
 		return next(ctx, cmd)
 	}
+}
+
+// firstConversion is a hook of a client that keeps the first call of convert.lua back, and reports a time-out.
+type firstConversion struct {
+	pipelineHook
+	args atomic.Pointer[[]any]
+}
+
+func (*firstConversion) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (h *firstConversion) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if args := cmd.Args(); isScript(cmd, "convert.lua") && h.args.CompareAndSwap(nil, &args) {
+			return os.ErrDeadlineExceeded
+		}
+		return next(ctx, cmd)
+	}
+}
+
+// The copy of an upgrade is refused, and the first request arrives when the other reader has left.
+func TestLateUpgradeThatWasRefusedChangesNothing(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		first, other := new(firstConversion), b.another(t)
+		b.client.AddHook(first)
+		l, beside := read(t, b.manager, "key", time.Hour), read(t, other.manager, "key", time.Hour)
+		token, until := l.Token(), l.ValidUntil()
+		require.ErrorIs(t, l.TryUpgrade(ctx), redislock.ErrNotAcquired)
+		require.NoError(t, beside.Unlock())
+		require.NoError(t, b.client.Do(ctx, *first.args.Load()...).Err())
+
+		require.Equal(t, redislock.Shared, l.Mode())
+		require.Equal(t, token, l.Token())
+		require.Equal(t, until, l.ValidUntil())
+		beside, err := other.manager.TryRLock(ctx, "key", time.Hour)
+		require.NoError(t, err, "the key has a writer")
+		require.NoError(t, beside.Unlock())
+		require.NoError(t, l.Extend(ctx, 2*time.Hour))
+		require.NoError(t, l.TryUpgrade(ctx))
+		require.NoError(t, l.Unlock())
+		require.False(t, b.server.Exists("key"))
+	})
+}
+
+// A conversion waits for as long as an answer takes, however short the TTL is.
+func TestConversionOverALongWayIsSentOnce(t *testing.T) {
+	const way = 800 * time.Millisecond
+	inBubble(t, func(t *testing.T, b *bubble) {
+		b.delay.Store(int64(way))
+		require.NoError(t, acquire(t, b.manager, "warm", time.Hour).Unlock())
+		time.Sleep(time.Minute)
+		l := acquire(t, b.manager, "key", 6*time.Second)
+		takes(t, 4*way, func() { require.NoError(t, l.Downgrade(ctx)) }) // it may need a new connection
+		require.NoError(t, l.Unlock())
+		time.Sleep(time.Minute)
+	})
 }
 
 // A writer is granted the key while it looks at the line, and becomes a reader before that look is answered. The look

@@ -206,7 +206,7 @@ func TestConversionsThroughFaults(t *testing.T) {
 
 // A connection that goes silent as a mode is changed costs no lock that is renewed.
 func TestConversionOverASilentConnection(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bubble) {
+	onKindsOfClients(t, func(t *testing.T, b *bubble) {
 		l := acquire(t, b.manager, "key", 2*time.Second, redislock.WithAutoRenew(redislock.UntilUnlock))
 		for range 5 {
 			for _, convert := range []func(context.Context) error{l.Downgrade, l.TryUpgrade} {

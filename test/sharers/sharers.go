@@ -255,14 +255,14 @@ func (l *Ledger) setPlace(member string, p *place) {
 }
 
 // ended checks that leases end only by expiry or at their owners' request. It returns the new holders that did not just
-// hold the key in another mode, and reports whether any holder gave up its hold.
+// hold the key in another mode or as a reader of another value, and reports whether any holder gave up its hold.
 func (l *Ledger) ended(before State, gone, come []*Hold, step Step) ([]*Hold, bool) {
 	released := false
 	for _, h := range gone {
 		h.Until = &step
 		l.Free = max(l.Free, min(h.Ends, step.From))
 		changed := slices.IndexFunc(come, func(c *Hold) bool {
-			return c.Mode != h.Mode && !waits(before, c.Value) && (c.Name == h.Name || c.Name == "")
+			return (c.Mode != h.Mode || c.Mode == 2 && c.Ends == h.Ends) && !waits(before, c.Value) && (c.Name == h.Name || c.Name == "")
 		})
 		switch {
 		case changed >= 0:
@@ -270,7 +270,7 @@ func (l *Ledger) ended(before State, gone, come []*Hold, step Step) ([]*Hold, bo
 			c.Name = h.Name
 			l.names[c.Value] = h.Name
 			come = slices.Delete(slices.Clone(come), changed, changed+1)
-			released = released || c.Mode != 1
+			released = released || c.Mode != 1 && c.Mode != h.Mode
 		case step.Lost:
 			l.lapsed = true
 		case h.Ends < step.To:

@@ -44,6 +44,7 @@ type share struct {
 	granted  bool
 	unlocked bool
 	done     bool
+	refused  bool // its upgrade
 	robbed   bool // a fault took a key away
 	ghost    bool // a request for it was delivered when its caller had gone, or by a dead connection
 }
@@ -136,6 +137,9 @@ func (s *shares) ended(c *call) {
 		l.Step(state, step)
 		if l.Grants > grants && !held {
 			s.wasFree(key, l)
+		}
+		if a := s.byName[s.Name(state.Value)]; a != nil && a.refused {
+			s.story.violation("G9: %s has %s alone, and was told that it cannot", a, key)
 		}
 	}
 }
@@ -386,6 +390,7 @@ func (c *caller) convert(a *share, l *redislock.Lock) {
 	err := l.TryUpgrade(ctx)
 	c.locked(func() {
 		s.story.add("%s may: %v", a, err)
+		a.refused = errors.Is(err, redislock.ErrNotAcquired)
 		if err != nil {
 			return
 		}

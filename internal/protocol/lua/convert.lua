@@ -4,12 +4,15 @@
 -- KEYS  as for acquire.lua
 -- ARGV  1 owner value   2 its kind, '' if it is exclusive: see sharing.lua
 --       3 the owner value from now on   4 its kind   5 channel prefix
+--       6 'again' if an earlier copy of this request was not answered; else ''
 -- Reply {1, seconds, microseconds, token, lease}: done
 --       0: others hold the key as well
+--       2: likewise, and the caller is a reader under the new owner value
 --       -2: not the holder (any more)
 --
 -- Invariants: an owner value stands for one hold in one mode, so no earlier request matches the converted lock. Nobody
--- else has the key in between, and the lease is unchanged. Running it again changes nothing but the token.
+-- else has the key in between, and the lease is unchanged. Running it again changes nothing but the token. A refusal is
+-- final: if an earlier copy may still arrive, the reader gets the new value all the same, so that copy matches nothing.
 
 -- include draw.lua
 -- include sharing.lua
@@ -41,10 +44,15 @@ end
 if holder ~= ARGV[3] then
   local reply = sharers.held(ARGV[2], ARGV[1], 0)
   if not reply then
-    return -2
+    return sharers.held(ARGV[2], ARGV[3], 0) and 2 or -2
   end
   if not sharers.alone() then
-    return 0
+    if ARGV[6] ~= 'again' then
+      return 0
+    end
+    sharers.admit(ARGV[2], ARGV[3], reply[5])
+    sharers.leave(ARGV[2], ARGV[1])
+    return 2
   end
   redis.call('SET', KEYS[1], ARGV[3], 'PX', string.format('%.0f', reply[5]))
   sharers.forget()
