@@ -94,7 +94,7 @@ func (l *Lock) Mode() Mode { return Mode(l.in().View().Mode) }
 
 // Downgrade turns a write lock into a read lock, without anybody else holding the key in between. Readers at the front
 // of the line are admitted along with it. The lock gets a new fencing token, which all current readers share.
-// ValidUntil does not change, and the lease cannot be extended or renewed until Redis has answered.
+// With WithAutoRenew the change also renews the lease; otherwise ValidUntil stays as it is.
 //
 // Downgrade returns when Redis confirms, when ctx or the lease ends, or after 10 s; the manager keeps trying until the
 // lease ends. The caller must therefore stop writing, whatever the result. Downgrade fails with ErrNotHeld if the lock

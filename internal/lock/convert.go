@@ -20,6 +20,10 @@ type Conversion struct {
 	Value  string        // the owner value from then on
 	answer chan error
 
+	// Renews is the TTL to which it extends a lease that is being renewed, or 0. Renewals name the former owner value,
+	// so one conversion after another would leave none that succeeds.
+	Renews time.Duration
+
 	// The rest is guarded by the manager's mutex.
 
 	ended   time.Time // zero: under way
@@ -115,6 +119,9 @@ var errConverted = errors.New("the lock's mode was changed meanwhile")
 // beginConversion asks the keeper, which is a Changer, for another mode.
 func (t *Tenure) beginConversion(to *mode.Sharing, secret ownvalue.Secret) *Conversion {
 	c := &Conversion{Tenure: t, To: to, Value: secret.Value(t.book.ID, t.Seq), answer: make(chan error, 1)}
+	if t.Options.Renew && t.renewal != nil && !t.renewal.capped {
+		c.Renews = t.RenewalTTL(time.Now())
+	}
 	t.setExtras().conversion = c
 	t.book.keeper.(Changer).Convert(c)
 	return c
@@ -122,6 +129,15 @@ func (t *Tenure) beginConversion(to *mode.Sharing, secret ownvalue.Secret) *Conv
 
 // WasConverted reports whether the tenure's mode was ever asked to change.
 func (t *Tenure) WasConverted() bool { return t.extras().conversion != nil }
+
+// Renewed records that at some moment after sent, so much was left of the converted lease.
+func (c *Conversion) Renewed(sent time.Time, lease time.Duration, now time.Time) {
+	t := c.Tenure
+	t.LoseIfExpired(now)
+	if c.Renews > 0 && lease > 0 && t.state == Held && t.renewal != nil {
+		t.prolonged(t, t.renewal.within(sent.Add(lease-t.book.Drift(lease))))
+	}
+}
 
 // Rename gives the tenure the new owner value. A keeper calls it if Redis has refused the new mode, but not that value.
 func (c *Conversion) Rename(now time.Time) {

@@ -114,8 +114,8 @@ func (t *Tenure) ExtensionEnded(answer chan error, sent time.Time, lease int64, 
 	case t.state == Held:
 		d := time.Duration(min(lease, clock.MaxTTL.Milliseconds())) * time.Millisecond
 		validUntil := sent.Add(d - book.Drift(d))
-		if answer == nil && !t.renewal.end.IsZero() && validUntil.After(t.renewal.end) {
-			validUntil = t.renewal.end // a renewal that Redis ran late must not prolong the longest hold
+		if answer == nil {
+			validUntil = t.renewal.within(validUntil)
 		}
 		t.prolonged(asker, validUntil)
 		book.witness.Present(t, now)

@@ -42,6 +42,15 @@ func (r *renewal) ttlAt(now time.Time) time.Duration {
 	return max(time.Millisecond, min(r.ttl, r.end.Sub(now).Truncate(time.Millisecond)))
 }
 
+// within returns the end of a renewed lease, as far as it counts: a renewal that Redis ran late must not prolong the
+// longest hold.
+func (r *renewal) within(validUntil time.Time) time.Time {
+	if !r.end.IsZero() && validUntil.After(r.end) {
+		return r.end
+	}
+	return validUntil
+}
+
 // RenewShare is how many times a lease is renewed per TTL.
 const RenewShare = 3
 

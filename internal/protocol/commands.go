@@ -144,6 +144,8 @@ type Convert struct {
 	To, ToKind  string // the owner value and kind from now on
 	Grants      any    // as for Acquire
 	Again       bool   // an earlier copy was not answered, and may still run
+
+	TTL time.Duration // to extend the lease to; 0: it stays as it is
 }
 
 func (c Convert) Append(args []any, have *Loaded) []any {
@@ -151,7 +153,8 @@ func (c Convert) Append(args []any, have *Loaded) []any {
 	if c.Again {
 		again = "again"
 	}
-	return append(append(convertScript.appendCall(args, have), c.Keys...), c.Value, c.Kind, c.To, c.ToKind, c.Grants, again)
+	args = append(convertScript.appendCall(args, have), c.Keys...)
+	return append(args, c.Value, c.Kind, c.To, c.ToKind, c.Grants, again, c.TTL.Milliseconds())
 }
 
 // Vote calls vote.lua.

@@ -36,22 +36,22 @@ func (k *Keeper) undoOutdated(o *op) bool {
 func (k *Keeper) Convert(c *lock.Conversion) {
 	t, to := ticketOf(c.Tenure), c.To
 	ask := protocol.Convert{
-		Keys: t.line.scriptKeys(), Value: t.Value, Kind: t.KindText(), To: c.Value, Grants: t.line.slot.grants,
+		Keys: t.line.scriptKeys(), Value: t.Value, Kind: t.KindText(), To: c.Value, Grants: t.line.slot.grants, TTL: c.Renews,
 	}
 	if to != nil {
 		ask.ToKind = to.Kind.(string)
 	}
-	// The lease is not renewed meanwhile, so an attempt is soon given up.
+	// No other request can renew the lease meanwhile, so an attempt is soon given up.
 	k.askUntil(max(4*k.shardOf(t.line.slot).Way().Takes(), t.TTL/16), func(patience time.Duration) (any, error) {
 		return k.request(t.line.slot, patience, ask.Append(nil, new(protocol.Loaded)))
-	}, func(_ time.Time, v any, err error) bool {
+	}, func(sent time.Time, v any, err error) bool {
 		ask.Again = ask.Again || !protocol.IsAnswer(err)
-		return k.converted(c, v, err)
+		return k.converted(c, sent, v, err)
 	})
 }
 
 // converted handles the answer to a conversion. It reports whether to ask again.
-func (k *Keeper) converted(c *lock.Conversion, v any, err error) bool {
+func (k *Keeper) converted(c *lock.Conversion, sent time.Time, v any, err error) bool {
 	t, now := ticketOf(c.Tenure), time.Now()
 	var r protocol.ConvertReply
 	if err == nil {
@@ -69,6 +69,8 @@ func (k *Keeper) converted(c *lock.Conversion, v any, err error) bool {
 		if r.Renamed {
 			c.Rename(now)
 			err = fault.ErrNotAcquired
+		} else {
+			c.Renewed(sent, r.Lease, now)
 		}
 	case r.Shared:
 		err = fault.ErrNotAcquired

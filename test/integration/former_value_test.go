@@ -127,6 +127,28 @@ func TestConversionOverALongWayIsSentOnce(t *testing.T) {
 	})
 }
 
+// Renewals name an owner value that is outdated when they arrive. The conversions renew the lease in their place, up to
+// the longest hold.
+func TestConversionsInARowKeepARenewedLock(t *testing.T) {
+	const ttl, longest = 3 * time.Second, 20 * time.Second
+	inBubble(t, func(t *testing.T, b *bubble) {
+		l := acquire(t, b.manager, "key", ttl, redislock.WithAutoRenew(longest))
+		began := time.Now()
+		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if !isGreeting(cmds) {
+				time.Sleep(100 * time.Millisecond) // so that a conversion overtakes each renewal
+			}
+			return next(ctx, cmds)
+		}))
+		for l.Downgrade(ctx) == nil && l.TryUpgrade(ctx) == nil && time.Since(began) < 2*longest {
+			require.LessOrEqual(t, time.Until(l.ValidUntil()), b.server.TTL("key"))
+			time.Sleep(40 * time.Millisecond)
+		}
+		require.ErrorIs(t, l.Err(), redislock.ErrLost)
+		require.WithinRange(t, l.ValidUntil(), began.Add(longest-100*time.Millisecond), began.Add(longest))
+	})
+}
+
 // A writer is granted the key while it looks at the line, and becomes a reader before that look is answered. The look
 // has put a writer into the line, who would keep all other readers out.
 func TestLookThatCrossesADowngradeLeavesNoWaiter(t *testing.T) {

@@ -5,14 +5,15 @@
 -- ARGV  1 owner value   2 its kind, '' if it is exclusive: see sharing.lua
 --       3 the owner value from now on   4 its kind   5 channel prefix
 --       6 'again' if an earlier copy of this request was not answered; else ''
+--       7 ttl in ms, from now, to which the conversion extends the lease; 0 for none
 -- Reply {1, seconds, microseconds, token, lease}: done
 --       0: others hold the key as well
 --       2: likewise, and the caller is a reader under the new owner value
 --       -2: not the holder (any more)
 --
 -- Invariants: an owner value stands for one hold in one mode, so no earlier request matches the converted lock. Nobody
--- else has the key in between, and the lease is unchanged. Running it again changes nothing but the token. A refusal is
--- final: if an earlier copy may still arrive, the reader gets the new value all the same, so that copy matches nothing.
+-- else has the key in between, and the lease is not shortened. Running it again changes nothing but the token. A refusal
+-- is final: if an earlier copy may still arrive, the reader gets the new value all the same, so that copy matches nothing.
 
 -- include draw.lua
 -- include sharing.lua
@@ -32,7 +33,7 @@ if ARGV[4] ~= '' then
     if lease < 0 then
       lease = 3153600000000 -- somebody has removed the TTL: use 100 years
     end
-    lease = math.max(lease, 1)
+    lease = math.max(lease, 1, tonumber(ARGV[7]))
     sharers.settle(nil) -- the writer gives the key up, and becomes its first sharer
     sharers.admit(ARGV[4], ARGV[3], lease)
     sharers.serve(ARGV[5])
@@ -54,7 +55,7 @@ if holder ~= ARGV[3] then
     sharers.leave(ARGV[2], ARGV[1])
     return 2
   end
-  redis.call('SET', KEYS[1], ARGV[3], 'PX', string.format('%.0f', reply[5]))
+  redis.call('SET', KEYS[1], ARGV[3], 'PX', string.format('%.0f', math.max(reply[5], 1, tonumber(ARGV[7]))))
   sharers.forget()
 end
 return {1, time[1], time[2], draw(KEYS[3], time, 10000), redis.call('PTTL', KEYS[1])}
