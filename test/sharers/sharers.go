@@ -70,8 +70,9 @@ type Ledger struct {
 	state   State
 	holds   map[string]*Hold // by value: those that the key has now
 	names   map[string]string
-	places  map[string]*place // by queue member
-	byValue map[string]*place // and by owner value
+	places  map[string]*place          // by queue member
+	byValue map[string]*place          // and by owner value
+	latest  map[protocol.Member]*place // and by waiter: see waiterOf
 	joined  int
 	over    map[string]bool // phases that have ended
 	lapsed  bool            // the last lease ended by itself, or by a fault
@@ -80,7 +81,7 @@ type Ledger struct {
 // A place in the line is set by the first join. A waiter that has had its turn has no place any more, unless it missed
 // the grant and comes back to the very same place. It may do so although a late request has given it another meanwhile.
 type place struct {
-	former *place // the place that the same member had before, or nil
+	former *place // the place that the same waiter had before, or nil
 	number int
 	score  float64
 	served bool
@@ -163,6 +164,7 @@ func (l *Ledger) Step(after State, step Step) {
 	if l.holds == nil {
 		l.holds, l.names = make(map[string]*Hold), make(map[string]string)
 		l.places, l.byValue, l.over = make(map[string]*place), make(map[string]*place), make(map[string]bool)
+		l.latest = make(map[protocol.Member]*place)
 	}
 	before := l.state
 	l.line(before, after, step)
@@ -228,8 +230,8 @@ func (l *Ledger) line(before, after State, step Step) {
 	var joined []string
 	for member, score := range after.Queue {
 		p := l.places[member]
-		if own := p.at(score); own != nil && own != p {
-			p = &place{former: p, number: own.number, score: score}
+		if own := l.latest[waiterOf(member)].at(score); own != nil && own != p {
+			p = &place{number: own.number, score: score}
 			l.setPlace(member, p)
 		}
 		if _, there := before.Queue[member]; !there {
@@ -243,12 +245,19 @@ func (l *Ledger) line(before, after State, step Step) {
 	slices.SortFunc(joined, func(a, b string) int { return cmp.Compare(after.Queue[a], after.Queue[b]) })
 	for _, member := range joined {
 		l.joined++
-		l.setPlace(member, &place{former: l.places[member], number: l.joined, score: after.Queue[member]})
+		l.setPlace(member, &place{number: l.joined, score: after.Queue[member]})
 	}
 }
 
+// waiterOf names the waiter of a queue member. It stays the same when a conversion changes the kind and the owner value.
+func waiterOf(member string) protocol.Member {
+	m, _ := protocol.ParseMember(member)
+	return protocol.Member{Manager: m.Manager, Seq: m.Seq}
+}
+
 func (l *Ledger) setPlace(member string, p *place) {
-	l.places[member] = p
+	p.former = l.latest[waiterOf(member)]
+	l.places[member], l.latest[waiterOf(member)] = p, p
 	if m, ok := protocol.ParseMember(member); ok {
 		l.byValue[m.Value] = p
 	}
