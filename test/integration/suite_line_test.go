@@ -185,6 +185,7 @@ func suiteDeadWaiters(t *testing.T, on *site) {
 	key, m := on.key(t, "key"), on.manager(t)
 	mortal, kill := on.mortal(t)
 	holder := acquire(t, m, key, time.Minute)
+	on.awaitEverywhere(t, key, holder.Value()) // else a waiter may die with the vote of a node, which lasts for its TTL
 	for range 3 {
 		mortal.Lock(ctx, key, 10*time.Minute)
 	}

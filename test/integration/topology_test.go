@@ -221,6 +221,14 @@ func (on *site) anyHas(t *testing.T, key, value string) bool {
 	return false
 }
 
+// awaitEverywhere waits until all nodes have the value under the key. A lock of a quorum is held before the last has it.
+func (on *site) awaitEverywhere(t *testing.T, key, value string) {
+	t.Helper()
+	for _, node := range on.nodes {
+		eventually(t, "each node has the lock", func() bool { return node.Get(ctx, on.prefix+key).Val() == value })
+	}
+}
+
 // left returns for how long enough nodes will have the key.
 func (on *site) left(t *testing.T, key string) time.Duration {
 	t.Helper()
