@@ -39,7 +39,8 @@ func (l *Lock) Settled() <-chan struct{} { return l.in().Settled() }
 func (l *Lock) Key() string { return l.in().Name() }
 
 // Value returns the owner value that Redis stores under the key while this lock holds it. In a quorum the value may
-// change until the lock is acquired, unless it was set by WithValue.
+// change until the lock is acquired, unless it was set by WithValue. Downgrade and TryUpgrade change it, the latter at
+// times even if it is refused.
 func (l *Lock) Value() string { return l.in().View().Value }
 
 // Token returns the fencing token: a number greater than that of every earlier
