@@ -19,6 +19,8 @@ type shard struct {
 	keeper *Keeper
 	proven bool // the server lets us run scripts, on the side keys too
 	events events
+
+	converting time.Duration // how long the last answer to a conversion took
 }
 
 // newShard adds a shard. It is also called without the mutex during New, before the keeper is shared.

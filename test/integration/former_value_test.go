@@ -70,9 +70,10 @@ func (d slowConversions) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	}
 }
 
-// firstConversion is a hook of a client that keeps the first call of convert.lua back, and reports a time-out.
+// firstConversion is a hook of a client that reports a time-out for the first call of convert.lua.
 type firstConversion struct {
 	pipelineHook
+	runs bool // Redis gets the call, and the time-out comes seconds later; otherwise the call is kept back
 	args atomic.Pointer[[]any]
 }
 
@@ -83,6 +84,10 @@ func (*firstConversion) ProcessPipelineHook(next redis.ProcessPipelineHook) redi
 func (h *firstConversion) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		if args := cmd.Args(); isScript(cmd, "convert.lua") && h.args.CompareAndSwap(nil, &args) {
+			if h.runs {
+				_ = next(ctx, cmd)
+				time.Sleep(5 * time.Second)
+			}
 			return os.ErrDeadlineExceeded
 		}
 		return next(ctx, cmd)
@@ -147,6 +152,40 @@ func TestConversionsInARowKeepARenewedLock(t *testing.T) {
 		require.ErrorIs(t, l.Err(), redislock.ErrLost)
 		require.WithinRange(t, l.ValidUntil(), began.Add(longest-100*time.Millisecond), began.Add(longest))
 	})
+}
+
+// The way to Redis gets long all at once. A conversion is given the time that the last one needed.
+func TestConversionsWhileTheWayGetsLong(t *testing.T) {
+	const way = 600 * time.Millisecond
+	inBubble(t, func(t *testing.T, b *bubble) {
+		l := acquire(t, b.manager, "key", 8*time.Second, redislock.WithAutoRenew(time.Hour))
+		time.Sleep(time.Millisecond)
+		b.delay.Store(int64(way))
+		require.NoError(t, l.Downgrade(ctx))
+		takes(t, way, func() { require.NoError(t, l.TryUpgrade(ctx)) })
+		require.NoError(t, l.Unlock())
+		time.Sleep(time.Minute)
+	})
+}
+
+// The copy that is answered renews the lease, also if the first request has made the change.
+func TestCopyOfAConversionRenews(t *testing.T) {
+	for name, reads := range map[string]bool{"Downgrade": false, "TryUpgrade": true} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, b *bubble) {
+				l := acquire(t, b.manager, "key", time.Hour, redislock.WithAutoRenew(redislock.UntilUnlock))
+				convert := l.Downgrade
+				if reads {
+					require.NoError(t, l.Downgrade(ctx))
+					convert = l.TryUpgrade
+				}
+				b.client.AddHook(&firstConversion{runs: true})
+				require.NoError(t, convert(ctx))
+				require.Equal(t, time.Hour-time.Hour/100, time.Until(l.ValidUntil()).Round(time.Second))
+				require.NoError(t, l.Unlock())
+			})
+		})
+	}
 }
 
 // A writer is granted the key while it looks at the line, and becomes a reader before that look is answered. The look

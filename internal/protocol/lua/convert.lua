@@ -12,8 +12,9 @@
 --       -2: not the holder (any more)
 --
 -- Invariants: an owner value stands for one hold in one mode, so no earlier request matches the converted lock. Nobody
--- else has the key in between, and the lease is not shortened. Running it again changes nothing but the token. A refusal
--- is final: if an earlier copy may still arrive, the reader gets the new value all the same, so that copy matches nothing.
+-- else has the key in between, and the lease is not shortened. Running it again changes nothing but token and lease. A
+-- refusal is final: if an earlier copy may still arrive, the reader gets the new value all the same, so that copy
+-- matches nothing.
 
 -- include draw.lua
 -- include sharing.lua
@@ -27,6 +28,7 @@ local holder = redis.call('GET', KEYS[1])
 sharing(time).settle(holder)
 
 if ARGV[4] ~= '' then
+  sharers.prolong(ARGV[4], ARGV[3], tonumber(ARGV[7])) -- if an earlier copy has converted it
   local reply = sharers.held(ARGV[4], ARGV[3], 0)
   if not reply and holder == ARGV[1] then
     local lease = redis.call('PTTL', KEYS[1])
@@ -57,5 +59,7 @@ if holder ~= ARGV[3] then
   end
   redis.call('SET', KEYS[1], ARGV[3], 'PX', string.format('%.0f', math.max(reply[5], 1, tonumber(ARGV[7]))))
   sharers.forget()
+elseif ARGV[7] ~= '0' and redis.call('PTTL', KEYS[1]) < tonumber(ARGV[7]) then
+  redis.call('PEXPIRE', KEYS[1], ARGV[7])
 end
 return {1, time[1], time[2], draw(KEYS[3], time, 10000), redis.call('PTTL', KEYS[1])}
