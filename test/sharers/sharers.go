@@ -286,7 +286,7 @@ func (l *Ledger) ended(before State, gone, come []*Hold, step Step) ([]*Hold, bo
 			l.lapsed = true
 		default:
 			released, l.lapsed = true, false
-			if why := l.Owners.Kept(h.Name, step); why != "" {
+			if why := l.Owners.Kept(h.Name, step); why != "" && !l.isSurplus(h) {
 				others := []string{h.Name}
 				for _, c := range come {
 					others = append(others, c.Name)
@@ -296,6 +296,17 @@ func (l *Ledger) ended(before State, gone, come []*Hold, step Step) ([]*Hold, bo
 		}
 	}
 	return come, released
+}
+
+// isSurplus reports whether a hold came beside an earlier one of the same acquisition, which lasts. A late request under
+// a former owner value makes such a hold, and its manager rightly releases it.
+func (l *Ledger) isSurplus(h *Hold) bool {
+	for _, other := range l.holds {
+		if other.Name == h.Name && other.Since.From < h.Since.From {
+			return true
+		}
+	}
+	return false
 }
 
 func waits(s State, value string) bool {
