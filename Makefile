@@ -2,7 +2,7 @@
 #               those that fail, and says at the end which did. With SCOPE= it leaves out no package of its modules
 # make check    what CI runs: format, vet, staticcheck, all tests, and short forms of what follows; of the
 #               adapters another third each day, of the mutants another thirtieth, of the faults of chaos another
-#               sixth, and another server
+#               sixth, and another server; DAY=20813 repeats the choices of that day, counted from 1970
 # make lint     format, vet, staticcheck, that all go.mod are tidy, adapters included, and that all mutants compile
 # make adapters tests all adapters with their frameworks, which take long to build
 # make instances  adapters in their frameworks, in three processes each, and five that migrate: 1,000 runs of jobs,
@@ -63,11 +63,14 @@ instances: redis cc
 	for each in cron gocron tusd certmagic goose migrate; do \
 		(cd adapters/$$each && REDISLOCK_TEST_ROUNDS=100 $(GO) test -race -count=1 -v -run Process .) || exit 1; done
 
+# Days since 1970. It is read once, so a run that lasts beyond midnight stays with its day.
+export DAY := $(or $(DAY),$(shell echo $$(($$(date +%s) / 86400))))
+
 # Shell: of so many parts another each day, such as 2/6.
-share = $$(($$(date +%s) / 86400 % $(1) + 1))/$(1)
+share = $$(($(DAY) % $(1) + 1))/$(1)
 
 check: SCOPE = -heavy -jobs 4
-check: TESTED = $(MODULES) $(shell n=$$(($$(date +%s) / 86400)); for each in $(ADAPTERS); do [ $$((n % 3)) -eq 0 ] && echo $$each; n=$$((n + 1)); done)
+check: TESTED = $(MODULES) $(shell n=$(DAY); for each in $(ADAPTERS); do [ $$((n % 3)) -eq 0 ] && echo $$each; n=$$((n + 1)); done)
 check: LINTED = $(TESTED)
 check: export GOGC = 400
 check: export REDISLOCK_TEST_CLIENTS = $(shell echo $(call share,6))

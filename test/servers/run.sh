@@ -3,11 +3,13 @@
 #
 #	test/servers/run.sh [-quick] [NAME... | today | here]
 #
-# Names are those of the table below; without any, all are run, one after the other. Each
-# runs all tests of the root module, but few of those with other clients, the scripts against their model, and a chaos run. With
-# -quick these are the suite, the scripts, and a short chaos run: two minutes. "today" is
-# another each day of those that can be had, "here" the redis-server that is found in PATH. What a server
-# below 7.0 cannot have is left out, and said.
+# Names are those of the table below; without any, all are run, one after the other. On each
+# server it runs the tests of the library (with few of the kinds of clients), the scripts against
+# their model, and a short chaos run. With -quick the tests are those of the suite alone. What a
+# server below 7.0 cannot have is left out, and said. For a long chaos run on each, see make soak.
+#
+# "here" is the redis-server that is found in PATH. "today" is another each day of those that can
+# be had; DAY, a number of days since 1970, selects that of another day.
 #
 # What is missing is unpacked into SERVERS (default: redislock-servers in the user's cache).
 # Nothing of the machine's own is changed. Some come from Debian's later suites, with their
@@ -81,6 +83,9 @@ sharded='Cluster|./[Cc]luster'
 clients='^Test(DatabaseOfACluster|SuiteOfClients)$/^(cluster-database|failover-cluster|tls)$'
 unset REDISLOCK_TEST_CLIENTS # make check's share of them
 
+# The short chaos run: what depends on the server most, on each kind of site.
+faults='^(none|Cluster: planned failover|Sentinel: kill -9 of the master|quorum: kill -9 of a node)$'
+
 quick=
 if [ "${1-}" = -quick ]; then quick=1; shift; fi
 all=$(echo "$servers" | awk 'NF { print $1 }')
@@ -89,7 +94,7 @@ if [ "$*" = today ]; then
 	command -v micromamba >/dev/null || all=$(echo "$servers" | awk 'NF && $2 != "conda" { print $1 }')
 	# shellcheck disable=SC2086
 	set -- $all
-	shift $(($(date +%s) / 86400 % $#))
+	shift $((${DAY:-$(($(date +%s) / 86400))} % $#))
 	set -- "$1"
 fi
 failed=()
@@ -115,12 +120,12 @@ for name; do
 	elif [ -n "$quick" ]; then
 		on go -C test test -vet=off -race -short -count 1 -run "^TestSuite$|$clients" ./integration
 		on go -C test test -vet=off -race -count 1 ./scripts
-		on go -C test run -race ./chaos -for 30s -seed 1 -fault '^(none|Cluster: planned failover|Sentinel: kill -9 of the master|quorum: kill -9 of a node)$'
+		on go -C test run -race ./chaos -for 30s -seed 1 -fault "$faults"
 	else
 		on go -C test run -race ./all -heavy -skip '^TestSuiteOfClients$' ../. integration
 		on go -C test test -vet=off -race -count 1 -run "$clients" ./integration
 		on go -C test test -vet=off -race -count 1 ./scripts ./aof ./check
-		on go -C test run -race ./chaos -for 10m -seed 1
+		on go -C test run -race ./chaos -for 30s -seed 1 -fault "$faults"
 	fi
 done
 if [ ${#failed[@]} -gt 0 ]; then
