@@ -126,9 +126,7 @@ func (e *episode) run(hurt time.Duration) (out outcome, err error) {
 	e.mu.Lock()
 	e.ending = true
 	e.mu.Unlock()
-	for _, p := range e.proxies {
-		p.heal()
-	}
+	e.healNetwork()
 	e.tellWorkers("healed")
 	time.Sleep(10 * time.Millisecond)
 	out.healedAt = history.Now()
@@ -141,7 +139,11 @@ func (e *episode) run(hurt time.Duration) (out outcome, err error) {
 			e.checkHeard()
 			e.checkQuiet()
 		}
-		e.openGates()
+		if e.fault.atTurns != nil {
+			e.fault.atTurns(e)
+		} else {
+			e.openGates()
+		}
 	}
 	e.finish()
 	time.Sleep(maxTTL)
@@ -178,6 +180,12 @@ func ttls(events []history.Event) func(value string) (int64, bool) {
 	return func(value string) (int64, bool) {
 		ttl, ok := asked[value]
 		return ttl, ok
+	}
+}
+
+func (e *episode) healNetwork() {
+	for _, p := range e.proxies {
+		p.heal()
 	}
 }
 

@@ -29,11 +29,12 @@ type fault struct {
 	ofServers    bool   // it is done to servers
 	still        bool   // which answer nobody meanwhile
 	crash        bool   // the workers kill themselves at a step of their conversation with Redis
-	skips        bool   // one worker is cut off when its parked waiters have their turns
 	rests        bool   // only the parked waiters are there, so no failing request tells a manager of the fault
 	announced    bool   // the servers tell subscribers of it
 	movableClock bool
 	inject       func(*episode)
+	atTurns      func(*episode) // what goes wrong as the parked waiters have their turns, see turns.go; not on a quorum
+	needsEvents  bool           // that frees the keys in a way that only keyspace events tell of
 }
 
 // besides reports whether the episode includes readers, permits and several keys. A quorum has no readers or permits,
@@ -53,10 +54,10 @@ func faults() (all []fault) {
 	anywhere := []fault{
 		{name: "stop a process for longer than a TTL", inject: stopProcess},
 		{name: "latency", inject: latency},
-		{name: "black hole", inject: func(e *episode) { e.hole(true, true) }},
-		{name: "connections reset", skips: true, inject: reset},
-		{name: "half-open connections", inject: halfOpen},
-		{name: "executed, then cut", inject: loseReplies},
+		{name: "black hole", inject: func(e *episode) { e.hole(true, true) }, atTurns: allCutOffAtTurns},
+		{name: "connections reset", inject: reset, atTurns: cutOffAtTurns},
+		{name: "half-open connections", inject: halfOpen, atTurns: grantsLostAtTurns},
+		{name: "executed, then cut", inject: loseReplies, atTurns: repliesLostAtTurns},
 	}
 	for _, f := range ofServers {
 		anywhere = append(anywhere, fault{name: f.name, ofServers: true, still: f.still, inject: f.onAll})
@@ -69,7 +70,7 @@ func faults() (all []fault) {
 		{name: "kill -9 of a waiter", inject: func(e *episode) { e.kill("waiter") }},
 		{name: "requests get lost", inject: func(e *episode) { e.hole(true, false) }},
 		{name: "replies get lost", inject: func(e *episode) { e.hole(false, true) }},
-		{name: "a foreign locker", inject: foreign},
+		{name: "a foreign locker", inject: foreign, atTurns: deletedAtTurns, needsEvents: true},
 	}
 	for _, f := range ofServersBesides {
 		besides = append(besides, fault{name: f.name, ofServers: true, still: f.still, inject: f.onAll})
@@ -82,6 +83,7 @@ func faults() (all []fault) {
 			own = append(own, fault{name: "none", none: true, inject: idle})
 			own = append(own, mixed...)
 			own = append(own, fault{name: "kill -9 of oneself at any step", crash: true, inject: idle})
+			own = append(own, fault{name: "busy script as the managers subscribe", rests: true, inject: reset, atTurns: busyAtTurns, needsEvents: true})
 		} else {
 			own = slices.Clone(anywhere)
 		}
@@ -114,6 +116,9 @@ func faults() (all []fault) {
 		}
 		for _, f := range own {
 			f.name, f.on = on.prefix+f.name, on.kind
+			if on.kind == quorum { // which has no lines
+				f.atTurns = nil
+			}
 			all = append(all, f)
 		}
 	}

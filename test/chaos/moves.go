@@ -19,18 +19,24 @@ type slotMove struct {
 	over [2]int64 // the marks that were set at either, when it was over
 }
 
-// moveSlot moves the slot of a key to another master, be that the one that it was at first
-// or not. Meanwhile the key is at the one or the other, or some of its side keys are.
+// moveSlot moves the slot of any key, at once or within a TTL.
 func moveSlot(e *episode) {
+	e.move(int(e.below(int64(len(e.site.keys())))), time.Duration(e.below(2))*e.upTo(maxTTL))
+	time.Sleep(e.upTo(maxTTL))
+}
+
+// move moves the slot of a key to another master, be that the one that it was at first
+// or not. Meanwhile the key is at the one or the other, or some of its side keys are.
+func (e *episode) move(key int, migrating time.Duration) {
 	s := e.site.(*clusterSite)
-	m := slotMove{key: int(e.below(int64(len(s.names))))}
+	m := slotMove{key: key}
 	m.from = s.at[m.key]
 	m.to = (m.from + 1 + int(e.below(int64(len(s.pairs)-1)))) % len(s.pairs)
 	e.count("slot moved", "")
 	slot, to := keySlot(s.names[m.key]), s.pairs[m.to].master().Server
-	if e.below(2) == 0 {
+	if migrating > 0 {
 		e.must(s.BeginMove(slot, to))
-		time.Sleep(e.upTo(maxTTL)) // what is created now is created there
+		time.Sleep(migrating) // what is created now is created there
 	}
 	e.must(s.Move(slot, to))
 	for i, at := range []int{m.from, m.to} {
@@ -43,7 +49,6 @@ func moveSlot(e *episode) {
 	s.mu.Lock()
 	s.at[m.key], s.moves = m.to, append(s.moves, m)
 	s.mu.Unlock()
-	time.Sleep(e.upTo(maxTTL))
 }
 
 // moves are what befalls a cluster that is resharded, also amid other faults of its
@@ -52,7 +57,7 @@ func moveSlot(e *episode) {
 func moves(others []fault) []fault {
 	others = slices.DeleteFunc(slices.Clone(others), func(f fault) bool { return f.ofServers })
 	return []fault{
-		{name: "slots moved", inject: moveSlot},
+		{name: "slots moved", inject: moveSlot, atTurns: movesAtTurns},
 		{name: "slots moved while all wait", rests: true, announced: true, inject: moveSlot},
 		{name: "slots moved amid other faults", inject: func(e *episode) {
 			var both sync.WaitGroup

@@ -16,7 +16,8 @@ import (
 // The callers' short leases hide a whole kind of bug: a waiter that misses its grant, or whose subscription is dead, is
 // saved by the end of the lease. So some waiters are parked throughout an episode, behind a lease that outlasts it. When
 // the other callers have finished, the masters have to hear these waiters (G4) and fall quiet (G11). Then the controller
-// releases the keys, and each parked waiter has to get its turn (G5), and none before (G1).
+// releases the keys, and each parked waiter has to get its turn (G5), and none before (G1). Some waiters are parked only
+// when the faults are over, and show whether their managers can still subscribe.
 const (
 	parkedTTL = 24 * time.Hour
 
@@ -47,6 +48,7 @@ func (w *worker) park(ctx context.Context, manager *redislock.LockManager, at in
 		lock, err := manager.Acquire(ownvalue.With(ctx, value), parkedOf(key), parkedTTL)
 		if err == nil || ctx.Err() != nil {
 			w.log.Add(history.Event{Kind: history.Woken, Key: key, Manager: at, Err: message(err)})
+			time.Sleep(w.ParkedHold)
 			_ = lock.Unlock() // if the key stays, the next waiter reports that
 			return
 		}
@@ -75,12 +77,6 @@ func (e *episode) closeGates() {
 
 // openGates releases them, as a manager would.
 func (e *episode) openGates() {
-	if e.fault.skips && e.fault.on != quorum {
-		e.count("cut off at its turn", "w0.")
-		e.proxies[0].set(weather{refuse: true})
-		e.proxies[0].reset()
-		time.AfterFunc(maxTTL, e.proxies[0].heal)
-	}
 	e.openedAt = history.Now()
 	for _, key := range e.site.keys() {
 		name := parkedOf(key)
@@ -180,5 +176,9 @@ func (e *episode) checkParked(events []history.Event) {
 		who := fmt.Sprintf("manager %d of %s", woken.Manager, woken.Process)
 		e.judge("G5", "parked waiters", woken.Err == "", "%s had no turn within %v of the release: %s", who, parkedPatience, woken.Err)
 		e.judge("G1", "parked waiters", woken.At > e.openedAt, "%s got %s before its release", who, parkedOf(woken.Key))
+		if took := time.Duration(woken.At - e.openedAt); e.fault.announced {
+			e.judge("G3", "parked waiters", took < announcedPatience+slots*managers*heldAtTurns,
+				"%s had its turn %v after the release, although the servers told it what had happened", who, took)
+		}
 	}
 }

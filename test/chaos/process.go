@@ -64,6 +64,9 @@ func (e *episode) startWorker(slot int) error {
 	if e.fault.besides() {
 		load.Beside = e.beside
 	}
+	if e.fault.atTurns != nil {
+		load.ParkedHold, load.NeedsEvents = heldAtTurns, e.fault.needsEvents
+	}
 	if e.fault.crash {
 		load.CrashAt = 1 + e.rng.Int64N(600)
 	}

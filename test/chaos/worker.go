@@ -41,6 +41,9 @@ type workload struct {
 	Beside   int   // of so many calls in a hundred readers, permits and several keys are a part
 	Parks    bool  // see parked.go
 	CrashAt  int64 // kill -9 of itself at this step of the conversation with Redis; 0: never
+
+	ParkedHold  time.Duration // how long a parked waiter holds its key
+	NeedsEvents bool          // no manager does without keyspace events
 }
 
 // A worker is a process with several managers, each with its own connections and
@@ -63,6 +66,8 @@ func runWorker(load workload) error {
 
 	parking, giveUp := context.WithCancel(context.Background())
 	defer giveUp()
+	calling, stopCalling := context.WithCancel(context.Background())
+	defer stopCalling()
 	var running sync.WaitGroup
 	var managers []*redislock.LockManager
 	var clients []redis.UniversalClient
@@ -81,6 +86,9 @@ func runWorker(load workload) error {
 			client.AddHook(cuts{w.log})
 		}
 		mode := []redislock.KeyspaceMode{redislock.KeyspaceAuto, redislock.KeyspaceAuto, redislock.KeyspaceOff}[rng.IntN(3)]
+		if load.NeedsEvents {
+			mode = redislock.KeyspaceAuto
+		}
 		manager, err := manage(own, redislock.WithKeyspaceEvents(mode),
 			redislock.WithLogger(slog.New(slog.NewTextHandler(os.Stderr, nil)).With("manager", m)))
 		if err != nil {
@@ -88,9 +96,16 @@ func runWorker(load workload) error {
 		}
 		managers, clients = append(managers, manager), append(clients, own...)
 		for _, key := range load.Keys {
-			if load.Parks && rng.IntN(3) > 0 { // not everywhere, so that subscriptions still come and go
-				running.Go(func() { w.park(parking, manager, m, key) })
+			if !load.Parks {
+				break
 			}
+			late := rng.IntN(3) == 0 // so that subscriptions still come and go amid the faults
+			running.Go(func() {
+				if late {
+					<-calling.Done()
+				}
+				w.park(parking, manager, m, key)
+			})
 		}
 		// Callers who want the same pass locks on among themselves, but for those of a quorum.
 		alike, callers := m%2 == 0 && len(own) == 1, load.Callers
@@ -119,6 +134,7 @@ func runWorker(load workload) error {
 			w.healed.Store(true)
 		case "stop":
 			w.stop.Store(true)
+			stopCalling()
 		}
 	}
 	time.AfterFunc(parkedPatience, giveUp)

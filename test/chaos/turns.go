@@ -1,0 +1,147 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/test/history"
+)
+
+// The turns of the parked waiters are where a lost grant shows, since no lease ends to make up for it. So some faults
+// come once more just then. Each function here is such a fault: it opens the gates, and returns when all is healed.
+
+// heldAtTurns is how long a parked waiter holds its key under these faults, so that the line outlasts them.
+const heldAtTurns = 200 * time.Millisecond
+
+// cutOffAtTurns has one worker skipped. Its waiters have to come back to the places that they had (G2).
+func cutOffAtTurns(e *episode) {
+	places := e.parkedPlaces()
+	e.disconnect("w0.", e.proxies[:1])
+	e.openGates()
+	time.Sleep(heldAtTurns / 2)
+	e.proxies[0].heal()
+	for range 20 {
+		for member, now := range e.parkedPlaces() {
+			before, stood := places[member]
+			e.judge("G2", "parked waiters", !stood || now == before, "%s came back to place %.0f, not %.0f", member, now, before)
+		}
+		time.Sleep(heldAtTurns / 4)
+	}
+}
+
+// allCutOffAtTurns releases the keys while the masters hear nobody, as after a failover. The lines have to stay (G2).
+func allCutOffAtTurns(e *episode) {
+	e.disconnect("", e.proxies[:])
+	e.awaitSubscribers(0)
+	places := e.parkedPlaces()
+	e.openGates()
+	left := e.parkedPlaces()
+	e.judge("G2", "parked waiters", len(left) == len(places), "a release that nobody heard left %d of %d waiters in line", len(left), len(places))
+	e.healNetwork()
+}
+
+// grantsLostAtTurns has the first grants sent to connections that deliver nothing any more, and break later.
+func grantsLostAtTurns(e *episode) {
+	e.count("grants lost", "")
+	for _, worker := range e.proxies {
+		for _, p := range worker {
+			p.forget()
+		}
+	}
+	e.openGates()
+	time.Sleep(heldAtTurns)
+	e.healNetwork()
+}
+
+// repliesLostAtTurns cuts many connections instead of passing a reply or a message.
+func repliesLostAtTurns(e *episode) {
+	e.count("lost replies", "")
+	var lossy sync.WaitGroup
+	lossy.Go(func() { forAWhile(e.proxies[:], weather{loseReply: 0.2}, 6*heldAtTurns) })
+	e.openGates()
+	lossy.Wait()
+}
+
+// failoverAtTurns releases the keys at a new master, without waiting for the managers to find it.
+func failoverAtTurns(e *episode) {
+	e.site.(failingOver).handOver(e)
+	e.openGates()
+}
+
+// movesAtTurns has all slots migrate while their lines move on.
+func movesAtTurns(e *episode) {
+	e.openGates()
+	for key := range e.site.keys() {
+		e.move(key, 2*heldAtTurns)
+	}
+}
+
+// deletedAtTurns frees the keys as a program does that knows nothing of lines. Only keyspace events tell of that.
+func deletedAtTurns(e *episode) {
+	e.count("foreign release", nobody)
+	e.openedAt = history.Now()
+	for _, key := range e.site.keys() {
+		e.undo(e.site.master(key), "del", parkedOf(key))
+	}
+}
+
+// busyAtTurns has a server turn busy while the managers subscribe again, after their first channel and before the
+// others. Then it frees the keys in a way that only those others tell of.
+func busyAtTurns(e *episode) {
+	const oneWay = 50 * time.Millisecond
+	e.disconnect("", e.proxies[:])
+	e.awaitSubscribers(0)
+	for _, p := range e.proxies {
+		p.set(weather{delay: oneWay})
+	}
+	e.awaitSubscribers(1)
+	busy(e, e.site.masters())
+	e.healNetwork()
+	time.Sleep(time.Second)
+	deletedAtTurns(e)
+}
+
+// disconnect breaks the connections of the workers whose names begin with target, and refuses new ones.
+func (e *episode) disconnect(target string, hit []proxies) {
+	e.count("cut off at its turn", target)
+	for _, p := range hit {
+		p.set(weather{refuse: true})
+		p.reset()
+	}
+}
+
+// awaitSubscribers waits until no master has a subscriber of grants, for 0, or until each has one, for 1.
+func (e *episode) awaitSubscribers(n int) {
+	e.must(until("the masters count the subscribers", func(ctx context.Context) error {
+		for _, key := range e.site.keys() {
+			admin := e.site.master(key).admin
+			list := admin.PubSubChannels
+			if e.fault.on == cluster {
+				list = admin.PubSubShardChannels
+			}
+			_, grants := e.sharedNames(key)
+			if channels, err := list(ctx, grants+"*").Result(); err != nil || min(len(channels), 1) != n {
+				return fmt.Errorf("channels %v, error %v", channels, err)
+			}
+		}
+		return nil
+	}))
+}
+
+// parkedPlaces returns the place of each parked waiter that stands in a line.
+func (e *episode) parkedPlaces() map[string]float64 {
+	places := make(map[string]float64)
+	for _, key := range e.site.keys() {
+		e.must(until("the line is read", func(ctx context.Context) error {
+			line, err := e.site.master(key).admin.ZRangeWithScores(ctx, protocol.QueueOf(parkedOf(key)), 0, -1).Result()
+			for _, member := range line {
+				places[member.Member.(string)] = member.Score
+			}
+			return err
+		}))
+	}
+	return places
+}
