@@ -87,6 +87,9 @@ func faults() (all []fault) {
 		} else {
 			own = slices.Clone(anywhere)
 		}
+		if on.kind == single || on.kind == cluster {
+			own = append(own, fault{name: "lines lost while all wait", rests: true, inject: reset, atTurns: linesLostAtTurns})
+		}
 		own = append(own, fault{name: "all of these, two at a time", inject: func(e *episode) {
 			var both sync.WaitGroup
 			for range 2 {

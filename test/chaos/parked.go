@@ -21,13 +21,17 @@ import (
 const (
 	parkedTTL = 24 * time.Hour
 
+	// parkedPerKey: in each worker the first manager parks one waiter, and the second two. These differ in their TTL, so
+	// that one passes the lock to the other by the reply to its release, and not in memory.
+	parkedPerKey = slots * (1 + 2)
+
 	// parkedPatience is how long the turns may take. A subscription at a demoted server is found by a probe, in 10 s.
 	parkedPatience = 20 * time.Second
 
 	// announcedPatience is how long a subscription may take to follow if it need not wait for that probe.
 	announcedPatience = 4 * time.Second
 
-	// Servers are quiet if they run no more than quietScripts in quietFor. Each parked waiter costs one in 10 s.
+	// Servers are quiet if they run no more than quietScripts in quietFor. Each subscription costs one in 10 s.
 	quietFor     = 500 * time.Millisecond
 	quietScripts = 2
 
@@ -42,10 +46,10 @@ func parkedOf(key string) string { return "{" + key + "}-parked" }
 func (f fault) parks() bool { return f.second == check.SecondClass{} || f.second.Failover }
 
 // park waits for one turn, and asks again whenever a fault makes it fail.
-func (w *worker) park(ctx context.Context, manager *redislock.LockManager, at int, key string) {
+func (w *worker) park(ctx context.Context, manager *redislock.LockManager, at int, key string, ttl time.Duration) {
 	for n := 0; ; n++ {
-		value := fmt.Sprintf("%s/%d/%s/%d", w.Name, at, key, n)
-		lock, err := manager.Acquire(ownvalue.With(ctx, value), parkedOf(key), parkedTTL)
+		value := fmt.Sprintf("%s/%d/%s/%v/%d", w.Name, at, key, ttl, n)
+		lock, err := manager.Acquire(ownvalue.With(ctx, value), parkedOf(key), ttl)
 		if err == nil || ctx.Err() != nil {
 			w.log.Add(history.Event{Kind: history.Woken, Key: key, Manager: at, Err: message(err)})
 			time.Sleep(w.ParkedHold)
@@ -137,12 +141,12 @@ func (e *episode) allAreHeard(ctx context.Context, key string) error {
 // checkQuiet waits until the masters' own statistics show that nobody polls.
 func (e *episode) checkQuiet() {
 	err := until("the servers fall quiet", func(ctx context.Context) error {
-		before, err := e.scriptsRun(ctx)
+		before, err := e.callsOf(ctx, "eval", "evalsha")
 		if err != nil {
 			return err
 		}
 		time.Sleep(quietFor)
-		after, err := e.scriptsRun(ctx)
+		after, err := e.callsOf(ctx, "eval", "evalsha")
 		if err == nil && after-before > quietScripts {
 			err = fmt.Errorf("%d scripts in %v", after-before, quietFor)
 		}
@@ -151,16 +155,16 @@ func (e *episode) checkQuiet() {
 	e.judge("G11", "quiet", err == nil, "%v", err)
 }
 
-// scriptsRun returns how many scripts the masters have run.
-func (e *episode) scriptsRun(ctx context.Context) (all int, err error) {
+// callsOf returns how often the masters have run these commands.
+func (e *episode) callsOf(ctx context.Context, commands ...string) (all int, err error) {
 	for _, master := range e.site.masters() {
 		info, err := master.admin.InfoMap(ctx, "commandstats").Result()
 		if err != nil {
 			return 0, err
 		}
-		for _, name := range []string{"cmdstat_eval", "cmdstat_evalsha"} {
+		for _, name := range commands {
 			calls := 0
-			_, _ = fmt.Sscanf(info["Commandstats"][name], "calls=%d", &calls) // a command that never ran is not listed
+			_, _ = fmt.Sscanf(info["Commandstats"]["cmdstat_"+name], "calls=%d", &calls) // a command that never ran is not listed
 			all += calls
 		}
 	}
@@ -177,7 +181,7 @@ func (e *episode) checkParked(events []history.Event) {
 		e.judge("G5", "parked waiters", woken.Err == "", "%s had no turn within %v of the release: %s", who, parkedPatience, woken.Err)
 		e.judge("G1", "parked waiters", woken.At > e.openedAt, "%s got %s before its release", who, parkedOf(woken.Key))
 		if took := time.Duration(woken.At - e.openedAt); e.fault.announced {
-			e.judge("G3", "parked waiters", took < announcedPatience+slots*managers*heldAtTurns,
+			e.judge("G3", "parked waiters", took < announcedPatience+parkedPerKey*heldAtTurns,
 				"%s had its turn %v after the release, although the servers told it what had happened", who, took)
 		}
 	}

@@ -8,9 +8,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
+	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/test/history"
 )
 
@@ -65,7 +67,13 @@ func (e *episode) startWorker(slot int) error {
 		load.Beside = e.beside
 	}
 	if e.fault.atTurns != nil {
-		load.ParkedHold, load.NeedsEvents = heldAtTurns, e.fault.needsEvents
+		load.ParkedHold = heldAtTurns
+	}
+	if e.fault.needsEvents { // one manager alone has them, so that no other makes up for one that it misses
+		load.Keyspace = slices.Repeat([]redislock.KeyspaceMode{redislock.KeyspaceOff}, managers)
+		if slot == 0 {
+			load.Keyspace[0] = redislock.KeyspaceAuto
+		}
 	}
 	if e.fault.crash {
 		load.CrashAt = 1 + e.rng.Int64N(600)

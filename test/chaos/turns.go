@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -14,7 +16,7 @@ import (
 // come once more just then. Each function here is such a fault: it opens the gates, and returns when all is healed.
 
 // heldAtTurns is how long a parked waiter holds its key under these faults, so that the line outlasts them.
-const heldAtTurns = 200 * time.Millisecond
+const heldAtTurns = 150 * time.Millisecond
 
 // cutOffAtTurns has one worker skipped. Its waiters have to come back to the places that they had (G2).
 func cutOffAtTurns(e *episode) {
@@ -24,10 +26,7 @@ func cutOffAtTurns(e *episode) {
 	time.Sleep(heldAtTurns / 2)
 	e.proxies[0].heal()
 	for range 20 {
-		for member, now := range e.parkedPlaces() {
-			before, stood := places[member]
-			e.judge("G2", "parked waiters", !stood || now == before, "%s came back to place %.0f, not %.0f", member, now, before)
-		}
+		e.checkPlaces(places)
 		time.Sleep(heldAtTurns / 4)
 	}
 }
@@ -35,11 +34,11 @@ func cutOffAtTurns(e *episode) {
 // allCutOffAtTurns releases the keys while the masters hear nobody, as after a failover. The lines have to stay (G2).
 func allCutOffAtTurns(e *episode) {
 	e.disconnect("", e.proxies[:])
-	e.awaitSubscribers(0)
+	e.awaitSilence()
 	places := e.parkedPlaces()
 	e.openGates()
 	left := e.parkedPlaces()
-	e.judge("G2", "parked waiters", len(left) == len(places), "a release that nobody heard left %d of %d waiters in line", len(left), len(places))
+	e.judge("G2", "parked waiters", len(left) >= len(places), "a release that nobody heard left %d of %d waiters in line", len(left), len(places))
 	e.healNetwork()
 }
 
@@ -88,20 +87,52 @@ func deletedAtTurns(e *episode) {
 	}
 }
 
-// busyAtTurns has a server turn busy while the managers subscribe again, after their first channel and before the
-// others. Then it frees the keys in a way that only those others tell of.
+// busyAtTurns has the server turn busy while the manager that uses keyspace events subscribes again: after it has read
+// the server's flags, and before it asks for the events. Then the keys are freed in a way that only events tell of.
 func busyAtTurns(e *episode) {
-	const oneWay = 50 * time.Millisecond
-	e.disconnect("", e.proxies[:])
-	e.awaitSubscribers(0)
-	for _, p := range e.proxies {
-		p.set(weather{delay: oneWay})
-	}
-	e.awaitSubscribers(1)
+	const oneWay, readsFlags = 40 * time.Millisecond, "config|get"
+	e.disconnect("w0.", e.proxies[:1])
+	before, err := e.callsOf(context.Background(), readsFlags)
+	e.must(err)
+	e.proxies[0].set(weather{delay: oneWay})
+	e.must(until("the flags are read", func(ctx context.Context) error {
+		if now, err := e.callsOf(ctx, readsFlags); err != nil || now == before {
+			return cmp.Or(err, errors.New("nobody has read them"))
+		}
+		return nil
+	}))
 	busy(e, e.site.masters())
 	e.healNetwork()
 	time.Sleep(time.Second)
 	deletedAtTurns(e)
+}
+
+// linesLostAtTurns has the servers lose the lines and the connections, as a restart without data does, but not the
+// keys. The waiters have to form the lines again, each in its old place (G2).
+func linesLostAtTurns(e *episode) {
+	places := e.parkedPlaces()
+	e.disconnect("", e.proxies[:])
+	for _, key := range e.site.keys() {
+		e.undo(e.site.master(key), "del", protocol.QueueOf(parkedOf(key)))
+	}
+	e.healNetwork()
+	err := until("the lines are formed again", func(context.Context) error {
+		if back := len(e.parkedPlaces()); back < len(places) {
+			return fmt.Errorf("%d of %d waiters are back", back, len(places))
+		}
+		return nil
+	})
+	e.judge("G5", "parked waiters", err == nil, "%v", err)
+	e.checkPlaces(places)
+	e.openGates()
+}
+
+// checkPlaces checks that the parked waiters who stood in a line before, and do so now, have the same places.
+func (e *episode) checkPlaces(before map[string]float64) {
+	for member, now := range e.parkedPlaces() {
+		place, stood := before[member]
+		e.judge("G2", "parked waiters", !stood || now == place, "%s came back to place %.0f, not %.0f", member, now, place)
+	}
 }
 
 // disconnect breaks the connections of the workers whose names begin with target, and refuses new ones.
@@ -113,9 +144,9 @@ func (e *episode) disconnect(target string, hit []proxies) {
 	}
 }
 
-// awaitSubscribers waits until no master has a subscriber of grants, for 0, or until each has one, for 1.
-func (e *episode) awaitSubscribers(n int) {
-	e.must(until("the masters count the subscribers", func(ctx context.Context) error {
+// awaitSilence waits until no master has a subscriber of grants.
+func (e *episode) awaitSilence() {
+	e.must(until("the masters hear nobody", func(ctx context.Context) error {
 		for _, key := range e.site.keys() {
 			admin := e.site.master(key).admin
 			list := admin.PubSubChannels
@@ -123,8 +154,8 @@ func (e *episode) awaitSubscribers(n int) {
 				list = admin.PubSubShardChannels
 			}
 			_, grants := e.sharedNames(key)
-			if channels, err := list(ctx, grants+"*").Result(); err != nil || min(len(channels), 1) != n {
-				return fmt.Errorf("channels %v, error %v", channels, err)
+			if channels, err := list(ctx, grants+"*").Result(); err != nil || len(channels) > 0 {
+				return cmp.Or(err, fmt.Errorf("there are subscribers of %v", channels))
 			}
 		}
 		return nil

@@ -42,8 +42,8 @@ type workload struct {
 	Parks    bool  // see parked.go
 	CrashAt  int64 // kill -9 of itself at this step of the conversation with Redis; 0: never
 
-	ParkedHold  time.Duration // how long a parked waiter holds its key
-	NeedsEvents bool          // no manager does without keyspace events
+	ParkedHold time.Duration            // how long a parked waiter holds its key
+	Keyspace   []redislock.KeyspaceMode // of each manager; nil: by chance
 }
 
 // A worker is a process with several managers, each with its own connections and
@@ -86,8 +86,8 @@ func runWorker(load workload) error {
 			client.AddHook(cuts{w.log})
 		}
 		mode := []redislock.KeyspaceMode{redislock.KeyspaceAuto, redislock.KeyspaceAuto, redislock.KeyspaceOff}[rng.IntN(3)]
-		if load.NeedsEvents {
-			mode = redislock.KeyspaceAuto
+		if load.Keyspace != nil {
+			mode = load.Keyspace[m]
 		}
 		manager, err := manage(own, redislock.WithKeyspaceEvents(mode),
 			redislock.WithLogger(slog.New(slog.NewTextHandler(os.Stderr, nil)).With("manager", m)))
@@ -100,12 +100,14 @@ func runWorker(load workload) error {
 				break
 			}
 			late := rng.IntN(3) == 0 // so that subscriptions still come and go amid the faults
-			running.Go(func() {
-				if late {
-					<-calling.Done()
-				}
-				w.park(parking, manager, m, key)
-			})
+			for nth := range m + 1 {
+				running.Go(func() {
+					if late {
+						<-calling.Done()
+					}
+					w.park(parking, manager, m, key, parkedTTL+time.Duration(nth)*time.Second)
+				})
+			}
 		}
 		// Callers who want the same pass locks on among themselves, but for those of a quorum.
 		alike, callers := m%2 == 0 && len(own) == 1, load.Callers
