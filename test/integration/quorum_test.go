@@ -321,7 +321,7 @@ func TestQuorumAcquisitionThatIsTooLate(t *testing.T) {
 		}))
 	}
 	m := newQuorum(t, clients)
-	require.NoError(t, acquire(t, m, "key", ttl).Unlock())
+	require.NoError(t, acquire(t, m, "key", time.Minute).Unlock()) // connects
 	slow.Store(true)
 	r := soon(t, m.Lock(ctx, "key", ttl))
 	require.Error(t, r.Err)
