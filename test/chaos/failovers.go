@@ -47,7 +47,10 @@ func failovers(others []fault) []fault {
 		{name: "planned failover", replaces: true, inject: handOver},
 		{name: "planned failover amid other faults", replaces: true, inject: amid},
 		{name: "planned failover while all wait", replaces: true, rests: true, inject: handOver},
-		{name: "planned failover just before a release", replaces: true, rests: true, announced: true, inject: reset, atTurns: failoverAtTurns},
+		{
+			name: "planned failover just before a release", replaces: true, rests: true, announced: true, listeners: noManager,
+			inject: reset, atTurns: failoverAtTurns,
+		},
 		{name: "kill -9 of the master", replaces: true, second: lost, inject: kill},
 		{name: "kill -9 of the master while all wait", replaces: true, rests: true, second: lost, inject: kill},
 		{name: outlived[true], replaces: true, second: lost, inject: outlive(true)},

@@ -30,12 +30,23 @@ type fault struct {
 	still        bool   // which answer nobody meanwhile
 	crash        bool   // the workers kill themselves at a step of their conversation with Redis
 	rests        bool   // only the parked waiters are there, so no failing request tells a manager of the fault
+	sparse       bool   // managers have few callers, so in a cluster they leave the channels of slots all the time
 	announced    bool   // the servers tell subscribers of it
 	movableClock bool
 	inject       func(*episode)
 	atTurns      func(*episode) // what goes wrong as the parked waiters have their turns, see turns.go; not on a quorum
-	needsEvents  bool           // that frees the keys in a way that only keyspace events tell of
+	listeners    listeners      // of keyspace events
 }
+
+// listeners are the managers that use keyspace events. Where there are several, one makes up for what another misses;
+// and where there is one, events make up for a missed message.
+type listeners int
+
+const (
+	byChance   listeners = iota // two in three
+	oneManager                  // the first of the first worker
+	noManager
+)
 
 // besides reports whether the episode includes readers, permits and several keys. A quorum has no readers or permits,
 // and where Redis loses data they have only the guarantees that all locks have.
@@ -70,7 +81,7 @@ func faults() (all []fault) {
 		{name: "kill -9 of a waiter", inject: func(e *episode) { e.kill("waiter") }},
 		{name: "requests get lost", inject: func(e *episode) { e.hole(true, false) }},
 		{name: "replies get lost", inject: func(e *episode) { e.hole(false, true) }},
-		{name: "a foreign locker", inject: foreign, atTurns: deletedAtTurns, needsEvents: true},
+		{name: "a foreign locker", inject: foreign, atTurns: deletedAtTurns, listeners: oneManager},
 	}
 	for _, f := range ofServersBesides {
 		besides = append(besides, fault{name: f.name, ofServers: true, still: f.still, inject: f.onAll})
@@ -83,7 +94,7 @@ func faults() (all []fault) {
 			own = append(own, fault{name: "none", none: true, inject: idle})
 			own = append(own, mixed...)
 			own = append(own, fault{name: "kill -9 of oneself at any step", crash: true, inject: idle})
-			own = append(own, fault{name: "busy script as the managers subscribe", rests: true, inject: reset, atTurns: busyAtTurns, needsEvents: true})
+			own = append(own, fault{name: "busy script as the managers subscribe", rests: true, inject: reset, atTurns: busyAtTurns, listeners: oneManager})
 		} else {
 			own = slices.Clone(anywhere)
 		}
@@ -112,6 +123,7 @@ func faults() (all []fault) {
 			own = append(own, failovers(mixed)...)
 			if on.kind == cluster {
 				own = append(own, moves(mixed)...)
+				own = append(own, fault{name: "executed, then cut, as channels come and go", sparse: true, inject: loseReplies})
 				own = append(own, fault{
 					name: "master cut off from all other servers", replaces: true, second: check.SecondClass{Failover: true}, inject: cutOff,
 				})

@@ -21,9 +21,9 @@ import (
 const (
 	parkedTTL = 24 * time.Hour
 
-	// parkedPerKey: in each worker the first manager parks one waiter, and the second two. These differ in their TTL, so
+	// parkedPerWorker wait for each key: one of the first manager, and two of the second. These differ in their TTL, so
 	// that one passes the lock to the other by the reply to its release, and not in memory.
-	parkedPerKey = slots * (1 + 2)
+	parkedPerWorker = 3
 
 	// parkedPatience is how long the turns may take. A subscription at a demoted server is found by a probe, in 10 s.
 	parkedPatience = 20 * time.Second
@@ -104,8 +104,8 @@ func (e *episode) sharedNames(key string) (fence, grants string) {
 	return fence, grants
 }
 
-// checkHeard waits until each master counts a subscriber for each live waiter that is parked there. A release
-// would skip any other.
+// checkHeard waits until each live parked waiter stands in its line, and the master counts a subscriber for it. A
+// release would skip any other.
 func (e *episode) checkHeard() {
 	began := time.Now()
 	err := until("the masters hear all waiters", func(ctx context.Context) (err error) {
@@ -128,14 +128,24 @@ func (e *episode) allAreHeard(ctx context.Context, key string) error {
 	}
 	_, grants := e.sharedNames(key)
 	members, err := admin.ZRange(ctx, protocol.QueueOf(parkedOf(key)), 0, -1).Result()
+	if err != nil {
+		return err
+	}
+	standing := make(map[*process]int)
 	for _, member := range members {
 		waiter, _ := protocol.ParseMember(member)
-		channel := grants + waiter.Manager
-		if p := e.owner(waiter.Value); p != nil && p.lives() && count(ctx, channel).Val()[channel] == 0 {
+		channel, p := grants+waiter.Manager, e.owner(waiter.Value)
+		if p != nil && p.lives() && count(ctx, channel).Val()[channel] == 0 {
 			return fmt.Errorf("%s is not subscribed there", waiter.Value)
 		}
+		standing[p]++
 	}
-	return err
+	for _, p := range e.current() {
+		if p.lives() && standing[p] < parkedPerWorker {
+			return fmt.Errorf("%d of the %d waiters of %s stand in the line of %s", standing[p], parkedPerWorker, p.name, parkedOf(key))
+		}
+	}
+	return nil
 }
 
 // checkQuiet waits until the masters' own statistics show that nobody polls.
@@ -181,7 +191,7 @@ func (e *episode) checkParked(events []history.Event) {
 		e.judge("G5", "parked waiters", woken.Err == "", "%s had no turn within %v of the release: %s", who, parkedPatience, woken.Err)
 		e.judge("G1", "parked waiters", woken.At > e.openedAt, "%s got %s before its release", who, parkedOf(woken.Key))
 		if took := time.Duration(woken.At - e.openedAt); e.fault.announced {
-			e.judge("G3", "parked waiters", took < announcedPatience+parkedPerKey*heldAtTurns,
+			e.judge("G3", "parked waiters", took < announcedPatience+slots*parkedPerWorker*heldAtTurns,
 				"%s had its turn %v after the release, although the servers told it what had happened", who, took)
 		}
 	}

@@ -69,11 +69,14 @@ func (e *episode) startWorker(slot int) error {
 	if e.fault.atTurns != nil {
 		load.ParkedHold = heldAtTurns
 	}
-	if e.fault.needsEvents { // one manager alone has them, so that no other makes up for one that it misses
+	if e.fault.listeners != byChance {
 		load.Keyspace = slices.Repeat([]redislock.KeyspaceMode{redislock.KeyspaceOff}, managers)
-		if slot == 0 {
+		if e.fault.listeners == oneManager && slot == 0 {
 			load.Keyspace[0] = redislock.KeyspaceAuto
 		}
+	}
+	if e.fault.sparse {
+		load.Callers = 1
 	}
 	if e.fault.crash {
 		load.CrashAt = 1 + e.rng.Int64N(600)
