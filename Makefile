@@ -135,7 +135,7 @@ mutants: redis
 	cd test && $(GO) run ./mutants -jobs 2
 
 planted: redis
-	cd test && $(GO) run ./mutants -jobs 2 -chaos 2m -report ../docs/reliability.md
+	cd test && $(GO) run ./mutants -jobs 3 -chaos 2m -report ../docs/reliability.md
 
 model: tools
 	test/model/verify.sh full doc

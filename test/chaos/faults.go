@@ -120,10 +120,10 @@ func faults() (all []fault) {
 		case quorum:
 			own = append(own, ofOneNode()...)
 		default:
-			own = append(own, failovers(mixed)...)
+			own = append(own, failovers(on.kind, mixed)...)
 			if on.kind == cluster {
 				own = append(own, moves(mixed)...)
-				own = append(own, fault{name: "executed, then cut, as channels come and go", sparse: true, inject: loseReplies})
+				own = append(own, fault{name: "a channel is left, then cut", sparse: true, inject: loseLeaving})
 				own = append(own, fault{
 					name: "master cut off from all other servers", replaces: true, second: check.SecondClass{Failover: true}, inject: cutOff,
 				})
@@ -231,6 +231,12 @@ func (e *episode) hole(requests, replies bool) {
 
 func loseReplies(e *episode) {
 	e.through("lost replies", weather{loseReply: 0.05}, 100*time.Millisecond+e.upTo(500*time.Millisecond))
+}
+
+// loseLeaving cuts connections instead of passing the confirmation that a slot's channel was left.
+func loseLeaving(e *episode) {
+	e.count("lost confirmations", "")
+	forAWhile(e.proxies[:], weather{loseWord: "sunsubscribe"}, time.Second+e.upTo(time.Second))
 }
 
 func reset(e *episode) {

@@ -97,6 +97,7 @@ type weather struct {
 	refuse        bool          // no new connections
 	refused       string        // none from this host
 	loseReply     float64       // probability that a connection is cut instead of passing a reply
+	loseWord      string        // if set, it is always cut instead of passing a reply with this word
 }
 
 // A pipe is one direction of one connection.
@@ -274,7 +275,7 @@ func (p *proxy) take(one *pipe) {
 func (p *proxy) pass(one *pipe, data []byte) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if one.replies && p.rng.Float64() < p.now.loseReply {
+	if one.replies && (p.rng.Float64() < p.now.loseReply || p.now.loseWord != "" && bytes.Contains(data, []byte(p.now.loseWord))) {
 		return false
 	}
 	late := p.now.delay
