@@ -159,3 +159,28 @@ func TestLedgerKnowsAllPlacesOfAWaiter(t *testing.T) {
 		}
 	}
 }
+
+// aliases are owners of which a value with a prime is a former value of the same acquisition.
+type aliases struct{ owners }
+
+func (aliases) Name(value string) string { return strings.TrimSuffix(value, "'") }
+
+// A late request under a former value gives a reader a second hold, which its manager may release. The first may not go.
+func TestLedgerExcusesOnlyTheSurplusHold(t *testing.T) {
+	readers := func(values ...string) sharers.State {
+		state := sharers.State{Value: "S.1.b", Ends: 2000, Sharers: map[string]float64{"S.1.b": -float64(len(values))}}
+		for _, value := range values {
+			state.Sharers["1:"+value] = 2000
+		}
+		return state
+	}
+	for stays, violations := range map[string]int{"b": 0, "b'": 1} {
+		var found []string
+		ledger := sharers.Ledger{Owners: aliases{owners{keeps: "b"}}, Broken: func(_, text string, _ ...string) { found = append(found, text) }}
+		for i, state := range []sharers.State{readers("b"), readers("b", "b'"), readers(stays)} {
+			now := int64(100 * i)
+			ledger.Step(state, sharers.Step{Number: i, From: now, To: now})
+		}
+		require.Len(t, found, violations, "%s stays", stays)
+	}
+}
