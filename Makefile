@@ -16,7 +16,7 @@
 # make deadlocks  random graphs of who waits for whom, against what was true; GRAPHS=10000 in fake time, and
 #               PROCESSES=300 with real processes
 # make servers  all tests on other servers and versions, which it installs; ON="redis8 valkey9", QUICK=1; docs/servers.md
-# make clients  the suite with all kinds of clients, on several versions of go-redis; GOREDIS=v9.21.0; docs/servers.md
+# make clients  the suite with all kinds of clients, on the lowest and the newest go-redis; GOREDIS=v9.24.0; docs/servers.md
 # make newest   the tests of the root module and the integration tests with the newest go-redis
 # make soak     chaos, simulation, tests that live on chance, scripts and fuzzing in turn, for hours; FOR=8h, SERVERS=folder
 # make fuzz     fuzzes each target for a while, or some: FUZZ="FuzzKeys FuzzFlags"

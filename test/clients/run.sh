@@ -3,14 +3,13 @@
 #
 #	test/clients/run.sh [-share i/n] [VERSION...]
 #
-# A version is such as v9.23.0; without any, these are the lowest that the suite passes
-# with, the one of go.mod, and the newest that there is. With -share 2/7 it is every
+# A version is such as v9.24.0; without any, these are the lowest that the library allows,
+# which is the one of go.mod, and the newest that there is. With -share 2/7 it is every
 # seventh kind, from the second on. Nothing of the repository is changed: each version
 # has a go.mod of its own, in a temporary folder. It says of each kind how many tests
 # passed, and in what time.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-lowest=v9.19.0
 jobs=3 # processes; they wait more than they work
 
 share=1/1
@@ -18,7 +17,7 @@ if [ "${1-}" = -share ]; then share=$2; shift 2; fi
 first=${share%/*} step=${share#*/}
 if [ $# -eq 0 ]; then
 	# shellcheck disable=SC2046
-	set -- $(printf '%s\n' "$lowest" "$(go list -m -f '{{.Version}}' github.com/redis/go-redis/v9)" \
+	set -- $(printf '%s\n' "$(go list -m -f '{{.Version}}' github.com/redis/go-redis/v9)" \
 		"$(go list -m -f '{{.Version}}' github.com/redis/go-redis/v9@latest)" | sort -uV)
 fi
 temp=$(mktemp -d)
@@ -28,7 +27,7 @@ for version; do
 	dir=$temp/$version
 	mkdir "$dir"
 	cp go.mod go.sum "$dir"
-	# Replaced, since go get would not go below the version that the library requires.
+	# Replaced, so that no other dependency changes with it.
 	go mod edit -replace "github.com/redis/go-redis/v9=github.com/redis/go-redis/v9@$version" "$dir/go.mod"
 	go test -modfile="$dir/go.mod" -mod=mod -vet=off -race -c -o "$dir/suite.test" ./integration
 	echo "go-redis $version, $(redis-server --version)"
