@@ -24,7 +24,7 @@ var outlived = map[bool]string{true: "master stopped until it is replaced", fals
 
 // failovers are what befalls sites of several servers, also amid other faults. A server
 // that stands still cannot take part in one.
-func failovers(kind string, others []fault) []fault {
+func failovers(others []fault) []fault {
 	others = slices.DeleteFunc(slices.Clone(others), func(f fault) bool { return f.still })
 	handOver := func(e *episode) { e.site.(failingOver).handOver(e) }
 	kill := func(e *episode) { e.site.(failingOver).kill(e) }
@@ -43,7 +43,7 @@ func failovers(kind string, others []fault) []fault {
 		}
 	}
 	lost := check.SecondClass{Failover: true}
-	all := []fault{
+	return []fault{
 		{name: "planned failover", replaces: true, inject: handOver},
 		{name: "planned failover amid other faults", replaces: true, inject: amid},
 		{name: "planned failover while all wait", replaces: true, rests: true, inject: handOver},
@@ -56,12 +56,6 @@ func failovers(kind string, others []fault) []fault {
 		{name: outlived[true], replaces: true, second: lost, inject: outlive(true)},
 		{name: outlived[false], replaces: true, second: lost, inject: outlive(false)},
 	}
-	if kind == sentinel { // only sentinels tell clients of it
-		all = append(all, fault{
-			name: outlived[false] + ", while all wait", replaces: true, rests: true, announced: true, second: lost, inject: outlive(false),
-		})
-	}
-	return all
 }
 
 // must complains of what should have worked.

@@ -120,7 +120,7 @@ func faults() (all []fault) {
 		case quorum:
 			own = append(own, ofOneNode()...)
 		default:
-			own = append(own, failovers(on.kind, mixed)...)
+			own = append(own, failovers(mixed)...)
 			if on.kind == cluster {
 				own = append(own, moves(mixed)...)
 				own = append(own, fault{name: "a channel is left, then cut", sparse: true, inject: loseLeaving})

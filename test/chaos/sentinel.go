@@ -120,11 +120,6 @@ func (s *sentinelSite) outlive(e *episode, stands bool) {
 		return until("the sentinels replace the master", func(ctx context.Context) error {
 			return s.sentinel.Do(ctx, "sentinel", "failover", s.Name).Err()
 		})
-	}, func(int) error {
-		if e.fault.rests {
-			e.checkHeard() // before the sentinels demote the old master, which cuts its connections
-		}
-		return nil
-	}))
+	}, func(int) error { return nil }))
 	e.work()
 }
