@@ -430,3 +430,40 @@ func TestErrorSaysThatTheWayIsLongerThanTheTTL(t *testing.T) {
 		require.ErrorContains(t, err, "a round trip to Redis takes 60ms, and the TTL is 50ms")
 	})
 }
+
+// lateTimer is a context whose timer fires a moment after its deadline, as any may on a busy machine.
+type lateTimer struct{ context.Context }
+
+func (c lateTimer) Deadline() (time.Time, bool) {
+	deadline, ok := c.Context.Deadline()
+	return deadline.Add(-time.Millisecond), ok
+}
+
+// A client with ContextTimeoutEnabled sets the context's deadline on its connection. If that passes first, a call still
+// fails with the error of its context, and not with the connection's.
+func TestDeadlineThatTheConnectionNoticesFirst(t *testing.T) {
+	onKindsOfClients(t, func(t *testing.T, b *bubble) {
+		m := b.manager
+		held := acquire(t, m, "held", time.Hour)
+		b.frozen.Store(true)
+		for name, call := range map[string]func(context.Context) error{
+			"Lock":      func(ctx context.Context) error { return m.Lock(ctx, "key", time.Hour).Wait().Err },
+			"TryLock":   func(ctx context.Context) error { _, err := m.TryLock(ctx, "other", time.Hour); return err },
+			"Extend":    func(ctx context.Context) error { return held.Extend(ctx, time.Hour) },
+			"Downgrade": held.Downgrade,
+			"SetLimit":  func(ctx context.Context) error { return m.Semaphore("permits", 5).SetLimit(ctx, 3) },
+			"Inspect":   func(ctx context.Context) error { _, err := m.Inspect(ctx, "key"); return err },
+			"Leader":    func(ctx context.Context) error { _, err := m.Leader(ctx, "key"); return err },
+			"Locks": func(ctx context.Context) (err error) {
+				for _, err = range m.Locks(ctx, "*") {
+				}
+				return err
+			},
+		} {
+			within, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+			assert.ErrorIs(t, call(lateTimer{within}), context.DeadlineExceeded, name)
+			cancel()
+		}
+		_ = m.Close() // it gets no answer either
+	})
+}
