@@ -176,6 +176,7 @@ func TestRenewalsShareARoundTrip(t *testing.T) {
 		for i := range 100 {
 			acquire(t, b.manager, fmt.Sprint("key", i), 30*time.Second, redislock.WithAutoRenew(time.Hour))
 		}
+		time.Sleep(3 * time.Second) // until the holders' notes are written
 		var pipelines atomic.Int32
 		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 			if cmds[0].Name() == "evalsha" || cmds[0].Name() == "eval" { // not the client's own greeting
@@ -183,7 +184,7 @@ func TestRenewalsShareARoundTrip(t *testing.T) {
 			}
 			return next(ctx, cmds)
 		}))
-		time.Sleep(29 * time.Second)
+		time.Sleep(26 * time.Second)
 		synctest.Wait()
 		require.LessOrEqual(t, pipelines.Load(), int32(4))
 		require.GreaterOrEqual(t, pipelines.Load(), int32(2))
