@@ -171,6 +171,32 @@ func TestAPlaceIsGivenUpByAnUnheardTurnOnly(t *testing.T) {
 	}
 }
 
+// A server that is killed may not have told the last who joined of their places. Those who joined earlier know theirs.
+func TestAPlaceIsLostWithARestartIfItWasJustGiven(t *testing.T) {
+	for between, broken := range map[int64]bool{1: false, 300: true} {
+		w := newWorld()
+		w.of("", history.Fault, nil)
+		w.lock("a", "k", "p1", 1000, false)
+		b := w.lock("b", "k", "p2", 500, false)
+		w.pass(between)
+		c := w.lock("c", "k", "p1", 500, false)
+		w.begin()
+		w.entry(aof.Restarted)
+		w.key("k").holder, w.key("k").queue, w.fence = "", nil, noFence
+		w.lock("d", "k", "p1", 500, false)
+		b.score = ""
+		w.look(c)
+		w.look(b)
+		for _, name := range []string{"d", "c", "b"} {
+			w.unlock(w.ops[name])
+		}
+		in := w.input()
+		in.SecondClass = check.SecondClass{Restart: true}
+		isOfOrder := func(v check.Violation) bool { return v.Guarantee == "G2" }
+		require.Equal(t, broken, slices.ContainsFunc(check.Check(in).Violations, isOfOrder), "b joined %d ms before c", between)
+	}
+}
+
 // Who joins anew after such a turn may have two requests under way, of which the second knows the old place.
 func TestAPlaceIsFoundAgainAfterAnUnheardTurn(t *testing.T) {
 	w, place := joinsAnew(true)

@@ -19,8 +19,9 @@ import (
 //
 // A waiter that has become the holder has had its turn. If it never heard of that, and its lease is over, it looks at
 // the line again, in its old place as well; but if the answer to its joining was lost, too, nobody knows that place any
-// more, and it joins anew. A waiter also loses its place if it joined at a master whose replacement never heard of it:
-// waiters that joined at the new master may be ahead of it.
+// more, and it joins anew. So does one whose server died before it had answered, and began again with nothing. A waiter
+// also loses its place if it joined at a master whose replacement never heard of it: waiters that joined at the new master
+// may be ahead of it.
 //
 // Besides:
 //   - nobody who has not joined gets the key over the heads of those who have,
@@ -62,6 +63,7 @@ type waiter struct {
 	score  float64
 	inLine bool
 	served bool    // has been the holder
+	untold bool    // it joined so shortly before a restart that the answer with its place may never have been sent
 	before *waiter // as it had its turn already, of which it never heard
 	adrift bool    // it joined a line that was lost: there is no place that it has to keep
 
@@ -102,16 +104,20 @@ func (l *line) apply(f *aof.Fact) {
 		l.deleted(f)
 	case aof.Unlink:
 		l.freed = otherwise
+	case aof.Restart:
+		for _, w := range l.waiters { // a score is the time of joining, in µs
+			w.untold = w.untold || l.last-w.score < float64(l.Slack.Microseconds())
+		}
+		l.lost()
 	case aof.Rewind: // whoever is in line now joins next
 		for _, fork := range l.log.Forks {
 			for _, w := range l.waiters {
 				w.adrift = w.adrift || fork.Rewound == f.Step && w.step > fork.Forked
 			}
 		}
-		fallthrough
-	case aof.Flush, aof.Restart:
-		l.freed = otherwise
-		l.empty()
+		l.lost()
+	case aof.Flush:
+		l.lost()
 	case aof.QueueEnd:
 		l.queueEnd(f)
 	}
@@ -126,7 +132,7 @@ func (l *line) join(f *aof.Fact, w *waiter) {
 				"%s joined with score %.0f and again (entry %d) with %.0f", w.value, w.score, f.Serial, f.Score)
 		}
 	}
-	if w == nil || w.served && !w.inLine && f.Score != w.score {
+	if w == nil || (w.served || w.untold) && !w.inLine && f.Score != w.score {
 		w = &waiter{value: f.Value, op: l.ops[f.Value], place: l.places, step: f.Step, score: f.Score, before: w}
 		w.adrift = l.SecondClass.Failover && f.Score < l.last // it has a place from a server that nobody has a record of
 		l.last = max(l.last, f.Score)
@@ -151,6 +157,12 @@ func (l *line) leave(w *waiter) {
 		w.inLine = false
 		l.count--
 	}
+}
+
+// lost takes in that Redis has forgotten the key and its line.
+func (l *line) lost() {
+	l.freed = otherwise
+	l.empty()
 }
 
 func (l *line) empty() {
