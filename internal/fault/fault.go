@@ -58,6 +58,19 @@ func OfContext(ctx context.Context, last error) error {
 	return Causes(reasons...)
 }
 
+// HasEnded reports whether ctx has ended. It is for the moment after a request with that context has failed: a client
+// may have set the same deadline on its connection, and that can pass before the context's own timer has fired. So if the
+// deadline has passed, HasEnded waits for the context to say so, though not for long, as a wrapped one may never do it.
+func HasEnded(ctx context.Context) bool {
+	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
+		select {
+		case <-ctx.Done():
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+	return ctx.Err() != nil
+}
+
 // Invalid returns an ErrInvalidArgument that says what is wrong.
 func Invalid(format string, args ...any) error {
 	return Causes(ErrInvalidArgument, fmt.Errorf(format, args...))

@@ -90,7 +90,7 @@ func (r *inRedis) read(ctx context.Context, verb, key string) (Leader, error) {
 		reply, failure = pipeline.Persist(within, func() ([]any, error) {
 			return leaderScript.Run(within, pipeline.Patient(r.client, pipeline.MaxAnswerTime, 0), []string{name, protocol.AboutOf(name)}, recordFields...).Slice()
 		})
-	}) || failure != nil && home.HasEnded(within) { // else nobody may look at them
+	}) || failure != nil && fault.HasEnded(within) { // else nobody may look at them
 		if ctx.Err() != nil {
 			return Leader{}, fault.OfContext(ctx, nil)
 		}

@@ -12,7 +12,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/fault"
-	"github.com/redislock/redislock/internal/home"
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/ownvalue"
@@ -182,7 +181,7 @@ func inTheEnd[T any](ctx context.Context, m *Manager, f func() (T, error)) (T, e
 	case <-late.C:
 		return none, fault.NoAnswerWithin(pipeline.MaxCallTime)
 	case r := <-answer:
-		if r.err != nil && home.HasEnded(ctx) {
+		if r.err != nil && fault.HasEnded(ctx) {
 			return none, fault.OfContext(ctx, nil)
 		}
 		return r.value, r.err
