@@ -143,7 +143,7 @@ func (*noted) NoRetry() bool { return true }
 // Patient returns the client with read and write time-outs no longer than most. If either of its own is longer or
 // absent, both become the shortest of most and those that it has. If Redis may block for wait before it replies, that
 // time is added, as far as the client's ReadTimeout allows. The result shares connections with the client. It has
-// the client's hooks only with a go-redis newer than 9.23.0 (findings/go-redis-with-timeout-drops-hooks.sh).
+// the client's hooks with go-redis 9.24.1, but not with 9.23.0 (findings/go-redis-with-timeout-drops-hooks.sh).
 // The time-outs of implementations other than go-redis's can be neither read nor changed; the sender gives up on their
 // calls, and forgets them when they return.
 func Patient(client redis.UniversalClient, most, wait time.Duration) redis.UniversalClient {

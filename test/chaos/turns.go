@@ -13,7 +13,9 @@ import (
 )
 
 // The turns of the parked waiters are where a lost grant shows, since no lease ends to make up for it. So some faults
-// come once more just then. Each function here is such a fault: it opens the gates, and returns when all is healed.
+// come once more just then. Each function here whose name ends in AtTurns is such a fault: it frees the keys, and returns
+// when all is healed. Episodes that exist for such a fault alone begin with a reset of one worker's connections, so that
+// not every subscription is its manager's first.
 
 // heldAtTurns is how long a parked waiter holds its key under these faults, so that the line outlasts them.
 const heldAtTurns = 150 * time.Millisecond
@@ -103,7 +105,7 @@ func busyAtTurns(e *episode) {
 	}))
 	busy(e, e.site.masters())
 	e.healNetwork()
-	time.Sleep(time.Second)
+	time.Sleep(time.Second) // a manager that is still subscribing would look at its line anyway, and need no event
 	deletedAtTurns(e)
 }
 
