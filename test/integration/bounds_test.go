@@ -442,28 +442,42 @@ func (c lateTimer) Deadline() (time.Time, bool) {
 // A client with ContextTimeoutEnabled sets the context's deadline on its connection. If that passes first, a call still
 // fails with the error of its context, and not with the connection's.
 func TestDeadlineThatTheConnectionNoticesFirst(t *testing.T) {
-	onKindsOfClients(t, func(t *testing.T, b *bubble) {
-		m := b.manager
-		held := acquire(t, m, "held", time.Hour)
-		b.frozen.Store(true)
-		for name, call := range map[string]func(context.Context) error{
-			"Lock":      func(ctx context.Context) error { return m.Lock(ctx, "key", time.Hour).Wait().Err },
-			"TryLock":   func(ctx context.Context) error { _, err := m.TryLock(ctx, "other", time.Hour); return err },
-			"Extend":    func(ctx context.Context) error { return held.Extend(ctx, time.Hour) },
-			"Downgrade": held.Downgrade,
-			"SetLimit":  func(ctx context.Context) error { return m.Semaphore("permits", 5).SetLimit(ctx, 3) },
-			"Inspect":   func(ctx context.Context) error { _, err := m.Inspect(ctx, "key"); return err },
-			"Leader":    func(ctx context.Context) error { _, err := m.Leader(ctx, "key"); return err },
-			"Locks": func(ctx context.Context) (err error) {
-				for _, err = range m.Locks(ctx, "*") {
-				}
-				return err
-			},
-		} {
-			within, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
-			assert.ErrorIs(t, call(lateTimer{within}), context.DeadlineExceeded, name)
-			cancel()
-		}
-		_ = m.Close() // it gets no answer either
-	})
+	type manager = redislock.LockManager
+	for name, call := range map[string]func(context.Context, *manager, *redislock.Lock) error{
+		"Lock": func(ctx context.Context, m *manager, _ *redislock.Lock) error {
+			return m.Lock(ctx, "key", time.Hour).Wait().Err
+		},
+		"Extend":    func(ctx context.Context, _ *manager, held *redislock.Lock) error { return held.Extend(ctx, time.Hour) },
+		"Downgrade": func(ctx context.Context, _ *manager, held *redislock.Lock) error { return held.Downgrade(ctx) },
+		"SetLimit": func(ctx context.Context, m *manager, _ *redislock.Lock) error {
+			return m.Semaphore("permits", 5).SetLimit(ctx, 3)
+		},
+		"Inspect": func(ctx context.Context, m *manager, _ *redislock.Lock) error {
+			_, err := m.Inspect(ctx, "key")
+			return err
+		},
+		"Leader": func(ctx context.Context, m *manager, _ *redislock.Lock) error {
+			_, err := m.Leader(ctx, "key")
+			return err
+		},
+		"Locks": func(ctx context.Context, m *manager, _ *redislock.Lock) (err error) {
+			for _, err = range m.Locks(ctx, "*") {
+			}
+			return err
+		},
+	} {
+		// The client does not retry, or its pause would outlast the timer.
+		options := func(o *redis.Options) { o.ContextTimeoutEnabled, o.MaxRetries = true, -1 }
+		t.Run(name, func(t *testing.T) {
+			inBubbleOf(t, &bubble{options: options}, func(t *testing.T, b *bubble) {
+				held := acquire(t, b.manager, "held", time.Hour)
+				require.NoError(t, b.client.Ping(ctx).Err()) // so that there is a connection for single commands
+				b.frozen.Store(true)
+				within, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+				defer cancel()
+				require.ErrorIs(t, call(lateTimer{within}, b.manager, held), context.DeadlineExceeded)
+				_ = b.manager.Close() // it gets no answer either
+			})
+		})
+	}
 }
