@@ -26,7 +26,7 @@ type caller struct {
 }
 
 func (c *caller) run() {
-	for n := 0; !c.worker.stop.Load(); n++ {
+	for n := 0; c.worker.calling.Err() == nil; n++ {
 		op := fmt.Sprintf("%s/%d", c.name, n)
 		beside := c.worker.Beside
 		if c.alike && beside < 100 {

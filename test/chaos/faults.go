@@ -249,9 +249,7 @@ func reset(e *episode) {
 func halfOpen(e *episode) {
 	slot := e.below(slots)
 	e.count("half-open connections", fmt.Sprintf("w%d.", slot))
-	for _, p := range e.proxies[slot] {
-		p.forget()
-	}
+	e.proxies[slot].forget()
 }
 
 func flush(e *episode) {

@@ -83,6 +83,12 @@ func (all proxies) reset() {
 	}
 }
 
+func (all proxies) forget() {
+	for _, p := range all {
+		p.forget()
+	}
+}
+
 func (all proxies) close() {
 	for _, p := range all {
 		p.close()

@@ -48,9 +48,7 @@ func allCutOffAtTurns(e *episode) {
 func grantsLostAtTurns(e *episode) {
 	e.count("grants lost", "")
 	for _, worker := range e.proxies {
-		for _, p := range worker {
-			p.forget()
-		}
+		worker.forget()
 	}
 	e.openGates()
 	time.Sleep(heldAtTurns)

@@ -52,8 +52,9 @@ type worker struct {
 	workload
 	log    *history.Log
 	healed atomic.Bool // no more crashes
-	stop   atomic.Bool // no more calls
 	steps  atomic.Int64
+
+	calling context.Context // ends when no more calls are wanted
 }
 
 func runWorker(load workload) error {
@@ -61,13 +62,13 @@ func runWorker(load workload) error {
 	if err != nil {
 		return err
 	}
-	w := &worker{workload: load, log: log}
+	calling, stopCalling := context.WithCancel(context.Background())
+	defer stopCalling()
+	w := &worker{workload: load, log: log, calling: calling}
 	go watchOwnPulse(context.Background(), log)
 
 	parking, giveUp := context.WithCancel(context.Background())
 	defer giveUp()
-	calling, stopCalling := context.WithCancel(context.Background())
-	defer stopCalling()
 	var running sync.WaitGroup
 	var managers []*redislock.LockManager
 	var clients []redis.UniversalClient
@@ -135,7 +136,6 @@ func runWorker(load workload) error {
 		case "healed":
 			w.healed.Store(true)
 		case "stop":
-			w.stop.Store(true)
 			stopCalling()
 		}
 	}

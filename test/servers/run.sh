@@ -117,16 +117,16 @@ for name; do
 			on go -C test run -race ./all -heavy -skip "^TestSuiteOfClients$|$sharded" ../. integration
 		fi
 		on go -C test test -vet=off -race -count 1 ./scripts
+		continue
 	elif [ -n "$quick" ]; then
 		on go -C test test -vet=off -race -short -count 1 -run "^TestSuite$|$clients" ./integration
 		on go -C test test -vet=off -race -count 1 ./scripts
-		on go -C test run -race ./chaos -for 30s -seed 1 -fault "$faults"
 	else
 		on go -C test run -race ./all -heavy -skip '^TestSuiteOfClients$' ../. integration
 		on go -C test test -vet=off -race -count 1 -run "$clients" ./integration
 		on go -C test test -vet=off -race -count 1 ./scripts ./aof ./check
-		on go -C test run -race ./chaos -for 30s -seed 1 -fault "$faults"
 	fi
+	on go -C test run -race ./chaos -for 30s -seed 1 -fault "$faults"
 done
 if [ ${#failed[@]} -gt 0 ]; then
 	printf 'FAILED on %s\n' "${failed[@]}" >&2
