@@ -37,8 +37,12 @@ func ExampleLockManager_Session() {
 	outcomes := make(chan error, 2)
 	go func() { outcomes <- transfer("anna", "ben") }()
 	go func() { outcomes <- transfer("ben", "anna") }()
-	fmt.Println(errors.Is(<-outcomes, redislock.ErrDeadlock))
-	fmt.Println(<-outcomes)
+	failed, other := <-outcomes, <-outcomes
+	if failed == nil { // they may end in either order
+		failed, other = other, failed
+	}
+	fmt.Println(errors.Is(failed, redislock.ErrDeadlock))
+	fmt.Println(other)
 	// Output:
 	// true
 	// <nil>
