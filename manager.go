@@ -15,7 +15,7 @@ import (
 // A LockManager acquires locks in one Redis. A process needs one of them for
 // each Redis; its methods may be called from any goroutine.
 //
-// A manager sends requests from two goroutines, or up to eight if round trips are long, and from more only while a
+// A manager sends requests from two goroutines, or up to twelve if round trips are long, and from more only while a
 // connection is stuck. Another goroutine listens to Redis from the first time a caller has to wait. In a cluster, these
 // numbers apply to each master. One more watches a context that call after call comes with. Close stops them all.
 type LockManager struct{ manager manager.Manager }

@@ -50,7 +50,7 @@ type user struct {
 func start(t *testing.T, test func(u *user)) {
 	synctest.Test(t, func(t *testing.T) {
 		u := &user{t: t, came: make(chan arrival, 100), again: map[string]int{}, refused: map[string]bool{}, vain: map[string]bool{}, after: map[string]string{}}
-		client := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
+		client := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1", PoolSize: 2 * maxAtOnce})
 		defer client.Close()
 		client.AddHook(u)
 		u.group = Group{Monitor: &u.mon, Context: t.Context(), Most: MaxBatch, Drain: func() { u.server.Drain() }}
@@ -261,7 +261,7 @@ func TestStalledBatchesDoNotCount(t *testing.T) {
 	start(t, func(u *user) {
 		u.submit("before")
 		before := u.arrives("before")
-		time.Sleep(time.Millisecond)
+		time.Sleep(maxAtOnce * apart)
 		before <- nil
 		u.submit("a")
 		a := u.arrives("a")

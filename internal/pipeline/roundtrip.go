@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"sync/atomic"
@@ -65,9 +66,15 @@ func (s *Server[R]) atOnce() int {
 	return max(minAtOnce, int(math.Round(n*idle*idle)))
 }
 
-// atOnceBy returns the maximum number of batches in flight for a client with the given number of connections: no more
-// than half of them, as the application needs some too.
-func atOnceBy(connections int) int {
+// atOnceBy returns the maximum number of batches in flight for a client with the given options: no more than half of
+// its connections, as the application needs some too. go-redis sends a pipeline over its pool for pipelines, and over
+// its main pool if that one is full.
+func atOnceBy(o *redis.Options) int {
+	connections := o.PoolSize
+	if o.MaxActiveConns > 0 {
+		connections = min(connections, o.MaxActiveConns)
+	}
+	connections += max(0, cmp.Or(o.PipelinePoolSize, redis.DefaultPipelinePoolSize)) // negative: there is no such pool
 	return min(max(minAtOnce, connections/2), maxAtOnce)
 }
 

@@ -16,8 +16,10 @@ const (
 	// not wait for the reply to another caller's request.
 	minAtOnce = 2
 
-	// maxAtOnce is the corresponding limit for long round trips. See atOnce.
-	maxAtOnce = 8
+	// maxAtOnce is the corresponding limit for long round trips. See atOnce. Batches tend to return close together,
+	// so a request that finds no room may wait for most of a round trip. With eight, that happened to one request in
+	// twenty of 16 busy callers; more than twelve gained nothing.
+	maxAtOnce = 12
 
 	// maxStalled bounds the number of stalled batches, as long as none has been stalled for long.
 	maxStalled = 6
@@ -133,7 +135,7 @@ func (s *Server[R]) Init(group *Group, user User[R], client, node redis.Universa
 	s.work = make(chan *Batch[R], maxAtOnce)
 	s.mostAtOnce = minAtOnce
 	if c, ok := node.(interface{ Options() *redis.Options }); ok {
-		s.mostAtOnce = atOnceBy(c.Options().PoolSize)
+		s.mostAtOnce = atOnceBy(c.Options())
 	}
 }
 

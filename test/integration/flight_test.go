@@ -14,10 +14,11 @@ import (
 // Over a long way, who locks and unlocks waits for the two round trips that this takes, and not
 // for those of others.
 func TestNobodyWaitsForTheRoundTripsOfOthers(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bubble) {
+	asOnTwoCores := func(o *redis.Options) { o.PoolSize = 20 }
+	inBubbleOf(t, &bubble{options: asOnTwoCores}, func(t *testing.T, b *bubble) {
 		const (
 			way     = 2 * time.Millisecond
-			callers = 8
+			callers = 12
 			times   = 50
 		)
 		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
@@ -28,12 +29,12 @@ func TestNobodyWaitsForTheRoundTripsOfOthers(t *testing.T) {
 		for range 3 { // until it is known how long the way is, and that scripts may run
 			require.NoError(t, acquire(t, b.manager, "warm", time.Minute).Unlock())
 		}
-		began := time.Now()
 		var all sync.WaitGroup
 		for i := range callers {
 			all.Go(func() {
 				time.Sleep(time.Duration(i) * way / callers) // they come one by one
 				for range times {
+					began := time.Now()
 					l := b.manager.Lock(ctx, fmt.Sprint("key", i), time.Minute)
 					if err := l.Wait().Err; err != nil {
 						t.Error(err)
@@ -42,10 +43,13 @@ func TestNobodyWaitsForTheRoundTripsOfOthers(t *testing.T) {
 					if err := l.Unlock(); err != nil {
 						t.Error(err)
 					}
+					if took := time.Since(began); took > 2*way {
+						t.Errorf("caller %d took %v", i, took)
+						return
+					}
 				}
 			})
 		}
 		all.Wait()
-		require.Less(t, time.Since(began), (2*times+10)*way)
 	})
 }

@@ -170,25 +170,30 @@ func TestNothingHangsForEver(t *testing.T) {
 // An application has used several connections at a time, and all have gone silent since.
 // A renewal is tried over one after the other.
 func TestRenewalOutlivesManySilentConnections(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bubble) {
-		l := acquire(t, b.manager, "key", 3*time.Second, redislock.WithAutoRenew(time.Hour))
-		time.Sleep(1500 * time.Millisecond) // what else is asked about a new lock would use up silent connections
-		b.delay.Store(int64(10 * time.Millisecond))
-		var wg sync.WaitGroup
-		for range 4 {
-			wg.Go(func() {
-				pipe := b.client.Pipeline()
-				pipe.Get(ctx, "something")
-				_, _ = pipe.Exec(ctx)
-			})
-		}
-		wg.Wait()
-		b.delay.Store(0)
-		b.silence()
-		time.Sleep(10 * time.Second)
-		require.NoError(t, l.Err())
-		require.NoError(t, l.Unlock())
-	})
+	for connections, ttl := range map[int]time.Duration{
+		4:  3 * time.Second,
+		12: 10 * time.Second, // as many as the manager itself uses over a long way
+	} {
+		inBubble(t, func(t *testing.T, b *bubble) {
+			l := acquire(t, b.manager, "key", ttl, redislock.WithAutoRenew(time.Hour))
+			time.Sleep(1500 * time.Millisecond) // what else is asked about a new lock would use up silent connections
+			b.delay.Store(int64(10 * time.Millisecond))
+			var wg sync.WaitGroup
+			for range connections {
+				wg.Go(func() {
+					pipe := b.client.Pipeline()
+					pipe.Get(ctx, "something")
+					_, _ = pipe.Exec(ctx)
+				})
+			}
+			wg.Wait()
+			b.delay.Store(0)
+			b.silence()
+			time.Sleep(4 * ttl)
+			require.NoError(t, l.Err(), "%d connections", connections)
+			require.NoError(t, l.Unlock())
+		})
+	}
 }
 
 // The connection of the subscription breaks, and for a moment there is no other: the
