@@ -16,7 +16,10 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-const defaultRounds = 5
+const (
+	defaultRounds = 5
+	closeRounds   = 31 // where the usual rounds differ from each other by more than the contenders do
+)
 
 func main() {
 	if isProxy() {

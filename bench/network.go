@@ -53,8 +53,12 @@ var usualWays = []struct {
 		"keys/64x4", "processes/128", "reads/10+1", "permits/5of16", "several/2of6",
 		"quorum/1", "quorum/16", "quorum/4x4", "cluster/16", "cluster/8x8",
 	})},
+	{2500 * time.Microsecond, []string{"uncontended/16"}},
 	{5 * time.Millisecond, basic},
 }
+
+// closeRaces are those of them in which all take little more than their round trips, and which have a target.
+var closeRaces = []string{"uncontended/16@1ms", "uncontended/16@2.5ms"}
 
 // basic are the scenarios that are measured with each round trip.
 var basic = []string{"uncontended/1", "uncontended/16", "uncontended/256", "contended/1x64", "contended/8x8", "contended/16x1"}
@@ -86,8 +90,9 @@ func onTheWay(all []scenario, roundTrips []time.Duration, quick bool) (some []sc
 			s.takes = func(c contender) bool {
 				return takes(c) && (queuers(c) || c.name == rawPeer.name || c.ring || c.only != "" || c.ownKeys > 0)
 			}
-			s.rounds = 3
-			some = append(some, s.over(way.roundTrip))
+			s = s.over(way.roundTrip)
+			s.rounds, s.close = 3, slices.Contains(closeRaces, s.name)
+			some = append(some, s)
 		}
 	}
 	return some

@@ -80,6 +80,16 @@ func TestWhatIsMeasuredOverANetwork(t *testing.T) {
 	require.True(t, more[0].takes(redislockPeer) && more[0].takes(rawPeer))
 	require.False(t, more[0].takes(tokenPeer), "which has told what it has to tell on loopback")
 
+	for _, s := range more {
+		want := 3
+		if s.name == "uncontended/16@1ms" || s.name == "uncontended/16@2.5ms" {
+			want = closeRounds
+		}
+		require.Equal(t, want, s.roundsOf(defaultRounds), s.name)
+		require.Equal(t, 1, s.roundsOf(1), s.name)
+		require.Equal(t, 9, s.roundsOf(9), s.name)
+	}
+
 	ways, err := parseRoundTrips("0,1ms")
 	require.NoError(t, err)
 	some := onTheWay(all, ways, false)
@@ -109,6 +119,19 @@ func someWays() *results {
 		}
 	}
 	return r
+}
+
+func TestCloseRaceIsShownWithItsInterval(t *testing.T) {
+	var all samples
+	for round := range closeRounds {
+		all = append(all,
+			sample{Scenario: closeRaces[1], Peer: redislockPeer.name, Round: round, Figures: figures{"pairs/s": float64(960 + round)}},
+			sample{Scenario: closeRaces[1], Peer: bsmPeer.name, Round: round, Figures: figures{"pairs/s": 1000}},
+		)
+	}
+	v := find(t, all.targets(), "+ 2.5 ms, 16 goroutines: 1 of bsm/redislock")
+	require.Equal(t, "0.975 (95 %: 0.969–0.981)", v.ratio)
+	require.False(t, v.reached)
 }
 
 func TestNetworksStandBesideLoopback(t *testing.T) {

@@ -111,7 +111,7 @@ func (r *results) document(on ...topology) *document {
 func (d *document) run(which string, r run) {
 	rounds := 0
 	for _, one := range d.samples {
-		if slices.Contains(r.Scenarios, one.Scenario) {
+		if slices.Contains(r.Scenarios, one.Scenario) && one.Round < cmp.Or(r.Rounds, defaultRounds) { // a close race has more
 			rounds = max(rounds, one.Round+1)
 		}
 	}

@@ -55,13 +55,9 @@ func (b *bench) leave() {
 // another order. Who hung twice is not asked again.
 func (b *bench) run(s scenario, all []contender) (samples []sample, err error) {
 	b.scenario = s
-	rounds := b.rounds
-	if s.rounds > 0 && rounds <= defaultRounds {
-		rounds = min(rounds, s.rounds)
-	}
 	all = slices.DeleteFunc(slices.Clone(all), func(c contender) bool { return !s.admits(c) })
 	hung := make(map[string]int)
-	for round := range rounds {
+	for round := range s.roundsOf(b.rounds) {
 		b.round = round
 		for i := range all {
 			c := all[(i+round)%len(all)]

@@ -22,10 +22,22 @@ type scenario struct {
 	deadlock bool // callers may wait for each other for ever: then that is the result, and no failure
 	use      use
 	rounds   int           // at most, unless more than defaultRounds are asked for; 0: as many as asked for
+	close    bool          // a target is decided by a few percent, which takes closeRounds
 	limit    time.Duration // after which it counts as hanging, over what it is meant to take
 	takes    func(c contender) bool
 	// measure has the peers, which are as many as use has processes, to itself.
 	measure method
+}
+
+// roundsOf returns how often the scenario is measured, if so many rounds are asked for.
+func (s scenario) roundsOf(asked int) int {
+	switch {
+	case s.close && asked == defaultRounds:
+		return closeRounds
+	case s.rounds > 0 && asked <= defaultRounds:
+		return min(asked, s.rounds)
+	}
+	return asked
 }
 
 // admits reports whether a contender takes part.

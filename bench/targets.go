@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // A verdict is what became of a target.
@@ -16,7 +17,7 @@ type verdict struct {
 // targets tells for each target whether it was reached. Ratios are medians of the
 // rounds' ratios.
 func (s samples) targets() []verdict {
-	return slices.Concat(s.targetsUncontended(), s.targetsOfOneKey(), s.targetsOverANetwork(), s.targetsOfCost())
+	return slices.Concat(s.targetsUncontended(), s.targetsOfOneKey(), s.targetsOfCloseRaces(), s.targetsOverANetwork(), s.targetsOfCost())
 }
 
 func (s samples) targetsUncontended() []verdict {
@@ -64,18 +65,28 @@ func (s samples) targetsOfOneKey() []verdict {
 	return all
 }
 
+func (s samples) targetsOfCloseRaces() (all []verdict) {
+	for _, race := range closeRaces {
+		_, roundTrip := wayOf(race)
+		name := "+ " + strings.Replace(roundTrip, "ms", " ms", 1) + ", 16 goroutines"
+		all = append(all,
+			s.faster(name, race, 1, s.bestPeer(race)),
+			s.limit(race, promptPeer.name, s.bestPeer(race)),
+			s.inRoundTrips(name+": lock and unlock, median", race, "pair-p50-us", 2.2),
+			s.floorInRoundTrips(race, promptPeer.name, "pair-p50-us"),
+			s.inRoundTrips(name+": lock and unlock, 99th percentile", race, "pair-p99-us", 2.5),
+			s.floorInRoundTrips(race, rawPeer.name, "pair-p99-us"),
+		)
+	}
+	return all
+}
+
 func (s samples) targetsOverANetwork() []verdict {
 	const (
-		some, many           = "uncontended/16@1ms", "uncontended/256@1ms"
+		many                 = "uncontended/256@1ms"
 		local, mixed, spread = "contended/1x64@1ms", "contended/8x8@1ms", "contended/16x1@1ms"
 	)
 	return []verdict{
-		s.faster("+ 1 ms, 16 goroutines", some, 1, s.bestPeer(some)),
-		s.limit(some, promptPeer.name, s.bestPeer(some)),
-		s.inRoundTrips("+ 1 ms, 16 goroutines: lock and unlock, median", some, "pair-p50-us", 2.2),
-		s.floorInRoundTrips(some, promptPeer.name, "pair-p50-us"),
-		s.inRoundTrips("+ 1 ms, 16 goroutines: lock and unlock, 99th percentile", some, "pair-p99-us", 2.5),
-		s.floorInRoundTrips(some, rawPeer.name, "pair-p99-us"),
 		s.faster("+ 1 ms, 256 goroutines", many, 1.2, s.bestPeer(many)),
 		s.faster("+ 1 ms, one key, 1x64", local, 15, s.bestPeer(local)),
 		s.faster("+ 1 ms, one key, 1x64", local, 10, earlierName),
@@ -145,7 +156,9 @@ func (s samples) compareBy(figure, unit, scenario, who, other string) (v verdict
 	}
 	v.ours, v.against = thousands(us.median)+unit, thousands(them.median)+unit
 	v.ratio = hundredths(ratio.median)
-	if ratio.rounds > 1 {
+	if low, high, ok := medianInterval(s.ratios(scenario, who, other, figure)); ok && ratio.rounds >= closeRounds {
+		v.ratio = fmt.Sprintf("%.3f (95 %%: %.3f–%.3f)", ratio.median, low, high)
+	} else if ratio.rounds > 1 {
 		v.ratio += fmt.Sprintf(" (%s–%s)", hundredths(ratio.least), hundredths(ratio.most))
 	}
 	v.measured, v.times = true, ratio.median
