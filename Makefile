@@ -44,11 +44,13 @@ FUZZ = $$all
 
 # Most of a first test run is compiling. So programs with the race detector are built without debug information and
 # inlining, the integration tests are not optimized, and the detector leaves two servers alone: miniredis with its Lua,
-# and SQLite.
+# and SQLite. Their atomic operations have to stay calls, which the detector sees: the linker may take their copy of
+# generic code, such as that of sync.Map, for the whole program (TestRaceDetectorSeesWhatASyncMapOrders).
+UNWATCHED = -dwarf=false -race=false -d=ssa/intrinsics/off
 FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false \
 	'-gcflags=github.com/redislock/redislock/test/integration=-dwarf=false -N -l' \
-	'-gcflags=github.com/alicebob/miniredis/...=-dwarf=false -race=false -l' \
-	'-gcflags=github.com/yuin/gopher-lua/...=-dwarf=false -race=false' '-gcflags=modernc.org/...=-dwarf=false -race=false -N -l'"
+	'-gcflags=github.com/alicebob/miniredis/...=$(UNWATCHED) -l' \
+	'-gcflags=github.com/yuin/gopher-lua/...=$(UNWATCHED)' '-gcflags=modernc.org/...=$(UNWATCHED) -N -l'"
 
 .PHONY: test adapters instances check check-in-real-time check-meanwhile format lint redis cc databases chromium tools chaos together mutants planted model simulate deadlocks servers clients newest soak fuzz bench bench-topologies bench-quick microbench
 
