@@ -45,7 +45,7 @@ func (e *events) Opened(channel string) error {
 		sl.doubt()
 		k.probe(sl)
 		for _, ln := range sl.lines {
-			k.look(ln)
+			k.catchUp(ln)
 			k.pump(ln, time.Now())
 		}
 	}
@@ -145,7 +145,7 @@ func (e *events) passedOver(channel, key string) {
 	k.probe(sl)
 	if ln := sl.lines[key]; ln != nil {
 		ln.lookAgain = ln.lookAgain || ln.acquiring > 0 // the pending answer may be older than this message
-		k.look(ln)
+		k.catchUp(ln)
 	}
 }
 

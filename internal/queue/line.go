@@ -259,6 +259,23 @@ func (k *Keeper) look(ln *line) {
 	}
 }
 
+// catchUp looks at the line after a time in which Redis may not have heard this manager, and so may have skipped its
+// waiters. Redis skips from the head of its queue. That is not where the first local waiter stands if its join was
+// refused or redirected and a later one was not, so the waiter with the earliest place is asked about as well.
+func (k *Keeper) catchUp(ln *line) {
+	first := ln.firstInQueue()
+	foremost := first
+	for t := first; t != nil && t != ln.unsent; t = t.next() {
+		if t.joined && t.score != 0 && (foremost.score == 0 || t.score < foremost.score) {
+			foremost = t
+		}
+	}
+	k.look(ln)
+	if foremost != first {
+		k.confirm(foremost)
+	}
+}
+
 // rejoin puts all waiters of the line back in their old places, after the queue in Redis was found to have lost them.
 // An acquire that is under way restores a place by itself. A relay's question does not, so the relay watches losses.
 func (k *Keeper) rejoin(ln *line) {
