@@ -17,6 +17,15 @@ func (s samples) ways(scenario string) (names []string) {
 	return names
 }
 
+// nameOfWay returns what the tables call the way over which a scenario was measured: "loopback", or "+ 1 ms".
+func nameOfWay(scenario string) string {
+	_, roundTrip := wayOf(scenario)
+	if roundTrip == "" {
+		return "loopback"
+	}
+	return "+ " + strings.Replace(roundTrip, "ms", " ms", 1)
+}
+
 // network shows what was measured over networks, beside the same on loopback.
 func (d *document) network() {
 	var far []string // who was measured over one
@@ -47,11 +56,7 @@ func (d *document) network() {
 		d.text("**%s**", scenario)
 		var columns []column
 		for _, name := range d.samples.ways(scenario) {
-			_, roundTrip := wayOf(name)
-			head := "loopback"
-			if roundTrip != "" {
-				head = "+ " + strings.Replace(roundTrip, "ms", " ms", 1)
-			}
+			head := nameOfWay(name)
 			if ping := d.samples.ping(name); ping > 0 {
 				head += fmt.Sprintf(" (%s ms)", short(ping/1000))
 			}

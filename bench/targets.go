@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"slices"
-	"strings"
 )
 
 // A verdict is what became of a target.
@@ -67,8 +66,7 @@ func (s samples) targetsOfOneKey() []verdict {
 
 func (s samples) targetsOfCloseRaces() (all []verdict) {
 	for _, race := range closeRaces {
-		_, roundTrip := wayOf(race)
-		name := "+ " + strings.Replace(roundTrip, "ms", " ms", 1) + ", 16 goroutines"
+		name := nameOfWay(race) + ", 16 goroutines"
 		all = append(all,
 			s.faster(name, race, 1, s.bestPeer(race)),
 			s.limit(race, promptPeer.name, s.bestPeer(race)),
