@@ -49,3 +49,6 @@ func (q *List) Remove(t *Tenure) {
 	t.prev, t.Next, t.list = nil, nil, nil
 	q.Length--
 }
+
+// Previous returns the tenure before t in its list, or nil.
+func (t *Tenure) Previous() *Tenure { return t.prev }

@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"context"
+	"math/rand/v2"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -43,6 +44,7 @@ type Batch[R any] struct {
 	behind   []R             // requests that have to be sent after this batch: see User.After
 	rescued  bool            // its requests will not be resent any more
 	rescueAt time.Time       // when they may next be resent; zero: when the batch stalls
+	jitter   float64         // see Backoff; 0 until it is needed
 }
 
 // WasWritten reports whether the batch got a connection, so that the server may have received it.
@@ -50,6 +52,15 @@ func (b *Batch[R]) WasWritten() bool { return b.first.written.Load() > 0 }
 
 // IsCut reports whether Close has ended its wait for a connection.
 func (b *Batch[R]) IsCut() bool { return b.ctx.Err() != nil }
+
+// Backoff is like the function Backoff, with one jitter for the whole batch. Requests that were refused together are
+// thus sent again together, and in their order.
+func (b *Batch[R]) Backoff(failures int) time.Duration {
+	if b.jitter == 0 {
+		b.jitter = rand.Float64()
+	}
+	return backoff(failures, b.jitter)
+}
 
 // HoldsUp reports whether a request that must follow the batch still has to wait for it. Nothing waits for a stalled
 // batch.

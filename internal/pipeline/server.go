@@ -355,7 +355,10 @@ func (s *Server[R]) resend(now time.Time) {
 }
 
 // Backoff returns how long to wait after the given number of failures.
-func Backoff(failures int) time.Duration {
-	d := min(10*time.Millisecond<<min(failures, 10), MaxBackoff)
-	return d/2 + rand.N(d/2)
+func Backoff(failures int) time.Duration { return backoff(failures, rand.Float64()) }
+
+// backoff returns a time between half of the pause for that many failures and all of it, as jitter goes from 0 to 1.
+func backoff(failures int, jitter float64) time.Duration {
+	half := min(10*time.Millisecond<<min(failures, 10), MaxBackoff) / 2
+	return half + time.Duration(jitter*float64(half))
 }

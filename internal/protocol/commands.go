@@ -46,6 +46,7 @@ type Acquire struct {
 	Score      any  // the place in the line; "?" if there may be one that is not known, "" if there is none
 	Foreign    bool // a matching value in the key belongs to another lock
 	Kind       any  // the kind of a sharer; nil: exclusive
+	Behind     any  // the member of a waiter that has to join first; nil if there is none
 }
 
 func (c Acquire) Append(args []any, have *Loaded) []any {
@@ -60,7 +61,15 @@ func (c Acquire) Append(args []any, have *Loaded) []any {
 	args = script.appendCall(args, have)
 	args = append(args, c.Keys...)
 	args = append(args, c.Value, c.TTL, mode, c.Manager, c.Grants, c.Seq, c.Score)
-	return appendRest(args, c.Foreign, c.Kind)
+	required := len(args)
+	args = appendRest(args, c.Foreign, c.Kind)
+	if c.Behind == nil {
+		return args
+	}
+	for len(args) < required+2 {
+		args = append(args, "")
+	}
+	return append(args, c.Behind)
 }
 
 // Release calls release.lua.

@@ -24,7 +24,10 @@ type (
 func (*claims) room(*op) int { return 6 }
 
 func (*acquires) room(o *op) int {
-	if o.ticket.IsShared() || o.ticket.HasChosenValue() {
+	switch {
+	case o.ahead() != nil:
+		return 19
+	case o.ticket.IsShared() || o.ticket.HasChosenValue():
 		return 18
 	}
 	return 16
@@ -48,10 +51,28 @@ func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) 
 	} else if o.Uncertain || t.joined {
 		score = "?"
 	}
+	var behind any
+	if x := o.ahead(); x != nil {
+		behind = x.member()
+	}
 	return protocol.Acquire{
 		Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Join: o.join, Brief: o.brief,
 		Manager: manager, Grants: ln.slot.grants, Seq: t.Seq, Score: score, Foreign: !t.mayOwn(), Kind: t.Kind(),
+		Behind: behind,
 	}.Append(args, have)
+}
+
+// ahead returns the waiter that a join could overtake, or nil. That is the one just before it in the line, if both are
+// still asking for their places. acquire.lua refuses the join until that waiter has arrived. The first such join of a
+// line depends on no other, so they cannot all be refused.
+func (o *op) ahead() *ticket {
+	if !o.join || o.ticket.score != 0 {
+		return nil
+	}
+	if x := ticketOf(o.ticket.Previous()); x != nil && x.inFlight && x.score == 0 {
+		return x
+	}
+	return nil
 }
 
 // tryAgain reports whether a caller still waits for the request and should not be told of the failure yet. A waiter

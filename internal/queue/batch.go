@@ -35,7 +35,7 @@ type batch struct {
 	raises []*raise // one for each fence that the batch's claims need raised
 	draws  []*draw
 	wait   pipeline.Command // WAIT for replicas, if they matter to what the batch writes
-	freed  map[string]bool  // the keys that it releases and others may count on; see frees
+	ahead  map[string]bool  // the keys whose later acquires must not overtake it; see precedes
 	yields bool             // it releases keys that have stayed: see linger.go
 
 	// A small batch keeps the lists of its commands and its draws here, which saves their allocation.
@@ -155,33 +155,34 @@ func (b *batch) add(args []any) pipeline.Command {
 	return cmd
 }
 
-// After returns the batch that an acquire has to wait for, or nil. Such a batch is under way and has a release of the
-// key that must arrive first. If the acquire overtook it on another connection, a caller that counts on the release
-// would find the key taken. No request waits for a batch that has stalled.
+// After returns the batch that an acquire has to wait for, or nil. Such a batch is under way and has a request for the
+// key that must arrive first. If the acquire overtook it on another connection, a caller that counts on a release would
+// find the key taken, and a join would be refused. No request waits for a batch that has stalled.
 func (a asker) After(o *op, underWay []*pipeline.Batch[*op]) *pipeline.Batch[*op] {
 	if !o.acquires() {
 		return nil
 	}
 	for _, sent := range underWay {
-		if sent.Packed.(*batch).frees(o.ticket.Key) && sent.HoldsUp() {
+		if sent.Packed.(*batch).precedes(o.ticket.Key) && sent.HoldsUp() {
 			return sent
 		}
 	}
 	return nil
 }
 
-// frees reports whether the batch has a release of the key that a caller may count on before Unlock has returned. That
-// is the case if the batch was full or the key has lingered here.
-func (b *batch) frees(key string) bool {
-	if (b.Full || b.yields) && b.freed == nil {
-		b.freed = make(map[string]bool)
+// precedes reports whether the batch has a request that later acquires of the key may count on. One is a release whose
+// Unlock may have returned, because the batch was full or the key has lingered here. The other is a join in a full
+// batch, which may have had no room for the joins behind it.
+func (b *batch) precedes(key string) bool {
+	if (b.Full || b.yields) && b.ahead == nil {
+		b.ahead = make(map[string]bool)
 		for _, o := range b.Requests {
-			if o.kind == opRelease && (b.Full || o.yields) {
-				b.freed[o.ticket.Key] = true
+			if o.kind == opRelease && (b.Full || o.yields) || o.join && b.Full {
+				b.ahead[o.ticket.Key] = true
 			}
 		}
 	}
-	return b.freed[key]
+	return b.ahead[key]
 }
 
 // A share locates a batch's commands for the keys of one slot, as indices or -1. It is stored in the slot and is valid

@@ -15,6 +15,7 @@ import (
 //   - at most one batch of acquires of a line is under way, and newcomers are
 //     held back until it is answered, so that they join in the order in which
 //     they called;
+//   - within that batch, a join that is refused or lost is not overtaken: see op.ahead;
 //   - unsent waiters are the last in the line;
 //   - a line with waiters has lookAt set, or an acquire for one of them under
 //     way: no wake-up can be lost for good;
@@ -260,8 +261,8 @@ func (k *Keeper) look(ln *line) {
 }
 
 // catchUp looks at the line after a time in which Redis may not have heard this manager, and so may have skipped its
-// waiters. Redis skips from the head of its queue. That is not where the first local waiter stands if its join was
-// refused or redirected and a later one was not, so the waiter with the earliest place is asked about as well.
+// waiters. Redis skips from the head of its queue. That is not where the first local waiter stands in the exceptions to
+// G2 that docs/protocol.md names, so the waiter with the earliest place is asked about as well.
 func (k *Keeper) catchUp(ln *line) {
 	first := ln.firstInQueue()
 	foremost := first

@@ -99,7 +99,7 @@ func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, fa
 				break
 			}
 			if refused && !redirected {
-				s.refuse(o, now)
+				s.refuse(o, sent, now)
 			} else {
 				again = append(again, o)
 			}
@@ -144,7 +144,7 @@ func (s *shard) mayFollow(b *batch) bool {
 }
 
 // refuse puts aside an op that Redis was not ready for.
-func (s *shard) refuse(o *op, now time.Time) {
+func (s *shard) refuse(o *op, sent *pipeline.Batch[*op], now time.Time) {
 	s.keeper.topology.suspect(s.keeper)
-	s.PutAside(o, now.Add(pipeline.Backoff(int(o.Attempts))), now)
+	s.PutAside(o, now.Add(sent.Backoff(int(o.Attempts))), now)
 }

@@ -1,36 +1,28 @@
 package integration
 
 import (
-	"context"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
 )
 
-// Of two joins that go out together, the first is refused and sent again. So the second waiter stands ahead of it in
-// Redis, and is the only one to be skipped while the manager is not heard.
+// Of two joins that go out together, the first is refused and sent again. The holder has the same value, so the second
+// join takes the first caller for the holder and goes ahead. That waiter is then the only one to be skipped while the
+// manager is not heard.
 func TestSkippedWaiterThatHadOvertakenComesBack(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		other := b.another(t)
-		holder := acquire(t, other.manager, "key", time.Hour)
-		var refused atomic.Bool
-		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
-			for i := 0; i+1 < len(cmds); i++ {
-				if isScript(cmds[i], "acquire.lua") && isScript(cmds[i+1], "acquire.lua") && !refused.Swap(true) {
-					cmds[i].SetErr(answer("TRYAGAIN Multiple keys request during rehashing of slot"))
-					return next(ctx, append(cmds[:i:i], cmds[i+1:]...))
-				}
-			}
-			return next(ctx, cmds)
-		}))
+		holder := other.manager.Lock(ctx, "key", time.Hour, redislock.WithValue("same"))
+		require.NoError(t, holder.Wait().Err)
+		watchJoins(b).toRefuse.Store(1)
 		b.delay.Store(int64(time.Microsecond)) // so that both are held back until the subscription is there
-		first, second := b.manager.Lock(ctx, "key", time.Hour), b.manager.Lock(ctx, "key", 2*time.Hour)
+		first := b.manager.Lock(ctx, "key", time.Hour, redislock.WithValue("same"))
+		second := b.manager.Lock(ctx, "key", 2*time.Hour)
 		time.Sleep(time.Millisecond)
-		require.True(t, refused.Load())
 		between := other.manager.Lock(ctx, "key", time.Hour)
 		time.Sleep(time.Second)
 

@@ -11,6 +11,7 @@ import (
 func (w *world) actions() map[string]func(*rapid.T) {
 	all := map[string]func(*rapid.T){
 		"join":      w.join,
+		"follow":    w.follow,
 		"try":       w.try,
 		"come back": w.comeBack,
 		"rejoin":    w.rejoin,
@@ -51,6 +52,11 @@ func (w *world) join(t *rapid.T) {
 	if rapid.Bool().Draw(t, "the answer is lost") {
 		by.score = [2]int64{}
 	}
+}
+
+// follow is a join that was sent behind another, which may or may not have arrived.
+func (w *world) follow(t *rapid.T) {
+	w.do(t, call{verb: "acquire", by: w.caller(t), join: true, foreign: seldom(t), behind: w.caller(t)})
 }
 
 // seldom is whether a value that is found counts as another's.

@@ -51,6 +51,7 @@ type call struct {
 	join   bool     // acquire
 	score  [2]int64 // acquire: of an earlier join, or 0
 	unsure bool     // acquire: there may have been one that was not answered
+	behind *caller  // acquire: who has to join first, or nil
 
 	foreign bool // acquire, release: the value, if the key has it, is another's
 
@@ -67,6 +68,9 @@ func (c call) String() string {
 	others := ""
 	for _, o := range c.others {
 		others += fmt.Sprintf(" and %q", o.value)
+	}
+	if c.behind != nil {
+		others = fmt.Sprintf(" behind %q", c.behind.member())
 	}
 	return fmt.Sprintf("%s of %q%s (%s, seq %d, ttl %d) join=%t score=%v unsure=%t foreign=%t member=%q ttl=%d raise=%t",
 		c.verb, c.by.value, others, c.by.manager, c.by.seq, c.by.ttl, c.join, c.score, c.unsure, c.foreign, c.member, c.ttl, c.raise)
@@ -93,8 +97,14 @@ func (c call) commands(s *texts, i int) [][]any {
 		if c.brief {
 			text = "local tried = (function()\n" + s.try + "end)()\nif tried then return tried end\n" + text
 		}
-		return [][]any{c.ended(append(append([]any{"eval", text}, by.keys()...),
-			by.value, by.ttl, mode, by.manager, channel, by.seq, score))}
+		args := c.ended(append(append([]any{"eval", text}, by.keys()...), by.value, by.ttl, mode, by.manager, channel, by.seq, score))
+		if c.behind != nil && !c.foreign {
+			args = append(args, "")
+		}
+		if c.behind != nil {
+			args = append(args, "", c.behind.member())
+		}
+		return [][]any{args}
 	case "release":
 		return [][]any{c.ended(append(append([]any{"eval", s.release}, by.keys()...),
 			by.value, by.manager, channel, c.member))}
@@ -237,7 +247,7 @@ func freed(left []any, of int) result {
 // kindOf returns the word that says what went wrong: see normalised in
 // TestScripts for why not the whole message.
 func kindOf(err error) string {
-	for _, kind := range []string{"WRONGTYPE", "not a valid float", "value is not an integer"} {
+	for _, kind := range []string{"WRONGTYPE", "TRYAGAIN", "not a valid float", "value is not an integer"} {
 		if strings.Contains(err.Error(), kind) {
 			return kind
 		}

@@ -74,6 +74,10 @@ func (m *model) acquire(c call, i int) result {
 		m.leave(by.queue, by.member())
 		return result{what: "held", token: m.token(m.draw(clock, fenceLag)), lease: m.db[by.lock].ttl}.at(m.reply.time)
 	}
+	if x := c.behind; x != nil && !(taken && holder == x.value) &&
+		!slices.ContainsFunc(m.db[by.queue].zset, func(s scored) bool { return s.member == x.member() }) {
+		return result{what: "TRYAGAIN"}
+	}
 	if !taken && len(m.db[by.queue].zset) == 0 {
 		return m.hold(by, clock)
 	}

@@ -51,7 +51,7 @@ func TestScriptsAgreeWithTheModelOnBothServers(t *testing.T) {
 	unseen := func() []string {
 		return slices.DeleteFunc([]string{
 			"held", "taken", "behind", "behind a stranger", "none", "freed", "handed", "own", "declined", "some", "lease", "WRONGTYPE", "distrusted",
-			"raised after a loss", "kept",
+			"raised after a loss", "kept", "TRYAGAIN",
 		}, func(what string) bool { return seen[what] > 0 })
 	}
 	for round := 0; round < 25 && len(unseen()) > 0 && !t.Failed(); round++ { // many are left early where the machine is slow, and with -short few are tried

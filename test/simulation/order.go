@@ -43,6 +43,18 @@ func (t *truth) checkOrder(k *keyTruth, a *attempt, c *call) {
 	}
 }
 
+// checkCalled checks, as a waiter first joins the line, that no earlier caller of its process has yet to join.
+func (t *truth) checkCalled(a *attempt) {
+	if !a.alive() || a.ghost {
+		return
+	}
+	for _, x := range a.key.attempts {
+		if x.process == a.process && x.called < a.called && x.alive() && x.order == 0 && x.owned == 0 {
+			t.story.violation("G2: %s joins the line for %s before %s, who called earlier in the same process", a, a.key.name, x)
+		}
+	}
+}
+
 // checkPlace checks that a waiter who was skipped, as its process did not listen,
 // is back in its place soon after the process listens again.
 func (t *truth) checkPlace(k *keyTruth, a, x *attempt) {
@@ -103,6 +115,9 @@ func (t *truth) hasJoined(key, member string) {
 	atTheEnd := fresh || c.args[6] == "?" && (skipped == nil || skipped.scores[member] == 0)
 	if a.places == nil {
 		a.places = make(map[float64]int)
+	}
+	if a.order == 0 {
+		t.checkCalled(a)
 	}
 	if a.order == 0 || atTheEnd {
 		t.joins++

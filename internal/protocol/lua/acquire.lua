@@ -6,7 +6,8 @@
 --       7 score of an earlier join, '' if there was none, '?' if it was not answered
 --       8 'foreign' if the caller cannot have put the owner value in the key, so that a match
 --         is another holder that uses the same value; else nothing or ''
---       9 the kind, if the caller wants to share the key (see sharing.lua); else nothing
+--       9 the kind, if the caller wants to share the key (see sharing.lua); else nothing or ''
+--       10 the member of a waiter that called earlier and whose join is not answered yet; else nothing
 -- Reply {1, seconds, microseconds, token, lease, absent}: held; lease is the time
 --       left in ms (-1: none set); absent is 1 if the caller did not stand in the
 --       line.
@@ -25,6 +26,7 @@
 --       "score lease shortest holder": the same, more cheaply, for a caller that has
 --       begun a line. The score is the server's clock in microseconds.
 --       {3, limit}: the limit differs from the caller's, or is below the permits it wants.
+--       The error TRYAGAIN: nothing was done, as the waiter in ARGV[10] has not arrived.
 --
 -- Invariants: the lock never goes to a newcomer while a live waiter stands in
 -- the queue. Running it again, after a reply that was lost or a restart,
@@ -36,7 +38,7 @@
 
 local time = redis.call('TIME')
 local holder = redis.call('GET', KEYS[1])
-local kind = ARGV[9]
+local kind = ARGV[9] ~= '' and ARGV[9] or nil
 local member = ARGV[4] .. ':' .. ARGV[2] .. ':' .. ARGV[6] .. ':' .. (kind or '1x1') .. ':' .. ARGV[1]
 
 if kind or holder and string.byte(holder, 2) == 46 then -- the dot in the id of a phase
@@ -53,15 +55,24 @@ if kind then
   if limit then
     return {3, limit}
   end
-  if sharers.fits(kind) and redis.call('EXISTS', KEYS[2]) == 0 then
-    sharers.admit(kind, ARGV[1], ARGV[2])
-    return sharers.held(kind, ARGV[1], 1)
-  end
 end
 
 if holder == ARGV[1] and ARGV[8] ~= 'foreign' then
   redis.call('ZREM', KEYS[2], member)
   return {1, time[1], time[2], draw(KEYS[3], time, 10000), redis.call('PTTL', KEYS[1]), 0}
+end
+
+-- A pipeline is not atomic: Redis may refuse one join and run the next. That one must not get ahead.
+if ARGV[10] and not redis.call('ZSCORE', KEYS[2], ARGV[10]) then
+  local its, value = string.match(ARGV[10], '^[^:]*:%d+:%d+:([^:]*):(.*)$')
+  if holder ~= value and not (sharers and sharers.knows(its) and sharers.held(its, value, 0)) then
+    return {err = 'TRYAGAIN an earlier caller has yet to join the line'}
+  end
+end
+
+if kind and sharers.fits(kind) and redis.call('EXISTS', KEYS[2]) == 0 then
+  sharers.admit(kind, ARGV[1], ARGV[2])
+  return sharers.held(kind, ARGV[1], 1)
 end
 
 if not holder and redis.call('EXISTS', KEYS[2]) == 0 then

@@ -1,0 +1,159 @@
+package integration
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/pipeline"
+)
+
+// The callers of one manager join a line in the order in which they called, whatever becomes of their requests.
+
+// A caller asks for "key" in some mode, and returns at once.
+type caller func(m *redislock.LockManager) *redislock.Lock
+
+func asWriter(m *redislock.LockManager) *redislock.Lock { return m.Lock(ctx, "key", time.Hour) }
+
+// readersApart returns readers whose TTLs differ, so that each has a request of its own.
+func readersApart() caller {
+	ttl := time.Hour
+	return func(m *redislock.LockManager) *redislock.Lock {
+		ttl += time.Second
+		return m.RLock(ctx, "key", ttl)
+	}
+}
+
+// joins refuses joins of a manager, and counts those that acquire.lua refuses because they came too early.
+type joins struct {
+	toRefuse atomic.Int64 // how many more
+	early    atomic.Int64
+}
+
+func watchJoins(b *bubble) *joins {
+	j := new(joins)
+	b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+		var passed []redis.Cmder
+		for _, cmd := range cmds {
+			if isScript(cmd, "acquire.lua") && cmd.Args()[11] == "join" && j.toRefuse.Add(-1) >= 0 {
+				cmd.SetErr(answer("LOADING Redis is loading the dataset in memory"))
+			} else {
+				passed = append(passed, cmd)
+			}
+		}
+		if len(passed) == 0 {
+			return nil
+		}
+		err := next(ctx, passed)
+		for _, cmd := range passed {
+			if cmd.Err() != nil && strings.Contains(cmd.Err().Error(), "an earlier caller") {
+				j.early.Add(1)
+			}
+		}
+		return err
+	}))
+	return j
+}
+
+// joinTogether has another process hold the key, and n callers ask for it so that their joins are sent together. If
+// freed is set, the key is free by the time they arrive. Otherwise it is released once they have joined.
+func joinTogether(t *testing.T, b *bubble, n int, call caller, freed bool) (waiters []*redislock.Lock) {
+	holder := acquire(t, b.another(t).manager, "key", time.Hour)
+	_, err := b.manager.TryLock(ctx, "key", time.Hour) // so that the key is known to be contended
+	require.ErrorIs(t, err, redislock.ErrNotAcquired)
+	if freed {
+		require.NoError(t, holder.Unlock())
+	}
+	b.delay.Store(int64(time.Microsecond)) // all are held back until the subscription is there
+	for range n {
+		waiters = append(waiters, call(b.manager))
+	}
+	time.Sleep(5 * time.Second)
+	if !freed {
+		require.NoError(t, holder.Unlock())
+	}
+	return waiters
+}
+
+// requireServedInOrder releases each waiter as soon as it holds. One that was overtaken would wait for an hour.
+func requireServedInOrder(t *testing.T, waiters []*redislock.Lock) {
+	t.Helper()
+	for _, l := range waiters {
+		takes(t, time.Minute, func() { require.NoError(t, l.Wait().Err) })
+		require.NoError(t, l.Unlock())
+	}
+}
+
+// Redis becomes ready in the middle of a pipeline.
+func TestRefusedJoinIsNotOvertaken(t *testing.T) {
+	for _, key := range []string{"held", "free"} {
+		for _, others := range []string{"writers", "readers"} {
+			t.Run(key+"/by "+others, func(t *testing.T) {
+				inBubble(t, func(t *testing.T, b *bubble) {
+					j := watchJoins(b)
+					j.toRefuse.Store(1)
+					next, behind := asWriter, map[string]caller{"writers": asWriter, "readers": readersApart()}[others]
+					waiters := joinTogether(t, b, 5, func(m *redislock.LockManager) *redislock.Lock {
+						defer func() { next = behind }()
+						return next(m)
+					}, key == "free")
+					requireServedInOrder(t, waiters)
+					require.Positive(t, j.early.Load())
+				})
+			})
+		}
+	}
+}
+
+// If each took a pause of its own, most would be refused again and again for coming too early.
+func TestJoinsThatWereRefusedTogetherComeBackInOrder(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		j := watchJoins(b)
+		j.toRefuse.Store(3 * 20)
+		requireServedInOrder(t, joinTogether(t, b, 20, asWriter, false))
+		require.Negative(t, j.toRefuse.Load())
+		require.Zero(t, j.early.Load())
+	})
+}
+
+// A caller that gets the key at once never stands in the queue. Those behind it do not wait for that.
+func TestJoinBehindOneWhoGotTheKeyIsNotRefused(t *testing.T) {
+	for name, call := range map[string]caller{"writers": asWriter, "readers": readersApart()} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, b *bubble) {
+				j := watchJoins(b)
+				requireServedInOrder(t, joinTogether(t, b, 5, call, true))
+				require.Zero(t, j.early.Load())
+			})
+		})
+	}
+}
+
+// Two batches use two connections, and the shorter is likely to arrive first.
+func TestJoinsThatFillTwoBatchesArriveInOrder(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		j := watchJoins(b)
+		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if len(cmds) >= pipeline.MaxBatch {
+				b.manager.Lock(ctx, "other", time.Hour) // which sends what is pending
+				time.Sleep(time.Millisecond)
+			}
+			return next(ctx, cmds)
+		}))
+		acquire(t, b.another(t).manager, "crowded", time.Hour)
+		_, err := b.manager.TryLock(ctx, "crowded", time.Hour)
+		require.ErrorIs(t, err, redislock.ErrNotAcquired)
+		waiters := joinTogether(t, b, pipeline.MaxBatch*3/5, func(m *redislock.LockManager) *redislock.Lock {
+			m.Lock(ctx, "crowded", time.Hour)
+			return asWriter(m)
+		}, false)
+		require.Zero(t, j.early.Load())
+		requireServedInOrder(t, waiters)
+	})
+}
