@@ -63,7 +63,8 @@ if holder == ARGV[1] and ARGV[8] ~= 'foreign' then
 end
 
 -- A pipeline is not atomic: Redis may refuse one join and run the next. That one must not get ahead.
-if ARGV[10] and not redis.call('ZSCORE', KEYS[2], ARGV[10]) then
+-- ZRANK is cheaper than ZSCORE, whose reply Redis has to format.
+if ARGV[10] and not redis.call('ZRANK', KEYS[2], ARGV[10]) then
   local its, value = string.match(ARGV[10], '^[^:]*:%d+:%d+:([^:]*):(.*)$')
   if holder ~= value and not (sharers and sharers.knows(its) and sharers.held(its, value, 0)) then
     return {err = 'TRYAGAIN an earlier caller has yet to join the line'}
