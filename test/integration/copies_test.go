@@ -82,9 +82,8 @@ func TestClaimKnowsWhatAnotherCopyHasTaken(t *testing.T) {
 	})
 }
 
-// Two callers get the key one after the other, each for so short a time that it is over
-// before they hear of it. Both ask again, and it is another's by then. Both are served
-// later on.
+// Two readers get the key, each for so short a time that it is over before they hear of it. Both ask again, and it is
+// another's by then. Both are served later on.
 func TestTwoWhoseGrantsCameTooLateAreBothServed(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		const ttl = 20 * time.Millisecond
@@ -97,24 +96,22 @@ func TestTwoWhoseGrantsCameTooLateAreBothServed(t *testing.T) {
 		gone, cancel := context.WithCancel(ctx)
 		b.manager.Lock(gone, "key", time.Minute) // holds up the next two, who are sent together
 		synctest.Wait()
-		first, second := b.manager.Lock(ctx, "key", ttl), b.manager.Lock(ctx, "key", ttl)
+		first, second := b.manager.RLock(ctx, "key", ttl), b.manager.RLock(ctx, "key", ttl+time.Millisecond) // no cohort
 		cancel()
 
-		var split atomic.Bool
+		var together atomic.Bool
 		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 			at := slices.IndexFunc(cmds, func(cmd redis.Cmder) bool { return isAcquireOf(cmd, second) })
-			if at < 1 || split.Swap(true) {
+			if at < 1 || together.Swap(true) {
 				return next(ctx, cmds)
 			}
-			require.NoError(t, next(ctx, cmds[:at]))
-			time.Sleep(2 * ttl)
-			require.NoError(t, next(ctx, cmds[at:]))
+			require.NoError(t, next(ctx, cmds))
 			time.Sleep(2 * ttl)
 			require.False(t, b.server.Exists("key"))
 			return b.server.Set("key", "foreign")
 		}))
 		time.Sleep(200 * time.Millisecond)
-		require.True(t, split.Load(), "they were not sent together")
+		require.True(t, together.Load(), "they were not sent together")
 		b.server.Del("key")
 		for _, l := range []*redislock.Lock{first, second} {
 			select {
