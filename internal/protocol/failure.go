@@ -208,6 +208,12 @@ func Answered(err error) (code, text string) {
 	return errorCode(answer.Error())
 }
 
+// IsEarly reports whether acquire.lua has refused a join because the waiter before it has not arrived.
+func IsEarly(err error) bool {
+	_, text := Answered(err)
+	return strings.HasPrefix(text, "TRYAGAIN an earlier caller")
+}
+
 // IsForbidden reports whether err is a NOPERM error and, unless command is empty, is about that command.
 func IsForbidden(err error, command string) bool {
 	code, text := Answered(err)

@@ -36,6 +36,7 @@ type batch struct {
 	draws  []*draw
 	wait   pipeline.Command // WAIT for replicas, if they matter to what the batch writes
 	ahead  map[string]bool  // the keys whose later acquires must not overtake it; see precedes
+	barred map[*line]error  // what Redis has last answered to a join that failed; see errOf
 	yields bool             // it releases keys that have stayed: see linger.go
 
 	// A small batch keeps the lists of its commands and its draws here, which saves their allocation.
@@ -183,6 +184,25 @@ func (b *batch) precedes(key string) bool {
 		}
 	}
 	return b.ahead[key]
+}
+
+// errOf returns what went wrong with a request. It is called for each request of the batch, in order. A join that came
+// too early fails like the one that it had to follow. Otherwise only the first caller would learn that Redis is full or
+// a replica, and the others would give up one at a time, each after a pause.
+func (b *batch) errOf(o *op) error {
+	err := o.err()
+	if err == nil || !o.join || !protocol.IsAnswer(err) {
+		return err
+	}
+	ln := o.ticket.line
+	if cause := b.barred[ln]; cause != nil && protocol.IsEarly(err) {
+		return cause
+	}
+	if b.barred == nil {
+		b.barred = make(map[*line]error)
+	}
+	b.barred[ln] = err
+	return err
 }
 
 // A share locates a batch's commands for the keys of one slot, as indices or -1. It is stored in the slot and is valid

@@ -49,7 +49,7 @@ func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, fa
 	cut := b.IsCut()
 	k.Expect(len(b.Requests))
 	for _, o := range b.Requests {
-		err := o.Classify(o.err(), cut)
+		err := o.Classify(b.errOf(o), cut)
 		if err != nil {
 			s.proven = s.proven && !protocol.IsDenied(err)
 		}

@@ -2,7 +2,7 @@ package integration
 
 import (
 	"context"
-	"strings"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
 )
 
 // The callers of one manager join a line in the order in which they called, whatever becomes of their requests.
@@ -36,12 +37,16 @@ type joins struct {
 	early    atomic.Int64
 }
 
+func isJoin(cmd redis.Cmder) bool {
+	return isScript(cmd, "acquire.lua") && slices.Contains(cmd.Args(), "join")
+}
+
 func watchJoins(b *bubble) *joins {
 	j := new(joins)
 	b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 		var passed []redis.Cmder
 		for _, cmd := range cmds {
-			if isScript(cmd, "acquire.lua") && cmd.Args()[11] == "join" && j.toRefuse.Add(-1) >= 0 {
+			if isJoin(cmd) && j.toRefuse.Add(-1) >= 0 {
 				cmd.SetErr(answer("LOADING Redis is loading the dataset in memory"))
 			} else {
 				passed = append(passed, cmd)
@@ -52,7 +57,7 @@ func watchJoins(b *bubble) *joins {
 		}
 		err := next(ctx, passed)
 		for _, cmd := range passed {
-			if cmd.Err() != nil && strings.Contains(cmd.Err().Error(), "an earlier caller") {
+			if protocol.IsEarly(cmd.Err()) {
 				j.early.Add(1)
 			}
 		}
@@ -119,6 +124,29 @@ func TestJoinsThatWereRefusedTogetherComeBackInOrder(t *testing.T) {
 		requireServedInOrder(t, joinTogether(t, b, 20, asWriter, false))
 		require.Negative(t, j.toRefuse.Load())
 		require.Zero(t, j.early.Load())
+	})
+}
+
+// A Redis that is full ends a script at its first write. So only the first join learns of it: the others come too early.
+func TestJoinsBehindOneThatFailsFailWithIt(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			first := slices.IndexFunc(cmds, isJoin)
+			if first < 0 {
+				return next(ctx, cmds)
+			}
+			cmds[first].SetErr(answer("OOM command not allowed when used memory > 'maxmemory'."))
+			if others := slices.Delete(slices.Clone(cmds), first, first+1); len(others) > 0 {
+				return next(ctx, others)
+			}
+			return nil
+		}))
+		waiters := joinTogether(t, b, 50, asWriter, false)
+		takes(t, 0, func() {
+			for _, l := range waiters {
+				require.ErrorContains(t, l.Wait().Err, "OOM")
+			}
+		})
 	})
 }
 
