@@ -12,8 +12,8 @@ const (
 // NoteReach records, as dial, whether a waiter's attempt failed because it could not connect to Redis (in a quorum: to
 // so many nodes that no majority is left). Such attempts can be slow, because the client dials several times in each. A
 // timer makes sure that the call still fails in time, unless it stands in the line or knows that the key is taken.
-// reached says whether any server has ever answered. why returns the error of the call.
-func (t *Tenure) NoteReach(reached, dial bool, now time.Time, why func(*Tenure) error) {
+// reached says whether any server has ever answered. giveUp abandons the waiter, and those that it holds back.
+func (t *Tenure) NoteReach(reached, dial bool, now time.Time, giveUp func(*Tenure)) {
 	book := t.book
 	t.unreached = dial
 	if !dial || t.failing || t.Agent.Progress().Waits || t.state != Waiting {
@@ -28,8 +28,7 @@ func (t *Tenure) NoteReach(reached, dial bool, now time.Time, why func(*Tenure) 
 		book.Mu.Lock()
 		defer book.Exit()
 		if t.failing = false; t.state == Waiting && t.unreached && !t.Agent.Progress().Waits {
-			t.SetFailure(why(t))
-			t.Abandon(t.Failure())
+			giveUp(t)
 		}
 	})
 }

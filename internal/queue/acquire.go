@@ -79,7 +79,7 @@ func (o *op) ahead() *ticket {
 // that stands in the queue waits for Redis to come back.
 func (awaited) tryAgain(_ *Keeper, o *op, _ error, now time.Time) bool {
 	t := o.ticket
-	return t.State() == lock.Waiting && (t.joined || o.Attempts < server.MaxAttempts || o.maySoonBeServed(now))
+	return t.State() == lock.Waiting && (t.joined || o.Attempts < server.MaxAttempts || t.maySoonBeServed(o.Failure, now))
 }
 
 func (*claims) complete(k *Keeper, o *op, _ *shard, err error, now time.Time) {

@@ -3,7 +3,9 @@ package queue
 import (
 	"time"
 
+	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/server"
 )
 
 // tryAgain reports whether to resend an op whose failure has settled nothing, and prepares the op to be resent.
@@ -24,12 +26,47 @@ const maxReplicaTime = 10 * time.Second
 
 // maySoonBeServed reports whether to wait for servers that are changing roles. Any server that has refused a call from
 // the start counts as one. TryLock has a timer of its own.
-func (o *op) maySoonBeServed(now time.Time) bool {
-	refusedFor := now.Sub(o.Since)
-	switch o.Failure {
+func (t *ticket) maySoonBeServed(failure protocol.Failure, now time.Time) bool {
+	refusedFor := now.Sub(t.Began)
+	switch failure {
 	case protocol.Elsewhere, protocol.Changing, protocol.Replica:
-		_, bounded := o.ticket.Ctx().Deadline()
-		return bounded || o.Failure != protocol.Replica || refusedFor < maxReplicaTime
+		_, bounded := t.Ctx().Deadline()
+		return bounded || failure != protocol.Replica || refusedFor < maxReplicaTime
 	}
 	return false
+}
+
+// setBack handles a failed attempt of an acquire for all whom it concerns: its caller, and the callers that it holds
+// back. Those have no request of their own yet. If each waited for one, they would give up one after another, the last
+// of them long after the documented time. But callers behind a waiter that stands in the queue wait as long as it does.
+func (s *shard) setBack(o *op, err error, now time.Time) {
+	t, ln := o.ticket, o.ticket.line
+	if t.State() != lock.Waiting && ln.unsent != nil && ln.unsent == ln.first() {
+		t = ln.unsent // the caller has gone, and its request still holds this one back
+		t.SetFailure(err)
+	}
+	t.NoteReach(s.HasAnswered(), o.Failure == protocol.Unsent, now, giveUpUnreached)
+	if t != ln.first() || t.joined || o.Attempts < server.MaxAttempts {
+		return
+	}
+	if o.Copies != nil && !o.Failure.Refused() { // another copy may yet be answered
+		return
+	}
+	err = s.keeper.explain(o.Failure, err)
+	for x, next := ln.unsent, (*ticket)(nil); x != nil; x = next {
+		if next = x.next(); !x.maySoonBeServed(o.Failure, now) {
+			x.Abandon(err)
+		}
+	}
+}
+
+// giveUpUnreached fails a caller that could not connect to Redis in time, and the callers that it holds back.
+func giveUpUnreached(tenure *lock.Tenure) {
+	t := ticketOf(tenure)
+	ln, err := t.line, t.Failure()
+	first := t == ln.first()
+	t.Abandon(err)
+	if first {
+		ln.refuseUnsent(err)
+	}
 }

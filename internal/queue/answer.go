@@ -279,15 +279,20 @@ func (k *Keeper) acquireFailed(o *op, err error) {
 	if !o.Uncertain && !t.joined {
 		t.trace = false
 	}
+	if t.State() == lock.Waiting {
+		t.Abandon(k.explain(o.Failure, err))
+	}
+}
+
+// explain adds to the error of an acquire what the caller can learn from it about its set-up.
+func (k *Keeper) explain(failure protocol.Failure, err error) error {
 	switch {
 	case k.topology.isUnexpectedCluster(err):
-		err = fault.Causes(err, errCluster)
-	case o.Failure == protocol.Replica:
-		err = fault.Causes(err, fault.ErrReplica)
+		return fault.Causes(err, errCluster)
+	case failure == protocol.Replica:
+		return fault.Causes(err, fault.ErrReplica)
 	}
-	if t.State() == lock.Waiting {
-		t.Abandon(err)
-	}
+	return err
 }
 
 // granted handles the news that the key holds the ticket's value until validUntil at least.

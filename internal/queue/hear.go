@@ -152,8 +152,6 @@ func (e *events) passedOver(channel, key string) {
 // refuseWaiters fails the callers that cannot wait because grants cannot arrive.
 func (k *Keeper) refuseWaiters(sl *slot, err error) {
 	for _, ln := range sl.lines {
-		for t := ln.unsent; t != nil; t = ln.unsent {
-			t.Abandon(err)
-		}
+		ln.refuseUnsent(err)
 	}
 }

@@ -190,6 +190,13 @@ func (ln *line) sendAgain(t *ticket) {
 	}
 }
 
+// refuseUnsent fails the waiters that have not been sent to Redis.
+func (ln *line) refuseUnsent(err error) {
+	for ln.unsent != nil {
+		ln.unsent.Abandon(err)
+	}
+}
+
 // seemsFree reports whether a plain claim is worth a try: nobody waits or is being served here, and the key was not
 // found taken recently.
 func (ln *line) seemsFree(now time.Time) bool {

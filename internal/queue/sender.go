@@ -93,7 +93,7 @@ func (a asker) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, fa
 			s.mayHaveMoved(o, err)
 			o.follow = o.Failure == protocol.Elsewhere
 			if o.acquires() {
-				o.ticket.NoteReach(s.HasAnswered(), o.Failure == protocol.Unsent, now, (*lock.Tenure).Failure)
+				s.setBack(o, err, now)
 			}
 			if !k.tryAgain(o, err, now) {
 				break

@@ -87,12 +87,23 @@ func (t *candidate) Progress() lock.Progress {
 // Overdue returns why a TryLock had no answer in time.
 func (t *candidate) Overdue(within time.Duration) error { return server.Overdue(within, t.Failure()) }
 
-// answersSoFar returns why a tenure has no majority yet.
-func answersSoFar(t *lock.Tenure) error {
-	if b := candidateOf(t).ballot; b != nil && b.vote != nil {
-		return b.vote.noMajority()
+// giveUpUnreached fails a caller that could not connect to a majority in time, with the answers that it has so far.
+func giveUpUnreached(tenure *lock.Tenure) {
+	t := candidateOf(tenure)
+	if b := t.ballot; b != nil && b.vote != nil {
+		t.SetFailure(b.vote.noMajority())
 	}
-	return t.Failure()
+	t.giveUp()
+}
+
+// giveUp fails a caller to whom no majority answers. The callers that have come since a majority last answered fail
+// with it. If each waited for votes of its own, the last would give up long after the documented time.
+func (t *candidate) giveUp() {
+	ln, err := t.line, t.Failure()
+	for ln.first() == t && ln.Last != t.Tenure && ln.Last.Seq > ln.answeredFor {
+		ln.Last.Abandon(err)
+	}
+	t.Abandon(err)
 }
 
 // forget ends a leaving tenure: no node has anything of it, or nothing can be done about it.

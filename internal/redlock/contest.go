@@ -128,6 +128,7 @@ func (k *Keeper) elected(v *vote, now time.Time) {
 	t := v.candidate
 	b, ln := t.ballot, t.line
 	b.rounds, b.splits, b.known = 0, 0, true
+	ln.wasAnswered()
 	for _, a := range v.Answers {
 		if a.Rival != "" && a.Rival != k.ID {
 			k.contestOf(ln).RivalAt = now
@@ -174,13 +175,14 @@ func (k *Keeper) outvoted(v *vote, now time.Time) {
 		patient := !t.Try && v.HasSilent() && now.Sub(b.since) < quorum.MaxPatience
 		tried := b.rounds >= server.MaxAttempts || t.Try && now.Sub(b.since) >= 2*t.TTL/3
 		if !b.known && tried && !patient || k.Ended != nil {
-			t.Abandon(t.Failure())
+			t.giveUp()
 			return
 		}
 		k.retry(t, now.Add(pipeline.Backoff(b.rounds)))
 		return
 	}
 	b.rounds, b.known = 0, true
+	ln.wasAnswered()
 	ln.Contended = now
 	holder, taken := v.Winner()
 	if taken {

@@ -23,6 +23,8 @@ type line struct {
 	timer   *time.Timer     // runs tick
 	contest *quorum.Contest // what is known of other managers, or nil
 
+	answeredFor uint64 // the Seq of the last waiter that was in the line when a majority answered
+
 	founder candidate // of the first tenure; most lines never have another, so this saves an allocation
 }
 
@@ -38,6 +40,13 @@ func (k *Keeper) lineOf(key string) *line {
 
 // first returns the first waiter, or nil.
 func (ln *line) first() *candidate { return candidateOf(ln.First) }
+
+// wasAnswered records that a majority has answered a vote for the key.
+func (ln *line) wasAnswered() {
+	if ln.Last != nil {
+		ln.answeredFor = ln.Last.Seq
+	}
+}
 
 // setTimer makes tick run at voteAt.
 func (k *Keeper) setTimer(ln *line, now time.Time) {

@@ -125,7 +125,7 @@ func (k *Keeper) nodeVoted(o *op, s *node, err error, now time.Time) {
 	if o.Failure == protocol.Unsent {
 		st.unreached = err
 	}
-	t.NoteReach(k.reachesMajority(), t.ballot.outOfReach(k.majority), now, answersSoFar)
+	t.NoteReach(k.reachesMajority(), t.ballot.outOfReach(k.majority), now, giveUpUnreached)
 	if t.State() == lock.Lost || v.Lost {
 		st.wipe = true // of no more use to anybody
 	}

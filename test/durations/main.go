@@ -254,7 +254,7 @@ These limits are guaranteed even if the context never ends:
 
 | call | at most |
 |---|---|
-| ` + "`Lock`" + `, ` + "`Wait`" + `, ` + "`Do`" + ` | no bound: they wait for their turn. If Redis, or a majority of a quorum's nodes, refuses connections: 2 s if it was never reached, else 5 s |
+| ` + "`Lock`" + `, ` + "`Wait`" + `, ` + "`Do`" + ` | no bound: they wait for their turn. If Redis, or a majority of a quorum's nodes, refuses connections: 2 s if it was never reached, else 5 s, however many call for one key. Callers that already wait in the line keep waiting, and so do later callers of their manager for that key |
 | ` + "`TryLock`" + `, ` + "`TryRLock`" + `, ` + "`TryAcquire`" + `, ` + "`Resume`" + ` | 5 s, or the TTL if that is shorter |
 | ` + "`Extend`" + `, ` + "`Downgrade`" + `, ` + "`TryUpgrade`" + ` | 10 s, or until the lease ends |
 | ` + "`Unlock`" + ` | 10 s, or the TTL if that is shorter; the manager keeps trying in the background until the lease ends |

@@ -135,12 +135,13 @@ func TestJoinsBehindOneThatFailsFailWithIt(t *testing.T) {
 			if first < 0 {
 				return next(ctx, cmds)
 			}
-			cmds[first].SetErr(answer("OOM command not allowed when used memory > 'maxmemory'."))
+			cmds[first].SetErr(answer(outOfMemory))
 			if others := slices.Delete(slices.Clone(cmds), first, first+1); len(others) > 0 {
 				return next(ctx, others)
 			}
 			return nil
 		}))
+		require.NoError(t, b.client.ScriptLoad(ctx, protocol.TextOf("acquire.lua")).Err()) // the refused call would bring it
 		waiters := joinTogether(t, b, 50, asWriter, false)
 		takes(t, 0, func() {
 			for _, l := range waiters {
