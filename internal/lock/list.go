@@ -50,5 +50,10 @@ func (q *List) Remove(t *Tenure) {
 	q.Length--
 }
 
-// Previous returns the tenure before t in its list, or nil.
-func (t *Tenure) Previous() *Tenure { return t.prev }
+// Before returns the tenure before t. It returns nil if t is the first, or is not in this list.
+func (q *List) Before(t *Tenure) *Tenure {
+	if t.list != q {
+		return nil
+	}
+	return t.prev
+}

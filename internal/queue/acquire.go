@@ -69,7 +69,7 @@ func (o *op) ahead() *ticket {
 	if !o.join || o.ticket.score != 0 {
 		return nil
 	}
-	if x := ticketOf(o.ticket.Previous()); x != nil && x.inFlight && x.score == 0 {
+	if x := ticketOf(o.ticket.line.Before(o.ticket.Tenure)); x != nil && x.inFlight && x.score == 0 {
 		return x
 	}
 	return nil
@@ -79,7 +79,7 @@ func (o *op) ahead() *ticket {
 // that stands in the queue waits for Redis to come back.
 func (awaited) tryAgain(_ *Keeper, o *op, _ error, now time.Time) bool {
 	t := o.ticket
-	return t.State() == lock.Waiting && (t.joined || o.Attempts < server.MaxAttempts || t.maySoonBeServed(o.Failure, now))
+	return t.State() == lock.Waiting && (t.joined || o.Attempts < server.MaxAttempts || maySoonBeServed(t.Tenure, o.Failure, now))
 }
 
 func (*claims) complete(k *Keeper, o *op, _ *shard, err error, now time.Time) {

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"slices"
 	"time"
 
 	"github.com/redislock/redislock/internal/lock"
@@ -26,7 +27,11 @@ const maxReplicaTime = 10 * time.Second
 
 // maySoonBeServed reports whether to wait for servers that are changing roles. Any server that has refused a call from
 // the start counts as one. TryLock has a timer of its own.
-func (t *ticket) maySoonBeServed(failure protocol.Failure, now time.Time) bool {
+// A cohort waits for as long as one of its members does.
+func maySoonBeServed(t *lock.Tenure, failure protocol.Failure, now time.Time) bool {
+	if t.IsCohort() {
+		return slices.ContainsFunc(t.Members(), func(member *lock.Tenure) bool { return maySoonBeServed(member, failure, now) })
+	}
 	refusedFor := now.Sub(t.Began)
 	switch failure {
 	case protocol.Elsewhere, protocol.Changing, protocol.Replica:
@@ -53,8 +58,12 @@ func (s *shard) setBack(o *op, err error, now time.Time) {
 		return
 	}
 	err = s.keeper.explain(o.Failure, err)
-	for x, next := ln.unsent, (*ticket)(nil); x != nil; x = next {
-		if next = x.next(); !x.maySoonBeServed(o.Failure, now) {
+	concerned := t.Members()
+	for x := ln.unsent; x != nil; x = x.next() {
+		concerned = append(concerned, x.Tenure)
+	}
+	for _, x := range concerned {
+		if x.State() == lock.Waiting && !maySoonBeServed(x, o.Failure, now) {
 			x.Abandon(err)
 		}
 	}

@@ -21,6 +21,7 @@ func (k *Keeper) unite(ln *line) {
 		ln.Remove(next.Tenure)
 		c.Add(next.Tenure)
 		next.Value = t.Value
+		next.Reached() // from now on the attempts of the cohort count
 	}
 }
 

@@ -93,15 +93,20 @@ func giveUpUnreached(tenure *lock.Tenure) {
 	if b := t.ballot; b != nil && b.vote != nil {
 		t.SetFailure(b.vote.noMajority())
 	}
-	t.giveUp()
+	t.giveUp(false)
 }
 
 // giveUp fails a caller to whom no majority answers. The callers that have come since a majority last answered fail
-// with it. If each waited for votes of its own, the last would give up long after the documented time.
-func (t *candidate) giveUp() {
+// with it. If each waited for votes of its own, the last would give up long after the documented time. If nodes were
+// only slow, callers with a longer TTL are spared, because their votes wait longer for an answer.
+func (t *candidate) giveUp(slow bool) {
 	ln, err := t.line, t.Failure()
-	for ln.first() == t && ln.Last != t.Tenure && ln.Last.Seq > ln.answeredFor {
-		ln.Last.Abandon(err)
+	for x := ln.Last; ln.first() == t && x != t.Tenure && x.Seq > ln.answeredFor; {
+		before := ln.Before(x)
+		if !slow || x.TTL <= t.TTL {
+			x.Abandon(err)
+		}
+		x = before
 	}
 	t.Abandon(err)
 }

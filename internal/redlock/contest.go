@@ -175,7 +175,7 @@ func (k *Keeper) outvoted(v *vote, now time.Time) {
 		patient := !t.Try && v.HasSilent() && now.Sub(b.since) < quorum.MaxPatience
 		tried := b.rounds >= server.MaxAttempts || t.Try && now.Sub(b.since) >= 2*t.TTL/3
 		if !b.known && tried && !patient || k.Ended != nil {
-			t.giveUp()
+			t.giveUp(v.HasSilent())
 			return
 		}
 		k.retry(t, now.Add(pipeline.Backoff(b.rounds)))

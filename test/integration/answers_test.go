@@ -213,7 +213,7 @@ func TestCancelledBeforeItsAnswerIsLost(t *testing.T) {
 // connection.
 func TestCallsDoNotOvertakeASlowOne(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
-		w := newWire(b)
+		w, j := newWire(b), watchJoins(b)
 		holder := acquire(t, b.manager, "key", time.Hour)
 		neighbour := b.manager.Lock(ctx, "key", time.Hour) // so that the next join straight away
 		synctest.Wait()
@@ -228,6 +228,7 @@ func TestCallsDoNotOvertakeASlowOne(t *testing.T) {
 		synctest.Wait()
 		require.NotZero(t, first.Token())
 		require.Zero(t, second.Token(), "overtook the call before it")
+		require.Zero(t, j.early.Load(), "it was sent too early, and only Redis has kept the order")
 		require.NoError(t, first.Unlock())
 		require.NoError(t, second.Wait().Err)
 		require.NoError(t, second.Unlock())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,11 +38,15 @@ func requireAllFailWithin(t *testing.T, m *redislock.LockManager, limit time.Dur
 // refuseAll makes Redis answer all requests with an error.
 func refuseAll(client *redis.Client, message string) {
 	client.AddHook(pipelineHook(func(_ context.Context, cmds []redis.Cmder, _ redis.ProcessPipelineHook) error {
-		for _, cmd := range cmds {
-			cmd.SetErr(answer(message))
-		}
-		return answer(message)
+		return failAll(cmds, answer(message))
 	}))
+}
+
+func failAll(cmds []redis.Cmder, err error) error {
+	for _, cmd := range cmds {
+		cmd.SetErr(err)
+	}
+	return err
 }
 
 const (
@@ -103,6 +108,44 @@ func TestHeldBackCallersOfAReplicaKeepTheirOwnLimits(t *testing.T) {
 	})
 }
 
+// Readers that share one request keep their own limits too.
+func TestHeldBackReadersOfAReplicaKeepTheirOwnLimits(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		refuseAll(b.client, readOnly)
+		asWriter(b.manager)
+		time.Sleep(2 * time.Second)
+		early := b.manager.RLock(ctx, "key", time.Hour)
+		time.Sleep(7 * time.Second)
+		late := b.manager.RLock(ctx, "key", time.Hour)
+		for _, l := range []*redislock.Lock{early, late} {
+			require.ErrorContains(t, l.Wait().Err, "READONLY")
+			require.InDelta(t, 10.5, l.Wait().Waited.Seconds(), 0.5)
+		}
+	})
+}
+
+// The request of a caller that has gone finds no connection, once. The readers behind it then join as a cohort.
+func TestHeldBackReaderOutlivesOneFailedAttempt(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		require.NoError(t, b.server.Set("key", "foreign"))
+		var failed atomic.Bool
+		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if failed.Swap(true) {
+				return next(ctx, cmds)
+			}
+			time.Sleep(10 * time.Millisecond)
+			return failAll(cmds, redis.ErrPoolTimeout)
+		}))
+		short, cancel := context.WithTimeout(ctx, 5*time.Millisecond)
+		defer cancel()
+		b.manager.Lock(short, "key", time.Hour)
+		readers := []*redislock.Lock{b.manager.RLock(ctx, "key", time.Hour), b.manager.RLock(ctx, "key", time.Hour)}
+		time.Sleep(20 * time.Second)
+		b.server.Del("key")
+		requireServedInOrder(t, readers)
+	})
+}
+
 // Who is behind a waiter in the line knows that the key is taken, and waits for Redis to come back as that one does.
 func TestHeldBackCallersBehindAWaiterOutlastAnOutage(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
@@ -148,6 +191,22 @@ func TestQuorumHeldBackCallersFailInTime(t *testing.T) {
 			refuseAll(p.ways[1].client, outOfMemory)
 			requireAllFailWithin(t, p.LockManager, time.Second, "OOM")
 		})
+	})
+}
+
+// How long a vote waits for answers depends on the TTL. Nodes that are too slow for one caller may do for the next.
+func TestQuorumCallerWithALongerTTLIsNotFailedAlong(t *testing.T) {
+	inQuorumBubble(t, 3, func(t *testing.T, q *quorumBubble) {
+		p := q.process()
+		require.NoError(t, acquire(t, p.LockManager, "warm", time.Minute).Unlock())
+		for _, w := range p.ways {
+			w.delay.Store(int64(150 * time.Millisecond))
+		}
+		hasty, patient := p.Lock(ctx, "key", 200*time.Millisecond), asWriter(p.LockManager)
+		require.ErrorContains(t, hasty.Wait().Err, "no majority")
+		require.NoError(t, patient.Wait().Err)
+		require.NoError(t, patient.Unlock())
+		time.Sleep(time.Minute) // for the slowest node
 	})
 }
 

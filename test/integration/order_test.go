@@ -2,12 +2,16 @@ package integration
 
 import (
 	"context"
+	"io"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
@@ -162,6 +166,43 @@ func TestJoinBehindOneWhoGotTheKeyIsNotRefused(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A waiter is unlocked while its join is about to be sent again. It is then listed with other calls that wait for an
+// answer, here a re-entry of another key, and these are not its neighbours in the line.
+func TestJoinOfOneWhoHasLeftNamesNobody(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		require.NoError(t, b.server.Set("key", "foreign"))
+		outer := acquire(t, b.manager, "other", time.Minute)
+		within, stop := outer.Context(ctx)
+		defer stop()
+		var lost atomic.Int64
+		backsOff := make(chan struct{})
+		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if !slices.ContainsFunc(cmds, isJoin) || lost.Load() == 3 {
+				return next(ctx, cmds)
+			}
+			if lost.Add(1) == 3 {
+				close(backsOff)
+			}
+			return failAll(cmds, io.EOF)
+		}))
+		waiter := asWriter(b.manager)
+		<-backsOff
+		b.delay.Store(int64(5 * time.Millisecond))
+		synctest.Wait()
+		var reentry sync.WaitGroup
+		reentry.Go(func() {
+			inner, err := b.manager.TryLock(within, "other", time.Hour, redislock.WithReentry())
+			assert.NoError(t, err)
+			assert.NoError(t, inner.Unlock())
+		})
+		synctest.Wait()
+		require.NoError(t, waiter.Unlock())
+		reentry.Wait()
+		require.NoError(t, outer.Unlock())
+		require.False(t, b.server.Exists(protocol.KeysOf("key").Queue))
+	})
 }
 
 // Two batches use two connections, and the shorter is likely to arrive first.
