@@ -26,8 +26,7 @@ func (k *Keeper) tryAgain(o *op, err error, now time.Time) bool {
 const maxReplicaTime = 10 * time.Second
 
 // maySoonBeServed reports whether to wait for servers that are changing roles. Any server that has refused a call from
-// the start counts as one. TryLock has a timer of its own.
-// A cohort waits for as long as one of its members does.
+// the start counts as one. TryLock has a timer of its own. A cohort waits for as long as one of its members does.
 func maySoonBeServed(t *lock.Tenure, failure protocol.Failure, now time.Time) bool {
 	if t.IsCohort() {
 		return slices.ContainsFunc(t.Members(), func(member *lock.Tenure) bool { return maySoonBeServed(member, failure, now) })
