@@ -185,6 +185,11 @@ func scripts(ctx context.Context, r *run) error {
 	return nil
 }
 
+// outOfTime matches the output of a fuzz target that has merely used up its time. Go 1.26 now and then reports that as
+// a failure, as its coordinator may see the deadline before the context of its workers has ended. A real failure names
+// the input.
+var outOfTime = regexp.MustCompile(`(?m)^--- FAIL: Fuzz\w* \(.*\)\n +context deadline exceeded\nFAIL$`)
+
 // fuzzing gives each fuzz target the same part of its time.
 func fuzzing(ctx context.Context, r *run) error {
 	type target struct{ dir, name string }
@@ -201,8 +206,9 @@ func fuzzing(ctx context.Context, r *run) error {
 	}
 	for _, target := range targets {
 		each := max(time.Second, r.budget/time.Duration(len(targets))).Round(time.Second)
+		r.output.Reset()
 		err := r.start(ctx, target.dir, "go", "test", "-run", "^$", "-fuzz", "^"+target.name+"$", "-fuzztime", each.String(), ".")
-		if err != nil {
+		if err != nil && !outOfTime.Match(r.output.Bytes()) {
 			return fmt.Errorf("%s: %w", target.name, err)
 		}
 		r.figures["targets"]++
