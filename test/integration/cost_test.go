@@ -112,7 +112,12 @@ func TestParkedWaitersCostNextToNothing(t *testing.T) {
 	eventually(t, "two that send for each manager, and one that listens; the holder hears notices too", func() bool {
 		return len(goroutines()) <= 3*len(managers)+1 // and no timer, which runs for a moment
 	})
-	time.Sleep(500 * time.Millisecond) // the subscription to the key's events
+	// Each manager subscribes to the key's events, and may look at the line half a second after it has joined.
+	eventually(t, "a quiet second", func() bool {
+		commands := server.Stat(client, "total_commands_processed")
+		time.Sleep(time.Second)
+		return server.Stat(client, "total_commands_processed")-commands-1 <= 10
+	})
 
 	const span = 5 * time.Second
 	commands := server.Stat(client, "total_commands_processed")
