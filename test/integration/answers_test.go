@@ -43,10 +43,7 @@ func (w *wire) pass(ctx context.Context, cmds []redis.Cmder, next redis.ProcessP
 	if w.broken.Load() && slices.ContainsFunc(cmds, isRelease) {
 		_ = cmds[0].Args()
 		time.Sleep(3 * time.Second) // the client's time-out
-		for _, cmd := range cmds {
-			cmd.SetErr(io.ErrUnexpectedEOF)
-		}
-		return io.ErrUnexpectedEOF
+		return failAll(cmds, io.ErrUnexpectedEOF)
 	}
 	f := w.next.Swap(nil)
 	if f == nil {

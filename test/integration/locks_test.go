@@ -122,10 +122,7 @@ func TestLocksOfASilentServerFailOnce(t *testing.T) {
 			if !silent || !asksWho(cmds) {
 				return next(ctx, cmds)
 			}
-			for _, cmd := range cmds {
-				cmd.SetErr(gone)
-			}
-			return gone
+			return failAll(cmds, gone)
 		}))
 		var all []error
 		for _, err := range b.manager.Locks(ctx, "*") {

@@ -119,7 +119,7 @@ func TestWaiterHearsOfTheRestBeforeItsPlace(t *testing.T) {
 		var joins atomic.Bool
 		other.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 			err := next(ctx, cmds)
-			if slices.ContainsFunc(cmds, func(cmd redis.Cmder) bool { return slices.Contains(cmd.Args(), any("join")) }) &&
+			if slices.ContainsFunc(cmds, isJoin) &&
 				joins.CompareAndSwap(false, true) {
 				<-answered
 			}

@@ -110,7 +110,6 @@ func TestRefusedByRedis62(t *testing.T) {
 // Under an address that leads to a read-only replica for ever, a call ends, and the log
 // tells why it takes so long.
 func TestEndpointThatIsReadOnly(t *testing.T) {
-	const readOnly = "READONLY You can't write against a read only replica."
 	inBubble(t, func(t *testing.T, b *bubble) {
 		var log logBuffer
 		m, err := redislock.NewLockManager(b.client, redislock.WithLogger(log.logger()))
@@ -144,7 +143,6 @@ func TestEndpointThatIsReadOnly(t *testing.T) {
 
 // One who stands in the line was there before it became one.
 func TestWaiterOutlivesALongFailover(t *testing.T) {
-	const readOnly = "READONLY You can't write against a read only replica."
 	inBubble(t, func(t *testing.T, b *bubble) {
 		holder := acquire(t, b.manager, "key", 10*time.Second)
 		waiter := b.manager.Lock(ctx, "key", time.Minute)
@@ -237,10 +235,7 @@ func TestClusterClientThatIsClosedEndsAll(t *testing.T) {
 		if !closed.Swap(false) {
 			return next(ctx, cmds)
 		}
-		for _, cmd := range cmds {
-			cmd.SetErr(redis.ErrClosed)
-		}
-		return redis.ErrClosed
+		return failAll(cmds, redis.ErrClosed)
 	}))
 	require.NoError(t, holder.Extend(ctx, 2*time.Hour), "to the server that has the key now")
 	require.False(t, closed.Load())
