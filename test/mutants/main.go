@@ -275,8 +275,8 @@ func findRoot() (string, error) {
 	}
 }
 
-// enter makes an empty folder, for this process alone. It is the same each time,
-// as what the compiler has in its cache is by path.
+// enter makes an empty folder, for this process alone. It is the same each time, as what the compiler has in its cache
+// is by path. If another run on the machine has that folder, this one takes the next.
 func enter(dir string) (string, func(), error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", nil, err
@@ -287,7 +287,10 @@ func enter(dir string) (string, func(), error) {
 	}
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		lock.Close()
-		return "", nil, fmt.Errorf("another run is under way in %s: %w", dir, err)
+		if errors.Is(err, syscall.EWOULDBLOCK) {
+			return enter(dir + "-next")
+		}
+		return "", nil, fmt.Errorf("lock %s: %w", dir, err)
 	}
 	empty := func() error {
 		entries, err := os.ReadDir(dir)

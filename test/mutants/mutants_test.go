@@ -2,7 +2,9 @@ package main
 
 import (
 	"errors"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -118,5 +120,27 @@ func TestSimulationTellsTheSeedThatNoticed(t *testing.T) {
 		if c.result.caughtBy != c.caughtBy || c.err == "" != (c.result.err == nil) || c.result.err != nil && c.result.err.Error() != c.err {
 			t.Errorf("%q: %q, %v", c.output, c.result.caughtBy, c.result.err)
 		}
+	}
+}
+
+// Two runs on one machine, such as those of two checkouts, leave each other alone.
+func TestRunsHaveFoldersOfTheirOwn(t *testing.T) {
+	usual := filepath.Join(t.TempDir(), "mutants")
+	first, leaveFirst, err := enter(usual)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer leaveFirst()
+	file := filepath.Join(first, "file")
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	second, leaveSecond, err := enter(usual)
+	if err != nil {
+		t.Fatal(err)
+	}
+	leaveSecond()
+	if _, err := os.Stat(file); err != nil || first != usual || second == first {
+		t.Errorf("folders %s and %s, and the file in the first: %v", first, second, err)
 	}
 }
