@@ -63,6 +63,9 @@ type Input struct {
 	// SecondClass names the faults of the run under which exclusion may break.
 	SecondClass SecondClass
 
+	// Replicated says that the managers waited for the replica that took the place of any master that died.
+	Replicated bool
+
 	// Leftover are the keys found in Redis when all was over.
 	Leftover []Leftover
 
@@ -159,6 +162,7 @@ func Check(in Input) Report {
 	r := newRun(in)
 	for _, check := range []func(*run){
 		checkBelief,
+		checkReplicated,
 		checkOwners,
 		checkProlongations,
 		checkRelays,

@@ -45,6 +45,22 @@ func checkBelief(r *run) {
 	}
 }
 
+// checkReplicated: if managers wait for the replica, no caller is granted a lock that only the master had.
+func checkReplicated(r *run) {
+	const guarantee, checker = "G1", "replicated"
+	for _, key := range r.keys {
+		for _, o := range r.byKey[key] {
+			if !r.Replicated || o.granted == nil {
+				continue
+			}
+			r.examined(guarantee, checker, 1)
+			if o.history() != nil {
+				r.violation(guarantee, checker, key, []string{o.name}, "%s was granted a lock that the replica never received", o.name)
+			}
+		}
+	}
+}
+
 // checkBoth: of two, of whom the second was granted later, the first believed no longer.
 func (r *run) checkBoth(last, o *op) {
 	from, to := o.believes()

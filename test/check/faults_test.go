@@ -330,6 +330,17 @@ func TestTwoMastersAtATime(t *testing.T) {
 	verify(t, in, "G1", "belief windows", true)
 }
 
+func TestGrantThatTheReplicaLacks(t *testing.T) {
+	w, x, y, _ := twoMasters()
+	w.unlock(x)
+	w.unlock(y)
+	in := w.input()
+	in.SecondClass, in.Replicated = check.SecondClass{Failover: true}, true
+	verify(t, in, "G1", "replicated", true)
+	event(in.Events, history.Granted, "x").Kind = history.Failed
+	verify(t, in, "G1", "replicated", false)
+}
+
 func TestLockOfAMasterThatWasReplacedMustBeSeenToBeLost(t *testing.T) {
 	w, x, y, _ := twoMasters()
 	w.unlock(x)
@@ -406,4 +417,40 @@ func TestDeathThatWasSeenLate(t *testing.T) {
 	w.pass(600)
 	w.kill(a.process)
 	require.Empty(t, check.Check(w.input()).Violations)
+}
+
+// A request that arrives after its caller has left puts that caller last. A caller that still waits keeps its place.
+func TestLateJoinOfACallerThatHasLeft(t *testing.T) {
+	w := newWorld()
+	holder := w.lock("holder", "k", "p1", 1000, false)
+	gone := w.lock("gone", "k", "p2", 1000, false)
+	w.cancel(gone)
+	next := w.lock("next", "k", "p3", 1000, false)
+	w.pass(10)
+	gone.score = ""
+	w.look(gone)
+	w.unlock(holder)
+	w.unlock(next)
+	in := w.input()
+	in.Undisturbed = func(process string) bool { return process != "p2" }
+	verify(t, in, "G2", "first come, first served", false)
+	event(in.Events, history.Failed, "gone").At += 10e9
+	verify(t, in, "G2", "first come, first served", true)
+}
+
+// The key of a lock that is reported lost may be given back, but not before its ValidUntil.
+func TestKeyStaysBetweenTheSignalAndValidUntil(t *testing.T) {
+	for passed, early := range map[int64]bool{985: true, 995: false} {
+		w := newWorld()
+		a := w.lock("a", "k", "p1", 1000, false)
+		next := w.lock("next", "k", "p2", 1000, false)
+		a.ended = true
+		w.pass(984)
+		w.event(history.Done, a, func(e *history.Event) { e.Err, e.Is, e.ValidUntil = "lease ended", "lost", a.validUntil })
+		w.pass(passed - 984)
+		w.begin()
+		w.handOver("k")
+		w.unlock(next)
+		verify(t, w.input(), "G8", "owners", early)
+	}
 }

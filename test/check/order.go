@@ -21,7 +21,7 @@ import (
 // the line again, in its old place as well; but if the answer to its joining was lost, too, nobody knows that place any
 // more, and it joins anew. So does one whose server died before it had answered, and began again with nothing. A waiter
 // also loses its place if it joined at a master whose replacement never heard of it: waiters that joined at the new master
-// may be ahead of it.
+// may be ahead of it. And a late request that brings back a caller whose wait has ended joins anew.
 //
 // Besides:
 //   - nobody who has not joined gets the key over the heads of those who have,
@@ -132,7 +132,7 @@ func (l *line) join(f *aof.Fact, w *waiter) {
 				"%s joined with score %.0f and again (entry %d) with %.0f", w.value, w.score, f.Serial, f.Score)
 		}
 	}
-	if w == nil || (w.served || w.untold) && !w.inLine && f.Score != w.score {
+	if w == nil || (w.served || w.untold || l.hasFailed(w, f.Step)) && !w.inLine && f.Score != w.score {
 		w = &waiter{value: f.Value, op: l.ops[f.Value], place: l.places, step: f.Step, score: f.Score, before: w}
 		w.adrift = l.SecondClass.Failover && f.Score < l.last // it has a place from a server that nobody has a record of
 		l.last = max(l.last, f.Score)
@@ -150,6 +150,12 @@ func (l *line) join(f *aof.Fact, w *waiter) {
 		l.count++
 		heap.Push(&l.inLine, w)
 	}
+}
+
+// hasFailed reports whether the waiter's call had failed by a step.
+func (l *line) hasFailed(w *waiter, step int) bool {
+	_, latest := l.span(step)
+	return w.op != nil && w.op.failed != nil && w.op.failed.At <= latest
 }
 
 func (l *line) leave(w *waiter) {

@@ -146,9 +146,14 @@ func (r *run) unreleased(o *op, hold *aof.Hold) string {
 	case o.process.killed != math.MaxInt64:
 		return "though its process was killed and had not called Unlock"
 	}
-	// A message that came late may have a lock given back that was lost by then.
+	// A message that came late may have a lock given back that was lost by then. The end of a lease is signalled a
+	// little early, and the key has to stay until ValidUntil all the same.
 	for _, x := range o.members() {
-		if _, to := x.believes(); latest < to {
+		to := x.believesUntil()
+		if x.unlock == nil && x.done != nil && is(x.done, "lost") && !r.SecondClass.any() {
+			to = max(to, x.lastValid())
+		}
+		if latest < to {
 			return fmt.Sprintf("though %s had not called Unlock", x.name)
 		}
 	}

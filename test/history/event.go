@@ -49,7 +49,7 @@ const (
 	// Of a worker, about itself.
 	Stall  Kind = "stall"  // the process did not run for Took before this moment
 	Cut    Kind = "cut"    // requests got no answer: Err; what they did to Redis is not known to the process
-	Woken  Kind = "woken"  // after: a parked waiter has had its turn, or Err; Manager, and the Key that it was parked beside
+	Woken  Kind = "woken"  // after: a parked waiter has had its turn, or Err; Manager, Value, ValidUntil, and the Key that it was parked beside
 	Closed Kind = "closed" // after Close of all managers and clients: Goroutines of the library that are left
 
 	// Of the guarded resource.
