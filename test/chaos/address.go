@@ -14,7 +14,7 @@ const virtual = "127.0.0.1:1"
 // balancer is.
 type addressSite struct{ pairSite }
 
-func startAddress(dir string) (site, error) {
+func startAddress(dir string, env []string) (site, error) {
 	var servers [2]*redisserver.Server
 	for i := range servers {
 		args := []string{"--repl-diskless-sync-delay", "0"}
@@ -23,7 +23,7 @@ func startAddress(dir string) (site, error) {
 			args = append(args, "--replicaof", host, port)
 		}
 		var err error
-		if servers[i], err = startRecording(dir, i, args...); err != nil {
+		if servers[i], err = startRecording(dir, i, env, args...); err != nil {
 			return nil, err
 		}
 	}

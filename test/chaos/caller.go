@@ -70,7 +70,7 @@ func (c *caller) acquire(op string) {
 		renew: c.chance(15),
 	}
 	if c.alike && c.chance(80) {
-		a.key, a.ttl, a.renew = c.worker.Keys[c.worker.Seed%uint64(len(c.worker.Keys))], (c.worker.MinTTL+c.worker.MaxTTL)/2, false
+		a.key, a.ttl, a.renew = c.worker.Keys[c.worker.Seed%uint64(len(c.worker.Keys))], commonTTL, false
 	}
 	method := "lock"
 	switch n := c.rng.IntN(100); {
@@ -135,7 +135,7 @@ func (c *caller) acquire(op string) {
 func (a *acquisition) use(lock *redislock.Lock) {
 	a.granted(lock)
 	a.hold(lock, lock.Done())
-	if a.rng.IntN(300) == 0 {
+	if a.rng.IntN(300) == 0 || a.worker.Forgets && a.chance(80) {
 		<-lock.Done() // forgot to unlock: the lease has to end
 		return
 	}

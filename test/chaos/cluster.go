@@ -25,8 +25,8 @@ type clusterSite struct {
 
 // startCluster: masters are replaced when they seem to be gone, or only if their replicas
 // are told to.
-func startCluster(dir string, replaces bool) (site, error) {
-	c, err := redisserver.StartCluster(redisserver.Options{Dir: dir, Args: recording(dir)}, 3, 1)
+func startCluster(dir string, env []string, replaces bool) (site, error) {
+	c, err := redisserver.StartCluster(redisserver.Options{Dir: dir, Env: env, Args: recording(dir)}, 3, 1)
 	if err != nil {
 		return nil, err
 	}

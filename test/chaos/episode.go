@@ -22,6 +22,8 @@ const (
 	minTTL   = 100 * time.Millisecond
 	maxTTL   = 600 * time.Millisecond
 
+	commonTTL = (minTTL + maxTTL) / 2 // of the callers who want the same
+
 	// How long all callers may take to finish once nothing is in the way.
 	patience = 30 * time.Second
 )
@@ -42,8 +44,9 @@ type episode struct {
 	resourceAddr string
 	log          *history.Log
 	proxies      [slots]proxies
-	openedAt     int64        // when the keys of the parked waiters were released
-	judged       check.Report // what the controller has seen for itself
+	openedAt     int64            // when the keys of the parked waiters were released
+	leases       map[string]int64 // when the lease of a parked waiter ended at the latest, by owner value: see watchLeases
+	judged       check.Report     // what the controller has seen for itself
 
 	power    sync.Mutex // held while Redis is stopped or restarted
 	rotation sync.Mutex // held while the workers' password changes
@@ -120,7 +123,7 @@ func (e *episode) run(hurt time.Duration) (out outcome, err error) {
 	if !e.hasHurt() {
 		e.complain("the fault never had an effect")
 	}
-	if e.fault.movableClock {
+	if e.fault.second.ClockJump && !e.fault.rests {
 		time.Sleep(5 * maxTTL) // for leases that a clock set back has made longer
 	}
 	e.mu.Lock()
@@ -164,6 +167,7 @@ func (e *episode) run(hurt time.Duration) (out outcome, err error) {
 		out.events = append(out.events, events...)
 	}
 	e.checkParked(out.events)
+	e.checkLeases(out.events)
 	out.judged = e.judged
 	out.records, err = e.site.end(ttls(out.events))
 	return out, err
@@ -183,14 +187,23 @@ func ttls(events []history.Event) func(value string) (int64, bool) {
 	}
 }
 
+// setWeather changes the weather of all workers, until healNetwork.
+func (e *episode) setWeather(w weather) {
+	for _, p := range e.proxies {
+		p.set(w)
+	}
+}
+
 func (e *episode) healNetwork() {
 	for _, p := range e.proxies {
 		p.heal()
 	}
 }
 
-func (e *episode) tellWorkers(line string) {
-	for _, w := range e.current() {
+func (e *episode) tellWorkers(line string) { tell(e.current(), line) }
+
+func tell(workers []*process, line string) {
+	for _, w := range workers {
 		_, _ = fmt.Fprintln(w.stdin, line) // or it is gone
 	}
 }

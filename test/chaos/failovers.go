@@ -51,6 +51,15 @@ func failovers(others []fault) []fault {
 			name: "planned failover just before a release", replaces: true, rests: true, announced: true, listeners: noManager,
 			inject: reset, atTurns: failoverAtTurns,
 		},
+		{
+			name: "planned failover to a clock that is ahead", replaces: true, rests: true, movableClock: true, timed: true,
+			inject: reset, atTurns: clockAheadAtTurns,
+		},
+		{
+			name: "planned failover to a clock that is behind", replaces: true, rests: true, movableClock: true,
+			second: check.SecondClass{ClockJump: true}, inject: reset, atTurns: clockBehindAtTurns,
+		},
+		{name: "kill -9 of the master, with WithReplicas", replaces: true, replicated: true, second: lost, inject: kill},
 		{name: "kill -9 of the master", replaces: true, second: lost, inject: kill},
 		{name: "kill -9 of the master while all wait", replaces: true, rests: true, second: lost, inject: kill},
 		{name: outlived[true], replaces: true, second: lost, inject: outlive(true)},

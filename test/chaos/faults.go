@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/clock"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/test/check"
 	"github.com/redislock/redislock/test/history"
@@ -32,7 +33,11 @@ type fault struct {
 	rests        bool   // only the parked waiters are there, so no failing request tells a manager of the fault
 	sparse       bool   // managers have few callers, so in a cluster they leave the channels of slots all the time
 	announced    bool   // the servers tell subscribers of it
-	movableClock bool
+	movableClock bool   // see clocks.go
+	timed        bool   // the parked waiters ask for timedTTL
+	replicated   bool   // the managers use WithReplicas
+	forgets      bool   // all leases last about commonTTL, and most holders never unlock
+	quitters     bool   // callers join the parked waiters' lines all the time, and leave again
 	inject       func(*episode)
 	atTurns      func(*episode) // what goes wrong as the parked waiters have their turns, see turns.go; not on a quorum
 	listeners    listeners      // of keyspace events
@@ -81,6 +86,7 @@ func faults() (all []fault) {
 		{name: "kill -9 of a waiter", inject: func(e *episode) { e.kill("waiter") }},
 		{name: "requests get lost", inject: func(e *episode) { e.hole(true, false) }},
 		{name: "replies get lost", inject: func(e *episode) { e.hole(false, true) }},
+		{name: "replies later than a lease", inject: lateReplies},
 		{name: "a foreign locker", inject: foreign, atTurns: deletedAtTurns, listeners: oneManager},
 	}
 	for _, f := range ofServersBesides {
@@ -95,11 +101,22 @@ func faults() (all []fault) {
 			own = append(own, mixed...)
 			own = append(own, fault{name: "kill -9 of oneself at any step", crash: true, inject: idle})
 			own = append(own, fault{name: "busy script as the managers subscribe", rests: true, inject: reset, atTurns: busyAtTurns, listeners: oneManager})
+			own = append(own,
+				fault{name: "nobody can subscribe", rests: true, inject: reset, atTurns: deafAtTurns},
+				fault{name: "skipped before the join is answered", rests: true, inject: reset, atTurns: unansweredAtTurns},
+				fault{name: "a grant out of order is lost", rests: true, inject: reset, atTurns: outOfOrderAtTurns},
+				fault{name: "the clock is set forward while all wait", rests: true, movableClock: true, timed: true, inject: reset, atTurns: clockSetAtTurns},
+			)
 		} else {
 			own = slices.Clone(anywhere)
 		}
 		if on.kind == single || on.kind == cluster {
-			own = append(own, fault{name: "lines lost while all wait", rests: true, inject: reset, atTurns: linesLostAtTurns})
+			own = append(own,
+				fault{name: "lines lost while all wait", rests: true, inject: reset, atTurns: linesLostAtTurns},
+				fault{name: "a release is lost, and its grant comes late", rests: true, inject: reset, atTurns: releaseLostAtTurns},
+				fault{name: "requests arrive after their callers have left", quitters: true, inject: stragglers},
+				fault{name: "messages as late as a lease", forgets: true, inject: lateMessages},
+			)
 		}
 		own = append(own, fault{name: "all of these, two at a time", inject: func(e *episode) {
 			var both sync.WaitGroup
@@ -121,9 +138,15 @@ func faults() (all []fault) {
 			own = append(own, ofOneNode()...)
 		default:
 			own = append(own, failovers(mixed)...)
+			if on.kind == sentinel {
+				own = append(own, fault{
+					name: outlived[false] + ", while all wait", replaces: true, rests: true, announced: true,
+					second: check.SecondClass{Failover: true}, inject: failOverUnnoticed,
+				})
+			}
 			if on.kind == cluster {
 				own = append(own, moves(mixed)...)
-				own = append(own, fault{name: "a channel is left, then cut", sparse: true, inject: loseLeaving})
+				own = append(own, fault{name: "a channel is left, then cut", sparse: true, inject: loseLeaving, atTurns: channelsLeftAtTurns})
 				own = append(own, fault{
 					name: "master cut off from all other servers", replaces: true, second: check.SecondClass{Failover: true}, inject: cutOff,
 				})
@@ -225,6 +248,29 @@ func latency(e *episode) {
 	e.through("latency", weather{delay: e.upTo(30 * time.Millisecond), jitter: 1 + e.upTo(30*time.Millisecond)}, 200*time.Millisecond+e.upTo(time.Second))
 }
 
+// lateReplies makes some replies take longer than the lease that they tell of. After a reset, the first readings of the
+// server's clock are that late too.
+func lateReplies(e *episode) {
+	if e.below(2) == 0 {
+		reset(e)
+	}
+	e.through("late replies", weather{lateReplies: e.upTo(maxTTL)}, 2*maxTTL+e.upTo(time.Second))
+}
+
+// lateMessages has waiters learn of their grants by asking, and hear of them again as their leases end: in the few
+// milliseconds between the signal of the loss and ValidUntil.
+func lateMessages(e *episode) {
+	late := commonTTL - clock.Drift(commonTTL) - e.upTo(4*time.Millisecond)
+	e.count("late messages", "")
+	forAWhile(e.proxies[:], weather{lateMessages: late}, 2*maxTTL+e.upTo(time.Second))
+}
+
+// stragglers has Redis run requests whose connections have broken long before.
+func stragglers(e *episode) {
+	e.through("stragglers", weather{straggle: 0.03}, 100*time.Millisecond+e.upTo(time.Second))
+	time.Sleep(straggling)
+}
+
 func (e *episode) hole(requests, replies bool) {
 	e.through("black hole", weather{dropRequests: requests, dropReplies: replies, refuse: e.below(2) == 0}, 50*time.Millisecond+e.upTo(2*maxTTL))
 }
@@ -312,13 +358,4 @@ func evict(e *episode) {
 	for i := range 20 {
 		admin.Del(ctx, fmt.Sprintf("filler-%d", i))
 	}
-}
-
-func moveClock(e *episode) {
-	jump := e.upTo(4*maxTTL) - 2*maxTTL
-	e.count("clock jump", "")
-	if err := e.server.setClock(jump); err != nil {
-		e.complain("clock: %v", err)
-	}
-	time.Sleep(e.upTo(maxTTL))
 }

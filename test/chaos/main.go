@@ -175,7 +175,7 @@ func attack(f fault, seed uint64, beside int, dir string, hurt time.Duration) (r
 	for i, one := range out.records {
 		in := check.Input{
 			Events: about(one.keys, out.events), Entries: one.entries, WallMinusMono: wallMinusMono, MaxTTL: maxTTL,
-			Slack: slack, SecondClass: f.second, KeepDir: dir, Undisturbed: undisturbed(out.events),
+			Slack: slack, SecondClass: f.second, Replicated: f.replicated, KeepDir: dir, Undisturbed: undisturbed(out.events),
 		}
 		if i == 0 {
 			in.Leftover = out.leftover

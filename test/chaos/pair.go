@@ -188,6 +188,12 @@ const retryAfter = 6 * time.Second
 func (p *pair) kill(e *episode, promote func(heir int) error) error {
 	p.check()
 	victim, heir := p.at, 1-p.at
+	if e.fault.replicated { // so that there is much to lose; the right comes back with the restart
+		master := p.nodes()[victim]
+		e.must(master.tell("acl", "setuser", replicas, "off"))
+		e.must(master.tell("client", "kill", "type", "replica"))
+		time.Sleep(e.upTo(maxTTL))
+	}
 	p.servers[victim].Kill()
 	copied, err := p.copy(victim)
 	if err != nil {

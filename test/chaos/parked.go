@@ -43,20 +43,39 @@ func parkedOf(key string) string { return "{" + key + "}-parked" }
 
 // parks reports whether the episode has parked waiters. If Redis forgets their line without a sign, they may rightly
 // wait until the lease ends.
-func (f fault) parks() bool { return f.second == check.SecondClass{} || f.second.Failover }
+func (f fault) parks() bool { return f.second == check.SecondClass{} || f.second.Failover || f.rests }
 
-// park waits for one turn, and asks again whenever a fault makes it fail.
-func (w *worker) park(ctx context.Context, manager *redislock.LockManager, at int, key string, ttl time.Duration) {
+// park waits for one turn, as the nth waiter of its manager, and asks again whenever a fault makes it fail.
+func (w *worker) park(ctx context.Context, manager *redislock.LockManager, at int, key string, nth int) {
+	ttl := w.ParkedTTL + time.Duration(nth)*time.Second
 	for n := 0; ; n++ {
 		value := fmt.Sprintf("%s/%d/%s/%v/%d", w.Name, at, key, ttl, n)
 		lock, err := manager.Acquire(ownvalue.With(ctx, value), parkedOf(key), ttl)
 		if err == nil || ctx.Err() != nil {
-			w.log.Add(history.Event{Kind: history.Woken, Key: key, Manager: at, Err: message(err)})
+			w.log.Add(history.Event{
+				Kind: history.Woken, Key: key, Manager: at, Value: value, ValidUntil: history.Monotonic(lock.ValidUntil()), Err: message(err),
+			})
 			time.Sleep(w.ParkedHold)
 			_ = lock.Unlock() // if the key stays, the next waiter reports that
 			return
 		}
 		time.Sleep(minTTL)
+	}
+}
+
+// quit joins the parked waiters for moments, again and again. What a late request of it leaves in the line is granted
+// the key in the end, and blocks the line for a day unless the manager gives that grant back.
+func (w *worker) quit(manager *redislock.LockManager, at int, key string) {
+	const moment = 50 * time.Millisecond
+	for n := 0; w.calling.Err() == nil; n++ {
+		ctx, cancel := context.WithTimeout(w.calling, moment)
+		lock, err := manager.Acquire(ownvalue.With(ctx, fmt.Sprintf("quitter/%s/%d/%s/%d", w.Name, at, key, n)), parkedOf(key), parkedTTL)
+		cancel()
+		if err == nil {
+			w.log.Add(history.Event{Kind: history.Woken, Key: key, Manager: at})
+			_ = lock.Unlock()
+		}
+		time.Sleep(moment)
 	}
 }
 
@@ -81,17 +100,20 @@ func (e *episode) closeGates() {
 
 // openGates releases them, as a manager would.
 func (e *episode) openGates() {
-	e.openedAt = history.Now()
+	e.openedAt = cmp.Or(e.openedAt, history.Now())
 	for _, key := range e.site.keys() {
-		name := parkedOf(key)
-		fence, grants := e.sharedNames(key)
-		release := protocol.Release{Keys: protocol.NewKeyArgs(name, name, fence, nil).All(), Value: gate, Manager: "gate", Grants: grants, Member: ""}
 		for _, master := range e.mastersOf(key) {
-			e.must(until("the gate is opened", func(ctx context.Context) error {
-				return master.admin.Do(ctx, release.Append(nil, new(protocol.Loaded))...).Err()
-			}))
+			e.must(until("the gate is opened", func(context.Context) error { return master.tell(e.releaseOfGate(key)...) }))
 		}
 	}
+}
+
+// releaseOfGate returns the command that does that for one key.
+func (e *episode) releaseOfGate(key string) []any {
+	name := parkedOf(key)
+	fence, grants := e.sharedNames(key)
+	release := protocol.Release{Keys: protocol.NewKeyArgs(name, name, fence, nil).All(), Value: gate, Manager: "gate", Grants: grants, Member: ""}
+	return release.Append(nil, new(protocol.Loaded))
 }
 
 // sharedNames returns the fence of a key, and the prefix of its grant channels.

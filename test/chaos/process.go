@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/test/history"
@@ -62,12 +63,19 @@ func (e *episode) startWorker(slot int) error {
 		Name: name, Seed: e.rng.Uint64(), Log: filepath.Join(e.dir, name+".log"),
 		Reach: e.site.reach(), Via: e.proxies[slot].addrs(), Resource: e.resourceAddr, Password: e.password,
 		Managers: managers, Callers: callers, Keys: e.site.keys(), MinTTL: minTTL, MaxTTL: maxTTL, Parks: e.fault.parks(),
+		ParkedTTL: parkedTTL, Quitters: e.fault.quitters, Forgets: e.fault.forgets, Replicated: e.fault.replicated,
 	}
 	if e.fault.besides() {
 		load.Beside = e.beside
 	}
 	if e.fault.atTurns != nil {
 		load.ParkedHold = heldAtTurns
+	}
+	if e.fault.forgets {
+		load.MinTTL, load.MaxTTL = commonTTL, commonTTL+4*time.Millisecond
+	}
+	if e.fault.timed {
+		load.ParkedTTL = timedTTL
 	}
 	if e.fault.listeners != byChance {
 		load.Keyspace = slices.Repeat([]redislock.KeyspaceMode{redislock.KeyspaceOff}, managers)

@@ -98,18 +98,50 @@ func (all proxies) close() {
 // weather is what the network is like.
 type weather struct {
 	delay, jitter time.Duration // of each piece of data, in each direction
+	lateReplies   time.Duration // added to that on the way to the client
+	lateMessages  time.Duration // added to both on the way to a subscriber
 	dropRequests  bool          // nothing arrives at the server any more
 	dropReplies   bool          // nothing arrives at the client any more
+	dropMessages  bool          // nothing arrives at a subscriber any more
+	straggle      float64       // probability that a connection is cut, and the request on it arrives up to straggling later
 	refuse        bool          // no new connections
 	refused       string        // none from this host
 	loseReply     float64       // probability that a connection is cut instead of passing a reply
 	loseWord      string        // if set, it is always cut instead of passing a reply with this word
 }
 
+// straggling is the longest that a request takes which its sender has given up.
+const straggling = maxTTL
+
+// drops reports whether nothing gets through a pipe.
+func (w weather) drops(one *pipe) bool {
+	if one.replies {
+		return w.dropReplies || w.dropMessages && one.messages
+	}
+	return w.dropRequests
+}
+
+// lateness returns how long the next piece of data takes through a pipe.
+func (w weather) lateness(one *pipe) time.Duration {
+	late := w.delay
+	if w.jitter > 0 {
+		late += rand.N(w.jitter)
+	}
+	if one.replies {
+		late += w.lateReplies
+	}
+	if one.messages {
+		late += w.lateMessages
+	}
+	return late
+}
+
 // A pipe is one direction of one connection.
 type pipe struct {
 	from, to  *net.TCPConn
+	back      *pipe // of requests: the one for their replies
 	replies   bool
+	messages  bool // of replies: the client has subscribed
 	parcels   chan parcel
 	held      []parcel // sent while the network dropped everything
 	dead      bool     // something was dropped: nothing may follow
@@ -145,7 +177,7 @@ func (p *proxy) set(w weather) {
 	defer p.mu.Unlock()
 	p.now = w
 	for one := range p.pipes {
-		if len(one.held) == 0 || one.dead || one.replies && w.dropReplies || !one.replies && w.dropRequests {
+		if len(one.held) == 0 || one.dead || w.drops(one) {
 			continue
 		}
 		if p.rng.IntN(2) == 0 {
@@ -244,8 +276,8 @@ func (p *proxy) accept() {
 }
 
 func (p *proxy) connect(client, server *net.TCPConn) {
-	requests := &pipe{from: client, to: server, parcels: make(chan parcel, maxParcels)}
 	replies := &pipe{from: server, to: client, parcels: make(chan parcel, maxParcels), replies: true}
+	requests := &pipe{from: client, to: server, parcels: make(chan parcel, maxParcels), back: replies}
 	p.mu.Lock()
 	p.pipes[requests], p.pipes[replies] = true, true
 	p.mu.Unlock()
@@ -284,15 +316,18 @@ func (p *proxy) pass(one *pipe, data []byte) bool {
 	if one.replies && (p.rng.Float64() < p.now.loseReply || p.now.loseWord != "" && bytes.Contains(data, []byte(p.now.loseWord))) {
 		return false
 	}
-	late := p.now.delay
-	if p.now.jitter > 0 {
-		late += rand.N(p.now.jitter)
+	if !one.replies && bytes.Contains(data, []byte("subscribe\r\n")) {
+		one.back.messages = true
 	}
-	piece := parcel{data, time.Now().Add(late)}
+	piece := parcel{data, time.Now().Add(p.now.lateness(one))}
 	switch {
 	case one.dead:
-	case len(one.held) > 0, one.replies && p.now.dropReplies, !one.replies && p.now.dropRequests:
+	case len(one.held) > 0, p.now.drops(one):
 		one.held = append(one.held, piece)
+	case !one.replies && p.rng.Float64() < p.now.straggle:
+		piece.due = piece.due.Add(rand.N(straggling))
+		one.parcels <- piece
+		one.cut()
 	default:
 		one.parcels <- piece
 	}

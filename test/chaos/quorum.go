@@ -18,7 +18,7 @@ type quorumSite struct {
 func startQuorum(dir string) (site, error) {
 	s := new(quorumSite)
 	for i := range 3 {
-		server, err := startRecording(dir, i)
+		server, err := startRecording(dir, i, nil)
 		if err != nil {
 			s.close()
 			return nil, err

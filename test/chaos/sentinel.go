@@ -18,11 +18,11 @@ type sentinelSite struct {
 
 // startSentinel: masters are replaced when they seem to be gone, or only if they are told
 // to.
-func startSentinel(dir string, replaces bool) (site, error) {
+func startSentinel(dir string, env []string, replaces bool) (site, error) {
 	// Nothing but what clients write goes to the replica: a master that is to be
 	// replaced waits until it has got all.
 	args := append(recording(dir), "--repl-ping-replica-period", "3600")
-	s, err := redisserver.StartSentinels(redisserver.Options{Dir: dir, Args: args}, 1, 3)
+	s, err := redisserver.StartSentinels(redisserver.Options{Dir: dir, Env: env, Args: args}, 1, 3)
 	if err != nil {
 		return nil, err
 	}
@@ -117,9 +117,27 @@ func (s *sentinelSite) outlive(e *episode, stands bool) {
 		if stands {
 			return nil
 		}
-		return until("the sentinels replace the master", func(ctx context.Context) error {
-			return s.sentinel.Do(ctx, "sentinel", "failover", s.Name).Err()
-		})
+		return s.replace()
 	}, func(int) error { return nil }))
 	e.work()
+}
+
+// replace has the sentinels begin a failover, whatever the master does.
+func (s *sentinelSite) replace() error {
+	return until("the sentinels replace the master", func(ctx context.Context) error {
+		return s.sentinel.Do(ctx, "sentinel", "failover", s.Name).Err()
+	})
+}
+
+// failOverUnnoticed keeps the sentinels from demoting the master that they replace, until the waiters have left it. At
+// their default pace that takes them about 10 s, in which nothing fails.
+func failOverUnnoticed(e *episode) {
+	e.count(outlived[false], "")
+	s := e.site.(*sentinelSite)
+	old := s.pair.master()
+	e.must(old.tell("acl", "setuser", controller, "-slaveof", "-replicaof"))
+	e.must(s.pair.outlive(false, func(int) error { return s.replace() }, func(int) error {
+		e.checkHeard()
+		return old.tell("acl", "setuser", controller, "+@all")
+	}))
 }

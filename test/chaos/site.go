@@ -61,17 +61,21 @@ func (e *episode) startSite() (site, error) {
 	if err := os.WriteFile(filepath.Join(e.dir, "users.acl"), []byte(users), 0o600); err != nil {
 		return nil, err
 	}
+	env, err := e.buildClocks()
+	if err != nil {
+		return nil, err
+	}
 	switch e.fault.on {
 	case address:
-		return startAddress(e.dir)
+		return startAddress(e.dir, env)
 	case sentinel:
-		return startSentinel(e.dir, e.fault.replaces)
+		return startSentinel(e.dir, env, e.fault.replaces)
 	case cluster:
-		return startCluster(e.dir, e.fault.replaces)
+		return startCluster(e.dir, env, e.fault.replaces)
 	case quorum:
 		return startQuorum(e.dir)
 	}
-	return startServer(e.dir, e.fault.movableClock)
+	return startServer(e.dir, env)
 }
 
 // A record is the true history of some keys.
@@ -105,12 +109,16 @@ func (e *episode) leftover() (left []check.Leftover, err error) {
 	return left, nil
 }
 
-// checkFlags checks that the notifications that others had switched on are still there.
+// checkFlags checks that the notifications that others had switched on are still there, and no others if no manager
+// may use any.
 func (e *episode) checkFlags() {
 	for _, master := range e.site.masters() {
 		flags := master.admin.ConfigGet(context.Background(), "notify-keyspace-events").Val()["notify-keyspace-events"]
 		lacks := strings.ContainsFunc(foreignFlags, func(flag rune) bool { return !strings.ContainsRune(flags, flag) })
 		e.judge("G12", "flags", !lacks, "notifications that others had switched on are gone: %q", flags)
+		if e.fault.listeners == noManager {
+			e.judge("G12", "flags", len(flags) == len(foreignFlags), "notifications were switched on against the options: %q", flags)
+		}
 	}
 }
 
@@ -134,12 +142,12 @@ func (s *server) end(func(string) (int64, bool)) ([]record, error) {
 }
 
 // startRecording starts the i-th server of a site, whose history is read.
-func startRecording(dir string, i int, args ...string) (*redisserver.Server, error) {
+func startRecording(dir string, i int, env []string, args ...string) (*redisserver.Server, error) {
 	folder := filepath.Join(dir, fmt.Sprint("redis-", i))
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return nil, err
 	}
-	return redisserver.Start(redisserver.Options{Dir: folder, Args: append(recording(dir), args...)})
+	return redisserver.Start(redisserver.Options{Dir: folder, Env: env, Args: append(recording(dir), args...)})
 }
 
 // hostAndPort are the two parts of a server's address.

@@ -5,8 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"strings"
 	"sync"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/test/history"
@@ -36,7 +40,7 @@ func cutOffAtTurns(e *episode) {
 // allCutOffAtTurns releases the keys while the masters hear nobody, as after a failover. The lines have to stay (G2).
 func allCutOffAtTurns(e *episode) {
 	e.disconnect("", e.proxies[:])
-	e.awaitSilence()
+	e.must(e.awaitSilence())
 	places := e.parkedPlaces()
 	e.openGates()
 	left := e.parkedPlaces()
@@ -116,15 +120,179 @@ func linesLostAtTurns(e *episode) {
 		e.undo(e.site.master(key), "del", protocol.QueueOf(parkedOf(key)))
 	}
 	e.healNetwork()
+	e.checkBack(places)
+	e.openGates()
+}
+
+// releaseLostAtTurns has the servers lose a release and the lines, while no connection breaks, as behind a proxy that
+// hides a failover. The waiters find that out by looking, and form the lines again. Only then does the grant of that
+// release arrive, and it must not be believed (G1).
+func releaseLostAtTurns(e *episode) {
+	// With two waiters of each manager, the return of the second proves that the manager has had the answer to its look.
+	e.parkMore(e.current())
+	places := e.parkedPlaces()
+	for _, key := range e.site.keys() { // Waiters look every second at a key that has no TTL.
+		e.undo(e.site.master(key), "persist", parkedOf(key))
+		e.undo(e.site.master(key), "del", protocol.QueueOf(parkedOf(key)))
+	}
+	defer e.openGates()
+	e.tellToLook(places)
+	if !e.checkBack(places) {
+		return
+	}
+	e.count("lost release", "")
+	e.setWeather(weather{dropMessages: true})
+	for _, key := range e.site.keys() {
+		ctx, name := context.Background(), parkedOf(key)
+		_, err := e.site.master(key).admin.TxPipelined(ctx, func(all redis.Pipeliner) error {
+			all.Do(ctx, e.releaseOfGate(key)...)
+			all.Set(ctx, name, gate, 0)
+			all.Del(ctx, protocol.QueueOf(name))
+			return nil
+		})
+		e.must(err)
+	}
+	e.checkBack(places)
+	e.healNetwork()
+	time.Sleep(heldAtTurns)
+}
+
+// unansweredAtTurns has waiters of one worker join without ever getting the answer, and then has them skipped. They
+// have to come back to their places, although they were never told which those are (G2).
+func unansweredAtTurns(e *episode) {
+	workers, before := e.current(), len(e.parkedPlaces())
+	e.count("black hole", "w0.")
+	e.proxies[0].set(weather{dropReplies: true, refuse: true})
+	tell(workers[:1], "park")
+	for began := time.Now(); len(e.parkedPlaces()) == before && time.Since(began) < time.Second; {
+		time.Sleep(time.Millisecond) // No join arrives if the managers have no connection left from before.
+	}
+	e.parkMore(workers[1:])
+	e.disconnect("w0.", e.proxies[:1])
+	places := only("w0.", e.parkedPlaces())
+	e.openGates()
+	e.must(until("the waiters are skipped", func(context.Context) error {
+		if left := len(only("w0.", e.parkedPlaces())); left > 0 {
+			return fmt.Errorf("%d stand in line", left)
+		}
+		return nil
+	}))
+	e.closeGates()
+	e.healNetwork()
+	e.checkBack(places)
+	e.openGates()
+}
+
+// outOfOrderAtTurns grants each key to a waiter that is not the first of its manager, as after a late request has put
+// the first one at the end, and loses the message. The look of the first waiter has to find that grant (G5).
+func outOfOrderAtTurns(e *episode) {
+	e.parkMore(e.current())
+	e.count("grants lost", "")
+	e.setWeather(weather{dropMessages: true})
+	for _, key := range e.site.keys() {
+		ctx, admin, queue := context.Background(), e.site.master(key).admin, protocol.QueueOf(parkedOf(key))
+		last, err := admin.ZRange(ctx, queue, -1, -1).Result()
+		e.must(err)
+		for _, member := range last {
+			e.must(admin.ZAddXX(ctx, queue, redis.Z{Score: 1, Member: member}).Err())
+		}
+	}
+	e.openGates()
+	e.killConnections("pubsub", e.site.masters())
+	e.healNetwork()
+}
+
+// deafAtTurns lets the parked waiters have their turns, and then has more come that can never subscribe. They cannot
+// stand in line, and have to get the keys all the same (G5).
+func deafAtTurns(e *episode) {
+	e.openGates()
+	for _, key := range e.site.keys() {
+		err := until("the line is served", func(ctx context.Context) error {
+			if !e.site.master(key).admin.SetNX(ctx, parkedOf(key), gate, maxTTL).Val() {
+				return errors.New("the key is taken")
+			}
+			return nil
+		})
+		e.judge("G5", "parked waiters", err == nil, "%v", err)
+	}
+	e.count("subscriptions refused", "")
+	e.setWeather(weather{loseWord: "subscribe"})
+	e.killConnections("pubsub", e.site.masters())
+	time.Sleep(heldAtTurns)
+	tell(e.current()[:1], "park")
+}
+
+// channelsLeftAtTurns only watches: once all waiters of a cluster are served, their channels have to be left (G9).
+func channelsLeftAtTurns(e *episode) {
+	e.openGates()
+	err := e.awaitSilence()
+	e.judge("G9", "channels left", err == nil, "%v", err)
+}
+
+// parkMore has each manager of these workers park one more waiter for each key, and returns when they stand in line.
+func (e *episode) parkMore(workers []*process) {
+	tell(workers, "park")
+	e.must(until("more waiters are parked", func(context.Context) error {
+		places := e.parkedPlaces()
+		for _, w := range workers {
+			if have, want := len(only(w.name, places)), (parkedPerWorker+managers)*len(e.site.keys()); have < want {
+				return fmt.Errorf("%d of %d of %s", have, want, w.name)
+			}
+		}
+		return nil
+	}))
+}
+
+// tellToLook sends the manager of each of these waiters the message that a release sends to one that it has passed over.
+func (e *episode) tellToLook(places map[string]float64) {
+	publish := "publish"
+	if e.fault.on == cluster {
+		publish = "spublish"
+	}
+	managers := make(map[string]bool)
+	for member := range places {
+		waiter, _ := protocol.ParseMember(member)
+		managers[waiter.Manager] = true
+	}
+	for _, key := range e.site.keys() {
+		_, grants := e.sharedNames(key)
+		for manager := range managers {
+			e.undo(e.site.master(key), publish, grants+manager, "look "+parkedOf(key))
+		}
+	}
+}
+
+// only returns the places of the workers whose names begin with prefix.
+func only(prefix string, places map[string]float64) map[string]float64 {
+	places = maps.Clone(places)
+	maps.DeleteFunc(places, func(member string, _ float64) bool {
+		waiter, _ := protocol.ParseMember(member)
+		return !strings.HasPrefix(waiter.Value, prefix)
+	})
+	return places
+}
+
+// checkBack waits until waiters that were taken out of lines that stand still are back (G5), each in its old place (G2).
+// A late copy of a request may put one last for a moment. It reports whether they are.
+func (e *episode) checkBack(before map[string]float64) bool {
+	guarantee := "G5"
 	err := until("the lines are formed again", func(context.Context) error {
-		if back := len(e.parkedPlaces()); back < len(places) {
-			return fmt.Errorf("%d of %d waiters are back", back, len(places))
+		now := e.parkedPlaces()
+		for _, w := range e.current() {
+			if back, stood := len(only(w.name, now)), len(only(w.name, before)); back < stood {
+				return fmt.Errorf("%d of %d waiters of %s are back", back, stood, w.name)
+			}
+		}
+		guarantee = "G2"
+		for member, place := range before {
+			if at, stands := now[member]; stands && at != place {
+				return fmt.Errorf("%s came back to place %.0f, not %.0f", member, at, place)
+			}
 		}
 		return nil
 	})
-	e.judge("G5", "parked waiters", err == nil, "%v", err)
-	e.checkPlaces(places)
-	e.openGates()
+	e.judge(guarantee, "parked waiters", err == nil, "%v", err)
+	return err == nil
 }
 
 // checkPlaces checks that the parked waiters who stood in a line before, and do so now, have the same places.
@@ -145,8 +313,8 @@ func (e *episode) disconnect(target string, hit []proxies) {
 }
 
 // awaitSilence waits until no master has a subscriber of grants.
-func (e *episode) awaitSilence() {
-	e.must(until("the masters hear nobody", func(ctx context.Context) error {
+func (e *episode) awaitSilence() error {
+	return until("the masters hear nobody", func(ctx context.Context) error {
 		for _, key := range e.site.keys() {
 			admin := e.site.master(key).admin
 			list := admin.PubSubChannels
@@ -159,7 +327,7 @@ func (e *episode) awaitSilence() {
 			}
 		}
 		return nil
-	}))
+	})
 }
 
 // parkedPlaces returns the place of each parked waiter that stands in a line.

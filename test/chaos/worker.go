@@ -42,6 +42,9 @@ type workload struct {
 	Parks    bool  // see parked.go
 	CrashAt  int64 // kill -9 of itself at this step of the conversation with Redis; 0: never
 
+	Quitters, Forgets, Replicated bool // see fault
+
+	ParkedTTL  time.Duration            // the shortest that a parked waiter asks for
 	ParkedHold time.Duration            // how long a parked waiter holds its key
 	Keyspace   []redislock.KeyspaceMode // of each manager; nil: by chance
 }
@@ -90,8 +93,13 @@ func runWorker(load workload) error {
 		if load.Keyspace != nil {
 			mode = load.Keyspace[m]
 		}
-		manager, err := manage(own, redislock.WithKeyspaceEvents(mode),
-			redislock.WithLogger(slog.New(slog.NewTextHandler(os.Stderr, nil)).With("manager", m)))
+		options := []redislock.Option{
+			redislock.WithKeyspaceEvents(mode), redislock.WithLogger(slog.New(slog.NewTextHandler(os.Stderr, nil)).With("manager", m)),
+		}
+		if load.Replicated {
+			options = append(options, redislock.WithReplicas(1, minTTL/2))
+		}
+		manager, err := manage(own, options...)
 		if err != nil {
 			return err
 		}
@@ -106,12 +114,15 @@ func runWorker(load workload) error {
 					if late {
 						<-calling.Done()
 					}
-					w.park(parking, manager, m, key, parkedTTL+time.Duration(nth)*time.Second)
+					w.park(parking, manager, m, key, nth)
 				})
+			}
+			if load.Quitters {
+				running.Go(func() { w.quit(manager, m, key) })
 			}
 		}
 		// Callers who want the same pass locks on among themselves, but for those of a quorum.
-		alike, callers := m%2 == 0 && len(own) == 1, load.Callers
+		alike, callers := m%2 == 0 && len(own) == 1 && !load.Forgets, load.Callers
 		if alike {
 			callers *= 2
 		}
@@ -129,14 +140,20 @@ func runWorker(load workload) error {
 		}
 	}
 
-	// The controller writes a line when no more faults are wanted, and another when no more calls are. It ends standard
-	// input once the parked waiters can have their turns.
+	// The controller writes a line when no more faults are wanted, and another when no more calls are. It may ask, once,
+	// for one more parked waiter of each manager and key. It ends standard input once they can have their turns.
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		switch lines.Text() {
 		case "healed":
 			w.healed.Store(true)
 		case "stop":
 			stopCalling()
+		case "park":
+			for m, manager := range managers {
+				for _, key := range load.Keys {
+					running.Go(func() { w.park(parking, manager, m, key, m+1) })
+				}
+			}
 		}
 	}
 	time.AfterFunc(parkedPatience, giveUp)

@@ -1,7 +1,9 @@
 // Lets a test set the wall clock of a redis-server: preloaded, it adds the
-// microseconds that stand in the file CHAOS_CLOCK to what gettimeofday tells.
+// microseconds that stand in a file to what gettimeofday tells. It makes that file
+// in the folder CHAOS_CLOCKS, and names it after the process id.
 #define _GNU_SOURCE
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
@@ -12,10 +14,14 @@
 static volatile long long *offset;
 
 __attribute__((constructor)) static void begin(void) {
-  const char *path = getenv("CHAOS_CLOCK");
-  int file = path ? open(path, O_RDONLY) : -1;
+  const char *folder = getenv("CHAOS_CLOCKS");
+  if (!folder) return;
+  char path[4096];
+  snprintf(path, sizeof path, "%s/%d", folder, (int)getpid());
+  int file = open(path, O_RDWR | O_CREAT, 0644);
   if (file < 0) return;
-  void *page = mmap(NULL, sizeof *offset, PROT_READ, MAP_SHARED, file, 0);
+  void *page = MAP_FAILED;
+  if (ftruncate(file, sizeof *offset) == 0) page = mmap(NULL, sizeof *offset, PROT_READ, MAP_SHARED, file, 0);
   if (page != MAP_FAILED) offset = page;
   close(file);
 }
