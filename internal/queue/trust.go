@@ -148,7 +148,7 @@ func (k *Keeper) probed(o *op, s *shard, err error, now time.Time) {
 	case sl.at == nil || !sl.ready:
 	case err != nil:
 		sl.at.events.doubted = true // asked again with the next answer
-	case o.Sent.Before(sl.readyAt), o.Sent.Before(t.doubted):
+	case o.Sent.Before(t.doubted): // a new subscription is a doubt too
 		k.probe(sl) // the answer was about the previous subscription or server
 	case o.follow:
 		// The answer came from a server that the slot is moving to or has moved to. That causes a check of the

@@ -182,8 +182,14 @@ func TestProbe(t *testing.T) {
 	t.Cleanup(func() { over.Close() })
 	now := time.Now()
 
-	sl.doubt()
-	answer(m, sl, sl.readyAt.Add(-time.Millisecond), int64(1), nil)
+	e.slots[sl.channel], sl.ready = sl, false
+	m.Mu.Unlock()
+	require.NoError(t, e.Opened(sl.channel))
+	m.Mu.Lock()
+	sl.trust.probing = true
+	old := &op{kind: opProbe, about: sl, Attempt: server.Attempt{Sent: sl.readyAt.Add(-time.Nanosecond), Cmd: pipeline.NewCommand()}}
+	old.Cmd.SetVal([]any{int64(1), "3600", "0"})
+	m.probed(old, m.Servers[0], nil, time.Now())
 	require.False(t, sl.trust.heard, "it was about the subscription before")
 	require.True(t, sl.trust.probing, "and is asked again")
 
