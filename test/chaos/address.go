@@ -53,13 +53,18 @@ func (e *episode) leadTo(addr string, broken bool) {
 	}
 }
 
-func (s addressSite) handOver(e *episode) {
+// swap has the master and its replica change places. The address still leads to the old master.
+func (s addressSite) swap(e *episode) {
 	e.count("planned failover", "")
-	old := s.at
 	e.must(s.pair.handOver(func(ctx context.Context, heir int) error {
 		host, port := hostAndPort(s.servers[heir])
 		return s.pair.master().admin.Do(ctx, "failover", "to", host, port).Err()
 	}, nil))
+}
+
+func (s addressSite) handOver(e *episode) {
+	old := s.at
+	s.swap(e)
 	// Some of the clients are still connected to the old master, which is a replica now.
 	time.Sleep(e.upTo(100 * time.Millisecond))
 	e.leadTo(s.servers[s.at].Addr, e.below(2) == 0)
@@ -92,4 +97,36 @@ func (s addressSite) outlive(e *episode, stands bool) {
 		return s.admins[1-heir].ReplicaOf(context.Background(), host, port).Err()
 	}))
 	e.work()
+}
+
+// demotedAtTurns has new waiters come after a failover that breaks no connection. The old master refuses their joins,
+// and from that the managers have to learn that their subscriptions are of no use (G4).
+func demotedAtTurns(e *episode) {
+	s := e.site.(addressSite)
+	s.swap(e)
+	e.leadTo(s.servers[s.at].Addr, false)
+	e.tellWorkers("park")
+	e.checkHeard()
+	e.openGates()
+}
+
+// crossedAtTurns gives the managers a reason for doubt while the answers to their probes are under way, and begins a
+// failover before those arrive. The answers say nothing about that doubt, so the managers have to ask again (G4).
+func crossedAtTurns(e *episode) {
+	s, places := e.site.(addressSite), e.parkedPlaces()
+	old, began := s.pair.master(), time.Now()
+	e.setWeather(weather{lateScripts: lateBy})
+	e.awaitProbes(1, func() { e.tellToLook(places, "another key") })
+	e.tellToLook(places, "another key")
+	e.undo(old, "client", "pause", patience.Milliseconds(), "write")
+	if time.Since(began) >= lateBy { // The managers may have asked the old master again already, and need another reason.
+		e.tellWorkers("park")
+	}
+	e.healNetwork()
+	s.swap(e)
+	e.leadTo(s.servers[s.at].Addr, false)
+	e.undo(old, "client", "unpause")
+	e.killConnections("normal", []node{old})
+	e.checkHeardWithin(2 * announcedPatience) // A probe that the pause has held up is repeated after 3 s of silence.
+	e.openGates()
 }

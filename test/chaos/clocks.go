@@ -51,6 +51,7 @@ func (e *episode) clocks() string { return filepath.Join(e.dir, "clocks") }
 // setClock has a server's wall clock jump to offset from the true time.
 func (e *episode) setClock(n node, offset time.Duration) error {
 	e.count("clock jump", "")
+	e.clockSetAt = history.Now()
 	info, err := n.admin.InfoMap(context.Background(), "server").Result()
 	if err != nil {
 		return err
@@ -88,38 +89,96 @@ func clockBehindAtTurns(e *episode) {
 	e.openGates()
 }
 
-// clockAheadAtTurns releases the keys at a new master whose clock is ahead. Its replies are late by more than that, so
-// no reading of its clock contradicts those of the old master's. The managers have to forget them unasked.
+// If replies are late by more than a new clock is ahead, no reading of it contradicts those of the old clock. The
+// managers have to forget these unasked.
+const (
+	aheadBy = 180 * time.Millisecond
+	lateBy  = 200 * time.Millisecond
+)
+
+// clockAheadAtTurns releases the keys at a new master with such a clock.
 func clockAheadAtTurns(e *episode) {
-	const ahead, late = 180 * time.Millisecond, 200 * time.Millisecond
-	e.setReplicaClocks(ahead)
-	e.setWeather(weather{lateReplies: late})
+	e.setReplicaClocks(aheadBy)
+	e.setWeather(weather{lateReplies: lateBy})
 	e.site.(failingOver).handOver(e)
-	e.checkHeard()
-	time.Sleep(3 * late) // for the managers to trust the new master
-	e.openGates()
-	e.watchLeases(10 * late)
-	e.healNetwork()
+	e.openWhenTrusted()
 }
 
-// clockSetAtTurns sets the clock forward while no connection breaks, as behind a proxy that hides a failover. The
-// managers are told to look just before the first grants. They have to distrust those, and date later ones anew.
+// oldAnswersAtTurns changes to such a clock, and breaks the subscriptions, while readings of the old one are under way.
+func oldAnswersAtTurns(e *episode) {
+	e.setWeather(weather{lateScripts: lateBy * 3 / 4})
+	e.awaitProbes(1, func() { e.tellToLook(e.parkedPlaces(), "another key") })
+	e.setWeather(weather{lateScripts: lateBy, lateMessages: lateBy})
+	e.must(e.setClock(e.site.masters()[0], aheadBy))
+	e.killConnections("pubsub", e.site.masters())
+	e.openWhenTrusted()
+}
+
+// openWhenTrusted releases the keys once the managers believe grants again, and watches the first leases.
+func (e *episode) openWhenTrusted() {
+	e.checkHeard()
+	time.Sleep(3 * lateBy)
+	e.openGates()
+	e.watchLeases(10 * lateBy)
+}
+
+// clockSetBy is how far the clock is set forward while no connection breaks, as behind a proxy that hides a failover. A
+// manager notices that by any reply that takes less to reach it.
+const clockSetBy = 800 * time.Millisecond
+
+// clockSetAtTurns tells the managers to look just before the first grants. They have to distrust those, and date later
+// ones by the new clock.
 func clockSetAtTurns(e *episode) {
 	e.must(e.setClock(e.site.masters()[0], clockSetBy))
 	e.setWeather(weather{lateMessages: clockSetBy})
 	e.tellToLook(e.parkedPlaces())
 	e.openGates()
 	e.watchLeases(4 * clockSetBy)
-	e.healNetwork()
 }
 
-// clockSetBy is how far that is. A manager cannot notice it by a reply that takes longer to reach it.
-const clockSetBy = 800 * time.Millisecond
+// clockSetUntoldAtTurns leaves it to the routine probes to notice the new clock. Each that does is followed by another.
+func clockSetUntoldAtTurns(e *episode) {
+	e.awaitProbes(2, func() { e.must(e.setClock(e.site.masters()[0], clockSetBy)) })
+	e.setWeather(weather{lateMessages: clockSetBy})
+	e.openGates()
+	e.watchLeases(4 * clockSetBy)
+}
+
+// releaseLostUnseenAtTurns is like releaseLostAtTurns, but nothing is known of when the waiters whose grants are lost
+// stood in line, and the managers learn only from another key that the clock has changed.
+func releaseLostUnseenAtTurns(e *episode) {
+	keys := e.site.keys()
+	e.undo(e.site.master(keys[0]), "persist", parkedOf(keys[0])) // Waiters look every second at a key that has no TTL.
+	e.setWeather(weather{lateReplies: lateBy})
+	e.tellToLook(e.parkedPlaces()) // which arrives between these joins and their answers, so that those do not count
+	e.parkMore(e.current())
+	time.Sleep(3 * lateBy)
+	places := e.parkedPlaces()
+
+	e.setWeather(weather{dropMessages: true})
+	for _, key := range keys[1:] {
+		e.promoteLast(key)
+		e.loseRelease(key)
+	}
+	e.must(e.setClock(e.site.masters()[0], clockSetBy))
+	left := e.parkedPlaces()
+	e.loseLines(keys[0])
+	e.checkBack(left)
+	time.Sleep(heldAtTurns)
+	e.healNetwork()
+	time.Sleep(heldAtTurns)
+
+	e.loseLines(keys...) // so that all join again, whether their messages arrived or not
+	e.tellToLook(places)
+	e.checkBack(places)
+	e.openGates()
+}
 
 // watchLeases notes for a while when the leases of parked waiters end. It asks how long they last, so the server's clock
-// does not matter. It errs by the time that a reply takes, in the holders' favour.
+// does not matter. It errs by the time that a reply takes, in the holders' favour. Then it heals the network.
 func (e *episode) watchLeases(while time.Duration) {
 	ctx := context.Background()
+	defer e.healNetwork()
 	e.leases = make(map[string]int64)
 	for began := time.Now(); time.Since(began) < while; time.Sleep(20 * time.Millisecond) {
 		for _, key := range e.site.keys() {
@@ -142,7 +201,7 @@ func (e *episode) checkLeases(events []history.Event) {
 	for _, woken := range events {
 		end, seen := e.leases[woken.Value]
 		if woken.Kind != history.Woken || !seen || slices.ContainsFunc(events, func(stall history.Event) bool {
-			return stall.Kind == history.Stall && stall.Took > int64(clockSetBy/2) && stall.At > e.openedAt && stall.At < woken.At
+			return stall.Kind == history.Stall && stall.Took > int64(clockSetBy/2) && stall.At > e.clockSetAt && stall.At < woken.At
 		}) {
 			continue
 		}

@@ -45,6 +45,7 @@ type episode struct {
 	log          *history.Log
 	proxies      [slots]proxies
 	openedAt     int64            // when the keys of the parked waiters were released
+	clockSetAt   int64            // when a server's clock was last set
 	leases       map[string]int64 // when the lease of a parked waiter ended at the latest, by owner value: see watchLeases
 	judged       check.Report     // what the controller has seen for itself
 

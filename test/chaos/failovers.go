@@ -52,7 +52,7 @@ func failovers(others []fault) []fault {
 			inject: reset, atTurns: failoverAtTurns,
 		},
 		{
-			name: "planned failover to a clock that is ahead", replaces: true, rests: true, movableClock: true, timed: true,
+			name: "planned failover to a clock that is ahead", replaces: true, rests: true, movableClock: true, parkedTTL: timedTTL,
 			inject: reset, atTurns: clockAheadAtTurns,
 		},
 		{

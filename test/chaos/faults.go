@@ -25,19 +25,19 @@ type fault struct {
 	// Redis forgets, or its clock lies: a key may be given to a second holder.
 	// The rest of the promises stands.
 	second       check.SecondClass
-	on           string // which kind of site; default: single
-	replaces     bool   // masters, as soon as they seem to be gone
-	ofServers    bool   // it is done to servers
-	still        bool   // which answer nobody meanwhile
-	crash        bool   // the workers kill themselves at a step of their conversation with Redis
-	rests        bool   // only the parked waiters are there, so no failing request tells a manager of the fault
-	sparse       bool   // managers have few callers, so in a cluster they leave the channels of slots all the time
-	announced    bool   // the servers tell subscribers of it
-	movableClock bool   // see clocks.go
-	timed        bool   // the parked waiters ask for timedTTL
-	replicated   bool   // the managers use WithReplicas
-	forgets      bool   // all leases last about commonTTL, and most holders never unlock
-	quitters     bool   // callers join the parked waiters' lines all the time, and leave again
+	on           string        // which kind of site; default: single
+	replaces     bool          // masters, as soon as they seem to be gone
+	ofServers    bool          // it is done to servers
+	still        bool          // which answer nobody meanwhile
+	crash        bool          // the workers kill themselves at a step of their conversation with Redis
+	rests        bool          // only the parked waiters are there, so no failing request tells a manager of the fault
+	sparse       bool          // managers have few callers, so in a cluster they leave the channels of slots all the time
+	announced    bool          // the servers tell subscribers of it
+	movableClock bool          // see clocks.go
+	replicated   bool          // the managers use WithReplicas
+	forgets      bool          // all leases last about commonTTL, and most holders never unlock
+	quitters     bool          // callers join the parked waiters' lines all the time, and leave again
+	parkedTTL    time.Duration // of the parked waiters, if not a day
 	inject       func(*episode)
 	atTurns      func(*episode) // what goes wrong as the parked waiters have their turns, see turns.go; not on a quorum
 	listeners    listeners      // of keyspace events
@@ -100,13 +100,7 @@ func faults() (all []fault) {
 			own = append(own, fault{name: "none", none: true, inject: idle})
 			own = append(own, mixed...)
 			own = append(own, fault{name: "kill -9 of oneself at any step", crash: true, inject: idle})
-			own = append(own, fault{name: "busy script as the managers subscribe", rests: true, inject: reset, atTurns: busyAtTurns, listeners: oneManager})
-			own = append(own,
-				fault{name: "nobody can subscribe", rests: true, inject: reset, atTurns: deafAtTurns},
-				fault{name: "skipped before the join is answered", rests: true, inject: reset, atTurns: unansweredAtTurns},
-				fault{name: "a grant out of order is lost", rests: true, inject: reset, atTurns: outOfOrderAtTurns},
-				fault{name: "the clock is set forward while all wait", rests: true, movableClock: true, timed: true, inject: reset, atTurns: clockSetAtTurns},
-			)
+			own = append(own, atTurnsOfOne()...)
 		} else {
 			own = slices.Clone(anywhere)
 		}
@@ -138,6 +132,12 @@ func faults() (all []fault) {
 			own = append(own, ofOneNode()...)
 		default:
 			own = append(own, failovers(mixed)...)
+			if on.kind == address {
+				own = append(own,
+					fault{name: "new callers meet the demoted master", replaces: true, rests: true, announced: true, inject: reset, atTurns: demotedAtTurns},
+					fault{name: "a probe crosses a failover", replaces: true, rests: true, inject: reset, atTurns: crossedAtTurns},
+				)
+			}
 			if on.kind == sentinel {
 				own = append(own, fault{
 					name: outlived[false] + ", while all wait", replaces: true, rests: true, announced: true,
@@ -159,6 +159,25 @@ func faults() (all []fault) {
 			}
 			all = append(all, f)
 		}
+	}
+	return all
+}
+
+// atTurnsOfOne returns the faults of a single server that happen only at the turns of the parked waiters.
+func atTurnsOfOne() []fault {
+	all := []fault{
+		{name: "busy script as the managers subscribe", atTurns: busyAtTurns, listeners: oneManager},
+		{name: "nobody can subscribe", atTurns: deafAtTurns},
+		{name: "skipped before the join is answered", atTurns: unansweredAtTurns},
+		{name: "a grant out of order is lost", atTurns: outOfOrderAtTurns},
+		{name: "a short lease ends in a line that nobody heard", atTurns: shortLeaseAtTurns, listeners: noManager},
+		{name: "the clock is set forward while all wait", atTurns: clockSetAtTurns, movableClock: true, parkedTTL: timedTTL},
+		{name: "the clock is set forward, and nobody is told", atTurns: clockSetUntoldAtTurns, movableClock: true, parkedTTL: 5 * timedTTL},
+		{name: "answers of the old clock are under way", atTurns: oldAnswersAtTurns, movableClock: true, parkedTTL: timedTTL},
+		{name: "a release is lost as the clock changes", atTurns: releaseLostUnseenAtTurns, movableClock: true},
+	}
+	for i := range all {
+		all[i].rests, all[i].inject = true, reset
 	}
 	return all
 }

@@ -129,6 +129,14 @@ func (e *episode) sharedNames(key string) (fence, grants string) {
 // checkHeard waits until each live parked waiter stands in its line, and the master counts a subscriber for it. A
 // release would skip any other.
 func (e *episode) checkHeard() {
+	if e.fault.announced {
+		e.checkHeardWithin(announcedPatience)
+	} else {
+		e.checkHeardWithin(2 * patience)
+	}
+}
+
+func (e *episode) checkHeardWithin(limit time.Duration) {
 	began := time.Now()
 	err := until("the masters hear all waiters", func(ctx context.Context) (err error) {
 		for _, key := range e.site.keys() {
@@ -136,7 +144,7 @@ func (e *episode) checkHeard() {
 		}
 		return err
 	})
-	if took := time.Since(began); err == nil && e.fault.announced && took > announcedPatience {
+	if took := time.Since(began); err == nil && took > limit {
 		err = fmt.Errorf("only after %v, although the servers told them", took)
 	}
 	e.judge("G4", "waiters are heard", err == nil, "%v", err)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -63,7 +64,7 @@ func (e *episode) startWorker(slot int) error {
 		Name: name, Seed: e.rng.Uint64(), Log: filepath.Join(e.dir, name+".log"),
 		Reach: e.site.reach(), Via: e.proxies[slot].addrs(), Resource: e.resourceAddr, Password: e.password,
 		Managers: managers, Callers: callers, Keys: e.site.keys(), MinTTL: minTTL, MaxTTL: maxTTL, Parks: e.fault.parks(),
-		ParkedTTL: parkedTTL, Quitters: e.fault.quitters, Forgets: e.fault.forgets, Replicated: e.fault.replicated,
+		ParkedTTL: cmp.Or(e.fault.parkedTTL, parkedTTL), Quitters: e.fault.quitters, Forgets: e.fault.forgets, Replicated: e.fault.replicated,
 	}
 	if e.fault.besides() {
 		load.Beside = e.beside
@@ -73,9 +74,6 @@ func (e *episode) startWorker(slot int) error {
 	}
 	if e.fault.forgets {
 		load.MinTTL, load.MaxTTL = commonTTL, commonTTL+4*time.Millisecond
-	}
-	if e.fault.timed {
-		load.ParkedTTL = timedTTL
 	}
 	if e.fault.listeners != byChance {
 		load.Keyspace = slices.Repeat([]redislock.KeyspaceMode{redislock.KeyspaceOff}, managers)

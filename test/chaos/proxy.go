@@ -99,7 +99,8 @@ func (all proxies) close() {
 type weather struct {
 	delay, jitter time.Duration // of each piece of data, in each direction
 	lateReplies   time.Duration // added to that on the way to the client
-	lateMessages  time.Duration // added to both on the way to a subscriber
+	lateScripts   time.Duration // likewise, on connections that have run a script: new ones are made without delay
+	lateMessages  time.Duration // likewise, on connections that have subscribed
 	dropRequests  bool          // nothing arrives at the server any more
 	dropReplies   bool          // nothing arrives at the client any more
 	dropMessages  bool          // nothing arrives at a subscriber any more
@@ -130,6 +131,9 @@ func (w weather) lateness(one *pipe) time.Duration {
 	if one.replies {
 		late += w.lateReplies
 	}
+	if one.scripts {
+		late += w.lateScripts
+	}
 	if one.messages {
 		late += w.lateMessages
 	}
@@ -141,6 +145,7 @@ type pipe struct {
 	from, to  *net.TCPConn
 	back      *pipe // of requests: the one for their replies
 	replies   bool
+	scripts   bool // of replies: the client has run a script
 	messages  bool // of replies: the client has subscribed
 	parcels   chan parcel
 	held      []parcel // sent while the network dropped everything
@@ -316,8 +321,9 @@ func (p *proxy) pass(one *pipe, data []byte) bool {
 	if one.replies && (p.rng.Float64() < p.now.loseReply || p.now.loseWord != "" && bytes.Contains(data, []byte(p.now.loseWord))) {
 		return false
 	}
-	if !one.replies && bytes.Contains(data, []byte("subscribe\r\n")) {
-		one.back.messages = true
+	if back := one.back; back != nil {
+		back.scripts = back.scripts || bytes.Contains(data, []byte("\r\neval"))
+		back.messages = back.messages || bytes.Contains(data, []byte("subscribe\r\n"))
 	}
 	piece := parcel{data, time.Now().Add(p.now.lateness(one))}
 	switch {

@@ -116,9 +116,7 @@ func busyAtTurns(e *episode) {
 func linesLostAtTurns(e *episode) {
 	places := e.parkedPlaces()
 	e.disconnect("", e.proxies[:])
-	for _, key := range e.site.keys() {
-		e.undo(e.site.master(key), "del", protocol.QueueOf(parkedOf(key)))
-	}
+	e.loseLines(e.site.keys()...)
 	e.healNetwork()
 	e.checkBack(places)
 	e.openGates()
@@ -133,25 +131,18 @@ func releaseLostAtTurns(e *episode) {
 	places := e.parkedPlaces()
 	for _, key := range e.site.keys() { // Waiters look every second at a key that has no TTL.
 		e.undo(e.site.master(key), "persist", parkedOf(key))
-		e.undo(e.site.master(key), "del", protocol.QueueOf(parkedOf(key)))
 	}
+	e.loseLines(e.site.keys()...)
 	defer e.openGates()
 	e.tellToLook(places)
 	if !e.checkBack(places) {
 		return
 	}
-	e.count("lost release", "")
 	e.setWeather(weather{dropMessages: true})
 	for _, key := range e.site.keys() {
-		ctx, name := context.Background(), parkedOf(key)
-		_, err := e.site.master(key).admin.TxPipelined(ctx, func(all redis.Pipeliner) error {
-			all.Do(ctx, e.releaseOfGate(key)...)
-			all.Set(ctx, name, gate, 0)
-			all.Del(ctx, protocol.QueueOf(name))
-			return nil
-		})
-		e.must(err)
+		e.loseRelease(key)
 	}
+	e.loseLines(e.site.keys()...)
 	e.checkBack(places)
 	e.healNetwork()
 	time.Sleep(heldAtTurns)
@@ -190,15 +181,32 @@ func outOfOrderAtTurns(e *episode) {
 	e.count("grants lost", "")
 	e.setWeather(weather{dropMessages: true})
 	for _, key := range e.site.keys() {
-		ctx, admin, queue := context.Background(), e.site.master(key).admin, protocol.QueueOf(parkedOf(key))
-		last, err := admin.ZRange(ctx, queue, -1, -1).Result()
-		e.must(err)
-		for _, member := range last {
-			e.must(admin.ZAddXX(ctx, queue, redis.Z{Score: 1, Member: member}).Err())
-		}
+		e.promoteLast(key)
 	}
 	e.openGates()
 	e.killConnections("pubsub", e.site.masters())
+	e.healNetwork()
+}
+
+// shortLeaseAtTurns puts a waiter with a short TTL, which will never unlock, ahead of others. Then the keys are released
+// while nobody is heard, and its manager is the last to come back. Those behind it still have to know of its TTL (G5).
+func shortLeaseAtTurns(e *episode) {
+	workers, before := e.current(), len(e.parkedPlaces())
+	tell(workers[:1], "forget")
+	e.must(until("the waiters with a short TTL stand in line", func(context.Context) error {
+		if more := len(e.parkedPlaces()) - before; more < len(e.site.keys()) {
+			return fmt.Errorf("%d do", more)
+		}
+		return nil
+	}))
+	e.parkMore(workers[1:])
+	e.disconnect("", e.proxies[:])
+	e.must(e.awaitSilence())
+	e.openGates()
+	for _, p := range e.proxies[1:] {
+		p.heal()
+	}
+	time.Sleep(3 * heldAtTurns)
 	e.healNetwork()
 }
 
@@ -244,7 +252,9 @@ func (e *episode) parkMore(workers []*process) {
 }
 
 // tellToLook sends the manager of each of these waiters the message that a release sends to one that it has passed over.
-func (e *episode) tellToLook(places map[string]float64) {
+// The manager then probes, and looks at the line if it has one. The message is about each key of the parked waiters,
+// unless another is named.
+func (e *episode) tellToLook(places map[string]float64, another ...string) {
 	publish := "publish"
 	if e.fault.on == cluster {
 		publish = "spublish"
@@ -257,8 +267,54 @@ func (e *episode) tellToLook(places map[string]float64) {
 	for _, key := range e.site.keys() {
 		_, grants := e.sharedNames(key)
 		for manager := range managers {
-			e.undo(e.site.master(key), publish, grants+manager, "look "+parkedOf(key))
+			e.undo(e.site.master(key), publish, grants+manager, "look "+append(another, parkedOf(key))[0])
 		}
+		if another != nil {
+			return
+		}
+	}
+}
+
+// awaitProbes does something, and waits until the masters have then run so many probes for each manager.
+func (e *episode) awaitProbes(each int, do func()) {
+	const probe = "pubsub|numsub"
+	before, err := e.callsOf(context.Background(), probe)
+	e.must(err)
+	do()
+	e.must(until("the managers probe", func(ctx context.Context) error {
+		if now, err := e.callsOf(ctx, probe); err != nil || now-before < each*slots*managers {
+			return cmp.Or(err, fmt.Errorf("%d probes", now-before))
+		}
+		return nil
+	}))
+}
+
+// loseLines deletes the lines of the parked waiters for these keys.
+func (e *episode) loseLines(keys ...string) {
+	for _, key := range keys {
+		e.undo(e.site.master(key), "del", protocol.QueueOf(parkedOf(key)))
+	}
+}
+
+// loseRelease grants a key to its first parked waiter and takes it back, all at once. The gate has no TTL afterwards.
+func (e *episode) loseRelease(key string) {
+	ctx := context.Background()
+	e.count("lost release", "")
+	_, err := e.site.master(key).admin.TxPipelined(ctx, func(both redis.Pipeliner) error {
+		both.Do(ctx, e.releaseOfGate(key)...)
+		both.Set(ctx, parkedOf(key), gate, 0)
+		return nil
+	})
+	e.must(err)
+}
+
+// promoteLast moves the last parked waiter of a key to the front of the line.
+func (e *episode) promoteLast(key string) {
+	ctx, admin, queue := context.Background(), e.site.master(key).admin, protocol.QueueOf(parkedOf(key))
+	last, err := admin.ZRange(ctx, queue, -1, -1).Result()
+	e.must(err)
+	for _, member := range last {
+		e.must(admin.ZAddXX(ctx, queue, redis.Z{Score: 1, Member: member}).Err())
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/redisserver"
 	"github.com/redislock/redislock/test/history"
 )
@@ -141,13 +142,17 @@ func runWorker(load workload) error {
 	}
 
 	// The controller writes a line when no more faults are wanted, and another when no more calls are. It may ask, once,
-	// for one more parked waiter of each manager and key. It ends standard input once they can have their turns.
+	// for one more parked waiter of each manager and key, and for one of each key that forgets to unlock. It ends standard input once they can have their turns.
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		switch lines.Text() {
 		case "healed":
 			w.healed.Store(true)
 		case "stop":
 			stopCalling()
+		case "forget":
+			for _, key := range load.Keys {
+				managers[0].Lock(ownvalue.With(parking, load.Name+"/forgets/"+key), parkedOf(key), load.MaxTTL)
+			}
 		case "park":
 			for m, manager := range managers {
 				for _, key := range load.Keys {
