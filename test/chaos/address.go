@@ -116,8 +116,8 @@ func crossedAtTurns(e *episode) {
 	s, places := e.site.(addressSite), e.parkedPlaces()
 	old, began := s.pair.master(), time.Now()
 	e.setWeather(weather{lateScripts: lateBy})
-	e.awaitProbes(1, func() { e.tellToLook(places, "another key") })
-	e.tellToLook(places, "another key")
+	e.awaitProbes(1, func() { e.tellToProbe(places) })
+	e.tellToProbe(places)
 	e.undo(old, "client", "pause", patience.Milliseconds(), "write")
 	if time.Since(began) >= lateBy { // The managers may have asked the old master again already, and need another reason.
 		e.tellWorkers("park")

@@ -107,7 +107,7 @@ func clockAheadAtTurns(e *episode) {
 // oldAnswersAtTurns changes to such a clock, and breaks the subscriptions, while readings of the old one are under way.
 func oldAnswersAtTurns(e *episode) {
 	e.setWeather(weather{lateScripts: lateBy * 3 / 4})
-	e.awaitProbes(1, func() { e.tellToLook(e.parkedPlaces(), "another key") })
+	e.awaitProbes(1, func() { e.tellToProbe(e.parkedPlaces()) })
 	e.setWeather(weather{lateScripts: lateBy, lateMessages: lateBy})
 	e.must(e.setClock(e.site.masters()[0], aheadBy))
 	e.killConnections("pubsub", e.site.masters())

@@ -145,7 +145,7 @@ func (e *episode) checkHeardWithin(limit time.Duration) {
 		return err
 	})
 	if took := time.Since(began); err == nil && took > limit {
-		err = fmt.Errorf("only after %v, although the servers told them", took)
+		err = fmt.Errorf("only after %v, although they had a reason to ask", took)
 	}
 	e.judge("G4", "waiters are heard", err == nil, "%v", err)
 }

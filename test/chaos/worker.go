@@ -142,7 +142,8 @@ func runWorker(load workload) error {
 	}
 
 	// The controller writes a line when no more faults are wanted, and another when no more calls are. It may ask, once,
-	// for one more parked waiter of each manager and key, and for one of each key that forgets to unlock. It ends standard input once they can have their turns.
+	// for one more parked waiter of each manager and key, and for one of each key that forgets to unlock. It ends
+	// standard input once they can have their turns.
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		switch lines.Text() {
 		case "healed":
