@@ -61,13 +61,17 @@ func (e *episode) passOver(places map[string]float64, key, beside string) {
 
 // awaitProbes does something, and waits until the masters have then run so many probes for each manager.
 func (e *episode) awaitProbes(each int, do func()) {
-	const probe = "pubsub|numsub"
-	before, err := e.callsOf(context.Background(), probe)
+	e.awaitCalls("pubsub|numsub", each*slots*managers, do)
+}
+
+// awaitCalls does something, and waits until the masters have then run a command n times.
+func (e *episode) awaitCalls(command string, n int, do func()) {
+	before, err := e.callsOf(context.Background(), command)
 	e.must(err)
 	do()
-	e.must(until("the managers probe", func(ctx context.Context) error {
-		if now, err := e.callsOf(ctx, probe); err != nil || now-before < each*slots*managers {
-			return cmp.Or(err, fmt.Errorf("%d probes", now-before))
+	e.must(until("the masters run "+command, func(ctx context.Context) error {
+		if now, err := e.callsOf(ctx, command); err != nil || now-before < n {
+			return cmp.Or(err, fmt.Errorf("%d of %d times", now-before, n))
 		}
 		return nil
 	}))

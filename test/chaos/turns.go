@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -91,15 +90,7 @@ func deletedAtTurns(e *episode) {
 func busyAtTurns(e *episode) {
 	const oneWay, readsFlags = 40 * time.Millisecond, "config|get"
 	e.disconnect("w0.", e.proxies[:1])
-	before, err := e.callsOf(context.Background(), readsFlags)
-	e.must(err)
-	e.proxies[0].set(weather{delay: oneWay})
-	e.must(until("the flags are read", func(ctx context.Context) error {
-		if now, err := e.callsOf(ctx, readsFlags); err != nil || now == before {
-			return cmp.Or(err, errors.New("nobody has read them"))
-		}
-		return nil
-	}))
+	e.awaitCalls(readsFlags, 1, func() { e.proxies[0].set(weather{delay: oneWay}) })
 	busy(e, e.site.masters())
 	e.healNetwork()
 	time.Sleep(time.Second) // a manager that is still subscribing would look at its line anyway, and need no event

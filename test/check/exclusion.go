@@ -48,9 +48,12 @@ func checkBelief(r *run) {
 // checkReplicated: if managers wait for the replica, no caller is granted a lock that only the master had.
 func checkReplicated(r *run) {
 	const guarantee, checker = "G1", "replicated"
+	if !r.Replicated {
+		return
+	}
 	for _, key := range r.keys {
 		for _, o := range r.byKey[key] {
-			if !r.Replicated || o.granted == nil {
+			if o.granted == nil {
 				continue
 			}
 			r.examined(guarantee, checker, 1)
