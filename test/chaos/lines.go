@@ -116,10 +116,8 @@ func only(prefix string, places map[string]float64) map[string]float64 {
 	return places
 }
 
-// checkBack waits until waiters that were taken out of lines that stand still are back (G5), each in its old place (G2).
-// A late copy of a request may put one last for a moment. It reports whether they are.
-func (e *episode) checkBack(before map[string]float64) bool {
-	guarantee := "G5"
+// awaitBack waits until waiters that were taken out of lines that stand still are back (G5), and reports whether they are.
+func (e *episode) awaitBack(before map[string]float64) bool {
 	err := until("the lines are formed again", func(context.Context) error {
 		now := e.parkedPlaces()
 		for _, w := range e.current() {
@@ -127,15 +125,26 @@ func (e *episode) checkBack(before map[string]float64) bool {
 				return fmt.Errorf("%d of %d waiters of %s are back", back, stood, w.name)
 			}
 		}
-		guarantee = "G2"
-		for member, place := range before {
-			if at, stands := now[member]; stands && at != place {
-				return fmt.Errorf("%s came back to place %.0f, not %.0f", member, at, place)
+		return nil
+	})
+	e.judge("G5", "parked waiters", err == nil, "%v", err)
+	return err == nil
+}
+
+// checkBack also waits until each is in its old place (G2), as a late copy of a request may put one last for a moment.
+func (e *episode) checkBack(before map[string]float64) bool {
+	if !e.awaitBack(before) {
+		return false
+	}
+	err := until("the waiters have their places again", func(context.Context) error {
+		for member, now := range e.parkedPlaces() {
+			if place, stood := before[member]; stood && now != place {
+				return fmt.Errorf("%s came back to place %.0f, not %.0f", member, now, place)
 			}
 		}
 		return nil
 	})
-	e.judge(guarantee, "parked waiters", err == nil, "%v", err)
+	e.judge("G2", "parked waiters", err == nil, "%v", err)
 	return err == nil
 }
 

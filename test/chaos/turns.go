@@ -104,7 +104,8 @@ func linesLostAtTurns(e *episode) {
 	e.disconnect("", e.proxies[:])
 	e.loseLines(e.site.keys()...)
 	e.healNetwork()
-	e.checkBack(places)
+	e.awaitBack(places)
+	e.checkPlaces(places)
 	e.openGates()
 }
 
