@@ -362,4 +362,7 @@ func (k *Keeper) grantedElsewhere(g protocol.Grant, s *shard, now time.Time) {
 	}
 	k.granted(t, g.Token, validUntil, now)
 	t.wasGranted(now, g.Server)
+	if c := t.Cohort; c != nil && c.Relay != nil {
+		relayOf(c).contested = true
+	}
 }

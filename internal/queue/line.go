@@ -18,7 +18,7 @@ import (
 //   - within that batch, a join that is refused or lost is not overtaken: see op.ahead;
 //   - unsent waiters are the last in the line;
 //   - a line with waiters has lookAt set, or an acquire for one of them under
-//     way: no wake-up can be lost for good;
+//     way, or is boarding: no wake-up can be lost for good;
 //   - a line is in its slot for as long as it has waiters or acquires
 //     under way, and for lock.LineMemory after it was last found contended.
 type line struct {
@@ -57,6 +57,8 @@ type motion struct {
 	calm    time.Duration // added to quiet; grows each time watching is given up
 	noise   int32         // events in a row that freed nothing
 	noiseAt time.Time     // when the last of them came
+
+	boarding *time.Timer // while it is set, newcomers are held back: see boarding.go
 
 	losses int // how often the queue in Redis was found to have lost the waiters
 }
@@ -205,7 +207,7 @@ func (ln *line) seemsFree(now time.Time) bool {
 
 // pump sends the acquires of as many unsent waiters as can go now.
 func (k *Keeper) pump(ln *line, now time.Time) {
-	if ln.acquiring > 0 || ln.unsent == nil || k.Closed {
+	if ln.acquiring > 0 || ln.unsent == nil || k.Closed || ln.isBoarding() {
 		return
 	}
 	if ln.seemsFree(now) {

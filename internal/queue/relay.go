@@ -42,6 +42,8 @@ type relay struct {
 	losses int           // lossesOf the key when that began
 	over   bool          // nobody follows any more
 	barred bool          // Redis refuses to be asked
+
+	contested bool // the key came from another manager
 }
 
 const (
@@ -201,6 +203,7 @@ func (k *Keeper) passOn(c *lock.Cohort, now time.Time) {
 	case len(c.Members) == 0:
 		if !r.asking {
 			t.End()
+			k.endBoarding(t.line.slot.lines[t.Key], now)
 		}
 		return
 	case c.Members[0].IsGuest(): // the last holder has re-entered the lock, and holds it still
@@ -342,6 +345,9 @@ func (k *Keeper) heardWhoFollows(c *lock.Cohort, back, next []*ticket, sent time
 	if r.formed != nil {
 		defer close(r.formed) // at the end, because Go first runs the goroutine that it has woken last
 		r.formed = nil
+		if r.contested && r.holder == nil && reply.Taken > 0 {
+			k.beginBoarding(t, now.Sub(sent))
+		}
 	}
 	if taken := int64(reply.Taken); taken > 0 && reply.Token-taken < r.lastToken() {
 		// Another server has taken over, and it lacks the last one's latest draws.

@@ -1,0 +1,149 @@
+package integration
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+)
+
+// boardingWay is the round trip in these tests.
+const boardingWay = time.Millisecond
+
+// A departure is a batch that has joins.
+type departure struct {
+	at       time.Time
+	joins    int
+	releases bool // a release goes before them
+}
+
+// A turn is five callers of one manager, the first of which has just been granted the key.
+type turn struct {
+	*bubble
+	callers []*redislock.Lock
+
+	mu   sync.Mutex
+	sent []departure
+}
+
+// beginTurn has the holder, a lock of the given manager, hand the key to the first of five callers.
+func beginTurn(t *testing.T, b *bubble, from *redislock.LockManager) *turn {
+	for _, l := range b.relay(t) { // now there are connections, and Redis knows the scripts
+		serve(t, l)
+	}
+	b.delay.Store(int64(boardingWay))
+	for range 40 { // and the manager knows the round trip
+		serve(t, b.manager.Lock(ctx, "other", time.Minute))
+	}
+	u, holder := &turn{bubble: b}, acquire(t, from, "key", time.Minute)
+	for range 5 {
+		u.callers = append(u.callers, b.manager.Lock(ctx, "key", time.Minute))
+		time.Sleep(10 * boardingWay)
+	}
+	b.client.AddHook(pipelineHook(u.note))
+	require.NoError(t, holder.Unlock())
+	require.NoError(t, u.callers[0].Wait().Err)
+	return u
+}
+
+func (u *turn) note(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+	if joins := len(slices.DeleteFunc(slices.Clone(cmds), func(cmd redis.Cmder) bool { return !isJoin(cmd) })); joins > 0 {
+		u.mu.Lock()
+		u.sent = append(u.sent, departure{time.Now(), joins, isScript(cmds[0], "release.lua")})
+		u.mu.Unlock()
+	}
+	return next(ctx, cmds)
+}
+
+// come adds a caller, and returns when it came.
+func (u *turn) come() time.Time {
+	u.callers = append(u.callers, u.manager.Lock(ctx, "key", time.Minute))
+	synctest.Wait()
+	return time.Now()
+}
+
+// departures returns the batches with joins that have been sent by now.
+func (u *turn) departures() []departure {
+	synctest.Wait()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return slices.Clone(u.sent)
+}
+
+// serveFrom serves the remaining callers, in their order.
+func (u *turn) serveFrom(t *testing.T, first int) {
+	for _, l := range u.callers[first:] {
+		serve(t, l)
+	}
+}
+
+// The last caller of a relay can then join as soon as its Unlock returns, a round trip before the next process does.
+func TestJoinsTravelWithTheReleaseOfAQuickRelay(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		u := beginTurn(t, b, b.another(t).manager)
+		var early, last time.Time
+		for i := range 5 {
+			serve(t, u.callers[i])
+			early, last = last, u.come()
+		}
+		require.Equal(t, []departure{{early, 4, true}, {last, 1, false}}, u.departures())
+		u.serveFrom(t, 5)
+	})
+}
+
+func TestNewcomerWaitsForARelayForOneRoundTripAtMost(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		u := beginTurn(t, b, b.another(t).manager)
+		serve(t, u.callers[0])
+		came := u.come()
+		require.Empty(t, u.departures())
+		time.Sleep(boardingWay) // the second caller keeps the lock
+		require.Len(t, u.departures(), 1)
+		require.WithinDuration(t, came.Add(boardingWay), u.departures()[0].at, boardingWay/10)
+		u.serveFrom(t, 1)
+	})
+}
+
+func TestNewcomerThatIsHeldBackAlreadyWaitsForNoRelay(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		u := beginTurn(t, b, b.another(t).manager)
+		time.Sleep(boardingWay / 4)
+		came := u.come()
+		u.come()
+		serve(t, u.callers[0])
+		time.Sleep(boardingWay / 4)
+		require.Equal(t, []departure{{came, 1, false}, {came.Add(boardingWay), 1, false}}, u.departures())
+		u.serveFrom(t, 1)
+	})
+}
+
+func TestNewcomerWaitsForNoOtherRelay(t *testing.T) {
+	for name, c := range map[string]struct {
+		own  bool
+		hold time.Duration
+	}{
+		"the key was here before":          {own: true},
+		"the first holder is not so quick": {hold: boardingWay * 5 / 4},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, b *bubble) {
+				from := b.manager
+				if !c.own {
+					from = b.another(t).manager
+				}
+				u := beginTurn(t, b, from)
+				time.Sleep(c.hold)
+				serve(t, u.callers[0])
+				require.Equal(t, []departure{{u.come(), 1, false}}, u.departures())
+				u.serveFrom(t, 1)
+			})
+		})
+	}
+}
