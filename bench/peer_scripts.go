@@ -55,7 +55,7 @@ var scriptedLine = lineRules{
 }
 
 func lineKeys(key string) []string {
-	return []string{key, "queue:" + key, "fence", "shortest:" + key, "skipped:" + key}
+	return []string{key, "queue:" + key, "fence", "shortest:" + key, "skipped:" + key, "sharers:" + key}
 }
 
 var (

@@ -58,8 +58,9 @@ func scenarios(quick bool) (all []scenario) {
 		all = append(all, throughput(fmt.Sprintf("uncontended/%d", n), use{processes: 1, callers: n, keys: n}))
 	}
 	for _, shape := range [][2]int{{1, 64}, {8, 8}, {16, 1}} {
-		all = append(all, throughput(fmt.Sprintf("contended/%dx%d", shape[0], shape[1]),
-			use{processes: shape[0], callers: shape[0] * shape[1], keys: 1}))
+		s := throughput(fmt.Sprintf("contended/%dx%d", shape[0], shape[1]), use{processes: shape[0], callers: shape[0] * shape[1], keys: 1})
+		s.close = shape[0] > 1
+		all = append(all, s)
 	}
 	all = append(all, throughput("keys/64x4", use{processes: 4, callers: 256, keys: 64}))
 	for _, n := range growth {

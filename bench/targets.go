@@ -54,9 +54,11 @@ func (s samples) targetsOfOneKey() []verdict {
 		all = append(all,
 			s.faster(name, scenario, 1.3, earlierName),
 			s.limit(scenario, scriptsPeer.name, earlierName),
+			s.limit(scenario, callsPeer.name, earlierName),
 			s.limit(scenario, linePeer.name, earlierName),
 			s.faster(name, scenario, 0.65, ringPeer.name),
 			s.limit(scenario, scriptsPeer.name, ringPeer.name),
+			s.limit(scenario, callsPeer.name, ringPeer.name),
 			s.limit(scenario, linePeer.name, ringPeer.name),
 			s.beside(scenario, s.bestPeer(scenario), "which has no line"),
 		)
