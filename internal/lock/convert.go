@@ -135,7 +135,7 @@ func (c *Conversion) Renewed(sent time.Time, lease time.Duration, now time.Time)
 	t := c.Tenure
 	t.LoseIfExpired(now)
 	if c.Renews > 0 && lease > 0 && t.state == Held && t.renewal != nil {
-		t.prolonged(t, t.renewal.within(sent.Add(lease-t.book.Drift(lease))))
+		t.prolonged(t, t.withinHold(sent.Add(lease-t.book.Drift(lease))))
 	}
 }
 

@@ -115,7 +115,7 @@ func (t *Tenure) ExtensionEnded(answer chan error, sent time.Time, lease int64, 
 		d := time.Duration(min(lease, clock.MaxTTL.Milliseconds())) * time.Millisecond
 		validUntil := sent.Add(d - book.Drift(d))
 		if answer == nil {
-			validUntil = t.renewal.within(validUntil)
+			validUntil = t.withinHold(validUntil)
 		}
 		t.prolonged(asker, validUntil)
 		book.witness.Present(t, now)

@@ -7,7 +7,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/redislock/redislock/internal/clock"
 	"github.com/redislock/redislock/internal/fault"
 	"github.com/redislock/redislock/internal/ownvalue"
 )
@@ -252,8 +251,8 @@ func (l *Lock) holdAll() (n int, reason error) {
 	for _, p := range b.locks {
 		if !l.Options.Renew {
 			p.renewNoMore()
-		} else if l.Options.MaxHold <= clock.MaxTTL {
-			p.renewal.end = now.Add(l.Options.MaxHold)
+		} else {
+			p.renewal.end = book.endOfHold(l.Options, now)
 		}
 	}
 	l.settle(Result{ValidUntil: l.ValidUntil, Waited: now.Sub(l.Began)})

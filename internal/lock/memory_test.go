@@ -12,6 +12,7 @@ import (
 // in extras.
 func TestSizes(t *testing.T) {
 	require.LessOrEqual(t, unsafe.Sizeof(Lock{}), uintptr(384))
+	require.LessOrEqual(t, unsafe.Sizeof(renewal{}), uintptr(32))
 }
 
 // If equal missed a field, such as a newly added one, a lock could get the options of another.

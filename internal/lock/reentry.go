@@ -69,7 +69,7 @@ func (c *Cohort) renewFor(guest *Tenure, now time.Time) {
 	c.renews = guest
 	o := base.Amend()
 	o.Renew, o.MaxHold = true, guest.Options.MaxHold
-	base.renewal = newRenewal(guest.Options, guest.Began)
+	base.renewal = base.book.newRenewal(guest.Options, guest.Began)
 	base.book.renewals.add(base.book, base, now)
 }
 

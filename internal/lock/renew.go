@@ -2,6 +2,7 @@ package lock
 
 import (
 	"container/heap"
+	"math"
 	"time"
 
 	"github.com/redislock/redislock/internal/clock"
@@ -17,36 +18,32 @@ type renewals struct {
 	timer *time.Timer
 }
 
-// A renewal is the extra state of a tenure with WithAutoRenew.
+// A renewal is the extra state of a tenure with WithAutoRenew. Its times are offsets: see since.
 type renewal struct {
 	ttl    time.Duration // the TTL of each renewal; the first lease may have been longer
-	at     time.Duration // when the next one is due: see since
-	end    time.Time     // when the longest hold is over; zero: never
+	at     time.Duration // when the next one is due
+	end    time.Duration // when the longest hold is over
 	capped bool          // renewed up to the end
 }
 
 // newRenewal returns the renewal state for a hold that begins now.
-func newRenewal(o *LockOptions, now time.Time) *renewal {
-	r := &renewal{ttl: o.ttl}
-	if o.MaxHold <= clock.MaxTTL {
-		r.end = now.Add(o.MaxHold)
-	}
-	return r
+func (book *Book) newRenewal(o *LockOptions, now time.Time) *renewal {
+	return &renewal{ttl: o.ttl, end: book.endOfHold(o, now)}
 }
 
-// ttlAt returns the TTL for a renewal that is sent now, capped at the end of the longest hold.
-func (r *renewal) ttlAt(now time.Time) time.Duration {
-	if r.end.IsZero() {
-		return r.ttl
+// endOfHold returns the end of the longest hold that begins now. A hold without a limit ends at the last offset there is.
+func (book *Book) endOfHold(o *LockOptions, now time.Time) time.Duration {
+	if o.MaxHold > clock.MaxTTL {
+		return math.MaxInt64
 	}
-	return max(time.Millisecond, min(r.ttl, r.end.Sub(now).Truncate(time.Millisecond)))
+	return book.since(now) + o.MaxHold
 }
 
-// within returns the end of a renewed lease, as far as it counts: a renewal that Redis ran late must not prolong the
+// withinHold returns the end of a renewed lease, as far as it counts: a renewal that Redis ran late must not prolong the
 // longest hold.
-func (r *renewal) within(validUntil time.Time) time.Time {
-	if !r.end.IsZero() && validUntil.After(r.end) {
-		return r.end
+func (t *Tenure) withinHold(validUntil time.Time) time.Time {
+	if at := t.book.since(validUntil); at > t.renewal.end {
+		return validUntil.Add(t.renewal.end - at)
 	}
 	return validUntil
 }
@@ -128,8 +125,7 @@ func (r *renewals) renewed(book *Book, t *Tenure, now time.Time) {
 	if t.state != Held || !t.Options.Renew {
 		return
 	}
-	end := t.renewal.end
-	t.renewal.capped = !end.IsZero() && !t.ValidUntil.Before(end.Add(-book.Drift(t.renewal.ttl)-time.Millisecond))
+	t.renewal.capped = book.since(t.ValidUntil) >= t.renewal.end-book.Drift(t.renewal.ttl)-time.Millisecond
 	if !t.renewal.capped {
 		r.add(book, t, now)
 	}
@@ -166,13 +162,16 @@ func (t *Tenure) renewNoMore() {
 	book.renewals.remove(t)
 }
 
-// RenewalTTL returns by how much a renewal that is sent now prolongs the lease.
-func (t *Tenure) RenewalTTL(now time.Time) time.Duration { return t.renewal.ttlAt(now) }
+// RenewalTTL returns by how much a renewal that is sent now prolongs the lease: not beyond the longest hold.
+func (t *Tenure) RenewalTTL(now time.Time) time.Duration {
+	left := t.renewal.end - t.book.since(now)
+	return max(time.Millisecond, min(t.renewal.ttl, left.Truncate(time.Millisecond)))
+}
 
 // RestartRenewals counts the longest hold from now on, for the next holder of the same tenure.
 func (t *Tenure) RestartRenewals(now time.Time) {
 	book := t.book
 	book.renewals.remove(t)
-	t.renewal = newRenewal(t.Options, now)
+	t.renewal = book.newRenewal(t.Options, now)
 	book.renewals.add(book, t, now)
 }

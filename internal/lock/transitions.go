@@ -17,7 +17,7 @@ func (t *Tenure) Hold(token int64, validUntil, now time.Time) {
 	t.Token, t.ValidUntil = token, validUntil
 	t.leaveLine(now)
 	if t.Options.Renew {
-		t.renewal = newRenewal(t.Options, now)
+		t.renewal = book.newRenewal(t.Options, now)
 		book.renewals.add(book, t, now)
 	}
 	if t.Options.MinHold > 0 {
