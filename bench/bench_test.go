@@ -96,6 +96,15 @@ func TestSeveralKeysAreWantedInEveryOrder(t *testing.T) {
 }
 
 // A peer that does not exclude is found out.
+// In a random order 56 of 63 neighbours are of another process. Callers that begin at once line up process by process.
+func TestShuffledCallersMostlyFollowAnotherProcess(t *testing.T) {
+	b := &bench{site: startTestSite(t, single), span: time.Millisecond, rounds: 1, log: io.Discard}
+	got, err := b.run(shuffled(), []contender{redislockPeer})
+	require.NoError(t, err)
+	require.Empty(t, got[0].Failure)
+	require.Greater(t, got[0].Figures["crossings-%"], 60.0)
+}
+
 func TestTwoHoldersAreNoticed(t *testing.T) {
 	u := use{processes: 1, callers: 4, keys: 1}
 	d := newDrive([]peer{unguarded{}}, u)

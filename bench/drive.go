@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -96,26 +97,33 @@ func (d *drive) run(ctx context.Context, span time.Duration) ([]tally, time.Dura
 	var (
 		stop    atomic.Bool
 		callers sync.WaitGroup
-		begin   = make(chan struct{})
 	)
-	for i := range tallies {
-		callers.Go(func() {
-			<-begin
-			t := &tallies[i]
-			for again := true; again; again = t.err == nil && !stop.Load() { // once at least, on a busy machine too
-				t.err = d.once(ctx, &d.claims[i], t)
-			}
-			if d.over.Load() && t.err != nil {
-				t.hung, t.err = true, nil
-				t.pair = append(t.pair, now()-t.called)
-			} else {
-				t.last = now()
-			}
-		})
+	work := func(i int) {
+		t := &tallies[i]
+		for again := true; again; again = t.err == nil && !stop.Load() { // once at least, on a busy machine too
+			t.err = d.once(ctx, &d.claims[i], t)
+		}
+		if d.over.Load() && t.err != nil {
+			t.hung, t.err = true, nil
+			t.pair = append(t.pair, now()-t.called)
+		} else {
+			t.last = now()
+		}
 	}
-	began := now()
-	d.formed = began + span/20
-	close(begin)
+	var (
+		began time.Duration
+		err   error
+	)
+	if d.use.shuffled {
+		began, err = d.startInLine(ctx, &callers, work)
+	} else {
+		began = d.startAtOnce(&callers, work, span/20)
+	}
+	if err != nil {
+		cancel()
+		callers.Wait()
+		return []tally{{err: err}}, span
+	}
 	stopping := time.AfterFunc(span, func() { stop.Store(true) })
 	defer stopping.Stop()
 	giveUp := time.AfterFunc(span+d.patience, func() {
@@ -132,6 +140,35 @@ func (d *drive) run(ctx context.Context, span time.Duration) ([]tally, time.Dura
 		took = max(took, t.last-began)
 	}
 	return tallies, took
+}
+
+// startAtOnce starts all callers, and returns when that was. The lines are taken to have formed after the time given.
+func (d *drive) startAtOnce(callers *sync.WaitGroup, work func(caller int), forming time.Duration) time.Duration {
+	begin := make(chan struct{})
+	for i := range d.claims {
+		callers.Go(func() {
+			<-begin
+			work(i)
+		})
+	}
+	began := now()
+	d.formed = began + forming
+	close(begin)
+	return began
+}
+
+// startInLine holds the key while the callers come to it one by one, in a random order. It returns when it let go.
+func (d *drive) startInLine(ctx context.Context, callers *sync.WaitGroup, work func(caller int)) (time.Duration, error) {
+	release, err := d.claims[0].acquire(ctx)
+	if err != nil {
+		return 0, err
+	}
+	for _, i := range rand.Perm(len(d.claims)) {
+		callers.Go(func() { work(i) })
+		time.Sleep(apart)
+	}
+	began := now()
+	return began, release()
 }
 
 // once acquires and releases what the caller claims.

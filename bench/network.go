@@ -50,7 +50,7 @@ var usualWays = []struct {
 }{
 	{200 * time.Microsecond, basic},
 	{time.Millisecond, slices.Concat(basic, []string{
-		"keys/64x4", "processes/128", "reads/10+1", "permits/5of16", "several/2of6",
+		"contended/8x8-shuffled", "keys/64x4", "processes/128", "reads/10+1", "permits/5of16", "several/2of6",
 		"quorum/1", "quorum/16", "quorum/4x4", "cluster/16", "cluster/8x8",
 	})},
 	{2500 * time.Microsecond, []string{"uncontended/16"}},

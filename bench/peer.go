@@ -87,6 +87,7 @@ type use struct {
 	keys      int
 	ttl       time.Duration
 	parked    bool // waiting, not working
+	shuffled  bool // the callers begin in line, in a random order
 }
 
 // contended reports whether callers wait for each other.

@@ -62,7 +62,7 @@ func scenarios(quick bool) (all []scenario) {
 		s.close = shape[0] > 1
 		all = append(all, s)
 	}
-	all = append(all, throughput("keys/64x4", use{processes: 4, callers: 256, keys: 64}))
+	all = append(all, shuffled(), throughput("keys/64x4", use{processes: 4, callers: 256, keys: 64}))
 	for _, n := range growth {
 		s := throughput(fmt.Sprintf("processes/%d", n), use{processes: n, callers: n, keys: 1})
 		s.rounds = 3

@@ -23,6 +23,14 @@ func throughput(name string, u use) scenario {
 	return scenario{name: name, use: u, limit: 15 * time.Second, takes: takes, measure: measureThroughput}
 }
 
+// shuffled is 8x8 with its callers in a random order. Callers that all begin at once line up process by process, and a
+// short measurement keeps much of that order. This is the order that they tend to in the long run.
+func shuffled() scenario {
+	s := throughput("contended/8x8-shuffled", use{processes: 8, callers: 64, keys: 1, shuffled: true})
+	s.close, s.takes = true, func(c contender) bool { return queuers(c) || c.name == callsPeer.name }
+	return s
+}
+
 func measureThroughput(ctx context.Context, b *bench, _ contender, peers []peer) (figures, error) {
 	return b.work(ctx, newDrive(peers, b.scenario.use), nil)
 }

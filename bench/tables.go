@@ -63,10 +63,12 @@ func (d *document) throughput() {
 	}
 	if d.shown("contended") {
 		d.title("Locks a second, one key")
-		d.text("Managers x callers of each. A library that lets who has just released the key take it again is fast here, and unfair: see below.")
+		d.text("Managers x callers of each. A library that lets who has just released the key take it again is fast here, and unfair: see below. " +
+			"In 8x8 all callers begin at once, and line up process by process. Shuffled, they stand in a random order.")
 		d.byPeer(
 			column{"1x64", "contended/1x64", ranged("pairs/s")},
 			column{"8x8", "contended/8x8", ranged("pairs/s")},
+			column{"8x8, shuffled", "contended/8x8-shuffled", ranged("pairs/s")},
 			column{"16x1", "contended/16x1", ranged("pairs/s")},
 		)
 	}

@@ -43,7 +43,7 @@ func (s samples) targetsUncontended() []verdict {
 }
 
 func (s samples) targetsOfOneKey() []verdict {
-	const local = "contended/1x64"
+	const local, shuffled = "contended/1x64", "contended/8x8-shuffled"
 	all := []verdict{
 		s.faster("one key, 1x64", local, 4, s.bestPeer(local)),
 		s.faster("one key, 1x64", local, 4, earlierName),
@@ -62,6 +62,17 @@ func (s samples) targetsOfOneKey() []verdict {
 			s.limit(scenario, linePeer.name, ringPeer.name),
 			s.beside(scenario, s.bestPeer(scenario), "which has no line"),
 		)
+	}
+	all = append(all, s.inRandomOrder("one key", shuffled)...)
+	return append(all, s.limit(shuffled, callsPeer.name, earlierName))
+}
+
+// inRandomOrder tells what is left of the gain at 8x8 when the callers of a process do not stand together.
+func (s samples) inRandomOrder(name, scenario string) (all []verdict) {
+	for _, other := range []string{s.bestPeer(scenario), earlierName} {
+		v := s.compare(scenario, redislockPeer.name, other)
+		v.target, v.remark = name+", 8x8, shuffled, which has no target: beside "+other, true
+		all = append(all, v)
 	}
 	return all
 }
@@ -85,8 +96,9 @@ func (s samples) targetsOverANetwork() []verdict {
 	const (
 		many                 = "uncontended/256@1ms"
 		local, mixed, spread = "contended/1x64@1ms", "contended/8x8@1ms", "contended/16x1@1ms"
+		shuffled             = "contended/8x8-shuffled@1ms"
 	)
-	return []verdict{
+	all := []verdict{
 		s.faster("+ 1 ms, 256 goroutines", many, 1.2, s.bestPeer(many)),
 		s.faster("+ 1 ms, one key, 1x64", local, 15, s.bestPeer(local)),
 		s.faster("+ 1 ms, one key, 1x64", local, 10, earlierName),
@@ -96,6 +108,8 @@ func (s samples) targetsOverANetwork() []verdict {
 		s.faster("+ 1 ms, one key, 16x1", spread, 1.2, s.bestPeer(spread)),
 		s.inRoundTrips("+ 1 ms, one key, 16x1: a handover, median", spread, "handoff-p50-us", 1.25),
 	}
+	all = append(all, s.inRandomOrder("+ 1 ms, one key", shuffled)...)
+	return append(all, s.crossings(shuffled))
 }
 
 func (s samples) targetsOfCost() (all []verdict) {
