@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// charts are what there is to see.
+// charts are what there is to see. Like the tables, they show only rounds in which all took part.
 func (s samples) charts() []chart {
+	s = slices.DeleteFunc(slices.Clone(s), func(one sample) bool { return one.RunOff })
 	uncontended := s.chart([]string{"uncontended/1", "uncontended/16", "uncontended/256"}, func(scenario, peer string) (float64, string) {
 		us, ratio := s.of(scenario, peer, "pairs/s"), s.ratio(scenario, peer, rawPeer.name, "pairs/s")
 		return orNone(ratio), fmt.Sprintf("%.0fk", us.median/1000)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -191,6 +192,18 @@ func TestPlots(t *testing.T) {
 	svg, err := os.ReadFile(filepath.Join(folder, "contended.svg"))
 	require.NoError(t, err)
 	require.Contains(t, string(svg), "rueidislock")
+}
+
+// Only two take part in a run-off, and the machine may be slower by then: its rounds would distort a comparison with others.
+func TestPlotsLeaveOutRunOffs(t *testing.T) {
+	all := someResults().Samples
+	want := fmt.Sprint(all.charts())
+	for round := range 5 {
+		late := measured("contended/16x1", redislockPeer.name, 2+round, "pairs/s", 1)
+		late.RunOff = true
+		all = append(all, late)
+	}
+	require.Equal(t, want, fmt.Sprint(all.charts()))
 }
 
 // someTopologies are the results of a run of some scenarios on several servers.

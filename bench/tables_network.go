@@ -106,7 +106,7 @@ func roundTrips(of func(string) summary) string {
 func (s samples) networkCharts() (all []chart) {
 	for i, title := range []string{
 		"Locks a second of 16 goroutines, by round trip, against SET NX PX (= 1)",
-		"Locks a second, one key for 8 processes x 8 callers, by round trip",
+		"Locks a second by round trip: one key, 8 x 8 callers in line process by process",
 	} {
 		ways := s.ways(plotted[i])
 		if len(ways) < 2 {
