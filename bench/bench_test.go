@@ -95,7 +95,6 @@ func TestSeveralKeysAreWantedInEveryOrder(t *testing.T) {
 	}
 }
 
-// A peer that does not exclude is found out.
 // In a random order 56 of 63 neighbours are of another process. Callers that begin at once line up process by process.
 func TestShuffledCallersMostlyFollowAnotherProcess(t *testing.T) {
 	b := &bench{site: startTestSite(t, single), span: time.Millisecond, rounds: 1, log: io.Discard}
@@ -105,6 +104,7 @@ func TestShuffledCallersMostlyFollowAnotherProcess(t *testing.T) {
 	require.Greater(t, got[0].Figures["crossings-%"], 60.0)
 }
 
+// A peer that does not exclude is found out.
 func TestTwoHoldersAreNoticed(t *testing.T) {
 	u := use{processes: 1, callers: 4, keys: 1}
 	d := newDrive([]peer{unguarded{}}, u)
