@@ -118,5 +118,6 @@ func FuzzReply(f *testing.F) {
 			require.GreaterOrEqual(t, r.Server, time.Duration(0))
 		}
 		_, _ = DecodeRelease(values[:n])
+		_, _ = DecodeJoin(values[:n], 5)
 	})
 }

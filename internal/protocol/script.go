@@ -29,9 +29,10 @@ var (
 	lingerScript  = newScript(13, "linger.lua")
 	retractScript = newScript(14, "retract.lua")
 	tryScript     = newScript(15, "try.lua")
+	joinScript    = newScript(16, "join.lua")
 )
 
-const scripts = 16
+const scripts = 17
 
 type script struct {
 	index     int // in Loaded

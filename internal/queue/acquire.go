@@ -12,7 +12,7 @@ import (
 
 var (
 	opClaim   kind = &claims{}   // plain SET NX and a token: for a key thought to be free
-	opAcquire kind = &acquires{} // acquire.lua, or try.lua, or resume.lua
+	opAcquire kind = &acquires{} // acquire.lua, or try.lua, or join.lua, or resume.lua
 )
 
 type (
@@ -41,7 +41,7 @@ func (*claims) command(o *op, args []any, _ any, _ *protocol.Loaded) []any {
 
 func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
 	t, ln := o.ticket, o.ticket.line
-	o.as = t.alias()
+	o.as, o.place = t.alias(), 0
 	if t.Options.Resumes != "" {
 		return protocol.Resume{Keys: ln.scriptKeys(), Had: t.Options.Resumes, Value: t.valueArg, TTL: t.ttlArg()}.Append(args, have)
 	}

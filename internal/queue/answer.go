@@ -71,7 +71,7 @@ func (k *Keeper) acquired(o *op, s *shard, err error, now time.Time) {
 	t, ln := o.ticket, o.ticket.line
 	var r protocol.AcquireReply
 	if err == nil {
-		r, err = protocol.DecodeAcquire(o.Cmd.Val())
+		r, err = o.acquireReply()
 		if err == nil && r.Limit != 0 && !t.IsShared() {
 			err = errors.New("a limit of permits for a lock that wants none")
 		}

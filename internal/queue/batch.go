@@ -105,9 +105,15 @@ func (a asker) Pack(sent *pipeline.Batch[*op]) {
 		}
 	}
 	s.freeTogether(b)
-	for _, o := range b.Requests {
+	for i := 0; i < len(b.Requests); i++ {
+		o := b.Requests[i]
 		if o.simple {
 			continue // done by freeTogether
+		}
+		if n := joinsTogether(b.Requests[i:]); n > 1 {
+			s.joinTogether(b, b.Requests[i:i+n])
+			i += n - 1
+			continue
 		}
 		o.brief = o.kind == opClaim && !s.proven
 		switch {

@@ -55,7 +55,7 @@ type op struct {
 	ttl    time.Duration // of an extension
 	answer chan error    // of an extension that a caller asks for: buffered, gets the outcome
 
-	place    int   // position, from 1, in its call of free.lua or its draw; with keeps, the number of tokens drawn
+	place    int   // position, from 1, in its draw, or its call of free.lua or join.lua; with keeps, the number of tokens drawn
 	draw     *draw // opClaim: draws its token
 	replicas int   // how many replicas have confirmed it, or notAsked or notAllowed
 }

@@ -124,7 +124,7 @@ func (k *Keeper) late(o *op, err error) {
 	t := o.ticket
 	r := protocol.AcquireReply{Held: o.Cmd.Err() == nil}
 	if o.kind == opAcquire && err == nil {
-		r, err = protocol.DecodeAcquire(o.Cmd.Val())
+		r, err = o.acquireReply()
 	}
 	if err != nil && !r.Held && (!o.Failure.MayHaveRun() || o.Copies.N > 0 || k.HasClosed()) {
 		return // it had no effect, or another copy will tell; nothing is asked after Close

@@ -120,7 +120,7 @@ func TestVeryManyJoinBatchByBatch(t *testing.T) {
 		for _, o := range s.Take().Requests {
 			seqs = append(seqs, o.ticket.Seq)
 			o.Cmd = pipeline.NewCommand()
-			o.Cmd.SetVal(int64(1795315007927870))
+			o.Cmd.SetVal([]any{int64(1795315007927870)})
 			ln.moves().lookAt = time.Now()
 			o.kind.complete(m, o, s, nil, time.Now())
 		}

@@ -54,7 +54,7 @@ func beginTurn(t *testing.T, b *bubble, from *redislock.LockManager) *turn {
 }
 
 func (u *turn) note(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
-	if joins := len(slices.DeleteFunc(slices.Clone(cmds), func(cmd redis.Cmder) bool { return !isJoin(cmd) })); joins > 0 {
+	if joins := joinsIn(cmds...); joins > 0 {
 		u.mu.Lock()
 		u.sent = append(u.sent, departure{time.Now(), joins, isScript(cmds[0], "release.lua")})
 		u.mu.Unlock()

@@ -413,7 +413,9 @@ func isScript(cmd redis.Cmder, name string) bool {
 }
 
 // isAcquire reports whether the command calls a script that acquires a lock.
-func isAcquire(cmd redis.Cmder) bool { return isScript(cmd, "acquire.lua") || isScript(cmd, "try.lua") }
+func isAcquire(cmd redis.Cmder) bool {
+	return isScript(cmd, "acquire.lua") || isScript(cmd, "try.lua") || isScript(cmd, "join.lua")
+}
 
 // A TTL that is shorter than the way there cannot be held, and the error says why.
 func TestErrorSaysThatTheWayIsLongerThanTheTTL(t *testing.T) {

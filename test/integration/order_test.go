@@ -26,6 +26,15 @@ type caller func(m *redislock.LockManager) *redislock.Lock
 
 func asWriter(m *redislock.LockManager) *redislock.Lock { return m.Lock(ctx, "key", time.Hour) }
 
+// writersInPairs returns writers of which each two have the same TTL, and so join by one call.
+func writersInPairs() caller {
+	n := time.Duration(-1)
+	return func(m *redislock.LockManager) *redislock.Lock {
+		n++
+		return m.Lock(ctx, "key", time.Hour+time.Minute+n/2*time.Second)
+	}
+}
+
 // readersApart returns readers whose TTLs differ, so that each has a request of its own.
 func readersApart() caller {
 	ttl := time.Hour
@@ -41,8 +50,20 @@ type joins struct {
 	early    atomic.Int64
 }
 
-func isJoin(cmd redis.Cmder) bool {
-	return isScript(cmd, "acquire.lua") && slices.Contains(cmd.Args(), "join")
+func isJoin(cmd redis.Cmder) bool { return joinsIn(cmd) > 0 }
+
+// joinsIn returns how many callers the commands put into a line.
+func joinsIn(cmds ...redis.Cmder) (n int) {
+	for _, cmd := range cmds {
+		switch {
+		case isScript(cmd, "join.lua"):
+			const others = 13 // the command, the script, its keys with their number, and four arguments for all callers
+			n += (len(cmd.Args()) - others) / 2
+		case isScript(cmd, "acquire.lua") && slices.Contains(cmd.Args(), "join"):
+			n++
+		}
+	}
+	return n
 }
 
 func watchJoins(b *bubble) *joins {
@@ -102,12 +123,12 @@ func requireServedInOrder(t *testing.T, waiters []*redislock.Lock) {
 // Redis becomes ready in the middle of a pipeline.
 func TestRefusedJoinIsNotOvertaken(t *testing.T) {
 	for _, key := range []string{"held", "free"} {
-		for _, others := range []string{"writers", "readers"} {
+		for others, callers := range map[string]func() caller{"writers": writersInPairs, "readers": readersApart} {
 			t.Run(key+"/by "+others, func(t *testing.T) {
 				inBubble(t, func(t *testing.T, b *bubble) {
 					j := watchJoins(b)
 					j.toRefuse.Store(1)
-					next, behind := asWriter, map[string]caller{"writers": asWriter, "readers": readersApart()}[others]
+					next, behind := asWriter, callers()
 					waiters := joinTogether(t, b, 5, func(m *redislock.LockManager) *redislock.Lock {
 						defer func() { next = behind }()
 						return next(m)
@@ -125,7 +146,7 @@ func TestJoinsThatWereRefusedTogetherComeBackInOrder(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		j := watchJoins(b)
 		j.toRefuse.Store(3 * 20)
-		requireServedInOrder(t, joinTogether(t, b, 20, asWriter, false))
+		requireServedInOrder(t, joinTogether(t, b, 40, writersInPairs(), false))
 		require.Negative(t, j.toRefuse.Load())
 		require.Zero(t, j.early.Load())
 	})
@@ -145,8 +166,8 @@ func TestJoinsBehindOneThatFailsFailWithIt(t *testing.T) {
 			}
 			return nil
 		}))
-		require.NoError(t, b.client.ScriptLoad(ctx, protocol.TextOf("acquire.lua")).Err()) // the refused call would bring it
-		waiters := joinTogether(t, b, 50, asWriter, false)
+		require.NoError(t, b.client.ScriptLoad(ctx, protocol.TextOf("join.lua")).Err()) // the refused call would bring it
+		waiters := joinTogether(t, b, 50, writersInPairs(), false)
 		takes(t, 0, func() {
 			for _, l := range waiters {
 				require.ErrorContains(t, l.Wait().Err, "OOM")
@@ -157,7 +178,7 @@ func TestJoinsBehindOneThatFailsFailWithIt(t *testing.T) {
 
 // A caller that gets the key at once never stands in the queue. Those behind it do not wait for that.
 func TestJoinBehindOneWhoGotTheKeyIsNotRefused(t *testing.T) {
-	for name, call := range map[string]caller{"writers": asWriter, "readers": readersApart()} {
+	for name, call := range map[string]caller{"writers": asWriter, "pairs of writers": writersInPairs(), "readers": readersApart()} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, b *bubble) {
 				j := watchJoins(b)
@@ -210,7 +231,7 @@ func TestJoinsThatFillTwoBatchesArriveInOrder(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		j := watchJoins(b)
 		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
-			if len(cmds) >= pipeline.MaxBatch {
+			if joinsIn(cmds...) >= pipeline.MaxBatch {
 				b.manager.Lock(ctx, "other", time.Hour) // which sends what is pending
 				time.Sleep(time.Millisecond)
 			}
@@ -225,5 +246,52 @@ func TestJoinsThatFillTwoBatchesArriveInOrder(t *testing.T) {
 		}, false)
 		require.Zero(t, j.early.Load())
 		requireServedInOrder(t, waiters)
+	})
+}
+
+// Callers that differ from their neighbours have calls of their own, and everybody keeps their turn.
+func TestCallersThatAreAlikeJoinByOneCall(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		var calls []int // how many joined by each
+		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if joinsIn(cmds...) > 1 {
+				for _, cmd := range cmds {
+					calls = append(calls, joinsIn(cmd))
+				}
+			}
+			return next(ctx, cmds)
+		}))
+		callers := slices.Repeat([]caller{asWriter}, 78)
+		callers[66] = func(m *redislock.LockManager) *redislock.Lock { return m.RLock(ctx, "key", time.Hour) }
+		callers[70] = func(m *redislock.LockManager) *redislock.Lock { return m.Lock(ctx, "key", 2*time.Hour) }
+		callers[73] = func(m *redislock.LockManager) *redislock.Lock {
+			return m.Lock(ctx, "key", time.Hour, redislock.WithValue("chosen"))
+		}
+		waiters := joinTogether(t, b, len(callers), func(m *redislock.LockManager) *redislock.Lock {
+			defer func() { callers = callers[1:] }()
+			return callers[0](m)
+		}, false)
+		requireServedInOrder(t, waiters)
+		require.Equal(t, []int{64, 2, 1, 3, 1, 2, 1, 4}, slices.DeleteFunc(calls, func(n int) bool { return n == 0 }))
+	})
+}
+
+// After a lost reply each caller asks by itself, and finds the place that the one call has given it.
+func TestCallersThatJoinedByOneCallKeepTheirPlacesIfItsReplyIsLost(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		var calls atomic.Int64
+		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			err := next(ctx, cmds)
+			if !slices.ContainsFunc(cmds, func(cmd redis.Cmder) bool { return isScript(cmd, "join.lua") }) {
+				return err
+			}
+			calls.Add(1)
+			for _, cmd := range cmds {
+				cmd.(interface{ SetVal(any) }).SetVal(nil) // a reply that has arrived counts in spite of an error
+			}
+			return failAll(cmds, io.EOF)
+		}))
+		requireServedInOrder(t, joinTogether(t, b, 5, asWriter, false))
+		require.EqualValues(t, 1, calls.Load())
 	})
 }

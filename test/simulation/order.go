@@ -29,7 +29,7 @@ func (t *truth) checkOrder(k *keyTruth, a *attempt, c *call) {
 		case x.order <= t.setBack && a.order > t.setBack, x.order <= t.former && a.order > t.former: // by clocks that cannot be compared
 		case (x.owned > 0 || x.wasOut) && x.order <= t.setBack: // x has missed its turn or was skipped, and its old place may be ahead of the clock
 		case a.advanced && x.order < a.order: // x was not in the line when a was taken out of it, so a's turn has come
-		case c.script == "acquire" && !a.queued && c.args[0] == a.value && !t.listens(x.process): // who asks gets a free key if nobody in the line can be told
+		case c.acquires() && !a.queued && slices.Contains(ownerValues(c.script, c.args), a.value) && !t.listens(x.process): // who asks gets a free key if nobody in the line can be told
 		case a.order != 0 && c.name != "SET":
 			t.story.violation("G2: %s is granted %s before %s, who joined the line earlier", a, k.name, x)
 		case !x.waiting || !t.listens(x.process):
@@ -103,7 +103,7 @@ func (t *truth) hasJoined(key, member string) {
 	// well. A request that was long under way may come when its caller has gone, or after another that was sent in its
 	// place.
 	c := t.current
-	fresh := c.args[6] == ""
+	fresh := c.claimedPlace() == ""
 	if fresh && a.knows && a.waiting && !c.conn.closed {
 		if a.asked {
 			t.story.violation("G2: %s joins the line for %s at its end, and knew its place in it", a, a.key.name)
@@ -112,7 +112,7 @@ func (t *truth) hasJoined(key, member string) {
 	}
 	a.asked = a.asked || fresh
 	skipped := t.server.store.entries[skippedKeys+name]
-	atTheEnd := fresh || c.args[6] == "?" && (skipped == nil || skipped.scores[member] == 0)
+	atTheEnd := fresh || c.claimedPlace() == "?" && (skipped == nil || skipped.scores[member] == 0)
 	if a.places == nil {
 		a.places = make(map[float64]int)
 	}
@@ -223,15 +223,28 @@ func (t *truth) doubt(args []string) {
 // placed returns what is to be done when the answer to somebody who joined has
 // arrived.
 func (t *truth) placed(args []string, reply any) func() {
-	fields, _ := reply.([]any)
-	_, began := reply.(string)
-	if (began || len(fields) > 6) && strings.HasPrefix(strings.ToUpper(args[0]), "EVAL") && scriptName(args[1]) == "acquire" {
-		if a := t.byValue[args[3+integer(args[2])]]; a != nil {
-			owned := a.owned
-			return func() { a.knows = a.owned == owned }
+	if !strings.HasPrefix(strings.ToUpper(args[0]), "EVAL") {
+		return nil
+	}
+	script, replies := scriptName(args[1]), []any{reply}
+	if script == "join" {
+		replies, _ = reply.([]any)
+	} else if script != "acquire" {
+		return nil
+	}
+	values, owned := ownerValues(script, args[3+integer(args[2]):]), make(map[*attempt]int)
+	for i, reply := range replies {
+		fields, _ := reply.([]any)
+		_, began := reply.(string)
+		if a := t.byValue[values[i]]; a != nil && (began || len(fields) > 6) {
+			owned[a] = a.owned
 		}
 	}
-	return nil
+	return func() {
+		for a, then := range owned {
+			a.knows = a.owned == then
+		}
+	}
 }
 
 // subscribes is told that a process begins to listen. It tells the id of its

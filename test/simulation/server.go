@@ -63,7 +63,7 @@ func (s *server) when(expires int64) time.Duration {
 type call struct {
 	conn      *conn // nil: not by a manager
 	name      string
-	script    string // "acquire", "release", "free", "extend", "relay", "convert", "raise", "probe", "inspect", "ring" or "check"
+	script    string // "acquire", "join", "release", "free", "extend", "relay", "convert", "raise", "probe", "inspect", "ring" or "check"
 	keys      []string
 	args      []string
 	popped    []*attempt // taken from the queue by this script so far
@@ -72,6 +72,31 @@ type call struct {
 	drawn     bool       // a token, or tokens
 	fenceEnds bool       // the fence, as last set, has a time to live
 	byFault   bool
+}
+
+// acquires reports whether the call is of a script that asks for a key.
+func (c *call) acquires() bool { return c.script == "acquire" || c.script == "join" }
+
+// claimedPlace returns the place in the line that such a call names: "" for none, "?" for one that is not known.
+func (c *call) claimedPlace() string {
+	if c.script == "join" {
+		return ""
+	}
+	return c.args[6]
+}
+
+// ownerValues returns the owner values of the locks that a script is called for.
+func ownerValues(script string, args []string) (values []string) {
+	switch script {
+	case "free":
+		return args
+	case "join":
+		for i := 4; i < len(args); i += 2 {
+			values = append(values, args[i])
+		}
+		return values
+	}
+	return args[:1]
 }
 
 // releases reports whether the call is a release of the key by the owner of that value.
@@ -209,7 +234,7 @@ func (s *server) eval(current *call, name string, args []string) any {
 // scripts has the names of the library's scripts, by digest and by text.
 var scripts = func() map[string]string {
 	names := make(map[string]string)
-	for _, name := range []string{"acquire", "break", "check", "convert", "extend", "free", "inspect", "probe", "raise", "relay", "release", "rest", "resume", "ring"} {
+	for _, name := range []string{"acquire", "break", "check", "convert", "extend", "free", "inspect", "join", "probe", "raise", "relay", "release", "rest", "resume", "ring"} {
 		names[protocol.DigestOf(name+".lua")], names[protocol.TextOf(name+".lua")] = name, name
 	}
 	names[protocol.DigestOf("try.lua")], names[protocol.TextOf("try.lua")] = "acquire", "acquire" // its simple case

@@ -106,8 +106,8 @@ func (s *shares) believes(a *share) bool {
 }
 
 // running is told of a script for a shared key.
-func (s *shares) running(c *call) {
-	if a := s.byName[s.Name(c.args[0])]; a != nil && (c.conn.closed || c.script == "acquire" && a.over != 0) {
+func (s *shares) running(c *call, value string) {
+	if a := s.byName[s.Name(value)]; a != nil && (c.conn.closed || c.acquires() && a.over != 0) {
 		a.ghost = true
 	}
 }
@@ -123,9 +123,9 @@ func (s *shares) ended(c *call) {
 	}
 	now := s.server.store.ms()
 	step := sharers.Step{From: now, To: now, Lost: c.byFault}
-	if c.script == "acquire" {
-		step.Unsure = c.args[6] == "?"
-		step.Claims, _ = strconv.ParseFloat(c.args[6], 64)
+	if c.acquires() {
+		step.Unsure = c.claimedPlace() == "?"
+		step.Claims, _ = strconv.ParseFloat(c.claimedPlace(), 64)
 	}
 	for _, key := range sharedKeys {
 		l, names := s.ledgers[key], protocol.KeysOf(key)

@@ -88,6 +88,8 @@ func (c command) String() string {
 				text += ", place " + args[6]
 			}
 			return text
+		case "join":
+			return fmt.Sprintf("join %s for %s, ttl %s", keys[0], strings.Join(ownerValues(name, args), " "), args[0])
 		case "release":
 			text := fmt.Sprintf("release %s of %s", keys[0], args[0])
 			if args[3] != "" {

@@ -153,13 +153,13 @@ func (t *truth) running(c *call) {
 	case "probe", "inspect", "ring", "check": // which change nothing
 		return
 	}
-	values := c.args[:1]
-	if c.script == "free" {
-		values = c.args
-	}
-	for i, value := range values {
-		if isShared(c.keys[i]) {
-			t.shares.running(c)
+	key := c.keys[0]
+	for i, value := range ownerValues(c.script, c.args) {
+		if c.script == "free" {
+			key = c.keys[i]
+		}
+		if isShared(key) {
+			t.shares.running(c, value)
 		} else {
 			t.runningFor(c, value)
 		}
@@ -175,10 +175,10 @@ func (t *truth) runningFor(c *call, value string) {
 	if a.process != c.conn.process {
 		t.story.violation("G8: %s runs %s for %s, which is not its own", c.conn.process, c.script, a)
 	}
-	if c.conn.closed && c.script != "relay" || c.script == "acquire" && a.over != 0 {
+	if c.conn.closed && c.script != "relay" || c.acquires() && a.over != 0 {
 		a.ghost = true
 	}
-	if c.script == "acquire" && c.args[6] != "" && c.args[6] != "?" {
+	if c.acquires() && c.claimedPlace() != "" && c.claimedPlace() != "?" {
 		t.looked(a)
 	}
 }

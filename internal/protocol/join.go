@@ -1,0 +1,29 @@
+package protocol
+
+// Join calls join.lua. After the arguments here, the caller appends the owner value and the seq of each waiter.
+type Join struct {
+	Keys            []any // see KeyArgs
+	TTL             any
+	Manager, Grants any // as for Acquire
+	Behind          any // the member of a waiter that has to join first; "" if there is none
+}
+
+func (c Join) Append(args []any, have *Loaded) []any {
+	return append(append(joinScript.appendCall(args, have), c.Keys...), c.TTL, c.Manager, c.Grants, c.Behind)
+}
+
+// DecodeJoin reads the reply of join.lua for the waiter at the given position in the call, counted from 1.
+func DecodeJoin(v any, position int) (r AcquireReply, err error) {
+	f := fields(v, &err)
+	if position <= len(f.values) {
+		return DecodeAcquire(f.values[position-1])
+	}
+	var place int64
+	if len(f.values) > 0 {
+		place, _ = f.values[len(f.values)-1].(int64)
+	}
+	// The place may be ahead of the server's clock, so it does not stand for the time here.
+	r, err = decodeBehind(max(place, -place))
+	r.Score += int64(position - len(f.values))
+	return r, err
+}
