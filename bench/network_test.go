@@ -129,7 +129,7 @@ func TestCloseRaceIsShownWithItsInterval(t *testing.T) {
 			sample{Scenario: closeRaces[1], Peer: bsmPeer.name, Round: round, Figures: figures{"pairs/s": 1000}},
 		)
 	}
-	v := find(t, all.targets(), "+ 2.5 ms, 16 goroutines: 1 of bsm/redislock")
+	v := find(t, all.targets(nil), "+ 2.5 ms, 16 goroutines: 1 of bsm/redislock")
 	require.Equal(t, "0.975 (95 %: 0.969–0.981)", v.ratio)
 	require.False(t, v.reached)
 }

@@ -89,7 +89,7 @@ func TestTargets(t *testing.T) {
 		{Scenario: "uncontended/16@1ms", Peer: "redislock", Figures: figures{"ping-us": 1100, "pair-p50-us": 2400, "pair-p99-us": 2800}},
 		measured("renew/100000", "redislock", 0, "lost", 0),
 	}
-	all := s.targets()
+	all := s.targets(nil)
 	v := find(t, all, "+ 1 ms, one key, 8x8")
 	require.True(t, v.measured && v.reached)
 	require.Contains(t, v.target, "3 times bsm/redislock")

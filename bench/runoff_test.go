@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -23,7 +24,7 @@ func TestIntervalOfTheMedian(t *testing.T) {
 	}
 }
 
-// A run-off goes on for as long as the answer is open, whichever it is, and shows in no table but its own.
+// A run-off goes on for as long as the answer is open, whichever it is, and counts only beside the earlier build.
 func TestRunOffEndsWhenItIsClear(t *testing.T) {
 	former := redislockPeer
 	former.name = earlierName
@@ -57,6 +58,7 @@ func TestRunOffEndsWhenItIsClear(t *testing.T) {
 
 		r := &results{Samples: slices.Concat(usual, more)}
 		require.Contains(t, r.report(), "| uncontended/1 "+c.row)
+		require.Contains(t, r.report(), "| uncontended, 1 goroutine: 1 of "+earlierName+" "+c.row[:strings.Index(c.row, "100/s")])
 		require.Equal(t, usual, r.document(single).samples)
 	}
 }

@@ -9,7 +9,7 @@ import (
 // targets says which targets were reached.
 func (d *document) targets() {
 	var rows [][]string
-	for _, v := range d.samples.targets() {
+	for _, v := range d.samples.targets(d.runOffs) {
 		reached := "**no**"
 		switch {
 		case !v.measured:

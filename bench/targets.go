@@ -14,13 +14,14 @@ type verdict struct {
 }
 
 // targets tells for each target whether it was reached. Ratios are medians of the
-// rounds' ratios.
-func (s samples) targets() []verdict {
-	return slices.Concat(s.targetsUncontended(), s.targetsOfOneKey(), s.targetsOfCloseRaces(), s.targetsOverANetwork(), s.targetsOfCost())
+// rounds' ratios. The rounds of run-offs count where the target is to keep up with the earlier build.
+func (s samples) targets(runOffs samples) []verdict {
+	return slices.Concat(s.targetsUncontended(runOffs), s.targetsOfOneKey(), s.targetsOfCloseRaces(), s.targetsOverANetwork(), s.targetsOfCost())
 }
 
-func (s samples) targetsUncontended() []verdict {
+func (s samples) targetsUncontended(runOffs samples) []verdict {
 	const one, some, many = "uncontended/1", "uncontended/16", "uncontended/256"
+	all := slices.Concat(s, runOffs)
 	linger := s.compare(one, lingerPeer.name, rawPeer.name)
 	linger.target, linger.reached = "1 goroutine, WithLinger: 20 times "+rawPeer.name, linger.times >= 20
 	cpu, least := s.clientCPU(one, redislockPeer.name), s.clientCPU(one, promptPeer.name)
@@ -30,15 +31,15 @@ func (s samples) targetsUncontended() []verdict {
 		s.faster("uncontended, 1 goroutine", one, 0.95, rawPeer.name),
 		s.limit(one, tokenPeer.name, rawPeer.name),
 		s.limit(one, promptPeer.name, rawPeer.name),
-		s.faster("uncontended, 1 goroutine", one, 1, earlierName),
+		all.faster("uncontended, 1 goroutine", one, 1, earlierName),
 		cpu, least, linger,
 		s.faster("uncontended, 16 goroutines", some, 1.2, s.bestPeer(some)),
 		s.beside(some, s.bestVariant(some), "which is experimental"),
-		s.faster("uncontended, 16 goroutines", some, 1, earlierName),
+		all.faster("uncontended, 16 goroutines", some, 1, earlierName),
 		s.faster("uncontended, 256 goroutines", many, 1.7, rueidislockPeer.name),
 		s.beside(many, s.bestVariant(many), "which is experimental"),
 		s.faster("uncontended, 256 goroutines", many, 0.8, onAutoPipeline(rawPeer, floor).name),
-		s.faster("uncontended, 256 goroutines", many, 1, earlierName),
+		all.faster("uncontended, 256 goroutines", many, 1, earlierName),
 	}
 }
 
