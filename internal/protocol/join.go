@@ -18,12 +18,12 @@ func DecodeJoin(v any, position int) (r AcquireReply, err error) {
 	if position <= len(f.values) {
 		return DecodeAcquire(f.values[position-1])
 	}
-	var place int64
 	if len(f.values) > 0 {
-		place, _ = f.values[len(f.values)-1].(int64)
+		r, err = DecodeAcquire(f.values[len(f.values)-1])
+	}
+	if r.Score == 0 {
+		f.fail(position - 1)
 	}
 	// The place may be ahead of the server's clock, so it does not stand for the time here.
-	r, err = decodeBehind(max(place, -place))
-	r.Score += int64(position - len(f.values))
-	return r, err
+	return AcquireReply{Behind: true, Server: r.Server, Score: r.Score + int64(position-len(f.values))}, err
 }

@@ -21,6 +21,9 @@ func TestDecodeJoin(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, got)
 	}
+	got, err := DecodeJoin([]any{"1795315007927870 50 50 holder"}, 3) // the first has begun the line
+	require.NoError(t, err)
+	require.Equal(t, AcquireReply{Behind: true, Server: now, Score: place + 2}, got)
 	for _, wrong := range []any{nil, place, []any{}, reply[:1], []any{"1795315007927870"}, []any{int64(0)}} {
 		_, err := DecodeJoin(wrong, 2)
 		require.Error(t, err, "%v", wrong)

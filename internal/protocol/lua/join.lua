@@ -7,7 +7,7 @@
 --       4 the member of a waiter that called before them and whose join is not answered yet, or ''
 --       5 and on: the owner value and the seq of each caller
 -- Reply the replies of acquire.lua to the first callers. If there are fewer replies than callers, the last one is a
---       number, and each remaining caller has the place that is one more than that of the caller before it.
+--       number or a text, and each remaining caller has the place that is one more than that of the caller before it.
 --       An error of acquire.lua is the reply to all.
 --
 -- Invariant: running it again, or after calls of acquire.lua for the same callers, changes no more than those calls would.
@@ -38,7 +38,8 @@ for i = 5, #ARGV, 2 do
     return reply
   end
   replies[#replies + 1] = reply
-  if type(reply) == 'number' and i + 2 < #ARGV and follow(i + 2, math.abs(reply)) then
+  local last = type(reply) == 'number' and math.abs(reply) or type(reply) == 'string' and tonumber(string.match(reply, '^%d+'))
+  if last and i + 2 < #ARGV and follow(i + 2, last) then
     break
   end
 end
