@@ -12,6 +12,7 @@
 //   - Commands that changed nothing are missing: ZADD NX of a member that is
 //     there, ZADD GT of a lower score, DEL and ZREM of what is not there. A sorted
 //     set that becomes empty vanishes without a command.
+//   - A ZADD NX of several members stands in full if only one of them was new.
 //   - #TS: is written before the first command of a new second. It is the time at
 //     which that command began, and never goes back.
 //   - PEXPIRE with 0 or less reads UNLINK, too. FLUSHALL stands as it was sent.

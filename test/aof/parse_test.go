@@ -233,6 +233,20 @@ func TestAJoinThatIsMovedIsOne(t *testing.T) {
 	require.Equal(t, []string{"join a 20", "join b 21", "pop a 20", "pop b 21"}, told)
 }
 
+func TestAJoinOfSeveralLeavesThoseThatAreThereInTheirPlaces(t *testing.T) {
+	log := Replay([]Entry{
+		in(1, 1, "ZADD redislock:queue:{k} NX 10 m:5:1:1x1:a"),
+		in(2, 2, "ZADD redislock:queue:{k} NX 20 m:5:2:1x1:b"),
+		in(3, 3, "ZADD redislock:queue:{k} NX 30 m:5:1:1x1:a 31 m:5:3:1x1:c"),
+		in(4, 4, "ZPOPMIN redislock:queue:{k}"),
+	}, nil)
+	var told []string
+	for _, f := range log.Keys["k"].Facts {
+		told = append(told, fmt.Sprintf("%v %s %v", f.Kind, f.Value, f.Score))
+	}
+	require.Equal(t, []string{"join a 10", "join b 20", "join c 31", "pop a 10"}, told)
+}
+
 // A script that pops a waiter and finds that it cannot be told puts it back: nothing has
 // happened to it.
 func TestAWaiterThatIsPutBackWasNotPopped(t *testing.T) {

@@ -196,6 +196,9 @@ func (r *replayer) onQueue(lock, command string, args []string) {
 			pairs = pairs[1:]
 		}
 		for ; len(pairs) >= 2; pairs = pairs[2:] {
+			if _, there := q.scores[pairs[1]]; there && args[0] == "NX" {
+				continue
+			}
 			score, _ := strconv.ParseFloat(pairs[0], 64)
 			q.add(pairs[1], score)
 			f := memberFact(Join, pairs[1], score)

@@ -242,11 +242,14 @@ func change(s *sharers.State, sets map[string]*map[string]float64, name string, 
 func changeSet(set map[string]float64, command string, args []string) bool {
 	switch command {
 	case "ZADD":
-		if args[0] == "NX" {
+		onlyNew := args[0] == "NX"
+		if onlyNew {
 			args = args[1:]
 		}
 		for ; len(args) >= 2; args = args[2:] {
-			set[args[1]], _ = strconv.ParseFloat(args[0], 64)
+			if _, there := set[args[1]]; !there || !onlyNew {
+				set[args[1]], _ = strconv.ParseFloat(args[0], 64)
+			}
 		}
 	case "ZREM":
 		for _, member := range args {
