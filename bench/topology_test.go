@@ -43,7 +43,11 @@ func TestEachPeerLocksOnSeveralServers(t *testing.T) {
 					require.Empty(t, one.Failure)
 					require.Positive(t, one.Figures["pairs/s"])
 					require.Zero(t, one.Figures["hung"])
-					require.GreaterOrEqual(t, one.Figures["commands/pair"], 2.0)
+					least := 2.0
+					if s.use.contended() && one.Peer == redislockPeer.name {
+						least = 0.01 // callers join together, and pass the lock on in memory
+					}
+					require.GreaterOrEqual(t, one.Figures["commands/pair"], least)
 					require.GreaterOrEqual(t, one.Figures["pair-p50-us"], one.Figures["acquire-p50-us"])
 				})
 			}

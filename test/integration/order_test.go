@@ -26,12 +26,12 @@ type caller func(m *redislock.LockManager) *redislock.Lock
 
 func asWriter(m *redislock.LockManager) *redislock.Lock { return m.Lock(ctx, "key", time.Hour) }
 
-// writersInPairs returns writers of which each two have the same TTL, and so join by one call.
-func writersInPairs() caller {
-	n := time.Duration(-1)
+// writersInGroups returns writers of which so many in a row have the same TTL, and so join by one call.
+func writersInGroups(size int) caller {
+	n := -1
 	return func(m *redislock.LockManager) *redislock.Lock {
 		n++
-		return m.Lock(ctx, "key", time.Hour+time.Minute+n/2*time.Second)
+		return m.Lock(ctx, "key", time.Hour+time.Minute+time.Duration(n/size)*time.Second)
 	}
 }
 
@@ -123,12 +123,12 @@ func requireServedInOrder(t *testing.T, waiters []*redislock.Lock) {
 // Redis becomes ready in the middle of a pipeline.
 func TestRefusedJoinIsNotOvertaken(t *testing.T) {
 	for _, key := range []string{"held", "free"} {
-		for others, callers := range map[string]func() caller{"writers": writersInPairs, "readers": readersApart} {
+		for others, behind := range map[string]caller{"writers": writersInGroups(2), "readers": readersApart()} {
 			t.Run(key+"/by "+others, func(t *testing.T) {
 				inBubble(t, func(t *testing.T, b *bubble) {
 					j := watchJoins(b)
 					j.toRefuse.Store(1)
-					next, behind := asWriter, callers()
+					next := asWriter
 					waiters := joinTogether(t, b, 5, func(m *redislock.LockManager) *redislock.Lock {
 						defer func() { next = behind }()
 						return next(m)
@@ -146,7 +146,7 @@ func TestJoinsThatWereRefusedTogetherComeBackInOrder(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		j := watchJoins(b)
 		j.toRefuse.Store(3 * 20)
-		requireServedInOrder(t, joinTogether(t, b, 40, writersInPairs(), false))
+		requireServedInOrder(t, joinTogether(t, b, 40, writersInGroups(2), false))
 		require.Negative(t, j.toRefuse.Load())
 		require.Zero(t, j.early.Load())
 	})
@@ -167,7 +167,7 @@ func TestJoinsBehindOneThatFailsFailWithIt(t *testing.T) {
 			return nil
 		}))
 		require.NoError(t, b.client.ScriptLoad(ctx, protocol.TextOf("join.lua")).Err()) // the refused call would bring it
-		waiters := joinTogether(t, b, 50, writersInPairs(), false)
+		waiters := joinTogether(t, b, 50, writersInGroups(2), false)
 		takes(t, 0, func() {
 			for _, l := range waiters {
 				require.ErrorContains(t, l.Wait().Err, "OOM")
@@ -178,7 +178,7 @@ func TestJoinsBehindOneThatFailsFailWithIt(t *testing.T) {
 
 // A caller that gets the key at once never stands in the queue. Those behind it do not wait for that.
 func TestJoinBehindOneWhoGotTheKeyIsNotRefused(t *testing.T) {
-	for name, call := range map[string]caller{"writers": asWriter, "pairs of writers": writersInPairs(), "readers": readersApart()} {
+	for name, call := range map[string]caller{"writers": writersInGroups(1), "writers together": asWriter, "readers": readersApart()} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, b *bubble) {
 				j := watchJoins(b)
@@ -230,8 +230,11 @@ func TestJoinOfOneWhoHasLeftNamesNobody(t *testing.T) {
 func TestJoinsThatFillTwoBatchesArriveInOrder(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		j := watchJoins(b)
+		require.NoError(t, b.client.ScriptLoad(ctx, protocol.TextOf("join.lua")).Err()) // the first batch would bring it
+		var delayed atomic.Bool
 		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
-			if joinsIn(cmds...) >= pipeline.MaxBatch {
+			if joinsIn(cmds...) > pipeline.MaxBatch*3/4 {
+				delayed.Store(true)
 				b.manager.Lock(ctx, "other", time.Hour) // which sends what is pending
 				time.Sleep(time.Millisecond)
 			}
@@ -244,6 +247,7 @@ func TestJoinsThatFillTwoBatchesArriveInOrder(t *testing.T) {
 			m.Lock(ctx, "crowded", time.Hour)
 			return asWriter(m)
 		}, false)
+		require.True(t, delayed.Load())
 		require.Zero(t, j.early.Load())
 		requireServedInOrder(t, waiters)
 	})
