@@ -217,6 +217,14 @@ func TestTheFenceIsReplayed(t *testing.T) {
 	}
 }
 
+// places tells what happened to each waiter, and at which place in the line.
+func places(facts []Fact) (told []string) {
+	for _, f := range facts {
+		told = append(told, fmt.Sprintf("%v %s %v", f.Kind, f.Value, f.Score))
+	}
+	return told
+}
+
 // Whoever joins has joined once, though the script moves it to the end of the line.
 func TestAJoinThatIsMovedIsOne(t *testing.T) {
 	log := Replay([]Entry{
@@ -226,11 +234,7 @@ func TestAJoinThatIsMovedIsOne(t *testing.T) {
 		in(4, 3, "ZPOPMIN redislock:queue:{k}"),
 		in(5, 4, "ZPOPMIN redislock:queue:{k}"),
 	}, nil)
-	var told []string
-	for _, f := range log.Keys["k"].Facts {
-		told = append(told, fmt.Sprintf("%v %s %v", f.Kind, f.Value, f.Score))
-	}
-	require.Equal(t, []string{"join a 20", "join b 21", "pop a 20", "pop b 21"}, told)
+	require.Equal(t, []string{"join a 20", "join b 21", "pop a 20", "pop b 21"}, places(log.Keys["k"].Facts))
 }
 
 func TestAJoinOfSeveralLeavesThoseThatAreThereInTheirPlaces(t *testing.T) {
@@ -240,11 +244,7 @@ func TestAJoinOfSeveralLeavesThoseThatAreThereInTheirPlaces(t *testing.T) {
 		in(3, 3, "ZADD redislock:queue:{k} NX 30 m:5:1:1x1:a 31 m:5:3:1x1:c"),
 		in(4, 4, "ZPOPMIN redislock:queue:{k}"),
 	}, nil)
-	var told []string
-	for _, f := range log.Keys["k"].Facts {
-		told = append(told, fmt.Sprintf("%v %s %v", f.Kind, f.Value, f.Score))
-	}
-	require.Equal(t, []string{"join a 10", "join b 20", "join c 31", "pop a 10"}, told)
+	require.Equal(t, []string{"join a 10", "join b 20", "join c 31", "pop a 10"}, places(log.Keys["k"].Facts))
 }
 
 // A script that pops a waiter and finds that it cannot be told puts it back: nothing has

@@ -285,15 +285,11 @@ func TestCallersThatJoinedByOneCallKeepTheirPlacesIfItsReplyIsLost(t *testing.T)
 	inBubble(t, func(t *testing.T, b *bubble) {
 		var calls atomic.Int64
 		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
-			err := next(ctx, cmds)
 			if !slices.ContainsFunc(cmds, func(cmd redis.Cmder) bool { return isScript(cmd, "join.lua") }) {
-				return err
+				return next(ctx, cmds)
 			}
 			calls.Add(1)
-			for _, cmd := range cmds {
-				cmd.(interface{ SetVal(any) }).SetVal(nil) // a reply that has arrived counts in spite of an error
-			}
-			return failAll(cmds, io.EOF)
+			return (&fate{lost: true}).befall(ctx, cmds, next)
 		}))
 		requireServedInOrder(t, joinTogether(t, b, 5, asWriter, false))
 		require.EqualValues(t, 1, calls.Load())
