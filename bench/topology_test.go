@@ -44,7 +44,7 @@ func TestEachPeerLocksOnSeveralServers(t *testing.T) {
 					require.Positive(t, one.Figures["pairs/s"])
 					require.Zero(t, one.Figures["hung"])
 					least := 2.0
-					if s.use.contended() && one.Peer == redislockPeer.name {
+					if on == cluster && s.use.contended() && one.Peer == redislockPeer.name {
 						least = 0.01 // callers join together, and pass the lock on in memory
 					}
 					require.GreaterOrEqual(t, one.Figures["commands/pair"], least)
