@@ -134,7 +134,7 @@ func contenders() []contender {
 		onAutoPipeline(redsyncPeer, variant), onAutoPipeline(bsmPeer, variant),
 		rawPeer, tokenPeer, onAutoPipeline(rawPeer, floor),
 		onAutoPipeline(tokenPeer, floor), linePeer, callsPeer, scriptsPeer, ringPeer,
-		countingPeer, asynqPeer, sortingKeys(redsyncPeer), directPeer, lingerPeer, promptPeer,
+		countingPeer, asynqPeer, sortingKeys(redsyncPeer), directPeer, lingerPeer, promptPeer, commandsPeer,
 	}
 }
 

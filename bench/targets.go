@@ -31,6 +31,7 @@ func (s samples) targetsUncontended(runOffs samples) []verdict {
 		s.faster("uncontended, 1 goroutine", one, 0.95, rawPeer.name),
 		s.limit(one, tokenPeer.name, rawPeer.name),
 		s.limit(one, promptPeer.name, rawPeer.name),
+		s.limit(one, commandsPeer.name, rawPeer.name),
 		all.faster("uncontended, 1 goroutine", one, 1, earlierName),
 		cpu, least, linger,
 		s.faster("uncontended, 16 goroutines", some, 1.2, s.bestPeer(some)),
@@ -84,10 +85,12 @@ func (s samples) targetsOfCloseRaces() (all []verdict) {
 		all = append(all,
 			s.faster(name, race, 1, s.bestPeer(race)),
 			s.limit(race, promptPeer.name, s.bestPeer(race)),
+			s.limit(race, commandsPeer.name, s.bestPeer(race)),
 			s.inRoundTrips(name+": lock and unlock, median", race, "pair-p50-us", 2.2),
-			s.floorInRoundTrips(race, promptPeer.name, "pair-p50-us"),
+			s.floorInRoundTrips(race, commandsPeer.name, "pair-p50-us"),
 			s.inRoundTrips(name+": lock and unlock, 99th percentile", race, "pair-p99-us", 2.5),
 			s.floorInRoundTrips(race, rawPeer.name, "pair-p99-us"),
+			s.floorInRoundTrips(race, commandsPeer.name, "pair-p99-us"),
 		)
 	}
 	return all
