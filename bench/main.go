@@ -125,7 +125,7 @@ func measure(o options) (*results, error) {
 		}
 		defer pprof.StopCPUProfile()
 	}
-	r := newResults()
+	r, before := newResults(), readCPUTime()
 	r.Rounds, r.Span = o.rounds, o.span.String()
 	b := &bench{span: o.span, rounds: o.rounds, log: os.Stderr}
 	defer func() { b.leave() }()
@@ -146,7 +146,7 @@ func measure(o options) (*results, error) {
 		r.Samples = append(append(r.Samples, samples...), more...)
 		fmt.Fprintf(os.Stderr, "%s: %v\n", s.name, time.Since(began).Round(100*time.Millisecond))
 	}
-	r.Took = time.Since(r.Date).Seconds()
+	r.Took, r.Steal = time.Since(r.Date).Seconds(), readCPUTime().stealSince(before)
 	return r, nil
 }
 

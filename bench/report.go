@@ -118,6 +118,9 @@ func (d *document) run(which string, r run) {
 	took := time.Duration(r.Took * float64(time.Second)).Round(time.Second)
 	d.text("%s%s, %v in all. Redis %s and client on the same %d cores (%s, %s), %s. Rounds: %d, of %s each; of the longer scenarios fewer.",
 		which, r.Date.Format("2 January 2006"), took, r.Redis, r.CPUs, cmp.Or(r.CPU, "unknown CPU"), r.System, r.Go, rounds, r.Span)
+	if r.Steal != nil {
+		d.text("Steal, the time that the host of a virtual machine takes for others: %.1f %% of the cores' time.", *r.Steal*100)
+	}
 	asynq := ""
 	if version := r.Modules["github.com/hibiken/asynq"]; version != "" { // earlier runs were without it
 		asynq = ", asynq " + version

@@ -32,6 +32,7 @@ type run struct {
 	CPU        string            `json:"cpu"`
 	CPUs       int               `json:"cpus"`
 	GOMAXPROCS int               `json:"gomaxprocs"`
+	Steal      *float64          `json:"steal,omitempty"` // a share of the cores' time: see cpuTime
 	Redis      string            `json:"redis"`
 	Modules    map[string]string `json:"modules"`
 	Scenarios  []string          `json:"scenarios,omitempty"` // of a run that was added
