@@ -20,7 +20,7 @@
 # make newest   the tests of the root module and the integration tests with the newest go-redis
 # make soak     chaos, simulation, tests that live on chance, scripts and fuzzing in turn, for hours; FOR=8h, SERVERS=folder
 # make fuzz     fuzzes each target for a while, or some: FUZZ="FuzzKeys FuzzFlags"
-# make bench    compares with other libraries, and the commit EARLIER, in 90 minutes; writes bench/results.*, docs/performance.md and its plots
+# make bench    compares with other libraries, and the commit EARLIER, in 70 to 90 minutes; writes bench/results.*, docs/performance.md and its plots
 # make bench-topologies  quorums and clusters alone, in 12 minutes; the rest of those files stays
 # make bench-quick  a short form, to see that it works; writes nothing
 # make microbench   measures the hot paths, for benchstat
