@@ -157,6 +157,16 @@ func (u *user) arrives(names ...string) chan<- error {
 	}
 }
 
+// answerAfter has one request answered after the given time.
+func (u *user) answerAfter(d time.Duration) {
+	u.t.Helper()
+	u.submit("before")
+	answer := u.arrives("before")
+	time.Sleep(d)
+	answer <- nil
+	synctest.Wait()
+}
+
 // says returns what the server says of itself.
 func (u *user) says(what func() bool) bool {
 	u.mon.Lock()
@@ -259,10 +269,9 @@ func TestOvertaking(t *testing.T) {
 // A silent connection holds up nobody for longer than it takes to notice.
 func TestStalledBatchesDoNotCount(t *testing.T) {
 	start(t, func(u *user) {
-		u.submit("before")
-		before := u.arrives("before")
-		time.Sleep(maxAtOnce * apart)
-		before <- nil
+		for range maxAtOnce * repliesPerBatch {
+			u.answerAfter(maxAtOnce * apart)
+		}
 		u.submit("a")
 		a := u.arrives("a")
 		u.submit("b")

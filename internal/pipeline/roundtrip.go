@@ -20,6 +20,7 @@ type RoundTrip struct {
 	shortest time.Duration // in the window; 0: not known
 	before   time.Duration // in the window before it
 	Recent   time.Duration // the current response time, including load
+	replies  uint64        // how many were observed
 }
 
 const roundTripWindow = 10 * time.Second
@@ -32,6 +33,7 @@ func (r *RoundTrip) Observe(took time.Duration, now time.Time) {
 	}
 	r.shortest = min(r.shortest, took)
 	r.Recent += (took - r.Recent) / 8
+	r.replies++
 }
 
 // Estimate returns how long a round trip takes, 0 if that is not known.
@@ -51,6 +53,9 @@ const apart = 125 * time.Microsecond
 // jitter is the factor by which a reply may be slower than the fastest without indicating load.
 const jitter = 1.25
 
+// repliesPerBatch is how many replies a server must have given for each batch that may be in flight.
+const repliesPerBatch = 2
+
 // atOnce returns how many batches may be in flight at a time. At the limit, a request waits for one of them to return.
 // With two batches that takes half a round trip, which is short on loopback but long between machines. So the limit is
 // the round trip divided by apart. Where each call goes to several servers, they share that limit, as a batch costs
@@ -59,9 +64,14 @@ const jitter = 1.25
 // If replies take longer than the bare round trip, one side is busy, and many small batches would make it busier. The
 // limit then falls, and batches grow. This is why the estimate is the shortest recent round trip: a mean would mistake
 // load for distance, and allow even more batches.
+//
+// The first replies include the making of a connection, so even loopback seems far away at first. A burst would then
+// wait for ten new connections, which the client keeps, with their buffers. So the limit rises only as replies come
+// in, like the window in TCP's slow start.
 func (s *Server[R]) atOnce() int {
 	way := s.way.Estimate()
 	n := float64(min(int(way/apart)/max(1, s.group.FanOut), s.mostAtOnce))
+	n = min(n, float64(s.way.replies/repliesPerBatch))
 	idle := min(1, jitter*float64(way)/float64(max(s.way.Takes(), 1)))
 	return max(minAtOnce, int(math.Round(n*idle*idle)))
 }

@@ -2,11 +2,18 @@ package pipeline
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
+
+// measured returns what is known of a server that has given many replies.
+func measured(shortest, recent time.Duration) RoundTrip {
+	return RoundTrip{shortest: shortest, Recent: recent, replies: 1000}
+}
 
 // A longer round trip allows more batches under way; a busier server allows fewer.
 func TestBatchesUnderWayFollowFromTheWayAndFromTheLoad(t *testing.T) {
@@ -25,9 +32,38 @@ func TestBatchesUnderWayFollowFromTheWayAndFromTheLoad(t *testing.T) {
 		{100 * time.Millisecond, 100 * time.Millisecond, 12},
 	} {
 		s := &Server[*asked]{group: new(Group), mostAtOnce: maxAtOnce}
-		s.way.shortest, s.way.Recent = test.way, test.recent
+		s.way = measured(test.way, test.recent)
 		require.Equal(t, test.want, s.atOnce(), "%+v", test)
 	}
+}
+
+// The first reply is slow, as a connection had to be made. The burst that follows must not take that for distance.
+func TestSlowFirstReplyOpensNoFurtherConnections(t *testing.T) {
+	start(t, func(u *user) {
+		u.answerAfter(3 * time.Millisecond)
+		u.submit("a")
+		a := u.arrives("a")
+		u.submit("b")
+		b := u.arrives("b")
+		u.submit("c")
+		synctest.Wait()
+		assert.Empty(t, u.came, "a third batch is in flight")
+		a <- nil
+		b <- nil
+		u.arrives("c") <- nil
+	})
+}
+
+func TestBatchesUnderWayRiseWithTheReplies(t *testing.T) {
+	s := &Server[*asked]{group: new(Group), mostAtOnce: maxAtOnce}
+	var limits []int
+	for range 7 {
+		for range 4 {
+			s.way.Observe(10*time.Millisecond, time.Now())
+		}
+		limits = append(limits, s.atOnce())
+	}
+	require.Equal(t, []int{2, 4, 6, 8, 10, 12, 12}, limits)
 }
 
 func TestBatchesLeaveHalfOfTheConnectionsToTheApplication(t *testing.T) {
@@ -45,7 +81,7 @@ func TestBatchesLeaveHalfOfTheConnectionsToTheApplication(t *testing.T) {
 		s := &Server[*asked]{}
 		client := redis.NewClient(test.options)
 		s.Init(new(Group), nil, client, client)
-		s.way.shortest = time.Second
+		s.way = measured(time.Second, time.Second)
 		require.Equal(t, test.want, s.atOnce(), name)
 		require.NoError(t, client.Close())
 	}
@@ -54,7 +90,7 @@ func TestBatchesLeaveHalfOfTheConnectionsToTheApplication(t *testing.T) {
 func TestServersOfAQuorumShareWhatMayBeInFlight(t *testing.T) {
 	for way, want := range map[time.Duration]int{time.Millisecond: 2, 1500 * time.Microsecond: 4, 3 * time.Millisecond: 8} {
 		s := &Server[*asked]{group: &Group{FanOut: 3}, mostAtOnce: maxAtOnce}
-		s.way.shortest, s.way.Recent = way, way
+		s.way = measured(way, way)
 		require.Equal(t, want, s.atOnce(), way)
 	}
 }

@@ -26,7 +26,7 @@ func TestNobodyWaitsForTheRoundTripsOfOthers(t *testing.T) {
 			defer time.Sleep(way / 2)
 			return next(ctx, cmds)
 		}))
-		for range 3 { // until it is known how long the way is, and that scripts may run
+		for range callers { // until there have been two replies for each batch that is to be in flight
 			require.NoError(t, acquire(t, b.manager, "warm", time.Minute).Unlock())
 		}
 		var all sync.WaitGroup
