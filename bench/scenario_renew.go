@@ -65,6 +65,8 @@ func (k keeping) measure(ctx context.Context, b *bench, c contender, peers []pee
 	if err != nil {
 		return nil, err
 	}
+	// A lock may take more once it has been held for a while, so the larger figure counts.
+	memory.heap = max(memory.heap, inMemory().since(before).heap)
 	lost := 0
 	for i := range held {
 		if !held[i]() {

@@ -190,7 +190,8 @@ func (d *document) renewal() {
 			continue
 		}
 		d.title("%s held locks on auto-renew", thousands(float64(n)))
-		d.text("TTL 30 s, renewed every 10 s. CPU in percent of one core.")
+		d.text("TTL 30 s, renewed every 10 s. CPU in percent of one core. The heap includes the client's connections; it is " +
+			"measured when the locks have been acquired and before they are released, and the larger figure is shown.")
 		d.byPeer(
 			column{"lost", scenario, median("lost", 1)},
 			column{"CPU of client, %", scenario, median("client-cpu-%", 1)},
