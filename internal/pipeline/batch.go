@@ -38,7 +38,7 @@ type Batch[R any] struct {
 	Packed any           // for User.TakeIn; Pack may reuse what it finds here
 
 	one      [1]R            // the usual backing array of Requests, so a lone request allocates nothing more
-	first    *noted          // wraps the first of Cmds when it is sent
+	stamp    *stamp          // notes when the batch is written
 	ctx      context.Context // cancelled by Close, to end the wait for a connection
 	answered bool            // the server replied, even if with errors
 	behind   []R             // requests that have to be sent after this batch: see User.After
@@ -48,7 +48,7 @@ type Batch[R any] struct {
 }
 
 // WasWritten reports whether the batch got a connection, so that the server may have received it.
-func (b *Batch[R]) WasWritten() bool { return b.first.written.Load() > 0 }
+func (b *Batch[R]) WasWritten() bool { return b.stamp.writtenAfter() > 0 }
 
 // IsCut reports whether Close has ended its wait for a connection.
 func (b *Batch[R]) IsCut() bool { return b.ctx.Err() != nil }
@@ -77,7 +77,8 @@ func (s *Server[R]) Take() *Batch[R] {
 		return nil
 	}
 	s.spare = nil
-	b.ctx, b.first, b.Began = s.group.Context, new(noted), time.Now()
+	b.ctx, b.Began = s.group.Context, time.Now()
+	b.stamp = &stamp{began: b.Began}
 	b.Full = s.pending.length > 0
 	s.underWay = append(s.underWay, b)
 	s.group.batches++

@@ -114,8 +114,7 @@ func (s *Server[R]) pipeFor(b *Batch[R], before *pipes) redis.Pipeliner {
 // exchange sends the batch and reads the replies into its commands.
 func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 	pipe := s.pipeFor(b, pipes)
-	b.first.Cmd, b.first.began = b.Cmds[0].(Command).Cmd, b.Began
-	b.Cmds[0] = b.first
+	b.stamp.putOn(b.Cmds[0].Args())
 	_ = pipe.BatchProcess(b.ctx, b.Cmds...)
 	if _, err := pipe.Exec(b.ctx); err != nil {
 		// Each command has its own error, except for some errors that affect the whole pipeline. If the connection
@@ -129,7 +128,7 @@ func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 				c.SetErr(nil)
 			case c.Err() == nil && c.Val() == nil:
 				c.SetErr(protocol.InSetUp(err)) // the client does not set a setup error on the commands
-			case b.first.written.Load() == 0:
+			case !b.WasWritten():
 				c.SetErr(protocol.InSetUp(c.Err())) // from go-redis 9.24 on, it does
 			default:
 				c.SetErr(protocol.WithoutRequest(c.Err()))

@@ -2,7 +2,9 @@ package pipeline
 
 import (
 	"context"
+	"encoding"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -45,6 +47,8 @@ type user struct {
 	after   map[string]string // may not overtake
 	copied  []string
 	stalls  int
+
+	connecting time.Duration // how long a batch waits for a connection
 }
 
 func start(t *testing.T, test func(u *user)) {
@@ -73,8 +77,10 @@ func (u *user) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipel
 	return func(_ context.Context, cmds []redis.Cmder) error {
 		var names []string
 		for _, cmd := range cmds {
-			names = append(names, cmd.Args()[1].(string))
+			names = append(names, fmt.Sprint(cmd.Args()[1]))
 		}
+		time.Sleep(u.connecting)
+		_, _ = cmds[0].Args()[1].(encoding.BinaryMarshaler).MarshalBinary() // as the client does when it writes
 		answer := make(chan error)
 		u.came <- arrival{names, answer}
 		err := <-answer

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"math"
-	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -127,7 +126,7 @@ const (
 // takes several round trips, and allows Redis extra time for each request.
 func (s *Server[R]) dueBy(b *Batch[R]) time.Time {
 	known := s.way.Estimate() > 0
-	written := time.Duration(b.first.written.Load())
+	written := b.stamp.writtenAfter()
 	switch {
 	case written == 0 && known:
 		return b.Began.Add(max(connectAfter, 2*s.way.Stretch(StallAfter)))
@@ -140,22 +139,6 @@ func (s *Server[R]) dueBy(b *Batch[R]) time.Time {
 	}
 	return b.Began.Add(written + time.Duration(len(b.Requests))*100*time.Microsecond)
 }
-
-// noted wraps the first command of a batch. The client calls Args when it writes the command, which reveals when the
-// batch got a connection.
-type noted struct {
-	*redis.Cmd
-	began   time.Time
-	written atomic.Int64 // time from began to the write, in ns; 0: not written yet
-}
-
-func (c *noted) Args() []any {
-	c.written.Store(max(1, int64(time.Since(c.began))))
-	return c.Cmd.Args()
-}
-
-// NoRetry is the same as Command.NoRetry.
-func (*noted) NoRetry() bool { return true }
 
 // Patient returns the client with read and write time-outs no longer than most. If either of its own is longer or
 // absent, both become the shortest of most and those that it has. If Redis may block for wait before it replies, that
@@ -184,8 +167,6 @@ func Patient(client redis.UniversalClient, most, wait time.Duration) redis.Unive
 	}
 	return c.WithTimeout(limit)
 }
-
-var _ redis.Cmder = new(noted)
 
 // A Command is a redis.Cmd that the client sends only once. Retries are left to the User, which has to know that an
 // attempt failed.

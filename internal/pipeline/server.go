@@ -42,7 +42,7 @@ type User[R any] interface {
 	// After returns the batch under way that a request may not overtake, or nil.
 	After(r R, underWay []*Batch[R]) *Batch[R]
 
-	// Pack makes the commands of a batch.
+	// Pack makes the commands of a batch. The first may not end with a key: see stamp.
 	Pack(b *Batch[R])
 
 	// TakeIn processes the replies to a batch. It returns the requests to resend, ahead of all others, and whether the

@@ -113,11 +113,11 @@ func (c Extend) Append(args []any, have *Loaded) []any {
 	return append(args, 2, c.Key, c.Sharers, c.Value, c.TTL.Milliseconds(), c.Kind)
 }
 
-// Raise calls raise.lua.
+// Raise calls raise.lua. Its empty argument is there because a command that begins a batch may not end with a key.
 type Raise struct{ Fence any }
 
 func (c Raise) Append(args []any, have *Loaded) []any {
-	return append(raiseScript.appendCall(args, have), 1, c.Fence)
+	return append(raiseScript.appendCall(args, have), 1, c.Fence, "")
 }
 
 // Probe calls probe.lua.

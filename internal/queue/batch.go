@@ -150,7 +150,7 @@ func argsOf(ops []*op) int {
 		n += 3 * (1 + frees/maxFrees)
 	}
 	if claims > 0 { // what goes before and after them
-		n += 4 + 3*(1+claims/maxDraws)
+		n += 5 + 3*(1+claims/maxDraws)
 	}
 	return n
 }

@@ -41,7 +41,7 @@ func (w *wire) pass(ctx context.Context, cmds []redis.Cmder, next redis.ProcessP
 		return next(ctx, cmds)
 	}
 	if w.broken.Load() && slices.ContainsFunc(cmds, isRelease) {
-		_ = cmds[0].Args()
+		asIfWritten(cmds)
 		time.Sleep(3 * time.Second) // the client's time-out
 		return failAll(cmds, io.ErrUnexpectedEOF)
 	}
@@ -54,7 +54,7 @@ func (w *wire) pass(ctx context.Context, cmds []redis.Cmder, next redis.ProcessP
 
 // befall passes on a request that meets the fate.
 func (f *fate) befall(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
-	_ = cmds[0].Args() // as the client does once it has a connection
+	asIfWritten(cmds)
 	time.Sleep(f.before)
 	err := next(ctx, cmds)
 	time.Sleep(f.after)

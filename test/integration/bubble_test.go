@@ -93,6 +93,7 @@ func (b *bubble) begin(t *testing.T) {
 		b.options(options)
 	}
 	b.client = redis.NewClient(options)
+	b.client.AddHook(tracing(t))
 	var err error
 	b.manager, err = redislock.NewLockManager(b.asWrapped(b.client), append([]redislock.Option{redislock.WithOwner("me")}, b.own...)...)
 	require.NoError(t, err)

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"encoding"
 	"errors"
 	"fmt"
 	"net"
@@ -79,6 +80,44 @@ func (h *lookingHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.
 			return fmt.Errorf("as the hook saw it: %w", err)
 		}
 		return nil
+	}
+}
+
+// tracing returns a hook that reads and prints arguments before and after a pipeline, as redisotel and loggers do. It
+// also checks that keys are strings, which such hooks may rely on. Every bubble has it: no promise may depend on a
+// client being without hooks.
+func tracing(t *testing.T) pipelineHook {
+	read := func(cmds []redis.Cmder) {
+		args := cmds[0].Args()
+		_ = fmt.Sprint(args[len(args)-1])
+		var keys []any
+		switch cmds[0].Name() {
+		case "eval", "evalsha":
+			keys = args[3 : 3+args[2].(int)]
+		case "set", "incrby":
+			keys = args[1:2]
+		}
+		for _, key := range keys {
+			if _, ok := key.(string); !ok {
+				t.Errorf("the key %v of %s is a %T", key, cmds[0].Name(), key)
+			}
+		}
+	}
+	return func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+		read(cmds)
+		defer read(cmds)
+		return next(ctx, cmds)
+	}
+}
+
+// asIfWritten encodes the arguments of a pipeline, as the client does once it has a connection.
+func asIfWritten(cmds []redis.Cmder) {
+	for _, cmd := range cmds {
+		for _, arg := range cmd.Args() {
+			if m, ok := arg.(encoding.BinaryMarshaler); ok {
+				_, _ = m.MarshalBinary()
+			}
+		}
 	}
 }
 

@@ -326,8 +326,9 @@ func TestLimiterThatOpens(t *testing.T) {
 func TestRequestThatALimiterRefusedWasNotSent(t *testing.T) {
 	server := redistest.Start(t)
 	breaker := &limiter{refuses: 1_000}
-	m := newManager(t, server.Client(func(o *redis.Options) { o.Limiter = breaker }))
-	l := acquire(t, m, "key", time.Minute)
+	client := server.Client(func(o *redis.Options) { o.Limiter = breaker })
+	client.AddHook(tracing(t))
+	l := acquire(t, newManager(t, client), "key", time.Minute)
 	require.NoError(t, server.Client(nil).Del(ctx, "key").Err())
 	breaker.asked.Store(breaker.refuses - 1)
 	requireFoundLost(t, l)

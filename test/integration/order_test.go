@@ -72,6 +72,7 @@ func watchJoins(b *bubble) *joins {
 		var passed []redis.Cmder
 		for _, cmd := range cmds {
 			if isJoin(cmd) && j.toRefuse.Add(-1) >= 0 {
+				asIfWritten(cmds)
 				cmd.SetErr(answer("LOADING Redis is loading the dataset in memory"))
 			} else {
 				passed = append(passed, cmd)
@@ -160,6 +161,7 @@ func TestJoinsBehindOneThatFailsFailWithIt(t *testing.T) {
 			if first < 0 {
 				return next(ctx, cmds)
 			}
+			asIfWritten(cmds)
 			cmds[first].SetErr(answer(outOfMemory))
 			if others := slices.Delete(slices.Clone(cmds), first, first+1); len(others) > 0 {
 				return next(ctx, others)
@@ -206,6 +208,7 @@ func TestJoinOfOneWhoHasLeftNamesNobody(t *testing.T) {
 			if lost.Add(1) == 3 {
 				close(backsOff)
 			}
+			asIfWritten(cmds)
 			return failAll(cmds, io.EOF)
 		}))
 		waiter := asWriter(b.manager)

@@ -47,8 +47,8 @@ func (r *refusal) pass(ctx context.Context, cmds []redis.Cmder, next redis.Proce
 	if isGreeting(cmds) || scripts == nil || plain == nil {
 		return next(ctx, cmds)
 	}
+	asIfWritten(cmds)
 	for _, cmd := range cmds {
-		_ = cmd.Args() // as if it was written
 		switch cmd.Name() {
 		case "eval", "evalsha":
 			cmd.SetErr(*scripts)
@@ -288,6 +288,7 @@ func TestConnectionsThatCannotBeSetUp(t *testing.T) {
 					return nil
 				}
 			})
+			client.AddHook(tracing(t))
 			admin := server.Client(nil)
 			m := newManager(t, client)
 			held := acquire(t, m, "key", time.Hour)

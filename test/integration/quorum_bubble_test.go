@@ -60,6 +60,7 @@ func (q *quorumBubble) process(opts ...redislock.Option) *quorumProcess {
 	for i, server := range q.servers {
 		w := &way{bubble: bubble{server: server}, fates: make(map[string][]fate)}
 		w.client = redis.NewClient(&redis.Options{Addr: fmt.Sprint("127.0.0.1:", i+1), Dialer: w.dial})
+		w.client.AddHook(tracing(q.t))
 		w.client.AddHook(pipelineHook(w.pass))
 		p.ways = append(p.ways, w)
 		clients = append(clients, w.client)

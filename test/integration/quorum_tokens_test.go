@@ -118,6 +118,7 @@ func TestQuorumTokenThatCannotBeConfirmed(t *testing.T) {
 			for _, cmd := range cmds {
 				if cmd.Args()[1] == text {
 					confirms.Add(1)
+					asIfWritten(cmds)
 					cmd.SetErr(io.EOF)
 					return io.EOF
 				}

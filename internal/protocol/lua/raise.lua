@@ -1,6 +1,7 @@
 -- Raise the fence to the server's clock, for claims that draw by INCRBY after it.
 --
 -- KEYS  1 fence
+-- ARGV  1 is not used
 -- Reply {seconds, microseconds}: the server's clock
 --
 -- Invariant: tokens drawn from here on are above the clock as replied.

@@ -1,0 +1,31 @@
+package pipeline
+
+import (
+	"encoding/json"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/alicebob/miniredis/v2"
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+)
+
+func TestOnlyTheClientsWriteIsStamped(t *testing.T) {
+	client := redis.NewClient(&redis.Options{Addr: miniredis.RunT(t).Addr()})
+	defer client.Close()
+	for arg, text := range map[any]string{"": "", "text": "text", -1: "-1", int64(1) << 62: "4611686018427387904"} {
+		cmd, s := NewCommand("echo", arg), &stamp{began: time.Now()}
+		s.putOn(cmd.Args())
+
+		require.Equal(t, "echo "+text, cmd.String())
+		logged, err := json.Marshal(cmd.Args())
+		require.NoError(t, err)
+		require.JSONEq(t, fmt.Sprintf(`["echo", %q]`, text), string(logged))
+		require.Zero(t, s.writtenAfter(), "it was only read")
+
+		require.NoError(t, client.Process(t.Context(), cmd))
+		require.Equal(t, text, cmd.Val())
+		require.Positive(t, s.writtenAfter())
+	}
+}
