@@ -79,8 +79,13 @@ func (o *op) ahead() *ticket {
 // that stands in the queue waits for Redis to come back.
 func (awaited) tryAgain(_ *Keeper, o *op, _ error, now time.Time) bool {
 	t := o.ticket
-	return t.State() == lock.Waiting && (t.joined || o.Attempts < server.MaxAttempts || maySoonBeServed(t.Tenure, o.Failure, now))
+	return t.State() == lock.Waiting &&
+		(t.joined || o.Attempts < server.MaxAttempts || o.mayYetBeAnswered() || maySoonBeServed(t.Tenure, o.Failure, now))
 }
+
+// mayYetBeAnswered reports whether a request that has failed without an answer has other copies under way. It is then
+// sent again rather than left to them, as they may hang for ever, and would hold back all later callers for the key.
+func (o *op) mayYetBeAnswered() bool { return o.Copies != nil && !o.Failure.Refused() }
 
 func (*claims) complete(k *Keeper, o *op, _ *shard, err error, now time.Time) {
 	o.hasLanded()

@@ -49,11 +49,10 @@ func (s *shard) setBack(o *op, err error, now time.Time) {
 		t = ln.unsent // the caller has gone, and its request still holds this one back
 		t.SetFailure(err)
 	}
-	t.NoteReach(s.HasAnswered(), o.Failure == protocol.Unsent, now, giveUpUnreached)
-	if t != ln.first() || t.joined || o.Attempts < server.MaxAttempts {
-		return
+	if o.Failure != protocol.Unanswered || o.Copies == nil { // one copy's silence does not show that the others can connect
+		t.NoteReach(s.HasAnswered(), o.Failure == protocol.Unsent, now, giveUpUnreached)
 	}
-	if o.Copies != nil && !o.Failure.Refused() { // another copy may yet be answered
+	if t != ln.first() || t.joined || o.Attempts < server.MaxAttempts || o.mayYetBeAnswered() {
 		return
 	}
 	err = s.keeper.explain(o.Failure, err)

@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"slices"
+	"io"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -21,6 +22,9 @@ import (
 // requireAllFailWithin lets many callers ask for one key, at once and then one by one. Each has to fail in time.
 func requireAllFailWithin(t *testing.T, m *redislock.LockManager, limit time.Duration, cause string) {
 	t.Helper()
+	ctx, cancel := context.WithCancel(ctx) // without a deadline, which some limits depend on
+	defer cancel()
+	defer time.AfterFunc(20*limit, cancel).Stop()
 	var callers sync.WaitGroup
 	for i := range 100 {
 		l, began := m.Lock(ctx, "key", time.Hour), time.Now()
@@ -81,6 +85,47 @@ func TestHeldBackCallersFailInTime(t *testing.T) {
 			refuseAll(b.client, readOnly)
 			requireAllFailWithin(t, b.manager, 11*time.Second, "has not become a master")
 		})
+	})
+}
+
+// A host that goes away may leave connections open and silent. A request on one of them keeps nobody waiting while new
+// connections are refused, even if the client waits for its reply for ever.
+func TestCallersFailInTimeBesideASilentConnection(t *testing.T) {
+	onKindsOfClients(t, func(t *testing.T, b *bubble) {
+		require.NoError(t, acquire(t, b.manager, "warm", time.Minute).Unlock())
+		b.silence()
+		b.refused.Store(true)
+		defer b.cut()
+		requireAllFailWithin(t, b.manager, 5*time.Second, "") // with the refusal, or the time-out of that request
+
+		b.refused.Store(false)
+		within, cancel := context.WithTimeout(ctx, 5*time.Second)
+		defer cancel()
+		l := b.manager.Lock(within, "key", time.Minute)
+		require.NoError(t, l.Wait().Err)
+		require.NoError(t, l.Unlock())
+	})
+}
+
+// Likewise if new connections break, for a while: the caller is served once they work again.
+func TestCallerIsNotLeftToASilentConnection(t *testing.T) {
+	inBubbleOf(t, kindsOfClients()["wrapped, no time-outs"], func(t *testing.T, b *bubble) {
+		require.NoError(t, acquire(t, b.manager, "warm", time.Minute).Unlock())
+		b.silence()
+		defer b.cut()
+		began := time.Now()
+		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if since := time.Since(began); since > 0 && since < 10*time.Second {
+				asIfWritten(cmds)
+				return failAll(cmds, io.EOF)
+			}
+			return next(ctx, cmds)
+		}))
+		within, cancel := context.WithTimeout(ctx, 15*time.Second)
+		defer cancel()
+		l := b.manager.Lock(within, "key", time.Minute)
+		require.NoError(t, l.Wait().Err)
+		require.NoError(t, l.Unlock())
 	})
 }
 
