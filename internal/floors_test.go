@@ -30,7 +30,7 @@ var floors = []struct {
 	{"protocol", []string{"clock", "mode"}},
 	{"monitor", nil},
 	{"home", []string{"monitor"}},
-	{"pipeline", []string{"monitor", "protocol"}},
+	{"pipeline", []string{"fault", "home", "monitor", "protocol"}},
 	{"pubsub", []string{"monitor", "pipeline", "protocol"}},
 	{"server", []string{"clock", "fault", "home", "pipeline", "protocol", "pubsub"}},
 	{"keyspace", []string{"fault", "home", "pipeline", "protocol", "pubsub"}},

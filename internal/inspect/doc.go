@@ -17,6 +17,7 @@
 //
 // # Failures
 //
-// An errand is sent up to four times if its connection breaks, so it may run more than once. If the answers of several
-// servers are inconclusive, the question fails.
+// An errand is sent up to four times if its connection breaks, so it may run more than once. A call that the client does
+// not end is left behind with its connection, and its errands fail. If the answers of several servers are inconclusive,
+// the question fails.
 package inspect

@@ -1,10 +1,13 @@
 package inspect
 
 import (
+	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/fault"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 )
@@ -33,6 +36,7 @@ type Runner struct {
 	client  redis.UniversalClient
 	pending []*Errand
 	running bool
+	calls   atomic.Int32 // calls of the client that have not returned; not guarded by the monitor
 }
 
 const (
@@ -116,12 +120,14 @@ func (r *Runner) run() {
 func (r *Runner) exchange(batch []*Errand) {
 	client := pipeline.Patient(r.client, errandTime, 0)
 	for attempts := 1; len(batch) > 0; attempts++ {
-		pipe := client.Pipeline()
-		for _, e := range batch {
-			e.cmd = pipeline.NewCommand(e.Args...)
-			_ = pipe.Process(r.desk.Context, e.cmd)
+		failure := r.exec(client, batch)
+		if errors.Is(failure, fault.ErrNoAnswer) {
+			for _, e := range batch {
+				e.cmd = pipeline.NewCommand() // the client still has the other one
+				e.cmd.SetErr(failure)
+			}
+			return
 		}
-		_, failure := pipe.Exec(r.desk.Context)
 		var again []*Errand
 		refused := false
 		for _, e := range batch {
@@ -144,4 +150,20 @@ func (r *Runner) exchange(batch []*Errand) {
 			time.Sleep(pipeline.Backoff(attempts))
 		}
 	}
+}
+
+// exec sends errands as one pipeline. It leaves a call behind that the client does not end, and returns
+// fault.ErrNoAnswer. Each such call occupies a connection, so the wait doubles with each one that has not returned.
+func (r *Runner) exec(client redis.UniversalClient, batch []*Errand) error {
+	pipe := client.Pipeline()
+	for _, e := range batch {
+		e.cmd = pipeline.NewCommand(e.Args...)
+		_ = pipe.Process(r.desk.Context, e.cmd)
+	}
+	hanging := r.calls.Add(1) - 1
+	_, err := pipeline.Within(pipeline.MaxCallTime<<hanging, func() ([]redis.Cmder, error) {
+		defer r.calls.Add(-1)
+		return pipe.Exec(r.desk.Context)
+	})
+	return err
 }

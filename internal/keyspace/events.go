@@ -7,6 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/pubsub"
 )
@@ -178,7 +179,7 @@ func (s Settings) logOnce(text string, err error) {
 // learnDatabase asks which database the keys are in. It reports whether that renames the channels, which must then be
 // subscribed to again.
 func (e *Events[L]) learnDatabase(ctx context.Context) (renamed bool, err error) {
-	db, err := DatabaseOf(ctx, e.client)
+	db, err := pipeline.Within(pipeline.MaxCallTime, func() (int, error) { return DatabaseOf(ctx, e.client) })
 	if err != nil {
 		return false, err
 	}
@@ -206,6 +207,9 @@ func (e *Events[L]) Check(over *redis.PubSub) (useful, anew bool) {
 		e.nameless(over, unknown)
 		return false, renamed
 	}
-	e.configured(over, e.settings.configure(e.settings.Quit, e.client))
+	_, err := pipeline.Within(pipeline.MaxCallTime, func() (any, error) {
+		return nil, e.settings.configure(e.settings.Quit, e.client)
+	})
+	e.configured(over, err)
 	return true, renamed
 }

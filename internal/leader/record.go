@@ -172,8 +172,10 @@ func (r *inRedis) putRecord(l *lock.Lock, by protocol.Identity, led time.Duratio
 	ctx, cancel := context.WithTimeout(context.Background(), pipeline.MaxAnswerTime)
 	defer cancel()
 	value := l.View().Value
-	err := proclaimScript.Run(ctx, pipeline.Patient(r.client, pipeline.MaxAnswerTime, 0), []string{l.Key, protocol.AboutOf(l.Key)},
-		value, ownvalue.ID(value), recordTTLs*l.TTL.Milliseconds(), led.Milliseconds(),
-		"token", l.View().Token, "owner", by.Owner, "host", by.Host, "pid", by.PID, "proclaim", l.Options.Proclaim).Err()
+	_, err := pipeline.Within(pipeline.MaxCallTime, func() (any, error) {
+		return proclaimScript.Run(ctx, pipeline.Patient(r.client, pipeline.MaxAnswerTime, 0), []string{l.Key, protocol.AboutOf(l.Key)},
+			value, ownvalue.ID(value), recordTTLs*l.TTL.Milliseconds(), led.Milliseconds(),
+			"token", l.View().Token, "owner", by.Owner, "host", by.Host, "pid", by.PID, "proclaim", l.Options.Proclaim).Result()
+	})
 	return protocol.WithoutRequest(err)
 }

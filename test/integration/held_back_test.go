@@ -109,10 +109,9 @@ func TestCallersFailInTimeBesideASilentConnection(t *testing.T) {
 
 // Likewise if new connections break, for a while: the caller is served once they work again.
 func TestCallerIsNotLeftToASilentConnection(t *testing.T) {
-	inBubbleOf(t, kindsOfClients()["wrapped, no time-outs"], func(t *testing.T, b *bubble) {
+	withEndlessClient(t, func(t *testing.T, b *bubble) {
 		require.NoError(t, acquire(t, b.manager, "warm", time.Minute).Unlock())
 		b.silence()
-		defer b.cut()
 		began := time.Now()
 		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 			if since := time.Since(began); since > 0 && since < 10*time.Second {
