@@ -148,7 +148,7 @@ func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 	s.underWay = slices.Delete(s.underWay, at, at+1)
 	now := time.Now()
 	if b.answered {
-		s.way.Observe(now.Sub(b.Began), now)
+		s.way.observe(now.Sub(b.Began), b.stamp.writtenAfter(), now)
 	}
 	again, failed := s.user.TakeIn(b, now)
 	if failed {

@@ -167,6 +167,7 @@ func (u *user) arrives(names ...string) chan<- error {
 func (u *user) answerAfter(d time.Duration) {
 	u.t.Helper()
 	u.submit("before")
+	time.Sleep(u.connecting)
 	answer := u.arrives("before")
 	time.Sleep(d)
 	answer <- nil
@@ -276,7 +277,7 @@ func TestOvertaking(t *testing.T) {
 func TestStalledBatchesDoNotCount(t *testing.T) {
 	start(t, func(u *user) {
 		for range maxAtOnce * repliesPerBatch {
-			u.answerAfter(maxAtOnce * apart)
+			u.answerAfter(2 * maxAtOnce * apart)
 		}
 		u.submit("a")
 		a := u.arrives("a")

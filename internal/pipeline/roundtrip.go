@@ -25,12 +25,15 @@ type RoundTrip struct {
 const roundTripWindow = 10 * time.Second
 
 // Observe records how long a reply took.
-func (r *RoundTrip) Observe(took time.Duration, now time.Time) {
-	took = max(took, 1) // fake time may stand still
+func (r *RoundTrip) Observe(took time.Duration, now time.Time) { r.observe(took, 0, now) }
+
+// observe is Observe for a request that spent a known part of that time getting a connection. That part is no distance.
+func (r *RoundTrip) observe(took, connecting time.Duration, now time.Time) {
+	way := max(took-connecting, 1) // fake time may stand still
 	if now.Sub(r.began) >= roundTripWindow {
-		r.began, r.before, r.shortest = now, r.shortest, took
+		r.began, r.before, r.shortest = now, r.shortest, way
 	}
-	r.shortest = min(r.shortest, took)
+	r.shortest = min(r.shortest, way)
 	r.Recent += (took - r.Recent) / 8
 	r.replies++
 }
@@ -64,9 +67,9 @@ const repliesPerBatch = 2
 // limit then falls, and batches grow. This is why the estimate is the shortest recent round trip: a mean would mistake
 // load for distance, and allow even more batches.
 //
-// The first replies include the making of a connection, so even loopback seems far away at first. A burst would then
-// wait for ten new connections, which the client keeps, with their buffers. So the limit rises only as replies come
-// in, like the window in TCP's slow start.
+// The first replies are slow, as Redis has to compile the scripts, so even loopback may seem far away at first. A burst
+// would then wait for new connections, which the client keeps, with their buffers. So the limit rises only as replies
+// come in, like the window in TCP's slow start.
 func (s *Server[R]) atOnce() int {
 	way := s.way.Estimate()
 	n := float64(min(int(way/apart)/max(1, s.group.FanOut), s.mostAtOnce))

@@ -37,7 +37,15 @@ func TestBatchesUnderWayFollowFromTheWayAndFromTheLoad(t *testing.T) {
 	}
 }
 
-// The first reply is slow, as a connection had to be made. The burst that follows must not take that for distance.
+func TestMakingAConnectionIsNoDistance(t *testing.T) {
+	start(t, func(u *user) {
+		u.connecting = 50 * time.Millisecond
+		u.answerAfter(10 * time.Millisecond)
+		require.True(t, u.says(func() bool { return u.server.Way().Estimate() == 10*time.Millisecond }))
+	})
+}
+
+// The first reply is slow, as Redis had to compile a script. The burst that follows must not take that for distance.
 func TestSlowFirstReplyOpensNoFurtherConnections(t *testing.T) {
 	start(t, func(u *user) {
 		u.answerAfter(3 * time.Millisecond)

@@ -421,9 +421,7 @@ func isAcquire(cmd redis.Cmder) bool {
 func TestErrorSaysThatTheWayIsLongerThanTheTTL(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		b.delay.Store(int64(60 * time.Millisecond))
-		for range 2 { // the first one connects
-			require.NoError(t, acquire(t, b.manager, "warm", time.Minute).Unlock())
-		}
+		acquire(t, b.manager, "warm", time.Minute) // the time that this takes to connect does not count
 		_, err := b.manager.TryLock(ctx, "key", 50*time.Millisecond)
 		require.ErrorIs(t, err, redislock.ErrNotAcquired)
 		require.ErrorContains(t, err, "a round trip to Redis takes 60ms, and the TTL is 50ms")

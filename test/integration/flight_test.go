@@ -22,8 +22,7 @@ func TestNobodyWaitsForTheRoundTripsOfOthers(t *testing.T) {
 			times   = 50
 		)
 		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
-			time.Sleep(way / 2)
-			defer time.Sleep(way / 2)
+			defer time.Sleep(way) // after the write, as on a network
 			return next(ctx, cmds)
 		}))
 		for range callers { // until there have been two replies for each batch that is to be in flight
