@@ -205,12 +205,14 @@ func TestScenariosOfWaitingWork(t *testing.T) {
 	require.Zero(t, got[0].Figures["never-%"])
 
 	s = renewal(100, true)
-	s.measure = keeping{n: 100, watch: 100 * time.Millisecond}.measure
+	var grown [][]byte // stands for what locks take once they have been held for a while
+	s.measure = keeping{n: 100, watch: func() { grown = append(grown, make([]byte, 100<<20)) }}.measure
 	got, err = b.run(s, []contender{redislockPeer, rueidislockPeer})
 	require.NoError(t, err)
 	require.Len(t, got, 2)
 	for _, one := range got {
 		require.Empty(t, one.Failure, one.Peer)
 		require.Zero(t, one.Figures["lost"], one.Peer)
+		require.Greater(t, one.Figures["heap-B/lock"], 0.5e6, one.Peer)
 	}
 }

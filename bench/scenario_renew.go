@@ -16,25 +16,25 @@ const renewTTL = 30 * time.Second
 // renewal holds n locks that renew themselves, and looks what that costs, and
 // whether any is lost.
 func renewal(n int, quick bool) scenario {
-	k := keeping{n: n, watch: renewTTL + renewTTL/3}
+	watch := renewTTL + renewTTL/3
 	if quick {
-		k.watch = renewTTL / 3
+		watch = renewTTL / 3
 	}
 	return scenario{
 		name: fmt.Sprintf("renew/%d", n), rounds: 1,
 		use:   use{processes: 1, callers: n, keys: n, ttl: renewTTL, parked: true},
-		limit: k.watch + time.Minute,
+		limit: watch + time.Minute,
 		takes: func(c contender) bool {
 			// The other one has a goroutine for each lock: 100,000 tell nothing new.
 			return c.role == ours || (c.name == rueidislockPeer.name || c.role == former) && n <= 10_000
 		},
-		measure: k.measure,
+		measure: keeping{n, func() { time.Sleep(watch) }}.measure,
 	}
 }
 
 type keeping struct {
 	n     int
-	watch time.Duration
+	watch func() // returns when the locks have been held for long enough
 }
 
 // hands is how many goroutines acquire and release the locks to be held.
@@ -60,7 +60,7 @@ func (k keeping) measure(ctx context.Context, b *bench, c contender, peers []pee
 	if err != nil {
 		return nil, err
 	}
-	time.Sleep(k.watch)
+	k.watch()
 	end, err := b.site.spent()
 	if err != nil {
 		return nil, err
