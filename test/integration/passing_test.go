@@ -253,6 +253,9 @@ func TestQuorumOfClientsThatAreClosed(t *testing.T) {
 	holder := acquire(t, m, "key", time.Hour)
 	eventually(t, "all nodes have it", func() bool { return ns.holders("key", holder.Value()) == 3 })
 	require.NoError(t, clients[0].Close())
+	require.NoError(t, clients[2].Set(ctx, "split", "foreign", time.Hour).Err())
+	_, err := m.TryLock(ctx, "split", time.Hour) // the others disagree, so the manager has to notice the closed one
+	require.Error(t, err)
 	waiter := m.Lock(ctx, "key", time.Hour)
 	require.NoError(t, holder.Unlock())
 	require.NoError(t, soon(t, waiter).Err)
