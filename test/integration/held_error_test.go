@@ -260,14 +260,14 @@ func TestDirectoryIsWrittenBehindTheFirstLock(t *testing.T) {
 	inBubbleOf(t, &bubble{wrapped: true}, func(t *testing.T, b *bubble) {
 		var mu sync.Mutex
 		var order []string
-		b.client.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+		b.client.AddHook(listingHook{func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 			if !isGreeting(cmds) {
 				mu.Lock()
 				order = append(order, cmds[0].Name())
 				mu.Unlock()
 			}
 			return next(ctx, cmds)
-		}))
+		}})
 		l := acquire(t, b.manager, "key", time.Minute)
 		synctest.Wait()
 		require.Equal(t, []string{"eval", "set"}, order)

@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"errors"
+	"fmt"
 	"runtime"
 	"slices"
 	"strings"
@@ -338,7 +339,25 @@ type pipelineHook func(ctx context.Context, cmds []redis.Cmder, next redis.Proce
 func (pipelineHook) DialHook(next redis.DialHook) redis.DialHook          { return next }
 func (pipelineHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
 func (h pipelineHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error { return h(ctx, cmds, next) }
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		if isListing(cmds) {
+			return next(ctx, cmds)
+		}
+		return h(ctx, cmds, next)
+	}
+}
+
+// A listingHook is a pipelineHook that sees the listing too.
+type listingHook struct{ pipelineHook }
+
+func (h listingHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error { return h.pipelineHook(ctx, cmds, next) }
+}
+
+// isListing tells the pipeline that lists a manager in the directory. It goes out some time after the manager's first
+// lock, and hooks see it from go-redis 9.24 on. It must not meet the fate that a test has meant for the next request.
+func isListing(cmds []redis.Cmder) bool {
+	return len(cmds) == 1 && cmds[0].Name() == "set" && strings.HasPrefix(fmt.Sprint(cmds[0].Args()[1]), protocol.ManagerOf(""))
 }
 
 // A gate is a hook of clients: while it is shut, no request of the library gets through.
