@@ -2,8 +2,8 @@ package integration
 
 import (
 	"context"
-	"slices"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
