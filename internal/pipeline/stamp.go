@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"fmt"
+	"strconv"
 	"sync/atomic"
 	"time"
 )
@@ -32,6 +33,12 @@ func (s *stamp) writtenAfter() time.Duration { return time.Duration(s.written.Lo
 // MarshalBinary is called by the client as it writes the command.
 func (s *stamp) MarshalBinary() ([]byte, error) {
 	s.written.Store(max(1, int64(time.Since(s.began))))
+	switch arg := s.arg.(type) { // the usual types do without fmt, as every batch comes here
+	case string:
+		return []byte(arg), nil
+	case int64:
+		return strconv.AppendInt(nil, arg, 10), nil
+	}
 	return s.MarshalText()
 }
 
