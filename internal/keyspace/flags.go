@@ -137,14 +137,11 @@ func (s Settings) RequireOfAll(c Masters) error {
 func inTime(ctx context.Context, f func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, requireWithin)
 	defer cancel()
-	answer := make(chan error, 1)
-	go func() { answer <- f(ctx) }()
-	select {
-	case err := <-answer:
-		return err
-	case <-ctx.Done():
+	var err error
+	if !home.Joins(ctx, func() { err = f(ctx) }) {
 		return fmt.Errorf("keyspace events: %w", fault.NoAnswerWithin(requireWithin))
 	}
+	return err
 }
 
 // MissingFlags returns what has to be added to notify-keyspace-events: K for
