@@ -55,8 +55,6 @@ func TestInspectionsThatHangDoNotPileUp(t *testing.T) {
 			require.ErrorContains(t, err, "no answer from Redis")
 		}
 		require.EqualValues(t, 6, sent.Load(), "after 0, 10, 30, 70, 150 and 310 s")
-		require.NoError(t, b.client.Close())
-		b.client = redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"}) // for the bubble to close
 	})
 }
 
