@@ -55,9 +55,6 @@ const apart = 125 * time.Microsecond
 // jitter is the factor by which a reply may be slower than the fastest without indicating load.
 const jitter = 1.25
 
-// smallBatch is the number of requests up to which a batch does not explain a slow reply.
-const smallBatch = 4
-
 // repliesPerBatch is how many replies a server must have given for each batch that may be in flight.
 const repliesPerBatch = 2
 
@@ -68,8 +65,7 @@ const repliesPerBatch = 2
 //
 // If replies take longer than the bare round trip, one side is busy, and many small batches would make it busier. The
 // limit then falls, and batches grow. This is why the estimate is the shortest recent round trip: a mean would mistake
-// load for distance, and allow even more batches. The limit does not fall while all requests fit into small batches.
-// Slow replies then have another cause, such as pauses of a machine, and holding requests back would add to the delay.
+// load for distance, and allow even more batches.
 //
 // The first replies are slow, as Redis has to compile the scripts, so even loopback may seem far away at first. A burst
 // would then wait for new connections, which the client keeps, with their buffers. So the limit rises only as replies
@@ -78,11 +74,8 @@ func (s *Server[R]) atOnce() int {
 	way := s.way.Estimate()
 	n := float64(min(int(way/apart)/max(1, s.group.FanOut), s.mostAtOnce))
 	n = min(n, float64(s.way.replies/repliesPerBatch))
-	if float64(s.Requests()) > smallBatch*n {
-		idle := min(1, jitter*float64(way)/float64(max(s.way.Takes(), 1)))
-		n *= idle * idle
-	}
-	return max(minAtOnce, int(math.Round(n)))
+	idle := min(1, jitter*float64(way)/float64(max(s.way.Takes(), 1)))
+	return max(minAtOnce, int(math.Round(n*idle*idle)))
 }
 
 // atOnceBy returns the maximum number of batches in flight for a client with the given options: no more than half of

@@ -1,7 +1,6 @@
 package pipeline
 
 import (
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,33 +33,7 @@ func TestBatchesUnderWayFollowFromTheWayAndFromTheLoad(t *testing.T) {
 	} {
 		s := &Server[*asked]{group: new(Group), mostAtOnce: maxAtOnce}
 		s.way = measured(test.way, test.recent)
-		for range 100 {
-			s.pending.push(new(asked))
-		}
 		require.Equal(t, test.want, s.atOnce(), "%+v", test)
-	}
-}
-
-// The round trip allows eight batches, and replies take ten times as long. That counts as load only if there are more
-// requests than fit into eight small batches.
-func TestSlowRepliesHoldBackOnlyManyRequests(t *testing.T) {
-	for requests, heldBack := range map[int]bool{8 * smallBatch: false, 8*smallBatch + 1: true} {
-		start(t, func(u *user) {
-			u.mon.Lock()
-			u.server.way = measured(time.Millisecond, 10*time.Millisecond)
-			u.mon.Exit()
-			many := slices.Repeat([]string{"a"}, requests-2)
-			u.submit(many...)
-			a := u.arrives(many...)
-			u.submit("b")
-			b := u.arrives("b")
-			u.submit("c")
-			synctest.Wait()
-			assert.Equal(t, heldBack, len(u.came) == 0, "%d requests", requests)
-			a <- nil
-			b <- nil
-			u.arrives("c") <- nil
-		})
 	}
 }
 
