@@ -299,6 +299,24 @@ func TestStalledBatchesDoNotCount(t *testing.T) {
 	})
 }
 
+// Each stalled batch has a goroutine. Once the batches are back, only as many stay as may be in flight.
+func TestSpareGoroutinesEnd(t *testing.T) {
+	start(t, func(u *user) {
+		u.answerAfter(apart)
+		var stalled []chan<- error
+		for range minAtOnce + 2 {
+			u.submit("a")
+			stalled = append(stalled, u.arrives("a"))
+			time.Sleep(2 * StallAfter)
+		}
+		for _, answer := range stalled {
+			answer <- nil
+		}
+		synctest.Wait()
+		require.True(t, u.says(func() bool { return u.server.parked == minAtOnce }))
+	})
+}
+
 // The first batch may take long, as nothing is known of the server yet. That does not delay the rescue of a later one.
 func TestEachBatchIsRescuedWhenItIsDue(t *testing.T) {
 	start(t, func(u *user) {

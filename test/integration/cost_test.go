@@ -109,8 +109,9 @@ func TestParkedWaitersCostNextToNothing(t *testing.T) {
 	before := heap()
 	parked := park(t, client, managers, cancellable, n)
 	perWaiter := (heap() - before) / n
-	eventually(t, "two that send for each manager, and one that listens; the holder hears notices too", func() bool {
-		return len(goroutines()) <= 3*len(managers)+1 // and no timer, which runs for a moment
+	const senders = 12 // at most; on a busy machine even loopback may seem far away
+	eventually(t, "the senders of each manager, and one that listens; the holder hears notices too", func() bool {
+		return len(goroutines()) <= (senders+1)*len(managers)+1 // and no timer, which runs for a moment
 	})
 	// Each manager subscribes to the key's events, and may look at the line half a second after it has joined.
 	eventually(t, "a quiet second", func() bool {
