@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -171,6 +172,20 @@ func TestHangingPeerIsToldAndLeftBehind(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, samples[0].Failure, "hang")
 	require.Len(t, slices.DeleteFunc(samples, func(s sample) bool { return s.Failure != "" }), 3, "the other one's rounds")
+}
+
+// A caller that was left behind in the warm-up says nothing about the measurement that follows.
+func TestEachRunOfADriveHasItsOwnPatience(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDrive([]peer{unguarded{}}, use{processes: 1, callers: 1, keys: 1})
+		d.hold = 2 * d.patience
+		require.Equal(t, 1, hung(first(d.run(t.Context(), time.Second))))
+
+		d.hold = 300 * time.Millisecond
+		tallies, _ := d.run(t.Context(), time.Second)
+		require.Zero(t, hung(tallies))
+		require.Equal(t, 4, tallies[0].acquired)
+	})
 }
 
 // stuck waits until its context ends, or it is closed.

@@ -56,7 +56,6 @@ type drive struct {
 
 	patience time.Duration // with callers, after all were told to stop
 	giveUp   func()        // is called when it ends, if not nil
-	over     atomic.Bool   // it has ended
 }
 
 func newDrive(peers []peer, u use) *drive {
@@ -96,14 +95,15 @@ func (d *drive) run(ctx context.Context, span time.Duration) ([]tally, time.Dura
 	}
 	var (
 		stop    atomic.Bool
+		over    atomic.Bool // the patience has ended
 		callers sync.WaitGroup
 	)
 	work := func(i int) {
 		t := &tallies[i]
 		for again := true; again; again = t.err == nil && !stop.Load() { // once at least, on a busy machine too
-			t.err = d.once(ctx, &d.claims[i], t)
+			t.err = d.once(ctx, &d.claims[i], t, &over)
 		}
-		if d.over.Load() && t.err != nil {
+		if over.Load() && t.err != nil {
 			t.hung, t.err = true, nil
 			t.pair = append(t.pair, now()-t.called)
 		} else {
@@ -127,7 +127,7 @@ func (d *drive) run(ctx context.Context, span time.Duration) ([]tally, time.Dura
 	stopping := time.AfterFunc(span, func() { stop.Store(true) })
 	defer stopping.Stop()
 	giveUp := time.AfterFunc(span+d.patience, func() {
-		d.over.Store(true)
+		over.Store(true)
 		cancel()
 		if d.giveUp != nil {
 			d.giveUp()
@@ -171,8 +171,8 @@ func (d *drive) startInLine(ctx context.Context, callers *sync.WaitGroup, work f
 	return began, release()
 }
 
-// once acquires and releases what the caller claims.
-func (d *drive) once(ctx context.Context, c *claim, t *tally) error {
+// once acquires and releases what the caller claims. The pair does not count if over is set by then.
+func (d *drive) once(ctx context.Context, c *claim, t *tally, over *atomic.Bool) error {
 	called := now()
 	t.called = called
 	release, err := c.acquire(ctx)
@@ -205,7 +205,7 @@ func (d *drive) once(ctx context.Context, c *claim, t *tally) error {
 	if err := release(); err != nil {
 		return fmt.Errorf("release: %w", err)
 	}
-	if d.over.Load() {
+	if over.Load() {
 		return errLate
 	}
 	t.acquired++
