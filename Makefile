@@ -81,24 +81,25 @@ check: format tools chromium test
 
 # These wait much of the time, and need a processor promptly when they do not.
 check-in-real-time:
-	cd test && $(FAST) $(GO) run -race ./chaos -for 90s -seed 1 -share $(call share,6)
+	cd test && $(FAST) $(GO) run -race ./chaos -for 45s -jobs 2 -seed 1 -share $(call share,6)
 	$(FAST) test/servers/run.sh -quick today
-	cd test && $(GO) run ./mutants -share $(call share,30)
+	cd test && $(FAST) $(GO) run ./mutants -jobs 2 -share $(call share,30)
 
 # These only compute, so they give way, though not so far that a busy machine starves them.
 # With -race, the linters use what was compiled for the tests.
 check-meanwhile:
 	export $(FAST) && GOFLAGS="$$GOFLAGS -race" nice -n 5 $(MAKE) lint
-	cd test && nice -n 5 $(GO) test -count=1 ./simulation -seeds 600
+	cd test && $(FAST) nice -n 5 $(GO) test -count=1 -vet=off ./simulation -seeds 600
 	nice -n 5 test/model/verify.sh small
 
 format:
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not gofmt-ed: $$unformatted"; exit 1; fi
 
+# The linters themselves are never built with the race detector, which would make staticcheck six times as slow.
 lint: format
 	for module in $(filter-out bench,$(LINTED)); do (cd $$module && $(GO) mod tidy -diff) || exit 1; done # of bench see its README
-	for module in $(LINTED); do (cd $$module && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./...) || exit 1; done
-	cd test && $(GO) run ./mutants -check
+	for module in $(LINTED); do (cd $$module && $(GO) vet ./... && $(GO) run -race=false $(STATICCHECK) ./...) || exit 1; done
+	cd test && $(GO) run -race=false ./mutants -check
 
 # Debian and Ubuntu: installs what is missing. Elsewhere: says what to do.
 need = command -v $(1) >/dev/null || { \
