@@ -1,10 +1,12 @@
 # make test     installs what is missing and runs the tests, except the heavy ones, which it names; it goes on after
 #               those that fail, and says at the end which did. With SCOPE= it leaves out no package of its modules
-# make check    what CI runs: format, vet, staticcheck, all tests, and short forms of what follows; of the
-#               adapters another third each day, of the mutants another thirtieth, of the faults of chaos another
-#               sixth, and another server; DAY=20813 repeats the choices of that day, counted from 1970
+# make check    what CI runs: format, vet, staticcheck, all tests of the library, and short forms of what follows. Each day
+#               it takes another third of the adapters or else the benchmark, another thirtieth of the mutants, another
+#               sixth of the faults of chaos, another model and another server; DAY=20813 repeats the choices of that
+#               day, counted from 1970
 # make lint     format, vet, staticcheck, that all go.mod are tidy, adapters included, and that all mutants compile
 # make adapters tests all adapters with their frameworks, which take long to build
+# make bench-test  tests the benchmark, whose peers take long to build
 # make instances  adapters in their frameworks, in three processes each, and five that migrate: 1,000 runs of jobs,
 #               100 uploads, certificates and databases
 # make chaos    real processes, a real Redis, real faults; FOR=1h, SEED=42, JOBS=1 for one fault at a time; writes docs/reliability.md
@@ -52,7 +54,7 @@ FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -l' -g
 	'-gcflags=github.com/alicebob/miniredis/...=$(UNWATCHED) -l' \
 	'-gcflags=github.com/yuin/gopher-lua/...=$(UNWATCHED)' '-gcflags=modernc.org/...=$(UNWATCHED) -N -l'"
 
-.PHONY: test adapters instances check check-in-real-time check-meanwhile format lint redis cc databases chromium tools chaos together mutants planted model simulate deadlocks servers clients newest soak fuzz bench bench-topologies bench-quick microbench
+.PHONY: test adapters instances check check-in-real-time check-meanwhile format lint redis cc databases chromium tools chaos together mutants planted model simulate deadlocks servers clients newest soak fuzz bench bench-test bench-topologies bench-quick microbench
 
 test: redis cc
 	@$(if $(findstring -leave,$(SCOPE)),,$(MAKE) -s databases)
@@ -60,6 +62,9 @@ test: redis cc
 
 adapters: redis cc
 	cd test && $(FAST) GO=$(GO) $(GO) run -race ./all $(ADAPTERS:%=../%)
+
+bench-test: redis cc
+	cd test && $(FAST) GO=$(GO) $(GO) run -race ./all -heavy ../bench
 
 instances: redis cc
 	for each in cron gocron tusd certmagic goose migrate; do \
@@ -71,8 +76,11 @@ export DAY := $(or $(DAY),$(shell echo $$(($$(date +%s) / 86400))))
 # Shell: of so many parts another each day, such as 2/6.
 share = $$(($(DAY) % $(1) + 1))/$(1)
 
+# The modules that take long to build take turns: a third of the adapters on three days of four, and then the benchmark.
+TURN = $(or $(shell n=0; for each in $(ADAPTERS); do [ $$((n % 3)) -eq $$(($(DAY) % 4)) ] && echo $$each; n=$$((n + 1)); done),bench)
+
 check: SCOPE = -heavy -jobs 4
-check: TESTED = $(MODULES) $(shell n=$(DAY); for each in $(ADAPTERS); do [ $$((n % 3)) -eq 0 ] && echo $$each; n=$$((n + 1)); done)
+check: TESTED := $(TESTED) $(TURN)
 check: LINTED = $(TESTED)
 check: export GOGC = 400
 check: export REDISLOCK_TEST_CLIENTS = $(shell echo $(call share,6))
@@ -86,11 +94,11 @@ check-in-real-time:
 	cd test && $(FAST) $(GO) run ./mutants -jobs 2 -share $(call share,30)
 
 # These only compute, so they give way, though not so far that a busy machine starves them.
-# With -race, the linters use what was compiled for the tests.
+# With -race, the linters use what was compiled for the tests. Those have also run the first 150 seeds of the simulation.
 check-meanwhile:
 	export $(FAST) && GOFLAGS="$$GOFLAGS -race" nice -n 5 $(MAKE) lint
-	cd test && $(FAST) nice -n 5 $(GO) test -count=1 -vet=off ./simulation -seeds 600
-	nice -n 5 test/model/verify.sh small
+	cd test && $(FAST) nice -n 5 $(GO) test -count=1 -vet=off ./simulation -run '^TestSeeds$$' -first 151 -seeds 450
+	ONLY=today nice -n 5 test/model/verify.sh small
 
 format:
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not gofmt-ed: $$unformatted"; exit 1; fi
@@ -135,7 +143,7 @@ together: redis
 	cd test && $(GO) run ./together -report ../docs/reliability.md
 
 mutants: redis
-	cd test && $(GO) run ./mutants -jobs 2
+	cd test && $(FAST) $(GO) run ./mutants -jobs 2
 
 planted: redis
 	cd test && $(GO) run ./mutants -jobs 3 -chaos 2m -report ../docs/reliability.md

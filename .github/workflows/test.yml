@@ -72,7 +72,15 @@ jobs:
     container: golang:1.26-bookworm
     steps:
       - uses: actions/checkout@v4
-      - run: make adapters
+      - run: make adapters bench-test
+
+  models:
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    container: golang:1.26-bookworm
+    steps:
+      - uses: actions/checkout@v4
+      - run: make tools && test/model/verify.sh small
 
   vulnerabilities:
     runs-on: ubuntu-latest

@@ -5,8 +5,9 @@
 #
 # Names are those of the table below; without any, all are run, one after the other. On each
 # server it runs the tests of the library (with few of the kinds of clients), the scripts against
-# their model, and a short chaos run. With -quick the tests are those of the suite alone. What a
-# server below 7.0 cannot have is left out, and said. For a long chaos run on each, see make soak.
+# their model, and a short chaos run. With -quick the tests are those of the suite alone, without the
+# variants of topologies that ask nothing new of a server. What a server below 7.0 cannot have is
+# left out, and said. For a long chaos run on each, see make soak.
 #
 # "here" is the redis-server that is found in PATH. "today" is another each day of those that can
 # be had; DAY, a number of days since 1970, selects that of another day.
@@ -83,6 +84,9 @@ sharded='Cluster|./[Cc]luster'
 clients='^Test(DatabaseOfACluster|SuiteOfClients)$/^(cluster-database|failover-cluster|tls)$'
 unset REDISLOCK_TEST_CLIENTS # make check's share of them
 
+# Variants of topologies that differ only in what the library does. A quick run leaves them out.
+variants='^TestSuite$/^(prefix|quorum-one-down|quorum-one-hung)$'
+
 # The short chaos run: what depends on the server most, on each kind of site.
 faults='^(none|Cluster: planned failover|Sentinel: kill -9 of the master|quorum: kill -9 of a node)$'
 
@@ -112,14 +116,14 @@ for name; do
 	if [[ $version =~ v=([0-9]+)\. ]] && [ "${BASH_REMATCH[1]}" -lt 7 ]; then
 		echo "left out, as it takes 7.0: chaos, and tests called like $sharded"
 		if [ -n "$quick" ]; then
-			on go -C test test -vet=off -race -count 1 -run '^TestSuite$' -skip "$sharded" ./integration
+			on go -C test test -vet=off -race -count 1 -run '^TestSuite$' -skip "$variants|$sharded" ./integration
 		else
 			on go -C test run -race ./all -heavy -skip "^TestSuiteOfClients$|$sharded" ../. integration
 		fi
 		on go -C test test -vet=off -race -count 1 ./scripts
 		continue
 	elif [ -n "$quick" ]; then
-		on go -C test test -vet=off -race -short -count 1 -run "^TestSuite$|$clients" ./integration
+		on go -C test test -vet=off -race -short -count 1 -run "^TestSuite$|$clients" -skip "$variants" ./integration
 		on go -C test test -vet=off -race -count 1 ./scripts
 	else
 		on go -C test run -race ./all -heavy -skip '^TestSuiteOfClients$' ../. integration
