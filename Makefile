@@ -54,7 +54,7 @@ FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -l' -g
 	'-gcflags=github.com/alicebob/miniredis/...=$(UNWATCHED) -l' \
 	'-gcflags=github.com/yuin/gopher-lua/...=$(UNWATCHED)' '-gcflags=modernc.org/...=$(UNWATCHED) -N -l'"
 
-.PHONY: test adapters instances check check-in-real-time check-meanwhile format lint redis cc databases chromium tools chaos together mutants planted model simulate deadlocks servers clients newest soak fuzz bench bench-test bench-topologies bench-quick microbench
+.PHONY: test adapters instances check check-in-real-time check-lint check-by-search format lint redis cc databases chromium tools chaos together mutants planted model simulate deadlocks servers clients newest soak fuzz bench bench-test bench-topologies bench-quick microbench
 
 test: redis cc
 	@$(if $(findstring -leave,$(SCOPE)),,$(MAKE) -s databases)
@@ -85,7 +85,7 @@ check: LINTED = $(TESTED)
 check: export GOGC = 400
 check: export REDISLOCK_TEST_CLIENTS = $(shell echo $(call share,6))
 check: format tools chromium test
-	$(MAKE) -j2 -Oline check-in-real-time check-meanwhile LINTED="$(LINTED)"
+	$(MAKE) -j3 -Oline check-in-real-time check-lint check-by-search LINTED="$(LINTED)"
 
 # These wait much of the time, and need a processor promptly when they do not.
 check-in-real-time:
@@ -93,12 +93,15 @@ check-in-real-time:
 	$(FAST) test/servers/run.sh -quick today
 	cd test && $(FAST) $(GO) run ./mutants -jobs 2 -share $(call share,30)
 
-# These only compute, so they give way, though not so far that a busy machine starves them.
-# With -race, the linters use what was compiled for the tests. Those have also run the first 150 seeds of the simulation.
-check-meanwhile:
+# The next two only compute, so they give way, though not so far that a busy machine starves them.
+# With -race, the linters use what was compiled for the tests.
+check-lint:
 	export $(FAST) && GOFLAGS="$$GOFLAGS -race" nice -n 5 $(MAKE) lint
-	cd test && $(FAST) nice -n 5 $(GO) test -count=1 -vet=off ./simulation -run '^TestSeeds$$' -first 151 -seeds 450
+
+# The model comes first, so that the simulation finds what was compiled for the linters. The tests have run its first 150 seeds.
+check-by-search:
 	ONLY=today nice -n 5 test/model/verify.sh small
+	cd test && $(FAST) nice -n 5 $(GO) test -count=1 -vet=off ./simulation -run '^TestSeeds$$' -first 151 -seeds 450
 
 format:
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not gofmt-ed: $$unformatted"; exit 1; fi

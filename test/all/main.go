@@ -71,6 +71,7 @@ var plans = map[string]plan{
 		},
 	},
 	"github.com/redislock/redislock/internal/redisserver": {parts: []string{"^TestSentinels"}}, // waits long, so it starts early
+	"github.com/redislock/redislock/test/simulation":      {parts: []string{"^TestSeeds$"}},    // works long, likewise
 	"github.com/redislock/redislock/internal/queue":       {heavy: []string{"^TestWorkDoesNotGrowWithItsSquare$"}},
 	"github.com/redislock/redislock/ui":                   {heavy: []string{"^TestInABrowser$"}},
 	"github.com/redislock/redislock/bench":                {heavy: []string{"^TestEach"}}, // tries each peer
