@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"iter"
 	"math"
 	"slices"
 	"time"
@@ -15,6 +16,7 @@ import (
 // costs one move per TTL.
 type holds struct {
 	timetable
+	byKey byKey
 	empty chan struct{} // closed once no lock is held; nil unless Shutdown waits
 }
 
@@ -28,12 +30,20 @@ func (t *Tenure) lossDue() time.Duration {
 }
 
 // beginHold starts to track a tenure that has just been granted.
-func (t *Tenure) beginHold(now time.Time) { t.book.holds.add(t, t.lossDue(), t.book.since(now)) }
+func (t *Tenure) beginHold(now time.Time) {
+	h := &t.book.holds
+	h.add(t, t.lossDue(), t.book.since(now))
+	h.byKey.add(t)
+}
 
 // endHold stops tracking a tenure that is no longer held.
 func (t *Tenure) endHold() {
 	h := &t.book.holds
 	h.remove(t)
+	h.byKey.remove(t)
+	if h.count() <= fewHolds {
+		h.byKey = nil
+	}
 	if h.count() == 0 && h.empty != nil {
 		close(h.empty)
 		h.empty = nil
@@ -60,9 +70,16 @@ func (book *Book) losses() {
 
 // AllHeld yields the held tenures. They may end during the iteration.
 func (book *Book) AllHeld(yield func(*Tenure) bool) {
-	for _, t := range slices.AppendSeq(make([]*Tenure, 0, book.holds.count()), book.holds.all) {
-		if t.state == Held && !yield(t) {
-			return
+	whileHeld(slices.AppendSeq(make([]*Tenure, 0, book.holds.count()), book.holds.all))(yield)
+}
+
+// whileHeld yields those of the tenures that are still held when their turn comes.
+func whileHeld(tenures []*Tenure) iter.Seq[*Tenure] {
+	return func(yield func(*Tenure) bool) {
+		for _, t := range tenures {
+			if t.state == Held && !yield(t) {
+				return
+			}
 		}
 	}
 }

@@ -24,6 +24,7 @@ type Lock struct {
 	suspected bool // it is checked for deadlocks now and then
 	queued    bool // it has had to wait its turn
 	inProfile bool
+	keyAt     int32 // see byKey
 
 	bundle  *bundle  // nil unless it is of several keys: see several.go
 	session *session // the session that it was acquired in, or nil

@@ -32,14 +32,15 @@ type Wanted struct {
 
 // A Broken tells a holder that its lock was taken away.
 type Broken struct {
-	Value  string `json:"-"`            // the holder's owner value
-	By     string `json:"by,omitempty"` // who broke the lock, for display
+	Value  string `json:"-"`             // the holder's owner value
+	Key    []byte `json:"key,omitempty"` // the key in Redis, which may contain any bytes; it only saves a search
+	By     string `json:"by,omitempty"`  // who broke the lock, for display
 	Reason string `json:"reason,omitempty"`
 }
 
 // String returns the message.
 func (b Broken) String() string {
-	text, _ := json.Marshal(b) // cannot fail for strings
+	text, _ := json.Marshal(b) // cannot fail for strings and bytes
 	return "broken " + b.Value + " " + string(text)
 }
 

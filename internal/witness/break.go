@@ -57,7 +57,7 @@ func (w *Witness) TakeAway(ctx context.Context, key, holderID string, b Breaking
 	manager, _, _ := ownvalue.Parse(value)
 	w.Mu.Lock()
 	who := w.Desk.Identity()
-	told := protocol.Broken{Value: value, By: inspect.NameOf(who.Owner, who.Host, who.PID), Reason: b.Reason}
+	told := protocol.Broken{Value: value, Key: []byte(key), By: inspect.NameOf(who.Owner, who.Host, who.PID), Reason: b.Reason}
 	// In a cluster the script removes no key, so it may run while its slot migrates.
 	keys := append(protocol.NewKeyArgs(key, key, at.Fence, nil).All()[1:], protocol.AboutOf(key), protocol.BrokenOf(key))
 	w.Mu.Unlock()
@@ -223,7 +223,11 @@ func (w *Witness) askServers(ctx context.Context, request func() *inspect.Errand
 
 // wasBroken records that a lock here was taken away.
 func (w *Witness) wasBroken(b protocol.Broken) {
-	for t := range w.AllHeld {
+	held := w.AllHeld
+	if b.Key != nil {
+		held = w.HeldOn(string(b.Key))
+	}
+	for t := range held {
 		if t.Value != b.Value {
 			continue
 		}

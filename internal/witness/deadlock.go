@@ -90,11 +90,12 @@ func (w *Witness) notify(manager string, message fmt.Stringer, here func()) {
 
 // chased handles a chase that has come to a lock of this manager.
 func (w *Witness) chased(c protocol.Chase) {
-	holder := c.Links[len(c.Links)-1].Holder
+	last := c.Links[len(c.Links)-1]
+	holder := last.Holder
 	if w.Closed || !w.isFirstCopy(c) {
 		return
 	}
-	for t := range w.AllHeld {
+	for t := range w.HeldOn(string(last.Key)) {
 		if !t.InSession() || t.IsLeft() || t.InRedis().Seq != holder.Number || ownvalue.ID(t.Value) != holder.ID {
 			continue
 		}

@@ -365,9 +365,7 @@ func (e *ear) event(t *lock.Tenure, event *redis.Message) {
 	if !keyspace.Freeing[event.Payload] {
 		return
 	}
-	for other := range w.AllHeld {
-		if other.Key == t.Key {
-			w.check(other)
-		}
+	for holder := range w.HeldOn(t.Key) {
+		w.check(holder)
 	}
 }

@@ -112,6 +112,17 @@ func TestDeletionJustBeforeItsEventsAreHeard(t *testing.T) {
 	})
 }
 
+// Without the key, the holder's manager would have to search all its locks.
+func TestNoticeOfABreakNamesTheKey(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		l := acquire(t, b.manager, "key", time.Hour)
+		require.NoError(t, b.another(t).manager.Break(ctx, "key", idOf(l)))
+		notice, err := b.server.Get("redislock:broken:{key}")
+		require.NoError(t, err)
+		require.Contains(t, notice, `"key":"a2V5"`)
+	})
+}
+
 func TestKeyIsFreeWhenBreakReturns(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		l := acquire(t, b.manager, "key", time.Hour)

@@ -1,0 +1,59 @@
+package lock
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/fault"
+)
+
+// Locks come and go in a random order, while their number rises above fewHolds and falls to nothing, twice.
+func TestHeldOnAgreesWithAllHeld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, random := newPlayed(t), rand.New(rand.NewPCG(1, 2))
+		anyKey := func() string { return strconv.Itoa(random.IntN(fewHolds)) }
+		var held []*Lock
+		for _, goal := range []int{4 * fewHolds, 0, 4 * fewHolds, 0} {
+			for len(held) != goal {
+				if rises := len(held) < goal; len(held) == 0 || rises == (random.IntN(3) > 0) {
+					l := lockOf(p.Book, anyKey(), time.Hour)
+					p.does(func() { l.Hold(1, time.Now().Add(time.Hour), time.Now()) })
+					held = append(held, l)
+				} else {
+					at := random.IntN(len(held))
+					if at%2 == 0 {
+						p.does(held[at].End)
+					} else {
+						p.does(func() { held[at].Lose(fault.ErrTakenAway) })
+					}
+					held = slices.Delete(held, at, at+1)
+					require.Equal(t, len(held) <= fewHolds, p.holds.byKey == nil, "whether the index is dropped")
+				}
+				key := anyKey()
+				var want, got []uint64
+				for _, l := range held {
+					if l.Key == key {
+						want = append(want, l.Seq)
+					}
+				}
+				indexed := 0
+				p.does(func() {
+					for each := range p.HeldOn(key) {
+						got = append(got, each.Seq)
+					}
+					for _, list := range p.holds.byKey {
+						indexed += max(1, len(list)) // an empty list is one too many
+					}
+				})
+				require.ElementsMatch(t, want, got)
+				require.Equal(t, len(held), indexed, "no lock that has ended is kept in memory")
+			}
+		}
+	})
+}

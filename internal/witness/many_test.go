@@ -1,0 +1,100 @@
+package witness
+
+import (
+	"runtime"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/ownvalue"
+	"github.com/redislock/redislock/internal/protocol"
+)
+
+// A message about one lock must not make the manager go through all locks that it holds. There may be a message for
+// each of them, and all that work is done under the one mutex. Going through the locks copies their list, so the test
+// counts memory, which does not depend on how busy the machine is.
+func TestMessageAboutOneLockDoesNotVisitAll(t *testing.T) {
+	const held, messages = 10_000, 1000
+	for name, about := range map[string]func(l *lock.Lock) *redis.Message{
+		"its key is deleted": func(l *lock.Lock) *redis.Message {
+			return &redis.Message{Channel: protocol.KeyspaceChannel(0, l.Key), Payload: "del"}
+		},
+		"it is broken": func(l *lock.Lock) *redis.Message {
+			return &redis.Message{Payload: protocol.Broken{Value: l.Value, Key: []byte(l.Key)}.String()}
+		},
+		"a chase comes to it": func(l *lock.Lock) *redis.Message {
+			link := protocol.Link{Key: []byte(l.Key), Holder: protocol.End{Number: l.Seq, ID: ownvalue.ID(l.Value)}}
+			return &redis.Message{Payload: protocol.Chase{Manager: "other", Links: []protocol.Link{link}}.String()}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e, locks := holding(t, held)
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			for _, l := range locks[:messages] {
+				e.heard(nil, about(l))
+			}
+			runtime.ReadMemStats(&after)
+			require.Less(t, (after.TotalAlloc-before.TotalAlloc)/messages, uint64(2*held), "bytes; the list has 8 for each lock")
+		})
+	}
+}
+
+// The key in the message is optional.
+func TestBrokenLockIsFoundWithOrWithoutItsKey(t *testing.T) {
+	e, locks := holding(t, 3)
+	e.heard(nil, &redis.Message{Payload: "broken " + locks[0].Value + ` {"by": "me"}`})
+	e.heard(nil, &redis.Message{Payload: protocol.Broken{Value: locks[1].Value, Key: []byte(locks[1].Key)}.String()})
+	require.ErrorContains(t, locks[0].Err(), "lock broken")
+	require.ErrorContains(t, locks[1].Err(), "lock broken")
+	require.NoError(t, locks[2].Err())
+}
+
+// holding returns n held locks, and the ear of a manager that watches their keys and sends nothing.
+func holding(t *testing.T, n int) (*ear, []*lock.Lock) {
+	book := new(lock.Book)
+	require.NoError(t, book.Init(nil))
+	w := New(book, generous{}, []Source{{}})
+	w.Mute()
+	book.Employ(generous{}, w, lock.Terms{Reserved: protocol.Reserved})
+	e := &ear{witness: w, watched: make(map[string]*lock.Tenure)}
+	locks := make([]*lock.Lock, n)
+	for i := range locks {
+		l := new(lock.Lock)
+		book.Start(t.Context(), l, lock.CallLock, "key\xff"+strconv.Itoa(i), time.Hour, nil)
+		require.NoError(t, l.Wait().Err)
+		locks[i], e.watched[protocol.KeyspaceChannel(0, l.Key)] = l, &l.Tenure
+	}
+	return e, locks
+}
+
+// generous is a keeper without a server, which grants every lock at once. The tests call none of the embedded methods.
+type generous struct {
+	lock.Keeper
+	witnessed
+}
+
+type witnessed = Keeper
+
+func (generous) Check(time.Duration, *lock.LockOptions) error { return nil }
+func (generous) Broken(string, *lock.Tenure)                  {}
+
+func (generous) Admit(t *lock.Tenure, secret ownvalue.Secret) error {
+	t.Agent, t.Line, t.Value = grant{t: t}, &lock.Line{Key: t.Key}, secret.Value("manager", t.Seq)
+	return nil
+}
+
+// A grant is the agent of a generous keeper.
+type grant struct {
+	lock.Agent
+	t *lock.Tenure
+}
+
+func (g grant) Enter()                { g.t.Hold(1, g.t.Began.Add(g.t.TTL), g.t.Began) }
+func (g grant) Leave(time.Time)       { g.t.Line.Remove(g.t) }
+func (grant) Lost()                   {}
+func (grant) Progress() lock.Progress { return lock.Progress{} }
