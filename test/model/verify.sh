@@ -114,13 +114,13 @@ three="-DN=3 -DTTL=1 -DLATE=0 -DLOSSES=0 -DCANCELS=0 -DSUBSCRIBED"
 echo '| name | search | options | states | depth | MB | s | result |'
 echo '|---|---|---|---|---|---|---|---|'
 
-small() {
+lock_small() {
 	holds line safety $two -DCANCELS=2 -DLOSSES=1
 	holds death safety $two -DCANCELS=1 -DCRASHES=1
 	holds wakeup liveness $two -DNOGRANTS -DCANCELS=1
 }
 
-full() {
+lock_full() {
 	# The line: order, cancels that cross grants, lost requests and replies.
 	holds two-managers safety $three -DSAME -DCANCELS=3
 	holds two-managers-lost-replies safety $three -DSAME -DLOSSES=1 -DTICKS=2
@@ -151,7 +151,7 @@ full() {
 	holds wakeup-all-lost liveness $two -DFLUSHES=1
 }
 
-deliberate() {
+lock_deliberate() {
 	breaks release-without-owner-check safety "$g8" $two -DBREAK_NOOWNER
 	breaks cancel-drops-the-grant safety "$g9" $two -DCANCELS=1 -DBREAK_DROPGRANT
 	breaks dead-head-is-not-skipped liveness "$g5" $two -DFOREIGN -DCRASHES=1 -DNOGRANTS -DBREAK_DEADHEAD
@@ -166,7 +166,7 @@ deliberate() {
 }
 
 # What the protocol does not keep, as docs/model.md tells.
-known() {
+lock_known() {
 	breaks flush-within-a-claim safety "$g10" $two -DTOKENS -DTICKS=1 -DFLUSHES=1 -DBETWEEN=2
 }
 
@@ -490,47 +490,15 @@ linger_deliberate() {
 	breaks linger-tokens-counted-on safety "$rises" -DBREAK_TOKENS
 }
 
-case ${ONLY:-} in '' | lock)
-	model=$here/lock.pml
-	$size
-	deliberate
-	[ "$size" = full ] && known ;;
-esac
-case ${ONLY:-} in '' | failover)
-	model=$here/failover.pml
-	failover_$size
-	failover_deliberate
-	[ "$size" = full ] && failover_deliberate_full && failover_known ;;
-esac
-case ${ONLY:-} in '' | quorum)
-	model=$here/quorum.pml
-	quorum_$size
-	quorum_deliberate
-	[ "$size" = full ] && quorum_deliberate_full && quorum_known ;;
-esac
-case ${ONLY:-} in '' | sharers)
-	model=$here/sharers.pml
-	sharers_$size
-	sharers_deliberate
-	[ "$size" = full ] && sharers_deliberate_full ;;
-esac
-case ${ONLY:-} in '' | chase)
-	model=$here/chase.pml
-	chase_$size
-	chase_deliberate
-	[ "$size" = full ] && chase_deliberate_full ;;
-esac
-case ${ONLY:-} in '' | relay)
-	model=$here/relay.pml
-	relay_$size
-	relay_deliberate
-	[ "$size" = full ] && relay_deliberate_full ;;
-esac
-case ${ONLY:-} in '' | linger)
-	model=$here/linger.pml
-	linger_$size
-	linger_deliberate ;;
-esac
+for each in ${ONLY:-${models[*]}}; do
+	model=$here/$each.pml
+	"${each}_$size"
+	"${each}_deliberate"
+	[ "$size" = full ] || continue
+	for more in deliberate_full known; do # not every model has these
+		if declare -F "${each}_$more" >/dev/null; then "${each}_$more"; fi
+	done
+done
 
 if [ "$size" = full ] && [ "${2:-}" = doc ]; then
 	doc=$here/../../docs/model.md
