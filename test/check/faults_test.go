@@ -258,7 +258,8 @@ func TestLateJoinOfACallerThatHasLeft(t *testing.T) {
 	verify(t, in, "G2", "first come, first served", true)
 }
 
-// The key of a lock that is reported lost may be given back, but not before its ValidUntil.
+// The key of a lock that is reported lost may be given back, but not before its ValidUntil. An Unlock that
+// comes afterwards changes nothing about that.
 func TestKeyStaysBetweenTheSignalAndValidUntil(t *testing.T) {
 	for passed, early := range map[int64]bool{985: true, 995: false} {
 		w := newWorld()
@@ -271,6 +272,9 @@ func TestKeyStaysBetweenTheSignalAndValidUntil(t *testing.T) {
 		w.begin()
 		w.handOver("k")
 		w.unlock(next)
+		verify(t, w.input(), "G8", "owners", early)
+		w.pass(20)
+		w.unlock(a)
 		verify(t, w.input(), "G8", "owners", early)
 	}
 }

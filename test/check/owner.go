@@ -3,6 +3,7 @@ package check
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -138,11 +139,13 @@ func (r *run) unreleased(o *op, hold *aof.Hold) string {
 		latest = math.MaxInt64
 	}
 	unlock := o.released()
+	// An Unlock that comes after the lease has run out may find the key given back already: see below.
+	stillHeld := func(x *op) bool { return latest < x.unlock.At-clockError && !x.hasRunOut(latest) }
 	switch {
-	case unlock != nil && latest >= unlock.At-clockError:
-		return ""
-	case unlock != nil:
+	case unlock != nil && slices.ContainsFunc(o.members(), stillHeld):
 		return fmt.Sprintf("at least %s before its Unlock", milliseconds(unlock.At-latest))
+	case unlock != nil:
+		return ""
 	case o.process.killed != math.MaxInt64:
 		return "though its process was killed and had not called Unlock"
 	}
@@ -158,6 +161,11 @@ func (r *run) unreleased(o *op, hold *aof.Hold) string {
 		}
 	}
 	return ""
+}
+
+// hasRunOut reports whether the lock was lost, and its ValidUntil had passed at the given time.
+func (o *op) hasRunOut(at int64) bool {
+	return o.done != nil && is(o.done, "lost") && o.lastValid() <= at
 }
 
 // checkProlongations: a lease is moved on only for an owner who asked for that,
