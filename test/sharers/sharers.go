@@ -75,7 +75,7 @@ type Ledger struct {
 	latest  map[protocol.Member]*place // and by waiter: see waiterOf
 	joined  int
 	over    map[string]bool // phases that have ended
-	lapsed  bool            // the last lease ended by itself, or by a fault
+	lapsed  bool            // the key came free without a handover: by itself, by a fault, or as no waiter could be told
 }
 
 // A place in the line is set by the first join. A waiter that has had its turn has no place any more, unless it missed
@@ -205,7 +205,20 @@ func (l *Ledger) Step(after State, step Step) {
 	if released || left {
 		l.servedAll(after, step, released)
 	}
+	if released && after.Value == "" && len(after.Queue) > 0 && !l.anyHears(after) {
+		l.lapsed = true
+	}
 	l.state = after
+}
+
+// anyHears reports whether one of the waiters is certain to receive a grant.
+func (l *Ledger) anyHears(s State) bool {
+	for member := range s.Queue {
+		if m, _ := protocol.ParseMember(member); l.Owners.Hears(l.name(m.Value)) {
+			return true
+		}
+	}
+	return false
 }
 
 func (l *Ledger) broken(guarantee, format string, names []string, args ...any) {
@@ -342,7 +355,7 @@ func (l *Ledger) let(before, after State, come []*Hold, step Step) {
 		if p := l.byValue[h.Value]; p != nil {
 			at, p.served = cmp.Or(p.at(step.Claims), p).number, true
 		}
-		// Where a lease has ended by itself, a newcomer may take the free key by SET NX.
+		// A newcomer may take a key by SET NX that has come free without a handover.
 		if at == last && h.Mode == 1 && l.lapsed {
 			continue
 		}

@@ -10,11 +10,14 @@ import (
 	"github.com/redislock/redislock/test/sharers"
 )
 
-// owners has them all let go of what they lose, but for one.
-type owners struct{ keeps string }
+// owners has them all let go of what they lose, but for one. Those that are named in deaf get no grants.
+type owners struct {
+	keeps string
+	deaf  *string
+}
 
 func (owners) Name(value string) string { return value }
-func (owners) Hears(string) bool        { return true }
+func (o owners) Hears(name string) bool { return o.deaf == nil || !strings.Contains(*o.deaf, name) }
 
 func (o owners) Kept(name string, _ sharers.Step) string {
 	if name == o.keeps {
@@ -125,6 +128,19 @@ func TestLedgerFindsWhatIsWrong(t *testing.T) {
 				return false
 			}, "%q", found)
 		})
+	}
+}
+
+// A release that can tell no waiter leaves the key free. A newcomer may take it, even if the waiters listen again by then.
+func TestLedgerLetsANewcomerInAfterAReleaseThatNobodyHeard(t *testing.T) {
+	for deaf, want := range map[string]bool{"bc": false, "b": true} {
+		found, queue := false, line(reader+" b", writer+" c")
+		ledger := sharers.Ledger{Owners: owners{deaf: &deaf}, Broken: func(string, string, ...string) { found = true }}
+		ledger.Step(sharers.State{Value: "a", Ends: 1000, Queue: queue}, sharers.Step{})
+		ledger.Step(sharers.State{Queue: queue}, sharers.Step{From: 100, To: 100})
+		deaf = ""
+		ledger.Step(sharers.State{Value: "g", Ends: 1000, Queue: queue}, sharers.Step{From: 200, To: 200})
+		require.Equal(t, want, found)
 	}
 }
 
