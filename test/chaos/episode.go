@@ -147,6 +147,7 @@ func (e *episode) run(hurt time.Duration) (out outcome, err error) {
 			e.fault.atTurns(e)
 		} else {
 			e.openGates()
+			e.awaitTurns()
 		}
 	}
 	e.finish()

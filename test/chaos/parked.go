@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -105,6 +106,24 @@ func (e *episode) openGates() {
 		for _, master := range e.mastersOf(key) {
 			e.must(until("the gate is opened", func(context.Context) error { return master.tell(e.releaseOfGate(key)...) }))
 		}
+	}
+}
+
+// awaitTurns gives the lines time to empty while all workers are still there. A worker that had had its own turns would
+// close its managers, perhaps just as a grant comes for what a late request of it has left in the line. Nobody gives
+// that grant back (G9). If a line stands still, checkParked reports that.
+func (e *episode) awaitTurns() {
+	if e.fault.on == quorum {
+		return // it has no line
+	}
+	giveUp := time.Now().Add(parkedPatience / 4)
+	for _, key := range e.site.keys() {
+		e.must(until("the line is empty", func(ctx context.Context) error {
+			if n, err := e.site.master(key).admin.Exists(ctx, parkedOf(key)).Result(); (err != nil || n > 0) && time.Now().Before(giveUp) {
+				return errors.New("the key is still taken")
+			}
+			return nil
+		}))
 	}
 }
 
