@@ -159,7 +159,7 @@ func (r *run) bySecondClass(hold *aof.Hold) bool {
 // learnt reports whether a caller whose lock was taken away was told when it asked, or never asked, or no longer had
 // anything to learn by then. An Unlock whose reply was lost may return nil.
 func (r *run) learnt(o *op) bool {
-	if o.done != nil && is(o.done, "lost") {
+	if o.wasLost() {
 		return true
 	}
 	if r.lostAt(o.hold.EndStep) != nil && o.hold.End != aof.Rewind {

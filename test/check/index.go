@@ -49,6 +49,9 @@ func (o *op) lastValid() (last int64) {
 	return last
 }
 
+// wasLost reports whether Done has told the caller of a loss.
+func (o *op) wasLost() bool { return o.done != nil && is(o.done, "lost") }
+
 // believes returns the interval in which the caller could assume that it held the lock.
 func (o *op) believes() (from, to int64) {
 	from, to = o.granted.At, math.MaxInt64

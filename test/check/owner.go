@@ -140,7 +140,7 @@ func (r *run) unreleased(o *op, hold *aof.Hold) string {
 	}
 	unlock := o.released()
 	// An Unlock that comes after the lease has run out may find the key given back already: see below.
-	stillHeld := func(x *op) bool { return latest < x.unlock.At-clockError && !x.hasRunOut(latest) }
+	stillHeld := func(x *op) bool { return latest < x.unlock.At-clockError && (!x.wasLost() || latest < x.lastValid()) }
 	switch {
 	case unlock != nil && slices.ContainsFunc(o.members(), stillHeld):
 		return fmt.Sprintf("at least %s before its Unlock", milliseconds(unlock.At-latest))
@@ -153,7 +153,7 @@ func (r *run) unreleased(o *op, hold *aof.Hold) string {
 	// little early, and the key has to stay until ValidUntil all the same.
 	for _, x := range o.members() {
 		to := x.believesUntil()
-		if x.unlock == nil && x.done != nil && is(x.done, "lost") && !r.SecondClass.any() {
+		if x.unlock == nil && x.wasLost() && !r.SecondClass.any() {
 			to = max(to, x.lastValid())
 		}
 		if latest < to {
@@ -161,11 +161,6 @@ func (r *run) unreleased(o *op, hold *aof.Hold) string {
 		}
 	}
 	return ""
-}
-
-// hasRunOut reports whether the lock was lost, and its ValidUntil had passed at the given time.
-func (o *op) hasRunOut(at int64) bool {
-	return o.done != nil && is(o.done, "lost") && o.lastValid() <= at
 }
 
 // checkProlongations: a lease is moved on only for an owner who asked for that,

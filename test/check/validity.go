@@ -69,7 +69,7 @@ func checkLoss(r *run) {
 			if o.granted == nil || valid == 0 {
 				continue
 			}
-			if o.done != nil && is(o.done, "lost") {
+			if o.wasLost() {
 				due := valid
 				if o.renew && o.done.ValidUntil == 0 && o.hold != nil {
 					due = max(due, r.mono(o.hold.Last()))
