@@ -237,9 +237,11 @@ func (e *episode) checkParked(events []history.Event) {
 			continue
 		}
 		who := fmt.Sprintf("manager %d of %s", woken.Manager, woken.Process)
-		e.judge("G5", "parked waiters", woken.Err == "", "%s had no turn within %v of the release: %s", who, parkedPatience, woken.Err)
+		took := time.Duration(woken.At - e.openedAt)
+		inTime := e.fault.atTurns != nil || took < parkedPatience // the workers begin to count only after awaitTurns
+		e.judge("G5", "parked waiters", woken.Err == "" && inTime, "%s had no turn within %v of the release: %s", who, parkedPatience, woken.Err)
 		e.judge("G1", "parked waiters", woken.At > e.openedAt, "%s got %s before its release", who, parkedOf(woken.Key))
-		if took := time.Duration(woken.At - e.openedAt); e.fault.announced {
+		if e.fault.announced {
 			e.judge("G3", "parked waiters", took < announcedPatience+slots*parkedPerWorker*heldAtTurns,
 				"%s had its turn %v after the release, although the servers told it what had happened", who, took)
 		}
