@@ -14,7 +14,7 @@ import (
 )
 
 // Locks come and go in a random order, while their number rises above fewHolds and falls to nothing, twice.
-func TestHeldOnAgreesWithAllHeld(t *testing.T) {
+func TestHeldOnFindsExactlyTheHolders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, random := newPlayed(t), rand.New(rand.NewPCG(1, 2))
 		anyKey := func() string { return strconv.Itoa(random.IntN(fewHolds)) }
