@@ -228,18 +228,14 @@ func TestRequiredEventsOfARedisThatStandsStill(t *testing.T) {
 		b.frozen.Store(true)
 		required := redislock.WithKeyspaceEvents(redislock.KeyspaceRequired)
 		var clients []redis.UniversalClient
-		var o redis.Options
 		for node := range 3 {
-			o = redis.Options{Addr: fmt.Sprint("127.0.0.1:", 1+node), Dialer: b.dial}
-			b.options(&o)
-			client := redis.NewClient(&o)
+			client := redis.NewClient(b.clientOptions(node))
 			defer client.Close()
 			clients = append(clients, b.asWrapped(client))
 		}
-		o = redis.Options{}
-		b.options(&o)
+		o := b.clientOptions(0)
 		cluster := redis.NewClusterClient(&redis.ClusterOptions{
-			Addrs: []string{"127.0.0.1:1", "127.0.0.1:2"}, Dialer: b.dial,
+			Addrs: []string{"127.0.0.1:1", "127.0.0.1:2"}, Dialer: o.Dialer, MaintNotificationsConfig: o.MaintNotificationsConfig,
 			ReadTimeout: o.ReadTimeout, WriteTimeout: o.WriteTimeout, MaxRetries: o.MaxRetries, PoolSize: o.PoolSize,
 		})
 		defer cluster.Close()

@@ -3,6 +3,7 @@ package integration
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"slices"
@@ -81,10 +82,11 @@ func inBubbleOf(t *testing.T, b *bubble, test func(t *testing.T, b *bubble)) {
 	})
 }
 
-// begin makes a manager, with a client of its own.
-func (b *bubble) begin(t *testing.T) {
+// clientOptions returns the options for a client of the bubble's server. Every client that connects in fake time has to
+// be made from them. The nodes of a quorum need different numbers.
+func (b *bubble) clientOptions(node int) *redis.Options {
 	options := &redis.Options{
-		Addr:   "127.0.0.1:1", // an address, so that nothing is looked up
+		Addr:   fmt.Sprint("127.0.0.1:", 1+node), // an address, so that nothing is looked up
 		Dialer: b.dial,
 		// Else the client holds a mutex while it greets a server, and fake time stands still for others who greet one.
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
@@ -92,7 +94,12 @@ func (b *bubble) begin(t *testing.T) {
 	if b.options != nil {
 		b.options(options)
 	}
-	b.client = redis.NewClient(options)
+	return options
+}
+
+// begin makes a manager, with a client of its own.
+func (b *bubble) begin(t *testing.T) {
+	b.client = redis.NewClient(b.clientOptions(0))
 	b.client.AddHook(tracing(t))
 	var err error
 	b.manager, err = redislock.NewLockManager(b.asWrapped(b.client), append([]redislock.Option{redislock.WithOwner("me")}, b.own...)...)

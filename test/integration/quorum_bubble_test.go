@@ -2,7 +2,6 @@ package integration
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/alicebob/miniredis/v2"
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -60,10 +58,7 @@ func (q *quorumBubble) process(opts ...redislock.Option) *quorumProcess {
 	var clients []redis.UniversalClient
 	for i, server := range q.servers {
 		w := &way{bubble: bubble{server: server}, fates: make(map[string][]fate)}
-		w.client = redis.NewClient(&redis.Options{
-			Addr: fmt.Sprint("127.0.0.1:", i+1), Dialer: w.dial,
-			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}, // see bubble.begin
-		})
+		w.client = redis.NewClient(w.clientOptions(i))
 		w.client.AddHook(tracing(q.t))
 		w.client.AddHook(pipelineHook(w.pass))
 		p.ways = append(p.ways, w)

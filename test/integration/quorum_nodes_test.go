@@ -10,7 +10,6 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"net"
 	"testing/synctest"
 
 	"github.com/alicebob/miniredis/v2"
@@ -153,17 +152,7 @@ func (ns *bubbleNodes) manager(opts ...redislock.Option) *redislock.LockManager 
 	sha := redis.NewScript(text).Hash()
 	var all []redis.UniversalClient
 	for i, server := range ns.servers {
-		b := &bubble{server: server}
-		c := redis.NewClient(&redis.Options{
-			Addr: fmt.Sprintf("127.0.0.1:%d", i+1),
-			Dialer: func(context.Context, string, string) (net.Conn, error) {
-				conn, err := server.Dial()
-				if err != nil {
-					return nil, err
-				}
-				return newBubbleConn(conn, b), nil
-			},
-		})
+		c := redis.NewClient((&bubble{server: server}).clientOptions(i))
 		c.AddHook(pipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 			time.Sleep(200 * time.Microsecond)
 			err := next(ctx, cmds)

@@ -42,12 +42,11 @@ func TestFirstCallsToAQuorumFailSoonWhereConnectionsAreRefused(t *testing.T) {
 				well := &bubble{server: b.server}
 				var clients []redis.UniversalClient
 				for node := range 3 {
-					o := redis.Options{Addr: fmt.Sprint("127.0.0.1:", 1+node), Dialer: b.dial}
-					b.options(&o)
+					o := b.clientOptions(node)
 					if node >= refusing {
 						o.Dialer = well.dial
 					}
-					client := redis.NewClient(&o)
+					client := redis.NewClient(o)
 					defer client.Close()
 					clients = append(clients, b.asWrapped(client))
 				}
