@@ -115,12 +115,20 @@ func (r *Runner) run() {
 
 // exchange sends errands through the client, with their own time-out. Before go-redis 9.24, that also hides them from
 // the client's hooks; some contain owner values, which must not appear in traces. It retries an errand if the
-// connection had already broken, if Redis refused to serve the connection, as during a password change, or if the
-// server does not know the script.
+// connection had already broken or leads to a replica, if Redis refused to serve the connection, as during a password
+// change, or if the server does not know the script.
 func (r *Runner) exchange(batch []*Errand) {
 	client := pipeline.Patient(r.client, errandTime, 0)
-	for attempts := 1; len(batch) > 0; attempts++ {
-		failure := r.exec(client, batch)
+	var sweep pipeline.Sweep
+	for attempts := 0; len(batch) > 0; {
+		var failure error
+		swept := sweep.Try(r.client, func() error {
+			failure = r.exec(client, batch)
+			return failure
+		})
+		if !swept {
+			attempts++
+		}
 		if errors.Is(failure, fault.ErrNoAnswer) {
 			for _, e := range batch {
 				e.cmd = pipeline.NewCommand() // the client still has the other one
@@ -140,7 +148,7 @@ func (r *Runner) exchange(batch []*Errand) {
 			if f == protocol.NoScript && e.Args[0] == "evalsha" {
 				e.Args[0], e.Args[1] = "eval", e.script
 				again = append(again, e)
-			} else if f == protocol.Unanswered && attempts < maxAttempts && !protocol.IsTimeout(err) && r.desk.Context.Err() == nil {
+			} else if pipeline.MayBeOld(err) && attempts < maxAttempts && r.desk.Context.Err() == nil {
 				again = append(again, e)
 			} else if f == protocol.Unsent && protocol.IsAnswer(err) && attempts < maxAttempts {
 				refused, again = true, append(again, e)

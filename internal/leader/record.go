@@ -87,7 +87,7 @@ func (r *inRedis) read(ctx context.Context, verb, key string) (Leader, error) {
 	var reply []any
 	var failure error
 	if !home.Joins(within, func() {
-		reply, failure = pipeline.Persist(within, func() ([]any, error) {
+		reply, failure = pipeline.Persist(within, r.client, func() ([]any, error) {
 			return leaderScript.Run(within, pipeline.Patient(r.client, pipeline.MaxAnswerTime, 0), []string{name, protocol.AboutOf(name)}, recordFields...).Slice()
 		})
 	}) || failure != nil && fault.HasEnded(within) { // else nobody may look at them

@@ -62,7 +62,7 @@ func (w *walk) all(pattern string) {
 	for i, server := range servers {
 		for cursor, first := uint64(0), true; first || cursor != 0; first = false {
 			page, err := inTheEnd(w.ctx, w.m, func() (scanned, error) {
-				return pipeline.Persist(w.ctx, func() (scanned, error) { return scan(w.ctx, server, cursor, pattern) })
+				return pipeline.Persist(w.ctx, server, func() (scanned, error) { return scan(w.ctx, server, cursor, pattern) })
 			})
 			if err != nil {
 				if !w.fail("", fmt.Errorf("server %d of %d: %w", i+1, len(servers), err)) {

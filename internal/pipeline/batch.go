@@ -29,6 +29,7 @@ type Batch[R any] struct {
 	Requests []R
 	Began    time.Time // before anything was sent
 	Full     bool      // there was more to send
+	Swept    bool      // it has failed only because its connection was old: see Sweep
 
 	// User.Pack sets these fields.
 
@@ -54,8 +55,11 @@ func (b *Batch[R]) WasWritten() bool { return b.stamp.writtenAfter() > 0 }
 func (b *Batch[R]) IsCut() bool { return b.ctx.Err() != nil }
 
 // Backoff is like the function Backoff, with one jitter for the whole batch. Requests that were refused together are
-// thus sent again together, and in their order.
+// thus sent again together, and in their order. An old connection causes no pause.
 func (b *Batch[R]) Backoff(failures int) time.Duration {
+	if b.Swept {
+		return 0
+	}
 	if b.jitter == 0 {
 		b.jitter = rand.Float64()
 	}

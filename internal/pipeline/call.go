@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redislock/redislock/internal/fault"
 	"github.com/redislock/redislock/internal/home"
 	"github.com/redislock/redislock/internal/protocol"
@@ -25,18 +27,29 @@ func Within[T any](most time.Duration, f func() (T, error)) (T, error) {
 	return v, err
 }
 
-// maxPersist is the maximum number of times that Persist calls its function.
+// maxPersist is the maximum number of attempts that Persist makes.
 const maxPersist = 5
 
-// Persist calls f, which sends a request that is safe to run twice. It retries if Redis replies that it cannot serve
-// the request yet, or not on this connection, such as while it loads its data or a password is being changed. It
-// retries for about 0.1 s, and only as long as ctx lasts.
-func Persist[T any](ctx context.Context, f func() (T, error)) (T, error) {
-	for attempt := 1; ; attempt++ {
-		v, err := f()
-		if attempt == maxPersist || !protocol.IsAnswer(err) || protocol.Classify(err).Settled() || ctx.Err() != nil {
+// Persist calls f, which uses the client to send a request that is safe to run twice. It retries if the connection
+// breaks, or if Redis replies that it cannot serve the request yet, or not on this connection, such as while it loads
+// its data or a password is being changed. It retries for about 0.1 s, and only as long as ctx lasts.
+func Persist[T any](ctx context.Context, client redis.UniversalClient, f func() (T, error)) (v T, err error) {
+	var sweep Sweep
+	for attempts := 0; ; {
+		swept := sweep.Try(client, func() error {
+			v, err = f()
+			return err
+		})
+		mayPass := MayBeOld(err) || protocol.IsAnswer(err) && !protocol.Classify(err).Settled()
+		if !mayPass || ctx.Err() != nil {
 			return v, err
 		}
-		time.Sleep(Backoff(attempt - 1))
+		if swept {
+			continue
+		}
+		if attempts++; attempts == maxPersist {
+			return v, err
+		}
+		time.Sleep(Backoff(attempts - 1))
 	}
 }

@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"cmp"
 	"runtime"
 	"slices"
 	"time"
@@ -30,7 +31,7 @@ func (s *Server[R]) flush(b *Batch[R]) {
 // Drain sends the server's remaining requests, and retries failed ones a few times. It reports whether there were any.
 // The caller does not hold the monitor.
 func (s *Server[R]) Drain() bool {
-	for round := 0; ; round++ {
+	for round, pauses := 0, 0; ; round++ {
 		s.group.Monitor.LockFirst()
 		s.resend(time.Now())
 		b := s.Take() // also nil if all requests wait for batches in flight
@@ -38,25 +39,28 @@ func (s *Server[R]) Drain() bool {
 		if b == nil {
 			return round > 0
 		}
-		s.sendAll(b, new(pipes))
+		swept := s.sendAll(b, new(pipes))
 		s.group.Monitor.LockFirst()
 		failed := s.Backlog()+s.aside.length > 0
 		s.group.Monitor.Unlock()
-		if failed {
-			time.Sleep(Backoff(round))
+		if failed && !swept {
+			time.Sleep(Backoff(pauses))
+			pauses++
 		}
 	}
 }
 
-// sendAll sends a batch, and then others for as long as there are any.
-func (s *Server[R]) sendAll(b *Batch[R], pipes *pipes) {
+// sendAll sends a batch, and then others for as long as there are any. It reports whether the last one was Swept.
+func (s *Server[R]) sendAll(b *Batch[R], pipes *pipes) (swept bool) {
 	for b != nil {
 		s.exchange(b, pipes)
+		swept = b.Swept
 		var more bool
 		if b, more = s.complete(b); more {
 			b = s.takeSoon()
 		}
 	}
+	return swept
 }
 
 // park waits for the next batch. It returns nil if this goroutine is to end.
@@ -116,7 +120,12 @@ func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 	pipe := s.pipeFor(b, pipes)
 	b.stamp.putOn(b.Cmds[0].Args())
 	_ = pipe.BatchProcess(b.ctx, b.Cmds...)
-	if _, err := pipe.Exec(b.ctx); err != nil {
+	var err error
+	b.Swept = s.sweep.Try(cmp.Or(s.node, s.client), func() error {
+		_, err = pipe.Exec(b.ctx)
+		return err
+	})
+	if err != nil {
 		// Each command has its own error, except for some errors that affect the whole pipeline. If the connection
 		// fails half-way, the client also sets its error on the commands that were already answered.
 		for _, cmd := range b.Cmds {
@@ -135,7 +144,7 @@ func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 			}
 		}
 	}
-	err := b.Cmds[0].Err()
+	err = b.Cmds[0].Err()
 	b.answered = err == nil || protocol.IsAnswer(err)
 }
 
@@ -151,12 +160,14 @@ func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 		s.way.observe(now.Sub(b.Began), b.stamp.writtenAfter(), now)
 	}
 	again, failed := s.user.TakeIn(b, now)
-	if failed {
+	switch {
+	case b.Swept: // nothing was learned about the server
+	case failed:
 		s.failures++
 		if s.failures > 1 {
 			s.resumeAt = now.Add(Backoff(s.failures))
 		}
-	} else {
+	default:
 		s.failures, s.resumeAt = 0, time.Time{}
 	}
 	for _, r := range slices.Backward(again) {

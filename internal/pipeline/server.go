@@ -114,6 +114,8 @@ type Server[R Request[R]] struct {
 
 	wentAlone bool // the latest batch has only requests that go first, though others were pending
 
+	sweep Sweep // needs no monitor
+
 	way        RoundTrip
 	mostAtOnce int // the limit on batches in flight that the client's pool allows
 

@@ -44,7 +44,7 @@ func (k *Keeper) Convert(c *lock.Conversion) {
 	// No other request can renew the lease meanwhile, so an attempt is soon given up. The estimate of the round trip
 	// takes a while to rise, so the time that the last conversion needed counts as well.
 	s := k.shardOf(t.line.slot)
-	k.askUntil(max(4*s.Way().Takes(), min(2*s.converting, t.TTL/4), t.TTL/16), func(patience time.Duration) (any, error) {
+	k.askUntil(s, max(4*s.Way().Takes(), min(2*s.converting, t.TTL/4), t.TTL/16), func(patience time.Duration) (any, error) {
 		return k.request(t.line.slot, patience, ask.Append(nil, new(protocol.Loaded)))
 	}, func(sent time.Time, v any, err error) bool {
 		ask.Again = ask.Again || !protocol.IsAnswer(err)

@@ -15,13 +15,19 @@ import (
 // askUntil calls ask repeatedly in a new goroutine until heard returns false. It calls ask without the mutex and heard
 // with it. Because a connection may have gone silent, the first attempt has patience to get an answer, and each later
 // one twice as long as the one before.
-func (k *Keeper) askUntil(patience time.Duration, ask func(patience time.Duration) (any, error), heard func(sent time.Time, v any, err error) (again bool)) {
+func (k *Keeper) askUntil(s *shard, patience time.Duration, ask func(patience time.Duration) (any, error), heard func(sent time.Time, v any, err error) (again bool)) {
 	k.Running.Add(1) // so that Close joins it
 	go func() {
 		defer k.Running.Done()
-		for attempt := 0; ; attempt++ {
+		var sweep pipeline.Sweep
+		for attempt := 0; ; {
+			var v any
+			var err error
 			sent := time.Now()
-			v, err := ask(min(pipeline.MaxAnswerTime, min(pipeline.MaxAnswerTime, patience)<<min(attempt, 10)))
+			swept := sweep.Try(s.Client, func() error {
+				v, err = ask(min(pipeline.MaxAnswerTime, min(pipeline.MaxAnswerTime, patience)<<min(attempt, 10)))
+				return err
+			})
 			k.Mu.Lock()
 			again, sendRest := heard(sent, v, err), k.SendRest
 			k.Exit()
@@ -31,7 +37,10 @@ func (k *Keeper) askUntil(patience time.Duration, ask func(patience time.Duratio
 				}
 				return
 			}
-			time.Sleep(pipeline.Backoff(attempt))
+			if !swept {
+				time.Sleep(pipeline.Backoff(attempt))
+				attempt++
+			}
 		}
 	}()
 }

@@ -26,8 +26,9 @@ func (k *Keeper) SetLimit(ctx context.Context, key string, limit int64) error {
 	go func() {
 		defer k.Running.Done()
 		ask := protocol.SetLimit{Keys: protocol.NewKeyArgs(key, key, sl.fence, sl.absent).All(), Limit: limit, Grants: sl.grants}
-		_, err := pipeline.Persist(within, func() (any, error) {
-			return k.clientFor(sl, pipeline.MaxAnswerTime).Do(context.Background(), ask.Append(nil, new(protocol.Loaded))...).Result()
+		client := k.clientFor(sl, pipeline.MaxAnswerTime)
+		_, err := pipeline.Persist(within, client, func() (any, error) {
+			return client.Do(context.Background(), ask.Append(nil, new(protocol.Loaded))...).Result()
 		})
 		answer <- err
 	}()

@@ -294,7 +294,7 @@ func (k *Keeper) askWhoFollows(c *lock.Cohort) {
 		x.inFlight = true
 	}
 	known, until, serverClock := true, time.Time{}, &s.Clock
-	k.askUntil(max(4*s.Way().Takes(), min(pipeline.StallAfter, t.TTL/8)), func(patience time.Duration) (v any, err error) {
+	k.askUntil(s, max(4*s.Way().Takes(), min(pipeline.StallAfter, t.TTL/8)), func(patience time.Duration) (v any, err error) {
 		time.Sleep(time.Until(until)) // after this, the previous attempt is too late to take effect
 		k.Mu.Lock()
 		until = time.Now().Add(max(minTimely, min(4*s.Way().Takes(), patience)))
@@ -310,6 +310,9 @@ func (k *Keeper) askWhoFollows(c *lock.Cohort) {
 		if known && protocol.Classify(err) == protocol.NoScript {
 			known = false
 			v, err = k.request(t.line.slot, patience, ask.Append(nil, known))
+		}
+		if protocol.Classify(err).Refused() {
+			until = time.Time{} // it has arrived, and has not run
 		}
 		return v, err
 	}, func(sent time.Time, v any, err error) (again bool) {

@@ -164,8 +164,11 @@ func (k *Keeper) outvoted(v *vote, now time.Time) {
 
 	if v.Answered() < k.majority {
 		t.SetFailure(v.noMajority())
-		if b.rounds++; b.rounds == 1 {
+		if b.rounds == 0 {
 			b.since = v.Began
+		}
+		if b.rounds == 0 || !v.swept {
+			b.rounds++
 		}
 		if b.barred(k.majority) {
 			t.Abandon(fault.Causes(fault.ErrNotAcquired, t.Failure())) // to try again would be in vain

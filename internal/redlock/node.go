@@ -84,6 +84,9 @@ func (s *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, faile
 			if s.Failed(&o.Attempt, b, err, now) {
 				o.Uncertain = true
 			}
+			if b.Swept && o.vote != nil {
+				o.vote.swept = true
+			}
 			if server.MayBeReplaced(err) {
 				s.ForgetClock()
 			}
@@ -91,7 +94,7 @@ func (s *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, faile
 				break
 			}
 			if o.Failure.Refused() {
-				s.PutAside(o, now.Add(pipeline.Backoff(int(o.Attempts))), now)
+				s.PutAside(o, now.Add(b.Backoff(int(o.Attempts))), now)
 			} else {
 				again = append(again, o)
 			}

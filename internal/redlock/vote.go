@@ -25,6 +25,7 @@ type vote struct {
 	ttlArg    any // the TTL in ms, as an argument of commands
 	decided   bool
 	again     bool // nodes that are missing have been asked again, or will be
+	swept     bool // an old connection has kept a node from answering
 	timer     *time.Timer
 
 	// These are set only for an extension.

@@ -69,10 +69,13 @@ func (s *Server[R]) ReadClock(sent, received time.Time, server time.Duration) (c
 	return contradicts
 }
 
-// Failed counts an attempt that has settled nothing. It reports whether Redis may have carried it out all the same.
+// Failed counts an attempt that has settled nothing, unless an old connection was to blame. It reports whether Redis may
+// have carried it out all the same.
 func (s *Server[R]) Failed(a *Attempt, b *pipeline.Batch[R], err error, now time.Time) (mayHaveRun bool) {
 	s.amiss(a, err, now)
-	a.Attempts++
+	if !b.Swept {
+		a.Attempts++
+	}
 	return a.Failure.MayHaveRun() && b.WasWritten() // a limiter may have refused to send it
 }
 

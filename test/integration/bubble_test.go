@@ -33,6 +33,7 @@ type bubble struct {
 	manager *redislock.LockManager
 	frozen  atomic.Bool                // nothing gets through any more, in either direction
 	deaf    atomic.Bool                // connections end when they subscribe
+	replica atomic.Bool                // all connections refuse writes
 	ear     atomic.Pointer[bubbleConn] // the connection that subscribed last, but for those of notices
 
 	// linesLeft, if above 0, is how many more lines of replies come through. With the
@@ -187,6 +188,7 @@ type bubbleConn struct {
 	closed  sync.Once
 	silent  atomic.Bool
 	loses   atomic.Bool // the next answer
+	demoted atomic.Bool // it leads to a former master
 }
 
 func newBubbleConn(conn net.Conn, b *bubble) *bubbleConn {
@@ -223,9 +225,13 @@ func (c *bubbleConn) Write(p []byte) (int, error) {
 		c.bubble.swallows.Store(nil)
 		c.silent.Store(true)
 	}
+	request := bytes.Clone(p)
+	if c.demoted.Load() || c.bubble.replica.Load() {
+		request = asRefusedByReplica(p)
+	}
 	if !c.bubble.frozen.Load() && !c.silent.Load() {
 		select {
-		case c.written <- bytes.Clone(p):
+		case c.written <- request:
 		case <-c.ended:
 			return 0, net.ErrClosed
 		}
