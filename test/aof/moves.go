@@ -9,6 +9,10 @@ import (
 // part of the history. MIGRATE shows as RESTORE-ASKING at the target, and then as DEL at
 // the source.
 
+// Arrived is the command of the entry that stands for a key with a deadline that has come to the target. Its arguments
+// are the key and the new deadline. That is later than at the source, as MIGRATE sends the time that is left.
+const Arrived = "ARRIVED"
+
 // Timed returns the entries of a server with the times that are known of each.
 func Timed(entries []Entry, ttl func(value string) (int64, bool)) []Entry {
 	log := Replay(entries, ttl)
@@ -42,13 +46,13 @@ func Moved(source, target []Entry, about func(name string) bool) []Entry {
 		target[i].Step = -target[i].Step // not to be taken for one with the source's of that number
 	}
 	arrived := make(map[string]bool)
-	target = slices.DeleteFunc(target, func(e Entry) bool {
-		restored := strings.HasPrefix(e.Args[0], "RESTORE")
-		if restored {
+	for i, e := range target {
+		if strings.HasPrefix(e.Args[0], "RESTORE") {
 			arrived[e.Args[1]] = true
+			target[i].Args = []string{Arrived, e.Args[1], e.Args[2]}
 		}
-		return restored
-	})
+	}
+	target = slices.DeleteFunc(target, func(e Entry) bool { return e.Args[0] == Arrived && e.Args[2] == "0" })
 	last := make(map[string]int) // entry of the source that is about a key
 	for i, e := range source {
 		for _, name := range e.names() {

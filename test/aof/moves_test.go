@@ -39,6 +39,16 @@ func TestHistoryOfASlotThatIsMoved(t *testing.T) {
 	require.Equal(t, []string{"SET k a"}, plain(Renumbered(Moved(timed(0, "SET k a"), timed(0, "SET redislock:mark:{t} 1"), about))))
 }
 
+func TestMovedKeyHasTheDeadlineOfTheTarget(t *testing.T) {
+	source := timed(100, "SET k a PXAT 500", "DEL k")
+	target := timed(95, "RESTORE-ASKING k 505 x ABSTTL")
+	all := Renumbered(Moved(source, target, func(string) bool { return true }))
+	require.Equal(t, []string{"SET k a PXAT 500", "ARRIVED k 505"}, plain(all))
+	key := Replay(all, nil).Keys["k"]
+	require.Equal(t, []Deadline{{1, 500}, {2, 505}}, key.Holds[0].Deadlines)
+	require.Len(t, key.Facts, 1, "nobody has prolonged it")
+}
+
 func TestEntriesAreSplitBehindAMark(t *testing.T) {
 	all := timed(0, "SET k a", "SET redislock:mark:{s} 7", "DEL k")
 	until, after, ok := AfterMark(all, "7")

@@ -72,6 +72,12 @@ func (r *replayer) apply(e Entry) {
 	case Rewound:
 		r.rewound(args)
 		return
+	case Arrived:
+		if hold := r.held[args[0]]; hold != nil {
+			at, _ := parseInt(args[1])
+			hold.Deadlines = append(hold.Deadlines, Deadline{r.step, at})
+		}
+		return
 	case "PUBLISH", "SCRIPT", "FUNCTION":
 		return
 	case "DEL", "UNLINK":

@@ -233,7 +233,7 @@ func change(s *sharers.State, sets map[string]*map[string]float64, name string, 
 		if len(args) == 4 {
 			s.Ends, _ = parseInt(args[3])
 		}
-	case "PEXPIREAT":
+	case "PEXPIREAT", aof.Arrived:
 		s.Ends, _ = parseInt(args[1])
 	}
 	return true, false

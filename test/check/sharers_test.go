@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/test/aof"
 	"github.com/redislock/redislock/test/check"
 	"github.com/redislock/redislock/test/history"
 )
@@ -182,5 +183,16 @@ func TestChecksOfSharersFindWhatIsWrong(t *testing.T) {
 			tt.spoil(&in)
 			verify(t, in, tt.guarantee, tt.checker, true)
 		})
+	}
+}
+
+// A script does not extend a key that has gained enough time by a move to another server.
+func TestKeyOfSharersMayLastLongerAfterAMove(t *testing.T) {
+	for command, broken := range map[string]bool{aof.Arrived: false, "PUBLISH": true} {
+		w := newWorld()
+		company(w)
+		in := w.input()
+		last(in.Entries, "PEXPIREAT", "k").Args[0] = command
+		verify(t, in, "G14", "sharers", broken)
 	}
 }
