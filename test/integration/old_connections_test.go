@@ -204,3 +204,18 @@ func TestLockAfterARestartOfRedisByTLS(t *testing.T) {
 	server.Run()
 	require.NoError(t, acquire(t, m, "key", time.Minute).Unlock())
 }
+
+// The old master lives on as a replica, so the client's connections to it stay open.
+func TestBreakAfterAFailoverBehindOneAddress(t *testing.T) {
+	former := redistest.Start(t, "--repl-diskless-sync-delay", "0")
+	master := startReplica(t, former)
+	held := acquire(t, newManager(t, former.Client(nil)), "key", time.Minute)
+	endpoint := newAddress(former.Addr)
+	client := endpoint.client(t)
+	m := newManager(t, client)
+	openConnections(t, client, 10)
+	handOverTo(t, former, master)
+	endpoint.leadsTo.Store(&master.Addr)
+	require.NoError(t, m.Break(ctx, "key", idOf(held)))
+	require.Zero(t, master.Client(nil).Exists(ctx, "key").Val())
+}
