@@ -190,15 +190,10 @@ func TestReplicaIsNotAskedWithoutPause(t *testing.T) {
 
 // go-redis checks an idle connection before it uses it, but not if the connection is by TLS.
 func TestLockAfterARestartOfRedisByTLS(t *testing.T) {
-	config, files := certificate(t)
-	addr, port := freeAddr(t)
-	server := redistest.Start(t, "--tls-port", port,
-		"--tls-cert-file", files+".crt", "--tls-key-file", files+".key", "--tls-ca-cert-file", files+".crt")
+	server, addr, config := startTLSServer(t)
 	client := redis.NewClient(&redis.Options{Addr: addr, TLSConfig: config})
-	defer client.Close()
-	m, err := redislock.NewLockManager(client)
-	require.NoError(t, err)
-	defer m.Close()
+	t.Cleanup(func() { client.Close() })
+	m := newManager(t, client)
 	openConnections(t, client, 10)
 	server.Kill()
 	server.Run()

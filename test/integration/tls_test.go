@@ -25,13 +25,20 @@ import (
 
 // The kinds of clients that speak to Redis by TLS: see TestSuiteOfClients.
 
-// startTLS starts a server that asks its clients for a certificate, and has one.
+// startTLSServer starts a server that asks its clients for a certificate, and has one. It also returns the address and
+// the configuration with which a client reaches it by TLS.
+func startTLSServer(t *testing.T) (*redistest.Server, string, *tls.Config) {
+	config, files := certificate(t)
+	addr, port := freeAddr(t)
+	server := redistest.Start(t, "--tls-port", port, "--tls-auth-clients", "yes",
+		"--tls-cert-file", files+".crt", "--tls-key-file", files+".key", "--tls-ca-cert-file", files+".crt")
+	return server, addr, config
+}
+
+// startTLS has a topology use such a server.
 func startTLS(protocol int) func(*testing.T, *ground, *topology) {
 	return func(t *testing.T, _ *ground, on *topology) {
-		config, files := certificate(t)
-		addr, port := freeAddr(t)
-		redistest.Start(t, "--tls-port", port, "--tls-auth-clients", "yes",
-			"--tls-cert-file", files+".crt", "--tls-key-file", files+".key", "--tls-ca-cert-file", files+".crt")
+		_, addr, config := startTLSServer(t)
 		client := func(protocol int) redis.UniversalClient {
 			return redis.NewClient(&redis.Options{Addr: addr, TLSConfig: config, Protocol: protocol})
 		}
