@@ -29,6 +29,15 @@ var (
 	// left the line before its turn.
 	ErrReleased = errs.ErrReleased
 
+	// ErrNotReleased matches the error of Do and its relatives if nothing but the release went wrong: the function
+	// returned nil under the lock, and Redis has not confirmed the release. Do not repeat the work. The manager keeps
+	// trying, and the lock ends with its lease. Test for it first, because the error also matches its cause, such as
+	// context.DeadlineExceeded.
+	//
+	// Do passes on the error of its function. So a function that gets ErrNotReleased from a nested call must finish its
+	// own work before it returns that error.
+	ErrNotReleased = errs.ErrNotReleased
+
 	// ErrReentrant means that the call would wait for its own caller: its context belongs to a lock or a session that
 	// already holds the key, like the context that Do passes to its function. See WithReentry, or LockManager.Session
 	// for work that should wait.

@@ -77,6 +77,10 @@ func (m *LockManager) opened(err error) (*LockManager, error) {
 	return m, nil
 }
 
+// Prefix returns the prefix that the manager puts before every key (WithPrefix). Methods take keys without it. The keys
+// that the manager reports, as in Info, Event, Error and Lock.Tokens, include it: strings.TrimPrefix converts them.
+func (m *LockManager) Prefix() string { return m.manager.Opts.Prefix }
+
 // Lock starts to acquire the key and returns at once; Wait returns the outcome. Acquire combines the two. Callers in
 // all processes get the lock in the order in which Redis received their requests. A caller whose turn has not come when
 // ctx ends leaves the line. Once acquired, the lock lasts for ttl, even if ctx ends.
@@ -133,7 +137,10 @@ var _ Doer = (*LockManager)(nil)
 //
 // Do returns the reason why the lock was not acquired, or else the result of fn. That result is joined with ErrLost if
 // the lock was lost in the meantime, or with the network error if the lock could not be released; errors.Is finds both
-// parts. Do takes as long as Acquire, fn and Unlock together.
+// parts. If fn returned nil and only the release failed, the error matches ErrNotReleased: the work is done.
+//
+// Do takes as long as Acquire, fn and Unlock together. Once ctx has ended, it waits at most 1 s for the release, which
+// continues in the background.
 //
 // A call that uses fn's context to ask the same manager for the same key would wait for fn itself. While the lock is
 // held, such a call fails at once with ErrReentrant.

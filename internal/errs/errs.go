@@ -17,10 +17,11 @@ var (
 	ErrNotHeld         = errors.New("lock not held")
 	ErrLost            = errors.New("lock lost")
 	ErrReleased        = errors.New("lock released")
-	ErrReentrant       = errors.New("the context's own lock holds the key: see WithReentry, or wait with a context of another Session")
+	ErrNotReleased     = errors.New("the function succeeded, but the release is not confirmed")
+	ErrReentrant       = errors.New("the context's own lock holds the key")
 	ErrClosed          = errors.New("lock manager closed")
 	ErrQueueFull       = errors.New("lock queue full")
-	ErrLimit           = errors.New("no such permits")
+	ErrLimit           = errors.New("semaphore limit does not fit the request")
 	ErrInvalidArgument = errors.New("invalid argument")
 )
 

@@ -52,7 +52,7 @@ func (l *Lock) acquireAll() {
 	}
 	released := table.releaseAll(b.locks)
 	table.ExitAndSend(within, releaseWithin)
-	_ = table.awaitReleases(within, released) // failures are logged, and the manager keeps trying
+	_ = table.awaitReleases(within, 0, released) // failures are logged, and the manager keeps trying
 
 	table.Mu.Lock()
 	defer table.Exit()

@@ -86,8 +86,8 @@ func (l *Lock) admit(secret ownvalue.Secret, around *scope) error {
 	if table.Ended != nil {
 		return table.Ended
 	}
-	if around != nil && table.reentrant(l.Key, around, l.Began) != nil {
-		return l.asRefusal(errs.ErrReentrant)
+	if outer := table.reentrant(l.Key, around, l.Began); outer != nil {
+		return l.reentryRefusal(outer)
 	}
 	table.number(&l.Lease)
 	if err := table.backend.Admit(&l.Lease, secret); err != nil {

@@ -45,14 +45,18 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 	}
 }
 
+// releaseGrace is how long Run waits for the release once its context has ended.
+const releaseGrace = time.Second
+
 // Run runs fn while the lock is held, and then releases the lock. public is the lock's public value.
 func (l *Lock) Run(public any, fn func(ctx context.Context) error) (err error) {
+	parent := l.ctx
 	defer func() {
-		if released := l.Relinquish(context.Background()); released != nil {
+		if released := l.relinquish(parent, releaseGrace); released != nil {
 			err = l.doneWith(err, released)
 		}
 	}()
-	ctx, cancel := l.Context(l.ctx, public)
+	ctx, cancel := l.Context(parent, public)
 	defer cancel()
 	return fn(ctx)
 }
@@ -69,6 +73,11 @@ func (l *Lock) doneWith(err, released error) error {
 		reason = errs.Causes(errs.ErrLost, errs.ErrTakenAway) // only the release noticed the loss
 	case errors.Is(released, errs.ErrNotHeld):
 		return err // fn has released it
+	case err == nil:
+		reason = errs.Causes(errs.ErrNotReleased, released)
+	}
+	if errors.Is(err, errs.ErrNotReleased) && errors.Is(reason, errs.ErrLost) {
+		err = errors.New(err.Error()) // from a nested call, which does not know that more than its release went wrong
 	}
 	if err != nil {
 		reason = fmt.Errorf("%w; the function returned: %w", reason, err)

@@ -1,6 +1,8 @@
 package lock
 
 import (
+	"fmt"
+
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/mode"
 )
@@ -12,7 +14,7 @@ import (
 // others do.
 func (l *Lock) reenter(outer *Lock) bool {
 	table := l.table
-	if !l.IsShared() && outer.IsShared() || outer.InRedis().IsConverting() || outer.Mode() == mode.Permits || outer.HasChosenValue() {
+	if !l.canShareWith(outer) {
 		return false
 	}
 	outer.LeaveLocalHandover() // nobody may be handed the key until the new lock is released as well
@@ -45,6 +47,23 @@ func (l *Lock) reenter(outer *Lock) bool {
 	l.atEndOfWait(func() { delete(table.reentries, l) })
 	l.askToExtend(l.TTL) // see ExtensionEnded
 	return true
+}
+
+// canShareWith reports whether outer's lease would serve the new lock.
+func (l *Lock) canShareWith(outer *Lock) bool {
+	return (l.IsShared() || !outer.IsShared()) &&
+		!outer.InRedis().IsConverting() && outer.Mode() != mode.Permits && !outer.HasChosenValue()
+}
+
+// reentryRefusal returns the error of a call that would wait for outer. It advises WithReentry only where that helps.
+func (l *Lock) reentryRefusal(outer *Lock) error {
+	advice := "wait with a context of another Session"
+	withReentry := *l.Options
+	withReentry.Reenters = true
+	if withReentry.checkReentry(l.verb) == nil && l.canShareWith(outer) {
+		advice = "see WithReentry, or " + advice
+	}
+	return l.asRefusal(fmt.Errorf("%w: %s", errs.ErrReentrant, advice))
 }
 
 // failReentries fails the re-entries that wait for a longer lease.

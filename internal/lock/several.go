@@ -85,9 +85,9 @@ func (l *Lock) admitAll() error {
 		return errs.ErrClosed
 	}
 	for _, key := range l.multiKey.keys {
-		if table.reentrant(key, l.multiKey.around, l.Began) != nil {
+		if outer := table.reentrant(key, l.multiKey.around, l.Began); outer != nil {
 			l.Key = key
-			return l.asRefusal(errs.ErrReentrant)
+			return l.reentryRefusal(outer)
 		}
 	}
 	return nil

@@ -2,8 +2,6 @@ package lock
 
 import (
 	"container/heap"
-	"context"
-	"fmt"
 	"math"
 	"time"
 
@@ -52,10 +50,7 @@ func (table *Table) failOverdue() {
 			t.Abandon(t.overdue())
 			return
 		}
-		t.AnswerUnlock(errs.Causes(
-			fmt.Errorf("%w within %v, the manager keeps trying until the lease ends", errs.ErrNoAnswer, min(t.TTL, MaxUnlock)),
-			context.DeadlineExceeded,
-		))
+		t.AnswerUnlock(unconfirmedWithin(min(t.TTL, MaxUnlock)))
 	})
 }
 

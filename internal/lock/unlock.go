@@ -27,7 +27,10 @@ func (l *Lock) Release(ctx context.Context) error {
 }
 
 // Relinquish is Release, but its error names neither the call nor the key. The caller does not hold the mutex.
-func (l *Lock) Relinquish(ctx context.Context) error {
+func (l *Lock) Relinquish(ctx context.Context) error { return l.relinquish(ctx, 0) }
+
+// relinquish releases the lock, and waits for Redis until grace after ctx has ended.
+func (l *Lock) relinquish(ctx context.Context, grace time.Duration) error {
 	if l.IsNone() {
 		return errs.ErrNotHeld
 	}
@@ -35,7 +38,7 @@ func (l *Lock) Relinquish(ctx context.Context) error {
 		return errs.Invalid("context is nil")
 	}
 	if l.multiKey != nil {
-		return l.unlockAll(ctx)
+		return l.unlockAll(ctx, grace)
 	}
 	table := l.table
 	table.Mu.Lock()
@@ -58,7 +61,7 @@ func (l *Lock) Relinquish(ctx context.Context) error {
 		return nil
 	}
 	released.AwaitRelease(now)
-	return released.ExitAndWait(ctx)
+	return released.exitAndWait(ctx, grace)
 }
 
 // exitWhenFormed releases the mutex. If the lease's local handover does not know yet who follows, it waits for Redis to
@@ -101,27 +104,56 @@ func (l *Lock) endForCaller() {
 }
 
 // ExitAndWait follows AwaitRelease. It releases the mutex and returns the outcome, or an error once ctx has ended.
-func (t *Lease) ExitAndWait(ctx context.Context) error {
+func (t *Lease) ExitAndWait(ctx context.Context) error { return t.exitAndWait(ctx, 0) }
+
+func (t *Lease) exitAndWait(ctx context.Context, grace time.Duration) error {
 	table := t.table
-	if ctx.Done() != nil {
-		stop := context.AfterFunc(ctx, func() {
-			table.Mu.Lock()
-			defer table.Exit()
-			t.AnswerUnlock(errs.OfContext(ctx, errGoesOn))
-		})
-		defer stop()
-	}
 	sendRest := table.SendRest
 	table.Exit()
 	if sendRest != nil {
 		go sendRest() // only the client's timeouts bound it, and this call must not wait for those
 	}
+	if ctx.Done() != nil {
+		defer table.limitRelease(ctx, grace, t.AnswerUnlock)()
+	}
 	t.cleaned.Wait()
 	return t.cleanErr
 }
 
+// limitRelease calls giveUp, with the mutex held, grace after ctx has ended, unless stop is called first. The caller
+// does not hold the mutex.
+func (table *Table) limitRelease(ctx context.Context, grace time.Duration, giveUp func(reason error)) (stop func()) {
+	stopped := make(chan struct{})
+	stopWatching := context.AfterFunc(ctx, func() {
+		reason := errs.OfContext(ctx, errGoesOn)
+		if grace > 0 {
+			reason = unconfirmedWithin(grace)
+			select {
+			case <-time.After(grace):
+			case <-stopped:
+				return
+			}
+		}
+		table.Mu.Lock()
+		defer table.Exit()
+		giveUp(reason)
+	})
+	return func() {
+		stopWatching()
+		close(stopped)
+	}
+}
+
+// unconfirmedWithin returns the error of a release that Redis has not answered in time.
+func unconfirmedWithin(d time.Duration) error {
+	return errs.Causes(
+		fmt.Errorf("%w within %v, the manager keeps trying until the lease ends", errs.ErrNoAnswer, d),
+		context.DeadlineExceeded,
+	)
+}
+
 // unlockAll is Relinquish for several keys. The caller does not hold the mutex.
-func (l *Lock) unlockAll(ctx context.Context) error {
+func (l *Lock) unlockAll(ctx context.Context, grace time.Duration) error {
 	table, b := l.table, l.multiKey
 	table.Mu.Lock()
 	l.LoseIfExpired(time.Now())
@@ -141,7 +173,7 @@ func (l *Lock) unlockAll(ctx context.Context) error {
 	}
 	released := table.releaseAll(b.locks)
 	table.ExitAndSend(ctx, min(l.TTL, MaxUnlock))
-	err := table.awaitReleases(ctx, released)
+	err := table.awaitReleases(ctx, grace, released)
 	if loss != nil {
 		return loss
 	}
@@ -169,17 +201,14 @@ func (table *Table) releaseAll(locks []*Lock) (released []*Lock) {
 	return released
 }
 
-// awaitReleases waits until Redis has confirmed the releases, or ctx has ended. The caller
+// awaitReleases waits until Redis has confirmed the releases, or until grace after ctx has ended. The caller
 // does not hold the mutex.
-func (table *Table) awaitReleases(ctx context.Context, released []*Lock) error {
-	stop := context.AfterFunc(ctx, func() {
-		table.Mu.Lock()
-		defer table.Exit()
+func (table *Table) awaitReleases(ctx context.Context, grace time.Duration, released []*Lock) error {
+	defer table.limitRelease(ctx, grace, func(reason error) {
 		for _, p := range released {
-			p.AnswerUnlock(errs.OfContext(ctx, errGoesOn))
+			p.AnswerUnlock(reason)
 		}
-	})
-	defer stop()
+	})()
 	var reasons []error
 	for _, p := range released {
 		p.cleaned.Wait()
