@@ -1,0 +1,40 @@
+package api
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/test/integration/harness"
+)
+
+func TestErrorSaysThatAKeyHoldsOtherData(t *testing.T) {
+	client := redistest.Start(t).Client(nil)
+	m := harness.NewManager(t, client)
+	require.NoError(t, client.HSet(ctx, "hash", "name", "Ann").Err())
+	require.NoError(t, client.Set(ctx, "string", "Ann", 0).Err())
+	require.NoError(t, client.Set(ctx, "lock", "of another program", time.Hour).Err())
+	for _, key := range []string{"hash", "string"} {
+		_, err := m.Acquire(ctx, key, time.Minute, redislock.WithWaitTimeout(time.Second))
+		require.ErrorContains(t, err, "the application's own data", key)
+		require.ErrorContains(t, err, "WithPrefix", key)
+	}
+	_, err := m.TryLock(ctx, "lock", time.Minute)
+	require.ErrorIs(t, err, redislock.ErrNotAcquired)
+	require.NotContains(t, err.Error(), "own data")
+}
+
+func TestErrorSaysThatAPasswordIsMissing(t *testing.T) {
+	server := redistest.Start(t)
+	require.NoError(t, server.Client(nil).ConfigSet(ctx, "requirepass", "secret").Err())
+	m, err := redislock.NewLockManager(server.Client(nil))
+	require.NoError(t, err)
+	defer m.Close()
+	_, err = m.Inspect(ctx, "key")
+	require.ErrorContains(t, err, "the server wants a password")
+	_, err = m.Acquire(ctx, "key", time.Minute)
+	require.ErrorContains(t, err, "the server wants a password")
+}

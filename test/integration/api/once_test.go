@@ -1,0 +1,217 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/test/integration/harness"
+)
+
+// A cache has one entry, which is slow to make.
+type cache struct {
+	mu    sync.Mutex
+	value string
+	loads int
+	takes time.Duration
+	err   error // of load
+}
+
+func (c *cache) get(context.Context) (string, bool, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.value, c.value != "", nil
+}
+
+func (c *cache) load(ctx context.Context) (string, error) {
+	c.mu.Lock()
+	c.loads++
+	takes := c.takes
+	c.mu.Unlock()
+	select {
+	case <-time.After(takes):
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.err == nil {
+		c.value = "loaded"
+	}
+	return c.value, c.err
+}
+
+func (c *cache) once(ctx context.Context, m *redislock.LockManager) (string, error) {
+	return redislock.Once(ctx, m, "entry", time.Second, c.get, c.load)
+}
+
+// crowd has n callers of each manager ask for the entry, and returns what they got.
+func (c *cache) crowd(n int, managers ...*redislock.LockManager) (values []string, errs []error) {
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	for _, m := range managers {
+		for range n {
+			wg.Go(func() {
+				value, err := c.once(ctx, m)
+				mu.Lock()
+				defer mu.Unlock()
+				values, errs = append(values, value), append(errs, err)
+			})
+		}
+	}
+	wg.Wait()
+	return values, errs
+}
+
+func TestOneLoadsWhatAllWant(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		c := &cache{takes: 10 * time.Second} // longer than the TTL
+		start := time.Now()
+		values, errs := c.crowd(20, b.Manager, b.Another(t).Manager, b.Another(t).Manager)
+		for i, err := range errs {
+			require.NoError(t, err)
+			require.Equal(t, "loaded", values[i])
+		}
+		require.Len(t, errs, 60)
+		require.Equal(t, 1, c.loads)
+		require.WithinDuration(t, start.Add(c.takes), time.Now(), 100*time.Millisecond)
+		require.False(t, b.Server.Exists("entry"))
+	})
+}
+
+// Those of the same process do not each ask a backend that is down.
+func TestErrorOfLoadIsToldToThoseWhoWait(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		c := &cache{takes: time.Second, err: errors.New("backend is down")}
+		_, errs := c.crowd(20, b.Manager, b.Another(t).Manager)
+		for _, err := range errs {
+			require.Equal(t, c.err, err, "not as it was")
+		}
+		require.Equal(t, 2, c.loads, "one of each process")
+		c.err = nil
+		value, err := c.once(ctx, b.Manager)
+		require.NoError(t, err)
+		require.Equal(t, "loaded", value)
+	})
+}
+
+func TestErrorOfGetIsReturned(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		broken := errors.New("cache is down")
+		c := &cache{}
+		for failsAt := 1; failsAt <= 2; failsAt++ { // before the lock is held, and then
+			calls := 0
+			_, err := redislock.Once(ctx, b.Manager, "entry", time.Second, func(context.Context) (string, bool, error) {
+				if calls++; calls == failsAt {
+					return "", false, broken
+				}
+				return "", false, nil
+			}, c.load)
+			require.Equal(t, broken, err)
+			require.Zero(t, c.loads)
+		}
+	})
+}
+
+func TestAnotherLoadsAfterTheLoaderHasDied(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		c := &cache{takes: time.Hour}
+		dying, end := context.WithCancel(ctx)
+		var died sync.WaitGroup
+		died.Go(func() { _, _ = c.once(dying, b.Manager) })
+		synctest.Wait()
+		b.Frozen.Store(true)
+		c.mu.Lock()
+		c.takes = 0
+		c.mu.Unlock()
+		start := time.Now()
+		value, err := c.once(ctx, b.Another(t).Manager)
+		require.NoError(t, err)
+		require.Equal(t, "loaded", value)
+		require.WithinDuration(t, start.Add(time.Second), time.Now(), 50*time.Millisecond)
+		end()
+		b.Frozen.Store(false)
+		died.Wait()
+		time.Sleep(time.Minute)
+	})
+}
+
+// The end of a caller's context affects only that caller, whether it loads or waits.
+func TestCancelledCallOfOnceIsNobodyElses(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		c := &cache{takes: 10 * time.Second}
+		var calls sync.WaitGroup
+		call := func(after time.Duration) {
+			calls.Go(func() {
+				soon, cancel := context.WithTimeout(ctx, after)
+				defer cancel()
+				start := time.Now()
+				_, err := c.once(soon, b.Manager)
+				if !errors.Is(err, context.DeadlineExceeded) || time.Since(start) != after {
+					t.Error("after", time.Since(start), err)
+				}
+			})
+			synctest.Wait()
+		}
+		call(3 * time.Second) // it loads
+		call(2 * time.Second) // it waits
+		value, err := c.once(ctx, b.Manager)
+		require.NoError(t, err)
+		require.Equal(t, "loaded", value)
+		require.Equal(t, 2, c.loads)
+		calls.Wait()
+	})
+}
+
+func TestPanicOfLoadLetsOthersGoOn(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		c := &cache{}
+		var call sync.WaitGroup
+		call.Go(func() {
+			defer func() { _ = recover() }()
+			_, _ = redislock.Once(ctx, b.Manager, "entry", time.Hour, c.get, func(context.Context) (string, error) {
+				time.Sleep(time.Second)
+				panic("in load")
+			})
+			t.Error("the panic was swallowed")
+		})
+		synctest.Wait()
+		value, err := c.once(ctx, b.Manager)
+		require.NoError(t, err)
+		require.Equal(t, "loaded", value)
+		call.Wait()
+	})
+}
+
+func TestOnceWithinItsOwnLoad(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		c := &cache{}
+		_, err := redislock.Once(ctx, b.Manager, "entry", time.Second, c.get, func(ctx context.Context) (string, error) {
+			return c.once(ctx, b.Manager)
+		})
+		require.ErrorIs(t, err, redislock.ErrReentrant)
+	})
+}
+
+// What is wrong with a call is told at once, and not when the value is first missing.
+func TestOnceArguments(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		c := &cache{value: "there"}
+		for _, call := range []func() (string, error){
+			func() (string, error) { return redislock.Once(ctx, b.Manager, "", time.Second, c.get, c.load) },
+			func() (string, error) { return redislock.Once(ctx, b.Manager, "entry", 0, c.get, c.load) },
+			func() (string, error) { return redislock.Once(ctx, b.Manager, "entry", time.Second, nil, c.load) },
+			func() (string, error) { return redislock.Once(ctx, b.Manager, "entry", time.Second, c.get, nil) },
+		} {
+			_, err := call()
+			require.ErrorIs(t, err, redislock.ErrInvalidArgument)
+			require.ErrorContains(t, err, "once")
+		}
+	})
+}

@@ -1,0 +1,96 @@
+package faults
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/test/integration/harness"
+)
+
+// The time-outs of a wrapped client, or of a cluster's, cannot be cut short. If it has none, a call on a silent
+// connection never returns. The manager leaves such a call behind, and goes on with its work.
+
+// withEndlessClient runs a test in a bubble with such a client.
+func withEndlessClient(t *testing.T, test func(t *testing.T, b *harness.Bubble)) {
+	harness.InBubbleOf(t, harness.KindsOfClients()["wrapped, no time-outs"], func(t *testing.T, b *harness.Bubble) {
+		defer b.Cut()
+		test(t, b)
+	})
+}
+
+func TestInspectWorksAgainAfterOneThatHangs(t *testing.T) {
+	withEndlessClient(t, func(t *testing.T, b *harness.Bubble) {
+		_, err := b.Manager.Inspect(ctx, "key")
+		require.NoError(t, err)
+		b.Silence()
+		_, err = b.Manager.Inspect(ctx, "key")
+		require.ErrorContains(t, err, "no answer from Redis")
+
+		time.Sleep(5 * time.Second)
+		_, err = b.Manager.Inspect(ctx, "key")
+		require.NoError(t, err)
+	})
+}
+
+// Each call that hangs occupies one of the application's connections, so they get rarer.
+func TestInspectionsThatHangDoNotPileUp(t *testing.T) {
+	withEndlessClient(t, func(t *testing.T, b *harness.Bubble) {
+		var sent atomic.Int32
+		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if harness.AsksWho(cmds) {
+				sent.Add(1)
+			}
+			return next(ctx, cmds)
+		}))
+		b.Frozen.Store(true)
+		for range 100 {
+			_, err := b.Manager.Inspect(ctx, "key")
+			require.ErrorContains(t, err, "no answer from Redis")
+		}
+		require.EqualValues(t, 6, sent.Load(), "after 0, 10, 30, 70, 150 and 310 s")
+	})
+}
+
+func TestLeaderIsProclaimedAgainAfterARecordThatHangs(t *testing.T) {
+	withEndlessClient(t, func(t *testing.T, b *harness.Bubble) {
+		first := protocol.DigestOf("proclaim.lua")
+		b.Swallows.Store(&first)
+		terms, result := harness.Lead(ctx, b.Manager, 30*time.Second, redislock.WithProclaim("10.0.0.1:80"))
+		term := <-terms
+		defer func() { term.Result <- nil; <-result }()
+
+		time.Sleep(time.Minute)
+		require.Nil(t, b.Swallows.Load())
+		leader, err := b.Manager.Leader(ctx, "key")
+		require.NoError(t, err)
+		require.Equal(t, "10.0.0.1:80", leader.Value)
+	})
+}
+
+// The subscription asks for the database and the server's flags before it watches a key, and changes nothing meanwhile.
+func TestSubscriptionGoesOnAfterAQuestionThatHangs(t *testing.T) {
+	for name, question := range map[string]string{"database": "$4\r\ninfo\r\n", "flags": "notify-keyspace-events"} {
+		t.Run(name, func(t *testing.T) {
+			withEndlessClient(t, func(t *testing.T, b *harness.Bubble) {
+				var log harness.LogBuffer
+				m, err := redislock.NewLockManager(struct{ *redis.Client }{b.Client}, redislock.WithLogger(log.Logger()))
+				require.NoError(t, err)
+				defer m.Close()
+				require.NoError(t, b.Server.Set("key", "foreign"))
+				b.Swallows.Store(&question)
+				m.Lock(ctx, "key", time.Minute)
+
+				time.Sleep(15 * time.Second)
+				require.Equal(t, 1, strings.Count(log.String(), "no answer from Redis within 10s"), log.String())
+			})
+		})
+	}
+}

@@ -1,0 +1,85 @@
+package harness
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/alicebob/miniredis/v2/server"
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+)
+
+// LoseNotices has no manager hear that somebody waits.
+func (b *Bubble) LoseNotices(t *testing.T) {
+	require.NoError(t, b.Client.Ping(ctx).Err()) // with which the server begins
+	b.Server.Server().SetPreHook(func(c *server.Peer, command string, args ...string) bool {
+		notice := command == "PUBLISH" && strings.HasPrefix(args[0], protocol.NoticeChannel)
+		if notice {
+			c.WriteInt(1)
+		}
+		return notice
+	})
+}
+
+// Demote has the present connections refuse writes, as after a failover behind one address. New ones work.
+func (b *Bubble) Demote() {
+	b.Mu.Lock()
+	defer b.Mu.Unlock()
+	for _, c := range b.Conns {
+		c.demoted.Store(true)
+	}
+}
+
+// FillPools leaves ten idle connections in each of the client's pools.
+func (b *Bubble) FillPools(t *testing.T) {
+	synctest.Wait() // a vote may still be under way, and a pipeline that finds its pool busy goes to the other
+	var wg sync.WaitGroup
+	for range 10 {
+		if len(pipeline.Pools(b.Client)) > 1 {
+			wg.Go(func() { assert.ErrorIs(t, b.Client.BLPop(ctx, time.Second, "nothing").Err(), redis.Nil) })
+		}
+		wg.Go(func() {
+			pipe := b.Client.Pipeline()
+			pipe.BLPop(ctx, time.Second, "nothing")
+			_, err := pipe.Exec(ctx)
+			assert.ErrorIs(t, err, redis.Nil)
+		})
+	}
+	wg.Wait()
+	synctest.Wait()
+	for _, pool := range pipeline.Pools(b.Client) {
+		require.GreaterOrEqual(t, pool.IdleConns, uint32(10))
+	}
+}
+
+// Dialed returns how many connections the client has made for lack of an idle one.
+func (b *Bubble) Dialed() (n uint32) {
+	for _, pool := range pipeline.Pools(b.Client) {
+		n += pool.Misses
+	}
+	return n
+}
+
+// SwallowPipelines keeps the pipelines from Redis for two minutes, as if they had been written. It counts the releases
+// among them.
+func (b *Bubble) SwallowPipelines() (releases *atomic.Int32) {
+	releases, until := new(atomic.Int32), time.Now().Add(2*time.Minute)
+	b.AddHook(PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+		if IsRelease(cmds[0]) {
+			releases.Add(1)
+		}
+		AsIfWritten(cmds)
+		time.Sleep(time.Until(until))
+		return next(ctx, cmds)
+	}))
+	return releases
+}

@@ -1,0 +1,141 @@
+package harness
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/sha1"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/redistest"
+)
+
+// An Imitation makes a real Redis behave as the documentation of another server or proxy says. It is no test of that
+// server. It gets each command, with its name in lower case and EVALSHA as EVAL, and returns what Redis is to get instead.
+type Imitation func(command []string) []string
+
+// Answering returns a command that Redis answers with the given error.
+func Answering(text string) []string {
+	return []string{"eval", "return {err = ARGV[1]}", "0", text}
+}
+
+// Without imitates a proxy that does not know these commands.
+func Without(names ...string) Imitation {
+	return func(command []string) []string {
+		for _, name := range names {
+			if command[0] == name {
+				return Answering("ERR unknown command '" + name + "'")
+			}
+		}
+		return command
+	}
+}
+
+// InScripts imitates a server whose scripts get other replies. wrap is a Lua function that is put around redis.call and
+// redis.pcall.
+func InScripts(wrap string) Imitation {
+	return func(command []string) []string {
+		if command[0] == "eval" {
+			command[1] = "local wrap = " + wrap + "\nlocal redis = {call = wrap(redis.call), pcall = wrap(redis.pcall)}\n" + command[1]
+		}
+		return command
+	}
+}
+
+// WithoutTimeInScripts has scripts call, in place of TIME, a command that Redis itself bars there.
+var WithoutTimeInScripts = InScripts(`function(call)
+  return function(name, ...) return call(name == 'TIME' and 'SAVE' or name, ...) end
+end`)
+
+// And returns the imitation of both.
+func (first Imitation) And(second Imitation) Imitation {
+	return func(command []string) []string { return second(first(command)) }
+}
+
+// scriptTexts has the text of each script that an imitation has seen, by its digest.
+var scriptTexts sync.Map
+
+// On makes a client's connections go through the imitation.
+func (change Imitation) On(o *redis.Options) {
+	o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		return &imitatingConn{Conn: conn, change: change}, nil
+	}
+}
+
+type imitatingConn struct {
+	net.Conn
+	change  Imitation
+	written []byte // the beginning of a command
+}
+
+func (c *imitatingConn) Write(p []byte) (int, error) {
+	c.written = append(c.written, p...)
+	var out []byte
+	for {
+		rest := bytes.NewReader(c.written)
+		reader := bufio.NewReader(rest)
+		command, err := readCommand(reader)
+		if err != nil {
+			break
+		}
+		c.written = c.written[len(c.written)-rest.Len()-reader.Buffered():]
+		switch command[0] = strings.ToLower(command[0]); command[0] {
+		case "eval":
+			scriptTexts.Store(fmt.Sprintf("%x", sha1.Sum([]byte(command[1]))), command[1])
+		case "evalsha":
+			if text, ok := scriptTexts.Load(command[1]); ok {
+				command[0], command[1] = "eval", text.(string)
+			}
+		}
+		command = c.change(command)
+		out = fmt.Appendf(out, "*%d\r\n", len(command))
+		for _, arg := range command {
+			out = fmt.Appendf(out, "$%d\r\n%s\r\n", len(arg), arg)
+		}
+	}
+	_, err := c.Conn.Write(out)
+	return len(p), err
+}
+
+// readCommand reads an array of bulk strings.
+func readCommand(r *bufio.Reader) (command []string, err error) {
+	length := func(form string) (n int) {
+		var line string
+		if line, err = r.ReadString('\n'); err == nil {
+			_, err = fmt.Sscanf(line, form, &n)
+		}
+		return n
+	}
+	for n := length("*%d"); n > 0 && err == nil; n-- {
+		arg := make([]byte, length("$%d")+2)
+		if err == nil {
+			_, err = io.ReadFull(r, arg)
+		}
+		command = append(command, string(arg[:len(arg)-2]))
+	}
+	return command, err
+}
+
+// BeforeShards returns clients of an imitated endpoint before several shards: it checks slots, serves them all, and has
+// neither the commands of a cluster nor sharded channels.
+func BeforeShards(t *testing.T) func() *redis.Client {
+	c := redistest.StartCluster(t, 1, 0)
+	return func() *redis.Client {
+		o := &redis.Options{Addr: c.Servers[0].Addr}
+		Without("cluster", "ssubscribe", "readonly").On(o)
+		client := redis.NewClient(o)
+		t.Cleanup(func() { _ = client.Close() })
+		return client
+	}
+}

@@ -1,0 +1,437 @@
+package quorum
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/inside"
+	"github.com/redislock/redislock/test/integration/harness"
+)
+
+// What a process does while some nodes of a quorum are away or slow for it, and what others
+// see of that.
+
+// A process got one node of three in a vote that it lost, and is slow to release it there. It
+// wins the next vote with the two others. To extend the lock it does not count on the first,
+// which is about to lose the key: another process would get that while the lock is held.
+func TestQuorumExtensionCountsOnNoNodeThatIsToReleaseTheKey(t *testing.T) {
+	for name, opts := range map[string][]redislock.LockOption{
+		"Extend":        nil,
+		"WithAutoRenew": {redislock.WithAutoRenew(20 * time.Second)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+				a, b := q.Process(), q.Process()
+				for _, server := range q.Servers[1:] {
+					require.NoError(t, server.Set("key", "foreign"))
+				}
+				a.Ways[0].Meets("retract.lua", harness.Fate{Before: 2500 * time.Millisecond})
+				held := a.Lock(ctx, "key", 6*time.Second, opts...)
+				synctest.Wait()
+				for _, server := range q.Servers[1:] {
+					server.Del("key")
+				}
+				require.NoError(t, held.Wait().Err)
+				time.Sleep(500 * time.Millisecond)
+				a.Ways[2].Frozen.Store(true)
+				if name == "Extend" {
+					_ = held.Extend(ctx, 20*time.Second) // refused, or right
+				}
+				for err := redislock.ErrNotAcquired; err != nil; time.Sleep(100 * time.Millisecond) {
+					_, err = b.TryLock(ctx, "key", time.Minute)
+				}
+				require.ErrorIs(t, held.Err(), redislock.ErrLost, "two holders")
+			})
+		})
+	}
+}
+
+// A manager is closed while it can reach no node. A lock of its own is still held then, and
+// Unlock releases it as soon as the nodes are back, so that nobody waits for the lease to end.
+func TestQuorumUnlockReleasesAfterACloseAmidAnOutage(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := q.Process()
+		held := harness.Acquire(t, p.LockManager, "key", time.Hour)
+		time.Sleep(time.Second)
+		for _, w := range p.Ways {
+			w.GoAway()
+		}
+		_, err := p.TryLock(ctx, "other", time.Minute)
+		require.ErrorContains(t, err, "0 of 3 nodes answered")
+		_ = p.Close()
+		for _, w := range p.Ways {
+			w.ComeBack()
+		}
+		require.NoError(t, held.Unlock())
+		time.Sleep(time.Second)
+		q.RequireFree("key")
+	})
+}
+
+// Nodes are restarted one after the other, and each has lost the key when it is back. A lock
+// that is renewed comes to it again before the next one goes, and so it outlives them all.
+func TestQuorumLockOutlivesNodesThatRestartInTurn(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := q.Process()
+		held := harness.Acquire(t, p.LockManager, "key", 10*time.Second, redislock.WithAutoRenew(redislock.UntilUnlock))
+		for _, w := range p.Ways {
+			time.Sleep(time.Minute)
+			w.GoAway()
+			time.Sleep(time.Minute)
+			require.NoError(t, held.Err())
+			w.ComeBack()
+		}
+		require.NoError(t, held.Unlock())
+	})
+}
+
+// TryLock is for a key that nobody waits for. If a waiter in the same process has not yet noticed that the key is free,
+// TryLock does not take the key ahead of it.
+func TestQuorumTryLockPassesNobodyWhoWaitsHere(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		a, b := q.Process(), q.Process()
+		holder := harness.Acquire(t, b.LockManager, "key", time.Hour)
+		waiter := a.Lock(ctx, "key", time.Hour)
+		time.Sleep(time.Second)
+		require.NoError(t, holder.Unlock())
+		require.Zero(t, waiter.Token())
+		_, err := a.TryLock(ctx, "key", time.Minute)
+		require.ErrorIs(t, err, redislock.ErrNotAcquired)
+		harness.Serve(t, waiter)
+	})
+}
+
+// A release of a caller's own value is on its way to the last of five nodes, while more locks
+// by that value come and go. None of them counts on that node, where the release may take its
+// key: with two others away, another process would get a majority as well.
+func TestQuorumRemembersAReleaseOverSeveralLocks(t *testing.T) {
+	harness.InQuorumBubble(t, 5, func(t *testing.T, q *harness.QuorumBubble) {
+		a, b := q.Process(), q.Process()
+		first := harness.Acquire(t, a.LockManager, "key", time.Minute, harness.WorkerValue)
+		time.Sleep(200 * time.Millisecond)
+		a.Ways[4].Meets("retract.lua", harness.Fate{Lost: true}, harness.Fate{Before: 1500 * time.Millisecond}) // it is sent twice
+		require.NoError(t, first.Unlock())
+		time.Sleep(50 * time.Millisecond)
+		second := harness.Acquire(t, a.LockManager, "key", time.Minute, harness.WorkerValue)
+		a.Ways[3].Meets("retract.lua", harness.Fate{Before: 200 * time.Millisecond})
+		require.NoError(t, second.Unlock())
+		time.Sleep(50 * time.Millisecond)
+		third := harness.Acquire(t, a.LockManager, "key", time.Minute, harness.WorkerValue)
+		time.Sleep(350 * time.Millisecond) // the second has been released everywhere
+		require.NoError(t, third.Unlock())
+		time.Sleep(100 * time.Millisecond)
+
+		a.Ways[0].Frozen.Store(true)
+		a.Ways[1].Frozen.Store(true)
+		_, err := a.TryLock(ctx, "key", time.Minute, harness.WorkerValue)
+		time.Sleep(2 * time.Second)
+		_, otherErr := b.TryLock(ctx, "key", time.Minute)
+		require.False(t, err == nil && otherErr == nil, "two holders")
+	})
+}
+
+// A lock goes by an owner value that was released just before, and one node is slow to answer
+// to that. The lock comes to this node too once it has: else it would be lost with the next
+// node that is away.
+func TestQuorumLockComesToANodeThatWasSlowToReleaseItsValue(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := q.Process()
+		before := harness.Acquire(t, p.LockManager, "key", 10*time.Second, harness.WorkerValue)
+		time.Sleep(time.Second)
+		p.Ways[2].Meets("retract.lua", harness.Fate{Before: 10 * time.Millisecond})
+		require.NoError(t, before.Unlock())
+		held := harness.Acquire(t, p.LockManager, "key", 10*time.Second, harness.WorkerValue)
+		time.Sleep(time.Second)
+		require.Equal(t, []string{"worker", "worker", "worker"}, q.Values("key"))
+		require.NoError(t, held.Unlock())
+	})
+}
+
+// A TryLock is under way as its manager is closed, and the answers come at about the time when
+// Close gives up. Its caller is told that it has no lock, and no node keeps the key until the
+// lease ends.
+func TestQuorumTryLockAmidCloseLeavesNoKey(t *testing.T) {
+	for _, slow := range []time.Duration{500, 930, 960, 980, 990} {
+		t.Run((slow * time.Millisecond).String(), func(t *testing.T) {
+			harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+				p := q.Process()
+				require.NoError(t, harness.Acquire(t, p.LockManager, "warm", time.Minute).Unlock())
+				time.Sleep(100 * time.Millisecond)
+				p.Ways[0].Meets("vote.lua", harness.Fate{After: (slow - 10) * time.Millisecond})
+				p.Ways[1].Meets("vote.lua", harness.Fate{After: slow * time.Millisecond})
+				p.Ways[2].Meets("vote.lua", harness.Fate{After: 1500 * time.Millisecond})
+				result := make(chan error, 1)
+				go func() {
+					_, err := p.TryLock(ctx, "key", time.Hour)
+					result <- err
+				}()
+				synctest.Wait()
+				_ = p.Close()
+				require.Error(t, <-result)
+				time.Sleep(time.Minute)
+				q.RequireFree("key")
+			})
+		})
+	}
+}
+
+// A lock is on two nodes of three, as the third was away, and one of the two hangs. The other
+// one releases it, and so a majority is free of it: Unlock says that the lock is released.
+func TestQuorumUnlockCountsNodesThatNeverHadTheLock(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := q.Process()
+		p.Ways[0].GoAway()
+		held := harness.Acquire(t, p.LockManager, "key", time.Minute)
+		time.Sleep(time.Second)
+		p.Ways[1].Frozen.Store(true)
+		require.NoError(t, held.Unlock())
+	})
+}
+
+// What a lost vote got on one node is given back, and the answer to that is lost. The lock
+// that is held since comes to that node all the same, and outlives another one.
+func TestQuorumLockComesToANodeWhoseAnswerWasLost(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := q.Process()
+		require.NoError(t, harness.Acquire(t, p.LockManager, "warm", time.Minute).Unlock())
+		for _, server := range q.Servers[1:] { // another program has a majority
+			require.NoError(t, server.Set("key", "foreign"))
+		}
+		p.Ways[0].Meets("retract.lua", harness.Fate{After: 100 * time.Millisecond, Lost: true})
+		l := p.Lock(ctx, "key", 6*time.Second, redislock.WithAutoRenew(time.Hour))
+		time.Sleep(5 * time.Millisecond)
+		for _, server := range q.Servers[1:] {
+			server.Del("key")
+		}
+		require.NoError(t, l.Wait().Err)
+		time.Sleep(10 * time.Minute)
+		p.Ways[2].GoAway()
+		time.Sleep(time.Minute)
+		require.NoError(t, l.Err(), "two nodes of three are fine")
+		require.NoError(t, l.Unlock())
+	})
+}
+
+// A node has lost its keys, and says so to an extension, which takes long. Others find out the
+// same, and give it the lock again. The first answer is out of date then: Unlock releases there too.
+func TestQuorumNodeThatWasGivenTheLockAgainReleasesIt(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := q.Process()
+		l := harness.Acquire(t, p.LockManager, "key", time.Hour)
+		time.Sleep(200 * time.Millisecond)
+		require.NoError(t, l.Extend(ctx, time.Hour))
+		q.Servers[2].FlushAll()
+		p.Ways[2].Meets("extend.lua", harness.Fate{After: 100 * time.Millisecond})
+		for range 3 {
+			require.NoError(t, l.Extend(ctx, time.Hour))
+			time.Sleep(10 * time.Millisecond)
+		}
+		time.Sleep(time.Second)
+		require.Equal(t, l.Value(), q.Values("key")[2], "the node was not given the lock again")
+		require.NoError(t, l.Unlock())
+		time.Sleep(time.Second)
+		q.RequireFree("key")
+	})
+}
+
+// A manager is closed. Its lock is released while one node hangs, and another is not ready for
+// a moment: that one is asked again at once.
+func TestQuorumUnlockAfterCloseWaitsForNoNodeThatHangs(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := q.Process()
+		l := harness.Acquire(t, p.LockManager, "key", time.Minute)
+		time.Sleep(time.Second)
+		require.NoError(t, p.Close())
+		p.Ways[0].Frozen.Store(true)
+		q.Servers[1].SetError("LOADING Redis is loading the dataset in memory")
+		time.AfterFunc(50*time.Millisecond, func() { q.Servers[1].SetError("") })
+		start := time.Now()
+		require.NoError(t, l.Unlock())
+		require.Less(t, time.Since(start), time.Second)
+	})
+}
+
+// One owner value is used again and again while a node hangs: no caller has to wait for that
+// node, or is told that the value is in use.
+func TestQuorumValueIsUsedInALoopBesideANodeThatHangs(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := q.Process()
+		require.NoError(t, harness.Acquire(t, p.LockManager, "warm", time.Minute).Unlock())
+		p.Ways[2].Frozen.Store(true)
+		time.Sleep(time.Second)
+		start := time.Now()
+		for range 20 {
+			l, err := p.Acquire(ctx, "key", time.Minute, redislock.WithValue("worker-1"))
+			require.NoError(t, err)
+			require.NoError(t, l.Unlock())
+		}
+		require.Less(t, time.Since(start), 10*time.Second)
+	})
+}
+
+// The key of a lock is deleted, and the nodes say so to a renewal, a little too late to be counted. The lock is lost
+// all the same: it does not come back to the nodes, from which others may have had it since.
+func TestQuorumLossThatIsToldTooLateCounts(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := q.Process()
+		p.Ways[2].Frozen.Store(true)
+		warm := harness.Acquire(t, p.LockManager, "warm", time.Minute)
+		time.Sleep(time.Second) // the node is known to be down, and nobody asks for a key out of turn
+		require.NoError(t, warm.Unlock())
+		l := harness.Acquire(t, p.LockManager, "key", 60*time.Millisecond, redislock.WithAutoRenew(time.Hour))
+		for i, server := range q.Servers {
+			server.Del("key")
+			// The first renewal is given up after 40 ms, and answered after 48. The next one is under way then, and after
+			// 50 ms the third node is asked for its vote again, as would be those that have lost the key.
+			p.Ways[i].Meets("extend.lua", harness.Fate{After: 28 * time.Millisecond}, harness.Fate{After: 28 * time.Millisecond})
+		}
+		time.Sleep(55 * time.Millisecond)
+		require.ErrorIs(t, l.Err(), redislock.ErrLost)
+		time.Sleep(time.Second)
+		q.RequireFree("key")
+	})
+}
+
+// Three nodes of five vote for a lock. Two of them lose the key, and another process has the lock for a moment.
+// Only then the last two are reached: with what is left that is a majority again, which does not count.
+func TestQuorumCountsOnNoNodeThatHasVotedForAnotherSince(t *testing.T) {
+	harness.InQuorumBubble(t, 5, func(t *testing.T, q *harness.QuorumBubble) {
+		a, b := q.Process(), q.Process()
+		for _, w := range a.Ways[3:] { // before the holder first checks its key, after 20 ms, and would find it lost
+			w.Meets("vote.lua", harness.Fate{Before: 10 * time.Millisecond})
+		}
+		held := harness.Acquire(t, a.LockManager, "key", 9*time.Second)
+		for _, server := range q.Servers[:2] {
+			server.Del("key")
+		}
+		other, err := b.TryLock(ctx, "key", 9*time.Second)
+		require.NoError(t, err)
+		require.NoError(t, other.Unlock())
+		time.Sleep(100 * time.Millisecond)
+		require.Equal(t, []string{"", "", held.Value(), held.Value(), held.Value()}, q.Values("key"))
+		require.Error(t, held.Extend(ctx, 20*time.Second))
+		time.Sleep(10 * time.Second)
+		require.ErrorIs(t, held.Err(), redislock.ErrLost)
+	})
+}
+
+// Without a majority nobody gets the lock, and a fresh call says why soon; one
+// that knows the key to be taken goes on, and gets it when the nodes are back.
+func TestQuorumWithoutAMajority(t *testing.T) {
+	ns := harness.StartNodes(t, 3)
+	m := ns.Manager()
+	holder := harness.Acquire(t, m, "held", time.Minute)
+	waiter := m.Lock(ctx, "held", time.Minute)
+	harness.Eventually(t, "the waiter has been refused", func() bool { return inside.Of(m).Hears("held") == 3 })
+	ns.Servers[0].Kill()
+	ns.Servers[1].Kill()
+
+	r := harness.Soon(t, m.Lock(ctx, "key", time.Minute))
+	require.ErrorContains(t, r.Err, "1 of 3 nodes answered")
+	require.ErrorContains(t, r.Err, "connection refused")
+	_, err := m.TryLock(ctx, "key", time.Minute)
+	require.ErrorContains(t, err, "1 of 3 nodes answered")
+	require.NotErrorIs(t, err, redislock.ErrNotAcquired)
+	err = holder.Extend(ctx, time.Minute)
+	require.ErrorContains(t, err, "1 of 3 nodes answered")
+	require.NotErrorIs(t, err, redislock.ErrNotHeld)
+	require.NoError(t, holder.Err(), "the lease is not over")
+	require.Error(t, holder.Unlock())
+
+	ns.Servers[0].Run()
+	ns.Servers[1].Run()
+	harness.Serve(t, waiter)
+	ns.RequireClean("held")
+	ns.RequireClean("key")
+}
+
+func TestQuorumHasFrozen(t *testing.T) {
+	ns := harness.StartNodes(t, 3)
+	m := harness.NewQuorum(t, ns.Clients(patientClient))
+	t.Cleanup(ns.Servers[0].Thaw)
+	t.Cleanup(ns.Servers[1].Thaw)
+	var l *redislock.Lock
+	harness.WithShortLease(t, func(ttl time.Duration) (ok bool) {
+		l, ok = harness.AcquireShort(t, m, "held", 5*ttl)
+		return ok
+	})
+	done, stalls := l.Done(), harness.NoteStalls(t)
+	ns.Servers[0].Freeze()
+	ns.Servers[1].Freeze()
+	harness.Receive(t, done) // although Redis does not tell
+	require.LessOrEqual(t, time.Since(l.ValidUntil()), stalls.Allowance(), "told late")
+	_, err := m.TryLock(ctx, "key", time.Minute)
+	require.Error(t, err)
+	require.Regexp(t, "[01] of 3 nodes answered", err.Error())
+	ns.Servers[0].Thaw()
+	ns.Servers[1].Thaw()
+	harness.Eventually(t, "it works again", func() bool {
+		l, err := m.TryLock(ctx, "key", time.Minute)
+		return err == nil && l.Unlock() == nil
+	})
+	ns.RequireClean("key")
+}
+
+// A node that was frozen while the lock was acquired hears of the release when it
+// comes back, after the claim.
+func TestQuorumReleaseReachesANodeThatWasFrozen(t *testing.T) {
+	for _, outcome := range []string{"released", "cancelled"} {
+		t.Run(outcome, func(t *testing.T) {
+			ns := harness.StartNodes(t, 3)
+			m := harness.NewQuorum(t, ns.Clients(func(_ int, o *redis.Options) { o.ReadTimeout = 20 * time.Second }))
+			l := harness.Acquire(t, m, "other", time.Minute) // so that all are connected
+			harness.Eventually(t, "all nodes have it", func() bool { return ns.Holders("other", l.Value()) == 3 })
+			require.NoError(t, l.Unlock())
+			ns.Servers[2].Freeze()
+			if outcome == "cancelled" {
+				ns.Set("key", "foreign", time.Minute, 0, 1)
+				short, cancel := context.WithTimeout(ctx, 20*time.Millisecond)
+				defer cancel()
+				require.ErrorIs(t, harness.Soon(t, m.Lock(short, "key", time.Minute)).Err, context.DeadlineExceeded)
+				require.NoError(t, ns.Direct[0].Del(ctx, "key").Err())
+				require.NoError(t, ns.Direct[1].Del(ctx, "key").Err())
+			} else {
+				require.NoError(t, harness.Acquire(t, m, "key", time.Minute).Unlock())
+			}
+			ns.Servers[2].Thaw()
+			// All that was sent is answered, and all that had to follow has been sent.
+			harness.Eventually(t, "nothing is under way", inside.Of(m).Idle)
+			require.Zero(t, ns.Direct[2].Exists(ctx, "key").Val(), "the claim is left")
+		})
+	}
+}
+
+// While a node hangs, what is kept for it does not grow with what is done
+// meanwhile.
+func TestQuorumNothingPilesUpForANodeThatHangs(t *testing.T) {
+	ns := harness.StartNodes(t, 3)
+	m := harness.NewQuorum(t, ns.Clients(func(_ int, o *redis.Options) { o.ReadTimeout = 8 * time.Second }))
+	require.NoError(t, harness.Acquire(t, m, "key", time.Minute).Unlock())
+	ns.Servers[2].Freeze()
+	l := harness.Acquire(t, m, "key", time.Minute)
+	harness.Eventually(t, "the node is known to hang", func() bool { return m.Stats().NodesAway == 1 })
+	require.NoError(t, l.Unlock())
+	most := 0
+	for i := range 300 {
+		l := harness.Acquire(t, m, fmt.Sprint("key", i%7), time.Minute)
+		require.NoError(t, l.Extend(ctx, 2*time.Minute))
+		require.NoError(t, l.Unlock())
+		most = max(most, m.Stats().Requests)
+	}
+	t.Logf("at most %d requests were kept", most)
+	// There were 900 requests. What is kept grows with the time that the node has hung, up to 64 batches.
+	require.Less(t, most, 150)
+	require.Less(t, inside.Of(m).Remembered(), 150)
+	ns.Servers[2].Thaw()
+	harness.Eventually(t, "nothing is under way", inside.Of(m).Idle)
+	for i := range 7 {
+		ns.RequireClean(fmt.Sprint("key", i))
+	}
+}

@@ -1,0 +1,64 @@
+package servers
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/test/integration/harness"
+)
+
+// A leavingConn calls a function before it asks to leave a sharded channel.
+type leavingConn struct {
+	net.Conn
+	leaves func()
+}
+
+func (c leavingConn) Write(p []byte) (int, error) {
+	if bytes.Contains(p, []byte("sunsubscribe")) {
+		c.leaves()
+	}
+	return c.Conn.Write(p)
+}
+
+// The server confirms a SUNSUBSCRIBE with the same message that announces a moved slot. If the manager confused the
+// two, it would give up the channel of a waiter that has arrived meanwhile, and others would overtake that waiter.
+func TestClusterWaiterComesAsTheChannelIsLeft(t *testing.T) {
+	c := redistest.StartCluster(t, 3, 0)
+	client, came := c.Client(nil), make(chan struct{})
+	hasCome := sync.OnceFunc(func() { close(came) })
+	defer hasCome()
+	var leaves atomic.Int32
+	m := harness.NewManager(t, c.Client(func(o *redis.ClusterOptions) {
+		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+			if err != nil {
+				return nil, err
+			}
+			return leavingConn{conn, func() { leaves.Add(1); <-came }}, nil
+		}
+	}))
+	holder := harness.Acquire(t, harness.NewManager(t, client), "key", time.Hour)
+	first := m.Lock(ctx, "key", time.Hour)
+	harness.AwaitWaiters(t, client, "key", 1)
+	require.NoError(t, first.Unlock())
+	harness.Eventually(t, "the channel is about to be left", func() bool { return leaves.Load() == 1 })
+
+	_, err := m.TryLock(ctx, "key", time.Hour) // so that the next call wants the channel at once
+	require.ErrorIs(t, err, redislock.ErrNotAcquired)
+	next := m.Lock(ctx, "key", time.Hour)
+	hasCome()
+	harness.AwaitWaiters(t, client, "key", 1)
+	require.EqualValues(t, 1, leaves.Load())
+	require.NoError(t, holder.Unlock())
+	harness.Serve(t, next)
+}
