@@ -3,6 +3,7 @@ package inspect
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -32,8 +33,7 @@ type Call struct {
 
 // Script returns the call of a script.
 func Script(name string, keys []any, args ...any) *Call {
-	call := append([]any{"evalsha", protocol.DigestOf(name), len(keys)}, keys...)
-	return &Call{Args: append(call, args...), script: protocol.TextOf(name)}
+	return &Call{Args: slices.Concat(protocol.Eval(name, true), []any{len(keys)}, keys, args), script: protocol.TextOf(name)}
 }
 
 // A Runner runs the calls for one server, or for a whole cluster. It is guarded by the mutex.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -42,13 +43,16 @@ func (r *inRedis) hearOfLeaders(key string) (news <-chan struct{}, stop func()) 
 	return r.Follow(key, protocol.AboutOf(key))
 }
 
-var (
-	proclaimScript = redis.NewScript(protocol.TextOf("proclaim.lua"))
-	leaderScript   = redis.NewScript(protocol.TextOf("leader.lua"))
+// recordFields are those of the record that leader.lua is asked for, in this order.
+var recordFields = []any{"id", "since", "token", "owner", "host", "pid", "proclaim"}
 
-	// recordFields are those of the record that leader.lua is asked for, in this order.
-	recordFields = []any{"id", "since", "token", "owner", "host", "pid", "proclaim"}
-)
+// run runs a script on a lock's key and its record.
+func (r *inRedis) run(ctx context.Context, script, key string, args ...any) (any, error) {
+	client, known := pipeline.Patient(r.client, pipeline.MaxAnswerTime, 0), true
+	return pipeline.Script(&known, func(known bool) (any, error) {
+		return client.Do(ctx, slices.Concat(protocol.Eval(script, known), []any{2, key, protocol.AboutOf(key)}, args)...).Result()
+	})
+}
 
 // read asks Redis who leads.
 func (r *inRedis) read(ctx context.Context, verb, key string) (sighting, error) {
@@ -61,7 +65,7 @@ func (r *inRedis) read(ctx context.Context, verb, key string) (sighting, error) 
 	name := r.KeyOf(key)
 	policy := pipeline.Policy{Resend: r.client, WaitOut: lock.MaxTry, Within: lock.MaxTry}
 	reply, failure := pipeline.Call(ctx, policy, func(ctx context.Context) ([]any, error) {
-		return leaderScript.Run(ctx, pipeline.Patient(r.client, pipeline.MaxAnswerTime, 0), []string{name, protocol.AboutOf(name)}, recordFields...).Slice()
+		return redis.NewCmdResult(r.run(ctx, "leader.lua", name, recordFields...)).Slice()
 	})
 	if errors.Is(failure, redis.Nil) {
 		return sighting{}, nil
@@ -158,9 +162,8 @@ func (r *inRedis) putRecord(l *lock.Lock, by protocol.Identity, led time.Duratio
 	defer cancel()
 	value := l.View().Value
 	_, err := pipeline.Call(context.Background(), pipeline.Policy{Within: pipeline.MaxCallTime}, func(context.Context) (any, error) {
-		return proclaimScript.Run(ctx, pipeline.Patient(r.client, pipeline.MaxAnswerTime, 0), []string{l.Key, protocol.AboutOf(l.Key)},
-			value, ownvalue.ID(value), recordTTLs*l.TTL.Milliseconds(), led.Milliseconds(),
-			"token", l.View().Token, "owner", by.Owner, "host", by.Host, "pid", by.PID, "proclaim", l.Options.Proclaim).Result()
+		return r.run(ctx, "proclaim.lua", l.Key, value, ownvalue.ID(value), recordTTLs*l.TTL.Milliseconds(), led.Milliseconds(),
+			"token", l.View().Token, "owner", by.Owner, "host", by.Host, "pid", by.PID, "proclaim", l.Options.Proclaim)
 	})
 	return protocol.WithoutRequest(err)
 }

@@ -1,9 +1,7 @@
 package protocol
 
 import (
-	"crypto/sha1"
 	"embed"
-	"encoding/hex"
 	"strings"
 	"sync"
 )
@@ -44,7 +42,7 @@ func newScript(index int, name string) *script {
 	return &script{index, TextOf(name), DigestOf(name)}
 }
 
-// DigestOf returns the digest that identifies a script to EVALSHA.
+// DigestOf returns the digest that identifies a script to EVALSHA. If it is empty, the text has to be sent each time.
 func DigestOf(name string) string { return sourceOf(name).digest }
 
 // TextOf returns the text of a script with its includes expanded.
@@ -60,8 +58,7 @@ func sourceOf(name string) source {
 		return s.(source)
 	}
 	text := assemble(name)
-	sum := sha1.Sum([]byte(text))
-	s := source{text, hex.EncodeToString(sum[:])}
+	s := source{text, digest(text)}
 	sources.Store(name, s)
 	return s
 }
@@ -86,13 +83,21 @@ func assemble(name string) string {
 	return text.String()
 }
 
+// Eval returns the beginning of a script's call: EVALSHA if the server is thought to know the script, and else EVAL.
+func Eval(name string, known bool) []any {
+	if s := sourceOf(name); known && s.digest != "" {
+		return []any{"evalsha", s.digest}
+	}
+	return []any{"eval", TextOf(name)}
+}
+
 // Loaded records which scripts Redis is thought to have. A wrong guess gets NOSCRIPT, and the sender corrects it.
 type Loaded [scripts]bool
 
 // appendCall appends the beginning of EVALSHA, or of EVAL where the script has
 // to be sent along.
 func (s *script) appendCall(args []any, have *Loaded) []any {
-	if have[s.index] {
+	if have[s.index] && s.sha != "" {
 		return append(args, "evalsha", s.sha)
 	}
 	have[s.index] = true
