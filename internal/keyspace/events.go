@@ -178,7 +178,7 @@ func (e *Events[L]) askAgain(conn *redis.PubSub) {
 // logOnce logs once for each text that events are not to be counted on.
 func (s Settings) logOnce(text string, err error) {
 	s.Mu.LockFirst()
-	news := s.IsNews(text)
+	news := !s.Closed() && s.IsNews(text) // Close cuts the question short
 	s.Mu.Unlock()
 	if !news {
 		return

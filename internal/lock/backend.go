@@ -85,6 +85,7 @@ type Notifier interface {
 	Waits(t *Lease)                  // t has entered its Line
 	Queued(t *Lease, now time.Time)  // t has found its key taken
 	Present(t *Lease, now time.Time) // t was granted or extended
+	HoldEnded(t *Lease)              // t was held until now
 	Refuse(t *Lease, reason error)   // finds out who holds the key, and then abandons t
 	Chase(t *Lease)                  // finds out whether t is part of a deadlock
 	ListenToOthers()                 // subscribes to what other managers tell this one

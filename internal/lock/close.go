@@ -31,6 +31,7 @@ func (table *Table) close() error {
 	table.backend.Stop()
 	table.notifier.Stop()
 	table.holds.stopUnused()
+	table.awaited.stopUnused()
 	table.renewals.stop()
 	table.ctxWatches.forget()
 	table.Exit()

@@ -62,6 +62,7 @@ func (*played) Present(*Lease, time.Time)     {}
 func (*played) Chase(*Lease)                  {}
 func (*played) ListenToOthers()               {}
 func (*played) AskWhoWaits(*Lease)            {}
+func (*played) HoldEnded(*Lease)              {}
 
 // An actor is the Driver of a played backend. It immediately forgets a lease that was never held.
 type actor struct {

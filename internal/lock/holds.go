@@ -42,6 +42,7 @@ func (t *Lease) endHold() {
 	if h.count() <= fewHolds {
 		h.byKey = nil
 	}
+	t.table.notifier.HoldEnded(t)
 	t.table.wakeShutdown()
 	if t.table.Closed() {
 		h.stopUnused()

@@ -144,6 +144,7 @@ type extras struct {
 	endHooks  *endHook      // the head of the list
 	search    *Search       // made by Search
 	waitEnded func()        // is called once the lock does not wait any more
+	inProfile bool          // see WithProfile
 
 	minHoldUntil *time.Time    // the key stays taken until then, or nil: see WithMinHold
 	changes      *changes      // nil while the options say it all
@@ -307,10 +308,9 @@ type Lock struct {
 	outcome outcome
 
 	// The rest is guarded by the manager's mutex.
-	part            bool // it is one of several keys: nobody asks why the first attempt did not get it
-	deadlockWatched bool // it is checked for deadlocks now and then
-	queued          bool // it has had to wait its turn
-	inProfile       bool
+	part            bool  // it is one of several keys: nobody asks why the first attempt did not get it
+	deadlockWatched bool  // it is checked for deadlocks now and then
+	queued          bool  // it has had to wait its turn
 	keyAt           int32 // see byKey
 
 	multiKey *multiKey // nil unless it is of several keys

@@ -28,17 +28,9 @@ func (l *Lock) addToProfile() {
 	table := l.table
 	table.Mu.Lock()
 	defer table.Mu.Unlock()
-	if l.state == Held && !l.inProfile {
-		l.inProfile = true
+	if !l.HasEnded() && !l.extras().inProfile {
+		l.setExtras().inProfile = true
 		heldProfile().Add(l, 4) // begins with the call of the public package
-	}
-}
-
-// unprofile takes the lock out of the profile, as it is held no longer. The caller holds the
-// manager's mutex.
-func (l *Lock) unprofile() {
-	if l.inProfile {
-		l.inProfile = false
-		heldProfile().Remove(l)
+		(&endHook{lock: l, end: func(error) { heldProfile().Remove(l) }}).add()
 	}
 }

@@ -75,13 +75,11 @@ func (t *Lease) reportReleased() {
 	}
 	t.caller.counters.Held--
 	t.caller.counters.Released++
-	t.caller.unprofile()
 	t.caller.emit(EventReleased, time.Time{}, nil)
 }
 
 func (l *Lock) reportLost() {
 	l.counters.Held--
-	l.unprofile()
 	if errors.Is(l.reason, errs.ErrTakenAway) {
 		l.counters.TakenAway++
 	} else {

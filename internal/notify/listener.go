@@ -117,7 +117,7 @@ func (e *listener) Opened(channel string) error {
 		}
 	case t == nil:
 		w.wakeFollowers(channel)
-	case t.State() == lock.Held:
+	default:
 		w.check(t) // the key may have gone before its events were heard
 	}
 	return nil
@@ -131,7 +131,11 @@ func (e *listener) Heard(channel, message string) {
 	switch t := e.Watched[channel]; {
 	case w.Closed():
 	case t != nil:
-		e.event(t, message)
+		if keyspace.Freeing[message] {
+			for holder := range w.HeldOn(t.Key) {
+				w.check(holder)
+			}
+		}
 	case channel != e.channel && channel != protocol.ChosenChannel:
 		w.wakeFollowers(channel)
 	default:
@@ -154,22 +158,17 @@ func (e *listener) Heard(channel, message string) {
 
 // watch subscribes to the events of a lock's key, and reports whether that was possible and necessary.
 func (e *listener) watch(t *lock.Lease) bool {
-	if before := e.Watched[e.Channel(t.Key)]; !e.ready || e.IsRefused() || before != nil && before.State() == lock.Held {
+	if !e.ready || e.IsRefused() || e.Watched[e.Channel(t.Key)] != nil {
 		return false
 	}
 	e.Watch(t.Key, t)
 	return true
 }
 
-// event handles an event on the key of a current or former lock. The lock's own release is the last event that it
-// needs.
-func (e *listener) event(t *lock.Lease, event string) {
-	switch w := e.notifier; {
-	case t.State() != lock.Held:
+// unwatch ends the watch of a lease that is no longer held, if it has one. Other holders of the key get their own.
+func (e *listener) unwatch(t *lock.Lease) {
+	if len(e.Watched) > 0 && time.Since(t.HeldSince()) >= watchAfter && e.Watched[e.Channel(t.Key)] == t {
 		e.Unwatch(t.Key)
-	case keyspace.Freeing[event]:
-		for holder := range w.HeldOn(t.Key) {
-			w.check(holder)
-		}
+		e.notifier.watchSoon()
 	}
 }

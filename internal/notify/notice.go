@@ -72,6 +72,13 @@ func (w *Notifier) Attend(t *lock.Lease, now time.Time) {
 	}
 }
 
+// HoldEnded is called when a lease is no longer held, for whatever reason.
+func (w *Notifier) HoldEnded(t *lock.Lease) {
+	for _, e := range w.notices.listeners {
+		e.unwatch(t)
+	}
+}
+
 // HadItsTurn is called when a lock that stood in line is released. In a long line, the timer that Attend has set would
 // fire in vain after every turn. In a short one it serves many turns, and is left running.
 func (w *Notifier) HadItsTurn(t *lock.Lease) {

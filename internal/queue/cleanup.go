@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"container/list"
 	"errors"
 	"time"
 
@@ -129,7 +130,7 @@ const maxLeftoverWait = time.Second
 // leftovers has those of one key. It is guarded by the manager's mutex.
 type leftovers struct {
 	tickets map[*ticket]bool
-	waiting []func() // are called when there are none left; each may be called more than once
+	waiting list.List // of func(), which are called when there are none left
 }
 
 // discard releases what an orphan stands for.
@@ -164,10 +165,10 @@ func (k *Backend) removeLeftover(t *ticket) {
 
 // endLeftovers lets those go on that wait for the leftovers of a key.
 func (k *Backend) endLeftovers(key string) {
-	waiting := k.leftovers[key].waiting
+	waiting := &k.leftovers[key].waiting
 	delete(k.leftovers, key)
-	for _, goOn := range waiting {
-		goOn()
+	for waiting.Len() > 0 {
+		waiting.Front().Value.(func())()
 	}
 }
 
@@ -180,16 +181,18 @@ func (k *Backend) afterLeftovers(t *ticket, next func()) {
 	}
 	resume := k.holdBack(t)
 	var timer *time.Timer
+	var entry *list.Element
 	goOn := func() {
 		if timer == nil {
 			return
 		}
 		timer.Stop()
 		timer = nil
+		left.waiting.Remove(entry)
 		resume(next)
 	}
 	timer = k.Mu.After(min(maxLeftoverWait, t.TTL/2), goOn)
-	left.waiting = append(left.waiting, goOn)
+	entry = left.waiting.PushBack(goOn)
 }
 
 // holdBack keeps later callers behind a ticket that has to wait for something before it can send an acquire. resume

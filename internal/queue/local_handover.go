@@ -107,7 +107,7 @@ func (r *localHandover) Left(t *lock.Lease) {
 	} else {
 		k.follow(c, ticketOf(t))
 	}
-	if len(c.Members) == 0 && r.holder == nil {
+	if len(c.Members) == 0 && r.holder == nil && r.Lease.State() != lock.Lost { // a lost lease waits for Unlock
 		k.addLeftover(ticketOf(r.Lease))
 	}
 }

@@ -75,12 +75,13 @@ func (f *ServerSet[S]) Join() error {
 			s.Anticipate()
 		}
 	}
+	servers := slices.Clone(f.Servers) // none that is added from now on subscribes
 	f.base.Mu.Unlock()
 	ended := base.Joins(within, f.drain)
 
 	f.base.EndQuit()
 	ended = base.Joins(within, func() {
-		for _, s := range f.Servers {
+		for _, s := range servers {
 			s.Unsubscribe()
 		}
 		f.base.Running.Wait()
