@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -172,6 +173,7 @@ func (m *LockManager) Leader(ctx context.Context, key string) (Leader, error) {
 func (m *LockManager) Leaders(ctx context.Context, key string) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		m.manager.Elections.Leaders(ctx, key)(func(l leader.Leader, err error) bool { return yield(leaderOf(l), err) })
+		runtime.KeepAlive(m) // or it would count as dropped
 	}
 }
 

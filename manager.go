@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+	"weak"
 
 	"github.com/redis/go-redis/v9"
 
@@ -17,7 +18,8 @@ import (
 //
 // A manager sends requests from two goroutines, or up to twelve if round trips are long, and from more only while a
 // connection is stuck. Another goroutine listens to Redis from the first time a caller has to wait. In a cluster, these
-// numbers apply to each master. One more watches a context that call after call comes with. Close stops them all.
+// numbers apply to each master. One more watches a context that call after call comes with. Close stops them all. A
+// manager that the program can no longer reach closes itself, some seconds after its last lock.
 type LockManager struct{ manager manager.Manager }
 
 // NewLockManager returns a manager that uses client, which it neither closes nor configures. The client may connect to
@@ -74,6 +76,8 @@ func (m *LockManager) opened(err error) (*LockManager, error) {
 		return nil, err
 	}
 	m.manager.StartObserving(m)
+	handle := weak.Make(m)
+	m.manager.CloseWhenDropped(func() bool { return handle.Value() == nil })
 	return m, nil
 }
 

@@ -6,8 +6,6 @@ import (
 	"log/slog"
 	"sync"
 	"time"
-
-	"github.com/redislock/redislock/internal/shorten"
 )
 
 // AlertEvery is how often the same alert is logged at most.
@@ -26,7 +24,7 @@ type alerts struct {
 // be few. The caller does not hold the mutex.
 func (h *Base) Alert(level slog.Level, subject, text string, args ...any) {
 	if h.alerts.isDue([2]string{text, subject}) {
-		shorten.Logger(cmp.Or(h.alerts.log, slog.Default())).Log(context.Background(), level, "redislock: "+text, args...)
+		h.logger(cmp.Or(h.alerts.log, slog.Default())).Log(context.Background(), level, "redislock: "+text, args...)
 	}
 }
 

@@ -1,7 +1,6 @@
 package base
 
 import (
-	"cmp"
 	"context"
 	"encoding/base64"
 	"fmt"
@@ -10,8 +9,6 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-
-	"github.com/redislock/redislock/internal/shorten"
 )
 
 // A Base is what all parts of one manager share.
@@ -38,6 +35,7 @@ type Base struct {
 
 	logged map[string]bool // see IsNews
 	alerts alerts
+	logs   logQueue
 }
 
 // Init prepares an empty Base. A nil log discards all records but those of Alert.
@@ -48,7 +46,10 @@ func (h *Base) Init(log *slog.Logger) error {
 	}
 	// Redis is quicker with strings of up to 44 bytes, and owner values begin with the id.
 	h.ID = base64.RawURLEncoding.EncodeToString(id[:12])
-	h.Log = shorten.Logger(cmp.Or(log, slog.New(slog.DiscardHandler)))
+	h.Log = slog.New(slog.DiscardHandler)
+	if log != nil {
+		h.Log = h.logger(log)
+	}
 	h.alerts.log = log
 	h.Quit, h.EndQuit = context.WithCancel(context.Background())
 	h.Serving, h.EndServing = context.WithCancel(context.Background())
@@ -65,7 +66,7 @@ func (h *Base) IsNews(topic string) bool {
 }
 
 // Exit releases the mutex and then does the deferred work: it sends the submitted requests, wakes the callers
-// that have their answers, and calls the user's log handler, which may be slow.
+// that have their answers, and logs.
 func (h *Base) Exit() { h.Mu.Exit() }
 
 // Warn logs a warning at the next Exit. The caller holds the mutex.
@@ -97,7 +98,7 @@ func Joins(ctx context.Context, f func()) bool {
 }
 
 // IsClosed reports whether c, a channel on which nothing is sent, is closed.
-func IsClosed(c chan struct{}) bool {
+func IsClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
 		return true

@@ -29,7 +29,7 @@ type Events[L any] struct {
 // Init prepares an empty subscription.
 func (e *Events[L]) Init(settings Settings, opts pubsub.Options, user pubsub.User) {
 	e.settings, e.client, e.Watched = settings, opts.Client, make(map[string]L)
-	if c, ok := e.client.(interface{ Options() *redis.Options }); ok {
+	if c, ok := e.client.(*redis.Client); ok { // a first guess; a wrapper's methods may not run under the mutex
 		e.db = c.Options().DB
 	}
 	e.Subscription.Init(settings.Base, opts, user)

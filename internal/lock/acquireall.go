@@ -48,7 +48,7 @@ func (l *Lock) acquireAll() {
 		if n < len(b.locks) {
 			last = b.locks[n].extras().failure
 		}
-		reason = b.whyEnded(l.ctx, last)
+		reason = b.whyEnded(last)
 	}
 	released := table.releaseAll(b.locks)
 	table.ExitAndSend(within, releaseWithin)
@@ -210,12 +210,12 @@ func (l *Lock) addPart(key string, try bool, secret ownvalue.Secret) *Lock {
 	p := new(Lock)
 	table.prepare(b.ctx, p, l.verb, key, l.TTL)
 	p.counters = table.countersOf(b.classes[key])
-	p.part, p.Try = true, try
+	p.part, p.Try, p.hasDeadline = true, try, l.hasDeadline
 	p.Options = &LockOptions{ttl: p.TTL, Renew: true, MaxHold: math.MaxInt64}
 	p.session = b.session
 	w := &endHook{lock: p, end: func(error) { l.partEnded(p) }}
 	w.add()
-	table.begin(b.ctx, p, secret, b.around, nil)
+	table.begin(p, secret, b.around, nil)
 	b.locks = append(b.locks, p)
 	return p
 }

@@ -26,6 +26,7 @@ func (table *Table) Start(ctx context.Context, l *Lock, verb, name string, ttl t
 		secret, err = ownvalue.Draw(ctx)
 	}
 	if err == nil {
+		l.shieldWait()
 		around = scopeOf(ctx)
 		l.session = table.sessionIn(around)
 	}
@@ -35,7 +36,7 @@ func (table *Table) Start(ctx context.Context, l *Lock, verb, name string, ttl t
 	table.Mu.Lock()
 	defer table.Exit()
 	l.counters = table.countersOf(class)
-	table.begin(ctx, l, secret, around, err)
+	table.begin(l, secret, around, err)
 }
 
 // prepare initializes an empty lock.
@@ -48,7 +49,7 @@ func (table *Table) prepare(ctx context.Context, l *Lock, verb, key string, ttl 
 }
 
 // begin starts to acquire a new lock, or fails it with err or with the error of admit. The caller holds the mutex.
-func (table *Table) begin(ctx context.Context, l *Lock, secret ownvalue.Secret, around *scope, err error) {
+func (table *Table) begin(l *Lock, secret ownvalue.Secret, around *scope, err error) {
 	l.renews = l.Options.Renew
 	if err == nil && l.Options.Reenters && !table.Closing() && table.Ended == nil { // Shutdown lets holders finish
 		if outer := table.reentrant(l.Key, around, l.Began); outer != nil && l.reenter(outer) {
@@ -65,7 +66,7 @@ func (table *Table) begin(ctx context.Context, l *Lock, secret ownvalue.Secret, 
 	if l.Try {
 		l.limitTry(l.Began)
 	}
-	l.limitWait(ctx)
+	l.limitWait()
 	if l.verb == CallResume {
 		l.noteResume()
 	}

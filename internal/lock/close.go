@@ -34,10 +34,20 @@ func (table *Table) close() error {
 	table.awaited.stopUnused()
 	table.renewals.stop()
 	table.ctxWatches.forget()
+	if table.dropTimer != nil {
+		table.dropTimer.Stop()
+	}
 	table.Exit()
 
 	began := time.Now()
-	return table.endObserving(began, table.backend.Join())
+	err := table.endObserving(began, table.backend.Join())
+	table.FlushLog(closingTime(began))
+	return err
+}
+
+// closingTime returns how long a Close that began at the given time waits for the observers, or for the log.
+func closingTime(began time.Time) time.Duration {
+	return max(minObserving, min(maxObserving, base.CloseWithin-time.Since(began)))
 }
 
 // turnAway makes leaders resign and fails all waiters. It releases the mutex between batches, so that other work can go

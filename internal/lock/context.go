@@ -14,7 +14,7 @@ import (
 func (l *Lock) Context(parent context.Context, public any) (ctx context.Context, cancel context.CancelFunc) {
 	h := &scope{lock: l, public: public, outer: scopeOf(parent)}
 	h.session = &h.own
-	ctx, end := context.WithCancelCause(context.WithValue(parent, contextKey{}, h))
+	ctx, end := childOf(context.WithValue(parent, contextKey{}, h))
 	if l.IsNone() {
 		end(l.reason)
 		return ctx, func() {}

@@ -118,14 +118,14 @@ func (table *Table) contextEnded(v *ctxWatch) {
 		l := v.locks[0]
 		l.unwatchContext()
 		if l.state == Waiting {
-			l.missTurn(errs.OfContext(l.ctx, l.InRedis().Failure()))
+			l.missTurn(errs.OfContext(l.Ctx(), l.InRedis().Failure()))
 		}
 	}
 }
 
-// limitWait makes the wait end with ctx, or after WithWaitTimeout, until endWait is called.
-func (l *Lock) limitWait(ctx context.Context) {
-	l.table.watchContext(ctx, l)
+// limitWait makes the wait end with its context, or after WithWaitTimeout, until endWait is called.
+func (l *Lock) limitWait() {
+	l.table.watchContext(l.Ctx(), l)
 	if l.Options.Wait > 0 {
 		timer := l.table.Mu.After(l.Options.Wait, l.waitTimedOut)
 		l.atEndOfWait(func() { timer.Stop() })

@@ -102,14 +102,6 @@ func (t *Lease) State() State { return t.state }
 // Reason returns why the lease is not held, or nil while it is held or waits.
 func (t *Lease) Reason() error { return t.reason }
 
-// Ctx returns the context that bounds the wait.
-func (t *Lease) Ctx() context.Context {
-	if t.caller == nil {
-		return context.Background()
-	}
-	return t.caller.ctx
-}
-
 // IsLeft reports whether the caller has unlocked a lease that is held on for others.
 func (t *Lease) IsLeft() bool { return t.left }
 
@@ -146,10 +138,11 @@ type extras struct {
 	waitEnded func()        // is called once the lock does not wait any more
 	inProfile bool          // see WithProfile
 
-	minHoldUntil *time.Time    // the key stays taken until then, or nil: see WithMinHold
-	changes      *changes      // nil while the options say it all
-	longest      time.Duration // the longest extension that was asked for, if that is longer than the TTL
-	inflated     time.Duration // when a lease ends that is too long, see inflation.go; 0: it is not
+	shielded     context.Context // stands in for the caller's context during the wait: see shieldWait
+	minHoldUntil *time.Time      // the key stays taken until then, or nil: see WithMinHold
+	changes      *changes        // nil while the options say it all
+	longest      time.Duration   // the longest extension that was asked for, if that is longer than the TTL
+	inflated     time.Duration   // when a lease ends that is too long, see inflation.go; 0: it is not
 }
 
 // extras returns a copy of the lease's extras, for reading.
@@ -303,14 +296,15 @@ func (t *Lease) Prolong(validUntil time.Time) {
 type Lock struct {
 	Lease
 
-	verb    string // the call that made it, for errors
-	ctx     context.Context
+	verb    string          // the call that made it, for errors
+	ctx     context.Context // the caller's; nil once the wait has failed, or the lock was detached
 	outcome outcome
 
 	// The rest is guarded by the manager's mutex.
 	part            bool  // it is one of several keys: nobody asks why the first attempt did not get it
 	deadlockWatched bool  // it is checked for deadlocks now and then
 	queued          bool  // it has had to wait its turn
+	hasDeadline     bool  // its context has one
 	keyAt           int32 // see byKey
 
 	multiKey *multiKey // nil unless it is of several keys

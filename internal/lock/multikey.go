@@ -45,11 +45,11 @@ func (b *multiKey) end(reason error) { b.cancel(ending{reason}) }
 
 // whyEnded returns the reason why the keys are wanted no longer, and the last failure to
 // reach Redis, if any.
-func (b *multiKey) whyEnded(caller context.Context, last error) error {
+func (b *multiKey) whyEnded(last error) error {
 	own, ok := context.Cause(b.ctx).(ending)
 	switch {
 	case !ok:
-		return errs.OfContext(caller, last)
+		return errs.OfContext(b.ctx, last)
 	case last != nil:
 		return errs.Causes(own.error, last)
 	}

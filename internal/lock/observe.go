@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/ownvalue"
 )
@@ -22,7 +21,7 @@ const (
 	// maxObserving is the longest that Close waits for the observers. They get minObserving even if Redis has used up
 	// all the time that Close has.
 	maxObserving = time.Second
-	minObserving = 50 * time.Millisecond
+	minObserving = 40 * time.Millisecond
 )
 
 var errObserver = errors.New("an observer is blocked and was abandoned")
@@ -198,7 +197,7 @@ func (table *Table) endObserving(began time.Time, err error) error {
 	table.eventQueue, o.last = nil, true
 	o.wakeLater()
 	table.Exit()
-	timer := time.NewTimer(max(minObserving, min(maxObserving, base.CloseWithin-time.Since(began))))
+	timer := time.NewTimer(closingTime(began))
 	defer timer.Stop()
 	select {
 	case <-o.ended:

@@ -42,7 +42,7 @@ func (l *Lock) reenter(outer *Lock) bool {
 	if l.Try {
 		l.limitTry(now)
 	}
-	l.limitWait(l.ctx)
+	l.limitWait()
 	table.reentries[l] = true
 	l.atEndOfWait(func() { delete(table.reentries, l) })
 	l.askToExtend(l.TTL) // see ExtensionEnded

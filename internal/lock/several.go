@@ -18,6 +18,8 @@ func (table *Table) StartAll(ctx context.Context, l *Lock, verb string, names []
 		err = errs.OfContext(ctx, nil)
 	}
 	if err == nil {
+		_, l.hasDeadline = ctx.Deadline()
+		b.ctx, b.cancel = childOf(ctx)
 		b.around = scopeOf(ctx)
 		if b.session = table.sessionIn(b.around); b.session == nil {
 			b.session = &session{manager: table}
@@ -28,13 +30,14 @@ func (table *Table) StartAll(ctx context.Context, l *Lock, verb string, names []
 	table.Mu.Lock()
 	defer table.Exit()
 	if err == nil {
-		err = l.admitAll()
+		if err = l.admitAll(); err != nil {
+			b.end(err)
+		}
 	}
 	if err != nil {
 		l.failWhole(err)
 		return
 	}
-	b.ctx, b.cancel = context.WithCancelCause(ctx)
 	table.multiKeys.Push(&l.Lease)
 	table.Running.Add(1)
 	go l.acquireAll()

@@ -35,10 +35,11 @@ func (table *Table) Shutdown(ctx context.Context) error {
 	if ctx == nil {
 		return table.NewError(CallShutdown, "", errs.Invalid("context is nil"))
 	}
+	done := ctx.Done()
 	table.Mu.Lock()
 	table.Reach(base.Stopping)
 	table.turnAway()
-	table.windDown(ctx)
+	table.windDown(done)
 	left, releases := table.holds.count(), table.winding.releases
 	table.Exit()
 	var reasons []error
@@ -62,11 +63,11 @@ func (table *Table) Shutdown(ctx context.Context) error {
 	return nil
 }
 
-// windDown returns once nothing is held or being released, ctx has ended, or the manager is closed. The caller holds
+// windDown returns once nothing is held or being released, done is closed, or the manager is closed. The caller holds
 // the mutex, which is released during the wait.
-func (table *Table) windDown(ctx context.Context) {
+func (table *Table) windDown(done <-chan struct{}) {
 	needed := time.Now() // when a server last gave a reason to wait for it
-	for ctx.Err() == nil && !base.IsClosed(table.CloseDone) {
+	for !base.IsClosed(done) && !base.IsClosed(table.CloseDone) {
 		var look <-chan time.Time
 		if table.holds.count() == 0 {
 			s, sends := table.backend.(sender)
@@ -90,7 +91,7 @@ func (table *Table) windDown(ctx context.Context) {
 		case <-changed:
 		case <-look:
 		case <-table.CloseDone:
-		case <-ctx.Done():
+		case <-done:
 		}
 		table.Mu.Lock()
 		if look == nil {

@@ -31,6 +31,7 @@ type Table struct {
 	reentries  map[*Lock]bool     // the re-entries that wait; they stand in no line
 	awaited    timetable          // the leases for which a caller waits in Unlock or TryLock
 	wanted     map[string][]*Lock // by key, the locks that watch for waiters
+	dropTimer  *time.Timer        // see CloseWhenDropped
 
 	classes    map[string]*counters // by class
 	eventQueue *eventQueue          // nil if there are no observers

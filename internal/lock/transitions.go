@@ -28,6 +28,7 @@ func (table *Table) NewOrphan(o Orphan) *Lease {
 func (l *Lock) refuse(reason error) {
 	l.state = Gone
 	l.setReason(reason)
+	l.endWait()
 	l.reportFailed(l.Began, true)
 	l.outcome.tell(Result{Err: l.why()})
 }
@@ -92,6 +93,7 @@ func (t *Lease) Abandon(reason error) {
 		t.caller.finish()
 		t.caller.settle(Result{Err: t.caller.why(), Waited: now.Sub(t.Began)})
 	}
+	t.dropContext()
 	t.release(Waiting)
 	t.leaveGroup()
 }
@@ -128,6 +130,7 @@ func (t *Lease) release(was State) {
 func (t *Lease) detach() {
 	t.endHeld()
 	t.state, t.Detached = Gone, true
+	t.dropContext()
 }
 
 // endHeld ends a held lease for its caller, which has released it.
@@ -291,8 +294,8 @@ func (l *Lock) endWhole() {
 func (table *Table) holdMembers(c *Group, now time.Time) {
 	table.Expect(len(c.Members))
 	for _, t := range c.Lease.Members() {
-		if t.caller.ctx.Err() != nil {
-			t.Abandon(errs.OfContext(t.caller.ctx, nil))
+		if t.Ctx().Err() != nil {
+			t.Abandon(errs.OfContext(t.Ctx(), nil))
 			continue
 		}
 		t.HoldMember(now)

@@ -25,9 +25,10 @@ type Backend interface {
 	SetLimit(ctx context.Context, key string, limit int64) error
 }
 
-// A Manager is a table of locks, together with the parts that act for it.
+// A Manager is a table of locks, together with the parts that act for it. No part refers to the Manager, so it can be
+// reached only for as long as the program uses it: see lock.Table.CloseWhenDropped.
 type Manager struct {
-	lock.Table
+	*lock.Table
 	Elections *leader.Elections
 	backend   Backend
 	notifier  *notify.Notifier
@@ -49,11 +50,11 @@ func (m *Manager) Open(client redis.UniversalClient, opts []lock.Option, e Error
 	if cluster := server.ClusterIn(client); cluster != nil && !server.IsNil(client) {
 		client = cluster // requests go to its nodes, past any wrapper
 	}
-	k, err := queue.New(&m.Table, client)
+	k, err := queue.New(m.Table, client)
 	if err != nil {
 		return m.NewError(lock.CallNew, "", err)
 	}
-	m.backend, m.notifier, m.Elections = k, k.Notifier(), leader.New(&m.Table, client, &k.Notifier().Inspector)
+	m.backend, m.notifier, m.Elections = k, k.Notifier(), leader.New(m.Table, client, &k.Notifier().Inspector)
 	m.notifier.UseErrors(notify.Errors{Held: e.Held, Deadlock: e.Deadlock})
 	return nil
 }
@@ -63,17 +64,17 @@ func (m *Manager) OpenQuorum(clients []redis.UniversalClient, opts []lock.Option
 	if err := m.prepare(opts, e); err != nil {
 		return m.NewError(lock.CallNew, "", err)
 	}
-	k, err := redlock.New(&m.Table, clients)
+	k, err := redlock.New(m.Table, clients)
 	if err != nil {
 		return m.NewError(lock.CallNew, "", err)
 	}
-	m.backend, m.notifier, m.Elections = k, k.Notifier(), leader.WithoutRecord(&m.Table)
+	m.backend, m.notifier, m.Elections = k, k.Notifier(), leader.WithoutRecord(m.Table)
 	m.notifier.UseErrors(notify.Errors{Held: e.Held, Deadlock: e.Deadlock})
 	return nil
 }
 
 func (m *Manager) prepare(opts []lock.Option, e Errors) error {
-	m.errors = e
+	m.Table, m.errors = new(lock.Table), e
 	m.UseErrors(e.Call)
 	return m.Init(opts)
 }

@@ -113,7 +113,7 @@ func (e *listener) beginProbing(now time.Time) {
 
 // probeDue sends the probes that are due, and sets the timer for the next, for as long as notices are needed.
 func (w *Notifier) probeDue() {
-	closed := make([]uint32, len(w.sources))
+	closed, mayMove := make([]uint32, len(w.sources)), slices.ContainsFunc(w.sources, mayFollowSentinel)
 	for i, s := range w.sources {
 		closed[i] = closedConnections(s)
 	}
@@ -144,7 +144,7 @@ func (w *Notifier) probeDue() {
 		}
 		w.probeBy(due, now)
 	}
-	if slices.ContainsFunc(w.sources, mayFollowSentinel) {
+	if mayMove {
 		w.probeBy(now.Add(poolStatsEvery), now)
 	}
 }

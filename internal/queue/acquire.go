@@ -418,8 +418,7 @@ func maySoonBeServed(t *lock.Lease, failure protocol.Failure, now time.Time) boo
 	refusedFor := now.Sub(t.Began)
 	switch failure {
 	case protocol.Elsewhere, protocol.Changing, protocol.Replica:
-		_, bounded := t.Ctx().Deadline()
-		return bounded || failure != protocol.Replica || refusedFor < maxReplicaTime
+		return t.HasDeadline() || failure != protocol.Replica || refusedFor < maxReplicaTime
 	}
 	return false
 }

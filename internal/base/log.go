@@ -1,0 +1,159 @@
+package base
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/redislock/redislock/internal/shorten"
+)
+
+const (
+	// maxAlike is how many records with one message are logged in AlertEvery. The others are counted.
+	maxAlike = 50
+
+	// maxUnwritten is how many records may wait for a slow handler. The others are counted too.
+	maxUnwritten = 1000
+
+	// maxLogWait is for how long, in AlertEvery, the goroutines that log wait for the handler altogether. So a record is
+	// usually written when its call returns, and a handler that blocks stops nothing.
+	maxLogWait = 50 * time.Millisecond
+)
+
+// A logQueue passes a manager's records to their handlers, in order, on a goroutine of its own that runs while there are
+// any. It has its own mutex.
+type logQueue struct {
+	mu        sync.Mutex
+	unwritten []logEntry // the first is being written
+
+	// These are about the current period of AlertEvery.
+	ends   time.Time
+	waited time.Duration
+	counts map[string]*logCount // by message
+	timer  *time.Timer          // calls endPeriod; nil while no record was left out
+}
+
+type logEntry struct {
+	to      slog.Handler
+	record  slog.Record
+	written chan struct{}
+}
+
+type logCount struct {
+	to              slog.Handler
+	level           slog.Level
+	logged, omitted int
+}
+
+// queued is the slog.Handler that adds to a logQueue. The library uses neither WithAttrs nor WithGroup.
+type queued struct {
+	slog.Handler
+	queue *logQueue
+}
+
+// Enabled leaves the question to the queue's goroutine, as the user's handler may block in that too.
+func (queued) Enabled(context.Context, slog.Level) bool { return true }
+
+func (h queued) Handle(_ context.Context, r slog.Record) error {
+	q := h.queue
+	q.mu.Lock()
+	if !r.Time.Before(q.ends) {
+		q.endPeriod()
+		q.ends = r.Time.Add(AlertEvery)
+	}
+	c := q.counts[r.Message]
+	if c == nil {
+		c = &logCount{to: h.Handler, level: r.Level}
+		q.counts[r.Message] = c
+	}
+	if c.logged == maxAlike || len(q.unwritten) >= maxUnwritten {
+		if c.omitted++; q.timer == nil {
+			q.timer = time.AfterFunc(q.ends.Sub(r.Time), func() { q.flush(0) })
+		}
+		q.mu.Unlock()
+		return nil
+	}
+	c.logged++
+	written, limit := q.add(h.Handler, r.Clone()), maxLogWait-q.waited
+	q.mu.Unlock()
+
+	awaitWritten(written, limit)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.waited += time.Since(r.Time)
+	return nil
+}
+
+// add queues a record, and returns a channel that is closed once it is written. The caller holds q.mu.
+func (q *logQueue) add(to slog.Handler, r slog.Record) chan struct{} {
+	e := logEntry{to, r, make(chan struct{})}
+	if q.unwritten = append(q.unwritten, e); len(q.unwritten) == 1 {
+		go q.write(e)
+	}
+	return e.written
+}
+
+// write writes the first record, and then all that follow.
+func (q *logQueue) write(e logEntry) {
+	for more := true; more; {
+		if e.to.Enabled(context.Background(), e.record.Level) {
+			_ = e.to.Handle(context.Background(), e.record)
+		}
+		q.mu.Lock()
+		close(e.written)
+		q.unwritten[0] = logEntry{}
+		q.unwritten = q.unwritten[1:]
+		if more = len(q.unwritten) > 0; more {
+			e = q.unwritten[0]
+		}
+		q.mu.Unlock()
+	}
+}
+
+// endPeriod logs how many records were left out, and begins to count anew. The caller holds q.mu.
+func (q *logQueue) endPeriod() {
+	for message, c := range q.counts {
+		if c.omitted > 0 && len(q.unwritten) < 2*maxUnwritten {
+			r := slog.NewRecord(time.Now(), c.level, "redislock: records were omitted", 0)
+			r.Add("message", message, "count", c.omitted)
+			q.add(c.to, r)
+		}
+	}
+	if q.timer != nil {
+		q.timer.Stop()
+	}
+	q.ends, q.waited, q.counts, q.timer = time.Time{}, 0, make(map[string]*logCount), nil
+}
+
+// flush ends the period, and waits no longer than limit until all records are written.
+func (q *logQueue) flush(limit time.Duration) {
+	q.mu.Lock()
+	q.endPeriod()
+	var last chan struct{}
+	if n := len(q.unwritten); n > 0 {
+		last = q.unwritten[n-1].written
+	}
+	q.mu.Unlock()
+	awaitWritten(last, limit)
+}
+
+func awaitWritten(written chan struct{}, limit time.Duration) {
+	if written == nil || limit <= 0 {
+		return
+	}
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	select {
+	case <-written:
+	case <-timer.C:
+	}
+}
+
+// FlushLog waits until the log has all records so far, but no longer than limit.
+func (h *Base) FlushLog(limit time.Duration) { h.logs.flush(limit) }
+
+// logger returns a logger that passes its records to log by way of the queue.
+func (h *Base) logger(log *slog.Logger) *slog.Logger {
+	return slog.New(queued{shorten.Logger(log).Handler(), &h.logs})
+}

@@ -1,0 +1,90 @@
+package lock
+
+import (
+	"context"
+	"reflect"
+	"sync/atomic"
+)
+
+// A caller's context may be of any type, and its methods may block or call the manager. With the mutex held, the
+// manager therefore uses only contexts whose Done, Err and cause the standard library serves.
+
+// isStandard reports whether that is true of ctx.
+func isStandard(ctx context.Context) bool {
+	switch v := reflect.ValueOf(ctx); v.Type().String() {
+	case "context.backgroundCtx", "context.todoCtx", "context.withoutCancelCtx", "*context.cancelCtx", "*context.timerCtx":
+		return true
+	case "*context.valueCtx", "*signal.signalCtx": // these pass everything on to their first field
+		parent, ok := v.Elem().Field(0).Interface().(context.Context)
+		return ok && isStandard(parent)
+	}
+	return false
+}
+
+// childOf is context.WithCancelCause, but cancel calls no method of a parent that is not standard. So it may be called
+// with the mutex held, unlike childOf.
+func childOf(parent context.Context) (ctx context.Context, cancel context.CancelCauseFunc) {
+	if isStandard(parent) {
+		return context.WithCancelCause(parent)
+	}
+	s := &shield{Context: parent, done: parent.Done()}
+	ctx, cancel = context.WithCancelCause(s)
+	s.complete.Store(true)
+	return ctx, cancel
+}
+
+// A shield stands between a context and its child. When a child is cancelled, it asks its parent the same as when it was
+// made, and the shield repeats the answers.
+type shield struct {
+	context.Context
+	done       <-chan struct{}
+	key, value any
+	complete   atomic.Bool // the child was made
+}
+
+func (s *shield) Done() <-chan struct{} { return s.done }
+
+func (s *shield) Value(key any) any {
+	switch {
+	case key == s.key:
+	case s.key != nil || s.complete.Load():
+		return s.Context.Value(key)
+	default:
+		s.key, s.value = key, s.Context.Value(key)
+	}
+	return s.value
+}
+
+// shieldWait prepares the context of a new lock's wait: see Ctx. The caller does not hold the mutex.
+func (l *Lock) shieldWait() {
+	_, l.hasDeadline = l.ctx.Deadline()
+	if !isStandard(l.ctx) {
+		ctx, cancel := childOf(l.ctx)
+		l.setExtras().shielded = ctx
+		l.atEndOfWait(func() { cancel(nil) })
+	}
+}
+
+// Ctx returns the context that bounds the wait. With the mutex held, only its Done, Err and cause may be asked for.
+func (t *Lease) Ctx() context.Context {
+	switch {
+	case t.extra != nil && t.extra.shielded != nil:
+		return t.extra.shielded
+	case t.caller == nil || t.caller.ctx == nil:
+		return context.Background()
+	}
+	return t.caller.ctx
+}
+
+// HasDeadline reports whether the context that bounds the wait has a deadline.
+func (t *Lease) HasDeadline() bool { return t.caller != nil && t.caller.hasDeadline }
+
+// dropContext lets go of the context of a caller that has left, as the lease may be kept until it would have ended.
+func (t *Lease) dropContext() {
+	if t.caller != nil {
+		t.caller.ctx = nil
+	}
+	if t.extra != nil {
+		t.extra.shielded = nil
+	}
+}
