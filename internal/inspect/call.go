@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -29,6 +28,7 @@ type Call struct {
 	script   string // the text of the script whose digest is in Args; empty if there is none
 	sent     bool   // already sent, so the reply may be too old for a new question
 	cmd      pipeline.Command
+	queued   time.Time // when it was given to its Runner
 }
 
 // Script returns the call of a script.
@@ -36,19 +36,7 @@ func Script(name string, keys []any, args ...any) *Call {
 	return &Call{Args: slices.Concat(protocol.Eval(name, true), []any{len(keys)}, keys, args), script: protocol.TextOf(name)}
 }
 
-// A Runner runs the calls for one server, or for a whole cluster. It is guarded by the mutex.
-type Runner struct {
-	inspector *Inspector
-	client    redis.UniversalClient
-	pending   []*Call
-	running   bool
-	calls     atomic.Int32 // pipelines that have not returned; not guarded by the mutex
-}
-
 const (
-	// maxCalls is how many calls go out together.
-	maxCalls = 200
-
 	// maxAttempts is how many times a call is sent if its connection breaks.
 	maxAttempts = 4
 
@@ -56,69 +44,25 @@ const (
 	callTime = time.Second
 )
 
-// Send schedules a call to run once the caller releases the mutex with Exit. Done may be called before Send
-// returns.
-func (r *Runner) Send(e *Call) {
-	if r.inspector.isClosed() {
-		e.answered(nil, errs.ErrClosed)
-		return
+// key returns the key or channel by which a cluster client chooses the server, or "".
+func (e *Call) key() (key string) {
+	at := 1
+	if e.script != "" {
+		at = 3
 	}
-	r.pending = append(r.pending, e)
-	if !r.running {
-		r.running = true
-		r.inspector.base.Running.Add(1)
-		r.inspector.base.Mu.Later(func() { go r.run() })
+	if at < len(e.Args) {
+		key, _ = e.Args[at].(string)
 	}
+	return key
 }
+
+// hasReply reports whether the server has answered the last attempt, if only with an error.
+func (e *Call) hasReply() bool { return e.cmd.Err() == nil || protocol.IsAnswer(e.cmd.Err()) }
 
 func (e *Call) answered(reply any, err error) {
 	if e.Done != nil {
 		e.Done(reply, err)
 	}
-}
-
-// run runs calls until there are none. It is started by Send.
-func (r *Runner) run() {
-	d := r.inspector
-	defer d.base.Running.Done()
-	for {
-		d.base.Mu.Lock()
-		if d.isClosed() || len(r.pending) == 0 {
-			left := r.pending
-			r.pending, r.running = nil, false
-			for _, e := range left {
-				e.answered(nil, errs.ErrClosed)
-			}
-			d.base.Mu.Exit()
-			return
-		}
-		n := min(len(r.pending), maxCalls)
-		batch := r.pending[:n:n]
-		r.pending = r.pending[n:]
-		for _, e := range batch {
-			e.sent = true
-		}
-		d.base.Mu.Unlock()
-
-		r.exchange(batch)
-		d.base.Mu.Lock()
-		for _, e := range batch {
-			if e.Ctx != nil && pipeline.WillPass(e.cmd.Err()) {
-				r.sendLater(e)
-			} else {
-				e.answered(e.cmd.Val(), e.cmd.Err())
-			}
-		}
-		d.base.Mu.Exit()
-	}
-}
-
-// sendLater sends a call again after a pause, which holds up no other.
-func (r *Runner) sendLater(e *Call) {
-	r.inspector.base.Mu.After(pipeline.Backoff(e.refusals), func() {
-		e.refusals++
-		r.Send(e)
-	})
 }
 
 // wanted returns the calls whose contexts last, and fails the others.

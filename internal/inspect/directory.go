@@ -34,6 +34,9 @@ const (
 	// its way.
 	lookUpAgain = 25 * time.Millisecond
 
+	// maxLookUp is how long a name is waited for, where there are several servers.
+	maxLookUp = time.Second
+
 	// maxKnown bounds how many managers are remembered.
 	maxKnown = 10_000
 )
@@ -140,13 +143,26 @@ func (d *Inspector) resolveOne(id string, done func()) {
 	if len(asked[id]) > 1 {
 		return
 	}
-	d.lookUp(id, lookUpAgain, func() {
+	var overdue *time.Timer
+	tell := func() {
+		if overdue != nil {
+			overdue.Stop()
+		}
 		all := asked[id]
 		delete(asked, id)
 		for _, done := range all {
 			done()
 		}
-	})
+	}
+	if len(d.runners) > 1 || d.runners[0].cluster != nil { // the entry may be on a server that the caller does not need
+		overdue = d.base.Mu.After(maxLookUp, func() {
+			if !d.Knows(id, time.Now()) {
+				d.remember(id, entry{until: time.Now().Add(absentFor)})
+			}
+			tell()
+		})
+	}
+	d.lookUp(id, lookUpAgain, tell)
 }
 
 // lookUp reads a manager's directory entry. If the entry is missing, it retries once after a delay.

@@ -18,6 +18,6 @@
 // # Failures
 //
 // A call is sent up to four times if its connection breaks, so it may run more than once. A pipeline that the client
-// does not end is left behind with its connection, and its calls fail. If the answers of several servers are inconclusive,
-// the question fails.
+// does not end is left behind with its connection, and its calls fail. So do calls that wait for seconds behind a server
+// that hangs. If the answers of several servers are inconclusive, the question fails.
 package inspect

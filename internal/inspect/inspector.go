@@ -4,6 +4,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/base"
+	"github.com/redislock/redislock/internal/server"
 )
 
 // An Inspector answers a manager's questions about the state of keys. Callers of its methods hold the mutex.
@@ -20,7 +21,8 @@ type Inspector struct {
 func (d *Inspector) Init(b *base.Base, owner string, clients []redis.UniversalClient) {
 	d.base, d.owner = b, owner
 	for _, client := range clients {
-		d.runners = append(d.runners, &Runner{inspector: d, client: client})
+		cluster, _ := client.(server.Cluster)
+		d.runners = append(d.runners, &Runner{inspector: d, client: client, cluster: cluster, masters: make(map[*redis.Client]*Runner)})
 	}
 }
 

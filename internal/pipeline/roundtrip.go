@@ -16,6 +16,7 @@ type RoundTrip struct {
 	sum      time.Duration // of the replies since the last of those means
 	recent   time.Duration // the current response time, including load
 	replies  uint64        // how many were observed
+	connect  time.Duration // how long the first request waited for its connection
 }
 
 const (
@@ -38,6 +39,9 @@ func (r *RoundTrip) observe(took, connecting time.Duration, now time.Time) {
 	if now.Sub(r.began) >= roundTripWindow {
 		r.began, r.shortest, r.calmest = now, lowest{0, r.shortest[0]}, lowest{0, r.calmest[0]}
 	}
+	if r.replies == 0 {
+		r.connect = connecting
+	}
 	r.shortest.add(rtt)
 	r.recent += (took - r.recent) / 8
 	r.sum += rtt
@@ -49,6 +53,10 @@ func (r *RoundTrip) observe(took, connecting time.Duration, now time.Time) {
 
 // Estimate returns how long a round trip takes, 0 if that is not known.
 func (r *RoundTrip) Estimate() time.Duration { return r.shortest.get() }
+
+// Connect returns how long the client has needed for a connection, with its name lookup and credentials; 0 if that is
+// not known.
+func (r *RoundTrip) Connect() time.Duration { return r.connect }
 
 // unloaded returns how long a reply takes on average without load. Jitter delays some replies at all times, whereas load
 // comes and goes with the batches in flight, so this is the lowest recent mean. A load that never ends must not pass for

@@ -114,7 +114,7 @@ const (
 	PongTimeout = time.Second
 
 	// connectTimeout is how long the first attempt to connect may take if the round trip is short. It doubles for each
-	// further attempt, up to maxConnect.
+	// further attempt, up to maxConnect or the client's DialTimeout, whichever is longer.
 	connectTimeout = 250 * time.Millisecond
 	maxConnect     = 5 * time.Second
 
@@ -156,13 +156,25 @@ func (s *Subscription) SetConn(conn *redis.PubSub) { s.conn = conn }
 // ConnectWithin returns how long connecting may take after the given number of failures. A new connection takes five
 // round trips. The caller does not hold the mutex.
 func (s *Subscription) ConnectWithin(failures int) time.Duration {
+	most := max(maxConnect, dialTimeout(s.opts.Client))
 	s.base.Mu.LockFirst()
 	defer s.base.Mu.Unlock()
 	limit := pipeline.FirstStall
 	if rtt := s.opts.RTT.Estimate(); rtt > 0 {
-		limit = max(connectTimeout, 10*rtt)
+		limit = max(connectTimeout, 10*rtt, s.opts.RTT.Connect()*3/2)
 	}
-	return min(limit<<min(failures, 10), maxConnect)
+	return min(limit<<min(failures, 10), most)
+}
+
+// dialTimeout returns how long the client gives its dialer. A client that does not tell gets half a minute.
+func dialTimeout(client redis.UniversalClient) time.Duration {
+	switch c := client.(type) {
+	case interface{ Options() *redis.Options }:
+		return c.Options().DialTimeout
+	case interface{ Options() *redis.ClusterOptions }:
+		return c.Options().DialTimeout
+	}
+	return 30 * time.Second
 }
 
 // within stretches a time limit if the round trip is long.

@@ -1,0 +1,180 @@
+package inspect
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/errs"
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/server"
+)
+
+// A Runner runs the calls for one server, one pipeline at a time. That of a cluster sends nothing itself: it passes each
+// call on to the Runner of its key's master, so that a master that hangs delays no other. It is guarded by the mutex.
+type Runner struct {
+	inspector *Inspector
+	client    redis.UniversalClient
+	cluster   server.Cluster            // nil unless it passes calls on
+	masters   map[*redis.Client]*Runner // those that have had calls lately
+
+	pending  []*Call
+	running  bool
+	heard    time.Time    // when the server last answered, or the Runner began to run
+	expiring bool         // a timer will call expire
+	calls    atomic.Int32 // pipelines that have not returned; not guarded by the mutex
+}
+
+const (
+	// maxCalls is how many calls go out together.
+	maxCalls = 200
+
+	// maxSilence is how long a call waits to be sent to a server that has not answered for that long, and maxQueued how
+	// long it waits for one that is merely slow. They bound the queue.
+	maxSilence = 5 * time.Second
+	maxQueued  = time.Minute
+)
+
+// Send schedules a call to run once the caller releases the mutex with Exit. Done may be called before Send
+// returns.
+func (r *Runner) Send(e *Call) {
+	b := r.inspector.base
+	if r.inspector.isClosed() {
+		e.answered(nil, errs.ErrClosed)
+		return
+	}
+	e.queued = time.Now()
+	r.pending = append(r.pending, e)
+	if !r.running {
+		r.running, r.heard = true, e.queued
+		b.Running.Add(1)
+		b.Mu.Later(func() { go r.run() })
+	} else if len(r.pending) > 1 {
+		r.expireSoon()
+	}
+}
+
+// run runs calls until there are none. It is started by Send.
+func (r *Runner) run() {
+	b := r.inspector.base
+	defer b.Running.Done()
+	b.Mu.Lock()
+	defer b.Exit()
+	for len(r.pending) > 0 && !r.inspector.isClosed() {
+		batch := r.take(min(len(r.pending), maxCalls))
+		if r.cluster != nil {
+			r.passOn(batch)
+		} else {
+			r.send(batch)
+		}
+	}
+	left := r.pending
+	r.pending, r.running = nil, false
+	for _, e := range left {
+		e.answered(nil, errs.ErrClosed)
+	}
+}
+
+// take removes the first n pending calls.
+func (r *Runner) take(n int) []*Call {
+	taken := slices.Clone(r.pending[:n])
+	clear(r.pending[:n])
+	r.pending = r.pending[n:]
+	return taken
+}
+
+// send sends calls and passes their replies on. It releases the mutex meanwhile.
+func (r *Runner) send(batch []*Call) {
+	b := r.inspector.base
+	for _, e := range batch {
+		e.sent = true
+	}
+	b.Exit()
+	r.exchange(batch)
+	b.Mu.Lock()
+	if slices.ContainsFunc(batch, (*Call).hasReply) {
+		r.heard = time.Now()
+	}
+	for _, e := range batch {
+		if e.Ctx != nil && pipeline.WillPass(e.cmd.Err()) {
+			r.sendLater(e)
+		} else {
+			e.answered(e.cmd.Val(), e.cmd.Err())
+		}
+	}
+}
+
+// sendLater sends a call again after a pause, which holds up no other.
+func (r *Runner) sendLater(e *Call) {
+	r.inspector.base.Mu.After(pipeline.Backoff(e.refusals), func() {
+		e.refusals++
+		r.Send(e)
+	})
+}
+
+// passOn gives each call to the Runner of its master, or to one for all if the client cannot tell. It releases the mutex
+// meanwhile, as the client may have to ask the cluster.
+func (r *Runner) passOn(batch []*Call) {
+	b := r.inspector.base
+	b.Exit()
+	keys := make([]string, len(batch))
+	for i, e := range batch {
+		keys[i] = e.key()
+	}
+	masters, _ := pipeline.Call(b.Quit, pipeline.Policy{Within: callTime}, func(ctx context.Context) ([]*redis.Client, error) {
+		var masters []*redis.Client
+		for _, key := range keys {
+			master, err := r.cluster.MasterForKey(ctx, key)
+			if err != nil {
+				break
+			}
+			masters = append(masters, master)
+		}
+		return masters, nil
+	})
+	b.Mu.Lock()
+	for master, other := range r.masters {
+		if !other.running && other.calls.Load() == 0 {
+			delete(r.masters, master)
+		}
+	}
+	for i, e := range batch {
+		var master *redis.Client
+		if i < len(masters) {
+			master = masters[i]
+		}
+		if r.masters[master] == nil {
+			r.masters[master] = &Runner{inspector: r.inspector, client: r.client}
+		}
+		r.masters[master].Send(e)
+	}
+}
+
+func (r *Runner) expireSoon() {
+	if !r.expiring {
+		r.expiring = true
+		r.inspector.base.Mu.After(time.Second, r.expire)
+	}
+}
+
+// expire fails the calls that have waited too long to be sent.
+func (r *Runner) expire() {
+	r.expiring = false
+	limit := maxQueued
+	if time.Since(r.heard) >= maxSilence {
+		limit = maxSilence
+	}
+	n := 0
+	for n < len(r.pending) && time.Since(r.pending[n].queued) >= limit {
+		n++
+	}
+	for _, e := range r.take(n) {
+		e.answered(nil, errs.NoAnswerWithin(limit))
+	}
+	if len(r.pending) > 0 {
+		r.expireSoon()
+	}
+}
