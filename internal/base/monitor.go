@@ -32,8 +32,8 @@ func (m *Monitor) Unlock() { m.mu.Unlock() }
 
 // Exit calls Leave on every touched Leaver, releases the mutex, and runs the deferred work.
 func (m *Monitor) Exit() {
-	for _, l := range m.touched {
-		l.Leave()
+	for i := 0; i < len(m.touched); i++ { // Leave may call Touch
+		m.touched[i].Leave()
 	}
 	m.touched = m.touched[:0]
 	waker, later := m.waker, m.later

@@ -41,6 +41,7 @@ type Batch[R any] struct {
 	one      [1]R            // the usual backing array of Requests, so a lone request allocates nothing more
 	stamp    *stamp          // notes when the batch is written
 	ctx      context.Context // cancelled by Close, to end the wait for a connection
+	blocks   bool            // see Limits.Blocking
 	answered bool            // the server replied, even if with errors
 	behind   []R             // requests that have to be sent after this batch: see User.After
 	hedged   bool            // its requests will not be resent any more

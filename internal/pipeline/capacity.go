@@ -83,7 +83,7 @@ func (s *Server[R]) dueBy(b *Batch[R]) time.Time {
 	default:
 		written += min(max(FirstStall, 4*written), maxPatient) // a connection was made meanwhile
 	}
-	return b.Began.Add(written + time.Duration(len(b.Requests))*100*time.Microsecond)
+	return b.Began.Add(written + b.Wait + time.Duration(len(b.Requests))*100*time.Microsecond)
 }
 
 // overdue returns how many batches have stalled.
@@ -96,9 +96,29 @@ func (s *Server[R]) overdue(now time.Time) (n int) {
 	return n
 }
 
+// hasRoom reports whether there is room for another batch among those that may block, or among the others.
+func (s *Server[R]) hasRoom(blocks bool, now time.Time) bool {
+	all, stalled := 0, 0
+	for _, b := range s.underWay {
+		if b.blocks == blocks {
+			if all++; !now.Before(s.dueBy(b)) {
+				stalled++
+			}
+		}
+	}
+	if stalled > 0 {
+		s.user.Stalled()
+	}
+	atOnce := s.atOnce()
+	if blocks {
+		atOnce = s.mostAtOnce // their slow replies are no sign of load
+	}
+	return all-stalled < atOnce && all < s.places(atOnce, now)
+}
+
 // places returns how many batches may be under way, stalled ones included.
-func (s *Server[R]) places(now time.Time) int {
-	n := s.atOnce() + maxStalled
+func (s *Server[R]) places(atOnce int, now time.Time) int {
+	n := atOnce + maxStalled
 	if len(s.underWay) > 0 {
 		n += int(now.Sub(s.underWay[0].Began) / (2 * s.rtt.Stretch(StallAfter)))
 	}

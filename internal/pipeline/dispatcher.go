@@ -11,6 +11,10 @@ import (
 type Limits struct {
 	Batch  int // maximum requests per batch, not counting those that go first
 	FanOut int // to how many servers each call sends a request; 0 means one
+
+	// Blocking says that requests which do not go first may block at the server. They then have batches, and places in
+	// flight, of their own.
+	Blocking bool
 }
 
 // A Dispatcher holds the state of sending that a manager's servers share. Callers of its methods hold the mutex, but

@@ -156,7 +156,7 @@ func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 	at := slices.Index(s.underWay, b)
 	s.underWay = slices.Delete(s.underWay, at, at+1)
 	now := time.Now()
-	if b.answered {
+	if b.answered && (b.Wait == 0 || now.Sub(b.Began) < b.Wait) {
 		s.rtt.observe(now.Sub(b.Began), b.stamp.writtenAfter(), now)
 	}
 	again, failed := s.user.TakeIn(b, now)
@@ -240,14 +240,17 @@ func (s *Server[R]) Take() *Batch[R] {
 	if s.spare == nil {
 		s.spare = new(Batch[R])
 	}
-	b := s.spare
+	b, blocking := s.spare, s.dispatcher.limits.Blocking
+	if blocking {
+		s.Touch() // the other kind of batch may be due too
+	}
 	if b.Requests = s.next(b.one[:0]); len(b.Requests) == 0 {
 		return nil
 	}
 	s.spare = nil
 	b.ctx, b.Began = s.dispatcher.ctx, time.Now()
 	b.stamp = &stamp{began: b.Began}
-	b.Full = s.pending.length > 0
+	b.Full, b.blocks = s.pending.length > 0, blocking && !b.Requests[0].GoesFirst()
 	s.underWay = append(s.underWay, b)
 	s.dispatcher.batches++
 	b.Number = s.dispatcher.batches
@@ -270,14 +273,16 @@ func (s *Server[R]) next(requests []R) []R {
 	if n := min(s.first.length, maxFirst) + min(s.pending.length, limit); n > cap(requests) {
 		requests = make([]R, 0, n)
 	}
-	for s.first.length > 0 && len(requests) < maxFirst {
+	apart := s.dispatcher.limits.Blocking
+	mayGo := func(blocks bool) bool { return !apart || s.dispatcher.isClosed() || s.hasRoom(blocks, time.Now()) }
+	for room := mayGo(false); room && s.first.length > 0 && len(requests) < maxFirst; {
 		if r := s.first.pop(); !s.user.IsSettled(r) {
 			requests = append(requests, r)
 		}
 	}
 	// Those go alone if many others are pending, but never twice in a row, so that the others do not starve.
 	s.wentAlone = !s.wentAlone && len(requests) > 0 && s.pending.length > maxCompany && !s.dispatcher.isClosed()
-	if s.wentAlone {
+	if s.wentAlone || apart && len(requests) > 0 || !mayGo(true) {
 		return requests
 	}
 	limit += len(requests)

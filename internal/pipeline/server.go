@@ -26,8 +26,8 @@ type User[R any] interface {
 	// again, or the zero time.
 	Hedge(b *Batch[R], now time.Time) (next time.Time)
 
-	// IsInVain reports whether a request that was put aside no longer needs to be sent. If so, it also handles the lack
-	// of a reply.
+	// IsInVain reports whether a request that was put aside, or waits behind a failure, no longer needs to be sent. If so,
+	// it also handles the lack of a reply.
 	IsInVain(r R, now time.Time) bool
 
 	// Submit resubmits a request, which may belong to another server by now.
@@ -206,11 +206,7 @@ func (s *Server[R]) mayStart() bool {
 			s.leaveIn(wait)
 			return false
 		}
-		counted := len(s.underWay) - s.overdue(now)
-		if counted < len(s.underWay) {
-			s.user.Stalled()
-		}
-		if counted >= s.atOnce() || len(s.underWay) >= s.places(now) {
+		if !(s.first.length > 0 && s.hasRoom(false, now) || s.pending.length > 0 && s.hasRoom(s.dispatcher.limits.Blocking, now)) {
 			s.leaveIn(StallAfter)
 			return false
 		}
@@ -227,8 +223,28 @@ func (s *Server[R]) leaveIn(d time.Duration) {
 	s.wakeup = true
 	s.dispatcher.mu.AfterFirst(d, func() {
 		s.wakeup = false
+		if now := time.Now(); s.IsAmiss(now) {
+			s.dropObsolete(now)
+		}
 		s.Touch()
 	})
+}
+
+// dropObsolete drops the pending requests that are no longer needed. So an outage costs memory only for the callers that
+// still wait, and a server that comes back gets no flood.
+func (s *Server[R]) dropObsolete(now time.Time) {
+	var none R
+	for _, q := range []*list[R]{&s.first, &s.pending} {
+		requests := make([]R, 0, q.length) // the User may submit and withdraw others meanwhile
+		for r := q.first; r != none; r = r.Place().next {
+			requests = append(requests, r)
+		}
+		for _, r := range requests {
+			if q.has(r) && s.user.IsInVain(r, now) {
+				s.Withdraw(r)
+			}
+		}
+	}
 }
 
 // PutAside schedules a request that the server was not ready for to be resent at the given time. Other requests are not
