@@ -15,14 +15,15 @@ import (
 
 const scope = "github.com/redislock/redislock/otel"
 
-// New returns an option for NewLockManager or NewQuorumManager. If several managers share the option, their metrics are
-// summed. To distinguish managers, give each its own option with different attributes.
+// New returns an option for NewLockManager or NewQuorumManager. The metrics of managers with the same attributes are
+// summed, closed ones included. To distinguish managers, give them different attributes.
 //
 // Errors from the metrics go to OpenTelemetry's error handler and do not affect any lock.
-func New(opts ...Option) redislock.Option { return redislock.WithObserver(newTelemetry(opts)) }
+func New(opts ...Option) redislock.Option {
+	return redislock.WithObserver(telemetryFor(newConfig(opts)))
+}
 
-func newTelemetry(opts []Option) *telemetry {
-	c := newConfig(opts)
+func newTelemetry(c config) *telemetry {
 	t := &telemetry{
 		config:   c,
 		tracer:   c.tracers.Tracer(scope),
