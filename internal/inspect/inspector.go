@@ -4,7 +4,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/base"
-	"github.com/redislock/redislock/internal/server"
 )
 
 // An Inspector answers a manager's questions about the state of keys. Callers of its methods hold the mutex.
@@ -21,8 +20,8 @@ type Inspector struct {
 func (d *Inspector) Init(b *base.Base, owner string, clients []redis.UniversalClient) {
 	d.base, d.owner = b, owner
 	for _, client := range clients {
-		cluster, _ := client.(server.Cluster)
-		d.runners = append(d.runners, &Runner{inspector: d, client: client, cluster: cluster, masters: make(map[*redis.Client]*Runner)})
+		c, _ := client.(cluster)
+		d.runners = append(d.runners, &Runner{inspector: d, client: client, cluster: c, masters: make(map[*redis.Client]*Runner)})
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/pipeline"
-	"github.com/redislock/redislock/internal/server"
 )
 
 // A Runner runs the calls for one server, one pipeline at a time. That of a cluster sends nothing itself: it passes each
@@ -18,7 +17,7 @@ import (
 type Runner struct {
 	inspector *Inspector
 	client    redis.UniversalClient
-	cluster   server.Cluster            // nil unless it passes calls on
+	cluster   cluster                   // nil unless it passes calls on
 	masters   map[*redis.Client]*Runner // those that have had calls lately
 
 	pending  []*Call
@@ -26,6 +25,11 @@ type Runner struct {
 	heard    time.Time    // when the server last answered, or the Runner began to run
 	expiring bool         // a timer will call expire
 	calls    atomic.Int32 // pipelines that have not returned; not guarded by the mutex
+}
+
+// A cluster is a client that knows which master has a key.
+type cluster interface {
+	MasterForKey(ctx context.Context, key string) (*redis.Client, error)
 }
 
 const (
