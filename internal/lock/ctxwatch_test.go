@@ -16,6 +16,7 @@ func TestContextEndsItsOwnWaitsAlone(t *testing.T) {
 		ending, end := context.WithCancel(context.Background())
 		lasting, stop := context.WithCancel(context.Background())
 		var locks []*Lock
+		var contexts []context.Context
 		for i := range 5 * maxPerCtxWatch {
 			l, ctx := new(Lock), ending
 			if i%(2*maxPerCtxWatch) < 2 {
@@ -25,7 +26,7 @@ func TestContextEndsItsOwnWaitsAlone(t *testing.T) {
 			if i%7 == 2 {
 				require.NoError(t, l.Unlock())
 			} else {
-				locks = append(locks, l)
+				locks, contexts = append(locks, l), append(contexts, ctx)
 			}
 		}
 		require.Same(t, locks[2].ctxWatch, locks[3].ctxWatch)
@@ -33,7 +34,7 @@ func TestContextEndsItsOwnWaitsAlone(t *testing.T) {
 			cancel()
 			synctest.Wait()
 			for i, l := range locks {
-				require.ErrorIs(t, l.Err(), l.ctx.Err(), "lock %d", i)
+				require.ErrorIs(t, l.Err(), contexts[i].Err(), "lock %d", i)
 			}
 		}
 		require.Nil(t, m.ctxWatches.latest)
