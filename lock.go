@@ -43,7 +43,10 @@ func (l *Lock) Key() string { return l.in().Name() }
 // Value returns the owner value that Redis stores under the key while this lock holds it. In a quorum the value may
 // change until the lock is acquired, unless it was set by WithValue. Downgrade and TryUpgrade change it, the latter at
 // times even if it is refused.
-func (l *Lock) Value() string { return l.in().View().Value }
+//
+// The value names this holder alone. Local handover and WithLinger would let later holders use it, so the call turns both
+// off for this lock. If the lock has ended and passed its value on before the first call, Value returns one that no key has.
+func (l *Lock) Value() string { return l.in().Reveal() }
 
 // Token returns the fencing token: a number greater than that of every earlier
 // holder of the key. A storage that remembers the highest token it has seen and

@@ -181,7 +181,7 @@ func WithAutoRenew(maxHold time.Duration) LockOption {
 //     lease ends.
 //   - If Redis loses the key, this manager may still grant the lock for up to d. The holder at the end of that time is
 //     notified, but Unlock has already returned nil to earlier holders.
-//   - All holders during one period of lingering share one Value and one id in Inspect.
+//   - All holders during one period of lingering share one id in Inspect. A call of Lock.Value ends the period.
 //
 // Each holder has its own fencing token. The option has no effect if the key has waiters, in a session, in a quorum, or
 // with WithReplicas. It cannot be combined with RLock, permits, LockAll, Lead, Resume, WithValue, WithMinHold,

@@ -5,6 +5,7 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/keyspace"
+	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/manager"
 	"github.com/redislock/redislock/internal/queue"
 	"github.com/redislock/redislock/internal/redlock"
@@ -59,3 +60,11 @@ func MissingFlags(have string) string { return keyspace.MissingFlags(have) }
 
 // NoiseLimit returns after how many events that free nothing a key is no longer watched.
 func NoiseLimit() int { return queue.NoiseLimit }
+
+// ValueOf returns the owner value under which Redis knows a lock. Unlike Lock.Value, it lets later holders use the same.
+func ValueOf(l *redislock.Lock) string {
+	if l == nil {
+		return ""
+	}
+	return (*lock.Lock)(reflect.ValueOf(l).Elem().FieldByName("lock").Addr().UnsafePointer()).View().Value
+}

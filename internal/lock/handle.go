@@ -19,8 +19,7 @@ func (l *Lock) Handle() string {
 	if l.state != Held && !l.Detached || l.left || l.HasChosenValue() || l.IsShared() || l.InRedis().IsConverting() || l.multiKey != nil || !able {
 		return ""
 	}
-	l.noReuse = true
-	l.LeaveLocalHandover() // or the next local holder would reuse the owner value, and lose the key to the handle's user
+	l.keepValueToItself() // or the next local holder would reuse the owner value, and lose the key to the handle's user
 	return changer.Handle(&l.Lease)
 }
 
@@ -35,7 +34,7 @@ func (l *Lock) Detach() error {
 	defer table.Exit()
 	l.LoseIfExpired(time.Now())
 	changer, able := table.backend.(Changer)
-	l.LeaveLocalHandover()
+	l.keepValueToItself()
 	var err error
 	switch {
 	case !able || l.multiKey != nil || l.IsShared():

@@ -70,6 +70,7 @@ type Lease struct {
 	Detached    bool // it is gone, and the key was left as it is
 	renews      bool // by its options, or for a re-entry: see renewFor
 	noReuse     bool // see ForbidReuse
+	passedOn    bool // see PassValueOn
 	lateGrants  uint8
 	left        bool  // its caller has unlocked it, and it is held on for others: see reentry.go
 	unlocking   bool  // Unlock waits for cleaned

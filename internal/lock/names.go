@@ -2,6 +2,7 @@ package lock
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/redislock/redislock/internal/errs"
 )
@@ -50,17 +51,55 @@ func (n Names) Namesake(t *Lease) *Lease {
 	return nil
 }
 
-// UnlockValue releases the lock of this manager that holds the key alone with the given owner value, and waives its minimum
-// hold. It returns ErrNotHeld if there is none. The caller does not hold the mutex.
+// UnlockValue releases the exclusive lock of this manager that has the given owner value, with its re-entries, and waives
+// its minimum hold. It returns ErrNotHeld if there is none. The caller does not hold the mutex.
 func (table *Table) UnlockValue(ctx context.Context, key, value string) error {
-	var l *Lock
+	var locks []*Lock
 	table.Mu.Lock()
 	for t := range table.HeldOn(key) {
-		if t.Value == value && t.HasChosenValue() && t.Group == nil {
-			l = t.caller
-			t.WaiveMinHold()
+		if t.Value == value && !t.left && !t.IsShared() && !t.IsPart() {
+			locks = append(locks, t.caller)
+			t.keepValueToItself()
+			t.InRedis().WaiveMinHold()
 		}
 	}
 	table.Exit()
-	return l.Relinquish(ctx)
+	err := errs.ErrNotHeld
+	for _, l := range locks {
+		err = l.Relinquish(ctx) // the last one releases the key
+	}
+	return err
 }
+
+// Local handover and lingering let one holder after another use the same owner value in Redis.
+//
+// Invariant: a value that a caller has seen names one holder. Once seen, it is passed on to nobody; and once it may have
+// been passed on, it is not shown.
+
+// Reveal returns the owner value for the lock's caller, who does not hold the mutex.
+func (l *Lock) Reveal() string {
+	if l.IsNone() {
+		return ""
+	}
+	l.table.Mu.LockAsHolder()
+	defer l.table.Exit()
+	if l.passedOn {
+		return fmt.Sprint(l.Value, "+", l.Token) // which no key has
+	}
+	l.keepValueToItself()
+	return l.Value
+}
+
+// keepValueToItself keeps later holders from using the owner value.
+func (t *Lease) keepValueToItself() {
+	t.noReuse = true
+	if t.Token != 0 { // a waiter has not got its group's value yet
+		t.InRedis().noReuse = true
+	}
+	if t.state == Held {
+		t.LeaveLocalHandover()
+	}
+}
+
+// PassValueOn records that the next holder may use the owner value of a lock that has ended, unless that is forbidden.
+func (t *Lease) PassValueOn() { t.passedOn = t.InRedis().IsReusable() }

@@ -28,7 +28,7 @@ func (m *Manager) breakLock(ctx context.Context, key, holderID string, opts []Br
 	if err := CheckHolder(holderID); err != nil {
 		return err
 	}
-	b := notify.Breaking{Grace: -1}
+	b := notify.Breaking{HolderID: holderID, Grace: -1}
 	for _, opt := range opts {
 		if opt == nil {
 			return errs.Invalid("a break option is nil")
@@ -37,7 +37,7 @@ func (m *Manager) breakLock(ctx context.Context, key, holderID string, opts []Br
 			return err
 		}
 	}
-	return m.backend.Break(ctx, m.KeyOf(key), holderID, b)
+	return m.backend.Break(ctx, m.KeyOf(key), b)
 }
 
 // CheckHolder refuses what cannot be the Party.ID of a holder.

@@ -20,8 +20,7 @@ import (
 // A Backend serves the calls that concern no lock of this manager. They are made without the mutex.
 type Backend interface {
 	Masters(ctx context.Context) ([]redis.UniversalClient, error)
-	Break(ctx context.Context, key, holderID string, b notify.Breaking) error
-	ReleaseValue(ctx context.Context, key, value string) error
+	Break(ctx context.Context, key string, b notify.Breaking) error
 	SetLimit(ctx context.Context, key string, limit int64) error
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/notify"
 )
 
 // ReleaseValue releases a key that has the given owner value, whoever acquired it.
@@ -31,7 +32,7 @@ func (m *Manager) releaseValue(ctx context.Context, name, value string) error {
 	if err := m.UnlockValue(ctx, key, value); !errors.Is(err, errs.ErrNotHeld) {
 		return err
 	}
-	err := m.backend.ReleaseValue(ctx, key, value)
+	err := m.backend.Break(ctx, key, notify.Breaking{Value: value})
 	if !errors.Is(err, errs.ErrNotHeld) {
 		return err
 	}

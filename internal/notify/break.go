@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
@@ -21,10 +19,11 @@ const (
 	leaderGrace = 5 * time.Second
 )
 
-// Breaking holds the options of one call of Break.
+// Breaking describes one call of Break or ReleaseValue.
 type Breaking struct {
-	Grace  time.Duration // negative: leaderGrace for a leader, and none for others
-	Reason string
+	HolderID, Value string        // one of them names the holder
+	Grace           time.Duration // negative: leaderGrace for a leader, and none for others
+	Reason          string
 }
 
 // A BrokenHold is what is left of a lock that was broken, until its key is handed on.
@@ -36,7 +35,7 @@ type BrokenHold struct {
 	InMinHold bool          // nothing was changed: the key is in a minimum hold, which ends when Value is released
 }
 
-// A Site has what the backend knows about the key of a lock that is to be broken.
+// A BreakTarget has what the backend knows about the key of a lock that is to be broken.
 type BreakTarget struct {
 	Fence, Grants any  // the names that the key shares with others, as arguments
 	Keeps         bool // the key stays taken, with the value of the BrokenHold, until the backend hands it on
@@ -45,18 +44,25 @@ type BreakTarget struct {
 // TakeAway breaks the lock of one holder of the key, and notifies that holder. It is called without the mutex.
 //
 // Invariant: only the owner value by which the holder was found is replaced, so a later holder loses nothing.
-func (w *Notifier) TakeAway(ctx context.Context, key, holderID string, b Breaking, at BreakTarget) (*BrokenHold, error) {
-	value, share, err := w.FindHolder(ctx, key, holderID)
-	if err != nil {
-		return nil, err
+func (w *Notifier) TakeAway(ctx context.Context, key string, b Breaking, at BreakTarget) (_ *BrokenHold, err error) {
+	value, share, errGone := b.Value, (*mode.Sharing)(nil), errOtherValue
+	switch {
+	case value == "":
+		errGone = errNotThatOne
+		if value, share, err = w.FindHolder(ctx, key, b.HolderID); err != nil {
+			return nil, err
+		}
+	case protocol.Standing{Holder: value}.IsShared(): // the id of a phase is no holder's value
+		return nil, errGone
 	}
 	hold := &BrokenHold{Key: key, Share: share}
-	if ownvalue.IsRest(value) { // it has no holder to tell, and is handed on as it is
+	if ownvalue.IsRest(value) && b.Value == "" { // it has no holder to tell, and is handed on as it is
 		hold.Value, hold.InMinHold = value, true
 		return hold, nil
 	}
 	w.Mu.Lock()
 	told := w.NoticeOfBreak(key, value, b.Reason)
+	told.Released = b.Value != ""
 	// In a cluster the script removes no key, so it may run while its slot migrates.
 	keys := append(protocol.NewKeyArgs(key, key, at.Fence, nil).All()[1:], protocol.AboutOf(key), protocol.BrokenOf(key))
 	w.Mu.Unlock()
@@ -70,11 +76,13 @@ func (w *Notifier) TakeAway(ctx context.Context, key, holderID string, b Breakin
 	if at.Keeps {
 		hold.Value = protocol.BrokenValue(value)
 	}
+	args := []any{value, hold.Value, grace, leaderGrace.Milliseconds(), at.Grants, kind, ownvalue.ID(value),
+		protocol.BrokenMargin.Milliseconds(), protocol.ChannelOf(value), told.String()}
+	if told.Released { // even a value that looks generated may have been chosen
+		args = append(args, protocol.ChosenChannel, protocol.Released{Key: key}.String())
+	}
 	broken, gone := 0, 0
-	answers, err := w.askServers(ctx, func() *inspect.Call {
-		return inspect.Script("break.lua", keys, value, hold.Value, grace, leaderGrace.Milliseconds(), at.Grants, kind,
-			ownvalue.ID(value), protocol.BrokenMargin.Milliseconds(), protocol.ChannelOf(value), told.String())
-	}, func(a serverAnswer, majority int) bool {
+	answers, err := w.askServers(ctx, func() *inspect.Call { return inspect.Script("break.lua", keys, args...) }, func(a serverAnswer, majority int) bool {
 		left, ok := protocol.AsInt(a.reply)
 		switch {
 		case a.err != nil || !ok:
@@ -89,8 +97,8 @@ func (w *Notifier) TakeAway(ctx context.Context, key, holderID string, b Breakin
 	switch {
 	case err != nil:
 		return nil, err
-	case broken <= len(answers)/2 && gone > len(answers)/2:
-		return nil, errNotThatOne
+	case gone > len(answers)/2, told.Released && hold.Grace > 0: // the latter was broken, and keeps its grace period
+		return nil, errGone
 	case broken <= len(answers)/2:
 		return nil, undecided(answers)
 	}
@@ -103,84 +111,66 @@ func (w *Notifier) TakeAway(ctx context.Context, key, holderID string, b Breakin
 // NoticeOfBreak returns what the holder with the given owner value is told if this manager takes its lock away.
 func (w *Notifier) NoticeOfBreak(key, value, reason string) protocol.Broken {
 	who := w.Inspector.Identity()
-	return protocol.Broken{Value: value, Key: []byte(key), By: inspect.NameOf(who.Owner, who.Host, who.PID), Reason: reason}
+	return protocol.Broken{Value: protocol.NameOf(value), Key: []byte(key), By: inspect.NameOf(who.Owner, who.Host, who.PID), Reason: reason}
 }
 
-// TookAway records that this manager has broken a lock.
+// TookAway records that this manager has taken a lock away. The holder may be here, and may not listen yet.
 func (w *Notifier) TookAway(b protocol.Broken, grace time.Duration) {
-	w.Mu.Later(func() {
-		w.Log.Info("redislock: lock broken", "key", string(b.Key), "owner", ownvalue.ID(b.Value), "grace", grace, "reason", b.Reason)
-	})
-	if manager, _, _ := ownvalue.Parse(b.Value); manager == w.ID { // it may not listen yet
+	if b.Released {
+		w.wasReleased(protocol.Released{Key: string(b.Key)})
+	} else {
+		w.Mu.Later(func() {
+			w.Log.Info("redislock: lock broken", "key", string(b.Key), "owner", ownvalue.ID(b.Value), "grace", grace, "reason", b.Reason)
+		})
+	}
+	if manager, _, _ := ownvalue.Parse(b.Value); manager == w.ID {
 		w.wasBroken(b)
 	}
 }
 
-var errNotThatOne = errs.Causes(errs.ErrNotHeld, errors.New("that holder no longer holds the key"))
+var (
+	errNotThatOne = errs.Causes(errs.ErrNotHeld, errors.New("that holder no longer holds the key"))
+	errOtherValue = errs.Causes(errs.ErrNotHeld, errors.New("the key does not have that owner value"))
+)
 
 // FindHolder returns the owner value of the key's holder with the given id, and how that holder shares the key. It is
 // called without the mutex.
 func (w *Notifier) FindHolder(ctx context.Context, key, id string) (value string, share *mode.Sharing, err error) {
-	phase := ""
-	answers, err := w.askServers(ctx, func() *inspect.Call { return &inspect.Call{Args: []any{"get", key}} },
-		func(a serverAnswer, _ int) bool {
-			switch text, _ := a.reply.(string); {
-			case ownvalue.ID(text) == id:
-				value = text
-			case (protocol.Standing{Holder: text}).IsShared():
-				phase = text
-			}
-			return value != ""
-		})
-	if err != nil || value != "" {
-		return value, nil, err
-	}
-	if phase == "" {
-		told := 0
-		for _, a := range answers {
-			if a.err == nil || errors.Is(a.err, redis.Nil) {
-				told++
-			}
+	keys, told := []any{key, protocol.KeysOf(key).Sharers}, 0
+	answers, err := w.askServers(ctx, func() *inspect.Call { return inspect.Script("holders.lua", keys) }, func(a serverAnswer, _ int) bool {
+		if a.err == nil {
+			told++
+			value, share = protocol.FindHolder(a.reply, id)
 		}
-		if told <= len(answers)/2 {
-			return "", nil, undecided(answers)
-		}
-		return "", nil, errNotThatOne
-	}
-	answers, err = w.askServers(ctx, func() *inspect.Call {
-		return &inspect.Call{Args: []any{"zrange", protocol.KeysOf(key).Sharers, 0, -1}}
-	}, func(serverAnswer, int) bool { return true })
-	if err == nil {
-		err = answers[0].err
-	}
-	if err != nil {
-		return "", nil, err
-	}
-	sharers, _ := answers[0].reply.([]any)
-	for _, sharer := range sharers {
-		text, _ := sharer.(string)
-		value, n, ok := protocol.ParseSharer(text)
-		if !ok || ownvalue.ID(value) != id {
-			continue
-		}
-		if (protocol.Standing{Holder: phase}).OfPermits() {
-			return value, protocol.Permits(n, n), nil
-		}
-		return value, protocol.Reader, nil
+		return value != ""
+	})
+	switch {
+	case err != nil, value != "":
+		return value, share, err
+	case told <= len(answers)/2:
+		return "", nil, undecided(answers)
 	}
 	return "", nil, errNotThatOne
 }
 
-// wasBroken records that a lock here was taken away.
-//
-// Invariant: the notice counts even if it overtakes the news that the key has that value. Grants and replies arrive on
-// other connections, and a process that wakes from a pause reads them in any order.
-func (w *Notifier) wasBroken(b protocol.Broken) {
+// causeOf returns why the holder of a lock that was taken away has lost it.
+func causeOf(b protocol.Broken) error {
+	if b.Released {
+		return errs.Causes(errs.ErrTakenAway, fmt.Errorf("released by %q", b.By))
+	}
 	detail := fmt.Sprintf("by %q", b.By)
 	if b.Reason != "" {
 		detail += ": " + b.Reason
 	}
-	cause := errs.Causes(errs.ErrBroken, errors.New(detail))
+	return errs.Causes(errs.ErrBroken, errors.New(detail))
+}
+
+// wasBroken records that a lock here with a generated owner value was taken away. For chosen values, see wasReleased.
+//
+// Invariant: the notice counts even if it overtakes the news that the key has that value. Grants and replies arrive on
+// other connections, and a process that wakes from a pause reads them in any order.
+func (w *Notifier) wasBroken(b protocol.Broken) {
+	cause := causeOf(b)
 	t := w.brokenHolder(b)
 	if t != nil {
 		t.Lose(cause)
@@ -198,7 +188,7 @@ func (w *Notifier) brokenHolder(b protocol.Broken) *lock.Lease {
 		held = w.HeldOn(string(b.Key))
 	}
 	for t := range held {
-		if t.Value == b.Value || t.InRedis().IsConvertingTo(b.Value) {
+		if t.Value == b.Value && !t.HasChosenValue() || t.InRedis().IsConvertingTo(b.Value) {
 			return t.InRedis()
 		}
 	}
@@ -208,7 +198,7 @@ func (w *Notifier) brokenHolder(b protocol.Broken) *lock.Lease {
 // brokenWaiter returns the waiting lease that has the broken value.
 func (w *Notifier) brokenWaiter(b protocol.Broken) (found *lock.Lease) {
 	consider := func(t *lock.Lease) {
-		if t.State() == lock.Waiting && t.Value == b.Value && !t.IsMember() {
+		if t.State() == lock.Waiting && t.Value == b.Value && !t.IsMember() && !t.HasChosenValue() {
 			found = t
 		}
 	}

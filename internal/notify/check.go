@@ -1,6 +1,8 @@
 package notify
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"time"
 
@@ -44,8 +46,8 @@ func (w *Notifier) mayHaveMissed(t *lock.Lease) bool {
 	return t.Began.Before(w.checks.opened) && t.ValidUntil.Add(-t.TTL).Before(w.checks.opened)
 }
 
-// checkLater checks a lock after a pause, if it is still held then.
-func (w *Notifier) checkLater(t *lock.Lease) {
+// CheckLater checks a lock after a pause, if it is still held then.
+func (w *Notifier) CheckLater(t *lock.Lease) {
 	c := &w.checks
 	if w.Closed() {
 		return
@@ -74,7 +76,10 @@ func (w *Notifier) checkDue() {
 }
 
 // check finds out whether a held lock still has its key.
-func (w *Notifier) check(t *lock.Lease) {
+func (w *Notifier) check(t *lock.Lease) { w.Check(t, nil) }
+
+// Check is check for a call that waits for the outcome, unless waiter is nil.
+func (w *Notifier) Check(t *lock.Lease, waiter *CheckWaiter) {
 	member := ""
 	if t.IsShared() {
 		member = fmt.Sprint(t.Share().Weight, ":", t.Value)
@@ -85,8 +90,12 @@ func (w *Notifier) check(t *lock.Lease) {
 	answers, present, missing, mayPass, loss := 0, 0, 0, false, any(nil)
 	for _, r := range runners {
 		e := inspect.Script("check.lua", []any{t.Key, protocol.KeysOf(t.Key).Sharers, protocol.BrokenOf(t.Key)}, value, member)
+		if waiter != nil {
+			e.Ctx = waiter.Ctx
+		}
 		e.Done = func(reply any, err error) {
 			answers++
+			defer func() { waiter.hear(err, present == majority || t.State() != lock.Held, answers == len(runners)) }()
 			switch text, isRecord := reply.(string); {
 			case present == majority || missing == majority || t.State() != lock.Held:
 				return
@@ -105,16 +114,40 @@ func (w *Notifier) check(t *lock.Lease) {
 				w.checks.pause = 0
 			case missing < majority:
 				if answers == len(runners) && mayPass {
-					w.checkLater(t)
+					w.CheckLater(t)
 				}
 			case t.Value != value || t.IsVoid(sent): // the answer is about the value before or after a change of mode
-				w.checkLater(t)
-			case broken && b.Value == value:
-				w.wasBroken(b)
-			default:
+				w.CheckLater(t)
+			case !broken || b.Value != protocol.NameOf(value):
 				t.Lose(errs.ErrTakenAway)
+			case t.HasChosenValue():
+				t.Lose(causeOf(b))
+			default:
+				w.wasBroken(b)
 			}
 		}
 		r.Send(e)
+	}
+}
+
+// A CheckWaiter is a call that cannot go on until a held lock is checked.
+type CheckWaiter struct {
+	Ctx  context.Context
+	Done func(err error) // is called once, with the mutex held; err says why the outcome is unknown
+
+	failure error
+	told    bool
+}
+
+// hear takes in the answer of one server.
+func (c *CheckWaiter) hear(err error, decided, last bool) {
+	if c == nil || c.told {
+		return
+	}
+	if c.failure = cmp.Or(c.failure, err); decided {
+		c.failure = nil
+	}
+	if c.told = decided || last; c.told {
+		c.Done(c.failure)
 	}
 }

@@ -63,7 +63,7 @@ func (w *Notifier) Attend(t *lock.Lease, now time.Time) {
 	if n.listeners != nil {
 		w.wrote(t, now)
 		if w.mayHaveMissed(t) {
-			w.checkLater(t)
+			w.CheckLater(t)
 		}
 	}
 	w.watchSoon()

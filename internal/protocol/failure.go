@@ -187,6 +187,9 @@ func WithoutRequest(err error) error {
 	return err
 }
 
+// ErrRedirected stands in for an answer that cannot be trusted, as it may come from a node that only imports the slot.
+var ErrRedirected error = answerText("TRYAGAIN the key was not found after a redirection")
+
 // answerText is what Redis has answered, as an error.
 type answerText string
 

@@ -1,11 +1,14 @@
 package protocol
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/redislock/redislock/internal/mode"
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
@@ -16,15 +19,26 @@ const NoticeChannel = Reserved + "notice:"
 // ChosenChannel is heard by all managers that have held a lock with a chosen owner value. No manager's id is that short.
 const ChosenChannel = NoticeChannel + "chosen"
 
-// ChannelOf returns the channel on which the holder with the given owner value receives notices.
+// ChannelOf returns the channel of the manager that has generated an owner value, or "" for any other value.
 func ChannelOf(value string) string {
 	if manager, _, ok := ownvalue.Parse(value); ok {
 		return NoticeChannel + manager
 	}
-	return ChosenChannel
+	return ""
 }
 
-// A Released says that a key was released by its owner value, perhaps behind its holder's back.
+// NameOf returns what stands for an owner value in a Broken. A chosen value may be long and contain any byte, so it is
+// replaced by a digest.
+func NameOf(value string) string {
+	if ChannelOf(value) != "" {
+		return value
+	}
+	sum := sha256.Sum256([]byte(value))
+	return hex.EncodeToString(sum[:8])
+}
+
+// A Released asks the holders of a key that have chosen their owner values to check their locks. It names no value,
+// as the next holder may have the same one by the time it arrives.
 type Released struct{ Key string }
 
 // String returns the message.
@@ -79,10 +93,12 @@ func (e Echo) String() string { return "echo " + strconv.FormatUint(uint64(e), 1
 
 // A Broken tells a holder that its lock was taken away.
 type Broken struct {
-	Value  string `json:"-"`             // the holder's owner value
+	Value  string `json:"-"`             // the holder's owner value: see NameOf
 	Key    []byte `json:"key,omitempty"` // the key in Redis, which may contain any bytes; it only saves a search
 	By     string `json:"by,omitempty"`  // who broke the lock, for display
 	Reason string `json:"reason,omitempty"`
+
+	Released bool `json:"released,omitempty"` // by ReleaseValue
 }
 
 // String returns the message.
@@ -131,4 +147,29 @@ func DecodeNotice(message string) any {
 		}
 	}
 	return nil
+}
+
+// FindHolder reads the reply of holders.lua. It returns the owner value of the holder with the given id, or "", and how
+// that holder shares the key.
+func FindHolder(v any, id string) (value string, share *mode.Sharing) {
+	reply, _ := v.([]any)
+	if len(reply) < 2 {
+		return "", nil
+	}
+	var s Standing
+	if s.Holder, _ = reply[0].(string); ownvalue.ID(s.Holder) == id {
+		return s.Holder, nil
+	}
+	sharers, _ := reply[1].([]any)
+	for _, sharer := range sharers {
+		text, _ := sharer.(string)
+		switch value, n, ok := ParseSharer(text); {
+		case !ok || !s.IsShared() || ownvalue.ID(value) != id:
+		case s.OfPermits():
+			return value, Permits(n, n)
+		default:
+			return value, Reader
+		}
+	}
+	return "", nil
 }

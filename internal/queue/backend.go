@@ -93,7 +93,7 @@ func (k *Backend) Admit(t *lock.Lease, secret ownvalue.Secret) error {
 		return errs.ErrQueueFull
 	}
 	namesake := k.named.Namesake(t)
-	if namesake != nil && !k.isLeftover(namesake) {
+	if namesake != nil && namesake.State() != lock.Held && !k.isLeftover(namesake) {
 		return t.RefuseNamesake()
 	}
 	ln = k.lineIn(sl, t.Key)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/redislock/redislock/internal/errs"
-	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/notify"
 	"github.com/redislock/redislock/internal/pipeline"
@@ -16,10 +15,10 @@ import (
 // This file has the calls that are about a key rather than a lease. They go outside the batches.
 
 // Break takes a key away from its holder, and hands it on. It is called without the mutex.
-func (k *Backend) Break(ctx context.Context, key, holderID string, b notify.Breaking) error {
+func (k *Backend) Break(ctx context.Context, key string, b notify.Breaking) error {
 	var w *notify.BrokenHold
 	err := k.inSlot(ctx, key, func(sl *slot) (err error) {
-		w, err = k.notifier.TakeAway(ctx, key, holderID, b, notify.BreakTarget{Fence: sl.fence, Grants: sl.grants, Keeps: true})
+		w, err = k.notifier.TakeAway(ctx, key, b, notify.BreakTarget{Fence: sl.fence, Grants: sl.grants, Keeps: true})
 		return err
 	})
 	if err != nil {
@@ -36,7 +35,7 @@ func (k *Backend) Break(ctx context.Context, key, holderID string, b notify.Brea
 	x := k.orphan(left)
 	x.AwaitRelease(time.Now())
 	k.discard(x)
-	if err := x.ExitAndWait(ctx); w.InMinHold {
+	if err := x.ExitAndWait(ctx); w.InMinHold || b.Value != "" { // the release is what the caller has asked for
 		return err
 	}
 	return nil // if the release has failed, the key comes free by itself a moment later
@@ -81,16 +80,6 @@ func (k *Backend) Broken(value string, lease *lock.Lease) {
 // stealNotice returns the notice for the holder that the ticket steals from.
 func (t *ticket) stealNotice() protocol.Broken {
 	return t.backend().notifier.NoticeOfBreak(t.Key, t.Resumes(), "")
-}
-
-// ReleaseValue releases a key that has the given owner value, and hands it on. It is called without the mutex.
-func (k *Backend) ReleaseValue(ctx context.Context, key, value string) error {
-	return k.inSlot(ctx, key, func(sl *slot) error {
-		keys := protocol.NewKeyArgs(key, key, sl.fence, sl.absent).All()[1:]
-		return k.notifier.ReleaseValue(ctx, key, value, func() *inspect.Call {
-			return inspect.Script("release.lua", keys, value, "", sl.grants, "") // for no manager: every waiter is told by message
-		})
-	})
 }
 
 // SetLimit sets how many permits the semaphore of a key has. It is called without the mutex.

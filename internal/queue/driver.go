@@ -7,6 +7,7 @@ import (
 
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/notify"
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/server"
@@ -22,7 +23,7 @@ func (t *ticket) Enter() {
 	}
 	switch {
 	case t.HasChosenValue() && k.named.Find(t.Key, t.Value) != t.Lease:
-		k.afterLeftovers(t, func() { k.takeName(t) })
+		k.awaitName(t)
 	case k.takeLingering(t):
 	case t.isStealing():
 		k.steal(t)
@@ -38,7 +39,23 @@ func (t *ticket) Enter() {
 	}
 }
 
-// takeName lets a ticket with a chosen value go on whose namesake was a leftover.
+// awaitName holds back a ticket whose chosen value is that of a leftover, or of a lock that may have lost the key unawares.
+func (k *Backend) awaitName(t *ticket) {
+	next := func() { k.afterLeftovers(t, func() { k.takeName(t) }) }
+	if other := k.named.Namesake(t.Lease); other != nil && other.State() == lock.Held {
+		resume := k.holdBack(t)
+		k.notifier.Check(other, &notify.CheckWaiter{Ctx: t.Ctx(), Done: func(err error) {
+			if err != nil {
+				next = func() { t.Abandon(err) }
+			}
+			resume(next)
+		}})
+		return
+	}
+	next()
+}
+
+// takeName lets a ticket with a chosen value go on, unless that is still in use.
 func (k *Backend) takeName(t *ticket) {
 	if k.named.Namesake(t.Lease) != nil {
 		t.Abandon(t.RefuseNamesake())

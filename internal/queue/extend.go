@@ -41,6 +41,18 @@ func (*extensions) complete(k *Backend, o *op, _ *shard, err error, now time.Tim
 	k.extended(o, err, now)
 }
 
+// doubtLoss turns "not the holder" into a refusal for the moment, if the extension may have followed an ASK. It names a
+// single key, so a node that imports the slot runs it even if the key has yet to arrive there. The next attempt goes
+// straight to the slot's master.
+func (s *shard) doubtLoss(b *batch, o *op, err error) error {
+	if err == nil && o.extends() && (b.Follow || s.Node == nil) {
+		if remaining, ok := protocol.AsInt(o.Cmd.Val()); ok && remaining == -2 {
+			return protocol.ErrRedirected
+		}
+	}
+	return err
+}
+
 // extended handles the answer of extend.lua.
 func (k *Backend) extended(o *op, err error, now time.Time) {
 	if !o.Hedge.Decides(err != nil) {

@@ -29,6 +29,7 @@ type linger struct {
 	until      time.Time     // when it is over
 	validUntil time.Time     // when the lease ends
 	timer      *time.Timer   // runs endLinger
+	holder     *ticket       // the latest one; nil while the key waits for the next
 	wanted     bool          // somebody waits elsewhere
 }
 
@@ -82,6 +83,7 @@ func (k *Backend) beginLinger(o *op, now time.Time) (released, lingers bool, err
 	case !t.mayLinger(), !t.IsAwaited(), first <= t.Token: // a break would go unnoticed, or may have been missed
 		return true, false, nil
 	}
+	t.PassValueOn()
 	s := &linger{
 		key: t.Key, value: t.Value, seq: t.Seq, ttl: t.TTL, token: first - 1, first: first, last: r.Last,
 		until: until, validUntil: o.Sent.Add(t.TTL - k.table.Drift(t.TTL)),
@@ -117,7 +119,7 @@ func (k *Backend) takeLingering(t *ticket) bool {
 	}
 	delete(k.lingers.keys, t.Key)
 	s.token++
-	k.lingers.lent[t] = s
+	k.lingers.lent[t], s.holder = s, t
 	t.Inherit(s.seq, s.value)
 	t.valueArg = s.value
 	k.hold(t, s.token, s.validUntil, now)
@@ -138,8 +140,9 @@ func (k *Backend) keepLingering(t *ticket) bool {
 		k.lingers.learn(s)
 		return false
 	}
+	t.PassValueOn()
 	k.forget(t)
-	s.validUntil = t.ValidUntil
+	s.holder, s.validUntil = nil, t.ValidUntil
 	k.lingers.add(s)
 	return true
 }
@@ -153,11 +156,14 @@ func (k *Backend) cutLingerShort(key string) {
 	}
 }
 
-// endLinger releases a key whose linger period is over. If the key has a holder, the release is left to that holder.
+// endLinger releases a key whose linger period is over. If the key has a holder, the release is left to that holder,
+// whose lock Redis has not confirmed yet.
 func (k *Backend) endLinger(s *linger) {
 	k.lingers.stopTimer(s)
 	if k.lingers.keys[s.key] == s {
 		k.releaseLingering(s)
+	} else if s.holder != nil && s.holder.State() == lock.Held {
+		k.notifier.CheckLater(s.holder.Lease)
 	}
 }
 

@@ -117,7 +117,8 @@ func (t *ticket) mayHandOverLocally() bool {
 	o, k := t.Options, t.backend()
 	return !k.opts.Direct && !t.IsShared() && !t.InSession() && !t.IsPart() && !t.Try && t.TTL >= minLocalHandoverTTL &&
 		k.opts.Replicas == 0 && k.opts.MaxQueue == 0 &&
-		o.Value == "" && o.MinHold == 0 && t.Note() == nil && o.Proclaim == "" && t.Resumes() == "" && t.Steals() == "" && !o.Reenters
+		o.Value == "" && o.MinHold == 0 && t.Note() == nil && o.Proclaim == "" && t.Resumes() == "" && t.Steals() == "" && !o.Reenters &&
+		t.IsReusable()
 }
 
 // followers returns the waiters that seem to be next in the queue, one directly behind the other, and may have the lock
@@ -176,6 +177,7 @@ func (k *Backend) maxTurnOf(t *ticket) time.Duration {
 func (k *Backend) follow(c *lock.Group, t *ticket) {
 	r := localHandoverOf(c)
 	if r.holder == t {
+		t.PassValueOn()
 		if rest := t.Promised(); rest > 0 { // the end of a lease is reported a little early
 			k.Mu.After(rest, func() {
 				if r.holder = nil; k.Closed() {
@@ -214,7 +216,8 @@ func (k *Backend) passOn(c *lock.Group, now time.Time) {
 	}
 	lead, asked := k.leadOf(t), now.Sub(r.heard)
 	switch {
-	case t.ValidUntil.Sub(now) > t.TTL-k.table.Drift(t.TTL), lead == 0: // somebody has prolonged it, or it takes too long to ask
+	case t.ValidUntil.Sub(now) > t.TTL-k.table.Drift(t.TTL), lead == 0, // somebody has prolonged it, or it takes too long to ask
+		!t.IsReusable(), !c.Members[0].IsReusable(): // a caller has seen an owner value
 		k.dissolve(c)
 		return
 	case asked > lead:

@@ -21,7 +21,7 @@ func (a sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, f
 	cut, replies := b.IsCut(), s.Replies(sent, a, now)
 	k.table.Expect(len(b.Requests))
 	for _, o := range b.Requests {
-		err := o.Classify(b.errOf(o), cut)
+		err := o.Classify(s.doubtLoss(b, o, b.errOf(o)), cut)
 		if o.kind == opRelease && o.ticket.IsWorthRetries() {
 			o.Persevere(err)
 		}

@@ -97,18 +97,7 @@ func (k *Backend) Admit(t *lock.Lease, secret ownvalue.Secret) error {
 	if ln := k.lines[t.Key]; ln != nil && t.FindsFull(&ln.Line, ln.mayBeFree()) {
 		return errs.ErrQueueFull
 	}
-	var b *ballot
-	if other := k.named.Namesake(t); other != nil {
-		if b = k.reuseValue(candidateOf(other)); b == nil {
-			return t.RefuseNamesake()
-		}
-	}
-	if !t.HasChosenValue() {
-		t.NewValue(secret)
-	}
-	k.named.Add(t)
-	k.lineOf(t.Key).nominate(t).ballot = b
-	return nil
+	return k.admitByName(t, secret)
 }
 
 // Lines calls f for every line.

@@ -13,6 +13,7 @@ type candidate struct {
 	line     *line
 	valueArg any     // the owner value, as an argument of commands
 	ballot   *ballot // nil until it first competes
+	unnamed  bool    // it may not compete yet: see admitByName
 }
 
 // nominate makes a lease of the line's key a candidate.
@@ -37,12 +38,13 @@ func candidateOf(t *lock.Lease) *candidate {
 // Enter begins to acquire the key.
 func (t *candidate) Enter() {
 	k := t.line.backend
-	switch {
-	case t.Try:
+	if t.Try {
 		t.line.trying++
-		k.try(t)
-	case t.line.first() == t:
-		k.compete(t.line, t.line.competeAt(time.Now()))
+	}
+	if t.unnamed {
+		k.awaitName(t)
+	} else {
+		k.start(t)
 	}
 }
 

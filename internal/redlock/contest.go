@@ -80,7 +80,7 @@ func (k *Backend) compete(ln *line, at time.Time) {
 		at = now.Add(c.Turns.Pause(c.Interval, k.heard(c) >= k.majority, now))
 	}
 	switch {
-	case k.Closed() || t == nil || t.ballot != nil && t.ballot.vote != nil:
+	case k.Closed() || t == nil || t.unnamed || t.ballot != nil && t.ballot.vote != nil:
 	case at.After(now):
 		ln.voteAt = at
 		k.setTimer(ln, now)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/redislock/redislock/internal/errs"
-	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/notify"
 	"github.com/redislock/redislock/internal/ownvalue"
@@ -49,15 +48,10 @@ func (k *Backend) WaitedFor(ln *lock.Line) string { return ln.Seen().Holder }
 func (k *Backend) Broken(string, *lock.Lease) {}
 
 // Break takes a key away from its holder. The caller does not hold the mutex.
-func (k *Backend) Break(ctx context.Context, key, holderID string, b notify.Breaking) error {
+func (k *Backend) Break(ctx context.Context, key string, b notify.Breaking) error {
 	if b.Grace > 0 {
 		return errs.Invalid("WithBreakGrace: not supported by a quorum")
 	}
-	_, err := k.notifier.TakeAway(ctx, key, holderID, b, notify.BreakTarget{Fence: k.fence, Grants: k.grants})
+	_, err := k.notifier.TakeAway(ctx, key, b, notify.BreakTarget{Fence: k.fence, Grants: k.grants})
 	return err
-}
-
-// ReleaseValue releases a key on the nodes where it has the given owner value. The caller does not hold the mutex.
-func (k *Backend) ReleaseValue(ctx context.Context, key, value string) error {
-	return k.notifier.ReleaseValue(ctx, key, value, func() *inspect.Call { return inspect.Script("retract.lua", []any{key}, value) })
 }

@@ -1,6 +1,6 @@
--- Take a lock away from a holder, and notify that holder.
+-- Take a lock away from a holder, and notify that holder. It serves Break and ReleaseValue.
 --
--- KEYS  as for acquire.lua, and 7 leader record, 8 record of the last holder broken by this script
+-- KEYS  as for acquire.lua, followed by the leader record, and the record of the last holder broken by this script
 -- ARGV  1 owner value   2 placeholder value that keeps the key taken until the handover;
 --         '' to delete the key, in a quorum
 --       3 grace period for which the holder is left alone, in ms; '' means ARGV[4] for a
@@ -9,7 +9,8 @@
 --       6 the kind, if the holder shares the key (see sharing.lua); else ''
 --       7 id of the owner value, as in the record
 --       8 how long the key stays taken after the grace period if nobody hands it over, in ms
---       9 channel of the holder's manager   10 the message for the holder
+--       9 channel of the holder's manager, '' if the value names none   10 the message for the holder
+--       only for ReleaseValue: 11 channel of the holders with chosen values   12 the message for them
 -- Reply the time left in ms until the handover is due, or -2: not a holder (any more)
 --
 -- A replica refuses the script, even if its copy of the key has another value.
@@ -48,9 +49,9 @@ if not lease then
 end
 
 -- include full.lua
-local grace = ARGV[3]
+local grace, about = ARGV[3], KEYS[#KEYS - 1]
 if grace == '' then
-  local leads = redis.pcall('HGET', KEYS[7], 'id') == ARGV[7] and redis.pcall('HEXISTS', KEYS[7], 'proclaim') == 1
+  local leads = redis.pcall('HGET', about, 'id') == ARGV[7] and redis.pcall('HEXISTS', about, 'proclaim') == 1
   grace = leads and ARGV[4] or 0
 end
 local stays = grace + ARGV[8]
@@ -62,10 +63,13 @@ elseif ARGV[2] ~= '' then
 else
   redis.call('DEL', KEYS[1])
 end
-local record, notices, message = KEYS[8], ARGV[9], ARGV[10]
+local record, notices, message = KEYS[#KEYS], ARGV[9], ARGV[10]
 -- include broken.lua
-if redis.call('EXISTS', KEYS[7]) == 1 then
-  redis.pcall('PUBLISH', KEYS[7], ARGV[7]) -- as proclaim.lua does, for those who follow the leader
+if ARGV[11] then
+  redis.pcall('PUBLISH', ARGV[11], ARGV[12])
+end
+if redis.call('EXISTS', about) == 1 then
+  redis.pcall('PUBLISH', about, ARGV[7]) -- as proclaim.lua does, for those who follow the leader
 end
 if lease < 0 or lease > stays then
   -- include hurry.lua
