@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/test/chaos/history"
 )
@@ -149,7 +150,7 @@ func (a *acquisition) countFailed(err error) {
 func (a *acquisition) granted(lock *redislock.Lock) {
 	valid := history.Monotonic(lock.ValidUntil())
 	e := history.Event{Kind: history.Granted, Token: lock.Token(), ValidUntil: valid}
-	if value := lock.Value(); value != a.op {
+	if value := inside.ValueOf(lock); value != a.op {
 		e.Value = value
 	}
 	a.add(e)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/test/chaos/history"
@@ -150,7 +151,7 @@ func (s *share) do(call func(fn func(context.Context) error) error) {
 func (s *share) granted(lock *redislock.Lock) {
 	valid := history.Monotonic(lock.ValidUntil())
 	tokens := lock.Tokens()
-	value, _, _ := strings.Cut(lock.Value(), "~")
+	value, _, _ := strings.Cut(inside.ValueOf(lock), "~")
 	if value == s.op {
 		value = ""
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
@@ -121,8 +122,8 @@ func (c *caller) start(ctx context.Context, a *attempt, key string, renew bool) 
 	l := c.process.manager.Lock(ctx, key, a.ttl, opts...)
 	c.locked(func() {
 		a.lock = l
-		if a.value == "" && l.Value() != "" { // else it was refused at once
-			a.value = l.Value()
+		if a.value == "" && inside.ValueOf(l) != "" { // else it was refused at once
+			a.value = inside.ValueOf(l)
 			c.truth.identify(a)
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/pipeline"
 )
 
@@ -37,7 +38,7 @@ func (t *truth) wasGranted(a *attempt, l *redislock.Lock, r redislock.Result) {
 	t.story.add("%s holds %s until %s, token %d", a, k.name, seconds(until), r.Token)
 	t.touch(k)
 	t.server.store.get(k.name) // expires, if it has to
-	if value := l.Value(); value != a.value {
+	if value := inside.ValueOf(l); value != a.value {
 		t.wasPassedOn(a, t.byValue[value], r)
 	}
 	switch {

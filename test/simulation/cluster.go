@@ -14,11 +14,7 @@ type cluster struct {
 	masters []*server
 	moved   map[int]int // the slots that have left the range of their first master, and the index of the present one
 	moving  map[int]int // the slots that migrate, and the index of the master that imports them
-	asked   map[destination]bool
 }
-
-// A destination is a slot and the index of a master, as named by ASK.
-type destination struct{ slot, index int }
 
 const slotCount = 16384
 
@@ -49,10 +45,15 @@ func (c *cluster) slots(args []string) any {
 	var ranges []any
 	for i, first := range bounds[:len(bounds)-1] {
 		master := c.masters[c.indexOf(first)]
-		host, port, _ := strings.Cut(address(master.number), ":")
-		ranges = append(ranges, []any{int64(first), int64(bounds[i+1] - 1), []any{host, integer(port), "node-" + port}})
+		ranges = append(ranges, []any{int64(first), int64(bounds[i+1] - 1), master.asNode(), master.replica.asNode()})
 	}
 	return ranges
+}
+
+// asNode describes a server as CLUSTER SLOTS does.
+func (s *server) asNode() []any {
+	host, port, _ := strings.Cut(address(s.number), ":")
+	return []any{host, integer(port), "node-" + port}
 }
 
 // keysOf returns the keys that a command names, or its sharded channels.
@@ -97,7 +98,6 @@ func (s *server) redirect(args []string, asking bool) failure {
 	index, moves := s.cluster.moving[slot]
 	switch target := s.cluster.masters[index]; {
 	case moves && s == owner && missing == len(keys):
-		s.cluster.asked[destination{slot, index}] = true
 		return failure(fmt.Sprintf("ASK %d %s", slot, address(target.number)))
 	case moves && s == owner && missing > 0, moves && s == target && asking && len(keys) > 1 && missing > 0:
 		return split

@@ -87,11 +87,16 @@ func (m *mix) prepare(seed uint64) {
 
 	m.masters = make([]*server, map[topology]int{oneServer: 1, inCluster: 3, inQuorum: 3}[m.topology])
 	if m.topology == inCluster {
-		m.cluster = &cluster{masters: m.masters, moved: make(map[int]int), moving: make(map[int]int), asked: make(map[destination]bool)}
+		m.cluster = &cluster{masters: m.masters, moved: make(map[int]int), moving: make(map[int]int)}
 	}
 	ahead := time.Duration(m.net.start.UnixNano()) + upTo(r, 2*time.Hour) - time.Hour
 	for i := range m.masters {
 		m.masters[i] = m.newServer(i, ahead)
+	}
+	if m.cluster != nil {
+		for _, s := range m.masters {
+			m.addReplica(s)
+		}
 	}
 	for i := range 2 + r.IntN(2) {
 		m.services = append(m.services, m.startService(string(rune('A'+i))))
@@ -109,6 +114,12 @@ func (m *mix) newServer(number int, ahead time.Duration) *server {
 	s.onlooker, s.store = w, &store{now: s.clock, entries: make(map[string]*entry), watch: w, notify: s.notify}
 	m.net.servers[address(number)] = s
 	return s
+}
+
+// addReplica gives a master of the cluster a replica, through which clients find the cluster when the masters are gone.
+func (m *mix) addReplica(s *server) {
+	s.replica = m.newServer(len(m.net.servers), s.ahead)
+	s.replica.follows, s.replica.linked = s, true
 }
 
 // play lets the actors loose, and waits for them.

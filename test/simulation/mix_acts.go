@@ -65,6 +65,7 @@ var acts = []act{
 	{"break", (*actor).breakLock, nil, anyManager},
 	{"break the stuck", (*actor).breakStuck, nil, anyManager},
 	{"release by value", (*actor).releaseByValue, onMain, anyManager},
+	{"release a seen value", (*actor).releaseSeenValue, onMain, anyManager},
 	{"steal", (*actor).steal, nil, noQuorum},
 	{"lead", (*actor).lead, []string{bossKey}, anyManager},
 	{"look", (*actor).look, nil, anyManager},

@@ -160,22 +160,57 @@ func (a *actor) broke(b *breaking, err error) {
 
 // releaseByValue locks with a value of its choice, which any service may release at any moment.
 func (a *actor) releaseByValue() {
-	m := a.mix
 	a.exclusive(mainKey, func(c *claim) redislock.LockOption {
 		c.chosen = true
-		value, other := "value-of-"+c.name, m.newActor(c.name+"/other", pick(a.random, m.services...), a.random)
-		m.running.Go(func() {
-			other.sleep(2 * m.pace)
-			b := &breaking{key: c.keys[0], value: value, called: m.now(), answered: never}
-			m.locked(func() {
-				m.breaks = append(m.breaks, b)
-				m.story.add("%s in %s releases %s", other, other.service, value)
-			})
-			ctx, cancel := other.context()
-			defer cancel()
-			other.broke(b, uses(other.manager.ReleaseValue)(ctx, mainKey, value))
-		})
+		value := "value-of-" + c.name
+		a.releaseElsewhere(c, 2*a.mix.pace, func() string { return value })
 		return redislock.WithValue(value)
+	})
+}
+
+// releaseSeenValue takes locks that may be passed on in memory. Any service may release the value of the first, which it
+// asks for while that waits, while it is held, or afterwards.
+func (a *actor) releaseSeenValue() {
+	c, ctx, lingers := a.claim("Lock", mainKey), context.Background(), a.oneIn(2)
+	c.ttl = a.mix.scale
+	var opts []redislock.LockOption
+	if lingers {
+		opts = append(opts, a.lingering(c))
+	}
+	l := a.manager.Lock(ctx, mainKey, c.ttl, opts...)
+	a.releaseElsewhere(c, pick(a.random, 2*time.Millisecond, 2*a.mix.pace), uses(l.Value))
+	if a.answered(ctx, c, l, l.Wait().Err) {
+		a.work(ctx, c)
+		a.unlock(c)
+	}
+	for range 3 {
+		a.briefly(mainKey, lingers)
+	}
+}
+
+// releaseElsewhere has some service call ReleaseValue for a claim within d. At times that is the last thing it does.
+func (a *actor) releaseElsewhere(c *claim, d time.Duration, valueOf func() string) {
+	m := a.mix
+	other := m.newActor(c.name+"/other", pick(a.random, m.services...), a.random)
+	m.running.Go(func() {
+		other.sleep(d)
+		value := valueOf()
+		if other.sleep(pick(other.random, 1, d)); value == "" { // the call was refused at once
+			return
+		}
+		b := &breaking{key: c.keys[0], owner: c, called: m.now(), answered: never}
+		m.locked(func() {
+			m.breaks = append(m.breaks, b)
+			m.story.add("%s in %s releases %s", other, other.service, value)
+		})
+		ctx, cancel := other.context()
+		defer cancel()
+		other.broke(b, uses(other.manager.ReleaseValue)(ctx, mainKey, value))
+		closes := other.oneIn(8)
+		m.locked(func() { closes = closes && !m.healed && other.stopped == never && !other.gone })
+		if closes {
+			m.stop(other.service, 0)
+		}
 	})
 }
 

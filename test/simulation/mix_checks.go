@@ -43,12 +43,12 @@ func (m *mix) check() {
 
 // names reports whether a breaking is certainly aimed at a claim.
 func (b *breaking) names(c *claim) bool {
-	return slices.Contains(c.keys, b.key) && slices.ContainsFunc(c.values, func(v string) bool { return v == b.value && v != "" || ownvalue.ID(v) == b.id })
+	return c == b.owner || slices.Contains(c.keys, b.key) && slices.ContainsFunc(c.values, func(v string) bool { return ownvalue.ID(v) == b.id })
 }
 
 // mayName reports whether it may be.
 func (b *breaking) mayName(c *claim) bool {
-	return b.names(c) || c.vague && slices.Contains(c.keys, b.key) && b.answered >= c.called
+	return b.names(c) || b.owner == nil && c.vague && slices.Contains(c.keys, b.key) && b.answered >= c.called
 }
 
 // robbed returns from when the key of a claim may be another's without a fault of the library.
@@ -194,9 +194,10 @@ func (m *mix) checkLoss(c *claim) {
 	}
 }
 
-// checkTold checks that whoever has lost a lock by Break, WithSteal or ReleaseValue learns of it.
+// checkTold checks that whoever has lost a lock by Break, WithSteal or ReleaseValue learns of it, whatever the caller is
+// told or does next.
 func (m *mix) checkTold(b *breaking) {
-	if b.err != nil || m.lostWrites(b.called, never) {
+	if m.lostWrites(b.called, never) {
 		return
 	}
 	for _, c := range m.claims {
@@ -206,10 +207,31 @@ func (m *mix) checkTold(b *breaking) {
 		if slices.ContainsFunc(m.grants[c.values[0]], func(at time.Duration) bool { return at > b.called && at <= c.answered }) {
 			continue // it has heard of neither the grant nor its end, and was served again
 		}
-		if by := m.afterCalm(max(b.answered, c.answered), prompt); c.over > by && by < c.service.closed {
-			m.story.violation("told: %s was broken by %s, and believes in its lock until %s", c, seconds(b.answered), seconds(c.over))
+		taken := m.takenAt(b, c)
+		if by := m.afterCalm(max(taken, c.answered), prompt); taken != never && c.over > by && by < c.service.closed {
+			m.story.violation("told: %s was broken by %s, and believes in its lock until %s", c, seconds(taken), seconds(c.over))
 		}
 	}
+}
+
+// takenAt returns by when a breaking has taken the lock of a claim, or never. If its caller does not know, the servers do.
+func (m *mix) takenAt(b *breaking, c *claim) time.Duration {
+	if b.err == nil && b.answered != never {
+		return b.answered
+	}
+	needed := 1
+	if m.topology == inQuorum {
+		needed = len(m.masters)/2 + 1
+	}
+	for _, at := range m.removals[c.values[0]] {
+		if at < b.called || c.vague || c.given != never { // a conversion and Resume replace the value too
+			continue
+		}
+		if needed--; needed == 0 {
+			return at
+		}
+	}
+	return never
 }
 
 // checkSteal checks that a thief who has ended a holder's work is the next to hold the key.

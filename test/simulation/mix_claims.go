@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/inside"
 )
 
 // This file has the steps that all acts share, and notes them in the history.
@@ -87,7 +88,7 @@ func (a *actor) answered(ctx context.Context, c *claim, l *redislock.Lock, err e
 // begins notes the holdings that a lock has from now on.
 func (a *actor) begins(c *claim, asked time.Duration) {
 	m, l := a.mix, c.lock
-	tokens, mode, value, held := uses(l.Tokens)(), uses(l.Mode)(), uses(l.Value)(), uses(l.Err)() == nil
+	tokens, mode, value, held := uses(l.Tokens)(), uses(l.Mode)(), inside.ValueOf(l), uses(l.Err)() == nil
 	if len(c.keys) == 1 {
 		tokens = map[string]int64{uses(l.Key)(): uses(l.Token)()}
 	}

@@ -230,11 +230,14 @@ func (m *mix) failOver(r *rand.Rand) {
 		return
 	}
 	promote := func() *server {
-		number := 0 // behind the same address
-		if m.cluster != nil {
-			number = len(m.net.servers)
+		s := old.replica
+		if m.cluster == nil {
+			s = m.newServer(0, old.ahead) // behind the same address
+		} else {
+			s.follows = nil
+			s.beginHistory()
+			m.addReplica(s)
 		}
-		s := m.newServer(number, old.ahead)
 		s.store.entries, s.events, old.store.entries = old.store.entries, old.events, nil
 		old.follows, old.linked, m.masters[index] = s, m.cluster != nil || r.IntN(2) == 0, s
 		m.story.add("FAULT server %d is the master in place of %d, which is linked: %t", s.number, old.number, old.linked && !old.down)
@@ -259,8 +262,7 @@ func (m *mix) failOver(r *rand.Rand) {
 
 func (m *mix) moveSlot(r *rand.Rand) { m.moveSlotOf(pick(r, m.keys...), r) }
 
-// moveSlotOf migrates the slot of a lock, key by key. It goes in one step to a master that an earlier ASK has named: a
-// client may follow that one yet, and would not find the keys that are still to move. See docs/limits.md.
+// moveSlotOf migrates the slot of a lock, key by key.
 func (m *mix) moveSlotOf(lock string, r *rand.Rand) {
 	c, slot := m.cluster, slotOf(m.prefix+lock)
 	if _, moves := c.moving[slot]; moves || slices.ContainsFunc(m.masters, func(s *server) bool { return s.alone }) {
@@ -269,7 +271,6 @@ func (m *mix) moveSlotOf(lock string, r *rand.Rand) {
 	c.moving[slot] = (c.indexOf(slot) + 1 + r.IntN(2)) % len(m.masters)
 	m.story.add("FAULT slot %d begins to move to server %d", slot, m.masters[c.moving[slot]].number)
 	longest := pick(r, 2*time.Millisecond, 10*time.Millisecond, 100*time.Millisecond)
-	atOnce := c.asked[destination{slot, c.moving[slot]}]
 	var step func()
 	step = func() {
 		m.troubled(refusing, 2*time.Second)
@@ -278,17 +279,13 @@ func (m *mix) moveSlotOf(lock string, r *rand.Rand) {
 			key := pick(r, keys...)
 			m.story.add("%s moves", key)
 			c.migrate(key)
-			if keys = c.left(slot); r.IntN(3) == 0 && !atOnce {
+			if keys = c.left(slot); r.IntN(3) == 0 {
 				m.after(upTo(r, longest), step)
 				return
 			}
 		}
 		m.story.add("slot %d has moved", slot)
 		c.finish(slot)
-	}
-	if atOnce {
-		step()
-		return
 	}
 	m.troubled(refusing, 2*time.Second)
 	m.after(upTo(r, longest), step)

@@ -26,6 +26,8 @@ type history struct {
 	vacancies  []*vacancy
 	setAt      map[string]time.Duration   // when each lock key last got a value
 	grants     map[string][]time.Duration // when each owner value has got its key
+	removals   map[string][]time.Duration // when a command has removed or replaced each owner value, at any server
+	stored     map[storedKey]string       // the last value of each lock key
 	limit      int64                      // of the semaphore, as Redis has it
 	limitsHeld []limitHeld
 
@@ -36,6 +38,13 @@ const never = time.Duration(math.MaxInt64 / 2)
 
 func (h *history) init(n *network) {
 	h.clock, h.setAt, h.grants = n, make(map[string]time.Duration), make(map[string][]time.Duration)
+	h.removals, h.stored = make(map[string][]time.Duration), make(map[storedKey]string)
+}
+
+// A storedKey is a key at a node of a quorum, or else at node 0.
+type storedKey struct {
+	node int
+	key  string
 }
 
 func (h *history) now() time.Duration { return h.clock.now() }
@@ -84,7 +93,8 @@ type holding struct {
 // A breaking is a call of Break or ReleaseValue, or one with WithSteal.
 type breaking struct {
 	key              string
-	id, value        string // it names one of them
+	id               string // of the holder, unless it is named by its value
+	owner            *claim // whose value is named
 	thief            *claim
 	grace            time.Duration
 	called, answered time.Duration

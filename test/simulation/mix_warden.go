@@ -40,6 +40,7 @@ func (w *warden) wasSet(key, value string, expires int64, _ bool) {
 	if expires == 0 {
 		m.story.violation("left behind: %s is set without a time to live", key)
 	}
+	w.stores(key, value, true)
 	m.setAt[key], m.grants[value] = m.now(), append(m.grants[value], m.now())
 	for _, v := range m.vacancies {
 		if v.key == key {
@@ -47,6 +48,18 @@ func (w *warden) wasSet(key, value string, expires int64, _ bool) {
 		}
 	}
 	w.wasProlonged(key, value, expires)
+}
+
+// stores notes the value of a lock key, or "" for none, and that a command has removed the one before.
+func (w *warden) stores(key, value string, byCommand bool) {
+	m, at := w.mix, storedKey{key: key}
+	if m.topology == inQuorum {
+		at.node = w.server.number
+	}
+	if before := m.stored[at]; before != "" && before != value && byCommand {
+		m.removals[before] = append(m.removals[before], m.now())
+	}
+	m.stored[at] = value
 }
 
 // hasJoined notes the admission of a sharer, whose member is weight:value.
@@ -65,6 +78,9 @@ func (w *warden) wasProlonged(key, _ string, expires int64) {
 
 func (w *warden) wasRemoved(key, value string, how removal, expires int64) {
 	m := w.mix
+	if !isSideKey(key) {
+		w.stores(key, "", how != expired)
+	}
 	if isSideKey(key) || m.topology == inQuorum { // one node does not say whether a key is taken
 		return
 	}

@@ -41,6 +41,7 @@ type server struct {
 	// These are for stories with servers that have data of their own.
 	number  int           // of its address
 	cluster *cluster      // nil: it is part of none
+	replica *server       // in a cluster, the one that takes over from it
 	follows *server       // whose replica it has become; it gets that one's messages if it is linked
 	down    bool          // refuses connections
 	full    bool          // refuses what needs memory
