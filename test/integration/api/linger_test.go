@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/test/integration/harness"
 )
@@ -305,10 +306,10 @@ func TestLingeringThroughFaults(t *testing.T) {
 			x.Finish(l, random, 100)
 			mu.Lock()
 			defer mu.Unlock()
-			if values[l.Value()] {
+			if values[inside.ValueOf(l)] {
 				stayed++
 			}
-			values[l.Value()] = true
+			values[inside.ValueOf(l)] = true
 			return x
 		})
 	}
@@ -388,7 +389,7 @@ func TestLingeringKeyIsOfWhoHasIt(t *testing.T) {
 				time.Sleep(20 * time.Second)
 				value, err := b.Server.Get("key")
 				require.NoError(t, err)
-				require.Equal(t, l.Value(), value)
+				require.Equal(t, inside.ValueOf(l), value)
 				require.NoError(t, l.Unlock())
 			})
 		})

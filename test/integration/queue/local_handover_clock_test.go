@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/test/integration/harness"
 )
@@ -51,7 +52,7 @@ func TestLocalHandoverPutsBackBeforeWhoJoinedByAClockThatWasSetBack(t *testing.T
 					require.NoError(t, err)
 				}
 				ask := protocol.LocalHandover{
-					Keys: protocol.NewKeyArgs("key", "key", protocol.FenceKey, nil).All(), Value: holder.Value(), TTL: 60000,
+					Keys: protocol.NewKeyArgs("key", "key", protocol.FenceKey, nil).All(), Value: inside.ValueOf(holder), TTL: 60000,
 					Back:  []any{now.Add(time.Second / 10).UnixMicro(), "first", now.Add(time.Second).UnixMicro(), "second"},
 					Until: time.Duration(now.Add(time.Second).UnixNano()),
 				}
@@ -82,7 +83,7 @@ func TestTokensOfALocalHandoverRiseOverAFailover(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		for i, l := range waiting {
 			require.NoError(t, l.Wait().Err)
-			if i > 0 && l.Value() == waiting[i-1].Value() {
+			if i > 0 && inside.ValueOf(l) == waiting[i-1].Value() {
 				require.Greater(t, l.Wait().Token, waiting[i-1].Wait().Token)
 			}
 			require.NoError(t, l.Unlock())

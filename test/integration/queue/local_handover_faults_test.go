@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/test/integration/harness"
 )
@@ -161,7 +162,7 @@ func TestLateRequestLeavesTheLineAlone(t *testing.T) {
 		now := time.Duration(time.Now().UnixNano())
 		for _, late := range []bool{true, false} {
 			ask := protocol.LocalHandover{
-				Keys: protocol.NewKeyArgs("key", "key", protocol.FenceKey, nil).All(), Value: holder.Value(), TTL: 60000,
+				Keys: protocol.NewKeyArgs("key", "key", protocol.FenceKey, nil).All(), Value: inside.ValueOf(holder), TTL: 60000,
 				Next: []any{members[0], members[1]}, Until: now + time.Second,
 			}
 			if late {
@@ -271,7 +272,7 @@ func TestOldGrantIsNotGivenBackForWhoFollows(t *testing.T) {
 		time.Sleep(time.Second)
 		value, err := b.Server.Get("key")
 		require.NoError(t, err)
-		require.Equal(t, waiting[1].Value(), value)
+		require.Equal(t, inside.ValueOf(waiting[1]), value)
 		for _, l := range waiting[1:] {
 			harness.Serve(t, l)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/test/integration/harness"
 )
@@ -29,7 +30,7 @@ func TestCallersPassTheLockOn(t *testing.T) {
 			}
 			value, err := b.Server.Get("key")
 			require.NoError(t, err)
-			require.Equal(t, value, l.Value())
+			require.Equal(t, value, inside.ValueOf(l))
 			require.Greater(t, l.Token(), token)
 			token = l.Token()
 			require.InDelta(t, time.Minute, time.Until(l.ValidUntil()), float64(2*time.Second))
@@ -213,8 +214,8 @@ func TestLocalHandoverCanBeSwitchedOff(t *testing.T) {
 		last := ""
 		for _, l := range b.LocalHandover(t) {
 			require.NoError(t, l.Wait().Err)
-			require.NotEqual(t, last, l.Value())
-			last = l.Value()
+			require.NotEqual(t, last, inside.ValueOf(l))
+			last = inside.ValueOf(l)
 			value, err := b.Server.Get("key")
 			require.NoError(t, err)
 			require.Equal(t, last, value)
