@@ -16,6 +16,9 @@ import (
 // Quadratic work would take at least ten times as long. The test measures processor time, since the machine may be
 // busy.
 func TestWorkDoesNotGrowWithItsSquare(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too heavy for -short")
+	}
 	const many, limit = 100_000, 10 * time.Second
 	within := func(t *testing.T) func() {
 		began, n := processorTime(t), 0

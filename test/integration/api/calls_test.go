@@ -195,6 +195,7 @@ func TestWaitTimeoutBoundsTheWaitAlone(t *testing.T) {
 }
 
 func TestAutoRenewUntilUnlock(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Hour, redislock.WithAutoRenew(redislock.UntilUnlock))
 		time.Sleep(time.Duration(harness.Rounds(5)) * 24 * time.Hour)

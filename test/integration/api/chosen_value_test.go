@@ -22,6 +22,7 @@ import (
 // themselves "worker": they exclude each other all the same.
 
 func TestEqualValuesExcludeEachOther(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		a, b, c := harness.NewManager(t, client), harness.NewManager(t, client), harness.NewManager(t, client)
 		holder := harness.Acquire(t, a, "key", time.Minute, harness.WorkerValue)
@@ -259,6 +260,7 @@ func TestLateReleaseOfOneWhoHasGoneSparesALaterLockByTheSameValue(t *testing.T) 
 }
 
 func TestEqualValuesExcludeEachOtherInAQuorum(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	a, c := ns.Manager(), ns.Manager()
 	holder := harness.Acquire(t, a, "key", time.Minute, harness.WorkerValue)

@@ -3,10 +3,10 @@ package api
 import (
 	"context"
 	"fmt"
-	"runtime"
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -21,24 +21,17 @@ import (
 // What a lock costs: round trips and standing load are tests, speed is for the
 // benchmarks.
 
-// reads counts the network reads of a server while f runs.
-func reads(t testing.TB, server *redistest.Server, client *redis.Client, f func()) int64 {
-	before := server.Stat(client, "total_reads_processed")
-	f()
-	return server.Stat(client, "total_reads_processed") - before - 1 // INFO itself
-}
-
 func TestUncontendedLockAndUnlockAreTwoRoundTrips(t *testing.T) {
-	server := redistest.Start(t)
-	client := server.Client(nil)
-	m := harness.NewManager(t, client)
-	require.NoError(t, harness.Acquire(t, m, "key", time.Minute).Unlock()) // connections, scripts
-	n := reads(t, server, client, func() {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		require.NoError(t, harness.Acquire(t, b.Manager, "key", time.Minute).Unlock()) // connections, scripts
+		synctest.Wait()
+		before := b.Writes.Load()
 		for range 100 {
-			require.NoError(t, harness.Acquire(t, m, "key", time.Minute).Unlock())
+			require.NoError(t, harness.Acquire(t, b.Manager, "key", time.Minute).Unlock())
 		}
+		synctest.Wait()
+		require.LessOrEqual(t, b.Writes.Load()-before, int64(200+2), "two each, and the first call of a script takes two more")
 	})
-	require.LessOrEqual(t, n, int64(210)) // on a slow machine one may be sent twice
 }
 
 // The releaser's one round trip makes the next in the same process the holder,
@@ -46,26 +39,34 @@ func TestUncontendedLockAndUnlockAreTwoRoundTrips(t *testing.T) {
 func TestHandoverIsOneRoundTripOfTheReleaser(t *testing.T) {
 	for _, managers := range []int{1, 2} {
 		t.Run(fmt.Sprint(managers, " managers"), func(t *testing.T) {
-			server, start := redistest.Start(t), time.Now()
-			client := server.Client(nil)
-			all := harness.ManagersOf(t, client, managers, redislock.WithKeyspaceEvents(redislock.KeyspaceOff), redislock.WithoutLocalHandover())
-			const n = 100
-			holder := harness.Acquire(t, all[0], "key", time.Minute)
-			var line []*redislock.Lock
-			for i := range n {
-				line = append(line, all[i%managers].Lock(ctx, "key", time.Minute))
-				harness.AwaitWaiters(t, client, "key", i+1)
-			}
-			trips := reads(t, server, client, func() {
+			b := harness.WithoutEvents()
+			b.Own = append(b.Own, redislock.WithoutLocalHandover())
+			harness.InBubbleOf(t, b, func(t *testing.T, b *harness.Bubble) {
+				all := []*harness.Bubble{b, b.Another(t)}[:managers]
+				writes := func() (n int64) {
+					synctest.Wait()
+					for _, process := range all {
+						n += process.Writes.Load()
+					}
+					return n
+				}
+				const n = 100
+				holder := harness.Acquire(t, b.Manager, "key", time.Minute)
+				var line []*redislock.Lock
+				for i := range n {
+					line = append(line, all[i%managers].Manager.Lock(ctx, "key", time.Minute))
+					synctest.Wait()
+				}
+				require.Equal(t, n, harness.Waiters(t, b.Client, "key"))
+				before := writes()
 				require.NoError(t, holder.Unlock())
 				for _, l := range line {
 					harness.Serve(t, l)
 				}
+				const setUp = 5 // each manager says who it is, and sends a script's text
+				t.Log("XXX", writes()-before)
+				require.LessOrEqual(t, writes()-before, int64(n+1+setUp*managers))
 			})
-			// A ping or a look may fall into it, and each manager says once who it is, and once a second that somebody waits.
-			// If a turn is slow, it also sets up connections for that.
-			const setUp = 10
-			require.LessOrEqual(t, trips, int64(n+1+setUp*managers+2*managers*(1+int(time.Since(start)/time.Second))))
 		})
 	}
 }
@@ -85,31 +86,15 @@ func park(t testing.TB, client *redis.Client, managers []*redislock.LockManager,
 	return parked
 }
 
-func heap() uint64 {
-	runtime.GC()
-	runtime.GC()
-	var stats runtime.MemStats
-	runtime.ReadMemStats(&stats)
-	return stats.HeapAlloc
-}
-
-// 1,000 parked waiters: at most 10 commands a second on the server in all, at
-// most 2 KB of heap and no goroutine of the library's for each.
+// 1,000 parked waiters: at most 10 commands a second on the server in all, and no goroutine of the library's for each.
+// The benchmark measures their heap.
 func TestParkedWaitersCostNextToNothing(t *testing.T) {
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	managers := harness.ManagersOf(t, client, 4)
 	holder := harness.Acquire(t, managers[0], "key", time.Minute)
 	const n = 1000
-	cancellable, cancel := context.WithCancel(ctx)
-	park(t, client, managers, cancellable, n) // connections and whatever else is there only once
-	cancel()
-	harness.AwaitWaiters(t, client, "key", 0)
-	cancellable, cancel = context.WithCancel(ctx)
-	defer cancel()
-	before := heap()
-	parked := park(t, client, managers, cancellable, n)
-	perWaiter := (heap() - before) / n
+	parked := park(t, client, managers, ctx, n)
 	const senders = 12 // at most; on a busy machine even loopback may seem far away
 	harness.Eventually(t, "the senders of each manager, and one that listens; the holder hears notices too", func() bool {
 		return len(harness.Goroutines()) <= (senders+1)*len(managers)+1 // and no timer, which runs for a moment
@@ -121,13 +106,10 @@ func TestParkedWaitersCostNextToNothing(t *testing.T) {
 		return server.Stat(client, "total_commands_processed")-commands-1 <= 10
 	})
 
-	const span = 5 * time.Second
-	commands := server.Stat(client, "total_commands_processed")
-	time.Sleep(span)
+	began, commands := time.Now(), server.Stat(client, "total_commands_processed")
+	time.Sleep(5 * time.Second)
 	commands = server.Stat(client, "total_commands_processed") - commands - 1
-	t.Logf("%d commands in %v, %d bytes of heap a waiter", commands, span, perWaiter)
-	require.LessOrEqual(t, commands, int64(10*span/time.Second))
-	require.LessOrEqual(t, perWaiter, uint64(2048))
+	require.LessOrEqual(t, float64(commands), 10*time.Since(began).Seconds())
 
 	var served sync.WaitGroup
 	for _, l := range parked {

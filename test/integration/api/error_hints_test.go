@@ -12,22 +12,24 @@ import (
 )
 
 func TestErrorSaysThatAKeyHoldsOtherData(t *testing.T) {
-	client := redistest.Start(t).Client(nil)
-	m := harness.NewManager(t, client)
-	require.NoError(t, client.HSet(ctx, "hash", "name", "Ann").Err())
-	require.NoError(t, client.Set(ctx, "string", "Ann", 0).Err())
-	require.NoError(t, client.Set(ctx, "lock", "of another program", time.Hour).Err())
-	for _, key := range []string{"hash", "string"} {
-		_, err := m.Acquire(ctx, key, time.Minute, redislock.WithWaitTimeout(time.Second))
-		require.ErrorContains(t, err, "the application's own data", key)
-		require.ErrorContains(t, err, "WithPrefix", key)
-	}
-	_, err := m.TryLock(ctx, "lock", time.Minute)
-	require.ErrorIs(t, err, redislock.ErrNotAcquired)
-	require.NotContains(t, err.Error(), "own data")
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		client, m := b.Client, b.Manager
+		require.NoError(t, client.HSet(ctx, "hash", "name", "Ann").Err())
+		require.NoError(t, client.Set(ctx, "string", "Ann", 0).Err())
+		require.NoError(t, client.Set(ctx, "lock", "of another program", time.Hour).Err())
+		for _, key := range []string{"hash", "string"} {
+			_, err := m.Acquire(ctx, key, time.Minute, redislock.WithWaitTimeout(time.Second))
+			require.ErrorContains(t, err, "the application's own data", key)
+			require.ErrorContains(t, err, "WithPrefix", key)
+		}
+		_, err := m.TryLock(ctx, "lock", time.Minute)
+		require.ErrorIs(t, err, redislock.ErrNotAcquired)
+		require.NotContains(t, err.Error(), "own data")
+	})
 }
 
 func TestErrorSaysThatAPasswordIsMissing(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	require.NoError(t, server.Client(nil).ConfigSet(ctx, "requirepass", "secret").Err())
 	m, err := redislock.NewLockManager(server.Client(nil))

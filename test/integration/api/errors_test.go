@@ -144,6 +144,7 @@ func TestLossIsLoggedWithoutAnybodyLooking(t *testing.T) {
 // However many locks there are, with whatever leases, extended or released in
 // between: each loss is told in time, and not before.
 func TestLossesOfManyLocksAreToldInTime(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		random := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // the same each time
 		var kept []*redislock.Lock

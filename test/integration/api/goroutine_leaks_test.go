@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"log/slog"
+	"runtime/pprof"
 	"slices"
 	"strings"
 	"sync"
@@ -74,4 +75,17 @@ func TestGoroutinesOfAllPackagesAreSeen(t *testing.T) {
 			"created by " + begun + " in goroutine 1\n\t/src/file.go:12 +0x65"
 		require.Equal(t, own, harness.IsOwn(stack), begun)
 	}
+}
+
+// A parallel test sees the goroutines of its own managers, and not those of a test beside it.
+func TestGoroutinesOfParallelTestsAreToldApart(t *testing.T) {
+	harness.Parallel(t)
+	m := harness.NewManager(t, redistest.Start(t).Client(nil))
+	l := harness.Acquire(t, m, "key", time.Minute)
+	require.NotEmpty(t, harness.Goroutines())
+	t.Run("another", func(t *testing.T) {
+		pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels("test", t.Name())))
+		require.Empty(t, harness.Goroutines())
+	})
+	require.NoError(t, l.Unlock())
 }

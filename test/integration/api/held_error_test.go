@@ -125,6 +125,7 @@ func TestCrowdThatGivesUpAsksOnce(t *testing.T) {
 // What nobody waits for costs nobody a lock: a user who may not write the directory, or notes, has
 // locks as any other, and only no name.
 func TestWhoMayNotWriteTheDirectoryIsNameless(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	rules := []string{"~app:*", "~redislock:fence", "~redislock:queue:*", "~redislock:shortest:*", "~redislock:skipped:*", "~redislock:sharers:*", "~redislock:about:*", "&*", "+@all", "-hset"}
 	m := harness.NewManager(t, harness.ACLClient(t, server, rules), redislock.WithPrefix("app:"))

@@ -18,6 +18,7 @@ import (
 const mebibyte = 1 << 20
 
 func TestInputPastALimitIsRefusedAndNotSent(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m := harness.NewManager(t, client, redislock.WithPrefix("p:"))
 	key, long := strings.Repeat("k", mebibyte-1), strings.Repeat("v", mebibyte+1)

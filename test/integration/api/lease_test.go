@@ -210,6 +210,7 @@ func TestLeaseThatWasGrantedLateIsRenewedInTime(t *testing.T) {
 // More renewals than are answered before a batch counts as stalled go out in
 // several, and each once.
 func TestManyRenewalsGoOutInSeveralBatches(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		// The server has the script: else the second batch may come before the first,
 		// which has it along, and is sent again.

@@ -275,6 +275,7 @@ func TestLingerIsRefusedWhereItCannotBe(t *testing.T) {
 
 // Whatever is lost or cut, one at a time has the lock, in the order of the tokens, and all goes on.
 func TestLingeringThroughFaults(t *testing.T) {
+	harness.SkipIfShort(t)
 	pair := harness.Trouble{Processes: 2, Callers: []int{0, 1}, Lasts: time.Minute, Every: 500, Deaf: 100, Fewest: 100}
 	stayed := 0
 	for seed := range uint64(harness.Rounds(8)) {
@@ -412,6 +413,7 @@ func TestLingeringKeyIsReleasedOnceRedisIsBack(t *testing.T) {
 
 // Tokens that nobody uses do not bring the fence ahead of the clock: it begins anew from there if it is lost.
 func TestLingeringKeysDrawNoMoreTokensThanTimeGoesBy(t *testing.T) {
+	harness.SkipIfShort(t)
 	inBubbleWithFence(t, func(t *testing.T, b *harness.Bubble) {
 		for i := range 2000 {
 			require.NoError(t, harness.Acquire(t, b.Manager, fmt.Sprint("key", i), time.Minute, harness.Lingering).Unlock())

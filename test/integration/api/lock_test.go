@@ -17,6 +17,7 @@ import (
 )
 
 func TestLockStoresItsValueUnderTheKeyItself(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
 		l := harness.Acquire(t, m, "key", time.Minute)
@@ -37,6 +38,7 @@ func TestLockStoresItsValueUnderTheKeyItself(t *testing.T) {
 }
 
 func TestWaitGivesTheSameAnswerToAll(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
 		l := m.Lock(ctx, "key", time.Minute)
@@ -57,6 +59,7 @@ func TestWaitGivesTheSameAnswerToAll(t *testing.T) {
 }
 
 func TestCancelledWaiterLeavesTheLineAtOnce(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
 		holder := harness.Acquire(t, m, "key", time.Minute)
@@ -82,6 +85,7 @@ func TestCancelledWaiterLeavesTheLineAtOnce(t *testing.T) {
 }
 
 func TestDeadlineOfAWaiterIsReportedAsSuch(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
 		holder := harness.Acquire(t, m, "key", time.Minute)
@@ -112,6 +116,7 @@ func TestContextThatHasEndedSendsNothing(t *testing.T) {
 // A grant that crosses with a cancellation is given on: whatever the order in
 // which they meet, the line moves and nothing stays behind.
 func TestGrantThatCrossesACancellationIsGivenOn(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m, m2 := harness.NewManager(t, client), harness.NewManager(t, client)
 		won, n := 0, harness.Rounds(300)
@@ -147,6 +152,7 @@ func TestGrantThatCrossesACancellationIsGivenOn(t *testing.T) {
 }
 
 func TestUnlockIsRightInEveryCase(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
 
@@ -210,6 +216,7 @@ func TestUnlockIsRightInEveryCase(t *testing.T) {
 // bsm/redislock compares a prefix: there the token "worker-1" takes over the
 // lock of "worker-10".
 func TestOwnerValueThatBeginsAlikeIsAnother(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m, m2 := harness.NewManager(t, client), harness.NewManager(t, client)
 		l := harness.Acquire(t, m, "key", time.Minute, redislock.WithValue("worker-10"))
@@ -232,6 +239,7 @@ func TestOwnerValueThatBeginsAlikeIsAnother(t *testing.T) {
 }
 
 func TestOwnerValueOfALiveLockIsRefused(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
 		l := harness.Acquire(t, m, "key", time.Minute, redislock.WithValue("worker"))
@@ -244,6 +252,7 @@ func TestOwnerValueOfALiveLockIsRefused(t *testing.T) {
 }
 
 func TestKeysAndValuesMayHoldAnyByte(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m, m2 := harness.NewManager(t, client), harness.NewManager(t, client)
 		odd := []string{" ", ":", "a:b:c:d", "{", "}", "{}", "}{a}", "\x00\xff\n\r\n", "1 2 3", "%d%s%%", "ключ"}

@@ -18,6 +18,7 @@ import (
 )
 
 func TestPrefixIsPartOfTheKey(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client, redislock.WithPrefix("app:"))
 		l := harness.Acquire(t, m, "key", time.Minute)
@@ -28,6 +29,7 @@ func TestPrefixIsPartOfTheKey(t *testing.T) {
 }
 
 func TestForeignLockerExcludesAndIsExcluded(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
 		l := harness.Acquire(t, m, "key", time.Minute)
@@ -44,6 +46,7 @@ func TestForeignLockerExcludesAndIsExcluded(t *testing.T) {
 }
 
 func TestNextInLineGetsTheLockWithTheRelease(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		for _, managers := range []string{"same manager", "another manager"} {
 			t.Run(managers, func(t *testing.T) {
@@ -53,6 +56,7 @@ func TestNextInLineGetsTheLockWithTheRelease(t *testing.T) {
 					m2 = harness.NewManager(t, client)
 				}
 				first := harness.Acquire(t, m, "key", time.Minute)
+				joined := time.Now()
 				second := m2.Lock(ctx, "key", time.Minute)
 				harness.AwaitWaiters(t, client, "key", 1)
 				require.NoError(t, first.Unlock())
@@ -61,7 +65,7 @@ func TestNextInLineGetsTheLockWithTheRelease(t *testing.T) {
 				r := harness.Soon(t, second)
 				require.NoError(t, r.Err)
 				require.Greater(t, r.Token, first.Token())
-				require.WithinDuration(t, time.Now().Add(time.Minute), second.ValidUntil(), 5*time.Second)
+				require.WithinRange(t, second.ValidUntil(), joined.Add(59*time.Second), time.Now().Add(time.Minute))
 				require.NoError(t, second.Unlock())
 				harness.RequireClean(t, client)
 			})
@@ -72,6 +76,7 @@ func TestNextInLineGetsTheLockWithTheRelease(t *testing.T) {
 // 100 waiters over 4 managers, joined one after another, are served in exactly
 // that order.
 func TestFirstComeFirstServed(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		managers := harness.ManagersOf(t, client, 4)
 		holder := harness.Acquire(t, managers[0], "key", time.Minute)
@@ -89,6 +94,7 @@ func TestFirstComeFirstServed(t *testing.T) {
 // Calls of one goroutine are served in the order of the calls, although nobody
 // waits for a call to reach Redis.
 func TestCallsOfOneGoroutineKeepTheirOrder(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
 		for range 20 {
@@ -102,6 +108,7 @@ func TestCallsOfOneGoroutineKeepTheirOrder(t *testing.T) {
 }
 
 func TestNobodyHangsAndNobodyOverlaps(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		const managers, callers, keys = 3, 12, 4
 		rounds := harness.Rounds(15)
@@ -140,6 +147,7 @@ func TestNobodyHangsAndNobodyOverlaps(t *testing.T) {
 }
 
 func TestTryLockNeverWaits(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
 		l, err := m.TryLock(ctx, "key", time.Minute)
@@ -163,6 +171,7 @@ func TestTryLockNeverWaits(t *testing.T) {
 // A key that became free without a release goes to the first in line, not to
 // one who tries.
 func TestTryLockDoesNotJumpTheLine(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client, redislock.WithKeyspaceEvents(redislock.KeyspaceOff))
 		require.NoError(t, client.Set(ctx, "key", "foreign", time.Minute).Err())
@@ -176,6 +185,7 @@ func TestTryLockDoesNotJumpTheLine(t *testing.T) {
 }
 
 func TestMaxQueueRefusesTheNewest(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client, redislock.WithMaxQueue(2))
 		holder := harness.Acquire(t, m, "key", time.Minute)
@@ -196,6 +206,7 @@ func TestMaxQueueRefusesTheNewest(t *testing.T) {
 }
 
 func TestDoHoldsTheLockWhileTheFunctionRuns(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
 		failure := errors.New("failure")
@@ -228,6 +239,7 @@ func TestDoHoldsTheLockWhileTheFunctionRuns(t *testing.T) {
 }
 
 func TestDoCancelsItsFunctionWhenTheLockIsLost(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
 		err := m.Do(ctx, "key", 50*time.Millisecond, func(ctx context.Context) error {
@@ -240,6 +252,7 @@ func TestDoCancelsItsFunctionWhenTheLockIsLost(t *testing.T) {
 }
 
 func TestCloseFailsTheWaitersAndLeavesTheHolders(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m, other := harness.NewManager(t, client), harness.NewManager(t, client)
 		holder := harness.Acquire(t, m, "key", time.Minute)
@@ -272,6 +285,7 @@ func TestCloseFailsTheWaitersAndLeavesTheHolders(t *testing.T) {
 }
 
 func TestCloseAmidActivity(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		for range 20 {
 			m := harness.NewManager(t, client)
@@ -360,6 +374,7 @@ func TestBadArgumentsAreNamedAndNothingIsSent(t *testing.T) {
 }
 
 func TestKeyOfAnotherTypeIsAnErrorNotAWait(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
 		require.NoError(t, client.RPush(ctx, "key", "a list").Err())
@@ -386,6 +401,7 @@ func TestUnreachableRedisIsAnErrorOfItsOwn(t *testing.T) {
 }
 
 func TestBothProtocols(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		for _, protocol := range []int{2, 3} {
 			options := *client.Options()

@@ -16,6 +16,7 @@ import (
 
 // Of very many keys only a portion is asked for at a time, and what follows a taken key is not asked for again and again.
 func TestVeryManyKeysAreAskedForInPortions(t *testing.T) {
+	harness.Parallel(t)
 	const n, taken = 3500, 10
 	client := redistest.Start(t).Client(nil)
 	m, other := harness.NewManager(t, client), harness.NewManager(t, client)

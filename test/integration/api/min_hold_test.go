@@ -189,7 +189,7 @@ func TestRestIsRecognisedAfterALostAnswer(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		start := time.Now()
 		l := harness.Acquire(t, b.Manager, "key", time.Hour, minHold(time.Minute))
-		answer := loseNext(b.Client)
+		answer := loseNext(b)
 		require.NoError(t, l.Unlock())
 		require.Greater(t, time.Now(), start, "nothing was lost")
 		value, _ := b.Server.Get("key")
@@ -203,10 +203,10 @@ func TestRestIsRecognisedAfterALostAnswer(t *testing.T) {
 
 // loseNext has the next pipeline carried out, and its answers come only once the channel is
 // closed.
-func loseNext(client *redis.Client) (answer chan struct{}) {
+func loseNext(b *harness.Bubble) (answer chan struct{}) {
 	answer = make(chan struct{})
 	var lost atomic.Bool
-	client.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+	b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 		first := !harness.IsGreeting(cmds) && lost.CompareAndSwap(false, true)
 		err := next(ctx, cmds)
 		if first {

@@ -25,6 +25,8 @@ var oddTexts = []string{
 // Keys, prefixes and owner values of any bytes come unaltered through claim,
 // queue, handover and grant.
 func TestNamesOfAnyBytes(t *testing.T) {
+	harness.SkipIfShort(t)
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		for i, text := range oddTexts {
 			next := func(n int) string { return oddTexts[(i+n)%len(oddTexts)] }
@@ -115,6 +117,7 @@ func checkNames(t *testing.T, client *redis.Client, prefix, key, a, b, c string)
 
 // The owner value also goes over the grant channel.
 func TestOwnerValueOfAMegabyte(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	long := strings.Repeat("x", 1<<20-1) // the others have the most that is allowed
 	checkNames(t, client, "", "key", long, long+"y", long+"z")

@@ -159,7 +159,7 @@ func TestDetachedLockIsNotGivenBack(t *testing.T) {
 func TestLateAnswerLeavesADetachedLockAlone(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, harness.Acquire(t, b.Manager, "another", time.Minute).Unlock())
-		answer := loseNext(b.Client)
+		answer := loseNext(b)
 		l := harness.Acquire(t, b.Manager, "key", time.Minute) // by the second request
 		require.NoError(t, l.Detach())
 		close(answer)

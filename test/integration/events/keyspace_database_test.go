@@ -18,6 +18,7 @@ import (
 // The events of a key have the number of the database in their names, and the server is
 // asked for it, as the client's options do not always tell.
 func TestEventsAreOfTheDatabaseThatTheKeysAreIn(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	inThree := server.Client(func(o *redis.Options) { o.DB = 3 })
 	sentinels := redistest.StartSentinels(t, 0, 1)
@@ -49,6 +50,7 @@ func TestEventsAreOfTheDatabaseThatTheKeysAreIn(t *testing.T) {
 
 // So has a holder whose key is deleted, though nobody has waited for a key yet.
 func TestDeletionIsToldInAnyDatabase(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t, "--notify-keyspace-events", "Kgxe")
 	inThree := server.Client(func(o *redis.Options) { o.DB = 3 })
 	l := harness.Acquire(t, harness.NewManager(t, server.Client(func(o *redis.Options) {
@@ -61,6 +63,7 @@ func TestDeletionIsToldInAnyDatabase(t *testing.T) {
 
 // Where the server may not be asked and the client does not tell, nothing is guessed.
 func TestRequiredEventsOfAnUnknownDatabase(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := harness.ACLClient(t, server, append([]string{"+config|get", "+config|set", "+select"}, harness.ACLRules...))
 	client.Options().OnConnect = func(ctx context.Context, conn *redis.Conn) error { return conn.Select(ctx, 3).Err() }
@@ -71,6 +74,7 @@ func TestRequiredEventsOfAnUnknownDatabase(t *testing.T) {
 // Events of a key by the same name in another database tell nothing of this one. Where it
 // cannot be told which database it is, none are listened to, until it can.
 func TestEventsOfAnUnknownDatabaseAreNotListenedTo(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t, "--notify-keyspace-events", "Kgxe")
 	client := harness.ACLClient(t, server, append([]string{"+config|get", "+select"}, harness.ACLRules...))
 	client.Options().OnConnect = func(ctx context.Context, conn *redis.Conn) error { return conn.Select(ctx, 3).Err() }
@@ -102,6 +106,7 @@ func eventFlags(client *redis.Client) string {
 }
 
 func TestPassiveManagerWritesNoConfiguration(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	var log harness.LogBuffer
 	m := harness.NewManager(t, client, redislock.WithLogger(log.Logger()), redislock.WithKeyspaceEvents(redislock.KeyspacePassive))
@@ -118,6 +123,7 @@ func TestPassiveManagerWritesNoConfiguration(t *testing.T) {
 
 // Redis does not show "n" beside "A": to write back what was read would switch it off.
 func TestFlagsThatCannotBeMergedAreLeftAlone(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	err := client.ConfigSet(ctx, "notify-keyspace-events", "AEn").Err()
 	if err != nil && strings.Contains(err.Error(), "Invalid argument") {
@@ -146,6 +152,7 @@ func TestFlagsThatCannotBeMergedAreLeftAlone(t *testing.T) {
 }
 
 func TestEventsThatAreSwitchedOnAreLogged(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t, "--notify-keyspace-events", "El")
 	var log harness.LogBuffer
 	harness.NewManager(t, server.Client(nil), redislock.WithLogger(log.Logger()), redislock.WithKeyspaceEvents(redislock.KeyspaceRequired))

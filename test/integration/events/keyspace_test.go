@@ -25,6 +25,7 @@ import (
 // A key that a foreign program frees goes to the next waiter at once, although
 // its TTL is an hour.
 func TestKeyFreedByOthersGoesToTheNextAtOnce(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	for name, free := range map[string]func() error{
@@ -70,6 +71,7 @@ func TestFreeingEventsAreHeededAtOnce(t *testing.T) {
 
 // Freed in the moment before the subscription: nothing announces it, and yet.
 func TestKeyFreedBeforeTheSubscriptionIsUp(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	m := harness.NewManager(t, client)
@@ -106,6 +108,7 @@ func TestEventThatOvertakesTheAnswerToAJoin(t *testing.T) {
 }
 
 func TestEvictedKeyGoesToTheNext(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t, "--maxmemory-policy", "volatile-ttl")
 	client := server.Client(nil)
 	m := harness.NewManager(t, client)
@@ -125,6 +128,7 @@ func TestEvictedKeyGoesToTheNext(t *testing.T) {
 }
 
 func TestFlagsAreAddedToThoseThatAreThere(t *testing.T) {
+	harness.Parallel(t)
 	for before, after := range map[string]string{
 		"": "Kgxe", "Kgxe": "", "KEA": "", "AK": "", "A": "K", "E": "Kgxe", "Ex": "Kge", "Kx": "ge", "lK": "gxe", "Elg": "Kxe",
 	} {
@@ -148,6 +152,7 @@ func TestFlagsAreAddedToThoseThatAreThere(t *testing.T) {
 // Switched off in flight, and with all messages lost: the end of the lease is
 // noticed all the same.
 func TestNotificationsSwitchedOffInFlight(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	m := harness.NewManager(t, client)
@@ -166,17 +171,20 @@ func TestNotificationsSwitchedOffInFlight(t *testing.T) {
 
 // A holder without a TTL that is deleted unannounced is noticed within a second.
 func TestKeyWithoutATTL(t *testing.T) {
-	client := redistest.Start(t).Client(nil)
-	m := harness.NewManager(t, client, redislock.WithKeyspaceEvents(redislock.KeyspaceOff))
-	require.NoError(t, client.Set(ctx, "key", "foreign", 0).Err())
-	l := m.Lock(ctx, "key", time.Hour)
-	harness.AwaitWaiters(t, client, "key", 1)
-	require.NoError(t, client.Del(ctx, "key").Err())
-	require.Less(t, harness.Soon(t, l).Waited, 5*time.Second)
-	require.NoError(t, l.Unlock())
+	harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
+		client, m := b.Client, b.Manager
+		require.NoError(t, client.Set(ctx, "key", "foreign", 0).Err())
+		l := m.Lock(ctx, "key", time.Hour)
+		harness.AwaitWaiters(t, client, "key", 1)
+		require.NoError(t, client.Del(ctx, "key").Err())
+		require.NoError(t, harness.Soon(t, l).Err)
+		require.Less(t, l.Wait().Waited, 1100*time.Millisecond)
+		require.NoError(t, l.Unlock())
+	})
 }
 
 func TestKeyspaceEventsForbiddenByACL(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	rules := append([]string(nil), harness.ACLRules...)
 	rules[3] = "&nothing"
@@ -192,6 +200,7 @@ func TestKeyspaceEventsForbiddenByACL(t *testing.T) {
 // What Redis has refused of keyspace events is asked for again: it may come to permit
 // them while callers wait, over the same connection. The log says so once.
 func TestKeyspaceEventsThatArePermittedLater(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	rules := append([]string(nil), harness.ACLRules...)
 	rules[3] = "&__keyspace@0__:app:b"
@@ -229,6 +238,7 @@ func TestKeyspaceEventsThatArePermittedLater(t *testing.T) {
 }
 
 func TestWaitingIsAnErrorWhereSubscribingIsForbidden(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	rules := append([]string(nil), harness.ACLRules...)
 	rules[2] = "&nothing"
@@ -242,6 +252,7 @@ func TestWaitingIsAnErrorWhereSubscribingIsForbidden(t *testing.T) {
 }
 
 func TestOtherDatabases(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(func(o *redis.Options) { o.DB = 3 })
 	m := harness.NewManager(t, client)
@@ -255,6 +266,7 @@ func TestOtherDatabases(t *testing.T) {
 
 // A line that moves needs no watching: its own handovers would be the noise.
 func TestLineThatMovesIsNotWatched(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m, m2 := harness.NewManager(t, client), harness.NewManager(t, client)
 	require.NoError(t, client.ConfigSet(ctx, "notify-keyspace-events", "KEA").Err())

@@ -259,6 +259,7 @@ func TestTermIsBounded(t *testing.T) {
 
 // A leader that was stopped beyond its lease knows as soon as it wakes, and campaigns again.
 func TestLeaderThatWasStoppedKnowsWhenItWakes(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	c := harness.NewChild(t, server)
 	c.Tell("lead a key 2s")

@@ -112,6 +112,7 @@ func TestLowerTermIsBelievedAfterALease(t *testing.T) {
 }
 
 func TestLeaderRecordIsKeptOnAFullRedis(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t, "--maxmemory-policy", "noeviction").Client(nil)
 	short, resign := context.WithCancel(ctx)
 	defer resign()

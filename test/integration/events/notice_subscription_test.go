@@ -219,6 +219,7 @@ func TestLeadersFollowsTheServer(t *testing.T) {
 
 // The holder's connections for commands stay with the old server as well, which is now a replica that is cut off.
 func TestIdleHolderLeavesAFormerMaster(t *testing.T) {
+	harness.Parallel(t)
 	old, next := redistest.Start(t), redistest.Start(t)
 	var addr atomic.Pointer[string]
 	addr.Store(&old.Addr)
@@ -246,6 +247,7 @@ func awaitNotices(t *testing.T, at *redis.Client, m *redislock.LockManager) {
 }
 
 func TestNoticesFollowSentinel(t *testing.T) {
+	harness.Parallel(t)
 	s := redistest.StartSentinels(t, 1, 1)
 	admin, m := s.Client(nil), harness.NewManager(t, s.Client(nil))
 	l := harness.Acquire(t, m, "key", time.Hour)
@@ -264,6 +266,7 @@ func TestNoticesFollowSentinel(t *testing.T) {
 
 // The node at which a manager listens is taken out of the cluster, and keeps running.
 func TestNoticesLeaveANodeThatLeftTheCluster(t *testing.T) {
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	m := harness.NewManager(t, c.Client(nil))
 	slot := int(protocol.SlotOf(protocol.NoticeChannel + inside.Of(m).ID()))
@@ -382,6 +385,7 @@ func TestManagerThatCannotListenKeepsSayingSo(t *testing.T) {
 
 // Redis is at maxclients. The manager has a connection for commands, and gets none for a subscription.
 func TestWaiterThatCannotSubscribeSaysWhy(t *testing.T) {
+	harness.Parallel(t)
 	s, log := redistest.Start(t), new(harness.LogBuffer)
 	admin, client := s.Client(nil), s.Client(nil)
 	m := harness.NewManager(t, client, redislock.WithLogger(log.Logger()))
@@ -460,6 +464,7 @@ func TestRefusedKeyspaceSubscriptionCostsOnlyTheEvents(t *testing.T) {
 }
 
 func TestContendedReachesEverySharer(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m := harness.NewManager(t, client)
 	const sharers = 2100

@@ -112,6 +112,7 @@ func TestTokensRiseOverAFenceThatAClaimHasBegun(t *testing.T) {
 // Redis may lose everything also between the commands of one claim, if they came in
 // two packets: after the fence was raised for it, or after it has set the key.
 func TestTokensRiseOverAFlushWithinAClaim(t *testing.T) {
+	harness.Parallel(t)
 	for commands := 1; commands <= 2; commands++ {
 		t.Run(fmt.Sprint(commands), func(t *testing.T) {
 			server := redistest.Start(t)

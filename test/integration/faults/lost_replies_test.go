@@ -38,6 +38,7 @@ func awaitReplies(proxy *redistest.Proxy, n int64) {
 }
 
 func TestNoWakeUpIsLostWhileSubscriptionsAreKilled(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	passOn(t, client, harness.ManagersOf(t, client, 4), 50, time.Second, 40*time.Second, func() {
@@ -48,6 +49,7 @@ func TestNoWakeUpIsLostWhileSubscriptionsAreKilled(t *testing.T) {
 }
 
 func TestNoWakeUpIsLostWhileConnectionsAreCut(t *testing.T) {
+	harness.Parallel(t)
 	direct, proxy, client := throughProxy(t, 0)
 	passOn(t, direct, harness.ManagersOf(t, client, 3), 50, time.Second, 60*time.Second, func() {
 		proxy.Cut()
@@ -58,6 +60,7 @@ func TestNoWakeUpIsLostWhileConnectionsAreCut(t *testing.T) {
 }
 
 func TestNoWakeUpIsLostWhileRepliesAre(t *testing.T) {
+	harness.Parallel(t)
 	direct, proxy, client := throughProxy(t, 0)
 	passOn(t, direct, harness.ManagersOf(t, client, 3), 50, time.Second, 60*time.Second, func() {
 		proxy.LoseReplies.Store(true)
@@ -71,6 +74,7 @@ func TestNoWakeUpIsLostWhileRepliesAre(t *testing.T) {
 // attempt may have been the one that counted. In redis_queued_locks and others
 // the repetition hits the next holder.
 func TestReleaseWhoseAnswerIsLost(t *testing.T) {
+	harness.Parallel(t)
 	direct, proxy, client := throughProxy(t, 0)
 	m, other := harness.NewManager(t, client), harness.NewManager(t, direct)
 	for range 20 {
@@ -95,6 +99,7 @@ func TestReleaseWhoseAnswerIsLost(t *testing.T) {
 // A waiter that never heard where it stands, and was skipped while it was cut off,
 // comes back to its place: ahead of all who joined after it.
 func TestPlaceIsKeptAlthoughTheAnswerToJoiningWasLost(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	direct := server.Client(nil)
 	proxy := redistest.StartProxy(t, server.Addr)
@@ -173,6 +178,7 @@ func TestPlaceIsKeptAlthoughTheAnswerToJoiningWasLost(t *testing.T) {
 
 // ZOOKEEPER-1262: created, but the reply was lost.
 func TestAcquisitionWhoseAnswerIsLost(t *testing.T) {
+	harness.Parallel(t)
 	direct, proxy, client := throughProxy(t, 0)
 	m := harness.NewManager(t, client)
 	var last int64
@@ -200,6 +206,7 @@ func TestAcquisitionWhoseAnswerIsLost(t *testing.T) {
 
 // A grant handed over in a reply that is lost is found again.
 func TestGrantInALostReply(t *testing.T) {
+	harness.Parallel(t)
 	direct, proxy, client := throughProxy(t, 0)
 	m := harness.NewManager(t, client, redislock.WithKeyspaceEvents(redislock.KeyspaceOff)) // which would find it, too
 	for range 10 {
@@ -218,6 +225,7 @@ func TestGrantInALostReply(t *testing.T) {
 // etcd #11456: Lock returned without checking its lease again after the wait.
 // Here the message with the grant comes after the lease has ended.
 func TestGrantMessageThatComesTooLate(t *testing.T) {
+	harness.Parallel(t)
 	direct, proxy, client := throughProxy(t, 300*time.Millisecond)
 	m, other := harness.NewManager(t, client), harness.NewManager(t, direct)
 	holder := harness.Acquire(t, other, "key", time.Minute)
@@ -245,6 +253,7 @@ func TestGrantMessageThatComesTooLate(t *testing.T) {
 // A join whose reply was lost, and that was cancelled then, leaves no member in
 // the line.
 func TestCancelledJoinWhoseAnswerIsLost(t *testing.T) {
+	harness.Parallel(t)
 	direct, proxy, client := throughProxy(t, 0)
 	m := harness.NewManager(t, client)
 	holder := harness.Acquire(t, m, "key", time.Minute)

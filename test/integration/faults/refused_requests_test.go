@@ -19,6 +19,7 @@ import (
 
 // A Redis that takes no writes for a while is asked again: to release as well.
 func TestUnlockIsTriedAgainByARedisThatTakesNoWrites(t *testing.T) {
+	harness.Parallel(t)
 	for name, set := range map[string]func(refuse bool) []any{
 		"NOREPLICAS": func(refuse bool) []any {
 			return []any{"config", "set", "min-replicas-to-write", map[bool]int{true: 1}[refuse]}

@@ -76,6 +76,7 @@ func passOn(t *testing.T, look *redis.Client, managers []*redislock.LockManager,
 }
 
 func TestNoWakeUpIsLostWithNotificationsOff(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	managers := harness.ManagersOf(t, client, 4, redislock.WithKeyspaceEvents(redislock.KeyspaceOff))
@@ -85,6 +86,7 @@ func TestNoWakeUpIsLostWithNotificationsOff(t *testing.T) {
 }
 
 func TestNoWakeUpIsLostWithScriptFlush(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	passOn(t, client, harness.ManagersOf(t, client, 4), 50, time.Minute, 20*time.Second, func() {
@@ -97,6 +99,7 @@ func TestNoWakeUpIsLostWithScriptFlush(t *testing.T) {
 // The queue, the fence and the lock itself are lost: a waiter still gets the lock, once the one it waits for is
 // released or its lease has ended.
 func TestNoWakeUpIsLostWithFlushAll(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	passOn(t, client, harness.ManagersOf(t, client, 4), 50, time.Second, 40*time.Second, func() {
@@ -109,6 +112,7 @@ func TestNoWakeUpIsLostWithFlushAll(t *testing.T) {
 // Restarted empty, Redis knows of no line. The waiters join again, in their old
 // order. rueidislock's waiter hangs for ever after an outage of 1.5 s.
 func TestLineSurvivesARestartOfAnEmptyRedis(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	var shut atomic.Bool // the way of the managers to Redis
@@ -151,6 +155,7 @@ func TestLineSurvivesARestartOfAnEmptyRedis(t *testing.T) {
 }
 
 func TestTokensRiseWhateverBecomesOfRedis(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	managers := harness.ManagersOf(t, client, 2)
@@ -192,6 +197,7 @@ func TestTokensRiseWhateverBecomesOfRedis(t *testing.T) {
 // redsync: the context ends in the middle of the acquisition, the clean-up runs
 // on that dead context, and the key stays for its whole TTL.
 func TestContextThatEndsMidAcquireLeavesNothing(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	m := harness.NewManager(t, client)
@@ -209,6 +215,7 @@ func TestContextThatEndsMidAcquireLeavesNothing(t *testing.T) {
 
 // redsync: UnlockContext with a cancelled context leaves the key.
 func TestUnlockAfterTheContextHasEnded(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m := harness.NewManager(t, client)
 	ctx, cancel := context.WithCancel(ctx)
@@ -223,6 +230,7 @@ func TestUnlockAfterTheContextHasEnded(t *testing.T) {
 // rueidislock: a waiter whose neighbour is cancelled in the middle of acquiring
 // hangs on a free lock.
 func TestWaiterWhoseNeighbourIsCancelledGetsTheLock(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m, m2 := harness.NewManager(t, client), harness.NewManager(t, client)
 	for i := range 100 {
@@ -244,6 +252,7 @@ func TestWaiterWhoseNeighbourIsCancelledGetsTheLock(t *testing.T) {
 
 // rueidislock: 256 goroutines with a key each, and 172 never return.
 func TestManyGoroutinesOnTheirOwnKeysAllReturn(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m := harness.NewManager(t, client)
 	var wg sync.WaitGroup
@@ -264,11 +273,23 @@ func TestManyGoroutinesOnTheirOwnKeysAllReturn(t *testing.T) {
 	harness.RequireClean(t, client)
 }
 
-// Redis frozen: the loss is signalled in time, nothing hangs, and when Redis is
-// back all is cleaned up.
+// The loss is signalled by ValidUntil, although a renewal is in flight and the client would wait for ever.
+func TestLossIsSignalledInTimeWhileRedisIsFrozen(t *testing.T) {
+	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
+		l := harness.Acquire(t, b.Manager, "key", time.Second, redislock.WithAutoRenew(time.Hour))
+		synctest.Wait()
+		b.Frozen.Store(true)
+		harness.Receive(t, l.Done())
+		require.False(t, time.Now().After(l.ValidUntil()), "told of the loss after ValidUntil")
+		require.ErrorIs(t, l.Err(), redislock.ErrLost)
+	})
+}
+
+// Redis frozen: the loss is signalled, nothing hangs, and when Redis is back all is cleaned up.
 func TestFrozenRedis(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
-	client := server.Client(func(o *redis.Options) { o.ReadTimeout = 10 * time.Second }) // which nobody is to wait for
+	client := server.Client(func(o *redis.Options) { o.ReadTimeout = time.Hour }) // which nobody is to wait for
 	m := harness.NewManager(t, client)
 	t.Cleanup(server.Thaw)
 	harness.WithShortLease(t, func(ttl time.Duration) bool {
@@ -279,7 +300,6 @@ func TestFrozenRedis(t *testing.T) {
 		done := l.Done()
 		waiter := m.Lock(ctx, "key", time.Minute)
 		harness.Eventually(t, "in line", func() bool { return harness.Waiters(t, client, "key") == 1 || l.Err() != nil })
-		stalls := harness.NoteStalls(t)
 		server.Freeze()
 		if l.Err() != nil {
 			server.Thaw()
@@ -294,8 +314,6 @@ func TestFrozenRedis(t *testing.T) {
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 
 		harness.Receive(t, done)
-		late := time.Since(l.ValidUntil())
-		require.LessOrEqual(t, late, stalls.Allowance(), "told of the loss after ValidUntil")
 		require.ErrorIs(t, l.Err(), redislock.ErrLost)
 		require.ErrorIs(t, l.Unlock(), redislock.ErrLost)
 
@@ -348,6 +366,7 @@ func TestFenceOfTheWrongType(t *testing.T) {
 
 // TryLock in a loop does not keep Lock from getting its turn.
 func TestTryLocksDoNotStarveLock(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m := harness.NewManager(t, client)
 	stop := make(chan struct{})
@@ -381,6 +400,7 @@ func TestTryLocksDoNotStarveLock(t *testing.T) {
 // A lock that is left to expire, and that nobody asks about, is forgotten all
 // the same: the manager remembers those that live.
 func TestLocksLeftToExpireAreForgotten(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
 		harness.Acquire(t, m, "key", 20*time.Millisecond, redislock.WithValue("worker"))
@@ -402,6 +422,7 @@ func TestLocksLeftToExpireAreForgotten(t *testing.T) {
 // With Redis gone, Unlock says so, and does not wait for the end of a long lease.
 // The release is made up for when Redis is back.
 func TestUnlockWithoutRedis(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t, "--appendonly", "yes", "--appendfsync", "always")
 	client := server.Client(func(o *redis.Options) { o.DialerRetries = 1 })
 	m := harness.NewManager(t, client)

@@ -135,6 +135,7 @@ func TestCloseReleasesWhatAnUnansweredAcquireMayTake(t *testing.T) {
 // TryLock gave up, and the manager was closed, while Redis stood still: what it has
 // sent is carried out later, and undone, also if the process has ended by then.
 func TestTryLockThatGaveUpLeavesNothing(t *testing.T) {
+	harness.Parallel(t)
 	for name, ends := range map[string]bool{"process lives on": false, "process ends": true} {
 		t.Run(name, func(t *testing.T) {
 			server := redistest.Start(t)

@@ -164,6 +164,7 @@ func TestReplicaIsNotAskedWithoutPause(t *testing.T) {
 
 // go-redis checks an idle connection before it uses it, but not if the connection is by TLS.
 func TestLockAfterARestartOfRedisByTLS(t *testing.T) {
+	harness.Parallel(t)
 	server, addr, config := harness.StartTLSServer(t)
 	client := redis.NewClient(&redis.Options{Addr: addr, TLSConfig: config})
 	t.Cleanup(func() { client.Close() })
@@ -176,6 +177,7 @@ func TestLockAfterARestartOfRedisByTLS(t *testing.T) {
 
 // The old master lives on as a replica, so the client's connections to it stay open.
 func TestBreakAfterAFailoverBehindOneAddress(t *testing.T) {
+	harness.Parallel(t)
 	former := redistest.Start(t, "--repl-diskless-sync-delay", "0")
 	master := harness.StartReplica(t, former)
 	held := harness.Acquire(t, harness.NewManager(t, former.Client(nil)), "key", time.Minute)

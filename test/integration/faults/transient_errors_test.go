@@ -217,23 +217,24 @@ func TestClosedClientIsNoticedByWhoWaits(t *testing.T) {
 // In a cluster the client closes the connections to a server that has left it, too.
 // Only the cluster's client itself knows.
 func TestClusterClientThatIsClosedEndsAll(t *testing.T) {
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
+	var closed atomic.Bool // the next pipeline finds its node's client closed
+	client.OnNewNode(func(node *redis.Client) {
+		node.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if harness.IsGreeting(cmds) || !closed.Swap(false) {
+				return next(ctx, cmds)
+			}
+			return harness.FailAll(cmds, redis.ErrClosed)
+		}))
+	})
 	m := harness.NewManager(t, client)
 	holder := harness.Acquire(t, m, "key", time.Hour)
-	node, err := client.MasterForKey(ctx, "key")
-	require.NoError(t, err)
 	waiter := m.Lock(ctx, "key", time.Hour)
 	harness.Eventually(t, "stands in the line", func() bool { return client.ZCard(ctx, "redislock:queue:{key}").Val() == 1 })
 
-	var closed atomic.Bool
 	closed.Store(true)
-	node.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
-		if !closed.Swap(false) {
-			return next(ctx, cmds)
-		}
-		return harness.FailAll(cmds, redis.ErrClosed)
-	}))
 	require.NoError(t, holder.Extend(ctx, 2*time.Hour), "to the server that has the key now")
 	require.False(t, closed.Load())
 
@@ -244,6 +245,7 @@ func TestClusterClientThatIsClosedEndsAll(t *testing.T) {
 
 // Of a quorum a majority is enough, and without one there is nothing to wait for.
 func TestQuorumOfClientsThatAreClosed(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	clients := ns.Clients()
 	m := harness.NewQuorum(t, clients)
@@ -267,6 +269,8 @@ func TestQuorumOfClientsThatAreClosed(t *testing.T) {
 // request: not to a release, which goes on, nor to one who stands in the line; and
 // calls that fail leave nothing.
 func TestConnectionsThatCannotBeSetUp(t *testing.T) {
+	harness.SkipIfShort(t)
+	harness.Parallel(t)
 	for name, refused := range map[string]error{
 		"password":           harness.ErrorReply("WRONGPASS invalid username-password pair or user is disabled."),
 		"no password":        harness.ErrorReply("NOAUTH Authentication required."),
@@ -315,6 +319,7 @@ func TestConnectionsThatCannotBeSetUp(t *testing.T) {
 // The password changes, connections are renewed, and the application knows the new one
 // later.
 func TestPasswordThatChanges(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	admin := server.Client(nil)
 	require.NoError(t, admin.Do(ctx, "acl", "setuser", "locker", "on", ">old", "~*", "&*", "+@all").Err())

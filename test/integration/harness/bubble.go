@@ -49,6 +49,8 @@ type Bubble struct {
 	// Swallows is likewise, but the request and all after it are swallowed.
 	Swallows atomic.Pointer[string]
 
+	Writes atomic.Int64 // counts what the client writes: a pipeline is one, on any connection
+
 	Delay   atomic.Int64 // ns, of all that is written, and of each dial
 	Refused atomic.Bool  // no connection is to be had
 	Hole    atomic.Bool  // nor does anybody answer who dials
@@ -218,6 +220,7 @@ func newBubbleConn(conn net.Conn, b *Bubble) *BubbleConn {
 }
 
 func (c *BubbleConn) Write(p []byte) (int, error) {
+	c.bubble.Writes.Add(1)
 	if bytes.Contains(p, []byte("subscribe\r\n")) {
 		if c.bubble.Deaf.Load() {
 			_ = c.Close()

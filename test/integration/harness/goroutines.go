@@ -2,41 +2,66 @@ package harness
 
 import (
 	"runtime"
+	"runtime/pprof"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
 
-// checkGoroutines has the end of the test see to it that none is left, once the
-// last manager is closed.
+// Parallel is t.Parallel for a test in real time. It labels the test's goroutines, so that the checks for leaks can tell
+// them from those of other tests. A goroutine that a timer starts has no label: Main looks for those at the end.
+//
+// Tests in fake time stay sequential. They never wait, and go-redis would carry pooled timers from bubble to bubble.
+func Parallel(t *testing.T) {
+	t.Parallel()
+	pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels("test", t.Name())))
+}
+
+// checkGoroutines makes the test fail if it leaves a goroutine of the library after its last manager is closed.
 func checkGoroutines(t *testing.T) {
-	if !checked[t] {
-		checked[t] = true
+	if _, seen := checked.LoadOrStore(t, true); !seen {
 		t.Cleanup(func() { RequireNoGoroutines(t) })
 	}
 }
 
-var checked = make(map[*testing.T]bool)
+var checked sync.Map // of *testing.T
 
-// RequireNoGoroutines allows for those that are on their last instruction.
+// RequireNoGoroutines waits until Goroutines returns none.
 func RequireNoGoroutines(t *testing.T) {
 	t.Helper()
-	for end := time.Now().Add(Patience); len(Goroutines()) > 0; runtime.Gosched() {
-		if time.Now().After(end) {
-			t.Fatal("goroutines are left after Close:\n" + strings.Join(Goroutines(), "\n\n"))
+	if left := leakedGoroutines(); left != "" {
+		t.Fatal("goroutines are left after Close:\n" + left)
+	}
+}
+
+// leakedGoroutines returns the stacks of the library's goroutines that do not end.
+func leakedGoroutines() string {
+	for end := time.Now().Add(Patience); ; runtime.Gosched() {
+		if left := Goroutines(); len(left) == 0 || time.Now().After(end) {
+			return strings.Join(left, "\n\n")
 		}
 	}
 }
 
-// Goroutines returns the stacks of the library's own goroutines.
+// Goroutines returns the stacks of the library's own goroutines: all of them, or in a parallel test those of that test.
 func Goroutines() (own []string) {
-	for _, stack := range strings.Split(Stacks(), "\n\n") {
-		if IsOwn(stack) {
+	all := strings.Split(Stacks(), "\n\n")
+	mine := labelsOf(all[0]) // the caller comes first
+	for _, stack := range all {
+		if IsOwn(stack) && (mine == "" || labelsOf(stack) == mine) {
 			own = append(own, stack)
 		}
 	}
 	return own
+}
+
+// labelsOf returns the labels in the first line of a goroutine's stack.
+func labelsOf(stack string) string {
+	header, _, _ := strings.Cut(stack, "\n")
+	_, labels, _ := strings.Cut(header, " labels:")
+	return labels
 }
 
 // Stacks returns those of all goroutines.

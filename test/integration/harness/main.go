@@ -1,25 +1,14 @@
 package harness
 
 import (
+	"fmt"
 	"os"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
 	lua "github.com/yuin/gopher-lua"
 )
-
-// countStandstills is started by Main.
-func countStandstills() {
-	for {
-		before := time.Now()
-		time.Sleep(5 * time.Millisecond)
-		if time.Since(before) > 55*time.Millisecond {
-			Standstills.Add(1)
-		}
-	}
-}
 
 // Main is the TestMain of every package. It lets the test binary serve as a child process, which locks as it is told
 // on its standard input.
@@ -33,5 +22,20 @@ func Main(m *testing.M) {
 	// the tests cost. A script that needs more fails with "registry overflow" or "stack overflow".
 	lua.RegistrySize, lua.CallStackSize = 512, 16
 	go countStandstills()
-	os.Exit(m.Run())
+	os.Setenv("GODEBUG", os.Getenv("GODEBUG")+",tracebacklabels=1") // see Parallel
+	if status := m.Run(); status != 0 {
+		os.Exit(status)
+	}
+	if left := leakedGoroutines(); left != "" {
+		fmt.Println("goroutines are left after all tests:\n" + left)
+		os.Exit(1)
+	}
+}
+
+// SkipIfShort leaves a heavy test out of go test -short.
+func SkipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("too heavy for -short")
+	}
 }

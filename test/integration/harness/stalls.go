@@ -14,43 +14,21 @@ import (
 // be told so, as it may when servers are gone.
 var Standstills atomic.Int64
 
+// countStandstills is started by Main.
+func countStandstills() {
+	for {
+		before := time.Now()
+		time.Sleep(5 * time.Millisecond)
+		if time.Since(before) > 55*time.Millisecond {
+			Standstills.Add(1)
+		}
+	}
+}
+
 // Excused reports whether a call missed a majority only because the machine stalled meanwhile, that is, the count of
 // standstills has risen since before the call.
 func Excused(err error, before int64) bool {
 	return err != nil && strings.Contains(err.Error(), "no majority: ") && Standstills.Load() > before
-}
-
-// Stalls notes for how long the process does not get to run, as happens on a busy
-// machine. A test of how late something comes allows for that.
-type Stalls struct{ worst atomic.Int64 }
-
-func NoteStalls(t *testing.T) *Stalls {
-	s := new(Stalls)
-	ended := make(chan struct{})
-	t.Cleanup(func() { close(ended) })
-	go func() {
-		for {
-			const rest = time.Millisecond
-			before := time.Now()
-			select {
-			case <-ended:
-				return
-			case <-time.After(rest):
-			}
-			if late := int64(time.Since(before) - rest); late > s.worst.Load() {
-				s.worst.Store(late)
-			}
-		}
-	}()
-	return s
-}
-
-// Allowance is how late the punctual may be: two goroutines in turn, each after the
-// worst stall that was noted, and what may befall one goroutine alone. The tests see to
-// it that who is at fault is late by seconds.
-func (s *Stalls) Allowance() time.Duration {
-	time.Sleep(2 * time.Millisecond) // until a stall that has just ended is noted
-	return 2*time.Duration(s.worst.Load()) + 250*time.Millisecond
 }
 
 // WithShortLease runs a test that needs a lease which ends soon, and tries again

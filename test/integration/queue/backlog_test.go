@@ -114,6 +114,7 @@ func TestWhatCameMeanwhileIsSentWithoutMoreAsking(t *testing.T) {
 
 // Very many waiters are turned away by Close, and leave nothing behind.
 func TestCloseTurnsVeryManyAway(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Client.Set(ctx, "key", "foreign", time.Hour).Err())
 		other := b.Another(t)
@@ -135,6 +136,7 @@ func TestCloseTurnsVeryManyAway(t *testing.T) {
 // However many calls wait for the manager's mutex, locks are renewed, extended and granted, and losses are signalled.
 // Here those calls never get their turn.
 func TestRushOfCallsHoldsUpNoHolder(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m, other := harness.NewManager(t, client), harness.NewManager(t, client)
 	before := harness.Acquire(t, other, "wanted", time.Minute)

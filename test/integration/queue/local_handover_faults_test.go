@@ -127,6 +127,7 @@ func TestNobodyIsForgottenWithTheAnswer(t *testing.T) {
 
 // Whatever is lost or cut, one at a time has the lock, in the order of the tokens, and all goes on.
 func TestLocalHandoversThroughFaults(t *testing.T) {
+	harness.SkipIfShort(t)
 	crowd := harness.Trouble{Processes: 2, Callers: append(make([]int, 12), 1, 1, 1, 1), Lasts: 20 * time.Second, Every: 1000, Deaf: 500, Fewest: 100}
 	for seed := range uint64(harness.Rounds(*localHandovers)) {
 		crowd.GoThrough(t, seed, func(m *redislock.LockManager, random *rand.Rand) *harness.Holding {

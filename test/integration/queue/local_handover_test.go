@@ -226,6 +226,7 @@ func TestLocalHandoverCanBeSwitchedOff(t *testing.T) {
 }
 
 func TestManyCallersOfOneProcess(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		managers := []*redislock.LockManager{b.Manager, b.Another(t).Manager}
 		var callers sync.WaitGroup

@@ -40,6 +40,7 @@ func scriptsAt(t *testing.T, client *redis.Client) (n int) {
 }
 
 func TestLongLineOfDeadWaitersIsWalkedInSteps(t *testing.T) {
+	harness.Parallel(t)
 	const dead = 40 * longestWalk
 	permit := func(m *redislock.LockManager) *redislock.Lock {
 		l, err := m.Semaphore("key", 2).Acquire(ctx, 1, time.Hour)
@@ -73,6 +74,7 @@ func TestLongLineOfDeadWaitersIsWalkedInSteps(t *testing.T) {
 }
 
 func TestLongLineOfDeadWaitersCostsItsTimeOnce(t *testing.T) {
+	harness.Parallel(t)
 	for name, use := range map[string]func(*redislock.LockManager) (*redislock.Lock, error){
 		"a release": func(m *redislock.LockManager) (*redislock.Lock, error) {
 			require.NoError(t, harness.Acquire(t, m, "first", time.Hour).Unlock()) // from then on it claims, whatever the line
@@ -93,6 +95,7 @@ func TestLongLineOfDeadWaitersCostsItsTimeOnce(t *testing.T) {
 }
 
 func TestLongLineOfReadersIsAdmittedInSteps(t *testing.T) {
+	harness.Parallel(t)
 	for name, end := range map[string]func(*redislock.Lock) error{
 		"Unlock":    (*redislock.Lock).Unlock,
 		"Downgrade": func(l *redislock.Lock) error { return l.Downgrade(ctx) },

@@ -60,6 +60,7 @@ func TestPollingTriesWhenTheLeaseEnds(t *testing.T) {
 }
 
 func TestPollingTriesAfterAnEvent(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t, "--notify-keyspace-events", "Kgxe")
 	client := server.Client(nil)
 	require.NoError(t, client.Set(ctx, "key", "another program", time.Hour).Err())

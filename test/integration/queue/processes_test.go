@@ -17,6 +17,7 @@ import (
 
 // Processes share one line.
 func TestOneLineForAllProcesses(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	m := harness.NewManager(t, client)
@@ -44,6 +45,7 @@ func TestOneLineForAllProcesses(t *testing.T) {
 // else has a TTL in the database: Redis's own expired events lag by many seconds
 // then.
 func TestKilledHolderIsSucceededWhenItsLeaseEnds(t *testing.T) {
+	harness.Parallel(t)
 	for _, others := range []int{0, 10_000} {
 		t.Run(fmt.Sprint(others, " other keys with a TTL"), func(t *testing.T) {
 			server := redistest.Start(t)
@@ -80,6 +82,7 @@ func TestKilledHolderIsSucceededWhenItsLeaseEnds(t *testing.T) {
 // Redisson's fair lock: a dead waiter at the head of the line blocks it for
 // 300 s (#1104, #2278, #2883, #3730, #4661, #6150).
 func TestKilledWaitersAtTheHeadAreSkipped(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	m := harness.NewManager(t, client)
@@ -106,6 +109,7 @@ func TestKilledWaitersAtTheHeadAreSkipped(t *testing.T) {
 
 // A line all of whose processes are gone goes as well.
 func TestLineOfKilledProcessesIsForgotten(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	require.NoError(t, client.Set(ctx, "key", "foreign", 30*time.Second).Err())
@@ -129,6 +133,7 @@ func TestLineOfKilledProcessesIsForgotten(t *testing.T) {
 // A waiter that was asleep when the lock was handed to it, and wakes after the
 // lease, does not believe that it holds. It keeps its place: it comes next.
 func TestWaiterAsleepAcrossItsGrant(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	m := harness.NewManager(t, client)
@@ -170,6 +175,7 @@ func TestWaiterAsleepAcrossItsGrant(t *testing.T) {
 // leaves the next holder's lock alone. Redisson, redsync and redislock tell
 // nobody (Redisson #4698, redsync #153, redislock #30).
 func TestHolderAsleepBeyondItsLease(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	m := harness.NewManager(t, client)

@@ -31,6 +31,7 @@ func TestDeadHoldersLeaseIsTakenOverWhenItEnds(t *testing.T) {
 
 // bsm/redislock #74: a wait is not capped by the TTL.
 func TestWaitIsNotTiedToTheTTL(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Manager, "key", time.Hour)
 		waiter := b.Manager.Lock(ctx, "key", time.Second)
@@ -93,6 +94,7 @@ func TestShortLeaseThatCameLater(t *testing.T) {
 
 // G11: one look per lease, however many wait.
 func TestParkedWaitersAreQuiet(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Manager, "key", 30*time.Second, redislock.WithAutoRenew(time.Hour))
 		var parked []*redislock.Lock
@@ -342,6 +344,7 @@ func TestLineIsKeptWhileItIsLookedAfter(t *testing.T) {
 
 // The same holds for a line that is never empty, but in which no waiter stays long enough to look.
 func TestLineThatAlwaysMovesIsKept(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		var callers sync.WaitGroup
 		end := time.Now().Add(time.Minute)

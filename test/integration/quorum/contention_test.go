@@ -20,6 +20,7 @@ import (
 )
 
 func TestQuorumServesOneManagersCallersInTheirOrder(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	m := ns.Manager()
 	holder := harness.Acquire(t, m, "key", time.Minute)
@@ -35,6 +36,8 @@ func TestQuorumServesOneManagersCallersInTheirOrder(t *testing.T) {
 // Several managers with many callers each, with all nodes and with one gone: at
 // most one holder at a time, tokens that rise, and nobody who starves.
 func TestQuorumManagersExcludeEachOther(t *testing.T) {
+	harness.SkipIfShort(t)
+	harness.Parallel(t)
 	for name, hurt := range map[string]func(*harness.Nodes){
 		"all nodes": func(*harness.Nodes) {},
 		"one gone":  func(ns *harness.Nodes) { ns.Kill(1) },
@@ -96,6 +99,7 @@ func TestQuorumManagersExcludeEachOther(t *testing.T) {
 
 // A process that takes the lock again and again does not keep others from it.
 func TestQuorumNobodyStarves(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	greedy, modest := ns.Manager(), ns.Manager()
 	var stop atomic.Bool
@@ -122,6 +126,7 @@ func TestQuorumNobodyStarves(t *testing.T) {
 // Without the guard a node that was restarted empty helps a second holder to a
 // majority; with it, it does not vote until the first one's lease is over.
 func TestQuorumRestartGuard(t *testing.T) {
+	harness.Parallel(t)
 	const longest = 2 * time.Second
 	ns := harness.StartNodes(t, 3)
 	guarded := ns.Manager(redislock.WithRestartGuard(longest))
@@ -170,6 +175,7 @@ func TestQuorumRestartGuard(t *testing.T) {
 // What a release costs the servers while many managers wait for the key, and what
 // waiting itself costs.
 func TestQuorumWaitersAreNoHerd(t *testing.T) {
+	harness.Parallel(t)
 	const managers, releases = 8, 8
 	ns := harness.StartNodes(t, 3)
 	commands := func() (n int64) {
@@ -217,6 +223,7 @@ func TestQuorumWaitersAreNoHerd(t *testing.T) {
 // them, where a quarter is its share, or until there have been so many that chance alone leaves nobody so far behind,
 // not once in a billion runs.
 func TestQuorumWhoHearsOfNoReleaseHasItsShare(t *testing.T) {
+	harness.SkipIfShort(t)
 	off := redislock.WithKeyspaceEvents(redislock.KeyspaceOff)
 	for name, c := range map[string]struct {
 		hold time.Duration
@@ -347,6 +354,7 @@ func TestQuorumNobodyIsSlowedDownWhileSubscriptionsAreMade(t *testing.T) {
 
 // A manager whose channels were forbidden for a while hears of releases afterwards.
 func TestQuorumHearsEventsThatArePermittedLater(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	for _, c := range ns.Direct {
 		require.NoError(t, c.Do(ctx, "acl", "setuser", "locker", "on", ">secret", "~*", "+@all", "resetchannels").Err())
@@ -374,6 +382,7 @@ func TestQuorumHearsEventsThatArePermittedLater(t *testing.T) {
 // Where nobody knows whether the flags are on, the first event tells, not that one may
 // subscribe: else whoever hears nothing would ask once a second and wait for events.
 func TestQuorumBelievesInEventsThatHaveCome(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	for _, c := range ns.Direct {
 		require.NoError(t, c.Do(ctx, "acl", "setuser", "locker", "on", ">secret", "~*", "&*", "+@all", "-config").Err())

@@ -43,6 +43,7 @@ func TestQuorumShortTTLOutlivesSlowNodes(t *testing.T) {
 // Whoever asks for a key during the vote of another splits it. So the longer a vote takes, the further apart
 // managers have to try; and a lease of a few round trips is enough for a vote.
 func TestQuorumOverALongWay(t *testing.T) {
+	harness.SkipIfShort(t)
 	t.Run("leases of a few round trips", func(t *testing.T) {
 		requireFreeFor(t, 120*time.Millisecond, 6, 30*time.Millisecond, 300*time.Millisecond)
 	})
@@ -102,6 +103,7 @@ func TestQuorumExtendOfALockThatIsLostMeanwhile(t *testing.T) {
 // A near manager locks other keys all the time. So nodes that a far one's vote reaches one after the other answer different
 // tokens, and have to confirm the highest: a vote has time for that as well.
 func TestQuorumConfirmsTokensOverALongWay(t *testing.T) {
+	harness.SkipIfShort(t)
 	const roundTrip = 50 * time.Millisecond
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		near, far := q.Process(), q.Process()

@@ -325,6 +325,7 @@ func TestQuorumCountsOnNoNodeThatHasVotedForAnotherSince(t *testing.T) {
 // Without a majority nobody gets the lock, and a fresh call says why soon; one
 // that knows the key to be taken goes on, and gets it when the nodes are back.
 func TestQuorumWithoutAMajority(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	m := ns.Manager()
 	holder := harness.Acquire(t, m, "held", time.Minute)
@@ -352,7 +353,21 @@ func TestQuorumWithoutAMajority(t *testing.T) {
 	ns.RequireClean("key")
 }
 
+func TestQuorumLossIsSignalledInTimeWhileAMajorityIsFrozen(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := q.Process()
+		l := harness.Acquire(t, p.LockManager, "key", time.Second, redislock.WithAutoRenew(time.Hour))
+		synctest.Wait()
+		p.Ways[0].Frozen.Store(true)
+		p.Ways[1].Frozen.Store(true)
+		harness.Receive(t, l.Done())
+		require.False(t, time.Now().After(l.ValidUntil()), "told of the loss after ValidUntil")
+		require.ErrorIs(t, l.Err(), redislock.ErrLost)
+	})
+}
+
 func TestQuorumHasFrozen(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	m := harness.NewQuorum(t, ns.Clients(patientClient))
 	t.Cleanup(ns.Servers[0].Thaw)
@@ -362,11 +377,11 @@ func TestQuorumHasFrozen(t *testing.T) {
 		l, ok = harness.AcquireShort(t, m, "held", 5*ttl)
 		return ok
 	})
-	done, stalls := l.Done(), harness.NoteStalls(t)
+	done := l.Done()
 	ns.Servers[0].Freeze()
 	ns.Servers[1].Freeze()
 	harness.Receive(t, done) // although Redis does not tell
-	require.LessOrEqual(t, time.Since(l.ValidUntil()), stalls.Allowance(), "told late")
+	require.LessOrEqual(t, time.Since(l.ValidUntil()), clientsPatience/2, "it waited for the clients")
 	_, err := m.TryLock(ctx, "key", time.Minute)
 	require.Error(t, err)
 	require.Regexp(t, "[01] of 3 nodes answered", err.Error())
@@ -382,6 +397,7 @@ func TestQuorumHasFrozen(t *testing.T) {
 // A node that was frozen while the lock was acquired hears of the release when it
 // comes back, after the claim.
 func TestQuorumReleaseReachesANodeThatWasFrozen(t *testing.T) {
+	harness.Parallel(t)
 	for _, outcome := range []string{"released", "cancelled"} {
 		t.Run(outcome, func(t *testing.T) {
 			ns := harness.StartNodes(t, 3)
@@ -411,6 +427,7 @@ func TestQuorumReleaseReachesANodeThatWasFrozen(t *testing.T) {
 // While a node hangs, what is kept for it does not grow with what is done
 // meanwhile.
 func TestQuorumNothingPilesUpForANodeThatHangs(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	m := harness.NewQuorum(t, ns.Clients(func(_ int, o *redis.Options) { o.ReadTimeout = 8 * time.Second }))
 	require.NoError(t, harness.Acquire(t, m, "key", time.Minute).Unlock())

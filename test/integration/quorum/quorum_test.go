@@ -20,6 +20,7 @@ import (
 )
 
 func TestQuorumLockIsOnAllNodesAndLeavesNothing(t *testing.T) {
+	harness.Parallel(t)
 	for _, n := range []int{3, 5} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			ns := harness.StartNodes(t, n)
@@ -130,6 +131,7 @@ func TestQuorumThatCannotBeIsRefused(t *testing.T) {
 // lock's life, and nobody waits for it. With redsync and one of three frozen, Lock
 // takes the client's read time-out: 5 s of an 8 s lease.
 func TestQuorumOutlivesAMinority(t *testing.T) {
+	harness.Parallel(t)
 	for _, n := range []int{3, 5} {
 		for name, hurt := range map[string]func(*redistest.Server){
 			"killed": (*redistest.Server).Kill,
@@ -164,6 +166,7 @@ func TestQuorumOutlivesAMinority(t *testing.T) {
 }
 
 func TestQuorumBehindABlackHole(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	proxy := redistest.StartProxy(t, ns.Servers[0].Addr)
 	m := harness.NewQuorum(t, ns.Clients(func(node int, o *redis.Options) {
@@ -190,6 +193,7 @@ func TestQuorumBehindABlackHole(t *testing.T) {
 // Two managers have a node each, and the third is gone: in node-redlock neither
 // ever gets the lock.
 func TestQuorumTieIsSettled(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	ns.Kill(2)
 	m := ns.Manager()
@@ -220,6 +224,7 @@ func TestQuorumTieIsSettled(t *testing.T) {
 // What a minority has of a value is somebody else's, unless an attempt of one's own may
 // have put it there: two processes may go by the same value. And it is compared whole.
 func TestQuorumMinorityOfTheSameValueIsAnothers(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	ns.Servers[2].Kill()
 	m := ns.Manager()
@@ -241,6 +246,7 @@ func TestQuorumMinorityOfTheSameValueIsAnothers(t *testing.T) {
 // A node owes the answer to a release while its lock's owner value is used again: the next
 // lock by it goes without that node, which releases what it has when it is back.
 func TestQuorumOwnerValueIsUsedAgainBesideANodeThatHangs(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	m := ns.Manager()
 	mine := redislock.WithValue("worker-1")
@@ -308,6 +314,7 @@ func countsOnNoNodeWhereAReleaseMayTakeItsKey(t *testing.T) bool {
 // An acquisition that is decided after its lease is none: node-redlock returned a
 // lock that had expired 419 ms before.
 func TestQuorumAcquisitionThatIsTooLate(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	const ttl = 100 * time.Millisecond
 	var slow atomic.Bool
@@ -335,6 +342,7 @@ func TestQuorumAcquisitionThatIsTooLate(t *testing.T) {
 // A majority holds the lock, whatever became of it elsewhere; without one it is
 // lost.
 func TestQuorumExtendsByMajority(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	m := ns.Manager()
 	l := harness.Acquire(t, m, "key", time.Minute, redislock.WithAutoRenew(time.Hour))
@@ -373,6 +381,7 @@ func TestQuorumExtendsByMajority(t *testing.T) {
 }
 
 func TestQuorumRenewsWithOneNodeGone(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	m := ns.Manager()
 	const ttl = 600 * time.Millisecond
@@ -391,6 +400,7 @@ func TestQuorumRenewsWithOneNodeGone(t *testing.T) {
 
 // A plain Redlock in any language: SET NX PX on all nodes.
 func TestQuorumExcludesAPlainRedlock(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	m := ns.Manager()
 	l := harness.Acquire(t, m, "key", time.Minute)
@@ -415,6 +425,7 @@ func TestQuorumExcludesAPlainRedlock(t *testing.T) {
 // Whoever waits gets the lock within a second of its being free, also if nothing
 // tells.
 func TestQuorumKeyThatIsFreedInSilence(t *testing.T) {
+	harness.Parallel(t)
 	for name, opts := range map[string][]redislock.Option{
 		"events":    nil,
 		"no events": {redislock.WithKeyspaceEvents(redislock.KeyspaceOff)},
@@ -436,6 +447,7 @@ func TestQuorumKeyThatIsFreedInSilence(t *testing.T) {
 }
 
 func TestQuorumFailsWithWhatTheNodesSay(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	for _, c := range ns.Direct {
 		require.NoError(t, c.RPush(ctx, "key", "not a lock").Err())

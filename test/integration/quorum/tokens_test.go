@@ -18,6 +18,7 @@ import (
 // Tokens rise over the restart of each node in turn, without its keys, and over the
 // loss of all.
 func TestQuorumTokensRiseOverRestarts(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	var last int64
 	rises := func() {
@@ -45,6 +46,7 @@ func TestQuorumTokensRiseOverRestarts(t *testing.T) {
 // Nodes that do not agree on a token are brought to agree: the next holder, by
 // whatever majority, has a higher one.
 func TestQuorumTokenIsConfirmed(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 5)
 	far := time.Now().Add(time.Hour).UnixMicro()
 	for i, ahead := range []int64{0, 1, 2, 3, 4} {
@@ -78,6 +80,7 @@ func TestQuorumTokenIsConfirmed(t *testing.T) {
 // A node that has lost its fence takes nothing below its clock for the next token,
 // whatever is proposed.
 func TestQuorumLostFenceBeginsAtTheClock(t *testing.T) {
+	harness.Parallel(t)
 	client := harness.StartNodes(t, 1).Direct[0]
 	vote := redis.NewScript(protocol.TextOf("vote.lua"))
 	for _, c := range []struct {
@@ -106,6 +109,7 @@ func TestQuorumLostFenceBeginsAtTheClock(t *testing.T) {
 
 // Where the nodes cannot be brought to agree, the lock is not had.
 func TestQuorumTokenThatCannotBeConfirmed(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	far := time.Now().Add(time.Hour).UnixMicro()
 	for i, c := range ns.Direct {
@@ -141,6 +145,7 @@ func TestQuorumTokenThatCannotBeConfirmed(t *testing.T) {
 
 // A node deletes a key only if it has the owner value, and only if that value cannot be another holder's.
 func TestNodeReleasesOnlyTheOwnersValue(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	released := func(key, value string, foreign bool) bool {
 		call := protocol.Retract{Key: key, Value: value, Foreign: foreign}.Append(nil, new(protocol.Loaded))

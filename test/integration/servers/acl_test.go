@@ -31,6 +31,7 @@ func copiedRules(t *testing.T) []string {
 
 // Each right of that line is used, and none is missing.
 func TestEachRightIsNeeded(t *testing.T) {
+	harness.Parallel(t)
 	rules := copiedRules(t)
 	require.Equal(t, append([]string{"resetchannels"}, harness.ACLRules...), rules)
 	server := redistest.Start(t)
@@ -107,6 +108,7 @@ func TestNoScriptNeedsAnUnnamedRight(t *testing.T) {
 }
 
 func TestAUserInAnotherDatabase(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	harness.ACLClient(t, server, append([]string{"+select"}, harness.ACLRules...))
 	client := server.Client(func(o *redis.Options) { o.Username, o.Password, o.DB = "locker", "secret", 3 })
@@ -119,6 +121,7 @@ func TestAUserInAnotherDatabase(t *testing.T) {
 }
 
 func TestAUserWithJustTheRightsItNeeds(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := harness.ACLClient(t, server, harness.ACLRules)
 	var log harness.LogBuffer

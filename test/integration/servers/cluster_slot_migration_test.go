@@ -24,6 +24,7 @@ import (
 // look at the line after an event: until they have followed, no request of theirs comes
 // through.
 func TestClusterWaitersFollowTheirSlot(t *testing.T) {
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
 	var managers [3]*redislock.LockManager
@@ -89,6 +90,8 @@ func clean(t *testing.T, c *redistest.Cluster, client *redis.ClusterClient) {
 // Slots move to and fro under load, also to a node that has just joined. Nobody
 // fails, nobody is left behind, and keys in other slots do not notice.
 func TestClusterSlotsMoveUnderLoad(t *testing.T) {
+	harness.SkipIfShort(t)
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
 	work := newLoad(t)
@@ -128,6 +131,7 @@ func TestClusterSlotsMoveUnderLoad(t *testing.T) {
 // While the keys of a slot are on their way, what needs several of them has to
 // wait, as a free key does for its token; a lease that is extended has not.
 func TestClusterAmidAMove(t *testing.T) {
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
 	refused := new(tryAgainHook)
@@ -214,6 +218,7 @@ func (h *tryAgainHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis
 // A script could start in a slot that migrates if all its keys exist, and Redis would stop it at the first use of a key
 // that it has emptied. So whatever changes the line waits for the end of the move, at either server, and then succeeds.
 func TestClusterRunsNoScriptHalfWayAmidAMove(t *testing.T) {
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
 	refused := new(tryAgainHook)

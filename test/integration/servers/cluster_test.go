@@ -45,6 +45,8 @@ func listeners(t *testing.T, c *redistest.Cluster, client redis.UniversalClient,
 
 // kill -9 of a master under load: its replica takes over, and all go on.
 func TestClusterMasterKilled(t *testing.T) {
+	harness.SkipIfShort(t)
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 1)
 	client := c.Client(nil)
 	work := newLoad(t)
@@ -97,6 +99,7 @@ func replicated(server *redis.Client) error {
 
 // One connection for subscriptions to each master, however many keys, and one for notices in all.
 func TestClusterConnectionsAreBounded(t *testing.T) {
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
 	m := harness.NewManager(t, c.Client(nil))
@@ -137,6 +140,7 @@ func TestClusterConnectionsAreBounded(t *testing.T) {
 
 // A master that hangs holds up nobody but who needs it.
 func TestClusterMasterHangs(t *testing.T) {
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
 	const timeout = 20 * time.Second
@@ -174,6 +178,7 @@ func TestClusterMasterHangs(t *testing.T) {
 // A client that does not know of the cluster is told so, and does not wait for
 // what will not come.
 func TestClientOfOneNodeOfAClusterIsToldSo(t *testing.T) {
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	for _, server := range c.Servers {
 		m, err := redislock.NewLockManager(c.Node(server))
@@ -193,6 +198,7 @@ func TestClientOfOneNodeOfAClusterIsToldSo(t *testing.T) {
 
 // What travels together to a master is one call for each slot.
 func TestClusterReleasesInCompany(t *testing.T) {
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
 	tags := []string{"0"}
@@ -202,7 +208,8 @@ func TestClusterReleasesInCompany(t *testing.T) {
 		}
 	}
 	var both atomic.Bool
-	require.NoError(t, client.ForEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
+	hooked := c.Client(nil)
+	hooked.OnNewNode(func(node *redis.Client) {
 		node.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 			calls := 0
 			for _, cmd := range cmds {
@@ -218,9 +225,8 @@ func TestClusterReleasesInCompany(t *testing.T) {
 			}
 			return next(ctx, cmds)
 		}))
-		return nil
-	}))
-	m := harness.NewManager(t, client)
+	})
+	m := harness.NewManager(t, hooked)
 	harness.Eventually(t, "released in company", func() bool {
 		harness.AllAtOnce(t, m, 40, func(i int) string { return fmt.Sprintf("{%s}%d", tags[i%2], i) })
 		return both.Load() || t.Failed()
@@ -230,6 +236,7 @@ func TestClusterReleasesInCompany(t *testing.T) {
 
 // In a cluster the library needs these rights besides; as docs/redis.md has it.
 func TestClusterUserWithJustTheRightsItNeeds(t *testing.T) {
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 1)
 	for _, server := range c.Servers {
 		args := []any{"acl", "setuser", "locker", "reset", "on", ">secret"}
@@ -268,6 +275,7 @@ func TestClusterUserWithJustTheRightsItNeeds(t *testing.T) {
 
 // Redis before 7.0 has no sharded channels: who has to wait is told what is missing.
 func TestClusterWithoutShardedChannels(t *testing.T) {
+	harness.Parallel(t)
 	args := []string{"--cluster-enabled", "yes"}
 	if known, err := redistest.Start(t).Client(nil).Do(ctx, "command", "info", "ssubscribe").Slice(); err == nil && known[0] != nil {
 		args = append(args, "--rename-command", "SSUBSCRIBE", "")

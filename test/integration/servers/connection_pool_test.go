@@ -19,6 +19,7 @@ import (
 // the requests for the subscription, nor those that see to the server's configuration,
 // nor the copies of what is slow.
 func TestOneConnectionIsEnough(t *testing.T) {
+	harness.Parallel(t)
 	one := func(o *redis.Options) { o.PoolSize = 1 }
 	single := func(t *testing.T) func() redis.UniversalClient {
 		server := redistest.Start(t)

@@ -25,6 +25,7 @@ var forbidding = map[string][]string{
 // Who may not run scripts, or not touch the library's own keys, is told so each time,
 // and nothing is left in Redis.
 func TestWhatIsForbiddenLeavesNothing(t *testing.T) {
+	harness.Parallel(t)
 	for name, rules := range forbidding {
 		t.Run(name, func(t *testing.T) {
 			server := redistest.Start(t)
@@ -43,6 +44,7 @@ func TestWhatIsForbiddenLeavesNothing(t *testing.T) {
 
 // What is forbidden later, while locks are held, is undone by plain commands.
 func TestWhatIsForbiddenLaterIsUndone(t *testing.T) {
+	harness.Parallel(t)
 	for name, rules := range forbidding {
 		t.Run(name, func(t *testing.T) {
 			server := redistest.Start(t)
@@ -81,6 +83,7 @@ func TestWhatIsForbiddenLaterIsUndone(t *testing.T) {
 
 // What is undone after a refusal is one's own: not the key of another who goes by the same value.
 func TestWhatIsForbiddenLaterSparesAnEqualValue(t *testing.T) {
+	harness.Parallel(t)
 	for _, caller := range []string{"is cancelled", "looks at the key", "tries"} {
 		t.Run("the caller "+caller, func(t *testing.T) {
 			server := redistest.Start(t)
@@ -123,6 +126,7 @@ func TestWhatIsForbiddenLaterSparesAnEqualValue(t *testing.T) {
 
 // The same on a quorum, whose nodes refuse a command of the vote, and none of the release.
 func TestQuorumRefusedVoteSparesAnEqualValue(t *testing.T) {
+	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	holder := harness.Acquire(t, ns.Manager(), "key", time.Hour, harness.WorkerValue)
 	harness.Eventually(t, "all nodes have the key", func() bool { return ns.Holders("key", holder.Value()) == 3 })
@@ -142,6 +146,7 @@ func TestQuorumRefusedVoteSparesAnEqualValue(t *testing.T) {
 // no other: locks are released all the same, and no error shows an owner value, although
 // Redis repeats the request.
 func TestCommandThatIsNotThere(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t, "--rename-command", "EVALSHA", "")
 	client := server.Client(nil)
 	var log harness.LogBuffer

@@ -18,6 +18,7 @@ import (
 // A client that follows redirections sends each command of a pipeline to its own server, in its own time. So a token
 // that INCRBY draws could be older than another holder's by the time that SET takes the key.
 func TestClusterClaimThatIsRedirectedGoesByScript(t *testing.T) {
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
 	var plain, scripts atomic.Int64
@@ -50,6 +51,7 @@ func TestClusterClaimThatIsRedirectedGoesByScript(t *testing.T) {
 
 // A second server takes over with a state in which the key is shared, as a replica does that lacks the last writes.
 func TestSharerAfterLostWritesHasAHigherTokenThanTheWriter(t *testing.T) {
+	harness.Parallel(t)
 	for name, share := range sharings {
 		t.Run(name, func(t *testing.T) {
 			master, promoted := redistest.Start(t).Client(nil), redistest.Start(t).Client(nil)
@@ -77,6 +79,7 @@ func TestSharerAfterLostWritesHasAHigherTokenThanTheWriter(t *testing.T) {
 
 // A storage that records the highest token must refuse none of the readers.
 func TestReadersShareOneToken(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	plain := harness.NewManager(t, server.Client(nil), redislock.WithPrefix("app:"))
 	withoutInfo := harness.NewManager(t, harness.ACLClient(t, server, harness.ACLRules), redislock.WithPrefix("app:"))

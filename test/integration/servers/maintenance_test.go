@@ -16,6 +16,7 @@ import (
 // This file has what happens to a Redis in operation: it fills up, evicts, moves slots, and its clock is set.
 
 func TestFullRedisEndsAndPassesOnHolds(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t, "--maxmemory-policy", "noeviction").Client(nil)
 	m, other := harness.NewManager(t, client), harness.NewManager(t, client)
 	job := harness.Acquire(t, m, "job", time.Hour, redislock.WithMinHold(10*time.Minute))
@@ -42,6 +43,7 @@ func TestFullRedisEndsAndPassesOnHolds(t *testing.T) {
 
 // A volatile eviction policy removes only keys that have a TTL.
 func TestLimitHasNoTTL(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		sem := harness.NewManager(t, client).Semaphore("key", 2)
 		l, err := sem.Acquire(ctx, 1, time.Hour)
@@ -54,6 +56,7 @@ func TestLimitHasNoTTL(t *testing.T) {
 }
 
 func TestClusterBreakAndSetLimitWaitOutAMove(t *testing.T) {
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
 	refused := new(tryAgainHook)

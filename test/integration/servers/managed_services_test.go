@@ -20,6 +20,7 @@ import (
 
 // Whatever a manager is asked first makes it find out about the shards.
 func TestEndpointBeforeShardsServesAnyFirstCall(t *testing.T) {
+	harness.Parallel(t)
 	connect := harness.BeforeShards(t)
 	fresh := func() *redislock.LockManager { return harness.NewManager(t, connect()) }
 	l := harness.Acquire(t, fresh(), "key", time.Minute)
@@ -43,6 +44,7 @@ func TestEndpointBeforeShardsServesAnyFirstCall(t *testing.T) {
 }
 
 func TestReleaseOutlastsTheErrorsOfAProxy(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	for _, text := range []string{"upstream failure", "no upstream host", "ERR internal error", "ERR what nobody has seen yet"} {
 		var errorsLeft atomic.Int32
@@ -60,6 +62,7 @@ func TestReleaseOutlastsTheErrorsOfAProxy(t *testing.T) {
 }
 
 func TestScriptsThatAreNotAtomicAreRefused(t *testing.T) {
+	harness.Parallel(t)
 	interleaved := harness.InScripts(`function(call)
   return function(name, ...)
     if name == 'SET' and ... == 'key' then call('SET', 'key', 'another client', 'PX', 60000) end
@@ -74,6 +77,7 @@ end`)
 }
 
 func TestServerWithoutWhatTheLineNeedsNamesPolling(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	_, err := harness.NewManager(t, server.Client(harness.WithoutTimeInScripts.On)).TryLock(ctx, "key", time.Minute)
 	require.ErrorContains(t, err, "TIME inside scripts")
@@ -94,6 +98,7 @@ func TestServerWithoutWhatTheLineNeedsNamesPolling(t *testing.T) {
 type embedsClient struct{ redis.UniversalClient }
 
 func TestClusterClientIsFoundInAWrapper(t *testing.T) {
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	type nested struct{ *embedsClient }
 	first, second := harness.NewManager(t, embedsClient{c.Client(nil)}), harness.NewManager(t, &nested{&embedsClient{c.Client(nil)}})
@@ -120,6 +125,7 @@ type severalDatabases struct{ redis.UniversalClient }
 func (severalDatabases) ActiveDatabaseID() int { return 0 }
 
 func TestClientOfSeveralDatabasesIsRefused(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	several := severalDatabases{server.Client(nil)}
 	for _, client := range []redis.UniversalClient{several, embedsClient{several}} {

@@ -41,6 +41,7 @@ func promote(t *testing.T, replica *redis.Client) {
 // published: until that has arrived, no request of theirs, such as a probe after 10 s, comes
 // through.
 func TestPlannedFailoverBehindOneAddress(t *testing.T) {
+	harness.Parallel(t)
 	a := redistest.Start(t, "--repl-diskless-sync-delay", "0")
 	b := harness.StartReplica(t, a)
 	endpoint := harness.NewAddress(a.Addr)
@@ -140,6 +141,7 @@ func TestSubscriptionFollowsTheCommands(t *testing.T) {
 // Somebody looks on, as "redis-cli psubscribe '*'" does: that makes no dead waiter
 // alive.
 func TestDeadWaiterIsSkippedThoughSomebodyWatches(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	watcher := client.PSubscribe(ctx, "*")
@@ -158,6 +160,7 @@ func TestDeadWaiterIsSkippedThoughSomebodyWatches(t *testing.T) {
 // Where nobody in the line can be told, as after a failover that no manager has
 // noticed, the line stays as it is, and is served as soon as one is heard.
 func TestLineThatNobodyHearsStays(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
 		k := protocol.KeysOf("key")
@@ -192,6 +195,7 @@ func TestLineThatNobodyHearsStays(t *testing.T) {
 // Whoever stands in the line alone and cannot be told stands there afterwards as it did
 // before, and for as long.
 func TestWhoeverIsPutBackKeepsItsTime(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
 		k := protocol.KeysOf("key")
@@ -216,6 +220,7 @@ func TestWhoeverIsPutBackKeepsItsTime(t *testing.T) {
 // The user may not ask who listens, as one whose rights are of before: everything
 // works, grants are confirmed, and it is said once.
 func TestForbiddenToAskWhoListens(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	rules := slices.DeleteFunc(slices.Clone(harness.ACLRules), func(rule string) bool { return rule == "+pubsub|numsub" })
 	client := harness.ACLClient(t, server, rules)
@@ -239,6 +244,7 @@ func TestForbiddenToAskWhoListens(t *testing.T) {
 // A user that may not publish to a manager's channel has told nobody: the next in
 // line is served, and whoever was passed over comes back to its place.
 func TestForbiddenToTellTheNext(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	admin := server.Client(nil)
 	rules := append(slices.DeleteFunc(slices.Clone(harness.ACLRules), func(rule string) bool { return rule[0] == '&' }), "&redislock:grant:")
@@ -253,6 +259,7 @@ func TestForbiddenToTellTheNext(t *testing.T) {
 
 // A replica would say whether it hears a manager, and its word is worth nothing.
 func TestProbeIsRefusedByAReplica(t *testing.T) {
+	harness.Parallel(t)
 	master := redistest.Start(t, "--repl-diskless-sync-delay", "0")
 	replica := harness.StartReplica(t, master)
 	probe := func(s *redistest.Server) *redis.Cmd {
@@ -268,6 +275,7 @@ func TestProbeIsRefusedByAReplica(t *testing.T) {
 // Planned failovers, to and fro, amid a crowd: nothing is lost, so each lock has one
 // holder, each holder a token above all before, and no call fails.
 func TestPlannedFailoversUnderLoad(t *testing.T) {
+	harness.Parallel(t)
 	servers := []*redistest.Server{redistest.Start(t, "--repl-diskless-sync-delay", "0")}
 	servers = append(servers, harness.StartReplica(t, servers[0]))
 	endpoint := harness.NewAddress(servers[0].Addr)
@@ -290,6 +298,7 @@ func TestPlannedFailoversUnderLoad(t *testing.T) {
 // The same in a cluster, where a replica takes its master's place: what it publishes
 // reaches all nodes of the shard.
 func TestPlannedFailoversOfAClusterUnderLoad(t *testing.T) {
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 1)
 	work := newLoad(t)
 	for range 4 {
@@ -321,6 +330,7 @@ func TestPlannedFailoversOfAClusterUnderLoad(t *testing.T) {
 // lost. It refuses to write; and of a key that is not the caller's there it does not say
 // that the lock is lost.
 func TestReplicaDoesNotTellOfLosses(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	manager := harness.NewManager(t, server.Client(nil))
 	held, err := manager.TryLock(ctx, "key", time.Minute)

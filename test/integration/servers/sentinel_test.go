@@ -39,6 +39,7 @@ func heirOf(t *testing.T, s *redistest.Sentinels, victim *redisserver.Server) (h
 // kill -9 of the master under load: all go on with the new one, tokens rise, and a
 // line whose holder is still there keeps its order over all managers.
 func TestSentinelFailover(t *testing.T) {
+	harness.Parallel(t)
 	s := redistest.StartSentinels(t, 2, 3)
 	work := newLoad(t)
 	work.forgets = true
@@ -72,6 +73,7 @@ func TestSentinelFailover(t *testing.T) {
 // After SENTINEL FAILOVER the old master lives on as a master for some seconds, and nothing fails. Managers whose
 // callers only wait follow their clients all the same, long before their routine probe.
 func TestSentinelFailoverWhileAllWait(t *testing.T) {
+	harness.Parallel(t)
 	for name, connect := range map[string]func(*redis.FailoverOptions) redis.UniversalClient{
 		"plain": func(o *redis.FailoverOptions) redis.UniversalClient { return redis.NewFailoverClient(o) },
 		"wrapped": func(o *redis.FailoverOptions) redis.UniversalClient {
@@ -80,42 +82,52 @@ func TestSentinelFailoverWhileAllWait(t *testing.T) {
 		"cluster": func(o *redis.FailoverOptions) redis.UniversalClient { return redis.NewFailoverClusterClient(o) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := redistest.StartSentinels(t, 1, 1)
-			admin, client := s.Client(nil), connect(&redis.FailoverOptions{MasterName: s.Name, SentinelAddrs: s.Addrs()})
-			t.Cleanup(func() { client.Close() })
-			require.NoError(t, admin.Set(ctx, "key", "another's", time.Hour).Err())
-			l := harness.NewManager(t, client).Lock(ctx, "key", time.Hour)
-			harness.AwaitWaiters(t, admin, "key", 1)
-			require.NoError(t, harness.WaitForReplicas(admin, 1))
-			// The tests' Sentinels are in a hurry, and would demote the old master at once.
-			require.NoError(t, s.Node(s.Master).Do(ctx, "acl", "setuser", "default", "-slaveof", "-replicaof").Err())
-
-			stalls, sentinel, heir := harness.NoteStalls(t), s.Node(s.Sentinels.Sentinels[0]), s.Node(s.Replicas[0])
-			harness.Eventually(t, "Sentinel begins", func() bool { return sentinel.Do(ctx, "sentinel", "failover", s.Name).Err() == nil })
-			harness.Eventually(t, "clients have left the old master", func() bool {
-				info, err := admin.ClientInfo(ctx).Result()
-				return err == nil && info.LAddr == s.Replicas[0].Addr
-			})
-			if c, ok := client.(*redis.ClusterClient); ok {
-				harness.Eventually(t, "the cluster client names the heir", func() bool {
-					c.ReloadState(ctx) // go-redis drops the news of a switch that comes while it reloads
-					master, err := c.MasterForKey(ctx, "key")
-					return err == nil && strings.HasSuffix(s.Replicas[0].Addr, master.Options().Addr) // it may drop the host
-				})
+			// The routine probe is late each time; a busy machine is not.
+			for attempt := 1; timeToFollowSentinel(t, connect) > 3*time.Second; attempt++ {
+				require.Less(t, attempt, 4, "the manager waits for its routine probe")
 			}
-			moved := time.Now()
-			harness.Eventually(t, "the manager listens to the heir", func() bool {
-				const grants = protocol.GrantChannel + "*"
-				return len(heir.PubSubChannels(ctx, grants).Val())+len(heir.PubSubShardChannels(ctx, grants).Val()) > 0
-			})
-			require.Less(t, time.Since(moved), 3*time.Second+stalls.Allowance())
-			require.NoError(t, l.Unlock())
 		})
 	}
 }
 
+// timeToFollowSentinel returns how long after its client a manager with one waiter listens to the new master.
+func timeToFollowSentinel(t *testing.T, connect func(*redis.FailoverOptions) redis.UniversalClient) time.Duration {
+	s := redistest.StartSentinels(t, 1, 1)
+	admin, client := s.Client(nil), connect(&redis.FailoverOptions{MasterName: s.Name, SentinelAddrs: s.Addrs()})
+	t.Cleanup(func() { client.Close() })
+	require.NoError(t, admin.Set(ctx, "key", "another's", time.Hour).Err())
+	l := harness.NewManager(t, client).Lock(ctx, "key", time.Hour)
+	harness.AwaitWaiters(t, admin, "key", 1)
+	require.NoError(t, harness.WaitForReplicas(admin, 1))
+	// The tests' Sentinels are in a hurry, and would demote the old master at once.
+	require.NoError(t, s.Node(s.Master).Do(ctx, "acl", "setuser", "default", "-slaveof", "-replicaof").Err())
+
+	sentinel, heir := s.Node(s.Sentinels.Sentinels[0]), s.Node(s.Replicas[0])
+	harness.Eventually(t, "Sentinel begins", func() bool { return sentinel.Do(ctx, "sentinel", "failover", s.Name).Err() == nil })
+	harness.Eventually(t, "clients have left the old master", func() bool {
+		info, err := admin.ClientInfo(ctx).Result()
+		return err == nil && info.LAddr == s.Replicas[0].Addr
+	})
+	if c, ok := client.(*redis.ClusterClient); ok {
+		harness.Eventually(t, "the cluster client names the heir", func() bool {
+			c.ReloadState(ctx) // go-redis drops the news of a switch that comes while it reloads
+			master, err := c.MasterForKey(ctx, "key")
+			return err == nil && strings.HasSuffix(s.Replicas[0].Addr, master.Options().Addr) // it may drop the host
+		})
+	}
+	moved := time.Now()
+	harness.Eventually(t, "the manager listens to the heir", func() bool {
+		const grants = protocol.GrantChannel + "*"
+		return len(heir.PubSubChannels(ctx, grants).Val())+len(heir.PubSubShardChannels(ctx, grants).Val()) > 0
+	})
+	took := time.Since(moved)
+	require.NoError(t, l.Unlock())
+	return took
+}
+
 // The log names the server whose configuration was changed, also if the client has no address.
 func TestSentinelsMasterIsNamedInTheLog(t *testing.T) {
+	harness.Parallel(t)
 	s := redistest.StartSentinels(t, 0, 1)
 	for _, client := range []redis.UniversalClient{s.Client(nil), harness.MeteredClient{UniversalClient: s.Client(nil)}} {
 		require.NoError(t, client.ConfigSet(ctx, "notify-keyspace-events", "").Err())
@@ -127,6 +139,7 @@ func TestSentinelsMasterIsNamedInTheLog(t *testing.T) {
 
 // A lock that all replicas have confirmed outlasts the master.
 func TestSentinelKeepsWhatReplicasHave(t *testing.T) {
+	harness.Parallel(t)
 	s := redistest.StartSentinels(t, 2, 3)
 	m := harness.NewManager(t, s.Client(nil), redislock.WithReplicas(2, slowReplica))
 	other := harness.NewManager(t, s.Client(nil))
@@ -148,6 +161,7 @@ func TestSentinelKeepsWhatReplicasHave(t *testing.T) {
 // A lock that no replica got is forgotten: another gets it, with a higher token,
 // and the holder is told.
 func TestSentinelForgetsWhatReplicasLack(t *testing.T) {
+	harness.Parallel(t)
 	s := redistest.StartSentinels(t, 2, 3)
 	m, other := harness.NewManager(t, s.Client(nil)), harness.NewManager(t, s.Client(nil))
 	harness.Serve(t, m.Lock(ctx, "key", time.Minute))

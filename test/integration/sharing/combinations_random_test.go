@@ -21,6 +21,7 @@ var mixes = flag.Int("mixes", 20, "how many random mixes of features to try")
 // wrong with Redis. So no lock is lost, only readers and re-entries hold the key together, every waiter is served, and
 // the key is free in the end.
 func TestFeaturesInRandomMixes(t *testing.T) {
+	harness.SkipIfShort(t)
 	eachMix(t, func(m *mix, _ *harness.Wire) {
 		time.Sleep(oneOf(m, 0, time.Millisecond, time.Millisecond, 7*time.Millisecond, 60*time.Millisecond))
 	})
@@ -29,6 +30,7 @@ func TestFeaturesInRandomMixes(t *testing.T) {
 // The same holds if requests are carried out long after another copy of them was answered. Some pauses are long enough
 // for the key to count as free again, so that callers begin with a claim, and not by joining the line.
 func TestFeaturesInRandomMixesWithLateRequests(t *testing.T) {
+	harness.SkipIfShort(t)
 	eachMix(t, func(m *mix, w *harness.Wire) {
 		time.Sleep(oneOf(m, 0, time.Millisecond, 60*time.Millisecond, 300*time.Millisecond, 1100*time.Millisecond))
 		if m.IntN(2) == 0 {

@@ -140,6 +140,7 @@ func (g *graph) stood(at time.Time, found finding) (sessions []int) {
 // then. Leases are renewed for ever, so a circle that is not found stands for ever; and each that is told
 // of is there.
 func TestDeadlocksInRandomGraphs(t *testing.T) {
+	harness.SkipIfShort(t)
 	deadlocks, n := 0, harness.Rounds(*graphs)
 	for seed := *firstGraph; seed < *firstGraph+uint64(n); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -179,6 +180,7 @@ func TestDeadlocksInRandomGraphs(t *testing.T) {
 
 // The same with 2 to 10 processes that are none of each other's, and a real Redis.
 func TestDeadlocksThroughProcesses(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	var children []*harness.Child
 	for range 10 {

@@ -18,6 +18,7 @@ import (
 
 // Weights are counted to the last, however many permits there are.
 func TestAsManyPermitsAsThereCanBe(t *testing.T) {
+	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		const most = int64(1) << 46
 		m := harness.NewManager(t, client)
@@ -136,6 +137,7 @@ func TestDowngradeWithoutTTL(t *testing.T) {
 // G14: whatever happens to connections while modes change, a writer is alone; and nothing is
 // left when all is over, nor counted.
 func TestConversionsThroughFaults(t *testing.T) {
+	harness.SkipIfShort(t)
 	for seed := range uint64(harness.Rounds(3)) {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			processes := []*harness.Bubble{b, b.Another(t), b.Another(t)}

@@ -31,6 +31,8 @@ type kind struct {
 // TestSuiteOfClients runs the suite with each kind of client, or with a share of them:
 // REDISLOCK_TEST_CLIENTS=2/7 is every seventh, from the second on.
 func TestSuiteOfClients(t *testing.T) {
+	harness.SkipIfShort(t)
+	harness.Parallel(t)
 	first, step := 1, 1
 	if share := os.Getenv("REDISLOCK_TEST_CLIENTS"); share != "" {
 		_, err := fmt.Sscanf(share, "%d/%d", &first, &step)
@@ -301,6 +303,7 @@ func onClusterAs(as func(*redis.ClusterClient) redis.UniversalClient) func(*test
 // says, soon; who stands in the line stays there; and a release that was refused is made
 // up for when the limiter lets through again.
 func TestLimiterThatOpens(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	breaker := new(limiter)
 	m := harness.NewManager(t, server.Client(func(o *redis.Options) { o.Limiter = breaker }))
@@ -327,6 +330,7 @@ func TestLimiterThatOpens(t *testing.T) {
 // What a limiter refuses was never sent: the attempt after it tells for certain what became of
 // the lock.
 func TestRequestThatALimiterRefusedWasNotSent(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	breaker := &limiter{refuses: 1_000}
 	client := server.Client(func(o *redis.Options) { o.Limiter = breaker })
@@ -341,6 +345,7 @@ func TestRequestThatALimiterRefusedWasNotSent(t *testing.T) {
 // With MasterName and ReadOnly, go-redis's universal client is one of replicas, to which it
 // sends writes as well. Nothing can be locked there, and the caller is told why.
 func TestClientOfReplicasIsToldSo(t *testing.T) {
+	harness.Parallel(t)
 	s := redistest.StartSentinels(t, 1, 1)
 	client := redis.NewUniversalClient(&redis.UniversalOptions{Addrs: s.Addrs(), MasterName: s.Name, ReadOnly: true})
 	t.Cleanup(func() { client.Close() })
@@ -379,6 +384,7 @@ func startClusterDatabase(t *testing.T, _ *ground, on *topology) {
 // Where a cluster has several databases, the same key in another one is another key, and
 // its events are not this one's. Where it has not, a client that selects one is refused.
 func TestDatabaseOfACluster(t *testing.T) {
+	harness.Parallel(t)
 	g := withDatabases(t)
 	if g == nil {
 		m, err := redislock.NewLockManager(redistest.StartCluster(t, 3, 0).Client(inThree))

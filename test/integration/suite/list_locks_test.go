@@ -127,6 +127,7 @@ func TestLocksEndsWithItsContext(t *testing.T) {
 
 // Who all these are of, and nobody knows, is asked for once, and once more a moment later; not for each key.
 func TestLocksAsksForAStrangerOnce(t *testing.T) {
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	stranger, m := harness.NewManager(t, client), harness.NewManager(t, client)

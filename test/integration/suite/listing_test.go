@@ -35,6 +35,7 @@ func breakWithGrace(t *testing.T, m *redislock.LockManager, key string) {
 }
 
 func TestLocksListsEveryWayInWhichAKeyIsTaken(t *testing.T) {
+	harness.Parallel(t)
 	for name, start := range map[string]func(*testing.T, *topology){"single": startSingle, "cluster": startCluster(0)} {
 		t.Run(name, func(t *testing.T) {
 			on := new(topology)
@@ -106,6 +107,7 @@ func TestLocksListsEveryWayInWhichAKeyIsTaken(t *testing.T) {
 
 // Readers that have died stay in the set until a script writes to it.
 func TestInspectSeesALivingReaderBehindManyDeadOnes(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m := harness.NewManager(t, client)
 	l, err := m.TryRLock(ctx, "key", time.Hour)
@@ -119,6 +121,7 @@ func TestInspectSeesALivingReaderBehindManyDeadOnes(t *testing.T) {
 }
 
 func TestQuestionsWaitOutASlotMove(t *testing.T) {
+	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
 	require.NoError(t, client.Set(ctx, "key", "manager.2.0123456789abcdef", time.Hour).Err()) // as a holder has left it
@@ -163,6 +166,7 @@ func TestQuestionsWaitOutASlotMove(t *testing.T) {
 }
 
 func TestQuestionsAreAnsweredByAFullRedis(t *testing.T) {
+	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m := harness.NewManager(t, client)
 	l := harness.Acquire(t, m, "key", time.Hour)

@@ -2,6 +2,7 @@ package suite
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -130,21 +131,35 @@ func suiteHeldError(t *testing.T, on *site) {
 
 	first := bob.Lock(ctx, key, time.Minute)
 	on.awaitWaiting(t, key, 1)
-	second := func(opts ...redislock.LockOption) *redislock.HeldError {
-		_, err := bob.Acquire(ctx, key, time.Minute, append(opts, redislock.WithWaitTimeout(200*time.Millisecond))...)
-		require.ErrorIs(t, err, redislock.ErrNotAcquired)
-		require.NotErrorIs(t, err, context.DeadlineExceeded)
-		return requireHeldBy(holder, "alice", err)
+	// giveUp waits for longer each time, until Redis has answered within the wait.
+	giveUp := func(acquire func(wait time.Duration) error) (err error) {
+		harness.WithShortLease(t, func(wait time.Duration) bool {
+			on.awaitWaiting(t, key, 1)
+			err = acquire(wait)
+			var held *redislock.HeldError
+			return errors.As(err, &held) && len(held.Info.Holders) > 0 && held.Place > 0
+		})
+		return err
 	}
-	require.Equal(t, 2, second().Place)
+	err = giveUp(func(wait time.Duration) error {
+		_, err := bob.Acquire(ctx, key, time.Minute, redislock.WithWaitTimeout(wait))
+		return err
+	})
+	require.ErrorIs(t, err, redislock.ErrNotAcquired)
+	require.NotErrorIs(t, err, context.DeadlineExceeded)
+	require.Equal(t, 2, requireHeldBy(holder, "alice", err).Place)
 
-	short, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
-	defer cancel()
-	_, err = bob.Acquire(short, key, time.Minute)
+	err = giveUp(func(wait time.Duration) error {
+		short, cancel := context.WithTimeout(ctx, wait)
+		defer cancel()
+		_, err := bob.Acquire(short, key, time.Minute)
+		return err
+	})
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.NotErrorIs(t, err, redislock.ErrNotAcquired)
 	require.Equal(t, 2, requireHeldBy(holder, "alice", err).Place)
 
+	on.awaitWaiting(t, key, 1)
 	cancelled, cancel := context.WithCancel(ctx)
 	leaves := bob.Lock(cancelled, key, time.Minute)
 	on.awaitWaiting(t, key, 2)

@@ -95,6 +95,12 @@ var suite = []struct {
 func TestSuite(t *testing.T) {
 	for _, on := range topologies() {
 		t.Run(on.name, func(t *testing.T) {
+			if on.variant {
+				harness.SkipIfShort(t)
+			}
+			if on.name != "single" { // where the check for leaks is to see the goroutines of timers too
+				harness.Parallel(t)
+			}
 			on.start(t, on)
 			on.run(t)
 		})

@@ -26,6 +26,8 @@ type topology struct {
 	name  string
 	start func(t *testing.T, on *topology) // sets connect and nodes
 
+	variant bool // of another topology; -short leaves it out
+
 	prefix   string             // of every manager
 	options  []redislock.Option // further ones
 	majority int                // a key is held if so many of the nodes hold it; 0: one
@@ -42,17 +44,17 @@ type topology struct {
 func topologies() []*topology {
 	return []*topology{
 		{name: "single", start: startSingle, globalOrder: true, tokens: true},
-		{name: "prefix", start: startSingle, prefix: "app{:", globalOrder: true, tokens: true},
+		{name: "prefix", variant: true, start: startSingle, prefix: "app{:", globalOrder: true, tokens: true},
 		{name: "cluster", start: startCluster(0), globalOrder: true, tokens: true},
-		{name: "cluster-replicas", start: startCluster(1), options: confirmed, globalOrder: true, tokens: true},
+		{name: "cluster-replicas", variant: true, start: startCluster(1), options: confirmed, globalOrder: true, tokens: true},
 		{name: "sentinel", start: startSentinels, globalOrder: true, tokens: true},
 		{name: "sharded-endpoint", start: startBeforeShards, globalOrder: true, tokens: true},
 		{name: "polling", start: startSingle, options: polls, polls: true, tokens: true},
 		{name: "polling-cluster", start: startCluster(0), options: polls, polls: true, tokens: true},
 		{name: "polling-sentinel", start: startSentinels, options: polls, polls: true, tokens: true},
 		{name: "quorum", start: startQuorum(nil), majority: 2, tokens: true},
-		{name: "quorum-one-down", start: startQuorum((*redistest.Server).Kill), majority: 2, tokens: true},
-		{name: "quorum-one-hung", start: startQuorum((*redistest.Server).Freeze), majority: 2, tokens: true},
+		{name: "quorum-one-down", variant: true, start: startQuorum((*redistest.Server).Kill), majority: 2, tokens: true},
+		{name: "quorum-one-hung", variant: true, start: startQuorum((*redistest.Server).Freeze), majority: 2, tokens: true},
 	}
 }
 
