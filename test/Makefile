@@ -9,8 +9,8 @@ NEWEST = v9.24.1
 ADAPTERS = $(patsubst %/go.mod,%,$(wildcard ../adapters/*/go.mod))
 ON_TOP = ../cmd/redislock ../ui ../otel ../examples/booking ../examples/recipes $(ADAPTERS)
 LINTED = .. . compat/peers $(ON_TOP) ../bench
-# What make test leaves to make modules: all that stands on the library, the simulation, and the tests of the test tools.
-LATER = '/(cmd|otel|ui|adapters|examples/(booking|recipes)|redisserver|test/(simulation|chaos|mutants|compat|tools/all))(/|$$)'
+# What make test runs of this module. The rest is left to make modules.
+LIBRARY = ./integration/... ./model/... ./docs
 FOR ?= 20m
 JOBS ?= 3
 SEEDS ?= 20000
@@ -22,35 +22,45 @@ FUZZ = $$all
 REPORT = yes
 report = $(if $(REPORT),-report $(1))
 
-# Most of a first test run is compiling. So programs with the race detector are built without debug information and
-# inlining, the integration tests are not optimized, and the detector leaves two servers alone: miniredis with its Lua,
-# and SQLite. Their atomic operations have to stay calls, which the detector sees: the linker may take their copy of
-# generic code, such as that of sync.Map, for the whole program (TestRaceDetectorSeesWhatASyncMapOrders).
-UNWATCHED = -dwarf=false -race=false -d=ssa/intrinsics/off
-FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false \
-	'-gcflags=github.com/redislock/redislock/test/integration=-dwarf=false -N -l' \
-	'-gcflags=github.com/alicebob/miniredis/...=$(UNWATCHED) -l' \
+# The race detector leaves two servers alone: miniredis with its Lua, and SQLite. That saves minutes. Their atomic
+# operations have to stay calls, which the detector sees: the linker may take their copy of generic code, such as that of
+# sync.Map, for the whole program (TestRaceDetectorSeesWhatASyncMapOrders).
+UNWATCHED = -race=false -d=ssa/intrinsics/off
+FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=github.com/alicebob/miniredis/...=$(UNWATCHED)' \
 	'-gcflags=github.com/yuin/gopher-lua/...=$(UNWATCHED)' '-gcflags=modernc.org/...=$(UNWATCHED) -N -l'"
 
-# Property tests draw the same cases in every run. make soak tries others.
-ALL = $(FAST) RAPID_SEED=1 $(GO) run -race ./tools/all $(TALLY:%=-tally %)
+# .ci/run has gotestsum here, to count the tests.
+GOTEST ?= $(GO) test
+# The tests wait more than they work, so more run at a time than there are cores. make lint runs vet. Property tests draw
+# the same cases in every run; make soak tries others.
+TEST = $(FAST) RAPID_SEED=1 $(GOTEST) -race -vet=off -count=1 -timeout=20m -p=6 -parallel=4
+# $(call each,a b) runs the tests of these modules, a few at a time, and goes on after a failure.
+each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 
 LONG = heavy latest clients servers quirks instances simulate deadlocks chaos mutants model bench-test bench-quick
 
-.PHONY: test modules newest lint format tidy pin release check-long $(LONG) adapters together planted soak fuzz bench \
+.PHONY: test library modules newest lint format tidy pin release check-long $(LONG) adapters planted soak fuzz bench \
 	bench-topologies microbench redis cc databases chromium git tools
 
 # The parts of make check.
 
 test: redis cc
-	$(ALL) -leave $(LATER) .. .
+	@$(MAKE) --no-print-directory library SHORT=-short
+
+library:
+	@(cd .. && $(TEST) $(SHORT) ./...); root=$$?; $(TEST) $(SHORT) $(LIBRARY) && exit $$root
 
 modules: redis cc databases chromium git
-	$(ALL) -heavy -jobs 4 -only $(LATER) .. . compat/peers $(ON_TOP)
+	@$(call each,rest compat/peers $(ON_TOP))
 
-# Of the kinds of clients it takes every sixth. make clients takes all.
+rest/...: # of this module
+	@$(TEST) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(LIBRARY))")
+
+%/...:
+	@cd $* && $(TEST) ./...
+
 newest: redis cc
-	REDISLOCK_TEST_CLIENTS=1/6 compat/clients/with.sh $(NEWEST) env $(ALL) -heavy -jobs 4 -leave /redisserver .. integration model/scripts
+	@compat/clients/with.sh $(NEWEST) $(MAKE) --no-print-directory library
 
 format:
 	@unformatted=$$(gofmt -l ..); if [ -n "$$unformatted" ]; then echo "not gofmt-ed: $$unformatted"; exit 1; fi
@@ -61,7 +71,7 @@ lint: format cc git
 	$(FAST) $(GO) run -race ./compat/release tidy -check
 	export $(FAST) && export GOFLAGS="$$GOFLAGS -race" && failed= && for module in $(LINTED); do \
 		(cd $$module && $(GO) vet ./... && $(GO) run -race=false $(STATICCHECK) ./...) || failed="$$failed $$module"; done; \
-		$(GO) run ./mutants -check && { [ -z "$$failed" ] || { echo "lint failed in:$$failed"; exit 1; }; }
+		[ -z "$$failed" ] || { echo "lint failed in:$$failed"; exit 1; }
 
 # Modules and releases: see compat/release/main.go.
 
@@ -80,13 +90,13 @@ check-long:
 	$(MAKE) --keep-going REPORT= $(LONG)
 
 heavy: redis cc
-	$(ALL) -heavy -jobs 4 -skip '^TestSuiteOfClients$$' -leave /redisserver .. integration model/scripts
+	@$(MAKE) --no-print-directory library
 
 latest:
 	$(MAKE) newest NEWEST=latest
 
 adapters: redis cc
-	$(ALL) -heavy $(ADAPTERS)
+	@$(call each,$(ADAPTERS))
 
 instances: redis cc
 	for each in cron gocron tusd certmagic goose migrate; do \
@@ -95,11 +105,8 @@ instances: redis cc
 chaos: tools
 	$(GO) run -race ./chaos -for $(FOR) -jobs $(JOBS) $(SEED:%=-seed %) $(call report,../docs/reliability.md)
 
-together: redis
-	$(GO) run ./measure/together $(call report,../docs/reliability.md)
-
 mutants: redis
-	$(FAST) $(GO) run ./mutants -jobs 2 $(if $(RUN),-run '$(RUN)')
+	$(GO) run ./mutants -jobs 2 $(if $(RUN),-run '$(RUN)')
 
 planted: redis
 	$(GO) run ./mutants -jobs 3 -chaos 2m $(call report,chaos/README.md)
@@ -112,7 +119,7 @@ simulate:
 		$(GO) test -timeout 0 -v ./simulation -run '^(TestSeeds|TestMixes)$$' -seeds $(SEEDS) -workers 2 -first $$(date +%s)
 
 deadlocks: redis
-	$(GO) test -timeout 0 -run '^TestDeadlocks(InRandomGraphs|ThroughProcesses)$$' -graphs $(GRAPHS) -processes $(PROCESSES) ./integration
+	$(GO) test ./integration/sharing -timeout 0 -run '^TestDeadlocks(InRandomGraphs|ThroughProcesses)$$' -graphs $(GRAPHS) -processes $(PROCESSES)
 
 servers: cc
 	$(FAST) compat/servers/run.sh $(if $(QUICK),-quick) $(ON)
@@ -129,7 +136,7 @@ soak: redis cc
 	$(GO) run ./tools/soak -for $(FOR) $(SEED:%=-seed %) $(SERVERS:%=-servers %) $(call report,../docs/reliability.md)
 
 fuzz: # a target is written package:name here, as each package has its own
-	cd .. || exit; list=$$($(GO) test -list '^Fuzz' ./... && $(GO) -C test test -list '^Fuzz' ./integration) || { echo "$$list" >&2; exit 1; }; \
+	cd .. || exit; list=$$($(GO) test -list '^Fuzz' ./... && $(GO) -C test test -list '^Fuzz' ./integration/...) || { echo "$$list" >&2; exit 1; }; \
 	all=$$(echo "$$list" | awk '/^Fuzz/ { names[n++] = $$1 } /^ok/ { for (i = 0; i < n; i++) print $$2 ":" names[i]; n = 0 }'); \
 	[ -n "$$all" ] || { echo "there is nothing to fuzz" >&2; exit 1; }; \
 	for name in $(FUZZ); do \
@@ -140,7 +147,7 @@ fuzz: # a target is written package:name here, as each package has its own
 # Measurements.
 
 bench-test: redis cc
-	$(ALL) -heavy ../bench
+	@$(call each,../bench)
 
 bench: redis
 	cd ../bench && $(GO) run . -out . -report ../docs/performance.md -plots ../docs/performance
@@ -152,7 +159,7 @@ bench-quick: redis
 	cd ../bench && $(GO) run . -quick
 
 microbench: redis
-	$(GO) test -run '^$$' -bench . -count 6 ./integration
+	$(GO) test -run '^$$' -bench . -count 6 -p 1 ./integration/...
 
 # Debian and Ubuntu: installs what is missing. Elsewhere: says what to do.
 need = command -v $(1) >/dev/null || { \

@@ -43,6 +43,7 @@ func slotOf(t *testing.T, client *redis.Client, key string) int {
 func moved(slot int, to *redisserver.Server) string { return fmt.Sprintf("MOVED %d %s", slot, to.Addr) }
 
 func TestClusterIsWholeWhenStarted(t *testing.T) {
+	t.Parallel()
 	ctx := context.Background()
 	c := redistest.StartCluster(t, 3, 1)
 	require.Len(t, c.Addrs(), 6)
@@ -82,6 +83,7 @@ func TestClusterIsWholeWhenStarted(t *testing.T) {
 }
 
 func TestSlotMovesInSteps(t *testing.T) {
+	t.Parallel()
 	ctx := context.Background()
 	c := redistest.StartCluster(t, 3, 0)
 	source, target, other := c.Servers[0], c.Servers[1], c.Servers[2]
@@ -125,6 +127,10 @@ func TestSlotMovesInSteps(t *testing.T) {
 }
 
 func TestSlotMovesToAndFroWhileKeysAreWritten(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	t.Parallel()
 	ctx := context.Background()
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
@@ -159,6 +165,10 @@ func TestSlotMovesToAndFroWhileKeysAreWritten(t *testing.T) {
 }
 
 func TestReplicaTakesOverFromAMasterThatIsKilled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	t.Parallel()
 	ctx := context.Background()
 	c := redistest.StartCluster(t, 3, 1)
 	client := c.Client(func(o *redis.ClusterOptions) {
@@ -184,6 +194,10 @@ func TestReplicaTakesOverFromAMasterThatIsKilled(t *testing.T) {
 }
 
 func TestReplicaTakesOverFromAMasterThatIsFrozen(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	t.Parallel()
 	c := redistest.StartCluster(t, 3, 1)
 	master, replica := c.Servers[2], c.Servers[5]
 	require.Same(t, replica, replicaOf(c, master))
@@ -195,6 +209,7 @@ func TestReplicaTakesOverFromAMasterThatIsFrozen(t *testing.T) {
 }
 
 func TestNodeJoinsAndIsGivenASlot(t *testing.T) {
+	t.Parallel()
 	ctx := context.Background()
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)

@@ -42,6 +42,7 @@ func current(t *testing.T, s *redistest.Sentinels) *redisserver.Server {
 }
 
 func TestSentinelsAreCompleteWhenStarted(t *testing.T) {
+	t.Parallel()
 	ctx := context.Background()
 	s := redistest.StartSentinels(t, 2, 3)
 	require.Len(t, s.Addrs(), 3)
@@ -66,6 +67,10 @@ func TestSentinelsAreCompleteWhenStarted(t *testing.T) {
 }
 
 func TestSentinelsPutAReplicaInPlaceOfAMasterThatIsGone(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	t.Parallel()
 	ctx := context.Background()
 	s := redistest.StartSentinels(t, 2, 3)
 	client := s.Client(nil)

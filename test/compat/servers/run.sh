@@ -85,7 +85,7 @@ sharded='Cluster|./[Cc]luster'
 
 # Clients for which it matters what the server is. The others have a command of their own: make clients.
 clients='^Test(DatabaseOfACluster|SuiteOfClients)$/^(cluster-database|failover-cluster|tls)$'
-unset REDISLOCK_TEST_CLIENTS # make check's share of them
+export REDISLOCK_TEST_CLIENTS=1/1 # from which these are chosen
 
 # Variants of topologies that differ only in what the library does. A quick run leaves them out.
 variants='^TestSuite$/^(prefix|quorum-one-down|quorum-one-hung)$'
@@ -113,20 +113,22 @@ for name; do
 		echo "left out, as it takes 7.0: chaos, and tests called like $sharded"
 		if [[ $version == *v=6.0.* ]]; then
 			echo "left out, as they take settings of 6.2: the imitated endpoint before shards, and all tests but the suite"
-			on go -C test test -vet=off -race -count 1 -run '^TestSuite$' -skip "$variants|$sharded|./sharded-endpoint" ./integration
+			on go -C test test -vet=off -race -count 1 -run '^TestSuite$' -skip "$variants|$sharded|./sharded-endpoint" ./integration/suite
 		elif [ -n "$quick" ]; then
-			on go -C test test -vet=off -race -count 1 -run '^TestSuite$' -skip "$variants|$sharded" ./integration
+			on go -C test test -vet=off -race -count 1 -run '^TestSuite$' -skip "$variants|$sharded" ./integration/suite
 		else
-			on go -C test run -race ./tools/all -heavy -skip "^TestSuiteOfClients$|$sharded" ../. integration
+			on go test -vet=off -race -count 1 -skip "$sharded" ./...
+			on go -C test test -vet=off -race -count 1 -p 4 -parallel 4 -timeout 20m -skip "^TestSuiteOfClients$|$sharded" ./integration/...
 		fi
 		on go -C test test -vet=off -race -count 1 ./model/scripts
 		continue
 	elif [ -n "$quick" ]; then
-		on go -C test test -vet=off -race -short -count 1 -run "^TestSuite$|$clients" -skip "$variants" ./integration
+		on go -C test test -vet=off -race -count 1 -run "^TestSuite$|$clients" -skip "$variants" ./integration/suite
 		on go -C test test -vet=off -race -count 1 ./model/scripts
 	else
-		on go -C test run -race ./tools/all -heavy -skip '^TestSuiteOfClients$' ../. integration
-		on go -C test test -vet=off -race -count 1 -run "$clients" ./integration
+		on go test -vet=off -race -count 1 ./...
+		on go -C test test -vet=off -race -count 1 -p 4 -parallel 4 -timeout 20m -skip '^TestSuiteOfClients$' ./integration/...
+		on go -C test test -vet=off -race -count 1 -run "$clients" ./integration/suite
 		on go -C test test -vet=off -race -count 1 ./model/scripts ./chaos/aof ./chaos/check
 	fi
 	on go -C test run -race ./chaos -for 30s -seed 1 -fault "$faults"

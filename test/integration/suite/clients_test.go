@@ -28,13 +28,14 @@ type kind struct {
 	start func(t *testing.T, g *ground, on *topology) // sets connect and nodes, and build if it is a quorum
 }
 
-// TestSuiteOfClients runs the suite with each kind of client, or with a share of them:
-// REDISLOCK_TEST_CLIENTS=2/7 is every seventh, from the second on.
+// TestSuiteOfClients runs the suite with every sixth kind of client, or with another share of them:
+// REDISLOCK_TEST_CLIENTS=2/7 is every seventh, from the second on, and 1/1 is all.
 func TestSuiteOfClients(t *testing.T) {
-	harness.SkipIfShort(t)
 	harness.Parallel(t)
-	first, step := 1, 1
-	if share := os.Getenv("REDISLOCK_TEST_CLIENTS"); share != "" {
+	first, step := 1, 6
+	if share := os.Getenv("REDISLOCK_TEST_CLIENTS"); share == "" {
+		harness.SkipIfShort(t)
+	} else {
 		_, err := fmt.Sscanf(share, "%d/%d", &first, &step)
 		require.NoError(t, err)
 		require.True(t, 1 <= first && first <= step, share)

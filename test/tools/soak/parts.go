@@ -22,7 +22,7 @@ var byChance = []string{
 	"NoWakeUp", "Crosses", "Order", "Overlaps", "Amid", "Neighbour", "Asleep", "Killed", "Lost", "Survives", "Suite",
 }
 
-// A suite is the tests of one of the root module's packages.
+// A suite is the tests of one of the library's packages, or of an integration package.
 type suite struct {
 	dir    string // of the package
 	binary string
@@ -40,11 +40,16 @@ func (s *soak) build(ctx context.Context) error {
 			return err
 		}
 	}
-	list, err := goCommand(ctx, "..", "list", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.Dir}}{{end}}", "./...")
+	const withTests = "{{if or .TestGoFiles .XTestGoFiles}}{{.Dir}}{{end}}"
+	list, err := goCommand(ctx, "..", "list", "-f", withTests, "./...")
 	if err != nil {
 		return err
 	}
-	for i, dir := range append(strings.Fields(list), "integration") {
+	integration, err := goCommand(ctx, ".", "list", "-f", withTests, "./integration/...")
+	if err != nil {
+		return err
+	}
+	for i, dir := range strings.Fields(list + integration) {
 		t := suite{dir: dir, binary: s.binary(fmt.Sprint("tests-", i))}
 		if _, err := goCommand(ctx, dir, "test", "-race", "-c", "-o", t.binary, "."); err != nil {
 			return err
