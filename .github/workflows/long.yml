@@ -17,6 +17,7 @@ jobs:
         targets:
           - heavy latest
           - clients
+          - servers ON=redict7
           - quirks
           - instances deadlocks
           - simulate
@@ -28,12 +29,12 @@ jobs:
     timeout-minutes: 240
     container: golang:1.26-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory '*'
       - if: matrix.targets == 'quirks' # some need a certain version of Redis, from conda-forge
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
@@ -52,19 +53,19 @@ jobs:
           - redis:8.2
           - valkey/valkey:8.1
           - valkey/valkey:9.1
-          - registry.redict.io/redict:7.3
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 60
     container: ${{ matrix.image }}
     steps:
       - run: |
           apt-get update
           apt-get install -y --no-install-recommends ca-certificates gcc git libc6-dev make
           for name in server sentinel cli; do
-            command -v redis-$name || ln -s "$(command -v valkey-$name || command -v redict-$name)" /usr/local/bin/redis-$name
+            command -v "redis-$name" || ln -s "$(command -v "valkey-$name")" "/usr/local/bin/redis-$name"
           done
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: actions/checkout@v5
+      - run: git config --global --add safe.directory '*'
+      - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
       - run: test/compat/servers/run.sh here
@@ -72,8 +73,8 @@ jobs:
   vulnerabilities:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
       - run: go run golang.org/x/vuln/cmd/govulncheck@latest ./...

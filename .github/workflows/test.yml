@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 45 # with an empty build cache
     container: golang:1.26-bookworm # Debian 12, with Redis 7.0
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the pins and the released commits are in the history
       - run: git config --global --add safe.directory '*'
@@ -25,7 +25,7 @@ jobs:
     timeout-minutes: 15
     container: golang:1.25-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - run: git config --global --add safe.directory '*'
       - run: make redis
       - run: go test -race -short ./...
