@@ -22,11 +22,17 @@ import (
 	"golang.org/x/exp/apidiff"
 )
 
-// A program that compiles with the last released commit compiles with the checkout.
+// A program that compiles with a released commit compiles with the checkout.
 func TestAPIIsCompatible(t *testing.T) {
-	r, old := checkout(t), released(t, format1)
+	for _, commit := range format1 {
+		t.Run(commit, func(t *testing.T) { compareAPI(t, commit) })
+	}
+}
+
+func compareAPI(t *testing.T, commit string) {
+	r, old := checkout(t), released(t, commit)
 	compared := 0
-	for file := range strings.FieldsSeq(must(t, r.dir, nil, "git", "ls-tree", "-r", "--name-only", format1)) {
+	for file := range strings.FieldsSeq(must(t, r.dir, nil, "git", "ls-tree", "-r", "--name-only", commit)) {
 		f := folder(path.Dir(file))
 		if path.Base(file) != "go.mod" || !f.public() || f == command {
 			continue

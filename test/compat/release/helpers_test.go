@@ -11,11 +11,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The released commits, by the format of what they store in Redis.
-const (
-	format0 = "8fb6be4"
-	format1 = "8db097d"
-)
+// format0 is the first release. It has one kind of lock, and an older format in Redis.
+const format0 = "8fb6be4"
+
+// format1 lists the releases that have today's format, the oldest first.
+var format1 = []string{"8db097d", "48f6ff0"}
+
+// releases lists all of them.
+var releases = append([]string{format0}, format1...)
 
 // patience is a time that only a hang reaches.
 const patience = time.Minute
@@ -23,6 +26,9 @@ const patience = time.Minute
 // checkout returns the repository that the tests are part of.
 func checkout(t *testing.T) *repository {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("builds whole modules, which is too slow for -short")
+	}
 	r, err := open(".", io.Discard)
 	require.NoError(t, err)
 	return r

@@ -30,9 +30,9 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// build builds programs before a test starts anything that has a time limit.
-func build(t *testing.T, commits ...string) {
-	for _, commit := range commits {
+// build builds all programs before a test starts anything that has a time limit.
+func build(t *testing.T) {
+	for _, commit := range append(releases, current) {
 		program(t, commit)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/redislock/redislock/internal/redistest"
 )
 
-// The permissions that docs/redis.md lists at format1. Operators have copied them, so this line never changes.
+// The permissions that docs/redis.md lists at 8db097d. Operators have copied them, so this line never changes.
 const documentedACL = `resetchannels ~app:* ~redislock:* &redislock:* &__keyspace@*__:app:*
 	+set +get +mget +incr +incrby +del +exists +pexpire +pttl +time +zadd +zpopmin +zrange +zrank +zrem +zremrangebyrank
 	+zscore +eval +evalsha +publish +pubsub|numsub +subscribe +unsubscribe +ping`
@@ -52,8 +52,8 @@ func (s site) awaitWaiters(t *testing.T, key string, n int64) {
 
 // A release and the checkout hand a key to each other in the order of the line, whichever of them holds and waits.
 func TestReleasesAreServedInTheirTurn(t *testing.T) {
-	build(t, format0, format1, current)
-	for _, old := range []string{format0, format1} {
+	build(t)
+	for _, old := range releases {
 		for _, order := range []string{"on", "no", "ono", "non", "nonon", "onoon", "nnoon", "oonno"} { // the holder first; o is old
 			t.Run(old+"/"+order, func(t *testing.T) {
 				s := newSite(t, "")
@@ -93,8 +93,8 @@ func TestReleasesAreServedInTheirTurn(t *testing.T) {
 // A process of a release and one of the checkout contend for one key, with three callers each.
 func TestReleasesShareALine(t *testing.T) {
 	const locks = 600
-	build(t, format0, format1, current)
-	for _, old := range []string{format0, format1} {
+	build(t)
+	for _, old := range releases {
 		t.Run(old, func(t *testing.T) {
 			s, commits := newSite(t, ""), []string{old, current}
 			gate := s.start(t, current, "obey") // holds the key until all wait
@@ -138,7 +138,7 @@ func TestReleasesShareALine(t *testing.T) {
 
 // What a release has stored opens in the checkout. During a roll-out the reverse happens too.
 func TestWhatIsStoredOpens(t *testing.T) {
-	build(t, format1, current)
+	build(t)
 	const want = `resumed with a higher token: true
 handle is used up: true
 limit and permits held: 3 2
@@ -151,21 +151,23 @@ fence in SQL: true <nil>
 replayed: 201 /orders/1 first answer
 another request with that key: 422
 `
-	for _, commits := range [][2]string{{format1, current}, {current, format1}} {
-		t.Run(commits[0]+" to "+commits[1], func(t *testing.T) {
-			s, dir := newSite(t, ""), t.TempDir()
-			start(t, commits[0], s.url, "store", dir).finish(t)
-			require.Equal(t, want, start(t, commits[1], s.url, "open", dir).finish(t))
-		})
+	for _, old := range format1 {
+		for _, commits := range [][2]string{{old, current}, {current, old}} {
+			t.Run(commits[0]+" to "+commits[1], func(t *testing.T) {
+				s, dir := newSite(t, ""), t.TempDir()
+				start(t, commits[0], s.url, "store", dir).finish(t)
+				require.Equal(t, want, start(t, commits[1], s.url, "open", dir).finish(t))
+			})
+		}
+		s := newSite(t, "")
+		require.Equal(t, s.start(t, old, "schemas").finish(t), s.start(t, current, "schemas").finish(t),
+			"users have made the tables of %s, and test/compat/fence tries only the current ones", old)
 	}
-	s := newSite(t, "")
-	require.Equal(t, s.start(t, format1, "schemas").finish(t), s.start(t, current, "schemas").finish(t),
-		"users have made these tables, and test/compat/fence tries only the current ones")
 }
 
 // What the documented permissions allow with the release, they allow with the checkout.
 func TestDocumentedPermissionsSuffice(t *testing.T) {
-	build(t, format1, current)
+	build(t)
 	for rights, features := range map[string][]string{
 		"":                            {"handover", "expiry", "crowd", "options", "readers", "permits", "several", "handles", "break"},
 		"+hset +hget +hexists +hmget": {"leaders"},
@@ -174,7 +176,7 @@ func TestDocumentedPermissionsSuffice(t *testing.T) {
 		"+scan +getrange":             {"listing"},
 	} {
 		for _, feature := range features {
-			for _, commit := range []string{format1, current} {
+			for _, commit := range append(format1, current) {
 				t.Run(feature+"/"+commit, func(t *testing.T) { newSite(t, rights).start(t, commit, "use", feature).finish(t) })
 			}
 		}
