@@ -13,18 +13,15 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 )
 
 // A bench is a copy of the repository in which one mutant is tested at a time.
 type bench struct {
-	root   string
-	schema string // the root of the schema, which all benches share
-	active string // the mutant of the schema that is being tested
-	all    bool
-	seeds  int           // run the simulation, with so many; or 0
-	chaos  time.Duration // run the chaos run, for at most so long; or 0
+	root  string
+	all   bool
+	seeds int           // run the simulation, with so many; or 0
+	chaos time.Duration // run the chaos run, for at most so long; or 0
 }
 
 // result is what became of a mutant.
@@ -38,7 +35,7 @@ type result struct {
 const (
 	allLimit = 5 * time.Minute
 
-	// unbrokenLimit is how long a part of the tests may take on the unbroken library, also on a busy machine.
+	// unbrokenLimit is how long the tests of a package may take on the unbroken library, also on a busy machine.
 	unbrokenLimit = 15 * time.Minute
 
 	// slack is how many times as long as on the unbroken library a test may take,
@@ -60,7 +57,7 @@ var (
 	routine = regexp.MustCompile(`(?m)^ *(=== [A-Z]+|--- PASS:) .*\n`)
 )
 
-// unbroken compiles the schema, and checks that all tests that are to fail on a mutant pass without.
+// unbroken checks that all tests that are to fail on a mutant pass without.
 func (b *bench) unbroken(ctx context.Context, mutants []*mutant) error {
 	type build struct {
 		pkg  string
@@ -76,11 +73,12 @@ func (b *bench) unbroken(ctx context.Context, mutants []*mutant) error {
 		builds[of][test] = true
 	}
 	for of, tests := range builds {
-		binary, err := compile(ctx, b.schema, of.pkg, of.race)
+		binary, err := compile(ctx, b.root, of.pkg, of.race)
 		if err != nil {
 			return fmt.Errorf("the unbroken library: %w", err)
 		}
-		output, err := b.execAll(ctx, binary, of.pkg, slices.Sorted(maps.Keys(tests)))
+		pattern := "^(" + strings.Join(slices.Sorted(maps.Keys(tests)), "|") + ")$"
+		output, err := b.exec(ctx, binary, of.pkg, pattern, 1, unbrokenLimit)
 		if err != nil {
 			return fmt.Errorf("tests fail on the unbroken library: %w\n%s", err, routine.ReplaceAllString(output, ""))
 		}
@@ -102,27 +100,6 @@ func (b *bench) unbroken(ctx context.Context, mutants []*mutant) error {
 	return nil
 }
 
-// execAll runs tests in several processes at a time, as they wait more than they work.
-func (b *bench) execAll(ctx context.Context, binary, pkg string, tests []string) (string, error) {
-	const processes = 4
-	var (
-		outputs [processes]string
-		errs    [processes]error
-		running sync.WaitGroup
-	)
-	for i := range min(processes, len(tests)) {
-		var names []string
-		for j := i; j < len(tests); j += processes {
-			names = append(names, tests[j])
-		}
-		running.Go(func() {
-			outputs[i], errs[i] = b.exec(ctx, binary, pkg, "^("+strings.Join(names, "|")+")$", 1, unbrokenLimit)
-		})
-	}
-	running.Wait()
-	return strings.Join(outputs[:], "\n"), errors.Join(errs[:]...)
-}
-
 // try tests one mutant.
 func (b *bench) try(ctx context.Context, m *mutant) (r result) {
 	began := time.Now()
@@ -139,11 +116,10 @@ func (b *bench) try(ctx context.Context, m *mutant) (r result) {
 	if b.chaos > 0 {
 		return b.hunt(ctx, m, undo)
 	}
-	binary, err := b.binaryFor(ctx, m)
+	binary, err := compile(ctx, b.root, m.pkg, m.race)
 	if err != nil {
 		return result{err: err}
 	}
-	b.active = m.name
 	test, count, limit := "^"+strings.ReplaceAll(m.test, "/", "$/^")+"$", m.count, m.limit
 	if b.all {
 		test, count, limit = ".", 1, allLimit
@@ -159,30 +135,9 @@ func (b *bench) try(ctx context.Context, m *mutant) (r result) {
 	return r
 }
 
-// binaryFor returns the test binary for a mutant that has been applied.
-func (b *bench) binaryFor(ctx context.Context, m *mutant) (string, error) {
-	if m.inSchema {
-		return binaryOf(b.schema, m.pkg, m.race), nil
-	}
-	if b.all {
-		return compile(ctx, b.root, m.pkg, m.race)
-	}
-	name, _, _ := strings.Cut(m.test, "/")
-	putBack, err := prune(filepath.Join(b.root, filepath.FromSlash(m.pkg)), name)
-	if err != nil {
-		return "", errors.Join(err, putBack())
-	}
-	binary, err := compile(ctx, b.root, m.pkg, m.race)
-	return binary, errors.Join(err, putBack())
-}
-
-func binaryOf(root, pkg string, race bool) string {
-	return filepath.Join(root, filepath.FromSlash(pkg), fmt.Sprintf("race-%t.test", race))
-}
-
 // compile builds the test binary of a package, with the compiler told to hurry.
 func compile(ctx context.Context, root, pkg string, race bool) (string, error) {
-	binary := binaryOf(root, pkg, race)
+	binary := filepath.Join(root, "mutant.test")
 	args := []string{"test", "-c", "-gcflags=github.com/redislock/redislock/...=-N -l -dwarf=0", "-ldflags=-s -w", "-vet=off", "-o", binary}
 	if race {
 		args = append(args, "-race")
@@ -200,13 +155,13 @@ func (b *bench) exec(ctx context.Context, binary, pkg, test string, count int, l
 	// The binary keeps to the limit by itself, and tells then what it was at.
 	ctx, cancel := context.WithTimeout(ctx, limit+10*time.Second)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.failfast", "-test.run="+test,
+	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.failfast", "-test.parallel=4", "-test.run="+test,
 		"-test.count="+strconv.Itoa(count), "-test.timeout="+limit.String())
 	if b.seeds > 0 {
 		cmd.Args = append(cmd.Args, "-seeds="+strconv.Itoa(b.seeds), "-limit=1")
 	}
 	cmd.Dir = filepath.Join(b.root, filepath.FromSlash(pkg))
-	cmd.Env = append(os.Environ(), "PWD="+cmd.Dir, activeVariable+"="+b.active, rootVariable+"="+b.root)
+	cmd.Env = append(os.Environ(), "PWD="+cmd.Dir)
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
 	cmd.WaitDelay = time.Second // a process that a test has left behind may hold the pipe

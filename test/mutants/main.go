@@ -1,7 +1,7 @@
 // Mutants breaks the library on purpose, one way at a time, and demands that a
 // test notices each.
 //
-//	go run ./mutants [-run regexp] [-share i/n] [-jobs n] [-all | -seeds n | -chaos time] [-v]
+//	go run ./mutants [-run regexp] [-jobs n] [-all | -seeds n | -chaos time] [-v]
 //	go run ./mutants -check [-run regexp]
 //
 // Run it in the folder test. It needs what the tests need: a redis-server.
@@ -14,8 +14,8 @@
 //
 // breaks names the guarantee, as docs/guarantees.md has it, and says in which way.
 // caught names the one test that has to fail, the narrowest and quickest there
-// is, in test/integration or, as in "caught: test/simulation TestLine", in
-// another package. Optional are:
+// is, in a package of test/integration or, as in "caught: test/simulation TestLine", in
+// another. Optional are:
 //
 //	count: 20     how often the test is run at most, where chance is involved
 //	limit: 5s     the time limit, where the test fails by hanging (default 20s)
@@ -27,7 +27,7 @@
 // change, and run it alone: go run ./mutants -run name. If no test fails, write
 // that test first.
 //
-// With -check no test runs; the program only checks that each patch applies and compiles.
+// With -check no test runs; the program only checks that each patch applies and names a test that exists.
 //
 // With -seeds n the simulation takes the place of the tests: after how many seeds,
 // of n, does it notice each mutant? It need not notice all.
@@ -57,14 +57,13 @@ var patches embed.FS
 
 func main() {
 	only := flag.String("run", "", "only mutants whose name matches this regular `expression`")
-	share := flag.String("share", "1/1", "only the i-th of n `parts`, such as 2/3: every n-th mutant")
 	jobs := flag.Int("jobs", 1, "mutants tested at a `time`")
 	all := flag.Bool("all", false, "run all tests of the package, not only the one named: slow")
 	seeds := flag.Int("seeds", 0, "run the simulation instead of the tests: tell which of `n` seeds is the first to notice")
 	chaos := flag.Duration("chaos", 0, "run the chaos run instead of the tests, for at most so long a `time` for each mutant that names a fault")
 	table := flag.String("report", "", "`page` to write the table of -chaos into, between its marks, if all were caught")
 	verbose := flag.Bool("v", false, "show what the tests print")
-	check := flag.Bool("check", false, "run no test, but see that the patches apply and compile")
+	check := flag.Bool("check", false, "run no test, but see that the patches apply and their tests exist")
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
@@ -72,7 +71,7 @@ func main() {
 	if *check {
 		err = checkAll(*only)
 	} else {
-		err = run(ctx, *only, *share, *jobs, bench{all: *all, seeds: *seeds, chaos: *chaos}, *table, *verbose)
+		err = run(ctx, *only, *jobs, bench{all: *all, seeds: *seeds, chaos: *chaos}, *table, *verbose)
 	}
 	stop()
 	if err != nil {
@@ -81,7 +80,7 @@ func main() {
 	}
 }
 
-// checkAll sees that mutants apply and compile.
+// checkAll sees that mutants apply, and that their tests exist.
 func checkAll(only string) error {
 	pattern, err := regexp.Compile(only)
 	if err != nil {
@@ -100,18 +99,14 @@ func checkAll(only string) error {
 		return err
 	}
 	defer os.RemoveAll(temp)
-	if err := copyTree(root, temp, mutants); err != nil {
-		return err
-	}
-	c, err := newChecker(root, temp)
-	if err != nil {
+	if err := copyTree(root, temp); err != nil {
 		return err
 	}
 	var errs []error
 	for _, m := range mutants {
 		undo, err := m.apply(temp)
 		if err == nil {
-			err = c.compiles(m)
+			err = m.findTest(root)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", m.name, err))
@@ -123,12 +118,12 @@ func checkAll(only string) error {
 	if errs != nil {
 		return fmt.Errorf("%d of %d cannot be used:\n%w", len(errs), len(mutants), errors.Join(errs...))
 	}
-	fmt.Printf("%d mutants apply and compile\n", len(mutants))
+	fmt.Printf("%d mutants apply\n", len(mutants))
 	return nil
 }
 
 // run tests mutants on benches like the one that is given.
-func run(ctx context.Context, only, share string, jobs int, like bench, table string, verbose bool) error {
+func run(ctx context.Context, only string, jobs int, like bench, table string, verbose bool) error {
 	pattern, err := regexp.Compile(only)
 	if err != nil {
 		return err
@@ -145,9 +140,6 @@ func run(ctx context.Context, only, share string, jobs int, like bench, table st
 	mutants, err := load(patches, pattern)
 	if err == nil && like.chaos > 0 {
 		mutants, err = underChaos(mutants)
-	}
-	if err == nil {
-		mutants, err = part(mutants, share)
 	}
 	if err != nil {
 		return err
@@ -168,22 +160,20 @@ func run(ctx context.Context, only, share string, jobs int, like bench, table st
 	defer leave()
 
 	began := time.Now()
-	like.schema = filepath.Join(temp, "schema")
 	benches := make(chan *bench, jobs)
 	for i := range jobs {
 		b := like
 		b.root = filepath.Join(temp, fmt.Sprint(i))
-		if err := copyTree(root, b.root, mutants); err != nil {
+		if err := copyTree(root, b.root); err != nil {
 			return err
 		}
 		benches <- &b
 	}
 	if like.chaos == 0 { // else each mutant is compared with the unbroken library by itself
-		if err := copyTree(root, like.schema, mutants); err != nil {
-			return err
-		}
-		if err := writeSchema(like.schema, mutants); err != nil {
-			return err
+		for _, m := range mutants {
+			if err := m.findTest(root); err != nil {
+				return fmt.Errorf("%s: %w", m.name, err)
+			}
 		}
 		b := <-benches
 		if err := b.unbroken(ctx, mutants); err != nil {
@@ -227,20 +217,6 @@ func run(ctx context.Context, only, share string, jobs int, like bench, table st
 		return writeTable(table, mutants, all)
 	}
 	return nil
-}
-
-// part returns the i-th of n parts of equal size, share being i/n.
-func part(mutants []*mutant, share string) (some []*mutant, err error) {
-	var i, n int
-	if _, err := fmt.Sscanf(share, "%d/%d", &i, &n); err != nil || i < 1 || i > n {
-		return nil, fmt.Errorf("share %q: want i/n, i from 1 to n", share)
-	}
-	for at, m := range mutants {
-		if at%n == i-1 {
-			some = append(some, m)
-		}
-	}
-	return some, nil
 }
 
 // report prints a row of the table.
@@ -303,13 +279,8 @@ func enter(dir string) (string, func(), error) {
 }
 
 // copyTree copies what the mutants and their tests need of the repository.
-func copyTree(from, to string, mutants []*mutant) error {
-	left := map[string]bool{".git": true, "examples": true, "test/mutants": true, "test": true}
-	for _, m := range mutants {
-		if strings.HasPrefix(m.pkg, "test/") {
-			delete(left, "test")
-		}
-	}
+func copyTree(from, to string) error {
+	left := map[string]bool{".git": true, "examples": true, "test/mutants": true}
 	return filepath.WalkDir(from, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err

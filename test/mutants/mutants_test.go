@@ -5,63 +5,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 )
-
-// A patch that has come to differ from the code shows here already, in no time.
-func TestPatchesApply(t *testing.T) {
-	mutants, err := load(patches, regexp.MustCompile(""))
-	if err != nil {
-		t.Fatal(err)
-	}
-	root, err := findRoot()
-	if err != nil {
-		t.Fatal(err)
-	}
-	copied := t.TempDir()
-	if err := copyTree(root, copied, mutants); err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range mutants {
-		undo, err := m.apply(copied)
-		if err != nil {
-			t.Errorf("%s: %v", m.name, err)
-		}
-		if err := undo(); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-func TestPartsAreTheWhole(t *testing.T) {
-	mutants, err := load(patches, regexp.MustCompile(""))
-	if err != nil {
-		t.Fatal(err)
-	}
-	seen := make(map[*mutant]bool)
-	for _, share := range []string{"1/3", "2/3", "3/3"} {
-		some, err := part(mutants, share)
-		if err != nil || len(some) < len(mutants)/3 {
-			t.Errorf("%s: %d, %v", share, len(some), err)
-		}
-		for _, m := range some {
-			if seen[m] {
-				t.Errorf("%s is in two parts", m.name)
-			}
-			seen[m] = true
-		}
-	}
-	if len(seen) != len(mutants) {
-		t.Errorf("%d of %d", len(seen), len(mutants))
-	}
-	for _, share := range []string{"", "0/3", "4/3", "x", "1/0", "-1/-1"} {
-		if _, err := part(mutants, share); err == nil {
-			t.Errorf("%q: no error", share)
-		}
-	}
-}
 
 const header = "breaks: G1 a lie\ncaught: TestLie\n"
 
@@ -82,6 +28,21 @@ func TestPatchThatCannotBeUsedIsAnError(t *testing.T) {
 		if _, err := parse(name, text); err == nil {
 			t.Errorf("%s: no error", name)
 		}
+	}
+}
+
+func TestTestIsFoundInItsPackage(t *testing.T) {
+	root, err := findRoot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := &mutant{pkg: "test/integration/*", test: "TestSuite/single/TryLock"}
+	if err := m.findTest(root); err != nil || m.pkg != "test/integration/suite" {
+		t.Errorf("%s, %v", m.pkg, err)
+	}
+	m = &mutant{pkg: "test/integration/*", test: "TestSui"}
+	if err := m.findTest(root); err == nil {
+		t.Errorf("a test that does not exist is found in %s", m.pkg)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -16,15 +17,13 @@ import (
 type mutant struct {
 	name   string // of its file
 	breaks string
-	pkg    string // folder of the package that is tested
+	pkg    string // folder of the package that is tested; a pattern until findTest
 	test   string // maybe with subtests, by slashes
 	count  int
 	limit  time.Duration
 	race   bool
 	fault  string // that the chaos run notices it amid: a regular expression, or empty
 	hunks  []hunk
-
-	inSchema bool // see schema.go
 }
 
 // A hunk is one change to one file. Where it goes is told by the lines that it
@@ -62,6 +61,26 @@ func load(files fs.FS, only *regexp.Regexp) (mutants []*mutant, err error) {
 	return mutants, nil
 }
 
+// findTest sets pkg to the package that has the mutant's test.
+func (m *mutant) findTest(root string) error {
+	name, _, _ := strings.Cut(m.test, "/")
+	files, err := fs.Glob(os.DirFS(root), path.Join(m.pkg, "*_test.go"))
+	if err != nil {
+		return err
+	}
+	for _, file := range files {
+		text, err := os.ReadFile(filepath.Join(root, file))
+		if err != nil {
+			return err
+		}
+		if strings.Contains(string(text), "\nfunc "+name+"(") {
+			m.pkg = path.Dir(file)
+			return nil
+		}
+	}
+	return fmt.Errorf("there is no test %s in %s", name, m.pkg)
+}
+
 // simulate has the simulation tested instead of the test that is named.
 func (m *mutant) simulate(seeds int) {
 	m.pkg, m.test, m.race, m.count = "test/simulation", "TestSeeds", false, 1
@@ -69,7 +88,7 @@ func (m *mutant) simulate(seeds int) {
 }
 
 func parse(name, text string) (*mutant, error) {
-	m := &mutant{name: name, pkg: "test/integration", count: 1, limit: 20 * time.Second}
+	m := &mutant{name: name, pkg: "test/integration/*", count: 1, limit: 20 * time.Second}
 	header, diff, found := strings.Cut("\n"+text, "\n--- ")
 	if !found {
 		return nil, errors.New("no diff")
