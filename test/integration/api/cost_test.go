@@ -23,14 +23,18 @@ import (
 
 func TestUncontendedLockAndUnlockAreTwoRoundTrips(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
-		require.NoError(t, harness.Acquire(t, b.Manager, "key", time.Minute).Unlock()) // connections, scripts
-		synctest.Wait()
-		before := b.Writes.Load()
-		for range 100 {
-			require.NoError(t, harness.Acquire(t, b.Manager, "key", time.Minute).Unlock())
+		for _, lock := range []func(context.Context, string, time.Duration, ...redislock.LockOption) *redislock.Lock{b.Manager.Lock, b.Manager.RLock} {
+			writes := func(n int) int64 {
+				before := b.Writes.Load()
+				for range n {
+					harness.Serve(t, lock(ctx, "key", time.Minute))
+				}
+				synctest.Wait()
+				return b.Writes.Load() - before
+			}
+			writes(3) // connections, scripts
+			require.EqualValues(t, 200, writes(100))
 		}
-		synctest.Wait()
-		require.LessOrEqual(t, b.Writes.Load()-before, int64(200+2), "two each, and the first call of a script takes two more")
 	})
 }
 
