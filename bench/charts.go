@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 )
 
 // charts are what there is to see.
@@ -108,4 +109,72 @@ func barsOf[G any](peers []string, groups []G, bar func(group G, peer string) (f
 		}
 	}
 	return all
+}
+
+// ways returns the names that a scenario has on loopback and over networks, as far as it was measured.
+func (s samples) ways(scenario string) (names []string) {
+	for _, name := range s.scenarios() {
+		if on, _ := wayOf(name); on == scenario {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// networkCharts show locks a second over the round trip, of those who were measured with each.
+func (s samples) networkCharts() (all []chart) {
+	for i, title := range []string{
+		"Locks a second of 16 goroutines, by round trip, against SET NX PX (= 1)",
+		"Locks a second by round trip: one key, 8 x 8 callers in line process by process",
+	} {
+		ways := s.ways(plotted[i])
+		if len(ways) < 2 {
+			continue
+		}
+		c := s.chart(ways, func(scenario, peer string) (float64, string) {
+			us := s.of(scenario, peer, "pairs/s")
+			if i == 0 {
+				ratio := s.ratio(scenario, peer, rawPeer.name, "pairs/s")
+				return orNone(ratio), short(us.median)
+			}
+			return orNone(us), short(us.median)
+		})
+		c.bars = slices.DeleteFunc(c.bars, func(b bars) bool { return slices.ContainsFunc(b.values, math.IsNaN) })
+		c.title = title
+		c.file, c.axis, c.line = "network-uncontended.svg", "times SET NX PX", 1
+		if i == 1 {
+			c.file, c.axis, c.line, c.log, c.floor = "network-contended.svg", "locks/s", 0, true, 10
+		}
+		for _, name := range ways {
+			_, roundTrip := wayOf(name)
+			if roundTrip == "" {
+				roundTrip = "loopback"
+			}
+			c.groups = append(c.groups, roundTrip)
+		}
+		all = append(all, c)
+	}
+	return all
+}
+
+// serviceChart shows the percentiles of the wait for a hot key under the highest load.
+func (s samples) serviceChart() chart {
+	scenario := atRoundTrip(fmt.Sprint(ofService, "/", slices.Max(serviceRates)), far)
+	c := chart{file: "service.svg", axis: "ms", log: true, floor: 1, title: "Wait for a hot key by percentile: " + describeService(scenario)}
+	for _, p := range percentiles {
+		c.groups = append(c.groups, fmt.Sprint(p, "th"))
+	}
+	c.bars = barsOf(s.peers(scenario), percentiles, func(p int, peer string) (float64, string) {
+		wait := orNone(s.of(scenario, peer, waitFigure("hot", p))) / 1000
+		return wait, twoDigits(wait)
+	})
+	return c
+}
+
+// twoDigits writes a number that has to fit on a narrow bar.
+func twoDigits(n float64) string {
+	if n < 10 {
+		return fmt.Sprintf("%.1f", n)
+	}
+	return thousands(n)
 }

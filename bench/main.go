@@ -27,7 +27,7 @@ func main() {
 		peers = flag.String("peers", ".", "regular expression of the peers to measure")
 		o     = options{}
 		from  = flag.String("from", "", "results.json of a run to report on, in place of a new run")
-		out   = flag.String("out", "", "folder for results.json, results.md with all tables, and results.txt for benchstat; empty: none")
+		out   = flag.String("out", "", "folder for results.json, results.md with the targets, and results.txt for benchstat; empty: none")
 		page  = flag.String("report", "", "page to write the summary into, between its marks; empty: none")
 		merge = flag.Bool("merge", false, "with -out: keep what its results.json has of scenarios that are not measured now")
 		ways  = flag.String("round-trip", "", "by how much longer to make round trips, such as 0,1ms,2.3ms: all is measured with each; empty: all without, and some with a few")
@@ -67,7 +67,7 @@ func main() {
 		if earlier != nil {
 			r = r.merge(earlier)
 		}
-		fmt.Print(r.report(), r.onSeveralServers(), r.besideEarlier())
+		fmt.Print(r.benchmarks(), "\n", r.report(), r.besideEarlier())
 		return r.publish(*out, *page, *plots)
 	}()
 	if err != nil {

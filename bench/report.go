@@ -26,18 +26,14 @@ func (r *results) writeSummary(path string) error {
 	return os.WriteFile(path, []byte(before+begin+r.summary()+end+after), 0o644)
 }
 
-// page returns all tables and plots, as a page in this folder.
+// page returns the report and all plots, as a page in this folder.
 func (r *results) page() string {
 	d := new(document)
 	d.text("# Benchmark results")
-	d.text("`make bench` writes this page. [README.md](README.md) describes the scenarios and the rules, and\n" +
-		"[docs/performance.md](../docs/performance.md) has the summary. A range in brackets gives the lowest and the highest round.")
-	for _, part := range [][2]string{{"One server", r.report()}, {"Quorum and cluster", r.onSeveralServers()}} {
-		if part[1] != "" {
-			d.WriteString("## " + part[0] + "\n\n" + part[1])
-		}
-	}
-	d.text("## Plots")
+	d.text("`make bench` writes this page. [figures.txt](figures.txt) has every figure, [README.md](README.md) the scenarios and\n" +
+		"the rules, and [docs/performance.md](../docs/performance.md) the summary.")
+	d.WriteString(r.report())
+	d.title("Plots")
 	for _, c := range r.Samples.charts() {
 		if len(c.bars) > 0 {
 			d.text("![%s](../docs/performance/%s)", c.title, c.file)
@@ -46,67 +42,20 @@ func (r *results) page() string {
 	return strings.TrimSuffix(d.String(), "\n")
 }
 
-// report returns all tables about a single server, in Markdown.
+// report returns the targets, the failures and everybody's settings, in Markdown.
 func (r *results) report() string {
-	d := r.document(single)
-	if len(d.samples) == 0 {
-		return ""
-	}
+	d := r.document()
 	d.targets()
-	d.service()
-	d.throughput()
-	d.network()
-	d.latency()
-	d.costs()
-	d.growth()
-	d.scale(single)
-	d.fairness()
-	d.family()
-	d.parked()
-	d.takeOver()
-	d.renewal()
 	d.failures()
 	d.settings()
 	return d.String()
 }
 
-// onSeveralServers returns the tables about quorums and clusters.
-func (r *results) onSeveralServers() string {
-	d := r.document(quorum, cluster)
-	if len(d.samples) == 0 {
-		return ""
-	}
-	d.quorum()
-	d.cluster()
-	d.scale(cluster)
-	d.network()
-	d.failures()
-	d.settings()
-	return d.String()
-}
-
-// document begins one about topologies: it tells of which runs its figures are.
-func (r *results) document(on ...topology) *document {
-	d := new(document)
-	about := func(scenario string) bool { return slices.Contains(on, topologyOf(scenario)) }
-	for _, one := range r.Samples {
-		if about(one.Scenario) && one.Peer != earlierName {
-			d.samples = append(d.samples, one)
-		}
-	}
-	for _, c := range everywhere() {
-		if slices.Contains(on, c.on) {
-			d.contenders = append(d.contenders, c)
-		}
-	}
-	var runs []run
-	for _, run := range r.runs() {
-		run.Scenarios = slices.DeleteFunc(slices.Clone(run.Scenarios), func(scenario string) bool { return !about(scenario) })
-		if len(run.Scenarios) > 0 {
-			runs = append(runs, run)
-		}
-	}
-	for i, run := range runs {
+// document begins one with the runs that its figures are of.
+func (r *results) document() *document {
+	d := &document{contenders: everywhere()}
+	d.samples = slices.DeleteFunc(slices.Clone(r.Samples), func(one sample) bool { return one.Peer == earlierName })
+	for i, run := range r.runs() {
 		which := ""
 		if i > 0 {
 			which = strings.Join(run.Scenarios, ", ") + ", of a run of their own: "
@@ -143,7 +92,7 @@ type document struct {
 }
 
 func (d *document) text(format string, a ...any)  { fmt.Fprintf(d, format+"\n\n", a...) }
-func (d *document) title(format string, a ...any) { d.text("### "+format, a...) }
+func (d *document) title(format string, a ...any) { d.text("## "+format, a...) }
 
 // table writes rows of cells under a head; the first column is text.
 func (d *document) table(head []string, rows [][]string) {
@@ -161,66 +110,9 @@ func (d *document) table(head []string, rows [][]string) {
 	d.WriteByte('\n')
 }
 
-// A column shows figures of one scenario.
-type column struct {
-	head, scenario string
-	cell           func(of func(figure string) summary) string
-}
-
-// byPeer writes a table with a row for each who took part in any of the columns'
-// scenarios.
-func (d *document) byPeer(columns ...column) {
-	head := []string{""}
-	for _, c := range columns {
-		head = append(head, c.head)
-	}
-	var rows [][]string
-	for _, peer := range d.samples.peers("") {
-		row, took := []string{peer}, false
-		if peer == redislockPeer.name {
-			row[0] = "**" + peer + "**"
-		}
-		for _, c := range columns {
-			cell := "–"
-			for _, one := range d.samples {
-				if one.Scenario == c.scenario && one.Peer == peer && one.Failure == "" {
-					cell, took = c.cell(func(figure string) summary { return d.samples.of(c.scenario, peer, figure) }), true
-					break
-				}
-			}
-			row = append(row, cell)
-		}
-		if took {
-			rows = append(rows, row)
-		}
-	}
-	d.table(head, rows)
-}
-
-// shown reports whether any of the scenarios was measured on loopback.
-func (d *document) shown(prefix string) bool {
-	for _, s := range d.samples.scenarios() {
-		if _, roundTrip := wayOf(s); roundTrip == "" && strings.HasPrefix(s, prefix) {
-			return true
-		}
-	}
-	return false
-}
-
 // median shows the median of a figure, in units of so much.
 func median(figure string, unit float64) func(func(string) summary) string {
 	return func(of func(string) summary) string { return short(of(figure).median / unit) }
-}
-
-// ranged shows the median of a figure, and between what the rounds lay.
-func ranged(figure string) func(func(string) summary) string {
-	return func(of func(string) summary) string {
-		s := of(figure)
-		if s.rounds == 1 {
-			return short(s.median)
-		}
-		return fmt.Sprintf("%s (%s–%s)", short(s.median), short(s.least), short(s.most))
-	}
 }
 
 // several shows several cells as one.

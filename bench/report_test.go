@@ -142,7 +142,7 @@ func TestSummaryGoesBetweenItsMarks(t *testing.T) {
 	require.ErrorContains(t, r.writeSummary(page), "lacks the marks")
 }
 
-// The summary compares with the fastest library, not with a floor, and does not hide a missed target.
+// The summary compares with the fastest library, not with a floor. The report does not hide a missed target.
 func TestSummaryNamesTheBestPeerAndWhatWasMissed(t *testing.T) {
 	r := someResults()
 	r.Commit = "abc1234"
@@ -150,27 +150,23 @@ func TestSummaryNamesTheBestPeerAndWhatWasMissed(t *testing.T) {
 	text := r.summary()
 	require.Contains(t, text, "Commit `abc1234`")
 	require.Contains(t, text, "| 16 | 1,500 / 4,500 (rueidislock): **0.33** | – |\n")
-	require.Contains(t, text, "| uncontended, 16 goroutines: 1.2 times rueidislock | 1,500/s | 4,500/s |")
+	require.Contains(t, r.report(), "| uncontended, 16 goroutines: 1.2 times rueidislock | 1,500/s | 4,500/s | 0.33 (0.25–0.40) | **no** |")
 	require.NotContains(t, text, "quorum of three", "which was not measured")
 }
 
-func TestReportHasRangesAndFailures(t *testing.T) {
-	text := someResults().report()
-	require.Contains(t, text, "| **redislock** | 2,000 |")
-	require.Contains(t, text, "| redsync | 2,500 (2,000–3,000) |")
-	require.Contains(t, text, "- uncontended/1, redislock: hangs (rounds: 1)\n")
+func TestReportHasFailures(t *testing.T) {
+	require.Contains(t, someResults().report(), "- uncontended/1, redislock: hangs (rounds: 1)\n")
 }
 
-// Who was not served at all has a row too, which says how many were stuck.
+// Who was not served at all has figures too, which say how many were stuck.
 func TestDeadlockIsReported(t *testing.T) {
 	r := newResults()
 	r.Samples = samples{
 		{Scenario: "several/2of6", Peer: redislockPeer.name, Figures: figures{"pairs/s": 100, "hung": 0}},
 		{Scenario: "several/2of6", Peer: redsyncPeer.name, Figures: figures{"pairs/s": 0, "hung": 60}},
 	}
-	require.Contains(t, r.report(), "| redsync | 0 | 60 | – | – |\n")
+	require.Contains(t, r.benchmarks(), "BenchmarkSeveral/shape=2of6/lib=redsync 1 60 hung 0 pairs/s\n")
 	require.Contains(t, r.report(), "- several/2of6, redsync: callers were still waiting seconds after all others had finished, in a deadlock (rounds: 1)\n")
-	require.NotContains(t, r.report(), "permits")
 }
 
 func TestResultsAreReadAsTheyWereWritten(t *testing.T) {
@@ -219,7 +215,6 @@ func TestServiceIsJudgedAgainstTheShortestWaitOfOthers(t *testing.T) {
 	require.False(t, free.reached)
 	require.Equal(t, name+", free key, median: at most 1.05 of redsync", free.target)
 	require.Contains(t, r.summary(), "| "+name+": hot key, 99th percentile, ms | 99 | 1,980 | – | 990 | – |\n")
-	require.Contains(t, r.report(), "| bsm/redislock | 500 | 990 | 2.10 | 2.10 | 0 |")
 	svg, err := r.Samples.serviceChart().svg()
 	require.NoError(t, err)
 	require.Contains(t, string(svg), ">1,980<")
@@ -270,20 +265,11 @@ func someTopologies() *results {
 	return r
 }
 
-func TestSeveralServersAreReportedApart(t *testing.T) {
-	r := someTopologies().merge(someResults())
-	require.Equal(t, someResults().report(), r.report(), "what was measured on one server")
-	text := r.onSeveralServers()
-	require.Equal(t, someTopologies().onSeveralServers(), text)
-	require.Equal(t, text, r.onSeveralServers(), "again")
+func TestReportCoversAllTopologies(t *testing.T) {
+	text := someTopologies().merge(someResults()).report()
+	require.Contains(t, text, "Redis 7.0.15")
 	require.Contains(t, text, "Redis 7.0.99")
-	require.Contains(t, text, "| **redislock** | 1 / 2 / 3 | 1 / 2 / 3 | – |")
-	require.Contains(t, text, "| redsync | 1 / 2 / 3 | none done in 4,000 | – |")
 	require.Contains(t, text, "- quorum/1-hung, redsync: callers were still waiting seconds after all others had finished (rounds: 2)\n")
-	require.Contains(t, text, "| cluster/1 | rueidislock |")
-	require.NotContains(t, text, "bsm/redislock:")
-	require.NotContains(t, text, "uncontended")
-	require.NotContains(t, text, "One key", "which was not measured")
 }
 
 func TestMergedResultsKeepTheOthersAndSayOfWhichRunTheyAre(t *testing.T) {
@@ -315,6 +301,6 @@ func TestMergedResultsKeepTheOthersAndSayOfWhichRunTheyAre(t *testing.T) {
 	require.Len(t, r.Added, 2)
 	require.Equal(t, []string{"quorum/1", "quorum/1-hung"}, r.Added[0].Scenarios)
 	require.Equal(t, []string{"cluster/1"}, r.Added[1].Scenarios)
-	require.Contains(t, r.onSeveralServers(), "cluster/1, of a run of their own: ")
+	require.Contains(t, r.report(), "cluster/1, of a run of their own: ")
 	require.Len(t, r.Samples, len(main.Samples)+len(someTopologies().Samples))
 }

@@ -2,7 +2,7 @@ package main
 
 import (
 	"fmt"
-	"slices"
+	"strings"
 )
 
 // headlines are the scenarios of the summary, described so that they need no legend.
@@ -36,13 +36,12 @@ var costs = []headlineFigure{
 
 // summary returns the few tables that docs/performance.md shows.
 func (r *results) summary() string {
-	d := r.document(single, quorum, cluster)
+	d := r.document()
 	d.headlineWaits()
 	d.headlineGoroutines()
 	d.headlineRates()
 	d.headlineCosts()
 	d.scale(single, cluster)
-	d.missedTargets()
 	return d.String()
 }
 
@@ -122,16 +121,52 @@ func (d *document) figureRows(libraries []string, figures []headlineFigure) (row
 	return rows
 }
 
-// missedTargets lists the targets that were measured and not reached.
-func (d *document) missedTargets() {
-	measured := slices.DeleteFunc(d.samples.targets(), func(v verdict) bool { return !v.measured })
-	missed := slices.DeleteFunc(slices.Clone(measured), func(v verdict) bool { return v.reached })
-	d.text("The run meets %d of %d targets.", len(measured)-len(missed), len(measured))
+// theService explains the scenario.
+const theService = "Requests arrive at random in 4 managers, and hold a lock for 2 ms. 320 a second go to 4 hot keys; the others have a key each."
+
+// describeService returns, for example, "1,000 requests a second, + 2.3 ms".
+func describeService(scenario string) string {
+	name, _ := wayOf(scenario)
+	_, rate, _ := strings.Cut(name, "/")
+	return fmt.Sprintf("%s requests a second, %s", thousands(number(rate)), nameOfWay(scenario))
+}
+
+// nameOfWay returns what the tables call the way over which a scenario was measured: "loopback", or "+ 1 ms".
+func nameOfWay(scenario string) string {
+	_, roundTrip := wayOf(scenario)
+	if roundTrip == "" {
+		return "loopback"
+	}
+	return "+ " + strings.Replace(roundTrip, "ms", " ms", 1)
+}
+
+// scale shows what many managers cost on the topologies, as far as that was measured.
+func (d *document) scale(on ...topology) {
 	var rows [][]string
-	for _, v := range missed {
-		rows = append(rows, []string{v.target, v.ours, v.against, v.ratio})
+	for _, on := range on {
+		for _, managers := range fleets {
+			of := func(figure string) summary { return d.samples.of(scaleName(on, managers), redislockPeer.name, figure) }
+			if of("connections/manager").rounds == 0 {
+				continue
+			}
+			name := thousands(float64(managers)) + ", one server"
+			if on == cluster {
+				name = thousands(float64(managers)) + ", cluster of three"
+			}
+			rows = append(rows, []string{
+				name, median("connections/manager", 1)(of), median("server-B/connection", 1000)(of), median("commands/pair", 1)(of),
+				several(median("in-B/pair", 1), median("out-B/pair", 1))(of), several(median("server-us/pair", 1), median("client-us/pair", 1))(of),
+				several(median(waitFigure("free", 50), 1000), median(waitFigure("free", 99), 1000))(of),
+			})
+		}
 	}
-	if rows != nil {
-		d.table([]string{"missed target", "redislock", "compared with", "ratio"}, rows)
+	if rows == nil {
+		return
 	}
+	d.text("Many managers on loopback, each with %d locks a second, one in ten of them on a shared key. Each has held a lock for long, "+
+		"and has waited for one, on every master. Commands include those inside scripts.", ratePerManager)
+	d.table([]string{
+		"managers", "connections of each", "Redis memory per connection, KB", "commands per lock", "bytes in / out",
+		"CPU of Redis / client, µs", "free key: median / 99th percentile, ms",
+	}, rows)
 }

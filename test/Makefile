@@ -3,6 +3,7 @@
 GO ?= go
 export GO
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
+BENCHSTAT = golang.org/x/perf/cmd/benchstat@v0.0.0-20260929162123-406019bb8b68
 # The go-redis that make check tests beside the lowest, which is in go.mod. It is fixed, so that no release of go-redis
 # changes the result of a commit; make check-long takes the latest.
 NEWEST = v9.24.1
@@ -146,14 +147,17 @@ fuzz: # a target is written package:name here, as each package has its own
 
 # Measurements.
 
+# Three rounds are too few for benchstat's usual confidence of 95 %.
+FIGURES = $(GO) run $(BENCHSTAT) -col /lib -confidence 0.75 results.txt >figures.txt
+
 bench-test: redis cc
 	@$(call each,../bench)
 
 bench: redis
-	cd ../bench && $(GO) run . -out . -report ../docs/performance.md -plots ../docs/performance
+	cd ../bench && $(GO) run . -out . -report ../docs/performance.md -plots ../docs/performance && $(FIGURES)
 
 bench-topologies: redis
-	cd ../bench && $(GO) run . -run '^(quorum|cluster)/' -merge -out . -report ../docs/performance.md
+	cd ../bench && $(GO) run . -run '^(quorum|cluster)/' -merge -out . -report ../docs/performance.md && $(FIGURES)
 
 bench-quick: redis
 	cd ../bench && $(GO) run . -quick
