@@ -33,7 +33,7 @@ func TestUncontendedLockAndUnlockAreTwoRoundTrips(t *testing.T) {
 				return b.Writes.Load() - before
 			}
 			writes(3) // connections, scripts
-			require.EqualValues(t, 200, writes(100))
+			require.EqualValues(t, 40, writes(20))
 		}
 	})
 }
@@ -54,7 +54,7 @@ func TestHandoverIsOneRoundTripOfTheReleaser(t *testing.T) {
 					}
 					return n
 				}
-				const n = 100
+				const n = 20
 				holder := harness.Acquire(t, b.Manager, "key", time.Minute)
 				var line []*redislock.Lock
 				for i := range n {
@@ -67,9 +67,7 @@ func TestHandoverIsOneRoundTripOfTheReleaser(t *testing.T) {
 				for _, l := range line {
 					harness.Serve(t, l)
 				}
-				const setUp = 5 // each manager says who it is, and sends a script's text
-				t.Log("XXX", writes()-before)
-				require.LessOrEqual(t, writes()-before, int64(n+1+setUp*managers))
+				require.EqualValues(t, n+1, writes()-before)
 			})
 		})
 	}
