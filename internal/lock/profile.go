@@ -18,7 +18,7 @@ var heldProfile = sync.OnceValue(func() *pprof.Profile {
 
 // profiled adds an acquired lock to the profile, with the stack of the goroutine that reads the result.
 func (l *Lock) profiled(r Result) Result {
-	if r.Err == nil && l.table.Opts.Profile {
+	if r.Err == nil && l.table.Opts.Profile && !l.part {
 		l.addToProfile()
 	}
 	return r

@@ -48,7 +48,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	if k.opts.Guard > 0 {
 		return nil, errs.Invalid("restart guard: only for a quorum")
 	}
-	k.InitServerSet(&table.Base, pipeline.Limits{Batch: pipeline.MaxBatch}, 0, table.FailAll)
+	k.InitServerSet(&table.Base, pipeline.Limits{Batch: pipeline.MaxBatch, Blocking: k.opts.Replicas > 0}, 0, table.FailAll)
 	if err := k.findServers(); err != nil {
 		return nil, err
 	}

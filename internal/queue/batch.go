@@ -61,7 +61,7 @@ func (a sender) Pack(sent *pipeline.Batch[*op]) {
 		o.Sending(b.Began)
 		o.about = o.slot()
 		b.yields = b.yields || o.yields
-		if o.release == releaseLinger && o.slot().lines[o.ticket.Key] != nil { // somebody here wants the key by now
+		if o.release == releaseLinger && o.ticket.openLine() != nil { // somebody here wants the key by now
 			o.fallBack(wantedHere)
 		}
 		if o.kind == opRelease && o.spares(b.Began) {

@@ -22,6 +22,10 @@ func (k *Backend) cleanUp(t *ticket) {
 	if t.IsConverting() || t.IsAsking() {
 		return
 	}
+	if t.status.Idle() && !t.written && t.Token == 0 {
+		k.forget(t) // if a request is written after all, it is undone like any that comes late
+		return
+	}
 	switch t.status.CleanUp(t.HasChosenValue()) {
 	case ticketstate.Release:
 		how := k.releaseModeOf(t)
@@ -36,7 +40,7 @@ func (k *Backend) releaseModeOf(t *ticket) releaseMode {
 	switch {
 	case t.IsInMinHold():
 		return releaseMinHold
-	case !t.neverQueued() || t.line.slot.lines[t.Key] != nil:
+	case !t.neverQueued() || t.openLine() != nil:
 		return releaseScript
 	case t.mayLinger() && k.lingers.lent[t] == nil && errors.Is(t.Reason(), errs.ErrReleased) &&
 		k.shardOf(t.line.slot).RTT().Takes() < t.Options.LingerFor():
@@ -78,6 +82,15 @@ func (k *Backend) undoLate(t *ticket) {
 		return
 	}
 	t.AfterPromise(func() { k.discard(k.orphanOf(t)) })
+}
+
+// noteWritten is called for an acquire whose batch has ended, or has stalled after it was written. If the ticket was
+// forgotten as unwritten, and the outcome of this attempt is unknown, nothing else may ever undo it.
+func (k *Backend) noteWritten(t *ticket, unknown bool) {
+	if !t.written && unknown && t.State() == lock.Gone {
+		k.undoLate(t)
+	}
+	t.written = true
 }
 
 // undoOutdated releases what a finished acquire may have left under a former value. It reports whether the acquire was

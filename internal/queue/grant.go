@@ -136,6 +136,7 @@ func (k *Backend) heardGrant(t *ticket) {
 	if t.Token != 0 {
 		return // it was held: the message came twice
 	}
+	t.written = true
 	t.status.MayHaveSet()
 	if t.State() == lock.Leaving && t.HasChosenValue() {
 		t.status.GrantedAfterLeaving()

@@ -20,6 +20,11 @@ import (
 // Hedge resends the requests of a stalled batch that somebody waits for. It returns the time at which there may be
 // more to do, or zero.
 func (a sender) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
+	for _, o := range b.Requests {
+		if o.acquires() && b.WasWritten() {
+			a.backend.noteWritten(o.ticket, true)
+		}
+	}
 	return a.HedgeBatch(b, now, func(o *op) int { return a.mostCopies(o, now) }, a.backend.submitCopy)
 }
 
@@ -111,6 +116,9 @@ func (k *Backend) releaseAnsweredLate(o *op, err error) {
 // it left in Redis belongs to the lock, or to nobody if that is gone by now.
 func (k *Backend) acquireAnsweredLate(o *op, err error) {
 	t := o.ticket
+	if !t.written {
+		return
+	}
 	r := protocol.AcquireReply{Held: o.Cmd.Err() == nil}
 	if o.kind == opAcquire && err == nil {
 		r, err = o.acquireReply()

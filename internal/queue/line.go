@@ -180,7 +180,7 @@ func (ln *line) seemsFree(now time.Time) bool {
 
 // lossesOf returns how often the queue of a ticket's key was found lost, for as long as waiters here stand in it.
 func lossesOf(t *ticket) int {
-	if ln := t.line.slot.lines[t.Key]; ln != nil && ln.waitState != nil {
+	if ln := t.openLine(); ln != nil && ln.waitState != nil {
 		return ln.waitState.losses
 	}
 	return 0

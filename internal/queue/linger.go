@@ -75,7 +75,7 @@ func (k *Backend) beginLinger(o *op, now time.Time) (released, lingers bool, err
 	switch {
 	case err != nil, !r.Held:
 		return false, false, err
-	case r.Last == 0, t.line.slot.lines[t.Key] != nil: // somebody waits, here or elsewhere
+	case r.Last == 0, t.openLine() != nil: // somebody waits, here or elsewhere
 		return true, false, nil
 	case !now.Before(until): // the round trip is too long
 		k.lingers.tokens = o.place / 2
@@ -136,7 +136,7 @@ func (k *Backend) keepLingering(t *ticket) bool {
 	switch {
 	case s == nil:
 		return false
-	case !s.lasts(time.Now()), !t.mayLinger(), t.line.slot.lines[t.Key] != nil:
+	case !s.lasts(time.Now()), !t.mayLinger(), t.openLine() != nil:
 		k.lingers.learn(s)
 		return false
 	}

@@ -124,7 +124,7 @@ func (t *ticket) mayHandOverLocally() bool {
 // followers returns the waiters that seem to be next in the queue, one directly behind the other, and may have the lock
 // after t. It returns no more than most.
 func (k *Backend) followers(t *ticket, most int) (next []*ticket) {
-	ln := t.line.slot.lines[t.Key]
+	ln := t.openLine()
 	if ln == nil {
 		return nil
 	}
@@ -204,7 +204,7 @@ func (k *Backend) passOn(c *lock.Group, now time.Time) {
 	case len(c.Members) == 0:
 		if r.call == noCall {
 			t.End()
-			k.endJoinDelay(t.line.slot.lines[t.Key], now)
+			k.endJoinDelay(t.openLine(), now)
 		}
 		return
 	case c.Members[0].IsReentry(): // the last holder has re-entered the lock, and holds it still

@@ -112,7 +112,7 @@ func (k *Backend) handoverAnswered(c *lock.Group, back, next []*ticket, sent tim
 		x.status.Answered()
 		k.afterHandoverCall(x, reply.Held && intact)
 	}
-	ln := t.line.slot.lines[t.Key]
+	ln := t.openLine()
 	if ln != nil && ln.recheckAgain && !k.Closed() {
 		k.advance(ln, false, now)
 	}
@@ -191,7 +191,7 @@ func (k *Backend) dissolve(c *lock.Group) {
 	r, t, now := localHandoverOf(c), ticketOf(c.Lease), time.Now()
 	r.phase = max(r.phase, handoverDraining)
 	delete(k.localHandovers, c)
-	ln := k.lineIn(t.line.slot, t.Key)
+	ln := k.lineIn(k.slotOf(t.Key), t.Key)
 	before := ln.first()
 	for _, member := range t.Members() {
 		if member.State() != lock.Waiting || member.IsReentry() {
@@ -238,7 +238,7 @@ func (k *Backend) dissolve(c *lock.Group) {
 // delayJoins holds back the newcomers to a ticket's key, until endJoinDelay or for one round trip. That is as long as
 // the local handover's request took, unless requests are usually quicker.
 func (k *Backend) delayJoins(t *ticket, took time.Duration) {
-	ln := t.line.slot.lines[t.Key]
+	ln := t.openLine()
 	if ln == nil || ln.unsent != nil || ln.delaysJoins() {
 		return
 	}

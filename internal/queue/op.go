@@ -126,7 +126,10 @@ func (o *op) IsUrgent() bool {
 
 // GoesFirst reports whether the request is sent before others. No lease should end because its extension waits behind
 // thousands of requests.
-func (o *op) GoesFirst() bool { return o.kind == opExtend }
+// With WithReplicas, that is true of all but acquires, as only those wait for replicas: see pipeline.Limits.Blocking.
+func (o *op) GoesFirst() bool {
+	return o.kind == opExtend || !o.acquires() && o.slot().backend.opts.Replicas > 0
+}
 
 // err returns what went wrong with the op's commands, redis.Nil included.
 func (o *op) err() error {
@@ -157,7 +160,9 @@ func (o *op) wasRepeated() {
 }
 
 // halfDone reports whether the request is a claim that set the key and failed to draw a token.
-func (o *op) halfDone() bool { return o.kind == opClaim && o.Cmd.Err() == nil && o.err() != nil }
+func (o *op) halfDone() bool {
+	return o.kind == opClaim && o.Cmd.Cmd != nil && o.Cmd.Err() == nil && o.err() != nil
+}
 
 var (
 	opClaim   kind = &claims{}   // plain SET NX and a token: for a key thought to be free

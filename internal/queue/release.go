@@ -45,11 +45,17 @@ func (*releases) command(o *op, args []any, manager any, have *protocol.Loaded) 
 
 func (*releases) tryAgain(_ *Backend, o *op, err error, now time.Time) bool {
 	o.fallBack(sentAgain)
-	if o.Attempts < o.ReleaseAttempts() {
-		return true
+	if o.Attempts >= o.ReleaseAttempts() {
+		o.ticket.AnswerUnlock(err) // retrying may take long, and Unlock must not wait for it
 	}
-	o.ticket.AnswerUnlock(err) // retrying may take long, and Unlock must not wait for it
-	return o.ticket.MayBeLeased(o.Since, now)
+	return o.isWorthReleasing(now)
+}
+
+// isWorthReleasing reports whether a release is still to be sent: it has not had its attempts, unless these take long,
+// or the lease may last.
+func (o *op) isWorthReleasing(now time.Time) bool {
+	isRecent := o.Attempts == 0 || o.ticket.IsAwaited() || now.Sub(o.Since) < lock.MaxUnlock
+	return o.Attempts < o.ReleaseAttempts() && isRecent || o.ticket.MayBeLeased(o.Since, now)
 }
 
 func (*releases) complete(k *Backend, o *op, _ *shard, err error, now time.Time) {
@@ -59,7 +65,7 @@ func (*releases) complete(k *Backend, o *op, _ *shard, err error, now time.Time)
 // released handles the answer to a release.
 func (k *Backend) released(o *op, err error, now time.Time) {
 	t := o.ticket
-	ln := t.line.slot.lines[t.Key]
+	ln := t.openLine()
 	var r protocol.ReleaseReply
 	again := err != nil && o.release == releaseLinger && !protocol.IsDenied(err)
 	if err == nil {

@@ -1,9 +1,11 @@
 package queue
 
 import (
+	"cmp"
 	"math"
 	"time"
 
+	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
@@ -22,6 +24,9 @@ func (a sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, f
 	k.table.Expect(len(b.Requests))
 	for _, o := range b.Requests {
 		err := o.Classify(s.doubtLoss(b, o, b.errOf(o)), cut)
+		if o.acquires() && (b.WasWritten() || o.Failure < protocol.Unsent) {
+			k.noteWritten(o.ticket, o.Failure == protocol.Unanswered && o.Hedge != nil && o.Hedge.N > 1)
+		}
 		if o.kind == opRelease && o.ticket.IsWorthRetries() {
 			o.Persevere(err)
 		}
@@ -233,14 +238,18 @@ func (a sender) Submit(o *op) { a.backend.submit(o) }
 // IsSettled reports whether another copy of the request was answered.
 func (a sender) IsSettled(o *op) bool { return o.IsAnswered() }
 
-// IsInVain reports whether a request that Redis was not ready for need not be sent again: another copy was answered, or
-// the caller has gone meanwhile.
+// IsInVain reports whether a request that waits to be sent is no longer needed: another copy was answered, the caller has
+// gone meanwhile, or the lease to release is over.
 func (a sender) IsInVain(o *op, now time.Time) bool {
 	switch {
 	case o.IsAnswered():
 		return true
-	case o.acquires() && o.ticket.State() != lock.Waiting, o.extends() && !lock.IsAnswerWanted(o.answer):
-		a.conclude(o, o.ticket.Failure(), now)
+	case o.acquires() && o.ticket.State() != lock.Waiting, o.extends() && !lock.IsAnswerWanted(o.answer),
+		o.kind == opRelease && !o.isWorthReleasing(now):
+		if o.Failure.Settled() || o.Failure == protocol.NoScript { // no attempt has failed
+			o.Failure = protocol.Unsent
+		}
+		a.conclude(o, cmp.Or(o.ticket.Failure(), errs.ErrNoAnswer), now)
 		return true
 	}
 	return false

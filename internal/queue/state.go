@@ -31,6 +31,7 @@ type Backend struct {
 	// The rest is guarded by the manager's mutex.
 	topology       topology
 	slots          map[uint16]*slot
+	sweeping       bool                 // a timer will call sweepSlots
 	tickets        map[uint64]*ticket   // by Seq, those that may stand in a queue in Redis, until they are gone
 	named          lock.Names           // the leases with a chosen value, until they are gone
 	localHandovers map[*lock.Group]bool // those in which somebody waits
@@ -79,6 +80,8 @@ type slot struct {
 	key     string           // a key in this slot, for finding its server; empty without a cluster
 	lines   map[string]*line // by the key in Redis
 
+	forgotten bool // the backend has dropped this record: see sweepSlots
+
 	fence   any    // key of the fence, as an argument
 	probe   string // a key of this slot that is never there
 	absent  any    // in a cluster that key, as an argument; else nil
@@ -112,6 +115,7 @@ func (k *Backend) slotOf(key string) *slot {
 			sl.grants, sl.channel = grants, grants+k.ID
 		}
 		k.slots[number] = sl
+		k.sweepSlotsSoon()
 	}
 	return sl
 }

@@ -21,7 +21,8 @@ type ticket struct {
 	asOf  time.Duration // the server's clock when it was last seen waiting, or was granted; 0 if unknown
 	epoch uint32        // says which server's clock that is: see channelHealth
 
-	status ticketstate.State // what is under way, and what Redis may have of it
+	status  ticketstate.State // what is under way, and what Redis may have of it
+	written bool              // an acquire is known to have been written to a connection
 }
 
 // issue gives a lease of the line's key its ticket.
