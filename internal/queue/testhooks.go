@@ -1,5 +1,11 @@
 package queue
 
+import (
+	"time"
+
+	"github.com/redislock/redislock/internal/lock"
+)
+
 // This file shows tests what users cannot see.
 
 // NoiseLimit is the number of events that free nothing after which a key is no longer watched.
@@ -23,6 +29,20 @@ func (k *Backend) Idle() bool {
 		n += s.Backlog() + s.Unanswered(func(*op) bool { return true })
 	}
 	return n == 0
+}
+
+// Slots returns how many slots have a record. It is called without the mutex.
+func (k *Backend) Slots() int {
+	k.Mu.Lock()
+	defer k.Mu.Unlock()
+	return len(k.slots)
+}
+
+// ForgetContention drops the lines that are kept only because their keys were taken. It is called without the mutex.
+func (k *Backend) ForgetContention() {
+	k.Mu.Lock()
+	defer k.Exit()
+	k.allLines(func(ln *line) { k.dropIfIdle(ln, time.Now().Add(lock.LineMemory)) })
 }
 
 // HasHeard reports whether an event of the key that frees nothing has come, and no recheck of the key is under way. It is

@@ -1,6 +1,10 @@
 package redlock
 
-import "github.com/redislock/redislock/internal/lock"
+import (
+	"time"
+
+	"github.com/redislock/redislock/internal/lock"
+)
 
 // This file shows tests what users cannot see. Its methods take the mutex themselves.
 
@@ -21,6 +25,15 @@ func (k *Backend) Idle() bool {
 		n += s.Backlog() + s.Unanswered(func(*op) bool { return true })
 	}
 	return n == 0
+}
+
+// ForgetContention drops the lines that are kept only because their keys were taken.
+func (k *Backend) ForgetContention() {
+	k.Mu.Lock()
+	defer k.Exit()
+	for _, ln := range k.lines {
+		k.dropIfIdle(ln, time.Now().Add(lock.LineMemory))
+	}
 }
 
 // Hears returns from how many nodes the events of a key arrive.

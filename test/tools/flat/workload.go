@@ -94,7 +94,9 @@ var operations = []func(ctx context.Context, a, b manager, key string) error{
 	func(ctx context.Context, a, _ manager, key string) error {
 		return a.Do(a.Session(ctx), key, ttl, func(ctx context.Context) error { return a.Do(ctx, key, ttl, work(0), redislock.WithReentry()) })
 	},
-	func(ctx context.Context, a, _ manager, key string) error { return a.Lead(ctx, key, time.Second, work(0)) },
+	func(ctx context.Context, a, _ manager, key string) error {
+		return a.Lead(ctx, key, time.Second, work(0))
+	},
 	func(ctx context.Context, a, b manager, key string) error {
 		l, err := a.Acquire(ctx, key, ttl)
 		if err != nil {
