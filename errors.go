@@ -93,7 +93,7 @@ func hintFor(err error) string {
 	case strings.HasPrefix(text, "NOAUTH"), strings.HasPrefix(text, "ERR Protocol error: unauthenticated"):
 		return "the server wants a password, and the client has none: "
 	case strings.Contains(text, "WRONGTYPE Operation against a key"):
-		return "the key is not a string: " + ownData + ": "
+		return "the key is not a string: " + ownData + ", or a lock of Redisson: "
 	}
 	return ""
 }

@@ -1,12 +1,14 @@
 package keyspace
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -26,11 +28,6 @@ type Settings struct {
 	// AsFound is for a user that takes events where they happen to be on. The configuration is not even read, and a
 	// refusal is not logged and stands for as long as the connection does.
 	AsFound bool
-}
-
-// Masters is a client that knows the masters of a cluster.
-type Masters interface {
-	ForEachMaster(ctx context.Context, f func(context.Context, *redis.Client) error) error
 }
 
 // Freeing is the set of events after which a key may be free.
@@ -131,11 +128,16 @@ func (s Settings) Require(ctx context.Context, server redis.UniversalClient) err
 }
 
 // RequireOfAll calls Require for each master of a cluster.
-func (s Settings) RequireOfAll(c Masters) error {
+func (s Settings) RequireOfAll(masters func(context.Context) ([]redis.UniversalClient, error)) error {
 	return inTime(context.Background(), func(ctx context.Context) error {
-		return c.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error {
-			return s.Require(ctx, node)
-		})
+		all, err := masters(ctx)
+		failures := make([]error, len(all))
+		var wg sync.WaitGroup
+		for i, master := range all {
+			wg.Go(func() { failures[i] = s.Require(ctx, master) })
+		}
+		wg.Wait()
+		return cmp.Or(append(failures, err)...)
 	})
 }
 

@@ -131,6 +131,9 @@ type scanned struct {
 func scan(ctx context.Context, server redis.UniversalClient, cursor uint64, pattern string) (page scanned, err error) {
 	server = pipeline.Patient(server, pipeline.MaxAnswerTime, 0)
 	keys, next, err := server.ScanType(ctx, cursor, pattern, scanCount, "string").Result()
+	if protocol.IsUnexplained(err) { // a proxy may not know TYPE
+		keys, next, err = server.Scan(ctx, cursor, pattern, scanCount).Result()
+	}
 	if err != nil {
 		return page, protocol.WithoutRequest(err)
 	}

@@ -38,6 +38,7 @@ type BrokenHold struct {
 // A BreakTarget has what the backend knows about the key of a lock that is to be broken.
 type BreakTarget struct {
 	Fence, Grants any  // the names that the key shares with others, as arguments
+	SecondFence   any  // see draw.lua; mostly nil
 	Keeps         bool // the key stays taken, with the value of the BrokenHold, until the backend hands it on
 }
 
@@ -64,7 +65,7 @@ func (w *Notifier) TakeAway(ctx context.Context, key string, b Breaking, at Brea
 	told := w.NoticeOfBreak(key, value, b.Reason)
 	told.Released = b.Value != ""
 	// In a cluster the script removes no key, so it may run while its slot migrates.
-	keys := append(protocol.NewKeyArgs(key, key, at.Fence, nil).All()[1:], protocol.AboutOf(key), protocol.BrokenOf(key))
+	keys := append(protocol.NewKeyArgs(key, key, at.Fence, at.SecondFence).All()[1:], protocol.AboutOf(key), protocol.BrokenOf(key))
 	w.Mu.Unlock()
 	grace, kind := any(""), any("")
 	if b.Grace >= 0 {

@@ -138,10 +138,16 @@ func (c Extend) Append(args []any, have *Loaded) []any {
 }
 
 // Raise calls raise.lua. Its empty argument is there because a command that begins a batch may not end with a key.
-type Raise struct{ Fence any }
+type Raise struct {
+	Fence any
+	Other any // a key in another slot, which an endpoint before several shards refuses; or nil
+}
 
 func (c Raise) Append(args []any, have *Loaded) []any {
-	return append(raiseScript.appendCall(args, have), 1, c.Fence, "")
+	if args = raiseScript.appendCall(args, have); c.Other != nil {
+		return append(args, 2, c.Fence, c.Other, "")
+	}
+	return append(args, 1, c.Fence, "")
 }
 
 // Probe calls probe.lua.
@@ -281,6 +287,8 @@ type KeyArgs [8]any
 // In a cluster, absent is a key of the same slot that never exists; otherwise it is nil. No script uses that key, but
 // naming it makes Redis answer TRYAGAIN for as long as the slot migrates. Without it a script would start there if all
 // its keys happen to exist, and Redis would stop it half-way, at the first use of a key that it has deleted or emptied.
+//
+// With Sentinel's cluster client no slot migrates, and FenceKey takes that place: see draw.lua.
 func NewKeyArgs(lock string, key, fence, absent any) *KeyArgs {
 	k, n := KeysOf(lock), 6
 	if absent != nil {

@@ -65,6 +65,9 @@ func Classify(err error) Failure {
 			errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted) {
 			return Unsent
 		}
+		if strings.Contains(err.Error(), unhealthyTopology) {
+			return Changing
+		}
 		return Unanswered
 	}
 	f := classifyAnswer(answer)
@@ -73,6 +76,10 @@ func Classify(err error) Failure {
 	}
 	return f
 }
+
+// unhealthyTopology is the text of redis.ErrClusterTopologyUnhealthy, which go-redis has from 9.24 on. The client has
+// found the slot's master marked as failed, and has sent nothing.
+const unhealthyTopology = "redis: cluster topology contains a node that is not online"
 
 func classifyAnswer(answer redis.Error) Failure {
 	if errors.Is(answer, redis.Nil) {
@@ -117,6 +124,7 @@ var wordy = []struct {
 	{"no upstream host", Unready},                   // Envoy
 	{"upstream failure", Unanswered},                // Envoy
 	{"internal error", Unanswered},                  // ElastiCache Serverless
+	{"server connection close", Unanswered},         // predixy
 }
 
 // IsUnexplained reports whether a Final error may be a passing one of a proxy: it is not about rights, types or slots,

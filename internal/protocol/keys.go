@@ -25,8 +25,8 @@ const (
 	SkippedKeys  = Reserved + "skipped:"
 	sharerKeys   = Reserved + "sharers:"
 
-	// probeKey never exists. A server that refuses to delete it is not a master.
-	probeKey = Reserved + "probe"
+	// ProbeKey never exists. A server that refuses to delete it is not a master.
+	ProbeKey = Reserved + "probe"
 
 	// rivalKeys, followed by the lock key, holds which manager was last refused by
 	// a node of a quorum.
@@ -187,7 +187,7 @@ var slotTags = sync.OnceValue(func() *[Slots]uint32 {
 // SharedNames returns the names that the keys of a slot share: the key of the fence, the prefix of grant channels, and
 // a key that never exists. tag hashes to the slot; without a cluster it is empty.
 func SharedNames(tag string) (fence, grants, probe string) {
-	fence, grants, probe = FenceKey, GrantChannel, probeKey
+	fence, grants, probe = FenceKey, GrantChannel, ProbeKey
 	if tag != "" {
 		fence += ":{" + tag + "}"
 		grants += "{" + tag + "}:"

@@ -4,13 +4,13 @@ import "fmt"
 
 // Linger calls linger.lua.
 type Linger struct {
-	Key, Queue, Fence any
-	Value, TTL        any // as for Acquire
-	Tokens            int
+	Keys       []any // see KeyArgs
+	Value, TTL any   // as for Acquire
+	Tokens     int
 }
 
 func (c Linger) Append(args []any, have *Loaded) []any {
-	return append(lingerScript.appendCall(args, have), 3, c.Key, c.Queue, c.Fence, c.Value, c.TTL, c.Tokens)
+	return append(append(lingerScript.appendCall(args, have), c.Keys...), c.Value, c.TTL, c.Tokens)
 }
 
 // LingerReply is the reply of linger.lua.

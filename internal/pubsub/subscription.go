@@ -194,7 +194,10 @@ func (s *Subscription) newPubSub(limit time.Duration) (conn *redis.PubSub, last 
 	if !ok {
 		return s.opts.Client.Subscribe(Once), func() {}
 	}
-	c = c.WithTimeout(limit) // copies the options, and limits the wait for the handshake
+	shared := c.Options()
+	if c = c.WithTimeout(limit); c.Options() == shared { // so far it copies them; those of the application must not change
+		return c.Subscribe(Once), func() {}
+	}
 	if losesPushes {
 		c.Options().Protocol = 2
 	}

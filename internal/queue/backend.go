@@ -42,6 +42,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 		},
 	}
 	k.sentinelPoll.needed = mayFollowSentinel(client)
+	k.fleet.sentinel, k.fleet.twoFences = server.OfSentinel(client)
 	if err := k.checkReplicas(); err != nil {
 		return nil, err
 	}
@@ -66,7 +67,7 @@ func (k *Backend) findServers() error {
 		k.topology = &clusterTopology{cluster: c, byNode: make(map[*redis.Client]*shard)}
 		k.newShard(c, nil)
 		if k.opts.Keyspace == lock.KeyspaceRequired {
-			return k.keyspace.RequireOfAll(c)
+			return k.keyspace.RequireOfAll(k.Masters)
 		}
 		return nil
 	}

@@ -29,13 +29,14 @@ const (
 // A batch is what a pipeline sends, and what its requests have in common.
 type batch struct {
 	*pipeline.Batch[*op]
-	args   []any    // of all commands, in one piece of memory
-	raises []*raise // one for each fence that the batch's claims need raised
-	draws  []*draw
-	wait   pipeline.Command // WAIT for replicas, if they matter to what the batch writes
-	ahead  map[string]bool  // the keys whose later acquires must not overtake it; see precedes
-	barred map[*line]error  // what Redis has last answered to a join that failed; see errOf
-	yields bool             // it releases keys that have lingered: see linger.go
+	args     []any    // of all commands, in one piece of memory
+	raises   []*raise // one for each fence that the batch's claims need raised
+	draws    []*draw
+	wait     pipeline.Command // WAIT for replicas, if they matter to what the batch writes
+	identity pipeline.Command // see askIdentity
+	ahead    map[string]bool  // the keys whose later acquires must not overtake it; see precedes
+	barred   map[*line]error  // what Redis has last answered to a join that failed; see errOf
+	yields   bool             // it releases keys that have lingered: see linger.go
 
 	// A small batch keeps the lists of its commands and its draws here, which saves their allocation.
 	fewCmds [5]redis.Cmder
@@ -70,6 +71,7 @@ func (a sender) Pack(sent *pipeline.Batch[*op]) {
 		}
 	}
 	s.freeTogether(b)
+	scripted := false
 	for i := 0; i < len(b.Requests); i++ {
 		o := b.Requests[i]
 		if o.release == releaseFree {
@@ -84,7 +86,7 @@ func (a sender) Pack(sent *pipeline.Batch[*op]) {
 		case o.acquire == acquireTry:
 			o.acquire = acquireAsk
 		case o.kind == opClaim && !s.takesClaims(b):
-			o.kind, o.acquire = opAcquire, acquireTry
+			o.kind, o.acquire, scripted = opAcquire, acquireTry, true
 		case o.kind == opClaim:
 			s.drawFor(b, o)
 		}
@@ -98,13 +100,10 @@ func (a sender) Pack(sent *pipeline.Batch[*op]) {
 			b.addDraw(d)
 		}
 	}
+	if scripted {
+		s.askIdentity(b)
+	}
 	s.askReplicas(b)
-}
-
-// takesClaims reports whether the batch may claim keys by plain commands. It may not if it goes through a client that
-// follows redirections, or through a proxy: those may run SET and INCRBY on different servers, and in any order.
-func (s *shard) takesClaims(b *batch) bool {
-	return s.proven && s.Node != nil && !b.Follow && !s.proxied && !s.backend.isBeforeShards()
 }
 
 // argsOf returns an upper bound on the number of arguments that the ops need.
@@ -122,7 +121,7 @@ func argsOf(ops []*op) int {
 		n += 3 * (1 + frees/maxFrees)
 	}
 	if claims > 0 { // what goes before and after them
-		n += 5 + 3*(1+claims/maxDraws)
+		n += 6 + 3*(1+claims/maxDraws)
 	}
 	return n
 }
@@ -334,10 +333,11 @@ func (s *shard) raiseFence(b *batch, sl *slot) *raise {
 	at := &b.commandsOf(sl).raise
 	if *at < 0 {
 		*at = len(b.raises)
-		b.raises = append(b.raises, &raise{
-			slot: sl, floor: sl.floor,
-			cmd: b.add(protocol.Raise{Fence: sl.fence}.Append(b.args, s.scriptsAt(b))),
-		})
+		call := protocol.Raise{Fence: sl.fence}
+		if !sl.sharded {
+			call.Other = protocol.ProbeKey // plain commands alone would never find out about shards
+		}
+		b.raises = append(b.raises, &raise{slot: sl, floor: sl.floor, cmd: b.add(call.Append(b.args, s.scriptsAt(b)))})
 	}
 	return b.raises[*at]
 }

@@ -18,7 +18,11 @@ import (
 func (k *Backend) Break(ctx context.Context, key string, b notify.Breaking) error {
 	var w *notify.BrokenHold
 	err := k.inSlot(ctx, key, func(sl *slot) (err error) {
-		w, err = k.notifier.TakeAway(ctx, key, b, notify.BreakTarget{Fence: sl.fence, Grants: sl.grants, Keeps: true})
+		at := notify.BreakTarget{Fence: sl.fence, Grants: sl.grants, Keeps: true}
+		if k.fleet.twoFences {
+			at.SecondFence = sl.absent
+		}
+		w, err = k.notifier.TakeAway(ctx, key, b, at)
 		return err
 	})
 	if err != nil {

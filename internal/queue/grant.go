@@ -193,6 +193,7 @@ func (k *Backend) hold(t *ticket, token int64, validUntil, now time.Time) {
 	t.status.Granted()
 	t.line.moved(now)
 	t.Hold(token, validUntil, now)
+	k.lookForOtherKind(t, now)
 	if k.polls() {
 		k.polled(t.line, t.Value, t.TTL, now)
 	} else if t.line.First != nil {

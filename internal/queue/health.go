@@ -141,7 +141,7 @@ func (k *Backend) probed(o *op, s *shard, err error, now time.Time) {
 		// Grants are confirmed one by one, which is safe.
 		if !t.told {
 			t.told = true
-			k.Warn("the user lacks the right +pubsub|numsub, in a cluster +pubsub|shardnumsub: " +
+			k.Warn("scripts cannot count subscribers, as the server does not allow it or the user lacks +pubsub|numsub (in a cluster +pubsub|shardnumsub): " +
 				"each lock that is handed over costs a round trip more, and waiters that died cost their TTL")
 		}
 	default:

@@ -61,9 +61,7 @@ const (
 func (o *op) appendLinger(args []any, have *protocol.Loaded) []any {
 	t, ln := o.ticket, o.ticket.line
 	o.place = min(max(t.backend().lingers.tokens, minLingerTokens), maxLingerTokens)
-	return protocol.Linger{
-		Key: ln.lockArg, Queue: ln.queueArg(), Fence: ln.slot.fence, Value: t.valueArg, TTL: t.ttlArg(), Tokens: o.place,
-	}.Append(args, have)
+	return protocol.Linger{Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Tokens: o.place}.Append(args, have)
 }
 
 // beginLinger handles the answer of linger.lua. It reports whether the key was the lock's until now, and whether it lingers.

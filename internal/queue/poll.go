@@ -3,7 +3,6 @@ package queue
 import (
 	"time"
 
-	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/polling"
 )
@@ -65,7 +64,7 @@ func (k *Backend) polled(ln *line, holder string, remaining time.Duration, now t
 	}
 	w.queued = true
 	k.pollIn(ln, polling.Next(k.opts.Poll, remaining), now)
-	if k.opts.Keyspace != lock.KeyspaceOff && now.After(k.noEventsUntil) {
+	if k.subscribes(now) {
 		k.listen(ln.slot)
 		if !ln.watched {
 			k.watch(ln)

@@ -20,6 +20,9 @@ func (a sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, f
 	if len(b.raises) > 0 {
 		s.takeInFences(b, now)
 	}
+	if b.identity.Cmd != nil {
+		s.identity.hear(b.identity)
+	}
 	cut, replies := b.IsCut(), s.Replies(sent, a, now)
 	k.table.Expect(len(b.Requests))
 	for _, o := range b.Requests {
@@ -32,6 +35,9 @@ func (a sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, f
 		}
 		if err != nil {
 			s.proven = s.proven && !protocol.IsDenied(err)
+		}
+		if o.Failure <= protocol.Empty {
+			k.topology.heard()
 		}
 		if o.kind == opClaim && (err != nil && o.draw.unanswered() || o.hasRecreatedFence()) {
 			k.repairFence(o.slot())
@@ -67,11 +73,8 @@ func (a sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, f
 	}
 	if replies.Failed {
 		k.topology.suspect(k)
-	} else {
-		k.topology.heard()
-		if s.events.doubted {
-			s.events.probeAll(now)
-		}
+	} else if s.events.doubted {
+		s.events.probeAll(now)
 	}
 	*b = batch{} // for the next Pack
 	return replies.Again, replies.Failed
@@ -118,6 +121,10 @@ func (s *shard) fenceRaised(b *batch, r *raise, now time.Time) {
 	if err != nil {
 		if protocol.Classify(err) == protocol.NoScript {
 			s.ForgetScripts()
+			s.identity = identity{}
+		}
+		if protocol.IsCrossSlot(err) {
+			s.backend.findShards(func() {})
 		}
 		r.floor = math.MaxInt64 // the claims have drawn from a fence of unknown value
 		return
@@ -136,8 +143,11 @@ func (s *shard) mayFollow(b *batch) bool {
 	return s.backend.topology.sharded() && s.Node != nil && !b.Follow
 }
 
-// LostScripts puts grants in doubt: it may be another server.
-func (a sender) LostScripts() { a.doubt() }
+// LostScripts puts grants and the server's identity in doubt: it may be another server.
+func (a sender) LostScripts() {
+	a.doubt()
+	a.identity = identity{}
+}
 
 // IsHopeless reports whether the error comes from a cluster that the client does not know.
 func (a sender) IsHopeless(err error) bool { return a.backend.topology.isUnexpectedCluster(err) }
@@ -224,6 +234,9 @@ func (s *shard) crossedSlots(o *op, err error) {
 	k, named := s.backend, o.about
 	k.findShards(func() {
 		if k.moveToItsSlot(o.ticket.line); o.slot() == named {
+			if o.acquires() && !o.Uncertain && o.Hedge == nil {
+				o.Failure = protocol.Elsewhere // nothing has run, so nothing is left to release
+			}
 			s.conclude(o, err, time.Now())
 			return
 		}

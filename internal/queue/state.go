@@ -37,6 +37,7 @@ type Backend struct {
 	localHandovers map[*lock.Group]bool // those in which somebody waits
 	lingers        lingers
 	minHolds       minHolds
+	fleet          fleet
 	sentinelPoll   sentinelPoll
 	ttlArg         any // the last TTL that was asked for
 
@@ -53,9 +54,10 @@ func (k *Backend) polls() bool { return k.opts.Poll > 0 }
 // subscription, so a server that is slow or gone holds up only the callers that need it.
 type shard struct {
 	server.Server[*op]
-	backend *Backend
-	proven  bool // the server lets us run scripts, on the side keys too
-	events  events
+	backend  *Backend
+	proven   bool // the server lets us run scripts, on the side keys too
+	identity identity
+	events   events
 
 	proxied bool // it knows no SUBSCRIBE, so it may be a proxy that spreads keys over independent servers
 
@@ -84,7 +86,7 @@ type slot struct {
 
 	fence   any    // key of the fence, as an argument
 	probe   string // a key of this slot that is never there
-	absent  any    // in a cluster that key, as an argument; else nil
+	absent  any    // in a cluster that key, as an argument; else nil. See also protocol.NewKeyArgs
 	grants  any    // the prefix of grant channels, as an argument
 	channel string // this manager's grant channel
 	sharded bool   // the channel belongs to the slot, as all do in a cluster
@@ -110,6 +112,9 @@ func (k *Backend) slotOf(key string) *slot {
 	if sl == nil {
 		sl = newSlot(number, k.topology.tag(number), k.ID)
 		sl.backend, sl.sharded = k, k.topology.sharded()
+		if k.fleet.twoFences {
+			sl.absent = protocol.FenceKey
+		}
 		if !sl.sharded && sl.key != "" { // scripts take a channel with a hash tag for a sharded one
 			grants := protocol.GrantChannel + sl.key + ":"
 			sl.grants, sl.channel = grants, grants+k.ID
@@ -168,7 +173,7 @@ type topology interface {
 	servers(ctx context.Context, k *Backend) ([]redis.UniversalClient, error) // all that take writes; without the mutex
 
 	suspect(k *Backend)           // something failed that may have to do with the topology
-	heard()                       // the client has had answers
+	heard()                       // a request has succeeded
 	idle(k *Backend, sl *slot)    // nobody waits in the slot any more
 	unheard(k *Backend, sl *slot) // its server does not hear that the manager is subscribed
 }

@@ -3,14 +3,17 @@ package queue
 import (
 	"context"
 	"errors"
+	"io"
 	"maps"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/errs"
+	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/server"
@@ -49,7 +52,8 @@ func (*oneServer) servers(_ context.Context, k *Backend) (all []redis.UniversalC
 	return all, nil
 }
 
-// servers returns the clients of all servers that take writes. It is called without the mutex.
+// servers returns the clients of the masters that have slots. From 9.24 on, go-redis also lists those without any,
+// which may be dead. It is called without the mutex.
 func (t *clusterTopology) servers(ctx context.Context, _ *Backend) ([]redis.UniversalClient, error) {
 	var (
 		mu  sync.Mutex
@@ -61,14 +65,25 @@ func (t *clusterTopology) servers(ctx context.Context, _ *Backend) ([]redis.Univ
 		all = append(all, master)
 		return nil
 	})
-	return all, err
+	if err != nil {
+		return nil, err
+	}
+	serving := make(map[redis.UniversalClient]bool)
+	for slot := range uint16(protocol.Slots) {
+		master, err := t.cluster.MasterForKey(ctx, protocol.SlotTag(slot))
+		if err != nil {
+			return all, nil // the slot's master has failed, as the caller will find
+		}
+		serving[master] = true
+	}
+	return slices.DeleteFunc(all, func(master redis.UniversalClient) bool { return !serving[master] }), nil
 }
 
 // clusterTopology tracks which master of a cluster serves which slot. The client knows this too; the backend needs it to
 // separate the requests for different servers, and to subscribe where the keys are.
 //
-// The client first hears from the cluster with the first request. Until then everything goes through the first shard,
-// which has no node of its own.
+// The client first hears from the cluster with the first request. Until one has succeeded, everything goes through the
+// first shard, which has no node of its own. From then on the client answers MasterForKey from memory.
 //
 // It is guarded by the manager's mutex.
 type clusterTopology struct {
@@ -102,7 +117,7 @@ func (t *clusterTopology) suspect(k *Backend) {
 		return
 	}
 	t.refreshing = true
-	t.cluster.ReloadState(context.Background()) // in the background
+	k.Mu.Later(func() { t.cluster.ReloadState(context.Background()) }) // it does not wait for the answer
 	k.Mu.After(pipeline.Backoff(t.refreshes), func() {
 		t.refreshing = false
 		if !k.Closed() {
@@ -121,7 +136,7 @@ func (t *clusterTopology) refresh(k *Backend) {
 		amiss = amiss || s.IsAmiss(time.Now())
 	}
 	for _, sl := range k.slots {
-		if len(sl.lines) == 0 || sl.at == nil && !sl.wanted() {
+		if len(sl.lines) == 0 || sl.at == nil && (!sl.wanted() || !k.subscribes(time.Now())) {
 			continue
 		}
 		if s := k.shardOf(sl); sl.at != s {
@@ -139,7 +154,12 @@ func (t *clusterTopology) refresh(k *Backend) {
 	t.suspect(k)
 }
 
-// heard records that the client has had answers, so it knows which server has which slot.
+// subscribes reports whether waiters are to have a subscription at present. Those that poll need one only for events.
+func (k *Backend) subscribes(now time.Time) bool {
+	return !k.polls() || k.opts.Keyspace != lock.KeyspaceOff && now.After(k.noEventsUntil)
+}
+
+// heard records that a request has succeeded, so the client knows which server has which slot.
 func (t *clusterTopology) heard() {
 	t.known = true
 }
@@ -163,7 +183,7 @@ func (t *clusterTopology) drop(k *Backend) {
 // for its grants.
 //
 // Invariant: all managers choose the same names for a key. The keys in the slot of the one fence get no CROSSSLOT, so they
-// keep that fence.
+// keep that fence. Claims get none either, but raise.lua before them does, and then their tokens are not used.
 
 // An endpoint is what is known about the shards behind a single address.
 type endpoint struct {
@@ -273,11 +293,15 @@ func (k *Backend) moveToItsSlot(ln *line) {
 		to.lines[ln.Key] = ln
 	}
 	ln.slot, ln.args = to, nil
+	if from.at != nil && ln.Length > 0 {
+		k.listen(to) // or Redis would take its waiters for dead
+	}
 }
 
 var (
 	errCluster = errors.New("the server is part of a Redis Cluster: NewLockManager needs a redis.ClusterClient")
 	errNoClock = errors.New("this server refuses TIME inside scripts, which the line needs: use WithPolling")
+	errHangsUp = errors.New("the server closes each connection without an answer: it may expect TLS, or be a proxy that does not know HELLO, such as twemproxy")
 	errNoWait  = errors.New("replicas cannot be asked: Redis refuses WAIT")
 )
 
@@ -290,6 +314,8 @@ func (k *Backend) explain(failure protocol.Failure, err error) error {
 		return errs.Causes(errNoClock, err)
 	case failure == protocol.Replica:
 		return errs.Causes(err, errs.ErrReplica)
+	case (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)) && !slices.ContainsFunc(k.Servers, (*shard).HasAnswered):
+		return errs.Causes(err, errHangsUp)
 	}
 	return err
 }

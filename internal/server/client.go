@@ -4,10 +4,13 @@ import (
 	"context"
 	"iter"
 	"reflect"
+	"runtime"
+	"strings"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/errs"
+	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/pubsub"
 )
 
@@ -30,11 +33,13 @@ func isNil(client redis.UniversalClient) bool {
 // so it panics or, from go-redis 9.24 on, returns a subscription that only holds an error. Other clients send nothing
 // for such a subscription.
 func IsRing(client redis.UniversalClient) (yes bool) {
-	switch client.(type) {
-	case *redis.Client, Cluster:
-		return false
-	case interface{ SetAddrs(map[string]string) }:
-		return true
+	for c := range layers(client) {
+		switch c.(type) {
+		case *redis.Client, Cluster:
+			return false
+		case interface{ SetAddrs(map[string]string) }:
+			return true
+		}
 	}
 	defer func() { yes = yes || recover() != nil }()
 	subscription := client.Subscribe(pubsub.Once)
@@ -43,7 +48,7 @@ func IsRing(client redis.UniversalClient) (yes bool) {
 	return failed.IsValid() && !failed.IsNil()
 }
 
-// layers yields the client, and then those that it embeds, however deeply.
+// layers yields the client, and then those that it wraps, however deeply.
 func layers(client redis.UniversalClient) iter.Seq[redis.UniversalClient] {
 	return func(yield func(redis.UniversalClient) bool) {
 		const deepest = 16 // a wrapper may embed itself
@@ -53,22 +58,60 @@ func layers(client redis.UniversalClient) iter.Seq[redis.UniversalClient] {
 	}
 }
 
-// embedded returns the client that a struct embeds, if it does. An unexported struct in between is looked into.
+// embedded returns the client that a struct embeds, if it does. An unexported struct in between is looked into. So is
+// go-redis's AutoPipeliner, which has its client in a named field.
 func embedded(client redis.UniversalClient) (redis.UniversalClient, bool) {
 	v := reflect.Indirect(reflect.ValueOf(client))
 	if v.Kind() != reflect.Struct {
 		return nil, false
 	}
 	for _, field := range reflect.VisibleFields(v.Type()) {
-		if !field.Anonymous || !field.Type.Implements(reflect.TypeFor[redis.UniversalClient]()) {
+		embeds := field.Anonymous && field.Type.Implements(reflect.TypeFor[redis.UniversalClient]())
+		if !embeds && (field.Name != "pipeliner" || !isOfGoRedis(v.Type())) {
 			continue
 		}
-		if inner, err := v.FieldByIndexErr(field.Index); err == nil && inner.CanInterface() {
-			c, _ := inner.Interface().(redis.UniversalClient)
-			return c, true
+		if inner, err := v.FieldByIndexErr(field.Index); err == nil {
+			if inner = readable(inner); inner.CanInterface() {
+				c, ok := inner.Interface().(redis.UniversalClient)
+				return c, ok || embeds
+			}
 		}
 	}
 	return nil, false
+}
+
+// readable returns the pointer in an unexported field of an interface type, or else the field itself.
+func readable(field reflect.Value) reflect.Value {
+	if field.CanInterface() || field.Kind() != reflect.Interface || field.Elem().Kind() != reflect.Pointer {
+		return field
+	}
+	return reflect.NewAt(field.Elem().Type().Elem(), field.Elem().UnsafePointer())
+}
+
+// goRedis is the path of go-redis's package.
+var goRedis = reflect.TypeFor[redis.Client]().PkgPath()
+
+func isOfGoRedis(t reflect.Type) bool {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t.PkgPath() == goRedis
+}
+
+// OfSentinel reports whether a client follows Sentinel, and whether it is a cluster client too. That kind is known by
+// its ClusterSlots, a function that go-redis itself has made.
+func OfSentinel(client redis.UniversalClient) (follows, asCluster bool) {
+	for c := range layers(client) {
+		switch c := c.(type) {
+		case interface{ Options() *redis.Options }:
+			return c.Options().Addr == protocol.SentinelAddr, false
+		case interface{ Options() *redis.ClusterOptions }:
+			slots := c.Options().ClusterSlots
+			follows = slots != nil && strings.HasPrefix(runtime.FuncForPC(reflect.ValueOf(slots).Pointer()).Name(), goRedis+".")
+			return follows, follows
+		}
+	}
+	return false, false
 }
 
 // ClusterIn returns the cluster client that client is or embeds, or nil.
@@ -81,12 +124,21 @@ func ClusterIn(client redis.UniversalClient) Cluster {
 	return nil
 }
 
-// CheckOneDatabase refuses a redis.MultiDBClient, even if wrapped. name is what the error calls the client.
+// CheckOneDatabase refuses a redis.MultiDBClient, and any type of go-redis that is not known and may be like it, even if
+// wrapped. name is what the error calls the client.
 func CheckOneDatabase(name string, client redis.UniversalClient) error {
 	for c := range layers(client) {
 		if _, ok := c.(interface{ ActiveDatabaseID() int }); ok {
 			return errs.Invalid("%s is a %T, which chooses among several databases: two processes may choose differently "+
 				"and both get a lock; pass a client of one database", name, c)
+		}
+		client = c
+	}
+	switch client.(type) {
+	case nil, *redis.Client, *redis.ClusterClient, *redis.Ring:
+	default:
+		if isOfGoRedis(reflect.TypeOf(client)) {
+			return errs.Invalid("%s is a %T, which this release does not know: pass a *redis.Client or a *redis.ClusterClient", name, client)
 		}
 	}
 	return nil

@@ -275,7 +275,7 @@ func (s *server) command(current *call, args []string) any {
 		}
 		return []any{args[2], s.listeners(args[2])}
 	case "INFO":
-		return fmt.Sprintf("# Server\r\nuptime_in_seconds:%d\r\nmaster_replid:%08x\r\n", (s.net.now()-s.started)/time.Second, s.replid)
+		return fmt.Sprintf("# Server\r\nredis_version:7.4.0\r\nuptime_in_seconds:%d\r\nmaster_replid:%08x\r\n", (s.net.now()-s.started)/time.Second, s.replid)
 	case "WAIT": // does not take its time
 		if s.alone {
 			return int64(0)

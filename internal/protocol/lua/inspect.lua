@@ -36,10 +36,15 @@ local waiting = #queue / 2
 if waiting == 100 then
   waiting = ask('ZCARD', KEYS[2]) or waiting
 end
-local sharers = holder and string.byte(holder, 2) == 46 and ask('ZRANGE', KEYS[4], '-inf', 0, 'BYSCORE', 'WITHSCORES') or {}
+
+-- byScore returns sharers with their scores. Redis 6.0 has only the second form.
+local function byScore(first, last, ...)
+  return ask('ZRANGE', KEYS[4], first, last, 'BYSCORE', 'WITHSCORES', ...) or ask('ZRANGEBYSCORE', KEYS[4], first, last, 'WITHSCORES', ...) or {}
+end
+local sharers = holder and string.byte(holder, 2) == 46 and byScore('-inf', 0) or {}
 if #sharers > 0 then -- any number of sharers whose leases have ended may still be in the set
   local now = string.format('(%.0f', time[1] * 1000 + math.floor(time[2] / 1000))
-  for _, field in ipairs(redis.call('ZRANGE', KEYS[4], now, '+inf', 'BYSCORE', 'LIMIT', 0, 100, 'WITHSCORES')) do
+  for _, field in ipairs(byScore(now, '+inf', 'LIMIT', 0, 100)) do
     sharers[#sharers + 1] = field
   end
 end

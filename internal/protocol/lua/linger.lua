@@ -1,7 +1,7 @@
 -- Keep the key of a released lock if it has no waiters, so that the manager can give it to its own callers for a few
 -- milliseconds (WithLinger).
 --
--- KEYS  1 lock, 2 queue, 3 fence
+-- KEYS  as for acquire.lua
 -- ARGV  1 owner value   2 ttl in ms, from now   3 how many callers may get the lock
 -- Reply the last of the tokens drawn, one for each of those callers
 --       -1: nothing was changed, as there is a waiter, or tokens would be ahead of the clock
@@ -19,10 +19,13 @@ if holder ~= ARGV[1] then
   -- include replica.lua
   return refusal or -2
 end
-local time, fence = redis.call('TIME'), redis.pcall('GET', KEYS[3])
+local time = redis.call('TIME')
 local most = time[1] * 1000000 + time[2] + 10000 - ARGV[3]
-fence = type(fence) == 'string' and tonumber(fence) or 0
-if redis.call('EXISTS', KEYS[2]) == 1 or fence > most or fence < most / 2 then -- the last: it was lost
+local function hasRoom(key)
+  local fence = tonumber(redis.pcall('GET', key) or 0) or 0
+  return fence <= most and fence >= most / 2 -- otherwise it was lost
+end
+if redis.call('EXISTS', KEYS[2]) == 1 or not hasRoom(KEYS[3]) or KEYS[7] == 'redislock:fence' and not hasRoom(KEYS[7]) then
   return -1
 end
 
@@ -31,7 +34,6 @@ end
 if redis.call('PTTL', KEYS[1]) < tonumber(ARGV[2]) then
   redis.call('PEXPIRE', KEYS[1], ARGV[2])
 end
-draw(KEYS[3], time, 10000)
-local last = redis.call('INCRBY', KEYS[3], ARGV[3] - 1)
+local last = draw(KEYS[3], time, 10000, tonumber(ARGV[3]))
 redis.call('PEXPIRE', KEYS[3], '86400000') -- the fence may stay ahead of the clock, and then draw sets no TTL
 return last

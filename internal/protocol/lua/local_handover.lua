@@ -57,9 +57,6 @@ if time then
 end
 if taken > 0 then
   redis.call('ZPOPMIN', KEYS[2], taken)
-  token = draw(KEYS[3], time, 10000)
-  if taken > 1 then
-    token = redis.call('INCRBY', KEYS[3], taken - 1)
-  end
+  token = draw(KEYS[3], time, 10000, taken)
 end
 return {lease, taken, token}

@@ -1,6 +1,6 @@
 -- Raise the fence to the server's clock, for claims that draw by INCRBY after it.
 --
--- KEYS  1 fence
+-- KEYS  1 fence; 2 is not used, and makes an endpoint before several shards refuse the script
 -- ARGV  1 is not used
 -- Reply {seconds, microseconds}: the server's clock
 --
