@@ -7,7 +7,8 @@
 # server it runs the tests of the library (with few of the kinds of clients), the scripts against
 # their model, and a short chaos run. With -quick the tests are those of the suite alone, without the
 # variants of topologies that ask nothing new of a server. What a server below 7.0 cannot have is
-# left out, and said. For a long chaos run on each, see make soak.
+# left out, and said. On Kvrocks and through proxies it runs the suite alone.
+# For a long chaos run on each, see make soak.
 #
 # "here" is the redis-server that is found in PATH.
 #
@@ -30,7 +31,19 @@ redis8  forky  redis-tools  redis-check-rdb
 redis88 conda  redis-server=8.8.0
 valkey8 trixie valkey-tools valkey-check-rdb
 valkey9 forky  valkey-tools valkey-check-rdb
+kvrocks conda  kvrocks=2.14.0
+haproxy bookworm haproxy haproxy
+twemproxy bookworm nutcracker nutcracker
 '
+
+# program NAME prints what the server is called. One that is no redis-server has a test of its own.
+program() {
+	case $1 in
+	kvrocks | haproxy) echo "$1" ;;
+	twemproxy) echo nutcracker ;;
+	*) echo redis-server ;;
+	esac
+}
 
 line() { echo "$servers" | awk -v name="$1" '$1 == name'; }
 
@@ -43,18 +56,21 @@ install() {
 }
 
 install_conda() {
-	local name=$1 package=$2 root=$cache/conda/$2
-	if ! [ -e "$root/bin/redis-server" ]; then
+	local name=$1 package=$2 root=$cache/conda/$2 called
+	called=$(program "$name")
+	if ! [ -e "$root/bin/$called" ]; then
 		command -v micromamba >/dev/null || { echo "to install $name takes micromamba, of conda-forge" >&2; return 1; }
 		micromamba create -q -y -p "$root" --override-channels -c conda-forge "$package"
 	fi
 	mkdir -p "$cache/$name"
-	ln -sf "$root/bin/redis-server" "$cache/$name/redis-server"
+	ln -sf "$root/bin/$called" "$cache/$name/$called"
 }
 
 install_debian() {
-	local name=$1 suite=$2 package=$3 program=$4 root=$cache/$2
-	if ! [ -e "$root/usr/bin/$program" ]; then
+	local name=$1 suite=$2 package=$3 program=$4 root=$cache/$2 called bin=usr/sbin
+	called=$(program "$name")
+	[ "$called" != redis-server ] || bin=usr/bin
+	if ! [ -e "$root/$bin/$program" ]; then
 		command -v apt-get >/dev/null || { echo "to install $name takes apt-get, of Debian" >&2; return 1; }
 		mkdir -p "$root"/apt/{state/lists/partial,cache/archives/partial}
 		echo "deb http://deb.debian.org/debian $suite main" >"$root/apt/sources.list"
@@ -68,15 +84,15 @@ install_debian() {
 	fi
 	mkdir -p "$cache/$name"
 	# One program is server and checker, by the name that it is called by.
-	ln -f "$root/usr/bin/$program" "$cache/$name/server"
+	ln -f "$root/$bin/$program" "$cache/$name/server"
 	local libraries=$root/usr/lib/x86_64-linux-gnu
 	[ -e "$libraries/ld-linux-x86-64.so.2" ] || libraries=$root/lib/x86_64-linux-gnu # before /usr was merged
-	cat >"$cache/$name/redis-server" <<-SERVER
+	cat >"$cache/$name/$called" <<-SERVER
 		#!/usr/bin/env bash
 		exec "$libraries/ld-linux-x86-64.so.2" \\
 			--library-path "$libraries:$root/usr/lib/x86_64-linux-gnu" "$cache/$name/server" "\$@"
 	SERVER
-	chmod +x "$cache/$name/redis-server"
+	chmod +x "$cache/$name/$called"
 }
 
 # What takes sharded channels, or the record of an append-only file of several parts:
@@ -107,6 +123,11 @@ for name; do
 		path=$cache/$name:$PATH
 	fi
 	on() { PATH=$path "$@" || failed+=("$name: $*"); }
+	if [ "$(program "$name")" != redis-server ]; then
+		on env REDISLOCK_TEST_PROGRAM="$cache/$name/$(program "$name")" \
+			go -C test test -vet=off -race -count 1 -run '^TestOtherServer' ./integration/suite
+		continue
+	fi
 	version=$(PATH=$path redis-server --version)
 	echo "$version"
 	if [[ $version =~ v=([0-9]+)\. ]] && [ "${BASH_REMATCH[1]}" -lt 7 ]; then
