@@ -91,6 +91,7 @@ func park(t testing.TB, client *redis.Client, managers []*redislock.LockManager,
 // 1,000 parked waiters: at most 10 commands a second on the server in all, and no goroutine of the library's for each.
 // The benchmark measures their heap.
 func TestParkedWaitersCostNextToNothing(t *testing.T) {
+	harness.SkipIfShort(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
 	managers := harness.ManagersOf(t, client, 4)

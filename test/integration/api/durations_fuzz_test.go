@@ -28,6 +28,9 @@ var oddDurations = []time.Duration{
 // ValidUntil is right.
 func FuzzDurations(f *testing.F) {
 	for i, d := range oddDurations {
+		if testing.Short() && i%4 != 0 {
+			continue
+		}
 		f.Add(int64(d), int64(time.Second), int64(time.Minute))
 		f.Add(int64(time.Second), int64(d), int64(time.Minute))
 		f.Add(int64(time.Second), int64(time.Second), int64(d))

@@ -90,6 +90,7 @@ func TestKeysAreWaitedForInTheOrderOfTheirNamesInRedis(t *testing.T) {
 // The keys that are had are renewed for as long as others are waited for, and no longer than
 // that; WithAutoRenew counts from when all are held.
 func TestKeysAreRenewedWhileOthersAreWaitedFor(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		for _, longest := range []time.Duration{0, 10 * time.Second, redislock.UntilUnlock} {
@@ -227,7 +228,7 @@ func TestSeveralKeysAndTheLocksOfTheContext(t *testing.T) {
 			trips := b.CountTrips()
 			err := m.DoAll(ctx, []string{"a", "b"}, time.Minute, func(context.Context) error { return nil })
 			require.ErrorIs(t, err, redislock.ErrReentrant)
-			harness.RequireError(t, err, "doall", "b", redislock.ErrReentrant.Error())
+			harness.RequireError(t, err, "doall", "b", redislock.ErrReentrant.Error()+": wait with a context of another Session")
 			require.Zero(t, trips.Load())
 			return nil
 		}))

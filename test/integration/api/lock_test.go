@@ -116,6 +116,7 @@ func TestContextThatHasEndedSendsNothing(t *testing.T) {
 // A grant that crosses with a cancellation is given on: whatever the order in
 // which they meet, the line moves and nothing stays behind.
 func TestGrantThatCrossesACancellationIsGivenOn(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m, m2 := harness.NewManager(t, client), harness.NewManager(t, client)

@@ -81,7 +81,7 @@ func TestFirstComeFirstServed(t *testing.T) {
 		managers := harness.ManagersOf(t, client, 4)
 		holder := harness.Acquire(t, managers[0], "key", time.Minute)
 		served := &harness.Turns{T: t}
-		for i := range 100 {
+		for i := range harness.Rounds(100) {
 			served.Add(i, managers[i%4].Lock(ctx, "key", time.Minute))
 			harness.AwaitWaiters(t, client, "key", i+1)
 		}
@@ -97,7 +97,7 @@ func TestCallsOfOneGoroutineKeepTheirOrder(t *testing.T) {
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
-		for range 20 {
+		for range harness.Rounds(20) {
 			served := &harness.Turns{T: t}
 			for i := range 50 {
 				served.Add(i, m.Lock(ctx, "key", time.Minute))
@@ -108,6 +108,7 @@ func TestCallsOfOneGoroutineKeepTheirOrder(t *testing.T) {
 }
 
 func TestNobodyHangsAndNobodyOverlaps(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		const managers, callers, keys = 3, 12, 4

@@ -16,6 +16,7 @@ import (
 
 // Of very many keys only a portion is asked for at a time, and what follows a taken key is not asked for again and again.
 func TestVeryManyKeysAreAskedForInPortions(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	const n, taken = 3500, 10
 	client := redistest.Start(t).Client(nil)
@@ -51,6 +52,7 @@ func TestVeryManyKeysAreAskedForInPortions(t *testing.T) {
 }
 
 func TestExtensionInAQuorumDoesNotWaitBehindVotes(t *testing.T) {
+	harness.SkipIfShort(t)
 	const n = 600
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()

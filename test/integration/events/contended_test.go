@@ -218,6 +218,7 @@ func TestLostNoticeIsMadeUpFor(t *testing.T) {
 
 // A line that moves sends nothing of this, and one that stands still hardly anything.
 func TestHandoversRingNobody(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithoutLocalHandover()}}, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		var rings atomic.Int64

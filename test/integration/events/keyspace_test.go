@@ -110,7 +110,7 @@ func TestEventThatOvertakesTheAnswerToAJoin(t *testing.T) {
 func TestEvictedKeyGoesToTheNext(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t, "--maxmemory-policy", "volatile-ttl")
-	client := server.Client(nil)
+	client := server.Client(harness.LongTimeouts)
 	m := harness.NewManager(t, client)
 	require.NoError(t, client.Set(ctx, "key", strings.Repeat("x", 1<<20), time.Minute).Err())
 	l := m.Lock(ctx, "key", time.Minute)

@@ -21,6 +21,7 @@ import (
 
 // The result of the function is that of Lead, and the next leads at once, with a higher token.
 func TestLeaderIsSucceededWhenItsFunctionReturns(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		failure := errors.New("failure")
 		terms, result := harness.Lead(ctx, b.Manager, time.Minute)
@@ -44,6 +45,7 @@ func TestLeaderIsSucceededWhenItsFunctionReturns(t *testing.T) {
 // G17: a leader that resigns remains the leader until its function has returned, however long that takes, and the log
 // says so. Then the next candidate leads at once.
 func TestNobodyLeadsBesideAFunctionThatDoesNotReturn(t *testing.T) {
+	harness.SkipIfShort(t)
 	log := new(harness.LogBuffer)
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithLogger(log.Logger())}}, func(t *testing.T, b *harness.Bubble) {
 		short, resign := context.WithCancel(ctx)
@@ -164,6 +166,7 @@ func TestLeaderThatPanicsIsSucceeded(t *testing.T) {
 // Redis is not there, or refuses. The campaign goes on, ever more slowly, until ctx ends,
 // and the log says why.
 func TestCampaignOutlastsFailures(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, fail := range map[string]func(b *harness.Bubble, yes bool){
 		"refused": func(b *harness.Bubble, yes bool) { b.Refused.Store(yes) },
 		"frozen":  func(b *harness.Bubble, yes bool) { b.Frozen.Store(yes) },

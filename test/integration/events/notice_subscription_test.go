@@ -464,6 +464,7 @@ func TestRefusedKeyspaceSubscriptionCostsOnlyTheEvents(t *testing.T) {
 }
 
 func TestContendedReachesEverySharer(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m := harness.NewManager(t, client)

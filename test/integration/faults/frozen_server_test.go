@@ -64,6 +64,7 @@ func TestCallsReturnInTimeWhileRedisStandsStill(t *testing.T) {
 
 // So it is with all other calls that do not wait their turn.
 func TestOtherCallsReturnInTimeWhileRedisStandsStill(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
 		read := func(key string, ttl time.Duration) *redislock.Lock {

@@ -81,6 +81,7 @@ func TestRefusedAcquireOfOneWhoHasGone(t *testing.T) {
 // Redis loads its data for some seconds, and refuses new calls all the time. An Unlock is not
 // sent again along with each of them: it would have used up its attempts before Redis is back.
 func TestRefusedUnlockIsSentAgainInItsOwnTime(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Hour)
 		b.Delay.Store(int64(4 * time.Millisecond)) // the way there, for others to come in meanwhile

@@ -258,7 +258,7 @@ func TestManyGoroutinesOnTheirOwnKeysAllReturn(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range 256 {
 		wg.Go(func() {
-			for j := range 40 {
+			for j := range harness.Rounds(40) {
 				l := m.Lock(ctx, fmt.Sprint("key", i), time.Minute)
 				if r := l.Wait(); r.Err != nil {
 					t.Errorf("goroutine %d, round %d: %v", i, j, r.Err)

@@ -21,6 +21,7 @@ import (
 // Time and again all connections go silent, and new ones work at once. Those that are
 // silent keep a place, some for ever, and yet all is sent.
 func TestSilentConnectionsDoNotMakeTheManagerDeaf(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		renewed := harness.Acquire(t, b.Manager, "renewed", 3*time.Second, redislock.WithAutoRenew(time.Hour))
 		for outage := range 20 {

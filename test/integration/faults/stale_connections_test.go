@@ -82,6 +82,7 @@ func TestCallsGetPastOldConnections(t *testing.T) {
 }
 
 func TestCallsToAQuorumGetPastOldConnections(t *testing.T) {
+	harness.SkipIfShort(t)
 	for age, makeOld := range oldAges {
 		for name, call := range callsOfAllManagers {
 			t.Run(age+"/"+name, func(t *testing.T) {

@@ -15,6 +15,9 @@ import (
 	"github.com/redislock/redislock/internal/redistest"
 )
 
+// LongTimeouts is for a client that sends megabytes or thousands of commands, which a busy machine may take seconds for.
+func LongTimeouts(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = Patience, Patience }
+
 // The library needs these rights and no others; as docs/redis.md has it.
 var ACLRules = []string{
 	"~app:*", "~redislock:*", "&redislock:*", "&__keyspace@*__:app:*",

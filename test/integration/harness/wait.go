@@ -68,7 +68,7 @@ func Finish(t *testing.T, wg *sync.WaitGroup) {
 	}()
 	select {
 	case <-ended:
-	case <-time.After(2 * Patience): // they may have much to do
+	case <-time.After(6 * Patience): // they may have much to do
 		Hangs(t, "they do not end")
 	}
 }

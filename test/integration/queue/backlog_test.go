@@ -23,6 +23,7 @@ import (
 // whoever asks for a key after its release was asked for gets it, although many
 // batches are needed and two are under way at a time.
 func TestNobodyOvertakesTheReleaseThatHeCountsOn(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		const many = 2500
 		var locks []*redislock.Lock

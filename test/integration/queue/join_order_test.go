@@ -173,6 +173,7 @@ func TestJoinOfOneWhoHasLeftNamesNobody(t *testing.T) {
 
 // Two batches use two connections, and the shorter is likely to arrive first.
 func TestJoinsThatFillTwoBatchesArriveInOrder(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		j := harness.WatchJoins(b)
 		require.NoError(t, b.Client.ScriptLoad(ctx, protocol.TextOf("join.lua")).Err()) // the first batch would bring it

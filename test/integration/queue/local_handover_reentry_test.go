@@ -16,6 +16,7 @@ import (
 // A holder re-enters a lock that is handed over in memory. The next waiter gets the key only after both locks were
 // released, in whichever order, whether or not the inner lock needed a longer lease.
 func TestReentryInALocalHandover(t *testing.T) {
+	harness.SkipIfShort(t)
 	for turn := range 2 {
 		for _, ttl := range []time.Duration{time.Second, time.Minute, time.Hour} {
 			for _, way := range []time.Duration{0, 100 * time.Millisecond} {

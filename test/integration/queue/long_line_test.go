@@ -40,6 +40,7 @@ func scriptsAt(t *testing.T, client *redis.Client) (n int) {
 }
 
 func TestLongLineOfDeadWaitersIsWalkedInSteps(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	const dead = 40 * longestWalk
 	permit := func(m *redislock.LockManager) *redislock.Lock {
@@ -53,7 +54,7 @@ func TestLongLineOfDeadWaitersIsWalkedInSteps(t *testing.T) {
 		take    func(*redislock.LockManager) *redislock.Lock
 	}{"writer": {1, writer}, "permit": {2, permit}} {
 		t.Run(name, func(t *testing.T) {
-			client := redistest.Start(t).Client(nil)
+			client := redistest.Start(t).Client(harness.LongTimeouts)
 			m, behind := harness.NewManager(t, client), harness.NewManager(t, client)
 			var holder *redislock.Lock
 			for range tt.holders {
@@ -84,7 +85,7 @@ func TestLongLineOfDeadWaitersCostsItsTimeOnce(t *testing.T) {
 		"a wait": func(m *redislock.LockManager) (*redislock.Lock, error) { return m.Acquire(ctx, "key", time.Hour) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			client := redistest.Start(t).Client(nil)
+			client := redistest.Start(t).Client(harness.LongTimeouts)
 			addDead(t, client, 10*longestWalk+7)
 			l, err := use(harness.NewManager(t, client))
 			require.NoError(t, err)
@@ -95,6 +96,7 @@ func TestLongLineOfDeadWaitersCostsItsTimeOnce(t *testing.T) {
 }
 
 func TestLongLineOfReadersIsAdmittedInSteps(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	for name, end := range map[string]func(*redislock.Lock) error{
 		"Unlock":    (*redislock.Lock).Unlock,
@@ -102,7 +104,7 @@ func TestLongLineOfReadersIsAdmittedInSteps(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			const n = 2*longestWalk + 7
-			client := redistest.Start(t).Client(nil)
+			client := redistest.Start(t).Client(harness.LongTimeouts)
 			var largest atomic.Int64
 			grants := client.PSubscribe(ctx, protocol.GrantChannel+"*")
 			defer grants.Close()

@@ -287,6 +287,7 @@ func TestQuorumWhoHearsOfNoReleaseHasItsShare(t *testing.T) {
 // A manager that hears of no release, and has another caller who waits while it holds,
 // sees that others want the key: it does not go round among its own callers.
 func TestQuorumWhoHearsOfNoReleaseKeepsNoKeyForHimself(t *testing.T) {
+	harness.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		ns := startBubbleNodes(t)
 		defer ns.close()

@@ -198,6 +198,7 @@ func TestQuorumUnlockCountsNodesThatNeverHadTheLock(t *testing.T) {
 // What a lost vote got on one node is given back, and the answer to that is lost. The lock
 // that is held since comes to that node all the same, and outlives another one.
 func TestQuorumLockComesToANodeWhoseAnswerWasLost(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
 		require.NoError(t, harness.Acquire(t, p.LockManager, "warm", time.Minute).Unlock())
@@ -427,6 +428,7 @@ func TestQuorumReleaseReachesANodeThatWasFrozen(t *testing.T) {
 // While a node hangs, what is kept for it does not grow with what is done
 // meanwhile.
 func TestQuorumNothingPilesUpForANodeThatHangs(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	m := harness.NewQuorum(t, ns.Clients(func(_ int, o *redis.Options) { o.ReadTimeout = 8 * time.Second }))

@@ -99,6 +99,7 @@ func replicated(server *redis.Client) error {
 
 // One connection for subscriptions to each master, however many keys, and one for notices in all.
 func TestClusterConnectionsAreBounded(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)

@@ -20,6 +20,7 @@ import (
 
 // Whatever a manager is asked first makes it find out about the shards.
 func TestEndpointBeforeShardsServesAnyFirstCall(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	connect := harness.BeforeShards(t)
 	fresh := func() *redislock.LockManager { return harness.NewManager(t, connect()) }

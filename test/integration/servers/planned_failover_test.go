@@ -275,6 +275,7 @@ func TestProbeIsRefusedByAReplica(t *testing.T) {
 // Planned failovers, to and fro, amid a crowd: nothing is lost, so each lock has one
 // holder, each holder a token above all before, and no call fails.
 func TestPlannedFailoversUnderLoad(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	servers := []*redistest.Server{redistest.Start(t, "--repl-diskless-sync-delay", "0")}
 	servers = append(servers, harness.StartReplica(t, servers[0]))
@@ -298,6 +299,7 @@ func TestPlannedFailoversUnderLoad(t *testing.T) {
 // The same in a cluster, where a replica takes its master's place: what it publishes
 // reaches all nodes of the shard.
 func TestPlannedFailoversOfAClusterUnderLoad(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 1)
 	work := newLoad(t)

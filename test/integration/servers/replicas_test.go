@@ -104,6 +104,7 @@ func TestAcquisitionThatReplicasLackIsGivenBack(t *testing.T) {
 
 // WAIT goes to the server that has the key, also if that is another one by now.
 func TestAcquisitionIsOnTheReplicasOfACluster(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 1)
 	client := c.Client(nil)

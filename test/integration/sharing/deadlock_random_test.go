@@ -180,6 +180,7 @@ func TestDeadlocksInRandomGraphs(t *testing.T) {
 
 // The same with 2 to 10 processes that are none of each other's, and a real Redis.
 func TestDeadlocksThroughProcesses(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	var children []*harness.Child

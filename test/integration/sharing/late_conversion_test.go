@@ -136,6 +136,7 @@ func TestConversionOverALongWayIsSentOnce(t *testing.T) {
 // Renewals name an owner value that is outdated when they arrive. The conversions renew the lease in their place, up to
 // the longest hold.
 func TestConversionsInARowKeepARenewedLock(t *testing.T) {
+	harness.SkipIfShort(t)
 	const ttl, longest = 3 * time.Second, 20 * time.Second
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", ttl, redislock.WithAutoRenew(longest))

@@ -123,6 +123,7 @@ func TestModesExcludeEachOther(t *testing.T) {
 
 // Whatever is mixed: no two hold the key who exclude each other, and all are served.
 func TestAllModesAtOnce(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		managers := []*redislock.LockManager{b.Manager, b.Another(t).Manager, b.Another(t).Manager}
 		var alone, readers, permits atomic.Int64

@@ -19,6 +19,7 @@ import (
 // Sessions that wait for each other in a circle, through one process or several: the one that came last
 // gives way in time, the error names all of them, and nobody else is disturbed.
 func TestDeadlockIsFound(t *testing.T) {
+	harness.SkipIfShort(t)
 	for _, n := range []int{2, 3, 7} {
 		for _, processes := range []int{1, n} {
 			t.Run(fmt.Sprint(n, " in ", processes), func(t *testing.T) {
@@ -103,6 +104,7 @@ func TestDeadlockOfSessionsThatHadNothing(t *testing.T) {
 
 // A session that waits for a long time, but not for itself, is left alone.
 func TestNoDeadlockIsSeenWhereThereIsNone(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, other := b.Manager, b.Another(t).Manager
 		one, two := m.Session(ctx), other.Session(ctx)
@@ -167,6 +169,7 @@ func TestSlowTryIsNoDeadlock(t *testing.T) {
 // One leaves off waiting, and another begins to, while it is looked who waits for whom: each link of a circle
 // is there, and never all of them.
 func TestLinksOfDifferentTimesAreNoDeadlock(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		renewed := redislock.WithAutoRenew(redislock.UntilUnlock)
 		var managers [3]*redislock.LockManager

@@ -13,6 +13,7 @@ import (
 
 // The imitated proxy has no SUBSCRIBE and no CONFIG, and its scripts no TIME.
 func TestPollingNeedsNextToNothing(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	bare := harness.WithoutTimeInScripts.And(harness.Without("subscribe", "config", "client"))
 	tests := []string{
@@ -37,6 +38,7 @@ func TestPollingNeedsNextToNothing(t *testing.T) {
 }
 
 func TestServersWithOtherScripts(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	for name, server := range map[string]harness.Imitation{
 		"Dragonfly has numbers for times and scores": harness.InScripts(`function(call)

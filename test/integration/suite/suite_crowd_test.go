@@ -95,7 +95,7 @@ func suiteForeignLockers(t *testing.T, on *site) {
 func suiteAllAtOnce(t *testing.T, on *site) {
 	managers := on.managers(t, 3)
 	for i := range 50 {
-		patient, cancel := context.WithTimeout(ctx, 15*time.Second)
+		patient, cancel := context.WithTimeout(ctx, harness.Patience)
 		key := on.key(t, fmt.Sprint("key", i))
 		var guarded harness.Room
 		var wg sync.WaitGroup
@@ -124,7 +124,7 @@ func suiteStress(t *testing.T, on *site) {
 	const goroutines, keys = 64, 32
 	rounds := harness.Rounds(20)
 	managers := on.managers(t, 3)
-	patient, cancel := context.WithTimeout(ctx, time.Minute)
+	patient, cancel := context.WithTimeout(ctx, 5*harness.Patience)
 	defer cancel()
 	var rooms [keys]harness.Room
 	var names [keys]string
