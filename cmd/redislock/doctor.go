@@ -4,7 +4,9 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"net"
 	"os"
@@ -36,14 +38,18 @@ const (
 
 // An examination checks the servers, several at a time in a cluster.
 type examination struct {
-	key     string // a key that doctor may lock
+	key     string // a key that doctor may lock, without the prefix
+	prefix  string
 	quorum  bool
-	cluster bool
+	cluster bool // the client is a cluster client
 	poll    polling
+	marker  string // the scratch key by which the nodes of a quorum are told apart
 
-	mu       sync.Mutex
-	findings []finding
-	offsets  []time.Duration // offsets of the servers' clocks from this machine's
+	mu        sync.Mutex
+	findings  []finding
+	offsets   []time.Duration   // offsets of the servers' clocks from this machine's
+	runIDs    map[string]string // the name of the first server with each run_id
+	keyDenied bool              // the user may not lock the default key, and no other was named
 }
 
 // queues reports whether callers wait in a line in Redis, which takes messages from scripts.
@@ -52,10 +58,10 @@ func (x *examination) queues() bool { return !x.quorum && !x.poll.on() }
 const doctorKey = "redislock-doctor"
 
 // examineWithin bounds the total time of all requests to one server.
-const examineWithin = 20 * time.Second
+const examineWithin = 40 * time.Second
 
 func (a *app) doctorCommand() *cobra.Command {
-	x := &examination{}
+	x := &examination{marker: scratchKey(""), runIDs: make(map[string]string)}
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check the servers, the user's permissions and the topology",
@@ -78,13 +84,14 @@ independent servers. It changes no configuration. It exits with 1 if there is a 
 			return a.examine(ctx, x, clients)
 		},
 	}
-	cmd.Flags().StringVar(&x.key, "key", doctorKey, "the key to test with, if the user may only lock certain keys; or, with --cert, the file of the private key")
+	cmd.Flags().StringVar(&x.key, "key", doctorKey, "the key to test with, after --prefix; or, with --cert, the file of the private key")
 	x.poll.flag(cmd.Flags(), "check only what callers need that poll this often, with --poll or WithPolling")
 	return cmd
 }
 
 func (a *app) examine(ctx context.Context, x *examination, clients []redis.UniversalClient) error {
-	x.quorum, x.cluster = a.server.quorum, a.server.cluster
+	x.quorum, x.prefix = a.server.quorum, a.prefix
+	_, x.cluster = clients[0].(*redis.ClusterClient)
 	reached := 0
 	for i, client := range clients {
 		name, nodes := fmt.Sprintf("server %d", i+1), a.server.nodes
@@ -100,9 +107,11 @@ func (a *app) examine(ctx context.Context, x *examination, clients []redis.Unive
 		}
 		var err error
 		if !hopeless {
-			err = eachMaster(ctx, client, func(ctx context.Context, node *redis.Client) error {
-				return x.server(ctx, a.server.addressOf(ctx, node), node)
+			first := len(x.findings)
+			err = eachMaster(ctx, client, func(ctx context.Context, node *redis.Client, scratch string) error {
+				return trial{x, a.server.addressOf(ctx, node), client, node, scratch}.run(ctx)
 			})
+			slices.SortStableFunc(x.findings[first:], func(f, g finding) int { return strings.Compare(f.Server, g.Server) })
 		}
 		if ctx.Err() != nil {
 			return failure(context.Cause(ctx))
@@ -110,16 +119,9 @@ func (a *app) examine(ctx context.Context, x *examination, clients []redis.Unive
 		if err != nil {
 			x.add(name, "connection", bad, "%v", err)
 		}
-		if err != nil || hopeless {
-			continue
+		if err == nil && !hopeless {
+			reached++
 		}
-		reached++
-		if node, single := client.(*redis.Client); single {
-			name = a.server.addressOf(ctx, node)
-		} else {
-			name = "cluster"
-		}
-		x.scripts(ctx, name, client)
 	}
 	x.clocks()
 	if reached > len(clients)/2 {
@@ -168,15 +170,28 @@ func (s *server) addressOf(ctx context.Context, node *redis.Client) string {
 	return s.sentinel
 }
 
-// eachMaster calls look for the server, or for each master of a cluster.
-func eachMaster(ctx context.Context, client redis.UniversalClient, look func(context.Context, *redis.Client) error) error {
+// eachMaster calls look for the server, or for each master of a cluster that serves a slot, with a scratch key that is
+// on that server. From 9.24 on, go-redis also lists masters without slots, such as a dead one that has been replaced.
+func eachMaster(ctx context.Context, client redis.UniversalClient, look func(ctx context.Context, node *redis.Client, scratch string) error) error {
 	ctx, cancel := context.WithTimeout(ctx, examineWithin)
 	defer cancel()
-	if cluster, ok := client.(*redis.ClusterClient); ok {
-		return cluster.ForEachMaster(ctx, look)
+	cluster, ok := client.(*redis.ClusterClient)
+	if !ok {
+		return look(ctx, client.(*redis.Client), scratchKey(""))
 	}
-	return look(ctx, client.(*redis.Client))
+	return cluster.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error {
+		for n := range tagsForAllSlots {
+			tag := strconv.Itoa(n)
+			if master, err := cluster.MasterForKey(ctx, tag); err == nil && master == node { // answered from memory
+				return look(ctx, node, scratchKey(tag))
+			}
+		}
+		return nil
+	})
 }
+
+// tagsForAllSlots is how many numbers, from 0 on, it takes until one has hashed to each slot.
+const tagsForAllSlots = 109_758
 
 func (x *examination) add(server, check string, l level, format string, args ...any) {
 	x.mu.Lock()
@@ -184,22 +199,76 @@ func (x *examination) add(server, check string, l level, format string, args ...
 	x.findings = append(x.findings, finding{server, check, l, fmt.Sprintf(format, args...)})
 }
 
-// server examines one server. It fails only if the server cannot be reached.
-func (x *examination) server(ctx context.Context, name string, node *redis.Client) error {
-	if err := node.Ping(ctx).Err(); err != nil && (!isAnswer(err) || refusesLogin(err) || strings.Contains(err.Error(), "DB index")) {
+// A trial examines one server, or one master of a cluster. Its keys expire within a minute.
+type trial struct {
+	*examination
+	name    string
+	client  redis.UniversalClient
+	node    *redis.Client // the client of this server alone
+	scratch string        // a key on this server, with a hash tag
+}
+
+// scratchKey returns a new key with the given hash tag, or with a random one.
+func scratchKey(tag string) string {
+	return "redislock:doctor:{" + cmp.Or(tag, rand.Text()) + "}" + rand.Text()
+}
+
+// run fails only if the server cannot be reached.
+func (t trial) run(ctx context.Context) error {
+	if err := t.node.Ping(ctx).Err(); err != nil && (!isAnswer(err) || refusesLogin(err) || strings.Contains(err.Error(), "DB index")) {
 		return err
 	}
-	x.roundTrip(ctx, name, node)
-	text, err := node.Info(ctx).Result()
+	t.roundTrip(ctx, t.name, t.node)
+	text, err := t.node.Info(ctx).Result()
+	info := fields(text)
 	if err != nil {
-		x.add(name, "information", warning, "INFO fails, so version, role, eviction and persistence are unknown: %v", err)
+		t.add(t.name, "information", warning, "INFO fails, so version, role, eviction and persistence are unknown: %v", err)
 	} else {
-		x.information(ctx, name, node, fields(text))
+		t.information(ctx, t.name, t.node, info)
 	}
-	x.events(ctx, name, node)
-	x.rights(ctx, name, node)
+	if t.quorum {
+		t.independence(ctx, info["run_id"])
+	}
+	t.events(ctx, t.name, t.node)
+	t.rights(ctx)
+	if t.takesWrites(ctx) {
+		t.scripts(ctx)
+	}
 	return nil
 }
+
+// takesWrites finds a server that answers, but grants no lock: a replica, or one that is full, cannot save, or has too
+// few replicas. A missing permission is left to rights.
+func (t trial) takesWrites(ctx context.Context) bool {
+	err := t.client.Set(ctx, t.scratch, 0, time.Minute).Err()
+	t.client.Del(ctx, t.scratch)
+	switch {
+	case !isAnswer(err) || isDenied(err):
+		return true
+	case t.quorum:
+		t.add(t.name, "writes", bad, "it refuses every vote (%v), so the quorum survives one failure less", err)
+	default:
+		t.add(t.name, "writes", bad, "it refuses writes (%v), so no key can be locked", err)
+	}
+	return false
+}
+
+// independence finds two addresses of a quorum that lead to one server: by its run_id or, as INFO may be forbidden, by
+// a key that was written through the other address. The nodes of a quorum are examined one after another.
+func (t trial) independence(ctx context.Context, runID string) {
+	other := t.runIDs[runID]
+	if runID != "" && other == "" {
+		t.runIDs[runID] = t.name
+	}
+	if other = cmp.Or(other, t.node.Get(ctx, t.marker).Val()); other != "" {
+		t.add(t.name, "independence", bad, "it is the same server as %s, or its replica, so one failure can give a lock two holders: "+
+			"use independent masters", other)
+		return
+	}
+	t.node.Set(ctx, t.marker, t.name, time.Minute)
+}
+
+func isDenied(err error) bool { return isAnswer(err) && strings.Contains(err.Error(), "NOPERM") }
 
 // isAnswer reports whether err is a reply from Redis rather than a network error.
 func isAnswer(err error) bool {
@@ -271,6 +340,8 @@ func (x *examination) information(ctx context.Context, name string, node *redis.
 		needed = "7.0" // for sharded channels
 	}
 	switch {
+	case info["kvrocks_version"] != "": // its redis_version is a constant
+		x.add(name, "version", good, "Kvrocks %s", info["kvrocks_version"])
 	case version == "":
 		x.add(name, "version", warning, "INFO does not tell it; Redis %s or newer is needed", needed)
 	case older(version, needed):
@@ -299,6 +370,10 @@ func (x *examination) information(ctx context.Context, name string, node *redis.
 		x.add(name, "role", good, "master without replicas")
 	}
 
+	if info["kvrocks_version"] != "" {
+		x.add(name, "persistence", good, "Kvrocks keeps all keys on disk, and evicts none. A power failure may forget locks, unless rocksdb.write_options.sync is yes")
+		return
+	}
 	switch policy := info["maxmemory_policy"]; {
 	case policy == "noeviction" || info["maxmemory"] == "0":
 		x.add(name, "eviction", good, "no key is evicted (maxmemory-policy %s, maxmemory %s)", policy, info["maxmemory"])
@@ -352,7 +427,11 @@ func (x *examination) events(ctx context.Context, name string, node *redis.Clien
 		x.add(name, "keyspace events", warning, "unknown, because CONFIG GET fails (%v). Without them, %s", err, late)
 		return
 	}
-	have := settings[flag]
+	have, known := settings[flag]
+	if !known {
+		x.add(name, "keyspace events", warning, "the server has no setting %s. Without events, %s", flag, late)
+		return
+	}
 	missing := ""
 	for _, f := range "Kgxe" { // A includes all of these but K
 		if !strings.ContainsRune(have, f) && (f == 'K' || !strings.Contains(have, "A")) {

@@ -3,12 +3,16 @@
 package main
 
 import (
+	"context"
 	"hash/crc32"
+	"io"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/redistest"
 	"github.com/stretchr/testify/require"
 )
@@ -145,6 +149,7 @@ func TestDoctorReadsImitatedInformation(t *testing.T) {
 		"replica":         {usual + "role:slave", "", "role", bad, "connect to the master"},
 		"no role":         {"", "", "role", warning, "does not tell"},
 		"Redis 5":         {"redis_version:5.0.14 role:master", "", "version", bad, "upgrade to 6.0"},
+		"Kvrocks":         {"redis_version:4.0.0 kvrocks_version:2.14.0 role:master", "", "version", good, "Kvrocks 2.14.0"},
 		"Redis 6.0":       {"redis_version:6.0.14 role:master", "", "version", good, "6.0 or newer"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -166,4 +171,91 @@ func TestDoctorReadsImitatedInformation(t *testing.T) {
 			says(t, findings(t, s, code)[c.check], c.level, c.part)
 		})
 	}
+}
+
+func TestDoctorAlwaysFindsSubscribersKeptOnOneImitatedShard(t *testing.T) {
+	t.Parallel()
+	server := behind(t)
+	subscribed, other := inScripts(server, "NONE", refused), inScripts(server, "PUBSUB", "{'channel', 0}")
+	s := imitation{subscriptions: server.Options().Addr, answer: func(args []string) (any, error) {
+		if args[0] == "eval" && protocol.SlotOf(args[3])%2 == 0 {
+			return other.answer(args)
+		}
+		return subscribed.answer(args)
+	}}.start(t)
+	for range 3 {
+		says(t, findings(t, s, codeUnhealthy)["messages"], bad, "does not count a subscriber")
+	}
+}
+
+func TestAnImitatedProxyThatHangsUpAtHelloIsNamed(t *testing.T) {
+	t.Parallel()
+	server := behind(t)
+	s := imitation{fatal: "hello", answer: func(args []string) (any, error) { return forward(server, args) }}.start(t)
+	says(t, findings(t, s, codeUnreachable)["connection"], bad, "HELLO", "twemproxy")
+	lead := s.start(t, "lead", "key", "true")
+	lead.output(codeUnreachable)
+	require.Contains(t, lead.errOut.String(), "twemproxy")
+}
+
+func TestDoctorFindsQuorumNodesThatAddNoReserve(t *testing.T) {
+	t.Parallel()
+	a, b, c := redistest.Start(t), redistest.Start(t), redistest.Start(t)
+	for _, server := range []*redistest.Server{a, b, c} {
+		require.NoError(t, server.Client(nil).Do(t.Context(), "acl", "setuser", "blind", "on", ">x", "~*", "&*", "+@all", "-info").Err())
+	}
+	examine := func(user, third string) map[string]finding {
+		return findings(t, nowhere(t), codeUnhealthy, "--quorum", "-u", user+a.Addr, "-u", user+b.Addr, "-u", user+third)
+	}
+	alias := redistest.StartProxy(t, a.Addr).Addr
+	says(t, examine("redis://", alias+"/1")["independence"], bad, "same server as "+a.Addr)
+	says(t, examine("redis://blind:x@", alias)["independence"], bad, "same server as "+a.Addr)
+
+	require.NoError(t, c.Client(nil).ConfigSet(t.Context(), "min-replicas-to-write", "1").Err())
+	all := examine("redis://blind:x@", c.Addr)
+	says(t, all["writes"], bad, "refuses every vote", "NOREPLICAS")
+	require.Equal(t, c.Addr, all["writes"].Server)
+	says(t, all["scripts"], good) // no other cause is blamed
+	says(t, all["handover"], good)
+}
+
+// The client's view is given, as go-redis before 9.24 learns of no master without slots.
+func TestDoctorExaminesOnlyMastersThatServeASlot(t *testing.T) {
+	t.Parallel()
+	last := int(protocol.SlotOf(strconv.Itoa(tagsForAllSlots - 1)))
+	of := func(addr string) []redis.ClusterNode { return []redis.ClusterNode{{Addr: addr}} }
+	cluster := redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) {
+		return []redis.ClusterSlot{
+			{Start: 0, End: last - 1, Nodes: of("many.test:1")}, {Start: last, End: last, Nodes: of("one.test:1")},
+			{Start: last + 1, End: protocol.Slots - 1, Nodes: of("many.test:1")}, {Start: protocol.Slots, End: protocol.Slots, Nodes: of("none.test:1")},
+		}, nil
+	}})
+	defer cluster.Close()
+	examined := make(chan string, 3)
+	require.NoError(t, eachMaster(t.Context(), cluster, func(ctx context.Context, node *redis.Client, scratch string) error {
+		master, err := cluster.MasterForKey(ctx, scratch)
+		if master == node {
+			examined <- node.Options().Addr
+		}
+		return err
+	}))
+	require.Len(t, examined, 2)
+	require.ElementsMatch(t, []string{"many.test:1", "one.test:1"}, []string{<-examined, <-examined})
+}
+
+func TestTheCommandMatchesEitherKindOfSentinelClient(t *testing.T) {
+	t.Parallel()
+	sentinels := redistest.StartSentinels(t, 1, 1)
+	for flags, cluster := range map[string]bool{"": false, " --failover-cluster": true, "?route_randomly=true": true} {
+		a := newApp(lookup(nil), io.Discard, io.Discard)
+		require.NoError(t, a.rootCommand().ParseFlags(strings.Fields("--sentinel "+sentinels.Name+" -u "+sentinels.Addrs()[0]+flags)))
+		clients, err := a.server.clients()
+		require.NoError(t, err)
+		_, is := clients[0].(*redis.ClusterClient)
+		require.Equal(t, cluster, is, flags)
+		require.NoError(t, clients[0].Set(t.Context(), "key", flags, 0).Err())
+		discard(clients...)
+	}
+	code, text := here(nil, "--failover-cluster", "-u", string(nowhere(t)), "ls")
+	require.Equal(t, codeUsage, code, text)
 }

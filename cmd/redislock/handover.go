@@ -13,6 +13,10 @@ import (
 // handover makes one caller wait for another. Each has its own manager, as two processes would.
 func (x *examination) handover(ctx context.Context, a *app, clients []redis.UniversalClient) {
 	const check = "handover"
+	if x.keyDenied {
+		x.add("all", check, warning, "not tried, because the user may not lock %s: name its keys, as in --prefix app: or --key app:x", doctorKey)
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, examineWithin)
 	defer cancel()
 	fail := func(what string, err error) {

@@ -28,6 +28,8 @@ type imitation struct {
 	answer func(args []string) (any, error)
 	// subscriptions is the address of the server that gets them. If it is empty, they are refused.
 	subscriptions string
+	// fatal is a command at which it closes the connection.
+	fatal string
 }
 
 // behind starts a server for an imitation.
@@ -69,7 +71,7 @@ func (im imitation) serve(conn net.Conn) {
 	defer conn.Close()
 	for in := bufio.NewReader(conn); ; {
 		args, err := readRequest(in)
-		if err != nil {
+		if err != nil || args[0] == im.fatal {
 			return
 		}
 		var reply any
@@ -133,6 +135,9 @@ func resp(value any) string {
 	case int64:
 		return fmt.Sprintf(":%d\r\n", v)
 	case string:
+		if v == "PONG" {
+			return "+PONG\r\n"
+		}
 		return fmt.Sprintf("$%d\r\n%s\r\n", len(v), v)
 	case []string:
 		return array(v)

@@ -82,6 +82,7 @@ func as[E error](err error) (e E, ok bool) {
 // app holds the state that all commands share.
 type app struct {
 	server  server
+	prefix  string
 	json    bool
 	out     *output
 	errOut  *output
@@ -103,6 +104,7 @@ func (a *app) rootCommand() *cobra.Command {
 	root.SetErr(a.errOut)
 	root.CompletionOptions.HiddenDefaultCmd = true
 	a.server.flags(root)
+	root.PersistentFlags().StringVar(&a.prefix, "prefix", "", "put this before every key and pattern, as WithPrefix does in a service")
 	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON, one object per line, also for errors and the log")
 	root.AddCommand(a.runCommand(), a.tryCommand(), a.leadCommand(), a.breakCommand(), a.doctorCommand())
 	root.AddCommand(a.lsCommand(), a.topCommand(), a.inspectCommand(), a.watchCommand(), a.serveCommand())

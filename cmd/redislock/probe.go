@@ -3,6 +3,8 @@
 package main
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -200,7 +202,7 @@ func diagnose(ctx context.Context, node *redis.Options, err error, wherePassword
 	_, unknownAuthority := as[x509.UnknownAuthorityError](err)
 	_, unverified := as[*tls.CertificateVerificationError](err)
 	_, notTLS := as[tls.RecordHeaderError](err)
-	hungUp := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	hungUp := hasHungUp(err)
 	switch text := err.Error(); {
 	case refusesLogin(err) && node.Password == "":
 		return "wants a password: " + wherePassword
@@ -216,6 +218,9 @@ func diagnose(ctx context.Context, node *redis.Options, err error, wherePassword
 		return "has a certificate that is not valid (" + text + "): use a host name that it is for, or renew it"
 	case notTLS:
 		return withoutTLS
+	case hungUp && hangsUpAtHello(ctx, node):
+		return "closes the connection at HELLO, as twemproxy does. go-redis begins every connection with that command, " +
+			"so nothing can work through this proxy: connect to Redis itself"
 	case node.TLSConfig != nil && (hungUp || strings.Contains(text, "remote error: tls:")):
 		return diagnoseTLS(ctx, node)
 	case node.Network != "unix" && (hungUp || strings.Contains(text, "can't parse")) && speaksTLS(ctx, node.Addr):
@@ -243,6 +248,31 @@ func diagnoseTLS(ctx context.Context, node *redis.Options) string {
 		return "wants a client certificate (" + err.Error() + "): use --cert and --key"
 	}
 	return "refuses the client certificate (" + err.Error() + "): use one that the server's authority has signed"
+}
+
+// hangsUpAtHello reports whether the server answers PING, and then closes that connection at HELLO. It sends no password.
+func hangsUpAtHello(ctx context.Context, node *redis.Options) bool {
+	conn, err := node.Dialer(ctx, cmp.Or(node.Network, "tcp"), node.Addr)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	replies := bufio.NewReader(conn)
+	ask := func(command string) (string, error) {
+		_, _ = fmt.Fprintf(conn, "*1\r\n$%d\r\n%s\r\n", len(command), command)
+		return replies.ReadString('\n')
+	}
+	// Redis itself sends an error and hangs up if it has too many clients, or is in protected mode.
+	if pong, _ := ask("PING"); !strings.HasPrefix(pong, "+PONG") && !strings.HasPrefix(pong, "-NOAUTH") {
+		return false
+	}
+	_, err = ask("HELLO")
+	return hasHungUp(err)
+}
+
+func hasHungUp(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // speaksPlain reports whether the server answers PING without TLS. It sends no password.

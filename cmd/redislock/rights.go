@@ -6,8 +6,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // A right is a permission that the Redis user needs, with a command that tests for it. An entry without a name only
@@ -19,7 +17,7 @@ type right struct {
 
 // rightsFor returns the rights that every user needs, and those that only some features need. The commands change
 // nothing but the scratch keys, which last for a minute at most.
-func rightsFor(key, scratch string) (needed, useful []right) {
+func rightsFor(scratch string) (needed, useful []right) {
 	text, count, set, hash := scratch, scratch+":count", scratch+":set", scratch+":hash"
 	needed = []right{
 		{"+set", []any{"SET", text, "x", "PX", 60000}},
@@ -44,7 +42,6 @@ func rightsFor(key, scratch string) (needed, useful []right) {
 		{"+publish", []any{"PUBLISH", "redislock:grant:doctor", "x"}},
 		{"+pubsub|numsub", []any{"PUBSUB", "NUMSUB", "redislock:grant:doctor"}},
 		{"+ping", []any{"PING"}},
-		{"~" + key, []any{"GET", key}},
 		{"+del", []any{"DEL", text, count, set}},
 	}
 	useful = []right{
@@ -54,7 +51,6 @@ func rightsFor(key, scratch string) (needed, useful []right) {
 		{"+hgetall", []any{"HGETALL", hash}},
 		{"+hexists", []any{"HEXISTS", hash, "x"}},
 		{"+hmget", []any{"HMGET", hash, "x"}},
-		{"+zcard", []any{"ZCARD", set}},
 		{"+getrange", []any{"GETRANGE", text, 0, 0}},
 		{"+scan", []any{"SCAN", 0, "COUNT", 1}},
 		{"", []any{"DEL", hash}},
@@ -62,20 +58,19 @@ func rightsFor(key, scratch string) (needed, useful []right) {
 	return needed, useful
 }
 
-// rights tests the user's permissions. A cluster node checks permissions before it redirects a client, so any key will
-// do.
-func (x *examination) rights(ctx context.Context, name string, node *redis.Client) {
-	needed, useful := rightsFor(x.key, scratchKey())
-	if x.poll.on() && !x.quorum {
+// rights tests the user's permissions.
+func (t trial) rights(ctx context.Context) {
+	needed, useful := rightsFor(t.scratch)
+	if t.poll.on() && !t.quorum {
 		needed = slices.DeleteFunc(needed, func(r right) bool { return slices.Contains([]string{"+time", "+publish", "+pubsub|numsub"}, r.name) })
 	}
-	lacks := func(rights []right) (missing []string, err error) {
+	lacks := func(rights ...right) (missing []string, err error) {
 		for _, r := range rights {
-			err := node.Do(ctx, r.args...).Err()
+			err := t.node.Do(ctx, r.args...).Err()
 			if err != nil && (!isAnswer(err) || refusesLogin(err)) {
 				return nil, err
 			}
-			if err == nil || !strings.HasPrefix(err.Error(), "NOPERM") || r.name == "" {
+			if !isDenied(err) || r.name == "" {
 				continue
 			}
 			name := r.name
@@ -91,18 +86,27 @@ func (x *examination) rights(ctx context.Context, name string, node *redis.Clien
 		}
 		return missing, nil
 	}
+	// A cluster node checks permissions before it redirects a client, so it need not have this key.
+	key := right{"~" + t.prefix + t.key, []any{"GET", t.prefix + t.key}}
+	if t.prefix+t.key != doctorKey {
+		needed = append(needed, key)
+	} else if missing, _ := lacks(key); missing != nil {
+		t.mu.Lock()
+		t.keyDenied = true
+		t.mu.Unlock()
+	}
 	const check = "rights"
-	missing, err := lacks(needed)
+	missing, err := lacks(needed...)
 	switch {
 	case err != nil:
-		x.add(name, check, bad, "cannot be checked: %v", err)
+		t.add(t.name, check, bad, "cannot be checked: %v", err)
 		return
 	case missing != nil:
-		x.add(name, check, bad, "the user lacks %s", strings.Join(missing, " "))
+		t.add(t.name, check, bad, "the user lacks %s", strings.Join(missing, " "))
 	default:
-		x.add(name, check, good, "the user has the permissions that locks need")
+		t.add(t.name, check, good, "the user has the permissions that locks need")
 	}
-	if missing, err := lacks(useful); err == nil && missing != nil {
-		x.add(name, check, warning, "notes, leaders and ls need %s as well", strings.Join(missing, " "))
+	if missing, err := lacks(useful...); err == nil && missing != nil {
+		t.add(t.name, check, warning, "to tell who leads, and for ls, top and serve, the user needs %s as well", strings.Join(missing, " "))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -23,38 +24,29 @@ import (
 // usePolling is the remedy for all that only the line in Redis needs.
 const usePolling = "use WithPolling in programs and --poll here, which wait without a line"
 
-// A trial runs scripts on one server, or on one master of a cluster. Its keys expire within a minute.
-type trial struct {
-	*examination
-	name    string
-	client  redis.UniversalClient
-	scratch string // a key with a hash tag
-}
-
-// scripts examines how the server behind a client runs scripts.
-func (x *examination) scripts(ctx context.Context, name string, client redis.UniversalClient) {
-	ctx, cancel := context.WithTimeout(ctx, examineWithin)
-	defer cancel()
-	t := trial{x, name, client, scratchKey()}
+// scripts examines how the server runs scripts.
+func (t trial) scripts(ctx context.Context) {
 	if err := t.eval(ctx, "return 1").Err(); err != nil {
 		remedy := "enable Lua scripts on the server"
-		if !isAnswer(err) || strings.HasPrefix(err.Error(), "NOPERM") {
+		if !isAnswer(err) || isDenied(err) {
 			remedy = "see the connection and the user's rights"
 		}
-		x.add(name, "scripts", bad, "EVAL fails (%v), and every lock needs it: %s", err, remedy)
+		t.add(t.name, "scripts", bad, "EVAL fails (%v), and every lock needs it: %s", err, remedy)
 		return
 	}
 	t.clock(ctx)
 	t.atomicity(ctx)
-	if _, cluster := client.(*redis.ClusterClient); !cluster {
+	if !t.cluster {
 		t.shards(ctx)
 	}
-	if x.queues() {
+	if t.queues() {
 		t.messages(ctx)
 	}
 }
 
-func scratchKey() string { return "redislock:doctor:{" + rand.Text() + "}" }
+// spread is how many random keys it takes to reach more than one shard behind an endpoint. With two shards, they all
+// miss one of them once in four billion times.
+const spread = 32
 
 func (t trial) eval(ctx context.Context, script string, args ...any) *redis.Cmd {
 	return t.client.Eval(ctx, script, []string{t.scratch}, args...)
@@ -128,10 +120,10 @@ func (t trial) atomicity(ctx context.Context) {
 // shards looks for a proxy that sends a script to the server of its first key, wherever its other keys belong. The
 // library's scripts and its plain commands would then count tokens in different fences.
 func (t trial) shards(ctx context.Context) {
-	const check, pairs = "shards", 32 // with two servers, all pairs fall together once in four billion times
+	const check, pairs = "shards", spread
 	var keys [pairs][]string
 	for i := range keys {
-		keys[i] = []string{scratchKey(), scratchKey()}
+		keys[i] = []string{scratchKey(""), scratchKey("")}
 	}
 	each := func(send func(pipe redis.Pipeliner, keys []string)) []redis.Cmder {
 		pipe := t.client.Pipeline()
@@ -180,20 +172,33 @@ func (t trial) shards(ctx context.Context) {
 // messageWithin is how long a subscription's confirmation or a message may take.
 const messageWithin = 5 * time.Second
 
-// messages checks the way of a grant: a script asks whether a waiter is subscribed, and publishes to it.
+// messages checks the way of a grant: a script asks whether a waiter is subscribed, and publishes to it. An endpoint may
+// keep a subscription on one of its shards, so the scripts run for many keys.
 func (t trial) messages(ctx context.Context) {
 	const check = "messages"
-	channel, subscribe, count, publish := "redislock:grant:doctor:"+rand.Text(), (*redis.Client).Subscribe, "NUMSUB", "PUBLISH"
-	node, single := t.client.(*redis.Client)
-	var err error
-	if !single {
-		channel, subscribe, count, publish = t.scratch, (*redis.Client).SSubscribe, "SHARDNUMSUB", "SPUBLISH"
-		if node, err = t.client.(*redis.ClusterClient).MasterForKey(ctx, t.scratch); err != nil {
-			t.add(t.name, check, bad, "cannot be checked: %v", err)
-			return
+	channel, subscribe, count, publish := t.scratch, (*redis.Client).SSubscribe, "SHARDNUMSUB", "SPUBLISH"
+	keys := []string{t.scratch}
+	if !t.cluster {
+		channel, subscribe, count, publish = "redislock:grant:doctor:"+rand.Text(), (*redis.Client).Subscribe, "NUMSUB", "PUBLISH"
+		for len(keys) < spread {
+			keys = append(keys, scratchKey(""))
 		}
 	}
-	options := *node.Options()
+	// least returns the lowest reply of the script over all keys.
+	least := func(script, command string) (int64, error) {
+		pipe := t.client.Pipeline()
+		for _, key := range keys {
+			pipe.Eval(ctx, script, []string{key}, command, channel)
+		}
+		replies, err := pipe.Exec(ctx)
+		lowest := int64(math.MaxInt64)
+		for _, reply := range replies {
+			n, _ := reply.(*redis.Cmd).Int64()
+			lowest = min(lowest, n)
+		}
+		return lowest, err
+	}
+	options := *t.node.Options()
 	options.Protocol, options.PushNotificationProcessor, options.MaintNotificationsConfig = 2, nil, nil // as the library subscribes
 	listener := redis.NewClient(&options)
 	sub := subscribe(listener, ctx, channel)
@@ -204,16 +209,18 @@ func (t trial) messages(ctx context.Context) {
 		t.add(t.name, check, bad, "subscribing fails (%v), so a waiter cannot be told of its turn: allow it, or %s", err, usePolling)
 		return
 	}
-	if err := t.eval(ctx, "return redis.call(ARGV[1], ARGV[2], 'x')", publish, channel).Err(); err != nil {
+	if _, err := least("return redis.call(ARGV[1], ARGV[2], 'x')", publish); err != nil {
 		t.add(t.name, check, bad, "scripts may not call %s (%v), so a waiter is not told of its turn: allow it, or %s", publish, err, usePolling)
 		return
 	}
-	if _, err := sub.ReceiveTimeout(ctx, messageWithin); err != nil {
-		t.add(t.name, check, bad, "a script's message did not reach its subscriber (%v), so a waiter is not told of its turn: "+
-			"connect without the proxy, or %s", err, usePolling)
-		return
+	for range keys {
+		if _, err := sub.ReceiveTimeout(ctx, messageWithin); err != nil {
+			t.add(t.name, check, bad, "a script's message did not reach its subscriber (%v), so a waiter is not told of its turn: "+
+				"connect without the proxy, or %s", err, usePolling)
+			return
+		}
 	}
-	switch n, err := t.eval(ctx, "return redis.call('PUBSUB', ARGV[1], ARGV[2])[2]", count, channel).Int64(); {
+	switch n, err := least("return redis.call('PUBSUB', ARGV[1], ARGV[2])[2]", count); {
 	case err != nil:
 		t.add(t.name, check, warning, "scripts may not call PUBSUB %s (%v), so a waiter that has died may be granted the lock, "+
 			"and keep it for its TTL: allow it, or use short TTLs", count, err)

@@ -24,6 +24,7 @@ type server struct {
 	urls            []string
 	quorum, cluster bool
 	sentinel        string // the master's name
+	failoverCluster bool   // reach that master through a cluster client
 	security        security
 
 	// These are set by resolve.
@@ -40,6 +41,8 @@ func (s *server) flags(root *cobra.Command) {
 	flags.BoolVar(&s.quorum, "quorum", false, "the URLs are independent masters: locks are held on a majority of them")
 	flags.BoolVar(&s.cluster, "cluster", false, "the URLs are nodes of a Redis Cluster")
 	flags.StringVar(&s.sentinel, "sentinel", "", "the URLs are sentinels, which know the master by this name")
+	flags.BoolVar(&s.failoverCluster, "failover-cluster", false, "with --sentinel: share locks with services that use NewFailoverClusterClient, "+
+		"or NewUniversalClient with RouteByLatency or RouteRandomly")
 	s.security.flags(flags)
 	root.MarkFlagsMutuallyExclusive("quorum", "cluster", "sentinel")
 }
@@ -109,6 +112,9 @@ func (s *server) authenticate(u *url.URL) {
 func (s *server) resolve() error {
 	if s.sentinel = unwrap(s.sentinel); s.given.Changed("sentinel") && (s.sentinel == "" || strings.HasPrefix(s.sentinel, "-")) {
 		return errors.New("--sentinel needs the name of the master, such as mymaster")
+	}
+	if s.failoverCluster && s.sentinel == "" {
+		return errors.New("--failover-cluster needs --sentinel NAME; for a Redis Cluster, use --cluster")
 	}
 	urls, about, err := s.addresses()
 	if err != nil {
@@ -183,6 +189,8 @@ func (s *server) resolveService(u *url.URL) (err error) {
 		return errors.New("master_name differs from --sentinel: keep one name")
 	}
 	o.MasterName, o.Password = s.sentinel, cmp.Or(o.Password, s.password())
+	s.failoverCluster = s.failoverCluster || o.RouteByLatency || o.RouteRandomly // as NewUniversalClient decides
+	o.RouteByLatency, o.RouteRandomly = false, false                             // doctor is to read what it has written
 	o.Dialer = s.security.dialer(u, o.TLSConfig, o.DialTimeout)
 	for _, addr := range o.SentinelAddrs {
 		s.nodes = append(s.nodes, &redis.Options{Addr: addr, Username: o.SentinelUsername, Password: o.SentinelPassword, TLSConfig: o.TLSConfig, Dialer: o.Dialer})
@@ -228,6 +236,8 @@ func (s *server) clients() ([]redis.UniversalClient, error) {
 		return nil, usage("%w", err)
 	case s.cluster:
 		return []redis.UniversalClient{redis.NewClusterClient(s.seeds)}, nil
+	case s.failoverCluster:
+		return []redis.UniversalClient{redis.NewFailoverClusterClient(s.failover)}, nil
 	case s.failover != nil:
 		return []redis.UniversalClient{redis.NewFailoverClient(s.failover)}, nil
 	}
@@ -264,7 +274,7 @@ func (a *app) connect(opts ...redislock.Option) (m *redislock.LockManager, close
 }
 
 func (a *app) manager(clients []redis.UniversalClient, opts ...redislock.Option) (*redislock.LockManager, error) {
-	opts = append([]redislock.Option{a.log()}, opts...)
+	opts = append([]redislock.Option{a.log(), redislock.WithPrefix(a.prefix)}, opts...)
 	if a.server.quorum {
 		return redislock.NewQuorumManager(clients, opts...)
 	}

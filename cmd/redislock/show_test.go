@@ -109,7 +109,7 @@ func TestDoctorSaysWhatIsWrong(t *testing.T) {
 	require.Equal(t, bad, all["handover"].Level)
 	require.Contains(t, all["information"].Text, "NOPERM")
 	acl("~app:*", "&*", "+@all")
-	require.Equal(t, "the user lacks ~redislock:* ~redislock-doctor", findings(t, s, codeUnhealthy)["rights"].Text)
+	require.Equal(t, "the user lacks ~redislock:* ~x", findings(t, s, codeUnhealthy, "--key", "x")["rights"].Text)
 	acl("~app:*", "~redislock:*", "&redislock:*", "+@all")
 	require.Equal(t, good, findings(t, s, codeUnhealthy, "--key", "app:x")["handover"].Level)
 }
@@ -143,7 +143,9 @@ func TestTopologies(t *testing.T) {
 	t.Run("sentinel", func(t *testing.T) {
 		t.Parallel()
 		sentinels := redistest.StartSentinels(t, 1, 1)
-		check(t, "replicas (1)", "--sentinel", sentinels.Name, "--url", "redis://"+sentinels.Addrs()[0])
+		args := []string{"--sentinel", sentinels.Name, "--url", "redis://" + sentinels.Addrs()[0]}
+		check(t, "replicas (1)", args...)
+		check(t, "replicas (1)", append(args, "--failover-cluster")...)
 	})
 }
 
