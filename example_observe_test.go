@@ -78,6 +78,6 @@ func ExampleWithSlowWait() {
 	_, err = manager.Acquire(context.Background(), "order:42", time.Minute, redislock.WithWaitTimeout(4*time.Second))
 	fmt.Println(err)
 	// Output:
-	// msg="redislock: a caller has waited for long" key=order:42 place=1
+	// msg="redislock: a caller has waited a long time" key=order:42 place=1
 	// redislock: acquire "order:42": lock not acquired: its turn did not come within 4s: held by "billing", place 1 in the line
 }

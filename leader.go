@@ -19,15 +19,15 @@ import (
 // fn receives a context from Lock.Context and should return when it ends. The context ends when ctx ends, when Shutdown
 // or Close is called, and when the lock is lost. In the last case it ends before the lease does, and thus before
 // another process can lead. The lock is renewed until fn returns or panics, and is released only then. While fn
-// outlives its context nobody else leads, and this is logged at level Error once every ttl, but at most once a second.
+// outlives its context nobody else leads, and this is logged at level Error: see WithLogger.
 // WithAutoRenew limits the length of a term; the default is UntilUnlock.
 //
 // If the lease ends early in Redis, for example through deletion of the key or a failover, the leader notices at the
 // next renewal, after a third of ttl. Until then there may be two leaders, which their fencing tokens distinguish:
 // FromContext(ctx).Token().
 //
-// Lead returns the result of fn if the lock was held until fn returned. If the lock was lost, or Redis or the network
-// fails, Lead logs the error and rejoins the line after 0.05 to 10 s. Apart from fn returning, only these conditions
+// Lead returns the result of fn if the lock was held until fn returned. If the lock was lost, which is logged, or
+// Redis or the network fails, Lead rejoins the line after 0.05 to 10 s. Apart from fn returning, only these conditions
 // end Lead: the end of ctx, ErrClosed, a closed client, ErrInvalidArgument, and ErrReentrant (ctx belongs to a lock
 // that holds the key). Lead returns as soon as fn and Unlock have returned. A campaign that keeps failing, as with a
 // wrong password, is logged at level Error once a minute, to slog.Default if the manager has no logger.
@@ -51,7 +51,7 @@ func (m *LockManager) Lead(ctx context.Context, key string, ttl time.Duration, f
 func WithProclaim(value string) LockOption {
 	return func(o *lock.LockOptions) error {
 		if value == "" || len(value) > maxProclaim {
-			return invalid("what the leader is known by has %d bytes: want 1 to %d", len(value), maxProclaim)
+			return invalid("WithProclaim: the value has %d bytes: want 1 to %d", len(value), maxProclaim)
 		}
 		o.Proclaim = value
 		return nil

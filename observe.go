@@ -174,7 +174,7 @@ type Counts struct {
 
 	Waiting    int           // calls that have neither succeeded nor failed yet
 	Held       int           // locks that are held
-	OldestWait time.Duration // the longest current wait; 0 if nobody waits in line
+	OldestWait time.Duration // the longest current wait, but for those of Lead and Elector; 0 if there is none
 
 	// These fields are totals since the manager was created.
 
@@ -215,10 +215,10 @@ func (m *LockManager) Stats() Stats {
 
 // WithSlowWait logs a warning when a caller waits longer than d, which must be at least 1 ms. There is one warning per
 // key, about this manager's earliest waiter. The next warning comes only after that caller has stopped waiting and d
-// has passed again. A warning may be late by a tenth of d.
+// has passed again. A warning may be late by a tenth of d. A standby of Lead or Elector causes none.
 //
 // The warning identifies the holder by name (see WithOwner) and by the id that the holder's own log shows as "owner".
-// It also gives how long the lock has been held (if it has a note), the time left on its lease, and the waiter's place
+// It also gives how long the lock has been held (see Party.Since), the time left on its lease, and the waiter's place
 // in the line (if among the first 100). This takes one request to Redis per warning. In a quorum no request is made,
 // and warnings have no names or places. Default: no warnings.
 func WithSlowWait(d time.Duration) Option {

@@ -30,9 +30,9 @@ func WithPrefix(prefix string) Option {
 
 // WithLogger sets where the manager logs. Owner values are never logged, only IDs that do not reveal them.
 //
-// By default the manager logs only what needs an operator, to slog.Default, and each at most once a minute: a change to
-// the server's configuration, a campaign of Lead that keeps failing, and a subscription that cannot be made. To log
-// nothing at all, pass slog.New(slog.DiscardHandler).
+// By default the manager logs only what needs an operator, to slog.Default, and each at most once a minute: a lost lock,
+// a leader that cannot be elected or does not stop, a change to the server's configuration, and a subscription that
+// cannot be made. To log nothing at all, pass slog.New(slog.DiscardHandler).
 func WithLogger(log *slog.Logger) Option {
 	return func(o *lock.Options) error {
 		if log == nil {
@@ -237,10 +237,10 @@ func WithWaitTimeout(d time.Duration) LockOption {
 }
 
 // WithNote attaches information for people to the lock, such as the job it is for. Inspect shows the note while the
-// lock is held, so it is not secret. A note may have up to 8 pairs and 512 bytes in total.
+// lock is held, also for a reader or permits, so it is not secret. A note may have up to 8 pairs and 512 bytes in total.
 //
-// A note costs one extra request after the acquisition and one after each extension. The caller does not wait for these
-// requests, and others see the note once it has been written. It cannot be combined with WithValue. Default: none.
+// A note costs one extra request after the acquisition, each extension and the release. The caller does not wait for
+// these requests, and others see the note once it has been written. It cannot be combined with WithValue. Default: none.
 func WithNote(note map[string]string) LockOption {
 	note = maps.Clone(note)
 	return func(o *lock.LockOptions) error {

@@ -24,8 +24,8 @@ func WithMaxQueue(n int) Option {
 }
 
 // Inspect returns the holders and waiters of a key. They may have changed by the time the caller reads the result.
-// Inspect changes nothing. It asks Redis once, and once more if the answer names an owner that this manager does not
-// know yet.
+// Inspect changes nothing. It asks Redis once, and once more if the key is shared or the answer names an owner that this
+// manager does not know yet.
 //
 // In a quorum, the holder is the one that has the key on a majority of nodes. The queue is empty, because there is no
 // line between managers. If the nodes' answers leave it open whether anybody has a majority, Inspect returns an error
@@ -88,10 +88,12 @@ type Party struct {
 	PID    int               // the id of its process
 	Note   map[string]string // information for people: see WithNote
 	Mode   Mode
-	Weight int64         // how many permits; 1 for a lock
-	Since  time.Time     // when it got the lock or joined the line, by the server's clock
-	Left   time.Duration // time left on the lease; negative if it never expires
-	Token  int64         // the fencing token; 0 if unknown
+	Weight int64 // how many permits; 1 for a lock
+	// Since is when it got the lock or joined the line, by the server's clock. A holder tells that at once if it has a
+	// note or leads, and otherwise after 2 to 3 s. Until then Since is zero.
+	Since time.Time
+	Left  time.Duration // time left on the lease; negative if it never expires
+	Token int64         // the fencing token; 0 if unknown
 	// Foreign reports whether the owner value was generated outside this library. If it was, only the time left on the
 	// lease is known.
 	Foreign bool

@@ -20,7 +20,7 @@ groups:
           severity: warning
         annotations:
           summary: 'A caller has waited for a lock for {{ $value | humanizeDuration }} ({{ $labels.redislock_class }})'
-          description: The log names the holder if the service uses WithSlowWait.
+          description: redislock top shows the key and its holder, as does the log with WithSlowWait. Standbys of Lead do not count.
 
       - alert: RedislockDeadlocks
         expr: sum by (redislock_class) (increase(redislock_deadlocks_total[1h])) > 0
@@ -56,5 +56,5 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $value }} nodes of a quorum cannot be reached'
+          summary: '{{ $value }} nodes of a quorum do not vote'
           description: Locks keep working as long as a majority answers.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 )
@@ -16,16 +17,40 @@ type alerts struct {
 	log *slog.Logger // the user's; nil: there is none
 
 	mu   sync.Mutex
-	last map[[2]string]time.Time // by text and subject
+	last map[[2]string]lastAlert // by text and subject
+}
+
+type lastAlert struct {
+	at      time.Time
+	omitted int // since then
 }
 
 // Alert logs something that only an operator can mend. Unlike other records, it goes to slog.Default if the user has
-// given no logger. The same text about the same subject, such as a server, is logged once in AlertEvery; subjects must
-// be few. The caller does not hold the mutex.
+// given no logger. The same text about the same subject, such as a server, is logged once in AlertEvery, with the
+// number of those that were omitted; subjects must be few. The caller does not hold the mutex.
 func (h *Base) Alert(level slog.Level, subject, text string, args ...any) {
-	if h.alerts.isDue([2]string{text, subject}) {
+	due, omitted := h.alerts.isDue([2]string{text, subject})
+	if omitted > 0 {
+		args = append(slices.Clip(args), "omitted", omitted)
+	}
+	if due {
 		h.logger(cmp.Or(h.alerts.log, slog.Default())).Log(context.Background(), level, "redislock: "+text, args...)
 	}
+}
+
+// Incident logs something that happens to a lock and must not go unnoticed. The user's logger gets a record each time;
+// without one, it is an Alert. The caller does not hold the mutex.
+func (h *Base) Incident(level slog.Level, subject, text string, args ...any) {
+	if h.alerts.log == nil {
+		h.Alert(level, subject, text, args...)
+		return
+	}
+	h.Log.Log(context.Background(), level, "redislock: "+text, args...)
+}
+
+// IncidentLater calls Incident at the next Exit. The caller holds the mutex.
+func (h *Base) IncidentLater(level slog.Level, subject, text string, args ...any) {
+	h.Mu.Later(func() { h.Incident(level, subject, text, args...) })
 }
 
 // AlertLater calls Alert at the next Exit. The caller holds the mutex.
@@ -33,15 +58,17 @@ func (h *Base) AlertLater(level slog.Level, subject, text string, args ...any) {
 	h.Mu.Later(func() { h.Alert(level, subject, text, args...) })
 }
 
-func (a *alerts) isDue(topic [2]string) bool {
+func (a *alerts) isDue(topic [2]string) (due bool, omitted int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if last, ok := a.last[topic]; ok && time.Since(last) < AlertEvery {
-		return false
+	last, ok := a.last[topic]
+	if ok && time.Since(last.at) < AlertEvery {
+		a.last[topic] = lastAlert{last.at, last.omitted + 1}
+		return false, 0
 	}
 	if a.last == nil {
-		a.last = make(map[[2]string]time.Time)
+		a.last = make(map[[2]string]lastAlert)
 	}
-	a.last[topic] = time.Now()
-	return true
+	a.last[topic] = lastAlert{at: time.Now()}
+	return true, last.omitted
 }

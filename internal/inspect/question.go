@@ -76,7 +76,7 @@ func (q *question) send() {
 		names = "queue"
 	}
 	for i := range runners {
-		e := Script("inspect.lua", []any{q.key, protocol.QueueOf(q.key), protocol.AboutOf(q.key), protocol.KeysOf(q.key).Sharers}, names)
+		e := Script("inspect.lua", []any{q.key, protocol.QueueOf(q.key), protocol.AboutOf(q.key), protocol.KeysOf(q.key).Sharers, protocol.DescriptionOf(q.key, "")}, names)
 		e.Done = func(reply any, err error) {
 			if err == nil {
 				q.answers[i], err = protocol.DecodeStanding(reply)
@@ -169,7 +169,7 @@ func (q *question) majority() (protocol.Standing, error) {
 		})
 		s := all[need-1]
 		for _, other := range all {
-			if s.Record.ID == "" {
+			if s.Record.ID != ownvalue.ID(s.Holder) {
 				s.Record = other.Record
 			}
 		}
@@ -248,6 +248,29 @@ func (d *Inspector) InfoOf(key string, s protocol.Standing) Info {
 		info.Queue = append(info.Queue, p)
 	}
 	return info
+}
+
+// DescribeSharers adds to info what its readers or holders of permits say of themselves, and passes it to tell, with the
+// mutex held. That takes a request of its own, which is not made for other keys. If it fails, info stays as it is.
+func (d *Inspector) DescribeSharers(info Info, tell func(Info)) {
+	if info.Mode == mode.Exclusive || len(info.Holders) == 0 {
+		tell(info)
+		return
+	}
+	args := []any{"mget"}
+	for _, p := range info.Holders {
+		args = append(args, protocol.DescriptionOf(info.Key, p.ID))
+	}
+	d.runners[0].Send(&Call{Args: args, Done: func(reply any, _ error) { // a quorum has no sharers
+		texts, _ := reply.([]any)
+		info.Holders = slices.Clone(info.Holders) // concurrent callers share it
+		for i := range min(len(texts), len(info.Holders)) {
+			if p, r := &info.Holders[i], protocol.DecodeDescription(texts[i]); r.ID == p.ID {
+				p.Since, p.Token, p.Note = r.Since, cmp.Or(p.Token, r.Token), r.Note
+			}
+		}
+		tell(info)
+	}})
 }
 
 // holder returns the Party that holds a key with the given value.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"time"
@@ -53,6 +54,8 @@ func (o *Elections) Lead(ctx context.Context, fn func(ctx context.Context) error
 			if held, err := o.serveTerm(ctx, l, public, fn); held {
 				return err
 			}
+		} else if l.WasQueued() && errors.Is(err, ctx.Err()) {
+			return o.NewError(lock.CallLead, l.Key, fmt.Errorf("stopped as a standby: %w", errors.Unwrap(err)))
 		} else if isFinal(err) || errors.Is(err, ctx.Err()) {
 			return err
 		} else {
@@ -178,11 +181,11 @@ func (o *Elections) awaitReturn(l *lock.Lock, returned <-chan struct{}) {
 		case <-returned:
 			return
 		case <-ticker.C:
-			complaint := "redislock: the function of a leader does not return although its context has ended: nobody else can lead"
+			complaint := "the function of a leader does not return although its context has ended: nobody else can lead"
 			if l.Err() != nil {
-				complaint = "redislock: the function of a leader does not return although it has lost the lock: another may lead beside it"
+				complaint = "the function of a leader does not return although it has lost the lock: another may lead beside it"
 			}
-			o.Log.Error(complaint, "key", l.Key, "token", l.View().Token, "since", time.Since(ended))
+			o.Incident(slog.LevelError, "", complaint, "key", l.Key, "token", l.View().Token, "since", time.Since(ended))
 		}
 	}
 }

@@ -35,7 +35,6 @@ func (t *Lease) IsShared() bool { return t.Share() != nil }
 type changes struct {
 	share           *mode.Sharing
 	conversion      *Conversion // the last change of share; nil: there was none
-	note            map[string]string
 	resumes, steals string
 }
 
@@ -50,7 +49,7 @@ func (t *Lease) current() *changes {
 // change returns the changes of the lease for writing.
 func (t *Lease) change() *changes {
 	if o := t.Options; t.current() == nil {
-		t.setExtras().changes = &changes{share: o.Share, note: o.Note, resumes: o.Resumes, steals: o.Steals}
+		t.setExtras().changes = &changes{share: o.Share, resumes: o.Resumes, steals: o.Steals}
 	}
 	return t.extra.changes
 }
@@ -78,17 +77,6 @@ func (t *Lease) conversion() *Conversion {
 
 // Renews reports whether the lease is to be renewed.
 func (t *Lease) Renews() bool { return t.renews }
-
-// Note returns the note that is to be shown with the lease, or nil.
-func (t *Lease) Note() map[string]string {
-	if c := t.current(); c != nil {
-		return c.note
-	}
-	return t.Options.Note
-}
-
-// DropNote gives up showing the note, because Redis forbids it.
-func (t *Lease) DropNote() { t.change().note = nil }
 
 // Resumes returns the owner value that the lease is to replace in the key, or "": see Resume and StealFrom.
 func (t *Lease) Resumes() string {

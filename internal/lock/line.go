@@ -27,6 +27,18 @@ func (t *Lease) FindsFull(ln *Line, mayBeFree bool) bool {
 	return t.table.Opts.MaxQueue > 0 && !t.Try && queued >= t.table.Opts.MaxQueue
 }
 
+// LongestWait returns the first lease in the line that is not a candidate, or nil. A standby is meant to wait.
+func (ln *Line) LongestWait() *Lease {
+	t := ln.First
+	for t != nil && t.IsCandidate() {
+		t = t.Next
+	}
+	return t
+}
+
+// IsCandidate reports whether the lease is that of a leader, or of a caller that waits to become one.
+func (t *Lease) IsCandidate() bool { return t.caller != nil && t.caller.verb == CallLead }
+
 // A Sighting records the holder of a key as Redis last reported it.
 type Sighting struct {
 	Holder    string        // the owner value; empty: none was seen

@@ -47,7 +47,7 @@ type Options struct {
 type LockOption func(*LockOptions) error
 
 // LockOptions are the settings of one acquisition. They do not change once Parse has returned them. For Renew, Share,
-// Resumes, Steals and Note, the Lease has methods that say what holds now.
+// Resumes and Steals, the Lease has methods that say what holds now.
 type LockOptions struct {
 	Renew   bool
 	Linger  int32 // how long the key may stay with the manager, in µs; 0: not at all

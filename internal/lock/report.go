@@ -3,6 +3,8 @@ package lock
 import (
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/redislock/redislock/internal/errs"
@@ -39,6 +41,13 @@ func (t *Lease) ReportQueued(now time.Time) {
 	t.caller.queued = true
 	t.caller.counters.Queued++
 	t.caller.emit(EventQueued, now, nil)
+}
+
+// WasQueued reports whether the call has found its key taken. The caller does not hold the mutex.
+func (l *Lock) WasQueued() bool {
+	l.table.Mu.Lock()
+	defer l.table.Mu.Unlock()
+	return l.queued
 }
 
 func (l *Lock) reportHeld(now time.Time) {
@@ -91,12 +100,26 @@ func (l *Lock) reportLost() {
 	l.emit(EventLost, time.Time{}, nil)
 }
 
+// minStall is how late a loss must be noticed for the log to blame the process: the timer is due before the lease ends.
+const minStall = 50 * time.Millisecond
+
+// logLoss logs a loss. Where losses are rate-limited, those of one kind hide none of another, nor those of a leader.
+func (t *Lease) logLoss(cause error) {
+	now := time.Now()
+	args := []any{"key", t.Key, "owner", ownvalue.ID(t.Value), "token", t.Token, "cause", cause, "held for", now.Sub(t.HeldSince()).Round(time.Millisecond)}
+	if stall := now.Sub(t.ValidUntil); stall >= minStall {
+		args = append(args, "process stalled for at least", stall.Round(time.Millisecond))
+	}
+	kind := fmt.Sprint(t.IsCandidate(), errors.Is(cause, errs.ErrBroken), errors.Is(cause, errs.ErrTakenAway), errors.Is(cause, errLeaseEnded))
+	t.table.IncidentLater(slog.LevelWarn, kind, "lock lost", args...)
+}
+
 // ReportFoundLost records a loss that went unnoticed until the release.
 func (t *Lease) ReportFoundLost() {
 	if t.Group != nil && t.Group.lossTold {
 		return
 	}
-	t.table.Warn("lock was lost before it was released", "key", t.Key, "owner", ownvalue.ID(t.Value), "token", t.Token)
+	t.table.IncidentLater(slog.LevelWarn, "", "lock was lost before it was released", "key", t.Key, "owner", ownvalue.ID(t.Value), "token", t.Token)
 	if t.IsGroup() {
 		t = t.Group.last
 	}

@@ -71,7 +71,7 @@ func (table *Table) Stats() Stats {
 		counts.OldestWait = 0
 	}
 	table.backend.Lines(func(ln *Line) {
-		if t := ln.First; t != nil {
+		if t := ln.LongestWait(); t != nil {
 			counts := t.firstCaller().counters
 			counts.OldestWait = max(counts.OldestWait, now.Sub(t.Began))
 		}

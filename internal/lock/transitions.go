@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/redislock/redislock/internal/errs"
-	"github.com/redislock/redislock/internal/ownvalue"
 )
 
 // This file has one function for each transition of a lease: see State. All of them are called with the mutex held.
@@ -128,8 +127,9 @@ func (t *Lease) release(was State) {
 
 // detach moves a held lease to Gone. The key is left as it is.
 func (t *Lease) detach() {
+	t.Detached = true
 	t.endHeld()
-	t.state, t.Detached = Gone, true
+	t.state = Gone
 	t.dropContext()
 }
 
@@ -176,7 +176,7 @@ func (t *Lease) Lose(cause error) {
 	}
 	t.caller.reportLost()
 	t.leaveGroup()
-	table.Warn("lock lost", "key", t.Key, "owner", ownvalue.ID(t.Value), "token", t.Token, "cause", cause)
+	t.logLoss(cause)
 }
 
 // Promised returns how much longer a lost lease still belongs to its caller, because the end of a lease is signalled a

@@ -49,7 +49,10 @@ func (m *Manager) inspect(ctx context.Context, queue bool, keys ...string) []ins
 		asked = len(open)
 		for i, key := range keys {
 			if open[i] {
-				m.notifier.Inspector.Ask(key, queue, func(info inspect.Info, err error) { answers <- answer{i, inspected{info, err}} })
+				inspector := &m.notifier.Inspector
+				inspector.Ask(key, queue, func(info inspect.Info, err error) {
+					inspector.DescribeSharers(info, func(info inspect.Info) { answers <- answer{i, inspected{info, err}} })
+				})
 			}
 		}
 	}

@@ -3,7 +3,6 @@ package notify
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/redislock/redislock/internal/errs"
@@ -80,11 +79,7 @@ func (w *Notifier) check(t *lock.Lease) { w.Check(t, nil) }
 
 // Check is check for a call that waits for the outcome, unless waiter is nil.
 func (w *Notifier) Check(t *lock.Lease, waiter *CheckWaiter) {
-	member := ""
-	if t.IsShared() {
-		member = fmt.Sprint(t.Share().Weight, ":", t.Value)
-	}
-	sent, value := time.Now(), t.Value
+	sent, value, member := time.Now(), t.Value, sharerMember(t)
 	runners := w.Inspector.Runners()
 	majority := len(runners)/2 + 1
 	answers, present, missing, mayPass, loss := 0, 0, 0, false, any(nil)

@@ -77,6 +77,7 @@ func (w *Notifier) HoldEnded(t *lock.Lease) {
 	for _, e := range w.notices.listeners {
 		e.unwatch(t)
 	}
+	w.erase(t)
 }
 
 // HadItsTurn is called when a lock that stood in line is released. In a long line, the timer that Attend has set would

@@ -50,6 +50,8 @@ type Notifier struct {
 	notices notices
 	probes  probes
 	checks  checks
+
+	described descriptions
 }
 
 // briefHold is how long a lock is held, or waited for, before other managers are heard or told.
@@ -85,7 +87,7 @@ func (w *Notifier) UseErrors(e Errors) { w.errors = e }
 // Stop ends the timers that would keep a closed manager in memory.
 func (w *Notifier) Stop() {
 	w.slow.stop()
-	for _, timer := range []*time.Timer{w.notices.starting, w.notices.trial, w.notices.announcer, w.notices.watching, w.probes.timer, w.checks.timer} {
+	for _, timer := range []*time.Timer{w.notices.starting, w.notices.trial, w.notices.announcer, w.notices.watching, w.probes.timer, w.checks.timer, w.described.timer} {
 		if timer != nil {
 			timer.Stop()
 		}

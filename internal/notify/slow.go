@@ -22,8 +22,8 @@ type slowWait struct {
 const maxSlow = 10
 
 // Waits makes sure that the timer fires once the lock has waited for a long time.
-func (w *Notifier) Waits(*lock.Lease) {
-	if s := &w.slow; w.Opts.SlowWait > 0 && !s.running {
+func (w *Notifier) Waits(t *lock.Lease) {
+	if s := &w.slow; w.Opts.SlowWait > 0 && !s.running && !t.IsCandidate() {
 		s.set(w, w.Opts.SlowWait)
 	}
 }
@@ -44,8 +44,7 @@ func (s *slowWaits) stop() {
 	}
 }
 
-// findSlow logs long waits, and sets the timer for the next one. It looks only at the first waiter of each line, which
-// has waited longest.
+// findSlow logs long waits, and sets the timer for the next one. It looks only at the longest wait of each line.
 func (w *Notifier) findSlow() {
 	s, d, now := &w.slow, w.Opts.SlowWait, time.Now()
 	s.running = false
@@ -56,7 +55,7 @@ func (w *Notifier) findSlow() {
 	var slow []*lock.Lease
 	next := time.Time{}
 	w.Lines(func(ln *lock.Line) {
-		t := ln.First
+		t := ln.LongestWait()
 		if t == nil {
 			return
 		}
@@ -91,7 +90,7 @@ func (w *Notifier) findSlow() {
 // logSlowWait logs a long wait, once the holder is known.
 func (w *Notifier) logSlowWait(t *lock.Lease, now time.Time) {
 	args := []any{"key", t.Key, "waited", now.Sub(t.Began).Round(time.Millisecond), "waiters", t.Line.Length}
-	const text = "a caller has waited for long"
+	const text = "a caller has waited a long time"
 	w.backend.WhoHolds(t, now, func(holder []any) {
 		if !w.Closed() { // else nobody waits any more
 			w.Warn(text, append(args, holder...)...)

@@ -42,6 +42,9 @@ const (
 	// of the channel that announces a change of leader.
 	aboutKeys = Reserved + "about:"
 
+	// descriptionKeys, followed by the lock key, holds the age, token and note of its holder. For a sharer, its id comes first.
+	descriptionKeys = Reserved + "description:"
+
 	// brokenKeys, followed by the lock key, records the last holder broken by break.lua.
 	brokenKeys = Reserved + "broken:"
 
@@ -92,6 +95,9 @@ func QueueOf(lock string) string { return sideKey(queueKeys, lock) }
 // AboutOf returns the key of the holder's record, which is also the name of the channel that announces a change of
 // leader.
 func AboutOf(lock string) string { return sideKey(aboutKeys, lock) }
+
+// DescriptionOf returns the key of a holder's description. sharer is the id of a sharer, or "" for an exclusive holder.
+func DescriptionOf(lock, sharer string) string { return sideKey(descriptionKeys+sharer, lock) }
 
 // BrokenOf returns the key that records the last holder broken by break.lua.
 func BrokenOf(lock string) string { return sideKey(brokenKeys, lock) }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock/internal/clock"
+	"github.com/redislock/redislock/internal/ownvalue"
 )
 
 // This file holds the information about locks that is shown to people: holders, waiters and their identities.
@@ -124,6 +125,9 @@ func DecodeStanding(v any) (s Standing, err error) {
 		}
 	}
 	s.Record = decodeRecord(fields(f.any(7), &err).values)
+	if r := DecodeDescription(f.any(9)); r.ID != "" && s.Record.ID != ownvalue.ID(s.Holder) {
+		s.Record = r
+	}
 	s.decodeSharers(fields(f.any(8), &err))
 	if err != nil {
 		return Standing{}, err
@@ -174,6 +178,22 @@ func decodeRecord(pairs []any) (r Record) {
 		}
 	}
 	return r
+}
+
+// Description returns the part of a description that follows the id and the time: see describe.lua.
+func (r Record) Description() string {
+	note, _ := json.Marshal(r.Note) // cannot fail for strings
+	return strconv.FormatInt(r.Token, 10) + " " + string(note)
+}
+
+// DecodeDescription reads what describe.lua has stored. Anything else gives the zero Record.
+func DecodeDescription(v any) Record {
+	text, _ := v.(string)
+	parts := strings.SplitN(text, " ", 4)
+	if len(parts) < 4 {
+		return Record{}
+	}
+	return decodeRecord([]any{"id", parts[0], "since", parts[1], "token", parts[2], "note", parts[3]})
 }
 
 // Args returns the record as field-value pairs for describe.lua.

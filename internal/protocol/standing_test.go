@@ -16,7 +16,7 @@ func TestStandingLeavesOutWhatItDoesNotUnderstand(t *testing.T) {
 		"1795315007", "927870", int64(1), "value", int64(-1), int64(3),
 		[]any{"junk", "1", "manager:1000:7:1x1:a:value", "1795315007000000", int64(5), "2"},
 		[]any{"id", "x", "since", "soon", "token", "12", "note", "{", "later", "field"},
-		[]any{"junk", "soon"},
+		[]any{"junk", "soon"}, "junk",
 	})
 	require.NoError(t, err)
 	require.Negative(t, s.Remaining)
@@ -34,8 +34,8 @@ func FuzzStanding(f *testing.F) {
 	f.Add("-1", "1000000", int64(2), int64(1<<62), int64(-1), ":::::", "1e300", "since", "9223372036854775807")
 	f.Fuzz(func(t *testing.T, seconds, micros string, held, remaining, waiting int64, member, score, field, value string) {
 		for _, reply := range []any{
-			[]any{seconds, micros, held, value, remaining, waiting, []any{member, score, member}, []any{field, value, field}, []any{member, score, value}},
-			[]any{seconds, micros, held, "S.1.x", remaining, waiting, []any{}, []any{}, []any{"S.1.x", "-1", member, score, "1:y", value}},
+			[]any{seconds, micros, held, value, remaining, waiting, []any{member, score, member}, []any{field, value, field}, []any{member, score, value}, value},
+			[]any{seconds, micros, held, "S.1.x", remaining, waiting, []any{}, []any{}, []any{"S.1.x", "-1", member, score, "1:y", value}, member},
 			[]any{seconds, micros, held, nil, remaining, waiting, member, []any{field}},
 			[]any{seconds, micros}, value, nil,
 		} {

@@ -117,7 +117,7 @@ func (t *ticket) mayHandOverLocally() bool {
 	o, k := t.Options, t.backend()
 	return !k.opts.Direct && !t.IsShared() && !t.InSession() && !t.IsPart() && !t.Try && t.TTL >= minLocalHandoverTTL &&
 		k.opts.Replicas == 0 && k.opts.MaxQueue == 0 &&
-		o.Value == "" && o.MinHold == 0 && t.Note() == nil && o.Proclaim == "" && t.Resumes() == "" && t.Steals() == "" && !o.Reenters &&
+		o.Value == "" && o.MinHold == 0 && o.Note == nil && o.Proclaim == "" && t.Resumes() == "" && t.Steals() == "" && !o.Reenters &&
 		t.IsReusable()
 }
 

@@ -107,7 +107,7 @@ func (t *ticket) groupsWith(other *ticket) bool {
 // isFresh reports whether the ticket is of a reader that Redis knows nothing of, and will not hear of late. Undoing a
 // member's late request would release the lease of the whole group.
 func (t *ticket) isFresh() bool {
-	return t.Share() == protocol.Reader && t.Note() == nil && t.Group == nil && t.status.Fresh()
+	return t.Share() == protocol.Reader && t.Options.Note == nil && t.Group == nil && t.status.Fresh()
 }
 
 // maxGroup bounds how long the mutex is held while the members are told.

@@ -1,21 +1,39 @@
--- Write the holder's description of itself to the lock's record.
+-- Write a holder's description of itself.
 --
--- KEYS  1 lock, 2 record
--- ARGV  1 owner value   2 its id, which may be shown   3 for how long the caller has held
---       the lock, in ms   4 and on: further fields of the record, each before its value
--- Reply 1: written; 0: the caller is not the holder
+-- KEYS  1 lock, 2 the holder's description, 3 sharers, 4 record
+-- ARGV  1 owner value   2 its id, which may be shown   3 the holder's member of KEYS[3]; '' if it is exclusive
+--       4 for how long it has held the lock, in ms   5 by how many ms the description outlasts the lease
+--       6 the rest of the description   7 and on, if the record is to be written too: its fields, each before its value
+-- Reply 1: written; 2: written, but hashes are forbidden; 0: the caller is not a holder
 --
--- Invariants: only the holder writes the record, atomically with the check of its owner value. The record expires with
--- the lease.
+-- The description is a string, "id since rest", so that it needs no more permissions than a lock does. The record is
+-- where ring.lua and earlier releases look for the note of an exclusive holder. It expires with the lease.
+--
+-- Invariant: only a holder writes either, atomically with the check of its owner value.
 
-if redis.call('GET', KEYS[1]) ~= ARGV[1] then
+if ARGV[3] == '' then
+  if redis.call('GET', KEYS[1]) ~= ARGV[1] then
+    return 0
+  end
+elseif not redis.call('ZSCORE', KEYS[3], ARGV[3]) then
   return 0
 end
-if redis.call('HGET', KEYS[2], 'id') ~= ARGV[2] then
-  redis.call('DEL', KEYS[2]) -- an earlier holder's
-end
 -- include clock.lua
-redis.call('HSET', KEYS[2], 'id', ARGV[2], 'since', since(ARGV[3]), unpack(ARGV, 4))
-local lease = redis.call('PTTL', KEYS[1])
-redis.call('PEXPIRE', KEYS[2], string.format('%.0f', lease > 0 and lease or 60000))
+local began, lease = since(ARGV[4]), redis.call('PTTL', KEYS[1])
+lease = lease > 0 and lease or 60000
+redis.call('SET', KEYS[2], ARGV[2] .. ' ' .. began .. ' ' .. ARGV[6], 'PX', string.format('%.0f', lease + ARGV[5]))
+if not ARGV[7] then
+  return 1
+end
+local id = redis.pcall('HGET', KEYS[4], 'id')
+if type(id) == 'table' then
+  return 2
+end
+if id ~= ARGV[2] then
+  redis.call('DEL', KEYS[4]) -- an earlier holder's
+end
+if type(redis.pcall('HSET', KEYS[4], 'id', ARGV[2], 'since', began, unpack(ARGV, 7))) == 'table' then
+  return 2
+end
+redis.call('PEXPIRE', KEYS[4], string.format('%.0f', lease))
 return 1

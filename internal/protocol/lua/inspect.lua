@@ -1,15 +1,15 @@
 -- Report the state of a lock.
 --
--- KEYS  1 lock, 2 queue, 3 the holder's record, 4 sharers: see sharing.lua
+-- KEYS  1 lock, 2 queue, 3 the holder's record, 4 sharers: see sharing.lua, 5 the description of an exclusive holder
 -- ARGV  1 'queue' to list the waiters, else ''
--- Reply {seconds, microseconds, held, holder, lease, waiting, queue, record, sharers}:
+-- Reply {seconds, microseconds, held, holder, lease, waiting, queue, record, sharers, description}:
 --       the server's clock, or 0; held is 1 if the key is there, and `holder` its value, ''
 --       if it is not a string; `lease` is the time left in ms (-1: none set);
 --       `waiting` is the number of waiters, `queue` has member and score of the
 --       first 100 of them, `record` each field and its value, and `sharers` member and
 --       score of the phase's own entries and of the first 100 sharers whose leases run
 --
--- The record may be an earlier holder's: it counts only if its id is that of the value.
+-- The record and the description may be an earlier holder's: each counts only if its id is that of the value.
 --
 -- Invariant: changes nothing.
 
@@ -30,11 +30,11 @@ local function ask(...)
   return not (type(reply) == 'table' and reply.err) and reply or nil
 end
 
--- If the line is short and there is no record, the permissions needed to take a lock are enough.
+-- Except for the record, the permissions needed to take a lock are enough. So the waiters are counted without ZCARD.
 local queue = ask('ZRANGE', KEYS[2], 0, 99, 'WITHSCORES') or {}
 local waiting = #queue / 2
 if waiting == 100 then
-  waiting = ask('ZCARD', KEYS[2]) or waiting
+  waiting = (ask('ZRANK', KEYS[2], ask('ZRANGE', KEYS[2], -1, -1)[1]) or 99) + 1
 end
 
 -- byScore returns sharers with their scores. Redis 6.0 has only the second form.
@@ -52,5 +52,5 @@ return {
   time[1], time[2], holder and 1 or 0, holder or '', redis.call('PTTL', KEYS[1]), waiting,
   ARGV[1] == 'queue' and queue or {},
   redis.call('EXISTS', KEYS[3]) == 1 and ask('HGETALL', KEYS[3]) or {},
-  sharers,
+  sharers, holder and ask('GET', KEYS[5]) or '',
 }

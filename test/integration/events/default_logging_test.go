@@ -83,3 +83,40 @@ func TestChangeOfTheConfigurationIsLoggedWithoutALogger(t *testing.T) {
 	harness.NewManager(t, client, redislock.WithKeyspaceEvents(redislock.KeyspaceRequired))
 	require.Contains(t, text.String(), "keyspace events switched on")
 }
+
+func TestLossesAreLoggedWithoutALoggerOnceAMinuteForEachCause(t *testing.T) {
+	text := defaultLog(t)
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		for range 20 {
+			harness.Acquire(t, b.Manager, "key", time.Second)
+			time.Sleep(2 * time.Second)
+		}
+		require.Equal(t, 1, strings.Count(text.String(), "\n"), text)
+		require.Regexp(t, `lock lost.* key=key .*cause="the lease ran out`, text.String())
+		require.NotContains(t, text.String(), "stalled")
+
+		deleted := harness.Acquire(t, b.Manager, "key", 3*time.Second, redislock.WithAutoRenew(time.Hour))
+		b.Server.Del("key")
+		harness.AwaitDone(t, deleted)
+		time.Sleep(time.Minute)
+		require.Equal(t, 2, strings.Count(text.String(), "\n"), text)
+
+		harness.Acquire(t, b.Manager, "key", time.Second)
+		time.Sleep(2 * time.Second)
+		require.Contains(t, text.String(), "omitted=19")
+	})
+}
+
+func TestLeaderThatDoesNotReturnIsLoggedWithoutALogger(t *testing.T) {
+	text := defaultLog(t)
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		resignable, resign := context.WithCancel(ctx)
+		terms, result := harness.Lead(resignable, b.Manager, time.Second)
+		term := <-terms
+		resign()
+		time.Sleep(90 * time.Second)
+		require.Equal(t, 2, strings.Count(text.String(), "does not return"), text)
+		term.Result <- nil
+		<-result
+	})
+}

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"strings"
@@ -19,7 +20,7 @@ import (
 func slow(log *harness.LogBuffer) (lines []string) {
 	synctest.Wait()
 	for line := range strings.Lines(log.String()) {
-		if strings.Contains(line, "has waited for long") {
+		if strings.Contains(line, "has waited a long time") {
 			lines = append(lines, line)
 		}
 	}
@@ -129,5 +130,31 @@ func TestSlowWaitForAQuorumNamesTheHolder(t *testing.T) {
 		require.Contains(t, slow(&log)[1], "holder="+ownvalue.ID(waiter.Value()))
 		require.NoError(t, waiter.Unlock())
 		harness.Serve(t, behind)
+	})
+}
+
+func TestStandbyIsNoSlowWaitAndHidesNone(t *testing.T) {
+	t.Parallel()
+	var log harness.LogBuffer
+	own := []redislock.Option{redislock.WithLogger(log.Logger()), redislock.WithSlowWait(time.Minute)}
+	harness.InBubbleOf(t, &harness.Bubble{Own: own}, func(t *testing.T, b *harness.Bubble) {
+		holder := harness.Acquire(t, b.Manager, "key", time.Hour)
+		campaign, stop := context.WithCancel(ctx)
+		_, result := harness.Lead(campaign, b.Manager, time.Hour)
+		time.Sleep(10 * time.Minute)
+		require.Empty(t, slow(&log))
+		require.Zero(t, b.Manager.Stats().OldestWait)
+
+		waiter := b.Manager.Lock(ctx, "key", time.Hour)
+		time.Sleep(90 * time.Second)
+		require.Len(t, slow(&log), 1)
+		require.Equal(t, 90*time.Second, b.Manager.Stats().OldestWait)
+
+		stop()
+		err := <-result
+		require.ErrorIs(t, err, context.Canceled)
+		require.ErrorContains(t, err, "stopped as a standby")
+		require.NoError(t, holder.Unlock())
+		harness.Serve(t, waiter)
 	})
 }

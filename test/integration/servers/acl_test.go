@@ -174,3 +174,24 @@ func aclDenials(t *testing.T, admin *redis.Client, expected string) (denied []st
 	}
 	return denied
 }
+
+func TestDocumentedRightsShowNotesAgesAndLongLines(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	m := harness.NewManager(t, harness.ACLClient(t, server, harness.ACLRules), redislock.WithPrefix("app:"))
+	note := map[string]string{"job": "42"}
+	harness.Acquire(t, m, "noted", time.Hour, redislock.WithNote(note))
+	harness.AcquireRead(t, m, "read", time.Hour, redislock.WithNote(note))
+	harness.Acquire(t, m, "plain", time.Hour)
+	for range 150 {
+		m.Lock(ctx, "plain", time.Hour)
+	}
+	for key, want := range map[string]map[string]string{"noted": note, "read": note, "plain": nil} {
+		var info redislock.Info
+		harness.Eventually(t, key+" is described", func() bool {
+			info, _ = m.Inspect(ctx, key)
+			return len(info.Holders) == 1 && !info.Holders[0].Since.IsZero() && (key != "plain" || info.QueueLen == 150)
+		})
+		require.Equal(t, want, info.Holders[0].Note)
+	}
+}
