@@ -9,10 +9,9 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/ui/internal/prefix"
+	"github.com/redislock/redislock/ui/survey"
 )
 
 const (
@@ -75,17 +74,17 @@ func (p *Page) serveBreak(w http.ResponseWriter, r *http.Request) {
 
 // carryOut breaks the lock. A holder that is "redislock run" keeps the key while its command ends.
 func (o *order) carryOut(ctx context.Context, m *redislock.LockManager) error {
-	key, reason := prefix.Trim(m, o.Key), redislock.WithReason(o.Reason)
+	key, reason := strings.TrimPrefix(o.Key, m.Prefix()), redislock.WithReason(o.Reason)
 	info, err := m.Inspect(ctx, key)
 	if err != nil {
 		return err
 	}
 	for _, p := range info.Holders {
-		grace, err := time.ParseDuration(p.Note["grace"])
-		if p.ID != o.Holder || p.Note["by"] != "redislock run" || err != nil {
+		grace, isCommand := survey.BreakGrace(p)
+		if p.ID != o.Holder || !isCommand {
 			continue
 		}
-		err = m.Break(ctx, key, o.Holder, reason, redislock.WithBreakGrace(grace+time.Second))
+		err = m.Break(ctx, key, o.Holder, reason, redislock.WithBreakGrace(grace))
 		if !errors.Is(err, redislock.ErrInvalidArgument) { // a quorum has no grace periods
 			return err
 		}

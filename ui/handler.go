@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"path"
 	"time"
+
+	"github.com/redislock/redislock/ui/survey"
 )
 
 //go:embed static
@@ -81,16 +83,16 @@ func (p *Page) serveJSON(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	g := p.graph()
-	var all []row
+	var all []survey.State
 	switch {
 	case wanted.key != "":
 		info, err := p.inspect(r.Context(), wanted.key)
 		failure = err
-		all = append(all, row{stateOf(info, g), g.deadlocked[info.Key]})
+		all = append(all, stateOf(info, g))
 	case failure == nil:
 		failure = reading.Err
 		for _, l := range wanted.found(reading) {
-			all = append(all, row{l.State(), g.deadlocked[l.Key]})
+			all = append(all, g.State(l))
 		}
 	}
 	if failure != nil { // a script would mistake a partial answer for a complete one

@@ -11,7 +11,7 @@ const (
 // the page has viewers. The others cover this process and are always known.
 type slot struct {
 	Waiting   *int     // peak number of waiters
-	Handovers *float64 // peak handovers per second
+	Handovers *float64 // peak handovers per second that were seen, a lower bound
 
 	OwnHandovers int
 	OwnLosses    int
@@ -64,7 +64,8 @@ func (h *history) plots(now time.Time, own bool) plots {
 		if own {
 			var rate *float64
 			if i >= h.began {
-				rate = atLeast(nil, float64(s.OwnHandovers)/slotTime.Seconds())
+				elapsed := now.Sub(time.Unix(0, i*int64(slotTime))) // less than slotTime for the last slot
+				rate = atLeast(nil, float64(s.OwnHandovers)/min(max(elapsed, time.Second), slotTime).Seconds())
 			}
 			p.OwnHandovers = append(p.OwnHandovers, rate)
 			p.OwnLosses = append(p.OwnLosses, s.OwnLosses)

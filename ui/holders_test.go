@@ -74,21 +74,26 @@ func TestReadersPermitsAndMinimumHoldsAreListed(t *testing.T) {
 	})
 }
 
-func TestAnAgeSinceFirstSeenSaysSo(t *testing.T) {
+func TestAnAgeIsExactOrSaysThatItIsNot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, locks := observed(t)
 		hold(t, locks.LockManager, "plain")
 		hold(t, locks.LockManager, "noted", redislock.WithNote(map[string]string{"job": "nightly"}))
+		gone := process(t, locks, "gone") // it never tells its age, like an earlier release
+		hold(t, gone, "silent")
+		require.NoError(t, gone.Close())
 		time.Sleep(time.Minute)
-		b := openPage(t, page, "key=plain")
+		b := openPage(t, page, "key=silent")
 		time.Sleep(8 * time.Second)
 		rows := byKey(b.newest().Rows)
-		for _, plain := range []survey.State{rows["plain"], b.newest().Key.State} {
-			require.True(t, plain.AtLeast)
-			require.InDelta(t, 8, *plain.For, 1.5)
+		for _, silent := range []survey.State{rows["silent"], b.newest().Key.State} {
+			require.True(t, silent.AtLeast)
+			require.InDelta(t, 8, *silent.For, 1.5)
 		}
-		require.False(t, rows["noted"].AtLeast)
-		require.InDelta(t, 68, *rows["noted"].For, 1.5)
+		for _, key := range []string{"plain", "noted"} {
+			require.False(t, rows[key].AtLeast, key)
+			require.InDelta(t, 68, *rows[key].For, 1.5, key)
+		}
 	})
 }
 

@@ -59,7 +59,7 @@ func New(opts ...Option) (*Page, error) {
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.history = historyFrom(time.Now())
-	p.reader = reader{survey: &survey.Survey{}, graph: &graph{}, changed: make(chan struct{})}
+	p.reader = reader{survey: &survey.Survey{}, graph: &survey.Graph{}, changed: make(chan struct{})}
 	return p, nil
 }
 

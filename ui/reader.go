@@ -3,10 +3,10 @@ package redislockui
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/ui/internal/prefix"
 	"github.com/redislock/redislock/ui/survey"
 )
 
@@ -29,7 +29,7 @@ type reader struct {
 	took    time.Duration   // duration of the newest reading that has read something
 	ended   time.Time       // when the newest reading ended, whatever its outcome
 	latest  *survey.Reading // nil if no reading is worth showing
-	graph   *graph          // read along with latest
+	graph   *survey.Graph   // read along with latest
 	failure error           // why there is no newer reading
 	changed chan struct{}   // closed and replaced after each reading
 }
@@ -43,7 +43,7 @@ func (p *Page) latest() (r *survey.Reading, changed <-chan struct{}, failure err
 	if !p.reader.reading && !now.Before(p.reader.due) && p.ctx.Err() == nil {
 		idle := now.Sub(p.reader.due) > maxIdle
 		if idle {
-			p.reader.latest, p.reader.graph, p.reader.failure = nil, &graph{}, nil
+			p.reader.latest, p.reader.graph, p.reader.failure = nil, &survey.Graph{}, nil
 		}
 		p.reader.reading = true
 		p.work.Go(func() { p.read(idle) })
@@ -74,7 +74,7 @@ func (p *Page) current(ctx context.Context) (*survey.Reading, error) {
 }
 
 // graph returns who waits for whom in the newest reading.
-func (p *Page) graph() *graph {
+func (p *Page) graph() *survey.Graph {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.reader.graph
@@ -87,13 +87,13 @@ func (p *Page) read(idle bool) {
 	began := time.Now()
 	m, err := p.manager()
 	var r *survey.Reading
-	var g *graph
+	var g *survey.Graph
 	if err == nil {
 		r = p.reader.survey.Read(ctx, m, p.pattern)
 		if len(r.Locks) == 0 {
 			err = r.Err
 		}
-		g = readGraph(ctx, m, r, p.chosen())
+		g = survey.ReadGraph(ctx, m, r, p.chosen())
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -171,7 +171,7 @@ func (p *Page) inspect(ctx context.Context, key string) (redislock.Info, error) 
 				defer close(l.done)
 				var m *redislock.LockManager
 				if m, l.err = p.manager(); l.err == nil {
-					l.info, l.err = m.Inspect(p.ctx, prefix.Trim(m, key))
+					l.info, l.err = m.Inspect(p.ctx, strings.TrimPrefix(key, m.Prefix()))
 				}
 			})
 		}

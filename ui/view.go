@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"net/url"
 	"slices"
 	"strconv"
@@ -84,36 +83,30 @@ func (w wish) found(r *survey.Reading) []*survey.Lock {
 	return all
 }
 
-// A row is the state of a key, and what the page concludes from all keys together.
-type row struct {
-	survey.State
-	Deadlock bool `json:"possible_deadlock,omitempty"` // see findDeadlocks
-}
-
 // A view is one event to a browser, as JSON. Its keys and names are in the form of survey.Display.
 type view struct {
-	At         int64         `json:"at"` // when Redis was read, in ms since 1970; 0: not yet
-	Now        int64         `json:"now"`
-	Took       float64       `json:"took_seconds"`
-	Failure    string        `json:"failure,omitempty"` // why there is nothing newer
-	Missing    string        `json:"missing,omitempty"` // what could not be read
-	Locks      int           `json:"locks"`
-	Waiting    int           `json:"waiting"`
-	Contended  int           `json:"contended"`
-	Found      int           `json:"found"`
-	Rows       []row         `json:"rows"`
-	Longest    *survey.State `json:"longest,omitempty"`            // see longest
-	Deadlocked []string      `json:"possible_deadlocks,omitempty"` // keys, sorted
-	Key        *detail       `json:"key,omitempty"`
-	Plots      plots         `json:"plots"`
-	Own        *own          `json:"own,omitempty"`
-	Mishaps    []mishap      `json:"mishaps,omitempty"` // the newest first
-	CanBreak   bool          `json:"can_break"`
+	At         int64          `json:"at"` // when Redis was read, in ms since 1970; 0: not yet
+	Now        int64          `json:"now"`
+	Took       float64        `json:"took_seconds"`
+	Failure    string         `json:"failure,omitempty"` // why there is nothing newer
+	Missing    string         `json:"missing,omitempty"` // what could not be read
+	Locks      int            `json:"locks"`
+	Waiting    int            `json:"waiting"`
+	Contended  int            `json:"contended"`
+	Found      int            `json:"found"`
+	Rows       []survey.State `json:"rows"`
+	Longest    *survey.State  `json:"longest,omitempty"`            // see longest
+	Deadlocked []string       `json:"possible_deadlocks,omitempty"` // keys, sorted
+	Key        *detail        `json:"key,omitempty"`
+	Plots      plots          `json:"plots"`
+	Own        *own           `json:"own,omitempty"`
+	Mishaps    []mishap       `json:"mishaps,omitempty"` // the newest first
+	CanBreak   bool           `json:"can_break"`
 }
 
 // A detail is the state of the key that a viewer has chosen.
 type detail struct {
-	row
+	survey.State
 	Failure string `json:"failure,omitempty"`
 	Chain   []link `json:"chain,omitempty"` // see chainFrom
 	Circle  bool   `json:"circle,omitempty"`
@@ -135,13 +128,13 @@ func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure erro
 		found := w.found(r)
 		v.Found = len(found)
 		for _, l := range found[:min(w.rows, len(found))] {
-			v.Rows = append(v.Rows, row{forDisplay(l.State()), g.deadlocked[l.Key]})
+			v.Rows = append(v.Rows, forDisplay(g.State(l)))
 		}
 		if l := longest(r); l != nil {
 			s := forDisplay(l.State())
 			v.Longest = &s
 		}
-		for _, key := range slices.Sorted(maps.Keys(g.deadlocked)) {
+		for _, key := range g.Deadlocked() {
 			v.Deadlocked = append(v.Deadlocked, survey.Display(key))
 		}
 	}
@@ -149,7 +142,7 @@ func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure erro
 	case w.key != "":
 		v.Key = p.detailOf(ctx, w.key, g)
 	case w.display != "" && r != nil:
-		v.Key = &detail{row: row{State: survey.State{Key: w.display}}, Failure: errNotListed.Error()}
+		v.Key = &detail{State: survey.State{Key: w.display}, Failure: errNotListed.Error()}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -159,27 +152,27 @@ func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure erro
 	return v
 }
 
-func (p *Page) detailOf(ctx context.Context, key string, g *graph) *detail {
+func (p *Page) detailOf(ctx context.Context, key string, g *survey.Graph) *detail {
 	d := &detail{}
 	info, err := p.inspect(ctx, key)
 	if err != nil {
 		info, d.Failure = redislock.Info{Key: key}, messageOf(err)
 	}
-	d.row = row{forDisplay(stateOf(info, g)), g.deadlocked[info.Key]}
-	d.Chain, d.Circle = g.chainFrom(info.Key)
+	d.State = forDisplay(stateOf(info, g))
+	d.Chain, d.Circle = chainFrom(g, info.Key)
 	return d
 }
 
 // stateOf converts info to a State, and adds what the last reading knows of the holder, if it has the same one.
-func stateOf(info redislock.Info, g *graph) survey.State {
-	l := g.locks[info.Key]
+func stateOf(info redislock.Info, g *survey.Graph) survey.State {
+	l := g.Lock(info.Key)
 	if l == nil || len(info.Holders) == 0 ||
 		!slices.ContainsFunc(l.Holders, func(h redislock.Party) bool { return h.ID == info.Holders[0].ID }) {
 		return survey.StateOf(info)
 	}
 	now := *l
 	now.Info, now.For = info, max(0, l.For+info.At.Sub(l.At))
-	return now.State()
+	return g.State(&now)
 }
 
 // longest returns the lock that has had the same holder for longest while others wait for it. A leader does not count,

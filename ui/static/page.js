@@ -25,9 +25,9 @@ function span(seconds) {
   return h < 48 ? `${h}h${m % 60}m` : `${Math.floor(h / 24)}d${h % 24}h`;
 }
 
-// heldFor returns how long a lock has been held. Without a note, only the time since the page first saw it is known.
+// heldFor returns how long a lock has been held. Until the holder has told that, only a lower bound is known.
 const heldFor = (lock) => `${lock.held_at_least ? "≥ " : ""}${span(lock.held_seconds)}`;
-const sinceFirstSeen = "Since the page first saw this holder. Only a lock with a note tells when it was acquired.";
+const sinceFirstSeen = "A lower bound: a holder tells its age after about 3 s. Until then it counts from when the page first saw it.";
 
 const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
 
@@ -134,7 +134,7 @@ $("pause").onclick = () => {
 
 const plots = {
   waiting: new Plot("Waiting"),
-  handovers: new Plot("Handovers/s"),
+  handovers: new Plot("Handovers/s", "A lower bound: the page sees at most one new holder of a lock in each reading."),
   own: new Plot("This process: handovers/s"),
 };
 $("plots").append(...Object.values(plots).map((p) => p.figure));
@@ -219,7 +219,7 @@ function fill(row, lock, most) {
   const [holder, mode, held, lease, waiting] = row.cells;
   const [first, ...others] = lock.holders;
   const who = first ? name(first) : "nobody";
-  const more = others.length ? ` and ${others.length} more` : "";
+  const more = others.length ? ` and ${others.length}${lock.holders.length >= 100 ? "+" : ""} more` : "";
   const where = first && !more ? place(first) : "";
   const mark = () => (lock.possible_deadlock ? make("span", { className: "mark" }, "deadlock?") : "");
   holder.replaceChildren(mark(), who, make("span", { className: "quiet" }, `${more}  ${where}`));

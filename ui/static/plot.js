@@ -18,13 +18,16 @@ function top(value) {
 }
 
 export class Plot {
-  constructor(title) {
+  // bound, if it is given, says why the values are only lower bounds.
+  constructor(title, bound) {
     this.title = title;
+    this.mark = bound ? "≥ " : "";
     this.now = document.createElement("output");
     this.svg = shape("svg", { role: "img" });
     const caption = document.createElement("figcaption");
     caption.append(title, this.now);
     this.figure = document.createElement("figure");
+    this.figure.title = bound ?? "";
     this.figure.append(caption, this.svg);
     this.svg.addEventListener("pointermove", (e) => { this.pointer = e.offsetX; this.draw(); });
     this.svg.addEventListener("pointerleave", () => { this.pointer = undefined; this.draw(); });
@@ -70,14 +73,14 @@ export class Plot {
 
     let last = values.length - 1;
     while (last > 0 && values[last] === null) last--;
-    let says = values[last] === null ? "not known yet" : `${round(values[last])} now`;
-    let summary = values[last] === null ? says : `${says}, ${round(most)} at most`;
+    let says = values[last] === null ? "not known yet" : `${this.mark}${round(values[last])} now`;
+    let summary = values[last] === null ? says : `${says}, peak ${this.mark}${round(most)}`;
     if (marks) summary += `; ${lost} locks lost`;
     if (this.pointer !== undefined) {
       const i = Math.min(values.length - 1, Math.max(0, Math.floor(this.pointer / width * values.length)));
       const time = new Date(end - (values.length - i) * step).toLocaleTimeString("en-GB");
       parts.push(shape("line", { class: "here", x1: x(i), x2: x(i), y1: 0, y2: height }));
-      says = `${time}: ${values[i] === null ? "not known" : round(values[i])}${marks?.[i] ? `, ${marks[i]} lost` : ""}`;
+      says = `${time}: ${values[i] === null ? "not known" : this.mark + round(values[i])}${marks?.[i] ? `, ${marks[i]} lost` : ""}`;
     }
     svg.replaceChildren(...parts);
     svg.setAttribute("aria-label", `${this.title}: ${summary}`);

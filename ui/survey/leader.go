@@ -3,10 +3,11 @@ package survey
 import (
 	"context"
 	"errors"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/ui/internal/prefix"
 )
 
 const (
@@ -17,25 +18,39 @@ const (
 	maxQuestions = 20
 )
 
-// markLeaders sets Leader on the locks with waiters that a leader holds. Locks does not tell a leader from a holder with
-// a note, so Redis is asked, once for each such holder.
+// markLeaders sets Leader on the locks with waiters that a leader holds. Locks does not tell a leader from another
+// holder, so Redis is asked, once for each holder. The questions go together, as a no takes 150 ms.
 func markLeaders(ctx context.Context, m *redislock.LockManager, locks []Lock, holders map[holding]sighting) {
-	questions := maxQuestions
-	for i := range locks {
-		l := &locks[i]
-		if l.QueueLen == 0 || len(l.Holders) != 1 || l.Holders[0].Since.IsZero() {
+	var (
+		questions sync.WaitGroup
+		answers   = make(map[holding]*sighting)
+	)
+	for _, l := range locks {
+		if l.QueueLen == 0 || l.Mode != redislock.Exclusive || len(l.Holders) == 0 || l.Holders[0].Since.IsZero() {
 			continue
 		}
 		of := holding{l.Key, l.Holders[0].ID}
-		seen := holders[of]
-		if !seen.asked && l.For >= leaderKnown && questions > 0 {
-			leader, err := m.Leader(ctx, prefix.Trim(m, l.Key))
-			seen.asked, seen.leads = err == nil || errors.Is(err, redislock.ErrNoLeader), err == nil && leader.ID == of.id
-			if questions--; !seen.asked {
-				questions = 0 // the others would fail too, perhaps slowly
-			}
-			holders[of] = seen
+		if seen := holders[of]; !seen.asked && l.For >= leaderKnown && len(answers) < maxQuestions {
+			answers[of] = &seen
+			questions.Go(func() {
+				leader, err := m.Leader(ctx, strings.TrimPrefix(of.key, m.Prefix()))
+				seen.leads = err == nil && leader.ID == of.id
+				seen.asked = err == nil || errors.Is(err, redislock.ErrNoLeader) || isDenied(err)
+			})
 		}
-		l.Leader = seen.leads
 	}
+	questions.Wait()
+	for of, seen := range answers {
+		holders[of] = *seen
+	}
+	for i := range locks {
+		l := &locks[i]
+		l.Leader = l.QueueLen > 0 && len(l.Holders) == 1 && holders[holding{l.Key, l.Holders[0].ID}].leads
+	}
+}
+
+// isDenied reports whether Redis forbids a command in a script, in the words of version 6, 7.0 or a later one.
+func isDenied(err error) bool {
+	text := err.Error()
+	return strings.Contains(text, "NOPERM") || strings.Contains(text, "can't run this command") || strings.Contains(text, "ACL failure")
 }

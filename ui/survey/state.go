@@ -20,12 +20,13 @@ type State struct {
 	Proclaim string    `json:"proclaim,omitempty"` // the value that the leader has proclaimed
 	At       time.Time `json:"at"`
 
-	KeyBase64  string  `json:"key_base64,omitempty"`      // see Key
-	KeyDisplay string  `json:"key_display,omitempty"`     // see Key
-	FreeIn     float64 `json:"free_in_seconds,omitempty"` // see redislock.Info.FreeIn
-	MinHoldID  string  `json:"min_hold_id,omitempty"`     // see redislock.Info.MinHoldID
-	AtLeast    bool    `json:"held_at_least,omitempty"`   // see Lock.AtLeast
-	Leader     bool    `json:"leader,omitempty"`          // see Lock.Leader
+	KeyBase64  string  `json:"key_base64,omitempty"`        // see Key
+	KeyDisplay string  `json:"key_display,omitempty"`       // see Key
+	FreeIn     float64 `json:"free_in_seconds,omitempty"`   // see redislock.Info.FreeIn
+	MinHoldID  string  `json:"min_hold_id,omitempty"`       // see redislock.Info.MinHoldID
+	AtLeast    bool    `json:"held_at_least,omitempty"`     // see Lock.AtLeast
+	Leader     bool    `json:"leader,omitempty"`            // see Lock.Leader
+	Deadlock   bool    `json:"possible_deadlock,omitempty"` // see Graph.IsDeadlocked
 }
 
 // Party is the JSON form of a holder or a waiter.
@@ -53,6 +54,10 @@ func StateOf(info redislock.Info) State {
 	}
 	for i := range s.Queue {
 		s.Queue[i].Left = nil // a waiter has no lease
+	}
+	if held, atLeast := HeldFor(info); held > 0 {
+		seconds := held.Seconds()
+		s.For, s.AtLeast = &seconds, atLeast
 	}
 	return s
 }

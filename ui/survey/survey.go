@@ -1,5 +1,5 @@
-// Package survey reads the list of locks repeatedly, and derives two things that a single reading cannot show: how long
-// a holder has held its lock, and how often holders change.
+// Package survey has what the page and the command show of locks. It reads the list of locks repeatedly, and derives
+// what a single reading cannot show: how long a holder has been seen, how often holders change, and who is deadlocked.
 package survey
 
 import (
@@ -14,9 +14,8 @@ import (
 type Lock struct {
 	redislock.Info // without Queue
 
-	// For is how long the holder has held the lock; with several holders, it is the longest such time. It is exact if
-	// the lock has a note or a leader. Otherwise it counts from the first reading that saw the holder, and AtLeast is
-	// set.
+	// For is how long the holder has held the lock; with several holders, it is the longest such time. AtLeast marks
+	// it as a lower bound: see HeldFor. For a holder that has not told its age, it counts from the first reading that saw it.
 	For     time.Duration
 	AtLeast bool
 
@@ -29,6 +28,22 @@ type Lock struct {
 	Leader bool
 }
 
+// ListedHolders is how many holders an Info lists at most.
+const ListedHolders = 100
+
+// HeldFor returns the age of the oldest holder that has told its age, or 0 if none has. atLeast reports that another
+// holder may be older.
+func HeldFor(info redislock.Info) (held time.Duration, atLeast bool) {
+	for _, p := range info.Holders {
+		if p.Since.IsZero() {
+			atLeast = true
+		} else {
+			held = max(held, info.At.Sub(p.Since))
+		}
+	}
+	return held, atLeast || len(info.Holders) >= ListedHolders
+}
+
 // A Reading lists all locks, as they were found one after another.
 type Reading struct {
 	At        time.Time     // when it was complete, by this machine's clock
@@ -37,8 +52,8 @@ type Reading struct {
 	Waiting   int           // number of waiters in all lines
 	Contended int           // number of locks with waiters
 
-	// Handovers counts the holders that are new since the previous reading, on locks that had waiters then. It misses
-	// holders that came and went in between. A reading that found nothing but errors does not count.
+	// Handovers counts the holders that are new since the previous reading, on locks that had waiters then. It is a lower
+	// bound, since it misses holders that came and went in between. A reading that found nothing but errors does not count.
 	Handovers int
 	Since     time.Duration // time since the previous reading; 0 for the first
 
@@ -82,6 +97,7 @@ func (s *Survey) Read(ctx context.Context, m *redislock.LockManager, pattern str
 			continue
 		}
 		l := Lock{Info: info}
+		l.For, l.AtLeast = HeldFor(info)
 		for _, p := range info.Holders {
 			of := holding{info.Key, p.ID}
 			seen, known := s.holders[of]
@@ -95,9 +111,9 @@ func (s *Survey) Read(ctx context.Context, m *redislock.LockManager, pattern str
 				}
 			}
 			if p.Since.IsZero() {
-				l.For, l.AtLeast = max(l.For, began.Sub(seen.first)), true
+				l.For = max(l.For, began.Sub(seen.first))
 			} else {
-				l.For, seen.notBefore = max(l.For, info.At.Sub(p.Since)), p.Since
+				seen.notBefore = p.Since
 			}
 			if info.Mode == redislock.Exclusive {
 				l.NotBefore = seen.notBefore

@@ -109,19 +109,20 @@ func TestEachStateOfAKeyInABrowser(t *testing.T) {
 	s.playStates()
 	s.do(chromedp.Navigate(s.url))
 	s.shows(`document.querySelector("#figures")`, `Locks6Waiting9 on 6 locks.*Possible deadlock2 locks account:7`)
-	s.shows(rowOf("catalog"), `and 2 more.*shared≥ `)
+	s.shows(`document.querySelector("#plots")`, `Handovers/s≥ 0 now`)
+	s.shows(rowOf("catalog"), `and 2 more.*shared\d`)
 	s.shows(rowOf("exports"), `3/3 permits.*4$`)
 	s.shows(rowOf("cron:invoices"), `nobody.*minimum hold.*59m`)
 	s.shows(rowOf("scheduler"), `leader`)
-	s.shows(rowOf("order:42"), `deadlock\?.*exclusive≥ `)
+	s.shows(rowOf("order:42"), `deadlock\?.*exclusive\d`)
 	s.shows(rowOf("account:7"), `deadlock\?.*exclusive\d`)
 	require.Equal(t, "2", s.text(`String(document.querySelectorAll(".holder .mark").length)`))
 
 	for _, c := range []struct{ key, want string }{
-		{"catalog", `Held by readers, the oldest for at least .*1 waiting.*importer.*writer`},
+		{"catalog", `Held by readers, the oldest for \d.*1 waiting.*importer.*writer`},
 		{"exports", `3 of 3 permits held.*4 waiting`},
 		{"cron:invoices", `Released, but a minimum hold .* 59m.*1 waiting`},
-		{"order:42", `Held exclusively for at least .*Possible deadlock.*A cycle: this leads back to order:42`},
+		{"order:42", `Held exclusively for \d.*Possible deadlock.*A cycle: this leads back to order:42`},
 	} {
 		s.choose(c.key)
 		s.shows(chosen, c.want)
@@ -148,7 +149,7 @@ func TestKeysOfAnyBytesInABrowser(t *testing.T) {
 		locks = append(locks, s.hold("billing", key))
 	}
 	s.do(chromedp.Navigate(s.url + "?key=bad%FD%FEutf"))
-	s.shows(chosen, `^"bad\\xfd\\xfeutf".*Held exclusively for at least ([3-9]|\d\d|\d+m)`) // after several updates
+	s.shows(chosen, `^"bad\\xfd\\xfeutf".*Held exclusively for ([4-9]|\d\d|\d+m)`) // after several updates
 	require.Equal(t, fmt.Sprint(len(oddKeys)), s.text(`String(document.querySelectorAll("tbody tr").length)`))
 
 	for i, key := range oddKeys {

@@ -1,10 +1,9 @@
-package redislockui
+package survey
 
 import (
 	"time"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/ui/survey"
 )
 
 // stall is how long every hold and wait of a cycle must have lasted for it to count as a possible deadlock. Busy
@@ -12,10 +11,10 @@ import (
 const stall = 5 * time.Second
 
 // isStalled reports whether a lock has kept its holder for long enough to be part of a deadlock.
-func isStalled(l *survey.Lock) bool { return l.QueueLen > 0 && !l.Leader && l.For >= stall }
+func isStalled(l *Lock) bool { return l.QueueLen > 0 && !l.Leader && l.For >= stall }
 
 // findDeadlocks returns the keys of those locks that are on a cycle of waits which nobody outside it can end.
-func (g *graph) findDeadlocks(locks []*survey.Lock) map[string]bool {
+func (g *Graph) findDeadlocks(locks []*Lock) map[string]bool {
 	wants := make(map[string][][]string) // by stuck key: the keys that each of its holders waits for
 	for _, l := range locks {
 		if !isStalled(l) {
@@ -23,9 +22,9 @@ func (g *graph) findDeadlocks(locks []*survey.Lock) map[string]bool {
 		}
 		wants[l.Key] = make([][]string, len(l.Holders))
 		for i := range l.Holders {
-			for _, w := range g.waitsOf(l, &l.Holders[i]) {
-				if l.At.Sub(w.since) >= stall {
-					wants[l.Key][i] = append(wants[l.Key][i], w.key)
+			for _, w := range g.WaitsOf(l, &l.Holders[i]) {
+				if l.At.Sub(w.Since) >= stall {
+					wants[l.Key][i] = append(wants[l.Key][i], w.Key)
 				}
 			}
 		}
@@ -52,7 +51,7 @@ func (g *graph) findDeadlocks(locks []*survey.Lock) map[string]bool {
 
 // isStuck reports whether a lock's line depends on keys in wants. A writer needs every reader to leave, so one blocked
 // holder is enough; but any holder of permits may free some.
-func isStuck(l *survey.Lock, wants map[string][][]string) bool {
+func isStuck(l *Lock, wants map[string][][]string) bool {
 	blocked := 0
 	for _, keys := range wants[l.Key] {
 		for _, key := range keys {
