@@ -11,6 +11,8 @@ import (
 	"io"
 	"os"
 	"os/user"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -67,17 +69,12 @@ func operator() string {
 	return cmp.Or(os.Getenv("SUDO_USER"), name) + "@" + host + " with redislock"
 }
 
-// A job needs killAndRelease beyond its grace period, and the library gives each leader leaderGrace.
-const (
-	killAndRelease = time.Second
-	leaderGrace    = 5 * time.Second
-)
-
 func (a *app) breakLock(ctx context.Context, m *redislock.LockManager, b breaking) error {
-	info, err := m.Inspect(ctx, b.key)
+	key, info, err := a.find(ctx, m, b.key)
 	if err != nil {
 		return err
 	}
+	b.key = info.Key
 	holder, err := b.holder(info)
 	if err != nil {
 		return err
@@ -98,15 +95,12 @@ func (a *app) breakLock(ctx context.Context, m *redislock.LockManager, b breakin
 	if b.reason != "" {
 		opts = append(opts, redislock.WithReason(b.reason))
 	}
-	if grace, isJob := graceOf(holder); b.given {
+	if grace, isJob := survey.BreakGrace(holder); b.given {
 		opts = append(opts, redislock.WithBreakGrace(b.grace))
 	} else if isJob && !a.server.quorum { // which has no grace periods
-		if grace += killAndRelease; holder.Note["by"] == "redislock lead" {
-			grace = max(grace, leaderGrace)
-		}
 		opts = append(opts, redislock.WithBreakGrace(grace))
 	}
-	if err := m.Break(ctx, b.key, holder.ID, opts...); err != nil {
+	if err := m.Break(ctx, key, holder.ID, opts...); err != nil {
 		return err
 	}
 	if a.json {
@@ -117,9 +111,13 @@ func (a *app) breakLock(ctx context.Context, m *redislock.LockManager, b breakin
 		}{survey.KeyOf(b.key), survey.Parties([]redislock.Party{holder})[0], b.reason})
 		return nil
 	}
-	fmt.Fprintln(a.out, done)
+	if !a.quiet {
+		fmt.Fprintln(a.out, done)
+	}
 	return nil
 }
+
+var holderID = regexp.MustCompile(`^([0-9a-f]{12}|chosen)$`)
 
 // holder returns the holder whose lock is to be broken.
 func (b breaking) holder(info redislock.Info) (redislock.Party, error) {
@@ -129,6 +127,10 @@ func (b breaking) holder(info redislock.Info) (redislock.Party, error) {
 		}
 	}
 	switch {
+	case b.id != "" && len(info.Holders) > 0 && !holderID.MatchString(b.id):
+		p := info.Holders[max(0, slices.IndexFunc(info.Holders, func(p redislock.Party) bool { return number(p.PID) == b.id }))]
+		return redislock.Party{}, &exit{code: codeNotAcquired, err: fmt.Errorf(
+			"the second argument is not an ID, as in the column ID of redislock inspect: that of %s is %s", called(p), p.ID)}
 	case b.id != "":
 		return redislock.Party{ID: b.id}, nil // a holder beyond those listed, or one that has gone
 	case info.MinHoldID != "":

@@ -87,7 +87,7 @@ func TestAMinimumHoldIsShownAndCanBeEnded(t *testing.T) {
 	require.Contains(t, refused.errOut.String(), "it is in a minimum hold")
 	next := s.start(t, "run", "key", "--", "echo", "ran")
 	eventually(t, func() bool { return client.ZCard(t.Context(), "redislock:queue:{key}").Val() == 1 }, "it waits")
-	require.Regexp(t, `\nkey +min-hold +\(nobody\) +- +- +2[34]h\S+ +1\n`, s.output(t, 0, "ls"))
+	require.Regexp(t, `\nkey +min-hold +\(nobody\) +- +- +2[34]h\S+ +1 +-\n`, s.output(t, 0, "ls"))
 	require.Regexp(t, `key: in a minimum hold, free in 2[34]h\S+; 1 waiting`, s.output(t, 0, "inspect", "key"))
 	top := s.start(t, "top")
 	top.line()

@@ -79,7 +79,7 @@ independent servers. It changes no configuration. It exits with 1 if there is a 
 				return err
 			}
 			defer discard(clients...)
-			ctx, signals := openSwitchboard(cmd.Context())
+			ctx, signals := a.openSwitchboard(cmd.Context())
 			defer signals.close()
 			return a.examine(ctx, x, clients)
 		},

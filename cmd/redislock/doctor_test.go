@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redislock/redislock/internal/protocol"
@@ -253,6 +254,7 @@ func TestTheCommandMatchesEitherKindOfSentinelClient(t *testing.T) {
 		require.NoError(t, err)
 		_, is := clients[0].(*redis.ClusterClient)
 		require.Equal(t, cluster, is, flags)
+		require.Equal(t, []any{time.Second, -1}, []any{a.server.failover.ReadTimeout, a.server.failover.MaxRetries}, "to get past a silent sentinel")
 		require.NoError(t, clients[0].Set(t.Context(), "key", flags, 0).Err())
 		discard(clients...)
 	}

@@ -12,8 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
+	"github.com/mattn/go-runewidth"
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/ui/survey"
 )
@@ -26,16 +26,9 @@ func (a *app) show(info redislock.Info, proclaimed string) {
 		a.print(a.out, s)
 		return
 	}
-	how := "free"
-	switch {
-	case info.Free:
-	case len(info.Holders) == 0:
-		how = nobody(info)
-	default:
-		how = "held, " + modeOf(info)
-	}
+	how := stateOf(info)
 	if proclaimed != "" {
-		how += ", known by " + shown(proclaimed)
+		how += ", leader " + shown(proclaimed)
 	}
 	fmt.Fprintf(a.out, "%s  %s: %s; %d waiting\n", info.At.Local().Format(time.TimeOnly), shown(info.Key), how, info.QueueLen)
 	if len(info.Holders)+len(info.Queue) == 0 {
@@ -43,15 +36,11 @@ func (a *app) show(info redislock.Info, proclaimed string) {
 	}
 	table := newTable("", "OWNER", "HOST", "PID", "FOR", "LEASE LEFT", "TOKEN", "ID", "NOTE")
 	row := func(place string, p redislock.Party, lease string) {
-		since := "-"
-		if !p.Since.IsZero() {
-			since = max(0, info.At.Sub(p.Since)).Round(time.Second).String()
-		}
 		var note []string
 		for _, name := range slices.Sorted(maps.Keys(p.Note)) {
 			note = append(note, shown(name)+"="+shown(p.Note[name]))
 		}
-		table.row(place, ownerOf(p), shown(p.Host), number(p.PID), since, lease, number(p.Token), p.ID, strings.Join(note, " "))
+		table.row(place, ownerOf(p), shown(p.Host), number(p.PID), age(info, p), lease, number(p.Token), p.ID, strings.Join(note, " "))
 	}
 	for _, p := range info.Holders {
 		row("holder", p, left(p.Left))
@@ -62,6 +51,49 @@ func (a *app) show(info redislock.Info, proclaimed string) {
 	table.print(a.out)
 }
 
+// showChange prints the state of a key in one line.
+func (a *app) showChange(info redislock.Info) {
+	if a.json || len(info.Holders) == 0 {
+		if !a.json {
+			info.Queue = nil
+		}
+		a.show(info, "")
+		return
+	}
+	p := info.Holders[0]
+	fmt.Fprintf(a.out, "%s  %s: %s, by %s, ID %s%s; %d waiting\n",
+		info.At.Local().Format(time.TimeOnly), shown(info.Key), stateOf(info), called(p), p.ID, andMore(info), info.QueueLen)
+}
+
+func stateOf(info redislock.Info) string {
+	switch {
+	case info.Free:
+		return "free"
+	case len(info.Holders) == 0:
+		return nobody(info)
+	}
+	return "held, " + modeOf(info)
+}
+
+// age says for how long a party has held the lock or waited for it.
+func age(info redislock.Info, p redislock.Party) string {
+	if p.Since.IsZero() {
+		return "-"
+	}
+	return max(0, info.At.Sub(p.Since)).Round(time.Second).String()
+}
+
+// andMore counts the holders after the first, as the end of a phrase.
+func andMore(info redislock.Info) string {
+	switch n := len(info.Holders); {
+	case n >= survey.ListedHolders:
+		return fmt.Sprintf(" and %d+ more", n-1)
+	case n > 1:
+		return fmt.Sprintf(" and %d more", n-1)
+	}
+	return ""
+}
+
 // modeOf says how a key is taken.
 func modeOf(info redislock.Info) string {
 	switch {
@@ -69,6 +101,8 @@ func modeOf(info redislock.Info) string {
 		return "min-hold"
 	case len(info.Holders) == 0:
 		return "grace"
+	case info.Mode == redislock.Shared && len(info.Holders) >= survey.ListedHolders:
+		return fmt.Sprintf("shared by %d+", len(info.Holders))
 	case info.Mode != redislock.Permits:
 		return info.Mode.String()
 	}
@@ -76,14 +110,11 @@ func modeOf(info redislock.Info) string {
 	for _, p := range info.Holders {
 		taken += p.Weight
 	}
-	if len(info.Holders) >= listedHolders {
+	if len(info.Holders) >= survey.ListedHolders {
 		return fmt.Sprintf("%d+ of %d permits", taken, info.Limit)
 	}
 	return fmt.Sprintf("%d of %d permits", taken, info.Limit)
 }
-
-// listedHolders is how many holders an Info lists at most.
-const listedHolders = 100
 
 // nobody describes a key that is taken although nobody holds it.
 func nobody(info redislock.Info) string {
@@ -116,14 +147,13 @@ func quoted(s string) string {
 	return strconv.Quote(s)
 }
 
-// narrowed cuts the middle out of a text from shown that has more than width characters. A digest keeps it distinct.
+// narrowed cuts the end off a text from shown that takes more than width columns. A digest keeps it distinct.
 func narrowed(s string, width int) string {
-	runes := []rune(s)
-	if len(runes) <= width {
+	if runewidth.StringWidth(s) <= width {
 		return s
 	}
 	digest := sha256.Sum256([]byte(s))
-	return fmt.Sprintf("%s...#%x", string(runes[:width-12]), digest[:4])
+	return runewidth.Truncate(s, width, fmt.Sprintf("...#%x", digest[:4]))
 }
 
 func number[N int | int64](n N) string {
@@ -154,7 +184,7 @@ func (t *table) print(w io.Writer) {
 	widths := make([]int, len(t.rows[0]))
 	for _, row := range t.rows {
 		for i, cell := range row {
-			if n := utf8.RuneCountInString(cell); n <= widestColumn {
+			if n := runewidth.StringWidth(cell); n <= widestColumn {
 				widths[i] = max(widths[i], n)
 			}
 		}
@@ -163,7 +193,7 @@ func (t *table) print(w io.Writer) {
 	for _, row := range t.rows {
 		var line strings.Builder
 		for i, cell := range row {
-			fmt.Fprintf(&line, "%-*s  ", widths[i], cell)
+			line.WriteString(runewidth.FillRight(cell, widths[i]) + "  ")
 		}
 		fmt.Fprintln(whole, strings.TrimRight(line.String(), " "))
 	}

@@ -3,12 +3,10 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -101,28 +99,14 @@ func (j *job) parse(cmd *cobra.Command, args []string) error {
 	return notStarted(err)
 }
 
-// owner sets the name under which others see the command. It omits the arguments, which may contain secrets. Redis
-// keeps no note for readers and permits, so their name tells the grace period.
+// owner sets the name under which others see the command. It omits the arguments, which may contain secrets. Earlier
+// releases read no note of readers and permits, so their name tells the grace period too.
 func (j *job) owner(shares bool) redislock.Option {
 	name := filepath.Base(j.argv[0])
 	if shares {
 		name = fmt.Sprintf("%.15s (grace %v)", name, j.grace)
 	}
 	return ownerNamed(name)
-}
-
-var graceInName = regexp.MustCompile(` \(grace (\S+)\)$`)
-
-// graceOf returns the --grace of a holder, and whether that is a job.
-func graceOf(p redislock.Party) (time.Duration, bool) {
-	text := ""
-	if match := graceInName.FindStringSubmatch(p.Owner); match != nil && p.Mode != redislock.Exclusive {
-		text = match[1]
-	} else if strings.HasPrefix(p.Note["by"], "redislock ") {
-		text = cmp.Or(p.Note["grace"], defaultGrace.String()) // older releases do not tell
-	}
-	grace, err := time.ParseDuration(text)
-	return grace, err == nil && grace >= 0
 }
 
 // ownerNamed is WithOwner for a name that may be too long or not printable.
@@ -136,8 +120,8 @@ func ownerNamed(name string) redislock.Option {
 	return redislock.WithOwner(strings.ToValidUTF8(name[:min(len(name), 100)], ""))
 }
 
-// note tells others that this program holds the lock, and tells break how long the command may take to exit. A note
-// also lets them see the fencing token and when the lock was acquired.
+// note tells others that this program holds the lock, and tells break how long the command may take to exit: see
+// survey.BreakGrace.
 func (j *job) note(cmd *cobra.Command) redislock.LockOption {
 	return redislock.WithNote(map[string]string{"by": cmd.CommandPath(), "grace": j.grace.String()})
 }

@@ -4,6 +4,7 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -63,7 +64,7 @@ func TestTopShowsTheLongestLineFirst(t *testing.T) {
 	term.says("code 130")
 
 	term = openTerminal(t, s, `before=$(stty -g); $REDISLOCK top; echo "code $?"; [ "$before" = "$(stty -g)" ] && echo restored`)
-	term.says("≥ ")
+	term.says("HELD FOR")
 	term.types("q")
 	term.says("code 0")
 	term.says("restored")
@@ -159,4 +160,40 @@ func TestServeTakesLocksAwayForThoseWhoKnowTheToken(t *testing.T) {
 		t.Fatal("the holder does not hear of it")
 	}
 	require.ErrorIs(t, lock.Err(), redislock.ErrBroken)
+}
+
+func TestTopMarksADeadlockAndItsLowerBounds(t *testing.T) {
+	s, _, client := serve(t)
+	var managers []*redislock.LockManager
+	for _, key := range []string{"a", "b"} {
+		m, err := redislock.NewLockManager(client, redislock.WithOwner("holder of "+key))
+		require.NoError(t, err)
+		defer m.Close()
+		_, err = m.TryLock(t.Context(), key, time.Hour)
+		require.NoError(t, err)
+		managers = append(managers, m)
+	}
+	managers[0].Lock(t.Context(), "b", time.Hour)
+	managers[1].Lock(t.Context(), "a", time.Hour)
+	top := s.start(t, "top", "--every", "250ms", "--sort", "key")
+	require.Contains(t, top.line(), "handovers: ≥ 0")
+	for limit := time.Now().Add(within); top.line() != "possible deadlock: a b"; {
+		require.True(t, time.Now().Before(limit), "it is not marked")
+	}
+	top.line()
+	require.Regexp(t, `^1 +\d+s +\S+ +a +exclusive, deadlock\? +holder of a`, top.line(), "the age is exact")
+	hasFields(t, s.start(t, "--json", "top").line(), "top.possible_deadlock:bool")
+}
+
+func TestWatchPrintsOneLineForAChange(t *testing.T) {
+	s, _, client := serve(t)
+	watch := s.start(t, "watch", "--every", "10ms", "key")
+	require.Contains(t, watch.line(), "key: free")
+	m, err := redislock.NewLockManager(client, redislock.WithOwner("billing"))
+	require.NoError(t, err)
+	defer m.Close()
+	for waiting := range 3 {
+		m.Lock(t.Context(), "key", time.Hour)
+		require.Regexp(t, fmt.Sprintf(`^\S+  key: held, exclusive, by .*, ID \w{12}; %d waiting$`, waiting), watch.line())
+	}
 }

@@ -51,8 +51,8 @@ func main() {
 	}
 	logging.Disable() // the client's log; the library's errors and log cover what matters
 	e := newApp(os.LookupEnv, os.Stdout, os.Stderr).execute(os.Args[1:])
-	if e.signal == syscall.SIGINT {
-		dieOfInterrupt()
+	if e.dies || e.signal == syscall.SIGINT && hasTerminal() {
+		dieOf(e.signal)
 	}
 	os.Exit(e.code)
 }
@@ -62,6 +62,8 @@ type exit struct {
 	code   int
 	err    error
 	signal syscall.Signal // which ended the command or the wait, if any
+	dies   bool           // this process got that signal too, and is to die of it
+	usual  bool           // it is no fault, so --quiet prints nothing
 }
 
 func (e *exit) Error() string {
@@ -84,6 +86,8 @@ type app struct {
 	server  server
 	prefix  string
 	json    bool
+	quiet   bool
+	signals *switchboard // nil until signals are caught
 	out     *output
 	errOut  *output
 	refused *exit // why help was not shown
@@ -93,10 +97,26 @@ func newApp(env func(string) (string, bool), out, errOut io.Writer) *app {
 	return &app{server: server{env: env}, out: &output{to: out}, errOut: &output{to: errOut}}
 }
 
+const overview = `Redislock runs commands while holding a lock in Redis, like flock across machines, and shows
+the holders and waiters of locks.
+
+The server is named by --url or REDIS_URL, and its password by REDISCLI_AUTH.
+
+The exit code is the command's own, or one of these:
+
+    1         doctor has found a problem
+    64        wrong usage
+    69        Redis cannot be reached, or refuses the request
+    74        the output could not be written
+    75        the key is taken (see run -E)
+    76        the lock was lost
+    126, 127  the command cannot be run, or was not found`
+
 func (a *app) rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "redislock",
 		Short:         "Run commands while holding a lock in Redis, and see who holds which lock",
+		Long:          overview,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
@@ -106,7 +126,8 @@ func (a *app) rootCommand() *cobra.Command {
 	a.server.flags(root)
 	root.PersistentFlags().StringVar(&a.prefix, "prefix", "", "put this before every key and pattern, as WithPrefix does in a service")
 	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON, one object per line, also for errors and the log")
-	root.AddCommand(a.runCommand(), a.tryCommand(), a.leadCommand(), a.breakCommand(), a.doctorCommand())
+	root.PersistentFlags().BoolVarP(&a.quiet, "quiet", "q", false, "print no notices or hints, and nothing if the key is taken or a signal ends the wait")
+	root.AddCommand(manCommand(), a.runCommand(), a.tryCommand(), a.leadCommand(), a.breakCommand(), a.doctorCommand())
 	root.AddCommand(a.lsCommand(), a.topCommand(), a.inspectCommand(), a.watchCommand(), a.serveCommand())
 	a.guide(root)
 	root.InitDefaultHelpFlag() // so that the search for the subcommand knows that it takes no value
@@ -137,9 +158,10 @@ func (a *app) execute(args []string) *exit {
 	if end := slices.Index(append(slices.Clip(args), "--"), "--"); e.code == codeUsage && slices.Contains(args[:end], "--json") {
 		a.json = true // the parser may not have come that far
 	}
-	if e.err != nil {
+	if e.err != nil && !(a.quiet && e.usual) {
 		a.complain(e)
 	}
+	e.dies = a.signals != nil && a.signals.stoppedBy[e.signal]
 	return e
 }
 
@@ -159,5 +181,13 @@ func failure(err error) error {
 	case errors.Is(err, redislock.ErrNotAcquired), errors.Is(err, redislock.ErrNotHeld):
 		return &exit{code: codeNotAcquired, err: err}
 	}
-	return &exit{code: codeUnreachable, err: err}
+	return &exit{code: codeUnreachable, err: withRemedy(err)}
+}
+
+// withRemedy names the permissions for a list of locks, which those for locking do not include.
+func withRemedy(err error) error {
+	if e, ok := as[*redislock.Error](err); ok && e.Op == "locks" && isDenied(err) {
+		return fmt.Errorf("%w; to list locks, the user needs +scan +getrange", err)
+	}
+	return err
 }

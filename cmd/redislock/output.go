@@ -64,6 +64,13 @@ func isTerminal(o *output) bool { return o.size() != nil }
 // warn reports something that does not end the process.
 func (a *app) warn(err error) { a.complain(&exit{err: err}) }
 
+// notice tells a person something that is no fault.
+func (a *app) notice(format string, args ...any) {
+	if !a.quiet {
+		a.warn(fmt.Errorf(format, args...))
+	}
+}
+
 func (a *app) complain(e *exit) {
 	text := message(e.err)
 	if !a.json {
@@ -135,9 +142,13 @@ func (s safeJSON) Write(line []byte) (int, error) {
 
 // log returns the option that sends the library's log to standard error.
 func (a *app) log() redislock.Option {
-	var handler slog.Handler = slog.NewTextHandler(a.errOut, nil)
+	var options slog.HandlerOptions
+	if a.quiet {
+		options.Level = slog.LevelWarn
+	}
+	var handler slog.Handler = slog.NewTextHandler(a.errOut, &options)
 	if a.json {
-		handler = slog.NewJSONHandler(safeJSON{a.errOut}, nil)
+		handler = slog.NewJSONHandler(safeJSON{a.errOut}, &options)
 	}
 	return redislock.WithLogger(slog.New(forOperators{handler}))
 }

@@ -133,11 +133,14 @@ func (p *process) signal(sig syscall.Signal) {
 	require.NoError(p.t, p.cmd.Process.Signal(sig))
 }
 
-// code returns the exit code once it has ended.
+// code returns the exit code once it has ended, as a shell reports it.
 func (p *process) code() int {
 	p.t.Helper()
 	select {
 	case <-p.exited:
+		if status := p.cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signaled() {
+			return codeSignal + int(status.Signal())
+		}
 		return p.cmd.ProcessState.ExitCode()
 	case <-time.After(within):
 		require.FailNow(p.t, "it does not end")

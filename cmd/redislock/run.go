@@ -24,6 +24,7 @@ type claim struct {
 	try, shared   bool
 	permits       int64 // the semaphore's limit; 0 for a lock
 	wait, minHold time.Duration
+	conflict      int // the exit code if the key is taken
 }
 
 // flockNames maps the long flags of flock(1) to ours.
@@ -46,6 +47,9 @@ REDISLOCK_TOKEN. A duration looks like 30 (seconds), 500ms, 5m, 1h30m or 1d.`,
 			if cmd.Flags().Changed("permits") && c.permits < 1 {
 				return usage("--permits must be 1 or more")
 			}
+			if c.conflict < 0 || c.conflict > 255 {
+				return usage("--conflict-exit-code must be from 0 to 255")
+			}
 			if j.poll.on() && (c.shared || c.permits > 0) {
 				return usage("--shared and --permits need a line: leave out --poll")
 			}
@@ -57,7 +61,7 @@ REDISLOCK_TOKEN. A duration looks like 30 (seconds), 500ms, 5m, 1h30m or 1d.`,
 			return a.supervised(cmd.Context(), j, c, func(ctx context.Context, m *redislock.LockManager) error {
 				lock, err := c.acquire(ctx, m, j, opts)
 				if err != nil {
-					return notAcquired(ctx, m, j.key, err)
+					return c.notAcquired(ctx, m, j.key, err)
 				}
 				return release(lock, j.run(lock), a)
 			})
@@ -70,7 +74,8 @@ REDISLOCK_TOKEN. A duration looks like 30 (seconds), 500ms, 5m, 1h30m or 1d.`,
 	durationVar(flags, &c.minHold, "min-hold", "", 0, "keep the key taken for this long, even if the command finishes sooner")
 	flags.BoolVarP(&c.shared, "shared", "s", false, "take a read lock, which others may hold at the same time")
 	flags.BoolP("exclusive", "x", false, "take the lock alone, which is the default")
-	flags.Int64Var(&c.permits, "permits", 0, "take one permit of a semaphore that has this many")
+	integerVar(flags, &c.permits, "permits", "", 0, "take one permit of a semaphore that has this many")
+	integerVar(flags, &c.conflict, "conflict-exit-code", "E", codeNotAcquired, "the exit code if the key is taken, with --try or --wait")
 	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if ours, ok := flockNames[name]; ok {
 			name = ours
@@ -148,22 +153,29 @@ exits by itself, lead exits with the same code. If Redis cannot be reached, it k
 	return cmd
 }
 
-// notAcquired distinguishes a wait that ended before Redis replied from a wait for a taken key, whose error names the
-// holder, and explains a key that is taken although nobody holds it.
-func notAcquired(ctx context.Context, m *redislock.LockManager, key string, err error) error {
+// notAcquired tells a key that is taken from a wait that ended before Redis replied, or in which nobody won the vote of
+// a quorum. Only the first is a conflict, which -E 0 and --quiet may hide.
+func (c *claim) notAcquired(ctx context.Context, m *redislock.LockManager, key string, err error) error {
 	held, taken := as[*redislock.HeldError](err)
-	if !errors.Is(err, redislock.ErrNotAcquired) || taken && len(held.Info.Holders) > 0 {
+	if !errors.Is(err, redislock.ErrNotAcquired) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	switch info, silent := m.Inspect(ctx, key); {
-	case silent != nil && !taken:
-		return &exit{code: codeUnreachable, err: fmt.Errorf("%w: %w", err, reasonOf(silent))}
-	case info.FreeIn > 0:
-		return fmt.Errorf("%w; it is %s", err, nobody(info))
+	if !taken || len(held.Info.Holders) == 0 {
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		switch info, silent := m.Inspect(ctx, key); {
+		case !taken && silent != nil:
+			return &exit{code: codeUnreachable, err: fmt.Errorf("%w: %w", err, reasonOf(silent))}
+		case !taken && info.Free:
+			return err
+		case info.FreeIn > 0:
+			err = fmt.Errorf("%w; it is %s", err, nobody(info))
+		}
 	}
-	return err
+	if flagForPolling(err.Error()) != "" {
+		return err // this process cannot join the line, which must not go unnoticed
+	}
+	return &exit{code: c.conflict, err: err, usual: true}
 }
 
 // supervised calls do with all that a job needs, and gives its error an exit code.
@@ -171,6 +183,7 @@ func (a *app) supervised(parent context.Context, j *job, c *claim, do func(conte
 	if err := a.server.refuseAsKey(j.key); err != nil {
 		return err
 	}
+	a.warnOfStrayCharacters(j.key)
 	w := newWaiting(a, j.key, c)
 	m, closeAll, err := a.connect(j.poll.with(j.owner(c.shared || c.permits > 0), redislock.WithKeyspaceEvents(keyspaceModes[j.events]), redislock.WithObserver(w))...)
 	if err != nil {
@@ -184,7 +197,7 @@ func (a *app) supervised(parent context.Context, j *job, c *claim, do func(conte
 	// A log that has lost its reader must neither end the process nor change its exit code, so SIGPIPE is caught until
 	// the process ends.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	ctx, signals := openSwitchboard(parent, withCommand...)
+	ctx, signals := a.openSwitchboard(parent, withCommand...)
 	defer signals.close()
 	j.signals, j.warn = signals, a.warn
 

@@ -219,7 +219,7 @@ func TestLeadRunsItsCommandWhileItLeads(t *testing.T) {
 	eventually(t, func() bool {
 		return client.HGet(t.Context(), "redislock:about:{key}", "proclaim").Val() == "first:80"
 	}, "it is known")
-	require.Contains(t, s.output(t, 0, "inspect", "key"), "known by first:80")
+	require.Contains(t, s.output(t, 0, "inspect", "key"), "leader first:80")
 
 	require.NoError(t, client.Del(t.Context(), "key").Err())
 	again := first.line() // the command is started anew, in another term

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redislock/redislock"
@@ -189,6 +190,8 @@ func (s *server) resolveService(u *url.URL) (err error) {
 		return errors.New("master_name differs from --sentinel: keep one name")
 	}
 	o.MasterName, o.Password = s.sentinel, cmp.Or(o.Password, s.password())
+	// With its defaults, go-redis spends each dial on a sentinel that has gone silent, and never finds the new master.
+	o.ReadTimeout, o.MaxRetries = cmp.Or(o.ReadTimeout, time.Second), cmp.Or(o.MaxRetries, -1)
 	s.failoverCluster = s.failoverCluster || o.RouteByLatency || o.RouteRandomly // as NewUniversalClient decides
 	o.RouteByLatency, o.RouteRandomly = false, false                             // doctor is to read what it has written
 	o.Dialer = s.security.dialer(u, o.TLSConfig, o.DialTimeout)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,9 +24,9 @@ func (a *app) lsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls [PATTERN]",
 		Short: "List the locks that are held",
-		Long: `Ls lists the keys that are taken, their holders and the number of waiters: locks, read locks,
-semaphores, and keys in a minimum hold. The pattern has the
-syntax of Redis's KEYS, for example 'order:*'. Ls scans all keys of the database. Locks of
+		Long: `Ls lists the keys that are taken, their holders and the number of waiters: locks, read
+locks, semaphores, and keys in a minimum hold. A holder tells its age within 3 s. The pattern has
+the syntax of Redis's KEYS, for example 'order:*'. Ls scans all keys of the database. Locks of
 other programs look like any other string, so they are left out.`,
 		Args: arguments(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -41,7 +42,7 @@ other programs look like any other string, so they are left out.`,
 }
 
 func (a *app) list(ctx context.Context, m *redislock.LockManager, pattern string) error {
-	table := newTable("KEY", "MODE", "HOLDER", "HOST", "PID", "LEASE LEFT", "WAITING")
+	table := newTable("KEY", "MODE", "HOLDER", "HOST", "PID", "LEASE LEFT", "WAITING", "HELD FOR")
 	var failures []error
 	var all []redislock.Info
 	for info, err := range m.Locks(ctx, pattern) {
@@ -58,14 +59,17 @@ func (a *app) list(ctx context.Context, m *redislock.LockManager, pattern string
 			continue
 		}
 		if len(info.Holders) == 0 {
-			table.row(shown(info.Key), modeOf(info), "(nobody)", "-", "-", left(info.FreeIn), fmt.Sprint(info.QueueLen))
+			table.row(shown(info.Key), modeOf(info), "(nobody)", "-", "-", left(info.FreeIn), fmt.Sprint(info.QueueLen), "-")
 		}
 		for _, p := range info.Holders {
-			table.row(shown(info.Key), modeOf(info), ownerOf(p), shown(p.Host), number(p.PID), left(p.Left), fmt.Sprint(info.QueueLen))
+			table.row(shown(info.Key), modeOf(info), ownerOf(p), shown(p.Host), number(p.PID), left(p.Left), fmt.Sprint(info.QueueLen), age(info, p))
 		}
 	}
 	if !a.json && (len(all) > 0 || len(failures) == 0) { // an empty table would say that nothing is held
 		table.print(a.out)
+	}
+	if len(all)+len(failures) == 0 && !strings.HasPrefix(pattern, "*") {
+		a.hintAtPrefix(ctx, m, pattern)
 	}
 	return errors.Join(failures...)
 }
@@ -77,11 +81,11 @@ func (a *app) inspectCommand() *cobra.Command {
 		Args:  arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.looking(cmd.Context(), func(ctx context.Context, m *redislock.LockManager) error {
-				info, err := m.Inspect(ctx, args[0])
+				key, info, err := a.find(ctx, m, args[0])
 				if err != nil {
 					return err
 				}
-				a.show(info, a.proclaimed(ctx, m, args[0]))
+				a.show(info, a.proclaimed(ctx, m, key))
 				return nil
 			})
 		},
@@ -104,10 +108,10 @@ func (a *app) watchCommand() *cobra.Command {
 	var every time.Duration
 	cmd := &cobra.Command{
 		Use:   "watch KEY",
-		Short: "Show each change in the holders and waiters of a lock",
-		Long: `Watch shows the holders and waiters of a lock, now and after each change, until it is
-interrupted. It polls Redis every second by default, and misses states that begin and end
-between two polls.`,
+		Short: "Show how the holders and waiters of a lock change",
+		Long: `Watch shows the holders and waiters of a lock, and then one line for each change that it
+sees, until it is interrupted. It polls Redis every second by default, and misses states that
+begin and end between two polls.`,
 		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if every < 10*time.Millisecond {
@@ -123,38 +127,30 @@ between two polls.`,
 }
 
 func (a *app) watch(ctx context.Context, m *redislock.LockManager, key string, every time.Duration) error {
+	key, info, err := a.find(ctx, m, key)
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	a.show(info, "")
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
-	var last [][]string
-	failing := false
-	for {
-		info, err := m.Inspect(ctx, key)
-		switch {
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case err != nil && last == nil:
-			return err // no request has succeeded yet
-		case err != nil:
-			if !failing {
-				a.warn(err)
-			}
-			failing = true
-		default:
-			failing = false
-			if now := whoIsThere(info); last == nil || !reflect.DeepEqual(now, last) {
-				a.show(info, "")
-				last = now
-			}
-		}
-		if err := a.out.failure(); err != nil {
-			return err
-		}
+	for last, failing := whoIsThere(info), false; a.out.failure() == nil; failing = err != nil {
 		select {
 		case <-ctx.Done():
-			return context.Cause(ctx)
 		case <-ticker.C:
+			info, err = m.Inspect(ctx, key)
+		}
+		switch now := whoIsThere(info); {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case err != nil && !failing:
+			a.warn(err)
+		case err == nil && !reflect.DeepEqual(now, last):
+			a.showChange(info)
+			last = now
 		}
 	}
+	return a.out.failure()
 }
 
 // whoIsThere returns the parts of info whose changes are worth showing, which excludes the time and the remaining
@@ -178,7 +174,7 @@ func (a *app) looking(parent context.Context, look func(context.Context, *redisl
 		return err
 	}
 	defer closeAll()
-	ctx, signals := openSwitchboard(parent)
+	ctx, signals := a.openSwitchboard(parent)
 	defer signals.close()
 	if err := a.probe(ctx, probeWithin); err != nil {
 		return err

@@ -49,7 +49,7 @@ func TestWhoHoldsAndWhoWaitsIsShown(t *testing.T) {
 
 	lines := strings.Split(s.output(t, 0, "ls"), "\n")
 	require.Len(t, lines, 3)
-	require.Regexp(t, `^order:42 +exclusive +billing .* 1$`, lines[1])
+	require.Regexp(t, `^order:42 +exclusive +billing .* 1 +\d+s$`, lines[1])
 	require.Empty(t, s.output(t, 0, "--json", "ls", "order:7*"))
 	var listed survey.State
 	require.NoError(t, json.Unmarshal([]byte(s.output(t, 0, "--json", "ls", "order:4*")), &listed))

@@ -33,6 +33,9 @@ type switchboard struct {
 	mu    sync.Mutex
 	group *group // the running command
 	asked error  // an exit, once somebody has asked this process to end
+
+	// stoppedBy has the signals that were received and that systemd counts as a clean stop. It is complete after close.
+	stoppedBy map[syscall.Signal]bool
 }
 
 // caught says where each signal of this process goes.
@@ -43,9 +46,10 @@ var caught = struct {
 
 // openSwitchboard returns a context that ends, with an exit as its cause, when the process is
 // asked to end while no command runs.
-func openSwitchboard(parent context.Context, more ...syscall.Signal) (context.Context, *switchboard) {
+func (a *app) openSwitchboard(parent context.Context, more ...syscall.Signal) (context.Context, *switchboard) {
 	ctx, stop := context.WithCancelCause(parent)
-	s := &switchboard{stop: stop, incoming: make(chan os.Signal, 64), done: make(chan struct{})}
+	s := &switchboard{stop: stop, incoming: make(chan os.Signal, 64), done: make(chan struct{}), stoppedBy: make(map[syscall.Signal]bool)}
+	a.signals = s
 	caught.Lock()
 	defer caught.Unlock()
 	for _, sig := range slices.Concat(ending, more) {
@@ -83,6 +87,7 @@ func (s *switchboard) deliver(sig syscall.Signal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g := s.group
+	s.stoppedBy[sig] = sig == syscall.SIGHUP || sig == syscall.SIGINT || sig == syscall.SIGTERM
 	switch {
 	case sig == syscall.SIGTSTP:
 	case sig == syscall.SIGTTIN || sig == syscall.SIGTTOU:
@@ -114,7 +119,7 @@ func (s *switchboard) deliver(sig syscall.Signal) {
 
 func (s *switchboard) ask(sig syscall.Signal) {
 	if s.asked == nil {
-		s.asked = &exit{code: codeSignal + int(sig), err: fmt.Errorf("ended by signal: %s", sig), signal: sig}
+		s.asked = &exit{code: codeSignal + int(sig), err: fmt.Errorf("ended by signal: %s", sig), signal: sig, usual: true}
 	}
 }
 
@@ -163,16 +168,19 @@ func ignoring(sig syscall.Signal, do func()) {
 // signalOwnGroup sends a signal to the other processes of this process's group.
 func signalOwnGroup(sig syscall.Signal) { ignoring(sig, func() { _ = kill(0, sig) }) }
 
-// dieOfInterrupt ends this process by SIGINT if it has a terminal. After Ctrl-C, bash goes on with a script unless the
-// program that it waits for dies of the signal; the exit code 130 is not enough.
-func dieOfInterrupt() {
+func hasTerminal() bool {
 	tty, err := openTerminalDevice()
-	if err != nil {
-		return
+	if err == nil {
+		tty.Close()
 	}
-	tty.Close()
+	return err == nil
+}
+
+// dieOf ends this process by a signal, for which the exit code 128 plus its number is no substitute: systemd counts that
+// as a failure, and after Ctrl-C, bash goes on with a script. Process 1, as in a container, cannot die so, and exits.
+func dieOf(sig syscall.Signal) {
 	// Go has no call that restores a signal's default action once it has been ignored, but exec does so for one that
 	// is caught.
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGINT)
-	_ = syscall.Exec(shell, []string{"sh", "-c", "kill -INT $$; exit 130"}, nil)
+	signal.Notify(make(chan os.Signal, 1), sig)
+	_ = syscall.Exec(shell, []string{"sh", "-c", fmt.Sprintf("kill -%d $$; exit %d", sig, codeSignal+int(sig))}, nil)
 }

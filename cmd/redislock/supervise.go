@@ -63,7 +63,7 @@ var errTermOver = errors.New("the command was terminated")
 func (j *job) run(lock *redislock.Lock) error {
 	deadline := lock.ValidUntil()
 	g, err := j.signals.connect(func() (*group, error) {
-		env := []string{"REDISLOCK_KEY=" + j.key, "REDISLOCK_TOKEN=" + strconv.FormatInt(lock.Token(), 10), j.guard.variable()}
+		env := []string{"REDISLOCK_KEY=" + lock.Key(), "REDISLOCK_TOKEN=" + strconv.FormatInt(lock.Token(), 10), j.guard.variable()}
 		g, err := startGroup(j.argv, env, j.guard, deadline, j.warn)
 		return g, notStarted(err)
 	})

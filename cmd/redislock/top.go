@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mattn/go-runewidth"
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/ui/survey"
 	"github.com/spf13/cobra"
@@ -31,7 +32,10 @@ func (a *app) topCommand() *cobra.Command {
 		Use:   "top [PATTERN]",
 		Short: "Show the locks with the most waiters, live",
 		Long: `Top shows the locks with the most waiters, and how long they have been held, until you
-press q or Ctrl-C. A HELD FOR with ≥ counts only from when top first saw the holder.
+press q or Ctrl-C. A figure with ≥ is a lower bound: top sees at most one handover of a lock
+in each scan, and a holder tells its age only after 2 to 3 s. "deadlock?" marks the locks of
+processes that have waited for each other for 5 s.
+
 The pattern is the same as for ls. Like ls, top scans all keys of the database; it spends at
 most a fifth of its time scanning.`,
 		Args: arguments(0, 1),
@@ -55,7 +59,7 @@ most a fifth of its time scanning.`,
 	}
 	durationVar(cmd.Flags(), &b.every, "every", "", 2*time.Second, "how often to refresh")
 	cmd.Flags().StringVar(&b.sort, "sort", "waiting", "sort by waiting, held, lease or key")
-	cmd.Flags().IntVar(&b.rows, "rows", 20, "how many locks to show; a terminal shows as many as fit")
+	integerVar(cmd.Flags(), &b.rows, "rows", "", 20, "how many locks to show; a terminal shows as many as fit")
 	return cmd
 }
 
@@ -66,9 +70,10 @@ type reading struct {
 	Locks     int            `json:"locks"`
 	Waiting   int            `json:"waiting"`
 	Contended int            `json:"contended"` // locks that somebody waits for
-	Handovers int            `json:"handovers"` // handovers seen since the previous line of output
+	Handovers int            `json:"handovers"` // a lower bound of those since the previous line of output
 	Top       []survey.State `json:"top"`
-	Error     string         `json:"error,omitempty"` // if set, some locks may be missing
+	Deadlocks []string       `json:"possible_deadlocks,omitempty"` // their keys, as tables show them
+	Error     string         `json:"error,omitempty"`              // if set, some locks may be missing
 }
 
 func (a *app) top(ctx context.Context, m *redislock.LockManager, pattern string, b board) error {
@@ -84,6 +89,10 @@ func (a *app) top(ctx context.Context, m *redislock.LockManager, pattern string,
 	var s survey.Survey
 	for first := true; ; first = false {
 		r := s.Read(ctx, m, pattern)
+		g := survey.ReadGraph(ctx, m, r, false)
+		if first && len(r.Locks) == 0 && r.Err == nil && !onScreen && !strings.HasPrefix(pattern, "*") {
+			a.hintAtPrefix(ctx, m, pattern)
+		}
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -93,11 +102,11 @@ func (a *app) top(ctx context.Context, m *redislock.LockManager, pattern string,
 		slices.SortFunc(r.Locks, func(x, y survey.Lock) int { return survey.Orders[b.sort](&x, &y) })
 		switch {
 		case a.json:
-			a.printReading(r, b)
+			a.printReading(r, g, b)
 		case onScreen:
-			draw(a.out, r)
+			draw(a.out, r, g)
 		default:
-			writeBoard(a.out, r, b.rows, math.MaxInt)
+			writeBoard(a.out, r, g, b.rows, math.MaxInt)
 			fmt.Fprintln(a.out)
 		}
 		if err := a.out.failure(); err != nil {
@@ -113,28 +122,31 @@ func (a *app) top(ctx context.Context, m *redislock.LockManager, pattern string,
 	}
 }
 
-func (a *app) printReading(r *survey.Reading, b board) {
+func (a *app) printReading(r *survey.Reading, g *survey.Graph, b board) {
 	line := reading{
 		At: r.At, Took: r.Took.Seconds(), Locks: len(r.Locks), Waiting: r.Waiting, Contended: r.Contended,
 		Handovers: r.Handovers, Top: []survey.State{},
+	}
+	for _, key := range g.Deadlocked() {
+		line.Deadlocks = append(line.Deadlocks, shown(key))
 	}
 	if r.Err != nil {
 		line.Error = r.Err.Error()
 	}
 	for i := range r.Locks[:min(b.rows, len(r.Locks))] {
-		line.Top = append(line.Top, r.Locks[i].State())
+		line.Top = append(line.Top, g.State(&r.Locks[i]))
 	}
 	a.print(a.out, line)
 }
 
 // draw puts as much on the terminal as fits, in one piece, so that it does not flicker.
-func draw(screen *output, r *survey.Reading) {
+func draw(screen *output, r *survey.Reading, g *survey.Graph) {
 	size := screen.size()
 	if size == nil || size.Row == 0 || size.Col == 0 {
 		size = &unix.Winsize{Row: 24, Col: 80} // for terminals that report no size
 	}
 	var text, frame bytes.Buffer
-	writeBoard(&text, r, max(1, int(size.Row)-4), min(max(24, int(size.Col)/3), widestColumn))
+	writeBoard(&text, r, g, max(1, int(size.Row)-4), min(max(24, int(size.Col)/3), widestColumn))
 	frame.WriteString("\x1b[H")
 	for i, line := range strings.Split(strings.TrimRight(text.String(), "\n"), "\n") {
 		if i == int(size.Row) {
@@ -143,9 +155,7 @@ func draw(screen *output, r *survey.Reading) {
 		if i > 0 {
 			frame.WriteString("\r\n")
 		}
-		if runes := []rune(line); len(runes) > int(size.Col) {
-			line = string(runes[:size.Col])
-		}
+		line = runewidth.Truncate(line, int(size.Col), "")
 		frame.WriteString("\x1b[K" + line) // erasing after a full line would take its last character
 	}
 	if bytes.Count(frame.Bytes(), []byte("\n")) < int(size.Row)-1 {
@@ -154,11 +164,17 @@ func draw(screen *output, r *survey.Reading) {
 	_, _ = screen.Write(frame.Bytes())
 }
 
-func writeBoard(w io.Writer, r *survey.Reading, rows, keyWidth int) {
-	fmt.Fprintf(w, "%s  taken: %d  contended: %d  waiters: %d  handovers: %d  scan: %v\n",
+func writeBoard(w io.Writer, r *survey.Reading, g *survey.Graph, rows, keyWidth int) {
+	fmt.Fprintf(w, "%s  taken: %d  contended: %d  waiters: %d  handovers: ≥ %d  scan: %v\n",
 		r.At.Format(time.TimeOnly), len(r.Locks), r.Contended, r.Waiting, r.Handovers, r.Took.Round(time.Millisecond))
 	if r.Err != nil {
 		fmt.Fprintln(w, "some locks may be missing:", printable(message(r.Err)))
+	}
+	if keys := g.Deadlocked(); len(keys) > 0 { // their rows may be too far down
+		for i := range keys {
+			keys[i] = narrowed(shown(keys[i]), keyWidth)
+		}
+		fmt.Fprintln(w, "possible deadlock:", strings.Join(keys, " "))
 	}
 	t := newTable("WAITING", "HELD FOR", "LEASE LEFT", "KEY", "MODE", "HOLDER", "HOST", "PID")
 	for _, l := range r.Locks[:min(rows, len(r.Locks))] {
@@ -170,10 +186,13 @@ func writeBoard(w io.Writer, r *survey.Reading, rows, keyWidth int) {
 				held = "≥ " + held
 			}
 		}
-		if more := len(l.Holders) - 1; more > 0 {
-			holder += fmt.Sprintf(" and %d more", more)
+		mode := modeOf(l.Info)
+		if g.IsDeadlocked(l.Key) {
+			mode += ", deadlock?"
+		} else if l.Leader {
+			mode = "leader"
 		}
-		t.row(fmt.Sprint(l.QueueLen), held, lease, narrowed(shown(l.Key), keyWidth), modeOf(l.Info), holder, host, pid)
+		t.row(fmt.Sprint(l.QueueLen), held, lease, narrowed(shown(l.Key), keyWidth), mode, holder+andMore(l.Info), host, pid)
 	}
 	t.print(w)
 }

@@ -3,9 +3,11 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
+	"runtime"
 	"runtime/debug"
 	"strings"
 
@@ -40,11 +42,9 @@ var elsewhere = map[string]string{
 	"--insecure": "add ?skip_verify=true to the URL, or better, use --cacert",
 	"--sni":      "the host in the URL is sent as the server's name",
 	"-e":         "locks are exclusive unless you pass --shared",
-	"-E":         "the exit code for a key that is taken is always 75",
+	"-E":         "only run and try take -E",
 	"-o":         "the command inherits no descriptor of the lock",
 	"-F":         "redislock has to keep running, to renew the lock",
-
-	"--conflict-exit-code": "the exit code for a key that is taken is always 75",
 }
 
 var flagName = regexp.MustCompile(`^(-[A-Za-z]|--[a-z][a-z-]{1,20})$`)
@@ -130,14 +130,14 @@ func refuseURLs(cmd *cobra.Command, args []string) (err error) {
 // guide sets up all that redislock does without a subcommand: help, the version, and the errors for the rest. Help
 // ends with the exit code 0, so it is given only to those who ask for nothing else.
 func (a *app) guide(root *cobra.Command) {
-	var version bool
-	root.Flags().BoolVarP(&version, "version", "V", false, "print the version")
+	var printsVersion bool
+	root.Flags().BoolVarP(&printsVersion, "version", "V", false, "print the version")
 	root.Args = cobra.ArbitraryArgs
 	root.RunE = func(_ *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 0 && !(len(args) == 1 && args[0] == "version"):
 			return unknownCommand(root, args)
-		case version || len(args) > 0:
+		case printsVersion || len(args) > 0:
 			a.printVersion()
 			return nil
 		}
@@ -179,15 +179,20 @@ func unknownCommand(root *cobra.Command, args []string) error {
 	return usage("unknown command: use one of %s (see redislock --help)", strings.Join(names, ", "))
 }
 
-// printVersion prints the version that go install or go build has recorded.
-func (a *app) printVersion() {
-	version, compiler := "(devel)", ""
+// releasedAs is the version of a binary release: see .goreleaser.yaml.
+var releasedAs string
+
+// version returns the version of the release, or the one that go install or go build has recorded.
+func version() string {
+	recorded := ""
 	if info, ok := debug.ReadBuildInfo(); ok {
-		compiler = info.GoVersion
-		if info.Main.Version != "" {
-			version = info.Main.Version
-		}
+		recorded = info.Main.Version
 	}
+	return cmp.Or(releasedAs, recorded, "(devel)")
+}
+
+func (a *app) printVersion() {
+	version, compiler := version(), runtime.Version()
 	if a.json {
 		a.print(a.out, map[string]string{"version": version, "go": compiler})
 		return

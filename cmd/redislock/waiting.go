@@ -82,13 +82,13 @@ func (w *waiting) look(ctx context.Context, m *redislock.LockManager) error {
 		for _, p := range info.Holders {
 			if p.Host == host && insideOf(p.PID) && !(w.permits && p.Mode == redislock.Permits && info.Limit > 1) {
 				return &exit{code: codeNotAcquired, err: fmt.Errorf(
-					"%s is held by the redislock (pid %d) that started this one, which would wait for ever: take the lock only once", quoted(w.key), p.PID)}
+					"%s is held by the redislock (pid %d) that started this one, which would wait for ever: take the lock only once", quoted(info.Key), p.PID)}
 			}
 			named = named && (p.Foreign || p.PID != 0)
 		}
 		if !told && err == nil && !info.Free {
 			told = true
-			w.app.warn(fmt.Errorf("waiting for %s: %s", quoted(w.key), heldBy(info)))
+			w.app.notice("waiting for %s: %s", quoted(info.Key), heldBy(info))
 		}
 		if named && told {
 			return nil
@@ -102,10 +102,7 @@ func heldBy(info redislock.Info) string {
 	if len(info.Holders) == 0 {
 		return nobody(info)
 	}
-	text := "held by " + called(info.Holders[0])
-	if more := len(info.Holders) - 1; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
+	text := "held by " + called(info.Holders[0]) + andMore(info)
 	if info.QueueLen > 1 {
 		text += fmt.Sprintf("; %d are waiting", info.QueueLen)
 	}

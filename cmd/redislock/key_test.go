@@ -1,0 +1,82 @@
+//go:build unix
+
+package main
+
+import (
+	"bytes"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/ui/survey"
+	"github.com/stretchr/testify/require"
+)
+
+func TestAKeyThatWasNotMeantGetsAHint(t *testing.T) {
+	s, _, client := serve(t)
+	m, err := redislock.NewLockManager(client, redislock.WithPrefix("shop:lock:"), redislock.WithOwner("shop"))
+	require.NoError(t, err)
+	defer m.Close()
+	long := strings.Repeat("k", 300)
+	for _, key := range []string{"order:42", "a\nb", long} {
+		_, err := m.TryLock(t.Context(), key, time.Hour)
+		require.NoError(t, err)
+	}
+	const hint = `"shop:lock:order:42" is taken: if the service uses WithPrefix, add --prefix "shop:lock:"`
+	for _, c := range []struct {
+		args []string
+		code int
+		says string
+	}{
+		{[]string{"inspect", "order:42"}, 0, hint},
+		{[]string{"ls", "order:*"}, 0, hint},
+		{[]string{"break", "-y", "order:42"}, codeNotAcquired, hint},
+		{[]string{"inspect", "order:*"}, 0, "use redislock ls"},
+		{[]string{"inspect", "shop:lock:order:42\r"}, 0, "a CR"},
+		{[]string{"inspect", "--prefix", "shop:lock:", "shop:lock:order:42"}, 0, "prefix twice"},
+		{[]string{"inspect", "--prefix", "shop:lock:", "order:42"}, 0, "shop:lock:order:42: held"},
+		{[]string{"ls", "--prefix", "shop:lock:", "order:*"}, 0, "\nshop:lock:order:42 "},
+		{[]string{"inspect", survey.Display("shop:lock:a\nb")}, 0, ": held"},
+		{[]string{"inspect", "--prefix", "shop:", survey.Display("shop:lock:" + long)}, 0, ": held"},
+		{[]string{"break", "shop:lock:order:42", strconv.Itoa(os.Getpid())}, codeNotAcquired, "not an ID"},
+		{[]string{"break", "-y", "--prefix", "shop:lock:", "order:42"}, 0, "shop:lock:order:42 was taken away"},
+	} {
+		p := s.start(t, c.args...)
+		require.Contains(t, p.output(c.code)+p.errOut.String(), c.says, "%q", c.args)
+	}
+	for _, args := range [][]string{{"--json", "inspect", "a\nb"}, {"-q", "inspect", "a\nb"}, {"inspect", "unrelated"}} {
+		cmd := s.start(t, args...)
+		cmd.output(0)
+		require.Empty(t, cmd.errOut.String(), "%q", args)
+	}
+}
+
+func TestValuesFromAnEnvFile(t *testing.T) {
+	s, _, _ := serve(t)
+	for _, args := range [][]string{{"try", "backup\r", "true"}, {"try", `"backup"`, "true"}, {"--prefix", "back\r", "try", "-q", "up", "true"}} {
+		p := s.start(t, args...)
+		p.output(0)
+		require.Contains(t, p.errOut.String(), `another lock than "backup"`)
+	}
+	require.Equal(t, "app:key\n", s.output(t, 0, "--prefix", "app:", "run", "key", "-c", "echo $REDISLOCK_KEY"))
+	for text, want := range map[string]int64{"010": 10, "3\r": 3, "0x10": 16} {
+		var n int64
+		require.NoError(t, integer[int64]{&n}.Set(text))
+		require.Equal(t, want, n)
+	}
+	require.Error(t, integer[int]{new(int)}.Set("3.5"))
+}
+
+func TestWideCharactersKeepTheColumns(t *testing.T) {
+	t.Parallel()
+	table := newTable("KEY", "MODE")
+	table.row("注文:1", "a")
+	table.row("🔒", "b")
+	var text bytes.Buffer
+	table.print(&text)
+	require.Equal(t, "KEY     MODE\n注文:1  a\n🔒      b\n", text.String())
+	require.Regexp(t, `^(注文){3}\.\.\.#\w{8}$`, narrowed(strings.Repeat("注文", 7), 24))
+}

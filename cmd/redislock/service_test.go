@@ -1,0 +1,156 @@
+//go:build unix
+
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redislock/redislock/internal/redistest"
+	"github.com/stretchr/testify/require"
+)
+
+// These tests run the command as cron, systemd and a restricted Redis user do.
+
+func awaitWaiter(t *testing.T, client *redis.Client, key string) {
+	t.Helper()
+	eventually(t, func() bool { return client.ZCard(t.Context(), "redislock:queue:{"+key+"}").Val() == 1 }, "it waits")
+}
+
+func TestItDiesOfTheSignalThatStoppedIt(t *testing.T) {
+	s, _, client := serve(t)
+	stop := func(p *process, sig syscall.Signal) {
+		t.Helper()
+		p.signal(sig)
+		require.Equal(t, codeSignal+int(sig), p.code(), "%s", &p.errOut)
+		require.Equal(t, -1, p.cmd.ProcessState.ExitCode(), "%v after %v", p.cmd.ProcessState, sig)
+	}
+	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP} {
+		leader := s.start(t, "lead", "key", "-c", "echo ready; exec sleep 100")
+		leader.line()
+		standby := s.start(t, "--quiet", "lead", "key", "true")
+		awaitWaiter(t, client, "key")
+		stop(standby, sig)
+		require.Empty(t, standby.errOut.String())
+		stop(leader, sig)
+		require.True(t, free(t, client, "key"))
+	}
+	for _, command := range []string{"watch key", "top", "serve --listen 0"} {
+		p := s.start(t, strings.Fields(command)...)
+		p.line()
+		stop(p, syscall.SIGTERM)
+	}
+	p := s.start(t, "run", "key", "-c", "kill -TERM $$")
+	p.code()
+	require.Equal(t, 143, p.cmd.ProcessState.ExitCode(), "nobody has stopped redislock")
+}
+
+func TestOnlyAConflictIsQuietAndHasTheChosenCode(t *testing.T) {
+	s, _, client := serve(t)
+	require.NoError(t, client.Set(t.Context(), "taken", "another", 0).Err())
+	for line, want := range map[string]struct {
+		code int
+		says string
+	}{
+		"try -E 9 taken true":                              {9, "taken"},
+		"-q run -w 0.2 --conflict-exit-code 0 taken true":  {0, ""},
+		"try -q taken true":                                {codeNotAcquired, ""},
+		"try -q -E 0 key -c 'exit 75'":                     {75, ""},
+		"try -q -E 0 key no-such-command":                  {codeNotFound, "not found"},
+		"try -q -E 0 -u " + string(nowhere(t)) + " k true": {codeUnreachable, "no such file"},
+		"run -q key $REDISLOCK run -q -E 0 key true":       {codeNotAcquired, "for ever"},
+	} {
+		p := s.script(t, "exec $REDISLOCK "+line)
+		require.Empty(t, p.output(want.code), line)
+		require.Equal(t, want.says == "", p.errOut.Len() == 0, "%s: %s", line, &p.errOut)
+		require.Contains(t, p.errOut.String(), want.says, line)
+	}
+}
+
+// The README's lines run as they are, with this program as redislock and echo as the job.
+func TestTheCrontabLineAndTheUnitOfTheReadme(t *testing.T) {
+	s, _, client := serve(t)
+	readme, err := os.ReadFile("README.md")
+	require.NoError(t, err)
+	start := func(pattern string) *process {
+		match := regexp.MustCompile(`(?m)^` + pattern + ` ?/usr/local/bin/redislock (.*) -- /.*$`).FindSubmatch(readme)
+		require.NotNil(t, match, pattern)
+		return s.script(t, "exec $REDISLOCK "+string(match[1])+" -- echo ran")
+	}
+	for _, want := range []string{"ran\n", ""} { // the second machine's clock is a little behind
+		p := start(`0 3 \* \* \*`)
+		require.Equal(t, want, p.output(0))
+		require.Empty(t, p.errOut.String(), "cron would mail it")
+	}
+	require.NoError(t, client.FlushAll(t.Context()).Err())
+	require.Equal(t, "ran\n", start(`ExecStart=`).output(0))
+}
+
+// documentedUser pastes the ACL command of the manual into redis-cli, and returns the site of that user.
+func documentedUser(t *testing.T, server *redistest.Server) site {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/redis.md")
+	require.NoError(t, err)
+	cli := exec.Command("redis-cli", "-u", "redis://"+server.Addr)
+	cli.Stdin = strings.NewReader(regexp.MustCompile("ACL SETUSER locker [^`]*").FindString(string(page)))
+	said, err := cli.CombinedOutput()
+	require.NoError(t, err)
+	require.Equal(t, "OK\n", string(said))
+	return site("redis://locker:secret@" + server.Addr)
+}
+
+func TestTheDocumentedUser(t *testing.T) {
+	_, server, client := serve(t)
+	s := documentedUser(t, server)
+	says(t, findings(t, s, 0)["handover"], warning, "--prefix")
+	says(t, findings(t, s, 0, "--prefix", "app:")["handover"], good)
+
+	file := filepath.Join(t.TempDir(), "done")
+	old := s.start(t, "run", "--ttl", "3m", "--grace", "1m", "app:key", "--", "sh", "-c",
+		`trap 'sleep 1; echo finished >"$0"; exit' TERM; echo ready; while :; do sleep 0.05; done`, file)
+	old.line()
+	eventually(t, func() bool { return strings.Contains(s.output(t, 0, "inspect", "app:key"), "grace=1m") }, "it has told its grace")
+	next := s.start(t, "run", "app:key", "--", "cat", file)
+	awaitWaiter(t, client, "app:key")
+
+	refused := s.start(t, "ls")
+	refused.output(codeUnreachable)
+	require.Contains(t, refused.errOut.String(), "+scan +getrange")
+	require.NoError(t, client.Do(t.Context(), "acl", "setuser", "locker", "+scan", "+getrange").Err())
+	require.NoError(t, client.Set(t.Context(), "data of another user", "x", 0).Err())
+	require.Regexp(t, `\napp:key .* 1 +\d+s\n$`, s.output(t, 0, "ls"))
+	var listed struct {
+		Held    float64 `json:"held_seconds"`
+		AtLeast bool    `json:"held_at_least"`
+	}
+	require.NoError(t, json.Unmarshal([]byte(s.output(t, 0, "--json", "ls")), &listed))
+	require.True(t, listed.Held > 0 && !listed.AtLeast, "%+v", listed)
+
+	s.output(t, 0, "break", "--yes", "app:key")
+	require.Equal(t, "finished\n", next.output(0))
+}
+
+func TestItWorksInStrictFIPSMode(t *testing.T) {
+	s, _, _ := serve(t)
+	p := s.script(t, `export GODEBUG=fips140=only; $REDISLOCK doctor >/dev/null && $REDISLOCK run "$0" $REDISLOCK ls`, strings.Repeat("k", 300))
+	require.Contains(t, p.output(0), "...#")
+}
+
+func TestManualPagesAreWritten(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "man1")
+	code, text := here(nil, "man", dir)
+	require.Zero(t, code, text)
+	for name, part := range map[string]string{"redislock.1": "the lock was lost", "redislock-run.1": "conflict-exit-code"} {
+		page, err := os.ReadFile(filepath.Join(dir, name))
+		require.NoError(t, err)
+		require.Contains(t, string(page), part)
+	}
+}
