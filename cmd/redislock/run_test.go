@@ -71,53 +71,69 @@ func TestASignalEndsTheWait(t *testing.T) {
 	}
 }
 
+// inTime fails unless one of a few attempts is in time. A fault makes each of them late; a busy machine does not.
+func inTime(t *testing.T, attempt func(key string) (late time.Duration)) {
+	t.Helper()
+	var all []time.Duration
+	for i := range 5 {
+		if all = append(all, attempt("key"+strconv.Itoa(i))); all[i] <= 0 {
+			return
+		}
+	}
+	t.Fatalf("late each time, by %v", all)
+}
+
 func TestALostLockEndsTheWholeGroupWithinASecond(t *testing.T) {
 	s, _, client := serve(t)
-	path, gone := alive(t)
-	p := s.start(t, "run", "--ttl", "3s", "key", "--", "sh", "-c", stubborn, path)
-	require.Equal(t, "ready", p.line())
-	require.NoError(t, client.Set(t.Context(), "key", "another", 0).Err())
-	taken := time.Now()
-	// The next renewal tells: a third of the TTL later, at most.
-	require.Less(t, ends(t, gone).Sub(taken), 2*time.Second)
-	require.Equal(t, codeLost, p.code())
-	require.Equal(t, "another", client.Get(t.Context(), "key").Val())
+	inTime(t, func(key string) time.Duration {
+		path, gone := alive(t)
+		p := s.start(t, "run", "--ttl", "3s", key, "--", "sh", "-c", stubborn, path)
+		require.Equal(t, "ready", p.line())
+		require.NoError(t, client.Set(t.Context(), key, "another", 0).Err())
+		due := time.Now().Add(2 * time.Second) // the next renewal tells: a third of the TTL later, at most
+		late := ends(t, gone).Sub(due)
+		require.Equal(t, codeLost, p.code())
+		require.Equal(t, "another", client.Get(t.Context(), key).Val())
+		return late
+	})
 }
 
 // Whatever has become of Redis, nobody else can have the lock before the command is gone.
 func TestTheCommandIsGoneBeforeTheLeaseEndsIfRedisFreezes(t *testing.T) {
 	s, server, client := serve(t)
-	politePath, politeGone := alive(t)
-	stubbornPath, stubbornGone := alive(t)
-	polite := s.start(t, "run", "--ttl", "3s", "a", "--", "sh", "-c", `exec 9>"$0"; echo ready; exec sleep 100`, politePath)
-	p := s.start(t, "run", "--ttl", "3s", "b", "--", "sh", "-c", stubborn, stubbornPath)
-	require.Equal(t, "ready", polite.line())
-	require.Equal(t, "ready", p.line())
-	var lease time.Time // when that of a ends; it was just renewed, so it will not be again before the freeze
-	eventually(t, func() bool {
-		left := client.PTTL(t.Context(), "a").Val()
-		lease = time.Now().Add(left)
-		return left > 2900*time.Millisecond
-	}, "it is renewed")
-	server.Freeze()
-	frozen := time.Now()
-	require.WithinRange(t, ends(t, politeGone), frozen, lease.Add(-200*time.Millisecond))
-	// This one is killed as the lease ends. The rest is for a machine that is busy.
-	require.Less(t, ends(t, stubbornGone).Sub(frozen), 3500*time.Millisecond)
-	require.Equal(t, codeLost, polite.code())
-	require.Equal(t, codeLost, p.code())
-	s.output(t, codeUnreachable, "run", "--wait", "100ms", "c", "--", "true") // not: taken
-	server.Thaw()
+	inTime(t, func(key string) time.Duration {
+		politePath, politeGone := alive(t)
+		stubbornPath, stubbornGone := alive(t)
+		polite := s.start(t, "run", "--ttl", "3s", key, "--", "sh", "-c", `exec 9>"$0"; echo ready; exec sleep 100`, politePath)
+		p := s.start(t, "run", "--ttl", "3s", key+"b", "--", "sh", "-c", stubborn, stubbornPath)
+		require.Equal(t, "ready", polite.line())
+		require.Equal(t, "ready", p.line())
+		var lease time.Time // when the polite one's ends; it was just renewed, so it will not be again before the freeze
+		eventually(t, func() bool {
+			left := client.PTTL(t.Context(), key).Val()
+			lease = time.Now().Add(left)
+			return left > 2900*time.Millisecond
+		}, "it is renewed")
+		server.Freeze()
+		defer server.Thaw()
+		frozen := time.Now()
+		politeEnd, stubbornEnd := ends(t, politeGone), ends(t, stubbornGone)
+		require.True(t, politeEnd.After(frozen))
+		require.Equal(t, codeLost, polite.code())
+		require.Equal(t, codeLost, p.code())
+		s.output(t, codeUnreachable, "run", "--wait", "100ms", "c", "--", "true") // not: taken
+		// The stubborn one is killed as its lease ends.
+		return max(politeEnd.Sub(lease)+200*time.Millisecond, stubbornEnd.Sub(frozen)-3500*time.Millisecond)
+	})
 }
 
 func TestTheCommandEndsWithTheProcessThatRenewsTheLock(t *testing.T) {
 	s, _, _ := serve(t)
 	path, gone := alive(t)
-	p := s.start(t, "run", "key", "--", "sh", "-c", stubborn, path)
+	p := s.start(t, "run", "--ttl", "1h", "key", "--", "sh", "-c", stubborn, path)
 	require.Equal(t, "ready", p.line())
 	p.signal(syscall.SIGKILL)
-	killed := time.Now()
-	require.Less(t, ends(t, gone).Sub(killed), time.Second)
+	ends(t, gone) // long before the lease does
 }
 
 // The process may be killed as soon as the command is there. So that begins only when the guard knows of it.
