@@ -23,19 +23,21 @@ FUZZ = $$all
 REPORT = yes
 report = $(if $(REPORT),-report $(1))
 
-# The race detector leaves two servers alone: miniredis with its Lua, and SQLite. That saves minutes. Their atomic
-# operations have to stay calls, which the detector sees: the linker may take their copy of generic code, such as that of
-# sync.Map, for the whole program (TestRaceDetectorSeesWhatASyncMapOrders).
-UNWATCHED = -race=false -d=ssa/intrinsics/off
-FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=github.com/alicebob/miniredis/...=$(UNWATCHED)' \
+# Most of a first run is compiling, which takes half as long without debug information and inlining. And the race detector
+# leaves two servers alone: miniredis with its Lua, and SQLite. Their atomic operations have to stay calls, which the
+# detector sees: the linker may take their copy of generic code, such as that of sync.Map, for the whole program
+# (TestRaceDetectorSeesWhatASyncMapOrders).
+UNWATCHED = -dwarf=false -race=false -d=ssa/intrinsics/off
+FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false \
+	'-gcflags=github.com/alicebob/miniredis/...=$(UNWATCHED) -l' \
 	'-gcflags=github.com/yuin/gopher-lua/...=$(UNWATCHED)' '-gcflags=modernc.org/...=$(UNWATCHED) -N -l'"
 
 # .ci/run has gotestsum here, to count the tests.
 GOTEST ?= $(GO) test
 # The tests wait more than they work, so more run at a time than there are cores. make lint runs vet. Property tests draw
 # the same cases in every run; make soak tries others.
-TEST = $(FAST) RAPID_SEED=1 $(GOTEST) -race -vet=off -count=1 -timeout=20m -p=6 -parallel=4
-# $(call each,a b) runs the tests of these modules, a few at a time, and goes on after a failure.
+TEST = $(FAST) RAPID_SEED=1 $(GOTEST) -race -vet=off -count=1 -timeout=20m -parallel=4
+# $(call each,a b) runs the tests below these folders, a few at a time, and goes on after a failure.
 each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 
 LONG = heavy latest clients servers quirks instances simulate deadlocks chaos mutants model bench-test bench-quick
@@ -49,13 +51,13 @@ test: redis cc
 	@$(MAKE) --no-print-directory library SHORT=-short
 
 library:
-	@(cd .. && $(TEST) $(SHORT) ./...); root=$$?; $(TEST) $(SHORT) $(LIBRARY) && exit $$root
+	@(cd .. && $(TEST) -p=6 $(SHORT) ./...); root=$$?; $(TEST) -p=6 $(SHORT) $(LIBRARY) && exit $$root
 
 modules: redis cc databases chromium git
-	@$(call each,rest compat/peers $(ON_TOP))
+	@$(call each,simulation rest compat/peers $(ON_TOP))
 
 rest/...: # of this module
-	@$(TEST) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(LIBRARY))")
+	@$(TEST) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(LIBRARY) ./simulation/...)")
 
 %/...:
 	@cd $* && $(TEST) ./...
