@@ -40,7 +40,7 @@ TEST = $(FAST) RAPID_SEED=1 $(GOTEST) -race -vet=off -count=1 -timeout=20m -para
 # $(call each,a b) runs the tests below these folders, a few at a time, and goes on after a failure.
 each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 
-LONG = heavy latest clients servers quirks instances simulate deadlocks chaos mutants model bench-test bench-quick
+LONG = heavy latest clients servers quirks instances simulate flat deadlocks chaos mutants model bench-test bench-quick
 
 .PHONY: test library modules newest lint format tidy pin release check-long $(LONG) adapters planted soak fuzz bench \
 	bench-topologies microbench redis cc databases chromium git tools
@@ -120,6 +120,9 @@ model: tools
 simulate:
 	$(call list,./simulation) && $(call match,^TestSeeds$$ ^TestMixes$$) && \
 		$(GO) test -timeout 0 -v ./simulation -run '^(TestSeeds|TestMixes)$$' -seeds $(SEEDS) -workers 2 -first $$(date +%s)
+
+flat: redis
+	$(GO) run ./tools/flat
 
 deadlocks: redis
 	$(GO) test ./integration/sharing -timeout 0 -run '^TestDeadlocks(InRandomGraphs|ThroughProcesses)$$' -graphs $(GRAPHS) -processes $(PROCESSES)

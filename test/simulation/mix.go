@@ -162,7 +162,13 @@ func (m *mix) end() {
 	var pause time.Duration
 	m.locked(func() { pause = pick(m.random, 0, time.Second) }) // a failover that is under way draws too
 	time.Sleep(pause)
+	m.stop(m.services[0], 0) // perhaps amid its clean-up
+	var processes []*process
 	for _, s := range m.services {
+		processes = append(processes, s.process)
+	}
+	m.net.awaitIdle(processes)
+	for _, s := range m.services[1:] {
 		m.stop(s, 0)
 	}
 	time.Sleep(25 * time.Hour)

@@ -160,7 +160,9 @@ func (s *simulation) play() {
 	case <-time.After(patience):
 		s.stuck("callers still wait long after the healing")
 	}
-	for _, p := range s.processes {
+	s.processes[0].close(s.truth) // perhaps amid its clean-up
+	s.net.awaitIdle(s.processes)
+	for _, p := range s.processes[1:] {
 		p.close(s.truth)
 	}
 	s.end()

@@ -234,7 +234,7 @@ func TestManagerThatOnlyFollowsLeadersIsNotDropped(t *testing.T) {
 }
 
 func TestClusterManagerForgetsIdleSlots(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	m, err := redislock.NewLockManager(redistest.StartCluster(t, 3, 0).Client(nil))
 	require.NoError(t, err)
 	defer m.Close()

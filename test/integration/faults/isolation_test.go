@@ -75,7 +75,7 @@ func TestExtensionsAndReleasesDoNotWaitForReplicas(t *testing.T) {
 }
 
 func TestCallsWaitOnlyForTheMasterOfTheirKey(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	cluster := redistest.StartCluster(t, 3, 0)
 	holder, err := redislock.NewLockManager(cluster.Client(nil))
 	require.NoError(t, err)
@@ -197,7 +197,7 @@ func (c calledClient) Process(ctx context.Context, cmd redis.Cmder) error {
 
 // Each piece of the program's code that the manager can reach asks for the manager's mutex here.
 func TestNoForeignCodeRunsUnderTheMutex(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	var manager atomic.Pointer[redislock.LockManager]
 	called := func() {
 		m, free := manager.Load(), make(chan struct{})
@@ -281,7 +281,7 @@ func TestContextOfAnotherTypeKeepsItsErrorAndCause(t *testing.T) {
 
 // The first release for a master adds a server while Close reads the list. The race detector is the check.
 func TestCloseRacesWithTheFirstRequestToAMaster(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	client := redistest.StartCluster(t, 3, 0).Client(nil)
 	for i := range 200 {
 		m, err := redislock.NewLockManager(client)

@@ -21,6 +21,7 @@ var suite = []struct {
 	test func(t *testing.T, on *site)
 }{
 	// suite_test.go
+	{"LongHold", suiteLongHold}, // first, while the servers have their default configuration
 	{"AcquireUnlockAgain", suiteAcquireUnlockAgain},
 	{"UnlockLetsTheNextIn", suiteUnlockLetsTheNextIn},
 	{"TryLock", suiteTryLock},
@@ -121,11 +122,21 @@ func (on *topology) runOnly(t *testing.T, names ...string) {
 			t.Cleanup(func() { here.leave(t) })
 			s.test(t, here)
 			here.requireNothingLeft(t)
+			here.requireIdle(t)
 		})
 	}
 	if !t.Failed() {
 		(&site{topology: on}).requireAllPasses(t)
 	}
+}
+
+// A key that is held for a second is watched, except in a cluster. The checks after each test see that this ends.
+func suiteLongHold(t *testing.T, on *site) {
+	key, m := on.key(t, "key"), on.manager(t)
+	l := harness.Acquire(t, m, key, time.Minute)
+	time.Sleep(1200 * time.Millisecond)
+	require.Equal(t, l.Value(), on.owner(t, key))
+	require.NoError(t, l.Unlock())
 }
 
 func suiteAcquireUnlockAgain(t *testing.T, on *site) {

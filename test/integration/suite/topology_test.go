@@ -130,8 +130,9 @@ func startCluster(replicas int) func(*testing.T, *topology) {
 // A site is a topology as one test sees it, which has keys of its own there.
 type site struct {
 	*topology
-	keys    []string                // in Redis
-	clients []redis.UniversalClient // of all its managers
+	keys    []string                 // in Redis
+	clients []redis.UniversalClient  // of all its managers
+	living  []*redislock.LockManager // those that keep their clients to the end
 }
 
 // leave ends what was there for the test's sake, after its managers are closed.
@@ -163,6 +164,7 @@ func (on *site) key(t *testing.T, name string) string {
 func (on *site) manager(t *testing.T, opts ...redislock.Option) *redislock.LockManager {
 	t.Helper()
 	m, _ := on.newManager(t, opts)
+	on.living = append(on.living, m)
 	t.Cleanup(func() {
 		require.NoError(t, m.Close())
 		harness.Eventually(t, "the closed manager has forgotten all locks that are over", inside.Of(m).Idle)
@@ -410,6 +412,35 @@ func (on *site) requireNothingLeft(t *testing.T) {
 			for _, cmd := range cmds {
 				if cmd.(*redis.IntCmd).Val() != 0 {
 					found = append(found, fmt.Sprint(cmd.Args()[1]))
+				}
+			}
+		}
+		return len(found) == 0
+	})
+}
+
+// requireIdle checks, before the managers are closed, that they keep nothing of the test's locks, and that Redis has no
+// subscription to its keys.
+func (on *site) requireIdle(t *testing.T) {
+	t.Helper()
+	var found []string
+	defer func() {
+		if t.Failed() {
+			t.Logf("left before Close: %q", found)
+		}
+	}()
+	harness.Eventually(t, "the managers are idle", func() bool {
+		found = nil
+		for _, m := range on.living {
+			if in := inside.Of(m); !in.IsStopping() {
+				in.ForgetContention()
+				found = append(found, in.Leftovers()...)
+			}
+		}
+		for _, server := range on.servers(t) {
+			for _, channel := range server.PubSubChannels(ctx, "__keyspace@*").Val() {
+				if _, key, _ := strings.Cut(channel, "__:"); slices.Contains(on.keys, key) {
+					found = append(found, channel)
 				}
 			}
 		}

@@ -2,7 +2,7 @@
 //
 //	go run ./tools/soak [-for 1h] [-seed n] [-servers folder] [-report ../docs/reliability.md]
 //
-// Run it in the folder test. A round is a chaos run of every kind of fault, thousands of seeds of the simulation, the
+// Run it in the folder test. A round is a chaos run of every kind of fault, tools/flat, thousands of seeds of the simulation, the
 // root module's randomized tests, the scripts against their model, and all fuzz targets; each with other seeds than the
 // round before. Rounds follow one another until the time is over. With a folder of servers, as test/compat/servers/run.sh
 // makes it, each round runs on the next of them. Soak continues after a failure, keeps its output, and fails at the
@@ -84,7 +84,8 @@ type run struct {
 }
 
 var parts = []part{
-	{"chaos", 0.7, true, chaos},
+	{"chaos", 0.6, true, chaos},
+	{"nothing grows", 0.1, true, flat},
 	{"simulation", 0.1, false, simulation},
 	{"randomized tests", 0.1, true, tests},
 	{"scripts against their model", 0.02, true, scripts},

@@ -33,6 +33,7 @@ type suite struct {
 func (s *soak) build(ctx context.Context) error {
 	for _, args := range [][]string{
 		{"build", "-race", "-o", s.binary("chaos"), "./chaos"},
+		{"build", "-o", s.binary("flat"), "./tools/flat"},
 		{"test", "-c", "-o", s.binary("simulation"), "./simulation"},
 		{"test", "-race", "-c", "-o", s.binary("scripts"), "./model/scripts"},
 	} {
@@ -143,6 +144,13 @@ func chaos(ctx context.Context, r *run) error {
 		return failure // with the logs of all episodes in keep
 	}
 	return os.RemoveAll(keep)
+}
+
+// flat checks that nothing grows with ever new keys. An outage takes minutes to show that.
+func flat(ctx context.Context, r *run) error {
+	err := r.start(ctx, ".", r.binary("flat"), "-for", max(r.budget, 5*time.Minute).String())
+	r.figures["scenarios"] += strings.Count(r.output.String(), " operations, of which ")
+	return err
 }
 
 // simulation runs seeds in fake time until its time is over.
