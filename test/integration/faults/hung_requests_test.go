@@ -77,7 +77,7 @@ func TestLeaderIsProclaimedAgainAfterARecordThatHangs(t *testing.T) {
 
 // The subscription asks for the database and the server's flags before it watches a key, and changes nothing meanwhile.
 func TestSubscriptionGoesOnAfterAQuestionThatHangs(t *testing.T) {
-	for name, question := range map[string]string{"database": "$4\r\ninfo\r\n", "flags": "notify-keyspace-events"} {
+	for name, question := range map[string]string{"database": "client\r\n$4\r\ninfo\r\n", "flags": "notify-keyspace-events"} {
 		t.Run(name, func(t *testing.T) {
 			withEndlessClient(t, func(t *testing.T, b *harness.Bubble) {
 				var log harness.LogBuffer
