@@ -48,7 +48,7 @@ var floors = []struct {
 	// For tests.
 	{"redisserver", nil},
 	{"redistest", []string{"redisserver"}},
-	{"adaptertest", []string{"", "redistest"}},
+	{"adaptertest", []string{"", "/redislocktest", "redistest"}},
 	{"inside", []string{"", "keyspace", "manager", "queue", "redlock"}},
 }
 
@@ -104,7 +104,8 @@ func TestPackagesKeepToTheirFloors(t *testing.T) {
 			}
 			for _, imported := range fields[1:] {
 				name, below := strings.CutPrefix(imported, module+"/internal/")
-				require.False(t, below && fields[0] != module && name != "protocol", "%s imports what is below the root", fields[0])
+				allowed := name == "protocol" || top == "fence" && name == "lock" // for the outer locks of a context
+				require.False(t, below && fields[0] != module && !allowed, "%s imports what is below the root", fields[0])
 			}
 			continue
 		}
@@ -120,7 +121,7 @@ func TestPackagesKeepToTheirFloors(t *testing.T) {
 	for _, name := range onTheRoot {
 		require.Contains(t, string(page), "| `"+name+"` |", "docs/architecture.md does not name it")
 	}
-	above := []string{""} // the root, which packages for tests may import
+	above := []string{"", "/redislocktest"} // packages for tests may import these and the root
 	for _, floor := range floors {
 		imports, exists := found[floor.name]
 		require.True(t, exists, "%s is in the table, and nowhere else", floor.name)

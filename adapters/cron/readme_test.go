@@ -3,7 +3,12 @@ package cronlock_test
 import (
 	"testing"
 
+	"github.com/redislock/redislock/internal/adaptertest"
 	"github.com/redislock/redislock/internal/redistest"
 )
 
-func TestProgramOfTheReadmeCompiles(t *testing.T) { redistest.VetReadme(t) }
+func TestProgramOfTheReadmeRunsItsJobInOneInstance(t *testing.T) {
+	t.Parallel()
+	adaptertest.RequireOneRunASecond(t, redistest.BuildReadme(t, "README.md",
+		`"* * * * *"`, `"@every 1s"`))
+}

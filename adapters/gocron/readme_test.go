@@ -3,7 +3,12 @@ package gocronlock_test
 import (
 	"testing"
 
+	"github.com/redislock/redislock/internal/adaptertest"
 	"github.com/redislock/redislock/internal/redistest"
 )
 
-func TestProgramOfTheReadmeCompiles(t *testing.T) { redistest.VetReadme(t) }
+func TestProgramOfTheReadmeRunsItsJobInOneInstance(t *testing.T) {
+	t.Parallel()
+	adaptertest.RequireOneRunASecond(t, redistest.BuildReadme(t, "README.md",
+		`"* * * * *", false`, `"* * * * * *", true`, "30*time.Second", "900*time.Millisecond"))
+}

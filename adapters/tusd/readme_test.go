@@ -1,9 +1,44 @@
 package tusdlock_test
 
 import (
+	"io"
+	"net/http"
+	"path"
+	"strconv"
+	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock/internal/redistest"
 )
 
-func TestProgramOfTheReadmeCompiles(t *testing.T) { redistest.VetReadme(t) }
+func TestProgramOfTheReadmeTakesAStalledUploadOver(t *testing.T) {
+	dir := t.TempDir()
+	program, server := redistest.BuildReadme(t, "README.md", `"/shared/uploads"`, strconv.Quote(dir)), redistest.Start(t)
+	first, second := program.Start(server.Addr, dir), program.Start(server.Addr, dir)
+	send := func(r *http.Request, status int) http.Header {
+		t.Helper()
+		answer, err := http.DefaultClient.Do(r)
+		require.NoError(t, err)
+		defer answer.Body.Close()
+		require.Equal(t, status, answer.StatusCode)
+		return answer.Header
+	}
+	url := send(request("POST", first.URL()+"/files/", nil, "Upload-Length", "10"), http.StatusCreated).Get("Location")
+	body, client := io.Pipe()
+	defer client.Close()
+	go func() {
+		if answer, err := http.DefaultClient.Do(patch(url, "0", body)); err == nil {
+			answer.Body.Close()
+		}
+	}()
+	go client.Write([]byte("hello"))
+	id := path.Base(url)
+	awaitContent(t, dir, id, "hello")
+
+	url = second.URL() + "/files/" + id
+	require.Equal(t, "5", send(request("HEAD", url, nil), http.StatusOK).Get("Upload-Offset"))
+	send(patch(url, "5", strings.NewReader("world")), http.StatusNoContent)
+	requireContent(t, dir, id, "helloworld")
+}

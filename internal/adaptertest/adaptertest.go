@@ -9,6 +9,7 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/redislocktest"
 )
 
 // Manager returns a manager that is closed with the test.
@@ -89,4 +90,25 @@ func restricted(t *testing.T) Instances {
 	return func(opts ...redislock.Option) *redislock.LockManager {
 		return Manager(t, server.Client(func(o *redis.Options) { o.Username, o.Password = "locker", "secret" }), opts...)
 	}
+}
+
+// SplitQuorum returns a manager on three in-memory nodes, of which two have each of the keys under different values.
+// Nobody holds such a key, and nobody can win it.
+func SplitQuorum(t testing.TB, keys ...string) *redislock.LockManager {
+	t.Helper()
+	var clients []redis.UniversalClient
+	for _, name := range []string{"a", "b", "c"} {
+		client := redislocktest.New(t).Client()
+		client.Options().Addr = name + ".test:1" // never dialed; a quorum refuses equal addresses
+		clients = append(clients, client)
+	}
+	for _, key := range keys {
+		for i, value := range []string{"one", "another"} {
+			if err := clients[i].Set(t.Context(), key, value, 0).Err(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	manager, err := redislock.NewQuorumManager(clients)
+	return closedWith(t, manager, err)
 }

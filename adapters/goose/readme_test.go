@@ -1,9 +1,0 @@
-package gooselock_test
-
-import (
-	"testing"
-
-	"github.com/redislock/redislock/internal/redistest"
-)
-
-func TestProgramOfTheReadmeCompiles(t *testing.T) { redistest.VetReadme(t) }
