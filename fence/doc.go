@@ -18,7 +18,7 @@
 // [Schema] returns the statement that creates the table for Check. In every kind of storage, the check and the write
 // form one atomic step, because anything could happen between two steps:
 //
-//   - [Check] is part of a transaction in PostgreSQL, MySQL, MariaDB or SQLite.
+//   - [Check] is part of a transaction in PostgreSQL, MySQL, MariaDB or SQLite. The module adapters/pgx has one for pgx.
 //   - [Eval] runs a script that writes to Redis.
 //   - [Guard] runs a function that changes state in a process's memory.
 //   - [Handler] serves HTTP requests that carry the token in a header, and [Transport] adds that header.
@@ -28,7 +28,8 @@
 // Every writer must check its token. A holder must also check when it only reads data to base a decision on. Otherwise
 // an earlier holder may still write between the read and the decision.
 //
-// Name the resource after the lock's key, [redislock.Lock.Key]. Tokens of different locks are not comparable.
+// Name the resource after the lock's key, [redislock.Lock.Key]. Tokens of different locks are not comparable, and
+// those of a semaphore cannot fence. [LockOf] finds the right lock in a context.
 //
 // One lock counts as one writer. Goroutines that write with the same token must order their writes themselves.
 //

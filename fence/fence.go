@@ -1,10 +1,12 @@
 package fence
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/lock"
 )
 
 // ErrStale means that a higher token has been seen for the resource. The caller has lost its lock to a later holder and
@@ -24,6 +26,26 @@ func (e *StaleError) Error() string {
 
 // Unwrap returns ErrStale, so that errors.Is matches it.
 func (e *StaleError) Unwrap() error { return ErrStale }
+
+// LockOf returns the lock whose token fences the writes made with ctx: the innermost one that is not a permit of a
+// semaphore. It returns nil if there is none. [redislock.FromContext] may return a permit, whose token cannot fence,
+// because other rightful holders have lower ones.
+func LockOf(ctx context.Context) *redislock.Lock {
+	for public := range lock.PublicsIn(ctx) {
+		if l := public.(*redislock.Lock); l.Mode() != redislock.Permits {
+			return l
+		}
+	}
+	return nil
+}
+
+// usable is like valid, but also refuses the token of a permit that ctx belongs to.
+func usable(ctx context.Context, resource string, token int64) error {
+	if l := redislock.FromContext(ctx); l.Mode() == redislock.Permits && l.Key() == resource && l.Token() == token {
+		return invalid("%.256q is a semaphore, whose tokens cannot fence: use the lock that LockOf returns", resource)
+	}
+	return valid(resource, token)
+}
 
 // maxResource is the maximum length of a resource name in bytes. Every supported database can index that much.
 const maxResource = 512

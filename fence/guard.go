@@ -35,7 +35,7 @@ type record struct {
 // same token passes any number of times. Calls for one resource run one at a time: Do waits for its turn, and fails
 // with the cause of ctx if ctx ends first.
 func (g *Guard) Do(ctx context.Context, resource string, token int64, write func() error) error {
-	if err := valid(resource, token); err != nil {
+	if err := usable(ctx, resource, token); err != nil {
 		return err
 	}
 	r := g.enter(resource)

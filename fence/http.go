@@ -6,8 +6,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-
-	"github.com/redislock/redislock"
 )
 
 // Header carries a lock's fencing token to a service that checks it. Its value is the token, a space, and the resource
@@ -92,8 +90,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // Transport adds the header to each request whose context belongs to a lock, such as a context from
-// [redislock.LockManager.Do] or [redislock.Lock.Context]. A request that already has the header is sent unchanged. The
-// request fails if the lock was not acquired.
+// [redislock.LockManager.Do] or [redislock.Lock.Context]. It uses the lock that [LockOf] returns, so never a permit. A
+// request that already has the header is sent unchanged. The request fails if the lock was not acquired.
 //
 // The recipient of a request learns the lock's key, so use Transport for clients that talk to your own services.
 type Transport struct {
@@ -106,7 +104,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if base == nil {
 		base = http.DefaultTransport
 	}
-	lock := redislock.FromContext(r.Context())
+	lock := LockOf(r.Context())
 	if lock == nil || r.Header.Get(Header) != "" {
 		return base.RoundTrip(r)
 	}

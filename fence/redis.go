@@ -50,10 +50,10 @@ func withCheck(script string) (string, error) {
 //
 // The script may begin with a shebang line such as "#!lua flags=allow-oom", but not with the flag no-writes.
 //
-// A script without a result returns nil. The call takes one round trip, or two if the server does not know the script
-// yet, and is limited by ctx and the client's timeouts. A client that retries requests may run the script twice.
+// A script without a result returns nil. The call takes one round trip, and is limited by ctx and the client's
+// timeouts. A client that retries requests may run the script twice.
 func Eval(ctx context.Context, client redis.Scripter, resource string, token int64, script string, keys []string, args ...any) (any, error) {
-	if err := valid(resource, token); err != nil {
+	if err := usable(ctx, resource, token); err != nil {
 		return nil, err
 	}
 	if client == nil {
@@ -65,7 +65,7 @@ func Eval(ctx context.Context, client redis.Scripter, resource string, token int
 	}
 	keys = append(keys[:len(keys):len(keys)], protocol.HighestOf(resource))
 	args = append(args[:len(args):len(args)], token)
-	reply, err := redis.NewScript(script).Run(ctx, client, keys, args...).Result()
+	reply, err := client.Eval(ctx, script, keys, args...).Result() // EVALSHA needs SHA-1, which FIPS 140 mode forbids
 	if errors.Is(err, redis.Nil) {
 		return nil, nil
 	}

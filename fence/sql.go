@@ -34,22 +34,52 @@ func Schema(d Dialect) string { return dialects[d].schema }
 // and MySQL then fail with SQLSTATE 25006.
 //
 // From a successful Check until the end of tx, Check blocks in other transactions for the same resource, for as long as
-// the database allows or until ctx ends. A holder that is paused in the middle of a transaction therefore keeps its
-// successor waiting until the database ends the transaction: see docs/fencing.md for the setting.
+// the database allows or, except in SQLite, until ctx ends. A holder that is paused in the middle of a transaction
+// therefore keeps its successor waiting until the database ends the transaction: see docs/fencing.md for the setting.
 //
 // Database errors are returned unchanged. As with any statement that writes, they include deadlocks and serialization
 // failures; after those, begin a new transaction.
 func Check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token int64) error {
-	if err := valid(resource, token); err != nil {
+	return check(ctx, resource, token, func() (highest int64, err error) {
+		dialect, known := dialects[d]
+		switch {
+		case !known:
+			return 0, invalid("there is no dialect %d", d)
+		case tx == nil:
+			return 0, invalid("the transaction is nil")
+		case d == PostgreSQL:
+			return raiseInPostgreSQL(ctx, tx.QueryRowContext, resource, token)
+		case d == MySQL:
+			result, err := tx.ExecContext(ctx, dialect.raise, resource, token, token)
+			if err != nil {
+				return 0, err
+			}
+			return result.LastInsertId()
+		}
+		err = tx.QueryRowContext(ctx, dialect.raise, resource, token).Scan(&highest)
+		return highest, err
+	})
+}
+
+// A Row is the result of a query for one row.
+type Row interface{ Scan(dest ...any) error }
+
+// CheckPostgreSQL is [Check] for a PostgreSQL driver that does not use database/sql. queryRow must run its statement in
+// the caller's transaction. The module github.com/redislock/redislock/adapters/pgx calls it for pgx.
+func CheckPostgreSQL[R Row](ctx context.Context, queryRow func(context.Context, string, ...any) R, resource string, token int64) error {
+	return check(ctx, resource, token, func() (int64, error) { return raiseInPostgreSQL(ctx, queryRow, resource, token) })
+}
+
+// check refuses a stale token. raise records the token and returns the highest token seen, including this one.
+//
+// The row is written, and thus locked, whether the token is higher, equal or lower, and the statement uses the latest
+// version of the row, not a snapshot. At every isolation level, the second of two transactions therefore waits for the
+// first and then sees its token, or is aborted by the database.
+func check(ctx context.Context, resource string, token int64, raise func() (highest int64, err error)) error {
+	if err := usable(ctx, resource, token); err != nil {
 		return err
 	}
-	if _, known := dialects[d]; !known {
-		return invalid("there is no dialect %d", d)
-	}
-	if tx == nil {
-		return invalid("the transaction is nil")
-	}
-	highest, err := raise(ctx, tx, d, resource, token)
+	highest, err := raise()
 	if err != nil {
 		return err
 	}
@@ -59,26 +89,15 @@ func Check(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token in
 	return compare(resource, token, highest)
 }
 
-// raise records token and returns the highest token seen, including this one.
-//
-// The row is written, and thus locked, whether the token is higher, equal or lower, and the statement uses the latest
-// version of the row, not a snapshot. At every isolation level, the second of two transactions therefore waits for the
-// first and then sees its token, or is aborted by the database.
-func raise(ctx context.Context, tx *sql.Tx, d Dialect, resource string, token int64) (highest int64, err error) {
-	query, args := dialects[d].raise, []any{resource, token}
+func raiseInPostgreSQL[R Row](ctx context.Context, queryRow func(context.Context, string, ...any) R, resource string, token int64) (highest int64, err error) {
+	query, args := dialects[PostgreSQL].raise, []any{resource, token}
 	switch {
-	case d == MySQL:
-		result, err := tx.ExecContext(ctx, query, resource, token, token)
-		if err != nil {
-			return 0, err
-		}
-		return result.LastInsertId()
-	case d == PostgreSQL && strings.Contains(resource, "\x00"):
+	case strings.Contains(resource, "\x00"):
 		args[0] = hexName(resource)
-	case d == PostgreSQL && !utf8.ValidString(resource):
+	case !utf8.ValidString(resource):
 		query, args = raiseBytes, []any{hexName(resource), token, []byte(resource)}
 	}
-	err = tx.QueryRowContext(ctx, query, args...).Scan(&highest)
+	err = queryRow(ctx, query, args...).Scan(&highest)
 	return highest, err
 }
 

@@ -4,6 +4,7 @@ go 1.26.0
 
 replace (
 	github.com/redislock/redislock => ../
+	github.com/redislock/redislock/adapters/pgx => ../adapters/pgx
 	github.com/redislock/redislock/otel => ../otel
 	github.com/redislock/redislock/ui => ../ui
 )
@@ -13,6 +14,7 @@ require (
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/go-sql-driver/mysql v1.11.0
 	github.com/jackc/pgx/v5 v5.13.0
+	github.com/redislock/redislock/adapters/pgx v0.0.0-00010101000000-000000000000
 	github.com/redislock/redislock/otel v0.0.0-00010101000000-000000000000
 	github.com/redislock/redislock/ui v0.0.0-00010101000000-000000000000
 	github.com/stretchr/testify v1.12.1

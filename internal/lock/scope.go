@@ -2,6 +2,7 @@ package lock
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"time"
 )
@@ -33,6 +34,17 @@ func PublicIn(ctx context.Context) any {
 		}
 	}
 	return nil
+}
+
+// PublicsIn yields the public values of all locks that ctx belongs to, the innermost first.
+func PublicsIn(ctx context.Context) iter.Seq[any] {
+	return func(yield func(any) bool) {
+		for h := scopeOf(ctx); h != nil; h = h.outer {
+			if h.public != nil && !yield(h.public) {
+				return
+			}
+		}
+	}
 }
 
 // Session returns a context for one flow of work that may hold several locks: a request that is served, say.

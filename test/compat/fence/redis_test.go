@@ -1,6 +1,7 @@
 package fence_test
 
 import (
+	"crypto/fips140"
 	"fmt"
 	"net"
 	"os"
@@ -92,4 +93,18 @@ func TestOldTokensAreClearedAwayInRedis(t *testing.T) {
 	require.Empty(t, string(output))
 	require.Len(t, client.Keys(ctx, "*recent*").Val(), each)
 	require.EqualValues(t, each+1, client.DBSize(ctx).Val())
+}
+
+// SHA-1 panics in strict FIPS 140 mode, so the test runs itself in a process with that setting.
+func TestEvalInStrictFIPSMode(t *testing.T) {
+	if !fips140.Enabled() {
+		cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+		cmd.Env = append(os.Environ(), "GODEBUG=fips140=only")
+		out, err := cmd.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		return
+	}
+	log := redisLog{redistest.Start(t).Client(nil), "log"}
+	require.NoError(t, log.write(34))
+	require.ErrorIs(t, log.write(33), fence.ErrStale)
 }

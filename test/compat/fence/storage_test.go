@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -32,6 +33,10 @@ type storage interface {
 // inEach runs a test in each storage at once, and in databases at each level of isolation.
 func inEach(t *testing.T, test func(t *testing.T, s storage)) {
 	inEachDatabase(t, patience, func(t *testing.T, d *database) { test(t, d.log(t, t.Name())) })
+	t.Run("pgx", func(t *testing.T) {
+		t.Parallel()
+		test(t, newPgxLog(t))
+	})
 	t.Run("redis", func(t *testing.T) {
 		t.Parallel()
 		test(t, redisLog{redistest.Start(t).Client(nil), "log"})
@@ -76,8 +81,13 @@ func inEachDatabase(t *testing.T, wait time.Duration, test func(t *testing.T, d 
 	})
 }
 
+// preparing keeps tests from creating a table at the same moment, which PostgreSQL may refuse.
+var preparing sync.Mutex
+
 func (d *database) prepare(t *testing.T) {
 	t.Helper()
+	preparing.Lock()
+	defer preparing.Unlock()
 	for range 2 { // it does no harm where the table is there
 		_, err := d.Exec(fence.Schema(d.dialect))
 		require.NoError(t, err)
@@ -161,7 +171,7 @@ func toRepeat(err error) bool {
 	case errors.As(err, &postgres):
 		return postgres.Code == "40001" || postgres.Code == "40P01" // not serializable, deadlock
 	case errors.As(err, &mariadb):
-		return mariadb.Number == 1213 // deadlock
+		return mariadb.Number == 1213 || mariadb.Number == 1020 // deadlock, row has changed
 	case errors.As(err, &file):
 		return file.Code()&0xff == 5 // busy
 	}
