@@ -5,6 +5,7 @@ package tusdlock
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/tus/tusd/v2/pkg/handler"
@@ -17,37 +18,65 @@ const (
 	// request wait, so that a waiting client gets through.
 	lease = 10 * time.Second
 
-	// settling is how long a request holds its lock before it can be interrupted. tusd forgets an interruption that
-	// comes before it reads the body, and then runs the request to completion.
-	settling = 500 * time.Millisecond
+	// minTurn is how long a request may keep its lock from others before it starts to write.
+	minTurn = 500 * time.Millisecond
 )
 
+var renewed = redislock.WithAutoRenew(redislock.UntilUnlock)
+
 // A Locker is the [handler.Locker] of one instance of tusd.
-type Locker struct{ manager *redislock.LockManager }
+type Locker struct {
+	manager *redislock.LockManager
+
+	// holds maps the ID of an upload to the *hold of the request that works on it. The store cannot tell requests
+	// apart, so a request stays here until Unlock and keeps the next one out, even if it has lost its lock.
+	holds sync.Map
+}
 
 // New returns a Locker that uses manager. All instances need managers on the same Redis with the same prefix. The lock
 // keys begin with "tusd:".
-func New(manager *redislock.LockManager) *Locker { return &Locker{manager} }
+func New(manager *redislock.LockManager) *Locker { return &Locker{manager: manager} }
 
-// UseIn registers this Locker with the composer.
-func (l *Locker) UseIn(composer *handler.StoreComposer) { composer.UseLocker(l) }
-
-// NewLock returns the lock of an upload for one request. It sends nothing.
-func (l *Locker) NewLock(id string) (handler.Lock, error) {
-	return &lock{manager: l.manager, key: "tusd:" + id}, nil
+// UseIn registers this Locker with the composer, and wraps the composer's store so that a request that has lost its
+// lock cannot write. Call it last, after the store and its extensions are registered; otherwise writes are not checked,
+// which is logged to [log/slog.Default]. They are not checked with composer.UseLocker either.
+func (l *Locker) UseIn(composer *handler.StoreComposer) {
+	composer.UseLocker(l)
+	wrapStore(composer, l)
 }
 
+// NewLock returns the lock of an upload for one request. It sends nothing.
+func (l *Locker) NewLock(id string) (handler.Lock, error) { return &lock{locker: l, id: id}, nil }
+
+// holdOf returns the hold of the request that works on an upload in this process, or nil.
+func (l *Locker) holdOf(id string) *hold {
+	value, _ := l.holds.Load(id)
+	h, _ := value.(*hold)
+	return h
+}
+
+func key(id string) string { return "tusd:" + id }
+
 type lock struct {
-	manager *redislock.LockManager
-	key     string
-	held    *redislock.Lock
+	locker *Locker
+	id     string
+	hold   *hold // nil before Lock has succeeded
+}
+
+// A hold is the time from a request's Lock to its Unlock.
+type hold struct {
+	*redislock.Lock
+	over chan struct{} // closed by Unlock
+
+	first   sync.Once     // decides which comes first: a write or an interruption
+	writing chan struct{} // closed if a write came first
 }
 
 // Lock waits for its turn, which prompts the current holder to release the upload. It fails with
 // [handler.ErrLockTimeout] when ctx ends. requestUnlock is called when another request wants the upload, or when the
 // lock is lost.
 func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {
-	held, err := l.manager.Acquire(ctx, l.key, lease, redislock.WithAutoRenew(redislock.UntilUnlock))
+	held, err := l.locker.manager.Acquire(ctx, key(l.id), lease, renewed)
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
@@ -57,21 +86,63 @@ func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {
 	default:
 		return err
 	}
-	l.held = held
-	settled := time.After(settling)
-	go func() { // ends with the lock
+	h := &hold{Lock: held, over: make(chan struct{}), writing: make(chan struct{})}
+	for {
+		before, taken := l.locker.holds.LoadOrStore(l.id, h)
+		if !taken {
+			break
+		}
 		select {
-		case <-held.Contended():
-		case <-held.Done():
+		case <-before.(*hold).over:
+		case <-ctx.Done():
+			_ = held.Release(ctx) // does not wait
+			return handler.ErrLockTimeout
 		}
-		if errors.Is(held.Err(), redislock.ErrReleased) {
-			return
-		}
-		<-settled
-		requestUnlock()
-	}()
+	}
+	l.hold = h
+	go h.watch(requestUnlock)
 	return nil
 }
 
+// watch interrupts the request when another wants the upload, or the lock is lost. It ends with the hold.
+func (h *hold) watch(interrupt func()) {
+	turn := time.NewTimer(minTurn)
+	defer turn.Stop()
+	select {
+	case <-h.Contended():
+	case <-h.Done():
+	}
+	select {
+	case <-h.writing:
+	case <-turn.C:
+		h.first.Do(func() {})
+	case <-h.over:
+	}
+	select {
+	case <-h.over:
+	default:
+		interrupt()
+	}
+}
+
+// beginWrite reports whether the request may read its body. tusd forgets an interruption that has come before that, and
+// heeds no second one, so such a request must not begin.
+func (h *hold) beginWrite() bool {
+	h.first.Do(func() { close(h.writing) })
+	select {
+	case <-h.writing:
+		return true
+	default:
+		return false
+	}
+}
+
 // Unlock releases the lock. It waits at most 10 s for Redis.
-func (l *lock) Unlock() error { return l.held.Unlock() }
+func (l *lock) Unlock() error {
+	h := l.hold
+	if h == nil || !l.locker.holds.CompareAndDelete(l.id, h) {
+		return redislock.ErrNotHeld
+	}
+	close(h.over)
+	return h.Unlock()
+}

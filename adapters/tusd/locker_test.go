@@ -37,10 +37,14 @@ func newInstance(t *testing.T, locks *redislock.LockManager, dir string, more ..
 func newHandler(locker *tusdlock.Locker, dir string, more ...func(*handler.StoreComposer)) (http.Handler, error) {
 	composer := handler.NewStoreComposer()
 	filestore.New(dir).UseIn(composer)
-	locker.UseIn(composer)
 	for _, change := range more {
 		change(composer)
 	}
+	locker.UseIn(composer)
+	return serveWith(composer)
+}
+
+func serveWith(composer *handler.StoreComposer) (http.Handler, error) {
 	tusd, err := handler.NewHandler(handler.Config{
 		StoreComposer: composer,
 		BasePath:      "/files/",
@@ -101,6 +105,14 @@ func requireContent(t *testing.T, dir, id, want string) {
 	require.Equal(t, want, string(content))
 }
 
+func awaitContent(t *testing.T, dir, id, want string) {
+	t.Helper()
+	require.Eventually(t, func() bool {
+		content, _ := os.ReadFile(filepath.Join(dir, id))
+		return string(content) == want
+	}, time.Minute, 10*time.Millisecond)
+}
+
 func TestClientThatComesBackElsewhereTakesOverWithinASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, dir := redislocktest.New(t), t.TempDir()
@@ -121,9 +133,7 @@ func TestClientThatComesBackElsewhereTakesOverWithinASecond(t *testing.T) {
 	})
 }
 
-// tusd v2.10.1 would forget the interruption. In that case it reads
-// and writes at the same time as well, so the race detector forbids to test this with it.
-func TestRequestIsNotInterruptedBeforeItReads(t *testing.T) {
+func TestRequestThatDoesNotWriteHasAShortTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		locker := tusdlock.New(locks.LockManager)

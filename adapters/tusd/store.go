@@ -1,0 +1,192 @@
+package tusdlock
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"sync"
+
+	"github.com/tus/tusd/v2/pkg/handler"
+
+	"github.com/redislock/redislock"
+)
+
+const unchecked = "tusdlock: writes are not checked against their locks: call UseIn after the store and its extensions are registered"
+
+// A store wraps tusd's store and its extensions, and lets a request write only while it holds its lock.
+type store struct {
+	inner    handler.StoreComposer  // as it was before
+	composer *handler.StoreComposer // what tusd uses
+	locker   *Locker
+	warning  sync.Once
+}
+
+func wrapStore(composer *handler.StoreComposer, locker *Locker) {
+	if composer.Core == nil {
+		slog.Warn(unchecked)
+		return
+	}
+	s := &store{inner: *composer, composer: composer, locker: locker}
+	composer.UseCore(s)
+	if composer.UsesTerminater {
+		composer.UseTerminater(s)
+	}
+	if composer.UsesConcater {
+		composer.UseConcater(s)
+	}
+	if composer.UsesLengthDeferrer {
+		composer.UseLengthDeferrer(s)
+	}
+	if composer.UsesContentServer {
+		composer.UseContentServer(s)
+	}
+}
+
+func (s *store) NewUpload(ctx context.Context, info handler.FileInfo) (handler.Upload, error) {
+	u, err := s.inner.Core.NewUpload(ctx, info)
+	return s.wrap(u, info.ID), err
+}
+
+func (s *store) GetUpload(ctx context.Context, id string) (handler.Upload, error) {
+	u, err := s.inner.Core.GetUpload(ctx, id)
+	return s.wrap(u, id), err
+}
+
+// wrap leaves an upload as it is if an extension was registered later, because that expects its store's own type.
+func (s *store) wrap(u handler.Upload, id string) handler.Upload {
+	if u == nil {
+		return nil
+	}
+	for _, extension := range []any{s.composer.Terminater, s.composer.Concater, s.composer.LengthDeferrer, s.composer.ContentServer} {
+		if _, wrapped := extension.(*store); extension != nil && !wrapped {
+			s.warning.Do(func() { slog.Warn(unchecked) })
+			return u
+		}
+	}
+	return &upload{Upload: u, store: s, id: id}
+}
+
+func unwrap(u handler.Upload) handler.Upload {
+	if wrapped, ok := u.(*upload); ok {
+		return wrapped.Upload
+	}
+	return u
+}
+
+func (s *store) AsTerminatableUpload(u handler.Upload) handler.TerminatableUpload {
+	if wrapped, ok := u.(*upload); ok {
+		return wrapped
+	}
+	return s.inner.Terminater.AsTerminatableUpload(u)
+}
+
+func (s *store) AsLengthDeclarableUpload(u handler.Upload) handler.LengthDeclarableUpload {
+	if wrapped, ok := u.(*upload); ok {
+		return wrapped
+	}
+	return s.inner.LengthDeferrer.AsLengthDeclarableUpload(u)
+}
+
+func (s *store) AsServableUpload(u handler.Upload) handler.ServableUpload {
+	return s.inner.ContentServer.AsServableUpload(unwrap(u))
+}
+
+func (s *store) AsConcatableUpload(u handler.Upload) handler.ConcatableUpload {
+	return concatenation{s.inner.Concater.AsConcatableUpload(unwrap(u))}
+}
+
+// A concatenation writes a new upload, for which tusd takes no lock.
+type concatenation struct{ inner handler.ConcatableUpload }
+
+func (c concatenation) ConcatUploads(ctx context.Context, parts []handler.Upload) error {
+	unwrapped := make([]handler.Upload, len(parts))
+	for i, part := range parts {
+		unwrapped[i] = unwrap(part)
+	}
+	return c.inner.ConcatUploads(ctx, unwrapped)
+}
+
+type upload struct {
+	handler.Upload
+	store *store
+	id    string // of a new upload, empty until tusd has asked for it
+}
+
+func (u *upload) GetInfo(ctx context.Context) (handler.FileInfo, error) {
+	info, err := u.Upload.GetInfo(ctx)
+	if u.id == "" {
+		u.id = info.ID
+	}
+	return info, err
+}
+
+// guard runs write with a context that ends with the request's lock, unless that is lost already. If tusd has taken no
+// lock, it just runs write.
+func (u *upload) guard(ctx context.Context, write func(ctx context.Context) error) error {
+	h := u.store.locker.holdOf(u.id)
+	if h == nil {
+		return write(ctx)
+	}
+	if h.Err() != nil {
+		return handler.ErrUploadInterrupted
+	}
+	ctx, cancel := h.Context(ctx)
+	defer cancel()
+	err := write(ctx)
+	if err != nil && h.Err() != nil {
+		return handler.ErrUploadInterrupted
+	}
+	return err
+}
+
+func (u *upload) WriteChunk(ctx context.Context, offset int64, src io.Reader) (n int64, err error) {
+	if h := u.store.locker.holdOf(u.id); h != nil {
+		if !h.beginWrite() {
+			return 0, handler.ErrUploadInterrupted
+		}
+		src = body{src, h.Lock}
+	}
+	err = u.guard(ctx, func(ctx context.Context) error {
+		n, err = u.Upload.WriteChunk(ctx, offset, src)
+		return err
+	})
+	return n, err
+}
+
+func (u *upload) DeclareLength(ctx context.Context, length int64) error {
+	declarable := u.store.inner.LengthDeferrer.AsLengthDeclarableUpload(u.Upload)
+	return u.guard(ctx, func(ctx context.Context) error { return declarable.DeclareLength(ctx, length) })
+}
+
+func (u *upload) Terminate(ctx context.Context) error {
+	return u.guard(ctx, u.store.inner.Terminater.AsTerminatableUpload(u.Upload).Terminate)
+}
+
+// FinishUpload acquires a lost lock again, and is not cancelled by a loss: once all bytes are stored, tusd lets no
+// later request finish the upload.
+func (u *upload) FinishUpload(ctx context.Context) error {
+	locker := u.store.locker
+	if h := locker.holdOf(u.id); h != nil && h.Err() != nil {
+		again, err := locker.manager.Acquire(ctx, key(u.id), lease, renewed)
+		if err != nil {
+			return errors.Join(handler.ErrUploadInterrupted, err)
+		}
+		defer again.Unlock()
+	}
+	return u.Upload.FinishUpload(ctx)
+}
+
+// A body withholds what arrives after the lock is lost.
+type body struct {
+	src  io.Reader
+	lock *redislock.Lock
+}
+
+func (b body) Read(p []byte) (int, error) {
+	n, err := b.src.Read(p)
+	if b.lock.Err() != nil {
+		return 0, handler.ErrUploadInterrupted
+	}
+	return n, err
+}

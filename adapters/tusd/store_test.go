@@ -1,0 +1,200 @@
+package tusdlock_test
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/tus/tusd/v2/pkg/filestore"
+	"github.com/tus/tusd/v2/pkg/handler"
+
+	"github.com/redislock/redislock"
+	tusdlock "github.com/redislock/redislock/adapters/tusd"
+	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/redislocktest"
+)
+
+// A changedStore passes each upload that it finds through a function of the test.
+type changedStore struct {
+	filestore.FileStore
+	change func(handler.Upload) handler.Upload
+}
+
+func (s changedStore) GetUpload(ctx context.Context, id string) (handler.Upload, error) {
+	u, err := s.FileStore.GetUpload(ctx, id)
+	return s.change(u), err
+}
+
+func withStore(dir string, change func(handler.Upload) handler.Upload) func(*handler.StoreComposer) {
+	return func(composer *handler.StoreComposer) { composer.UseCore(changedStore{filestore.New(dir), change}) }
+}
+
+// slowInstance takes a while to look an upload up, and ignores interruptions. That imitates tusd v2.10.1, which forgets
+// one that comes before it reads the body, but also has a data race then.
+func slowInstance(t *testing.T, locks *redislock.LockManager, dir string, lookup time.Duration) instance {
+	composer := handler.NewStoreComposer()
+	filestore.New(dir).UseIn(composer)
+	withStore(dir, func(u handler.Upload) handler.Upload { time.Sleep(lookup); return u })(composer)
+	tusdlock.New(locks).UseIn(composer)
+	composer.UseLocker(forgetful{composer.Locker})
+	tusd, err := serveWith(composer)
+	require.NoError(t, err)
+	return instance{tusd}
+}
+
+type forgetful struct{ handler.Locker }
+
+func (f forgetful) NewLock(id string) (handler.Lock, error) {
+	l, err := f.Locker.NewLock(id)
+	return forgetfulLock{l}, err
+}
+
+type forgetfulLock struct{ inner handler.Lock }
+
+func (f forgetfulLock) Lock(ctx context.Context, _ func()) error { return f.inner.Lock(ctx, func() {}) }
+func (f forgetfulLock) Unlock() error                            { return f.inner.Unlock() }
+
+func (i instance) inBackground(r *http.Request) <-chan *httptest.ResponseRecorder {
+	answers := make(chan *httptest.ResponseRecorder, 1)
+	go func() { answers <- i.serve(r) }()
+	return answers
+}
+
+func TestTakeOverFromARequestWhoseStoreIsSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, dir := redislocktest.New(t), t.TempDir()
+		slow, other := slowInstance(t, locks.LockManager, dir, 3*time.Second), newInstance(t, locks.Another(), dir)
+		url, _ := other.create(t)
+		silent, client := io.Pipe()
+		defer client.Close()
+		start, stalled := time.Now(), slow.inBackground(patch(url, "0", silent))
+		time.Sleep(200 * time.Millisecond)
+		require.Equal(t, http.StatusOK, other.serve(request("HEAD", url, nil)).Code)
+		require.Equal(t, 3*time.Second, time.Since(start))
+		require.Contains(t, (<-stalled).Body.String(), "ERR_UPLOAD_INTERRUPTED")
+	})
+}
+
+func TestRequestThatHasLostItsLockChangesNothing(t *testing.T) {
+	for name, stale := range map[string]func(url string) *http.Request{
+		"write":  func(url string) *http.Request { return patch(url, "0", strings.NewReader("stale")) },
+		"delete": func(url string) *http.Request { return request("DELETE", url, nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks, dir := redislocktest.New(t), t.TempDir()
+				slow, other := slowInstance(t, locks.LockManager, dir, time.Minute), newInstance(t, locks.Another(), dir)
+				url, id := other.create(t)
+				late := slow.inBackground(stale(url))
+				time.Sleep(time.Second)
+				locks.Lose("tusd:" + id)
+				require.Equal(t, http.StatusNoContent, other.serve(patch(url, "0", strings.NewReader("hello"))).Code)
+				require.Contains(t, (<-late).Body.String(), "ERR_UPLOAD_INTERRUPTED")
+				requireContent(t, dir, id, "hello")
+			})
+		})
+	}
+}
+
+func TestBytesThatArriveAfterTheLossAreNotWritten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, dir := redislocktest.New(t), t.TempDir()
+		tusd := slowInstance(t, locks.LockManager, dir, 0)
+		url, id := tusd.create(t)
+		client, stalled := tusd.begin(url)
+		synctest.Wait()
+		locks.Lose("tusd:" + id)
+		time.Sleep(10 * time.Second)
+		next := tusd.inBackground(request("HEAD", url, nil))
+		time.Sleep(time.Second)
+		require.Empty(t, next, "a request of the same process waits for the one that has lost its lock")
+
+		_, _ = client.Write([]byte("stale"))
+		require.NoError(t, client.Close())
+		require.Contains(t, (<-stalled).Body.String(), "ERR_UPLOAD_INTERRUPTED")
+		require.Equal(t, "5", (<-next).Header().Get("Upload-Offset"))
+	})
+}
+
+// A slowUpload calls afterWrite when it has stored a chunk, and finish when it is finished.
+type slowUpload struct {
+	handler.Upload
+	afterWrite, finish func()
+}
+
+func (u slowUpload) WriteChunk(ctx context.Context, offset int64, src io.Reader) (int64, error) {
+	defer u.afterWrite()
+	return u.Upload.WriteChunk(ctx, offset, src)
+}
+
+func (u slowUpload) FinishUpload(context.Context) error { u.finish(); return nil }
+
+func TestCompleteUploadIsFinishedUnderANewLockAfterALoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, dir := redislocktest.New(t), t.TempDir()
+		var url, id string
+		var finishedUnderALock bool
+		tusd := newInstance(t, locks.LockManager, dir, withStore(dir, func(u handler.Upload) handler.Upload {
+			return slowUpload{
+				Upload:     u,
+				afterWrite: func() { locks.Lose("tusd:" + id); time.Sleep(5 * time.Second) },
+				finish:     func() { finishedUnderALock = locks.Client().Exists(t.Context(), "tusd:"+id).Val() == 1 },
+			}
+		}))
+		url, id = tusd.create(t)
+		tusd.serve(patch(url, "0", strings.NewReader("helloworld")))
+		require.True(t, finishedUnderALock)
+	})
+}
+
+func TestExtensionsOfTheStoreWorkInAnyOrderOfRegistration(t *testing.T) {
+	for name, compose := range map[string]func(*handler.StoreComposer, filestore.FileStore, *tusdlock.Locker){
+		"locker last":  func(c *handler.StoreComposer, s filestore.FileStore, l *tusdlock.Locker) { s.UseIn(c); l.UseIn(c) },
+		"locker first": func(c *handler.StoreComposer, s filestore.FileStore, l *tusdlock.Locker) { l.UseIn(c); s.UseIn(c) },
+		"in between": func(c *handler.StoreComposer, s filestore.FileStore, l *tusdlock.Locker) {
+			s.UseIn(c)
+			l.UseIn(c)
+			c.UseTerminater(s)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			log := adaptertest.DefaultTranscript(t)
+			composer, locker := handler.NewStoreComposer(), tusdlock.New(redislocktest.New(t).LockManager)
+			compose(composer, filestore.New(t.TempDir()), locker)
+			h, err := serveWith(composer)
+			require.NoError(t, err)
+			tusd := instance{h}
+			expect := func(status int, r *http.Request) *httptest.ResponseRecorder {
+				t.Helper()
+				answer := tusd.serve(r)
+				require.Equal(t, status, answer.Code, answer.Body)
+				return answer
+			}
+			create := func(body io.Reader, headers ...string) string {
+				return expect(http.StatusCreated, request("POST", "http://tusd/files/", body, headers...)).Header().Get("Location")
+			}
+
+			first := create(strings.NewReader("hello"),
+				"Upload-Concat", "partial", "Upload-Length", "5", "Content-Type", "application/offset+octet-stream")
+			second := create(nil, "Upload-Concat", "partial", "Upload-Defer-Length", "1")
+			last := patch(second, "0", strings.NewReader("world"))
+			last.Header.Set("Upload-Length", "5")
+			expect(http.StatusNoContent, last)
+			whole := create(nil, "Upload-Concat", "final;"+first+" "+second)
+			require.Equal(t, "world", expect(http.StatusPartialContent, request("GET", whole, nil, "Range", "bytes=5-")).Body.String())
+			expect(http.StatusNoContent, request("DELETE", whole, nil))
+			expect(http.StatusNotFound, request("HEAD", whole, nil))
+
+			require.Equal(t, name != "locker last", strings.Contains(log.String(), "writes are not checked"), log)
+			for _, url := range []string{first, second, whole} {
+				require.False(t, locker.Remembers(url[strings.LastIndex(url, "/")+1:]))
+			}
+		})
+	}
+}
