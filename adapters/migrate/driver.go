@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/golang-migrate/migrate/v4/database"
@@ -17,32 +18,42 @@ import (
 // that time without anybody losing the lock.
 const lease = 30 * time.Second
 
-// Wrap returns a driver that delegates to db but uses manager for locking. Pass it to
+// Wrap returns a driver that delegates to db, and takes a lock of manager before db's own. The latter keeps out those
+// who do not use this package, such as the migrate command. Pass the driver to
 // [github.com/golang-migrate/migrate/v4.NewWithDatabaseInstance]. All instances need managers on the same Redis and
 // must pass the same key, which names the lock in Redis. Use one key per database.
 //
 // timeout is the LockTimeout of the [github.com/golang-migrate/migrate/v4.Migrate], which defaults to
-// DefaultLockTimeout (15 s). A waiter gets [database.ErrLocked] after nine tenths of it, because migrate never releases
-// a lock that is acquired after the timeout. If Redis has not answered by then, the error says so instead.
+// DefaultLockTimeout (15 s). A waiter gets [database.ErrLocked] shortly before it, because migrate never releases a
+// lock that is acquired after the timeout. If Redis has not answered by then, the error says so instead. Close ends a
+// wait, and releases both locks.
 //
 // The lock is renewed until migrate releases it, and lasts for 30 s after a crash. If it is lost during the migrations,
 // no further migration begins, and migrate returns [redislock.ErrLost].
 func Wrap(db database.Driver, manager *redislock.LockManager, key string, timeout time.Duration) database.Driver {
-	return &driver{Driver: db, manager: manager, key: key, timeout: timeout}
+	d := &driver{Driver: db, manager: manager, key: key, timeout: timeout}
+	d.open, d.close = context.WithCancelCause(context.Background())
+	return d
 }
+
+var errClosed = errors.New("the driver is closed")
 
 type driver struct {
 	database.Driver
 	manager *redislock.LockManager
 	key     string
 	timeout time.Duration
-	held    *redislock.Lock // migrate calls Lock, Unlock and the methods in between sequentially
+	open    context.Context // ends with Close
+	close   context.CancelCauseFunc
+
+	mu   sync.Mutex      // guards held: migrate leaves Lock running after its timeout
+	held *redislock.Lock // nil unless both locks are held
 }
 
 func (d *driver) Lock() error {
 	// After the wait, the manager takes up to 100 ms to ask who holds the key, and may still grant it. With a short
 	// timeout, migrate would have given up by then.
-	ctx, cancel := context.WithTimeout(context.Background(), d.timeout-d.timeout/20)
+	ctx, cancel := context.WithTimeout(d.open, d.timeout-d.timeout/20)
 	defer cancel()
 	held, err := d.manager.Acquire(ctx, d.key, lease,
 		redislock.WithAutoRenew(redislock.UntilUnlock), redislock.WithWaitTimeout(d.timeout-d.timeout/10))
@@ -52,24 +63,60 @@ func (d *driver) Lock() error {
 	if err != nil {
 		return err
 	}
+	if err := d.lockDatabase(ctx); err != nil {
+		_ = held.Release(ctx) // the manager keeps trying
+		return err
+	}
+	d.mu.Lock()
 	d.held = held
+	d.mu.Unlock()
+	if d.open.Err() != nil { // Close may have come too early to see the locks
+		_ = d.Unlock()
+		return errClosed
+	}
 	return nil
 }
 
-// Unlock never fails if a lock was held, because Migrate would then consider itself locked forever. SetVersion reports
-// a lost lock, and the manager keeps trying if Redis cannot be reached.
+// lockDatabase takes the inner driver's lock. That wait cannot be cancelled, so a lock that comes after ctx has ended
+// is released.
+func (d *driver) lockDatabase(ctx context.Context) error {
+	result := make(chan error)
+	go func() {
+		err := d.Driver.Lock()
+		select {
+		case result <- err:
+		case <-ctx.Done():
+			if err == nil {
+				_ = d.Driver.Unlock() // nobody is left to tell
+			}
+		}
+	}()
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("%w: wait for the database's own lock: %w", database.ErrLocked, context.Cause(ctx))
+	}
+}
+
+// Unlock reports no failure of Redis, because the migrations are done, and Migrate would consider itself locked
+// forever. SetVersion reports a lost lock, and the manager keeps trying if Redis cannot be reached.
 func (d *driver) Unlock() error {
-	if d.held == nil {
+	d.mu.Lock()
+	held := d.held
+	d.held = nil
+	d.mu.Unlock()
+	if held == nil {
 		return database.ErrNotLocked
 	}
-	_ = d.held.Unlock()
-	d.held = nil
-	return nil
+	defer held.Unlock()
+	return d.Driver.Unlock()
 }
 
-// Close also releases a lock that migrate has left locked, as it does when a migration panics.
+// Close also releases the locks that migrate has left locked, as it does when a migration panics.
 func (d *driver) Close() error {
-	_ = d.held.Unlock()
+	d.close(errClosed)
+	_ = d.Unlock() // as a rule, nothing is locked
 	return d.Driver.Close()
 }
 
@@ -77,9 +124,11 @@ func (d *driver) Close() error {
 // the migrations. A completed migration is still recorded, so that the next run can resume from there.
 func (d *driver) SetVersion(version int, dirty bool) error {
 	var lost error
+	d.mu.Lock()
 	if d.held != nil {
 		lost = d.held.Err()
 	}
+	d.mu.Unlock()
 	if dirty && lost != nil {
 		return lost
 	}
