@@ -30,7 +30,7 @@ const lease = 30 * time.Second
 // [redislock.WithValue], callers of one Locker wait for each other in memory instead, and nothing of this is detected.
 //
 // If the lock is lost during the migrations, goose continues, and then returns [redislock.ErrLost] along with the
-// results.
+// results. A release that Redis does not confirm is no error: the lock then ends with its lease.
 func New(manager *redislock.LockManager, key string, opts ...redislock.LockOption) lock.Locker {
 	renew := []redislock.LockOption{redislock.WithAutoRenew(redislock.UntilUnlock)}
 	l := &locker{manager: manager, key: key, opts: append(renew, opts...)}
@@ -142,6 +142,9 @@ func (l *locker) Unlock(ctx context.Context, _ *sql.DB) error {
 	}
 	if lost != nil {
 		return lost
+	}
+	if !errors.Is(err, redislock.ErrNotHeld) && !errors.Is(err, redislock.ErrLost) {
+		return nil // goose would report migrations that are done as failed; the manager keeps trying
 	}
 	return err
 }

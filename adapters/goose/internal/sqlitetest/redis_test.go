@@ -37,6 +37,14 @@ func TestNothingIsMigratedWhileRedisIsAway(t *testing.T) {
 	})
 }
 
+func TestMigrationsSucceedIfOnlyTheReleaseFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		s := newService(t, func(context.Context) error { locks.Down(); return nil })
+		require.NoError(t, <-up(t.Context(), s.start(t, locks.LockManager)))
+	})
+}
+
 func TestOutageInMidWorkIsReportedIfItOutlastsTheLease(t *testing.T) {
 	for outage, want := range map[time.Duration]error{15 * time.Second: nil, 45 * time.Second: redislock.ErrLost} {
 		synctest.Test(t, func(t *testing.T) {
