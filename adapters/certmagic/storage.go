@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"sync"
@@ -23,7 +24,8 @@ const lease = 30 * time.Second
 
 // Wrap returns a storage that keeps its data in the given storage but uses manager for locking. Locks are renewed until
 // CertMagic releases them, and last for 30 s after a crash. All instances need managers on the same Redis with the same
-// prefix. The lock keys begin with "certmagic:".
+// prefix. The lock keys begin with "certmagic:". The given storage's own locks are not used, and String and Close are
+// passed on to it.
 //
 // CertMagic does not repeat an operation that could not get its lock. Lock therefore waits out errors of Redis until its
 // context ends, and logs them to [slog.Default]. It fails earlier only if the manager or its client is closed, the name
@@ -32,11 +34,14 @@ const lease = 30 * time.Second
 // The storage also implements [certmagic.TryLocker] and [certmagic.LockLeaseRenewer]. An instance that has lost its
 // lock, for example because Redis was down for too long, gets in line again before CertMagic's next attempt.
 func Wrap(storage certmagic.Storage, manager *redislock.LockManager) certmagic.Storage {
-	return &lockedStorage{Storage: storage, manager: manager, holds: make(map[string]*hold)}
+	return &lockedStorage{inner: storage, manager: manager, holds: make(map[string]*hold)}
 }
 
+// inner gives the embedded storage an unexported name, so that no encoder finds its credentials.
+type inner = certmagic.Storage
+
 type lockedStorage struct {
-	certmagic.Storage
+	inner
 	manager *redislock.LockManager
 
 	mu    sync.Mutex // guards holds and their fields
@@ -61,6 +66,22 @@ const (
 )
 
 var renewed = redislock.WithAutoRenew(redislock.UntilUnlock)
+
+// String returns what the inner storage calls itself, or else its type. CertMagic logs its storage.
+func (s *lockedStorage) String() string {
+	if named, ok := s.inner.(fmt.Stringer); ok {
+		return named.String()
+	}
+	return fmt.Sprintf("%T", s.inner)
+}
+
+// Close closes the inner storage, if that can be closed.
+func (s *lockedStorage) Close() error {
+	if closer, ok := s.inner.(io.Closer); ok {
+		return closer.Close()
+	}
+	return nil
+}
 
 func (s *lockedStorage) Lock(ctx context.Context, name string) error {
 	var last error // the latest failure before ctx ended
