@@ -3,12 +3,14 @@ package idempotency
 import (
 	"net/http"
 	"slices"
+	"time"
 )
 
 // An answer is what a handler has contributed to a response. It is stored in Redis as JSON. Headers of outer middleware
 // are no part of it: that middleware sets them anew for each request.
 type answer struct {
 	Request string // the digest of the request that it belongs to
+	Service string // the digest of its manager's prefix; empty if an earlier release has stored it
 	Status  int
 	Head    http.Header // the values that the handler has added or set
 	Body    []byte
@@ -45,13 +47,20 @@ func accumulates(name string) bool { return name == "Set-Cookie" || name == "Var
 
 // A recorder is the [http.ResponseWriter] of the handler.
 type recorder struct {
+	conn   *http.ResponseController
 	outer  http.Header // as outer middleware has left it
 	head   http.Header
 	status int
 	body   []byte
 }
 
-func newRecorder(outer http.Header) *recorder { return &recorder{outer: outer, head: outer.Clone()} }
+func newRecorder(w http.ResponseWriter) *recorder {
+	return &recorder{conn: http.NewResponseController(w), outer: w.Header(), head: w.Header().Clone()}
+}
+
+// A handler that takes long may move the deadlines of its connection.
+func (r *recorder) SetReadDeadline(t time.Time) error  { return r.conn.SetReadDeadline(t) }
+func (r *recorder) SetWriteDeadline(t time.Time) error { return r.conn.SetWriteDeadline(t) }
 
 func (r *recorder) Header() http.Header { return r.head }
 

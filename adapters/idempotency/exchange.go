@@ -51,9 +51,10 @@ func (x *exchange) carryOut(k key, body []byte, next http.Handler) {
 	}
 	r := x.r.WithContext(ctx)
 	r.Body = io.NopCloser(bytes.NewReader(body))
-	recorded := newRecorder(x.w.Header())
+	recorded := newRecorder(x.w)
 	next.ServeHTTP(recorded, r)
 	a := recorded.answer(x.request)
+	a.Service = x.service()
 	switch lost := held.err(); {
 	case !a.final():
 	case lost != nil:

@@ -139,8 +139,8 @@ func TestInstancesOfBothReleasesExcludeEachOther(t *testing.T) {
 				_, err := locks.TryLock(t.Context(), "idempotency:lock:"+name, time.Second)
 				require.ErrorIs(t, err, redislock.ErrNotAcquired)
 				requireOrder(t, <-answers, 1, "tea")
-				require.JSONEq(t, fmt.Sprintf(`{"Request":"%x","Status":201,"Head":{"Location":["/orders/1"]},"Body":"b3JkZXIgMTogdGVh"}`,
-					sha256.Sum256([]byte("4:POST7:/orders3:tea"))), locks.Client().Get(t.Context(), "idempotency:answer:"+name).Val())
+				require.JSONEq(t, fmt.Sprintf(`{"Request":"%x","Service":"%x","Status":201,"Head":{"Location":["/orders/1"]},"Body":"b3JkZXIgMTogdGVh"}`,
+					sha256.Sum256([]byte("4:POST7:/orders3:tea")), sha256.Sum256([]byte("0:"))), locks.Client().Get(t.Context(), "idempotency:answer:"+name).Val())
 			})
 		})
 	}

@@ -64,7 +64,8 @@ func (c *Config) logger() *slog.Logger {
 // If Redis fails to store a response, the response is sent, and the middleware keeps the lock and tries again in the
 // background for a minute.
 //
-// A key is a quoted string, as the draft asks, or bare text: "a" and a are the same key.
+// A key is a quoted string, as the draft asks, or bare text: "a" and a are the same key. Services whose managers have
+// different prefixes share neither locks nor responses.
 //
 // The middleware itself responds with 400 if the key is malformed or the body cannot be read, 409 if a request with the
 // same key is still running after Wait, 413 if the body is too large, 422 if the key belongs to a different request,

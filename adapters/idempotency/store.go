@@ -10,53 +10,85 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-const (
-	answerPrefix = "idempotency:answer:"
-
-	// notStored is a message for the log.
-	notStored = "idempotency: a response was not stored, so its request can be carried out again"
-)
+// notStored is a message for the log.
+const notStored = "idempotency: a response was not stored, so its request can be carried out again"
 
 // getScript is GET as the master executes it. A client may send a plain GET to a replica, or answer it from its cache,
-// and so miss what the previous holder of the lock has just stored.
-var getScript = redis.NewScript(`return redis.call('GET', KEYS[1])`)
+// and so miss what the previous holder of the lock has just stored. It is sent in full, because EVALSHA needs SHA-1,
+// which FIPS 140 mode forbids.
+const getScript = `return redis.call('GET', KEYS[1])`
 
-// find returns the answer that is stored under the first of the spellings that has one, or fails with redis.Nil.
+// namesOf returns where an answer may be stored. The first name is common to all services on a Redis, and the only one
+// that instances of earlier releases know. The second is for when another service has taken the first.
+func (c *Config) namesOf(caller, spelling string) []string {
+	const prefix = "idempotency:answer:"
+	return []string{prefix + digest(caller, spelling), prefix + digest(caller, spelling, c.Locks.Prefix())}
+}
+
+// service identifies those who share locks, and thus answers.
+func (c *Config) service() string { return digest(c.Locks.Prefix()) }
+
+// find returns this service's answer under the first of the spellings that has one, or fails with redis.Nil.
 func (c *Config) find(ctx context.Context, caller string, spellings []string) (*answer, error) {
+	var names []string
 	for _, spelling := range spellings {
-		value, err := c.get(ctx, answerPrefix+digest(caller, spelling))
-		if errors.Is(err, redis.Nil) {
-			continue
-		}
-		if err != nil {
-			return nil, fmt.Errorf("read the stored response: %w", err)
-		}
+		names = append(names, c.namesOf(caller, spelling)...)
+	}
+	values, err := c.get(ctx, names, func(pipe redis.Pipeliner, name string) { pipe.Eval(ctx, getScript, []string{name}) })
+	if redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command") { // no scripts here
+		values, err = c.get(ctx, names, func(pipe redis.Pipeliner, name string) { pipe.Do(ctx, "get", name) })
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the stored response: %w", err)
+	}
+	for _, value := range values {
 		a := new(answer)
 		if err := json.Unmarshal([]byte(value), a); err != nil {
 			return nil, fmt.Errorf("decode the stored response: %w", err)
 		}
-		return a, nil
+		if a.Service == "" || a.Service == c.service() {
+			return a, nil
+		}
 	}
 	return nil, redis.Nil
 }
 
-func (c *Config) get(ctx context.Context, name string) (string, error) {
-	value, err := getScript.Run(ctx, c.Redis, []string{name}).Text()
-	if redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command") { // no scripts here
-		return c.Redis.Get(ctx, name).Result()
+// get returns the values of those names that exist, in one round trip. ask adds the *redis.Cmd for a name.
+func (c *Config) get(ctx context.Context, names []string, ask func(pipe redis.Pipeliner, name string)) (values []string, err error) {
+	pipe := c.Redis.Pipeline()
+	for _, name := range names {
+		ask(pipe, name)
 	}
-	return value, err
+	replies, err := pipe.Exec(ctx)
+	if err != nil && !errors.Is(err, redis.Nil) {
+		return nil, err
+	}
+	for _, reply := range replies {
+		switch value, err := reply.(*redis.Cmd).Text(); {
+		case err == nil:
+			values = append(values, value)
+		case !errors.Is(err, redis.Nil):
+			return nil, err
+		}
+	}
+	return values, nil
 }
 
-// keep stores an answer. If a lost lock has led to two answers, the first one stays.
+// keep stores an answer. If a lost lock has led to two answers, the first one is found.
 func (c *Config) keep(ctx context.Context, caller string, k key, a *answer) error {
 	value, err := json.Marshal(a)
 	if err != nil {
 		return err
 	}
 	for _, spelling := range k.stored() {
-		if err := c.Redis.SetNX(ctx, answerPrefix+digest(caller, spelling), value, c.Lifetime).Err(); err != nil {
-			return err
+		for _, name := range c.namesOf(caller, spelling) {
+			stored, err := c.Redis.SetNX(ctx, name, value, c.Lifetime).Result()
+			if err != nil {
+				return err
+			}
+			if stored {
+				break
+			}
 		}
 	}
 	return nil
