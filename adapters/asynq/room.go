@@ -47,7 +47,7 @@ func (r room) tryEnter(ctx context.Context) (seat, error) {
 func (r room) enter(ctx context.Context) (seat, error) {
 	permit, _ := r.permits().Acquire(ctx, 1, lease, renewed) // an error that matters recurs with the places
 	place, err := r.tryPlaces(ctx)
-	if errors.Is(err, redislock.ErrNotAcquired) {
+	if errors.Is(err, errFull) {
 		place, err = r.awaitPlace(ctx)
 	}
 	return seated(permit, place, err)
@@ -65,8 +65,11 @@ func seated(permit, place *redislock.Lock, err error) (seat, error) {
 	return seat{permit, place}, nil
 }
 
+// errFull tells a full room from the other causes of ErrNotAcquired, such as missing replicas.
+var errFull = fmt.Errorf("%w", redislock.ErrNotAcquired)
+
 func (r room) full() error {
-	return fmt.Errorf("%d of %q are being processed: %w", r.n, r.key, redislock.ErrNotAcquired)
+	return fmt.Errorf("%d of %q are being processed: %w", r.n, r.key, errFull)
 }
 
 // tryPlaces takes a free place.
@@ -74,7 +77,7 @@ func (r room) tryPlaces(ctx context.Context) (*redislock.Lock, error) {
 	first := rand.IntN(r.n)
 	for i := range r.n {
 		place, err := r.locks.TryLock(ctx, r.placeKey((first+i)%r.n), lease, renewed)
-		if !errors.Is(err, redislock.ErrNotAcquired) {
+		if !errors.As(err, new(*redislock.HeldError)) && !errors.Is(err, redislock.ErrReentrant) { // it is not taken
 			return place, err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/internal/redistest"
 	"github.com/redislock/redislock/redislocktest"
 
 	asynqlock "github.com/redislock/redislock/adapters/asynq"
@@ -38,6 +39,23 @@ func (b *busy) takes(d time.Duration) asynq.HandlerFunc {
 		b.work(d)
 		return nil
 	}
+}
+
+func TestPlaceThatIsNotTakenIsNotReportedAsInUse(t *testing.T) {
+	requireLogged := func(t *testing.T, locks *redislock.LockManager, cause string) {
+		log := adaptertest.DefaultTranscript(t)
+		limit, err := asynqlock.Limit(locks, 1, byType)
+		require.NoError(t, err)
+		ctx, cancel := context.WithCancel(t.Context())
+		failed := make(chan error, 1)
+		go func() { failed <- limit(asynq.NotFoundHandler()).ProcessTask(ctx, asynq.NewTask("export", nil)) }()
+		log.Await(t, cause)
+		cancel()
+		require.ErrorIs(t, <-failed, asynqlock.ErrPutBack)
+	}
+
+	locks := adaptertest.Manager(t, redistest.Start(t).Client(nil), redislock.WithReplicas(1, time.Millisecond))
+	requireLogged(t, locks, "trylock")
 }
 
 func TestWaitingTasksTakeTheFreedPlaceInTheirOrder(t *testing.T) {

@@ -87,8 +87,11 @@ func (j *job) Run() {
 		return
 	}
 	defer func() {
-		if err := lock.Unlock(); err != nil {
-			j.log.Error(err, "lock was not held to the end of the run, or not released", "job", j.name, "planned", tick)
+		switch err := lock.Unlock(); {
+		case errors.Is(err, redislock.ErrNotHeld), errors.Is(err, redislock.ErrLost):
+			j.log.Error(err, "lock was not held to the end of the run", "job", j.name, "planned", tick)
+		case err != nil:
+			j.log.Error(fmt.Errorf("%w: %w", redislock.ErrNotReleased, err), "run, but not released", "job", j.name, "planned", tick)
 		}
 	}()
 	ctx, cancel := lock.Context(j.ctx)

@@ -53,6 +53,15 @@ func TestRunThatNoReplicaConfirmsIsLoggedAsNotRun(t *testing.T) {
 	require.Len(t, runDue(t, locks, time.Now(), func(context.Context) { t.Error("it has run") }), 1)
 }
 
+func TestRunThatIsNotReleasedIsLoggedAsDone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		told := runDue(t, locks.LockManager, time.Now(), func(context.Context) { locks.Down() })
+		require.Len(t, told, 1)
+		require.ErrorIs(t, told[0], redislock.ErrNotReleased)
+	})
+}
+
 func TestRunTakesPlaceOnceAcrossARestartOfRedis(t *testing.T) {
 	t.Parallel()
 	server, ran := adaptertest.Durable(t), new(runs)
