@@ -9,6 +9,7 @@
 //	locks.Down()                        // Redis is gone; Up
 //	locks.Slow(time.Hour)               // Redis hangs; Slow(0)
 //	locks.Another()                     // for a second instance of the service
+//	locks.CutOff(instance)              // Redis is gone for that instance alone; Reconnect
 //
 // docs/testing.md has a test for each of them.
 //

@@ -30,7 +30,7 @@ type Manager struct {
 	others *redislock.LockManager // used by Hold; connects through well
 
 	mu       sync.Mutex // guards managers and clients
-	managers []*redislock.LockManager
+	managers map[*redislock.LockManager]*link
 	clients  []*redis.Client
 }
 
@@ -43,6 +43,7 @@ func New(t testing.TB, opts ...redislock.Option) *Manager {
 	server := miniredis.NewMiniRedis()
 	server.ClockTTL(true) // keys expire on the same clock that their holders use
 	m := &Manager{t: t, opts: opts, server: server, wire: newWire(server), well: newWire(server)}
+	m.managers = make(map[*redislock.LockManager]*link)
 	t.Cleanup(m.close)
 	m.LockManager = m.newManager(m.wire)
 	m.others = m.newManager(m.well, redislock.WithLogger(slog.New(slog.DiscardHandler)))
@@ -58,7 +59,7 @@ func (m *Manager) Another() *redislock.LockManager {
 
 // Client returns a new client for the test's Redis. Use it for code that creates its own LockManager (which it must
 // close before the test ends), and for anything else that needs a Redis.
-func (m *Manager) Client() *redis.Client { return m.newClient(m.wire) }
+func (m *Manager) Client() *redis.Client { return m.newClient(&link{wire: m.wire}) }
 
 // Hold simulates another process that holds the key and does not renew it. The key is free again after ttl, or once the
 // test unlocks the returned lock. Down and Slow do not affect that process.
@@ -83,19 +84,12 @@ func (m *Manager) Hold(key string, ttl time.Duration) *redislock.Lock {
 // It fails the test if nobody holds the key.
 func (m *Manager) Lose(key string) {
 	m.t.Helper()
-	name := m.inRedis(key)
+	name := m.Prefix() + key
 	if !m.server.Del(name) {
 		m.t.Errorf("redislocktest: nobody holds %q, so nobody can lose it", key)
 		return
 	}
 	m.server.Publish(protocol.KeyspaceChannel(0, name), "del") // as Redis would
-}
-
-// inRedis returns the key in Redis, including the prefix from the options.
-func (m *Manager) inRedis(key string) string {
-	ended, cancel := context.WithCancel(context.Background())
-	cancel()
-	return m.others.Lock(ended, key, time.Second).Key() // sends nothing, because the context has ended
 }
 
 // Down makes Redis unreachable until Up is called: connections are closed and new ones are refused. Redis keeps its
@@ -105,6 +99,31 @@ func (m *Manager) Down() { m.wire.setDown(true) }
 // Up makes Redis reachable again after Down.
 func (m *Manager) Up() { m.wire.setDown(false) }
 
+// CutOff makes Redis unreachable for one instance until Reconnect is called, as Down does for all. The instance is the
+// LockManager field or a result of Another.
+func (m *Manager) CutOff(instance *redislock.LockManager) {
+	m.t.Helper()
+	m.setCut(instance, true)
+}
+
+// Reconnect makes Redis reachable again for an instance after CutOff.
+func (m *Manager) Reconnect(instance *redislock.LockManager) {
+	m.t.Helper()
+	m.setCut(instance, false)
+}
+
+func (m *Manager) setCut(instance *redislock.LockManager, cut bool) {
+	m.t.Helper()
+	m.mu.Lock()
+	link := m.managers[instance]
+	m.mu.Unlock()
+	if link == nil {
+		m.t.Errorf("redislocktest: %v is neither the LockManager field nor a result of Another", instance)
+		return
+	}
+	link.setCut(cut)
+}
+
 // Slow delays every request to Redis by delay, including requests in flight. A delay of an hour makes Redis hang; 0
 // restores normal operation.
 func (m *Manager) Slow(delay time.Duration) { m.wire.setDelay(delay) }
@@ -112,20 +131,21 @@ func (m *Manager) Slow(delay time.Duration) { m.wire.setDelay(delay) }
 func (m *Manager) newManager(by *wire, more ...redislock.Option) *redislock.LockManager {
 	m.t.Helper()
 	opts := append(m.opts[:len(m.opts):len(m.opts)], more...)
-	manager, err := redislock.NewLockManager(m.newClient(by), opts...)
+	own := &link{wire: by}
+	manager, err := redislock.NewLockManager(m.newClient(own), opts...)
 	if err != nil {
 		m.t.Fatalf("redislocktest: %v", err)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.managers = append(m.managers, manager)
+	m.managers[manager] = own
 	return manager
 }
 
 // plenty is more connections than a test needs at a time. None is made before it is needed.
 const plenty = 10000
 
-func (m *Manager) newClient(by *wire) *redis.Client {
+func (m *Manager) newClient(by *link) *redis.Client {
 	client := redis.NewClient(&redis.Options{
 		Addr:   "127.0.0.1:6379", // only for messages; never dialed or resolved
 		Dialer: by.dial,
@@ -149,7 +169,8 @@ func (m *Manager) close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var closing sync.WaitGroup
-	for _, manager := range m.managers {
+	for manager, link := range m.managers {
+		link.setCut(false)
 		closing.Go(func() { _ = manager.Close() })
 	}
 	closing.Wait()

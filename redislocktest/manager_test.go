@@ -96,6 +96,24 @@ func TestOthersAreNotCutOff(t *testing.T) {
 	})
 }
 
+func TestInstanceIsCutOffUntilItIsReconnected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		other := locks.Another()
+		reaches := func(instance *redislock.LockManager) bool {
+			_, err := instance.Inspect(t.Context(), "key")
+			return err == nil
+		}
+		require.True(t, reaches(other))
+		locks.CutOff(other)
+		require.False(t, reaches(other))
+		require.True(t, reaches(locks.LockManager))
+		locks.Reconnect(other)
+		time.Sleep(2 * time.Second) // the client pauses after failed dials
+		require.True(t, reaches(other))
+	})
+}
+
 func TestRequestsAreAsSlowAsTheTestSays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
@@ -190,6 +208,7 @@ func TestPageShowsWhatIsTested(t *testing.T) {
 
 func TestMistakesFailTheTest(t *testing.T) {
 	for want, mistake := range map[string]func(t testing.TB){
+		"nor a result of Another":                   func(t testing.TB) { redislocktest.New(t).CutOff(nil) },
 		`nobody holds "key", so nobody can lose it`: func(t testing.TB) { redislocktest.New(t).Lose("key") },
 		`nobody else can hold "key": redislock: trylock "key": lo`: func(t testing.TB) {
 			locks := redislocktest.New(t)

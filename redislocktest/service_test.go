@@ -22,12 +22,14 @@ type shop struct {
 	work  func(ctx context.Context) error
 }
 
-// ServeHTTP works on an order, unless somebody else does, and answers within 2 seconds.
+// ServeHTTP works on an order, unless somebody else does, and answers within 3 seconds:
+// 2 for the lock and the work, and 1 more for the release.
 func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
 	ran, err := s.locks.TryDo(ctx, "order:42", 10*time.Second, s.work)
 	switch {
+	case errors.Is(err, redislock.ErrNotReleased): // the work is done
 	case err != nil:
 		w.WriteHeader(http.StatusServiceUnavailable)
 	case !ran:
@@ -100,6 +102,18 @@ func TestOrderIsAnsweredInTimeWhileRedisHangs(t *testing.T) {
 	})
 }
 
+func TestOrderThatIsDoneSucceedsWithoutItsRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		s := &shop{locks: locks, work: func(context.Context) error { locks.Slow(time.Hour); return nil }}
+
+		start := time.Now()
+		if status := order(s); status != http.StatusOK || time.Since(start) > 3*time.Second {
+			t.Errorf("status %d after %v", status, time.Since(start))
+		}
+	})
+}
+
 func TestOrdersAreTakenAgainOnceRedisIsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
@@ -148,6 +162,22 @@ func TestOfTwoInstancesOneWorksOnTheOrder(t *testing.T) {
 		time.Sleep(time.Minute)
 		if n := worked.Load(); n != 1 {
 			t.Errorf("%d instances worked on the order", n)
+		}
+	})
+}
+
+func TestStandbyTakesOverFromALeaderThatIsCutOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		leader, standby := locks.Elector("poller", 10*time.Second), locks.Another().Elector("poller", 10*time.Second)
+		go leader.Run(t.Context())
+		time.Sleep(time.Second)
+		go standby.Run(t.Context())
+
+		locks.CutOff(locks.LockManager)
+		time.Sleep(11 * time.Second)
+		if leader.IsLeader() || !standby.IsLeader() {
+			t.Error("the standby has not taken over")
 		}
 	})
 }

@@ -27,18 +27,25 @@ func newWire(server *miniredis.Miniredis) *wire {
 	return &wire{server: server, changed: make(chan struct{}), conns: make(map[*conn]struct{})}
 }
 
-// dial is the Dialer of clients.
-func (w *wire) dial(context.Context, string, string) (net.Conn, error) {
+// A link is one client's part of a wire.
+type link struct {
+	wire *wire
+	cut  bool // whether its connections are refused; guarded by wire.mu
+}
+
+// dial is the Dialer of the client.
+func (l *link) dial(context.Context, string, string) (net.Conn, error) {
+	w := l.wire
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.down {
+	if w.down || l.cut {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	}
 	pipe, err := w.server.Dial()
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{Conn: pipe, wire: w, written: make(chan piece, 1000), ended: make(chan struct{})}
+	c := &conn{Conn: pipe, wire: w, link: l, written: make(chan piece, 1000), ended: make(chan struct{})}
 	w.conns[c] = struct{}{}
 	go c.carry()
 	return c, nil
@@ -49,11 +56,24 @@ func (w *wire) setDown(down bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.down = down
-	if down {
-		for c := range w.conns {
+	w.endRefused()
+}
+
+// setCut is setDown for one client.
+func (l *link) setCut(cut bool) {
+	l.wire.mu.Lock()
+	defer l.wire.mu.Unlock()
+	l.cut = cut
+	l.wire.endRefused()
+}
+
+// endRefused ends the connections that could not be made now. The caller holds the mutex.
+func (w *wire) endRefused() {
+	for c := range w.conns {
+		if w.down || c.link.cut {
 			c.end()
+			delete(w.conns, c)
 		}
-		clear(w.conns)
 	}
 }
 
@@ -91,6 +111,7 @@ func (w *wire) arrives(written time.Time, ended <-chan struct{}) bool {
 type conn struct {
 	net.Conn
 	wire    *wire
+	link    *link
 	written chan piece
 	ended   chan struct{} // closed when the connection ends, by whichever side
 	once    sync.Once
