@@ -86,7 +86,7 @@ func run(args []string, out io.Writer) (err error) {
 	// reached shows here, too.
 	starting, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if err := manager.Do(starting, "schema", lockLease, store.prepare); err != nil {
+	if err := manager.Do(starting, "schema", lockLease, store.prepare); err != nil && !errors.Is(err, redislock.ErrNotReleased) {
 		return fmt.Errorf("prepare the database: %w", err)
 	}
 

@@ -14,7 +14,7 @@ func nightly(ctx context.Context, locks redislock.Doer, send func(context.Contex
 	ran, err := locks.TryDo(ctx, "report", 10*time.Second, send,
 		redislock.WithAutoRenew(time.Hour), // for as long as it takes, but no longer than that
 		redislock.WithMinHold(time.Minute)) // the clocks of the instances differ by less
-	if err != nil {
+	if done(err) != nil {
 		slog.Error("report", "begun", ran, "err", err)
 	}
 }

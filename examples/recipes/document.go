@@ -20,12 +20,12 @@ func (d document) Read(ctx context.Context) (text []byte, err error) {
 		text, err = os.ReadFile(d.path)
 		return err
 	})
-	return text, err
+	return text, done(err)
 }
 
 // Change runs alone.
 func (d document) Change(ctx context.Context, change func(text []byte) []byte) error {
-	return d.locks.Do(ctx, "document:"+d.path, 10*time.Second, func(ctx context.Context) error {
+	return done(d.locks.Do(ctx, "document:"+d.path, 10*time.Second, func(ctx context.Context) error {
 		text, err := os.ReadFile(d.path)
 		if err != nil {
 			return err
@@ -35,5 +35,5 @@ func (d document) Change(ctx context.Context, change func(text []byte) []byte) e
 			return context.Cause(ctx)
 		}
 		return os.WriteFile(d.path, text, 0o600)
-	})
+	}))
 }

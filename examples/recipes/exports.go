@@ -9,5 +9,5 @@ import (
 
 // export runs five exports at a time, across all instances. The others wait for their turn.
 func export(ctx context.Context, locks *redislock.LockManager, write func(context.Context) error) error {
-	return locks.Semaphore("exports", 5).Do(ctx, 1, 10*time.Second, write, redislock.WithAutoRenew(time.Hour))
+	return done(locks.Semaphore("exports", 5).Do(ctx, 1, 10*time.Second, write, redislock.WithAutoRenew(time.Hour)))
 }

@@ -54,19 +54,29 @@ func runJobs(locks redislock.Doer, job func(ctx context.Context, tenant string) 
 			begun = true
 			return job(ctx, tenant) // ctx ends if the lock is lost, or the client hangs up
 		}, redislock.WithWaitTimeout(3*time.Second), redislock.WithAutoRenew(5*time.Minute))
-		var held *redislock.HeldError
-		taken := errors.As(err, &held) // false while Redis is down
 		switch {
-		case err == nil:
+		case done(err) == nil:
 			w.WriteHeader(http.StatusNoContent)
-		case !begun && taken:
+		case begun:
+			slog.Error("job failed", "tenant", tenant, "err", err)
+			http.Error(w, "the job has failed", http.StatusInternalServerError)
+		case errors.As(err, new(*redislock.HeldError)): // not ErrNotAcquired, which a silent Redis causes too
 			w.Header().Set("Retry-After", "3")
 			http.Error(w, "another job of this tenant is running", http.StatusConflict)
 		default:
-			slog.Error("job failed", "tenant", tenant, "begun", begun, "err", err)
-			http.Error(w, "the job has failed", http.StatusInternalServerError)
+			slog.Error("no lock", "tenant", tenant, "err", err)
+			http.Error(w, "the job has not begun", http.StatusServiceUnavailable)
 		}
 	}
+}
+
+// done drops the error of work that has succeeded although its lock could not be released.
+// Nobody must repeat that work. The lock ends with its lease.
+func done(err error) error {
+	if errors.Is(err, redislock.ErrNotReleased) {
+		return nil
+	}
+	return err
 }
 
 // job stands in for the real work.

@@ -85,10 +85,6 @@ func TestOneJobOfATenantAtATime(t *testing.T) {
 		time.AfterFunc(time.Minute, func() { locks.Lose("tenant:a") })
 		require.Equal(t, http.StatusInternalServerError, post(t.Context(), locks, "a", takes(2*time.Minute)), "lost")
 		require.Equal(t, http.StatusInternalServerError, post(t.Context(), locks, "a", takes(time.Hour)), "longer than 5 minutes")
-		locks.Down()
-		began := time.Now()
-		require.Equal(t, http.StatusInternalServerError, post(t.Context(), locks, "a", takes(0)), "no Redis")
-		require.LessOrEqual(t, time.Since(began), 4*time.Second)
 	})
 }
 

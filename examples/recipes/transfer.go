@@ -18,7 +18,7 @@ var errTooLittle = errors.New("insufficient funds")
 
 // transfer locks both accounts while it checks the balance and moves the money.
 func transfer(ctx context.Context, locks *redislock.LockManager, b bank, from, to string, cents int) error {
-	return locks.DoAll(ctx, []string{"account:" + from, "account:" + to}, 10*time.Second, func(ctx context.Context) error {
+	err := locks.DoAll(ctx, []string{"account:" + from, "account:" + to}, 10*time.Second, func(ctx context.Context) error {
 		balance, err := b.Balance(ctx, from)
 		if err != nil {
 			return err
@@ -28,4 +28,5 @@ func transfer(ctx context.Context, locks *redislock.LockManager, b bank, from, t
 		}
 		return b.Move(ctx, from, to, cents)
 	}, redislock.WithWaitTimeout(5*time.Second))
+	return done(err) // or the caller would pay again
 }

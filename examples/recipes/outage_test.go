@@ -1,0 +1,137 @@
+package main
+
+import (
+	"context"
+	"net/http"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/redislocktest"
+)
+
+// inEachOutage runs test in a bubble, with a function that takes Redis down, and with one that makes it hang.
+func inEachOutage(t *testing.T, test func(t *testing.T, locks *redislocktest.Manager, fail func())) {
+	for name, fail := range map[string]func(*redislocktest.Manager){
+		"down":   (*redislocktest.Manager).Down,
+		"silent": func(locks *redislocktest.Manager) { locks.Slow(time.Hour) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks := redislocktest.New(t)
+				test(t, locks, func() { fail(locks) })
+			})
+		})
+	}
+}
+
+func TestOutageIsNoBusyTenant(t *testing.T) {
+	inEachOutage(t, func(t *testing.T, locks *redislocktest.Manager, fail func()) {
+		fail()
+		began := time.Now()
+		require.Equal(t, http.StatusServiceUnavailable, post(t.Context(), locks, "a", nil))
+		require.LessOrEqual(t, time.Since(began), 4*time.Second)
+	})
+}
+
+// afterMove is a bank that calls a function when it has moved money.
+type afterMove struct {
+	ledger
+	then func()
+}
+
+func (b afterMove) Move(ctx context.Context, from, to string, cents int) error {
+	defer b.then()
+	return b.ledger.Move(ctx, from, to, cents)
+}
+
+// afterWork is a Doer that calls a function between the work and the release.
+type afterWork struct {
+	redislock.Doer
+	then func()
+}
+
+func (d afterWork) Do(ctx context.Context, key string, ttl time.Duration, fn func(context.Context) error, opts ...redislock.LockOption) error {
+	return d.Doer.Do(ctx, key, ttl, func(ctx context.Context) error { defer d.then(); return fn(ctx) }, opts...)
+}
+
+func TestWorkThatIsDoneSucceedsIfRedisFailsBeforeTheRelease(t *testing.T) {
+	for name, recipe := range map[string]func(t *testing.T, locks *redislock.LockManager, fail func()){
+		"job": func(t *testing.T, locks *redislock.LockManager, fail func()) {
+			require.Equal(t, http.StatusNoContent, post(t.Context(), locks, "a", func(context.Context, string) error { fail(); return nil }))
+		},
+		"report": func(t *testing.T, locks *redislock.LockManager, fail func()) {
+			log := adaptertest.DefaultTranscript(t)
+			nightly(t.Context(), locks, func(context.Context) error { time.Sleep(2 * time.Minute); fail(); return nil })
+			require.NotContains(t, log.String(), "msg=report")
+		},
+		"transfer": func(t *testing.T, locks *redislock.LockManager, fail func()) {
+			require.NoError(t, transfer(t.Context(), locks, afterMove{ledger{"ann": 10}, fail}, "ann", "bob", 10))
+		},
+		"export": func(t *testing.T, locks *redislock.LockManager, fail func()) {
+			require.NoError(t, export(t.Context(), locks, func(context.Context) error { fail(); return nil }))
+		},
+		"document": func(t *testing.T, locks *redislock.LockManager, fail func()) {
+			d := document{locks, filepath.Join(t.TempDir(), "document")}
+			require.NoError(t, os.WriteFile(d.path, nil, 0o600))
+			require.NoError(t, d.Change(t.Context(), func(text []byte) []byte { fail(); return text }))
+		},
+		"order": func(t *testing.T, locks *redislock.LockManager, fail func()) {
+			require.NoError(t, orders{afterWork{locks, fail}}.Pay(t.Context(), "42"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inEachOutage(t, func(t *testing.T, locks *redislocktest.Manager, fail func()) { recipe(t, locks.LockManager, fail) })
+		})
+	}
+}
+
+func TestPollerThatIsCutOffStopsBeforeTheStandbyBegins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		var polls [2]atomic.Int32
+		for i, instance := range []*redislock.LockManager{locks.LockManager, locks.Another()} {
+			go watch(t.Context(), instance, 10*time.Millisecond, func(context.Context) error {
+				if polls[i].Add(1); i == 0 && polls[1].Load() > 0 {
+					t.Error("the former leader polls beside its successor")
+				}
+				return nil
+			})
+			time.Sleep(time.Second)
+		}
+		locks.CutOff(locks.LockManager)
+		time.Sleep(11 * time.Second)
+		locks.Reconnect(locks.LockManager)
+		require.NotZero(t, polls[1].Load())
+		time.Sleep(11 * time.Second)
+	})
+}
+
+func TestFirstProgramFinishesItsJobWhenItIsStopped(t *testing.T) {
+	program := redistest.BuildReadme(t, "../../docs/recipes.md", `"localhost:8080"`, `""`, "server.ListenAndServe()", "server.Serve(listener())",
+		"begun = true", `begun = true; log.Print("begun")`)
+	server := redistest.Start(t)
+	service := program.Start(server.Addr, "", "REDIS_ADDR=")
+	url, statuses := service.URL(), make(chan int, 1)
+	go func() {
+		defer close(statuses)
+		if response, err := http.Post(url+"/tenants/7/jobs", "", nil); err == nil {
+			response.Body.Close()
+			statuses <- response.StatusCode
+		}
+	}()
+	redistest.Await("begun", 1, service)
+	service.Signal(syscall.SIGTERM)
+	require.Equal(t, http.StatusNoContent, <-statuses)
+	require.NoError(t, service.Wait())
+	require.Zero(t, server.Client(nil).Exists(t.Context(), "tenant:7").Val())
+}
