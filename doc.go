@@ -12,6 +12,16 @@
 // To hold a lock yourself, call [LockManager.Lock], which returns at once, defer [Lock.Unlock], and wait for your turn
 // with [Lock.Wait]. A release makes the next live waiter the holder in the same step; nobody polls.
 //
+// If the function of Do has succeeded and only the release has failed, the error matches [ErrNotReleased].
+//
+// # Other kinds of locks
+//
+//   - [LockManager.RDo] and [LockManager.RLock] share a key among readers.
+//   - A [Semaphore] admits a limited number of holders.
+//   - [LockManager.DoAll] and [LockManager.LockAll] take several keys together, without deadlocks.
+//   - [LockManager.Lead] runs a function in one of many processes, and fails over.
+//   - [Once] loads a missing value in one process while the others wait.
+//
 // # Leases
 //
 // A lock lasts for its TTL and then expires, so that a crashed holder does not block others forever. [WithAutoRenew]

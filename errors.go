@@ -16,18 +16,18 @@ import (
 var (
 	// ErrNotAcquired means that TryLock found the key taken, that a waiter's turn did not come within WithWaitTimeout,
 	// or that a lock was granted but its lease ran out before the grant arrived.
-	ErrNotAcquired = errs.ErrNotAcquired
+	ErrNotAcquired error = errNotAcquired
 
 	// ErrNotHeld means that Unlock or Extend was called on a lock that was never acquired, was already released, or was
 	// lost.
-	ErrNotHeld = errs.ErrNotHeld
+	ErrNotHeld error = errNotHeld
 
 	// ErrLost means that a held lock ended without a release: its lease ran out, or somebody removed the key.
-	ErrLost = errs.ErrLost
+	ErrLost error = errLost
 
 	// ErrReleased means that Unlock was called. Lock.Err returns it after a release, and Wait returns it if the lock
 	// left the line before its turn.
-	ErrReleased = errs.ErrReleased
+	ErrReleased error = errReleased
 
 	// ErrNotReleased matches the error of Do and its relatives if nothing but the release went wrong: the function
 	// returned nil under the lock, and Redis has not confirmed the release. Do not repeat the work. The manager keeps
@@ -36,30 +36,45 @@ var (
 	//
 	// Do passes on the error of its function. So a function that gets ErrNotReleased from a nested call must finish its
 	// own work before it returns that error.
-	ErrNotReleased = errs.ErrNotReleased
+	ErrNotReleased error = errNotReleased
 
 	// ErrReentrant means that the call would wait for its own caller: its context belongs to a lock or a session that
 	// already holds the key, like the context that Do passes to its function. See WithReentry, or LockManager.Session
 	// for work that should wait.
-	ErrReentrant = errs.ErrReentrant
+	ErrReentrant error = errReentrant
 
 	// ErrClosed means that the manager is closed or is shutting down.
-	ErrClosed = errs.ErrClosed
+	ErrClosed error = errClosed
 
 	// ErrQueueFull means that this manager already has as many waiters for the key as WithMaxQueue allows.
-	ErrQueueFull = errs.ErrQueueFull
+	ErrQueueFull error = errQueueFull
 
 	// ErrLimit means that a Semaphore's limit is lower than the number of permits requested, or differs from the limit
 	// that the caller specified. The message includes both numbers.
-	ErrLimit = errs.ErrLimit
+	ErrLimit error = errLimit
 
 	// ErrInvalidArgument means that an argument or an option cannot be used. The message names it. Nothing was sent.
-	ErrInvalidArgument = errs.ErrInvalidArgument
+	ErrInvalidArgument error = errInvalidArgument
 )
 
 // ErrBroken means that Break or WithSteal took the lock away. The error also matches ErrLost. Its message says who
 // broke the lock and what reason they gave.
-var ErrBroken = errs.ErrBroken
+var ErrBroken error = errBroken
+
+// The sentinels come from the layers that return them. These names keep that package out of the documentation.
+var (
+	errNotAcquired     = errs.ErrNotAcquired
+	errNotHeld         = errs.ErrNotHeld
+	errLost            = errs.ErrLost
+	errReleased        = errs.ErrReleased
+	errNotReleased     = errs.ErrNotReleased
+	errReentrant       = errs.ErrReentrant
+	errClosed          = errs.ErrClosed
+	errQueueFull       = errs.ErrQueueFull
+	errLimit           = errs.ErrLimit
+	errInvalidArgument = errs.ErrInvalidArgument
+	errBroken          = errs.ErrBroken
+)
 
 // Error is the type of the errors that this package returns, and of the causes with which the contexts from Do and
 // Lock.Context end. Its message is a single line, in which a key is shortened to 256 bytes.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/redislock/redislock"
@@ -56,6 +57,24 @@ func ExampleLockManager_Break() {
 	// <nil>
 	// redislock: acquire "report": lock lost: lock broken: by "alice": it hangs
 	// true
+}
+
+// Locks reports keys with the prefix, and Break takes them without it.
+func ExampleLockManager_Prefix() {
+	client, closeAll := connect()
+	defer closeAll()
+	manager, _ := redislock.NewLockManager(client, redislock.WithPrefix("shop:lock:"))
+	defer manager.Close()
+	ctx := context.Background()
+
+	_, _ = manager.Acquire(ctx, "order:42", time.Hour)
+	for info, err := range manager.Locks(ctx, "order:*") {
+		if err == nil && len(info.Holders) > 0 {
+			err = manager.Break(ctx, strings.TrimPrefix(info.Key, manager.Prefix()), info.Holders[0].ID)
+		}
+		fmt.Println(info.Key, err)
+	}
+	// Output: shop:lock:order:42 <nil>
 }
 
 // A new version of a service takes over from the old one, ahead of all waiters.

@@ -35,8 +35,9 @@ func ExampleWithObserver() {
 func ExampleLockManager_Stats() {
 	client, closeAll := connect()
 	defer closeAll()
-	manager, _ := redislock.NewLockManager(client, redislock.WithClass(func(key string) string {
-		class, _, _ := strings.Cut(key, ":") // "order" of "order:42"
+	const prefix = "shop:lock:"
+	manager, _ := redislock.NewLockManager(client, redislock.WithPrefix(prefix), redislock.WithClass(func(key string) string {
+		class, _, _ := strings.Cut(strings.TrimPrefix(key, prefix), ":") // "order" of "shop:lock:order:42"
 		return class
 	}))
 	defer manager.Close()

@@ -3,8 +3,6 @@ package redislock_test
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/redislock/redislock"
@@ -34,18 +32,19 @@ func ExampleLockManager_DoAll() {
 func ExampleLockManager_LockAll() {
 	client, closeAll := connect()
 	defer closeAll()
-	manager, _ := redislock.NewLockManager(client)
+	manager, _ := redislock.NewLockManager(client, redislock.WithPrefix("shop:lock:"))
 	defer manager.Close()
 
-	lock := manager.LockAll(context.Background(), []string{"stock:9", "order:42"}, 10*time.Second)
+	keys := []string{"order:42", "stock:9"}
+	lock := manager.LockAll(context.Background(), keys, 10*time.Second)
 	defer lock.Unlock()
 	if result := lock.Wait(); !result.OK() {
 		fmt.Println("none acquired:", result.Err)
 		return
 	}
-	tokens := lock.Tokens()
-	for _, key := range slices.Sorted(maps.Keys(tokens)) {
-		fmt.Println(key, "fenced:", tokens[key] > 0)
+	tokens := lock.Tokens() // by the keys in Redis
+	for _, key := range keys {
+		fmt.Println(key, "fenced:", tokens[manager.Prefix()+key] > 0)
 	}
 	// Output:
 	// order:42 fenced: true
