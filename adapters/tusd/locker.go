@@ -30,12 +30,12 @@ type Locker struct {
 
 	// holds maps the ID of an upload to the *hold of the request that works on it. The store cannot tell requests
 	// apart, so a request stays here until Unlock and keeps the next one out, even if it has lost its lock.
-	holds sync.Map
+	holds *sync.Map
 }
 
 // New returns a Locker that uses manager. All instances need managers on the same Redis with the same prefix. The lock
 // keys begin with "tusd:".
-func New(manager *redislock.LockManager) *Locker { return &Locker{manager: manager} }
+func New(manager *redislock.LockManager) *Locker { return &Locker{manager, new(sync.Map)} }
 
 // UseIn registers this Locker with the composer, and wraps the composer's store so that a request that has lost its
 // lock cannot write. Call it last, after the store and its extensions are registered; otherwise writes are not checked,
