@@ -45,7 +45,9 @@ func (m *LockManager) ReleaseValue(ctx context.Context, key, value string) error
 }
 
 // BreakOption configures one call of Break.
-type BreakOption = manager.BreakOption
+type BreakOption = breakOption
+
+type breakOption = manager.BreakOption
 
 // WithBreakGrace keeps the key taken for d (0 or more) after the holder is notified, so that the holder can finish its
 // work. The key is handed over as soon as the holder unlocks, and after d at the latest. A quorum accepts only 0.

@@ -13,8 +13,14 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// Option configures a LockManager.
-type Option = lock.Option
+// These names keep internal packages out of the documentation.
+type (
+	managerOption = lock.Option
+	lockOption    = lock.LockOption
+)
+
+// Option configures a LockManager. The functions that return one are the only way to make it.
+type Option = managerOption
 
 // WithPrefix prepends prefix to every key that callers pass. The prefix is part of the key in Redis, so lock clients in
 // other languages must use it too. Prefix and key together have at most 1 MiB. Default: none.
@@ -150,7 +156,7 @@ func WithoutLocalHandover() Option {
 }
 
 // LockOption configures one acquisition.
-type LockOption = lock.LockOption
+type LockOption = lockOption
 
 // UntilUnlock, passed to WithAutoRenew, renews a lock without a time limit.
 const UntilUnlock time.Duration = math.MaxInt64
