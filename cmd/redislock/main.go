@@ -16,6 +16,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/redis/go-redis/v9/logging"
@@ -184,10 +185,14 @@ func failure(err error) error {
 	return &exit{code: codeUnreachable, err: withRemedy(err)}
 }
 
-// withRemedy names the permissions for a list of locks, which those for locking do not include.
+// withRemedy adds what to do about a missing permission.
 func withRemedy(err error) error {
-	if e, ok := as[*redislock.Error](err); ok && e.Op == "locks" && isDenied(err) {
+	switch e, ok := as[*redislock.Error](err); {
+	case !ok || !isDenied(err):
+	case e.Op == "locks":
 		return fmt.Errorf("%w; to list locks, the user needs +scan +getrange", err)
+	case strings.Contains(e.Err.Error(), "to access"): // a key, not a command
+		return fmt.Errorf("%w; if the user may only use keys with a prefix, add --prefix", err)
 	}
 	return err
 }

@@ -15,9 +15,9 @@ type right struct {
 	args []any
 }
 
-// rightsFor returns the rights that every user needs, and those that only some features need. The commands change
+// rightsFor returns the rights that every user needs, and those that leaders and lists need. The commands change
 // nothing but the scratch keys, which last for a minute at most.
-func rightsFor(scratch string) (needed, useful []right) {
+func rightsFor(scratch string) (needed, leading, listing []right) {
 	text, count, set, hash := scratch, scratch+":count", scratch+":set", scratch+":hash"
 	needed = []right{
 		{"+set", []any{"SET", text, "x", "PX", 60000}},
@@ -44,23 +44,25 @@ func rightsFor(scratch string) (needed, useful []right) {
 		{"+ping", []any{"PING"}},
 		{"+del", []any{"DEL", text, count, set}},
 	}
-	useful = []right{
+	leading = []right{
 		{"+hset", []any{"HSET", hash, "x", "y"}},
 		{"", []any{"PEXPIRE", hash, 60000}},
 		{"+hget", []any{"HGET", hash, "x"}},
 		{"+hgetall", []any{"HGETALL", hash}},
 		{"+hexists", []any{"HEXISTS", hash, "x"}},
 		{"+hmget", []any{"HMGET", hash, "x"}},
-		{"+getrange", []any{"GETRANGE", text, 0, 0}},
-		{"+scan", []any{"SCAN", 0, "COUNT", 1}},
 		{"", []any{"DEL", hash}},
 	}
-	return needed, useful
+	listing = []right{
+		{"+scan", []any{"SCAN", 0, "COUNT", 1}},
+		{"+getrange", []any{"GETRANGE", text, 0, 0}},
+	}
+	return needed, leading, listing
 }
 
 // rights tests the user's permissions.
 func (t trial) rights(ctx context.Context) {
-	needed, useful := rightsFor(t.scratch)
+	needed, leading, listing := rightsFor(t.scratch)
 	if t.poll.on() && !t.quorum {
 		needed = slices.DeleteFunc(needed, func(r right) bool { return slices.Contains([]string{"+time", "+publish", "+pubsub|numsub"}, r.name) })
 	}
@@ -106,7 +108,10 @@ func (t trial) rights(ctx context.Context) {
 	default:
 		t.add(t.name, check, good, "the user has the permissions that locks need")
 	}
-	if missing, err := lacks(useful...); err == nil && missing != nil {
-		t.add(t.name, check, warning, "to tell who leads, and for ls, top and serve, the user needs %s as well", strings.Join(missing, " "))
+	if missing, _ := lacks(leading...); missing != nil {
+		t.add(t.name, check, warning, "to tell others who leads, the user needs %s as well", strings.Join(missing, " "))
+	}
+	if missing, _ := lacks(listing...); missing != nil {
+		t.add(t.name, check, warning, "for ls, top and serve, the user needs %s as well", strings.Join(missing, " "))
 	}
 }

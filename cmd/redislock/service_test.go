@@ -120,9 +120,11 @@ func TestTheDocumentedUser(t *testing.T) {
 	next := s.start(t, "run", "app:key", "--", "cat", file)
 	awaitWaiter(t, client, "app:key")
 
-	refused := s.start(t, "ls")
-	refused.output(codeUnreachable)
-	require.Contains(t, refused.errOut.String(), "+scan +getrange")
+	for line, remedy := range map[string]string{"ls": "+scan +getrange", "inspect key": "--prefix", "try key true": "--prefix"} {
+		refused := s.start(t, strings.Fields(line)...)
+		refused.output(codeUnreachable)
+		require.Contains(t, refused.errOut.String(), remedy)
+	}
 	require.NoError(t, client.Do(t.Context(), "acl", "setuser", "locker", "+scan", "+getrange").Err())
 	require.NoError(t, client.Set(t.Context(), "data of another user", "x", 0).Err())
 	require.Regexp(t, `\napp:key .* 1 +\d+s\n$`, s.output(t, 0, "ls"))
