@@ -86,7 +86,7 @@ func TestEachRightIsNeeded(t *testing.T) {
 // or is for a feature of which the page says that it needs more.
 func TestNoScriptNeedsAnUnnamedRight(t *testing.T) {
 	further := map[string][]string{
-		"break.lua": {"+hget", "+hexists"}, "describe.lua": {"+hget", "+hset"}, "inspect.lua": {"+hgetall", "+zcard"},
+		"break.lua": {"+hget", "+hexists"}, "describe.lua": {"+hget", "+hset"}, "erase.lua": {"+hget"}, "inspect.lua": {"+hgetall", "+zrangebyscore"},
 		"leader.lua": {"+hmget"}, "proclaim.lua": {"+hget", "+hset", "+hexists"}, "ring.lua": {"+hgetall"}, "vote.lua": {"+info"},
 		"limit.lua": {"+persist"}, "sharing.lua": {"+zrangebyscore", "+info"},
 	}
