@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 )
 
 // charts are what there is to see.
@@ -177,4 +176,13 @@ func twoDigits(n float64) string {
 		return fmt.Sprintf("%.1f", n)
 	}
 	return thousands(n)
+}
+
+// goroutineHeads names the numbers of goroutines.
+func goroutineHeads() (heads []string) {
+	for _, n := range goroutines {
+		heads = append(heads, thousands(float64(n)))
+	}
+	heads[0] += " goroutine"
+	return heads
 }

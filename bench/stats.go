@@ -147,3 +147,14 @@ func (s samples) peers(scenario string) (names []string) {
 	}
 	return names
 }
+
+// ping returns what a PING took in a scenario, in us.
+func (s samples) ping(scenario string) float64 {
+	var values []float64
+	for _, one := range s {
+		if ping, ok := one.Figures["ping-us"]; ok && one.Scenario == scenario {
+			values = append(values, ping)
+		}
+	}
+	return summarize(values).median
+}
