@@ -129,7 +129,7 @@ func TestListOfCallsIsComplete(t *testing.T) {
 func TestNamedOptionsErrorsAndTestsExist(t *testing.T) {
 	const name = `((?:With|Without|Err|Test)[A-Z]\w*)`
 	word := regexp.MustCompile(`\b` + name)
-	known := map[string]bool{"WithDBStatement": true} // of redisotel
+	known := map[string]bool{"WithDBStatement": true, "WithHidePubSubChannelNames": true} // of redisotel
 	for _, f := range files(t, "*.go") {
 		for _, name := range find(word, f.text) {
 			known[name] = true
