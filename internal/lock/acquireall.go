@@ -162,6 +162,7 @@ func (l *Lock) waitFor(n int) (lost, reason error) {
 	if err != nil {
 		return nil, err
 	}
+	lastTry := l.lastTryAt(b.ctx)
 	table.Mu.Lock()
 	if b.ctx.Err() != nil {
 		table.Exit()
@@ -173,6 +174,7 @@ func (l *Lock) waitFor(n int) (lost, reason error) {
 	}
 	table.keep(b, n)
 	next := l.addPart(b.keys[n], false, secrets[0])
+	next.pollAt(lastTry)
 	table.Exit()
 	for {
 		select {

@@ -32,11 +32,16 @@ func (table *Table) Start(ctx context.Context, l *Lock, verb, name string, ttl t
 	}
 	l.TTL = max(l.TTL, l.Options.MinHold)
 	l.Value = l.Options.Value
+	var lastTry time.Time
+	if err == nil {
+		lastTry = l.lastTryAt(ctx)
+	}
 
 	table.Mu.Lock()
 	defer table.Exit()
 	l.counters = table.countersOf(class)
 	table.begin(l, secret, around, err)
+	l.pollAt(lastTry)
 }
 
 // prepare initializes an empty lock.

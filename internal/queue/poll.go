@@ -27,6 +27,9 @@ func (k *Backend) pollNow(ln *line) {
 	k.sendUnsent(ln, time.Now())
 }
 
+// PollNow implements lock.Poller.
+func (t *ticket) PollNow() { t.backend().pollNow(t.line) }
+
 // poll sends the try of the first waiter, if that is due.
 func (k *Backend) poll(ln *line, now time.Time) {
 	if w := ln.waitState; w != nil {
