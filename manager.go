@@ -59,7 +59,9 @@ func NewLockManager(client redis.UniversalClient, opts ...Option) (*LockManager,
 //     connections. If the nodes were merely too slow, Lock keeps trying for at least a second. The error matches no
 //     sentinel and includes each node's response. A call that has heard from a majority keeps trying until its context
 //     ends.
-//   - Nodes that are still needed for a majority get a third of the TTL to answer, at most a second; the others get a
+//   - A key counts as taken only if one holder has a majority. If every vote is split, a try fails after 5 s or its TTL,
+//     with an error that matches no sentinel and has no HeldError.
+//   - Nodes that can still decide a vote get a third of the TTL to answer, at most a second; the others get a
 //     tenth, at most 250 ms. A TTL below 100 ms therefore fails when the machines or the network are busy. Choose a TTL
 //     of ten round trips or more: the first call has to connect, which takes five.
 //

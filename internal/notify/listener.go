@@ -26,6 +26,7 @@ type listener struct {
 
 	requested bool // one attempt to connect is wanted, whether or not a lock is held
 	ready     bool // the manager's channel is confirmed
+	failed    bool // a connection, or an attempt to make one, has failed
 	probe     probe
 }
 
@@ -78,7 +79,10 @@ func (e *listener) Silent()         {}
 // Interrupted handles the failure of the connection.
 func (e *listener) Interrupted(error, bool) {
 	w := e.notifier
-	e.requested, e.ready = false, false
+	if e.ready {
+		w.backend.MayHaveRestarted(e.source)
+	}
+	e.requested, e.ready, e.failed = false, false, true
 	e.probe.awaited = 0
 	e.Reset()
 	e.DropWatches()
@@ -109,6 +113,9 @@ func (e *listener) Opened(channel string) error {
 		e.ready = true
 		e.beginProbing(time.Now())
 		w.catchUpAll()
+		if e.failed {
+			w.backend.MayHaveRestarted(e.source)
+		}
 	case channel == protocol.ChosenChannel:
 		for t := range w.AllHeld {
 			if t.HasChosenValue() {

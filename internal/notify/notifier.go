@@ -27,6 +27,9 @@ type Backend interface {
 	// WhoHolds calls tell, now or later, with the log attributes of the holder that a lease waits for.
 	WhoHolds(t *lock.Lease, now time.Time, tell func(args []any))
 
+	// MayHaveRestarted is told that the connection to a Source has failed, and again when it is back.
+	MayHaveRestarted(source int)
+
 	// Broken is told that an owner value of this manager was taken away. t is the lease that held it, or nil.
 	Broken(value string, t *lock.Lease)
 }
@@ -83,6 +86,11 @@ var plainErrors = Errors{
 
 // UseErrors sets how errors are made. It is called before the manager is used.
 func (w *Notifier) UseErrors(e Errors) { w.errors = e }
+
+// Hears reports whether the subscription to a Source works, so that a restart there would be noticed.
+func (w *Notifier) Hears(source int) bool {
+	return w.notices.listeners != nil && w.notices.listeners[source].ready
+}
 
 // Stop ends the timers that would keep a closed manager in memory.
 func (w *Notifier) Stop() {

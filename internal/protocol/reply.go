@@ -214,6 +214,7 @@ type VoteReply struct {
 
 	Token     int64  // set for Yes
 	Rival     string // set for Yes
+	Repeated  bool   // set for Yes: the key held the value before
 	Remaining time.Duration
 	Holder    string
 	Polled    bool          // set for Yes and No: see vote.lua
@@ -230,6 +231,7 @@ func DecodeVote(v any) (r VoteReply, err error) {
 		r.Verdict, r.Remaining, r.Holder, r.Polled = No, f.milliseconds(3), f.string(4), f.int(5) == 1
 	case 1:
 		r.Verdict, r.Token, r.Rival, r.Polled = Yes, f.int(3), f.string(4), f.int(5) == 1
+		r.Repeated = f.int(6) == 1
 	case 2:
 		r.Verdict, r.Uptime = None, f.milliseconds(3)*1000
 	default:

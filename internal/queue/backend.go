@@ -43,6 +43,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	}
 	k.sentinelPoll.needed = mayFollowSentinel(client)
 	k.fleet.sentinel, k.fleet.twoFences = server.OfSentinel(client)
+	k.sentinel.Init(&table.Base, client)
 	if err := k.checkReplicas(); err != nil {
 		return nil, err
 	}

@@ -54,8 +54,12 @@ func (s *shard) mayHaveMoved(o *op, err error) {
 		s.events.doubted = true
 	case server.MayBeReplaced(err):
 		s.doubt()
+		s.backend.sentinel.Suspect()
 	}
 }
+
+// MayHaveRestarted is told of a failed subscription for notices, which may be the only sign of a failover.
+func (k *Backend) MayHaveRestarted(int) { k.sentinel.Suspect() }
 
 // observe records a reading of the server's clock.
 func (s *shard) observe(sent, received time.Time, server time.Duration) {

@@ -25,6 +25,7 @@ func (a sender) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 			a.backend.noteWritten(o.ticket, true)
 		}
 	}
+	a.backend.sentinel.Suspect()
 	return a.HedgeBatch(b, now, func(o *op) int { return a.mostCopies(o, now) }, a.backend.submitCopy)
 }
 

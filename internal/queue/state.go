@@ -39,6 +39,7 @@ type Backend struct {
 	minHolds       minHolds
 	fleet          fleet
 	sentinelPoll   sentinelPoll
+	sentinel       server.SentinelWatch
 	ttlArg         any // the last TTL that was asked for
 
 	noEventsUntil time.Time // see suspend

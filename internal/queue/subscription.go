@@ -87,6 +87,7 @@ func (e *events) Interrupted(err error, first bool) {
 		return
 	}
 	k.topology.suspect(k)
+	k.sentinel.Suspect()
 	if k.polls() {
 		if !first || protocol.Classify(err) == protocol.Final {
 			e.suspend()

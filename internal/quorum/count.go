@@ -48,18 +48,17 @@ func Timeout(ttl time.Duration) time.Duration {
 	return min(max(ttl/10, min(ttl/3, 10*time.Millisecond)), MaxTimeout)
 }
 
-// patience returns how long a vote waits while too few nodes have answered for a majority. It is a third of the lease,
-// so that a lease of a few round trips is enough. For an extension it is a third of the remaining lease, which leaves
-// time for another try.
-func (c *Count) patience() time.Duration { return min(c.TTL/3, c.Left/3, MaxPatience) }
+// Patience returns how long an undecided vote waits for the nodes. It is a third of the lease, so that a lease of a few
+// round trips is enough. For an extension it is a third of the remaining lease, which leaves time for another try.
+func (c *Count) Patience() time.Duration { return min(c.TTL/3, c.Left/3, MaxPatience) }
 
-// IsPatient reports whether the vote should keep waiting for a majority. A majority that has agreed gets the same time
-// again to confirm the token.
+// IsPatient reports whether an undecided vote should keep waiting. A majority that has agreed gets the same time again
+// to confirm the token.
 func (c *Count) IsPatient(now time.Time) bool {
-	if sure, _ := c.Tally(); c.Agreed && sure < c.Majority {
-		return now.Sub(c.Began) < 2*c.patience()
+	if c.Agreed {
+		return now.Sub(c.Began) < 2*c.Patience()
 	}
-	return c.Answered() < c.Majority && now.Sub(c.Began) < c.patience()
+	return now.Sub(c.Began) < c.Patience()
 }
 
 // Tally returns how many nodes agree, including on the token, and how many are undecided.
@@ -140,8 +139,20 @@ func (c *Count) HasSilent() bool {
 func (c *Count) NoMajority(unreached func(node int) error) (reasons []error) {
 	text := fmt.Sprintf("no majority: %d of %d nodes answered", c.Answered(), len(c.Answers))
 	if c.HasSilent() {
-		text += fmt.Sprintf(" within %v, as a ttl of %v wants it", max(Timeout(c.TTL), c.patience()).Round(time.Millisecond), c.TTL)
+		text += fmt.Sprintf(" within %v, as a ttl of %v wants it", max(Timeout(c.TTL), c.Patience()).Round(time.Millisecond), c.TTL)
 	}
+	return c.withFailures(text, unreached)
+}
+
+// NoWinner says why nobody has won a vote to which a majority has answered. unreached is as for NoMajority.
+func (c *Count) NoWinner(unreached func(node int) error) (reasons []error) {
+	free, _ := c.Tally()
+	return c.withFailures(fmt.Sprintf("nobody has won the vote: the key was free on %d of %d nodes, and nobody is known to have a majority",
+		free, len(c.Answers)), unreached)
+}
+
+// withFailures returns text as an error, followed by the failure of each node.
+func (c *Count) withFailures(text string, unreached func(node int) error) (reasons []error) {
 	reasons = []error{errors.New(text)}
 	for i, a := range c.Answers {
 		err := a.Err

@@ -59,13 +59,14 @@ func TestPatience(t *testing.T) {
 	c.TTL, c.Left = 300*time.Millisecond, 300*time.Millisecond
 	require.True(t, c.IsPatient(c.Began.Add(99*time.Millisecond)))
 	require.False(t, c.IsPatient(c.Began.Add(100*time.Millisecond)))
+	c.Answers[1] = voteAgainst("a", 0)
+	require.True(t, c.IsPatient(c.Began.Add(99*time.Millisecond)), "the last node decides")
 	c.Answers[1] = voteFor(2)
-	require.False(t, c.IsPatient(c.Began), "enough have answered")
 	c.Agree()
 	require.True(t, c.IsPatient(c.Began.Add(199*time.Millisecond)))
 	require.False(t, c.IsPatient(c.Began.Add(200*time.Millisecond)))
 	c.Left = 30 * time.Millisecond
-	require.Equal(t, 10*time.Millisecond, c.patience())
+	require.Equal(t, 10*time.Millisecond, c.Patience())
 	require.Less(t, Timeout(time.Hour), time.Second)
 	require.Less(t, Timeout(5*time.Millisecond), 5*time.Millisecond)
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
-	"github.com/redislock/redislock/internal/quorum"
 	"github.com/redislock/redislock/internal/server"
 )
 
@@ -42,6 +41,8 @@ type Backend struct {
 	lines   map[string]*line // by key
 	named   lock.Names       // all leases, until they are gone
 	highest int64            // the highest token that was seen
+
+	sampling *time.Timer // runs sample; nil: it is not set
 }
 
 // New returns the backend of a table, which works through one client for each node.
@@ -116,6 +117,7 @@ func (k *Backend) Stop() {
 	for _, ln := range k.lines {
 		ln.stopTimer()
 	}
+	k.stopRestoring()
 }
 
 // configureNodes switches keyspace events on for KeyspaceRequired. A majority of nodes is enough, as it is for holding
@@ -138,7 +140,7 @@ func (k *Backend) configureNodes(majority int) error {
 // Load returns how many requests are kept, and how many nodes are away.
 func (k *Backend) Load(now time.Time) (requests, nodes int) {
 	for _, node := range k.Servers {
-		if node.IsAway(now, quorum.MaxTimeout) {
+		if node.isOut(now) {
 			nodes++
 		}
 	}

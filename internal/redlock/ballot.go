@@ -26,8 +26,10 @@ type ballot struct {
 	rounds int         // votes in a row to which no majority answered
 	since  time.Time   // when the first of those began
 	splits int         // votes in a row in which nobody had a majority
+	split  time.Time   // when the first of those began
 	known  bool        // a majority has answered once
 	gone   bool        // a node has lost the key since a majority confirmed the lock
+	check  *vote       // the last check: see restore.go
 	before *candidate  // an earlier lock with the same owner value and unanswered releases: see unreleased
 }
 
@@ -35,9 +37,11 @@ type ballot struct {
 type nodeState struct {
 	op          *op       // under way
 	next        *op       // to be sent once that is answered
+	asked       bool      // a vote has been answered or has failed
 	mayHold     bool      // the key may hold `value` there
 	votedAt     time.Time // when the vote was sent that the node last said yes to
 	doubt       time.Time // the same, if the node may have voted for another lock since the grant; otherwise zero
+	confirmed   time.Time // when the last vote or extension was sent that the node said yes to
 	value       any       // the owner value that was claimed with
 	lateRelease time.Time // until then, a release that was sent over a failed connection may still arrive
 	toRelease   bool      // the key is to be released as soon as nothing else is under way

@@ -67,6 +67,7 @@ func (t *candidate) Extend(ttl time.Duration, answer chan error) {
 // Lost lets the next waiter compete.
 func (t *candidate) Lost() {
 	k := t.line.backend
+	k.untrack(t)
 	if t.HasChosenValue() {
 		k.disown(t)
 	}
@@ -77,6 +78,7 @@ func (t *candidate) Lost() {
 // Release removes the owner value from every node that may have it, and lets the next waiter compete.
 func (t *candidate) Release(lock.State) {
 	k := t.line.backend
+	k.untrack(t)
 	k.cleanUp(t)
 	k.vacated(t)
 }
@@ -87,7 +89,12 @@ func (t *candidate) Progress() lock.Progress {
 }
 
 // Overdue returns why a TryLock had no answer in time.
-func (t *candidate) Overdue(within time.Duration) error { return server.Overdue(within, t.Failure()) }
+func (t *candidate) Overdue(within time.Duration) error {
+	if b := t.ballot; b != nil && b.splits > 0 && b.rounds == 0 {
+		return t.Failure() // the nodes do answer
+	}
+	return server.Overdue(within, t.Failure())
+}
 
 // giveUpUnreached fails a caller that could not connect to a majority in time, with the answers that it has so far.
 func giveUpUnreached(lease *lock.Lease) {

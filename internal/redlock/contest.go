@@ -28,9 +28,6 @@ const (
 	// subscribing is how long it may take to subscribe to a key's events. A waiter makes the others slow down for it
 	// only if it cannot hear releases for longer than that.
 	subscribing = 250 * time.Millisecond
-
-	// maxTrySplits is the number of votes without a winner after which TryLock gives up.
-	maxTrySplits = 3
 )
 
 func (k *Backend) contestOf(ln *line) *quorum.Contest {
@@ -41,14 +38,14 @@ func (k *Backend) contestOf(ln *line) *quorum.Contest {
 }
 
 // try lets a TryLock compete for a key that nobody waits for. It overtakes neither local waiters nor other managers
-// whose turn it is.
+// whose turn it is, but gives those no more than half of its time.
 func (k *Backend) try(t *candidate) {
 	ln, now := t.line, time.Now()
 	switch {
-	case ln.first() != nil, ln.contest != nil && ln.contest.Yield.After(t.AnswerBy()):
+	case ln.first() != nil:
 		k.notifier.Refuse(t.Lease, errs.ErrNotAcquired)
 	case ln.contest != nil && ln.contest.Yield.After(now):
-		k.retry(t, ln.contest.Yield)
+		k.retry(t, now.Add(min(ln.contest.Yield.Sub(now), t.AnswerBy().Sub(now)/2)))
 	default:
 		k.campaign(t)
 	}
@@ -86,6 +83,13 @@ func (k *Backend) compete(ln *line, at time.Time) {
 		k.setTimer(ln, now)
 	default:
 		k.campaign(t)
+	}
+}
+
+// PollNow lets the first waiter compete without waiting for its timer.
+func (t *candidate) PollNow() {
+	if ln := t.line; ln.Holder == nil {
+		ln.backend.compete(ln, ln.competeAt(time.Now()))
 	}
 }
 
@@ -151,6 +155,8 @@ func (k *Backend) elected(v *vote, now time.Time) {
 	case now.Before(validUntil):
 		b.won = v
 		t.Hold(v.Token, validUntil, now)
+		k.track(t)
+		k.sampleSoon()
 	case t.LateGrants() < server.MaxAttempts:
 		t.CountLateGrant()
 		k.releaseAll(t)
@@ -190,15 +196,18 @@ func (k *Backend) outvoted(v *vote, now time.Time) {
 	}
 	b.rounds, b.known = 0, true
 	ln.wasAnswered()
-	ln.FoundTaken(now)
 	holder, taken := v.Winner()
 	if taken {
+		ln.FoundTaken(now)
 		ln.Sees(holder, v.LeaseOf(holder), now)
 		b.splits = 0
+		if t.Failure() != nil {
+			t.SetFailure(nil)
+		}
 	} else {
-		b.splits++
+		t.nobodyWon(v, now)
 	}
-	if t.Try && (taken || b.splits >= maxTrySplits) {
+	if t.Try && (taken || ln.Holder != nil) {
 		k.notifier.Refuse(t.Lease, errs.ErrNotAcquired)
 		return
 	}
@@ -217,6 +226,19 @@ func (k *Backend) outvoted(v *vote, now time.Time) {
 		k.saw(c, holder, v, now)
 	}
 	k.retry(t, c.Learn(&v.Count, b.splits, k.heard(c), now))
+}
+
+// nobodyWon records a split vote. If votes stay split, the last holder is forgotten, so that no caller that gives up
+// is told that the key is taken.
+func (t *candidate) nobodyWon(v *vote, now time.Time) {
+	b := t.ballot
+	if b.splits++; b.splits == 1 {
+		b.split = v.Began
+	}
+	if now.Sub(b.split) > lock.LineMemory {
+		t.line.FoundTaken(time.Time{})
+	}
+	t.SetFailure(errs.Causes(v.NoWinner(v.unreached)...))
 }
 
 // saw records the holder that a vote has found, or made.

@@ -19,17 +19,18 @@ type extension struct {
 	candidate *candidate
 	ttl       time.Duration
 	answer    chan error // gets the outcome; nil for a renewal
+	isCheck   bool       // it only finds out which nodes have the lock: see restore.go
 	attempts  int
 }
 
 // voteOnExtension sends the extension to the nodes that have the lock. Another node may have the owner value too, but
 // not for long: it is about to release the value, or has it from another lock with the same value.
-func (k *Backend) voteOnExtension(o *extension) {
+func (k *Backend) voteOnExtension(o *extension) *vote {
 	v := k.newVote(o.candidate)
 	v.extension, v.ops = o, make([]*op, len(k.Servers))
 	for i, s := range k.Servers {
 		v.ops[i] = &op{
-			kind: opNodeExtend, candidate: o.candidate, vote: v, node: i, first: o.candidate.ballot.nodes[i].op == nil,
+			kind: opNodeExtend, candidate: o.candidate, vote: v, node: i, first: o.candidate.ballot.nodes[i].op == nil && !o.isCheck,
 			Attempt: server.Attempt{Hedge: &server.Hedge{N: 1}},
 		}
 		if !o.candidate.ballot.has(i) {
@@ -46,6 +47,7 @@ func (k *Backend) voteOnExtension(o *extension) {
 		}
 		k.submit(v.ops[i])
 	}
+	return v
 }
 
 // nodeExtended handles the answer of extend.lua.
@@ -71,6 +73,7 @@ func (k *Backend) nodeExtended(o *op, err error, now time.Time) {
 		*a = quorum.Answer{Verdict: protocol.Yes, Remaining: time.Duration(min(remaining, clock.MaxTTL.Milliseconds())) * time.Millisecond}
 	}
 	k.countExtension(o.vote, now)
+	k.checked(o, a.Verdict)
 }
 
 // trust records that a majority has held the lock continuously until the given time, which clears the nodes that were
@@ -111,12 +114,15 @@ func (k *Backend) countExtension(v *vote, now time.Time) {
 		yes += doubtful
 	}
 	switch {
+	case v.extension.isCheck:
+		if v.decided = yes >= need || undecided == 0; yes >= need {
+			b.trust(v.Began)
+		}
 	case yes >= need:
 		v.decided = true
 		b.trust(v.Began)
 		v.candidate.LoseIfExpired(now) // too late is too late, whoever has had it in between
 		v.candidate.ExtensionEnded(v.extension.answer, v.Began, remaining.Milliseconds(), nil, now)
-		k.askMissing(v.candidate)
 	case no >= need:
 		v.decided = true
 		v.candidate.ExtensionEnded(v.extension.answer, v.Began, -1, nil, now)

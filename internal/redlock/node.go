@@ -18,11 +18,14 @@ import (
 type node struct {
 	server.Server[*op]
 	backend *Backend
+	number  int // as logs and errors give it, from 1 on
 	events  events
+	health  health
+	restore restore
 }
 
 func (k *Backend) addNode(client redis.UniversalClient) *node {
-	s := &node{backend: k}
+	s := &node{backend: k, number: len(k.Servers) + 1}
 	s.Init(&k.Base, &k.Sending, s, client, client)
 	s.events.s = s
 	s.events.Init(k.keyspace, pubsub.Options{RTT: s.RTT(), Client: client, First: protocol.GrantChannel}, &s.events)

@@ -73,8 +73,8 @@ func (*votes) command(o *op, args []any, manager any, have *protocol.Loaded) []a
 		polls = t.line.backend.polls(ln, time.Now())
 	}
 	ttl := o.vote.ttlArg
-	if remaining := t.ValidUntil.Sub(o.Sent); t.State() == lock.Held && remaining > t.TTL { // it was extended
-		ttl = (remaining + t.line.backend.Drift(remaining)).Milliseconds()
+	if remaining := t.ValidUntil.Sub(o.Sent); t.State() == lock.Held { // the key is to end with those of the other nodes
+		ttl = max(remaining+t.line.backend.Drift(max(remaining, t.TTL)), 0).Milliseconds() + 1
 	}
 	var now time.Time
 	if t.line.backend.Opts.Poll > 0 {
@@ -94,7 +94,7 @@ func (*confirmations) command(o *op, args []any, _ any, have *protocol.Loaded) [
 
 func (*nodeExtensions) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
 	t, ttl := o.candidate, o.vote.extension.ttl
-	if o.vote.extension.answer == nil {
+	if e := o.vote.extension; e.answer == nil && !e.isCheck {
 		ttl = t.RenewalTTL(o.Sent)
 	}
 	return protocol.Extend{Key: t.line.lockArg, Value: t.valueArg, TTL: ttl}.Append(args, have)

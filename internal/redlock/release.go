@@ -49,7 +49,7 @@ func (k *Backend) nodeReleased(o *op, err error) {
 	switch {
 	case err != nil:
 		st.freed, st.err = releaseFailed, err
-		if k.Ended == nil || t.Token != 0 {
+		if (k.Ended == nil || t.Token != 0) && !k.Servers[o.node].health.reported {
 			k.Warn("release failed at a node, the lease has to run out",
 				"key", t.Key, "owner", ownvalue.ID(t.Value), "node", o.node+1, "error", err)
 		}

@@ -24,7 +24,6 @@ type vote struct {
 	candidate *candidate
 	ttlArg    any // the TTL in ms, as an argument of commands
 	decided   bool
-	again     bool // nodes that are missing have been asked again, or will be
 	swept     bool // an old connection has kept a node from answering
 	timer     *time.Timer
 
@@ -32,9 +31,6 @@ type vote struct {
 	extension *extension // whoever asked for it is told through this
 	ops       []*op      // by node
 }
-
-// askMissingAfter is when nodes that are missing are asked again.
-const askMissingAfter = 50 * time.Millisecond
 
 const (
 	// quorumDrift is what distlock deducts from a lease for the precision of expiry, in addition to 1 %.
@@ -44,15 +40,15 @@ const (
 	minQuorumTTL = 5 * time.Millisecond
 )
 
-// newVote begins a vote. Nodes that are away count as not answering from the start: the vote waits for them only if
-// there is no majority without them.
+// newVote begins a vote. Nodes that fail, or hang for longer than any vote waits, count as not answering from the
+// start: the vote waits for them only if there is no majority without them.
 func (k *Backend) newVote(t *candidate) *vote {
 	v := &vote{candidate: t, Count: quorum.Count{
 		Majority: k.majority, Answers: make([]quorum.Answer, len(k.Servers)), Began: time.Now(), TTL: t.TTL, Left: t.TTL,
 	}}
 	away := 0
 	for i, s := range k.Servers {
-		if s.IsAway(v.Began, quorum.Timeout(t.TTL)) {
+		if s.IsAway(v.Began, v.Patience()) {
 			away++
 			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errs.ErrNoAnswer}
 		}
@@ -104,14 +100,22 @@ func (k *Backend) nodeVoted(o *op, s *node, err error, now time.Time) {
 		}
 		st.mayHold = r.Verdict == protocol.Yes || r.Verdict == protocol.None && o.Uncertain
 		if r.Verdict == protocol.Yes {
-			st.votedAt, st.doubt = o.Sent, time.Time{}
+			st.votedAt, st.confirmed, st.doubt = o.Sent, o.Sent, time.Time{}
 			if v.Agreed && r.HasVoted(v.Token) {
 				st.doubt = now
 			}
 		}
 	} else {
 		st.mayHold = o.Uncertain
+		if v.Agreed && st.mayHold { // the token that would tell is lost
+			st.doubt = now
+		}
 	}
+	s.noteVote(o, err, now)
+	if r.Repeated && !st.asked {
+		s.warnOfAlias()
+	}
+	st.asked = true
 	v.Answers[o.node] = quorum.Answer{
 		Verdict: r.Verdict, Token: r.Token, Remaining: r.Remaining, Holder: r.Holder, Rival: r.Rival, Polled: r.Polled, Err: err,
 	}
@@ -136,9 +140,7 @@ func (k *Backend) nodeVoted(o *op, s *node, err error, now time.Time) {
 		k.confirmToken(v, o.node)
 	}
 	k.count(v, now)
-	if t.State() == lock.Held {
-		k.askMissingSoon(v)
-	}
+	k.track(t)
 }
 
 // count decides the vote for a lock if that can be done.
@@ -171,34 +173,6 @@ func (k *Backend) count(v *vote, now time.Time) {
 		v.decide()
 		v.timer.Stop()
 		k.outvoted(v, now)
-	}
-}
-
-// askMissingSoon schedules another request to the nodes that did not vote for a held lock, because one of the others may be
-// lost later. A node that refused may have had a value that was about to be released.
-func (k *Backend) askMissingSoon(v *vote) {
-	missing := false
-	for _, a := range v.Answers {
-		missing = missing || a.Verdict == protocol.No || a.Verdict == protocol.None
-	}
-	if !missing || v.again {
-		return
-	}
-	v.again = true
-	k.Mu.After(askMissingAfter, func() { k.askMissing(v.candidate) })
-}
-
-// askMissing asks the nodes that lack a held lock to vote for it.
-//
-// Invariant: somebody else can have been granted the lock in between only if a majority had lost it. In that case one
-// of the nodes asked has a higher token, and is in doubt until the others have confirmed the lock.
-func (k *Backend) askMissing(t *candidate) {
-	for i, s := range k.Servers {
-		st := &t.ballot.nodes[i]
-		if t.State() == lock.Held && !k.Closed() && st.op == nil && !st.mayHold && !t.ballot.excludes(i) && s.Backlog() == 0 {
-			st.next = &op{kind: opVote, candidate: t, vote: t.ballot.won, node: i, value: t.valueArg}
-			k.proceed(t, i)
-		}
 	}
 }
 
@@ -259,7 +233,7 @@ func (k *Backend) voteOverdue(v *vote) {
 	now := time.Now()
 	again := false
 	v.measure()
-	patient := v.IsPatient(now)
+	patient := !v.decided && v.IsPatient(now)
 	for i := range k.Servers {
 		o := v.outstanding(i)
 		if o != nil && (patient || k.isBusy(o, now) && now.Sub(v.Began) < v.candidate.TTL/2) {
@@ -315,8 +289,11 @@ func (k *Backend) isBusy(o *op, now time.Time) bool {
 // noMajority says why too few nodes have answered.
 func (v *vote) noMajority() error {
 	v.measure()
-	return errs.Causes(v.NoMajority(func(node int) error { return v.candidate.ballot.nodes[node].unreached })...)
+	return errs.Causes(v.NoMajority(v.unreached)...)
 }
+
+// unreached returns why a node could not be connected to, or nil.
+func (v *vote) unreached(node int) error { return v.candidate.ballot.nodes[node].unreached }
 
 // propose returns a token that all nodes can usually accept: above every token seen, and not below any server's clock.
 func (k *Backend) propose(now time.Time) int64 {

@@ -75,7 +75,9 @@ func (q *stillQuorum) answer(node int, o *op, reply any) {
 	o.kind.complete(q.Backend, o, q.Servers[node], nil, time.Now())
 }
 
-func agrees(token int64) any { return []any{int64(1), "1795315007", "927870", token, "", int64(0)} }
+func agrees(token int64) any {
+	return []any{int64(1), "1795315007", "927870", token, "", int64(0), int64(0)}
+}
 
 var refuses any = []any{int64(0), "1795315007", "927870", int64(60000), "another", int64(0)}
 

@@ -9,10 +9,10 @@
 --       7 'foreign' if the caller cannot have put the owner value in the key, so that a match
 --         is another holder that uses the same value; else nothing or ''
 --       8 with WithPolling, the caller's clock in us, for a server that hides its own; else nothing
--- Reply {1, seconds, microseconds, token, rival, poll}: yes, the key holds the
+-- Reply {1, seconds, microseconds, token, rival, poll, repeated}: yes, the key holds the
 --       value, for ttl from now or longer; rival is the id of the manager that
 --       was refused last, '' if none was refused recently; poll is 1 if a polling
---       manager was refused recently, else 0
+--       manager was refused recently, else 0; repeated is 1 if the key held the value before
 --       {0, seconds, microseconds, lease, holder, poll}: no, the key holds another value
 --       for `lease` more ms (-1: no expiry)
 --       {2, seconds, microseconds, uptime}: no vote, the server was started only
@@ -63,4 +63,4 @@ if token < now - (last > 0 and 10000000 or 0) then
   token = now
 end
 redis.call('SET', KEYS[2], string.format('%.0f', token), 'PX', '86400000') -- a day
-return {1, time[1], time[2], token, values[3] or '', poll}
+return {1, time[1], time[2], token, values[3] or '', poll, holder and 1 or 0}

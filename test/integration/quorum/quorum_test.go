@@ -199,7 +199,7 @@ func TestQuorumTieIsSettled(t *testing.T) {
 	m := ns.Manager()
 	ns.Set("key", "foreign", time.Minute, 1)
 	_, err := m.TryLock(ctx, "key", time.Minute)
-	require.ErrorIs(t, err, redislock.ErrNotAcquired)
+	require.ErrorContains(t, err, "nobody has won the vote")
 	require.NoError(t, ns.Direct[1].PExpire(ctx, "key", 300*time.Millisecond).Err())
 	require.NoError(t, harness.Acquire(t, m, "key", time.Minute).Unlock(), "when the other's key has gone")
 
@@ -230,7 +230,7 @@ func TestQuorumMinorityOfTheSameValueIsAnothers(t *testing.T) {
 	m := ns.Manager()
 	ns.Set("key", "worker-1", time.Minute, 0)
 	_, err := m.TryLock(ctx, "key", time.Minute, redislock.WithValue("worker-1"))
-	require.ErrorIs(t, err, redislock.ErrNotAcquired)
+	require.ErrorContains(t, err, "nobody has won the vote")
 	require.NoError(t, ns.Direct[0].Del(ctx, "key").Err())
 	harness.Eventually(t, "what the attempt got is given back", func() bool { return ns.Holders("key", "worker-1") == 0 })
 	l, err := m.TryLock(ctx, "key", time.Minute, redislock.WithValue("worker-1"))

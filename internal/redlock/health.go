@@ -1,0 +1,51 @@
+package redlock
+
+import (
+	"log/slog"
+	"strconv"
+	"time"
+
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/quorum"
+)
+
+// A quorum keeps working without its reserve, so no caller learns that it is gone. This file tells the operator.
+
+// health records whether a node takes part in votes.
+type health struct {
+	failingSince time.Time // zero: it has answered its last vote with yes or no
+	reported     bool      // that was logged
+}
+
+// reportAfter is how long a node may fail to vote before that is logged, unless waiting is unlikely to help.
+const reportAfter = 2 * time.Second
+
+// noteVote records the outcome of a vote at the node. err is nil for a yes or a no.
+func (s *node) noteVote(o *op, err error, now time.Time) {
+	h := &s.health
+	if code, _ := protocol.Answered(err); err == nil || code == "WRONGTYPE" { // that is about the key
+		*h = health{}
+		return
+	}
+	if h.failingSince.IsZero() {
+		h.failingSince = now
+	}
+	lasting := o.Failure == protocol.Final || o.Failure == protocol.Replica || now.Sub(h.failingSince) >= reportAfter
+	if k := s.backend; lasting && !k.Closed() && !s.HasEnded() {
+		h.reported = true
+		k.AlertLater(slog.LevelWarn, strconv.Itoa(s.number), "a node does not vote: the quorum can lose one node fewer",
+			"node", s.number, "error", err)
+	}
+}
+
+// isOut reports whether the node is unreachable, long overdue, or refuses to vote.
+func (s *node) isOut(now time.Time) bool {
+	return s.IsAway(now, quorum.MaxTimeout) || !s.health.failingSince.IsZero()
+}
+
+// warnOfAlias is called when the node had a lock's owner value before it was first sent there. The value must have come
+// by way of another node's address.
+func (s *node) warnOfAlias() {
+	s.backend.AlertLater(slog.LevelError, "", "two nodes of the quorum are the same server: its failure can stop locking, "+
+		"and its restart can give a lock to two holders", "node", s.number)
+}
