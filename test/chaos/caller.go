@@ -55,6 +55,8 @@ type acquisition struct {
 	key   string
 	ttl   time.Duration
 	renew bool
+
+	byValue bool // it is released with ReleaseValue
 }
 
 func (a *acquisition) add(e history.Event) {
@@ -94,6 +96,12 @@ func (c *caller) acquire(op string) {
 	if a.renew {
 		options = append(options, redislock.WithAutoRenew(5*a.ttl))
 	}
+	all := c.worker.Available && method == "try" && c.chance(50)
+	if c.worker.Available && !all {
+		if a.byValue = c.chance(15); c.chance(30) {
+			options = append(options, redislock.WithLinger(5*time.Millisecond))
+		}
+	}
 	a.add(history.Event{Kind: history.Call, Method: method, Manager: c.at, TTL: int64(a.ttl), Renew: a.renew})
 	switch method {
 	case "lock":
@@ -108,7 +116,7 @@ func (c *caller) acquire(op string) {
 		}
 		a.use(lock)
 	case "try":
-		lock, err := c.manager.TryLock(ctx, a.key, a.ttl, options...)
+		lock, err := a.try(ctx, all, options...)
 		if err != nil {
 			a.countFailed(err)
 			return
@@ -140,6 +148,10 @@ func (a *acquisition) use(lock *redislock.Lock) {
 		<-lock.Done() // forgot to unlock: the lease has to end
 		return
 	}
+	if a.byValue {
+		a.releaseValue(lock)
+		return
+	}
 	a.unlock(lock)
 }
 
@@ -149,8 +161,8 @@ func (a *acquisition) countFailed(err error) {
 
 func (a *acquisition) granted(lock *redislock.Lock) {
 	valid := history.Monotonic(lock.ValidUntil())
-	e := history.Event{Kind: history.Granted, Token: lock.Token(), ValidUntil: valid}
-	if value := inside.ValueOf(lock); value != a.op {
+	e := history.Event{Kind: history.Granted, Token: lock.Tokens()[a.key], ValidUntil: valid}
+	if value := inside.ValueOf(lock); value != a.op && !a.worker.Available { // a key that lingers keeps its value
 		e.Value = value
 	}
 	a.add(e)
@@ -213,9 +225,10 @@ func (a *acquisition) write(lock *redislock.Lock) {
 	if lock.Err() != nil {
 		return
 	}
-	a.add(history.Event{Kind: history.Write, Token: lock.Token()})
-	accepted, err := a.resource.write(request{Key: a.key, Op: a.op, Token: lock.Token()})
-	a.add(history.Event{Kind: history.Written, Token: lock.Token(), Accepted: accepted, Err: message(err)})
+	token := lock.Tokens()[a.key]
+	a.add(history.Event{Kind: history.Write, Token: token})
+	accepted, err := a.resource.write(request{Key: a.key, Op: a.op, Token: token})
+	a.add(history.Event{Kind: history.Written, Token: token, Accepted: accepted, Err: message(err)})
 }
 
 func (a *acquisition) unlock(lock *redislock.Lock) {

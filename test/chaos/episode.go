@@ -115,7 +115,9 @@ func (e *episode) run(hurt time.Duration) (out outcome, err error) {
 		time.Sleep(time.Second)
 		e.tellWorkers("stop")
 		e.checkQuiet()
-		hurt = 0 // once, since a second time may undo the first
+	}
+	if e.fault.rests || e.fault.once {
+		hurt = 0 // a second time may undo the first
 	}
 	for begun := time.Now(); time.Since(begun) < hurt || !e.hasHurt() && time.Since(begun) < hurt+patience; {
 		e.fault.inject(e)
@@ -172,6 +174,12 @@ func (e *episode) run(hurt time.Duration) (out outcome, err error) {
 	e.checkLeases(out.events)
 	out.judged = e.judged
 	out.records, err = e.site.end(ttls(out.events))
+	if e.fault.available {
+		out.records = nil
+		for _, key := range e.site.keys() {
+			out.records = append(out.records, record{keys: []string{key}})
+		}
+	}
 	return out, err
 }
 

@@ -37,6 +37,8 @@ type fault struct {
 	replicated   bool          // the managers use WithReplicas
 	forgets      bool          // all leases last about commonTTL, and most holders never unlock
 	quitters     bool          // callers join the parked waiters' lines all the time, and leave again
+	available    bool          // the episode checks availability: see availability.go
+	once         bool          // it is injected once, however long the episode is
 	parkedTTL    time.Duration // of the parked waiters, if not a day
 	inject       func(*episode)
 	atTurns      func(*episode) // what goes wrong as the parked waiters have their turns, see turns.go; not on a quorum
@@ -55,7 +57,9 @@ const (
 
 // besides reports whether the episode includes readers, permits and several keys. A quorum has no readers or permits,
 // and where Redis loses data they have only the guarantees that all locks have.
-func (f fault) besides() bool { return f.on != quorum && f.second == check.SecondClass{} }
+func (f fault) besides() bool {
+	return f.on != quorum && !f.available && f.second == check.SecondClass{}
+}
 
 // kinds are those of sites, and how the names of faults on them begin.
 var kinds = []struct{ kind, prefix string }{
@@ -112,14 +116,16 @@ func faults() (all []fault) {
 				fault{name: "messages as late as a lease", forgets: true, inject: lateMessages},
 			)
 		}
-		own = append(own, fault{name: "all of these, two at a time", inject: func(e *episode) {
+		twoAtATime := func(e *episode) {
 			var both sync.WaitGroup
 			for range 2 {
 				one := mixed[e.below(int64(len(mixed)))]
 				both.Go(func() { one.inject(e) })
 			}
 			both.Wait()
-		}})
+		}
+		own = append(own, fault{name: "all of these, two at a time", inject: twoAtATime})
+		own = append(own, availability(on.kind, twoAtATime)...)
 		switch on.kind {
 		case single:
 			own = append(own,

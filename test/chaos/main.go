@@ -172,6 +172,11 @@ func attack(f fault, seed uint64, beside int, dir string, hurt time.Duration) (r
 	}
 	r := row{fault: f, injected: out.injected, broken: out.broken, report: out.judged}
 	var tales []string
+	if f.available {
+		r.add(check.Availability(check.Input{Events: slices.DeleteFunc(slices.Clone(out.events), func(e history.Event) bool {
+			return e.Key != "" && !strings.HasPrefix(e.Key, availablePrefix)
+		})}), 0)
+	}
 	for i, one := range out.records {
 		in := check.Input{
 			Events: about(one.keys, out.events), Entries: one.entries, WallMinusMono: wallMinusMono, MaxTTL: maxTTL,

@@ -46,7 +46,9 @@ func parkedOf(key string) string { return "{" + key + "}-parked" }
 
 // parks reports whether the episode has parked waiters. If Redis forgets their line without a sign, they may rightly
 // wait until the lease ends.
-func (f fault) parks() bool { return f.second == check.SecondClass{} || f.second.Failover || f.rests }
+func (f fault) parks() bool {
+	return !f.available && (f.second == check.SecondClass{} || f.second.Failover || f.rests)
+}
 
 // park waits for one turn, as the nth waiter of its manager, and asks again whenever a fault makes it fail.
 func (w *worker) park(ctx context.Context, manager *redislock.LockManager, at int, key string, nth int) {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/test/chaos/check"
 	"github.com/redislock/redislock/test/chaos/history"
 )
 
@@ -79,6 +80,12 @@ func (e *episode) startWorker(slot int) error {
 		load.Keyspace = slices.Repeat([]redislock.KeyspaceMode{redislock.KeyspaceOff}, managers)
 		if e.fault.listeners == oneManager && slot == 0 {
 			load.Keyspace[0] = redislock.KeyspaceAuto
+		}
+	}
+	if load.Available = e.fault.available; load.Available {
+		load.Callers, load.Polls = 1, slot > 0
+		if e.fault.second != (check.SecondClass{}) { // without the append-only file, a second holder cannot be judged
+			load.Callers = 0
 		}
 	}
 	if e.fault.sparse {

@@ -43,7 +43,9 @@ type workload struct {
 	Parks    bool  // see parked.go
 	CrashAt  int64 // kill -9 of itself at this step of the conversation with Redis; 0: never
 
-	Quitters, Forgets, Replicated bool // see fault
+	Quitters, Forgets, Replicated, Available bool // see fault
+
+	Polls bool // the second manager uses WithPolling
 
 	ParkedTTL  time.Duration            // the shortest that a parked waiter asks for
 	ParkedHold time.Duration            // how long a parked waiter holds its key
@@ -100,6 +102,9 @@ func runWorker(load workload) error {
 		if load.Replicated {
 			options = append(options, redislock.WithReplicas(1, minTTL/2))
 		}
+		if load.Polls && m == 1 {
+			options = append(options, redislock.WithPolling(20*time.Millisecond))
+		}
 		manager, err := manage(own, options...)
 		if err != nil {
 			return err
@@ -121,6 +126,12 @@ func runWorker(load workload) error {
 			if load.Quitters {
 				running.Go(func() { w.quit(manager, m, key) })
 			}
+		}
+		if load.Available {
+			keeper := &caller{worker: w, manager: manager, at: m, name: fmt.Sprintf("%s/%d/keeps", load.Name, m)}
+			trier := &caller{worker: w, manager: manager, at: m, name: fmt.Sprintf("%s/%d/tries", load.Name, m), rng: rand.New(rand.NewPCG(rng.Uint64(), 0))}
+			running.Go(keeper.keep)
+			running.Go(trier.tryInRounds)
 		}
 		// Callers who want the same pass locks on among themselves, but for those of a quorum.
 		alike, callers := m%2 == 0 && len(own) == 1 && !load.Forgets, load.Callers
@@ -181,6 +192,9 @@ func (w *worker) connect(o redis.UniversalOptions) (all []redis.UniversalClient)
 	switch w.Reach.Kind {
 	case sentinel:
 		o.Addrs, o.MasterName = w.Reach.Addrs, redisserver.MasterName
+		if w.Available { // all use one Sentinel, with the options that docs/failover.md asks for
+			o.Addrs, o.DialTimeout, o.ReadTimeout, o.MaxRetries = o.Addrs[:1], 0, time.Second, -1
+		}
 		return []redis.UniversalClient{redis.NewFailoverClient(o.Failover())}
 	case cluster:
 		o.Addrs = w.Reach.Addrs

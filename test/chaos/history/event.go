@@ -61,6 +61,7 @@ const (
 	Stopped Kind = "stopped" // a process, with SIGSTOP: Process
 	Resumed Kind = "resumed" // a process, with SIGCONT: Process
 	Fault   Kind = "fault"   // anything done to Redis or the network: Name
+	Outage  Kind = "outage"  // no master, or no majority, may have been reachable for Took before this moment
 	Healed  Kind = "healed"  // no fault is in force from here on
 )
 
@@ -219,6 +220,9 @@ func Sentinels(err error) string {
 		if errors.Is(err, one.err) {
 			names = append(names, one.name)
 		}
+	}
+	if errors.As(err, new(*redislock.HeldError)) {
+		names = append(names, "taken")
 	}
 	return strings.Join(names, " ")
 }
