@@ -4,6 +4,7 @@ package adaptertest
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -111,4 +112,27 @@ func SplitQuorum(t testing.TB, keys ...string) *redislock.LockManager {
 	}
 	manager, err := redislock.NewQuorumManager(clients)
 	return closedWith(t, manager, err)
+}
+
+// RequireNothingKept ends an adapter's hold on a key in each way: by a release, a loss and an outage, and with a lock
+// that was refused. It fails the test unless remembered returns 0 afterwards. It must run in a synctest bubble.
+func RequireNothingKept(t *testing.T, locks *redislocktest.Manager, key string, lock func() (unlock func(), err error), remembered func() int) {
+	t.Helper()
+	for name, meanwhile := range map[string]func(){"release": func() {}, "loss": func() { locks.Lose(key) }, "outage": locks.Down} {
+		unlock, err := lock()
+		if err != nil || remembered() != 1 {
+			t.Fatalf("before the %s, %d keys are remembered: %v", name, remembered(), err)
+		}
+		meanwhile()
+		time.Sleep(time.Minute)
+		if unlock(); remembered() != 0 {
+			t.Errorf("after the %s, the key is remembered", name)
+		}
+		locks.Up()
+		time.Sleep(time.Minute)
+	}
+	locks.Hold(key, time.Hour)
+	if _, err := lock(); err == nil || remembered() != 0 {
+		t.Errorf("after a refusal, %d keys are remembered: %v", remembered(), err)
+	}
 }
