@@ -4,7 +4,7 @@ project_name: redislock
 
 before:
   hooks:
-    - go run . man manual/man1
+    - go run -ldflags=-X=main.releasedAs=v{{ .Version }} . man manual/man1
     - sh -c 'for shell in bash zsh fish; do go run . completion $shell >manual/redislock.$shell || exit; done'
 
 git:

@@ -132,7 +132,9 @@ exits by itself, lead exits with the same code. If Redis cannot be reached, it k
 					var outcome error
 					err := m.Lead(ctx, j.key, j.ttl, func(term context.Context) error {
 						outcome = j.run(redislock.FromContext(term))
-						if !errors.Is(outcome, errTermOver) {
+						if errors.Is(outcome, errTermOver) {
+							a.warn(outcome) // the library logs nothing if the lease was only about to end
+						} else {
 							stop(outcome) // do not run it again, even if the lock turns out to have been lost
 						}
 						return nil

@@ -245,6 +245,7 @@ func TestLeadRunsItsCommandWhileItLeads(t *testing.T) {
 	eventually(t, func() bool { return client.ZCard(t.Context(), "redislock:queue:{key}").Val() == 1 }, "it waits")
 	first.signal(syscall.SIGTERM)
 	require.Equal(t, codeSignal+int(syscall.SIGTERM), first.code())
+	require.Contains(t, first.errOut.String(), `the command was terminated: "key"`)
 	require.Greater(t, second.line(), again)
 	require.Equal(t, 5, second.code())
 	require.True(t, free(t, client, "key"))
