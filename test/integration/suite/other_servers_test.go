@@ -53,10 +53,17 @@ func at(t *testing.T, addr string) *topology {
 	return on
 }
 
+// Its scripts cannot count subscribers, and it has no keyspace events.
 func TestOtherServerKvrocks(t *testing.T) {
+	var names []string
+	for _, s := range suite {
+		if s.name != "DeadWaiters" && s.name != "DeletionIsTold" {
+			names = append(names, s.name)
+		}
+	}
 	at(t, startOther(t, "kvrocks", "-c", func(port, dir string) string {
 		return fmt.Sprintf("bind 127.0.0.1\nport %s\ndir %s\n", port, dir)
-	})).run(t)
+	})).runOnly(t, names...)
 }
 
 func TestOtherServerHAProxy(t *testing.T) {
