@@ -42,6 +42,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 		},
 	}
 	k.sentinelPoll.needed = mayFollowSentinel(client)
+	k.hasUser = server.HasUser(client)
 	k.fleet.sentinel, k.fleet.twoFences = server.OfSentinel(client)
 	k.sentinel.Init(&table.Base, client)
 	if err := k.checkReplicas(); err != nil {

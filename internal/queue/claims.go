@@ -27,21 +27,22 @@ func (s *shard) couldTakeClaims(b *batch) bool {
 type identity struct {
 	known     bool
 	inOrder   bool      // it runs the commands of a pipeline one after another
-	infoless  bool      // the user may not run INFO, so HELLO is asked
+	refused   bool      // it has refused the first of the two questions
 	notBefore time.Time // of the next question
 }
 
 // askIdentityAgain is the pause after a question without an answer. A proxy may hang up on it.
 const askIdentityAgain = 10 * time.Second
 
-// askIdentity adds the question what the server is to a batch that has a script in place of a claim.
+// askIdentity adds the question what the server is to a batch that has a script in place of a claim. INFO
+// tells more than HELLO, but an ACL user may lack the right, and each denial shows in the server's ACL LOG.
 func (s *shard) askIdentity(b *batch) {
 	id := &s.identity
 	if id.known || b.Began.Before(id.notBefore) || !s.couldTakeClaims(b) {
 		return
 	}
 	id.notBefore = b.Began.Add(askIdentityAgain)
-	if id.infoless {
+	if s.backend.hasUser != id.refused {
 		b.identity = b.add(append(b.args, "hello"))
 	} else {
 		b.identity = b.add(append(b.args, "info", "server"))
@@ -52,12 +53,13 @@ func (s *shard) askIdentity(b *batch) {
 func (id *identity) hear(cmd pipeline.Command) {
 	err := cmd.Err()
 	switch failure := protocol.Classify(err); {
-	case !id.infoless && protocol.IsForbidden(err, ""):
-		*id = identity{infoless: true}
+	case failure == protocol.Final && !id.refused && (cmd.Name() == "hello" || protocol.IsForbidden(err, "")): // Redis 6.0 has no bare HELLO
+		*id = identity{refused: true}
 	case failure == protocol.Success:
-		// Dragonfly spreads a pipeline over its threads. A proxy that answers INFO by itself names no version of Redis.
+		// Dragonfly spreads a pipeline over its threads. A proxy that answers by itself names no version of Redis, and no role.
 		text := fmt.Sprint(cmd.Val())
-		id.known, id.inOrder = true, !strings.Contains(text, "dragonfly_version") && (id.infoless || strings.Contains(text, "redis_version:"))
+		isRedis := strings.Contains(text, "redis_version:") || cmd.Name() == "hello" && strings.Contains(text, "role")
+		id.known, id.inOrder = true, isRedis && !strings.Contains(text, "dragonfly_version")
 	case failure == protocol.Final:
 		id.known, id.inOrder = true, err.Error() == "section (server) is not supported" // miniredis
 	case failure != protocol.Unanswered:

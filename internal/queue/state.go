@@ -26,7 +26,8 @@ type Backend struct {
 	client   redis.UniversalClient
 	notifier *notify.Notifier
 	keyspace keyspace.Settings
-	idArg    any // the manager's id, as an argument of commands
+	hasUser  bool // the client logs in as an ACL user
+	idArg    any  // the manager's id, as an argument of commands
 
 	// The rest is guarded by the manager's mutex.
 	topology       topology

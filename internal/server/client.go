@@ -114,6 +114,21 @@ func OfSentinel(client redis.UniversalClient) (follows, asCluster bool) {
 	return false, false
 }
 
+// HasUser reports whether a client may log in as another user than the default one.
+func HasUser(client redis.UniversalClient) bool {
+	for c := range layers(client) {
+		switch c := c.(type) {
+		case interface{ Options() *redis.Options }:
+			o := c.Options()
+			return o.Username != "" || o.CredentialsProvider != nil || o.CredentialsProviderContext != nil || o.StreamingCredentialsProvider != nil
+		case interface{ Options() *redis.ClusterOptions }:
+			o := c.Options()
+			return o.Username != "" || o.CredentialsProvider != nil || o.CredentialsProviderContext != nil || o.StreamingCredentialsProvider != nil
+		}
+	}
+	return false
+}
+
 // ClusterIn returns the cluster client that client is or embeds, or nil.
 func ClusterIn(client redis.UniversalClient) Cluster {
 	for c := range layers(client) {

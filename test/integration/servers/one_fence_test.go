@@ -108,9 +108,9 @@ func TestClaimsAreSentOnlyWherePipelinesRunInOrder(t *testing.T) {
 		claims      bool
 	}{
 		"Redis":                  {claims: true},
-		"Redis without INFO":     {info: forbidden, hello: saying("server redis"), claims: true},
+		"Redis without INFO":     {info: forbidden, hello: saying("server redis role master"), claims: true},
 		"Dragonfly":              {info: saying("redis_version:7.4.0\r\ndragonfly_version:df-v1.40.1\r\n")},
-		"Dragonfly without INFO": {info: forbidden, hello: saying("server redis dragonfly_version df-v1.40.1")},
+		"Dragonfly without INFO": {info: forbidden, hello: saying("server redis dragonfly_version df-v1.40.1 role master")},
 		"a proxy":                {info: saying("# Proxy\r\nVersion:1.0\r\n")},
 		"a proxy without INFO":   {info: harness.Answering("ERR unknown command 'info'")},
 	} {
@@ -129,6 +129,16 @@ func TestClaimsAreSentOnlyWherePipelinesRunInOrder(t *testing.T) {
 		require.Equal(t, c.claims, claims.Load() > 0, name)
 		require.Equal(t, int32(1), questions.Load(), name)
 	}
+}
+
+// HELLO needs no right.
+func TestClaimsNeedNoRightToINFO(t *testing.T) {
+	harness.Parallel(t)
+	server := redistest.Start(t)
+	requireRising(t, "key", harness.NewManager(t, harness.ACLClient(t, server, []string{"~*", "&*", "+@all", "-info"})))
+	admin := server.Client(nil)
+	require.Contains(t, admin.Info(ctx, "commandstats").Val(), "cmdstat_incrby:")
+	require.Empty(t, admin.ACLLog(ctx, 10).Val())
 }
 
 func TestSentinelClientsOfBothKindsClusterAndPlainShareTokens(t *testing.T) {
