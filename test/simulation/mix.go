@@ -171,16 +171,16 @@ func (m *mix) end() {
 	for _, s := range m.services[1:] {
 		m.stop(s, 0)
 	}
-	time.Sleep(25 * time.Hour)
+	time.Sleep(time.Hour) // no longer, as a client dials a dead server every second
 	for _, s := range m.services {
 		if stats := uses(s.manager.Stats)(); stats.Waiting != 0 || stats.Held != 0 {
-			m.violation("stats: %s counts %d waiters and %d holders a day after Close", s, stats.Waiting, stats.Held)
+			m.violation("stats: %s counts %d waiters and %d holders an hour after Close", s, stats.Waiting, stats.Held)
 		}
 		for _, client := range s.clients {
 			_ = client.Close()
 		}
 	}
-	time.Sleep(time.Hour)
+	time.Sleep(25 * time.Hour)
 	m.locked(func() {
 		for _, s := range m.masters {
 			for _, key := range s.store.keys() {
