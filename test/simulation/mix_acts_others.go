@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/redislock/redislock"
@@ -163,33 +164,64 @@ func (a *actor) releaseByValue() {
 	a.exclusive(mainKey, func(c *claim) redislock.LockOption {
 		c.chosen = true
 		value := "value-of-" + c.name
-		a.releaseElsewhere(c, 2*a.mix.pace, func() string { return value })
+		a.releaseElsewhere(c, mainKey, 2*a.mix.pace, func() string { return value })
 		return redislock.WithValue(value)
 	})
 }
 
-// releaseSeenValue takes locks that may be passed on in memory. Any service may release the value of the first, which it
-// asks for while that waits, while it is held, or afterwards.
-func (a *actor) releaseSeenValue() {
-	c, ctx, lingers := a.claim("Lock", mainKey), context.Background(), a.oneIn(2)
-	c.ttl = a.mix.scale
+// releaseAtWork has a key released by its value while the holder works, without renewing.
+func (a *actor) releaseAtWork() {
+	key, ctx := a.ownKey(), context.Background()
+	c := a.claim("Acquire", key)
+	c.ttl = 2 * a.mix.scale
 	var opts []redislock.LockOption
-	if lingers {
-		opts = append(opts, a.lingering(c))
+	if c.chosen = a.oneIn(2); c.chosen {
+		opts = append(opts, redislock.WithValue("value-of-"+c.name))
 	}
-	l := a.manager.Lock(ctx, mainKey, c.ttl, opts...)
-	a.releaseElsewhere(c, pick(a.random, 2*time.Millisecond, 2*a.mix.pace), uses(l.Value))
-	if a.answered(ctx, c, l, l.Wait().Err) {
-		a.work(ctx, c)
-		a.unlock(c)
+	l, err := a.manager.Acquire(ctx, key, c.ttl, opts...)
+	if !a.answered(ctx, c, l, err) {
+		return
 	}
-	for range 3 {
-		a.briefly(mainKey, lingers)
+	a.releaseElsewhere(c, key, 50*time.Millisecond, l.Value)
+	select {
+	case <-l.Done():
+	case <-time.After(2 * prompt):
 	}
+	a.unlock(c)
+}
+
+// releaseSeenValue has several callers pass a key on in memory. Any service may release the value of one of them, which
+// it asks for while that waits, while it holds the key, or afterwards.
+func (a *actor) releaseSeenValue() {
+	m, key, ctx, lingers := a.mix, a.ownKey(), context.Background(), a.oneIn(2)
+	var callers sync.WaitGroup
+	for i, seen := 0, a.random.IntN(3); i < 6; i++ {
+		caller := m.newActor(fmt.Sprint(key, "/", i), a.service, a.random)
+		c := caller.claim("Lock", key)
+		c.ttl = m.scale
+		var opts []redislock.LockOption
+		if lingers {
+			opts = append(opts, a.lingering(c))
+		}
+		l := a.manager.Lock(ctx, key, c.ttl, opts...)
+		if i == seen {
+			a.releaseElsewhere(c, key, 10*time.Millisecond, uses(l.Value))
+		}
+		callers.Go(func() {
+			if caller.answered(ctx, c, l, l.Wait().Err) {
+				caller.sleep(3 * time.Millisecond)
+				caller.unlock(c)
+			}
+		})
+		if lingers { // which a key with waiters does not
+			callers.Wait()
+		}
+	}
+	callers.Wait()
 }
 
 // releaseElsewhere has some service call ReleaseValue for a claim within d. At times that is the last thing it does.
-func (a *actor) releaseElsewhere(c *claim, d time.Duration, valueOf func() string) {
+func (a *actor) releaseElsewhere(c *claim, key string, d time.Duration, valueOf func() string) {
 	m := a.mix
 	other := m.newActor(c.name+"/other", pick(a.random, m.services...), a.random)
 	m.running.Go(func() {
@@ -203,9 +235,9 @@ func (a *actor) releaseElsewhere(c *claim, d time.Duration, valueOf func() strin
 			m.breaks = append(m.breaks, b)
 			m.story.add("%s in %s releases %s", other, other.service, value)
 		})
-		ctx, cancel := other.context()
+		ctx, cancel := context.WithTimeout(context.Background(), pick(other.random, other.upTo(2*time.Millisecond), time.Hour, time.Hour))
 		defer cancel()
-		other.broke(b, uses(other.manager.ReleaseValue)(ctx, mainKey, value))
+		other.broke(b, uses(other.manager.ReleaseValue)(ctx, key, value))
 		closes := other.oneIn(8)
 		m.locked(func() { closes = closes && !m.healed && other.stopped == never && !other.gone })
 		if closes {
