@@ -73,8 +73,8 @@ func minority(name string, hurt func(e *episode, hit node)) func(*episode) {
 	return func(e *episode) {
 		nodes := e.site.nodes()
 		for slot, proxies := range e.proxies {
-			proxies[nodes[slot%2].Addr].set(weather{delay: time.Millisecond})
-			proxies[nodes[1-slot%2].Addr].set(weather{delay: 8 * time.Millisecond})
+			proxies[nodes[slot%2].Addr].set(weather{delay: 5 * time.Millisecond})
+			proxies[nodes[1-slot%2].Addr].set(weather{delay: 30 * time.Millisecond})
 		}
 		e.count(name, "")
 		hurt(e, nodes[2])

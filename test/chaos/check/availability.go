@@ -16,6 +16,9 @@ const (
 	// of a lock, for these still to be judged.
 	maxStalled  = time.Second
 	stallWindow = 2 * time.Second
+
+	// minStall is the shortest stall that counts. A busy machine has shorter ones all the time, and votes outlast them.
+	minStall = 250 * time.Millisecond
 )
 
 // Availability checks the events of keys that are either held with renewals, or only tried for. A master, or a majority,
@@ -23,12 +26,17 @@ const (
 func Availability(in Input) Report {
 	r := newRun(in)
 	var outages intervals
+	r.pauses = intervals{} // a process that is stopped notes that as a stall too
 	for _, e := range r.Events {
-		if e.Kind == history.Outage {
+		switch {
+		case e.Kind == history.Outage:
 			outages.add(e.At-e.Took, e.At)
+		case e.Kind == history.Stall && e.Took >= int64(minStall):
+			r.pauses.add(e.At-e.Took, e.At)
 		}
 	}
 	outages.sort()
+	r.pauses.sort()
 	for _, key := range r.keys {
 		if ops := r.byKey[key]; ops[0].try {
 			r.checkRound(ops, &outages)
