@@ -122,7 +122,7 @@ func (w *SentinelWatch) isSilent() bool {
 
 // replace makes the client drop its Sentinel, and choose the one that answers first.
 func (w *SentinelWatch) replace() {
-	w.base.Log.Warn("redislock: the client's Sentinel does not answer, turning to the others")
+	w.base.Alert(slog.LevelWarn, "", "the client's Sentinel does not answer: turning to the others")
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	_ = w.lookUp(dropping{ended, time.Now().Add(sentinelTimeout / 4)})
