@@ -328,14 +328,14 @@ func TestLineIsKeptWhileItIsLookedAfter(t *testing.T) {
 		for range 100 {
 			time.Sleep(3 * time.Second)
 			for _, key := range b.Keys() {
-				if key != "key" && key != protocol.FenceKey {
+				if key != "key" && key != protocol.FenceKey && key != protocol.DescriptionOf("key", "") {
 					rest := b.Server.TTL(key)
 					require.Greater(t, rest, 39*time.Second, "%s: too near to the next look", key)
 					require.LessOrEqual(t, rest, ttl+time.Minute, key)
 				}
 			}
 		}
-		require.Len(t, b.Keys(), 4)
+		require.Len(t, b.Keys(), 5)
 		require.NoError(t, holder.Unlock())
 		require.NoError(t, waiting.Wait().Err)
 		require.NoError(t, waiting.Unlock())
