@@ -57,7 +57,7 @@ func (l *Lock) extend(ctx context.Context, ttl time.Duration) error {
 func (l *Lock) askToExtend(ttl time.Duration) chan error {
 	answer := make(chan error, 1)
 	if ttl > l.TTL {
-		l.InRedis().noReuse = true
+		l.InRedis().ForbidReuse()
 	}
 	if t := l.InRedis(); ttl > max(t.TTL, t.extras().longest) {
 		t.setExtras().longest = ttl

@@ -69,8 +69,7 @@ type Lease struct {
 	Try         bool // it does not wait its turn
 	Detached    bool // it is gone, and the key was left as it is
 	renews      bool // by its options, or for a re-entry: see renewFor
-	noReuse     bool // see ForbidReuse
-	passedOn    bool // see PassValueOn
+	reuse       reuse
 	lateGrants  uint8
 	left        bool  // its caller has unlocked it, and it is held on for others: see reentry.go
 	unlocking   bool  // Unlock waits for cleaned
@@ -260,10 +259,10 @@ func (t *Lease) NewValue(secret ownvalue.Secret) { t.Value = secret.Value(t.tabl
 func (t *Lease) Inherit(seq uint64, value string) { t.Seq, t.Value = seq, value }
 
 // ForbidReuse keeps later locks from reusing the owner value: another process may have it, or it may last longer.
-func (t *Lease) ForbidReuse() { t.noReuse = true }
+func (t *Lease) ForbidReuse() { t.reuse |= reuseForbidden }
 
 // IsReusable reports whether a later lock may reuse the owner value.
-func (t *Lease) IsReusable() bool { return !t.noReuse }
+func (t *Lease) IsReusable() bool { return t.reuse&reuseForbidden == 0 }
 
 // CountLateGrant records a grant that came too late to be of use.
 func (t *Lease) CountLateGrant() { t.lateGrants++ }

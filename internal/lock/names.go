@@ -76,6 +76,14 @@ func (table *Table) UnlockValue(ctx context.Context, key, value string) error {
 // Invariant: a value that a caller has seen names one holder. Once seen, it is passed on to nobody; and once it may have
 // been passed on, it is not shown.
 
+// reuse has flags about later holders of a lease's owner value.
+type reuse uint8
+
+const (
+	reuseForbidden reuse = 1 << iota // see ForbidReuse
+	valuePassedOn                    // see PassValueOn
+)
+
 // Reveal returns the owner value for the lock's caller, who does not hold the mutex.
 func (l *Lock) Reveal() string {
 	if l.IsNone() {
@@ -83,7 +91,7 @@ func (l *Lock) Reveal() string {
 	}
 	l.table.Mu.LockAsHolder()
 	defer l.table.Exit()
-	if l.passedOn {
+	if l.reuse&valuePassedOn != 0 {
 		return fmt.Sprint(l.Value, "+", l.Token) // which no key has
 	}
 	l.keepValueToItself()
@@ -92,9 +100,9 @@ func (l *Lock) Reveal() string {
 
 // keepValueToItself keeps later holders from using the owner value.
 func (t *Lease) keepValueToItself() {
-	t.noReuse = true
+	t.ForbidReuse()
 	if t.Token != 0 { // a waiter has not got its group's value yet
-		t.InRedis().noReuse = true
+		t.InRedis().ForbidReuse()
 	}
 	if t.state == Held {
 		t.LeaveLocalHandover()
@@ -102,4 +110,8 @@ func (t *Lease) keepValueToItself() {
 }
 
 // PassValueOn records that the next holder may use the owner value of a lock that has ended, unless that is forbidden.
-func (t *Lease) PassValueOn() { t.passedOn = t.InRedis().IsReusable() }
+func (t *Lease) PassValueOn() {
+	if t.InRedis().IsReusable() {
+		t.reuse |= valuePassedOn
+	}
+}

@@ -65,7 +65,7 @@ func Classify(err error) Failure {
 			errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted) {
 			return Unsent
 		}
-		if strings.Contains(err.Error(), unhealthyTopology) {
+		if dial == nil && strings.Contains(err.Error(), unhealthyTopology) {
 			return Changing
 		}
 		return Unanswered

@@ -158,3 +158,10 @@ func FuzzErrorCodes(f *testing.F) {
 		}
 	})
 }
+
+// The first is how go-redis 9.24 fails a command for a slot whose master is marked as failed, the second how predixy
+// reports a server that has gone.
+func TestErrorsOfClientsAndProxiesThatPass(t *testing.T) {
+	require.Equal(t, Changing, Classify(errors.New("redis: cluster topology contains a node that is not online: slot 1 master is fail")))
+	require.Equal(t, Unanswered, Classify(answerText("ERR server connection close")))
+}
