@@ -53,6 +53,7 @@ func TestPlaceThatIsNotTakenIsNotReportedAsInUse(t *testing.T) {
 		cancel()
 		require.ErrorIs(t, <-failed, asynqlock.ErrPutBack)
 	}
+	synctest.Test(t, func(t *testing.T) { requireLogged(t, adaptertest.SplitQuorum(t, "export:0"), "vote") })
 
 	locks := adaptertest.Manager(t, redistest.Start(t).Client(nil), redislock.WithReplicas(1, time.Millisecond))
 	requireLogged(t, locks, "trylock")

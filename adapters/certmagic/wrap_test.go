@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"testing"
+	"testing/synctest"
 
 	"github.com/caddyserver/certmagic"
 	"github.com/stretchr/testify/require"
@@ -14,6 +15,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	certmagiclock "github.com/redislock/redislock/adapters/certmagic"
+	"github.com/redislock/redislock/internal/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 )
 
@@ -47,4 +49,13 @@ func TestWrappedStorageShowsNoCredentials(t *testing.T) {
 func TestWrappedStorageCanBeClosed(t *testing.T) {
 	require.Equal(t, errClosed, certmagiclock.Wrap(namedBucket{}, nil).(io.Closer).Close())
 	require.NoError(t, certmagiclock.Wrap(bucket{}, nil).(io.Closer).Close())
+}
+
+func TestSplitVoteIsAnErrorAndNoTakenLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		wrapped := certmagiclock.Wrap(bucket{}, adaptertest.SplitQuorum(t, "certmagic:name"))
+		locked, err := wrapped.(certmagic.TryLocker).TryLock(t.Context(), "name")
+		require.False(t, locked)
+		require.ErrorContains(t, err, "vote")
+	})
 }

@@ -53,6 +53,14 @@ func TestRunThatNoReplicaConfirmsIsLoggedAsNotRun(t *testing.T) {
 	require.Len(t, runDue(t, locks, time.Now(), func(context.Context) { t.Error("it has run") }), 1)
 }
 
+func TestRunWhoseVoteIsSplitIsLoggedAsNotRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		told := runDue(t, adaptertest.SplitQuorum(t, "report"), time.Now(), func(context.Context) { t.Error("it has run") })
+		require.Len(t, told, 1)
+		require.ErrorContains(t, told[0], "vote")
+	})
+}
+
 func TestRunThatIsNotReleasedIsLoggedAsDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)

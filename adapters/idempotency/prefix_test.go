@@ -71,3 +71,12 @@ func TestHandlerCanMoveTheDeadlinesOfItsConnection(t *testing.T) {
 	defer response.Body.Close()
 	require.Equal(t, http.StatusNoContent, response.StatusCode)
 }
+
+func TestSplitVoteIsNoConflict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := adaptertest.SplitQuorum(t, "idempotency:lock:"+releasedName("a"))
+		once, err := idempotency.New(idempotency.Config{Locks: locks, Redis: redislocktest.New(t).Client(), Caller: nobody})
+		require.NoError(t, err)
+		require.Equal(t, http.StatusServiceUnavailable, send(once(new(shop)), "a", "tea").Code)
+	})
+}
