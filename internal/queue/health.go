@@ -143,8 +143,7 @@ func (k *Backend) probed(o *op, s *shard, err error, now time.Time) {
 		t.heard, t.unheard = true, 0
 	case receivers < 0:
 		// Grants are confirmed one by one, which is safe.
-		if !t.told {
-			t.told = true
+		if k.IsNews("numsub") {
 			k.Warn("scripts cannot count subscribers, as the server does not allow it or the user lacks +pubsub|numsub (in a cluster +pubsub|shardnumsub): " +
 				"each lock that is handed over costs a round trip more, and waiters that died cost their TTL")
 		}

@@ -188,7 +188,6 @@ type channelHealth struct {
 	probing bool      // a probe is under way
 	refused bool      // the last probe was refused
 	unheard int       // subscriptions in a row that it did not hear
-	told    bool      // the missing permission has been logged
 
 	doubted time.Time // answers to requests sent before this do not count here
 }

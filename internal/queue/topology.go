@@ -133,7 +133,8 @@ func (t *clusterTopology) refresh(k *Backend) {
 		for _, o := range s.TakeBack() {
 			k.submit(o)
 		}
-		amiss = amiss || s.IsAmiss(time.Now())
+		// The first shard is never dropped, and may get no later request that would end its failures.
+		amiss = amiss || s.IsAmiss(time.Now()) && (s.Node != nil || !s.IsIdle())
 	}
 	for _, sl := range k.slots {
 		if len(sl.lines) == 0 || sl.at == nil && (!sl.wanted() || !k.subscribes(time.Now())) {
