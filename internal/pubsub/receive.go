@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -28,6 +29,7 @@ var (
 // receive processes messages until the connection fails or goes silent.
 func (s *Subscription) receive(conn *redis.PubSub) error {
 	up, pinged := false, false
+	var askAgain time.Time // when Postponed is called next
 	for {
 		timeout := idleBeforePing
 		switch {
@@ -70,7 +72,10 @@ func (s *Subscription) receive(conn *redis.PubSub) error {
 			// The server is busy with a long script, so retry later. The connection is healthy and has to stay open, or
 			// the waiters would seem to be gone.
 			pinged = false
-			s.base.Mu.AfterFirst(pipeline.MaxBackoff, func() { s.user.Postponed(conn) })
+			if now := time.Now(); !now.Before(askAgain) { // once for all refusals, as each call may make many requests
+				askAgain = now.Add(pipeline.MaxBackoff)
+				s.base.Mu.AfterFirst(pipeline.MaxBackoff, func() { s.user.Postponed(conn) })
+			}
 			continue
 		case up && isAboutPing(err):
 			s.heard.Add(1)
