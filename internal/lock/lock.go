@@ -118,8 +118,8 @@ func (l *Lock) Format(f fmt.State, _ rune) {
 		fmt.Fprint(f, "redislock.Lock(none)")
 		return
 	}
-	id, state := l.shown()
-	fmt.Fprintf(f, "redislock.Lock(%q, id %s, %s)", shorten.Text(l.Key), id, state)
+	key, id, state := l.shown()
+	fmt.Fprintf(f, "redislock.Lock(%q, id %s, %s)", shorten.Text(key), id, state)
 }
 
 // LogValue returns the key, the id and the state of the lock for slog.
@@ -127,11 +127,12 @@ func (l *Lock) LogValue() slog.Value {
 	if l.IsNone() {
 		return slog.StringValue("none")
 	}
-	id, state := l.shown()
-	return slog.GroupValue(slog.String("key", shorten.Text(l.Key)), slog.String("id", id), slog.String("state", state))
+	key, id, state := l.shown()
+	return slog.GroupValue(slog.String("key", shorten.Text(key)), slog.String("id", id), slog.String("state", state))
 }
 
-func (l *Lock) shown() (id, state string) {
+// shown returns what is printed of a lock. The key of a lock of several keys changes when it fails.
+func (l *Lock) shown() (key, id, state string) {
 	l.table.Mu.Lock()
 	defer l.table.Mu.Unlock()
 	state = "not held"
@@ -144,9 +145,9 @@ func (l *Lock) shown() (id, state string) {
 		state = "lost"
 	}
 	if l.Value == "" {
-		return "none", state // it was refused from the start
+		return l.Key, "none", state // it was refused from the start
 	}
-	return ownvalue.ID(l.Value), state
+	return l.Key, ownvalue.ID(l.Value), state
 }
 
 // Tokens returns the fencing token of each of the lock's keys, indexed by the name in Redis, prefix included.

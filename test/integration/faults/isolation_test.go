@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -294,5 +295,24 @@ func TestCloseRacesWithTheFirstRequestToAMaster(t *testing.T) {
 		}
 		require.NoError(t, l.Unlock())
 		closing.Wait()
+	}
+}
+
+// A lock of several keys takes the name of the key that fails it. The race detector is the check.
+func TestLockOfSeveralKeysMayBePrintedWhileItFails(t *testing.T) {
+	harness.Parallel(t)
+	m, err := redislock.NewLockManager(redistest.Start(t).Client(nil))
+	require.NoError(t, err)
+	defer m.Close()
+	harness.Acquire(t, m, "b", time.Hour)
+	for _, print := range []func(*redislock.Lock) string{
+		func(l *redislock.Lock) string { return fmt.Sprint(l) },
+		func(l *redislock.Lock) string { return l.LogValue().String() },
+	} {
+		l := m.LockAll(ctx, []string{"a", "b"}, time.Hour, redislock.WithWaitTimeout(50*time.Millisecond))
+		for strings.Contains(print(l), "waiting") {
+			time.Sleep(time.Millisecond)
+		}
+		require.ErrorIs(t, l.Wait().Err, redislock.ErrNotAcquired)
 	}
 }
