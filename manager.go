@@ -19,7 +19,7 @@ import (
 // A manager sends requests from two goroutines, or up to twelve if round trips are long, and from more only while a
 // connection is stuck. Another goroutine listens to Redis from the first time a caller has to wait. In a cluster, these
 // numbers apply to each master. One more watches a context that call after call comes with. Close stops them all. A
-// manager that the program can no longer reach closes itself, some seconds after its last lock.
+// manager that the program can no longer reach eventually closes itself, once it has no locks.
 type LockManager struct{ manager manager.Manager }
 
 // NewLockManager returns a manager that uses client, which it neither closes nor configures. The client may connect to
