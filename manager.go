@@ -47,7 +47,7 @@ func NewLockManager(client redis.UniversalClient, opts ...Option) (*LockManager,
 // A quorum differs from a single Redis in these ways:
 //
 //   - Callers of this manager are served in order, but there is no line between managers. Each manager's first waiter
-//     tries at random moments after the key becomes free, and after a release the manager backs off to give the others
+//     tries at random moments after the key becomes free, and after a short turn the manager backs off to give others
 //     a chance.
 //   - ValidUntil is another 2 ms earlier, and the TTL must be at least 5 ms.
 //   - A node that lost its keys in a restart may give a second holder a majority while the first holder's lease lasts:

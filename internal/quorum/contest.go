@@ -28,6 +28,9 @@ type Contest struct {
 	Window  time.Duration // the minimum range of the random delays: see Spread
 	RivalAt time.Time     // when somebody else was last known to want the key
 	Yield   time.Time     // until when other managers go first
+
+	turnBegan time.Time // when this manager got the key from another
+	turnHolds int       // how many of its callers have had the key since
 }
 
 const (
@@ -37,6 +40,11 @@ const (
 	// maxSplitWindow applies when votes are slow, or when nobody wins again and again, as when keys were left on some
 	// nodes and other nodes are down.
 	maxSplitWindow = 500 * time.Millisecond
+
+	// A manager's turn lasts for maxTurnHolds of its callers, or for maxTurn. Passing the key to another manager takes a
+	// random delay, which would dominate short holds.
+	maxTurnHolds = 4
+	maxTurn      = 10 * time.Millisecond
 
 	// minPoll and maxPoll bound the average polling interval of a manager that receives no release events.
 	minPoll = 10 * time.Millisecond
@@ -81,14 +89,31 @@ func (c *Contest) Saw(holder string, v *Count, now time.Time) {
 // SawRival records that somebody else wants the key.
 func (c *Contest) SawRival(now time.Time) { c.RivalAt = now }
 
-// GiveWay lets other managers go first after a release.
-func (c *Contest) GiveWay(now time.Time) { c.Yield = now.Add(c.Spread(now) + c.Delay(now)) }
+// Won records that a caller of this manager has got the key.
+func (c *Contest) Won(now time.Time) {
+	if c.turnHolds++; c.turnHolds == 1 {
+		c.turnBegan = now
+	}
+}
+
+// HasTurn reports whether the next caller of this manager may follow a release at once, although others want the key.
+func (c *Contest) HasTurn(now time.Time) bool {
+	return c.turnHolds < maxTurnHolds && now.Sub(c.turnBegan) < maxTurn
+}
+
+// GiveWay ends this manager's turn, and lets the others go first.
+func (c *Contest) GiveWay(now time.Time) {
+	c.Yield, c.turnHolds = now.Add(c.Spread(now)+c.Delay(now)), 0
+}
 
 // SetHears records whether the key's events are subscribed to on a node.
 func (c *Contest) SetHears(node int, hears bool) { c.Hears[node] = hears }
 
 // Freed records an event that says that the key is free on a node.
 func (c *Contest) Freed(node int, now time.Time) { c.FreeAt[node], c.FreedAt[node] = now, now }
+
+// Taken records an event that says that the key has a new lease on a node.
+func (c *Contest) Taken(node int) { c.FreeAt[node], c.FreedAt[node] = time.Time{}, time.Time{} }
 
 // VoteAgain has the vote under way followed by another at once, as a release may have been missed.
 func (c *Contest) VoteAgain() { c.Again = true }
@@ -99,6 +124,7 @@ func (c *Contest) Calm() { c.Window = max(c.Window/2, minWindow) }
 // Learn records the answers to a lost vote, and returns when to try again. splits is the number of consecutive votes
 // that nobody won, including this one. heard is the number of nodes that deliver the key's events.
 func (c *Contest) Learn(v *Count, splits, heard int, now time.Time) time.Time {
+	c.turnHolds = 0
 	for i, a := range v.Answers {
 		switch {
 		case a.Verdict == protocol.Yes, a.Verdict == protocol.No && c.FreedAt[i].After(v.Began):

@@ -128,3 +128,19 @@ func TestNodeBelowTheTokenIsPending(t *testing.T) {
 	}}
 	require.Equal(t, []bool{true, false, false}, []bool{c.IsPending(0), c.IsPending(1), c.IsPending(2)})
 }
+
+// While others want the key, a manager's callers follow each other at once for one turn: four holds, or a moment.
+func TestTurnOfAManagerIsBounded(t *testing.T) {
+	for hold, want := range map[time.Duration]int{0: 4, 6 * time.Millisecond: 2, time.Second: 1} {
+		c, now := NewContest(3, 0), time.Now()
+		for range 2 {
+			holds := 0
+			for holds == 0 || c.HasTurn(now) {
+				c.Won(now)
+				holds, now = holds+1, now.Add(hold)
+			}
+			require.Equal(t, want, holds, hold)
+			c.GiveWay(now)
+		}
+	}
+}

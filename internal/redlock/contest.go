@@ -71,7 +71,7 @@ func (ln *line) competeAt(now time.Time) time.Time {
 
 // compete makes the first waiter try for the key at the given time, or now.
 func (k *Backend) compete(ln *line, at time.Time) {
-	ln.voteAt = time.Time{}
+	ln.voteAt, ln.wokenFrom = time.Time{}, time.Time{}
 	t, now := ln.first(), time.Now()
 	if c := ln.contest; c != nil && c.Interval > 0 && !at.After(now) {
 		at = now.Add(c.Turns.Pause(c.Interval, k.heard(c) >= k.majority, now))
@@ -106,8 +106,9 @@ func (k *Backend) moveUp(t *candidate) {
 	}
 }
 
-// vacated is called when the lock is no longer held here. Other managers that want it come first, so that no process
-// keeps a key to itself. If there are none, the next waiter follows at once, and its claims go along with the release.
+// vacated is called when the lock is no longer held here. Once this manager's turn is over, others that want the key come
+// first, so that no process keeps it to itself. Otherwise the next waiter follows at once, and its claims go along with
+// the release.
 func (k *Backend) vacated(t *candidate) {
 	ln := t.line
 	if ln.Holder != t.Lease {
@@ -117,7 +118,9 @@ func (k *Backend) vacated(t *candidate) {
 	now := time.Now()
 	if c := ln.contest; c != nil && now.Sub(c.RivalAt) < rivalMemory {
 		ln.FoundTaken(now)
-		c.GiveWay(now)
+		if ln.first() == nil || !c.HasTurn(now) {
+			c.GiveWay(now)
+		}
 	}
 	k.compete(ln, ln.competeAt(now))
 	k.dropIfIdle(ln, now)
@@ -145,6 +148,7 @@ func (k *Backend) elected(v *vote, now time.Time) {
 	if c := ln.contest; c != nil {
 		k.saw(c, t.Value, v, now)
 		c.Calm()
+		c.Won(now)
 	}
 	validUntil := v.Began.Add(t.TTL - k.Drift(t.TTL))
 	switch {

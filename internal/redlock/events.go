@@ -88,6 +88,8 @@ func (e *events) Heard(channel, event string) {
 	e.Arrived()
 	if keyspace.Freeing[event] {
 		e.s.backend.freed(e, channel)
+	} else if event == "expire" {
+		e.s.backend.taken(e, channel)
 	}
 }
 
@@ -133,6 +135,25 @@ func (k *Backend) freed(e *events, channel string) {
 		return // voting, or about to, or after the others
 	}
 	if free := c.MajorityFree(k.majority); !free.IsZero() && !free.After(now) {
+		from := ln.voteAt
 		k.compete(ln, now.Add(c.Delay(now)))
+		ln.wokenFrom = from
+	}
+}
+
+// takenPause is how long a vote is put off if another manager was quicker. It then finds out who holds the key.
+const takenPause = 20 * time.Millisecond
+
+// taken handles an event that says that the key has a new lease on a node. It puts off a vote that freed has scheduled,
+// if that has become hopeless.
+func (k *Backend) taken(e *events, channel string) {
+	ln := e.Watched[channel]
+	if ln == nil || k.Closed() || ln.wokenFrom.IsZero() || ln.voteAt.IsZero() || ln.first() == nil {
+		return
+	}
+	now, c := time.Now(), ln.contest
+	c.Taken(slices.Index(k.Servers, e.s))
+	if free := c.MajorityFree(k.majority); free.IsZero() || free.After(now) {
+		k.compete(ln, now.Add(min(takenPause, ln.wokenFrom.Sub(now))))
 	}
 }

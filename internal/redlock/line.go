@@ -17,11 +17,12 @@ type line struct {
 
 	lockArg any // the key, as an argument of commands
 
-	trying  int32           // how many calls of TryLock compete
-	watched bool            // the key's events are subscribed to
-	voteAt  time.Time       // when the first waiter competes next; zero if that is not set
-	timer   *time.Timer     // runs tick
-	contest *quorum.Contest // what is known of other managers, or nil
+	trying    int32           // how many calls of TryLock compete
+	watched   bool            // the key's events are subscribed to
+	voteAt    time.Time       // when the first waiter competes next; zero if that is not set
+	wokenFrom time.Time       // what voteAt was before an event brought it forward; zero if none did
+	timer     *time.Timer     // runs tick
+	contest   *quorum.Contest // what is known of other managers, or nil
 
 	answeredFor uint64 // the Seq of the last waiter that was in the line when a majority answered
 

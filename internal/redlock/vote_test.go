@@ -221,3 +221,27 @@ func TestVoteThatWasHeldUpDelaysNoOthers(t *testing.T) {
 		require.LessOrEqual(t, q.candidate.line.contest.Window, 500*time.Millisecond)
 	})
 }
+
+// A waiter that a release has woken does not vote if another manager takes the key first.
+func TestVoteIsPutOffIfAnotherWasQuicker(t *testing.T) {
+	withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
+		for node := range 2 {
+			q.answer(node, q.next(node), refuses)
+		}
+		ln := q.candidate.line
+		ln.voteAt = time.Now().Add(time.Second)
+		tell := func(event func(*events, string)) {
+			for _, s := range q.Servers {
+				s.events.Watched[s.events.Channel(ln.Key)] = ln
+				event(&s.events, s.events.Channel(ln.Key))
+			}
+		}
+		ln.contest.Window = takenPause / 2
+		tell(q.freed)
+		require.Less(t, time.Until(ln.voteAt), takenPause)
+		tell(q.taken)
+		require.Equal(t, takenPause, time.Until(ln.voteAt))
+		tell(q.freed)
+		require.Less(t, time.Until(ln.voteAt), takenPause)
+	})
+}
