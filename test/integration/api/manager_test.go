@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -243,10 +244,15 @@ func TestDoCancelsItsFunctionWhenTheLockIsLost(t *testing.T) {
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
-		err := m.Do(ctx, "key", 50*time.Millisecond, func(ctx context.Context) error {
-			<-ctx.Done()
-			require.ErrorIs(t, context.Cause(ctx), redislock.ErrLost)
-			return nil
+		var err error
+		harness.WithShortLease(t, func(ttl time.Duration) (ran bool) {
+			err = m.Do(ctx, "key", ttl, func(ctx context.Context) error {
+				ran = true
+				<-ctx.Done()
+				require.ErrorIs(t, context.Cause(ctx), redislock.ErrLost)
+				return nil
+			})
+			return ran
 		})
 		require.ErrorIs(t, err, redislock.ErrLost)
 	})
@@ -281,6 +287,8 @@ func TestCloseFailsTheWaitersAndLeavesTheHolders(t *testing.T) {
 		require.ErrorIs(t, holder.Extend(ctx, time.Minute), redislock.ErrClosed)
 		require.NoError(t, holder.Unlock())
 		harness.Serve(t, behind)
+		// A hold of seconds has a description, which a closed manager leaves to its TTL.
+		require.NoError(t, client.Del(ctx, protocol.DescriptionOf("key", "")).Err())
 		harness.RequireClean(t, client)
 	})
 }

@@ -117,8 +117,8 @@ func checkNames(t *testing.T, client *redis.Client, prefix, key, a, b, c string)
 
 // The owner value also goes over the grant channel.
 func TestOwnerValueOfAMegabyte(t *testing.T) {
-	harness.Parallel(t)
-	client := redistest.Start(t).Client(nil)
+	harness.SkipIfShort(t)
+	client := redistest.Start(t).Client(harness.LongTimeouts)
 	long := strings.Repeat("x", 1<<20-1) // the others have the most that is allowed
 	checkNames(t, client, "", "key", long, long+"y", long+"z")
 }

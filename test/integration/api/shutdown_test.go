@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -45,7 +46,7 @@ func TestShutdownWaitsForARefusedRelease(t *testing.T) {
 			locks := b.LocalHandover(t)
 			require.NoError(t, locks[0].Unlock())
 			require.NoError(t, locks[1].Wait().Err)
-			require.Equal(t, locks[0].Value(), locks[1].Value())
+			require.Equal(t, inside.ValueOf(locks[0]), inside.ValueOf(locks[1]))
 			return locks[1]
 		},
 	}

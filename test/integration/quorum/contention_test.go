@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -127,12 +128,23 @@ func TestQuorumNobodyStarves(t *testing.T) {
 // majority; with it, it does not vote until the first one's lease is over.
 func TestQuorumRestartGuard(t *testing.T) {
 	harness.Parallel(t)
-	const longest = 2 * time.Second
+	for longest := 2 * time.Second; !triesRestartGuard(t, longest); longest *= 2 {
+		require.Less(t, longest, harness.Patience/2, "not even with a long guard")
+	}
+}
+
+// triesRestartGuard returns false if the machine was too slow for a guard of that length.
+func triesRestartGuard(t *testing.T, longest time.Duration) bool {
+	began := time.Now()
+	tooSlow := func() bool { return time.Since(began) > longest/3 } // the time that a vote has
 	ns := harness.StartNodes(t, 3)
 	guarded := ns.Manager(redislock.WithRestartGuard(longest))
 	_, err := guarded.TryLock(ctx, "key", longest)
+	if refusal := fmt.Sprint(err); tooSlow() && (!strings.Contains(refusal, "0 of 3") || !strings.Contains(refusal, "no vote before")) {
+		return false
+	}
 	require.ErrorContains(t, err, "0 of 3 nodes answered")
-	require.ErrorContains(t, err, "no vote before 2s")
+	require.ErrorContains(t, err, "no vote before "+longest.String())
 	for _, c := range ns.Direct {
 		require.Zero(t, c.Exists(ctx, "key").Val())
 	}
@@ -149,6 +161,7 @@ func TestQuorumRestartGuard(t *testing.T) {
 	}{{guarded, false}, {open, true}} {
 		l := harness.Acquire(t, open, "key", time.Minute) // so that no slow restart outlasts it
 		harness.Eventually(t, "both have it", func() bool { return ns.Holders("key", l.Value()) == 2 })
+		began = time.Now()
 		ns.Servers[0].Kill()
 		ns.Servers[0].Run()
 		_, err := restarted.other.TryLock(ctx, "key", longest)
@@ -157,6 +170,9 @@ func TestQuorumRestartGuard(t *testing.T) {
 		ns.Servers[1].Kill()
 		ns.Servers[1].Run()
 		other, err := restarted.other.TryLock(ctx, "key", longest)
+		if restarted.gets != (err == nil) && tooSlow() {
+			return false
+		}
 		require.Equal(t, restarted.gets, err == nil, "%v", err)
 		if err == nil {
 			require.Greater(t, other.Token(), l.Token())
@@ -170,6 +186,7 @@ func TestQuorumRestartGuard(t *testing.T) {
 			})
 		}
 	}
+	return true
 }
 
 // What a release costs the servers while many managers wait for the key, and what

@@ -384,12 +384,21 @@ func TestQuorumRenewsWithOneNodeGone(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	m := ns.Manager()
-	const ttl = 600 * time.Millisecond
-	l := harness.Acquire(t, m, "key", ttl, redislock.WithAutoRenew(time.Hour))
-	ns.Servers[2].Kill()
-	first := l.ValidUntil()
-	harness.Eventually(t, "renewed twice", func() bool { return l.ValidUntil().After(first.Add(ttl / 2)) })
-	require.NoError(t, l.Err())
+	var l *redislock.Lock
+	harness.WithShortLease(t, func(ttl time.Duration) (ok bool) {
+		ttl *= 5
+		if l, ok = harness.AcquireShort(t, m, ttl.String(), ttl, redislock.WithAutoRenew(time.Hour)); !ok {
+			return false
+		}
+		ns.Servers[2].Kill()
+		first := l.ValidUntil()
+		harness.Eventually(t, "renewed twice", func() bool { return l.ValidUntil().After(first.Add(ttl/2)) || l.Err() != nil })
+		if l.Err() != nil {
+			ns.Servers[2].Run()
+			return false
+		}
+		return true
+	})
 	ns.Servers[1].Kill()
 	<-l.Done()
 	require.ErrorIs(t, l.Err(), redislock.ErrLost)

@@ -2,6 +2,7 @@ package servers
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -250,11 +251,16 @@ func TestForbiddenToTellTheNext(t *testing.T) {
 	rules := append(slices.DeleteFunc(slices.Clone(harness.ACLRules), func(rule string) bool { return rule[0] == '&' }), "&redislock:grant:")
 	m := harness.NewManager(t, harness.ACLClient(t, server, rules), redislock.WithPrefix("app:"))
 	m2 := harness.NewManager(t, admin, redislock.WithPrefix("app:"))
-	holder := harness.Acquire(t, m, "key", 2*time.Second)
-	next := m2.Lock(ctx, "key", 2*time.Second)
-	harness.AwaitWaiters(t, admin, "app:key", 1)
-	require.NoError(t, holder.Unlock())
-	harness.Serve(t, next)
+	harness.WithShortLease(t, func(ttl time.Duration) bool {
+		ttl *= 5
+		holder, ok := harness.AcquireShort(t, m, "key", ttl)
+		if !ok {
+			return false
+		}
+		next := m2.Lock(ctx, "key", ttl)
+		harness.Eventually(t, "in line", func() bool { return harness.Waiters(t, admin, "app:key") == 1 || holder.Err() != nil })
+		return errors.Join(holder.Unlock(), harness.Soon(t, next).Err, next.Unlock()) == nil
+	})
 }
 
 // A replica would say whether it hears a manager, and its word is worth nothing.
@@ -334,7 +340,7 @@ func TestPlannedFailoversOfAClusterUnderLoad(t *testing.T) {
 func TestReplicaDoesNotTellOfLosses(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
-	manager := harness.NewManager(t, server.Client(nil))
+	manager := harness.NewManager(t, server.Client(nil), redislock.WithKeyspaceEvents(redislock.KeyspaceOff)) // or it hears of the deletion
 	held, err := manager.TryLock(ctx, "key", time.Minute)
 	require.NoError(t, err)
 

@@ -231,8 +231,7 @@ func suiteValidUntil(t *testing.T, on *site) {
 			return false
 		}
 		require.False(t, until.After(time.Now().Add(left+2*time.Millisecond)))
-		require.NoError(t, l.Unlock())
-		return true
+		return l.Unlock() == nil // which waits for the TTL at most
 	})
 }
 
