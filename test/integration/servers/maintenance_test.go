@@ -74,7 +74,7 @@ func TestClusterBreakAndSetLimitWaitOutAMove(t *testing.T) {
 	go func() { done <- m.Break(ctx, "{slot}held", harness.ManagerID(l)) }()
 	go func() { done <- m.Semaphore("{slot}permits", 1).SetLimit(ctx, 2) }()
 	harness.Eventually(t, "both are refused", func() bool {
-		return len(done) > 0 || refused.has(protocol.BrokenOf("{slot}held")) && refused.has("{slot}permits")
+		return len(done) > 0 || refused.has("{slot}held") && refused.has("{slot}permits")
 	})
 	require.NoError(t, c.EndMove(slot, to))
 	require.NoError(t, harness.Receive(t, done))
