@@ -161,21 +161,26 @@ func TestSentinelClientsOfBothKindsClusterAndPlainShareTokens(t *testing.T) {
 	requireRising(t, "key", plain, first)
 
 	// Tokens that are drawn in advance count too.
-	harness.Eventually(t, "a key lingers", func() bool {
-		require.NoError(t, harness.Acquire(t, first, "key", time.Minute, redislock.WithLinger(10*time.Millisecond)).Unlock())
-		return admin.Exists(ctx, "key").Val() == 1
+	holder := harness.Acquire(t, first, "key", time.Minute)
+	linger := protocol.Linger{Keys: protocol.NewKeyArgs("key", "key", ofSlot, protocol.FenceKey).All(), Value: holder.Value(), TTL: 60000, Tokens: 100}
+	var drawn int64
+	harness.Eventually(t, "the fences are not too far ahead of the clock", func() bool {
+		drawn, _ = admin.Do(ctx, linger.Append(nil, new(protocol.Loaded))...).Int64()
+		return drawn > 0
 	})
-	require.Equal(t, admin.Get(ctx, ofSlot).Val(), admin.Get(ctx, protocol.FenceKey).Val())
+	require.GreaterOrEqual(t, drawn, holder.Token()+100)
+	require.Equal(t, []any{fmt.Sprint(drawn), fmt.Sprint(drawn)}, admin.MGet(ctx, ofSlot, protocol.FenceKey).Val())
+	require.NoError(t, holder.Unlock())
 
 	harness.Eventually(t, "both kinds name the remedy", func() bool {
 		for _, pair := range [][2]*redislock.LockManager{{first, plain}, {plain, first}} {
-			l := harness.Acquire(t, pair[0], "key", time.Second)
-			next := pair[1].Lock(ctx, "key", time.Second)
+			l := harness.Acquire(t, pair[0], "key", time.Minute)
+			next := pair[1].Lock(ctx, "key", time.Minute)
 			harness.AwaitWaiters(t, admin, "key", 1)
-			_ = l.Unlock()
+			require.NoError(t, l.Unlock())
 			require.NoError(t, harness.Soon(t, next).Err)
 			require.Greater(t, next.Token(), l.Token())
-			_ = next.Unlock()
+			require.NoError(t, next.Unlock())
 		}
 		return strings.Contains(plainLog.String(), remedy) && strings.Contains(clusterLog.String(), remedy)
 	})
