@@ -41,7 +41,7 @@ type nodeState struct {
 	mayHold     bool      // the key may hold `value` there
 	votedAt     time.Time // when the vote was sent that the node last said yes to
 	doubt       time.Time // the same, if the node may have voted for another lock since the grant; otherwise zero
-	confirmed   time.Time // when the last vote or extension was sent that the node said yes to
+	confirmed   time.Time // when the last vote or extension was sent that the node said yes to; zero if it missed a later one
 	value       any       // the owner value that was claimed with
 	lateRelease time.Time // until then, a release that was sent over a failed connection may still arrive
 	toRelease   bool      // the key is to be released as soon as nothing else is under way
@@ -208,6 +208,11 @@ func (b *ballot) isLost(majority int) bool {
 		}
 	}
 	return may < majority
+}
+
+// isStuck reports whether the votes have found no winner for so long that nobody is known to hold the key.
+func (b *ballot) isStuck(now time.Time) bool {
+	return b != nil && (b.rounds > 0 && now.Sub(b.since) > lock.LineMemory || b.splits > 0 && now.Sub(b.split) > lock.LineMemory)
 }
 
 // lacksMajority reports whether no majority of nodes may vote on the lock any more: see replaceValue.

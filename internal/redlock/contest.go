@@ -42,6 +42,8 @@ func (k *Backend) contestOf(ln *line) *quorum.Contest {
 func (k *Backend) try(t *candidate) {
 	ln, now := t.line, time.Now()
 	switch {
+	case ln.first() != nil && ln.Holder == nil && ln.first().ballot.isStuck(now):
+		t.Abandon(ln.first().Failure())
 	case ln.first() != nil:
 		k.notifier.Refuse(t.Lease, errs.ErrNotAcquired)
 	case ln.contest != nil && ln.contest.Yield.After(now):

@@ -15,6 +15,7 @@ import (
 type health struct {
 	failingSince time.Time // zero: it has answered its last vote with yes or no
 	reported     bool      // that was logged
+	takesNoKeys  bool      // it has refused that vote for a reason that need not fail an extension
 }
 
 // reportAfter is how long a node may fail to vote before that is logged, unless waiting is unlikely to help.
@@ -23,10 +24,12 @@ const reportAfter = 2 * time.Second
 // noteVote records the outcome of a vote at the node. err is nil for a yes or a no.
 func (s *node) noteVote(o *op, err error, now time.Time) {
 	h := &s.health
-	if code, _ := protocol.Answered(err); err == nil || code == "WRONGTYPE" { // that is about the key
+	code, _ := protocol.Answered(err)
+	if err == nil || code == "WRONGTYPE" { // that is about the key
 		*h = health{}
 		return
 	}
+	h.takesNoKeys = code == "OOM" || code == "MISCONF" || code == "NOREPLICAS"
 	if h.failingSince.IsZero() {
 		h.failingSince = now
 	}
@@ -35,6 +38,13 @@ func (s *node) noteVote(o *op, err error, now time.Time) {
 		h.reported = true
 		k.AlertLater(slog.LevelWarn, strconv.Itoa(s.number), "a node does not vote: the quorum can lose one node fewer",
 			"node", s.number, "error", err)
+	}
+}
+
+// noteExtension records the outcome of an extension at the node. After a no, the node is about to be asked for a vote.
+func (s *node) noteExtension(verdict protocol.Verdict) {
+	if verdict == protocol.No || verdict == protocol.Yes && !s.health.takesNoKeys {
+		s.health = health{}
 	}
 }
 

@@ -36,6 +36,7 @@ type op struct {
 	node      int   // index in Backend.Servers
 	value     any   // the owner value, which may not be the lock's any more
 	first     bool  // an extension that can overtake no request of its own lock
+	restores  bool  // a vote for a lock that is held already: see restore.go
 }
 
 // maxArgs is how many arguments a command has at most.
@@ -94,7 +95,9 @@ func (*confirmations) command(o *op, args []any, _ any, have *protocol.Loaded) [
 
 func (*nodeExtensions) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
 	t, ttl := o.candidate, o.vote.extension.ttl
-	if e := o.vote.extension; e.answer == nil && !e.isCheck {
+	if e := o.vote.extension; e.isCheck {
+		ttl = max(t.ValidUntil.Sub(o.Sent), time.Millisecond)
+	} else if e.answer == nil {
 		ttl = t.RenewalTTL(o.Sent)
 	}
 	return protocol.Extend{Key: t.line.lockArg, Value: t.valueArg, TTL: ttl}.Append(args, have)
@@ -155,6 +158,7 @@ func (k *Backend) nodeAnswered(o *op) {
 	k.proceed(o.candidate, o.node)
 	k.countReleases(o.candidate)
 	k.checkMajority(o.candidate)
+	k.track(o.candidate)
 }
 
 // checkMajority checks that the lock still has a majority: answers count even after their vote was decided.

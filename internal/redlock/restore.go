@@ -10,13 +10,13 @@ import (
 
 // This file brings a held lock back to the nodes that lack it, so that the next node can fail too. A node that is known
 // to lack the lock is asked to vote again. Where that is not known, or the node is in doubt, a check finds out: an
-// extension that prolongs nothing.
+// extension that ends with the lock's validity, and so prolongs only a key that has missed an extension.
 //
 // Invariants:
 //   - Every held lock that a node lacks, may have lost, or has in doubt is in that node's restore.locks, and the timer is
 //     set while there are any.
-//   - Somebody else can have been granted the lock in between only if a majority had lost it. In that case one of the
-//     nodes that vote again has a higher token, and is in doubt until the others have confirmed the lock.
+//   - A lock that a majority has lost never comes back. After a node has lost it, no node votes again until a majority has
+//     confirmed the lock. And a node that votes again is in doubt until the others have confirmed it once more.
 
 // restore has the locks that are to be restored on one node.
 type restore struct {
@@ -40,7 +40,8 @@ const (
 // needsRestoring reports whether a node lacks the lock, is in doubt, or may have lost it. One that is being asked does not.
 func (k *Backend) needsRestoring(t *candidate, node int) bool {
 	st := &t.ballot.nodes[node]
-	return st.op == nil && (!st.mayHold || !st.doubt.IsZero() || st.confirmed.Before(k.Servers[node].restore.suspected))
+	return st.op == nil && (!st.mayHold || !st.doubt.IsZero() || st.confirmed.IsZero() ||
+		st.confirmed.Before(k.Servers[node].restore.suspected))
 }
 
 // track schedules a lock, if it is held, to be restored on the nodes that need it.
@@ -105,8 +106,8 @@ func (k *Backend) restoreOn(node int) {
 		}
 		switch {
 		case st.op != nil || b.excludes(node):
-		case !st.mayHold:
-			st.next = &op{kind: opVote, candidate: t, vote: b.won, node: node, value: t.valueArg}
+		case !st.mayHold && !b.gone:
+			st.next = &op{kind: opVote, candidate: t, vote: b.won, node: node, value: t.valueArg, restores: true}
 			k.proceed(t, node)
 		default:
 			k.check(t)
@@ -119,8 +120,8 @@ func (k *Backend) restoreOn(node int) {
 
 // check asks the nodes whether they have a lock, unless that is under way.
 func (k *Backend) check(t *candidate) {
-	if b := t.ballot; b.check == nil || b.check.decided {
-		b.check = k.voteOnExtension(&extension{candidate: t, ttl: time.Millisecond, isCheck: true})
+	if b := t.ballot; (b.check == nil || b.check.decided) && t.State() == lock.Held && !k.Closed() {
+		b.check = k.voteOnExtension(&extension{candidate: t, isCheck: true})
 	}
 }
 
@@ -130,10 +131,14 @@ func (k *Backend) checked(o *op, verdict protocol.Verdict) {
 	_, expected := r.locks[t]
 	switch st := &t.ballot.nodes[o.node]; {
 	case verdict == protocol.Yes && o.Sent.After(st.confirmed):
-		st.confirmed, k.Servers[o.node].health = o.Sent, health{}
+		st.confirmed = o.Sent
 	case verdict == protocol.No && !expected && t.State() == lock.Held && o.Sent.Sub(r.suspected) > sampleEvery && !k.notifier.Hears(o.node):
 		k.MayHaveRestarted(o.node)
 	}
+	if verdict == protocol.No && !t.ballot.nodes[o.node].mayHold {
+		k.check(t)
+	}
+	k.Servers[o.node].noteExtension(verdict)
 	k.track(t)
 }
 

@@ -101,7 +101,7 @@ func (k *Backend) nodeVoted(o *op, s *node, err error, now time.Time) {
 		st.mayHold = r.Verdict == protocol.Yes || r.Verdict == protocol.None && o.Uncertain
 		if r.Verdict == protocol.Yes {
 			st.votedAt, st.confirmed, st.doubt = o.Sent, o.Sent, time.Time{}
-			if v.Agreed && r.HasVoted(v.Token) {
+			if o.restores || v.Agreed && r.HasVoted(v.Token) {
 				st.doubt = now
 			}
 		}
@@ -140,7 +140,6 @@ func (k *Backend) nodeVoted(o *op, s *node, err error, now time.Time) {
 		k.confirmToken(v, o.node)
 	}
 	k.count(v, now)
-	k.track(t)
 }
 
 // count decides the vote for a lock if that can be done.
@@ -251,10 +250,14 @@ func (k *Backend) voteOverdue(v *vote) {
 		if v.IsPending(i) {
 			v.Answers[i].Verdict, v.Answers[i].Err = protocol.None, errs.ErrNoAnswer
 		}
+		if v.extension != nil && !v.extension.isCheck && v.Answers[i].Verdict != protocol.Yes {
+			v.candidate.ballot.nodes[i].confirmed = time.Time{}
+		}
 	}
 	if again {
 		v.timer.Reset(quorum.Timeout(v.candidate.TTL) / 2)
 	}
+	k.track(v.candidate)
 	if v.extension != nil {
 		k.countExtension(v, now)
 		return

@@ -1,0 +1,195 @@
+package quorum
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/test/integration/harness"
+)
+
+// quietProcess starts a process that has connected to all nodes and loaded its scripts.
+func quietProcess(t *testing.T, q *harness.QuorumBubble, opts ...redislock.Option) *harness.QuorumProcess {
+	p := q.Process(append(opts, redislock.WithLogger(new(harness.LogBuffer).Logger()))...)
+	require.NoError(t, harness.Acquire(t, p.LockManager, "warm", time.Minute).Unlock())
+	synctest.Wait()
+	return p
+}
+
+// withoutSubscription returns the options of a manager that hears nothing from the nodes.
+func withoutSubscription() []redislock.Option {
+	return []redislock.Option{redislock.WithPolling(time.Second), redislock.WithKeyspaceEvents(redislock.KeyspaceOff)}
+}
+
+// breakHolder takes the key from whoever holds it.
+func breakHolder(t *testing.T, p *harness.QuorumProcess, key string) {
+	info, err := p.Inspect(ctx, key)
+	require.NoError(t, err)
+	require.NoError(t, p.Break(ctx, key, info.Holders[0].ID))
+}
+
+// A holder that was cut off meets the nodes one by one. It must not take each for the only one that has lost the key.
+func TestQuorumDoesNotRestoreALockThatAnotherHasHeld(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		holder, other := quietProcess(t, q), quietProcess(t, q)
+		l := harness.Acquire(t, holder.LockManager, "key", 5*time.Minute)
+		time.Sleep(2 * time.Second)
+		for _, w := range holder.Ways {
+			w.GoAway()
+		}
+		breakHolder(t, other, "key")
+		require.NoError(t, harness.Acquire(t, other.LockManager, "key", time.Minute).Unlock())
+		time.Sleep(15 * time.Second)
+		for _, w := range holder.Ways {
+			w.ComeBack()
+			time.Sleep(5 * time.Second)
+		}
+		require.ErrorIs(t, l.Extend(ctx, time.Minute), redislock.ErrLost)
+		q.RequireFree("key")
+	})
+}
+
+// The nodes report the loss one after the other if some are farther away.
+func TestQuorumDoesNotRestoreABrokenLock(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		holder, other := quietProcess(t, q, withoutSubscription()...), quietProcess(t, q)
+		l := harness.Acquire(t, holder.LockManager, "key", time.Minute)
+		time.Sleep(2500 * time.Millisecond)
+		holder.Ways[1].Delay.Store(int64(80 * time.Millisecond))
+		holder.Ways[2].Delay.Store(int64(200 * time.Millisecond))
+		breakHolder(t, other, "key")
+		time.Sleep(3 * time.Second)
+		require.ErrorIs(t, l.Err(), redislock.ErrLost)
+		q.RequireFree("key")
+	})
+}
+
+// A node that has failed a vote is asked about one lock at a time, but only until it answers.
+func TestQuorumRestoresManyLocksAfterAFailedVote(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := quietProcess(t, q)
+		const locks = 40
+		for i := range locks {
+			harness.Acquire(t, p.LockManager, fmt.Sprint("key", i), 5*time.Minute)
+		}
+		time.Sleep(2 * time.Second)
+		p.Ways[2].GoAway()
+		q.Servers[2].FlushAll()
+		require.NoError(t, harness.Acquire(t, p.LockManager, "brief", time.Second).Unlock())
+		time.Sleep(10 * time.Second)
+		p.Ways[2].ComeBack()
+		time.Sleep(3 * time.Second)
+		restored := 0
+		for i := range locks {
+			if q.Servers[2].Exists(fmt.Sprint("key", i)) {
+				restored++
+			}
+		}
+		require.Equal(t, locks, restored)
+	})
+}
+
+// A node that has kept its keys has missed the extensions.
+func TestQuorumBringsALeaseUpToDateOnAReturningNode(t *testing.T) {
+	for name, opts := range map[string][]redislock.Option{"default": nil, "no subscription": withoutSubscription()} {
+		t.Run(name, func(t *testing.T) {
+			harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+				p := quietProcess(t, q, opts...)
+				harness.Acquire(t, p.LockManager, "older", 5*time.Minute)
+				l := harness.Acquire(t, p.LockManager, "key", time.Minute)
+				time.Sleep(2 * time.Second)
+				p.Ways[2].GoAway()
+				require.NoError(t, l.Extend(ctx, 5*time.Minute))
+				time.Sleep(15 * time.Second)
+				p.Ways[2].ComeBack()
+				time.Sleep(3 * time.Second)
+				require.InDelta(t, time.Until(l.ValidUntil()), q.Servers[2].TTL("key"), float64(time.Second))
+			})
+		})
+	}
+}
+
+// Votes that wait behind others for a slow node are dropped, and no connection fails.
+func TestQuorumRestoresLocksWhoseVotesWereNotSent(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := quietProcess(t, q)
+		harness.Acquire(t, p.LockManager, "older", 5*time.Minute)
+		time.Sleep(2 * time.Second)
+		const locks = 15
+		p.Ways[2].Meets("vote.lua", slices.Repeat([]harness.Fate{{Before: 2 * time.Second}}, 10)...)
+		for i := range locks {
+			harness.Acquire(t, p.LockManager, fmt.Sprint("key", i), 5*time.Minute)
+			time.Sleep(time.Millisecond)
+		}
+		time.Sleep(30 * time.Second)
+		for i := range locks {
+			require.True(t, q.Servers[2].Exists(fmt.Sprint("key", i)), i)
+		}
+	})
+}
+
+// outOfMemory is an error of Redis.
+type outOfMemory struct{}
+
+func (outOfMemory) Error() string { return harness.OutOfMemory }
+func (outOfMemory) RedisError()   {}
+
+// A node without memory still extends the locks that it has.
+func TestQuorumReportsAFullNodeThatExtends(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		log := new(harness.LogBuffer)
+		p := q.Process(redislock.WithLogger(log.Logger()))
+		began := time.Now()
+		p.Ways[2].Client.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if time.Since(began) > time.Second && harness.IsScript(cmds[0], "vote.lua") {
+				harness.AsIfWritten(cmds)
+				return harness.FailAll(cmds, outOfMemory{})
+			}
+			return next(ctx, cmds)
+		}))
+		l := harness.Acquire(t, p.LockManager, "long", time.Minute)
+		for range 10 {
+			time.Sleep(time.Second)
+			require.NoError(t, harness.Acquire(t, p.LockManager, "key", time.Minute).Unlock())
+			synctest.Wait()
+			require.NoError(t, l.Extend(ctx, time.Minute))
+			synctest.Wait()
+		}
+		require.Contains(t, log.String(), "a node does not vote")
+		require.Equal(t, 1, p.Stats().NodesAway)
+	})
+}
+
+// A waiter that gets nowhere is no sign that somebody holds the key.
+func TestQuorumTryBehindAStuckWaiterIsNotToldTaken(t *testing.T) {
+	for name, hurt := range map[string]func(*harness.QuorumBubble, *harness.QuorumProcess){
+		"nobody has won the vote": func(q *harness.QuorumBubble, _ *harness.QuorumProcess) { _ = q.Servers[1].Set("key", "another") },
+		"no majority":             func(_ *harness.QuorumBubble, p *harness.QuorumProcess) { p.Ways[0].GoAway(); p.Ways[1].GoAway() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+				p := quietProcess(t, q)
+				try := func() error {
+					ran, err := p.TryDo(ctx, "key", time.Minute, func(context.Context) error { return nil })
+					require.False(t, ran)
+					return err
+				}
+				require.NoError(t, q.Servers[0].Set("key", "one"))
+				require.NoError(t, q.Servers[1].Set("key", "one"))
+				p.Lock(ctx, "key", time.Minute)
+				time.Sleep(time.Second)
+				require.NoError(t, try())
+				hurt(q, p)
+				time.Sleep(5 * time.Second)
+				require.ErrorContains(t, try(), name)
+			})
+		})
+	}
+}
