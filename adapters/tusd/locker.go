@@ -76,32 +76,31 @@ type hold struct {
 // [handler.ErrLockTimeout] when ctx ends. requestUnlock is called when another request wants the upload, or when the
 // lock is lost.
 func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {
-	held, err := l.locker.manager.Acquire(ctx, key(l.id), lease, renewed)
-	switch {
-	case err == nil:
-	case ctx.Err() != nil:
-		return handler.ErrLockTimeout
-	case errors.Is(err, redislock.ErrClosed):
-		return handler.ErrServerShutdown
-	default:
-		return err
-	}
-	h := &hold{Lock: held, over: make(chan struct{}), writing: make(chan struct{})}
 	for {
+		held, err := l.locker.manager.Acquire(ctx, key(l.id), lease, renewed)
+		switch {
+		case err == nil:
+		case ctx.Err() != nil:
+			return handler.ErrLockTimeout
+		case errors.Is(err, redislock.ErrClosed):
+			return handler.ErrServerShutdown
+		default:
+			return err
+		}
+		h := &hold{Lock: held, over: make(chan struct{}), writing: make(chan struct{})}
 		before, taken := l.locker.holds.LoadOrStore(l.id, h)
 		if !taken {
-			break
+			l.hold = h
+			go h.watch(requestUnlock)
+			return nil
 		}
+		_ = held.Release(ctx) // the request that has lost its lock may need it to finish the upload
 		select {
 		case <-before.(*hold).over:
 		case <-ctx.Done():
-			_ = held.Release(ctx) // does not wait
 			return handler.ErrLockTimeout
 		}
 	}
-	l.hold = h
-	go h.watch(requestUnlock)
-	return nil
 }
 
 // watch interrupts the request when another wants the upload, or the lock is lost. It ends with the hold.

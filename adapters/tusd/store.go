@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/tus/tusd/v2/pkg/handler"
 
@@ -13,6 +14,9 @@ import (
 )
 
 const unchecked = "tusdlock: writes are not checked against their locks: call UseIn after the store and its extensions are registered"
+
+// finishWithin is how long a request that has lost its lock may take to finish a complete upload.
+const finishWithin = time.Minute
 
 // A store wraps tusd's store and its extensions, and lets a request write only while it holds its lock.
 type store struct {
@@ -164,15 +168,18 @@ func (u *upload) Terminate(ctx context.Context) error {
 }
 
 // FinishUpload acquires a lost lock again, and is not cancelled by a loss: once all bytes are stored, tusd lets no
-// later request finish the upload.
+// later request finish the upload. So it does without the lock if Redis fails, and gives up only for another holder.
 func (u *upload) FinishUpload(ctx context.Context) error {
 	locker := u.store.locker
 	if h := locker.holdOf(u.id); h != nil && h.Err() != nil {
-		again, err := locker.manager.Acquire(ctx, key(u.id), lease, renewed)
-		if err != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), finishWithin)
+		defer cancel()
+		again, err := locker.manager.Acquire(ctx, key(u.id), lease, renewed, redislock.WithWaitTimeout(lease))
+		if errors.As(err, new(*redislock.HeldError)) {
 			return errors.Join(handler.ErrUploadInterrupted, err)
 		}
-		defer again.Unlock()
+		defer again.Unlock() // harmless if it is nil
 	}
 	return u.Upload.FinishUpload(ctx)
 }

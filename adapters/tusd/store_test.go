@@ -133,24 +133,50 @@ func (u slowUpload) WriteChunk(ctx context.Context, offset int64, src io.Reader)
 	return u.Upload.WriteChunk(ctx, offset, src)
 }
 
-func (u slowUpload) FinishUpload(context.Context) error { u.finish(); return nil }
+func (u slowUpload) FinishUpload(ctx context.Context) error {
+	if ctx.Err() == nil {
+		u.finish()
+	}
+	return ctx.Err()
+}
 
-func TestCompleteUploadIsFinishedUnderANewLockAfterALoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks, dir := redislocktest.New(t), t.TempDir()
-		var url, id string
-		var finishedUnderALock bool
-		tusd := newInstance(t, locks.LockManager, dir, withStore(dir, func(u handler.Upload) handler.Upload {
-			return slowUpload{
-				Upload:     u,
-				afterWrite: func() { locks.Lose("tusd:" + id); time.Sleep(5 * time.Second) },
-				finish:     func() { finishedUnderALock = locks.Client().Exists(t.Context(), "tusd:"+id).Val() == 1 },
-			}
-		}))
-		url, id = tusd.create(t)
-		tusd.serve(patch(url, "0", strings.NewReader("helloworld")))
-		require.True(t, finishedUnderALock)
-	})
+// The client takes an upload for complete once all bytes are stored, so nobody else would finish it.
+func TestCompleteUploadIsFinishedAfterALoss(t *testing.T) {
+	for name, c := range map[string]struct {
+		meanwhile func(locks *redislocktest.Manager, tusd instance, url string)
+		locked    bool
+	}{
+		"nothing else happens": {func(*redislocktest.Manager, instance, string) {}, true},
+		"the client asks the same instance": {func(_ *redislocktest.Manager, tusd instance, url string) {
+			tusd.inBackground(request("HEAD", url, nil))
+		}, true},
+		"Redis is down":   {func(locks *redislocktest.Manager, _ instance, _ string) { locks.Down() }, false},
+		"Redis is silent": {func(locks *redislocktest.Manager, _ instance, _ string) { locks.Slow(time.Hour) }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks, dir := redislocktest.New(t), t.TempDir()
+				var tusd instance
+				var url, id string
+				var underALock []bool
+				tusd = newInstance(t, locks.LockManager, dir, withStore(dir, func(u handler.Upload) handler.Upload {
+					return slowUpload{
+						Upload: u,
+						afterWrite: func() {
+							locks.Lose("tusd:" + id)
+							time.Sleep(5 * time.Second)
+							c.meanwhile(locks, tusd, url)
+							time.Sleep(time.Second)
+						},
+						finish: func() { underALock = append(underALock, locks.Stats().Held == 1) },
+					}
+				}))
+				url, id = tusd.create(t)
+				tusd.serve(patch(url, "0", strings.NewReader("helloworld")))
+				require.Equal(t, []bool{c.locked}, underALock)
+			})
+		})
+	}
 }
 
 func TestExtensionsOfTheStoreWorkInAnyOrderOfRegistration(t *testing.T) {
