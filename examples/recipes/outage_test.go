@@ -95,6 +95,15 @@ func TestWorkThatIsDoneSucceedsIfRedisFailsBeforeTheRelease(t *testing.T) {
 	}
 }
 
+func TestTransferThatIsMadeSucceedsIfRedisForgetsItsLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		accounts := afterMove{ledger{"ann": 10}, func() { locks.Lose("account:ann") }}
+		require.NoError(t, transfer(t.Context(), locks.LockManager, accounts, "ann", "bob", 10))
+		require.Equal(t, ledger{"ann": 0, "bob": 10}, accounts.ledger)
+	})
+}
+
 func TestPollerThatIsCutOffStopsBeforeTheStandbyBegins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)

@@ -18,6 +18,7 @@ var errTooLittle = errors.New("insufficient funds")
 
 // transfer locks both accounts while it checks the balance and moves the money.
 func transfer(ctx context.Context, locks *redislock.LockManager, b bank, from, to string, cents int) error {
+	moved := false
 	err := locks.DoAll(ctx, []string{"account:" + from, "account:" + to}, 10*time.Second, func(ctx context.Context) error {
 		balance, err := b.Balance(ctx, from)
 		if err != nil {
@@ -26,7 +27,12 @@ func transfer(ctx context.Context, locks *redislock.LockManager, b bank, from, t
 		if balance < cents {
 			return errTooLittle
 		}
-		return b.Move(ctx, from, to, cents)
+		err = b.Move(ctx, from, to, cents)
+		moved = err == nil
+		return err
 	}, redislock.WithWaitTimeout(5*time.Second))
-	return done(err) // or the caller would pay again
+	if moved {
+		return nil // even if a lock was lost or not released, or the caller would pay again
+	}
+	return err
 }
