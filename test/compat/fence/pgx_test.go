@@ -75,7 +75,9 @@ func TestPgxSharesItsRowsWithDatabaseSQL(t *testing.T) {
 }
 
 func TestProgramOfThePgxReadmePaysOnce(t *testing.T) {
-	log, program, server := newPgxLog(t), redistest.BuildReadme(t, "../../../adapters/pgx/README.md"), redistest.Start(t)
+	const loseAfterCommit = `; if info, _ := locks.Inspect(ctx, "wallet:ann"); paid { locks.Break(ctx, info.Key, info.Holders[0].ID) }`
+	program := redistest.BuildReadme(t, "../../../adapters/pgx/README.md", "paid = err == nil", "paid = err == nil"+loseAfterCommit)
+	log, server := newPgxLog(t), redistest.Start(t)
 	exec := func(statements string) {
 		_, err := log.pool.Exec(ctx, statements)
 		require.NoError(t, err)
@@ -90,9 +92,13 @@ func TestProgramOfThePgxReadmePaysOnce(t *testing.T) {
 	database := "DATABASE_URL=" + log.pool.Config().ConnString()
 
 	runs := program.StartFive(server.Addr, "", database)
+	succeeded := 0
 	for _, r := range runs {
-		_ = r.Wait() // four fail
+		if r.Wait() == nil {
+			succeeded++
+		}
 	}
+	require.Equal(t, 1, succeeded, redistest.Output(runs...))
 	require.Equal(t, 4, strings.Count(redistest.Output(runs...), "insufficient funds"), redistest.Output(runs...))
 	requireCents(20)
 
