@@ -21,6 +21,7 @@ jobs:
           - quirks
           - instances deadlocks
           - simulate
+          - flat
           - chaos
           - mutants
           - model
