@@ -142,7 +142,8 @@ soak: redis cc
 	$(GO) run ./tools/soak -for $(FOR) $(SEED:%=-seed %) $(SERVERS:%=-servers %) $(call report,../docs/reliability.md)
 
 fuzz: # a target is written package:name here, as each package has its own
-	cd .. || exit; list=$$($(GO) test -list '^Fuzz' ./... && $(GO) -C test test -list '^Fuzz' ./integration/...) || { echo "$$list" >&2; exit 1; }; \
+	cd .. || exit; list=$$($(GO) test -list '^Fuzz' ./... && $(GO) -C test test -list '^Fuzz' ./integration/... && \
+		$(GO) -C ui test -list '^Fuzz' ./survey) || { echo "$$list" >&2; exit 1; }; \
 	all=$$(echo "$$list" | awk '/^Fuzz/ { names[n++] = $$1 } /^ok/ { for (i = 0; i < n; i++) print $$2 ":" names[i]; n = 0 }'); \
 	[ -n "$$all" ] || { echo "there is nothing to fuzz" >&2; exit 1; }; \
 	for name in $(FUZZ); do \
