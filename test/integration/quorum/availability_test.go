@@ -149,7 +149,7 @@ func TestQuorumReportsANodeThatRefusesVotes(t *testing.T) {
 		"NOPERM":   {[]any{"acl", "setuser", "default", "-eval", "-evalsha"}, []any{"acl", "setuser", "default", "+@all"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			harness.Parallel(t)
 			ns, log := harness.StartNodes(t, 3), new(harness.LogBuffer)
 			m := ns.Manager(redislock.WithLogger(log.Logger()))
 			lock := func() { require.NoError(t, harness.Acquire(t, m, "key", time.Minute).Unlock()) }

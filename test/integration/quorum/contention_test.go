@@ -159,8 +159,10 @@ func triesRestartGuard(t *testing.T, longest time.Duration) bool {
 		other *redislock.LockManager
 		gets  bool
 	}{{guarded, false}, {open, true}} {
-		l := harness.Acquire(t, open, "key", time.Minute) // so that no slow restart outlasts it
+		holder := ns.Manager()
+		l := harness.Acquire(t, holder, "key", time.Minute) // so that no slow restart outlasts it
 		harness.Eventually(t, "both have it", func() bool { return ns.Holders("key", l.Value()) == 2 })
+		require.NoError(t, holder.Close()) // or it would bring the lock back to each node
 		began = time.Now()
 		ns.Servers[0].Kill()
 		ns.Servers[0].Run()
@@ -179,6 +181,7 @@ func triesRestartGuard(t *testing.T, longest time.Duration) bool {
 			require.NoError(t, other.Unlock())
 		}
 		_ = l.Unlock()
+		harness.Eventually(t, "all releases are answered or given up", inside.Of(holder).Idle)
 		if !restarted.gets {
 			harness.Eventually(t, "the nodes are old enough again", func() bool {
 				l, err := guarded.TryLock(ctx, "key", longest)

@@ -41,7 +41,7 @@ func TestSentinelVanishesWithTheMaster(t *testing.T) {
 	if !redistest.GoRedisAtLeast(22) {
 		t.Skip("this go-redis cannot be made to leave a Sentinel")
 	}
-	t.Parallel()
+	harness.Parallel(t)
 	s := redistest.StartSentinels(t, 1, 3)
 	used := s.Sentinels.Sentinels[0]
 	var gone atomic.Bool
