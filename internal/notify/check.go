@@ -91,7 +91,11 @@ func (w *Notifier) Check(t *lock.Lease, waiter *CheckWaiter) {
 		e.Done = func(reply any, err error) {
 			answers++
 			defer func() { waiter.hear(err, present == majority || t.State() != lock.Held, answers == len(runners)) }()
-			switch text, isRecord := reply.(string); {
+			text, _ := reply.(string)
+			switch b, isRecord := protocol.DecodeNotice(text).(protocol.Broken); {
+			case isRecord && b.Value == t.Value && !t.HasChosenValue() && t.State() == lock.Held:
+				w.wasBroken(b) // as after its notice, which counts from any one node
+				return
 			case present == majority || missing == majority || t.State() != lock.Held:
 				return
 			case err != nil:
@@ -99,7 +103,7 @@ func (w *Notifier) Check(t *lock.Lease, waiter *CheckWaiter) {
 			case reply == int64(1):
 				present++
 			case isRecord:
-				loss = protocol.DecodeNotice(text)
+				loss = b
 				fallthrough
 			default:
 				missing++
@@ -115,10 +119,8 @@ func (w *Notifier) Check(t *lock.Lease, waiter *CheckWaiter) {
 				w.CheckLater(t)
 			case !broken || b.Value != protocol.NameOf(value):
 				t.Lose(errs.ErrTakenAway)
-			case t.HasChosenValue():
-				t.Lose(causeOf(b))
 			default:
-				w.wasBroken(b)
+				t.Lose(causeOf(b))
 			}
 		}
 		r.Send(e)
