@@ -45,13 +45,15 @@ if not lease then
     return math.max(stays - ARGV[8], 0)
   end
   -- include replica.lua
-  return refusal or -2
+  -- An earlier copy of a Break may have run, and the key was handed on. ReleaseValue has not just seen the holder.
+  return refusal or not ARGV[11] and redis.call('GET', KEYS[#KEYS]) == ARGV[10] and 0 or -2
 end
 
 -- include full.lua
 local grace, about = ARGV[3], KEYS[#KEYS - 1]
+local described = redis.call('EXISTS', about) == 1 -- a user without leaders may lack the rights for hashes
 if grace == '' then
-  local leads = redis.pcall('HGET', about, 'id') == ARGV[7] and redis.pcall('HEXISTS', about, 'proclaim') == 1
+  local leads = described and redis.pcall('HGET', about, 'id') == ARGV[7] and redis.pcall('HEXISTS', about, 'proclaim') == 1
   grace = leads and ARGV[4] or 0
 end
 local stays = grace + ARGV[8]
@@ -68,7 +70,7 @@ local record, notices, message = KEYS[#KEYS], ARGV[9], ARGV[10]
 if ARGV[11] then
   redis.pcall('PUBLISH', ARGV[11], ARGV[12])
 end
-if redis.call('EXISTS', about) == 1 then
+if described then
   redis.pcall('PUBLISH', about, ARGV[7]) -- as proclaim.lua does, for those who follow the leader
 end
 if lease < 0 or lease > stays then

@@ -275,3 +275,21 @@ func TestErrBrokenIsALoss(t *testing.T) {
 	require.NotErrorIs(t, redislock.ErrLost, redislock.ErrBroken)
 	require.False(t, strings.Contains(redislock.ErrBroken.Error(), "\n"))
 }
+
+// The holder unlocks as soon as it is told, so the second attempt finds nothing of it.
+func TestBreakThatLosesItsReplySucceeds(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		l := harness.Acquire(t, b.Another(t).Manager, "key", time.Hour)
+		time.Sleep(time.Second)
+		go func() {
+			<-l.Done()
+			_ = l.Unlock()
+		}()
+		script := "HEXISTS" // the text follows a digest that Redis does not know
+		b.Loses.Store(&script)
+		b.Delay.Store(int64(time.Millisecond))
+		require.NoError(t, b.Manager.Break(ctx, "key", harness.ManagerID(l)))
+		require.Nil(t, b.Loses.Load())
+		require.ErrorIs(t, b.Manager.Break(ctx, "key", harness.ManagerID(l)), redislock.ErrNotHeld)
+	})
+}

@@ -195,3 +195,23 @@ func TestDocumentedRightsShowNotesAgesAndLongLines(t *testing.T) {
 		require.Equal(t, want, info.Holders[0].Note)
 	}
 }
+
+func TestDocumentedRightsTakeALockAway(t *testing.T) {
+	harness.Parallel(t)
+	server := redistest.Start(t)
+	all := harness.ManagersOf(t, harness.ACLClient(t, server, harness.ACLRules), 2, redislock.WithPrefix("app:"))
+	holder, other := all[0], all[1]
+	for name, take := range map[string]func(key string, l *redislock.Lock) error{
+		"break":   func(key string, l *redislock.Lock) error { return other.Break(ctx, key, harness.ManagerID(l)) },
+		"release": func(key string, l *redislock.Lock) error { return other.ReleaseValue(ctx, key, l.Value()) },
+		"steal": func(key string, l *redislock.Lock) error {
+			_, err := other.TryLock(ctx, key, time.Hour, redislock.WithSteal(harness.ManagerID(l)))
+			return err
+		},
+	} {
+		l := harness.Acquire(t, holder, name, time.Hour)
+		require.NoError(t, take(name, l), name)
+		harness.AwaitDone(t, l)
+	}
+	require.Empty(t, aclDenials(t, server.Client(nil), "config"))
+}
