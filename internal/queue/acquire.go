@@ -329,6 +329,9 @@ func (k *Backend) taken(t *ticket, now time.Time) {
 	ln.FoundTaken(now)
 	switch {
 	case t.State() != lock.Waiting:
+	case t.Try && t.isStealing(): // the holder that it named has gone, and the key may be free
+		t.StopStealing()
+		t.Enter()
 	case t.Try:
 		k.refuse(t)
 	default:

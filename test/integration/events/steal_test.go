@@ -147,3 +147,18 @@ func TestStealThatFindsAnotherHolderKeepsItsPlace(t *testing.T) {
 		served.RequireInOrder()
 	})
 }
+
+// The holder unlocks after the thief has found it.
+func TestStealTakesAKeyThatHasJustComeFree(t *testing.T) {
+	harness.InBubbleWithDelays(t, new(harness.Bubble), func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
+		l := harness.Acquire(t, b.Another(t).Manager, "key", time.Hour)
+		deliver := d.HoldRequest("redislock:broken:")
+		time.AfterFunc(10*time.Millisecond, func() {
+			_ = l.Unlock()
+			deliver()
+		})
+		_, err := b.Manager.TryLock(ctx, "key", time.Hour, redislock.WithSteal(harness.ManagerID(l)))
+		require.NoError(t, err)
+		require.ErrorIs(t, l.Err(), redislock.ErrReleased)
+	})
+}
