@@ -77,6 +77,7 @@ func (t trial) rights(ctx context.Context) {
 			}
 			name := r.name
 			switch text := err.Error(); {
+			case strings.Contains(text, "permissions to run"): // this error may have the user's name in it
 			case strings.Contains(text, "channel"):
 				name = "&redislock:*"
 			case strings.Contains(text, "key") && !strings.HasPrefix(name, "~"):

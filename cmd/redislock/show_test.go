@@ -100,9 +100,9 @@ func TestDoctorSaysWhatIsWrong(t *testing.T) {
 	require.Empty(t, client.ConfigGet(t.Context(), "notify-keyspace-events").Val()["notify-keyspace-events"], "it changes nothing")
 
 	acl := func(rules ...any) {
-		require.NoError(t, client.Do(t.Context(), append([]any{"ACL", "SETUSER", "u", "reset", "on", ">secret"}, rules...)...).Err())
+		require.NoError(t, client.Do(t.Context(), append([]any{"ACL", "SETUSER", "valkey", "reset", "on", ">secret"}, rules...)...).Err())
 	}
-	s = site("redis://u:secret@" + server.Addr)
+	s = site("redis://valkey:secret@" + server.Addr) // since Redis 7.2, a refusal has this name, and so the word "key"
 	acl("~*", "&*", "+@all", "-zadd", "-evalsha", "-hset", "-info")
 	all = findings(t, s, codeUnhealthy)
 	require.Equal(t, "the user lacks +zadd +evalsha", all["rights"].Text)
