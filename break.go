@@ -15,7 +15,8 @@ import (
 // Break takes a lock away from a specific holder. holderID is the Party.ID of one of Info.Holders, as reported by
 // Inspect or HeldError. If the key is free by now or has a different holder, Break changes nothing and fails with
 // ErrNotHeld. If several holders share the key, the others keep it. Readers of one manager that asked at the same moment
-// share one lease and one Party.ID, and are broken together.
+// share one lease and one Party.ID, and are broken together. Callers of one manager that pass the key on in memory, by
+// local handover or WithLinger, share one Party.ID too: Break takes the lock from the one that has it by then.
 //
 // The holder is notified at once, whether or not its lock is being renewed: Done is closed, its context ends, and Err
 // returns ErrBroken with the reason. The key then goes to the next waiter. With WithBreakGrace, or if the holder is a
