@@ -6,6 +6,7 @@ before:
   hooks:
     - go run -ldflags=-X=main.releasedAs=v{{ .Version }} . man manual/man1
     - sh -c 'for shell in bash zsh fish; do go run . completion $shell >manual/redislock.$shell || exit; done'
+    - cp ../../LICENSE manual/ # an archive cannot take files from above this folder
 
 git:
   ignore_tags: ['*/*'] # those of the other modules
@@ -22,7 +23,7 @@ archives:
   - name_template: '{{ .ProjectName }}_{{ .Os }}_{{ .Arch }}'
     files:
       - README.md
-      - {src: ../../LICENSE, strip_parent: true}
+      - {src: manual/LICENSE, strip_parent: true}
       - {src: manual/man1/*, dst: man1}
       - {src: manual/redislock.*, dst: completions, strip_parent: true}
 
