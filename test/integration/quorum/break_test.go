@@ -29,16 +29,17 @@ func TestHolderThatMissedItsNoticeIsToldByOneNode(t *testing.T) {
 
 func TestBreakThatLosesItsRepliesSucceeds(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
-		breaker := q.Process()
-		for _, lost := range []bool{false, true} { // first, the nodes learn the script
-			l := harness.Acquire(t, q.Process().LockManager, "key", time.Hour)
-			time.Sleep(time.Second)
-			for _, way := range breaker.Ways {
-				way.Meets("break.lua", harness.Fate{Lost: lost})
-			}
-			require.NoError(t, breaker.Break(ctx, "key", harness.ManagerID(l)))
-			time.Sleep(time.Second)
-			harness.RequireBroken(t, l)
+		l := harness.Acquire(t, q.Process().LockManager, "key", time.Hour)
+		time.Sleep(time.Second)
+		breaker, script := q.Process(), "HEXISTS" // the text follows a digest that the nodes do not know
+		for _, way := range breaker.Ways {
+			way.Loses.Store(&script)
 		}
+		require.NoError(t, breaker.Break(ctx, "key", harness.ManagerID(l)))
+		time.Sleep(time.Second)
+		for _, way := range breaker.Ways {
+			require.Nil(t, way.Loses.Load())
+		}
+		harness.RequireBroken(t, l)
 	})
 }
