@@ -52,7 +52,6 @@ func requireNoDescription(t *testing.T, b *harness.Bubble) {
 }
 
 func TestNoteIsShownInEveryModeAndEndsWithTheLock(t *testing.T) {
-	t.Parallel()
 	for name, hold := range waysToHold {
 		t.Run(name, func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -72,7 +71,6 @@ func TestNoteIsShownInEveryModeAndEndsWithTheLock(t *testing.T) {
 }
 
 func TestEachSharerHasItsOwnNote(t *testing.T) {
-	t.Parallel()
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		want, got := make(map[string]string), make(map[string]string)
 		for _, job := range []string{"a", "b", "c"} {
@@ -89,7 +87,6 @@ func TestEachSharerHasItsOwnNote(t *testing.T) {
 }
 
 func TestLongHoldShowsItsAgeAndToken(t *testing.T) {
-	t.Parallel()
 	ways := map[string]func(*testing.T, *harness.Bubble, ...redislock.LockOption) []*redislock.Lock{
 		"one of several keys": func(t *testing.T, b *harness.Bubble, opts ...redislock.LockOption) []*redislock.Lock {
 			return []*redislock.Lock{harness.AcquireAll(t, b.Manager, []string{"key", "other"}, time.Minute, opts...)}
@@ -137,7 +134,6 @@ func TestLongHoldShowsItsAgeAndToken(t *testing.T) {
 }
 
 func TestOnlyLongHoldsAreDescribedAndRarely(t *testing.T) {
-	t.Parallel()
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Client.Ping(ctx).Err()) // which starts the server
 		var writes atomic.Int32
@@ -162,7 +158,6 @@ func TestOnlyLongHoldsAreDescribedAndRarely(t *testing.T) {
 }
 
 func TestDetachedLockKeepsItsDescription(t *testing.T) {
-	t.Parallel()
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Minute, redislock.WithNote(map[string]string{"job": "42"}))
 		require.NoError(t, l.Detach())

@@ -134,7 +134,6 @@ func TestSlowWaitForAQuorumNamesTheHolder(t *testing.T) {
 }
 
 func TestStandbyIsNoSlowWaitAndHidesNone(t *testing.T) {
-	t.Parallel()
 	var log harness.LogBuffer
 	own := []redislock.Option{redislock.WithLogger(log.Logger()), redislock.WithSlowWait(time.Minute)}
 	harness.InBubbleOf(t, &harness.Bubble{Own: own}, func(t *testing.T, b *harness.Bubble) {

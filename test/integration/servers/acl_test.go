@@ -176,7 +176,7 @@ func aclDenials(t *testing.T, admin *redis.Client, expected string) (denied []st
 }
 
 func TestDocumentedRightsShowNotesAgesAndLongLines(t *testing.T) {
-	t.Parallel()
+	harness.Parallel(t)
 	server := redistest.Start(t)
 	m := harness.NewManager(t, harness.ACLClient(t, server, harness.ACLRules), redislock.WithPrefix("app:"))
 	note := map[string]string{"job": "42"}
