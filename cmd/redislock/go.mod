@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261230024241-8d19e658782c
-	github.com/redislock/redislock/ui v0.0.0-20261229221135-7911e7f650be
+	github.com/redislock/redislock/ui v0.0.0-20261230024754-049924b6a4e2
 )
 
 require (
