@@ -150,7 +150,11 @@ func (*nodeReleases) complete(k *Backend, o *op, _ *node, err error, _ time.Time
 
 func (*nodeExtensions) complete(k *Backend, o *op, _ *node, err error, now time.Time) {
 	k.nodeExtended(o, err, now)
-	k.checkMajority(o.candidate)
+	if o.vote.extension.isCheck {
+		k.loseAfterCheck(o.candidate)
+	} else {
+		k.checkMajority(o.candidate)
+	}
 }
 
 // nodeAnswered sends a lock's next request to a node that has answered the previous one.

@@ -142,6 +142,18 @@ func (k *Backend) checked(o *op, verdict protocol.Verdict) {
 	k.track(t)
 }
 
+// maxCauseLookup is how long the holder of a lock that a check has found lost waits to be told why.
+const maxCauseLookup = 100 * time.Millisecond
+
+// loseAfterCheck is checkMajority after a check, which may have overtaken the news of a break. Only the notifier's own
+// check reads the record of that.
+func (k *Backend) loseAfterCheck(t *candidate) {
+	if t.State() == lock.Held && t.ballot.isLost(k.majority) {
+		k.notifier.Check(t.Lease, nil)
+		k.Mu.AfterFirst(maxCauseLookup, func() { k.checkMajority(t) })
+	}
+}
+
 // sampleSoon schedules sample, unless that is done.
 func (k *Backend) sampleSoon() {
 	if k.sampling == nil && !k.Closed() {
