@@ -13,8 +13,8 @@ import (
 // logged holds, by level, the pattern that finds log messages in the source.
 var logged = map[string]*regexp.Regexp{
 	"Error": regexp.MustCompile(`(?:slog\.LevelError, (?:[\w.]+, |"", )?|Log\.Error\(|\tcomplaint :?= )"(?:redislock: )?([^"]+)"`),
-	"Warn":  regexp.MustCompile(`(?:slog\.LevelWarn, (?:[\w.]+|""), |\.Warn\(|const text = )"(?:redislock: )?([^"]+)"`),
-	"Info":  regexp.MustCompile(`(?:slog\.LevelInfo, (?:[\w.]+|""), |e\.refuse\(conn, |Log\.Info\()"(?:redislock: )?([^"]+)"`),
+	"Warn":  regexp.MustCompile(`(?:slog\.LevelWarn, (?:[\w.()]+|""), |\.Warn\(|const text = )"(?:redislock: )?([^"]+)"`),
+	"Info":  regexp.MustCompile(`(?:slog\.LevelInfo, (?:[\w.()]+|""), |e\.refuse\(conn, |Log\.Info\()"(?:redislock: )?([^"]+)"`),
 }
 
 // docs/observing.md has every record that the library logs, and its level.

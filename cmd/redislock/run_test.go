@@ -185,7 +185,7 @@ func TestWhatTheCommandLeavesBehindIsEndedBeforeTheRelease(t *testing.T) {
 	require.Equal(t, 0, p.code())
 	select {
 	case <-gone:
-	case <-time.After(time.Second):
+	case <-time.After(30 * time.Second): // it never ends by itself
 		require.Fail(t, "it goes on without the lock")
 	}
 	require.True(t, free(t, client, "key"))

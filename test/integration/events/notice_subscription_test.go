@@ -356,9 +356,10 @@ func TestIdleHolderIsQuiet(t *testing.T) {
 		commands, connections := b.Server.CommandCount(), b.Server.TotalConnectionCount()
 		time.Sleep(10 * time.Minute)
 		require.LessOrEqual(t, b.Server.CommandCount()-commands, 3*60)
-		require.NoError(t, l.Unlock())
+		require.Equal(t, connections, b.Server.TotalConnectionCount())
+		require.NoError(t, l.Unlock()) // its description is erased at the same time, perhaps over another connection
 		time.Sleep(time.Second)
-		commands = b.Server.CommandCount()
+		commands, connections = b.Server.CommandCount(), b.Server.TotalConnectionCount()
 		time.Sleep(10 * time.Minute)
 		require.Equal(t, commands, b.Server.CommandCount())
 		require.Equal(t, connections, b.Server.TotalConnectionCount())

@@ -16,7 +16,7 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-var localHandovers = flag.Int("local handovers", 4, "how many runs of TestLocalHandoversThroughFaults")
+var localHandovers = flag.Int("local-handovers", 4, "how many runs of TestLocalHandoversThroughFaults")
 
 // A holder does not ask Redis before it passes the lock on. If the key is gone, one more caller gets the lock and soon
 // learns of the loss, and the waiters behind it carry on.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -130,14 +131,23 @@ func TestLocksAsksForAStrangerOnce(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
-	stranger, m := harness.NewManager(t, client), harness.NewManager(t, client)
+	var lookups atomic.Int32
+	own := server.Client(nil)
+	own.AddHook(harness.ListingHook{PipelineHook: func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+		for _, cmd := range cmds {
+			if cmd.Name() == "get" {
+				lookups.Add(1)
+			}
+		}
+		return next(ctx, cmds)
+	}})
+	stranger, m := harness.NewManager(t, client), harness.NewManager(t, harness.MeteredClient{UniversalClient: own})
 	const n = 50
 	for i := range n {
 		harness.Acquire(t, stranger, fmt.Sprint("key", i), time.Minute)
 	}
 	name := protocol.ManagerOf(inside.Of(stranger).ID())
 	harness.Eventually(t, "the directory has the manager", func() bool { return client.Del(ctx, name).Val() == 1 })
-	client.ConfigResetStat(ctx)
 	found := 0
 	for info, err := range m.Locks(ctx, "*") {
 		require.NoError(t, err)
@@ -145,6 +155,5 @@ func TestLocksAsksForAStrangerOnce(t *testing.T) {
 		found++
 	}
 	require.Equal(t, n, found)
-	_, gets := harness.CommandStat(t, client, "get")
-	require.LessOrEqual(t, gets, float64(2*n+2), "each key is read twice as well")
+	require.EqualValues(t, 2, lookups.Load(), "a missing entry is looked up a second time")
 }
