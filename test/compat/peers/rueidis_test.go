@@ -136,6 +136,25 @@ var rueidisRows = rows{
 		w.take(w.ctx, w.locker(rueidislock.LockerOption{KeyPrefix: "app", KeyMajority: 1}))
 		require.ErrorIs(t, w.try(w.manager(redislock.WithPrefix("app:0:"))), redislock.ErrNotAcquired)
 	},
+	"waiting for a key with its holder's context": func(t *testing.T, w *world) {
+		require.NoError(t, w.locks.Do(w.ctx, key, ttl, func(held context.Context) error {
+			require.ErrorIs(t, errOf(w.locks.Acquire(held, key, ttl)), redislock.ErrReentrant)
+			next := w.locks.Lock(w.locks.Session(context.WithoutCancel(held)), key, ttl)
+			require.NoError(t, redislock.FromContext(held).Unlock())
+			return next.Wait().Err
+		}))
+	},
+	"locker.Close()": func(t *testing.T, w *world) {
+		locker := w.locker(rueidislock.LockerOption{KeyMajority: 1})
+		theirs, _ := w.take(w.ctx, locker)
+		locker.Close()
+		w.closed(theirs.Done())
+
+		ours, cancel := w.hold().Context(w.ctx)
+		defer cancel()
+		require.NoError(t, w.locks.Close())
+		require.NoError(t, ours.Err())
+	},
 	"rueidislock.ErrNotLocked, ErrLockerClosed": func(t *testing.T, w *world) {
 		locker, locks := w.oneKey()
 		require.NoError(t, w.client.Set(w.ctx, firstKey, "another program", ttl).Err())
