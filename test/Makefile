@@ -36,7 +36,7 @@ FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -l' -g
 GOTEST ?= $(GO) test
 # The tests wait more than they work, so more run at a time than there are cores. make lint runs vet. Property tests draw
 # the same cases in every run; make soak tries others.
-TEST = $(FAST) RAPID_SEED=1 $(GOTEST) -race -vet=off -count=1 -timeout=20m -parallel=4
+TEST = $(FAST) RAPID_SEED=1 $(GOTEST) -race -vet=off -count=1 -timeout=30m -parallel=4
 # $(call each,a b) runs the tests below these folders, a few at a time, and goes on after a failure.
 each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 

@@ -29,6 +29,7 @@ var notPlayed = map[string]string{
 	"Lock.LogValue":        prints,
 	"LockManager.Format":   prints,
 	"LockManager.LogValue": prints,
+	"LockManager.Prefix":   "only reads a field",
 	"Mode.MarshalText":     prints,
 	"Mode.String":          prints,
 	"Mode.UnmarshalText":   "only parses text",
