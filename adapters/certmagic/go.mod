@@ -6,7 +6,7 @@ go 1.26.0
 // line in the modules that use the adapter.
 replace github.com/redislock/redislock => ../..
 
-require github.com/redislock/redislock v0.0.0-20261230024241-8d19e658782c
+require github.com/redislock/redislock v0.0.0-20261230025329-5d18fdfacc98
 
 require (
 	github.com/alicebob/miniredis/v2 v2.40.0

@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20261230024241-8d19e658782c
+	github.com/redislock/redislock v0.0.0-20261230025329-5d18fdfacc98
 	github.com/redislock/redislock/ui v0.0.0-20261230024754-049924b6a4e2
 )
 
