@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261230025329-5d18fdfacc98
-	github.com/redislock/redislock/ui v0.0.0-20261230024754-049924b6a4e2
+	github.com/redislock/redislock/ui v0.0.0-20261230031050-22d0ba7914e7
 )
 
 require (
