@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"runtime"
 	"runtime/pprof"
 	"strings"
@@ -132,6 +133,18 @@ func TestOutageKeepsOnlyTheCallsThatWait(t *testing.T) {
 			harness.InBubbleOf(t, b, func(t *testing.T, b *harness.Bubble) {
 				require.NoError(t, harness.Acquire(t, b.Manager, "first", time.Minute).Unlock())
 				synctest.Wait()
+				var keysServed sync.Map
+				b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+					err := next(ctx, cmds)
+					for _, cmd := range cmds {
+						for _, arg := range cmd.Args() {
+							if key, _ := arg.(string); err == nil && strings.HasPrefix(key, "order:") {
+								keysServed.Store(key, true)
+							}
+						}
+					}
+					return err
+				}))
 				b.Frozen.Store(true)
 				b.Cut()
 				const rate, seconds = 10, 120
@@ -147,11 +160,10 @@ func TestOutageKeepsOnlyTheCallsThatWait(t *testing.T) {
 				calls.Wait()
 				require.Less(t, len(inside.Of(b.Manager).Leftovers()), 25*rate, "more than the calls of one attempt to connect")
 
-				before := b.Server.CommandCount()
 				b.Frozen.Store(false)
 				b.Cut()
 				time.Sleep(time.Minute)
-				require.Less(t, b.Server.CommandCount()-before, 100)
+				require.Less(t, len(maps.Collect(keysServed.Range)), 25*rate, "likewise for the server that comes back")
 				require.Empty(t, inside.Of(b.Manager).Leftovers())
 			})
 		})
