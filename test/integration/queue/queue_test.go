@@ -110,7 +110,8 @@ func TestParkedWaitersAreQuiet(t *testing.T) {
 		// This server has no CONFIG. It is asked for it again, ever more rarely, and the line
 		// is looked after then.
 		again := 10*60/30 + 5
-		require.LessOrEqual(t, b.Server.CommandCount()-before, looks*(11+6)+renewals*(4+1)+pings+probes*3+again*12)
+		descriptions := 10 + 1 // of the holder, once a minute
+		require.LessOrEqual(t, b.Server.CommandCount()-before, looks*(11+6)+renewals*(4+1)+pings+probes*3+again*12+descriptions*5)
 		require.NoError(t, holder.Unlock())
 		for _, l := range parked {
 			require.NoError(t, l.Wait().Err)
