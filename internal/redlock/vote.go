@@ -89,7 +89,7 @@ func (k *Backend) nodeVoted(o *op, s *node, err error, now time.Time) {
 	if err == nil {
 		r, err = protocol.DecodeVote(o.Cmd.Val())
 		o.Uncertain = o.Uncertain || err != nil
-	} else if o.MayHaveSet(t.HasChosenValue()) {
+	} else if o.Failure != protocol.Unanswered && o.MayHaveSet(t.HasChosenValue()) { // AttemptFailed knows if it was written
 		o.Uncertain = true
 	}
 	if err == nil {
