@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261230032205-e7e1a62ce1b9
-	github.com/redislock/redislock/ui v0.0.0-20261230031050-22d0ba7914e7
+	github.com/redislock/redislock/ui v0.0.0-20261230032402-f4587b6473de
 )
 
 require (
