@@ -28,28 +28,28 @@ func DefaultTranscript(t testing.TB) *Transcript {
 }
 
 // Logger returns a logger that writes warnings and errors to the transcript.
-func (s *Transcript) Logger() *slog.Logger {
-	return slog.New(slog.NewTextHandler(s, &slog.HandlerOptions{Level: slog.LevelWarn}))
+func (tr *Transcript) Logger() *slog.Logger {
+	return slog.New(slog.NewTextHandler(tr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
 
-func (s *Transcript) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.text.Write(p)
+func (tr *Transcript) Write(p []byte) (int, error) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return tr.text.Write(p)
 }
 
-func (s *Transcript) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.text.String()
+func (tr *Transcript) String() string {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return tr.text.String()
 }
 
 // Await returns when the transcript contains the text, and fails the test if that takes a minute.
-func (s *Transcript) Await(t testing.TB, text string) {
+func (tr *Transcript) Await(t testing.TB, text string) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); !strings.Contains(s.String(), text); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(time.Minute); !strings.Contains(tr.String(), text); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("the log does not say %q:\n%s", text, s)
+			t.Fatalf("the log does not say %q:\n%s", text, tr)
 		}
 	}
 }

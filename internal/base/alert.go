@@ -28,34 +28,34 @@ type lastAlert struct {
 // Alert logs something that only an operator can mend. Unlike other records, it goes to slog.Default if the user has
 // given no logger. The same text about the same subject, such as a server, is logged once in AlertEvery, with the
 // number of those that were omitted; subjects must be few. The caller does not hold the mutex.
-func (h *Base) Alert(level slog.Level, subject, text string, args ...any) {
-	due, omitted := h.alerts.isDue([2]string{text, subject})
+func (b *Base) Alert(level slog.Level, subject, text string, args ...any) {
+	due, omitted := b.alerts.isDue([2]string{text, subject})
 	if omitted > 0 {
 		args = append(slices.Clip(args), "omitted", omitted)
 	}
 	if due {
-		h.logger(cmp.Or(h.alerts.log, slog.Default())).Log(context.Background(), level, "redislock: "+text, args...)
+		b.logger(cmp.Or(b.alerts.log, slog.Default())).Log(context.Background(), level, "redislock: "+text, args...)
 	}
 }
 
 // Incident logs something that happens to a lock and must not go unnoticed. The user's logger gets a record each time;
 // without one, it is an Alert. The caller does not hold the mutex.
-func (h *Base) Incident(level slog.Level, subject, text string, args ...any) {
-	if h.alerts.log == nil {
-		h.Alert(level, subject, text, args...)
+func (b *Base) Incident(level slog.Level, subject, text string, args ...any) {
+	if b.alerts.log == nil {
+		b.Alert(level, subject, text, args...)
 		return
 	}
-	h.Log.Log(context.Background(), level, "redislock: "+text, args...)
+	b.Log.Log(context.Background(), level, "redislock: "+text, args...)
 }
 
 // IncidentLater calls Incident at the next Exit. The caller holds the mutex.
-func (h *Base) IncidentLater(level slog.Level, subject, text string, args ...any) {
-	h.Mu.Later(func() { h.Incident(level, subject, text, args...) })
+func (b *Base) IncidentLater(level slog.Level, subject, text string, args ...any) {
+	b.Mu.Later(func() { b.Incident(level, subject, text, args...) })
 }
 
 // AlertLater calls Alert at the next Exit. The caller holds the mutex.
-func (h *Base) AlertLater(level slog.Level, subject, text string, args ...any) {
-	h.Mu.Later(func() { h.Alert(level, subject, text, args...) })
+func (b *Base) AlertLater(level slog.Level, subject, text string, args ...any) {
+	b.Mu.Later(func() { b.Alert(level, subject, text, args...) })
 }
 
 func (a *alerts) isDue(topic [2]string) (due bool, omitted int) {

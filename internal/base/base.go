@@ -39,47 +39,47 @@ type Base struct {
 }
 
 // Init prepares an empty Base. A nil log discards all records but those of Alert.
-func (h *Base) Init(log *slog.Logger) error {
+func (b *Base) Init(log *slog.Logger) error {
 	id, err := uuid.NewRandom()
 	if err != nil {
 		return fmt.Errorf("no random id: %w", err)
 	}
 	// Redis is quicker with strings of up to 44 bytes, and owner values begin with the id.
-	h.ID = base64.RawURLEncoding.EncodeToString(id[:12])
-	h.Log = slog.New(slog.DiscardHandler)
+	b.ID = base64.RawURLEncoding.EncodeToString(id[:12])
+	b.Log = slog.New(slog.DiscardHandler)
 	if log != nil {
-		h.Log = h.logger(log)
+		b.Log = b.logger(log)
 	}
-	h.alerts.log = log
-	h.Quit, h.EndQuit = context.WithCancel(context.Background())
-	h.Serving, h.EndServing = context.WithCancel(context.Background())
-	h.CloseDone = make(chan struct{})
-	h.logged = make(map[string]bool)
+	b.alerts.log = log
+	b.Quit, b.EndQuit = context.WithCancel(context.Background())
+	b.Serving, b.EndServing = context.WithCancel(context.Background())
+	b.CloseDone = make(chan struct{})
+	b.logged = make(map[string]bool)
 	return nil
 }
 
 // IsNews reports whether this is the first call for a topic that is logged only once. The caller holds the mutex.
-func (h *Base) IsNews(topic string) bool {
-	first := !h.logged[topic]
-	h.logged[topic] = true
+func (b *Base) IsNews(topic string) bool {
+	first := !b.logged[topic]
+	b.logged[topic] = true
 	return first
 }
 
 // Exit releases the mutex and then does the deferred work: it sends the submitted requests, wakes the callers
 // that have their answers, and logs.
-func (h *Base) Exit() { h.Mu.Exit() }
+func (b *Base) Exit() { b.Mu.Exit() }
 
 // Warn logs a warning at the next Exit. The caller holds the mutex.
-func (h *Base) Warn(text string, args ...any) { h.LogLater(slog.LevelWarn, text, args) }
+func (b *Base) Warn(text string, args ...any) { b.LogLater(slog.LevelWarn, text, args) }
 
 // LogLater logs a record at the next Exit. The caller holds the mutex.
-func (h *Base) LogLater(level slog.Level, text string, args []any) {
-	h.Mu.Later(func() { h.Log.Log(context.Background(), level, "redislock: "+text, args...) })
+func (b *Base) LogLater(level slog.Level, text string, args []any) {
+	b.Mu.Later(func() { b.Log.Log(context.Background(), level, "redislock: "+text, args...) })
 }
 
 // HasClosed reports whether Close is done.
-func (h *Base) HasClosed() bool {
-	return IsClosed(h.CloseDone)
+func (b *Base) HasClosed() bool {
+	return IsClosed(b.CloseDone)
 }
 
 // Joins calls f in a new goroutine, and reports whether f returned before ctx ended.
@@ -109,19 +109,19 @@ func IsClosed(c <-chan struct{}) bool {
 
 // InBackground runs f in a goroutine that Close waits for. It does nothing once Close has begun. f must return when
 // Quit ends.
-func (h *Base) InBackground(f func()) {
-	h.Mu.Lock()
-	defer h.Mu.Unlock()
-	if !h.Closing() {
-		h.Running.Go(f)
+func (b *Base) InBackground(f func()) {
+	b.Mu.Lock()
+	defer b.Mu.Unlock()
+	if !b.Closing() {
+		b.Running.Go(f)
 	}
 }
 
 // ExitAndSend calls Exit, and then SendRest if Close has stopped the goroutines that send. It waits for SendRest until
 // ctx ends or longest has passed.
-func (h *Base) ExitAndSend(ctx context.Context, longest time.Duration) {
-	sendRest := h.SendRest
-	h.Exit()
+func (b *Base) ExitAndSend(ctx context.Context, longest time.Duration) {
+	sendRest := b.SendRest
+	b.Exit()
 	if sendRest != nil {
 		within, cancel := context.WithTimeout(ctx, longest)
 		defer cancel()

@@ -151,9 +151,9 @@ func awaitWritten(written chan struct{}, limit time.Duration) {
 }
 
 // FlushLog waits until the log has all records so far, but no longer than limit.
-func (h *Base) FlushLog(limit time.Duration) { h.logs.flush(limit) }
+func (b *Base) FlushLog(limit time.Duration) { b.logs.flush(limit) }
 
 // logger returns a logger that passes its records to log by way of the queue.
-func (h *Base) logger(log *slog.Logger) *slog.Logger {
-	return slog.New(queued{shorten.Logger(log).Handler(), &h.logs})
+func (b *Base) logger(log *slog.Logger) *slog.Logger {
+	return slog.New(queued{shorten.Logger(log).Handler(), &b.logs})
 }

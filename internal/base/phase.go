@@ -12,26 +12,26 @@ const (
 )
 
 // Reach moves the manager on to a phase, unless it is past that. The caller holds the mutex, here and below.
-func (h *Base) Reach(p Phase) { h.phase = max(h.phase, p) }
+func (b *Base) Reach(p Phase) { b.phase = max(b.phase, p) }
 
 // Stopping reports whether that phase has been reached.
-func (h *Base) Stopping() bool { return h.phase >= Stopping }
+func (b *Base) Stopping() bool { return b.phase >= Stopping }
 
 // Closing reports whether that phase has been reached.
-func (h *Base) Closing() bool { return h.phase >= Closing }
+func (b *Base) Closing() bool { return b.phase >= Closing }
 
 // Closed reports whether that phase has been reached.
-func (h *Base) Closed() bool { return h.phase == Closed }
+func (b *Base) Closed() bool { return b.phase == Closed }
 
 // FailClose makes Close return err, unless it has an error already.
-func (h *Base) FailClose(err error) {
-	if h.CloseErr == nil {
-		h.CloseErr = err
+func (b *Base) FailClose(err error) {
+	if b.CloseErr == nil {
+		b.CloseErr = err
 	}
 }
 
 // EndClient records the error of a client that was closed before the manager: see Ended.
-func (h *Base) EndClient(err error) { h.Ended = err }
+func (b *Base) EndClient(err error) { b.Ended = err }
 
 // SendRestBy records that Close has stopped the goroutines that send: see SendRest.
-func (h *Base) SendRestBy(send func()) { h.SendRest = send }
+func (b *Base) SendRestBy(send func()) { b.SendRest = send }

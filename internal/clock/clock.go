@@ -25,40 +25,40 @@ const maxAge = 10 * time.Second
 const precision = time.Millisecond
 
 // Observe keeps a reading if it is better than the current one: taken over a shorter round trip, or much newer.
-func (c *Server) Observe(sent, received time.Time, server time.Duration) {
-	if !c.Known() || received.Sub(sent) <= c.received.Sub(c.sent) || received.Sub(c.received) > maxAge {
-		*c = Server{sent, received, server}
+func (s *Server) Observe(sent, received time.Time, server time.Duration) {
+	if !s.Known() || received.Sub(sent) <= s.received.Sub(s.sent) || received.Sub(s.received) > maxAge {
+		*s = Server{sent, received, server}
 	}
 }
 
 // Contradicts reports whether a reading cannot come from the known clock, because another server now answers or the
 // clock was set.
-func (c *Server) Contradicts(sent, received time.Time, server time.Duration) bool {
-	if !c.Known() {
+func (s *Server) Contradicts(sent, received time.Time, server time.Duration) bool {
+	if !s.Known() {
 		return false
 	}
-	shortest, longest := sent.Sub(c.received), received.Sub(c.sent)
-	passed := server - c.server
+	shortest, longest := sent.Sub(s.received), received.Sub(s.sent)
+	passed := server - s.server
 	return passed < shortest-skew(shortest)-precision || passed > longest+skew(longest)+precision
 }
 
 // Known reports whether the clock was ever read.
-func (c *Server) Known() bool { return c.server != 0 }
+func (s *Server) Known() bool { return s.server != 0 }
 
 // At returns what the server's clock will show at t, or a moment earlier.
-func (c *Server) At(t time.Time) time.Duration {
-	d := t.Sub(c.received)
-	return c.server + d - skew(d)
+func (s *Server) At(t time.Time) time.Duration {
+	d := t.Sub(s.received)
+	return s.server + d - skew(d)
 }
 
 // About returns the same as At, as if both clocks ran at the same rate.
-func (c *Server) About(t time.Time) time.Duration { return c.server + t.Sub(c.received) }
+func (s *Server) About(t time.Time) time.Duration { return s.server + t.Sub(s.received) }
 
 // Local returns when, on this process's clock, the server's clock showed t, or
 // a moment earlier.
-func (c *Server) Local(t time.Duration) time.Time {
-	d := t - c.server
-	return c.sent.Add(d - skew(d))
+func (s *Server) Local(t time.Duration) time.Time {
+	d := t - s.server
+	return s.sent.Add(d - skew(d))
 }
 
 // MaxTTL keeps every sum of a time and a TTL far from overflow.

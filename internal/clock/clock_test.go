@@ -19,10 +19,10 @@ func TestClockErrsOnTheSafeSide(t *testing.T) {
 			server := func(at time.Time) time.Duration {
 				return epoch + time.Duration(float64(at.Sub(read))*rate)
 			}
-			var c Server
-			c.Observe(sent, sent.Add(roundTrip), epoch)
+			var s Server
+			s.Observe(sent, sent.Add(roundTrip), epoch)
 			for _, at := range []time.Time{read.Add(-since), read, read.Add(since)} {
-				local := c.Local(server(at))
+				local := s.Local(server(at))
 				require.False(t, local.After(at), "rate %v, way %v", rate, rtt)
 				require.WithinDuration(t, at, local, roundTrip+since/500)
 			}
@@ -34,9 +34,9 @@ func TestReadingsOfOneClockDoNotContradictEachOther(t *testing.T) {
 	const epoch = 1795315007 * time.Second
 	start := time.Now()
 	at := func(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
-	var c Server
-	require.False(t, c.Contradicts(at(0), at(5), epoch), "nothing is known yet")
-	c.Observe(at(0), at(5), epoch)
+	var s Server
+	require.False(t, s.Contradicts(at(0), at(5), epoch), "nothing is known yet")
+	s.Observe(at(0), at(5), epoch)
 	for _, test := range []struct {
 		sent, received int
 		server         time.Duration // since the epoch
@@ -52,6 +52,6 @@ func TestReadingsOfOneClockDoNotContradictEachOther(t *testing.T) {
 		{10000, 10001, 10020 * time.Millisecond, true},
 		{10, 60_000, time.Millisecond * 30_000, false}, // this process slept
 	} {
-		require.Equal(t, test.contradicts, c.Contradicts(at(test.sent), at(test.received), epoch+test.server), "%+v", test)
+		require.Equal(t, test.contradicts, s.Contradicts(at(test.sent), at(test.received), epoch+test.server), "%+v", test)
 	}
 }

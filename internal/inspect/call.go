@@ -45,42 +45,42 @@ const (
 )
 
 // key returns the key or channel by which a cluster client chooses the server, or "".
-func (e *Call) key() (key string) {
+func (c *Call) key() (key string) {
 	at := 1
-	if e.script != "" {
+	if c.script != "" {
 		at = 3
 	}
-	if at < len(e.Args) {
-		key, _ = e.Args[at].(string)
+	if at < len(c.Args) {
+		key, _ = c.Args[at].(string)
 	}
 	return key
 }
 
 // hasReply reports whether the server has answered the last attempt, if only with an error.
-func (e *Call) hasReply() bool { return e.cmd.Err() == nil || protocol.IsAnswer(e.cmd.Err()) }
+func (c *Call) hasReply() bool { return c.cmd.Err() == nil || protocol.IsAnswer(c.cmd.Err()) }
 
-func (e *Call) answered(reply any, err error) {
-	if e.Done != nil {
-		e.Done(reply, err)
+func (c *Call) answered(reply any, err error) {
+	if c.Done != nil {
+		c.Done(reply, err)
 	}
 }
 
 // wanted returns the calls whose contexts last, and fails the others.
 func wanted(calls []*Call) (rest []*Call) {
-	for _, e := range calls {
-		if e.Ctx == nil || e.Ctx.Err() == nil {
-			rest = append(rest, e)
+	for _, c := range calls {
+		if c.Ctx == nil || c.Ctx.Err() == nil {
+			rest = append(rest, c)
 			continue
 		}
-		e.fail(errs.OfContext(e.Ctx, nil))
+		c.fail(errs.OfContext(c.Ctx, nil))
 	}
 	return rest
 }
 
 // fail makes err the outcome of a call. It leaves the last command alone, which the client may still have.
-func (e *Call) fail(err error) {
-	e.cmd = pipeline.NewCommand()
-	e.cmd.SetErr(err)
+func (c *Call) fail(err error) {
+	c.cmd = pipeline.NewCommand()
+	c.cmd.SetErr(err)
 }
 
 // exchange sends calls through the client, with their own time-out. Before go-redis 9.24, that also hides them from
@@ -105,24 +105,24 @@ func (r *Runner) exchange(batch []*Call) {
 // takeIn gives each call of an attempt its error. It returns those to send again, and whether Redis has refused to
 // serve the connection.
 func (r *Runner) takeIn(batch []*Call, o pipeline.Outcome) (again []*Call, refused bool) {
-	for _, e := range batch {
+	for _, c := range batch {
 		if errors.Is(o.Err, errs.ErrNoAnswer) {
-			e.fail(o.Err)
+			c.fail(o.Err)
 			continue
 		}
-		err := e.cmd.Err()
-		if err == nil && e.cmd.Val() == nil {
+		err := c.cmd.Err()
+		if err == nil && c.cmd.Val() == nil {
 			err = o.Err // without a connection, the client sets no error on the commands
 		}
-		e.cmd.SetErr(protocol.WithoutRequest(err))
+		c.cmd.SetErr(protocol.WithoutRequest(err))
 		f := protocol.Classify(err)
-		if f == protocol.NoScript && e.Args[0] == "evalsha" {
-			e.Args[0], e.Args[1] = "eval", e.script
-			again = append(again, e)
+		if f == protocol.NoScript && c.Args[0] == "evalsha" {
+			c.Args[0], c.Args[1] = "eval", c.script
+			again = append(again, c)
 		} else if pipeline.MayBeOld(err) && o.Attempts < maxAttempts && r.inspector.base.Quit.Err() == nil {
-			again = append(again, e)
+			again = append(again, c)
 		} else if f == protocol.Unsent && protocol.IsAnswer(err) && o.Attempts < maxAttempts {
-			refused, again = true, append(again, e)
+			refused, again = true, append(again, c)
 		}
 	}
 	return again, refused
@@ -132,9 +132,9 @@ func (r *Runner) takeIn(batch []*Call, o pipeline.Outcome) (again []*Call, refus
 // errs.ErrNoAnswer. Each such pipeline occupies a connection, so the wait doubles with each one that has not returned.
 func (r *Runner) exec(client redis.UniversalClient, batch []*Call) error {
 	pipe := client.Pipeline()
-	for _, e := range batch {
-		e.cmd = pipeline.NewCommand(e.Args...)
-		_ = pipe.Process(r.inspector.base.Quit, e.cmd)
+	for _, c := range batch {
+		c.cmd = pipeline.NewCommand(c.Args...)
+		_ = pipe.Process(r.inspector.base.Quit, c.cmd)
 	}
 	hanging := r.calls.Add(1) - 1
 	_, err := pipeline.Call(context.Background(), pipeline.Policy{Within: pipeline.MaxCallTime << hanging}, func(context.Context) ([]redis.Cmder, error) {

@@ -64,10 +64,10 @@ var hostName = sync.OnceValue(func() string {
 })
 
 // Identity returns the manager's identity.
-func (d *Inspector) Identity() protocol.Identity {
-	self := &d.directory.self
+func (ins *Inspector) Identity() protocol.Identity {
+	self := &ins.directory.self
 	if self.Owner == "" {
-		*self = protocol.Identity{Owner: d.owner, Host: hostName(), PID: os.Getpid()}
+		*self = protocol.Identity{Owner: ins.owner, Host: hostName(), PID: os.Getpid()}
 		if self.Owner == "" {
 			self.Owner = fmt.Sprintf("%s/%d/%s", self.Host, self.PID, filepath.Base(os.Args[0]))
 		}
@@ -76,8 +76,8 @@ func (d *Inspector) Identity() protocol.Identity {
 }
 
 // Register publishes the manager's identity, for at least as long as a lock with the given TTL lasts.
-func (d *Inspector) Register(ttl time.Duration, now time.Time) {
-	who := &d.directory
+func (ins *Inspector) Register(ttl time.Duration, now time.Time) {
+	who := &ins.directory
 	if now.Before(who.refreshAt) && !now.Add(ttl).After(who.expires) {
 		return
 	}
@@ -87,9 +87,9 @@ func (d *Inspector) Register(ttl time.Duration, now time.Time) {
 	}
 	lasts = max(lasts, ttl+firstEntryTTL) // a holder that has died is named as long as its key is taken
 	who.refreshAt, who.expires = now.Add(again), now.Add(lasts)
-	for _, r := range d.Runners() {
+	for _, r := range ins.Runners() {
 		r.Send(&Call{
-			Args: []any{"set", protocol.ManagerOf(d.base.ID), d.Identity().Encode(), "px", lasts.Milliseconds()},
+			Args: []any{"set", protocol.ManagerOf(ins.base.ID), ins.Identity().Encode(), "px", lasts.Milliseconds()},
 			Done: func(_ any, err error) {
 				if err != nil && !protocol.IsAnswer(err) {
 					who.refreshAt = now.Add(retryAfter)
@@ -100,22 +100,22 @@ func (d *Inspector) Register(ttl time.Duration, now time.Time) {
 }
 
 // Name fills in p with the identity of the given manager, as far as it is known.
-func (d *Inspector) Name(p *Party, manager string) {
-	who := d.directory.known[manager].who
-	if manager == d.base.ID {
-		who = d.Identity()
+func (ins *Inspector) Name(p *Party, manager string) {
+	who := ins.directory.known[manager].who
+	if manager == ins.base.ID {
+		who = ins.Identity()
 	}
 	p.Owner, p.Host, p.PID = who.Owner, who.Host, who.PID
 }
 
 // Knows reports whether there is currently no need to look a manager up.
-func (d *Inspector) Knows(manager string, now time.Time) bool {
-	a, ok := d.directory.known[manager]
-	return manager == d.base.ID || ok && (a.who.Owner != "" || now.Before(a.until))
+func (ins *Inspector) Knows(manager string, now time.Time) bool {
+	a, ok := ins.directory.known[manager]
+	return manager == ins.base.ID || ok && (a.who.Owner != "" || now.Before(a.until))
 }
 
 // Resolve looks up the unknown managers in the directory, and then calls f, possibly before Resolve returns.
-func (d *Inspector) Resolve(managers map[string]bool, f func()) {
+func (ins *Inspector) Resolve(managers map[string]bool, f func()) {
 	open, now := 1, time.Now()
 	done := func() {
 		if open--; open == 0 {
@@ -123,9 +123,9 @@ func (d *Inspector) Resolve(managers map[string]bool, f func()) {
 		}
 	}
 	for id := range managers {
-		if !d.Knows(id, now) {
+		if !ins.Knows(id, now) {
 			open++
-			d.resolveOne(id, done)
+			ins.resolveOne(id, done)
 		}
 	}
 	done()
@@ -133,11 +133,11 @@ func (d *Inspector) Resolve(managers map[string]bool, f func()) {
 
 // resolveOne looks a manager up in the directory, and then calls done. Concurrent inquiries, such as one for each of the
 // manager's keys, share the answer.
-func (d *Inspector) resolveOne(id string, done func()) {
-	asked := d.directory.asked
+func (ins *Inspector) resolveOne(id string, done func()) {
+	asked := ins.directory.asked
 	if asked == nil {
 		asked = make(map[string][]func())
-		d.directory.asked = asked
+		ins.directory.asked = asked
 	}
 	asked[id] = append(asked[id], done)
 	if len(asked[id]) > 1 {
@@ -154,20 +154,20 @@ func (d *Inspector) resolveOne(id string, done func()) {
 			done()
 		}
 	}
-	if len(d.runners) > 1 || d.runners[0].cluster != nil { // the entry may be on a server that the caller does not need
-		overdue = d.base.Mu.After(maxLookUp, func() {
-			if !d.Knows(id, time.Now()) {
-				d.remember(id, entry{until: time.Now().Add(absentFor)})
+	if len(ins.runners) > 1 || ins.runners[0].cluster != nil { // the entry may be on a server that the caller does not need
+		overdue = ins.base.Mu.After(maxLookUp, func() {
+			if !ins.Knows(id, time.Now()) {
+				ins.remember(id, entry{until: time.Now().Add(absentFor)})
 			}
 			tell()
 		})
 	}
-	d.lookUp(id, lookUpAgain, tell)
+	ins.lookUp(id, lookUpAgain, tell)
 }
 
 // lookUp reads a manager's directory entry. If the entry is missing, it retries once after a delay.
-func (d *Inspector) lookUp(id string, again time.Duration, done func()) {
-	runners := d.Runners()
+func (ins *Inspector) lookUp(id string, again time.Duration, done func()) {
+	runners := ins.Runners()
 	open, found := len(runners), false
 	for _, r := range runners {
 		r.Send(&Call{Args: []any{"get", protocol.ManagerOf(id)}, Done: func(reply any, _ error) {
@@ -180,23 +180,23 @@ func (d *Inspector) lookUp(id string, again time.Duration, done func()) {
 			switch {
 			case err == nil:
 				found = true
-				d.remember(id, entry{who: who})
+				ins.remember(id, entry{who: who})
 				done()
 			case open > 0:
-			case again > 0 && !d.isClosed():
-				d.base.Mu.After(again, func() {
-					d.lookUp(id, 0, done)
+			case again > 0 && !ins.isClosed():
+				ins.base.Mu.After(again, func() {
+					ins.lookUp(id, 0, done)
 				})
 			default:
-				d.remember(id, entry{until: time.Now().Add(absentFor)})
+				ins.remember(id, entry{until: time.Now().Add(absentFor)})
 				done()
 			}
 		}})
 	}
 }
 
-func (d *Inspector) remember(id string, a entry) {
-	who := &d.directory
+func (ins *Inspector) remember(id string, a entry) {
+	who := &ins.directory
 	if who.known == nil || len(who.known) >= maxKnown {
 		who.known = make(map[string]entry)
 	}

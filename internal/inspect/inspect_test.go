@@ -53,12 +53,12 @@ func TestMajoritySaysWhoHasTheKey(t *testing.T) {
 
 // The public form of an owner's name reveals neither host nor process.
 func TestDefaultNameIsShownWithoutHostAndProcess(t *testing.T) {
-	d := &Inspector{base: &base.Base{ID: "manager"}}
+	ins := &Inspector{base: &base.Base{ID: "manager"}}
 	var p Party
-	d.Name(&p, "manager")
+	ins.Name(&p, "manager")
 	require.NotEmpty(t, p.Host)
 	require.NotContains(t, NameOf(p.Owner, p.Host, p.PID), p.Host+"/")
 	require.Equal(t, "billing", NameOf("billing", p.Host, p.PID))
-	require.True(t, d.Knows("manager", time.Now()))
-	require.False(t, d.Knows("another", time.Now()))
+	require.True(t, ins.Knows("manager", time.Now()))
+	require.False(t, ins.Knows("another", time.Now()))
 }

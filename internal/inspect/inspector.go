@@ -17,18 +17,18 @@ type Inspector struct {
 }
 
 // Init prepares an empty inspector. Each client leads to a server, or a cluster, that has all keys.
-func (d *Inspector) Init(b *base.Base, owner string, clients []redis.UniversalClient) {
-	d.base, d.owner = b, owner
+func (ins *Inspector) Init(b *base.Base, owner string, clients []redis.UniversalClient) {
+	ins.base, ins.owner = b, owner
 	for _, client := range clients {
 		c, _ := client.(cluster)
-		d.runners = append(d.runners, &Runner{inspector: d, client: client, cluster: c, masters: make(map[*redis.Client]*Runner)})
+		ins.runners = append(ins.runners, &Runner{inspector: ins, client: client, cluster: c, masters: make(map[*redis.Client]*Runner)})
 	}
 }
 
 // Runners returns a Runner for each client.
-func (d *Inspector) Runners() []*Runner { return d.runners }
+func (ins *Inspector) Runners() []*Runner { return ins.runners }
 
 // Mute fails all calls, as if the manager were closed. It is for tests.
-func (d *Inspector) Mute() { d.muted = true }
+func (ins *Inspector) Mute() { ins.muted = true }
 
-func (d *Inspector) isClosed() bool { return d.muted || d.base.Closed() }
+func (ins *Inspector) isClosed() bool { return ins.muted || ins.base.Closed() }

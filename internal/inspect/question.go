@@ -35,34 +35,34 @@ type questionKey struct {
 
 // Ask fetches the state of a key and passes it to tell, with the mutex held. Concurrent callers share the answer.
 // tell may be called before Ask returns.
-func (d *Inspector) Ask(key string, queue bool, tell func(Info, error)) {
-	q := d.questionOf(key, queue)
+func (ins *Inspector) Ask(key string, queue bool, tell func(Info, error)) {
+	q := ins.questionOf(key, queue)
 	q.tell = append(q.tell, tell)
 	q.send()
 }
 
 // AskOf passes the state of a key to tell as Redis reports it, without the list of waiters.
-func (d *Inspector) AskOf(key string, tell func(protocol.Standing, error)) {
-	q := d.questionOf(key, false)
+func (ins *Inspector) AskOf(key string, tell func(protocol.Standing, error)) {
+	q := ins.questionOf(key, false)
 	q.raw = append(q.raw, tell)
 	q.send()
 }
 
 // questionOf returns the unsent question about a key, or a new one.
-func (d *Inspector) questionOf(key string, queue bool) *question {
+func (ins *Inspector) questionOf(key string, queue bool) *question {
 	name := questionKey{key, queue}
-	if q := d.questions[name]; q != nil && !slices.ContainsFunc(q.calls, func(e *Call) bool { return e.sent }) {
+	if q := ins.questions[name]; q != nil && !slices.ContainsFunc(q.calls, func(c *Call) bool { return c.sent }) {
 		return q
 	}
-	runners := d.Runners()
+	runners := ins.Runners()
 	q := &question{
-		inspector: d, key: key, queue: queue,
+		inspector: ins, key: key, queue: queue,
 		answers: make([]protocol.Standing, len(runners)), failures: slices.Repeat([]error{errs.ErrNoAnswer}, len(runners)),
 	}
-	if d.questions == nil {
-		d.questions = make(map[questionKey]*question)
+	if ins.questions == nil {
+		ins.questions = make(map[questionKey]*question)
 	}
-	d.questions[name] = q
+	ins.questions[name] = q
 	return q
 }
 
@@ -76,15 +76,15 @@ func (q *question) send() {
 		names = "queue"
 	}
 	for i := range runners {
-		e := Script("inspect.lua", []any{q.key, protocol.QueueOf(q.key), protocol.AboutOf(q.key), protocol.KeysOf(q.key).Sharers, protocol.DescriptionOf(q.key, "")}, names)
-		e.Done = func(reply any, err error) {
+		c := Script("inspect.lua", []any{q.key, protocol.QueueOf(q.key), protocol.AboutOf(q.key), protocol.KeysOf(q.key).Sharers, protocol.DescriptionOf(q.key, "")}, names)
+		c.Done = func(reply any, err error) {
 			if err == nil {
 				q.answers[i], err = protocol.DecodeStanding(reply)
 			}
 			q.failures[i] = err
 			q.count()
 		}
-		q.calls = append(q.calls, e)
+		q.calls = append(q.calls, c)
 	}
 	for i, r := range runners {
 		r.Send(q.calls[i])
@@ -202,7 +202,7 @@ func (q *question) undecided(answered int) error {
 }
 
 // InfoOf converts the state that Redis reported into an Info for display.
-func (d *Inspector) InfoOf(key string, s protocol.Standing) Info {
+func (ins *Inspector) InfoOf(key string, s protocol.Standing) Info {
 	info := Info{Key: key, Free: !s.Held, QueueLen: int(s.Waiting), At: time.UnixMicro(s.Server.Microseconds())}
 	if s.Server == 0 { // scripts cannot read the server's clock
 		info.At = time.Now()
@@ -221,7 +221,7 @@ func (d *Inspector) InfoOf(key string, s protocol.Standing) Info {
 			if protocol.IsBroken(x.Value) {
 				continue // its share will soon be free
 			}
-			p := d.holder(x.Value, x.Remaining)
+			p := ins.holder(x.Value, x.Remaining)
 			p.Mode, p.Weight = info.Mode, x.Weight
 			if strings.HasSuffix(s.Holder, "."+x.Value) { // Redis keeps the token of the first sharer alone
 				p.Token = s.Token
@@ -229,7 +229,7 @@ func (d *Inspector) InfoOf(key string, s protocol.Standing) Info {
 			info.Holders = append(info.Holders, p)
 		}
 	case s.Held:
-		p := d.holder(s.Holder, s.Remaining)
+		p := ins.holder(s.Holder, s.Remaining)
 		if !p.Foreign && s.Record.ID == p.ID {
 			p.Since, p.Token, p.Note = s.Record.Since, s.Record.Token, s.Record.Note
 			if p.Owner == "" {
@@ -244,7 +244,7 @@ func (d *Inspector) InfoOf(key string, s protocol.Standing) Info {
 	for _, w := range s.Queue {
 		how, weight := w.Kinds()
 		p := Party{ID: ownvalue.ID(w.Value), Mode: mode.Mode(how), Weight: weight, Since: time.UnixMicro(w.Score)}
-		d.Name(&p, w.Manager)
+		ins.Name(&p, w.Manager)
 		info.Queue = append(info.Queue, p)
 	}
 	return info
@@ -252,7 +252,7 @@ func (d *Inspector) InfoOf(key string, s protocol.Standing) Info {
 
 // DescribeSharers adds to info what its readers or holders of permits say of themselves, and passes it to tell, with the
 // mutex held. That takes a request of its own, which is not made for other keys. If it fails, info stays as it is.
-func (d *Inspector) DescribeSharers(info Info, tell func(Info)) {
+func (ins *Inspector) DescribeSharers(info Info, tell func(Info)) {
 	if info.Mode == mode.Exclusive || len(info.Holders) == 0 {
 		tell(info)
 		return
@@ -261,7 +261,7 @@ func (d *Inspector) DescribeSharers(info Info, tell func(Info)) {
 	for _, p := range info.Holders {
 		args = append(args, protocol.DescriptionOf(info.Key, p.ID))
 	}
-	d.runners[0].Send(&Call{Args: args, Done: func(reply any, _ error) { // a quorum has no sharers
+	ins.runners[0].Send(&Call{Args: args, Done: func(reply any, _ error) { // a quorum has no sharers
 		texts, _ := reply.([]any)
 		info.Holders = slices.Clone(info.Holders) // concurrent callers share it
 		for i := range min(len(texts), len(info.Holders)) {
@@ -274,12 +274,12 @@ func (d *Inspector) DescribeSharers(info Info, tell func(Info)) {
 }
 
 // holder returns the Party that holds a key with the given value.
-func (d *Inspector) holder(value string, left time.Duration) Party {
+func (ins *Inspector) holder(value string, left time.Duration) Party {
 	p := Party{ID: ownvalue.ID(value), Mode: mode.Exclusive, Weight: 1, Left: left}
 	id, _, ok := ownvalue.Parse(value)
 	p.Foreign = !ok
 	if ok {
-		d.Name(&p, id)
+		ins.Name(&p, id)
 	}
 	return p
 }

@@ -44,16 +44,16 @@ const (
 
 // Send schedules a call to run once the caller releases the mutex with Exit. Done may be called before Send
 // returns.
-func (r *Runner) Send(e *Call) {
+func (r *Runner) Send(c *Call) {
 	b := r.inspector.base
 	if r.inspector.isClosed() {
-		e.answered(nil, errs.ErrClosed)
+		c.answered(nil, errs.ErrClosed)
 		return
 	}
-	e.queued = time.Now()
-	r.pending = append(r.pending, e)
+	c.queued = time.Now()
+	r.pending = append(r.pending, c)
 	if !r.running {
-		r.running, r.heard = true, e.queued
+		r.running, r.heard = true, c.queued
 		b.Running.Add(1)
 		b.Mu.Later(func() { go r.run() })
 	} else if len(r.pending) > 1 {
@@ -77,8 +77,8 @@ func (r *Runner) run() {
 	}
 	left := r.pending
 	r.pending, r.running = nil, false
-	for _, e := range left {
-		e.answered(nil, errs.ErrClosed)
+	for _, c := range left {
+		c.answered(nil, errs.ErrClosed)
 	}
 }
 
@@ -93,8 +93,8 @@ func (r *Runner) take(n int) []*Call {
 // send sends calls and passes their replies on. It releases the mutex meanwhile.
 func (r *Runner) send(batch []*Call) {
 	b := r.inspector.base
-	for _, e := range batch {
-		e.sent = true
+	for _, c := range batch {
+		c.sent = true
 	}
 	b.Exit()
 	r.exchange(batch)
@@ -102,20 +102,20 @@ func (r *Runner) send(batch []*Call) {
 	if slices.ContainsFunc(batch, (*Call).hasReply) {
 		r.heard = time.Now()
 	}
-	for _, e := range batch {
-		if e.Ctx != nil && pipeline.WillPass(e.cmd.Err()) {
-			r.sendLater(e)
+	for _, c := range batch {
+		if c.Ctx != nil && pipeline.WillPass(c.cmd.Err()) {
+			r.sendLater(c)
 		} else {
-			e.answered(e.cmd.Val(), e.cmd.Err())
+			c.answered(c.cmd.Val(), c.cmd.Err())
 		}
 	}
 }
 
 // sendLater sends a call again after a pause, which holds up no other.
-func (r *Runner) sendLater(e *Call) {
-	r.inspector.base.Mu.After(pipeline.Backoff(e.refusals), func() {
-		e.refusals++
-		r.Send(e)
+func (r *Runner) sendLater(c *Call) {
+	r.inspector.base.Mu.After(pipeline.Backoff(c.refusals), func() {
+		c.refusals++
+		r.Send(c)
 	})
 }
 
@@ -125,8 +125,8 @@ func (r *Runner) passOn(batch []*Call) {
 	b := r.inspector.base
 	b.Exit()
 	keys := make([]string, len(batch))
-	for i, e := range batch {
-		keys[i] = e.key()
+	for i, c := range batch {
+		keys[i] = c.key()
 	}
 	masters, _ := pipeline.Call(b.Quit, pipeline.Policy{Within: callTime}, func(ctx context.Context) ([]*redis.Client, error) {
 		var masters []*redis.Client
@@ -145,7 +145,7 @@ func (r *Runner) passOn(batch []*Call) {
 			delete(r.masters, master)
 		}
 	}
-	for i, e := range batch {
+	for i, c := range batch {
 		var master *redis.Client
 		if i < len(masters) {
 			master = masters[i]
@@ -153,7 +153,7 @@ func (r *Runner) passOn(batch []*Call) {
 		if r.masters[master] == nil {
 			r.masters[master] = &Runner{inspector: r.inspector, client: r.client}
 		}
-		r.masters[master].Send(e)
+		r.masters[master].Send(c)
 	}
 }
 
@@ -175,8 +175,8 @@ func (r *Runner) expire() {
 	for n < len(r.pending) && time.Since(r.pending[n].queued) >= limit {
 		n++
 	}
-	for _, e := range r.take(n) {
-		e.answered(nil, errs.NoAnswerWithin(limit))
+	for _, c := range r.take(n) {
+		c.answered(nil, errs.NoAnswerWithin(limit))
 	}
 	if len(r.pending) > 0 {
 		r.expireSoon()

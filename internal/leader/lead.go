@@ -43,26 +43,26 @@ func WithoutRecord(table *lock.Table) *Elections { return &Elections{table, nowh
 // until fn returns with the lock still held.
 //
 // begin starts to acquire a new lock, and also returns the public value that callers see.
-func (o *Elections) Lead(ctx context.Context, fn func(ctx context.Context) error, begin func() (l *lock.Lock, public any)) error {
+func (e *Elections) Lead(ctx context.Context, fn func(ctx context.Context) error, begin func() (l *lock.Lock, public any)) error {
 	var pause time.Duration
 	for failures := 0; ; {
 		began := time.Now()
 		l, public := begin()
 		var last error
-		if err := o.campaign(l); err == nil {
+		if err := e.campaign(l); err == nil {
 			failures = 0
-			if held, err := o.serveTerm(ctx, l, public, fn); held {
+			if held, err := e.serveTerm(ctx, l, public, fn); held {
 				return err
 			}
 		} else if l.WasQueued() && errors.Is(err, ctx.Err()) {
-			return o.NewError(lock.CallLead, l.Key, fmt.Errorf("stopped as a standby: %w", errors.Unwrap(err)))
+			return e.NewError(lock.CallLead, l.Key, fmt.Errorf("stopped as a standby: %w", errors.Unwrap(err)))
 		} else if isFinal(err) || errors.Is(err, ctx.Err()) {
 			return err
 		} else {
 			last = errors.Unwrap(err)
-			o.Log.Warn("redislock: cannot campaign, tries again", "key", l.Key, "cause", last)
+			e.Log.Warn("redislock: cannot campaign, tries again", "key", l.Key, "cause", last)
 			if failures++; failures >= alertAfter {
-				o.keepsFailing(l, last)
+				e.keepsFailing(l, last)
 			}
 		}
 		if time.Since(began) > pipeline.MaxPause {
@@ -71,9 +71,9 @@ func (o *Elections) Lead(ctx context.Context, fn func(ctx context.Context) error
 		pause = pipeline.NextPause(pause)
 		select {
 		case <-time.After(pause/2 + rand.N(pause/2)):
-		case <-o.Serving.Done(): // the next attempt says so
+		case <-e.Serving.Done(): // the next attempt says so
 		case <-ctx.Done():
-			return o.NewError(lock.CallLead, l.Key, errs.OfContext(ctx, last))
+			return e.NewError(lock.CallLead, l.Key, errs.OfContext(ctx, last))
 		}
 	}
 }
@@ -88,7 +88,7 @@ const (
 
 // campaign waits for the lock. A wait outlasts some failures, such as a Redis that is frozen, full or a replica, and
 // must not look like a healthy standby meanwhile.
-func (o *Elections) campaign(l *lock.Lock) error {
+func (e *Elections) campaign(l *lock.Lock) error {
 	ticker := time.NewTicker(stuckAfter)
 	defer ticker.Stop()
 	var answered time.Time // when Redis last told of the key, as of the previous tick
@@ -99,24 +99,24 @@ func (o *Elections) campaign(l *lock.Lock) error {
 		case <-ticker.C:
 		}
 		var failure error
-		o.Mu.Lock()
+		e.Mu.Lock()
 		if l.State() == lock.Waiting {
-			t := l.InRedis()
-			asking, at := t.Driver.Progress().Asking, t.Line.Seen().At
+			lease := l.InRedis()
+			asking, at := lease.Driver.Progress().Asking, lease.Line.Seen().At
 			if asking && wasAsking && at.Equal(answered) {
-				failure = cmp.Or(t.Failure(), errs.ErrNoAnswer)
+				failure = cmp.Or(lease.Failure(), errs.ErrNoAnswer)
 			}
 			wasAsking, answered = asking, at
 		}
-		o.Mu.Unlock()
+		e.Mu.Unlock()
 		if failure != nil {
-			o.keepsFailing(l, failure)
+			e.keepsFailing(l, failure)
 		}
 	}
 }
 
-func (o *Elections) keepsFailing(l *lock.Lock, cause error) {
-	o.Alert(slog.LevelError, "", "a campaign keeps failing: this process cannot become the leader", "key", l.Key, "cause", protocol.WithoutRequest(cause))
+func (e *Elections) keepsFailing(l *lock.Lock, cause error) {
+	e.Alert(slog.LevelError, "", "a campaign keeps failing: this process cannot become the leader", "key", l.Key, "cause", protocol.WithoutRequest(cause))
 }
 
 // isFinal reports whether a failure would recur on every retry.
@@ -129,42 +129,42 @@ func isFinal(err error) bool {
 // run, and the lock was held until then.
 //
 // Invariant: the context of fn ends before the lock can be another's, and the lock is given up only after fn has ended.
-func (o *Elections) serveTerm(ctx context.Context, l *lock.Lock, public any, fn func(context.Context) error) (served bool, err error) {
+func (e *Elections) serveTerm(ctx context.Context, l *lock.Lock, public any, fn func(context.Context) error) (served bool, err error) {
 	resignable, resign := context.WithCancelCause(ctx)
-	stopResigning := context.AfterFunc(o.Serving, func() { resign(o.NewError(lock.CallLead, l.Key, errs.ErrClosed)) })
+	stopResigning := context.AfterFunc(e.Serving, func() { resign(e.NewError(lock.CallLead, l.Key, errs.ErrClosed)) })
 	term, cancel := l.Context(resignable, public)
 	returned, released := make(chan struct{}), make(chan struct{})
-	stopWatching := context.AfterFunc(term, func() { o.awaitReturn(l, returned) })
+	stopWatching := context.AfterFunc(term, func() { e.awaitReturn(l, returned) })
 	defer func() {
 		stopResigning()
 		stopWatching()
 		close(returned)
 		cancel()
 		resign(nil)
-		served = o.stepDown(l, err) && served
+		served = e.stepDown(l, err) && served
 		close(released)
 	}()
 	if term.Err() != nil {
 		return false, nil
 	}
-	o.InBackground(func() { o.record.proclaim(l, released) })
+	e.InBackground(func() { e.record.proclaim(l, released) })
 	served = true
 	return served, fn(term)
 }
 
 // stepDown releases the lock after a term, and reports whether it was held until then. err is the function's result.
 // Errors that the caller does not get are logged.
-func (o *Elections) stepDown(l *lock.Lock, err error) (held bool) {
+func (e *Elections) stepDown(l *lock.Lock, err error) (held bool) {
 	released := l.Relinquish(context.Background())
 	if errors.Is(released, errs.ErrLost) {
 		if err != nil {
-			o.Log.Warn("redislock: the function of a leader that had lost the lock returned an error",
+			e.Log.Warn("redislock: the function of a leader that had lost the lock returned an error",
 				"key", l.Key, "token", l.View().Token, "error", err)
 		}
 		return false
 	}
 	if released != nil && !errors.Is(released, errs.ErrNotHeld) { // else the function has released it
-		o.Log.Warn("redislock: a leader has resigned, and Redis has not confirmed it: others may wait until the lease ends",
+		e.Log.Warn("redislock: a leader has resigned, and Redis has not confirmed it: others may wait until the lease ends",
 			"key", l.Key, "token", l.View().Token, "cause", released)
 	}
 	return true
@@ -172,7 +172,7 @@ func (o *Elections) stepDown(l *lock.Lock, err error) (held bool) {
 
 // awaitReturn logs that a leader's function is still running after its context has ended: once per TTL, but at most
 // once a second. It runs in a goroutine from the end of that context until the function returns.
-func (o *Elections) awaitReturn(l *lock.Lock, returned <-chan struct{}) {
+func (e *Elections) awaitReturn(l *lock.Lock, returned <-chan struct{}) {
 	ended := time.Now()
 	ticker := time.NewTicker(max(l.TTL, time.Second))
 	defer ticker.Stop()
@@ -185,7 +185,7 @@ func (o *Elections) awaitReturn(l *lock.Lock, returned <-chan struct{}) {
 			if l.Err() != nil {
 				complaint = "the function of a leader does not return although it has lost the lock: another may lead beside it"
 			}
-			o.Incident(slog.LevelError, "", complaint, "key", l.Key, "token", l.View().Token, "since", time.Since(ended))
+			e.Incident(slog.LevelError, "", complaint, "key", l.Key, "token", l.View().Token, "since", time.Since(ended))
 		}
 	}
 }

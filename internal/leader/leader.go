@@ -28,17 +28,17 @@ type sighting struct {
 const recordDelay = 150 * time.Millisecond
 
 // Leader returns who leads. The zero Leader is nobody.
-func (o *Elections) Leader(ctx context.Context, verb, key string) (Leader, error) {
+func (e *Elections) Leader(ctx context.Context, verb, key string) (Leader, error) {
 	within, cancel := context.WithTimeout(ctx, lock.MaxTry)
 	defer cancel()
-	seen, err := o.record.read(ctx, verb, key)
+	seen, err := e.record.read(ctx, verb, key)
 	for pause, waited := 10*time.Millisecond, time.Duration(0); seen.pending && waited < recordDelay; pause *= 2 {
 		select {
 		case <-time.After(pause):
 		case <-within.Done():
 		}
 		waited += pause
-		if seen, err = o.record.read(within, verb, key); err != nil && errs.HasEnded(within) {
+		if seen, err = e.record.read(within, verb, key); err != nil && errs.HasEnded(within) {
 			return Leader{}, nil // which was the last answer
 		}
 	}
@@ -46,28 +46,28 @@ func (o *Elections) Leader(ctx context.Context, verb, key string) (Leader, error
 }
 
 // Leaders yields who leads now, and then each change: the zero Leader where nobody leads.
-func (o *Elections) Leaders(ctx context.Context, key string) iter.Seq2[Leader, error] {
+func (e *Elections) Leaders(ctx context.Context, key string) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		var (
 			news  <-chan struct{}
 			line  succession
 			pause time.Duration
 		)
-		name := o.Opts.Prefix + key
+		name := e.Opts.Prefix + key
 		for {
-			seen, err := o.record.read(ctx, lock.CallLeaders, key)
+			seen, err := e.record.read(ctx, lock.CallLeaders, key)
 			if err != nil && (isFinal(err) || ctx.Err() != nil) {
-				yield(Leader{}, o.NewError(lock.CallLeaders, name, err))
+				yield(Leader{}, e.NewError(lock.CallLeaders, name, err))
 				return
 			}
 			if news == nil { // the arguments have proved valid
 				var stop func()
-				news, stop = o.record.hearOfLeaders(name)
+				news, stop = e.record.hearOfLeaders(name)
 				defer stop()
 			}
 			var lookAt time.Time
 			if err != nil {
-				o.Log.Warn("redislock: cannot ask who leads, tries again", "key", name, "cause", err)
+				e.Log.Warn("redislock: cannot ask who leads, tries again", "key", name, "cause", err)
 				pause = pipeline.NextPause(pause)
 				lookAt = time.Now().Add(pause)
 			} else {
@@ -75,7 +75,7 @@ func (o *Elections) Leaders(ctx context.Context, key string) iter.Seq2[Leader, e
 				term := line.term
 				changed, lookAt = line.observe(seen, time.Now())
 				if pause = 0; line.term < term {
-					o.Log.Warn("redislock: a leader's term is lower than an earlier one: Redis has lost data, or its clock was set back",
+					e.Log.Warn("redislock: a leader's term is lower than an earlier one: Redis has lost data, or its clock was set back",
 						"key", name, "term", line.term, "earlier", term)
 				}
 				if changed && !yield(line.shown, nil) {
@@ -86,7 +86,7 @@ func (o *Elections) Leaders(ctx context.Context, key string) iter.Seq2[Leader, e
 			case <-news:
 			case <-time.After(time.Until(lookAt)):
 			case <-ctx.Done():
-			case <-o.Serving.Done():
+			case <-e.Serving.Done():
 			}
 		}
 	}

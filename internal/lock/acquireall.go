@@ -28,11 +28,11 @@ const (
 func (l *Lock) acquireAll() {
 	table := l.table
 	defer table.Running.Done()
-	b := l.multiKey
-	defer b.cancel(nil)
+	mk := l.multiKey
+	defer mk.cancel(nil)
 	if d := l.Options.Wait; d > 0 {
 		defer time.AfterFunc(d, func() {
-			b.end(errs.Causes(errs.ErrNotAcquired, fmt.Errorf("its turn did not come within %v", d)))
+			mk.end(errs.Causes(errs.ErrNotAcquired, fmt.Errorf("its turn did not come within %v", d)))
 		}).Stop()
 	}
 
@@ -43,21 +43,21 @@ func (l *Lock) acquireAll() {
 	within, cancel := context.WithTimeout(context.Background(), releaseWithin)
 	defer cancel()
 	table.Mu.Lock()
-	if b.ctx.Err() != nil {
+	if mk.ctx.Err() != nil {
 		var last error
-		if n < len(b.locks) {
-			last = b.locks[n].extras().failure
+		if n < len(mk.locks) {
+			last = mk.locks[n].extras().failure
 		}
-		reason = b.whyEnded(last)
+		reason = mk.whyEnded(last)
 	}
-	released := table.releaseAll(b.locks)
+	released := table.releaseAll(mk.locks)
 	table.ExitAndSend(within, releaseWithin)
 	_ = table.awaitReleases(within, 0, released) // failures are logged, and the manager keeps trying
 
 	table.Mu.Lock()
 	defer table.Exit()
 	if l.state == Waiting { // else Unlock was called
-		l.Key = b.keys[n]
+		l.Key = mk.keys[n]
 		l.failWhole(reason)
 	}
 }
@@ -95,12 +95,12 @@ func (l *Lock) takeAll() (missing int, reason error) {
 // Otherwise it returns the index of the first key that failed, and the reason. The caller does not hold the mutex.
 func (l *Lock) askAll(portion int) (n int, reason error) {
 	table := l.table
-	b := l.multiKey
+	mk := l.multiKey
 	table.Mu.Lock()
-	held := b.held(time.Now())
-	table.keep(b, held)
+	held := mk.held(time.Now())
+	table.keep(mk, held)
 	table.Exit()
-	for ; len(b.keys)-len(b.locks) > portion; portion = min(2*portion, maxAtOnce) {
+	for ; len(mk.keys)-len(mk.locks) > portion; portion = min(2*portion, maxAtOnce) {
 		if n, reason = l.ask(0, 0, portion); reason != nil {
 			return n, reason
 		}
@@ -111,7 +111,7 @@ func (l *Lock) askAll(portion int) (n int, reason error) {
 			return n, reason
 		}
 	}
-	if n, reason = l.ask(from, held, len(b.keys)-len(b.locks)); reason != nil {
+	if n, reason = l.ask(from, held, len(mk.keys)-len(mk.locks)); reason != nil {
 		return n, reason
 	}
 	table.Mu.Lock()
@@ -123,30 +123,30 @@ func (l *Lock) askAll(portion int) (n int, reason error) {
 // the reason. The caller does not hold the mutex.
 func (l *Lock) ask(from, to, more int) (n int, reason error) {
 	table := l.table
-	b := l.multiKey
-	secrets, err := drawSecrets(b.ctx, more)
+	mk := l.multiKey
+	secrets, err := drawSecrets(mk.ctx, more)
 	if err != nil {
 		return 0, err
 	}
 	table.Mu.Lock()
-	if b.ctx.Err() != nil {
+	if mk.ctx.Err() != nil {
 		table.Exit()
-		return b.last(), b.ctx.Err()
+		return mk.last(), mk.ctx.Err()
 	}
-	answers := table.extendAll(b.locks[from:to], l.TTL)
-	next := len(b.locks)
+	answers := table.extendAll(mk.locks[from:to], l.TTL)
+	next := len(mk.locks)
 	for i, secret := range secrets {
-		l.addPart(b.keys[next+i], true, secret)
+		l.addPart(mk.keys[next+i], true, secret)
 	}
 	table.Exit()
 
 	for i, answer := range answers {
-		if err := b.locks[from+i].awaitAnswer(b.ctx, answer); err != nil {
+		if err := mk.locks[from+i].awaitAnswer(mk.ctx, answer); err != nil {
 			return from + i, err
 		}
 	}
-	for n = next; n < len(b.locks); n++ {
-		if err := b.locks[n].Wait().Err; err != nil {
+	for n = next; n < len(mk.locks); n++ {
+		if err := mk.locks[n].Wait().Err; err != nil {
 			return n, errors.Unwrap(err) // without call and key
 		}
 	}
@@ -157,33 +157,33 @@ func (l *Lock) ask(from, to, more int) (n int, reason error) {
 // returns the cause as lost. The caller does not hold the mutex.
 func (l *Lock) waitFor(n int) (lost, reason error) {
 	table := l.table
-	b := l.multiKey
-	secrets, err := drawSecrets(b.ctx, 1)
+	mk := l.multiKey
+	secrets, err := drawSecrets(mk.ctx, 1)
 	if err != nil {
 		return nil, err
 	}
-	lastTry := l.lastTryAt(b.ctx)
+	lastTry := l.lastTryAt(mk.ctx)
 	table.Mu.Lock()
-	if b.ctx.Err() != nil {
+	if mk.ctx.Err() != nil {
 		table.Exit()
-		return nil, b.ctx.Err()
+		return nil, mk.ctx.Err()
 	}
-	if tried := b.locks[n]; tried.couldNotConnect() && tried.Token == 0 && tried.state != Held {
+	if tried := mk.locks[n]; tried.couldNotConnect() && tried.Token == 0 && tried.state != Held {
 		table.Exit()
 		return nil, tried.reason // connecting again would exceed the call's time limit
 	}
-	table.keep(b, n)
-	next := l.addPart(b.keys[n], false, secrets[0])
+	table.keep(mk, n)
+	next := l.addPart(mk.keys[n], false, secrets[0])
 	next.pollAt(lastTry)
 	table.Exit()
 	for {
 		select {
 		case <-next.Settled():
 			return nil, errors.Unwrap(next.Wait().Err)
-		case <-b.lost:
+		case <-mk.lost:
 			table.Mu.Lock()
-			if held := b.held(time.Now()); held < n {
-				lost = b.locks[held].reason
+			if held := mk.held(time.Now()); held < n {
+				lost = mk.locks[held].reason
 			}
 			table.Exit()
 			if lost != nil {
@@ -208,38 +208,38 @@ func drawSecrets(ctx context.Context, n int) ([]ownvalue.Secret, error) {
 // addPart starts to acquire the next key. Its lock is renewed until all keys are held.
 func (l *Lock) addPart(key string, try bool, secret ownvalue.Secret) *Lock {
 	table := l.table
-	b := l.multiKey
+	mk := l.multiKey
 	p := new(Lock)
-	table.prepare(b.ctx, p, l.verb, key, l.TTL)
-	p.counters = table.countersOf(b.classes[key])
+	table.prepare(mk.ctx, p, l.verb, key, l.TTL)
+	p.counters = table.countersOf(mk.classes[key])
 	p.part, p.Try, p.hasDeadline = true, try, l.hasDeadline
 	p.Options = &LockOptions{ttl: p.TTL, Renew: true, MaxHold: math.MaxInt64}
-	p.session = b.session
+	p.session = mk.session
 	w := &endHook{lock: p, end: func(error) { l.partEnded(p) }}
 	w.add()
-	table.begin(p, secret, b.around, nil)
-	b.locks = append(b.locks, p)
+	table.begin(p, secret, mk.around, nil)
+	mk.locks = append(mk.locks, p)
 	return p
 }
 
 // holdAll moves a lock of several keys from Waiting to Held, unless a key is lost or the keys are no longer wanted. Its
 // results are those of askAll.
 func (l *Lock) holdAll() (n int, reason error) {
-	b, now := l.multiKey, time.Now()
-	if n := b.held(now); n < len(b.keys) {
-		return n, b.locks[n].reason
+	mk, now := l.multiKey, time.Now()
+	if n := mk.held(now); n < len(mk.keys) {
+		return n, mk.locks[n].reason
 	}
-	if b.ctx.Err() != nil {
-		return b.last(), b.ctx.Err()
+	if mk.ctx.Err() != nil {
+		return mk.last(), mk.ctx.Err()
 	}
 	l.holdWhole(now)
-	return len(b.keys), nil
+	return len(mk.keys), nil
 }
 
 // keep keeps the first n locks and releases the rest, as releaseAll does.
-func (table *Table) keep(b *multiKey, n int) {
-	table.releaseAll(b.locks[n:])
-	b.locks = b.locks[:n]
+func (table *Table) keep(mk *multiKey, n int) {
+	table.releaseAll(mk.locks[n:])
+	mk.locks = mk.locks[:n]
 }
 
 // partEnded handles the end of the lock on one key. If that lock was lost, so is the whole.
@@ -257,10 +257,10 @@ func (l *Lock) partEnded(p *Lock) {
 }
 
 // held returns how many locks are held in a row, from the first on.
-func (b *multiKey) held(now time.Time) int {
-	b.checkLeases(now)
-	if n := slices.IndexFunc(b.locks, func(p *Lock) bool { return p.state != Held }); n >= 0 {
+func (mk *multiKey) held(now time.Time) int {
+	mk.checkLeases(now)
+	if n := slices.IndexFunc(mk.locks, func(p *Lock) bool { return p.state != Held }); n >= 0 {
 		return n
 	}
-	return len(b.locks)
+	return len(mk.locks)
 }

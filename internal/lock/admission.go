@@ -107,8 +107,8 @@ func (l *Lock) admit(secret ownvalue.Secret, around *scope) error {
 }
 
 // asRefusal returns the error of a call whose own manager has the key. For a try that is a refusal like any other.
-func (t *Lease) asRefusal(reason error) error {
-	if t.Try {
+func (l *Lease) asRefusal(reason error) error {
+	if l.Try {
 		return errs.Causes(errs.ErrNotAcquired, reason)
 	}
 	return reason

@@ -14,44 +14,44 @@ const MaxUnlock = 10 * time.Second
 const MaxTry = 5 * time.Second
 
 // AnswerBy returns until when Unlock or TryLock waits.
-func (t *Lease) AnswerBy() time.Time { return t.table.opened.Add(t.deadline) }
+func (l *Lease) AnswerBy() time.Time { return l.table.opened.Add(l.deadline) }
 
 // limitTry limits the wait of TryLock to one TTL at most, because a later grant is of no use.
-func (t *Lease) limitTry(now time.Time) {
-	at := t.table.since(now)
-	t.table.awaited.add(t, at+min(t.TTL, MaxTry), at)
+func (l *Lease) limitTry(now time.Time) {
+	at := l.table.since(now)
+	l.table.awaited.add(l, at+min(l.TTL, MaxTry), at)
 }
 
 // AwaitRelease records that a caller is about to wait for the release of a leaving lease. It waits until AnswerUnlock is
 // called, which happens within one TTL.
-func (t *Lease) AwaitRelease(now time.Time) {
-	at := t.table.since(now)
-	t.unlocking = true
-	t.cleaned.Add(1)
-	t.table.awaited.add(t, at+min(t.TTL, MaxUnlock), at)
-	t.Driver.Awaited()
+func (l *Lease) AwaitRelease(now time.Time) {
+	at := l.table.since(now)
+	l.unlocking = true
+	l.cleaned.Add(1)
+	l.table.awaited.add(l, at+min(l.TTL, MaxUnlock), at)
+	l.Driver.Awaited()
 }
 
 // AnswerUnlock lets Unlock return, once.
-func (t *Lease) AnswerUnlock(err error) {
-	if !t.unlocking {
+func (l *Lease) AnswerUnlock(err error) {
+	if !l.unlocking {
 		return
 	}
-	t.unlocking, t.cleanErr = false, err
-	t.table.wakeShutdown()
-	t.answered()
-	if c := t.table.wakeList(); c != nil {
-		c.released = append(c.released, t)
+	l.unlocking, l.cleanErr = false, err
+	l.table.wakeShutdown()
+	l.answered()
+	if c := l.table.wakeList(); c != nil {
+		c.released = append(c.released, l)
 	} else {
-		t.cleaned.Done()
+		l.cleaned.Done()
 	}
 }
 
 // answered stops watching the deadline of Unlock or TryLock, if there is one.
-func (t *Lease) answered() {
-	t.table.awaited.remove(t)
-	if t.table.Closed() {
-		t.table.awaited.stopUnused()
+func (l *Lease) answered() {
+	l.table.awaited.remove(l)
+	if l.table.Closed() {
+		l.table.awaited.stopUnused()
 	}
 }
 
@@ -59,9 +59,9 @@ func (t *Lease) answered() {
 func (table *Table) AllAwaited(yield func(*Lease) bool) { table.awaited.all(yield) }
 
 // SetRefusal sets the error that Refusal returns.
-func (t *Lease) SetRefusal(err error) {
-	t.answered() // a TryLock has had its answer in time
-	t.setExtras().refusal = err
+func (l *Lease) SetRefusal(err error) {
+	l.answered() // a TryLock has had its answer in time
+	l.setExtras().refusal = err
 }
 
 // settle delivers the result to Settled and Wait.
@@ -91,9 +91,9 @@ func (l *Lock) finish() {
 }
 
 // tellEnd tells the caller, if there is one, that the lock is no longer held.
-func (t *Lease) tellEnd() {
-	if t.caller != nil {
-		t.caller.finish()
+func (l *Lease) tellEnd() {
+	if l.caller != nil {
+		l.caller.finish()
 	}
 }
 

@@ -15,7 +15,7 @@ type Backend interface {
 	Check(ttl time.Duration, o *LockOptions) error
 
 	// Admit gives a new lease its Driver, its Line, and its owner value unless the caller has chosen one.
-	Admit(t *Lease, secret ownvalue.Secret) error
+	Admit(l *Lease, secret ownvalue.Secret) error
 
 	// Lines calls f for every line.
 	Lines(f func(*Line))
@@ -74,22 +74,22 @@ type Changer interface {
 	Convert(c *Conversion)
 
 	// Handle returns the text with which another process can resume the lease.
-	Handle(t *Lease) string
+	Handle(l *Lease) string
 
 	// Detached is told that the lease is gone, and that its key must be left as it is.
-	Detached(t *Lease)
+	Detached(l *Lease)
 }
 
 // A Notifier shows the leases to other managers and to people. No lock depends on it for exclusion.
 type Notifier interface {
-	Waits(t *Lease)                  // t has entered its Line
-	Queued(t *Lease, now time.Time)  // t has found its key taken
-	Present(t *Lease, now time.Time) // t was granted or extended
-	HoldEnded(t *Lease)              // t was held until now
-	Refuse(t *Lease, reason error)   // finds out who holds the key, and then abandons t
-	Chase(t *Lease)                  // finds out whether t is part of a deadlock
+	Waits(l *Lease)                  // l has entered its Line
+	Queued(l *Lease, now time.Time)  // l has found its key taken
+	Present(l *Lease, now time.Time) // l was granted or extended
+	HoldEnded(l *Lease)              // l was held until now
+	Refuse(l *Lease, reason error)   // finds out who holds the key, and then abandons l
+	Chase(l *Lease)                  // finds out whether l is part of a deadlock
 	ListenToOthers()                 // subscribes to what other managers tell this one
-	AskWhoWaits(t *Lease)            // finds out whether anybody waits for the key that t holds
+	AskWhoWaits(l *Lease)            // finds out whether anybody waits for the key that l holds
 	Stop()                           // ends all timers
 }
 

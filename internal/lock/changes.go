@@ -7,29 +7,29 @@ import (
 )
 
 // Mode returns the mode in which the lease holds or wants the key.
-func (t *Lease) Mode() mode.Mode {
-	if !t.IsShared() {
+func (l *Lease) Mode() mode.Mode {
+	if !l.IsShared() {
 		return mode.Exclusive
 	}
-	return t.Share().Mode
+	return l.Share().Mode
 }
 
 // Kind returns the script argument that describes a shared lease, or nil for an exclusive one.
-func (t *Lease) Kind() any {
-	if !t.IsShared() {
+func (l *Lease) Kind() any {
+	if !l.IsShared() {
 		return nil
 	}
-	return t.Share().Kind
+	return l.Share().Kind
 }
 
 // KindText returns Kind as a string.
-func (t *Lease) KindText() string {
-	text, _ := t.Kind().(string)
+func (l *Lease) KindText() string {
+	text, _ := l.Kind().(string)
 	return text
 }
 
 // IsShared reports whether the lease holds or wants the key in a mode that admits other holders.
-func (t *Lease) IsShared() bool { return t.Share() != nil }
+func (l *Lease) IsShared() bool { return l.Share() != nil }
 
 // changes is the state of a lease that begins as its options say, and for most leases stays so.
 type changes struct {
@@ -39,66 +39,66 @@ type changes struct {
 }
 
 // current returns the changes of the lease, or nil if there are none.
-func (t *Lease) current() *changes {
-	if t.extra == nil {
+func (l *Lease) current() *changes {
+	if l.extra == nil {
 		return nil
 	}
-	return t.extra.changes
+	return l.extra.changes
 }
 
 // change returns the changes of the lease for writing.
-func (t *Lease) change() *changes {
-	if o := t.Options; t.current() == nil {
-		t.setExtras().changes = &changes{share: o.Share, resumes: o.Resumes, steals: o.Steals}
+func (l *Lease) change() *changes {
+	if o := l.Options; l.current() == nil {
+		l.setExtras().changes = &changes{share: o.Share, resumes: o.Resumes, steals: o.Steals}
 	}
-	return t.extra.changes
+	return l.extra.changes
 }
 
 // Share returns how the lease shares its key, or nil if it is exclusive.
-func (t *Lease) Share() *mode.Sharing {
-	if c := t.current(); c != nil {
+func (l *Lease) Share() *mode.Sharing {
+	if c := l.current(); c != nil {
 		return c.share
 	}
-	return t.Options.Share
+	return l.Options.Share
 }
 
-func (t *Lease) setShare(share *mode.Sharing) {
-	if share != t.Share() {
-		t.change().share = share
+func (l *Lease) setShare(share *mode.Sharing) {
+	if share != l.Share() {
+		l.change().share = share
 	}
 }
 
-func (t *Lease) conversion() *Conversion {
-	if c := t.current(); c != nil {
+func (l *Lease) conversion() *Conversion {
+	if c := l.current(); c != nil {
 		return c.conversion
 	}
 	return nil
 }
 
 // Renews reports whether the lease is to be renewed.
-func (t *Lease) Renews() bool { return t.renews }
+func (l *Lease) Renews() bool { return l.renews }
 
 // Resumes returns the owner value that the lease is to replace in the key, or "": see Resume and StealFrom.
-func (t *Lease) Resumes() string {
-	if c := t.current(); c != nil {
+func (l *Lease) Resumes() string {
+	if c := l.current(); c != nil {
 		return c.resumes
 	}
-	return t.Options.Resumes
+	return l.Options.Resumes
 }
 
 // Steals returns the id of the holder from which the lease is to take the key, or "".
-func (t *Lease) Steals() string {
-	if c := t.current(); c != nil {
+func (l *Lease) Steals() string {
+	if c := l.current(); c != nil {
 		return c.steals
 	}
-	return t.Options.Steals
+	return l.Options.Steals
 }
 
 // StealFrom records the owner value of that holder.
-func (t *Lease) StealFrom(value string) { t.change().resumes = value }
+func (l *Lease) StealFrom(value string) { l.change().resumes = value }
 
 // StopStealing makes an ordinary acquisition of a steal.
-func (t *Lease) StopStealing() { t.change().steals, t.change().resumes = "", "" }
+func (l *Lease) StopStealing() { l.change().steals, l.change().resumes = "", "" }
 
 // A Conversion changes the mode of a held lease.
 //
@@ -121,20 +121,20 @@ type Conversion struct {
 }
 
 // IsConverting reports whether the lease's mode is being changed.
-func (t *Lease) IsConverting() bool {
-	return t.conversion() != nil && t.conversion().ended.IsZero()
+func (l *Lease) IsConverting() bool {
+	return l.conversion() != nil && l.conversion().ended.IsZero()
 }
 
 // IsConvertingTo reports whether the lease has the given owner value once the change of its mode is done.
-func (t *Lease) IsConvertingTo(value string) bool {
-	return t.IsConverting() && t.conversion().Value == value
+func (l *Lease) IsConvertingTo(value string) bool {
+	return l.IsConverting() && l.conversion().Value == value
 }
 
 // IsVoid reports whether a request was sent before a change of the lease's mode ended. The answer to such a request is
 // about another owner value.
-func (t *Lease) IsVoid(sent time.Time) bool {
-	return t.IsConverting() || t.conversion() != nil && !sent.After(t.conversion().ended)
+func (l *Lease) IsVoid(sent time.Time) bool {
+	return l.IsConverting() || l.conversion() != nil && !sent.After(l.conversion().ended)
 }
 
 // WasConverted reports whether the lease's mode was ever asked to change.
-func (t *Lease) WasConverted() bool { return t.conversion() != nil }
+func (l *Lease) WasConverted() bool { return l.conversion() != nil }

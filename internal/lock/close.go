@@ -54,8 +54,8 @@ func closingTime(began time.Time) time.Duration {
 // on. The caller holds the mutex and has made sure that no new lock is admitted.
 func (table *Table) turnAway() {
 	table.EndServing()
-	for t := table.multiKeys.First; t != nil; t = t.Next {
-		t.caller.multiKey.end(errs.ErrClosed)
+	for l := table.multiKeys.First; l != nil; l = l.Next {
+		l.caller.multiKey.end(errs.ErrClosed)
 	}
 	for table.failWaiters() >= maxAtOnce {
 		// While the mutex was released, an answer may have moved waiters to where the pass had already been.

@@ -64,9 +64,9 @@ func (table *Table) dropContentionWatchers(key string, drop func(*Lock) bool) {
 }
 
 // MarkContended closes the Contended channel of the lease's lock, or of the lock of several keys that it is part of.
-func (t *Lease) MarkContended() {
-	if t.noteContended() {
-		t.table.tellContentionWatchers(t.Key, func(part *Lease) bool { return part == t })
+func (l *Lease) MarkContended() {
+	if l.noteContended() {
+		l.table.tellContentionWatchers(l.Key, func(part *Lease) bool { return part == l })
 	}
 }
 
@@ -81,12 +81,12 @@ func (table *Table) MarkWanted(key string, numbers []uint64) {
 }
 
 // noteContended records for later calls of Contended that somebody waits. It reports whether the lease is a holder.
-func (t *Lease) noteContended() bool {
-	if t.state != Held || t.IsGroup() { // the members of a group are marked one by one
+func (l *Lease) noteContended() bool {
+	if l.state != Held || l.IsGroup() { // the members of a group are marked one by one
 		return false
 	}
-	if t.extras().contended == nil {
-		t.setExtras().contended = alreadyClosed
+	if l.extras().contended == nil {
+		l.setExtras().contended = alreadyClosed
 	}
 	return true
 }
@@ -110,8 +110,8 @@ func (table *Table) IsWatched(key string) bool { return table.wanted[key] != nil
 
 // AnyHeld returns one of the held leases, or nil.
 func (table *Table) AnyHeld() *Lease {
-	for t := range table.holds.all {
-		return t
+	for l := range table.holds.all {
+		return l
 	}
 	return nil
 }

@@ -41,9 +41,9 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	}
 	table, limit := l.table, time.Now().Add(maxExtend)
 	table.Mu.Lock()
-	for t := l.InRedis(); t.IsConverting() && !IsAnswerWanted(t.conversion().answer); { // left over from an earlier call
+	for lease := l.InRedis(); lease.IsConverting() && !IsAnswerWanted(lease.conversion().answer); { // left over from an earlier call
 		ended := make(chan error, 1)
-		t.conversion().next = append(t.conversion().next, ended)
+		lease.conversion().next = append(lease.conversion().next, ended)
 		table.Exit()
 		if err := l.awaitAnswerUntil(ctx, ended, limit); err != nil {
 			return err
@@ -84,60 +84,60 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 }
 
 // beginConversion asks the backend, which is a Changer, for another mode.
-func (t *Lease) beginConversion(to *mode.Sharing, secret ownvalue.Secret) *Conversion {
-	c := &Conversion{Lease: t, To: to, Value: secret.Value(t.table.ID, t.Seq), answer: make(chan error, 1)}
-	if t.renews && t.renewal != nil && !t.renewal.capped {
-		c.Renews = t.RenewalTTL(time.Now())
+func (l *Lease) beginConversion(to *mode.Sharing, secret ownvalue.Secret) *Conversion {
+	c := &Conversion{Lease: l, To: to, Value: secret.Value(l.table.ID, l.Seq), answer: make(chan error, 1)}
+	if l.renews && l.renewal != nil && !l.renewal.capped {
+		c.Renews = l.RenewalTTL(time.Now())
 	}
-	t.change().conversion = c
-	t.table.backend.(Changer).Convert(c)
+	l.change().conversion = c
+	l.table.backend.(Changer).Convert(c)
 	return c
 }
 
 // Renewed records that at some moment after sent, so much was left of the converted lease.
 func (c *Conversion) Renewed(sent time.Time, remaining time.Duration, now time.Time) {
-	t := c.Lease
-	t.LoseIfExpired(now)
-	if c.Renews > 0 && remaining > 0 && t.state == Held && t.renewal != nil {
-		remaining = t.Believe(remaining, sent, now)
-		t.prolonged(t, t.withinHold(sent.Add(remaining-t.table.Drift(remaining))))
+	l := c.Lease
+	l.LoseIfExpired(now)
+	if c.Renews > 0 && remaining > 0 && l.state == Held && l.renewal != nil {
+		remaining = l.Believe(remaining, sent, now)
+		l.prolonged(l, l.withinHold(sent.Add(remaining-l.table.Drift(remaining))))
 	}
 }
 
 // Rename gives the lease the new owner value. A backend calls it if Redis has refused the new mode, but not that value.
 func (c *Conversion) Rename(now time.Time) {
-	t := c.Lease
-	t.Value = c.Value
-	if t.state == Held {
-		t.table.notifier.Present(t, now) // the record is kept by owner value
+	l := c.Lease
+	l.Value = c.Value
+	if l.state == Held {
+		l.table.notifier.Present(l, now) // the record is kept by owner value
 	}
-	t.mirror()
+	l.mirror()
 }
 
 // End records the outcome of a conversion: the new token, or an error. ErrTakenAway means that the key was lost.
 func (c *Conversion) End(token int64, err error, now time.Time) {
-	t, table := c.Lease, c.Lease.table
-	from := t.Share()
+	l, table := c.Lease, c.Lease.table
+	from := l.Share()
 	c.ended = now
 	switch {
 	case err == nil:
-		t.setShare(c.To)
-		if t.state == Held {
-			t.Token = token
+		l.setShare(c.To)
+		if l.state == Held {
+			l.Token = token
 		}
 		c.Rename(now)
-		if t.state == Lost {
-			err = t.notHeld()
+		if l.state == Lost {
+			err = l.notHeld()
 		}
 	case errors.Is(err, errs.ErrTakenAway):
-		if t.state == Held {
-			t.Lose(errs.ErrTakenAway)
+		if l.state == Held {
+			l.Lose(errs.ErrTakenAway)
 		}
 		err = errs.Causes(errs.ErrNotHeld, errs.ErrLost, errs.ErrTakenAway)
 	}
-	if heard := deliver(c.answer, err); err == nil && !heard && c.To == nil && t.state == Held && !table.Closed() {
+	if heard := deliver(c.answer, err); err == nil && !heard && c.To == nil && l.state == Held && !table.Closed() {
 		if secret, err := ownvalue.Draw(context.Background()); err == nil {
-			deliver(t.beginConversion(from, secret).answer, nil) // back to the mode that the caller believes it has
+			deliver(l.beginConversion(from, secret).answer, nil) // back to the mode that the caller believes it has
 		}
 	}
 	for _, next := range c.next {

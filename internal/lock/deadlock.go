@@ -58,12 +58,12 @@ type Search struct {
 }
 
 // Search returns the Search of a lease whose caller waits.
-func (t *Lease) Search() *Search {
-	if x := t.setExtras(); x.search == nil {
+func (l *Lease) Search() *Search {
+	if x := l.setExtras(); x.search == nil {
 		x.search = &Search{Passed: make(map[string]time.Time)}
-		t.caller.atEndOfWait(func() { x.search = nil })
+		l.caller.atEndOfWait(func() { x.search = nil })
 	}
-	return t.extra.search
+	return l.extra.search
 }
 
 // Begin records that a search begins at this wait.
@@ -86,9 +86,9 @@ func (s *Search) Pass(round string, now time.Time, keep time.Duration) {
 
 // BlockedOn returns the one lease that the caller's session waits for, or nil. A re-entry does not count: it has the
 // key already, and waits only for Redis to extend the lease. Nor does a try, which waits only for Redis to answer.
-func (t *Lease) BlockedOn() *Lease {
-	if t.InSession() {
-		if wait := t.caller.session.blocked(); wait != nil && !wait.IsReentry() && !wait.Try {
+func (l *Lease) BlockedOn() *Lease {
+	if l.InSession() {
+		if wait := l.caller.session.blocked(); wait != nil && !wait.IsReentry() && !wait.Try {
 			return &wait.Lease
 		}
 	}
@@ -96,7 +96,7 @@ func (t *Lease) BlockedOn() *Lease {
 }
 
 // BreakDeadlock abandons the waiter that has to give way in a deadlock.
-func (t *Lease) BreakDeadlock(reason error) {
-	t.caller.counters.Deadlocks++
-	t.Abandon(reason)
+func (l *Lease) BreakDeadlock(reason error) {
+	l.caller.counters.Deadlocks++
+	l.Abandon(reason)
 }

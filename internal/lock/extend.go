@@ -59,8 +59,8 @@ func (l *Lock) askToExtend(ttl time.Duration) chan error {
 	if ttl > l.TTL {
 		l.InRedis().ForbidReuse()
 	}
-	if t := l.InRedis(); ttl > max(t.TTL, t.extras().longest) {
-		t.setExtras().longest = ttl
+	if lease := l.InRedis(); ttl > max(lease.TTL, lease.extras().longest) {
+		lease.setExtras().longest = ttl
 	}
 	if l.IsMember() {
 		l.Group.await(answer, &l.Lease)
@@ -128,28 +128,28 @@ func (l *Lock) awaitAnswerUntil(ctx context.Context, answer chan error, limit ti
 // ExtensionEnded records the outcome of an extension and passes it to the caller that waits for it. At some moment
 // after sent, the lease had remaining milliseconds or more left. A negative number means that the key has another
 // holder.
-func (t *Lease) ExtensionEnded(answer chan error, sent time.Time, remaining int64, err error, now time.Time) {
-	table := t.table
-	asker := t.asker(answer)
+func (l *Lease) ExtensionEnded(answer chan error, sent time.Time, remaining int64, err error, now time.Time) {
+	table := l.table
+	asker := l.asker(answer)
 	asker.reportExtension(remaining, err, now)
 	switch {
 	case err != nil:
-		table.Warn("extension failed", "key", t.Key, "owner", ownvalue.ID(t.Value), "error", err)
-	case remaining < 0 && t.IsVoid(sent):
+		table.Warn("extension failed", "key", l.Key, "owner", ownvalue.ID(l.Value), "error", err)
+	case remaining < 0 && l.IsVoid(sent):
 		err = errConverted
 	case remaining < 0:
-		if t.state == Held {
-			t.Lose(errs.ErrTakenAway)
+		if l.state == Held {
+			l.Lose(errs.ErrTakenAway)
 		}
-	case t.state == Held:
-		d := t.Believe(time.Duration(min(remaining, clock.MaxTTL.Milliseconds()))*time.Millisecond, sent, now)
+	case l.state == Held:
+		d := l.Believe(time.Duration(min(remaining, clock.MaxTTL.Milliseconds()))*time.Millisecond, sent, now)
 		validUntil := sent.Add(d - table.Drift(d))
 		if answer == nil {
-			validUntil = t.withinHold(validUntil)
+			validUntil = l.withinHold(validUntil)
 		}
-		t.prolonged(asker, validUntil)
-		table.notifier.Present(t, now)
-		t.LoseIfExpired(now)
+		l.prolonged(asker, validUntil)
+		table.notifier.Present(l, now)
+		l.LoseIfExpired(now)
 	}
 	if asker.state == Waiting {
 		asker.entered(err, now)
@@ -159,7 +159,7 @@ func (t *Lease) ExtensionEnded(answer chan error, sent time.Time, remaining int6
 		err = asker.notHeld() // whatever this request's outcome: another may have found the lock lost
 	}
 	if answer == nil {
-		table.renewals.renewed(table, t, now)
+		table.renewals.renewed(table, l, now)
 	} else {
 		deliver(answer, err)
 	}
@@ -184,8 +184,8 @@ func (table *Table) extendAll(locks []*Lock, ttl time.Duration) (answers []chan 
 }
 
 // extend is the rest of Lock.extend for several keys. It releases the mutex, and waits no longer than for one key.
-func (b *multiKey) extend(ctx context.Context, table *Table, ttl time.Duration) error {
-	locks := b.locks
+func (mk *multiKey) extend(ctx context.Context, table *Table, ttl time.Duration) error {
+	locks := mk.locks
 	table.Exit()
 	within, cancel := context.WithTimeoutCause(ctx, maxExtend, fmt.Errorf("%w within %v", errs.ErrNoAnswer, maxExtend))
 	defer cancel()
@@ -203,10 +203,10 @@ func (b *multiKey) extend(ctx context.Context, table *Table, ttl time.Duration) 
 }
 
 // entered ends the wait of a re-entry that needed a longer lease. err is the outcome of the extension.
-func (t *Lease) entered(err error, now time.Time) {
+func (l *Lease) entered(err error, now time.Time) {
 	if err != nil {
-		t.Abandon(err)
+		l.Abandon(err)
 	} else {
-		t.HoldMember(now)
+		l.HoldMember(now)
 	}
 }

@@ -37,7 +37,7 @@ type Group struct {
 type LocalHandover interface {
 	Token() int64   // returns the fencing token of the member whose turn it is
 	IsAsking() bool // reports whether Redis is being asked who follows
-	Left(t *Lease)  // is told that a caller neither holds nor waits any more
+	Left(l *Lease)  // is told that a caller neither holds nor waits any more
 	Dissolve()      // puts the waiting members back into the line
 
 	// Forming returns a channel that is closed when Redis has first said who follows, and how long that should take at
@@ -47,118 +47,118 @@ type LocalHandover interface {
 
 // NewGroup returns a group without members. Its lease is modeled on first, a waiting reader.
 func NewGroup(first *Lease) *Group {
-	t := &Lease{
+	l := &Lease{
 		table: first.table, Key: first.Key, Options: first.Options, Value: first.Value, TTL: first.TTL,
 		Seq: first.Seq, Began: first.Began, role: roleGroup, renews: first.renews, heapAt: -1,
 	}
-	t.Group = &Group{Lease: t}
-	return t.Group
+	l.Group = &Group{Lease: l}
+	return l.Group
 }
 
 // Add makes a lease the last member.
-func (c *Group) Add(t *Lease) { c.add(t, roleMember) }
+func (g *Group) Add(l *Lease) { g.add(l, roleMember) }
 
-func (c *Group) add(t *Lease, as role) {
-	t.role, t.Group, t.groupAt = as, c, int32(len(c.Members))
-	c.Members = append(c.Members, t)
+func (g *Group) add(l *Lease, as role) {
+	l.role, l.Group, l.groupAt = as, g, int32(len(g.Members))
+	g.Members = append(g.Members, l)
 }
 
 // Dismiss removes a waiting member, which then goes on alone.
-func (c *Group) Dismiss(t *Lease) {
-	c.removeInOrder(t)
-	t.role, t.Group, t.groupAt = roleSingle, nil, 0
+func (g *Group) Dismiss(l *Lease) {
+	g.removeInOrder(l)
+	l.role, l.Group, l.groupAt = roleSingle, nil, 0
 }
 
-// InRedis returns the lease that Redis knows: the group's if t is a member, otherwise t itself.
-func (t *Lease) InRedis() *Lease {
-	if t.Group == nil {
-		return t
+// InRedis returns the lease that Redis knows: the group's if l is a member, otherwise l itself.
+func (l *Lease) InRedis() *Lease {
+	if l.Group == nil {
+		return l
 	}
-	return t.Group.Lease
+	return l.Group.Lease
 }
 
-// Members returns the members of the group whose lease is t, or nil for any other lease. The slice is a copy, so
+// Members returns the members of the group whose lease is l, or nil for any other lease. The slice is a copy, so
 // members may leave during a loop over it.
-func (t *Lease) Members() []*Lease {
-	if t.role != roleGroup && t.role != roleHost {
+func (l *Lease) Members() []*Lease {
+	if l.role != roleGroup && l.role != roleHost {
 		return nil
 	}
-	return slices.Clone(t.Group.Members)
+	return slices.Clone(l.Group.Members)
 }
 
 // removeInOrder takes a member out, and leaves the others in their order.
-func (c *Group) removeInOrder(t *Lease) {
-	i := int(t.groupAt)
-	c.Members = slices.Delete(c.Members, i, i+1)
-	for ; i < len(c.Members); i++ {
-		c.Members[i].groupAt = int32(i)
+func (g *Group) removeInOrder(l *Lease) {
+	i := int(l.groupAt)
+	g.Members = slices.Delete(g.Members, i, i+1)
+	for ; i < len(g.Members); i++ {
+		g.Members[i].groupAt = int32(i)
 	}
-	t.groupAt = -1
+	l.groupAt = -1
 }
 
 // mirror copies the owner value, fencing token and mode of a group's lease to its members.
-func (t *Lease) mirror() {
-	for _, member := range t.Members() {
-		member.Value, member.Token = t.Value, t.Token
-		member.setShare(t.Share())
+func (l *Lease) mirror() {
+	for _, member := range l.Members() {
+		member.Value, member.Token = l.Value, l.Token
+		member.setShare(l.Share())
 	}
 }
 
 // await records which member an extension of the group's lease is for: a member does not get the time that another one
 // asked for.
-func (c *Group) await(answer chan error, t *Lease) {
-	if c.extends == nil {
-		c.extends = make(map[chan error]*Lease)
+func (g *Group) await(answer chan error, l *Lease) {
+	if g.extends == nil {
+		g.extends = make(map[chan error]*Lease)
 	}
-	c.extends[answer] = t
+	g.extends[answer] = l
 }
 
-// asker returns the lease that asked for an extension; for a renewal, that is t itself. It is called once, when the
+// asker returns the lease that asked for an extension; for a renewal, that is l itself. It is called once, when the
 // answer arrives.
-func (t *Lease) asker(answer chan error) *Lease {
-	if t.Group == nil || answer == nil {
-		return t
+func (l *Lease) asker(answer chan error) *Lease {
+	if l.Group == nil || answer == nil {
+		return l
 	}
-	asker := t.Group.extends[answer]
+	asker := l.Group.extends[answer]
 	if asker == nil {
-		return t
+		return l
 	}
-	delete(t.Group.extends, answer)
+	delete(l.Group.extends, answer)
 	return asker
 }
 
-// prolonged extends the lease of t and of the members that the extension applies to.
-func (t *Lease) prolonged(asker *Lease, validUntil time.Time) {
-	t.Prolong(validUntil)
-	if asker != t && !t.Group.hasHost() {
+// prolonged extends the lease of l and of the members that the extension applies to.
+func (l *Lease) prolonged(asker *Lease, validUntil time.Time) {
+	l.Prolong(validUntil)
+	if asker != l && !l.Group.hasHost() {
 		asker.Prolong(validUntil)
 		return
 	}
-	for _, member := range t.Members() {
-		if member.state == Held && t.Group.isRenewedFor(member) {
+	for _, member := range l.Members() {
+		if member.state == Held && l.Group.isRenewedFor(member) {
 			member.Prolong(validUntil)
 		}
 	}
 }
 
-// IsAsking reports whether t is the lease of a local handover that is asking Redis which waiters follow.
-func (t *Lease) IsAsking() bool {
-	return t.role == roleHost && t.Group.LocalHandover != nil && t.Group.LocalHandover.IsAsking()
+// IsAsking reports whether l is the lease of a local handover that is asking Redis which waiters follow.
+func (l *Lease) IsAsking() bool {
+	return l.role == roleHost && l.Group.LocalHandover != nil && l.Group.LocalHandover.IsAsking()
 }
 
 // IsFollowed reports whether a local waiter gets the key next.
-func (t *Lease) IsFollowed() bool {
-	c := t.Group
-	return c != nil && c.LocalHandover != nil && slices.ContainsFunc(c.Members, func(other *Lease) bool { return other.state == Waiting && !other.IsReentry() })
+func (l *Lease) IsFollowed() bool {
+	g := l.Group
+	return g != nil && g.LocalHandover != nil && slices.ContainsFunc(g.Members, func(other *Lease) bool { return other.state == Waiting && !other.IsReentry() })
 }
 
 // IsFollowing reports whether the lease was taken out of the line to get the key by local handover.
-func (t *Lease) IsFollowing() bool { return t.IsMember() && t.Group.LocalHandover != nil }
+func (l *Lease) IsFollowing() bool { return l.IsMember() && l.Group.LocalHandover != nil }
 
 // Held returns how many members hold the lock. In a local handover that is at most one, and its re-entries.
-func (c *Group) Held() (n int) {
-	for _, t := range c.Members {
-		if t.state == Held {
+func (g *Group) Held() (n int) {
+	for _, l := range g.Members {
+		if l.state == Held {
 			n++
 		}
 	}
@@ -166,65 +166,65 @@ func (c *Group) Held() (n int) {
 }
 
 // Place returns the position of a waiter among the local waiters. It stops counting along the line at most+1.
-func (t *Lease) Place(most int) int {
-	if t.Try {
+func (l *Lease) Place(most int) int {
+	if l.Try {
 		return 0
 	}
-	if t.IsFollowing() {
-		return int(t.groupAt) + 1 - t.Group.Held()
+	if l.IsFollowing() {
+		return int(l.groupAt) + 1 - l.Group.Held()
 	}
 	n := 1
-	for before := t.InRedis().prev; before != nil && n <= most; before = before.prev {
+	for before := l.InRedis().prev; before != nil && n <= most; before = before.prev {
 		n++
 	}
 	return n
 }
 
 // LeaveLocalHandover lets a holder go on with the key alone.
-func (t *Lease) LeaveLocalHandover() {
-	if c := t.Group; c != nil && c.LocalHandover != nil && t.state != Waiting {
-		c.LocalHandover.Dissolve()
+func (l *Lease) LeaveLocalHandover() {
+	if g := l.Group; g != nil && g.LocalHandover != nil && l.state != Waiting {
+		g.LocalHandover.Dissolve()
 	}
 }
 
 // hasHost reports whether the lease has a caller of its own, besides the members.
-func (c *Group) hasHost() bool { return c.Lease.role == roleHost }
+func (g *Group) hasHost() bool { return g.Lease.role == roleHost }
 
 // TakeGroupValue gives a member the owner value of its group's lease.
-func (t *Lease) TakeGroupValue() { t.Value = t.Group.Lease.Value }
+func (l *Lease) TakeGroupValue() { l.Value = l.Group.Lease.Value }
 
 // BeginLocalHandover makes an empty group that of a holder, whose lease h hands on.
-func (c *Group) BeginLocalHandover(holder *Lease, h LocalHandover) {
-	*c = Group{Lease: holder, LocalHandover: h}
-	holder.role, holder.Group = roleHost, c
+func (g *Group) BeginLocalHandover(holder *Lease, h LocalHandover) {
+	*g = Group{Lease: holder, LocalHandover: h}
+	holder.role, holder.Group = roleHost, g
 }
 
-// hasMembers reports whether t is the host of a group that has members, or is asking Redis who follows.
-func (t *Lease) hasMembers() bool {
-	return t.role == roleHost && (len(t.Group.Members) > 0 || t.IsAsking())
+// hasMembers reports whether l is the host of a group that has members, or is asking Redis who follows.
+func (l *Lease) hasMembers() bool {
+	return l.role == roleHost && (len(l.Group.Members) > 0 || l.IsAsking())
 }
 
 // hasOtherLocks reports whether other locks share the same lease in Redis.
-func (t *Lease) hasOtherLocks() bool {
-	c := t.Group
-	return c != nil && (len(c.Members) > 1 || len(c.Members) == 1 && c.hasHost() && !c.Lease.left)
+func (l *Lease) hasOtherLocks() bool {
+	g := l.Group
+	return g != nil && (len(g.Members) > 1 || len(g.Members) == 1 && g.hasHost() && !g.Lease.left)
 }
 
 // isRenewedFor reports whether a renewal counts for a member. One that a re-entry has asked for does not count for
 // the readers of other sessions that merely came at the same time.
-func (c *Group) isRenewedFor(t *Lease) bool {
-	if c.hasHost() || t.renews {
+func (g *Group) isRenewedFor(lease *Lease) bool {
+	if g.hasHost() || lease.renews {
 		return true
 	}
-	if !t.InSession() {
+	if !lease.InSession() {
 		return false
 	}
-	s := t.caller.session
-	renews := func(l *Lock) bool { return l.session == s && l.Group == c && l.Options.Renew }
-	for reentry := range t.table.reentries {
+	s := lease.caller.session
+	renews := func(l *Lock) bool { return l.session == s && l.Group == g && l.Options.Renew }
+	for reentry := range lease.table.reentries {
 		if renews(reentry) {
 			return true
 		}
 	}
-	return slices.ContainsFunc(s.heldOn(t.Key), renews)
+	return slices.ContainsFunc(s.heldOn(lease.Key), renews)
 }

@@ -58,8 +58,8 @@ func (l *Lock) Detach() error {
 }
 
 // WhyRefused returns the error for a call that does not wait and has found that the key has another holder.
-func (t *Lease) WhyRefused() error {
-	if t.caller.verb == CallResume {
+func (l *Lease) WhyRefused() error {
+	if l.caller.verb == CallResume {
 		return errs.Causes(errs.ErrNotHeld, errResumed)
 	}
 	return errs.ErrNotAcquired

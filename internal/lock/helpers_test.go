@@ -42,9 +42,9 @@ func (p *played) requests() (asked []string) {
 	return asked
 }
 
-func (p *played) Admit(t *Lease, _ ownvalue.Secret) error {
-	t.Attach(actor{p, t}, &p.line)
-	t.Value = "value"
+func (p *played) Admit(l *Lease, _ ownvalue.Secret) error {
+	l.Attach(actor{p, l}, &p.line)
+	l.Value = "value"
 	return nil
 }
 
@@ -55,7 +55,7 @@ func (*played) TurnAway()                               {}
 func (*played) Stop()                                   {}
 func (*played) Join() error                             { return nil }
 
-func (*played) Refuse(t *Lease, reason error) { t.Abandon(reason) }
+func (*played) Refuse(l *Lease, reason error) { l.Abandon(reason) }
 func (*played) Waits(*Lease)                  {}
 func (*played) Queued(*Lease, time.Time)      {}
 func (*played) Present(*Lease, time.Time)     {}

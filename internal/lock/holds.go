@@ -23,28 +23,28 @@ type holds struct {
 func lossMargin(ttl time.Duration) time.Duration { return min(ttl/50, 5*time.Millisecond) }
 
 // lossDue returns when the loss of a held lease is due, as it stands now.
-func (t *Lease) lossDue() time.Duration {
-	return t.table.since(t.ValidUntil.Add(-lossMargin(t.TTL)))
+func (l *Lease) lossDue() time.Duration {
+	return l.table.since(l.ValidUntil.Add(-lossMargin(l.TTL)))
 }
 
 // beginHold starts to track a lease that has just been granted.
-func (t *Lease) beginHold(now time.Time) {
-	h := &t.table.holds
-	h.add(t, t.lossDue(), t.table.since(now))
-	h.byKey.add(t)
+func (l *Lease) beginHold(now time.Time) {
+	h := &l.table.holds
+	h.add(l, l.lossDue(), l.table.since(now))
+	h.byKey.add(l)
 }
 
 // endHold stops tracking a lease that is no longer held.
-func (t *Lease) endHold() {
-	h := &t.table.holds
-	h.remove(t)
-	h.byKey.remove(t)
+func (l *Lease) endHold() {
+	h := &l.table.holds
+	h.remove(l)
+	h.byKey.remove(l)
 	if h.count() <= fewHolds {
 		h.byKey = nil
 	}
-	t.table.notifier.HoldEnded(t)
-	t.table.wakeShutdown()
-	if t.table.Closed() {
+	l.table.notifier.HoldEnded(l)
+	l.table.wakeShutdown()
+	if l.table.Closed() {
 		h.stopUnused()
 	}
 }
@@ -57,8 +57,8 @@ func (table *Table) AllHeld(yield func(*Lease) bool) {
 // whileHeld yields those of the leases that are still held when their turn comes.
 func whileHeld(leases []*Lease) iter.Seq[*Lease] {
 	return func(yield func(*Lease) bool) {
-		for _, t := range leases {
-			if t.state == Held && !yield(t) {
+		for _, l := range leases {
+			if l.state == Held && !yield(l) {
 				return
 			}
 		}
@@ -86,27 +86,27 @@ type byKey map[string][]*Lease
 // fewHolds is how many locks are cheaper to index again than to keep track of.
 const fewHolds = 64
 
-func (index byKey) add(t *Lease) {
+func (index byKey) add(l *Lease) {
 	if index != nil {
-		t.caller.keyAt = int32(len(index[t.Key]))
-		index[t.Key] = append(index[t.Key], t)
+		l.caller.keyAt = int32(len(index[l.Key]))
+		index[l.Key] = append(index[l.Key], l)
 	}
 }
 
 // remove takes a lease out, if it is in the index. A group of readers never is, only its members are.
-func (index byKey) remove(t *Lease) {
-	if index == nil || t.caller == nil {
+func (index byKey) remove(l *Lease) {
+	if index == nil || l.caller == nil {
 		return
 	}
-	list, at := index[t.Key], t.caller.keyAt
+	list, at := index[l.Key], l.caller.keyAt
 	last := len(list) - 1
 	switch {
-	case int(at) > last || list[at] != t:
+	case int(at) > last || list[at] != l:
 	case last == 0:
-		delete(index, t.Key)
+		delete(index, l.Key)
 	default:
 		list[at], list[last].caller.keyAt = list[last], at
-		index[t.Key] = slices.Delete(list, last, last+1)
+		index[l.Key] = slices.Delete(list, last, last+1)
 	}
 }
 
@@ -116,8 +116,8 @@ func (table *Table) HeldOn(key string) iter.Seq[*Lease] {
 	h := &table.holds
 	if h.byKey == nil {
 		h.byKey = make(byKey, h.count())
-		for t := range h.all {
-			h.byKey.add(t)
+		for l := range h.all {
+			h.byKey.add(l)
 		}
 	}
 	return whileHeld(slices.Clone(h.byKey[key]))

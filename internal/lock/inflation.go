@@ -13,33 +13,33 @@ import "time"
 const minInflation = 2 * time.Second
 
 // longestAsked returns the longest TTL that a renewed lease has asked for.
-func (t *Lease) longestAsked() time.Duration { return max(t.TTL, t.renewal.ttl, t.extras().longest) }
+func (l *Lease) longestAsked() time.Duration { return max(l.TTL, l.renewal.ttl, l.extras().longest) }
 
 // longestNeeded returns that, or what covers the lease's promise if that is more, as after Resume.
-func (t *Lease) longestNeeded(now time.Time) time.Duration {
-	promised := t.ValidUntil.Sub(now)
-	return max(t.longestAsked(), promised+promised/99+time.Millisecond).Truncate(time.Millisecond)
+func (l *Lease) longestNeeded(now time.Time) time.Duration {
+	promised := l.ValidUntil.Sub(now)
+	return max(l.longestAsked(), promised+promised/99+time.Millisecond).Truncate(time.Millisecond)
 }
 
 // Believe is told what was left of the lease at some moment after sent, and returns how much of it may be promised.
-func (t *Lease) Believe(remaining time.Duration, sent, now time.Time) time.Duration {
-	if t.renewal == nil {
+func (l *Lease) Believe(remaining time.Duration, sent, now time.Time) time.Duration {
+	if l.renewal == nil {
 		return remaining
 	}
-	if remaining-minInflation > t.longestNeeded(now) {
-		t.setExtras().inflated = t.table.since(sent) + remaining
-	} else if t.extra != nil {
-		t.extra.inflated = 0
+	if remaining-minInflation > l.longestNeeded(now) {
+		l.setExtras().inflated = l.table.since(sent) + remaining
+	} else if l.extra != nil {
+		l.extra.inflated = 0
 	}
-	return min(remaining, t.longestAsked())
+	return min(remaining, l.longestAsked())
 }
 
 // Inflation returns what should be left now of a lease that is too long, and what to cut it to; or 0.
-func (t *Lease) Inflation(now time.Time) (left, cut time.Duration) {
-	if t.renewal == nil || t.extras().inflated == 0 {
+func (l *Lease) Inflation(now time.Time) (left, cut time.Duration) {
+	if l.renewal == nil || l.extras().inflated == 0 {
 		return 0, 0
 	}
-	left, cut = t.extras().inflated-t.table.since(now), t.longestNeeded(now)
+	left, cut = l.extras().inflated-l.table.since(now), l.longestNeeded(now)
 	if left-minInflation <= cut {
 		return 0, 0
 	}

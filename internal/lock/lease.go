@@ -97,31 +97,31 @@ type Lease struct {
 }
 
 // State returns where the lease stands.
-func (t *Lease) State() State { return t.state }
+func (l *Lease) State() State { return l.state }
 
 // Reason returns why the lease is not held, or nil while it is held or waits.
-func (t *Lease) Reason() error { return t.reason }
+func (l *Lease) Reason() error { return l.reason }
 
 // IsLeft reports whether the caller has unlocked a lease that is held on for others.
-func (t *Lease) IsLeft() bool { return t.left }
+func (l *Lease) IsLeft() bool { return l.left }
 
 // IsAwaited reports whether a caller waits in Unlock for the release.
-func (t *Lease) IsAwaited() bool { return t.unlocking }
+func (l *Lease) IsAwaited() bool { return l.unlocking }
 
 // IsPart reports whether the key is one of several that a caller wants together.
-func (t *Lease) IsPart() bool { return t.caller != nil && t.caller.part }
+func (l *Lease) IsPart() bool { return l.caller != nil && l.caller.part }
 
 // IsReentry reports whether the caller has re-entered another lock. A re-entry never stands in a line.
-func (t *Lease) IsReentry() bool { return t.role == roleReentry }
+func (l *Lease) IsReentry() bool { return l.role == roleReentry }
 
 // Failure returns the last failure to reach Redis, or nil.
-func (t *Lease) Failure() error { return t.extras().failure }
+func (l *Lease) Failure() error { return l.extras().failure }
 
 // SetFailure records the last failure to reach Redis.
-func (t *Lease) SetFailure(err error) { t.setExtras().failure = err }
+func (l *Lease) SetFailure(err error) { l.setExtras().failure = err }
 
 // Refusal returns the error with which the call is about to fail because the key is taken, or nil.
-func (t *Lease) Refusal() error { return t.extras().refusal }
+func (l *Lease) Refusal() error { return l.extras().refusal }
 
 // extras has the fields that most leases do not need. They are kept apart because there may be very many locks: see
 // TestSizes. They are guarded by the manager's mutex.
@@ -146,37 +146,37 @@ type extras struct {
 }
 
 // extras returns a copy of the lease's extras, for reading.
-func (t *Lease) extras() extras {
-	if t.extra == nil {
+func (l *Lease) extras() extras {
+	if l.extra == nil {
 		return extras{}
 	}
-	return *t.extra
+	return *l.extra
 }
 
 // setExtras returns the lease's extras for writing, and allocates them if necessary.
-func (t *Lease) setExtras() *extras {
-	if t.extra == nil {
-		t.extra = new(extras)
+func (l *Lease) setExtras() *extras {
+	if l.extra == nil {
+		l.extra = new(extras)
 	}
-	return t.extra
+	return l.extra
 }
 
 // HasEnded reports whether the lease's caller neither holds the key nor waits for it.
-func (t *Lease) HasEnded() bool { return t.state != Waiting && t.state != Held || t.left }
+func (l *Lease) HasEnded() bool { return l.state != Waiting && l.state != Held || l.left }
 
 // notHeld returns the error for a call that needs a held lock. If the lease was lost, the error includes the cause.
-func (t *Lease) notHeld() error {
-	if t.state == Lost {
-		return errs.Causes(errs.ErrNotHeld, t.reason)
+func (l *Lease) notHeld() error {
+	if l.state == Lost {
+		return errs.Causes(errs.ErrNotHeld, l.reason)
 	}
 	return errs.ErrNotHeld
 }
 
 // HeldSince returns when a held lease was acquired.
-func (t *Lease) HeldSince() time.Time { return t.Began.Add(t.waited) }
+func (l *Lease) HeldSince() time.Time { return l.Began.Add(l.waited) }
 
 // HasChosenValue reports whether the caller chose the owner value.
-func (t *Lease) HasChosenValue() bool { return t.Options.Value != "" }
+func (l *Lease) HasChosenValue() bool { return l.Options.Value != "" }
 
 // seqStep leaves the odd sequence numbers to leases with a chosen owner value. When a grant arrives for a lease that
 // is gone, the number is all that is known about it.
@@ -186,54 +186,54 @@ const seqStep = 2
 func IsChosen(seq uint64) bool { return seq%seqStep == 1 }
 
 // number gives a new lease its sequence number.
-func (table *Table) number(t *Lease) {
+func (table *Table) number(l *Lease) {
 	table.seq += seqStep
-	t.Seq = table.seq
-	if t.HasChosenValue() {
-		t.Seq++
+	l.Seq = table.seq
+	if l.HasChosenValue() {
+		l.Seq++
 	}
 }
 
 // IsInMinHold reports whether the lease, which is about to be released, was held for less than its minimum hold.
-func (t *Lease) IsInMinHold() bool {
-	until := t.extras().minHoldUntil
+func (l *Lease) IsInMinHold() bool {
+	until := l.extras().minHoldUntil
 	return until != nil && time.Now().Before(*until)
 }
 
 // ReleaseSince returns the start time to record for a new release: now if the owner value was chosen, otherwise zero.
-func (t *Lease) ReleaseSince() (now time.Time) {
-	if t.HasChosenValue() {
+func (l *Lease) ReleaseSince() (now time.Time) {
+	if l.HasChosenValue() {
 		now = time.Now()
 	}
 	return now
 }
 
 // MinHoldUntil returns until when the key must stay taken. Call it only after IsInMinHold has reported true.
-func (t *Lease) MinHoldUntil() time.Time { return *t.extras().minHoldUntil }
+func (l *Lease) MinHoldUntil() time.Time { return *l.extras().minHoldUntil }
 
 // WaiveMinHold lets the key come free with the release, whatever WithMinHold said.
-func (t *Lease) WaiveMinHold() { t.setExtras().minHoldUntil = nil }
+func (l *Lease) WaiveMinHold() { l.setExtras().minHoldUntil = nil }
 
 // MayBeLeased reports whether Redis may still have the lease, for a release that has been tried since the given time.
 // If it was never held, nobody knows when one of its attempts took the key, except that it was before that time.
-func (t *Lease) MayBeLeased(since, now time.Time) bool {
-	if t.Token != 0 {
-		return now.Before(t.ValidUntil)
+func (l *Lease) MayBeLeased(since, now time.Time) bool {
+	if l.Token != 0 {
+		return now.Before(l.ValidUntil)
 	}
-	return since.IsZero() || now.Sub(since) < t.TTL
+	return since.IsZero() || now.Sub(since) < l.TTL
 }
 
 // IsWorthRetries reports whether a release goes on after an unknown error. That of a call which has failed with such an
 // error itself does not.
-func (t *Lease) IsWorthRetries() bool { return t.Token != 0 || t.caller == nil || t.caller.queued }
+func (l *Lease) IsWorthRetries() bool { return l.Token != 0 || l.caller == nil || l.caller.queued }
 
 // HasOutlived reports whether a release that was made at the given time has outlived every expiry that the lease may
 // have had. A chosen value under the key may be another's from then on.
-func (t *Lease) HasOutlived(since, now time.Time) bool {
-	if t.Token != 0 {
-		return !now.Before(t.ValidUntil)
+func (l *Lease) HasOutlived(since, now time.Time) bool {
+	if l.Token != 0 {
+		return !now.Before(l.ValidUntil)
 	}
-	return now.Sub(since) >= t.TTL
+	return now.Sub(since) >= l.TTL
 }
 
 // An Orphan describes an owner value that Redis may still have, and that no caller wants.
@@ -247,47 +247,47 @@ type Orphan struct {
 }
 
 // Attach gives a new lease its driver and its line.
-func (t *Lease) Attach(d Driver, ln *Line) { t.Driver, t.Line = d, ln }
+func (l *Lease) Attach(d Driver, ln *Line) { l.Driver, l.Line = d, ln }
 
 // MoveTo gives another line to a lease that stands in none.
-func (t *Lease) MoveTo(ln *Line) { t.Line = ln }
+func (l *Lease) MoveTo(ln *Line) { l.Line = ln }
 
 // NewValue gives the lease an owner value of its own.
-func (t *Lease) NewValue(secret ownvalue.Secret) { t.Value = secret.Value(t.table.ID, t.Seq) }
+func (l *Lease) NewValue(secret ownvalue.Secret) { l.Value = secret.Value(l.table.ID, l.Seq) }
 
 // Inherit gives a waiting lease the number and the owner value under which its key has lingered.
-func (t *Lease) Inherit(seq uint64, value string) { t.Seq, t.Value = seq, value }
+func (l *Lease) Inherit(seq uint64, value string) { l.Seq, l.Value = seq, value }
 
 // ForbidReuse keeps later locks from reusing the owner value: another process may have it, or it may last longer.
-func (t *Lease) ForbidReuse() { t.reuse |= reuseForbidden }
+func (l *Lease) ForbidReuse() { l.reuse |= reuseForbidden }
 
 // IsReusable reports whether a later lock may reuse the owner value.
-func (t *Lease) IsReusable() bool { return t.reuse&reuseForbidden == 0 }
+func (l *Lease) IsReusable() bool { return l.reuse&reuseForbidden == 0 }
 
 // CountLateGrant records a grant that came too late to be of use.
-func (t *Lease) CountLateGrant() { t.lateGrants++ }
+func (l *Lease) CountLateGrant() { l.lateGrants++ }
 
 // LateGrants returns how often CountLateGrant was called.
-func (t *Lease) LateGrants() int { return int(t.lateGrants) }
+func (l *Lease) LateGrants() int { return int(l.lateGrants) }
 
-// IsGroup reports whether t is the lease of a group and has no caller of its own.
-func (t *Lease) IsGroup() bool { return t.role == roleGroup }
+// IsGroup reports whether l is the lease of a group and has no caller of its own.
+func (l *Lease) IsGroup() bool { return l.role == roleGroup }
 
-// IsMember reports whether the lease of a group stands for t in Redis.
-func (t *Lease) IsMember() bool { return t.role == roleMember || t.role == roleReentry }
+// IsMember reports whether the lease of a group stands for l in Redis.
+func (l *Lease) IsMember() bool { return l.role == roleMember || l.role == roleReentry }
 
 // setReason records why the lease is not held.
-func (t *Lease) setReason(reason error) {
-	t.reason = reason
-	if t.extra != nil {
-		t.extra.err = nil
+func (l *Lease) setReason(reason error) {
+	l.reason = reason
+	if l.extra != nil {
+		l.extra.err = nil
 	}
 }
 
 // Prolong extends the lease after Redis has confirmed the extension.
-func (t *Lease) Prolong(validUntil time.Time) {
-	if validUntil.After(t.ValidUntil) {
-		t.ValidUntil = validUntil
+func (l *Lease) Prolong(validUntil time.Time) {
+	if validUntil.After(l.ValidUntil) {
+		l.ValidUntil = validUntil
 	}
 }
 

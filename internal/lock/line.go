@@ -19,25 +19,25 @@ const LineMemory = time.Second
 
 // FindsFull reports whether as many callers wait in a line as WithMaxQueue allows, so that the lease is refused.
 // mayBeFree says that the first of them may get the key without waiting.
-func (t *Lease) FindsFull(ln *Line, mayBeFree bool) bool {
+func (l *Lease) FindsFull(ln *Line, mayBeFree bool) bool {
 	queued := ln.Length
 	if mayBeFree {
 		queued--
 	}
-	return t.table.Opts.MaxQueue > 0 && !t.Try && queued >= t.table.Opts.MaxQueue
+	return l.table.Opts.MaxQueue > 0 && !l.Try && queued >= l.table.Opts.MaxQueue
 }
 
 // LongestWait returns the first lease in the line that is not a candidate, or nil. A standby is meant to wait.
 func (ln *Line) LongestWait() *Lease {
-	t := ln.First
-	for t != nil && t.IsCandidate() {
-		t = t.Next
+	l := ln.First
+	for l != nil && l.IsCandidate() {
+		l = l.Next
 	}
-	return t
+	return l
 }
 
 // IsCandidate reports whether the lease is that of a leader, or of a caller that waits to become one.
-func (t *Lease) IsCandidate() bool { return t.caller != nil && t.caller.verb == CallLead }
+func (l *Lease) IsCandidate() bool { return l.caller != nil && l.caller.verb == CallLead }
 
 // A Sighting records the holder of a key as Redis last reported it.
 type Sighting struct {
@@ -88,7 +88,7 @@ func (n *ContentionNotice) noteOf(began time.Time) map[string]string {
 func (ln *Line) FoundTaken(now time.Time) { ln.Contended = now }
 
 // SetHolder records which lease of this manager holds the key; nil: none.
-func (ln *Line) SetHolder(t *Lease) { ln.Holder = t }
+func (ln *Line) SetHolder(l *Lease) { ln.Holder = l }
 
 // Notice returns the line's contention notice, and makes it if there is none.
 func (ln *Line) Notice() *ContentionNotice {

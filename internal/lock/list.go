@@ -6,54 +6,54 @@ type List struct {
 	Length      int
 }
 
-// Push appends t to the list.
-func (q *List) Push(t *Lease) {
-	t.list = q
-	t.prev = q.Last
-	if q.Last == nil {
-		q.First = t
+// Push appends l to the list.
+func (list *List) Push(l *Lease) {
+	l.list = list
+	l.prev = list.Last
+	if list.Last == nil {
+		list.First = l
 	} else {
-		q.Last.Next = t
+		list.Last.Next = l
 	}
-	q.Last = t
-	q.Length++
+	list.Last = l
+	list.Length++
 }
 
-// Insert puts t before next.
-func (q *List) Insert(t, next *Lease) {
-	t.list, t.prev, t.Next = q, next.prev, next
-	if t.prev == nil {
-		q.First = t
+// Insert puts l before next.
+func (list *List) Insert(l, next *Lease) {
+	l.list, l.prev, l.Next = list, next.prev, next
+	if l.prev == nil {
+		list.First = l
 	} else {
-		t.prev.Next = t
+		l.prev.Next = l
 	}
-	next.prev = t
-	q.Length++
+	next.prev = l
+	list.Length++
 }
 
-// Remove takes t out of the list, if it is in it.
-func (q *List) Remove(t *Lease) {
-	if t.list != q {
+// Remove takes l out of the list, if it is in it.
+func (list *List) Remove(l *Lease) {
+	if l.list != list {
 		return
 	}
-	if t.prev == nil {
-		q.First = t.Next
+	if l.prev == nil {
+		list.First = l.Next
 	} else {
-		t.prev.Next = t.Next
+		l.prev.Next = l.Next
 	}
-	if t.Next == nil {
-		q.Last = t.prev
+	if l.Next == nil {
+		list.Last = l.prev
 	} else {
-		t.Next.prev = t.prev
+		l.Next.prev = l.prev
 	}
-	t.prev, t.Next, t.list = nil, nil, nil
-	q.Length--
+	l.prev, l.Next, l.list = nil, nil, nil
+	list.Length--
 }
 
-// Before returns the lease before t. It returns nil if t is the first, or is not in this list.
-func (q *List) Before(t *Lease) *Lease {
-	if t.list != q {
+// Before returns the lease before l. It returns nil if l is the first, or is not in this list.
+func (list *List) Before(l *Lease) *Lease {
+	if l.list != list {
 		return nil
 	}
-	return t.prev
+	return l.prev
 }

@@ -41,15 +41,15 @@ type multiKey struct {
 type ending struct{ error }
 
 // end makes acquireAll give up. The first reason that is given counts.
-func (b *multiKey) end(reason error) { b.cancel(ending{reason}) }
+func (mk *multiKey) end(reason error) { mk.cancel(ending{reason}) }
 
 // whyEnded returns the reason why the keys are wanted no longer, and the last failure to
 // reach Redis, if any.
-func (b *multiKey) whyEnded(last error) error {
-	own, ok := context.Cause(b.ctx).(ending)
+func (mk *multiKey) whyEnded(last error) error {
+	own, ok := context.Cause(mk.ctx).(ending)
 	switch {
 	case !ok:
-		return errs.OfContext(b.ctx, last)
+		return errs.OfContext(mk.ctx, last)
 	case last != nil:
 		return errs.Causes(own.error, last)
 	}
@@ -71,9 +71,9 @@ func (l *Lock) of(key string) *Lock {
 }
 
 // validUntil returns when the first lease ends.
-func (b *multiKey) validUntil() time.Time {
-	first := b.locks[0].ValidUntil
-	for _, p := range b.locks {
+func (mk *multiKey) validUntil() time.Time {
+	first := mk.locks[0].ValidUntil
+	for _, p := range mk.locks {
 		if p.ValidUntil.Before(first) {
 			first = p.ValidUntil
 		}
@@ -82,4 +82,4 @@ func (b *multiKey) validUntil() time.Time {
 }
 
 // last returns the index of the last lock, whose key was waited for, or 0 if there is no lock yet.
-func (b *multiKey) last() int { return max(len(b.locks)-1, 0) }
+func (mk *multiKey) last() int { return max(len(mk.locks)-1, 0) }

@@ -13,24 +13,24 @@ type Names map[[2]string]*Lease
 var errValueInUse = errs.Invalid("owner value is in use by another lock on this key")
 
 // RefuseNamesake returns the error for a second lock with the same chosen value.
-func (t *Lease) RefuseNamesake() error {
-	err := t.asRefusal(errValueInUse)
-	if t.Try {
-		t.setExtras().refusal = err // so that TryDo skips its work
+func (l *Lease) RefuseNamesake() error {
+	err := l.asRefusal(errValueInUse)
+	if l.Try {
+		l.setExtras().refusal = err // so that TryDo skips its work
 	}
 	return err
 }
 
 // Add registers a lease, replacing any other of the same name.
-func (n Names) Add(t *Lease) { n[[2]string{t.Key, t.Value}] = t }
+func (n Names) Add(l *Lease) { n[[2]string{l.Key, l.Value}] = l }
 
 // Find returns the lease of that name, or nil.
 func (n Names) Find(key, value string) *Lease { return n[[2]string{key, value}] }
 
 // Remove undoes Add. It reports whether the name was still the lease's.
-func (n Names) Remove(t *Lease) bool {
-	name := [2]string{t.Key, t.Value}
-	if n[name] != t {
+func (n Names) Remove(l *Lease) bool {
+	name := [2]string{l.Key, l.Value}
+	if n[name] != l {
 		return false
 	}
 	delete(n, name)
@@ -38,14 +38,14 @@ func (n Names) Remove(t *Lease) bool {
 }
 
 // Namesake returns the lease that still uses the value which the caller of a new one has chosen, or nil.
-func (n Names) Namesake(t *Lease) *Lease {
-	if !t.HasChosenValue() {
+func (n Names) Namesake(l *Lease) *Lease {
+	if !l.HasChosenValue() {
 		return nil
 	}
-	if other := n.Find(t.Key, t.Value); other != nil {
-		other.LoseIfExpired(t.Began)
+	if other := n.Find(l.Key, l.Value); other != nil {
+		other.LoseIfExpired(l.Began)
 	}
-	if other := n.Find(t.Key, t.Value); other != nil && other.state != Lost {
+	if other := n.Find(l.Key, l.Value); other != nil && other.state != Lost {
 		return other
 	}
 	return nil
@@ -56,11 +56,11 @@ func (n Names) Namesake(t *Lease) *Lease {
 func (table *Table) UnlockValue(ctx context.Context, key, value string) error {
 	var locks []*Lock
 	table.Mu.Lock()
-	for t := range table.HeldOn(key) {
-		if t.Value == value && !t.left && !t.IsShared() && !t.IsPart() {
-			locks = append(locks, t.caller)
-			t.keepValueToItself()
-			t.InRedis().WaiveMinHold()
+	for lease := range table.HeldOn(key) {
+		if lease.Value == value && !lease.left && !lease.IsShared() && !lease.IsPart() {
+			locks = append(locks, lease.caller)
+			lease.keepValueToItself()
+			lease.InRedis().WaiveMinHold()
 		}
 	}
 	table.Exit()
@@ -99,19 +99,19 @@ func (l *Lock) Reveal() string {
 }
 
 // keepValueToItself keeps later holders from using the owner value.
-func (t *Lease) keepValueToItself() {
-	t.ForbidReuse()
-	if t.Token != 0 { // a waiter has not got its group's value yet
-		t.InRedis().ForbidReuse()
+func (l *Lease) keepValueToItself() {
+	l.ForbidReuse()
+	if l.Token != 0 { // a waiter has not got its group's value yet
+		l.InRedis().ForbidReuse()
 	}
-	if t.state == Held {
-		t.LeaveLocalHandover()
+	if l.state == Held {
+		l.LeaveLocalHandover()
 	}
 }
 
 // PassValueOn records that the next holder may use the owner value of a lock that has ended, unless that is forbidden.
-func (t *Lease) PassValueOn() {
-	if t.InRedis().IsReusable() {
-		t.reuse |= valuePassedOn
+func (l *Lease) PassValueOn() {
+	if l.InRedis().IsReusable() {
+		l.reuse |= valuePassedOn
 	}
 }

@@ -66,92 +66,92 @@ func (table *Table) StartObserving(public any) {
 	if len(table.Opts.Observers) == 0 {
 		return
 	}
-	o := &eventQueue{
+	q := &eventQueue{
 		table:     table,
 		observers: table.Opts.Observers,
 		ended:     make(chan struct{}),
 		woken:     make(chan struct{}, 1),
 	}
-	o.next = len(o.observers)
-	o.wake = func() { o.woken <- struct{}{} }
-	table.eventQueue = o
-	for _, observer := range o.observers {
+	q.next = len(q.observers)
+	q.wake = func() { q.woken <- struct{}{} }
+	table.eventQueue = q
+	for _, observer := range q.observers {
 		if detach := observer.Attach(public); detach != nil {
-			o.detach = append(o.detach, detach)
+			q.detach = append(q.detach, detach)
 		}
 	}
-	go o.run()
+	go q.run()
 }
 
 // run calls the observers one after another. If one panics, or ends the goroutine as a failing test does, it is skipped
 // for this event and a new goroutine takes over.
-func (o *eventQueue) run() {
+func (q *eventQueue) run() {
 	done := false
 	defer func() {
 		if done {
-			close(o.ended)
+			close(q.ended)
 			return
 		}
-		o.complain(recover())
-		go o.run()
+		q.complain(recover())
+		go q.run()
 	}()
-	for o.step() {
+	for q.step() {
 	}
-	for len(o.detach) > 0 {
-		f := o.detach[0]
-		o.detach = o.detach[1:]
+	for len(q.detach) > 0 {
+		f := q.detach[0]
+		q.detach = q.detach[1:]
 		f()
 	}
 	done = true
 }
 
 // step tells one observer of one event. It reports whether there may be more.
-func (o *eventQueue) step() bool {
-	if o.abandoned.Load() {
+func (q *eventQueue) step() bool {
+	if q.abandoned.Load() {
 		return false
 	}
-	if o.next < len(o.observers) {
-		o.next++
-		o.observers[o.next-1].Observe(o.event)
+	if q.next < len(q.observers) {
+		q.next++
+		q.observers[q.next-1].Observe(q.event)
 		return true
 	}
-	remaining := o.untold.Load()
+	remaining := q.untold.Load()
 	if remaining == 0 {
-		o.event = Event{} // do not keep its context alive until the next event
-		return o.take()
+		q.event = Event{} // do not keep its context alive until the next event
+		return q.take()
 	}
-	next := &o.taken[len(o.taken)-int(remaining)]
-	o.event, o.next = next.event, 0
-	o.event.ID = o.idOf(next)
+	next := &q.taken[len(q.taken)-int(remaining)]
+	q.event, q.next = next.event, 0
+	q.event.ID = q.idOf(next)
 	*next = pendingEvent{}
-	o.untold.Store(remaining - 1)
+	q.untold.Store(remaining - 1)
 	return true
 }
 
 // take takes all pending events, or waits for some. It reports whether it got any, which is false only after the last
 // event was delivered.
-func (o *eventQueue) take() bool {
+func (q *eventQueue) take() bool {
 	for {
-		o.table.Mu.Lock()
-		if cap(o.taken) > maxKept {
-			o.taken = nil
+		q.table.Mu.Lock()
+		if cap(q.taken) > maxKept {
+			q.taken = nil
 		}
-		o.taken, o.news = o.news, o.taken[:0]
-		o.untold.Store(int64(len(o.taken)))
-		o.asleep = len(o.taken) == 0 && !o.last
-		asleep := o.asleep
-		o.table.Mu.Unlock()
+		q.taken, q.news = q.news, q.taken[:0]
+		q.untold.Store(int64(len(q.taken)))
+		q.asleep = len(q.taken) == 0 && !q.last
+		asleep := q.asleep
+		q.table.Mu.Unlock()
 		if !asleep {
-			return len(o.taken) > 0
+			return len(q.taken) > 0
 		}
-		<-o.woken
+		<-q.woken
 		runtime.Gosched() // other goroutines may add events, and larger batches cost less per event
 	}
 }
 
 // idOf returns the id of a lock. It caches ids, because the events of one lock come close together.
-func (o *eventQueue) idOf(e *pendingEvent) string {
-	known := &o.ids[e.seq%uint64(len(o.ids))]
+func (q *eventQueue) idOf(e *pendingEvent) string {
+	known := &q.ids[e.seq%uint64(len(q.ids))]
 	if known.value != e.value || known.id == "" {
 		known.value, known.id = e.value, ownvalue.ID(e.value)
 	}
@@ -159,52 +159,52 @@ func (o *eventQueue) idOf(e *pendingEvent) string {
 }
 
 // add queues an event unless too many are pending, and reports whether it did. The caller holds the manager's mutex.
-func (o *eventQueue) add(e pendingEvent) bool {
-	if len(o.news)+int(o.untold.Load()) >= maxEvents {
+func (q *eventQueue) add(e pendingEvent) bool {
+	if len(q.news)+int(q.untold.Load()) >= maxEvents {
 		return false
 	}
-	o.news = append(o.news, e)
-	o.wakeLater()
+	q.news = append(q.news, e)
+	q.wakeLater()
 	return true
 }
 
 // wakeLater wakes the goroutine once the manager's mutex is released.
-func (o *eventQueue) wakeLater() {
-	if o.asleep {
-		o.asleep = false
-		o.table.Mu.Later(o.wake)
+func (q *eventQueue) wakeLater() {
+	if q.asleep {
+		q.asleep = false
+		q.table.Mu.Later(q.wake)
 	}
 }
 
 // complain logs the first panic.
-func (o *eventQueue) complain(reason any) {
-	if reason == nil || o.logged {
+func (q *eventQueue) complain(reason any) {
+	if reason == nil || q.logged {
 		return
 	}
-	o.logged = true
-	o.table.Log.Error("redislock: an observer panics, this is not logged again", "panic", reason, "stack", string(debug.Stack()))
+	q.logged = true
+	q.table.Log.Error("redislock: an observer panics, this is not logged again", "panic", reason, "stack", string(debug.Stack()))
 }
 
 // endObserving waits until all events are delivered and returns err. If time runs out, it adds errObserver. began is
 // when Close began.
 func (table *Table) endObserving(began time.Time, err error) error {
 	table.Mu.Lock()
-	o := table.eventQueue
-	if o == nil {
+	q := table.eventQueue
+	if q == nil {
 		table.Mu.Unlock()
 		return err
 	}
-	table.eventQueue, o.last = nil, true
-	o.wakeLater()
+	table.eventQueue, q.last = nil, true
+	q.wakeLater()
 	table.Exit()
 	timer := time.NewTimer(closingTime(began))
 	defer timer.Stop()
 	select {
-	case <-o.ended:
+	case <-q.ended:
 		return err
 	case <-timer.C:
 	}
-	o.abandoned.Store(true)
+	q.abandoned.Store(true)
 	if err != nil {
 		return errs.Causes(err, errObserver)
 	}

@@ -34,15 +34,15 @@ func TestTellingOfAKnownLockAllocatesNothing(t *testing.T) {
 	secret, err := ownvalue.Draw(l.ctx)
 	require.NoError(t, err)
 	l.Value = secret.Value(m.ID, l.Seq)
-	o := &eventQueue{table: m, observers: m.Opts.Observers, next: 1}
-	m.eventQueue = o
+	q := &eventQueue{table: m, observers: m.Opts.Observers, next: 1}
+	m.eventQueue = q
 	require.Zero(t, testing.AllocsPerRun(1000, func() {
 		m.Mu.Lock()
 		l.emit(EventAcquired, l.Began, nil)
 		l.emit(EventReleased, l.Began, nil)
 		m.Mu.Unlock()
 		for told = 0; told < 2; {
-			o.step()
+			q.step()
 		}
 	}))
 }

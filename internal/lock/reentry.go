@@ -22,10 +22,10 @@ func (l *Lock) reenter(outer *Lock) bool {
 	if shared.Group == nil {
 		shared.role, shared.Group = roleHost, &Group{Lease: shared}
 	}
-	c := shared.Group
+	g := shared.Group
 	l.Line = shared.Line
 	table.number(&l.Lease)
-	c.add(&l.Lease, roleReentry)
+	g.add(&l.Lease, roleReentry)
 	l.Value = shared.Value
 	l.setShare(shared.Share())
 	l.counters.Waiting++
@@ -33,7 +33,7 @@ func (l *Lock) reenter(outer *Lock) bool {
 		l.session.add(l)
 	}
 	if l.Options.Renew && !shared.renews {
-		c.renewFor(&l.Lease, now)
+		g.renewFor(&l.Lease, now)
 	}
 	if shared.ValidUntil.Sub(now) >= l.TTL-table.Drift(l.TTL) {
 		l.HoldMember(now)

@@ -42,9 +42,9 @@ func (table *Table) endOfHold(o *LockOptions, now time.Time) time.Duration {
 
 // withinHold returns the end of a renewed lease, as far as it counts: a renewal that Redis ran late must not prolong the
 // longest hold.
-func (t *Lease) withinHold(validUntil time.Time) time.Time {
-	if at := t.table.since(validUntil); at > t.renewal.end {
-		return validUntil.Add(t.renewal.end - at)
+func (l *Lease) withinHold(validUntil time.Time) time.Time {
+	if at := l.table.since(validUntil); at > l.renewal.end {
+		return validUntil.Add(l.renewal.end - at)
 	}
 	return validUntil
 }
@@ -56,26 +56,26 @@ const RenewShare = 3
 const maxRenewals = 30
 
 // add schedules the next renewal.
-func (r *renewals) add(table *Table, t *Lease, now time.Time) {
-	if table.Closed() || table.Ended != nil || t.heapAt >= 0 {
+func (r *renewals) add(table *Table, l *Lease, now time.Time) {
+	if table.Closed() || table.Ended != nil || l.heapAt >= 0 {
 		return
 	}
 	// Less than a TTL is left of a lease that was granted late or not renewed in
 	// time.
-	ttl := t.renewal.ttl
-	t.renewal.at = table.since(now) + max(min(ttl, t.ValidUntil.Sub(now))/RenewShare, ttl/maxRenewals)
-	if t.extras().inflated != 0 {
-		t.renewal.at = table.since(now) + min(ttl/maxRenewals, time.Second)
+	ttl := l.renewal.ttl
+	l.renewal.at = table.since(now) + max(min(ttl, l.ValidUntil.Sub(now))/RenewShare, ttl/maxRenewals)
+	if l.extras().inflated != 0 {
+		l.renewal.at = table.since(now) + min(ttl/maxRenewals, time.Second)
 	}
-	heap.Push(&r.due, t)
-	if t.heapAt == 0 {
+	heap.Push(&r.due, l)
+	if l.heapAt == 0 {
 		r.setTimer(table, now)
 	}
 }
 
-func (r *renewals) remove(t *Lease) {
-	if t.heapAt >= 0 {
-		heap.Remove(&r.due, int(t.heapAt))
+func (r *renewals) remove(l *Lease) {
+	if l.heapAt >= 0 {
+		heap.Remove(&r.due, int(l.heapAt))
 	}
 }
 
@@ -95,20 +95,20 @@ func (r *renewals) stop() {
 	if r.timer != nil {
 		r.timer.Stop()
 	}
-	for _, t := range r.due {
-		t.heapAt = -1
+	for _, l := range r.due {
+		l.heapAt = -1
 	}
 	r.due = nil
 }
 
 // renewed schedules the next renewal once one has been answered or given up.
-func (r *renewals) renewed(table *Table, t *Lease, now time.Time) {
-	if t.state != Held || !t.renews {
+func (r *renewals) renewed(table *Table, l *Lease, now time.Time) {
+	if l.state != Held || !l.renews {
 		return
 	}
-	t.renewal.capped = table.since(t.ValidUntil) >= t.renewal.end-table.Drift(t.renewal.ttl)-time.Millisecond
-	if !t.renewal.capped {
-		r.add(table, t, now)
+	l.renewal.capped = table.since(l.ValidUntil) >= l.renewal.end-table.Drift(l.renewal.ttl)-time.Millisecond
+	if !l.renewal.capped {
+		r.add(table, l, now)
 	}
 }
 
@@ -123,55 +123,55 @@ func (h renewalHeap) Swap(i, j int) {
 }
 
 func (h *renewalHeap) Push(x any) {
-	t := x.(*Lease)
-	t.heapAt = int32(len(*h))
-	*h = append(*h, t)
+	l := x.(*Lease)
+	l.heapAt = int32(len(*h))
+	*h = append(*h, l)
 }
 
 func (h *renewalHeap) Pop() any {
 	old := *h
-	t := old[len(old)-1]
+	l := old[len(old)-1]
 	old[len(old)-1] = nil
 	*h = old[:len(old)-1]
-	t.heapAt = -1
-	return t
+	l.heapAt = -1
+	return l
 }
 
-func (t *Lease) stopRenewing() {
-	t.renews = false
-	t.table.renewals.remove(t)
+func (l *Lease) stopRenewing() {
+	l.renews = false
+	l.table.renewals.remove(l)
 }
 
 // RenewalTTL returns by how much a renewal that is sent now prolongs the lease: not beyond the longest hold.
-func (t *Lease) RenewalTTL(now time.Time) time.Duration {
-	left := t.renewal.end - t.table.since(now)
-	return max(time.Millisecond, min(t.renewal.ttl, left.Truncate(time.Millisecond)))
+func (l *Lease) RenewalTTL(now time.Time) time.Duration {
+	left := l.renewal.end - l.table.since(now)
+	return max(time.Millisecond, min(l.renewal.ttl, left.Truncate(time.Millisecond)))
 }
 
 // RestartRenewals counts the longest hold from now on, for the next holder of the same lease.
-func (t *Lease) RestartRenewals(now time.Time) {
-	table := t.table
-	table.renewals.remove(t)
-	t.renewal = table.newRenewal(t.Options, now)
-	table.renewals.add(table, t, now)
+func (l *Lease) RestartRenewals(now time.Time) {
+	table := l.table
+	table.renewals.remove(l)
+	l.renewal = table.newRenewal(l.Options, now)
+	table.renewals.add(table, l, now)
 }
 
 // renewFor renews the group's lease as a re-entry has asked for.
-func (c *Group) renewFor(reentry *Lease, now time.Time) {
-	shared := c.Lease
-	c.renewedFor = reentry
+func (g *Group) renewFor(reentry *Lease, now time.Time) {
+	shared := g.Lease
+	g.renewedFor = reentry
 	shared.renews = true
 	shared.renewal = shared.table.newRenewal(reentry.Options, reentry.Began)
 	shared.table.renewals.add(shared.table, shared, now)
 }
 
 // passRenewalsOn ends the renewals for a re-entry that leaves. They go on if another one has asked for them.
-func (c *Group) passRenewalsOn() {
-	c.renewedFor = nil
-	c.Lease.stopRenewing()
-	for _, t := range c.Members {
-		if t.IsReentry() && t.renews && !t.HasEnded() && c.Lease.state == Held {
-			c.renewFor(t, time.Now())
+func (g *Group) passRenewalsOn() {
+	g.renewedFor = nil
+	g.Lease.stopRenewing()
+	for _, l := range g.Members {
+		if l.IsReentry() && l.renews && !l.HasEnded() && g.Lease.state == Held {
+			g.renewFor(l, time.Now())
 			return
 		}
 	}

@@ -27,20 +27,20 @@ func (l *Lock) reportWaiting() {
 }
 
 // ReportQueued records that the key was found taken. It may be called more than once.
-func (t *Lease) ReportQueued(now time.Time) {
-	table := t.table
-	table.notifier.Queued(t, now)
-	if t.IsGroup() {
-		for _, member := range t.Members() {
+func (l *Lease) ReportQueued(now time.Time) {
+	table := l.table
+	table.notifier.Queued(l, now)
+	if l.IsGroup() {
+		for _, member := range l.Members() {
 			member.ReportQueued(now)
 		}
 	}
-	if t.IsGroup() || t.caller.queued || t.Try || t.HasEnded() {
+	if l.IsGroup() || l.caller.queued || l.Try || l.HasEnded() {
 		return
 	}
-	t.caller.queued = true
-	t.caller.counters.Queued++
-	t.caller.emit(EventQueued, now, nil)
+	l.caller.queued = true
+	l.caller.counters.Queued++
+	l.caller.emit(EventQueued, now, nil)
 }
 
 // WasQueued reports whether the call has found its key taken. The caller does not hold the mutex.
@@ -78,13 +78,13 @@ func (l *Lock) reportFailed(now time.Time, refused bool) {
 	l.emit(EventFailed, now, nil)
 }
 
-func (t *Lease) reportReleased() {
-	if t.IsGroup() {
+func (l *Lease) reportReleased() {
+	if l.IsGroup() {
 		return // only its members are counted
 	}
-	t.caller.counters.Held--
-	t.caller.counters.Released++
-	t.caller.emit(EventReleased, time.Time{}, nil)
+	l.caller.counters.Held--
+	l.caller.counters.Released++
+	l.caller.emit(EventReleased, time.Time{}, nil)
 }
 
 func (l *Lock) reportLost() {
@@ -104,58 +104,58 @@ func (l *Lock) reportLost() {
 const minStall = 50 * time.Millisecond
 
 // logLoss logs a loss. Where losses are rate-limited, those of one kind hide none of another, nor those of a leader.
-func (t *Lease) logLoss(cause error) {
+func (l *Lease) logLoss(cause error) {
 	now := time.Now()
-	args := []any{"key", t.Key, "owner", ownvalue.ID(t.Value), "token", t.Token, "cause", cause, "held for", now.Sub(t.HeldSince()).Round(time.Millisecond)}
-	if stall := now.Sub(t.ValidUntil); stall >= minStall {
+	args := []any{"key", l.Key, "owner", ownvalue.ID(l.Value), "token", l.Token, "cause", cause, "held for", now.Sub(l.HeldSince()).Round(time.Millisecond)}
+	if stall := now.Sub(l.ValidUntil); stall >= minStall {
 		args = append(args, "process stalled for at least", stall.Round(time.Millisecond))
 	}
-	kind := fmt.Sprint(t.IsCandidate(), errors.Is(cause, errs.ErrBroken), errors.Is(cause, errs.ErrTakenAway), errors.Is(cause, errLeaseEnded))
-	t.table.IncidentLater(slog.LevelWarn, kind, "lock lost", args...)
+	kind := fmt.Sprint(l.IsCandidate(), errors.Is(cause, errs.ErrBroken), errors.Is(cause, errs.ErrTakenAway), errors.Is(cause, errLeaseEnded))
+	l.table.IncidentLater(slog.LevelWarn, kind, "lock lost", args...)
 }
 
 // ReportFoundLost records a loss that went unnoticed until the release.
-func (t *Lease) ReportFoundLost() {
-	if t.Group != nil && t.Group.lossTold {
+func (l *Lease) ReportFoundLost() {
+	if l.Group != nil && l.Group.lossTold {
 		return
 	}
-	t.table.IncidentLater(slog.LevelWarn, "", "lock was lost before it was released", "key", t.Key, "owner", ownvalue.ID(t.Value), "token", t.Token)
-	if t.IsGroup() {
-		t = t.Group.last
+	l.table.IncidentLater(slog.LevelWarn, "", "lock was lost before it was released", "key", l.Key, "owner", ownvalue.ID(l.Value), "token", l.Token)
+	if l.IsGroup() {
+		l = l.Group.last
 	}
-	t.caller.counters.TakenAway++
-	t.caller.emit(EventLost, time.Time{}, nil)
+	l.caller.counters.TakenAway++
+	l.caller.emit(EventLost, time.Time{}, nil)
 }
 
 // reportExtension records that an extension was answered or has failed. remaining is negative if the key has another
 // holder, which is a loss.
-func (t *Lease) reportExtension(remaining int64, err error, now time.Time) {
-	if t.IsGroup() {
-		for _, member := range t.Members() {
-			if t.Group.isRenewedFor(member) {
+func (l *Lease) reportExtension(remaining int64, err error, now time.Time) {
+	if l.IsGroup() {
+		for _, member := range l.Members() {
+			if l.Group.isRenewedFor(member) {
 				member.reportExtension(remaining, err, now)
 			}
 		}
 	}
 	switch {
-	case t.IsGroup(), t.state != Held, err == nil && remaining < 0:
+	case l.IsGroup(), l.state != Held, err == nil && remaining < 0:
 		return
 	case err != nil:
-		t.caller.counters.ExtensionsFailed++
+		l.caller.counters.ExtensionsFailed++
 	default:
-		t.caller.counters.Extended++
-		if t.ValidUntil.Sub(now) < t.TTL/RenewShare {
-			t.caller.counters.ExtendedLate++
+		l.caller.counters.Extended++
+		if l.ValidUntil.Sub(now) < l.TTL/RenewShare {
+			l.caller.counters.ExtendedLate++
 		}
 	}
-	t.caller.emit(EventExtended, now, err)
+	l.caller.emit(EventExtended, now, err)
 }
 
 // emit queues an event for the observers. A zero now means the current time. failure is the error of an extension.
 func (l *Lock) emit(kind EventKind, now time.Time, failure error) {
 	table := l.table
-	o := table.eventQueue
-	if o == nil {
+	q := table.eventQueue
+	if q == nil {
 		return
 	}
 	if now.IsZero() {
@@ -187,7 +187,7 @@ func (l *Lock) emit(kind EventKind, now time.Time, failure error) {
 			e.Err = l.table.NewError(CallExtend, l.Key, failure)
 		}
 	}
-	if !o.add(pendingEvent{e, l.Seq, l.Value}) {
+	if !q.add(pendingEvent{e, l.Seq, l.Value}) {
 		table.dropped++
 	}
 }

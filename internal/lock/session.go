@@ -100,7 +100,7 @@ func (s *session) holds() bool {
 }
 
 // InSession reports whether the lease's caller is part of a session.
-func (t *Lease) InSession() bool { return t.caller != nil && t.caller.session != nil }
+func (l *Lease) InSession() bool { return l.caller != nil && l.caller.session != nil }
 
 // BeganSession reports whether the caller's session began with this lock's own context.
-func (t *Lease) BeganSession() bool { return t.InSession() && t.caller.session.first == t.caller }
+func (l *Lease) BeganSession() bool { return l.InSession() && l.caller.session.first == l.caller }

@@ -11,27 +11,27 @@ import (
 // StartAll is Start for several keys. It starts the goroutine that acquires them.
 func (table *Table) StartAll(ctx context.Context, l *Lock, verb string, names []string, ttl time.Duration, opts []LockOption) {
 	table.prepare(ctx, l, verb, "", ttl)
-	b := &multiKey{lost: make(chan struct{}, 1)}
-	l.role, l.multiKey = roleMultiKey, b
+	mk := &multiKey{lost: make(chan struct{}, 1)}
+	l.role, l.multiKey = roleMultiKey, mk
 	err := l.parseAll(names, ttl, opts)
 	if err == nil && ctx.Err() != nil {
 		err = errs.OfContext(ctx, nil)
 	}
 	if err == nil {
 		_, l.hasDeadline = ctx.Deadline()
-		b.ctx, b.cancel = childOf(ctx)
-		b.around = scopeOf(ctx)
-		if b.session = table.sessionIn(b.around); b.session == nil {
-			b.session = &session{manager: table}
+		mk.ctx, mk.cancel = childOf(ctx)
+		mk.around = scopeOf(ctx)
+		if mk.session = table.sessionIn(mk.around); mk.session == nil {
+			mk.session = &session{manager: table}
 		}
-		l.session = b.session
+		l.session = mk.session
 	}
 
 	table.Mu.Lock()
 	defer table.Exit()
 	if err == nil {
 		if err = l.admitAll(); err != nil {
-			b.end(err)
+			mk.end(err)
 		}
 	}
 	if err != nil {

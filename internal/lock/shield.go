@@ -66,25 +66,25 @@ func (l *Lock) shieldWait() {
 }
 
 // Ctx returns the context that bounds the wait. With the mutex held, only its Done, Err and cause may be asked for.
-func (t *Lease) Ctx() context.Context {
+func (l *Lease) Ctx() context.Context {
 	switch {
-	case t.extra != nil && t.extra.shielded != nil:
-		return t.extra.shielded
-	case t.caller == nil || t.caller.ctx == nil:
+	case l.extra != nil && l.extra.shielded != nil:
+		return l.extra.shielded
+	case l.caller == nil || l.caller.ctx == nil:
 		return context.Background()
 	}
-	return t.caller.ctx
+	return l.caller.ctx
 }
 
 // HasDeadline reports whether the context that bounds the wait has a deadline.
-func (t *Lease) HasDeadline() bool { return t.caller != nil && t.caller.hasDeadline }
+func (l *Lease) HasDeadline() bool { return l.caller != nil && l.caller.hasDeadline }
 
 // dropContext lets go of the context of a caller that has left, as the lease may be kept until it would have ended.
-func (t *Lease) dropContext() {
-	if t.caller != nil {
-		t.caller.ctx = nil
+func (l *Lease) dropContext() {
+	if l.caller != nil {
+		l.caller.ctx = nil
 	}
-	if t.extra != nil {
-		t.extra.shielded = nil
+	if l.extra != nil {
+		l.extra.shielded = nil
 	}
 }

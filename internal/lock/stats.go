@@ -71,9 +71,9 @@ func (table *Table) Stats() Stats {
 		counts.OldestWait = 0
 	}
 	table.backend.Lines(func(ln *Line) {
-		if t := ln.LongestWait(); t != nil {
-			counts := t.firstCaller().counters
-			counts.OldestWait = max(counts.OldestWait, now.Sub(t.Began))
+		if l := ln.LongestWait(); l != nil {
+			counts := l.firstCaller().counters
+			counts.OldestWait = max(counts.OldestWait, now.Sub(l.Began))
 		}
 	})
 	s := Stats{EventsDropped: table.dropped}
@@ -114,11 +114,11 @@ func (c Counts) Add(o Counts) Counts {
 }
 
 // firstCaller returns the caller of a lease that waits, or one of its group.
-func (t *Lease) firstCaller() *Lock {
-	if t.IsGroup() {
-		return t.Group.Members[0].caller
+func (l *Lease) firstCaller() *Lock {
+	if l.IsGroup() {
+		return l.Group.Members[0].caller
 	}
-	return t.caller
+	return l.caller
 }
 
 // Pending returns how many renewals are scheduled and how many locks of several keys are waited for. It is for tests.

@@ -13,12 +13,12 @@ import (
 // losses signals the losses that are due. It signals all of them in one turn, because nothing is more urgent.
 func (table *Table) losses() {
 	now := time.Now()
-	table.holds.serve(table.since(now), math.MaxInt, func(t *Lease) {
-		if at := t.lossDue(); at > t.deadline { // extended in the meantime
-			table.holds.postpone(t, at)
+	table.holds.serve(table.since(now), math.MaxInt, func(l *Lease) {
+		if at := l.lossDue(); at > l.deadline { // extended in the meantime
+			table.holds.postpone(l, at)
 			return
 		}
-		t.LoseIfExpired(now.Add(lossMargin(t.TTL)))
+		l.LoseIfExpired(now.Add(lossMargin(l.TTL)))
 	})
 }
 
@@ -29,36 +29,36 @@ func (table *Table) renew() {
 	}
 	now := time.Now()
 	for n := 0; n < maxAtOnce && len(table.renewals.due) > 0; n++ { // the timer fires again at once for the rest
-		t := table.renewals.due[0]
-		if t.renewal.at-table.since(now) > t.renewal.ttl/20 {
+		l := table.renewals.due[0]
+		if l.renewal.at-table.since(now) > l.renewal.ttl/20 {
 			break
 		}
 		heap.Remove(&table.renewals.due, 0)
-		t.LoseIfExpired(now)
-		if t.state != Held {
+		l.LoseIfExpired(now)
+		if l.state != Held {
 			continue
 		}
-		t.Driver.Extend(0, nil)
+		l.Driver.Extend(0, nil)
 	}
 	table.renewals.setTimer(table, now)
 }
 
 // failOverdue fails the calls of Unlock and TryLock whose deadline has passed.
 func (table *Table) failOverdue() {
-	table.awaited.serve(table.since(time.Now()), maxAtOnce, func(t *Lease) {
-		if !t.unlocking {
-			t.Abandon(t.overdue())
+	table.awaited.serve(table.since(time.Now()), maxAtOnce, func(l *Lease) {
+		if !l.unlocking {
+			l.Abandon(l.overdue())
 			return
 		}
-		t.AnswerUnlock(unconfirmedWithin(min(t.TTL, MaxUnlock)))
+		l.AnswerUnlock(unconfirmedWithin(min(l.TTL, MaxUnlock)))
 	})
 }
 
 // overdue returns why a TryLock had no answer in time.
-func (t *Lease) overdue() error {
-	within := min(t.TTL, MaxTry)
-	if t.IsReentry() { // it has waited for a longer lease
+func (l *Lease) overdue() error {
+	within := min(l.TTL, MaxTry)
+	if l.IsReentry() { // it has waited for a longer lease
 		return errs.NoAnswerWithin(within)
 	}
-	return t.Driver.Overdue(within)
+	return l.Driver.Overdue(within)
 }

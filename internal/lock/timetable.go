@@ -31,9 +31,9 @@ type entry struct {
 }
 
 // add enters a lease with its deadline.
-func (tt *timetable) add(t *Lease, at, now time.Duration) {
-	t.deadline = at
-	tt.recent.Push(t)
+func (tt *timetable) add(l *Lease, at, now time.Duration) {
+	l.deadline = at
+	tt.recent.Push(l)
 	tt.shorten(maxAtOnce)
 	tt.setTimer(at, now)
 }
@@ -41,18 +41,18 @@ func (tt *timetable) add(t *Lease, at, now time.Duration) {
 // shorten moves the oldest of the recent leases into the heap, until no more than n are left.
 func (tt *timetable) shorten(n int) {
 	for tt.recent.Length > n {
-		t := tt.recent.First
-		tt.recent.Remove(t)
-		tt.heap = append(tt.heap, entry{t.deadline, t})
+		l := tt.recent.First
+		tt.recent.Remove(l)
+		tt.heap = append(tt.heap, entry{l.deadline, l})
 		tt.up(len(tt.heap) - 1)
 	}
 }
 
 // remove takes a lease out, if it is in the timetable.
-func (tt *timetable) remove(t *Lease) {
-	i, last := int(t.entryAt), len(tt.heap)-1
-	if i > last || tt.heap[i].lease != t {
-		tt.recent.Remove(t)
+func (tt *timetable) remove(l *Lease) {
+	i, last := int(l.entryAt), len(tt.heap)-1
+	if i > last || tt.heap[i].lease != l {
+		tt.recent.Remove(l)
 		return
 	}
 	moved := tt.heap[last]
@@ -70,8 +70,8 @@ func (tt *timetable) count() int { return tt.recent.Length + len(tt.heap) }
 
 // all yields the leases in no particular order. None may be added or removed meanwhile.
 func (tt *timetable) all(yield func(*Lease) bool) {
-	for t := tt.recent.First; t != nil; t = t.Next {
-		if !yield(t) {
+	for l := tt.recent.First; l != nil; l = l.Next {
+		if !yield(l) {
 			return
 		}
 	}
@@ -96,9 +96,9 @@ func (tt *timetable) serve(now time.Duration, most int, deal func(*Lease)) {
 }
 
 // postpone gives a later deadline to the lease that is being dealt with.
-func (tt *timetable) postpone(t *Lease, at time.Duration) {
-	t.deadline, tt.heap[t.entryAt].at = at, at
-	tt.down(int(t.entryAt))
+func (tt *timetable) postpone(l *Lease, at time.Duration) {
+	l.deadline, tt.heap[l.entryAt].at = at, at
+	tt.down(int(l.entryAt))
 }
 
 // setTimer makes the timer fire at the given time or sooner.

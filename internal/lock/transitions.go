@@ -11,16 +11,16 @@ import (
 
 // NewOrphan returns a leaving lease without a caller, with which a backend releases an orphan.
 func (table *Table) NewOrphan(o Orphan) *Lease {
-	t := &Lease{
+	l := &Lease{
 		table: table, Key: o.Key, Value: o.Value, TTL: o.TTL, Options: &noOptions, Seq: o.Seq, Token: o.Token,
 		state: Leaving, role: roleOrphan, heapAt: -1,
 	}
 	if o.Chosen {
-		t.Options = &LockOptions{Share: o.Share, Value: o.Value}
+		l.Options = &LockOptions{Share: o.Share, Value: o.Value}
 	} else if o.Share != nil {
-		t.Options = &LockOptions{Share: o.Share}
+		l.Options = &LockOptions{Share: o.Share}
 	}
-	return t
+	return l
 }
 
 // refuse moves a new lock to Gone, before anything was sent for it.
@@ -33,37 +33,37 @@ func (l *Lock) refuse(reason error) {
 }
 
 // Hold moves a waiting lease to Held.
-func (t *Lease) Hold(token int64, validUntil, now time.Time) {
-	table := t.table
-	t.state = Held
-	t.Token, t.ValidUntil = token, validUntil
-	t.leaveLine(now)
-	if t.renews {
-		t.renewal = table.newRenewal(t.Options, now)
-		table.renewals.add(table, t, now)
+func (l *Lease) Hold(token int64, validUntil, now time.Time) {
+	table := l.table
+	l.state = Held
+	l.Token, l.ValidUntil = token, validUntil
+	l.leaveLine(now)
+	if l.renews {
+		l.renewal = table.newRenewal(l.Options, now)
+		table.renewals.add(table, l, now)
 	}
-	if t.Options.MinHold > 0 {
-		until := now.Add(t.Options.MinHold)
-		t.setExtras().minHoldUntil = &until
+	if l.Options.MinHold > 0 {
+		until := now.Add(l.Options.MinHold)
+		l.setExtras().minHoldUntil = &until
 	}
-	table.notifier.Present(t, now)
-	if t.IsGroup() {
-		table.holdMembers(t.Group, now)
+	table.notifier.Present(l, now)
+	if l.IsGroup() {
+		table.holdMembers(l.Group, now)
 		return
 	}
-	t.caller.granted(now)
+	l.caller.granted(now)
 }
 
 // HoldMember moves a member from waiting to held.
-func (t *Lease) HoldMember(now time.Time) {
-	t.state = Held
-	t.Token, t.ValidUntil = t.InRedis().Token, t.InRedis().ValidUntil
-	if r := t.Group.LocalHandover; r != nil {
-		t.Token = r.Token()
+func (l *Lease) HoldMember(now time.Time) {
+	l.state = Held
+	l.Token, l.ValidUntil = l.InRedis().Token, l.InRedis().ValidUntil
+	if r := l.Group.LocalHandover; r != nil {
+		l.Token = r.Token()
 	}
-	t.caller.endWait()
-	t.answered() // it may be a TryLock
-	t.caller.granted(now)
+	l.caller.endWait()
+	l.answered() // it may be a TryLock
+	l.caller.granted(now)
 }
 
 // granted tells the caller that it holds the lock, and watches the lease from now on.
@@ -78,179 +78,179 @@ func (l *Lock) granted(now time.Time) {
 
 // Abandon moves a waiting lease to Leaving. The caller gets reason as its answer, and whatever Redis has of the lease
 // is cleaned up afterwards.
-func (t *Lease) Abandon(reason error) {
-	t.state = Leaving
-	t.setReason(reason)
+func (l *Lease) Abandon(reason error) {
+	l.state = Leaving
+	l.setReason(reason)
 	now := time.Now()
-	t.leaveLine(now)
-	if t.IsGroup() {
-		for _, member := range t.Members() {
+	l.leaveLine(now)
+	if l.IsGroup() {
+		for _, member := range l.Members() {
 			member.Abandon(reason)
 		}
 	} else {
-		t.caller.reportFailed(now, false)
-		t.caller.finish()
-		t.caller.settle(Result{Err: t.caller.why(), Waited: now.Sub(t.Began)})
+		l.caller.reportFailed(now, false)
+		l.caller.finish()
+		l.caller.settle(Result{Err: l.caller.why(), Waited: now.Sub(l.Began)})
 	}
-	t.dropContext()
-	t.release(Waiting)
-	t.leaveGroup()
+	l.dropContext()
+	l.release(Waiting)
+	l.leaveGroup()
 }
 
 // End moves a held or lost lease to Leaving, on behalf of Unlock.
-func (t *Lease) End() {
-	was := t.state
+func (l *Lease) End() {
+	was := l.state
 	if was == Held {
-		t.endHeld()
-		t.releaseOwed = true
-		t.table.winding.releases++
+		l.endHeld()
+		l.releaseOwed = true
+		l.table.winding.releases++
 	}
-	t.state = Leaving
-	t.release(was)
-	if t.IsMember() {
+	l.state = Leaving
+	l.release(was)
+	if l.IsMember() {
 		if was == Lost {
-			t.Group.losers--
+			l.Group.losers--
 		}
-		t.leaveGroup()
-		t.EndLostGroup()
+		l.leaveGroup()
+		l.EndLostGroup()
 	}
 }
 
 // release starts to remove from the servers a lease that was in the given state until now.
-func (t *Lease) release(was State) {
-	if t.IsReentry() {
-		t.Forget()
+func (l *Lease) release(was State) {
+	if l.IsReentry() {
+		l.Forget()
 	} else {
-		t.Driver.Release(was)
+		l.Driver.Release(was)
 	}
 }
 
 // detach moves a held lease to Gone. The key is left as it is.
-func (t *Lease) detach() {
-	t.Detached = true
-	t.endHeld()
-	t.state = Gone
-	t.dropContext()
+func (l *Lease) detach() {
+	l.Detached = true
+	l.endHeld()
+	l.state = Gone
+	l.dropContext()
 }
 
 // endHeld ends a held lease for its caller, which has released it.
-func (t *Lease) endHeld() {
-	table := t.table
-	table.renewals.remove(t)
-	t.endHold()
-	if !t.left {
-		t.setReason(errs.ErrReleased)
-		t.reportReleased()
-		t.tellEnd()
+func (l *Lease) endHeld() {
+	table := l.table
+	table.renewals.remove(l)
+	l.endHold()
+	if !l.left {
+		l.setReason(errs.ErrReleased)
+		l.reportReleased()
+		l.tellEnd()
 	}
 }
 
 // Lose moves a held lease to Lost. Redis is left alone: the key has another holder or is about to expire.
-func (t *Lease) Lose(cause error) {
-	table := t.table
-	t.state = Lost
-	if t.IsMember() {
-		t.Group.losers++
+func (l *Lease) Lose(cause error) {
+	table := l.table
+	l.state = Lost
+	if l.IsMember() {
+		l.Group.losers++
 	}
-	table.renewals.remove(t)
-	t.endHold()
-	if !t.left {
-		t.setReason(errs.Causes(errs.ErrLost, cause))
-		t.tellEnd()
+	table.renewals.remove(l)
+	l.endHold()
+	if !l.left {
+		l.setReason(errs.Causes(errs.ErrLost, cause))
+		l.tellEnd()
 	}
-	if !t.IsReentry() {
-		t.Driver.Lost()
+	if !l.IsReentry() {
+		l.Driver.Lost()
 	}
-	for _, member := range t.Members() {
+	for _, member := range l.Members() {
 		if member.state == Waiting { // a re-entry that waits for a longer lease
 			member.Abandon(errs.Causes(errs.ErrLost, cause))
 		} else {
 			member.Lose(cause)
 		}
 	}
-	if t.left && t.Group.LocalHandover == nil {
-		t.EndLostGroup() // its members may all have been waiting
+	if l.left && l.Group.LocalHandover == nil {
+		l.EndLostGroup() // its members may all have been waiting
 	}
-	if t.IsGroup() || t.left {
+	if l.IsGroup() || l.left {
 		return
 	}
-	t.caller.reportLost()
-	t.leaveGroup()
-	t.logLoss(cause)
+	l.caller.reportLost()
+	l.leaveGroup()
+	l.logLoss(cause)
 }
 
 // Promised returns how much longer a lost lease still belongs to its caller, because the end of a lease is signalled a
 // little early.
-func (t *Lease) Promised() time.Duration {
-	if t.state != Lost || !errors.Is(t.reason, errLeaseEnded) && !errors.Is(t.reason, errMaxHold) {
+func (l *Lease) Promised() time.Duration {
+	if l.state != Lost || !errors.Is(l.reason, errLeaseEnded) && !errors.Is(l.reason, errMaxHold) {
 		return 0
 	}
-	return time.Until(t.ValidUntil)
+	return time.Until(l.ValidUntil)
 }
 
 // Forget moves a leaving lease to Gone: nothing in Redis names it any more, or nothing can be done about it.
-func (t *Lease) Forget() {
-	t.state = Gone
-	if t.releaseOwed {
-		t.releaseOwed = false
-		t.table.winding.releases--
+func (l *Lease) Forget() {
+	l.state = Gone
+	if l.releaseOwed {
+		l.releaseOwed = false
+		l.table.winding.releases--
 	}
-	t.table.wakeShutdown()
-	t.AnswerUnlock(nil)
+	l.table.wakeShutdown()
+	l.AnswerUnlock(nil)
 }
 
 // AfterPromise calls f, with the mutex held, as soon as the lease is promised to nobody: see Promised.
-func (t *Lease) AfterPromise(f func()) {
-	if promised := t.Promised(); promised > 0 {
-		t.table.Mu.After(promised, f)
+func (l *Lease) AfterPromise(f func()) {
+	if promised := l.Promised(); promised > 0 {
+		l.table.Mu.After(promised, f)
 	} else {
 		f()
 	}
 }
 
 // leaveLine takes the lease out of its line, and stops watching its context and its deadline.
-func (t *Lease) leaveLine(now time.Time) {
-	if t.caller != nil {
-		t.caller.endWait()
+func (l *Lease) leaveLine(now time.Time) {
+	if l.caller != nil {
+		l.caller.endWait()
 	}
-	if t.Try {
-		t.answered()
+	if l.Try {
+		l.answered()
 	}
-	if !t.IsMember() {
-		t.Driver.Leave(now)
+	if !l.IsMember() {
+		l.Driver.Leave(now)
 	}
 }
 
 // LoseIfExpired moves a held lease to Lost if it has run out.
-func (t *Lease) LoseIfExpired(now time.Time) {
-	if t.role == roleMultiKey {
-		t.caller.checkParts(now)
+func (l *Lease) LoseIfExpired(now time.Time) {
+	if l.role == roleMultiKey {
+		l.caller.checkParts(now)
 		return
 	}
-	if t.state == Held && !now.Before(t.ValidUntil) {
-		t.leaseEnded()
+	if l.state == Held && !now.Before(l.ValidUntil) {
+		l.leaseEnded()
 	}
 }
 
-func (t *Lease) leaseEnded() {
+func (l *Lease) leaseEnded() {
 	cause := errLeaseEnded
-	if r := t.InRedis().renewal; r != nil && r.capped {
+	if r := l.InRedis().renewal; r != nil && r.capped {
 		cause = errMaxHold
-	} else if !t.renews && !t.InRedis().renews {
+	} else if !l.renews && !l.InRedis().renews {
 		cause = errNotRenewed
 	}
-	if t.renews && t.table.Ended != nil {
-		cause = errs.Causes(cause, t.table.Ended)
+	if l.renews && l.table.Ended != nil {
+		cause = errs.Causes(cause, l.table.Ended)
 	}
-	t.Lose(cause)
+	l.Lose(cause)
 }
 
 // holdWhole moves a lock of several keys, all of which are held, to Held.
 func (l *Lock) holdWhole(now time.Time) {
-	table, b := l.table, l.multiKey
+	table, mk := l.table, l.multiKey
 	table.multiKeys.Remove(&l.Lease)
-	l.state, l.ValidUntil = Held, b.validUntil()
-	for _, p := range b.locks {
+	l.state, l.ValidUntil = Held, mk.validUntil()
+	for _, p := range mk.locks {
 		if !l.Options.Renew {
 			p.stopRenewing()
 		} else {
@@ -291,81 +291,81 @@ func (l *Lock) endWhole() {
 }
 
 // holdMembers passes the group's grant on to its members.
-func (table *Table) holdMembers(c *Group, now time.Time) {
-	table.Expect(len(c.Members))
-	for _, t := range c.Lease.Members() {
-		if t.Ctx().Err() != nil {
-			t.Abandon(errs.OfContext(t.Ctx(), nil))
+func (table *Table) holdMembers(g *Group, now time.Time) {
+	table.Expect(len(g.Members))
+	for _, l := range g.Lease.Members() {
+		if l.Ctx().Err() != nil {
+			l.Abandon(errs.OfContext(l.Ctx(), nil))
 			continue
 		}
-		t.HoldMember(now)
+		l.HoldMember(now)
 	}
 }
 
 // leaveGroup removes a member that no longer waits or holds. The last one to leave releases the group's lease.
-func (t *Lease) leaveGroup() {
-	table := t.table
-	if !t.IsMember() || t.groupAt < 0 {
+func (l *Lease) leaveGroup() {
+	table := l.table
+	if !l.IsMember() || l.groupAt < 0 {
 		return
 	}
-	c := t.Group
-	if c.renewedFor == t {
-		c.passRenewalsOn()
+	g := l.Group
+	if g.renewedFor == l {
+		g.passRenewalsOn()
 	}
-	if c.LocalHandover != nil {
-		c.removeInOrder(t)
-		c.LocalHandover.Left(t)
+	if g.LocalHandover != nil {
+		g.removeInOrder(l)
+		g.LocalHandover.Left(l)
 		return
 	}
-	last := c.Members[len(c.Members)-1]
-	c.Members[t.groupAt], last.groupAt = last, t.groupAt
-	c.Members[len(c.Members)-1] = nil
-	c.Members = c.Members[:len(c.Members)-1]
-	t.groupAt = -1
-	if len(c.Members) > 0 || c.hasHost() && !c.Lease.left {
+	last := g.Members[len(g.Members)-1]
+	g.Members[l.groupAt], last.groupAt = last, l.groupAt
+	g.Members[len(g.Members)-1] = nil
+	g.Members = g.Members[:len(g.Members)-1]
+	l.groupAt = -1
+	if len(g.Members) > 0 || g.hasHost() && !g.Lease.left {
 		return
 	}
-	c.last = t
+	g.last = l
 	switch {
-	case c.Lease.state == Waiting:
-		c.Lease.Abandon(t.reason)
-	case c.Lease.state == Held && t.Promised() > 0: // the end of a lease is told a little early
-		table.renewals.remove(c.Lease)
-		t.AfterPromise(func() {
-			if c.Lease.state == Held && !table.Closed() {
-				c.Lease.End()
+	case g.Lease.state == Waiting:
+		g.Lease.Abandon(l.reason)
+	case g.Lease.state == Held && l.Promised() > 0: // the end of a lease is told a little early
+		table.renewals.remove(g.Lease)
+		l.AfterPromise(func() {
+			if g.Lease.state == Held && !table.Closed() {
+				g.Lease.End()
 			}
 		})
-	case c.Lease.state == Held:
-		c.Lease.End()
+	case g.Lease.state == Held:
+		g.Lease.End()
 	}
 }
 
-// EndLostGroup releases what is left of the lost lease of t's group, once every caller that held it has unlocked.
+// EndLostGroup releases what is left of the lost lease of l's group, once every caller that held it has unlocked.
 // Until then one of them may be using a grace period.
-func (t *Lease) EndLostGroup() {
-	if c := t.Group; c.Lease.state == Lost && c.losers == 0 && (!c.hasHost() || c.Lease.left) {
-		c.lossTold = true
-		c.Lease.End()
+func (l *Lease) EndLostGroup() {
+	if g := l.Group; g.Lease.state == Lost && g.losers == 0 && (!g.hasHost() || g.Lease.left) {
+		g.lossTold = true
+		g.Lease.End()
 	}
 }
 
 // checkParts notices leases of a lock of several keys that have run out. It is called for each Err, perhaps once for
 // each key, so it does not look again while it knows that none can have.
 func (l *Lock) checkParts(now time.Time) {
-	b := l.multiKey
-	if l.state == Held && now.Before(b.checked) {
+	mk := l.multiKey
+	if l.state == Held && now.Before(mk.checked) {
 		return
 	}
-	b.checkLeases(now)
+	mk.checkLeases(now)
 	if l.state == Held {
-		b.checked = now.Add(min(b.validUntil().Sub(now), l.TTL/RenewShare))
+		mk.checked = now.Add(min(mk.validUntil().Sub(now), l.TTL/RenewShare))
 	}
 }
 
 // checkLeases notices leases that have run out.
-func (b *multiKey) checkLeases(now time.Time) {
-	for _, p := range b.locks {
+func (mk *multiKey) checkLeases(now time.Time) {
+	for _, p := range mk.locks {
 		p.LoseIfExpired(now)
 	}
 }

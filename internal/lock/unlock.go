@@ -68,13 +68,13 @@ func (l *Lock) relinquish(ctx context.Context, grace time.Duration) error {
 // say so, as it would otherwise have waited for the release. A caller that wants the key again then joins the line
 // together with its followers. A round trip earlier it would land among the callers of the previous process, and the
 // runs of both would get shorter with each turn. The lock is released in any case, so there is no error.
-func (t *Lease) exitWhenFormed(ctx context.Context) {
+func (l *Lease) exitWhenFormed(ctx context.Context) {
 	var formed <-chan struct{}
 	var most time.Duration
-	if c := t.Group; c != nil && c.LocalHandover != nil {
-		formed, most = c.LocalHandover.Forming()
+	if g := l.Group; g != nil && g.LocalHandover != nil {
+		formed, most = g.LocalHandover.Forming()
 	}
-	t.table.Exit()
+	l.table.Exit()
 	if formed == nil {
 		return
 	}
@@ -104,20 +104,20 @@ func (l *Lock) endForCaller() {
 }
 
 // ExitAndWait follows AwaitRelease. It releases the mutex and returns the outcome, or an error once ctx has ended.
-func (t *Lease) ExitAndWait(ctx context.Context) error { return t.exitAndWait(ctx, 0) }
+func (l *Lease) ExitAndWait(ctx context.Context) error { return l.exitAndWait(ctx, 0) }
 
-func (t *Lease) exitAndWait(ctx context.Context, grace time.Duration) error {
-	table := t.table
+func (l *Lease) exitAndWait(ctx context.Context, grace time.Duration) error {
+	table := l.table
 	sendRest := table.SendRest
 	table.Exit()
 	if sendRest != nil {
 		go sendRest() // only the client's timeouts bound it, and this call must not wait for those
 	}
 	if ctx.Done() != nil {
-		defer table.limitRelease(ctx, grace, t.AnswerUnlock)()
+		defer table.limitRelease(ctx, grace, l.AnswerUnlock)()
 	}
-	t.cleaned.Wait()
-	return t.cleanErr
+	l.cleaned.Wait()
+	return l.cleanErr
 }
 
 // limitRelease calls giveUp, with the mutex held, grace after ctx has ended, unless stop is called first. The caller
@@ -154,13 +154,13 @@ func unconfirmedWithin(d time.Duration) error {
 
 // unlockAll is Relinquish for several keys. The caller does not hold the mutex.
 func (l *Lock) unlockAll(ctx context.Context, grace time.Duration) error {
-	table, b := l.table, l.multiKey
+	table, mk := l.table, l.multiKey
 	table.Mu.Lock()
 	l.LoseIfExpired(time.Now())
 	var loss error
 	switch l.state {
 	case Waiting:
-		b.end(errs.ErrReleased)
+		mk.end(errs.ErrReleased)
 		l.failWhole(errs.ErrReleased)
 	case Held:
 		l.endWhole()
@@ -171,7 +171,7 @@ func (l *Lock) unlockAll(ctx context.Context, grace time.Duration) error {
 		table.Exit()
 		return errs.ErrNotHeld
 	}
-	released := table.releaseAll(b.locks)
+	released := table.releaseAll(mk.locks)
 	table.ExitAndSend(ctx, min(l.TTL, MaxUnlock))
 	err := table.awaitReleases(ctx, grace, released)
 	if loss != nil {

@@ -44,8 +44,8 @@ func (s settlement) tell() {
 
 // Wake wakes the callers. It starts with the callers in Unlock, so that the new holders run first.
 func (c *wakeList) Wake() {
-	for _, t := range c.released {
-		t.cleaned.Done()
+	for _, l := range c.released {
+		l.cleaned.Done()
 	}
 	for _, s := range c.settled {
 		s.tell()

@@ -49,11 +49,11 @@ func (m *Manager) Open(client redis.UniversalClient, opts []lock.Option, e Error
 	if cluster := server.ClusterIn(client); cluster != nil && !server.IsNil(client) {
 		client = cluster // requests go to its nodes, past any wrapper
 	}
-	k, err := queue.New(m.Table, client)
+	be, err := queue.New(m.Table, client)
 	if err != nil {
 		return m.NewError(lock.CallNew, "", err)
 	}
-	m.backend, m.notifier, m.Elections = k, k.Notifier(), leader.New(m.Table, client, &k.Notifier().Inspector)
+	m.backend, m.notifier, m.Elections = be, be.Notifier(), leader.New(m.Table, client, &be.Notifier().Inspector)
 	m.notifier.UseErrors(notify.Errors{Held: e.Held, Deadlock: e.Deadlock})
 	return nil
 }
@@ -63,11 +63,11 @@ func (m *Manager) OpenQuorum(clients []redis.UniversalClient, opts []lock.Option
 	if err := m.prepare(opts, e); err != nil {
 		return m.NewError(lock.CallNew, "", err)
 	}
-	k, err := redlock.New(m.Table, clients)
+	be, err := redlock.New(m.Table, clients)
 	if err != nil {
 		return m.NewError(lock.CallNew, "", err)
 	}
-	m.backend, m.notifier, m.Elections = k, k.Notifier(), leader.WithoutRecord(m.Table)
+	m.backend, m.notifier, m.Elections = be, be.Notifier(), leader.WithoutRecord(m.Table)
 	m.notifier.UseErrors(notify.Errors{Held: e.Held, Deadlock: e.Deadlock})
 	return nil
 }

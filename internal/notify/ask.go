@@ -25,14 +25,14 @@ type serverAnswer struct {
 // askServers sends a call to all servers. It returns their answers as soon as enough returns true for one of them,
 // or all have arrived. It waits out the move of a slot, and sends nothing once it has failed. Both askServers and enough
 // are called without the mutex.
-func (w *Notifier) askServers(ctx context.Context, request func() *inspect.Call, enough func(a serverAnswer, majority int) bool) (_ []serverAnswer, err error) {
+func (nt *Notifier) askServers(ctx context.Context, request func() *inspect.Call, enough func(a serverAnswer, majority int) bool) (_ []serverAnswer, err error) {
 	if ctx.Err() != nil {
 		return nil, errs.OfContext(ctx, nil)
 	}
 	sending, stop := context.WithCancel(context.Background())
 	timer := time.AfterFunc(MaxInspect, stop)
 	defer func() {
-		if err != nil || len(w.sources) == 1 { // otherwise the other nodes of a quorum are still to get it
+		if err != nil || len(nt.sources) == 1 { // otherwise the other nodes of a quorum are still to get it
 			timer.Stop()
 			stop()
 		}
@@ -41,16 +41,16 @@ func (w *Notifier) askServers(ctx context.Context, request func() *inspect.Call,
 		i int
 		serverAnswer
 	}
-	w.Mu.Lock()
-	runners := w.Inspector.Runners()
+	nt.Mu.Lock()
+	runners := nt.Inspector.Runners()
 	heard := make(chan numbered, len(runners)) // room for answers that come when nobody waits any more
 	for i, r := range runners {
-		e := request()
-		e.Ctx = sending
-		e.Done = func(reply any, err error) { heard <- numbered{i, serverAnswer{reply, err}} }
-		r.Send(e)
+		c := request()
+		c.Ctx = sending
+		c.Done = func(reply any, err error) { heard <- numbered{i, serverAnswer{reply, err}} }
+		r.Send(c)
 	}
-	w.Exit()
+	nt.Exit()
 	answers := slices.Repeat([]serverAnswer{{err: errs.ErrNoAnswer}}, len(runners))
 	for range runners {
 		select {
@@ -67,7 +67,7 @@ func (w *Notifier) askServers(ctx context.Context, request func() *inspect.Call,
 			}
 		case <-ctx.Done():
 			return nil, errs.OfContext(ctx, nil)
-		case <-w.Quit.Done():
+		case <-nt.Quit.Done():
 			return nil, errs.ErrClosed
 		case <-sending.Done():
 			return nil, errs.NoAnswerWithin(MaxInspect)

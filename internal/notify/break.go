@@ -45,12 +45,12 @@ type BreakTarget struct {
 // TakeAway breaks the lock of one holder of the key, and notifies that holder. It is called without the mutex.
 //
 // Invariant: only the owner value by which the holder was found is replaced, so a later holder loses nothing.
-func (w *Notifier) TakeAway(ctx context.Context, key string, b Breaking, at BreakTarget) (_ *BrokenHold, err error) {
+func (nt *Notifier) TakeAway(ctx context.Context, key string, b Breaking, at BreakTarget) (_ *BrokenHold, err error) {
 	value, share, errGone := b.Value, (*mode.Sharing)(nil), errOtherValue
 	switch {
 	case value == "":
 		errGone = errNotThatOne
-		if value, share, err = w.FindHolder(ctx, key, b.HolderID); err != nil {
+		if value, share, err = nt.FindHolder(ctx, key, b.HolderID); err != nil {
 			return nil, err
 		}
 	case protocol.Standing{Holder: value}.IsShared(): // the id of a phase is no holder's value
@@ -61,12 +61,12 @@ func (w *Notifier) TakeAway(ctx context.Context, key string, b Breaking, at Brea
 		hold.Value, hold.InMinHold = value, true
 		return hold, nil
 	}
-	w.Mu.Lock()
-	told := w.NoticeOfBreak(key, value, b.Reason)
+	nt.Mu.Lock()
+	told := nt.NoticeOfBreak(key, value, b.Reason)
 	told.Released = b.Value != ""
 	// In a cluster the script removes no key, so it may run while its slot migrates.
 	keys := append(protocol.NewKeyArgs(key, key, at.Fence, at.SecondFence).All()[1:], protocol.AboutOf(key), protocol.BrokenOf(key))
-	w.Mu.Unlock()
+	nt.Mu.Unlock()
 	grace, kind := any(""), any("")
 	if b.Grace >= 0 {
 		grace = b.Grace.Milliseconds()
@@ -83,7 +83,7 @@ func (w *Notifier) TakeAway(ctx context.Context, key string, b Breaking, at Brea
 		args = append(args, protocol.ChosenChannel, protocol.Released{Key: key}.String())
 	}
 	broken, gone := 0, 0
-	answers, err := w.askServers(ctx, func() *inspect.Call { return inspect.Script("break.lua", keys, args...) }, func(a serverAnswer, majority int) bool {
+	answers, err := nt.askServers(ctx, func() *inspect.Call { return inspect.Script("break.lua", keys, args...) }, func(a serverAnswer, majority int) bool {
 		left, ok := protocol.AsInt(a.reply)
 		switch {
 		case a.err != nil || !ok:
@@ -103,29 +103,29 @@ func (w *Notifier) TakeAway(ctx context.Context, key string, b Breaking, at Brea
 	case broken <= len(answers)/2:
 		return nil, undecided(answers)
 	}
-	w.Mu.Lock()
-	defer w.Exit()
-	w.TookAway(told, hold.Grace)
+	nt.Mu.Lock()
+	defer nt.Exit()
+	nt.TookAway(told, hold.Grace)
 	return hold, nil
 }
 
 // NoticeOfBreak returns what the holder with the given owner value is told if this manager takes its lock away.
-func (w *Notifier) NoticeOfBreak(key, value, reason string) protocol.Broken {
-	who := w.Inspector.Identity()
+func (nt *Notifier) NoticeOfBreak(key, value, reason string) protocol.Broken {
+	who := nt.Inspector.Identity()
 	return protocol.Broken{Value: protocol.NameOf(value), Key: []byte(key), By: inspect.NameOf(who.Owner, who.Host, who.PID), Reason: reason}
 }
 
 // TookAway records that this manager has taken a lock away. The holder may be here, and may not listen yet.
-func (w *Notifier) TookAway(b protocol.Broken, grace time.Duration) {
+func (nt *Notifier) TookAway(b protocol.Broken, grace time.Duration) {
 	if b.Released {
-		w.wasReleased(protocol.Released{Key: string(b.Key)})
+		nt.wasReleased(protocol.Released{Key: string(b.Key)})
 	} else {
-		w.Mu.Later(func() {
-			w.Log.Info("redislock: lock broken", "key", string(b.Key), "owner", ownvalue.ID(b.Value), "grace", grace, "reason", b.Reason)
+		nt.Mu.Later(func() {
+			nt.Log.Info("redislock: lock broken", "key", string(b.Key), "owner", ownvalue.ID(b.Value), "grace", grace, "reason", b.Reason)
 		})
 	}
-	if manager, _, _ := ownvalue.Parse(b.Value); manager == w.ID {
-		w.wasBroken(b)
+	if manager, _, _ := ownvalue.Parse(b.Value); manager == nt.ID {
+		nt.wasBroken(b)
 	}
 }
 
@@ -136,9 +136,9 @@ var (
 
 // FindHolder returns the owner value of the key's holder with the given id, and how that holder shares the key. It is
 // called without the mutex.
-func (w *Notifier) FindHolder(ctx context.Context, key, id string) (value string, share *mode.Sharing, err error) {
+func (nt *Notifier) FindHolder(ctx context.Context, key, id string) (value string, share *mode.Sharing, err error) {
 	keys, told := []any{key, protocol.KeysOf(key).Sharers}, 0
-	answers, err := w.askServers(ctx, func() *inspect.Call { return inspect.Script("holders.lua", keys) }, func(a serverAnswer, _ int) bool {
+	answers, err := nt.askServers(ctx, func() *inspect.Call { return inspect.Script("holders.lua", keys) }, func(a serverAnswer, _ int) bool {
 		if a.err == nil {
 			told++
 			value, share = protocol.FindHolder(a.reply, id)
@@ -170,45 +170,45 @@ func causeOf(b protocol.Broken) error {
 //
 // Invariant: the notice counts even if it overtakes the news that the key has that value. Grants and replies arrive on
 // other connections, and a process that wakes from a pause reads them in any order.
-func (w *Notifier) wasBroken(b protocol.Broken) {
+func (nt *Notifier) wasBroken(b protocol.Broken) {
 	cause := causeOf(b)
-	t := w.brokenHolder(b)
-	if t != nil {
-		t.Lose(cause)
-		t.WaiveMinHold()
-	} else if t = w.brokenWaiter(b); t != nil {
-		t.Abandon(errs.Causes(errs.ErrNotAcquired, errs.ErrLost, cause))
+	l := nt.brokenHolder(b)
+	if l != nil {
+		l.Lose(cause)
+		l.WaiveMinHold()
+	} else if l = nt.brokenWaiter(b); l != nil {
+		l.Abandon(errs.Causes(errs.ErrNotAcquired, errs.ErrLost, cause))
 	}
-	w.backend.Broken(b.Value, t)
+	nt.backend.Broken(b.Value, l)
 }
 
 // brokenHolder returns the held lease that Redis knows by the broken value, or will once a conversion is answered.
-func (w *Notifier) brokenHolder(b protocol.Broken) *lock.Lease {
-	held := w.AllHeld
+func (nt *Notifier) brokenHolder(b protocol.Broken) *lock.Lease {
+	held := nt.AllHeld
 	if b.Key != nil {
-		held = w.HeldOn(string(b.Key))
+		held = nt.HeldOn(string(b.Key))
 	}
-	for t := range held {
-		if t.Value == b.Value && !t.HasChosenValue() || t.InRedis().IsConvertingTo(b.Value) {
-			return t.InRedis()
+	for l := range held {
+		if l.Value == b.Value && !l.HasChosenValue() || l.InRedis().IsConvertingTo(b.Value) {
+			return l.InRedis()
 		}
 	}
 	return nil
 }
 
 // brokenWaiter returns the waiting lease that has the broken value.
-func (w *Notifier) brokenWaiter(b protocol.Broken) (found *lock.Lease) {
-	consider := func(t *lock.Lease) {
-		if t.State() == lock.Waiting && t.Value == b.Value && !t.IsMember() && !t.HasChosenValue() {
-			found = t
+func (nt *Notifier) brokenWaiter(b protocol.Broken) (found *lock.Lease) {
+	consider := func(l *lock.Lease) {
+		if l.State() == lock.Waiting && l.Value == b.Value && !l.IsMember() && !l.HasChosenValue() {
+			found = l
 		}
 	}
-	for t := range w.AllAwaited {
-		consider(t) // a try stands in no line
+	for l := range nt.AllAwaited {
+		consider(l) // a try stands in no line
 	}
-	w.Lines(func(ln *lock.Line) {
-		for t := ln.First; t != nil && (b.Key == nil || ln.Key == string(b.Key)); t = t.Next {
-			consider(t)
+	nt.Lines(func(ln *lock.Line) {
+		for l := ln.First; l != nil && (b.Key == nil || ln.Key == string(b.Key)); l = l.Next {
+			consider(l)
 		}
 	})
 	return found

@@ -24,49 +24,49 @@ type checks struct {
 }
 
 // catchUpAll asks Redis for the news that may have been missed while nobody listened.
-func (w *Notifier) catchUpAll() {
-	w.checks.opened, w.checks.pause = time.Now(), 0
-	w.watchSoon()
-	for t := range w.AllHeld {
-		w.catchUp(t)
+func (nt *Notifier) catchUpAll() {
+	nt.checks.opened, nt.checks.pause = time.Now(), 0
+	nt.watchSoon()
+	for l := range nt.AllHeld {
+		nt.catchUp(l)
 	}
 }
 
-func (w *Notifier) catchUp(t *lock.Lease) {
-	w.check(t)
-	if w.IsWatched(t.Key) {
-		w.AskWhoWaits(t)
+func (nt *Notifier) catchUp(l *lock.Lease) {
+	nt.check(l)
+	if nt.IsWatched(l.Key) {
+		nt.AskWhoWaits(l)
 	}
 }
 
 // mayHaveMissed reports whether a lease that was just reported may have begun, and been broken, before the last
 // subscription was confirmed. If the lock was still waiting here then, it was not checked.
-func (w *Notifier) mayHaveMissed(t *lock.Lease) bool {
-	return t.Began.Before(w.checks.opened) && t.ValidUntil.Add(-t.TTL).Before(w.checks.opened)
+func (nt *Notifier) mayHaveMissed(l *lock.Lease) bool {
+	return l.Began.Before(nt.checks.opened) && l.ValidUntil.Add(-l.TTL).Before(nt.checks.opened)
 }
 
 // CheckLater checks a lock after a pause, if it is still held then.
-func (w *Notifier) CheckLater(t *lock.Lease) {
-	c := &w.checks
-	if w.Closed() {
+func (nt *Notifier) CheckLater(l *lock.Lease) {
+	c := &nt.checks
+	if nt.Closed() {
 		return
 	}
 	if c.due == nil {
 		c.due = make(map[*lock.Lease]bool)
-		c.timer = w.Mu.After(pipeline.NextPause(c.pause), w.checkDue)
+		c.timer = nt.Mu.After(pipeline.NextPause(c.pause), nt.checkDue)
 	}
-	c.due[t] = true
+	c.due[l] = true
 }
 
-func (w *Notifier) checkDue() {
-	c := &w.checks
+func (nt *Notifier) checkDue() {
+	c := &nt.checks
 	due := c.due
 	c.due = nil
 	sent := false
-	for t := range due {
-		if t.State() == lock.Held {
+	for l := range due {
+		if l.State() == lock.Held {
 			sent = true
-			w.catchUp(t)
+			nt.catchUp(l)
 		}
 	}
 	if sent {
@@ -75,28 +75,28 @@ func (w *Notifier) checkDue() {
 }
 
 // check finds out whether a held lock still has its key.
-func (w *Notifier) check(t *lock.Lease) { w.Check(t, nil) }
+func (nt *Notifier) check(l *lock.Lease) { nt.Check(l, nil) }
 
 // Check is check for a call that waits for the outcome, unless waiter is nil.
-func (w *Notifier) Check(t *lock.Lease, waiter *CheckWaiter) {
-	sent, value, member := time.Now(), t.Value, sharerMember(t)
-	runners := w.Inspector.Runners()
+func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
+	sent, value, member := time.Now(), l.Value, sharerMember(l)
+	runners := nt.Inspector.Runners()
 	majority := len(runners)/2 + 1
 	answers, present, missing, mayPass, loss := 0, 0, 0, false, any(nil)
 	for _, r := range runners {
-		e := inspect.Script("check.lua", []any{t.Key, protocol.KeysOf(t.Key).Sharers, protocol.BrokenOf(t.Key)}, value, member)
+		c := inspect.Script("check.lua", []any{l.Key, protocol.KeysOf(l.Key).Sharers, protocol.BrokenOf(l.Key)}, value, member)
 		if waiter != nil {
-			e.Ctx = waiter.Ctx
+			c.Ctx = waiter.Ctx
 		}
-		e.Done = func(reply any, err error) {
+		c.Done = func(reply any, err error) {
 			answers++
-			defer func() { waiter.hear(err, present == majority || t.State() != lock.Held, answers == len(runners)) }()
+			defer func() { waiter.hear(err, present == majority || l.State() != lock.Held, answers == len(runners)) }()
 			text, _ := reply.(string)
 			switch b, isRecord := protocol.DecodeNotice(text).(protocol.Broken); {
-			case isRecord && b.Value == t.Value && !t.HasChosenValue() && t.State() == lock.Held:
-				w.wasBroken(b) // as after its notice, which counts from any one node
+			case isRecord && b.Value == l.Value && !l.HasChosenValue() && l.State() == lock.Held:
+				nt.wasBroken(b) // as after its notice, which counts from any one node
 				return
-			case present == majority || missing == majority || t.State() != lock.Held:
+			case present == majority || missing == majority || l.State() != lock.Held:
 				return
 			case err != nil:
 				mayPass = mayPass || !protocol.Classify(err).Settled()
@@ -110,20 +110,20 @@ func (w *Notifier) Check(t *lock.Lease, waiter *CheckWaiter) {
 			}
 			switch b, broken := loss.(protocol.Broken); {
 			case present == majority:
-				w.checks.pause = 0
+				nt.checks.pause = 0
 			case missing < majority:
 				if answers == len(runners) && mayPass {
-					w.CheckLater(t)
+					nt.CheckLater(l)
 				}
-			case t.Value != value || t.IsVoid(sent): // the answer is about the value before or after a change of mode
-				w.CheckLater(t)
+			case l.Value != value || l.IsVoid(sent): // the answer is about the value before or after a change of mode
+				nt.CheckLater(l)
 			case !broken || b.Value != protocol.NameOf(value):
-				t.Lose(errs.ErrTakenAway)
+				l.Lose(errs.ErrTakenAway)
 			default:
-				t.Lose(causeOf(b))
+				l.Lose(causeOf(b))
 			}
 		}
-		r.Send(e)
+		r.Send(c)
 	}
 }
 

@@ -11,12 +11,12 @@ import (
 )
 
 // AskWhoWaits finds out whether somebody waits for the key of a held lease.
-func (w *Notifier) AskWhoWaits(t *lock.Lease) {
-	if t.IsFollowed() {
-		t.MarkContended()
+func (nt *Notifier) AskWhoWaits(l *lock.Lease) {
+	if l.IsFollowed() {
+		l.MarkContended()
 		return
 	}
-	w.backend.AskWhoWaits(t)
+	nt.backend.AskWhoWaits(l)
 }
 
 // announceAgain is the delay before the same holder is told again: the message may be lost, and other waiters may have
@@ -24,19 +24,19 @@ func (w *Notifier) AskWhoWaits(t *lock.Lease) {
 const announceAgain = time.Second
 
 // Queued tells the holder that a lock is waiting, if it still waits after a moment.
-func (w *Notifier) Queued(t *lock.Lease, now time.Time) {
-	ln := t.Line
-	if t.Try || t.HasEnded() {
+func (nt *Notifier) Queued(l *lock.Lease, now time.Time) {
+	ln := l.Line
+	if l.Try || l.HasEnded() {
 		return
 	}
 	notice := ln.Notice()
 	told, sent := notice.Last()
-	progress := t.InRedis().Driver.Progress()
-	if progress.Unaware && len(w.Opts.Observers) == 0 {
+	progress := l.InRedis().Driver.Progress()
+	if progress.Unaware && len(nt.Opts.Observers) == 0 {
 		return // the waiter ahead tells the holder; if it has gone, this one does after its first look
 	}
 	if holder := ln.Seen().Holder; progress.Waits && holder != told && ownvalue.Lingers(holder) {
-		w.announceAt(ln, now, now) // perhaps nobody has the lock
+		nt.announceAt(ln, now, now) // perhaps nobody has the lock
 		return
 	}
 	if !notice.Due().IsZero() {
@@ -46,25 +46,25 @@ func (w *Notifier) Queued(t *lock.Lease, now time.Time) {
 	if again := sent.Add(announceAgain); told == ln.Seen().Holder && again.After(at) {
 		at = again
 	}
-	w.announceAt(ln, at, now)
+	nt.announceAt(ln, at, now)
 }
 
 // announceAt sets when the holders of a line's key are told of its waiters.
-func (w *Notifier) announceAt(ln *lock.Line, at, now time.Time) {
+func (nt *Notifier) announceAt(ln *lock.Line, at, now time.Time) {
 	if ln.Notice().Due().IsZero() {
-		w.notices.contended = append(w.notices.contended, ln)
+		nt.notices.contended = append(nt.notices.contended, ln)
 	}
 	ln.Notice().Schedule(at)
-	w.announceBy(at, now)
+	nt.announceBy(at, now)
 }
 
-func (w *Notifier) announceBy(at, now time.Time) {
-	n := &w.notices
+func (nt *Notifier) announceBy(at, now time.Time) {
+	n := &nt.notices
 	switch {
 	case !n.announceAt.IsZero() && !at.Before(n.announceAt):
 		return
 	case n.announcer == nil:
-		n.announcer = w.Mu.After(at.Sub(now), w.announce)
+		n.announcer = nt.Mu.After(at.Sub(now), nt.announce)
 	default:
 		n.announcer.Reset(at.Sub(now))
 	}
@@ -72,10 +72,10 @@ func (w *Notifier) announceBy(at, now time.Time) {
 }
 
 // announce tells the holders of all keys for which somebody has waited for a moment.
-func (w *Notifier) announce() {
-	n, now := &w.notices, time.Now()
+func (nt *Notifier) announce() {
+	n, now := &nt.notices, time.Now()
 	n.announceAt = time.Time{}
-	if w.Closed() {
+	if nt.Closed() {
 		return
 	}
 	var next time.Time
@@ -93,28 +93,28 @@ func (w *Notifier) announce() {
 		}
 		notice.Sent(holder, now)
 		if manager, _, ok := ownvalue.Parse(holder); ok {
-			w.Inspector.Resolve(map[string]bool{manager: true}, func() {}) // a call whose context ends asks nobody: see Refuse
+			nt.Inspector.Resolve(map[string]bool{manager: true}, func() {}) // a call whose context ends asks nobody: see Refuse
 		}
-		for _, r := range w.Inspector.Runners() {
-			w.announcePage(ln, r, -1, now)
+		for _, r := range nt.Inspector.Runners() {
+			nt.announcePage(ln, r, -1, now)
 		}
 		return true
 	})
 	if !next.IsZero() {
-		w.announceBy(next, now)
+		nt.announceBy(next, now)
 	}
 }
 
 // announcePage tells one page of the holders of a line's key, and goes on with the next page once that is answered. below
 // is the rank at which the previous page began, or -1.
-func (w *Notifier) announcePage(ln *lock.Line, r *inspect.Runner, below int64, now time.Time) {
+func (nt *Notifier) announcePage(ln *lock.Line, r *inspect.Runner, below int64, now time.Time) {
 	k := protocol.KeysOf(ln.Key)
 	keys := []any{ln.Key, k.Sharers, k.Queue}
-	if len(w.Opts.Observers) > 0 && below < 0 {
+	if len(nt.Opts.Observers) > 0 && below < 0 {
 		keys = append(keys, protocol.AboutOf(ln.Key))
 	}
-	e := inspect.Script("ring.lua", keys, protocol.NoticeChannel, w.backend.WaitedFor(ln), below, w.ID)
-	e.Done = func(reply any, err error) {
+	c := inspect.Script("ring.lua", keys, protocol.NoticeChannel, nt.backend.WaitedFor(ln), below, nt.ID)
+	c.Done = func(reply any, err error) {
 		if holder, r := protocol.DecodeHolderRecord(reply); holder != "" && r.ID == ownvalue.ID(holder) {
 			ln.Notice().SawNote(r.Note, now)
 		}
@@ -123,13 +123,13 @@ func (w *Notifier) announcePage(ln *lock.Line, r *inspect.Runner, below int64, n
 			ln.Notice().SawOthers(page.Others, now)
 		}
 		switch {
-		case w.Closed() || ln.Length == 0:
+		case nt.Closed() || ln.Length == 0:
 		case page.Rest > 0:
-			w.announcePage(ln, r, page.Rest, now)
-		case !protocol.Classify(err).Settled() && len(w.sources) == 1 && ln.Notice().Due().IsZero(): // a quorum has other nodes
+			nt.announcePage(ln, r, page.Rest, now)
+		case !protocol.Classify(err).Settled() && len(nt.sources) == 1 && ln.Notice().Due().IsZero(): // a quorum has other nodes
 			failed := time.Now()
-			w.announceAt(ln, failed.Add(announceAgain), failed)
+			nt.announceAt(ln, failed.Add(announceAgain), failed)
 		}
 	}
-	r.Send(e)
+	r.Send(c)
 }

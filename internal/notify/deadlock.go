@@ -41,45 +41,45 @@ const (
 // fails, and all managers agree on which that is. A round passes each wait once, however many ways lead there.
 
 // Chase begins to look for a deadlock from a lease that waits.
-func (w *Notifier) Chase(t *lock.Lease) {
-	if isBlocked(t) {
-		t.Search().Begin(time.Now())
-		w.beginRound(t, protocol.Scout, nil)
+func (nt *Notifier) Chase(l *lock.Lease) {
+	if isBlocked(l) {
+		l.Search().Begin(time.Now())
+		nt.beginRound(l, protocol.Scout, nil)
 	}
 }
 
-// isBlocked reports whether t is the one wait of its session.
-func isBlocked(t *lock.Lease) bool { return t.State() == lock.Waiting && t.BlockedOn() == t }
+// isBlocked reports whether l is the one wait of its session.
+func isBlocked(l *lock.Lease) bool { return l.State() == lock.Waiting && l.BlockedOn() == l }
 
 // takeOver searches from a wait that another search has led to, unless it has just done so. The other wait has lasted
 // for a deadlock timeout by then, so a recent search began after it, and sees the same cycle.
-func (w *Notifier) takeOver(t *lock.Lease) {
-	if isBlocked(t) && time.Since(t.Search().Began) >= w.recent() {
-		w.Chase(t)
+func (nt *Notifier) takeOver(l *lock.Lease) {
+	if isBlocked(l) && time.Since(l.Search().Began) >= nt.recent() {
+		nt.Chase(l)
 	}
 }
 
 // recent returns for how long a search counts as recent.
-func (w *Notifier) recent() time.Duration { return max(w.Opts.Deadlock/2, minRecent) }
+func (nt *Notifier) recent() time.Duration { return max(nt.Opts.Deadlock/2, minRecent) }
 
 // beginRound sends a chase from a lock that waits.
-func (w *Notifier) beginRound(t *lock.Lease, flags protocol.Round, before []uint64) {
-	w.chase(protocol.Chase{Manager: w.ID, Wait: t.Seq, Before: before}, protocol.NewRound(t.Search().NextRound(), flags), t)
+func (nt *Notifier) beginRound(l *lock.Lease, flags protocol.Round, before []uint64) {
+	nt.chase(protocol.Chase{Manager: nt.ID, Wait: l.Seq, Before: before}, protocol.NewRound(l.Search().NextRound(), flags), l)
 }
 
 // waiterOf returns a wait of this manager as the end of a link.
-func (w *Notifier) waiterOf(t *lock.Lease) protocol.End {
-	return protocol.End{Manager: w.ID, Number: t.Seq, ID: ownvalue.ID(t.Value), Since: t.Began.UnixMicro()}
+func (nt *Notifier) waiterOf(l *lock.Lease) protocol.End {
+	return protocol.End{Manager: nt.ID, Number: l.Seq, ID: ownvalue.ID(l.Value), Since: l.Began.UnixMicro()}
 }
 
 // chase forwards a chase from a lock that waits here to the holders of its key. begins is its round if it begins here,
 // and otherwise 0.
-func (w *Notifier) chase(c protocol.Chase, begins protocol.Round, t *lock.Lease) {
+func (nt *Notifier) chase(c protocol.Chase, begins protocol.Round, l *lock.Lease) {
 	if len(c.Links) >= maxLinks {
 		return
 	}
-	w.Inspector.AskOf(t.Key, func(s protocol.Standing, err error) {
-		if err != nil || t.State() != lock.Waiting || w.Closed() || s.OfPermits() {
+	nt.Inspector.AskOf(l.Key, func(s protocol.Standing, err error) {
+		if err != nil || l.State() != lock.Waiting || nt.Closed() || s.OfPermits() {
 			return
 		}
 		holders := []string{s.Holder}
@@ -95,11 +95,11 @@ func (w *Notifier) chase(c protocol.Chase, begins protocol.Round, t *lock.Lease)
 				continue
 			}
 			next := c.With(protocol.Link{
-				Key: []byte(t.Key), Waiter: w.waiterOf(t),
+				Key: []byte(l.Key), Waiter: nt.waiterOf(l),
 				Holder: protocol.End{Manager: manager, Number: number, ID: ownvalue.ID(value), Since: int64(begins)},
 			})
 			if next.IsOnTrack() {
-				w.notify(manager, next, func() { w.chased(next) })
+				nt.notify(manager, next, func() { nt.chased(next) })
 			}
 		}
 	})
@@ -107,50 +107,50 @@ func (w *Notifier) chase(c protocol.Chase, begins protocol.Round, t *lock.Lease)
 
 // notify sends a message to another manager. If the recipient is this manager, it calls the function here instead, once
 // the caller is done.
-func (w *Notifier) notify(manager string, message fmt.Stringer, here func()) {
-	if manager == w.ID {
-		w.Mu.Later(func() {
-			w.Mu.Lock()
-			defer w.Exit()
+func (nt *Notifier) notify(manager string, message fmt.Stringer, here func()) {
+	if manager == nt.ID {
+		nt.Mu.Later(func() {
+			nt.Mu.Lock()
+			defer nt.Exit()
 			here()
 		})
 		return
 	}
-	for _, r := range w.Inspector.Runners() {
+	for _, r := range nt.Inspector.Runners() {
 		r.Send(&inspect.Call{Args: []any{"publish", protocol.NoticeChannel + manager, message.String()}})
 	}
 }
 
 // chased handles a chase that has come to a lock of this manager.
-func (w *Notifier) chased(c protocol.Chase) {
+func (nt *Notifier) chased(c protocol.Chase) {
 	last := c.Links[len(c.Links)-1]
 	holder := last.Holder
-	if w.Closed() || !c.IsOnTrack() {
+	if nt.Closed() || !c.IsOnTrack() {
 		return
 	}
-	for t := range w.HeldOn(string(last.Key)) {
-		if !t.InSession() || t.IsLeft() || t.InRedis().Seq != holder.Number || ownvalue.ID(t.Value) != holder.ID {
+	for l := range nt.HeldOn(string(last.Key)) {
+		if !l.InSession() || l.IsLeft() || l.InRedis().Seq != holder.Number || ownvalue.ID(l.Value) != holder.ID {
 			continue
 		}
-		wait := t.BlockedOn()
+		wait := l.BlockedOn()
 		switch {
 		case wait == nil: // it is at work
-		case w.waiterOf(wait).Compare(c.Links[0].Waiter) > 0:
-			w.takeOver(wait)
-		case !w.passes(c, wait):
-		case c.Manager == w.ID && c.Wait == wait.Seq:
-			w.cameBack(c, wait)
+		case nt.waiterOf(wait).Compare(c.Links[0].Waiter) > 0:
+			nt.takeOver(wait)
+		case !nt.passes(c, wait):
+		case c.Manager == nt.ID && c.Wait == wait.Seq:
+			nt.cameBack(c, wait)
 		default:
-			w.chase(c, 0, wait)
+			nt.chase(c, 0, wait)
 		}
 	}
 }
 
 // passes reports whether a round comes to a wait for the first time. It may come again by another way, round a cycle
 // that others are in, or as the copy of another node of a quorum. Rounds without a number are told apart by their time.
-func (w *Notifier) passes(c protocol.Chase, t *lock.Lease) bool {
-	s, name, now := t.Search(), c.Name(), time.Now()
-	if at, again := s.Passed[name]; again && (c.Round() != 0 || now.Sub(at) < w.recent()) {
+func (nt *Notifier) passes(c protocol.Chase, l *lock.Lease) bool {
+	s, name, now := l.Search(), c.Name(), time.Now()
+	if at, again := s.Passed[name]; again && (c.Round() != 0 || now.Sub(at) < nt.recent()) {
 		return false
 	}
 	s.Pass(name, now, roundTime)
@@ -158,53 +158,53 @@ func (w *Notifier) passes(c protocol.Chase, t *lock.Lease) bool {
 }
 
 // cameBack handles a chase that began with a lock which waits here, and has found a cycle.
-func (w *Notifier) cameBack(c protocol.Chase, t *lock.Lease) {
+func (nt *Notifier) cameBack(c protocol.Chase, l *lock.Lease) {
 	// A manager of an earlier release lets a chase pass a younger wait.
-	if youngest := c.Youngest().Waiter; youngest.Manager != w.ID || youngest.Number != t.Seq {
-		w.notify(youngest.Manager, protocol.Suspect{Manager: youngest.Manager, Wait: youngest.Number}, func() { w.suspected(youngest.Number) })
+	if youngest := c.Youngest().Waiter; youngest.Manager != nt.ID || youngest.Number != l.Seq {
+		nt.notify(youngest.Manager, protocol.Suspect{Manager: youngest.Manager, Wait: youngest.Number}, func() { nt.suspected(youngest.Number) })
 		return
 	}
 	switch {
 	case c.Round()&protocol.Cut != 0:
-		w.beginRound(t, 0, nil)
+		nt.beginRound(l, 0, nil)
 	case c.Before == nil:
-		w.beginRound(t, 0, c.Digest())
+		nt.beginRound(l, 0, c.Digest())
 	case c.IsSecond():
-		w.failYoungest(c, t)
+		nt.failYoungest(c, l)
 	}
 }
 
 // failYoungest fails the youngest wait of a cycle, once the names for its error are known.
-func (w *Notifier) failYoungest(c protocol.Chase, t *lock.Lease) {
+func (nt *Notifier) failYoungest(c protocol.Chase, l *lock.Lease) {
 	managers := make(map[string]bool)
 	for _, link := range c.Links {
 		managers[link.Holder.Manager] = true
 	}
-	w.Inspector.Resolve(managers, func() {
-		if t.State() == lock.Waiting {
-			t.BreakDeadlock(w.deadlockOf(c))
+	nt.Inspector.Resolve(managers, func() {
+		if l.State() == lock.Waiting {
+			l.BreakDeadlock(nt.deadlockOf(c))
 		}
 	})
 }
 
 // suspected handles the notice that a local waiter may have to give way.
-func (w *Notifier) suspected(number uint64) {
-	w.Lines(func(ln *lock.Line) {
-		for t := ln.First; t != nil; t = t.Next {
-			for _, each := range append(t.Members(), t) {
+func (nt *Notifier) suspected(number uint64) {
+	nt.Lines(func(ln *lock.Line) {
+		for l := ln.First; l != nil; l = l.Next {
+			for _, each := range append(l.Members(), l) {
 				if each.Seq == number && !each.IsGroup() {
-					w.takeOver(each)
+					nt.takeOver(each)
 				}
 			}
 		}
 	})
 }
 
-func (w *Notifier) deadlockOf(c protocol.Chase) error {
+func (nt *Notifier) deadlockOf(c protocol.Chase) error {
 	var cycle []Edge
 	party := func(end protocol.End) (p inspect.Party) {
 		p.ID = end.ID
-		w.Inspector.Name(&p, end.Manager)
+		nt.Inspector.Name(&p, end.Manager)
 		return p
 	}
 	for _, link := range c.Links {
@@ -212,5 +212,5 @@ func (w *Notifier) deadlockOf(c protocol.Chase) error {
 		waiter.Since = time.UnixMicro(link.Waiter.Since)
 		cycle = append(cycle, Edge{Key: string(link.Key), Holder: party(link.Holder), Waiter: waiter})
 	}
-	return w.errors.Deadlock(cycle)
+	return nt.errors.Deadlock(cycle)
 }

@@ -23,60 +23,60 @@ const freshFor = 10 * time.Millisecond
 // meanwhile the lock keeps waiting, and may be granted. It does not ask if the context has ended, because that call
 // returns at once, perhaps with a thousand others. Nor does it ask for one of several keys, because the call would
 // meanwhile hold other keys that it cannot use.
-func (w *Notifier) Refuse(t *lock.Lease, reason error) {
+func (nt *Notifier) Refuse(l *lock.Lease, reason error) {
 	now := time.Now()
-	place, outside := w.lastPlace(t), w.whyNotInLine(t)
+	place, outside := nt.lastPlace(l), nt.whyNotInLine(l)
 	if outside != nil {
 		place, reason = 0, errs.Causes(reason, outside)
 	}
-	t.SetRefusal(errs.Causes(reason, w.errors.Held(w.seenIn(t.Line, now), place)))
-	if w.Closed() || t.Ctx().Err() != nil || t.Try && (t.IsPart() || w.isFresh(t.Line, now)) {
-		t.Abandon(t.Refusal())
+	l.SetRefusal(errs.Causes(reason, nt.errors.Held(nt.seenIn(l.Line, now), place)))
+	if nt.Closed() || l.Ctx().Err() != nil || l.Try && (l.IsPart() || nt.isFresh(l.Line, now)) {
+		l.Abandon(l.Refusal())
 		return
 	}
 	limit := MaxHolderLookup
-	if t.Try {
-		limit = min(limit, t.AnswerBy().Sub(now)) // TryLock takes no longer than its TTL
+	if l.Try {
+		limit = min(limit, l.AnswerBy().Sub(now)) // TryLock takes no longer than its TTL
 	}
-	overdue := w.Mu.After(limit, func() {
-		if t.State() == lock.Waiting {
-			t.Abandon(t.Refusal())
+	overdue := nt.Mu.After(limit, func() {
+		if l.State() == lock.Waiting {
+			l.Abandon(l.Refusal())
 		}
 	})
-	w.Inspector.Ask(t.Key, !t.Try, func(info inspect.Info, err error) {
+	nt.Inspector.Ask(l.Key, !l.Try, func(info inspect.Info, err error) {
 		overdue.Stop()
-		if t.State() != lock.Waiting {
+		if l.State() != lock.Waiting {
 			return
 		}
 		if err == nil {
-			place := w.placeIn(t, info.Queue)
+			place := nt.placeIn(l, info.Queue)
 			info.Queue = nil
-			t.SetRefusal(errs.Causes(reason, w.errors.Held(info, place)))
+			l.SetRefusal(errs.Causes(reason, nt.errors.Held(info, place)))
 		}
-		t.Abandon(t.Refusal())
+		l.Abandon(l.Refusal())
 	})
 }
 
 // isFresh reports whether asking Redis would reveal nothing new about the key's holder.
-func (w *Notifier) isFresh(ln *lock.Line, now time.Time) bool {
+func (nt *Notifier) isFresh(ln *lock.Line, now time.Time) bool {
 	seen := ln.Seen()
 	if seen.Holder == "" || now.Sub(seen.At) > freshFor {
 		return false
 	}
 	s := protocol.Standing{Holder: seen.Holder}
 	manager, _, ok := ownvalue.Parse(s.Holder)
-	return !ok && !s.IsShared() || ok && w.Inspector.Knows(manager, now)
+	return !ok && !s.IsShared() || ok && nt.Inspector.Knows(manager, now)
 }
 
 // seenIn returns the state of a key as far as it is known here.
-func (w *Notifier) seenIn(ln *lock.Line, now time.Time) inspect.Info {
+func (nt *Notifier) seenIn(ln *lock.Line, now time.Time) inspect.Info {
 	info := inspect.Info{Key: ln.Key, QueueLen: ln.Length, At: now}
 	if s := ln.Seen(); s.Holder != "" {
 		left := s.Remaining
 		if left >= 0 {
 			left = max(0, left-now.Sub(s.At))
 		}
-		standing := w.Inspector.InfoOf(ln.Key, protocol.Standing{Held: true, Holder: s.Holder, Remaining: left})
+		standing := nt.Inspector.InfoOf(ln.Key, protocol.Standing{Held: true, Holder: s.Holder, Remaining: left})
 		info.Mode, info.Holders, info.At = standing.Mode, standing.Holders, s.At
 	}
 	return info
@@ -85,39 +85,39 @@ func (w *Notifier) seenIn(ln *lock.Line, now time.Time) inspect.Info {
 // A lineBackend is a Backend that has one line in Redis for the waiters of all processes.
 type lineBackend interface {
 	// WhyNotInLine returns why a waiter cannot keep a place in that line, or nil if it can.
-	WhyNotInLine(t *lock.Lease) error
+	WhyNotInLine(l *lock.Lease) error
 
 	// LastPlace returns the place that a waiter was last known to have in that line, or 0.
-	LastPlace(t *lock.Lease) int
+	LastPlace(l *lock.Lease) int
 }
 
-func (w *Notifier) whyNotInLine(t *lock.Lease) error {
-	if k, ok := w.backend.(lineBackend); ok && !t.Try && !t.IsFollowing() {
-		return k.WhyNotInLine(t)
+func (nt *Notifier) whyNotInLine(l *lock.Lease) error {
+	if k, ok := nt.backend.(lineBackend); ok && !l.Try && !l.IsFollowing() {
+		return k.WhyNotInLine(l)
 	}
 	return nil
 }
 
 // hasLocalPlace reports whether a waiter's place among the callers of this manager is all that there is to know.
-func (w *Notifier) hasLocalPlace(t *lock.Lease) bool {
-	_, hasLine := w.backend.(lineBackend)
-	return !hasLine || w.Opts.Poll > 0 || t.Try || t.IsFollowing()
+func (nt *Notifier) hasLocalPlace(l *lock.Lease) bool {
+	_, hasLine := nt.backend.(lineBackend)
+	return !hasLine || nt.Opts.Poll > 0 || l.Try || l.IsFollowing()
 }
 
 // lastPlace returns a waiter's place as far as it is known without asking Redis; 0 if it has none, or it is not known.
-func (w *Notifier) lastPlace(t *lock.Lease) int {
-	if w.hasLocalPlace(t) {
-		return t.Place(inspect.MaxParties)
+func (nt *Notifier) lastPlace(l *lock.Lease) int {
+	if nt.hasLocalPlace(l) {
+		return l.Place(inspect.MaxParties)
 	}
-	return w.backend.(lineBackend).LastPlace(t)
+	return nt.backend.(lineBackend).LastPlace(l)
 }
 
 // placeIn returns a waiter's place among the waiters of all processes, given the front of the queue; 0 if it has none.
-func (w *Notifier) placeIn(t *lock.Lease, queue []inspect.Party) int {
-	if w.hasLocalPlace(t) {
-		return t.Place(inspect.MaxParties)
+func (nt *Notifier) placeIn(l *lock.Lease, queue []inspect.Party) int {
+	if nt.hasLocalPlace(l) {
+		return l.Place(inspect.MaxParties)
 	}
-	score := t.InRedis().Driver.Progress().Joined
+	score := l.InRedis().Driver.Progress().Joined
 	if score == 0 {
 		return 0
 	}
@@ -126,7 +126,7 @@ func (w *Notifier) placeIn(t *lock.Lease, queue []inspect.Party) int {
 	switch {
 	case before >= 0 && queue[before].Since.Equal(joined):
 		return before + 1
-	case before < 0 && len(queue) >= inspect.MaxParties && w.whyNotInLine(t) == nil:
+	case before < 0 && len(queue) >= inspect.MaxParties && nt.whyNotInLine(l) == nil:
 		return len(queue) + 1 // at best
 	}
 	return 0 // it was skipped, or the queue was lost

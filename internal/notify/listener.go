@@ -30,152 +30,152 @@ type listener struct {
 	probe     probe
 }
 
-func newListener(w *Notifier, source int) *listener {
-	e, s := &listener{notifier: w, source: source, channel: protocol.NoticeChannel + w.ID}, w.sources[source]
-	e.Init(keyspace.Settings{Base: &w.Base, AsFound: true}, pubsub.Options{
+func newListener(nt *Notifier, source int) *listener {
+	lis, s := &listener{notifier: nt, source: source, channel: protocol.NoticeChannel + nt.ID}, nt.sources[source]
+	lis.Init(keyspace.Settings{Base: &nt.Base, AsFound: true}, pubsub.Options{
 		RTT: s.RTT, Client: s.Client, First: protocol.Reserved, Needed: true, Quiet: true,
 		Down: func(cause error, lasted time.Duration) {
-			if w.Opts.Poll > 0 || w.lacksSubscribe(cause) {
+			if nt.Opts.Poll > 0 || nt.lacksSubscribe(cause) {
 				return // a polling manager expects that
 			}
-			w.Alert(slog.LevelWarn, "", "cannot subscribe to notices: "+withoutNotices,
-				append(e.name(), "cause", cause, "for", lasted.Round(100*time.Millisecond))...)
+			nt.Alert(slog.LevelWarn, "", "cannot subscribe to notices: "+withoutNotices,
+				append(lis.name(), "cause", cause, "for", lasted.Round(100*time.Millisecond))...)
 		},
-	}, e)
-	return e
+	}, lis)
+	return lis
 }
 
 const withoutNotices = "holders hear late of who breaks their locks, and nothing of who waits"
 
 // name returns the log attributes that tell the nodes of a quorum apart.
-func (e *listener) name() []any {
-	if len(e.notifier.sources) == 1 {
+func (lis *listener) name() []any {
+	if len(lis.notifier.sources) == 1 {
 		return nil
 	}
-	return []any{"node", e.source + 1}
+	return []any{"node", lis.source + 1}
 }
 
 // IsUnused reports whether a new connection would be in vain.
-func (e *listener) IsUnused() bool { return !e.requested && !e.notifier.needsNotices() }
+func (lis *listener) IsUnused() bool { return !lis.requested && !lis.notifier.needsNotices() }
 
 // HasEnded reports whether the client was closed.
-func (e *listener) HasEnded() bool { return e.notifier.Ended != nil }
+func (lis *listener) HasEnded() bool { return lis.notifier.Ended != nil }
 
 // Channels returns the manager's channel and those that are followed. Keys are watched anew for each connection.
-func (e *listener) Channels() (first, others []string) {
-	first = []string{e.channel}
-	if e.notifier.notices.chosen {
+func (lis *listener) Channels() (first, others []string) {
+	first = []string{lis.channel}
+	if lis.notifier.notices.chosen {
 		first = append(first, protocol.ChosenChannel)
 	}
-	return slices.AppendSeq(first, maps.Keys(e.notifier.notices.followers)), nil
+	return slices.AppendSeq(first, maps.Keys(lis.notifier.notices.followers)), nil
 }
 
 // LeaveUnneeded and the next three methods do nothing: the channels are not sharded, and probes replace pings.
-func (e *listener) LeaveUnneeded()  {}
-func (e *listener) Left(string)     {}
-func (e *listener) Misplaced(error) {}
-func (e *listener) Silent()         {}
+func (lis *listener) LeaveUnneeded()  {}
+func (lis *listener) Left(string)     {}
+func (lis *listener) Misplaced(error) {}
+func (lis *listener) Silent()         {}
 
 // Interrupted handles the failure of the connection.
-func (e *listener) Interrupted(error, bool) {
-	w := e.notifier
-	if e.ready {
-		w.backend.MayHaveRestarted(e.source)
+func (lis *listener) Interrupted(error, bool) {
+	nt := lis.notifier
+	if lis.ready {
+		nt.backend.MayHaveRestarted(lis.source)
 	}
-	e.requested, e.ready, e.failed = false, false, true
-	e.probe.awaited = 0
-	e.Reset()
-	e.DropWatches()
-	if cluster, ok := w.sources[e.source].Client.(interface{ ReloadState(context.Context) }); ok && !w.Closed() && w.needsNotices() {
-		w.Mu.Later(func() { cluster.ReloadState(context.Background()) }) // the node may have left the cluster
+	lis.requested, lis.ready, lis.failed = false, false, true
+	lis.probe.awaited = 0
+	lis.Reset()
+	lis.DropWatches()
+	if cluster, ok := nt.sources[lis.source].Client.(interface{ ReloadState(context.Context) }); ok && !nt.Closed() && nt.needsNotices() {
+		nt.Mu.Later(func() { cluster.ReloadState(context.Background()) }) // the node may have left the cluster
 	}
 }
 
 // Postponed asks again for the channels that may have been refused.
-func (e *listener) Postponed(conn *redis.PubSub) {
-	w := e.notifier
-	if e.IsCurrent(conn) {
-		for channel := range w.notices.followers {
-			e.Change(channel, true)
+func (lis *listener) Postponed(conn *redis.PubSub) {
+	nt := lis.notifier
+	if lis.IsCurrent(conn) {
+		for channel := range nt.notices.followers {
+			lis.Change(channel, true)
 		}
-		e.WatchAgain()
+		lis.WatchAgain()
 	}
 }
 
 // Opened makes up for what a channel may have carried before it was subscribed to. It is called without the mutex.
-func (e *listener) Opened(channel string) error {
-	w := e.notifier
-	w.Mu.LockFirst()
-	defer w.Exit()
-	switch t := e.Watched[channel]; {
-	case w.Closed():
-	case channel == e.channel:
-		e.ready = true
-		e.beginProbing(time.Now())
-		w.catchUpAll()
-		if e.failed {
-			w.backend.MayHaveRestarted(e.source)
+func (lis *listener) Opened(channel string) error {
+	nt := lis.notifier
+	nt.Mu.LockFirst()
+	defer nt.Exit()
+	switch l := lis.Watched[channel]; {
+	case nt.Closed():
+	case channel == lis.channel:
+		lis.ready = true
+		lis.beginProbing(time.Now())
+		nt.catchUpAll()
+		if lis.failed {
+			nt.backend.MayHaveRestarted(lis.source)
 		}
 	case channel == protocol.ChosenChannel:
-		for t := range w.AllHeld {
-			if t.HasChosenValue() {
-				w.check(t)
+		for l := range nt.AllHeld {
+			if l.HasChosenValue() {
+				nt.check(l)
 			}
 		}
-	case t == nil:
-		w.wakeFollowers(channel)
+	case l == nil:
+		nt.wakeFollowers(channel)
 	default:
-		w.check(t) // the key may have gone before its events were heard
+		nt.check(l) // the key may have gone before its events were heard
 	}
 	return nil
 }
 
 // Heard handles a message. It is called without the mutex.
-func (e *listener) Heard(channel, message string) {
-	w := e.notifier
-	w.Mu.LockFirst()
-	defer w.Exit()
-	switch t := e.Watched[channel]; {
-	case w.Closed():
-	case t != nil:
+func (lis *listener) Heard(channel, message string) {
+	nt := lis.notifier
+	nt.Mu.LockFirst()
+	defer nt.Exit()
+	switch l := lis.Watched[channel]; {
+	case nt.Closed():
+	case l != nil:
 		if keyspace.Freeing[message] {
-			for holder := range w.HeldOn(t.Key) {
-				w.check(holder)
+			for holder := range nt.HeldOn(l.Key) {
+				nt.check(holder)
 			}
 		}
-	case channel != e.channel && channel != protocol.ChosenChannel:
-		w.wakeFollowers(channel)
+	case channel != lis.channel && channel != protocol.ChosenChannel:
+		nt.wakeFollowers(channel)
 	default:
 		switch notice := protocol.DecodeNotice(message).(type) {
 		case protocol.Wanted:
-			w.backend.WantedBy(notice)
+			nt.backend.WantedBy(notice)
 		case protocol.Broken:
-			w.wasBroken(notice)
+			nt.wasBroken(notice)
 		case protocol.Released:
-			w.wasReleased(notice)
+			nt.wasReleased(notice)
 		case protocol.Chase:
-			w.chased(notice)
+			nt.chased(notice)
 		case protocol.Suspect:
-			w.suspected(notice.Wait)
+			nt.suspected(notice.Wait)
 		case protocol.Echo:
-			e.echoed(notice)
+			lis.echoed(notice)
 		}
 	}
 }
 
 // watch subscribes to the events of a lock's key, and reports whether that was possible and necessary.
-func (e *listener) watch(t *lock.Lease) bool {
-	if !e.ready || e.IsRefused() || e.Watched[e.Channel(t.Key)] != nil {
+func (lis *listener) watch(l *lock.Lease) bool {
+	if !lis.ready || lis.IsRefused() || lis.Watched[lis.Channel(l.Key)] != nil {
 		return false
 	}
-	e.Watch(t.Key, t)
+	lis.Watch(l.Key, l)
 	return true
 }
 
 // unwatch ends the watch of a lease that is no longer held, if it has one. Other holders of the key get their own.
-func (e *listener) unwatch(t *lock.Lease) {
-	if len(e.Watched) > 0 && time.Since(t.HeldSince()) >= watchAfter && e.Watched[e.Channel(t.Key)] == t {
-		e.Unwatch(t.Key)
-		e.notifier.watchSoon()
+func (lis *listener) unwatch(l *lock.Lease) {
+	if len(lis.Watched) > 0 && time.Since(l.HeldSince()) >= watchAfter && lis.Watched[lis.Channel(l.Key)] == l {
+		lis.Unwatch(l.Key)
+		lis.notifier.watchSoon()
 	}
 }

@@ -32,12 +32,12 @@ func TestMessageAboutOneLockDoesNotVisitAll(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			e, locks := holding(t, held)
+			lis, locks := holding(t, held)
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
 			for _, l := range locks[:messages] {
 				message := about(l)
-				e.Heard(message.Channel, message.Payload)
+				lis.Heard(message.Channel, message.Payload)
 			}
 			runtime.ReadMemStats(&after)
 			require.Less(t, (after.TotalAlloc-before.TotalAlloc)/messages, uint64(2*held), "bytes; the list has 8 for each lock")
@@ -47,9 +47,9 @@ func TestMessageAboutOneLockDoesNotVisitAll(t *testing.T) {
 
 // The key in the message is optional.
 func TestBrokenLockIsFoundWithOrWithoutItsKey(t *testing.T) {
-	e, locks := holding(t, 3)
-	e.Heard(ownChannel, "broken "+locks[0].Value+` {"by": "me"}`)
-	e.Heard(ownChannel, protocol.Broken{Value: locks[1].Value, Key: []byte(locks[1].Key)}.String())
+	lis, locks := holding(t, 3)
+	lis.Heard(ownChannel, "broken "+locks[0].Value+` {"by": "me"}`)
+	lis.Heard(ownChannel, protocol.Broken{Value: locks[1].Value, Key: []byte(locks[1].Key)}.String())
 	require.ErrorContains(t, locks[0].Err(), "lock broken")
 	require.ErrorContains(t, locks[1].Err(), "lock broken")
 	require.NoError(t, locks[2].Err())
@@ -61,19 +61,19 @@ const ownChannel = protocol.NoticeChannel + "manager"
 func holding(t *testing.T, n int) (*listener, []*lock.Lock) {
 	table := new(lock.Table)
 	require.NoError(t, table.Init(nil))
-	w := New(table, generous{}, []Source{{}})
-	w.Mute()
-	table.UseBackend(generous{}, w, lock.Traits{Reserved: protocol.Reserved})
-	e := newListener(w, 0)
-	e.channel = ownChannel
+	nt := New(table, generous{}, []Source{{}})
+	nt.Mute()
+	table.UseBackend(generous{}, nt, lock.Traits{Reserved: protocol.Reserved})
+	lis := newListener(nt, 0)
+	lis.channel = ownChannel
 	locks := make([]*lock.Lock, n)
 	for i := range locks {
 		l := new(lock.Lock)
 		table.Start(t.Context(), l, lock.CallLock, "key\xff"+strconv.Itoa(i), time.Hour, nil)
 		require.NoError(t, l.Wait().Err)
-		locks[i], e.Watched[protocol.KeyspaceChannel(0, l.Key)] = l, &l.Lease
+		locks[i], lis.Watched[protocol.KeyspaceChannel(0, l.Key)] = l, &l.Lease
 	}
-	return e, locks
+	return lis, locks
 }
 
 // generous is a backend without a server, which grants every lock at once. The tests call none of the embedded methods.
@@ -88,8 +88,8 @@ func (generous) Check(time.Duration, *lock.LockOptions) error { return nil }
 func (generous) Broken(string, *lock.Lease)                   {}
 func (generous) Lines(func(*lock.Line))                       {}
 
-func (generous) Admit(t *lock.Lease, secret ownvalue.Secret) error {
-	t.Driver, t.Line, t.Value = grant{t: t}, &lock.Line{Key: t.Key}, secret.Value("manager", t.Seq)
+func (generous) Admit(l *lock.Lease, secret ownvalue.Secret) error {
+	l.Driver, l.Line, l.Value = grant{t: l}, &lock.Line{Key: l.Key}, secret.Value("manager", l.Seq)
 	return nil
 }
 

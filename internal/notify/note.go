@@ -45,34 +45,34 @@ type description struct {
 
 // Present publishes the manager's identity, and keeps the lock's description current. It is called once the lock is held
 // or waits in the line, and with each extension.
-func (w *Notifier) Present(t *lock.Lease, now time.Time) {
-	if w.Closed() {
+func (nt *Notifier) Present(l *lock.Lease, now time.Time) {
+	if nt.Closed() {
 		return
 	}
-	w.Attend(t, now)
-	w.Inspector.Register(t.TTL, now)
-	switch d := w.described.of[t]; {
-	case t.State() != lock.Held || t.HasChosenValue():
-	case d != nil && d.value != t.Value:
-		w.erase(t)
-		w.describe(t, d.since, t.Token, now)
+	nt.Attend(l, now)
+	nt.Inspector.Register(l.TTL, now)
+	switch d := nt.described.of[l]; {
+	case l.State() != lock.Held || l.HasChosenValue():
+	case d != nil && d.value != l.Value:
+		nt.erase(l)
+		nt.describe(l, d.since, l.Token, now)
 	case d != nil:
-		if t.ValidUntil.After(d.until) {
-			w.describe(t, d.since, d.token, now)
+		if l.ValidUntil.After(d.until) {
+			nt.describe(l, d.since, d.token, now)
 		}
-	case len(t.Options.Note) > 0:
-		w.describe(t, now, t.Token, now)
+	case len(l.Options.Note) > 0:
+		nt.describe(l, now, l.Token, now)
 	default:
-		w.describeIn(longHold)
+		nt.describeIn(longHold)
 	}
 }
 
 // describeIn schedules describeLongHolds, unless it is scheduled. That is all that a short hold costs.
-func (w *Notifier) describeIn(wait time.Duration) {
-	switch all := &w.described; {
+func (nt *Notifier) describeIn(wait time.Duration) {
+	switch all := &nt.described; {
 	case all.scheduled:
 	case all.timer == nil:
-		all.scheduled, all.timer = true, w.Mu.After(wait, w.describeLongHolds)
+		all.scheduled, all.timer = true, nt.Mu.After(wait, nt.describeLongHolds)
 	default:
 		all.scheduled = true
 		all.timer.Reset(wait)
@@ -80,101 +80,101 @@ func (w *Notifier) describeIn(wait time.Duration) {
 }
 
 // describeLongHolds describes the locks that have been held for longHold, unless there are too many to go through.
-func (w *Notifier) describeLongHolds() {
-	w.described.scheduled = false
-	if w.Closed() || w.Holding() > maxWatched {
+func (nt *Notifier) describeLongHolds() {
+	nt.described.scheduled = false
+	if nt.Closed() || nt.Holding() > maxWatched {
 		return
 	}
 	now := time.Now()
-	for t := range w.AllHeld {
+	for l := range nt.AllHeld {
 		switch {
-		case t.IsLeft() || t.HasChosenValue() || w.described.of[t.InRedis()] != nil:
-		case now.Sub(t.HeldSince()) < longHold:
-			w.describeIn(longHold / 2)
+		case l.IsLeft() || l.HasChosenValue() || nt.described.of[l.InRedis()] != nil:
+		case now.Sub(l.HeldSince()) < longHold:
+			nt.describeIn(longHold / 2)
 		default:
-			w.describe(t.InRedis(), t.HeldSince(), t.Token, now)
+			nt.describe(l.InRedis(), l.HeldSince(), l.Token, now)
 		}
 	}
 }
 
 // describe writes the description of a held lease to all servers.
-func (w *Notifier) describe(t *lock.Lease, since time.Time, token int64, now time.Time) {
-	d := &description{value: t.Value, key: protocol.DescriptionOf(t.Key, ""), since: since, token: token, until: t.ValidUntil}
-	if t.IsShared() {
-		d.key = protocol.DescriptionOf(t.Key, ownvalue.ID(t.Value))
+func (nt *Notifier) describe(l *lock.Lease, since time.Time, token int64, now time.Time) {
+	d := &description{value: l.Value, key: protocol.DescriptionOf(l.Key, ""), since: since, token: token, until: l.ValidUntil}
+	if l.IsShared() {
+		d.key = protocol.DescriptionOf(l.Key, ownvalue.ID(l.Value))
 	}
-	if len(t.Options.Note) == 0 {
+	if len(l.Options.Note) == 0 {
 		d.until = d.until.Add(spareTime)
 	} else {
-		d.inHash = !t.IsShared() && !w.described.hashesDenied
+		d.inHash = !l.IsShared() && !nt.described.hashesDenied
 	}
-	if w.described.of == nil {
-		w.described.of = make(map[*lock.Lease]*description)
+	if nt.described.of == nil {
+		nt.described.of = make(map[*lock.Lease]*description)
 	}
-	w.described.of[t] = d
-	for _, r := range w.Inspector.Runners() {
-		w.sendDescription(t, d, r, describeAgain, now)
+	nt.described.of[l] = d
+	for _, r := range nt.Inspector.Runners() {
+		nt.sendDescription(l, d, r, describeAgain, now)
 	}
 }
 
 // sendDescription writes to one server. If that refuses, as it does while the key's slot migrates, it tries again after
 // the pause, unless the description has been replaced by then. After any other failure, the next extension tries.
-func (w *Notifier) sendDescription(t *lock.Lease, d *description, r *inspect.Runner, pause time.Duration, now time.Time) {
-	record := protocol.Record{Token: d.token, Owner: w.Inspector.Identity().Owner, Note: t.Options.Note}
+func (nt *Notifier) sendDescription(l *lock.Lease, d *description, r *inspect.Runner, pause time.Duration, now time.Time) {
+	record := protocol.Record{Token: d.token, Owner: nt.Inspector.Identity().Owner, Note: l.Options.Note}
 	spare := spareTime
 	if len(record.Note) > 0 {
 		spare = 0
 	}
-	args := []any{d.value, ownvalue.ID(d.value), sharerMember(t), now.Sub(d.since).Milliseconds(), spare.Milliseconds(), record.Description()}
+	args := []any{d.value, ownvalue.ID(d.value), sharerMember(l), now.Sub(d.since).Milliseconds(), spare.Milliseconds(), record.Description()}
 	if d.inHash {
 		args = append(args, record.Args()...)
 	}
-	e := inspect.Script("describe.lua", []any{t.Key, d.key, protocol.KeysOf(t.Key).Sharers, protocol.AboutOf(t.Key)}, args...)
-	e.Done = func(reply any, err error) {
+	c := inspect.Script("describe.lua", []any{l.Key, d.key, protocol.KeysOf(l.Key).Sharers, protocol.AboutOf(l.Key)}, args...)
+	c.Done = func(reply any, err error) {
 		switch {
 		case reply == int64(2):
-			w.described.hashesDenied, d.inHash = true, false
+			nt.described.hashesDenied, d.inHash = true, false
 		case err == nil:
 		case protocol.IsDenied(err):
 			d.until = d.until.Add(spareTime)
 		case protocol.IsAnswer(err):
-			w.Mu.After(pause, func() {
-				if !w.Closed() && w.described.of[t] == d && t.Value == d.value {
-					w.sendDescription(t, d, r, 2*pause, time.Now())
+			nt.Mu.After(pause, func() {
+				if !nt.Closed() && nt.described.of[l] == d && l.Value == d.value {
+					nt.sendDescription(l, d, r, 2*pause, time.Now())
 				}
 			})
-		case len(w.sources) == 1: // a quorum has other nodes
+		case len(nt.sources) == 1: // a quorum has other nodes
 			d.until = time.Time{}
 		}
 	}
-	r.Send(e)
+	r.Send(c)
 }
 
 // sharerMember returns the entry of a lease in the set of sharers, or "" if it is exclusive.
-func sharerMember(t *lock.Lease) string {
-	if !t.IsShared() {
+func sharerMember(l *lock.Lease) string {
+	if !l.IsShared() {
 		return ""
 	}
-	return fmt.Sprint(t.Share().Weight, ":", t.Value)
+	return fmt.Sprint(l.Share().Weight, ":", l.Value)
 }
 
 // erase forgets the description of a lease, and removes it from Redis unless the key is left to another process.
-func (w *Notifier) erase(t *lock.Lease) {
-	d := w.described.of[t]
+func (nt *Notifier) erase(l *lock.Lease) {
+	d := nt.described.of[l]
 	if d == nil {
 		return
 	}
-	if delete(w.described.of, t); len(w.described.of) == 0 {
-		w.described.of = nil // a map never shrinks
+	if delete(nt.described.of, l); len(nt.described.of) == 0 {
+		nt.described.of = nil // a map never shrinks
 	}
-	if t.Detached {
+	if l.Detached {
 		return
 	}
-	keys := []any{t.Key, d.key}
-	if d.inHash && !t.IsCandidate() { // a leader removes its record itself, and tells its followers
-		keys = append(keys, protocol.AboutOf(t.Key))
+	keys := []any{l.Key, d.key}
+	if d.inHash && !l.IsCandidate() { // a leader removes its record itself, and tells its followers
+		keys = append(keys, protocol.AboutOf(l.Key))
 	}
-	for _, r := range w.Inspector.Runners() {
+	for _, r := range nt.Inspector.Runners() {
 		r.Send(inspect.Script("erase.lua", keys, ownvalue.ID(d.value)))
 	}
 }

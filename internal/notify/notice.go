@@ -36,8 +36,8 @@ type notices struct {
 
 // listens reports whether there is no listener to be started.
 func (n *notices) listens() bool {
-	for _, e := range n.listeners {
-		if !e.Runs() {
+	for _, lis := range n.listeners {
+		if !lis.Runs() {
 			return false
 		}
 	}
@@ -45,90 +45,90 @@ func (n *notices) listens() bool {
 }
 
 // Attend is called when a lock has been acquired or extended.
-func (w *Notifier) Attend(t *lock.Lease, now time.Time) {
-	n := &w.notices
-	if t.State() != lock.Held {
+func (nt *Notifier) Attend(l *lock.Lease, now time.Time) {
+	n := &nt.notices
+	if l.State() != lock.Held {
 		return
 	}
-	w.subscribeToReleases(t)
-	fresh := now.Sub(t.HeldSince()) < briefHold || n.released.After(t.ValidUntil.Add(-t.TTL)) // or the reply was slow
-	if t.HasChosenValue() && !n.released.Before(t.Began) && fresh {
-		w.check(t) // the notice of its release may have overtaken its grant
+	nt.subscribeToReleases(l)
+	fresh := now.Sub(l.HeldSince()) < briefHold || n.released.After(l.ValidUntil.Add(-l.TTL)) // or the reply was slow
+	if l.HasChosenValue() && !n.released.Before(l.Began) && fresh {
+		nt.check(l) // the notice of its release may have overtaken its grant
 	}
-	w.trySubscribeSoon()
+	nt.trySubscribeSoon()
 	if n.starting == nil && !n.listens() {
-		n.starting = w.Mu.After(briefHold, w.startListeners)
+		n.starting = nt.Mu.After(briefHold, nt.startListeners)
 	}
-	w.noteTTL(t)
+	nt.noteTTL(l)
 	if n.listeners != nil {
-		w.wrote(t, now)
-		if w.mayHaveMissed(t) {
-			w.CheckLater(t)
+		nt.wrote(l, now)
+		if nt.mayHaveMissed(l) {
+			nt.CheckLater(l)
 		}
 	}
-	w.watchSoon()
-	if w.IsWatched(t.Key) {
-		w.AskWhoWaits(t)
+	nt.watchSoon()
+	if nt.IsWatched(l.Key) {
+		nt.AskWhoWaits(l)
 	}
 }
 
 // HoldEnded is called when a lease is no longer held, for whatever reason.
-func (w *Notifier) HoldEnded(t *lock.Lease) {
-	for _, e := range w.notices.listeners {
-		e.unwatch(t)
+func (nt *Notifier) HoldEnded(l *lock.Lease) {
+	for _, lis := range nt.notices.listeners {
+		lis.unwatch(l)
 	}
-	w.erase(t)
+	nt.erase(l)
 }
 
 // HadItsTurn is called when a lock that stood in line is released. In a long line, the timer that Attend has set would
 // fire in vain after every turn. In a short one it serves many turns, and is left running.
-func (w *Notifier) HadItsTurn(t *lock.Lease) {
-	n := &w.notices
-	if n.starting != nil && w.Holding() == 0 && t.HeldSince().Sub(t.Began) > briefHold/2 && n.starting.Stop() {
+func (nt *Notifier) HadItsTurn(l *lock.Lease) {
+	n := &nt.notices
+	if n.starting != nil && nt.Holding() == 0 && l.HeldSince().Sub(l.Began) > briefHold/2 && n.starting.Stop() {
 		n.starting = nil
 	}
 }
 
 // startListeners starts to listen once a lock has been held for longer than a moment. There are no notices about shorter
 // holds.
-func (w *Notifier) startListeners() {
-	n := &w.notices
+func (nt *Notifier) startListeners() {
+	n := &nt.notices
 	n.starting = nil
-	if w.Closed() || n.listens() || w.Holding() == 0 {
+	if nt.Closed() || n.listens() || nt.Holding() == 0 {
 		return
 	}
-	if rest := time.Until(w.HoldingSince().Add(briefHold)); rest > 0 {
-		n.starting = w.Mu.After(rest, w.startListeners)
+	if rest := time.Until(nt.HoldingSince().Add(briefHold)); rest > 0 {
+		n.starting = nt.Mu.After(rest, nt.startListeners)
 		return
 	}
-	w.ListenToOthers()
+	nt.ListenToOthers()
 }
 
 // ListenToOthers starts to listen for notices at every Source.
-func (w *Notifier) ListenToOthers() {
-	n := &w.notices
-	if w.Closed() || n.listens() {
+func (nt *Notifier) ListenToOthers() {
+	n := &nt.notices
+	if nt.Closed() || n.listens() {
 		return
 	}
 	if n.listeners == nil {
-		for i := range w.sources {
-			e := newListener(w, i)
-			n.listeners = append(n.listeners, e)
-			context.AfterFunc(w.Quit, e.Close)
+		for i := range nt.sources {
+			lis := newListener(nt, i)
+			n.listeners = append(n.listeners, lis)
+			context.AfterFunc(nt.Quit, lis.Close)
 		}
-		if w.watchesHolds() {
+		if nt.watchesHolds() {
 			n.watches = true
-			n.watching = w.Mu.After(watchAfter, w.watchHolds)
+			n.watching = nt.Mu.After(watchAfter, nt.watchHolds)
 		}
 	}
-	for _, e := range n.listeners {
-		e.requested = e.requested || !e.Runs()
-		e.Start()
+	for _, lis := range n.listeners {
+		lis.requested = lis.requested || !lis.Runs()
+		lis.Start()
 	}
 }
 
 // needsNotices reports whether a missed message would matter at present.
-func (w *Notifier) needsNotices() bool { return w.Holding() > 0 || len(w.notices.followers) > 0 }
+func (nt *Notifier) needsNotices() bool { return nt.Holding() > 0 || len(nt.notices.followers) > 0 }
 
 var _ lock.Follower = (*Notifier)(nil)
 
@@ -140,16 +140,16 @@ type follower struct {
 
 // Follow listens to one of the library's channels, which is about the key, until stop is called. news receives a value
 // after each message, and whenever one may have been missed. Follow and stop are called without the mutex.
-func (w *Notifier) Follow(key, channel string) (news <-chan struct{}, stop func()) {
-	w.Mu.Lock()
-	defer w.Exit()
-	n, f := &w.notices, &follower{key, make(chan struct{}, 1)}
+func (nt *Notifier) Follow(key, channel string) (news <-chan struct{}, stop func()) {
+	nt.Mu.Lock()
+	defer nt.Exit()
+	n, f := &nt.notices, &follower{key, make(chan struct{}, 1)}
 	if n.followers == nil {
 		n.followers = make(map[string][]*follower)
 	}
 	change := func(subscribe bool) {
-		for _, e := range n.listeners {
-			e.Change(channel, subscribe)
+		for _, lis := range n.listeners {
+			lis.Change(channel, subscribe)
 		}
 	}
 	if n.followers[channel] = append(n.followers[channel], f); len(n.followers[channel]) == 1 {
@@ -157,11 +157,11 @@ func (w *Notifier) Follow(key, channel string) (news <-chan struct{}, stop func(
 	} else {
 		f.news <- struct{}{} // no confirmation may follow
 	}
-	w.ListenToOthers()
-	w.probeSoon(time.Now())
+	nt.ListenToOthers()
+	nt.probeSoon(time.Now())
 	return f.news, func() {
-		w.Mu.Lock()
-		defer w.Exit()
+		nt.Mu.Lock()
+		defer nt.Exit()
 		n.followers[channel] = slices.DeleteFunc(n.followers[channel], func(other *follower) bool { return other == f })
 		if len(n.followers[channel]) == 0 {
 			delete(n.followers, channel)
@@ -171,8 +171,8 @@ func (w *Notifier) Follow(key, channel string) (news <-chan struct{}, stop func(
 }
 
 // wakeFollowers reports news on a channel.
-func (w *Notifier) wakeFollowers(channel string) {
-	for _, f := range w.notices.followers[channel] {
+func (nt *Notifier) wakeFollowers(channel string) {
+	for _, f := range nt.notices.followers[channel] {
 		select {
 		case f.news <- struct{}{}:
 		default:
@@ -192,8 +192,8 @@ const (
 	maxWatch = 500
 )
 
-func (w *Notifier) watchSoon() {
-	if n := &w.notices; n.watching != nil && !n.watches {
+func (nt *Notifier) watchSoon() {
+	if n := &nt.notices; n.watching != nil && !n.watches {
 		n.watches = true
 		n.watching.Reset(watchAfter)
 	}
@@ -201,26 +201,26 @@ func (w *Notifier) watchSoon() {
 
 // watchesHolds reports whether the events of held keys are watched. In a cluster, only a key's own master publishes
 // them.
-func (w *Notifier) watchesHolds() bool {
-	return w.Opts.Keyspace != lock.KeyspaceOff && w.sources[0].AllEvents
+func (nt *Notifier) watchesHolds() bool {
+	return nt.Opts.Keyspace != lock.KeyspaceOff && nt.sources[0].AllEvents
 }
 
 // watchHolds subscribes to the key events of long-held locks, so that a deletion by another program is noticed before
 // the next renewal. This works only where events are on; they are not switched on for this purpose.
-func (w *Notifier) watchHolds() {
-	n, now := &w.notices, time.Now()
+func (nt *Notifier) watchHolds() {
+	n, now := &nt.notices, time.Now()
 	n.watches = false
-	if w.Closed() || w.Holding() > maxWatched {
+	if nt.Closed() || nt.Holding() > maxWatched {
 		return
 	}
 	added := make([]int, len(n.listeners))
-	for t := range w.AllHeld {
-		if now.Sub(t.HeldSince()) < watchAfter {
+	for l := range nt.AllHeld {
+		if now.Sub(l.HeldSince()) < watchAfter {
 			n.watches = true
 			continue
 		}
-		for i, e := range n.listeners {
-			if added[i] < maxWatch && e.watch(t) {
+		for i, lis := range n.listeners {
+			if added[i] < maxWatch && lis.watch(l) {
 				added[i]++
 			}
 		}

@@ -18,20 +18,20 @@ type Backend interface {
 	WantedBy(w protocol.Wanted)
 
 	// AskWhoWaits calls MarkContended, now or later, if somebody waits for the key of a held lease.
-	AskWhoWaits(t *lock.Lease)
+	AskWhoWaits(l *lock.Lease)
 
 	// WaitedFor returns the owner value of the only holder that may be told of a line's waiters. It is empty if the
 	// queue in Redis shows whether anybody waits.
 	WaitedFor(ln *lock.Line) string
 
 	// WhoHolds calls tell, now or later, with the log attributes of the holder that a lease waits for.
-	WhoHolds(t *lock.Lease, now time.Time, tell func(args []any))
+	WhoHolds(l *lock.Lease, now time.Time, tell func(args []any))
 
 	// MayHaveRestarted is told that the connection to a Source has failed, and again when it is back.
 	MayHaveRestarted(source int)
 
-	// Broken is told that an owner value of this manager was taken away. t is the lease that held it, or nil.
-	Broken(value string, t *lock.Lease)
+	// Broken is told that an owner value of this manager was taken away. l is the lease that held it, or nil.
+	Broken(value string, l *lock.Lease)
 }
 
 // A Source is a server, or a cluster, that has all keys. The holder of a key has it on a majority of the sources.
@@ -62,14 +62,14 @@ const briefHold = 20 * time.Millisecond
 
 // New returns the notifier of a table.
 func New(table *lock.Table, backend Backend, sources []Source) *Notifier {
-	w := &Notifier{Table: table, backend: backend, sources: sources, errors: plainErrors}
+	nt := &Notifier{Table: table, backend: backend, sources: sources, errors: plainErrors}
 	var clients []redis.UniversalClient
 	for _, s := range sources {
 		clients = append(clients, s.Client)
 	}
-	w.Inspector.Init(&table.Base, w.Opts.Owner, clients)
-	w.notices.muted = w.Opts.Poll > 0 && w.Opts.Keyspace == lock.KeyspaceOff
-	return w
+	nt.Inspector.Init(&table.Base, nt.Opts.Owner, clients)
+	nt.notices.muted = nt.Opts.Poll > 0 && nt.Opts.Keyspace == lock.KeyspaceOff
+	return nt
 }
 
 // Errors makes the errors whose types belong to the public package.
@@ -85,17 +85,17 @@ var plainErrors = Errors{
 }
 
 // UseErrors sets how errors are made. It is called before the manager is used.
-func (w *Notifier) UseErrors(e Errors) { w.errors = e }
+func (nt *Notifier) UseErrors(e Errors) { nt.errors = e }
 
 // Hears reports whether the subscription to a Source works, so that a restart there would be noticed.
-func (w *Notifier) Hears(source int) bool {
-	return w.notices.listeners != nil && w.notices.listeners[source].ready
+func (nt *Notifier) Hears(source int) bool {
+	return nt.notices.listeners != nil && nt.notices.listeners[source].ready
 }
 
 // Stop ends the timers that would keep a closed manager in memory.
-func (w *Notifier) Stop() {
-	w.slow.stop()
-	for _, timer := range []*time.Timer{w.notices.starting, w.notices.trial, w.notices.announcer, w.notices.watching, w.probes.timer, w.checks.timer, w.described.timer} {
+func (nt *Notifier) Stop() {
+	nt.slow.stop()
+	for _, timer := range []*time.Timer{nt.notices.starting, nt.notices.trial, nt.notices.announcer, nt.notices.watching, nt.probes.timer, nt.checks.timer, nt.described.timer} {
 		if timer != nil {
 			timer.Stop()
 		}
@@ -103,7 +103,7 @@ func (w *Notifier) Stop() {
 }
 
 // Mute keeps the notifier from sending or subscribing. It is for tests.
-func (w *Notifier) Mute() {
-	w.Inspector.Mute()
-	w.notices.muted, w.notices.announceAt = true, time.Now()
+func (nt *Notifier) Mute() {
+	nt.Inspector.Mute()
+	nt.notices.muted, nt.notices.announceAt = true, time.Now()
 }

@@ -60,43 +60,43 @@ type probe struct {
 }
 
 // wrote records that a lock was acquired or extended.
-func (w *Notifier) wrote(t *lock.Lease, now time.Time) {
-	p := &w.probes
-	if p.written = now; t.Began.After(p.began) {
-		p.began = t.Began
+func (nt *Notifier) wrote(l *lock.Lease, now time.Time) {
+	p := &nt.probes
+	if p.written = now; l.Began.After(p.began) {
+		p.began = l.Began
 	}
-	w.probeSoon(now)
+	nt.probeSoon(now)
 }
 
 // noteTTL records the TTL of a held lock.
-func (w *Notifier) noteTTL(t *lock.Lease) {
-	alone := w.Holding() == 0 || w.Holding() == 1 && w.AnyHeld() == t // a new lock is not counted yet
-	if p := &w.probes; alone || t.TTL < p.shortest {
-		p.shortest = t.TTL
+func (nt *Notifier) noteTTL(l *lock.Lease) {
+	alone := nt.Holding() == 0 || nt.Holding() == 1 && nt.AnyHeld() == l // a new lock is not counted yet
+	if p := &nt.probes; alone || l.TTL < p.shortest {
+		p.shortest = l.TTL
 	}
 }
 
 // routine returns the time between routine probes. It is longer than probeAfter only if all leases are longer than an
 // hour, so that a lease costs a bounded number of them.
-func (w *Notifier) routine() time.Duration {
-	if len(w.notices.followers) > 0 {
+func (nt *Notifier) routine() time.Duration {
+	if len(nt.notices.followers) > 0 {
 		return probeAfter
 	}
-	return max(probeAfter, w.probes.shortest/(time.Hour/probeAfter))
+	return max(probeAfter, nt.probes.shortest/(time.Hour/probeAfter))
 }
 
 // probeSoon looks soon at whether a probe is due. Locks that are held for a moment cause none.
-func (w *Notifier) probeSoon(now time.Time) {
-	w.probeBy(now.Add(max(briefHold, probeGap-now.Sub(w.probes.last))), now)
+func (nt *Notifier) probeSoon(now time.Time) {
+	nt.probeBy(now.Add(max(briefHold, probeGap-now.Sub(nt.probes.last))), now)
 }
 
-func (w *Notifier) probeBy(at, now time.Time) {
-	p := &w.probes
+func (nt *Notifier) probeBy(at, now time.Time) {
+	p := &nt.probes
 	switch {
-	case w.Closed(), !p.at.IsZero() && !at.Before(p.at):
+	case nt.Closed(), !p.at.IsZero() && !at.Before(p.at):
 		return
 	case p.timer == nil:
-		p.timer = time.AfterFunc(at.Sub(now), w.probeDue)
+		p.timer = time.AfterFunc(at.Sub(now), nt.probeDue)
 	default:
 		p.timer.Reset(at.Sub(now))
 	}
@@ -104,138 +104,138 @@ func (w *Notifier) probeBy(at, now time.Time) {
 }
 
 // beginProbing is called for each new subscription. One that replaces an unheard one is probed at once.
-func (e *listener) beginProbing(now time.Time) {
-	if e.probe.at = now; 0 < e.probe.missed && e.probe.missed < maxMissed {
-		e.sendProbe(now)
+func (lis *listener) beginProbing(now time.Time) {
+	if lis.probe.at = now; 0 < lis.probe.missed && lis.probe.missed < maxMissed {
+		lis.sendProbe(now)
 	}
-	e.notifier.probeSoon(now)
+	lis.notifier.probeSoon(now)
 }
 
 // probeDue sends the probes that are due, and sets the timer for the next, for as long as notices are needed.
-func (w *Notifier) probeDue() {
-	closed, mayMove := make([]uint32, len(w.sources)), slices.ContainsFunc(w.sources, mayFollowSentinel)
-	for i, s := range w.sources {
+func (nt *Notifier) probeDue() {
+	closed, mayMove := make([]uint32, len(nt.sources)), slices.ContainsFunc(nt.sources, mayFollowSentinel)
+	for i, s := range nt.sources {
 		closed[i] = closedConnections(s)
 	}
-	w.Mu.Lock()
-	defer w.Exit()
-	p, now := &w.probes, time.Now()
+	nt.Mu.Lock()
+	defer nt.Exit()
+	p, now := &nt.probes, time.Now()
 	p.at, p.last = time.Time{}, now
-	if w.Closed() || w.Ended != nil || !w.needsNotices() {
+	if nt.Closed() || nt.Ended != nil || !nt.needsNotices() {
 		return
 	}
-	for i, e := range w.notices.listeners {
-		if !e.ready {
+	for i, lis := range nt.notices.listeners {
+		if !lis.ready {
 			continue // Opened goes on
 		}
-		if !e.probe.counted && e.probe.awaited == 0 {
-			e.probe.closed, e.probe.counted = closed[i], true
+		if !lis.probe.counted && lis.probe.awaited == 0 {
+			lis.probe.closed, lis.probe.counted = closed[i], true
 		}
-		due := e.probe.at.Add(w.routine())
-		if p.written.After(e.probe.at) && w.sources[i].AllEvents {
-			due = due.Add(min(p.written.Sub(e.probe.at), probeAfter))
+		due := lis.probe.at.Add(nt.routine())
+		if p.written.After(lis.probe.at) && nt.sources[i].AllEvents {
+			due = due.Add(min(p.written.Sub(lis.probe.at), probeAfter))
 		}
-		if e.probe.missed < maxMissed && e.probe.awaited == 0 && (closed[i] != e.probe.closed || w.acquiredSinceProbe(e, now)) {
-			due = e.probe.at.Add(probeGap)
+		if lis.probe.missed < maxMissed && lis.probe.awaited == 0 && (closed[i] != lis.probe.closed || nt.acquiredSinceProbe(lis, now)) {
+			due = lis.probe.at.Add(probeGap)
 		}
 		if !due.After(now) {
-			e.sendProbe(now)
-			due = now.Add(w.routine())
+			lis.sendProbe(now)
+			due = now.Add(nt.routine())
 		}
-		w.probeBy(due, now)
+		nt.probeBy(due, now)
 	}
 	if mayMove {
-		w.probeBy(now.Add(poolStatsEvery), now)
+		nt.probeBy(now.Add(poolStatsEvery), now)
 	}
 }
 
 // acquiredSinceProbe reports whether a lock was asked for and acquired since a listener's last probe, and one is held for longer
 // than a moment.
-func (w *Notifier) acquiredSinceProbe(e *listener, now time.Time) bool {
-	if w.Holding() == 0 || !w.probes.began.After(e.probe.at) {
+func (nt *Notifier) acquiredSinceProbe(lis *listener, now time.Time) bool {
+	if nt.Holding() == 0 || !nt.probes.began.After(lis.probe.at) {
 		return false
 	}
-	if now.Sub(w.HoldingSince()) < briefHold {
-		w.probeSoon(now)
+	if now.Sub(nt.HoldingSince()) < briefHold {
+		nt.probeSoon(now)
 		return false
 	}
 	return true
 }
 
 // sendProbe sends the listener an echo, unless one is under way.
-func (e *listener) sendProbe(now time.Time) {
-	w, p := e.notifier, &e.probe
-	key, written := w.keyToProbe(), w.probes.written.After(p.at)
+func (lis *listener) sendProbe(now time.Time) {
+	nt, p := lis.notifier, &lis.probe
+	key, written := nt.keyToProbe(), nt.probes.written.After(p.at)
 	if p.at = now; p.awaited != 0 {
 		return
 	}
 	p.sent++
-	echo, s := p.sent, w.sources[e.source]
+	echo, s := p.sent, nt.sources[lis.source]
 	p.awaited, p.counted = echo, false
 	// A plain PUBLISH is enough where writes have just shown that the connections for commands lead to the master.
-	request := &inspect.Call{Args: []any{"publish", e.channel, echo.String()}}
-	if key != "" && (!s.AllEvents || !written && w.Holding() > 0) {
-		request = inspect.Script("echo.lua", []any{key}, e.channel, echo.String())
+	request := &inspect.Call{Args: []any{"publish", lis.channel, echo.String()}}
+	if key != "" && (!s.AllEvents || !written && nt.Holding() > 0) {
+		request = inspect.Script("echo.lua", []any{key}, lis.channel, echo.String())
 	}
 	request.Done = func(reply any, err error) {
-		w.Mu.Later(func() { e.countClosed() })
+		nt.Mu.Later(func() { lis.countClosed() })
 		if p.awaited != echo {
 			return
 		}
 		if err != nil { // that says nothing about the subscription, of which only a ping can be asked
 			p.awaited = 0
-			e.Suspect()
+			lis.Suspect()
 			return
 		}
 		wait := pubsub.PongTimeout
 		if reply == int64(0) && s.AllEvents && p.missed == 0 {
 			wait = unheardWait
 		}
-		w.Mu.AfterFirst(s.RTT.Stretch(wait), func() { e.missEcho(echo) })
+		nt.Mu.AfterFirst(s.RTT.Stretch(wait), func() { lis.missEcho(echo) })
 	}
-	w.Inspector.Runners()[e.source].Send(request)
+	nt.Inspector.Runners()[lis.source].Send(request)
 }
 
 // countClosed notes the connections that the client has closed so far, some perhaps for the probe itself. It is called
 // without the mutex.
-func (e *listener) countClosed() {
-	w := e.notifier
-	closed := closedConnections(w.sources[e.source])
-	w.Mu.Lock()
-	defer w.Mu.Unlock()
-	e.probe.closed, e.probe.counted = closed, true
+func (lis *listener) countClosed() {
+	nt := lis.notifier
+	closed := closedConnections(nt.sources[lis.source])
+	nt.Mu.Lock()
+	defer nt.Mu.Unlock()
+	lis.probe.closed, lis.probe.counted = closed, true
 }
 
 // keyToProbe returns a key about which a message may come, or "".
-func (w *Notifier) keyToProbe() string {
-	if t := w.AnyHeld(); t != nil {
-		return t.Key
+func (nt *Notifier) keyToProbe() string {
+	if l := nt.AnyHeld(); l != nil {
+		return l.Key
 	}
-	for _, followers := range w.notices.followers {
+	for _, followers := range nt.notices.followers {
 		return followers[0].key
 	}
 	return ""
 }
 
 // echoed handles the arrival of an echo.
-func (e *listener) echoed(echo protocol.Echo) {
-	if p := &e.probe; p.awaited == echo {
+func (lis *listener) echoed(echo protocol.Echo) {
+	if p := &lis.probe; p.awaited == echo {
 		p.awaited, p.missed = 0, 0
 	}
 }
 
 // missEcho renews the subscription unless the echo has arrived.
-func (e *listener) missEcho(echo protocol.Echo) {
-	w, p := e.notifier, &e.probe
-	if p.awaited != echo || w.Closed() {
+func (lis *listener) missEcho(echo protocol.Echo) {
+	nt, p := lis.notifier, &lis.probe
+	if p.awaited != echo || nt.Closed() {
 		return
 	}
 	p.awaited = 0
 	if p.missed++; p.missed >= maxMissed {
-		w.AlertLater(slog.LevelWarn, "", "notices do not reach this manager, although it is subscribed: "+withoutNotices+
-			". Do its subscriptions and its commands go to different servers?", e.name()...)
+		nt.AlertLater(slog.LevelWarn, "", "notices do not reach this manager, although it is subscribed: "+withoutNotices+
+			". Do its subscriptions and its commands go to different servers?", lis.name()...)
 	}
-	e.Renew()
+	lis.Renew()
 }
 
 // mayFollowSentinel reports whether the client of one server may change its master unasked. A wrapped client may be of

@@ -11,19 +11,19 @@ import (
 // taken away goes to all managers that use chosen values, and only makes them ask Redis.
 
 // wasReleased handles the notice that another caller has released a key.
-func (w *Notifier) wasReleased(r protocol.Released) {
-	w.notices.released = time.Now()
-	for t := range w.HeldOn(r.Key) {
-		w.check(t) // earlier releases send this notice for generated values too
+func (nt *Notifier) wasReleased(r protocol.Released) {
+	nt.notices.released = time.Now()
+	for l := range nt.HeldOn(r.Key) {
+		nt.check(l) // earlier releases send this notice for generated values too
 	}
 }
 
 // subscribeToReleases subscribes to the notices for chosen owner values, which name no manager, once a lock has one.
-func (w *Notifier) subscribeToReleases(t *lock.Lease) {
-	if n := &w.notices; !n.chosen && t.HasChosenValue() {
+func (nt *Notifier) subscribeToReleases(l *lock.Lease) {
+	if n := &nt.notices; !n.chosen && l.HasChosenValue() {
 		n.chosen = true
-		for _, e := range n.listeners {
-			e.Change(protocol.ChosenChannel, true)
+		for _, lis := range n.listeners {
+			lis.Change(protocol.ChosenChannel, true)
 		}
 	}
 }

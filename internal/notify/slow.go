@@ -22,16 +22,16 @@ type slowWait struct {
 const maxSlow = 10
 
 // Waits makes sure that the timer fires once the lock has waited for a long time.
-func (w *Notifier) Waits(t *lock.Lease) {
-	if s := &w.slow; w.Opts.SlowWait > 0 && !s.running && !t.IsCandidate() {
-		s.set(w, w.Opts.SlowWait)
+func (nt *Notifier) Waits(l *lock.Lease) {
+	if s := &nt.slow; nt.Opts.SlowWait > 0 && !s.running && !l.IsCandidate() {
+		s.set(nt, nt.Opts.SlowWait)
 	}
 }
 
-func (s *slowWaits) set(w *Notifier, wait time.Duration) {
+func (s *slowWaits) set(nt *Notifier, wait time.Duration) {
 	s.running = true
 	if s.timer == nil {
-		s.timer = w.Mu.After(wait, w.findSlow)
+		s.timer = nt.Mu.After(wait, nt.findSlow)
 	} else {
 		s.timer.Reset(wait)
 	}
@@ -45,33 +45,33 @@ func (s *slowWaits) stop() {
 }
 
 // findSlow logs long waits, and sets the timer for the next one. It looks only at the longest wait of each line.
-func (w *Notifier) findSlow() {
-	s, d, now := &w.slow, w.Opts.SlowWait, time.Now()
+func (nt *Notifier) findSlow() {
+	s, d, now := &nt.slow, nt.Opts.SlowWait, time.Now()
 	s.running = false
-	if w.Closed() {
+	if nt.Closed() {
 		return
 	}
 	told := make(map[string]slowWait)
 	var slow []*lock.Lease
 	next := time.Time{}
-	w.Lines(func(ln *lock.Line) {
-		t := ln.LongestWait()
-		if t == nil {
+	nt.Lines(func(ln *lock.Line) {
+		l := ln.LongestWait()
+		if l == nil {
 			return
 		}
-		due := t.Began.Add(d)
+		due := l.Began.Add(d)
 		if last, ok := s.told[ln.Key]; ok {
 			told[ln.Key] = last
 			if again := last.at.Add(d); again.After(due) {
 				due = again
 			}
-			if last.seq == t.Seq {
+			if last.seq == l.Seq {
 				due = now.Add(d) // the next waiter may have waited just as long
 			}
 		}
 		if !due.After(now) && len(slow) < maxSlow {
-			slow = append(slow, t)
-			told[ln.Key] = slowWait{t.Seq, now}
+			slow = append(slow, l)
+			told[ln.Key] = slowWait{l.Seq, now}
 			due = now.Add(d)
 		}
 		if next.IsZero() || due.Before(next) {
@@ -80,20 +80,20 @@ func (w *Notifier) findSlow() {
 	})
 	s.told = told
 	if !next.IsZero() {
-		s.set(w, max(next.Sub(now), d/10))
+		s.set(nt, max(next.Sub(now), d/10))
 	}
-	for _, t := range slow {
-		w.logSlowWait(t, now)
+	for _, l := range slow {
+		nt.logSlowWait(l, now)
 	}
 }
 
 // logSlowWait logs a long wait, once the holder is known.
-func (w *Notifier) logSlowWait(t *lock.Lease, now time.Time) {
-	args := []any{"key", t.Key, "waited", now.Sub(t.Began).Round(time.Millisecond), "waiters", t.Line.Length}
+func (nt *Notifier) logSlowWait(l *lock.Lease, now time.Time) {
+	args := []any{"key", l.Key, "waited", now.Sub(l.Began).Round(time.Millisecond), "waiters", l.Line.Length}
 	const text = "a caller has waited a long time"
-	w.backend.WhoHolds(t, now, func(holder []any) {
-		if !w.Closed() { // else nobody waits any more
-			w.Warn(text, append(args, holder...)...)
+	nt.backend.WhoHolds(l, now, func(holder []any) {
+		if !nt.Closed() { // else nobody waits any more
+			nt.Warn(text, append(args, holder...)...)
 		}
 	})
 }

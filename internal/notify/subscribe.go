@@ -20,31 +20,31 @@ type proxiedBackend interface {
 	LacksSubscribe()
 }
 
-func (w *Notifier) trySubscribeSoon() {
-	if n := &w.notices; n.trial == nil && n.listeners == nil && !n.muted && w.Opts.Poll == 0 && len(w.sources) == 1 {
-		n.trial = w.Mu.After(trySubscribeAfter, w.trySubscribe)
+func (nt *Notifier) trySubscribeSoon() {
+	if n := &nt.notices; n.trial == nil && n.listeners == nil && !n.muted && nt.Opts.Poll == 0 && len(nt.sources) == 1 {
+		n.trial = nt.Mu.After(trySubscribeAfter, nt.trySubscribe)
 	}
 }
 
 // trySubscribe sends SUBSCRIBE without a channel, which a server that knows it refuses for that reason.
-func (w *Notifier) trySubscribe() {
-	if w.notices.listeners == nil {
-		w.Inspector.Runners()[0].Send(&inspect.Call{Args: []any{"SUBSCRIBE"}, Done: func(_ any, err error) {
-			w.Mu.Later(func() { w.lacksSubscribe(err) })
+func (nt *Notifier) trySubscribe() {
+	if nt.notices.listeners == nil {
+		nt.Inspector.Runners()[0].Send(&inspect.Call{Args: []any{"SUBSCRIBE"}, Done: func(_ any, err error) {
+			nt.Mu.Later(func() { nt.lacksSubscribe(err) })
 		}})
 	}
 }
 
 // lacksSubscribe reports whether an error shows that the line cannot work, and then says so. It is called without the
 // mutex.
-func (w *Notifier) lacksSubscribe(err error) bool {
-	k, needs := w.backend.(proxiedBackend)
+func (nt *Notifier) lacksSubscribe(err error) bool {
+	k, needs := nt.backend.(proxiedBackend)
 	if !needs || !protocol.IsUnknown(err, "subscribe") {
 		return false
 	}
-	w.Mu.Lock()
+	nt.Mu.Lock()
 	k.LacksSubscribe()
-	w.Mu.Unlock()
-	w.Alert(slog.LevelWarn, "", "this server has no SUBSCRIBE, so callers cannot wait in line: use WithPolling", "cause", err)
+	nt.Mu.Unlock()
+	nt.Alert(slog.LevelWarn, "", "this server has no SUBSCRIBE, so callers cannot wait in line: use WithPolling", "cause", err)
 	return true
 }

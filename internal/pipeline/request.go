@@ -34,57 +34,57 @@ type list[R Request[R]] struct {
 }
 
 // push puts a request at the end.
-func (q *list[R]) push(r R) {
+func (l *list[R]) push(r R) {
 	var none R
 	p := r.Place()
-	p.in, p.prev = &q.length, q.last
-	if q.last == none {
-		q.first = r
+	p.in, p.prev = &l.length, l.last
+	if l.last == none {
+		l.first = r
 	} else {
-		q.last.Place().next = r
+		l.last.Place().next = r
 	}
-	q.last = r
-	q.length++
+	l.last = r
+	l.length++
 }
 
 // pushFirst puts a request at the front.
-func (q *list[R]) pushFirst(r R) {
+func (l *list[R]) pushFirst(r R) {
 	var none R
 	p := r.Place()
-	p.in, p.next = &q.length, q.first
-	if q.first == none {
-		q.last = r
+	p.in, p.next = &l.length, l.first
+	if l.first == none {
+		l.last = r
 	} else {
-		q.first.Place().prev = r
+		l.first.Place().prev = r
 	}
-	q.first = r
-	q.length++
+	l.first = r
+	l.length++
 }
 
 // has reports whether a request is in the list.
-func (q *list[R]) has(r R) bool { return r.Place().in == &q.length }
+func (l *list[R]) has(r R) bool { return r.Place().in == &l.length }
 
 // remove takes a request out, wherever it stands.
-func (q *list[R]) remove(r R) {
+func (l *list[R]) remove(r R) {
 	var none R
 	p := r.Place()
 	if p.prev == none {
-		q.first = p.next
+		l.first = p.next
 	} else {
 		p.prev.Place().next = p.next
 	}
 	if p.next == none {
-		q.last = p.prev
+		l.last = p.prev
 	} else {
 		p.next.Place().prev = p.prev
 	}
 	p.in, p.prev, p.next = nil, none, none
-	q.length--
+	l.length--
 }
 
 // pop takes out the first request. There has to be one.
-func (q *list[R]) pop() R {
-	r := q.first
-	q.remove(r)
+func (l *list[R]) pop() R {
+	r := l.first
+	l.remove(r)
 	return r
 }

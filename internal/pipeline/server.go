@@ -104,9 +104,9 @@ func (s *Server[R]) listOf(r R) *list[R] {
 
 // Withdraw takes a request back, and reports whether it was still to be sent.
 func (s *Server[R]) Withdraw(r R) bool {
-	for _, q := range []*list[R]{&s.pending, &s.first, &s.aside} {
-		if q.has(r) {
-			q.remove(r)
+	for _, l := range []*list[R]{&s.pending, &s.first, &s.aside} {
+		if l.has(r) {
+			l.remove(r)
 			return true
 		}
 	}
@@ -115,9 +115,9 @@ func (s *Server[R]) Withdraw(r R) bool {
 
 // TakeBack removes all pending requests, except those put aside, and returns them in order.
 func (s *Server[R]) TakeBack() (requests []R) {
-	for _, q := range []*list[R]{&s.first, &s.pending} {
-		for q.length > 0 {
-			requests = append(requests, q.pop())
+	for _, l := range []*list[R]{&s.first, &s.pending} {
+		for l.length > 0 {
+			requests = append(requests, l.pop())
 		}
 	}
 	return requests
@@ -234,13 +234,13 @@ func (s *Server[R]) leaveIn(d time.Duration) {
 // still wait, and a server that comes back gets no flood.
 func (s *Server[R]) dropObsolete(now time.Time) {
 	var none R
-	for _, q := range []*list[R]{&s.first, &s.pending} {
-		requests := make([]R, 0, q.length) // the User may submit and withdraw others meanwhile
-		for r := q.first; r != none; r = r.Place().next {
+	for _, l := range []*list[R]{&s.first, &s.pending} {
+		requests := make([]R, 0, l.length) // the User may submit and withdraw others meanwhile
+		for r := l.first; r != none; r = r.Place().next {
 			requests = append(requests, r)
 		}
 		for _, r := range requests {
-			if q.has(r) && s.user.IsInVain(r, now) {
+			if l.has(r) && s.user.IsInVain(r, now) {
 				s.Withdraw(r)
 			}
 		}

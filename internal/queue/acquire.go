@@ -88,16 +88,16 @@ func (awaited) tryAgain(_ *Backend, o *op, _ error, now time.Time) bool {
 // sent again rather than left to them, as they may hang for ever, and would hold back all later callers for the key.
 func (o *op) mayYetBeAnswered() bool { return o.Hedge != nil && !o.Failure.Refused() }
 
-func (*claims) complete(k *Backend, o *op, _ *shard, err error, now time.Time) {
+func (*claims) complete(be *Backend, o *op, _ *shard, err error, now time.Time) {
 	o.markAnswered()
-	k.claimed(o, err, now)
-	k.afterAcquire(o, now)
+	be.claimed(o, err, now)
+	be.afterAcquire(o, now)
 }
 
-func (*acquires) complete(k *Backend, o *op, s *shard, err error, now time.Time) {
+func (*acquires) complete(be *Backend, o *op, s *shard, err error, now time.Time) {
 	o.markAnswered()
-	k.acquired(o, s, err, now)
-	k.afterAcquire(o, now)
+	be.acquired(o, s, err, now)
+	be.afterAcquire(o, now)
 }
 
 // markAnswered records that the ticket's acquire is no longer under way.
@@ -107,20 +107,20 @@ func (o *op) markAnswered() {
 }
 
 // afterAcquire does what had to wait for the answer to an acquire.
-func (k *Backend) afterAcquire(o *op, now time.Time) {
+func (be *Backend) afterAcquire(o *op, now time.Time) {
 	t, ln := o.ticket, o.ticket.line
-	k.undoOutdated(o)
+	be.undoOutdated(o)
 	if t.State() == lock.Leaving && t.status.Idle() {
-		k.cleanUp(t)
+		be.cleanUp(t)
 	}
-	if !k.Closed() {
-		k.advance(ln, o.acquire == acquireRecheck, now)
+	if !be.Closed() {
+		be.advance(ln, o.acquire == acquireRecheck, now)
 	}
-	k.dropIfIdle(ln, now)
+	be.dropIfIdle(ln, now)
 }
 
 // claimed handles the answer to SET NX and to the drawing of a token.
-func (k *Backend) claimed(o *op, err error, now time.Time) {
+func (be *Backend) claimed(o *op, err error, now time.Time) {
 	t := o.ticket
 	if err == nil {
 		token, ok := o.token()
@@ -128,11 +128,11 @@ func (k *Backend) claimed(o *op, err error, now time.Time) {
 		t.status.MayHaveSet()
 		if t.State() == lock.Waiting && (!ok || o.hasRecreatedFence()) {
 			// The script draws a token from a fence that restarts by the server's clock.
-			k.acquire(t, acquireAsk)
+			be.acquire(t, acquireAsk)
 			return
 		}
-		if k.replicated(o) {
-			k.granted(t, token, o.Sent.Add(t.TTL-clock.Drift(t.TTL)), now)
+		if be.replicated(o) {
+			be.granted(t, token, o.Sent.Add(t.TTL-clock.Drift(t.TTL)), now)
 		}
 		return
 	}
@@ -140,9 +140,9 @@ func (k *Backend) claimed(o *op, err error, now time.Time) {
 		switch {
 		case !o.Uncertain:
 			t.status.NoEffect()
-			k.taken(t, now)
+			be.taken(t, now)
 		case t.State() == lock.Waiting: // another copy of the request may have taken the key
-			k.acquire(t, acquireAsk) // which recognises its own value
+			be.acquire(t, acquireAsk) // which recognises its own value
 		}
 		return
 	}
@@ -150,11 +150,11 @@ func (k *Backend) claimed(o *op, err error, now time.Time) {
 		o.Uncertain = true
 		t.status.MayHaveSet()
 	}
-	k.acquireFailed(o, err)
+	be.acquireFailed(o, err)
 }
 
 // acquired handles the answer of acquire.lua.
-func (k *Backend) acquired(o *op, s *shard, err error, now time.Time) {
+func (be *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 	t, ln := o.ticket, o.ticket.line
 	var r protocol.AcquireReply
 	if err == nil {
@@ -172,7 +172,7 @@ func (k *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 		if o.joins() && o.Uncertain {
 			t.status.MayHaveJoined()
 		}
-		k.acquireFailed(o, err)
+		be.acquireFailed(o, err)
 		return
 	}
 	s.proven = s.proven || !o.follow
@@ -183,35 +183,35 @@ func (k *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 		return
 	}
 	s.observe(o.Sent, now, r.Server)
-	k.grantedInTurn(t.Key, r)
+	be.grantedInTurn(t.Key, r)
 	if t.hasLost(o, r) {
 		t.Lose(errs.ErrTakenAway)
 		if !r.Held {
-			k.dequeue(t)
+			be.dequeue(t)
 		} else if !t.HasChosenValue() { // the request has taken the free key, for nobody
-			k.discard(k.orphanOf(t))
+			be.discard(be.orphanOf(t))
 		}
 		return
 	}
-	if r.Held && r.Absent && k.grantedAnew(t, r.Token) {
+	if r.Held && r.Absent && be.grantedAnew(t, r.Token) {
 		return
 	}
 	if r.Held {
 		t.status.MayHaveSet()
 		if t.isStealing() {
-			k.notifier.TookAway(t.stealNotice(), 0)
+			be.notifier.TookAway(t.stealNotice(), 0)
 		}
 		if r.Remaining < 0 {
 			r.Remaining = t.TTL // the key's TTL was removed: assume the requested one
 		}
 		stood := t.status.Joined()
-		if k.replicated(o) {
-			k.granted(t, r.Token, o.Sent.Add(r.Remaining-clock.Drift(r.Remaining)), now)
+		if be.replicated(o) {
+			be.granted(t, r.Token, o.Sent.Add(r.Remaining-clock.Drift(r.Remaining)), now)
 			t.grantedAt(o.Sent, r.Server)
 		}
 		if stood {
-			k.checkOtherWaiters(o, r.Absent)
-			k.checkSharers(ln, t)
+			be.checkOtherWaiters(o, r.Absent)
+			be.checkSharers(ln, t)
 		}
 		return
 	}
@@ -225,44 +225,44 @@ func (k *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 	if !o.joins() {
 		t.status.NoEffect()
 		if r.Unfinished() {
-			k.confirm(t)
+			be.confirm(t)
 			return
 		}
-		k.taken(t, now)
+		be.taken(t, now)
 		return
 	}
 	stood := t.status.Joined()
 	t.status.MayHaveJoined()
 	if t.State() != lock.Waiting { // granted in the meantime
 		if t.State() != lock.Leaving && (t.HasChosenValue() || t.Detached) {
-			k.dequeue(t)
+			be.dequeue(t)
 		}
 		return
 	}
 	t.score = r.Score
 	t.status.Queued(positionOf(r))
-	k.notifier.Present(t.Lease, now)
+	be.notifier.Present(t.Lease, now)
 	t.ReportQueued(now)
 	t.seenAt(o.Sent, r.Server)
 	ln.FoundTaken(now)
 	switch {
 	case r.Unaware: // waiters that get the lock soon need not know more
-		k.recheckBy(ln, now, shortestRecheck)
+		be.recheckBy(ln, now, shortestRecheck)
 	case !r.Behind:
 		ln.waiting().shortest = r.Shortest
-		k.recheckBy(ln, now, r.Remaining)
+		be.recheckBy(ln, now, r.Remaining)
 		if r.Again > 0 {
-			k.recheckBy(ln, now, r.Again)
+			be.recheckBy(ln, now, r.Again)
 		}
 	}
 	if t.status.InDoubt() || ln.waiting().recheckAt.IsZero() {
-		k.confirm(t)
+		be.confirm(t)
 	}
 	if o.acquire == acquireRecheck {
-		k.confirmHolder(ln, r.Holder)
+		be.confirmHolder(ln, r.Holder)
 	}
 	if stood {
-		k.checkOtherWaiters(o, r.Added)
+		be.checkOtherWaiters(o, r.Added)
 	}
 }
 
@@ -279,52 +279,52 @@ func positionOf(r protocol.AcquireReply) ticketstate.Position {
 // checkOtherWaiters handles the news of whether a waiter had lost its place in the queue. If it had, the other local waiters
 // may have lost theirs. The earliest waiter is the first to lose its place. So if an earlier copy of the request, whose
 // answer is unknown, may have restored the place, the first of the other waiters is checked instead.
-func (k *Backend) checkOtherWaiters(o *op, absent bool) {
+func (be *Backend) checkOtherWaiters(o *op, absent bool) {
 	t, ln := o.ticket, o.ticket.line
 	switch {
-	case o.acquire == acquireRejoin, k.Closed():
+	case o.acquire == acquireRejoin, be.Closed():
 	case absent:
 		if at := ln.slot.at; at != nil {
 			at.events.Suspect() // we may have been skipped because Redis saw no subscriber
 		}
-		k.rejoin(ln)
+		be.rejoin(ln)
 	case t.status.Requeued(): // this says nothing about waiters that have not returned
 		if next := ln.neverLeft(); next != nil {
-			k.confirm(next)
+			be.confirm(next)
 		}
 	case o.repeated:
 		if next := ln.joinedBeside(t); next != nil {
-			k.confirm(next)
+			be.confirm(next)
 		}
 	case o.acquire == acquireRecheck && t.status.JoinRepeated() && o.Sent.Sub(ln.slot.readyAt) < shortestRecheck: // a late copy may have rejoined while nobody listened
 		// A waiter that was seen in the queue since the subscription was made need not be asked again.
 		if next := ln.firstJoined(func(x *ticket) bool { return !x.status.JoinRepeated() }); next != nil && !next.sharesClock(ln.slot) {
-			k.confirm(next)
+			be.confirm(next)
 		}
 	}
 }
 
 // checkSharers confirms the next waiter if it may share the key with t, which has learned by asking that it is a
 // holder. The two were let in together, and the grant message may be lost.
-func (k *Backend) checkSharers(ln *line, t *ticket) {
+func (be *Backend) checkSharers(ln *line, t *ticket) {
 	if next := ln.joinedBeside(t); t.IsShared() && next != nil && next.IsShared() {
-		k.confirm(next)
+		be.confirm(next)
 	}
 }
 
 // confirmHolder confirms the waiter, if there is one here, whose value the key holds: the
 // message that should have told it was lost.
-func (k *Backend) confirmHolder(ln *line, holder string) {
+func (be *Backend) confirmHolder(ln *line, holder string) {
 	for t := ln.first(); t != nil; t = t.next() {
 		if (t.Value == holder || t.isFormat0Value(holder)) && t.mayOwn() {
-			k.confirm(t)
+			be.confirm(t)
 			return
 		}
 	}
 }
 
 // taken handles the news that the key has another holder, for a ticket that has not joined the queue.
-func (k *Backend) taken(t *ticket, now time.Time) {
+func (be *Backend) taken(t *ticket, now time.Time) {
 	ln := t.line
 	ln.FoundTaken(now)
 	switch {
@@ -333,57 +333,57 @@ func (k *Backend) taken(t *ticket, now time.Time) {
 		t.StopStealing()
 		t.Enter()
 	case t.Try:
-		k.refuse(t)
+		be.refuse(t)
 	default:
 		if t.isStealing() { // the holder that it named has gone
 			t.StopStealing()
 		}
 		ln.sendAgain(t)
-		if k.opts.MaxQueue > 0 && ln.Length > k.opts.MaxQueue {
+		if be.opts.MaxQueue > 0 && ln.Length > be.opts.MaxQueue {
 			ln.last().Abandon(errs.ErrQueueFull)
 		}
-		if seen := ln.Seen(); k.polls() {
-			k.polled(ln, seen.Holder, seen.Remaining-now.Sub(seen.At), now)
+		if seen := ln.Seen(); be.polls() {
+			be.polled(ln, seen.Holder, seen.Remaining-now.Sub(seen.At), now)
 		}
 	}
 }
 
 // refuse fails a try that has found its key taken. If that may be due to leftovers, it tries once more after them.
-func (k *Backend) refuse(t *ticket) {
-	amid := k.amidLeftovers[t]
-	delete(k.amidLeftovers, t)
+func (be *Backend) refuse(t *ticket) {
+	amid := be.amidLeftovers[t]
+	delete(be.amidLeftovers, t)
 	if !amid || t.line.Length > 0 { // nobody may pass a waiter
-		k.notifier.Refuse(t.Lease, t.WhyRefused())
+		be.notifier.Refuse(t.Lease, t.WhyRefused())
 		return
 	}
-	k.afterLeftovers(t, func() { k.acquire(t, acquireAsk) })
+	be.afterLeftovers(t, func() { be.acquire(t, acquireAsk) })
 }
 
 // acquireFailed handles an acquire that was refused or is given up.
-func (k *Backend) acquireFailed(o *op, err error) {
+func (be *Backend) acquireFailed(o *op, err error) {
 	t := o.ticket
 	if !o.Uncertain {
 		t.status.NoEffect()
 	}
 	if t.State() == lock.Waiting {
-		t.Abandon(k.explain(o.Failure, err))
+		t.Abandon(be.explain(o.Failure, err))
 	}
 }
 
 // replicated reports whether enough replicas have an acquisition that was just answered. If they were not asked, it
 // asks them. If too few have it, the acquisition fails.
-func (k *Backend) replicated(o *op) bool {
+func (be *Backend) replicated(o *op) bool {
 	t := o.ticket
 	switch {
-	case k.opts.Replicas == 0 || t.State() != lock.Waiting || o.replicas >= k.opts.Replicas:
+	case be.opts.Replicas == 0 || t.State() != lock.Waiting || o.replicas >= be.opts.Replicas:
 		return true
 	case o.replicas == notAsked:
-		k.confirm(t)
+		be.confirm(t)
 	case o.replicas == notAllowed:
 		t.Abandon(errs.Causes(errs.ErrNotAcquired, errNoWait))
 	default:
 		t.Abandon(errs.Causes(errs.ErrNotAcquired, fmt.Errorf("%d of %d replicas confirmed it within %v",
-			o.replicas, k.opts.Replicas, k.opts.ReplicaTimeout)))
+			o.replicas, be.opts.Replicas, be.opts.ReplicaTimeout)))
 	}
 	return false
 }
@@ -414,14 +414,14 @@ const maxReplicaTime = 10 * time.Second
 
 // maySoonBeServed reports whether to wait for servers that are changing roles. Any server that has refused a call from
 // the start counts as one. TryLock has a timer of its own. A group waits for as long as one of its members does.
-func maySoonBeServed(t *lock.Lease, failure protocol.Failure, now time.Time) bool {
-	if t.IsGroup() {
-		return slices.ContainsFunc(t.Members(), func(member *lock.Lease) bool { return maySoonBeServed(member, failure, now) })
+func maySoonBeServed(l *lock.Lease, failure protocol.Failure, now time.Time) bool {
+	if l.IsGroup() {
+		return slices.ContainsFunc(l.Members(), func(member *lock.Lease) bool { return maySoonBeServed(member, failure, now) })
 	}
-	refusedFor := now.Sub(t.Began)
+	refusedFor := now.Sub(l.Began)
 	switch failure {
 	case protocol.Elsewhere, protocol.Changing, protocol.Replica:
-		return t.HasDeadline() || failure != protocol.Replica || refusedFor < maxReplicaTime
+		return l.HasDeadline() || failure != protocol.Replica || refusedFor < maxReplicaTime
 	}
 	return false
 }

@@ -32,7 +32,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	if server.IsRing(client) {
 		return nil, errs.Invalid("client is a %T, a Ring: it loses track of its keys as servers come and go; use a cluster or a quorum", client)
 	}
-	k := &Backend{
+	be := &Backend{
 		Base: &table.Base, table: table, opts: &table.Opts, client: client, idArg: table.ID, topology: new(oneServer),
 		slots: make(map[uint16]*slot), tickets: make(map[uint64]*ticket), named: make(lock.Names), localHandovers: make(map[*lock.Group]bool),
 		leftovers: make(map[string]*leftovers), amidLeftovers: make(map[*ticket]bool),
@@ -41,106 +41,106 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 			Unheard: "keys freed by other programs are noticed when their time to live ends",
 		},
 	}
-	k.sentinelPoll.needed = mayFollowSentinel(client)
-	k.hasUser = server.HasUser(client)
-	k.fleet.sentinel, k.fleet.twoFences = server.OfSentinel(client)
-	k.sentinel.Init(&table.Base, client)
-	if err := k.checkReplicas(); err != nil {
+	be.sentinelPoll.needed = mayFollowSentinel(client)
+	be.hasUser = server.HasUser(client)
+	be.fleet.sentinel, be.fleet.twoFences = server.OfSentinel(client)
+	be.sentinel.Init(&table.Base, client)
+	if err := be.checkReplicas(); err != nil {
 		return nil, err
 	}
-	if k.opts.Guard > 0 {
+	if be.opts.Guard > 0 {
 		return nil, errs.Invalid("restart guard: only for a quorum")
 	}
-	k.InitServerSet(&table.Base, pipeline.Limits{Batch: pipeline.MaxBatch, Blocking: k.opts.Replicas > 0}, 0, table.FailAll)
-	if err := k.findServers(); err != nil {
+	be.InitServerSet(&table.Base, pipeline.Limits{Batch: pipeline.MaxBatch, Blocking: be.opts.Replicas > 0}, 0, table.FailAll)
+	if err := be.findServers(); err != nil {
 		return nil, err
 	}
-	s := k.Servers[0]
-	k.notifier = notify.New(table, k, []notify.Source{
-		{Client: client, RTT: s.RTT(), AllEvents: !k.topology.sharded()},
+	s := be.Servers[0]
+	be.notifier = notify.New(table, be, []notify.Source{
+		{Client: client, RTT: s.RTT(), AllEvents: !be.topology.sharded()},
 	})
-	table.UseBackend(k, k.notifier, lock.Traits{Reserved: protocol.Reserved})
-	return k, nil
+	table.UseBackend(be, be.notifier, lock.Traits{Reserved: protocol.Reserved})
+	return be, nil
 }
 
 // findServers chooses the topology and makes the first shard. It is called without the mutex.
-func (k *Backend) findServers() error {
-	if c, ok := k.client.(server.Cluster); ok {
-		k.topology = &clusterTopology{cluster: c, byNode: make(map[*redis.Client]*shard)}
-		k.newShard(c, nil)
-		if k.opts.Keyspace == lock.KeyspaceRequired {
-			return k.keyspace.RequireOfAll(k.Masters)
+func (be *Backend) findServers() error {
+	if c, ok := be.client.(server.Cluster); ok {
+		be.topology = &clusterTopology{cluster: c, byNode: make(map[*redis.Client]*shard)}
+		be.newShard(c, nil)
+		if be.opts.Keyspace == lock.KeyspaceRequired {
+			return be.keyspace.RequireOfAll(be.Masters)
 		}
 		return nil
 	}
-	k.newShard(k.client, k.client)
-	if k.opts.Keyspace == lock.KeyspaceRequired {
-		return k.keyspace.Require(context.Background(), k.client)
+	be.newShard(be.client, be.client)
+	if be.opts.Keyspace == lock.KeyspaceRequired {
+		return be.keyspace.Require(context.Background(), be.client)
 	}
 	return nil
 }
 
 // Notifier returns the notifier that the backend has given its table. It does not need the mutex.
-func (k *Backend) Notifier() *notify.Notifier { return k.notifier }
+func (be *Backend) Notifier() *notify.Notifier { return be.notifier }
 
 // Masters returns the clients of all servers that take writes. It is called without the mutex.
-func (k *Backend) Masters(ctx context.Context) ([]redis.UniversalClient, error) {
-	return k.topology.servers(ctx, k)
+func (be *Backend) Masters(ctx context.Context) ([]redis.UniversalClient, error) {
+	return be.topology.servers(ctx, be)
 }
 
 // Admit gives a new lease its ticket.
-func (k *Backend) Admit(t *lock.Lease, secret ownvalue.Secret) error {
-	sl := k.slotOf(t.Key)
-	ln := sl.lines[t.Key]
-	if ln != nil && t.FindsFull(&ln.Line, ln.claiming) {
+func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
+	sl := be.slotOf(l.Key)
+	ln := sl.lines[l.Key]
+	if ln != nil && l.FindsFull(&ln.Line, ln.claiming) {
 		return errs.ErrQueueFull
 	}
-	namesake := k.named.Namesake(t)
-	if namesake != nil && namesake.State() != lock.Held && !k.isLeftover(namesake) {
-		return t.RefuseNamesake()
+	namesake := be.named.Namesake(l)
+	if namesake != nil && namesake.State() != lock.Held && !be.isLeftover(namesake) {
+		return l.RefuseNamesake()
 	}
-	ln = k.lineIn(sl, t.Key)
+	ln = be.lineIn(sl, l.Key)
 	switch {
 	case namesake != nil: // see takeName
-	case t.HasChosenValue():
-		k.named.Add(t)
+	case l.HasChosenValue():
+		be.named.Add(l)
 	default:
-		secret.Lingers = t.Options.Linger > 0 && ln.seemsFree(t.Began)
-		t.NewValue(secret)
+		secret.Lingers = l.Options.Linger > 0 && ln.seemsFree(l.Began)
+		l.NewValue(secret)
 	}
-	ln.issue(t)
+	ln.issue(l)
 	return nil
 }
 
 // Lines calls f for every line.
-func (k *Backend) Lines(f func(*lock.Line)) { k.allLines(func(ln *line) { f(&ln.Line) }) }
+func (be *Backend) Lines(f func(*lock.Line)) { be.allLines(func(ln *line) { f(&ln.Line) }) }
 
 // Load returns how many requests are kept. No server is dispensable.
-func (k *Backend) Load(time.Time) (requests, away int) { return k.Requests(), 0 }
+func (be *Backend) Load(time.Time) (requests, away int) { return be.Requests(), 0 }
 
 // TurnAway releases the keys that linger, and fails the callers that wait in a local handover.
-func (k *Backend) TurnAway() {
-	for _, s := range k.lingers.keys {
-		k.releaseLingering(s)
+func (be *Backend) TurnAway() {
+	for _, s := range be.lingers.keys {
+		be.releaseLingering(s)
 	}
-	for c := range k.localHandovers {
-		for _, t := range c.Lease.Members() {
-			if t.State() == lock.Waiting {
-				t.Abandon(errs.ErrClosed)
+	for g := range be.localHandovers {
+		for _, l := range g.Lease.Members() {
+			if l.State() == lock.Waiting {
+				l.Abandon(errs.ErrClosed)
 			}
 		}
 	}
 }
 
 // Stop ends all timers, and leaves further sending to Join.
-func (k *Backend) Stop() {
-	k.StopSending()
-	for key := range k.leftovers {
-		k.endLeftovers(key)
+func (be *Backend) Stop() {
+	be.StopSending()
+	for key := range be.leftovers {
+		be.endLeftovers(key)
 	}
-	k.forgetUnawaited()
-	k.minHolds.stop()
-	k.allLines((*line).stopTimer)
+	be.forgetUnawaited()
+	be.minHolds.stop()
+	be.allLines((*line).stopTimer)
 }
 
 // Unsubscribe closes the shard's subscription. It is called without the mutex.
@@ -154,15 +154,15 @@ func (s *shard) IsDone() bool {
 // Anticipate releases the keys that unanswered acquires may take, because this process may end before the answers come.
 // If they do come, the keys that were taken are released once more.
 func (s *shard) Anticipate() {
-	k := s.backend
+	be := s.backend
 	for _, b := range s.UnderWay() {
 		for _, o := range b.Requests {
 			if t := o.ticket; o.acquires() && t.State() == lock.Leaving && t.status.Acquiring() && !t.HasChosenValue() {
-				x := k.orphan(t.orphanAs(t.alias()))
+				x := be.orphan(t.orphanAs(t.alias()))
 				if o.joins() || t.status.Joined() {
 					x.status.MayHaveJoined()
 				}
-				k.discard(x)
+				be.discard(x)
 			}
 		}
 	}
@@ -170,35 +170,35 @@ func (s *shard) Anticipate() {
 
 // checkReplicas refuses a replica timeout so long that the client would not wait for the answer. It is called without
 // the mutex.
-func (k *Backend) checkReplicas() error {
+func (be *Backend) checkReplicas() error {
 	var read time.Duration
-	switch c := k.client.(type) {
+	switch c := be.client.(type) {
 	case interface{ Options() *redis.Options }:
 		read = c.Options().ReadTimeout
 	case interface{ Options() *redis.ClusterOptions }:
 		read = c.Options().ReadTimeout
 	}
-	if k.opts.Replicas > 0 && read > 0 && k.opts.ReplicaTimeout >= read {
-		return errs.Invalid("replicas: timeout %v is not below the client's ReadTimeout %v", k.opts.ReplicaTimeout, read)
+	if be.opts.Replicas > 0 && read > 0 && be.opts.ReplicaTimeout >= read {
+		return errs.Invalid("replicas: timeout %v is not below the client's ReadTimeout %v", be.opts.ReplicaTimeout, read)
 	}
 	return nil
 }
 
 // forgetUnawaited forgets the tickets whose grants Close does not wait for.
-func (k *Backend) forgetUnawaited() {
-	for _, t := range k.tickets {
+func (be *Backend) forgetUnawaited() {
+	for _, t := range be.tickets {
 		if t.Detached {
-			k.unindex(t)
+			be.unindex(t)
 		}
 		if t.State() == lock.Leaving && t.HasChosenValue() && t.status.Idle() {
-			k.forget(t)
+			be.forget(t)
 		}
 	}
 }
 
 // Check refuses what a polling manager cannot serve. It is called without the mutex.
-func (k *Backend) Check(_ time.Duration, o *lock.LockOptions) error {
-	if k.polls() && o.Share != nil {
+func (be *Backend) Check(_ time.Duration, o *lock.LockOptions) error {
+	if be.polls() && o.Share != nil {
 		return errPollsAlone
 	}
 	return nil

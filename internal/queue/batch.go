@@ -47,11 +47,11 @@ type batch struct {
 type sender struct{ *shard }
 
 // Pack makes the commands of a batch.
-func (a sender) Pack(sent *pipeline.Batch[*op]) {
+func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 	if sent.Packed == nil {
 		sent.Packed = new(batch)
 	}
-	s, b := a.shard, sent.Packed.(*batch)
+	s, b := snd.shard, sent.Packed.(*batch)
 	b.Batch = sent
 	b.Follow = slices.ContainsFunc(b.Requests, func(o *op) bool { return o.follow })
 	b.Cmds, b.args, b.draws = b.fewCmds[:0], make([]any, 0, argsOf(b.Requests)), b.oneDraw[:0]
@@ -136,7 +136,7 @@ func (b *batch) add(args []any) pipeline.Command {
 // After returns the batch that an acquire has to wait for, or nil. Such a batch is under way and has a request for the
 // key that must arrive first. If the acquire overtook it on another connection, a caller that counts on a release would
 // find the key taken, and a join would be refused. No request waits for a batch that has stalled.
-func (a sender) After(o *op, underWay []*pipeline.Batch[*op]) *pipeline.Batch[*op] {
+func (snd sender) After(o *op, underWay []*pipeline.Batch[*op]) *pipeline.Batch[*op] {
 	if !o.acquires() {
 		return nil
 	}

@@ -15,30 +15,30 @@ import (
 // This file has the calls that are about a key rather than a lease. They go outside the batches.
 
 // Break takes a key away from its holder, and hands it on. It is called without the mutex.
-func (k *Backend) Break(ctx context.Context, key string, b notify.Breaking) error {
+func (be *Backend) Break(ctx context.Context, key string, b notify.Breaking) error {
 	var w *notify.BrokenHold
-	err := k.inSlot(ctx, key, func(sl *slot) (err error) {
+	err := be.inSlot(ctx, key, func(sl *slot) (err error) {
 		at := notify.BreakTarget{Fence: sl.fence, Grants: sl.grants, Keeps: true}
-		if k.fleet.twoFences {
+		if be.fleet.twoFences {
 			at.SecondFence = sl.absent
 		}
-		w, err = k.notifier.TakeAway(ctx, key, b, at)
+		w, err = be.notifier.TakeAway(ctx, key, b, at)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	k.Mu.Lock()
+	be.Mu.Lock()
 	left := lock.Orphan{Key: w.Key, Value: w.Value, Share: w.Share}
 	if w.Grace > 0 {
-		k.handOnAfter(k.orphan(left), w.Grace)
-		k.Exit()
+		be.handOnAfter(be.orphan(left), w.Grace)
+		be.Exit()
 		return nil
 	}
 	left.TTL = lock.MaxUnlock
-	x := k.orphan(left)
+	x := be.orphan(left)
 	x.AwaitRelease(time.Now())
-	k.discard(x)
+	be.discard(x)
 	if err := x.ExitAndWait(ctx); w.InMinHold || b.Value != "" { // the release is what the caller has asked for
 		return err
 	}
@@ -47,7 +47,7 @@ func (k *Backend) Break(ctx context.Context, key string, b notify.Breaking) erro
 
 // Broken makes sure that a key which was taken away is handed on, and that its owner value is not used again. lease
 // is the lock that has ended for it, or nil.
-func (k *Backend) Broken(value string, lease *lock.Lease) {
+func (be *Backend) Broken(value string, lease *lock.Lease) {
 	switch t := ticketOf(lease); {
 	case t == nil:
 	case t.State() == lock.Lost:
@@ -55,27 +55,27 @@ func (k *Backend) Broken(value string, lease *lock.Lease) {
 
 		// The notice may be about an earlier grant, since which a recheck has taken the key again.
 		if t.score != 0 && !t.HasChosenValue() {
-			k.discard(k.orphanOf(t))
+			be.discard(be.orphanOf(t))
 		}
 		return
 	default: // nobody works under it, so it needs no grace period
-		k.discard(k.orphan(lock.Orphan{Key: t.Key, Value: protocol.BrokenValue(value), Share: t.Share()}))
+		be.discard(be.orphan(lock.Orphan{Key: t.Key, Value: protocol.BrokenValue(value), Share: t.Share()}))
 		return
 	}
-	for c := range k.localHandovers { // between two holders
-		if c.Lease.Value == value && c.Lease.State() == lock.Held {
-			c.Lease.Lose(errs.ErrBroken)
+	for g := range be.localHandovers { // between two holders
+		if g.Lease.Value == value && g.Lease.State() == lock.Held {
+			g.Lease.Lose(errs.ErrBroken)
 		}
 	}
-	for t := range k.table.AllAwaited {
-		if t.Value == value {
-			t.ForbidReuse()
+	for l := range be.table.AllAwaited {
+		if l.Value == value {
+			l.ForbidReuse()
 		}
 	}
-	for _, s := range k.lingers.keys {
+	for _, s := range be.lingers.keys {
 		if s.value == value {
-			k.forgetLinger(s)
-			k.handOnAfter(k.orphan(lock.Orphan{Key: s.key, Value: protocol.BrokenValue(s.value)}), brokenGrace)
+			be.forgetLinger(s)
+			be.handOnAfter(be.orphan(lock.Orphan{Key: s.key, Value: protocol.BrokenValue(s.value)}), brokenGrace)
 			return
 		}
 	}
@@ -87,19 +87,19 @@ func (t *ticket) stealNotice() protocol.Broken {
 }
 
 // SetLimit sets how many permits the semaphore of a key has. It is called without the mutex.
-func (k *Backend) SetLimit(ctx context.Context, key string, limit int64) error {
-	k.Mu.Lock()
-	if k.Stopping() {
-		k.Mu.Unlock()
+func (be *Backend) SetLimit(ctx context.Context, key string, limit int64) error {
+	be.Mu.Lock()
+	if be.Stopping() {
+		be.Mu.Unlock()
 		return errs.ErrClosed
 	}
 	within, cancel := context.WithTimeout(ctx, pipeline.MaxCallTime)
 	defer cancel()
 	answer := make(chan error, 1)
-	k.Running.Go(func() { // so that Close joins it
-		answer <- k.inSlot(within, key, func(sl *slot) error { return k.sendLimit(within, sl, key, limit) })
+	be.Running.Go(func() { // so that Close joins it
+		answer <- be.inSlot(within, key, func(sl *slot) error { return be.sendLimit(within, sl, key, limit) })
 	})
-	k.Mu.Unlock()
+	be.Mu.Unlock()
 	select {
 	case err := <-answer:
 		if err == nil || within.Err() == nil {
@@ -114,10 +114,10 @@ func (k *Backend) SetLimit(ctx context.Context, key string, limit int64) error {
 }
 
 // sendLimit calls limit.lua until it is done, or ctx ends. It is called without the mutex.
-func (k *Backend) sendLimit(ctx context.Context, sl *slot, key string, limit int64) error {
+func (be *Backend) sendLimit(ctx context.Context, sl *slot, key string, limit int64) error {
 	ask := protocol.SetLimit{Lock: key, Keys: protocol.NewKeyArgs(key, key, sl.fence, sl.absent).All(), Limit: limit, Grants: sl.grants}
 	for {
-		v, err := k.requestWithin(ctx, sl, ask.Append(nil, new(protocol.Loaded)))
+		v, err := be.requestWithin(ctx, sl, ask.Append(nil, new(protocol.Loaded)))
 		if ctx.Err() == nil && (protocol.IsTimeout(err) || errors.Is(err, errs.ErrNoAnswer)) {
 			continue // another connection may answer
 		}
@@ -132,25 +132,25 @@ func (k *Backend) sendLimit(ctx context.Context, sl *slot, key string, limit int
 
 // requestWithin sends a command that is safe to run twice, and again while a slot moves or a connection fails. Nothing is
 // sent once ctx has ended or Close was called. It is called without the mutex.
-func (k *Backend) requestWithin(ctx context.Context, sl *slot, args []any) (any, error) {
-	return pipeline.Call(ctx, pipeline.Policy{Resend: k.clientFor(sl), WaitOut: pipeline.MaxCallTime}, func(ctx context.Context) (any, error) {
+func (be *Backend) requestWithin(ctx context.Context, sl *slot, args []any) (any, error) {
+	return pipeline.Call(ctx, pipeline.Policy{Resend: be.clientFor(sl), WaitOut: pipeline.MaxCallTime}, func(ctx context.Context) (any, error) {
 		switch {
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
-		case k.Quit.Err() != nil:
+		case be.Quit.Err() != nil:
 			return nil, errs.ErrClosed
 		}
-		return k.request(sl, pipeline.MaxAnswerTime, args)
+		return be.request(sl, pipeline.MaxAnswerTime, args)
 	})
 }
 
 // inSlot calls f with the slot of a key, and once more if that turns out to be another. It is called without the mutex,
 // and so is f.
-func (k *Backend) inSlot(ctx context.Context, key string, f func(*slot) error) error {
+func (be *Backend) inSlot(ctx context.Context, key string, f func(*slot) error) error {
 	slotOf := func() *slot {
-		k.Mu.Lock()
-		defer k.Mu.Unlock()
-		return k.slotOf(key)
+		be.Mu.Lock()
+		defer be.Mu.Unlock()
+		return be.slotOf(key)
 	}
 	first := slotOf()
 	err := f(first)
@@ -158,9 +158,9 @@ func (k *Backend) inSlot(ctx context.Context, key string, f func(*slot) error) e
 		return err
 	}
 	found := make(chan struct{})
-	k.Mu.Lock()
-	k.findShards(func() { close(found) })
-	k.Exit()
+	be.Mu.Lock()
+	be.findShards(func() { close(found) })
+	be.Exit()
 	select {
 	case <-found:
 	case <-ctx.Done():
@@ -168,5 +168,5 @@ func (k *Backend) inSlot(ctx context.Context, key string, f func(*slot) error) e
 	if sl := slotOf(); sl != first {
 		return f(sl)
 	}
-	return k.explain(protocol.Final, err)
+	return be.explain(protocol.Final, err)
 }

@@ -14,36 +14,36 @@ import (
 // This file removes what Redis may have of a lease that ends, or of one that is gone already: an orphan.
 
 // cleanUp removes what Redis may have of a leaving lock, unless a request under way has to be answered first.
-func (k *Backend) cleanUp(t *ticket) {
+func (be *Backend) cleanUp(t *ticket) {
 	if t.IsMember() {
-		k.forget(t) // Redis knows only the group's lease
+		be.forget(t) // Redis knows only the group's lease
 		return
 	}
 	if t.IsConverting() || t.IsAsking() {
 		return
 	}
 	if t.status.Idle() && !t.written && t.Token == 0 {
-		k.forget(t) // if a request is written after all, it is undone like any that comes late
+		be.forget(t) // if a request is written after all, it is undone like any that comes late
 		return
 	}
 	switch t.status.CleanUp(t.HasChosenValue()) {
 	case ticketstate.Release:
-		how := k.releaseModeOf(t)
-		k.submit(&op{kind: opRelease, ticket: t, release: how, yields: how == releaseLinger, Attempt: server.Attempt{Since: t.ReleaseSince()}})
+		how := be.releaseModeOf(t)
+		be.submit(&op{kind: opRelease, ticket: t, release: how, yields: how == releaseLinger, Attempt: server.Attempt{Since: t.ReleaseSince()}})
 	case ticketstate.Forget:
-		k.forget(t)
+		be.forget(t)
 	}
 }
 
 // releaseModeOf chooses how to release a ticket at first. See op.fallBack for what may follow.
-func (k *Backend) releaseModeOf(t *ticket) releaseMode {
+func (be *Backend) releaseModeOf(t *ticket) releaseMode {
 	switch {
 	case t.IsInMinHold():
 		return releaseMinHold
 	case !t.neverQueued() || t.openLine() != nil:
 		return releaseScript
-	case t.mayLinger() && k.lingers.lent[t] == nil && errors.Is(t.Reason(), errs.ErrReleased) &&
-		k.shardOf(t.line.slot).RTT().Takes() < t.Options.LingerFor():
+	case t.mayLinger() && be.lingers.lent[t] == nil && errors.Is(t.Reason(), errs.ErrReleased) &&
+		be.shardOf(t.line.slot).RTT().Takes() < t.Options.LingerFor():
 		return releaseLinger
 	}
 	return releaseFree
@@ -55,50 +55,50 @@ func (t *ticket) neverQueued() bool {
 }
 
 // forget ends a leaving lease: nothing in Redis names it any more, or nothing can be done about it.
-func (k *Backend) forget(t *ticket) {
+func (be *Backend) forget(t *ticket) {
 	next := t.status.Forgotten()
-	k.unindex(t)
+	be.unindex(t)
 	t.Forget()
 	if next == ticketstate.Release {
-		k.undoLate(t)
+		be.undoLate(t)
 	}
-	k.removeLeftover(t)
+	be.removeLeftover(t)
 }
 
 // unindex unregisters the ticket, so that messages that name it no longer find it.
-func (k *Backend) unindex(t *ticket) {
-	delete(k.lingers.lent, t)
-	if k.tickets[t.Seq] == t {
-		delete(k.tickets, t.Seq)
+func (be *Backend) unindex(t *ticket) {
+	delete(be.lingers.lent, t)
+	if be.tickets[t.Seq] == t {
+		delete(be.tickets, t.Seq)
 	}
-	k.named.Remove(t.Lease)
+	be.named.Remove(t.Lease)
 }
 
 // undoLate removes what a late acquire has left of a lock that is gone or lost. A loss is reported a little early, and
 // the lock is still promised to its caller until its time is over.
-func (k *Backend) undoLate(t *ticket) {
+func (be *Backend) undoLate(t *ticket) {
 	if t.Detached { // the key may be in use by another process
-		k.dequeue(t)
+		be.dequeue(t)
 		return
 	}
-	t.AfterPromise(func() { k.discard(k.orphanOf(t)) })
+	t.AfterPromise(func() { be.discard(be.orphanOf(t)) })
 }
 
 // noteWritten is called for an acquire whose batch has ended, or has stalled after it was written. If the ticket was
 // forgotten as unwritten, and the outcome of this attempt is unknown, nothing else may ever undo it.
-func (k *Backend) noteWritten(t *ticket, unknown bool) {
+func (be *Backend) noteWritten(t *ticket, unknown bool) {
 	if !t.written && unknown && t.State() == lock.Gone {
-		k.undoLate(t)
+		be.undoLate(t)
 	}
 	t.written = true
 }
 
 // undoOutdated releases what a finished acquire may have left under a former value. It reports whether the acquire was
 // sent with one.
-func (k *Backend) undoOutdated(o *op) bool {
+func (be *Backend) undoOutdated(o *op) bool {
 	outdated := o.ticket.WasConverted() && o.as.value != o.ticket.Value
 	if outdated {
-		k.discard(k.queuedOrphan(o.ticket.orphanAs(o.as)))
+		be.discard(be.queuedOrphan(o.ticket.orphanAs(o.as)))
 	}
 	return outdated
 }
@@ -106,26 +106,26 @@ func (k *Backend) undoOutdated(o *op) bool {
 // dequeue takes a granted lock out of the queue again. A request that crossed the grant found the lock's value in the
 // key, could not tell whose it was because others may use the same value, and joined the queue again. Left there, the
 // lock would be granted the key once more, long after it has ended.
-func (k *Backend) dequeue(t *ticket) {
+func (be *Backend) dequeue(t *ticket) {
 	x := t.orphanAs(t.alias())
 	x.Chosen, x.Token = true, t.Token // which leaves the key alone
-	k.discard(k.queuedOrphan(x))
+	be.discard(be.queuedOrphan(x))
 }
 
 // orphan returns a ticket for cleaning up after a lock that is gone or never existed.
-func (k *Backend) orphan(o lock.Orphan) *ticket {
-	return newLine(o.Key, k.slotOf(o.Key)).issue(k.table.NewOrphan(o))
+func (be *Backend) orphan(o lock.Orphan) *ticket {
+	return newLine(o.Key, be.slotOf(o.Key)).issue(be.table.NewOrphan(o))
 }
 
 // queuedOrphan is like orphan, for a lock that may also stand in the queue.
-func (k *Backend) queuedOrphan(o lock.Orphan) *ticket {
-	x := k.orphan(o)
+func (be *Backend) queuedOrphan(o lock.Orphan) *ticket {
+	x := be.orphan(o)
 	x.status.MayHaveJoined()
 	return x
 }
 
 // orphanOf returns an orphan that stands for t and its place in the queue.
-func (k *Backend) orphanOf(t *ticket) *ticket { return k.queuedOrphan(t.orphanAs(t.alias())) }
+func (be *Backend) orphanOf(t *ticket) *ticket { return be.queuedOrphan(t.orphanAs(t.alias())) }
 
 // orphanAs describes what is left of the ticket under an alias that it has or once had.
 func (t *ticket) orphanAs(as alias) lock.Orphan {
@@ -147,52 +147,52 @@ type leftovers struct {
 }
 
 // discard releases what an orphan stands for.
-func (k *Backend) discard(x *ticket) {
-	k.addLeftover(x)
-	k.submit(&op{kind: opRelease, ticket: x})
+func (be *Backend) discard(x *ticket) {
+	be.addLeftover(x)
+	be.submit(&op{kind: opRelease, ticket: x})
 }
 
 // addLeftover records that no call waits for the clean-up of a ticket.
-func (k *Backend) addLeftover(t *ticket) {
+func (be *Backend) addLeftover(t *ticket) {
 	if t.State() == lock.Gone {
 		return
 	}
-	left := k.leftovers[t.Key]
+	left := be.leftovers[t.Key]
 	if left == nil {
 		left = &leftovers{tickets: make(map[*ticket]bool)}
-		k.leftovers[t.Key] = left
+		be.leftovers[t.Key] = left
 	}
 	left.tickets[t] = true
 }
 
 // removeLeftover records that a ticket is no leftover, or not any more.
-func (k *Backend) removeLeftover(t *ticket) {
-	left := k.leftovers[t.Key]
+func (be *Backend) removeLeftover(t *ticket) {
+	left := be.leftovers[t.Key]
 	if left == nil {
 		return
 	}
 	if delete(left.tickets, t); len(left.tickets) == 0 {
-		k.endLeftovers(t.Key)
+		be.endLeftovers(t.Key)
 	}
 }
 
 // endLeftovers lets those go on that wait for the leftovers of a key.
-func (k *Backend) endLeftovers(key string) {
-	waiting := &k.leftovers[key].waiting
-	delete(k.leftovers, key)
+func (be *Backend) endLeftovers(key string) {
+	waiting := &be.leftovers[key].waiting
+	delete(be.leftovers, key)
 	for waiting.Len() > 0 {
 		waiting.Front().Value.(func())()
 	}
 }
 
 // afterLeftovers calls next once the leftovers of a waiting ticket's key are gone, if the ticket still waits then.
-func (k *Backend) afterLeftovers(t *ticket, next func()) {
-	left := k.leftovers[t.Key]
+func (be *Backend) afterLeftovers(t *ticket, next func()) {
+	left := be.leftovers[t.Key]
 	if left == nil {
 		next()
 		return
 	}
-	resume := k.holdBack(t)
+	resume := be.holdBack(t)
 	var timer *time.Timer
 	var entry *list.Element
 	goOn := func() {
@@ -204,31 +204,31 @@ func (k *Backend) afterLeftovers(t *ticket, next func()) {
 		left.waiting.Remove(entry)
 		resume(next)
 	}
-	timer = k.Mu.After(min(maxLeftoverWait, t.TTL/2), goOn)
+	timer = be.Mu.After(min(maxLeftoverWait, t.TTL/2), goOn)
 	entry = left.waiting.PushBack(goOn)
 }
 
 // holdBack keeps later callers behind a ticket that has to wait for something before it can send an acquire. resume
 // ends that, and calls next if the ticket still waits.
-func (k *Backend) holdBack(t *ticket) (resume func(next func())) {
+func (be *Backend) holdBack(t *ticket) (resume func(next func())) {
 	t.countAcquire(1)
 	return func(next func()) {
 		t.countAcquire(-1)
 		switch {
 		case t.State() != lock.Waiting:
-		case k.Stopping():
+		case be.Stopping():
 			t.Abandon(errs.ErrClosed)
 		default:
 			next()
 		}
 		now := time.Now()
-		k.sendUnsent(t.line, now)
-		k.dropIfIdle(t.line, now)
+		be.sendUnsent(t.line, now)
+		be.dropIfIdle(t.line, now)
 	}
 }
 
 // isLeftover reports whether a lease is only being cleaned up, and no call waits for that.
-func (k *Backend) isLeftover(t *lock.Lease) bool {
-	left := k.leftovers[t.Key]
-	return left != nil && left.tickets[ticketOf(t)]
+func (be *Backend) isLeftover(l *lock.Lease) bool {
+	left := be.leftovers[l.Key]
+	return left != nil && left.tickets[ticketOf(l)]
 }

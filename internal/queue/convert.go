@@ -14,7 +14,7 @@ import (
 // Invariant: a former value is released after each acquire that may have run later than the conversion.
 
 // Convert asks Redis to change the mode of a lease.
-func (k *Backend) Convert(c *lock.Conversion) {
+func (be *Backend) Convert(c *lock.Conversion) {
 	t, to := ticketOf(c.Lease), c.To
 	ask := protocol.Convert{
 		Keys: t.line.scriptKeys(), Value: t.Value, Kind: t.KindText(), To: c.Value, Grants: t.line.slot.grants, TTL: c.Renews,
@@ -24,32 +24,32 @@ func (k *Backend) Convert(c *lock.Conversion) {
 	}
 	// No other request can renew the lease meanwhile, so an attempt is soon given up. The estimate of the round trip
 	// takes a while to rise, so the time that the last conversion needed counts as well.
-	s := k.shardOf(t.line.slot)
-	k.askUntil(s, max(4*s.RTT().Takes(), min(2*s.converting, t.TTL/4), t.TTL/16), func(patience time.Duration) (any, error) {
-		return k.request(t.line.slot, patience, ask.Append(nil, new(protocol.Loaded)))
+	s := be.shardOf(t.line.slot)
+	be.askUntil(s, max(4*s.RTT().Takes(), min(2*s.converting, t.TTL/4), t.TTL/16), func(patience time.Duration) (any, error) {
+		return be.request(t.line.slot, patience, ask.Append(nil, new(protocol.Loaded)))
 	}, func(sent time.Time, v any, err error) bool {
 		ask.Again = ask.Again || !protocol.IsAnswer(err) || protocol.Classify(err) == protocol.Unanswered
 		if err == nil {
 			s.converting = time.Since(sent)
 		}
-		return k.converted(c, sent, v, err)
+		return be.converted(c, sent, v, err)
 	})
 }
 
 // converted handles the answer to a conversion. It reports whether to ask again.
-func (k *Backend) converted(c *lock.Conversion, sent time.Time, v any, err error) bool {
+func (be *Backend) converted(c *lock.Conversion, sent time.Time, v any, err error) bool {
 	t, now := ticketOf(c.Lease), time.Now()
 	var r protocol.ConvertReply
 	if err == nil {
 		r, err = protocol.DecodeConvert(v)
-	} else if f := protocol.Classify(err); f != protocol.Final && !k.Closed() && now.Before(t.ValidUntil) {
+	} else if f := protocol.Classify(err); f != protocol.Final && !be.Closed() && now.Before(t.ValidUntil) {
 		return true
 	}
 	switch {
 	case err != nil:
 	case r.Done, r.Renamed:
 		if t.status.Joined() || t.status.Repeated() { // an acquire may have run after the conversion, and been answered first
-			k.discard(k.orphanOf(t))
+			be.discard(be.orphanOf(t))
 		}
 		if t.valueArg != protocol.BrokenValue(c.Value) { // the notice may have overtaken this answer
 			t.valueArg = c.Value
@@ -67,7 +67,7 @@ func (k *Backend) converted(c *lock.Conversion, sent time.Time, v any, err error
 	}
 	c.End(r.Token, err, now)
 	if t.State() == lock.Leaving {
-		k.cleanUp(t) // which has waited for this
+		be.cleanUp(t) // which has waited for this
 	}
 	return false
 }

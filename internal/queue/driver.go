@@ -17,34 +17,34 @@ import (
 
 // Enter begins to acquire the key.
 func (t *ticket) Enter() {
-	k := t.backend()
-	if t.Try && k.leftovers[t.Key] != nil && t.Resumes() == "" {
-		k.amidLeftovers[t] = true
+	be := t.backend()
+	if t.Try && be.leftovers[t.Key] != nil && t.Resumes() == "" {
+		be.amidLeftovers[t] = true
 	}
 	switch {
-	case t.HasChosenValue() && k.named.Find(t.Key, t.Value) != t.Lease:
-		k.awaitName(t)
-	case k.takeLingering(t):
+	case t.HasChosenValue() && be.named.Find(t.Key, t.Value) != t.Lease:
+		be.awaitName(t)
+	case be.takeLingering(t):
 	case t.isStealing():
-		k.steal(t)
-	case k.polls():
-		k.enterPolling(t)
+		be.steal(t)
+	case be.polls():
+		be.enterPolling(t)
 	case t.Try && t.line.seemsFree(t.Began) && t.Resumes() == "":
-		k.claim(t)
+		be.claim(t)
 	case t.Try:
-		k.acquire(t, acquireAsk)
+		be.acquire(t, acquireAsk)
 	default:
 		t.line.sendAgain(t)
-		k.sendUnsent(t.line, t.Began)
+		be.sendUnsent(t.line, t.Began)
 	}
 }
 
 // awaitName holds back a ticket whose chosen value is that of a leftover, or of a lock that may have lost the key unawares.
-func (k *Backend) awaitName(t *ticket) {
-	next := func() { k.afterLeftovers(t, func() { k.takeName(t) }) }
-	if other := k.named.Namesake(t.Lease); other != nil && other.State() == lock.Held {
-		resume := k.holdBack(t)
-		k.notifier.Check(other, &notify.CheckWaiter{Ctx: t.Ctx(), Done: func(err error) {
+func (be *Backend) awaitName(t *ticket) {
+	next := func() { be.afterLeftovers(t, func() { be.takeName(t) }) }
+	if other := be.named.Namesake(t.Lease); other != nil && other.State() == lock.Held {
+		resume := be.holdBack(t)
+		be.notifier.Check(other, &notify.CheckWaiter{Ctx: t.Ctx(), Done: func(err error) {
 			if err != nil {
 				next = func() { t.Abandon(err) }
 			}
@@ -56,31 +56,31 @@ func (k *Backend) awaitName(t *ticket) {
 }
 
 // takeName lets a ticket with a chosen value go on, unless that is still in use.
-func (k *Backend) takeName(t *ticket) {
-	if k.named.Namesake(t.Lease) != nil {
+func (be *Backend) takeName(t *ticket) {
+	if be.named.Namesake(t.Lease) != nil {
 		t.Abandon(t.RefuseNamesake())
 		return
 	}
-	k.named.Add(t.Lease)
+	be.named.Add(t.Lease)
 	t.Enter()
 }
 
 // enterPolling begins to acquire the key.
-func (k *Backend) enterPolling(t *ticket) {
+func (be *Backend) enterPolling(t *ticket) {
 	switch ln := t.line; {
 	case t.Try && ln.Length > 0 && t.Resumes() == "":
-		k.notifier.Refuse(t.Lease, errs.ErrNotAcquired)
+		be.notifier.Refuse(t.Lease, errs.ErrNotAcquired)
 	case t.Try:
-		k.acquire(t, acquireAsk)
+		be.acquire(t, acquireAsk)
 	case ln.Length == 1:
 		ln.sendAgain(t)
-		k.pollNow(ln)
+		be.pollNow(ln)
 	default:
 		ln.sendAgain(t)
 		if ln.waitState != nil && ln.waitState.queued {
 			t.ReportQueued(t.Began)
 		}
-		k.sendUnsent(ln, t.Began)
+		be.sendUnsent(ln, t.Began)
 	}
 }
 
@@ -101,23 +101,23 @@ func (t *ticket) Extend(ttl time.Duration, answer chan error) {
 
 // Lost leaves the key alone from now on: it is another's, or about to expire.
 func (t *ticket) Lost() {
-	k := t.backend()
+	be := t.backend()
 	t.status.Lost()
 	// A late grant message must not be mistaken for one that nobody waits for.
-	t.AfterPromise(func() { k.unindex(t) })
+	t.AfterPromise(func() { be.unindex(t) })
 	t.LeaveLocalHandover()
-	k.releaseIfLost(t)
+	be.releaseIfLost(t)
 }
 
 // Release gives the key back, or leaves the queue, unless the key lingers.
 func (t *ticket) Release(was lock.State) {
-	k := t.backend()
+	be := t.backend()
 	if was == lock.Held {
-		if k.keepLingering(t) {
+		if be.keepLingering(t) {
 			return
 		}
 		if t.score != 0 {
-			k.notifier.HadItsTurn(t.Lease)
+			be.notifier.HadItsTurn(t.Lease)
 		}
 		if t.line.holdTime > 0 && t.Group == nil {
 			t.line.recordHold(time.Since(t.HeldSince()))
@@ -126,9 +126,9 @@ func (t *ticket) Release(was lock.State) {
 	if was != lock.Waiting {
 		t.status.HoldEnded()
 	}
-	k.cleanUp(t)
+	be.cleanUp(t)
 	if was != lock.Held {
-		k.addLeftover(t)
+		be.addLeftover(t)
 	}
 }
 
@@ -150,8 +150,8 @@ func (t *ticket) Overdue(within time.Duration) error {
 }
 
 // Handle returns the text with which another process can resume the lease.
-func (k *Backend) Handle(t *lock.Lease) string {
-	return protocol.Handle{Prefix: k.opts.Prefix, Name: strings.TrimPrefix(t.Key, k.opts.Prefix), Value: t.Value}.String()
+func (be *Backend) Handle(l *lock.Lease) string {
+	return protocol.Handle{Prefix: be.opts.Prefix, Name: strings.TrimPrefix(l.Key, be.opts.Prefix), Value: l.Value}.String()
 }
 
 // Detached forgets a lease whose key is left as it is.
@@ -159,28 +159,28 @@ func (k *Backend) Handle(t *lock.Lease) string {
 // Invariant: nothing of this manager removes the owner value of a lock that was detached, as
 // another process may count on it. It only takes the lock out of the queue, where a late
 // request may have put it, and undoes a later grant: see grantedAnew.
-func (k *Backend) Detached(lease *lock.Lease) {
+func (be *Backend) Detached(lease *lock.Lease) {
 	t := ticketOf(lease)
 	if t.status.Joined() {
-		k.dequeue(t)
+		be.dequeue(t)
 	}
-	wasGranted := k.tickets[t.Seq] == t
-	k.unindex(t)
-	if wasGranted && !k.Closed() {
+	wasGranted := be.tickets[t.Seq] == t
+	be.unindex(t)
+	if wasGranted && !be.Closed() {
 		// The grant may arrive again, and must not be mistaken for one that nobody waits for.
-		k.tickets[t.Seq] = t
-		k.Mu.After(time.Until(t.ValidUntil), func() { k.unindex(t) })
+		be.tickets[t.Seq] = t
+		be.Mu.After(time.Until(t.ValidUntil), func() { be.unindex(t) })
 	}
 }
 
 // steal starts an acquisition that takes the key from another holder. It finds that holder's owner value, and resumes
 // its lock. One script replaces the value and tells the holder, so nobody else can get the key in between.
-func (k *Backend) steal(t *ticket) {
-	ctx, id, resume := t.Ctx(), t.Steals(), k.holdBack(t)
-	k.Running.Go(func() { // so that Close joins it
-		value, share, err := k.notifier.FindHolder(ctx, t.Key, id)
-		k.Mu.Lock()
-		defer k.Exit()
+func (be *Backend) steal(t *ticket) {
+	ctx, id, resume := t.Ctx(), t.Steals(), be.holdBack(t)
+	be.Running.Go(func() { // so that Close joins it
+		value, share, err := be.notifier.FindHolder(ctx, t.Key, id)
+		be.Mu.Lock()
+		defer be.Exit()
 		resume(func() {
 			switch {
 			case errors.Is(err, errs.ErrNotHeld), ownvalue.IsRest(value):
@@ -192,7 +192,7 @@ func (k *Backend) steal(t *ticket) {
 				t.Abandon(errs.Invalid("WithSteal: the holder shares the key with others"))
 			default:
 				t.StealFrom(value)
-				k.acquire(t, acquireAsk)
+				be.acquire(t, acquireAsk)
 			}
 		})
 	})

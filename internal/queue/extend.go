@@ -37,8 +37,8 @@ func (*extensions) tryAgain(_ *Backend, o *op, _ error, now time.Time) bool {
 		(o.answer == nil || o.Attempts < server.MaxAttempts || o.Failure.Refused()) && o.IsNeeded()
 }
 
-func (*extensions) complete(k *Backend, o *op, _ *shard, err error, now time.Time) {
-	k.extended(o, err, now)
+func (*extensions) complete(be *Backend, o *op, _ *shard, err error, now time.Time) {
+	be.extended(o, err, now)
 }
 
 // doubtLoss turns "not the holder" into a refusal for the moment, if the extension may have followed an ASK. It names a
@@ -54,7 +54,7 @@ func (s *shard) doubtLoss(b *batch, o *op, err error) error {
 }
 
 // extended handles the answer of extend.lua.
-func (k *Backend) extended(o *op, err error, now time.Time) {
+func (be *Backend) extended(o *op, err error, now time.Time) {
 	if !o.Hedge.Decides(err != nil) {
 		return // another copy has been answered, or may still be answered
 	}
@@ -84,9 +84,9 @@ func (*raises) complete(_ *Backend, o *op, _ *shard, _ error, _ time.Time) {
 
 // repairFence raises a fence that a claim has created and that may not be drawn from again soon. The fence has no TTL
 // until it is raised.
-func (k *Backend) repairFence(sl *slot) {
+func (be *Backend) repairFence(sl *slot) {
 	if !sl.repairing {
 		sl.repairing = true
-		k.submit(&op{kind: opRaise, about: sl})
+		be.submit(&op{kind: opRaise, about: sl})
 	}
 }

@@ -31,8 +31,8 @@ type fleet struct {
 const maxFleetPause = time.Minute
 
 // lookForOtherKind asks, if that is due, whether the other kind uses the key of a lock that has just been granted.
-func (k *Backend) lookForOtherKind(t *ticket, now time.Time) {
-	f := &k.fleet
+func (be *Backend) lookForOtherKind(t *ticket, now time.Time) {
+	f := &be.fleet
 	if !f.sentinel || now.Before(f.notBefore) {
 		return
 	}
@@ -47,7 +47,7 @@ func (k *Backend) lookForOtherKind(t *ticket, now time.Time) {
 			token, err := strconv.ParseInt(text, 10, 64)
 			return err == nil && token > recent
 		}
-	case known && before != k.ID:
+	case known && before != be.ID:
 		call, found = inspect.Script("probe.lua", []any{t.line.slot.probe}, protocol.GrantChannel+before, "numsub"), func(reply any) bool {
 			subscribers, _, err := protocol.DecodeProbe(reply)
 			return err == nil && subscribers > 0
@@ -59,9 +59,9 @@ func (k *Backend) lookForOtherKind(t *ticket, now time.Time) {
 	f.notBefore = now.Add(f.pause)
 	call.Done = func(reply any, err error) {
 		if err == nil && found(reply) {
-			k.AlertLater(slog.LevelError, "", "managers use both of go-redis's clients for Sentinel, so waiters lose their turns, and with earlier "+
+			be.AlertLater(slog.LevelError, "", "managers use both of go-redis's clients for Sentinel, so waiters lose their turns, and with earlier "+
 				"releases tokens can fall: use NewFailoverClient in all programs, or NewUniversalClient without RouteByLatency and RouteRandomly")
 		}
 	}
-	k.notifier.Inspector.Runners()[0].Send(call)
+	be.notifier.Inspector.Runners()[0].Send(call)
 }

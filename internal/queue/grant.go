@@ -34,54 +34,54 @@ const (
 
 // onGrant handles the news that Redis has made a local waiter the holder. The grant is given back if nobody waits for
 // it, believed if it shows how long the lease lasts, and otherwise confirmed.
-func (k *Backend) onGrant(g protocol.Grant, from source, now time.Time) {
-	t := k.tickets[g.Seq]
+func (be *Backend) onGrant(g protocol.Grant, from source, now time.Time) {
+	t := be.tickets[g.Seq]
 	misread := t != nil && from.by == byMessage && t.isFormat0Value(g.Value)
 	if t == nil || t.Key != g.Key || t.Value != g.Value && !misread {
-		k.giveBack(g)
+		be.giveBack(g)
 		return
 	}
 	sl := t.line.slot
 	if from.by == byMessage && now.Sub(sl.health.at) >= probeAfter {
-		k.probe(sl)
+		be.probe(sl)
 	}
-	if from.by != byAcquire && (k.grantedAnew(t, g.Token) || k.hasCrossed(t, g.Server)) {
+	if from.by != byAcquire && (be.grantedAnew(t, g.Token) || be.hasCrossed(t, g.Server)) {
 		return
 	}
-	k.heardGrant(t)
+	be.heardGrant(t)
 	switch {
-	case from.by == byAcquire, from.by == byLateRelease, misread, k.opts.Replicas > 0, !t.sharesClock(sl):
-		k.confirm(t)
+	case from.by == byAcquire, from.by == byLateRelease, misread, be.opts.Replicas > 0, !t.sharesClock(sl):
+		be.confirm(t)
 	case from.by == byRelease:
-		k.granted(t, g.Token, from.sent.Add(t.TTL-clock.Drift(t.TTL)), now)
+		be.granted(t, g.Token, from.sent.Add(t.TTL-clock.Drift(t.TTL)), now)
 		t.grantedAt(from.sent, g.Server)
 	case t.State() != lock.Waiting: // known, or gone again, or about to be given back
 	case !sl.health.heard:
-		k.confirm(t)
+		be.confirm(t)
 	default:
-		k.dateGrant(t, g, &from.shard.Clock, now)
+		be.dateGrant(t, g, &from.shard.Clock, now)
 	}
 }
 
 // dateGrant makes a waiter the holder by a message. The lease began when that was sent, which may be long ago if this
 // process slept. Where the clocks cannot tell, it asks.
-func (k *Backend) dateGrant(t *ticket, g protocol.Grant, c *clock.Server, now time.Time) {
+func (be *Backend) dateGrant(t *ticket, g protocol.Grant, s *clock.Server, now time.Time) {
 	sent := now
-	if c.Known() {
-		sent = c.Local(g.Server)
+	if s.Known() {
+		sent = s.Local(g.Server)
 	}
 	validUntil := sent.Add(t.TTL - clock.Drift(t.TTL))
-	if !c.Known() || sent.After(now.Add(t.TTL/100)) || validUntil.Sub(now) < t.TTL/2 {
-		k.confirm(t)
+	if !s.Known() || sent.After(now.Add(t.TTL/100)) || validUntil.Sub(now) < t.TTL/2 {
+		be.confirm(t)
 		return
 	}
 	if sent.After(now) {
 		validUntil = now.Add(t.TTL - clock.Drift(t.TTL))
 	}
-	k.granted(t, g.Token, validUntil, now)
+	be.granted(t, g.Token, validUntil, now)
 	t.grantedAt(now, g.Server)
-	if c := t.Group; c != nil && c.LocalHandover != nil {
-		localHandoverOf(c).contested = true
+	if group := t.Group; group != nil && group.LocalHandover != nil {
+		localHandoverOf(group).contested = true
 	}
 }
 
@@ -91,9 +91,9 @@ func grantIn(r protocol.ReleaseReply, key string) protocol.Grant {
 }
 
 // grantedInTurn handles the news, if any, that an acquire found the key free and gave it to the waiter whose turn it was.
-func (k *Backend) grantedInTurn(key string, r protocol.AcquireReply) {
+func (be *Backend) grantedInTurn(key string, r protocol.AcquireReply) {
 	if r.Turn != 0 {
-		k.onGrant(protocol.Grant{Seq: r.Turn, Key: key, Value: r.Holder}, source{by: byAcquire}, time.Now())
+		be.onGrant(protocol.Grant{Seq: r.Turn, Key: key, Value: r.Holder}, source{by: byAcquire}, time.Now())
 	}
 }
 
@@ -101,11 +101,11 @@ func (k *Backend) grantedInTurn(key string, r protocol.AcquireReply) {
 // whether the ticket was detached or broken before that, and then releases the key. A handle that has been used or has
 // run out must not work again, and the release of a broken lock names only the placeholder. The token tells such a grant
 // from the first one, which may be reported twice.
-func (k *Backend) grantedAnew(t *ticket, token int64) bool {
+func (be *Backend) grantedAnew(t *ticket, token int64) bool {
 	broken := t.State() != lock.Waiting && !t.HasChosenValue() && t.valueArg == protocol.BrokenValue(t.Value)
 	anew := (t.Detached || broken) && token > t.Token
 	if anew {
-		k.discard(k.orphanOf(t))
+		be.discard(be.orphanOf(t))
 	}
 	return anew
 }
@@ -116,7 +116,7 @@ func (k *Backend) grantedAnew(t *ticket, token int64) bool {
 // more, unless that lease is over.
 //
 // A follower in a local handover was taken out of the queue while another member had the key, so any grant to it is older.
-func (k *Backend) hasCrossed(t *ticket, server time.Duration) bool {
+func (be *Backend) hasCrossed(t *ticket, server time.Duration) bool {
 	if t.IsFollowing() {
 		return true
 	}
@@ -124,15 +124,15 @@ func (k *Backend) hasCrossed(t *ticket, server time.Duration) bool {
 		return false
 	}
 	if t.HasChosenValue() && t.asOf-server < t.TTL {
-		k.heardGrant(t)
-		k.confirm(t)
+		be.heardGrant(t)
+		be.confirm(t)
 	}
 	return true
 }
 
 // heardGrant records that a local waiter was made the holder. A waiter with a chosen value that has left the line
 // meanwhile gives the key back.
-func (k *Backend) heardGrant(t *ticket) {
+func (be *Backend) heardGrant(t *ticket) {
 	if t.Token != 0 {
 		return // it was held: the message came twice
 	}
@@ -140,64 +140,64 @@ func (k *Backend) heardGrant(t *ticket) {
 	t.status.MayHaveSet()
 	if t.State() == lock.Leaving && t.HasChosenValue() {
 		t.status.GrantedAfterLeaving()
-		k.cleanUp(t)
+		be.cleanUp(t)
 	}
 }
 
 // giveBack releases a grant that no local caller waits for any more. It leaves the grant of a chosen value alone: the
 // message may be a duplicate, and the key may have another holder by now.
-func (k *Backend) giveBack(g protocol.Grant) {
+func (be *Backend) giveBack(g protocol.Grant) {
 	if lock.IsChosen(g.Seq) {
-		k.Warn("a grant that nobody waits for has to run out", "key", g.Key, "owner", ownvalue.ID(g.Value))
+		be.Warn("a grant that nobody waits for has to run out", "key", g.Key, "owner", ownvalue.ID(g.Value))
 		return
 	}
-	k.LogLater(slog.LevelDebug, "giving back a grant that nobody waits for", []any{"key", g.Key, "owner", ownvalue.ID(g.Value)})
+	be.LogLater(slog.LevelDebug, "giving back a grant that nobody waits for", []any{"key", g.Key, "owner", ownvalue.ID(g.Value)})
 	x := lock.Orphan{Key: g.Key, Value: g.Value}
 	if g.Kind != "" {
 		x.Share = &mode.Sharing{Kind: g.Kind}
 	}
-	k.discard(k.orphan(x))
+	be.discard(be.orphan(x))
 }
 
 // granted handles the news that the key holds the ticket's value until validUntil at least.
-func (k *Backend) granted(t *ticket, token int64, validUntil, now time.Time) {
+func (be *Backend) granted(t *ticket, token int64, validUntil, now time.Time) {
 	if t.State() != lock.Waiting {
 		return // already known, or about to be given back
 	}
 	ln := t.line
 	switch {
-	case k.Closing(), k.Stopping() && t.Resumes() == "": // a try that was answered since; Shutdown takes no lock from its holder
+	case be.Closing(), be.Stopping() && t.Resumes() == "": // a try that was answered since; Shutdown takes no lock from its holder
 		t.Abandon(errs.ErrClosed)
 	case t.Ctx().Err() != nil:
 		t.Abandon(errs.OfContext(t.Ctx(), t.Failure()))
 	case now.Before(validUntil):
-		k.hold(t, token, validUntil, now)
+		be.hold(t, token, validUntil, now)
 		if ln.firstInQueue() != nil {
-			k.recheckBy(ln, now, t.TTL)
+			be.recheckBy(ln, now, t.TTL)
 		}
 	case t.LateGrants() < server.MaxAttempts:
 		t.CountLateGrant()
 		if t.status.Joined() {
-			k.recheckBy(ln, now, time.Duration(t.LateGrants())*time.Millisecond)
+			be.recheckBy(ln, now, time.Duration(t.LateGrants())*time.Millisecond)
 		} else {
-			k.confirm(t)
+			be.confirm(t)
 		}
 	default:
-		t.Abandon(errs.Causes(k.withSlowRTT(t, []error{errs.ErrNotAcquired, errs.ErrLate})...))
+		t.Abandon(errs.Causes(be.withSlowRTT(t, []error{errs.ErrNotAcquired, errs.ErrLate})...))
 	}
 }
 
 // hold makes a waiter the holder.
-func (k *Backend) hold(t *ticket, token int64, validUntil, now time.Time) {
+func (be *Backend) hold(t *ticket, token int64, validUntil, now time.Time) {
 	t.asOf = 0
 	t.status.Granted()
 	t.line.moved(now)
 	t.Hold(token, validUntil, now)
-	k.lookForOtherKind(t, now)
-	if k.polls() {
-		k.polled(t.line, t.Value, t.TTL, now)
+	be.lookForOtherKind(t, now)
+	if be.polls() {
+		be.polled(t.line, t.Value, t.TTL, now)
 	} else if t.line.First != nil {
-		k.beginLocalHandover(t, now)
+		be.beginLocalHandover(t, now)
 	}
 }
 
@@ -209,8 +209,8 @@ func (t *ticket) grantedAt(sent time.Time, server time.Duration) {
 }
 
 // withSlowRTT adds one more reason why a lock came too late, if the round trip is at least as long as the TTL.
-func (k *Backend) withSlowRTT(t *ticket, reasons []error) []error {
-	rtt := k.shardOf(t.line.slot).RTT().Estimate()
+func (be *Backend) withSlowRTT(t *ticket, reasons []error) []error {
+	rtt := be.shardOf(t.line.slot).RTT().Estimate()
 	if rtt < t.TTL {
 		return reasons
 	}

@@ -59,7 +59,7 @@ func (s *shard) mayHaveMoved(o *op, err error) {
 }
 
 // MayHaveRestarted is told of a failed subscription for notices, which may be the only sign of a failover.
-func (k *Backend) MayHaveRestarted(int) { k.sentinel.Suspect() }
+func (be *Backend) MayHaveRestarted(int) { be.sentinel.Suspect() }
 
 // observe records a reading of the server's clock.
 func (s *shard) observe(sent, received time.Time, server time.Duration) {
@@ -83,15 +83,15 @@ func (*probes) tryAgain(_ *Backend, o *op, _ error, _ time.Time) bool {
 	return o.Attempts < server.MaxAttempts
 }
 
-func (*probes) complete(k *Backend, o *op, s *shard, err error, now time.Time) {
-	k.probed(o, s, err, now)
+func (*probes) complete(be *Backend, o *op, s *shard, err error, now time.Time) {
+	be.probed(o, s, err, now)
 }
 
 // probe asks the server of a slot whether it hears this manager.
-func (k *Backend) probe(sl *slot) {
-	if !sl.health.probing && sl.ready && !k.Closed() && k.Ended == nil && !k.polls() {
+func (be *Backend) probe(sl *slot) {
+	if !sl.health.probing && sl.ready && !be.Closed() && be.Ended == nil && !be.polls() {
 		sl.health.probing = true
-		k.submit(&op{kind: opProbe, about: sl})
+		be.submit(&op{kind: opProbe, about: sl})
 	}
 }
 
@@ -115,7 +115,7 @@ func (e *events) probeAll(now time.Time) {
 //
 // Invariant: heard means that, since the last doubt, the server whose clock dates the grants has said that it hears
 // this manager.
-func (k *Backend) probed(o *op, s *shard, err error, now time.Time) {
+func (be *Backend) probed(o *op, s *shard, err error, now time.Time) {
 	sl := o.about
 	t := &sl.health
 	t.probing, t.refused, t.at = false, err != nil, o.Sent
@@ -132,35 +132,35 @@ func (k *Backend) probed(o *op, s *shard, err error, now time.Time) {
 	case err != nil:
 		sl.at.events.doubted = true // asked again with the next answer
 	case o.Sent.Before(t.doubted): // a new subscription is a doubt too
-		k.probe(sl) // the answer was about the previous subscription or server
+		be.probe(sl) // the answer was about the previous subscription or server
 	case o.follow:
 		// The answer came from a server that the slot is moving to or has moved to. That causes a check of the
 		// topology, which moves the subscription.
 	case receivers > 0:
 		if t.unheard >= maxUnheard {
-			k.Warn("Redis hears this manager again")
+			be.Warn("Redis hears this manager again")
 		}
 		t.heard, t.unheard = true, 0
 	case receivers < 0:
 		// Grants are confirmed one by one, which is safe.
-		if k.IsNews("numsub") {
-			k.Warn("scripts cannot count subscribers, as the server does not allow it or the user lacks +pubsub|numsub (in a cluster +pubsub|shardnumsub): " +
+		if be.IsNews("numsub") {
+			be.Warn("scripts cannot count subscribers, as the server does not allow it or the user lacks +pubsub|numsub (in a cluster +pubsub|shardnumsub): " +
 				"each lock that is handed over costs a round trip more, and waiters that died cost their TTL")
 		}
 	default:
 		t.unheard++
-		k.resubscribe(sl)
+		be.resubscribe(sl)
 	}
 }
 
 // resubscribe renews a slot's subscription that the server does not hear. If that does not help, as when a proxy routes
 // subscriptions elsewhere, it is retried now and then, and recheckBy polls the lines.
-func (k *Backend) resubscribe(sl *slot) {
+func (be *Backend) resubscribe(sl *slot) {
 	if sl.health.unheard == maxUnheard {
-		k.AlertLater(slog.LevelError, "", "Redis does not hear this manager, although it is subscribed: waiters of other processes pass its own. "+
+		be.AlertLater(slog.LevelError, "", "Redis does not hear this manager, although it is subscribed: waiters of other processes pass its own. "+
 			"Is there a proxy, or a client that subscribes at a replica?")
 	}
-	k.topology.unheard(k, sl)
+	be.topology.unheard(be, sl)
 }
 
 // When Sentinel names a new master, the client goes there, and leaves subscriptions where they are. After SENTINEL
@@ -192,30 +192,30 @@ func mayFollowSentinel(client redis.UniversalClient) bool {
 }
 
 // pollSentinelSoon schedules a poll, unless one is due or the client needs none.
-func (k *Backend) pollSentinelSoon() {
-	if g := &k.sentinelPoll; g.needed && !g.due {
+func (be *Backend) pollSentinelSoon() {
+	if g := &be.sentinelPoll; g.needed && !g.due {
 		g.due = true
-		time.AfterFunc(sentinelPollEvery, k.pollSentinel)
+		time.AfterFunc(sentinelPollEvery, be.pollSentinel)
 	}
 }
 
 // pollSentinel probes the slots with waiters that the client may have left. A cluster client names the master of a slot. Any
 // other client closes its connections to the old master. It is called without the mutex.
-func (k *Backend) pollSentinel() {
-	closed := closedConnections(k.client)
-	k.Mu.Lock()
-	defer k.Exit()
-	g := &k.sentinelPoll
+func (be *Backend) pollSentinel() {
+	closed := closedConnections(be.client)
+	be.Mu.Lock()
+	defer be.Exit()
+	g := &be.sentinelPoll
 	hasClosed := closed != g.closed
 	g.due, g.closed = false, closed
-	for _, sl := range k.slots {
-		if k.Closed() || !sl.wanted() {
+	for _, sl := range be.slots {
+		if be.Closed() || !sl.wanted() {
 			continue
 		}
-		if hasClosed && !sl.sharded || sl.at != k.shardOf(sl) {
-			k.probe(sl)
+		if hasClosed && !sl.sharded || sl.at != be.shardOf(sl) {
+			be.probe(sl)
 		}
-		k.pollSentinelSoon()
+		be.pollSentinelSoon()
 	}
 }
 

@@ -19,14 +19,14 @@ import (
 
 // Hedge resends the requests of a stalled batch that somebody waits for. It returns the time at which there may be
 // more to do, or zero.
-func (a sender) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
+func (snd sender) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 	for _, o := range b.Requests {
 		if o.acquires() && b.WasWritten() {
-			a.backend.noteWritten(o.ticket, true)
+			snd.backend.noteWritten(o.ticket, true)
 		}
 	}
-	a.backend.sentinel.Suspect()
-	return a.HedgeBatch(b, now, func(o *op) int { return a.mostCopies(o, now) }, a.backend.submitCopy)
+	snd.backend.sentinel.Suspect()
+	return snd.HedgeBatch(b, now, func(o *op) int { return snd.mostCopies(o, now) }, snd.backend.submitCopy)
 }
 
 // mostCopies returns how many copies of a stalled request may be under way, and gives up one that no caller waits for.
@@ -51,7 +51,7 @@ func (s *shard) mostCopies(o *op, now time.Time) int {
 }
 
 // submitCopy submits one more copy of a request.
-func (k *Backend) submitCopy(o *op) {
+func (be *Backend) submitCopy(o *op) {
 	if !o.extends() {
 		o.wasRepeated()
 	}
@@ -63,7 +63,7 @@ func (k *Backend) submitCopy(o *op) {
 		x.kind = opAcquire
 	}
 	x.fallBack(sentAgain)
-	k.submit(x)
+	be.submit(x)
 }
 
 // giveUp treats a request as unanswered when no caller waits for it but other work does. An acquire whose caller has
@@ -85,7 +85,7 @@ func (s *shard) giveUp(o *op, now time.Time) {
 }
 
 // isDecisive reports whether the answer to an acquire or a release that was sent several times is the one that counts.
-func (k *Backend) isDecisive(o *op, err error) bool {
+func (be *Backend) isDecisive(o *op, err error) bool {
 	late, settled := o.Hedge.Answered, o.Failure.Settled()
 	if !late && !settled && (o.Failure.Refused() || o.Hedge.N > 1) && o.Hedge.Keep() {
 		return true
@@ -93,9 +93,9 @@ func (k *Backend) isDecisive(o *op, err error) bool {
 	counts := o.Hedge.Decides(!settled)
 	switch {
 	case late && o.kind == opRelease:
-		k.releaseAnsweredLate(o, err)
+		be.releaseAnsweredLate(o, err)
 	case late:
-		k.acquireAnsweredLate(o, err)
+		be.acquireAnsweredLate(o, err)
 	case counts && (!settled || o.kind == opRelease):
 		o.Hedge = nil // it may be tried again, alone
 	}
@@ -104,18 +104,18 @@ func (k *Backend) isDecisive(o *op, err error) bool {
 
 // releaseAnsweredLate handles the answer to a release that was already answered over another connection. This copy may be the
 // one that took effect, and may report a grant. The other copy then found that the key was no longer the lock's.
-func (k *Backend) releaseAnsweredLate(o *op, err error) {
+func (be *Backend) releaseAnsweredLate(o *op, err error) {
 	if err != nil || o.release == releaseFree {
 		return
 	}
 	if r, err := protocol.DecodeRelease(o.Cmd.Val()); err == nil && r.Handed {
-		k.onGrant(grantIn(r, o.ticket.Key), source{by: byLateRelease}, time.Now())
+		be.onGrant(grantIn(r, o.ticket.Key), source{by: byLateRelease}, time.Now())
 	}
 }
 
 // acquireAnsweredLate handles the answer to an acquire that was answered before, over another connection. It may have done more: what
 // it left in Redis belongs to the lock, or to nobody if that is gone by now.
-func (k *Backend) acquireAnsweredLate(o *op, err error) {
+func (be *Backend) acquireAnsweredLate(o *op, err error) {
 	t := o.ticket
 	if !t.written {
 		return
@@ -126,22 +126,22 @@ func (k *Backend) acquireAnsweredLate(o *op, err error) {
 	} else if err == nil {
 		r.Token, r.Absent = o.token()
 	}
-	if err != nil && !r.Held && (!o.Failure.MayHaveRun() || o.Hedge.N > 0 || k.HasClosed()) {
+	if err != nil && !r.Held && (!o.Failure.MayHaveRun() || o.Hedge.N > 0 || be.HasClosed()) {
 		return // it had no effect, or another copy will tell; nothing is asked after Close
 	}
-	k.grantedInTurn(t.Key, r)
-	if err == nil && !r.Held && !o.joins() || k.undoOutdated(o) || r.Held && r.Absent && k.grantedAnew(t, r.Token) {
+	be.grantedInTurn(t.Key, r)
+	if err == nil && !r.Held && !o.joins() || be.undoOutdated(o) || r.Held && r.Absent && be.grantedAnew(t, r.Token) {
 		return
 	}
 	switch t.State() {
 	case lock.Leaving:
 		t.status.LateReplyAfterLeaving()
 	case lock.Gone, lock.Lost:
-		k.undoLate(t)
+		be.undoLate(t)
 	case lock.Waiting:
 		t.status.LateReply(o.joins())
 		if r.Held || t.score != 0 && r.Score > t.score { // a place behind its own
-			k.confirm(t)
+			be.confirm(t)
 		}
 	default:
 		t.status.LateReply(o.joins()) // the release must look for it in the queue

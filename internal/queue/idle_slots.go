@@ -14,22 +14,22 @@ const (
 )
 
 // sweepSlotsSoon is called when a slot was added.
-func (k *Backend) sweepSlotsSoon() {
-	if len(k.slots) > keptSlots && !k.sweeping && !k.Closed() {
-		k.sweeping = true
-		k.Mu.After(sweepEvery, k.sweepSlots)
+func (be *Backend) sweepSlotsSoon() {
+	if len(be.slots) > keptSlots && !be.sweeping && !be.Closed() {
+		be.sweeping = true
+		be.Mu.After(sweepEvery, be.sweepSlots)
 	}
 }
 
-func (k *Backend) sweepSlots() {
+func (be *Backend) sweepSlots() {
 	kept := make(map[uint16]*slot) // a map never shrinks
-	for number, sl := range k.slots {
+	for number, sl := range be.slots {
 		if sl.forgotten = len(sl.lines) == 0 && sl.at == nil; !sl.forgotten {
 			kept[number] = sl
 		}
 	}
-	k.slots, k.sweeping = kept, false
-	k.sweepSlotsSoon()
+	be.slots, be.sweeping = kept, false
+	be.sweepSlotsSoon()
 }
 
 // openLine returns the line in which callers wait for the ticket's key now, or nil. The ticket's own may have ended.

@@ -89,7 +89,7 @@ func (ln *line) stopTimer() {
 }
 
 // lineIn returns the line for a key, a new one if need be.
-func (k *Backend) lineIn(sl *slot, key string) *line {
+func (be *Backend) lineIn(sl *slot, key string) *line {
 	ln := sl.lines[key]
 	if ln == nil {
 		ln = newLine(key, sl)

@@ -66,7 +66,7 @@ func (o *op) appendLinger(args []any, have *protocol.Loaded) []any {
 
 // beginLinger handles the answer of linger.lua. It reports whether the key was the lock's until now, and whether it lingers.
 // A key that does not linger must be released.
-func (k *Backend) beginLinger(o *op, now time.Time) (released, lingers bool, err error) {
+func (be *Backend) beginLinger(o *op, now time.Time) (released, lingers bool, err error) {
 	t := o.ticket
 	r, err := protocol.DecodeLinger(o.Cmd.Val())
 	first, until := r.Last-int64(o.place)+1, o.Sent.Add(t.Options.LingerFor())
@@ -76,7 +76,7 @@ func (k *Backend) beginLinger(o *op, now time.Time) (released, lingers bool, err
 	case r.Last == 0, t.openLine() != nil: // somebody waits, here or elsewhere
 		return true, false, nil
 	case !now.Before(until): // the round trip is too long
-		k.lingers.tokens = o.place / 2
+		be.lingers.tokens = o.place / 2
 		return true, false, nil
 	case !t.mayLinger(), !t.IsAwaited(), first <= t.Token: // a break would go unnoticed, or may have been missed
 		return true, false, nil
@@ -84,43 +84,43 @@ func (k *Backend) beginLinger(o *op, now time.Time) (released, lingers bool, err
 	t.PassValueOn()
 	s := &linger{
 		key: t.Key, value: t.Value, seq: t.Seq, ttl: t.TTL, token: first - 1, first: first, last: r.Last,
-		until: until, validUntil: o.Sent.Add(t.TTL - k.table.Drift(t.TTL)),
+		until: until, validUntil: o.Sent.Add(t.TTL - be.table.Drift(t.TTL)),
 	}
-	s.timer = k.Mu.After(until.Sub(now), func() { k.endLinger(s) })
-	k.lingers.add(s)
-	k.lingers.timed[s.key] = s
-	if now.Sub(k.lingers.listened) >= listenAgain {
-		k.lingers.listened = now
-		k.notifier.ListenToOthers()
+	s.timer = be.Mu.After(until.Sub(now), func() { be.endLinger(s) })
+	be.lingers.add(s)
+	be.lingers.timed[s.key] = s
+	if now.Sub(be.lingers.listened) >= listenAgain {
+		be.lingers.listened = now
+		be.notifier.ListenToOthers()
 	}
 	return true, true, nil
 }
 
-func (s *lingers) add(x *linger) {
-	if s.keys == nil {
-		s.keys, s.lent, s.timed = make(map[string]*linger), make(map[*ticket]*linger), make(map[string]*linger)
+func (ls *lingers) add(x *linger) {
+	if ls.keys == nil {
+		ls.keys, ls.lent, ls.timed = make(map[string]*linger), make(map[*ticket]*linger), make(map[string]*linger)
 	}
-	s.keys[x.key] = x
+	ls.keys[x.key] = x
 }
 
 // takeLingering gives a lingering key to a new lock at once, and reports whether it did. If the lock may not have the key, the
 // key is released before anything is sent for the lock.
-func (k *Backend) takeLingering(t *ticket) bool {
-	s := k.lingers.keys[t.Key]
+func (be *Backend) takeLingering(t *ticket) bool {
+	s := be.lingers.keys[t.Key]
 	if s == nil {
 		return false
 	}
 	now := time.Now() // the call may have begun long ago
 	if !t.mayLinger() || t.IsPart() || t.TTL != s.ttl || !s.lasts(now) {
-		k.releaseLingering(s)
+		be.releaseLingering(s)
 		return false
 	}
-	delete(k.lingers.keys, t.Key)
+	delete(be.lingers.keys, t.Key)
 	s.token++
-	k.lingers.lent[t], s.holder = s, t
+	be.lingers.lent[t], s.holder = s, t
 	t.Inherit(s.seq, s.value)
 	t.valueArg = s.value
-	k.hold(t, s.token, s.validUntil, now)
+	be.hold(t, s.token, s.validUntil, now)
 	return true
 }
 
@@ -129,73 +129,73 @@ func (s *linger) lasts(now time.Time) bool { return now.Before(s.until) && s.tok
 
 // keepLingering forgets a held lock that got its key in memory, and keeps the key for the next caller. It reports whether that
 // was possible; otherwise the key must be released.
-func (k *Backend) keepLingering(t *ticket) bool {
-	s := k.lingers.lent[t]
+func (be *Backend) keepLingering(t *ticket) bool {
+	s := be.lingers.lent[t]
 	switch {
 	case s == nil:
 		return false
 	case !s.lasts(time.Now()), !t.mayLinger(), t.openLine() != nil:
-		k.lingers.learn(s)
+		be.lingers.learn(s)
 		return false
 	}
 	t.PassValueOn()
-	k.forget(t)
+	be.forget(t)
 	s.holder, s.validUntil = nil, t.ValidUntil
-	k.lingers.add(s)
+	be.lingers.add(s)
 	return true
 }
 
 // cutLingerShort ends the linger period of a key for which somebody waits elsewhere. A notice that is lost, late or about an earlier
 // one does no harm: the period ends by the clock, and may end at any time before.
-func (k *Backend) cutLingerShort(key string) {
-	if s := k.lingers.timed[key]; s != nil {
+func (be *Backend) cutLingerShort(key string) {
+	if s := be.lingers.timed[key]; s != nil {
 		s.until, s.wanted = time.Time{}, true
-		k.endLinger(s)
+		be.endLinger(s)
 	}
 }
 
 // endLinger releases a key whose linger period is over. If the key has a holder, the release is left to that holder,
 // whose lock Redis has not confirmed yet.
-func (k *Backend) endLinger(s *linger) {
-	k.lingers.stopTimer(s)
-	if k.lingers.keys[s.key] == s {
-		k.releaseLingering(s)
+func (be *Backend) endLinger(s *linger) {
+	be.lingers.stopTimer(s)
+	if be.lingers.keys[s.key] == s {
+		be.releaseLingering(s)
 	} else if s.holder != nil && s.holder.State() == lock.Held {
-		k.notifier.CheckLater(s.holder.Lease)
+		be.notifier.CheckLater(s.holder.Lease)
 	}
 }
 
-func (s *lingers) stopTimer(x *linger) {
+func (ls *lingers) stopTimer(x *linger) {
 	x.timer.Stop()
-	if s.timed[x.key] == x {
-		delete(s.timed, x.key)
+	if ls.timed[x.key] == x {
+		delete(ls.timed, x.key)
 	}
 }
 
 // releaseLingering releases a key that nobody has.
-func (k *Backend) releaseLingering(s *linger) {
-	k.forgetLinger(s)
-	x := k.orphan(lock.Orphan{Key: s.key, Value: s.value, TTL: s.ttl})
+func (be *Backend) releaseLingering(s *linger) {
+	be.forgetLinger(s)
+	x := be.orphan(lock.Orphan{Key: s.key, Value: s.value, TTL: s.ttl})
 	o := &op{kind: opRelease, ticket: x, yields: true}
 	if !s.wanted {
 		o.release = releaseFree
 	}
-	k.submit(o)
+	be.submit(o)
 }
 
 // forgetLinger forgets a key that nobody has.
-func (k *Backend) forgetLinger(s *linger) {
-	delete(k.lingers.keys, s.key)
-	k.lingers.stopTimer(s)
-	k.lingers.learn(s)
+func (be *Backend) forgetLinger(s *linger) {
+	delete(be.lingers.keys, s.key)
+	be.lingers.stopTimer(s)
+	be.lingers.learn(s)
 }
 
 // learn adjusts the number of tokens to draw, based on how many a finished linger period has used.
-func (s *lingers) learn(x *linger) {
+func (ls *lingers) learn(x *linger) {
 	drawn := int(x.last - x.first + 1)
 	if used := int(x.token - x.first + 1); used == drawn {
-		s.tokens = 2 * drawn
+		ls.tokens = 2 * drawn
 	} else if used < drawn/4 {
-		s.tokens = drawn / 2
+		ls.tokens = drawn / 2
 	}
 }

@@ -76,54 +76,54 @@ const (
 )
 
 // localHandoverOf returns the local handover of a group that has one.
-func localHandoverOf(c *lock.Group) *localHandover { return c.LocalHandover.(*localHandover) }
+func localHandoverOf(g *lock.Group) *localHandover { return g.LocalHandover.(*localHandover) }
 
 // Token returns the fencing token of the present holder.
-func (r *localHandover) Token() int64 { return r.token }
+func (h *localHandover) Token() int64 { return h.token }
 
 // IsAsking reports whether Redis is being asked who follows.
-func (r *localHandover) IsAsking() bool { return r.call != noCall }
+func (h *localHandover) IsAsking() bool { return h.call != noCall }
 
 // Forming tells an unlocking caller how to wait for Redis's first answer: see lock.LocalHandover.
-func (r *localHandover) Forming() (<-chan struct{}, time.Duration) {
-	if r.call != firstCall || r.holder != nil {
+func (h *localHandover) Forming() (<-chan struct{}, time.Duration) {
+	if h.call != firstCall || h.holder != nil {
 		return nil, 0
 	}
-	t := ticketOf(r.Lease)
-	return r.formed, t.backend().leadOf(t)
+	t := ticketOf(h.Lease)
+	return h.formed, t.backend().leadOf(t)
 }
 
 // Dissolve puts the waiting members back into the line.
-func (r *localHandover) Dissolve() { ticketOf(r.Lease).backend().dissolve(&r.Group) }
+func (h *localHandover) Dissolve() { ticketOf(h.Lease).backend().dissolve(&h.Group) }
 
 // Left hands the lock to the next member, if the caller that has left was the holder.
-func (r *localHandover) Left(t *lock.Lease) {
-	k, c := ticketOf(r.Lease).backend(), &r.Group
-	if len(c.Members) == 0 {
-		delete(k.localHandovers, c)
+func (h *localHandover) Left(l *lock.Lease) {
+	be, g := ticketOf(h.Lease).backend(), &h.Group
+	if len(g.Members) == 0 {
+		delete(be.localHandovers, g)
 	}
-	if t.IsReentry() {
-		k.passOn(c, time.Now())
+	if l.IsReentry() {
+		be.passOn(g, time.Now())
 	} else {
-		k.follow(c, ticketOf(t))
+		be.follow(g, ticketOf(l))
 	}
-	if len(c.Members) == 0 && r.holder == nil && r.Lease.State() != lock.Lost { // a lost lease waits for Unlock
-		k.addLeftover(ticketOf(r.Lease))
+	if len(g.Members) == 0 && h.holder == nil && h.Lease.State() != lock.Lost { // a lost lease waits for Unlock
+		be.addLeftover(ticketOf(h.Lease))
 	}
 }
 
 // mayHandOverLocally reports whether the ticket may be a member of a local handover.
 func (t *ticket) mayHandOverLocally() bool {
-	o, k := t.Options, t.backend()
-	return !k.opts.Direct && !t.IsShared() && !t.InSession() && !t.IsPart() && !t.Try && t.TTL >= minLocalHandoverTTL &&
-		k.opts.Replicas == 0 && k.opts.MaxQueue == 0 &&
+	o, be := t.Options, t.backend()
+	return !be.opts.Direct && !t.IsShared() && !t.InSession() && !t.IsPart() && !t.Try && t.TTL >= minLocalHandoverTTL &&
+		be.opts.Replicas == 0 && be.opts.MaxQueue == 0 &&
 		o.Value == "" && o.MinHold == 0 && o.Note == nil && o.Proclaim == "" && t.Resumes() == "" && t.Steals() == "" && !o.Reenters &&
 		t.IsReusable()
 }
 
 // followers returns the waiters that seem to be next in the queue, one directly behind the other, and may have the lock
 // after t. It returns no more than most.
-func (k *Backend) followers(t *ticket, most int) (next []*ticket) {
+func (be *Backend) followers(t *ticket, most int) (next []*ticket) {
 	ln := t.openLine()
 	if ln == nil {
 		return nil
@@ -141,27 +141,27 @@ func (k *Backend) followers(t *ticket, most int) (next []*ticket) {
 }
 
 // mostFollowers returns how many waiters may be taken out of the queue so that each gets the lock soon.
-func (k *Backend) mostFollowers(t *ticket) int {
+func (be *Backend) mostFollowers(t *ticket) int {
 	if t.line.holdTime == 0 {
 		return firstLocalHandover
 	}
-	return int(min(maxLocalHandover, k.maxTurnOf(t)/t.line.holdTime))
+	return int(min(maxLocalHandover, be.maxTurnOf(t)/t.line.holdTime))
 }
 
 // beginLocalHandover starts a local handover, if possible, behind a holder that has just got the key from Redis.
-func (k *Backend) beginLocalHandover(t *ticket, now time.Time) {
+func (be *Backend) beginLocalHandover(t *ticket, now time.Time) {
 	if t.mayHandOverLocally() && t.isQuiet() && t.Group == nil && t.ValidUntil.Sub(now) > t.TTL/2 &&
-		len(k.followers(t, minLocalHandover)) > 0 && k.leadOf(t) > 0 && k.mostFollowers(t) >= minLocalHandover {
-		r := &localHandover{holder: t, token: t.Token, since: now, formed: make(chan struct{})}
-		r.BeginLocalHandover(t.Lease, r)
-		k.sendHandoverCall(t.Group)
-		r.call = firstCall
+		len(be.followers(t, minLocalHandover)) > 0 && be.leadOf(t) > 0 && be.mostFollowers(t) >= minLocalHandover {
+		h := &localHandover{holder: t, token: t.Token, since: now, formed: make(chan struct{})}
+		h.BeginLocalHandover(t.Lease, h)
+		be.sendHandoverCall(t.Group)
+		h.call = firstCall
 	}
 }
 
 // leadOf returns how old the last confirmation by Redis may be when a lock is passed on, or 0 if asking takes too long.
-func (k *Backend) leadOf(t *ticket) time.Duration {
-	takes := k.shardOf(t.line.slot).RTT().Takes()
+func (be *Backend) leadOf(t *ticket) time.Duration {
+	takes := be.shardOf(t.line.slot).RTT().Takes()
 	if lead := min(max(maxLead, 3*takes), t.TTL/8); takes <= lead {
 		return lead
 	}
@@ -169,108 +169,108 @@ func (k *Backend) leadOf(t *ticket) time.Duration {
 }
 
 // maxTurnOf returns how long a member may keep the lock before the others are put back.
-func (k *Backend) maxTurnOf(t *ticket) time.Duration {
-	return min(max(maxTurn, 10*k.shardOf(t.line.slot).RTT().Takes()), t.TTL/4)
+func (be *Backend) maxTurnOf(t *ticket) time.Duration {
+	return min(max(maxTurn, 10*be.shardOf(t.line.slot).RTT().Takes()), t.TTL/4)
 }
 
 // follow passes the lock to the next member if t, which has left, was the holder.
-func (k *Backend) follow(c *lock.Group, t *ticket) {
-	r := localHandoverOf(c)
-	if r.holder == t {
+func (be *Backend) follow(g *lock.Group, t *ticket) {
+	h := localHandoverOf(g)
+	if h.holder == t {
 		t.PassValueOn()
 		if rest := t.Promised(); rest > 0 { // the end of a lease is reported a little early
-			k.Mu.After(rest, func() {
-				if r.holder = nil; k.Closed() {
+			be.Mu.After(rest, func() {
+				if h.holder = nil; be.Closed() {
 					return
 				}
-				if k.passOn(c, time.Now()); t.State() != lock.Lost {
+				if be.passOn(g, time.Now()); t.State() != lock.Lost {
 					t.EndLostGroup()
 				}
 			})
 			return
 		}
-		r.holder = nil
+		h.holder = nil
 	}
-	k.passOn(c, time.Now())
+	be.passOn(g, time.Now())
 }
 
 // passOn gives the lock to the next member if nobody has it, or asks Redis first. When no member is left, it releases
 // the key.
-func (k *Backend) passOn(c *lock.Group, now time.Time) {
-	r, t := localHandoverOf(c), ticketOf(c.Lease)
+func (be *Backend) passOn(g *lock.Group, now time.Time) {
+	h, t := localHandoverOf(g), ticketOf(g.Lease)
 	switch {
-	case t.State() != lock.Held || r.holder != nil:
+	case t.State() != lock.Held || h.holder != nil:
 		return
-	case len(c.Members) == 0:
-		if r.call == noCall {
+	case len(g.Members) == 0:
+		if h.call == noCall {
 			t.End()
-			k.endJoinDelay(t.openLine(), now)
+			be.endJoinDelay(t.openLine(), now)
 		}
 		return
-	case c.Members[0].IsReentry(): // the last holder has re-entered the lock, and holds it still
+	case g.Members[0].IsReentry(): // the last holder has re-entered the lock, and holds it still
 		return
-	case c.Members[0].Ctx().Err() != nil:
-		next := c.Members[0]
+	case g.Members[0].Ctx().Err() != nil:
+		next := g.Members[0]
 		next.Abandon(errs.OfContext(next.Ctx(), nil)) // which passes it on
 		return
 	}
-	lead, asked := k.leadOf(t), now.Sub(r.heard)
+	lead, asked := be.leadOf(t), now.Sub(h.heard)
 	switch {
-	case t.ValidUntil.Sub(now) > t.TTL-k.table.Drift(t.TTL), lead == 0, // somebody has prolonged it, or it takes too long to ask
-		!t.IsReusable(), !c.Members[0].IsReusable(): // a caller has seen an owner value
-		k.dissolve(c)
+	case t.ValidUntil.Sub(now) > t.TTL-be.table.Drift(t.TTL), lead == 0, // somebody has prolonged it, or it takes too long to ask
+		!t.IsReusable(), !g.Members[0].IsReusable(): // a caller has seen an owner value
+		be.dissolve(g)
 		return
 	case asked > lead:
-		k.sendHandoverCall(c)
+		be.sendHandoverCall(g)
 		return
 	}
-	t.line.recordHold(now.Sub(r.since))
-	next := ticketOf(c.Members[0])
-	r.holder, r.token, r.tokens, r.since = next, r.tokens[0], r.tokens[1:], now
+	t.line.recordHold(now.Sub(h.since))
+	next := ticketOf(g.Members[0])
+	h.holder, h.token, h.tokens, h.since = next, h.tokens[0], h.tokens[1:], now
 	t.line.moved(now)
-	k.checkHandoverIn(c, lead, now)
+	be.checkHandoverIn(g, lead, now)
 	if t.Renews() {
 		t.RestartRenewals(now)
 	}
 	next.TakeGroupValue()
 	next.HoldMember(now)
-	k.notifier.Attend(next.Lease, now)
-	if asked > lead/2 || len(c.Members) <= max(2, k.mostFollowers(t)/4) && len(k.followers(t, minLocalHandover)) > 0 {
-		k.sendHandoverCall(c)
+	be.notifier.Attend(next.Lease, now)
+	if asked > lead/2 || len(g.Members) <= max(2, be.mostFollowers(t)/4) && len(be.followers(t, minLocalHandover)) > 0 {
+		be.sendHandoverCall(g)
 	}
 }
 
 // checkHandoverIn schedules checkHandover to run after the given time, unless it is due sooner.
-func (k *Backend) checkHandoverIn(c *lock.Group, after time.Duration, now time.Time) {
-	r, at := localHandoverOf(c), now.Add(after)
+func (be *Backend) checkHandoverIn(g *lock.Group, after time.Duration, now time.Time) {
+	h, at := localHandoverOf(g), now.Add(after)
 	switch {
-	case !r.checkAt.IsZero() && !at.Before(r.checkAt):
+	case !h.checkAt.IsZero() && !at.Before(h.checkAt):
 		return
-	case r.timer == nil:
-		r.timer = k.Mu.After(after, func() { k.checkHandover(c) })
+	case h.timer == nil:
+		h.timer = be.Mu.After(after, func() { be.checkHandover(g) })
 	default:
-		r.timer.Reset(after)
+		h.timer.Reset(after)
 	}
-	r.checkAt = at
+	h.checkAt = at
 }
 
 // checkHandover dissolves a local handover whose lock is no longer being passed on, and asks Redis if the key has not been
 // confirmed since the holder got it.
-func (k *Backend) checkHandover(c *lock.Group) {
-	r, t, now := localHandoverOf(c), ticketOf(c.Lease), time.Now()
-	r.checkAt = time.Time{}
-	if t.State() != lock.Held || r.holder == nil || k.Closed() {
+func (be *Backend) checkHandover(g *lock.Group) {
+	h, t, now := localHandoverOf(g), ticketOf(g.Lease), time.Now()
+	h.checkAt = time.Time{}
+	if t.State() != lock.Held || h.holder == nil || be.Closed() {
 		return
 	}
-	rest := k.maxTurnOf(t) - now.Sub(r.since)
+	rest := be.maxTurnOf(t) - now.Sub(h.since)
 	if rest <= 0 && t.IsFollowed() {
-		t.line.holdTime = max(t.line.holdTime, now.Sub(r.since))
-		k.dissolve(c)
+		t.line.holdTime = max(t.line.holdTime, now.Sub(h.since))
+		be.dissolve(g)
 	}
-	if !r.heard.After(r.since) {
-		k.sendHandoverCall(c)
+	if !h.heard.After(h.since) {
+		be.sendHandoverCall(g)
 	}
 	if t.IsFollowed() {
-		k.checkHandoverIn(c, rest, now)
+		be.checkHandoverIn(g, rest, now)
 	}
 }

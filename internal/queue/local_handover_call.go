@@ -17,26 +17,26 @@ import (
 
 // sendHandoverCall asks Redis to prolong the lease, and either to put the waiters in localHandover.back into the queue
 // again or to take the next ones out. No other request about their places is sent meanwhile.
-func (k *Backend) sendHandoverCall(c *lock.Group) {
-	r, t := localHandoverOf(c), ticketOf(c.Lease)
-	if r.call != noCall {
+func (be *Backend) sendHandoverCall(g *lock.Group) {
+	h, t := localHandoverOf(g), ticketOf(g.Lease)
+	if h.call != noCall {
 		return
 	}
-	r.call, r.losses = laterCall, lossesOf(t)
-	s := k.shardOf(t.line.slot)
-	back, next := r.back, []*ticket(nil)
-	r.back = nil
+	h.call, h.losses = laterCall, lossesOf(t)
+	s := be.shardOf(t.line.slot)
+	back, next := h.back, []*ticket(nil)
+	h.back = nil
 	slices.SortFunc(back, func(a, b *ticket) int { return cmp.Compare(a.score, b.score) })
-	if r.phase == handoverOpen && len(back) == 0 && s.Clock.Known() {
-		next = k.followers(t, k.mostFollowers(t)-len(c.Members)+c.Held())
+	if h.phase == handoverOpen && len(back) == 0 && s.Clock.Known() {
+		next = be.followers(t, be.mostFollowers(t)-len(g.Members)+g.Held())
 	}
 	for _, x := range next {
 		x.status.HandoverCallSent()
 	}
 	known, until, serverClock := true, time.Time{}, &s.Clock
-	k.askUntil(s, max(4*s.RTT().Takes(), min(pipeline.StallAfter, t.TTL/8)), func(patience time.Duration) (v any, err error) {
+	be.askUntil(s, max(4*s.RTT().Takes(), min(pipeline.StallAfter, t.TTL/8)), func(patience time.Duration) (v any, err error) {
 		time.Sleep(time.Until(until)) // after this, the previous attempt is too late to take effect
-		k.Mu.Lock()
+		be.Mu.Lock()
 		until = time.Now().Add(max(minTimely, min(4*s.RTT().Takes(), patience)))
 		ask := protocol.LocalHandover{Keys: t.line.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Until: serverClock.At(until)}
 		for _, x := range back {
@@ -45,9 +45,9 @@ func (k *Backend) sendHandoverCall(c *lock.Group) {
 		for _, x := range next {
 			ask.Next = append(ask.Next, x.member())
 		}
-		k.Mu.Unlock()
+		be.Mu.Unlock()
 		v, err = pipeline.Script(&known, func(known bool) (any, error) {
-			return k.request(t.line.slot, patience, ask.Append(nil, known))
+			return be.request(t.line.slot, patience, ask.Append(nil, known))
 		})
 		if protocol.Classify(err).Refused() {
 			until = time.Time{} // it has arrived, and has not run
@@ -63,141 +63,141 @@ func (k *Backend) sendHandoverCall(c *lock.Group) {
 			// serves this request alone, as it may come from a server that the client was redirected to.
 			serverClock = new(clock.Server)
 			serverClock.Observe(sent, time.Now(), reply.Now)
-			k.probe(t.line.slot)
+			be.probe(t.line.slot)
 		}
 		if err != nil && protocol.Classify(err) != protocol.Final || reply.Late {
-			if t.State() == lock.Held && !k.Closed() && time.Now().Before(t.ValidUntil) {
+			if t.State() == lock.Held && !be.Closed() && time.Now().Before(t.ValidUntil) {
 				back, next = append(back, next...), nil // they may have been taken out
 				return true
 			}
 		}
-		k.handoverAnswered(c, back, next, sent, reply, err)
+		be.handoverAnswered(g, back, next, sent, reply, err)
 		return false
 	})
 }
 
 // handoverAnswered handles the answer to sendHandoverCall.
-func (k *Backend) handoverAnswered(c *lock.Group, back, next []*ticket, sent time.Time, reply protocol.LocalHandoverReply, err error) {
-	r, t, now := localHandoverOf(c), ticketOf(c.Lease), time.Now()
+func (be *Backend) handoverAnswered(g *lock.Group, back, next []*ticket, sent time.Time, reply protocol.LocalHandoverReply, err error) {
+	h, t, now := localHandoverOf(g), ticketOf(g.Lease), time.Now()
 	if err == nil { // this may be the only request while the local handover has the lock
-		k.shardOf(t.line.slot).RTT().Observe(now.Sub(sent), now)
+		be.shardOf(t.line.slot).RTT().Observe(now.Sub(sent), now)
 	}
-	call := r.call
-	r.call = noCall
+	call := h.call
+	h.call = noCall
 	if call == firstCall {
-		defer close(r.formed) // at the end, because Go first runs the goroutine that it has woken last
-		if r.contested && r.holder == nil && reply.Taken > 0 {
-			k.delayJoins(t, now.Sub(sent))
+		defer close(h.formed) // at the end, because Go first runs the goroutine that it has woken last
+		if h.contested && h.holder == nil && reply.Taken > 0 {
+			be.delayJoins(t, now.Sub(sent))
 		}
 	}
-	if taken := int64(reply.Taken); taken > 0 && reply.Token-taken < r.lastToken() {
+	if taken := int64(reply.Taken); taken > 0 && reply.Token-taken < h.lastToken() {
 		// Another server has taken over, and it lacks the last one's latest draws.
-		r.phase, r.back, reply.Taken = max(r.phase, handoverDraining), append(r.back, next[:taken]...), 0
+		h.phase, h.back, reply.Taken = max(h.phase, handoverDraining), append(h.back, next[:taken]...), 0
 		next = next[taken:]
 	}
-	intact := lossesOf(t) == r.losses // otherwise these waiters were left out when the others took their places again
+	intact := lossesOf(t) == h.losses // otherwise these waiters were left out when the others took their places again
 	for i, x := range next {
 		if x.status.Answered(); i >= reply.Taken || x.State() != lock.Waiting {
-			k.afterHandoverCall(x, err == nil && intact)
+			be.afterHandoverCall(x, err == nil && intact)
 			continue
 		}
 		x.line.Remove(x.Lease)
 		x.status.TakenOut()
-		c.Add(x.Lease)
-		r.tokens = append(r.tokens, reply.Token-int64(reply.Taken-1-i))
-		k.localHandovers[c] = true
-		k.removeLeftover(t) // it goes on
+		g.Add(x.Lease)
+		h.tokens = append(h.tokens, reply.Token-int64(reply.Taken-1-i))
+		be.localHandovers[g] = true
+		be.removeLeftover(t) // it goes on
 	}
 	for _, x := range back {
 		x.status.Answered()
-		k.afterHandoverCall(x, reply.Held && intact)
+		be.afterHandoverCall(x, reply.Held && intact)
 	}
 	ln := t.openLine()
-	if ln != nil && ln.recheckAgain && !k.Closed() {
-		k.advance(ln, false, now)
+	if ln != nil && ln.recheckAgain && !be.Closed() {
+		be.advance(ln, false, now)
 	}
 	switch {
 	case t.State() != lock.Held, t.WasConverted(): // it is about another owner value
-		k.dissolve(c)
+		be.dissolve(g)
 	case err != nil, reply.Late:
-		r.phase = handoverDenied
-		k.dissolve(c)
+		h.phase = handoverDenied
+		be.dissolve(g)
 	case !reply.Held:
 		t.Lose(errs.ErrTakenAway)
 	default:
-		r.heard = sent
+		h.heard = sent
 		remaining := t.Believe(reply.Remaining, sent, now)
-		t.Prolong(sent.Add(remaining - k.table.Drift(remaining)))
-		if r.holder != nil && !t.Renews() { // with renewals, this happens anyway
-			r.holder.Prolong(t.ValidUntil)
+		t.Prolong(sent.Add(remaining - be.table.Drift(remaining)))
+		if h.holder != nil && !t.Renews() { // with renewals, this happens anyway
+			h.holder.Prolong(t.ValidUntil)
 		}
-		k.checkHandoverIn(c, maxLead, now)
-		if r.phase != handoverOpen {
-			k.dissolve(c)
+		be.checkHandoverIn(g, maxLead, now)
+		if h.phase != handoverOpen {
+			be.dissolve(g)
 		}
 	}
 	if ln != nil {
-		k.dropIfIdle(ln, now)
+		be.dropIfIdle(ln, now)
 	}
 	if t.State() == lock.Leaving {
-		k.cleanUp(t) // which was waiting for this answer
+		be.cleanUp(t) // which was waiting for this answer
 	}
-	k.passOn(c, now)
+	be.passOn(g, now)
 }
 
 // lastToken returns the highest token that was drawn for a local handover.
-func (r *localHandover) lastToken() int64 {
-	if len(r.tokens) > 0 {
-		return r.tokens[len(r.tokens)-1]
+func (h *localHandover) lastToken() int64 {
+	if len(h.tokens) > 0 {
+		return h.tokens[len(h.tokens)-1]
 	}
-	return r.token
+	return h.token
 }
 
 // afterHandoverCall continues with a waiter after Redis was asked about its place in the queue.
-func (k *Backend) afterHandoverCall(t *ticket, stands bool) {
+func (be *Backend) afterHandoverCall(t *ticket, stands bool) {
 	switch {
 	case t.State() == lock.Leaving && !t.status.Releasing():
-		k.cleanUp(t) // which was waiting for this answer
+		be.cleanUp(t) // which was waiting for this answer
 	case t.State() == lock.Waiting && !stands:
-		k.requeue(t)
+		be.requeue(t)
 	case t.status.InDoubt():
-		k.confirm(t)
+		be.confirm(t)
 	}
 }
 
 // releaseIfLost releases what is left of a key that was lost between two holders of a local handover, since nobody will
 // unlock it. An unanswered request may have prolonged the lease.
-func (k *Backend) releaseIfLost(t *ticket) {
+func (be *Backend) releaseIfLost(t *ticket) {
 	if !t.IsLeft() || t.Group.LocalHandover == nil || localHandoverOf(t.Group).holder != nil || t.Group.Held() > 0 {
 		return
 	}
-	k.Mu.After(t.Promised(), func() {
-		if t.State() == lock.Lost && !k.Closed() {
+	be.Mu.After(t.Promised(), func() {
+		if t.State() == lock.Lost && !be.Closed() {
 			t.End()
 		}
 	})
 }
 
 // requeue restores a waiter's place in the queue, if it has lost it.
-func (k *Backend) requeue(t *ticket) {
+func (be *Backend) requeue(t *ticket) {
 	if t.status.PlaceLost() == ticketstate.Confirm {
-		k.acquire(t, acquireRejoin)
+		be.acquire(t, acquireRejoin)
 	}
 }
 
 // dissolve puts the waiting members of a local handover back into the line. As long as the key is the local handover's,
 // nobody else can get it before they are back.
-func (k *Backend) dissolve(c *lock.Group) {
-	r, t, now := localHandoverOf(c), ticketOf(c.Lease), time.Now()
-	r.phase = max(r.phase, handoverDraining)
-	delete(k.localHandovers, c)
-	ln := k.lineIn(k.slotOf(t.Key), t.Key)
+func (be *Backend) dissolve(g *lock.Group) {
+	h, t, now := localHandoverOf(g), ticketOf(g.Lease), time.Now()
+	h.phase = max(h.phase, handoverDraining)
+	delete(be.localHandovers, g)
+	ln := be.lineIn(be.slotOf(t.Key), t.Key)
 	before := ln.first()
 	for _, member := range t.Members() {
 		if member.State() != lock.Waiting || member.IsReentry() {
 			continue
 		}
-		c.Dismiss(member)
+		g.Dismiss(member)
 		x := ticketOf(member)
 		x.line = ln
 		x.MoveTo(&ln.Line)
@@ -210,19 +210,19 @@ func (k *Backend) dissolve(c *lock.Group) {
 		} else {
 			ln.Insert(x.Lease, before.Lease)
 		}
-		if (t.State() == lock.Held || t.State() == lock.Leaving) && r.phase != handoverDenied {
+		if (t.State() == lock.Held || t.State() == lock.Leaving) && h.phase != handoverDenied {
 			x.status.HandoverCallSent()
-			r.back = append(r.back, x)
+			h.back = append(h.back, x)
 		} else {
-			k.requeue(x)
+			be.requeue(x)
 		}
 	}
-	if len(r.back) > 0 {
-		k.recheckBy(ln, now, t.TTL)
-		k.sendHandoverCall(c)
+	if len(h.back) > 0 {
+		be.recheckBy(ln, now, t.TTL)
+		be.sendHandoverCall(g)
 	}
-	k.dropIfIdle(ln, now)
-	k.passOn(c, now)
+	be.dropIfIdle(ln, now)
+	be.passOn(g, now)
 }
 
 // The join delay keeps the callers of a quick local handover together when they want the key again. Their joins wait for the
@@ -237,25 +237,25 @@ func (k *Backend) dissolve(c *lock.Group) {
 
 // delayJoins holds back the newcomers to a ticket's key, until endJoinDelay or for one round trip. That is as long as
 // the local handover's request took, unless requests are usually quicker.
-func (k *Backend) delayJoins(t *ticket, took time.Duration) {
+func (be *Backend) delayJoins(t *ticket, took time.Duration) {
 	ln := t.openLine()
 	if ln == nil || ln.unsent != nil || ln.delaysJoins() {
 		return
 	}
 	var timer *time.Timer
-	timer = k.Mu.After(min(took, k.shardOf(ln.slot).RTT().Takes()), func() {
+	timer = be.Mu.After(min(took, be.shardOf(ln.slot).RTT().Takes()), func() {
 		if ln.waitState.joinDelay == timer {
-			k.endJoinDelay(ln, time.Now())
+			be.endJoinDelay(ln, time.Now())
 		}
 	})
 	ln.waiting().joinDelay = timer
 }
 
 // endJoinDelay sends the joins that delayJoins has held back, if any. The line may be nil.
-func (k *Backend) endJoinDelay(ln *line, now time.Time) {
+func (be *Backend) endJoinDelay(ln *line, now time.Time) {
 	if ln != nil && ln.delaysJoins() {
 		ln.waitState.joinDelay.Stop()
 		ln.waitState.joinDelay = nil
-		k.sendUnsent(ln, now)
+		be.sendUnsent(ln, now)
 	}
 }

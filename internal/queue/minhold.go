@@ -28,7 +28,7 @@ func (t *ticket) minHoldValue() string {
 }
 
 // beginMinHold handles the answer of rest.lua. It reports whether the key was the lock's until now.
-func (k *Backend) beginMinHold(o *op) (released bool, err error) {
+func (be *Backend) beginMinHold(o *op) (released bool, err error) {
 	left, ok := protocol.AsInt(o.Cmd.Val())
 	if !ok {
 		return false, fmt.Errorf("unexpected reply to rest: %v", o.Cmd.Val())
@@ -36,22 +36,22 @@ func (k *Backend) beginMinHold(o *op) (released bool, err error) {
 	if left < 0 {
 		return false, nil
 	}
-	if k.Closed() {
+	if be.Closed() {
 		return true, nil // that lease ends by itself
 	}
-	k.handOnAfter(k.orphan(lock.Orphan{Key: o.ticket.Key, Value: o.ticket.minHoldValue()}), time.Duration(left)*time.Millisecond)
+	be.handOnAfter(be.orphan(lock.Orphan{Key: o.ticket.Key, Value: o.ticket.minHoldValue()}), time.Duration(left)*time.Millisecond)
 	return true, nil
 }
 
 // handOnAfter schedules the release, after d, of a key that is kept under the value of x.
-func (k *Backend) handOnAfter(x *ticket, d time.Duration) {
-	if k.minHolds == nil {
-		k.minHolds = make(minHolds)
+func (be *Backend) handOnAfter(x *ticket, d time.Duration) {
+	if be.minHolds == nil {
+		be.minHolds = make(minHolds)
 	}
-	k.minHolds[x.Value] = k.Mu.After(d, func() {
-		if k.minHolds[x.Value] != nil {
-			delete(k.minHolds, x.Value)
-			k.discard(x)
+	be.minHolds[x.Value] = be.Mu.After(d, func() {
+		if be.minHolds[x.Value] != nil {
+			delete(be.minHolds, x.Value)
+			be.discard(x)
 		}
 	})
 }

@@ -14,16 +14,16 @@ import (
 // This file answers what the notifier asks about waiters and holders.
 
 // WantedBy handles the notice that somebody waits for a key.
-func (k *Backend) WantedBy(w protocol.Wanted) {
-	k.cutLingerShort(w.Key)
-	k.table.MarkWanted(w.Key, w.Locks)
+func (be *Backend) WantedBy(w protocol.Wanted) {
+	be.cutLingerShort(w.Key)
+	be.table.MarkWanted(w.Key, w.Locks)
 }
 
 // WhyNotInLine returns why a waiter cannot keep a place in the queue in Redis, or nil if it can.
-func (k *Backend) WhyNotInLine(t *lock.Lease) error {
-	sl := ticketOf(t.InRedis()).line.slot
+func (be *Backend) WhyNotInLine(l *lock.Lease) error {
+	sl := ticketOf(l.InRedis()).line.slot
 	switch {
-	case k.polls():
+	case be.polls():
 	case sl.health.unheard >= maxUnheard:
 		return errors.New("cannot queue: Redis does not hear this manager, although it is subscribed")
 	case !sl.ready && sl.at != nil && sl.at.events.Failure() != nil:
@@ -36,7 +36,7 @@ func (k *Backend) WhyNotInLine(t *lock.Lease) error {
 // LastPlace returns a waiter's place in the queue as far as it is known here, or 0. The last contention notice has listed the waiters
 // of other managers. That list counts for those who waited then, and for those who joined straight behind them. Before
 // the first notice, the reply to a join is all that is known.
-func (k *Backend) LastPlace(lease *lock.Lease) int {
+func (be *Backend) LastPlace(lease *lock.Lease) int {
 	t := ticketOf(lease.InRedis())
 	joined, listed := lease.Line.Others()
 	if t.score == 0 {
@@ -63,16 +63,16 @@ func (k *Backend) LastPlace(lease *lock.Lease) int {
 }
 
 // AskWhoWaits finds out whether somebody stands in line behind a lock that is held.
-func (k *Backend) AskWhoWaits(t *lock.Lease) {
-	if ln := k.slotOf(t.Key).lines[t.Key]; k.polls() && ln != nil && ln.Length > 0 {
-		t.MarkContended()
+func (be *Backend) AskWhoWaits(l *lock.Lease) {
+	if ln := be.slotOf(l.Key).lines[l.Key]; be.polls() && ln != nil && ln.Length > 0 {
+		l.MarkContended()
 	}
-	for _, r := range k.notifier.Inspector.Runners() {
-		r.Send(&inspect.Call{Args: []any{"zrange", protocol.QueueOf(t.Key), 0, 1}, Done: func(reply any, _ error) {
+	for _, r := range be.notifier.Inspector.Runners() {
+		r.Send(&inspect.Call{Args: []any{"zrange", protocol.QueueOf(l.Key), 0, 1}, Done: func(reply any, _ error) {
 			members, _ := reply.([]any)
 			// A late request may have put the holder itself there.
-			if slices.ContainsFunc(members, func(member any) bool { return member != ticketOf(t.InRedis()).member() }) {
-				t.MarkContended()
+			if slices.ContainsFunc(members, func(member any) bool { return member != ticketOf(l.InRedis()).member() }) {
+				l.MarkContended()
 			}
 		}})
 	}
@@ -80,16 +80,16 @@ func (k *Backend) AskWhoWaits(t *lock.Lease) {
 
 // WaitedFor returns no owner value: the queue in Redis shows that somebody waits, whoever the holder is. A polling waiter
 // is in no queue, and names the holder that it has found.
-func (k *Backend) WaitedFor(ln *lock.Line) string {
-	if k.polls() {
+func (be *Backend) WaitedFor(ln *lock.Line) string {
+	if be.polls() {
 		return ln.Seen().Holder
 	}
 	return ""
 }
 
 // WhoHolds asks Redis who holds the key that a lease waits for.
-func (k *Backend) WhoHolds(t *lock.Lease, _ time.Time, tell func(args []any)) {
-	k.notifier.Inspector.Ask(t.Key, true, func(info inspect.Info, err error) { tell(ticketOf(t).whoHolds(info, err)) })
+func (be *Backend) WhoHolds(l *lock.Lease, _ time.Time, tell func(args []any)) {
+	be.notifier.Inspector.Ask(l.Key, true, func(info inspect.Info, err error) { tell(ticketOf(l).whoHolds(info, err)) })
 }
 
 // whoHolds returns log attributes that say who has the key and where the ticket stands in the queue.
@@ -121,4 +121,4 @@ func (t *ticket) whoHolds(info inspect.Info, err error) (args []any) {
 }
 
 // LacksSubscribe is told that the server does not know that command.
-func (k *Backend) LacksSubscribe() { k.Servers[0].proxied = true }
+func (be *Backend) LacksSubscribe() { be.Servers[0].proxied = true }

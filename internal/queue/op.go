@@ -22,11 +22,11 @@ type kind interface {
 
 	// tryAgain reports whether to resend a request whose failure has settled nothing, and prepares it to be resent. It
 	// is called only while the manager is open.
-	tryAgain(k *Backend, o *op, err error, now time.Time) bool
+	tryAgain(be *Backend, o *op, err error, now time.Time) bool
 
 	// complete handles the answer. err is nil or redis.Nil, the error that Redis answered, or the failure after which
 	// it is not tried again.
-	complete(k *Backend, o *op, s *shard, err error, now time.Time)
+	complete(be *Backend, o *op, s *shard, err error, now time.Time)
 }
 
 // An op is one request to Redis on behalf of a lock. Every kind may be run
@@ -219,13 +219,13 @@ const (
 
 // submit hands over an op to be sent once the caller releases the mutex with Exit. Ops that are submitted together are
 // therefore sent together, and in order.
-func (k *Backend) submit(o *op) { k.shardOf(o.slot()).Submit(o) }
+func (be *Backend) submit(o *op) { be.shardOf(o.slot()).Submit(o) }
 
 // askUntil calls ask repeatedly in a new goroutine until heard returns false. It calls ask without the mutex and heard
 // with it. Because a connection may have gone silent, the first attempt has patience to get an answer, and each later
 // one twice as long as the one before.
-func (k *Backend) askUntil(s *shard, patience time.Duration, ask func(patience time.Duration) (any, error), heard func(sent time.Time, v any, err error) (again bool)) {
-	k.Running.Go(func() { // so that Close joins it
+func (be *Backend) askUntil(s *shard, patience time.Duration, ask func(patience time.Duration) (any, error), heard func(sent time.Time, v any, err error) (again bool)) {
+	be.Running.Go(func() { // so that Close joins it
 		var v any
 		var sent time.Time
 		pipeline.Retry(context.Background(), s.Client, func(attempts int) (err error) {
@@ -233,9 +233,9 @@ func (k *Backend) askUntil(s *shard, patience time.Duration, ask func(patience t
 			v, err = ask(min(pipeline.MaxAnswerTime, min(pipeline.MaxAnswerTime, patience)<<min(attempts, 10)))
 			return err
 		}, func(o pipeline.Outcome) (time.Duration, bool) {
-			k.Mu.Lock()
-			again, sendRest := heard(sent, v, o.Err), k.SendRest
-			k.Exit()
+			be.Mu.Lock()
+			again, sendRest := heard(sent, v, o.Err), be.SendRest
+			be.Exit()
 			if !again && sendRest != nil { // nobody else sends the requests that heard submitted
 				sendRest()
 			}
@@ -245,13 +245,13 @@ func (k *Backend) askUntil(s *shard, patience time.Duration, ask func(patience t
 }
 
 // request sends one command to the slot's server: see pipeline.Send. It is called without the mutex.
-func (k *Backend) request(sl *slot, patience time.Duration, args []any) (any, error) {
-	return pipeline.Send(k.clientFor(sl), patience, args)
+func (be *Backend) request(sl *slot, patience time.Duration, args []any) (any, error) {
+	return pipeline.Send(be.clientFor(sl), patience, args)
 }
 
 // clientFor returns the client of the slot's server. It is called without the mutex.
-func (k *Backend) clientFor(sl *slot) redis.UniversalClient {
-	k.Mu.Lock()
-	defer k.Mu.Unlock()
-	return k.shardOf(sl).Client
+func (be *Backend) clientFor(sl *slot) redis.UniversalClient {
+	be.Mu.Lock()
+	defer be.Mu.Unlock()
+	return be.shardOf(sl).Client
 }

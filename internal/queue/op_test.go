@@ -23,16 +23,16 @@ func (p *oldPool) PoolStats() *redis.PoolStats { return &redis.PoolStats{TotalCo
 // Only the first failure causes a pause: it does not yet show that the pool shrinks.
 func TestCallOutsideTheBatchesGetsPastOldConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, s, pool, began := &Backend{Base: new(base.Base)}, new(shard), &oldPool{conns: 10}, time.Now()
+		be, s, pool, began := &Backend{Base: new(base.Base)}, new(shard), &oldPool{conns: 10}, time.Now()
 		s.Client = pool
-		k.askUntil(s, time.Second, func(time.Duration) (any, error) {
+		be.askUntil(s, time.Second, func(time.Duration) (any, error) {
 			if pool.conns == 0 {
 				return nil, nil
 			}
 			pool.conns--
 			return nil, io.EOF
 		}, func(_ time.Time, _ any, err error) bool { return err != nil })
-		k.Running.Wait()
+		be.Running.Wait()
 		require.Zero(t, pool.conns)
 		require.LessOrEqual(t, time.Since(began), 10*time.Millisecond)
 	})

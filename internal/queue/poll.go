@@ -16,7 +16,7 @@ import (
 const noEventsFor = time.Minute
 
 // pollNow lets the first waiter try, without waiting for its timer.
-func (k *Backend) pollNow(ln *line) {
+func (be *Backend) pollNow(ln *line) {
 	if ln.acquiring > 0 {
 		ln.recheckAgain = true
 		return
@@ -24,40 +24,40 @@ func (k *Backend) pollNow(ln *line) {
 	if ln.waitState != nil && ln.Length > 0 {
 		ln.waitState.recheckAt = time.Time{}
 	}
-	k.sendUnsent(ln, time.Now())
+	be.sendUnsent(ln, time.Now())
 }
 
 // PollNow implements lock.Poller.
 func (t *ticket) PollNow() { t.backend().pollNow(t.line) }
 
 // poll sends the try of the first waiter, if that is due.
-func (k *Backend) poll(ln *line, now time.Time) {
+func (be *Backend) poll(ln *line, now time.Time) {
 	if w := ln.waitState; w != nil {
 		if !w.recheckAt.IsZero() {
 			return
 		}
 		hears := ln.watched && ln.slot.ready && ln.slot.at.events.On
-		if pause := w.turns.Pause(k.opts.Poll, hears, now); pause > 0 {
-			k.pollIn(ln, pause, now)
+		if pause := w.turns.Pause(be.opts.Poll, hears, now); pause > 0 {
+			be.pollIn(ln, pause, now)
 			return
 		}
 	}
 	ln.claiming = ln.seemsFree(now)
-	k.acquire(k.takeUnsent(ln), acquireAsk)
+	be.acquire(be.takeUnsent(ln), acquireAsk)
 }
 
-func (k *Backend) pollIn(ln *line, wait time.Duration, now time.Time) {
+func (be *Backend) pollIn(ln *line, wait time.Duration, now time.Time) {
 	ln.waiting().recheckAt = now.Add(wait)
-	k.setTimer(ln, now)
+	be.setTimer(ln, now)
 }
 
 // polled handles the news of who holds a line's key, which may be the waiter that has tried.
-func (k *Backend) polled(ln *line, holder string, remaining time.Duration, now time.Time) {
-	if ln.Length == 0 && ln.waitState == nil || k.Closed() {
+func (be *Backend) polled(ln *line, holder string, remaining time.Duration, now time.Time) {
+	if ln.Length == 0 && ln.waitState == nil || be.Closed() {
 		return
 	}
 	w := ln.waiting()
-	w.turns.Saw(holder, !ownvalue.IsOurs(holder) && k.named.Find(ln.Key, holder) == nil, now)
+	w.turns.Saw(holder, !ownvalue.IsOurs(holder) && be.named.Find(ln.Key, holder) == nil, now)
 	if ln.Length == 0 {
 		return
 	}
@@ -66,11 +66,11 @@ func (k *Backend) polled(ln *line, holder string, remaining time.Duration, now t
 		t.ReportQueued(now)
 	}
 	w.queued = true
-	k.pollIn(ln, polling.Next(k.opts.Poll, remaining), now)
-	if k.subscribes(now) {
-		k.listen(ln.slot)
+	be.pollIn(ln, polling.Next(be.opts.Poll, remaining), now)
+	if be.subscribes(now) {
+		be.listen(ln.slot)
 		if !ln.watched {
-			k.watch(ln)
+			be.watch(ln)
 		}
 	}
 }

@@ -58,38 +58,38 @@ func (o *op) isWorthReleasing(now time.Time) bool {
 	return o.Attempts < o.ReleaseAttempts() && isRecent || o.ticket.MayBeLeased(o.Since, now)
 }
 
-func (*releases) complete(k *Backend, o *op, _ *shard, err error, now time.Time) {
-	k.released(o, err, now)
+func (*releases) complete(be *Backend, o *op, _ *shard, err error, now time.Time) {
+	be.released(o, err, now)
 }
 
 // released handles the answer to a release.
-func (k *Backend) released(o *op, err error, now time.Time) {
+func (be *Backend) released(o *op, err error, now time.Time) {
 	t := o.ticket
 	ln := t.openLine()
 	var r protocol.ReleaseReply
 	again := err != nil && o.release == releaseLinger && !protocol.IsDenied(err)
 	if err == nil {
-		r, again, err = k.readRelease(o, now)
+		r, again, err = be.readRelease(o, now)
 	}
 	if again {
 		o.fallBack(declined)
-		k.submit(o)
+		be.submit(o)
 		return
 	}
 	if err != nil && protocol.IsDenied(err) && o.release != releasePlain {
-		k.releasePlainly(o)
+		be.releasePlainly(o)
 		return
 	}
 	switch {
 	case err != nil:
 		t.AnswerUnlock(err)
-		if k.Ended != nil && t.Token == 0 {
+		if be.Ended != nil && t.Token == 0 {
 			break // the cause has been reported already
 		}
-		if k.Closed() {
-			k.FailClose(err)
+		if be.Closed() {
+			be.FailClose(err)
 		}
-		k.Warn("release failed, the lease has to run out",
+		be.Warn("release failed, the lease has to run out",
 			"key", t.Key, "owner", ownvalue.ID(t.Value), "error", err)
 	case !r.Released && t.Token != 0 && errors.Is(t.Reason(), errs.ErrReleased) && !o.Uncertain:
 		// This does not apply after an attempt whose answer was lost, which may have released the key.
@@ -97,33 +97,33 @@ func (k *Backend) released(o *op, err error, now time.Time) {
 		t.ReportFoundLost()
 	}
 	if r.Foreign && t.Token == 0 {
-		k.awaitGrant(t)
+		be.awaitGrant(t)
 	} else {
-		k.forget(t)
+		be.forget(t)
 	}
 
 	if r.Handed {
-		k.onGrant(grantIn(r, t.Key), source{by: byRelease, sent: o.Sent}, now)
+		be.onGrant(grantIn(r, t.Key), source{by: byRelease, sent: o.Sent}, now)
 	}
 	// An answer that was lost may have held a grant; and a key that is free
 	// although somebody stands in line says that the queue was lost.
-	if ln != nil && !k.Closed() && (o.Uncertain || k.polls() || r.Freed && ln.firstInQueue() != nil) {
-		k.recheck(ln)
+	if ln != nil && !be.Closed() && (o.Uncertain || be.polls() || r.Freed && ln.firstInQueue() != nil) {
+		be.recheck(ln)
 	}
 }
 
 // readRelease reads the reply to a release according to its mode. It reports whether release.lua has to finish the job.
-func (k *Backend) readRelease(o *op, now time.Time) (r protocol.ReleaseReply, again bool, err error) {
+func (be *Backend) readRelease(o *op, now time.Time) (r protocol.ReleaseReply, again bool, err error) {
 	switch o.release {
 	case releaseFree:
 		r.Freed, err = protocol.DecodeFree(o.Cmd.Val(), o.place)
 		r.Released = r.Freed
 		return r, err == nil && !r.Freed, err
 	case releaseMinHold:
-		r.Released, err = k.beginMinHold(o)
+		r.Released, err = be.beginMinHold(o)
 	case releaseLinger:
 		var lingers bool
-		r.Released, lingers, err = k.beginLinger(o, now)
+		r.Released, lingers, err = be.beginLinger(o, now)
 		again = r.Released && !lingers || err != nil
 	default:
 		r, err = protocol.DecodeRelease(o.Cmd.Val())
@@ -136,22 +136,22 @@ func (k *Backend) readRelease(o *op, now time.Time) (r protocol.ReleaseReply, ag
 // awaitGrant handles the news that the key has the value of a waiter that has left the line and knows of no grant. If
 // there is a grant, its message is under way, and the ticket waits for it. Otherwise the key belongs to another holder
 // that uses the same value.
-func (k *Backend) awaitGrant(t *ticket) {
+func (be *Backend) awaitGrant(t *ticket) {
 	t.AnswerUnlock(nil)
 	t.status.LeftQueue()
-	k.named.Remove(t.Lease) // others may use the value
+	be.named.Remove(t.Lease) // others may use the value
 	if !t.status.Owns() {
-		k.removeLeftover(t)
+		be.removeLeftover(t)
 	}
 	switch {
 	case t.status.Owns(): // the grant has arrived meanwhile
-		k.heardGrant(t)
-	case k.Closed():
-		k.forget(t)
+		be.heardGrant(t)
+	case be.Closed():
+		be.forget(t)
 	default:
-		k.Mu.After(t.TTL, func() {
+		be.Mu.After(t.TTL, func() {
 			if t.State() == lock.Leaving && !t.status.Releasing() {
-				k.forget(t)
+				be.forget(t)
 			}
 		})
 	}
@@ -176,17 +176,17 @@ const plainTimeout = 2 * time.Second
 
 // releasePlainly releases a lock with plain commands after Redis has refused the script. Waiters find the key free at
 // their next recheck. The goroutine ends by itself, and Close joins it.
-func (k *Backend) releasePlainly(o *op) {
-	t, s, refusal := o.ticket, k.shardOf(o.slot()), o.err()
+func (be *Backend) releasePlainly(o *op) {
+	t, s, refusal := o.ticket, be.shardOf(o.slot()), o.err()
 	minHold := o.release == releaseMinHold
 	o.fallBack(denied)
 	if minHold || t.IsShared() || o.spares(time.Now()) { // a key in its minimum hold must not be freed yet
-		k.released(o, refusal, time.Now())
+		be.released(o, refusal, time.Now())
 		return
 	}
-	k.Running.Add(1)
+	be.Running.Add(1)
 	go func() {
-		defer k.Running.Done()
+		defer be.Running.Done()
 		ctx, cancel := context.WithTimeout(context.Background(), plainTimeout)
 		defer cancel()
 		removed := int64(0) // as release.lua answers
@@ -206,14 +206,14 @@ func (k *Backend) releasePlainly(o *op) {
 		// A claim may have created a fence, and no script is allowed to give it a TTL.
 		s.Client.PExpire(ctx, t.line.slot.fence.(string), 24*time.Hour)
 
-		k.Mu.Lock()
-		defer k.ExitAndSend(context.Background(), lock.MaxUnlock)
+		be.Mu.Lock()
+		defer be.ExitAndSend(context.Background(), lock.MaxUnlock)
 		o.Cmd = pipeline.NewCommand()
 		o.Cmd.SetVal(removed)
 		if err != nil && !errors.Is(err, redis.Nil) {
-			k.released(o, refusal, time.Now())
+			be.released(o, refusal, time.Now())
 			return
 		}
-		k.released(o, nil, time.Now())
+		be.released(o, nil, time.Now())
 	}()
 }

@@ -15,20 +15,20 @@ import (
 // This file takes in the replies to a batch, and decides what is sent again. The kind of each request handles its answer.
 
 // TakeIn handles the replies to a batch. It returns the requests to resend, and whether the server has failed.
-func (a sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
-	s, k, b := a.shard, a.backend, sent.Packed.(*batch)
+func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
+	s, be, b := snd.shard, snd.backend, sent.Packed.(*batch)
 	if len(b.raises) > 0 {
 		s.takeInFences(b, now)
 	}
 	if b.identity.Cmd != nil {
 		s.identity.hear(b.identity)
 	}
-	cut, replies := b.IsCut(), s.Replies(sent, a, now)
-	k.table.Expect(len(b.Requests))
+	cut, replies := b.IsCut(), s.Replies(sent, snd, now)
+	be.table.Expect(len(b.Requests))
 	for _, o := range b.Requests {
 		err := o.Classify(s.doubtLoss(b, o, b.errOf(o)), cut)
 		if o.acquires() && (b.WasWritten() || o.Failure < protocol.Unsent) {
-			k.noteWritten(o.ticket, o.Failure == protocol.Unanswered && o.Hedge != nil && o.Hedge.N > 1)
+			be.noteWritten(o.ticket, o.Failure == protocol.Unanswered && o.Hedge != nil && o.Hedge.N > 1)
 		}
 		if o.kind == opRelease && o.ticket.IsWorthRetries() {
 			o.Persevere(err)
@@ -37,10 +37,10 @@ func (a sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, f
 			s.proven = s.proven && !protocol.IsDenied(err)
 		}
 		if o.Failure <= protocol.Empty {
-			k.topology.heard()
+			be.topology.heard()
 		}
 		if o.kind == opClaim && (err != nil && o.draw.unanswered() || o.hasRecreatedFence()) {
-			k.repairFence(o.slot())
+			be.repairFence(o.slot())
 		}
 		if o.Failure == protocol.ClientEnded {
 			if s.mayFollow(b) { // a cluster client closes the clients of servers that have left
@@ -50,13 +50,13 @@ func (a sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, f
 				continue
 			}
 			s.EndClient()
-			k.ClientClosed(err)
+			be.ClientClosed(err)
 		}
 		switch {
 		case o.acquire == acquireTry && o.Failure == protocol.Empty && o.IsOpen(): // nothing was done: it takes acquire.lua
 			replies.Again = append(replies.Again, o)
 			continue
-		case (o.acquires() || o.kind == opRelease) && o.Hedge != nil && !k.isDecisive(o, err):
+		case (o.acquires() || o.kind == opRelease) && o.Hedge != nil && !be.isDecisive(o, err):
 			replies.Failed = replies.Failed || !o.Failure.Settled() && !o.Failure.Refused()
 			continue
 		case o.Failure == protocol.Final && o.ticket != nil && protocol.IsCrossSlot(err):
@@ -72,7 +72,7 @@ func (a sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, f
 		s.conclude(o, err, now)
 	}
 	if replies.Failed {
-		k.topology.suspect(k)
+		be.topology.suspect(be)
 	} else if s.events.doubted {
 		s.events.probeAll(now)
 	}
@@ -144,17 +144,17 @@ func (s *shard) mayFollow(b *batch) bool {
 }
 
 // LostScripts puts grants and the server's identity in doubt: it may be another server.
-func (a sender) LostScripts() {
-	a.doubt()
-	a.identity = identity{}
+func (snd sender) LostScripts() {
+	snd.doubt()
+	snd.identity = identity{}
 }
 
 // IsHopeless reports whether the error comes from a cluster that the client does not know.
-func (a sender) IsHopeless(err error) bool { return a.backend.topology.isUnexpectedCluster(err) }
+func (snd sender) IsHopeless(err error) bool { return snd.backend.topology.isUnexpectedCluster(err) }
 
 // AttemptFailed records an attempt that has settled nothing, and decides whether there is another.
-func (a sender) AttemptFailed(o *op, _ *pipeline.Batch[*op], err error, mayHaveRun bool, now time.Time) server.Next {
-	s, k := a.shard, a.backend
+func (snd sender) AttemptFailed(o *op, _ *pipeline.Batch[*op], err error, mayHaveRun bool, now time.Time) server.Next {
+	s, be := snd.shard, snd.backend
 	if mayHaveRun {
 		o.wasRepeated()
 	}
@@ -169,25 +169,25 @@ func (a sender) AttemptFailed(o *op, _ *pipeline.Batch[*op], err error, mayHaveR
 		s.failHeldBack(o, err, now)
 	}
 	switch {
-	case !k.tryAgain(o, err, now):
+	case !be.tryAgain(o, err, now):
 		return server.GiveUp
 	case redirected:
 		return server.ResendNow
 	case o.Failure.Refused():
-		k.topology.suspect(k)
+		be.topology.suspect(be)
 	}
 	return server.Resend
 }
 
 // tryAgain reports whether to resend an op whose failure has settled nothing, and prepares the op to be resent.
-func (k *Backend) tryAgain(o *op, err error, now time.Time) bool {
+func (be *Backend) tryAgain(o *op, err error, now time.Time) bool {
 	if o.ticket != nil {
 		o.ticket.SetFailure(err)
 	}
-	if k.Closed() {
-		return o.kind == opRelease && o.ReleasesAgainClosed(k.Base, o.ticket.IsAwaited())
+	if be.Closed() {
+		return o.kind == opRelease && o.ReleasesAgainClosed(be.Base, o.ticket.IsAwaited())
 	}
-	return o.kind.tryAgain(k, o, err, now)
+	return o.kind.tryAgain(be, o, err, now)
 }
 
 // failHeldBack handles a failed attempt of an acquire for all whom it concerns: its caller, and the callers that it holds
@@ -231,9 +231,9 @@ func giveUpUnreached(lease *lock.Lease) {
 // crossedSlots handles the refusal of a request whose keys were in different slots. It is sent again if the keys of its
 // lock have other names by now.
 func (s *shard) crossedSlots(o *op, err error) {
-	k, named := s.backend, o.about
-	k.findShards(func() {
-		if k.moveToItsSlot(o.ticket.line); o.slot() == named {
+	be, named := s.backend, o.about
+	be.findShards(func() {
+		if be.moveToItsSlot(o.ticket.line); o.slot() == named {
 			if o.acquires() && !o.Uncertain && o.Hedge == nil {
 				o.Failure = protocol.Elsewhere // nothing has run, so nothing is left to release
 			}
@@ -241,19 +241,19 @@ func (s *shard) crossedSlots(o *op, err error) {
 			return
 		}
 		o.Hedge = nil // it goes on alone
-		k.submit(o)
+		be.submit(o)
 	})
 }
 
 // Submit resubmits a request that could not be sent to its server. Its slot may have moved.
-func (a sender) Submit(o *op) { a.backend.submit(o) }
+func (snd sender) Submit(o *op) { snd.backend.submit(o) }
 
 // IsSettled reports whether another copy of the request was answered.
-func (a sender) IsSettled(o *op) bool { return o.IsAnswered() }
+func (snd sender) IsSettled(o *op) bool { return o.IsAnswered() }
 
 // IsInVain reports whether a request that waits to be sent is no longer needed: another copy was answered, the caller has
 // gone meanwhile, or the lease to release is over.
-func (a sender) IsInVain(o *op, now time.Time) bool {
+func (snd sender) IsInVain(o *op, now time.Time) bool {
 	switch {
 	case o.IsAnswered():
 		return true
@@ -262,23 +262,23 @@ func (a sender) IsInVain(o *op, now time.Time) bool {
 		if o.Failure.Settled() || o.Failure == protocol.NoScript { // no attempt has failed
 			o.Failure = protocol.Unsent
 		}
-		a.conclude(o, cmp.Or(o.ticket.Failure(), errs.ErrNoAnswer), now)
+		snd.conclude(o, cmp.Or(o.ticket.Failure(), errs.ErrNoAnswer), now)
 		return true
 	}
 	return false
 }
 
 // Stalled starts a check of the topology, because servers may have changed.
-func (a sender) Stalled() { a.backend.topology.suspect(a.backend) }
+func (snd sender) Stalled() { snd.backend.topology.suspect(snd.backend) }
 
 // conclude handles the answer to an op that is not sent again. If there are several copies, a refusal now counts as the
 // answer, unless another copy was answered meanwhile. Any other failure counts if it is the last copy's, or if nobody
 // waits for the lock any more.
 func (s *shard) conclude(o *op, err error, now time.Time) {
-	if c := o.Hedge; c != nil && !o.extends() && !o.Failure.Settled() {
-		c.Aside = false
+	if h := o.Hedge; h != nil && !o.extends() && !o.Failure.Settled() {
+		h.Aside = false
 		awaited := o.ticket == nil || o.kind == opRelease || o.ticket.State() == lock.Waiting
-		if !c.Decides(awaited && !o.Failure.Refused()) {
+		if !h.Decides(awaited && !o.Failure.Refused()) {
 			return
 		}
 	}

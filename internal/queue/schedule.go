@@ -33,46 +33,46 @@ const (
 )
 
 // advance keeps the line going after one of its acquires was answered.
-func (k *Backend) advance(ln *line, rechecked bool, now time.Time) {
+func (be *Backend) advance(ln *line, rechecked bool, now time.Time) {
 	if ln.recheckAgain || rechecked && ln.waiting().recheckAt.IsZero() {
 		ln.recheckAgain = false
-		k.recheck(ln)
+		be.recheck(ln)
 	}
-	k.sendUnsent(ln, now)
+	be.sendUnsent(ln, now)
 }
 
 // sendUnsent sends the acquires of as many unsent waiters as can go now.
-func (k *Backend) sendUnsent(ln *line, now time.Time) {
-	if ln.acquiring > 0 || ln.unsent == nil || k.Closed() || ln.delaysJoins() {
+func (be *Backend) sendUnsent(ln *line, now time.Time) {
+	if ln.acquiring > 0 || ln.unsent == nil || be.Closed() || ln.delaysJoins() {
 		return
 	}
-	if k.polls() {
-		k.poll(ln, now)
+	if be.polls() {
+		be.poll(ln, now)
 		return
 	}
 	if ln.seemsFree(now) {
-		if t := k.takeUnsent(ln); t != nil {
+		if t := be.takeUnsent(ln); t != nil {
 			ln.claiming = true
-			k.claim(t)
+			be.claim(t)
 			for n := 1; t.IsShared() && ln.unsent != nil && ln.unsent.IsShared() && n < pipeline.MaxBatch; n++ {
-				k.claim(k.takeUnsent(ln)) // they may well get in together
+				be.claim(be.takeUnsent(ln)) // they may well get in together
 			}
 		}
 		return
 	}
 	if !ln.slot.ready {
-		k.listen(ln.slot) // pumps its lines once grants can arrive
-		k.recheckBy(ln, now, -1)
+		be.listen(ln.slot) // pumps its lines once grants can arrive
+		be.recheckBy(ln, now, -1)
 		return
 	}
 	for n := 0; n < pipeline.MaxBatch && ln.unsent != nil; n++ { // the rest once these are answered
-		k.acquire(k.takeUnsent(ln), acquireJoin)
+		be.acquire(be.takeUnsent(ln), acquireJoin)
 	}
 }
 
 // takeUnsent takes the first unsent waiter, or a group of the first few.
-func (k *Backend) takeUnsent(ln *line) *ticket {
-	k.formGroup(ln)
+func (be *Backend) takeUnsent(ln *line) *ticket {
+	be.formGroup(ln)
 	t := ln.unsent
 	if t != nil {
 		ln.unsent = t.next()
@@ -82,18 +82,18 @@ func (k *Backend) takeUnsent(ln *line) *ticket {
 
 // formGroup makes a group of the next unsent waiters, if several of them can form one. With WithMaxQueue each waiter has
 // to be counted, so it goes alone.
-func (k *Backend) formGroup(ln *line) {
+func (be *Backend) formGroup(ln *line) {
 	first := ln.unsent
-	if first == nil || first.next() == nil || k.opts.MaxQueue > 0 || !first.groupsWith(first.next()) {
+	if first == nil || first.next() == nil || be.opts.MaxQueue > 0 || !first.groupsWith(first.next()) {
 		return
 	}
-	c := lock.NewGroup(first.Lease)
-	t := ln.issue(c.Lease)
+	g := lock.NewGroup(first.Lease)
+	t := ln.issue(g.Lease)
 	ln.Insert(t.Lease, first.Lease)
 	ln.unsent = t
-	for next := first; next != nil && len(c.Members) < maxGroup && next.isFresh() && first.isLike(next); next = t.next() {
+	for next := first; next != nil && len(g.Members) < maxGroup && next.isFresh() && first.isLike(next); next = t.next() {
 		ln.Remove(next.Lease)
-		c.Add(next.Lease)
+		g.Add(next.Lease)
 		next.TakeGroupValue()
 		next.Reached() // from now on the attempts of the group count
 	}
@@ -114,65 +114,65 @@ func (t *ticket) isFresh() bool {
 const maxGroup = pipeline.MaxBatch
 
 // claim tries for a key that is thought to be free: by plain commands, unless others may hold it as well.
-func (k *Backend) claim(t *ticket) {
+func (be *Backend) claim(t *ticket) {
 	if t.IsShared() {
-		k.acquire(t, acquireAsk)
+		be.acquire(t, acquireAsk)
 	} else {
-		k.sendAcquire(&op{kind: opClaim, ticket: t})
+		be.sendAcquire(&op{kind: opClaim, ticket: t})
 	}
 }
 
 // acquire sends an opAcquire.
-func (k *Backend) acquire(t *ticket, how acquireMode) {
-	k.sendAcquire(&op{kind: opAcquire, ticket: t, acquire: how})
+func (be *Backend) acquire(t *ticket, how acquireMode) {
+	be.sendAcquire(&op{kind: opAcquire, ticket: t, acquire: how})
 }
 
 // sendAcquire sends an opClaim or opAcquire.
-func (k *Backend) sendAcquire(o *op) {
+func (be *Backend) sendAcquire(o *op) {
 	t := o.ticket
 	o.Uncertain = t.status.AcquireSent()
 	if o.joins() {
-		k.tickets[t.Seq] = t
-		k.pollSentinelSoon()
+		be.tickets[t.Seq] = t
+		be.pollSentinelSoon()
 	}
 	t.countAcquire(1)
-	k.submit(o)
+	be.submit(o)
 }
 
 // confirm asks Redis whether a waiter has become the holder, and for how long.
 // If it has not, or no longer, it stands in its old place in the line.
-func (k *Backend) confirm(t *ticket) {
+func (be *Backend) confirm(t *ticket) {
 	if t.State() != lock.Waiting || t.IsFollowing() {
 		return
 	}
 	switch {
 	case t.status.Doubted() != ticketstate.Confirm:
 	case t.status.Joined():
-		k.acquire(t, acquireJoin)
+		be.acquire(t, acquireJoin)
 	default:
-		k.acquire(t, acquireAsk)
+		be.acquire(t, acquireAsk)
 	}
 }
 
 // recheck asks Redis for the state of the line, and takes the lock if it is free and it is our turn.
-func (k *Backend) recheck(ln *line) {
+func (be *Backend) recheck(ln *line) {
 	t := ln.firstInQueue()
 	switch {
-	case k.polls():
-		k.pollNow(ln)
+	case be.polls():
+		be.pollNow(ln)
 	case t == nil:
-		k.sendUnsent(ln, time.Now())
+		be.sendUnsent(ln, time.Now())
 	case t.status.Acquiring():
 		ln.recheckAgain = true
 	default:
-		k.acquire(t, acquireRecheck)
+		be.acquire(t, acquireRecheck)
 	}
 }
 
 // catchUp rechecks the line after a time in which Redis may not have heard this manager, and so may have skipped its
 // waiters. Redis skips from the head of its queue. That is not where the first local waiter stands in the exceptions to
 // G2 that docs/guarantees.md names, so the waiter with the earliest place is asked about as well.
-func (k *Backend) catchUp(ln *line) {
+func (be *Backend) catchUp(ln *line) {
 	first := ln.firstInQueue()
 	foremost := first
 	for t := first; t != nil && t != ln.unsent; t = t.next() {
@@ -180,15 +180,15 @@ func (k *Backend) catchUp(ln *line) {
 			foremost = t
 		}
 	}
-	k.recheck(ln)
+	be.recheck(ln)
 	if foremost != first {
-		k.confirm(foremost)
+		be.confirm(foremost)
 	}
 }
 
 // confirmLast asks about the waiter that has joined last. A new subscription may be at a new master, which lacks the
 // last writes of the old one. Then the first waiter may be in the queue although others are not.
-func (k *Backend) confirmLast(ln *line) {
+func (be *Backend) confirmLast(ln *line) {
 	var last *ticket
 	for t := ln.firstInQueue(); t != nil && t != ln.unsent; t = t.next() {
 		if t.status.Joined() {
@@ -196,21 +196,21 @@ func (k *Backend) confirmLast(ln *line) {
 		}
 	}
 	if last != nil && !last.status.Acquiring() {
-		k.confirm(last)
+		be.confirm(last)
 	}
 }
 
 // rejoin puts all waiters of the line back in their old places, after the queue in Redis was found to have lost them.
 // An acquire that is under way restores a place by itself. A local handover's question does not, so the local handover
 // watches losses.
-func (k *Backend) rejoin(ln *line) {
+func (be *Backend) rejoin(ln *line) {
 	ln.waiting().losses++
-	k.Warn("line was lost in Redis, joining again", "key", ln.Key, "waiters", ln.Length)
+	be.Warn("line was lost in Redis, joining again", "key", ln.Key, "waiters", ln.Length)
 	for t := ln.first(); t != nil; t = t.next() {
 		switch {
 		case !t.status.Joined(), t.status.Acquiring():
 		default:
-			k.acquire(t, acquireRejoin)
+			be.acquire(t, acquireRejoin)
 		}
 	}
 }
@@ -220,7 +220,7 @@ func (k *Backend) rejoin(ln *line) {
 //
 // Rechecking once in the shortest lease of the line is enough: a lease that began
 // after the last recheck cannot end before the next.
-func (k *Backend) recheckBy(ln *line, now time.Time, remaining time.Duration) {
+func (be *Backend) recheckBy(ln *line, now time.Time, remaining time.Duration) {
 	w := ln.waiting()
 	if remaining < 0 {
 		remaining = unboundedRecheck
@@ -235,10 +235,10 @@ func (k *Backend) recheckBy(ln *line, now time.Time, remaining time.Duration) {
 	if ln.waiting().recheckAt.IsZero() || at.Before(ln.waiting().recheckAt) {
 		ln.waiting().recheckAt = at
 	}
-	if !ln.watched && w.watchAt.IsZero() && k.opts.Keyspace != lock.KeyspaceOff {
+	if !ln.watched && w.watchAt.IsZero() && be.opts.Keyspace != lock.KeyspaceOff {
 		w.watchAt = now.Add(quiet + w.extraQuiet)
 	}
-	k.setTimer(ln, now)
+	be.setTimer(ln, now)
 }
 
 // mayMissRelease reports whether the holder may free the key without a word: it is another program, as far as its value
@@ -254,7 +254,7 @@ func (ln *line) mayMissRelease() bool {
 
 // setTimer makes the timer fire when the next thing is due, or sooner. In a line that moves, that time recedes with
 // every handover. A timer that was only just set is then left running, because setting it may wake another thread.
-func (k *Backend) setTimer(ln *line, now time.Time) {
+func (be *Backend) setTimer(ln *line, now time.Time) {
 	w, at := ln.waiting(), ln.waiting().recheckAt
 	if at.IsZero() || !w.watchAt.IsZero() && w.watchAt.Before(at) {
 		at = w.watchAt
@@ -264,75 +264,75 @@ func (k *Backend) setTimer(ln *line, now time.Time) {
 	}
 	w.tickAt, w.setAt = at, now
 	if w.timer == nil {
-		w.timer = k.Mu.After(at.Sub(now), func() { k.tick(ln) })
+		w.timer = be.Mu.After(at.Sub(now), func() { be.tick(ln) })
 	} else {
 		w.timer.Reset(at.Sub(now))
 	}
 }
 
 // tick runs when the line's timer fires.
-func (k *Backend) tick(ln *line) {
+func (be *Backend) tick(ln *line) {
 	ln.waitState.tickAt = time.Time{}
-	if k.Closed() || ln.slot.lines[ln.Key] != ln {
+	if be.Closed() || ln.slot.lines[ln.Key] != ln {
 		return
 	}
 	now := time.Now()
 	if ln.Length == 0 {
 		ln.waiting().recheckAt, ln.waiting().watchAt = time.Time{}, time.Time{}
-		k.dropIfIdle(ln, now)
+		be.dropIfIdle(ln, now)
 		return
 	}
-	k.runDue(ln, now)
+	be.runDue(ln, now)
 }
 
 // runDue rechecks the line and subscribes to its key's events, each if it is due.
-func (k *Backend) runDue(ln *line, now time.Time) {
+func (be *Backend) runDue(ln *line, now time.Time) {
 	if w := ln.waiting(); !w.watchAt.IsZero() && !now.Before(w.watchAt) {
 		if still := now.Sub(w.movedAt); still < quiet+w.extraQuiet {
 			w.watchAt = w.movedAt.Add(quiet + w.extraQuiet)
 		} else {
 			w.watchAt = time.Time{}
-			k.watch(ln)
+			be.watch(ln)
 		}
 	}
 	if !ln.waiting().recheckAt.IsZero() && !now.Before(ln.waiting().recheckAt) {
 		ln.waiting().recheckAt = time.Time{}
-		if ln.firstInQueue() == nil && !ln.slot.ready && !k.polls() {
-			k.tryUnsubscribed(ln)
+		if ln.firstInQueue() == nil && !ln.slot.ready && !be.polls() {
+			be.tryUnsubscribed(ln)
 		} else {
-			k.recheck(ln)
+			be.recheck(ln)
 		}
 	}
-	k.setTimer(ln, now)
+	be.setTimer(ln, now)
 }
 
 // tryUnsubscribed tries to get the lock for the first local waiter while there is no subscription. Nobody can wait in the queue
 // without one.
-func (k *Backend) tryUnsubscribed(ln *line) {
+func (be *Backend) tryUnsubscribed(ln *line) {
 	if ln.acquiring > 0 {
 		return
 	}
-	if t := k.takeUnsent(ln); t != nil {
-		k.acquire(t, acquireAsk)
+	if t := be.takeUnsent(ln); t != nil {
+		be.acquire(t, acquireAsk)
 	}
 }
 
 // dropIfIdle drops a line that has nothing to do.
-func (k *Backend) dropIfIdle(ln *line, now time.Time) {
+func (be *Backend) dropIfIdle(ln *line, now time.Time) {
 	if ln.Length > 0 || ln.acquiring > 0 || ln.trying > 0 || ln.slot.lines[ln.Key] != ln {
 		return
 	}
-	if rest := ln.Contended.Add(lock.LineMemory).Sub(now); rest > 0 && !k.Closed() {
+	if rest := ln.Contended.Add(lock.LineMemory).Sub(now); rest > 0 && !be.Closed() {
 		ln.waiting().recheckAt, ln.waiting().watchAt = now.Add(rest), time.Time{}
-		k.setTimer(ln, now)
+		be.setTimer(ln, now)
 		return
 	}
 	delete(ln.slot.lines, ln.Key)
 	ln.stopTimer()
 	if ln.watched {
-		k.unwatch(ln)
+		be.unwatch(ln)
 	}
 	if len(ln.slot.lines) == 0 {
-		k.topology.idle(k, ln.slot)
+		be.topology.idle(be, ln.slot)
 	}
 }

@@ -50,7 +50,7 @@ type Backend struct {
 }
 
 // polls reports whether the manager waits without a line. It does not need the mutex.
-func (k *Backend) polls() bool { return k.opts.Poll > 0 }
+func (be *Backend) polls() bool { return be.opts.Poll > 0 }
 
 // A shard is a server that keeps locks: the only one, or a master of a cluster. It has its own pipeline and
 // subscription, so a server that is slow or gone holds up only the callers that need it.
@@ -67,11 +67,11 @@ type shard struct {
 }
 
 // newShard adds a shard. It is also called without the mutex during New, before the backend is shared.
-func (k *Backend) newShard(client, node redis.UniversalClient) *shard {
-	s := &shard{backend: k}
-	s.Init(k.Base, &k.Sending, sender{s}, client, node)
+func (be *Backend) newShard(client, node redis.UniversalClient) *shard {
+	s := &shard{backend: be}
+	s.Init(be.Base, &be.Sending, sender{s}, client, node)
 	s.events.init(s)
-	k.AddServer(s)
+	be.AddServer(s)
 	return s
 }
 
@@ -108,21 +108,21 @@ type slot struct {
 }
 
 // slotOf returns the slot of a key.
-func (k *Backend) slotOf(key string) *slot {
-	number := k.topology.number(key)
-	sl := k.slots[number]
+func (be *Backend) slotOf(key string) *slot {
+	number := be.topology.number(key)
+	sl := be.slots[number]
 	if sl == nil {
-		sl = newSlot(number, k.topology.tag(number), k.ID)
-		sl.backend, sl.sharded = k, k.topology.sharded()
-		if k.fleet.twoFences {
+		sl = newSlot(number, be.topology.tag(number), be.ID)
+		sl.backend, sl.sharded = be, be.topology.sharded()
+		if be.fleet.twoFences {
 			sl.absent = protocol.FenceKey
 		}
 		if !sl.sharded && sl.key != "" { // scripts take a channel with a hash tag for a sharded one
 			grants := protocol.GrantChannel + sl.key + ":"
-			sl.grants, sl.channel = grants, grants+k.ID
+			sl.grants, sl.channel = grants, grants+be.ID
 		}
-		k.slots[number] = sl
-		k.sweepSlotsSoon()
+		be.slots[number] = sl
+		be.sweepSlotsSoon()
 	}
 	return sl
 }
@@ -142,8 +142,8 @@ func newSlot(number uint16, tag, manager string) *slot {
 }
 
 // allLines calls f for every line.
-func (k *Backend) allLines(f func(*line)) {
-	for _, sl := range k.slots {
+func (be *Backend) allLines(f func(*line)) {
+	for _, sl := range be.slots {
 		for _, ln := range sl.lines {
 			f(ln)
 		}
@@ -151,7 +151,7 @@ func (k *Backend) allLines(f func(*line)) {
 }
 
 // shardOf returns the shard that serves the slot, as far as is known.
-func (k *Backend) shardOf(sl *slot) *shard { return k.topology.shardOf(k, sl) }
+func (be *Backend) shardOf(sl *slot) *shard { return be.topology.shardOf(be, sl) }
 
 // wanted reports whether callers wait for grants in this slot.
 func (sl *slot) wanted() bool {
@@ -166,18 +166,18 @@ func (sl *slot) wanted() bool {
 // A topology says which server has which key. With oneServer a single server has them all, and with clusterTopology
 // each master has some of the hash slots.
 type topology interface {
-	number(key string) uint16            // the number of the key's slot
-	tag(number uint16) string            // a tag that hashes to the slot; empty if there is only one
-	shardOf(k *Backend, sl *slot) *shard // the slot's shard, as far as is known
-	sharded() bool                       // channels belong to slots, and the client follows redirections; needs no mutex
-	isUnexpectedCluster(err error) bool  // the error comes from a topology that the client does not know
+	number(key string) uint16             // the number of the key's slot
+	tag(number uint16) string             // a tag that hashes to the slot; empty if there is only one
+	shardOf(be *Backend, sl *slot) *shard // the slot's shard, as far as is known
+	sharded() bool                        // channels belong to slots, and the client follows redirections; needs no mutex
+	isUnexpectedCluster(err error) bool   // the error comes from a topology that the client does not know
 
-	servers(ctx context.Context, k *Backend) ([]redis.UniversalClient, error) // all that take writes; without the mutex
+	servers(ctx context.Context, be *Backend) ([]redis.UniversalClient, error) // all that take writes; without the mutex
 
-	suspect(k *Backend)           // something failed that may have to do with the topology
-	heard()                       // a request has succeeded
-	idle(k *Backend, sl *slot)    // nobody waits in the slot any more
-	unheard(k *Backend, sl *slot) // its server does not hear that the manager is subscribed
+	suspect(be *Backend)           // something failed that may have to do with the topology
+	heard()                        // a request has succeeded
+	idle(be *Backend, sl *slot)    // nobody waits in the slot any more
+	unheard(be *Backend, sl *slot) // its server does not hear that the manager is subscribed
 }
 
 // channelHealth is what is known of a slot's grant channel. It is guarded by the manager's mutex.
@@ -193,13 +193,13 @@ type channelHealth struct {
 }
 
 // listen subscribes to the slot's grant channel at the slot's server.
-func (k *Backend) listen(sl *slot) {
-	if sl.at != nil || k.Closed() {
+func (be *Backend) listen(sl *slot) {
+	if sl.at != nil || be.Closed() {
 		return
 	}
-	s := k.shardOf(sl)
+	s := be.shardOf(sl)
 	if s.Node == nil {
-		k.topology.suspect(k) // calls listen again once the server is known
+		be.topology.suspect(be) // calls listen again once the server is known
 		return
 	}
 	sl.at = s
@@ -215,7 +215,7 @@ func (k *Backend) listen(sl *slot) {
 }
 
 // unlisten ends what listen began.
-func (k *Backend) unlisten(sl *slot) {
+func (be *Backend) unlisten(sl *slot) {
 	if sl.at == nil {
 		return
 	}
@@ -231,8 +231,8 @@ func (k *Backend) unlisten(sl *slot) {
 }
 
 // watch subscribes to the events of a line's key.
-func (k *Backend) watch(ln *line) {
-	if k.opts.Keyspace == lock.KeyspaceOff {
+func (be *Backend) watch(ln *line) {
+	if be.opts.Keyspace == lock.KeyspaceOff {
 		return
 	}
 	ln.watched, ln.waiting().noise = true, 0
@@ -242,7 +242,7 @@ func (k *Backend) watch(ln *line) {
 }
 
 // unwatch ends what watch began.
-func (k *Backend) unwatch(ln *line) {
+func (be *Backend) unwatch(ln *line) {
 	ln.watched = false
 	if at := ln.slot.at; at != nil {
 		at.events.Unwatch(ln.Key)

@@ -37,17 +37,17 @@ type events struct {
 
 // init prepares the subscription of a new shard. During New it is called without the mutex.
 func (e *events) init(s *shard) {
-	k := s.backend
+	be := s.backend
 	e.s = s
 	e.slots = make(map[string]*slot)
-	e.Init(k.keyspace, pubsub.Options{
+	e.Init(be.keyspace, pubsub.Options{
 		RTT: s.RTT(), Client: s.Node,
-		First: protocol.GrantChannel, Needed: true, Sharded: k.topology.sharded(),
+		First: protocol.GrantChannel, Needed: true, Sharded: be.topology.sharded(),
 		Down: func(cause error, lasted time.Duration) {
-			if k.polls() {
+			if be.polls() {
 				return
 			}
-			k.Alert(slog.LevelWarn, "", "cannot subscribe to grants: waiters cannot join the line, and get a key only if nobody else waits",
+			be.Alert(slog.LevelWarn, "", "cannot subscribe to grants: waiters cannot join the line, and get a key only if nobody else waits",
 				"cause", cause, "for", lasted.Round(100*time.Millisecond))
 		},
 	}, e)
@@ -77,35 +77,35 @@ func (e *events) LeaveUnneeded() {
 
 // Interrupted handles the loss of the subscription. If the error is final, it fails the unsent waiters.
 func (e *events) Interrupted(err error, first bool) {
-	k := e.s.backend
+	be := e.s.backend
 	e.s.doubt() // the next connection may lead to another server
 	for _, sl := range e.slots {
 		sl.ready = false
 	}
 	e.Reset()
-	if k.Closed() || e.IsUnused() {
+	if be.Closed() || e.IsUnused() {
 		return
 	}
-	k.topology.suspect(k)
-	k.sentinel.Suspect()
-	if k.polls() {
+	be.topology.suspect(be)
+	be.sentinel.Suspect()
+	if be.polls() {
 		if !first || protocol.Classify(err) == protocol.Final {
 			e.suspend()
 		}
 		return
 	}
 	if first {
-		k.Warn("subscription interrupted", "error", err)
+		be.Warn("subscription interrupted", "error", err)
 	}
 	switch protocol.Classify(err) {
 	case protocol.Final:
 		for _, sl := range e.slots {
-			k.refuseWaiters(sl, err)
+			be.refuseWaiters(sl, err)
 		}
 	case protocol.ClientEnded: // perhaps: a request will tell
 		for _, sl := range e.slots {
 			for _, ln := range sl.lines {
-				k.recheck(ln)
+				be.recheck(ln)
 			}
 		}
 	}
@@ -143,9 +143,9 @@ func (e *events) Postponed(ps *redis.PubSub) {
 // Opened is called once the channel's messages begin to arrive. Earlier ones may have been missed. It is called without
 // the mutex.
 func (e *events) Opened(channel string) error {
-	k := e.s.backend
-	k.Mu.LockFirst()
-	defer k.Exit()
+	be := e.s.backend
+	be.Mu.LockFirst()
+	defer be.Exit()
 	sl := e.slots[channel]
 	switch {
 	case sl == nil:
@@ -155,11 +155,11 @@ func (e *events) Opened(channel string) error {
 	default:
 		sl.ready, sl.readyAt = true, time.Now()
 		sl.doubt()
-		k.probe(sl)
+		be.probe(sl)
 		for _, ln := range sl.lines {
-			k.catchUp(ln)
-			k.confirmLast(ln)
-			k.sendUnsent(ln, time.Now())
+			be.catchUp(ln)
+			be.confirmLast(ln)
+			be.sendUnsent(ln, time.Now())
 		}
 	}
 	return nil
@@ -167,9 +167,9 @@ func (e *events) Opened(channel string) error {
 
 // Left is called when the slot of a grant channel has left the server. It is called without the mutex.
 func (e *events) Left(channel string) {
-	k := e.s.backend
-	k.Mu.LockFirst()
-	defer k.Exit()
+	be := e.s.backend
+	be.Mu.LockFirst()
+	defer be.Exit()
 	if sl := e.slots[channel]; sl != nil {
 		e.relocate(sl)
 	}
@@ -178,14 +178,14 @@ func (e *events) Left(channel string) {
 // Misplaced handles the error "MOVED slot address", which says that another server has the slot. It is called without
 // the mutex.
 func (e *events) Misplaced(err error) {
-	k := e.s.backend
-	k.Mu.LockFirst()
-	defer k.Exit()
+	be := e.s.backend
+	be.Mu.LockFirst()
+	defer be.Exit()
 	var number uint16
 	if _, scanned := fmt.Sscanf(err.Error(), "MOVED %d ", &number); scanned != nil {
 		return
 	}
-	if sl := k.slots[number]; sl != nil && e.slots[sl.channel] == sl {
+	if sl := be.slots[number]; sl != nil && e.slots[sl.channel] == sl {
 		e.relocate(sl)
 	}
 }
@@ -214,16 +214,16 @@ func (e *events) message(channel, message string) {
 
 // granted handles the message that local waiters were made holders. It is called without the mutex.
 func (e *events) granted(grants []protocol.Grant, err error) {
-	k := e.s.backend
+	be := e.s.backend
 	if err != nil {
-		k.Log.Warn("redislock: grant message not understood", "error", err)
+		be.Log.Warn("redislock: grant message not understood", "error", err)
 		return
 	}
-	k.Mu.LockFirst()
-	defer k.Exit()
+	be.Mu.LockFirst()
+	defer be.Exit()
 	for _, g := range grants {
-		if !k.Closed() {
-			k.onGrant(g, source{by: byMessage, shard: e.s}, time.Now())
+		if !be.Closed() {
+			be.onGrant(g, source{by: byMessage, shard: e.s}, time.Now())
 		}
 	}
 }
@@ -231,15 +231,15 @@ func (e *events) granted(grants []protocol.Grant, err error) {
 // limited handles the message that a local waiter was turned away because it can never have its permits. It is called
 // without the mutex.
 func (e *events) limited(channel, key string) {
-	k := e.s.backend
-	k.Mu.LockFirst()
-	defer k.Exit()
+	be := e.s.backend
+	be.Mu.LockFirst()
+	defer be.Exit()
 	sl := e.slots[channel]
-	if sl == nil || k.Closed() {
+	if sl == nil || be.Closed() {
 		return
 	}
 	if ln := sl.lines[key]; ln != nil {
-		k.confirmPermits(ln)
+		be.confirmPermits(ln)
 	}
 }
 
@@ -247,23 +247,23 @@ func (e *events) limited(channel, key string) {
 // not hear this manager; the message has then come through one of its replicas. It may also mean that the key comes
 // free sooner than announced: see rest.lua. It is called without the mutex.
 func (e *events) passedOver(channel, key string) {
-	k := e.s.backend
-	k.Mu.LockFirst()
-	defer k.Exit()
+	be := e.s.backend
+	be.Mu.LockFirst()
+	defer be.Exit()
 	sl := e.slots[channel]
-	if sl == nil || k.Closed() {
+	if sl == nil || be.Closed() {
 		return
 	}
 	sl.doubt()
-	k.probe(sl)
+	be.probe(sl)
 	if ln := sl.lines[key]; ln != nil {
 		ln.recheckAgain = ln.recheckAgain || ln.acquiring > 0 // the pending answer may be older than this message
-		k.catchUp(ln)
+		be.catchUp(ln)
 	}
 }
 
 // refuseWaiters fails the callers that cannot wait because grants cannot arrive.
-func (k *Backend) refuseWaiters(sl *slot, err error) {
+func (be *Backend) refuseWaiters(sl *slot, err error) {
 	for _, ln := range sl.lines {
 		ln.refuseUnsent(err)
 	}
@@ -293,8 +293,8 @@ func (e *events) recheck(channel string) {
 // that never stands still does not need watching. The threshold rate is no higher because, with many watchers, the
 // events themselves slow the line down, and it would never reach a higher one.
 func (e *events) countNoise(channel string, now time.Time) {
-	k, ln := e.s.backend, e.Watched[channel]
-	if ln == nil || k.Closed() || k.polls() {
+	be, ln := e.s.backend, e.Watched[channel]
+	if ln == nil || be.Closed() || be.polls() {
 		return
 	}
 	w := ln.waiting()
@@ -303,28 +303,28 @@ func (e *events) countNoise(channel string, now time.Time) {
 	}
 	w.noiseAt = now
 	if w.noise++; w.noise >= noiseLimit {
-		k.unwatch(ln)
+		be.unwatch(ln)
 		w.extraQuiet = min(quiet+2*w.extraQuiet, maxQuiet)
 		w.movedAt, w.watchAt = now, now.Add(quiet+w.extraQuiet)
-		k.setTimer(ln, now)
+		be.setTimer(ln, now)
 	}
 }
 
 // suspend gives up a polling manager's subscription for a while.
 func (e *events) suspend() {
-	k := e.s.backend
-	k.noEventsUntil = time.Now().Add(noEventsFor)
+	be := e.s.backend
+	be.noEventsUntil = time.Now().Add(noEventsFor)
 	for _, sl := range e.slots {
-		k.unlisten(sl)
+		be.unlisten(sl)
 	}
 }
 
 // confirmPermits confirms the waiters that may want more permits than there are, or name a limit other than the one in
 // force. Redis has turned a local waiter away for one of these reasons.
-func (k *Backend) confirmPermits(ln *line) {
+func (be *Backend) confirmPermits(ln *line) {
 	for t := ln.first(); t != ln.unsent; t = t.next() {
 		if t.status.Joined() && t.Mode() == mode.Permits {
-			k.confirm(t)
+			be.confirm(t)
 		}
 	}
 }

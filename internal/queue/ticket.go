@@ -37,11 +37,11 @@ func (ln *line) issue(lease *lock.Lease) *ticket {
 }
 
 // ticketOf returns the ticket of a lease that is no re-entry, or nil for nil.
-func ticketOf(t *lock.Lease) *ticket {
-	if t == nil {
+func ticketOf(l *lock.Lease) *ticket {
+	if l == nil {
 		return nil
 	}
-	return t.Driver.(*ticket)
+	return l.Driver.(*ticket)
 }
 
 // next returns the waiter behind this one, or nil.
@@ -70,11 +70,11 @@ func (t *ticket) isFormat0Value(value string) bool {
 // ttlArg returns the TTL in ms as an argument of commands. Most locks have the same TTL as the previous one, and share
 // the argument.
 func (t *ticket) ttlArg() any {
-	k, ms := t.backend(), t.TTL.Milliseconds()
-	if last, ok := k.ttlArg.(int64); !ok || last != ms {
-		k.ttlArg = ms
+	be, ms := t.backend(), t.TTL.Milliseconds()
+	if last, ok := be.ttlArg.(int64); !ok || last != ms {
+		be.ttlArg = ms
 	}
-	return k.ttlArg
+	return be.ttlArg
 }
 
 // isStealing reports whether the ticket's acquires take the key from another holder.
@@ -116,8 +116,8 @@ func (t *ticket) isQuiet() bool {
 
 // mayLinger reports whether the key may stay with the manager once the lock is released.
 func (t *ticket) mayLinger() bool {
-	k := t.backend()
-	return t.Options.Linger > 0 && !k.Stopping() && k.Ended == nil && k.opts.Replicas == 0 && !k.polls() &&
+	be := t.backend()
+	return t.Options.Linger > 0 && !be.Stopping() && be.Ended == nil && be.opts.Replicas == 0 && !be.polls() &&
 		(!t.InSession() || t.BeganSession()) && t.Group == nil && !t.WasConverted() &&
 		t.isQuiet() && !t.status.Joined() && t.IsReusable()
 }

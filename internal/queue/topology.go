@@ -26,27 +26,27 @@ type oneServer struct {
 	behind endpoint // guarded by the manager's mutex
 }
 
-func (*oneServer) shardOf(k *Backend, _ *slot) *shard { return k.Servers[0] }
-func (*oneServer) sharded() bool                      { return false }
-func (*oneServer) suspect(*Backend)                   {}
-func (*oneServer) heard()                             {}
-func (*oneServer) unheard(_ *Backend, sl *slot)       { sl.at.events.Renew() }
+func (*oneServer) shardOf(be *Backend, _ *slot) *shard { return be.Servers[0] }
+func (*oneServer) sharded() bool                       { return false }
+func (*oneServer) suspect(*Backend)                    {}
+func (*oneServer) heard()                              {}
+func (*oneServer) unheard(_ *Backend, sl *slot)        { sl.at.events.Renew() }
 
 // isUnexpectedCluster reports whether the error says that the server is part of a cluster.
 func (*oneServer) isUnexpectedCluster(err error) bool {
 	return server.IsOfCluster(err)
 }
 
-func (t *clusterTopology) number(key string) uint16       { return protocol.SlotOf(key) }
-func (t *clusterTopology) tag(number uint16) string       { return protocol.SlotTag(number) }
-func (t *clusterTopology) sharded() bool                  { return true }
-func (t *clusterTopology) isUnexpectedCluster(error) bool { return false }
-func (t *clusterTopology) idle(k *Backend, sl *slot)      { k.unlisten(sl) }
-func (t *clusterTopology) unheard(_ *Backend, sl *slot)   { sl.at.events.relocate(sl) }
+func (ct *clusterTopology) number(key string) uint16       { return protocol.SlotOf(key) }
+func (ct *clusterTopology) tag(number uint16) string       { return protocol.SlotTag(number) }
+func (ct *clusterTopology) sharded() bool                  { return true }
+func (ct *clusterTopology) isUnexpectedCluster(error) bool { return false }
+func (ct *clusterTopology) idle(be *Backend, sl *slot)     { be.unlisten(sl) }
+func (ct *clusterTopology) unheard(_ *Backend, sl *slot)   { sl.at.events.relocate(sl) }
 
 // servers returns the clients of all servers that take writes. It is called without the mutex.
-func (*oneServer) servers(_ context.Context, k *Backend) (all []redis.UniversalClient, err error) {
-	for _, s := range k.Servers {
+func (*oneServer) servers(_ context.Context, be *Backend) (all []redis.UniversalClient, err error) {
+	for _, s := range be.Servers {
 		all = append(all, s.Node)
 	}
 	return all, nil
@@ -54,12 +54,12 @@ func (*oneServer) servers(_ context.Context, k *Backend) (all []redis.UniversalC
 
 // servers returns the clients of the masters that have slots. From 9.24 on, go-redis also lists those without any,
 // which may be dead. It is called without the mutex.
-func (t *clusterTopology) servers(ctx context.Context, _ *Backend) ([]redis.UniversalClient, error) {
+func (ct *clusterTopology) servers(ctx context.Context, _ *Backend) ([]redis.UniversalClient, error) {
 	var (
 		mu  sync.Mutex
 		all []redis.UniversalClient
 	)
-	err := t.cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error {
+	err := ct.cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error {
 		mu.Lock()
 		defer mu.Unlock()
 		all = append(all, master)
@@ -70,7 +70,7 @@ func (t *clusterTopology) servers(ctx context.Context, _ *Backend) ([]redis.Univ
 	}
 	serving := make(map[redis.UniversalClient]bool)
 	for slot := range uint16(protocol.Slots) {
-		master, err := t.cluster.MasterForKey(ctx, protocol.SlotTag(slot))
+		master, err := ct.cluster.MasterForKey(ctx, protocol.SlotTag(slot))
 		if err != nil {
 			return all, nil // the slot's master has failed, as the caller will find
 		}
@@ -95,85 +95,85 @@ type clusterTopology struct {
 	refreshes  int  // in a row
 }
 
-func (t *clusterTopology) shardOf(k *Backend, sl *slot) *shard {
-	if !t.known {
-		return k.Servers[0]
+func (ct *clusterTopology) shardOf(be *Backend, sl *slot) *shard {
+	if !ct.known {
+		return be.Servers[0]
 	}
-	node, err := t.cluster.MasterForKey(context.Background(), sl.key) // from memory
+	node, err := ct.cluster.MasterForKey(context.Background(), sl.key) // from memory
 	if err != nil {
-		return k.Servers[0] // where the client goes on to look for the cluster
+		return be.Servers[0] // where the client goes on to look for the cluster
 	}
-	s := t.byNode[node]
+	s := ct.byNode[node]
 	if s == nil {
-		s = k.newShard(k.client, node)
-		t.byNode[node] = s
+		s = be.newShard(be.client, node)
+		ct.byNode[node] = s
 	}
 	return s
 }
 
 // suspect rechecks the topology, now and until all is well, after a failure that it may have caused.
-func (t *clusterTopology) suspect(k *Backend) {
-	if t.refreshing || k.Closed() {
+func (ct *clusterTopology) suspect(be *Backend) {
+	if ct.refreshing || be.Closed() {
 		return
 	}
-	t.refreshing = true
-	k.Mu.Later(func() { t.cluster.ReloadState(context.Background()) }) // it does not wait for the answer
-	k.Mu.After(pipeline.Backoff(t.refreshes), func() {
-		t.refreshing = false
-		if !k.Closed() {
-			t.refresh(k)
+	ct.refreshing = true
+	be.Mu.Later(func() { ct.cluster.ReloadState(context.Background()) }) // it does not wait for the answer
+	be.Mu.After(pipeline.Backoff(ct.refreshes), func() {
+		ct.refreshing = false
+		if !be.Closed() {
+			ct.refresh(be)
 		}
 	})
 }
 
 // refresh moves unsent requests and subscriptions to the servers that the client now names for their slots.
-func (t *clusterTopology) refresh(k *Backend) {
+func (ct *clusterTopology) refresh(be *Backend) {
 	amiss := false
-	for _, s := range slices.Clone(k.Servers) {
+	for _, s := range slices.Clone(be.Servers) {
 		for _, o := range s.TakeBack() {
-			k.submit(o)
+			be.submit(o)
 		}
 		// The first shard is never dropped, and may get no later request that would end its failures.
 		amiss = amiss || s.IsAmiss(time.Now()) && (s.Node != nil || !s.IsIdle())
 	}
-	for _, sl := range k.slots {
-		if len(sl.lines) == 0 || sl.at == nil && (!sl.wanted() || !k.subscribes(time.Now())) {
+	for _, sl := range be.slots {
+		if len(sl.lines) == 0 || sl.at == nil && (!sl.wanted() || !be.subscribes(time.Now())) {
 			continue
 		}
-		if s := k.shardOf(sl); sl.at != s {
-			k.unlisten(sl)
-			k.listen(sl)
+		if s := be.shardOf(sl); sl.at != s {
+			be.unlisten(sl)
+			be.listen(sl)
 		}
 		amiss = amiss || sl.wanted() && !sl.ready
 	}
-	t.drop(k)
+	ct.drop(be)
 	if !amiss {
-		t.refreshes = 0
+		ct.refreshes = 0
 		return
 	}
-	t.refreshes++
-	t.suspect(k)
+	ct.refreshes++
+	ct.suspect(be)
 }
 
 // subscribes reports whether waiters are to have a subscription at present. Those that poll need one only for events.
-func (k *Backend) subscribes(now time.Time) bool {
-	return !k.polls() || k.opts.Keyspace != lock.KeyspaceOff && now.After(k.noEventsUntil)
+func (be *Backend) subscribes(now time.Time) bool {
+	return !be.polls() || be.opts.Keyspace != lock.KeyspaceOff && now.After(be.noEventsUntil)
 }
 
 // heard records that a request has succeeded, so the client knows which server has which slot.
-func (t *clusterTopology) heard() {
-	t.known = true
+func (ct *clusterTopology) heard() {
+	ct.known = true
 }
 
 // drop forgets shards that have nothing to do: they may be gone for good. Those
 // that are not come back with the next request.
-func (t *clusterTopology) drop(k *Backend) {
-	for node, s := range t.byNode {
+func (ct *clusterTopology) drop(be *Backend) {
+	for node, s := range ct.byNode {
 		if !s.IsIdle() || s.events.Runs() {
 			continue
 		}
-		delete(t.byNode, node)
-		k.RemoveServer(s)
+		delete(ct.byNode, node)
+		be.RemoveServer(s)
 		s.Close()
 	}
 }
@@ -220,23 +220,23 @@ func (*oneServer) tag(number uint16) string {
 	return protocol.SlotTag(number - 1)
 }
 
-func (*oneServer) idle(k *Backend, sl *slot) {
+func (*oneServer) idle(be *Backend, sl *slot) {
 	if sl.number != 0 {
-		k.unlisten(sl)
+		be.unlisten(sl)
 	}
 }
 
 // isBeforeShards reports whether the address is known to be an endpoint before several shards.
-func (k *Backend) isBeforeShards() bool {
-	t, ok := k.topology.(*oneServer)
+func (be *Backend) isBeforeShards() bool {
+	t, ok := be.topology.(*oneServer)
 	return ok && t.behind.kind == allSlots
 }
 
 // findShards calls f, with the mutex held, as soon as it is known what is behind an address that has answered CROSSSLOT,
 // or the search for that has failed.
-func (k *Backend) findShards(f func()) {
-	t, ok := k.topology.(*oneServer)
-	if !ok || t.behind.kind != unsharded || k.Closed() {
+func (be *Backend) findShards(f func()) {
+	t, ok := be.topology.(*oneServer)
+	if !ok || t.behind.kind != unsharded || be.Closed() {
 		f()
 		return
 	}
@@ -244,15 +244,15 @@ func (k *Backend) findShards(f func()) {
 	if e.waiting = append(e.waiting, f); len(e.waiting) > 1 {
 		return
 	}
-	k.Running.Go(func() {
-		kind := kindOf(k.Quit, k.client)
-		k.Mu.Lock()
-		defer k.ExitAndSend(context.Background(), pipeline.MaxCallTime)
+	be.Running.Go(func() {
+		kind := kindOf(be.Quit, be.client)
+		be.Mu.Lock()
+		defer be.ExitAndSend(context.Background(), pipeline.MaxCallTime)
 		e.kind = kind
-		if sl := k.slots[0]; sl != nil {
+		if sl := be.slots[0]; sl != nil {
 			for _, ln := range maps.Clone(sl.lines) {
-				k.moveToItsSlot(ln)
-				k.sendUnsent(ln, time.Now())
+				be.moveToItsSlot(ln)
+				be.sendUnsent(ln, time.Now())
 			}
 		}
 		waiting := e.waiting
@@ -283,19 +283,19 @@ func kindOf(ctx context.Context, client redis.UniversalClient) endpointKind {
 }
 
 // moveToItsSlot gives a line the slot that its key has by what is known now.
-func (k *Backend) moveToItsSlot(ln *line) {
-	from, to := ln.slot, k.slotOf(ln.Key)
+func (be *Backend) moveToItsSlot(ln *line) {
+	from, to := ln.slot, be.slotOf(ln.Key)
 	if from == to {
 		return
 	}
 	if from.lines[ln.Key] == ln {
-		k.unwatch(ln)
+		be.unwatch(ln)
 		delete(from.lines, ln.Key)
 		to.lines[ln.Key] = ln
 	}
 	ln.slot, ln.args = to, nil
 	if from.at != nil && ln.Length > 0 {
-		k.listen(to) // or Redis would take its waiters for dead
+		be.listen(to) // or Redis would take its waiters for dead
 	}
 }
 
@@ -307,15 +307,15 @@ var (
 )
 
 // explain adds to the error of an acquire what the caller can learn from it about its set-up.
-func (k *Backend) explain(failure protocol.Failure, err error) error {
+func (be *Backend) explain(failure protocol.Failure, err error) error {
 	switch {
-	case k.topology.isUnexpectedCluster(err):
+	case be.topology.isUnexpectedCluster(err):
 		return errs.Causes(err, errCluster)
 	case protocol.IsBarredInScripts(err):
 		return errs.Causes(errNoClock, err)
 	case failure == protocol.Replica:
 		return errs.Causes(err, errs.ErrReplica)
-	case (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)) && !slices.ContainsFunc(k.Servers, (*shard).HasAnswered):
+	case (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)) && !slices.ContainsFunc(be.Servers, (*shard).HasAnswered):
 		return errs.Causes(err, errHangsUp)
 	}
 	return err

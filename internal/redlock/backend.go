@@ -54,7 +54,7 @@ func New(table *lock.Table, clients []redis.UniversalClient) (*Backend, error) {
 		return nil, errs.Invalid("replicas: not supported by a quorum")
 	}
 	fence, grants, _ := protocol.SharedNames("")
-	k := &Backend{
+	be := &Backend{
 		Table: table, majority: len(clients)/2 + 1, idArg: table.ID, fence: fence, grants: grants,
 		lines: make(map[string]*line), named: make(lock.Names),
 		keyspace: keyspace.Settings{
@@ -62,71 +62,71 @@ func New(table *lock.Table, clients []redis.UniversalClient) (*Backend, error) {
 			Unheard: "a key that others hold is asked for several times a second",
 		},
 	}
-	if k.Opts.Guard > 0 {
+	if be.Opts.Guard > 0 {
 		// The server counts its uptime in whole seconds, and may not have had all of the first.
-		k.minUptime = int64((k.Opts.Guard+time.Second-1)/time.Second) + 1
+		be.minUptime = int64((be.Opts.Guard+time.Second-1)/time.Second) + 1
 	}
-	k.InitServerSet(&table.Base, pipeline.Limits{Batch: maxVotes, FanOut: len(clients)}, len(clients)-k.majority, table.FailAll)
+	be.InitServerSet(&table.Base, pipeline.Limits{Batch: maxVotes, FanOut: len(clients)}, len(clients)-be.majority, table.FailAll)
 	var sources []notify.Source
 	for _, client := range clients {
-		s := k.addNode(client)
-		sources = append(sources, notify.Source{Client: client, RTT: s.RTT(), AllEvents: true})
+		n := be.addNode(client)
+		sources = append(sources, notify.Source{Client: client, RTT: n.RTT(), AllEvents: true})
 	}
-	if k.Opts.Keyspace == lock.KeyspaceRequired {
-		if err := k.configureNodes(k.majority); err != nil {
+	if be.Opts.Keyspace == lock.KeyspaceRequired {
+		if err := be.configureNodes(be.majority); err != nil {
 			return nil, err
 		}
 	}
-	k.notifier = notify.New(table, k, sources)
-	table.UseBackend(k, k.notifier, lock.Traits{Drift: quorumDrift, Reserved: protocol.Reserved})
-	return k, nil
+	be.notifier = notify.New(table, be, sources)
+	table.UseBackend(be, be.notifier, lock.Traits{Drift: quorumDrift, Reserved: protocol.Reserved})
+	return be, nil
 }
 
 // Notifier returns the notifier that the backend has given its table.
-func (k *Backend) Notifier() *notify.Notifier { return k.notifier }
+func (be *Backend) Notifier() *notify.Notifier { return be.notifier }
 
 // Masters returns the clients of all nodes.
-func (k *Backend) Masters(context.Context) (all []redis.UniversalClient, err error) {
-	for _, s := range k.Servers {
-		all = append(all, s.Node)
+func (be *Backend) Masters(context.Context) (all []redis.UniversalClient, err error) {
+	for _, n := range be.Servers {
+		all = append(all, n.Node)
 	}
 	return all, nil
 }
 
 // Admit makes a new lease a candidate.
-func (k *Backend) Admit(t *lock.Lease, secret ownvalue.Secret) error {
-	if ln := k.lines[t.Key]; ln != nil && t.FindsFull(&ln.Line, ln.mayBeFree()) {
+func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
+	if ln := be.lines[l.Key]; ln != nil && l.FindsFull(&ln.Line, ln.mayBeFree()) {
 		return errs.ErrQueueFull
 	}
-	return k.admitByName(t, secret)
+	return be.admitByName(l, secret)
 }
 
 // Lines calls f for every line.
-func (k *Backend) Lines(f func(*lock.Line)) {
-	for _, ln := range k.lines {
+func (be *Backend) Lines(f func(*lock.Line)) {
+	for _, ln := range be.lines {
 		f(&ln.Line)
 	}
 }
 
 // TurnAway does nothing: every waiter stands in a line, and every key has a caller.
-func (k *Backend) TurnAway() {}
+func (be *Backend) TurnAway() {}
 
 // Stop ends all timers, and leaves further sending to Join.
-func (k *Backend) Stop() {
-	k.StopSending()
-	for _, ln := range k.lines {
+func (be *Backend) Stop() {
+	be.StopSending()
+	for _, ln := range be.lines {
 		ln.stopTimer()
 	}
-	k.stopRestoring()
+	be.stopRestoring()
 }
 
 // configureNodes switches keyspace events on for KeyspaceRequired. A majority of nodes is enough, as it is for holding
 // a lock.
-func (k *Backend) configureNodes(majority int) error {
-	failures := make([]error, len(k.Servers))
+func (be *Backend) configureNodes(majority int) error {
+	failures := make([]error, len(be.Servers))
 	var wg sync.WaitGroup
-	for i, s := range k.Servers {
-		wg.Go(func() { failures[i] = k.keyspace.Require(context.Background(), s.Node) })
+	for i, n := range be.Servers {
+		wg.Go(func() { failures[i] = be.keyspace.Require(context.Background(), n.Node) })
 	}
 	wg.Wait()
 	reasons := slices.DeleteFunc(slices.Clone(failures), func(err error) bool { return err == nil })
@@ -138,22 +138,22 @@ func (k *Backend) configureNodes(majority int) error {
 }
 
 // Load returns how many requests are kept, and how many nodes are away.
-func (k *Backend) Load(now time.Time) (requests, nodes int) {
-	for _, node := range k.Servers {
+func (be *Backend) Load(now time.Time) (requests, nodes int) {
+	for _, node := range be.Servers {
 		if node.isOut(now) {
 			nodes++
 		}
 	}
-	return k.Requests(), nodes
+	return be.Requests(), nodes
 }
 
 // reachesMajority reports whether a majority of nodes has ever answered.
-func (k *Backend) reachesMajority() bool {
+func (be *Backend) reachesMajority() bool {
 	reached := 0
-	for _, s := range k.Servers {
-		if s.HasAnswered() {
+	for _, n := range be.Servers {
+		if n.HasAnswered() {
 			reached++
 		}
 	}
-	return reached >= k.majority
+	return reached >= be.majority
 }

@@ -66,30 +66,30 @@ const (
 )
 
 // proceed sends a lock's next request to a node, unless one is under way there.
-func (k *Backend) proceed(t *candidate, node int) {
-	st := &t.ballot.nodes[node]
+func (be *Backend) proceed(cand *candidate, node int) {
+	st := &cand.ballot.nodes[node]
 	if st.op != nil {
 		return
 	}
 	if st.toRelease && !st.mayHold {
 		st.toRelease, st.freed = false, notAsked
 	}
-	if s := k.Servers[node]; st.toRelease && k.Closed() && s.Fails() && !k.HasClosed() {
+	if n := be.Servers[node]; st.toRelease && be.Closed() && n.Fails() && !be.HasClosed() {
 		// Close would have to wait for it once more.
 		st.toRelease, st.mayHold, st.freed, st.err = false, false, releaseFailed, errs.ErrNoAnswer
 	}
 	switch {
 	case st.toRelease:
 		st.op = &op{
-			kind: opNodeRelease, candidate: t, node: node, value: st.value,
-			Attempt: server.Attempt{Since: t.ReleaseSince()},
+			kind: opNodeRelease, candidate: cand, node: node, value: st.value,
+			Attempt: server.Attempt{Since: cand.ReleaseSince()},
 		}
-	case st.next != nil && st.next.kind == opVote && st.next.value == t.valueArg && t.ballot.excludes(node):
+	case st.next != nil && st.next.kind == opVote && st.next.value == cand.valueArg && cand.ballot.excludes(node):
 		// The release that it had to wait for may have been sent twice.
 		v := st.next.vote
 		st.next = nil
 		v.Answers[node] = quorum.Answer{Verdict: protocol.None, Err: errLateRelease}
-		k.count(v, time.Now())
+		be.count(v, time.Now())
 		return
 	case st.next != nil:
 		st.op, st.next = st.next, nil
@@ -98,14 +98,14 @@ func (k *Backend) proceed(t *candidate, node int) {
 	default:
 		return
 	}
-	k.submit(st.op)
+	be.submit(st.op)
 }
 
 // withdraw takes back what has not been sent to a node yet, except a release.
-func (k *Backend) withdraw(t *candidate, node int) {
-	st := &t.ballot.nodes[node]
+func (be *Backend) withdraw(cand *candidate, node int) {
+	st := &cand.ballot.nodes[node]
 	st.next = nil
-	if o := st.op; o != nil && o.kind != opNodeRelease && k.Servers[node].Withdraw(o) {
+	if o := st.op; o != nil && o.kind != opNodeRelease && be.Servers[node].Withdraw(o) {
 		st.op, st.mayHold = nil, o.Uncertain
 	}
 }
@@ -113,49 +113,49 @@ func (k *Backend) withdraw(t *candidate, node int) {
 // replaceValue gives a competing lock a new owner value if a release of its current one, sent over a failed connection, may
 // still arrive and undo a later vote. A value that the caller chose cannot change, so such a lock does without that
 // node.
-func (k *Backend) replaceValue(t *candidate) {
-	if t.Options.Value != "" || !slices.ContainsFunc(t.ballot.nodes, func(st nodeState) bool { return !st.lateRelease.IsZero() }) {
+func (be *Backend) replaceValue(cand *candidate) {
+	if cand.Options.Value != "" || !slices.ContainsFunc(cand.ballot.nodes, func(st nodeState) bool { return !st.lateRelease.IsZero() }) {
 		return
 	}
 	secret, err := ownvalue.Draw(context.Background())
 	if err != nil {
 		return
 	}
-	k.named.Remove(t.Lease)
-	t.NewValue(secret)
-	t.valueArg = t.Value
-	k.named.Add(t.Lease)
-	for i := range t.ballot.nodes {
-		t.ballot.nodes[i].lateRelease = time.Time{}
+	be.named.Remove(cand.Lease)
+	cand.NewValue(secret)
+	cand.valueArg = cand.Value
+	be.named.Add(cand.Lease)
+	for i := range cand.ballot.nodes {
+		cand.ballot.nodes[i].lateRelease = time.Time{}
 	}
 }
 
 // reuseValue lets a new lock reuse the owner value of a finished one whose release some nodes have not answered yet. The
 // new lock does without those nodes until they answer. It returns the new lock's ballot, or nil if no majority is left.
-func (k *Backend) reuseValue(other *candidate) *ballot {
+func (be *Backend) reuseValue(other *candidate) *ballot {
 	if other.State() != lock.Leaving || other.IsAwaited() {
 		return nil
 	}
-	b := &ballot{nodes: make([]nodeState, len(k.Servers)), before: other}
-	if b.lacksMajority(k.majority) {
+	b := &ballot{nodes: make([]nodeState, len(be.Servers)), before: other}
+	if b.lacksMajority(be.majority) {
 		return nil
 	}
 	return b
 }
 
-// predecessor returns the earlier lock that takes the owner value back when t is forgotten.
-func (k *Backend) predecessor(t *candidate) *candidate {
-	if t.ballot == nil {
+// predecessor returns the earlier lock that takes the owner value back when cand is forgotten.
+func (be *Backend) predecessor(cand *candidate) *candidate {
+	if cand.ballot == nil {
 		return nil
 	}
-	return t.ballot.unreleased()
+	return cand.ballot.unreleased()
 }
 
 // disown records that whatever the nodes hold from now on no longer belongs to the lock.
-func (k *Backend) disown(t *candidate) {
-	if t.ballot != nil {
-		for i := range t.ballot.nodes {
-			t.ballot.nodes[i].mayHold = false
+func (be *Backend) disown(cand *candidate) {
+	if cand.ballot != nil {
+		for i := range cand.ballot.nodes {
+			cand.ballot.nodes[i].mayHold = false
 		}
 	}
 }

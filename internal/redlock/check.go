@@ -19,12 +19,12 @@ import (
 var errNoLine = errs.Invalid("a quorum has no line: readers and permits need a single server, a Sentinel or a cluster")
 
 // Check refuses whatever needs several steps to be done as one, which independent nodes cannot do.
-func (k *Backend) Check(ttl time.Duration, o *lock.LockOptions) error {
+func (be *Backend) Check(ttl time.Duration, o *lock.LockOptions) error {
 	switch {
 	case ttl < minQuorumTTL:
 		return errs.Invalid("ttl is %v: want %v or more in a quorum, which deducts %v for clock drift", ttl, minQuorumTTL, quorumDrift)
-	case k.Opts.Guard > 0 && ttl > k.Opts.Guard:
-		return errs.Invalid("ttl is %v: the restart guard is for %v or less", ttl, k.Opts.Guard)
+	case be.Opts.Guard > 0 && ttl > be.Opts.Guard:
+		return errs.Invalid("ttl is %v: the restart guard is for %v or less", ttl, be.Opts.Guard)
 	case o.Share != nil:
 		return errNoLine
 	case o.MinHold > 0:
@@ -38,7 +38,7 @@ func (k *Backend) Check(ttl time.Duration, o *lock.LockOptions) error {
 }
 
 // SetLimit fails: a quorum has no semaphores.
-func (k *Backend) SetLimit(context.Context, string, int64) error { return errNoLine }
+func (be *Backend) SetLimit(context.Context, string, int64) error { return errNoLine }
 
 // checkNodes returns an error if the clients evidently cannot form a quorum.
 func checkNodes(clients []redis.UniversalClient) error {

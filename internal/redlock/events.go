@@ -19,22 +19,22 @@ type events struct {
 }
 
 // watch subscribes to the events of a line's key on all nodes.
-func (k *Backend) watch(ln *line) {
-	if k.Opts.Keyspace == lock.KeyspaceOff {
+func (be *Backend) watch(ln *line) {
+	if be.Opts.Keyspace == lock.KeyspaceOff {
 		return
 	}
 	ln.watched = true
-	for _, s := range k.Servers {
-		s.events.Watch(ln.Key, ln)
-		s.events.Start()
+	for _, n := range be.Servers {
+		n.events.Watch(ln.Key, ln)
+		n.events.Start()
 	}
 }
 
 // unwatch ends what watch began.
-func (k *Backend) unwatch(ln *line) {
+func (be *Backend) unwatch(ln *line) {
 	ln.watched = false
-	for _, s := range k.Servers {
-		s.events.Unwatch(ln.Key)
+	for _, n := range be.Servers {
+		n.events.Unwatch(ln.Key)
 	}
 }
 
@@ -57,12 +57,12 @@ func (e *events) Silent()         {}
 
 // Interrupted handles the failure of the connection.
 func (e *events) Interrupted(err error, first bool) {
-	k := e.s.backend
+	be := e.s.backend
 	e.s.ForgetClock() // the next connection may lead to another server
 	e.Reset()
-	k.eventsLost(e)
-	if first && !k.Closed() && !e.IsUnused() {
-		k.Warn("subscription interrupted", "error", err)
+	be.eventsLost(e)
+	if first && !be.Closed() && !e.IsUnused() {
+		be.Warn("subscription interrupted", "error", err)
 	}
 }
 
@@ -94,26 +94,26 @@ func (e *events) Heard(channel, event string) {
 }
 
 // watching records that the channel's events arrive from now on. Earlier ones may have been missed.
-func (k *Backend) watching(e *events, channel string) {
+func (be *Backend) watching(e *events, channel string) {
 	ln := e.Watched[channel]
-	if ln == nil || k.Closed() {
+	if ln == nil || be.Closed() {
 		return
 	}
-	c := k.contestOf(ln)
-	c.SetHears(slices.Index(k.Servers, e.s), true)
-	if k.heard(c) != k.majority || ln.first() == nil {
+	c := be.contestOf(ln)
+	c.SetHears(slices.Index(be.Servers, e.s), true)
+	if be.heard(c) != be.majority || ln.first() == nil {
 		return
 	}
 	if b := ln.first().ballot; b != nil && b.vote != nil {
 		c.VoteAgain()
 	} else {
-		k.compete(ln, time.Now())
+		be.compete(ln, time.Now())
 	}
 }
 
 // eventsLost records that a node's events no longer arrive.
-func (k *Backend) eventsLost(e *events) {
-	node := slices.Index(k.Servers, e.s)
+func (be *Backend) eventsLost(e *events) {
+	node := slices.Index(be.Servers, e.s)
 	for _, ln := range e.Watched {
 		if ln.contest != nil {
 			ln.contest.SetHears(node, false)
@@ -123,20 +123,20 @@ func (k *Backend) eventsLost(e *events) {
 
 // freed handles an event that says that the key is free on a node. The first waiter wakes only once a majority is free,
 // and after a random delay, because all other managers have heard the event too.
-func (k *Backend) freed(e *events, channel string) {
+func (be *Backend) freed(e *events, channel string) {
 	ln := e.Watched[channel]
-	if ln == nil || k.Closed() {
+	if ln == nil || be.Closed() {
 		return
 	}
 	now := time.Now()
-	c, node := k.contestOf(ln), slices.Index(k.Servers, e.s)
+	c, node := be.contestOf(ln), slices.Index(be.Servers, e.s)
 	c.Freed(node, now)
 	if ln.first() == nil || ln.voteAt.IsZero() || ln.voteAt.Sub(now) <= c.Spread(now) || c.Yield.After(now) {
 		return // voting, or about to, or after the others
 	}
-	if free := c.MajorityFree(k.majority); !free.IsZero() && !free.After(now) {
+	if free := c.MajorityFree(be.majority); !free.IsZero() && !free.After(now) {
 		from := ln.voteAt
-		k.compete(ln, now.Add(c.Delay(now)))
+		be.compete(ln, now.Add(c.Delay(now)))
 		ln.wokenFrom = from
 	}
 }
@@ -146,14 +146,14 @@ const takenPause = 20 * time.Millisecond
 
 // taken handles an event that says that the key has a new lease on a node. It puts off a vote that freed has scheduled,
 // if that has become hopeless.
-func (k *Backend) taken(e *events, channel string) {
+func (be *Backend) taken(e *events, channel string) {
 	ln := e.Watched[channel]
-	if ln == nil || k.Closed() || ln.wokenFrom.IsZero() || ln.voteAt.IsZero() || ln.first() == nil {
+	if ln == nil || be.Closed() || ln.wokenFrom.IsZero() || ln.voteAt.IsZero() || ln.first() == nil {
 		return
 	}
 	now, c := time.Now(), ln.contest
-	c.Taken(slices.Index(k.Servers, e.s))
-	if free := c.MajorityFree(k.majority); free.IsZero() || free.After(now) {
-		k.compete(ln, now.Add(min(takenPause, ln.wokenFrom.Sub(now))))
+	c.Taken(slices.Index(be.Servers, e.s))
+	if free := c.MajorityFree(be.majority); free.IsZero() || free.After(now) {
+		be.compete(ln, now.Add(min(takenPause, ln.wokenFrom.Sub(now))))
 	}
 }

@@ -25,33 +25,33 @@ type extension struct {
 
 // voteOnExtension sends the extension to the nodes that have the lock. Another node may have the owner value too, but
 // not for long: it is about to release the value, or has it from another lock with the same value.
-func (k *Backend) voteOnExtension(o *extension) *vote {
-	v := k.newVote(o.candidate)
-	v.extension, v.ops = o, make([]*op, len(k.Servers))
-	for i, s := range k.Servers {
+func (be *Backend) voteOnExtension(ext *extension) *vote {
+	v := be.newVote(ext.candidate)
+	v.extension, v.ops = ext, make([]*op, len(be.Servers))
+	for i, n := range be.Servers {
 		v.ops[i] = &op{
-			kind: opNodeExtend, candidate: o.candidate, vote: v, node: i, first: o.candidate.ballot.nodes[i].op == nil && !o.isCheck,
+			kind: opNodeExtend, candidate: ext.candidate, vote: v, node: i, first: ext.candidate.ballot.nodes[i].op == nil && !ext.isCheck,
 			Attempt: server.Attempt{Hedge: &server.Hedge{N: 1}},
 		}
-		if !o.candidate.ballot.has(i) {
+		if !ext.candidate.ballot.has(i) {
 			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errNotThere}
-			if st := &o.candidate.ballot.nodes[i]; st.op == nil && !st.mayHold {
+			if st := &ext.candidate.ballot.nodes[i]; st.op == nil && !st.mayHold {
 				v.Answers[i].Verdict = protocol.No
 			}
 			v.ops[i].Hedge.Answered = true
 			continue
 		}
-		if v.Answers[i].Verdict == protocol.None && s.Backlog() > 0 && s.Hangs(v.Began, quorum.Timeout(o.candidate.TTL)) {
+		if v.Answers[i].Verdict == protocol.None && n.Backlog() > 0 && n.Hangs(v.Began, quorum.Timeout(ext.candidate.TTL)) {
 			v.ops[i].Hedge.Answered = true // see campaign
 			continue
 		}
-		k.submit(v.ops[i])
+		be.submit(v.ops[i])
 	}
 	return v
 }
 
 // nodeExtended handles the answer of extend.lua.
-func (k *Backend) nodeExtended(o *op, err error, now time.Time) {
+func (be *Backend) nodeExtended(o *op, err error, now time.Time) {
 	if !o.Hedge.Decides(err != nil) {
 		return // another copy was answered, or still may be answered
 	}
@@ -72,8 +72,8 @@ func (k *Backend) nodeExtended(o *op, err error, now time.Time) {
 	default:
 		*a = quorum.Answer{Verdict: protocol.Yes, Remaining: time.Duration(min(remaining, clock.MaxTTL.Milliseconds())) * time.Millisecond}
 	}
-	k.countExtension(o.vote, now)
-	k.checked(o, a.Verdict)
+	be.countExtension(o.vote, now)
+	be.checked(o, a.Verdict)
 }
 
 // trust records that a majority has held the lock continuously until the given time, which clears the nodes that were
@@ -88,7 +88,7 @@ func (b *ballot) trust(until time.Time) {
 }
 
 // countExtension decides the vote on an extension if that can be done.
-func (k *Backend) countExtension(v *vote, now time.Time) {
+func (be *Backend) countExtension(v *vote, now time.Time) {
 	if v.decided {
 		return
 	}
@@ -109,7 +109,7 @@ func (k *Backend) countExtension(v *vote, now time.Time) {
 			undecided++
 		}
 	}
-	need := k.majority
+	need := be.majority
 	if undecided == 0 && !b.gone { // nobody else can have had the lock
 		yes += doubtful
 	}
@@ -128,24 +128,24 @@ func (k *Backend) countExtension(v *vote, now time.Time) {
 		v.candidate.ExtensionEnded(v.extension.answer, v.Began, -1, nil, now)
 	case yes+undecided < need && no+undecided < need && (b.gone || undecided == 0 || yes+doubtful+undecided < need):
 		v.decided = true
-		k.extensionFailed(v, now)
+		be.extensionFailed(v, now)
 	}
 }
 
 // extensionFailed is called when it is unknown whether the lock has a majority. A caller's extension is retried within
 // the lease; a renewal follows its own schedule.
-func (k *Backend) extensionFailed(v *vote, now time.Time) {
-	o, t := v.extension, v.candidate
-	o.attempts++
-	if o.answer == nil || o.attempts >= server.MaxAttempts || k.Closed() || t.State() != lock.Held || !now.Before(t.ValidUntil) {
-		t.ExtensionEnded(o.answer, v.Began, 0, v.noMajority(), now)
+func (be *Backend) extensionFailed(v *vote, now time.Time) {
+	ext, cand := v.extension, v.candidate
+	ext.attempts++
+	if ext.answer == nil || ext.attempts >= server.MaxAttempts || be.Closed() || cand.State() != lock.Held || !now.Before(cand.ValidUntil) {
+		cand.ExtensionEnded(ext.answer, v.Began, 0, v.noMajority(), now)
 		return
 	}
-	k.Mu.After(pipeline.Backoff(o.attempts), func() {
-		if k.Closed() || t.State() != lock.Held {
-			t.ExtensionEnded(o.answer, v.Began, 0, v.noMajority(), time.Now())
+	be.Mu.After(pipeline.Backoff(ext.attempts), func() {
+		if be.Closed() || cand.State() != lock.Held {
+			cand.ExtensionEnded(ext.answer, v.Began, 0, v.noMajority(), time.Now())
 			return
 		}
-		k.voteOnExtension(o)
+		be.voteOnExtension(ext)
 	})
 }

@@ -22,8 +22,8 @@ type health struct {
 const reportAfter = 2 * time.Second
 
 // noteVote records the outcome of a vote at the node. err is nil for a yes or a no.
-func (s *node) noteVote(o *op, err error, now time.Time) {
-	h := &s.health
+func (n *node) noteVote(o *op, err error, now time.Time) {
+	h := &n.health
 	code, _ := protocol.Answered(err)
 	if err == nil || code == "WRONGTYPE" { // that is about the key
 		*h = health{}
@@ -34,28 +34,28 @@ func (s *node) noteVote(o *op, err error, now time.Time) {
 		h.failingSince = now
 	}
 	lasting := o.Failure == protocol.Final || o.Failure == protocol.Replica || now.Sub(h.failingSince) >= reportAfter
-	if k := s.backend; lasting && !k.Closed() && !s.HasEnded() {
+	if be := n.backend; lasting && !be.Closed() && !n.HasEnded() {
 		h.reported = true
-		k.AlertLater(slog.LevelWarn, strconv.Itoa(s.number), "a node does not vote: the quorum can lose one node fewer",
-			"node", s.number, "error", err)
+		be.AlertLater(slog.LevelWarn, strconv.Itoa(n.number), "a node does not vote: the quorum can lose one node fewer",
+			"node", n.number, "error", err)
 	}
 }
 
 // noteExtension records the outcome of an extension at the node. After a no, the node is about to be asked for a vote.
-func (s *node) noteExtension(verdict protocol.Verdict) {
-	if verdict == protocol.No || verdict == protocol.Yes && !s.health.takesNoKeys {
-		s.health = health{}
+func (n *node) noteExtension(verdict protocol.Verdict) {
+	if verdict == protocol.No || verdict == protocol.Yes && !n.health.takesNoKeys {
+		n.health = health{}
 	}
 }
 
 // isOut reports whether the node is unreachable, long overdue, or refuses to vote.
-func (s *node) isOut(now time.Time) bool {
-	return s.IsAway(now, quorum.MaxTimeout) || !s.health.failingSince.IsZero()
+func (n *node) isOut(now time.Time) bool {
+	return n.IsAway(now, quorum.MaxTimeout) || !n.health.failingSince.IsZero()
 }
 
 // warnOfAlias is called when the node had a lock's owner value before it was first sent there. The value must have come
 // by way of another node's address.
-func (s *node) warnOfAlias() {
-	s.backend.AlertLater(slog.LevelError, "", "two nodes of the quorum are the same server: its failure can stop locking, "+
-		"and its restart can give a lock to two holders", "node", s.number)
+func (n *node) warnOfAlias() {
+	n.backend.AlertLater(slog.LevelError, "", "two nodes of the quorum are the same server: its failure can stop locking, "+
+		"and its restart can give a lock to two holders", "node", n.number)
 }

@@ -30,11 +30,11 @@ type line struct {
 }
 
 // lineOf returns the line of a key, a new one if need be.
-func (k *Backend) lineOf(key string) *line {
-	ln := k.lines[key]
+func (be *Backend) lineOf(key string) *line {
+	ln := be.lines[key]
 	if ln == nil {
-		ln = &line{Line: lock.Line{Key: key}, backend: k, lockArg: key}
-		k.lines[key] = ln
+		ln = &line{Line: lock.Line{Key: key}, backend: be, lockArg: key}
+		be.lines[key] = ln
 	}
 	return ln
 }
@@ -50,9 +50,9 @@ func (ln *line) wasAnswered() {
 }
 
 // setTimer makes tick run at voteAt.
-func (k *Backend) setTimer(ln *line, now time.Time) {
+func (be *Backend) setTimer(ln *line, now time.Time) {
 	if ln.timer == nil {
-		ln.timer = k.Mu.After(ln.voteAt.Sub(now), func() { k.tick(ln) })
+		ln.timer = be.Mu.After(ln.voteAt.Sub(now), func() { be.tick(ln) })
 	} else {
 		ln.timer.Reset(ln.voteAt.Sub(now))
 	}
@@ -65,32 +65,32 @@ func (ln *line) stopTimer() {
 }
 
 // tick lets the first waiter compete when that is due.
-func (k *Backend) tick(ln *line) {
+func (be *Backend) tick(ln *line) {
 	switch now := time.Now(); {
-	case k.Closed() || k.lines[ln.Key] != ln:
+	case be.Closed() || be.lines[ln.Key] != ln:
 	case ln.Length == 0:
 		ln.voteAt = time.Time{}
-		k.dropIfIdle(ln, now)
+		be.dropIfIdle(ln, now)
 	case now.Before(ln.voteAt):
-		k.setTimer(ln, now)
+		be.setTimer(ln, now)
 	case !ln.voteAt.IsZero():
-		k.compete(ln, now)
+		be.compete(ln, now)
 	}
 }
 
 // dropIfIdle drops a line that has nothing to do.
-func (k *Backend) dropIfIdle(ln *line, now time.Time) {
-	if ln.Length > 0 || ln.trying > 0 || ln.Holder != nil || k.lines[ln.Key] != ln {
+func (be *Backend) dropIfIdle(ln *line, now time.Time) {
+	if ln.Length > 0 || ln.trying > 0 || ln.Holder != nil || be.lines[ln.Key] != ln {
 		return
 	}
-	if until := ln.Contended.Add(lock.LineMemory); until.After(now) && !k.Closed() {
+	if until := ln.Contended.Add(lock.LineMemory); until.After(now) && !be.Closed() {
 		ln.voteAt = until
-		k.setTimer(ln, now)
+		be.setTimer(ln, now)
 		return
 	}
-	delete(k.lines, ln.Key)
+	delete(be.lines, ln.Key)
 	ln.stopTimer()
 	if ln.watched {
-		k.unwatch(ln)
+		be.unwatch(ln)
 	}
 }

@@ -12,56 +12,56 @@ import (
 
 // admitByName nominates a lease, unless its value is in use. If a held lock has that value, the candidate stays unnamed
 // until the nodes have said whether that lock still has the key.
-func (k *Backend) admitByName(t *lock.Lease, secret ownvalue.Secret) error {
-	if !t.HasChosenValue() {
-		t.NewValue(secret)
+func (be *Backend) admitByName(l *lock.Lease, secret ownvalue.Secret) error {
+	if !l.HasChosenValue() {
+		l.NewValue(secret)
 	}
-	if other := k.named.Namesake(t); other != nil && other.State() == lock.Held {
-		k.lineOf(t.Key).nominate(t).unnamed = true
+	if other := be.named.Namesake(l); other != nil && other.State() == lock.Held {
+		be.lineOf(l.Key).nominate(l).unnamed = true
 		return nil
 	}
-	b, err := k.takeName(t)
+	b, err := be.takeName(l)
 	if err == nil {
-		k.lineOf(t.Key).nominate(t).ballot = b
+		be.lineOf(l.Key).nominate(l).ballot = b
 	}
 	return err
 }
 
 // takeName registers a lease under its value. It returns the ballot to begin with, if an earlier lock has left one.
-func (k *Backend) takeName(t *lock.Lease) (b *ballot, err error) {
-	if other := k.named.Namesake(t); other != nil {
-		if b = k.reuseValue(candidateOf(other)); b == nil {
-			return nil, t.RefuseNamesake()
+func (be *Backend) takeName(l *lock.Lease) (b *ballot, err error) {
+	if other := be.named.Namesake(l); other != nil {
+		if b = be.reuseValue(candidateOf(other)); b == nil {
+			return nil, l.RefuseNamesake()
 		}
 	}
-	k.named.Add(t)
+	be.named.Add(l)
 	return b, nil
 }
 
 // awaitName lets an unnamed candidate compete once its namesake has turned out to be lost.
-func (k *Backend) awaitName(t *candidate) {
-	k.notifier.Check(k.named.Find(t.Key, t.Value), &notify.CheckWaiter{Ctx: t.Ctx(), Done: func(err error) {
-		if t.State() != lock.Waiting {
+func (be *Backend) awaitName(cand *candidate) {
+	be.notifier.Check(be.named.Find(cand.Key, cand.Value), &notify.CheckWaiter{Ctx: cand.Ctx(), Done: func(err error) {
+		if cand.State() != lock.Waiting {
 			return
 		}
 		if err == nil {
-			t.ballot, err = k.takeName(t.Lease)
+			cand.ballot, err = be.takeName(cand.Lease)
 		}
 		if err != nil {
-			t.Abandon(err)
+			cand.Abandon(err)
 			return
 		}
-		t.unnamed = false
-		k.start(t)
+		cand.unnamed = false
+		be.start(cand)
 	}})
 }
 
 // start lets a named candidate compete, if it is its turn.
-func (k *Backend) start(t *candidate) {
+func (be *Backend) start(cand *candidate) {
 	switch {
-	case t.Try:
-		k.try(t)
-	case t.line.first() == t:
-		k.compete(t.line, t.line.competeAt(time.Now()))
+	case cand.Try:
+		be.try(cand)
+	case cand.line.first() == cand:
+		be.compete(cand.line, cand.line.competeAt(time.Now()))
 	}
 }

@@ -24,63 +24,63 @@ type node struct {
 	restore restore
 }
 
-func (k *Backend) addNode(client redis.UniversalClient) *node {
-	s := &node{backend: k, number: len(k.Servers) + 1}
-	s.Init(&k.Base, &k.Sending, s, client, client)
-	s.events.s = s
-	s.events.Init(k.keyspace, pubsub.Options{RTT: s.RTT(), Client: client, First: protocol.GrantChannel}, &s.events)
-	k.AddServer(s)
-	return s
+func (be *Backend) addNode(client redis.UniversalClient) *node {
+	n := &node{backend: be, number: len(be.Servers) + 1}
+	n.Init(&be.Base, &be.Sending, n, client, client)
+	n.events.s = n
+	n.events.Init(be.keyspace, pubsub.Options{RTT: n.RTT(), Client: client, First: protocol.GrantChannel}, &n.events)
+	be.AddServer(n)
+	return n
 }
 
 // submit hands a request to its node, which sends it once the mutex is released.
-func (k *Backend) submit(o *op) { k.Servers[o.node].Submit(o) }
+func (be *Backend) submit(o *op) { be.Servers[o.node].Submit(o) }
 
 // Unsubscribe closes the node's subscription.
-func (s *node) Unsubscribe() { s.events.Close() }
+func (n *node) Unsubscribe() { n.events.Close() }
 
 // Anticipate does nothing: a release must never overtake the vote that it undoes.
-func (s *node) Anticipate() {}
+func (n *node) Anticipate() {}
 
 // IsDone reports whether every request that matters to Close was answered.
-func (s *node) IsDone() bool {
-	return !s.Owes() && s.Unanswered(func(o *op) bool { return o.kind != opNodeExtend }) == 0
+func (n *node) IsDone() bool {
+	return !n.Owes() && n.Unanswered(func(o *op) bool { return o.kind != opNodeExtend }) == 0
 }
 
 // The exported methods below implement pipeline.User.
 
-func (s *node) IsSettled(o *op) bool                                   { return o.IsAnswered() }
-func (s *node) IsInVain(o *op, _ time.Time) bool                       { return o.IsAnswered() }
-func (s *node) After(*op, []*pipeline.Batch[*op]) *pipeline.Batch[*op] { return nil }
-func (s *node) Stalled()                                               {}
+func (n *node) IsSettled(o *op) bool                                   { return o.IsAnswered() }
+func (n *node) IsInVain(o *op, _ time.Time) bool                       { return o.IsAnswered() }
+func (n *node) After(*op, []*pipeline.Batch[*op]) *pipeline.Batch[*op] { return nil }
+func (n *node) Stalled()                                               {}
 
 // Pack makes one command for each request.
-func (s *node) Pack(b *pipeline.Batch[*op]) {
+func (n *node) Pack(b *pipeline.Batch[*op]) {
 	b.Cmds = make([]redis.Cmder, 0, len(b.Requests))
 	args := make([]any, 0, maxArgs*len(b.Requests))
 	for _, o := range b.Requests {
 		o.Sending(b.Began)
-		args = o.kind.command(o, args[len(args):], s.backend.idArg, &s.Loaded)
+		args = o.kind.command(o, args[len(args):], n.backend.idArg, &n.Loaded)
 		o.Cmd = pipeline.NewCommand(slices.Clip(args)...)
 		b.Cmds = append(b.Cmds, o.Cmd)
 	}
 }
 
 // TakeIn handles the replies to a batch. It returns the requests to send again, and whether the node has failed.
-func (s *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
-	k, cut, replies := s.backend, b.IsCut(), s.Replies(b, s, now)
-	k.Expect(len(b.Requests))
+func (n *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
+	be, cut, replies := n.backend, b.IsCut(), n.Replies(b, n, now)
+	be.Expect(len(b.Requests))
 	for _, o := range b.Requests {
 		err := o.Classify(o.Cmd.Err(), cut)
 		if o.kind == opNodeRelease && o.candidate.IsWorthRetries() {
 			o.Persevere(err)
 		}
 		if o.Failure == protocol.ClientEnded {
-			s.EndClient()
-			k.ClientClosed(err)
+			n.EndClient()
+			be.ClientClosed(err)
 		}
 		if !replies.Resends(o, err) {
-			o.kind.complete(k, o, s, err, now)
+			o.kind.complete(be, o, n, err, now)
 		}
 	}
 	return replies.Again, replies.Failed
@@ -88,40 +88,40 @@ func (s *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, faile
 
 // Hedge sends the extensions of a stalled batch again. Other requests are never copied: a node has at most one of
 // them under way for a lock. It returns when there may be more to do, or zero.
-func (s *node) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
-	return s.HedgeBatch(b, now, func(o *op) int {
+func (n *node) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
+	return n.HedgeBatch(b, now, func(o *op) int {
 		if o.kind != opNodeExtend || o.candidate.State() != lock.Held {
 			return 0
 		}
 		return server.MaxCopies
 	}, func(o *op) {
-		s.Submit(&op{kind: o.kind, candidate: o.candidate, vote: o.vote, node: o.node, first: o.first, Attempt: o.Copy()})
+		n.Submit(&op{kind: o.kind, candidate: o.candidate, vote: o.vote, node: o.node, first: o.first, Attempt: o.Copy()})
 	})
 }
 
 // The exported methods below implement server.Decisions.
 
-func (s *node) LostScripts()              { s.ForgetClock() }
-func (s *node) IsHopeless(err error) bool { return server.IsOfCluster(err) }
+func (n *node) LostScripts()              { n.ForgetClock() }
+func (n *node) IsHopeless(err error) bool { return server.IsOfCluster(err) }
 
-func (s *node) AttemptFailed(o *op, b *pipeline.Batch[*op], err error, mayHaveRun bool, now time.Time) server.Next {
+func (n *node) AttemptFailed(o *op, b *pipeline.Batch[*op], err error, mayHaveRun bool, now time.Time) server.Next {
 	o.Uncertain = o.Uncertain || mayHaveRun
 	if b.Swept && o.vote != nil {
 		o.vote.swept = true
 	}
 	if server.MayBeReplaced(err) {
-		s.ForgetClock()
+		n.ForgetClock()
 	}
-	if s.backend.tryAgain(o, err, now) {
+	if n.backend.tryAgain(o, err, now) {
 		return server.Resend
 	}
 	return server.GiveUp
 }
 
 // tryAgain reports whether a request is sent once more after an attempt that settled nothing.
-func (k *Backend) tryAgain(o *op, err error, now time.Time) bool {
-	if k.Closed() {
-		return o.kind == opNodeRelease && o.ReleasesAgainClosed(&k.Base, o.candidate.IsAwaited())
+func (be *Backend) tryAgain(o *op, err error, now time.Time) bool {
+	if be.Closed() {
+		return o.kind == opNodeRelease && o.ReleasesAgainClosed(&be.Base, o.candidate.IsAwaited())
 	}
-	return o.kind.tryAgain(k, o, err, now)
+	return o.kind.tryAgain(be, o, err, now)
 }

@@ -13,8 +13,8 @@ import (
 )
 
 // WantedBy records that another manager waits for a key.
-func (k *Backend) WantedBy(w protocol.Wanted) {
-	if ln := k.lines[w.Key]; ln != nil && ln.Holder != nil && slices.Contains(w.Locks, ln.Holder.Seq) {
+func (be *Backend) WantedBy(w protocol.Wanted) {
+	if ln := be.lines[w.Key]; ln != nil && ln.Holder != nil && slices.Contains(w.Locks, ln.Holder.Seq) {
 		ln.Holder.MarkContended()
 	}
 }
@@ -30,28 +30,28 @@ func (ln *line) whoHolds(now time.Time) (args []any) {
 }
 
 // WhoHolds tells what is known here, without asking the nodes.
-func (k *Backend) WhoHolds(t *lock.Lease, now time.Time, tell func(args []any)) {
-	tell(candidateOf(t).line.whoHolds(now))
+func (be *Backend) WhoHolds(l *lock.Lease, now time.Time, tell func(args []any)) {
+	tell(candidateOf(l).line.whoHolds(now))
 }
 
 // AskWhoWaits looks at the line here. There is none in Redis: other managers announce their waiters repeatedly.
-func (k *Backend) AskWhoWaits(t *lock.Lease) {
-	if t.Line.First != nil {
-		t.MarkContended()
+func (be *Backend) AskWhoWaits(l *lock.Lease) {
+	if l.Line.First != nil {
+		l.MarkContended()
 	}
 }
 
 // WaitedFor returns the owner value of the holder that was last found. Each new holder is told anew.
-func (k *Backend) WaitedFor(ln *lock.Line) string { return ln.Seen().Holder }
+func (be *Backend) WaitedFor(ln *lock.Line) string { return ln.Seen().Holder }
 
 // Broken does nothing: Break has deleted the key.
-func (k *Backend) Broken(string, *lock.Lease) {}
+func (be *Backend) Broken(string, *lock.Lease) {}
 
 // Break takes a key away from its holder. The caller does not hold the mutex.
-func (k *Backend) Break(ctx context.Context, key string, b notify.Breaking) error {
+func (be *Backend) Break(ctx context.Context, key string, b notify.Breaking) error {
 	if b.Grace > 0 {
 		return errs.Invalid("WithBreakGrace: not supported by a quorum")
 	}
-	_, err := k.notifier.TakeAway(ctx, key, b, notify.BreakTarget{Fence: k.fence, Grants: k.grants})
+	_, err := be.notifier.TakeAway(ctx, key, b, notify.BreakTarget{Fence: be.fence, Grants: be.grants})
 	return err
 }

@@ -19,10 +19,10 @@ type kind interface {
 	command(o *op, args []any, manager any, have *protocol.Loaded) []any
 
 	// tryAgain reports whether an open manager sends the request once more after an attempt that settled nothing.
-	tryAgain(k *Backend, o *op, err error, now time.Time) bool
+	tryAgain(be *Backend, o *op, err error, now time.Time) bool
 
 	// complete handles the answer, or the failure after which the request is given up.
-	complete(k *Backend, o *op, s *node, err error, now time.Time)
+	complete(be *Backend, o *op, n *node, err error, now time.Time)
 }
 
 // An op is one request to one node.
@@ -64,27 +64,27 @@ type (
 )
 
 func (*votes) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
-	t, ln, waits, polls := o.candidate, o.candidate.line, any(""), false
-	if !t.Try {
+	cand, ln, waits, polls := o.candidate, o.candidate.line, any(""), false
+	if !cand.Try {
 		// A manager is not its own rival. Naming it while the key is held here would hide the real rivals, because only
 		// the last one that was refused is remembered.
 		if ln.Holder == nil {
 			waits = manager
 		}
-		polls = t.line.backend.polls(ln, time.Now())
+		polls = cand.line.backend.polls(ln, time.Now())
 	}
 	ttl := o.vote.ttlArg
-	if remaining := t.ValidUntil.Sub(o.Sent); t.State() == lock.Held { // the key is to end with those of the other nodes
-		ttl = max(remaining+t.line.backend.Drift(max(remaining, t.TTL)), 0).Milliseconds() + 1
+	if remaining := cand.ValidUntil.Sub(o.Sent); cand.State() == lock.Held { // the key is to end with those of the other nodes
+		ttl = max(remaining+cand.line.backend.Drift(max(remaining, cand.TTL)), 0).Milliseconds() + 1
 	}
 	var now time.Time
-	if t.line.backend.Opts.Poll > 0 {
+	if cand.line.backend.Opts.Poll > 0 {
 		now = o.Sent
 	}
 	return protocol.Vote{
 		Now:  now,
-		Lock: t.Key, Key: ln.lockArg, Value: o.value, Fence: ln.backend.fence, TTL: ttl, Token: o.vote.Token,
-		MinUptime: t.line.backend.minUptime, Waits: waits, Polls: polls, Foreign: t.HasChosenValue() && !o.Uncertain,
+		Lock: cand.Key, Key: ln.lockArg, Value: o.value, Fence: ln.backend.fence, TTL: ttl, Token: o.vote.Token,
+		MinUptime: cand.line.backend.minUptime, Waits: waits, Polls: polls, Foreign: cand.HasChosenValue() && !o.Uncertain,
 	}.Append(args, have)
 }
 
@@ -94,19 +94,19 @@ func (*confirmations) command(o *op, args []any, _ any, have *protocol.Loaded) [
 }
 
 func (*nodeExtensions) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
-	t, ttl := o.candidate, o.vote.extension.ttl
+	cand, ttl := o.candidate, o.vote.extension.ttl
 	if e := o.vote.extension; e.isCheck {
-		ttl = max(t.ValidUntil.Sub(o.Sent), time.Millisecond)
+		ttl = max(cand.ValidUntil.Sub(o.Sent), time.Millisecond)
 	} else if e.answer == nil {
-		ttl = t.RenewalTTL(o.Sent)
+		ttl = cand.RenewalTTL(o.Sent)
 	}
-	return protocol.Extend{Key: t.line.lockArg, Value: t.valueArg, TTL: ttl}.Append(args, have)
+	return protocol.Extend{Key: cand.line.lockArg, Value: cand.valueArg, TTL: ttl}.Append(args, have)
 }
 
 func (*nodeReleases) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
-	t := o.candidate
+	cand := o.candidate
 	return protocol.Retract{
-		Key: t.line.lockArg, Value: o.value, Foreign: t.HasChosenValue() && t.HasOutlived(o.Since, o.Sent),
+		Key: cand.line.lockArg, Value: o.value, Foreign: cand.HasChosenValue() && cand.HasOutlived(o.Since, o.Sent),
 	}.Append(args, have)
 }
 
@@ -119,55 +119,55 @@ func (*nodeExtensions) tryAgain(_ *Backend, o *op, _ error, now time.Time) bool 
 	return o.candidate.State() == lock.Held && now.Before(o.candidate.ValidUntil) && o.Attempts < server.MaxAttempts && o.IsNeeded()
 }
 
-func (*nodeReleases) tryAgain(k *Backend, o *op, err error, now time.Time) bool {
+func (*nodeReleases) tryAgain(be *Backend, o *op, err error, now time.Time) bool {
 	st := &o.candidate.ballot.nodes[o.node]
 	st.err = err
 	if o.Attempts < o.ReleaseAttempts() {
 		return true
 	}
 	st.freed = releaseFailed
-	k.countReleases(o.candidate)
+	be.countReleases(o.candidate)
 	return o.candidate.MayBeLeased(o.Since, now)
 }
 
-func (*votes) complete(k *Backend, o *op, s *node, err error, now time.Time) {
+func (*votes) complete(be *Backend, o *op, n *node, err error, now time.Time) {
 	o.candidate.ballot.nodes[o.node].op = nil
-	k.nodeVoted(o, s, err, now)
-	k.nodeAnswered(o)
+	be.nodeVoted(o, n, err, now)
+	be.nodeAnswered(o)
 }
 
-func (*confirmations) complete(k *Backend, o *op, _ *node, err error, now time.Time) {
+func (*confirmations) complete(be *Backend, o *op, _ *node, err error, now time.Time) {
 	o.candidate.ballot.nodes[o.node].op = nil
-	k.nodeConfirmed(o, err, now)
-	k.nodeAnswered(o)
+	be.nodeConfirmed(o, err, now)
+	be.nodeAnswered(o)
 }
 
-func (*nodeReleases) complete(k *Backend, o *op, _ *node, err error, _ time.Time) {
+func (*nodeReleases) complete(be *Backend, o *op, _ *node, err error, _ time.Time) {
 	o.candidate.ballot.nodes[o.node].op = nil
-	k.nodeReleased(o, err)
-	k.nodeAnswered(o)
+	be.nodeReleased(o, err)
+	be.nodeAnswered(o)
 }
 
-func (*nodeExtensions) complete(k *Backend, o *op, _ *node, err error, now time.Time) {
-	k.nodeExtended(o, err, now)
+func (*nodeExtensions) complete(be *Backend, o *op, _ *node, err error, now time.Time) {
+	be.nodeExtended(o, err, now)
 	if o.vote.extension.isCheck {
-		k.loseAfterCheck(o.candidate)
+		be.loseAfterCheck(o.candidate)
 	} else {
-		k.checkMajority(o.candidate)
+		be.checkMajority(o.candidate)
 	}
 }
 
 // nodeAnswered sends a lock's next request to a node that has answered the previous one.
-func (k *Backend) nodeAnswered(o *op) {
-	k.proceed(o.candidate, o.node)
-	k.countReleases(o.candidate)
-	k.checkMajority(o.candidate)
-	k.track(o.candidate)
+func (be *Backend) nodeAnswered(o *op) {
+	be.proceed(o.candidate, o.node)
+	be.countReleases(o.candidate)
+	be.checkMajority(o.candidate)
+	be.track(o.candidate)
 }
 
 // checkMajority checks that the lock still has a majority: answers count even after their vote was decided.
-func (k *Backend) checkMajority(t *candidate) {
-	if t.State() == lock.Held && t.ballot.isLost(k.majority) {
-		t.Lose(errs.ErrTakenAway)
+func (be *Backend) checkMajority(cand *candidate) {
+	if cand.State() == lock.Held && cand.ballot.isLost(be.majority) {
+		cand.Lose(errs.ErrTakenAway)
 	}
 }

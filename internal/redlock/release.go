@@ -15,33 +15,33 @@ import (
 // This file removes a lock from the nodes, and counts their answers.
 
 // releaseAll releases the lock on every node that may have it, including those that have not answered.
-func (k *Backend) releaseAll(t *candidate) {
-	for i := range t.ballot.nodes {
-		k.withdraw(t, i)
-		st := &t.ballot.nodes[i]
+func (be *Backend) releaseAll(cand *candidate) {
+	for i := range cand.ballot.nodes {
+		be.withdraw(cand, i)
+		st := &cand.ballot.nodes[i]
 		st.toRelease, st.freed = true, releasePending
-		k.proceed(t, i)
+		be.proceed(cand, i)
 	}
 }
 
 // cleanUp cleans up after a lock that has ended, by releasing it on the nodes.
-func (k *Backend) cleanUp(t *candidate) {
-	b := t.ballot
+func (be *Backend) cleanUp(cand *candidate) {
+	b := cand.ballot
 	if b == nil {
-		k.forget(t)
+		be.forget(cand)
 		return
 	}
 	if v := b.vote; v != nil {
 		v.decide()
 		v.timer.Stop()
 	}
-	k.releaseAll(t)
-	k.countReleases(t)
+	be.releaseAll(cand)
+	be.countReleases(cand)
 }
 
 // nodeReleased handles the answer of retract.lua.
-func (k *Backend) nodeReleased(o *op, err error) {
-	t, st := o.candidate, &o.candidate.ballot.nodes[o.node]
+func (be *Backend) nodeReleased(o *op, err error) {
+	cand, st := o.candidate, &o.candidate.ballot.nodes[o.node]
 	var r protocol.ReleaseReply
 	if err == nil {
 		r, err = protocol.DecodeRelease(o.Cmd.Val())
@@ -49,9 +49,9 @@ func (k *Backend) nodeReleased(o *op, err error) {
 	switch {
 	case err != nil:
 		st.freed, st.err = releaseFailed, err
-		if (k.Ended == nil || t.Token != 0) && !k.Servers[o.node].health.reported {
-			k.Warn("release failed at a node, the lease has to run out",
-				"key", t.Key, "owner", ownvalue.ID(t.Value), "node", o.node+1, "error", err)
+		if (be.Ended == nil || cand.Token != 0) && !be.Servers[o.node].health.reported {
+			be.Warn("release failed at a node, the lease has to run out",
+				"key", cand.Key, "owner", ownvalue.ID(cand.Value), "node", o.node+1, "error", err)
 		}
 	case r.Released || o.Uncertain: // an attempt whose answer was lost may have done it
 		st.freed = releaseDone
@@ -59,26 +59,26 @@ func (k *Backend) nodeReleased(o *op, err error) {
 		st.freed = valueMissing
 	}
 	st.mayHold, st.toRelease = false, false
-	if o.value == t.valueArg && (err != nil || o.Uncertain) {
+	if o.value == cand.valueArg && (err != nil || o.Uncertain) {
 		st.lateRelease = time.Now().Add(maxDelay)
 	}
 }
 
 // Awaited makes Unlock wait for the answers to the releases. It waits for overdue ones only if it must: enough nodes
 // may never have had the lock.
-func (t *candidate) Awaited() {
-	k := t.line.backend
-	k.countReleases(t)
-	if t.IsAwaited() && slices.ContainsFunc(t.ballot.nodes, func(st nodeState) bool { return st.freed == notAsked }) {
-		k.Mu.After(quorum.Timeout(t.TTL)+time.Millisecond, func() { k.countReleases(t) })
+func (cand *candidate) Awaited() {
+	be := cand.line.backend
+	be.countReleases(cand)
+	if cand.IsAwaited() && slices.ContainsFunc(cand.ballot.nodes, func(st nodeState) bool { return st.freed == notAsked }) {
+		be.Mu.After(quorum.Timeout(cand.TTL)+time.Millisecond, func() { be.countReleases(cand) })
 	}
 }
 
 // expectsAnswer reports whether some node is expected to answer a release soon.
-func (k *Backend) expectsAnswer(t *candidate) bool {
-	now, timeout := time.Now(), quorum.Timeout(t.TTL)
-	for i, st := range t.ballot.nodes {
-		if st.freed == releasePending && !k.Servers[i].IsAway(now, timeout) {
+func (be *Backend) expectsAnswer(cand *candidate) bool {
+	now, timeout := time.Now(), quorum.Timeout(cand.TTL)
+	for i, st := range cand.ballot.nodes {
+		if st.freed == releasePending && !be.Servers[i].IsAway(now, timeout) {
 			return true
 		}
 	}
@@ -87,36 +87,36 @@ func (k *Backend) expectsAnswer(t *candidate) bool {
 
 // countReleases tells Unlock as soon as a majority of nodes says what became of the lock,
 // and forgets the lock once no node has anything of it.
-func (k *Backend) countReleases(t *candidate) {
-	if t.State() != lock.Leaving {
+func (be *Backend) countReleases(cand *candidate) {
+	if cand.State() != lock.Leaving {
 		return
 	}
 	var count [releaseFailed + 1]int
 	idle := true
-	for i := range t.ballot.nodes {
-		st := &t.ballot.nodes[i]
+	for i := range cand.ballot.nodes {
+		st := &cand.ballot.nodes[i]
 		count[st.freed]++
 		idle = idle && st.op == nil
 	}
-	need := k.majority
-	wasHeld := t.Token != 0 && errors.Is(t.Reason(), errs.ErrReleased)
+	need := be.majority
+	wasHeld := cand.Token != 0 && errors.Is(cand.Reason(), errs.ErrReleased)
 	free, lacking := count[releaseDone]+count[notAsked], count[valueMissing]+count[notAsked]
 	switch {
-	case !t.IsAwaited():
+	case !cand.IsAwaited():
 	case count[releaseDone] >= need || !wasHeld && free+count[valueMissing] >= need:
-		t.AnswerUnlock(nil)
-	case free >= need && count[releaseDone] > 0 && !k.expectsAnswer(t):
-		t.AnswerUnlock(nil)
+		cand.AnswerUnlock(nil)
+	case free >= need && count[releaseDone] > 0 && !be.expectsAnswer(cand):
+		cand.AnswerUnlock(nil)
 	case lacking >= need:
-		t.AnswerUnlock(errs.Causes(errs.ErrNotHeld, errs.ErrLost, errs.ErrTakenAway))
-		t.ReportFoundLost()
+		cand.AnswerUnlock(errs.Causes(errs.ErrNotHeld, errs.ErrLost, errs.ErrTakenAway))
+		cand.ReportFoundLost()
 	case free+count[releasePending] < need && lacking+count[releasePending] < need:
-		t.AnswerUnlock(t.ballot.notReleased())
+		cand.AnswerUnlock(cand.ballot.notReleased())
 	}
 	if idle {
-		if k.Closed() && k.Ended == nil && free+count[valueMissing] < need {
-			k.FailClose(t.ballot.notReleased())
+		if be.Closed() && be.Ended == nil && free+count[valueMissing] < need {
+			be.FailClose(cand.ballot.notReleased())
 		}
-		k.forget(t)
+		be.forget(cand)
 	}
 }

@@ -38,79 +38,79 @@ const (
 )
 
 // needsRestoring reports whether a node lacks the lock, is in doubt, or may have lost it. One that is being asked does not.
-func (k *Backend) needsRestoring(t *candidate, node int) bool {
-	st := &t.ballot.nodes[node]
+func (be *Backend) needsRestoring(cand *candidate, node int) bool {
+	st := &cand.ballot.nodes[node]
 	return st.op == nil && (!st.mayHold || !st.doubt.IsZero() || st.confirmed.IsZero() ||
-		st.confirmed.Before(k.Servers[node].restore.suspected))
+		st.confirmed.Before(be.Servers[node].restore.suspected))
 }
 
 // track schedules a lock, if it is held, to be restored on the nodes that need it.
-func (k *Backend) track(t *candidate) {
-	for i, s := range k.Servers {
-		if t.State() == lock.Held && k.needsRestoring(t, i) {
-			s.restoreSoon(t)
+func (be *Backend) track(cand *candidate) {
+	for i, n := range be.Servers {
+		if cand.State() == lock.Held && be.needsRestoring(cand, i) {
+			n.restoreSoon(cand)
 		}
 	}
 }
 
 // untrack is called when a lock is no longer held.
-func (k *Backend) untrack(t *candidate) {
-	for _, s := range k.Servers {
-		delete(s.restore.locks, t)
+func (be *Backend) untrack(cand *candidate) {
+	for _, n := range be.Servers {
+		delete(n.restore.locks, cand)
 	}
 }
 
 // MayHaveRestarted has all held locks checked on a node.
-func (k *Backend) MayHaveRestarted(node int) {
-	s := k.Servers[node]
-	s.restore.suspected, s.restore.pause = time.Now(), 0
-	for t := range k.AllHeld {
-		if t, ok := t.Driver.(*candidate); ok {
-			s.restoreSoon(t)
+func (be *Backend) MayHaveRestarted(node int) {
+	n := be.Servers[node]
+	n.restore.suspected, n.restore.pause = time.Now(), 0
+	for l := range be.AllHeld {
+		if cand, ok := l.Driver.(*candidate); ok {
+			n.restoreSoon(cand)
 		}
 	}
 }
 
 // restoreSoon adds a lock to the node's next round.
-func (s *node) restoreSoon(t *candidate) {
-	k, r := s.backend, &s.restore
+func (n *node) restoreSoon(cand *candidate) {
+	be, r := n.backend, &n.restore
 	if r.locks == nil {
 		r.locks = make(map[*candidate]struct{})
 	}
-	r.locks[t] = struct{}{}
-	if r.timer == nil && !k.Closed() {
+	r.locks[cand] = struct{}{}
+	if r.timer == nil && !be.Closed() {
 		r.pause = min(max(2*r.pause, minRestorePause), pipeline.MaxBackoff)
-		r.timer = k.Mu.After(r.pause, func() { k.restoreOn(s.number - 1) })
+		r.timer = be.Mu.After(r.pause, func() { be.restoreOn(n.number - 1) })
 	}
 }
 
 // restoreOn takes the next step for each lock that a node lacks. One lock is enough to see whether a node that is out
 // has come back.
-func (k *Backend) restoreOn(node int) {
-	s := k.Servers[node]
-	r, most := &s.restore, maxRestored
+func (be *Backend) restoreOn(node int) {
+	n := be.Servers[node]
+	r, most := &n.restore, maxRestored
 	r.timer = nil
-	if s.isOut(time.Now()) {
-		most = max(0, 1-s.Backlog())
+	if n.isOut(time.Now()) {
+		most = max(0, 1-n.Backlog())
 	}
-	for t := range r.locks {
-		b, st := t.ballot, &t.ballot.nodes[node]
-		if st.op == nil && !k.needsRestoring(t, node) || k.Closed() || s.HasEnded() {
-			delete(r.locks, t)
+	for cand := range r.locks {
+		b, st := cand.ballot, &cand.ballot.nodes[node]
+		if st.op == nil && !be.needsRestoring(cand, node) || be.Closed() || n.HasEnded() {
+			delete(r.locks, cand)
 			r.pause = 0
 			continue
 		}
-		s.restoreSoon(t)
+		n.restoreSoon(cand)
 		if most--; most < 0 {
 			return
 		}
 		switch {
 		case st.op != nil || b.excludes(node):
 		case !st.mayHold && !b.gone:
-			st.next = &op{kind: opVote, candidate: t, vote: b.won, node: node, value: t.valueArg, restores: true}
-			k.proceed(t, node)
+			st.next = &op{kind: opVote, candidate: cand, vote: b.won, node: node, value: cand.valueArg, restores: true}
+			be.proceed(cand, node)
 		default:
-			k.check(t)
+			be.check(cand)
 		}
 	}
 	if len(r.locks) == 0 {
@@ -119,27 +119,27 @@ func (k *Backend) restoreOn(node int) {
 }
 
 // check asks the nodes whether they have a lock, unless that is under way.
-func (k *Backend) check(t *candidate) {
-	if b := t.ballot; (b.check == nil || b.check.decided) && t.State() == lock.Held && !k.Closed() {
-		b.check = k.voteOnExtension(&extension{candidate: t, isCheck: true})
+func (be *Backend) check(cand *candidate) {
+	if b := cand.ballot; (b.check == nil || b.check.decided) && cand.State() == lock.Held && !be.Closed() {
+		b.check = be.voteOnExtension(&extension{candidate: cand, isCheck: true})
 	}
 }
 
 // checked handles a node's answer to any extension.
-func (k *Backend) checked(o *op, verdict protocol.Verdict) {
-	t, r := o.candidate, &k.Servers[o.node].restore
-	_, expected := r.locks[t]
-	switch st := &t.ballot.nodes[o.node]; {
+func (be *Backend) checked(o *op, verdict protocol.Verdict) {
+	cand, r := o.candidate, &be.Servers[o.node].restore
+	_, expected := r.locks[cand]
+	switch st := &cand.ballot.nodes[o.node]; {
 	case verdict == protocol.Yes && o.Sent.After(st.confirmed):
 		st.confirmed = o.Sent
-	case verdict == protocol.No && !expected && t.State() == lock.Held && o.Sent.Sub(r.suspected) > sampleEvery && !k.notifier.Hears(o.node):
-		k.MayHaveRestarted(o.node)
+	case verdict == protocol.No && !expected && cand.State() == lock.Held && o.Sent.Sub(r.suspected) > sampleEvery && !be.notifier.Hears(o.node):
+		be.MayHaveRestarted(o.node)
 	}
-	if verdict == protocol.No && !t.ballot.nodes[o.node].mayHold {
-		k.check(t)
+	if verdict == protocol.No && !cand.ballot.nodes[o.node].mayHold {
+		be.check(cand)
 	}
-	k.Servers[o.node].noteExtension(verdict)
-	k.track(t)
+	be.Servers[o.node].noteExtension(verdict)
+	be.track(cand)
 }
 
 // maxCauseLookup is how long the holder of a lock that a check has found lost waits to be told why.
@@ -147,53 +147,53 @@ const maxCauseLookup = 100 * time.Millisecond
 
 // loseAfterCheck is checkMajority after a check, which may have overtaken the news of a break. Only the notifier's own
 // check reads the record of that.
-func (k *Backend) loseAfterCheck(t *candidate) {
-	if t.State() == lock.Held && t.ballot.isLost(k.majority) {
-		k.notifier.Check(t.Lease, nil)
-		k.Mu.AfterFirst(maxCauseLookup, func() { k.checkMajority(t) })
+func (be *Backend) loseAfterCheck(cand *candidate) {
+	if cand.State() == lock.Held && cand.ballot.isLost(be.majority) {
+		be.notifier.Check(cand.Lease, nil)
+		be.Mu.AfterFirst(maxCauseLookup, func() { be.checkMajority(cand) })
 	}
 }
 
 // sampleSoon schedules sample, unless that is done.
-func (k *Backend) sampleSoon() {
-	if k.sampling == nil && !k.Closed() {
-		k.sampling = k.Mu.After(sampleEvery, k.sample)
+func (be *Backend) sampleSoon() {
+	if be.sampling == nil && !be.Closed() {
+		be.sampling = be.Mu.After(sampleEvery, be.sample)
 	}
 }
 
 // sample checks the oldest held lock if there is a node whose restart no subscription would show.
-func (k *Backend) sample() {
-	k.sampling = nil
-	if k.Holding() == 0 || k.Closed() {
+func (be *Backend) sample() {
+	be.sampling = nil
+	if be.Holding() == 0 || be.Closed() {
 		return
 	}
-	k.sampleSoon()
+	be.sampleSoon()
 	deaf := false
-	for i := range k.Servers {
-		deaf = deaf || !k.notifier.Hears(i)
+	for i := range be.Servers {
+		deaf = deaf || !be.notifier.Hears(i)
 	}
 	if !deaf {
 		return
 	}
 	var oldest *candidate
-	for t := range k.AllHeld {
-		if t, ok := t.Driver.(*candidate); ok && (oldest == nil || t.Seq < oldest.Seq) {
-			oldest = t
+	for l := range be.AllHeld {
+		if cand, ok := l.Driver.(*candidate); ok && (oldest == nil || cand.Seq < oldest.Seq) {
+			oldest = cand
 		}
 	}
 	if oldest != nil && time.Since(oldest.HeldSince()) > sampleEvery/2 {
-		k.check(oldest)
+		be.check(oldest)
 	}
 }
 
 // stopRestoring ends the timers of this file.
-func (k *Backend) stopRestoring() {
-	for _, s := range k.Servers {
-		if s.restore.timer != nil {
-			s.restore.timer.Stop()
+func (be *Backend) stopRestoring() {
+	for _, n := range be.Servers {
+		if n.restore.timer != nil {
+			n.restore.timer.Stop()
 		}
 	}
-	if k.sampling != nil {
-		k.sampling.Stop()
+	if be.sampling != nil {
+		be.sampling.Stop()
 	}
 }

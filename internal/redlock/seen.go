@@ -9,40 +9,40 @@ import (
 // This file shows tests what users cannot see. Its methods take the mutex themselves.
 
 // Remembered returns how many leases the backend can find by their names.
-func (k *Backend) Remembered() int {
-	k.Mu.Lock()
-	defer k.Mu.Unlock()
-	return len(k.named)
+func (be *Backend) Remembered() int {
+	be.Mu.Lock()
+	defer be.Mu.Unlock()
+	return len(be.named)
 }
 
 // Idle reports whether nothing is kept for any lock, except for copies of requests that were answered already.
-func (k *Backend) Idle() bool {
-	k.Mu.Lock()
-	defer k.Mu.Unlock()
-	n := len(k.named) + k.Pending()
-	k.Lines(func(ln *lock.Line) { n += ln.Length })
-	for _, s := range k.Servers {
-		n += s.Backlog() + s.Unanswered(func(*op) bool { return true })
+func (be *Backend) Idle() bool {
+	be.Mu.Lock()
+	defer be.Mu.Unlock()
+	n := len(be.named) + be.Pending()
+	be.Lines(func(ln *lock.Line) { n += ln.Length })
+	for _, nd := range be.Servers {
+		n += nd.Backlog() + nd.Unanswered(func(*op) bool { return true })
 	}
 	return n == 0
 }
 
 // ForgetContention drops the lines that are kept only because their keys were taken.
-func (k *Backend) ForgetContention() {
-	k.Mu.Lock()
-	defer k.Exit()
-	for _, ln := range k.lines {
-		k.dropIfIdle(ln, time.Now().Add(lock.LineMemory))
+func (be *Backend) ForgetContention() {
+	be.Mu.Lock()
+	defer be.Exit()
+	for _, ln := range be.lines {
+		be.dropIfIdle(ln, time.Now().Add(lock.LineMemory))
 	}
 }
 
 // Hears returns from how many nodes the events of a key arrive.
-func (k *Backend) Hears(key string) int {
-	k.Mu.Lock()
-	defer k.Mu.Unlock()
-	ln := k.lines[key]
+func (be *Backend) Hears(key string) int {
+	be.Mu.Lock()
+	defer be.Mu.Unlock()
+	ln := be.lines[key]
 	if ln == nil || ln.contest == nil {
 		return 0
 	}
-	return k.heard(ln.contest)
+	return be.heard(ln.contest)
 }

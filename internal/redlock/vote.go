@@ -42,61 +42,61 @@ const (
 
 // newVote begins a vote. Nodes that fail, or hang for longer than any vote waits, count as not answering from the
 // start: the vote waits for them only if there is no majority without them.
-func (k *Backend) newVote(t *candidate) *vote {
-	v := &vote{candidate: t, Count: quorum.Count{
-		Majority: k.majority, Answers: make([]quorum.Answer, len(k.Servers)), Began: time.Now(), TTL: t.TTL, Left: t.TTL,
+func (be *Backend) newVote(cand *candidate) *vote {
+	v := &vote{candidate: cand, Count: quorum.Count{
+		Majority: be.majority, Answers: make([]quorum.Answer, len(be.Servers)), Began: time.Now(), TTL: cand.TTL, Left: cand.TTL,
 	}}
 	away := 0
-	for i, s := range k.Servers {
-		if s.IsAway(v.Began, v.Patience()) {
+	for i, n := range be.Servers {
+		if n.IsAway(v.Began, v.Patience()) {
 			away++
 			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errs.ErrNoAnswer}
 		}
 	}
-	if len(k.Servers)-away < k.majority {
+	if len(be.Servers)-away < be.majority {
 		clear(v.Answers)
 	}
-	v.timer = k.Mu.After(quorum.Timeout(t.TTL), func() { k.voteOverdue(v) })
+	v.timer = be.Mu.After(quorum.Timeout(cand.TTL), func() { be.voteOverdue(v) })
 	return v
 }
 
 // campaign asks all nodes to vote for a waiting lock.
-func (k *Backend) campaign(t *candidate) {
-	if t.ballot == nil {
-		t.ballot = &ballot{nodes: make([]nodeState, len(k.Servers))}
+func (be *Backend) campaign(cand *candidate) {
+	if cand.ballot == nil {
+		cand.ballot = &ballot{nodes: make([]nodeState, len(be.Servers))}
 	}
-	k.replaceValue(t)
-	v := k.newVote(t)
-	t.ballot.vote = v
-	v.Token, v.ttlArg = k.propose(v.Began), t.TTL.Milliseconds()
-	for i, s := range k.Servers {
-		if v.Answers[i].Verdict == protocol.None && s.Backlog() > 0 {
+	be.replaceValue(cand)
+	v := be.newVote(cand)
+	cand.ballot.vote = v
+	v.Token, v.ttlArg = be.propose(v.Began), cand.TTL.Milliseconds()
+	for i, n := range be.Servers {
+		if v.Answers[i].Verdict == protocol.None && n.Backlog() > 0 {
 			continue // one request is enough to see whether it is back
 		}
-		if t.ballot.excludes(i) {
+		if cand.ballot.excludes(i) {
 			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errLateRelease}
 			continue
 		}
-		t.ballot.nodes[i].next = &op{kind: opVote, candidate: t, vote: v, node: i, value: t.valueArg}
-		k.proceed(t, i)
+		cand.ballot.nodes[i].next = &op{kind: opVote, candidate: cand, vote: v, node: i, value: cand.valueArg}
+		be.proceed(cand, i)
 	}
 }
 
 // nodeVoted handles the answer of vote.lua.
-func (k *Backend) nodeVoted(o *op, s *node, err error, now time.Time) {
-	t, v, st := o.candidate, o.vote, &o.candidate.ballot.nodes[o.node]
+func (be *Backend) nodeVoted(o *op, n *node, err error, now time.Time) {
+	cand, v, st := o.candidate, o.vote, &o.candidate.ballot.nodes[o.node]
 	var r protocol.VoteReply
 	if err == nil {
 		r, err = protocol.DecodeVote(o.Cmd.Val())
 		o.Uncertain = o.Uncertain || err != nil
-	} else if o.Failure != protocol.Unanswered && o.MayHaveSet(t.HasChosenValue()) { // AttemptFailed knows if it was written
+	} else if o.Failure != protocol.Unanswered && o.MayHaveSet(cand.HasChosenValue()) { // AttemptFailed knows if it was written
 		o.Uncertain = true
 	}
 	if err == nil {
-		s.ReadClock(o.Sent, now, r.Server)
-		k.highest = max(k.highest, r.Token)
+		n.ReadClock(o.Sent, now, r.Server)
+		be.highest = max(be.highest, r.Token)
 		if r.Verdict == protocol.None {
-			err = fmt.Errorf("started %v ago: no vote before %v", r.Uptime, k.Opts.Guard)
+			err = fmt.Errorf("started %v ago: no vote before %v", r.Uptime, be.Opts.Guard)
 		}
 		st.mayHold = r.Verdict == protocol.Yes || r.Verdict == protocol.None && o.Uncertain
 		if r.Verdict == protocol.Yes {
@@ -111,9 +111,9 @@ func (k *Backend) nodeVoted(o *op, s *node, err error, now time.Time) {
 			st.doubt = now
 		}
 	}
-	s.noteVote(o, err, now)
+	n.noteVote(o, err, now)
 	if r.Repeated && !st.asked {
-		s.warnOfAlias()
+		n.warnOfAlias()
 	}
 	st.asked = true
 	v.Answers[o.node] = quorum.Answer{
@@ -126,8 +126,8 @@ func (k *Backend) nodeVoted(o *op, s *node, err error, now time.Time) {
 	if o.Failure == protocol.Unsent {
 		st.unreached = err
 	}
-	t.NoteReach(k.reachesMajority(), t.ballot.outOfReach(k.majority), now, giveUpUnreached)
-	if t.State() == lock.Lost || v.Lost {
+	cand.NoteReach(be.reachesMajority(), cand.ballot.outOfReach(be.majority), now, giveUpUnreached)
+	if cand.State() == lock.Lost || v.Lost {
 		st.toRelease = true // of no more use to anybody
 	}
 	switch a := &v.Answers[o.node]; {
@@ -137,50 +137,50 @@ func (k *Backend) nodeVoted(o *op, s *node, err error, now time.Time) {
 		// with a token from in between.
 		a.Verdict, a.Err = protocol.None, errLateVote
 	default:
-		k.confirmToken(v, o.node)
+		be.confirmToken(v, o.node)
 	}
-	k.count(v, now)
+	be.count(v, now)
 }
 
 // count decides the vote for a lock if that can be done.
-func (k *Backend) count(v *vote, now time.Time) {
+func (be *Backend) count(v *vote, now time.Time) {
 	if v.decided {
 		return
 	}
 	sure, undecided := v.Tally()
-	if !v.Agreed && !v.Lost && sure >= k.majority {
+	if !v.Agreed && !v.Lost && sure >= be.majority {
 		// The token belongs to the lock once a majority has stored it as the latest. Usually all nodes answer with the
 		// same token.
 		v.Agree()
 		v.timer.Reset(quorum.Timeout(v.candidate.TTL))
 		for i := range v.Answers {
-			k.confirmToken(v, i)
+			be.confirmToken(v, i)
 		}
 		sure, undecided = v.Tally()
 	}
-	if !v.Lost && sure >= k.majority {
+	if !v.Lost && sure >= be.majority {
 		v.decide()
-		k.elected(v, now)
+		be.elected(v, now)
 		return
 	}
-	if !v.Lost && sure+undecided < k.majority {
+	if !v.Lost && sure+undecided < be.majority {
 		v.Lost = true
-		k.concede(v)
+		be.concede(v)
 	}
 	// The outstanding answers will show when it is worth trying again.
 	if _, taken := v.Winner(); v.Lost && (undecided == 0 || taken) {
 		v.decide()
 		v.timer.Stop()
-		k.outvoted(v, now)
+		be.outvoted(v, now)
 	}
 }
 
 // concede gives back at once what a lost vote has got so far.
-func (k *Backend) concede(v *vote) {
+func (be *Backend) concede(v *vote) {
 	for i := range v.Answers {
 		if v.Answers[i].Verdict == protocol.Yes {
 			v.candidate.ballot.nodes[i].toRelease = true
-			k.proceed(v.candidate, i)
+			be.proceed(v.candidate, i)
 		}
 	}
 }
@@ -191,16 +191,16 @@ func (v *vote) decide() {
 }
 
 // confirmToken asks a node that agreed to store the lock's token, unless it has it already.
-func (k *Backend) confirmToken(v *vote, node int) {
+func (be *Backend) confirmToken(v *vote, node int) {
 	a, st := v.Answers[node], &v.candidate.ballot.nodes[node]
 	if a.Verdict == protocol.Yes && a.Token < v.Token && st.op == nil {
 		st.next = &op{kind: opConfirm, candidate: v.candidate, vote: v, node: node, value: v.candidate.valueArg}
-		k.proceed(v.candidate, node)
+		be.proceed(v.candidate, node)
 	}
 }
 
 // nodeConfirmed handles the answer of confirm.lua.
-func (k *Backend) nodeConfirmed(o *op, err error, now time.Time) {
+func (be *Backend) nodeConfirmed(o *op, err error, now time.Time) {
 	v := o.vote
 	a := &v.Answers[o.node]
 	confirmed, ok := protocol.AsInt(o.Cmd.Val())
@@ -216,7 +216,7 @@ func (k *Backend) nodeConfirmed(o *op, err error, now time.Time) {
 		a.Verdict, a.Err = protocol.None, errs.ErrTakenAway
 		o.candidate.ballot.nodes[o.node].mayHold = false
 	}
-	k.count(v, now)
+	be.count(v, now)
 }
 
 // measure records how much is left of the lease being extended: another extension may have been confirmed meanwhile.
@@ -228,24 +228,24 @@ func (v *vote) measure() {
 
 // voteOverdue goes on without the nodes that have not answered in time. Unsent requests are dropped, so that nothing
 // piles up for a node that hangs.
-func (k *Backend) voteOverdue(v *vote) {
+func (be *Backend) voteOverdue(v *vote) {
 	now := time.Now()
 	again := false
 	v.measure()
 	patient := !v.decided && v.IsPatient(now)
-	for i := range k.Servers {
+	for i := range be.Servers {
 		o := v.outstanding(i)
-		if o != nil && (patient || k.isBusy(o, now) && now.Sub(v.Began) < v.candidate.TTL/2) {
+		if o != nil && (patient || be.isBusy(o, now) && now.Sub(v.Began) < v.candidate.TTL/2) {
 			again = true
 			continue
 		}
 		if v.extension != nil {
-			if o := v.ops[i]; !o.Hedge.Answered && k.Servers[i].Withdraw(o) {
+			if o := v.ops[i]; !o.Hedge.Answered && be.Servers[i].Withdraw(o) {
 				o.Hedge.Answered = true
 			}
 		} else if v.outstanding(i) != nil {
-			k.withdraw(v.candidate, i)
-			k.proceed(v.candidate, i)
+			be.withdraw(v.candidate, i)
+			be.proceed(v.candidate, i)
 		}
 		if v.IsPending(i) {
 			v.Answers[i].Verdict, v.Answers[i].Err = protocol.None, errs.ErrNoAnswer
@@ -257,13 +257,13 @@ func (k *Backend) voteOverdue(v *vote) {
 	if again {
 		v.timer.Reset(quorum.Timeout(v.candidate.TTL) / 2)
 	}
-	k.track(v.candidate)
+	be.track(v.candidate)
 	if v.extension != nil {
-		k.countExtension(v, now)
+		be.countExtension(v, now)
 		return
 	}
-	k.count(v, now)
-	k.countReleases(v.candidate)
+	be.count(v, now)
+	be.countReleases(v.candidate)
 }
 
 // outstanding returns the vote's request to a node that has not been answered.
@@ -284,9 +284,9 @@ func (v *vote) outstanding(node int) *op {
 }
 
 // isBusy reports whether a responsive node has not had the request for long, because it waited here behind many others.
-func (k *Backend) isBusy(o *op, now time.Time) bool {
+func (be *Backend) isBusy(o *op, now time.Time) bool {
 	timeout := quorum.Timeout(o.candidate.TTL)
-	return !k.Servers[o.node].IsAway(now, timeout) && (o.Sent.IsZero() || now.Sub(o.Sent) < timeout)
+	return !be.Servers[o.node].IsAway(now, timeout) && (o.Sent.IsZero() || now.Sub(o.Sent) < timeout)
 }
 
 // noMajority says why too few nodes have answered.
@@ -299,11 +299,11 @@ func (v *vote) noMajority() error {
 func (v *vote) unreached(node int) error { return v.candidate.ballot.nodes[node].unreached }
 
 // propose returns a token that all nodes can usually accept: above every token seen, and not below any server's clock.
-func (k *Backend) propose(now time.Time) int64 {
-	token := k.highest + 1
-	for _, s := range k.Servers {
-		if c := &s.Clock; c.Known() {
-			token = max(token, c.About(now).Microseconds())
+func (be *Backend) propose(now time.Time) int64 {
+	token := be.highest + 1
+	for _, n := range be.Servers {
+		if srv := &n.Clock; srv.Known() {
+			token = max(token, srv.About(now).Microseconds())
 		}
 	}
 	return token

@@ -42,8 +42,8 @@ func withStillQuorum(t *testing.T, test func(t *testing.T, q *stillQuorum)) {
 		q := &stillQuorum{m, t, lockOf(m, "key", time.Minute)}
 		m.Mu.Lock()
 		defer func() {
-			for _, s := range m.Servers {
-				s.TakeBack()
+			for _, n := range m.Servers {
+				n.TakeBack()
 			}
 			m.Reach(base.Closed) // for timers that are still to come
 			m.Mu.Unlock()
@@ -62,8 +62,8 @@ func lockOf(m *Backend, key string, ttl time.Duration) *candidate {
 // next removes and returns the next request for a node.
 func (q *stillQuorum) next(node int) *op {
 	q.t.Helper()
-	s := q.Servers[node]
-	sent := s.TakeBack()
+	n := q.Servers[node]
+	sent := n.TakeBack()
 	require.Len(q.t, sent, 1)
 	sent[0].Sent = time.Now()
 	return sent[0]
@@ -157,12 +157,12 @@ func TestQuorumStandsBackAfterItsOwnRelease(t *testing.T) {
 		ln := next.line
 		c := q.contestOf(ln)
 		c.RivalAt, c.Window = time.Now(), time.Hour
-		for _, s := range q.Servers {
-			s.events.Watched[s.events.Channel(ln.Key)] = ln
+		for _, n := range q.Servers {
+			n.events.Watched[n.events.Channel(ln.Key)] = ln
 		}
 		q.candidate.End()
-		for _, s := range q.Servers {
-			q.freed(&s.events, s.events.Channel(ln.Key))
+		for _, n := range q.Servers {
+			q.freed(&n.events, n.events.Channel(ln.Key))
 			require.Equal(t, c.Yield, ln.voteAt)
 		}
 		require.NotZero(t, ln.voteAt)
@@ -231,9 +231,9 @@ func TestVoteIsPutOffIfAnotherWasQuicker(t *testing.T) {
 		ln := q.candidate.line
 		ln.voteAt = time.Now().Add(time.Second)
 		tell := func(event func(*events, string)) {
-			for _, s := range q.Servers {
-				s.events.Watched[s.events.Channel(ln.Key)] = ln
-				event(&s.events, s.events.Channel(ln.Key))
+			for _, n := range q.Servers {
+				n.events.Watched[n.events.Channel(ln.Key)] = ln
+				event(&n.events, n.events.Channel(ln.Key))
 			}
 		}
 		ln.contest.Window = takenPause / 2

@@ -86,8 +86,8 @@ func (a *Attempt) ReleaseAttempts() int32 {
 
 // ReleasesAgainClosed reports whether a closed manager retries a release. It does so a few times during Close, and
 // afterwards the usual number of times if a caller waits in Unlock.
-func (a *Attempt) ReleasesAgainClosed(h *base.Base, awaited bool) bool {
-	if h.HasClosed() {
+func (a *Attempt) ReleasesAgainClosed(b *base.Base, awaited bool) bool {
+	if b.HasClosed() {
 		return awaited && a.Attempts < a.ReleaseAttempts()
 	}
 	return a.Failure != protocol.Unsent && a.Attempts < maxClosingAttempts

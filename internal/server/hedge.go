@@ -12,20 +12,20 @@ type Hedge struct {
 
 // Decides records that a copy was answered or has failed, and reports whether that outcome counts. The first answer
 // counts, or else the last failure.
-func (c *Hedge) Decides(failed bool) bool {
-	c.N--
-	if c.Answered || failed && c.N > 0 {
+func (h *Hedge) Decides(failed bool) bool {
+	h.N--
+	if h.Answered || failed && h.N > 0 {
 		return false
 	}
-	c.Answered = true
+	h.Answered = true
 	return true
 }
 
 // Keep reports whether a refused or failed copy is sent again although others, which may never be answered, are under
 // way. One such copy is enough.
-func (c *Hedge) Keep() bool {
-	kept := !c.Aside
-	c.Aside = true
+func (h *Hedge) Keep() bool {
+	kept := !h.Aside
+	h.Aside = true
 	return kept
 }
 
@@ -52,21 +52,21 @@ const (
 )
 
 // More reports whether to make another copy now and, if not, when one may be due.
-func (c *Hedge) More(now time.Time, stall time.Duration, most int) (bool, time.Time) {
+func (h *Hedge) More(now time.Time, stall time.Duration, most int) (bool, time.Time) {
 	switch {
-	case c.Answered || c.N >= most:
+	case h.Answered || h.N >= most:
 		return false, time.Time{}
-	case c.N < CopiesAtOnce:
-	case c.next.IsZero():
-		c.next = now.Add(stall)
-		return false, c.next
-	case now.Before(c.next):
-		return false, c.next
+	case h.N < CopiesAtOnce:
+	case h.next.IsZero():
+		h.next = now.Add(stall)
+		return false, h.next
+	case now.Before(h.next):
+		return false, h.next
 	default:
-		c.next = now.Add(stall << (c.N - CopiesAtOnce + 1))
+		h.next = now.Add(stall << (h.N - CopiesAtOnce + 1))
 	}
-	c.N++
-	return true, c.next
+	h.N++
+	return true, h.next
 }
 
 // IsOpen reports whether no copy of the request was answered.

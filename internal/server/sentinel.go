@@ -39,8 +39,8 @@ type SentinelWatch struct {
 
 // Init prepares the watch of a client, which may be wrapped, and warns if the client is slow to leave a Sentinel. It is
 // called without the mutex.
-func (w *SentinelWatch) Init(h *base.Base, client redis.UniversalClient) {
-	w.base = h
+func (w *SentinelWatch) Init(b *base.Base, client redis.UniversalClient) {
+	w.base = b
 	if follows, _ := OfSentinel(client); !follows {
 		return
 	}
@@ -59,7 +59,7 @@ func (w *SentinelWatch) Init(h *base.Base, client redis.UniversalClient) {
 		}
 	}
 	if read <= 0 || read > sentinelTimeout || retries > 0 && !dropsSafely {
-		h.Alert(slog.LevelWarn, "", "this Sentinel client may miss a failover if the master's machine hangs together with its Sentinel: "+
+		b.Alert(slog.LevelWarn, "", "this Sentinel client may miss a failover if the master's machine hangs together with its Sentinel: "+
 			"set ReadTimeout to 1s and MaxRetries to -1 in redis.FailoverOptions, and use go-redis 9.22 or newer")
 	}
 	if !dropsSafely {

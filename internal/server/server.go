@@ -34,8 +34,8 @@ type Server[R Request[R]] struct {
 }
 
 // Init prepares an empty server.
-func (s *Server[R]) Init(h *base.Base, d *pipeline.Dispatcher, user pipeline.User[R], client, node redis.UniversalClient) {
-	s.base, s.Client, s.Node = h, client, node
+func (s *Server[R]) Init(b *base.Base, d *pipeline.Dispatcher, user pipeline.User[R], client, node redis.UniversalClient) {
+	s.base, s.Client, s.Node = b, client, node
 	s.Server.Init(d, user, client, node)
 }
 

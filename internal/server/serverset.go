@@ -35,23 +35,23 @@ type ServerSet[S Member] struct {
 
 // InitServerSet prepares an empty server set that works without spare of its servers. It calls failAll once the clients
 // of more than that were closed.
-func (f *ServerSet[S]) InitServerSet(h *base.Base, limits pipeline.Limits, spare int, failAll func(error)) {
-	f.base, f.spare, f.failAll = h, spare, failAll
-	f.Sending.Init(&h.Mu, limits, f.drain)
+func (set *ServerSet[S]) InitServerSet(b *base.Base, limits pipeline.Limits, spare int, failAll func(error)) {
+	set.base, set.spare, set.failAll = b, spare, failAll
+	set.Sending.Init(&b.Mu, limits, set.drain)
 }
 
 // AddServer adds a server.
-func (f *ServerSet[S]) AddServer(s S) { f.Servers = append(f.Servers, s) }
+func (set *ServerSet[S]) AddServer(s S) { set.Servers = append(set.Servers, s) }
 
 // RemoveServer forgets a server.
-func (f *ServerSet[S]) RemoveServer(s S) {
-	f.Servers = slices.DeleteFunc(f.Servers, func(other S) bool { return other == s })
+func (set *ServerSet[S]) RemoveServer(s S) {
+	set.Servers = slices.DeleteFunc(set.Servers, func(other S) bool { return other == s })
 }
 
 // StopSending leaves all further sending to Join.
-func (f *ServerSet[S]) StopSending() {
-	f.Sending.Close()
-	for _, s := range f.Servers {
+func (set *ServerSet[S]) StopSending() {
+	set.Sending.Close()
+	for _, s := range set.Servers {
 		s.Close()
 	}
 }
@@ -60,66 +60,66 @@ func (f *ServerSet[S]) StopSending() {
 const closeWaits = base.CloseWithin / 2
 
 // Join sends the remaining requests, and ends and joins the goroutines, as far as time allows.
-func (f *ServerSet[S]) Join() error {
+func (set *ServerSet[S]) Join() error {
 	within, cancel := context.WithTimeout(context.Background(), base.CloseWithin)
 	defer cancel()
 	firstHalf, cancel := context.WithTimeout(within, closeWaits)
 	defer cancel()
 
-	answered := base.Joins(firstHalf, f.Sending.Join)
-	f.base.Mu.Lock()
-	f.base.SendRestBy(f.drain)
-	f.Sending.Drained()
+	answered := base.Joins(firstHalf, set.Sending.Join)
+	set.base.Mu.Lock()
+	set.base.SendRestBy(set.drain)
+	set.Sending.Drained()
 	if !answered {
-		for _, s := range f.Servers {
+		for _, s := range set.Servers {
 			s.Anticipate()
 		}
 	}
-	servers := slices.Clone(f.Servers) // none that is added from now on subscribes
-	f.base.Mu.Unlock()
-	ended := base.Joins(within, f.drain)
+	servers := slices.Clone(set.Servers) // none that is added from now on subscribes
+	set.base.Mu.Unlock()
+	ended := base.Joins(within, set.drain)
 
-	f.base.EndQuit()
+	set.base.EndQuit()
 	ended = base.Joins(within, func() {
 		for _, s := range servers {
 			s.Unsubscribe()
 		}
-		f.base.Running.Wait()
+		set.base.Running.Wait()
 	}) && ended
-	ended = base.Joins(within, f.Sending.Join) && ended
+	ended = base.Joins(within, set.Sending.Join) && ended
 
-	f.base.Mu.Lock()
-	defer f.base.Mu.Unlock()
-	f.Sending.Cut()
-	if !ended && !f.enough(S.IsDone) {
-		f.base.FailClose(errs.NoAnswerWithin(base.CloseWithin))
+	set.base.Mu.Lock()
+	defer set.base.Mu.Unlock()
+	set.Sending.Cut()
+	if !ended && !set.enough(S.IsDone) {
+		set.base.FailClose(errs.NoAnswerWithin(base.CloseWithin))
 	}
-	return f.base.CloseErr
+	return set.base.CloseErr
 }
 
 // IsSettled reports whether as many servers as the manager needs have answered all requests that matter to Close.
-func (f *ServerSet[S]) IsSettled() bool { return f.enough(S.IsDone) }
+func (set *ServerSet[S]) IsSettled() bool { return set.enough(S.IsDone) }
 
 // IsPutOff reports whether a server has refused a request that will be sent again.
-func (f *ServerSet[S]) IsPutOff() bool { return slices.ContainsFunc(f.Servers, S.HasPutAside) }
+func (set *ServerSet[S]) IsPutOff() bool { return slices.ContainsFunc(set.Servers, S.HasPutAside) }
 
 // enough reports whether a condition holds for as many servers as the manager needs.
-func (f *ServerSet[S]) enough(is func(S) bool) bool {
+func (set *ServerSet[S]) enough(is func(S) bool) bool {
 	missing := 0
-	for _, s := range f.Servers {
+	for _, s := range set.Servers {
 		if !is(s) {
 			missing++
 		}
 	}
-	return missing <= f.spare
+	return missing <= set.spare
 }
 
 // drain sends the remaining requests after the senders have ended. One server's answer may cause a request to another.
-func (f *ServerSet[S]) drain() {
+func (set *ServerSet[S]) drain() {
 	for busy := true; busy; {
-		f.base.Mu.Lock()
-		servers := slices.Clone(f.Servers)
-		f.base.Mu.Unlock()
+		set.base.Mu.Lock()
+		servers := slices.Clone(set.Servers)
+		set.base.Mu.Unlock()
 		sent := make([]bool, len(servers))
 		var senders sync.WaitGroup
 		for i, s := range servers {
@@ -132,18 +132,18 @@ func (f *ServerSet[S]) drain() {
 
 // ClientClosed is called when a server's client was closed for good. If too few servers remain, nobody can be served,
 // and all waiters fail.
-func (f *ServerSet[S]) ClientClosed(err error) {
-	if f.base.Ended != nil || f.enough(func(s S) bool { return !s.HasEnded() }) {
+func (set *ServerSet[S]) ClientClosed(err error) {
+	if set.base.Ended != nil || set.enough(func(s S) bool { return !s.HasEnded() }) {
 		return
 	}
-	f.base.EndClient(err)
-	f.base.Warn("the client was closed before the manager: nothing can be acquired, renewed or released", "error", err)
-	f.failAll(err)
+	set.base.EndClient(err)
+	set.base.Warn("the client was closed before the manager: nothing can be acquired, renewed or released", "error", err)
+	set.failAll(err)
 }
 
 // Requests returns how many requests are under way or unsent.
-func (f *ServerSet[S]) Requests() (n int) {
-	for _, s := range f.Servers {
+func (set *ServerSet[S]) Requests() (n int) {
+	for _, s := range set.Servers {
 		n += s.Requests()
 	}
 	return n
