@@ -1,7 +1,6 @@
 package lock
 
 import (
-	"reflect"
 	"testing"
 	"unsafe"
 
@@ -18,21 +17,8 @@ func TestSizes(t *testing.T) {
 // If equal missed a field, such as a newly added one, a lock could get the options of another.
 func TestOptionsThatDifferAreNotShared(t *testing.T) {
 	require.True(t, new(LockOptions).equal(new(LockOptions)))
-	for _, field := range reflect.VisibleFields(reflect.TypeFor[LockOptions]()) {
-		var o LockOptions
-		switch v := reflect.NewAt(field.Type, unsafe.Add(unsafe.Pointer(&o), field.Offset)).Elem(); v.Kind() {
-		case reflect.Bool:
-			v.SetBool(true)
-		case reflect.String:
-			v.SetString("other")
-		case reflect.Pointer:
-			v.Set(reflect.New(field.Type.Elem()))
-		case reflect.Map:
-			v.Set(reflect.MakeMap(field.Type))
-		default:
-			v.SetInt(1)
-		}
-		require.False(t, o.equal(&noOptions), field.Name)
-		require.False(t, noOptions.equal(&o), field.Name)
+	for name, o := range withEachFieldSet[LockOptions]() {
+		require.False(t, o.equal(&noOptions), name)
+		require.False(t, noOptions.equal(o), name)
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 )
@@ -243,10 +244,10 @@ func joinsTogether(ops []*op) (n int) {
 	return n
 }
 
-// isPlainJoin reports whether the request is an exclusive caller's join that Redis cannot have run before.
+// isPlainJoin reports whether the request is a join that may use join.lua, and that Redis cannot have run before.
 func (o *op) isPlainJoin() bool {
 	t := o.ticket
-	return o.joins() && !o.Uncertain && !t.status.Joined() && t.score == 0 && !t.IsShared() && !t.HasChosenValue() && t.Resumes() == ""
+	return o.joins() && !o.Uncertain && !t.status.Joined() && t.score == 0 && t.Permits(lock.ShortcutJointJoin)
 }
 
 // follows reports whether a join is that of the next caller in the line, with the same TTL.

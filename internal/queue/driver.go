@@ -29,7 +29,7 @@ func (t *ticket) Enter() {
 		be.steal(t)
 	case be.polls():
 		be.enterPolling(t)
-	case t.Try && t.line.seemsFree(t.Began) && t.Resumes() == "":
+	case t.Try && t.line.seemsFree(t.Began):
 		be.claim(t)
 	case t.Try:
 		be.acquire(t, acquireAsk)

@@ -114,10 +114,7 @@ func (h *localHandover) Left(l *lock.Lease) {
 
 // mayHandOverLocally reports whether the ticket may be a member of a local handover.
 func (t *ticket) mayHandOverLocally() bool {
-	o, be := t.Options, t.backend()
-	return !be.opts.Direct && !t.IsShared() && !t.InSession() && !t.IsPart() && !t.Try && t.TTL >= minLocalHandoverTTL &&
-		be.opts.Replicas == 0 && be.opts.MaxQueue == 0 &&
-		o.Value == "" && o.MinHold == 0 && o.Note == nil && o.Proclaim == "" && t.Resumes() == "" && t.Steals() == "" && !o.Reenters &&
+	return t.Permits(lock.ShortcutLocalHandover) && t.TTL >= minLocalHandoverTTL && !t.Try && !t.InSession() && !t.IsPart() &&
 		t.IsReusable()
 }
 

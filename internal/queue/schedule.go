@@ -80,11 +80,10 @@ func (be *Backend) takeUnsent(ln *line) *ticket {
 	return t
 }
 
-// formGroup makes a group of the next unsent waiters, if several of them can form one. With WithMaxQueue each waiter has
-// to be counted, so it goes alone.
+// formGroup makes a group of the next unsent waiters, if several of them can form one.
 func (be *Backend) formGroup(ln *line) {
 	first := ln.unsent
-	if first == nil || first.next() == nil || be.opts.MaxQueue > 0 || !first.groupsWith(first.next()) {
+	if first == nil || first.next() == nil || !first.groupsWith(first.next()) {
 		return
 	}
 	g := lock.NewGroup(first.Lease)
@@ -107,18 +106,18 @@ func (t *ticket) groupsWith(other *ticket) bool {
 // isFresh reports whether the ticket is of a reader that Redis knows nothing of, and will not hear of late. Undoing a
 // member's late request would release the lease of the whole group.
 func (t *ticket) isFresh() bool {
-	return t.Share() == protocol.Reader && t.Options.Note == nil && t.Group == nil && t.status.Fresh()
+	return t.Share() == protocol.Reader && t.Permits(lock.ShortcutReaderGroup) && t.Group == nil && t.status.Fresh()
 }
 
 // maxGroup bounds how long the mutex is held while the members are told.
 const maxGroup = pipeline.MaxBatch
 
-// claim tries for a key that is thought to be free: by plain commands, unless others may hold it as well.
+// claim tries for a key that is thought to be free: by plain commands, if the options permit that.
 func (be *Backend) claim(t *ticket) {
-	if t.IsShared() {
-		be.acquire(t, acquireAsk)
-	} else {
+	if t.Permits(lock.ShortcutClaim) {
 		be.sendAcquire(&op{kind: opClaim, ticket: t})
+	} else {
+		be.acquire(t, acquireAsk)
 	}
 }
 

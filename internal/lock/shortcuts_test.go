@@ -1,0 +1,60 @@
+package lock
+
+import (
+	"reflect"
+	"slices"
+	"testing"
+	"unsafe"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A shortcut would silently ignore a new option. So every option either restricts the shortcuts in Lease.Permits, or is
+// named here because it works with all of them.
+func TestEveryOptionIsClassified(t *testing.T) {
+	const all = ShortcutClaim | ShortcutJointJoin | ShortcutReaderGroup | ShortcutLinger | ShortcutLocalHandover
+	require.True(t, (&Lease{table: new(Table), Options: &noOptions}).Permits(all))
+
+	t.Run("manager", func(t *testing.T) {
+		permitAll := []string{
+			"Prefix", "Log", "Keyspace", "Owner", "ReplicaTimeout", "Observers", "Class", "SlowWait", "Deadlock", "Profile",
+		}
+		for name, o := range withEachFieldSet[Options]() {
+			l := &Lease{table: &Table{Opts: *o}, Options: &noOptions}
+			require.Equal(t, slices.Contains(permitAll, name), l.Permits(all), name)
+		}
+	})
+	t.Run("call", func(t *testing.T) {
+		permitAll := []string{"Renew", "Linger", "MaxHold", "Wait", "ttl"}
+		for name, o := range withEachFieldSet[LockOptions]() {
+			l := &Lease{table: new(Table), Options: o}
+			require.Equal(t, slices.Contains(permitAll, name), l.Permits(all), name)
+		}
+	})
+}
+
+// withEachFieldSet returns, for each field of the struct T, a value in which only that field is not zero.
+func withEachFieldSet[T any]() map[string]*T {
+	values := make(map[string]*T)
+	for _, field := range reflect.VisibleFields(reflect.TypeFor[T]()) {
+		value := new(T)
+		switch v := reflect.NewAt(field.Type, unsafe.Add(unsafe.Pointer(value), field.Offset)).Elem(); v.Kind() {
+		case reflect.Bool:
+			v.SetBool(true)
+		case reflect.String:
+			v.SetString("other")
+		case reflect.Pointer:
+			v.Set(reflect.New(field.Type.Elem()))
+		case reflect.Map:
+			v.Set(reflect.MakeMap(field.Type))
+		case reflect.Slice:
+			v.Set(reflect.MakeSlice(field.Type, 1, 1))
+		case reflect.Func:
+			v.Set(reflect.MakeFunc(field.Type, nil))
+		default:
+			v.SetInt(1)
+		}
+		values[field.Name] = value
+	}
+	return values
+}
