@@ -92,7 +92,7 @@ func TestDoWaitsOneSecondForTheReleaseOnceItsContextHasEnded(t *testing.T) {
 	})
 }
 
-func TestReentryIsAdvisedOnlyWhereItHelps(t *testing.T) {
+func TestErrorSuggestsReentryOnlyWhereItHelps(t *testing.T) {
 	m := newManager(t)
 	never := func(context.Context) error { return errors.New("ran") }
 	exclusive := func(ctx context.Context, fn work) error { return m.Do(ctx, "key", time.Minute, fn) }

@@ -50,7 +50,7 @@ func TestLockIsHeldUntilItIsUnlocked(t *testing.T) {
 }
 
 // A lock's context carries the lock and ends with the lock's error.
-func TestContextHasItsLock(t *testing.T) {
+func TestContextCarriesItsLock(t *testing.T) {
 	l, err := newManager(t).Acquire(ctx, "key", time.Minute)
 	require.NoError(t, err)
 	of, cancel := l.Context(ctx)
@@ -63,7 +63,7 @@ func TestContextHasItsLock(t *testing.T) {
 }
 
 // All errors have the types that this package documents, whichever internal package creates them.
-func TestErrorsAreOfTheirTypes(t *testing.T) {
+func TestErrorsHaveTheDocumentedTypes(t *testing.T) {
 	m := newManager(t, redislock.WithOwner("billing"))
 	l, err := m.Acquire(ctx, "key", time.Minute)
 	require.NoError(t, err)

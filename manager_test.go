@@ -52,7 +52,7 @@ func TestErrorsNameTheirCalls(t *testing.T) {
 }
 
 // Observers, Stats and Inspect agree with what callers know about a lock.
-func TestLocksAreSeenAsTheyAre(t *testing.T) {
+func TestObserverStatsAndInspectAgreeWithLockState(t *testing.T) {
 	events := make(chan redislock.Event, 10)
 	m := newManager(t,
 		redislock.WithObserver(redislock.ObserverFunc(func(e redislock.Event) { events <- e })),
@@ -83,7 +83,7 @@ func TestLocksAreSeenAsTheyAre(t *testing.T) {
 	require.NoError(t, l.Unlock())
 }
 
-func TestManagerIsPrintedWithoutWhatItKnows(t *testing.T) {
+func TestManagerStringShowsOnlyTheOwner(t *testing.T) {
 	m := newManager(t, redislock.WithOwner("billing"))
 	require.Equal(t, `redislock.LockManager("billing")`, fmt.Sprint(m))
 	require.Equal(t, "redislock.LockManager(none)", fmt.Sprint(new(redislock.LockManager)))

@@ -10,7 +10,7 @@ import (
 	"github.com/redislock/redislock/internal/redistest"
 )
 
-func TestProgramOfTheReadmeGivesEachProcessItsOwnToken(t *testing.T) {
+func TestReadmeProgramGivesEachProcessItsOwnToken(t *testing.T) {
 	runs := redistest.BuildReadme(t, "README.md").StartFive(redistest.Start(t).Addr, "")
 	for _, r := range runs {
 		require.NoError(t, r.Wait())

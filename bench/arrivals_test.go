@@ -62,7 +62,7 @@ func (b *barrier) Acquire(ctx context.Context, key string) (func() error, error)
 	}
 }
 
-func TestTwoHoldersOfAHotKeyAreNoticed(t *testing.T) {
+func TestDoubleHoldOfAHotKeyIsDetected(t *testing.T) {
 	l := load{rate: 1000, hotRate: 1000, hotKeys: 1, hold: 200 * time.Millisecond}
 	require.ErrorContains(t, l.play(t.Context(), []peer{unguarded{}}, l.plan(1, 1, 50*time.Millisecond)), "too many hold hot0")
 }
@@ -77,7 +77,7 @@ func TestRequestsThatTimeOutCount(t *testing.T) {
 	require.GreaterOrEqual(t, hot[0], requestTimeout)
 }
 
-func TestEachPeerServesAService(t *testing.T) {
+func TestEachLibraryRunsTheServiceScenario(t *testing.T) {
 	b := &bench{site: startTestSite(t, single), span: 20 * time.Millisecond, rounds: 1, log: io.Discard}
 	samples, err := b.run(service(1000), contenders())
 	require.NoError(t, err)

@@ -28,7 +28,7 @@ func startTestSite(t *testing.T, on topology) *site {
 
 // Each peer works with its best settings, alone and contended; that only one holds
 // a key at a time is checked by the drive itself.
-func TestEachPeerLocks(t *testing.T) {
+func TestEachLibraryAcquiresLocks(t *testing.T) {
 	b := &bench{site: startTestSite(t, single), span: 60 * time.Millisecond, rounds: 1, log: io.Discard}
 	for _, s := range []scenario{
 		throughput("alone", use{processes: 1, callers: 1, keys: 1}),
@@ -58,7 +58,7 @@ func TestEachPeerLocks(t *testing.T) {
 }
 
 // Readers, permits and several keys, by all who can do that.
-func TestEachPeerOfTheFamilyLocks(t *testing.T) {
+func TestLibrariesRunReaderPermitAndMultiKeyScenarios(t *testing.T) {
 	b := &bench{site: startTestSite(t, single), span: 2 * time.Second, rounds: 1, log: io.Discard} // the last are slow on a busy machine
 	for _, s := range []scenario{reading(), permitted(), gathering(true)} {
 		samples, err := b.run(s, contenders())
@@ -84,7 +84,7 @@ func TestEachPeerOfTheFamilyLocks(t *testing.T) {
 }
 
 // Every pair of different keys is wanted in both orders, equally often.
-func TestSeveralKeysAreWantedInEveryOrder(t *testing.T) {
+func TestMultipleKeysAreRequestedInEveryOrder(t *testing.T) {
 	wanted := make(map[[2]int]int)
 	for i := range 60 {
 		wanted[pairOf(i)]++
@@ -106,7 +106,7 @@ func TestShuffledCallersMostlyFollowAnotherProcess(t *testing.T) {
 }
 
 // A peer that does not exclude is found out.
-func TestTwoHoldersAreNoticed(t *testing.T) {
+func TestDoubleHoldIsDetected(t *testing.T) {
 	u := use{processes: 1, callers: 4, keys: 1}
 	d := newDrive([]peer{unguarded{}}, u)
 	d.hold = time.Millisecond // so that they meet on a busy machine too
@@ -136,7 +136,7 @@ func (unguarded) Acquire(context.Context, string) (func() error, error) {
 func (unguarded) Close() error { return nil }
 
 // A peer that hangs costs its row, not the run.
-func TestHangingPeerIsToldAndLeftBehind(t *testing.T) {
+func TestHangingLibraryIsReportedAndAbandoned(t *testing.T) {
 	site := startTestSite(t, single)
 	deaf := contender{name: "deaf", open: func([]string, time.Duration, settings) (peer, error) {
 		return &stuck{freed: make(chan struct{})}, nil
@@ -150,7 +150,7 @@ func TestHangingPeerIsToldAndLeftBehind(t *testing.T) {
 }
 
 // A caller that was left behind in the warm-up says nothing about the measurement that follows.
-func TestEachRunOfADriveHasItsOwnPatience(t *testing.T) {
+func TestWarmUpTimeoutDoesNotAffectTheMeasurement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDrive([]peer{unguarded{}}, use{processes: 1, callers: 1, keys: 1})
 		d.hold = 2 * d.patience
@@ -177,7 +177,7 @@ func (s *stuck) Acquire(ctx context.Context, _ string) (func() error, error) {
 
 func (s *stuck) Close() error { close(s.freed); return nil }
 
-func TestScenariosOfWaitingWork(t *testing.T) {
+func TestWaitingScenariosRun(t *testing.T) {
 	b := &bench{site: startTestSite(t, single), span: 50 * time.Millisecond, rounds: 1, log: io.Discard}
 	us := []contender{redislockPeer}
 	few := parking{n: 50, settle: 200 * time.Millisecond, watch: 200 * time.Millisecond, drain: 5 * time.Second}

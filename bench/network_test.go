@@ -14,7 +14,7 @@ import (
 
 // Whoever takes part does so through the proxies, on a cluster too, whose clients go where the
 // servers send them.
-func TestEachTopologyIsAtTheEndOfALongWay(t *testing.T) {
+func TestLatencyIsAddedToEachTopology(t *testing.T) {
 	const roundTrip = 5 * time.Millisecond
 	for _, on := range []topology{single, quorum, cluster} {
 		site, err := startSite(on, roundTrip, t.TempDir())
@@ -45,7 +45,7 @@ func TestEachTopologyIsAtTheEndOfALongWay(t *testing.T) {
 }
 
 // Where a server has been killed, connections to it are refused at the near end of the way.
-func TestNobodyAnswersForAServerThatWasKilled(t *testing.T) {
+func TestProxyDoesNotAnswerForAKilledServer(t *testing.T) {
 	s, err := startSite(quorum, time.Millisecond, t.TempDir())
 	require.NoError(t, err)
 	t.Cleanup(s.close)
@@ -61,7 +61,7 @@ func TestNobodyAnswersForAServerThatWasKilled(t *testing.T) {
 	require.NoError(t, s.servers[1].admin.Ping(context.Background()).Err())
 }
 
-func TestWhatIsMeasuredOverANetwork(t *testing.T) {
+func TestScenarioSelectionForEachRTT(t *testing.T) {
 	all := scenarios(false)
 	names := func(some []scenario) (names []string) {
 		for _, s := range some {
@@ -122,7 +122,7 @@ func someWays() *results {
 	return r
 }
 
-func TestNetworksStandBesideLoopback(t *testing.T) {
+func TestReportShowsNetworkResultsBesideLoopback(t *testing.T) {
 	text := someWays().report()
 	_, text, _ = strings.Cut(text, "### Over a network")
 	text, _, _ = strings.Cut(text, "### ")

@@ -59,7 +59,7 @@ func echo(conn *net.TCPConn) { _, _ = io.Copy(conn, conn) }
 
 // A round trip takes what was asked for, give or take what it takes to wake somebody up: the best of
 // many is judged, as the machine may be busy.
-func TestProxyTakesARoundTrip(t *testing.T) {
+func TestProxyAddsTheConfiguredRTT(t *testing.T) {
 	const roundTrip = 2 * time.Millisecond
 	dial := startTestProxy(t, roundTrip, echo)
 	dialled := time.Now()
@@ -102,7 +102,7 @@ func TestJitterKeepsTheMeanDelay(t *testing.T) {
 }
 
 // What is sent at once arrives at once, and a round trip does not bound how much is under way.
-func TestProxyKeepsTogetherWhatComesTogether(t *testing.T) {
+func TestProxyDoesNotSplitBursts(t *testing.T) {
 	const pieces, size = 50, 4000
 	type arrival struct {
 		at time.Time
@@ -171,7 +171,7 @@ func TestProxyKeepsOrder(t *testing.T) {
 }
 
 // Who has nothing more to say still hears the answer.
-func TestProxyPassesOnThatOneSideIsDone(t *testing.T) {
+func TestProxyForwardsHalfClose(t *testing.T) {
 	conn := startTestProxy(t, 10*time.Millisecond, func(conn *net.TCPConn) {
 		all, _ := io.ReadAll(conn)
 		_, _ = conn.Write(append(all, '!'))
@@ -185,7 +185,7 @@ func TestProxyPassesOnThatOneSideIsDone(t *testing.T) {
 }
 
 // A server that closes a connection, or that is gone, is heard of.
-func TestProxyPassesOnThatTheServerIsGone(t *testing.T) {
+func TestProxyForwardsServerDisconnect(t *testing.T) {
 	conn := startTestProxy(t, 10*time.Millisecond, func(conn *net.TCPConn) { _ = conn.SetLinger(0) })()
 	_, err := conn.Read(make([]byte, 1))
 	require.Error(t, err)

@@ -28,7 +28,7 @@ func TestPercentile(t *testing.T) {
 	require.Equal(t, time.Duration(100), percentile(sorted, 100))
 }
 
-func TestOrder(t *testing.T) {
+func TestInversionRate(t *testing.T) {
 	require.Zero(t, inversions(nil))
 	require.Zero(t, inversions([]int{0, 1, 2, 3}))
 	require.Equal(t, 1.0, inversions([]int{3, 2, 1, 0}))
@@ -37,7 +37,7 @@ func TestOrder(t *testing.T) {
 	require.Equal(t, 3, overtaken([]int{1, 2, 3, 0}))
 }
 
-func TestSpreadCountsFromWhenTheLineHasFormed(t *testing.T) {
+func TestFairnessSpreadExcludesWarmUp(t *testing.T) {
 	n, share := spread([]tally{{acquired: 90, settled: 10}, {acquired: 12, settled: 12}, {acquired: 8, settled: 8}})
 	require.Equal(t, 4, n)
 	require.InDelta(t, 0.4, share, 1e-9)
@@ -48,7 +48,7 @@ func measured(scenario, peer string, round int, figure string, value float64) sa
 }
 
 // What disturbs a round disturbs both: ratios are taken within a round.
-func TestRatioIsThatOfTheRounds(t *testing.T) {
+func TestRatioIsComputedPerRound(t *testing.T) {
 	s := samples{
 		measured("x", "a", 0, "pairs/s", 100), measured("x", "b", 0, "pairs/s", 50),
 		measured("x", "a", 1, "pairs/s", 10), measured("x", "b", 1, "pairs/s", 5),
@@ -74,7 +74,7 @@ func find(t *testing.T, all []verdict, target string) verdict {
 	return verdict{}
 }
 
-func TestTargets(t *testing.T) {
+func TestTargetsAreEvaluated(t *testing.T) {
 	s := samples{
 		measured("contended/8x8@1ms", "redislock", 0, "pairs/s", 9000),
 		measured("contended/8x8@1ms", "redsync", 0, "pairs/s", 1000),
@@ -101,7 +101,7 @@ func TestTargets(t *testing.T) {
 	require.True(t, find(t, all, "+ 1 ms, one key, 16x1: a handover").reached)
 }
 
-func TestNumbers(t *testing.T) {
+func TestNumberFormatting(t *testing.T) {
 	for n, text := range map[float64]string{
 		0: "0", 1: "1", 1.5: "1.50", 12.34: "12.3", 123.4: "123", 999: "999", 1234: "1,234",
 		12_345: "12,350", 1_234_567: "1,234,570", -1234: "-1,234",
@@ -127,7 +127,7 @@ func someResults() *results {
 	return r
 }
 
-func TestSummaryGoesBetweenItsMarks(t *testing.T) {
+func TestSummaryIsWrittenBetweenItsMarkers(t *testing.T) {
 	page := filepath.Join(t.TempDir(), "page.md")
 	const begin, end = "<!-- bench -->\n", "<!-- /bench -->\n"
 	require.NoError(t, os.WriteFile(page, []byte("before\n"+begin+"old\n"+end+"after\n"), 0o644))
@@ -143,7 +143,7 @@ func TestSummaryGoesBetweenItsMarks(t *testing.T) {
 }
 
 // The summary compares with the fastest library, not with a floor. The report does not hide a missed target.
-func TestSummaryNamesTheBestPeerAndWhatWasMissed(t *testing.T) {
+func TestSummaryNamesTheBestCompetitorAndMissedTargets(t *testing.T) {
 	r := someResults()
 	r.Commit = "abc1234"
 	r.Samples = slices.DeleteFunc(r.Samples, func(s sample) bool { return s.Peer == asynqPeer.name }) // it has only permits
@@ -169,7 +169,7 @@ func TestDeadlockIsReported(t *testing.T) {
 	require.Contains(t, r.report(), "- several/2of6, redsync: callers were still waiting seconds after all others had finished, in a deadlock (rounds: 1)\n")
 }
 
-func TestResultsAreReadAsTheyWereWritten(t *testing.T) {
+func TestResultsSurviveWriteAndRead(t *testing.T) {
 	folder := filepath.Join(t.TempDir(), "new")
 	r := someResults()
 	require.NoError(t, r.write(folder))
@@ -205,7 +205,7 @@ func someService() *results {
 	return r
 }
 
-func TestServiceIsJudgedAgainstTheShortestWaitOfOthers(t *testing.T) {
+func TestServiceLatencyIsComparedWithTheBestCompetitor(t *testing.T) {
 	r := someService()
 	const name = "5,000 requests a second, + 2.3 ms"
 	hot, free := find(t, r.Samples.targets(), name+", hot key"), find(t, r.Samples.targets(), name+", free key")
@@ -221,7 +221,7 @@ func TestServiceIsJudgedAgainstTheShortestWaitOfOthers(t *testing.T) {
 }
 
 // The ranks are those of the usual tables for the sign test.
-func TestIntervalOfTheMedian(t *testing.T) {
+func TestMedianConfidenceInterval(t *testing.T) {
 	for n, want := range map[int][2]float64{0: {}, 5: {}, 6: {1, 6}, 9: {2, 8}, 20: {6, 15}, 100: {40, 61}} {
 		var values []float64
 		for i := range n {
@@ -272,7 +272,7 @@ func TestReportCoversAllTopologies(t *testing.T) {
 	require.Contains(t, text, "- quorum/1-hung, redsync: callers were still waiting seconds after all others had finished (rounds: 2)\n")
 }
 
-func TestMergedResultsKeepTheOthersAndSayOfWhichRunTheyAre(t *testing.T) {
+func TestMergeKeepsOtherResultsAndRecordsTheirRun(t *testing.T) {
 	folder := t.TempDir()
 	main, before := someResults(), someTopologies()
 	before.Redis = "6.9"

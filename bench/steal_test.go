@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestStealIsAShareOfTheTimeBetweenTwoReadings(t *testing.T) {
+func TestCPUStealIsAFractionOfElapsedTime(t *testing.T) {
 	before := parseCPUTime("cpu  100 0 100 700 0 0 0 100 0 0\ncpu0 1 1 1 1 1 1 1 1 1 1\n")
 	after := parseCPUTime("cpu  180 10 120 725 5 5 5 150 70 10\n") // the last two are in the first two
 	require.Equal(t, 0.25, *after.stealSince(before))
@@ -20,7 +20,7 @@ func TestStealIsAShareOfTheTimeBetweenTwoReadings(t *testing.T) {
 }
 
 // A quiet host is worth reporting, and is not the same as one of which nothing is known.
-func TestStealIsReportedWhereItIsKnown(t *testing.T) {
+func TestCPUStealIsReportedWhenAvailable(t *testing.T) {
 	r := someResults()
 	require.NotContains(t, r.report(), "steal")
 	for text, share := range map[string]float64{": 0.0 %.": 0, ": 12.5 %.": 0.125} {

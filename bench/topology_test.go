@@ -13,7 +13,7 @@ import (
 
 // Each peer works on several servers with its best settings, alone and contended,
 // and those that do not need all servers when one hangs or is killed.
-func TestEachPeerLocksOnSeveralServers(t *testing.T) {
+func TestEachLibraryLocksOnMultipleServers(t *testing.T) {
 	var all []contender
 	for _, c := range everywhere() {
 		best := c.best
@@ -70,7 +70,7 @@ func knownFault(s scenario, one sample) string {
 
 // Who is not done counts with the time that it was given, and not as a pair, even if
 // it succeeds when the server is well again. And the server is well again.
-func TestWhoWaitsForAHungServerIsToldAfterAWhile(t *testing.T) {
+func TestCallerBlockedOnAHungServerIsReported(t *testing.T) {
 	b := &bench{site: startTestSite(t, quorum), span: 50 * time.Millisecond, rounds: 2, log: io.Discard}
 	one := contender{name: "one server is enough for it", on: quorum, best: always(settings{}),
 		open: func(addrs []string, ttl time.Duration, s settings) (peer, error) { return openRaw(addrs[:1], ttl, s) }}
@@ -124,7 +124,7 @@ func TestServersAreEmptyAfterAFault(t *testing.T) {
 
 // Whoever goes on with a majority's answers still has a key deleted where it was set
 // late: else it could not be had once a server fails.
-func TestNoKeysAreLeftOnTheServerThatWasNotWaitedFor(t *testing.T) {
+func TestNoKeysAreLeftOnTheSlowestServer(t *testing.T) {
 	ctx := context.Background()
 	s := startTestSite(t, quorum)
 	for _, c := range []contender{redislockQuorum, rawQuorum} {

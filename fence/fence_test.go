@@ -10,7 +10,7 @@ import (
 	"github.com/redislock/redislock/fence"
 )
 
-func TestWhatIsNoTokenOrNoResourceIsNamed(t *testing.T) {
+func TestInvalidTokenOrResourceIsReported(t *testing.T) {
 	for _, test := range []struct {
 		resource string
 		token    int64

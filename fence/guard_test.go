@@ -40,7 +40,7 @@ func TestGuardRefusesStaleTokens(t *testing.T) {
 }
 
 // A successor waits until the previous holder has finished writing, or until its own context ends.
-func TestGuardHasOneWriteAtATime(t *testing.T) {
+func TestGuardSerializesWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var guard fence.Guard
 		goOn := make(chan struct{})
@@ -74,7 +74,7 @@ func TestGuardHasOneWriteAtATime(t *testing.T) {
 	})
 }
 
-func TestGuardForgetsWhatNobodyComesForAnyMore(t *testing.T) {
+func TestGuardEvictsIdleResources(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		guard := fence.Guard{Forget: time.Hour}
 		require.NoError(t, guard.Do(ctx, "in use", 34, func() error {

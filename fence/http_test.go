@@ -17,7 +17,7 @@ import (
 	"github.com/redislock/redislock/fence"
 )
 
-func TestHandlerLetsThroughWhatIsNotStale(t *testing.T) {
+func TestHandlerAcceptsCurrentTokens(t *testing.T) {
 	handler := &fence.Handler{
 		Next:  http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }),
 		Guard: new(fence.Guard),

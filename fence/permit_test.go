@@ -15,7 +15,7 @@ import (
 	"github.com/redislock/redislock/redislocktest"
 )
 
-func TestTokenOfAPermitNeverFences(t *testing.T) {
+func TestPermitTokenIsRejectedForFencing(t *testing.T) {
 	locks := redislocktest.New(t)
 	header := func(ctx context.Context) (sent string) {
 		transport := &fence.Transport{Base: roundTripper(func(r *http.Request) (*http.Response, error) {

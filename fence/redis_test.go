@@ -77,7 +77,7 @@ func TestHighestTokenHasNoTTL(t *testing.T) {
 	require.Zero(t, server.TTL(key))
 }
 
-func TestAnErrorOfTheScriptIsNoStaleToken(t *testing.T) {
+func TestScriptErrorIsNotReportedAsAStaleToken(t *testing.T) {
 	client := redis.NewClient(&redis.Options{Addr: miniredis.RunT(t).Addr()})
 	defer client.Close()
 	_, err := fence.Eval(ctx, client, "a", 34, `return redis.error_reply('STALE 3')`, nil)

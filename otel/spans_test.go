@@ -119,7 +119,7 @@ func valueOf(span tracetest.SpanStub, name attribute.Key) string {
 	return value.AsString()
 }
 
-func TestSpansReportErrorsAndNameKeysOnlyWithKeys(t *testing.T) {
+func TestSpansReportErrorsAndIncludeKeysOnlyIfEnabled(t *testing.T) {
 	class := redislock.WithClass(func(string) string { return "customer" })
 	for _, test := range outcomes {
 		t.Run(test.name, func(t *testing.T) {
@@ -182,7 +182,7 @@ func TestKeysOfAnyBytesStayDistinctInSpans(t *testing.T) {
 	}
 }
 
-func TestNilMeansTheDefault(t *testing.T) {
+func TestNilOptionUsesTheDefault(t *testing.T) {
 	m := redislocktest.New(t, redislockotel.New(nil, redislockotel.WithMeterProvider(nil), redislockotel.WithTracerProvider(nil)))
 	require.NoError(t, acquire(t, m.LockManager, ctx, "key", time.Minute).Unlock())
 }

@@ -46,7 +46,7 @@ func (m countedMeter) RegisterCallback(f metric.Callback, _ ...metric.Observable
 	return noop.Registration{}, nil
 }
 
-func TestOptionsThatAreAlikeRegisterOneCallback(t *testing.T) {
+func TestIdenticalOptionsRegisterOneCallback(t *testing.T) {
 	meters, others := new(countedMeters), new(countedMeters)
 	for range 10 {
 		New(WithMeterProvider(meters))

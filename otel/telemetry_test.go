@@ -83,7 +83,7 @@ func collect(t *testing.T, reader sdkmetric.Reader) map[string]float64 {
 	return values
 }
 
-func TestMetricsSayWhatHasBecomeOfLocks(t *testing.T) {
+func TestMetricsRecordLockOutcomes(t *testing.T) {
 	synctest.Test(t, metricsSayWhatHasBecomeOfLocks)
 }
 
@@ -159,7 +159,7 @@ func metricsSayWhatHasBecomeOfLocks(t *testing.T) {
 	}
 }
 
-func TestRenewalsTellWhatWasLeft(t *testing.T) {
+func TestRenewalMetricRecordsTheRemainingLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reader := sdkmetric.NewManualReader()
 		meters := sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))

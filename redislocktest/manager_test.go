@@ -34,7 +34,7 @@ func acquire(t *testing.T, m *redislock.LockManager, key string, ttl time.Durati
 	return l
 }
 
-func TestRedisAndItsClientsGoByOneClock(t *testing.T) {
+func TestServerAndClientsShareOneClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		client := locks.Client()
@@ -65,7 +65,7 @@ func TestLeaseEndsInRealTimeToo(t *testing.T) {
 	require.NoError(t, err)
 }
 
-func TestNextInLineGetsWhatIsLost(t *testing.T) {
+func TestNextWaiterGetsALostLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t, redislock.WithPrefix("app:"))
 		holder := acquire(t, locks.LockManager, "key", time.Hour)
@@ -80,7 +80,7 @@ func TestNextInLineGetsWhatIsLost(t *testing.T) {
 }
 
 // This lets a test cut off this process while another takes over.
-func TestOthersAreNotCutOff(t *testing.T) {
+func TestDisconnectAffectsOnlyOneInstance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		l := acquire(t, locks.LockManager, "key", 10*time.Second, redislock.WithAutoRenew(time.Hour))
@@ -114,7 +114,7 @@ func TestInstanceIsCutOffUntilItIsReconnected(t *testing.T) {
 	})
 }
 
-func TestRequestsAreAsSlowAsTheTestSays(t *testing.T) {
+func TestRequestsHaveTheConfiguredLatency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		client := locks.Client()
@@ -133,7 +133,7 @@ func TestRequestsAreAsSlowAsTheTestSays(t *testing.T) {
 }
 
 // A test may end in any state: a bubble panics if a goroutine is left.
-func TestAllIsClosedWithTheTest(t *testing.T) {
+func TestEverythingIsClosedOnTestCleanup(t *testing.T) {
 	for name, end := range map[string]func(*redislocktest.Manager){
 		"well":  func(*redislocktest.Manager) {},
 		"down":  (*redislocktest.Manager).Down,
@@ -169,7 +169,7 @@ func stacks() string {
 
 // All clients in a process share the timers used to wait for a connection. A timer from a bubble would crash the
 // process when used outside it.
-func TestNobodyWaitsForAConnection(t *testing.T) {
+func TestCallersNeverWaitForAPooledConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		locks.Slow(time.Second)
@@ -194,7 +194,7 @@ func TestWithReplicasNothingIsAcquired(t *testing.T) {
 }
 
 // The examples of docs/testing.md are those that run here.
-func TestPageShowsWhatIsTested(t *testing.T) {
+func TestDocsShowTheTestedCode(t *testing.T) {
 	page, err := os.ReadFile("../docs/testing.md")
 	require.NoError(t, err)
 	tested, err := os.ReadFile("service_test.go")
@@ -206,7 +206,7 @@ func TestPageShowsWhatIsTested(t *testing.T) {
 	}
 }
 
-func TestMistakesFailTheTest(t *testing.T) {
+func TestMisuseFailsTheTest(t *testing.T) {
 	for want, mistake := range map[string]func(t testing.TB){
 		"nor a result of Another":                   func(t testing.TB) { redislocktest.New(t).CutOff(nil) },
 		`nobody holds "key", so nobody can lose it`: func(t testing.TB) { redislocktest.New(t).Lose("key") },

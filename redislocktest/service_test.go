@@ -60,7 +60,7 @@ func long(ctx context.Context) error {
 	}
 }
 
-func TestOrderThatSomebodyElseWorksOnIsAConflict(t *testing.T) {
+func TestOrderLockedElsewhereIsAConflict(t *testing.T) {
 	locks := redislocktest.New(t)
 	s := &shop{locks: locks, work: quick}
 
@@ -102,7 +102,7 @@ func TestOrderIsAnsweredInTimeWhileRedisHangs(t *testing.T) {
 	})
 }
 
-func TestOrderThatIsDoneSucceedsWithoutItsRelease(t *testing.T) {
+func TestFinishedOrderSucceedsIfTheReleaseFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		s := &shop{locks: locks, work: func(context.Context) error { locks.Slow(time.Hour); return nil }}
@@ -146,7 +146,7 @@ func TestExportIsTakenOverWhenTheLeaseOfACrashedProcessEnds(t *testing.T) {
 	})
 }
 
-func TestOfTwoInstancesOneWorksOnTheOrder(t *testing.T) {
+func TestOnlyOneOfTwoInstancesProcessesTheOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		var worked atomic.Int32

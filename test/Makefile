@@ -26,7 +26,7 @@ report = $(if $(REPORT),-report $(1))
 # Most of a first run is compiling, which takes half as long without debug information and inlining. And the race detector
 # leaves two servers alone: miniredis with its Lua, and SQLite. Their atomic operations have to stay calls, which the
 # detector sees: the linker may take their copy of generic code, such as that of sync.Map, for the whole program
-# (TestRaceDetectorSeesWhatASyncMapOrders).
+# (TestRaceDetectorSeesSyncMapOrdering).
 UNWATCHED = -dwarf=false -race=false -d=ssa/intrinsics/off
 FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false \
 	'-gcflags=github.com/alicebob/miniredis/...=$(UNWATCHED) -l' \

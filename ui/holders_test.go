@@ -74,7 +74,7 @@ func TestReadersPermitsAndMinimumHoldsAreListed(t *testing.T) {
 	})
 }
 
-func TestAnAgeIsExactOrSaysThatItIsNot(t *testing.T) {
+func TestInexactAgeIsMarked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, locks := observed(t)
 		hold(t, locks.LockManager, "plain")
@@ -97,7 +97,7 @@ func TestAnAgeIsExactOrSaysThatItIsNot(t *testing.T) {
 	})
 }
 
-func TestLeadersWithStandbysAreNoCauseForAlarm(t *testing.T) {
+func TestLeadersWithStandbysRaiseNoWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, locks := observed(t)
 		note := redislock.WithNote(map[string]string{"job": "nightly"})
@@ -124,7 +124,7 @@ func TestLeadersWithStandbysAreNoCauseForAlarm(t *testing.T) {
 	})
 }
 
-func TestBreakGivesARunItsGrace(t *testing.T) {
+func TestBreakGivesRunAGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, locks := breakable(t)
 		run := hold(t, locks.LockManager, "backup", redislock.WithNote(map[string]string{"by": "redislock run", "grace": "10s"}))

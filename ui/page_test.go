@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestAllViewersShareOneReadingEachSecond(t *testing.T) {
+func TestAllViewersShareOnePollPerSecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, locks := observed(t)
 		locks.Hold("order:42", time.Hour)
@@ -48,7 +48,7 @@ func TestAllViewersShareOneReadingEachSecond(t *testing.T) {
 	})
 }
 
-func TestWhoHoldsAndWhoWaitsIsShown(t *testing.T) {
+func TestHolderAndWaitersAreShown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, locks := observed(t, redislock.WithPrefix("app:"), redislock.WithOwner("billing"))
 		held, err := locks.Another().Acquire(t.Context(), "order:42", time.Minute, redislock.WithAutoRenew(redislock.UntilUnlock),
@@ -130,7 +130,7 @@ func TestDeadlocksAreShown(t *testing.T) {
 	})
 }
 
-func TestWhoWaitsForWhomIsShown(t *testing.T) {
+func TestWaitGraphIsShown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, locks := observed(t, redislock.WithPrefix("app:"))
 		process := func(owner string) *redislock.LockManager {
@@ -186,7 +186,7 @@ func TestWhoWaitsForWhomIsShown(t *testing.T) {
 	})
 }
 
-func TestWhoWaitedBeforeHeHadTheLockIsNotItsHolder(t *testing.T) {
+func TestEarlierWaitIsNotAttributedToTheHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, locks := observed(t, redislock.WithOwner("billing"))
 		locks.Hold("a", time.Hour)
@@ -204,7 +204,7 @@ func TestWhoWaitedBeforeHeHadTheLockIsNotItsHolder(t *testing.T) {
 	})
 }
 
-func TestThePageSaysThatRedisIsGone(t *testing.T) {
+func TestPageReportsThatRedisIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, locks := observed(t)
 		locks.Hold("order:42", time.Hour)
@@ -242,7 +242,7 @@ func TestThePageSaysThatRedisHangs(t *testing.T) {
 	})
 }
 
-func TestPlotsHaveNoGapsWhereReadingsAreRare(t *testing.T) {
+func TestPlotsHaveNoGapsWithSparseSamples(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, locks := observed(t)
 		locks.Hold("order:42", time.Hour)
@@ -304,7 +304,7 @@ func TestCloseEndsTheStreams(t *testing.T) {
 	})
 }
 
-func TestALockIsTakenAwayOnlyByWhoKnowsTheToken(t *testing.T) {
+func TestBreakRequiresTheToken(t *testing.T) {
 	const token = "0123456789abcdef"
 	page, err := redislockui.New(redislockui.WithBreak(token))
 	require.NoError(t, err)
@@ -342,7 +342,7 @@ func TestALockIsTakenAwayOnlyByWhoKnowsTheToken(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, post("x", nil), "without the option the page only looks")
 }
 
-func TestOptionsThatCannotBeUsed(t *testing.T) {
+func TestInvalidOptionsAreRejected(t *testing.T) {
 	for _, opt := range []redislockui.Option{
 		redislockui.WithPattern(""), redislockui.WithBreak("short"),
 	} {

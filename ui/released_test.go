@@ -28,7 +28,7 @@ func request(t *testing.T, page http.Handler, method, path string) *httptest.Res
 	return answer
 }
 
-func TestReleasedRoutesStay(t *testing.T) {
+func TestReleasedRoutesStillExist(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, _ := breakable(t)
 		for _, route := range []struct {
@@ -80,7 +80,7 @@ func addFields(fields map[string]bool, path string, value any) {
 	}
 }
 
-func TestReleasedJSONFieldsStay(t *testing.T) {
+func TestReleasedJSONFieldsStillExist(t *testing.T) {
 	const (
 		party  = "id:string owner:string host:string pid:float64 mode:string weight:float64 since:string"
 		holder = party + " left_seconds:float64 token:float64 note.job:string"

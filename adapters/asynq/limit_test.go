@@ -66,7 +66,7 @@ func (b *busy) work(d time.Duration) {
 }
 
 // So it is with tasks that may be retried, and those that may not.
-func TestNoMoreTasksOfAKeyAreProcessedAtATimeThanAllowed(t *testing.T) {
+func TestLimitCapsConcurrentTasksPerKey(t *testing.T) {
 	for name, retries := range map[string]int{"with retries": 1, "without retries": 0} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -94,7 +94,7 @@ func TestNoMoreTasksOfAKeyAreProcessedAtATimeThanAllowed(t *testing.T) {
 	}
 }
 
-func TestTaskThatFailsOrPanicsMakesRoom(t *testing.T) {
+func TestFailedOrPanickingTaskReleasesItsPermit(t *testing.T) {
 	for name, fail := range map[string]func() error{
 		"fails":  func() error { return errors.New("broken") },
 		"panics": func() error { panic("broken") },
@@ -116,7 +116,7 @@ func TestTaskThatFailsOrPanicsMakesRoom(t *testing.T) {
 	}
 }
 
-func TestHandlerIsToldThatItsPlaceIsLost(t *testing.T) {
+func TestHandlerIsCancelledWhenItsPermitIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		told := make(chan error, 1)
@@ -133,7 +133,7 @@ func TestHandlerIsToldThatItsPlaceIsLost(t *testing.T) {
 }
 
 // Asynq leaves a handler alone that goes on after its time is up, and starts the task again.
-func TestHandlerThatOutlivesItsTaskKeepsItsPlace(t *testing.T) {
+func TestHandlerThatOutlivesItsTaskKeepsItsPermit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		var export busy
@@ -171,7 +171,7 @@ func TestTaskOfAServerThatIsShutDownIsDoneByAnother(t *testing.T) {
 	})
 }
 
-func TestTaskThatIsPutBackComesAgainSoon(t *testing.T) {
+func TestRequeuedTaskIsRetriedSoon(t *testing.T) {
 	locks := redislocktest.New(t)
 	middleware, err := asynqlock.Limit(locks.LockManager, 1, byType)
 	require.NoError(t, err)
@@ -191,7 +191,7 @@ func TestTaskThatIsPutBackComesAgainSoon(t *testing.T) {
 	require.NoError(t, handler.ProcessTask(ctx, asynq.NewTask("", nil)), "no key, no limit")
 }
 
-func TestLimitsThatCannotBeUsedAreRefused(t *testing.T) {
+func TestInvalidLimitsAreRejected(t *testing.T) {
 	locks := redislocktest.New(t)
 	_, err := asynqlock.Limit(locks.LockManager, 0, byType)
 	require.ErrorIs(t, err, redislock.ErrInvalidArgument)

@@ -41,7 +41,7 @@ func (b *busy) takes(d time.Duration) asynq.HandlerFunc {
 	}
 }
 
-func TestPlaceThatIsNotTakenIsNotReportedAsInUse(t *testing.T) {
+func TestLimitLogsWhyItCouldNotAcquireAPermit(t *testing.T) {
 	requireLogged := func(t *testing.T, locks *redislock.LockManager, cause string) {
 		log := adaptertest.DefaultTranscript(t)
 		limit, err := asynqlock.Limit(locks, 1, byType)
@@ -59,7 +59,7 @@ func TestPlaceThatIsNotTakenIsNotReportedAsInUse(t *testing.T) {
 	requireLogged(t, locks, "trylock")
 }
 
-func TestWaitingTasksTakeTheFreedPlaceInTheirOrder(t *testing.T) {
+func TestWaitingTasksGetPermitsInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		begun := make(chan byte, 10)
@@ -88,7 +88,7 @@ func TestWaitingTasksTakeTheFreedPlaceInTheirOrder(t *testing.T) {
 }
 
 // The test imitates servers of the release 8db097d, which take a place and no permit.
-func TestServersOfBothReleasesKeepOneLimit(t *testing.T) {
+func TestOldAndNewReleasesShareOneLimit(t *testing.T) {
 	for _, retries := range []int{0, 1} {
 		t.Run(fmt.Sprint(retries, " retries"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -147,7 +147,7 @@ func TestHandlerMayLockItsOwnKey(t *testing.T) {
 	})).ProcessTask(t.Context(), asynq.NewTask("export", nil)))
 }
 
-func TestNoTaskIsArchivedWhileTheLocksAreAway(t *testing.T) {
+func TestNoTaskIsArchivedDuringALockOutage(t *testing.T) {
 	for name, begin := range map[string]func(*redislocktest.Manager){
 		"down at the start":  (*redislocktest.Manager).Down,
 		"hangs at the start": func(m *redislocktest.Manager) { m.Slow(time.Hour) },

@@ -90,7 +90,7 @@ func run(t *testing.T, manager *redislock.LockManager, newScheduler func() (asyn
 
 // The clocks of bubbles begin at a full second.
 
-func TestTaskIsEnqueuedOnceASecondWhoeverLeads(t *testing.T) {
+func TestTaskIsEnqueuedOncePerSecondAcrossLeaderChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, e := redislocktest.New(t), new(enqueued)
 		begin := time.Now()
@@ -203,7 +203,7 @@ func TestLeaderLeadsUntilItsSchedulerIsShutDown(t *testing.T) {
 	})
 }
 
-func TestRunSchedulerReturnsWhatCannotPass(t *testing.T) {
+func TestRunSchedulerReturnsPermanentErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		none := func() (asynqlock.Scheduler, error) { return nil, nil }
@@ -225,7 +225,7 @@ func TestRunSchedulerEndsWithItsClient(t *testing.T) {
 	})
 }
 
-func TestSchedulerStopsWhileRedisIsAwayAndRunsAgain(t *testing.T) {
+func TestSchedulerStopsDuringAnOutageAndRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tasks, locks, e := redislocktest.New(t), redislocktest.New(t), new(enqueued)
 		begin := time.Now()
@@ -241,7 +241,7 @@ func TestSchedulerStopsWhileRedisIsAwayAndRunsAgain(t *testing.T) {
 }
 
 // The test imitates an instance of the release 8db097d, which takes the key as a plain lock.
-func TestSchedulersOfBothReleasesExcludeEachOther(t *testing.T) {
+func TestOldAndNewSchedulersExcludeEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, e := redislocktest.New(t), new(enqueued)
 		begin, earlier := time.Now(), locks.Hold("scheduler", time.Hour)

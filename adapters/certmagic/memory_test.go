@@ -11,7 +11,7 @@ import (
 	"github.com/redislock/redislock/redislocktest"
 )
 
-func TestNothingIsKeptForAKeyThatIsNotHeld(t *testing.T) {
+func TestNoMemoryIsKeptForReleasedKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		storage := certmagiclock.Wrap(nil, locks.LockManager)

@@ -29,7 +29,7 @@ func (authority) Issue(context.Context, *x509.CertificateRequest) (*certmagic.Is
 }
 `
 
-func TestProgramOfTheReadmeObtainsOneCertificate(t *testing.T) {
+func TestReadmeProgramObtainsOneCertificate(t *testing.T) {
 	t.Parallel()
 	program := redistest.BuildReadme(t, "README.md", `"/shared/certificates"`, strconv.Quote(t.TempDir()),
 		"import (", `import ("context"; "crypto/x509"; "time"`, "func main()", imitation+"func main()",

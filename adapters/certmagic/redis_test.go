@@ -25,7 +25,7 @@ func obtain(t *testing.T, dir string, locks *redislock.LockManager, issuer *auth
 	return outcome
 }
 
-func TestCertificateIsObtainedOnceRedisIsThere(t *testing.T) {
+func TestCertificateIsObtainedWhenRedisComesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, locks, issuer := adaptertest.DefaultTranscript(t), redislocktest.New(t), &authority{meanwhile: takes(0)}
 		locks.Down()
@@ -40,7 +40,7 @@ func TestCertificateIsObtainedOnceRedisIsThere(t *testing.T) {
 	})
 }
 
-func TestLockThatGivesUpNamesTheCause(t *testing.T) {
+func TestLockTimeoutErrorNamesTheCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		adaptertest.DefaultTranscript(t)
 		locks := redislocktest.New(t)
@@ -61,7 +61,7 @@ func TestLockThatGivesUpNamesTheCause(t *testing.T) {
 	})
 }
 
-func TestCertificateIsObtainedAfterAnOutageInMidWork(t *testing.T) {
+func TestCertificateIsObtainedDespiteAnOutageDuringIssuance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		issuer := &authority{meanwhile: func(ctx context.Context, nth int32) error {

@@ -15,7 +15,7 @@ import (
 	"github.com/redislock/redislock/redislocktest"
 )
 
-func TestSessionThatAsksForItsOwnNameIsRefused(t *testing.T) {
+func TestSessionCannotLockTheSameNameTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		storage := certmagiclock.Wrap(nil, locks.LockManager)
@@ -60,7 +60,7 @@ func TestDeadlockWithinOneProcessIsFound(t *testing.T) {
 	}
 }
 
-func TestCallerWhoseLockWasLostGoesOnBeforeTheNextOfItsProcess(t *testing.T) {
+func TestNextLocalCallerWaitsForUnlockOfALostLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		storage := certmagiclock.Wrap(nil, locks.LockManager)

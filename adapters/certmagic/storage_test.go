@@ -138,7 +138,7 @@ func TestInstanceThatCrashedIsReplacedWhenItsLeaseEnds(t *testing.T) {
 	})
 }
 
-func TestWhoGivesUpWaitingLeavesTheLine(t *testing.T) {
+func TestCancelledWaiterLeavesTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		held := locks.Hold(key, time.Hour)
@@ -194,7 +194,7 @@ func TestShutdownWaitsForTheCertificate(t *testing.T) {
 }
 
 // Unlock names no handle: what it is to release must be clear.
-func TestLockOfTheNextCallerOutlivesTheUnlockOfALostOne(t *testing.T) {
+func TestUnlockOfALostLockDoesNotReleaseTheNextHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		storage := certmagiclock.Wrap(&certmagic.FileStorage{Path: t.TempDir()}, locks.LockManager)
@@ -227,7 +227,7 @@ func TestLockOfTheNextCallerOutlivesTheUnlockOfALostOne(t *testing.T) {
 	})
 }
 
-func TestLeaseIsNotProlongedBeyondACrash(t *testing.T) {
+func TestLeaseIsNotRenewedAfterACrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		storage := certmagiclock.Wrap(nil, locks.LockManager)

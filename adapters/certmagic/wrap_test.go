@@ -51,7 +51,7 @@ func TestWrappedStorageCanBeClosed(t *testing.T) {
 	require.NoError(t, certmagiclock.Wrap(bucket{}, nil).(io.Closer).Close())
 }
 
-func TestSplitVoteIsAnErrorAndNoTakenLock(t *testing.T) {
+func TestSplitVoteIsAnErrorNotAConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		wrapped := certmagiclock.Wrap(bucket{}, adaptertest.SplitQuorum(t, "certmagic:name"))
 		locked, err := wrapped.(certmagic.TryLocker).TryLock(t.Context(), "name")

@@ -111,7 +111,7 @@ func onceEach(n int) map[int]int {
 
 // The clocks of bubbles begin at a full minute.
 
-func TestEachRunTakesPlaceOnceAlthoughTheClocksDiffer(t *testing.T) {
+func TestEachRunExecutesOnceDespiteClockSkew(t *testing.T) {
 	for name, job := range map[string]struct {
 		takes time.Duration
 		runs  int
@@ -139,7 +139,7 @@ func TestEachRunTakesPlaceOnceAlthoughTheClocksDiffer(t *testing.T) {
 }
 
 // So it is for instances that were started at different times, too.
-func TestEveryFewMinutesIsTheSameInAllInstances(t *testing.T) {
+func TestIntervalScheduleIsAlignedAcrossInstances(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, ran := redislocktest.New(t), new(runs)
 		begin := time.Now()
@@ -152,7 +152,7 @@ func TestEveryFewMinutesIsTheSameInAllInstances(t *testing.T) {
 	})
 }
 
-func TestJobThatTakesLongerThanItsLeaseRunsNowhereElse(t *testing.T) {
+func TestJobLongerThanItsLeaseStaysExclusive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, ran := redislocktest.New(t), new(runs)
 		begin := time.Now()
@@ -183,7 +183,7 @@ func TestJobThatPanicsRunsAgainNextTime(t *testing.T) {
 	})
 }
 
-func TestJobIsToldThatItsLockIsLost(t *testing.T) {
+func TestJobIsCancelledWhenItsLockIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		i := start(t.Context(), t, locks.LockManager)
@@ -205,7 +205,7 @@ func TestJobIsToldThatItsLockIsLost(t *testing.T) {
 	})
 }
 
-func TestServiceThatEndsDuringARunHandsTheJobOn(t *testing.T) {
+func TestShutdownDuringARunLetsAnotherInstanceRunTheJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, ran := redislocktest.New(t), new(runs)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -238,7 +238,7 @@ func TestJobIsNotStartedWithAContextThatHasEnded(t *testing.T) {
 	})
 }
 
-func TestRunIsSkippedAndLoggedWhileRedisCannotBeAsked(t *testing.T) {
+func TestRunIsSkippedAndLoggedWhileRedisIsUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, ran := redislocktest.New(t), new(runs)
 		begin := time.Now()
@@ -269,7 +269,7 @@ func TestInstanceThatDiesDelaysTheNextRunByItsLease(t *testing.T) {
 
 // Cron starts a job as late as the machine lets it. One that comes too late to know whether
 // another instance was faster leaves it.
-func TestInstanceThatComesLate(t *testing.T) {
+func TestInstanceThatStartsTooLateSkipsTheRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, ran := redislocktest.New(t), new(runs)
 		for _, test := range []struct {
@@ -304,7 +304,7 @@ func TestJobThatEndsBetweenTwoInstancesCanRunAgain(t *testing.T) {
 	})
 }
 
-func TestNothingIsLoggedOfARunThatGoesWell(t *testing.T) {
+func TestSuccessfulRunLogsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		warnings := slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn})
@@ -318,7 +318,7 @@ func TestNothingIsLoggedOfARunThatGoesWell(t *testing.T) {
 	})
 }
 
-func TestArgumentsThatCannotBeUsedAreRefused(t *testing.T) {
+func TestInvalidArgumentsAreRejected(t *testing.T) {
 	_, err := cronlock.New(t.Context(), cron.New(), nil, cron.DefaultLogger)
 	require.ErrorIs(t, err, redislock.ErrInvalidArgument)
 	jobs, err := cronlock.New(t.Context(), cron.New(), redislocktest.New(t).LockManager, cron.DefaultLogger)

@@ -73,7 +73,7 @@ func (s seconds) Next(t time.Time) time.Time {
 }
 
 // Redis still knows which runs have begun, by a key for each.
-func TestOfThreeProcessesOneRunsEachJob(t *testing.T) {
+func TestOneOfThreeProcessesRunsEachJob(t *testing.T) {
 	server := redistest.Start(t)
 	client := redis.NewClient(&redis.Options{Addr: server.Addr})
 	defer client.Close()

@@ -70,7 +70,7 @@ func TestRunThatIsNotReleasedIsLoggedAsDone(t *testing.T) {
 	})
 }
 
-func TestRunTakesPlaceOnceAcrossARestartOfRedis(t *testing.T) {
+func TestRunExecutesOnceAcrossARedisRestart(t *testing.T) {
 	t.Parallel()
 	server, ran := adaptertest.Durable(t), new(runs)
 	at := time.Now()
@@ -83,7 +83,7 @@ func TestRunTakesPlaceOnceAcrossARestartOfRedis(t *testing.T) {
 	require.Equal(t, 1, ran.count())
 }
 
-func TestRunTakesPlaceOnceOnEachTopology(t *testing.T) {
+func TestRunExecutesOnceOnEachTopology(t *testing.T) {
 	adaptertest.OnEachTopology(t, func(t *testing.T, another adaptertest.Instances) {
 		at, ran := time.Now(), new(runs)
 		for range 2 {
@@ -108,7 +108,7 @@ func TestRunTakesPlaceOnceOnEachTopology(t *testing.T) {
 	})
 }
 
-func TestJobIsToldWhenRedisStaysAway(t *testing.T) {
+func TestJobIsCancelledDuringALongOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, begin := redislocktest.New(t), time.Now()
 		told := runDue(t, locks.LockManager, begin, func(ctx context.Context) {
@@ -136,7 +136,7 @@ func TestShutdownWaitsForTheJobAndTheRunStaysRecorded(t *testing.T) {
 	})
 }
 
-func TestInstanceThatIsPausedBeforeItAsksRedisDoesNotRepeatTheRun(t *testing.T) {
+func TestPausedInstanceDoesNotRepeatTheRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, ran := redislocktest.New(t), new(runs)
 		require.Empty(t, runDue(t, locks.Another(), time.Now(), ran.note))

@@ -92,7 +92,7 @@ func send(t *testing.T, app *fiber.App) (status int, body string) {
 	return response.StatusCode, string(content)
 }
 
-func TestOneOfManyRequestsIsCarriedOut(t *testing.T) {
+func TestOnlyOneOfManyDuplicateRequestsExecutes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		s := &shop{work: func() { time.Sleep(50 * time.Second) }} // more than a lease
@@ -145,7 +145,7 @@ func TestPanicReleasesTheKey(t *testing.T) {
 	})
 }
 
-func TestNothingIsDoneWhileRedisIsGoneOrTheManagerClosed(t *testing.T) {
+func TestHandlerDoesNotRunWithoutRedisOrAfterClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		s := &shop{work: func() {}}
@@ -181,7 +181,7 @@ func TestShutdownWaitsForRequests(t *testing.T) {
 }
 
 // Unlock names no handle: what it is to release must be clear.
-func TestLockOfTheNextRequestOutlivesTheUnlockOfALostOne(t *testing.T) {
+func TestUnlockOfALostLockDoesNotReleaseTheNextRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		locker, other := fiberlock.New(locks.LockManager, time.Minute), fiberlock.New(locks.Another(), time.Second)

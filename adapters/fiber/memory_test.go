@@ -12,7 +12,7 @@ import (
 	"github.com/redislock/redislock/redislocktest"
 )
 
-func TestNothingIsKeptForAKeyThatIsNotHeld(t *testing.T) {
+func TestNoMemoryIsKeptForReleasedKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		locker := fiberlock.New(locks.LockManager, time.Second)

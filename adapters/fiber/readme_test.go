@@ -27,7 +27,7 @@ func (s imitation) SetWithContext(ctx context.Context, key string, value []byte,
 }
 `
 
-func TestProgramOfTheReadmeCarriesAnOrderOutOnce(t *testing.T) {
+func TestReadmeProgramExecutesAnOrderOnce(t *testing.T) {
 	t.Parallel()
 	adaptertest.RequireOneOrder(t, redistest.BuildReadme(t, "README.md",
 		`storage "github.com/gofiber/storage/redis/v3"`, `"context"`, "func main()", imitation+"func main()",

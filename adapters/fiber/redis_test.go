@@ -36,7 +36,7 @@ func transcript(t *testing.T) *adaptertest.Transcript {
 }
 
 // So it is too for a request behind another of its process.
-func TestSilentRedisIsNoConflict(t *testing.T) {
+func TestUnresponsiveRedisIsNotReportedAsAConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, app := redislocktest.New(t), fiber.New()
 		app.Use(idempotency.New(idempotency.Config{Lock: fiberlock.New(locks.LockManager, time.Second), Storage: new(memory)}))
@@ -54,7 +54,7 @@ func TestSilentRedisIsNoConflict(t *testing.T) {
 	})
 }
 
-func TestRequestNeedNotWait(t *testing.T) {
+func TestZeroWaitReturnsAConflictImmediately(t *testing.T) {
 	locker := fiberlock.New(redislocktest.New(t).LockManager, 0)
 	require.NoError(t, locker.Lock("key"))
 	require.ErrorIs(t, locker.Lock("key"), fiber.ErrConflict)
@@ -77,7 +77,7 @@ func TestRequestBehindOneThatLostItsLockIsAConflict(t *testing.T) {
 	})
 }
 
-func TestShutdownTurnsWaitingRequestsAwayAtOnce(t *testing.T) {
+func TestShutdownRejectsWaitingRequestsImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		app := (&shop{work: func() { time.Sleep(50 * time.Second) }}).start(locks.LockManager)
@@ -93,7 +93,7 @@ func TestShutdownTurnsWaitingRequestsAwayAtOnce(t *testing.T) {
 	})
 }
 
-func TestResponseIsSentAndTheLossLoggedWhenRedisStaysAway(t *testing.T) {
+func TestLongOutageStillSendsTheResponseAndLogsTheLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, log := redislocktest.New(t), transcript(t)
 		s := &shop{work: func() { locks.Down(); time.Sleep(time.Minute) }}
@@ -133,7 +133,7 @@ func TestLockOutlastsARestartOfRedis(t *testing.T) {
 	require.ErrorIs(t, err, fiber.ErrConflict)
 }
 
-func TestRequestIsCarriedOutOnceOnEachTopology(t *testing.T) {
+func TestRequestExecutesOnceOnEachTopology(t *testing.T) {
 	adaptertest.OnEachTopology(t, func(t *testing.T, another adaptertest.Instances) {
 		s := &shop{work: func() { time.Sleep(100 * time.Millisecond) }}
 		var done sync.WaitGroup

@@ -25,7 +25,7 @@ func newElector(t *testing.T, locks *redislock.LockManager) *gocronlock.Elector 
 	return elector
 }
 
-func TestLeaderAloneRunsJobs(t *testing.T) {
+func TestOnlyTheLeaderRunsJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin, ran := time.Now(), make([]runs, 3)
 		for i, locks := range instances(redislocktest.New(t), 3) {
@@ -38,7 +38,7 @@ func TestLeaderAloneRunsJobs(t *testing.T) {
 	})
 }
 
-func TestAnotherLeads(t *testing.T) {
+func TestAnotherInstanceTakesOverLeadership(t *testing.T) {
 	for name, test := range map[string]struct {
 		end    func(*redislocktest.Manager, *gocronlock.Elector)
 		within time.Duration
@@ -72,7 +72,7 @@ func TestAnotherLeads(t *testing.T) {
 	}
 }
 
-func TestInstanceThatLostRedisIsTheLeaderNoLonger(t *testing.T) {
+func TestDisconnectedInstanceLosesLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		elector := newElector(t, locks.LockManager)
@@ -90,7 +90,7 @@ func TestInstanceThatLostRedisIsTheLeaderNoLonger(t *testing.T) {
 }
 
 // Whoever closes an Elector that is just being given the lock gives it back.
-func TestElectorThatIsClosedAtOnceLeavesNothing(t *testing.T) {
+func TestElectorClosedImmediatelyLeaksNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		for range 20 {

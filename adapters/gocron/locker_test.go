@@ -21,7 +21,7 @@ import (
 
 // The clocks of bubbles begin at a full minute.
 
-func TestEachRunTakesPlaceOnceAlthoughTheClocksDiffer(t *testing.T) {
+func TestEachRunExecutesOnceDespiteClockSkew(t *testing.T) {
 	for name, job := range map[string]struct {
 		takes time.Duration
 		runs  int
@@ -47,7 +47,7 @@ func TestEachRunTakesPlaceOnceAlthoughTheClocksDiffer(t *testing.T) {
 	}
 }
 
-func TestJobThatTakesLongerThanItsLeaseRunsNowhereElse(t *testing.T) {
+func TestJobLongerThanItsLeaseStaysExclusive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin, ran := time.Now(), new(runs)
 		for i, locks := range instances(redislocktest.New(t), 3) {
@@ -79,7 +79,7 @@ func TestJobThatPanicsRunsAgainNextTime(t *testing.T) {
 	})
 }
 
-func TestJobIsToldThatItsLockIsLost(t *testing.T) {
+func TestJobIsCancelledWhenItsLockIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		locker := newLocker(t, locks.LockManager)
@@ -125,7 +125,7 @@ func TestRunThatHasLostItsLockEndsAfterTheNextHasBegun(t *testing.T) {
 	})
 }
 
-func TestSchedulerThatIsShutDownDuringARunHandsTheJobOn(t *testing.T) {
+func TestSchedulerShutdownDuringARunLetsAnotherRunTheJob(t *testing.T) {
 	for name, end := range map[string]func(gocron.Scheduler, gocron.Job) error{
 		"shut down":   func(s gocron.Scheduler, _ gocron.Job) error { return s.Shutdown() },
 		"job removed": func(s gocron.Scheduler, j gocron.Job) error { return s.RemoveJob(j.ID()) },
@@ -165,7 +165,7 @@ func TestUnlockReleasesWithAContextThatHasEnded(t *testing.T) {
 }
 
 // What an instance leaves behind that ends after a run, or in it, is gone in time.
-func TestInstanceThatEndsKeepsNoJobFromRunning(t *testing.T) {
+func TestStoppedInstanceBlocksNoJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		managers := instances(redislocktest.New(t), 2)
 		first, second := newLocker(t, managers[0]), newLocker(t, managers[1])
@@ -191,7 +191,7 @@ func TestInstanceThatEndsKeepsNoJobFromRunning(t *testing.T) {
 	})
 }
 
-func TestRunIsSkippedAndToldOfWhileRedisCannotBeAsked(t *testing.T) {
+func TestRunIsSkippedAndReportedWhileRedisIsUnreachable(t *testing.T) {
 	for name, trouble := range map[string]struct{ begin, end func(*redislocktest.Manager) }{
 		"down":  {(*redislocktest.Manager).Down, (*redislocktest.Manager).Up},
 		"hangs": {func(m *redislocktest.Manager) { m.Slow(time.Hour) }, func(m *redislocktest.Manager) { m.Slow(0) }},
@@ -232,7 +232,7 @@ func TestJobThatEndsBetweenTwoInstancesCanRunAgain(t *testing.T) {
 }
 
 // The request of an instance was under way for so long that the job may have run elsewhere.
-func TestAnswerThatComesTooLateStartsNoJob(t *testing.T) {
+func TestLateReplyStartsNoJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		locker, err := gocronlock.NewLocker(locks.LockManager, 2*time.Second)
@@ -245,7 +245,7 @@ func TestAnswerThatComesTooLateStartsNoJob(t *testing.T) {
 	})
 }
 
-func TestNothingIsLoggedOfARunThatGoesWell(t *testing.T) {
+func TestSuccessfulRunLogsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		warnings := slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn})
@@ -259,7 +259,7 @@ func TestNothingIsLoggedOfARunThatGoesWell(t *testing.T) {
 	})
 }
 
-func TestArgumentsThatCannotBeUsedAreRefused(t *testing.T) {
+func TestInvalidArgumentsAreRejected(t *testing.T) {
 	locks := redislocktest.New(t)
 	_, err := gocronlock.NewLocker(nil, time.Second)
 	require.ErrorIs(t, err, redislock.ErrInvalidArgument)

@@ -10,7 +10,7 @@ import (
 	"github.com/redislock/redislock/redislocktest"
 )
 
-func TestNothingIsKeptForAKeyThatIsNotHeld(t *testing.T) {
+func TestNoMemoryIsKeptForReleasedKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		locker, err := gocronlock.NewLocker(locks.LockManager, time.Second)

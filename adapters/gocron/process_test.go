@@ -87,7 +87,7 @@ func (l tellingLock) Unlock(ctx context.Context) error {
 
 // Half of the times the instances come to a run together; else each comes when the one
 // before has done it.
-func TestOfThreeProcessesOneRunsTheJob(t *testing.T) {
+func TestOneOfThreeProcessesRunsTheJob(t *testing.T) {
 	server := redistest.Start(t)
 	client := redis.NewClient(&redis.Options{Addr: server.Addr})
 	defer client.Close()

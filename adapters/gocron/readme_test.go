@@ -7,7 +7,7 @@ import (
 	"github.com/redislock/redislock/internal/redistest"
 )
 
-func TestProgramOfTheReadmeRunsItsJobInOneInstance(t *testing.T) {
+func TestReadmeProgramRunsItsJobInOneInstance(t *testing.T) {
 	t.Parallel()
 	adaptertest.RequireOneRunASecond(t, redistest.BuildReadme(t, "README.md",
 		`"* * * * *", false`, `"* * * * * *", true`, "30*time.Second", "900*time.Millisecond"))

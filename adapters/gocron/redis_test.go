@@ -57,7 +57,7 @@ func TestWrongPasswordIsReported(t *testing.T) {
 	<-ran
 }
 
-func TestRunTakesPlaceOnceAcrossARestartOfRedis(t *testing.T) {
+func TestRunExecutesOnceAcrossARedisRestart(t *testing.T) {
 	t.Parallel()
 	server := adaptertest.Durable(t)
 	require.NoError(t, <-runLocked(t, adaptertest.Manager(t, server.Client(nil)), server.Kill))
@@ -99,7 +99,7 @@ func TestShutdownWaitsForTheJobAndTheRunStaysRecorded(t *testing.T) {
 	})
 }
 
-func TestJobIsToldWhenRedisStaysAway(t *testing.T) {
+func TestJobIsCancelledDuringALongOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		locker, told := newLocker(t, locks.LockManager), make(chan error, 1)

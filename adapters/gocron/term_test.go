@@ -31,7 +31,7 @@ func startElected(t *testing.T, locks *redislock.LockManager, job any) *gocronlo
 }
 
 // The instances end one after the other, so each gets to lead.
-func TestRunAtTheStartTakesPlaceOnce(t *testing.T) {
+func TestStartupRunExecutesOnce(t *testing.T) {
 	for _, n := range []int{1, 3} {
 		t.Run(fmt.Sprint(n, " instances"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -57,7 +57,7 @@ func TestRunAtTheStartTakesPlaceOnce(t *testing.T) {
 	}
 }
 
-func TestRunAtTheStartWaitsOutABriefOutage(t *testing.T) {
+func TestStartupRunWaitsOutABriefOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, ran := redislocktest.New(t), new(runs)
 		locks.Down()
@@ -92,7 +92,7 @@ func TestWaitForTheFirstElectionIsBounded(t *testing.T) {
 }
 
 // The test imitates an Elector of the release 8db097d, which takes the key as a plain lock.
-func TestElectorsOfBothReleasesExcludeEachOther(t *testing.T) {
+func TestOldAndNewElectorsExcludeEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, ran := redislocktest.New(t), new(runs)
 		earlier := locks.Hold("leader", time.Hour)
@@ -172,7 +172,7 @@ func TestElectorEndsWithItsClient(t *testing.T) {
 }
 
 // The README sends users of this mode to the Elector.
-func TestQueuedRunTakesPlaceOnceWithAnElector(t *testing.T) {
+func TestQueuedRunExecutesOnceWithAnElector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		due, ran := time.Now().Add(time.Minute), new(runs)
 		for _, locks := range instances(redislocktest.New(t), 2) {

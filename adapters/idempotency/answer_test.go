@@ -34,7 +34,7 @@ func outer(next http.Handler) http.Handler {
 	})
 }
 
-func TestHeadersAreWhatTheyAreWithoutTheMiddleware(t *testing.T) {
+func TestMiddlewareLeavesHeadersUnchanged(t *testing.T) {
 	locks := redislocktest.New(t)
 	handler := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if w.Header().Get("Request-Id") == "" {

@@ -19,7 +19,7 @@ import (
 
 var spellings = []string{`b`, `"b"`, `"b";v=1`}
 
-func TestSpellingsOfAKeyAreOneKey(t *testing.T) {
+func TestEquivalentKeyEncodingsMatch(t *testing.T) {
 	for _, first := range spellings {
 		t.Run(first, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -40,7 +40,7 @@ func TestSpellingsOfAKeyAreOneKey(t *testing.T) {
 	}
 }
 
-func TestEscapesAreRead(t *testing.T) {
+func TestKeyEscapesAreParsed(t *testing.T) {
 	h := instance(t, &shop{status: http.StatusCreated}, redislocktest.New(t))
 	requireOrder(t, send(h, `"b"`, "tea"), 1, "tea")
 	requireOrder(t, send(h, `"\"b\""`, "tea"), 2, "tea") // its text has quotes
@@ -112,7 +112,7 @@ func releasedName(key string) string {
 var releasedAnswer = fmt.Sprintf(`{"Request":"%x","Status":201,"Head":{"Location":["/orders/7"],"Vary":["Accept"]},"Body":"b3JkZXIgNzogdGVh"}`,
 	sha256.Sum256([]byte("4:POST7:/orders3:tea")))
 
-func TestAnswerOfTheEarlierReleaseIsReplayed(t *testing.T) {
+func TestResponseStoredByTheOldReleaseIsReplayed(t *testing.T) {
 	for _, test := range [][2]string{{`b`, `b`}, {`"b"`, `"b"`}, {`"b"`, `b`}, {`b`, `"b"`}, {`"b";v=1`, `"b";v=1`}, {`"b`, `"b`}, {`""`, `""`}} {
 		locks := redislocktest.New(t)
 		require.NoError(t, locks.Client().Set(t.Context(), "idempotency:answer:"+releasedName(test[0]), releasedAnswer, 0).Err())
@@ -122,7 +122,7 @@ func TestAnswerOfTheEarlierReleaseIsReplayed(t *testing.T) {
 	}
 }
 
-func TestInstancesOfBothReleasesExcludeEachOther(t *testing.T) {
+func TestOldAndNewInstancesExcludeEachOther(t *testing.T) {
 	for _, key := range spellings {
 		t.Run(key, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

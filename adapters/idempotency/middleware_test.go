@@ -77,7 +77,7 @@ func requireOrder(t *testing.T, answer *httptest.ResponseRecorder, order int, wh
 	require.Equal(t, fmt.Sprintf("order %d: %s", order, what), answer.Body.String())
 }
 
-func TestOneOfManyRequestsIsCarriedOutAndAllGetItsAnswer(t *testing.T) {
+func TestDuplicateRequestsExecuteOnceAndShareTheResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		s := &shop{status: http.StatusCreated, work: takes(50 * time.Second)} // more than a lease
@@ -105,7 +105,7 @@ func TestOneOfManyRequestsIsCarriedOutAndAllGetItsAnswer(t *testing.T) {
 	})
 }
 
-func TestClientThatGivesUpFindsTheAnswerLater(t *testing.T) {
+func TestClientThatTimesOutGetsTheResponseOnRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		s := &shop{status: http.StatusCreated, work: func(ctx context.Context, _ int32) {
@@ -126,7 +126,7 @@ func TestClientThatGivesUpFindsTheAnswerLater(t *testing.T) {
 	})
 }
 
-func TestRequestsThatDifferAreCarriedOutEach(t *testing.T) {
+func TestDistinctRequestsEachExecute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		h := instance(t, &shop{status: http.StatusCreated}, locks)
@@ -153,7 +153,7 @@ func TestRequestThatFailedCanBeSentAgain(t *testing.T) {
 	})
 }
 
-func TestHandlerIsToldThatItsLockWasLost(t *testing.T) {
+func TestHandlerIsCancelledWhenItsLockIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		s := &shop{status: http.StatusCreated}
@@ -200,7 +200,7 @@ func TestRequestThatWaitsTooLongIsAConflict(t *testing.T) {
 	})
 }
 
-func TestNothingIsDoneWhileRedisIsGone(t *testing.T) {
+func TestHandlerDoesNotRunWhileRedisIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		s := &shop{status: http.StatusCreated}
@@ -230,7 +230,7 @@ func TestShutdownWaitsForRequests(t *testing.T) {
 	})
 }
 
-func TestWhatCannotBeUsedIsRefused(t *testing.T) {
+func TestInvalidInputIsRejected(t *testing.T) {
 	locks := redislocktest.New(t)
 	_, err := idempotency.New(idempotency.Config{Locks: locks.LockManager, Redis: locks.Client()})
 	require.ErrorIs(t, err, redislock.ErrInvalidArgument)

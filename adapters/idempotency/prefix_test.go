@@ -72,7 +72,7 @@ func TestHandlerCanMoveTheDeadlinesOfItsConnection(t *testing.T) {
 	require.Equal(t, http.StatusNoContent, response.StatusCode)
 }
 
-func TestSplitVoteIsNoConflict(t *testing.T) {
+func TestSplitVoteIsNotReportedAsAConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := adaptertest.SplitQuorum(t, "idempotency:lock:"+releasedName("a"))
 		once, err := idempotency.New(idempotency.Config{Locks: locks, Redis: redislocktest.New(t).Client(), Caller: nobody})

@@ -7,7 +7,7 @@ import (
 	"github.com/redislock/redislock/internal/redistest"
 )
 
-func TestProgramOfTheReadmeCarriesAnOrderOutOnce(t *testing.T) {
+func TestReadmeProgramExecutesAnOrderOnce(t *testing.T) {
 	t.Parallel()
 	adaptertest.RequireOneOrder(t, redistest.BuildReadme(t, "README.md", "import (", `import ("time"`,
 		"fmt.Fprintln(w,", `log.Print("works"); time.Sleep(300*time.Millisecond); fmt.Fprintln(w,`), "Idempotency-Key")

@@ -20,7 +20,7 @@ import (
 )
 
 // A second server imitates a replica that has not yet heard of anything.
-func TestAnswerIsReadFromTheMaster(t *testing.T) {
+func TestResponseIsReadFromTheMaster(t *testing.T) {
 	t.Parallel()
 	master, replica := redistest.Start(t), redistest.Start(t)
 	client := redis.NewClusterClient(&redis.ClusterOptions{ReadOnly: true, ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) {
@@ -37,7 +37,7 @@ func TestAnswerIsReadFromTheMaster(t *testing.T) {
 	}
 }
 
-func TestAnswersMayBeKeptWhereScriptsAreNotAllowed(t *testing.T) {
+func TestResponseStoreNeedsNoScripts(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]string{
 		{"--user", "default", "on", "nopass", "~*", "+@all", "-@scripting"},
@@ -65,7 +65,7 @@ func TestWrongPasswordIsLoggedAndNotShown(t *testing.T) {
 	requireOrder(t, send(h, "key", "tea"), 1, "tea")
 }
 
-func TestAnswerIsStoredWhenRedisIsBack(t *testing.T) {
+func TestResponseIsStoredWhenRedisRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		s := &shop{status: http.StatusCreated, work: func(context.Context, int32) { locks.Down() }}
@@ -76,7 +76,7 @@ func TestAnswerIsStoredWhenRedisIsBack(t *testing.T) {
 	})
 }
 
-func TestAnswerThatCannotBeStoredIsLoggedAndFreesItsLock(t *testing.T) {
+func TestFailureToStoreAResponseIsLoggedAndReleasesTheLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, answers := redislocktest.New(t), redislocktest.New(t)
 		var log adaptertest.Transcript
@@ -90,7 +90,7 @@ func TestAnswerThatCannotBeStoredIsLoggedAndFreesItsLock(t *testing.T) {
 	})
 }
 
-func TestRequestIsCarriedOutOnceAcrossARestartOfRedis(t *testing.T) {
+func TestRequestExecutesOnceAcrossARedisRestart(t *testing.T) {
 	t.Parallel()
 	server := adaptertest.Durable(t)
 	s := &shop{status: http.StatusCreated, work: func(context.Context, int32) { server.Kill() }}
@@ -103,7 +103,7 @@ func TestRequestIsCarriedOutOnceAcrossARestartOfRedis(t *testing.T) {
 	requireOrder(t, send(start(), `"key"`, "tea"), 1, "tea")
 }
 
-func TestSilentLocksAreNoConflict(t *testing.T) {
+func TestUnresponsiveLockServerIsNotReportedAsAConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		c := idempotency.Config{Locks: locks.LockManager, Redis: redislocktest.New(t).Client(), Caller: nobody, Wait: time.Second}
@@ -112,7 +112,7 @@ func TestSilentLocksAreNoConflict(t *testing.T) {
 	})
 }
 
-func TestRequestIsCarriedOutOnceOnEachTopology(t *testing.T) {
+func TestRequestExecutesOnceOnEachTopology(t *testing.T) {
 	adaptertest.OnEachTopology(t, func(t *testing.T, another adaptertest.Instances) {
 		s, store := &shop{status: http.StatusCreated, work: takes(50 * time.Millisecond)}, redistest.Start(t)
 		var instances []http.Handler

@@ -113,7 +113,7 @@ func awaitContent(t *testing.T, dir, id, want string) {
 	}, time.Minute, 10*time.Millisecond)
 }
 
-func TestClientThatComesBackElsewhereTakesOverWithinASecond(t *testing.T) {
+func TestClientReconnectingToAnotherInstanceTakesOverWithinASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, dir := redislocktest.New(t), t.TempDir()
 		first := newInstance(t, locks.LockManager, dir)
@@ -133,7 +133,7 @@ func TestClientThatComesBackElsewhereTakesOverWithinASecond(t *testing.T) {
 	})
 }
 
-func TestRequestThatDoesNotWriteHasAShortTurn(t *testing.T) {
+func TestRequestThatDoesNotWriteIsInterruptedAfterAShortHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		locker := tusdlock.New(locks.LockManager)
@@ -194,7 +194,7 @@ func TestNobodyElseInterruptsAnUpload(t *testing.T) {
 	})
 }
 
-func TestUploadOfACrashedInstanceGoesOnWhenItsLeaseEnds(t *testing.T) {
+func TestUploadOfACrashedInstanceResumesAfterItsLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		tusd := newInstance(t, locks.LockManager, t.TempDir())
@@ -206,7 +206,7 @@ func TestUploadOfACrashedInstanceGoesOnWhenItsLeaseEnds(t *testing.T) {
 	})
 }
 
-func TestRequestGivesUpWhenTusdSaysSo(t *testing.T) {
+func TestRequestStopsWaitingWhenTusdCancelsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		tusd := newInstance(t, locks.LockManager, t.TempDir())

@@ -13,7 +13,7 @@ import (
 	"github.com/redislock/redislock/internal/redistest"
 )
 
-func TestProgramOfTheReadmeTakesAStalledUploadOver(t *testing.T) {
+func TestReadmeProgramTakesOverAStalledUpload(t *testing.T) {
 	dir := t.TempDir()
 	program, server := redistest.BuildReadme(t, "README.md", `"/shared/uploads"`, strconv.Quote(dir)), redistest.Start(t)
 	first, second := program.Start(server.Addr, dir), program.Start(server.Addr, dir)

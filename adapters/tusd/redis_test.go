@@ -22,7 +22,7 @@ func (i instance) requireResumed(t *testing.T, dir, url, id string) {
 	requireContent(t, dir, id, "helloworld")
 }
 
-func TestNothingIsWrittenWhileRedisIsAway(t *testing.T) {
+func TestNothingIsWrittenWhileRedisIsDown(t *testing.T) {
 	for name, outage := range map[string]func(*redislocktest.Manager){
 		"down":  (*redislocktest.Manager).Down,
 		"hangs": func(m *redislocktest.Manager) { m.Slow(time.Hour) },
@@ -43,7 +43,7 @@ func TestNothingIsWrittenWhileRedisIsAway(t *testing.T) {
 	}
 }
 
-func TestUploadIsInterruptedWhenRedisStaysAwayAndResumes(t *testing.T) {
+func TestUploadIsInterruptedByALongOutageAndResumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, dir := redislocktest.New(t), t.TempDir()
 		tusd := newInstance(t, locks.LockManager, dir)

@@ -38,7 +38,7 @@ func target(s *server) string {
 	return strings.Join(all, " ")
 }
 
-func TestFormsOfAnAddress(t *testing.T) {
+func TestAddressFormats(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ text, flags, auth, want string }{
 		{text: "redis://u:p@db:7001/3", want: "u:p@db:7001/3"},
@@ -94,7 +94,7 @@ func TestFormsOfAnAddress(t *testing.T) {
 	require.Equal(t, ":@127.0.0.1:6379/0", target(s))
 }
 
-func TestAddressesThatAreRefused(t *testing.T) {
+func TestInvalidAddressesAreRejected(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ text, flags, says string }{
 		{"", "", "REDIS_URL is set but empty"},
@@ -213,7 +213,7 @@ func TestNoPasswordIsPrintedOrTakenForAHost(t *testing.T) {
 	require.Greater(t, accepted, 200)
 }
 
-func TestNoPasswordIsPrintedFromTheWrongPlace(t *testing.T) {
+func TestMisplacedPasswordIsNotPrinted(t *testing.T) {
 	t.Parallel()
 	env, r := map[string]string{"REDIS_URL": string(nowhere(t))}, rand.New(rand.NewPCG(3, 4))
 	for _, line := range []string{
@@ -236,7 +236,7 @@ func TestNoPasswordIsPrintedFromTheWrongPlace(t *testing.T) {
 	}
 }
 
-func TestAWordThatIsNoHostIsNotRepeated(t *testing.T) {
+func TestInvalidHostIsNotEchoed(t *testing.T) {
 	t.Parallel()
 	for text, shown := range map[string]bool{"S3cret": false, "redis://db:6379@S3cret": false, "S3cret:6379": true, "S3cret.example": true} {
 		u, err := parseAddress(text)

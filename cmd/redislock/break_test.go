@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestBreakTellsWhomItTakesTheLockFrom(t *testing.T) {
+func TestBreakPrintsThePreviousHolder(t *testing.T) {
 	s, _, client := serve(t)
 	m, err := redislock.NewLockManager(client, redislock.WithOwner("billing"))
 	require.NoError(t, err)
@@ -60,7 +60,7 @@ func TestBreakTellsWhomItTakesTheLockFrom(t *testing.T) {
 	require.Empty(t, s.output(t, codeUsage, "break", "--yes", "order:42"), "which of them?")
 }
 
-func TestBreakGivesARunItsGraceAndSaysWhoBrokeIt(t *testing.T) {
+func TestBreakGivesRunAGracePeriodAndNamesTheBreaker(t *testing.T) {
 	s, _, client := serve(t)
 	for _, mode := range []string{"--exclusive", "--shared", "--permits=1"} {
 		file := filepath.Join(t.TempDir(), "done")

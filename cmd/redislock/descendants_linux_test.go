@@ -97,7 +97,7 @@ func TestADaemonThatIsLeftBehindGetsSIGTERMBeforeTheRelease(t *testing.T) {
 	require.Contains(t, out, "key: held")
 }
 
-func TestTheGuardEndsTheCommandOfARedislockThatIsStopped(t *testing.T) {
+func TestGuardKillsTheCommandWhenRedislockIsSuspended(t *testing.T) {
 	s, _, _ := serve(t)
 	path, gone := alive(t)
 	p := s.start(t, "run", "--ttl", "3s", "key", "--", "sh", "-c", escapes["daemon"], path, step)

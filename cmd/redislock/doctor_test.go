@@ -27,7 +27,7 @@ func says(t *testing.T, f finding, l level, parts ...string) {
 	}
 }
 
-func TestDoctorFindsAnImitatedProxyOverIndependentServers(t *testing.T) {
+func TestDoctorDetectsAProxyOverIndependentServers(t *testing.T) {
 	t.Parallel()
 	servers := []*redis.Client{behind(t), behind(t)}
 	s := imitation{subscriptions: servers[0].Options().Addr, answer: func(args []string) (any, error) {
@@ -43,7 +43,7 @@ func TestDoctorFindsAnImitatedProxyOverIndependentServers(t *testing.T) {
 	says(t, findings(t, s, 0, "--poll", "10ms")["shards"], warning, "independent servers", "second holder")
 }
 
-func TestDoctorFindsImitatedScriptsThatAreNotAtomic(t *testing.T) {
+func TestDoctorDetectsNonAtomicScripts(t *testing.T) {
 	t.Parallel()
 	server := behind(t)
 	s := imitation{subscriptions: server.Options().Addr, answer: func(args []string) (any, error) {
@@ -57,7 +57,7 @@ func TestDoctorFindsImitatedScriptsThatAreNotAtomic(t *testing.T) {
 	says(t, all["shards"], good)
 }
 
-func TestDoctorFindsTwoHoldersBehindAnImitatedLoadBalancer(t *testing.T) {
+func TestDoctorDetectsTwoHoldersBehindALoadBalancer(t *testing.T) {
 	t.Parallel()
 	servers := []*redis.Client{behind(t), behind(t)}
 	var granted atomic.Bool // the first request for the lock goes to the other server
@@ -70,7 +70,7 @@ func TestDoctorFindsTwoHoldersBehindAnImitatedLoadBalancer(t *testing.T) {
 	says(t, findings(t, s, codeUnhealthy)["handover"], bad, "two callers held the lock", "connect to one master")
 }
 
-func TestDoctorTriesCommandsInsideImitatedScripts(t *testing.T) {
+func TestDoctorProbesCommandsInsideScripts(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		command, instead, check string
@@ -97,7 +97,7 @@ func TestDoctorTriesCommandsInsideImitatedScripts(t *testing.T) {
 	}
 }
 
-func TestDoctorNamesPollingOnAnImitationWithoutSubscribe(t *testing.T) {
+func TestDoctorRecommendsPollingWithoutSubscribe(t *testing.T) {
 	t.Parallel()
 	server := behind(t)
 	s := imitation{answer: func(args []string) (any, error) { return forward(server, args) }}.start(t)
@@ -105,7 +105,7 @@ func TestDoctorNamesPollingOnAnImitationWithoutSubscribe(t *testing.T) {
 	says(t, findings(t, s, 0, "--poll", "10ms")["handover"], good)
 }
 
-func TestDoctorPassesOnAnImitatedEndpointBeforeShards(t *testing.T) {
+func TestDoctorAcceptsAShardedEndpoint(t *testing.T) {
 	t.Parallel()
 	node := redis.NewClient(&redis.Options{Addr: redistest.StartCluster(t, 1, 0).Addrs()[0], Protocol: 2, ReadTimeout: within})
 	t.Cleanup(func() { node.Close() })
@@ -128,7 +128,7 @@ func TestDoctorPassesOnAnImitatedEndpointBeforeShards(t *testing.T) {
 	require.Equal(t, codeLost, holder.code())
 }
 
-func TestDoctorAsksLessOfAUserThatPolls(t *testing.T) {
+func TestDoctorRequiresFewerPermissionsForPolling(t *testing.T) {
 	_, server, client := serve(t)
 	require.NoError(t, client.Do(t.Context(), "acl", "setuser", "u", "on", ">x", "~*", "+@all", "-time", "-@pubsub", "-config").Err())
 	s := site("redis://u:x@" + server.Addr)
@@ -136,7 +136,7 @@ func TestDoctorAsksLessOfAUserThatPolls(t *testing.T) {
 	says(t, findings(t, s, 0, "--poll", "10ms")["handover"], good)
 }
 
-func TestDoctorReadsImitatedInformation(t *testing.T) {
+func TestDoctorParsesMockedServerInfo(t *testing.T) {
 	t.Parallel()
 	const usual = "redis_version:7.2.0 maxmemory:0 "
 	for name, c := range map[string]struct {
@@ -174,7 +174,7 @@ func TestDoctorReadsImitatedInformation(t *testing.T) {
 	}
 }
 
-func TestDoctorAlwaysFindsSubscribersKeptOnOneImitatedShard(t *testing.T) {
+func TestDoctorAlwaysDetectsSubscribersPinnedToOneShard(t *testing.T) {
 	t.Parallel()
 	server := behind(t)
 	subscribed, other := inScripts(server, "NONE", refused), inScripts(server, "PUBSUB", "{'channel', 0}")
@@ -189,7 +189,7 @@ func TestDoctorAlwaysFindsSubscribersKeptOnOneImitatedShard(t *testing.T) {
 	}
 }
 
-func TestAnImitatedProxyThatHangsUpAtHelloIsNamed(t *testing.T) {
+func TestProxyThatDisconnectsOnHELLOIsDiagnosed(t *testing.T) {
 	t.Parallel()
 	server := behind(t)
 	s := imitation{fatal: "hello", answer: func(args []string) (any, error) { return forward(server, args) }}.start(t)
@@ -199,7 +199,7 @@ func TestAnImitatedProxyThatHangsUpAtHelloIsNamed(t *testing.T) {
 	require.Contains(t, lead.errOut.String(), "twemproxy")
 }
 
-func TestDoctorFindsQuorumNodesThatAddNoReserve(t *testing.T) {
+func TestDoctorDetectsQuorumNodesThatAddNoFaultTolerance(t *testing.T) {
 	t.Parallel()
 	a, b, c := redistest.Start(t), redistest.Start(t), redistest.Start(t)
 	for _, server := range []*redistest.Server{a, b, c} {

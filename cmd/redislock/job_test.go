@@ -27,7 +27,7 @@ func TestASignalReachesACommandThatIsStopped(t *testing.T) {
 	require.Equal(t, 3, p.code())
 }
 
-func TestLeadRemembersOnlySignalsThatAskForAnEnd(t *testing.T) {
+func TestLeadExitsOnlyAfterTerminationSignals(t *testing.T) {
 	s, _, client := serve(t)
 	for name, sig := range map[string]syscall.Signal{"HUP": syscall.SIGHUP, "QUIT": syscall.SIGQUIT, "TERM": syscall.SIGTERM} {
 		p := s.start(t, "lead", "--ttl", "6s", name, "--", "sh", "-c", `trap 'echo handled; trap - TERM' $0; echo started; while :; do sleep 0.05 & wait; done`, name)
@@ -43,7 +43,7 @@ func TestLeadRemembersOnlySignalsThatAskForAnEnd(t *testing.T) {
 	}
 }
 
-func TestARunInsideARunOfTheSameKeyDoesNotWaitForEver(t *testing.T) {
+func TestNestedRunOnTheSameKeyDoesNotHang(t *testing.T) {
 	s, _, _ := serve(t)
 	for _, line := range []string{
 		"run a -- $REDISLOCK run a", "run a -- $REDISLOCK run b -- $REDISLOCK lead a", "run -s a -- $REDISLOCK run a",

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestAKeyThatWasNotMeantGetsAHint(t *testing.T) {
+func TestMistypedKeyGetsAHint(t *testing.T) {
 	s, _, client := serve(t)
 	m, err := redislock.NewLockManager(client, redislock.WithPrefix("shop:lock:"), redislock.WithOwner("shop"))
 	require.NoError(t, err)
@@ -70,7 +70,7 @@ func TestValuesFromAnEnvFile(t *testing.T) {
 	require.Error(t, integer[int]{new(int)}.Set("3.5"))
 }
 
-func TestWideCharactersKeepTheColumns(t *testing.T) {
+func TestWideCharactersKeepColumnsAligned(t *testing.T) {
 	t.Parallel()
 	table := newTable("KEY", "MODE")
 	table.row("注文:1", "a")

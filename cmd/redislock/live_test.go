@@ -32,7 +32,7 @@ func TestTryDoesNotWait(t *testing.T) {
 	s.output(t, codeUsage, "try", "key")
 }
 
-func TestTopShowsTheLongestLineFirst(t *testing.T) {
+func TestTopShowsTheLongestQueueFirst(t *testing.T) {
 	s, _, client := serve(t)
 	m, err := redislock.NewLockManager(client, redislock.WithOwner("billing"))
 	require.NoError(t, err)
@@ -74,7 +74,7 @@ func TestTopShowsTheLongestLineFirst(t *testing.T) {
 	}
 }
 
-func TestServeShowsThePageToThisMachineAlone(t *testing.T) {
+func TestServeIsLocalOnlyByDefault(t *testing.T) {
 	listen, _, err := net.SplitHostPort((&app{}).serveCommand().Flag("listen").DefValue)
 	require.NoError(t, err)
 	require.True(t, net.ParseIP(listen).IsLoopback(), "unless told otherwise")
@@ -123,7 +123,7 @@ func TestServeShowsThePageToThisMachineAlone(t *testing.T) {
 	require.Contains(t, s.start(t, "serve", "--listen", "0").line(), "http://127.0.0.1:", "a port alone")
 }
 
-func TestServeTakesLocksAwayForThoseWhoKnowTheToken(t *testing.T) {
+func TestServeRequiresTheTokenToBreakLocks(t *testing.T) {
 	redis := redistest.Start(t)
 	s := site("redis://" + redis.Addr)
 	s.output(t, codeUsage, "serve", "--break")

@@ -91,7 +91,7 @@ func TestOutputThatCannotBeWrittenIsAnError(t *testing.T) {
 	}
 }
 
-func TestMistakesOfUsageAreJSONIfAskedFor(t *testing.T) {
+func TestUsageErrorsHonorTheJSONFlag(t *testing.T) {
 	t.Parallel()
 	for _, line := range []string{"--json nosuch", "nosuch --json", "ls --nosuch --json", "--json run key"} {
 		code, text := here(map[string]string{"REDIS_URL": string(nowhere(t))}, strings.Fields(line)...)

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestPollingOnAnImitationWithoutSubscribeOrTimeInScripts(t *testing.T) {
+func TestPollingWorksWithoutSubscribeOrTimeInScripts(t *testing.T) {
 	t.Parallel()
 	im := inScripts(behind(t), "TIME", refused)
 	im.subscriptions = ""
@@ -40,7 +40,7 @@ func TestPollingOnAnImitationWithoutSubscribeOrTimeInScripts(t *testing.T) {
 	s.output(t, 0, "break", "--yes", "key")
 }
 
-func TestPollingRefusesWhatItCannotDo(t *testing.T) {
+func TestPollingRejectsUnsupportedFlags(t *testing.T) {
 	t.Parallel()
 	for line, text := range map[string]string{
 		"run --poll 0 key true":              "from 1ms to 1h",

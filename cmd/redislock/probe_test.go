@@ -60,7 +60,7 @@ func startTLS(t *testing.T, files string) (port string) {
 	return port
 }
 
-func TestFormsOfAConnection(t *testing.T) {
+func TestConnectionVariants(t *testing.T) {
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "") // the path of a socket must be short
 	require.NoError(t, err)
@@ -127,7 +127,7 @@ func TestFormsOfAConnection(t *testing.T) {
 	}
 }
 
-func TestTheMasterOfSentinelsHasItsOwnPassword(t *testing.T) {
+func TestSentinelMasterHasItsOwnPassword(t *testing.T) {
 	t.Parallel()
 	sentinels := redistest.StartSentinels(t, 1, 1)
 	sentinel := redis.NewSentinelClient(&redis.Options{Addr: sentinels.Addrs()[0]})
@@ -141,7 +141,7 @@ func TestTheMasterOfSentinelsHasItsOwnPassword(t *testing.T) {
 	site("redis://"+sentinels.Addrs()[0]+"?password=S3cret").output(t, 0, "--sentinel", sentinels.Name, "ls")
 }
 
-func TestAQuorumWorksDespiteAMinorityThatIsFrozenOrMistaken(t *testing.T) {
+func TestQuorumToleratesAFrozenOrMisconfiguredMinority(t *testing.T) {
 	t.Parallel()
 	var servers [5]*redistest.Server
 	args := []string{"--quorum"}

@@ -177,7 +177,7 @@ func TestScriptsThatTheKernelCannotStart(t *testing.T) {
 	}
 }
 
-func TestWhatTheCommandLeavesBehindIsEndedBeforeTheRelease(t *testing.T) {
+func TestLeftoverProcessesAreKilledBeforeRelease(t *testing.T) {
 	s, _, client := serve(t)
 	path, gone := alive(t)
 	p := s.start(t, "run", "key", "--", "sh", "-c", `exec 9>"$0"; (trap '' TERM; echo ready; : > "$0.ready"; while :; do sleep 0.1; done) & while ! [ -e "$0.ready" ]; do sleep 0.01; done`, path)
@@ -252,7 +252,7 @@ func TestLeadRunsItsCommandWhileItLeads(t *testing.T) {
 }
 
 // The release finds what no renewal had time for.
-func TestALossThatIsFoundOnlyAfterTheCommandHasEnded(t *testing.T) {
+func TestLockLossDetectedAfterTheCommandExits(t *testing.T) {
 	s, _, client := serve(t)
 	require.NoError(t, client.Do(t.Context(), "acl", "setuser", "default", "resetchannels").Err()) // nor may it be told
 	for command, code := range map[string]int{"run": codeLost, "lead": 5} {
@@ -268,7 +268,7 @@ func TestALossThatIsFoundOnlyAfterTheCommandHasEnded(t *testing.T) {
 	}
 }
 
-func TestTheCommandGoesOnAlthoughNobodyReadsTheLog(t *testing.T) {
+func TestCommandContinuesWhenNobodyReadsTheLog(t *testing.T) {
 	s, _, client := serve(t)
 	program, err := os.Executable()
 	require.NoError(t, err)

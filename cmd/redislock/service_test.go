@@ -24,7 +24,7 @@ func awaitWaiter(t *testing.T, client *redis.Client, key string) {
 	eventually(t, func() bool { return client.ZCard(t.Context(), "redislock:queue:{"+key+"}").Val() == 1 }, "it waits")
 }
 
-func TestItDiesOfTheSignalThatStoppedIt(t *testing.T) {
+func TestExitsWithTheSignalThatStoppedIt(t *testing.T) {
 	s, _, client := serve(t)
 	stop := func(p *process, sig syscall.Signal) {
 		t.Helper()
@@ -52,7 +52,7 @@ func TestItDiesOfTheSignalThatStoppedIt(t *testing.T) {
 	require.Equal(t, 143, p.cmd.ProcessState.ExitCode(), "nobody has stopped redislock")
 }
 
-func TestOnlyAConflictIsQuietAndHasTheChosenCode(t *testing.T) {
+func TestOnlyAConflictIsQuietAndUsesTheConflictExitCode(t *testing.T) {
 	s, _, client := serve(t)
 	require.NoError(t, client.Set(t.Context(), "taken", "another", 0).Err())
 	for line, want := range map[string]struct {
@@ -75,7 +75,7 @@ func TestOnlyAConflictIsQuietAndHasTheChosenCode(t *testing.T) {
 }
 
 // The README's lines run as they are, with this program as redislock and echo as the job.
-func TestTheCrontabLineAndTheUnitOfTheReadme(t *testing.T) {
+func TestReadmeCrontabAndSystemdUnitWork(t *testing.T) {
 	s, _, client := serve(t)
 	readme, err := os.ReadFile("README.md")
 	require.NoError(t, err)
@@ -106,7 +106,7 @@ func documentedUser(t *testing.T, server *redistest.Server) site {
 	return site("redis://locker:secret@" + server.Addr)
 }
 
-func TestTheDocumentedUser(t *testing.T) {
+func TestDocumentedACLUserWorks(t *testing.T) {
 	_, server, client := serve(t)
 	s := documentedUser(t, server)
 	says(t, findings(t, s, 0)["handover"], warning, "--prefix")

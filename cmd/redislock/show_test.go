@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestWhoHoldsAndWhoWaitsIsShown(t *testing.T) {
+func TestHolderAndWaitersAreShown(t *testing.T) {
 	s, _, client := serve(t)
 	m, err := redislock.NewLockManager(client, redislock.WithOwner("billing"))
 	require.NoError(t, err)
@@ -91,7 +91,7 @@ func TestDoctorFindsNothingWrongWithAGoodServer(t *testing.T) {
 	require.Contains(t, s.output(t, 0, "doctor"), "ok")
 }
 
-func TestDoctorSaysWhatIsWrong(t *testing.T) {
+func TestDoctorReportsProblems(t *testing.T) {
 	s, server, client := serve(t, "--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru")
 	all := findings(t, s, codeUnhealthy)
 	require.Equal(t, bad, all["eviction"].Level)
@@ -156,7 +156,7 @@ func (w *countingWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestALongTableIsWrittenInFewPieces(t *testing.T) {
+func TestLongTableOutputIsBuffered(t *testing.T) {
 	table := newTable("KEY", "HOLDER")
 	for range 1000 {
 		table.row("key", "holder")

@@ -113,7 +113,7 @@ func TestCtrlCReachesTheCommandAndCtrlZDoesNotStopIt(t *testing.T) {
 	term.says("code 5")
 }
 
-func TestOthersOfAPipelineKeepTheTerminal(t *testing.T) {
+func TestOtherPipelineCommandsKeepTheTerminal(t *testing.T) {
 	s, _, _ := serve(t)
 	term := openTerminal(t, s, `$REDISLOCK run key -- echo text | (read a; read b < /dev/tty; echo "got $a and $b")`)
 	term.types("one\n")

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestFormsOfADuration(t *testing.T) {
+func TestDurationFormats(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
 	for text, want := range map[string]time.Duration{
@@ -27,7 +27,7 @@ func TestFormsOfADuration(t *testing.T) {
 	}
 }
 
-func TestFormsOfACommandLine(t *testing.T) {
+func TestCommandLineParsing(t *testing.T) {
 	s, _, client := serve(t)
 	require.NoError(t, client.Set(t.Context(), "taken", "another", 0).Err())
 	for _, c := range []struct {
@@ -110,7 +110,7 @@ func TestFormsOfACommandLine(t *testing.T) {
 	}
 }
 
-func TestAURLIsAKeyOnlyIfAServerIsNamed(t *testing.T) {
+func TestURLIsTreatedAsAKeyOnlyIfAServerIsGiven(t *testing.T) {
 	t.Parallel()
 	require.Error(t, (&server{env: lookup(nil)}).refuseAsKey("redis://db"))
 	require.NoError(t, (&server{env: lookup(nil)}).refuseAsKey("redis:backup"))

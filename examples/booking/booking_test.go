@@ -212,7 +212,7 @@ func bookingTokens(t *testing.T, path string) (tokens []int64) {
 }
 
 // A new embedded Redis knows no old tokens, and still has to draw higher ones.
-func TestItRunsWithNothingConfigured(t *testing.T) {
+func TestRunsWithDefaultConfiguration(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "booking.db")
 	var last int64
 	for left := 1; left >= 0; left-- {
@@ -230,7 +230,7 @@ func TestItRunsWithNothingConfigured(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeUsedIsNamedAtTheStart(t *testing.T) {
+func TestInvalidConfigurationIsReportedAtStartup(t *testing.T) {
 	tests := []struct {
 		name, redisURL string
 		args           []string

@@ -57,7 +57,7 @@ func readReply(response *http.Response) (reply, error) {
 	return r, json.NewDecoder(response.Body).Decode(&r)
 }
 
-func TestBadInputIsNamed(t *testing.T) {
+func TestBadInputIsReported(t *testing.T) {
 	s := newTestServer(t, redistest.Start(t), newStore(t))
 	const (
 		student  = "/students/ann"
@@ -97,7 +97,7 @@ func TestBadInputIsNamed(t *testing.T) {
 	}
 }
 
-func TestAStudentIsMadeReadAndBooked(t *testing.T) {
+func TestCreateReadAndBookAStudent(t *testing.T) {
 	s := newTestServer(t, redistest.Start(t), newStore(t))
 	steps := []struct {
 		method, path, body string
@@ -124,7 +124,7 @@ func TestAStudentIsMadeReadAndBooked(t *testing.T) {
 	}
 }
 
-func TestALockThatIsNotToBeHadInTimeIsA503(t *testing.T) {
+func TestLockTimeoutReturns503(t *testing.T) {
 	s := newTestServer(t, redistest.Start(t), newStore(t))
 	call(t, s, "PUT", "/students/ann", `{"hours":1}`)
 	lock := s.locks.Lock(t.Context(), "student:ann", time.Minute)

@@ -74,7 +74,7 @@ func TestOneHourIsOversoldWithoutALock(t *testing.T) {
 	s.mustBe(t, account{Student: "ann", Hours: 0, Booked: buyers, Token: token})
 }
 
-func TestAHolderMayComeMoreThanOnce(t *testing.T) {
+func TestHolderMayWriteRepeatedlyWithOneToken(t *testing.T) {
 	s := newStore(t)
 	s.mustSetHours(t, "ann", 2, 7)
 	for want := 1; want >= 0; want-- {
@@ -138,7 +138,7 @@ func TestAStaleTokenIsRefused(t *testing.T) {
 	}
 }
 
-func TestAStudentsTokenIsNoOtherStudents(t *testing.T) {
+func TestTokensAreTrackedPerStudent(t *testing.T) {
 	s := newStore(t)
 	s.mustSetHours(t, "ann", 1, 9)
 	s.mustSetHours(t, "bob", 1, 2)

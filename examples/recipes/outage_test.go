@@ -34,7 +34,7 @@ func inEachOutage(t *testing.T, test func(t *testing.T, locks *redislocktest.Man
 	}
 }
 
-func TestOutageIsNoBusyTenant(t *testing.T) {
+func TestOutageIsNotReportedAsABusyTenant(t *testing.T) {
 	inEachOutage(t, func(t *testing.T, locks *redislocktest.Manager, fail func()) {
 		fail()
 		began := time.Now()
@@ -64,7 +64,7 @@ func (d afterWork) Do(ctx context.Context, key string, ttl time.Duration, fn fun
 	return d.Doer.Do(ctx, key, ttl, func(ctx context.Context) error { defer d.then(); return fn(ctx) }, opts...)
 }
 
-func TestWorkThatIsDoneSucceedsIfRedisFailsBeforeTheRelease(t *testing.T) {
+func TestFinishedWorkSucceedsIfTheReleaseFails(t *testing.T) {
 	for name, recipe := range map[string]func(t *testing.T, locks *redislock.LockManager, fail func()){
 		"job": func(t *testing.T, locks *redislock.LockManager, fail func()) {
 			require.Equal(t, http.StatusNoContent, post(t.Context(), locks, "a", func(context.Context, string) error { fail(); return nil }))
@@ -95,7 +95,7 @@ func TestWorkThatIsDoneSucceedsIfRedisFailsBeforeTheRelease(t *testing.T) {
 	}
 }
 
-func TestTransferThatIsMadeSucceedsIfRedisForgetsItsLock(t *testing.T) {
+func TestCompletedTransferSucceedsIfRedisLosesItsLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		accounts := afterMove{ledger{"ann": 10}, func() { locks.Lose("account:ann") }}

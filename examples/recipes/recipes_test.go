@@ -26,7 +26,7 @@ import (
 )
 
 // The page has each recipe as it stands and is tested here, and no other.
-func TestPageShowsWhatIsTested(t *testing.T) {
+func TestDocsShowTheTestedCode(t *testing.T) {
 	page, err := os.ReadFile("../../docs/recipes.md")
 	require.NoError(t, err)
 	var shown []string
@@ -233,7 +233,7 @@ func TestOrderIsPaidAndShippedUnderOneLock(t *testing.T) {
 	}), redislock.ErrReentrant)
 }
 
-func TestHolderThatWasOvertakenWritesNothing(t *testing.T) {
+func TestStaleHolderWritesNothing(t *testing.T) {
 	locks := redislocktest.New(t)
 	db, err := sql.Open("sqlite", filepath.Join(t.TempDir(), "db"))
 	require.NoError(t, err)
@@ -328,7 +328,7 @@ func TestEntryOfACacheIsLoadedOnce(t *testing.T) {
 	})
 }
 
-func TestExplainsWhoHasAKey(t *testing.T) {
+func TestExplainsWhoHoldsAKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t, redislock.WithOwner("billing"))
 		explained := func() string {

@@ -8,7 +8,7 @@ import (
 )
 
 // The shares together have every fault once, and each has some of every kind of site.
-func TestSharesOfTheFaults(t *testing.T) {
+func TestShardsCoverEveryFaultOnce(t *testing.T) {
 	const n = 6 // as in make check
 	all := make(map[string]int)
 	for k := range n {
@@ -32,7 +32,7 @@ func TestSharesOfTheFaults(t *testing.T) {
 }
 
 // A fault is on the kind of site that its name begins with.
-func TestNamesOfFaultsTellTheSite(t *testing.T) {
+func TestFaultNamesBeginWithTheirTopology(t *testing.T) {
 	for _, f := range faults() {
 		for _, kind := range kinds {
 			if kind.prefix != "" && strings.HasPrefix(f.name, kind.prefix) {
@@ -43,7 +43,7 @@ func TestNamesOfFaultsTellTheSite(t *testing.T) {
 }
 
 // A manager that is closed leaves no goroutine, in whatever package of the library it began.
-func TestGoroutinesOfAllPackagesCount(t *testing.T) {
+func TestGoroutineCountCoversAllPackages(t *testing.T) {
 	const ours = "github.com/redislock/redislock"
 	for function, counts := range map[string]bool{
 		ours + ".(*LockManager).Leaders(0xc000102000)":             true,

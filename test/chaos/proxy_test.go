@@ -10,7 +10,7 @@ import (
 )
 
 // A shunned client loses its connection and gets no other, and nobody else notices.
-func TestProxyShunsOneHost(t *testing.T) {
+func TestProxyBlocksOneHost(t *testing.T) {
 	echo, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer echo.Close()

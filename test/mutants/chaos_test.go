@@ -7,7 +7,7 @@ import (
 )
 
 // The mutants that the chaos run has to find are on all kinds of sites.
-func TestPlantedBugsAreOnAllSites(t *testing.T) {
+func TestPlantedBugsCoverAllTopologies(t *testing.T) {
 	mutants, err := load(patches, regexp.MustCompile(""))
 	if err != nil {
 		t.Fatal(err)
@@ -31,7 +31,7 @@ func TestPlantedBugsAreOnAllSites(t *testing.T) {
 }
 
 // Only a guarantee that was broken counts, not that the run failed.
-func TestOnlyAViolationIsFound(t *testing.T) {
+func TestOnlyAViolationCountsAsDetection(t *testing.T) {
 	const table = "| fault | injected | G1 | violations |\n| latency | 3 | 7 | 1 |\n"
 	for output, want := range map[string]string{
 		"latency   70 calls,    3 faults, 2 violations\n  w0.1 had not finished\n  G2 newcomers: key \"a\": passed\nG2 newcomers\n" + table: `  G2 newcomers: key "a": passed`,

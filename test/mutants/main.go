@@ -10,7 +10,7 @@
 // module. Its name is gN-what-breaks.patch for guarantee N, or begins with a topic that has no number, such as fence.
 //
 //	breaks: G8 a release removes whatever it finds under the key
-//	caught: TestUnlockIsRightInEveryCase/redis/taken_away
+//	caught: TestUnlockEdgeCases/redis/taken_away
 //
 // breaks names the guarantee, as docs/guarantees.md has it, and says in which way.
 // caught names the one test that has to fail, the narrowest and quickest there

@@ -11,7 +11,7 @@ import (
 
 const header = "breaks: G1 a lie\ncaught: TestLie\n"
 
-func TestPatchThatCannotBeUsedIsAnError(t *testing.T) {
+func TestInvalidPatchIsAnError(t *testing.T) {
 	const diff = "--- a/f\n+++ b/f\n@@ -1,2 +1,2 @@\n a\n-b\n+c\n"
 	m, err := parse("good", header+"limit: 5s\n"+diff+strings.ReplaceAll(diff, "/f", "/g"))
 	if err != nil || len(m.hunks) != 2 || m.hunks[1] != (hunk{"g", "a\nb\n", "a\nc\n"}) {
@@ -46,7 +46,7 @@ func TestTestIsFoundInItsPackage(t *testing.T) {
 	}
 }
 
-func TestOnlyAFailingTestCatches(t *testing.T) {
+func TestOnlyAFailingTestKillsAMutant(t *testing.T) {
 	exit := exec.Command("go", "no-such-command").Run()
 	for _, c := range []struct{ output, caughtBy, err string }{
 		{"--- FAIL: TestA (0.01s)\n    --- FAIL: TestA/redis (0.01s)\nFAIL\n", "TestA/redis", ""},
@@ -67,7 +67,7 @@ func TestOnlyAFailingTestCatches(t *testing.T) {
 	}
 }
 
-func TestSimulationTellsTheSeedThatNoticed(t *testing.T) {
+func TestSimulationReportsTheFailingSeed(t *testing.T) {
 	for _, c := range []struct {
 		result
 		caughtBy, err string

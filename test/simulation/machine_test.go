@@ -255,7 +255,7 @@ func (m *machine) finish() {
 	m.end()
 }
 
-func TestMachine(t *testing.T) {
+func TestRandomCallsMatchTheStateMachine(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		var m *machine
 		var failure any

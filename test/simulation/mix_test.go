@@ -40,7 +40,7 @@ var notPlayed = map[string]string{
 const prints = "only makes text"
 
 // Every call and option of the root package is really called in the first mixes, or is in notPlayed.
-func TestEveryCallIsPlayed(t *testing.T) {
+func TestSimulationCoversEveryPublicCall(t *testing.T) {
 	exported := exportedFunctions(t)
 	missing := func() []string {
 		played := playedNames()

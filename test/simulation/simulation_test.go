@@ -121,7 +121,7 @@ func TestSeeds(t *testing.T) {
 }
 
 // Stories in which the library was at fault, or this was taken for a fault. Not each try comes to the same moment.
-func TestSeedsThatHaveFailed(t *testing.T) {
+func TestRegressionSeeds(t *testing.T) {
 	tries := 5
 	if testing.Short() {
 		tries = 1
@@ -138,7 +138,7 @@ func TestSeedsThatHaveFailed(t *testing.T) {
 // With -exact a seed has the same story in another process, whatever that has run before. The rare exception is left
 // to what the overlay does not reach, such as the addresses by which a large map with pointers as keys is ordered. With
 // the ordinary runtime one story is certain only of a seed without faults and with one key, and only without the race detector.
-func TestSameSeedSameStory(t *testing.T) {
+func TestSameSeedSameTrace(t *testing.T) {
 	if isExact {
 		replaysElsewhere(t, "TestSeeds", simulate)
 		replaysElsewhere(t, "TestMixes", playMix)

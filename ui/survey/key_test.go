@@ -13,7 +13,7 @@ import (
 	"github.com/redislock/redislock/ui/survey"
 )
 
-func TestDisplay(t *testing.T) {
+func TestKeyDisplayFormat(t *testing.T) {
 	for text, want := range map[string]string{
 		"order:42":               "order:42",
 		`a b\n "c" é`:            `a b\n "c" é`,

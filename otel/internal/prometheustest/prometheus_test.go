@@ -88,7 +88,7 @@ func expressions(document any) (all []string) {
 }
 
 // If a query uses a name that Prometheus does not have, the dashboard stays empty or the alert never fires.
-func TestDashboardAndAlertsAskForWhatPrometheusHas(t *testing.T) {
+func TestDashboardAndAlertsQueryExistingMetrics(t *testing.T) {
 	text := scrape(t, "south", "order:1")
 	require.Contains(t, text, `redislock_class="order"`)
 	scraped := make(map[string]bool) // names of metrics and of their labels

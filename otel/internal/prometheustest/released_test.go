@@ -12,7 +12,7 @@ import (
 
 // Dashboards and alerts depend on these names, types and labels, as Prometheus has them. They were released at 8db097d:
 // metrics may be added, but none of these may change.
-func TestReleasedMetricsStay(t *testing.T) {
+func TestReleasedMetricsStillExist(t *testing.T) {
 	released := map[string]string{
 		"redislock_wait_duration_seconds": "histogram class immediate mode result",
 		"redislock_hold_duration_seconds": "histogram class end mode",

@@ -23,7 +23,7 @@ func plain(entries []Entry) (list []string) {
 }
 
 // A server that began to follow another one goes on where both have the same mark.
-func TestHistoryOfServersThatTakeEachOthersPlace(t *testing.T) {
+func TestHistoryAcrossFailovers(t *testing.T) {
 	file := func(base, increment string) string {
 		return write(t, map[string]string{
 			"appendonly.aof.manifest":   "file appendonly.aof.1.base.aof seq 1 type b\nfile appendonly.aof.1.incr.aof seq 1 type i\n",
@@ -50,7 +50,7 @@ func TestHistoryOfServersThatTakeEachOthersPlace(t *testing.T) {
 	require.ErrorContains(t, err, "no mark")
 }
 
-func TestWhatWasLostIsMerged(t *testing.T) {
+func TestWritesLostInAFailoverAreMergedIntoTheHistory(t *testing.T) {
 	kept := entriesOf("SET a 1", "SET b 1", "SET c 2", "SET d 1", "SET e 2")
 	all, lost := Merge(kept,
 		Lost{Entries: entriesOf("SET a 1", "SET b 1", "SET c 1", "SET x 1"), Over: 10},
@@ -72,7 +72,7 @@ func TestWhatWasLostIsMerged(t *testing.T) {
 
 // After a Rewound all is as it was at the Forked before it: who holds, until when, who
 // waits, and the fence.
-func TestWhatWasLostIsTakenBack(t *testing.T) {
+func TestRewindRestoresTheStateAtTheFork(t *testing.T) {
 	log := Replay(entriesOf(
 		"SET redislock:fence:{k} 100",
 		"SET k a PXAT 1000",
@@ -123,14 +123,14 @@ func TestWhatWasLostIsTakenBack(t *testing.T) {
 }
 
 // A mark tells when it was set.
-func TestMarksTellTheTime(t *testing.T) {
+func TestMarkersCarryTimestamps(t *testing.T) {
 	log := Replay(entriesOf("SET redislock:mark 1 PXAT 70000", "DEL k", "SET redislock:mark 2 PXAT 70020"), nil)
 	earliest, latest := log.Span(2)
 	require.Equal(t, [2]int64{10000, 10020}, [2]int64{earliest, latest})
 }
 
 // Two servers that took themselves for the master did so at the same time.
-func TestALostHistoryHasTimesOfItsOwn(t *testing.T) {
+func TestLostHistoryHasItsOwnTimestamps(t *testing.T) {
 	log := Replay(entriesOf(
 		"SET redislock:mark 1 PXAT 70000", // at 10000
 		"SET k a PXAT 20000",
@@ -160,7 +160,7 @@ func TestALostHistoryHasTimesOfItsOwn(t *testing.T) {
 }
 
 // A script whose commands took effect at several times lasted from the first to the last.
-func TestScriptThatTakesItsTime(t *testing.T) {
+func TestSlowScriptSpansItsFirstToLastCommand(t *testing.T) {
 	ttl := func(string) (int64, bool) { return 1000, true }
 	log := Replay([]Entry{
 		{Serial: 1, Step: 1, Second: 10, Args: []string{"SET", "k", "a", "PXAT", "11100"}},

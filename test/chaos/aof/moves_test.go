@@ -49,7 +49,7 @@ func TestMovedKeyHasTheDeadlineOfTheTarget(t *testing.T) {
 	require.Len(t, key.Facts, 1, "nobody has prolonged it")
 }
 
-func TestEntriesAreSplitBehindAMark(t *testing.T) {
+func TestEntriesAreSplitAfterAMarker(t *testing.T) {
 	all := timed(0, "SET k a", "SET redislock:mark:{s} 7", "DEL k")
 	until, after, ok := AfterMark(all, "7")
 	require.True(t, ok)

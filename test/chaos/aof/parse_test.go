@@ -65,7 +65,7 @@ func TestFilesAreReadInTheOrderOfTheManifest(t *testing.T) {
 }
 
 // Wherever kill -9 cuts the file off, the whole steps before that are read.
-func TestAFileMayEndAnywhere(t *testing.T) {
+func TestTruncatedFileIsParsed(t *testing.T) {
 	text := resp("#TS:5", "SET a 1", "MULTI", "SET a 2", "DEL b", "EXEC", "#TS:6", "SET a 3")
 	whole := []string{"1/1@5 SET a 1", "2/2@5 SET a 2", "3/2@5 DEL b", "4/3@6 SET a 3"}
 	seen := make(map[int]bool)
@@ -82,7 +82,7 @@ func TestAFileMayEndAnywhere(t *testing.T) {
 	require.Len(t, seen, 4)
 }
 
-func TestWhatIsNoAppendOnlyFileIsAnError(t *testing.T) {
+func TestInvalidAOFIsAnError(t *testing.T) {
 	for name, files := range map[string]map[string]string{
 		"no manifest":          {"f": ""},
 		"an empty manifest":    {"a.manifest": ""},
@@ -99,7 +99,7 @@ func TestWhatIsNoAppendOnlyFileIsAnError(t *testing.T) {
 	}
 }
 
-func TestQueueNamesLeadToTheLockKey(t *testing.T) {
+func TestQueueKeyMapsToItsLockKey(t *testing.T) {
 	for queue, key := range map[string]string{
 		"redislock:queue:{order:42}":    "order:42",
 		"redislock:queue::{tag}rest":    "{tag}rest",
@@ -157,7 +157,7 @@ func TestTheQueuePopsAsASortedSetDoes(t *testing.T) {
 	})
 }
 
-func TestTimesAreNarrowedByTheStepsAround(t *testing.T) {
+func TestTimeBoundsAreNarrowedByAdjacentSteps(t *testing.T) {
 	second := func(step int, second int64, args string) Entry {
 		return Entry{Serial: step, Step: step, Second: second, Args: strings.Fields(args)}
 	}
@@ -184,7 +184,7 @@ func in(serial, step int, args string) Entry {
 
 // A token is one more than the last, from nothing if need be. A script that finds it
 // too low sets the fence to the server's clock, and what it had drawn does not count.
-func TestTheFenceIsReplayed(t *testing.T) {
+func TestFencingCounterIsReplayed(t *testing.T) {
 	at := func(step int, args string) Entry { return in(step, step, args) }
 	log := Replay([]Entry{
 		at(1, "INCR redislock:fence"),
@@ -226,7 +226,7 @@ func places(facts []Fact) (told []string) {
 }
 
 // Whoever joins has joined once, though the script moves it to the end of the line.
-func TestAJoinThatIsMovedIsOne(t *testing.T) {
+func TestJoinMovedToTheTailCountsOnce(t *testing.T) {
 	log := Replay([]Entry{
 		in(1, 1, "ZADD redislock:queue:{k} NX 20 m:5:1:1x1:a"),
 		in(2, 2, "ZADD redislock:queue:{k} NX 10 m:5:2:1x1:b"),
@@ -237,7 +237,7 @@ func TestAJoinThatIsMovedIsOne(t *testing.T) {
 	require.Equal(t, []string{"join a 20", "join b 21", "pop a 20", "pop b 21"}, places(log.Keys["k"].Facts))
 }
 
-func TestAJoinOfSeveralLeavesThoseThatAreThereInTheirPlaces(t *testing.T) {
+func TestBatchJoinKeepsExistingWaitersPositions(t *testing.T) {
 	log := Replay([]Entry{
 		in(1, 1, "ZADD redislock:queue:{k} NX 10 m:5:1:1x1:a"),
 		in(2, 2, "ZADD redislock:queue:{k} NX 20 m:5:2:1x1:b"),
@@ -249,7 +249,7 @@ func TestAJoinOfSeveralLeavesThoseThatAreThereInTheirPlaces(t *testing.T) {
 
 // A script that pops a waiter and finds that it cannot be told puts it back: nothing has
 // happened to it.
-func TestAWaiterThatIsPutBackWasNotPopped(t *testing.T) {
+func TestRequeuedWaiterDoesNotCountAsPopped(t *testing.T) {
 	log := Replay([]Entry{
 		in(1, 1, "ZADD redislock:queue:{k} NX 20 m:5:1:1x1:a"),
 		in(2, 2, "ZADD redislock:queue:{k} NX 30 m:5:2:1x1:b"),

@@ -152,7 +152,9 @@ func same(t *testing.T, want, told string) bool {
 	return want == told
 }
 
-func TestTheFactsOfARealRun(t *testing.T) { inPace(t, func(p *pace) bool { return theFacts(t, p) }) }
+func TestParsesTheAOFOfARealRun(t *testing.T) {
+	inPace(t, func(p *pace) bool { return theFacts(t, p) })
+}
 
 func theFacts(t *testing.T, p *pace) bool {
 	server, dir := recorded(t)

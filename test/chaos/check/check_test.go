@@ -89,7 +89,7 @@ func remove(in *check.Input, kind history.Kind, op string) {
 
 // Each checker passes a good run and finds what is wrong with the same run once
 // one thing in it is changed.
-func TestEachCheckerFindsWhatIsWrong(t *testing.T) {
+func TestEachCheckerDetectsItsViolation(t *testing.T) {
 	healed := func(w *world) {
 		usual(w)
 		w.events = append([]history.Event{{At: 1, Kind: history.Healed}}, w.events...)
@@ -316,7 +316,7 @@ func TestEachCheckerFindsWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestWhoIsToldWhenItIsOverBelievesNothing(t *testing.T) {
+func TestGrantReportedAfterExpiryIsNotAHold(t *testing.T) {
 	w := newWorld()
 	w.lock("a", "k", "p1", 100, false)
 	w.pass(102)
@@ -330,7 +330,7 @@ func TestWhoIsToldWhenItIsOverBelievesNothing(t *testing.T) {
 	verify(t, in, "G1", "belief windows", true)
 }
 
-func TestLossIsTrue(t *testing.T) {
+func TestUnreportedLossIsAViolation(t *testing.T) {
 	w := newWorld()
 	a := w.lock("a", "k", "p1", 1000, false)
 	w.pass(5)
@@ -346,7 +346,7 @@ func TestLossIsTrue(t *testing.T) {
 	verify(t, in, "G8", "loss is true", true)
 }
 
-func TestKeysLeft(t *testing.T) {
+func TestLeftoverKeysAreAViolation(t *testing.T) {
 	w := newWorld()
 	usual(w)
 	in := w.input()
@@ -389,7 +389,7 @@ func TestFlushMayBreakExclusionButIsSeen(t *testing.T) {
 }
 
 // Other programs set the key and delete it; they leave no events.
-func TestOtherPrograms(t *testing.T) {
+func TestLocksOfOtherProgramsAreChecked(t *testing.T) {
 	w := newWorld()
 	w.begin()
 	w.entry("SET", "k", "foreign:1", "PXAT", strconv.FormatInt(w.wall()+1000, 10))
@@ -413,7 +413,7 @@ func TestOtherPrograms(t *testing.T) {
 	verify(t, in, "G8", "owners", true)
 }
 
-func TestStoryShowsOnlyWhoIsConcerned(t *testing.T) {
+func TestTraceShowsOnlyTheCallersInvolved(t *testing.T) {
 	w := newWorld()
 	usual(w)
 	in := w.input()
@@ -430,7 +430,7 @@ func TestStoryShowsOnlyWhoIsConcerned(t *testing.T) {
 	}
 }
 
-func TestAnIllegalHistoryIsDrawn(t *testing.T) {
+func TestIllegalHistoryIsVisualized(t *testing.T) {
 	w := newWorld()
 	usual(w)
 	in := w.input()

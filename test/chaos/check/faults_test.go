@@ -60,7 +60,7 @@ func TestFaultsThatTakeTheLockAway(t *testing.T) {
 }
 
 // The first holder has to learn of it, from Done, Extend or Unlock.
-func TestALossIsLearntOf(t *testing.T) {
+func TestHolderMustLearnOfALoss(t *testing.T) {
 	in := gone("FLUSHALL")
 	in.SecondClass.Flush = true
 	unlocked := event(in.Events, history.Unlocked, "a")
@@ -78,7 +78,7 @@ func TestALossIsLearntOf(t *testing.T) {
 }
 
 // A process that was stopped is told late, and that is not the library's fault.
-func TestStoppedProcessesAreToldLate(t *testing.T) {
+func TestPausedProcessesMayBeNotifiedLate(t *testing.T) {
 	w := newWorld()
 	usual(w)
 	in := w.input()
@@ -116,7 +116,7 @@ func TestADeadHoldersKeyExpires(t *testing.T) {
 }
 
 // While Redis has the key for a dead holder, nobody is to blame for waiting.
-func TestWaitingForADeadHolderIsNoIdleKey(t *testing.T) {
+func TestWaitingForADeadHolderDoesNotCountAsIdle(t *testing.T) {
 	build := func(ttl int64) check.Input {
 		w := newWorld()
 		w.of("", history.Healed, nil)
@@ -160,7 +160,7 @@ func joinsAnew(served bool) (w *world, place string) {
 
 // A waiter that Redis had no score of when it asked for its place joins anew if it
 // has had its turn, without hearing of it. One that was skipped keeps its place.
-func TestAPlaceIsGivenUpByAnUnheardTurnOnly(t *testing.T) {
+func TestPositionIsForfeitedOnlyByAMissedGrant(t *testing.T) {
 	for _, served := range []bool{true, false} {
 		w, _ := joinsAnew(served)
 		for _, name := range []string{"c", "d", "b"} {
@@ -171,7 +171,7 @@ func TestAPlaceIsGivenUpByAnUnheardTurnOnly(t *testing.T) {
 }
 
 // A server that is killed may not have told the last who joined of their places. Those who joined earlier know theirs.
-func TestAPlaceIsLostWithARestartIfItWasJustGiven(t *testing.T) {
+func TestRestartMayLoseARecentQueuePosition(t *testing.T) {
 	for between, broken := range map[int64]bool{1: false, 300: true} {
 		w := newWorld()
 		w.of("", history.Fault, nil)
@@ -197,7 +197,7 @@ func TestAPlaceIsLostWithARestartIfItWasJustGiven(t *testing.T) {
 }
 
 // Who joins anew after such a turn may have two requests under way, of which the second knows the old place.
-func TestAPlaceIsFoundAgainAfterAnUnheardTurn(t *testing.T) {
+func TestPositionIsRecoveredAfterAMissedGrant(t *testing.T) {
 	w, place := joinsAnew(true)
 	w.entry("ZADD", queueOf("k"), place, w.ops["b"].member())
 	w.key("k").queue = []string{"b", "d"}
@@ -208,7 +208,7 @@ func TestAPlaceIsFoundAgainAfterAnUnheardTurn(t *testing.T) {
 }
 
 // A waiter that was skipped finds the key free, and does not hear that it has got it. That was its turn as well.
-func TestATurnOutsideOfTheLineIsOne(t *testing.T) {
+func TestMissedGrantOutsideTheQueueCountsAsATurn(t *testing.T) {
 	w := newWorld()
 	w.of("", history.Fault, nil)
 	a := w.lock("a", "k", "p1", 500, false)
@@ -230,7 +230,7 @@ func TestATurnOutsideOfTheLineIsOne(t *testing.T) {
 }
 
 // A process that was killed is known to be gone only some time later.
-func TestDeathThatWasSeenLate(t *testing.T) {
+func TestProcessDeathDetectedLate(t *testing.T) {
 	w := newWorld()
 	a := w.lock("a", "k", "p1", 100, false)
 	w.dead[a.process] = true
@@ -260,7 +260,7 @@ func TestLateJoinOfACallerThatHasLeft(t *testing.T) {
 
 // The key of a lock that is reported lost may be given back, but not before its ValidUntil. An Unlock that
 // comes afterwards changes nothing about that.
-func TestKeyStaysBetweenTheSignalAndValidUntil(t *testing.T) {
+func TestKeyMustExistBetweenLossSignalAndValidUntil(t *testing.T) {
 	for passed, early := range map[int64]bool{985: true, 995: false} {
 		w := newWorld()
 		a := w.lock("a", "k", "p1", 1000, false)

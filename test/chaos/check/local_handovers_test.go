@@ -53,7 +53,7 @@ func passing(w *world) {
 	w.of("p2", history.Closed, nil)
 }
 
-func TestLocksThatArePassedOnAreChecked(t *testing.T) {
+func TestLocalHandoversAreChecked(t *testing.T) {
 	tests := []struct {
 		guarantee, checker string
 		name               string
@@ -91,7 +91,7 @@ func TestLocksThatArePassedOnAreChecked(t *testing.T) {
 }
 
 // A caller unlocks before Lock has returned. It records that it held the lock only when the next caller holds it.
-func TestGrantMayBeNotedWhenTheNextHasTheLock(t *testing.T) {
+func TestGrantMayBeRecordedAfterTheNextHoldBegins(t *testing.T) {
 	w := newWorld()
 	passing(w)
 	in := w.input()

@@ -125,7 +125,7 @@ func TestGrantThatTheReplicaLacks(t *testing.T) {
 	verify(t, in, "G1", "replicated", false)
 }
 
-func TestLockOfAMasterThatWasReplacedMustBeSeenToBeLost(t *testing.T) {
+func TestLockOnAReplacedMasterMustBeReportedLost(t *testing.T) {
 	w, x, y, _ := twoMasters()
 	w.unlock(x)
 	w.unlock(y)
@@ -150,7 +150,7 @@ func TestTwoHoldersAtOneOfTwoMasters(t *testing.T) {
 }
 
 // What the one has not, the other may have.
-func TestLostByOneOfTwoMasters(t *testing.T) {
+func TestLockLostOnOneOfTwoMasters(t *testing.T) {
 	for _, during := range []bool{true, false} {
 		w, x, y, _ := twoMasters()
 		w.pass(10)

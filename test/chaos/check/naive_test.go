@@ -16,7 +16,7 @@ import (
 // The lock that everybody writes first: SET NX PX, and DEL without a look at who
 // holds it. Its holders are sometimes slower than their lease. On a real server,
 // the checkers have to see what comes of that.
-func TestANaiveLockIsFoundOut(t *testing.T) {
+func TestNaiveLockFailsTheChecks(t *testing.T) {
 	r := record(t, "k")
 	const ttl = 20 * time.Millisecond
 	var workers sync.WaitGroup

@@ -124,7 +124,7 @@ func company(w *world) {
 	w.of("p", history.Closed, nil)
 }
 
-func TestChecksOfSharersFindWhatIsWrong(t *testing.T) {
+func TestSharedLockCheckersDetectViolations(t *testing.T) {
 	tests := []struct {
 		guarantee, checker, name string
 		spoil                    func(in *check.Input)
@@ -187,7 +187,7 @@ func TestChecksOfSharersFindWhatIsWrong(t *testing.T) {
 }
 
 // A script does not extend a key that has gained enough time by a move to another server.
-func TestKeyOfSharersMayLastLongerAfterAMove(t *testing.T) {
+func TestSharedKeyMayLiveLongerAfterSlotMigration(t *testing.T) {
 	for command, broken := range map[string]bool{aof.Arrived: false, "PUBLISH": true} {
 		w := newWorld()
 		company(w)

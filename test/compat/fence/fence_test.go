@@ -112,7 +112,7 @@ func TestTokensOfConcurrentWritersRise(t *testing.T) {
 
 // A holder that freezes in the middle of its transaction keeps its successor waiting, but
 // only until the database ends the transaction, as it is told to in docs/fencing.md.
-func TestHolderFrozenAmidItsTransactionLosesIt(t *testing.T) {
+func TestHolderFrozenMidTransactionIsRolledBack(t *testing.T) {
 	t.Parallel()
 	settings := map[fence.Dialect]string{
 		fence.PostgreSQL: "SET idle_in_transaction_session_timeout = '500ms'",
@@ -143,7 +143,7 @@ func TestHolderFrozenAmidItsTransactionLosesIt(t *testing.T) {
 }
 
 // Names that some collations take for the same are those of different resources.
-func TestEachByteOfANameCounts(t *testing.T) {
+func TestResourceNamesAreComparedByteForByte(t *testing.T) {
 	inEachDatabase(t, patience, func(t *testing.T, d *database) {
 		tx, err := d.Begin()
 		require.NoError(t, err)
@@ -158,7 +158,7 @@ func TestEachByteOfANameCounts(t *testing.T) {
 }
 
 // The statements that docs/fencing.md has for it clear old tokens away, and no others.
-func TestOldTokensAreClearedAway(t *testing.T) {
+func TestOldTokensArePruned(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/fencing.md")
 	require.NoError(t, err)
 	statements := regexp.MustCompile("(?m)^DELETE FROM fencing_tokens .* -- ").FindAllString(string(page), -1)

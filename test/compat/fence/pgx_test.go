@@ -74,7 +74,7 @@ func TestPgxSharesItsRowsWithDatabaseSQL(t *testing.T) {
 	require.ErrorIs(t, pgxfence.Check(ctx, nil, "name", 34), redislock.ErrInvalidArgument)
 }
 
-func TestProgramOfThePgxReadmePaysOnce(t *testing.T) {
+func TestPgxReadmeProgramPaysOnce(t *testing.T) {
 	const loseAfterCommit = `; if info, _ := locks.Inspect(ctx, "wallet:ann"); paid { locks.Break(ctx, info.Key, info.Holders[0].ID) }`
 	program := redistest.BuildReadme(t, "../../../adapters/pgx/README.md", "paid = err == nil", "paid = err == nil"+loseAfterCommit)
 	log, server := newPgxLog(t), redistest.Start(t)

@@ -39,7 +39,7 @@ func TestHighestTokenSurvivesVolatileEviction(t *testing.T) {
 }
 
 // A script means the same to Eval as to the client, whether or not the server knows shebangs.
-func TestScriptRunsAsWithoutTheCheck(t *testing.T) {
+func TestFencingCheckDoesNotChangeScriptBehavior(t *testing.T) {
 	t.Parallel()
 	client := redistest.Start(t).Client(nil)
 	line := regexp.MustCompile(`user_script:\d+`)
@@ -68,7 +68,7 @@ func TestScriptRunsAsWithoutTheCheck(t *testing.T) {
 }
 
 // The loop in docs/fencing.md deletes old tokens, and nothing else.
-func TestOldTokensAreClearedAwayInRedis(t *testing.T) {
+func TestOldTokensArePrunedInRedis(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../../docs/fencing.md")
 	require.NoError(t, err)

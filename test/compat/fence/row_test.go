@@ -13,7 +13,7 @@ import (
 )
 
 // A stale holder and its successor each pay 80 out of 100 with the statements of docs/fencing.md, in every order.
-func TestColumnOfASingleRowPaysOnce(t *testing.T) {
+func TestTokenColumnPreventsDoublePayment(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/fencing.md")
 	require.NoError(t, err)
 	statements := regexp.MustCompile("(?m)^(UPDATE accounts .*)-- the (?:read|write)$").FindAllStringSubmatch(string(page), -1)

@@ -19,7 +19,7 @@ func managerOf(c redis.Cmdable) (*redislock.LockManager, error) {
 	return redislock.NewLockManager(client)
 }
 
-func TestTheClientBehindACmdable(t *testing.T) {
+func TestClientIsRecoveredFromACmdable(t *testing.T) {
 	w := newWorld(t)
 	locks, err := managerOf(w.client)
 	require.NoError(t, err)

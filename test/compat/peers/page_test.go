@@ -32,7 +32,7 @@ var tables = map[string]rows{
 	"rueidislock":           rueidisRows,
 }
 
-func TestRows(t *testing.T) {
+func TestMigrationTableRows(t *testing.T) {
 	for table, rows := range tables {
 		for row, test := range rows {
 			t.Run(table+"/"+row, func(t *testing.T) { test(t, newWorld(t)) })
@@ -40,7 +40,7 @@ func TestRows(t *testing.T) {
 	}
 }
 
-func TestEachRowHasATest(t *testing.T) {
+func TestEachMigrationTableRowHasATest(t *testing.T) {
 	want, have := make(map[string][]string), make(map[string][]string)
 	for _, table := range regexp.MustCompile(`(?m)(^\|.*\n)+`).FindAllString(read(t, page), -1) {
 		var cells []string

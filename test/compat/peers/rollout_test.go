@@ -128,7 +128,7 @@ var fleetRows = rows{
 }
 
 // Polling managers and those in line share a key, so a team can drop the option one instance at a time.
-func TestDroppingTheOption(t *testing.T) {
+func TestRolloutFromPollingToQueueing(t *testing.T) {
 	w := newWorld(t)
 	polls := w.manager(redislock.WithPolling(100 * time.Millisecond))
 	first, err := polls.Acquire(w.ctx, key, ttl)

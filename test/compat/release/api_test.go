@@ -155,7 +155,7 @@ type importerOf struct{ pkg *types.Package }
 
 func (i importerOf) Import(string) (*types.Package, error) { return i.pkg, nil }
 
-func TestBreaksAreToldFromMoves(t *testing.T) {
+func TestAPICheckDistinguishesBreaksFromMovedTypes(t *testing.T) {
 	// compile returns a public package that imports an internal one of the given name.
 	compile := func(name, internal, public string) (pkg *types.Package) {
 		for _, p := range [][2]string{{"x/internal/" + name, internal}, {"x", fmt.Sprintf("import in %q; %s", "x/internal/"+name, public)}} {

@@ -51,7 +51,7 @@ func (s site) awaitWaiters(t *testing.T, key string, n int64) {
 }
 
 // A release and the checkout hand a key to each other in the order of the line, whichever of them holds and waits.
-func TestReleasesAreServedInTheirTurn(t *testing.T) {
+func TestWaitersOfMixedVersionsAreServedInOrder(t *testing.T) {
 	build(t)
 	for _, old := range releases {
 		for _, order := range []string{"on", "no", "ono", "non", "nonon", "onoon", "nnoon", "oonno"} { // the holder first; o is old
@@ -91,7 +91,7 @@ func TestReleasesAreServedInTheirTurn(t *testing.T) {
 }
 
 // A process of a release and one of the checkout contend for one key, with three callers each.
-func TestReleasesShareALine(t *testing.T) {
+func TestMixedVersionsShareOneQueue(t *testing.T) {
 	const locks = 600
 	build(t)
 	for _, old := range releases {
@@ -137,7 +137,7 @@ func TestReleasesShareALine(t *testing.T) {
 }
 
 // What a release has stored opens in the checkout. During a roll-out the reverse happens too.
-func TestWhatIsStoredOpens(t *testing.T) {
+func TestDataStoredByEarlierVersionsIsReadable(t *testing.T) {
 	build(t)
 	const want = `resumed with a higher token: true
 handle is used up: true

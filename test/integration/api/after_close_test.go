@@ -16,7 +16,7 @@ import (
 
 // An Unlock after Close is in the same trouble as any other: its connection breaks, or Redis
 // is not ready for a moment. It is tried again, and the key is free when it returns.
-func TestUnlockAfterCloseIsTriedAgain(t *testing.T) {
+func TestUnlockAfterCloseIsRetried(t *testing.T) {
 	for name, begin := range map[string]func(b *harness.Bubble, w *harness.Wire){
 		"cut": func(_ *harness.Bubble, w *harness.Wire) { w.Next.Store(&harness.Fate{Lost: true}) },
 		"refused": func(b *harness.Bubble, _ *harness.Wire) {
@@ -52,7 +52,7 @@ func TestUnlockOfALostLockAfterCloseTakesOneTTL(t *testing.T) {
 
 // Shutdown waits for a holder when another goroutine calls Close, which ends that. Shutdown
 // says then that a lock is still held, and does not report success.
-func TestShutdownThatCloseEndsTellsOfTheHolders(t *testing.T) {
+func TestShutdownInterruptedByCloseReportsHeldLocks(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Hour)
 		result := make(chan error, 1)

@@ -95,7 +95,7 @@ func TestTryDoRunsNowOrNotAtAll(t *testing.T) {
 }
 
 // A caller that passes the context of a lock that holds the key would wait for itself.
-func TestOwnContextIsRefusedWhileItsLockIsHeld(t *testing.T) {
+func TestLockingAKeyWithItsOwnLockContextIsRejected(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, other := b.Manager, b.Another(t).Manager
 		const text = "the context's own lock holds the key: see WithReentry, or wait with a context of another Session"
@@ -153,7 +153,7 @@ func TestOwnContextIsRefusedWhileItsLockIsHeld(t *testing.T) {
 
 // The end of the wait is no end of the context: it is told as ErrNotAcquired, and
 // what Do runs knows nothing of it.
-func TestWaitTimeoutBoundsTheWaitAlone(t *testing.T) {
+func TestWaitTimeoutBoundsOnlyTheWait(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
 		holder := harness.Acquire(t, m, "key", time.Minute)
@@ -260,7 +260,7 @@ func TestContextOfALockEndsWithTheLock(t *testing.T) {
 	})
 }
 
-func TestSettledTellsWhenWaitWouldNotBlock(t *testing.T) {
+func TestSettledSignalsWhenWaitWouldNotBlock(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := b.Manager.Lock(ctx, "key", time.Minute)
 		<-holder.Settled()
@@ -384,7 +384,7 @@ func TestShutdownEndsWithItsContext(t *testing.T) {
 
 // A call that Redis is about to answer when the manager ends gets no lock that nobody
 // would renew, and leaves nothing.
-func TestShutdownAmidATryLock(t *testing.T) {
+func TestShutdownDuringTryLock(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())

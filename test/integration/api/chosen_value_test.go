@@ -66,7 +66,7 @@ func TestEqualValuesExcludeEachOther(t *testing.T) {
 }
 
 // Looks at the end of each lease do not take the next holder's value for their own.
-func TestEqualValueFoundByALookIsAnothers(t *testing.T) {
+func TestRecheckDoesNotMistakeAnEqualValueForItsOwn(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Client.Set(ctx, "key", "worker", time.Hour).Err())
 		l := b.Manager.Lock(ctx, "key", time.Second, harness.WorkerValue)
@@ -80,7 +80,7 @@ func TestEqualValueFoundByALookIsAnothers(t *testing.T) {
 
 // A look that was under way as the lock was granted does not leave it in the line, where it
 // would be granted again when it is over.
-func TestChosenValueIsNotGrantedTwice(t *testing.T) {
+func TestCustomValueIsNotGrantedTwice(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		holder := harness.Acquire(t, b.Another(t).Manager, "key", time.Hour)
@@ -103,7 +103,7 @@ func TestChosenValueIsNotGrantedTwice(t *testing.T) {
 
 // A lock that was lost, and is unlocked late, leaves a later lock by the same value
 // alone, whether that is of the same manager or of another.
-func TestUnlockOfALostLockSparesALaterOneByTheSameValue(t *testing.T) {
+func TestUnlockOfALostLockKeepsALaterLockWithTheSameValue(t *testing.T) {
 	for how, lose := range map[string]func(b *harness.Bubble, l *redislock.Lock){
 		"its lease is over": func(*harness.Bubble, *redislock.Lock) { time.Sleep(time.Hour) },
 		"its key was taken away": func(b *harness.Bubble, l *redislock.Lock) {
@@ -135,7 +135,7 @@ func TestUnlockOfALostLockSparesALaterOneByTheSameValue(t *testing.T) {
 
 // What the value can tell is not given away: the answer to the first attempt is lost,
 // and the next recognises what that has done.
-func TestOwnAttemptWithAChosenValueIsRecognised(t *testing.T) {
+func TestOwnAttemptWithACustomValueIsRecognized(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
@@ -158,7 +158,7 @@ func TestOwnAttemptWithAChosenValueIsRecognised(t *testing.T) {
 
 // A request over a connection that has gone silent is not sent again: carried out late
 // it would take the key in the name of a later lock.
-func TestChosenValueIsNotSentTwice(t *testing.T) {
+func TestCustomValueIsNotSentTwice(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
@@ -171,7 +171,7 @@ func TestChosenValueIsNotSentTwice(t *testing.T) {
 
 // A grant that crosses with a cancellation is given on, as of any other lock: both
 // orders, and both ways to be told.
-func TestGrantOfAChosenValueThatCrossesACancellation(t *testing.T) {
+func TestGrantOfACustomValueRacesWithCancellation(t *testing.T) {
 	for _, releaser := range []string{"same manager", "another manager"} {
 		t.Run(releaser, func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -210,7 +210,7 @@ func TestGrantOfAChosenValueThatCrossesACancellation(t *testing.T) {
 
 // A release whose time has come too late, as Redis was out of reach, slow, or had too much
 // to do, takes away nothing of what has the same value since.
-func TestLateReleaseSparesALaterLockByTheSameValue(t *testing.T) {
+func TestLateReleaseKeepsALaterLockWithTheSameValue(t *testing.T) {
 	const ttl = 5 * time.Second
 	for name, delay := range map[string]func(b *harness.Bubble, w *harness.Wire){
 		"it is sent again": func(b *harness.Bubble, w *harness.Wire) { w.BreakReleases(ttl) },
@@ -241,7 +241,7 @@ func TestLateReleaseSparesALaterLockByTheSameValue(t *testing.T) {
 
 // The same holds for the release of a caller that has left, and whose answer was lost, so that it does not know whether
 // it holds the key.
-func TestLateReleaseOfOneWhoHasGoneSparesALaterLockByTheSameValue(t *testing.T) {
+func TestLateReleaseOfACancelledCallKeepsALaterLockWithTheSameValue(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other, w := b.Another(t), harness.NewWire(b)
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
@@ -279,7 +279,7 @@ func TestEqualValuesExcludeEachOtherInAQuorum(t *testing.T) {
 
 // The signal of a loss comes a little before the lease ends. Whoever has heard it may ask for
 // the key anew by the same owner value, and need not wait until it is forgotten.
-func TestValueIsFreeAsSoonAsItsLockIsLost(t *testing.T) {
+func TestValueIsReusableAsSoonAsItsLockIsLost(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Second, harness.WorkerValue)
 		<-l.Done()

@@ -90,7 +90,7 @@ func park(t testing.TB, client *redis.Client, managers []*redislock.LockManager,
 
 // 1,000 parked waiters: at most 10 commands a second on the server in all, and no goroutine of the library's for each.
 // The benchmark measures their heap.
-func TestParkedWaitersCostNextToNothing(t *testing.T) {
+func TestIdleWaitersCostAlmostNothing(t *testing.T) {
 	harness.SkipIfShort(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)

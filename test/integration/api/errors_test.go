@@ -59,7 +59,7 @@ func TestEveryErrorNamesCallAndKey(t *testing.T) {
 
 // Do says what befell the lock, and what the function returned: each once, and no
 // word of an Unlock that the caller has not made.
-func TestDoTellsALossOnce(t *testing.T) {
+func TestDoReportsALossOnce(t *testing.T) {
 	for name, c := range map[string]struct {
 		returns func(context.Context) error
 		text    string
@@ -90,7 +90,7 @@ func TestDoTellsALossOnce(t *testing.T) {
 	}
 }
 
-func TestDoReturnsWhatTheFunctionDid(t *testing.T) {
+func TestDoReturnsTheFunctionsError(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		failure := errors.New("failure")
 		do := func(f func(*redislock.Lock) error) error {
@@ -122,7 +122,7 @@ func TestDoReturnsWhatTheFunctionDid(t *testing.T) {
 }
 
 // A loss is logged when it happens, whether anybody looks or not.
-func TestLossIsLoggedWithoutAnybodyLooking(t *testing.T) {
+func TestLossIsLoggedEvenIfNobodyChecks(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		var log harness.LogBuffer
 		m, err := redislock.NewLockManager(b.Client, redislock.WithLogger(log.Logger()))
@@ -143,7 +143,7 @@ func TestLossIsLoggedWithoutAnybodyLooking(t *testing.T) {
 
 // However many locks there are, with whatever leases, extended or released in
 // between: each loss is told in time, and not before.
-func TestLossesOfManyLocksAreToldInTime(t *testing.T) {
+func TestLossesOfManyLocksAreSignalledInTime(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		random := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // the same each time

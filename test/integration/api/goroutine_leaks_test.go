@@ -32,7 +32,7 @@ func (s stuckLog) Handle(context.Context, slog.Record) error {
 
 // The check that ends most tests sees whatever goroutine the library has begun, also
 // by way of a timer, and none of those that only call it.
-func TestGoroutinesThatAreLeftAreSeen(t *testing.T) {
+func TestLeakedGoroutinesAreDetected(t *testing.T) {
 	client := redistest.Start(t).Client(nil)
 	log := stuckLog{slog.DiscardHandler, make(chan struct{})}
 	goOn := sync.OnceFunc(func() { close(log.may) })
@@ -60,7 +60,7 @@ func TestGoroutinesThatAreLeftAreSeen(t *testing.T) {
 
 // Wherever in the library a goroutine begins, it is the library's; what serves tests alone
 // is not.
-func TestGoroutinesOfAllPackagesAreSeen(t *testing.T) {
+func TestLeakCheckCoversAllPackages(t *testing.T) {
 	const ours = "github.com/redislock/redislock"
 	for begun, own := range map[string]bool{
 		ours + ".(*LockManager).Leaders.func1":         true,
@@ -78,7 +78,7 @@ func TestGoroutinesOfAllPackagesAreSeen(t *testing.T) {
 }
 
 // A parallel test sees the goroutines of its own managers, and not those of a test beside it.
-func TestGoroutinesOfParallelTestsAreToldApart(t *testing.T) {
+func TestLeakCheckSeparatesParallelTests(t *testing.T) {
 	harness.Parallel(t)
 	m := harness.NewManager(t, redistest.Start(t).Client(nil))
 	l := harness.Acquire(t, m, "key", time.Minute)

@@ -27,7 +27,7 @@ import (
 
 // Redis stands still just as a call is about to be told who has the key. It fails with what is
 // known, and as it would have: the key is taken.
-func TestRefusalDoesNotWaitForWhoHasTheKey(t *testing.T) {
+func TestRefusalDoesNotWaitForTheHolderLookup(t *testing.T) {
 	harness.InBubbleOf(t, &harness.Bubble{Wrapped: true}, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		holder := harness.Acquire(t, other.Manager, "key", time.Hour)
@@ -66,7 +66,7 @@ func TestRefusalDoesNotWaitForWhoHasTheKey(t *testing.T) {
 
 // A call whose context ends returns at once, and names the holder of the key, although this manager has never heard of
 // that holder before.
-func TestEndedContextNamesTheHolder(t *testing.T) {
+func TestContextErrorNamesTheHolder(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Another(t).Manager, "key", time.Hour)
 		synctest.Wait()
@@ -82,7 +82,7 @@ func TestEndedContextNamesTheHolder(t *testing.T) {
 
 // However many give up at the same time, Redis is asked once for each key; and not at all for
 // those whose context ends, which return at once.
-func TestCrowdThatGivesUpAsksOnce(t *testing.T) {
+func TestManyTimeoutsShareOneHolderLookup(t *testing.T) {
 	harness.InBubbleOf(t, &harness.Bubble{Wrapped: true}, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Manager, "key", time.Hour)
 		synctest.Wait()
@@ -124,7 +124,7 @@ func TestCrowdThatGivesUpAsksOnce(t *testing.T) {
 
 // What nobody waits for costs nobody a lock: a user who may not write the directory, or notes, has
 // locks as any other, and only no name.
-func TestWhoMayNotWriteTheDirectoryIsNameless(t *testing.T) {
+func TestOwnerIsUnknownWithoutDirectoryWritePermission(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	rules := []string{"~app:*", "~redislock:fence", "~redislock:queue:*", "~redislock:shortest:*", "~redislock:skipped:*", "~redislock:sharers:*", "~redislock:about:*", "&*", "+@all", "-hset"}
@@ -247,7 +247,7 @@ func TestNoteLastsAsLongAsTheLease(t *testing.T) {
 }
 
 // The first lock waits for nothing but its own answer.
-func TestDirectoryIsWrittenBehindTheFirstLock(t *testing.T) {
+func TestFirstLockDoesNotWaitForOwnerRegistration(t *testing.T) {
 	harness.InBubbleOf(t, &harness.Bubble{Wrapped: true}, func(t *testing.T, b *harness.Bubble) {
 		var mu sync.Mutex
 		var order []string

@@ -69,7 +69,7 @@ func (w lineWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func TestLongKeysAreShortenedWhereTheyAreShown(t *testing.T) {
+func TestLongKeysAreTruncatedInMessages(t *testing.T) {
 	lines := make(lineWriter, 100)
 	log := slog.New(slog.NewTextHandler(lines, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	own := []redislock.Option{redislock.WithLogger(log), redislock.WithClass(func(key string) string { return key })}

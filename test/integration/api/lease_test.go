@@ -43,7 +43,7 @@ func TestLossIsSignalledByValidUntil(t *testing.T) {
 }
 
 // Nobody has to listen for a loss to be noticed.
-func TestLossIsNoticedByWhoeverAsks(t *testing.T) {
+func TestLossIsDetectedByAnyAccessor(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Second)
 		time.Sleep(2 * time.Second)
@@ -57,7 +57,7 @@ func TestLossIsNoticedByWhoeverAsks(t *testing.T) {
 	})
 }
 
-func TestExtendMovesTheLeaseOn(t *testing.T) {
+func TestExtendProlongsTheLease(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", 10*time.Second)
 		done := l.Done()
@@ -85,7 +85,7 @@ func TestExtendNeverShortens(t *testing.T) {
 	})
 }
 
-func TestExtendOfALockTakenAwayTellsTheLoss(t *testing.T) {
+func TestExtendOfARemovedLockReportsTheLoss(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Minute)
 		require.NoError(t, b.Server.Set("key", "foreign"))
@@ -100,7 +100,7 @@ func TestExtendOfALockTakenAwayTellsTheLoss(t *testing.T) {
 }
 
 // The second answer finds the lock lost by the first.
-func TestExtensionsAtOnceAllTellTheLoss(t *testing.T) {
+func TestConcurrentExtendsAllReportTheLoss(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Minute)
 		require.NoError(t, b.Server.Set("key", "foreign"))
@@ -126,7 +126,7 @@ func TestExtendArguments(t *testing.T) {
 	})
 }
 
-func TestAutoRenewHoldsForAsLongAsItMay(t *testing.T) {
+func TestAutoRenewHoldsUntilItsLimit(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		start := time.Now()
 		const longest = 61500 * time.Millisecond // ends between two renewals
@@ -297,7 +297,7 @@ func TestLossWhileARenewalIsInFlight(t *testing.T) {
 
 // A lease that has run out before the reply is there is not returned as success
 // (node-redlock #369).
-func TestGrantThatComesTooLateIsNoSuccess(t *testing.T) {
+func TestExpiredGrantIsNotASuccess(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		harness.Acquire(t, b.Manager, "other", time.Minute) // the connection is up
 		var slow atomic.Bool
@@ -361,7 +361,7 @@ func TestSlowRoundTripsDoNotMultiplyExtensions(t *testing.T) {
 
 // Redis out of reach during a renewal: what was to be renewed then is not held
 // for longer than it may on that account.
-func TestLongestHoldOutlastsNoOutage(t *testing.T) {
+func TestOutageDoesNotExtendTheMaximumHold(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		start := time.Now()
 		l := harness.Acquire(t, b.Manager, "key", 5*time.Second, redislock.WithAutoRenew(11*time.Second))
@@ -376,7 +376,7 @@ func TestLongestHoldOutlastsNoOutage(t *testing.T) {
 
 // A Redis that is busy gets the release later; the caller does not have to see
 // to it.
-func TestReleaseOutlastsABusyRedis(t *testing.T) {
+func TestReleaseSurvivesABusyRedis(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", 30*time.Second)
 		b.Server.SetError("BUSY Redis is busy running a script.")

@@ -31,7 +31,7 @@ func inBubbleWithFence(t *testing.T, test func(t *testing.T, b *harness.Bubble))
 }
 
 // Later callers get the key without contacting Redis, and each has its own fencing token.
-func TestLingeringKeyIsHadWithoutRedis(t *testing.T) {
+func TestLingeringKeyIsReacquiredWithoutRedis(t *testing.T) {
 	inBubbleWithFence(t, func(t *testing.T, b *harness.Bubble) {
 		first := harness.Acquire(t, b.Manager, "key", time.Minute, harness.Lingering)
 		require.NoError(t, first.Unlock())
@@ -63,7 +63,7 @@ func TestLingeringKeyIsHadWithoutRedis(t *testing.T) {
 
 // However often it is used here: others wait for no longer than the time that was given, beside who has the lock. That
 // needs no notice of theirs.
-func TestLingeringKeyIsGivenUpInTime(t *testing.T) {
+func TestLingeringKeyIsReleasedInTime(t *testing.T) {
 	inBubbleWithFence(t, func(t *testing.T, b *harness.Bubble) {
 		b.LoseNotices(t)
 		other, done := b.Another(t).Manager, make(chan struct{})
@@ -85,7 +85,7 @@ func TestLingeringKeyIsGivenUpInTime(t *testing.T) {
 }
 
 // A new waiter does not have to wait until the stay is over: it gets the key as soon as nobody holds the lock.
-func TestLingeringKeyIsGivenUpForWhoWaits(t *testing.T) {
+func TestLingeringKeyIsReleasedForAWaiter(t *testing.T) {
 	for _, inUse := range []time.Duration{0, 2 * time.Millisecond} {
 		inBubbleWithFence(t, func(t *testing.T, b *harness.Bubble) {
 			other := b.Another(t).Manager
@@ -176,7 +176,7 @@ func TestLingeringKeyIsFreeForEveryOtherCall(t *testing.T) {
 }
 
 // Whoever waits, in this process or in another, gets it as the lock is released.
-func TestKeyThatSomebodyWaitsForDoesNotLinger(t *testing.T) {
+func TestKeyWithWaitersDoesNotLinger(t *testing.T) {
 	inBubbleWithFence(t, func(t *testing.T, b *harness.Bubble) {
 		for _, m := range []*redislock.LockManager{b.Manager, b.Another(t).Manager} {
 			holder := harness.Acquire(t, b.Manager, "key", time.Minute, harness.Lingering)
@@ -206,7 +206,7 @@ func TestLingeringKeyIsFreeOnceTheManagerIsClosed(t *testing.T) {
 }
 
 // An answer that is lost leaves nothing that could take the key from whoever has it next.
-func TestLingeringKeyWhoseAnswerIsLost(t *testing.T) {
+func TestLingeringKeyWithALostReply(t *testing.T) {
 	digest := protocol.DigestOf("linger.lua")
 	for name, fault := range map[string]func(b *harness.Bubble){
 		"lost":      func(b *harness.Bubble) { b.Loses.Store(&digest) },
@@ -232,7 +232,7 @@ func TestLingeringKeyWhoseAnswerIsLost(t *testing.T) {
 }
 
 // The key is taken away while nobody has the lock.
-func TestLingeringKeyThatIsTakenAway(t *testing.T) {
+func TestLingeringKeyRemovedExternally(t *testing.T) {
 	inBubbleWithFence(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t).Manager
 		long := harness.Acquire(t, b.Manager, "long", time.Minute) // so that the manager hears of what others do
@@ -259,7 +259,7 @@ func TestLingeringKeyThatIsTakenAway(t *testing.T) {
 	})
 }
 
-func TestLingerIsRefusedWhereItCannotBe(t *testing.T) {
+func TestLingerIsRejectedWhereUnsupported(t *testing.T) {
 	inBubbleWithFence(t, func(t *testing.T, b *harness.Bubble) {
 		refused := func(l *redislock.Lock, text string) {
 			t.Helper()
@@ -319,7 +319,7 @@ func TestLingeringThroughFaults(t *testing.T) {
 }
 
 // Somebody of another process has joined the line, which this one knows nothing of.
-func TestLingeringKeyOfALineLeavesWithIt(t *testing.T) {
+func TestLingeringKeyPassesToAnUnnoticedWaiter(t *testing.T) {
 	inBubbleWithFence(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Manager, "key", time.Minute, harness.Lingering)
 		waiting := b.Another(t).Manager.Lock(ctx, "key", time.Minute)
@@ -333,7 +333,7 @@ func TestLingeringKeyOfALineLeavesWithIt(t *testing.T) {
 }
 
 // Do is no other call in this.
-func TestLingeringKeyOfDo(t *testing.T) {
+func TestLingeringKeyWithDo(t *testing.T) {
 	inBubbleWithFence(t, func(t *testing.T, b *harness.Bubble) {
 		do := func() error {
 			return b.Manager.Do(ctx, "key", time.Minute, func(context.Context) error { return nil }, harness.Lingering)
@@ -350,7 +350,7 @@ func TestLingeringKeyOfDo(t *testing.T) {
 
 // Whatever names the owner value of a lock that was released, and comes late, does not take the key from who has it by the
 // same value.
-func TestLingeringKeyIsOfWhoHasIt(t *testing.T) {
+func TestLateCallsDoNotTakeALingeringKeyFromItsNewHolder(t *testing.T) {
 	for name, test := range map[string]func(t *testing.T, b *harness.Bubble) (undo func()){
 		"a request that was sent twice": func(t *testing.T, b *harness.Bubble) func() {
 			require.NoError(t, harness.Acquire(t, b.Manager, "other", time.Minute).Unlock()) // so that it is claimed by plain commands
@@ -412,7 +412,7 @@ func TestLingeringKeyIsReleasedOnceRedisIsBack(t *testing.T) {
 }
 
 // Tokens that nobody uses do not bring the fence ahead of the clock: it begins anew from there if it is lost.
-func TestLingeringKeysDrawNoMoreTokensThanTimeGoesBy(t *testing.T) {
+func TestLingeringTokensDoNotOutrunTheClock(t *testing.T) {
 	harness.SkipIfShort(t)
 	inBubbleWithFence(t, func(t *testing.T, b *harness.Bubble) {
 		for i := range 2000 {

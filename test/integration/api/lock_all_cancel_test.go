@@ -16,7 +16,7 @@ import (
 
 // However the wait ends, nothing is held any more when Wait returns, nor does anybody stand in a
 // line.
-func TestWaitForSeveralKeysThatEndsLeavesNothing(t *testing.T) {
+func TestCancelledLockAllLeavesNothingHeld(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Another(t).Manager, "b", time.Hour)
 		keys := []string{"a", "b", "c"}
@@ -59,7 +59,7 @@ func TestWaitForSeveralKeysThatEndsLeavesNothing(t *testing.T) {
 	})
 }
 
-func TestCloseEndsTheWaitForSeveralKeys(t *testing.T) {
+func TestCloseEndsAWaitingLockAll(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Another(t).Manager, "b", time.Hour)
 		l := b.Manager.LockAll(ctx, []string{"a", "b"}, time.Hour)
@@ -77,7 +77,7 @@ func TestCloseEndsTheWaitForSeveralKeys(t *testing.T) {
 }
 
 // Calls for several keys take no longer than others: G13.
-func TestSeveralKeysInTimeWhileRedisStandsStill(t *testing.T) {
+func TestLockAllReturnsInTimeWhileRedisHangs(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
 		holder := harness.Acquire(t, b.Another(t).Manager, "b", time.Hour)
@@ -116,7 +116,7 @@ func TestSeveralKeysInTimeWhileRedisStandsStill(t *testing.T) {
 	})
 }
 
-func TestSeveralKeysOfARedisThatRefusesConnections(t *testing.T) {
+func TestLockAllWhenRedisRefusesConnections(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		b.Refused.Store(true)
 		harness.RequireTakesAtMost(t, 2*time.Second, func() {
@@ -129,7 +129,7 @@ func TestSeveralKeysOfARedisThatRefusesConnections(t *testing.T) {
 
 // Redis stands still for longer than TryLock waits, which is how free keys are asked for. As Lock
 // does, the call goes on.
-func TestSeveralKeysOutlastAnOutage(t *testing.T) {
+func TestLockAllSurvivesAnOutage(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
 		b.Frozen.Store(true)

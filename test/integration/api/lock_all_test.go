@@ -17,7 +17,7 @@ import (
 
 // Locks of several keys. See also ../suite/suite_several_test.go for what holds on every topology.
 
-func TestFreeKeysTakeOneRoundTrip(t *testing.T) {
+func TestLockAllOfFreeKeysTakesOneRoundTrip(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
 		trips := b.CountTrips()
@@ -33,7 +33,7 @@ func TestFreeKeysTakeOneRoundTrip(t *testing.T) {
 
 // To keep c while b is waited for would be to wait against the order of the keys: somebody who
 // has b may wait for c.
-func TestOnlyKeysBeforeTheMissingOneAreKept(t *testing.T) {
+func TestLockAllKeepsOnlyKeysBeforeTheContendedOne(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		holder := harness.Acquire(t, other.Manager, "b", time.Minute)
@@ -53,7 +53,7 @@ func TestOnlyKeysBeforeTheMissingOneAreKept(t *testing.T) {
 }
 
 // Nobody waits to hear who has the missing key while others want those that come after it.
-func TestKeysAfterTheMissingOneAreGivenBackAtOnce(t *testing.T) {
+func TestLockAllReleasesKeysAfterTheContendedOne(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Another(t).Manager, "a", time.Minute)
 		synctest.Wait()
@@ -70,7 +70,7 @@ func TestKeysAfterTheMissingOneAreGivenBackAtOnce(t *testing.T) {
 
 // The order is bytewise and by the whole name in Redis: managers with other prefixes keep to the
 // same one.
-func TestKeysAreWaitedForInTheOrderOfTheirNamesInRedis(t *testing.T) {
+func TestLockAllWaitsInRedisKeyOrder(t *testing.T) {
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithPrefix("app:")}}, func(t *testing.T, b *harness.Bubble) {
 		plain := &harness.Bubble{Server: b.Server}
 		plain.Begin(t)
@@ -89,7 +89,7 @@ func TestKeysAreWaitedForInTheOrderOfTheirNamesInRedis(t *testing.T) {
 
 // The keys that are had are renewed for as long as others are waited for, and no longer than
 // that; WithAutoRenew counts from when all are held.
-func TestKeysAreRenewedWhileOthersAreWaitedFor(t *testing.T) {
+func TestLockAllRenewsHeldKeysWhileWaiting(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
@@ -134,7 +134,7 @@ func TestKeysAreRenewedWhileOthersAreWaitedFor(t *testing.T) {
 
 // a is lost while the call waits for c. Taking a again while holding b would violate the lock order, so b is released
 // first, and the call continues from a.
-func TestKeyThatIsLostDuringTheWaitIsWaitedForAnew(t *testing.T) {
+func TestLockAllReacquiresAKeyLostWhileWaiting(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		holder := harness.Acquire(t, other.Manager, "c", time.Hour)
@@ -157,7 +157,7 @@ func TestKeyThatIsLostDuringTheWaitIsWaitedForAnew(t *testing.T) {
 
 // a is lost just before c is granted, so that no renewal has told. All are held only once each
 // has said so after that.
-func TestAllKeysAreAskedOnceTheLastIsGranted(t *testing.T) {
+func TestLockAllVerifiesAllKeysAfterTheLastGrant(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		holder := harness.Acquire(t, other.Manager, "c", time.Hour)
@@ -174,7 +174,7 @@ func TestAllKeysAreAskedOnceTheLastIsGranted(t *testing.T) {
 }
 
 // Somebody deletes a key again and again while another is waited for: that has an end.
-func TestKeysThatAreLostAgainAndAgainEndTheCall(t *testing.T) {
+func TestLockAllFailsAfterRepeatedLosses(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Another(t).Manager, "b", time.Hour)
 		l := b.Manager.LockAll(ctx, []string{"a", "b"}, 3*time.Second)
@@ -221,7 +221,7 @@ func TestLossOfOneKeyIsTheLossOfAll(t *testing.T) {
 }
 
 // A key that the caller's own lock holds is not waited for, and nothing is sent for the others.
-func TestSeveralKeysAndTheLocksOfTheContext(t *testing.T) {
+func TestLockAllWithKeysHeldByTheContext(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
 		require.NoError(t, m.Do(ctx, "b", time.Minute, func(ctx context.Context) error {
@@ -244,7 +244,7 @@ func TestSeveralKeysAndTheLocksOfTheContext(t *testing.T) {
 	})
 }
 
-func TestDoAllTellsOfALoss(t *testing.T) {
+func TestDoAllReportsALoss(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		failure := errors.New("failure")
 		err := b.Manager.DoAll(ctx, []string{"a", "b"}, time.Second, func(ctx context.Context) error {
@@ -265,7 +265,7 @@ func TestDoAllTellsOfALoss(t *testing.T) {
 }
 
 // Properties that belong to a single key are empty.
-func TestLockOfSeveralKeysHasNoKeyOfItsOwn(t *testing.T) {
+func TestMultiKeyLockHasNoKeyOfItsOwn(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := b.Manager.LockAll(ctx, []string{"a", "b"}, time.Minute)
 		require.Zero(t, l.Wait().Token)
@@ -296,7 +296,7 @@ func TestLockOfSeveralKeysHasNoKeyOfItsOwn(t *testing.T) {
 	})
 }
 
-func TestSeveralKeysRefuseWhatDoesNotApply(t *testing.T) {
+func TestLockAllRejectsUnsupportedOptions(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		trips := b.CountTrips()
 		var none context.Context

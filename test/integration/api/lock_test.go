@@ -37,7 +37,7 @@ func TestLockStoresItsValueUnderTheKeyItself(t *testing.T) {
 	})
 }
 
-func TestWaitGivesTheSameAnswerToAll(t *testing.T) {
+func TestWaitReturnsTheSameResultToAllCallers(t *testing.T) {
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
@@ -58,7 +58,7 @@ func TestWaitGivesTheSameAnswerToAll(t *testing.T) {
 	})
 }
 
-func TestCancelledWaiterLeavesTheLineAtOnce(t *testing.T) {
+func TestCancelledWaiterLeavesTheQueueImmediately(t *testing.T) {
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
@@ -115,7 +115,7 @@ func TestContextThatHasEndedSendsNothing(t *testing.T) {
 
 // A grant that crosses with a cancellation is given on: whatever the order in
 // which they meet, the line moves and nothing stays behind.
-func TestGrantThatCrossesACancellationIsGivenOn(t *testing.T) {
+func TestGrantRacingWithCancellationIsPassedOn(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
@@ -152,7 +152,7 @@ func TestGrantThatCrossesACancellationIsGivenOn(t *testing.T) {
 	})
 }
 
-func TestUnlockIsRightInEveryCase(t *testing.T) {
+func TestUnlockEdgeCases(t *testing.T) {
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
@@ -216,7 +216,7 @@ func TestUnlockIsRightInEveryCase(t *testing.T) {
 
 // bsm/redislock compares a prefix: there the token "worker-1" takes over the
 // lock of "worker-10".
-func TestOwnerValueThatBeginsAlikeIsAnother(t *testing.T) {
+func TestOwnerValuesWithACommonPrefixAreDistinct(t *testing.T) {
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m, m2 := harness.NewManager(t, client), harness.NewManager(t, client)
@@ -272,7 +272,7 @@ func TestKeysAndValuesMayHoldAnyByte(t *testing.T) {
 }
 
 // Callers whose requests are answered together are all notified, each in the way that it asked for.
-func TestManyWhoAreAnsweredTogetherAreAllTold(t *testing.T) {
+func TestAllCallersOfOneBatchAreNotified(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		var locks []*redislock.Lock
 		for i := range 100 { // the first is under way, and the others go out together

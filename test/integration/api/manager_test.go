@@ -46,7 +46,7 @@ func TestForeignLockerExcludesAndIsExcluded(t *testing.T) {
 	})
 }
 
-func TestNextInLineGetsTheLockWithTheRelease(t *testing.T) {
+func TestReleaseHandsTheLockToTheNextWaiter(t *testing.T) {
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		for _, managers := range []string{"same manager", "another manager"} {
@@ -108,7 +108,7 @@ func TestCallsOfOneGoroutineKeepTheirOrder(t *testing.T) {
 	})
 }
 
-func TestNobodyHangsAndNobodyOverlaps(t *testing.T) {
+func TestContendedCallersNeitherHangNorOverlap(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
@@ -172,7 +172,7 @@ func TestTryLockNeverWaits(t *testing.T) {
 
 // A key that became free without a release goes to the first in line, not to
 // one who tries.
-func TestTryLockDoesNotJumpTheLine(t *testing.T) {
+func TestTryLockDoesNotJumpTheQueue(t *testing.T) {
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client, redislock.WithKeyspaceEvents(redislock.KeyspaceOff))
@@ -293,7 +293,7 @@ func TestCloseFailsTheWaitersAndLeavesTheHolders(t *testing.T) {
 	})
 }
 
-func TestCloseAmidActivity(t *testing.T) {
+func TestCloseUnderLoad(t *testing.T) {
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		for range 20 {
@@ -323,7 +323,7 @@ func TestCloseAmidActivity(t *testing.T) {
 	})
 }
 
-func TestBadArgumentsAreNamedAndNothingIsSent(t *testing.T) {
+func TestBadArgumentsAreReportedAndNothingIsSent(t *testing.T) {
 	client := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"}) // nobody listens
 	defer client.Close()
 
@@ -396,7 +396,7 @@ func TestKeyOfAnotherTypeIsAnErrorNotAWait(t *testing.T) {
 	})
 }
 
-func TestUnreachableRedisIsAnErrorOfItsOwn(t *testing.T) {
+func TestUnreachableRedisHasADistinctError(t *testing.T) {
 	client := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1", DialTimeout: time.Second, DialerRetries: 1})
 	defer client.Close()
 	m := harness.NewManager(t, client)
@@ -409,7 +409,7 @@ func TestUnreachableRedisIsAnErrorOfItsOwn(t *testing.T) {
 	}
 }
 
-func TestBothProtocols(t *testing.T) {
+func TestRESP2AndRESP3(t *testing.T) {
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		for _, protocol := range []int{2, 3} {
@@ -437,7 +437,7 @@ func TestBothProtocols(t *testing.T) {
 }
 
 // A manager's first call has a script of its own.
-func TestFirstCallDoesNotJumpTheLine(t *testing.T) {
+func TestFirstCallDoesNotJumpTheQueue(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m := harness.NewManager(t, b.Client, redislock.WithKeyspaceEvents(redislock.KeyspaceOff))
 		require.NoError(t, b.Client.Set(ctx, "key", "foreign", time.Minute).Err())

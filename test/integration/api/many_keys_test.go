@@ -15,7 +15,7 @@ import (
 )
 
 // Of very many keys only a portion is asked for at a time, and what follows a taken key is not asked for again and again.
-func TestVeryManyKeysAreAskedForInPortions(t *testing.T) {
+func TestLockAllSplitsManyKeysIntoBatches(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	const n, taken = 3500, 10

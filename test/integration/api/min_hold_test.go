@@ -18,7 +18,7 @@ import (
 
 func minHold(d time.Duration) redislock.LockOption { return redislock.WithMinHold(d) }
 
-func TestKeyStaysTakenForTheShortestHold(t *testing.T) {
+func TestKeyStaysLockedForTheMinHold(t *testing.T) {
 	for name, ttl := range map[string]time.Duration{"ttl is longer": time.Hour, "ttl is shorter": time.Second} {
 		t.Run(name, func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -51,7 +51,7 @@ func TestKeyStaysTakenForTheShortestHold(t *testing.T) {
 }
 
 // The process that has released it is gone, and all others know of a lease of an hour.
-func TestWaitersAreServedAfterTheShortestHoldOfOneWhoIsGone(t *testing.T) {
+func TestWaitersAreServedAfterADeadHoldersMinHold(t *testing.T) {
 	for name, gone := range map[string]func(t *testing.T, b *harness.Bubble){
 		"closed":   func(t *testing.T, b *harness.Bubble) { require.NoError(t, b.Manager.Close()) },
 		"shutdown": func(t *testing.T, b *harness.Bubble) { require.NoError(t, b.Manager.Shutdown(ctx)) },
@@ -85,7 +85,7 @@ func TestWaitersAreServedAfterTheShortestHoldOfOneWhoIsGone(t *testing.T) {
 
 // A waiter that has just joined hears that the key will be free sooner, before it gets the reply that says how long the
 // lease lasts.
-func TestWaiterHearsOfTheRestBeforeItsPlace(t *testing.T) {
+func TestMinHoldMessageArrivesBeforeTheJoinReply(t *testing.T) {
 	harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		start := time.Now()
@@ -119,7 +119,7 @@ func TestWaiterHearsOfTheRestBeforeItsPlace(t *testing.T) {
 }
 
 // A holder that dies leaves the key for as long, although its TTL is shorter.
-func TestShortestHoldOutlivesTheProcess(t *testing.T) {
+func TestMinHoldOutlivesTheProcess(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		start := time.Now()
 		l := harness.Acquire(t, b.Manager, "key", time.Second, minHold(time.Minute))
@@ -134,7 +134,7 @@ func TestShortestHoldOutlivesTheProcess(t *testing.T) {
 
 // The lease ends here a little before it does in Redis. An Unlock in between must not free
 // the key.
-func TestShortestHoldOfALockThatWasLost(t *testing.T) {
+func TestMinHoldOfALostLock(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		start := time.Now()
 		l := harness.Acquire(t, b.Manager, "key", time.Second, minHold(100*time.Second))
@@ -148,7 +148,7 @@ func TestShortestHoldOfALockThatWasLost(t *testing.T) {
 	})
 }
 
-func TestReleaseAfterTheShortestHoldFreesTheKey(t *testing.T) {
+func TestReleaseAfterTheMinHoldFreesTheKey(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Hour, minHold(time.Minute))
 		time.Sleep(time.Minute)
@@ -158,7 +158,7 @@ func TestReleaseAfterTheShortestHoldFreesTheKey(t *testing.T) {
 }
 
 // What has never been anybody's need not rest.
-func TestAcquisitionThatFailedLeavesNothingTaken(t *testing.T) {
+func TestFailedAcquireLeavesNoMinHold(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Minute)
 		soon, cancel := context.WithCancel(ctx)
@@ -173,7 +173,7 @@ func TestAcquisitionThatFailedLeavesNothingTaken(t *testing.T) {
 }
 
 // The renewals are those of the TTL that the caller has named.
-func TestShortestHoldAndAutoRenew(t *testing.T) {
+func TestMinHoldWithAutoRenew(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", 3*time.Second, minHold(time.Minute), redislock.WithAutoRenew(time.Hour))
 		time.Sleep(10 * time.Minute)
@@ -185,7 +185,7 @@ func TestShortestHoldAndAutoRenew(t *testing.T) {
 }
 
 // The answer to the release does not come: the second attempt finds the key at rest.
-func TestRestIsRecognisedAfterALostAnswer(t *testing.T) {
+func TestMinHoldIsRecognizedAfterALostReply(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		start := time.Now()
 		l := harness.Acquire(t, b.Manager, "key", time.Hour, minHold(time.Minute))
@@ -218,7 +218,7 @@ func loseNext(b *harness.Bubble) (answer chan struct{}) {
 }
 
 // Several locks that go by one value, one after the other: each rests for itself.
-func TestShortestHoldWithAChosenValue(t *testing.T) {
+func TestMinHoldWithACustomValue(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		for range 2 {
 			start := time.Now()

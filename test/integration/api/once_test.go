@@ -69,7 +69,7 @@ func (c *cache) crowd(n int, managers ...*redislock.LockManager) (values []strin
 	return values, errs
 }
 
-func TestOneLoadsWhatAllWant(t *testing.T) {
+func TestOnceLoadsOnceForAllCallers(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		c := &cache{takes: 10 * time.Second} // longer than the TTL
 		start := time.Now()
@@ -86,7 +86,7 @@ func TestOneLoadsWhatAllWant(t *testing.T) {
 }
 
 // Those of the same process do not each ask a backend that is down.
-func TestErrorOfLoadIsToldToThoseWhoWait(t *testing.T) {
+func TestOnceReturnsTheLoadErrorToWaiters(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		c := &cache{takes: time.Second, err: errors.New("backend is down")}
 		_, errs := c.crowd(20, b.Manager, b.Another(t).Manager)
@@ -101,7 +101,7 @@ func TestErrorOfLoadIsToldToThoseWhoWait(t *testing.T) {
 	})
 }
 
-func TestErrorOfGetIsReturned(t *testing.T) {
+func TestOnceReturnsTheGetError(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		broken := errors.New("cache is down")
 		c := &cache{}
@@ -119,7 +119,7 @@ func TestErrorOfGetIsReturned(t *testing.T) {
 	})
 }
 
-func TestAnotherLoadsAfterTheLoaderHasDied(t *testing.T) {
+func TestOnceRetriesAfterTheLoaderDies(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		c := &cache{takes: time.Hour}
 		dying, end := context.WithCancel(ctx)
@@ -143,7 +143,7 @@ func TestAnotherLoadsAfterTheLoaderHasDied(t *testing.T) {
 }
 
 // The end of a caller's context affects only that caller, whether it loads or waits.
-func TestCancelledCallOfOnceIsNobodyElses(t *testing.T) {
+func TestOnceCancellationAffectsOnlyItsCaller(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		c := &cache{takes: 10 * time.Second}
 		var calls sync.WaitGroup
@@ -169,7 +169,7 @@ func TestCancelledCallOfOnceIsNobodyElses(t *testing.T) {
 	})
 }
 
-func TestPanicOfLoadLetsOthersGoOn(t *testing.T) {
+func TestOnceLoadPanicDoesNotBlockOthers(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		c := &cache{}
 		var call sync.WaitGroup

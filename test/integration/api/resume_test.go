@@ -17,7 +17,7 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-func TestAnotherProcessGoesOnWithALock(t *testing.T) {
+func TestAnotherProcessResumesALock(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		l := harness.Acquire(t, b.Manager, "key", 10*time.Second, redislock.WithAutoRenew(time.Hour))
@@ -50,7 +50,7 @@ func TestAnotherProcessGoesOnWithALock(t *testing.T) {
 	})
 }
 
-func TestDetachedLockIsRenewedNoLonger(t *testing.T) {
+func TestDetachedLockIsNoLongerRenewed(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", 10*time.Second, redislock.WithAutoRenew(time.Hour))
 		time.Sleep(time.Minute)
@@ -64,7 +64,7 @@ func TestDetachedLockIsRenewedNoLonger(t *testing.T) {
 }
 
 // Whoever goes on with a lock that was not detached takes it away.
-func TestResumeTakesOverFromOneWhoHasNotDetached(t *testing.T) {
+func TestResumeTakesOverFromAHolderThatDidNotDetach(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Minute, redislock.WithAutoRenew(time.Hour))
 		next, err := b.Another(t).Manager.Resume(ctx, l.Handle(), time.Second)
@@ -95,7 +95,7 @@ func TestRecordOfAUsedHandleExpires(t *testing.T) {
 	}
 }
 
-func TestResumeRecognisesItsLockAfterALostAnswer(t *testing.T) {
+func TestResumeRecognizesItsLockAfterALostReply(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		require.NoError(t, harness.Acquire(t, other.Manager, "another", time.Minute).Unlock())
@@ -112,7 +112,7 @@ func TestResumeRecognisesItsLockAfterALostAnswer(t *testing.T) {
 }
 
 // The caller has no lock, and nobody else can have it by the handle any more.
-func TestResumeThatWasGivenUpLeavesNothingTaken(t *testing.T) {
+func TestCancelledResumeLeavesNothingHeld(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		require.NoError(t, harness.Acquire(t, other.Manager, "another", time.Minute).Unlock())
@@ -132,7 +132,7 @@ func TestResumeThatWasGivenUpLeavesNothingTaken(t *testing.T) {
 }
 
 // The message by which the lock was granted comes once more: by way of a replica, say.
-func TestDetachedLockIsNotGivenBack(t *testing.T) {
+func TestDetachedLockIsNotReleased(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		first := harness.Acquire(t, b.Manager, "key", time.Minute)
@@ -156,7 +156,7 @@ func TestDetachedLockIsNotGivenBack(t *testing.T) {
 }
 
 // A request for the lock that was sent a second time is answered after Detach.
-func TestLateAnswerLeavesADetachedLockAlone(t *testing.T) {
+func TestLateReplyDoesNotReleaseADetachedLock(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, harness.Acquire(t, b.Manager, "another", time.Minute).Unlock())
 		answer := loseNext(b)
@@ -225,7 +225,7 @@ func TestDetachWithinDo(t *testing.T) {
 }
 
 // A handle is of the lock that was asked for it, and not of those who would have had the key by the same value.
-func TestHandleIsNotOfWhoFollows(t *testing.T) {
+func TestHandleDoesNotResumeALaterHoldersLock(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
 		handle := waiting[0].Handle()

@@ -129,7 +129,7 @@ func TestShutdownOfAQuorumWaitsForAMajority(t *testing.T) {
 }
 
 // A waiter that stays in the line is skipped when its turn comes, so that is not worth a wait.
-func TestShutdownDoesNotWaitForASilentServerToDropAWaiter(t *testing.T) {
+func TestShutdownDoesNotWaitToDequeueFromAnUnresponsiveServer(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Server.Set("key", "another program"))
 		b.Manager.Lock(ctx, "key", time.Hour)

@@ -23,7 +23,7 @@ func breakHolder(t *testing.T, m *redislock.LockManager, opts ...redislock.Break
 	synctest.Wait()
 }
 
-func TestNoticeVoidsAGrantThatIsNotSeenYet(t *testing.T) {
+func TestBreakNoticeVoidsAnInFlightGrant(t *testing.T) {
 	for _, reads := range []bool{false, true} {
 		harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
 			other := b.Another(t).Manager
@@ -50,7 +50,7 @@ func TestNoticeVoidsAGrantThatIsNotSeenYet(t *testing.T) {
 	}
 }
 
-func TestNoticeVoidsAClaimThatIsNotAnsweredYet(t *testing.T) {
+func TestBreakNoticeVoidsAnInFlightAcquire(t *testing.T) {
 	harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
 		other := b.Another(t).Manager
 		harness.ListenForNotices(t, b.Manager)
@@ -67,7 +67,7 @@ func TestNoticeVoidsAClaimThatIsNotAnsweredYet(t *testing.T) {
 	})
 }
 
-func TestNoticeVoidsAConversionThatIsNotAnsweredYet(t *testing.T) {
+func TestBreakNoticeVoidsAnInFlightModeChange(t *testing.T) {
 	harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
 		other := b.Another(t).Manager
 		l := harness.Acquire(t, b.Manager, "key", time.Hour)

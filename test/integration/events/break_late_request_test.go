@@ -13,7 +13,7 @@ import (
 )
 
 // A waiter's look at the line arrives after its lock was granted and broken, and finds the key free.
-func TestLateLookLeavesNoKeyToABrokenLock(t *testing.T) {
+func TestLateRecheckDoesNotReacquireABrokenLock(t *testing.T) {
 	harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
 		operator := b.Another(t).Manager
 		own := harness.Acquire(t, b.Manager, "another", time.Hour) // so that its manager listens for notices
@@ -34,7 +34,7 @@ func TestLateLookLeavesNoKeyToABrokenLock(t *testing.T) {
 }
 
 // A waiter hears of neither its grant nor the break, gets the key again by a look, and only then reads the notice.
-func TestLateNoticeLeavesNoKeyToABrokenLock(t *testing.T) {
+func TestLateBreakNoticeLeavesNoKeyHeld(t *testing.T) {
 	harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
 		operator := b.Another(t).Manager
 		own := harness.Acquire(t, b.Manager, "another", time.Hour) // so that its manager listens for notices
@@ -63,7 +63,7 @@ func TestLateNoticeLeavesNoKeyToABrokenLock(t *testing.T) {
 	})
 }
 
-func TestReleaseByValueOvertakesTheGrant(t *testing.T) {
+func TestReleaseValueBeforeTheGrantArrives(t *testing.T) {
 	harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
 		other := b.Another(t).Manager
 		own := harness.Acquire(t, b.Manager, "another", time.Hour, redislock.WithValue("own")) // so that its manager listens

@@ -17,7 +17,7 @@ import (
 )
 
 // What happens to a key before its events are listened to is found as that begins.
-func TestDeletionJustBeforeItsEventsAreHeard(t *testing.T) {
+func TestDeletionJustBeforeSubscribingIsDetected(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Hour)
 		time.Sleep(500 * time.Millisecond)
@@ -50,7 +50,7 @@ func TestKeyIsFreeWhenBreakReturns(t *testing.T) {
 }
 
 // The holder is told within a round trip, although nothing renews its lock, and the next in line has the key at once.
-func TestBreakTellsTheHolderAndServesTheNext(t *testing.T) {
+func TestBreakNotifiesTheHolderAndServesTheNextWaiter(t *testing.T) {
 	var log bytes.Buffer
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithLogger(slog.New(slog.NewTextHandler(&log, nil)))}}, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
@@ -84,7 +84,7 @@ func TestBreakTellsTheHolderAndServesTheNext(t *testing.T) {
 }
 
 // Whoever is named has to hold the key, by that very acquisition.
-func TestBreakTakesNothingFromOthers(t *testing.T) {
+func TestBreakDoesNotAffectOtherHolders(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
 		before := harness.Acquire(t, m, "key", time.Hour)
@@ -127,7 +127,7 @@ func TestBreakTakesNothingFromOthers(t *testing.T) {
 }
 
 // Renewals and extensions that were sent before do not give the key back to its old holder.
-func TestGraceLastsAsLongAsItIsSaid(t *testing.T) {
+func TestGracePeriodLastsAsConfigured(t *testing.T) {
 	for name, end := range map[string]struct {
 		f     func(t *testing.T, l *redislock.Lock, breaker *harness.Bubble)
 		after time.Duration
@@ -163,7 +163,7 @@ func TestGraceLastsAsLongAsItIsSaid(t *testing.T) {
 }
 
 // After a leader's lock is broken, nobody else leads until the leader's function has returned.
-func TestBrokenLeaderHasGrace(t *testing.T) {
+func TestBrokenLeaderGetsAGracePeriod(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		next := b.Another(t)
 		short, cancel := context.WithCancel(ctx)
@@ -204,7 +204,7 @@ func TestBrokenLeaderHasGrace(t *testing.T) {
 }
 
 // Of those who hold a key together one is broken, and the others keep it.
-func TestBreakOfOneWhoHasPermits(t *testing.T) {
+func TestBreakOfAPermitHolder(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		s := b.Manager.Semaphore("key", 3)
 		one, err := s.Acquire(ctx, 1, time.Hour)
@@ -233,7 +233,7 @@ func TestBreakOfOneWhoHasPermits(t *testing.T) {
 }
 
 // A holder that receives no messages for a while learns of the break once it does again, even without renewals.
-func TestHolderWhoWasCutOffIsToldLater(t *testing.T) {
+func TestDisconnectedHolderLearnsOfABreakLater(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		operator := b.Another(t)
 		l := harness.Acquire(t, b.Manager, "key", time.Hour)
@@ -255,7 +255,7 @@ func TestHolderWhoWasCutOffIsToldLater(t *testing.T) {
 	})
 }
 
-func TestBrokenKeyOfSeveral(t *testing.T) {
+func TestBreakOfOneKeyOfAMultiKeyLock(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		all := b.Manager.LockAll(ctx, []string{"a", "b"}, time.Hour)
 		require.NoError(t, all.Wait().Err)

@@ -27,7 +27,7 @@ func told(l *redislock.Lock) time.Duration {
 	}
 }
 
-func TestHolderIsToldThatSomebodyWaits(t *testing.T) {
+func TestContendedFiresWhenAWaiterArrives(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, other := b.Manager, b.Another(t).Manager
 		for _, next := range []*redislock.LockManager{m, other} {
@@ -55,7 +55,7 @@ func TestHolderIsToldThatSomebodyWaits(t *testing.T) {
 }
 
 // The message that somebody waits for one holder does not reach the next.
-func TestNextHolderIsNotToldOfHimself(t *testing.T) {
+func TestContendedIgnoresTheNewHoldersOwnWait(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, other := b.Manager, b.Another(t)
 		l := harness.Acquire(t, m, "key", time.Hour)
@@ -75,7 +75,7 @@ func TestNextHolderIsNotToldOfHimself(t *testing.T) {
 }
 
 // A waiter that gets the lock before its own announcement arrives is not told about itself.
-func TestWaiterIsNotToldOfHimself(t *testing.T) {
+func TestContendedIgnoresAWaitersOwnNotice(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		other.Delay.Store(int64(50 * time.Millisecond))
@@ -96,7 +96,7 @@ func TestWaiterIsNotToldOfHimself(t *testing.T) {
 
 // A node of a quorum gets a waiter's announcement when the wait is over. It tells neither the waiter, which has taken
 // another owner value by then, nor the holder after it.
-func TestQuorumTellsNoLaterHolderOfAWait(t *testing.T) {
+func TestQuorumContendedIgnoresEarlierWaits(t *testing.T) {
 	for _, later := range []string{"the waiter", "the holder after it"} {
 		t.Run(later, func(t *testing.T) {
 			harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
@@ -127,7 +127,7 @@ func TestQuorumTellsNoLaterHolderOfAWait(t *testing.T) {
 }
 
 // A waiter on a quorum tells each holder that it waits for, of its own manager or of another.
-func TestQuorumTellsEachHolderOfAWaiter(t *testing.T) {
+func TestQuorumContendedFiresForEachHolder(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		a, b, c := q.Process(), q.Process(), q.Process()
 		l := harness.Acquire(t, a.LockManager, "key", time.Hour)
@@ -151,7 +151,7 @@ func TestQuorumTellsEachHolderOfAWaiter(t *testing.T) {
 	})
 }
 
-func TestReadersAreToldOfWriters(t *testing.T) {
+func TestContendedFiresForReadersWhenAWriterWaits(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, other := b.Manager, b.Another(t).Manager
 		one, two := m.RLock(ctx, "key", time.Hour), m.RLock(ctx, "key", time.Hour)
@@ -184,7 +184,7 @@ func TestReadersAreToldOfWriters(t *testing.T) {
 	})
 }
 
-func TestHolderOfSeveralKeysIsToldOfEach(t *testing.T) {
+func TestContendedFiresForAnyKeyOfAMultiKeyLock(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := b.Manager.LockAll(ctx, []string{"a", "b"}, time.Hour)
 		require.NoError(t, l.Wait().Err)
@@ -197,7 +197,7 @@ func TestHolderOfSeveralKeysIsToldOfEach(t *testing.T) {
 }
 
 // What is lost on the way is made up for when the lease is renewed, at the latest.
-func TestLostNoticeIsMadeUpFor(t *testing.T) {
+func TestContendedRecoversFromALostNotice(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		l := harness.Acquire(t, b.Manager, "key", time.Minute, redislock.WithAutoRenew(redislock.UntilUnlock))
@@ -217,7 +217,7 @@ func TestLostNoticeIsMadeUpFor(t *testing.T) {
 }
 
 // A line that moves sends nothing of this, and one that stands still hardly anything.
-func TestHandoversRingNobody(t *testing.T) {
+func TestMovingQueueSendsNoContendedNotices(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithoutLocalHandover()}}, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
@@ -261,7 +261,7 @@ func TestHandoversRingNobody(t *testing.T) {
 }
 
 // A waiter leaves it to the one ahead of it to tell the holder. If that one has left before, it makes up for it.
-func TestSecondWaiterTellsTheHolderIfTheFirstHasLeft(t *testing.T) {
+func TestSecondWaiterNotifiesTheHolderIfTheFirstLeft(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Manager, "key", time.Minute)
 		contended := holder.Contended()

@@ -84,7 +84,7 @@ func TestChangeOfTheConfigurationIsLoggedWithoutALogger(t *testing.T) {
 	require.Contains(t, text.String(), "keyspace events switched on")
 }
 
-func TestLossesAreLoggedWithoutALoggerOnceAMinuteForEachCause(t *testing.T) {
+func TestDefaultLoggerReportsEachLossCauseOncePerMinute(t *testing.T) {
 	text := defaultLog(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		for range 20 {

@@ -70,7 +70,7 @@ func TestNoteIsShownInEveryModeAndEndsWithTheLock(t *testing.T) {
 	}
 }
 
-func TestEachSharerHasItsOwnNote(t *testing.T) {
+func TestEachSharedHolderHasItsOwnNote(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		want, got := make(map[string]string), make(map[string]string)
 		for _, job := range []string{"a", "b", "c"} {
@@ -133,7 +133,7 @@ func TestLongHoldShowsItsAgeAndToken(t *testing.T) {
 	}
 }
 
-func TestOnlyLongHoldsAreDescribedAndRarely(t *testing.T) {
+func TestMetadataIsWrittenRarelyAndOnlyForLongHolds(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Client.Ping(ctx).Err()) // which starts the server
 		var writes atomic.Int32
@@ -157,7 +157,7 @@ func TestOnlyLongHoldsAreDescribedAndRarely(t *testing.T) {
 	})
 }
 
-func TestDetachedLockKeepsItsDescription(t *testing.T) {
+func TestDetachedLockKeepsItsMetadata(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Minute, redislock.WithNote(map[string]string{"job": "42"}))
 		require.NoError(t, l.Detach())

@@ -17,7 +17,7 @@ import (
 
 // The events of a key have the number of the database in their names, and the server is
 // asked for it, as the client's options do not always tell.
-func TestEventsAreOfTheDatabaseThatTheKeysAreIn(t *testing.T) {
+func TestKeyspaceEventsUseTheKeysDatabase(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	inThree := server.Client(func(o *redis.Options) { o.DB = 3 })
@@ -49,7 +49,7 @@ func TestEventsAreOfTheDatabaseThatTheKeysAreIn(t *testing.T) {
 }
 
 // So has a holder whose key is deleted, though nobody has waited for a key yet.
-func TestDeletionIsToldInAnyDatabase(t *testing.T) {
+func TestDeletionIsDetectedInAnyDatabase(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t, "--notify-keyspace-events", "Kgxe")
 	inThree := server.Client(func(o *redis.Options) { o.DB = 3 })
@@ -73,7 +73,7 @@ func TestRequiredEventsOfAnUnknownDatabase(t *testing.T) {
 
 // Events of a key by the same name in another database tell nothing of this one. Where it
 // cannot be told which database it is, none are listened to, until it can.
-func TestEventsOfAnUnknownDatabaseAreNotListenedTo(t *testing.T) {
+func TestNoKeyspaceSubscriptionForAnUnknownDatabase(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t, "--notify-keyspace-events", "Kgxe")
 	client := harness.ACLClient(t, server, append([]string{"+config|get", "+select"}, harness.ACLRules...))

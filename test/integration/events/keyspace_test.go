@@ -24,7 +24,7 @@ import (
 
 // A key that a foreign program frees goes to the next waiter at once, although
 // its TTL is an hour.
-func TestKeyFreedByOthersGoesToTheNextAtOnce(t *testing.T) {
+func TestExternallyFreedKeyGoesToTheNextWaiterImmediately(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
@@ -52,7 +52,7 @@ func TestKeyFreedByOthersGoesToTheNextAtOnce(t *testing.T) {
 	harness.RequireClean(t, client)
 }
 
-func TestFreeingEventsAreHeededAtOnce(t *testing.T) {
+func TestDeleteAndExpireEventsAreHandledImmediately(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		for _, event := range []string{"del", "expired", "evicted", "rename_from", "move_from"} {
 			require.NoError(t, b.Server.Set("key", "foreign"))
@@ -87,7 +87,7 @@ func TestKeyFreedBeforeTheSubscriptionIsUp(t *testing.T) {
 }
 
 // The key is watched on behalf of an earlier waiter, and is freed while the answer to a join is under way.
-func TestEventThatOvertakesTheAnswerToAJoin(t *testing.T) {
+func TestKeyspaceEventArrivesBeforeTheJoinReply(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Server.Set("key", "foreign"))
 		earlier := b.Manager.Lock(ctx, "key", time.Hour)
@@ -107,7 +107,7 @@ func TestEventThatOvertakesTheAnswerToAJoin(t *testing.T) {
 	})
 }
 
-func TestEvictedKeyGoesToTheNext(t *testing.T) {
+func TestEvictedKeyGoesToTheNextWaiter(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t, "--maxmemory-policy", "volatile-ttl")
 	client := server.Client(harness.LongTimeouts)
@@ -127,7 +127,7 @@ func TestEvictedKeyGoesToTheNext(t *testing.T) {
 	harness.Serve(t, l)
 }
 
-func TestFlagsAreAddedToThoseThatAreThere(t *testing.T) {
+func TestKeyspaceFlagsAreMergedWithExistingOnes(t *testing.T) {
 	harness.Parallel(t)
 	for before, after := range map[string]string{
 		"": "Kgxe", "Kgxe": "", "KEA": "", "AK": "", "A": "K", "E": "Kgxe", "Ex": "Kge", "Kx": "ge", "lK": "gxe", "Elg": "Kxe",
@@ -151,7 +151,7 @@ func TestFlagsAreAddedToThoseThatAreThere(t *testing.T) {
 
 // Switched off in flight, and with all messages lost: the end of the lease is
 // noticed all the same.
-func TestNotificationsSwitchedOffInFlight(t *testing.T) {
+func TestNotificationsDisabledWhileWaiting(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
@@ -265,7 +265,7 @@ func TestOtherDatabases(t *testing.T) {
 }
 
 // A line that moves needs no watching: its own handovers would be the noise.
-func TestLineThatMovesIsNotWatched(t *testing.T) {
+func TestMovingQueueNeedsNoKeyspaceSubscription(t *testing.T) {
 	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m, m2 := harness.NewManager(t, client), harness.NewManager(t, client)
@@ -322,7 +322,7 @@ func TestLogShowsNoOwnerValue(t *testing.T) {
 
 // Where nobody waits any more, a subscription that is refused, or that cannot be made, is
 // not tried again and again; whoever waits next has it tried once more.
-func TestSubscriptionThatNobodyNeedsIsLeft(t *testing.T) {
+func TestUnusedSubscriptionIsDropped(t *testing.T) {
 	server := redistest.Start(t)
 	admin := server.Client(nil)
 	m := harness.NewManager(t, harness.ACLClient(t, server, []string{"~*", "+@all", "resetchannels"}))

@@ -20,7 +20,7 @@ import (
 )
 
 // The result of the function is that of Lead, and the next leads at once, with a higher token.
-func TestLeaderIsSucceededWhenItsFunctionReturns(t *testing.T) {
+func TestNextLeaderStartsWhenTheFunctionReturns(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		failure := errors.New("failure")
@@ -44,7 +44,7 @@ func TestLeaderIsSucceededWhenItsFunctionReturns(t *testing.T) {
 
 // G17: a leader that resigns remains the leader until its function has returned, however long that takes, and the log
 // says so. Then the next candidate leads at once.
-func TestNobodyLeadsBesideAFunctionThatDoesNotReturn(t *testing.T) {
+func TestNoNewLeaderWhileTheOldFunctionRuns(t *testing.T) {
 	harness.SkipIfShort(t)
 	log := new(harness.LogBuffer)
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithLogger(log.Logger())}}, func(t *testing.T, b *harness.Bubble) {
@@ -73,7 +73,7 @@ func TestNobodyLeadsBesideAFunctionThatDoesNotReturn(t *testing.T) {
 
 // G17: a leader that Redis does not hear from any more knows that it is over before another
 // leads, and campaigns again. What its function said of it is in the log.
-func TestLeaderThatIsCutOffKnowsBeforeAnotherLeads(t *testing.T) {
+func TestDisconnectedLeaderStepsDownBeforeAnotherLeads(t *testing.T) {
 	log := new(harness.LogBuffer)
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithLogger(log.Logger())}}, func(t *testing.T, b *harness.Bubble) {
 		terms, result := harness.Lead(ctx, b.Manager, 30*time.Second)
@@ -110,7 +110,7 @@ func TestLeaderThatIsCutOffKnowsBeforeAnotherLeads(t *testing.T) {
 
 // A manager that is closed or shut down has its leader resign first. Shutdown waits for the
 // function, and the lock is free then.
-func TestManagerThatEndsResigns(t *testing.T) {
+func TestClosedManagerResignsLeadership(t *testing.T) {
 	for name, end := range map[string]func(m *redislock.LockManager) error{
 		"close":    (*redislock.LockManager).Close,
 		"shutdown": func(m *redislock.LockManager) error { return m.Shutdown(ctx) },
@@ -144,7 +144,7 @@ func TestManagerThatEndsResigns(t *testing.T) {
 }
 
 // A function that does not return, but ends, gives up the lead as well.
-func TestLeaderThatPanicsIsSucceeded(t *testing.T) {
+func TestPanickingLeaderIsReplaced(t *testing.T) {
 	for name, end := range map[string]func(){"panic": func() { panic("on purpose") }, "goexit": runtime.Goexit} {
 		t.Run(name, func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -165,7 +165,7 @@ func TestLeaderThatPanicsIsSucceeded(t *testing.T) {
 
 // Redis is not there, or refuses. The campaign goes on, ever more slowly, until ctx ends,
 // and the log says why.
-func TestCampaignOutlastsFailures(t *testing.T) {
+func TestCampaignSurvivesFailures(t *testing.T) {
 	harness.SkipIfShort(t)
 	for name, fail := range map[string]func(b *harness.Bubble, yes bool){
 		"refused": func(b *harness.Bubble, yes bool) { b.Refused.Store(yes) },
@@ -202,7 +202,7 @@ func TestCampaignOutlastsFailures(t *testing.T) {
 }
 
 // What would fail again and again ends Lead.
-func TestCampaignEndsWhereItIsInVain(t *testing.T) {
+func TestCampaignEndsOnPermanentErrors(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, fn := b.Manager, func(context.Context) error { panic("it does not lead") }
 		var none context.Context
@@ -261,7 +261,7 @@ func TestTermIsBounded(t *testing.T) {
 }
 
 // A leader that was stopped beyond its lease knows as soon as it wakes, and campaigns again.
-func TestLeaderThatWasStoppedKnowsWhenItWakes(t *testing.T) {
+func TestPausedLeaderDetectsTheLossOnResume(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	c := harness.NewChild(t, server)

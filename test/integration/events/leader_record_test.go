@@ -73,7 +73,7 @@ func TestNobodyLeadsInAGracePeriodOrAMinimumHold(t *testing.T) {
 	})
 }
 
-func TestLowerTermIsBelievedAfterALease(t *testing.T) {
+func TestLowerTermIsAcceptedAfterOneLease(t *testing.T) {
 	log := new(harness.LogBuffer)
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithLogger(log.Logger())}}, func(t *testing.T, b *harness.Bubble) {
 		const lease = 30 * time.Second
@@ -111,7 +111,7 @@ func TestLowerTermIsBelievedAfterALease(t *testing.T) {
 	})
 }
 
-func TestLeaderRecordIsKeptOnAFullRedis(t *testing.T) {
+func TestLeaderRecordIsKeptWhenRedisIsOutOfMemory(t *testing.T) {
 	harness.Parallel(t)
 	client := redistest.Start(t, "--maxmemory-policy", "noeviction").Client(nil)
 	short, resign := context.WithCancel(ctx)

@@ -64,7 +64,7 @@ func TestLeaderIsKnownToOthers(t *testing.T) {
 }
 
 // The key's holder is no caller of Lead. An earlier leader's record is not attributed to it, nor is a note taken for one.
-func TestHolderThatDoesNotLeadIsNoLeader(t *testing.T) {
+func TestPlainHolderIsNotReportedAsLeader(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		terms, result := harness.Lead(ctx, b.Manager, time.Minute, redislock.WithProclaim("old"))
 		first := <-terms
@@ -90,7 +90,7 @@ func TestHolderThatDoesNotLeadIsNoLeader(t *testing.T) {
 
 // Each change is told when it happens: an election, a resignation, with a successor or without,
 // and the end of a lease.
-func TestLeadersTellsOfEachChange(t *testing.T) {
+func TestLeadersYieldsEachChange(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		short, cancel := context.WithCancel(ctx)
 		seen := watch(short, b.Another(t).Manager)
@@ -163,7 +163,7 @@ func TestLeadersWithoutASubscription(t *testing.T) {
 }
 
 // Nothing changes, and next to nothing is sent; an outage is no change.
-func TestLeadersIsQuiet(t *testing.T) {
+func TestLeadersSendsFewRequestsWhenIdle(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		watcher := b.Another(t)
 		seen := watch(ctx, watcher.Manager)
@@ -200,7 +200,7 @@ func TestLeadersIsQuiet(t *testing.T) {
 }
 
 // Redis stands still, and the client's time-outs are long.
-func TestLeaderReturnsInTimeWhileRedisStandsStill(t *testing.T) {
+func TestLeaderReturnsInTimeWhileRedisHangs(t *testing.T) {
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		b.Frozen.Store(true)
 		timeout := context.DeadlineExceeded

@@ -143,7 +143,7 @@ func closesWithin(t *testing.T, d time.Duration, c <-chan struct{}, what string)
 }
 
 // G19: the old server still answers pings. The holder sends nothing by itself, and is broken before it has noticed.
-func TestIdleHolderFollowsTheServer(t *testing.T) {
+func TestIdleHolderResubscribesAfterFailover(t *testing.T) {
 	for name, n := range map[string]int{"one address": 1, "quorum": 3} {
 		t.Run(name, func(t *testing.T) {
 			onMovables(t, n, func(t *testing.T, nodes []*movable, manager func(...redislock.Option) *redislock.LockManager) {
@@ -165,7 +165,7 @@ func TestIdleHolderFollowsTheServer(t *testing.T) {
 	}
 }
 
-func TestNewHolderFollowsTheServerAtOnce(t *testing.T) {
+func TestNewHolderResubscribesImmediatelyAfterFailover(t *testing.T) {
 	onMovables(t, 1, func(t *testing.T, nodes []*movable, manager func(...redislock.Option) *redislock.LockManager) {
 		m, other := manager(), manager()
 		harness.Acquire(t, m, "before", time.Hour)
@@ -179,7 +179,7 @@ func TestNewHolderFollowsTheServerAtOnce(t *testing.T) {
 }
 
 // No connection is closed here, and a request takes time: the acquisition alone causes the probe.
-func TestAcquisitionCausesAProbe(t *testing.T) {
+func TestAcquireTriggersASubscriptionProbe(t *testing.T) {
 	onMovables(t, 1, func(t *testing.T, nodes []*movable, manager func(...redislock.Option) *redislock.LockManager) {
 		m, node := manager(), nodes[0]
 		node.Delay.Store(int64(time.Millisecond))
@@ -199,7 +199,7 @@ func TestAcquisitionCausesAProbe(t *testing.T) {
 	})
 }
 
-func TestLeadersFollowsTheServer(t *testing.T) {
+func TestLeadersResubscribesAfterFailover(t *testing.T) {
 	onMovables(t, 1, func(t *testing.T, nodes []*movable, manager func(...redislock.Option) *redislock.LockManager) {
 		seen := watch(t.Context(), manager())
 		<-seen
@@ -218,7 +218,7 @@ func TestLeadersFollowsTheServer(t *testing.T) {
 }
 
 // The holder's connections for commands stay with the old server as well, which is now a replica that is cut off.
-func TestIdleHolderLeavesAFormerMaster(t *testing.T) {
+func TestIdleHolderUnsubscribesFromADemotedMaster(t *testing.T) {
 	harness.Parallel(t)
 	old, next := redistest.Start(t), redistest.Start(t)
 	var addr atomic.Pointer[string]
@@ -246,7 +246,7 @@ func awaitNotices(t *testing.T, at *redis.Client, m *redislock.LockManager) {
 	harness.Eventually(t, "the manager listens for notices", func() bool { return at.PubSubNumSub(ctx, channel).Val()[channel] > 0 })
 }
 
-func TestNoticesFollowSentinel(t *testing.T) {
+func TestNoticeSubscriptionFollowsSentinelFailover(t *testing.T) {
 	harness.Parallel(t)
 	s := redistest.StartSentinels(t, 1, 1)
 	admin, m := s.Client(nil), harness.NewManager(t, s.Client(nil))
@@ -265,7 +265,7 @@ func TestNoticesFollowSentinel(t *testing.T) {
 }
 
 // The node at which a manager listens is taken out of the cluster, and keeps running.
-func TestNoticesLeaveANodeThatLeftTheCluster(t *testing.T) {
+func TestNoticeSubscriptionLeavesARemovedClusterNode(t *testing.T) {
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	m := harness.NewManager(t, c.Client(nil))
@@ -295,7 +295,7 @@ func TestNoticesLeaveANodeThatLeftTheCluster(t *testing.T) {
 }
 
 // A server that is loading its data accepts subscriptions, and refuses the question that follows them.
-func TestMissedNoticeIsAskedForUntilRedisAnswers(t *testing.T) {
+func TestCheckForMissedNoticesIsRetriedUntilRedisReplies(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := b.Another(t)
 		l := harness.Acquire(t, holder.Manager, "key", time.Hour)
@@ -349,7 +349,7 @@ func TestLockBrokenBeforeTheSubscriptionAndItsGrant(t *testing.T) {
 }
 
 // G11: a holder that does not renew sends one probe in 10 s, and a manager without locks nothing.
-func TestIdleHolderIsQuiet(t *testing.T) {
+func TestIdleHolderSendsFewRequests(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Hour)
 		time.Sleep(time.Minute)
@@ -366,7 +366,7 @@ func TestIdleHolderIsQuiet(t *testing.T) {
 	})
 }
 
-func TestManagerThatCannotListenKeepsSayingSo(t *testing.T) {
+func TestSubscribeFailureIsLoggedRepeatedly(t *testing.T) {
 	for text, fail := range map[string]func(t *testing.T, b *harness.Bubble){
 		"cannot subscribe to notices": func(_ *testing.T, b *harness.Bubble) { b.Deaf.Store(true) },
 		"notices do not reach":        func(t *testing.T, b *harness.Bubble) { b.LoseNotices(t) },
@@ -385,7 +385,7 @@ func TestManagerThatCannotListenKeepsSayingSo(t *testing.T) {
 }
 
 // Redis is at maxclients. The manager has a connection for commands, and gets none for a subscription.
-func TestWaiterThatCannotSubscribeSaysWhy(t *testing.T) {
+func TestWaiterReportsWhyItCannotSubscribe(t *testing.T) {
 	harness.Parallel(t)
 	s, log := redistest.Start(t), new(harness.LogBuffer)
 	admin, client := s.Client(nil), s.Client(nil)
@@ -415,7 +415,7 @@ func TestWaiterThatCannotSubscribeSaysWhy(t *testing.T) {
 }
 
 // A call whose context ends asks nobody, and yet counts the waiters of other managers.
-func TestPlaceCountsOtherManagers(t *testing.T) {
+func TestQueuePositionCountsOtherManagersWaiters(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		harness.Acquire(t, b.Manager, "key", time.Hour)
 		for range 3 {
@@ -434,7 +434,7 @@ func TestPlaceCountsOtherManagers(t *testing.T) {
 	})
 }
 
-func TestRefusedKeyspaceSubscriptionCostsOnlyTheEvents(t *testing.T) {
+func TestDeniedKeyspaceSubscriptionDisablesOnlyEvents(t *testing.T) {
 	for _, refusal := range []string{"ERR SUBSCRIBE is not supported in cluster mode", "CLUSTERDOWN no", "NOAUTH no"} {
 		t.Run(refusal, func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -464,7 +464,7 @@ func TestRefusedKeyspaceSubscriptionCostsOnlyTheEvents(t *testing.T) {
 	}
 }
 
-func TestContendedReachesEverySharer(t *testing.T) {
+func TestContendedReachesEverySharedHolder(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)

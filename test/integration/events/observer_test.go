@@ -56,7 +56,7 @@ func observed(t *testing.T, test func(t *testing.T, b *harness.Bubble, w *eventR
 }
 
 // Nobody looks at the second lock, or calls a method of it: its loss is told all the same.
-func TestObserverIsToldOfEachLockFromTheCallToItsEnd(t *testing.T) {
+func TestObserverSeesTheWholeLockLifecycle(t *testing.T) {
 	observed(t, func(t *testing.T, b *harness.Bubble, w *eventRecorder) {
 		type trace struct{}
 		first := harness.Acquire(t, b.Manager, "key", time.Minute)
@@ -95,7 +95,7 @@ func TestObserverIsToldOfEachLockFromTheCallToItsEnd(t *testing.T) {
 	})
 }
 
-func TestObserverIsToldWhyCallsFail(t *testing.T) {
+func TestObserverSeesWhyCallsFail(t *testing.T) {
 	observed(t, func(t *testing.T, b *harness.Bubble, w *eventRecorder) {
 		holder := harness.Acquire(t, b.Manager, "key", time.Minute)
 		_, taken := b.Manager.TryLock(ctx, "key", time.Minute)
@@ -123,7 +123,7 @@ func TestObserverIsToldWhyCallsFail(t *testing.T) {
 }
 
 // Each renewal tells how much of the lease was left: it warns of losses to come.
-func TestObserverIsToldOfRenewals(t *testing.T) {
+func TestObserverSeesRenewals(t *testing.T) {
 	observed(t, func(t *testing.T, b *harness.Bubble, w *eventRecorder) {
 		l := harness.Acquire(t, b.Manager, "key", 3*time.Second, redislock.WithAutoRenew(time.Hour))
 		time.Sleep(1500 * time.Millisecond)
@@ -146,7 +146,7 @@ func TestObserverIsToldOfRenewals(t *testing.T) {
 }
 
 // A loss that only the release finds is told after it.
-func TestObserverIsToldOfLossesThatTheReleaseFinds(t *testing.T) {
+func TestObserverSeesLossesDetectedOnRelease(t *testing.T) {
 	observed(t, func(t *testing.T, b *harness.Bubble, w *eventRecorder) {
 		l := harness.Acquire(t, b.Manager, "key", time.Minute)
 		time.Sleep(time.Second)
@@ -165,7 +165,7 @@ func TestObserverIsToldOfLossesThatTheReleaseFinds(t *testing.T) {
 
 // One observer panics, another ends its goroutine, as require does when it fails: the third
 // is told of everything, and so are these two.
-func TestObserverThatFailsHarmsNobodyElse(t *testing.T) {
+func TestFailingObserverIsIsolated(t *testing.T) {
 	var log harness.LogBuffer
 	var panics, ends int
 	own := []redislock.Option{
@@ -187,7 +187,7 @@ func TestObserverThatFailsHarmsNobodyElse(t *testing.T) {
 
 // An observer that blocks holds nobody up: what there is no room for is counted, and Close
 // leaves it behind.
-func TestObserverThatBlocksHoldsNobodyUp(t *testing.T) {
+func TestBlockedObserverDelaysNoCaller(t *testing.T) {
 	const room = 8192
 	free, told := make(chan struct{}), 0
 	own := redislock.WithObserver(redislock.ObserverFunc(func(redislock.Event) { told++; <-free }))
@@ -216,7 +216,7 @@ func TestObserverThatBlocksHoldsNobodyUp(t *testing.T) {
 }
 
 // Who closes the manager has had all events.
-func TestCloseWaitsUntilAllWasTold(t *testing.T) {
+func TestCloseFlushesObserverEvents(t *testing.T) {
 	told := 0
 	own := redislock.WithObserver(redislock.ObserverFunc(func(redislock.Event) { told++; time.Sleep(time.Millisecond) }))
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{own}}, func(t *testing.T, b *harness.Bubble) {
@@ -320,7 +320,7 @@ func TestEventKindsHaveNames(t *testing.T) {
 }
 
 // The event of a caller that waited carries the note of the lock it waited for, and never that of another lock.
-func TestObserverIsToldWhoseLockWasWaitedFor(t *testing.T) {
+func TestObserverSeesWhichHolderWasWaitedFor(t *testing.T) {
 	observed(t, func(t *testing.T, b *harness.Bubble, w *eventRecorder) {
 		note := map[string]string{"job": "42"}
 		holder := harness.Acquire(t, b.Another(t).Manager, "key", time.Minute, redislock.WithNote(note))

@@ -25,7 +25,7 @@ func acquiresForTheProfile(t *testing.T, m *redislock.LockManager) *redislock.Lo
 	return l
 }
 
-func TestProfileShowsWhereLocksThatAreHeldWereAcquired(t *testing.T) {
+func TestProfileShowsWhereHeldLocksWereAcquired(t *testing.T) {
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithProfile()}}, func(t *testing.T, b *harness.Bubble) {
 		l := acquiresForTheProfile(t, b.Manager)
 		require.NoError(t, l.Wait().Err)

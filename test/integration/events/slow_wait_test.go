@@ -29,7 +29,7 @@ func slow(log *harness.LogBuffer) (lines []string) {
 
 // However many wait for however long: one warning for a key, about the first, and the next
 // when another is the first.
-func TestSlowWaitIsToldOnceWithHolderAndPlace(t *testing.T) {
+func TestSlowWaitIsReportedOnceWithHolderAndPosition(t *testing.T) {
 	var log harness.LogBuffer
 	own := []redislock.Option{redislock.WithLogger(log.Logger()), redislock.WithSlowWait(time.Minute)}
 	harness.InBubble(t, func(t *testing.T, other *harness.Bubble) {
@@ -72,7 +72,7 @@ func TestSlowWaitIsToldOnceWithHolderAndPlace(t *testing.T) {
 }
 
 // A Redis that does not answer is told as well, and a key that was lost in the meantime.
-func TestSlowWaitIsToldWithoutRedis(t *testing.T) {
+func TestSlowWaitIsReportedWhileRedisIsDown(t *testing.T) {
 	var log harness.LogBuffer
 	own := []redislock.Option{redislock.WithLogger(log.Logger()), redislock.WithSlowWait(time.Minute)}
 	harness.InBubbleOf(t, &harness.Bubble{Own: own}, func(t *testing.T, b *harness.Bubble) {
@@ -133,7 +133,7 @@ func TestSlowWaitForAQuorumNamesTheHolder(t *testing.T) {
 	})
 }
 
-func TestStandbyIsNoSlowWaitAndHidesNone(t *testing.T) {
+func TestStandbyNeitherCountsAsNorHidesASlowWait(t *testing.T) {
 	var log harness.LogBuffer
 	own := []redislock.Option{redislock.WithLogger(log.Logger()), redislock.WithSlowWait(time.Minute)}
 	harness.InBubbleOf(t, &harness.Bubble{Own: own}, func(t *testing.T, b *harness.Bubble) {

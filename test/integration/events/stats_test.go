@@ -22,7 +22,7 @@ func classOf(key string) string {
 	return name
 }
 
-func TestStatsSayHowThingsAre(t *testing.T) {
+func TestStatsReflectCurrentState(t *testing.T) {
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithClass(classOf)}}, func(t *testing.T, b *harness.Bubble) {
 		order := harness.Acquire(t, b.Manager, "order:1", time.Hour)
 		report := harness.Acquire(t, b.Manager, "report:1", time.Hour)
@@ -55,7 +55,7 @@ func TestStatsSayHowThingsAre(t *testing.T) {
 }
 
 // A figure that Add forgets would be missing in the sum over all keys, and in metrics.
-func TestAddAddsEveryFigure(t *testing.T) {
+func TestStatsAddSumsEveryField(t *testing.T) {
 	var one redislock.Counts
 	fields := reflect.ValueOf(&one).Elem()
 	for i := range fields.NumField() {
@@ -71,7 +71,7 @@ func TestAddAddsEveryFigure(t *testing.T) {
 }
 
 // Metrics by class bear no unbounded number of them.
-func TestClassesAreBounded(t *testing.T) {
+func TestKeyClassCountIsBounded(t *testing.T) {
 	same := func(key string) string { return key }
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithClass(same)}}, func(t *testing.T, b *harness.Bubble) {
 		for i := range 150 {
@@ -84,7 +84,7 @@ func TestClassesAreBounded(t *testing.T) {
 	})
 }
 
-func TestOptionsOfObservationAreChecked(t *testing.T) {
+func TestObservabilityOptionsAreValidated(t *testing.T) {
 	client := redis.NewClient(&redis.Options{Addr: miniredis.RunT(t).Addr()})
 	defer client.Close()
 	for text, opt := range map[string]redislock.Option{

@@ -14,7 +14,7 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-func TestStealGoesAheadOfTheLine(t *testing.T) {
+func TestStealJumpsTheQueue(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		thief := b.Another(t)
 		l := harness.Acquire(t, b.Manager, "key", time.Hour)
@@ -56,7 +56,7 @@ func TestStealGoesAheadOfTheLine(t *testing.T) {
 	})
 }
 
-func TestStealIsForLocksAlone(t *testing.T) {
+func TestStealAppliesOnlyToExclusiveLocks(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, steal := b.Manager, redislock.WithSteal("0123456789ab")
 		_, permits := m.Semaphore("key", 2).Acquire(ctx, 1, time.Hour, steal)
@@ -82,7 +82,7 @@ func TestStealIsForLocksAlone(t *testing.T) {
 }
 
 // A thief who gives up in the middle leaves the key to the line.
-func TestStealThatIsGivenUp(t *testing.T) {
+func TestCancelledSteal(t *testing.T) {
 	for _, after := range []int{0, 1, 2, 3, 4, 5, 6} {
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -134,7 +134,7 @@ func TestStealLeavesNoGapForAWaiter(t *testing.T) {
 }
 
 // A thief whose holder has gone is an ordinary waiter, ahead of those who called after it.
-func TestStealThatFindsAnotherHolderKeepsItsPlace(t *testing.T) {
+func TestStealKeepsItsPositionIfTheHolderChanged(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Another(t).Manager, "key", time.Hour)
 		served := harness.Turns{T: t}

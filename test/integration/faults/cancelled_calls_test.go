@@ -33,7 +33,7 @@ func TestCancelledCallWhoseRequestComesLate(t *testing.T) {
 
 // A connection goes silent, the request is sent over another, the caller goes, and that
 // connection is cut: the next caller does not wait for what the first one owes.
-func TestCancelledCallWhoseCopyIsCut(t *testing.T) {
+func TestCancelledCallWithAFailedHedgeDoesNotBlockTheNext(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())

@@ -24,7 +24,7 @@ import (
 // These tests check that what a fault has set off neither grows nor outlasts it.
 
 // The cluster is an imitation: both addresses lead to one server.
-func TestTopologyIsNotReloadedForEverAfterAStartWithOneMasterDown(t *testing.T) {
+func TestTopologyReloadsStopAfterStartingWithOneMasterDown(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		const lostKey, otherKey = "a", "b"
 		var down atomic.Bool

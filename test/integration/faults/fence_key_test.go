@@ -41,7 +41,7 @@ func (h *pauseHook) pass(ctx context.Context, cmds []redis.Cmder, next redis.Pro
 // A claim may be sent before Redis loses everything, and arrive after another key
 // was claimed: its token must not be lower than those before the loss. The model of
 // the protocol found it (docs/model.md).
-func TestTokensRiseOverAFlushAmidClaims(t *testing.T) {
+func TestTokensRiseAcrossAFlushBetweenSetNXAcquires(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		slow, stopped := b.Another(t), b.Another(t)
 		require.NoError(t, harness.Acquire(t, slow.Manager, "warm b", time.Minute).Unlock())
@@ -80,7 +80,7 @@ func TestTokensRiseOverAFlushAmidClaims(t *testing.T) {
 
 // Likewise, where nobody need raise the fence again so soon: the other claim begins a
 // fence far too low, and the claim counts on from there.
-func TestTokensRiseOverAFenceThatAClaimHasBegun(t *testing.T) {
+func TestTokensRiseWhenASetNXAcquireCreatedTheCounter(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		for range 2 { // the first by script
@@ -111,7 +111,7 @@ func TestTokensRiseOverAFenceThatAClaimHasBegun(t *testing.T) {
 
 // Redis may lose everything also between the commands of one claim, if they came in
 // two packets: after the fence was raised for it, or after it has set the key.
-func TestTokensRiseOverAFlushWithinAClaim(t *testing.T) {
+func TestTokensRiseAcrossAFlushDuringASetNXAcquire(t *testing.T) {
 	harness.Parallel(t)
 	for commands := 1; commands <= 2; commands++ {
 		t.Run(fmt.Sprint(commands), func(t *testing.T) {
@@ -145,7 +145,7 @@ func TestTokensRiseOverAFlushWithinAClaim(t *testing.T) {
 }
 
 // Likewise a claim that does not get the key.
-func TestFenceThatAVainClaimHasBegunGoesAtLast(t *testing.T) {
+func TestTokenCounterCreatedByAFailedAcquireExpires(t *testing.T) {
 	for _, leaves := range []bool{false, true} {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			for range 2 { // the first by script
@@ -171,7 +171,7 @@ func TestFenceThatAVainClaimHasBegunGoesAtLast(t *testing.T) {
 }
 
 // A claim that begins a fence sees to it that the fence does not stay for ever.
-func TestFenceThatAClaimHasBegunGoesAtLast(t *testing.T) {
+func TestTokenCounterCreatedByASetNXAcquireExpires(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, harness.Acquire(t, b.Manager, "key", time.Minute).Unlock())
 		b.Server.FlushAll()

@@ -20,7 +20,7 @@ import (
 // How long calls take, whatever the client's time-outs are: G13.
 
 // Redis stands still. Contexts that have no end do not make a call endless.
-func TestCallsReturnInTimeWhileRedisStandsStill(t *testing.T) {
+func TestCallsReturnInTimeWhileRedisHangs(t *testing.T) {
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
 		long, short := harness.Acquire(t, m, "long", time.Hour), harness.Acquire(t, m, "short", 2*time.Second)
@@ -63,7 +63,7 @@ func TestCallsReturnInTimeWhileRedisStandsStill(t *testing.T) {
 }
 
 // So it is with all other calls that do not wait their turn.
-func TestOtherCallsReturnInTimeWhileRedisStandsStill(t *testing.T) {
+func TestOtherCallsReturnInTimeWhileRedisHangs(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
@@ -116,7 +116,7 @@ func TestOtherCallsReturnInTimeWhileRedisStandsStill(t *testing.T) {
 }
 
 // What Unlock and Extend wait for ends with the lease.
-func TestCallsReturnAsTheLeaseEndsWhileRedisStandsStill(t *testing.T) {
+func TestCallsReturnAtLeaseExpiryWhileRedisHangs(t *testing.T) {
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
 		unlocked, extended := harness.Acquire(t, m, "unlocked", 3*time.Second), harness.Acquire(t, m, "extended", 3*time.Second)
@@ -134,7 +134,7 @@ func TestCallsReturnAsTheLeaseEndsWhileRedisStandsStill(t *testing.T) {
 }
 
 // After Close, a caller has to send its release itself. It still waits no longer for Redis than it would otherwise.
-func TestUnlockIsBoundedAmidCloseAndAfterIt(t *testing.T) {
+func TestUnlockIsBoundedDuringAndAfterClose(t *testing.T) {
 	for name, afterwards := range map[string]bool{"amid": false, "after": true} {
 		t.Run(name, func(t *testing.T) {
 			harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
@@ -165,7 +165,7 @@ func TestUnlockIsBoundedAmidCloseAndAfterIt(t *testing.T) {
 
 // What Close cuts off, while Redis stands still, has failed for that, and not because a
 // context of the caller's has ended.
-func TestWhatCloseCutsOffSaysSo(t *testing.T) {
+func TestCallsInterruptedByCloseReportIt(t *testing.T) {
 	harness.InBubbleOf(t, &harness.Bubble{Options: func(o *redis.Options) { o.ReadTimeout = 3 * time.Second }}, func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
 		held := harness.Acquire(t, m, "held", time.Hour)
@@ -187,7 +187,7 @@ func TestWhatCloseCutsOffSaysSo(t *testing.T) {
 }
 
 // Nor does it take long to be told that keyspace events cannot be had.
-func TestRequiredEventsOfARedisThatStandsStill(t *testing.T) {
+func TestRequiredKeyspaceEventsWhileRedisHangs(t *testing.T) {
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		b.Frozen.Store(true)
 		required := redislock.WithKeyspaceEvents(redislock.KeyspaceRequired)
@@ -229,7 +229,7 @@ func acquireNow(t *testing.T, b *harness.Bubble, key string) *redislock.Lock {
 }
 
 // The way takes long: nothing is taken for silent that is not, not even the first time.
-func TestNothingIsSentTwiceOverALongWay(t *testing.T) {
+func TestNothingIsSentTwiceOnAHighLatencyLink(t *testing.T) {
 	for _, way := range []time.Duration{250 * time.Millisecond, 800 * time.Millisecond} {
 		t.Run(way.String(), func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -274,7 +274,7 @@ func TestNothingIsSentTwiceOverALongWay(t *testing.T) {
 }
 
 // A TTL that is shorter than the way there cannot be held, and the error says why.
-func TestErrorSaysThatTheWayIsLongerThanTheTTL(t *testing.T) {
+func TestErrorSaysThatRTTExceedsTheTTL(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		b.Delay.Store(int64(60 * time.Millisecond))
 		harness.Acquire(t, b.Manager, "warm", time.Minute) // the time that this takes to connect does not count
@@ -297,7 +297,7 @@ func (c lateTimer) Deadline() (time.Time, bool) {
 
 // A client with ContextTimeoutEnabled sets the context's deadline on its connection. If that passes first, a call still
 // fails with the error of its context, and not with the connection's.
-func TestDeadlineThatTheConnectionNoticesFirst(t *testing.T) {
+func TestConnectionTimeoutJustBeforeTheContextDeadline(t *testing.T) {
 	type manager = redislock.LockManager
 	for name, call := range map[string]func(context.Context, *manager, *redislock.Lock) error{
 		"Lock": func(ctx context.Context, m *manager, _ *redislock.Lock) error {

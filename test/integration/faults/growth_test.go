@@ -48,7 +48,7 @@ func (r *requests) kept() (n int) {
 }
 
 // The server of a bubble publishes no keyspace events, like one with its default configuration.
-func TestWatchOfAKeyEndsWithItsHold(t *testing.T) {
+func TestKeyspaceWatchEndsOnRelease(t *testing.T) {
 	for name, end := range map[string]func(*testing.T, *harness.Bubble, *redislock.Lock){
 		"unlocked": func(t *testing.T, _ *harness.Bubble, l *redislock.Lock) { require.NoError(t, l.Unlock()) },
 		"expired":  func(*testing.T, *harness.Bubble, *redislock.Lock) { time.Sleep(time.Minute) },
@@ -69,7 +69,7 @@ func TestWatchOfAKeyEndsWithItsHold(t *testing.T) {
 	}
 }
 
-func TestWatchOfAKeyPassesToTheReaderThatRemains(t *testing.T) {
+func TestKeyspaceWatchPassesToTheRemainingReader(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		first := harness.AcquireRead(t, b.Manager, "key", time.Minute)
 		time.Sleep(3 * time.Second)
@@ -82,7 +82,7 @@ func TestWatchOfAKeyPassesToTheReaderThatRemains(t *testing.T) {
 	})
 }
 
-func TestLockOfSeveralKeysLeavesTheProfile(t *testing.T) {
+func TestReleasedMultiKeyLockLeavesTheProfile(t *testing.T) {
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithProfile()}}, func(t *testing.T, b *harness.Bubble) {
 		released := harness.AcquireAll(t, b.Manager, []string{"a", "b"}, time.Minute)
 		harness.AcquireAll(t, b.Manager, []string{"c", "d"}, time.Minute)
@@ -93,7 +93,7 @@ func TestLockOfSeveralKeysLeavesTheProfile(t *testing.T) {
 	})
 }
 
-func TestLockLostInALocalHandoverDelaysNoTry(t *testing.T) {
+func TestLockLostInALocalHandoverDoesNotDelayTryLock(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		locks := b.LocalHandover(t)
 		require.NoError(t, locks[0].Unlock())
@@ -112,7 +112,7 @@ func TestLockLostInALocalHandoverDelaysNoTry(t *testing.T) {
 	})
 }
 
-func TestDetachedLockLetsGoOfItsContext(t *testing.T) {
+func TestDetachedLockDoesNotRetainItsContext(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		var r requests
 		holder := harness.Acquire(t, b.Another(t).Manager, "key", time.Hour)
@@ -126,7 +126,7 @@ func TestDetachedLockLetsGoOfItsContext(t *testing.T) {
 }
 
 // The server accepts connections and answers nothing, so no request gets past the handshake.
-func TestOutageKeepsOnlyTheCallsThatWait(t *testing.T) {
+func TestOutageRetainsOnlyPendingCalls(t *testing.T) {
 	for _, deadline := range []time.Duration{300 * time.Millisecond, 4 * time.Second} { // the longer one has copies sent
 		t.Run(deadline.String(), func(t *testing.T) {
 			b := &harness.Bubble{Options: func(o *redis.Options) { o.PoolSize = 200 }}
@@ -210,7 +210,7 @@ func TestCallsForAQuorumNodeThatHangsDoNotPileUp(t *testing.T) {
 	})
 }
 
-func TestDroppedManagerClosesItself(t *testing.T) {
+func TestUnreachableManagerClosesItself(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, err := redislock.NewLockManager(b.Client, redislock.WithLogger(slog.New(slog.DiscardHandler)))
 		require.NoError(t, err)
@@ -228,7 +228,7 @@ func TestDroppedManagerClosesItself(t *testing.T) {
 	}) // the bubble cannot end while a goroutine is left
 }
 
-func TestManagerThatOnlyFollowsLeadersIsNotDropped(t *testing.T) {
+func TestManagerUsedOnlyByLeadersIsNotCollected(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, err := redislock.NewLockManager(b.Client, redislock.WithLogger(slog.New(slog.DiscardHandler)))
 		require.NoError(t, err)
@@ -259,7 +259,7 @@ func TestClusterManagerForgetsIdleSlots(t *testing.T) {
 	harness.Serve(t, next)
 }
 
-func TestRepeatedRecordsAreCountedAndNotLogged(t *testing.T) {
+func TestRepeatedLogRecordsAreCountedAndSuppressed(t *testing.T) {
 	var log harness.LogBuffer
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithLogger(log.Logger())}}, func(t *testing.T, b *harness.Bubble) {
 		var err error

@@ -22,7 +22,7 @@ import (
 
 // A silent connection owes an answer. What is sent over another one is refused for the
 // moment, or cut: it is sent once more, instead of waiting for the client's time-out.
-func TestCopyThatFailsIsNotWhatASilentConnectionOwes(t *testing.T) {
+func TestFailedHedgeIsResentWithoutWaitingForTheOriginal(t *testing.T) {
 	calls := map[string]func(m *redislock.LockManager, held *redislock.Lock) error{
 		"acquire": func(m *redislock.LockManager, _ *redislock.Lock) error {
 			return m.Lock(ctx, "key", time.Minute).Wait().Err
@@ -62,7 +62,7 @@ func TestCopyThatFailsIsNotWhatASilentConnectionOwes(t *testing.T) {
 
 // A claim that comes late finds the key taken: by another copy of itself, whose answer is
 // lost.
-func TestClaimKnowsWhatAnotherCopyHasTaken(t *testing.T) {
+func TestAcquireRecognizesTheKeyTakenByItsHedge(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
@@ -85,7 +85,7 @@ func TestClaimKnowsWhatAnotherCopyHasTaken(t *testing.T) {
 
 // Two readers get the key, each for so short a time that it is over before they hear of it. Both ask again, and it is
 // another's by then. Both are served later on.
-func TestTwoWhoseGrantsCameTooLateAreBothServed(t *testing.T) {
+func TestTwoWaitersWithExpiredGrantsAreBothServed(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		const ttl = 20 * time.Millisecond
 		other := b.Another(t)
@@ -149,7 +149,7 @@ func leaveQueue(t *testing.T, b *harness.Bubble, key string, locks ...*redislock
 // as it looks, and its company comes back with it: also if the answer to the look is lost,
 // and if the look makes it the holder. Without keyspace events: whoever asks for them, and
 // is refused, looks at the line when it asks again.
-func TestCompanyComesBackWithWhoHasLostItsPlace(t *testing.T) {
+func TestLocalWaitersRejoinTogetherAfterLosingTheirPositions(t *testing.T) {
 	for name, test := range map[string]struct {
 		fate harness.Fate
 		free bool
@@ -204,7 +204,7 @@ func TestCompanyComesBackWithWhoHasLostItsPlace(t *testing.T) {
 
 // A lock is lost before the first request for it, which was long under way, has it join
 // the line once more. Unlock takes it out again, though the answer is lost.
-func TestUnlockOfALostLockLeavesTheLine(t *testing.T) {
+func TestUnlockOfALostLockLeavesTheQueue(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		holder := heldElsewhere(t, b, other, "key")
@@ -228,7 +228,7 @@ func TestUnlockOfALostLockLeavesTheLine(t *testing.T) {
 // Redis hands the key over to a caller in the same process, whose owner value is not the
 // library's. The answer that tells so comes after that to a copy, which found the key
 // taken: the caller has the key all the same.
-func TestHandoverThatIsHeardOfLate(t *testing.T) {
+func TestHandoverWithADelayedMessage(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		holder := harness.Acquire(t, b.Manager, "key", time.Hour)
@@ -245,7 +245,7 @@ func TestHandoverThatIsHeardOfLate(t *testing.T) {
 
 // A claim is carried out when all that it was for is over, and begins a fence: that gets a
 // time to live.
-func TestFenceThatALateClaimHasBegunGoesAtLast(t *testing.T) {
+func TestTokenCounterCreatedByALateAcquireExpires(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		for range 2 { // the first by script
@@ -263,7 +263,7 @@ func TestFenceThatALateClaimHasBegunGoesAtLast(t *testing.T) {
 
 // The answer to a claim is lost, which has begun a fence, and its caller has gone: the
 // fence does not stay for ever, also if Redis does not answer for some seconds.
-func TestFenceThatAnUnansweredClaimHasBegunGoesAtLast(t *testing.T) {
+func TestTokenCounterCreatedByAnUnansweredAcquireExpires(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		for range 2 { // the first by script
 			require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
@@ -286,7 +286,7 @@ func TestFenceThatAnUnansweredClaimHasBegunGoesAtLast(t *testing.T) {
 
 // A waiter is passed over while nothing can be told to its process. Then a server takes
 // over whose clock is behind: who joins there stands behind the one who comes back.
-func TestNewcomersStandBehindWhoWasPassedOver(t *testing.T) {
+func TestNewWaitersQueueBehindASkippedWaiter(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		holder := heldElsewhere(t, b, other, "key")
@@ -314,7 +314,7 @@ func TestNewcomersStandBehindWhoWasPassedOver(t *testing.T) {
 }
 
 // Likewise where one of those who were passed over is back, and another is not yet.
-func TestNewcomersStandBehindAllWhoWerePassedOver(t *testing.T) {
+func TestNewWaitersQueueBehindAllSkippedWaiters(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		k, ahead := protocol.KeysOf("key"), float64(time.Now().Add(time.Hour).UnixMicro())
 		require.NoError(t, b.Server.Set("key", "foreign"))
@@ -331,7 +331,7 @@ func TestNewcomersStandBehindAllWhoWerePassedOver(t *testing.T) {
 
 // The turn of a waiter comes while its look at the line lies in a silent connection. When it
 // releases, the next one gets the key at once, and not when the look has timed out.
-func TestReleaseDoesNotWaitForASilentLook(t *testing.T) {
+func TestReleaseDoesNotWaitForAStalledRecheck(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		holder := harness.Acquire(t, b.Manager, "key", time.Minute)
@@ -370,7 +370,7 @@ func TestCancelledCallDoesNotHoldUpTheNext(t *testing.T) {
 
 // A holder has died. The first here looks at the key as the lease ends, over a silent
 // connection, and is cancelled then: the next one looks soon all the same.
-func TestCancelledLookDoesNotHoldUpTheNext(t *testing.T) {
+func TestCancelledRecheckDoesNotBlockTheNextCaller(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		const lease = 10 * time.Second
 		require.NoError(t, b.Client.Set(ctx, "key", "dead", lease).Err())

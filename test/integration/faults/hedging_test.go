@@ -30,7 +30,7 @@ func heldElsewhere(t *testing.T, b, other *harness.Bubble, key string) *redisloc
 	return holder
 }
 
-func TestAcquireOutlivesASilentConnection(t *testing.T) {
+func TestAcquireSurvivesAStalledConnection(t *testing.T) {
 	for name, f := range map[string]harness.Fate{
 		"request": {Before: harness.Lateness},
 		"answer":  {After: harness.Lateness},
@@ -60,7 +60,7 @@ func TestAcquireOutlivesASilentConnection(t *testing.T) {
 
 // A connection that swallows everything, while new ones would work: the renewal
 // goes over another.
-func TestRenewalOutlivesADeadConnection(t *testing.T) {
+func TestRenewalSurvivesADeadConnection(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		l := harness.Acquire(t, b.Manager, "key", 3*time.Second, redislock.WithAutoRenew(time.Hour))
@@ -76,7 +76,7 @@ func TestRenewalOutlivesADeadConnection(t *testing.T) {
 }
 
 // Likewise one who has to wait, behind a holder who lets go meanwhile.
-func TestJoinOutlivesASilentConnection(t *testing.T) {
+func TestQueueJoinSurvivesAStalledConnection(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		other := b.Another(t)
@@ -95,7 +95,7 @@ func TestJoinOutlivesASilentConnection(t *testing.T) {
 
 // A request that is carried out when its caller has long been served, and has gone,
 // leaves nothing: neither the key nor a place in the line.
-func TestRequestThatComesWhenItsCallerHasGone(t *testing.T) {
+func TestRequestArrivesAfterItsCallerCancelled(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		other := b.Another(t)
@@ -120,7 +120,7 @@ func TestRequestThatComesWhenItsCallerHasGone(t *testing.T) {
 
 // A waiter lost its place, and its first request, which comes late, gives it the last one: it goes back to its own.
 // Keyspace events are off, because a manager that is refused them looks at the line when it asks again.
-func TestLateJoinDoesNotCostThePlace(t *testing.T) {
+func TestLateJoinKeepsTheQueuePosition(t *testing.T) {
 	b := &harness.Bubble{Own: []redislock.Option{redislock.WithKeyspaceEvents(redislock.KeyspaceOff)}}
 	harness.InBubbleOf(t, b, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
@@ -152,7 +152,7 @@ func TestLateJoinDoesNotCostThePlace(t *testing.T) {
 // The late answer comes amid the release, which has not been carried out yet: what
 // has to be cleaned up after that must not get ahead of it, or Unlock would be told
 // that the lock was lost.
-func TestLateAnswerAmidTheRelease(t *testing.T) {
+func TestLateReplyDuringRelease(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		other := b.Another(t)
@@ -172,7 +172,7 @@ func TestLateAnswerAmidTheRelease(t *testing.T) {
 
 // Redis as a whole stands still: each request is sent three times, and no more until
 // the client's time-out.
-func TestRequestsDoNotPileUpWhileRedisStandsStill(t *testing.T) {
+func TestRequestsDoNotPileUpWhileRedisHangs(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		warm := harness.Acquire(t, b.Manager, "warm", time.Minute)
 		synctest.Wait() // for the directory: there is one connection then
@@ -213,7 +213,7 @@ func TestLateAcquireOfALostLockLeavesNothing(t *testing.T) {
 // Redis could not be told that a waiter has left, and hands the key over to it. The answer
 // that tells so is late, after that of another copy of the release: the key is given back
 // all the same, and the next one gets it.
-func TestLateAnswerToAHandoverToOneWhoHasGone(t *testing.T) {
+func TestLateReplyToAHandoverToACancelledWaiter(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		const ttl = 10 * time.Second
 		w := harness.NewWire(b)

@@ -49,7 +49,7 @@ func refuseAll(client *redis.Client, message string) {
 	}))
 }
 
-func TestHeldBackCallersFailInTime(t *testing.T) {
+func TestLocallyQueuedCallersFailInTime(t *testing.T) {
 	t.Run("never reached", func(t *testing.T) {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			b.Refused.Store(true)
@@ -81,7 +81,7 @@ func TestHeldBackCallersFailInTime(t *testing.T) {
 
 // A host that goes away may leave connections open and silent. A request on one of them keeps nobody waiting while new
 // connections are refused, even if the client waits for its reply for ever.
-func TestCallersFailInTimeBesideASilentConnection(t *testing.T) {
+func TestCallersFailInTimeWithAStalledConnection(t *testing.T) {
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
 		b.Silence()
@@ -99,7 +99,7 @@ func TestCallersFailInTimeBesideASilentConnection(t *testing.T) {
 }
 
 // Likewise if new connections break, for a while: the caller is served once they work again.
-func TestCallerIsNotLeftToASilentConnection(t *testing.T) {
+func TestCallerIsNotStuckBehindAStalledConnection(t *testing.T) {
 	withEndlessClient(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
 		b.Silence()
@@ -120,7 +120,7 @@ func TestCallerIsNotLeftToASilentConnection(t *testing.T) {
 }
 
 // The client dials several times for one attempt. So a request may outlast its caller, and hold back the next.
-func TestHeldBackByTheRequestOfOneWhoHasGone(t *testing.T) {
+func TestCallerQueuedBehindACancelledCallsRequest(t *testing.T) {
 	harness.InBubbleOf(t, &harness.Bubble{Options: func(o *redis.Options) { o.PoolSize = 1000 }}, func(t *testing.T, b *harness.Bubble) {
 		b.Refused.Store(true)
 		for range 50 {
@@ -130,7 +130,7 @@ func TestHeldBackByTheRequestOfOneWhoHasGone(t *testing.T) {
 }
 
 // That request's failure counts for the caller behind it, which has no time for a slow attempt of its own.
-func TestHeldBackCallerLearnsFromTheRequestOfOneWhoHasGone(t *testing.T) {
+func TestLocallyQueuedCallerGetsTheErrorOfACancelledCallsRequest(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		b.AddHook(harness.PipelineHook(func(_ context.Context, cmds []redis.Cmder, _ redis.ProcessPipelineHook) error {
 			time.Sleep(1500 * time.Millisecond)
@@ -144,7 +144,7 @@ func TestHeldBackCallerLearnsFromTheRequestOfOneWhoHasGone(t *testing.T) {
 }
 
 // A caller with a deadline waits for a replica to become a master, whether those around it give up or not.
-func TestHeldBackCallersOfAReplicaKeepTheirOwnLimits(t *testing.T) {
+func TestLocallyQueuedCallersKeepTheirTimeoutsOnAReplica(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		refuseAll(b.Client, harness.ReadOnly)
 		bounded, cancel := context.WithTimeout(ctx, time.Minute)
@@ -158,7 +158,7 @@ func TestHeldBackCallersOfAReplicaKeepTheirOwnLimits(t *testing.T) {
 }
 
 // Readers that share one request keep their own limits too.
-func TestHeldBackReadersOfAReplicaKeepTheirOwnLimits(t *testing.T) {
+func TestLocallyQueuedReadersKeepTheirTimeoutsOnAReplica(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		refuseAll(b.Client, harness.ReadOnly)
 		harness.AsWriter(b.Manager)
@@ -174,7 +174,7 @@ func TestHeldBackReadersOfAReplicaKeepTheirOwnLimits(t *testing.T) {
 }
 
 // The request of a caller that has gone finds no connection, once. The readers behind it then join as a group.
-func TestHeldBackReaderOutlivesOneFailedAttempt(t *testing.T) {
+func TestLocallyQueuedReaderSurvivesOneFailedAttempt(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Server.Set("key", "foreign"))
 		var failed atomic.Bool
@@ -196,7 +196,7 @@ func TestHeldBackReaderOutlivesOneFailedAttempt(t *testing.T) {
 }
 
 // Who is behind a waiter in the line knows that the key is taken, and waits for Redis to come back as that one does.
-func TestHeldBackCallersBehindAWaiterOutlastAnOutage(t *testing.T) {
+func TestLocallyQueuedCallersBehindAWaiterSurviveAnOutage(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Server.Set("key", "foreign"))
 		waiters := []*redislock.Lock{harness.AsWriter(b.Manager)}
@@ -212,7 +212,7 @@ func TestHeldBackCallersBehindAWaiterOutlastAnOutage(t *testing.T) {
 	})
 }
 
-func TestQuorumHeldBackCallersFailInTime(t *testing.T) {
+func TestQuorumLocallyQueuedCallersFailInTime(t *testing.T) {
 	goAway := func(p *harness.QuorumProcess) {
 		p.Ways[0].GoAway()
 		p.Ways[1].GoAway()
@@ -244,7 +244,7 @@ func TestQuorumHeldBackCallersFailInTime(t *testing.T) {
 }
 
 // How long a vote waits for answers depends on the TTL. Nodes that are too slow for one caller may do for the next.
-func TestQuorumCallerWithALongerTTLIsNotFailedAlong(t *testing.T) {
+func TestQuorumCallerWithALongerTTLDoesNotFailWithOthers(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
 		require.NoError(t, harness.Acquire(t, p.LockManager, "warm", time.Minute).Unlock())
@@ -260,7 +260,7 @@ func TestQuorumCallerWithALongerTTLIsNotFailedAlong(t *testing.T) {
 }
 
 // Callers that were in the line while the nodes answered do not all fail because of one short outage.
-func TestQuorumWaitersOutlastTheFailureOfTheFirst(t *testing.T) {
+func TestQuorumWaitersSurviveTheFirstWaitersFailure(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
 		require.NoError(t, harness.Acquire(t, p.LockManager, "warm", time.Minute).Unlock())

@@ -26,7 +26,7 @@ func withEndlessClient(t *testing.T, test func(t *testing.T, b *harness.Bubble))
 	})
 }
 
-func TestInspectWorksAgainAfterOneThatHangs(t *testing.T) {
+func TestInspectRecoversAfterAHungRequest(t *testing.T) {
 	withEndlessClient(t, func(t *testing.T, b *harness.Bubble) {
 		_, err := b.Manager.Inspect(ctx, "key")
 		require.NoError(t, err)
@@ -59,7 +59,7 @@ func TestInspectionsThatHangDoNotPileUp(t *testing.T) {
 	})
 }
 
-func TestLeaderIsProclaimedAgainAfterARecordThatHangs(t *testing.T) {
+func TestLeaderRecordIsRewrittenAfterAHungWrite(t *testing.T) {
 	withEndlessClient(t, func(t *testing.T, b *harness.Bubble) {
 		first := protocol.DigestOf("proclaim.lua")
 		b.Swallows.Store(&first)
@@ -76,7 +76,7 @@ func TestLeaderIsProclaimedAgainAfterARecordThatHangs(t *testing.T) {
 }
 
 // The subscription asks for the database and the server's flags before it watches a key, and changes nothing meanwhile.
-func TestSubscriptionGoesOnAfterAQuestionThatHangs(t *testing.T) {
+func TestSubscriptionContinuesAfterAHungQuery(t *testing.T) {
 	for name, question := range map[string]string{"database": "client\r\n$4\r\ninfo\r\n", "flags": "notify-keyspace-events"} {
 		t.Run(name, func(t *testing.T) {
 			withEndlessClient(t, func(t *testing.T, b *harness.Bubble) {

@@ -112,7 +112,7 @@ func TestCallsWaitOnlyForTheMasterOfTheirKey(t *testing.T) {
 	require.Error(t, l.Extend(ctx, time.Hour))
 }
 
-func TestSubscriptionGetsAsLongToConnectAsTheClientAllows(t *testing.T) {
+func TestSubscriptionHonorsTheClientsDialTimeout(t *testing.T) {
 	b := new(harness.Bubble)
 	b.Options = func(o *redis.Options) {
 		o.DialTimeout = 15 * time.Second
@@ -197,7 +197,7 @@ func (c calledClient) Process(ctx context.Context, cmd redis.Cmder) error {
 }
 
 // Each piece of the program's code that the manager can reach asks for the manager's mutex here.
-func TestNoForeignCodeRunsUnderTheMutex(t *testing.T) {
+func TestNoUserCodeRunsUnderTheMutex(t *testing.T) {
 	harness.Parallel(t)
 	var manager atomic.Pointer[redislock.LockManager]
 	called := func() {
@@ -263,7 +263,7 @@ func TestNoForeignCodeRunsUnderTheMutex(t *testing.T) {
 	require.NoError(t, m.Shutdown(calledContext{lasting, called}))
 }
 
-func TestContextOfAnotherTypeKeepsItsErrorAndCause(t *testing.T) {
+func TestCustomContextKeepsItsErrorAndCause(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder, cause := harness.Acquire(t, b.Manager, "key", time.Hour), fmt.Errorf("the request is too old")
 		parent, cancel := context.WithTimeoutCause(ctx, time.Second, cause)
@@ -299,7 +299,7 @@ func TestCloseRacesWithTheFirstRequestToAMaster(t *testing.T) {
 }
 
 // A lock of several keys takes the name of the key that fails it. The race detector is the check.
-func TestLockOfSeveralKeysMayBePrintedWhileItFails(t *testing.T) {
+func TestMultiKeyLockCanBePrintedWhileItFails(t *testing.T) {
 	harness.Parallel(t)
 	m, err := redislock.NewLockManager(redistest.Start(t).Client(nil))
 	require.NoError(t, err)

@@ -25,7 +25,7 @@ func briefly(t *testing.T) context.Context {
 }
 
 // A waiter's look at the line arrives after its lock was granted, detached, resumed and released.
-func TestLateLookDoesNotReviveAUsedHandle(t *testing.T) {
+func TestLateRecheckDoesNotReviveAUsedHandle(t *testing.T) {
 	for _, taken := range []bool{false, true} {
 		harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
 			worker := b.Another(t).Manager
@@ -115,7 +115,7 @@ func TestLateSetLimitDoesNotUndoALaterOne(t *testing.T) {
 }
 
 // Each of these calls meets a connection that breaks after the call has returned.
-func TestNothingIsSentAgainAfterItsCallHasReturned(t *testing.T) {
+func TestNothingIsResentAfterItsCallReturned(t *testing.T) {
 	for name, call := range map[string]struct {
 		part string // of the request that changes something
 		do   func(context.Context, *redislock.LockManager, *redislock.Lock) error
@@ -147,7 +147,7 @@ func TestNothingIsSentAgainAfterItsCallHasReturned(t *testing.T) {
 }
 
 // A waiter is cancelled, and the key is granted to it before its place is removed.
-func TestCallIsNotRefusedByLeftovers(t *testing.T) {
+func TestCallIsNotRefusedBecauseOfACancelledWaitersGrant(t *testing.T) {
 	value := redislock.WithValue("mine")
 	for name, calls := range map[string]struct {
 		opts []redislock.LockOption
@@ -181,7 +181,7 @@ func TestCallIsNotRefusedByLeftovers(t *testing.T) {
 	}
 }
 
-func TestUpgradeIsNotRefusedByOneThatWasGivenUp(t *testing.T) {
+func TestUpgradeIsNotRefusedBecauseOfACancelledUpgrade(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l, err := b.Manager.TryRLock(ctx, "key", time.Hour)
 		require.NoError(t, err)
@@ -196,7 +196,7 @@ func TestUpgradeIsNotRefusedByOneThatWasGivenUp(t *testing.T) {
 }
 
 // The notice of ReleaseValue overtakes the slow reply to an acquisition that did not have to wait.
-func TestReleaseByValueBeforeASlowReplyIsTold(t *testing.T) {
+func TestReleaseValueBeforeASlowAcquireReplyNotifiesTheHolder(t *testing.T) {
 	harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
 		other := b.Another(t).Manager
 		listening := harness.Acquire(t, b.Manager, "another", time.Hour, redislock.WithValue("first"))

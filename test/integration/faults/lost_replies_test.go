@@ -59,7 +59,7 @@ func TestNoWakeUpIsLostWhileConnectionsAreCut(t *testing.T) {
 	harness.RequireClean(t, direct)
 }
 
-func TestNoWakeUpIsLostWhileRepliesAre(t *testing.T) {
+func TestNoWakeUpIsLostWhileRepliesAreDropped(t *testing.T) {
 	harness.Parallel(t)
 	direct, proxy, client := throughProxy(t, 0)
 	passOn(t, direct, harness.ManagersOf(t, client, 3), 50, time.Second, 60*time.Second, func() {
@@ -73,7 +73,7 @@ func TestNoWakeUpIsLostWhileRepliesAre(t *testing.T) {
 // A release whose answer was lost is done again, and is no error: the first
 // attempt may have been the one that counted. In redis_queued_locks and others
 // the repetition hits the next holder.
-func TestReleaseWhoseAnswerIsLost(t *testing.T) {
+func TestReleaseWithALostReply(t *testing.T) {
 	harness.Parallel(t)
 	direct, proxy, client := throughProxy(t, 0)
 	m, other := harness.NewManager(t, client), harness.NewManager(t, direct)
@@ -98,7 +98,7 @@ func TestReleaseWhoseAnswerIsLost(t *testing.T) {
 
 // A waiter that never heard where it stands, and was skipped while it was cut off,
 // comes back to its place: ahead of all who joined after it.
-func TestPlaceIsKeptAlthoughTheAnswerToJoiningWasLost(t *testing.T) {
+func TestQueuePositionSurvivesALostJoinReply(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	direct := server.Client(nil)
@@ -177,7 +177,7 @@ func TestPlaceIsKeptAlthoughTheAnswerToJoiningWasLost(t *testing.T) {
 }
 
 // ZOOKEEPER-1262: created, but the reply was lost.
-func TestAcquisitionWhoseAnswerIsLost(t *testing.T) {
+func TestAcquireWithALostReply(t *testing.T) {
 	harness.Parallel(t)
 	direct, proxy, client := throughProxy(t, 0)
 	m := harness.NewManager(t, client)
@@ -252,7 +252,7 @@ func TestGrantMessageThatComesTooLate(t *testing.T) {
 
 // A join whose reply was lost, and that was cancelled then, leaves no member in
 // the line.
-func TestCancelledJoinWhoseAnswerIsLost(t *testing.T) {
+func TestCancelledJoinWithALostReply(t *testing.T) {
 	harness.Parallel(t)
 	direct, proxy, client := throughProxy(t, 0)
 	m := harness.NewManager(t, client)

@@ -10,7 +10,7 @@ import (
 )
 
 // While a password is changed, Redis refuses new connections for a moment. Whoever only asks how things stand is not told that.
-func TestQuestionsOutlastAPasswordThatIsChanged(t *testing.T) {
+func TestQueriesSurviveAPasswordChange(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
 		terms, result := harness.Lead(ctx, m, time.Minute)

@@ -18,7 +18,7 @@ import (
 )
 
 // A Redis that takes no writes for a while is asked again: to release as well.
-func TestUnlockIsTriedAgainByARedisThatTakesNoWrites(t *testing.T) {
+func TestUnlockIsRetriedWhileRedisRejectsWrites(t *testing.T) {
 	harness.Parallel(t)
 	for name, set := range map[string]func(refuse bool) []any{
 		"NOREPLICAS": func(refuse bool) []any {
@@ -55,7 +55,7 @@ func TestUnlockIsTriedAgainByARedisThatTakesNoWrites(t *testing.T) {
 
 // What Redis has refused is not asked for again once its caller has gone: there is
 // nothing to clean up after that then.
-func TestRefusedAcquireOfOneWhoHasGone(t *testing.T) {
+func TestRejectedAcquireOfACancelledCaller(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
 		time.Sleep(10 * time.Second) // until the manager has told the directory of itself, and has tried SUBSCRIBE
@@ -80,7 +80,7 @@ func TestRefusedAcquireOfOneWhoHasGone(t *testing.T) {
 
 // Redis loads its data for some seconds, and refuses new calls all the time. An Unlock is not
 // sent again along with each of them: it would have used up its attempts before Redis is back.
-func TestRefusedUnlockIsSentAgainInItsOwnTime(t *testing.T) {
+func TestRejectedUnlockIsRetriedWithItsOwnBackoff(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Hour)
@@ -100,7 +100,7 @@ func TestRefusedUnlockIsSentAgainInItsOwnTime(t *testing.T) {
 
 // A cancelled call has taken the key without knowing, as the answer is lost, and Redis loads
 // its data for long then. As soon as that is over the key is given back.
-func TestWhatACancelledCallHasTakenIsReleasedAfterLoading(t *testing.T) {
+func TestKeyOfACancelledCallIsReleasedAfterRedisLoads(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
@@ -120,7 +120,7 @@ func TestWhatACancelledCallHasTakenIsReleasedAfterLoading(t *testing.T) {
 // Redis stands still, and one call after the other gives up. What they may have taken is
 // released over a few connections each, for as long as its lease may last: the requests
 // neither multiply nor go on for ever.
-func TestReleasesEndWithTheLeaseWhileRedisStandsStill(t *testing.T) {
+func TestReleaseRetriesEndWithTheLeaseWhileRedisHangs(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		const calls = 20
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
@@ -137,7 +137,7 @@ func TestReleasesEndWithTheLeaseWhileRedisStandsStill(t *testing.T) {
 }
 
 // Thousands of callers may have given up, so a release that nobody waits for gets fewer copies than that of Unlock.
-func TestReleaseThatNobodyWaitsForHasFewCopies(t *testing.T) {
+func TestBackgroundReleaseIsHedgedOnlyAFewTimes(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
 		releases := b.SwallowPipelines()

@@ -15,7 +15,7 @@ import (
 )
 
 // The holder does not renew, and hears no keyspace events.
-func TestReleaseValueTellsTheHolderWhateverTheCallerDoesNext(t *testing.T) {
+func TestReleaseValueNotifiesTheHolderWhateverTheCallerDoesNext(t *testing.T) {
 	callers := map[string]func(t *testing.T, b *harness.Bubble, d *harness.Delayer, value string){
 		"it closes": func(t *testing.T, b *harness.Bubble, _ *harness.Delayer, value string) {
 			require.NoError(t, b.Manager.ReleaseValue(ctx, "key", value))
@@ -81,7 +81,7 @@ func TestReleaseValueLeavesReadersAndAGracePeriodAlone(t *testing.T) {
 }
 
 // Each lock is asked for its value at one moment of its life. That value must never release the next holder.
-func TestSeenValueNamesOneHolder(t *testing.T) {
+func TestExposedValueIdentifiesOneHolder(t *testing.T) {
 	linger := redislock.WithLinger(10 * time.Millisecond)
 	for _, moment := range []string{"waiting", "held", "released"} {
 		// play passes the key from a lock that may still wait for before to the one that next returns.
@@ -159,7 +159,7 @@ func TestLastHolderOfALingeringKeyLearnsThatItIsGone(t *testing.T) {
 }
 
 // The manager never subscribes, so only a question can tell it that its lock is gone.
-func TestChosenValueIsRefusedOnlyWhileItsLockHasTheKey(t *testing.T) {
+func TestCustomValueIsRefusedOnlyWhileItsLockHoldsTheKey(t *testing.T) {
 	deaf := []redislock.Option{redislock.WithPolling(time.Second), redislock.WithKeyspaceEvents(redislock.KeyspaceOff)}
 	test := func(t *testing.T, m, other *redislock.LockManager) {
 		owner := redislock.WithValue("worker")

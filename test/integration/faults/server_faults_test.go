@@ -111,7 +111,7 @@ func TestNoWakeUpIsLostWithFlushAll(t *testing.T) {
 
 // Restarted empty, Redis knows of no line. The waiters join again, in their old
 // order. rueidislock's waiter hangs for ever after an outage of 1.5 s.
-func TestLineSurvivesARestartOfAnEmptyRedis(t *testing.T) {
+func TestQueueSurvivesARestartWithDataLoss(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
@@ -154,7 +154,7 @@ func TestLineSurvivesARestartOfAnEmptyRedis(t *testing.T) {
 	harness.RequireClean(t, client)
 }
 
-func TestTokensRiseWhateverBecomesOfRedis(t *testing.T) {
+func TestTokensRiseAcrossRedisDataLoss(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
@@ -326,7 +326,7 @@ func TestFrozenRedis(t *testing.T) {
 
 // redlock-universal sends 28,354 scripts in 2 s for a TTL under 1.25 s, and
 // rueidislock 13,000 a second for each lock held.
-func TestShortLeasesCauseNoStorm(t *testing.T) {
+func TestShortLeasesCauseNoRequestStorm(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", 300*time.Millisecond, redislock.WithAutoRenew(time.Hour))
 		waiter := b.Manager.Lock(ctx, "key", 20*time.Millisecond)
@@ -342,7 +342,7 @@ func TestShortLeasesCauseNoStorm(t *testing.T) {
 
 // The key was set and the token refused: the caller gets the error, and nothing
 // stays behind.
-func TestFenceOfTheWrongType(t *testing.T) {
+func TestTokenCounterOfTheWrongType(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) { // a fence that was raised more than 10 ms ago is mended first
 		for _, lock := range []func(context.Context, string, time.Duration, ...redislock.LockOption) (*redislock.Lock, error){
 			b.Manager.TryLock, b.Manager.Acquire,

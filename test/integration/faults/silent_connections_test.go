@@ -20,7 +20,7 @@ import (
 
 // Time and again all connections go silent, and new ones work at once. Those that are
 // silent keep a place, some for ever, and yet all is sent.
-func TestSilentConnectionsDoNotMakeTheManagerDeaf(t *testing.T) {
+func TestStalledConnectionsDoNotBlockGrantMessages(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		renewed := harness.Acquire(t, b.Manager, "renewed", 3*time.Second, redislock.WithAutoRenew(time.Hour))
@@ -41,7 +41,7 @@ func TestSilentConnectionsDoNotMakeTheManagerDeaf(t *testing.T) {
 
 // A connection swallows a release: it goes over another one, and whoever waits, here or
 // elsewhere, does not wait for the lease to end.
-func TestReleaseOutlivesASilentConnection(t *testing.T) {
+func TestReleaseSurvivesAStalledConnection(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		l := harness.Acquire(t, b.Manager, "free", time.Hour)
@@ -73,7 +73,7 @@ func TestReleaseOutlivesASilentConnection(t *testing.T) {
 
 // The answer to a release is late, and so is the news in it that the next one here has
 // the lock.
-func TestGrantInALateAnswerToARelease(t *testing.T) {
+func TestGrantInALateReleaseReply(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		l := harness.Acquire(t, b.Manager, "key", time.Hour)
@@ -91,7 +91,7 @@ func TestGrantInALateAnswerToARelease(t *testing.T) {
 
 // A copy of a release by a value of the caller's choice might release the next lock that
 // goes by it.
-func TestReleaseByACallersValueIsSentOnce(t *testing.T) {
+func TestReleaseWithACustomValueIsSentOnce(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		l := harness.Acquire(t, b.Manager, "key", time.Hour, redislock.WithValue("mine"))
@@ -164,7 +164,7 @@ func TestTryLockThatGaveUpLeavesNothing(t *testing.T) {
 
 // Nothing is kept for ever by a connection that is silent, if the client is one whose
 // time-outs can be changed.
-func TestNothingHangsForEver(t *testing.T) {
+func TestNoCallHangsOnStalledConnections(t *testing.T) {
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		if b.Wrapped && b.Client.Options().ReadTimeout == 0 {
 			return
@@ -187,7 +187,7 @@ func TestNothingHangsForEver(t *testing.T) {
 
 // An application has used several connections at a time, and all have gone silent since.
 // A renewal is tried over one after the other.
-func TestRenewalOutlivesManySilentConnections(t *testing.T) {
+func TestRenewalSurvivesManyStalledConnections(t *testing.T) {
 	for connections, ttl := range map[int]time.Duration{
 		4:  3 * time.Second,
 		12: 10 * time.Second, // as many as the manager itself uses over a long way
@@ -219,7 +219,7 @@ func TestRenewalOutlivesManySilentConnections(t *testing.T) {
 
 // The connection of the subscription breaks, and for a moment there is no other: the
 // manager knows at once that it hears nothing, and is back soon.
-func TestSubscriptionIsBackSoonAfterAHole(t *testing.T) {
+func TestSubscriptionRecoversSoonAfterANetworkBlackhole(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		holder := harness.Acquire(t, other.Manager, "key", time.Hour)
@@ -245,7 +245,7 @@ func TestSubscriptionIsBackSoonAfterAHole(t *testing.T) {
 
 // A waiter that lives was skipped: nobody was heard to listen for it. Its subscription
 // is looked at, and made anew if it is silent.
-func TestSkippedWaiterLooksAtItsSubscription(t *testing.T) {
+func TestSkippedWaiterChecksItsSubscription(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Manager, "key", 5*time.Second)
 		waiter := b.Manager.Lock(ctx, "key", time.Hour)
@@ -267,7 +267,7 @@ func TestSkippedWaiterLooksAtItsSubscription(t *testing.T) {
 }
 
 // Who has waited in vain for a Redis that says nothing is not told that the key is taken.
-func TestWaitTimeoutTellsOfASilentRedis(t *testing.T) {
+func TestWaitTimeoutErrorReportsAnUnresponsiveRedis(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, harness.Acquire(t, b.Manager, "key", time.Minute).Unlock())
 		b.Frozen.Store(true)

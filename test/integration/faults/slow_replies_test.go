@@ -54,7 +54,7 @@ func TestValidityCountsFromTheRequest(t *testing.T) {
 
 // Two extensions share a pipeline whose connection fails between their answers. The
 // first one's counts: it is told at once, although Redis is out of reach since.
-func TestAnswerCountsThatCameBeforeTheConnectionFailed(t *testing.T) {
+func TestReplyReceivedBeforeAConnectionFailureIsUsed(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
 		held := []*redislock.Lock{harness.Acquire(t, m, "first", time.Minute), harness.Acquire(t, m, "second", time.Minute)}
@@ -117,7 +117,7 @@ func TestAnswerCountsThatCameBeforeTheConnectionFailed(t *testing.T) {
 
 // Cancelled while a request is under way whose answer is lost then: what it did
 // in Redis is undone.
-func TestCancelledBeforeItsAnswerIsLost(t *testing.T) {
+func TestCallCancelledBeforeItsReplyIsLost(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
@@ -171,7 +171,7 @@ func TestCallsDoNotOvertakeASlowOne(t *testing.T) {
 }
 
 // Close waits for what is under way, and for what that calls for.
-func TestCloseWaitsForASlowAnswer(t *testing.T) {
+func TestCloseWaitsForASlowReply(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())

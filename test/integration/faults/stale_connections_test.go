@@ -63,7 +63,7 @@ var callsOfOneRedis = map[string]callOn{
 	},
 }
 
-func TestCallsGetPastOldConnections(t *testing.T) {
+func TestCallsSucceedDespiteStaleConnections(t *testing.T) {
 	for age, makeOld := range oldAges {
 		for _, calls := range []map[string]callOn{callsOfAllManagers, callsOfOneRedis} {
 			for name, call := range calls {
@@ -81,7 +81,7 @@ func TestCallsGetPastOldConnections(t *testing.T) {
 	}
 }
 
-func TestCallsToAQuorumGetPastOldConnections(t *testing.T) {
+func TestQuorumCallsSucceedDespiteStaleConnections(t *testing.T) {
 	harness.SkipIfShort(t)
 	for age, makeOld := range oldAges {
 		for name, call := range callsOfAllManagers {
@@ -115,7 +115,7 @@ func TestLocalHandoverRepeatsARefusedRequestSoon(t *testing.T) {
 	})
 }
 
-func TestLocalHandoverGetsPastOldConnections(t *testing.T) {
+func TestLocalHandoverSucceedsDespiteStaleConnections(t *testing.T) {
 	for age, most := range map[string]time.Duration{"closed": 300 * time.Millisecond, "former master": 50 * time.Millisecond} {
 		t.Run(age, func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -134,7 +134,7 @@ func TestLocalHandoverGetsPastOldConnections(t *testing.T) {
 	}
 }
 
-func TestCloseGetsPastOldConnections(t *testing.T) {
+func TestCloseSucceedsDespiteStaleConnections(t *testing.T) {
 	for age, makeOld := range oldAges {
 		t.Run(age, func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -151,7 +151,7 @@ func TestCloseGetsPastOldConnections(t *testing.T) {
 }
 
 // If new connections are refused as well, the address leads to a replica, and the pauses have to grow.
-func TestReplicaIsNotAskedWithoutPause(t *testing.T) {
+func TestRetriesAgainstAReplicaBackOff(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, harness.Acquire(t, b.Manager, "key", time.Hour).Unlock())
 		b.FillPools(t)
@@ -164,7 +164,7 @@ func TestReplicaIsNotAskedWithoutPause(t *testing.T) {
 }
 
 // go-redis checks an idle connection before it uses it, but not if the connection is by TLS.
-func TestLockAfterARestartOfRedisByTLS(t *testing.T) {
+func TestLockOverTLSAfterARedisRestart(t *testing.T) {
 	harness.Parallel(t)
 	server, addr, config := harness.StartTLSServer(t)
 	client := redis.NewClient(&redis.Options{Addr: addr, TLSConfig: config})

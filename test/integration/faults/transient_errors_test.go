@@ -64,7 +64,7 @@ func newRefusal(b *harness.Bubble) *refusal {
 
 // Redis 6.2 wraps what a command in a script is refused with. That changes nothing for
 // a waiter, for a release and for an extension.
-func TestRefusedByRedis62(t *testing.T) {
+func TestWrappedScriptErrorsOfRedis62AreRetried(t *testing.T) {
 	const raised = "ERR Error running script (call to f_c664a3bf70bd1d45c4284ffebb65a6f2299bfc9f): " +
 		"@user_script:58: @user_script: 58: -%s  "
 	const returned = "@user_script: 31: -%s  "
@@ -139,7 +139,7 @@ func TestEndpointThatIsReadOnly(t *testing.T) {
 }
 
 // One who stands in the line was there before it became one.
-func TestWaiterOutlivesALongFailover(t *testing.T) {
+func TestWaiterSurvivesALongFailover(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Manager, "key", 10*time.Second)
 		waiter := b.Manager.Lock(ctx, "key", time.Minute)
@@ -157,7 +157,7 @@ func TestWaiterOutlivesALongFailover(t *testing.T) {
 
 // The client is closed before the manager. That cannot pass: all end at once, with an
 // error that says so.
-func TestClientThatIsClosedEndsAll(t *testing.T) {
+func TestClosedClientFailsAllCalls(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		var log harness.LogBuffer
 		m, err := redislock.NewLockManager(b.Client, redislock.WithLogger(log.Logger()))
@@ -196,7 +196,7 @@ func TestClientThatIsClosedEndsAll(t *testing.T) {
 }
 
 // Those who wait notice it although nothing is to be sent for an hour.
-func TestClosedClientIsNoticedByWhoWaits(t *testing.T) {
+func TestWaitersDetectAClosedClient(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, err := redislock.NewLockManager(b.Client)
 		require.NoError(t, err)
@@ -216,7 +216,7 @@ func TestClosedClientIsNoticedByWhoWaits(t *testing.T) {
 
 // In a cluster the client closes the connections to a server that has left it, too.
 // Only the cluster's client itself knows.
-func TestClusterClientThatIsClosedEndsAll(t *testing.T) {
+func TestClosedClusterClientFailsAllCalls(t *testing.T) {
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
@@ -268,7 +268,7 @@ func TestQuorumOfClientsThatAreClosed(t *testing.T) {
 // Whatever hinders the client from setting up a connection, it is no answer to the
 // request: not to a release, which goes on, nor to one who stands in the line; and
 // calls that fail leave nothing.
-func TestConnectionsThatCannotBeSetUp(t *testing.T) {
+func TestConnectionSetupFailures(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	for name, refused := range map[string]error{
@@ -399,7 +399,7 @@ func TestSubscriptionRefusedByABusyRedis(t *testing.T) {
 }
 
 // Where WAIT is forbidden nobody ever knows of the replicas.
-func TestReplicasThatCannotBeAskedAreAnError(t *testing.T) {
+func TestFailedWAITIsAnError(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, err := redislock.NewLockManager(b.Client, redislock.WithReplicas(1, time.Second))
 		require.NoError(t, err)

@@ -72,7 +72,7 @@ func TestFirstCallsToAQuorumFailSoonWhereConnectionsAreRefused(t *testing.T) {
 }
 
 // And of one that was heard from, and may come back, a little later.
-func TestCallsFailInTimeWhereRedisHasGone(t *testing.T) {
+func TestCallsFailInTimeWhenRedisIsDown(t *testing.T) {
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "held", time.Hour)
 		b.Refused.Store(true)

@@ -22,7 +22,7 @@ import (
 // What has piled up while Redis stood still goes out in batches of bounded size, and
 // whoever asks for a key after its release was asked for gets it, although many
 // batches are needed and two are under way at a time.
-func TestNobodyOvertakesTheReleaseThatHeCountsOn(t *testing.T) {
+func TestAcquireNeverOvertakesAnEarlierReleaseInABacklog(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		const many = 2500
@@ -95,7 +95,7 @@ func TestNobodyOvertakesTheReleaseThatHeCountsOn(t *testing.T) {
 }
 
 // More requests come than may be under way at a time. The answers to those have the rest sent.
-func TestWhatCameMeanwhileIsSentWithoutMoreAsking(t *testing.T) {
+func TestBacklogIsSentAsRepliesArrive(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, harness.Acquire(t, b.Manager, "key", time.Minute).Unlock())
 		b.Delay.Store(int64(10 * time.Millisecond))
@@ -114,7 +114,7 @@ func TestWhatCameMeanwhileIsSentWithoutMoreAsking(t *testing.T) {
 }
 
 // Very many waiters are turned away by Close, and leave nothing behind.
-func TestCloseTurnsVeryManyAway(t *testing.T) {
+func TestCloseRejectsALargeBacklog(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Client.Set(ctx, "key", "foreign", time.Hour).Err())
@@ -136,7 +136,7 @@ func TestCloseTurnsVeryManyAway(t *testing.T) {
 
 // However many calls wait for the manager's mutex, locks are renewed, extended and granted, and losses are signalled.
 // Here those calls never get their turn.
-func TestRushOfCallsHoldsUpNoHolder(t *testing.T) {
+func TestBurstOfCallsDoesNotDelayHolders(t *testing.T) {
 	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m, other := harness.NewManager(t, client), harness.NewManager(t, client)

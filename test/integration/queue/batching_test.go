@@ -58,7 +58,7 @@ func together(t *testing.T, b *harness.Bubble, f func()) []redis.Cmder {
 }
 
 // One call releases the locks that nobody waits for, and leaves alone what it must.
-func TestReleasesInCompany(t *testing.T) {
+func TestReleasesAreBatched(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		var locks []*redislock.Lock
@@ -105,7 +105,7 @@ func TestReleasesInCompany(t *testing.T) {
 
 // Where the call is not answered, or Redis has forgotten the script, each of its locks
 // is released by another.
-func TestReleasesInCompanyAreTriedAgain(t *testing.T) {
+func TestBatchedReleasesAreRetried(t *testing.T) {
 	for name, spoil := range map[string]func(b *harness.Bubble, w *harness.Wire){
 		"answer lost": func(_ *harness.Bubble, w *harness.Wire) { w.Next.Store(&harness.Fate{Lost: true}) },
 		"NOSCRIPT":    func(b *harness.Bubble, _ *harness.Wire) { must(b.Client.ScriptFlush(ctx).Result()) },
@@ -138,7 +138,7 @@ func TestReleasesInCompanyAreTriedAgain(t *testing.T) {
 }
 
 // Claims draw their tokens together, each after it has the key, and each another.
-func TestClaimsInCompanyDrawTokensOfTheirOwn(t *testing.T) {
+func TestBatchedAcquiresGetDistinctTokens(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		const n = 70
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())

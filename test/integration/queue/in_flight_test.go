@@ -16,7 +16,7 @@ import (
 
 // Over a long way, who locks and unlocks waits for the two round trips that this takes, and not
 // for those of others.
-func TestNobodyWaitsForTheRoundTripsOfOthers(t *testing.T) {
+func TestCallersDoNotWaitForEachOthersRoundTrips(t *testing.T) {
 	harness.SkipIfShort(t)
 	asOnTwoCores := func(o *redis.Options) {
 		o.PoolSize = 20

@@ -86,7 +86,7 @@ func (u *turn) serveFrom(t *testing.T, first int) {
 }
 
 // The last caller of a local handover can then join as soon as its Unlock returns, a round trip before the next process does.
-func TestJoinsTravelWithTheReleaseOfAQuickLocalHandover(t *testing.T) {
+func TestJoinsAreBatchedWithTheReleaseOfAQuickLocalHandover(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		u := beginTurn(t, b, b.Another(t).Manager)
 		var early, last time.Time
@@ -99,7 +99,7 @@ func TestJoinsTravelWithTheReleaseOfAQuickLocalHandover(t *testing.T) {
 	})
 }
 
-func TestNewcomerWaitsForALocalHandoverForOneRoundTripAtMost(t *testing.T) {
+func TestLocalHandoverDelaysAJoinByAtMostOneRTT(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		u := beginTurn(t, b, b.Another(t).Manager)
 		harness.Serve(t, u.callers[0])
@@ -112,7 +112,7 @@ func TestNewcomerWaitsForALocalHandoverForOneRoundTripAtMost(t *testing.T) {
 	})
 }
 
-func TestNewcomerThatIsHeldBackAlreadyWaitsForNoLocalHandover(t *testing.T) {
+func TestAlreadyDelayedJoinDoesNotWaitForALocalHandover(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		u := beginTurn(t, b, b.Another(t).Manager)
 		time.Sleep(joinDelayWay / 4)
@@ -125,7 +125,7 @@ func TestNewcomerThatIsHeldBackAlreadyWaitsForNoLocalHandover(t *testing.T) {
 	})
 }
 
-func TestNewcomerWaitsForNoOtherLocalHandover(t *testing.T) {
+func TestJoinIsNotDelayedByASlowOrOngoingLocalHandover(t *testing.T) {
 	for name, c := range map[string]struct {
 		own  bool
 		hold time.Duration

@@ -85,7 +85,7 @@ func TestRefusedJoinIsNotOvertaken(t *testing.T) {
 }
 
 // If each took a pause of its own, most would be refused again and again for coming too early.
-func TestJoinsThatWereRefusedTogetherComeBackInOrder(t *testing.T) {
+func TestRejectedJoinsAreRetriedInOrder(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		j := harness.WatchJoins(b)
 		j.ToRefuse.Store(3 * 20)
@@ -96,7 +96,7 @@ func TestJoinsThatWereRefusedTogetherComeBackInOrder(t *testing.T) {
 }
 
 // A Redis that is full ends a script at its first write. So only the first join learns of it: the others come too early.
-func TestJoinsBehindOneThatFailsFailWithIt(t *testing.T) {
+func TestJoinsBehindAFailedJoinAlsoFail(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 			first := slices.IndexFunc(cmds, harness.IsJoin)
@@ -121,7 +121,7 @@ func TestJoinsBehindOneThatFailsFailWithIt(t *testing.T) {
 }
 
 // A caller that gets the key at once never stands in the queue. Those behind it do not wait for that.
-func TestJoinBehindOneWhoGotTheKeyIsNotRefused(t *testing.T) {
+func TestJoinBehindANewHolderIsNotRejected(t *testing.T) {
 	for name, call := range map[string]caller{"writers": writersInGroups(1), "writers together": harness.AsWriter, "readers": readersApart()} {
 		t.Run(name, func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -135,7 +135,7 @@ func TestJoinBehindOneWhoGotTheKeyIsNotRefused(t *testing.T) {
 
 // A waiter is unlocked while its join is about to be sent again. It is then listed with other calls that wait for an
 // answer, here a re-entry of another key, and these are not its neighbours in the line.
-func TestJoinOfOneWhoHasLeftNamesNobody(t *testing.T) {
+func TestResentJoinOfACancelledWaiterNamesNoPredecessor(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Server.Set("key", "foreign"))
 		outer := harness.Acquire(t, b.Manager, "other", time.Minute)
@@ -200,7 +200,7 @@ func TestJoinsThatFillTwoBatchesArriveInOrder(t *testing.T) {
 }
 
 // Callers that differ from their neighbours have calls of their own, and everybody keeps their turn.
-func TestCallersThatAreAlikeJoinByOneCall(t *testing.T) {
+func TestCallersWithEqualOptionsJoinInOneScriptCall(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		var calls []int // how many joined by each
 		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
@@ -227,7 +227,7 @@ func TestCallersThatAreAlikeJoinByOneCall(t *testing.T) {
 }
 
 // After a lost reply each caller asks by itself, and finds the place that the one call has given it.
-func TestCallersThatJoinedByOneCallKeepTheirPlacesIfItsReplyIsLost(t *testing.T) {
+func TestBatchJoinKeepsPositionsAfterALostReply(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		var calls atomic.Int64
 		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {

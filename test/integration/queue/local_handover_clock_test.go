@@ -16,7 +16,7 @@ import (
 
 // A local handover's requests carry a deadline on the server's clock. If the manager's idea of that clock is behind, they are
 // refused as late, but only once.
-func TestLocalHandoverLearnsTheTimeFromARefusal(t *testing.T) {
+func TestLocalHandoverSyncsItsClockFromARejection(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder, waiting := b.Queue(t, 6)
 		b.Delay.Store(int64(time.Millisecond))
@@ -34,7 +34,7 @@ func TestLocalHandoverLearnsTheTimeFromARefusal(t *testing.T) {
 
 // After a failover the clock may be behind. Who has joined by it while others were about to get the lock in memory stands
 // behind them, if they are put back.
-func TestLocalHandoverPutsBackBeforeWhoJoinedByAClockThatWasSetBack(t *testing.T) {
+func TestLocalHandoverRequeuesInOrderAfterTheClockGoesBack(t *testing.T) {
 	for name, c := range map[string]struct {
 		line map[string]time.Duration // places of those who stand there, from now
 		want []string
@@ -68,7 +68,7 @@ func TestLocalHandoverPutsBackBeforeWhoJoinedByAClockThatWasSetBack(t *testing.T
 }
 
 // A server that takes over may lack the last tokens that were drawn.
-func TestTokensOfALocalHandoverRiseOverAFailover(t *testing.T) {
+func TestLocalHandoverTokensRiseAcrossAFailover(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder, waiting := b.Queue(t, 4) // soon: tokens that are 10 ms behind the clock are set to it
 		b.Delay.Store(int64(100 * time.Microsecond))

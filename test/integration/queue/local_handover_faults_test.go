@@ -43,7 +43,7 @@ func TestLocalHandoverNoticesThatTheKeyIsGone(t *testing.T) {
 }
 
 // Who has had the lock for long does not know whether the key is still theirs: Redis is asked first.
-func TestNobodyGetsALockThatAnotherProcessHas(t *testing.T) {
+func TestLocalHandoverNeverGrantsAKeyHeldElsewhere(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
 		time.Sleep(30 * time.Millisecond)
@@ -60,7 +60,7 @@ func TestNobodyGetsALockThatAnotherProcessHas(t *testing.T) {
 }
 
 // A lease that runs out is its holder's until it is over, and then the next one's.
-func TestLocalHandoverOutlivesALeaseThatRunsOut(t *testing.T) {
+func TestLocalHandoverContinuesAfterALeaseExpires(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
 		for i, l := range waiting {
@@ -79,7 +79,7 @@ func TestLocalHandoverOutlivesALeaseThatRunsOut(t *testing.T) {
 
 // The key's lease may have been extended once more than the holder's. The holder is told of the end of its lease a
 // little early.
-func TestLocalHandoverGivesNothingBackBeforeALeaseIsOver(t *testing.T) {
+func TestLocalHandoverDoesNotReleaseBeforeTheLeaseExpires(t *testing.T) {
 	for range 3 { // now and then a request finds a connection that Redis had not answered, and waits
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			waiting := b.LocalHandover(t, redislock.WithAutoRenew(redislock.UntilUnlock))
@@ -102,7 +102,7 @@ func TestLocalHandoverGivesNothingBackBeforeALeaseIsOver(t *testing.T) {
 }
 
 // Redis has taken them out of the line, and the answer is lost.
-func TestNobodyIsForgottenWithTheAnswer(t *testing.T) {
+func TestLocalHandoverLosesNoWaiterAfterALostReply(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		for _, lost := range []bool{false, true} { // at first Redis does not know the script
 			holder, waiting := b.Queue(t, 6)
@@ -154,7 +154,7 @@ func TestLocalHandoversThroughFaults(t *testing.T) {
 }
 
 // A request may arrive when nobody waits for the answer any more.
-func TestLateRequestLeavesTheLineAlone(t *testing.T) {
+func TestLateRequestDoesNotChangeTheQueue(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder, waiting := b.Queue(t, 3)
 		queue := protocol.KeysOf("key").Queue
@@ -187,7 +187,7 @@ func TestLateRequestLeavesTheLineAlone(t *testing.T) {
 
 // The queue is lost, and the first waiter learns of it as it gets the key. The others take their places again, although
 // a local handover is just then asking Redis about them.
-func TestLostQueueIsRestoredWhileALocalHandoverAsks(t *testing.T) {
+func TestLostQueueIsRestoredDuringALocalHandoverRequest(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t).Manager
 		expires := harness.Acquire(t, other, "key", time.Second)
@@ -214,7 +214,7 @@ func TestLostQueueIsRestoredWhileALocalHandoverAsks(t *testing.T) {
 }
 
 // With an answer that is lost goes neither the key nor the turn of anybody, however short the TTL is.
-func TestLostAnswerDoesNotCostTheTTL(t *testing.T) {
+func TestLostReplyDoesNotBlockTheKeyForATTL(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		const ttl = 200 * time.Millisecond
 		holder := harness.Acquire(t, b.Manager, "key", ttl)
@@ -237,7 +237,7 @@ func TestLostAnswerDoesNotCostTheTTL(t *testing.T) {
 
 // Redis hears what it is asked and prolongs the lease each time, but no answer comes until that has ended here. Nobody has
 // the key then, and nobody waits for its new end.
-func TestNobodyWaitsForALeaseThatNobodyHas(t *testing.T) {
+func TestWaitersDoNotWaitForAnOrphanedLease(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
 		time.Sleep(20 * time.Millisecond) // so that Redis is asked before the lock is passed on
@@ -256,7 +256,7 @@ func TestNobodyWaitsForALeaseThatNobodyHas(t *testing.T) {
 
 // A grant message for a local waiter is older than the waiter's place in the local handover. If that grant were given back and
 // the release were delayed, it would remove the key after the waiter has got it.
-func TestOldGrantIsNotGivenBackForWhoFollows(t *testing.T) {
+func TestStaleGrantDoesNotReleaseALocalHandoversKey(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder, waiting := b.Queue(t, 6)
 		grant, before := grantsTo(t, b, "key", 1), time.Now()
@@ -281,7 +281,7 @@ func TestOldGrantIsNotGivenBackForWhoFollows(t *testing.T) {
 }
 
 // The next one gets the key at once, and with a grace as soon as the holder has unlocked.
-func TestBrokenLocalHandoverGoesOnAtOnce(t *testing.T) {
+func TestLocalWaitersProceedImmediatelyAfterABreak(t *testing.T) {
 	for _, grace := range []time.Duration{0, 10 * time.Second} {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			require.NoError(t, harness.Acquire(t, b.Manager, "other", time.Minute).Unlock())
@@ -311,7 +311,7 @@ func TestBrokenLocalHandoverGoesOnAtOnce(t *testing.T) {
 
 // All have unlocked while Redis is asked whether the key is theirs. It has done what it was asked, late, and nobody
 // hears of that before the lease is over here.
-func TestLocalHandoverGivesBackWhatWasProlongedUnheard(t *testing.T) {
+func TestLocalHandoverReleasesAKeyExtendedByALateRequest(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
 		last := waiting[len(waiting)-1]
@@ -341,7 +341,7 @@ func TestLocalHandoverGivesBackWhatWasProlongedUnheard(t *testing.T) {
 }
 
 // Whoever takes the lock away has it taken from the one who has it, and the others go on.
-func TestLocalHandoverThatIsBroken(t *testing.T) {
+func TestBreakDuringALocalHandover(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
 		require.NoError(t, waiting[0].Unlock())
@@ -359,7 +359,7 @@ func TestLocalHandoverThatIsBroken(t *testing.T) {
 }
 
 // The way there may grow longer while all who want the lock are in a local handover.
-func TestLocalHandoverWhereTheWayGrowsLonger(t *testing.T) {
+func TestLocalHandoverWithRisingLatency(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
 		b.Delay.Store(int64(20 * time.Millisecond))
@@ -382,7 +382,7 @@ func TestLocalHandoverWhereTheWayGrowsLonger(t *testing.T) {
 // Redis is unreachable until the lease is over, so the waiters of a local handover rejoin the line, each by itself. A waiter
 // behind them has lost its place meanwhile, because it could not be notified. The first waiter still has its place,
 // which reveals nothing about that loss.
-func TestWhoStandsBehindALocalHandoverIsNotForgotten(t *testing.T) {
+func TestWaiterBehindALocalHandoverIsServed(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
 		last := b.Manager.Lock(ctx, "key", time.Minute)

@@ -17,7 +17,7 @@ import (
 // These tests are about the line, and what is seen of it, while a lock is passed on within a process.
 
 // Where one of them keeps the lock for a while, the others stand in the line again, where everybody sees them.
-func TestNobodyWaitsForLongOutsideTheLine(t *testing.T) {
+func TestLongHoldReturnsLocalWaitersToTheQueue(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
 		queue := protocol.KeysOf("key").Queue
@@ -36,7 +36,7 @@ func TestNobodyWaitsForLongOutsideTheLine(t *testing.T) {
 }
 
 // The rest of them stand in the line again, in their old places, before anybody else gets the key.
-func TestNobodyPassesWhoStandsInTheLineAgain(t *testing.T) {
+func TestRequeuedLocalWaitersAreNotOvertaken(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
 		last := b.Another(t).Manager.Lock(ctx, "key", time.Minute)
@@ -55,7 +55,7 @@ func TestNobodyPassesWhoStandsInTheLineAgain(t *testing.T) {
 }
 
 // A holder that called Contended while it was waiting is told that others wait.
-func TestLocalHandoverTellsThatOthersWait(t *testing.T) {
+func TestLocalHandoverSignalsContended(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
 		contended := waiting[1].Contended()
@@ -68,7 +68,7 @@ func TestLocalHandoverTellsThatOthersWait(t *testing.T) {
 	})
 }
 
-func TestMaxQueueCountsAllWhoWait(t *testing.T) {
+func TestMaxQueueCountsLocalWaiters(t *testing.T) {
 	b := &harness.Bubble{Own: []redislock.Option{redislock.WithMaxQueue(6)}}
 	harness.InBubbleOf(t, b, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
@@ -81,7 +81,7 @@ func TestMaxQueueCountsAllWhoWait(t *testing.T) {
 }
 
 // A caller that has passed the lock on no longer holds it, so nobody depends on the keys that it waits for.
-func TestNoDeadlockWithWhoHadTheLockBefore(t *testing.T) {
+func TestFormerHolderCausesNoFalseDeadlock(t *testing.T) {
 	b := &harness.Bubble{Own: []redislock.Option{redislock.WithDeadlockTimeout(10 * time.Millisecond)}}
 	harness.InBubbleOf(t, b, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
@@ -110,7 +110,7 @@ func TestNoDeadlockWithWhoHadTheLockBefore(t *testing.T) {
 }
 
 // A waiter that gives up is told which place it had, wherever it waited.
-func TestLocalHandoverKnowsThePlaces(t *testing.T) {
+func TestLocalHandoverReportsQueuePositions(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder, waiting := b.Queue(t, 3)
 		impatient := b.Manager.Lock(ctx, "key", time.Minute, redislock.WithWaitTimeout(20*time.Millisecond))
@@ -132,7 +132,7 @@ func TestLocalHandoverKnowsThePlaces(t *testing.T) {
 }
 
 // So many are taken out of the line as have the lock soon: the others are seen by everybody.
-func TestLineIsSeenByOthers(t *testing.T) {
+func TestLocalWaitersAreVisibleToOtherManagers(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder, waiting := b.Queue(t, 40)
 		require.NoError(t, holder.Unlock())
@@ -154,7 +154,7 @@ func TestLineIsSeenByOthers(t *testing.T) {
 }
 
 // A waiter that looks at the line just as it is taken out of it is not passed over.
-func TestLocalHandoverKeepsTheOrderWhileSomebodyLooks(t *testing.T) {
+func TestLocalHandoverKeepsTheOrderDuringARecheck(t *testing.T) {
 	for at := time.Second - 12*time.Millisecond; at < time.Second+4*time.Millisecond; at += time.Millisecond {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			b.Delay.Store(int64(2 * time.Millisecond))

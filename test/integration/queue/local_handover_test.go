@@ -16,7 +16,7 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-func TestCallersPassTheLockOn(t *testing.T) {
+func TestLocalCallersHandOverInMemory(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder, waiting := b.Queue(t, 10)
 		require.NoError(t, holder.Unlock())
@@ -69,7 +69,7 @@ func TestLocalHandoverKeepsTheOrder(t *testing.T) {
 }
 
 // Whoever comes back to a place between two of them, as one who was cut off does, gets the key between them.
-func TestLocalHandoverHeedsWhoComesBack(t *testing.T) {
+func TestLocalHandoverRespectsARejoiningWaitersPosition(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder, waiting := b.Queue(t, 6)
 		queue := protocol.KeysOf("key").Queue
@@ -89,7 +89,7 @@ func TestLocalHandoverHeedsWhoComesBack(t *testing.T) {
 }
 
 // Where the way is long, the lock is passed on all the same; where it is longer than that, by way of Redis.
-func TestLocalHandoverOverALongWay(t *testing.T) {
+func TestLocalHandoverOnAHighLatencyLink(t *testing.T) {
 	for _, way := range []time.Duration{20 * time.Millisecond, 2 * time.Second} {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			b.Delay.Store(int64(way))
@@ -117,7 +117,7 @@ func TestLocalHandoverOverALongWay(t *testing.T) {
 
 // The first of a local handover returns from Unlock when Redis has said who follows, so that it cannot join the line a round trip
 // ahead of them. It does not wait for long, nor beyond its context.
-func TestFirstOfALocalHandoverLeavesWithTheOthers(t *testing.T) {
+func TestFirstUnlockOfALocalHandoverWaitsBrieflyForRedis(t *testing.T) {
 	const way = time.Millisecond
 	ended, cancel := context.WithCancel(ctx)
 	cancel()
@@ -154,7 +154,7 @@ func TestFirstOfALocalHandoverLeavesWithTheOthers(t *testing.T) {
 	}
 }
 
-func TestLocalHandoverIsRenewedForEachOfThem(t *testing.T) {
+func TestLocalHandoverRenewsForEachHolder(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t, redislock.WithAutoRenew(2*time.Minute))
 		for _, l := range waiting {
@@ -191,7 +191,7 @@ func TestLocalHandoverEndsWithTheManager(t *testing.T) {
 }
 
 // Who lets go of it for another process takes it along.
-func TestLocalHandoverGoesOnWithoutALockThatWasDetached(t *testing.T) {
+func TestLocalHandoverContinuesAfterADetach(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
 		require.NoError(t, waiting[0].Unlock())
@@ -278,7 +278,7 @@ func TestLocalHandoverEndsWithALongerLease(t *testing.T) {
 }
 
 // A small extension of the lease does not count as a more recent check with Redis than it was.
-func TestLockIsNotPassedOnByAnExtension(t *testing.T) {
+func TestExtendDoesNotTriggerAHandover(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
 		require.NoError(t, waiting[0].Extend(ctx, time.Minute+30*time.Millisecond))

@@ -39,7 +39,7 @@ func scriptsAt(t *testing.T, client *redis.Client) (n int) {
 	return n
 }
 
-func TestLongLineOfDeadWaitersIsWalkedInSteps(t *testing.T) {
+func TestLongQueueOfDeadWaitersIsSkippedInBatches(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	const dead = 40 * longestWalk
@@ -74,7 +74,7 @@ func TestLongLineOfDeadWaitersIsWalkedInSteps(t *testing.T) {
 	}
 }
 
-func TestLongLineOfDeadWaitersCostsItsTimeOnce(t *testing.T) {
+func TestLongQueueOfDeadWaitersIsScannedOnce(t *testing.T) {
 	harness.Parallel(t)
 	for name, use := range map[string]func(*redislock.LockManager) (*redislock.Lock, error){
 		"a release": func(m *redislock.LockManager) (*redislock.Lock, error) {
@@ -95,7 +95,7 @@ func TestLongLineOfDeadWaitersCostsItsTimeOnce(t *testing.T) {
 	}
 }
 
-func TestLongLineOfReadersIsAdmittedInSteps(t *testing.T) {
+func TestLongQueueOfReadersIsAdmittedInBatches(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	for name, end := range map[string]func(*redislock.Lock) error{

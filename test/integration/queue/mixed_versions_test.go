@@ -59,7 +59,7 @@ func grantAsFormat0(t *testing.T, b *harness.Bubble, key string, tell bool) {
 	}
 }
 
-func TestGrantOfFormat0IsTaken(t *testing.T) {
+func TestGrantInFormat0IsAccepted(t *testing.T) {
 	for name, wait := range map[string]func(*redislock.LockManager) *redislock.Lock{
 		"writer": func(m *redislock.LockManager) *redislock.Lock { return m.Lock(ctx, "key", time.Hour) },
 		"reader": func(m *redislock.LockManager) *redislock.Lock { return m.RLock(ctx, "key", time.Hour) },
@@ -89,7 +89,7 @@ func TestGrantOfFormat0IsTaken(t *testing.T) {
 	}
 }
 
-func TestUnheardGrantOfFormat0IsGivenBack(t *testing.T) {
+func TestMissedGrantInFormat0IsReleased(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Client.Set(ctx, "key", "old", time.Hour).Err())
 		l := b.Manager.Lock(ctx, "key", time.Hour)
@@ -102,7 +102,7 @@ func TestUnheardGrantOfFormat0IsGivenBack(t *testing.T) {
 
 // During a roll-out, a waiter of a newer version stands between two readers. Its kind is unknown here, however much it
 // looks like a reader's, so it gets the key in its turn and alone. An entry that is no member at all stays in the queue.
-func TestWaiterOfAnUnknownVersionHoldsAlone(t *testing.T) {
+func TestWaiterOfAnUnknownVersionIsTreatedAsExclusive(t *testing.T) {
 	for _, kind := range []string{"2s1", "1s1+more", "2p1/5", "9z"} {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			queue := protocol.KeysOf("key").Queue

@@ -73,7 +73,7 @@ func TestPollingTriesAfterAnEvent(t *testing.T) {
 	harness.Serve(t, l)
 }
 
-func TestPollingWaiterOutlastsAnOutage(t *testing.T) {
+func TestPollingWaiterSurvivesAnOutage(t *testing.T) {
 	harness.InBubbleOf(t, polling(time.Second), func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Client.Set(ctx, "key", "another program", time.Minute).Err())
 		first, second := b.Manager.Lock(ctx, "key", time.Minute), b.Manager.Lock(ctx, "key", time.Minute)
@@ -109,7 +109,7 @@ func TestPollingAndQueueingManagersShareAKey(t *testing.T) {
 }
 
 // Callers of this library want the key without a pause. A program that tries every 100 ms still gets it.
-func TestPollingLeavesTheKeyToSlowerPollers(t *testing.T) {
+func TestPollingDoesNotStarveSlowerPollers(t *testing.T) {
 	harness.InBubbleOf(t, polling(50*time.Millisecond, noEvents), func(t *testing.T, b *harness.Bubble) {
 		busy, stop := context.WithCancel(ctx)
 		defer stop()
@@ -135,7 +135,7 @@ func TestPollingLeavesTheKeyToSlowerPollers(t *testing.T) {
 	})
 }
 
-func TestPollingRefusesWhatNeedsALine(t *testing.T) {
+func TestPollingRejectsCallsThatNeedAQueue(t *testing.T) {
 	harness.InBubbleOf(t, polling(time.Second), func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
 		l := harness.Acquire(t, m, "held", time.Minute)

@@ -16,7 +16,7 @@ import (
 )
 
 // Processes share one line.
-func TestOneLineForAllProcesses(t *testing.T) {
+func TestAllProcessesShareOneQueue(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
@@ -44,7 +44,7 @@ func TestOneLineForAllProcesses(t *testing.T) {
 // A holder that died is succeeded within milliseconds of its lease, whatever
 // else has a TTL in the database: Redis's own expired events lag by many seconds
 // then.
-func TestKilledHolderIsSucceededWhenItsLeaseEnds(t *testing.T) {
+func TestKilledHolderIsReplacedWhenItsLeaseEnds(t *testing.T) {
 	harness.Parallel(t)
 	for _, others := range []int{0, 10_000} {
 		t.Run(fmt.Sprint(others, " other keys with a TTL"), func(t *testing.T) {
@@ -108,7 +108,7 @@ func TestKilledWaitersAtTheHeadAreSkipped(t *testing.T) {
 }
 
 // A line all of whose processes are gone goes as well.
-func TestLineOfKilledProcessesIsForgotten(t *testing.T) {
+func TestQueueOfKilledProcessesExpires(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
@@ -132,7 +132,7 @@ func TestLineOfKilledProcessesIsForgotten(t *testing.T) {
 
 // A waiter that was asleep when the lock was handed to it, and wakes after the
 // lease, does not believe that it holds. It keeps its place: it comes next.
-func TestWaiterAsleepAcrossItsGrant(t *testing.T) {
+func TestWaiterProcessPausedAcrossItsGrant(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
@@ -174,7 +174,7 @@ func TestWaiterAsleepAcrossItsGrant(t *testing.T) {
 // A holder that was asleep beyond its lease learns of the loss when it wakes, and
 // leaves the next holder's lock alone. Redisson, redsync and redislock tell
 // nobody (Redisson #4698, redsync #153, redislock #30).
-func TestHolderAsleepBeyondItsLease(t *testing.T) {
+func TestHolderProcessPausedBeyondItsLease(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)

@@ -49,7 +49,7 @@ func TestWaitIsNotTiedToTheTTL(t *testing.T) {
 // A holder with a long lease hands the lock to one with a short lease, which dies. The waiters behind it do not wait
 // for the end of the long lease. Keyspace events are off, because a manager that is refused them looks at the line when
 // it asks again.
-func TestShortLeaseInALineOfLongOnes(t *testing.T) {
+func TestShortLeaseInAQueueOfLongLeases(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other, err := redislock.NewLockManager(b.Client, redislock.WithKeyspaceEvents(redislock.KeyspaceOff))
 		require.NoError(t, err)
@@ -70,7 +70,7 @@ func TestShortLeaseInALineOfLongOnes(t *testing.T) {
 
 // Likewise where the manager of those behind has looked after the line before, when all
 // leases in it were long.
-func TestShortLeaseThatCameLater(t *testing.T) {
+func TestLaterHolderWithAShortLeaseIsReplacedInTime(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other, err := redislock.NewLockManager(b.Client, redislock.WithKeyspaceEvents(redislock.KeyspaceOff))
 		require.NoError(t, err)
@@ -93,7 +93,7 @@ func TestShortLeaseThatCameLater(t *testing.T) {
 }
 
 // G11: one look per lease, however many wait.
-func TestParkedWaitersAreQuiet(t *testing.T) {
+func TestIdleWaitersSendFewRequests(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Manager, "key", 30*time.Second, redislock.WithAutoRenew(time.Hour))
@@ -121,7 +121,7 @@ func TestParkedWaitersAreQuiet(t *testing.T) {
 }
 
 // Those who stand in the line wait for a Redis that is not ready to serve.
-func TestWaitersOutlastALoadingRedis(t *testing.T) {
+func TestWaitersSurviveALoadingRedis(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Server.Set("key", "a holder that died"))
 		b.Server.SetTTL("key", 2*time.Second)
@@ -138,7 +138,7 @@ func TestWaitersOutlastALoadingRedis(t *testing.T) {
 }
 
 // And so does a new caller while Redis says that it will be ready: for as long as its context lasts.
-func TestNewCallersOutlastAFailover(t *testing.T) {
+func TestNewCallersSurviveAFailover(t *testing.T) {
 	for _, refusal := range []string{
 		"LOADING Redis is loading the dataset in memory",
 		"READONLY You can't write against a read only replica.",
@@ -168,7 +168,7 @@ func TestNewCallersOutlastAFailover(t *testing.T) {
 
 // A caller of TryLock finds that the key was freed unannounced, and makes the
 // first in line the holder: that one is told there and then.
-func TestWaiterServedByATryLockIsToldAtOnce(t *testing.T) {
+func TestWaiterGrantedByATryLockIsNotifiedImmediately(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Server.Set("key", "foreign"))
 		b.Server.SetTTL("key", time.Hour)
@@ -185,7 +185,7 @@ func TestWaiterServedByATryLockIsToldAtOnce(t *testing.T) {
 }
 
 // A grant whose message was lost is found by the next waiter that looks, even if it is not first in line.
-func TestLookFindsTheGrantOfANeighbour(t *testing.T) {
+func TestRecheckFindsAnotherLocalWaitersGrant(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Server.Set("key", "foreign"))
 		b.Server.SetTTL("key", time.Second)
@@ -229,7 +229,7 @@ func TestWaitersGetTheLockWithoutASubscription(t *testing.T) {
 
 // The key was freed unannounced, and the one who comes last in the line looks
 // first: the lock goes to the one who came first all the same.
-func TestWhoLooksFirstDoesNotPassTheLine(t *testing.T) {
+func TestRecheckDoesNotJumpTheQueue(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other, err := redislock.NewLockManager(b.Client)
 		require.NoError(t, err)
@@ -275,7 +275,7 @@ func TestWaiterSkippedWhileItsConnectionWasDown(t *testing.T) {
 
 // Who leaves the line of a key that a foreign program holds leaves nothing, but
 // for the fence of all keys.
-func TestLastToLeaveTheLineClearsUp(t *testing.T) {
+func TestLastWaiterToLeaveCleansUpTheQueue(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Server.Set("key", "foreign"))
 		l := b.Manager.Lock(ctx, "key", time.Hour)
@@ -291,7 +291,7 @@ func TestLastToLeaveTheLineClearsUp(t *testing.T) {
 
 // Redis has lost the line, and others have begun a new one: those of the old are
 // back ahead of them, in their old order, when one of them has looked.
-func TestLineThatWasLostIsFormedAgain(t *testing.T) {
+func TestLostQueueIsRebuilt(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other, err := redislock.NewLockManager(b.Client)
 		require.NoError(t, err)
@@ -320,7 +320,7 @@ func TestLineThatWasLostIsFormedAgain(t *testing.T) {
 
 // A line outlives the looks that those who stand in it take after it, however long
 // they wait.
-func TestLineIsKeptWhileItIsLookedAfter(t *testing.T) {
+func TestQueueDoesNotExpireWhileWaitersRecheck(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		const ttl = 10 * time.Second
 		holder := harness.Acquire(t, b.Manager, "key", ttl, redislock.WithAutoRenew(time.Hour))
@@ -344,7 +344,7 @@ func TestLineIsKeptWhileItIsLookedAfter(t *testing.T) {
 }
 
 // The same holds for a line that is never empty, but in which no waiter stays long enough to look.
-func TestLineThatAlwaysMovesIsKept(t *testing.T) {
+func TestBusyQueueDoesNotExpire(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		var callers sync.WaitGroup

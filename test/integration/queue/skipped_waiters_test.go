@@ -15,7 +15,7 @@ import (
 // Of two joins that go out together, the first is refused and sent again. The holder has the same value, so the second
 // join takes the first caller for the holder and goes ahead. That waiter is then the only one to be skipped while the
 // manager is not heard.
-func TestSkippedWaiterThatHadOvertakenComesBack(t *testing.T) {
+func TestSkippedWaiterRejoinsAfterReorderedJoins(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		holder := other.Manager.Lock(ctx, "key", time.Hour, redislock.WithValue("same"))
@@ -48,7 +48,7 @@ func TestSkippedWaiterThatHadOvertakenComesBack(t *testing.T) {
 }
 
 // A new master has the first waiter of a manager, but lacks the later joins.
-func TestWaitersThatAFailoverHasLostComeBack(t *testing.T) {
+func TestWaitersLostInAFailoverRejoin(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		harness.Acquire(t, b.Another(t).Manager, "key", time.Hour)
 		for i := range 3 {

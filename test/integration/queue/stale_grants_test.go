@@ -59,7 +59,7 @@ func TestOutdatedGrantMessageIsIgnored(t *testing.T) {
 
 // The signal of a loss comes a little before ValidUntil. Until then the key is not
 // given back, not even if a message comes that nobody waits for any more.
-func TestLateGrantOfALockJustLostGivesNothingAway(t *testing.T) {
+func TestLateGrantForALostLockReleasesNothing(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Manager, "key", time.Minute)
 		l := b.Manager.Lock(ctx, "key", time.Minute)
@@ -83,7 +83,7 @@ func TestLateGrantOfALockJustLostGivesNothingAway(t *testing.T) {
 // A member that a request left behind, which arrived after the client had given
 // up on it, becomes the holder when its turn comes. The lock is given back;
 // that of a value of the caller's choice, which has an odd number, has to run out.
-func TestGrantForAForgottenLockIsGivenBack(t *testing.T) {
+func TestGrantForAnUnknownLockIsReleased(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other, err := redislock.NewLockManager(b.Client)
 		require.NoError(t, err)

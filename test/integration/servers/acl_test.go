@@ -30,7 +30,7 @@ func copiedRules(t *testing.T) []string {
 }
 
 // Each right of that line is used, and none is missing.
-func TestEachRightIsNeeded(t *testing.T) {
+func TestEachDocumentedPermissionIsNeeded(t *testing.T) {
 	harness.Parallel(t)
 	rules := copiedRules(t)
 	require.Equal(t, append([]string{"resetchannels"}, harness.ACLRules...), rules)
@@ -84,7 +84,7 @@ func TestEachRightIsNeeded(t *testing.T) {
 
 // A test reaches only some paths of the scripts. So their texts are read: each command is in the line that users copy,
 // or is for a feature of which the page says that it needs more.
-func TestNoScriptNeedsAnUnnamedRight(t *testing.T) {
+func TestNoScriptNeedsAnUndocumentedPermission(t *testing.T) {
 	further := map[string][]string{
 		"break.lua": {"+hget", "+hexists"}, "describe.lua": {"+hget", "+hset"}, "erase.lua": {"+hget"}, "inspect.lua": {"+hgetall", "+zrangebyscore"},
 		"leader.lua": {"+hmget"}, "proclaim.lua": {"+hget", "+hset", "+hexists"}, "ring.lua": {"+hgetall"}, "vote.lua": {"+info"},
@@ -107,7 +107,7 @@ func TestNoScriptNeedsAnUnnamedRight(t *testing.T) {
 	}
 }
 
-func TestAUserInAnotherDatabase(t *testing.T) {
+func TestACLUserInAnotherDatabase(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	harness.ACLClient(t, server, append([]string{"+select"}, harness.ACLRules...))
@@ -120,7 +120,7 @@ func TestAUserInAnotherDatabase(t *testing.T) {
 	require.Empty(t, aclDenials(t, server.Client(nil), "config"))
 }
 
-func TestAUserWithJustTheRightsItNeeds(t *testing.T) {
+func TestMinimalACLUser(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := harness.ACLClient(t, server, harness.ACLRules)
@@ -175,7 +175,7 @@ func aclDenials(t *testing.T, admin *redis.Client, expected string) (denied []st
 	return denied
 }
 
-func TestDocumentedRightsShowNotesAgesAndLongLines(t *testing.T) {
+func TestDocumentedACLAllowsFullInspection(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	m := harness.NewManager(t, harness.ACLClient(t, server, harness.ACLRules), redislock.WithPrefix("app:"))
@@ -196,7 +196,7 @@ func TestDocumentedRightsShowNotesAgesAndLongLines(t *testing.T) {
 	}
 }
 
-func TestDocumentedRightsTakeALockAway(t *testing.T) {
+func TestDocumentedACLAllowsBreakingLocks(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	all := harness.ManagersOf(t, harness.ACLClient(t, server, harness.ACLRules), 2, redislock.WithPrefix("app:"))

@@ -32,7 +32,7 @@ func (c leavingConn) Write(p []byte) (int, error) {
 
 // The server confirms a SUNSUBSCRIBE with the same message that announces a moved slot. If the manager confused the
 // two, it would give up the channel of a waiter that has arrived meanwhile, and others would overtake that waiter.
-func TestClusterWaiterComesAsTheChannelIsLeft(t *testing.T) {
+func TestClusterWaiterArrivesDuringUnsubscribe(t *testing.T) {
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client, came := c.Client(nil), make(chan struct{})

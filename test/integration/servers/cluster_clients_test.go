@@ -129,7 +129,7 @@ func TestClusterThatRefusesAndThenHangsBlocksNoCall(t *testing.T) {
 	require.ErrorIs(t, harness.Receive(t, failed), context.DeadlineExceeded)
 }
 
-func TestClusterWithoutShardedChannelsLeavesAPollingManagerAtRest(t *testing.T) {
+func TestClusterWithoutShardedChannelsKeepsAPollingManagerIdle(t *testing.T) {
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 1, 0)
 	require.NoError(t, c.Client(nil).Set(ctx, "key", "another program's", time.Hour).Err())

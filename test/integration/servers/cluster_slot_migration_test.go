@@ -130,7 +130,7 @@ func TestClusterSlotsMoveUnderLoad(t *testing.T) {
 
 // While the keys of a slot are on their way, what needs several of them has to
 // wait, as a free key does for its token; a lease that is extended has not.
-func TestClusterAmidAMove(t *testing.T) {
+func TestClusterCallsDuringSlotMigration(t *testing.T) {
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
@@ -217,7 +217,7 @@ func (h *tryAgainHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis
 
 // A script could start in a slot that migrates if all its keys exist, and Redis would stop it at the first use of a key
 // that it has emptied. So whatever changes the line waits for the end of the move, at either server, and then succeeds.
-func TestClusterRunsNoScriptHalfWayAmidAMove(t *testing.T) {
+func TestClusterRunsNoPartialScriptDuringSlotMigration(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)

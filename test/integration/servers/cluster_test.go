@@ -178,7 +178,7 @@ func TestClusterMasterHangs(t *testing.T) {
 
 // A client that does not know of the cluster is told so, and does not wait for
 // what will not come.
-func TestClientOfOneNodeOfAClusterIsToldSo(t *testing.T) {
+func TestPlainClientOnAClusterNodeGetsAClearError(t *testing.T) {
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	for _, server := range c.Servers {
@@ -198,7 +198,7 @@ func TestClientOfOneNodeOfAClusterIsToldSo(t *testing.T) {
 }
 
 // What travels together to a master is one call for each slot.
-func TestClusterReleasesInCompany(t *testing.T) {
+func TestClusterReleasesAreBatched(t *testing.T) {
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
@@ -236,7 +236,7 @@ func TestClusterReleasesInCompany(t *testing.T) {
 }
 
 // In a cluster the library needs these rights besides; as docs/redis.md has it.
-func TestClusterUserWithJustTheRightsItNeeds(t *testing.T) {
+func TestClusterMinimalACLUser(t *testing.T) {
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 1)
 	for _, server := range c.Servers {

@@ -24,7 +24,7 @@ var forbidding = map[string][]string{
 
 // Who may not run scripts, or not touch the library's own keys, is told so each time,
 // and nothing is left in Redis.
-func TestWhatIsForbiddenLeavesNothing(t *testing.T) {
+func TestDeniedCommandLeavesNoKeys(t *testing.T) {
 	harness.Parallel(t)
 	for name, rules := range forbidding {
 		t.Run(name, func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestWhatIsForbiddenLeavesNothing(t *testing.T) {
 }
 
 // What is forbidden later, while locks are held, is undone by plain commands.
-func TestWhatIsForbiddenLaterIsUndone(t *testing.T) {
+func TestAcquireIsRolledBackAfterAPermissionIsRevoked(t *testing.T) {
 	harness.Parallel(t)
 	for name, rules := range forbidding {
 		t.Run(name, func(t *testing.T) {
@@ -82,7 +82,7 @@ func TestWhatIsForbiddenLaterIsUndone(t *testing.T) {
 }
 
 // What is undone after a refusal is one's own: not the key of another who goes by the same value.
-func TestWhatIsForbiddenLaterSparesAnEqualValue(t *testing.T) {
+func TestRollbackAfterADeniedCommandKeepsALockWithTheSameValue(t *testing.T) {
 	harness.Parallel(t)
 	for _, caller := range []string{"is cancelled", "looks at the key", "tries"} {
 		t.Run("the caller "+caller, func(t *testing.T) {
@@ -125,7 +125,7 @@ func TestWhatIsForbiddenLaterSparesAnEqualValue(t *testing.T) {
 }
 
 // The same on a quorum, whose nodes refuse a command of the vote, and none of the release.
-func TestQuorumRefusedVoteSparesAnEqualValue(t *testing.T) {
+func TestQuorumRejectedVoteKeepsALockWithTheSameValue(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	holder := harness.Acquire(t, ns.Manager(), "key", time.Hour, harness.WorkerValue)
@@ -145,7 +145,7 @@ func TestQuorumRefusedVoteSparesAnEqualValue(t *testing.T) {
 // Where EVAL is known and EVALSHA is not, the first call of each script is carried out, and
 // no other: locks are released all the same, and no error shows an owner value, although
 // Redis repeats the request.
-func TestCommandThatIsNotThere(t *testing.T) {
+func TestServerLacksACommand(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t, "--rename-command", "EVALSHA", "")
 	client := server.Client(nil)

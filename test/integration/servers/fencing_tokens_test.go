@@ -17,7 +17,7 @@ import (
 
 // A client that follows redirections sends each command of a pipeline to its own server, in its own time. So a token
 // that INCRBY draws could be older than another holder's by the time that SET takes the key.
-func TestClusterClaimThatIsRedirectedGoesByScript(t *testing.T) {
+func TestClusterRedirectedSetNXFallsBackToAScript(t *testing.T) {
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
@@ -50,7 +50,7 @@ func TestClusterClaimThatIsRedirectedGoesByScript(t *testing.T) {
 }
 
 // A second server takes over with a state in which the key is shared, as a replica does that lacks the last writes.
-func TestSharerAfterLostWritesHasAHigherTokenThanTheWriter(t *testing.T) {
+func TestSharedHolderAfterDataLossHasAHigherTokenThanTheWriter(t *testing.T) {
 	harness.Parallel(t)
 	for name, share := range sharings {
 		t.Run(name, func(t *testing.T) {
@@ -105,7 +105,7 @@ var sharings = map[string]func(m *redislock.LockManager, ttl time.Duration, opts
 }
 
 // Keys that linger draw tokens in advance, from the fence that all keys share.
-func TestTokensRiseOverFlushAllBesideKeysThatLinger(t *testing.T) {
+func TestTokensRiseAcrossFlushAllWithLingeringKeys(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, harness.Acquire(t, b.Manager, "key", time.Minute).Unlock())
 		time.Sleep(time.Second)

@@ -15,7 +15,7 @@ import (
 
 // This file has what happens to a Redis in operation: it fills up, evicts, moves slots, and its clock is set.
 
-func TestFullRedisEndsAndPassesOnHolds(t *testing.T) {
+func TestReleaseAndHandoverWorkWhenRedisIsOutOfMemory(t *testing.T) {
 	harness.Parallel(t)
 	client := redistest.Start(t, "--maxmemory-policy", "noeviction").Client(nil)
 	m, other := harness.NewManager(t, client), harness.NewManager(t, client)
@@ -42,7 +42,7 @@ func TestFullRedisEndsAndPassesOnHolds(t *testing.T) {
 }
 
 // A volatile eviction policy removes only keys that have a TTL.
-func TestLimitHasNoTTL(t *testing.T) {
+func TestSemaphoreLimitHasNoTTL(t *testing.T) {
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		sem := harness.NewManager(t, client).Semaphore("key", 2)
@@ -55,7 +55,7 @@ func TestLimitHasNoTTL(t *testing.T) {
 	})
 }
 
-func TestClusterBreakAndSetLimitWaitOutAMove(t *testing.T) {
+func TestClusterBreakAndSetLimitWaitForSlotMigration(t *testing.T) {
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
@@ -95,7 +95,7 @@ func setClockBack(t *testing.T, b *harness.Bubble, by time.Duration) {
 	}
 }
 
-func TestRenewalCutsALeaseThatTheClockHasInflated(t *testing.T) {
+func TestRenewalShortensALeaseInflatedByAClockJump(t *testing.T) {
 	renew := redislock.WithAutoRenew(redislock.UntilUnlock)
 	for name, take := range map[string]func(*redislock.LockManager, time.Duration, ...redislock.LockOption) (*redislock.Lock, error){
 		"writer": func(m *redislock.LockManager, ttl time.Duration, opts ...redislock.LockOption) (*redislock.Lock, error) {
@@ -124,7 +124,7 @@ func TestRenewalCutsALeaseThatTheClockHasInflated(t *testing.T) {
 }
 
 // The renewal that cuts the lease arrives after a longer extension.
-func TestLateCutTakesNothingAway(t *testing.T) {
+func TestLateRenewalDoesNotShortenALongerExtension(t *testing.T) {
 	harness.InBubbleWithDelays(t, &harness.Bubble{}, func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
 		l := harness.Acquire(t, b.Manager, "key", 3*time.Second, redislock.WithAutoRenew(redislock.UntilUnlock))
 		setClockBack(t, b, time.Hour)

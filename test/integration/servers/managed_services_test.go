@@ -19,7 +19,7 @@ import (
 // This file runs the library on imitations of managed services, proxies and other servers.
 
 // Whatever a manager is asked first makes it find out about the shards.
-func TestEndpointBeforeShardsServesAnyFirstCall(t *testing.T) {
+func TestShardedEndpointServesAnyFirstCall(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	connect := harness.BeforeShards(t)
@@ -44,7 +44,7 @@ func TestEndpointBeforeShardsServesAnyFirstCall(t *testing.T) {
 	harness.Serve(t, next)
 }
 
-func TestReleaseOutlastsTheErrorsOfAProxy(t *testing.T) {
+func TestReleaseSurvivesProxyErrors(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	for _, text := range []string{"upstream failure", "no upstream host", "ERR internal error", "ERR what nobody has seen yet"} {
@@ -77,7 +77,7 @@ end`)
 	require.Equal(t, "another client", server.Client(nil).Get(ctx, "key").Val())
 }
 
-func TestServerWithoutWhatTheLineNeedsNamesPolling(t *testing.T) {
+func TestServerWithoutQueueSupportSuggestsPolling(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	_, err := harness.NewManager(t, server.Client(harness.WithoutTimeInScripts.On)).TryLock(ctx, "key", time.Minute)
@@ -113,7 +113,7 @@ func TestClusterClientIsFoundInAWrapper(t *testing.T) {
 	}
 }
 
-func TestWrapperAroundNoClientIsRefused(t *testing.T) {
+func TestWrapperAroundANilClientIsRejected(t *testing.T) {
 	for _, client := range []redis.UniversalClient{embedsClient{}, embedsClient{(*redis.ClusterClient)(nil)}} {
 		_, err := redislock.NewLockManager(client)
 		require.ErrorContains(t, err, "client is nil")
@@ -125,7 +125,7 @@ type severalDatabases struct{ redis.UniversalClient }
 
 func (severalDatabases) ActiveDatabaseID() int { return 0 }
 
-func TestClientOfSeveralDatabasesIsRefused(t *testing.T) {
+func TestMultiDBClientIsRejected(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	several := severalDatabases{server.Client(nil)}

@@ -34,7 +34,7 @@ func requireRising(t *testing.T, key string, managers ...*redislock.LockManager)
 	return last
 }
 
-func TestEndpointBeforeShardsHasOneFenceAfterAFirstKeyBesideIt(t *testing.T) {
+func TestShardedEndpointUsesOneTokenCounterWhateverTheFirstKey(t *testing.T) {
 	harness.Parallel(t)
 	connect := harness.BeforeShards(t)
 	unlucky := harness.NewManager(t, connect())
@@ -42,7 +42,7 @@ func TestEndpointBeforeShardsHasOneFenceAfterAFirstKeyBesideIt(t *testing.T) {
 	requireRising(t, "key", harness.NewManager(t, connect()), unlucky)
 }
 
-func TestEndpointBeforeShardsLetsAManagerCloseDuringItsFirstCall(t *testing.T) {
+func TestShardedEndpointAllowsCloseDuringTheFirstCall(t *testing.T) {
 	harness.Parallel(t)
 	client := harness.BeforeShards(t)()
 	var m *redislock.LockManager
@@ -60,7 +60,7 @@ func TestEndpointBeforeShardsLetsAManagerCloseDuringItsFirstCall(t *testing.T) {
 }
 
 // The endpoint is imitated: from some moment on it refuses scripts with keys in different slots.
-func TestEndpointThatGetsShardsKeepsOrderAndTokens(t *testing.T) {
+func TestEndpointThatBecomesShardedKeepsOrderAndTokens(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	var sharded atomic.Bool
@@ -98,7 +98,7 @@ func TestEndpointThatGetsShardsKeepsOrderAndTokens(t *testing.T) {
 }
 
 // The servers are imitated by their answers to INFO and HELLO.
-func TestClaimsAreSentOnlyWherePipelinesRunInOrder(t *testing.T) {
+func TestSetNXFastPathRequiresOrderedPipelines(t *testing.T) {
 	harness.Parallel(t)
 	saying := func(text string) []string { return []string{"echo", text} }
 	forbidden := harness.Answering("NOPERM this user has no permissions to run the 'info' command")
@@ -132,7 +132,7 @@ func TestClaimsAreSentOnlyWherePipelinesRunInOrder(t *testing.T) {
 }
 
 // HELLO needs no right.
-func TestClaimsNeedNoRightToINFO(t *testing.T) {
+func TestSetNXFastPathNeedsNoINFOPermission(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	requireRising(t, "key", harness.NewManager(t, harness.ACLClient(t, server, []string{"~*", "&*", "+@all", "-info"})))
@@ -141,7 +141,7 @@ func TestClaimsNeedNoRightToINFO(t *testing.T) {
 	require.Empty(t, admin.ACLLog(ctx, 10).Val())
 }
 
-func TestSentinelClientsOfBothKindsClusterAndPlainShareTokens(t *testing.T) {
+func TestSentinelClusterAndPlainClientsShareTokens(t *testing.T) {
 	harness.Parallel(t)
 	s := redistest.StartSentinels(t, 1, 1)
 	asCluster := func(log *harness.LogBuffer) *redislock.LockManager {
@@ -187,7 +187,7 @@ func TestSentinelClientsOfBothKindsClusterAndPlainShareTokens(t *testing.T) {
 }
 
 // Redis 6.0 is imitated by a ZRANGE without BYSCORE, and a proxy by a SCAN without TYPE.
-func TestReadersAreListedWithoutNewerOptionsOfCommands(t *testing.T) {
+func TestReadersAreListedWithoutNewerCommandOptions(t *testing.T) {
 	harness.Parallel(t)
 	m := harness.NewManager(t, redistest.Start(t).Client(harness.Imitation(func(command []string) []string {
 		switch {
@@ -209,7 +209,7 @@ func TestReadersAreListedWithoutNewerOptionsOfCommands(t *testing.T) {
 }
 
 // twemproxy is imitated by a server that hangs up on the first command.
-func TestServerThatHangsUpIsNamed(t *testing.T) {
+func TestServerThatDisconnectsIsDiagnosed(t *testing.T) {
 	harness.Parallel(t)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

@@ -104,7 +104,7 @@ func TestPlannedFailoverBehindOneAddress(t *testing.T) {
 
 // The keys have moved to another server, which nobody has said, and the old one
 // answers every ping of the subscription.
-func TestSubscriptionFollowsTheCommands(t *testing.T) {
+func TestSubscriptionMovesToTheServerThatGetsTheCommands(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Manager, "key", time.Hour)
 		other := b.Another(t)
@@ -141,7 +141,7 @@ func TestSubscriptionFollowsTheCommands(t *testing.T) {
 
 // Somebody looks on, as "redis-cli psubscribe '*'" does: that makes no dead waiter
 // alive.
-func TestDeadWaiterIsSkippedThoughSomebodyWatches(t *testing.T) {
+func TestDeadWaiterIsSkippedDespiteOtherSubscribers(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
@@ -160,7 +160,7 @@ func TestDeadWaiterIsSkippedThoughSomebodyWatches(t *testing.T) {
 
 // Where nobody in the line can be told, as after a failover that no manager has
 // noticed, the line stays as it is, and is served as soon as one is heard.
-func TestLineThatNobodyHearsStays(t *testing.T) {
+func TestQueueWithoutSubscribersIsKept(t *testing.T) {
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
@@ -195,7 +195,7 @@ func TestLineThatNobodyHearsStays(t *testing.T) {
 
 // Whoever stands in the line alone and cannot be told stands there afterwards as it did
 // before, and for as long.
-func TestWhoeverIsPutBackKeepsItsTime(t *testing.T) {
+func TestUnreachableWaiterKeepsItsPositionAndExpiry(t *testing.T) {
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
@@ -220,7 +220,7 @@ func TestWhoeverIsPutBackKeepsItsTime(t *testing.T) {
 
 // The user may not ask who listens, as one whose rights are of before: everything
 // works, grants are confirmed, and it is said once.
-func TestForbiddenToAskWhoListens(t *testing.T) {
+func TestACLDeniesCountingSubscribers(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	rules := slices.DeleteFunc(slices.Clone(harness.ACLRules), func(rule string) bool { return rule == "+pubsub|numsub" })
@@ -244,7 +244,7 @@ func TestForbiddenToAskWhoListens(t *testing.T) {
 
 // A user that may not publish to a manager's channel has told nobody: the next in
 // line is served, and whoever was passed over comes back to its place.
-func TestForbiddenToTellTheNext(t *testing.T) {
+func TestACLDeniesNotifyingTheNextWaiter(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	admin := server.Client(nil)
@@ -337,7 +337,7 @@ func TestPlannedFailoversOfAClusterUnderLoad(t *testing.T) {
 // A replica knows nothing of what its master did just now, or has a history that was
 // lost. It refuses to write; and of a key that is not the caller's there it does not say
 // that the lock is lost.
-func TestReplicaDoesNotTellOfLosses(t *testing.T) {
+func TestReplicaReplyIsNotTreatedAsALoss(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	manager := harness.NewManager(t, server.Client(nil), redislock.WithKeyspaceEvents(redislock.KeyspaceOff)) // or it hears of the deletion

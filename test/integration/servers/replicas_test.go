@@ -18,7 +18,7 @@ import (
 const slowReplica = 2500 * time.Millisecond
 
 // When a caller has the lock, so have the replicas; however it came by it.
-func TestAcquisitionIsOnTheReplicas(t *testing.T) {
+func TestAcquireIsReplicated(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t, "--repl-diskless-sync-delay", "0")
 	replicas := []*redis.Client{harness.StartReplica(t, server).Client(nil), harness.StartReplica(t, server).Client(nil)}
@@ -60,7 +60,7 @@ func TestAcquisitionIsOnTheReplicas(t *testing.T) {
 }
 
 // An acquisition that too few replicas have is given back, to the next in line.
-func TestAcquisitionThatReplicasLackIsGivenBack(t *testing.T) {
+func TestUnreplicatedAcquireIsReleased(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t, "--repl-diskless-sync-delay", "0")
 	harness.StartReplica(t, server)
@@ -103,7 +103,7 @@ func TestAcquisitionThatReplicasLackIsGivenBack(t *testing.T) {
 }
 
 // WAIT goes to the server that has the key, also if that is another one by now.
-func TestAcquisitionIsOnTheReplicasOfACluster(t *testing.T) {
+func TestClusterAcquireIsReplicated(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 1)
@@ -172,7 +172,7 @@ func TestBadReplicaOptions(t *testing.T) {
 
 // A timeout of WithReplicas below the client's ReadTimeout is waited for, however long
 // the library waits for Redis else, and whatever the client's other time-outs are.
-func TestReplicasAreWaitedForAsLongAsIsSaid(t *testing.T) {
+func TestReplicaWaitHonorsItsTimeout(t *testing.T) {
 	harness.Parallel(t)
 	for name, change := range map[string]func(*redis.Options){
 		"a long ReadTimeout, a short WriteTimeout": func(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = time.Minute, 100*time.Millisecond },
@@ -189,7 +189,7 @@ func TestReplicasAreWaitedForAsLongAsIsSaid(t *testing.T) {
 
 // Somebody ends a WAIT by CLIENT UNBLOCK: the replicas are asked again, and who was
 // the next in line stays it.
-func TestWaitForReplicasThatIsEndedIsBegunAnew(t *testing.T) {
+func TestInterruptedReplicaWaitIsRetried(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t, "--repl-diskless-sync-delay", "0")
 	replica := harness.StartReplica(t, server)

@@ -17,7 +17,7 @@ import (
 
 const slowClientWarning = "this Sentinel client may miss a failover"
 
-func TestSentinelClientWithLongTimeoutsIsWarnedOf(t *testing.T) {
+func TestSentinelClientWithLongTimeoutsLogsAWarning(t *testing.T) {
 	for name, connect := range map[string]func(*redis.FailoverOptions) redis.UniversalClient{
 		"plain":   func(o *redis.FailoverOptions) redis.UniversalClient { return redis.NewFailoverClient(o) },
 		"cluster": func(o *redis.FailoverOptions) redis.UniversalClient { return redis.NewFailoverClusterClient(o) },
@@ -37,7 +37,7 @@ func TestSentinelClientWithLongTimeoutsIsWarnedOf(t *testing.T) {
 
 // The master's machine vanishes with the Sentinel that the client uses. Dropped packets are imitated: both processes are
 // frozen, and a dial of either waits for its context.
-func TestSentinelVanishesWithTheMaster(t *testing.T) {
+func TestSentinelAndMasterFailTogether(t *testing.T) {
 	if !redistest.GoRedisAtLeast(22) {
 		t.Skip("this go-redis cannot be made to leave a Sentinel")
 	}

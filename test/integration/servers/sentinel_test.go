@@ -138,7 +138,7 @@ func TestSentinelsMasterIsNamedInTheLog(t *testing.T) {
 }
 
 // A lock that all replicas have confirmed outlasts the master.
-func TestSentinelKeepsWhatReplicasHave(t *testing.T) {
+func TestSentinelFailoverKeepsReplicatedLocks(t *testing.T) {
 	harness.Parallel(t)
 	s := redistest.StartSentinels(t, 2, 3)
 	m := harness.NewManager(t, s.Client(nil), redislock.WithReplicas(2, slowReplica))
@@ -160,7 +160,7 @@ func TestSentinelKeepsWhatReplicasHave(t *testing.T) {
 
 // A lock that no replica got is forgotten: another gets it, with a higher token,
 // and the holder is told.
-func TestSentinelForgetsWhatReplicasLack(t *testing.T) {
+func TestSentinelFailoverLosesUnreplicatedLocks(t *testing.T) {
 	harness.Parallel(t)
 	s := redistest.StartSentinels(t, 2, 3)
 	m, other := harness.NewManager(t, s.Client(nil)), harness.NewManager(t, s.Client(nil))

@@ -90,7 +90,7 @@ func TestInnerLockDoesNotDowngradeAMinimumHold(t *testing.T) {
 }
 
 // The grace period ends when the last holder unlocks, also if that is an inner lock.
-func TestGraceEndsWithTheInnerLock(t *testing.T) {
+func TestGracePeriodEndsWhenTheReentrantLockUnlocks(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		outer := b.Manager.Lock(ctx, "key", time.Minute)
 		inner := b.EnterAgain(t, outer)
@@ -103,7 +103,7 @@ func TestGraceEndsWithTheInnerLock(t *testing.T) {
 }
 
 // The grace period lasts while an inner lock is still finishing its work.
-func TestGraceLastsForTheInnerLock(t *testing.T) {
+func TestGracePeriodCoversTheReentrantLock(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		outer := b.Manager.Lock(ctx, "key", time.Minute)
 		b.EnterAgain(t, outer)
@@ -143,7 +143,7 @@ func TestCloseFailsAWaitingInnerLock(t *testing.T) {
 }
 
 // The grace period ends when all readers who came together have unlocked.
-func TestGraceEndsWithTheLastReaderOfACohort(t *testing.T) {
+func TestGraceEndsWithTheLastReaderOfAGroup(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		readers := b.ReadTogether(t)
 		b.BreakGently(t)
@@ -208,7 +208,7 @@ func TestKeyThatIsLostBetweenOuterAndInnerLockIsReleased(t *testing.T) {
 
 // G18: an inner lock that waits for a slow extension is not deadlocked with its outer lock, even if the search of
 // another session comes to it meanwhile.
-func TestInnerLockThatWaitsForItsLeaseIsNoDeadlock(t *testing.T) {
+func TestReentrantLockWaitingForItsLeaseIsNotADeadlock(t *testing.T) {
 	b := &harness.Bubble{Own: []redislock.Option{redislock.WithDeadlockTimeout(10 * time.Millisecond)}}
 	harness.InBubbleOf(t, b, func(t *testing.T, b *harness.Bubble) {
 		w := harness.NewWire(b)

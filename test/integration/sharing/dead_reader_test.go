@@ -10,7 +10,7 @@ import (
 )
 
 // The key of sharers outlasts their leases by a moment, in which it is free.
-func TestWriterJustAfterTheLeaseOfADeadReader(t *testing.T) {
+func TestWriterArrivesJustAfterADeadReadersLeaseExpires(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		dead := b.Another(t).Manager
 		_, err := dead.TryRLock(ctx, "key", 10*time.Second)

@@ -45,7 +45,7 @@ func (c *chaseTraffic) listen(t *testing.T, b *harness.Bubble) (stop func()) {
 
 // Each stage reads its key and waits to write that of the next. There is no cycle, and very many ways from the first
 // stage to the last.
-func TestSearchPassesEachWaitOnce(t *testing.T) {
+func TestDeadlockSearchVisitsEachWaitOnce(t *testing.T) {
 	const stages, readers = 7, 3
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		var traffic chaseTraffic
@@ -108,7 +108,7 @@ func findInRing(t *testing.T, n, step int) {
 }
 
 // The wait that closes a cycle need not be its youngest.
-func TestSearchIsTakenOverByAYoungerWait(t *testing.T) {
+func TestDeadlockSearchIsTakenOverByANewerWait(t *testing.T) {
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithDeadlockTimeout(0)}}, func(t *testing.T, b *harness.Bubble) {
 		searches, idle := b.Another(t), b.Manager
 		eager, err := redislock.NewLockManager(searches.Client)

@@ -33,7 +33,7 @@ func withEachLateFate(t *testing.T, test func(t *testing.T, b *harness.Bubble, d
 	}
 }
 
-func TestLateAcquireOfAConvertedLockLeavesNothing(t *testing.T) {
+func TestLateAcquireAfterAModeChangeLeavesNothing(t *testing.T) {
 	withEachLateFate(t, func(t *testing.T, b *harness.Bubble, delayNext func()) {
 		delayNext()
 		writer := harness.Acquire(t, b.Manager, "written", time.Hour)
@@ -120,7 +120,7 @@ func TestLateUpgradeThatWasRefusedChangesNothing(t *testing.T) {
 }
 
 // A conversion waits for as long as an answer takes, however short the TTL is.
-func TestConversionOverALongWayIsSentOnce(t *testing.T) {
+func TestModeChangeOnAHighLatencyLinkIsSentOnce(t *testing.T) {
 	const way = 800 * time.Millisecond
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		b.Delay.Store(int64(way))
@@ -135,7 +135,7 @@ func TestConversionOverALongWayIsSentOnce(t *testing.T) {
 
 // Renewals name an owner value that is outdated when they arrive. The conversions renew the lease in their place, up to
 // the longest hold.
-func TestConversionsInARowKeepARenewedLock(t *testing.T) {
+func TestRepeatedModeChangesKeepARenewedLock(t *testing.T) {
 	harness.SkipIfShort(t)
 	const ttl, longest = 3 * time.Second, 20 * time.Second
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -157,7 +157,7 @@ func TestConversionsInARowKeepARenewedLock(t *testing.T) {
 }
 
 // The way to Redis gets long all at once. A conversion is given the time that the last one needed.
-func TestConversionsWhileTheWayGetsLong(t *testing.T) {
+func TestModeChangesWithRisingLatency(t *testing.T) {
 	const way = 600 * time.Millisecond
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", 8*time.Second, redislock.WithAutoRenew(time.Hour))
@@ -171,7 +171,7 @@ func TestConversionsWhileTheWayGetsLong(t *testing.T) {
 }
 
 // The copy that is answered renews the lease, also if the first request has made the change.
-func TestCopyOfAConversionRenews(t *testing.T) {
+func TestHedgedModeChangeRenewsTheLease(t *testing.T) {
 	for name, reads := range map[string]bool{"Downgrade": false, "TryUpgrade": true} {
 		t.Run(name, func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -192,7 +192,7 @@ func TestCopyOfAConversionRenews(t *testing.T) {
 
 // A writer is granted the key while it looks at the line, and becomes a reader before that look is answered. The look
 // has put a writer into the line, who would keep all other readers out.
-func TestLookThatCrossesADowngradeLeavesNoWaiter(t *testing.T) {
+func TestRecheckRacingWithADowngradeLeavesNoWaiter(t *testing.T) {
 	const lookTakes = 100 * time.Millisecond
 	for name, downgradeTakes := range map[string]time.Duration{"the look ends last": 0, "the downgrade ends last": 2 * lookTakes} {
 		t.Run(name, func(t *testing.T) {

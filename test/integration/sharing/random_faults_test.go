@@ -12,7 +12,7 @@ import (
 
 // G14, G15: whatever happens to connections and holders, locks that exclude each other are never held together, and
 // when all is well again the key is free.
-func TestSharersThroughFaults(t *testing.T) {
+func TestSharedLocksThroughFaults(t *testing.T) {
 	harness.SkipIfShort(t)
 	three := harness.Trouble{Processes: 3, Callers: []int{0, 1, 2, 0, 1, 2, 0, 1, 2, 0, 1, 2}, Lasts: 20 * time.Second, Every: 500, Deaf: 2000, Fewest: 20}
 	for seed := range uint64(harness.Rounds(4)) {

@@ -14,7 +14,7 @@ import (
 )
 
 // Readers who come at once are one to Redis, until the last of them has left.
-func TestReadersWhoComeTogether(t *testing.T) {
+func TestConcurrentReadersShareOneLease(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		readers, writer := harness.ReaderGroup(t, b, 64, time.Minute)
 		next := b.Another(t).Manager.Lock(ctx, "key", time.Minute)
@@ -61,7 +61,7 @@ func TestReadersWhoComeTogether(t *testing.T) {
 }
 
 // Each member of a group leaves the line independently, and the last one gives up their shared place.
-func TestReadersLeaveACohort(t *testing.T) {
+func TestReadersLeaveAReaderGroup(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		writer := harness.Acquire(t, b.Manager, "key", time.Hour)
 		short, cancel := context.WithCancel(ctx)
@@ -96,7 +96,7 @@ func TestReadersLeaveACohort(t *testing.T) {
 
 // A lease that one member has extended belongs to that member alone. A waiter is served as soon as the last lease has
 // expired or is released.
-func TestReadersOfACohortHaveLeasesOfTheirOwn(t *testing.T) {
+func TestGroupedReadersHaveTheirOwnExpiry(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		readers, writer := harness.ReaderGroup(t, b, 3, 10*time.Second)
 		next := b.Another(t).Manager.Lock(ctx, "key", time.Minute)
@@ -125,7 +125,7 @@ func TestReadersOfACohortHaveLeasesOfTheirOwn(t *testing.T) {
 
 // All are told as soon as one finds that the key is gone, and when their lease ends, which nobody
 // has prolonged: not before, and then the key is free.
-func TestCohortLosesItsLock(t *testing.T) {
+func TestReaderGroupLosesItsLock(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		readers, writer := harness.ReaderGroup(t, b, 3, 10*time.Second)
 		require.NoError(t, writer.Unlock())
@@ -155,7 +155,7 @@ func TestCohortLosesItsLock(t *testing.T) {
 }
 
 // They are renewed together, and each up to the longest hold.
-func TestCohortIsRenewed(t *testing.T) {
+func TestReaderGroupIsRenewed(t *testing.T) {
 	for _, hold := range []time.Duration{time.Minute, redislock.UntilUnlock} {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			readers, writer := harness.ReaderGroup(t, b, 3, 10*time.Second, redislock.WithAutoRenew(hold))
@@ -184,7 +184,7 @@ func TestCohortIsRenewed(t *testing.T) {
 }
 
 // The last reader of a group can become a writer, and all that a writer can; none before.
-func TestReaderOfACohortBecomesAWriter(t *testing.T) {
+func TestGroupedReaderUpgradesToAWriter(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t).Manager
 		readers, writer := harness.ReaderGroup(t, b, 2, time.Minute)
@@ -217,7 +217,7 @@ func TestReaderOfACohortBecomesAWriter(t *testing.T) {
 }
 
 // A manager that ends fails those who wait, and those who read keep their lease.
-func TestCloseWithCohorts(t *testing.T) {
+func TestCloseWithReaderGroups(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		readers, writer := harness.ReaderGroup(t, other, 3, time.Minute)
@@ -250,7 +250,7 @@ func acquireLater(b *harness.Bubble) *redislock.Lock {
 }
 
 // 64 readers who come and go at once cost Redis what two do: the first who is asked for, and the rest.
-func TestReadersAtOnceCostWhatTwoDo(t *testing.T) {
+func TestManyConcurrentReadersCostAsMuchAsTwo(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		b.Delay.Store(int64(time.Millisecond)) // so that all have called before the first answer comes
 		var acquires, releases int
@@ -280,7 +280,7 @@ func TestReadersAtOnceCostWhatTwoDo(t *testing.T) {
 }
 
 // Whoever reads in a group is told of a writer who waits, and of who breaks their lock.
-func TestCohortIsToldOfOthers(t *testing.T) {
+func TestReaderGroupIsNotifiedOfWaiters(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t).Manager
 		readers, writer := harness.ReaderGroup(t, b, 3, time.Minute)

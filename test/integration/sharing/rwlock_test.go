@@ -16,7 +16,7 @@ import (
 )
 
 // G14: readers are in together, and pass no writer; nor does a writer pass them.
-func TestReadersAndWritersStandInOneLine(t *testing.T) {
+func TestReadersAndWritersShareOneQueue(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other, err := redislock.NewLockManager(b.Client)
 		require.NoError(t, err)
@@ -74,7 +74,7 @@ func TestDeadReaderDelaysAWriterByItsOwnLease(t *testing.T) {
 
 // Redis counts in whole ms, and lets nobody in before the last of them is over: until then a reader counts on its
 // lease.
-func TestReadersLeaseEndsNoEarlierThanHeIsTold(t *testing.T) {
+func TestReadersLeaseLastsUntilValidUntil(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		for _, past := range []time.Duration{0, 500 * time.Microsecond, 999 * time.Microsecond} {
 			time.Sleep(time.Until(time.Now().Truncate(time.Millisecond).Add(time.Millisecond + past)))
@@ -89,7 +89,7 @@ func TestReadersLeaseEndsNoEarlierThanHeIsTold(t *testing.T) {
 
 // A writer is first in line, followed by a reader that could join the current readers. When the writer's process dies,
 // nobody is told, but the reader gets in soon, although the current readers hold the key for a long time.
-func TestReaderPassesAWriterWhoHasDied(t *testing.T) {
+func TestReaderSkipsADeadWriter(t *testing.T) {
 	for _, stood := range []time.Duration{10 * time.Millisecond, time.Second} {
 		harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
 			reads := harness.AcquireRead(t, b.Manager, "key", time.Hour)
@@ -110,7 +110,7 @@ func TestReaderPassesAWriterWhoHasDied(t *testing.T) {
 
 // A writer that has died in the line does not keep readers from readers, though these have
 // come while another writer had the key.
-func TestReaderBehindADeadWriterThatWaited(t *testing.T) {
+func TestDeadQueuedWriterDoesNotBlockReaders(t *testing.T) {
 	harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Hour)
 		one, dies, last := b.Another(t), b.Another(t), b.Another(t)
@@ -175,7 +175,7 @@ func TestReaderOfAnEarlierPhaseIsLost(t *testing.T) {
 }
 
 // The first in the line has left, and those behind it fit in beside those who hold the key.
-func TestWhoWasHeldUpByOneWhoLeavesIsLetIn(t *testing.T) {
+func TestWaiterIsAdmittedWhenItsBlockerLeavesTheQueue(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.AcquireRead(t, b.Manager, "key", time.Hour)
 		for _, m := range []*redislock.LockManager{b.Manager, b.Another(t).Manager} {
@@ -218,7 +218,7 @@ func TestReadersWhoMissTheirGrant(t *testing.T) {
 }
 
 // Nobody is let in who cannot be told, and keeps others out who can.
-func TestReadersWhoAreNotHeardAreSkipped(t *testing.T) {
+func TestUnsubscribedReadersAreSkipped(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Manager, "key", time.Hour)
 		other := b.Another(t)
@@ -238,7 +238,7 @@ func TestReadersWhoAreNotHeardAreSkipped(t *testing.T) {
 	})
 }
 
-func TestSharedLocksRefuseWhatTheyCannotDo(t *testing.T) {
+func TestSharedLocksRejectUnsupportedCalls(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		_, err := b.Manager.TryRLock(ctx, "key", time.Minute, redislock.WithValue("mine"))
 		require.ErrorIs(t, err, redislock.ErrInvalidArgument)
@@ -293,7 +293,7 @@ func TestDowngrade(t *testing.T) {
 
 // An extension that crosses a change of the mode names the lock as it was before: that it is
 // not found tells of no loss.
-func TestExtensionThatCrossesAConversion(t *testing.T) {
+func TestExtendRacesWithAModeChange(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Minute)
 		for range 20 {
@@ -311,7 +311,7 @@ func TestExtensionThatCrossesAConversion(t *testing.T) {
 }
 
 // Unlock means the lock as it is once its mode has been changed.
-func TestUnlockDuringAConversion(t *testing.T) {
+func TestUnlockDuringAModeChange(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		for range 5 {
 			l := harness.Acquire(t, b.Manager, "key", time.Minute)
@@ -328,7 +328,7 @@ func TestUnlockDuringAConversion(t *testing.T) {
 }
 
 // Whoever does not wait for the answer keeps a reader's lock; and Unlock waits for it.
-func TestConversionThatIsNotAnsweredInTime(t *testing.T) {
+func TestModeChangeTimesOut(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		for _, of := range []struct {
 			lock    func(context.Context, string, time.Duration, ...redislock.LockOption) *redislock.Lock
@@ -349,7 +349,7 @@ func TestConversionThatIsNotAnsweredInTime(t *testing.T) {
 }
 
 // A phase whose set counts a reader that it does not have lasts until its key expires.
-func TestWriterWaitsOutAPhaseWithoutReaders(t *testing.T) {
+func TestWriterWaitsForAnEmptyReadPhaseToExpire(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		reader := harness.AcquireRead(t, b.Manager, "key", time.Second)
 		require.EqualValues(t, 1, b.Client.ZRem(ctx, protocol.KeysOf("key").Sharers, "1:"+reader.Value()).Val())

@@ -73,7 +73,7 @@ func TestDeadlockIsFound(t *testing.T) {
 
 // Two sessions that have asked for the same keys before they had any may wait for each other as well, once
 // each has got one.
-func TestDeadlockOfSessionsThatHadNothing(t *testing.T) {
+func TestDeadlockOfSessionsThatInitiallyHeldNothing(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, other := b.Manager, b.Another(t).Manager
 		renewed := redislock.WithAutoRenew(redislock.UntilUnlock)
@@ -103,7 +103,7 @@ func TestDeadlockOfSessionsThatHadNothing(t *testing.T) {
 }
 
 // A session that waits for a long time, but not for itself, is left alone.
-func TestNoDeadlockIsSeenWhereThereIsNone(t *testing.T) {
+func TestNoFalseDeadlocks(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, other := b.Manager, b.Another(t).Manager
@@ -137,7 +137,7 @@ func TestNoDeadlockIsSeenWhereThereIsNone(t *testing.T) {
 }
 
 // A try that Redis is slow to answer waits for no holder, so it closes no circle.
-func TestSlowTryIsNoDeadlock(t *testing.T) {
+func TestSlowTryLockIsNotADeadlock(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, other := b.Manager, b.Another(t).Manager
 		one, two := m.Session(ctx), other.Session(ctx)
@@ -168,7 +168,7 @@ func TestSlowTryIsNoDeadlock(t *testing.T) {
 
 // One leaves off waiting, and another begins to, while it is looked who waits for whom: each link of a circle
 // is there, and never all of them.
-func TestLinksOfDifferentTimesAreNoDeadlock(t *testing.T) {
+func TestNonSimultaneousWaitsAreNotADeadlock(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		renewed := redislock.WithAutoRenew(redislock.UntilUnlock)
@@ -210,7 +210,7 @@ func TestLinksOfDifferentTimesAreNoDeadlock(t *testing.T) {
 }
 
 // Locks of several keys, readers and Do can be part of a circle as well.
-func TestDeadlockOfAllKinds(t *testing.T) {
+func TestDeadlockAcrossAllLockModes(t *testing.T) {
 	renewed := redislock.WithAutoRenew(redislock.UntilUnlock)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t).Manager
@@ -305,7 +305,7 @@ func TestReentry(t *testing.T) {
 }
 
 // Its lease becomes longer where that is wanted, never shorter, and a loss is everybody's.
-func TestLeaseOfALockThatWasEnteredAgain(t *testing.T) {
+func TestLeaseOfAReenteredLock(t *testing.T) {
 	again := redislock.WithReentry()
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, s := b.Manager, b.Manager.Session(ctx)

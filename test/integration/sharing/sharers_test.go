@@ -17,7 +17,7 @@ import (
 )
 
 // Weights are counted to the last, however many permits there are.
-func TestAsManyPermitsAsThereCanBe(t *testing.T) {
+func TestMaximumNumberOfPermits(t *testing.T) {
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		const most = int64(1) << 46
@@ -41,7 +41,7 @@ func TestAsManyPermitsAsThereCanBe(t *testing.T) {
 
 // G15: a waiter whose limit differs from that of the permit holders is told when its turn comes, even though none of
 // them held permits when it joined.
-func TestOtherLimitIsFoundInTheLine(t *testing.T) {
+func TestLimitMismatchIsDetectedInTheQueue(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Minute)
 		first := take(b.Manager.Semaphore("key", 5), 5)
@@ -60,7 +60,7 @@ func TestOtherLimitIsFoundInTheLine(t *testing.T) {
 }
 
 // The limit that was named by those whose leases are over does not count any more.
-func TestLimitOfThePhaseBefore(t *testing.T) {
+func TestLimitOfExpiredPermitsIsIgnored(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		_, err := b.Manager.Semaphore("key", 5).Acquire(ctx, 5, time.Second)
 		require.NoError(t, err)
@@ -72,7 +72,7 @@ func TestLimitOfThePhaseBefore(t *testing.T) {
 
 // G14: the key is free for every program once the leases of those are over who still had one
 // when the others left.
-func TestKeyLastsHardlyLongerThanTheLeases(t *testing.T) {
+func TestSharedKeyExpiresSoonAfterItsLeases(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		long := harness.AcquireRead(t, b.Manager, "key", time.Hour)
 		harness.AcquireRead(t, b.Manager, "key", 10*time.Second)
@@ -103,7 +103,7 @@ func TestTryRLockPassesADeadWaiter(t *testing.T) {
 
 // Whoever does not get a key is told that readers hold it, and nobody that their key, which
 // lasts a little longer than they do, is held by a stranger.
-func TestReadersAreNoStranger(t *testing.T) {
+func TestReadersAreNotReportedAsAForeignHolder(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		harness.AcquireRead(t, b.Manager, "key", 10*time.Second)
 		other := b.Another(t).Manager
@@ -136,7 +136,7 @@ func TestDowngradeWithoutTTL(t *testing.T) {
 
 // G14: whatever happens to connections while modes change, a writer is alone; and nothing is
 // left when all is over, nor counted.
-func TestConversionsThroughFaults(t *testing.T) {
+func TestModeChangesThroughFaults(t *testing.T) {
 	harness.SkipIfShort(t)
 	for seed := range uint64(harness.Rounds(3)) {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -208,7 +208,7 @@ func TestConversionsThroughFaults(t *testing.T) {
 }
 
 // A connection that goes silent as a mode is changed costs no lock that is renewed.
-func TestConversionOverASilentConnection(t *testing.T) {
+func TestModeChangeOverAStalledConnection(t *testing.T) {
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", 2*time.Second, redislock.WithAutoRenew(redislock.UntilUnlock))
 		for range 5 {
@@ -250,7 +250,7 @@ func TestCloseWhileModeAndLimitChange(t *testing.T) {
 }
 
 // A reader that died while waiting is not let in, as it would block the key for its whole lease.
-func TestDeadReaderIsNotLetIn(t *testing.T) {
+func TestDeadReaderIsNotAdmitted(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.AcquireRead(t, b.Manager, "key", time.Hour)
 		impatient, leave := context.WithCancel(ctx)
@@ -271,7 +271,7 @@ func TestDeadReaderIsNotLetIn(t *testing.T) {
 }
 
 // A handle names the lock as it is, and nobody has one of a lock that is about to be another.
-func TestNoHandleDuringAConversion(t *testing.T) {
+func TestNoHandleDuringAModeChange(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Minute)
 		b.Delay.Store(int64(time.Second))

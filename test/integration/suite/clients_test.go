@@ -303,7 +303,7 @@ func onClusterAs(as func(*redis.ClusterClient) redis.UniversalClient) func(*test
 // While a limiter refuses everything, as a circuit breaker does, calls are told what it
 // says, soon; who stands in the line stays there; and a release that was refused is made
 // up for when the limiter lets through again.
-func TestLimiterThatOpens(t *testing.T) {
+func TestClientCircuitBreakerOpens(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	breaker := new(limiter)
@@ -345,7 +345,7 @@ func TestRequestThatALimiterRefusedWasNotSent(t *testing.T) {
 
 // With MasterName and ReadOnly, go-redis's universal client is one of replicas, to which it
 // sends writes as well. Nothing can be locked there, and the caller is told why.
-func TestClientOfReplicasIsToldSo(t *testing.T) {
+func TestReplicaOnlyClientGetsAClearError(t *testing.T) {
 	harness.Parallel(t)
 	s := redistest.StartSentinels(t, 1, 1)
 	client := redis.NewUniversalClient(&redis.UniversalOptions{Addrs: s.Addrs(), MasterName: s.Name, ReadOnly: true})

@@ -22,7 +22,7 @@ import (
 
 // What a prefix has of characters that mean something in a pattern stands for itself. Other keys are
 // left alone, whatever they are, and a server may name a key twice.
-func TestLocksFindsWhatIsALock(t *testing.T) {
+func TestLocksListsOnlyLockKeys(t *testing.T) {
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithPrefix(`a[b]*?\:`)}}, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Minute)
 		require.NoError(t, b.Server.Set("axb", "a key that the prefix would match as a pattern"))
@@ -65,7 +65,7 @@ func (twice) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 }
 
 // A server that falls silent amid a loop fails once, and not once for each of its keys.
-func TestLocksOfASilentServerFailOnce(t *testing.T) {
+func TestLocksFailsOnceOnAnUnresponsiveServer(t *testing.T) {
 	harness.InBubbleOf(t, &harness.Bubble{Wrapped: true}, func(t *testing.T, b *harness.Bubble) {
 		for i := range 20 {
 			defer harness.Acquire(t, b.Manager, fmt.Sprint("key", i), time.Hour).Unlock()
@@ -127,7 +127,7 @@ func TestLocksEndsWithItsContext(t *testing.T) {
 }
 
 // Who all these are of, and nobody knows, is asked for once, and once more a moment later; not for each key.
-func TestLocksAsksForAStrangerOnce(t *testing.T) {
+func TestLocksLooksUpAnUnknownOwnerOnlyTwice(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)

@@ -34,7 +34,7 @@ func breakWithGrace(t *testing.T, m *redislock.LockManager, key string) {
 	require.NoError(t, m.Break(ctx, key, info.Holders[0].ID, redislock.WithBreakGrace(time.Hour)))
 }
 
-func TestLocksListsEveryWayInWhichAKeyIsTaken(t *testing.T) {
+func TestLocksListsEveryKindOfHold(t *testing.T) {
 	harness.Parallel(t)
 	for name, start := range map[string]func(*testing.T, *topology){"single": startSingle, "cluster": startCluster(0)} {
 		t.Run(name, func(t *testing.T) {
@@ -120,7 +120,7 @@ func TestInspectSeesALivingReaderBehindManyDeadOnes(t *testing.T) {
 	require.NoError(t, l.Unlock())
 }
 
-func TestQuestionsWaitOutASlotMove(t *testing.T) {
+func TestQueriesWaitForSlotMigration(t *testing.T) {
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
@@ -165,7 +165,7 @@ func TestQuestionsWaitOutASlotMove(t *testing.T) {
 	}
 }
 
-func TestQuestionsAreAnsweredByAFullRedis(t *testing.T) {
+func TestQueriesWorkWhenRedisIsOutOfMemory(t *testing.T) {
 	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m := harness.NewManager(t, client)

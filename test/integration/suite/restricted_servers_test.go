@@ -12,7 +12,7 @@ import (
 )
 
 // The imitated proxy has no SUBSCRIBE and no CONFIG, and its scripts no TIME.
-func TestPollingNeedsNextToNothing(t *testing.T) {
+func TestPollingNeedsFewCommands(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	bare := harness.WithoutTimeInScripts.And(harness.Without("subscribe", "config", "client"))
@@ -37,7 +37,7 @@ func TestPollingNeedsNextToNothing(t *testing.T) {
 	require.NotContains(t, log.String(), "cannot subscribe", "a polling manager expects that")
 }
 
-func TestServersWithOtherScripts(t *testing.T) {
+func TestServersWithDifferentScriptSemantics(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	for name, server := range map[string]harness.Imitation{

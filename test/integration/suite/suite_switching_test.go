@@ -53,7 +53,7 @@ func suiteReleaseValue(t *testing.T, on *site) {
 }
 
 // The holder has listened for a while, does not renew, and hears no keyspace events.
-func TestReleaseValueTellsTheHolder(t *testing.T) {
+func TestReleaseValueNotifiesTheHolder(t *testing.T) {
 	for _, opts := range [][]redislock.LockOption{nil, {redislock.WithValue("mine")}} {
 		harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
 			harness.ListenForNotices(t, b.Manager)

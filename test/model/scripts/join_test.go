@@ -13,7 +13,7 @@ import (
 
 // join.lua has no model of its own. From each of many states, it has to do what one call of acquire.lua for each caller
 // does, which is checked against the model.
-func TestJoinDoesWhatAcquireDoesForEach(t *testing.T) {
+func TestBatchJoinMatchesIndividualAcquires(t *testing.T) {
 	p := placeOf("k")
 	waiter := func(manager string, seq uint64, ttl int64) *caller {
 		return &caller{place: p, manager: manager, value: fmt.Sprint("value:", seq), ttl: ttl, seq: seq}

@@ -68,7 +68,7 @@ func usual() []sharers.State {
 
 // Each rule passes a good history, and finds what is wrong with the same once one thing in it is
 // changed.
-func TestLedgerFindsWhatIsWrong(t *testing.T) {
+func TestLedgerDetectsViolations(t *testing.T) {
 	tests := []struct {
 		name, guarantee, says string
 		spoil                 func(s []sharers.State, o *owners)
@@ -132,7 +132,7 @@ func TestLedgerFindsWhatIsWrong(t *testing.T) {
 }
 
 // A release that can tell no waiter leaves the key free. A newcomer may take it, even if the waiters listen again by then.
-func TestLedgerLetsANewcomerInAfterAReleaseThatNobodyHeard(t *testing.T) {
+func TestLedgerAdmitsANewCallerAfterAnUnconfirmedRelease(t *testing.T) {
 	for deaf, want := range map[string]bool{"bc": false, "b": true} {
 		found, queue := false, line(reader+" b", writer+" c")
 		ledger := sharers.Ledger{Owners: owners{deaf: &deaf}, Broken: func(string, string, ...string) { found = true }}
@@ -145,7 +145,7 @@ func TestLedgerLetsANewcomerInAfterAReleaseThatNobodyHeard(t *testing.T) {
 }
 
 // A waiter that has missed its grant may come back to a place that it had, and to no other place ahead of the rest.
-func TestLedgerKnowsAllPlacesOfAWaiter(t *testing.T) {
+func TestLedgerTracksAllPositionsOfAWaiter(t *testing.T) {
 	b := protocol.Member{Manager: "m", Seq: 1, Kind: writer, Value: "b"}.String()
 	c := protocol.Member{Manager: "m", Seq: 2, Kind: writer, Value: "c"}.String()
 	for claimed, want := range map[float64][]string{10: nil, 11: {"G2: b got in before c, who joined the line earlier"}} {

@@ -19,7 +19,8 @@ import (
 // byChance are words of the names of the root module's tests that real time decides in,
 // whichever package they are in.
 var byChance = []string{
-	"NoWakeUp", "Crosses", "Order", "Overlaps", "Amid", "Neighbour", "Asleep", "Killed", "Lost", "Survives", "Suite",
+	"NoWakeUp", "Races", "Racing", "Order", "Overlap", "During", "UnderLoad", "Neighbour", "Paused", "Killed", "Lost",
+	"Survives", "Suite",
 }
 
 // A suite is the tests of one of the library's packages, or of an integration package.

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestOnlyTheEndOfTheFuzzingTimeIsExcused(t *testing.T) {
+func TestOnlyTheFuzzDeadlineErrorIsIgnored(t *testing.T) {
 	const head, tail = "fuzz: elapsed: 22s, execs: 300263\n--- FAIL: FuzzStanding (22.06s)\n", "FAIL\nexit status 1\n"
 	require.Regexp(t, outOfTime, head+"    context deadline exceeded\n"+tail)
 	for _, failure := range []string{

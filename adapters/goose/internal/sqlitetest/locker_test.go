@@ -91,7 +91,7 @@ func TestMigrationsRunOnceWhenFiveInstancesStart(t *testing.T) {
 	})
 }
 
-func TestInstanceThatGivesUpLeavesTheLine(t *testing.T) {
+func TestCancelledInstanceLeavesTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		held := locks.Hold(key, time.Hour)
@@ -185,7 +185,7 @@ func TestShutdownWaitsForMigrations(t *testing.T) {
 }
 
 // Unlock does not say whose lock it means.
-func TestLockOfTheNextCallerOutlivesTheUnlockOfALostOne(t *testing.T) {
+func TestUnlockOfALostLockDoesNotReleaseTheNextHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		locker := gooselock.New(locks.LockManager, key)

@@ -14,7 +14,7 @@ import (
 )
 
 // The instances start while another is in a migration, which keeps the whole database locked.
-func TestProgramOfTheReadmeWaitsForALongMigration(t *testing.T) {
+func TestReadmeProgramWaitsForALongMigration(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(dir, fstest.MapFS{
 		"migrations/1_orders.sql": {Data: []byte("-- +goose Up\nCREATE TABLE orders (id); INSERT INTO orders VALUES (1);\n")},

@@ -25,7 +25,7 @@ func up(ctx context.Context, provider *goose.Provider) <-chan error {
 	return outcome
 }
 
-func TestNothingIsMigratedWhileRedisIsAway(t *testing.T) {
+func TestNothingIsMigratedWhileRedisIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, s := redislocktest.New(t), newService(t, takes(0))
 		provider := s.start(t, locks.LockManager)
@@ -45,7 +45,7 @@ func TestMigrationsSucceedIfOnlyTheReleaseFails(t *testing.T) {
 	})
 }
 
-func TestOutageInMidWorkIsReportedIfItOutlastsTheLease(t *testing.T) {
+func TestOutageLongerThanTheLeaseIsReported(t *testing.T) {
 	for outage, want := range map[time.Duration]error{15 * time.Second: nil, 45 * time.Second: redislock.ErrLost} {
 		synctest.Test(t, func(t *testing.T) {
 			locks := redislocktest.New(t)

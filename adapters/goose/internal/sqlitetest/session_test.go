@@ -76,7 +76,7 @@ func TestWaitTimeoutAppliesWithinOneProcess(t *testing.T) {
 	})
 }
 
-func TestCallersOfOneLockerMayShareAChosenValue(t *testing.T) {
+func TestCallersOfOneLockerMayShareACustomValue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locker := gooselock.New(redislocktest.New(t).LockManager, key, redislock.WithValue("shop"))
 		s := newService(t, takes(time.Minute))

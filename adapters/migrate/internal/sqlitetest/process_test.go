@@ -44,7 +44,7 @@ func serve(addr string, lines *bufio.Scanner, out io.Writer) error {
 	return lines.Err()
 }
 
-func TestOfFiveProcessesOneMigrates(t *testing.T) {
+func TestOneOfFiveProcessesMigrates(t *testing.T) {
 	server, dir := redistest.Start(t), t.TempDir()
 	var all []*redistest.Process
 	for range 5 {

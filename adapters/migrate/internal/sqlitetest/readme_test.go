@@ -13,7 +13,7 @@ import (
 )
 
 // The instances start while another is in a migration, which keeps the whole database locked.
-func TestProgramOfTheReadmeWaitsForALongMigration(t *testing.T) {
+func TestReadmeProgramWaitsForALongMigration(t *testing.T) {
 	dir := t.TempDir()
 	s := serviceAt(filepath.Join(dir, "shop.db"), nil)
 	require.NoError(t, os.CopyFS(filepath.Join(dir, "migrations"), s.migrations))

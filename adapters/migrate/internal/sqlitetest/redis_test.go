@@ -16,7 +16,7 @@ import (
 	"github.com/redislock/redislock/redislocktest"
 )
 
-func TestRedisThatIsAwayIsNotTakenForAnotherInstance(t *testing.T) {
+func TestOutageIsNotReportedAsAHeldLock(t *testing.T) {
 	for name, outage := range map[string]func(*redislocktest.Manager){
 		"down":  (*redislocktest.Manager).Down,
 		"hangs": func(m *redislocktest.Manager) { m.Slow(time.Hour) },
@@ -55,7 +55,7 @@ func TestLockReturnsWithinAShortTimeout(t *testing.T) {
 	})
 }
 
-func TestOutageInMidWorkIsReportedIfItOutlastsTheLease(t *testing.T) {
+func TestOutageLongerThanTheLeaseIsReported(t *testing.T) {
 	for outage, want := range map[time.Duration]error{15 * time.Second: nil, 45 * time.Second: redislock.ErrLost} {
 		synctest.Test(t, func(t *testing.T) {
 			locks := redislocktest.New(t)
