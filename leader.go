@@ -96,7 +96,7 @@ func (e *Elector) Run(ctx context.Context) error {
 	case err != nil:
 		return err
 	case ctx.Err() != nil:
-		return m.failure(lock.CallLead, e.key, errs.OfContext(ctx, nil))
+		return m.failure(lock.CallLead, e.key, errs.FromContext(ctx, nil))
 	}
 	return m.failure(lock.CallLead, e.key, ErrClosed)
 }

@@ -134,6 +134,6 @@ func (l *loading) await(ctx context.Context, id loadID) (ended bool, err error) 
 	case <-overdue:
 		return false, nil
 	case <-ctx.Done():
-		return false, id.manager.failure(lock.CallOnce, id.key, errs.OfContext(ctx, nil))
+		return false, id.manager.failure(lock.CallOnce, id.key, errs.FromContext(ctx, nil))
 	}
 }

@@ -48,7 +48,7 @@ func (s *Semaphore) Do(ctx context.Context, n int64, ttl time.Duration, fn func(
 }
 
 // permits returns the option that requests n permits.
-func (s *Semaphore) permits(n int64) LockOption { return manager.Permitted(n, s.limit) }
+func (s *Semaphore) permits(n int64) LockOption { return manager.WithPermits(n, s.limit) }
 
 // SetLimit sets the semaphore's number of permits, overriding the limit that its callers specify, until it is set
 // again. A limit of 0 removes the override. Raising the limit admits waiters at once. If the limit is lowered, holders

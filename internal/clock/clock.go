@@ -51,8 +51,8 @@ func (s *Server) At(t time.Time) time.Duration {
 	return s.server + d - skew(d)
 }
 
-// About returns the same as At, as if both clocks ran at the same rate.
-func (s *Server) About(t time.Time) time.Duration { return s.server + t.Sub(s.received) }
+// Estimate returns the same as At, as if both clocks ran at the same rate.
+func (s *Server) Estimate(t time.Time) time.Duration { return s.server + t.Sub(s.received) }
 
 // Local returns when, on this process's clock, the server's clock showed t, or
 // a moment earlier.

@@ -64,9 +64,9 @@ func (u *unnamed) Error() string { return fmt.Sprintf("and %d more", len(u.reaso
 
 func (c *chain) Unwrap() []error { return c.reasons }
 
-// OfContext says why ctx ended: context.Canceled or DeadlineExceeded, the
+// FromContext says why ctx ended: context.Canceled or DeadlineExceeded, the
 // cause where one was set, and the last failure to reach Redis, if any.
-func OfContext(ctx context.Context, last error) error {
+func FromContext(ctx context.Context, last error) error {
 	reasons := []error{ctx.Err()}
 	if cause := context.Cause(ctx); cause != ctx.Err() {
 		reasons = append(reasons, cause)

@@ -57,7 +57,7 @@ func (c *Call) key() (key string) {
 }
 
 // hasReply reports whether the server has answered the last attempt, if only with an error.
-func (c *Call) hasReply() bool { return c.cmd.Err() == nil || protocol.IsAnswer(c.cmd.Err()) }
+func (c *Call) hasReply() bool { return c.cmd.Err() == nil || protocol.IsErrorReply(c.cmd.Err()) }
 
 func (c *Call) answered(reply any, err error) {
 	if c.Done != nil {
@@ -72,7 +72,7 @@ func wanted(calls []*Call) (rest []*Call) {
 			rest = append(rest, c)
 			continue
 		}
-		c.fail(errs.OfContext(c.Ctx, nil))
+		c.fail(errs.FromContext(c.Ctx, nil))
 	}
 	return rest
 }
@@ -114,14 +114,14 @@ func (r *Runner) takeIn(batch []*Call, o pipeline.Outcome) (again []*Call, refus
 		if err == nil && c.cmd.Val() == nil {
 			err = o.Err // without a connection, the client sets no error on the commands
 		}
-		c.cmd.SetErr(protocol.WithoutRequest(err))
+		c.cmd.SetErr(protocol.RedactArgs(err))
 		f := protocol.Classify(err)
 		if f == protocol.NoScript && c.Args[0] == "evalsha" {
 			c.Args[0], c.Args[1] = "eval", c.script
 			again = append(again, c)
 		} else if pipeline.MayBeOld(err) && o.Attempts < maxAttempts && r.inspector.base.Quit.Err() == nil {
 			again = append(again, c)
-		} else if f == protocol.Unsent && protocol.IsAnswer(err) && o.Attempts < maxAttempts {
+		} else if f == protocol.Unsent && protocol.IsErrorReply(err) && o.Attempts < maxAttempts {
 			refused, again = true, append(again, c)
 		}
 	}

@@ -91,7 +91,7 @@ func (ins *Inspector) Register(ttl time.Duration, now time.Time) {
 		r.Send(&Call{
 			Args: []any{"set", protocol.ManagerOf(ins.base.ID), ins.Identity().Encode(), "px", lasts.Milliseconds()},
 			Done: func(_ any, err error) {
-				if err != nil && !protocol.IsAnswer(err) {
+				if err != nil && !protocol.IsErrorReply(err) {
 					who.refreshAt = now.Add(retryAfter)
 				}
 			},

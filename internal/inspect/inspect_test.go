@@ -11,28 +11,28 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-func held(holder string, remaining time.Duration) protocol.Standing {
-	return protocol.Standing{Held: true, Holder: holder, Remaining: remaining}
+func held(holder string, remaining time.Duration) protocol.LockState {
+	return protocol.LockState{Held: true, Holder: holder, Remaining: remaining}
 }
 
 // The holder is the owner on a majority of servers, for as long as a majority keeps its key. If that cannot be
 // determined, each server's answer is quoted.
 func TestMajoritySaysWhoHasTheKey(t *testing.T) {
 	gone := errors.New("connection refused")
-	free := protocol.Standing{}
+	free := protocol.LockState{}
 	for name, c := range map[string]struct {
-		answers   []protocol.Standing
+		answers   []protocol.LockState
 		failures  []error
 		holder    string
 		remaining time.Duration
 		says      string
 	}{
-		"one server":       {answers: []protocol.Standing{held("a", time.Second)}, failures: []error{nil}, holder: "a", remaining: time.Second},
-		"it does not say":  {answers: make([]protocol.Standing, 1), failures: []error{gone}, says: "connection refused"},
-		"most":             {answers: []protocol.Standing{held("a", time.Minute), held("b", time.Hour), held("a", time.Second)}, failures: make([]error, 3), holder: "a", remaining: time.Second},
-		"one has no end":   {answers: []protocol.Standing{held("a", -1), held("a", time.Second), free}, failures: []error{nil, nil, gone}, holder: "a", remaining: time.Second},
-		"nobody":           {answers: []protocol.Standing{free, free, held("a", time.Second)}, failures: make([]error, 3)},
-		"who, is not sure": {answers: []protocol.Standing{held("a", 1), held("b", 1), free}, failures: []error{nil, nil, gone}, says: "no majority: 2 of 3 nodes answered"},
+		"one server":       {answers: []protocol.LockState{held("a", time.Second)}, failures: []error{nil}, holder: "a", remaining: time.Second},
+		"it does not say":  {answers: make([]protocol.LockState, 1), failures: []error{gone}, says: "connection refused"},
+		"most":             {answers: []protocol.LockState{held("a", time.Minute), held("b", time.Hour), held("a", time.Second)}, failures: make([]error, 3), holder: "a", remaining: time.Second},
+		"one has no end":   {answers: []protocol.LockState{held("a", -1), held("a", time.Second), free}, failures: []error{nil, nil, gone}, holder: "a", remaining: time.Second},
+		"nobody":           {answers: []protocol.LockState{free, free, held("a", time.Second)}, failures: make([]error, 3)},
+		"who, is not sure": {answers: []protocol.LockState{held("a", 1), held("b", 1), free}, failures: []error{nil, nil, gone}, says: "no majority: 2 of 3 nodes answered"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, err := (&question{answers: c.answers, failures: c.failures}).majority()

@@ -21,11 +21,11 @@ type question struct {
 	key       string
 	queue     bool // whether to list the waiters
 	calls     []*Call
-	answers   []protocol.Standing // by server
-	failures  []error             // likewise; errs.ErrNoAnswer: not answered yet
+	answers   []protocol.LockState // by server
+	failures  []error              // likewise; errs.ErrNoAnswer: not answered yet
 	answered  bool
-	tell      []func(Info, error)              // the callbacks of Ask
-	raw       []func(protocol.Standing, error) // the callbacks of AskOf
+	tell      []func(Info, error)               // the callbacks of Ask
+	raw       []func(protocol.LockState, error) // the callbacks of AskOf
 }
 
 type questionKey struct {
@@ -42,7 +42,7 @@ func (ins *Inspector) Ask(key string, queue bool, tell func(Info, error)) {
 }
 
 // AskOf passes the state of a key to tell as Redis reports it, without the list of waiters.
-func (ins *Inspector) AskOf(key string, tell func(protocol.Standing, error)) {
+func (ins *Inspector) AskOf(key string, tell func(protocol.LockState, error)) {
 	q := ins.questionOf(key, false)
 	q.raw = append(q.raw, tell)
 	q.send()
@@ -57,7 +57,7 @@ func (ins *Inspector) questionOf(key string, queue bool) *question {
 	runners := ins.Runners()
 	q := &question{
 		inspector: ins, key: key, queue: queue,
-		answers: make([]protocol.Standing, len(runners)), failures: slices.Repeat([]error{errs.ErrNoAnswer}, len(runners)),
+		answers: make([]protocol.LockState, len(runners)), failures: slices.Repeat([]error{errs.ErrNoAnswer}, len(runners)),
 	}
 	if ins.questions == nil {
 		ins.questions = make(map[questionKey]*question)
@@ -79,7 +79,7 @@ func (q *question) send() {
 		c := Script("inspect.lua", []any{q.key, protocol.QueueOf(q.key), protocol.AboutOf(q.key), protocol.KeysOf(q.key).Sharers, protocol.DescriptionOf(q.key, "")}, names)
 		c.Done = func(reply any, err error) {
 			if err == nil {
-				q.answers[i], err = protocol.DecodeStanding(reply)
+				q.answers[i], err = protocol.DecodeLockState(reply)
 			}
 			q.failures[i] = err
 			q.count()
@@ -143,10 +143,10 @@ func (q *question) conclude(info Info, err error) {
 
 // majority returns the state of the key on a majority of servers, or on the only server. It returns an error if the
 // answers are inconclusive.
-func (q *question) majority() (protocol.Standing, error) {
+func (q *question) majority() (protocol.LockState, error) {
 	need := len(q.answers)/2 + 1
-	count, answered := make(map[string][]protocol.Standing), 0
-	var last protocol.Standing
+	count, answered := make(map[string][]protocol.LockState), 0
+	var last protocol.LockState
 	most := 0
 	for i, s := range q.answers {
 		if q.failures[i] != nil {
@@ -164,8 +164,8 @@ func (q *question) majority() (protocol.Standing, error) {
 			continue
 		}
 		// The lock lasts for as long as a majority of servers has it.
-		slices.SortFunc(all, func(a, b protocol.Standing) int {
-			return cmp.Compare(protocol.Endless(b.Remaining), protocol.Endless(a.Remaining))
+		slices.SortFunc(all, func(a, b protocol.LockState) int {
+			return cmp.Compare(protocol.ComparableLease(b.Remaining), protocol.ComparableLease(a.Remaining))
 		})
 		s := all[need-1]
 		for _, other := range all {
@@ -179,7 +179,7 @@ func (q *question) majority() (protocol.Standing, error) {
 		last.Held, last.Holder, last.Remaining = false, "", 0 // a minority of servers may still have the key
 		return last, nil
 	}
-	return protocol.Standing{}, q.undecided(answered)
+	return protocol.LockState{}, q.undecided(answered)
 }
 
 // undecided returns an error that explains why the holder cannot be determined.
@@ -202,19 +202,19 @@ func (q *question) undecided(answered int) error {
 }
 
 // InfoOf converts the state that Redis reported into an Info for display.
-func (ins *Inspector) InfoOf(key string, s protocol.Standing) Info {
+func (ins *Inspector) InfoOf(key string, s protocol.LockState) Info {
 	info := Info{Key: key, Free: !s.Held, QueueLen: int(s.Waiting), At: time.UnixMicro(s.Server.Microseconds())}
 	if s.Server == 0 { // scripts cannot read the server's clock
 		info.At = time.Now()
 	}
 	switch {
-	case s.IsResting() && s.Remaining >= 0: // see WithMinHold and WithBreakGrace; without an expiry it only looks alike
-		if ownvalue.IsRest(s.Holder) {
+	case s.IsPlaceholder() && s.Remaining >= 0: // see WithMinHold and WithBreakGrace; without an expiry it only looks alike
+		if ownvalue.IsMinHold(s.Holder) {
 			info.MinHoldID = ownvalue.ID(s.Holder)
 		}
 	case s.Held && s.IsShared():
 		info.Mode, info.Limit = mode.Shared, s.Limit
-		if s.OfPermits() {
+		if s.HasPermits() {
 			info.Mode = mode.Permits
 		}
 		for _, x := range s.Sharers {
@@ -242,7 +242,7 @@ func (ins *Inspector) InfoOf(key string, s protocol.Standing) Info {
 		info.FreeIn = max(s.Remaining, time.Millisecond)
 	}
 	for _, w := range s.Queue {
-		how, weight := w.Kinds()
+		how, weight := w.ModeAndWeight()
 		p := Party{ID: ownvalue.ID(w.Value), Mode: mode.Mode(how), Weight: weight, Since: time.UnixMicro(w.Score)}
 		ins.Name(&p, w.Manager)
 		info.Queue = append(info.Queue, p)

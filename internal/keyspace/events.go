@@ -35,8 +35,8 @@ func (e *Events[L]) Init(settings Settings, opts pubsub.Options, user pubsub.Use
 	e.Subscription.Init(settings.Base, opts, user)
 }
 
-// Arrived records that an event has come over the connection.
-func (e *Events[L]) Arrived() { e.On = true }
+// RecordEvent records that an event has come over the connection.
+func (e *Events[L]) RecordEvent() { e.On = true }
 
 // Channel returns the channel of a key's events.
 func (e *Events[L]) Channel(key string) string { return protocol.KeyspaceChannel(e.db, key) }
@@ -50,8 +50,8 @@ func (e *Events[L]) Reset() {
 	e.refusals.end()
 }
 
-// WatchAgain subscribes to all watched keys once more.
-func (e *Events[L]) WatchAgain() {
+// Resubscribe subscribes to all watched keys once more.
+func (e *Events[L]) Resubscribe() {
 	for channel := range e.Watched {
 		e.Change(channel, true)
 	}
@@ -147,14 +147,14 @@ func (e *Events[L]) refuse(conn *redis.PubSub, text string, err error, subscribi
 	if e.IsCurrent(conn) && !s.Closed() {
 		if subscribing {
 			e.refusals.refused = true
-			e.RequestApart()
+			e.SubscribeSeparately()
 		}
-		if !s.AsFound {
+		if !s.Opportunistic {
 			e.refusals.add(&s.Mu, time.Now(), func() { e.askAgain(conn) })
 		}
 	}
 	s.Mu.Unlock()
-	if !s.AsFound {
+	if !s.Opportunistic {
 		s.logOnce(text, err)
 	}
 }
@@ -183,7 +183,7 @@ func (s Settings) logOnce(text string, err error) {
 	if !news {
 		return
 	}
-	s.Log.Info("redislock: "+text+": "+s.Unheard, "error", err)
+	s.Log.Info("redislock: "+text+": "+s.Consequence, "error", err)
 }
 
 // inCallTime leaves a call behind that the client does not end.
@@ -220,7 +220,7 @@ func (e *Events[L]) Check(conn *redis.PubSub) (useful, anew bool) {
 		e.databaseUnknown(conn, unknown)
 		return false, renamed
 	}
-	if e.settings.AsFound {
+	if e.settings.Opportunistic {
 		return true, renamed
 	}
 	_, err := pipeline.Call(context.Background(), inCallTime, func(context.Context) (any, error) {

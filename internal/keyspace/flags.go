@@ -22,16 +22,16 @@ import (
 // Settings say how a manager treats keyspace events.
 type Settings struct {
 	*base.Base
-	Passive bool   // the server's configuration is never changed
-	Unheard string // the consequence of missing events, for the log
+	Passive     bool   // the server's configuration is never changed
+	Consequence string // the consequence of missing events, for the log
 
-	// AsFound is for a user that takes events where they happen to be on. The configuration is not even read, and a
+	// Opportunistic is for a user that takes events where they happen to be on. The configuration is not even read, and a
 	// refusal is not logged and stands for as long as the connection does.
-	AsFound bool
+	Opportunistic bool
 }
 
-// Freeing is the set of events after which a key may be free.
-var Freeing = map[string]bool{"expired": true, "del": true, "evicted": true, "rename_from": true, "move_from": true}
+// FreeingEvents is the set of events after which a key may be free.
+var FreeingEvents = map[string]bool{"expired": true, "del": true, "evicted": true, "rename_from": true, "move_from": true}
 
 // eventsTimeout is how long it may take to ask a server for its flags, and to set them.
 const eventsTimeout = 5 * time.Second

@@ -73,7 +73,7 @@ func (e *Elections) Lead(ctx context.Context, fn func(ctx context.Context) error
 		case <-time.After(pause/2 + rand.N(pause/2)):
 		case <-e.Serving.Done(): // the next attempt says so
 		case <-ctx.Done():
-			return e.NewError(lock.CallLead, l.Key, errs.OfContext(ctx, last))
+			return e.NewError(lock.CallLead, l.Key, errs.FromContext(ctx, last))
 		}
 	}
 }
@@ -116,13 +116,13 @@ func (e *Elections) campaign(l *lock.Lock) error {
 }
 
 func (e *Elections) keepsFailing(l *lock.Lock, cause error) {
-	e.Alert(slog.LevelError, "", "a campaign keeps failing: this process cannot become the leader", "key", l.Key, "cause", protocol.WithoutRequest(cause))
+	e.Alert(slog.LevelError, "", "a campaign keeps failing: this process cannot become the leader", "key", l.Key, "cause", protocol.RedactArgs(cause))
 }
 
 // isFinal reports whether a failure would recur on every retry.
 func isFinal(err error) bool {
 	return errors.Is(err, errs.ErrInvalidArgument) || errors.Is(err, errs.ErrClosed) || errors.Is(err, errs.ErrReentrant) ||
-		protocol.Classify(err) == protocol.ClientEnded
+		protocol.Classify(err) == protocol.ClientClosed
 }
 
 // serveTerm runs fn while the lock is held, and releases the lock, whichever way fn ends. It reports whether fn has

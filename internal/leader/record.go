@@ -71,7 +71,7 @@ func (r *inRedis) read(ctx context.Context, verb, key string) (sighting, error) 
 		return sighting{}, nil
 	}
 	if failure != nil {
-		return sighting{}, protocol.WithoutRequest(failure)
+		return sighting{}, protocol.RedactArgs(failure)
 	}
 	return readLeader(reply)
 }
@@ -165,5 +165,5 @@ func (r *inRedis) putRecord(l *lock.Lock, by protocol.Identity, led time.Duratio
 		return r.run(ctx, "proclaim.lua", l.Key, value, ownvalue.ID(value), recordTTLs*l.TTL.Milliseconds(), led.Milliseconds(),
 			"token", l.View().Token, "owner", by.Owner, "host", by.Host, "pid", by.PID, "proclaim", l.Options.Proclaim)
 	})
-	return protocol.WithoutRequest(err)
+	return protocol.RedactArgs(err)
 }

@@ -19,7 +19,7 @@ func (table *Table) Start(ctx context.Context, l *Lock, verb, name string, ttl t
 	l.Options, err = table.Parse(ctx, verb, name, ttl, opts)
 	class := table.Opts.classOf(l.Key, err)
 	if err == nil && ctx.Err() != nil {
-		err = errs.OfContext(ctx, nil)
+		err = errs.FromContext(ctx, nil)
 	}
 	var secret ownvalue.Secret
 	if l.Options.Value == "" && err == nil {

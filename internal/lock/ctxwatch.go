@@ -118,7 +118,7 @@ func (table *Table) contextEnded(v *ctxWatch) {
 		l := v.locks[0]
 		l.unwatchContext()
 		if l.state == Waiting {
-			l.missTurn(errs.OfContext(l.Ctx(), l.InRedis().Failure()))
+			l.missTurn(errs.FromContext(l.Ctx(), l.InRedis().Failure()))
 		}
 	}
 }

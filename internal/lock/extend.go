@@ -31,7 +31,7 @@ func (l *Lock) extend(ctx context.Context, ttl time.Duration) error {
 		return err
 	}
 	if ctx.Err() != nil {
-		return errs.OfContext(ctx, nil)
+		return errs.FromContext(ctx, nil)
 	}
 	table := l.table
 	table.Mu.LockAsHolder()
@@ -105,7 +105,7 @@ func (l *Lock) awaitAnswerUntil(ctx context.Context, answer chan error, limit ti
 		case err := <-answer:
 			return err
 		case <-ctx.Done():
-			return giveUp(errs.OfContext(ctx, nil))
+			return giveUp(errs.FromContext(ctx, nil))
 		case <-timer.C:
 		}
 		l.table.Mu.LockAsHolder()

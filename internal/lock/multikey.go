@@ -49,7 +49,7 @@ func (mk *multiKey) whyEnded(last error) error {
 	own, ok := context.Cause(mk.ctx).(ending)
 	switch {
 	case !ok:
-		return errs.OfContext(mk.ctx, last)
+		return errs.FromContext(mk.ctx, last)
 	case last != nil:
 		return errs.Causes(own.error, last)
 	}

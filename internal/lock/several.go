@@ -15,7 +15,7 @@ func (table *Table) StartAll(ctx context.Context, l *Lock, verb string, names []
 	l.role, l.multiKey = roleMultiKey, mk
 	err := l.parseAll(names, ttl, opts)
 	if err == nil && ctx.Err() != nil {
-		err = errs.OfContext(ctx, nil)
+		err = errs.FromContext(ctx, nil)
 	}
 	if err == nil {
 		_, l.hasDeadline = ctx.Deadline()

@@ -46,14 +46,14 @@ func (table *Table) Shutdown(ctx context.Context) error {
 	if left > 0 {
 		held := fmt.Errorf("locks that are still held: %d", left)
 		if ctx.Err() != nil {
-			reasons = append(reasons, errs.OfContext(ctx, held))
+			reasons = append(reasons, errs.FromContext(ctx, held))
 		} else {
 			reasons = append(reasons, errs.ErrClosed, held) // Close was called meanwhile
 		}
 	}
 	if err := table.close(); err != nil {
 		if left == 0 && releases > 0 && ctx.Err() != nil {
-			reasons = append(reasons, errs.OfContext(ctx, fmt.Errorf("releases that Redis has not confirmed: %d", releases)))
+			reasons = append(reasons, errs.FromContext(ctx, fmt.Errorf("releases that Redis has not confirmed: %d", releases)))
 		}
 		reasons = append(reasons, err)
 	}

@@ -295,7 +295,7 @@ func (table *Table) holdMembers(g *Group, now time.Time) {
 	table.Expect(len(g.Members))
 	for _, l := range g.Lease.Members() {
 		if l.Ctx().Err() != nil {
-			l.Abandon(errs.OfContext(l.Ctx(), nil))
+			l.Abandon(errs.FromContext(l.Ctx(), nil))
 			continue
 		}
 		l.HoldMember(now)

@@ -125,7 +125,7 @@ func (l *Lease) exitAndWait(ctx context.Context, grace time.Duration) error {
 func (table *Table) limitRelease(ctx context.Context, grace time.Duration, giveUp func(reason error)) (stop func()) {
 	stopped := make(chan struct{})
 	stopWatching := context.AfterFunc(ctx, func() {
-		reason := errs.OfContext(ctx, errGoesOn)
+		reason := errs.FromContext(ctx, errGoesOn)
 		if grace > 0 {
 			reason = unconfirmedWithin(grace)
 			select {

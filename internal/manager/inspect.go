@@ -78,7 +78,7 @@ func (m *Manager) inspect(ctx context.Context, queue bool, keys ...string) []ins
 			ask()
 			continue
 		case <-ctx.Done():
-			failure = func(last error) error { return errs.OfContext(ctx, last) }
+			failure = func(last error) error { return errs.FromContext(ctx, last) }
 		case <-m.Quit.Done():
 			failure = func(error) error { return errs.ErrClosed }
 		case <-timer.C:

@@ -131,11 +131,11 @@ type scanned struct {
 func scan(ctx context.Context, server redis.UniversalClient, cursor uint64, pattern string) (page scanned, err error) {
 	server = pipeline.Patient(server, pipeline.MaxAnswerTime, 0)
 	keys, next, err := server.ScanType(ctx, cursor, pattern, scanCount, "string").Result()
-	if protocol.IsUnexplained(err) { // a proxy may not know TYPE
+	if protocol.MayBeProxyError(err) { // a proxy may not know TYPE
 		keys, next, err = server.Scan(ctx, cursor, pattern, scanCount).Result()
 	}
 	if err != nil {
-		return page, protocol.WithoutRequest(err)
+		return page, protocol.RedactArgs(err)
 	}
 	keys = slices.DeleteFunc(keys, func(key string) bool { return strings.HasPrefix(key, protocol.Reserved) })
 	page.next = next
@@ -147,7 +147,7 @@ func scan(ctx context.Context, server redis.UniversalClient, cursor uint64, patt
 	for i, key := range keys {
 		values[i] = pipe.GetRange(ctx, key, 0, maxValue)
 	}
-	if _, err := pipe.Exec(ctx); err != nil && !protocol.IsAnswer(err) {
+	if _, err := pipe.Exec(ctx); err != nil && !protocol.IsErrorReply(err) {
 		return page, err
 	}
 	for i, key := range keys {
@@ -164,12 +164,12 @@ func scan(ctx context.Context, server redis.UniversalClient, cursor uint64, patt
 // isOwn reports whether this library has made the value of a key: an owner value, the id of a phase of sharers, or the
 // value of a key that is in a minimum hold or was broken. An application's own data may begin like those, so the rest counts too.
 func isOwn(value string) bool {
-	switch s := (protocol.Standing{Holder: value}); {
+	switch s := (protocol.LockState{Holder: value}); {
 	case s.IsShared():
 		return isOwn(strings.SplitN(value, ".", 3)[2])
-	case s.IsResting():
+	case s.IsPlaceholder():
 		_, rest, _ := strings.Cut(value, ".")
-		return ownvalue.IsRest(value) || isOwn(rest)
+		return ownvalue.IsMinHold(value) || isOwn(rest)
 	}
 	_, _, ok := ownvalue.Parse(value)
 	return ok

@@ -12,8 +12,8 @@ import (
 // maxPermits is the most that scripts can count: Lua prints integers of up to 14 digits in full.
 const maxPermits = 1 << 46
 
-// Permitted makes a lock take n permits of a semaphore with the given limit.
-func Permitted(n, limit int64) lock.LockOption {
+// WithPermits makes a lock take n permits of a semaphore with the given limit.
+func WithPermits(n, limit int64) lock.LockOption {
 	return func(o *lock.LockOptions) error {
 		switch {
 		case limit < 1 || limit > maxPermits:
@@ -29,7 +29,7 @@ func Permitted(n, limit int64) lock.LockOption {
 // SetLimit overrides the limit that the callers of a semaphore specify; a limit of 0 removes the override. named is the
 // limit that this caller specifies.
 func (m *Manager) SetLimit(ctx context.Context, name string, named, limit int64) error {
-	if _, err := m.Parse(ctx, lock.CallSetLimit, name, time.Second, []lock.LockOption{Permitted(1, named)}); err != nil {
+	if _, err := m.Parse(ctx, lock.CallSetLimit, name, time.Second, []lock.LockOption{WithPermits(1, named)}); err != nil {
 		return err
 	}
 	if limit < 0 || limit > maxPermits {

@@ -26,7 +26,7 @@ func (m *Manager) releaseValue(ctx context.Context, name, value string) error {
 	case len(value) > lock.MaxKey:
 		return lock.TooLong("owner value", len(value))
 	case ctx.Err() != nil:
-		return errs.OfContext(ctx, nil)
+		return errs.FromContext(ctx, nil)
 	}
 	key := m.KeyOf(name)
 	if err := m.UnlockValue(ctx, key, value); !errors.Is(err, errs.ErrNotHeld) {

@@ -27,7 +27,7 @@ type serverAnswer struct {
 // are called without the mutex.
 func (nt *Notifier) askServers(ctx context.Context, request func() *inspect.Call, enough func(a serverAnswer, majority int) bool) (_ []serverAnswer, err error) {
 	if ctx.Err() != nil {
-		return nil, errs.OfContext(ctx, nil)
+		return nil, errs.FromContext(ctx, nil)
 	}
 	sending, stop := context.WithCancel(context.Background())
 	timer := time.AfterFunc(MaxInspect, stop)
@@ -66,7 +66,7 @@ func (nt *Notifier) askServers(ctx context.Context, request func() *inspect.Call
 				return answers, nil
 			}
 		case <-ctx.Done():
-			return nil, errs.OfContext(ctx, nil)
+			return nil, errs.FromContext(ctx, nil)
 		case <-nt.Quit.Done():
 			return nil, errs.ErrClosed
 		case <-sending.Done():

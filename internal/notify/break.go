@@ -53,11 +53,11 @@ func (nt *Notifier) TakeAway(ctx context.Context, key string, b Breaking, at Bre
 		if value, share, err = nt.FindHolder(ctx, key, b.HolderID); err != nil {
 			return nil, err
 		}
-	case protocol.Standing{Holder: value}.IsShared(): // the id of a phase is no holder's value
+	case protocol.LockState{Holder: value}.IsShared(): // the id of a phase is no holder's value
 		return nil, errGone
 	}
 	hold := &BrokenHold{Key: key, Share: share}
-	if ownvalue.IsRest(value) && b.Value == "" { // it has no holder to tell, and is handed on as it is
+	if ownvalue.IsMinHold(value) && b.Value == "" { // it has no holder to tell, and is handed on as it is
 		hold.Value, hold.InMinHold = value, true
 		return hold, nil
 	}
@@ -112,7 +112,7 @@ func (nt *Notifier) TakeAway(ctx context.Context, key string, b Breaking, at Bre
 // NoticeOfBreak returns what the holder with the given owner value is told if this manager takes its lock away.
 func (nt *Notifier) NoticeOfBreak(key, value, reason string) protocol.Broken {
 	who := nt.Inspector.Identity()
-	return protocol.Broken{Value: protocol.NameOf(value), Key: []byte(key), By: inspect.NameOf(who.Owner, who.Host, who.PID), Reason: reason}
+	return protocol.Broken{Value: protocol.ValueAlias(value), Key: []byte(key), By: inspect.NameOf(who.Owner, who.Host, who.PID), Reason: reason}
 }
 
 // TookAway records that this manager has taken a lock away. The holder may be here, and may not listen yet.

@@ -117,7 +117,7 @@ func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
 				}
 			case l.Value != value || l.IsVoid(sent): // the answer is about the value before or after a change of mode
 				nt.CheckLater(l)
-			case !broken || b.Value != protocol.NameOf(value):
+			case !broken || b.Value != protocol.ValueAlias(value):
 				l.Lose(errs.ErrTakenAway)
 			default:
 				l.Lose(causeOf(b))

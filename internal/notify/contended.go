@@ -124,8 +124,8 @@ func (nt *Notifier) announcePage(ln *lock.Line, r *inspect.Runner, below int64, 
 		}
 		switch {
 		case nt.Closed() || ln.Length == 0:
-		case page.Rest > 0:
-			nt.announcePage(ln, r, page.Rest, now)
+		case page.SharersLeft > 0:
+			nt.announcePage(ln, r, page.SharersLeft, now)
 		case !protocol.Classify(err).Settled() && len(nt.sources) == 1 && ln.Notice().Due().IsZero(): // a quorum has other nodes
 			failed := time.Now()
 			nt.announceAt(ln, failed.Add(announceAgain), failed)

@@ -78,8 +78,8 @@ func (nt *Notifier) chase(c protocol.Chase, begins protocol.Round, l *lock.Lease
 	if len(c.Links) >= maxLinks {
 		return
 	}
-	nt.Inspector.AskOf(l.Key, func(s protocol.Standing, err error) {
-		if err != nil || l.State() != lock.Waiting || nt.Closed() || s.OfPermits() {
+	nt.Inspector.AskOf(l.Key, func(s protocol.LockState, err error) {
+		if err != nil || l.State() != lock.Waiting || nt.Closed() || s.HasPermits() {
 			return
 		}
 		holders := []string{s.Holder}
@@ -98,7 +98,7 @@ func (nt *Notifier) chase(c protocol.Chase, begins protocol.Round, l *lock.Lease
 				Key: []byte(l.Key), Waiter: nt.waiterOf(l),
 				Holder: protocol.End{Manager: manager, Number: number, ID: ownvalue.ID(value), Since: int64(begins)},
 			})
-			if next.IsOnTrack() {
+			if next.MatchesFirstRound() {
 				nt.notify(manager, next, func() { nt.chased(next) })
 			}
 		}
@@ -125,7 +125,7 @@ func (nt *Notifier) notify(manager string, message fmt.Stringer, here func()) {
 func (nt *Notifier) chased(c protocol.Chase) {
 	last := c.Links[len(c.Links)-1]
 	holder := last.Holder
-	if nt.Closed() || !c.IsOnTrack() {
+	if nt.Closed() || !c.MatchesFirstRound() {
 		return
 	}
 	for l := range nt.HeldOn(string(last.Key)) {
@@ -165,11 +165,11 @@ func (nt *Notifier) cameBack(c protocol.Chase, l *lock.Lease) {
 		return
 	}
 	switch {
-	case c.Round()&protocol.Cut != 0:
+	case c.Round()&protocol.Truncated != 0:
 		nt.beginRound(l, 0, nil)
 	case c.Before == nil:
 		nt.beginRound(l, 0, c.Digest())
-	case c.IsSecond():
+	case c.IsConfirmed():
 		nt.failYoungest(c, l)
 	}
 }

@@ -63,7 +63,7 @@ func (nt *Notifier) isFresh(ln *lock.Line, now time.Time) bool {
 	if seen.Holder == "" || now.Sub(seen.At) > freshFor {
 		return false
 	}
-	s := protocol.Standing{Holder: seen.Holder}
+	s := protocol.LockState{Holder: seen.Holder}
 	manager, _, ok := ownvalue.Parse(s.Holder)
 	return !ok && !s.IsShared() || ok && nt.Inspector.Knows(manager, now)
 }
@@ -76,7 +76,7 @@ func (nt *Notifier) seenIn(ln *lock.Line, now time.Time) inspect.Info {
 		if left >= 0 {
 			left = max(0, left-now.Sub(s.At))
 		}
-		standing := nt.Inspector.InfoOf(ln.Key, protocol.Standing{Held: true, Holder: s.Holder, Remaining: left})
+		standing := nt.Inspector.InfoOf(ln.Key, protocol.LockState{Held: true, Holder: s.Holder, Remaining: left})
 		info.Mode, info.Holders, info.At = standing.Mode, standing.Holders, s.At
 	}
 	return info

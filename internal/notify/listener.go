@@ -32,9 +32,9 @@ type listener struct {
 
 func newListener(nt *Notifier, source int) *listener {
 	lis, s := &listener{notifier: nt, source: source, channel: protocol.NoticeChannel + nt.ID}, nt.sources[source]
-	lis.Init(keyspace.Settings{Base: &nt.Base, AsFound: true}, pubsub.Options{
-		RTT: s.RTT, Client: s.Client, First: protocol.Reserved, Needed: true, Quiet: true,
-		Down: func(cause error, lasted time.Duration) {
+	lis.Init(keyspace.Settings{Base: &nt.Base, Opportunistic: true}, pubsub.Options{
+		RTT: s.RTT, Client: s.Client, PrimaryPrefix: protocol.Reserved, NeedsPrimary: true, Quiet: true,
+		OnDown: func(cause error, lasted time.Duration) {
 			if nt.Opts.Poll > 0 || nt.lacksSubscribe(cause) {
 				return // a polling manager expects that
 			}
@@ -71,10 +71,10 @@ func (lis *listener) Channels() (first, others []string) {
 }
 
 // LeaveUnneeded and the next three methods do nothing: the channels are not sharded, and probes replace pings.
-func (lis *listener) LeaveUnneeded()  {}
-func (lis *listener) Left(string)     {}
-func (lis *listener) Misplaced(error) {}
-func (lis *listener) Silent()         {}
+func (lis *listener) LeaveUnneeded()   {}
+func (lis *listener) Left(string)      {}
+func (lis *listener) OnRedirect(error) {}
+func (lis *listener) OnIdle()          {}
 
 // Interrupted handles the failure of the connection.
 func (lis *listener) Interrupted(error, bool) {
@@ -91,14 +91,14 @@ func (lis *listener) Interrupted(error, bool) {
 	}
 }
 
-// Postponed asks again for the channels that may have been refused.
-func (lis *listener) Postponed(conn *redis.PubSub) {
+// OnBusy asks again for the channels that may have been refused.
+func (lis *listener) OnBusy(conn *redis.PubSub) {
 	nt := lis.notifier
 	if lis.IsCurrent(conn) {
 		for channel := range nt.notices.followers {
 			lis.Change(channel, true)
 		}
-		lis.WatchAgain()
+		lis.Resubscribe()
 	}
 }
 
@@ -130,15 +130,15 @@ func (lis *listener) Opened(channel string) error {
 	return nil
 }
 
-// Heard handles a message. It is called without the mutex.
-func (lis *listener) Heard(channel, message string) {
+// OnMessage handles a message. It is called without the mutex.
+func (lis *listener) OnMessage(channel, message string) {
 	nt := lis.notifier
 	nt.Mu.LockFirst()
 	defer nt.Exit()
 	switch l := lis.Watched[channel]; {
 	case nt.Closed():
 	case l != nil:
-		if keyspace.Freeing[message] {
+		if keyspace.FreeingEvents[message] {
 			for holder := range nt.HeldOn(l.Key) {
 				nt.check(holder)
 			}

@@ -37,7 +37,7 @@ func TestMessageAboutOneLockDoesNotVisitAll(t *testing.T) {
 			runtime.ReadMemStats(&before)
 			for _, l := range locks[:messages] {
 				message := about(l)
-				lis.Heard(message.Channel, message.Payload)
+				lis.OnMessage(message.Channel, message.Payload)
 			}
 			runtime.ReadMemStats(&after)
 			require.Less(t, (after.TotalAlloc-before.TotalAlloc)/messages, uint64(2*held), "bytes; the list has 8 for each lock")
@@ -48,8 +48,8 @@ func TestMessageAboutOneLockDoesNotVisitAll(t *testing.T) {
 // The key in the message is optional.
 func TestBrokenLockIsFoundWithOrWithoutItsKey(t *testing.T) {
 	lis, locks := holding(t, 3)
-	lis.Heard(ownChannel, "broken "+locks[0].Value+` {"by": "me"}`)
-	lis.Heard(ownChannel, protocol.Broken{Value: locks[1].Value, Key: []byte(locks[1].Key)}.String())
+	lis.OnMessage(ownChannel, "broken "+locks[0].Value+` {"by": "me"}`)
+	lis.OnMessage(ownChannel, protocol.Broken{Value: locks[1].Value, Key: []byte(locks[1].Key)}.String())
 	require.ErrorContains(t, locks[0].Err(), "lock broken")
 	require.ErrorContains(t, locks[1].Err(), "lock broken")
 	require.NoError(t, locks[2].Err())

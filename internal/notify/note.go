@@ -137,7 +137,7 @@ func (nt *Notifier) sendDescription(l *lock.Lease, d *description, r *inspect.Ru
 		case err == nil:
 		case protocol.IsDenied(err):
 			d.until = d.until.Add(spareTime)
-		case protocol.IsAnswer(err):
+		case protocol.IsErrorReply(err):
 			nt.Mu.After(pause, func() {
 				if !nt.Closed() && nt.described.of[l] == d && l.Value == d.value {
 					nt.sendDescription(l, d, r, 2*pause, time.Now())

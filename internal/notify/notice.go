@@ -37,7 +37,7 @@ type notices struct {
 // listens reports whether there is no listener to be started.
 func (n *notices) listens() bool {
 	for _, lis := range n.listeners {
-		if !lis.Runs() {
+		if !lis.IsRunning() {
 			return false
 		}
 	}
@@ -122,7 +122,7 @@ func (nt *Notifier) ListenToOthers() {
 		}
 	}
 	for _, lis := range n.listeners {
-		lis.requested = lis.requested || !lis.Runs()
+		lis.requested = lis.requested || !lis.IsRunning()
 		lis.Start()
 	}
 }

@@ -184,7 +184,7 @@ func (lis *listener) sendProbe(now time.Time) {
 		}
 		if err != nil { // that says nothing about the subscription, of which only a ping can be asked
 			p.awaited = 0
-			lis.Suspect()
+			lis.CheckConnection()
 			return
 		}
 		wait := pubsub.PongTimeout
@@ -235,7 +235,7 @@ func (lis *listener) missEcho(echo protocol.Echo) {
 		nt.AlertLater(slog.LevelWarn, "", "notices do not reach this manager, although it is subscribed: "+withoutNotices+
 			". Do its subscriptions and its commands go to different servers?", lis.name()...)
 	}
-	lis.Renew()
+	lis.Reconnect()
 }
 
 // mayFollowSentinel reports whether the client of one server may change its master unasked. A wrapped client may be of

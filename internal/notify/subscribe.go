@@ -39,7 +39,7 @@ func (nt *Notifier) trySubscribe() {
 // mutex.
 func (nt *Notifier) lacksSubscribe(err error) bool {
 	k, needs := nt.backend.(proxiedBackend)
-	if !needs || !protocol.IsUnknown(err, "subscribe") {
+	if !needs || !protocol.IsUnknownCommand(err, "subscribe") {
 		return false
 	}
 	nt.Mu.Lock()

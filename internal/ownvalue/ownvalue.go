@@ -84,9 +84,9 @@ func IsOurs(value string) bool {
 	return ok || len(value) > 2 && value[1] == '.' && strings.Contains("SPMB", value[:1])
 }
 
-// IsRest reports whether this library has made a value for a key in its minimum hold: "M." and then a generated owner
+// IsMinHold reports whether this library has made a value for a key in its minimum hold: "M." and then a generated owner
 // value, or else the id of a manager and the number of a lock.
-func IsRest(value string) bool {
+func IsMinHold(value string) bool {
 	rest, ok := strings.CutPrefix(value, "M.")
 	if !ok {
 		return false
@@ -103,7 +103,7 @@ const managerLen = 16
 // caller could be guessed and checked against its ID, so all such values share one ID. A minimum hold has an ID of
 // its own.
 func ID(value string) string {
-	if _, _, ok := Parse(value); !ok && !IsRest(value) {
+	if _, _, ok := Parse(value); !ok && !IsMinHold(value) {
 		return "chosen"
 	}
 	var room [80]byte
@@ -115,10 +115,10 @@ func ID(value string) string {
 
 type key struct{}
 
-// Foresee makes Draw take the value from the context, if With has put one there. It is for programs that check the
+// EnablePresets makes Draw take the value from the context, if With has put one there. It is for programs that check the
 // library and need to know in advance which acquisition a value belongs to. Their values must be as unique as random
 // ones. Call it before creating any manager.
-func Foresee() {
+func EnablePresets() {
 	random := Draw
 	Draw = func(ctx context.Context) (Secret, error) {
 		if next, ok := ctx.Value(key{}).(func() string); ok {

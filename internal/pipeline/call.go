@@ -55,7 +55,7 @@ func Call[T any](ctx context.Context, p Policy, f func(context.Context) (T, erro
 	case p.JoinedBy == nil:
 		go run()
 	case ctx.Err() != nil:
-		return none, errs.OfContext(ctx, nil)
+		return none, errs.FromContext(ctx, nil)
 	case startJoined(p.JoinedBy, run):
 		quit = p.JoinedBy.Quit.Done()
 	default:
@@ -71,7 +71,7 @@ func Call[T any](ctx context.Context, p Policy, f func(context.Context) (T, erro
 		return none, errs.ErrClosed
 	}
 	if errs.HasEnded(ctx) {
-		return none, errs.OfContext(ctx, nil)
+		return none, errs.FromContext(ctx, nil)
 	}
 	return none, errs.NoAnswerWithin(p.Within)
 }
@@ -109,7 +109,7 @@ func resend[T any](ctx context.Context, p Policy, f func(context.Context) (T, er
 		v, err = f(ctx)
 		return err
 	}, func(o Outcome) (time.Duration, bool) {
-		mayPass := MayBeOld(err) || protocol.IsAnswer(err) && !protocol.Classify(err).Settled()
+		mayPass := MayBeOld(err) || protocol.IsErrorReply(err) && !protocol.Classify(err).Settled()
 		return o.Backoff(), mayPass && ctx.Err() == nil && o.Attempts < maxResend
 	})
 	return v, err
@@ -119,7 +119,7 @@ func resend[T any](ctx context.Context, p Policy, f func(context.Context) (T, er
 // electing a master, or the server is loading its data.
 func WillPass(err error) bool {
 	f := protocol.Classify(err)
-	return f == protocol.Changing || f == protocol.Elsewhere
+	return f == protocol.Recovering || f == protocol.Redirected
 }
 
 // Send sends one command outside the batches, once: the caller has to know if a copy may still be under way. A

@@ -133,19 +133,19 @@ func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 				redis.Cmder
 				Val() any
 			}); {
-			case protocol.IsWhole(c.Val()) && !protocol.IsAnswer(c.Err()):
+			case protocol.IsComplete(c.Val()) && !protocol.IsErrorReply(c.Err()):
 				c.SetErr(nil)
 			case c.Err() == nil && c.Val() == nil:
-				c.SetErr(protocol.InSetUp(err)) // the client does not set a setup error on the commands
+				c.SetErr(protocol.MarkSetupError(err)) // the client does not set a setup error on the commands
 			case !b.WasWritten():
-				c.SetErr(protocol.InSetUp(c.Err())) // from go-redis 9.24 on, it does
+				c.SetErr(protocol.MarkSetupError(c.Err())) // from go-redis 9.24 on, it does
 			default:
-				c.SetErr(protocol.WithoutRequest(c.Err()))
+				c.SetErr(protocol.RedactArgs(c.Err()))
 			}
 		}
 	}
 	err = b.Cmds[0].Err()
-	b.answered = err == nil || protocol.IsAnswer(err)
+	b.answered = err == nil || protocol.IsErrorReply(err)
 }
 
 // complete passes the replies to the User, and returns the next batch, if there is one. Or it reports that the next

@@ -48,8 +48,8 @@ type Turns struct {
 	rivalAt time.Time // when another program last held the key
 }
 
-// Saw records the holder of the key. foreign says that it is another program.
-func (t *Turns) Saw(holder string, foreign bool, now time.Time) {
+// RecordHolder records the holder of the key. foreign says that it is another program.
+func (t *Turns) RecordHolder(holder string, foreign bool, now time.Time) {
 	switch {
 	case foreign:
 		if t.run > 0 || t.since.IsZero() {

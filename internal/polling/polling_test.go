@@ -40,12 +40,12 @@ func TestShareOfTimeInPauses(t *testing.T) {
 			var turns Turns
 			now := time.Unix(1000, 0)
 			if tt.foreign > 0 {
-				turns.Saw("theirs", true, now)
+				turns.RecordHolder("theirs", true, now)
 				now = now.Add(tt.foreign)
-				turns.Saw("theirs again", true, now)
+				turns.RecordHolder("theirs again", true, now)
 			}
 			for i := range tt.holders {
-				turns.Saw(fmt.Sprint(i), false, now)
+				turns.RecordHolder(fmt.Sprint(i), false, now)
 			}
 			var paused time.Duration
 			for at := tt.after; at < tt.after+time.Second; at += time.Millisecond {

@@ -43,8 +43,8 @@ type Round int64
 
 // These flags are the lowest bits of a Round.
 const (
-	Scout Round = 1 << iota // links may be left out, so that the message does not grow with the length of its way
-	Cut                     // some were
+	Scout     Round = 1 << iota // links may be left out, so that the message does not grow with the length of its way
+	Truncated                   // some were
 
 	flagBits = iota
 )
@@ -62,9 +62,9 @@ const scoutLinks = 8
 // the new one.
 func (c Chase) With(link Link) Chase {
 	links := slices.Clip(c.Links)
-	if len(links) > 0 && c.Round()&Scout != 0 && (len(links) >= scoutLinks || c.Round()&Cut != 0) {
+	if len(links) > 0 && c.Round()&Scout != 0 && (len(links) >= scoutLinks || c.Round()&Truncated != 0) {
 		links = []Link{links[0]}
-		links[0].Holder.Since |= int64(Cut)
+		links[0].Holder.Since |= int64(Truncated)
 		if youngest := c.Youngest(); youngest.Waiter != links[0].Waiter {
 			links = append(links, youngest)
 		}
@@ -78,8 +78,8 @@ func (c Chase) Youngest() Link {
 	return slices.MaxFunc(c.Links, func(a, b Link) int { return a.Waiter.Compare(b.Waiter) })
 }
 
-// IsOnTrack reports whether a chase is in its first round, or has so far found the same as in the first.
-func (c Chase) IsOnTrack() bool {
+// MatchesFirstRound reports whether a chase is in its first round, or has so far found the same as in the first.
+func (c Chase) MatchesFirstRound() bool {
 	return c.Before == nil || len(c.Links) <= len(c.Before) && slices.Equal(c.Before[:len(c.Links)], c.Digest())
 }
 
@@ -87,7 +87,7 @@ func (c Chase) IsOnTrack() bool {
 func (c Chase) Name() string {
 	h := fnv.New64a()
 	fmt.Fprint(h, c.Before)
-	return fmt.Sprint(c.Manager, " ", c.Wait, " ", c.Round()&^Cut, " ", h.Sum64())
+	return fmt.Sprint(c.Manager, " ", c.Wait, " ", c.Round()&^Truncated, " ", h.Sum64())
 }
 
 // Compare orders waits by when they began. All managers get the same order.
@@ -108,8 +108,8 @@ func (c Chase) Digest() (digest []uint64) {
 	return digest
 }
 
-// IsSecond reports whether the chase is in its second round, and has found the same as in the first.
-func (c Chase) IsSecond() bool { return slices.Equal(c.Before, c.Digest()) }
+// IsConfirmed reports whether the chase is in its second round, and has found the same as in the first.
+func (c Chase) IsConfirmed() bool { return slices.Equal(c.Before, c.Digest()) }
 
 func (c Chase) String() string {
 	text, _ := json.Marshal(c) // cannot fail for this type

@@ -23,10 +23,10 @@ func TestRoundThroughOtherManagers(t *testing.T) {
 	first := around("a", "b", "c")
 	for _, other := range []protocol.Chase{around("a", "d", "c"), around("a", "c", "b"), around("a", "b")} {
 		other.Before = first.Digest()
-		require.False(t, other.IsSecond())
+		require.False(t, other.IsConfirmed())
 	}
 	again := around("a", "b", "c")
-	require.False(t, again.IsSecond())
+	require.False(t, again.IsConfirmed())
 	again.Before = first.Digest()
-	require.True(t, again.IsSecond())
+	require.True(t, again.IsConfirmed())
 }

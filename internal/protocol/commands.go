@@ -38,7 +38,7 @@ func (c Wait) Append(args []any) []any {
 type Acquire struct {
 	Keys       []any // see KeyArgs
 	Value, TTL any
-	Brief      bool // call try.lua; not with Join or Kind
+	TryOnly    bool // call try.lua; not with Join or Kind
 	Join       bool // wait in the line, if the key is taken
 	Manager    any  // the manager's id
 	Grants     any  // the prefix of grant channels
@@ -55,7 +55,7 @@ func (c Acquire) Append(args []any, have *Loaded) []any {
 		mode = "join"
 	}
 	script := acquireScript
-	if c.Brief {
+	if c.TryOnly {
 		script = tryScript
 	}
 	args = script.appendCall(args, have)
@@ -199,14 +199,14 @@ type Convert struct {
 	Value, Kind string
 	To, ToKind  string // the owner value and kind from now on
 	Grants      any    // as for Acquire
-	Again       bool   // an earlier copy was not answered, and may still run
+	Resent      bool   // an earlier copy was not answered, and may still run
 
 	TTL time.Duration // to extend the lease to; 0: it stays as it is
 }
 
 func (c Convert) Append(args []any, have *Loaded) []any {
 	again := ""
-	if c.Again {
+	if c.Resent {
 		again = "again"
 	}
 	args = append(convertScript.appendCall(args, have), c.Keys...)

@@ -12,21 +12,21 @@ import (
 type Failure uint8
 
 const (
-	Success     Failure = iota // no error
-	Empty                      // Redis has answered: nil
-	Final                      // Redis has answered, and would answer the same again
-	NoScript                   // not carried out: Redis does not know the script
-	Elsewhere                  // not carried out: a cluster has the key on another server
-	Changing                   // not carried out: the server, or the cluster, is about to serve again
-	Replica                    // not carried out: the server is a replica, which may or may not become a master
-	Unready                    // not carried out: Redis may accept it later
-	Unsent                     // there was no connection to send it over, or none that Redis would serve
-	Unanswered                 // it may or may not have been carried out
-	ClientEnded                // the client was closed, for ever
+	Success      Failure = iota // no error
+	Empty                       // Redis has answered: nil
+	Final                       // Redis has answered, and would answer the same again
+	NoScript                    // not carried out: Redis does not know the script
+	Redirected                  // not carried out: a cluster has the key on another server
+	Recovering                  // not carried out: the server, or the cluster, is about to serve again
+	Replica                     // not carried out: the server is a replica, which may or may not become a master
+	Unready                     // not carried out: Redis may accept it later
+	Unsent                      // there was no connection to send it over, or none that Redis would serve
+	Unanswered                  // it may or may not have been carried out
+	ClientClosed                // the client was closed, for ever
 )
 
 // Settled reports whether there is nothing to retry.
-func (f Failure) Settled() bool { return f <= Final || f == ClientEnded }
+func (f Failure) Settled() bool { return f <= Final || f == ClientClosed }
 
 // Refused reports whether Redis answered without running the request, which may succeed later or elsewhere.
 func (f Failure) Refused() bool { return NoScript <= f && f <= Unready }
@@ -35,10 +35,10 @@ func (f Failure) Refused() bool { return NoScript <= f && f <= Unready }
 // fails.
 func (f Failure) MayHaveRun() bool { return f == Empty || f == Final || f == Unanswered }
 
-// Awaited says, for the log, what has to happen before the request can be served.
-func (f Failure) Awaited() string {
+// WaitingFor says, for the log, what has to happen before the request can be served.
+func (f Failure) WaitingFor() string {
 	switch f {
-	case Elsewhere, Changing:
+	case Redirected, Recovering:
 		return "that the server, or the cluster, serves again"
 	case Replica:
 		return "that the server becomes a master, or the address leads to one"
@@ -56,7 +56,7 @@ func Classify(err error) Failure {
 		return Success
 	}
 	if errors.Is(err, redis.ErrClosed) {
-		return ClientEnded
+		return ClientClosed
 	}
 	var answer redis.Error
 	if !errors.As(err, &answer) {
@@ -66,12 +66,12 @@ func Classify(err error) Failure {
 			return Unsent
 		}
 		if dial == nil && strings.Contains(err.Error(), unhealthyTopology) {
-			return Changing
+			return Recovering
 		}
 		return Unanswered
 	}
 	f := classifyAnswer(answer)
-	if errors.As(err, new(*setUpError)) && (!f.Refused() || f == NoScript || f == Elsewhere) {
+	if errors.As(err, new(*setUpError)) && (!f.Refused() || f == NoScript || f == Redirected) {
 		return Unsent // whatever the server said, it was not about the request
 	}
 	return f
@@ -90,9 +90,9 @@ func classifyAnswer(answer redis.Error) Failure {
 	case "NOSCRIPT":
 		return NoScript
 	case "MOVED", "ASK":
-		return Elsewhere
+		return Redirected
 	case "LOADING", "CLUSTERDOWN", "TRYAGAIN":
-		return Changing
+		return Recovering
 	case "READONLY", "MASTERDOWN":
 		return Replica
 	case "BUSY", "OOM", "MISCONF", "NOREPLICAS", "UNBLOCKED": // UNBLOCKED: WAIT was interrupted, as by CLIENT UNBLOCK
@@ -127,10 +127,10 @@ var wordy = []struct {
 	{"server connection close", Unanswered},         // predixy
 }
 
-// IsUnexplained reports whether a Final error may be a passing one of a proxy: it is not about rights, types or slots,
+// MayBeProxyError reports whether a Final error may be a passing one of a proxy: it is not about rights, types or slots,
 // and no script has raised it.
-func IsUnexplained(err error) bool {
-	code, _ := Answered(err)
+func MayBeProxyError(err error) bool {
+	code, _ := ParseErrorReply(err)
 	return Classify(err) == Final && !IsDenied(err) && code != "WRONGTYPE" && code != "NOTATOMIC" && code != "CROSSSLOT" &&
 		!strings.Contains(err.Error(), "user_script") && !strings.Contains(err.Error(), "script: ")
 }
@@ -183,10 +183,10 @@ func forbidden(text string) string {
 	return strings.ToLower(name)
 }
 
-// WithoutRequest strips the arguments that Redis echoes in the error for an unknown command. They may contain an owner
+// RedactArgs strips the arguments that Redis echoes in the error for an unknown command. They may contain an owner
 // value, which must stay secret.
-func WithoutRequest(err error) error {
-	if err == nil || !IsAnswer(err) {
+func RedactArgs(err error) error {
+	if err == nil || !IsErrorReply(err) {
 		return err
 	}
 	if text, _, repeats := strings.Cut(err.Error(), ", with args beginning with"); repeats {
@@ -206,8 +206,8 @@ func (e answerText) Error() string { return string(e) }
 // RedisError marks the error as a reply from Redis.
 func (answerText) RedisError() {}
 
-// IsAnswer reports whether err is an error reply from Redis, to any command.
-func IsAnswer(err error) bool {
+// IsErrorReply reports whether err is an error reply from Redis, to any command.
+func IsErrorReply(err error) bool {
 	if err == nil {
 		return false
 	}
@@ -221,17 +221,17 @@ type setUpError struct{ error }
 
 func (e *setUpError) Unwrap() error { return e.error }
 
-// InSetUp marks an error reply as received during connection setup. Other errors are returned unchanged, as they
+// MarkSetupError marks an error reply as received during connection setup. Other errors are returned unchanged, as they
 // already show whether anything was sent.
-func InSetUp(err error) error {
-	if err == nil || !IsAnswer(err) {
+func MarkSetupError(err error) error {
+	if err == nil || !IsErrorReply(err) {
 		return err
 	}
 	return &setUpError{err}
 }
 
-// Answered returns the first word and the whole text of Redis's error reply to a request. See errorCode.
-func Answered(err error) (code, text string) {
+// ParseErrorReply returns the first word and the whole text of Redis's error reply to a request. See errorCode.
+func ParseErrorReply(err error) (code, text string) {
 	if err == nil {
 		return "", ""
 	}
@@ -242,33 +242,33 @@ func Answered(err error) (code, text string) {
 	return errorCode(answer.Error())
 }
 
-// IsEarly reports whether acquire.lua has refused a join because the waiter before it has not arrived.
-func IsEarly(err error) bool {
-	_, text := Answered(err)
+// IsJoinOutOfOrder reports whether acquire.lua has refused a join because the waiter before it has not arrived.
+func IsJoinOutOfOrder(err error) bool {
+	_, text := ParseErrorReply(err)
 	return strings.HasPrefix(text, "TRYAGAIN an earlier caller")
 }
 
 // IsCrossSlot reports whether a request was refused because its keys are in different hash slots.
 func IsCrossSlot(err error) bool {
-	code, _ := Answered(err)
+	code, _ := ParseErrorReply(err)
 	return code == "CROSSSLOT"
 }
 
 // IsBarredInScripts reports whether a script has called a command that the server allows only outside scripts. Of those
 // that the library cannot do without, only TIME is known to be barred anywhere.
 func IsBarredInScripts(err error) bool {
-	_, text := Answered(err)
+	_, text := ParseErrorReply(err)
 	return strings.Contains(text, "command is not allowed from script")
 }
 
 // IsForbidden reports whether err is a NOPERM error and, unless command is empty, is about that command.
 func IsForbidden(err error, command string) bool {
-	code, text := Answered(err)
+	code, text := ParseErrorReply(err)
 	return code == "NOPERM" && (command == "" || forbidden(text) == command)
 }
 
-// IsUnknown reports whether err says that the server does not know the command.
-func IsUnknown(err error, command string) bool {
+// IsUnknownCommand reports whether err says that the server does not know the command.
+func IsUnknownCommand(err error, command string) bool {
 	var answer redis.Error // a subscription gets it while it is set up
 	if !errors.As(err, &answer) {
 		return false
@@ -281,7 +281,7 @@ func IsUnknown(err error, command string) bool {
 // IsDenied reports whether Redis denies a command, inside a script or outside, to this user or to everybody, as when
 // the command was renamed.
 func IsDenied(err error) bool {
-	code, text := Answered(err)
+	code, text := ParseErrorReply(err)
 	if code == "NOPERM" {
 		return true
 	}

@@ -36,9 +36,9 @@ var passedOn = map[string]string{
 var saidOf = map[string]Failure{
 	"READONLY You can't write against a read only replica.":                            Replica,
 	"MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.": Replica,
-	"LOADING Redis is loading the dataset in memory":                                   Changing,
-	"CLUSTERDOWN The cluster is down":                                                  Changing,
-	"TRYAGAIN Multiple keys request during rehashing of slot":                          Changing,
+	"LOADING Redis is loading the dataset in memory":                                   Recovering,
+	"CLUSTERDOWN The cluster is down":                                                  Recovering,
+	"TRYAGAIN Multiple keys request during rehashing of slot":                          Recovering,
 	"OOM command not allowed when used memory > 'maxmemory'.":                          Unready,
 	"NOREPLICAS Not enough good replicas to write.":                                    Unready,
 	"MISCONF Redis is configured to save RDB snapshots, but it's currently unable to":  Unready,
@@ -62,8 +62,8 @@ func TestWhatAnErrorSaysOfARequest(t *testing.T) {
 	for text, want := range map[string]Failure{
 		"NOSCRIPT No matching script. Please use EVAL.":                                     NoScript,
 		"NOSCRIPT No matching script.":                                                      NoScript,
-		"MOVED 3999 127.0.0.1:6381":                                                         Elsewhere,
-		"ASK 3999 127.0.0.1:6381":                                                           Elsewhere,
+		"MOVED 3999 127.0.0.1:6381":                                                         Redirected,
+		"ASK 3999 127.0.0.1:6381":                                                           Redirected,
 		"BUSYKEY Target key name already exists.":                                           Final,
 		"ERR max number of clients reached":                                                 Unsent,
 		"ERR max number of clients + cluster connections reached":                           Unsent,
@@ -88,7 +88,7 @@ func TestWhatAnErrorSaysOfARequest(t *testing.T) {
 	for err, want := range map[error]Failure{
 		redis.Nil:                              Empty,
 		fmt.Errorf("by a hook: %w", redis.Nil): Empty,
-		redis.ErrClosed:                        ClientEnded,
+		redis.ErrClosed:                        ClientClosed,
 		redis.ErrPoolTimeout:                   Unsent,
 		redis.ErrPoolExhausted:                 Unsent,
 		dial:                                   Unsent,
@@ -110,15 +110,15 @@ func TestWhatIsSaidOfAConnectionIsNoAnswer(t *testing.T) {
 		answerError("ERR DB index is out of range"), answerError("NOPERM No permissions to access a key"),
 		answerError("ERR AUTH <password> called without any password configured for the default user."),
 	} {
-		require.Equal(t, Unsent, Classify(InSetUp(err)), "%v", err)
+		require.Equal(t, Unsent, Classify(MarkSetupError(err)), "%v", err)
 	}
 	for text, want := range saidOf {
 		if want != Final {
-			require.Equal(t, want, Classify(InSetUp(answerError(text))), "it passes, as %q does", text)
+			require.Equal(t, want, Classify(MarkSetupError(answerError(text))), "it passes, as %q does", text)
 		}
 	}
-	require.Equal(t, Unanswered, Classify(InSetUp(io.EOF)), "it is not known where that befell")
-	require.NoError(t, InSetUp(nil))
+	require.Equal(t, Unanswered, Classify(MarkSetupError(io.EOF)), "it is not known where that befell")
+	require.NoError(t, MarkSetupError(nil))
 }
 
 // Only the prefix that Redis itself writes counts. A key, value or argument that it repeats is never taken for an error
@@ -162,6 +162,6 @@ func FuzzErrorCodes(f *testing.F) {
 // The first is how go-redis 9.24 fails a command for a slot whose master is marked as failed, the second how predixy
 // reports a server that has gone.
 func TestErrorsOfClientsAndProxiesThatPass(t *testing.T) {
-	require.Equal(t, Changing, Classify(errors.New("redis: cluster topology contains a node that is not online: slot 1 master is fail")))
+	require.Equal(t, Recovering, Classify(errors.New("redis: cluster topology contains a node that is not online: slot 1 master is fail")))
 	require.Equal(t, Unanswered, Classify(answerText("ERR server connection close")))
 }

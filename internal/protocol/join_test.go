@@ -13,7 +13,7 @@ func TestDecodeJoin(t *testing.T) {
 	reply := []any{[]any{int64(1), "1795315007", "927870", int64(9), int64(50), int64(1)}, -place}
 	for i, want := range []AcquireReply{
 		{Held: true, Server: now, Token: 9, Remaining: 50 * time.Millisecond, Absent: true},
-		{Behind: true, Unaware: true, Server: now, Score: place},
+		{Behind: true, BehindOther: true, Server: now, Score: place},
 		{Behind: true, Server: now, Score: place + 1},
 		{Behind: true, Server: now, Score: place + 2},
 	} {

@@ -40,9 +40,9 @@ func (m Member) String() string {
 		strconv.FormatUint(m.Seq, 10) + ":" + kind + ":" + m.Value
 }
 
-// Kinds returns what a waiter wants: 1 to hold the lock alone, 2 to read, or 3 as many permits
+// ModeAndWeight returns what a waiter wants: 1 to hold the lock alone, 2 to read, or 3 as many permits
 // as the weight says.
-func (m Member) Kinds() (mode uint8, weight int64) {
+func (m Member) ModeAndWeight() (mode uint8, weight int64) {
 	if m.Kind == KindOfReader {
 		return 2, 1
 	}
@@ -53,9 +53,9 @@ func (m Member) Kinds() (mode uint8, weight int64) {
 	return 1, 1
 }
 
-// AsFormat0Reads returns what a script of format 0, which knows no kinds, takes for the waiter's owner value. It grants
+// Format0Value returns what a script of format 0, which knows no kinds, takes for the waiter's owner value. It grants
 // the key under that value, and acquire.lua corrects it.
-func (m Member) AsFormat0Reads() string { return cmp.Or(m.Kind, exclusive) + ":" + m.Value }
+func (m Member) Format0Value() string { return cmp.Or(m.Kind, exclusive) + ":" + m.Value }
 
 // format0ID is the length of a manager's id in format 0, whose members are manager:ttl:seq:value. No other format may
 // have ids of this length.

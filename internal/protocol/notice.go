@@ -27,9 +27,9 @@ func ChannelOf(value string) string {
 	return ""
 }
 
-// NameOf returns what stands for an owner value in a Broken. A chosen value may be long and contain any byte, so it is
+// ValueAlias returns what stands for an owner value in a Broken. A chosen value may be long and contain any byte, so it is
 // replaced by a digest.
-func NameOf(value string) string {
+func ValueAlias(value string) string {
 	if ChannelOf(value) != "" {
 		return value
 	}
@@ -65,9 +65,9 @@ type Wanted struct {
 
 // A Contention is what the reply of ring.lua says beside the holder's record, which DecodeHolderRecord reads.
 type Contention struct {
-	Rest   int64   // how many sharers are left for another call
-	Listed bool    // Others is known
-	Others []int64 // the scores of the other managers' waiters at the front of the queue, in order
+	SharersLeft int64   // how many sharers are left for another call
+	Listed      bool    // Others is known
+	Others      []int64 // the scores of the other managers' waiters at the front of the queue, in order
 }
 
 // DecodeContention reads the reply of ring.lua.
@@ -76,7 +76,7 @@ func DecodeContention(v any) (r Contention) {
 	if r.Listed = len(reply) >= 4; !r.Listed {
 		return r
 	}
-	r.Rest, _ = AsInt(reply[0])
+	r.SharersLeft, _ = AsInt(reply[0])
 	others, _ := reply[3].([]any)
 	for _, other := range others {
 		score, _ := AsInt(other)
@@ -93,7 +93,7 @@ func (e Echo) String() string { return "echo " + strconv.FormatUint(uint64(e), 1
 
 // A Broken tells a holder that its lock was taken away.
 type Broken struct {
-	Value  string `json:"-"`             // the holder's owner value: see NameOf
+	Value  string `json:"-"`             // the holder's owner value: see ValueAlias
 	Key    []byte `json:"key,omitempty"` // the key in Redis, which may contain any bytes; it only saves a search
 	By     string `json:"by,omitempty"`  // who broke the lock, for display
 	Reason string `json:"reason,omitempty"`
@@ -156,7 +156,7 @@ func FindHolder(v any, id string) (value string, share *mode.Sharing) {
 	if len(reply) < 2 {
 		return "", nil
 	}
-	var s Standing
+	var s LockState
 	if s.Holder, _ = reply[0].(string); ownvalue.ID(s.Holder) == id {
 		return s.Holder, nil
 	}
@@ -165,7 +165,7 @@ func FindHolder(v any, id string) (value string, share *mode.Sharing) {
 		text, _ := sharer.(string)
 		switch value, n, ok := ParseSharer(text); {
 		case !ok || !s.IsShared() || ownvalue.ID(value) != id:
-		case s.OfPermits():
+		case s.HasPermits():
 			return value, Permits(n, n)
 		default:
 			return value, Reader

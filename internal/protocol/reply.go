@@ -15,23 +15,23 @@ import (
 
 // AcquireReply is the reply of acquire.lua or try.lua.
 type AcquireReply struct {
-	Held      bool
-	Behind    bool          // joined without further details, as another waiter maintains the line
-	Unaware   bool          // Behind only: that waiter is another manager's, so the line is still unknown here
-	Server    time.Duration // the server's clock
-	Remaining time.Duration // left to the holder; negative: without end
+	Held        bool
+	Behind      bool          // joined without further details, as another waiter maintains the line
+	BehindOther bool          // Behind only: that waiter is another manager's, so the line is still unknown here
+	Server      time.Duration // the server's clock
+	Remaining   time.Duration // left to the holder; negative: without end
 
 	Token  int64 // held only
 	Absent bool  // held only: the caller did not stand in the line
 
 	// These are set if neither Held nor Behind is, the last four only if the caller joined. Score is also set with
 	// Behind.
-	Holder   string
-	Turn     uint64 // this manager's waiter who has just become the holder
-	Score    int64
-	Added    bool
-	Shortest time.Duration
-	Again    time.Duration // when to check that the waiters ahead are alive, if only they block the caller; else 0
+	Holder    string
+	Turn      uint64 // this manager's waiter who has just become the holder
+	Score     int64
+	Added     bool
+	Shortest  time.Duration
+	RecheckIn time.Duration // when to check that the waiters ahead are alive, if only they block the caller; else 0
 
 	Limit int64 // the number of permits, if that is why the caller was refused; else 0
 }
@@ -75,7 +75,7 @@ func DecodeAcquire(v any) (r AcquireReply, err error) {
 		r.Shortest = f.milliseconds(8)
 	}
 	if len(f.values) > 9 {
-		r.Again = f.milliseconds(9)
+		r.RecheckIn = f.milliseconds(9)
 	}
 	return r, err
 }
@@ -84,7 +84,7 @@ func DecodeAcquire(v any) (r AcquireReply, err error) {
 func decodeBehind(place int64) (AcquireReply, error) {
 	score := max(place, -place)
 	server, err := placeTime(score)
-	return AcquireReply{Behind: true, Unaware: place < 0, Server: server, Score: score}, err
+	return AcquireReply{Behind: true, BehindOther: place < 0, Server: server, Score: score}, err
 }
 
 // decodeFirst reads the reply of acquire.lua to a caller that has begun a line.
@@ -149,11 +149,11 @@ type ReleaseReply struct {
 	Unfinished bool // the script has to be called again, to get further along the line
 
 	// These fields describe this manager's waiter, if it is now the holder.
-	Handed bool
-	Server time.Duration // the server's clock
-	Seq    uint64
-	Token  int64
-	Value  string
+	HandedOver bool
+	Server     time.Duration // the server's clock
+	Seq        uint64
+	Token      int64
+	Value      string
 }
 
 // DecodeRelease reads the reply of release.lua.
@@ -174,7 +174,7 @@ func DecodeRelease(v any) (r ReleaseReply, err error) {
 	if f.int(0) != 3 {
 		f.fail(0)
 	}
-	r.Released, r.Handed = true, true
+	r.Released, r.HandedOver = true, true
 	r.Server = f.time(1)
 	r.Seq = f.uint(3)
 	r.Token = f.int(4)
@@ -360,9 +360,9 @@ func (r reader) int(i int) int64 {
 	return 0
 }
 
-// IsWhole reports whether a complete reply has arrived. The client turns a truncated array into a nil slice, and
+// IsComplete reports whether a complete reply has arrived. The client turns a truncated array into a nil slice, and
 // a truncated string into an empty one, which no script replies.
-func IsWhole(v any) bool {
+func IsComplete(v any) bool {
 	values, isArray := v.([]any)
 	return v != nil && v != "" && (!isArray || values != nil)
 }

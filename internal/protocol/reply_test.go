@@ -75,7 +75,7 @@ func TestShortRepliesToAJoin(t *testing.T) {
 	server := time.Duration(place) * time.Microsecond
 	for reply, want := range map[any]AcquireReply{
 		place:  {Behind: true, Server: server, Score: place},
-		-place: {Behind: true, Unaware: true, Server: server, Score: place},
+		-place: {Behind: true, BehindOther: true, Server: server, Score: place},
 		"1795315007927870 -1 2000 a b\x00 ": {
 			Server: server, Score: place, Added: true, Remaining: -time.Millisecond, Shortest: 2 * time.Second, Holder: "a b\x00 ",
 		},

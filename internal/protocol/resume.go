@@ -7,14 +7,14 @@ import (
 
 // Resume calls resume.lua, whose reply is like that of acquire.lua.
 type Resume struct {
-	Keys       []any  // see KeyArgs
-	Lock, Had  string // the key and the owner value of the handle
-	Value, TTL any
+	Keys           []any  // see KeyArgs
+	Lock, OldValue string // the key and the owner value of the handle
+	Value, TTL     any
 }
 
 func (c Resume) Append(args []any, have *Loaded) []any {
-	args = appendKeys(resumeScript.appendCall(args, have), c.Keys, resumedOf(c.Lock, c.Had))
-	return append(args, c.Had, c.Value, c.TTL)
+	args = appendKeys(resumeScript.appendCall(args, have), c.Keys, resumedOf(c.Lock, c.OldValue))
+	return append(args, c.OldValue, c.Value, c.TTL)
 }
 
 // Steal calls resume.lua to take a lock from its holder, and to tell that holder.

@@ -24,9 +24,9 @@ func TestHandleIsReadAsItWasWritten(t *testing.T) {
 
 func TestReplyThatWasCutOffIsNotWhole(t *testing.T) {
 	for _, whole := range []any{int64(0), "OK", []any{}, []any{int64(1)}} {
-		require.True(t, IsWhole(whole))
+		require.True(t, IsComplete(whole))
 	}
 	for _, not := range []any{nil, "", []any(nil)} {
-		require.False(t, IsWhole(not))
+		require.False(t, IsComplete(not))
 	}
 }

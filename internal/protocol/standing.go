@@ -13,8 +13,8 @@ import (
 
 // This file holds the information about locks that is shown to people: holders, waiters and their identities.
 
-// A Standing is the state of a lock, as inspect.lua returns it.
-type Standing struct {
+// A LockState is the state of a lock, as inspect.lua returns it.
+type LockState struct {
 	Server    time.Duration // the server's clock
 	Held      bool
 	Holder    string        // the owner value; empty where the key is of another type
@@ -35,23 +35,23 @@ type Sharer struct {
 	Remaining time.Duration // its remaining lease
 }
 
-// IsResting reports whether the key is kept taken after its holder released it or lost it to break.lua. Nobody holds
+// IsPlaceholder reports whether the key is kept taken after its holder released it or lost it to break.lua. Nobody holds
 // the lock then.
-func (s Standing) IsResting() bool {
+func (s LockState) IsPlaceholder() bool {
 	return strings.HasPrefix(s.Holder, restingValues) || IsBroken(s.Holder)
 }
 
 // IsShared reports whether the lock can have several holders, that is, whether the key has the id of a phase (see
 // sharing.lua). Sharers is unknown if only the key itself was read.
-func (s Standing) IsShared() bool {
+func (s LockState) IsShared() bool {
 	kind, rest, _ := strings.Cut(s.Holder, ".")
 	token, _, found := strings.Cut(rest, ".")
 	_, err := strconv.ParseInt(token, 10, 64)
 	return found && err == nil && (kind == "S" || kind == "P")
 }
 
-// OfPermits reports whether the sharers are holders of permits rather than readers.
-func (s Standing) OfPermits() bool { return strings.HasPrefix(s.Holder, "P.") }
+// HasPermits reports whether the sharers are holders of permits rather than readers.
+func (s LockState) HasPermits() bool { return strings.HasPrefix(s.Holder, "P.") }
 
 // ParseSharer returns the owner value and the weight in a member of the sorted set of sharing.lua. It reports whether
 // the member represents a sharer.
@@ -62,7 +62,7 @@ func ParseSharer(member string) (value string, weight int64, ok bool) {
 }
 
 // decodeSharers reads the sorted set of sharing.lua, if it belongs to the key's current phase.
-func (s *Standing) decodeSharers(f reader) {
+func (s *LockState) decodeSharers(f reader) {
 	if !s.IsShared() {
 		return
 	}
@@ -108,9 +108,9 @@ type Record struct {
 	Note  map[string]string
 }
 
-// DecodeStanding reads the reply of inspect.lua. It skips entries that it does not understand, which other programs may
+// DecodeLockState reads the reply of inspect.lua. It skips entries that it does not understand, which other programs may
 // have left in the queue or the record.
-func DecodeStanding(v any) (s Standing, err error) {
+func DecodeLockState(v any) (s LockState, err error) {
 	f := fields(v, &err)
 	s.Server = f.time(0)
 	s.Held = f.int(2) == 1
@@ -130,7 +130,7 @@ func DecodeStanding(v any) (s Standing, err error) {
 	}
 	s.decodeSharers(fields(f.any(8), &err))
 	if err != nil {
-		return Standing{}, err
+		return LockState{}, err
 	}
 	return s, nil
 }
@@ -227,8 +227,8 @@ func DecodeIdentity(text string) (i Identity, err error) {
 	return i, nil
 }
 
-// Endless makes leases comparable: it maps a lease without expiry, which is negative in Redis, to MaxTTL.
-func Endless(remaining time.Duration) time.Duration {
+// ComparableLease makes leases comparable: it maps a lease without expiry, which is negative in Redis, to MaxTTL.
+func ComparableLease(remaining time.Duration) time.Duration {
 	if remaining < 0 {
 		return clock.MaxTTL
 	}

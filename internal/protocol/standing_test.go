@@ -12,7 +12,7 @@ import (
 
 // Unrecognized entries that others have left in the queue or in the record are skipped.
 func TestStandingLeavesOutWhatItDoesNotUnderstand(t *testing.T) {
-	s, err := protocol.DecodeStanding([]any{
+	s, err := protocol.DecodeLockState([]any{
 		"1795315007", "927870", int64(1), "value", int64(-1), int64(3),
 		[]any{"junk", "1", "manager:1000:7:1x1:a:value", "1795315007000000", int64(5), "2"},
 		[]any{"id", "x", "since", "soon", "token", "12", "note", "{", "later", "field"},
@@ -39,7 +39,7 @@ func FuzzStanding(f *testing.F) {
 			[]any{seconds, micros, held, nil, remaining, waiting, member, []any{field}},
 			[]any{seconds, micros}, value, nil,
 		} {
-			s, err := protocol.DecodeStanding(reply)
+			s, err := protocol.DecodeLockState(reply)
 			if err != nil {
 				require.Empty(t, s)
 				continue

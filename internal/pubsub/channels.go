@@ -28,12 +28,12 @@ func (s *Subscription) Change(channel string, subscribe bool) {
 // SetChecked says whether User.Check may be left out for the rest of this connection. The caller holds the mutex.
 func (s *Subscription) SetChecked(checked bool) { s.checked = checked }
 
-// RequestApart requests each of the other channels separately for the rest of this connection, so that a forbidden one
+// SubscribeSeparately requests each of the other channels separately for the rest of this connection, so that a forbidden one
 // does not block the rest. The caller holds the mutex.
-func (s *Subscription) RequestApart() { s.apart = true }
+func (s *Subscription) SubscribeSeparately() { s.apart = true }
 
-// IsSettled reports whether the server was told of all changes. The caller holds the mutex.
-func (s *Subscription) IsSettled() bool { return len(s.changed) == 0 }
+// IsSynced reports whether the server was told of all changes. The caller holds the mutex.
+func (s *Subscription) IsSynced() bool { return len(s.changed) == 0 }
 
 // sync carries out the changes. It ends when there are none left or there is no connection.
 func (s *Subscription) sync() {
@@ -49,7 +49,7 @@ func (s *Subscription) sync() {
 		conn := s.conn
 		var c changes
 		for channel, subscribe := range s.changed {
-			c.add(channel, subscribe, strings.HasPrefix(channel, s.opts.First))
+			c.add(channel, subscribe, strings.HasPrefix(channel, s.opts.PrimaryPrefix))
 		}
 		for _, channel := range c.leave {
 			s.leaving[channel]++
@@ -60,7 +60,7 @@ func (s *Subscription) sync() {
 		apart := s.apart
 		m.Unlock()
 
-		err := c.sendFirst(Once, conn, s.opts.Sharded)
+		err := c.sendFirst(NoRedial, conn, s.opts.Sharded)
 		if check && err == nil {
 			useful, anew := s.user.Check(conn)
 			if !useful {
@@ -105,7 +105,7 @@ func (s *Subscription) refused(err error) (aboutOthers bool) {
 	s.base.Mu.LockFirst()
 	defer s.base.Mu.Unlock()
 	clear(s.leaving)
-	if len(s.asked) == 0 || isAboutPing(err) || s.opts.Sharded && protocol.Classify(err) == protocol.Elsewhere {
+	if len(s.asked) == 0 || isAboutPing(err) || s.opts.Sharded && protocol.Classify(err) == protocol.Redirected {
 		return false
 	}
 	s.asked = s.asked[1:]
@@ -160,7 +160,7 @@ func (s *Subscription) sendOthers(conn *redis.PubSub, c changes, apart bool) err
 				s.asked = append(s.asked, channels[0])
 			}
 			s.base.Mu.Unlock()
-			if err := command(Once, channels...); err != nil {
+			if err := command(NoRedial, channels...); err != nil {
 				return err
 			}
 		}

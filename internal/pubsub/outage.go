@@ -61,15 +61,15 @@ func (s *Subscription) failed(err error) {
 		*o = outage{began: now}
 	}
 	o.failures++
-	o.last, o.cause = now, protocol.WithoutRequest(err)
+	o.last, o.cause = now, protocol.RedactArgs(err)
 	if o.failures > 1 && mayHideGreeting(err) && now.Sub(o.greeted) > outageMemory {
 		o.greeted = now
 		s.base.Running.Go(s.awaitGreeting)
 	}
 	lasted := now.Sub(o.began)
-	if s.opts.Down != nil && (protocol.Classify(err) == protocol.Final || o.failures >= minFailures && lasted >= downAfter) {
+	if s.opts.OnDown != nil && (protocol.Classify(err) == protocol.Final || o.failures >= minFailures && lasted >= downAfter) {
 		cause := s.Failure()
-		s.base.Mu.Later(func() { s.opts.Down(cause, lasted) })
+		s.base.Mu.Later(func() { s.opts.OnDown(cause, lasted) })
 	}
 }
 

@@ -12,10 +12,10 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// Once is a cancelled context. When a call finds its connection broken, go-redis's PubSub reconnects by itself, and
+// NoRedial is a cancelled context. When a call finds its connection broken, go-redis's PubSub reconnects by itself, and
 // reports the error only after the dial. With this context it cannot dial. Everything else works as usual, as PubSub
 // otherwise heeds only deadlines.
-var Once = func() context.Context {
+var NoRedial = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
@@ -40,8 +40,8 @@ func (s *Subscription) receive(conn *redis.PubSub) error {
 		case s.opts.Quiet:
 			timeout = 0
 		}
-		msg, err := conn.ReceiveTimeout(Once, timeout)
-		aboutOthers := protocol.IsAnswer(err) && s.refused(err)
+		msg, err := conn.ReceiveTimeout(NoRedial, timeout)
+		aboutOthers := protocol.IsErrorReply(err) && s.refused(err)
 		switch {
 		case err == nil:
 			s.heard.Add(1)
@@ -50,7 +50,7 @@ func (s *Subscription) receive(conn *redis.PubSub) error {
 			if pinged || !up {
 				return fmt.Errorf("subscription is silent: %w", err)
 			}
-			s.user.Silent()
+			s.user.OnIdle()
 			s.base.Mu.LockFirst()
 			unused := s.user.IsUnused()
 			s.base.Mu.Unlock()
@@ -59,14 +59,14 @@ func (s *Subscription) receive(conn *redis.PubSub) error {
 			}
 			// The health check of PubSub.Channel would be content with having
 			// sent the ping.
-			if err := conn.Ping(Once); err != nil {
+			if err := conn.Ping(NoRedial); err != nil {
 				return err
 			}
 			pinged = true
 			continue
-		case protocol.Classify(err) == protocol.Elsewhere:
+		case protocol.Classify(err) == protocol.Redirected:
 			up = true
-			s.user.Misplaced(err)
+			s.user.OnRedirect(err)
 			continue
 		case up && protocol.Classify(err) == protocol.Unready:
 			// The server is busy with a long script, so retry later. The connection is healthy and has to stay open, or
@@ -74,18 +74,18 @@ func (s *Subscription) receive(conn *redis.PubSub) error {
 			pinged = false
 			if now := time.Now(); !now.Before(askAgain) { // once for all refusals, as each call may make many requests
 				askAgain = now.Add(pipeline.MaxBackoff)
-				s.base.Mu.AfterFirst(pipeline.MaxBackoff, func() { s.user.Postponed(conn) })
+				s.base.Mu.AfterFirst(pipeline.MaxBackoff, func() { s.user.OnBusy(conn) })
 			}
 			continue
 		case up && isAboutPing(err):
 			s.heard.Add(1)
 			pinged = false
 			continue
-		case (up || !s.opts.Needed) && (aboutOthers || protocol.Classify(err) == protocol.Final && protocol.IsForbidden(err, "")):
+		case (up || !s.opts.NeedsPrimary) && (aboutOthers || protocol.Classify(err) == protocol.Final && protocol.IsForbidden(err, "")):
 			up = true // the first channels were allowed, if they are needed: this is about others
-			s.user.Forbidden(conn, protocol.WithoutRequest(err))
+			s.user.Forbidden(conn, protocol.RedactArgs(err))
 			continue
-		case s.opts.Sharded && protocol.IsUnknown(err, "ssubscribe"):
+		case s.opts.Sharded && protocol.IsUnknownCommand(err, "ssubscribe"):
 			return fmt.Errorf("a cluster needs Redis 7.0 or newer, which has sharded channels: %w", err)
 		default:
 			return err
@@ -105,12 +105,12 @@ func (s *Subscription) receive(conn *redis.PubSub) error {
 				}
 			}
 		case *redis.Message:
-			s.user.Heard(msg.Channel, msg.Payload)
+			s.user.OnMessage(msg.Channel, msg.Payload)
 		}
 	}
 }
 
 // isAboutPing reports whether the server has refused a ping, which shows as well as a pong that the connection works.
 func isAboutPing(err error) bool {
-	return protocol.IsForbidden(err, "ping") || protocol.IsUnknown(err, "ping")
+	return protocol.IsForbidden(err, "ping") || protocol.IsUnknownCommand(err, "ping")
 }

@@ -31,8 +31,8 @@ type User interface {
 	// Interrupted is called when messages stop arriving. first reports whether this is the first failure in a row.
 	Interrupted(err error, first bool)
 
-	// Postponed is called when the server was busy, and may not have carried out a request.
-	Postponed(conn *redis.PubSub)
+	// OnBusy is called when the server was busy, and may not have carried out a request.
+	OnBusy(conn *redis.PubSub)
 
 	// The others are called without it.
 
@@ -42,14 +42,14 @@ type User interface {
 	// Left is called when a channel was left. For a first channel, it is called only if the server dropped it unasked.
 	Left(channel string)
 
-	// Heard handles a message.
-	Heard(channel, message string)
+	// OnMessage handles a message.
+	OnMessage(channel, message string)
 
-	// Silent is called when nothing has arrived for a while.
-	Silent()
+	// OnIdle is called when nothing has arrived for a while.
+	OnIdle()
 
-	// Misplaced is called when a channel belongs to another server.
-	Misplaced(err error)
+	// OnRedirect is called when a channel belongs to another server.
+	OnRedirect(err error)
 
 	// Forbidden is called when the server refuses some of the other channels, for whatever reason.
 	Forbidden(conn *redis.PubSub, err error)
@@ -64,17 +64,17 @@ type Options struct {
 	RTT    *pipeline.RoundTrip
 	Client redis.UniversalClient // of the server
 
-	First   string // the prefix of the first channels, with which a connection begins
-	Needed  bool   // the connection is useless without the first channels
-	Sharded bool   // the first channels are sharded by cluster slot
+	PrimaryPrefix string // the prefix of the first channels, with which a connection begins
+	NeedsPrimary  bool   // the connection is useless without the first channels
+	Sharded       bool   // the first channels are sharded by cluster slot
 
 	// Quiet is for a subscription that no caller waits for. It pings only after Suspect, so its User has to notice a
 	// silent connection, and it pauses for longer between attempts to connect. It needs a first channel, not sharded.
 	Quiet bool
 
-	// Down is called, without the mutex, for each failed attempt once the subscription cannot be made: the server
+	// OnDown is called, without the mutex, for each failed attempt once the subscription cannot be made: the server
 	// refuses it, or attempts have failed for a while. It may be nil.
-	Down func(cause error, lasted time.Duration)
+	OnDown func(cause error, lasted time.Duration)
 }
 
 // A phase is what a subscription is doing.
@@ -144,8 +144,8 @@ func (s *Subscription) Start() {
 	}
 }
 
-// Runs reports whether the subscription is listening or connecting.
-func (s *Subscription) Runs() bool { return s.phase != stopped }
+// IsRunning reports whether the subscription is listening or connecting.
+func (s *Subscription) IsRunning() bool { return s.phase != stopped }
 
 // IsCurrent reports whether conn is the current connection.
 func (s *Subscription) IsCurrent(conn *redis.PubSub) bool { return s.conn == conn }
@@ -153,9 +153,9 @@ func (s *Subscription) IsCurrent(conn *redis.PubSub) bool { return s.conn == con
 // SetConn makes conn the current connection. It is for tests.
 func (s *Subscription) SetConn(conn *redis.PubSub) { s.conn = conn }
 
-// ConnectWithin returns how long connecting may take after the given number of failures. A new connection takes five
+// ConnectTimeout returns how long connecting may take after the given number of failures. A new connection takes five
 // round trips. The caller does not hold the mutex.
-func (s *Subscription) ConnectWithin(failures int) time.Duration {
+func (s *Subscription) ConnectTimeout(failures int) time.Duration {
 	most := max(maxConnect, dialTimeout(s.opts.Client))
 	s.base.Mu.LockFirst()
 	defer s.base.Mu.Unlock()
@@ -192,40 +192,40 @@ var losesPushes = redis.Version() < "9.22"
 func (s *Subscription) newPubSub(limit time.Duration) (conn *redis.PubSub, last func()) {
 	c, ok := s.opts.Client.(*redis.Client)
 	if !ok {
-		return s.opts.Client.Subscribe(Once), func() {}
+		return s.opts.Client.Subscribe(NoRedial), func() {}
 	}
 	shared := c.Options()
 	if c = c.WithTimeout(limit); c.Options() == shared { // so far it copies them; those of the application must not change
-		return c.Subscribe(Once), func() {}
+		return c.Subscribe(NoRedial), func() {}
 	}
 	if losesPushes {
 		c.Options().Protocol = 2
 	}
-	return c.Subscribe(Once), func() {
+	return c.Subscribe(NoRedial), func() {
 		c.Options().Network = "none" // for dialers that ignore contexts, such as the TLS dialer
 	}
 }
 
-// Suspect checks the connection now instead of after a long silence, because an expected message has not arrived. The
+// CheckConnection checks the connection now instead of after a long silence, because an expected message has not arrived. The
 // caller holds the mutex.
-func (s *Subscription) Suspect() {
+func (s *Subscription) CheckConnection() {
 	conn := s.conn
 	if s.phase != open || s.suspect || s.base.Closed() {
 		return
 	}
 	s.suspect = true
 	heard := s.heard.Load()
-	go func() { _ = conn.Ping(Once) }()
+	go func() { _ = conn.Ping(NoRedial) }()
 	s.base.Mu.AfterFirst(s.opts.RTT.Stretch(PongTimeout), func() {
 		s.suspect = false
 		if s.conn == conn && s.heard.Load() == heard {
-			s.Renew()
+			s.Reconnect()
 		}
 	})
 }
 
-// Renew resubscribes to all channels over a new connection. The caller holds the mutex.
-func (s *Subscription) Renew() {
+// Reconnect resubscribes to all channels over a new connection. The caller holds the mutex.
+func (s *Subscription) Reconnect() {
 	if conn := s.conn; conn != nil {
 		s.base.Mu.Later(func() { _ = conn.Close() }) // Close may have to wait for a dial
 	}
@@ -247,7 +247,7 @@ func (s *Subscription) run() {
 	m := &s.base.Mu
 	defer s.base.Running.Done()
 	for failures, dials := 0, 0; ; failures++ {
-		limit := s.ConnectWithin(dials)
+		limit := s.ConnectTimeout(dials)
 		conn, last := s.newPubSub(limit)
 		m.LockFirst()
 		if failures > maxUnneeded {
@@ -263,7 +263,7 @@ func (s *Subscription) run() {
 		m.Unlock()
 
 		began := time.Now()
-		err := protocol.InSetUp(s.begin(conn, limit, last))
+		err := protocol.MarkSetupError(s.begin(conn, limit, last))
 		dials++
 		if err == nil {
 			dials = 0
@@ -321,7 +321,7 @@ func (s *Subscription) begin(conn *redis.PubSub, limit time.Duration, last func(
 		return err
 	}
 	last()
-	if err := c.sendFirst(Once, conn, s.opts.Sharded); err != nil {
+	if err := c.sendFirst(NoRedial, conn, s.opts.Sharded); err != nil {
 		return err
 	}
 

@@ -46,7 +46,7 @@ func read(t *testing.T, first, others []string, test func(t *testing.T, r *reade
 			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 		})
 		require.NoError(t, r.manager.Init(nil))
-		r.Init(&r.manager, Options{RTT: new(pipeline.RoundTrip), Client: client, First: "first", Needed: true}, r)
+		r.Init(&r.manager, Options{RTT: new(pipeline.RoundTrip), Client: client, PrimaryPrefix: "first", NeedsPrimary: true}, r)
 		defer func() { // also after a failure, as goroutines that are left are a panic
 			r.do(func() { r.manager.Reach(base.Closed) })
 			r.manager.EndQuit()
@@ -135,11 +135,11 @@ func (r *reader) Channels() (first, others []string)   { return r.first, r.other
 func (r *reader) Interrupted(_ error, first bool)      { r.said = append(r.said, "interrupted") }
 func (r *reader) Opened(channel string) error          { r.says("opened " + channel); return nil }
 func (r *reader) Left(channel string)                  { r.says("left " + channel) }
-func (r *reader) Heard(channel, message string)        { r.says(channel + ": " + message) }
-func (r *reader) Silent()                              {}
-func (r *reader) Misplaced(error)                      {}
+func (r *reader) OnMessage(channel, message string)    { r.says(channel + ": " + message) }
+func (r *reader) OnIdle()                              {}
+func (r *reader) OnRedirect(error)                     {}
 func (r *reader) Forbidden(*redis.PubSub, error)       {}
-func (r *reader) Postponed(*redis.PubSub)              {}
+func (r *reader) OnBusy(*redis.PubSub)                 {}
 func (r *reader) Check(*redis.PubSub) (useful, _ bool) { r.checks++; return !r.inVain, false }
 
 func TestSubscriptionHasTheChannelsThatAreWanted(t *testing.T) {
@@ -223,7 +223,7 @@ func TestSubscriptionThatHasGoneSilentIsNoticed(t *testing.T) {
 				r.sinceThen()
 				r.do(func() { r.conn.silent.Store(true) })
 				if name == "suspected" {
-					r.do(r.Suspect)
+					r.do(r.CheckConnection)
 				}
 				time.Sleep(after - time.Millisecond)
 				require.Empty(t, r.sinceThen())
@@ -238,7 +238,7 @@ func TestSubscriptionEndsWhereNothingIsWanted(t *testing.T) {
 	read(t, []string{"first"}, nil, func(t *testing.T, r *reader) {
 		r.do(func() { r.first = nil; r.Change("first", false) })
 		time.Sleep(idleBeforePing + time.Second)
-		r.do(func() { require.False(t, r.Runs()) })
+		r.do(func() { require.False(t, r.IsRunning()) })
 		require.Equal(t, []string{"opened first", "interrupted"}, r.sinceThen())
 	})
 }

@@ -41,7 +41,7 @@ func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) 
 		return protocol.Steal{Keys: ln.scriptKeys(), From: t.stealNotice(), Value: t.valueArg, TTL: t.ttlArg(), Grants: ln.slot.grants}.Append(args, have)
 	}
 	if t.Resumes() != "" {
-		return protocol.Resume{Keys: ln.scriptKeys(), Lock: t.Key, Had: t.Resumes(), Value: t.valueArg, TTL: t.ttlArg()}.Append(args, have)
+		return protocol.Resume{Keys: ln.scriptKeys(), Lock: t.Key, OldValue: t.Resumes(), Value: t.valueArg, TTL: t.ttlArg()}.Append(args, have)
 	}
 	if t.backend().polls() {
 		return protocol.Poll{Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Now: o.Sent, Foreign: !t.mayOwn()}.Append(args, have)
@@ -57,7 +57,7 @@ func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) 
 		behind = x.member()
 	}
 	return protocol.Acquire{
-		Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Join: o.joins(), Brief: o.acquire == acquireTry,
+		Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Join: o.joins(), TryOnly: o.acquire == acquireTry,
 		Manager: manager, Grants: ln.slot.grants, Seq: t.Seq, Score: score, Foreign: !t.mayOwn(), Kind: t.Kind(),
 		Behind: behind,
 	}.Append(args, have)
@@ -246,13 +246,13 @@ func (be *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 	t.seenAt(o.Sent, r.Server)
 	ln.FoundTaken(now)
 	switch {
-	case r.Unaware: // waiters that get the lock soon need not know more
+	case r.BehindOther: // waiters that get the lock soon need not know more
 		be.recheckBy(ln, now, shortestRecheck)
 	case !r.Behind:
 		ln.waiting().shortest = r.Shortest
 		be.recheckBy(ln, now, r.Remaining)
-		if r.Again > 0 {
-			be.recheckBy(ln, now, r.Again)
+		if r.RecheckIn > 0 {
+			be.recheckBy(ln, now, r.RecheckIn)
 		}
 	}
 	if t.status.InDoubt() || ln.waiting().recheckAt.IsZero() {
@@ -268,7 +268,7 @@ func (be *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 
 func positionOf(r protocol.AcquireReply) ticketstate.Position {
 	switch {
-	case r.Unaware:
+	case r.BehindOther:
 		return ticketstate.BehindOther
 	case r.Behind:
 		return ticketstate.BehindOwn
@@ -285,7 +285,7 @@ func (be *Backend) checkOtherWaiters(o *op, absent bool) {
 	case o.acquire == acquireRejoin, be.Closed():
 	case absent:
 		if at := ln.slot.at; at != nil {
-			at.events.Suspect() // we may have been skipped because Redis saw no subscriber
+			at.events.CheckConnection() // we may have been skipped because Redis saw no subscriber
 		}
 		be.rejoin(ln)
 	case t.status.Requeued(): // this says nothing about waiters that have not returned
@@ -420,7 +420,7 @@ func maySoonBeServed(l *lock.Lease, failure protocol.Failure, now time.Time) boo
 	}
 	refusedFor := now.Sub(l.Began)
 	switch failure {
-	case protocol.Elsewhere, protocol.Changing, protocol.Replica:
+	case protocol.Redirected, protocol.Recovering, protocol.Replica:
 		return l.HasDeadline() || failure != protocol.Replica || refusedFor < maxReplicaTime
 	}
 	return false

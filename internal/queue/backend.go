@@ -38,7 +38,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 		leftovers: make(map[string]*leftovers), amidLeftovers: make(map[*ticket]bool),
 		keyspace: keyspace.Settings{
 			Base: &table.Base, Passive: table.Opts.Keyspace == lock.KeyspacePassive,
-			Unheard: "keys freed by other programs are noticed when their time to live ends",
+			Consequence: "keys freed by other programs are noticed when their time to live ends",
 		},
 	}
 	be.sentinelPoll.needed = mayFollowSentinel(client)

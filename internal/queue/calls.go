@@ -108,7 +108,7 @@ func (be *Backend) SetLimit(ctx context.Context, key string, limit int64) error 
 	case <-within.Done():
 	}
 	if ctx.Err() != nil {
-		return errs.OfContext(ctx, nil)
+		return errs.FromContext(ctx, nil)
 	}
 	return errs.NoAnswerWithin(pipeline.MaxCallTime)
 }

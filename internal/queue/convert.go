@@ -28,7 +28,7 @@ func (be *Backend) Convert(c *lock.Conversion) {
 	be.askUntil(s, max(4*s.RTT().Takes(), min(2*s.converting, t.TTL/4), t.TTL/16), func(patience time.Duration) (any, error) {
 		return be.request(t.line.slot, patience, ask.Append(nil, new(protocol.Loaded)))
 	}, func(sent time.Time, v any, err error) bool {
-		ask.Again = ask.Again || !protocol.IsAnswer(err) || protocol.Classify(err) == protocol.Unanswered
+		ask.Resent = ask.Resent || !protocol.IsErrorReply(err) || protocol.Classify(err) == protocol.Unanswered
 		if err == nil {
 			s.converting = time.Since(sent)
 		}

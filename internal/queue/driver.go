@@ -183,7 +183,7 @@ func (be *Backend) steal(t *ticket) {
 		defer be.Exit()
 		resume(func() {
 			switch {
-			case errors.Is(err, errs.ErrNotHeld), ownvalue.IsRest(value):
+			case errors.Is(err, errs.ErrNotHeld), ownvalue.IsMinHold(value):
 				t.StopStealing()
 				t.Enter()
 			case err != nil:

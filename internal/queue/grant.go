@@ -169,7 +169,7 @@ func (be *Backend) granted(t *ticket, token int64, validUntil, now time.Time) {
 	case be.Closing(), be.Stopping() && t.Resumes() == "": // a try that was answered since; Shutdown takes no lock from its holder
 		t.Abandon(errs.ErrClosed)
 	case t.Ctx().Err() != nil:
-		t.Abandon(errs.OfContext(t.Ctx(), t.Failure()))
+		t.Abandon(errs.FromContext(t.Ctx(), t.Failure()))
 	case now.Before(validUntil):
 		be.hold(t, token, validUntil, now)
 		if ln.firstInQueue() != nil {

@@ -49,7 +49,7 @@ func (s *shard) doubtGrants() {
 // mayHaveMoved puts grants in doubt after a failure that may mean that the keys have moved to another server.
 func (s *shard) mayHaveMoved(o *op, err error) {
 	switch {
-	case protocol.Classify(err) == protocol.Elsewhere:
+	case protocol.Classify(err) == protocol.Redirected:
 		o.slot().doubt()
 		s.events.doubted = true
 	case server.MayBeReplaced(err):

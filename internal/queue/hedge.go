@@ -108,7 +108,7 @@ func (be *Backend) releaseAnsweredLate(o *op, err error) {
 	if err != nil || o.release == releaseFree {
 		return
 	}
-	if r, err := protocol.DecodeRelease(o.Cmd.Val()); err == nil && r.Handed {
+	if r, err := protocol.DecodeRelease(o.Cmd.Val()); err == nil && r.HandedOver {
 		be.onGrant(grantIn(r, o.ticket.Key), source{by: byLateRelease}, time.Now())
 	}
 }

@@ -208,7 +208,7 @@ func (be *Backend) passOn(g *lock.Group, now time.Time) {
 		return
 	case g.Members[0].Ctx().Err() != nil:
 		next := g.Members[0]
-		next.Abandon(errs.OfContext(next.Ctx(), nil)) // which passes it on
+		next.Abandon(errs.FromContext(next.Ctx(), nil)) // which passes it on
 		return
 	}
 	lead, asked := be.leadOf(t), now.Sub(h.heard)

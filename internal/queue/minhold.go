@@ -22,9 +22,9 @@ type minHolds map[string]*time.Timer
 // chosen value, but not the same sequence number.
 func (t *ticket) minHoldValue() string {
 	if t.HasChosenValue() {
-		return protocol.RestingValue(fmt.Sprint(t.backend().ID, ".", t.Seq))
+		return protocol.MinHoldValue(fmt.Sprint(t.backend().ID, ".", t.Seq))
 	}
-	return protocol.RestingValue(t.Value)
+	return protocol.MinHoldValue(t.Value)
 }
 
 // beginMinHold handles the answer of rest.lua. It reports whether the key was the lock's until now.

@@ -57,7 +57,7 @@ func (be *Backend) polled(ln *line, holder string, remaining time.Duration, now 
 		return
 	}
 	w := ln.waiting()
-	w.turns.Saw(holder, !ownvalue.IsOurs(holder) && be.named.Find(ln.Key, holder) == nil, now)
+	w.turns.RecordHolder(holder, !ownvalue.IsOurs(holder) && be.named.Find(ln.Key, holder) == nil, now)
 	if ln.Length == 0 {
 		return
 	}

@@ -32,8 +32,8 @@ func (*releases) command(o *op, args []any, manager any, have *protocol.Loaded) 
 		member = t.member()
 	}
 	if o.release == releaseMinHold {
-		return protocol.Rest{
-			Key: ln.lockArg, Queue: ln.queueArg(), Value: t.valueArg, Resting: t.minHoldValue(),
+		return protocol.MinHold{
+			Key: ln.lockArg, Queue: ln.queueArg(), Value: t.valueArg, Placeholder: t.minHoldValue(),
 			For: t.MinHoldUntil().Sub(o.Sent), Grants: ln.slot.grants, Member: member,
 		}.Append(args, have)
 	}
@@ -102,7 +102,7 @@ func (be *Backend) released(o *op, err error, now time.Time) {
 		be.forget(t)
 	}
 
-	if r.Handed {
+	if r.HandedOver {
 		be.onGrant(grantIn(r, t.Key), source{by: byRelease, sent: o.Sent}, now)
 	}
 	// An answer that was lost may have held a grant; and a key that is free

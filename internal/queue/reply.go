@@ -42,7 +42,7 @@ func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op,
 		if o.kind == opClaim && (err != nil && o.draw.unanswered() || o.hasRecreatedFence()) {
 			be.repairFence(o.slot())
 		}
-		if o.Failure == protocol.ClientEnded {
+		if o.Failure == protocol.ClientClosed {
 			if s.mayFollow(b) { // a cluster client closes the clients of servers that have left
 				s.mayHaveMoved(o, err)
 				o.follow = true
@@ -85,11 +85,11 @@ func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op,
 // a replica, and the others would give up one at a time, each after a pause.
 func (b *batch) errOf(o *op) error {
 	err := o.err()
-	if err == nil || !o.joins() || !protocol.IsAnswer(err) {
+	if err == nil || !o.joins() || !protocol.IsErrorReply(err) {
 		return err
 	}
 	ln := o.ticket.line
-	if cause := b.barred[ln]; cause != nil && protocol.IsEarly(err) {
+	if cause := b.barred[ln]; cause != nil && protocol.IsJoinOutOfOrder(err) {
 		return cause
 	}
 	if b.barred == nil {
@@ -162,9 +162,9 @@ func (snd sender) AttemptFailed(o *op, _ *pipeline.Batch[*op], err error, mayHav
 	if o.acquires() && (mayHaveRun || o.halfDone()) {
 		o.ticket.status.MayHaveSet()
 	}
-	redirected := o.Failure == protocol.Elsewhere && !o.follow
+	redirected := o.Failure == protocol.Redirected && !o.follow
 	s.mayHaveMoved(o, err)
-	o.follow = o.Failure == protocol.Elsewhere
+	o.follow = o.Failure == protocol.Redirected
 	if o.acquires() {
 		s.failHeldBack(o, err, now)
 	}
@@ -235,7 +235,7 @@ func (s *shard) crossedSlots(o *op, err error) {
 	be.findShards(func() {
 		if be.moveToItsSlot(o.ticket.line); o.slot() == named {
 			if o.acquires() && !o.Uncertain && o.Hedge == nil {
-				o.Failure = protocol.Elsewhere // nothing has run, so nothing is left to release
+				o.Failure = protocol.Redirected // nothing has run, so nothing is left to release
 			}
 			s.conclude(o, err, time.Now())
 			return

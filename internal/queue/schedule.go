@@ -246,9 +246,9 @@ func (ln *line) mayMissRelease() bool {
 	if at := ln.slot.at; at != nil && ln.watched && at.events.On && !at.events.IsRefused() {
 		return false
 	}
-	s := protocol.Standing{Holder: ln.Seen().Holder}
+	s := protocol.LockState{Holder: ln.Seen().Holder}
 	_, _, ours := ownvalue.Parse(s.Holder)
-	return !ours && s.Holder != "" && !s.IsShared() && !s.IsResting()
+	return !ours && s.Holder != "" && !s.IsShared() && !s.IsPlaceholder()
 }
 
 // setTimer makes the timer fire when the next thing is due, or sooner. In a line that moves, that time recedes with

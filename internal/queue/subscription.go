@@ -42,8 +42,8 @@ func (e *events) init(s *shard) {
 	e.slots = make(map[string]*slot)
 	e.Init(be.keyspace, pubsub.Options{
 		RTT: s.RTT(), Client: s.Node,
-		First: protocol.GrantChannel, Needed: true, Sharded: be.topology.sharded(),
-		Down: func(cause error, lasted time.Duration) {
+		PrimaryPrefix: protocol.GrantChannel, NeedsPrimary: true, Sharded: be.topology.sharded(),
+		OnDown: func(cause error, lasted time.Duration) {
 			if be.polls() {
 				return
 			}
@@ -102,7 +102,7 @@ func (e *events) Interrupted(err error, first bool) {
 		for _, sl := range e.slots {
 			be.refuseWaiters(sl, err)
 		}
-	case protocol.ClientEnded: // perhaps: a request will tell
+	case protocol.ClientClosed: // perhaps: a request will tell
 		for _, sl := range e.slots {
 			for _, ln := range sl.lines {
 				be.recheck(ln)
@@ -111,24 +111,24 @@ func (e *events) Interrupted(err error, first bool) {
 	}
 }
 
-// Heard handles a message on a grant channel, or a keyspace event. It is called without the mutex.
-func (e *events) Heard(channel, message string) {
+// OnMessage handles a message on a grant channel, or a keyspace event. It is called without the mutex.
+func (e *events) OnMessage(channel, message string) {
 	if strings.HasPrefix(channel, protocol.GrantChannel) {
 		e.message(channel, message)
 	} else {
-		e.event(channel, keyspace.Freeing[message])
+		e.event(channel, keyspace.FreeingEvents[message])
 	}
 }
 
-// Silent probes the slots that are due when nothing has arrived for a while. It is called without the mutex.
-func (e *events) Silent() {
+// OnIdle probes the slots that are due when nothing has arrived for a while. It is called without the mutex.
+func (e *events) OnIdle() {
 	e.s.backend.Mu.LockFirst()
 	defer e.s.backend.Exit()
 	e.probeAll(time.Now())
 }
 
-// Postponed asks again for the channels that may have been refused.
-func (e *events) Postponed(ps *redis.PubSub) {
+// OnBusy asks again for the channels that may have been refused.
+func (e *events) OnBusy(ps *redis.PubSub) {
 	if !e.IsCurrent(ps) {
 		return // a new connection asks for all
 	}
@@ -137,7 +137,7 @@ func (e *events) Postponed(ps *redis.PubSub) {
 			e.Change(channel, true)
 		}
 	}
-	e.WatchAgain()
+	e.Resubscribe()
 }
 
 // Opened is called once the channel's messages begin to arrive. Earlier ones may have been missed. It is called without
@@ -175,9 +175,9 @@ func (e *events) Left(channel string) {
 	}
 }
 
-// Misplaced handles the error "MOVED slot address", which says that another server has the slot. It is called without
+// OnRedirect handles the error "MOVED slot address", which says that another server has the slot. It is called without
 // the mutex.
-func (e *events) Misplaced(err error) {
+func (e *events) OnRedirect(err error) {
 	be := e.s.backend
 	be.Mu.LockFirst()
 	defer be.Exit()
@@ -273,7 +273,7 @@ func (be *Backend) refuseWaiters(sl *slot, err error) {
 func (e *events) event(channel string, frees bool) {
 	e.s.backend.Mu.LockFirst()
 	defer e.s.backend.Exit()
-	e.Arrived()
+	e.RecordEvent()
 	if frees {
 		e.recheck(channel)
 	} else {

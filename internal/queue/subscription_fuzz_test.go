@@ -31,7 +31,7 @@ func FuzzEvents(f *testing.F) {
 			m, l := newStill(t, key)
 			m.watch(l.line)
 			for range times {
-				m.Servers[0].events.event(channel, keyspace.Freeing[name])
+				m.Servers[0].events.event(channel, keyspace.FreeingEvents[name])
 			}
 			own := channel == "__keyspace@0__:"+key && times > 0
 			frees := name == "expired" || name == "del" || name == "evicted" || name == "rename_from" || name == "move_from"

@@ -59,7 +59,7 @@ func (be *Backend) Watches(key string) bool {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
 	ln := be.slotOf(key).lines[key]
-	return ln != nil && ln.watched && ln.slot.at != nil && ln.slot.at.events.IsSettled()
+	return ln != nil && ln.watched && ln.slot.at != nil && ln.slot.at.events.IsSynced()
 }
 
 // Listens reports whether the manager believes that grants of the key reach it. It is called without the mutex.

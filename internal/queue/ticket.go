@@ -64,7 +64,7 @@ func (t *ticket) member() string {
 // isFormat0Value reports whether value is the one under which a release of format 0 grants the key to the ticket.
 func (t *ticket) isFormat0Value(value string) bool {
 	return len(value) > len(t.Value) && strings.HasSuffix(value, t.Value) &&
-		value == protocol.Member{Kind: t.KindText(), Value: t.Value}.AsFormat0Reads()
+		value == protocol.Member{Kind: t.KindText(), Value: t.Value}.Format0Value()
 }
 
 // ttlArg returns the TTL in ms as an argument of commands. Most locks have the same TTL as the previous one, and share

@@ -30,7 +30,7 @@ func (*oneServer) shardOf(be *Backend, _ *slot) *shard { return be.Servers[0] }
 func (*oneServer) sharded() bool                       { return false }
 func (*oneServer) suspect(*Backend)                    {}
 func (*oneServer) heard()                              {}
-func (*oneServer) unheard(_ *Backend, sl *slot)        { sl.at.events.Renew() }
+func (*oneServer) unheard(_ *Backend, sl *slot)        { sl.at.events.Reconnect() }
 
 // isUnexpectedCluster reports whether the error says that the server is part of a cluster.
 func (*oneServer) isUnexpectedCluster(err error) bool {
@@ -169,7 +169,7 @@ func (ct *clusterTopology) heard() {
 // that are not come back with the next request.
 func (ct *clusterTopology) drop(be *Backend) {
 	for node, s := range ct.byNode {
-		if !s.IsIdle() || s.events.Runs() {
+		if !s.IsIdle() || s.events.IsRunning() {
 			continue
 		}
 		delete(ct.byNode, node)

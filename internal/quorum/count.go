@@ -112,7 +112,7 @@ func (c *Count) LeaseOf(holder string) time.Duration {
 	var leases []time.Duration
 	for _, a := range c.Answers {
 		if a.Verdict == protocol.No && a.Holder == holder {
-			leases = append(leases, protocol.Endless(a.Remaining))
+			leases = append(leases, protocol.ComparableLease(a.Remaining))
 		}
 	}
 	slices.SortFunc(leases, func(a, b time.Duration) int { return cmp.Compare(b, a) })

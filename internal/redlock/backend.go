@@ -59,7 +59,7 @@ func New(table *lock.Table, clients []redis.UniversalClient) (*Backend, error) {
 		lines: make(map[string]*line), named: make(lock.Names),
 		keyspace: keyspace.Settings{
 			Base: &table.Base, Passive: table.Opts.Keyspace == lock.KeyspacePassive,
-			Unheard: "a key that others hold is asked for several times a second",
+			Consequence: "a key that others hold is asked for several times a second",
 		},
 	}
 	if be.Opts.Guard > 0 {

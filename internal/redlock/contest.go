@@ -157,7 +157,7 @@ func (be *Backend) elected(v *vote, now time.Time) {
 	case be.Stopping():
 		cand.Abandon(errs.ErrClosed)
 	case cand.Ctx().Err() != nil:
-		cand.Abandon(errs.OfContext(cand.Ctx(), cand.Failure()))
+		cand.Abandon(errs.FromContext(cand.Ctx(), cand.Failure()))
 	case now.Before(validUntil):
 		b.won = v
 		cand.Hold(v.Token, validUntil, now)
@@ -251,7 +251,7 @@ func (cand *candidate) nobodyWon(v *vote, now time.Time) {
 func (be *Backend) saw(c *quorum.Contest, holder string, v *vote, now time.Time) {
 	c.Saw(holder, &v.Count, now)
 	if c.Interval > 0 {
-		c.Turns.Saw(holder, !ownvalue.IsOurs(holder) && be.named.Find(v.candidate.Key, holder) == nil, now)
+		c.Turns.RecordHolder(holder, !ownvalue.IsOurs(holder) && be.named.Find(v.candidate.Key, holder) == nil, now)
 	}
 }
 

@@ -50,10 +50,10 @@ func (e *events) Channels() (first, others []string) {
 }
 
 // LeaveUnneeded and the next three methods do nothing: they concern grant channels, which a quorum does not have.
-func (e *events) LeaveUnneeded()  {}
-func (e *events) Left(string)     {}
-func (e *events) Misplaced(error) {}
-func (e *events) Silent()         {}
+func (e *events) LeaveUnneeded()   {}
+func (e *events) Left(string)      {}
+func (e *events) OnRedirect(error) {}
+func (e *events) OnIdle()          {}
 
 // Interrupted handles the failure of the connection.
 func (e *events) Interrupted(err error, first bool) {
@@ -66,10 +66,10 @@ func (e *events) Interrupted(err error, first bool) {
 	}
 }
 
-// Postponed asks again for the watched channels, unless the connection has been replaced.
-func (e *events) Postponed(conn *redis.PubSub) {
+// OnBusy asks again for the watched channels, unless the connection has been replaced.
+func (e *events) OnBusy(conn *redis.PubSub) {
 	if e.IsCurrent(conn) { // a new connection asks for all channels anyway
-		e.WatchAgain()
+		e.Resubscribe()
 	}
 }
 
@@ -81,12 +81,12 @@ func (e *events) Opened(channel string) error {
 	return nil
 }
 
-// Heard handles an event of a key.
-func (e *events) Heard(channel, event string) {
+// OnMessage handles an event of a key.
+func (e *events) OnMessage(channel, event string) {
 	e.s.backend.Mu.LockFirst()
 	defer e.s.backend.Exit()
-	e.Arrived()
-	if keyspace.Freeing[event] {
+	e.RecordEvent()
+	if keyspace.FreeingEvents[event] {
 		e.s.backend.freed(e, channel)
 	} else if event == "expire" {
 		e.s.backend.taken(e, channel)

@@ -24,7 +24,7 @@ const reportAfter = 2 * time.Second
 // noteVote records the outcome of a vote at the node. err is nil for a yes or a no.
 func (n *node) noteVote(o *op, err error, now time.Time) {
 	h := &n.health
-	code, _ := protocol.Answered(err)
+	code, _ := protocol.ParseErrorReply(err)
 	if err == nil || code == "WRONGTYPE" { // that is about the key
 		*h = health{}
 		return

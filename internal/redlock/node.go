@@ -28,7 +28,7 @@ func (be *Backend) addNode(client redis.UniversalClient) *node {
 	n := &node{backend: be, number: len(be.Servers) + 1}
 	n.Init(&be.Base, &be.Sending, n, client, client)
 	n.events.s = n
-	n.events.Init(be.keyspace, pubsub.Options{RTT: n.RTT(), Client: client, First: protocol.GrantChannel}, &n.events)
+	n.events.Init(be.keyspace, pubsub.Options{RTT: n.RTT(), Client: client, PrimaryPrefix: protocol.GrantChannel}, &n.events)
 	be.AddServer(n)
 	return n
 }
@@ -75,7 +75,7 @@ func (n *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, faile
 		if o.kind == opNodeRelease && o.candidate.IsWorthRetries() {
 			o.Persevere(err)
 		}
-		if o.Failure == protocol.ClientEnded {
+		if o.Failure == protocol.ClientClosed {
 			n.EndClient()
 			be.ClientClosed(err)
 		}

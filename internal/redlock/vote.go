@@ -303,7 +303,7 @@ func (be *Backend) propose(now time.Time) int64 {
 	token := be.highest + 1
 	for _, n := range be.Servers {
 		if srv := &n.Clock; srv.Known() {
-			token = max(token, srv.About(now).Microseconds())
+			token = max(token, srv.Estimate(now).Microseconds())
 		}
 	}
 	return token

@@ -56,7 +56,7 @@ func (a *Attempt) Classify(err error, cut bool) error {
 // Persevere makes a release that has met an unknown error count as refused for now, so that it is sent again while the
 // lease lasts. To give up would leave the key taken for that long.
 func (a *Attempt) Persevere(err error) {
-	if a.Failure == protocol.Final && protocol.IsUnexplained(err) {
+	if a.Failure == protocol.Final && protocol.MayBeProxyError(err) {
 		a.Failure, a.Uncertain = protocol.Unready, true
 	}
 }
@@ -97,7 +97,7 @@ func (a *Attempt) ReleasesAgainClosed(b *base.Base, awaited bool) bool {
 // and hints are put before it.
 func Overdue(within time.Duration, last error, hints ...error) error {
 	reasons := []error{errs.NoAnswerWithin(within)}
-	if code, _ := protocol.Answered(last); code != "" {
+	if code, _ := protocol.ParseErrorReply(last); code != "" {
 		reasons = []error{fmt.Errorf("not served within %v", within)}
 	}
 	reasons = append(reasons, hints...)

@@ -42,7 +42,7 @@ func IsRing(client redis.UniversalClient) (yes bool) {
 		}
 	}
 	defer func() { yes = yes || recover() != nil }()
-	subscription := client.Subscribe(pubsub.Once)
+	subscription := client.Subscribe(pubsub.NoRedial)
 	_ = subscription.Close()
 	failed := reflect.ValueOf(subscription).Elem().FieldByName("stickyErr") // calling a method would take a connection
 	return failed.IsValid() && !failed.IsNil()

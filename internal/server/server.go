@@ -97,8 +97,8 @@ func (s *Server[R]) Failed(a *Attempt, b *pipeline.Batch[R], err error, now time
 // MayBeReplaced reports whether an error suggests that another server answers at the address from now on.
 func MayBeReplaced(err error) bool {
 	switch protocol.Classify(err) {
-	case protocol.Changing, protocol.Replica, protocol.Unsent, protocol.Unanswered, protocol.ClientEnded:
-		code, _ := protocol.Answered(err)
+	case protocol.Recovering, protocol.Replica, protocol.Unsent, protocol.Unanswered, protocol.ClientClosed:
+		code, _ := protocol.ParseErrorReply(err)
 		return code != "TRYAGAIN" // the slot is about to move, and has not moved yet
 	}
 	return false
@@ -109,7 +109,7 @@ func IsOfCluster(err error) bool {
 	if err == nil {
 		return false
 	}
-	code, _ := protocol.Answered(err)
+	code, _ := protocol.ParseErrorReply(err)
 	return code == "MOVED" || code == "ASK" || code == "CROSSSLOT"
 }
 
@@ -129,5 +129,5 @@ func (s *Server[R]) logIfLasting(a *Attempt, err error, now time.Time) {
 	}
 	s.toldAt = now
 	s.base.Warn("requests are not served, and are sent again", "error", err,
-		"for", now.Sub(a.Since).Round(100*time.Millisecond), "waiting for", a.Failure.Awaited())
+		"for", now.Sub(a.Since).Round(100*time.Millisecond), "waiting for", a.Failure.WaitingFor())
 }

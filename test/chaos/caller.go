@@ -12,7 +12,7 @@ import (
 	"github.com/redislock/redislock/test/chaos/history"
 )
 
-func init() { ownvalue.Foresee() } // each acquisition is known by its value
+func init() { ownvalue.EnablePresets() } // each acquisition is known by its value
 
 // A caller acquires locks one after the other, in every way there is, and records
 // what it asked for and what it was told.

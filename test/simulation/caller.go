@@ -13,7 +13,7 @@ import (
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
-func init() { ownvalue.Foresee() } // each acquisition is known by its value
+func init() { ownvalue.EnablePresets() } // each acquisition is known by its value
 
 // A caller acquires locks one after another, in one of the ways in which
 // programs do.

@@ -20,7 +20,7 @@ import (
 	"github.com/redislock/redislock/test/chaos/history"
 )
 
-func init() { ownvalue.Foresee() } // each acquisition is known by its value
+func init() { ownvalue.EnablePresets() } // each acquisition is known by its value
 
 var ctx = context.Background()
 

@@ -73,7 +73,7 @@ type belief struct {
 // makes the call; one that upgrades starts writing once it has the answer.
 func (o *op) beliefs() (all []belief) {
 	m := protocol.Member{Kind: o.call.Beside}
-	mode, weight := m.Kinds()
+	mode, weight := m.ModeAndWeight()
 	from, to := o.believes()
 	for _, e := range o.converts {
 		after := mode

@@ -131,7 +131,7 @@ func WatchJoins(b *Bubble) *Joins {
 		}
 		err := next(ctx, passed)
 		for _, cmd := range passed {
-			if protocol.IsEarly(cmd.Err()) {
+			if protocol.IsJoinOutOfOrder(cmd.Err()) {
 				j.Early.Add(1)
 			}
 		}

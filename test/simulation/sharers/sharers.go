@@ -405,7 +405,7 @@ func (l *Ledger) servedAll(after State, step Step, released bool) {
 	if !ok || !l.Owners.Hears(name) {
 		return
 	}
-	mode, weight := m.Kinds()
+	mode, weight := m.ModeAndWeight()
 	if mode == 1 && !released {
 		return
 	}
