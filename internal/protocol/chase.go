@@ -16,8 +16,8 @@ import (
 //
 // A manager drops the fields that it does not know when it forwards a chase, so none can be added: see Round.
 type Chase struct {
-	Manager string   // where it began
-	Wait    uint64   // the number of the lock that waits there
+	Manager string   // the manager that started the chase
+	Wait    uint64   // the number of the waiting lock in that manager
 	Links   []Link   // the links so far; the last one's holder is a lock of the receiver
 	Before  []uint64 `json:",omitempty"` // the digest of the first round
 }
@@ -33,36 +33,36 @@ type Link struct {
 type End struct {
 	Manager string
 	Number  uint64 // the lock's number in its manager
-	ID      string // derived from the owner value
-	Since   int64  `json:",omitempty"` // of a waiter: when its wait began, in us since the epoch; of a holder: see Round
+	ID      string // the public ID of the lock's owner value
+	Since   int64  `json:",omitempty"` // waiter: when its wait began, in us since the epoch; holder: see Round
 }
 
-// A Round tells one run of a chase from the others that begin at the same wait. It travels as Since of the first link's
-// holder, which every release forwards. It is 0 if the manager where the chase began does not number its rounds.
+// A Round identifies one run of a chase among those that start at the same wait. It is stored in Since of the first
+// link's holder, which every release forwards. It is 0 if the starting manager does not number its rounds.
 type Round int64
 
 // These flags are the lowest bits of a Round.
 const (
-	Scout     Round = 1 << iota // links may be left out, so that the message does not grow with the length of its way
-	Truncated                   // some were
+	Scout     Round = 1 << iota // links may be dropped, so that the message does not grow with the length of the chain
+	Truncated                   // links were dropped
 
 	flagBits = iota
 )
 
-// NewRound returns the round with a number from 1 on, and with the given flags.
+// NewRound returns the round with the given number, counted from 1, and flags.
 func NewRound(number int64, flags Round) Round { return Round(number<<flagBits) | flags }
 
 // Round returns the round of a chase that has a link.
 func (c Chase) Round() Round { return Round(c.Links[0].Holder.Since) }
 
-// scoutLinks is how many links a scout has at most.
-const scoutLinks = 8
+// maxScoutLinks is the maximum number of links in a round with the Scout flag.
+const maxScoutLinks = 8
 
-// With returns the chase with one more link. A scout that has too many keeps the first, that of the youngest wait, and
-// the new one.
+// With returns the chase with one more link. A Scout round that has too many keeps only the first link, the link of the
+// youngest wait, and the new one.
 func (c Chase) With(link Link) Chase {
 	links := slices.Clip(c.Links)
-	if len(links) > 0 && c.Round()&Scout != 0 && (len(links) >= scoutLinks || c.Round()&Truncated != 0) {
+	if len(links) > 0 && c.Round()&Scout != 0 && (len(links) >= maxScoutLinks || c.Round()&Truncated != 0) {
 		links = []Link{links[0]}
 		links[0].Holder.Since |= int64(Truncated)
 		if youngest := c.Youngest(); youngest.Waiter != links[0].Waiter {
@@ -78,12 +78,12 @@ func (c Chase) Youngest() Link {
 	return slices.MaxFunc(c.Links, func(a, b Link) int { return a.Waiter.Compare(b.Waiter) })
 }
 
-// MatchesFirstRound reports whether a chase is in its first round, or has so far found the same as in the first.
+// MatchesFirstRound reports whether a chase is in its first round, or has so far found the same links as in the first.
 func (c Chase) MatchesFirstRound() bool {
 	return c.Before == nil || len(c.Links) <= len(c.Before) && slices.Equal(c.Before[:len(c.Links)], c.Digest())
 }
 
-// Name returns what all copies and branches of a round have in common. Rounds without a number may have the same name.
+// Name returns an identifier that all copies and branches of a round share. Unnumbered rounds may have the same name.
 func (c Chase) Name() string {
 	h := fnv.New64a()
 	fmt.Fprint(h, c.Before)
@@ -108,7 +108,7 @@ func (c Chase) Digest() (digest []uint64) {
 	return digest
 }
 
-// IsConfirmed reports whether the chase is in its second round, and has found the same as in the first.
+// IsConfirmed reports whether the chase is in its second round, and has found the same links as in the first.
 func (c Chase) IsConfirmed() bool { return slices.Equal(c.Before, c.Digest()) }
 
 func (c Chase) String() string {
@@ -116,7 +116,7 @@ func (c Chase) String() string {
 	return "chase " + c.Manager + " " + string(text)
 }
 
-// A Suspect asks a manager to check one of its waiting locks, which may have to give way in a cycle that another
+// A Suspect asks a manager to check one of its waiting locks, which may have to fail to break a cycle that another
 // manager has found.
 type Suspect struct {
 	Manager string

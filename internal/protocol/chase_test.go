@@ -10,7 +10,7 @@ import (
 
 // All managers number their locks alike. So a second round may pass through other managers with the same numbers, and
 // then its links are not those of the first round.
-func TestRoundThroughOtherManagers(t *testing.T) {
+func TestChaseDigestDistinguishesManagers(t *testing.T) {
 	around := func(managers ...string) (c protocol.Chase) {
 		for i, m := range managers {
 			next := managers[(i+1)%len(managers)]

@@ -39,17 +39,17 @@ type Acquire struct {
 	Keys       []any // see KeyArgs
 	Value, TTL any
 	TryOnly    bool // call try.lua; not with Join or Kind
-	Join       bool // wait in the line, if the key is taken
+	Join       bool // wait in the queue, if the key is taken
 	Manager    any  // the manager's id
 	Grants     any  // the prefix of grant channels
 	Seq        uint64
-	Score      any  // the place in the line; "?" if there may be one that is not known, "" if there is none
+	Score      any  // the place in the queue; "?" if there may be one that is not known, "" if there is none
 	Foreign    bool // a matching value in the key belongs to another lock
 	Kind       any  // the kind of a sharer; nil: exclusive
 	Behind     any  // the member of a waiter that has to join first; nil if there is none
 }
 
-func (c Acquire) Append(args []any, have *Loaded) []any {
+func (c Acquire) Append(args []any, loaded *Loaded) []any {
 	mode := "try"
 	if c.Join {
 		mode = "join"
@@ -58,11 +58,11 @@ func (c Acquire) Append(args []any, have *Loaded) []any {
 	if c.TryOnly {
 		script = tryScript
 	}
-	args = script.appendCall(args, have)
+	args = script.appendCall(args, loaded)
 	args = append(args, c.Keys...)
 	args = append(args, c.Value, c.TTL, mode, c.Manager, c.Grants, c.Seq, c.Score)
 	required := len(args)
-	args = appendRest(args, c.Foreign, c.Kind)
+	args = appendOptional(args, c.Foreign, c.Kind)
 	if c.Behind == nil {
 		return args
 	}
@@ -80,8 +80,8 @@ type Poll struct {
 	Foreign    bool
 }
 
-func (c Poll) Append(args []any, have *Loaded) []any {
-	args = append(pollScript.appendCall(args, have), c.Keys...)
+func (c Poll) Append(args []any, loaded *Loaded) []any {
+	args = append(pollScript.appendCall(args, loaded), c.Keys...)
 	return appendForeign(append(args, c.Value, c.TTL, c.Now.UnixMicro()), c.Foreign)
 }
 
@@ -95,19 +95,19 @@ type Release struct {
 	Kind            any // as for Acquire
 }
 
-func (c Release) Append(args []any, have *Loaded) []any {
-	args = releaseScript.appendCall(args, have)
+func (c Release) Append(args []any, loaded *Loaded) []any {
+	args = releaseScript.appendCall(args, loaded)
 	args = append(args, c.Keys...)
 	args = append(args, c.Value, c.Manager, c.Grants, c.Member)
-	return appendRest(args, c.Foreign, c.Kind)
+	return appendOptional(args, c.Foreign, c.Kind)
 }
 
 // Free calls free.lua for n locks. After the arguments here, the caller appends all their
 // keys, then all their queues, and then all their values.
 type Free struct{ N int }
 
-func (c Free) Append(args []any, have *Loaded) []any {
-	return append(freeScript.appendCall(args, have), 2*c.N)
+func (c Free) Append(args []any, loaded *Loaded) []any {
+	return append(freeScript.appendCall(args, loaded), 2*c.N)
 }
 
 // Extend calls extend.lua.
@@ -115,14 +115,15 @@ type Extend struct {
 	Key, Value any
 	TTL        time.Duration
 	Kind       any // as for Acquire
-	Sharers    any // the key of that name; only with a Kind
+	Sharers    any // the key of the set of sharers; only with a Kind
 
-	// Inflated is what should be left of a lease that is to be cut to Cut first; 0 for an ordinary lease.
+	// If the server's clock was set back, Inflated is the expected remaining lease, which the script first shortens to
+	// Cut. Inflated is 0 for an ordinary lease.
 	Inflated, Cut time.Duration
 }
 
-func (c Extend) Append(args []any, have *Loaded) []any {
-	args = extendScript.appendCall(args, have)
+func (c Extend) Append(args []any, loaded *Loaded) []any {
+	args = extendScript.appendCall(args, loaded)
 	switch {
 	case c.Kind != nil:
 		args = append(args, 2, c.Key, c.Sharers, c.Value, c.TTL.Milliseconds(), c.Kind)
@@ -140,11 +141,11 @@ func (c Extend) Append(args []any, have *Loaded) []any {
 // Raise calls raise.lua. Its empty argument is there because a command that begins a batch may not end with a key.
 type Raise struct {
 	Fence any
-	Other any // a key in another slot, which an endpoint before several shards refuses; or nil
+	Other any // a key in another slot, so that an endpoint in front of several shards refuses the script; or nil
 }
 
-func (c Raise) Append(args []any, have *Loaded) []any {
-	if args = raiseScript.appendCall(args, have); c.Other != nil {
+func (c Raise) Append(args []any, loaded *Loaded) []any {
+	if args = raiseScript.appendCall(args, loaded); c.Other != nil {
 		return append(args, 2, c.Fence, c.Other, "")
 	}
 	return append(args, 1, c.Fence, "")
@@ -157,12 +158,12 @@ type Probe struct {
 	Sharded bool   // whether the channel is sharded
 }
 
-func (c Probe) Append(args []any, have *Loaded) []any {
+func (c Probe) Append(args []any, loaded *Loaded) []any {
 	count := "numsub"
 	if c.Sharded {
 		count = "shardnumsub"
 	}
-	return append(probeScript.appendCall(args, have), 1, c.Key, c.Channel, count)
+	return append(probeScript.appendCall(args, loaded), 1, c.Key, c.Channel, count)
 }
 
 // SetLimit calls limit.lua.
@@ -174,12 +175,12 @@ type SetLimit struct {
 	Began  time.Duration // when the call began, by the server's clock; 0 if that is not known yet
 }
 
-func (c SetLimit) Append(args []any, have *Loaded) []any {
-	args = appendKeys(limitScript.appendCall(args, have), c.Keys, sideKey(LimitedKeys, c.Lock))
+func (c SetLimit) Append(args []any, loaded *Loaded) []any {
+	args = appendKeys(limitScript.appendCall(args, loaded), c.Keys, sideKey(LimitedKeys, c.Lock))
 	return append(args, c.Limit, c.Grants, c.Began.Microseconds())
 }
 
-// Read takes in a reply of limit.lua, and reports whether the call is done. Otherwise it is to be sent again.
+// Read decodes a reply of limit.lua, and reports whether the call is done. Otherwise the call must be resent.
 func (c *SetLimit) Read(v any) (done bool, err error) {
 	if n, ok := AsInt(v); ok {
 		return n == 1, nil
@@ -201,15 +202,15 @@ type Convert struct {
 	Grants      any    // as for Acquire
 	Resent      bool   // an earlier copy was not answered, and may still run
 
-	TTL time.Duration // to extend the lease to; 0: it stays as it is
+	TTL time.Duration // the new lease; 0 leaves the lease unchanged
 }
 
-func (c Convert) Append(args []any, have *Loaded) []any {
+func (c Convert) Append(args []any, loaded *Loaded) []any {
 	again := ""
 	if c.Resent {
 		again = "again"
 	}
-	args = append(convertScript.appendCall(args, have), c.Keys...)
+	args = append(convertScript.appendCall(args, loaded), c.Keys...)
 	return append(args, c.Value, c.Kind, c.To, c.ToKind, c.Grants, again, c.TTL.Milliseconds())
 }
 
@@ -220,19 +221,19 @@ type Vote struct {
 	Fence      any
 	TTL        any   // in ms
 	Token      int64 // the proposed token
-	MinUptime  int64 // of the server, in s
-	Waits      any   // the manager's id, if it goes on to wait for a key that another one holds; else ""
+	MinUptime  int64 // the uptime that the server needs to vote, in s
+	Waits      any   // the manager's id, if it will wait for a key that another manager holds; else ""
 	Polls      bool  // the manager polls while it waits, as it receives no release events
 	Foreign    bool
-	Now        time.Time // the caller's clock, if that may stand in for the server's
+	Now        time.Time // the caller's clock, if it may replace the server's
 }
 
-func (c Vote) Append(args []any, have *Loaded) []any {
+func (c Vote) Append(args []any, loaded *Loaded) []any {
 	polls := any("")
 	if c.Polls {
 		polls = 1
 	}
-	args = append(voteScript.appendCall(args, have), 4, c.Key, c.Fence, rivalKeys+c.Lock, pollKeys+c.Lock,
+	args = append(voteScript.appendCall(args, loaded), 4, c.Key, c.Fence, rivalKeys+c.Lock, pollKeys+c.Lock,
 		c.Value, c.TTL, c.Token, c.MinUptime, c.Waits, polls)
 	switch {
 	case c.Now.IsZero():
@@ -249,8 +250,8 @@ type Confirm struct {
 	Token             int64
 }
 
-func (c Confirm) Append(args []any, have *Loaded) []any {
-	return append(confirmScript.appendCall(args, have), 2, c.Key, c.Fence, c.Value, c.Token)
+func (c Confirm) Append(args []any, loaded *Loaded) []any {
+	return append(confirmScript.appendCall(args, loaded), 2, c.Key, c.Fence, c.Value, c.Token)
 }
 
 // Retract calls retract.lua. DecodeRelease reads its reply.
@@ -259,8 +260,8 @@ type Retract struct {
 	Foreign    bool
 }
 
-func (c Retract) Append(args []any, have *Loaded) []any {
-	return appendForeign(append(retractScript.appendCall(args, have), 1, c.Key, c.Value), c.Foreign)
+func (c Retract) Append(args []any, loaded *Loaded) []any {
+	return appendForeign(append(retractScript.appendCall(args, loaded), 1, c.Key, c.Value), c.Foreign)
 }
 
 // appendForeign tells a script, if foreign is set, that a matching owner value belongs to another lock.
@@ -271,8 +272,8 @@ func appendForeign(args []any, foreign bool) []any {
 	return args
 }
 
-// appendRest appends the optional arguments, which most requests do not have.
-func appendRest(args []any, foreign bool, kind any) []any {
+// appendOptional appends the optional arguments, which most requests do not have.
+func appendOptional(args []any, foreign bool, kind any) []any {
 	if kind == nil {
 		return appendForeign(args, foreign)
 	}
@@ -288,7 +289,7 @@ type KeyArgs [8]any
 // naming it makes Redis answer TRYAGAIN for as long as the slot migrates. Without it a script would start there if all
 // its keys happen to exist, and Redis would stop it half-way, at the first use of a key that it has deleted or emptied.
 //
-// With Sentinel's cluster client no slot migrates, and FenceKey takes that place: see draw.lua.
+// With Sentinel's cluster client no slot migrates, and absent is FenceKey: see draw.lua.
 func NewKeyArgs(lock string, key, fence, absent any) *KeyArgs {
 	k, n := KeysOf(lock), 6
 	if absent != nil {

@@ -6,15 +6,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// said is an error that a server has answered.
-type said string
+// serverError is an error reply from a server.
+type serverError string
 
-func (a said) Error() string { return string(a) }
-func (said) RedisError()     {}
+func (a serverError) Error() string { return string(a) }
+func (serverError) RedisError()     {}
 
 // Each server has its own wording for an unknown or forbidden command. These were seen on Redis 6.2.16, 7.0.15 and
 // 8.0.6, Redict 7.3.6, Valkey 8.1.1 and 9.1.2.
-func TestDenialIsKnownInTheWordsOfEachServer(t *testing.T) {
+func TestIsDeniedRecognizesEachServersWording(t *testing.T) {
 	for _, text := range []string{
 		"ERR unknown command `evalsha`, with args beginning with: `a`, ",
 		"ERR unknown command 'evalsha', with args beginning with: 'a' ",
@@ -26,7 +26,7 @@ func TestDenialIsKnownInTheWordsOfEachServer(t *testing.T) {
 		"ERR The user executing the script can't run this command or subcommand script: 2063, on @user_script:1.",
 		"ERR Error running script (call to f_2063): @user_script:1: @user_script: 1: The user executing the script can't run this command or subcommand",
 	} {
-		require.True(t, IsDenied(said(text)), text)
+		require.True(t, IsDenied(serverError(text)), text)
 	}
 	for _, text := range []string{
 		"ERR syntax error",
@@ -34,6 +34,6 @@ func TestDenialIsKnownInTheWordsOfEachServer(t *testing.T) {
 		"ERR Unknown key 'a command called from ' of a script",
 		"WRONGTYPE Operation against a key holding the wrong kind of value",
 	} {
-		require.False(t, IsDenied(said(text)), text)
+		require.False(t, IsDenied(serverError(text)), text)
 	}
 }

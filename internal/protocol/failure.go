@@ -13,16 +13,16 @@ type Failure uint8
 
 const (
 	Success      Failure = iota // no error
-	Empty                       // Redis has answered: nil
-	Final                       // Redis has answered, and would answer the same again
-	NoScript                    // not carried out: Redis does not know the script
-	Redirected                  // not carried out: a cluster has the key on another server
-	Recovering                  // not carried out: the server, or the cluster, is about to serve again
-	Replica                     // not carried out: the server is a replica, which may or may not become a master
-	Unready                     // not carried out: Redis may accept it later
-	Unsent                      // there was no connection to send it over, or none that Redis would serve
-	Unanswered                  // it may or may not have been carried out
-	ClientClosed                // the client was closed, for ever
+	Empty                       // Redis replied nil
+	Final                       // Redis replied with an error, which a retry would get again
+	NoScript                    // not executed: Redis does not know the script
+	Redirected                  // not executed: a cluster has the key on another server
+	Recovering                  // not executed: the server, or the cluster, will be available again soon
+	Replica                     // not executed: the server is a replica, which may or may not become a master
+	Unready                     // not executed: Redis may accept the request later
+	Unsent                      // not sent: there was no connection, or Redis rejected the connection
+	Unanswered                  // no reply: the request may or may not have been executed
+	ClientClosed                // the client was closed
 )
 
 // Settled reports whether there is nothing to retry.
@@ -31,11 +31,10 @@ func (f Failure) Settled() bool { return f <= Final || f == ClientClosed }
 // Refused reports whether Redis answered without running the request, which may succeed later or elsewhere.
 func (f Failure) Refused() bool { return NoScript <= f && f <= Unready }
 
-// MayHaveRun reports whether Redis may have carried out a failed request, at least in part: a script stops where it
-// fails.
+// MayHaveRun reports whether Redis may have executed a failed request, at least in part: a script stops where it fails.
 func (f Failure) MayHaveRun() bool { return f == Empty || f == Final || f == Unanswered }
 
-// WaitingFor says, for the log, what has to happen before the request can be served.
+// WaitingFor describes, for the log, what has to happen before the request can succeed.
 func (f Failure) WaitingFor() string {
 	switch f {
 	case Redirected, Recovering:
@@ -70,9 +69,9 @@ func Classify(err error) Failure {
 		}
 		return Unanswered
 	}
-	f := classifyAnswer(answer)
-	if errors.As(err, new(*setUpError)) && (!f.Refused() || f == NoScript || f == Redirected) {
-		return Unsent // whatever the server said, it was not about the request
+	f := classifyReply(answer)
+	if errors.As(err, new(*setupError)) && (!f.Refused() || f == NoScript || f == Redirected) {
+		return Unsent // the error is about the connection, not the request
 	}
 	return f
 }
@@ -81,7 +80,7 @@ func Classify(err error) Failure {
 // found the slot's master marked as failed, and has sent nothing.
 const unhealthyTopology = "redis: cluster topology contains a node that is not online"
 
-func classifyAnswer(answer redis.Error) Failure {
+func classifyReply(answer redis.Error) Failure {
 	if errors.Is(answer, redis.Nil) {
 		return Empty
 	}
@@ -100,23 +99,23 @@ func classifyAnswer(answer redis.Error) Failure {
 	case "NOAUTH", "WRONGPASS", "DENIED": // DENIED: protected mode
 		return Unsent
 	case "NOPERM":
-		switch forbidden(text) {
+		switch forbiddenCommand(text) {
 		case "hello", "auth", "select", "client", "readonly": // sent by the client over a new connection
 			return Unsent
 		}
 	}
-	for _, known := range wordy {
-		if strings.HasPrefix(text, known.beginning) {
+	for _, known := range uncodedErrors {
+		if strings.HasPrefix(text, known.prefix) {
 			return known.failure
 		}
 	}
 	return Final
 }
 
-// wordy has the errors without a code of their own.
-var wordy = []struct {
-	beginning string
-	failure   Failure
+// uncodedErrors lists the errors that have no code of their own, and are recognized by their text.
+var uncodedErrors = []struct {
+	prefix  string
+	failure Failure
 }{
 	{"max number of clients", Unsent},
 	{"Protocol error: unauthenticated", Unsent},
@@ -127,8 +126,8 @@ var wordy = []struct {
 	{"server connection close", Unanswered},         // predixy
 }
 
-// MayBeProxyError reports whether a Final error may be a passing one of a proxy: it is not about rights, types or slots,
-// and no script has raised it.
+// MayBeProxyError reports whether a Final error may be a transient error of a proxy: it is not about permissions, types
+// or slots, and no script raised it.
 func MayBeProxyError(err error) bool {
 	code, _ := ParseErrorReply(err)
 	return Classify(err) == Final && !IsDenied(err) && code != "WRONGTYPE" && code != "NOTATOMIC" && code != "CROSSSLOT" &&
@@ -174,9 +173,9 @@ func cutScriptLine(text string) (rest string, ok bool) {
 	return rest, true
 }
 
-// forbidden returns the command that a NOPERM is about, if it is about one: "… no
-// permissions to run the 'client|setname' command".
-func forbidden(text string) string {
+// forbiddenCommand returns the command that a NOPERM error names, if any: "… no permissions to run the 'client|setname'
+// command".
+func forbiddenCommand(text string) string {
 	_, rest, _ := strings.Cut(text, " run the '")
 	name, _, _ := strings.Cut(rest, "'")
 	name, _, _ = strings.Cut(name, "|")
@@ -190,21 +189,21 @@ func RedactArgs(err error) error {
 		return err
 	}
 	if text, _, repeats := strings.Cut(err.Error(), ", with args beginning with"); repeats {
-		return answerText(text)
+		return errorReply(text)
 	}
 	return err
 }
 
-// ErrRedirected stands in for an answer that cannot be trusted, as it may come from a node that only imports the slot.
-var ErrRedirected error = answerText("TRYAGAIN the key was not found after a redirection")
+// ErrRedirected replaces a reply that cannot be trusted, as it may come from a node that is only importing the slot.
+var ErrRedirected error = errorReply("TRYAGAIN the key was not found after a redirection")
 
-// answerText is what Redis has answered, as an error.
-type answerText string
+// errorReply is the text of an error reply from Redis.
+type errorReply string
 
-func (e answerText) Error() string { return string(e) }
+func (e errorReply) Error() string { return string(e) }
 
 // RedisError marks the error as a reply from Redis.
-func (answerText) RedisError() {}
+func (errorReply) RedisError() {}
 
 // IsErrorReply reports whether err is an error reply from Redis, to any command.
 func IsErrorReply(err error) bool {
@@ -215,11 +214,11 @@ func IsErrorReply(err error) bool {
 	return errors.As(err, &answer)
 }
 
-// setUpError is an error that Redis returned while a connection was being set up, such as for a changed password or a
+// setupError is an error that Redis returned while a connection was being set up, such as for a changed password or a
 // missing database. The request itself was not sent.
-type setUpError struct{ error }
+type setupError struct{ error }
 
-func (e *setUpError) Unwrap() error { return e.error }
+func (e *setupError) Unwrap() error { return e.error }
 
 // MarkSetupError marks an error reply as received during connection setup. Other errors are returned unchanged, as they
 // already show whether anything was sent.
@@ -227,7 +226,7 @@ func MarkSetupError(err error) error {
 	if err == nil || !IsErrorReply(err) {
 		return err
 	}
-	return &setUpError{err}
+	return &setupError{err}
 }
 
 // ParseErrorReply returns the first word and the whole text of Redis's error reply to a request. See errorCode.
@@ -236,13 +235,13 @@ func ParseErrorReply(err error) (code, text string) {
 		return "", ""
 	}
 	var answer redis.Error // this allocates
-	if !errors.As(err, &answer) || errors.As(err, new(*setUpError)) {
+	if !errors.As(err, &answer) || errors.As(err, new(*setupError)) {
 		return "", ""
 	}
 	return errorCode(answer.Error())
 }
 
-// IsJoinOutOfOrder reports whether acquire.lua has refused a join because the waiter before it has not arrived.
+// IsJoinOutOfOrder reports whether acquire.lua refused a join because the preceding waiter's join has not arrived.
 func IsJoinOutOfOrder(err error) bool {
 	_, text := ParseErrorReply(err)
 	return strings.HasPrefix(text, "TRYAGAIN an earlier caller")
@@ -254,8 +253,8 @@ func IsCrossSlot(err error) bool {
 	return code == "CROSSSLOT"
 }
 
-// IsBarredInScripts reports whether a script has called a command that the server allows only outside scripts. Of those
-// that the library cannot do without, only TIME is known to be barred anywhere.
+// IsBarredInScripts reports whether a script called a command that the server allows only outside scripts. Among the
+// commands that the library needs, only TIME is known to be barred on some servers.
 func IsBarredInScripts(err error) bool {
 	_, text := ParseErrorReply(err)
 	return strings.Contains(text, "command is not allowed from script")
@@ -264,18 +263,18 @@ func IsBarredInScripts(err error) bool {
 // IsForbidden reports whether err is a NOPERM error and, unless command is empty, is about that command.
 func IsForbidden(err error, command string) bool {
 	code, text := ParseErrorReply(err)
-	return code == "NOPERM" && (command == "" || forbidden(text) == command)
+	return code == "NOPERM" && (command == "" || forbiddenCommand(text) == command)
 }
 
 // IsUnknownCommand reports whether err says that the server does not know the command.
 func IsUnknownCommand(err error, command string) bool {
-	var answer redis.Error // a subscription gets it while it is set up
+	var answer redis.Error // not ParseErrorReply: a subscription gets this error during setup
 	if !errors.As(err, &answer) {
 		return false
 	}
 	_, text := errorCode(answer.Error())
-	text, ok := strings.CutPrefix(strings.Replace(strings.ToLower(text), "unsupported", "unknown", 1), "unknown command ") // Envoy's word
-	return ok && strings.HasPrefix(text[min(1, len(text)):], command)                                                      // in quotes of one kind or another
+	text, ok := strings.CutPrefix(strings.Replace(strings.ToLower(text), "unsupported", "unknown", 1), "unknown command ") // Envoy says "unsupported"
+	return ok && strings.HasPrefix(text[min(1, len(text)):], command)                                                      // the command follows a quote of any kind
 }
 
 // IsDenied reports whether Redis denies a command, inside a script or outside, to this user or to everybody, as when
@@ -285,10 +284,10 @@ func IsDenied(err error) bool {
 	if code == "NOPERM" {
 		return true
 	}
-	for _, beginning := range []string{
+	for _, prefix := range []string{
 		"The user executing the script can't", "ACL failure in script", "unknown command",
 	} {
-		if strings.HasPrefix(text, beginning) {
+		if strings.HasPrefix(text, prefix) {
 			return true
 		}
 	}
@@ -301,6 +300,6 @@ func IsDenied(err error) bool {
 
 // IsTimeout reports whether err means that a server was silent for too long, as opposed to a broken connection.
 func IsTimeout(err error) bool {
-	var slow net.Error
-	return errors.As(err, &slow) && slow.Timeout()
+	var netErr net.Error
+	return errors.As(err, &netErr) && netErr.Timeout()
 }

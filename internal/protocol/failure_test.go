@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// answerError is an error as Redis answers it.
+// answerError is an error reply from Redis.
 type answerError string
 
 func (e answerError) Error() string { return string(e) }
@@ -22,8 +22,8 @@ func (answerError) RedisError()     {}
 
 const sha = "c664a3bf70bd1d45c4284ffebb65a6f2299bfc9f"
 
-// passedOn shows, by server, how a script reports the error of one of its commands; %s is that error.
-var passedOn = map[string]string{
+// scriptWrappers shows, by server, how a script reports the error of one of its commands; %s is that error.
+var scriptWrappers = map[string]string{
 	"6.2, raised":        "ERR Error running script (call to f_" + sha + "): @user_script:58: @user_script: 58: -%s ",
 	"6.2, returned":      "@user_script: 31: -%s  ",
 	"6.2, of a command":  "ERR Error running script (call to f_" + sha + "): @user_script:7: %s",
@@ -48,9 +48,9 @@ var saidOf = map[string]Failure{
 	"WRONGTYPE Operation against a key holding the wrong kind of value":                Final,
 }
 
-func TestRefusalsAreKnownHoweverAScriptPassesThemOn(t *testing.T) {
+func TestClassifyRefusalsWrappedByScripts(t *testing.T) {
 	for text, want := range saidOf {
-		for by, form := range passedOn {
+		for by, form := range scriptWrappers {
 			err := answerError(fmt.Sprintf(form, text))
 			require.Equal(t, want, Classify(err), "%s: %q", by, err)
 			require.Equal(t, want, Classify(fmt.Errorf("by a hook: %w", err)), "%s: %q", by, err)
@@ -58,7 +58,7 @@ func TestRefusalsAreKnownHoweverAScriptPassesThemOn(t *testing.T) {
 	}
 }
 
-func TestWhatAnErrorSaysOfARequest(t *testing.T) {
+func TestClassifyErrors(t *testing.T) {
 	for text, want := range map[string]Failure{
 		"NOSCRIPT No matching script. Please use EVAL.":                                     NoScript,
 		"NOSCRIPT No matching script.":                                                      NoScript,
@@ -102,9 +102,8 @@ func TestWhatAnErrorSaysOfARequest(t *testing.T) {
 	require.Equal(t, Success, Classify(nil))
 }
 
-// Whatever the server says while a connection is set up, the request has not had its
-// answer: neither nil, nor that a script is not known, nor that a key is elsewhere.
-func TestWhatIsSaidOfAConnectionIsNoAnswer(t *testing.T) {
+// An error during connection setup is never the request's reply: not nil, not NOSCRIPT, and not a redirection.
+func TestSetupErrorIsNotARequestsReply(t *testing.T) {
 	for _, err := range []error{
 		redis.Nil, answerError("NOSCRIPT No matching script."), answerError("MOVED 1 127.0.0.1:1"), answerError("ASK 1 127.0.0.1:1"),
 		answerError("ERR DB index is out of range"), answerError("NOPERM No permissions to access a key"),
@@ -125,7 +124,7 @@ func TestWhatIsSaidOfAConnectionIsNoAnswer(t *testing.T) {
 // code.
 func FuzzErrorCodes(f *testing.F) {
 	for text := range saidOf {
-		for _, form := range passedOn {
+		for _, form := range scriptWrappers {
 			f.Add(fmt.Sprintf(form, text), text)
 		}
 	}
@@ -149,7 +148,7 @@ func FuzzErrorCodes(f *testing.F) {
 			}
 		}
 		for refusal, want := range saidOf {
-			for by, form := range passedOn {
+			for by, form := range scriptWrappers {
 				message := fmt.Sprintf(form, refusal+" "+argument)
 				if got := Classify(answerError(message)); got != want {
 					t.Errorf("%s: %q counts as %d", by, message, got)
@@ -159,9 +158,9 @@ func FuzzErrorCodes(f *testing.F) {
 	})
 }
 
-// The first is how go-redis 9.24 fails a command for a slot whose master is marked as failed, the second how predixy
-// reports a server that has gone.
-func TestErrorsOfClientsAndProxiesThatPass(t *testing.T) {
+// go-redis 9.24 returns the first error for a slot whose master is marked as failed. predixy returns the second for a
+// server that has gone.
+func TestClientAndProxyErrorsAreTransient(t *testing.T) {
 	require.Equal(t, Recovering, Classify(errors.New("redis: cluster topology contains a node that is not online: slot 1 master is fail")))
-	require.Equal(t, Unanswered, Classify(answerText("ERR server connection close")))
+	require.Equal(t, Unanswered, Classify(errorReply("ERR server connection close")))
 }

@@ -8,8 +8,8 @@ type Join struct {
 	Behind          any // the member of a waiter that has to join first; "" if there is none
 }
 
-func (c Join) Append(args []any, have *Loaded) []any {
-	return append(append(joinScript.appendCall(args, have), c.Keys...), c.TTL, c.Manager, c.Grants, c.Behind)
+func (c Join) Append(args []any, loaded *Loaded) []any {
+	return append(append(joinScript.appendCall(args, loaded), c.Keys...), c.TTL, c.Manager, c.Grants, c.Behind)
 }
 
 // DecodeJoin reads the reply of join.lua for the waiter at the given position in the call, counted from 1.
@@ -24,6 +24,6 @@ func DecodeJoin(v any, position int) (r AcquireReply, err error) {
 	if r.Score == 0 {
 		f.fail(position - 1)
 	}
-	// The place may be ahead of the server's clock, so it does not stand for the time here.
+	// The score may be ahead of the server's clock, so the server's time is not derived from it.
 	return AcquireReply{Behind: true, Server: r.Server, Score: r.Score + int64(position-len(f.values))}, err
 }

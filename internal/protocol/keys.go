@@ -12,12 +12,11 @@ import (
 // may not begin with it.
 const Reserved = "redislock:"
 
-// SentinelAddr is what the options of a client of Sentinel have in place of an address.
+// SentinelAddr is the placeholder that a Sentinel client's options have instead of an address.
 const SentinelAddr = "FailoverClient"
 
 const (
-	// FenceKey holds the fencing tokens of all keys: one counter that never
-	// falls serves every key, and needs no clearing away.
+	// FenceKey holds the last fencing token. One counter that never decreases serves all keys, and needs no cleanup.
 	FenceKey = Reserved + "fence"
 
 	queueKeys    = Reserved + "queue:"
@@ -45,7 +44,7 @@ const (
 	// descriptionKeys, followed by the lock key, holds the age, token and note of its holder. For a sharer, its id comes first.
 	descriptionKeys = Reserved + "description:"
 
-	// brokenKeys, followed by the lock key, records the last holder broken by break.lua.
+	// brokenKeys, followed by the lock key, records the last holder whose lock break.lua took away.
 	brokenKeys = Reserved + "broken:"
 
 	// resumedKeys, followed by a digest of an owner value and the lock key, records that a handle was used.
@@ -57,19 +56,18 @@ const (
 	// managerKeys, followed by a manager's id, holds that manager's identity.
 	managerKeys = Reserved + "manager:"
 
-	// GrantChannel, followed by a manager's id, is the channel on which that
-	// manager hears that a waiter of its own has become the holder.
+	// GrantChannel, followed by a manager's id, is the channel that notifies the manager when one of its waiters has
+	// become the holder.
 	GrantChannel = Reserved + "grant:"
 )
 
-// Keys are the Redis keys of one lock. The side keys hash to the slot of the
-// lock key, whatever that is, so that one script may touch them all on a
-// Redis Cluster.
+// Keys are the Redis keys of one lock. The side keys hash to the slot of the lock key, so that one script may use them
+// all in a cluster.
 type Keys struct {
-	Lock     string // as the caller named it, after the prefix
+	Lock     string // the prefix and the name that the caller gave
 	Queue    string // sorted set: the waiters, by the time they joined
-	Shortest string // string: the shortest TTL among them, in ms
-	Skipped  string // sorted set: those that were skipped as dead, by the time they joined
+	Shortest string // string: the shortest TTL among the waiters, in ms
+	Skipped  string // sorted set: the waiters that were skipped as dead, by the time they joined
 	Sharers  string // sorted set: the holders that share the lock; see sharing.lua
 }
 
@@ -115,19 +113,17 @@ func ManagerOf(id string) string { return managerKeys + id }
 func HighestOf(resource string) string { return sideKey(highestKeys, resource) }
 
 // sideKey returns the lock's side key with the given prefix.
-func sideKey(begin, lock string) string {
-	// Redis hashes what stands between the first "{" and the first "}" after
-	// it, if anything does, and else the whole key.
-	// The three forms begin or end so that no two keys share a side key.
+func sideKey(prefix, lock string) string {
+	// Redis hashes the text between the first "{" and the next "}", or the whole key if there is no such text. The
+	// three forms below begin or end differently, so that no two keys share a side key.
 	if hashTag(lock) != lock {
-		return begin + ":" + lock // carries a tag of its own
+		return prefix + ":" + lock // the key has its own hash tag
 	}
 	if strings.Contains(lock, "}") {
-		// The brace would end our tag too early: stand in for the slot with a
-		// tag that hashes to it, and keep the key behind it as the name.
-		return begin + "{" + SlotTag(SlotOf(lock)) + "}}" + lock
+		// The brace would end the hash tag too early. Use another tag of the same slot, followed by the key.
+		return prefix + "{" + SlotTag(SlotOf(lock)) + "}}" + lock
 	}
-	return begin + "{" + lock + "}"
+	return prefix + "{" + lock + "}"
 }
 
 // KeyspaceChannel returns the channel on which Redis publishes the events of a key in the given database.
@@ -178,7 +174,7 @@ func SlotTag(slot uint16) string {
 // "}" need it. It may be built under the manager's mutex and tries some 100,000 numbers, so it formats none of them.
 var slotTags = sync.OnceValue(func() *[Slots]uint32 {
 	var tags [Slots]uint32
-	crcs := make([]uint16, 1, 1<<17) // of each number so far
+	crcs := make([]uint16, 1, 1<<17) // the checksum of each number so far
 	for n, left := uint32(1), Slots; left > 0; n++ {
 		crc := extendCRC(crcs[n/10], '0'+byte(n%10))
 		crcs = append(crcs, crc)

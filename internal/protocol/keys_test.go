@@ -14,7 +14,7 @@ var OddKeys = []string{
 	" ", "a b", "ключ", strings.Repeat("x", 10_000), strings.Repeat("}", 300),
 }
 
-func TestSlotIsThatOfRedis(t *testing.T) {
+func TestSlotOfMatchesRedis(t *testing.T) {
 	// The slots come from CLUSTER KEYSLOT of Redis 7.0.
 	for key, slot := range map[string]uint16{
 		"123456789": 12739, "foo": 12182, "{user1000}.following": 3443, "user1000": 3443, "foo{}{bar}": 8363,
@@ -87,7 +87,7 @@ func TestEverySlotHasATag(t *testing.T) {
 }
 
 // In a cluster, a slot's fence and grant channels hash to that slot, and no two slots share one.
-func TestWhatASlotSharesIsInIt(t *testing.T) {
+func TestSharedNamesHashToTheirSlot(t *testing.T) {
 	seen := make(map[string]bool)
 	for number := range uint16(Slots) {
 		fence, grants, probe := SharedNames(SlotTag(number))
@@ -107,7 +107,7 @@ func FuzzKeys(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, a, b string) {
 		if a == "" || b == "" {
-			return // refused before it comes to keys
+			return // such a lock key is refused earlier
 		}
 		checkKeys(t, a)
 		if a != b && KeysOf(a).Queue == KeysOf(b).Queue {

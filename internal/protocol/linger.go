@@ -9,13 +9,13 @@ type Linger struct {
 	Tokens     int
 }
 
-func (c Linger) Append(args []any, have *Loaded) []any {
-	return append(append(lingerScript.appendCall(args, have), c.Keys...), c.Value, c.TTL, c.Tokens)
+func (c Linger) Append(args []any, loaded *Loaded) []any {
+	return append(append(lingerScript.appendCall(args, loaded), c.Keys...), c.Value, c.TTL, c.Tokens)
 }
 
 // LingerReply is the reply of linger.lua.
 type LingerReply struct {
-	Held bool  // the key was the owner's
+	Held bool  // the key still had the owner value
 	Last int64 // the last token drawn; 0 if not held, if there is a waiter, or if tokens would be too far ahead
 }
 

@@ -6,16 +6,16 @@ import "time"
 type LocalHandover struct {
 	Keys       []any         // see KeyArgs
 	Value, TTL any           // as for Acquire
-	Until      time.Duration // deadline for changing the line, on the server's clock
-	Next       []any         // queue members that are to be taken out of the line
+	Until      time.Duration // deadline for changing the queue, on the server's clock
+	Next       []any         // members to remove from the queue
 	Back       []any         // alternatively, pairs of a score and a queue member to put back
 }
 
-// Append appends the call. The script is sent along if Redis is not known to have it.
+// Append appends the call, with the script's text unless Redis is known to have the script.
 func (c LocalHandover) Append(args []any, known bool) []any {
-	var have Loaded
-	have[localHandoverScript.index] = known
-	args = append(localHandoverScript.appendCall(args, &have), c.Keys...)
+	var loaded Loaded
+	loaded[localHandoverScript.index] = known
+	args = append(localHandoverScript.appendCall(args, &loaded), c.Keys...)
 	args = append(args, c.Value, c.TTL, c.Until.Microseconds())
 	if len(c.Back) > 0 {
 		return append(append(args, "back"), c.Back...)
@@ -29,8 +29,8 @@ type LocalHandoverReply struct {
 	Late      bool          // the request came too late, and changed nothing
 	Now       time.Duration // the server's clock, if the request came too late
 	Remaining time.Duration
-	Taken     int   // how many members were taken out of the line
-	Token     int64 // the last token drawn for them
+	Taken     int   // how many members were removed from the queue
+	Token     int64 // the last token drawn for the removed members
 }
 
 // DecodeLocalHandover reads the reply of a local_handover.lua call with the given number of queue members.

@@ -11,9 +11,9 @@ import (
 
 // A Member represents a waiter in the queue: manager:ttl:seq:kind:value.
 //
-// Two versions of a program share a queue while one replaces the other, so this format must never change. Anything that
-// newer versions add goes into the kind, which has no colon. A script that does not understand a kind makes the waiter
-// the only holder, which is always safe.
+// Two versions of a program share a queue during a roll-out, so this format must never change. Anything that newer
+// versions add goes into the kind, which has no colon. A script that does not understand a kind makes the waiter the
+// only holder, which is always safe.
 type Member struct {
 	Manager string // the id of the waiter's manager
 	TTL     time.Duration
@@ -22,8 +22,8 @@ type Member struct {
 	Kind    string // version, mode and weight; empty: exclusive
 }
 
-// exclusive is the kind for version 1, exclusive mode, weight 1. acquire.lua writes the same string.
-const exclusive = "1x1"
+// exclusiveKind is the kind for version 1, exclusive mode, weight 1. acquire.lua writes the same string.
+const exclusiveKind = "1x1"
 
 // KindOfReader is the kind of a reader, which shares the lock with other readers.
 const KindOfReader = "1s1"
@@ -34,14 +34,13 @@ func KindOfPermits(weight, limit int64) string { return fmt.Sprintf("1p%d/%d", w
 func (m Member) String() string {
 	kind := m.Kind
 	if kind == "" {
-		kind = exclusive
+		kind = exclusiveKind
 	}
 	return m.Manager + ":" + strconv.FormatInt(m.TTL.Milliseconds(), 10) + ":" +
 		strconv.FormatUint(m.Seq, 10) + ":" + kind + ":" + m.Value
 }
 
-// ModeAndWeight returns what a waiter wants: 1 to hold the lock alone, 2 to read, or 3 as many permits
-// as the weight says.
+// ModeAndWeight returns the waiter's mode (1 exclusive, 2 reader, 3 permits) and how many permits it wants.
 func (m Member) ModeAndWeight() (mode uint8, weight int64) {
 	if m.Kind == KindOfReader {
 		return 2, 1
@@ -53,19 +52,19 @@ func (m Member) ModeAndWeight() (mode uint8, weight int64) {
 	return 1, 1
 }
 
-// Format0Value returns what a script of format 0, which knows no kinds, takes for the waiter's owner value. It grants
-// the key under that value, and acquire.lua corrects it.
-func (m Member) Format0Value() string { return cmp.Or(m.Kind, exclusive) + ":" + m.Value }
+// Format0Value returns what a script of format 0, which knows no kinds, mistakes for the waiter's owner value. Such a
+// script grants the key under that value, and acquire.lua corrects it.
+func (m Member) Format0Value() string { return cmp.Or(m.Kind, exclusiveKind) + ":" + m.Value }
 
-// format0ID is the length of a manager's id in format 0, whose members are manager:ttl:seq:value. No other format may
+// format0IDLen is the length of a manager's id in format 0, whose members are manager:ttl:seq:value. No other format may
 // have ids of this length.
-const format0ID = 22
+const format0IDLen = 22
 
 // ParseMember parses a member of any format and kind. It reports whether text is a valid member.
 func ParseMember(text string) (Member, bool) {
 	parts := strings.SplitN(text, ":", 5)
-	if len(parts) > 3 && len(parts[0]) == format0ID {
-		parts = slices.Insert(strings.SplitN(text, ":", 4), 3, exclusive)
+	if len(parts) > 3 && len(parts[0]) == format0IDLen {
+		parts = slices.Insert(strings.SplitN(text, ":", 4), 3, exclusiveKind)
 	}
 	if len(parts) != 5 {
 		return Member{}, false
@@ -73,7 +72,7 @@ func ParseMember(text string) (Member, bool) {
 	ttl, err := strconv.ParseInt(parts[1], 10, 64)
 	seq, seqErr := strconv.ParseUint(parts[2], 10, 64)
 	m := Member{Manager: parts[0], TTL: time.Duration(ttl) * time.Millisecond, Seq: seq, Kind: parts[3], Value: parts[4]}
-	if m.Kind == exclusive {
+	if m.Kind == exclusiveKind {
 		m.Kind = ""
 	}
 	return m, err == nil && seqErr == nil

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestMemberIsReadWhateverItsKind(t *testing.T) {
+func TestParseMemberAcceptsAnyKind(t *testing.T) {
 	m := Member{Manager: "manager", TTL: 1500 * time.Millisecond, Seq: 7, Value: "a:value: with colons"}
 	require.Equal(t, "manager:1500:7:1x1:a:value: with colons", m.String())
 	for _, text := range []string{m.String(), "manager:1500:7:2r1,more=x:a:value: with colons", "manager:1500:7:1p3/5:a:value: with colons"} {

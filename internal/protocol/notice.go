@@ -16,7 +16,7 @@ import (
 // it holds.
 const NoticeChannel = Reserved + "notice:"
 
-// ChosenChannel is heard by all managers that have held a lock with a chosen owner value. No manager's id is that short.
+// ChosenChannel reaches all managers that have held a lock with a chosen owner value. No manager's id is that short.
 const ChosenChannel = NoticeChannel + "chosen"
 
 // ChannelOf returns the channel of the manager that has generated an owner value, or "" for any other value.
@@ -27,8 +27,8 @@ func ChannelOf(value string) string {
 	return ""
 }
 
-// ValueAlias returns what stands for an owner value in a Broken. A chosen value may be long and contain any byte, so it is
-// replaced by a digest.
+// ValueAlias returns what identifies an owner value in a Broken message. A chosen value may be long and contain any
+// byte, so it is replaced by a digest.
 func ValueAlias(value string) string {
 	if ChannelOf(value) != "" {
 		return value
@@ -37,36 +37,36 @@ func ValueAlias(value string) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// A Released asks the holders of a key that have chosen their owner values to check their locks. It names no value,
-// as the next holder may have the same one by the time it arrives.
+// A Released message asks the holders of a key that have chosen their owner values to check their locks. It names no
+// value, as the next holder may have the same one by the time the message arrives.
 type Released struct{ Key string }
 
 // String returns the message.
 func (r Released) String() string { return "released - " + r.Key }
 
-// brokenValues is the prefix that break.lua puts before the holder's owner value, until the key is handed over.
-const brokenValues = "B."
+// brokenPrefix is the prefix that break.lua puts before the holder's owner value, until the key is handed over.
+const brokenPrefix = "B."
 
 // BrokenValue returns the value that replaces the owner value of a broken lock.
-func BrokenValue(owner string) string { return brokenValues + owner }
+func BrokenValue(owner string) string { return brokenPrefix + owner }
 
 // IsBroken reports whether a value is that of a broken lock.
-func IsBroken(value string) bool { return strings.HasPrefix(value, brokenValues) }
+func IsBroken(value string) bool { return strings.HasPrefix(value, brokenPrefix) }
 
 // BrokenMargin is how long a broken key stays taken after its grace period if nobody hands it over. The caller that
 // broke it must still find it taken a few round trips later.
 const BrokenMargin = time.Second
 
-// A Wanted says that somebody waits for a key held by this manager's locks with the given numbers.
+// A Wanted message says that somebody waits for a key that the receiver's locks with the given numbers hold.
 type Wanted struct {
 	Locks []uint64
 	Key   string
 }
 
-// A Contention is what the reply of ring.lua says beside the holder's record, which DecodeHolderRecord reads.
+// A Contention is the reply of ring.lua, except for the holder's record, which DecodeHolderRecord reads.
 type Contention struct {
 	SharersLeft int64   // how many sharers are left for another call
-	Listed      bool    // Others is known
+	Listed      bool    // the reply included Others
 	Others      []int64 // the scores of the other managers' waiters at the front of the queue, in order
 }
 
@@ -91,14 +91,14 @@ type Echo uint64
 // String returns the message.
 func (e Echo) String() string { return "echo " + strconv.FormatUint(uint64(e), 10) }
 
-// A Broken tells a holder that its lock was taken away.
+// A Broken message notifies a holder that its lock was taken away.
 type Broken struct {
 	Value  string `json:"-"`             // the holder's owner value: see ValueAlias
 	Key    []byte `json:"key,omitempty"` // the key in Redis, which may contain any bytes; it only saves a search
 	By     string `json:"by,omitempty"`  // who broke the lock, for display
 	Reason string `json:"reason,omitempty"`
 
-	Released bool `json:"released,omitempty"` // by ReleaseValue
+	Released bool `json:"released,omitempty"` // the lock was released by ReleaseValue
 }
 
 // String returns the message.
@@ -107,8 +107,8 @@ func (b Broken) String() string {
 	return "broken " + b.Value + " " + string(text)
 }
 
-// DecodeNotice reads a message to a manager: a Wanted, a Broken, a Chase, a Suspect, an Echo, or nil if it is
-// none of them, as newer versions may have others.
+// DecodeNotice decodes a message to a manager: a Wanted, Broken, Released, Chase, Suspect or Echo. It returns nil for
+// any other message, which a newer version may send.
 func DecodeNotice(message string) any {
 	kind, rest, _ := strings.Cut(message, " ")
 	name, rest, found := strings.Cut(rest, " ")

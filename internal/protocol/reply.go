@@ -16,18 +16,18 @@ import (
 // AcquireReply is the reply of acquire.lua or try.lua.
 type AcquireReply struct {
 	Held        bool
-	Behind      bool          // joined without further details, as another waiter maintains the line
-	BehindOther bool          // Behind only: that waiter is another manager's, so the line is still unknown here
+	Behind      bool          // the caller joined, and the reply has no details, as the waiter ahead maintains the queue
+	BehindOther bool          // with Behind: the waiter ahead is another manager's, so this manager knows nothing of the queue yet
 	Server      time.Duration // the server's clock
-	Remaining   time.Duration // left to the holder; negative: without end
+	Remaining   time.Duration // the holder's remaining lease; negative: no expiry
 
 	Token  int64 // held only
-	Absent bool  // held only: the caller did not stand in the line
+	Absent bool  // held only: the caller was not in the queue
 
-	// These are set if neither Held nor Behind is, the last four only if the caller joined. Score is also set with
-	// Behind.
+	// These fields are set if neither Held nor Behind is, the last four only if the caller joined. Score is also set
+	// with Behind.
 	Holder    string
-	Turn      uint64 // this manager's waiter who has just become the holder
+	Turn      uint64 // the seq of this manager's waiter that has just become the holder, if any
 	Score     int64
 	Added     bool
 	Shortest  time.Duration
@@ -36,7 +36,7 @@ type AcquireReply struct {
 	Limit int64 // the number of permits, if that is why the caller was refused; else 0
 }
 
-// Unfinished reports whether the script has not got far enough along the line to know whose turn it is.
+// Unfinished reports whether the script stopped scanning a long queue before it found the next holder.
 func (r AcquireReply) Unfinished() bool {
 	return !r.Held && !r.Behind && r.Limit == 0 && r.Remaining == 0 && r.Holder == ""
 }
@@ -80,14 +80,14 @@ func DecodeAcquire(v any) (r AcquireReply, err error) {
 	return r, err
 }
 
-// decodeBehind reads the reply of acquire.lua to a caller that has joined behind others: its place, or the negative.
+// decodeBehind reads the reply of acquire.lua to a caller that joined behind others: its score, possibly negated.
 func decodeBehind(place int64) (AcquireReply, error) {
 	score := max(place, -place)
-	server, err := placeTime(score)
+	server, err := scoreTime(score)
 	return AcquireReply{Behind: true, BehindOther: place < 0, Server: server, Score: score}, err
 }
 
-// decodeFirst reads the reply of acquire.lua to a caller that has begun a line.
+// decodeFirst reads the reply of acquire.lua to a caller that is the first in a new queue.
 func decodeFirst(text string) (AcquireReply, error) {
 	var numbers [3]int64
 	for i := range numbers {
@@ -98,15 +98,15 @@ func decodeFirst(text string) (AcquireReply, error) {
 		}
 		numbers[i], text = n, rest
 	}
-	server, err := placeTime(numbers[0])
+	server, err := scoreTime(numbers[0])
 	return AcquireReply{
 		Server: server, Score: numbers[0], Added: true,
 		Remaining: milliseconds(numbers[1]), Shortest: milliseconds(numbers[2]), Holder: text,
 	}, err
 }
 
-// placeTime returns the server's time that a new place in a line stands for.
-func placeTime(score int64) (time.Duration, error) {
+// scoreTime returns the server's time at which a waiter with a new score joined.
+func scoreTime(score int64) (time.Duration, error) {
 	server, ok := clockTime(score/1e6, score%1e6)
 	if !ok || score == 0 {
 		return 0, fmt.Errorf("unexpected place %d in a reply", score)
@@ -120,7 +120,7 @@ type ConvertReply struct {
 	Renamed      bool          // Shared, but the lock has the new owner value
 	Token        int64         // set only if Done, like the fields below
 	Server       time.Duration // the server's clock
-	Remaining    time.Duration // left to the holder; negative: without end
+	Remaining    time.Duration // the holder's remaining lease; negative: no expiry
 }
 
 // DecodeConvert reads the reply of convert.lua. If neither Done nor Shared is set, the lock is no longer held.
@@ -146,7 +146,7 @@ type ReleaseReply struct {
 	Freed    bool // nobody was waiting
 	Foreign  bool // the key has the value, but this lock is not known to have set it
 
-	Unfinished bool // the script has to be called again, to get further along the line
+	Unfinished bool // the script must be called again, to scan more of the queue
 
 	// These fields describe this manager's waiter, if it is now the holder.
 	HandedOver bool
@@ -188,7 +188,7 @@ func DecodeFree(v any, place int) (freed bool, err error) {
 		return true, nil
 	}
 	f := fields(v, &err)
-	f.int(0) // there must be at least one
+	f.int(0) // the list is never empty
 	for i := range f.values {
 		if f.int(i) == int64(place) {
 			return false, err
@@ -197,7 +197,7 @@ func DecodeFree(v any, place int) (freed bool, err error) {
 	return true, err
 }
 
-// A Verdict is what a node of a quorum says to a request.
+// A Verdict is the answer of one node of a quorum to a request.
 type Verdict uint8
 
 const (
@@ -217,7 +217,7 @@ type VoteReply struct {
 	Repeated  bool   // set for Yes: the key held the value before
 	Remaining time.Duration
 	Holder    string
-	Polled    bool          // set for Yes and No: see vote.lua
+	Polled    bool          // set for Yes and No: a polling manager was refused recently
 	Uptime    time.Duration // set for None: the uptime, which is too short
 }
 
@@ -246,8 +246,7 @@ func (r VoteReply) HasVoted(token int64) bool {
 	return r.Token > token+1 && r.Token != r.Server.Microseconds()
 }
 
-// DecodeProbe reads the reply of probe.lua: how many connections listen, and the
-// server's clock.
+// DecodeProbe reads the reply of probe.lua: the number of subscribers, and the server's clock.
 func DecodeProbe(v any) (receivers int64, server time.Duration, err error) {
 	f := fields(v, &err)
 	return f.int(0), f.time(1), err
@@ -259,10 +258,10 @@ func DecodeTime(v any) (t time.Duration, err error) {
 	return f.time(0), err
 }
 
-// A Grant is a message of handover.lua: a waiter of this manager is the holder.
+// A Grant is a message of handover.lua: a waiter of this manager has become the holder.
 type Grant struct {
 	Token  int64
-	Server time.Duration // the server's clock at that moment
+	Server time.Duration // the server's clock at the handover
 	Seq    uint64
 	Key    string
 	Value  string
@@ -277,23 +276,22 @@ func DecodeGrant(message string) (g Grant, err error) {
 		field, after, _ := strings.Cut(rest, " ")
 		n, err := strconv.ParseInt(field, 10, 64)
 		if err != nil || n < 0 {
-			return g, fmt.Errorf("grant message: field %d is no number", i+1) // its text may be part of an owner value
+			return g, fmt.Errorf("grant message: field %d is not a number", i+1) // its text may be part of an owner value
 		}
 		numbers[i], rest = n, after
 	}
 	server, ok := clockTime(numbers[1], numbers[2])
 	if !ok {
-		return g, fmt.Errorf("grant message: %d s and %d us are no time", numbers[1], numbers[2])
+		return g, fmt.Errorf("grant message: %d s and %d us are not a valid time", numbers[1], numbers[2])
 	}
 	length := numbers[4]
 	if length > int64(len(rest)) {
-		return g, fmt.Errorf("grant message: key of %d bytes in a rest of %d", length, len(rest))
+		return g, fmt.Errorf("grant message: key of %d bytes, but only %d remain", length, len(rest))
 	}
 	return Grant{Token: numbers[0], Server: server, Seq: uint64(numbers[3]), Key: rest[:length], Value: rest[length:]}, nil
 }
 
-// DecodeShares reads the rest of a message "share …" of sharing.lua: several waiters of this
-// manager hold the key together.
+// DecodeShares reads what follows "share " in a message of sharing.lua: several waiters of this manager now share the key.
 func DecodeShares(message string) ([]Grant, error) {
 	var token, seconds, micros, length int64
 	rest := message
@@ -301,18 +299,18 @@ func DecodeShares(message string) ([]Grant, error) {
 		field, after, _ := strings.Cut(rest, " ")
 		var err error
 		if *n, err = strconv.ParseInt(field, 10, 64); err != nil || *n < 0 {
-			return nil, fmt.Errorf("share message: field %d is no number", i+1)
+			return nil, fmt.Errorf("share message: field %d is not a number", i+1)
 		}
 		rest = after
 	}
 	server, ok := clockTime(seconds, micros)
 	if !ok || length > int64(len(rest)) {
-		return nil, fmt.Errorf("share message: %d s, %d us, key of %d bytes in a rest of %d", seconds, micros, length, len(rest))
+		return nil, fmt.Errorf("share message: %d s, %d us, key of %d bytes, %d remain", seconds, micros, length, len(rest))
 	}
 	key := rest[:length]
 	fields := strings.Fields(rest[length:])
 	if len(fields) == 0 || len(fields)%3 != 0 {
-		return nil, fmt.Errorf("share message: %d fields are no waiters", len(fields))
+		return nil, fmt.Errorf("share message: %d fields are not a list of waiters", len(fields))
 	}
 	var grants []Grant
 	for i := 0; i < len(fields); i += 3 {
@@ -329,28 +327,28 @@ func DecodeShares(message string) ([]Grant, error) {
 	return grants, nil
 }
 
-// A reader reads the fields of a reply and keeps the first error.
-type reader struct {
+// A replyReader reads the fields of a reply and keeps the first error.
+type replyReader struct {
 	values []any
 	err    *error
 }
 
-func fields(v any, err *error) reader {
+func fields(v any, err *error) replyReader {
 	values, ok := v.([]any)
 	if !ok {
 		*err = fmt.Errorf("unexpected reply %v (%T)", v, v)
 	}
-	return reader{values, err}
+	return replyReader{values, err}
 }
 
-func (r reader) fail(i int) {
+func (r replyReader) fail(i int) {
 	if *r.err == nil {
 		*r.err = fmt.Errorf("unexpected field %d in reply %q", i, slices.Clone(r.values)) // the copy keeps err off the heap
 	}
 }
 
 // int reads a number in any of the shapes that RESP2 and RESP3 give it.
-func (r reader) int(i int) int64 {
+func (r replyReader) int(i int) int64 {
 	if i < len(r.values) {
 		if n, ok := AsInt(r.values[i]); ok {
 			return n
@@ -385,7 +383,7 @@ func AsInt(v any) (int64, bool) {
 	return 0, false
 }
 
-func (r reader) uint(i int) uint64 {
+func (r replyReader) uint(i int) uint64 {
 	n := r.int(i)
 	if n < 0 {
 		r.fail(i)
@@ -394,7 +392,7 @@ func (r reader) uint(i int) uint64 {
 	return uint64(n)
 }
 
-func (r reader) string(i int) string {
+func (r replyReader) string(i int) string {
 	if i < len(r.values) {
 		if s, ok := r.values[i].(string); ok {
 			return s
@@ -405,7 +403,7 @@ func (r reader) string(i int) string {
 }
 
 // time reads what TIME replies: seconds and microseconds.
-func (r reader) time(i int) time.Duration {
+func (r replyReader) time(i int) time.Duration {
 	t, ok := clockTime(r.int(i), r.int(i+1))
 	if !ok {
 		r.fail(i)
@@ -420,9 +418,9 @@ func clockTime(seconds, micros int64) (time.Duration, bool) {
 	return time.Duration(seconds)*time.Second + time.Duration(micros)*time.Microsecond, true
 }
 
-func (r reader) milliseconds(i int) time.Duration { return milliseconds(r.int(i)) }
+func (r replyReader) milliseconds(i int) time.Duration { return milliseconds(r.int(i)) }
 
-// milliseconds converts a time that may be longer than a time.Duration can be.
+// milliseconds converts a number of ms, clamped to between -1 ms and MaxTTL so that it cannot overflow.
 func milliseconds(n int64) time.Duration {
 	return time.Duration(max(-1, min(n, clock.MaxTTL.Milliseconds()))) * time.Millisecond
 }

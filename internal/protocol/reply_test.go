@@ -19,7 +19,7 @@ func TestGrantMessage(t *testing.T) {
 	}, g)
 }
 
-func TestGrantMessageThatDoesNotFitIsAnError(t *testing.T) {
+func TestMalformedGrantMessageIsAnError(t *testing.T) {
 	for _, message := range []string{
 		"", " ", "1", "1 2 3 4 5", "1 2 3 4 5 ", "1 2 3 4 5 abcd", "x 2 3 4 1 kv", "1 2 3 -4 1 kv", "1 2 3 4 -1 kv",
 		"1 -2 3 4 1 kv", "1 2 1000000 4 1 kv", "1 99999999999999999 3 4 1 kv", "1.5 2 3 4 1 kv",
@@ -57,7 +57,7 @@ func FuzzGrantOfAnyKeyAndValue(f *testing.F) {
 	})
 }
 
-func TestRepliesOfBothProtocols(t *testing.T) {
+func TestDecodeRESP2AndRESP3Replies(t *testing.T) {
 	for _, reply := range []any{
 		[]any{int64(1), "1795315007", "927870", "1795315007927871", int64(5000), int64(1)},
 		[]any{int64(1), "1795315007", "927870", float64(1795315007927871), int64(5000), int64(1)},
@@ -86,7 +86,7 @@ func TestShortRepliesToAJoin(t *testing.T) {
 	}
 }
 
-func TestReplyThatDoesNotFitIsAnError(t *testing.T) {
+func TestMalformedReplyIsAnError(t *testing.T) {
 	for _, reply := range []any{
 		int64(0), int64(math.MinInt64), int64(math.MaxInt64), "1 2 3", "0 2 3 holder", "-1 2 3 holder", "1 x 3 holder",
 		nil, "OK", []any{}, []any{int64(1)}, []any{int64(0), "1", "2", "x", "holder", ""},

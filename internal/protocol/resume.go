@@ -12,12 +12,12 @@ type Resume struct {
 	Value, TTL     any
 }
 
-func (c Resume) Append(args []any, have *Loaded) []any {
-	args = appendKeys(resumeScript.appendCall(args, have), c.Keys, resumedOf(c.Lock, c.OldValue))
+func (c Resume) Append(args []any, loaded *Loaded) []any {
+	args = appendKeys(resumeScript.appendCall(args, loaded), c.Keys, resumedOf(c.Lock, c.OldValue))
 	return append(args, c.OldValue, c.Value, c.TTL)
 }
 
-// Steal calls resume.lua to take a lock from its holder, and to tell that holder.
+// Steal calls resume.lua to take a lock from its holder, and to notify that holder.
 type Steal struct {
 	Keys       []any // see KeyArgs
 	From       Broken
@@ -25,8 +25,8 @@ type Steal struct {
 	Grants     any // as for Acquire
 }
 
-func (c Steal) Append(args []any, have *Loaded) []any {
-	args = appendKeys(resumeScript.appendCall(args, have), c.Keys, BrokenOf(string(c.From.Key)))
+func (c Steal) Append(args []any, loaded *Loaded) []any {
+	args = appendKeys(resumeScript.appendCall(args, loaded), c.Keys, BrokenOf(string(c.From.Key)))
 	return append(args, c.From.Value, c.Value, c.TTL, ChannelOf(c.From.Value), c.Grants, c.From.String())
 }
 

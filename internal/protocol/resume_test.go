@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestHandleIsReadAsItWasWritten(t *testing.T) {
+func TestHandleRoundTrip(t *testing.T) {
 	for _, h := range []Handle{
 		{Name: "key", Value: "manager.1.secret"},
 		{Prefix: "app{:", Name: "a.b\x00\xff \"}", Value: "value"},
@@ -22,7 +22,7 @@ func TestHandleIsReadAsItWasWritten(t *testing.T) {
 	}
 }
 
-func TestReplyThatWasCutOffIsNotWhole(t *testing.T) {
+func TestTruncatedReplyIsNotComplete(t *testing.T) {
 	for _, whole := range []any{int64(0), "OK", []any{}, []any{int64(1)}} {
 		require.True(t, IsComplete(whole))
 	}

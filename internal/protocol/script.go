@@ -31,7 +31,7 @@ var (
 	pollScript          = newScript(17, "poll.lua")
 )
 
-const scripts = 18
+const numScripts = 18
 
 type script struct {
 	index     int // in Loaded
@@ -50,7 +50,7 @@ func TextOf(name string) string { return sourceOf(name).text }
 
 type source struct{ text, digest string }
 
-// sources has the source of each script that was asked for, by name.
+// sources caches the source of each script by name.
 var sources sync.Map
 
 func sourceOf(name string) source {
@@ -64,8 +64,7 @@ func sourceOf(name string) source {
 }
 
 // assemble expands the includes of a script. Each include is placed where it is first needed, because even defining a
-// function takes time. Lines of comments and indentation are left out, as every manager sends the text once. No other
-// code assembles scripts.
+// function takes time. Comment lines and indentation are dropped, as every manager sends the text once.
 func assemble(name string) string {
 	file, err := texts.ReadFile("lua/" + name)
 	if err != nil {
@@ -92,14 +91,13 @@ func Eval(name string, known bool) []any {
 }
 
 // Loaded records which scripts Redis is thought to have. A wrong guess gets NOSCRIPT, and the sender corrects it.
-type Loaded [scripts]bool
+type Loaded [numScripts]bool
 
-// appendCall appends the beginning of EVALSHA, or of EVAL where the script has
-// to be sent along.
-func (s *script) appendCall(args []any, have *Loaded) []any {
-	if have[s.index] && s.sha != "" {
+// appendCall appends the beginning of EVALSHA, or of EVAL if the script's text has to be sent.
+func (s *script) appendCall(args []any, loaded *Loaded) []any {
+	if loaded[s.index] && s.sha != "" {
 		return append(args, "evalsha", s.sha)
 	}
-	have[s.index] = true
+	loaded[s.index] = true
 	return append(args, "eval", s.text)
 }

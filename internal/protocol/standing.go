@@ -17,15 +17,15 @@ import (
 type LockState struct {
 	Server    time.Duration // the server's clock
 	Held      bool
-	Holder    string        // the owner value; empty where the key is of another type
-	Remaining time.Duration // left to the holder; negative: without end
+	Holder    string        // the owner value; empty if the key is not a string
+	Remaining time.Duration // the holder's remaining lease; negative: no expiry
 	Waiting   int64         // the number of waiters
 	Queue     []Waiter      // the first waiters
-	Record    Record        // of the holder, or of an earlier one
+	Record    Record        // may describe an earlier holder
 
 	Sharers []Sharer // the first sharers; empty if the lock is exclusive or free
 	Token   int64    // sharers only: their common token
-	Limit   int64    // permits only: how many there are
+	Limit   int64    // permits only: the number of permits
 }
 
 // A Sharer holds a lock together with others of its kind.
@@ -35,10 +35,9 @@ type Sharer struct {
 	Remaining time.Duration // its remaining lease
 }
 
-// IsPlaceholder reports whether the key is kept taken after its holder released it or lost it to break.lua. Nobody holds
-// the lock then.
+// IsPlaceholder reports whether nobody holds the lock although the key is taken: it is in its minimum hold, or was broken.
 func (s LockState) IsPlaceholder() bool {
-	return strings.HasPrefix(s.Holder, restingValues) || IsBroken(s.Holder)
+	return strings.HasPrefix(s.Holder, minHoldPrefix) || IsBroken(s.Holder)
 }
 
 // IsShared reports whether the lock can have several holders, that is, whether the key has the id of a phase (see
@@ -62,7 +61,7 @@ func ParseSharer(member string) (value string, weight int64, ok bool) {
 }
 
 // decodeSharers reads the sorted set of sharing.lua, if it belongs to the key's current phase.
-func (s *LockState) decodeSharers(f reader) {
+func (s *LockState) decodeSharers(f replyReader) {
 	if !s.IsShared() {
 		return
 	}
@@ -93,7 +92,7 @@ func (s *LockState) decodeSharers(f reader) {
 	}
 }
 
-// A Waiter stands in the line of a lock.
+// A Waiter is an entry in the queue of a lock.
 type Waiter struct {
 	Member
 	Score int64 // when it joined, by the server's clock, in microseconds
@@ -148,7 +147,7 @@ func DecodeHolderRecord(v any) (holder string, r Record) {
 }
 
 // any returns a field of whatever type.
-func (r reader) any(i int) any {
+func (r replyReader) any(i int) any {
 	if i < len(r.values) {
 		return r.values[i]
 	}
@@ -219,7 +218,7 @@ func (i Identity) Encode() string {
 func DecodeIdentity(text string) (i Identity, err error) {
 	err = json.Unmarshal([]byte(text), &i)
 	if err == nil && i == (Identity{}) {
-		err = errors.New("the entry says nothing")
+		err = errors.New("the entry is empty")
 	}
 	if err != nil {
 		return Identity{}, err
@@ -227,7 +226,7 @@ func DecodeIdentity(text string) (i Identity, err error) {
 	return i, nil
 }
 
-// ComparableLease makes leases comparable: it maps a lease without expiry, which is negative in Redis, to MaxTTL.
+// ComparableLease maps a lease without expiry, which is negative in Redis, to MaxTTL, so that leases can be compared.
 func ComparableLease(remaining time.Duration) time.Duration {
 	if remaining < 0 {
 		return clock.MaxTTL

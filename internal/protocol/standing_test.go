@@ -11,7 +11,7 @@ import (
 )
 
 // Unrecognized entries that others have left in the queue or in the record are skipped.
-func TestStandingLeavesOutWhatItDoesNotUnderstand(t *testing.T) {
+func TestDecodeLockStateSkipsUnknownEntries(t *testing.T) {
 	s, err := protocol.DecodeLockState([]any{
 		"1795315007", "927870", int64(1), "value", int64(-1), int64(3),
 		[]any{"junk", "1", "manager:1000:7:1x1:a:value", "1795315007000000", int64(5), "2"},
@@ -27,8 +27,8 @@ func TestStandingLeavesOutWhatItDoesNotUnderstand(t *testing.T) {
 	require.Equal(t, protocol.Record{ID: "x", Token: 12}, s.Record)
 }
 
-// No reply panics, and none gives a lease beyond the longest there is.
-func FuzzStanding(f *testing.F) {
+// No reply causes a panic, or yields a lease above MaxTTL.
+func FuzzLockState(f *testing.F) {
 	f.Add("1795315007", "927870", int64(1), int64(5000), int64(1), "manager:1000:7:1x1:value", "1795315007000000", "note", `{"job":"42"}`)
 	f.Add("0", "0", int64(1), int64(5000), int64(1), "limit", "-5", "", "limit") // a foreign value, like an entry of the sharers
 	f.Add("-1", "1000000", int64(2), int64(1<<62), int64(-1), ":::::", "1e300", "since", "9223372036854775807")
@@ -50,7 +50,7 @@ func FuzzStanding(f *testing.F) {
 	})
 }
 
-// An entry of the directory is read as it was written, and no text panics.
+// A directory entry survives a round trip, and no text causes a panic.
 func FuzzIdentity(f *testing.F) {
 	f.Add("billing", "host", 42, `{"owner":"billing","host":"host","pid":42}`)
 	f.Add("", "", 0, `null`)
@@ -67,8 +67,8 @@ func FuzzIdentity(f *testing.F) {
 	})
 }
 
-// Scores come as numbers, as text, and from miniredis, which tests of services use, with an exponent.
-func TestScoresAreReadAsTheyAreWritten(t *testing.T) {
+// Scores arrive as numbers or as text, and from miniredis, which users' tests use, with an exponent.
+func TestScoresAreParsedInEveryFormat(t *testing.T) {
 	for _, score := range []any{"1795317900112233", "1.795317900112233e+15", 1795317900112233.0, int64(1795317900112233)} {
 		n, ok := protocol.AsInt(score)
 		require.True(t, ok, score)
