@@ -2,23 +2,22 @@ package clock
 
 import "time"
 
-// Drift returns how much of a lease to deduct for clocks that run at different rates: 1 %, the factor on the distlock
-// page.
+// Drift returns how much of a lease to deduct for clocks that run at different rates: 1 %, as in Redis's description of
+// Redlock.
 func Drift(remaining time.Duration) time.Duration { return remaining / 100 }
 
 // skew returns how far two clocks are assumed to diverge over d when a time is converted: 0.1 %, twice NTP's maximum
 // slew.
 func skew(d time.Duration) time.Duration { return d.Abs() / 1000 }
 
-// A Server relates the server's wall clock to the monotonic clock of this
-// process: the server read `server` at some moment between sent and received.
-// The zero Server knows nothing yet.
+// A Server relates the server's wall clock to the monotonic clock of this process: the server's clock showed `server`
+// at some moment between sent and received. The zero Server has no reading yet.
 type Server struct {
 	sent, received time.Time
 	server         time.Duration // since the Unix epoch
 }
 
-// maxAge is how old a reading may grow before any newer one is better.
+// maxAge is the age after which a reading is replaced by any newer one.
 const maxAge = 10 * time.Second
 
 // precision is how far readings of one clock may disagree, in addition to skew.
@@ -51,7 +50,7 @@ func (s *Server) At(t time.Time) time.Duration {
 	return s.server + d - skew(d)
 }
 
-// Estimate returns the same as At, as if both clocks ran at the same rate.
+// Estimate is like At, but assumes that both clocks run at the same rate.
 func (s *Server) Estimate(t time.Time) time.Duration { return s.server + t.Sub(s.received) }
 
 // Local returns when, on this process's clock, the server's clock showed t, or

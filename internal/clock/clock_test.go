@@ -46,7 +46,7 @@ func TestReadingsOfOneClockDoNotContradictEachOther(t *testing.T) {
 		{10, 12, 12 * time.Millisecond, false},
 		{10, 12, 3 * time.Millisecond, true},
 		{10, 12, 14 * time.Millisecond, true},
-		{1, 2, 0, false}, // sent while the first was under way
+		{1, 2, 0, false}, // sent while the first request was in flight
 		{1, 2, -6 * time.Millisecond, true},
 		{10000, 10001, 10005 * time.Millisecond, false}, // rates differ by up to 0.1 %
 		{10000, 10001, 10020 * time.Millisecond, true},

@@ -8,7 +8,7 @@
 //
 // # Invariants
 //
-// At and Local never return a time that is too late, provided that the clocks' rates differ by at most 0.1 %. About
+// At and Local never return a time that is too late, provided that the clocks' rates differ by at most 0.1 %. Estimate
 // makes no such allowance.
 //
 // # Failures

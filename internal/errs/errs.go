@@ -33,8 +33,7 @@ var (
 	ErrTakenAway = errors.New("the key is gone or has another owner")
 )
 
-// Causes returns one error with several reasons, in one line: every one of them
-// can be found with errors.Is and errors.As.
+// Causes combines several errors into one with a one-line message. errors.Is and errors.As find each of them.
 func Causes(reasons ...error) error { return &chain{reasons} }
 
 // A chain is only used through a pointer, because errors get compared and comparing slices panics.
@@ -54,18 +53,18 @@ func Several(reasons []error) error {
 	if len(reasons) <= named {
 		return Causes(reasons...)
 	}
-	return Causes(Causes(reasons[:named]...), &unnamed{chain{reasons[named:]}})
+	return Causes(Causes(reasons[:named]...), &omitted{chain{reasons[named:]}})
 }
 
-// unnamed has reasons that a message only counts.
-type unnamed struct{ chain }
+// omitted wraps errors that a message counts but does not name.
+type omitted struct{ chain }
 
-func (u *unnamed) Error() string { return fmt.Sprintf("and %d more", len(u.reasons)) }
+func (u *omitted) Error() string { return fmt.Sprintf("and %d more", len(u.reasons)) }
 
 func (c *chain) Unwrap() []error { return c.reasons }
 
-// FromContext says why ctx ended: context.Canceled or DeadlineExceeded, the
-// cause where one was set, and the last failure to reach Redis, if any.
+// FromContext returns why ctx ended: context.Canceled or DeadlineExceeded, the cause if one was set, and the last
+// failure to reach Redis, if any.
 func FromContext(ctx context.Context, last error) error {
 	reasons := []error{ctx.Err()}
 	if cause := context.Cause(ctx); cause != ctx.Err() {
@@ -77,9 +76,9 @@ func FromContext(ctx context.Context, last error) error {
 	return Causes(reasons...)
 }
 
-// HasEnded reports whether ctx has ended. It is for the moment after a request with that context has failed: a client
-// may have set the same deadline on its connection, and that can pass before the context's own timer has fired. So if the
-// deadline has passed, HasEnded waits for the context to say so, though not for long, as a wrapped one may never do it.
+// HasEnded reports whether ctx has ended, just after a request with that context has failed. A client may have set the
+// same deadline on its connection, which can expire before the context's own timer fires. So if the deadline has
+// passed, HasEnded waits for the context to end, but only briefly, as a wrapped context may never do so.
 func HasEnded(ctx context.Context) bool {
 	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
 		select {
@@ -114,5 +113,5 @@ type brokenError struct{}
 func (brokenError) Error() string { return "lock broken" }
 
 func (brokenError) Is(target error) bool {
-	return target == ErrLost || target == ErrTakenAway //nolint:errorlint // it asks for these alone
+	return target == ErrLost || target == ErrTakenAway //nolint:errorlint // only these two errors match
 }

@@ -13,16 +13,16 @@ import (
 	"github.com/redislock/redislock/internal/pubsub"
 )
 
-// Events is a subscription to the events of some keys on one server. L is what the user keeps for each key. The user
-// embeds Events, and adds the rest of [pubsub.User]. It is guarded by the manager's mutex.
+// Events is a subscription to the events of some keys on one server. L is the user's state for each key. The user
+// embeds Events, and implements the other methods of [pubsub.User]. Events is guarded by the manager's mutex.
 type Events[L any] struct {
 	pubsub.Subscription
 	Watched map[string]L // by channel
-	On      bool         // the server has the flags, or an event has come over the connection
+	On      bool         // the server has the flags, or an event has arrived on this connection
 
 	settings Settings
 	client   redis.UniversalClient
-	db       int // the database that the client is in
+	db       int // the client's database number
 	refusals refusals
 }
 
@@ -35,7 +35,7 @@ func (e *Events[L]) Init(settings Settings, opts pubsub.Options, user pubsub.Use
 	e.Subscription.Init(settings.Base, opts, user)
 }
 
-// RecordEvent records that an event has come over the connection.
+// RecordEvent records that an event has arrived on the current connection.
 func (e *Events[L]) RecordEvent() { e.On = true }
 
 // Channel returns the channel of a key's events.
@@ -44,10 +44,10 @@ func (e *Events[L]) Channel(key string) string { return protocol.KeyspaceChannel
 // IsRefused reports whether events cannot be subscribed to at present.
 func (e *Events[L]) IsRefused() bool { return e.refusals.refused }
 
-// Reset forgets what was learned over a connection that has ended.
+// Reset clears the state of a connection that has ended.
 func (e *Events[L]) Reset() {
 	e.On = false
-	e.refusals.end()
+	e.refusals.reset()
 }
 
 // Resubscribe subscribes to all watched keys once more.
@@ -57,13 +57,13 @@ func (e *Events[L]) Resubscribe() {
 	}
 }
 
-// Watch subscribes to the events of a key, and keeps ln for it.
+// Watch subscribes to the events of a key, and stores ln for it.
 func (e *Events[L]) Watch(key string, ln L) {
 	channel := e.Channel(key)
 	e.Watched[channel] = ln
 	if !e.refusals.refused {
 		e.Change(channel, true)
-	} // else askAgain will
+	} // otherwise retryRefused subscribes
 }
 
 // Unwatch stops watching a key.
@@ -73,40 +73,39 @@ func (e *Events[L]) Unwatch(key string) {
 	e.Change(channel, false)
 }
 
-// DropWatches forgets all watched keys after their connection has ended, so that the next begins without them.
+// DropWatches forgets all watched keys after their connection has ended, so that the next connection starts without them.
 func (e *Events[L]) DropWatches() { clear(e.Watched) }
 
-// refusals tracks a server's refusals of keyspace events. The server may permit them later, so it is asked again at
-// growing intervals.
+// refusals tracks a server's refusals of keyspace events. The server may permit them later, so the requests are retried
+// with backoff.
 type refusals struct {
 	refused bool        // keyspace events may not be subscribed to at present
-	n       int         // how often in a row something was refused
+	n       int         // the number of consecutive refusals
 	at      time.Time   // the time of the last refusal
-	timer   *time.Timer // runs askAgain; nil: nothing is refused
+	timer   *time.Timer // runs retryRefused; nil: nothing is refused
 }
 
 const (
-	// minAskAgain is how long after the first refusal the server is asked again. It
-	// doubles with each one that follows, up to maxAskAgain, and begins anew
-	// once none has come for twice as long as that.
-	minAskAgain = time.Second
-	maxAskAgain = 30 * time.Second
+	// The delay before a retry starts at minRetryDelay and doubles with each refusal, up to maxRetryDelay. It is reset
+	// after twice maxRetryDelay without a refusal.
+	minRetryDelay = time.Second
+	maxRetryDelay = 30 * time.Second
 )
 
-// add records a refusal, and schedules f for when the server should be asked again.
+// add records a refusal, and schedules f as the retry.
 func (r *refusals) add(mu *base.Monitor, now time.Time, f func()) {
-	if now.Sub(r.at) > 2*maxAskAgain {
+	if now.Sub(r.at) > 2*maxRetryDelay {
 		r.n = 0
 	}
 	r.at = now
 	if r.timer == nil {
-		r.timer = mu.AfterFirst(min(minAskAgain<<min(r.n, 10), maxAskAgain), f)
+		r.timer = mu.AfterFirst(min(minRetryDelay<<min(r.n, 10), maxRetryDelay), f)
 		r.n++
 	}
 }
 
-// end forgets the refusals of a connection. The next connection asks for everything anyway.
-func (r *refusals) end() {
+// reset forgets the refusals of a connection. The next connection requests everything anyway.
+func (r *refusals) reset() {
 	r.refused = false
 	if r.timer != nil {
 		r.timer.Stop()
@@ -114,26 +113,26 @@ func (r *refusals) end() {
 	}
 }
 
-// Forbidden records that the keyspace events that were asked for over a connection may not be subscribed to.
+// Forbidden records that the server refused a subscription to keyspace events on conn.
 func (e *Events[L]) Forbidden(conn *redis.PubSub, err error) {
-	e.refuse(conn, "keyspace events may not be subscribed to", err, true)
+	e.recordRefusal(conn, "keyspace events may not be subscribed to", err, true)
 }
 
-// databaseUnknown records that the keys' database, and so the names of their channels, are unknown. Nothing is subscribed to
-// until they are known: another database's events are about other keys with the same names.
+// databaseUnknown records that the keys' database, and so the names of their channels, are unknown. Nothing is
+// subscribed to meanwhile: another database's events are about other keys with the same names.
 func (e *Events[L]) databaseUnknown(conn *redis.PubSub, err error) {
 	e.settings.Mu.LockFirst()
 	if e.IsCurrent(conn) {
 		e.SetChecked(false) // keys that are watched meanwhile have no channel name either
 	}
 	e.settings.Mu.Unlock()
-	e.refuse(conn, "keyspace events are not asked for", err, true)
+	e.recordRefusal(conn, "keyspace events are not asked for", err, true)
 }
 
-// configured handles the outcome of the attempt to set the server's flags.
-func (e *Events[L]) configured(conn *redis.PubSub, err error) {
+// recordConfigResult handles the outcome of the attempt to set the server's flags.
+func (e *Events[L]) recordConfigResult(conn *redis.PubSub, err error) {
 	if err != nil {
-		e.refuse(conn, "keyspace events may be off", err, false)
+		e.recordRefusal(conn, "keyspace events may be off", err, false)
 		return
 	}
 	e.settings.Mu.LockFirst()
@@ -141,7 +140,7 @@ func (e *Events[L]) configured(conn *redis.PubSub, err error) {
 	e.On = e.On || e.IsCurrent(conn)
 }
 
-func (e *Events[L]) refuse(conn *redis.PubSub, text string, err error, subscribing bool) {
+func (e *Events[L]) recordRefusal(conn *redis.PubSub, text string, err error, subscribing bool) {
 	s := e.settings
 	s.Mu.LockFirst()
 	if e.IsCurrent(conn) && !s.Closed() {
@@ -150,7 +149,7 @@ func (e *Events[L]) refuse(conn *redis.PubSub, text string, err error, subscribi
 			e.SubscribeSeparately()
 		}
 		if !s.Opportunistic {
-			e.refusals.add(&s.Mu, time.Now(), func() { e.askAgain(conn) })
+			e.refusals.add(&s.Mu, time.Now(), func() { e.retryRefused(conn) })
 		}
 	}
 	s.Mu.Unlock()
@@ -159,10 +158,10 @@ func (e *Events[L]) refuse(conn *redis.PubSub, text string, err error, subscribi
 	}
 }
 
-// askAgain asks for what was refused over the connection.
-func (e *Events[L]) askAgain(conn *redis.PubSub) {
+// retryRefused repeats the requests that were refused on conn.
+func (e *Events[L]) retryRefused(conn *redis.PubSub) {
 	if !e.IsCurrent(conn) {
-		return // a new connection has asked for all
+		return // the new connection has requested everything
 	}
 	refused := e.refusals.refused
 	e.refusals.refused, e.refusals.timer = false, nil
@@ -170,29 +169,29 @@ func (e *Events[L]) askAgain(conn *redis.PubSub) {
 	for channel := range e.Watched {
 		e.Change(channel, true)
 		if !refused {
-			break // one is enough to trigger a check of the flags
+			break // one channel is enough to trigger a check of the flags
 		}
 	}
 }
 
-// logOnce logs once for each text that events are not to be counted on.
+// logOnce logs, once for each text, that events may be missing.
 func (s Settings) logOnce(text string, err error) {
 	s.Mu.LockFirst()
-	news := !s.Closed() && s.IsNews(text) // Close cuts the question short
+	isNew := !s.Closed() && s.IsNews(text) // after Close, the error is only the cancellation
 	s.Mu.Unlock()
-	if !news {
+	if !isNew {
 		return
 	}
 	s.Log.Info("redislock: "+text+": "+s.Consequence, "error", err)
 }
 
-// inCallTime leaves a call behind that the client does not end.
-var inCallTime = pipeline.Policy{Within: pipeline.MaxCallTime}
+// boundedCall abandons a call that the client does not time out.
+var boundedCall = pipeline.Policy{Within: pipeline.MaxCallTime}
 
-// learnDatabase asks which database the keys are in. It reports whether that renames the channels, which must then be
-// subscribed to again.
-func (e *Events[L]) learnDatabase(ctx context.Context) (renamed bool, err error) {
-	db, err := pipeline.Call(context.Background(), inCallTime, func(context.Context) (int, error) { return DatabaseOf(ctx, e.client) })
+// fetchDatabase asks the server which database the keys are in. It reports whether the channel names have changed, in
+// which case they must be subscribed to again.
+func (e *Events[L]) fetchDatabase(ctx context.Context) (renamed bool, err error) {
+	db, err := pipeline.Call(context.Background(), boundedCall, func(context.Context) (int, error) { return DatabaseOf(ctx, e.client) })
 	if err != nil {
 		return false, err
 	}
@@ -213,9 +212,9 @@ func (e *Events[L]) learnDatabase(ctx context.Context) (renamed bool, err error)
 	return true, nil
 }
 
-// Check learns the database, and then makes sure that the server has the flags for keyspace events.
-func (e *Events[L]) Check(conn *redis.PubSub) (useful, anew bool) {
-	renamed, unknown := e.learnDatabase(e.settings.Quit)
+// Check fetches the database number, and then makes sure that the server has the flags for keyspace events.
+func (e *Events[L]) Check(conn *redis.PubSub) (useful, resubscribe bool) {
+	renamed, unknown := e.fetchDatabase(e.settings.Quit)
 	if unknown != nil {
 		e.databaseUnknown(conn, unknown)
 		return false, renamed
@@ -223,9 +222,9 @@ func (e *Events[L]) Check(conn *redis.PubSub) (useful, anew bool) {
 	if e.settings.Opportunistic {
 		return true, renamed
 	}
-	_, err := pipeline.Call(context.Background(), inCallTime, func(context.Context) (any, error) {
+	_, err := pipeline.Call(context.Background(), boundedCall, func(context.Context) (any, error) {
 		return nil, e.settings.configure(e.settings.Quit, e.client)
 	})
-	e.configured(conn, err)
+	e.recordConfigResult(conn, err)
 	return true, renamed
 }

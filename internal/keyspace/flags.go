@@ -25,15 +25,15 @@ type Settings struct {
 	Passive     bool   // the server's configuration is never changed
 	Consequence string // the consequence of missing events, for the log
 
-	// Opportunistic is for a user that takes events where they happen to be on. The configuration is not even read, and a
-	// refusal is not logged and stands for as long as the connection does.
+	// Opportunistic uses events only if they are already enabled. The configuration is not even read, and a refusal is
+	// neither logged nor retried on the same connection.
 	Opportunistic bool
 }
 
 // FreeingEvents is the set of events after which a key may be free.
 var FreeingEvents = map[string]bool{"expired": true, "del": true, "evicted": true, "rename_from": true, "move_from": true}
 
-// eventsTimeout is how long it may take to ask a server for its flags, and to set them.
+// eventsTimeout bounds the time to read and set a server's flags.
 const eventsTimeout = 5 * time.Second
 
 // configure adds the flags that the manager needs to those of the server, if it is allowed to. An error means that
@@ -57,23 +57,22 @@ func (s Settings) configure(ctx context.Context, server redis.UniversalClient) e
 	case s.Passive:
 		return fmt.Errorf("%s is %q, without %q, and is left alone", name, have, missing)
 	case strings.Contains(have, "A"):
-		// From Redis 7.0 on "A" hides "n", events of new keys, which is switched off by
-		// writing back what was read.
+		// From Redis 7.0 on, "A" hides the flag "n" (new keys), so writing back what was read could switch "n" off.
 		return fmt.Errorf("%s is %q, without %q, and is left alone: "+
 			"\"n\" may be on as well, which Redis does not show beside \"A\"", name, have, missing)
 	}
 	if err := server.ConfigSet(ctx, name, have+missing).Err(); err != nil {
 		return fmt.Errorf("CONFIG SET %s: %w", name, err)
 	}
-	address := nameOf(ctx, server)
+	address := serverAddress(ctx, server)
 	s.Alert(slog.LevelInfo, address, "keyspace events switched on: set "+name+" on the server to prevent that, or use KeyspacePassive",
 		"server", address, "before", have, "after", have+missing)
 	return nil
 }
 
-// nameOf returns a server's address for the log. It asks the server if the client has none, as one of Sentinel, or is
-// wrapped in another type.
-func nameOf(ctx context.Context, client redis.UniversalClient) string {
+// serverAddress returns a server's address for the log. It asks the server if the client is a Sentinel client, which
+// has no address, or is wrapped in another type.
+func serverAddress(ctx context.Context, client redis.UniversalClient) string {
 	if c, ok := client.(interface{ Options() *redis.Options }); ok && c.Options().Addr != protocol.SentinelAddr {
 		return c.Options().Addr
 	}
@@ -97,9 +96,9 @@ func clientInfo(ctx context.Context, client redis.UniversalClient, name string) 
 	return "", fmt.Errorf("CLIENT INFO has no field %s", name)
 }
 
-// DatabaseOf returns the number of a client's database, which is part of its event channels' names. It asks the server,
-// because the client's options do not tell if a connection switches databases during setup, or if the client is wrapped
-// in another type.
+// DatabaseOf returns the number of a client's database, which is part of the names of event channels. It asks the
+// server, because the client's options are wrong if a connection switches databases during setup, and unavailable if
+// the client is wrapped in another type.
 func DatabaseOf(ctx context.Context, client redis.UniversalClient) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
 	defer cancel()
@@ -110,15 +109,15 @@ func DatabaseOf(ctx context.Context, client redis.UniversalClient) (int, error) 
 	if c, ok := client.(interface{ Options() *redis.Options }); ok && c.Options().OnConnect == nil {
 		return c.Options().DB, nil
 	}
-	return 0, fmt.Errorf("the number of the database cannot be told: %w", err)
+	return 0, fmt.Errorf("cannot determine the database number: %w", err)
 }
 
-// requireWithin is how long it takes at most to make a manager with KeyspaceRequired.
-const requireWithin = 5 * time.Second
+// requireTimeout bounds the time to create a manager with KeyspaceRequired.
+const requireTimeout = 5 * time.Second
 
 // Require configures a server for KeyspaceRequired, which also demands that the database is known.
 func (s Settings) Require(ctx context.Context, server redis.UniversalClient) error {
-	return inTime(ctx, func(ctx context.Context) error {
+	return withRequireTimeout(ctx, func(ctx context.Context) error {
 		if err := s.configure(ctx, server); err != nil {
 			return err
 		}
@@ -129,7 +128,7 @@ func (s Settings) Require(ctx context.Context, server redis.UniversalClient) err
 
 // RequireOfAll calls Require for each master of a cluster.
 func (s Settings) RequireOfAll(masters func(context.Context) ([]redis.UniversalClient, error)) error {
-	return inTime(context.Background(), func(ctx context.Context) error {
+	return withRequireTimeout(context.Background(), func(ctx context.Context) error {
 		all, err := masters(ctx)
 		failures := make([]error, len(all))
 		var wg sync.WaitGroup
@@ -141,19 +140,18 @@ func (s Settings) RequireOfAll(masters func(context.Context) ([]redis.UniversalC
 	})
 }
 
-// inTime calls f, and returns within requireWithin. After that, f is left to run into the client's time-outs, and
+// withRequireTimeout calls f, and returns within requireTimeout. After that, f runs on until the client times out, and
 // starts nothing new because its context has ended.
-func inTime(ctx context.Context, f func(ctx context.Context) error) error {
-	_, err := pipeline.Call(ctx, pipeline.Policy{Within: requireWithin}, func(ctx context.Context) (any, error) { return nil, f(ctx) })
+func withRequireTimeout(ctx context.Context, f func(ctx context.Context) error) error {
+	_, err := pipeline.Call(ctx, pipeline.Policy{Within: requireTimeout}, func(ctx context.Context) (any, error) { return nil, f(ctx) })
 	if errors.Is(err, errs.ErrNoAnswer) {
 		return fmt.Errorf("keyspace events: %w", err)
 	}
 	return err
 }
 
-// MissingFlags returns what has to be added to notify-keyspace-events: K for
-// events by key; g, x and e for deletion and renaming, expiry, and eviction,
-// which A includes.
+// MissingFlags returns the flags to add to notify-keyspace-events: K for events by key, g for deletion and renaming, x
+// for expiry, and e for eviction. A includes g, x and e.
 func MissingFlags(have string) string {
 	missing := ""
 	for _, flag := range "Kgxe" {

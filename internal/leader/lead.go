@@ -18,29 +18,28 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// Elections runs the leaders of one manager, and tells who leads.
+// Elections runs the leaders of one manager, and reports who leads.
 type Elections struct {
 	*lock.Table
 	record record
 }
 
-// A record is where others can see who leads.
+// A record is the storage in which others can look up who leads.
 type record interface {
 	proclaim(l *lock.Lock, released <-chan struct{})
-	read(ctx context.Context, verb, key string) (sighting, error)
-	hearOfLeaders(key string) (news <-chan struct{}, stop func())
+	read(ctx context.Context, verb, key string) (observation, error)
+	subscribe(key string) (changes <-chan struct{}, stop func())
 }
 
 // New returns elections that keep a record of who leads beside each key.
 func New(table *lock.Table, client redis.UniversalClient, inspector *inspect.Inspector) *Elections {
-	return &Elections{table, &inRedis{table, client, inspector}}
+	return &Elections{table, &redisRecord{table, client, inspector}}
 }
 
 // WithoutRecord returns elections whose leaders nobody can look up.
-func WithoutRecord(table *lock.Table) *Elections { return &Elections{table, nowhere{}} }
+func WithoutRecord(table *lock.Table) *Elections { return &Elections{table, noRecord{}} }
 
-// Lead waits in the line for a key, runs fn when its turn comes, and holds the lock while fn runs. It repeats this
-// until fn returns with the lock still held.
+// Lead waits for a key, and runs fn while it holds the lock. It repeats this until fn returns with the lock still held.
 //
 // begin starts to acquire a new lock, and also returns the public value that callers see.
 func (e *Elections) Lead(ctx context.Context, fn func(ctx context.Context) error, begin func() (l *lock.Lock, public any)) error {
@@ -60,18 +59,18 @@ func (e *Elections) Lead(ctx context.Context, fn func(ctx context.Context) error
 			return err
 		} else {
 			last = errors.Unwrap(err)
-			e.Log.Warn("redislock: cannot campaign, tries again", "key", l.Key, "cause", last)
+			e.Log.Warn("redislock: cannot campaign, retrying", "key", l.Key, "cause", last)
 			if failures++; failures >= alertAfter {
-				e.keepsFailing(l, last)
+				e.alertFailing(l, last)
 			}
 		}
 		if time.Since(began) > pipeline.MaxPause {
-			pause = 0 // it went well for a while
+			pause = 0 // the attempt lasted a while, so the backoff restarts
 		}
 		pause = pipeline.NextPause(pause)
 		select {
 		case <-time.After(pause/2 + rand.N(pause/2)):
-		case <-e.Serving.Done(): // the next attempt says so
+		case <-e.Serving.Done(): // the next attempt returns ErrClosed
 		case <-ctx.Done():
 			return e.NewError(lock.CallLead, l.Key, errs.FromContext(ctx, last))
 		}
@@ -82,16 +81,16 @@ const (
 	// alertAfter is how many campaigns in a row fail before the operator is alerted.
 	alertAfter = 3
 
-	// stuckAfter is how long a request of a campaign may go unserved before the operator is alerted.
+	// stuckAfter is how long a campaign's request may go unanswered or refused before the operator is alerted.
 	stuckAfter = 3 * time.Second
 )
 
-// campaign waits for the lock. A wait outlasts some failures, such as a Redis that is frozen, full or a replica, and
-// must not look like a healthy standby meanwhile.
+// campaign waits for the lock. A wait survives some failures, such as a Redis that is frozen, full or a replica, so
+// campaign raises an alert for them: the process would otherwise look like a healthy standby.
 func (e *Elections) campaign(l *lock.Lock) error {
 	ticker := time.NewTicker(stuckAfter)
 	defer ticker.Stop()
-	var answered time.Time // when Redis last told of the key, as of the previous tick
+	var answered time.Time // when Redis last reported the key's state, as of the previous tick
 	for wasAsking := false; ; {
 		select {
 		case <-l.Settled():
@@ -110,12 +109,12 @@ func (e *Elections) campaign(l *lock.Lock) error {
 		}
 		e.Mu.Unlock()
 		if failure != nil {
-			e.keepsFailing(l, failure)
+			e.alertFailing(l, failure)
 		}
 	}
 }
 
-func (e *Elections) keepsFailing(l *lock.Lock, cause error) {
+func (e *Elections) alertFailing(l *lock.Lock, cause error) {
 	e.Alert(slog.LevelError, "", "a campaign keeps failing: this process cannot become the leader", "key", l.Key, "cause", protocol.RedactArgs(cause))
 }
 
@@ -125,16 +124,16 @@ func isFinal(err error) bool {
 		protocol.Classify(err) == protocol.ClientClosed
 }
 
-// serveTerm runs fn while the lock is held, and releases the lock, whichever way fn ends. It reports whether fn has
-// run, and the lock was held until then.
+// serveTerm runs fn while the lock is held, and releases the lock however fn ends. It reports whether fn ran and the
+// lock was held until it ended.
 //
-// Invariant: the context of fn ends before the lock can be another's, and the lock is given up only after fn has ended.
+// Invariant: the context of fn ends before anybody else can get the lock, which is released only after fn has ended.
 func (e *Elections) serveTerm(ctx context.Context, l *lock.Lock, public any, fn func(context.Context) error) (served bool, err error) {
 	resignable, resign := context.WithCancelCause(ctx)
 	stopResigning := context.AfterFunc(e.Serving, func() { resign(e.NewError(lock.CallLead, l.Key, errs.ErrClosed)) })
 	term, cancel := l.Context(resignable, public)
 	returned, released := make(chan struct{}), make(chan struct{})
-	stopWatching := context.AfterFunc(term, func() { e.awaitReturn(l, returned) })
+	stopWatching := context.AfterFunc(term, func() { e.warnUntilReturn(l, returned) })
 	defer func() {
 		stopResigning()
 		stopWatching()
@@ -163,16 +162,16 @@ func (e *Elections) stepDown(l *lock.Lock, err error) (held bool) {
 		}
 		return false
 	}
-	if released != nil && !errors.Is(released, errs.ErrNotHeld) { // else the function has released it
+	if released != nil && !errors.Is(released, errs.ErrNotHeld) { // ErrNotHeld: the function has released the lock
 		e.Log.Warn("redislock: a leader has resigned, and Redis has not confirmed it: others may wait until the lease ends",
 			"key", l.Key, "token", l.View().Token, "cause", released)
 	}
 	return true
 }
 
-// awaitReturn logs that a leader's function is still running after its context has ended: once per TTL, but at most
+// warnUntilReturn logs that a leader's function is still running after its context has ended: once per TTL, but at most
 // once a second. It runs in a goroutine from the end of that context until the function returns.
-func (e *Elections) awaitReturn(l *lock.Lock, returned <-chan struct{}) {
+func (e *Elections) warnUntilReturn(l *lock.Lock, returned <-chan struct{}) {
 	ended := time.Now()
 	ticker := time.NewTicker(max(l.TTL, time.Second))
 	defer ticker.Stop()
@@ -181,11 +180,11 @@ func (e *Elections) awaitReturn(l *lock.Lock, returned <-chan struct{}) {
 		case <-returned:
 			return
 		case <-ticker.C:
-			complaint := "the function of a leader does not return although its context has ended: nobody else can lead"
+			message := "the function of a leader does not return although its context has ended: nobody else can lead"
 			if l.Err() != nil {
-				complaint = "the function of a leader does not return although it has lost the lock: another may lead beside it"
+				message = "the function of a leader does not return although it has lost the lock: another may lead beside it"
 			}
-			e.Incident(slog.LevelError, "", complaint, "key", l.Key, "token", l.View().Token, "since", time.Since(ended))
+			e.Incident(slog.LevelError, "", message, "key", l.Key, "token", l.View().Token, "since", time.Since(ended))
 		}
 	}
 }

@@ -17,41 +17,41 @@ type Leader struct {
 	Value string
 }
 
-// A sighting is what one look at a key has shown.
-type sighting struct {
+// An observation is the result of reading a key and its leader record once.
+type observation struct {
 	Leader                // the zero Leader: nobody is known to lead
 	pending bool          // the holder may be a new leader that has not written its record yet
-	left    time.Duration // of the holder's lease, whether it leads or not; not positive if that has no end
+	left    time.Duration // the holder's remaining lease, whether it leads or not; not positive if it has no expiry
 }
 
-// recordDelay is how long a holder without a record is given to write it, before it counts as no leader.
+// recordDelay is how long a new holder has to write its record, before it counts as not being a leader.
 const recordDelay = 150 * time.Millisecond
 
-// Leader returns who leads. The zero Leader is nobody.
+// Leader returns who leads, or the zero Leader if nobody does.
 func (e *Elections) Leader(ctx context.Context, verb, key string) (Leader, error) {
-	within, cancel := context.WithTimeout(ctx, lock.MaxTry)
+	bounded, cancel := context.WithTimeout(ctx, lock.MaxTry)
 	defer cancel()
 	seen, err := e.record.read(ctx, verb, key)
 	for pause, waited := 10*time.Millisecond, time.Duration(0); seen.pending && waited < recordDelay; pause *= 2 {
 		select {
 		case <-time.After(pause):
-		case <-within.Done():
+		case <-bounded.Done():
 		}
 		waited += pause
-		if seen, err = e.record.read(within, verb, key); err != nil && errs.HasEnded(within) {
-			return Leader{}, nil // which was the last answer
+		if seen, err = e.record.read(bounded, verb, key); err != nil && errs.HasEnded(bounded) {
+			return Leader{}, nil // the last successful read showed no leader
 		}
 	}
 	return seen.Leader, err
 }
 
-// Leaders yields who leads now, and then each change: the zero Leader where nobody leads.
+// Leaders yields who leads now, and then each change. The zero Leader means that nobody leads.
 func (e *Elections) Leaders(ctx context.Context, key string) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		var (
-			news  <-chan struct{}
-			line  succession
-			pause time.Duration
+			changes <-chan struct{}
+			leaders succession
+			pause   time.Duration
 		)
 		name := e.Opts.Prefix + key
 		for {
@@ -60,31 +60,31 @@ func (e *Elections) Leaders(ctx context.Context, key string) iter.Seq2[Leader, e
 				yield(Leader{}, e.NewError(lock.CallLeaders, name, err))
 				return
 			}
-			if news == nil { // the arguments have proved valid
+			if changes == nil { // the arguments have proved valid
 				var stop func()
-				news, stop = e.record.hearOfLeaders(name)
+				changes, stop = e.record.subscribe(name)
 				defer stop()
 			}
-			var lookAt time.Time
+			var readAt time.Time
 			if err != nil {
-				e.Log.Warn("redislock: cannot ask who leads, tries again", "key", name, "cause", err)
+				e.Log.Warn("redislock: cannot ask who leads, retrying", "key", name, "cause", err)
 				pause = pipeline.NextPause(pause)
-				lookAt = time.Now().Add(pause)
+				readAt = time.Now().Add(pause)
 			} else {
 				var changed bool
-				term := line.term
-				changed, lookAt = line.observe(seen, time.Now())
-				if pause = 0; line.term < term {
+				term := leaders.term
+				changed, readAt = leaders.observe(seen, time.Now())
+				if pause = 0; leaders.term < term {
 					e.Log.Warn("redislock: a leader's term is lower than an earlier one: Redis has lost data, or its clock was set back",
-						"key", name, "term", line.term, "earlier", term)
+						"key", name, "term", leaders.term, "earlier", term)
 				}
-				if changed && !yield(line.shown, nil) {
+				if changed && !yield(leaders.shown, nil) {
 					return
 				}
 			}
 			select {
-			case <-news:
-			case <-time.After(time.Until(lookAt)):
+			case <-changes:
+			case <-time.After(time.Until(readAt)):
 			case <-ctx.Done():
 			case <-e.Serving.Done():
 			}
@@ -92,51 +92,51 @@ func (e *Elections) Leaders(ctx context.Context, key string) iter.Seq2[Leader, e
 	}
 }
 
-// A succession turns sightings into changes of the leader.
+// A succession turns observations into changes of leader.
 type succession struct {
-	shown Leader // the last one that was reported
-	told  bool   // one was
-	term  int64  // of the last leader that was reported
+	shown    Leader // the last leader that was reported
+	reported bool   // shown has been reported
+	term     int64  // the term of the last leader that was reported
 
-	recordBy  time.Time // until when a holder without a record is waited for; zero: there is none
-	believeAt time.Time // from when a lower term is believed; zero: none was seen
+	recordDeadline time.Time // the deadline for a holder to write its record; zero: no such holder
+	acceptAt       time.Time // when a lower term is accepted; zero: none was seen
 }
 
-// observe takes a sighting in. It reports whether shown has changed, and when to look again at the latest.
+// observe processes an observation. It reports whether shown has changed, and the latest time for the next read.
 //
-// A lower term may be that of a leader who has long resigned, on a replica that had not heard of that and has become the
-// master. Nobody renews that lease. So a lower term is believed if it is still seen after the lease that it had.
-func (s *succession) observe(seen sighting, now time.Time) (changed bool, lookAt time.Time) {
+// A lower term may belong to a leader that resigned long ago, on a stale replica that has become the master. Nobody
+// renews that lease, so a lower term is accepted only if it is still seen after its lease should have ended.
+func (s *succession) observe(seen observation, now time.Time) (changed bool, readAt time.Time) {
 	remaining := pipeline.MaxPause
 	if seen.left > 0 {
 		remaining = seen.left + time.Millisecond
 	}
-	lookAt = now.Add(min(remaining, pipeline.MaxPause))
-	isAhead := func(deadline *time.Time, wait time.Duration) bool {
+	readAt = now.Add(min(remaining, pipeline.MaxPause))
+	isPending := func(deadline *time.Time, wait time.Duration) bool {
 		if deadline.IsZero() {
 			*deadline = now.Add(wait)
 		}
-		if deadline.After(now) && deadline.Before(lookAt) {
-			lookAt = *deadline
+		if deadline.After(now) && deadline.Before(readAt) {
+			readAt = *deadline
 		}
 		return deadline.After(now)
 	}
 	if !seen.pending {
-		s.recordBy = time.Time{}
-	} else if isAhead(&s.recordBy, recordDelay) {
-		return false, lookAt
+		s.recordDeadline = time.Time{}
+	} else if isPending(&s.recordDeadline, recordDelay) {
+		return false, readAt
 	}
 	leader := seen.Leader
 	switch {
 	case leader.ID == "":
-	case leader.Token < s.term && isAhead(&s.believeAt, remaining):
+	case leader.Token < s.term && isPending(&s.acceptAt, remaining):
 		leader = Leader{}
 	default:
-		s.term, s.believeAt = leader.Token, time.Time{}
+		s.term, s.acceptAt = leader.Token, time.Time{}
 	}
-	changed = !s.told || leader.ID != s.shown.ID || leader.Token != s.shown.Token
+	changed = !s.reported || leader.ID != s.shown.ID || leader.Token != s.shown.Token
 	if changed {
-		s.shown, s.told = leader, true
+		s.shown, s.reported = leader, true
 	}
-	return changed, lookAt
+	return changed, readAt
 }

@@ -19,35 +19,35 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// nowhere is the record of a quorum, whose nodes cannot keep one together.
-type nowhere struct{}
+// noRecord is the record of a quorum, whose nodes cannot keep a common one.
+type noRecord struct{}
 
-func (nowhere) proclaim(*lock.Lock, <-chan struct{}) {}
+func (noRecord) proclaim(*lock.Lock, <-chan struct{}) {}
 
-func (nowhere) hearOfLeaders(string) (<-chan struct{}, func()) { return nil, func() {} }
+func (noRecord) subscribe(string) (<-chan struct{}, func()) { return nil, func() {} }
 
-func (nowhere) read(context.Context, string, string) (sighting, error) {
-	return sighting{}, errs.Invalid("a quorum has no record of who leads")
+func (noRecord) read(context.Context, string, string) (observation, error) {
+	return observation{}, errs.Invalid("a quorum has no record of who leads")
 }
 
-// inRedis is the record that is kept beside the key.
-type inRedis struct {
+// redisRecord is the leader record that is stored beside the key.
+type redisRecord struct {
 	*lock.Table
 	client    redis.UniversalClient
 	inspector *inspect.Inspector
 }
 
-// hearOfLeaders subscribes to what proclaim.lua publishes about the key. news receives a value whenever the leader may
+// subscribe listens for what proclaim.lua publishes about the key. changes receives a value whenever the leader may
 // have changed.
-func (r *inRedis) hearOfLeaders(key string) (news <-chan struct{}, stop func()) {
+func (r *redisRecord) subscribe(key string) (changes <-chan struct{}, stop func()) {
 	return r.Follow(key, protocol.AboutOf(key))
 }
 
-// recordFields are those of the record that leader.lua is asked for, in this order.
+// recordFields are the fields of the record that leader.lua returns, in this order.
 var recordFields = []any{"id", "since", "token", "owner", "host", "pid", "proclaim"}
 
 // run runs a script on a lock's key and its record.
-func (r *inRedis) run(ctx context.Context, script, key string, args ...any) (any, error) {
+func (r *redisRecord) run(ctx context.Context, script, key string, args ...any) (any, error) {
 	client, known := pipeline.Patient(r.client, pipeline.MaxAnswerTime, 0), true
 	return pipeline.Script(&known, func(known bool) (any, error) {
 		return client.Do(ctx, slices.Concat(protocol.Eval(script, known), []any{2, key, protocol.AboutOf(key)}, args)...).Result()
@@ -55,12 +55,12 @@ func (r *inRedis) run(ctx context.Context, script, key string, args ...any) (any
 }
 
 // read asks Redis who leads.
-func (r *inRedis) read(ctx context.Context, verb, key string) (sighting, error) {
+func (r *redisRecord) read(ctx context.Context, verb, key string) (observation, error) {
 	if _, err := r.Parse(ctx, verb, key, time.Millisecond, nil); err != nil {
-		return sighting{}, err
+		return observation{}, err
 	}
 	if r.Serving.Err() != nil {
-		return sighting{}, errs.ErrClosed
+		return observation{}, errs.ErrClosed
 	}
 	name := r.KeyOf(key)
 	policy := pipeline.Policy{Resend: r.client, WaitOut: lock.MaxTry, Within: lock.MaxTry}
@@ -68,18 +68,18 @@ func (r *inRedis) read(ctx context.Context, verb, key string) (sighting, error) 
 		return redis.NewCmdResult(r.run(ctx, "leader.lua", name, recordFields...)).Slice()
 	})
 	if errors.Is(failure, redis.Nil) {
-		return sighting{}, nil
+		return observation{}, nil
 	}
 	if failure != nil {
-		return sighting{}, protocol.RedactArgs(failure)
+		return observation{}, protocol.RedactArgs(failure)
 	}
-	return readLeader(reply)
+	return decodeLeader(reply)
 }
 
-// readLeader reads what leader.lua has replied.
-func readLeader(reply []any) (sighting, error) {
+// decodeLeader decodes the reply of leader.lua.
+func decodeLeader(reply []any) (observation, error) {
 	if len(reply) != 2+len(recordFields) {
-		return sighting{}, fmt.Errorf("unexpected reply of %d parts", len(reply))
+		return observation{}, fmt.Errorf("unexpected reply of %d parts", len(reply))
 	}
 	value, _ := reply[0].(string)
 	left, _ := reply[1].(int64)
@@ -87,11 +87,11 @@ func readLeader(reply []any) (sighting, error) {
 	for i := range record {
 		record[i], _ = reply[2+i].(string)
 	}
-	seen := sighting{left: time.Duration(left) * time.Millisecond}
-	if _, _, ours := ownvalue.Parse(value); !ours { // another program's, shared, broken, or in a minimum hold
+	seen := observation{left: time.Duration(left) * time.Millisecond}
+	if _, _, ours := ownvalue.Parse(value); !ours { // the key is another program's, shared, broken, or in a minimum hold
 		return seen, nil
 	}
-	// A holder with a note has a record too, but only a leader proclaims, if only the empty text.
+	// A holder with a note has a record too, but only a leader's has the field "proclaim", which may be empty.
 	if _, proclaims := reply[len(reply)-1].(string); !proclaims || record[0] != ownvalue.ID(value) {
 		seen.pending = true
 		return seen, nil
@@ -103,7 +103,7 @@ func readLeader(reply []any) (sighting, error) {
 		return n
 	}
 	leader.Token = number(record[2])
-	if since := number(record[1]); since > 0 { // else scripts cannot read the server's clock
+	if since := number(record[1]); since > 0 { // 0 if scripts cannot read the server's clock
 		leader.Since = time.UnixMilli(since)
 	}
 	leader.Owner, leader.Host, leader.PID = record[3], record[4], int(number(record[5]))
@@ -112,9 +112,8 @@ func readLeader(reply []any) (sighting, error) {
 }
 
 // proclaim maintains the leader record from the acquisition until the lock is released or the manager is closed, and
-// then updates it one last time. It runs on its own, so that neither the leader's work nor the next leader waits for
-// it.
-func (r *inRedis) proclaim(l *lock.Lock, released <-chan struct{}) {
+// then updates it one last time. It runs in its own goroutine, so that it delays neither this leader nor the next.
+func (r *redisRecord) proclaim(l *lock.Lock, released <-chan struct{}) {
 	began := time.Now()
 	r.Mu.Lock()
 	self := r.inspector.Identity()
@@ -126,7 +125,7 @@ func (r *inRedis) proclaim(l *lock.Lock, released <-chan struct{}) {
 			pause = 0
 		} else {
 			if pause == 0 {
-				r.Log.Warn("redislock: cannot tell others who leads, tries again", "key", l.Key, "cause", err)
+				r.Log.Warn("redislock: cannot tell others who leads, retrying", "key", l.Key, "cause", err)
 			}
 			pause, wait = pipeline.NextPause(pause), l.TTL/lock.RenewShare
 			if !protocol.IsDenied(err) {
@@ -153,11 +152,10 @@ func (r *inRedis) proclaim(l *lock.Lock, released <-chan struct{}) {
 	}
 }
 
-// recordTTLs is how long the record of who leads is kept after it was last written, in TTLs
-// of the lock. It is written in each TTL.
+// recordTTLs is how long the leader record outlives its last write, in TTLs of the lock. It is written once per TTL.
 const recordTTLs = 3
 
-func (r *inRedis) putRecord(l *lock.Lock, by protocol.Identity, led time.Duration) error {
+func (r *redisRecord) putRecord(l *lock.Lock, by protocol.Identity, led time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), pipeline.MaxAnswerTime)
 	defer cancel()
 	value := l.View().Value

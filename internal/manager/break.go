@@ -12,8 +12,8 @@ import (
 // BreakOption configures one call of Break.
 type BreakOption func(*notify.Breaking) error
 
-// Break takes a lock away from the holder that was seen: holderID is the Party.ID of one of Info.Holders, as Inspect
-// and HeldError have them.
+// Break takes a lock away from one particular holder. holderID is the Party.ID of one of Info.Holders, from Inspect or
+// a HeldError.
 func (m *Manager) Break(ctx context.Context, key, holderID string, opts []BreakOption) error {
 	if err := m.breakLock(ctx, key, holderID, opts); err != nil {
 		return m.NewError(lock.CallBreak, m.Opts.Prefix+key, err)
@@ -40,7 +40,7 @@ func (m *Manager) breakLock(ctx context.Context, key, holderID string, opts []Br
 	return m.backend.Break(ctx, m.KeyOf(key), b)
 }
 
-// CheckHolder refuses what cannot be the Party.ID of a holder.
+// CheckHolder returns an error if id cannot be the Party.ID of a holder.
 func CheckHolder(id string) error {
 	switch id {
 	case "":

@@ -12,7 +12,7 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// Inspect tells who holds a key, and who waits for it.
+// Inspect returns who holds a key, and who waits for it.
 func (m *Manager) Inspect(ctx context.Context, key string) (inspect.Info, error) {
 	if err := m.CheckKey(ctx, key); err != nil {
 		return inspect.Info{}, m.NewError(lock.CallInspect, m.Opts.Prefix+key, err)
@@ -24,34 +24,33 @@ func (m *Manager) Inspect(ctx context.Context, key string) (inspect.Info, error)
 	return a.info, nil
 }
 
-// inspected is the state of a key, or the reason why it is unknown.
-type inspected struct {
+// inspectResult is the state of a key, or the reason why it is unknown.
+type inspectResult struct {
 	info inspect.Info
 	err  error
 }
 
-// inspect fetches the state of each key and, if queue is set, its waiters. It asks again for the keys that Redis refuses
-// for the moment.
-func (m *Manager) inspect(ctx context.Context, queue bool, keys ...string) []inspected {
+// inspect fetches the state of each key and, if queue is set, its waiters. It retries after transient errors.
+func (m *Manager) inspect(ctx context.Context, queue bool, keys ...string) []inspectResult {
 	type answer struct {
 		i int
-		inspected
+		inspectResult
 	}
-	answers := make(chan answer, len(keys)) // room for answers that come when nobody waits any more
-	all, open := make([]inspected, len(keys)), make(map[int]bool)
+	answers := make(chan answer, len(keys)) // buffered for answers that arrive after inspect has returned
+	all, pending := make([]inspectResult, len(keys)), make(map[int]bool)
 	for i := range keys {
-		open[i] = true
+		pending[i] = true
 	}
-	asked := 0 // how many questions are under way
+	inFlight := 0 // the number of requests in flight
 	ask := func() {
 		m.Mu.Lock()
 		defer m.Exit()
-		asked = len(open)
+		inFlight = len(pending)
 		for i, key := range keys {
-			if open[i] {
+			if pending[i] {
 				inspector := &m.notifier.Inspector
 				inspector.Ask(key, queue, func(info inspect.Info, err error) {
-					inspector.DescribeSharers(info, func(info inspect.Info) { answers <- answer{i, inspected{info, err}} })
+					inspector.DescribeSharers(info, func(info inspect.Info) { answers <- answer{i, inspectResult{info, err}} })
 				})
 			}
 		}
@@ -61,19 +60,19 @@ func (m *Manager) inspect(ctx context.Context, queue bool, keys ...string) []ins
 	}
 	timer := time.NewTimer(notify.MaxInspect)
 	defer timer.Stop()
-	var again <-chan time.Time
-	for rounds := 0; len(open) > 0; {
+	var retry <-chan time.Time
+	for rounds := 0; len(pending) > 0; {
 		var failure func(last error) error
 		select {
 		case a := <-answers:
-			if all[a.i] = a.inspected; !pipeline.WillPass(a.err) {
-				delete(open, a.i)
+			if all[a.i] = a.inspectResult; !pipeline.WillPass(a.err) {
+				delete(pending, a.i)
 			}
-			if asked--; asked == 0 && len(open) > 0 {
-				again = time.After(pipeline.Backoff(rounds))
+			if inFlight--; inFlight == 0 && len(pending) > 0 {
+				retry = time.After(pipeline.Backoff(rounds))
 			}
 			continue
-		case <-again:
+		case <-retry:
 			rounds++
 			ask()
 			continue
@@ -84,7 +83,7 @@ func (m *Manager) inspect(ctx context.Context, queue bool, keys ...string) []ins
 		case <-timer.C:
 			failure = func(last error) error { return server.Overdue(notify.MaxInspect, last) }
 		}
-		for i := range open {
+		for i := range pending {
 			all[i].err = failure(all[i].err)
 		}
 		break

@@ -20,12 +20,11 @@ import (
 )
 
 const (
-	// scanCount is how many keys a server looks at in one step, which takes it less than a
-	// millisecond.
+	// scanCount is how many keys a server examines in one SCAN, which takes less than a millisecond.
 	scanCount = 1000
 
-	// maxValue is how much of a value is read to decide whether it is an owner value.
-	maxValue = 128
+	// maxValueLen is how much of a value is read to decide whether it is an owner value.
+	maxValueLen = 128
 )
 
 // Locks yields, in no order, the taken keys that match the pattern after the manager's prefix. The pattern has
@@ -40,22 +39,22 @@ func (m *Manager) Locks(ctx context.Context, pattern string) iter.Seq2[inspect.I
 		case len(m.Opts.Prefix)+len(pattern) > lock.MaxKey:
 			yield(inspect.Info{}, m.NewError(lock.CallLocks, "", lock.TooLong("pattern with its prefix", len(m.Opts.Prefix)+len(pattern))))
 		default:
-			w := walk{m: m, ctx: ctx, yield: yield, seen: make(map[string]bool)}
-			w.all(globOf(m.Opts.Prefix) + pattern)
+			w := listing{m: m, ctx: ctx, yield: yield, seen: make(map[string]bool)}
+			w.scanAll(escapeGlob(m.Opts.Prefix) + pattern)
 		}
 	}
 }
 
-// A walk is one loop over Locks.
-type walk struct {
+// A listing is the state of one iteration over Locks.
+type listing struct {
 	m     *Manager
 	ctx   context.Context
 	yield func(inspect.Info, error) bool
-	seen  map[string]bool // a server may name a key twice, as may two while it moves
+	seen  map[string]bool // SCAN may return a key twice, and so may two servers while its slot migrates
 }
 
-// all goes through all servers.
-func (w *walk) all(pattern string) {
+// scanAll scans every server for keys that match the pattern.
+func (w *listing) scanAll(pattern string) {
 	policy := pipeline.Policy{Within: pipeline.MaxCallTime, JoinedBy: &w.m.Base}
 	servers, err := pipeline.Call(w.ctx, policy, w.m.backend.Masters)
 	if err != nil {
@@ -65,14 +64,14 @@ func (w *walk) all(pattern string) {
 	for i, server := range servers {
 		policy.Resend, policy.WaitOut = server, notify.MaxInspect
 		for cursor, first := uint64(0), true; first || cursor != 0; first = false {
-			page, err := pipeline.Call(w.ctx, policy, func(ctx context.Context) (scanned, error) { return scan(ctx, server, cursor, pattern) })
+			page, err := pipeline.Call(w.ctx, policy, func(ctx context.Context) (scanPage, error) { return scan(ctx, server, cursor, pattern) })
 			if err != nil {
 				if !w.fail("", fmt.Errorf("server %d of %d: %w", i+1, len(servers), err)) {
 					return
 				}
 				break
 			}
-			if !w.show(page.keys) {
+			if !w.yieldLocks(page.keys) {
 				return
 			}
 			cursor = page.next
@@ -80,9 +79,8 @@ func (w *walk) all(pattern string) {
 	}
 }
 
-// show yields those of the keys that are taken, and were not shown before. It reports whether
-// to go on.
-func (w *walk) show(keys []string) bool {
+// yieldLocks yields the keys that are taken and were not yielded before. It reports whether to continue.
+func (w *listing) yieldLocks(keys []string) bool {
 	keys = slices.DeleteFunc(keys, func(key string) bool {
 		again := w.seen[key]
 		w.seen[key] = true
@@ -92,7 +90,7 @@ func (w *walk) show(keys []string) bool {
 		key string
 		err error
 	}
-	failed := make(map[string][]failure) // by message: all keys of a silent server fail alike
+	failed := make(map[string][]failure) // by message: all keys of an unresponsive server have the same error
 	for i, a := range w.m.inspect(w.ctx, false, keys...) {
 		if a.err != nil {
 			failed[a.err.Error()] = append(failed[a.err.Error()], failure{keys[i], a.err})
@@ -117,18 +115,18 @@ func isLock(info inspect.Info) bool {
 	return !info.Free && (len(info.Holders) == 0 || !info.Holders[0].Foreign)
 }
 
-// fail yields an error, and reports whether to go on. The walk ends if no later step can do better.
-func (w *walk) fail(key string, err error) bool {
+// fail yields an error, and reports whether to continue. The listing ends if every later step would fail too.
+func (w *listing) fail(key string, err error) bool {
 	return w.yield(inspect.Info{}, w.m.NewError(lock.CallLocks, key, err)) && w.ctx.Err() == nil && !errors.Is(err, errs.ErrClosed)
 }
 
-// scanned is one step of a scan.
-type scanned struct {
-	keys []string // that may be locks
-	next uint64   // where the next step begins; 0: there is none
+// A scanPage is the result of one SCAN.
+type scanPage struct {
+	keys []string // the keys that may be locks
+	next uint64   // the next cursor; 0 at the end
 }
 
-func scan(ctx context.Context, server redis.UniversalClient, cursor uint64, pattern string) (page scanned, err error) {
+func scan(ctx context.Context, server redis.UniversalClient, cursor uint64, pattern string) (page scanPage, err error) {
 	server = pipeline.Patient(server, pipeline.MaxAnswerTime, 0)
 	keys, next, err := server.ScanType(ctx, cursor, pattern, scanCount, "string").Result()
 	if protocol.MayBeProxyError(err) { // a proxy may not know TYPE
@@ -145,7 +143,7 @@ func scan(ctx context.Context, server redis.UniversalClient, cursor uint64, patt
 	pipe := server.Pipeline()
 	values := make([]*redis.StringCmd, len(keys))
 	for i, key := range keys {
-		values[i] = pipe.GetRange(ctx, key, 0, maxValue)
+		values[i] = pipe.GetRange(ctx, key, 0, maxValueLen)
 	}
 	if _, err := pipe.Exec(ctx); err != nil && !protocol.IsErrorReply(err) {
 		return page, err
@@ -153,29 +151,30 @@ func scan(ctx context.Context, server redis.UniversalClient, cursor uint64, patt
 	for i, key := range keys {
 		switch err := values[i].Err(); {
 		case protocol.IsForbidden(err, "getrange"):
-			return scanned{}, err
-		case protocol.Classify(err).Refused(), isOwn(values[i].Val()): // a key that has moved is asked for where it is now
+			return scanPage{}, err
+		case protocol.Classify(err).Refused(), isLockValue(values[i].Val()): // a key that has moved is inspected at its new server
 			page.keys = append(page.keys, key)
 		}
 	}
 	return page, nil
 }
 
-// isOwn reports whether this library has made the value of a key: an owner value, the id of a phase of sharers, or the
-// value of a key that is in a minimum hold or was broken. An application's own data may begin like those, so the rest counts too.
-func isOwn(value string) bool {
+// isLockValue reports whether this library made the value of a key: an owner value, the id of a phase of sharers, or
+// the value of a key that is in a minimum hold or was broken. An application's own data may have the same prefix, so
+// the whole value is checked.
+func isLockValue(value string) bool {
 	switch s := (protocol.LockState{Holder: value}); {
 	case s.IsShared():
-		return isOwn(strings.SplitN(value, ".", 3)[2])
+		return isLockValue(strings.SplitN(value, ".", 3)[2])
 	case s.IsPlaceholder():
 		_, rest, _ := strings.Cut(value, ".")
-		return ownvalue.IsMinHold(value) || isOwn(rest)
+		return ownvalue.IsMinHold(value) || isLockValue(rest)
 	}
 	_, _, ok := ownvalue.Parse(value)
 	return ok
 }
 
-// globOf returns a pattern that matches the text, and nothing else.
-func globOf(text string) string {
+// escapeGlob returns a pattern that matches the text, and nothing else.
+func escapeGlob(text string) string {
 	return strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`, "]", `\]`).Replace(text)
 }

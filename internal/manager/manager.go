@@ -17,15 +17,15 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// A Backend serves the calls that concern no lock of this manager. They are made without the mutex.
+// A Backend serves the calls that concern no lock of this manager. They are called without the mutex.
 type Backend interface {
 	Masters(ctx context.Context) ([]redis.UniversalClient, error)
 	Break(ctx context.Context, key string, b notify.Breaking) error
 	SetLimit(ctx context.Context, key string, limit int64) error
 }
 
-// A Manager is a table of locks, together with the parts that act for it. No part refers to the Manager, so it can be
-// reached only for as long as the program uses it: see lock.Table.CloseWhenDropped.
+// A Manager is a table of locks, together with the parts that act for it. No part refers to the Manager, so it is
+// reachable only while the program uses it: see lock.Table.CloseWhenDropped.
 type Manager struct {
 	*lock.Table
 	Elections *leader.Elections
@@ -34,20 +34,20 @@ type Manager struct {
 	errors    Errors
 }
 
-// Errors makes the errors whose types are of the public package, which cannot be imported here.
+// Errors has the constructors of the root package's error types, which cannot be imported here.
 type Errors struct {
 	Call     lock.ErrorFunc
 	Held     func(info inspect.Info, place int) error
 	Deadlock func(cycle []notify.Edge) error
 }
 
-// Open makes an empty manager work through the client of one server, of a Sentinel or of a cluster.
+// Open initializes an empty manager with the client of one server, of Sentinel or of a cluster.
 func (m *Manager) Open(client redis.UniversalClient, opts []lock.Option, e Errors) error {
 	if err := m.prepare(opts, e); err != nil {
 		return m.NewError(lock.CallNew, "", err)
 	}
 	if cluster := server.ClusterIn(client); cluster != nil && !server.IsNil(client) {
-		client = cluster // requests go to its nodes, past any wrapper
+		client = cluster // requests go to the cluster's nodes, bypassing any wrapper
 	}
 	be, err := queue.New(m.Table, client)
 	if err != nil {
@@ -58,7 +58,7 @@ func (m *Manager) Open(client redis.UniversalClient, opts []lock.Option, e Error
 	return nil
 }
 
-// OpenQuorum makes an empty manager hold each lock on a majority of independent masters.
+// OpenQuorum initializes an empty manager that holds each lock on a majority of independent masters.
 func (m *Manager) OpenQuorum(clients []redis.UniversalClient, opts []lock.Option, e Errors) error {
 	if err := m.prepare(opts, e); err != nil {
 		return m.NewError(lock.CallNew, "", err)
@@ -84,14 +84,14 @@ func (m *Manager) Backend() Backend { return m.backend }
 // Resume takes over a lock by its Handle. Another process has acquired the lock and usually detached it.
 func (m *Manager) Resume(ctx context.Context, l *lock.Lock, handle string, ttl time.Duration, opts []lock.LockOption) error {
 	h, ok := protocol.ParseHandle(handle)
-	_, able := m.backend.(lock.Changer)
+	_, canResume := m.backend.(lock.Changer)
 	var err error
 	switch {
 	case handle == "":
 		err = errs.Invalid("the handle is empty: the lock was not held, or has none")
 	case !ok:
 		err = errs.Invalid("the text is not a lock handle")
-	case !able:
+	case !canResume:
 		err = errs.Invalid("a quorum cannot resume a lock")
 	case h.Prefix != m.Opts.Prefix:
 		err = errs.Invalid("the handle comes from a manager with the prefix %q, this one has %q", h.Prefix, m.Opts.Prefix)

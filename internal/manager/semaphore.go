@@ -9,7 +9,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// maxPermits is the most that scripts can count: Lua prints integers of up to 14 digits in full.
+// maxPermits is the largest count that scripts can handle: Lua prints integers of up to 14 digits in full.
 const maxPermits = 1 << 46
 
 // WithPermits makes a lock take n permits of a semaphore with the given limit.
@@ -26,10 +26,10 @@ func WithPermits(n, limit int64) lock.LockOption {
 	}
 }
 
-// SetLimit overrides the limit that the callers of a semaphore specify; a limit of 0 removes the override. named is the
-// limit that this caller specifies.
-func (m *Manager) SetLimit(ctx context.Context, name string, named, limit int64) error {
-	if _, err := m.Parse(ctx, lock.CallSetLimit, name, time.Second, []lock.LockOption{WithPermits(1, named)}); err != nil {
+// SetLimit overrides the limit that the callers of a semaphore specify; a limit of 0 removes the override. declared is
+// the limit that this caller specifies.
+func (m *Manager) SetLimit(ctx context.Context, name string, declared, limit int64) error {
+	if _, err := m.Parse(ctx, lock.CallSetLimit, name, time.Second, []lock.LockOption{WithPermits(1, declared)}); err != nil {
 		return err
 	}
 	if limit < 0 || limit > maxPermits {

@@ -13,16 +13,16 @@ import (
 // A Secret is the part of an owner value that nobody can guess: 96 random bits, drawn for
 // one acquisition alone. Whoever knows the value can release the lock.
 type Secret struct {
-	text  [secretLen]byte
-	whole string // the entire value, if a program supplied it: see Foresee
+	text   [secretLen]byte
+	preset string // the entire value, if a test program supplied it: see EnablePresets
 
 	// Lingers marks the value to show that the key may stay taken after its lock is released.
 	Lingers bool
 }
 
-const secretLen = 16 // of 12 bytes in base64
+const secretLen = 16 // 12 bytes in base64
 
-// Draw makes the secret of an acquisition with ctx.
+// Draw generates the secret for an acquisition that has the given context.
 var Draw = func(context.Context) (s Secret, err error) {
 	var random [12]byte
 	_, err = rand.Read(random[:])
@@ -36,11 +36,11 @@ var encoding = base64.RawURLEncoding
 // Value returns the owner value manager.number.secret, so that a key in Redis shows which manager holds it, and with
 // which of its locks.
 func (s Secret) Value(manager string, number uint64) string {
-	if s.whole != "" {
-		return s.whole
+	if s.preset != "" {
+		return s.preset
 	}
-	var room [80]byte
-	text := append(append(room[:0], manager...), '.')
+	var buf [80]byte
+	text := append(append(buf[:0], manager...), '.')
 	text = append(strconv.AppendUint(text, number, 10), '.')
 	if s.Lingers {
 		text = append(text, lingerMark...)
@@ -48,7 +48,7 @@ func (s Secret) Value(manager string, number uint64) string {
 	return string(append(text, s.text[:]...))
 }
 
-// lingerMark stands before the secret in the value of a key that may linger.
+// lingerMark precedes the secret in the value of a key that may linger.
 const lingerMark = "l."
 
 // Lingers reports whether a key that has the value may be taken although nobody holds its lock.
@@ -78,7 +78,7 @@ func Parse(value string) (manager string, number uint64, ok bool) {
 }
 
 // IsOurs reports whether a key's value was made by this library: an owner value, or one that marks a key as shared,
-// resting or broken.
+// broken or in its minimum hold.
 func IsOurs(value string) bool {
 	_, _, ok := Parse(value)
 	return ok || len(value) > 2 && value[1] == '.' && strings.Contains("SPMB", value[:1])
@@ -106,35 +106,34 @@ func ID(value string) string {
 	if _, _, ok := Parse(value); !ok && !IsMinHold(value) {
 		return "chosen"
 	}
-	var room [80]byte
-	sum := sha256.Sum256(append(room[:0], value...))
+	var buf [80]byte
+	sum := sha256.Sum256(append(buf[:0], value...))
 	var text [12]byte
 	hex.Encode(text[:], sum[:6])
 	return string(text[:])
 }
 
-type key struct{}
+type presetKey struct{}
 
-// EnablePresets makes Draw take the value from the context, if With has put one there. It is for programs that check the
+// EnablePresets makes Draw take the value from the context, if With has put one there. It is for programs that test the
 // library and need to know in advance which acquisition a value belongs to. Their values must be as unique as random
 // ones. Call it before creating any manager.
 func EnablePresets() {
 	random := Draw
 	Draw = func(ctx context.Context) (Secret, error) {
-		if next, ok := ctx.Value(key{}).(func() string); ok {
-			return Secret{whole: next()}, nil
+		if next, ok := ctx.Value(presetKey{}).(func() string); ok {
+			return Secret{preset: next()}, nil
 		}
 		return random(ctx)
 	}
 }
 
-// With returns a context that has a value for one acquisition.
+// With returns a context that presets the owner value of one acquisition: see EnablePresets.
 func With(ctx context.Context, value string) context.Context {
 	return WithEach(ctx, func() string { return value })
 }
 
-// WithEach returns a context for a call that draws several secrets: next makes the value of
-// each.
+// WithEach is like With for a call that draws several secrets: next returns each value.
 func WithEach(ctx context.Context, next func() string) context.Context {
-	return context.WithValue(ctx, key{}, next)
+	return context.WithValue(ctx, presetKey{}, next)
 }

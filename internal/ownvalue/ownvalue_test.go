@@ -10,7 +10,7 @@ import (
 
 const manager = "dGhlIGlkIG9mIG1hbmFnZX"
 
-func TestValueTellsWhoseItIs(t *testing.T) {
+func TestValueIdentifiesManagerAndLock(t *testing.T) {
 	seen := make(map[string]bool)
 	for range 100 {
 		secret, err := Draw(context.Background())
@@ -29,7 +29,7 @@ func TestValueTellsWhoseItIs(t *testing.T) {
 }
 
 // An ID reveals nothing of its value, and tells values apart.
-func TestIDShowsNothing(t *testing.T) {
+func TestIDDoesNotRevealValue(t *testing.T) {
 	first, err := Draw(context.Background())
 	require.NoError(t, err)
 	second, err := Draw(context.Background())

@@ -1,8 +1,9 @@
-// Package polling decides when a manager that waits without a line tries for a key. It does no I/O, and has no clock.
+// Package polling decides when a manager that waits without a queue tries to take a key. It does no I/O, and has no clock.
 //
-// A manager that hears of releases, or has the next caller at hand, takes a free key within a round trip. Those that only
-// poll would never find it free. So while a key passes from one holder of this library to the next, all polling managers
-// pause together now and then, by the wall clock. The pauses are frequent if another program is known to want the key.
+// A manager that is notified of releases, or has the next caller itself, takes a free key within a round trip. Programs
+// that only poll would never find it free. So while a key passes from one holder of this library to the next, all
+// polling managers periodically pause together, by the wall clock. The pauses are frequent if another program is known
+// to want the key.
 package polling
 
 import (
@@ -11,26 +12,26 @@ import (
 )
 
 const (
-	// A pause is as long as the interval, within these bounds: other libraries try about that often.
+	// A pause is as long as the polling interval, within these bounds: other libraries poll about that often.
 	minPause = 100 * time.Millisecond
 	maxPause = 250 * time.Millisecond
 
-	// A pause begins once in so many of its lengths.
-	periodAlone    = 10
-	periodInRivals = 2
+	// The period of the pauses, in pause lengths, without and with another program that wants the key.
+	periodAlone      = 10
+	periodWithRivals = 2
 
 	// rivalMemory is how long another program is assumed to want a key after it was last seen to hold it.
 	rivalMemory = time.Minute
 
-	// maxCredit bounds how long the pauses are left out to make up for the time that another program has had the key.
+	// maxCredit bounds how long the pauses are skipped to make up for the time that another program held the key.
 	maxCredit = 5 * time.Second
 
-	// minRun is how many holders in a row make a key busy.
+	// minRun is how many consecutive holders of this library make a key count as busy.
 	minRun = 3
 )
 
-// Next returns how long to wait for the next try: about the interval, or until the holder's lease ends. A negative lease
-// has no end.
+// Next returns how long to wait before the next attempt: about the interval, or until the holder's lease ends. A
+// negative lease has no expiry.
 func Next(interval, remaining time.Duration) time.Duration {
 	wait := interval/2 + rand.N(interval)
 	if remaining >= 0 {
@@ -41,14 +42,14 @@ func Next(interval, remaining time.Duration) time.Duration {
 
 // Turns is what a manager has seen of the holders of one key.
 type Turns struct {
-	holder  string    // the last one
-	run     int       // how many holders of this library there were in a row
-	since   time.Time // when that run began, or that of other programs
+	holder  string    // the last holder's value
+	run     int       // the number of consecutive holders of this library
+	since   time.Time // when the current run of holders began, of this library or of other programs
 	credit  time.Duration
 	rivalAt time.Time // when another program last held the key
 }
 
-// RecordHolder records the holder of the key. foreign says that it is another program.
+// RecordHolder records the holder of the key. foreign is true if the holder is another program.
 func (t *Turns) RecordHolder(holder string, foreign bool, now time.Time) {
 	switch {
 	case foreign:
@@ -67,16 +68,16 @@ func (t *Turns) RecordHolder(holder string, foreign bool, now time.Time) {
 	t.holder = holder
 }
 
-// Pause returns how long to leave the key to others before a try that is due now. hears says whether the manager hears of
-// releases. If it does not, it has no advantage over another program, and leaves that nothing.
-func (t *Turns) Pause(interval time.Duration, hears bool, now time.Time) time.Duration {
+// Pause returns how long to leave the key to others before an attempt that is due now. notified is true if the manager
+// is notified of releases. Otherwise it has no advantage over another program, and does not pause for one.
+func (t *Turns) Pause(interval time.Duration, notified bool, now time.Time) time.Duration {
 	length := min(max(interval, minPause), maxPause)
 	period, after := periodAlone*length, 2*length
 	if !t.rivalAt.IsZero() && now.Sub(t.rivalAt) < rivalMemory {
-		if !hears {
+		if !notified {
 			return 0
 		}
-		period, after = periodInRivals*length, t.credit
+		period, after = periodWithRivals*length, t.credit
 	}
 	if t.run < minRun || now.Sub(t.since) < after {
 		return 0

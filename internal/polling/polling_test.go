@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestNextIsAboutTheIntervalOrTheEndOfTheLease(t *testing.T) {
+func TestNextWaitsForIntervalOrLeaseEnd(t *testing.T) {
 	seen := make(map[time.Duration]bool)
 	for range 1000 {
 		wait := Next(time.Second, -1)
@@ -19,13 +19,13 @@ func TestNextIsAboutTheIntervalOrTheEndOfTheLease(t *testing.T) {
 	require.Equal(t, 11*time.Millisecond, Next(time.Second, 10*time.Millisecond))
 }
 
-func TestShareOfTimeInPauses(t *testing.T) {
+func TestFractionOfTimePaused(t *testing.T) {
 	for _, tt := range []struct {
 		name        string
 		foreign     time.Duration // for how long another program has the key first
-		holders     int           // how many of this library follow
-		hears       bool
-		after, want time.Duration // in the second that begins after so long, the key is left alone for so long
+		holders     int           // how many holders of this library follow
+		notified    bool
+		after, want time.Duration // want is the total pause in the second that begins at after
 	}{
 		{"one long holder", 0, 1, true, time.Hour, 0},
 		{"a busy key", 0, 5, true, time.Second, 100 * time.Millisecond},
@@ -49,7 +49,7 @@ func TestShareOfTimeInPauses(t *testing.T) {
 			}
 			var paused time.Duration
 			for at := tt.after; at < tt.after+time.Second; at += time.Millisecond {
-				if turns.Pause(50*time.Millisecond, tt.hears, now.Add(at)) > 0 {
+				if turns.Pause(50*time.Millisecond, tt.notified, now.Add(at)) > 0 {
 					paused += time.Millisecond
 				}
 			}

@@ -15,7 +15,7 @@ import (
 // Change schedules subscribing to a channel, or leaving it. The caller holds the mutex.
 func (s *Subscription) Change(channel string, subscribe bool) {
 	if s.phase != open || s.base.Closed() {
-		return // begin will do it
+		return // connect subscribes to all wanted channels
 	}
 	s.changed[channel] = subscribe
 	if !s.syncing {
@@ -25,17 +25,17 @@ func (s *Subscription) Change(channel string, subscribe bool) {
 	}
 }
 
-// SetChecked says whether User.Check may be left out for the rest of this connection. The caller holds the mutex.
+// SetChecked sets whether User.Check may be skipped on the current connection. The caller holds the mutex.
 func (s *Subscription) SetChecked(checked bool) { s.checked = checked }
 
-// SubscribeSeparately requests each of the other channels separately for the rest of this connection, so that a forbidden one
-// does not block the rest. The caller holds the mutex.
-func (s *Subscription) SubscribeSeparately() { s.apart = true }
+// SubscribeSeparately sends one command for each secondary channel on the current connection, so that a forbidden
+// channel does not block the others. The caller holds the mutex.
+func (s *Subscription) SubscribeSeparately() { s.separately = true }
 
-// IsSynced reports whether the server was told of all changes. The caller holds the mutex.
+// IsSynced reports whether all changes of channels were sent to the server. The caller holds the mutex.
 func (s *Subscription) IsSynced() bool { return len(s.changed) == 0 }
 
-// sync carries out the changes. It ends when there are none left or there is no connection.
+// sync sends the pending changes of channels. It ends when there are none left or there is no connection.
 func (s *Subscription) sync() {
 	m := &s.base.Mu
 	defer s.base.Running.Done()
@@ -57,36 +57,36 @@ func (s *Subscription) sync() {
 		clear(s.changed)
 		check := !s.checked && len(c.watch) > 0
 		s.checked = s.checked || check
-		apart := s.apart
+		separately := s.separately
 		m.Unlock()
 
-		err := c.sendFirst(NoRedial, conn, s.opts.Sharded)
+		err := c.sendPrimary(NoRedial, conn, s.opts.Sharded)
 		if check && err == nil {
-			useful, anew := s.user.Check(conn)
+			useful, resubscribe := s.user.Check(conn)
 			if !useful {
 				c.watch = nil
 			}
-			if anew {
+			if resubscribe {
 				continue
 			}
 		}
 		if err == nil {
-			err = s.sendOthers(conn, c, apart)
+			err = s.sendSecondary(conn, c, separately)
 		}
 		if err != nil {
-			_ = conn.Close() // run notices, and subscribes anew
+			_ = conn.Close() // run notices the closed connection, and resubscribes
 		}
 	}
 }
 
-// confirmed records a confirmation for a channel, and reports whether it is current. It is stale if it answers our own
-// request to leave or an earlier request. The channel may be wanted again by now. If such a confirmation were treated
-// as current, the User would give the channel up, or rely on it while it is not subscribed.
-func (s *Subscription) confirmed(channel string, left bool) (current bool) {
+// recordConfirmation handles the server's confirmation for a channel, and reports whether it is current. It is stale if
+// it answers a request to leave the channel, or a request before that. The channel may be wanted again by now, and a
+// stale confirmation would make the User give it up, or rely on it while it is not subscribed.
+func (s *Subscription) recordConfirmation(channel string, left bool) (current bool) {
 	s.base.Mu.LockFirst()
 	defer s.base.Mu.Unlock()
 	s.outage.end()
-	s.asked = s.asked[slices.Index(s.asked, channel)+1:]
+	s.unanswered = s.unanswered[slices.Index(s.unanswered, channel)+1:]
 	if s.leaving[channel] == 0 {
 		return true
 	}
@@ -98,28 +98,28 @@ func (s *Subscription) confirmed(channel string, left bool) (current bool) {
 	return false
 }
 
-// refused handles an error reply, which does not say which request it answers. It may replace a confirmation, so no
-// confirmations are expected any more. Replies come in order, so it is taken for that of the oldest unanswered request
-// about the other channels, if there is one, and refused reports that.
-func (s *Subscription) refused(err error) (aboutOthers bool) {
+// recordRefusal handles an error reply, which does not say which request it answers. The error may replace a
+// confirmation, so none is expected any more. Replies come in order, so the error is attributed to the oldest
+// unanswered request about secondary channels. The result reports whether there is such a request.
+func (s *Subscription) recordRefusal(err error) (aboutSecondary bool) {
 	s.base.Mu.LockFirst()
 	defer s.base.Mu.Unlock()
 	clear(s.leaving)
-	if len(s.asked) == 0 || isAboutPing(err) || s.opts.Sharded && protocol.Classify(err) == protocol.Redirected {
+	if len(s.unanswered) == 0 || isPingRefusal(err) || s.opts.Sharded && protocol.Classify(err) == protocol.Redirected {
 		return false
 	}
-	s.asked = s.asked[1:]
+	s.unanswered = s.unanswered[1:]
 	return true
 }
 
-// changes lists the channels to subscribe to and to leave: the first channels (see Options.First), and the others.
+// changes lists the channels to subscribe to and to leave: primary (join, leave) and secondary (watch, unwatch).
 type changes struct{ join, leave, watch, unwatch []string }
 
-func (c *changes) add(channel string, subscribe, first bool) {
+func (c *changes) add(channel string, subscribe, primary bool) {
 	switch {
-	case first && subscribe:
+	case primary && subscribe:
 		c.join = append(c.join, channel)
-	case first:
+	case primary:
 		c.leave = append(c.leave, channel)
 	case subscribe:
 		c.watch = append(c.watch, channel)
@@ -128,9 +128,9 @@ func (c *changes) add(channel string, subscribe, first bool) {
 	}
 }
 
-// sendFirst sends the changes to the first channels. Sharded channels go one by one, as all channels of a command have
-// to be in one slot.
-func (c *changes) sendFirst(ctx context.Context, conn *redis.PubSub, sharded bool) error {
+// sendPrimary sends the changes to the primary channels, one by one, as all sharded channels of a command have to be in
+// one slot.
+func (c *changes) sendPrimary(ctx context.Context, conn *redis.PubSub, sharded bool) error {
 	join, leave := conn.Subscribe, conn.Unsubscribe
 	if sharded {
 		join, leave = conn.SSubscribe, conn.SUnsubscribe
@@ -151,13 +151,13 @@ func (c *changes) sendFirst(ctx context.Context, conn *redis.PubSub, sharded boo
 // maxChannels is how many channels one command names at most. Some services limit the arguments of a command.
 const maxChannels = 500
 
-// sendOthers sends the changes to the other channels.
-func (s *Subscription) sendOthers(conn *redis.PubSub, c changes, apart bool) error {
+// sendSecondary sends the changes to the secondary channels.
+func (s *Subscription) sendSecondary(conn *redis.PubSub, c changes, separately bool) error {
 	send := func(command func(context.Context, ...string) error, all []string, size int) error {
 		for channels := range slices.Chunk(all, size) {
 			s.base.Mu.LockFirst()
 			if s.conn == conn {
-				s.asked = append(s.asked, channels[0])
+				s.unanswered = append(s.unanswered, channels[0])
 			}
 			s.base.Mu.Unlock()
 			if err := command(NoRedial, channels...); err != nil {
@@ -167,7 +167,7 @@ func (s *Subscription) sendOthers(conn *redis.PubSub, c changes, apart bool) err
 		return nil
 	}
 	size := maxChannels
-	if apart {
+	if separately {
 		size = 1
 	}
 	if err := send(conn.Subscribe, c.watch, size); err != nil {

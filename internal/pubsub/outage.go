@@ -12,27 +12,27 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// An outage is a run of failures with no confirmed subscription between them. It outlasts a subscription that stops and
-// is soon started again. It is guarded by the mutex.
+// An outage is a series of failures with no confirmed subscription between them. It continues if a subscription stops
+// and is soon restarted. It is guarded by the mutex.
 type outage struct {
 	failures    int
 	began, last time.Time
-	cause       error // of the last failure
+	cause       error // the error of the last failure
 
-	greeting error     // why the server turns connections away, if it has said so
-	greeted  time.Time // when it was last asked
+	rejection error     // the error with which the server rejects new connections, if it sent one
+	probedAt  time.Time // when the server was last probed for a rejection
 }
 
 const (
-	// A subscription is down after minFailures in a row, if they took downAfter.
+	// A subscription is down after minFailures consecutive failures that span at least downAfter.
 	minFailures = 3
 	downAfter   = 2 * time.Second
 
-	// outageMemory is how long a failure, or a greeting, says something about the present.
+	// outageMemory is how long a failure or a rejection stays relevant.
 	outageMemory = 30 * time.Second
 
-	// greetingTimeout is how long a server has to turn a new connection away if the round trip is short.
-	greetingTimeout = time.Second
+	// rejectionTimeout is how long to wait for a server to reject a new connection, if the round trip is short.
+	rejectionTimeout = time.Second
 )
 
 func (o *outage) end() {
@@ -45,16 +45,16 @@ func (o *outage) end() {
 // mutex.
 func (s *Subscription) Failure() error {
 	o := &s.outage
-	if o.greeting != nil && mayHideGreeting(o.cause) {
-		return o.greeting
+	if o.rejection != nil && mayHideRejection(o.cause) {
+		return o.rejection
 	}
 	return o.cause
 }
 
-// failed records the end of a connection, or of an attempt to make one. The caller holds the mutex.
-func (s *Subscription) failed(err error) {
+// recordFailure records the end of a connection, or a failed attempt to connect. The caller holds the mutex.
+func (s *Subscription) recordFailure(err error) {
 	if errors.Is(err, errUnused) || errors.Is(err, redis.ErrClosed) || s.base.Closed() {
-		return // this process has ended it
+		return // this process ended the connection
 	}
 	o, now := &s.outage, time.Now()
 	if now.Sub(o.last) > outageMemory {
@@ -62,9 +62,9 @@ func (s *Subscription) failed(err error) {
 	}
 	o.failures++
 	o.last, o.cause = now, protocol.RedactArgs(err)
-	if o.failures > 1 && mayHideGreeting(err) && now.Sub(o.greeted) > outageMemory {
-		o.greeted = now
-		s.base.Running.Go(s.awaitGreeting)
+	if o.failures > 1 && mayHideRejection(err) && now.Sub(o.probedAt) > outageMemory {
+		o.probedAt = now
+		s.base.Running.Go(s.probeRejection)
 	}
 	lasted := now.Sub(o.began)
 	if s.opts.OnDown != nil && (protocol.Classify(err) == protocol.Final || o.failures >= minFailures && lasted >= downAfter) {
@@ -73,32 +73,32 @@ func (s *Subscription) failed(err error) {
 	}
 }
 
-// mayHideGreeting reports whether the server has closed the connection. One that is at maxclients, or in protected mode,
-// says so before it does. But go-redis takes that for the reply of a server without HELLO, and reports only the broken
-// connection.
-func mayHideGreeting(err error) bool {
+// mayHideRejection reports whether the server has closed the connection. A server that is at maxclients, or in
+// protected mode, sends an error first. But go-redis mistakes that for the reply of a server without HELLO, and reports
+// only the broken connection.
+func mayHideRejection(err error) bool {
 	return protocol.Classify(err) == protocol.Unanswered && !protocol.IsTimeout(err)
 }
 
-// awaitGreeting makes a connection, sends nothing, and records the error that the server sends unasked, if any.
-func (s *Subscription) awaitGreeting() {
-	ctx, cancel := context.WithTimeout(s.base.Quit, s.within(greetingTimeout))
+// probeRejection connects, sends nothing, and records the error that the server sends on its own, if any.
+func (s *Subscription) probeRejection() {
+	ctx, cancel := context.WithTimeout(s.base.Quit, s.scaleTimeout(rejectionTimeout))
 	defer cancel()
-	greeting := make(chan error, 1)
-	go func() { greeting <- greetingOf(ctx, s.opts.Client) }() // some dialers ignore ctx
+	rejection := make(chan error, 1)
+	go func() { rejection <- readRejection(ctx, s.opts.Client) }() // some dialers ignore ctx
 	select {
-	case err := <-greeting:
+	case err := <-rejection:
 		s.base.Mu.LockFirst()
 		defer s.base.Mu.Unlock()
 		if s.outage.failures > 0 {
-			s.outage.greeting = err
+			s.outage.rejection = err
 		}
 	case <-ctx.Done():
 	}
 }
 
-// greetingOf returns the error with which a client's server greets a new connection, or nil.
-func greetingOf(ctx context.Context, client redis.UniversalClient) error {
+// readRejection returns the error with which a client's server rejects a new connection, or nil.
+func readRejection(ctx context.Context, client redis.UniversalClient) error {
 	if cluster, ok := client.(interface {
 		MasterForKey(context.Context, string) (*redis.Client, error)
 	}); ok {

@@ -14,7 +14,7 @@ import (
 
 // NoRedial is a cancelled context. When a call finds its connection broken, go-redis's PubSub reconnects by itself, and
 // reports the error only after the dial. With this context it cannot dial. Everything else works as usual, as PubSub
-// otherwise heeds only deadlines.
+// otherwise respects only deadlines.
 var NoRedial = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -29,22 +29,22 @@ var (
 // receive processes messages until the connection fails or goes silent.
 func (s *Subscription) receive(conn *redis.PubSub) error {
 	up, pinged := false, false
-	var askAgain time.Time // when Postponed is called next
+	var nextRetry time.Time // the earliest time to schedule OnBusy again
 	for {
 		timeout := idleBeforePing
 		switch {
 		case !up:
-			timeout = s.within(beginTimeout)
+			timeout = s.scaleTimeout(firstReplyTimeout)
 		case pinged:
-			timeout = s.within(PongTimeout)
+			timeout = s.scaleTimeout(PongTimeout)
 		case s.opts.Quiet:
 			timeout = 0
 		}
 		msg, err := conn.ReceiveTimeout(NoRedial, timeout)
-		aboutOthers := protocol.IsErrorReply(err) && s.refused(err)
+		aboutSecondary := protocol.IsErrorReply(err) && s.recordRefusal(err)
 		switch {
 		case err == nil:
-			s.heard.Add(1)
+			s.received.Add(1)
 			pinged = false
 		case protocol.IsTimeout(err):
 			if pinged || !up {
@@ -57,8 +57,7 @@ func (s *Subscription) receive(conn *redis.PubSub) error {
 			if unused {
 				return errUnused
 			}
-			// The health check of PubSub.Channel would be content with having
-			// sent the ping.
+			// Wait for the pong: the health check of PubSub.Channel only sends the ping.
 			if err := conn.Ping(NoRedial); err != nil {
 				return err
 			}
@@ -72,17 +71,17 @@ func (s *Subscription) receive(conn *redis.PubSub) error {
 			// The server is busy with a long script, so retry later. The connection is healthy and has to stay open, or
 			// the waiters would seem to be gone.
 			pinged = false
-			if now := time.Now(); !now.Before(askAgain) { // once for all refusals, as each call may make many requests
-				askAgain = now.Add(pipeline.MaxBackoff)
+			if now := time.Now(); !now.Before(nextRetry) { // once for all refusals, as each call may make many requests
+				nextRetry = now.Add(pipeline.MaxBackoff)
 				s.base.Mu.AfterFirst(pipeline.MaxBackoff, func() { s.user.OnBusy(conn) })
 			}
 			continue
-		case up && isAboutPing(err):
-			s.heard.Add(1)
+		case up && isPingRefusal(err):
+			s.received.Add(1)
 			pinged = false
 			continue
-		case (up || !s.opts.NeedsPrimary) && (aboutOthers || protocol.Classify(err) == protocol.Final && protocol.IsForbidden(err, "")):
-			up = true // the first channels were allowed, if they are needed: this is about others
+		case (up || !s.opts.NeedsPrimary) && (aboutSecondary || protocol.Classify(err) == protocol.Final && protocol.IsForbidden(err, "")):
+			up = true // the primary channels were allowed, if they are needed, so the refusal is about secondary ones
 			s.user.Forbidden(conn, protocol.RedactArgs(err))
 			continue
 		case s.opts.Sharded && protocol.IsUnknownCommand(err, "ssubscribe"):
@@ -96,7 +95,7 @@ func (s *Subscription) receive(conn *redis.PubSub) error {
 			left := msg.Kind != "subscribe" && msg.Kind != "ssubscribe"
 			up = up || !left
 			switch {
-			case !s.confirmed(msg.Channel, left):
+			case !s.recordConfirmation(msg.Channel, left):
 			case left:
 				s.user.Left(msg.Channel)
 			default:
@@ -110,7 +109,7 @@ func (s *Subscription) receive(conn *redis.PubSub) error {
 	}
 }
 
-// isAboutPing reports whether the server has refused a ping, which shows as well as a pong that the connection works.
-func isAboutPing(err error) bool {
+// isPingRefusal reports whether the server refused a ping, which proves as well as a pong that the connection works.
+func isPingRefusal(err error) bool {
 	return protocol.IsForbidden(err, "ping") || protocol.IsUnknownCommand(err, "ping")
 }

@@ -14,7 +14,7 @@ import (
 
 // A User chooses the channels of a subscription and handles their messages.
 type User interface {
-	// These are called with the mutex held.
+	// The following methods are called with the mutex held.
 
 	// HasEnded reports whether the client was closed, so that no new connection can be made.
 	HasEnded() bool
@@ -25,21 +25,21 @@ type User interface {
 	// LeaveUnneeded gives up channels that nobody needs at present. It is called when the server is unreachable.
 	LeaveUnneeded()
 
-	// Channels returns the channels to subscribe to: the first ones, with which a connection begins, and the others.
-	Channels() (first, others []string)
+	// Channels returns the channels to subscribe to. A connection starts with the primary ones.
+	Channels() (primary, secondary []string)
 
 	// Interrupted is called when messages stop arriving. first reports whether this is the first failure in a row.
 	Interrupted(err error, first bool)
 
-	// OnBusy is called when the server was busy, and may not have carried out a request.
+	// OnBusy is called when the server was busy, and may not have executed a request.
 	OnBusy(conn *redis.PubSub)
 
-	// The others are called without it.
+	// The following methods are called without the mutex.
 
 	// Opened is called when a channel begins to deliver messages. An error ends the connection.
 	Opened(channel string) error
 
-	// Left is called when a channel was left. For a first channel, it is called only if the server dropped it unasked.
+	// Left is called when a channel was left. For a primary channel, it is called only if the server dropped it by itself.
 	Left(channel string)
 
 	// OnMessage handles a message.
@@ -51,85 +51,85 @@ type User interface {
 	// OnRedirect is called when a channel belongs to another server.
 	OnRedirect(err error)
 
-	// Forbidden is called when the server refuses some of the other channels, for whatever reason.
+	// Forbidden is called when the server refuses some secondary channels, for whatever reason.
 	Forbidden(conn *redis.PubSub, err error)
 
-	// Check makes sure that the server publishes on the other channels. It reports whether they are worth subscribing
-	// to for now, and whether they have to be requested again.
-	Check(conn *redis.PubSub) (useful, anew bool)
+	// Check makes sure that the server publishes on the secondary channels. It reports whether they are worth
+	// subscribing to for now, and whether they have to be requested again.
+	Check(conn *redis.PubSub) (useful, resubscribe bool)
 }
 
 // Options say where and how a subscription is made.
 type Options struct {
 	RTT    *pipeline.RoundTrip
-	Client redis.UniversalClient // of the server
+	Client redis.UniversalClient // the server's client
 
-	PrimaryPrefix string // the prefix of the first channels, with which a connection begins
-	NeedsPrimary  bool   // the connection is useless without the first channels
-	Sharded       bool   // the first channels are sharded by cluster slot
+	PrimaryPrefix string // the prefix of the primary channels, with which a connection starts
+	NeedsPrimary  bool   // the connection is useless without the primary channels
+	Sharded       bool   // the primary channels are sharded by cluster slot
 
-	// Quiet is for a subscription that no caller waits for. It pings only after Suspect, so its User has to notice a
-	// silent connection, and it pauses for longer between attempts to connect. It needs a first channel, not sharded.
+	// Quiet is for a subscription that no caller waits for. It pings only after CheckConnection, so its User has to
+	// detect a silent connection, and it backs off for longer. It needs a primary channel that is not sharded.
 	Quiet bool
 
-	// OnDown is called, without the mutex, for each failed attempt once the subscription cannot be made: the server
-	// refuses it, or attempts have failed for a while. It may be nil.
+	// OnDown is called, without the mutex, for each failed attempt once the subscription is down: the server refuses
+	// it, or attempts have failed for a while. It may be nil.
 	OnDown func(cause error, lasted time.Duration)
 }
 
-// A phase is what a subscription is doing.
+// A phase is the state of a subscription's connection.
 type phase uint8
 
 const (
 	stopped    phase = iota
-	connecting       // or pausing before it does
+	connecting       // includes the backoff before an attempt
 	open             // changes can be sent over its connection
 )
 
-// A Subscription is guarded by the mutex.
+// A Subscription is one subscribed connection, which reconnects when it fails. It is guarded by the manager's mutex.
 type Subscription struct {
 	base *base.Base
 	opts Options
 	user User
 
-	phase   phase
-	heard   atomic.Uint64   // the number of messages received; not guarded
-	suspect bool            // a check that messages still arrive is in progress
-	conn    *redis.PubSub   // nil: no connection
-	changed map[string]bool // channels to subscribe to or, if false, to leave
-	leaving map[string]int  // the unanswered requests to leave each first channel
-	asked   []string        // the first channel of each unanswered request about the other channels, in order
-	syncing bool            // a goroutine carries out the changes
-	outage  outage
+	phase      phase
+	received   atomic.Uint64   // the number of messages received; not guarded
+	checking   bool            // CheckConnection is waiting for a pong
+	conn       *redis.PubSub   // nil: no connection
+	changed    map[string]bool // channels to subscribe to or, if false, to leave
+	leaving    map[string]int  // the number of unanswered requests to leave each primary channel
+	unanswered []string        // one channel of each unanswered request about secondary channels, in order
+	syncing    bool            // a goroutine is running sync
+	outage     outage
 
-	checked bool // User.Check was called for this connection, and need not be called again
-	apart   bool // each of the other channels is requested separately
+	checked    bool // User.Check was called for this connection, and need not be called again
+	separately bool // each secondary channel is requested by its own command
 }
 
 const (
-	idleBeforePing = 3 * time.Second
-	beginTimeout   = 700 * time.Millisecond // for the first answer: callers wait for it, a second at most
+	idleBeforePing    = 3 * time.Second
+	firstReplyTimeout = 700 * time.Millisecond // for a connection's first reply, which callers wait for, a second at most
 
 	// PongTimeout is how long the reply to a ping may take if the round trip is short.
 	PongTimeout = time.Second
 
 	// connectTimeout is how long the first attempt to connect may take if the round trip is short. It doubles for each
-	// further attempt, up to maxConnect or the client's DialTimeout, whichever is longer.
-	connectTimeout = 250 * time.Millisecond
-	maxConnect     = 5 * time.Second
+	// further attempt, up to maxConnectTimeout or the client's DialTimeout, whichever is longer.
+	connectTimeout    = 250 * time.Millisecond
+	maxConnectTimeout = 5 * time.Second
 
-	// maxBackoff bounds the pause before the next attempt.
+	// maxBackoff bounds the pause before the next attempt to connect.
 	maxBackoff = 250 * time.Millisecond
 
-	// maxQuietBackoff replaces it for a Quiet subscription, unless the server has refused that.
+	// maxQuietBackoff replaces maxBackoff for a Quiet subscription, unless the server has refused the subscription.
 	maxQuietBackoff = 2 * time.Second
 
-	// maxUnneeded is how many attempts in a row may fail before a subscription without waiters stops trying until the
-	// next waiter arrives. Each attempt costs the server a connection.
-	maxUnneeded = 6
+	// maxUnneededAttempts is how many attempts in a row may fail before a subscription without waiters stops trying
+	// until the next waiter arrives. Each attempt costs the server a connection.
+	maxUnneededAttempts = 6
 )
 
-// Init makes a subscription ready.
+// Init initializes a subscription, without starting it.
 func (s *Subscription) Init(b *base.Base, opts Options, user User) {
 	s.base, s.opts, s.user = b, opts, user
 	s.changed, s.leaving = make(map[string]bool), make(map[string]int)
@@ -156,7 +156,7 @@ func (s *Subscription) SetConn(conn *redis.PubSub) { s.conn = conn }
 // ConnectTimeout returns how long connecting may take after the given number of failures. A new connection takes five
 // round trips. The caller does not hold the mutex.
 func (s *Subscription) ConnectTimeout(failures int) time.Duration {
-	most := max(maxConnect, dialTimeout(s.opts.Client))
+	most := max(maxConnectTimeout, dialTimeout(s.opts.Client))
 	s.base.Mu.LockFirst()
 	defer s.base.Mu.Unlock()
 	limit := pipeline.FirstStall
@@ -166,7 +166,7 @@ func (s *Subscription) ConnectTimeout(failures int) time.Duration {
 	return min(limit<<min(failures, 10), most)
 }
 
-// dialTimeout returns how long the client gives its dialer. A client that does not tell gets half a minute.
+// dialTimeout returns the client's DialTimeout, or half a minute if the client does not expose its options.
 func dialTimeout(client redis.UniversalClient) time.Duration {
 	switch c := client.(type) {
 	case interface{ Options() *redis.Options }:
@@ -177,25 +177,25 @@ func dialTimeout(client redis.UniversalClient) time.Duration {
 	return 30 * time.Second
 }
 
-// within stretches a time limit if the round trip is long.
-func (s *Subscription) within(limit time.Duration) time.Duration {
+// scaleTimeout lengthens a timeout if the round trip is long.
+func (s *Subscription) scaleTimeout(limit time.Duration) time.Duration {
 	s.base.Mu.LockFirst()
 	defer s.base.Mu.Unlock()
 	return s.opts.RTT.Stretch(limit)
 }
 
-// losesPushes says that this go-redis may mishandle a message in RESP3: 9.19 drops one whose name straddles the end of
-// what it has read so far, and up to 9.21 a very short one may be held back. RESP2 does not pass that code.
+// losesPushes is true if this go-redis may mishandle a message in RESP3: 9.19 drops one whose name straddles the end of
+// what it has read so far, and up to 9.21 a very short one may be held back. RESP2 is not affected.
 var losesPushes = redis.Version() < "9.22"
 
 // newPubSub returns a PubSub that has sent nothing yet, and a function that stops it from connecting again.
-func (s *Subscription) newPubSub(limit time.Duration) (conn *redis.PubSub, last func()) {
+func (s *Subscription) newPubSub(limit time.Duration) (conn *redis.PubSub, stopDialing func()) {
 	c, ok := s.opts.Client.(*redis.Client)
 	if !ok {
 		return s.opts.Client.Subscribe(NoRedial), func() {}
 	}
 	shared := c.Options()
-	if c = c.WithTimeout(limit); c.Options() == shared { // so far it copies them; those of the application must not change
+	if c = c.WithTimeout(limit); c.Options() == shared { // WithTimeout copies the options so far; the application's must not change
 		return c.Subscribe(NoRedial), func() {}
 	}
 	if losesPushes {
@@ -206,19 +206,19 @@ func (s *Subscription) newPubSub(limit time.Duration) (conn *redis.PubSub, last 
 	}
 }
 
-// CheckConnection checks the connection now instead of after a long silence, because an expected message has not arrived. The
-// caller holds the mutex.
+// CheckConnection pings now instead of after a long silence, because an expected message has not arrived. The caller
+// holds the mutex.
 func (s *Subscription) CheckConnection() {
 	conn := s.conn
-	if s.phase != open || s.suspect || s.base.Closed() {
+	if s.phase != open || s.checking || s.base.Closed() {
 		return
 	}
-	s.suspect = true
-	heard := s.heard.Load()
+	s.checking = true
+	received := s.received.Load()
 	go func() { _ = conn.Ping(NoRedial) }()
 	s.base.Mu.AfterFirst(s.opts.RTT.Stretch(PongTimeout), func() {
-		s.suspect = false
-		if s.conn == conn && s.heard.Load() == heard {
+		s.checking = false
+		if s.conn == conn && s.received.Load() == received {
 			s.Reconnect()
 		}
 	})
@@ -231,8 +231,8 @@ func (s *Subscription) Reconnect() {
 	}
 }
 
-// Close ends the connection, and with it the goroutines that use it. The begin method handles a connection that is
-// still being made, as PubSub.Close would have to wait for it.
+// Close ends the connection, and with it the goroutines that use it. A connection that is still being made is left to
+// the connect method, as PubSub.Close would have to wait for it.
 func (s *Subscription) Close() {
 	s.base.Mu.LockFirst()
 	conn, isOpen := s.conn, s.phase == open
@@ -248,9 +248,9 @@ func (s *Subscription) run() {
 	defer s.base.Running.Done()
 	for failures, dials := 0, 0; ; failures++ {
 		limit := s.ConnectTimeout(dials)
-		conn, last := s.newPubSub(limit)
+		conn, stopDialing := s.newPubSub(limit)
 		m.LockFirst()
-		if failures > maxUnneeded {
+		if failures > maxUnneededAttempts {
 			s.user.LeaveUnneeded()
 		}
 		if s.base.Closed() || s.user.HasEnded() || s.user.IsUnused() {
@@ -263,7 +263,7 @@ func (s *Subscription) run() {
 		m.Unlock()
 
 		began := time.Now()
-		err := protocol.MarkSetupError(s.begin(conn, limit, last))
+		err := protocol.MarkSetupError(s.connect(conn, limit, stopDialing))
 		dials++
 		if err == nil {
 			dials = 0
@@ -275,12 +275,12 @@ func (s *Subscription) run() {
 		_ = conn.Close()
 
 		m.LockFirst()
-		s.conn, s.phase, s.apart, s.asked = nil, connecting, false, nil
+		s.conn, s.phase, s.separately, s.unanswered = nil, connecting, false, nil
 		clear(s.leaving)
-		s.failed(err)
+		s.recordFailure(err)
 		s.user.Interrupted(err, failures == 0)
 		m.Exit()
-		if pause := s.pause(failures, err); pause > 0 {
+		if pause := s.backoff(failures, err); pause > 0 {
 			select {
 			case <-time.After(pause):
 			case <-s.base.Quit.Done():
@@ -289,8 +289,8 @@ func (s *Subscription) run() {
 	}
 }
 
-// pause returns how long to wait before the next attempt to connect.
-func (s *Subscription) pause(failures int, err error) time.Duration {
+// backoff returns how long to wait before the next attempt to connect.
+func (s *Subscription) backoff(failures int, err error) time.Duration {
 	switch {
 	case s.opts.Quiet && protocol.Classify(err) == protocol.Final:
 		return pipeline.MaxPause
@@ -302,8 +302,8 @@ func (s *Subscription) pause(failures int, err error) time.Duration {
 	return min(pipeline.Backoff(failures), maxBackoff)
 }
 
-// begin opens the connection with the channels that come first, and leaves the rest to sync.
-func (s *Subscription) begin(conn *redis.PubSub, limit time.Duration, last func()) error {
+// connect opens the connection and subscribes to the primary channels. It leaves the secondary ones to sync.
+func (s *Subscription) connect(conn *redis.PubSub, limit time.Duration, stopDialing func()) error {
 	m := &s.base.Mu
 	m.LockFirst()
 	joined, _ := s.user.Channels()
@@ -320,8 +320,8 @@ func (s *Subscription) begin(conn *redis.PubSub, limit time.Duration, last func(
 	if err != nil {
 		return err
 	}
-	last()
-	if err := c.sendFirst(NoRedial, conn, s.opts.Sharded); err != nil {
+	stopDialing()
+	if err := c.sendPrimary(NoRedial, conn, s.opts.Sharded); err != nil {
 		return err
 	}
 
@@ -332,21 +332,21 @@ func (s *Subscription) begin(conn *redis.PubSub, limit time.Duration, last func(
 	}
 	s.phase, s.checked = open, false
 	clear(s.changed)
-	here := make(map[string]bool)
+	subscribed := make(map[string]bool)
 	for _, channel := range joined {
-		here[channel] = true
+		subscribed[channel] = true
 	}
-	first, others := s.user.Channels()
-	for _, channel := range first {
-		if !here[channel] {
+	primary, secondary := s.user.Channels()
+	for _, channel := range primary {
+		if !subscribed[channel] {
 			s.Change(channel, true)
 		}
-		delete(here, channel)
+		delete(subscribed, channel)
 	}
-	for channel := range here { // not wanted any more
+	for channel := range subscribed { // not wanted any more
 		s.Change(channel, false)
 	}
-	for _, channel := range others {
+	for _, channel := range secondary {
 		s.Change(channel, true)
 	}
 	return nil

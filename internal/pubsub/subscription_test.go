@@ -20,40 +20,40 @@ import (
 	"github.com/redislock/redislock/internal/pipeline"
 )
 
-// A reader is a User that wants some channels, and notes all that it is told.
-type reader struct {
+// A fakeUser is a User that wants some channels, and records its callbacks.
+type fakeUser struct {
 	Subscription
 	server  *miniredis.Miniredis
 	manager base.Base
 
 	// Guarded by the mutex.
-	first, others []string
-	conn          *wire // the last
-	wires         []*wire
-	said          []string
-	inVain        bool     // nothing is to be learnt on the other channels
-	late          []string // what comes first, from the next connection on, once that is being made
-	checks        int
+	primary, secondary []string
+	conn               *wire // the latest connection
+	wires              []*wire
+	calls              []string
+	useless            bool     // Check reports that the secondary channels are useless
+	late               []string // replaces the primary channels while the next connection is being made
+	checks             int
 }
 
-// read runs a test that listens to some channels in fake time.
-func read(t *testing.T, first, others []string, test func(t *testing.T, r *reader)) {
+// withSubscription runs a test that listens to some channels in fake time.
+func withSubscription(t *testing.T, first, secondary []string, test func(t *testing.T, r *fakeUser)) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &reader{server: miniredis.NewMiniRedis(), first: first, others: others}
+		r := &fakeUser{server: miniredis.NewMiniRedis(), primary: first, secondary: secondary}
 		client := redis.NewClient(&redis.Options{
-			Addr:                     "127.0.0.1:2", // is not dialed; a name would be looked up
+			Addr:                     "127.0.0.1:2", // never dialed; a host name would be resolved
 			Dialer:                   r.dial,
 			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 		})
 		require.NoError(t, r.manager.Init(nil))
 		r.Init(&r.manager, Options{RTT: new(pipeline.RoundTrip), Client: client, PrimaryPrefix: "first", NeedsPrimary: true}, r)
-		defer func() { // also after a failure, as goroutines that are left are a panic
+		defer func() { // also after a failure, as leftover goroutines cause a panic
 			r.do(func() { r.manager.Reach(base.Closed) })
 			r.manager.EndQuit()
 			r.Close()
 			r.manager.Running.Wait()
 			_ = client.Close()
-			time.Sleep(time.Minute) // for goroutines of the client that end by and by
+			time.Sleep(time.Minute) // lets the client's goroutines end
 			synctest.Wait()
 			for _, w := range r.wires {
 				close(w.written)
@@ -66,8 +66,8 @@ func read(t *testing.T, first, others []string, test func(t *testing.T, r *reade
 	})
 }
 
-func (r *reader) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	if ctx.Err() != nil { // see Once
+func (r *fakeUser) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	if ctx.Err() != nil { // see NoRedial
 		return nil, ctx.Err()
 	}
 	r.manager.Mu.Lock()
@@ -79,7 +79,7 @@ func (r *reader) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	r.conn = newWire(conn)
 	r.wires = append(r.wires, r.conn)
 	if r.late != nil {
-		r.first = r.late
+		r.primary = r.late
 	}
 	return r.conn, nil
 }
@@ -113,72 +113,72 @@ func (w *wire) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (r *reader) do(f func()) {
+func (r *fakeUser) do(f func()) {
 	r.manager.Mu.Lock()
 	defer r.manager.Mu.Exit()
 	f()
 }
 
-func (r *reader) says(text string) { r.do(func() { r.said = append(r.said, text) }) }
+func (r *fakeUser) record(text string) { r.do(func() { r.calls = append(r.calls, text) }) }
 
-// sinceThen returns what was said since it was last called.
-func (r *reader) sinceThen() (said []string) {
+// takeCalls returns the callbacks recorded since the previous takeCalls.
+func (r *fakeUser) takeCalls() (calls []string) {
 	synctest.Wait()
-	r.do(func() { said, r.said = r.said, nil })
-	return said
+	r.do(func() { calls, r.calls = r.calls, nil })
+	return calls
 }
 
-func (r *reader) HasEnded() bool                       { return false }
-func (r *reader) IsUnused() bool                       { return len(r.first)+len(r.others) == 0 }
-func (r *reader) LeaveUnneeded()                       {}
-func (r *reader) Channels() (first, others []string)   { return r.first, r.others }
-func (r *reader) Interrupted(_ error, first bool)      { r.said = append(r.said, "interrupted") }
-func (r *reader) Opened(channel string) error          { r.says("opened " + channel); return nil }
-func (r *reader) Left(channel string)                  { r.says("left " + channel) }
-func (r *reader) OnMessage(channel, message string)    { r.says(channel + ": " + message) }
-func (r *reader) OnIdle()                              {}
-func (r *reader) OnRedirect(error)                     {}
-func (r *reader) Forbidden(*redis.PubSub, error)       {}
-func (r *reader) OnBusy(*redis.PubSub)                 {}
-func (r *reader) Check(*redis.PubSub) (useful, _ bool) { r.checks++; return !r.inVain, false }
+func (r *fakeUser) HasEnded() bool                        { return false }
+func (r *fakeUser) IsUnused() bool                        { return len(r.primary)+len(r.secondary) == 0 }
+func (r *fakeUser) LeaveUnneeded()                        {}
+func (r *fakeUser) Channels() (first, secondary []string) { return r.primary, r.secondary }
+func (r *fakeUser) Interrupted(_ error, first bool)       { r.calls = append(r.calls, "interrupted") }
+func (r *fakeUser) Opened(channel string) error           { r.record("opened " + channel); return nil }
+func (r *fakeUser) Left(channel string)                   { r.record("left " + channel) }
+func (r *fakeUser) OnMessage(channel, message string)     { r.record(channel + ": " + message) }
+func (r *fakeUser) OnIdle()                               {}
+func (r *fakeUser) OnRedirect(error)                      {}
+func (r *fakeUser) Forbidden(*redis.PubSub, error)        {}
+func (r *fakeUser) OnBusy(*redis.PubSub)                  {}
+func (r *fakeUser) Check(*redis.PubSub) (useful, _ bool)  { r.checks++; return !r.useless, false }
 
-func TestSubscriptionHasTheChannelsThatAreWanted(t *testing.T) {
-	read(t, []string{"first"}, []string{"other"}, func(t *testing.T, r *reader) {
-		require.Equal(t, []string{"opened first", "opened other"}, r.sinceThen())
+func TestSubscriptionTracksWantedChannels(t *testing.T) {
+	withSubscription(t, []string{"first"}, []string{"other"}, func(t *testing.T, r *fakeUser) {
+		require.Equal(t, []string{"opened first", "opened other"}, r.takeCalls())
 		r.server.Publish("other", "news")
 		r.server.Publish("another", "is not asked for")
-		require.Equal(t, []string{"other: news"}, r.sinceThen())
+		require.Equal(t, []string{"other: news"}, r.takeCalls())
 
 		r.do(func() { r.Change("another", true); r.Change("other", false) })
-		require.ElementsMatch(t, []string{"opened another", "left other"}, r.sinceThen())
+		require.ElementsMatch(t, []string{"opened another", "left other"}, r.takeCalls())
 		require.Equal(t, 1, r.checks, "once for a connection")
 	})
 }
 
-// A channel is wanted again before the server has confirmed that it was left. It counts as open once the last request is
-// answered: also where the request to leave is refused, or lost with its connection.
-func TestChannelThatIsLeftAndWantedAgain(t *testing.T) {
-	read(t, []string{"first"}, nil, func(t *testing.T, r *reader) {
+// A channel is wanted again before the server has confirmed that it was left. It counts as open once the last request
+// is answered, even if the request to leave is refused, or lost with its connection.
+func TestResubscribeBeforeUnsubscribeIsConfirmed(t *testing.T) {
+	withSubscription(t, []string{"first"}, nil, func(t *testing.T, r *fakeUser) {
 		leaveAndJoin := func() {
 			for _, subscribe := range []bool{false, true} {
 				r.do(func() { r.Change("first", subscribe) })
 				synctest.Wait()
 			}
 		}
-		r.sinceThen()
+		r.takeCalls()
 		r.conn.slow.Store(true)
 		leaveAndJoin()
 		leaveAndJoin()
 		time.Sleep(3 * time.Millisecond)
-		require.Empty(t, r.sinceThen())
+		require.Empty(t, r.takeCalls())
 		time.Sleep(time.Millisecond)
-		require.Equal(t, []string{"opened first"}, r.sinceThen())
+		require.Equal(t, []string{"opened first"}, r.takeCalls())
 
 		r.conn.silent.Store(true)
 		leaveAndJoin()
 		_ = r.conn.Close()
 		time.Sleep(maxBackoff)
-		require.Equal(t, []string{"interrupted", "opened first"}, r.sinceThen())
+		require.Equal(t, []string{"interrupted", "opened first"}, r.takeCalls())
 
 		r.server.Server().SetPreHook(func(c *server.Peer, command string, _ ...string) bool {
 			if command == "UNSUBSCRIBE" {
@@ -187,28 +187,28 @@ func TestChannelThatIsLeftAndWantedAgain(t *testing.T) {
 			return command == "UNSUBSCRIBE"
 		})
 		leaveAndJoin()
-		require.Equal(t, []string{"opened first"}, r.sinceThen())
+		require.Equal(t, []string{"opened first"}, r.takeCalls())
 	})
 }
 
-func TestSubscriptionAsksForNothingInVain(t *testing.T) {
-	read(t, []string{"first"}, nil, func(t *testing.T, r *reader) {
-		r.inVain = true
+func TestSubscriptionSkipsUselessChannels(t *testing.T) {
+	withSubscription(t, []string{"first"}, nil, func(t *testing.T, r *fakeUser) {
+		r.useless = true
 		r.do(func() { r.Change("other", true) })
-		require.Equal(t, []string{"opened first"}, r.sinceThen())
+		require.Equal(t, []string{"opened first"}, r.takeCalls())
 	})
 }
 
 // A failed connection is replaced, and the new one has all channels that are wanted by then.
-func TestSubscriptionComesBack(t *testing.T) {
-	read(t, []string{"first"}, []string{"other"}, func(t *testing.T, r *reader) {
-		r.sinceThen()
+func TestSubscriptionReconnects(t *testing.T) {
+	withSubscription(t, []string{"first"}, []string{"other"}, func(t *testing.T, r *fakeUser) {
+		r.takeCalls()
 		r.do(func() { r.late = []string{"first after all"} })
 		_ = r.conn.Close()
 		time.Sleep(maxBackoff)
-		said := r.sinceThen()
-		require.Equal(t, "interrupted", said[0])
-		require.Subset(t, said, []string{"opened first after all", "opened other"})
+		calls := r.takeCalls()
+		require.Equal(t, "interrupted", calls[0])
+		require.Subset(t, calls, []string{"opened first after all", "opened other"})
 		require.ElementsMatch(t, []string{"first after all", "other"}, r.server.PubSubChannels(""))
 		require.Equal(t, 2, r.checks, "it may be another server")
 	})
@@ -216,37 +216,37 @@ func TestSubscriptionComesBack(t *testing.T) {
 
 // A silent connection delivers nothing and reports no error. It is checked at once after a missed message, and
 // otherwise after a period of silence.
-func TestSubscriptionThatHasGoneSilentIsNoticed(t *testing.T) {
+func TestSilentConnectionIsDetected(t *testing.T) {
 	for name, after := range map[string]time.Duration{"suspected": PongTimeout, "by itself": idleBeforePing + PongTimeout} {
 		t.Run(name, func(t *testing.T) {
-			read(t, []string{"first"}, nil, func(t *testing.T, r *reader) {
-				r.sinceThen()
+			withSubscription(t, []string{"first"}, nil, func(t *testing.T, r *fakeUser) {
+				r.takeCalls()
 				r.do(func() { r.conn.silent.Store(true) })
 				if name == "suspected" {
 					r.do(r.CheckConnection)
 				}
 				time.Sleep(after - time.Millisecond)
-				require.Empty(t, r.sinceThen())
+				require.Empty(t, r.takeCalls())
 				time.Sleep(time.Millisecond + maxBackoff)
-				require.Equal(t, []string{"interrupted", "opened first"}, r.sinceThen())
+				require.Equal(t, []string{"interrupted", "opened first"}, r.takeCalls())
 			})
 		})
 	}
 }
 
-func TestSubscriptionEndsWhereNothingIsWanted(t *testing.T) {
-	read(t, []string{"first"}, nil, func(t *testing.T, r *reader) {
-		r.do(func() { r.first = nil; r.Change("first", false) })
+func TestSubscriptionStopsWithoutChannels(t *testing.T) {
+	withSubscription(t, []string{"first"}, nil, func(t *testing.T, r *fakeUser) {
+		r.do(func() { r.primary = nil; r.Change("first", false) })
 		time.Sleep(idleBeforePing + time.Second)
 		r.do(func() { require.False(t, r.IsRunning()) })
-		require.Equal(t, []string{"opened first", "interrupted"}, r.sinceThen())
+		require.Equal(t, []string{"opened first", "interrupted"}, r.takeCalls())
 	})
 }
 
 // Some services limit the arguments of a command.
 func TestChannelsAreSubscribedToInChunks(t *testing.T) {
-	read(t, []string{"first"}, nil, func(t *testing.T, r *reader) {
-		r.sinceThen()
+	withSubscription(t, []string{"first"}, nil, func(t *testing.T, r *fakeUser) {
+		r.takeCalls()
 		var most atomic.Int32
 		r.server.Server().SetPreHook(func(_ *server.Peer, _ string, args ...string) bool {
 			most.Store(max(most.Load(), int32(len(args))))
@@ -258,7 +258,7 @@ func TestChannelsAreSubscribedToInChunks(t *testing.T) {
 					r.Change(strconv.Itoa(i), subscribe)
 				}
 			})
-			require.Len(t, r.sinceThen(), 2*maxChannels+1)
+			require.Len(t, r.takeCalls(), 2*maxChannels+1)
 			require.EqualValues(t, maxChannels, most.Load())
 		}
 	})

@@ -12,8 +12,8 @@ import (
 // Max is how many bytes of a key, owner or class are shown.
 const Max = 256
 
-// tail is how many of them come from the end, where similar keys tend to differ.
-const tail = 48
+// tailLen is how many of the bytes shown come from the end of a text, where similar keys tend to differ.
+const tailLen = 48
 
 // Text returns s if it fits into Max bytes, and otherwise its beginning, its length, a digest and its end.
 func Text(s string) string {
@@ -22,11 +22,11 @@ func Text(s string) string {
 	}
 	sum := sha256.Sum256([]byte(s))
 	gap := fmt.Sprintf("...(%d bytes, #%x)...", len(s), sum[:8])
-	from := len(s) - tail
+	from := len(s) - tailLen
 	for n := 1; n < utf8.UTFMax && !utf8.RuneStart(s[from]); n++ {
 		from++
 	}
-	return Head(s, Max-len(gap)-tail) + gap + s[from:]
+	return Head(s, Max-len(gap)-tailLen) + gap + s[from:]
 }
 
 // Head returns the first n bytes of s, or fewer so as not to cut a character in two.

@@ -68,7 +68,7 @@ func TestRequiredEventsOfAnUnknownDatabase(t *testing.T) {
 	client := harness.ACLClient(t, server, append([]string{"+config|get", "+config|set", "+select"}, harness.ACLRules...))
 	client.Options().OnConnect = func(ctx context.Context, conn *redis.Conn) error { return conn.Select(ctx, 3).Err() }
 	_, err := redislock.NewLockManager(client, redislock.WithKeyspaceEvents(redislock.KeyspaceRequired))
-	require.ErrorContains(t, err, "the number of the database cannot be told")
+	require.ErrorContains(t, err, "cannot determine the database number")
 }
 
 // Events of a key by the same name in another database tell nothing of this one. Where it
@@ -87,7 +87,7 @@ func TestNoKeyspaceSubscriptionForAnUnknownDatabase(t *testing.T) {
 		require.NoError(t, inThree.Set(ctx, "app:"+key, "another program's", time.Hour).Err())
 		waiting = append(waiting, m.Lock(ctx, key, time.Minute))
 	}
-	harness.Eventually(t, "said", func() bool { return strings.Contains(log.String(), "the number of the database cannot be told") })
+	harness.Eventually(t, "said", func() bool { return strings.Contains(log.String(), "cannot determine the database number") })
 	harness.AwaitWaiters(t, inThree, "app:a", 1)
 	require.Empty(t, channels())
 
