@@ -26,7 +26,8 @@ type extension struct {
 // voteOnExtension sends the extension to the nodes that have the lock. Another node may have the owner value too, but
 // not for long: it is about to release the value, or has it from another lock with the same value.
 func (be *Backend) voteOnExtension(ext *extension) *vote {
-	v := be.newVote(ext.candidate)
+	// A retry relies on no node, because the responsive ones were not enough for the first attempt.
+	v := be.newVote(ext.candidate, func(node int) bool { return ext.attempts == 0 && ext.candidate.ballot.has(node) })
 	v.extension, v.ops = ext, make([]*op, len(be.Servers))
 	for i, n := range be.Servers {
 		v.ops[i] = &op{

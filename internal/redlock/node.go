@@ -22,6 +22,8 @@ type node struct {
 	events  events
 	health  health
 	restore restore
+
+	lastReply time.Time // when the node last answered a request
 }
 
 func (be *Backend) addNode(client redis.UniversalClient) *node {
@@ -35,6 +37,12 @@ func (be *Backend) addNode(client redis.UniversalClient) *node {
 
 // submit hands a request to its node, which sends it once the mutex is released.
 func (be *Backend) submit(o *op) { be.Servers[o.node].Submit(o) }
+
+// isUnresponsive reports whether the node's last batch has failed, or the node has owed a reply and sent none for longer
+// than timeout. An old batch alone proves nothing: its connection may be dead, or still being made.
+func (n *node) isUnresponsive(now time.Time, timeout time.Duration) bool {
+	return n.Fails() || n.Hangs(now, timeout) && now.Sub(n.lastReply) > timeout
+}
 
 // Unsubscribe closes the node's subscription.
 func (n *node) Unsubscribe() { n.events.Close() }
@@ -72,6 +80,9 @@ func (n *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, faile
 	be.Expect(len(b.Requests))
 	for _, o := range b.Requests {
 		err := o.Classify(o.Cmd.Err(), cut)
+		if err == nil {
+			n.lastReply = now
+		}
 		if o.kind == opNodeRelease && o.candidate.IsWorthRetries() {
 			o.Persevere(err)
 		}

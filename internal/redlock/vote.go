@@ -40,20 +40,21 @@ const (
 	minQuorumTTL = 5 * time.Millisecond
 )
 
-// newVote begins a vote. Nodes that fail, or hang for longer than any vote waits, count as not answering from the
-// start: the vote waits for them only if there is no majority without them.
-func (be *Backend) newVote(cand *candidate) *vote {
+// newVote begins a vote. Unresponsive nodes count as not answering from the start, but only if a majority of the other
+// nodes is expected to agree. Otherwise the vote waits for all nodes.
+func (be *Backend) newVote(cand *candidate, expected func(node int) bool) *vote {
 	v := &vote{candidate: cand, Count: quorum.Count{
 		Majority: be.majority, Answers: make([]quorum.Answer, len(be.Servers)), Began: time.Now(), TTL: cand.TTL, Left: cand.TTL,
 	}}
-	away := 0
+	usable := 0
 	for i, n := range be.Servers {
-		if n.IsAway(v.Began, v.Patience()) {
-			away++
+		if n.isUnresponsive(v.Began, v.Patience()) {
 			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errs.ErrNoAnswer}
+		} else if expected(i) {
+			usable++
 		}
 	}
-	if len(be.Servers)-away < be.majority {
+	if usable < be.majority {
 		clear(v.Answers)
 	}
 	v.timer = be.Mu.After(quorum.Timeout(cand.TTL), func() { be.voteOverdue(v) })
@@ -66,7 +67,7 @@ func (be *Backend) campaign(cand *candidate) {
 		cand.ballot = &ballot{nodes: make([]nodeState, len(be.Servers))}
 	}
 	be.replaceValue(cand)
-	v := be.newVote(cand)
+	v := be.newVote(cand, func(node int) bool { return !cand.ballot.excludes(node) })
 	cand.ballot.vote = v
 	v.Token, v.ttlArg = be.propose(v.Began), cand.TTL.Milliseconds()
 	for i, n := range be.Servers {

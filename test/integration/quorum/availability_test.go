@@ -108,6 +108,54 @@ func TestQuorumWaitsForAFarNodeThatDecides(t *testing.T) {
 	})
 }
 
+// stallOneConnection leaves a request to the last node unanswered for a minute, and waits until the node seems to hang.
+func stallOneConnection(t *testing.T, p *harness.QuorumProcess) {
+	synctest.Wait()
+	p.Ways[2].Meets("vote.lua", harness.Fate{After: time.Minute})
+	require.NoError(t, harness.Acquire(t, p.LockManager, "stalled", time.Minute).Unlock())
+	time.Sleep(2 * time.Second)
+	p.Ways[2].Delay.Store(int64(200 * time.Millisecond))
+}
+
+// One stalled connection does not exclude a node from votes while the node answers over other connections.
+func TestQuorumTryWaitsForADecidingNodeWithAStalledConnection(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := q.Process()
+		require.NoError(t, q.Servers[0].Set("key", "leftover"))
+		stallOneConnection(t, p)
+		l, err := p.TryLock(ctx, "key", time.Minute)
+		require.NoError(t, err)
+		require.NoError(t, l.Unlock())
+	})
+}
+
+// An extension waits for a node that seems to hang if the other nodes cannot form a majority.
+func TestQuorumExtensionWaitsForADecidingNodeWithAStalledConnection(t *testing.T) {
+	t.Run("renewal, and a node lacks the lock", func(t *testing.T) {
+		harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+			log := new(harness.LogBuffer)
+			p := q.Process(redislock.WithLogger(log.Logger()))
+			require.NoError(t, q.Servers[0].Set("key", "leftover"))
+			l := harness.Acquire(t, p.LockManager, "key", 15*time.Second, redislock.WithAutoRenew(time.Hour))
+			stallOneConnection(t, p)
+			time.Sleep(20 * time.Second)
+			require.NotContains(t, log.String(), "extension failed")
+			require.NoError(t, l.Unlock())
+		})
+	})
+	t.Run("Extend, and a node answers with errors", func(t *testing.T) {
+		harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+			p := q.Process()
+			l := harness.Acquire(t, p.LockManager, "key", time.Minute)
+			stallOneConnection(t, p)
+			q.Servers[0].SetError("NOPERM this user has no permissions")
+			require.NoError(t, l.Extend(ctx, time.Minute))
+			q.Servers[0].SetError("")
+			require.NoError(t, l.Unlock())
+		})
+	})
+}
+
 // Held locks return to each node before the next one restarts, long before any renewal.
 func TestQuorumLocksSurviveARollingRestart(t *testing.T) {
 	for name, opts := range map[string][]redislock.Option{
