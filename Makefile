@@ -1,5 +1,5 @@
 # make test         go test -race -short for the library, here and in test/; installs what they need (Debian, Ubuntu)
-# make lint         gofmt, go mod tidy, vet and staticcheck in all modules
+# make lint         gofmt, go mod tidy, vet and staticcheck in all modules; luacheck
 # make check        what CI runs: the same checks for every commit, on every day
 # make check-long   chaos, mutants, models, other servers and clients, the benchmark: hours
 # make simulate     thousands of seeds in fake time; SEEDS=100000

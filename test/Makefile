@@ -42,7 +42,7 @@ each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 
 LONG = heavy latest clients servers quirks instances simulate flat deadlocks chaos mutants model bench-test bench-quick
 
-.PHONY: test library modules newest lint format tidy pin release check-long $(LONG) adapters planted soak fuzz bench \
+.PHONY: test library modules newest lint format luacheck tidy pin release check-long $(LONG) adapters planted soak fuzz bench \
 	bench-topologies microbench redis cc databases chromium git tools
 
 # The parts of make check.
@@ -68,9 +68,13 @@ newest: redis cc
 format:
 	@unformatted=$$(gofmt -l ..); if [ -n "$$unformatted" ]; then echo "not gofmt-ed: $$unformatted"; exit 1; fi
 
+luacheck:
+	@$(call need,luacheck,lua-check,Luacheck)
+	tools/luacheck.sh
+
 # With -race, the linters use what was compiled for the tests. They are never built with it themselves, which would make
 # staticcheck six times as slow.
-lint: format cc git
+lint: format luacheck cc git
 	$(FAST) $(GO) run -race ./compat/release tidy -check
 	export $(FAST) && export GOFLAGS="$$GOFLAGS -race" && failed= && for module in $(LINTED); do \
 		(cd $$module && $(GO) vet ./... && $(GO) run -race=false $(STATICCHECK) ./...) || failed="$$failed $$module"; done; \
