@@ -50,7 +50,7 @@ func (table *Table) prepare(ctx context.Context, l *Lock, verb, key string, ttl 
 	l.TTL, l.Options = ttl.Truncate(time.Millisecond), &noOptions
 	l.caller = l
 	l.Began = time.Now()
-	l.Try, l.heapAt = tries(verb), -1
+	l.Try = tries(verb)
 }
 
 // begin starts to acquire a new lock, or fails it with err or with the error of admit. The caller holds the mutex.

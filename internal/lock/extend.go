@@ -159,7 +159,7 @@ func (l *Lease) ExtensionEnded(answer chan error, sent time.Time, remaining int6
 		err = asker.notHeld() // whatever this request's outcome: another may have found the lock lost
 	}
 	if answer == nil {
-		table.renewals.renewed(table, l, now)
+		l.renewalEnded(now)
 	} else {
 		deliver(answer, err)
 	}

@@ -49,7 +49,7 @@ type LocalHandover interface {
 func NewGroup(first *Lease) *Group {
 	l := &Lease{
 		table: first.table, Key: first.Key, Options: first.Options, Value: first.Value, TTL: first.TTL,
-		Seq: first.Seq, Began: first.Began, role: roleGroup, renews: first.renews, heapAt: -1,
+		Seq: first.Seq, Began: first.Began, role: roleGroup, renews: first.renews,
 	}
 	l.Group = &Group{Lease: l}
 	return l.Group

@@ -71,7 +71,7 @@ func (table *Table) Holding() int { return table.holds.count() }
 // HoldingSince returns when the oldest held lock was acquired, or the zero time if that was long ago or very many
 // locks ago. At least one lock must be held.
 func (table *Table) HoldingSince() time.Time {
-	if len(table.holds.heap) > 0 {
+	if len(table.holds.heap.entries) > 0 {
 		return time.Time{}
 	}
 	return table.holds.recent.First.HeldSince()

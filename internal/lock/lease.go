@@ -76,9 +76,9 @@ type Lease struct {
 	releaseOwed bool  // it was held and is leaving: see windingDown
 	unreached   bool  // the last attempt could not connect
 	failing     bool  // a timer will end the wait if Redis stays unreachable
-	heapAt      int32 // index in the renewals, -1 outside
-	entryAt     int32 // index in the heap of its timetable, if it is there
 	groupAt     int32 // index in the group, -1 once it has left
+
+	heapIndex [heapKinds]int32 // valid only while the lease is in the heap: see timerHeap.contains
 
 	list       *List // its Line, or the recent ones of its timetable
 	prev, Next *Lease

@@ -25,8 +25,9 @@ func (table *Table) Init(opts []Option) error {
 	}
 	table.opened, table.classes, table.wanted = time.Now(), make(map[string]*counters), make(map[string][]*Lock)
 	table.reentries = make(map[*Lock]bool)
-	table.holds.mu, table.awaited.mu = &table.Mu, &table.Mu
-	table.holds.fire, table.awaited.fire, table.renewals.fire = table.losses, table.failOverdue, table.renew
+	table.holds.heap = timerHeap{kind: deadlineHeap, mu: &table.Mu, fire: table.losses}
+	table.awaited.heap = timerHeap{kind: deadlineHeap, mu: &table.Mu, fire: table.failOverdue}
+	table.renewals = timerHeap{kind: renewalHeap, mu: &table.Mu, fire: table.renew}
 	return table.Base.Init(table.Opts.Log)
 }
 

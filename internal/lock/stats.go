@@ -122,4 +122,4 @@ func (l *Lease) firstCaller() *Lock {
 }
 
 // Pending returns how many renewals are scheduled and how many locks of several keys are waited for. It is for tests.
-func (table *Table) Pending() int { return len(table.renewals.due) + table.multiKeys.Length }
+func (table *Table) Pending() int { return len(table.renewals.entries) + table.multiKeys.Length }

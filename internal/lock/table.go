@@ -24,7 +24,7 @@ type Table struct {
 	// The rest is guarded by the mutex.
 	seq        uint64
 	ctxWatches ctxWatches
-	renewals   renewals
+	renewals   timerHeap
 	holds      holds
 	winding    windingDown
 	multiKeys  List               // the locks of several keys that are waited for

@@ -1,7 +1,6 @@
 package lock
 
 import (
-	"container/heap"
 	"math"
 	"time"
 
@@ -28,19 +27,19 @@ func (table *Table) renew() {
 		return
 	}
 	now := time.Now()
-	for n := 0; n < maxAtOnce && len(table.renewals.due) > 0; n++ { // the timer fires again at once for the rest
-		l := table.renewals.due[0]
-		if l.renewal.at-table.since(now) > l.renewal.ttl/20 {
+	for n := 0; n < maxAtOnce && len(table.renewals.entries) > 0; n++ { // the timer fires again at once for the rest
+		at, l := table.renewals.entries[0].at, table.renewals.entries[0].lease
+		if at-table.since(now) > l.renewal.ttl/20 {
 			break
 		}
-		heap.Remove(&table.renewals.due, 0)
+		table.renewals.remove(l)
 		l.LoseIfExpired(now)
 		if l.state != Held {
 			continue
 		}
 		l.Driver.Extend(0, nil)
 	}
-	table.renewals.setTimer(table, now)
+	table.renewals.rearm(table.since(now))
 }
 
 // failOverdue fails the calls of Unlock and TryLock whose deadline has passed.

@@ -22,8 +22,8 @@ func TestTimetableServesEachLeaseAtItsDeadline(t *testing.T) {
 		random, began := rand.New(rand.NewPCG(1, 2)), time.Now()
 		later := func() time.Duration { return time.Since(began) + time.Duration(random.IntN(5000))*time.Millisecond }
 		want := make(map[*Lease]time.Duration)
-		tt.mu = &mu
-		tt.fire = func() {
+		tt.heap.mu = &mu
+		tt.heap.fire = func() {
 			tt.serve(time.Since(began), 2, func(due *Lease) {
 				assert.Equal(t, want[due], time.Since(began))
 				if random.IntN(4) == 0 {
@@ -35,7 +35,7 @@ func TestTimetableServesEachLeaseAtItsDeadline(t *testing.T) {
 				delete(want, due)
 			})
 		}
-		other.heap = []entry{{lease: new(Lease)}}
+		other.heap.push(new(Lease), 0)
 
 		var all []*Lease
 		for range 10 {

@@ -13,7 +13,7 @@ import (
 func (table *Table) NewOrphan(o Orphan) *Lease {
 	l := &Lease{
 		table: table, Key: o.Key, Value: o.Value, TTL: o.TTL, Options: &noOptions, Seq: o.Seq, Token: o.Token,
-		state: Leaving, role: roleOrphan, heapAt: -1,
+		state: Leaving, role: roleOrphan,
 	}
 	if o.Chosen {
 		l.Options = &LockOptions{Share: o.Share, Value: o.Value}
@@ -40,7 +40,7 @@ func (l *Lease) Hold(token int64, validUntil, now time.Time) {
 	l.leaveLine(now)
 	if l.renews {
 		l.renewal = table.newRenewal(l.Options, now)
-		table.renewals.add(table, l, now)
+		l.scheduleRenewal(now)
 	}
 	if l.Options.MinHold > 0 {
 		until := now.Add(l.Options.MinHold)
