@@ -41,8 +41,8 @@ type Driver interface {
 	// Leave takes the lease out of its Line, because it is held or abandoned.
 	Leave(now time.Time)
 
-	// Extend asks for a longer lease; a nil answer means a renewal. ExtensionEnded follows.
-	Extend(ttl time.Duration, answer chan error)
+	// Extend asks for a longer lease. ExtensionEnded follows.
+	Extend(ext Extension)
 
 	// Lost is told that the key is no longer the lease's.
 	Lost()

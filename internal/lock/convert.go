@@ -41,7 +41,7 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	}
 	table, limit := l.table, time.Now().Add(maxExtend)
 	table.Mu.Lock()
-	for lease := l.InRedis(); lease.IsConverting() && !IsAnswerWanted(lease.conversion().answer); { // left over from an earlier call
+	for lease := l.InRedis(); lease.IsConverting() && !isAnswerWanted(lease.conversion().answer); { // left over from an earlier call
 		ended := make(chan error, 1)
 		lease.conversion().next = append(lease.conversion().next, ended)
 		table.Exit()
@@ -87,7 +87,7 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 func (l *Lease) beginConversion(to *mode.Sharing, secret ownvalue.Secret) *Conversion {
 	c := &Conversion{Lease: l, To: to, Value: secret.Value(l.table.ID, l.Seq), answer: make(chan error, 1)}
 	if l.renews && l.renewal != nil && !l.renewal.capped {
-		c.Renews = l.RenewalTTL(time.Now())
+		c.Renews = l.renewalTTL(time.Now())
 	}
 	l.change().conversion = c
 	l.table.backend.(Changer).Convert(c)

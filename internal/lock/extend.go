@@ -12,6 +12,24 @@ import (
 	"github.com/redislock/redislock/internal/shorten"
 )
 
+// An Extension is a request for a longer lease: either a renewal, or a caller's request with a TTL and an Answer.
+type Extension struct {
+	IsRenewal bool
+	TTL       time.Duration
+	Answer    chan error // buffered; receives the outcome once
+}
+
+// IsWanted reports whether the extension is a renewal, or its caller still waits for the outcome.
+func (ext Extension) IsWanted() bool { return ext.IsRenewal || isAnswerWanted(ext.Answer) }
+
+// ExtensionTTL returns the TTL to ask for if the extension is sent now.
+func (l *Lease) ExtensionTTL(ext Extension, now time.Time) time.Duration {
+	if ext.IsRenewal {
+		return l.renewalTTL(now)
+	}
+	return ext.TTL
+}
+
 // Extend prolongs the lease to end ttl from now.
 func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 	if err := l.extend(ctx, ttl); err != nil {
@@ -65,7 +83,7 @@ func (l *Lock) askToExtend(ttl time.Duration) chan error {
 	if l.IsMember() {
 		l.Group.await(answer, &l.Lease)
 	}
-	l.InRedis().Driver.Extend(ttl, answer)
+	l.InRedis().Driver.Extend(Extension{TTL: ttl, Answer: answer})
 	return answer
 }
 
@@ -73,13 +91,13 @@ func (l *Lock) askToExtend(ttl time.Duration) chan error {
 const maxExtend = 10 * time.Second
 
 // awaitAnswer waits for an answer, until ctx or the lease ends, or maxExtend is over. If none has come by then, it fills
-// the channel, which has room for one: see IsAnswerWanted.
+// the channel, which has room for one: see isAnswerWanted.
 func (l *Lock) awaitAnswer(ctx context.Context, answer chan error) error {
 	return l.awaitAnswerUntil(ctx, answer, time.Now().Add(maxExtend))
 }
 
-// IsAnswerWanted reports whether somebody still wants the outcome of a request. A renewal, which has no channel, is.
-func IsAnswerWanted(answer chan error) bool { return len(answer) == 0 }
+// isAnswerWanted reports whether the caller still waits for the outcome of a request.
+func isAnswerWanted(answer chan error) bool { return len(answer) == 0 }
 
 // deliver passes on the outcome of a request, and reports whether the caller was still waiting for it.
 func deliver(answer chan error, err error) bool {
@@ -128,9 +146,9 @@ func (l *Lock) awaitAnswerUntil(ctx context.Context, answer chan error, limit ti
 // ExtensionEnded records the outcome of an extension and passes it to the caller that waits for it. At some moment
 // after sent, the lease had remaining milliseconds or more left. A negative number means that the key has another
 // holder.
-func (l *Lease) ExtensionEnded(answer chan error, sent time.Time, remaining int64, err error, now time.Time) {
+func (l *Lease) ExtensionEnded(ext Extension, sent time.Time, remaining int64, err error, now time.Time) {
 	table := l.table
-	asker := l.asker(answer)
+	asker := l.asker(ext)
 	asker.reportExtension(remaining, err, now)
 	switch {
 	case err != nil:
@@ -144,7 +162,7 @@ func (l *Lease) ExtensionEnded(answer chan error, sent time.Time, remaining int6
 	case l.state == Held:
 		d := l.Believe(time.Duration(min(remaining, clock.MaxTTL.Milliseconds()))*time.Millisecond, sent, now)
 		validUntil := sent.Add(d - table.Drift(d))
-		if answer == nil {
+		if ext.IsRenewal {
 			validUntil = l.withinHold(validUntil)
 		}
 		l.prolonged(asker, validUntil)
@@ -158,10 +176,10 @@ func (l *Lease) ExtensionEnded(answer chan error, sent time.Time, remaining int6
 	if asker.state != Held {
 		err = asker.notHeld() // whatever this request's outcome: another may have found the lock lost
 	}
-	if answer == nil {
+	if ext.IsRenewal {
 		l.renewalEnded(now)
 	} else {
-		deliver(answer, err)
+		deliver(ext.Answer, err)
 	}
 }
 

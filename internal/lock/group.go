@@ -115,15 +115,15 @@ func (g *Group) await(answer chan error, l *Lease) {
 
 // asker returns the lease that asked for an extension; for a renewal, that is l itself. It is called once, when the
 // answer arrives.
-func (l *Lease) asker(answer chan error) *Lease {
-	if l.Group == nil || answer == nil {
+func (l *Lease) asker(ext Extension) *Lease {
+	if l.Group == nil || ext.IsRenewal {
 		return l
 	}
-	asker := l.Group.extends[answer]
+	asker := l.Group.extends[ext.Answer]
 	if asker == nil {
 		return l
 	}
-	delete(l.Group.extends, answer)
+	delete(l.Group.extends, ext.Answer)
 	return asker
 }
 

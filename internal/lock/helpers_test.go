@@ -15,9 +15,9 @@ import (
 // played is a Backend and a Notifier without any server. It notes what it is asked for, and the test gives the answers.
 type played struct {
 	*Table
-	line   Line
-	asked  []string
-	answer chan error // of the last extension
+	line      Line
+	asked     []string
+	extension Extension // the last one asked for
 }
 
 func newPlayed(t *testing.T) *played {
@@ -77,8 +77,8 @@ func (a actor) Awaited()                    {}
 func (a actor) Progress() Progress          { return Progress{Waits: true} }
 func (a actor) Overdue(time.Duration) error { return errs.ErrNoAnswer }
 
-func (a actor) Extend(_ time.Duration, answer chan error) {
-	a.p.asked, a.p.answer = append(a.p.asked, "extend"), answer
+func (a actor) Extend(ext Extension) {
+	a.p.asked, a.p.extension = append(a.p.asked, "extend"), ext
 }
 
 func (a actor) Release(was State) {

@@ -24,7 +24,8 @@ func (table *Table) Parse(ctx context.Context, verb, name string, ttl time.Durat
 	if err := table.setAll(verb, ttl, opts, o); err != nil || !o.Renew {
 		return o, err
 	}
-	// Renewed locks live long. Most have the same options as the previous one, so they share them.
+	// Renewed locks live long. Most have the same options as the previous one, so they share them. That saves
+	// an eighth of a held lock's memory: see the benchmark renew/100000.
 	if last := table.lastOptions.Load(); last != nil && last.equal(o) {
 		return last, nil
 	}

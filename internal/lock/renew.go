@@ -78,8 +78,8 @@ func (l *Lease) stopRenewing() {
 	l.table.renewals.remove(l)
 }
 
-// RenewalTTL returns by how much a renewal that is sent now prolongs the lease: not beyond the longest hold.
-func (l *Lease) RenewalTTL(now time.Time) time.Duration {
+// renewalTTL returns by how much a renewal that is sent now prolongs the lease: not beyond the longest hold.
+func (l *Lease) renewalTTL(now time.Time) time.Duration {
 	left := l.renewal.end - l.table.since(now)
 	return max(time.Millisecond, min(l.renewal.ttl, left.Truncate(time.Millisecond)))
 }

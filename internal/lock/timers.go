@@ -37,7 +37,7 @@ func (table *Table) renew() {
 		if l.state != Held {
 			continue
 		}
-		l.Driver.Extend(0, nil)
+		l.Driver.Extend(Extension{IsRenewal: true})
 	}
 	table.renewals.rearm(table.since(now))
 }

@@ -36,7 +36,7 @@ func (*claims) command(o *op, args []any, _ any, _ *protocol.Loaded) []any {
 
 func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
 	t, ln := o.ticket, o.ticket.line
-	o.as, o.place = t.alias(), 0
+	o.as, o.position = t.alias(), 0
 	if t.isStealing() {
 		return protocol.Steal{Keys: ln.scriptKeys(), From: t.stealNotice(), Value: t.valueArg, TTL: t.ttlArg(), Grants: ln.slot.grants}.Append(args, have)
 	}
@@ -375,7 +375,7 @@ func (be *Backend) acquireFailed(o *op, err error) {
 func (be *Backend) replicated(o *op) bool {
 	t := o.ticket
 	switch {
-	case be.opts.Replicas == 0 || t.State() != lock.Waiting || o.replicas >= be.opts.Replicas:
+	case be.opts.Replicas == 0 || t.State() != lock.Waiting || int(o.replicas) >= be.opts.Replicas:
 		return true
 	case o.replicas == notAsked:
 		be.confirm(t)
@@ -428,8 +428,8 @@ func maySoonBeServed(l *lock.Lease, failure protocol.Failure, now time.Time) boo
 
 // acquireReply reads what Redis has answered to an opAcquire.
 func (o *op) acquireReply() (protocol.AcquireReply, error) {
-	if o.place > 0 {
-		return protocol.DecodeJoin(o.Cmd.Val(), o.place)
+	if o.position > 0 {
+		return protocol.DecodeJoin(o.Cmd.Val(), int(o.position))
 	}
 	return protocol.DecodeAcquire(o.Cmd.Val())
 }

@@ -120,11 +120,11 @@ func FuzzAnyReply(f *testing.F) {
 		for _, o := range []*op{
 			{kind: opAcquire, Attempt: server.Attempt{Cmd: reply}},
 			{kind: opAcquire, acquire: acquireRecheck, Attempt: server.Attempt{Cmd: reply}},
-			{kind: opClaim, draw: &draw{cmd: reply, n: 2}, place: 1, Attempt: server.Attempt{Cmd: ok}},
+			{kind: opClaim, draw: &draw{cmd: reply, n: 2}, position: 1, Attempt: server.Attempt{Cmd: ok}},
 			{kind: opRelease, Attempt: server.Attempt{Cmd: reply}},
-			{kind: opRelease, release: releaseFree, place: 1, Attempt: server.Attempt{Cmd: reply}},
+			{kind: opRelease, release: releaseFree, position: 1, Attempt: server.Attempt{Cmd: reply}},
 			{
-				kind: opExtend, answer: make(chan error, 1),
+				kind: opExtend, extension: lock.Extension{Answer: make(chan error, 1)},
 				Attempt: server.Attempt{Cmd: reply, Hedge: &server.Hedge{N: 1}},
 			},
 		} {
@@ -156,7 +156,7 @@ func checkAnyReply(t *testing.T, o *op, now time.Time) {
 		m.hold(l, 5, now.Add(time.Second), now)
 		o.kind.complete(m, o, m.Servers[0], nil, now)
 		select {
-		case <-o.answer:
+		case <-o.extension.Answer:
 		default:
 			t.Fatal("Extend would hang")
 		}

@@ -204,7 +204,7 @@ func (s *shard) freeTogether(b *batch) {
 		} else {
 			calls[*at] = append(calls[*at], o)
 		}
-		o.place = len(calls[*at])
+		o.position = int32(len(calls[*at]))
 	}
 	for _, ops := range calls {
 		cmd := b.add(appendFree(b.args, ops, s.scriptsAt(b)))
@@ -270,7 +270,7 @@ func (s *shard) joinTogether(b *batch, ops []*op) {
 	}
 	cmd := b.add(args)
 	for i, o := range ops {
-		o.Cmd, o.place, o.as = cmd, i+1, o.ticket.alias()
+		o.Cmd, o.position, o.as = cmd, int32(i+1), o.ticket.alias()
 	}
 }
 
@@ -319,7 +319,7 @@ func (s *shard) drawFor(b *batch, o *op) {
 	}
 	o.draw = b.draws[*at]
 	o.draw.n++
-	o.place = o.draw.n
+	o.position = int32(o.draw.n)
 }
 
 func (b *batch) addDraw(d *draw) {

@@ -95,8 +95,8 @@ func (t *ticket) Leave(now time.Time) {
 }
 
 // Extend asks for a longer lease.
-func (t *ticket) Extend(ttl time.Duration, answer chan error) {
-	t.backend().submit(&op{kind: opExtend, ticket: t, ttl: ttl, answer: answer, Attempt: server.Attempt{Hedge: &server.Hedge{N: 1}}})
+func (t *ticket) Extend(ext lock.Extension) {
+	t.backend().submit(&op{kind: opExtend, ticket: t, extension: ext, Attempt: server.Attempt{Hedge: &server.Hedge{N: 1}}})
 }
 
 // Lost leaves the key alone from now on: it is another's, or about to expire.

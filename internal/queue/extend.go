@@ -20,10 +20,7 @@ func (*extensions) room(o *op) int {
 
 func (*extensions) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
 	t, ln := o.ticket, o.ticket.line
-	if o.answer == nil {
-		o.ttl = t.RenewalTTL(o.Sent)
-	}
-	x := protocol.Extend{Key: ln.lockArg, Value: t.valueArg, TTL: o.ttl, Kind: t.Kind()}
+	x := protocol.Extend{Key: ln.lockArg, Value: t.valueArg, TTL: t.ExtensionTTL(o.extension, o.Sent), Kind: t.Kind()}
 	x.Inflated, x.Cut = t.Inflation(o.Sent)
 	if t.IsShared() {
 		x.Sharers = ln.keyArgs().Sharers()
@@ -33,8 +30,8 @@ func (*extensions) command(o *op, args []any, _ any, have *protocol.Loaded) []an
 
 func (*extensions) tryAgain(_ *Backend, o *op, _ error, now time.Time) bool {
 	t := o.ticket
-	return t.State() == lock.Held && now.Before(t.ValidUntil) && lock.IsAnswerWanted(o.answer) &&
-		(o.answer == nil || o.Attempts < server.MaxAttempts || o.Failure.Refused()) && o.IsNeeded()
+	return t.State() == lock.Held && now.Before(t.ValidUntil) && o.extension.IsWanted() &&
+		(o.extension.IsRenewal || o.Attempts < server.MaxAttempts || o.Failure.Refused()) && o.IsNeeded()
 }
 
 func (*extensions) complete(be *Backend, o *op, _ *shard, err error, now time.Time) {
@@ -65,7 +62,7 @@ func (be *Backend) extended(o *op, err error, now time.Time) {
 			err = errors.New("unexpected reply to extend")
 		}
 	}
-	o.ticket.ExtensionEnded(o.answer, o.Sent, remaining, err, now)
+	o.ticket.ExtensionEnded(o.extension, o.Sent, remaining, err, now)
 }
 
 func (*raises) room(*op) int { return 8 }

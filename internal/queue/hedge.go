@@ -38,7 +38,7 @@ func (s *shard) mostCopies(o *op, now time.Time) int {
 	case o.acquires() && t.State() != lock.Waiting && !t.HasChosenValue(), o.kind == opProbe:
 		s.giveUp(o, now)
 		return 0
-	case o.extends() && t.State() == lock.Held && lock.IsAnswerWanted(o.answer):
+	case o.extends() && t.State() == lock.Held && o.extension.IsWanted():
 	case o.acquires() && t.State() == lock.Waiting && !t.HasChosenValue(): // a copy may come late
 	case o.kind == opRelease && !t.HasChosenValue() && (t.IsAwaited() || o.ticket.MayBeLeased(o.Since, now)):
 	default:
@@ -56,7 +56,7 @@ func (be *Backend) submitCopy(o *op) {
 		o.wasRepeated()
 	}
 	x := &op{
-		kind: o.kind, ticket: o.ticket, ttl: o.ttl, answer: o.answer,
+		kind: o.kind, ticket: o.ticket, extension: o.extension,
 		acquire: o.acquire, release: o.release, repeated: o.repeated, Attempt: o.Copy(),
 	}
 	if o.acquires() {

@@ -60,8 +60,8 @@ const (
 // appendLinger appends the call that asks Redis to keep the key of a released lock.
 func (o *op) appendLinger(args []any, have *protocol.Loaded) []any {
 	t, ln := o.ticket, o.ticket.line
-	o.place = min(max(t.backend().lingers.tokens, minLingerTokens), maxLingerTokens)
-	return protocol.Linger{Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Tokens: o.place}.Append(args, have)
+	o.tokens = int16(min(max(t.backend().lingers.tokens, minLingerTokens), maxLingerTokens))
+	return protocol.Linger{Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Tokens: int(o.tokens)}.Append(args, have)
 }
 
 // beginLinger handles the answer of linger.lua. It reports whether the key was the lock's until now, and whether it lingers.
@@ -69,14 +69,14 @@ func (o *op) appendLinger(args []any, have *protocol.Loaded) []any {
 func (be *Backend) beginLinger(o *op, now time.Time) (released, lingers bool, err error) {
 	t := o.ticket
 	r, err := protocol.DecodeLinger(o.Cmd.Val())
-	first, until := r.Last-int64(o.place)+1, o.Sent.Add(t.Options.LingerFor())
+	first, until := r.Last-int64(o.tokens)+1, o.Sent.Add(t.Options.LingerFor())
 	switch {
 	case err != nil, !r.Held:
 		return false, false, err
 	case r.Last == 0, t.openLine() != nil: // somebody waits, here or elsewhere
 		return true, false, nil
 	case !now.Before(until): // the round trip is too long
-		be.lingers.tokens = o.place / 2
+		be.lingers.tokens = int(o.tokens) / 2
 		return true, false, nil
 	case !t.mayLinger(), !t.IsAwaited(), first <= t.Token: // a break would go unnoticed, or may have been missed
 		return true, false, nil

@@ -6,6 +6,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/server"
@@ -44,17 +45,18 @@ type op struct {
 	repeated bool // there were several copies: an answer may tell of what another one did
 	follow   bool // it has to follow a redirection
 
+	tokens int16 // releaseLinger: how many tokens it draws
+
 	ticket *ticket // nil if the request is about a slot
 	about  *slot   // that slot; for a ticket, the slot whose names were last sent
 
 	as alias // of an acquire: what the ticket was called when the request was last sent
 
-	ttl    time.Duration // of an extension
-	answer chan error    // of an extension that a caller asks for: buffered, gets the outcome
+	extension lock.Extension // of an opExtend
 
-	place    int   // position, from 1, in its draw, or its call of free.lua or join.lua; with releaseLinger, the number of tokens drawn
+	position int32 // from 1, among the requests that share its draw, or its call of free.lua or join.lua
 	draw     *draw // opClaim: draws its token
-	replicas int   // how many replicas have confirmed it, or notAsked or notAllowed
+	replicas int32 // how many replicas have confirmed it, or notAsked or notAllowed
 }
 
 // An acquireMode says what an opAcquire is for. Those from acquireJoin on wait in the queue if the key is taken.
@@ -142,7 +144,7 @@ func (o *op) err() error {
 // token returns the fencing token that a claim has drawn.
 func (o *op) token() (int64, bool) {
 	last, ok := protocol.AsInt(o.draw.cmd.Val())
-	return last - int64(o.draw.n-o.place), ok
+	return last - int64(o.draw.n-int(o.position)), ok
 }
 
 // hasRecreatedFence reports whether the fence was lost and INCRBY has created one that is far too low.

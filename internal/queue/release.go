@@ -116,7 +116,7 @@ func (be *Backend) released(o *op, err error, now time.Time) {
 func (be *Backend) readRelease(o *op, now time.Time) (r protocol.ReleaseReply, again bool, err error) {
 	switch o.release {
 	case releaseFree:
-		r.Freed, err = protocol.DecodeFree(o.Cmd.Val(), o.place)
+		r.Freed, err = protocol.DecodeFree(o.Cmd.Val(), int(o.position))
 		r.Released = r.Freed
 		return r, err == nil && !r.Freed, err
 	case releaseMinHold:

@@ -68,7 +68,7 @@ func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op,
 		if o.acquires() {
 			o.ticket.Reached()
 		}
-		o.replicas = b.replicas()
+		o.replicas = int32(b.replicas())
 		s.conclude(o, err, now)
 	}
 	if replies.Failed {
@@ -257,7 +257,7 @@ func (snd sender) IsInVain(o *op, now time.Time) bool {
 	switch {
 	case o.IsAnswered():
 		return true
-	case o.acquires() && o.ticket.State() != lock.Waiting, o.extends() && !lock.IsAnswerWanted(o.answer),
+	case o.acquires() && o.ticket.State() != lock.Waiting, o.extends() && !o.extension.IsWanted(),
 		o.kind == opRelease && !o.isWorthReleasing(now):
 		if o.Failure.Settled() || o.Failure == protocol.NoScript { // no attempt has failed
 			o.Failure = protocol.Unsent

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock/internal/errs"
+	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
 )
 
@@ -141,11 +142,11 @@ func TestExtensionsGoOutFirst(t *testing.T) {
 	for range 10 * pipeline.MaxBatch {
 		m.submit(&op{kind: opRelease, ticket: l, release: releaseFree})
 	}
-	extension := &op{kind: opExtend, ticket: l, ttl: time.Minute, answer: make(chan error, 1)}
+	extension := &op{kind: opExtend, ticket: l, extension: lock.Extension{TTL: time.Minute, Answer: make(chan error, 1)}}
 	m.submit(extension)
 	require.True(t, slices.Equal([]*op{extension}, m.Servers[0].Take().Requests))
 
-	extension = &op{kind: opExtend, ticket: l, ttl: time.Minute, answer: make(chan error, 1)}
+	extension = &op{kind: opExtend, ticket: l, extension: lock.Extension{TTL: time.Minute, Answer: make(chan error, 1)}}
 	m.submit(extension)
 	next := m.Servers[0].Take().Requests
 	require.Same(t, extension, next[0])

@@ -60,8 +60,8 @@ func (cand *candidate) Leave(now time.Time) {
 }
 
 // Extend lets the nodes vote on a longer lease.
-func (cand *candidate) Extend(ttl time.Duration, answer chan error) {
-	cand.line.backend.voteOnExtension(&extension{candidate: cand, ttl: ttl, answer: answer})
+func (cand *candidate) Extend(ext lock.Extension) {
+	cand.line.backend.voteOnExtension(&extension{Extension: ext, candidate: cand})
 }
 
 // Lost lets the next waiter compete.

@@ -16,11 +16,10 @@ import (
 
 // An extension is a request for a longer lease, which may take several votes.
 type extension struct {
-	candidate *candidate
-	ttl       time.Duration
-	answer    chan error // gets the outcome; nil for a renewal
-	isCheck   bool       // it only finds out which nodes have the lock: see restore.go
-	attempts  int
+	lock.Extension // unused if isCheck
+	candidate      *candidate
+	isCheck        bool // it only finds out which nodes have the lock: see restore.go
+	attempts       int
 }
 
 // voteOnExtension sends the extension to the nodes that have the lock. Another node may have the owner value too, but
@@ -123,10 +122,10 @@ func (be *Backend) countExtension(v *vote, now time.Time) {
 		v.decided = true
 		b.trust(v.Began)
 		v.candidate.LoseIfExpired(now) // too late is too late, whoever has had it in between
-		v.candidate.ExtensionEnded(v.extension.answer, v.Began, remaining.Milliseconds(), nil, now)
+		v.candidate.ExtensionEnded(v.extension.Extension, v.Began, remaining.Milliseconds(), nil, now)
 	case no >= need:
 		v.decided = true
-		v.candidate.ExtensionEnded(v.extension.answer, v.Began, -1, nil, now)
+		v.candidate.ExtensionEnded(v.extension.Extension, v.Began, -1, nil, now)
 	case yes+undecided < need && no+undecided < need && (b.gone || undecided == 0 || yes+doubtful+undecided < need):
 		v.decided = true
 		be.extensionFailed(v, now)
@@ -138,13 +137,13 @@ func (be *Backend) countExtension(v *vote, now time.Time) {
 func (be *Backend) extensionFailed(v *vote, now time.Time) {
 	ext, cand := v.extension, v.candidate
 	ext.attempts++
-	if ext.answer == nil || ext.attempts >= server.MaxAttempts || be.Closed() || cand.State() != lock.Held || !now.Before(cand.ValidUntil) {
-		cand.ExtensionEnded(ext.answer, v.Began, 0, v.noMajority(), now)
+	if ext.IsRenewal || ext.attempts >= server.MaxAttempts || be.Closed() || cand.State() != lock.Held || !now.Before(cand.ValidUntil) {
+		cand.ExtensionEnded(ext.Extension, v.Began, 0, v.noMajority(), now)
 		return
 	}
 	be.Mu.After(pipeline.Backoff(ext.attempts), func() {
 		if be.Closed() || cand.State() != lock.Held {
-			cand.ExtensionEnded(ext.answer, v.Began, 0, v.noMajority(), time.Now())
+			cand.ExtensionEnded(ext.Extension, v.Began, 0, v.noMajority(), time.Now())
 			return
 		}
 		be.voteOnExtension(ext)

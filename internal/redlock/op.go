@@ -94,11 +94,10 @@ func (*confirmations) command(o *op, args []any, _ any, have *protocol.Loaded) [
 }
 
 func (*nodeExtensions) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
-	cand, ttl := o.candidate, o.vote.extension.ttl
-	if e := o.vote.extension; e.isCheck {
+	cand, ext := o.candidate, o.vote.extension
+	ttl := cand.ExtensionTTL(ext.Extension, o.Sent)
+	if ext.isCheck {
 		ttl = max(cand.ValidUntil.Sub(o.Sent), time.Millisecond)
-	} else if e.answer == nil {
-		ttl = cand.RenewalTTL(o.Sent)
 	}
 	return protocol.Extend{Key: cand.line.lockArg, Value: cand.valueArg, TTL: ttl}.Append(args, have)
 }
