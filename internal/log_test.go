@@ -14,7 +14,7 @@ import (
 var logged = map[string]*regexp.Regexp{
 	"Error": regexp.MustCompile(`(?:slog\.LevelError, (?:[\w.]+, |"", )?|Log\.Error\(|\tcomplaint :?= )"(?:redislock: )?([^"]+)"`),
 	"Warn":  regexp.MustCompile(`(?:slog\.LevelWarn, (?:[\w.()]+|""), |\.Warn\(|const text = )"(?:redislock: )?([^"]+)"`),
-	"Info":  regexp.MustCompile(`(?:slog\.LevelInfo, (?:[\w.()]+|""), |e\.refuse\(conn, |Log\.Info\()"(?:redislock: )?([^"]+)"`),
+	"Info":  regexp.MustCompile(`(?:slog\.LevelInfo, (?:[\w.()]+, |"", )?|e\.refuse\(conn, |Log\.Info\()"(?:redislock: )?([^"]+)"`),
 }
 
 // docs/observing.md has every record that the library logs, and its level.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/redislock/redislock/internal/errs"
@@ -120,9 +121,7 @@ func (nt *Notifier) TookAway(b protocol.Broken, grace time.Duration) {
 	if b.Released {
 		nt.wasReleased(protocol.Released{Key: string(b.Key)})
 	} else {
-		nt.Mu.Later(func() {
-			nt.Log.Info("redislock: lock broken", "key", string(b.Key), "owner", ownvalue.ID(b.Value), "grace", grace, "reason", b.Reason)
-		})
+		nt.LogLater(slog.LevelInfo, "lock broken", []any{"key", string(b.Key), "owner", ownvalue.ID(b.Value), "grace", grace, "reason", b.Reason})
 	}
 	if manager, _, _ := ownvalue.Parse(b.Value); manager == nt.ID {
 		nt.wasBroken(b)

@@ -86,22 +86,15 @@ func (s *Server[R]) dueBy(b *Batch[R]) time.Time {
 	return b.Began.Add(written + b.Wait + time.Duration(len(b.Requests))*100*time.Microsecond)
 }
 
-// overdue returns how many batches have stalled.
-func (s *Server[R]) overdue(now time.Time) (n int) {
-	for _, b := range s.underWay {
-		if !now.Before(s.dueBy(b)) {
-			n++
-		}
-	}
-	return n
-}
+// isStalled reports whether the reply to a batch is overdue.
+func (s *Server[R]) isStalled(b *Batch[R], now time.Time) bool { return !now.Before(s.dueBy(b)) }
 
 // hasRoom reports whether there is room for another batch among those that may block, or among the others.
 func (s *Server[R]) hasRoom(blocks bool, now time.Time) bool {
 	all, stalled := 0, 0
 	for _, b := range s.underWay {
 		if b.blocks == blocks {
-			if all++; !now.Before(s.dueBy(b)) {
+			if all++; s.isStalled(b, now) {
 				stalled++
 			}
 		}

@@ -228,7 +228,7 @@ func (s *Server[R]) watchBatches() {
 // would have to wait too. It returns when to check again, or the zero time.
 func (s *Server[R]) hedge(b *Batch[R], now time.Time) time.Time {
 	s.submitBehind(b)
-	if slices.ContainsFunc(s.underWay, func(other *Batch[R]) bool { return !other.WasWritten() && now.Before(s.dueBy(other)) }) {
+	if slices.ContainsFunc(s.underWay, func(other *Batch[R]) bool { return !other.WasWritten() && !s.isStalled(other, now) }) {
 		return now.Add(StallAfter)
 	}
 	return s.user.Hedge(b, now)

@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -146,7 +147,7 @@ func (s *Server[R]) UnderWay() []*Batch[R] { return s.underWay }
 
 // IsAmiss reports whether requests have failed, or have not been answered in time.
 func (s *Server[R]) IsAmiss(now time.Time) bool {
-	return s.failures > 0 || s.aside.length > 0 || s.overdue(now) > 0
+	return s.failures > 0 || s.aside.length > 0 || slices.ContainsFunc(s.underWay, func(b *Batch[R]) bool { return s.isStalled(b, now) })
 }
 
 // Fails reports whether the last batch has failed.
