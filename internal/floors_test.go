@@ -38,7 +38,7 @@ var floors = []struct {
 	{"quorum", []string{"errs", "polling", "protocol"}},
 	{"inspect", []string{"base", "errs", "mode", "ownvalue", "pipeline", "protocol"}},
 	{"lock", []string{"base", "clock", "errs", "mode", "ownvalue", "shorten"}},
-	{"notify", []string{"errs", "inspect", "keyspace", "lock", "mode", "ownvalue", "pipeline", "protocol", "pubsub"}},
+	{"notify", []string{"errs", "inspect", "keyspace", "lock", "mode", "ownvalue", "pipeline", "protocol", "pubsub", "server"}},
 	{"leader", []string{"errs", "inspect", "lock", "mode", "ownvalue", "pipeline", "protocol"}},
 	{"queue/ticketstate", nil},
 	{"queue", []string{"base", "clock", "errs", "inspect", "keyspace", "lock", "mode", "notify", "ownvalue", "pipeline", "polling", "protocol", "pubsub", "queue/ticketstate", "server"}},

@@ -31,9 +31,7 @@ var options = []string{"lock.Options", "lock.LockOptions", "notify.Breaking", "k
 
 // exceptions has the findings that are allowed, each with its reason.
 var exceptions = map[string]string{
-	"notify.probeBy creates a timer that takes the mutex":         "it first reads the client's statistics, which may run a user's code",
-	"queue.pollSentinelSoon creates a timer that takes the mutex": "it first reads the client's statistics, which may run a user's code",
-	"redlock.retry creates a timer that takes the mutex":          "it leaves by ExitAndSend, as Close may have stopped the senders",
+	"redlock.retry creates a timer that takes the mutex": "it leaves by ExitAndSend, as Close may have stopped the senders",
 }
 
 // The library keeps four rules, so that a reader can tell who may change what:

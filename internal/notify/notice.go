@@ -114,6 +114,7 @@ func (nt *Notifier) ListenToOthers() {
 		for i := range nt.sources {
 			lis := newListener(nt, i)
 			n.listeners = append(n.listeners, lis)
+			lis.resetMoved()
 			context.AfterFunc(nt.Quit, lis.Close)
 		}
 		if nt.watchesHolds() {

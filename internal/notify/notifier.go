@@ -10,6 +10,7 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/server"
 )
 
 // A Backend is what a Notifier needs to know of the lock.Backend. Its methods are called with the mutex held.
@@ -48,6 +49,7 @@ type Notifier struct {
 
 	backend Backend
 	sources []Source
+	moves   []server.MoveDetector // by Source
 	errors  Errors
 	slow    slowWaits
 	notices notices
@@ -64,8 +66,12 @@ const briefHold = 20 * time.Millisecond
 func New(table *lock.Table, backend Backend, sources []Source) *Notifier {
 	nt := &Notifier{Table: table, backend: backend, sources: sources, errors: plainErrors}
 	var clients []redis.UniversalClient
-	for _, s := range sources {
+	nt.moves = make([]server.MoveDetector, len(sources))
+	for i, s := range sources {
 		clients = append(clients, s.Client)
+		if s.AllEvents { // in a cluster, every node forwards notices
+			nt.moves[i] = server.NewMoveDetector(&nt.Base, s.Client, func(moved bool) { nt.notices.listeners[i].probeIfDue(moved) })
+		}
 	}
 	nt.Inspector.Init(&table.Base, nt.Opts.Owner, clients)
 	nt.notices.muted = nt.Opts.Poll > 0 && nt.Opts.Keyspace == lock.KeyspaceOff

@@ -2,14 +2,10 @@ package notify
 
 import (
 	"log/slog"
-	"slices"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
-	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/pubsub"
 )
@@ -25,9 +21,6 @@ import (
 const (
 	probeAfter = 10 * time.Second
 	probeGap   = time.Second
-
-	// poolStatsEvery is how often the statistics of a client that may follow Sentinel are read. That costs Redis nothing.
-	poolStatsEvery = 250 * time.Millisecond
 
 	// unheardWait is how long an echo is waited for, if the round trip is short, when the server has counted no receiver.
 	// It may still come through a replica or a proxy.
@@ -55,8 +48,7 @@ type probe struct {
 	sent    protocol.Echo // the last one
 	awaited protocol.Echo // 0: none is under way
 	missed  int           // echoes in a row that did not arrive
-	closed  uint32        // how many connections the client had closed when the last one was answered
-	counted bool          // closed is known
+	moved   bool          // the client has closed connections since the last probe was answered
 }
 
 // wrote records that a lock was acquired or extended.
@@ -96,7 +88,7 @@ func (nt *Notifier) probeBy(at, now time.Time) {
 	case nt.Closed(), !p.at.IsZero() && !at.Before(p.at):
 		return
 	case p.timer == nil:
-		p.timer = time.AfterFunc(at.Sub(now), nt.probeDue)
+		p.timer = nt.Mu.After(at.Sub(now), nt.probeDue)
 	default:
 		p.timer.Reset(at.Sub(now))
 	}
@@ -111,42 +103,34 @@ func (lis *listener) beginProbing(now time.Time) {
 	lis.notifier.probeSoon(now)
 }
 
-// probeDue sends the probes that are due, and sets the timer for the next, for as long as notices are needed.
+// probeDue runs probeIfDue for each listener.
 func (nt *Notifier) probeDue() {
-	closed, mayMove := make([]uint32, len(nt.sources)), slices.ContainsFunc(nt.sources, mayFollowSentinel)
-	for i, s := range nt.sources {
-		closed[i] = closedConnections(s)
+	nt.probes.at, nt.probes.last = time.Time{}, time.Now()
+	for i, lis := range nt.notices.listeners {
+		nt.moves[i].Check(lis.probeIfDue)
 	}
-	nt.Mu.Lock()
-	defer nt.Exit()
-	p, now := &nt.probes, time.Now()
-	p.at, p.last = time.Time{}, now
-	if nt.Closed() || nt.Ended != nil || !nt.needsNotices() {
+}
+
+// probeIfDue sends a probe if one is due, and sets the timer for the next, for as long as notices are needed.
+func (lis *listener) probeIfDue(moved bool) {
+	nt, p, now := lis.notifier, &lis.probe, time.Now()
+	p.moved = p.moved || moved
+	if nt.Closed() || nt.Ended != nil || !nt.needsNotices() || !lis.ready { // Opened resumes the probes
 		return
 	}
-	for i, lis := range nt.notices.listeners {
-		if !lis.ready {
-			continue // Opened goes on
-		}
-		if !lis.probe.counted && lis.probe.awaited == 0 {
-			lis.probe.closed, lis.probe.counted = closed[i], true
-		}
-		due := lis.probe.at.Add(nt.routine())
-		if p.written.After(lis.probe.at) && nt.sources[i].AllEvents {
-			due = due.Add(min(p.written.Sub(lis.probe.at), probeAfter))
-		}
-		if lis.probe.missed < maxMissed && lis.probe.awaited == 0 && (closed[i] != lis.probe.closed || nt.acquiredSinceProbe(lis, now)) {
-			due = lis.probe.at.Add(probeGap)
-		}
-		if !due.After(now) {
-			lis.sendProbe(now)
-			due = now.Add(nt.routine())
-		}
-		nt.probeBy(due, now)
+	due := p.at.Add(nt.routine())
+	if written := nt.probes.written; written.After(p.at) && nt.sources[lis.source].AllEvents {
+		due = due.Add(min(written.Sub(p.at), probeAfter))
 	}
-	if mayMove {
-		nt.probeBy(now.Add(poolStatsEvery), now)
+	if p.missed < maxMissed && p.awaited == 0 && (p.moved || nt.acquiredSinceProbe(lis, now)) {
+		due = p.at.Add(probeGap)
 	}
+	if !due.After(now) {
+		lis.sendProbe(now)
+		due = now.Add(nt.routine())
+	}
+	nt.probeBy(due, now)
+	nt.moves[lis.source].Poll()
 }
 
 // acquiredSinceProbe reports whether a lock was asked for and acquired since a listener's last probe, and one is held for longer
@@ -171,14 +155,14 @@ func (lis *listener) sendProbe(now time.Time) {
 	}
 	p.sent++
 	echo, s := p.sent, nt.sources[lis.source]
-	p.awaited, p.counted = echo, false
+	p.awaited = echo
 	// A plain PUBLISH is enough where writes have just shown that the connections for commands lead to the master.
 	request := &inspect.Call{Args: []any{"publish", lis.channel, echo.String()}}
 	if key != "" && (!s.AllEvents || !written && nt.Holding() > 0) {
 		request = inspect.Script("echo.lua", []any{key}, lis.channel, echo.String())
 	}
 	request.Done = func(reply any, err error) {
-		nt.Mu.Later(func() { lis.countClosed() })
+		lis.resetMoved()
 		if p.awaited != echo {
 			return
 		}
@@ -196,14 +180,9 @@ func (lis *listener) sendProbe(now time.Time) {
 	nt.Inspector.Runners()[lis.source].Send(request)
 }
 
-// countClosed notes the connections that the client has closed so far, some perhaps for the probe itself. It is called
-// without the mutex.
-func (lis *listener) countClosed() {
-	nt := lis.notifier
-	closed := closedConnections(nt.sources[lis.source])
-	nt.Mu.Lock()
-	defer nt.Mu.Unlock()
-	lis.probe.closed, lis.probe.counted = closed, true
+// resetMoved disregards the connections that the client has closed so far, some perhaps because of a probe.
+func (lis *listener) resetMoved() {
+	lis.notifier.moves[lis.source].Check(func(bool) { lis.probe.moved = false })
 }
 
 // keyToProbe returns a key about which a message may come, or "".
@@ -236,22 +215,4 @@ func (lis *listener) missEcho(echo protocol.Echo) {
 			". Do its subscriptions and its commands go to different servers?", lis.name()...)
 	}
 	lis.Reconnect()
-}
-
-// mayFollowSentinel reports whether the client of one server may change its master unasked. A wrapped client may be of
-// any kind.
-func mayFollowSentinel(s Source) bool {
-	c, plain := s.Client.(interface{ Options() *redis.Options })
-	return s.AllEvents && (!plain || c.Options().Addr == protocol.SentinelAddr)
-}
-
-// closedConnections returns how many connections the client of one server has closed so far. It is 0 for a cluster,
-// where every node passes notices on. It is called without the mutex.
-func closedConnections(s Source) (n uint32) {
-	if s.AllEvents {
-		for _, pool := range pipeline.Pools(s.Client) {
-			n += pool.StaleConns
-		}
-	}
-	return n
 }

@@ -9,6 +9,23 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// OptionsOf returns a client's options, or nil if a wrapper hides them. For a cluster client it also returns the
+// cluster's options, and o has only copies of those that the library reads for every kind of client.
+func OptionsOf(client redis.UniversalClient) (o *redis.Options, cluster *redis.ClusterOptions) {
+	switch c := client.(type) {
+	case interface{ Options() *redis.Options }:
+		return c.Options(), nil
+	case interface{ Options() *redis.ClusterOptions }:
+		cluster = c.Options()
+		return &redis.Options{
+			DialTimeout: cluster.DialTimeout, ReadTimeout: cluster.ReadTimeout, Username: cluster.Username,
+			CredentialsProvider: cluster.CredentialsProvider, CredentialsProviderContext: cluster.CredentialsProviderContext,
+			StreamingCredentialsProvider: cluster.StreamingCredentialsProvider,
+		}, cluster
+	}
+	return nil, nil
+}
+
 // A client of go-redis 9.22 or later may have a second pool of connections, for pipelines. Earlier versions lack the
 // fields that describe it, so they are read by reflection.
 

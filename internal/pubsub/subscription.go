@@ -168,11 +168,8 @@ func (s *Subscription) ConnectTimeout(failures int) time.Duration {
 
 // dialTimeout returns the client's DialTimeout, or half a minute if the client does not expose its options.
 func dialTimeout(client redis.UniversalClient) time.Duration {
-	switch c := client.(type) {
-	case interface{ Options() *redis.Options }:
-		return c.Options().DialTimeout
-	case interface{ Options() *redis.ClusterOptions }:
-		return c.Options().DialTimeout
+	if o, _ := pipeline.OptionsOf(client); o != nil {
+		return o.DialTimeout
 	}
 	return 30 * time.Second
 }

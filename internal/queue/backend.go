@@ -41,7 +41,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 			Consequence: "keys freed by other programs are noticed when their time to live ends",
 		},
 	}
-	be.sentinelPoll.needed = mayFollowSentinel(client)
+	be.moves = server.NewMoveDetector(be.Base, client, be.probeMovedSlots)
 	be.hasUser = server.HasUser(client)
 	be.fleet.sentinel, be.fleet.twoFences = server.OfSentinel(client)
 	be.sentinel.Init(&table.Base, client)
@@ -171,15 +171,9 @@ func (s *shard) Anticipate() {
 // checkReplicas refuses a replica timeout so long that the client would not wait for the answer. It is called without
 // the mutex.
 func (be *Backend) checkReplicas() error {
-	var read time.Duration
-	switch c := be.client.(type) {
-	case interface{ Options() *redis.Options }:
-		read = c.Options().ReadTimeout
-	case interface{ Options() *redis.ClusterOptions }:
-		read = c.Options().ReadTimeout
-	}
-	if be.opts.Replicas > 0 && read > 0 && be.opts.ReplicaTimeout >= read {
-		return errs.Invalid("replicas: timeout %v is not below the client's ReadTimeout %v", be.opts.ReplicaTimeout, read)
+	o, _ := pipeline.OptionsOf(be.client)
+	if be.opts.Replicas > 0 && o != nil && 0 < o.ReadTimeout && o.ReadTimeout <= be.opts.ReplicaTimeout {
+		return errs.Invalid("replicas: timeout %v is not below the client's ReadTimeout %v", be.opts.ReplicaTimeout, o.ReadTimeout)
 	}
 	return nil
 }

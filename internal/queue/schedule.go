@@ -132,7 +132,7 @@ func (be *Backend) sendAcquire(o *op) {
 	o.Uncertain = t.status.AcquireSent()
 	if o.joins() {
 		be.tickets[t.Seq] = t
-		be.pollSentinelSoon()
+		be.moves.Poll()
 	}
 	t.countAcquire(1)
 	be.submit(o)

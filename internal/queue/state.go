@@ -39,7 +39,7 @@ type Backend struct {
 	lingers        lingers
 	minHolds       minHolds
 	fleet          fleet
-	sentinelPoll   sentinelPoll
+	moves          server.MoveDetector
 	sentinel       server.SentinelWatch
 	ttlArg         any // the last TTL that was asked for
 

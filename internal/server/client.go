@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/errs"
+	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/pubsub"
 )
@@ -98,35 +99,29 @@ func isOfGoRedis(t reflect.Type) bool {
 	return t.PkgPath() == goRedis
 }
 
+// optionsIn is pipeline.OptionsOf for the outermost client that shows its options. If none does, the options are empty.
+func optionsIn(client redis.UniversalClient) (*redis.Options, *redis.ClusterOptions) {
+	for c := range layers(client) {
+		if o, cluster := pipeline.OptionsOf(c); o != nil {
+			return o, cluster
+		}
+	}
+	return new(redis.Options), nil
+}
+
 // OfSentinel reports whether a client follows Sentinel, and whether it is a cluster client too. That kind is known by
 // its ClusterSlots, a function that go-redis itself has made.
 func OfSentinel(client redis.UniversalClient) (follows, asCluster bool) {
-	for c := range layers(client) {
-		switch c := c.(type) {
-		case interface{ Options() *redis.Options }:
-			return c.Options().Addr == protocol.SentinelAddr, false
-		case interface{ Options() *redis.ClusterOptions }:
-			slots := c.Options().ClusterSlots
-			follows = slots != nil && strings.HasPrefix(runtime.FuncForPC(reflect.ValueOf(slots).Pointer()).Name(), goRedis+".")
-			return follows, follows
-		}
-	}
-	return false, false
+	o, cluster := optionsIn(client)
+	asCluster = cluster != nil && cluster.ClusterSlots != nil &&
+		strings.HasPrefix(runtime.FuncForPC(reflect.ValueOf(cluster.ClusterSlots).Pointer()).Name(), goRedis+".")
+	return asCluster || o.Addr == protocol.SentinelAddr, asCluster
 }
 
 // HasUser reports whether a client may log in as another user than the default one.
 func HasUser(client redis.UniversalClient) bool {
-	for c := range layers(client) {
-		switch c := c.(type) {
-		case interface{ Options() *redis.Options }:
-			o := c.Options()
-			return o.Username != "" || o.CredentialsProvider != nil || o.CredentialsProviderContext != nil || o.StreamingCredentialsProvider != nil
-		case interface{ Options() *redis.ClusterOptions }:
-			o := c.Options()
-			return o.Username != "" || o.CredentialsProvider != nil || o.CredentialsProviderContext != nil || o.StreamingCredentialsProvider != nil
-		}
-	}
-	return false
+	o, _ := optionsIn(client)
+	return o.Username != "" || o.CredentialsProvider != nil || o.CredentialsProviderContext != nil || o.StreamingCredentialsProvider != nil
 }
 
 // ClusterIn returns the cluster client that client is or embeds, or nil.

@@ -44,21 +44,14 @@ func (w *SentinelWatch) Init(b *base.Base, client redis.UniversalClient) {
 	if follows, _ := OfSentinel(client); !follows {
 		return
 	}
-	var read time.Duration
-	var retries int
-	for c := range layers(client) {
-		switch c := c.(type) {
-		case interface{ Options() *redis.Options }:
-			o := c.Options()
-			w.lookUp = func(ctx context.Context) error { return dialMaster(ctx, o) }
-			read, retries = o.ReadTimeout, o.MaxRetries
-		case interface{ Options() *redis.ClusterOptions }:
-			o := c.Options()
-			w.lookUp = func(ctx context.Context) error { _, err := o.ClusterSlots(ctx); return err }
-			read, retries = o.ReadTimeout, o.MaxRedirects // NewFailoverClusterClient puts MaxRetries there
-		}
+	o, cluster := optionsIn(client)
+	retries := o.MaxRetries
+	w.lookUp = func(ctx context.Context) error { return dialMaster(ctx, o) }
+	if cluster != nil {
+		retries = cluster.MaxRedirects // NewFailoverClusterClient puts MaxRetries there
+		w.lookUp = func(ctx context.Context) error { _, err := cluster.ClusterSlots(ctx); return err }
 	}
-	if read <= 0 || read > sentinelTimeout || retries > 0 && !dropsSafely {
+	if o.ReadTimeout <= 0 || o.ReadTimeout > sentinelTimeout || retries > 0 && !dropsSafely {
 		b.Alert(slog.LevelWarn, "", "this Sentinel client may miss a failover if the master's machine hangs together with its Sentinel: "+
 			"set ReadTimeout to 1s and MaxRetries to -1 in redis.FailoverOptions, and use go-redis 9.22 or newer")
 	}

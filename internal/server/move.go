@@ -1,0 +1,66 @@
+package server
+
+import (
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/base"
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+)
+
+// movePollInterval is the delay of MoveDetector.Poll.
+const movePollInterval = 200 * time.Millisecond
+
+// A MoveDetector detects that a client may have moved to another server, as it does when Sentinel names a new master.
+// go-redis neither announces such a move nor moves its subscriptions, but it closes its other connections. So the
+// detector reads the statistics of the client's pools, which costs Redis nothing.
+//
+// The zero MoveDetector never detects a move. A MoveDetector is guarded by the manager's mutex.
+type MoveDetector struct {
+	base      *base.Base
+	client    redis.UniversalClient
+	onPoll    func(moved bool)
+	needsPoll bool   // the client may follow Sentinel, and so move although no request has failed
+	scheduled bool   // a poll is scheduled
+	closed    uint32 // how many connections the client had closed at the last check
+}
+
+// NewMoveDetector returns the detector for a client. It is called without the mutex.
+func NewMoveDetector(b *base.Base, client redis.UniversalClient, onPoll func(moved bool)) MoveDetector {
+	o, cluster := pipeline.OptionsOf(client)
+	needsPoll := o == nil || o.Addr == protocol.SentinelAddr || cluster != nil && cluster.ClusterSlots != nil
+	return MoveDetector{base: b, client: client, onPoll: onPoll, needsPoll: needsPoll}
+}
+
+// Check calls f, with the mutex held, and tells it whether the client has closed connections since the last check. The
+// statistics are read after Exit, because a wrapped client may run a user's code.
+func (d *MoveDetector) Check(f func(moved bool)) {
+	if d.client == nil {
+		f(false)
+		return
+	}
+	d.base.Mu.Later(func() {
+		var closed uint32
+		for _, pool := range pipeline.Pools(d.client) {
+			closed += pool.StaleConns
+		}
+		d.base.Mu.Lock()
+		defer d.base.Exit()
+		moved := closed != d.closed
+		d.closed = closed
+		f(moved)
+	})
+}
+
+// Poll calls Check with onPoll after a short delay, unless a poll is scheduled or the client does not follow Sentinel.
+func (d *MoveDetector) Poll() {
+	if d.needsPoll && !d.scheduled {
+		d.scheduled = true
+		d.base.Mu.After(movePollInterval, func() {
+			d.scheduled = false
+			d.Check(d.onPoll)
+		})
+	}
+}
