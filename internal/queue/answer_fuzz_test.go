@@ -70,19 +70,19 @@ func anyReply(data *[]byte, depth int) any {
 
 // No reply causes a panic, hangs a caller, or gives a lease longer than the maximum.
 func FuzzAnyReply(f *testing.F) {
-	const list, text, odd = 12*6 + 10, 4, 1 // kinds of anyReply, and how many or which
+	const list, text, odd = 12*6 + 10, 4, 1 // selectors for anyReply: a kind of value, plus its length or variant
 	f.Add([]byte{})
 	f.Add([]byte{list, odd, 1, text + 12*4, text + 12*3, odd, 10, odd, 6, odd, 1})          // held
-	f.Add([]byte{list, odd, 1, text + 12*4, text + 12*3, text + 12*5, odd, 11, odd, 11})    // held, for ever
-	f.Add([]byte{list, odd, 1, text + 12*6, text + 12*3, odd, 11, odd, 12, odd, 1})         // beyond all numbers
-	f.Add([]byte{list, odd, 1, text + 12*4, text + 12*3, text + 12*5, odd, 10, odd, 0})     // for long
-	f.Add([]byte{list, odd, 0, text + 12*4, text + 12*3, odd, 4, text + 12*8, text})        // taken, without end
+	f.Add([]byte{list, odd, 1, text + 12*4, text + 12*3, text + 12*5, odd, 11, odd, 11})    // held, without expiry
+	f.Add([]byte{list, odd, 1, text + 12*6, text + 12*3, odd, 11, odd, 12, odd, 1})         // held, with numbers that overflow
+	f.Add([]byte{list, odd, 1, text + 12*4, text + 12*3, text + 12*5, odd, 10, odd, 0})     // held, with a very long lease
+	f.Add([]byte{list, odd, 0, text + 12*4, text + 12*3, odd, 4, text + 12*8, text})        // taken, without expiry
 	f.Add([]byte{list, odd, 0, text + 12*4, text + 12*3, odd, 6, text + 12*8, text + 12*2}) // a negative turn
 	f.Add([]byte{12*9 + 10, odd, 0, text + 12*4, text + 12*3, odd, 6, text + 12*8, text, odd, 9, odd, 1, odd, 12})
-	f.Add([]byte{odd, 9})                                                               // behind another
-	f.Add(append([]byte{12*9 + 5}, "9 -1 50 h"...))                                     // first in line
-	f.Add([]byte{list, odd, 3, text + 12*4, text + 12*3, odd, 2, odd, 10, text + 12*8}) // released to our own
-	f.Add([]byte{list, odd, 3, text + 12*4, text + 12*3, odd, 4, odd, 10, text + 12*8}) // to a negative one
+	f.Add([]byte{odd, 9})                                                               // joined behind another waiter
+	f.Add(append([]byte{12*9 + 5}, "9 -1 50 h"...))                                     // first in the queue
+	f.Add([]byte{list, odd, 3, text + 12*4, text + 12*3, odd, 2, odd, 10, text + 12*8}) // released to a local waiter
+	f.Add([]byte{list, odd, 3, text + 12*4, text + 12*3, odd, 4, odd, 10, text + 12*8}) // released to a negative seq
 	f.Add([]byte{12*1 + 10, odd, 2})
 	for c := range 256 {
 		f.Add([]byte{byte(c), byte(c), 1, 2, 3, 4, 5})
@@ -147,7 +147,7 @@ func checkAnyReply(t *testing.T, o *op, now time.Time) {
 		o.kind.complete(m, o, m.Servers[0], nil, now)
 		if m.Servers[0].Backlog() > 0 {
 			require.False(t, o.release == releaseFree)
-			return // it goes on to release.lua
+			return // the release falls back to release.lua
 		}
 		require.False(t, l.IsAwaited(), "Unlock would hang")
 		require.Equal(t, lock.Gone, l.State())
@@ -170,8 +170,8 @@ func checkAnyReply(t *testing.T, o *op, now time.Time) {
 	require.False(t, l.ValidUntil.After(now.Add(clock.MaxTTL)), "a lease beyond the longest")
 }
 
-// A waiter that joins behind another of the same manager is not told the lease. It relies on the look that is scheduled
-// for the other waiter, and asks Redis if none is scheduled any more.
+// A waiter that joins behind another of the same manager does not learn the lease. It relies on the recheck that is
+// scheduled for the other waiter, and asks Redis if none is scheduled any more.
 func TestWhoIsBehindAnotherIsLookedAfter(t *testing.T) {
 	for _, set := range []bool{true, false} {
 		m, l := newStill(t, "key")

@@ -14,8 +14,7 @@ import (
 // This file decides how many requests go out together, and as which commands.
 
 const (
-	// maxFrees is how many locks are released by one call, which Redis does in some
-	// 0.2 ms.
+	// maxFrees is how many locks one call of free.lua releases, which takes Redis about 0.2 ms.
 	maxFrees = 100
 
 	// maxDraws is how many claims draw their tokens together. The fewer, the less can
@@ -27,24 +26,24 @@ const (
 	fenceAge = 10 * time.Millisecond
 )
 
-// A batch is what a pipeline sends, and what its requests have in common.
+// A batch is the requests that a pipeline sends together, with the state that they share.
 type batch struct {
 	*pipeline.Batch[*op]
-	args     []any    // of all commands, in one piece of memory
+	args     []any    // the arguments of all commands, in one allocation
 	raises   []*raise // one for each fence that the batch's claims need raised
 	draws    []*draw
 	wait     pipeline.Command // WAIT for replicas, if they matter to what the batch writes
-	identity pipeline.Command // see askIdentity
-	ahead    map[string]bool  // the keys whose later acquires must not overtake it; see precedes
-	barred   map[*line]error  // what Redis has last answered to a join that failed; see errOf
-	yields   bool             // it releases keys that have lingered: see linger.go
+	identity pipeline.Command // INFO or HELLO: see askIdentity
+	ahead    map[string]bool  // the keys whose later acquires must not overtake the batch; see precedes
+	barred   map[*line]error  // the error of each line's last failed join; see errOf
+	yields   bool             // the batch releases keys that have lingered: see linger.go
 
 	// A small batch keeps the lists of its commands and its draws here, which saves their allocation.
 	fewCmds [5]redis.Cmder
 	oneDraw [1]*draw
 }
 
-// A sender is a shard as its pipeline sees it. It implements pipeline.User.
+// A sender adapts a shard to pipeline.User.
 type sender struct{ *shard }
 
 // Pack makes the commands of a batch.
@@ -63,7 +62,7 @@ func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 		o.Sending(b.Began)
 		o.about = o.slot()
 		b.yields = b.yields || o.yields
-		if o.release == releaseLinger && o.ticket.openLine() != nil { // somebody here wants the key by now
+		if o.release == releaseLinger && o.ticket.openLine() != nil { // a local caller wants the key by now
 			o.fallBack(wantedHere)
 		}
 		if o.kind == opRelease && o.spares(b.Began) {
@@ -121,7 +120,7 @@ func argsOf(ops []*op) int {
 	if frees > 0 { // the calls of free.lua
 		n += 3 * (1 + frees/maxFrees)
 	}
-	if claims > 0 { // what goes before and after them
+	if claims > 0 { // the raise before the claims, and the draws after them
 		n += 6 + 3*(1+claims/maxDraws)
 	}
 	return n
@@ -134,8 +133,8 @@ func (b *batch) add(args []any) pipeline.Command {
 	return cmd
 }
 
-// After returns the batch that an acquire has to wait for, or nil. Such a batch is under way and has a request for the
-// key that must arrive first. If the acquire overtook it on another connection, a caller that counts on a release would
+// After returns the batch that an acquire has to wait for, or nil. Such a batch is in flight and has a request for the
+// key that must arrive first. If the acquire overtook it on another connection, a caller that relies on a release would
 // find the key taken, and a join would be refused. No request waits for a batch that has stalled.
 func (snd sender) After(o *op, underWay []*pipeline.Batch[*op]) *pipeline.Batch[*op] {
 	if !o.acquires() {
@@ -149,9 +148,9 @@ func (snd sender) After(o *op, underWay []*pipeline.Batch[*op]) *pipeline.Batch[
 	return nil
 }
 
-// precedes reports whether the batch has a request that later acquires of the key may count on. One is a release whose
-// Unlock may have returned, because the batch was full or the key has lingered here. The other is a join in a full
-// batch, which may have had no room for the joins behind it.
+// precedes reports whether the batch has a request that later acquires of the key may rely on: a release whose Unlock
+// may have returned, because the batch was full or the key has lingered; or a join in a full batch, which may have had
+// no room for the joins behind it.
 func (b *batch) precedes(key string) bool {
 	if (b.Full || b.yields) && b.ahead == nil {
 		b.ahead = make(map[string]bool)
@@ -189,10 +188,10 @@ func (s *shard) scriptsAt(b *batch) *protocol.Loaded {
 }
 
 // freeTogether packs the simple releases of the batch into as few calls as possible. They go first, so they never
-// follow a claim that counts on them.
+// follow a claim that relies on them.
 func (s *shard) freeTogether(b *batch) {
 	var one [1][]*op
-	calls := one[:0] // of one slot each
+	calls := one[:0] // each call is for one slot
 	for i, o := range b.Requests {
 		if o.release != releaseFree {
 			continue
@@ -229,14 +228,14 @@ func appendFree(args []any, ops []*op, have *protocol.Loaded) []any {
 	return args
 }
 
-// The joins of several callers go as one call of join.lua, which takes Redis far less time than a call for
-// each. They remain requests of their own: each gets its part of the reply, and is retried or copied by itself.
+// The joins of several callers are sent as one call of join.lua, which takes Redis far less time than a call for each.
+// They remain separate requests: each gets its part of the reply, and is retried or hedged on its own.
 
 // maxJoins is how many callers join by one call. Their places are a microsecond apart, so this also bounds how far the
 // last of them is ahead of the server's clock.
 const maxJoins = 64
 
-// joinsTogether returns how many of the first requests one call of join.lua can carry out.
+// joinsTogether returns how many of the first requests fit into one call of join.lua.
 func joinsTogether(ops []*op) (n int) {
 	for n < min(len(ops), maxJoins) && ops[n].isPlainJoin() && (n == 0 || ops[n].follows(ops[n-1])) {
 		n++
@@ -274,9 +273,8 @@ func (s *shard) joinTogether(b *batch, ops []*op) {
 	}
 }
 
-// askReplicas ends the batch with WAIT, if it acquires anything. WAIT counts what
-// was written over its own connection, so the batch must not be spread over
-// several, as those that have to follow redirections may be.
+// askReplicas ends the batch with WAIT, if it acquires anything. WAIT counts only what was written over its own
+// connection, so it is omitted if the batch follows redirections, and may be spread over several.
 func (s *shard) askReplicas(b *batch) {
 	o := s.backend.opts
 	if o.Replicas == 0 || s.Node == nil || b.Follow {
@@ -336,7 +334,7 @@ func (s *shard) raiseFence(b *batch, sl *slot) *raise {
 		*at = len(b.raises)
 		call := protocol.Raise{Fence: sl.fence}
 		if !sl.sharded {
-			call.Other = protocol.ProbeKey // plain commands alone would never find out about shards
+			call.Other = protocol.ProbeKey // plain commands alone would never reveal a sharded endpoint
 		}
 		b.raises = append(b.raises, &raise{slot: sl, floor: sl.floor, cmd: b.add(call.Append(b.args, s.scriptsAt(b)))})
 	}

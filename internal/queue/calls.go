@@ -14,7 +14,7 @@ import (
 
 // This file has the calls that are about a key rather than a lease. They go outside the batches.
 
-// Break takes a key away from its holder, and hands it on. It is called without the mutex.
+// Break takes a key away from its holder, and hands it over. It is called without the mutex.
 func (be *Backend) Break(ctx context.Context, key string, b notify.Breaking) error {
 	var w *notify.BrokenHold
 	err := be.inSlot(ctx, key, func(sl *slot) (err error) {
@@ -42,27 +42,27 @@ func (be *Backend) Break(ctx context.Context, key string, b notify.Breaking) err
 	if err := x.ExitAndWait(ctx); w.InMinHold || b.Value != "" { // the release is what the caller has asked for
 		return err
 	}
-	return nil // if the release has failed, the key comes free by itself a moment later
+	return nil // if the release has failed, the key expires a moment later
 }
 
-// Broken makes sure that a key which was taken away is handed on, and that its owner value is not used again. lease
-// is the lock that has ended for it, or nil.
+// Broken makes sure that a key which was taken away is handed over, and that its owner value is not used again. lease
+// is the lease that the break has ended, or nil.
 func (be *Backend) Broken(value string, lease *lock.Lease) {
 	switch t := ticketOf(lease); {
 	case t == nil:
 	case t.State() == lock.Lost:
-		t.valueArg = protocol.BrokenValue(value) // Unlock hands the key on with this value
+		t.valueArg = protocol.BrokenValue(value) // Unlock hands the key over by releasing this value
 
 		// The notice may be about an earlier grant, since which a recheck has taken the key again.
 		if t.score != 0 && !t.HasChosenValue() {
 			be.discard(be.orphanOf(t))
 		}
 		return
-	default: // nobody works under it, so it needs no grace period
+	default: // nobody works under the lease, so it needs no grace period
 		be.discard(be.orphan(lock.Orphan{Key: t.Key, Value: protocol.BrokenValue(value), Share: t.Share()}))
 		return
 	}
-	for g := range be.localHandovers { // between two holders
+	for g := range be.localHandovers { // a local handover may be between two holders
 		if g.Lease.Value == value && g.Lease.State() == lock.Held {
 			g.Lease.Lose(errs.ErrBroken)
 		}
@@ -130,8 +130,8 @@ func (be *Backend) sendLimit(ctx context.Context, sl *slot, key string, limit in
 	}
 }
 
-// requestWithin sends a command that is safe to run twice, and again while a slot moves or a connection fails. Nothing is
-// sent once ctx has ended or Close was called. It is called without the mutex.
+// requestWithin sends an idempotent command, and retries it while a slot moves or a connection fails. Nothing is sent
+// once ctx has ended or Close was called. It is called without the mutex.
 func (be *Backend) requestWithin(ctx context.Context, sl *slot, args []any) (any, error) {
 	return pipeline.Call(ctx, pipeline.Policy{Resend: be.clientFor(sl), WaitOut: pipeline.MaxCallTime}, func(ctx context.Context) (any, error) {
 		switch {
@@ -144,8 +144,8 @@ func (be *Backend) requestWithin(ctx context.Context, sl *slot, args []any) (any
 	})
 }
 
-// inSlot calls f with the slot of a key, and once more if that turns out to be another. It is called without the mutex,
-// and so is f.
+// inSlot calls f with the slot of a key, and once more if a CROSSSLOT reveals that the key has another slot. It is
+// called without the mutex, and so is f.
 func (be *Backend) inSlot(ctx context.Context, key string, f func(*slot) error) error {
 	slotOf := func() *slot {
 		be.Mu.Lock()

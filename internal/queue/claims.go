@@ -23,19 +23,19 @@ func (s *shard) couldTakeClaims(b *batch) bool {
 	return s.Node != nil && !b.Follow && !s.proxied && !s.backend.isBeforeShards() && !s.backend.fleet.twoFences
 }
 
-// An identity is what a server has said about itself. It is guarded by the manager's mutex.
+// An identity is what a server has reported about its software. It is guarded by the manager's mutex.
 type identity struct {
 	known     bool
-	inOrder   bool      // it runs the commands of a pipeline one after another
-	refused   bool      // it has refused the first of the two questions
-	notBefore time.Time // of the next question
+	inOrder   bool      // the server runs the commands of a pipeline one after another
+	refused   bool      // the server refused the first of INFO and HELLO that was tried
+	notBefore time.Time // the earliest time to ask again
 }
 
-// askIdentityAgain is the pause after a question without an answer. A proxy may hang up on it.
+// askIdentityAgain is the delay after an unanswered request for the identity. A proxy may close the connection on it.
 const askIdentityAgain = 10 * time.Second
 
-// askIdentity adds the question what the server is to a batch that has a script in place of a claim. INFO
-// tells more than HELLO, but an ACL user may lack the right, and each denial shows in the server's ACL LOG.
+// askIdentity adds INFO or HELLO to a batch that has a script in place of a claim, to identify the server. INFO reveals
+// more, but an ACL user may lack the permission, and each denial shows in the server's ACL LOG.
 func (s *shard) askIdentity(b *batch) {
 	id := &s.identity
 	if id.known || b.Began.Before(id.notBefore) || !s.couldTakeClaims(b) {
@@ -49,7 +49,7 @@ func (s *shard) askIdentity(b *batch) {
 	}
 }
 
-// hear takes in the answer to askIdentity.
+// hear handles the reply to askIdentity.
 func (id *identity) hear(cmd pipeline.Command) {
 	err := cmd.Err()
 	switch failure := protocol.Classify(err); {

@@ -11,9 +11,9 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// This file removes what Redis may have of a lease that ends, or of one that is gone already: an orphan.
+// This file removes what Redis may still store for a lease that is ending, or for an orphan, whose lock is already gone.
 
-// cleanUp removes what Redis may have of a leaving lock, unless a request under way has to be answered first.
+// cleanUp removes what Redis may store for a leaving lock, unless a request in flight has to be answered first.
 func (be *Backend) cleanUp(t *ticket) {
 	if t.IsMember() {
 		be.forget(t) // Redis knows only the group's lease
@@ -23,7 +23,7 @@ func (be *Backend) cleanUp(t *ticket) {
 		return
 	}
 	if t.status.Idle() && !t.written && t.Token == 0 {
-		be.forget(t) // if a request is written after all, it is undone like any that comes late
+		be.forget(t) // a request that is written after all is undone like any late one
 		return
 	}
 	switch t.status.CleanUp(t.HasChosenValue()) {
@@ -35,7 +35,7 @@ func (be *Backend) cleanUp(t *ticket) {
 	}
 }
 
-// releaseModeOf chooses how to release a ticket at first. See op.fallBack for what may follow.
+// releaseModeOf chooses the initial mode of a ticket's release. op.fallBack may change it later.
 func (be *Backend) releaseModeOf(t *ticket) releaseMode {
 	switch {
 	case t.IsInMinHold():
@@ -49,7 +49,7 @@ func (be *Backend) releaseModeOf(t *ticket) releaseMode {
 	return releaseFree
 }
 
-// neverQueued reports whether the lock was acquired exclusively and, as far as is known, without standing in the queue.
+// neverQueued reports whether the lock was acquired exclusively and, as far as is known, without joining the queue.
 func (t *ticket) neverQueued() bool {
 	return t.Token != 0 && !t.status.Joined() && t.score == 0 && !t.IsShared()
 }
@@ -74,8 +74,8 @@ func (be *Backend) unindex(t *ticket) {
 	be.named.Remove(t.Lease)
 }
 
-// undoLate removes what a late acquire has left of a lock that is gone or lost. A loss is reported a little early, and
-// the lock is still promised to its caller until its time is over.
+// undoLate removes what a late acquire has left in Redis for a lock that is gone or lost. A loss is reported a little
+// early, so this waits until the validity that the caller was promised is over.
 func (be *Backend) undoLate(t *ticket) {
 	if t.Detached { // the key may be in use by another process
 		be.dequeue(t)
@@ -84,8 +84,8 @@ func (be *Backend) undoLate(t *ticket) {
 	t.AfterPromise(func() { be.discard(be.orphanOf(t)) })
 }
 
-// noteWritten is called for an acquire whose batch has ended, or has stalled after it was written. If the ticket was
-// forgotten as unwritten, and the outcome of this attempt is unknown, nothing else may ever undo it.
+// noteWritten records that an acquire was written to a connection: its batch has ended, or has stalled after the write.
+// If the ticket was forgotten as unwritten and the outcome is unknown, it undoes the acquire, as nothing else would.
 func (be *Backend) noteWritten(t *ticket, unknown bool) {
 	if !t.written && unknown && t.State() == lock.Gone {
 		be.undoLate(t)
@@ -93,8 +93,8 @@ func (be *Backend) noteWritten(t *ticket, unknown bool) {
 	t.written = true
 }
 
-// undoOutdated releases what a finished acquire may have left under a former value. It reports whether the acquire was
-// sent with one.
+// undoOutdated releases what a finished acquire may have left under the value that the ticket had before a conversion.
+// It reports whether the acquire was sent with such a value.
 func (be *Backend) undoOutdated(o *op) bool {
 	outdated := o.ticket.WasConverted() && o.as.value != o.ticket.Value
 	if outdated {
@@ -103,12 +103,12 @@ func (be *Backend) undoOutdated(o *op) bool {
 	return outdated
 }
 
-// dequeue takes a granted lock out of the queue again. A request that crossed the grant found the lock's value in the
-// key, could not tell whose it was because others may use the same value, and joined the queue again. Left there, the
-// lock would be granted the key once more, long after it has ended.
+// dequeue removes a granted lock from the queue again. A request that raced with the grant found the lock's value in
+// the key, could not tell whose it was because others may use the same value, and rejoined the queue. If left there,
+// the lock would be granted the key once more, long after it has ended.
 func (be *Backend) dequeue(t *ticket) {
 	x := t.orphanAs(t.alias())
-	x.Chosen, x.Token = true, t.Token // which leaves the key alone
+	x.Chosen, x.Token = true, t.Token // so that the release leaves the key alone
 	be.discard(be.queuedOrphan(x))
 }
 
@@ -117,14 +117,14 @@ func (be *Backend) orphan(o lock.Orphan) *ticket {
 	return newLine(o.Key, be.slotOf(o.Key)).issue(be.table.NewOrphan(o))
 }
 
-// queuedOrphan is like orphan, for a lock that may also stand in the queue.
+// queuedOrphan is like orphan, for a lock that may also be in the queue.
 func (be *Backend) queuedOrphan(o lock.Orphan) *ticket {
 	x := be.orphan(o)
 	x.status.MayHaveJoined()
 	return x
 }
 
-// orphanOf returns an orphan that stands for t and its place in the queue.
+// orphanOf returns an orphan with the value of t and its place in the queue.
 func (be *Backend) orphanOf(t *ticket) *ticket { return be.queuedOrphan(t.orphanAs(t.alias())) }
 
 // orphanAs describes what is left of the ticket under an alias that it has or once had.
@@ -132,21 +132,21 @@ func (t *ticket) orphanAs(as alias) lock.Orphan {
 	return lock.Orphan{Key: t.Key, Value: as.value, Share: as.share, Seq: t.Seq, TTL: t.TTL}
 }
 
-// A leftover is what Redis may still have of a call that has returned: a place in the line, or a grant that crossed a
-// cancellation. It is cleaned up in the background.
+// A leftover is what Redis may still store for a call that has returned: a place in the queue, or a grant that raced
+// with a cancellation. It is cleaned up in the background.
 //
-// Invariant: a call is not refused because of the leftovers of calls that had returned when it began, unless Redis takes
-// longer than maxLeftoverWait over them.
+// Invariant: a call is not refused because of the leftovers of calls that had returned when it began, unless their
+// cleanup takes longer than maxLeftoverWait.
 
 const maxLeftoverWait = time.Second
 
-// leftovers has those of one key. It is guarded by the manager's mutex.
+// leftovers tracks the leftovers of one key. It is guarded by the manager's mutex.
 type leftovers struct {
 	tickets map[*ticket]bool
-	waiting list.List // of func(), which are called when there are none left
+	waiting list.List // the func() values to call when no leftover remains
 }
 
-// discard releases what an orphan stands for.
+// discard releases an orphan in the background.
 func (be *Backend) discard(x *ticket) {
 	be.addLeftover(x)
 	be.submit(&op{kind: opRelease, ticket: x})
@@ -165,7 +165,7 @@ func (be *Backend) addLeftover(t *ticket) {
 	left.tickets[t] = true
 }
 
-// removeLeftover records that a ticket is no leftover, or not any more.
+// removeLeftover records that a ticket is not, or no longer, a leftover.
 func (be *Backend) removeLeftover(t *ticket) {
 	left := be.leftovers[t.Key]
 	if left == nil {
@@ -176,7 +176,7 @@ func (be *Backend) removeLeftover(t *ticket) {
 	}
 }
 
-// endLeftovers lets those go on that wait for the leftovers of a key.
+// endLeftovers resumes the calls that wait for the leftovers of a key.
 func (be *Backend) endLeftovers(key string) {
 	waiting := &be.leftovers[key].waiting
 	delete(be.leftovers, key)
@@ -209,7 +209,7 @@ func (be *Backend) afterLeftovers(t *ticket, next func()) {
 }
 
 // holdBack keeps later callers behind a ticket that has to wait for something before it can send an acquire. resume
-// ends that, and calls next if the ticket still waits.
+// lets them proceed, after calling next if the ticket still waits.
 func (be *Backend) holdBack(t *ticket) (resume func(next func())) {
 	t.countAcquire(1)
 	return func(next func()) {

@@ -8,8 +8,8 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A conversion gives a ticket another owner value while acquires with the former one may be under way. Redis takes such
-// a request for a newcomer's: it may take the key, share it, or join the line.
+// A conversion gives a ticket another owner value while acquires with the former one may be in flight. Redis treats
+// such a request as a newcomer's: it may take the key, share it, or join the queue.
 //
 // Invariant: a former value is released after each acquire that may have run later than the conversion.
 
@@ -22,8 +22,8 @@ func (be *Backend) Convert(c *lock.Conversion) {
 	if to != nil {
 		ask.ToKind = to.Kind.(string)
 	}
-	// No other request can renew the lease meanwhile, so an attempt is soon given up. The estimate of the round trip
-	// takes a while to rise, so the time that the last conversion needed counts as well.
+	// No other request can renew the lease meanwhile, so an attempt times out soon. The estimate of the round trip
+	// takes a while to rise, so the duration of the last conversion counts as well.
 	s := be.shardOf(t.line.slot)
 	be.askUntil(s, max(4*s.RTT().Takes(), min(2*s.converting, t.TTL/4), t.TTL/16), func(patience time.Duration) (any, error) {
 		return be.request(t.line.slot, patience, ask.Append(nil, new(protocol.Loaded)))
@@ -36,7 +36,7 @@ func (be *Backend) Convert(c *lock.Conversion) {
 	})
 }
 
-// converted handles the answer to a conversion. It reports whether to ask again.
+// converted handles the reply to a conversion. It reports whether to retry.
 func (be *Backend) converted(c *lock.Conversion, sent time.Time, v any, err error) bool {
 	t, now := ticketOf(c.Lease), time.Now()
 	var r protocol.ConvertReply
@@ -51,7 +51,7 @@ func (be *Backend) converted(c *lock.Conversion, sent time.Time, v any, err erro
 		if t.status.Joined() || t.status.Repeated() { // an acquire may have run after the conversion, and been answered first
 			be.discard(be.orphanOf(t))
 		}
-		if t.valueArg != protocol.BrokenValue(c.Value) { // the notice may have overtaken this answer
+		if t.valueArg != protocol.BrokenValue(c.Value) { // the notice of a break may have overtaken this reply
 			t.valueArg = c.Value
 		}
 		if r.Renamed {
@@ -67,7 +67,7 @@ func (be *Backend) converted(c *lock.Conversion, sent time.Time, v any, err erro
 	}
 	c.End(r.Token, err, now)
 	if t.State() == lock.Leaving {
-		be.cleanUp(t) // which has waited for this
+		be.cleanUp(t) // the cleanup was waiting for this reply
 	}
 	return false
 }

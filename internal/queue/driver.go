@@ -13,7 +13,7 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// This file implements lock.Driver. Enter goes on in schedule.go, and Release in cleanup.go.
+// This file implements lock.Driver. Enter continues in schedule.go, and Release in cleanup.go.
 
 // Enter begins to acquire the key.
 func (t *ticket) Enter() {
@@ -39,7 +39,8 @@ func (t *ticket) Enter() {
 	}
 }
 
-// awaitName holds back a ticket whose chosen value is that of a leftover, or of a lock that may have lost the key unawares.
+// awaitName holds back a ticket whose chosen value is also that of a leftover, or of a lock that may have lost the key
+// without noticing.
 func (be *Backend) awaitName(t *ticket) {
 	next := func() { be.afterLeftovers(t, func() { be.takeName(t) }) }
 	if other := be.named.Namesake(t.Lease); other != nil && other.State() == lock.Held {
@@ -55,7 +56,7 @@ func (be *Backend) awaitName(t *ticket) {
 	next()
 }
 
-// takeName lets a ticket with a chosen value go on, unless that is still in use.
+// takeName lets a ticket with a chosen value proceed, unless the value is still in use.
 func (be *Backend) takeName(t *ticket) {
 	if be.named.Namesake(t.Lease) != nil {
 		t.Abandon(t.RefuseNamesake())
@@ -65,7 +66,7 @@ func (be *Backend) takeName(t *ticket) {
 	t.Enter()
 }
 
-// enterPolling begins to acquire the key.
+// enterPolling begins to acquire the key for a polling manager.
 func (be *Backend) enterPolling(t *ticket) {
 	switch ln := t.line; {
 	case t.Try && ln.Length > 0 && t.Resumes() == "":
@@ -99,7 +100,7 @@ func (t *ticket) Extend(ext lock.Extension) {
 	t.backend().submit(&op{kind: opExtend, ticket: t, extension: ext, Attempt: server.Attempt{Hedge: &server.Hedge{N: 1}}})
 }
 
-// Lost leaves the key alone from now on: it is another's, or about to expire.
+// Lost stops treating the key as the ticket's: it has another holder, or is about to expire.
 func (t *ticket) Lost() {
 	be := t.backend()
 	t.status.Lost()
@@ -109,7 +110,7 @@ func (t *ticket) Lost() {
 	be.releaseIfLost(t)
 }
 
-// Release gives the key back, or leaves the queue, unless the key lingers.
+// Release releases the key, or leaves the queue, unless the key lingers.
 func (t *ticket) Release(was lock.State) {
 	be := t.backend()
 	if was == lock.Held {
@@ -132,7 +133,7 @@ func (t *ticket) Release(was lock.State) {
 	}
 }
 
-// Awaited does nothing: the one answer to the release answers Unlock.
+// Awaited does nothing: Unlock gets its result from the one reply to the release.
 func (t *ticket) Awaited() {}
 
 // Progress returns how far the acquisition has come.
@@ -143,7 +144,7 @@ func (t *ticket) Progress() lock.Progress {
 // Overdue returns why a TryLock had no answer in time.
 func (t *ticket) Overdue(within time.Duration) error {
 	err := server.Overdue(within, t.Failure(), t.backend().withSlowRTT(t, nil)...)
-	if t.TTL <= lock.MaxTry { // a grant comes too late
+	if t.TTL <= lock.MaxTry { // any grant would come too late
 		return errs.Causes(errs.ErrNotAcquired, err)
 	}
 	return err
@@ -156,9 +157,8 @@ func (be *Backend) Handle(l *lock.Lease) string {
 
 // Detached forgets a lease whose key is left as it is.
 //
-// Invariant: nothing of this manager removes the owner value of a lock that was detached, as
-// another process may count on it. It only takes the lock out of the queue, where a late
-// request may have put it, and undoes a later grant: see grantedAnew.
+// Invariant: this manager never removes the owner value of a detached lock, as another process may rely on it. It only
+// removes the lock from the queue, where a late request may have put it, and undoes a later grant: see grantedAnew.
 func (be *Backend) Detached(lease *lock.Lease) {
 	t := ticketOf(lease)
 	if t.status.Joined() {
@@ -174,7 +174,7 @@ func (be *Backend) Detached(lease *lock.Lease) {
 }
 
 // steal starts an acquisition that takes the key from another holder. It finds that holder's owner value, and resumes
-// its lock. One script replaces the value and tells the holder, so nobody else can get the key in between.
+// its lock. One script replaces the value and notifies the holder, so nobody else can get the key in between.
 func (be *Backend) steal(t *ticket) {
 	ctx, id, resume := t.Ctx(), t.Steals(), be.holdBack(t)
 	be.Running.Go(func() { // so that Close joins it

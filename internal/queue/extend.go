@@ -38,9 +38,9 @@ func (*extensions) complete(be *Backend, o *op, _ *shard, err error, now time.Ti
 	be.extended(o, err, now)
 }
 
-// doubtLoss turns "not the holder" into a refusal for the moment, if the extension may have followed an ASK. It names a
-// single key, so a node that imports the slot runs it even if the key has yet to arrive there. The next attempt goes
-// straight to the slot's master.
+// doubtLoss turns the reply "not the holder" into a transient error, if the extension may have followed an ASK. An
+// extension names a single key, so a node that imports the slot runs it even before the key has arrived there. The next
+// attempt goes directly to the slot's master.
 func (s *shard) doubtLoss(b *batch, o *op, err error) error {
 	if err == nil && o.extends() && (b.Follow || s.Node == nil) {
 		if remaining, ok := protocol.AsInt(o.Cmd.Val()); ok && remaining == -2 {
@@ -50,7 +50,7 @@ func (s *shard) doubtLoss(b *batch, o *op, err error) error {
 	return err
 }
 
-// extended handles the answer of extend.lua.
+// extended handles the reply of extend.lua.
 func (be *Backend) extended(o *op, err error, now time.Time) {
 	if !o.Hedge.Decides(err != nil) {
 		return // another copy has been answered, or may still be answered
@@ -79,7 +79,7 @@ func (*raises) complete(_ *Backend, o *op, _ *shard, _ error, _ time.Time) {
 	o.about.repairing = false
 }
 
-// repairFence raises a fence that a claim has created and that may not be drawn from again soon. The fence has no TTL
+// repairFence raises a fence that a claim has created, in case no token is drawn from it soon. The fence has no TTL
 // until it is raised.
 func (be *Backend) repairFence(sl *slot) {
 	if !sl.repairing {

@@ -11,26 +11,28 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// go-redis has two clients for Sentinel: a plain one, and a cluster client. Managers use the names of a cluster with the
-// second, and must go on to do so for the sake of earlier releases. So that tokens rise beside managers of either kind,
-// such a manager draws from the fence of the slot and from that of plain clients at once.
+// go-redis has two kinds of client for Sentinel: a plain one, and a cluster client. With the cluster client, a manager
+// uses the key names of a cluster, and must keep doing so for compatibility with earlier releases. So that tokens
+// increase across both kinds, such a manager draws from the slot's fence and from the fence of plain clients at once.
 //
-// The two kinds still do not hear each other's grants, and an earlier release draws from one fence only. So a manager
-// looks for the other kind now and then, and logs it.
+// The two kinds still do not receive each other's grants, and an earlier release draws from one fence only. So a
+// manager periodically checks for the other kind, and logs it.
 
-// A fleet is what a manager knows about the other kind. It is guarded by the manager's mutex.
+// A fleet is the state of the check for managers that use the other kind of Sentinel client. It is guarded by the
+// manager's mutex.
 type fleet struct {
-	sentinel  bool // the client is one of Sentinel; it never changes
-	twoFences bool // and a cluster client; likewise
+	sentinel  bool // the client is a Sentinel client; constant
+	twoFences bool // the client is Sentinel's cluster client; constant
 
-	pause     time.Duration // between two looks
+	pause     time.Duration // the interval between two checks
 	notBefore time.Time
 }
 
-// maxFleetPause bounds the pause, and is how long a token of the other kind counts as a sign of it.
+// maxFleetPause bounds the interval between checks. It is also how long a token counts as a sign of the other kind of
+// client.
 const maxFleetPause = time.Minute
 
-// lookForOtherKind asks, if that is due, whether the other kind uses the key of a lock that has just been granted.
+// lookForOtherKind checks, when due, whether the other kind of Sentinel client uses the key of a lock just granted.
 func (be *Backend) lookForOtherKind(t *ticket, now time.Time) {
 	f := &be.fleet
 	if !f.sentinel || now.Before(f.notBefore) {

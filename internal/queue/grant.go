@@ -14,26 +14,26 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// This file makes a waiter the holder. onGrant takes every grant that is no answer to the waiter's own acquire.
+// This file makes a waiter the holder. onGrant handles every grant that is not the reply to the waiter's own acquire.
 
-// A source is how the news of a grant has come.
+// A source says how a grant was reported.
 type source struct {
 	by    sourceKind
-	shard *shard    // byMessage: whose subscription has received it
-	sent  time.Time // byRelease: when that was sent
+	shard *shard    // byMessage: the shard whose subscription received the message
+	sent  time.Time // byRelease: when the release was sent
 }
 
 type sourceKind uint8
 
 const (
-	byMessage     sourceKind = iota // another manager's release has published it
+	byMessage     sourceKind = iota // a message, published by another manager's release
 	byRelease                       // the reply to a release
-	byLateRelease                   // the reply to a copy of a release that was answered before
+	byLateRelease                   // the reply to a copy of a release that was already answered
 	byAcquire                       // the reply to another waiter's acquire, which has neither token nor time
 )
 
-// onGrant handles the news that Redis has made a local waiter the holder. The grant is given back if nobody waits for
-// it, believed if it shows how long the lease lasts, and otherwise confirmed.
+// onGrant handles a report that Redis has made a local waiter the holder. The grant is released if nobody waits for it,
+// accepted if it shows how long the lease lasts, and otherwise confirmed with Redis.
 func (be *Backend) onGrant(g protocol.Grant, from source, now time.Time) {
 	t := be.tickets[g.Seq]
 	misread := t != nil && from.by == byMessage && t.isFormat0Value(g.Value)
@@ -55,7 +55,7 @@ func (be *Backend) onGrant(g protocol.Grant, from source, now time.Time) {
 	case from.by == byRelease:
 		be.granted(t, g.Token, from.sent.Add(t.TTL-clock.Drift(t.TTL)), now)
 		t.grantedAt(from.sent, g.Server)
-	case t.State() != lock.Waiting: // known, or gone again, or about to be given back
+	case t.State() != lock.Waiting: // the lock is already held, gone, or about to be released
 	case !sl.health.heard:
 		be.confirm(t)
 	default:
@@ -63,8 +63,8 @@ func (be *Backend) onGrant(g protocol.Grant, from source, now time.Time) {
 	}
 }
 
-// dateGrant makes a waiter the holder by a message. The lease began when that was sent, which may be long ago if this
-// process slept. Where the clocks cannot tell, it asks.
+// dateGrant makes a waiter the holder on the strength of a message. The lease began when the message was sent, which
+// may be long ago if this process was paused. If the clocks cannot show when, the grant is confirmed with Redis.
 func (be *Backend) dateGrant(t *ticket, g protocol.Grant, s *clock.Server, now time.Time) {
 	sent := now
 	if s.Known() {
@@ -90,17 +90,17 @@ func grantIn(r protocol.ReleaseReply, key string) protocol.Grant {
 	return protocol.Grant{Token: r.Token, Server: r.Server, Seq: r.Seq, Key: key, Value: r.Value}
 }
 
-// grantedInTurn handles the news, if any, that an acquire found the key free and gave it to the waiter whose turn it was.
+// grantedInTurn handles the grant, if any, that an acquire made to another local waiter on finding the key free.
 func (be *Backend) grantedInTurn(key string, r protocol.AcquireReply) {
 	if r.Turn != 0 {
 		be.onGrant(protocol.Grant{Seq: r.Turn, Key: key, Value: r.Holder}, source{by: byAcquire}, time.Now())
 	}
 }
 
-// grantedAnew is told that a script or a claim has found the key free and set it to the ticket's value. It reports
-// whether the ticket was detached or broken before that, and then releases the key. A handle that has been used or has
-// run out must not work again, and the release of a broken lock names only the placeholder. The token tells such a grant
-// from the first one, which may be reported twice.
+// grantedAnew handles a report that a script or a claim found the key free and set it to the ticket's value. If the
+// ticket was detached or broken before that, it releases the key and returns true: a used or expired handle must not
+// work again, and the release of a broken lock names only the placeholder. The token distinguishes such a grant from
+// the first one, which may be reported twice.
 func (be *Backend) grantedAnew(t *ticket, token int64) bool {
 	broken := t.State() != lock.Waiting && !t.HasChosenValue() && t.valueArg == protocol.BrokenValue(t.Value)
 	anew := (t.Detached || broken) && token > t.Token
@@ -111,9 +111,9 @@ func (be *Backend) grantedAnew(t *ticket, token int64) bool {
 }
 
 // hasCrossed reports whether a waiter that was made the holder at the given server time has been seen in the queue
-// since. A waiter with a random value has then lost the key in between, or it would have found its value there. A
-// waiter with a chosen value may have found it and, not knowing of the grant, mistaken it for another's. It asks once
-// more, unless that lease is over.
+// since. A waiter with a generated value has then lost the key in between, or it would have found its value there. A
+// waiter with a chosen value may have found it and, not knowing of the grant, mistaken it for another's. Such a waiter
+// is confirmed once more, unless the granted lease is over.
 //
 // A follower in a local handover was taken out of the queue while another member had the key, so any grant to it is older.
 func (be *Backend) hasCrossed(t *ticket, server time.Duration) bool {
@@ -130,11 +130,11 @@ func (be *Backend) hasCrossed(t *ticket, server time.Duration) bool {
 	return true
 }
 
-// heardGrant records that a local waiter was made the holder. A waiter with a chosen value that has left the line
-// meanwhile gives the key back.
+// heardGrant records that a local waiter was made the holder. A waiter with a chosen value that has left meanwhile
+// releases the key.
 func (be *Backend) heardGrant(t *ticket) {
 	if t.Token != 0 {
-		return // it was held: the message came twice
+		return // the lock was already held: the message is a duplicate
 	}
 	t.written = true
 	t.status.MayHaveSet()
@@ -159,14 +159,14 @@ func (be *Backend) giveBack(g protocol.Grant) {
 	be.discard(be.orphan(x))
 }
 
-// granted handles the news that the key holds the ticket's value until validUntil at least.
+// granted handles a report that the key has the ticket's value until validUntil at least.
 func (be *Backend) granted(t *ticket, token int64, validUntil, now time.Time) {
 	if t.State() != lock.Waiting {
-		return // already known, or about to be given back
+		return // the lock is already held, or about to be released
 	}
 	ln := t.line
 	switch {
-	case be.Closing(), be.Stopping() && t.Resumes() == "": // a try that was answered since; Shutdown takes no lock from its holder
+	case be.Closing(), be.Stopping() && t.Resumes() == "": // a try answered after the shutdown began; Shutdown does not take a resumed lock away
 		t.Abandon(errs.ErrClosed)
 	case t.Ctx().Err() != nil:
 		t.Abandon(errs.FromContext(t.Ctx(), t.Failure()))
@@ -201,7 +201,7 @@ func (be *Backend) hold(t *ticket, token int64, validUntil, now time.Time) {
 	}
 }
 
-// grantedAt notes when, by the server's clock, the key was last the lock's.
+// grantedAt records the server's time at which a held lock was last seen to have the key.
 func (t *ticket) grantedAt(sent time.Time, server time.Duration) {
 	if t.State() == lock.Held && server > t.asOf {
 		t.seenAt(sent, server)

@@ -16,8 +16,8 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// newHeard returns a backend that sends nothing, a ticket that stands in the queue, and the grant that makes it the
-// holder. The server has said that it hears the backend. It is called without the mutex.
+// newHeard returns a backend that sends nothing, a ticket that is in the queue, and the grant that makes it the holder.
+// The server has confirmed the backend's subscription. It is called without the mutex.
 func newHeard(t *testing.T) (*Backend, *ticket, protocol.Grant) {
 	m, l := newStill(t, "key")
 	m.Mu.Lock()
@@ -31,7 +31,7 @@ func newHeard(t *testing.T) (*Backend, *ticket, protocol.Grant) {
 	return m, l, protocol.Grant{Token: 1, Server: time.Hour + time.Millisecond, Seq: l.Seq, Key: l.Key, Value: l.Value}
 }
 
-// requireAsked checks that the backend asks Redis whether the ticket is the holder, and believes nothing until then.
+// requireAsked checks that the backend asks Redis whether the ticket is the holder, and trusts no grant until then.
 func requireAsked(t *testing.T, m *Backend, l *ticket, why string) {
 	t.Helper()
 	require.Equal(t, lock.Waiting, l.State(), why)
@@ -43,7 +43,7 @@ func requireAsked(t *testing.T, m *Backend, l *ticket, why string) {
 	t.Fatal(why + ": a grant was neither believed nor confirmed")
 }
 
-// All local waiters were passed over, and a late copy of a request has put the first one back. Its having a place then
+// All local waiters were skipped, and a late copy of a request has put the first one back. That waiter's place then
 // says nothing about the others.
 func TestWhoseRequestsMayComeLateDoesNotTellOfOthers(t *testing.T) {
 	m, first, _ := newHeard(t)
@@ -75,7 +75,7 @@ func TestGrantIsBelievedFromAServerThatHearsUs(t *testing.T) {
 	require.EqualValues(t, 1, l.Token)
 }
 
-// After anything that may have to do with another server a grant is confirmed.
+// A grant is confirmed after any sign that the keys may have moved to another server.
 func TestGrantIsConfirmedAfterWhateverMayBeAMove(t *testing.T) {
 	probe := func(m *Backend, l *ticket) *op {
 		return &op{kind: opProbe, about: l.line.slot}
@@ -121,8 +121,8 @@ func TestGrantIsBelievedAfterARefusal(t *testing.T) {
 	require.Equal(t, lock.Held, l.State())
 }
 
-// The server that hears us may not be the one by whose clock a waiter was last seen in the queue. The order of the two
-// events is then unknown.
+// The server that sees the subscription may not be the one by whose clock a waiter was last seen in the queue. The
+// order of the two events is then unknown.
 func TestGrantOlderThanAnotherServersClockIsConfirmed(t *testing.T) {
 	m, l, g := newHeard(t)
 	sl := l.line.slot
@@ -144,8 +144,7 @@ func TestGrantOlderThanAnotherServersClockIsConfirmed(t *testing.T) {
 	_ = g
 }
 
-// A grant may be here before the answer to the request that joined the line. It is believed
-// then, if the waiter has come since the last doubt.
+// A grant may arrive before the reply to the join. It is trusted if the waiter began after the last doubt.
 func TestGrantThatOvertakesTheAnswerToTheJoin(t *testing.T) {
 	m, l, g := newHeard(t)
 	sl := l.line.slot
@@ -164,7 +163,7 @@ func TestGrantThatOvertakesTheAnswerToTheJoin(t *testing.T) {
 	require.Equal(t, lock.Held, l.State())
 }
 
-// The answer to a probe, and what follows.
+// Each reply to a probe has the expected effect on the subscription's health.
 func TestProbe(t *testing.T) {
 	answer := func(m *Backend, sl *slot, sent time.Time, v any, err error) {
 		o := &op{kind: opProbe, about: sl, Attempt: server.Attempt{Sent: sent, Cmd: pipeline.NewCommand()}}
@@ -230,8 +229,7 @@ func TestProbe(t *testing.T) {
 	require.Zero(t, sl.health.unheard)
 }
 
-// A probe that a cluster has led to another server says nothing about the one that
-// the subscription is at.
+// A probe that a cluster has redirected says nothing about the server that has the subscription.
 func TestProbeThatWasRedirectedTellsNothing(t *testing.T) {
 	m, l, _ := newHeard(t)
 	sl := l.line.slot
@@ -268,8 +266,8 @@ func TestSubscriptionIsProbedWhileSomebodyWaits(t *testing.T) {
 
 var _ redis.Error = refusal("")
 
-// An answer that was under way when the doubt arose may come from the previous server. It does not show that the
-// manager is heard, what the clock reads, or when a waiter was seen in the queue.
+// A reply that was in flight when the doubt arose may come from the previous server. It does not show that the
+// subscription is seen, what the clock reads, or when a waiter was in the queue.
 func TestAnswersFromBeforeTheDoubtCountForNothing(t *testing.T) {
 	m, l, g := newHeard(t)
 	s, sl := m.Servers[0], l.line.slot
@@ -291,8 +289,8 @@ func TestAnswersFromBeforeTheDoubtCountForNothing(t *testing.T) {
 	requireAsked(t, m, l, "an answer from before the doubt")
 }
 
-// The clock that grants are dated by is that of the server which says that it hears the
-// manager. If another one's was known, the doubt begins anew.
+// Grants are dated by the clock of the server that confirms the subscription. If another server's clock was known,
+// grants are in doubt again.
 func TestServerThatHearsUsIsTheOneWhoseClockIsKnown(t *testing.T) {
 	m, l, g := newHeard(t)
 	s, sl := m.Servers[0], l.line.slot
@@ -305,8 +303,8 @@ func TestServerThatHearsUsIsTheOneWhoseClockIsKnown(t *testing.T) {
 	requireAsked(t, m, l, "a clock that is not the known one")
 }
 
-// A look that crosses with the grant finds the key with the waiter's own value, and takes
-// it for another's where the caller has chosen it. When the grant is heard it asks again.
+// A recheck that races with the grant finds the waiter's own value in the key, and mistakes a chosen value for another
+// holder's. When the grant arrives, the waiter asks again.
 func TestGrantOfAChosenValueThatCrossesWithALook(t *testing.T) {
 	for name, arrives := range map[string]func(m *Backend, l *ticket, g protocol.Grant){
 		"by message": func(m *Backend, l *ticket, g protocol.Grant) {
@@ -323,7 +321,7 @@ func TestGrantOfAChosenValueThatCrossesWithALook(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, l, g := newHeard(t)
-			l.asOf = g.Server + time.Second // of the look
+			l.asOf = g.Server + time.Second // the time of the recheck
 			arrives(m, l, g)
 			require.Equal(t, lock.Waiting, l.State(), "a random value has been lost in between")
 			require.Empty(t, m.Servers[0].TakeBack())
@@ -345,8 +343,8 @@ func TestGrantOfAChosenValueThatCrossesWithALook(t *testing.T) {
 	}
 }
 
-// The key is lost while its holder is being told of the grant, and one of the holder's requests finds the key with
-// another owner. Whichever news arrives first, the holder does not go on believing that it has the lock.
+// The key is lost while its grant is in flight, and one of the holder's requests finds the key with another owner.
+// Whichever arrives first, the holder stops believing that it has the lock.
 func TestLossThatCrossesWithTheGrant(t *testing.T) {
 	for after, state := range map[time.Duration]lock.State{-time.Millisecond: lock.Held, time.Millisecond: lock.Lost} {
 		for _, free := range []bool{false, true} {
@@ -354,14 +352,14 @@ func TestLossThatCrossesWithTheGrant(t *testing.T) {
 			m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
 			require.Equal(t, lock.Held, l.State())
 			m.Servers[0].TakeBack()
-			began := m.Servers[0].Clock.Local(time.Hour) // whatever the time is by now, or another server seems to answer
+			began := m.Servers[0].Clock.Local(time.Hour) // derived from the known clock, or the reply would seem to be another server's
 			o := &op{
 				kind: opAcquire, ticket: l, acquire: acquireJoin,
 				Attempt: server.Attempt{Sent: began, Cmd: pipeline.NewCommand()},
 			}
 			at := (g.Server + after).Microseconds()
 			reply := []any{int64(0), fmt.Sprint(at / 1e6), fmt.Sprint(at % 1e6), int64(1000), "another", "", fmt.Sprint(at), int64(1), "1000"}
-			if free { // it has taken the key
+			if free { // the request has taken the key
 				reply = []any{int64(1), reply[1], reply[2], int64(7), int64(1000), int64(1)}
 			}
 			o.Cmd.SetVal(reply)
@@ -373,8 +371,8 @@ func TestLossThatCrossesWithTheGrant(t *testing.T) {
 	}
 }
 
-// The answer that made a waiter the holder may come from the previous server. Its time cannot be compared with another
-// server's, and an answer that is older than what is known says nothing either.
+// The reply that made a waiter the holder may come from the previous server. Its time cannot be compared with another
+// server's, and a reply that is older than what is known says nothing either.
 func TestGrantIsDatedByTheServerOfNow(t *testing.T) {
 	m, l, g := newHeard(t)
 	sl, before := l.line.slot, time.Now()
@@ -389,8 +387,7 @@ func TestGrantIsDatedByTheServerOfNow(t *testing.T) {
 	require.Equal(t, g.Server, l.asOf)
 }
 
-// What was known of a server's clock says nothing about that of the server which the
-// next connection leads to, after a failover.
+// After a failover, the next connection may lead to a server with another clock.
 func TestClockIsForgottenWithTheConnection(t *testing.T) {
 	m, l := newStill(t, "key")
 	m.Mu.Lock()

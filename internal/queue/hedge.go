@@ -10,12 +10,12 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// A connection may go silent without being cut, and the client's timeouts are longer than anybody cares to wait. So a
-// request that is not answered in time is sent again over another connection, and the first answer counts. The original
-// may still be carried out at any later time.
+// A connection may go silent without being closed, and the client's timeouts are longer than callers want to wait. So a
+// request that is not answered in time is hedged: sent again over another connection. The first reply counts, and the
+// original may still be executed at any later time.
 //
-// Invariant: whatever a late request does in Redis is the lock's, if that is still
-// waiting or held, and is undone otherwise.
+// Invariant: whatever a late request does in Redis belongs to its lock, if that is still waiting or held, and is undone
+// otherwise.
 
 // Hedge resends the requests of a stalled batch that somebody waits for. It returns the time at which there may be
 // more to do, or zero.
@@ -29,9 +29,9 @@ func (snd sender) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) 
 	return snd.HedgeBatch(b, now, func(o *op) int { return snd.mostCopies(o, now) }, snd.backend.submitCopy)
 }
 
-// mostCopies returns how many copies of a stalled request may be under way, and gives up one that no caller waits for.
-// A release is resent only if its owner value is unique to the lock, because a late copy would release the next lock
-// that uses the value.
+// mostCopies returns how many copies of a stalled request may be in flight, and gives up a request that no caller waits
+// for. A release is resent only if its owner value is unique to the lock, because a late copy would release the next
+// lock that uses the value.
 func (s *shard) mostCopies(o *op, now time.Time) int {
 	t := o.ticket
 	switch {
@@ -45,7 +45,7 @@ func (s *shard) mostCopies(o *op, now time.Time) int {
 		return 0
 	}
 	if o.kind == opRelease && !t.IsAwaited() {
-		return server.CopiesAtOnce // thousands may have given up
+		return server.CopiesAtOnce // thousands of callers may have given up
 	}
 	return server.MaxCopies
 }
@@ -84,7 +84,7 @@ func (s *shard) giveUp(o *op, now time.Time) {
 	o.kind.complete(s.backend, o, s, errs.ErrNoAnswer, now)
 }
 
-// isDecisive reports whether the answer to an acquire or a release that was sent several times is the one that counts.
+// isDecisive reports whether the reply to a hedged acquire or release is the one that counts.
 func (be *Backend) isDecisive(o *op, err error) bool {
 	late, settled := o.Hedge.Answered, o.Failure.Settled()
 	if !late && !settled && (o.Failure.Refused() || o.Hedge.N > 1) && o.Hedge.Keep() {
@@ -97,13 +97,13 @@ func (be *Backend) isDecisive(o *op, err error) bool {
 	case late:
 		be.acquireAnsweredLate(o, err)
 	case counts && (!settled || o.kind == opRelease):
-		o.Hedge = nil // it may be tried again, alone
+		o.Hedge = nil // a retry starts without copies
 	}
 	return counts
 }
 
-// releaseAnsweredLate handles the answer to a release that was already answered over another connection. This copy may be the
-// one that took effect, and may report a grant. The other copy then found that the key was no longer the lock's.
+// releaseAnsweredLate handles the reply to a release that was already answered over another connection. This copy may
+// be the one that took effect, and may report a grant. The other copy then found that the lock no longer had the key.
 func (be *Backend) releaseAnsweredLate(o *op, err error) {
 	if err != nil || o.release == releaseFree {
 		return
@@ -113,8 +113,8 @@ func (be *Backend) releaseAnsweredLate(o *op, err error) {
 	}
 }
 
-// acquireAnsweredLate handles the answer to an acquire that was answered before, over another connection. It may have done more: what
-// it left in Redis belongs to the lock, or to nobody if that is gone by now.
+// acquireAnsweredLate handles the reply to an acquire that was already answered over another connection. This copy may
+// have had further effects, which belong to the lock, or are undone if the lock is gone by now.
 func (be *Backend) acquireAnsweredLate(o *op, err error) {
 	t := o.ticket
 	if !t.written {
@@ -127,7 +127,7 @@ func (be *Backend) acquireAnsweredLate(o *op, err error) {
 		r.Token, r.Absent = o.token()
 	}
 	if err != nil && !r.Held && (!o.Failure.MayHaveRun() || o.Hedge.N > 0 || be.HasClosed()) {
-		return // it had no effect, or another copy will tell; nothing is asked after Close
+		return // the copy had no effect, or another copy will show it; nothing is sent after Close
 	}
 	be.grantedInTurn(t.Key, r)
 	if err == nil && !r.Held && !o.joins() || be.undoOutdated(o) || r.Held && r.Absent && be.grantedAnew(t, r.Token) {
@@ -140,10 +140,10 @@ func (be *Backend) acquireAnsweredLate(o *op, err error) {
 		be.undoLate(t)
 	case lock.Waiting:
 		t.status.LateReply(o.joins())
-		if r.Held || t.score != 0 && r.Score > t.score { // a place behind its own
+		if r.Held || t.score != 0 && r.Score > t.score { // the copy took the key, or a later place than the ticket's
 			be.confirm(t)
 		}
 	default:
-		t.status.LateReply(o.joins()) // the release must look for it in the queue
+		t.status.LateReply(o.joins()) // the release must also remove the ticket from the queue
 	}
 }

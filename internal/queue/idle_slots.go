@@ -2,18 +2,18 @@ package queue
 
 import "time"
 
-// A manager that locks ever new keys in a cluster comes to use all 16,384 slots. So it forgets the slots in which nobody
-// waits. A lease may still refer to such a record, for the slot's names; what changes is found by openLine.
+// A manager that keeps locking new keys in a cluster ends up using all 16,384 slots. So it forgets the slots in which
+// nobody waits. A lease may still use a forgotten slot for its key names, but must find the key's line with openLine.
 
 const (
-	// keptSlots is how many slots are kept although they are idle, so that a few busy keys cost no new records.
+	// keptSlots is how many slots there may be before idle ones are forgotten, so that a few busy keys cost no allocations.
 	keptSlots = 64
 
-	// sweepEvery is how often the idle slots are forgotten, while there are more.
+	// sweepEvery is how often idle slots are forgotten, while there are more than keptSlots.
 	sweepEvery = time.Second
 )
 
-// sweepSlotsSoon is called when a slot was added.
+// sweepSlotsSoon schedules a sweep of the idle slots, if there are too many slots.
 func (be *Backend) sweepSlotsSoon() {
 	if len(be.slots) > keptSlots && !be.sweeping && !be.Closed() {
 		be.sweeping = true
@@ -32,7 +32,7 @@ func (be *Backend) sweepSlots() {
 	be.sweepSlotsSoon()
 }
 
-// openLine returns the line in which callers wait for the ticket's key now, or nil. The ticket's own may have ended.
+// openLine returns the current line of the ticket's key, or nil. The ticket's own line may have been dropped.
 func (t *ticket) openLine() *line {
 	sl := t.line.slot
 	if sl.forgotten {

@@ -8,19 +8,18 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A line is this manager's part of the line for one key: the callers that wait here, in the order in which they came.
-// The line of all processes is the queue in Redis. It is guarded by the manager's mutex.
+// A line has this manager's waiters for one key, in the order in which they called. The waiters of all processes are in
+// the queue in Redis. A line is guarded by the manager's mutex.
 //
 // Invariants:
-//   - at most one batch of acquires of a line is under way, and newcomers are
-//     held back until it is answered, so that they join in the order in which
-//     they called;
+//   - at most one batch of a line's acquires is in flight, and newcomers are held back until it is answered, so that
+//     they join the queue in the order in which they called;
 //   - within that batch, a join that is refused or lost is not overtaken: see op.ahead;
 //   - unsent waiters are the last in the line;
-//   - a line with waiters has recheckAt set, or an acquire for one of them under
-//     way, or delays its joins: no wake-up can be lost for good;
-//   - a line is in its slot for as long as it has waiters or acquires
-//     under way, and for lock.LineMemory after it was last found contended.
+//   - a line with waiters has recheckAt set, has an acquire in flight, or delays its joins, so no wake-up is lost for
+//     good;
+//   - a line stays in its slot while it has waiters or acquires in flight, and for lock.LineMemory after its key was
+//     last found taken.
 type line struct {
 	lock.Line
 	slot *slot
@@ -30,43 +29,43 @@ type line struct {
 
 	unsent *ticket // the first waiter not yet sent to Redis; nil if all were sent
 
-	acquiring    int32 // acquires under way for waiters
-	trying       int32 // acquires under way for TryLock
-	claiming     bool  // the one under way is a claim
-	recheckAgain bool  // something happened while a recheck was under way
+	acquiring    int32 // acquires in flight for waiters
+	trying       int32 // acquires in flight for TryLock
+	claiming     bool  // the acquire in flight is a claim
+	recheckAgain bool  // something happened during a recheck, so another must follow
 	watched      bool  // subscribed to the key's events
 
-	holdTime  time.Duration // for how long callers here keep the lock, once some have passed it on
+	holdTime  time.Duration // the average time that local callers hold the lock; 0 before a local handover
 	waitState *waitState    // nil: nobody has had to wait
 
-	firstTicket ticket // of the first lease; most lines never have another, so this saves an allocation
+	firstTicket ticket // the first lease's ticket; most lines never have another, so this saves an allocation
 
 }
 
-// waitState is the state that a line needs only if somebody has to wait in it: when to recheck the line, and whether it
-// stands still.
+// waitState is the state that a line needs only if somebody has to wait: when to recheck the queue, and when to watch
+// the key's events.
 type waitState struct {
 	timer     *time.Timer   // runs tick
 	tickAt    time.Time     // when the timer fires; zero: it is not set
 	setAt     time.Time     // when the timer was set
-	recheckAt time.Time     // when to recheck the line; zero: not set
-	shortest  time.Duration // the shortest lease that may be handed out ahead of us
+	recheckAt time.Time     // when to recheck the queue; zero: not set
+	shortest  time.Duration // the shortest lease that may be granted to a waiter ahead
 
 	watchAt    time.Time     // when to subscribe to the key's events; zero: not set
-	movedAt    time.Time     // when a waiter here last became the holder
-	extraQuiet time.Duration // added to quiet; grows each time watching is given up
-	noise      int32         // events in a row that freed nothing
-	noiseAt    time.Time     // when the last of them came
+	movedAt    time.Time     // when a local waiter last became the holder
+	extraQuiet time.Duration // added to watchDelay; grows each time watching is given up
+	noise      int32         // consecutive keyspace events that freed nothing
+	noiseAt    time.Time     // when the last such event arrived
 
 	joinDelay *time.Timer // while it is set, newcomers are held back: see delayJoins
 
-	turns  polling.Turns // with WithPolling, as the next
-	queued bool          // the waiters are known to be behind a holder
+	turns  polling.Turns // WithPolling only: the key's recent holders
+	queued bool          // WithPolling only: the waiters are known to be behind a holder
 
-	losses int // how often the queue in Redis was found to have lost the waiters
+	losses int // how often the queue was found to have lost the local waiters
 }
 
-// waiting returns the state of a line in which somebody has to wait.
+// waiting returns the line's waitState, which it allocates if necessary.
 func (ln *line) waiting() *waitState {
 	if ln.waitState == nil {
 		ln.waitState = new(waitState)
@@ -88,7 +87,7 @@ func (ln *line) stopTimer() {
 	}
 }
 
-// lineIn returns the line for a key, a new one if need be.
+// lineIn returns the line for a key, which it creates if necessary.
 func (be *Backend) lineIn(sl *slot, key string) *line {
 	ln := sl.lines[key]
 	if ln == nil {
@@ -121,8 +120,8 @@ func (ln *line) keyArgs() *protocol.KeyArgs {
 	return ln.args
 }
 
-// queueArg returns the argument that names the queue, which is all that a simple release needs. The slot keeps the
-// arguments of one key, which saves three allocations for each lock of a key that is used again and again.
+// queueArg returns the argument that names the queue, which is all that a simple release needs. The slot caches the
+// arguments of one key, which saves three allocations for each lock of a key that is used repeatedly.
 func (ln *line) queueArg() any {
 	sl := ln.slot
 	if !sl.wasLast(ln.Key) {
@@ -131,23 +130,23 @@ func (ln *line) queueArg() any {
 	return sl.queueArg
 }
 
-// wasLast reports whether the slot has kept the arguments of the key.
+// wasLast reports whether the slot's cached arguments are those of the key.
 func (sl *slot) wasLast(key string) bool { return sl.lockArg == key }
 
-// firstInQueue returns the first waiter that stands in the queue in Redis.
+// firstInQueue returns the first waiter that is in the queue in Redis.
 func (ln *line) firstInQueue() *ticket { return ln.joinedBeside(nil) }
 
-// joinedBeside returns the first waiter in the queue apart from other.
+// joinedBeside returns the first waiter in the queue, not counting other.
 func (ln *line) joinedBeside(other *ticket) *ticket {
 	return ln.firstJoined(func(t *ticket) bool { return t != other })
 }
 
-// neverLeft returns the first waiter that stands in the queue and has not taken its place there again by itself.
+// neverLeft returns the first waiter that is in the queue and has not rejoined it on its own.
 func (ln *line) neverLeft() *ticket {
 	return ln.firstJoined(func(t *ticket) bool { return !t.status.Requeued() })
 }
 
-// firstJoined returns the first waiter that stands in the queue and satisfies the predicate, or nil.
+// firstJoined returns the first waiter that is in the queue and satisfies the predicate, or nil.
 func (ln *line) firstJoined(is func(*ticket) bool) *ticket {
 	for t := ln.first(); t != ln.unsent; t = t.next() {
 		if t.status.Joined() && is(t) {
@@ -172,13 +171,13 @@ func (ln *line) refuseUnsent(err error) {
 	}
 }
 
-// seemsFree reports whether a plain claim is worth a try: nobody waits or is being served here, and the key was not
-// found taken recently.
+// seemsFree reports whether a claim is worth trying: no local waiter is in the queue or has an acquire in flight, and
+// the key was not found taken recently.
 func (ln *line) seemsFree(now time.Time) bool {
 	return ln.acquiring == 0 && ln.firstInQueue() == nil && now.Sub(ln.Contended) > lock.LineMemory
 }
 
-// lossesOf returns how often the queue of a ticket's key was found lost, for as long as waiters here stand in it.
+// lossesOf returns how often the queue of a ticket's key was found lost since the key's current line was created.
 func lossesOf(t *ticket) int {
 	if ln := t.openLine(); ln != nil && ln.waitState != nil {
 		return ln.waitState.losses
@@ -186,7 +185,7 @@ func lossesOf(t *ticket) int {
 	return 0
 }
 
-// recordHold records how long a local holder has had the lock.
+// recordHold adds one hold to the line's average hold time.
 func (ln *line) recordHold(d time.Duration) {
 	if ln.holdTime == 0 {
 		ln.holdTime = d

@@ -7,40 +7,39 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A linger is a linger period: the time for which a key remains with this manager after its lock was released (WithLinger). In Redis the
-// key keeps that lock's owner value, and the next local caller gets it at once under that value. Later callers do too,
-// until the linger period is over.
+// A linger is a period for which a key stays with this manager after its lock was released (WithLinger). In Redis the
+// key keeps that lock's owner value. Until the period is over, local callers get the key at once under that value.
 //
 // Invariants:
-//   - A linger period is over a few milliseconds after Redis has said that the queue is empty, however often the key is used
-//     meanwhile. Then its holder or releaseLingering releases the key in Redis, before anything is sent for the next caller.
-//   - No request that may remove the owner value is under way, and nobody else uses the value: either would take the
-//     key from its next holder. A release is resent only when a linger period would long be over, and once one was sent, nobody
-//     gets the lock under that value any more.
+//   - A linger ends a few milliseconds after Redis reported an empty queue, however often the key is used meanwhile.
+//     Then its holder or releaseLingering releases the key in Redis, before anything is sent for the next caller.
+//   - No request that may remove the owner value is in flight, and nobody else uses the value: either would take the
+//     key from its next holder. A release is resent only when a linger would long be over, and once a release was sent,
+//     nobody gets the lock under that value any more.
 //   - Tokens were drawn while the key had the value, and are given out in order.
 //   - At most one caller has the key. Its lock is like any other, and Redis knows it by its value.
 type linger struct {
 	key, value string
-	seq        uint64        // of the lock whose value it is
+	seq        uint64        // the number of the lock whose value the key has
 	ttl        time.Duration // the TTL of all its holders
 	token      int64         // the last token given out
 	first      int64         // the first token drawn
 	last       int64         // the last token drawn
-	until      time.Time     // when it is over
+	until      time.Time     // when the linger ends
 	validUntil time.Time     // when the lease ends
 	timer      *time.Timer   // runs endLinger
-	holder     *ticket       // the latest one; nil while the key waits for the next
-	wanted     bool          // somebody waits elsewhere
+	holder     *ticket       // the latest holder; nil while the key waits for the next
+	wanted     bool          // another manager has a waiter
 }
 
 // lingers has all lingering keys of a manager. It is guarded by the manager's mutex.
 type lingers struct {
-	keys   map[string]*linger  // the linger periods without a holder, by key
-	lent   map[*ticket]*linger // the other linger periods, by holder
-	timed  map[string]*linger  // both kinds, until their time is over
-	tokens int                 // how many tokens to draw for a linger period
+	keys   map[string]*linger  // the lingers without a holder, by key
+	lent   map[*ticket]*linger // the lingers with a holder, by holder
+	timed  map[string]*linger  // all lingers whose timer is still running, by key
+	tokens int                 // how many tokens to draw for the next linger
 
-	listened time.Time // when a linger period last made sure that the manager hears of waiters
+	listened time.Time // when a linger last made sure that the manager is subscribed to notices
 }
 
 const (
@@ -48,7 +47,7 @@ const (
 	// brokenGrace is how long a caller that has broken a lingering lock has to hand the key on or take it.
 	brokenGrace = 100 * time.Millisecond
 
-	// listenAgain bounds how often linger periods open a connection for notices, which the server may refuse each time.
+	// listenAgain bounds how often lingers open a connection for notices, which the server may refuse each time.
 	listenAgain = 3 * time.Second
 
 	// These bound how many tokens are drawn at a time; the number grows when they are used up. Unused tokens are wasted
@@ -64,8 +63,8 @@ func (o *op) appendLinger(args []any, have *protocol.Loaded) []any {
 	return protocol.Linger{Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Tokens: int(o.tokens)}.Append(args, have)
 }
 
-// beginLinger handles the answer of linger.lua. It reports whether the key was the lock's until now, and whether it lingers.
-// A key that does not linger must be released.
+// beginLinger handles the reply of linger.lua. It reports whether the lock had the key until now, and whether the key
+// lingers. A key that does not linger must be released.
 func (be *Backend) beginLinger(o *op, now time.Time) (released, lingers bool, err error) {
 	t := o.ticket
 	r, err := protocol.DecodeLinger(o.Cmd.Val())
@@ -73,7 +72,7 @@ func (be *Backend) beginLinger(o *op, now time.Time) (released, lingers bool, er
 	switch {
 	case err != nil, !r.Held:
 		return false, false, err
-	case r.Last == 0, t.openLine() != nil: // somebody waits, here or elsewhere
+	case r.Last == 0, t.openLine() != nil: // somebody waits, in this manager or another
 		return true, false, nil
 	case !now.Before(until): // the round trip is too long
 		be.lingers.tokens = int(o.tokens) / 2
@@ -145,8 +144,8 @@ func (be *Backend) keepLingering(t *ticket) bool {
 	return true
 }
 
-// cutLingerShort ends the linger period of a key for which somebody waits elsewhere. A notice that is lost, late or about an earlier
-// one does no harm: the period ends by the clock, and may end at any time before.
+// cutLingerShort ends the linger of a key for which another manager waits. A notice that is lost, late or about an
+// earlier linger does no harm: a timer ends the linger, and it may end at any time before.
 func (be *Backend) cutLingerShort(key string) {
 	if s := be.lingers.timed[key]; s != nil {
 		s.until, s.wanted = time.Time{}, true
@@ -154,8 +153,8 @@ func (be *Backend) cutLingerShort(key string) {
 	}
 }
 
-// endLinger releases a key whose linger period is over. If the key has a holder, the release is left to that holder,
-// whose lock Redis has not confirmed yet.
+// endLinger releases a key whose linger is over. If the key has a holder, the release is left to that holder, whose
+// lock Redis has not confirmed yet.
 func (be *Backend) endLinger(s *linger) {
 	be.lingers.stopTimer(s)
 	if be.lingers.keys[s.key] == s {
@@ -172,7 +171,7 @@ func (ls *lingers) stopTimer(x *linger) {
 	}
 }
 
-// releaseLingering releases a key that nobody has.
+// releaseLingering releases a lingering key that has no holder.
 func (be *Backend) releaseLingering(s *linger) {
 	be.forgetLinger(s)
 	x := be.orphan(lock.Orphan{Key: s.key, Value: s.value, TTL: s.ttl})
@@ -183,14 +182,14 @@ func (be *Backend) releaseLingering(s *linger) {
 	be.submit(o)
 }
 
-// forgetLinger forgets a key that nobody has.
+// forgetLinger forgets a lingering key that has no holder.
 func (be *Backend) forgetLinger(s *linger) {
 	delete(be.lingers.keys, s.key)
 	be.lingers.stopTimer(s)
 	be.lingers.learn(s)
 }
 
-// learn adjusts the number of tokens to draw, based on how many a finished linger period has used.
+// learn adjusts the number of tokens to draw, based on how many a finished linger has used.
 func (ls *lingers) learn(x *linger) {
 	drawn := int(x.last - x.first + 1)
 	if used := int(x.token - x.first + 1); used == drawn {

@@ -7,49 +7,49 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// A local handover is an open group of callers that each want a key exclusively. The first member got the key from
-// Redis, and the members pass it on in the order in which they stood in the line.
+// A localHandover is a group of local callers that each want a key exclusively, and that more callers may join. The
+// first member got the key from Redis, and the members pass it on in their order in the queue.
 //
 // Invariants:
 //   - At most one member has the lock, and only while the group's lease is held.
-//   - The lock is passed on only if Redis has recently said that the key is still the local handover's, and Redis is asked again
-//     soon afterwards. So if the key was deleted, or its server has lost it, nobody gets the lock more than maxLead
-//     later, and a member that does get it is told within the same time again.
+//   - The lock is passed on only if Redis has recently confirmed that the group still has the key, and Redis is asked
+//     again soon afterwards. So if the key was deleted, or its server has lost it, nobody gets the lock more than
+//     maxLead later, and a member that does get it is notified within the same time again.
 //   - Waiters are taken only from the head of the queue. Their tokens are drawn in the same step, and given out in
 //     order.
-//   - Only the last member gives the key back, and not while a request is under way. So members that are put back into
+//   - Only the last member releases the key, and not while a request is in flight. So members that are put back into
 //     the queue have their old places before anybody else gets the key.
-//   - No member waits for long in the local handover, where other processes cannot see it. Only waiters that will get the lock
+//   - No member waits for long in the group, where other processes cannot see it. Only waiters that will get the lock
 //     soon are taken out of the queue, and if one keeps the lock for a while, the others are put back.
 type localHandover struct {
 	lock.Group
 
 	holder  *ticket       // the latest holder; nil: the next member may have the lock
-	token   int64         // that holder's token
-	tokens  []int64       // for the waiting members, in order; some may be spare
+	token   int64         // the latest holder's token
+	tokens  []int64       // the tokens for the waiting members, in order; some may be spare
 	since   time.Time     // when the holder got the lock
 	heard   time.Time     // when the last request that confirmed the key was sent
 	back    []*ticket     // the waiters to put back into the queue
 	timer   *time.Timer   // runs checkHandover
 	checkAt time.Time     // when the timer fires; zero: not set
-	formed  chan struct{} // is closed when the first call is answered
+	formed  chan struct{} // closed when the first call is answered
 	phase   handoverPhase
 	call    handoverCall
-	losses  int // lossesOf the key when the call began
+	losses  int // lossesOf the key when the call in flight was sent
 
 	contested bool // the key came from another manager
 }
 
-// A handoverPhase says whether a local handover goes on. It never goes back.
+// A handoverPhase is the stage of a local handover. It only ever advances.
 type handoverPhase uint8
 
 const (
 	handoverOpen     handoverPhase = iota // more waiters may be taken out of the queue
-	handoverDraining                      // nobody follows any more, and a call puts the waiting members back
-	handoverDenied                        // Redis refuses the call, so each member takes its place again by itself
+	handoverDraining                      // no more waiters are taken, and a call puts the waiting members back
+	handoverDenied                        // Redis refuses the call, so each member rejoins the queue on its own
 )
 
-// A handoverCall is the request that a local handover has under way: see sendHandoverCall.
+// A handoverCall says which request a local handover has in flight: see sendHandoverCall.
 type handoverCall uint8
 
 const (
@@ -60,8 +60,8 @@ const (
 
 const (
 	maxLocalHandover    = 64 // the most waiters that are taken out of the queue together
-	firstLocalHandover  = 8  // the same limit while the line's hold time is unknown
-	minLocalHandover    = 2  // with fewer, a local handover takes as many requests as ordinary handovers
+	firstLocalHandover  = 8  // replaces maxLocalHandover while the line's hold time is unknown
+	minLocalHandover    = 2  // with fewer waiters, a local handover takes as many requests as ordinary handovers
 	minLocalHandoverTTL = 200 * time.Millisecond
 
 	// maxLead is how old the last confirmation by Redis may be when the lock is passed on, unless round trips are long.
@@ -78,10 +78,10 @@ const (
 // localHandoverOf returns the local handover of a group that has one.
 func localHandoverOf(g *lock.Group) *localHandover { return g.LocalHandover.(*localHandover) }
 
-// Token returns the fencing token of the present holder.
+// Token returns the fencing token of the current holder.
 func (h *localHandover) Token() int64 { return h.token }
 
-// IsAsking reports whether Redis is being asked who follows.
+// IsAsking reports whether a call of local_handover.lua is in flight.
 func (h *localHandover) IsAsking() bool { return h.call != noCall }
 
 // Forming tells an unlocking caller how to wait for Redis's first answer: see lock.LocalHandover.
@@ -93,7 +93,7 @@ func (h *localHandover) Forming() (<-chan struct{}, time.Duration) {
 	return h.formed, t.backend().leadOf(t)
 }
 
-// Dissolve puts the waiting members back into the line.
+// Dissolve puts the waiting members back into the line and the queue.
 func (h *localHandover) Dissolve() { ticketOf(h.Lease).backend().dissolve(&h.Group) }
 
 // Left hands the lock to the next member, if the caller that has left was the holder.
@@ -118,8 +118,8 @@ func (t *ticket) mayHandOverLocally() bool {
 		t.IsReusable()
 }
 
-// followers returns the waiters that seem to be next in the queue, one directly behind the other, and may have the lock
-// after t. It returns no more than most.
+// followers returns up to limit waiters that seem to be next in the queue, one directly behind the other, and may have
+// the lock after t.
 func (be *Backend) followers(t *ticket, most int) (next []*ticket) {
 	ln := t.openLine()
 	if ln == nil {
@@ -156,7 +156,8 @@ func (be *Backend) beginLocalHandover(t *ticket, now time.Time) {
 	}
 }
 
-// leadOf returns how old the last confirmation by Redis may be when a lock is passed on, or 0 if asking takes too long.
+// leadOf returns how old the last confirmation by Redis may be when a lock is passed on, or 0 if the round trip is too
+// long for a local handover.
 func (be *Backend) leadOf(t *ticket) time.Duration {
 	takes := be.shardOf(t.line.slot).RTT().Takes()
 	if lead := min(max(maxLead, 3*takes), t.TTL/8); takes <= lead {
@@ -204,16 +205,16 @@ func (be *Backend) passOn(g *lock.Group, now time.Time) {
 			be.endJoinDelay(t.openLine(), now)
 		}
 		return
-	case g.Members[0].IsReentry(): // the last holder has re-entered the lock, and holds it still
+	case g.Members[0].IsReentry(): // the last holder has re-entered the lock, and still holds it
 		return
 	case g.Members[0].Ctx().Err() != nil:
 		next := g.Members[0]
-		next.Abandon(errs.FromContext(next.Ctx(), nil)) // which passes it on
+		next.Abandon(errs.FromContext(next.Ctx(), nil)) // Abandon passes the lock on
 		return
 	}
 	lead, asked := be.leadOf(t), now.Sub(h.heard)
 	switch {
-	case t.ValidUntil.Sub(now) > t.TTL-be.table.Drift(t.TTL), lead == 0, // somebody has prolonged it, or it takes too long to ask
+	case t.ValidUntil.Sub(now) > t.TTL-be.table.Drift(t.TTL), lead == 0, // the lease was extended, or the round trip is too long
 		!t.IsReusable(), !g.Members[0].IsReusable(): // a caller has seen an owner value
 		be.dissolve(g)
 		return

@@ -15,8 +15,8 @@ import (
 
 // This file has the request of a local handover, which confirms the key and moves waiters out of the queue or back.
 
-// sendHandoverCall asks Redis to prolong the lease, and either to put the waiters in localHandover.back into the queue
-// again or to take the next ones out. No other request about their places is sent meanwhile.
+// sendHandoverCall asks Redis to extend the lease, and either to put the dismissed members back into the queue or to
+// take the next waiters out. No other request about their places is sent meanwhile.
 func (be *Backend) sendHandoverCall(g *lock.Group) {
 	h, t := localHandoverOf(g), ticketOf(g.Lease)
 	if h.call != noCall {
@@ -50,7 +50,7 @@ func (be *Backend) sendHandoverCall(g *lock.Group) {
 			return be.request(t.line.slot, patience, ask.Append(nil, known))
 		})
 		if protocol.Classify(err).Refused() {
-			until = time.Time{} // it has arrived, and has not run
+			until = time.Time{} // the request has arrived, and was not executed
 		}
 		return v, err
 	}, func(sent time.Time, v any, err error) (again bool) {
@@ -59,15 +59,15 @@ func (be *Backend) sendHandoverCall(g *lock.Group) {
 			reply, err = protocol.DecodeLocalHandover(v, len(next))
 		}
 		if err == nil && reply.Late {
-			// The known reading of the clock may be too old, and then the next attempt would be late too. The new one
-			// serves this request alone, as it may come from a server that the client was redirected to.
+			// The known reading of the clock may be too old, and then the next attempt would be late too. The new
+			// reading is used for this request only, as it may come from a server that the client was redirected to.
 			serverClock = new(clock.Server)
 			serverClock.Observe(sent, time.Now(), reply.Now)
 			be.probe(t.line.slot)
 		}
 		if err != nil && protocol.Classify(err) != protocol.Final || reply.Late {
 			if t.State() == lock.Held && !be.Closed() && time.Now().Before(t.ValidUntil) {
-				back, next = append(back, next...), nil // they may have been taken out
+				back, next = append(back, next...), nil // the next waiters may have been taken out of the queue
 				return true
 			}
 		}
@@ -76,7 +76,7 @@ func (be *Backend) sendHandoverCall(g *lock.Group) {
 	})
 }
 
-// handoverAnswered handles the answer to sendHandoverCall.
+// handoverAnswered handles the reply to sendHandoverCall.
 func (be *Backend) handoverAnswered(g *lock.Group, back, next []*ticket, sent time.Time, reply protocol.LocalHandoverReply, err error) {
 	h, t, now := localHandoverOf(g), ticketOf(g.Lease), time.Now()
 	if err == nil { // this may be the only request while the local handover has the lock
@@ -85,17 +85,17 @@ func (be *Backend) handoverAnswered(g *lock.Group, back, next []*ticket, sent ti
 	call := h.call
 	h.call = noCall
 	if call == firstCall {
-		defer close(h.formed) // at the end, because Go first runs the goroutine that it has woken last
+		defer close(h.formed) // deferred, because Go first runs the goroutine that was woken last
 		if h.contested && h.holder == nil && reply.Taken > 0 {
 			be.delayJoins(t, now.Sub(sent))
 		}
 	}
 	if taken := int64(reply.Taken); taken > 0 && reply.Token-taken < h.lastToken() {
-		// Another server has taken over, and it lacks the last one's latest draws.
+		// Another server has taken over, and lacks the latest tokens that the previous one drew.
 		h.phase, h.back, reply.Taken = max(h.phase, handoverDraining), append(h.back, next[:taken]...), 0
 		next = next[taken:]
 	}
-	intact := lossesOf(t) == h.losses // otherwise these waiters were left out when the others took their places again
+	intact := lossesOf(t) == h.losses // otherwise the queue was lost, and these waiters did not rejoin with the others
 	for i, x := range next {
 		if x.status.Answered(); i >= reply.Taken || x.State() != lock.Waiting {
 			be.afterHandoverCall(x, err == nil && intact)
@@ -106,7 +106,7 @@ func (be *Backend) handoverAnswered(g *lock.Group, back, next []*ticket, sent ti
 		g.Add(x.Lease)
 		h.tokens = append(h.tokens, reply.Token-int64(reply.Taken-1-i))
 		be.localHandovers[g] = true
-		be.removeLeftover(t) // it goes on
+		be.removeLeftover(t) // the group's lease is in use again
 	}
 	for _, x := range back {
 		x.status.Answered()
@@ -117,7 +117,7 @@ func (be *Backend) handoverAnswered(g *lock.Group, back, next []*ticket, sent ti
 		be.advance(ln, false, now)
 	}
 	switch {
-	case t.State() != lock.Held, t.WasConverted(): // it is about another owner value
+	case t.State() != lock.Held, t.WasConverted(): // the reply is about an owner value that is no longer held
 		be.dissolve(g)
 	case err != nil, reply.Late:
 		h.phase = handoverDenied
@@ -128,7 +128,7 @@ func (be *Backend) handoverAnswered(g *lock.Group, back, next []*ticket, sent ti
 		h.heard = sent
 		remaining := t.Believe(reply.Remaining, sent, now)
 		t.Prolong(sent.Add(remaining - be.table.Drift(remaining)))
-		if h.holder != nil && !t.Renews() { // with renewals, this happens anyway
+		if h.holder != nil && !t.Renews() { // renewals extend the holder's lease anyway
 			h.holder.Prolong(t.ValidUntil)
 		}
 		be.checkHandoverIn(g, maxLead, now)
@@ -140,7 +140,7 @@ func (be *Backend) handoverAnswered(g *lock.Group, back, next []*ticket, sent ti
 		be.dropIfIdle(ln, now)
 	}
 	if t.State() == lock.Leaving {
-		be.cleanUp(t) // which was waiting for this answer
+		be.cleanUp(t) // the cleanup was waiting for this reply
 	}
 	be.passOn(g, now)
 }
@@ -153,11 +153,11 @@ func (h *localHandover) lastToken() int64 {
 	return h.token
 }
 
-// afterHandoverCall continues with a waiter after Redis was asked about its place in the queue.
+// afterHandoverCall resumes a waiter after a handover call about its place in the queue has ended.
 func (be *Backend) afterHandoverCall(t *ticket, stands bool) {
 	switch {
 	case t.State() == lock.Leaving && !t.status.Releasing():
-		be.cleanUp(t) // which was waiting for this answer
+		be.cleanUp(t) // the cleanup was waiting for this reply
 	case t.State() == lock.Waiting && !stands:
 		be.requeue(t)
 	case t.status.InDoubt():
@@ -185,8 +185,8 @@ func (be *Backend) requeue(t *ticket) {
 	}
 }
 
-// dissolve puts the waiting members of a local handover back into the line. As long as the key is the local handover's,
-// nobody else can get it before they are back.
+// dissolve puts the waiting members of a local handover back into the line and the queue. As long as the group has the
+// key, nobody else can get it before they are back.
 func (be *Backend) dissolve(g *lock.Group) {
 	h, t, now := localHandoverOf(g), ticketOf(g.Lease), time.Now()
 	h.phase = max(h.phase, handoverDraining)
@@ -228,7 +228,7 @@ func (be *Backend) dissolve(g *lock.Group) {
 // The join delay keeps the callers of a quick local handover together when they want the key again. Their joins wait for the
 // local handover's release and travel in its batch.
 //
-// Only one batch of a line's joins is under way at a time. If the local handover's first caller joined at once, the
+// Only one batch of a line's joins is in flight at a time. If the local handover's first caller joined at once, the
 // others would be held back until it is answered, and the last would be held back behind those, for a second round
 // trip. By then the next process has had its turn, and its first caller may get ahead although it came later.
 //

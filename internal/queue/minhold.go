@@ -8,14 +8,15 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// If a lock is released before its minimum hold is over, its key stays taken until then. The key gets a value that belongs to
-// no lock, so no request sent for the released lock affects it. Afterwards the manager hands the key on. If the manager
-// is gone by then, that lease ends and the waiters recheck the line, as at the end of any lease.
+// If a lock is released before its minimum hold is over, its key stays taken until then. The key gets a placeholder
+// value that belongs to no lock, so no request sent for the released lock affects it. Afterwards the manager hands the
+// key over. If the manager is gone by then, the placeholder expires and the waiters recheck the queue, as at the end of
+// any lease.
 //
 // Invariants: a key stays taken from the release until its minimum hold is over, and hardly longer. It is not handed over
 // earlier.
 
-// minHolds has the timers of the keys that this manager must hand on, by value. It is guarded by the manager's mutex.
+// minHolds has the timers of the keys that this manager must hand over, by value. It is guarded by the manager's mutex.
 type minHolds map[string]*time.Timer
 
 // minHoldValue returns the value that the key of a released lock has during its minimum hold. Another lock may have the same
@@ -27,17 +28,17 @@ func (t *ticket) minHoldValue() string {
 	return protocol.MinHoldValue(t.Value)
 }
 
-// beginMinHold handles the answer of rest.lua. It reports whether the key was the lock's until now.
+// beginMinHold handles the reply of rest.lua. It reports whether the lock had the key until now.
 func (be *Backend) beginMinHold(o *op) (released bool, err error) {
 	left, ok := protocol.AsInt(o.Cmd.Val())
 	if !ok {
-		return false, fmt.Errorf("unexpected reply to rest: %v", o.Cmd.Val())
+		return false, fmt.Errorf("unexpected reply of rest.lua: %v", o.Cmd.Val())
 	}
 	if left < 0 {
 		return false, nil
 	}
 	if be.Closed() {
-		return true, nil // that lease ends by itself
+		return true, nil // the placeholder expires by itself
 	}
 	be.handOnAfter(be.orphan(lock.Orphan{Key: o.ticket.Key, Value: o.ticket.minHoldValue()}), time.Duration(left)*time.Millisecond)
 	return true, nil

@@ -11,7 +11,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// This file answers what the notifier asks about waiters and holders.
+// This file answers the notifier's questions about waiters and holders.
 
 // WantedBy handles the notice that somebody waits for a key.
 func (be *Backend) WantedBy(w protocol.Wanted) {
@@ -27,15 +27,15 @@ func (be *Backend) WhyNotInLine(l *lock.Lease) error {
 	case sl.health.unheard >= maxUnheard:
 		return errors.New("cannot queue: Redis does not hear this manager, although it is subscribed")
 	case !sl.ready && sl.at != nil && sl.at.events.Failure() != nil:
-		// Only the text: what the call's error matches does not depend on the subscription.
+		// Not wrapped: what the call's error matches must not depend on the subscription.
 		return errors.New("cannot queue without a subscription: " + sl.at.events.Failure().Error())
 	}
 	return nil
 }
 
-// LastPlace returns a waiter's place in the queue as far as it is known here, or 0. The last contention notice has listed the waiters
-// of other managers. That list counts for those who waited then, and for those who joined straight behind them. Before
-// the first notice, the reply to a join is all that is known.
+// LastPlace returns a waiter's place in the queue as far as it is known locally, or 0. The reply to the last contention
+// notice listed the waiters of other managers. That list is valid for the local waiters of that time, and for those
+// that joined directly behind them. Before the first notice, only the reply to a join is known.
 func (be *Backend) LastPlace(lease *lock.Lease) int {
 	t := ticketOf(lease.InRedis())
 	joined, listed := lease.Line.Others()
@@ -52,7 +52,7 @@ func (be *Backend) LastPlace(lease *lock.Lease) int {
 		}
 		switch place++; {
 		case place > inspect.MaxParties:
-			return inspect.MaxParties + 1 // at best
+			return inspect.MaxParties + 1 // or further back
 		case x == t && known:
 			return place
 		case x == t:
@@ -62,7 +62,7 @@ func (be *Backend) LastPlace(lease *lock.Lease) int {
 	return 0
 }
 
-// AskWhoWaits finds out whether somebody stands in line behind a lock that is held.
+// AskWhoWaits finds out whether somebody waits for a lock that is held.
 func (be *Backend) AskWhoWaits(l *lock.Lease) {
 	if ln := be.slotOf(l.Key).lines[l.Key]; be.polls() && ln != nil && ln.Length > 0 {
 		l.MarkContended()
@@ -70,7 +70,7 @@ func (be *Backend) AskWhoWaits(l *lock.Lease) {
 	for _, r := range be.notifier.Inspector.Runners() {
 		r.Send(&inspect.Call{Args: []any{"zrange", protocol.QueueOf(l.Key), 0, 1}, Done: func(reply any, _ error) {
 			members, _ := reply.([]any)
-			// A late request may have put the holder itself there.
+			// A late request may have put the holder itself into the queue.
 			if slices.ContainsFunc(members, func(member any) bool { return member != ticketOf(l.InRedis()).member() }) {
 				l.MarkContended()
 			}
@@ -78,8 +78,8 @@ func (be *Backend) AskWhoWaits(l *lock.Lease) {
 	}
 }
 
-// WaitedFor returns no owner value: the queue in Redis shows that somebody waits, whoever the holder is. A polling waiter
-// is in no queue, and names the holder that it has found.
+// WaitedFor returns the owner value that a polling waiter has found in the key. For other managers it returns "": the
+// queue in Redis shows that somebody waits, whoever the holder is.
 func (be *Backend) WaitedFor(ln *lock.Line) string {
 	if be.polls() {
 		return ln.Seen().Holder
@@ -92,7 +92,7 @@ func (be *Backend) WhoHolds(l *lock.Lease, _ time.Time, tell func(args []any)) {
 	be.notifier.Inspector.Ask(l.Key, true, func(info inspect.Info, err error) { tell(ticketOf(l).whoHolds(info, err)) })
 }
 
-// whoHolds returns log attributes that say who has the key and where the ticket stands in the queue.
+// whoHolds returns log attributes that describe the key's holder and the ticket's place in the queue.
 func (t *ticket) whoHolds(info inspect.Info, err error) (args []any) {
 	if err != nil {
 		return []any{"error", err}
@@ -106,13 +106,13 @@ func (t *ticket) whoHolds(info inspect.Info, err error) (args []any) {
 		if !p.Since.IsZero() {
 			args = append(args, "held for", info.At.Sub(p.Since).Round(time.Millisecond))
 		}
-		if p.Left > 0 { // else it has no end, or is just over
+		if p.Left > 0 { // otherwise the lease has no expiry, or has just ended
 			args = append(args, "lease left", p.Left)
 		}
 	}
 	id, joined := ownvalue.ID(t.Value), time.UnixMicro(t.score)
 	place := slices.IndexFunc(info.Queue, func(p inspect.Party) bool {
-		return p.ID == id && (!t.HasChosenValue() || p.Since.Equal(joined)) // chosen values have one id
+		return p.ID == id && (!t.HasChosenValue() || p.Since.Equal(joined)) // all chosen values have the same id
 	})
 	if place >= 0 {
 		args = append(args, "place", place+1)
@@ -120,5 +120,5 @@ func (t *ticket) whoHolds(info inspect.Info, err error) (args []any) {
 	return args
 }
 
-// LacksSubscribe is told that the server does not know that command.
+// LacksSubscribe records that the server does not know SUBSCRIBE.
 func (be *Backend) LacksSubscribe() { be.Servers[0].proxied = true }

@@ -7,15 +7,15 @@ import (
 	"github.com/redislock/redislock/internal/polling"
 )
 
-// With WithPolling no waiter joins the queue in Redis. All stay unsent in their line here, and a recheck of the line is a try
-// of the first. Releases are the ordinary ones, so they serve the waiters of managers that do queue.
+// With WithPolling no waiter joins the queue in Redis. All stay unsent in their line, and a recheck is an attempt by
+// the first of them. Releases are the ordinary ones, so they serve the waiters of managers that do queue.
 //
-// Invariant: a line with waiters has a try under way, or recheckAt set. Keyspace events only bring that forward.
+// Invariant: a line with waiters has an attempt in flight, or recheckAt set. Keyspace events only make the attempt earlier.
 
 // noEventsFor is how long a polling manager does without events after it could not subscribe.
 const noEventsFor = time.Minute
 
-// pollNow lets the first waiter try, without waiting for its timer.
+// pollNow sends the first waiter's attempt without waiting for the timer.
 func (be *Backend) pollNow(ln *line) {
 	if ln.acquiring > 0 {
 		ln.recheckAgain = true
@@ -30,7 +30,7 @@ func (be *Backend) pollNow(ln *line) {
 // PollNow implements lock.Poller.
 func (t *ticket) PollNow() { t.backend().pollNow(t.line) }
 
-// poll sends the try of the first waiter, if that is due.
+// poll sends the first waiter's attempt, if it is due.
 func (be *Backend) poll(ln *line, now time.Time) {
 	if w := ln.waitState; w != nil {
 		if !w.recheckAt.IsZero() {
@@ -51,7 +51,7 @@ func (be *Backend) pollIn(ln *line, wait time.Duration, now time.Time) {
 	be.setTimer(ln, now)
 }
 
-// polled handles the news of who holds a line's key, which may be the waiter that has tried.
+// polled records who holds a line's key, possibly the waiter that has just tried, and schedules the next attempt.
 func (be *Backend) polled(ln *line, holder string, remaining time.Duration, now time.Time) {
 	if ln.Length == 0 && ln.waitState == nil || be.Closed() {
 		return

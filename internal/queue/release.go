@@ -14,7 +14,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// This file has the commands that release a lock, and handles their answers.
+// This file has the commands that release a lock, and handles their replies.
 
 func (*releases) room(o *op) int {
 	if o.release == releaseFree { // its part of a call of free.lua
@@ -51,8 +51,8 @@ func (*releases) tryAgain(_ *Backend, o *op, err error, now time.Time) bool {
 	return o.isWorthReleasing(now)
 }
 
-// isWorthReleasing reports whether a release is still to be sent: it has not had its attempts, unless these take long,
-// or the lease may last.
+// isWorthReleasing reports whether a release should still be sent: it has attempts left and is recent, or the lease may
+// not have expired yet.
 func (o *op) isWorthReleasing(now time.Time) bool {
 	isRecent := o.Attempts == 0 || o.ticket.IsAwaited() || now.Sub(o.Since) < lock.MaxUnlock
 	return o.Attempts < o.ReleaseAttempts() && isRecent || o.ticket.MayBeLeased(o.Since, now)
@@ -62,7 +62,7 @@ func (*releases) complete(be *Backend, o *op, _ *shard, err error, now time.Time
 	be.released(o, err, now)
 }
 
-// released handles the answer to a release.
+// released handles the reply to a release.
 func (be *Backend) released(o *op, err error, now time.Time) {
 	t := o.ticket
 	ln := t.openLine()
@@ -92,7 +92,7 @@ func (be *Backend) released(o *op, err error, now time.Time) {
 		be.Warn("release failed, the lease has to run out",
 			"key", t.Key, "owner", ownvalue.ID(t.Value), "error", err)
 	case !r.Released && t.Token != 0 && errors.Is(t.Reason(), errs.ErrReleased) && !o.Uncertain:
-		// This does not apply after an attempt whose answer was lost, which may have released the key.
+		// An uncertain release is excluded: an attempt whose reply was lost may have released the key.
 		t.AnswerUnlock(errs.Causes(errs.ErrNotHeld, errs.ErrLost, errs.ErrTakenAway))
 		t.ReportFoundLost()
 	}
@@ -105,8 +105,8 @@ func (be *Backend) released(o *op, err error, now time.Time) {
 	if r.HandedOver {
 		be.onGrant(grantIn(r, t.Key), source{by: byRelease, sent: o.Sent}, now)
 	}
-	// An answer that was lost may have held a grant; and a key that is free
-	// although somebody stands in line says that the queue was lost.
+	// A lost reply may have contained a grant. And if the key is free although a local waiter had joined, the queue was
+	// lost.
 	if ln != nil && !be.Closed() && (o.Uncertain || be.polls() || r.Freed && ln.firstInQueue() != nil) {
 		be.recheck(ln)
 	}
@@ -133,9 +133,9 @@ func (be *Backend) readRelease(o *op, now time.Time) (r protocol.ReleaseReply, a
 	return r, again, err
 }
 
-// awaitGrant handles the news that the key has the value of a waiter that has left the line and knows of no grant. If
-// there is a grant, its message is under way, and the ticket waits for it. Otherwise the key belongs to another holder
-// that uses the same value.
+// awaitGrant handles the reply that the key has the chosen value of a waiter that has left the queue and knows of no
+// grant. If there is a grant, its message is in flight, and the ticket waits for it. Otherwise the key belongs to
+// another holder that uses the same value.
 func (be *Backend) awaitGrant(t *ticket) {
 	t.AnswerUnlock(nil)
 	t.status.LeftQueue()
@@ -157,9 +157,9 @@ func (be *Backend) awaitGrant(t *ticket) {
 	}
 }
 
-// spares reports whether a release that is sent now must leave the key alone even if it has the lock's value. A random
-// value is never spared. A chosen value may be another holder's as soon as the lease that the lock had, or may have got
-// from one of its attempts, is over. So a late release tells Redis to spare it, whatever caused the delay.
+// spares reports whether a release that is sent now must leave the key alone even if it has the lock's value. That
+// never applies to a generated value. A chosen value may be another holder's as soon as any lease that the lock may
+// have had is over, whatever has delayed the release.
 func (o *op) spares(now time.Time) bool {
 	t := o.ticket
 	return t.HasChosenValue() && (!t.status.Owns() || t.HasOutlived(o.Since, now))
@@ -167,11 +167,11 @@ func (o *op) spares(now time.Time) bool {
 
 // The backend finds out what the Redis user may do before anything has an effect. Otherwise a claim by plain commands
 // could set the key and be refused everything that follows, including the release. So acquisitions at a server use a
-// script, which Redis refuses as a whole, until one has been carried out there.
+// script, which Redis refuses as a whole, until one has succeeded there.
 //
 // If a permission is withdrawn later, plain commands clean up, as far as they are allowed.
 
-// plainTimeout bounds how long Redis may take over plain commands.
+// plainTimeout is the timeout of a release by plain commands.
 const plainTimeout = 2 * time.Second
 
 // releasePlainly releases a lock with plain commands after Redis has refused the script. Waiters find the key free at
@@ -189,7 +189,7 @@ func (be *Backend) releasePlainly(o *op) {
 		defer be.Running.Done()
 		ctx, cancel := context.WithTimeout(context.Background(), plainTimeout)
 		defer cancel()
-		removed := int64(0) // as release.lua answers
+		removed := int64(0) // the reply that release.lua would give
 		err := s.Client.Watch(ctx, func(tx *redis.Tx) error {
 			if value, err := tx.Get(ctx, t.Key).Result(); err != nil || value != t.Value {
 				return err

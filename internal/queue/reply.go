@@ -12,7 +12,7 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// This file takes in the replies to a batch, and decides what is sent again. The kind of each request handles its answer.
+// This file dispatches the replies to a batch, and decides what is resent. Each kind of request handles its own reply.
 
 // TakeIn handles the replies to a batch. It returns the requests to resend, and whether the server has failed.
 func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
@@ -53,7 +53,7 @@ func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op,
 			be.ClientClosed(err)
 		}
 		switch {
-		case o.acquire == acquireTry && o.Failure == protocol.Empty && o.IsOpen(): // nothing was done: it takes acquire.lua
+		case o.acquire == acquireTry && o.Failure == protocol.Empty && o.IsOpen(): // try.lua did nothing: acquire.lua is needed
 			replies.Again = append(replies.Again, o)
 			continue
 		case (o.acquires() || o.kind == opRelease) && o.Hedge != nil && !be.isDecisive(o, err):
@@ -80,9 +80,9 @@ func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op,
 	return replies.Again, replies.Failed
 }
 
-// errOf returns what went wrong with a request. It is called for each request of the batch, in order. A join that came
-// too early fails like the one that it had to follow. Otherwise only the first caller would learn that Redis is full or
-// a replica, and the others would give up one at a time, each after a pause.
+// errOf returns the error of a request. It is called for each request of the batch, in order. A join that was refused
+// as out of order gets the error of the join that it had to follow. Otherwise only the first caller would learn that
+// Redis is full or a replica, and the others would give up one at a time, each after a pause.
 func (b *batch) errOf(o *op) error {
 	err := o.err()
 	if err == nil || !o.joins() || !protocol.IsErrorReply(err) {
@@ -111,7 +111,7 @@ func (s *shard) takeInFences(b *batch, now time.Time) {
 	}
 }
 
-// fenceRaised handles the answer of raise.lua.
+// fenceRaised handles the reply of raise.lua.
 func (s *shard) fenceRaised(b *batch, r *raise, now time.Time) {
 	err := r.cmd.Err()
 	var server time.Duration
@@ -143,7 +143,7 @@ func (s *shard) mayFollow(b *batch) bool {
 	return s.backend.topology.sharded() && s.Node != nil && !b.Follow
 }
 
-// LostScripts puts grants and the server's identity in doubt: it may be another server.
+// LostScripts stops trusting grants and the server's identity: a server without the scripts may be a different one.
 func (snd sender) LostScripts() {
 	snd.doubt()
 	snd.identity = identity{}
@@ -152,7 +152,7 @@ func (snd sender) LostScripts() {
 // IsHopeless reports whether the error comes from a cluster that the client does not know.
 func (snd sender) IsHopeless(err error) bool { return snd.backend.topology.isUnexpectedCluster(err) }
 
-// AttemptFailed records an attempt that has settled nothing, and decides whether there is another.
+// AttemptFailed records an attempt that failed without a final result, and decides whether to retry.
 func (snd sender) AttemptFailed(o *op, _ *pipeline.Batch[*op], err error, mayHaveRun bool, now time.Time) server.Next {
 	s, be := snd.shard, snd.backend
 	if mayHaveRun {
@@ -179,7 +179,7 @@ func (snd sender) AttemptFailed(o *op, _ *pipeline.Batch[*op], err error, mayHav
 	return server.Resend
 }
 
-// tryAgain reports whether to resend an op whose failure has settled nothing, and prepares the op to be resent.
+// tryAgain reports whether to resend an op after a failure that is not final, and prepares the op to be resent.
 func (be *Backend) tryAgain(o *op, err error, now time.Time) bool {
 	if o.ticket != nil {
 		o.ticket.SetFailure(err)
@@ -190,13 +190,13 @@ func (be *Backend) tryAgain(o *op, err error, now time.Time) bool {
 	return o.kind.tryAgain(be, o, err, now)
 }
 
-// failHeldBack handles a failed attempt of an acquire for all whom it concerns: its caller, and the callers that it holds
-// back. Those have no request of their own yet. If each waited for one, they would give up one after another, the last
-// of them long after the documented time. But callers behind a waiter that stands in the queue wait as long as it does.
+// failHeldBack applies a failed attempt of an acquire to its caller, and to the callers that it holds back. Those have
+// no request of their own yet. If each waited for one, they would give up one after another, the last of them long
+// after the documented time. But callers behind a waiter that is in the queue wait as long as it does.
 func (s *shard) failHeldBack(o *op, err error, now time.Time) {
 	t, ln := o.ticket, o.ticket.line
 	if t.State() != lock.Waiting && ln.unsent != nil && ln.unsent == ln.first() {
-		t = ln.unsent // the caller has gone, and its request still holds this one back
+		t = ln.unsent // the caller has gone, and its request still holds the next one back
 		t.SetFailure(err)
 	}
 	if o.Failure != protocol.Unanswered || o.Hedge == nil { // one copy's silence does not show that the others can connect
@@ -228,8 +228,8 @@ func giveUpUnreached(lease *lock.Lease) {
 	}
 }
 
-// crossedSlots handles the refusal of a request whose keys were in different slots. It is sent again if the keys of its
-// lock have other names by now.
+// crossedSlots handles a CROSSSLOT error. The request is resent if the endpoint turns out to be sharded, which gives
+// the lock's side keys other names.
 func (s *shard) crossedSlots(o *op, err error) {
 	be, named := s.backend, o.about
 	be.findShards(func() {
@@ -240,7 +240,7 @@ func (s *shard) crossedSlots(o *op, err error) {
 			s.conclude(o, err, time.Now())
 			return
 		}
-		o.Hedge = nil // it goes on alone
+		o.Hedge = nil // the request is resent without copies
 		be.submit(o)
 	})
 }
@@ -271,8 +271,8 @@ func (snd sender) IsInVain(o *op, now time.Time) bool {
 // Stalled starts a check of the topology, because servers may have changed.
 func (snd sender) Stalled() { snd.backend.topology.suspect(snd.backend) }
 
-// conclude handles the answer to an op that is not sent again. If there are several copies, a refusal now counts as the
-// answer, unless another copy was answered meanwhile. Any other failure counts if it is the last copy's, or if nobody
+// conclude handles the result of an op that is not resent. If there are several copies, a refusal now counts as the
+// result, unless another copy was answered meanwhile. Any other failure counts if it is the last copy's, or if nobody
 // waits for the lock any more.
 func (s *shard) conclude(o *op, err error, now time.Time) {
 	if h := o.Hedge; h != nil && !o.extends() && !o.Failure.Settled() {

@@ -10,8 +10,8 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// A first call that try.lua declines goes to acquire.lua. If the answer is late, it may be the only sign that a copy
-// of the request has taken the key.
+// A first call that try.lua declines goes to acquire.lua. If the reply is late, it may be the only sign that a copy of
+// the request has taken the key.
 func TestFirstCallThatIsDeclined(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		m, l := newStill(t, "key")

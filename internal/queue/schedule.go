@@ -10,29 +10,28 @@ import (
 	"github.com/redislock/redislock/internal/queue/ticketstate"
 )
 
-// This file decides when the acquires of a line's waiters are sent, and when the line is rechecked.
+// This file decides when the acquires of a line's waiters are sent, and when the queue is rechecked.
 
 const (
 
 	// unboundedRecheck is how often to recheck a key whose holder set no TTL.
 	unboundedRecheck = time.Second
 
-	// shortestRecheck bounds how often a line is rechecked because short leases may have been granted in it.
+	// shortestRecheck bounds how often a queue is rechecked because short leases may have been granted in it.
 	shortestRecheck = 500 * time.Millisecond
 
-	// quiet is how long a line must stand still before its key's events are
-	// subscribed to. A line that moves needs none.
+	// quiet is how long a queue must stand still before its key's events are subscribed to. A moving queue needs no events.
 	quiet = 20 * time.Millisecond
 
-	// maxQuiet bounds the quiet period, which doubles each time watching the key has to be given up.
+	// maxQuiet bounds the delay before a key is watched, which doubles each time watching has to be given up.
 	maxQuiet = time.Second
 
-	// noiseLimit is how many events that free nothing may come, each within quiet of the one before,
-	// before the subscription is given up again.
+	// noiseLimit is how many events that free nothing may arrive, each within watchDelay of the one before, before the
+	// key is no longer watched.
 	noiseLimit = 8
 )
 
-// advance keeps the line going after one of its acquires was answered.
+// advance sends a line's next requests after one of its acquires was answered.
 func (be *Backend) advance(ln *line, rechecked bool, now time.Time) {
 	if ln.recheckAgain || rechecked && ln.waiting().recheckAt.IsZero() {
 		ln.recheckAgain = false
@@ -55,17 +54,17 @@ func (be *Backend) sendUnsent(ln *line, now time.Time) {
 			ln.claiming = true
 			be.claim(t)
 			for n := 1; t.IsShared() && ln.unsent != nil && ln.unsent.IsShared() && n < pipeline.MaxBatch; n++ {
-				be.claim(be.takeUnsent(ln)) // they may well get in together
+				be.claim(be.takeUnsent(ln)) // sharers are likely to be admitted together
 			}
 		}
 		return
 	}
 	if !ln.slot.ready {
-		be.listen(ln.slot) // pumps its lines once grants can arrive
+		be.listen(ln.slot) // Opened calls sendUnsent again once grants can arrive
 		be.recheckBy(ln, now, -1)
 		return
 	}
-	for n := 0; n < pipeline.MaxBatch && ln.unsent != nil; n++ { // the rest once these are answered
+	for n := 0; n < pipeline.MaxBatch && ln.unsent != nil; n++ { // the others follow once these are answered
 		be.acquire(be.takeUnsent(ln), acquireJoin)
 	}
 }
@@ -94,7 +93,7 @@ func (be *Backend) formGroup(ln *line) {
 		ln.Remove(next.Lease)
 		g.Add(next.Lease)
 		next.TakeGroupValue()
-		next.Reached() // from now on the attempts of the group count
+		next.Reached() // from now on the group's attempts count
 	}
 }
 
@@ -103,16 +102,16 @@ func (t *ticket) groupsWith(other *ticket) bool {
 	return t.isFresh() && other.isFresh() && t.isLike(other)
 }
 
-// isFresh reports whether the ticket is of a reader that Redis knows nothing of, and will not hear of late. Undoing a
-// member's late request would release the lease of the whole group.
+// isFresh reports whether the ticket is a reader that may join a group: Redis knows nothing of it, and no late request
+// can change that. Undoing a member's late request would release the lease of the whole group.
 func (t *ticket) isFresh() bool {
 	return t.Share() == protocol.Reader && t.Permits(lock.ShortcutReaderGroup) && t.Group == nil && t.status.Fresh()
 }
 
-// maxGroup bounds how long the mutex is held while the members are told.
+// maxGroup bounds the size of a group of readers, and so how long the mutex is held while they are notified.
 const maxGroup = pipeline.MaxBatch
 
-// claim tries for a key that is thought to be free: by plain commands, if the options permit that.
+// claim tries to take a key that is thought to be free: by plain commands, if the options permit that.
 func (be *Backend) claim(t *ticket) {
 	if t.Permits(lock.ShortcutClaim) {
 		be.sendAcquire(&op{kind: opClaim, ticket: t})
@@ -138,8 +137,8 @@ func (be *Backend) sendAcquire(o *op) {
 	be.submit(o)
 }
 
-// confirm asks Redis whether a waiter has become the holder, and for how long.
-// If it has not, or no longer, it stands in its old place in the line.
+// confirm asks Redis whether a waiter has become the holder, and for how long. If it does not hold the key, it keeps or
+// regains its old place in the queue.
 func (be *Backend) confirm(t *ticket) {
 	if t.State() != lock.Waiting || t.IsFollowing() {
 		return
@@ -153,7 +152,7 @@ func (be *Backend) confirm(t *ticket) {
 	}
 }
 
-// recheck asks Redis for the state of the line, and takes the lock if it is free and it is our turn.
+// recheck asks Redis for the state of the queue, and takes the lock if it is free and a local waiter is next.
 func (be *Backend) recheck(ln *line) {
 	t := ln.firstInQueue()
 	switch {
@@ -168,9 +167,10 @@ func (be *Backend) recheck(ln *line) {
 	}
 }
 
-// catchUp rechecks the line after a time in which Redis may not have heard this manager, and so may have skipped its
-// waiters. Redis skips from the head of its queue. That is not where the first local waiter stands in the exceptions to
-// G2 that docs/guarantees.md names, so the waiter with the earliest place is asked about as well.
+// catchUp rechecks the queue after a time in which Redis may not have seen this manager's subscription, and so may have
+// skipped its waiters. Redis skips from the head of the queue. In the exceptions to G2 that docs/guarantees.md names,
+// the first waiter of the line is not the first in the queue, so the waiter with the earliest place is confirmed as
+// well.
 func (be *Backend) catchUp(ln *line) {
 	first := ln.firstInQueue()
 	foremost := first
@@ -185,8 +185,8 @@ func (be *Backend) catchUp(ln *line) {
 	}
 }
 
-// confirmLast asks about the waiter that has joined last. A new subscription may be at a new master, which lacks the
-// last writes of the old one. Then the first waiter may be in the queue although others are not.
+// confirmLast confirms the waiter that joined last. A new subscription may be at a new master, which lacks the last
+// writes of the old one. Then the first waiter may be in the queue although others are not.
 func (be *Backend) confirmLast(ln *line) {
 	var last *ticket
 	for t := ln.firstInQueue(); t != nil && t != ln.unsent; t = t.next() {
@@ -200,8 +200,8 @@ func (be *Backend) confirmLast(ln *line) {
 }
 
 // rejoin puts all waiters of the line back in their old places, after the queue in Redis was found to have lost them.
-// An acquire that is under way restores a place by itself. A local handover's question does not, so the local handover
-// watches losses.
+// An acquire in flight restores a place by itself. A handover call does not, so a local handover compares the count of
+// losses before and after its call.
 func (be *Backend) rejoin(ln *line) {
 	ln.waiting().losses++
 	be.Warn("line was lost in Redis, joining again", "key", ln.Key, "waiters", ln.Length)
@@ -214,11 +214,11 @@ func (be *Backend) rejoin(ln *line) {
 	}
 }
 
-// recheckBy schedules the next recheck of the line: when the holder's lease is over, or sooner if a shorter lease may be
-// granted before then.
+// recheckBy schedules the next recheck of the queue: when the holder's lease is over, or sooner if a shorter lease may
+// be granted before then.
 //
-// Rechecking once in the shortest lease of the line is enough: a lease that began
-// after the last recheck cannot end before the next.
+// One recheck per shortest lease in the queue is enough: a lease that began after the last recheck cannot end before
+// the next.
 func (be *Backend) recheckBy(ln *line, now time.Time, remaining time.Duration) {
 	w := ln.waiting()
 	if remaining < 0 {
@@ -240,8 +240,8 @@ func (be *Backend) recheckBy(ln *line, now time.Time, remaining time.Duration) {
 	be.setTimer(ln, now)
 }
 
-// mayMissRelease reports whether the holder may free the key without a word: it is another program, as far as its value
-// tells, and the key's events are not known to arrive.
+// mayMissRelease reports whether the holder may free the key unnoticed: its value suggests another program, and the
+// key's events are not known to arrive.
 func (ln *line) mayMissRelease() bool {
 	if at := ln.slot.at; at != nil && ln.watched && at.events.On && !at.events.IsRefused() {
 		return false
@@ -251,8 +251,9 @@ func (ln *line) mayMissRelease() bool {
 	return !ours && s.Holder != "" && !s.IsShared() && !s.IsPlaceholder()
 }
 
-// setTimer makes the timer fire when the next thing is due, or sooner. In a line that moves, that time recedes with
-// every handover. A timer that was only just set is then left running, because setting it may wake another thread.
+// setTimer makes the line's timer fire when the next recheck or watch is due, or sooner. In a moving queue, every
+// handover postpones that time. A timer that was only just set is then left running, because setting it may wake
+// another thread.
 func (be *Backend) setTimer(ln *line, now time.Time) {
 	w, at := ln.waiting(), ln.waiting().recheckAt
 	if at.IsZero() || !w.watchAt.IsZero() && w.watchAt.Before(at) {
@@ -284,7 +285,7 @@ func (be *Backend) tick(ln *line) {
 	be.runDue(ln, now)
 }
 
-// runDue rechecks the line and subscribes to its key's events, each if it is due.
+// runDue rechecks the queue and subscribes to the key's events, each if it is due.
 func (be *Backend) runDue(ln *line, now time.Time) {
 	if w := ln.waiting(); !w.watchAt.IsZero() && !now.Before(w.watchAt) {
 		if still := now.Sub(w.movedAt); still < quiet+w.extraQuiet {

@@ -40,7 +40,7 @@ func TestWorkDoesNotGrowWithItsSquare(t *testing.T) {
 		m.Mu.Lock()
 		ln.Remove(l.Lease)
 		ln.Contended = time.Now().Add(time.Hour)
-		ln.waiting().timer = time.NewTimer(time.Hour) // a timer that triggers no look
+		ln.waiting().timer = time.NewTimer(time.Hour) // a timer that triggers no recheck
 		m.Mu.Unlock()
 		for range many {
 			lockOf(m, "key", time.Hour)

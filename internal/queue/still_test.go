@@ -11,11 +11,10 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// nowhere is a client that is not used.
+// nowhere is a client that is never used.
 var nowhere = redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
 
-// newStill returns a backend that sends nothing, and a ticket that stands in the queue of the key. It is called without
-// the mutex.
+// newStill returns a backend that sends nothing, and a ticket that is in the key's queue. It is called without the mutex.
 func newStill(t *testing.T, key string) (*Backend, *ticket) {
 	table := new(lock.Table)
 	require.NoError(t, table.Init(nil))

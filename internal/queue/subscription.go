@@ -17,21 +17,20 @@ import (
 	"github.com/redislock/redislock/internal/pubsub"
 )
 
-// events is the manager's one subscription to a shard: to its own grant channels,
-// and to the keyspace events of the keys that stand still while callers wait for
-// them. It starts when a caller first has to wait, and ends with the manager, or
-// when a cluster has moved everything elsewhere.
+// events is the manager's one subscription to a shard: to its own grant channels, and to the keyspace events of keys
+// whose queues do not move while callers wait. It starts when a caller first has to wait, and ends with the manager, or
+// when a cluster has moved all its slots elsewhere.
 //
-// Everything it delivers makes things faster, and nothing depends on it. The recheck at the end of the lease makes up for
-// a lost message, and a recheck of every line makes up for an interrupted subscription.
+// Its messages only make things faster; correctness does not depend on them. The recheck at the end of the lease makes
+// up for a lost message, and a recheck of every line makes up for an interrupted subscription.
 type events struct {
 	s *shard
 
 	// Guarded by the manager's mutex.
 
 	keyspace.Events[*line]
-	slots   map[string]*slot // those whose grant channels are wanted here, by channel
-	doubted bool             // slots are to be probed with the next answer
+	slots   map[string]*slot // the slots whose grant channels are wanted here, by channel
+	doubted bool             // the slots are to be probed after the next reply
 
 }
 
@@ -61,8 +60,8 @@ func (e *events) IsUnused() bool { return len(e.slots)+len(e.Watched) == 0 }
 // HasEnded reports whether the manager or the shard's client has ended.
 func (e *events) HasEnded() bool { return e.s.backend.Ended != nil || e.s.HasEnded() }
 
-// Channels returns the grant channels, which come first, and the channels of the watched keys.
-func (e *events) Channels() (first, others []string) {
+// Channels returns the grant channels, which are primary, and the channels of the watched keys.
+func (e *events) Channels() (primary, secondary []string) {
 	return slices.Collect(maps.Keys(e.slots)), slices.Collect(maps.Keys(e.Watched))
 }
 
@@ -102,7 +101,7 @@ func (e *events) Interrupted(err error, first bool) {
 		for _, sl := range e.slots {
 			be.refuseWaiters(sl, err)
 		}
-	case protocol.ClientClosed: // perhaps: a request will tell
+	case protocol.ClientClosed: // a request will show whether the client is really closed
 		for _, sl := range e.slots {
 			for _, ln := range sl.lines {
 				be.recheck(ln)
@@ -127,10 +126,10 @@ func (e *events) OnIdle() {
 	e.probeAll(time.Now())
 }
 
-// OnBusy asks again for the channels that may have been refused.
+// OnBusy requests again the channels that a busy server may have refused.
 func (e *events) OnBusy(ps *redis.PubSub) {
 	if !e.IsCurrent(ps) {
-		return // a new connection asks for all
+		return // the new connection requests all channels
 	}
 	for channel, sl := range e.slots {
 		if !sl.ready {
@@ -140,8 +139,7 @@ func (e *events) OnBusy(ps *redis.PubSub) {
 	e.Resubscribe()
 }
 
-// Opened is called once the channel's messages begin to arrive. Earlier ones may have been missed. It is called without
-// the mutex.
+// Opened rechecks Redis for messages missed before the channel was subscribed to. It is called without the mutex.
 func (e *events) Opened(channel string) error {
 	be := e.s.backend
 	be.Mu.LockFirst()
@@ -151,7 +149,7 @@ func (e *events) Opened(channel string) error {
 	case sl == nil:
 		e.recheck(channel)
 	case sl.ready:
-		return errors.New("subscription was renewed unasked")
+		return errors.New("subscription was renewed unexpectedly")
 	default:
 		sl.ready, sl.readyAt = true, time.Now()
 		sl.doubt()
@@ -228,7 +226,7 @@ func (e *events) granted(grants []protocol.Grant, err error) {
 	}
 }
 
-// limited handles the message that a local waiter was turned away because it can never have its permits. It is called
+// limited handles the message that a local waiter was refused because it can never have its permits. It is called
 // without the mutex.
 func (e *events) limited(channel, key string) {
 	be := e.s.backend
@@ -243,9 +241,9 @@ func (e *events) limited(channel, key string) {
 	}
 }
 
-// passedOver handles the message that a local waiter was skipped, or a line left alone, because the key's server does
-// not hear this manager; the message has then come through one of its replicas. It may also mean that the key comes
-// free sooner than announced: see rest.lua. It is called without the mutex.
+// passedOver handles the message "look". Either the key's server does not see this manager's subscription, and has
+// skipped a local waiter or left the queue unserved; the message then came through a replica. Or the key will be free
+// sooner than announced: see rest.lua. It is called without the mutex.
 func (e *events) passedOver(channel, key string) {
 	be := e.s.backend
 	be.Mu.LockFirst()
@@ -281,7 +279,7 @@ func (e *events) event(channel string, frees bool) {
 	}
 }
 
-// recheck asks for the state of the line of a watched key that may be free.
+// recheck rechecks the queue of a watched key that may be free.
 func (e *events) recheck(channel string) {
 	if ln := e.Watched[channel]; ln != nil && !e.s.backend.Closed() {
 		ln.recheckAgain = ln.recheckAgain || ln.acquiring > 0 // the answer to a join may be older than this event
@@ -289,9 +287,9 @@ func (e *events) recheck(channel string) {
 	}
 }
 
-// countNoise counts events that free nothing. Every handover sets the key, and Redis tells all its watchers. A line
-// that never stands still does not need watching. The threshold rate is no higher because, with many watchers, the
-// events themselves slow the line down, and it would never reach a higher one.
+// countNoise counts events that free nothing, and stops watching a key that has too many. Every handover sets the key,
+// and Redis notifies all its watchers, but a queue that keeps moving needs no watching. The threshold rate is no higher
+// because, with many watchers, the events themselves slow the queue down, so it would never reach a higher rate.
 func (e *events) countNoise(channel string, now time.Time) {
 	be, ln := e.s.backend, e.Watched[channel]
 	if ln == nil || be.Closed() || be.polls() {
@@ -319,8 +317,8 @@ func (e *events) suspend() {
 	}
 }
 
-// confirmPermits confirms the waiters that may want more permits than there are, or name a limit other than the one in
-// force. Redis has turned a local waiter away for one of these reasons.
+// confirmPermits confirms the waiters for permits, after Redis has refused one of them for wanting more permits than
+// there are, or for naming a limit other than the one in force.
 func (be *Backend) confirmPermits(ln *line) {
 	for t := ln.first(); t != ln.unsent; t = t.next() {
 		if t.status.Joined() && t.Mode() == mode.Permits {

@@ -12,8 +12,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// An event causes a look at the line if it says that the key was freed, and otherwise changes nothing. No message
-// causes a panic.
+// An event causes a recheck if it says that the key was freed, and otherwise changes nothing. No message causes a panic.
 func FuzzEvents(f *testing.F) {
 	for _, key := range []string{"a", "order:42", "{tag}rest", "a}b{c}d", "{", "}", ":", "\x00", "}\xff{", "a b", "ключ", strings.Repeat("x", 10_000)} {
 		f.Add(key, "__keyspace@0__:"+key, "del", uint8(1))
@@ -43,7 +42,7 @@ func FuzzEvents(f *testing.F) {
 	})
 }
 
-// A lock is granted only by a message that names it. Any other grant that can be decoded is given back.
+// A lock is granted only by a message that names it. Any other grant that can be decoded is released.
 func FuzzGrantToWaiter(f *testing.F) {
 	f.Add("key", "1795315007927871 1795315007 927870 7 3 keyvalue")
 	f.Add("key", "1795315007927871 1795315007 927870 7 3 keyother")

@@ -6,12 +6,12 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// This file shows tests what users cannot see.
+// This file exposes internal state to tests.
 
 // NoiseLimit is the number of events that free nothing after which a key is no longer watched.
 const NoiseLimit = noiseLimit
 
-// Remembered returns how many leases the backend can find by their numbers or names. It is called without the mutex.
+// Remembered returns the total size of the backend's indexes of leases. It is called without the mutex.
 func (be *Backend) Remembered() int {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
@@ -45,8 +45,8 @@ func (be *Backend) ForgetContention() {
 	be.allLines(func(ln *line) { be.dropIfIdle(ln, time.Now().Add(lock.LineMemory)) })
 }
 
-// HasHeard reports whether an event of the key that frees nothing has come, and no recheck of the key is under way. It is
-// called without the mutex.
+// HasHeard reports whether the key had an event that frees nothing, and no recheck of it is in flight. It is called
+// without the mutex.
 func (be *Backend) HasHeard(key string) bool {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
@@ -76,7 +76,7 @@ func (be *Backend) Surveys() bool {
 	return be.topology.(*clusterTopology).refreshing
 }
 
-// LookAt rechecks the line of a key now. It is called without the mutex.
+// LookAt rechecks the queue of a key now. It is called without the mutex.
 func (be *Backend) LookAt(key string) {
 	be.Mu.Lock()
 	defer be.Exit()

@@ -10,22 +10,22 @@ import (
 	"github.com/redislock/redislock/internal/queue/ticketstate"
 )
 
-// A ticket is the state of a lease towards Redis: the requests under way for it, and the traces that it may have left
-// there. It implements lock.Driver, and is guarded by the manager's mutex.
+// A ticket is the backend's state for one lease: the requests in flight, and what they may have left in Redis. It
+// implements lock.Driver, and is guarded by the manager's mutex.
 type ticket struct {
 	*lock.Lease
 	line     *line
 	valueArg any // the owner value, as an argument of commands
 
-	score int64         // its place in the queue, once that is known
-	asOf  time.Duration // the server's clock when it was last seen waiting, or was granted; 0 if unknown
-	epoch uint32        // says which server's clock that is: see channelHealth
+	score int64         // the ticket's place in the queue; 0 if unknown
+	asOf  time.Duration // the server's time when the ticket was last seen waiting, or was granted; 0 if unknown
+	epoch uint32        // identifies the server clock that asOf is from: see channelHealth
 
-	status  ticketstate.State // what is under way, and what Redis may have of it
+	status  ticketstate.State // what is in flight, and what Redis may store for the ticket
 	written bool              // an acquire is known to have been written to a connection
 }
 
-// issue gives a lease of the line's key its ticket.
+// issue creates the ticket for a lease of the line's key.
 func (ln *line) issue(lease *lock.Lease) *ticket {
 	t := &ln.firstTicket
 	if t.Lease != nil {
@@ -36,7 +36,7 @@ func (ln *line) issue(lease *lock.Lease) *ticket {
 	return t
 }
 
-// ticketOf returns the ticket of a lease that is no re-entry, or nil for nil.
+// ticketOf returns the ticket of a lease, or nil for nil. The lease must not be a re-entry.
 func ticketOf(l *lock.Lease) *ticket {
 	if l == nil {
 		return nil
@@ -47,21 +47,21 @@ func ticketOf(l *lock.Lease) *ticket {
 // next returns the waiter behind this one, or nil.
 func (t *ticket) next() *ticket { return ticketOf(t.Next) }
 
-// isBehindOwn reports whether the ticket stands straight behind another waiter of this manager.
+// isBehindOwn reports whether the ticket is directly behind another waiter of this manager in the queue.
 func (t *ticket) isBehindOwn() bool { return t.status.Position() == ticketstate.BehindOwn }
 
-// isUnaware reports whether Redis has said no more than that another manager's waiter is ahead.
+// isUnaware reports whether all that is known of the queue is that another manager's waiter is ahead.
 func (t *ticket) isUnaware() bool { return t.status.Position() == ticketstate.BehindOther }
 
 // backend returns the backend that has issued the ticket.
 func (t *ticket) backend() *Backend { return t.line.slot.backend }
 
-// member returns the string that stands for the ticket in the queue.
+// member returns the string that represents the ticket in the queue.
 func (t *ticket) member() string {
 	return protocol.Member{Manager: t.backend().ID, TTL: t.TTL, Seq: t.Seq, Value: t.Value, Kind: t.KindText()}.String()
 }
 
-// isFormat0Value reports whether value is the one under which a release of format 0 grants the key to the ticket.
+// isFormat0Value reports whether value is the one under which a script of format 0 grants the key to the ticket.
 func (t *ticket) isFormat0Value(value string) bool {
 	return len(value) > len(t.Value) && strings.HasSuffix(value, t.Value) &&
 		value == protocol.Member{Kind: t.KindText(), Value: t.Value}.Format0Value()
@@ -80,7 +80,7 @@ func (t *ticket) ttlArg() any {
 // isStealing reports whether the ticket's acquires take the key from another holder.
 func (t *ticket) isStealing() bool { return t.Steals() != "" }
 
-// countAcquire changes the line's count of acquires under way by one of the ticket.
+// countAcquire adjusts the line's count of acquires in flight when one of the ticket's starts (1) or ends (-1).
 func (t *ticket) countAcquire(by int32) {
 	if ln := t.line; t.Try {
 		ln.trying += by
@@ -90,12 +90,13 @@ func (t *ticket) countAcquire(by int32) {
 	}
 }
 
-// waits reports whether the ticket has found its key taken, and waits its turn for as long as it takes.
+// waits reports whether the ticket has found its key taken, and waits for its turn however long that takes.
 func (t *ticket) waits() bool {
 	return t.status.Joined() || t.backend().polls() && !t.Try && !t.line.Contended.IsZero()
 }
 
-// seenAt notes when, by the server's clock, the lock stood in the line.
+// seenAt records the server's time at which the ticket was seen in the queue or the key, unless the request may have
+// gone to a previous server.
 func (t *ticket) seenAt(sent time.Time, server time.Duration) {
 	if health := &t.line.slot.health; !sent.Before(health.doubted) {
 		t.asOf, t.epoch = server, health.epoch
@@ -108,8 +109,8 @@ func (t *ticket) sharesClock(sl *slot) bool {
 	return t.epoch == sl.health.epoch || t.asOf == 0 && t.Began.After(sl.health.doubted)
 }
 
-// isQuiet reports whether nothing is under way that may put a lock into the line in Redis, or find it there. Only such a
-// lock may share its owner value with later ones, because undoing a late request releases that value.
+// isQuiet reports whether no request is in flight that may put the lock into the queue, or find it there. Only then may
+// the lock share its owner value with later ones, because undoing a late request releases that value.
 func (t *ticket) isQuiet() bool {
 	return t.status.Quiet() && t.LateGrants() == 0
 }
@@ -127,7 +128,7 @@ func (t *ticket) isLike(other *ticket) bool {
 	return t.TTL == other.TTL && t.Renews() == other.Renews() && t.Options.MaxHold == other.Options.MaxHold
 }
 
-// An alias is an owner value with its mode, by which Redis knows a ticket.
+// An alias is the owner value and mode by which Redis knows a ticket.
 type alias struct {
 	value string
 	share *mode.Sharing // nil: exclusive
@@ -135,15 +136,14 @@ type alias struct {
 
 func (t *ticket) alias() alias { return alias{t.Value, t.Share()} }
 
-// The caller may choose the owner value (WithValue). Several managers may use the same one, so finding
-// a lock's value in a key does not show whose the key is.
+// The caller may choose the owner value (WithValue). Several managers may use the same one, so finding a lock's value
+// in a key does not prove that the lock holds the key.
 //
-// Invariant: a lock counts a value that it finds as its own, and removes it, only if it may have put it there itself:
-// an attempt of its own succeeded or was not answered, or a grant of it was heard; and only while its lease may last.
-// In doubt the key is left to the end of its lease.
+// Invariant: a lock treats a value that it finds as its own, and removes it, only if it may have put it there itself
+// (one of its attempts succeeded or went unanswered, or it received a grant), and only while its lease may last. In
+// doubt the key is left to expire.
 //
-// A value that the library makes is random. A lock that finds such a value of its own in a key must have put it there
-// at some time, so none of this applies to it.
+// A generated value is random, so a lock that finds its own in a key must have put it there, and none of this applies.
 
 // mayOwn reports whether a matching value in the key may have been put there for this ticket.
 func (t *ticket) mayOwn() bool { return t.status.Owns() || !t.HasChosenValue() }

@@ -21,7 +21,7 @@ import (
 
 // This file finds out which server has which key: one server, the masters of a cluster, or the shards behind an endpoint.
 
-// oneServer is the topology of a single address: a server, a Sentinel's master, or an endpoint before several shards.
+// oneServer is the topology of a single address: a server, a Sentinel's master, or an endpoint in front of several shards.
 type oneServer struct {
 	behind endpoint // guarded by the manager's mutex
 }
@@ -82,7 +82,7 @@ func (ct *clusterTopology) servers(ctx context.Context, _ *Backend) ([]redis.Uni
 // clusterTopology tracks which master of a cluster serves which slot. The client knows this too; the backend needs it to
 // separate the requests for different servers, and to subscribe where the keys are.
 //
-// The client first hears from the cluster with the first request. Until one has succeeded, everything goes through the
+// The client first contacts the cluster with the first request. Until one has succeeded, everything goes through the
 // first shard, which has no node of its own. From then on the client answers MasterForKey from memory.
 //
 // It is guarded by the manager's mutex.
@@ -92,7 +92,7 @@ type clusterTopology struct {
 	byNode  map[*redis.Client]*shard
 
 	refreshing bool // a timer will call refresh
-	refreshes  int  // in a row
+	refreshes  int  // consecutive refreshes that found a problem
 }
 
 func (ct *clusterTopology) shardOf(be *Backend, sl *slot) *shard {
@@ -101,7 +101,7 @@ func (ct *clusterTopology) shardOf(be *Backend, sl *slot) *shard {
 	}
 	node, err := ct.cluster.MasterForKey(context.Background(), sl.key) // from memory
 	if err != nil {
-		return be.Servers[0] // where the client goes on to look for the cluster
+		return be.Servers[0] // through this shard, the client keeps looking for the cluster
 	}
 	s := ct.byNode[node]
 	if s == nil {
@@ -111,13 +111,14 @@ func (ct *clusterTopology) shardOf(be *Backend, sl *slot) *shard {
 	return s
 }
 
-// suspect rechecks the topology, now and until all is well, after a failure that it may have caused.
+// suspect refreshes the topology, repeatedly until it is healthy, after a failure that a change of topology may have
+// caused.
 func (ct *clusterTopology) suspect(be *Backend) {
 	if ct.refreshing || be.Closed() {
 		return
 	}
 	ct.refreshing = true
-	be.Mu.Later(func() { ct.cluster.ReloadState(context.Background()) }) // it does not wait for the answer
+	be.Mu.Later(func() { ct.cluster.ReloadState(context.Background()) }) // ReloadState is asynchronous
 	be.Mu.After(pipeline.Backoff(ct.refreshes), func() {
 		ct.refreshing = false
 		if !be.Closed() {
@@ -155,7 +156,7 @@ func (ct *clusterTopology) refresh(be *Backend) {
 	ct.suspect(be)
 }
 
-// subscribes reports whether waiters are to have a subscription at present. Those that poll need one only for events.
+// subscribes reports whether waiters should have a subscription at present. Polling waiters need one only for events.
 func (be *Backend) subscribes(now time.Time) bool {
 	return !be.polls() || be.opts.Keyspace != lock.KeyspaceOff && now.After(be.noEventsUntil)
 }
@@ -165,8 +166,7 @@ func (ct *clusterTopology) heard() {
 	ct.known = true
 }
 
-// drop forgets shards that have nothing to do: they may be gone for good. Those
-// that are not come back with the next request.
+// drop forgets idle shards, as their servers may be gone for good. The next request recreates a shard that is needed.
 func (ct *clusterTopology) drop(be *Backend) {
 	for node, s := range ct.byNode {
 		if !s.IsIdle() || s.events.IsRunning() {
@@ -178,31 +178,32 @@ func (ct *clusterTopology) drop(be *Backend) {
 	}
 }
 
-// Some services put one endpoint in front of several shards, and ask for a plain client. They refuse a script whose keys
-// are in different hash slots, as a lock and the one fence are. So the first CROSSSLOT makes the manager find out whether
-// the address serves all slots. If it does, each slot gets a fence of its own, as in a cluster, and an ordinary channel
-// for its grants.
+// Some services put one endpoint in front of several shards, and require a plain client. They refuse a script whose
+// keys are in different hash slots, as a lock and the global fence are. So the first CROSSSLOT makes the manager find
+// out whether the address serves all slots. If it does, each slot gets a fence of its own, as in a cluster, and an
+// ordinary channel for its grants.
 //
-// Invariant: all managers choose the same names for a key. The keys in the slot of the one fence get no CROSSSLOT, so they
-// keep that fence. Claims get none either, but raise.lua before them does, and then their tokens are not used.
+// Invariant: all managers choose the same names for a key. The keys in the slot of the global fence get no CROSSSLOT,
+// so they keep that fence. Claims get none either, but the raise.lua before them does, and then their tokens are not
+// used.
 
 // An endpoint is what is known about the shards behind a single address.
 type endpoint struct {
 	kind    endpointKind
-	waiting []func() // are called when the search that is under way has ended
+	waiting []func() // called when the running findShards has ended
 }
 
 type endpointKind uint8
 
 const (
-	unsharded   endpointKind = iota // as far as is known
-	allSlots                        // it checks slots, and serves them all
-	clusterNode                     // it serves some, and the client cannot follow to the others
+	unsharded   endpointKind = iota // no sign of shards so far
+	allSlots                        // the endpoint checks slots, and serves them all
+	clusterNode                     // the endpoint serves some slots, and the client cannot follow redirections
 )
 
 var fenceSlot = protocol.SlotOf(protocol.FenceKey)
 
-// number returns 0 for the keys that use the one fence, and otherwise one more than the hash slot.
+// number returns 0 for the keys that use the global fence, and otherwise the hash slot plus one.
 func (t *oneServer) number(key string) uint16 {
 	if t.behind.kind != allSlots {
 		return 0
@@ -226,14 +227,14 @@ func (*oneServer) idle(be *Backend, sl *slot) {
 	}
 }
 
-// isBeforeShards reports whether the address is known to be an endpoint before several shards.
+// isBeforeShards reports whether the address is known to be an endpoint in front of several shards.
 func (be *Backend) isBeforeShards() bool {
 	t, ok := be.topology.(*oneServer)
 	return ok && t.behind.kind == allSlots
 }
 
-// findShards calls f, with the mutex held, as soon as it is known what is behind an address that has answered CROSSSLOT,
-// or the search for that has failed.
+// findShards finds out what is behind an address that has answered CROSSSLOT. It calls f, with the mutex held, once
+// that is known or the attempt has failed.
 func (be *Backend) findShards(f func()) {
 	t, ok := be.topology.(*oneServer)
 	if !ok || t.behind.kind != unsharded || be.Closed() {
@@ -263,7 +264,8 @@ func (be *Backend) findShards(f func()) {
 	})
 }
 
-// kindOf asks for keys all over the hash slots. A node of a cluster redirects some. It is called without the mutex.
+// kindOf classifies an endpoint by asking for keys all over the hash slots: a node of a cluster redirects some. It is
+// called without the mutex.
 func kindOf(ctx context.Context, client redis.UniversalClient) endpointKind {
 	const samples = 32
 	pipe := client.Pipeline()
@@ -282,7 +284,7 @@ func kindOf(ctx context.Context, client redis.UniversalClient) endpointKind {
 	return unsharded
 }
 
-// moveToItsSlot gives a line the slot that its key has by what is known now.
+// moveToItsSlot moves a line to its key's slot, which changes when a sharded endpoint is discovered.
 func (be *Backend) moveToItsSlot(ln *line) {
 	from, to := ln.slot, be.slotOf(ln.Key)
 	if from == to {
@@ -295,7 +297,7 @@ func (be *Backend) moveToItsSlot(ln *line) {
 	}
 	ln.slot, ln.args = to, nil
 	if from.at != nil && ln.Length > 0 {
-		be.listen(to) // or Redis would take its waiters for dead
+		be.listen(to) // otherwise Redis would skip the line's waiters as dead
 	}
 }
 
@@ -306,7 +308,7 @@ var (
 	errNoWait  = errors.New("replicas cannot be asked: Redis refuses WAIT")
 )
 
-// explain adds to the error of an acquire what the caller can learn from it about its set-up.
+// explain adds a hint about the caller's setup to the error of an acquire, if one applies.
 func (be *Backend) explain(failure protocol.Failure, err error) error {
 	switch {
 	case be.topology.isUnexpectedCluster(err):

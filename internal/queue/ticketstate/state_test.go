@@ -45,9 +45,9 @@ func TestCleanUp(t *testing.T) {
 		random, chosen Next // by the kind of owner value
 	}{
 		"nothing was sent":                   {nil, Forget, Forget},
-		"an acquire is under way":            {[]event{sent}, Nothing, Nothing},
-		"a handover call is under way":       {[]event{putBack, handoverCall}, Nothing, Nothing},
-		"the release is under way":           {[]event{sent, answered, cleanedUp}, Nothing, Nothing},
+		"an acquire is in flight":            {[]event{sent}, Nothing, Nothing},
+		"a handover call is in flight":       {[]event{putBack, handoverCall}, Nothing, Nothing},
+		"the release is in flight":           {[]event{sent, answered, cleanedUp}, Nothing, Nothing},
 		"an answer does not end the release": {[]event{sent, answered, cleanedUp, answered}, Nothing, Nothing},
 		"a try found the key taken":          {[]event{sent, answered, refused, noEffect}, Forget, Forget},
 		"no attempt is known to have set it": {[]event{sent, answered}, Release, Forget},
@@ -78,7 +78,7 @@ func TestWhatMayStillHappen(t *testing.T) {
 		want   answers
 	}{
 		"nothing was sent":            {nil, answers{fresh: true, quiet: true}},
-		"an acquire is under way":     {[]event{sent}, answers{}},
+		"an acquire is in flight":     {[]event{sent}, answers{}},
 		"it had no effect":            {[]event{sent, answered, noEffect}, answers{fresh: true, quiet: true}},
 		"but a copy may":              {[]event{sent, claimTwice, answered, noEffect}, answers{}},
 		"it waits":                    {[]event{sent, answered, inQueue}, answers{quiet: true, joined: true}},
