@@ -11,33 +11,33 @@ import (
 
 // A Contest is what a manager knows about its competitors for a key.
 type Contest struct {
-	FreeAt  []time.Time // when each node's key is free, as far as is known; zero: unknown
-	FreedAt []time.Time // when an event last reported the key free on each node
-	Hears   []bool      // whether the manager is subscribed to the key's events on each node
-	Again   bool        // events began to arrive during a vote
+	FreeAt     []time.Time // when each node's key is free, as far as is known; zero: unknown
+	FreedAt    []time.Time // when an event last reported the key free on each node
+	Subscribed []bool      // whether the manager is subscribed to the key's events on each node
+	revote     bool        // a subscription was confirmed during the current vote
 
-	Polls  bool      // this manager polls, as too few nodes send it events
-	PollAt time.Time // when it began to poll
-	Polled bool      // some waiter, of this manager or another, polls
-	Holder string    // the owner value last known to have a majority
-	Since  time.Time // when that value was first seen
+	Polling      bool      // this manager polls, as too few nodes send it events
+	PollingSince time.Time // when this manager began to poll
+	HasPoller    bool      // some waiter, of this manager or another, polls
+	Holder       string    // the owner value last known to have a majority
+	HolderSince  time.Time // when Holder was first seen
 
-	Interval time.Duration // of WithPolling; 0 without
-	Turns    polling.Turns // with WithPolling
+	PollInterval time.Duration // the interval of WithPolling; 0 without that option
+	Turns        polling.Turns // used only with WithPolling
 
-	Window  time.Duration // the minimum range of the random delays: see Spread
-	RivalAt time.Time     // when somebody else was last known to want the key
-	Yield   time.Time     // until when other managers go first
+	Window      time.Duration // the minimum range of the random delays: see JitterRange
+	RivalSeenAt time.Time     // when somebody else was last known to want the key
+	YieldUntil  time.Time     // until when other managers go first
 
 	turnBegan time.Time // when this manager got the key from another
-	turnHolds int       // how many of its callers have had the key since
+	turnHolds int       // how many of this manager's callers have held the key since turnBegan
 }
 
 const (
 	minWindow = 700 * time.Microsecond
-	maxWindow = 50 * time.Millisecond // unless votes take long
+	maxWindow = 50 * time.Millisecond // slow votes may exceed it
 
-	// maxSplitWindow applies when votes are slow, or when nobody wins again and again, as when keys were left on some
+	// maxSplitWindow bounds the random delays when votes are slow or repeatedly split, as when keys were left on some
 	// nodes and other nodes are down.
 	maxSplitWindow = 500 * time.Millisecond
 
@@ -51,46 +51,47 @@ const (
 	maxPoll = 100 * time.Millisecond
 )
 
-// NewContest returns the Contest for a key about which nothing is known yet. interval is that of WithPolling, or 0.
+// NewContest returns the Contest for a key about which nothing is known yet. interval is the interval of WithPolling,
+// or 0.
 func NewContest(nodes int, interval time.Duration) *Contest {
 	return &Contest{
-		FreeAt: make([]time.Time, nodes), FreedAt: make([]time.Time, nodes), Hears: make([]bool, nodes),
-		Interval: interval, Window: minWindow,
+		FreeAt: make([]time.Time, nodes), FreedAt: make([]time.Time, nodes), Subscribed: make([]bool, nodes),
+		PollInterval: interval, Window: minWindow,
 	}
 }
 
-// pollEvery returns the polling interval of a manager that receives no release events. It grows with the time for which
-// the key has been held, so both the delay after a release and the cost of polling are a fraction of the hold time. All
-// managers compute about the same interval, as they all saw the holder arrive.
-func (c *Contest) pollEvery(now time.Time) time.Duration {
-	return max(minPoll, min(now.Sub(c.Since)/2, maxPoll))
+// adaptivePollInterval returns the polling interval of a manager that receives no release events. It grows with the
+// time for which the key has been held, so both the delay after a release and the cost of polling are a fraction of the
+// hold time. All managers compute about the same interval, as they all saw the holder arrive.
+func (c *Contest) adaptivePollInterval(now time.Time) time.Duration {
+	return max(minPoll, min(now.Sub(c.HolderSince)/2, maxPoll))
 }
 
-// Spread returns the range from which random delays are drawn. If a manager polls, the range covers its polling
-// interval, so that managers that learn of a release at once are no more likely to win than it is.
-func (c *Contest) Spread(now time.Time) time.Duration {
-	if c.Polled {
-		return max(c.Window, c.pollEvery(now))
+// JitterRange returns the range from which random delays are drawn. If a manager polls, the range covers its polling
+// interval, so that subscribed managers are no more likely to win than the polling one.
+func (c *Contest) JitterRange(now time.Time) time.Duration {
+	if c.HasPoller {
+		return max(c.Window, c.adaptivePollInterval(now))
 	}
 	return c.Window
 }
 
-// Delay returns a random delay before a try.
-func (c *Contest) Delay(now time.Time) time.Duration { return rand.N(c.Spread(now)) }
+// Jitter returns a random delay before a vote.
+func (c *Contest) Jitter(now time.Time) time.Duration { return rand.N(c.JitterRange(now)) }
 
-// Saw records who holds the key, and whether any manager polls for it.
-func (c *Contest) Saw(holder string, v *Count, now time.Time) {
+// RecordHolder records who holds the key, and whether any manager polls for it.
+func (c *Contest) RecordHolder(holder string, v *Count, now time.Time) {
 	if c.Holder != holder {
-		c.Holder, c.Since = holder, now
+		c.Holder, c.HolderSince = holder, now
 	}
-	c.Polled = slices.ContainsFunc(v.Answers, func(a Answer) bool { return a.Polled })
+	c.HasPoller = slices.ContainsFunc(v.Answers, func(a Answer) bool { return a.Polled })
 }
 
-// SawRival records that somebody else wants the key.
-func (c *Contest) SawRival(now time.Time) { c.RivalAt = now }
+// RecordRival records that somebody else wants the key.
+func (c *Contest) RecordRival(now time.Time) { c.RivalSeenAt = now }
 
-// Won records that a caller of this manager has got the key.
-func (c *Contest) Won(now time.Time) {
+// RecordWin records that a caller of this manager has got the key.
+func (c *Contest) RecordWin(now time.Time) {
 	if c.turnHolds++; c.turnHolds == 1 {
 		c.turnBegan = now
 	}
@@ -101,29 +102,29 @@ func (c *Contest) HasTurn(now time.Time) bool {
 	return c.turnHolds < maxTurnHolds && now.Sub(c.turnBegan) < maxTurn
 }
 
-// GiveWay ends this manager's turn, and lets the others go first.
-func (c *Contest) GiveWay(now time.Time) {
-	c.Yield, c.turnHolds = now.Add(c.Spread(now)+c.Delay(now)), 0
+// EndTurn ends this manager's turn, and lets the other managers go first.
+func (c *Contest) EndTurn(now time.Time) {
+	c.YieldUntil, c.turnHolds = now.Add(c.JitterRange(now)+c.Jitter(now)), 0
 }
 
-// SetHears records whether the key's events are subscribed to on a node.
-func (c *Contest) SetHears(node int, hears bool) { c.Hears[node] = hears }
+// SetSubscribed records whether the key's events are subscribed to on a node.
+func (c *Contest) SetSubscribed(node int, on bool) { c.Subscribed[node] = on }
 
-// Freed records an event that says that the key is free on a node.
-func (c *Contest) Freed(node int, now time.Time) { c.FreeAt[node], c.FreedAt[node] = now, now }
+// RecordFreed records an event that says that the key is free on a node.
+func (c *Contest) RecordFreed(node int, now time.Time) { c.FreeAt[node], c.FreedAt[node] = now, now }
 
-// Taken records an event that says that the key has a new lease on a node.
-func (c *Contest) Taken(node int) { c.FreeAt[node], c.FreedAt[node] = time.Time{}, time.Time{} }
+// RecordTaken records an event that says that the key has a new lease on a node.
+func (c *Contest) RecordTaken(node int) { c.FreeAt[node], c.FreedAt[node] = time.Time{}, time.Time{} }
 
-// VoteAgain has the vote under way followed by another at once, as a release may have been missed.
-func (c *Contest) VoteAgain() { c.Again = true }
+// RequestRevote asks for another vote right after the current one, because a release event may have been missed.
+func (c *Contest) RequestRevote() { c.revote = true }
 
-// Calm narrows the window after a vote that somebody won.
-func (c *Contest) Calm() { c.Window = max(c.Window/2, minWindow) }
+// ShrinkWindow halves the range of the random delays after a vote that had a winner.
+func (c *Contest) ShrinkWindow() { c.Window = max(c.Window/2, minWindow) }
 
-// Learn records the answers to a lost vote, and returns when to try again. splits is the number of consecutive votes
-// that nobody won, including this one. heard is the number of nodes that deliver the key's events.
-func (c *Contest) Learn(v *Count, splits, heard int, now time.Time) time.Time {
+// PlanRetry records the answers to a lost vote, and returns when to vote again. splits is the number of consecutive
+// votes that nobody won, including this one. subscribed is the number of nodes that deliver the key's events.
+func (c *Contest) PlanRetry(v *Count, splits, subscribed int, now time.Time) time.Time {
 	c.turnHolds = 0
 	for i, a := range v.Answers {
 		switch {
@@ -135,8 +136,8 @@ func (c *Contest) Learn(v *Count, splits, heard int, now time.Time) time.Time {
 			c.FreeAt[i] = time.Time{}
 		}
 	}
-	if c.Again {
-		c.Again = false
+	if c.revote {
+		c.revote = false
 		return now
 	}
 	if _, taken := v.Winner(); !taken {
@@ -147,30 +148,30 @@ func (c *Contest) Learn(v *Count, splits, heard int, now time.Time) time.Time {
 		most := c.Window << max(0, min(splits, 12)-8)
 		return now.Add(rand.N(min(most, maxSplitWindow)))
 	}
-	c.Calm()
+	c.ShrinkWindow()
 	at := now.Add(time.Second)
-	polled := c.Polls
-	if c.Polls = heard < v.Majority; c.Polls {
+	polled := c.Polling
+	if c.Polling = subscribed < v.Majority; c.Polling {
 		if !polled {
-			c.PollAt = now
+			c.PollingSince = now
 		}
-		every := c.pollEvery(now)
+		every := c.adaptivePollInterval(now)
 		at = now.Add(every/2 + rand.N(every))
 	}
-	if c.Interval > 0 {
-		at = now.Add(polling.Next(c.Interval, -1))
+	if c.PollInterval > 0 {
+		at = now.Add(polling.Next(c.PollInterval, -1))
 	}
-	if free := c.MajorityFree(v.Majority); !free.IsZero() && free.Before(at) {
+	if free := c.MajorityFreeAt(v.Majority); !free.IsZero() && free.Before(at) {
 		if free.Before(now) {
 			free = now
 		}
-		at = free.Add(c.Delay(now))
+		at = free.Add(c.Jitter(now))
 	}
 	return at
 }
 
-// MajorityFree returns when the key will be free on a majority of nodes, or the zero time if that is unknown.
-func (c *Contest) MajorityFree(majority int) time.Time {
+// MajorityFreeAt returns when the key will be free on a majority of nodes, or the zero time if that is unknown.
+func (c *Contest) MajorityFreeAt(majority int) time.Time {
 	var known []time.Time
 	for _, at := range c.FreeAt {
 		if !at.IsZero() {

@@ -11,67 +11,67 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// An Answer is that of one node.
+// An Answer is one node's answer to a vote.
 type Answer struct {
 	Verdict   protocol.Verdict
 	Token     int64         // for Yes: a token that the node's fence has reached
 	Remaining time.Duration // for No, and for Yes to an extension: the key's remaining lease
 	Holder    string        // for No: the owner value in the key
-	Rival     string        // for Yes: see vote.lua
+	Rival     string        // for Yes: the manager that the node refused last, if any
 	Polled    bool          // for Yes and No: a manager polls for the key
 	Err       error         // for None: the reason
 }
 
 // A Count holds the answers to one vote, on a lock or on an extension.
 type Count struct {
-	Majority int
-	Answers  []Answer      // by node
-	Began    time.Time     // before anything was sent
-	TTL      time.Duration // of the lock
-	Left     time.Duration // what remains of the lease being extended; for a new lock, TTL
-	Token    int64         // the one proposed; once a majority has agreed, the lock's
-	Agreed   bool          // a majority has agreed, and has to confirm the token
-	Lost     bool          // no majority can agree any more
+	Majority  int
+	Answers   []Answer      // by node
+	Began     time.Time     // taken before any request was sent
+	TTL       time.Duration // the lock's TTL
+	LeaseLeft time.Duration // what remains of the lease being extended; for a new lock, TTL
+	Token     int64         // the proposed token; once a majority has agreed, the lock's token
+	Agreed    bool          // a majority has agreed, and has to confirm the token
+	Lost      bool          // no majority can agree any more
 }
 
 const (
 	// MaxTimeout bounds Timeout.
 	MaxTimeout = 250 * time.Millisecond
 
-	// MaxPatience bounds how long a vote waits for a majority to answer.
-	MaxPatience = time.Second
+	// MaxWait bounds how long a vote waits for a majority to answer.
+	MaxWait = time.Second
 )
 
-// Timeout returns how long a node may take to answer before the rest decide
-// without it: far less than the lease, whatever the client's time-outs are.
+// Timeout returns how long a node may take to answer before the other nodes decide without it. The result is far less
+// than the lease, whatever the client's timeouts are.
 func Timeout(ttl time.Duration) time.Duration {
 	return min(max(ttl/10, min(ttl/3, 10*time.Millisecond)), MaxTimeout)
 }
 
-// Patience returns how long an undecided vote waits for the nodes. It is a third of the lease, so that a lease of a few
-// round trips is enough. For an extension it is a third of the remaining lease, which leaves time for another try.
-func (c *Count) Patience() time.Duration { return min(c.TTL/3, c.Left/3, MaxPatience) }
+// WaitLimit returns how long an undecided vote waits for the nodes: a third of the lease, so that a lease of a few
+// round trips is enough. For an extension it is a third of the remaining lease, which leaves time for a retry.
+func (c *Count) WaitLimit() time.Duration { return min(c.TTL/3, c.LeaseLeft/3, MaxWait) }
 
-// IsPatient reports whether an undecided vote should keep waiting. A majority that has agreed gets the same time again
+// KeepsWaiting reports whether an undecided vote should keep waiting. A majority that has agreed gets the same time again
 // to confirm the token.
-func (c *Count) IsPatient(now time.Time) bool {
+func (c *Count) KeepsWaiting(now time.Time) bool {
 	if c.Agreed {
-		return now.Sub(c.Began) < 2*c.Patience()
+		return now.Sub(c.Began) < 2*c.WaitLimit()
 	}
-	return now.Sub(c.Began) < c.Patience()
+	return now.Sub(c.Began) < c.WaitLimit()
 }
 
 // Tally returns how many nodes agree, including on the token, and how many are undecided.
-func (c *Count) Tally() (sure, undecided int) {
+func (c *Count) Tally() (agreed, undecided int) {
 	for i, a := range c.Answers {
 		switch {
 		case c.IsPending(i):
 			undecided++
 		case a.Verdict == protocol.Yes:
-			sure++
+			agreed++
 		}
 	}
-	return sure, undecided
+	return agreed, undecided
 }
 
 // IsPending reports whether the vote is still waiting for the node's answer.
@@ -129,35 +129,36 @@ func (c *Count) Answered() (n int) {
 	return n
 }
 
-// HasSilent reports whether some node has not answered in time, and has said nothing that would make it useless to ask
-// again.
-func (c *Count) HasSilent() bool {
-	return slices.ContainsFunc(c.Answers, func(a Answer) bool { return a.Err == errs.ErrNoAnswer }) //nolint:errorlint // it is that very one
+// HasTimeout reports whether some node has timed out, as opposed to answering with an error.
+func (c *Count) HasTimeout() bool {
+	//nolint:errorlint // only the sentinel itself counts
+	return slices.ContainsFunc(c.Answers, func(a Answer) bool { return a.Err == errs.ErrNoAnswer })
 }
 
-// NoMajority says why too few nodes have answered. unreached returns why a node could not be connected to, or nil.
-func (c *Count) NoMajority(unreached func(node int) error) (reasons []error) {
+// NoMajorityErrors explains why too few nodes have answered. dialError returns a node's connection error, or nil.
+func (c *Count) NoMajorityErrors(dialError func(node int) error) (reasons []error) {
 	text := fmt.Sprintf("no majority: %d of %d nodes answered", c.Answered(), len(c.Answers))
-	if c.HasSilent() {
-		text += fmt.Sprintf(" within %v, as a ttl of %v wants it", max(Timeout(c.TTL), c.Patience()).Round(time.Millisecond), c.TTL)
+	if c.HasTimeout() {
+		text += fmt.Sprintf(" within %v, the limit for a ttl of %v", max(Timeout(c.TTL), c.WaitLimit()).Round(time.Millisecond), c.TTL)
 	}
-	return c.withFailures(text, unreached)
+	return c.withNodeErrors(text, dialError)
 }
 
-// NoWinner says why nobody has won a vote to which a majority has answered. unreached is as for NoMajority.
-func (c *Count) NoWinner(unreached func(node int) error) (reasons []error) {
+// NoWinnerErrors explains why nobody has won a vote that a majority has answered. dialError returns a node's connection
+// error, or nil.
+func (c *Count) NoWinnerErrors(dialError func(node int) error) (reasons []error) {
 	free, _ := c.Tally()
-	return c.withFailures(fmt.Sprintf("nobody has won the vote: the key was free on %d of %d nodes, and nobody is known to have a majority",
-		free, len(c.Answers)), unreached)
+	return c.withNodeErrors(fmt.Sprintf("nobody has won the vote: the key was free on %d of %d nodes, and nobody is known to have a majority",
+		free, len(c.Answers)), dialError)
 }
 
-// withFailures returns text as an error, followed by the failure of each node.
-func (c *Count) withFailures(text string, unreached func(node int) error) (reasons []error) {
+// withNodeErrors returns text as an error, followed by the failure of each node.
+func (c *Count) withNodeErrors(text string, dialError func(node int) error) (reasons []error) {
 	reasons = []error{errors.New(text)}
 	for i, a := range c.Answers {
 		err := a.Err
-		if dial := unreached(i); a.Verdict != protocol.Yes && a.Verdict != protocol.No && dial != nil {
-			err = dial // this is more informative than a time-out
+		if dial := dialError(i); a.Verdict != protocol.Yes && a.Verdict != protocol.No && dial != nil {
+			err = dial // more informative than a timeout
 		}
 		if err != nil {
 			reasons = append(reasons, fmt.Errorf("node %d of %d: %w", i+1, len(c.Answers), err))

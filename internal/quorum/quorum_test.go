@@ -23,26 +23,26 @@ func voteAgainst(holder string, remaining time.Duration) Answer {
 }
 
 func count(answers ...Answer) *Count {
-	return &Count{Majority: len(answers)/2 + 1, Answers: answers, Began: time.Now(), TTL: time.Minute, Left: time.Minute}
+	return &Count{Majority: len(answers)/2 + 1, Answers: answers, Began: time.Now(), TTL: time.Minute, LeaseLeft: time.Minute}
 }
 
 // A token counts once a majority has stored it as the latest.
-func TestTokenIsThatOfAMajority(t *testing.T) {
+func TestTokenNeedsConfirmationByAMajority(t *testing.T) {
 	c := count(voteFor(5), voteFor(7), pending)
-	sure, undecided := c.Tally()
-	require.Equal(t, 2, sure)
+	agreed, undecided := c.Tally()
+	require.Equal(t, 2, agreed)
 	require.Equal(t, 1, undecided)
 	c.Agree()
 	require.EqualValues(t, 7, c.Token)
-	sure, undecided = c.Tally()
-	require.Equal(t, 1, sure, "the first has yet to confirm it")
+	agreed, undecided = c.Tally()
+	require.Equal(t, 1, agreed, "the first node has yet to confirm the token")
 	require.Equal(t, 2, undecided)
 	c.Answers[0].Token = 7
-	sure, _ = c.Tally()
-	require.Equal(t, 2, sure)
+	agreed, _ = c.Tally()
+	require.Equal(t, 2, agreed)
 }
 
-// A minority of nodes wins nothing.
+// A value on a minority of nodes is not the winner.
 func TestWinnerHasAMajority(t *testing.T) {
 	_, taken := count(voteAgainst("a", 0), voteAgainst("b", 0), voteFor(1)).Winner()
 	require.False(t, taken)
@@ -50,30 +50,30 @@ func TestWinnerHasAMajority(t *testing.T) {
 	holder, taken := c.Winner()
 	require.True(t, taken)
 	require.Equal(t, "a", holder)
-	require.Equal(t, time.Second, c.LeaseOf("a"), "with it a majority ends")
+	require.Equal(t, time.Second, c.LeaseOf("a"), "the majority ends with the shortest of its leases")
 }
 
 // A vote waits a third of the lease for the nodes that a majority still needs, and as long again for a token.
-func TestPatience(t *testing.T) {
+func TestVoteWaitLimits(t *testing.T) {
 	c := count(voteFor(1), pending, pending)
-	c.TTL, c.Left = 300*time.Millisecond, 300*time.Millisecond
-	require.True(t, c.IsPatient(c.Began.Add(99*time.Millisecond)))
-	require.False(t, c.IsPatient(c.Began.Add(100*time.Millisecond)))
+	c.TTL, c.LeaseLeft = 300*time.Millisecond, 300*time.Millisecond
+	require.True(t, c.KeepsWaiting(c.Began.Add(99*time.Millisecond)))
+	require.False(t, c.KeepsWaiting(c.Began.Add(100*time.Millisecond)))
 	c.Answers[1] = voteAgainst("a", 0)
-	require.True(t, c.IsPatient(c.Began.Add(99*time.Millisecond)), "the last node decides")
+	require.True(t, c.KeepsWaiting(c.Began.Add(99*time.Millisecond)), "the last node decides")
 	c.Answers[1] = voteFor(2)
 	c.Agree()
-	require.True(t, c.IsPatient(c.Began.Add(199*time.Millisecond)))
-	require.False(t, c.IsPatient(c.Began.Add(200*time.Millisecond)))
-	c.Left = 30 * time.Millisecond
-	require.Equal(t, 10*time.Millisecond, c.Patience())
+	require.True(t, c.KeepsWaiting(c.Began.Add(199*time.Millisecond)))
+	require.False(t, c.KeepsWaiting(c.Began.Add(200*time.Millisecond)))
+	c.LeaseLeft = 30 * time.Millisecond
+	require.Equal(t, 10*time.Millisecond, c.WaitLimit())
 	require.Less(t, Timeout(time.Hour), time.Second)
 	require.Less(t, Timeout(5*time.Millisecond), 5*time.Millisecond)
 }
 
-func TestWhyThereIsNoMajority(t *testing.T) {
+func TestNoMajorityErrorListsEachNodesFailure(t *testing.T) {
 	refused := errors.New("connection refused")
-	reasons := count(voteFor(1), none, none).NoMajority(func(node int) error {
+	reasons := count(voteFor(1), none, none).NoMajorityErrors(func(node int) error {
 		if node == 2 {
 			return refused
 		}
@@ -82,41 +82,40 @@ func TestWhyThereIsNoMajority(t *testing.T) {
 	require.Len(t, reasons, 3)
 	require.ErrorContains(t, reasons[0], "1 of 3 nodes answered within")
 	require.ErrorIs(t, reasons[1], errs.ErrNoAnswer)
-	require.ErrorIs(t, reasons[2], refused, "the time it took says less")
+	require.ErrorIs(t, reasons[2], refused, "a dial error replaces the timeout")
 }
 
-// The key becomes free on a majority before it does on all nodes. A waiter that hears releases waits for them; others
-// poll.
-func TestWhenToTryAgain(t *testing.T) {
+// A subscribed waiter votes again when the key expires on a majority of nodes. A waiter without a subscription polls.
+func TestRetryTimeFollowsExpiryOrPolling(t *testing.T) {
 	now := time.Now()
 	c := NewContest(3, 0)
-	at := c.Learn(count(voteAgainst("a", 200*time.Millisecond), voteAgainst("a", 100*time.Millisecond), voteAgainst("a", time.Hour)), 0, 3, now)
+	at := c.PlanRetry(count(voteAgainst("a", 200*time.Millisecond), voteAgainst("a", 100*time.Millisecond), voteAgainst("a", time.Hour)), 0, 3, now)
 	require.WithinRange(t, at, now.Add(200*time.Millisecond), now.Add(205*time.Millisecond))
-	require.False(t, c.Polls)
+	require.False(t, c.Polling)
 
 	c = NewContest(3, 0)
-	at = c.Learn(count(voteAgainst("a", time.Hour), voteAgainst("a", time.Hour), pending), 0, 1, now)
-	require.True(t, c.Polls)
+	at = c.PlanRetry(count(voteAgainst("a", time.Hour), voteAgainst("a", time.Hour), pending), 0, 1, now)
+	require.True(t, c.Polling)
 	require.WithinRange(t, at, now.Add(minPoll/2), now.Add(2*maxPoll))
 
-	c.Again = true
-	require.Equal(t, now, c.Learn(count(voteAgainst("a", time.Hour), voteAgainst("a", time.Hour), pending), 0, 3, now), "events have begun to come meanwhile")
+	c.revote = true
+	at = c.PlanRetry(count(voteAgainst("a", time.Hour), voteAgainst("a", time.Hour), pending), 0, 3, now)
+	require.Equal(t, now, at, "a subscription was confirmed during the vote")
 }
 
-// The longer split votes take, the further apart they move, within bounds. They move together again after a vote is
-// won.
-func TestSplitVotesMoveApart(t *testing.T) {
+// The random delays grow with the duration of split votes, up to a limit, and shrink after votes that have a winner.
+func TestSplitVotesWidenTheRandomDelay(t *testing.T) {
 	c := NewContest(3, 0)
 	split := count(voteAgainst("a", 0), voteAgainst("b", 0), voteFor(1))
 	now := split.Began.Add(20 * time.Millisecond)
 	for splits := range 20 {
-		at := c.Learn(split, splits, 3, now)
+		at := c.PlanRetry(split, splits, 3, now)
 		require.WithinRange(t, at, now, now.Add(maxSplitWindow))
 	}
 	require.Greater(t, c.Window, 100*time.Millisecond)
 	require.LessOrEqual(t, c.Window, maxSplitWindow)
 	for range 20 {
-		c.Calm()
+		c.ShrinkWindow()
 	}
 	require.Equal(t, minWindow, c.Window)
 }
@@ -129,18 +128,19 @@ func TestNodeBelowTheTokenIsPending(t *testing.T) {
 	require.Equal(t, []bool{true, false, false}, []bool{c.IsPending(0), c.IsPending(1), c.IsPending(2)})
 }
 
-// While others want the key, a manager's callers follow each other at once for one turn: four holds, or a moment.
+// While other managers want the key, a manager's callers follow each other without delay for one turn: four holds or 10
+// ms.
 func TestTurnOfAManagerIsBounded(t *testing.T) {
 	for hold, want := range map[time.Duration]int{0: 4, 6 * time.Millisecond: 2, time.Second: 1} {
 		c, now := NewContest(3, 0), time.Now()
 		for range 2 {
 			holds := 0
 			for holds == 0 || c.HasTurn(now) {
-				c.Won(now)
+				c.RecordWin(now)
 				holds, now = holds+1, now.Add(hold)
 			}
 			require.Equal(t, want, holds, hold)
-			c.GiveWay(now)
+			c.EndTurn(now)
 		}
 	}
 }

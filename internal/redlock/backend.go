@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// maxVotes is how many requests go out together to a node of a quorum, which has
-	// a fraction of the lease to answer.
-	maxVotes = 100
+	// maxBatchSize limits the requests in one batch. It is small because a node has only a fraction of the lease to
+	// answer.
+	maxBatchSize = 100
 )
 
 // A Backend implements lock.Backend with a majority of independent masters.
@@ -33,21 +33,21 @@ type Backend struct {
 	notifier  *notify.Notifier
 	keyspace  keyspace.Settings
 	majority  int
-	minUptime int64 // of a node that votes, in s; 0 lets every node vote
+	minUptime int64 // the uptime in seconds that a node needs to vote; 0 lets every node vote
 
-	idArg, fence, grants any // names, as arguments of commands
+	idArg, fence, grants any // the manager's id and the shared key names, boxed once as command arguments
 
-	// The rest is guarded by the manager's mutex.
-	lines   map[string]*line // by key
-	named   lock.Names       // all leases, until they are gone
-	highest int64            // the highest token that was seen
+	// The fields below are guarded by the manager's mutex.
+	lines        map[string]*line // by key
+	byValue      lock.Names       // all leases by key and owner value, until they are gone
+	highestToken int64            // the highest token that was seen
 
-	sampling *time.Timer // runs sample; nil: it is not set
+	sampleTimer *time.Timer // runs sampleOldestLock; nil if not scheduled
 }
 
 // New returns the backend of a table, which works through one client for each node.
 func New(table *lock.Table, clients []redis.UniversalClient) (*Backend, error) {
-	if err := checkNodes(clients); err != nil {
+	if err := validateClients(clients); err != nil {
 		return nil, err
 	}
 	if table.Opts.Replicas > 0 {
@@ -56,17 +56,17 @@ func New(table *lock.Table, clients []redis.UniversalClient) (*Backend, error) {
 	fence, grants, _ := protocol.SharedNames("")
 	be := &Backend{
 		Table: table, majority: len(clients)/2 + 1, idArg: table.ID, fence: fence, grants: grants,
-		lines: make(map[string]*line), named: make(lock.Names),
+		lines: make(map[string]*line), byValue: make(lock.Names),
 		keyspace: keyspace.Settings{
 			Base: &table.Base, Passive: table.Opts.Keyspace == lock.KeyspacePassive,
-			Consequence: "a key that others hold is asked for several times a second",
+			Consequence: "waiters poll a taken key several times a second",
 		},
 	}
 	if be.Opts.Guard > 0 {
-		// The server counts its uptime in whole seconds, and may not have had all of the first.
+		// Redis reports its uptime in whole seconds, and may overstate it by up to one.
 		be.minUptime = int64((be.Opts.Guard+time.Second-1)/time.Second) + 1
 	}
-	be.InitServerSet(&table.Base, pipeline.Limits{Batch: maxVotes, FanOut: len(clients)}, len(clients)-be.majority, table.FailAll)
+	be.InitServerSet(&table.Base, pipeline.Limits{Batch: maxBatchSize, FanOut: len(clients)}, len(clients)-be.majority, table.FailAll)
 	var sources []notify.Source
 	for _, client := range clients {
 		n := be.addNode(client)
@@ -82,7 +82,7 @@ func New(table *lock.Table, clients []redis.UniversalClient) (*Backend, error) {
 	return be, nil
 }
 
-// Notifier returns the notifier that the backend has given its table.
+// Notifier returns the backend's notifier.
 func (be *Backend) Notifier() *notify.Notifier { return be.notifier }
 
 // Masters returns the clients of all nodes.
@@ -98,7 +98,7 @@ func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
 	if ln := be.lines[l.Key]; ln != nil && l.FindsFull(&ln.Line, ln.mayBeFree()) {
 		return errs.ErrQueueFull
 	}
-	return be.admitByName(l, secret)
+	return be.admitUniqueValue(l, secret)
 }
 
 // Lines calls f for every line.
@@ -108,10 +108,10 @@ func (be *Backend) Lines(f func(*lock.Line)) {
 	}
 }
 
-// TurnAway does nothing: every waiter stands in a line, and every key has a caller.
+// TurnAway does nothing: in a quorum, every waiter is in a line, and every key has a caller.
 func (be *Backend) TurnAway() {}
 
-// Stop ends all timers, and leaves further sending to Join.
+// Stop stops all timers. Join sends the remaining requests.
 func (be *Backend) Stop() {
 	be.StopSending()
 	for _, ln := range be.lines {
@@ -137,10 +137,10 @@ func (be *Backend) configureNodes(majority int) error {
 	return fmt.Errorf("keyspace events on %d of %d nodes: %w", configured, len(failures), errs.Causes(reasons...))
 }
 
-// Load returns how many requests are kept, and how many nodes are away.
+// Load returns the number of pending and in-flight requests, and the number of unhealthy nodes.
 func (be *Backend) Load(now time.Time) (requests, nodes int) {
 	for _, node := range be.Servers {
-		if node.isOut(now) {
+		if node.isUnhealthy(now) {
 			nodes++
 		}
 	}

@@ -17,83 +17,83 @@ import (
 
 // A ballot is the state of a lock on the nodes of a quorum.
 //
-// Invariant: each node has at most one claim, confirmation or release of a lock under way. So a release never overtakes
-// the claim that it undoes, and the next claim never overtakes the release.
+// Invariant: each node has at most one vote, confirmation or release of a lock in flight. So a release never overtakes
+// the vote that it undoes, and the next vote never overtakes the release.
 type ballot struct {
-	nodes  []nodeState // by node
-	vote   *vote       // for the lock, not decided yet; nil: none
-	won    *vote       // the vote that won the lock; nil: none yet
-	rounds int         // votes in a row to which no majority answered
-	since  time.Time   // when the first of those began
-	splits int         // votes in a row in which nobody had a majority
-	split  time.Time   // when the first of those began
-	known  bool        // a majority has answered once
-	gone   bool        // a node has lost the key since a majority confirmed the lock
-	check  *vote       // the last check: see restore.go
-	before *candidate  // an earlier lock with the same owner value and unanswered releases: see unreleased
+	nodes            []nodeState // by node
+	vote             *vote       // the undecided vote for the lock, or nil
+	winningVote      *vote       // nil until the lock is won
+	failedVotes      int         // consecutive votes that no majority answered
+	failedSince      time.Time   // when the first of the failedVotes began
+	splitVotes       int         // consecutive votes in which nobody had a majority
+	splitSince       time.Time   // when the first of the splitVotes began
+	majorityAnswered bool        // a majority has answered at least one vote
+	keyMissing       bool        // a node has lost the key since a majority confirmed the lock
+	lastCheck        *vote       // the latest check of which nodes have the lock: see restore.go
+	previous         *candidate  // an earlier lock with the same owner value and unanswered releases
 }
 
 // A nodeState is the state of a lock on one node.
 type nodeState struct {
-	op          *op       // under way
-	next        *op       // to be sent once that is answered
-	asked       bool      // a vote has been answered or has failed
-	mayHold     bool      // the key may hold `value` there
-	votedAt     time.Time // when the vote was sent that the node last said yes to
-	doubt       time.Time // the same, if the node may have voted for another lock since the grant; otherwise zero
-	confirmed   time.Time // when the last vote or extension was sent that the node said yes to; zero if it missed a later one
-	value       any       // the owner value that was claimed with
-	lateRelease time.Time // until then, a release that was sent over a failed connection may still arrive
-	toRelease   bool      // the key is to be released as soon as nothing else is under way
-	freed       releaseState
-	err         error // the last failure to release it
+	op               *op       // the request in flight, or nil
+	next             *op       // the request to send once op is answered, or nil
+	voteCompleted    bool      // a vote has been answered or has failed
+	mayHold          bool      // the node's key may hold value
+	votedAt          time.Time // the send time of the last vote that the node accepted
+	doubtSince       time.Time // set if the node may have voted for another lock since the grant
+	confirmedAt      time.Time // the send time of the last accepted vote or extension; zero if one was missed
+	value            any       // the owner value of the last vote
+	lateReleaseUntil time.Time // until when a release sent over a failed connection may still arrive
+	needsRelease     bool      // release the key as soon as no other request is in flight
+	release          releaseState
+	releaseErr       error // the error of the last failed release
 
-	unreached error // why there was no connection for the last claim; nil: there was
+	dialErr error // the connection error of the last vote, or nil
 }
 
-// maxDelay is how long a request that was sent over a failed connection may still arrive.
-const maxDelay = time.Minute
+// maxDeliveryDelay is how long a request that was sent over a failed connection may still arrive.
+const maxDeliveryDelay = time.Minute
 
-// releaseState is what came of the release at a node.
+// releaseState is the outcome of a release on one node.
 type releaseState uint8
 
 const (
 	releasePending releaseState = iota // not answered yet
 	releaseDone                        // the key held the value, or may have
-	valueMissing                       // it did not
-	notAsked                           // it was known before that it would not, so it was not asked
+	valueMissing                       // the key did not hold the value
+	releaseSkipped                     // not sent, because the node is known not to have the value
 	releaseFailed                      // the node could not be reached in many attempts
 )
 
-// proceed sends a lock's next request to a node, unless one is under way there.
-func (be *Backend) proceed(cand *candidate, node int) {
+// sendNext sends a lock's next request to a node, unless a request of the lock is in flight there.
+func (be *Backend) sendNext(cand *candidate, node int) {
 	st := &cand.ballot.nodes[node]
 	if st.op != nil {
 		return
 	}
-	if st.toRelease && !st.mayHold {
-		st.toRelease, st.freed = false, notAsked
+	if st.needsRelease && !st.mayHold {
+		st.needsRelease, st.release = false, releaseSkipped
 	}
-	if n := be.Servers[node]; st.toRelease && be.Closed() && n.Fails() && !be.HasClosed() {
-		// Close would have to wait for it once more.
-		st.toRelease, st.mayHold, st.freed, st.err = false, false, releaseFailed, errs.ErrNoAnswer
+	if n := be.Servers[node]; st.needsRelease && be.Closed() && n.Fails() && !be.HasClosed() {
+		// Skip a failing node, so that Close does not wait for it again.
+		st.needsRelease, st.mayHold, st.release, st.releaseErr = false, false, releaseFailed, errs.ErrNoAnswer
 	}
 	switch {
-	case st.toRelease:
+	case st.needsRelease:
 		st.op = &op{
 			kind: opNodeRelease, candidate: cand, node: node, value: st.value,
 			Attempt: server.Attempt{Since: cand.ReleaseSince()},
 		}
 	case st.next != nil && st.next.kind == opVote && st.next.value == cand.valueArg && cand.ballot.excludes(node):
-		// The release that it had to wait for may have been sent twice.
+		// The release that preceded this vote may have been sent twice, and could undo the vote.
 		v := st.next.vote
 		st.next = nil
 		v.Answers[node] = quorum.Answer{Verdict: protocol.None, Err: errLateRelease}
-		be.count(v, time.Now())
+		be.countVote(v, time.Now())
 		return
 	case st.next != nil:
 		st.op, st.next = st.next, nil
-		st.op.Uncertain = st.mayHold // the key may hold the value from before
+		st.op.Uncertain = st.mayHold // an earlier vote may have set the key
 		st.mayHold, st.value = true, st.op.value
 	default:
 		return
@@ -101,7 +101,7 @@ func (be *Backend) proceed(cand *candidate, node int) {
 	be.submit(st.op)
 }
 
-// withdraw takes back what has not been sent to a node yet, except a release.
+// withdraw cancels a lock's unsent requests to a node, except a release.
 func (be *Backend) withdraw(cand *candidate, node int) {
 	st := &cand.ballot.nodes[node]
 	st.next = nil
@@ -114,19 +114,20 @@ func (be *Backend) withdraw(cand *candidate, node int) {
 // still arrive and undo a later vote. A value that the caller chose cannot change, so such a lock does without that
 // node.
 func (be *Backend) replaceValue(cand *candidate) {
-	if cand.Options.Value != "" || !slices.ContainsFunc(cand.ballot.nodes, func(st nodeState) bool { return !st.lateRelease.IsZero() }) {
+	hasLateRelease := func(st nodeState) bool { return !st.lateReleaseUntil.IsZero() }
+	if cand.Options.Value != "" || !slices.ContainsFunc(cand.ballot.nodes, hasLateRelease) {
 		return
 	}
 	secret, err := ownvalue.Draw(context.Background())
 	if err != nil {
 		return
 	}
-	be.named.Remove(cand.Lease)
+	be.byValue.Remove(cand.Lease)
 	cand.NewValue(secret)
 	cand.valueArg = cand.Value
-	be.named.Add(cand.Lease)
+	be.byValue.Add(cand.Lease)
 	for i := range cand.ballot.nodes {
-		cand.ballot.nodes[i].lateRelease = time.Time{}
+		cand.ballot.nodes[i].lateReleaseUntil = time.Time{}
 	}
 }
 
@@ -136,8 +137,8 @@ func (be *Backend) reuseValue(other *candidate) *ballot {
 	if other.State() != lock.Leaving || other.IsAwaited() {
 		return nil
 	}
-	b := &ballot{nodes: make([]nodeState, len(be.Servers)), before: other}
-	if b.lacksMajority(be.majority) {
+	b := &ballot{nodes: make([]nodeState, len(be.Servers)), previous: other}
+	if b.excludesMajority(be.majority) {
 		return nil
 	}
 	return b
@@ -148,10 +149,10 @@ func (be *Backend) predecessor(cand *candidate) *candidate {
 	if cand.ballot == nil {
 		return nil
 	}
-	return cand.ballot.unreleased()
+	return cand.ballot.unreleasedPredecessor()
 }
 
-// disown records that whatever the nodes hold from now on no longer belongs to the lock.
+// disown records that no node's key belongs to the lock any more, even if it has the same owner value.
 func (be *Backend) disown(cand *candidate) {
 	if cand.ballot != nil {
 		for i := range cand.ballot.nodes {
@@ -160,43 +161,43 @@ func (be *Backend) disown(cand *candidate) {
 	}
 }
 
-// unreleased returns the latest earlier lock with the same owner value whose release some nodes have not answered, or nil.
-// It drops the locks that have been forgotten since; their late releases count against the node in this ballot.
-func (b *ballot) unreleased() *candidate {
-	for b.before != nil && b.before.State() == lock.Gone {
-		done := b.before.ballot
-		b.before = nil
+// unreleasedPredecessor returns the latest earlier lock with the same owner value whose release some nodes have not
+// answered, or nil. It drops predecessors that are gone, and copies their lateReleaseUntil into this ballot.
+func (b *ballot) unreleasedPredecessor() *candidate {
+	for b.previous != nil && b.previous.State() == lock.Gone {
+		done := b.previous.ballot
+		b.previous = nil
 		if done == nil {
 			break
 		}
-		b.before = done.before
+		b.previous = done.previous
 		for i := range b.nodes {
-			if at := done.nodes[i].lateRelease; at.After(b.nodes[i].lateRelease) {
-				b.nodes[i].lateRelease = at
+			if at := done.nodes[i].lateReleaseUntil; at.After(b.nodes[i].lateReleaseUntil) {
+				b.nodes[i].lateReleaseUntil = at
 			}
 		}
 	}
-	return b.before
+	return b.previous
 }
 
 // excludes reports whether a release of the owner value, by this lock or an earlier one, may still arrive at the node and
 // undo a vote.
 func (b *ballot) excludes(node int) bool {
-	other := b.unreleased()
-	if time.Now().Before(b.nodes[node].lateRelease) {
+	other := b.unreleasedPredecessor()
+	if time.Now().Before(b.nodes[node].lateReleaseUntil) {
 		return true
 	}
 	if other == nil || other.ballot == nil {
 		return false
 	}
 	st := &other.ballot.nodes[node]
-	return st.mayHold || st.toRelease || st.op != nil || other.ballot.excludes(node)
+	return st.mayHold || st.needsRelease || st.op != nil || other.ballot.excludes(node)
 }
 
-// has reports whether the node's key belongs to the lock, as far as is known, and will stay that way.
-func (b *ballot) has(node int) bool {
+// isHeldOn reports whether the node's key belongs to the lock, as far as is known, and no release may remove it.
+func (b *ballot) isHeldOn(node int) bool {
 	st := &b.nodes[node]
-	return st.mayHold && !st.toRelease && st.op == nil && !b.excludes(node)
+	return st.mayHold && !st.needsRelease && st.op == nil && !b.excludes(node)
 }
 
 // isLost reports whether too few nodes are left that may have the lock.
@@ -212,11 +213,12 @@ func (b *ballot) isLost(majority int) bool {
 
 // isStuck reports whether the votes have found no winner for so long that nobody is known to hold the key.
 func (b *ballot) isStuck(now time.Time) bool {
-	return b != nil && (b.rounds > 0 && now.Sub(b.since) > lock.LineMemory || b.splits > 0 && now.Sub(b.split) > lock.LineMemory)
+	return b != nil && (b.failedVotes > 0 && now.Sub(b.failedSince) > lock.LineMemory ||
+		b.splitVotes > 0 && now.Sub(b.splitSince) > lock.LineMemory)
 }
 
-// lacksMajority reports whether no majority of nodes may vote on the lock any more: see replaceValue.
-func (b *ballot) lacksMajority(majority int) bool {
+// excludesMajority reports whether late releases exclude so many nodes that no majority can vote: see replaceValue.
+func (b *ballot) excludesMajority(majority int) bool {
 	able := 0
 	for i := range b.nodes {
 		if !b.excludes(i) {
@@ -226,21 +228,21 @@ func (b *ballot) lacksMajority(majority int) bool {
 	return able < majority
 }
 
-func (b *ballot) notReleased() error {
+func (b *ballot) releaseError() error {
 	reasons := []error{errors.New("no majority of nodes confirmed the release")}
 	for i, st := range b.nodes {
-		if st.freed == releaseFailed && st.err != nil {
-			reasons = append(reasons, fmt.Errorf("node %d of %d: %w", i+1, len(b.nodes), st.err))
+		if st.release == releaseFailed && st.releaseErr != nil {
+			reasons = append(reasons, fmt.Errorf("node %d of %d: %w", i+1, len(b.nodes), st.releaseErr))
 		}
 	}
 	return errs.Causes(reasons...)
 }
 
-// outOfReach reports whether no majority of nodes can be connected to, as far as is known.
-func (b *ballot) outOfReach(majority int) bool {
+// lacksReachableMajority reports whether the last votes could connect to fewer nodes than a majority.
+func (b *ballot) lacksReachableMajority(majority int) bool {
 	within := 0
 	for _, st := range b.nodes {
-		if st.unreached == nil {
+		if st.dialErr == nil {
 			within++
 		}
 	}

@@ -10,14 +10,14 @@ import (
 // A candidate is a lease that the nodes vote on. It implements lock.Driver, and is guarded by the manager's mutex.
 type candidate struct {
 	*lock.Lease
-	line     *line
-	valueArg any     // the owner value, as an argument of commands
-	ballot   *ballot // nil until it first competes
-	unnamed  bool    // it may not compete yet: see admitByName
+	line        *line
+	valueArg    any     // the owner value, as an argument of commands
+	ballot      *ballot // nil until it first competes
+	awaitsValue bool    // another lock uses the owner value: see admitUniqueValue
 }
 
-// nominate makes a lease of the line's key a candidate.
-func (ln *line) nominate(lease *lock.Lease) *candidate {
+// newCandidate creates the candidate for a lease on the line's key.
+func (ln *line) newCandidate(lease *lock.Lease) *candidate {
 	cand := &ln.firstCandidate
 	if cand.Lease != nil {
 		cand = new(candidate)
@@ -27,7 +27,7 @@ func (ln *line) nominate(lease *lock.Lease) *candidate {
 	return cand
 }
 
-// candidateOf returns the candidate of a lease that is no re-entry, or nil for nil.
+// candidateOf returns the candidate of a lease, or nil if l is nil. The lease must not be a re-entry.
 func candidateOf(l *lock.Lease) *candidate {
 	if l == nil {
 		return nil
@@ -39,10 +39,10 @@ func candidateOf(l *lock.Lease) *candidate {
 func (cand *candidate) Enter() {
 	be := cand.line.backend
 	if cand.Try {
-		cand.line.trying++
+		cand.line.activeTries++
 	}
-	if cand.unnamed {
-		be.awaitName(cand)
+	if cand.awaitsValue {
+		be.awaitValue(cand)
 	} else {
 		be.start(cand)
 	}
@@ -54,7 +54,7 @@ func (cand *candidate) Leave(now time.Time) {
 	if cand.State() == lock.Held {
 		cand.line.SetHolder(cand.Lease)
 	}
-	be.moveUp(cand)
+	be.promoteNextWaiter(cand)
 	cand.line.Remove(cand.Lease)
 	be.dropIfIdle(cand.line, now)
 }
@@ -64,53 +64,53 @@ func (cand *candidate) Extend(ext lock.Extension) {
 	cand.line.backend.voteOnExtension(&extension{Extension: ext, candidate: cand})
 }
 
-// Lost lets the next waiter compete.
+// Lost handles the loss of the lease, and lets the next waiter compete.
 func (cand *candidate) Lost() {
 	be := cand.line.backend
-	be.untrack(cand)
+	be.untrackRestore(cand)
 	if cand.HasChosenValue() {
 		be.disown(cand)
 	}
-	cand.AfterPromise(func() { be.unindex(cand) })
-	be.vacated(cand)
+	cand.AfterPromise(func() { be.unregisterValue(cand) })
+	be.onHolderLeft(cand)
 }
 
 // Release removes the owner value from every node that may have it, and lets the next waiter compete.
 func (cand *candidate) Release(lock.State) {
 	be := cand.line.backend
-	be.untrack(cand)
+	be.untrackRestore(cand)
 	be.cleanUp(cand)
-	be.vacated(cand)
+	be.onHolderLeft(cand)
 }
 
 // Progress reports the candidate as waiting once a majority has answered.
 func (cand *candidate) Progress() lock.Progress {
-	return lock.Progress{Waits: cand.ballot != nil && cand.ballot.known}
+	return lock.Progress{Waits: cand.ballot != nil && cand.ballot.majorityAnswered}
 }
 
 // Overdue returns why a TryLock had no answer in time.
 func (cand *candidate) Overdue(within time.Duration) error {
-	if b := cand.ballot; b != nil && b.splits > 0 && b.rounds == 0 {
-		return cand.Failure() // the nodes do answer
+	if b := cand.ballot; b != nil && b.splitVotes > 0 && b.failedVotes == 0 {
+		return cand.Failure() // the votes were split, not unanswered
 	}
 	return server.Overdue(within, cand.Failure())
 }
 
-// giveUpUnreached fails a caller that could not connect to a majority in time, with the answers that it has so far.
-func giveUpUnreached(lease *lock.Lease) {
+// giveUpUnreachable fails a caller that could not connect to a majority in time, with the answers that it has so far.
+func giveUpUnreachable(lease *lock.Lease) {
 	cand := candidateOf(lease)
 	if b := cand.ballot; b != nil && b.vote != nil {
-		cand.SetFailure(b.vote.noMajority())
+		cand.SetFailure(b.vote.noMajorityError())
 	}
 	cand.giveUp(false)
 }
 
-// giveUp fails a caller to whom no majority answers. The callers that have come since a majority last answered fail
-// with it. If each waited for votes of its own, the last would give up long after the documented time. If nodes were
-// only slow, callers with a longer TTL are spared, because their votes wait longer for an answer.
+// giveUp fails a caller whose votes no majority answers, together with the waiters that joined since a majority last
+// answered. If each of them waited for its own votes, the last would give up long after the documented time. If the
+// nodes were only slow, waiters with a longer TTL are spared, because their votes wait longer for an answer.
 func (cand *candidate) giveUp(slow bool) {
 	ln, err := cand.line, cand.Failure()
-	for x := ln.Last; ln.first() == cand && x != cand.Lease && x.Seq > ln.answeredFor; {
+	for x := ln.Last; ln.first() == cand && x != cand.Lease && x.Seq > ln.lastAnsweredSeq; {
 		before := ln.Before(x)
 		if !slow || x.TTL <= cand.TTL {
 			x.Abandon(err)
@@ -120,18 +120,18 @@ func (cand *candidate) giveUp(slow bool) {
 	cand.Abandon(err)
 }
 
-// forget ends a leaving lease: no node has anything of it, or nothing can be done about it.
+// forget drops a leaving lease once every node has released it, or the release has been given up.
 func (be *Backend) forget(cand *candidate) {
 	cand.Forget()
-	be.unindex(cand)
+	be.unregisterValue(cand)
 }
 
-// unindex gives the lease's name back, to the one that had it before if that is not forgotten yet.
-func (be *Backend) unindex(cand *candidate) {
-	if !be.named.Remove(cand.Lease) {
+// unregisterValue frees the lease's owner value, or returns it to an earlier lock whose release is still unanswered.
+func (be *Backend) unregisterValue(cand *candidate) {
+	if !be.byValue.Remove(cand.Lease) {
 		return
 	}
 	if other := be.predecessor(cand); other != nil {
-		be.named.Add(other.Lease)
+		be.byValue.Add(other.Lease)
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 var errNoLine = errs.Invalid("a quorum has no line: readers and permits need a single server, a Sentinel or a cluster")
 
-// Check refuses whatever needs several steps to be done as one, which independent nodes cannot do.
+// Check rejects a TTL that a quorum cannot keep, and options that need several steps to be atomic across nodes.
 func (be *Backend) Check(ttl time.Duration, o *lock.LockOptions) error {
 	switch {
 	case ttl < minQuorumTTL:
@@ -40,8 +40,8 @@ func (be *Backend) Check(ttl time.Duration, o *lock.LockOptions) error {
 // SetLimit fails: a quorum has no semaphores.
 func (be *Backend) SetLimit(context.Context, string, int64) error { return errNoLine }
 
-// checkNodes returns an error if the clients evidently cannot form a quorum.
-func checkNodes(clients []redis.UniversalClient) error {
+// validateClients returns an error if the clients evidently cannot form a quorum.
+func validateClients(clients []redis.UniversalClient) error {
 	if n := len(clients); n < 3 || n%2 == 0 {
 		return errs.Invalid("a quorum of %d nodes: want an odd number, 3 or more", n)
 	}
@@ -69,7 +69,7 @@ func checkNodes(clients []redis.UniversalClient) error {
 			if o.Addr == protocol.SentinelAddr {
 				return errs.Invalid("%s is a Sentinel client: a failover may lose votes", name)
 			}
-			keys = append(keys, serverOf(o))
+			keys = append(keys, canonicalAddr(o))
 		}
 		for _, key := range keys {
 			if other, twice := seen[key]; twice {
@@ -81,8 +81,8 @@ func checkNodes(clients []redis.UniversalClient) error {
 	return nil
 }
 
-// serverOf returns a name that is the same for all addresses known to belong to one server.
-func serverOf(o *redis.Options) string {
+// canonicalAddr returns a name that is the same for all addresses known to belong to one server.
+func canonicalAddr(o *redis.Options) string {
 	host, port, err := net.SplitHostPort(o.Addr)
 	if err != nil {
 		return o.Addr // a socket's path

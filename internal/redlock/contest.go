@@ -21,13 +21,13 @@ const (
 	// to watch the key.
 	localHolderWait = 100 * time.Millisecond
 
-	// rivalMemory is how long other managers are assumed to want the key after they were last seen. They try at least
-	// once a second.
+	// rivalMemory is how long other managers are assumed to want the key after they were last seen. Waiting managers
+	// vote at least once a second.
 	rivalMemory = 2500 * time.Millisecond
 
-	// subscribing is how long it may take to subscribe to a key's events. A waiter makes the others slow down for it
-	// only if it cannot hear releases for longer than that.
-	subscribing = 250 * time.Millisecond
+	// subscribeGrace is how long it may take to subscribe to a key's events. A waiter that has no subscription after
+	// this time reports that it polls, which slows the other managers down.
+	subscribeGrace = 250 * time.Millisecond
 )
 
 func (be *Backend) contestOf(ln *line) *quorum.Contest {
@@ -37,54 +37,54 @@ func (be *Backend) contestOf(ln *line) *quorum.Contest {
 	return ln.contest
 }
 
-// try lets a TryLock compete for a key that nobody waits for. It overtakes neither local waiters nor other managers
-// whose turn it is, but gives those no more than half of its time.
-func (be *Backend) try(cand *candidate) {
+// startTry lets a TryLock compete for a key that nobody waits for. The try never overtakes local waiters. It yields to
+// other managers whose turn it is, but for no more than half of its time.
+func (be *Backend) startTry(cand *candidate) {
 	ln, now := cand.line, time.Now()
 	switch {
 	case ln.first() != nil && ln.Holder == nil && ln.first().ballot.isStuck(now):
 		cand.Abandon(ln.first().Failure())
 	case ln.first() != nil:
 		be.notifier.Refuse(cand.Lease, errs.ErrNotAcquired)
-	case ln.contest != nil && ln.contest.Yield.After(now):
-		be.retry(cand, now.Add(min(ln.contest.Yield.Sub(now), cand.AnswerBy().Sub(now)/2)))
+	case ln.contest != nil && ln.contest.YieldUntil.After(now):
+		be.retry(cand, now.Add(min(ln.contest.YieldUntil.Sub(now), cand.AnswerBy().Sub(now)/2)))
 	default:
-		be.campaign(cand)
+		be.startVote(cand)
 	}
 }
 
 // mayBeFree reports whether the first waiter may get the key without waiting.
 func (ln *line) mayBeFree() bool {
-	return ln.Holder == nil && ln.first() != nil && (ln.first().ballot == nil || !ln.first().ballot.known)
+	return ln.Holder == nil && ln.first() != nil && (ln.first().ballot == nil || !ln.first().ballot.majorityAnswered)
 }
 
-// competeAt returns when the first waiter should compete: at once, or after another manager has had its chance. While
-// the key is held here, it first competes after localHolderWait, in case another program has freed the key.
+// competeAt returns when the first waiter should compete: at once, or after yielding to other managers. While this
+// manager holds the key, the waiter competes after localHolderWait, in case another program has freed the key.
 func (ln *line) competeAt(now time.Time) time.Time {
 	at := now
 	if ln.Holder != nil {
 		at = now.Add(min(localHolderWait, max(0, ln.Holder.ValidUntil.Sub(now))))
 	}
-	if ln.contest != nil && ln.contest.Yield.After(at) {
-		at = ln.contest.Yield
+	if ln.contest != nil && ln.contest.YieldUntil.After(at) {
+		at = ln.contest.YieldUntil
 	}
 	return at
 }
 
 // compete makes the first waiter try for the key at the given time, or now.
 func (be *Backend) compete(ln *line, at time.Time) {
-	ln.voteAt, ln.wokenFrom = time.Time{}, time.Time{}
+	ln.voteAt, ln.voteAtBeforeEvent = time.Time{}, time.Time{}
 	cand, now := ln.first(), time.Now()
-	if c := ln.contest; c != nil && c.Interval > 0 && !at.After(now) {
-		at = now.Add(c.Turns.Pause(c.Interval, be.heard(c) >= be.majority, now))
+	if c := ln.contest; c != nil && c.PollInterval > 0 && !at.After(now) {
+		at = now.Add(c.Turns.Pause(c.PollInterval, be.subscribedNodes(c) >= be.majority, now))
 	}
 	switch {
-	case be.Closed() || cand == nil || cand.unnamed || cand.ballot != nil && cand.ballot.vote != nil:
+	case be.Closed() || cand == nil || cand.awaitsValue || cand.ballot != nil && cand.ballot.vote != nil:
 	case at.After(now):
 		ln.voteAt = at
 		be.setTimer(ln, now)
 	default:
-		be.campaign(cand)
+		be.startVote(cand)
 	}
 }
 
@@ -95,12 +95,12 @@ func (cand *candidate) PollNow() {
 	}
 }
 
-// moveUp lets the next waiter compete when the first is about to leave the line.
-func (be *Backend) moveUp(cand *candidate) {
+// promoteNextWaiter lets the next waiter compete when the first is about to leave the line.
+func (be *Backend) promoteNextWaiter(cand *candidate) {
 	ln := cand.line
 	switch {
 	case cand.Try:
-		ln.trying--
+		ln.activeTries--
 	case ln.first() == cand && cand.Next != nil && !be.Closed():
 		now := time.Now()
 		ln.voteAt = ln.competeAt(now)
@@ -108,49 +108,49 @@ func (be *Backend) moveUp(cand *candidate) {
 	}
 }
 
-// vacated is called when the lock is no longer held here. Once this manager's turn is over, others that want the key come
-// first, so that no process keeps it to itself. Otherwise the next waiter follows at once, and its claims go along with
+// onHolderLeft is called when this manager no longer holds the lock. If the manager's turn is over, it yields to the
+// other managers that want the key, so that none starves. Otherwise the next waiter votes at once, in the same batch as
 // the release.
-func (be *Backend) vacated(cand *candidate) {
+func (be *Backend) onHolderLeft(cand *candidate) {
 	ln := cand.line
 	if ln.Holder != cand.Lease {
 		return
 	}
 	ln.SetHolder(nil)
 	now := time.Now()
-	if c := ln.contest; c != nil && now.Sub(c.RivalAt) < rivalMemory {
+	if c := ln.contest; c != nil && now.Sub(c.RivalSeenAt) < rivalMemory {
 		ln.FoundTaken(now)
 		if ln.first() == nil || !c.HasTurn(now) {
-			c.GiveWay(now)
+			c.EndTurn(now)
 		}
 	}
 	be.compete(ln, ln.competeAt(now))
 	be.dropIfIdle(ln, now)
 }
 
-// polls reports whether the first waiter cannot hear releases and has to poll for the key. It reports false while a
-// subscription is only just being made.
-func (be *Backend) polls(ln *line, now time.Time) bool {
+// mustPoll reports whether the first waiter receives no release events and has to poll for the key. It reports false
+// during subscribeGrace.
+func (be *Backend) mustPoll(ln *line, now time.Time) bool {
 	c := ln.contest
-	return c != nil && c.Polls && be.heard(c) < be.majority &&
-		(be.Opts.Keyspace == lock.KeyspaceOff || now.Sub(c.PollAt) > subscribing)
+	return c != nil && c.Polling && be.subscribedNodes(c) < be.majority &&
+		(be.Opts.Keyspace == lock.KeyspaceOff || now.Sub(c.PollingSince) > subscribeGrace)
 }
 
-// elected is called when a majority of nodes has the lock's owner value and token.
-func (be *Backend) elected(v *vote, now time.Time) {
+// onVoteWon is called when a majority of nodes has the lock's owner value and token.
+func (be *Backend) onVoteWon(v *vote, now time.Time) {
 	cand := v.candidate
 	b, ln := cand.ballot, cand.line
-	b.rounds, b.splits, b.known = 0, 0, true
-	ln.wasAnswered()
+	b.failedVotes, b.splitVotes, b.majorityAnswered = 0, 0, true
+	ln.recordMajorityAnswer()
 	for _, a := range v.Answers {
 		if a.Rival != "" && a.Rival != be.ID {
-			be.contestOf(ln).SawRival(now)
+			be.contestOf(ln).RecordRival(now)
 		}
 	}
 	if c := ln.contest; c != nil {
-		be.saw(c, cand.Value, v, now)
-		c.Calm()
-		c.Won(now)
+		be.recordHolder(c, cand.Value, v, now)
+		c.ShrinkWindow()
+		c.RecordWin(now)
 	}
 	validUntil := v.Began.Add(cand.TTL - be.Drift(cand.TTL))
 	switch {
@@ -159,10 +159,10 @@ func (be *Backend) elected(v *vote, now time.Time) {
 	case cand.Ctx().Err() != nil:
 		cand.Abandon(errs.FromContext(cand.Ctx(), cand.Failure()))
 	case now.Before(validUntil):
-		b.won = v
+		b.winningVote = v
 		cand.Hold(v.Token, validUntil, now)
-		be.track(cand)
-		be.sampleSoon()
+		be.trackRestore(cand)
+		be.scheduleSample()
 	case cand.LateGrants() < server.MaxAttempts:
 		cand.CountLateGrant()
 		be.releaseAll(cand)
@@ -172,46 +172,47 @@ func (be *Backend) elected(v *vote, now time.Time) {
 	}
 }
 
-// outvoted is called when the lock got no majority. The lock releases the nodes that it won, and tries again later.
-func (be *Backend) outvoted(v *vote, now time.Time) {
+// onVoteLost is called when the lock got no majority. It releases the nodes that the lock won, and retries later or
+// fails the caller.
+func (be *Backend) onVoteLost(v *vote, now time.Time) {
 	cand := v.candidate
 	b, ln := cand.ballot, cand.line
 	be.releaseAll(cand)
 
 	if v.Answered() < be.majority {
-		cand.SetFailure(v.noMajority())
-		if b.rounds == 0 {
-			b.since = v.Began
+		cand.SetFailure(v.noMajorityError())
+		if b.failedVotes == 0 {
+			b.failedSince = v.Began
 		}
-		if b.rounds == 0 || !v.swept {
-			b.rounds++
+		if b.failedVotes == 0 || !v.hitStaleConn {
+			b.failedVotes++
 		}
-		if b.lacksMajority(be.majority) {
-			cand.Abandon(errs.Causes(errs.ErrNotAcquired, cand.Failure())) // to try again would be in vain
+		if b.excludesMajority(be.majority) {
+			cand.Abandon(errs.Causes(errs.ErrNotAcquired, cand.Failure())) // a retry cannot succeed
 			return
 		}
 		// With a short TTL, four votes can pass during one brief stall of a busy machine.
-		patient := !cand.Try && v.HasSilent() && now.Sub(b.since) < quorum.MaxPatience
-		tried := b.rounds >= server.MaxAttempts || cand.Try && now.Sub(b.since) >= 2*cand.TTL/3
-		if !b.known && tried && !patient || be.Ended != nil {
-			cand.giveUp(v.HasSilent())
+		keepWaiting := !cand.Try && v.HasTimeout() && now.Sub(b.failedSince) < quorum.MaxWait
+		tried := b.failedVotes >= server.MaxAttempts || cand.Try && now.Sub(b.failedSince) >= 2*cand.TTL/3
+		if !b.majorityAnswered && tried && !keepWaiting || be.Ended != nil {
+			cand.giveUp(v.HasTimeout())
 			return
 		}
-		be.retry(cand, now.Add(pipeline.Backoff(b.rounds)))
+		be.retry(cand, now.Add(pipeline.Backoff(b.failedVotes)))
 		return
 	}
-	b.rounds, b.known = 0, true
-	ln.wasAnswered()
+	b.failedVotes, b.majorityAnswered = 0, true
+	ln.recordMajorityAnswer()
 	holder, taken := v.Winner()
 	if taken {
 		ln.FoundTaken(now)
 		ln.Sees(holder, v.LeaseOf(holder), now)
-		b.splits = 0
+		b.splitVotes = 0
 		if cand.Failure() != nil {
 			cand.SetFailure(nil)
 		}
 	} else {
-		cand.nobodyWon(v, now)
+		cand.recordSplitVote(v, now)
 	}
 	if cand.Try && (taken || ln.Holder != nil) {
 		be.notifier.Refuse(cand.Lease, errs.ErrNotAcquired)
@@ -222,53 +223,53 @@ func (be *Backend) outvoted(v *vote, now time.Time) {
 	}
 	cand.ReportQueued(now)
 	c := be.contestOf(ln)
-	if be.rivals(v) {
-		c.SawRival(now)
+	if be.foundRival(v) {
+		c.RecordRival(now)
 	}
 	if !ln.watched && !cand.Try {
 		be.watch(ln)
 	}
 	if taken {
-		be.saw(c, holder, v, now)
+		be.recordHolder(c, holder, v, now)
 	}
-	be.retry(cand, c.Learn(&v.Count, b.splits, be.heard(c), now))
+	be.retry(cand, c.PlanRetry(&v.Count, b.splitVotes, be.subscribedNodes(c), now))
 }
 
-// nobodyWon records a split vote. If votes stay split, the last holder is forgotten, so that no caller that gives up
-// is told that the key is taken.
-func (cand *candidate) nobodyWon(v *vote, now time.Time) {
+// recordSplitVote records a vote that nobody won. If votes stay split, the last holder is forgotten, so that a caller
+// that gives up does not get a HeldError.
+func (cand *candidate) recordSplitVote(v *vote, now time.Time) {
 	b := cand.ballot
-	if b.splits++; b.splits == 1 {
-		b.split = v.Began
+	if b.splitVotes++; b.splitVotes == 1 {
+		b.splitSince = v.Began
 	}
-	if now.Sub(b.split) > lock.LineMemory {
+	if now.Sub(b.splitSince) > lock.LineMemory {
 		cand.line.FoundTaken(time.Time{})
 	}
-	cand.SetFailure(errs.Causes(v.NoWinner(v.unreached)...))
+	cand.SetFailure(errs.Causes(v.NoWinnerErrors(v.dialError)...))
 }
 
-// saw records the holder that a vote has found, or made.
-func (be *Backend) saw(c *quorum.Contest, holder string, v *vote, now time.Time) {
-	c.Saw(holder, &v.Count, now)
-	if c.Interval > 0 {
-		c.Turns.RecordHolder(holder, !ownvalue.IsOurs(holder) && be.named.Find(v.candidate.Key, holder) == nil, now)
+// recordHolder records the holder that a vote has found or elected.
+func (be *Backend) recordHolder(c *quorum.Contest, holder string, v *vote, now time.Time) {
+	c.RecordHolder(holder, &v.Count, now)
+	if c.PollInterval > 0 {
+		c.Turns.RecordHolder(holder, !ownvalue.IsOurs(holder) && be.byValue.Find(v.candidate.Key, holder) == nil, now)
 	}
 }
 
-// rivals reports whether anybody other than this manager has the key on some node.
-func (be *Backend) rivals(v *vote) bool {
+// foundRival reports whether the vote found another manager's value in the key on some node.
+func (be *Backend) foundRival(v *vote) bool {
 	for _, a := range v.Answers {
-		if a.Verdict == protocol.No && be.named.Find(v.candidate.Key, a.Holder) == nil {
+		if a.Verdict == protocol.No && be.byValue.Find(v.candidate.Key, a.Holder) == nil {
 			return true
 		}
 	}
 	return false
 }
 
-// heard returns from how many nodes events of the key arrive.
-func (be *Backend) heard(c *quorum.Contest) (n int) {
-	for i, hears := range c.Hears {
-		if hears && be.Servers[i].events.On {
+// subscribedNodes returns how many nodes deliver the key's events.
+func (be *Backend) subscribedNodes(c *quorum.Contest) (n int) {
+	for i, subscribed := range c.Subscribed {
+		if subscribed && be.Servers[i].events.On {
 			n++
 		}
 	}
@@ -292,7 +293,7 @@ func (be *Backend) retry(cand *candidate, at time.Time) {
 		case be.Stopping():
 			cand.Abandon(errs.ErrClosed)
 		default:
-			be.campaign(cand)
+			be.startVote(cand)
 		}
 	})
 }

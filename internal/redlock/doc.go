@@ -3,18 +3,19 @@
 //
 // # States
 //
-// The first waiter of a line (line.go) is a candidate that calls a vote (vote.go). Its ballot (ballot.go) has its
-// state on each node, from which release.go removes it. If it is outvoted, contest.go says when it tries again. All are
-// guarded by the manager's mutex, which the caller of a function holds unless its comment says otherwise.
+// The first waiter of a line (line.go) is a candidate that starts a vote (vote.go). The candidate's ballot (ballot.go)
+// has its state on each node, and release.go removes it from the nodes. After a lost vote, contest.go decides when to
+// vote again. All state is guarded by the manager's mutex, which the caller of a function holds unless the function's
+// comment says otherwise.
 //
 // # Invariants
 //
 //   - A lock is held only once a majority has its owner value and its token, and its lease counts from before the vote.
-//   - A node has at most one vote, confirmation or release of a lock under way, so none overtakes another.
+//   - A node has at most one vote, confirmation or release of a lock in flight, so none overtakes another.
 //   - A node to which an old release of the same owner value may still come has no vote.
 //
 // # Failures
 //
-// A node that does not answer in time counts for neither side, and is cleaned up later. What needs several steps done
-// as one, such as readers and permits, is refused (check.go).
+// A node that times out counts for neither side, and is cleaned up later. Features that need several steps to be
+// atomic, such as readers and permits, are rejected (check.go).
 package redlock

@@ -11,11 +11,11 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// events is the subscription to one node. It implements pubsub.User. Events only shorten a wait: a waiter that hears
-// none polls.
+// events is the subscription to one node's keyspace events. It implements pubsub.User. Events only shorten a wait:
+// without them, a waiter polls.
 type events struct {
 	keyspace.Events[*line]
-	s *node
+	node *node
 }
 
 // watch subscribes to the events of a line's key on all nodes.
@@ -30,7 +30,7 @@ func (be *Backend) watch(ln *line) {
 	}
 }
 
-// unwatch ends what watch began.
+// unwatch unsubscribes from the events of a line's key on all nodes.
 func (be *Backend) unwatch(ln *line) {
 	ln.watched = false
 	for _, n := range be.Servers {
@@ -42,7 +42,7 @@ func (be *Backend) unwatch(ln *line) {
 func (e *events) IsUnused() bool { return len(e.Watched) == 0 }
 
 // HasEnded reports whether the manager has ended or the node's client was closed.
-func (e *events) HasEnded() bool { return e.s.backend.Ended != nil || e.s.HasEnded() }
+func (e *events) HasEnded() bool { return e.node.backend.Ended != nil || e.node.HasEnded() }
 
 // Channels returns the channels of the watched keys.
 func (e *events) Channels() (first, others []string) {
@@ -57,10 +57,10 @@ func (e *events) OnIdle()          {}
 
 // Interrupted handles the failure of the connection.
 func (e *events) Interrupted(err error, first bool) {
-	be := e.s.backend
-	e.s.ForgetClock() // the next connection may lead to another server
+	be := e.node.backend
+	e.node.ForgetClock() // the next connection may lead to another server
 	e.Reset()
-	be.eventsLost(e)
+	be.onSubscriptionLost(e)
 	if first && !be.Closed() && !e.IsUnused() {
 		be.Warn("subscription interrupted", "error", err)
 	}
@@ -75,85 +75,86 @@ func (e *events) OnBusy(conn *redis.PubSub) {
 
 // Opened handles the confirmation of a subscription.
 func (e *events) Opened(channel string) error {
-	e.s.backend.Mu.LockFirst()
-	defer e.s.backend.Exit()
-	e.s.backend.watching(e, channel)
+	e.node.backend.Mu.LockFirst()
+	defer e.node.backend.Exit()
+	e.node.backend.onSubscribed(e, channel)
 	return nil
 }
 
 // OnMessage handles an event of a key.
 func (e *events) OnMessage(channel, event string) {
-	e.s.backend.Mu.LockFirst()
-	defer e.s.backend.Exit()
+	e.node.backend.Mu.LockFirst()
+	defer e.node.backend.Exit()
 	e.RecordEvent()
 	if keyspace.FreeingEvents[event] {
-		e.s.backend.freed(e, channel)
+		e.node.backend.onKeyFreed(e, channel)
 	} else if event == "expire" {
-		e.s.backend.taken(e, channel)
+		e.node.backend.onKeyTaken(e, channel)
 	}
 }
 
-// watching records that the channel's events arrive from now on. Earlier ones may have been missed.
-func (be *Backend) watching(e *events, channel string) {
+// onSubscribed records that the channel's events arrive from now on. Once a majority of nodes is subscribed, the first
+// waiter votes again, because it may have missed a release.
+func (be *Backend) onSubscribed(e *events, channel string) {
 	ln := e.Watched[channel]
 	if ln == nil || be.Closed() {
 		return
 	}
 	c := be.contestOf(ln)
-	c.SetHears(slices.Index(be.Servers, e.s), true)
-	if be.heard(c) != be.majority || ln.first() == nil {
+	c.SetSubscribed(slices.Index(be.Servers, e.node), true)
+	if be.subscribedNodes(c) != be.majority || ln.first() == nil {
 		return
 	}
 	if b := ln.first().ballot; b != nil && b.vote != nil {
-		c.VoteAgain()
+		c.RequestRevote()
 	} else {
 		be.compete(ln, time.Now())
 	}
 }
 
-// eventsLost records that a node's events no longer arrive.
-func (be *Backend) eventsLost(e *events) {
-	node := slices.Index(be.Servers, e.s)
+// onSubscriptionLost records that a node's events no longer arrive.
+func (be *Backend) onSubscriptionLost(e *events) {
+	node := slices.Index(be.Servers, e.node)
 	for _, ln := range e.Watched {
 		if ln.contest != nil {
-			ln.contest.SetHears(node, false)
+			ln.contest.SetSubscribed(node, false)
 		}
 	}
 }
 
-// freed handles an event that says that the key is free on a node. The first waiter wakes only once a majority is free,
-// and after a random delay, because all other managers have heard the event too.
-func (be *Backend) freed(e *events, channel string) {
+// onKeyFreed handles an event that says that the key is free on a node. The first waiter votes only once a majority is
+// free, and after a random delay, because all other managers receive the event too.
+func (be *Backend) onKeyFreed(e *events, channel string) {
 	ln := e.Watched[channel]
 	if ln == nil || be.Closed() {
 		return
 	}
 	now := time.Now()
-	c, node := be.contestOf(ln), slices.Index(be.Servers, e.s)
-	c.Freed(node, now)
-	if ln.first() == nil || ln.voteAt.IsZero() || ln.voteAt.Sub(now) <= c.Spread(now) || c.Yield.After(now) {
-		return // voting, or about to, or after the others
+	c, node := be.contestOf(ln), slices.Index(be.Servers, e.node)
+	c.RecordFreed(node, now)
+	if ln.first() == nil || ln.voteAt.IsZero() || ln.voteAt.Sub(now) <= c.JitterRange(now) || c.YieldUntil.After(now) {
+		return // the waiter is voting, is about to vote, or yields to other managers
 	}
-	if free := c.MajorityFree(be.majority); !free.IsZero() && !free.After(now) {
+	if free := c.MajorityFreeAt(be.majority); !free.IsZero() && !free.After(now) {
 		from := ln.voteAt
-		be.compete(ln, now.Add(c.Delay(now)))
-		ln.wokenFrom = from
+		be.compete(ln, now.Add(c.Jitter(now)))
+		ln.voteAtBeforeEvent = from
 	}
 }
 
-// takenPause is how long a vote is put off if another manager was quicker. It then finds out who holds the key.
+// takenPause is how long a vote is postponed if another manager took the key first. The vote then finds the new holder.
 const takenPause = 20 * time.Millisecond
 
-// taken handles an event that says that the key has a new lease on a node. It puts off a vote that freed has scheduled,
-// if that has become hopeless.
-func (be *Backend) taken(e *events, channel string) {
+// onKeyTaken handles an event that says that the key has a new lease on a node. It postpones a vote that onKeyFreed has
+// scheduled, if no majority is free any more.
+func (be *Backend) onKeyTaken(e *events, channel string) {
 	ln := e.Watched[channel]
-	if ln == nil || be.Closed() || ln.wokenFrom.IsZero() || ln.voteAt.IsZero() || ln.first() == nil {
+	if ln == nil || be.Closed() || ln.voteAtBeforeEvent.IsZero() || ln.voteAt.IsZero() || ln.first() == nil {
 		return
 	}
 	now, c := time.Now(), ln.contest
-	c.Taken(slices.Index(be.Servers, e.s))
-	if free := c.MajorityFree(be.majority); free.IsZero() || free.After(now) {
-		be.compete(ln, now.Add(min(takenPause, ln.wokenFrom.Sub(now))))
+	c.RecordTaken(slices.Index(be.Servers, e.node))
+	if free := c.MajorityFreeAt(be.majority); free.IsZero() || free.After(now) {
+		be.compete(ln, now.Add(min(takenPause, ln.voteAtBeforeEvent.Sub(now))))
 	}
 }

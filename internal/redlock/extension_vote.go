@@ -18,23 +18,24 @@ import (
 type extension struct {
 	lock.Extension // unused if isCheck
 	candidate      *candidate
-	isCheck        bool // it only finds out which nodes have the lock: see restore.go
+	isCheck        bool // only finds out which nodes have the lock: see restore.go
 	attempts       int
 }
 
-// voteOnExtension sends the extension to the nodes that have the lock. Another node may have the owner value too, but
-// not for long: it is about to release the value, or has it from another lock with the same value.
+// voteOnExtension sends the extension to the nodes that have the lock. It skips nodes that may have the owner value
+// only briefly, because a release is pending or the value is that of another lock.
 func (be *Backend) voteOnExtension(ext *extension) *vote {
 	// A retry relies on no node, because the responsive ones were not enough for the first attempt.
-	v := be.newVote(ext.candidate, func(node int) bool { return ext.attempts == 0 && ext.candidate.ballot.has(node) })
+	v := be.newVote(ext.candidate, func(node int) bool { return ext.attempts == 0 && ext.candidate.ballot.isHeldOn(node) })
 	v.extension, v.ops = ext, make([]*op, len(be.Servers))
 	for i, n := range be.Servers {
 		v.ops[i] = &op{
-			kind: opNodeExtend, candidate: ext.candidate, vote: v, node: i, first: ext.candidate.ballot.nodes[i].op == nil && !ext.isCheck,
-			Attempt: server.Attempt{Hedge: &server.Hedge{N: 1}},
+			kind: opNodeExtend, candidate: ext.candidate, vote: v, node: i,
+			goesFirst: ext.candidate.ballot.nodes[i].op == nil && !ext.isCheck,
+			Attempt:   server.Attempt{Hedge: &server.Hedge{N: 1}},
 		}
-		if !ext.candidate.ballot.has(i) {
-			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errNotThere}
+		if !ext.candidate.ballot.isHeldOn(i) {
+			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errNotOnNode}
 			if st := &ext.candidate.ballot.nodes[i]; st.op == nil && !st.mayHold {
 				v.Answers[i].Verdict = protocol.No
 			}
@@ -42,7 +43,7 @@ func (be *Backend) voteOnExtension(ext *extension) *vote {
 			continue
 		}
 		if v.Answers[i].Verdict == protocol.None && n.Backlog() > 0 && n.Hangs(v.Began, quorum.Timeout(ext.candidate.TTL)) {
-			v.ops[i].Hedge.Answered = true // see campaign
+			v.ops[i].Hedge.Answered = true // one pending request is enough to detect that the node is back
 			continue
 		}
 		be.submit(v.ops[i])
@@ -50,8 +51,8 @@ func (be *Backend) voteOnExtension(ext *extension) *vote {
 	return v
 }
 
-// nodeExtended handles the answer of extend.lua.
-func (be *Backend) nodeExtended(o *op, err error, now time.Time) {
+// onExtendReply handles the answer of extend.lua.
+func (be *Backend) onExtendReply(o *op, err error, now time.Time) {
 	if !o.Hedge.Decides(err != nil) {
 		return // another copy was answered, or still may be answered
 	}
@@ -65,24 +66,24 @@ func (be *Backend) nodeExtended(o *op, err error, now time.Time) {
 		*a = quorum.Answer{Verdict: protocol.None, Err: err}
 	case remaining < 0:
 		*a = quorum.Answer{Verdict: protocol.No}
-		o.candidate.ballot.gone = true
-		if st := &o.candidate.ballot.nodes[o.node]; o.Sent.After(st.votedAt) { // else it was given since
+		o.candidate.ballot.keyMissing = true
+		if st := &o.candidate.ballot.nodes[o.node]; o.Sent.After(st.votedAt) { // otherwise a later vote has restored the lock
 			st.mayHold = false
 		}
 	default:
 		*a = quorum.Answer{Verdict: protocol.Yes, Remaining: time.Duration(min(remaining, clock.MaxTTL.Milliseconds())) * time.Millisecond}
 	}
 	be.countExtension(o.vote, now)
-	be.checked(o, a.Verdict)
+	be.updateRestore(o, a.Verdict)
 }
 
-// trust records that a majority has held the lock continuously until the given time, which clears the nodes that were
-// in doubt.
-func (b *ballot) trust(until time.Time) {
-	b.gone = false
+// clearDoubts records that a majority has held the lock continuously until the given time. Nodes that came into doubt
+// before that time count fully again.
+func (b *ballot) clearDoubts(until time.Time) {
+	b.keyMissing = false
 	for i := range b.nodes {
-		if st := &b.nodes[i]; st.doubt.Before(until) {
-			st.doubt = time.Time{}
+		if st := &b.nodes[i]; st.doubtSince.Before(until) {
+			st.doubtSince = time.Time{}
 		}
 	}
 }
@@ -97,7 +98,7 @@ func (be *Backend) countExtension(v *vote, now time.Time) {
 	for i, a := range v.Answers {
 		switch a.Verdict {
 		case protocol.Yes:
-			if b.nodes[i].doubt.IsZero() {
+			if b.nodes[i].doubtSince.IsZero() {
 				yes++
 			} else {
 				doubtful++
@@ -110,40 +111,41 @@ func (be *Backend) countExtension(v *vote, now time.Time) {
 		}
 	}
 	need := be.majority
-	if undecided == 0 && !b.gone { // nobody else can have had the lock
+	if undecided == 0 && !b.keyMissing { // nobody else can have had the lock
 		yes += doubtful
 	}
 	switch {
 	case v.extension.isCheck:
 		if v.decided = yes >= need || undecided == 0; yes >= need {
-			b.trust(v.Began)
+			b.clearDoubts(v.Began)
 		}
 	case yes >= need:
 		v.decided = true
-		b.trust(v.Began)
-		v.candidate.LoseIfExpired(now) // too late is too late, whoever has had it in between
+		b.clearDoubts(v.Began)
+		v.candidate.LoseIfExpired(now) // a late extension never revives an expired lease
 		v.candidate.ExtensionEnded(v.extension.Extension, v.Began, remaining.Milliseconds(), nil, now)
 	case no >= need:
 		v.decided = true
 		v.candidate.ExtensionEnded(v.extension.Extension, v.Began, -1, nil, now)
-	case yes+undecided < need && no+undecided < need && (b.gone || undecided == 0 || yes+doubtful+undecided < need):
+	case yes+undecided < need && no+undecided < need && (b.keyMissing || undecided == 0 || yes+doubtful+undecided < need):
 		v.decided = true
-		be.extensionFailed(v, now)
+		be.retryOrFailExtension(v, now)
 	}
 }
 
-// extensionFailed is called when it is unknown whether the lock has a majority. A caller's extension is retried within
-// the lease; a renewal follows its own schedule.
-func (be *Backend) extensionFailed(v *vote, now time.Time) {
+// retryOrFailExtension is called when it is unknown whether the lock has a majority. A caller's extension is retried
+// within the lease; a renewal follows its own schedule.
+func (be *Backend) retryOrFailExtension(v *vote, now time.Time) {
 	ext, cand := v.extension, v.candidate
 	ext.attempts++
-	if ext.IsRenewal || ext.attempts >= server.MaxAttempts || be.Closed() || cand.State() != lock.Held || !now.Before(cand.ValidUntil) {
-		cand.ExtensionEnded(ext.Extension, v.Began, 0, v.noMajority(), now)
+	if ext.IsRenewal || ext.attempts >= server.MaxAttempts || be.Closed() ||
+		cand.State() != lock.Held || !now.Before(cand.ValidUntil) {
+		cand.ExtensionEnded(ext.Extension, v.Began, 0, v.noMajorityError(), now)
 		return
 	}
 	be.Mu.After(pipeline.Backoff(ext.attempts), func() {
 		if be.Closed() || cand.State() != lock.Held {
-			cand.ExtensionEnded(ext.Extension, v.Began, 0, v.noMajority(), time.Now())
+			cand.ExtensionEnded(ext.Extension, v.Began, 0, v.noMajorityError(), time.Now())
 			return
 		}
 		be.voteOnExtension(ext)

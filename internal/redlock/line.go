@@ -17,19 +17,19 @@ type line struct {
 
 	lockArg any // the key, as an argument of commands
 
-	trying    int32           // how many calls of TryLock compete
-	watched   bool            // the key's events are subscribed to
-	voteAt    time.Time       // when the first waiter competes next; zero if that is not set
-	wokenFrom time.Time       // what voteAt was before an event brought it forward; zero if none did
-	timer     *time.Timer     // runs tick
-	contest   *quorum.Contest // what is known of other managers, or nil
+	activeTries       int32           // how many calls of TryLock compete
+	watched           bool            // the manager subscribes to the key's events
+	voteAt            time.Time       // when the first waiter votes next; zero if no vote is scheduled
+	voteAtBeforeEvent time.Time       // voteAt before an event brought it forward, or zero
+	timer             *time.Timer     // runs onLineTimer
+	contest           *quorum.Contest // what is known of other managers, or nil
 
-	answeredFor uint64 // the Seq of the last waiter that was in the line when a majority answered
+	lastAnsweredSeq uint64 // the Seq of the last waiter that was in the line when a majority answered
 
-	firstCandidate candidate // of the first lease; most lines never have another, so this saves an allocation
+	firstCandidate candidate // embedded to save an allocation, as most lines have only one lease
 }
 
-// lineOf returns the line of a key, a new one if need be.
+// lineOf returns the line of a key, and creates it if necessary.
 func (be *Backend) lineOf(key string) *line {
 	ln := be.lines[key]
 	if ln == nil {
@@ -42,17 +42,17 @@ func (be *Backend) lineOf(key string) *line {
 // first returns the first waiter, or nil.
 func (ln *line) first() *candidate { return candidateOf(ln.First) }
 
-// wasAnswered records that a majority has answered a vote for the key.
-func (ln *line) wasAnswered() {
+// recordMajorityAnswer records that a majority has answered a vote for the key.
+func (ln *line) recordMajorityAnswer() {
 	if ln.Last != nil {
-		ln.answeredFor = ln.Last.Seq
+		ln.lastAnsweredSeq = ln.Last.Seq
 	}
 }
 
-// setTimer makes tick run at voteAt.
+// setTimer schedules onLineTimer for voteAt.
 func (be *Backend) setTimer(ln *line, now time.Time) {
 	if ln.timer == nil {
-		ln.timer = be.Mu.After(ln.voteAt.Sub(now), func() { be.tick(ln) })
+		ln.timer = be.Mu.After(ln.voteAt.Sub(now), func() { be.onLineTimer(ln) })
 	} else {
 		ln.timer.Reset(ln.voteAt.Sub(now))
 	}
@@ -64,8 +64,8 @@ func (ln *line) stopTimer() {
 	}
 }
 
-// tick lets the first waiter compete when that is due.
-func (be *Backend) tick(ln *line) {
+// onLineTimer starts the first waiter's vote if it is due, or drops an idle line.
+func (be *Backend) onLineTimer(ln *line) {
 	switch now := time.Now(); {
 	case be.Closed() || be.lines[ln.Key] != ln:
 	case ln.Length == 0:
@@ -78,9 +78,9 @@ func (be *Backend) tick(ln *line) {
 	}
 }
 
-// dropIfIdle drops a line that has nothing to do.
+// dropIfIdle drops a line without waiters, tries or a holder, unless its key was recently found taken.
 func (be *Backend) dropIfIdle(ln *line, now time.Time) {
-	if ln.Length > 0 || ln.trying > 0 || ln.Holder != nil || be.lines[ln.Key] != ln {
+	if ln.Length > 0 || ln.activeTries > 0 || ln.Holder != nil || be.lines[ln.Key] != ln {
 		return
 	}
 	if until := ln.Contended.Add(lock.LineMemory); until.After(now) && !be.Closed() {

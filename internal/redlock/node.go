@@ -13,12 +13,12 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// A node is one master of the quorum. It has a pipeline and a subscription of its own, so that a slow one holds up no
+// A node is one master of the quorum. Each node has its own pipeline and subscription, so that a slow node delays no
 // other.
 type node struct {
 	server.Server[*op]
 	backend *Backend
-	number  int // as logs and errors give it, from 1 on
+	number  int // starts at 1; used in logs and errors
 	events  events
 	health  health
 	restore restore
@@ -29,7 +29,7 @@ type node struct {
 func (be *Backend) addNode(client redis.UniversalClient) *node {
 	n := &node{backend: be, number: len(be.Servers) + 1}
 	n.Init(&be.Base, &be.Sending, n, client, client)
-	n.events.s = n
+	n.events.node = n
 	n.events.Init(be.keyspace, pubsub.Options{RTT: n.RTT(), Client: client, PrimaryPrefix: protocol.GrantChannel}, &n.events)
 	be.AddServer(n)
 	return n
@@ -97,8 +97,8 @@ func (n *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, faile
 	return replies.Again, replies.Failed
 }
 
-// Hedge sends the extensions of a stalled batch again. Other requests are never copied: a node has at most one of
-// them under way for a lock. It returns when there may be more to do, or zero.
+// Hedge sends the extensions of a stalled batch again. Other requests are never hedged, because a node may have only
+// one of them in flight for a lock. Hedge returns when to call it again, or the zero time.
 func (n *node) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 	return n.HedgeBatch(b, now, func(o *op) int {
 		if o.kind != opNodeExtend || o.candidate.State() != lock.Held {
@@ -106,7 +106,7 @@ func (n *node) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 		}
 		return server.MaxCopies
 	}, func(o *op) {
-		n.Submit(&op{kind: o.kind, candidate: o.candidate, vote: o.vote, node: o.node, first: o.first, Attempt: o.Copy()})
+		n.Submit(&op{kind: o.kind, candidate: o.candidate, vote: o.vote, node: o.node, goesFirst: o.goesFirst, Attempt: o.Copy()})
 	})
 }
 
@@ -118,7 +118,7 @@ func (n *node) IsHopeless(err error) bool { return server.IsOfCluster(err) }
 func (n *node) AttemptFailed(o *op, b *pipeline.Batch[*op], err error, mayHaveRun bool, now time.Time) server.Next {
 	o.Uncertain = o.Uncertain || mayHaveRun
 	if b.Swept && o.vote != nil {
-		o.vote.swept = true
+		o.vote.hitStaleConn = true
 	}
 	if server.MayBeReplaced(err) {
 		n.ForgetClock()
@@ -129,7 +129,7 @@ func (n *node) AttemptFailed(o *op, b *pipeline.Batch[*op], err error, mayHaveRu
 	return server.GiveUp
 }
 
-// tryAgain reports whether a request is sent once more after an attempt that settled nothing.
+// tryAgain reports whether to resend a request after an inconclusive attempt.
 func (be *Backend) tryAgain(o *op, err error, now time.Time) bool {
 	if be.Closed() {
 		return o.kind == opNodeRelease && o.ReleasesAgainClosed(&be.Base, o.candidate.IsAwaited())

@@ -19,29 +19,30 @@ func (be *Backend) WantedBy(w protocol.Wanted) {
 	}
 }
 
-// whoHolds returns log attributes that describe the key's holder, as far as it is known here.
-func (ln *line) whoHolds(now time.Time) (args []any) {
+// holderAttrs returns log attributes that describe the key's holder, as far as it is known here.
+func (ln *line) holderAttrs(now time.Time) (args []any) {
 	if c := ln.contest; ln.Holder != nil {
 		args = []any{"holder", ownvalue.ID(ln.Holder.Value)}
 	} else if c != nil && c.Holder != "" {
-		args = []any{"holder", ownvalue.ID(c.Holder), "held for at least", now.Sub(c.Since).Round(time.Millisecond)}
+		args = []any{"holder", ownvalue.ID(c.Holder), "held for at least", now.Sub(c.HolderSince).Round(time.Millisecond)}
 	}
 	return args
 }
 
-// WhoHolds tells what is known here, without asking the nodes.
+// WhoHolds describes the key's holder from local state, without asking the nodes.
 func (be *Backend) WhoHolds(l *lock.Lease, now time.Time, tell func(args []any)) {
-	tell(candidateOf(l).line.whoHolds(now))
+	tell(candidateOf(l).line.holderAttrs(now))
 }
 
-// AskWhoWaits looks at the line here. There is none in Redis: other managers announce their waiters repeatedly.
+// AskWhoWaits checks only the local line. Redis has no line in a quorum: other managers announce their waiters
+// repeatedly.
 func (be *Backend) AskWhoWaits(l *lock.Lease) {
 	if l.Line.First != nil {
 		l.MarkContended()
 	}
 }
 
-// WaitedFor returns the owner value of the holder that was last found. Each new holder is told anew.
+// WaitedFor returns the owner value of the holder that was last found, so that each new holder is notified.
 func (be *Backend) WaitedFor(ln *lock.Line) string { return ln.Seen().Holder }
 
 // Broken does nothing: Break has deleted the key.

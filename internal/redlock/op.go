@@ -13,12 +13,12 @@ import (
 // This file defines the requests to one node. The answers of all nodes are evaluated in vote.go, extension_vote.go and
 // release.go.
 
-// A kind is what a request is for. Each kind is a type of its own.
+// A kind is the type of a request: vote, confirmation, extension or release.
 type kind interface {
 	// command appends the command that carries out the request.
 	command(o *op, args []any, manager any, have *protocol.Loaded) []any
 
-	// tryAgain reports whether an open manager sends the request once more after an attempt that settled nothing.
+	// tryAgain reports whether an open manager resends the request after an inconclusive attempt.
 	tryAgain(be *Backend, o *op, err error, now time.Time) bool
 
 	// complete handles the answer, or the failure after which the request is given up.
@@ -32,14 +32,14 @@ type op struct {
 
 	kind      kind
 	candidate *candidate
-	vote      *vote // the vote that it is part of; nil for a release
+	vote      *vote // the vote that the request belongs to; nil for a release
 	node      int   // index in Backend.Servers
-	value     any   // the owner value, which may not be the lock's any more
-	first     bool  // an extension that can overtake no request of its own lock
+	value     any   // the owner value to send; the lock may have a new one by now
+	goesFirst bool  // an extension that may skip the queue, as its lock has no request in flight
 	restores  bool  // a vote for a lock that is held already: see restore.go
 }
 
-// maxArgs is how many arguments a command has at most.
+// maxArgs is the maximum number of arguments of a command.
 const maxArgs = 16
 
 // IsUrgent returns true, because a vote may be waiting for any request.
@@ -47,7 +47,7 @@ func (o *op) IsUrgent() bool { return true }
 
 // GoesFirst reports whether the request is sent before those of other locks. No lease should end because its extension
 // waits behind thousands of votes. The requests of one lock reach a node in the order in which they were made.
-func (o *op) GoesFirst() bool { return o.first }
+func (o *op) GoesFirst() bool { return o.goesFirst }
 
 var (
 	opVote        kind = &votes{}          // vote.lua
@@ -66,15 +66,15 @@ type (
 func (*votes) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
 	cand, ln, waits, polls := o.candidate, o.candidate.line, any(""), false
 	if !cand.Try {
-		// A manager is not its own rival. Naming it while the key is held here would hide the real rivals, because only
-		// the last one that was refused is remembered.
+		// A manager is not its own rival. Sending its id while it holds the key would hide the real rivals, because a
+		// node remembers only the last manager that it refused.
 		if ln.Holder == nil {
 			waits = manager
 		}
-		polls = cand.line.backend.polls(ln, time.Now())
+		polls = cand.line.backend.mustPoll(ln, time.Now())
 	}
 	ttl := o.vote.ttlArg
-	if remaining := cand.ValidUntil.Sub(o.Sent); cand.State() == lock.Held { // the key is to end with those of the other nodes
+	if remaining := cand.ValidUntil.Sub(o.Sent); cand.State() == lock.Held { // expire together with the other nodes
 		ttl = max(remaining+cand.line.backend.Drift(max(remaining, cand.TTL)), 0).Milliseconds() + 1
 	}
 	var now time.Time
@@ -109,7 +109,7 @@ func (*nodeReleases) command(o *op, args []any, _ any, have *protocol.Loaded) []
 	}.Append(args, have)
 }
 
-// A node that fails to vote or to confirm counts as not having answered. A waiter will vote again anyway.
+// Votes and confirmations are never resent. The node counts as not having answered, and a waiter votes again anyway.
 
 func (*votes) tryAgain(*Backend, *op, error, time.Time) bool         { return false }
 func (*confirmations) tryAgain(*Backend, *op, error, time.Time) bool { return false }
@@ -120,52 +120,52 @@ func (*nodeExtensions) tryAgain(_ *Backend, o *op, _ error, now time.Time) bool 
 
 func (*nodeReleases) tryAgain(be *Backend, o *op, err error, now time.Time) bool {
 	st := &o.candidate.ballot.nodes[o.node]
-	st.err = err
+	st.releaseErr = err
 	if o.Attempts < o.ReleaseAttempts() {
 		return true
 	}
-	st.freed = releaseFailed
+	st.release = releaseFailed
 	be.countReleases(o.candidate)
 	return o.candidate.MayBeLeased(o.Since, now)
 }
 
 func (*votes) complete(be *Backend, o *op, n *node, err error, now time.Time) {
 	o.candidate.ballot.nodes[o.node].op = nil
-	be.nodeVoted(o, n, err, now)
-	be.nodeAnswered(o)
+	be.onVoteReply(o, n, err, now)
+	be.afterReply(o)
 }
 
 func (*confirmations) complete(be *Backend, o *op, _ *node, err error, now time.Time) {
 	o.candidate.ballot.nodes[o.node].op = nil
-	be.nodeConfirmed(o, err, now)
-	be.nodeAnswered(o)
+	be.onConfirmReply(o, err, now)
+	be.afterReply(o)
 }
 
 func (*nodeReleases) complete(be *Backend, o *op, _ *node, err error, _ time.Time) {
 	o.candidate.ballot.nodes[o.node].op = nil
-	be.nodeReleased(o, err)
-	be.nodeAnswered(o)
+	be.onReleaseReply(o, err)
+	be.afterReply(o)
 }
 
 func (*nodeExtensions) complete(be *Backend, o *op, _ *node, err error, now time.Time) {
-	be.nodeExtended(o, err, now)
+	be.onExtendReply(o, err, now)
 	if o.vote.extension.isCheck {
 		be.loseAfterCheck(o.candidate)
 	} else {
-		be.checkMajority(o.candidate)
+		be.loseIfNoMajority(o.candidate)
 	}
 }
 
-// nodeAnswered sends a lock's next request to a node that has answered the previous one.
-func (be *Backend) nodeAnswered(o *op) {
-	be.proceed(o.candidate, o.node)
+// afterReply sends a lock's next request to a node that has answered the previous one.
+func (be *Backend) afterReply(o *op) {
+	be.sendNext(o.candidate, o.node)
 	be.countReleases(o.candidate)
-	be.checkMajority(o.candidate)
-	be.track(o.candidate)
+	be.loseIfNoMajority(o.candidate)
+	be.trackRestore(o.candidate)
 }
 
-// checkMajority checks that the lock still has a majority: answers count even after their vote was decided.
-func (be *Backend) checkMajority(cand *candidate) {
+// loseIfNoMajority marks a held lock as lost if too few nodes have it. Answers count even after their vote was decided.
+func (be *Backend) loseIfNoMajority(cand *candidate) {
 	if cand.State() == lock.Held && cand.ballot.isLost(be.majority) {
 		cand.Lose(errs.ErrTakenAway)
 	}

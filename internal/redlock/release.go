@@ -19,12 +19,12 @@ func (be *Backend) releaseAll(cand *candidate) {
 	for i := range cand.ballot.nodes {
 		be.withdraw(cand, i)
 		st := &cand.ballot.nodes[i]
-		st.toRelease, st.freed = true, releasePending
-		be.proceed(cand, i)
+		st.needsRelease, st.release = true, releasePending
+		be.sendNext(cand, i)
 	}
 }
 
-// cleanUp cleans up after a lock that has ended, by releasing it on the nodes.
+// cleanUp releases a lock that has ended on all nodes, and cancels its undecided vote.
 func (be *Backend) cleanUp(cand *candidate) {
 	b := cand.ballot
 	if b == nil {
@@ -39,8 +39,8 @@ func (be *Backend) cleanUp(cand *candidate) {
 	be.countReleases(cand)
 }
 
-// nodeReleased handles the answer of retract.lua.
-func (be *Backend) nodeReleased(o *op, err error) {
+// onReleaseReply handles the answer of retract.lua.
+func (be *Backend) onReleaseReply(o *op, err error) {
 	cand, st := o.candidate, &o.candidate.ballot.nodes[o.node]
 	var r protocol.ReleaseReply
 	if err == nil {
@@ -48,28 +48,28 @@ func (be *Backend) nodeReleased(o *op, err error) {
 	}
 	switch {
 	case err != nil:
-		st.freed, st.err = releaseFailed, err
-		if (be.Ended == nil || cand.Token != 0) && !be.Servers[o.node].health.reported {
-			be.Warn("release failed at a node, the lease has to run out",
+		st.release, st.releaseErr = releaseFailed, err
+		if (be.Ended == nil || cand.Token != 0) && !be.Servers[o.node].health.logged {
+			be.Warn("release failed on a node: its key stays until the lease expires",
 				"key", cand.Key, "owner", ownvalue.ID(cand.Value), "node", o.node+1, "error", err)
 		}
-	case r.Released || o.Uncertain: // an attempt whose answer was lost may have done it
-		st.freed = releaseDone
+	case r.Released || o.Uncertain: // an attempt whose reply was lost may have released the key
+		st.release = releaseDone
 	default:
-		st.freed = valueMissing
+		st.release = valueMissing
 	}
-	st.mayHold, st.toRelease = false, false
+	st.mayHold, st.needsRelease = false, false
 	if o.value == cand.valueArg && (err != nil || o.Uncertain) {
-		st.lateRelease = time.Now().Add(maxDelay)
+		st.lateReleaseUntil = time.Now().Add(maxDeliveryDelay)
 	}
 }
 
-// Awaited makes Unlock wait for the answers to the releases. It waits for overdue ones only if it must: enough nodes
-// may never have had the lock.
+// Awaited is called when Unlock starts to wait for the releases. Unlock does not wait for unresponsive nodes if a
+// majority has released the lock or never had it.
 func (cand *candidate) Awaited() {
 	be := cand.line.backend
 	be.countReleases(cand)
-	if cand.IsAwaited() && slices.ContainsFunc(cand.ballot.nodes, func(st nodeState) bool { return st.freed == notAsked }) {
+	if cand.IsAwaited() && slices.ContainsFunc(cand.ballot.nodes, func(st nodeState) bool { return st.release == releaseSkipped }) {
 		be.Mu.After(quorum.Timeout(cand.TTL)+time.Millisecond, func() { be.countReleases(cand) })
 	}
 }
@@ -78,15 +78,15 @@ func (cand *candidate) Awaited() {
 func (be *Backend) expectsAnswer(cand *candidate) bool {
 	now, timeout := time.Now(), quorum.Timeout(cand.TTL)
 	for i, st := range cand.ballot.nodes {
-		if st.freed == releasePending && !be.Servers[i].IsAway(now, timeout) {
+		if st.release == releasePending && !be.Servers[i].IsAway(now, timeout) {
 			return true
 		}
 	}
 	return false
 }
 
-// countReleases tells Unlock as soon as a majority of nodes says what became of the lock,
-// and forgets the lock once no node has anything of it.
+// countReleases answers Unlock as soon as a majority of nodes determines the outcome, and forgets the lock once no
+// request is in flight.
 func (be *Backend) countReleases(cand *candidate) {
 	if cand.State() != lock.Leaving {
 		return
@@ -95,12 +95,12 @@ func (be *Backend) countReleases(cand *candidate) {
 	idle := true
 	for i := range cand.ballot.nodes {
 		st := &cand.ballot.nodes[i]
-		count[st.freed]++
+		count[st.release]++
 		idle = idle && st.op == nil
 	}
 	need := be.majority
 	wasHeld := cand.Token != 0 && errors.Is(cand.Reason(), errs.ErrReleased)
-	free, lacking := count[releaseDone]+count[notAsked], count[valueMissing]+count[notAsked]
+	free, lacking := count[releaseDone]+count[releaseSkipped], count[valueMissing]+count[releaseSkipped]
 	switch {
 	case !cand.IsAwaited():
 	case count[releaseDone] >= need || !wasHeld && free+count[valueMissing] >= need:
@@ -111,11 +111,11 @@ func (be *Backend) countReleases(cand *candidate) {
 		cand.AnswerUnlock(errs.Causes(errs.ErrNotHeld, errs.ErrLost, errs.ErrTakenAway))
 		cand.ReportFoundLost()
 	case free+count[releasePending] < need && lacking+count[releasePending] < need:
-		cand.AnswerUnlock(cand.ballot.notReleased())
+		cand.AnswerUnlock(cand.ballot.releaseError())
 	}
 	if idle {
 		if be.Closed() && be.Ended == nil && free+count[valueMissing] < need {
-			be.FailClose(cand.ballot.notReleased())
+			be.FailClose(cand.ballot.releaseError())
 		}
 		be.forget(cand)
 	}

@@ -8,9 +8,10 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// This file brings a held lock back to the nodes that lack it, so that the next node can fail too. A node that is known
-// to lack the lock is asked to vote again. Where that is not known, or the node is in doubt, a check finds out: an
-// extension that ends with the lock's validity, and so prolongs only a key that has missed an extension.
+// This file restores a held lock on the nodes that lack it, so that the lock survives the next node failure. A node
+// that is known to lack the lock is asked to vote again. If the node's state is unknown, or the node is in doubt (it
+// may have voted for another lock meanwhile), a check finds out. A check is an extension up to the end of the lock's
+// validity, so it prolongs only a key that has missed an extension.
 //
 // Invariants:
 //   - Every held lock that a node lacks, may have lost, or has in doubt is in that node's restore.locks, and the timer is
@@ -20,59 +21,60 @@ import (
 
 // restore has the locks that are to be restored on one node.
 type restore struct {
-	locks     map[*candidate]struct{}
-	suspected time.Time     // when the node may last have lost its keys
-	timer     *time.Timer   // runs restoreOn; nil: it is not set
-	pause     time.Duration // before the last round; it grows until the node takes a lock back
+	locks       map[*candidate]struct{}
+	suspectedAt time.Time     // when the node may last have lost its keys
+	timer       *time.Timer   // runs restoreOn; nil if not scheduled
+	pause       time.Duration // the delay before the last round; grows until a lock is restored
 }
 
 const (
 	// minRestorePause leaves a rival that has lost the vote the time to release the node.
 	minRestorePause = 50 * time.Millisecond
 
-	// maxRestored is how many locks are restored on a node in one round.
-	maxRestored = 1000
+	// maxRestoresPerRound is how many locks are restored on a node in one round.
+	maxRestoresPerRound = 1000
 
-	// sampleEvery is how often a lock is checked while no subscription would show the restart of a node.
-	sampleEvery = time.Second
+	// sampleInterval is how often one lock is checked while no subscription would reveal the restart of a node.
+	sampleInterval = time.Second
 )
 
-// needsRestoring reports whether a node lacks the lock, is in doubt, or may have lost it. One that is being asked does not.
+// needsRestoring reports whether a node lacks the lock, is in doubt, or may have lost the lock. It reports false while
+// a request of the lock is in flight to the node.
 func (be *Backend) needsRestoring(cand *candidate, node int) bool {
 	st := &cand.ballot.nodes[node]
-	return st.op == nil && (!st.mayHold || !st.doubt.IsZero() || st.confirmed.IsZero() ||
-		st.confirmed.Before(be.Servers[node].restore.suspected))
+	return st.op == nil && (!st.mayHold || !st.doubtSince.IsZero() || st.confirmedAt.IsZero() ||
+		st.confirmedAt.Before(be.Servers[node].restore.suspectedAt))
 }
 
-// track schedules a lock, if it is held, to be restored on the nodes that need it.
-func (be *Backend) track(cand *candidate) {
+// trackRestore schedules a lock, if it is held, to be restored on the nodes that need it.
+func (be *Backend) trackRestore(cand *candidate) {
 	for i, n := range be.Servers {
 		if cand.State() == lock.Held && be.needsRestoring(cand, i) {
-			n.restoreSoon(cand)
+			n.scheduleRestore(cand)
 		}
 	}
 }
 
-// untrack is called when a lock is no longer held.
-func (be *Backend) untrack(cand *candidate) {
+// untrackRestore stops restoring a lock that is no longer held.
+func (be *Backend) untrackRestore(cand *candidate) {
 	for _, n := range be.Servers {
 		delete(n.restore.locks, cand)
 	}
 }
 
-// MayHaveRestarted has all held locks checked on a node.
+// MayHaveRestarted schedules a check of all held locks on a node.
 func (be *Backend) MayHaveRestarted(node int) {
 	n := be.Servers[node]
-	n.restore.suspected, n.restore.pause = time.Now(), 0
+	n.restore.suspectedAt, n.restore.pause = time.Now(), 0
 	for l := range be.AllHeld {
 		if cand, ok := l.Driver.(*candidate); ok {
-			n.restoreSoon(cand)
+			n.scheduleRestore(cand)
 		}
 	}
 }
 
-// restoreSoon adds a lock to the node's next round.
-func (n *node) restoreSoon(cand *candidate) {
+// scheduleRestore adds a lock to the node's next round.
+func (n *node) scheduleRestore(cand *candidate) {
 	be, r := n.backend, &n.restore
 	if r.locks == nil {
 		r.locks = make(map[*candidate]struct{})
@@ -84,13 +86,13 @@ func (n *node) restoreSoon(cand *candidate) {
 	}
 }
 
-// restoreOn takes the next step for each lock that a node lacks. One lock is enough to see whether a node that is out
-// has come back.
+// restoreOn sends a vote or a check for each lock that a node may lack. An unhealthy node gets one request per round,
+// which is enough to detect that it is back.
 func (be *Backend) restoreOn(node int) {
 	n := be.Servers[node]
-	r, most := &n.restore, maxRestored
+	r, most := &n.restore, maxRestoresPerRound
 	r.timer = nil
-	if n.isOut(time.Now()) {
+	if n.isUnhealthy(time.Now()) {
 		most = max(0, 1-n.Backlog())
 	}
 	for cand := range r.locks {
@@ -100,17 +102,17 @@ func (be *Backend) restoreOn(node int) {
 			r.pause = 0
 			continue
 		}
-		n.restoreSoon(cand)
+		n.scheduleRestore(cand)
 		if most--; most < 0 {
 			return
 		}
 		switch {
 		case st.op != nil || b.excludes(node):
-		case !st.mayHold && !b.gone:
-			st.next = &op{kind: opVote, candidate: cand, vote: b.won, node: node, value: cand.valueArg, restores: true}
-			be.proceed(cand, node)
+		case !st.mayHold && !b.keyMissing:
+			st.next = &op{kind: opVote, candidate: cand, vote: b.winningVote, node: node, value: cand.valueArg, restores: true}
+			be.sendNext(cand, node)
 		default:
-			be.check(cand)
+			be.startCheck(cand)
 		}
 	}
 	if len(r.locks) == 0 {
@@ -118,61 +120,62 @@ func (be *Backend) restoreOn(node int) {
 	}
 }
 
-// check asks the nodes whether they have a lock, unless that is under way.
-func (be *Backend) check(cand *candidate) {
-	if b := cand.ballot; (b.check == nil || b.check.decided) && cand.State() == lock.Held && !be.Closed() {
-		b.check = be.voteOnExtension(&extension{candidate: cand, isCheck: true})
+// startCheck asks the nodes whether they have a lock, unless a check is in flight.
+func (be *Backend) startCheck(cand *candidate) {
+	if b := cand.ballot; (b.lastCheck == nil || b.lastCheck.decided) && cand.State() == lock.Held && !be.Closed() {
+		b.lastCheck = be.voteOnExtension(&extension{candidate: cand, isCheck: true})
 	}
 }
 
-// checked handles a node's answer to any extension.
-func (be *Backend) checked(o *op, verdict protocol.Verdict) {
+// updateRestore updates what has to be restored after a node has answered an extension or a check.
+func (be *Backend) updateRestore(o *op, verdict protocol.Verdict) {
 	cand, r := o.candidate, &be.Servers[o.node].restore
 	_, expected := r.locks[cand]
 	switch st := &cand.ballot.nodes[o.node]; {
-	case verdict == protocol.Yes && o.Sent.After(st.confirmed):
-		st.confirmed = o.Sent
-	case verdict == protocol.No && !expected && cand.State() == lock.Held && o.Sent.Sub(r.suspected) > sampleEvery && !be.notifier.Hears(o.node):
+	case verdict == protocol.Yes && o.Sent.After(st.confirmedAt):
+		st.confirmedAt = o.Sent
+	case verdict == protocol.No && !expected && cand.State() == lock.Held &&
+		o.Sent.Sub(r.suspectedAt) > sampleInterval && !be.notifier.Hears(o.node):
 		be.MayHaveRestarted(o.node)
 	}
 	if verdict == protocol.No && !cand.ballot.nodes[o.node].mayHold {
-		be.check(cand)
+		be.startCheck(cand)
 	}
-	be.Servers[o.node].noteExtension(verdict)
-	be.track(cand)
+	be.Servers[o.node].recordExtension(verdict)
+	be.trackRestore(cand)
 }
 
 // maxCauseLookup is how long the holder of a lock that a check has found lost waits to be told why.
 const maxCauseLookup = 100 * time.Millisecond
 
-// loseAfterCheck is checkMajority after a check, which may have overtaken the news of a break. Only the notifier's own
-// check reads the record of that.
+// loseAfterCheck is like loseIfNoMajority, but first lets the notifier look up whether the lock was broken. A check may
+// find the loss before the break notice arrives, and the holder would then get the wrong cause.
 func (be *Backend) loseAfterCheck(cand *candidate) {
 	if cand.State() == lock.Held && cand.ballot.isLost(be.majority) {
 		be.notifier.Check(cand.Lease, nil)
-		be.Mu.AfterFirst(maxCauseLookup, func() { be.checkMajority(cand) })
+		be.Mu.AfterFirst(maxCauseLookup, func() { be.loseIfNoMajority(cand) })
 	}
 }
 
-// sampleSoon schedules sample, unless that is done.
-func (be *Backend) sampleSoon() {
-	if be.sampling == nil && !be.Closed() {
-		be.sampling = be.Mu.After(sampleEvery, be.sample)
+// scheduleSample schedules sampleOldestLock, unless it is scheduled already.
+func (be *Backend) scheduleSample() {
+	if be.sampleTimer == nil && !be.Closed() {
+		be.sampleTimer = be.Mu.After(sampleInterval, be.sampleOldestLock)
 	}
 }
 
-// sample checks the oldest held lock if there is a node whose restart no subscription would show.
-func (be *Backend) sample() {
-	be.sampling = nil
+// sampleOldestLock checks the oldest held lock if some node has no subscription that would reveal its restart.
+func (be *Backend) sampleOldestLock() {
+	be.sampleTimer = nil
 	if be.Holding() == 0 || be.Closed() {
 		return
 	}
-	be.sampleSoon()
-	deaf := false
+	be.scheduleSample()
+	unsubscribed := false
 	for i := range be.Servers {
-		deaf = deaf || !be.notifier.Hears(i)
+		unsubscribed = unsubscribed || !be.notifier.Hears(i)
 	}
-	if !deaf {
+	if !unsubscribed {
 		return
 	}
 	var oldest *candidate
@@ -181,19 +184,19 @@ func (be *Backend) sample() {
 			oldest = cand
 		}
 	}
-	if oldest != nil && time.Since(oldest.HeldSince()) > sampleEvery/2 {
-		be.check(oldest)
+	if oldest != nil && time.Since(oldest.HeldSince()) > sampleInterval/2 {
+		be.startCheck(oldest)
 	}
 }
 
-// stopRestoring ends the timers of this file.
+// stopRestoring stops the restore and sample timers.
 func (be *Backend) stopRestoring() {
 	for _, n := range be.Servers {
 		if n.restore.timer != nil {
 			n.restore.timer.Stop()
 		}
 	}
-	if be.sampling != nil {
-		be.sampling.Stop()
+	if be.sampleTimer != nil {
+		be.sampleTimer.Stop()
 	}
 }

@@ -6,20 +6,20 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// This file shows tests what users cannot see. Its methods take the mutex themselves.
+// This file exposes internal state to tests. Its methods take the mutex themselves.
 
-// Remembered returns how many leases the backend can find by their names.
+// Remembered returns how many leases are registered by owner value.
 func (be *Backend) Remembered() int {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
-	return len(be.named)
+	return len(be.byValue)
 }
 
 // Idle reports whether nothing is kept for any lock, except for copies of requests that were answered already.
 func (be *Backend) Idle() bool {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
-	n := len(be.named) + be.Pending()
+	n := len(be.byValue) + be.Pending()
 	be.Lines(func(ln *lock.Line) { n += ln.Length })
 	for _, nd := range be.Servers {
 		n += nd.Backlog() + nd.Unanswered(func(*op) bool { return true })
@@ -36,7 +36,7 @@ func (be *Backend) ForgetContention() {
 	}
 }
 
-// Hears returns from how many nodes the events of a key arrive.
+// Hears returns how many nodes deliver the events of a key.
 func (be *Backend) Hears(key string) int {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
@@ -44,5 +44,5 @@ func (be *Backend) Hears(key string) int {
 	if ln == nil || ln.contest == nil {
 		return 0
 	}
-	return be.heard(ln.contest)
+	return be.subscribedNodes(ln.contest)
 }

@@ -13,7 +13,7 @@ import (
 
 var (
 	errLateRelease = errors.New("an earlier release of the same owner value may still arrive")
-	errNotThere    = errors.New("the node does not have the lock, or may lose it")
+	errNotOnNode   = errors.New("the node does not have the lock, or may lose it")
 	errLateVote    = errors.New("voted after the majority, for a higher token")
 )
 
@@ -21,22 +21,22 @@ var (
 // once, as soon as a majority has agreed or no majority can.
 type vote struct {
 	quorum.Count
-	candidate *candidate
-	ttlArg    any // the TTL in ms, as an argument of commands
-	decided   bool
-	swept     bool // an old connection has kept a node from answering
-	timer     *time.Timer
+	candidate    *candidate
+	ttlArg       any // the TTL in ms, as an argument of commands
+	decided      bool
+	hitStaleConn bool // a request failed only because its idle connection was stale
+	timer        *time.Timer
 
 	// These are set only for an extension.
-	extension *extension // whoever asked for it is told through this
+	extension *extension // the request that this vote serves
 	ops       []*op      // by node
 }
 
 const (
-	// quorumDrift is what distlock deducts from a lease for the precision of expiry, in addition to 1 %.
+	// quorumDrift is what the Redlock algorithm deducts from a lease for the precision of expiry, in addition to 1 %.
 	quorumDrift = 2 * time.Millisecond
 
-	// minQuorumTTL leaves something of a lease after that.
+	// minQuorumTTL is the shortest TTL that leaves a usable lease after quorumDrift is deducted.
 	minQuorumTTL = 5 * time.Millisecond
 )
 
@@ -44,11 +44,12 @@ const (
 // nodes is expected to agree. Otherwise the vote waits for all nodes.
 func (be *Backend) newVote(cand *candidate, expected func(node int) bool) *vote {
 	v := &vote{candidate: cand, Count: quorum.Count{
-		Majority: be.majority, Answers: make([]quorum.Answer, len(be.Servers)), Began: time.Now(), TTL: cand.TTL, Left: cand.TTL,
+		Majority: be.majority, Answers: make([]quorum.Answer, len(be.Servers)),
+		Began: time.Now(), TTL: cand.TTL, LeaseLeft: cand.TTL,
 	}}
 	usable := 0
 	for i, n := range be.Servers {
-		if n.isUnresponsive(v.Began, v.Patience()) {
+		if n.isUnresponsive(v.Began, v.WaitLimit()) {
 			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errs.ErrNoAnswer}
 		} else if expected(i) {
 			usable++
@@ -57,99 +58,99 @@ func (be *Backend) newVote(cand *candidate, expected func(node int) bool) *vote 
 	if usable < be.majority {
 		clear(v.Answers)
 	}
-	v.timer = be.Mu.After(quorum.Timeout(cand.TTL), func() { be.voteOverdue(v) })
+	v.timer = be.Mu.After(quorum.Timeout(cand.TTL), func() { be.onVoteTimeout(v) })
 	return v
 }
 
-// campaign asks all nodes to vote for a waiting lock.
-func (be *Backend) campaign(cand *candidate) {
+// startVote asks all nodes to vote for a waiting lock.
+func (be *Backend) startVote(cand *candidate) {
 	if cand.ballot == nil {
 		cand.ballot = &ballot{nodes: make([]nodeState, len(be.Servers))}
 	}
 	be.replaceValue(cand)
 	v := be.newVote(cand, func(node int) bool { return !cand.ballot.excludes(node) })
 	cand.ballot.vote = v
-	v.Token, v.ttlArg = be.propose(v.Began), cand.TTL.Milliseconds()
+	v.Token, v.ttlArg = be.proposeToken(v.Began), cand.TTL.Milliseconds()
 	for i, n := range be.Servers {
 		if v.Answers[i].Verdict == protocol.None && n.Backlog() > 0 {
-			continue // one request is enough to see whether it is back
+			continue // one pending request is enough to detect that the node is back
 		}
 		if cand.ballot.excludes(i) {
 			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errLateRelease}
 			continue
 		}
 		cand.ballot.nodes[i].next = &op{kind: opVote, candidate: cand, vote: v, node: i, value: cand.valueArg}
-		be.proceed(cand, i)
+		be.sendNext(cand, i)
 	}
 }
 
-// nodeVoted handles the answer of vote.lua.
-func (be *Backend) nodeVoted(o *op, n *node, err error, now time.Time) {
+// onVoteReply handles the answer of vote.lua.
+func (be *Backend) onVoteReply(o *op, n *node, err error, now time.Time) {
 	cand, v, st := o.candidate, o.vote, &o.candidate.ballot.nodes[o.node]
 	var r protocol.VoteReply
 	if err == nil {
 		r, err = protocol.DecodeVote(o.Cmd.Val())
 		o.Uncertain = o.Uncertain || err != nil
-	} else if o.Failure != protocol.Unanswered && o.MayHaveSet(cand.HasChosenValue()) { // AttemptFailed knows if it was written
+	} else if o.Failure != protocol.Unanswered && o.MayHaveSet(cand.HasChosenValue()) { // AttemptFailed handles Unanswered
 		o.Uncertain = true
 	}
 	if err == nil {
 		n.ReadClock(o.Sent, now, r.Server)
-		be.highest = max(be.highest, r.Token)
+		be.highestToken = max(be.highestToken, r.Token)
 		if r.Verdict == protocol.None {
 			err = fmt.Errorf("started %v ago: no vote before %v", r.Uptime, be.Opts.Guard)
 		}
 		st.mayHold = r.Verdict == protocol.Yes || r.Verdict == protocol.None && o.Uncertain
 		if r.Verdict == protocol.Yes {
-			st.votedAt, st.confirmed, st.doubt = o.Sent, o.Sent, time.Time{}
+			st.votedAt, st.confirmedAt, st.doubtSince = o.Sent, o.Sent, time.Time{}
 			if o.restores || v.Agreed && r.HasVoted(v.Token) {
-				st.doubt = now
+				st.doubtSince = now
 			}
 		}
 	} else {
 		st.mayHold = o.Uncertain
-		if v.Agreed && st.mayHold { // the token that would tell is lost
-			st.doubt = now
+		if v.Agreed && st.mayHold { // without the reply, a vote for another lock in between cannot be ruled out
+			st.doubtSince = now
 		}
 	}
-	n.noteVote(o, err, now)
-	if r.Repeated && !st.asked {
-		n.warnOfAlias()
+	n.recordVote(o, err, now)
+	if r.Repeated && !st.voteCompleted {
+		n.warnOfDuplicateServer()
 	}
-	st.asked = true
+	st.voteCompleted = true
 	v.Answers[o.node] = quorum.Answer{
 		Verdict: r.Verdict, Token: r.Token, Remaining: r.Remaining, Holder: r.Holder, Rival: r.Rival, Polled: r.Polled, Err: err,
 	}
 	if err != nil {
 		v.Answers[o.node].Verdict = protocol.None
 	}
-	st.unreached = nil
+	st.dialErr = nil
 	if o.Failure == protocol.Unsent {
-		st.unreached = err
+		st.dialErr = err
 	}
-	cand.NoteReach(be.reachesMajority(), cand.ballot.outOfReach(be.majority), now, giveUpUnreached)
+	cand.NoteReach(be.reachesMajority(), cand.ballot.lacksReachableMajority(be.majority), now, giveUpUnreachable)
 	if cand.State() == lock.Lost || v.Lost {
-		st.toRelease = true // of no more use to anybody
+		st.needsRelease = true // the lock or the vote is lost already
 	}
 	switch a := &v.Answers[o.node]; {
 	case !v.Agreed || v.decided:
 	case a.Verdict == protocol.Yes && a.Token > v.Token:
-		// If a key was lost since the majority agreed, another may have had the lock
-		// with a token from in between.
+		// If a key was lost since the majority agreed, another caller may have held the lock with a token between the
+		// two.
 		a.Verdict, a.Err = protocol.None, errLateVote
 	default:
 		be.confirmToken(v, o.node)
 	}
-	be.count(v, now)
+	be.countVote(v, now)
 }
 
-// count decides the vote for a lock if that can be done.
-func (be *Backend) count(v *vote, now time.Time) {
+// countVote decides the vote for a lock if the answers so far allow it.
+func (be *Backend) countVote(v *vote, now time.Time) {
 	if v.decided {
 		return
 	}
-	sure, undecided := v.Tally()
-	if !v.Agreed && !v.Lost && sure >= be.majority {
+	agreed, undecided := v.Tally()
+	if !v.Agreed && !v.Lost && agreed >= be.majority {
 		// The token belongs to the lock once a majority has stored it as the latest. Usually all nodes answer with the
 		// same token.
 		v.Agree()
@@ -157,31 +158,31 @@ func (be *Backend) count(v *vote, now time.Time) {
 		for i := range v.Answers {
 			be.confirmToken(v, i)
 		}
-		sure, undecided = v.Tally()
+		agreed, undecided = v.Tally()
 	}
-	if !v.Lost && sure >= be.majority {
+	if !v.Lost && agreed >= be.majority {
 		v.decide()
-		be.elected(v, now)
+		be.onVoteWon(v, now)
 		return
 	}
-	if !v.Lost && sure+undecided < be.majority {
+	if !v.Lost && agreed+undecided < be.majority {
 		v.Lost = true
-		be.concede(v)
+		be.releaseWonNodes(v)
 	}
-	// The outstanding answers will show when it is worth trying again.
+	// A lost vote waits for the outstanding answers, which show when a retry is worthwhile.
 	if _, taken := v.Winner(); v.Lost && (undecided == 0 || taken) {
 		v.decide()
 		v.timer.Stop()
-		be.outvoted(v, now)
+		be.onVoteLost(v, now)
 	}
 }
 
-// concede gives back at once what a lost vote has got so far.
-func (be *Backend) concede(v *vote) {
+// releaseWonNodes releases the nodes that a lost vote has won so far, without waiting for the other answers.
+func (be *Backend) releaseWonNodes(v *vote) {
 	for i := range v.Answers {
 		if v.Answers[i].Verdict == protocol.Yes {
-			v.candidate.ballot.nodes[i].toRelease = true
-			be.proceed(v.candidate, i)
+			v.candidate.ballot.nodes[i].needsRelease = true
+			be.sendNext(v.candidate, i)
 		}
 	}
 }
@@ -196,12 +197,12 @@ func (be *Backend) confirmToken(v *vote, node int) {
 	a, st := v.Answers[node], &v.candidate.ballot.nodes[node]
 	if a.Verdict == protocol.Yes && a.Token < v.Token && st.op == nil {
 		st.next = &op{kind: opConfirm, candidate: v.candidate, vote: v, node: node, value: v.candidate.valueArg}
-		be.proceed(v.candidate, node)
+		be.sendNext(v.candidate, node)
 	}
 }
 
-// nodeConfirmed handles the answer of confirm.lua.
-func (be *Backend) nodeConfirmed(o *op, err error, now time.Time) {
+// onConfirmReply handles the answer of confirm.lua.
+func (be *Backend) onConfirmReply(o *op, err error, now time.Time) {
 	v := o.vote
 	a := &v.Answers[o.node]
 	confirmed, ok := protocol.AsInt(o.Cmd.Val())
@@ -217,26 +218,27 @@ func (be *Backend) nodeConfirmed(o *op, err error, now time.Time) {
 		a.Verdict, a.Err = protocol.None, errs.ErrTakenAway
 		o.candidate.ballot.nodes[o.node].mayHold = false
 	}
-	be.count(v, now)
+	be.countVote(v, now)
 }
 
-// measure records how much is left of the lease being extended: another extension may have been confirmed meanwhile.
-func (v *vote) measure() {
+// updateLeaseLeft records how much is left of the lease being extended: another extension may have been confirmed
+// meanwhile.
+func (v *vote) updateLeaseLeft() {
 	if v.extension != nil {
-		v.Left = v.candidate.ValidUntil.Sub(v.Began)
+		v.LeaseLeft = v.candidate.ValidUntil.Sub(v.Began)
 	}
 }
 
-// voteOverdue goes on without the nodes that have not answered in time. Unsent requests are dropped, so that nothing
-// piles up for a node that hangs.
-func (be *Backend) voteOverdue(v *vote) {
+// onVoteTimeout continues a vote without the nodes that have not answered in time. Unsent requests are dropped, so that
+// nothing piles up for a node that hangs.
+func (be *Backend) onVoteTimeout(v *vote) {
 	now := time.Now()
 	again := false
-	v.measure()
-	patient := !v.decided && v.IsPatient(now)
+	v.updateLeaseLeft()
+	keepWaiting := !v.decided && v.KeepsWaiting(now)
 	for i := range be.Servers {
 		o := v.outstanding(i)
-		if o != nil && (patient || be.isBusy(o, now) && now.Sub(v.Began) < v.candidate.TTL/2) {
+		if o != nil && (keepWaiting || be.wasDelayedLocally(o, now) && now.Sub(v.Began) < v.candidate.TTL/2) {
 			again = true
 			continue
 		}
@@ -246,28 +248,28 @@ func (be *Backend) voteOverdue(v *vote) {
 			}
 		} else if v.outstanding(i) != nil {
 			be.withdraw(v.candidate, i)
-			be.proceed(v.candidate, i)
+			be.sendNext(v.candidate, i)
 		}
 		if v.IsPending(i) {
 			v.Answers[i].Verdict, v.Answers[i].Err = protocol.None, errs.ErrNoAnswer
 		}
 		if v.extension != nil && !v.extension.isCheck && v.Answers[i].Verdict != protocol.Yes {
-			v.candidate.ballot.nodes[i].confirmed = time.Time{}
+			v.candidate.ballot.nodes[i].confirmedAt = time.Time{}
 		}
 	}
 	if again {
 		v.timer.Reset(quorum.Timeout(v.candidate.TTL) / 2)
 	}
-	be.track(v.candidate)
+	be.trackRestore(v.candidate)
 	if v.extension != nil {
 		be.countExtension(v, now)
 		return
 	}
-	be.count(v, now)
+	be.countVote(v, now)
 	be.countReleases(v.candidate)
 }
 
-// outstanding returns the vote's request to a node that has not been answered.
+// outstanding returns the vote's unanswered request to a node, or nil.
 func (v *vote) outstanding(node int) *op {
 	if v.extension != nil {
 		if o := v.ops[node]; !o.Hedge.Answered {
@@ -284,24 +286,25 @@ func (v *vote) outstanding(node int) *op {
 	return nil
 }
 
-// isBusy reports whether a responsive node has not had the request for long, because it waited here behind many others.
-func (be *Backend) isBusy(o *op, now time.Time) bool {
+// wasDelayedLocally reports whether a request to a responsive node is unsent or was sent only recently, because it
+// waited behind many other requests.
+func (be *Backend) wasDelayedLocally(o *op, now time.Time) bool {
 	timeout := quorum.Timeout(o.candidate.TTL)
 	return !be.Servers[o.node].IsAway(now, timeout) && (o.Sent.IsZero() || now.Sub(o.Sent) < timeout)
 }
 
-// noMajority says why too few nodes have answered.
-func (v *vote) noMajority() error {
-	v.measure()
-	return errs.Causes(v.NoMajority(v.unreached)...)
+// noMajorityError explains why too few nodes have answered.
+func (v *vote) noMajorityError() error {
+	v.updateLeaseLeft()
+	return errs.Causes(v.NoMajorityErrors(v.dialError)...)
 }
 
-// unreached returns why a node could not be connected to, or nil.
-func (v *vote) unreached(node int) error { return v.candidate.ballot.nodes[node].unreached }
+// dialError returns the error of the last attempt to connect to a node, or nil.
+func (v *vote) dialError(node int) error { return v.candidate.ballot.nodes[node].dialErr }
 
-// propose returns a token that all nodes can usually accept: above every token seen, and not below any server's clock.
-func (be *Backend) propose(now time.Time) int64 {
-	token := be.highest + 1
+// proposeToken returns a token that all nodes can usually accept: above every token seen, and not below any server's clock.
+func (be *Backend) proposeToken(now time.Time) int64 {
+	token := be.highestToken + 1
 	for _, n := range be.Servers {
 		if srv := &n.Clock; srv.Known() {
 			token = max(token, srv.Estimate(now).Microseconds())

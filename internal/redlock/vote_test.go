@@ -16,16 +16,15 @@ import (
 	"github.com/redislock/redislock/internal/pipeline"
 )
 
-// A stillQuorum is a manager of three nodes that sends nothing, and a lock that
-// competes. Its mutex is held.
-type stillQuorum struct {
+// An offlineQuorum is a backend of three nodes that sends nothing, with one competing lock. The test holds its mutex.
+type offlineQuorum struct {
 	*Backend
 	t         *testing.T
 	candidate *candidate
 }
 
-// withStillQuorum runs a test in fake time, which stands still too: no delay ends while the test runs.
-func withStillQuorum(t *testing.T, test func(t *testing.T, q *stillQuorum)) {
+// withOfflineQuorum runs a test in fake time that does not advance, so no timer fires during the test.
+func withOfflineQuorum(t *testing.T, test func(t *testing.T, q *offlineQuorum)) {
 	synctest.Test(t, func(t *testing.T) {
 		table := new(lock.Table)
 		require.NoError(t, table.Init(nil))
@@ -39,28 +38,28 @@ func withStillQuorum(t *testing.T, test func(t *testing.T, q *stillQuorum)) {
 		m, err := New(table, clients)
 		require.NoError(t, err)
 		m.Sending.Still()
-		q := &stillQuorum{m, t, lockOf(m, "key", time.Minute)}
+		q := &offlineQuorum{m, t, startLock(m, "key", time.Minute)}
 		m.Mu.Lock()
 		defer func() {
 			for _, n := range m.Servers {
 				n.TakeBack()
 			}
-			m.Reach(base.Closed) // for timers that are still to come
+			m.Reach(base.Closed) // disables the pending timers
 			m.Mu.Unlock()
 		}()
 		test(t, q)
 	})
 }
 
-// lockOf starts to acquire a key, as callers do.
-func lockOf(m *Backend, key string, ttl time.Duration) *candidate {
+// startLock starts to acquire a key, as LockManager.Lock does.
+func startLock(m *Backend, key string, ttl time.Duration) *candidate {
 	l := new(lock.Lock)
 	m.Start(context.Background(), l, lock.CallLock, key, ttl, nil)
 	return candidateOf(&l.Lease)
 }
 
 // next removes and returns the next request for a node.
-func (q *stillQuorum) next(node int) *op {
+func (q *offlineQuorum) next(node int) *op {
 	q.t.Helper()
 	n := q.Servers[node]
 	sent := n.TakeBack()
@@ -69,29 +68,29 @@ func (q *stillQuorum) next(node int) *op {
 	return sent[0]
 }
 
-func (q *stillQuorum) answer(node int, o *op, reply any) {
+func (q *offlineQuorum) answer(node int, o *op, reply any) {
 	o.Cmd = pipeline.NewCommand()
 	o.Cmd.SetVal(reply)
 	o.kind.complete(q.Backend, o, q.Servers[node], nil, time.Now())
 }
 
-func agrees(token int64) any {
+func yesReply(token int64) any {
 	return []any{int64(1), "1795315007", "927870", token, "", int64(0), int64(0)}
 }
 
-var refuses any = []any{int64(0), "1795315007", "927870", int64(60000), "another", int64(0)}
+var noReply any = []any{int64(0), "1795315007", "927870", int64(60000), "another", int64(0)}
 
 // While a majority is confirming the token, a late vote with a higher token does not count: if a key was lost
 // meanwhile, somebody else may have held the lock with a token in between (LATEHIGHER in test/model/README.md).
 func TestLateVoteAboveTheTokenDoesNotConfirmIt(t *testing.T) {
 	for late, want := range map[int64]lock.State{6: lock.Waiting, 5: lock.Held, 4: lock.Waiting} {
-		withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
-			q.answer(0, q.next(0), agrees(5))
-			q.answer(1, q.next(1), agrees(4)) // and has to confirm 5
-			q.answer(2, q.next(2), agrees(late))
+		withOfflineQuorum(t, func(t *testing.T, q *offlineQuorum) {
+			q.answer(0, q.next(0), yesReply(5))
+			q.answer(1, q.next(1), yesReply(4)) // and has to confirm 5
+			q.answer(2, q.next(2), yesReply(late))
 			require.Equal(t, want, q.candidate.State(), late)
 			if want == lock.Waiting {
-				q.answer(1, q.next(1), int64(1)) // it does
+				q.answer(1, q.next(1), int64(1)) // node 1 confirms
 			}
 			require.Equal(t, lock.Held, q.candidate.State(), late)
 			require.EqualValues(t, 5, q.candidate.Token)
@@ -99,17 +98,17 @@ func TestLateVoteAboveTheTokenDoesNotConfirmIt(t *testing.T) {
 	}
 }
 
-// A vote that waits for a release of the same value is not sent if that release may
-// arrive twice: it would take the vote away (SAMEVALUE in test/model/README.md).
+// A vote is not sent after a release of the same value that may arrive twice, because the duplicate would undo the vote
+// (SAMEVALUE in test/model/README.md).
 func TestVoteDoesNotFollowAReleaseThatMayArriveAgain(t *testing.T) {
 	for _, uncertain := range []bool{false, true} {
-		withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
-			q.answer(0, q.next(0), agrees(5))
-			q.answer(1, q.next(1), refuses)
-			q.answer(2, q.next(2), refuses)
+		withOfflineQuorum(t, func(t *testing.T, q *offlineQuorum) {
+			q.answer(0, q.next(0), yesReply(5))
+			q.answer(1, q.next(1), noReply)
+			q.answer(2, q.next(2), noReply)
 			release := q.next(0)
 			require.Equal(t, opNodeRelease, release.kind)
-			q.campaign(q.candidate)
+			q.startVote(q.candidate)
 			require.Zero(t, q.Servers[0].Backlog())
 
 			release.Uncertain = uncertain
@@ -124,16 +123,15 @@ func TestVoteDoesNotFollowAReleaseThatMayArriveAgain(t *testing.T) {
 	}
 }
 
-// A node that was restarted and does not vote may still have the value from
-// before, which has to be released there.
-func TestNodeThatMayNotVoteIsCleanedUp(t *testing.T) {
+// A node in its restart guard may still have the value from an earlier vote, so it gets a release.
+func TestNodeInRestartGuardStillGetsARelease(t *testing.T) {
 	for _, before := range []bool{false, true} {
-		withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
+		withOfflineQuorum(t, func(t *testing.T, q *offlineQuorum) {
 			o := q.next(0)
 			o.Uncertain = before
 			q.answer(0, o, []any{int64(2), "1795315007", "927870", int64(1)})
-			q.answer(1, q.next(1), refuses)
-			q.answer(2, q.next(2), refuses)
+			q.answer(1, q.next(1), noReply)
+			q.answer(2, q.next(2), noReply)
 			if before {
 				require.Equal(t, opNodeRelease, q.next(0).kind)
 			} else {
@@ -143,48 +141,47 @@ func TestNodeThatMayNotVoteIsCleanedUp(t *testing.T) {
 	}
 }
 
-// After a release a manager stands back for others that wait, also when the events of
-// its own release come.
-func TestQuorumStandsBackAfterItsOwnRelease(t *testing.T) {
-	withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
+// After a release, a manager yields to other waiting managers, even when it receives the events of its own release.
+func TestManagerYieldsAfterItsOwnRelease(t *testing.T) {
+	withOfflineQuorum(t, func(t *testing.T, q *offlineQuorum) {
 		for node := range 3 {
-			q.answer(node, q.next(node), agrees(5))
+			q.answer(node, q.next(node), yesReply(5))
 		}
 		require.Equal(t, lock.Held, q.candidate.State())
 		q.Mu.Unlock()
-		next := lockOf(q.Backend, "key", time.Minute)
+		next := startLock(q.Backend, "key", time.Minute)
 		q.Mu.Lock()
 		ln := next.line
 		c := q.contestOf(ln)
-		c.RivalAt, c.Window = time.Now(), time.Hour
+		c.RivalSeenAt, c.Window = time.Now(), time.Hour
 		for _, n := range q.Servers {
 			n.events.Watched[n.events.Channel(ln.Key)] = ln
 		}
 		q.candidate.End()
 		for _, n := range q.Servers {
-			q.freed(&n.events, n.events.Channel(ln.Key))
-			require.Equal(t, c.Yield, ln.voteAt)
+			q.onKeyFreed(&n.events, n.events.Channel(ln.Key))
+			require.Equal(t, c.YieldUntil, ln.voteAt)
 		}
 		require.NotZero(t, ln.voteAt)
 	})
 }
 
-// A caller's own value stays through all votes, so a node from which a release of it may
-// still arrive has no vote. Where that leaves no majority, the call ends and says so.
-func TestQuorumCallEndsWhereNoMajorityMayVote(t *testing.T) {
-	for ghosts, ends := range []bool{false, false, true, true} {
-		withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
+// A value that the caller chose never changes, so a node where a late release of the value may arrive cannot vote. If
+// no majority is left, the call fails.
+func TestCallFailsWhenLateReleasesExcludeAMajority(t *testing.T) {
+	for lateReleases, ends := range []bool{false, false, true, true} {
+		withOfflineQuorum(t, func(t *testing.T, q *offlineQuorum) {
 			l := q.candidate
-			l.ballot.known = true // as the key was found taken before
+			l.ballot.majorityAnswered = true // as if the key had been found taken
 			for node := range 3 {
 				o := q.next(node)
 				o.Cmd = pipeline.NewCommand()
-				if node < ghosts {
-					l.ballot.nodes[node].lateRelease = time.Now().Add(time.Minute)
+				if node < lateReleases {
+					l.ballot.nodes[node].lateReleaseUntil = time.Now().Add(time.Minute)
 				}
 				o.kind.complete(q.Backend, o, q.Servers[node], errs.ErrNoAnswer, time.Now())
 			}
-			require.Equal(t, ends, l.State() != lock.Waiting, ghosts)
+			require.Equal(t, ends, l.State() != lock.Waiting, lateReleases)
 			if ends {
 				require.ErrorIs(t, l.Reason(), errs.ErrNotAcquired)
 			}
@@ -196,11 +193,11 @@ func TestQuorumCallEndsWhereNoMajorityMayVote(t *testing.T) {
 // the same value.
 func TestLateReleaseSparesAnEqualValueAtANode(t *testing.T) {
 	for _, rest := range []time.Duration{time.Minute, -time.Millisecond} {
-		withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
+		withOfflineQuorum(t, func(t *testing.T, q *offlineQuorum) {
 			l := q.candidate
 			l.Options = &lock.LockOptions{Value: "value"}
 			for node := range 3 {
-				q.answer(node, q.next(node), agrees(5))
+				q.answer(node, q.next(node), yesReply(5))
 			}
 			require.Equal(t, lock.Held, l.State())
 			l.End()
@@ -212,21 +209,21 @@ func TestLateReleaseSparesAnEqualValueAtANode(t *testing.T) {
 }
 
 // The process stalls during a split vote. Later votes are not spaced out as if every vote took that long.
-func TestVoteThatWasHeldUpDelaysNoOthers(t *testing.T) {
-	withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
+func TestStalledVoteDoesNotInflateRetryDelays(t *testing.T) {
+	withOfflineQuorum(t, func(t *testing.T, q *offlineQuorum) {
 		q.candidate.ballot.vote.Began = time.Now().Add(-10 * time.Second)
-		q.answer(0, q.next(0), agrees(5))
-		q.answer(1, q.next(1), refuses)
+		q.answer(0, q.next(0), yesReply(5))
+		q.answer(1, q.next(1), noReply)
 		q.answer(2, q.next(2), []any{int64(0), "1795315007", "927870", int64(60000), "a third", int64(0)})
 		require.LessOrEqual(t, q.candidate.line.contest.Window, 500*time.Millisecond)
 	})
 }
 
 // A waiter that a release has woken does not vote if another manager takes the key first.
-func TestVoteIsPutOffIfAnotherWasQuicker(t *testing.T) {
-	withStillQuorum(t, func(t *testing.T, q *stillQuorum) {
+func TestVoteIsPostponedIfARivalTookTheKey(t *testing.T) {
+	withOfflineQuorum(t, func(t *testing.T, q *offlineQuorum) {
 		for node := range 2 {
-			q.answer(node, q.next(node), refuses)
+			q.answer(node, q.next(node), noReply)
 		}
 		ln := q.candidate.line
 		ln.voteAt = time.Now().Add(time.Second)
@@ -237,11 +234,11 @@ func TestVoteIsPutOffIfAnotherWasQuicker(t *testing.T) {
 			}
 		}
 		ln.contest.Window = takenPause / 2
-		tell(q.freed)
+		tell(q.onKeyFreed)
 		require.Less(t, time.Until(ln.voteAt), takenPause)
-		tell(q.taken)
+		tell(q.onKeyTaken)
 		require.Equal(t, takenPause, time.Until(ln.voteAt))
-		tell(q.freed)
+		tell(q.onKeyFreed)
 		require.Less(t, time.Until(ln.voteAt), takenPause)
 	})
 }

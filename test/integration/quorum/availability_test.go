@@ -18,9 +18,10 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-// Of simultaneous tries for a free key one wins, also if only two nodes answer in time and each is nearer to some callers.
+// One of several simultaneous tries for a free key wins, even if only two nodes answer in time and each is nearer to
+// some callers.
 func TestQuorumOneOfSimultaneousTriesWins(t *testing.T) {
-	for name, hurt := range map[string]func(*harness.Way){
+	for name, fault := range map[string]func(*harness.Way){
 		"a node is down": (*harness.Way).GoAway,
 		"a node hangs":   func(w *harness.Way) { w.Frozen.Store(true) },
 		"a node is far":  func(w *harness.Way) { w.Delay.Store(int64(450 * time.Millisecond)) },
@@ -34,7 +35,7 @@ func TestQuorumOneOfSimultaneousTriesWins(t *testing.T) {
 					synctest.Wait()
 					p.Ways[i%2].Delay.Store(int64(time.Millisecond))
 					p.Ways[1-i%2].Delay.Store(int64(5 * time.Millisecond))
-					hurt(p.Ways[2])
+					fault(p.Ways[2])
 					all = append(all, p)
 				}
 				for round := range 30 {
@@ -190,9 +191,9 @@ func TestQuorumLocksSurviveARollingRestart(t *testing.T) {
 	}
 }
 
-// A node that refuses votes is counted as away until it votes again, and logged once a minute.
+// A node that refuses votes counts in Stats.NodesAway until it votes again, and is logged once a minute.
 func TestQuorumReportsANodeThatRefusesVotes(t *testing.T) {
-	for name, c := range map[string]struct{ spoil, mend []any }{
+	for name, c := range map[string]struct{ breakCmd, repairCmd []any }{
 		"READONLY": {[]any{"replicaof", "127.0.0.1", 0}, []any{"replicaof", "no", "one"}},
 		"NOPERM":   {[]any{"acl", "setuser", "default", "-eval", "-evalsha"}, []any{"acl", "setuser", "default", "+@all"}},
 	} {
@@ -201,7 +202,7 @@ func TestQuorumReportsANodeThatRefusesVotes(t *testing.T) {
 			ns, log := harness.StartNodes(t, 3), new(harness.LogBuffer)
 			m := ns.Manager(redislock.WithLogger(log.Logger()))
 			lock := func() { require.NoError(t, harness.Acquire(t, m, "key", time.Minute).Unlock()) }
-			require.NoError(t, ns.Direct[2].Do(ctx, c.spoil...).Err())
+			require.NoError(t, ns.Direct[2].Do(ctx, c.breakCmd...).Err())
 			harness.Eventually(t, "the node is logged", func() bool { lock(); return strings.Contains(log.String(), "a node does not vote") })
 			for range 20 {
 				lock()
@@ -209,7 +210,7 @@ func TestQuorumReportsANodeThatRefusesVotes(t *testing.T) {
 			require.Positive(t, m.Stats().NodesAway)
 			require.Equal(t, 1, strings.Count(log.String(), "node=3"), log.String())
 			require.Contains(t, log.String(), name)
-			require.NoError(t, ns.Direct[2].Do(ctx, c.mend...).Err())
+			require.NoError(t, ns.Direct[2].Do(ctx, c.repairCmd...).Err())
 			harness.Eventually(t, "the node counts again", func() bool { lock(); return m.Stats().NodesAway == 0 })
 		})
 	}

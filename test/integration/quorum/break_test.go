@@ -10,8 +10,8 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-// A notice counts from any one node, and so does the record that stands in for it.
-func TestHolderThatMissedItsNoticeIsToldByOneNode(t *testing.T) {
+// A break notice from a single node is enough to end a lock, and so is the break record on a single node.
+func TestHolderLearnsOfAMissedBreakFromOneNode(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		holder := q.Process()
 		l := harness.Acquire(t, holder.LockManager, "key", time.Hour)
@@ -31,7 +31,7 @@ func TestBreakThatLosesItsRepliesSucceeds(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		l := harness.Acquire(t, q.Process().LockManager, "key", time.Hour)
 		time.Sleep(time.Second)
-		breaker, script := q.Process(), "HEXISTS" // the text follows a digest that the nodes do not know
+		breaker, script := q.Process(), "HEXISTS" // matches the script's text, which is sent after NOSCRIPT
 		for _, way := range breaker.Ways {
 			way.Loses.Store(&script)
 		}

@@ -20,7 +20,7 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-func TestQuorumServesOneManagersCallersInTheirOrder(t *testing.T) {
+func TestQuorumServesLocalCallersInFIFOOrder(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	m := ns.Manager()
@@ -34,12 +34,12 @@ func TestQuorumServesOneManagersCallersInTheirOrder(t *testing.T) {
 	ns.RequireClean("key")
 }
 
-// Several managers with many callers each, with all nodes and with one gone: at
-// most one holder at a time, tokens that rise, and nobody who starves.
+// With several managers and many callers, there is at most one holder at a time, tokens rise, and nobody starves, even
+// with one node down.
 func TestQuorumManagersExcludeEachOther(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
-	for name, hurt := range map[string]func(*harness.Nodes){
+	for name, fault := range map[string]func(*harness.Nodes){
 		"all nodes": func(*harness.Nodes) {},
 		"one gone":  func(ns *harness.Nodes) { ns.Kill(1) },
 		"one frozen": func(ns *harness.Nodes) {
@@ -54,7 +54,7 @@ func TestQuorumManagersExcludeEachOther(t *testing.T) {
 			for range managers {
 				all = append(all, ns.Manager())
 			}
-			hurt(ns)
+			fault(ns)
 			var inside atomic.Int32
 			var last atomic.Int64
 			var wg sync.WaitGroup
@@ -98,7 +98,7 @@ func TestQuorumManagersExcludeEachOther(t *testing.T) {
 	}
 }
 
-// A process that takes the lock again and again does not keep others from it.
+// A process that takes the lock repeatedly does not starve other processes.
 func TestQuorumNobodyStarves(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
@@ -124,8 +124,8 @@ func TestQuorumNobodyStarves(t *testing.T) {
 	harness.Finish(t, &wg)
 }
 
-// Without the guard a node that was restarted empty helps a second holder to a
-// majority; with it, it does not vote until the first one's lease is over.
+// Without the restart guard, a node that restarts empty gives a second holder a majority. With the guard, the node does
+// not vote until the first holder's lease is over.
 func TestQuorumRestartGuard(t *testing.T) {
 	harness.Parallel(t)
 	for longest := 2 * time.Second; !triesRestartGuard(t, longest); longest *= 2 {
@@ -136,7 +136,7 @@ func TestQuorumRestartGuard(t *testing.T) {
 // triesRestartGuard returns false if the machine was too slow for a guard of that length.
 func triesRestartGuard(t *testing.T, longest time.Duration) bool {
 	began := time.Now()
-	tooSlow := func() bool { return time.Since(began) > longest/3 } // the time that a vote has
+	tooSlow := func() bool { return time.Since(began) > longest/3 } // a vote waits a third of the TTL
 	ns := harness.StartNodes(t, 3)
 	guarded := ns.Manager(redislock.WithRestartGuard(longest))
 	_, err := guarded.TryLock(ctx, "key", longest)
@@ -160,15 +160,15 @@ func triesRestartGuard(t *testing.T, longest time.Duration) bool {
 		gets  bool
 	}{{guarded, false}, {open, true}} {
 		holder := ns.Manager()
-		l := harness.Acquire(t, holder, "key", time.Minute) // so that no slow restart outlasts it
+		l := harness.Acquire(t, holder, "key", time.Minute) // long enough to outlast a slow restart
 		harness.Eventually(t, "both have it", func() bool { return ns.Holders("key", l.Value()) == 2 })
-		require.NoError(t, holder.Close()) // or it would bring the lock back to each node
+		require.NoError(t, holder.Close()) // otherwise the manager would restore the lock on each node
 		began = time.Now()
 		ns.Servers[0].Kill()
 		ns.Servers[0].Run()
 		_, err := restarted.other.TryLock(ctx, "key", longest)
 		require.Error(t, err, "the other live node has it")
-		// Then that one is gone, and the one that had no vote is back, empty.
+		// Restart the second node too, so that no node has the lock.
 		ns.Servers[1].Kill()
 		ns.Servers[1].Run()
 		other, err := restarted.other.TryLock(ctx, "key", longest)
@@ -192,9 +192,8 @@ func triesRestartGuard(t *testing.T, longest time.Duration) bool {
 	return true
 }
 
-// What a release costs the servers while many managers wait for the key, and what
-// waiting itself costs.
-func TestQuorumWaitersAreNoHerd(t *testing.T) {
+// Bounds the commands that a release causes while many managers wait for the key, and the commands of waiting itself.
+func TestQuorumWaitersCauseNoHerd(t *testing.T) {
 	harness.Parallel(t)
 	const managers, releases = 8, 8
 	ns := harness.StartNodes(t, 3)
@@ -219,10 +218,10 @@ func TestQuorumWaitersAreNoHerd(t *testing.T) {
 		}()
 	}
 	for _, m := range all {
-		harness.Eventually(t, "all hear events", func() bool { return inside.Of(m).Hears("key") == 3 })
+		harness.Eventually(t, "all managers are subscribed", func() bool { return inside.Of(m).Hears("key") == 3 })
 	}
 	before, began := commands(), time.Now()
-	time.Sleep(2 * time.Second) // what is measured is what nobody announces
+	time.Sleep(2 * time.Second) // measure the idle traffic
 	idle := float64(commands()-before-9) / time.Since(began).Seconds()
 	require.Less(t, idle, float64(managers*3*12), "commands a second while %d managers wait", managers)
 
@@ -238,21 +237,20 @@ func TestQuorumWaitersAreNoHerd(t *testing.T) {
 	require.NoError(t, holder.Unlock())
 }
 
-// A manager that hears of no release gets as many locks as each of those that do, however long they are held: in fake
-// time, where nothing but the random delays decides. The locks go on until every manager has had more than a seventh of
-// them, where a quarter is its share, or until there have been so many that chance alone leaves nobody so far behind,
-// not once in a billion runs.
-func TestQuorumWhoHearsOfNoReleaseHasItsShare(t *testing.T) {
+// A polling manager gets the lock as often as subscribed managers do, for any hold time. In fake time, only the random
+// delays decide. A fair share is a quarter. The test ends when every manager has had more than a seventh of the locks,
+// or after so many locks that falling short by chance has a probability below one in a billion.
+func TestQuorumPollingManagerGetsAFairShare(t *testing.T) {
 	harness.SkipIfShort(t)
 	off := redislock.WithKeyspaceEvents(redislock.KeyspaceOff)
 	for name, c := range map[string]struct {
-		hold time.Duration
-		deaf int // of four managers
+		hold    time.Duration
+		polling int // of four managers
 	}{
-		"not held":          {0, 1},
-		"held for a while":  {20 * time.Millisecond, 1},
-		"held for long":     {300 * time.Millisecond, 1},
-		"most hear of none": {20 * time.Millisecond, 3},
+		"not held":           {0, 1},
+		"held for a while":   {20 * time.Millisecond, 1},
+		"held for long":      {300 * time.Millisecond, 1},
+		"most managers poll": {20 * time.Millisecond, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			const managers, most = 4, 500
@@ -267,7 +265,7 @@ func TestQuorumWhoHearsOfNoReleaseHasItsShare(t *testing.T) {
 				var wg sync.WaitGroup
 				for i := range managers {
 					var opts []redislock.Option
-					if i < c.deaf {
+					if i < c.polling {
 						opts = append(opts, off)
 					}
 					m := ns.manager(opts...)
@@ -280,7 +278,7 @@ func TestQuorumWhoHearsOfNoReleaseHasItsShare(t *testing.T) {
 								}
 								time.Sleep(c.hold)
 								mu.Lock()
-								if !done { // what follows is only of those who still wait
+								if !done { // later locks only drain the remaining waiters
 									counts[i]++
 									total++
 									done = total >= fewest && enough(slices.Min(counts)) || total >= most
@@ -304,9 +302,8 @@ func TestQuorumWhoHearsOfNoReleaseHasItsShare(t *testing.T) {
 	}
 }
 
-// A manager that hears of no release, and has another caller who waits while it holds,
-// sees that others want the key: it does not go round among its own callers.
-func TestQuorumWhoHearsOfNoReleaseKeepsNoKeyForHimself(t *testing.T) {
+// A polling manager with a local waiter behind its holder notices that other managers want the key, and yields to them.
+func TestQuorumPollingManagerDoesNotStarveOthers(t *testing.T) {
 	harness.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		ns := startBubbleNodes(t)
@@ -328,12 +325,12 @@ func TestQuorumWhoHearsOfNoReleaseKeepsNoKeyForHimself(t *testing.T) {
 				}
 			})
 		}
-		for range 4 { // as chance may help some
-			time.Sleep(3 * time.Second) // until those who came before are forgotten
+		for range 4 { // one newcomer might win by chance
+			time.Sleep(3 * time.Second) // until earlier rivals are forgotten
 			before := rounds.Load()
 			l := ns.manager().Lock(ctx, "key", time.Minute)
 			require.NoError(t, l.Wait().Err)
-			require.Less(t, rounds.Load()-before, int64(10), "locks of others before the one who came had its")
+			require.Less(t, rounds.Load()-before, int64(10), "locks granted before the newcomer's")
 			require.NoError(t, l.Unlock())
 		}
 		close(done)
@@ -341,9 +338,8 @@ func TestQuorumWhoHearsOfNoReleaseKeepsNoKeyForHimself(t *testing.T) {
 	})
 }
 
-// Those who hear of releases are slowed down for the sake of one who does not, and not
-// while a subscription is only just being made.
-func TestQuorumNobodyIsSlowedDownWhileSubscriptionsAreMade(t *testing.T) {
+// Subscribed managers slow down for a polling manager, but not for a manager that is still subscribing.
+func TestQuorumSubscribingManagerDoesNotCountAsPolling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ns := startBubbleNodes(t)
 		defer ns.close()
@@ -359,7 +355,7 @@ func TestQuorumNobodyIsSlowedDownWhileSubscriptionsAreMade(t *testing.T) {
 		require.False(t, slowed())
 		locks = append(locks, ns.manager(redislock.WithKeyspaceEvents(redislock.KeyspaceOff)).Lock(ctx, "key", time.Minute))
 		time.Sleep(100 * time.Millisecond)
-		require.True(t, slowed(), "the key that says so has another name now")
+		require.True(t, slowed(), "no poll key: has its name changed?")
 		for _, l := range locks {
 			go func() {
 				if assert.NoError(t, l.Wait().Err) {
@@ -373,8 +369,8 @@ func TestQuorumNobodyIsSlowedDownWhileSubscriptionsAreMade(t *testing.T) {
 	})
 }
 
-// A manager whose channels were forbidden for a while hears of releases afterwards.
-func TestQuorumHearsEventsThatArePermittedLater(t *testing.T) {
+// A manager receives release events once an ACL that denied its channels is corrected.
+func TestQuorumResubscribesWhenTheACLAllowsChannels(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	for _, c := range ns.Direct {
@@ -392,7 +388,7 @@ func TestQuorumHearsEventsThatArePermittedLater(t *testing.T) {
 	for _, c := range ns.Direct {
 		require.NoError(t, c.Do(ctx, "acl", "setuser", "locker", "allchannels").Err())
 	}
-	harness.Eventually(t, "events are heard", func() bool { return inside.Of(m).Hears("key") == 3 })
+	harness.Eventually(t, "the manager is subscribed", func() bool { return inside.Of(m).Hears("key") == 3 })
 	for _, c := range ns.Direct {
 		require.NoError(t, c.Del(ctx, "key").Err())
 	}
@@ -400,9 +396,9 @@ func TestQuorumHearsEventsThatArePermittedLater(t *testing.T) {
 	require.Equal(t, 1, refusals(), log.String())
 }
 
-// Where nobody knows whether the flags are on, the first event tells, not that one may
-// subscribe: else whoever hears nothing would ask once a second and wait for events.
-func TestQuorumBelievesInEventsThatHaveCome(t *testing.T) {
+// If the server's keyspace flags cannot be read, a node counts as subscribed only after its first event. Otherwise a
+// waiter that gets no events would vote only once a second instead of polling.
+func TestQuorumReliesOnEventsOnlyAfterTheFirstArrives(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	for _, c := range ns.Direct {

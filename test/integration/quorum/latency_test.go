@@ -14,20 +14,20 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-// Quorums over a network that takes its time.
+// This file tests quorums over a slow network.
 
-// Nodes that are slow for half a second do not end a call that may wait, however short its
-// TTL is; TryLock says how little time they had.
-func TestQuorumShortTTLOutlivesSlowNodes(t *testing.T) {
+// Nodes that are slow for half a second do not fail a waiting call, however short its TTL is. TryLock fails, and its
+// error says how long the nodes had to answer.
+func TestQuorumWaiterWithShortTTLToleratesSlowNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ns := startBubbleNodes(t)
 		defer ns.close()
 		m := ns.manager()
 		const ttl = 50 * time.Millisecond
-		require.NoError(t, harness.Acquire(t, m, "key", ttl).Unlock()) // so that all are connected
+		require.NoError(t, harness.Acquire(t, m, "key", ttl).Unlock()) // connects to all nodes
 		ns.delay.Store(int64(2 * ttl))
 		_, err := m.TryLock(ctx, "key", ttl)
-		require.ErrorContains(t, err, "0 of 3 nodes answered within 17ms, as a ttl of 50ms wants it")
+		require.ErrorContains(t, err, "0 of 3 nodes answered within 17ms, the limit for a ttl of 50ms")
 		require.NotErrorIs(t, err, redislock.ErrNotAcquired, "nobody said that it is taken")
 		time.AfterFunc(500*time.Millisecond, func() { ns.delay.Store(0) })
 		harness.Serve(t, m.Lock(ctx, "key", ttl))
@@ -40,25 +40,25 @@ func TestQuorumShortTTLOutlivesSlowNodes(t *testing.T) {
 	})
 }
 
-// Whoever asks for a key during the vote of another splits it. So the longer a vote takes, the further apart
-// managers have to try; and a lease of a few round trips is enough for a vote.
-func TestQuorumOverALongWay(t *testing.T) {
+// Overlapping votes split the nodes, so managers must space their votes further apart on a slow network. A lease of a
+// few round trips is enough for a vote.
+func TestQuorumHandoverTimeOnASlowNetwork(t *testing.T) {
 	harness.SkipIfShort(t)
 	t.Run("leases of a few round trips", func(t *testing.T) {
-		requireFreeFor(t, 120*time.Millisecond, 6, 30*time.Millisecond, 300*time.Millisecond)
+		requireMeanIdleTime(t, 120*time.Millisecond, 6, 30*time.Millisecond, 300*time.Millisecond)
 	})
 	t.Run("many managers", func(t *testing.T) {
-		requireFreeFor(t, 385*time.Millisecond, 12, 100*time.Millisecond, 3*time.Second)
+		requireMeanIdleTime(t, 385*time.Millisecond, 12, 100*time.Millisecond, 3*time.Second)
 	})
 }
 
-// requireFreeFor has managers far from the nodes have a key in turn, and checks for how long it is free between
-// two of them on average.
-func requireFreeFor(t *testing.T, most time.Duration, managers int, roundTrip, ttl time.Duration) {
+// requireMeanIdleTime lets distant managers compete for a key, and checks the mean time for which the key is free
+// between two holders.
+func requireMeanIdleTime(t *testing.T, most time.Duration, managers int, roundTrip, ttl time.Duration) {
 	rounds := harness.Rounds(16)
-	var free time.Duration // in all, while somebody waited
+	var free time.Duration // the total time between holders
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
-		ctx, cancel := context.WithTimeout(ctx, 5*time.Minute) // or votes without end are a test without end
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Minute) // ends the test if no vote ever wins
 		defer cancel()
 		var wg sync.WaitGroup
 		since := time.Now()
@@ -83,16 +83,16 @@ func requireFreeFor(t *testing.T, most time.Duration, managers int, roundTrip, t
 	assert.Less(t, free/time.Duration(managers*rounds), most)
 }
 
-// A lock is found lost while an extension is under way, and not by its answers: Extend says so all the same.
-func TestQuorumExtendOfALockThatIsLostMeanwhile(t *testing.T) {
+// Extend returns ErrLost if another request finds the lock lost while the extension is in flight.
+func TestQuorumExtendReportsAConcurrentLoss(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
 		l := harness.Acquire(t, p.LockManager, "key", 9*time.Second)
-		time.Sleep(time.Millisecond) // or Extend is no later than the nodes' votes
+		time.Sleep(time.Millisecond) // so that Extend is sent strictly after the votes
 		require.NoError(t, q.Servers[1].Set("key", "foreign"))
 		require.NoError(t, l.Extend(ctx, 20*time.Second))
-		synctest.Wait() // until the node has said that the key is another's
-		// It is asked again whether it votes for the lock, and takes its time.
+		synctest.Wait() // until the node has reported the foreign value
+		// The vote that restores the lock on that node is slow.
 		p.Ways[1].Meets("vote.lua", harness.Fate{After: 5 * time.Millisecond})
 		require.NoError(t, l.Extend(ctx, 30*time.Second))
 		q.Servers[0].Del("key")
@@ -100,14 +100,14 @@ func TestQuorumExtendOfALockThatIsLostMeanwhile(t *testing.T) {
 	})
 }
 
-// A near manager locks other keys all the time. So nodes that a far one's vote reaches one after the other answer different
-// tokens, and have to confirm the highest: a vote has time for that as well.
-func TestQuorumConfirmsTokensOverALongWay(t *testing.T) {
+// A near manager keeps locking other keys, so the nodes answer a far manager's vote with different tokens. The vote has
+// enough time to confirm the highest token.
+func TestQuorumConfirmsTokensOnASlowNetwork(t *testing.T) {
 	harness.SkipIfShort(t)
 	const roundTrip = 50 * time.Millisecond
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		near, far := q.Process(), q.Process()
-		require.NoError(t, harness.Acquire(t, far.LockManager, "key", time.Minute).Unlock()) // so that all are connected
+		require.NoError(t, harness.Acquire(t, far.LockManager, "key", time.Minute).Unlock()) // connects to all nodes
 		for node, w := range far.Ways {
 			w.Delay.Store(int64(roundTrip * time.Duration(8+2*node) / 10))
 		}

@@ -18,11 +18,11 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-// clientsPatience is a client's time-out that is longer than a busy machine takes: who
-// waited for it has waited for far too long.
-const clientsPatience = 25 * time.Second
+// longReadTimeout is far longer than any delay on a busy machine. A call that takes this long has waited for the
+// client's timeout.
+const longReadTimeout = 25 * time.Second
 
-func patientClient(_ int, o *redis.Options) { o.ReadTimeout = clientsPatience }
+func withLongReadTimeout(_ int, o *redis.Options) { o.ReadTimeout = longReadTimeout }
 
 // bubbleNodes are the nodes of a quorum in fake time. A request takes 0.2 ms there and
 // 0.2 ms back.
@@ -31,7 +31,7 @@ type bubbleNodes struct {
 	servers  [3]*miniredis.Miniredis
 	clients  []*redis.Client
 	managers []*redislock.LockManager
-	delay    atomic.Int64 // of all answers, in ns
+	delay    atomic.Int64 // added to every reply, in ns
 }
 
 func startBubbleNodes(t *testing.T) *bubbleNodes {
@@ -43,8 +43,8 @@ func startBubbleNodes(t *testing.T) *bubbleNodes {
 	return ns
 }
 
-// manager returns one with clients of its own. miniredis has no keyspace events: who
-// releases a key has them sent.
+// manager returns a new manager with its own clients. miniredis has no keyspace events, so a hook publishes one after
+// each release.
 func (ns *bubbleNodes) manager(opts ...redislock.Option) *redislock.LockManager {
 	text := protocol.TextOf("retract.lua")
 	sha := redis.NewScript(text).Hash()
@@ -80,7 +80,7 @@ func (ns *bubbleNodes) close() {
 	for _, c := range ns.clients {
 		assert.NoError(ns.t, c.Close())
 	}
-	synctest.Wait() // a dial that is under way would race with miniredis's end
+	synctest.Wait() // a dial in progress would race with closing miniredis
 	for _, s := range ns.servers {
 		s.Close()
 	}

@@ -15,13 +15,11 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-// What a process does while some nodes of a quorum are away or slow for it, and what others
-// see of that.
+// This file tests quorums in which some nodes are down or slow for one process.
 
-// A process got one node of three in a vote that it lost, and is slow to release it there. It
-// wins the next vote with the two others. To extend the lock it does not count on the first,
-// which is about to lose the key: another process would get that while the lock is held.
-func TestQuorumExtensionCountsOnNoNodeThatIsToReleaseTheKey(t *testing.T) {
+// A process wins one of three nodes in a lost vote, and its release there is slow. It wins the next vote on the other
+// two nodes. An extension must not count the first node, where the pending release would let another process in.
+func TestQuorumExtensionIgnoresANodeWithAPendingRelease(t *testing.T) {
 	for name, opts := range map[string][]redislock.LockOption{
 		"Extend":        nil,
 		"WithAutoRenew": {redislock.WithAutoRenew(20 * time.Second)},
@@ -42,7 +40,7 @@ func TestQuorumExtensionCountsOnNoNodeThatIsToReleaseTheKey(t *testing.T) {
 				time.Sleep(500 * time.Millisecond)
 				a.Ways[2].Frozen.Store(true)
 				if name == "Extend" {
-					_ = held.Extend(ctx, 20*time.Second) // refused, or right
+					_ = held.Extend(ctx, 20*time.Second) // may fail, but must not report a lease that no majority has
 				}
 				for err := redislock.ErrNotAcquired; err != nil; time.Sleep(100 * time.Millisecond) {
 					_, err = b.TryLock(ctx, "key", time.Minute)
@@ -53,9 +51,9 @@ func TestQuorumExtensionCountsOnNoNodeThatIsToReleaseTheKey(t *testing.T) {
 	}
 }
 
-// A manager is closed while it can reach no node. A lock of its own is still held then, and
-// Unlock releases it as soon as the nodes are back, so that nobody waits for the lease to end.
-func TestQuorumUnlockReleasesAfterACloseAmidAnOutage(t *testing.T) {
+// A manager is closed while no node is reachable. When the nodes are back, Unlock still releases its lock, so that
+// nobody waits for the lease to end.
+func TestQuorumUnlockWorksAfterCloseDuringAnOutage(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
 		held := harness.Acquire(t, p.LockManager, "key", time.Hour)
@@ -75,9 +73,9 @@ func TestQuorumUnlockReleasesAfterACloseAmidAnOutage(t *testing.T) {
 	})
 }
 
-// Nodes are restarted one after the other, and each has lost the key when it is back. A lock
-// that is renewed comes to it again before the next one goes, and so it outlives them all.
-func TestQuorumLockOutlivesNodesThatRestartInTurn(t *testing.T) {
+// The nodes go down in turn, each for longer than the TTL. A renewed lock is restored on each node before the next goes
+// down.
+func TestQuorumRenewedLockSurvivesSuccessiveNodeOutages(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
 		held := harness.Acquire(t, p.LockManager, "key", 10*time.Second, redislock.WithAutoRenew(redislock.UntilUnlock))
@@ -94,7 +92,7 @@ func TestQuorumLockOutlivesNodesThatRestartInTurn(t *testing.T) {
 
 // TryLock is for a key that nobody waits for. If a waiter in the same process has not yet noticed that the key is free,
 // TryLock does not take the key ahead of it.
-func TestQuorumTryLockPassesNobodyWhoWaitsHere(t *testing.T) {
+func TestQuorumTryLockDoesNotOvertakeLocalWaiters(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		a, b := q.Process(), q.Process()
 		holder := harness.Acquire(t, b.LockManager, "key", time.Hour)
@@ -108,15 +106,15 @@ func TestQuorumTryLockPassesNobodyWhoWaitsHere(t *testing.T) {
 	})
 }
 
-// A release of a caller's own value is on its way to the last of five nodes, while more locks
-// by that value come and go. None of them counts on that node, where the release may take its
-// key: with two others away, another process would get a majority as well.
-func TestQuorumRemembersAReleaseOverSeveralLocks(t *testing.T) {
+// A release of a chosen value is delayed on its way to the last of five nodes, while more locks with that value come
+// and go. None of them counts that node, where the release may delete the key: with two other nodes down, another
+// process could get a majority too.
+func TestQuorumLateReleaseExcludesANodeForLaterLocks(t *testing.T) {
 	harness.InQuorumBubble(t, 5, func(t *testing.T, q *harness.QuorumBubble) {
 		a, b := q.Process(), q.Process()
 		first := harness.Acquire(t, a.LockManager, "key", time.Minute, harness.WorkerValue)
 		time.Sleep(200 * time.Millisecond)
-		a.Ways[4].Meets("retract.lua", harness.Fate{Lost: true}, harness.Fate{Before: 1500 * time.Millisecond}) // it is sent twice
+		a.Ways[4].Meets("retract.lua", harness.Fate{Lost: true}, harness.Fate{Before: 1500 * time.Millisecond}) // the release is sent twice
 		require.NoError(t, first.Unlock())
 		time.Sleep(50 * time.Millisecond)
 		second := harness.Acquire(t, a.LockManager, "key", time.Minute, harness.WorkerValue)
@@ -137,10 +135,9 @@ func TestQuorumRemembersAReleaseOverSeveralLocks(t *testing.T) {
 	})
 }
 
-// A lock goes by an owner value that was released just before, and one node is slow to answer
-// to that. The lock comes to this node too once it has: else it would be lost with the next
-// node that is away.
-func TestQuorumLockComesToANodeThatWasSlowToReleaseItsValue(t *testing.T) {
+// A lock reuses an owner value whose release one node is slow to answer. The lock is restored on that node after the
+// answer, so that it survives the next node failure.
+func TestQuorumRestoresALockAfterASlowReleaseOfItsValue(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
 		before := harness.Acquire(t, p.LockManager, "key", 10*time.Second, harness.WorkerValue)
@@ -154,10 +151,9 @@ func TestQuorumLockComesToANodeThatWasSlowToReleaseItsValue(t *testing.T) {
 	})
 }
 
-// A TryLock is under way as its manager is closed, and the answers come at about the time when
-// Close gives up. Its caller is told that it has no lock, and no node keeps the key until the
-// lease ends.
-func TestQuorumTryLockAmidCloseLeavesNoKey(t *testing.T) {
+// A TryLock is in flight when its manager is closed, and the answers arrive at about the time when Close gives up.
+// TryLock fails, and no node keeps the key.
+func TestQuorumTryLockDuringCloseLeavesNoKey(t *testing.T) {
 	for _, slow := range []time.Duration{500, 930, 960, 980, 990} {
 		t.Run((slow * time.Millisecond).String(), func(t *testing.T) {
 			harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
@@ -182,8 +178,8 @@ func TestQuorumTryLockAmidCloseLeavesNoKey(t *testing.T) {
 	}
 }
 
-// A lock is on two nodes of three, as the third was away, and one of the two hangs. The other
-// one releases it, and so a majority is free of it: Unlock says that the lock is released.
+// A lock is on two of three nodes, and one of the two hangs. The other releases the lock, which leaves a majority free,
+// so Unlock succeeds.
 func TestQuorumUnlockCountsNodesThatNeverHadTheLock(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
@@ -195,9 +191,9 @@ func TestQuorumUnlockCountsNodesThatNeverHadTheLock(t *testing.T) {
 	})
 }
 
-// What a lost vote got on one node is given back, and the answer to that is lost. The lock
-// that is held since comes to that node all the same, and outlives another one.
-func TestQuorumLockComesToANodeWhoseAnswerWasLost(t *testing.T) {
+// The reply to the release after a lost vote is lost. The lock, won in a later vote, is still restored on that node,
+// and survives the failure of another node.
+func TestQuorumRestoresALockAfterALostReleaseReply(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
@@ -220,9 +216,9 @@ func TestQuorumLockComesToANodeWhoseAnswerWasLost(t *testing.T) {
 	})
 }
 
-// A node has lost its keys, and says so to an extension, which takes long. Others find out the
-// same, and give it the lock again. The first answer is out of date then: Unlock releases there too.
-func TestQuorumNodeThatWasGivenTheLockAgainReleasesIt(t *testing.T) {
+// A node has lost its keys, and its reply to an extension is slow. Later extensions restore the lock there. The slow
+// reply is then stale, so Unlock must still release that node.
+func TestQuorumUnlockReleasesARestoredNodeDespiteAStaleReply(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
 		l := harness.Acquire(t, p.LockManager, "key", time.Hour)
@@ -242,9 +238,8 @@ func TestQuorumNodeThatWasGivenTheLockAgainReleasesIt(t *testing.T) {
 	})
 }
 
-// A manager is closed. Its lock is released while one node hangs, and another is not ready for
-// a moment: that one is asked again at once.
-func TestQuorumUnlockAfterCloseWaitsForNoNodeThatHangs(t *testing.T) {
+// Unlock after Close retries a briefly unavailable node at once, without waiting for another node that hangs.
+func TestQuorumUnlockAfterCloseDoesNotWaitForAHungNode(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
 		l := harness.Acquire(t, p.LockManager, "key", time.Minute)
@@ -259,9 +254,9 @@ func TestQuorumUnlockAfterCloseWaitsForNoNodeThatHangs(t *testing.T) {
 	})
 }
 
-// One owner value is used again and again while a node hangs: no caller has to wait for that
-// node, or is told that the value is in use.
-func TestQuorumValueIsUsedInALoopBesideANodeThatHangs(t *testing.T) {
+// One owner value is reused in a loop while a node hangs. No caller waits for that node, or fails because the value is
+// in use.
+func TestQuorumReusesAValueInALoopWhileANodeHangs(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
 		require.NoError(t, harness.Acquire(t, p.LockManager, "warm", time.Minute).Unlock())
@@ -277,20 +272,20 @@ func TestQuorumValueIsUsedInALoopBesideANodeThatHangs(t *testing.T) {
 	})
 }
 
-// The key of a lock is deleted, and the nodes say so to a renewal, a little too late to be counted. The lock is lost
-// all the same: it does not come back to the nodes, from which others may have had it since.
-func TestQuorumLossThatIsToldTooLateCounts(t *testing.T) {
+// A lock's key is deleted, and the nodes report that just after the renewal has timed out. The lock is still lost and
+// is not restored, because another caller may have held it meanwhile.
+func TestQuorumLateRenewalRepliesStillReportTheLoss(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
 		p.Ways[2].Frozen.Store(true)
 		warm := harness.Acquire(t, p.LockManager, "warm", time.Minute)
-		time.Sleep(time.Second) // the node is known to be down, and nobody asks for a key out of turn
+		time.Sleep(time.Second) // until the node is known to be down
 		require.NoError(t, warm.Unlock())
 		l := harness.Acquire(t, p.LockManager, "key", 60*time.Millisecond, redislock.WithAutoRenew(time.Hour))
 		for i, server := range q.Servers {
 			server.Del("key")
-			// The first renewal is given up after 40 ms, and answered after 48. The next one is under way then, and after
-			// 50 ms the third node is asked for its vote again, as would be those that have lost the key.
+			// The first renewal times out at 40 ms and is answered at 48 ms, while the second is in flight. At 50 ms,
+			// the manager would restore the lock on the nodes that lack it.
 			p.Ways[i].Meets("extend.lua", harness.Fate{After: 28 * time.Millisecond}, harness.Fate{After: 28 * time.Millisecond})
 		}
 		time.Sleep(55 * time.Millisecond)
@@ -300,9 +295,9 @@ func TestQuorumLossThatIsToldTooLateCounts(t *testing.T) {
 	})
 }
 
-// Three nodes of five vote for a lock. Two of them lose the key, and another process has the lock for a moment.
-// Only then the last two are reached: with what is left that is a majority again, which does not count.
-func TestQuorumCountsOnNoNodeThatHasVotedForAnotherSince(t *testing.T) {
+// Three of five nodes vote for a lock. Two of them lose the key, and another process holds the lock briefly. The
+// delayed votes then reach the last two nodes and form a majority again, which must not count.
+func TestQuorumIgnoresNodesThatVotedForAnotherLockMeanwhile(t *testing.T) {
 	harness.InQuorumBubble(t, 5, func(t *testing.T, q *harness.QuorumBubble) {
 		a, b := q.Process(), q.Process()
 		for _, w := range a.Ways[3:] { // before the holder first checks its key, after 20 ms, and would find it lost
@@ -323,8 +318,8 @@ func TestQuorumCountsOnNoNodeThatHasVotedForAnotherSince(t *testing.T) {
 	})
 }
 
-// Without a majority nobody gets the lock, and a fresh call says why soon; one
-// that knows the key to be taken goes on, and gets it when the nodes are back.
+// Without a majority, a new call fails soon and says why. A waiter that has found the key taken keeps waiting, and gets
+// the lock when the nodes are back.
 func TestQuorumWithoutAMajority(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
@@ -362,15 +357,15 @@ func TestQuorumLossIsSignalledInTimeWhileAMajorityIsFrozen(t *testing.T) {
 		p.Ways[0].Frozen.Store(true)
 		p.Ways[1].Frozen.Store(true)
 		harness.Receive(t, l.Done())
-		require.False(t, time.Now().After(l.ValidUntil()), "told of the loss after ValidUntil")
+		require.False(t, time.Now().After(l.ValidUntil()), "the loss was signalled after ValidUntil")
 		require.ErrorIs(t, l.Err(), redislock.ErrLost)
 	})
 }
 
-func TestQuorumHasFrozen(t *testing.T) {
+func TestQuorumRecoversFromAFrozenMajority(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
-	m := harness.NewQuorum(t, ns.Clients(patientClient))
+	m := harness.NewQuorum(t, ns.Clients(withLongReadTimeout))
 	t.Cleanup(ns.Servers[0].Thaw)
 	t.Cleanup(ns.Servers[1].Thaw)
 	var l *redislock.Lock
@@ -381,8 +376,8 @@ func TestQuorumHasFrozen(t *testing.T) {
 	done := l.Done()
 	ns.Servers[0].Freeze()
 	ns.Servers[1].Freeze()
-	harness.Receive(t, done) // although Redis does not tell
-	require.LessOrEqual(t, time.Since(l.ValidUntil()), clientsPatience/2, "it waited for the clients")
+	harness.Receive(t, done) // without any reply from Redis
+	require.LessOrEqual(t, time.Since(l.ValidUntil()), longReadTimeout/2, "it waited for the clients")
 	_, err := m.TryLock(ctx, "key", time.Minute)
 	require.Error(t, err)
 	require.Regexp(t, "[01] of 3 nodes answered", err.Error())
@@ -395,15 +390,14 @@ func TestQuorumHasFrozen(t *testing.T) {
 	ns.RequireClean("key")
 }
 
-// A node that was frozen while the lock was acquired hears of the release when it
-// comes back, after the claim.
+// A node that was frozen while the lock was acquired receives the release after the vote, when it resumes.
 func TestQuorumReleaseReachesANodeThatWasFrozen(t *testing.T) {
 	harness.Parallel(t)
 	for _, outcome := range []string{"released", "cancelled"} {
 		t.Run(outcome, func(t *testing.T) {
 			ns := harness.StartNodes(t, 3)
 			m := harness.NewQuorum(t, ns.Clients(func(_ int, o *redis.Options) { o.ReadTimeout = 20 * time.Second }))
-			l := harness.Acquire(t, m, "other", time.Minute) // so that all are connected
+			l := harness.Acquire(t, m, "other", time.Minute) // connects to all nodes
 			harness.Eventually(t, "all nodes have it", func() bool { return ns.Holders("other", l.Value()) == 3 })
 			require.NoError(t, l.Unlock())
 			ns.Servers[2].Freeze()
@@ -418,15 +412,14 @@ func TestQuorumReleaseReachesANodeThatWasFrozen(t *testing.T) {
 				require.NoError(t, harness.Acquire(t, m, "key", time.Minute).Unlock())
 			}
 			ns.Servers[2].Thaw()
-			// All that was sent is answered, and all that had to follow has been sent.
-			harness.Eventually(t, "nothing is under way", inside.Of(m).Idle)
-			require.Zero(t, ns.Direct[2].Exists(ctx, "key").Val(), "the claim is left")
+			// Wait for all replies, and for the releases that follow them.
+			harness.Eventually(t, "nothing is in flight", inside.Of(m).Idle)
+			require.Zero(t, ns.Direct[2].Exists(ctx, "key").Val(), "the vote was not released")
 		})
 	}
 }
 
-// While a node hangs, what is kept for it does not grow with what is done
-// meanwhile.
+// While a node hangs, the number of requests kept for it does not grow with the number of locks taken.
 func TestQuorumNothingPilesUpForANodeThatHangs(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
@@ -445,11 +438,11 @@ func TestQuorumNothingPilesUpForANodeThatHangs(t *testing.T) {
 		most = max(most, m.Stats().Requests)
 	}
 	t.Logf("at most %d requests were kept", most)
-	// There were 900 requests. What is kept grows with the time that the node has hung, up to 64 batches.
+	// The test made 900 requests. The number kept grows only with the duration of the hang, up to 64 batches.
 	require.Less(t, most, 150)
 	require.Less(t, inside.Of(m).Remembered(), 150)
 	ns.Servers[2].Thaw()
-	harness.Eventually(t, "nothing is under way", inside.Of(m).Idle)
+	harness.Eventually(t, "nothing is in flight", inside.Of(m).Idle)
 	for i := range 7 {
 		ns.RequireClean(fmt.Sprint("key", i))
 	}

@@ -40,7 +40,7 @@ func TestQuorumLockIsOnAllNodesAndLeavesNothing(t *testing.T) {
 				mu.Lock()
 				sent := sent
 				mu.Unlock()
-				if sent.After(before) { // else the other two were quicker
+				if sent.After(before) { // otherwise the other nodes decided before the first was asked
 					require.False(t, l.ValidUntil().After(sent.Add(time.Minute-602*time.Millisecond)))
 				}
 				require.False(t, l.ValidUntil().Before(before.Add(time.Minute-602*time.Millisecond)))
@@ -58,13 +58,13 @@ func TestQuorumLockIsOnAllNodesAndLeavesNothing(t *testing.T) {
 	}
 }
 
-// labelled is a client of another type, of which values cannot be compared.
+// labelled is a client wrapper whose values are not comparable.
 type labelled struct {
 	redis.UniversalClient
 	labels []string
 }
 
-func TestQuorumThatCannotBeIsRefused(t *testing.T) {
+func TestQuorumRejectsInvalidConfigurations(t *testing.T) {
 	clients := func(addrs ...string) (all []redis.UniversalClient) {
 		for _, addr := range addrs {
 			c := redis.NewClient(&redis.Options{Addr: addr})
@@ -127,22 +127,21 @@ func TestQuorumThatCannotBeIsRefused(t *testing.T) {
 	}
 }
 
-// A minority may be killed, frozen, or behind a black hole, before or during a
-// lock's life, and nobody waits for it. With redsync and one of three frozen, Lock
-// takes the client's read time-out: 5 s of an 8 s lease.
-func TestQuorumOutlivesAMinority(t *testing.T) {
+// No call waits for a minority of nodes that is killed or frozen, before or during a lock's life. With redsync and one
+// of three nodes frozen, Lock takes the client's read timeout: 5 s of an 8 s lease.
+func TestQuorumSurvivesAFailedMinority(t *testing.T) {
 	harness.Parallel(t)
 	for _, n := range []int{3, 5} {
-		for name, hurt := range map[string]func(*redistest.Server){
+		for name, fault := range map[string]func(*redistest.Server){
 			"killed": (*redistest.Server).Kill,
 			"frozen": (*redistest.Server).Freeze,
 		} {
 			t.Run(fmt.Sprint(n, name), func(t *testing.T) {
 				ns := harness.StartNodes(t, n)
-				m := harness.NewQuorum(t, ns.Clients(patientClient))
+				m := harness.NewQuorum(t, ns.Clients(withLongReadTimeout))
 				held := harness.Acquire(t, m, "held", time.Minute)
 				for _, s := range ns.Servers[:n/2] {
-					hurt(s)
+					fault(s)
 					if name == "frozen" {
 						defer s.Thaw()
 					}
@@ -151,13 +150,13 @@ func TestQuorumOutlivesAMinority(t *testing.T) {
 				require.Greater(t, time.Until(held.ValidUntil()), 100*time.Second)
 				for range 3 {
 					l := harness.Acquire(t, m, "key", time.Minute)
-					require.Less(t, l.Wait().Waited, clientsPatience/2)
+					require.Less(t, l.Wait().Waited, longReadTimeout/2)
 					next := m.Lock(ctx, "key", time.Minute)
 					_, err := m.TryLock(ctx, "key", time.Minute)
 					require.ErrorIs(t, err, redislock.ErrNotAcquired)
 					require.NoError(t, l.Unlock())
 					harness.Serve(t, next)
-					require.Less(t, next.Wait().Waited, clientsPatience/2)
+					require.Less(t, next.Wait().Waited, longReadTimeout/2)
 				}
 				require.NoError(t, held.Unlock())
 			})
@@ -165,14 +164,14 @@ func TestQuorumOutlivesAMinority(t *testing.T) {
 	}
 }
 
-func TestQuorumBehindABlackHole(t *testing.T) {
+func TestQuorumSurvivesANodeThatDropsPackets(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	proxy := redistest.StartProxy(t, ns.Servers[0].Addr)
 	m := harness.NewQuorum(t, ns.Clients(func(node int, o *redis.Options) {
 		if node == 0 {
 			o.Addr = proxy.Addr
-			o.ReadTimeout = clientsPatience
+			o.ReadTimeout = longReadTimeout
 		}
 	}))
 	l := harness.Acquire(t, m, "key", time.Minute)
@@ -182,17 +181,17 @@ func TestQuorumBehindABlackHole(t *testing.T) {
 	require.NoError(t, l.Unlock())
 	for range 5 {
 		l := harness.Acquire(t, m, "key", time.Minute)
-		require.Less(t, l.Wait().Waited, clientsPatience/2)
+		require.Less(t, l.Wait().Waited, longReadTimeout/2)
 		require.NoError(t, l.Unlock())
 	}
 	proxy.Silent.Store(false)
 	proxy.Cut()
-	ns.RequireClean("key") // the release of the first lock still comes to the node
+	ns.RequireClean("key") // the first lock's release still reaches the node
 }
 
-// Two managers have a node each, and the third is gone: in node-redlock neither
+// A tie is resolved when two managers have one node each and the third node is down. In node-redlock, neither manager
 // ever gets the lock.
-func TestQuorumTieIsSettled(t *testing.T) {
+func TestQuorumResolvesATiedVote(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	ns.Kill(2)
@@ -221,9 +220,9 @@ func TestQuorumTieIsSettled(t *testing.T) {
 	ns.RequireClean("key")
 }
 
-// What a minority has of a value is somebody else's, unless an attempt of one's own may
-// have put it there: two processes may go by the same value. And it is compared whole.
-func TestQuorumMinorityOfTheSameValueIsAnothers(t *testing.T) {
+// Two processes may use the same owner value, so a node that already has the value counts as another holder's, unless
+// this lock's own vote may have set it. Values are compared whole, not by prefix.
+func TestQuorumDoesNotAdoptAnEqualValueOnAMinority(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	ns.Servers[2].Kill()
@@ -232,7 +231,7 @@ func TestQuorumMinorityOfTheSameValueIsAnothers(t *testing.T) {
 	_, err := m.TryLock(ctx, "key", time.Minute, redislock.WithValue("worker-1"))
 	require.ErrorContains(t, err, "nobody has won the vote")
 	require.NoError(t, ns.Direct[0].Del(ctx, "key").Err())
-	harness.Eventually(t, "what the attempt got is given back", func() bool { return ns.Holders("key", "worker-1") == 0 })
+	harness.Eventually(t, "the failed try has released its node", func() bool { return ns.Holders("key", "worker-1") == 0 })
 	l, err := m.TryLock(ctx, "key", time.Minute, redislock.WithValue("worker-1"))
 	require.NoError(t, err)
 	require.NoError(t, l.Unlock())
@@ -243,9 +242,9 @@ func TestQuorumMinorityOfTheSameValueIsAnothers(t *testing.T) {
 	require.Equal(t, 2, ns.Holders("key", "worker-10"))
 }
 
-// A node owes the answer to a release while its lock's owner value is used again: the next
-// lock by it goes without that node, which releases what it has when it is back.
-func TestQuorumOwnerValueIsUsedAgainBesideANodeThatHangs(t *testing.T) {
+// An owner value is reused while one node has not answered its release. The new lock does without that node, which is
+// cleaned up when it resumes.
+func TestQuorumReusesAValueWhileItsReleaseHangs(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	m := ns.Manager()
@@ -260,22 +259,22 @@ func TestQuorumOwnerValueIsUsedAgainBesideANodeThatHangs(t *testing.T) {
 	require.NoError(t, l.Unlock())
 	l, err = m.TryLock(ctx, "key", time.Minute, mine)
 	require.NoError(t, err)
-	ns.Servers[2].Thaw() // it releases the first, and may get the second as well, if that was asked for in time
+	ns.Servers[2].Thaw() // the node releases the first lock, and may get the second
 	require.NoError(t, l.Extend(ctx, time.Minute))
 	require.NoError(t, l.Unlock())
 	ns.RequireClean("key")
 }
 
-// A vote is on its way to a node for long, and is to be followed by a release. No lock by
-// the same owner value counts on that node meanwhile, however many came and went.
-func TestQuorumCountsOnNoNodeWhereAReleaseMayTakeItsKey(t *testing.T) {
-	for !countsOnNoNodeWhereAReleaseMayTakeItsKey(t) {
+// A vote to one node is delayed, and a release will follow it. Meanwhile no lock with the same owner value counts that
+// node, however many such locks come and go.
+func TestQuorumVoteIgnoresANodeWithAPendingRelease(t *testing.T) {
+	for !triesNodeWithPendingRelease(t) {
 	}
 }
 
-// It returns false if the machine was so busy that the vote went to the node once more, by another
-// way: then that node may be counted on.
-func countsOnNoNodeWhereAReleaseMayTakeItsKey(t *testing.T) bool {
+// triesNodeWithPendingRelease returns false if the machine was so slow that the vote may have been resent over another
+// connection. The node may then rightly be counted.
+func triesNodeWithPendingRelease(t *testing.T) bool {
 	ns := harness.StartNodes(t, 3)
 	clients := ns.Clients()
 	isVote := func(cmd redis.Cmder) bool { return harness.IsScript(cmd, "vote.lua") }
@@ -303,7 +302,7 @@ func countsOnNoNodeWhereAReleaseMayTakeItsKey(t *testing.T) bool {
 	close(way)
 	if took := time.Since(began); err == nil && took > 300*time.Millisecond {
 		require.NoError(t, l.Unlock())
-		t.Logf("took %v, and begins anew", took)
+		t.Logf("took %v, retrying", took)
 		return false
 	}
 	require.Error(t, err, "one node is left to count on")
@@ -311,9 +310,9 @@ func countsOnNoNodeWhereAReleaseMayTakeItsKey(t *testing.T) bool {
 	return true
 }
 
-// An acquisition that is decided after its lease is none: node-redlock returned a
-// lock that had expired 419 ms before.
-func TestQuorumAcquisitionThatIsTooLate(t *testing.T) {
+// An acquisition fails if it is decided after its lease has ended. node-redlock returned a lock that had expired 419 ms
+// before.
+func TestQuorumAcquisitionFailsIfDecidedAfterTheLease(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	const ttl = 100 * time.Millisecond
@@ -323,7 +322,7 @@ func TestQuorumAcquisitionThatIsTooLate(t *testing.T) {
 		c.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 			err := next(ctx, cmds)
 			if slow.Load() {
-				time.Sleep(ttl) // the answers are on their way for as long as the lease lasts
+				time.Sleep(ttl) // the replies take as long as the lease
 			}
 			return err
 		}))
@@ -339,7 +338,7 @@ func TestQuorumAcquisitionThatIsTooLate(t *testing.T) {
 	ns.RequireClean("key")
 }
 
-// A majority holds the lock, whatever became of it elsewhere; without one it is
+// An extension succeeds while a majority has the lock, whatever the other nodes have. Without a majority the lock is
 // lost.
 func TestQuorumExtendsByMajority(t *testing.T) {
 	harness.Parallel(t)
@@ -373,7 +372,7 @@ func TestQuorumExtendsByMajority(t *testing.T) {
 	confirmed := l.ValidUntil()
 	ns.Servers[0].Freeze()
 	ns.Servers[1].Freeze()
-	require.Error(t, l.Extend(ctx, time.Hour), "one node is none")
+	require.Error(t, l.Extend(ctx, time.Hour), "one node is no majority")
 	require.Equal(t, confirmed, l.ValidUntil())
 	ns.Servers[0].Thaw()
 	ns.Servers[1].Thaw()
@@ -407,7 +406,7 @@ func TestQuorumRenewsWithOneNodeGone(t *testing.T) {
 	ns.Servers[2].Run()
 }
 
-// A plain Redlock in any language: SET NX PX on all nodes.
+// A quorum lock and a plain Redlock (SET NX PX on all nodes) exclude each other.
 func TestQuorumExcludesAPlainRedlock(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
@@ -423,17 +422,16 @@ func TestQuorumExcludesAPlainRedlock(t *testing.T) {
 	waiter := m.Lock(ctx, "key", time.Minute)
 	_, err := m.TryLock(ctx, "key", time.Minute)
 	require.ErrorIs(t, err, redislock.ErrNotAcquired)
-	harness.Eventually(t, "the waiter hears events", func() bool { return inside.Of(m).Hears("key") == 3 })
-	for _, node := range []int{0, 2} { // on the other one, the waiter may have the key already
+	harness.Eventually(t, "the waiter is subscribed", func() bool { return inside.Of(m).Hears("key") == 3 })
+	for _, node := range []int{0, 2} { // the waiter may already have node 1
 		require.NoError(t, ns.Direct[node].Del(ctx, "key").Err())
 	}
 	harness.Serve(t, waiter)
 	ns.RequireClean("key")
 }
 
-// Whoever waits gets the lock within a second of its being free, also if nothing
-// tells.
-func TestQuorumKeyThatIsFreedInSilence(t *testing.T) {
+// A waiter gets the lock within a second after the key is freed, even if no event reports that.
+func TestQuorumWaiterGetsAKeyFreedWithoutAnEvent(t *testing.T) {
 	harness.Parallel(t)
 	for name, opts := range map[string][]redislock.Option{
 		"events":    nil,
@@ -447,7 +445,7 @@ func TestQuorumKeyThatIsFreedInSilence(t *testing.T) {
 				harness.Eventually(t, "refused", func() bool {
 					return ns.Servers[i].Stat(c, "total_commands_processed") > 2
 				})
-				require.NoError(t, c.FlushAll(ctx).Err()) // of which no event tells
+				require.NoError(t, c.FlushAll(ctx).Err()) // FLUSHALL sends no keyspace event
 			}
 			require.NoError(t, harness.Soon(t, l).Err)
 			require.NoError(t, l.Unlock())
@@ -455,7 +453,7 @@ func TestQuorumKeyThatIsFreedInSilence(t *testing.T) {
 	}
 }
 
-func TestQuorumFailsWithWhatTheNodesSay(t *testing.T) {
+func TestQuorumErrorIncludesTheNodesErrors(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	for _, c := range ns.Direct {

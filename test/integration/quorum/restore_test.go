@@ -23,7 +23,7 @@ func quietProcess(t *testing.T, q *harness.QuorumBubble, opts ...redislock.Optio
 	return p
 }
 
-// withoutSubscription returns the options of a manager that hears nothing from the nodes.
+// withoutSubscription returns the options of a manager that does not subscribe to the nodes.
 func withoutSubscription() []redislock.Option {
 	return []redislock.Option{redislock.WithPolling(time.Second), redislock.WithKeyspaceEvents(redislock.KeyspaceOff)}
 }
@@ -35,7 +35,8 @@ func breakHolder(t *testing.T, p *harness.QuorumProcess, key string) {
 	require.NoError(t, p.Break(ctx, key, info.Holders[0].ID))
 }
 
-// A holder that was cut off meets the nodes one by one. It must not take each for the only one that has lost the key.
+// A holder that was cut off reconnects to the nodes one by one. It must not assume each time that only this node has
+// lost the key.
 func TestQuorumDoesNotRestoreALockThatAnotherHasHeld(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		holder, other := quietProcess(t, q), quietProcess(t, q)
@@ -56,7 +57,7 @@ func TestQuorumDoesNotRestoreALockThatAnotherHasHeld(t *testing.T) {
 	})
 }
 
-// The nodes report the loss one after the other if some are farther away.
+// A broken lock is not restored when nodes with different latencies report the loss one after the other.
 func TestQuorumDoesNotRestoreABrokenLock(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		holder, other := quietProcess(t, q, withoutSubscription()...), quietProcess(t, q)
@@ -96,7 +97,7 @@ func TestQuorumRestoresManyLocksAfterAFailedVote(t *testing.T) {
 	})
 }
 
-// A node that has kept its keys has missed the extensions.
+// A node that returns with its keys has missed the extensions, so its lease is brought up to date.
 func TestQuorumBringsALeaseUpToDateOnAReturningNode(t *testing.T) {
 	for name, opts := range map[string][]redislock.Option{"default": nil, "no subscription": withoutSubscription()} {
 		t.Run(name, func(t *testing.T) {
@@ -116,7 +117,8 @@ func TestQuorumBringsALeaseUpToDateOnAReturningNode(t *testing.T) {
 	}
 }
 
-// Votes that wait behind others for a slow node are dropped, and no connection fails.
+// Votes that are queued for a slow node are dropped without any connection failure. Their locks are restored on that
+// node later.
 func TestQuorumRestoresLocksWhoseVotesWereNotSent(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := quietProcess(t, q)
@@ -135,14 +137,14 @@ func TestQuorumRestoresLocksWhoseVotesWereNotSent(t *testing.T) {
 	})
 }
 
-// outOfMemory is an error of Redis.
+// outOfMemory is the OOM error of Redis.
 type outOfMemory struct{}
 
 func (outOfMemory) Error() string { return harness.OutOfMemory }
 func (outOfMemory) RedisError()   {}
 
-// A node without memory still extends the locks that it has.
-func TestQuorumReportsAFullNodeThatExtends(t *testing.T) {
+// A node that is out of memory is reported as not voting, although it still extends the locks that it has.
+func TestQuorumReportsAnOutOfMemoryNodeThatStillExtends(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		log := new(harness.LogBuffer)
 		p := q.Process(redislock.WithLogger(log.Logger()))
@@ -167,9 +169,9 @@ func TestQuorumReportsAFullNodeThatExtends(t *testing.T) {
 	})
 }
 
-// A waiter that gets nowhere is no sign that somebody holds the key.
-func TestQuorumTryBehindAStuckWaiterIsNotToldTaken(t *testing.T) {
-	for name, hurt := range map[string]func(*harness.QuorumBubble, *harness.QuorumProcess){
+// A try behind a local waiter whose votes keep failing gets that waiter's error, not "taken".
+func TestQuorumTryBehindAStuckWaiterDoesNotReportTaken(t *testing.T) {
+	for name, fault := range map[string]func(*harness.QuorumBubble, *harness.QuorumProcess){
 		"nobody has won the vote": func(q *harness.QuorumBubble, _ *harness.QuorumProcess) { _ = q.Servers[1].Set("key", "another") },
 		"no majority":             func(_ *harness.QuorumBubble, p *harness.QuorumProcess) { p.Ways[0].GoAway(); p.Ways[1].GoAway() },
 	} {
@@ -186,7 +188,7 @@ func TestQuorumTryBehindAStuckWaiterIsNotToldTaken(t *testing.T) {
 				p.Lock(ctx, "key", time.Minute)
 				time.Sleep(time.Second)
 				require.NoError(t, try())
-				hurt(q, p)
+				fault(q, p)
 				time.Sleep(5 * time.Second)
 				require.ErrorContains(t, try(), name)
 			})

@@ -15,8 +15,7 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-// Tokens rise over the restart of each node in turn, without its keys, and over the
-// loss of all.
+// Tokens keep rising when each node in turn restarts empty, and when all nodes lose their keys.
 func TestQuorumTokensRiseOverRestarts(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
@@ -43,8 +42,8 @@ func TestQuorumTokensRiseOverRestarts(t *testing.T) {
 	rises()
 }
 
-// Nodes that do not agree on a token are brought to agree: the next holder, by
-// whatever majority, has a higher one.
+// If the nodes answer with different tokens, a majority confirms the highest, so the next holder gets a higher token
+// from any majority.
 func TestQuorumTokenIsConfirmed(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 5)
@@ -55,7 +54,7 @@ func TestQuorumTokenIsConfirmed(t *testing.T) {
 	var last int64
 	for i := range 10 {
 		m := ns.Manager()
-		// Two other nodes are behind each time, and say yes to whatever they are asked.
+		// Each round excludes two other nodes, so that the majority changes.
 		for _, node := range []int{i % 5, (i + 1) % 5} {
 			ns.Set("key", "foreign", time.Minute, node)
 		}
@@ -77,14 +76,13 @@ func TestQuorumTokenIsConfirmed(t *testing.T) {
 	}
 }
 
-// A node that has lost its fence takes nothing below its clock for the next token,
-// whatever is proposed.
-func TestQuorumLostFenceBeginsAtTheClock(t *testing.T) {
+// A node that has lost its fence issues no token below its clock, whatever token is proposed.
+func TestQuorumLostFenceRestartsFromTheClock(t *testing.T) {
 	harness.Parallel(t)
 	client := harness.StartNodes(t, 1).Direct[0]
 	vote := redis.NewScript(protocol.TextOf("vote.lua"))
 	for _, c := range []struct {
-		fence, proposed, least time.Duration // against the clock
+		fence, proposed, least time.Duration // relative to the server's clock
 	}{
 		{0, -5 * time.Second, 0},
 		{-6 * time.Second, -5 * time.Second, -5 * time.Second},
@@ -102,13 +100,13 @@ func TestQuorumLostFenceBeginsAtTheClock(t *testing.T) {
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, reply[3], at(c.least), c)
 		if c.least < 0 {
-			require.Equal(t, at(c.proposed), reply[3], "what is near enough is agreed to")
+			require.Equal(t, at(c.proposed), reply[3], "a proposal close to the clock is accepted")
 		}
 	}
 }
 
-// Where the nodes cannot be brought to agree, the lock is not had.
-func TestQuorumTokenThatCannotBeConfirmed(t *testing.T) {
+// If confirmations fail, the lock is granted only once a later vote has stored its token on a majority.
+func TestQuorumTokenReachesAMajorityDespiteFailedConfirmations(t *testing.T) {
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	far := time.Now().Add(time.Hour).UnixMicro()
