@@ -7,7 +7,7 @@
 //
 // # Invariants
 //
-// Only LookAt and Rush change the manager; the other methods read.
+// Only Recheck and Rush change the manager; the other methods read.
 //
 // # Failures
 //

@@ -37,8 +37,10 @@ func (m Manager) Idle() bool { return m.of.Backend().(backend).Idle() }
 // Remembered returns how many locks the manager can find by their names.
 func (m Manager) Remembered() int { return m.of.Backend().(backend).Remembered() }
 
-// HasHeard reports whether an event of the key that frees nothing has come, and no recheck of the key is under way.
-func (m Manager) HasHeard(key string) bool { return m.of.Backend().(*queue.Backend).HasHeard(key) }
+// SawNoiseEvent reports whether an event of the key that frees nothing has come, and no recheck of the key is in flight.
+func (m Manager) SawNoiseEvent(key string) bool {
+	return m.of.Backend().(*queue.Backend).SawNoiseEvent(key)
+}
 
 // Watches reports whether the manager is subscribed to the events of a key.
 func (m Manager) Watches(key string) bool { return m.of.Backend().(*queue.Backend).Watches(key) }
@@ -49,11 +51,13 @@ func (m Manager) Hears(key string) int { return m.of.Backend().(*redlock.Backend
 // Listens reports whether the manager believes that it hears the key's grants.
 func (m Manager) Listens(key string) bool { return m.of.Backend().(*queue.Backend).Listens(key) }
 
-// Surveys reports whether the manager is finding out which servers have its slots.
-func (m Manager) Surveys() bool { return m.of.Backend().(*queue.Backend).Surveys() }
+// IsRefreshingTopology reports whether the manager is finding out which servers have its slots.
+func (m Manager) IsRefreshingTopology() bool {
+	return m.of.Backend().(*queue.Backend).IsRefreshingTopology()
+}
 
-// LookAt rechecks the line of a key now.
-func (m Manager) LookAt(key string) { m.of.Backend().(*queue.Backend).LookAt(key) }
+// Recheck rechecks the line of a key now.
+func (m Manager) Recheck(key string) { m.of.Backend().(*queue.Backend).Recheck(key) }
 
 // MissingFlags returns what has to be added to notify-keyspace-events.
 func MissingFlags(have string) string { return keyspace.MissingFlags(have) }

@@ -21,7 +21,7 @@ func TestDecodeJoin(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, got)
 	}
-	got, err := DecodeJoin([]any{"1795315007927870 50 50 holder"}, 3) // the first has begun the line
+	got, err := DecodeJoin([]any{"1795315007927870 50 50 holder"}, 3) // the first waiter has created the queue
 	require.NoError(t, err)
 	require.Equal(t, AcquireReply{Behind: true, Server: now, Score: place + 2}, got)
 	for _, wrong := range []any{nil, place, []any{}, reply[:1], []any{"1795315007927870"}, []any{int64(0)}} {

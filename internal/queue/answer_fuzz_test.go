@@ -172,7 +172,7 @@ func checkAnyReply(t *testing.T, o *op, now time.Time) {
 
 // A waiter that joins behind another of the same manager does not learn the lease. It relies on the recheck that is
 // scheduled for the other waiter, and asks Redis if none is scheduled any more.
-func TestWhoIsBehindAnotherIsLookedAfter(t *testing.T) {
+func TestWaiterBehindOwnWaiterGetsARecheck(t *testing.T) {
 	for _, set := range []bool{true, false} {
 		m, l := newStill(t, "key")
 		m.Mu.Lock()

@@ -45,7 +45,7 @@ func requireAsked(t *testing.T, m *Backend, l *ticket, why string) {
 
 // All local waiters were skipped, and a late copy of a request has put the first one back. That waiter's place then
 // says nothing about the others.
-func TestWhoseRequestsMayComeLateDoesNotTellOfOthers(t *testing.T) {
+func TestRepeatedJoinDoesNotVouchForOtherWaiters(t *testing.T) {
 	m, first, _ := newHeard(t)
 	second := addUnsent(m, first.line)
 	first.line.unsent = nil
@@ -68,7 +68,7 @@ func TestWhoseRequestsMayComeLateDoesNotTellOfOthers(t *testing.T) {
 	requireAsked(t, m, second, "after any request that was sent twice")
 }
 
-func TestGrantIsBelievedFromAServerThatHearsUs(t *testing.T) {
+func TestGrantIsTrustedAfterSuccessfulProbe(t *testing.T) {
 	m, l, g := newHeard(t)
 	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
 	require.Equal(t, lock.Held, l.State())
@@ -76,7 +76,7 @@ func TestGrantIsBelievedFromAServerThatHearsUs(t *testing.T) {
 }
 
 // A grant is confirmed after any sign that the keys may have moved to another server.
-func TestGrantIsConfirmedAfterWhateverMayBeAMove(t *testing.T) {
+func TestGrantIsConfirmedAfterPossibleFailover(t *testing.T) {
 	probe := func(m *Backend, l *ticket) *op {
 		return &op{kind: opProbe, about: l.line.slot}
 	}
@@ -114,7 +114,7 @@ func (r refusal) Error() string { return string(r) }
 func (refusal) RedisError()     {}
 
 // A failure that says nothing about the server does not put grants in doubt.
-func TestGrantIsBelievedAfterARefusal(t *testing.T) {
+func TestGrantIsStillTrustedAfterARefusal(t *testing.T) {
 	m, l, g := newHeard(t)
 	m.Servers[0].mayHaveMoved(&op{kind: opAcquire, ticket: l}, refusal("OOM command not allowed when used memory > 'maxmemory'."))
 	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
@@ -145,7 +145,7 @@ func TestGrantOlderThanAnotherServersClockIsConfirmed(t *testing.T) {
 }
 
 // A grant may arrive before the reply to the join. It is trusted if the waiter began after the last doubt.
-func TestGrantThatOvertakesTheAnswerToTheJoin(t *testing.T) {
+func TestGrantArrivesBeforeJoinReply(t *testing.T) {
 	m, l, g := newHeard(t)
 	sl := l.line.slot
 	sl.doubt()
@@ -230,7 +230,7 @@ func TestProbe(t *testing.T) {
 }
 
 // A probe that a cluster has redirected says nothing about the server that has the subscription.
-func TestProbeThatWasRedirectedTellsNothing(t *testing.T) {
+func TestRedirectedProbeIsIgnored(t *testing.T) {
 	m, l, _ := newHeard(t)
 	sl := l.line.slot
 	sl.doubt()
@@ -268,7 +268,7 @@ var _ redis.Error = refusal("")
 
 // A reply that was in flight when the doubt arose may come from the previous server. It does not show that the
 // subscription is seen, what the clock reads, or when a waiter was in the queue.
-func TestAnswersFromBeforeTheDoubtCountForNothing(t *testing.T) {
+func TestRepliesFromBeforePossibleFailoverAreIgnored(t *testing.T) {
 	m, l, g := newHeard(t)
 	s, sl := m.Servers[0], l.line.slot
 	before := time.Now()
@@ -291,7 +291,7 @@ func TestAnswersFromBeforeTheDoubtCountForNothing(t *testing.T) {
 
 // Grants are dated by the clock of the server that confirms the subscription. If another server's clock was known,
 // grants are in doubt again.
-func TestServerThatHearsUsIsTheOneWhoseClockIsKnown(t *testing.T) {
+func TestProbeWithDifferentClockDistrustsGrants(t *testing.T) {
 	m, l, g := newHeard(t)
 	s, sl := m.Servers[0], l.line.slot
 	o := &op{kind: opProbe, about: sl, Attempt: server.Attempt{Sent: time.Now(), Cmd: pipeline.NewCommand()}}
@@ -305,7 +305,7 @@ func TestServerThatHearsUsIsTheOneWhoseClockIsKnown(t *testing.T) {
 
 // A recheck that races with the grant finds the waiter's own value in the key, and mistakes a chosen value for another
 // holder's. When the grant arrives, the waiter asks again.
-func TestGrantOfAChosenValueThatCrossesWithALook(t *testing.T) {
+func TestChosenValueGrantRacesWithRecheck(t *testing.T) {
 	for name, arrives := range map[string]func(m *Backend, l *ticket, g protocol.Grant){
 		"by message": func(m *Backend, l *ticket, g protocol.Grant) {
 			m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
@@ -345,7 +345,7 @@ func TestGrantOfAChosenValueThatCrossesWithALook(t *testing.T) {
 
 // The key is lost while its grant is in flight, and one of the holder's requests finds the key with another owner.
 // Whichever arrives first, the holder stops believing that it has the lock.
-func TestLossThatCrossesWithTheGrant(t *testing.T) {
+func TestKeyLossRacesWithGrant(t *testing.T) {
 	for after, state := range map[time.Duration]lock.State{-time.Millisecond: lock.Held, time.Millisecond: lock.Lost} {
 		for _, free := range []bool{false, true} {
 			m, l, g := newHeard(t)
@@ -373,7 +373,7 @@ func TestLossThatCrossesWithTheGrant(t *testing.T) {
 
 // The reply that made a waiter the holder may come from the previous server. Its time cannot be compared with another
 // server's, and a reply that is older than what is known says nothing either.
-func TestGrantIsDatedByTheServerOfNow(t *testing.T) {
+func TestGrantUsesCurrentMastersClock(t *testing.T) {
 	m, l, g := newHeard(t)
 	sl, before := l.line.slot, time.Now()
 	sl.health.doubted = before.Add(1)

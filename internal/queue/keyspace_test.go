@@ -7,9 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Redis reports each handover to every watcher of the key, which slows a long line down to a few handovers in 20 ms.
+// Redis reports each handover to every watcher of the key, which slows a long queue down to a few handovers in 20 ms.
 // The watchers must stop watching even at that rate.
-func TestLineIsWatchedOnlyIfItStandsStill(t *testing.T) {
+func TestKeyIsWatchedOnlyWhileQueueIsStalled(t *testing.T) {
 	for apart, watched := range map[time.Duration]bool{time.Millisecond: false, quiet / 2: false, quiet: false, quiet + 1: true} {
 		m, l := newStill(t, "key")
 		s, now := m.Servers[0], time.Now()

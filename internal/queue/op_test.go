@@ -21,7 +21,7 @@ type oldPool struct {
 func (p *oldPool) PoolStats() *redis.PoolStats { return &redis.PoolStats{TotalConns: p.conns} }
 
 // Only the first failure causes a pause: it does not yet show that the pool shrinks.
-func TestCallOutsideTheBatchesGetsPastOldConnections(t *testing.T) {
+func TestUnbatchedCallRetriesPastStaleConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		be, s, pool, began := &Backend{Base: new(base.Base)}, new(shard), &oldPool{conns: 10}, time.Now()
 		s.Client = pool

@@ -12,7 +12,7 @@ import (
 
 // A first call that try.lua declines goes to acquire.lua. If the reply is late, it may be the only sign that a copy of
 // the request has taken the key.
-func TestFirstCallThatIsDeclined(t *testing.T) {
+func TestDeclinedTryFallsBackToAcquireScript(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		m, l := newStill(t, "key")
 		m.Mu.Lock()
@@ -34,7 +34,7 @@ func TestFirstCallThatIsDeclined(t *testing.T) {
 
 // A claim is given up while its batch is in flight. Its commands then belong to the goroutine that sends them: here it
 // has none, so reading them panics.
-func TestClaimThatIsGivenUpLeavesItsCommandsAlone(t *testing.T) {
+func TestAbandonedClaimDoesNotReadInFlightCommands(t *testing.T) {
 	m, l := newStill(t, "key")
 	m.Mu.Lock()
 	defer m.Mu.Unlock()

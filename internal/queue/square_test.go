@@ -16,7 +16,7 @@ import (
 // Each caller or request must cost the same however many there are, because all this work is done under the one mutex.
 // Quadratic work would take at least ten times as long. The test measures processor time, since the machine may be
 // busy.
-func TestWorkDoesNotGrowWithItsSquare(t *testing.T) {
+func TestWorkIsNotQuadraticInCallers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too heavy for -short")
 	}
@@ -108,7 +108,7 @@ func processorTime(t *testing.T) time.Duration {
 }
 
 // When very many callers join a line, they are sent one batch at a time, each after the previous one was answered.
-func TestVeryManyJoinBatchByBatch(t *testing.T) {
+func TestManyJoinsAreSentOneBatchAtATime(t *testing.T) {
 	m, l := newStill(t, "key")
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -135,7 +135,7 @@ func TestVeryManyJoinBatchByBatch(t *testing.T) {
 
 // Extensions wait neither behind a large backlog of other requests, nor for the answers to them. And they do not starve
 // that backlog.
-func TestExtensionsGoOutFirst(t *testing.T) {
+func TestExtensionsAreSentBeforeBacklog(t *testing.T) {
 	m, l := newStill(t, "key")
 	m.Mu.Lock()
 	defer m.Mu.Unlock()

@@ -45,9 +45,9 @@ func (be *Backend) ForgetContention() {
 	be.allLines(func(ln *line) { be.dropIfIdle(ln, time.Now().Add(lock.LineMemory)) })
 }
 
-// HasHeard reports whether the key had an event that frees nothing, and no recheck of it is in flight. It is called
+// SawNoiseEvent reports whether the key had an event that frees nothing, and no recheck of it is in flight. It is called
 // without the mutex.
-func (be *Backend) HasHeard(key string) bool {
+func (be *Backend) SawNoiseEvent(key string) bool {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
 	ln := be.slotOf(key).lines[key]
@@ -69,15 +69,15 @@ func (be *Backend) Listens(key string) bool {
 	return be.slotOf(key).ready
 }
 
-// Surveys reports whether the manager is searching for the servers of its slots. It is called without the mutex.
-func (be *Backend) Surveys() bool {
+// IsRefreshingTopology reports whether the manager is searching for the servers of its slots. It is called without the mutex.
+func (be *Backend) IsRefreshingTopology() bool {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
 	return be.topology.(*clusterTopology).refreshing
 }
 
-// LookAt rechecks the queue of a key now. It is called without the mutex.
-func (be *Backend) LookAt(key string) {
+// Recheck rechecks the queue of a key now. It is called without the mutex.
+func (be *Backend) Recheck(key string) {
 	be.Mu.Lock()
 	defer be.Exit()
 	be.recheck(be.slotOf(key).lines[key])

@@ -71,7 +71,7 @@ func TestCleanUp(t *testing.T) {
 	}
 }
 
-func TestWhatMayStillHappen(t *testing.T) {
+func TestFreshQuietAndJoinedAfterEvents(t *testing.T) {
 	type answers struct{ fresh, quiet, joined bool }
 	for name, c := range map[string]struct {
 		events []event
@@ -94,7 +94,7 @@ func TestWhatMayStillHappen(t *testing.T) {
 	}
 }
 
-func TestOnlyOneAcquireIsUnderWay(t *testing.T) {
+func TestOnlyOneAcquireIsInFlight(t *testing.T) {
 	for name, ask := range map[string]func(*State) Next{"Doubted": (*State).Doubted, "PlaceLost": (*State).PlaceLost} {
 		s := after(sent)
 		require.Equal(t, Nothing, ask(s), name)

@@ -88,7 +88,7 @@ func TestCustomValueIsNotGrantedTwice(t *testing.T) {
 		harness.AwaitWaiters(t, b.Client, "key", 1)
 		time.Sleep(time.Second)
 		w.Next.Store(&harness.Fate{Before: 100 * time.Millisecond})
-		inside.Of(b.Manager).LookAt("key")
+		inside.Of(b.Manager).Recheck("key")
 		time.Sleep(50 * time.Millisecond)
 		require.NoError(t, holder.Unlock())
 		require.NoError(t, l.Wait().Err)

@@ -51,7 +51,7 @@ func TestLateBreakNoticeLeavesNoKeyHeld(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, operator.Break(ctx, "key", info.Holders[0].ID))
 		synctest.Wait()
-		inside.Of(b.Manager).LookAt("key")
+		inside.Of(b.Manager).Recheck("key")
 		require.NoError(t, l.Wait().Err)
 
 		notice()

@@ -40,7 +40,7 @@ func TestKeyspaceEventsUseTheKeysDatabase(t *testing.T) {
 			require.NoError(t, clients[1].Set(ctx, "key", "another program's", time.Hour).Err())
 			l := m.Lock(ctx, "key", time.Minute)
 			harness.Eventually(t, "the key's events are heard", func() bool {
-				return clients[1].Publish(ctx, "__keyspace@3__:key", "nothing").Val() == 1 && inside.Of(m).HasHeard("key")
+				return clients[1].Publish(ctx, "__keyspace@3__:key", "nothing").Val() == 1 && inside.Of(m).SawNoiseEvent("key")
 			})
 			require.NoError(t, clients[1].Del(ctx, "key").Err())
 			harness.Serve(t, l)

@@ -257,7 +257,7 @@ func TestSkippedWaiterChecksItsSubscription(t *testing.T) {
 		require.NoError(t, err)
 		_, err = b.Server.ZRem(queue, line[0]) // as if skipped
 		require.NoError(t, err)
-		inside.Of(b.Manager).LookAt("key")
+		inside.Of(b.Manager).Recheck("key")
 		time.Sleep(1200 * time.Millisecond)
 		require.NotSame(t, ear, b.Ear.Load(), "the silent connection is trusted")
 		require.True(t, inside.Of(b.Manager).Listens("key"))

@@ -51,7 +51,7 @@ func (b *Bubble) GrantedDuringALook(t *testing.T, d *Delayer, other *redislock.L
 	time.Sleep(time.Second)
 	deliver = d.HoldRequest("\r\njoin\r\n")
 	t.Cleanup(deliver)
-	inside.Of(b.Manager).LookAt("key")
+	inside.Of(b.Manager).Recheck("key")
 	synctest.Wait()
 	require.NoError(t, first.Unlock())
 	require.NoError(t, l.Wait().Err)

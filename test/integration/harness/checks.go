@@ -95,7 +95,7 @@ func AwaitEvents(t *testing.T, m *redislock.LockManager, client *redis.Client, k
 	t.Helper()
 	channel := fmt.Sprintf("__keyspace@%d__:%s", client.Options().DB, key)
 	Eventually(t, "subscribed to the key", func() bool { return client.Publish(ctx, channel, "nothing").Val() == 1 })
-	Eventually(t, "heard, and looked", func() bool { return inside.Of(m).HasHeard(key) })
+	Eventually(t, "heard, and looked", func() bool { return inside.Of(m).SawNoiseEvent(key) })
 }
 
 // RequireServedInOrder releases each waiter as soon as it holds. One that was overtaken would wait for an hour.

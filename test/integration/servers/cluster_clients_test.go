@@ -145,7 +145,7 @@ func TestClusterWithoutShardedChannelsKeepsAPollingManagerIdle(t *testing.T) {
 		})), redislock.WithPolling(5*time.Millisecond), redislock.WithKeyspaceEvents(mode))
 		l := m.Lock(ctx, "key", time.Hour)
 		harness.Eventually(t, "it polls on, and looks for no server", func() bool {
-			return polls.Load() > 40 && subscriptions.Load() >= attempts && !inside.Of(m).Surveys()
+			return polls.Load() > 40 && subscriptions.Load() >= attempts && !inside.Of(m).IsRefreshingTopology()
 		})
 		require.Equal(t, attempts, subscriptions.Load())
 		require.NoError(t, l.Err())

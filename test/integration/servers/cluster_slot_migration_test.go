@@ -49,7 +49,7 @@ func TestClusterWaitersFollowTheirSlot(t *testing.T) {
 	for range 3 {
 		for _, m := range managers {
 			harness.Eventually(t, "nothing is under way that may find out by itself", func() bool {
-				return inside.Of(m).Listens("key") && m.Stats().Requests == 0 && !inside.Of(m).Surveys()
+				return inside.Of(m).Listens("key") && m.Stats().Requests == 0 && !inside.Of(m).IsRefreshingTopology()
 			})
 		}
 		open := requests.Shut(t)

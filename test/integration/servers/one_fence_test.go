@@ -84,7 +84,7 @@ func TestEndpointThatBecomesShardedKeepsOrderAndTokens(t *testing.T) {
 	harness.AwaitWaiters(t, server.Client(nil), "key", 1)
 
 	sharded.Store(true)
-	inside.Of(waits).LookAt("key")
+	inside.Of(waits).Recheck("key")
 	channel := protocol.GrantChannel + protocol.SlotTag(protocol.SlotOf("key")) + ":" + inside.Of(waits).ID()
 	admin := server.Client(nil)
 	harness.Eventually(t, "the waiter listens in its slot", func() bool { return admin.PubSubNumSub(ctx, channel).Val()[channel] == 1 })

@@ -203,7 +203,7 @@ func TestRecheckRacingWithADowngradeLeavesNoWaiter(t *testing.T) {
 				l := b.Manager.Lock(ctx, "key", time.Hour)
 				time.Sleep(harness.Lateness)
 				w.Next.Store(&harness.Fate{Before: lookTakes})
-				inside.Of(b.Manager).LookAt("key")
+				inside.Of(b.Manager).Recheck("key")
 				synctest.Wait()
 				require.NoError(t, holder.Unlock())
 				require.NoError(t, l.Wait().Err)

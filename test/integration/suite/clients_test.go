@@ -404,7 +404,7 @@ func TestDatabaseOfACluster(t *testing.T) {
 	owner, err := other.MasterForKey(ctx, "key")
 	require.NoError(t, err)
 	harness.Eventually(t, "the key's events are heard", func() bool {
-		return owner.Publish(ctx, "__keyspace@3__:key", "nothing").Val() == 1 && inside.Of(m).HasHeard("key")
+		return owner.Publish(ctx, "__keyspace@3__:key", "nothing").Val() == 1 && inside.Of(m).SawNoiseEvent("key")
 	})
 	require.Empty(t, owner.PubSubChannels(ctx, "__keyspace@0__:*").Val())
 	require.NoError(t, client.Del(ctx, "key").Err())
