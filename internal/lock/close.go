@@ -33,7 +33,6 @@ func (table *Table) close() error {
 	table.holds.stopUnused()
 	table.awaited.stopUnused()
 	table.renewals.stop()
-	table.ctxWatches.forget()
 	if table.dropTimer != nil {
 		table.dropTimer.Stop()
 	}

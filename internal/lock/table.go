@@ -22,16 +22,16 @@ type Table struct {
 	lastOptions atomic.Pointer[LockOptions] // see Parse
 
 	// The rest is guarded by the mutex.
-	seq        uint64
-	ctxWatches ctxWatches
-	renewals   timerHeap
-	holds      holds
-	winding    windingDown
-	multiKeys  List               // the locks of several keys that are waited for
-	reentries  map[*Lock]bool     // the re-entries that wait; they stand in no line
-	awaited    timetable          // the leases for which a caller waits in Unlock or TryLock
-	wanted     map[string][]*Lock // by key, the locks that watch for waiters
-	dropTimer  *time.Timer        // see CloseWhenDropped
+	seq         uint64
+	latestWatch *ctxWatch // the only watch that a new lock may join, or nil
+	renewals    timerHeap
+	holds       holds
+	winding     windingDown
+	multiKeys   List               // the locks of several keys that are waited for
+	reentries   map[*Lock]bool     // the re-entries that wait; they stand in no line
+	awaited     timetable          // the leases for which a caller waits in Unlock or TryLock
+	wanted      map[string][]*Lock // by key, the locks that watch for waiters
+	dropTimer   *time.Timer        // see CloseWhenDropped
 
 	classes    map[string]*counters // by class
 	eventQueue *eventQueue          // nil if there are no observers
