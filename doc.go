@@ -1,6 +1,6 @@
 // Package redislock provides fair distributed locks on Redis.
 //
-// A [LockManager] acquires locks by key. Callers that find a key taken wait in one line, shared by all processes that
+// A [LockManager] acquires locks by key. Callers that find a key taken wait in one queue, shared by all processes that
 // use the same Redis, and get the lock in the order in which they joined:
 //
 //	manager, err := redislock.NewLockManager(client) // a go-redis client
@@ -51,7 +51,7 @@
 // Redis replicates asynchronously, so a failover may lose a lock that is held. FLUSHALL, a restart without persistence,
 // and eviction also lose locks.
 //
-// When a lease ends without a release, one newcomer may slip in ahead of the line.
+// When a lease ends without a release, one newcomer may slip in ahead of the queue.
 //
 // See docs/guarantees.md and docs/limits.md for the full lists, and docs/redis.md for how they differ with Redis
 // Cluster, Sentinel, and a quorum of several masters ([NewQuorumManager]).

@@ -26,7 +26,7 @@ var (
 	ErrLost error = errLost
 
 	// ErrReleased means that Unlock was called. Lock.Err returns it after a release, and Wait returns it if the lock
-	// left the line before its turn.
+	// left the queue before its turn.
 	ErrReleased error = errReleased
 
 	// ErrNotReleased matches the error of Do and its relatives if nothing but the release went wrong: the function

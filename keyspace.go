@@ -12,7 +12,7 @@ import (
 type KeyspaceMode int
 
 const (
-	// KeyspaceAuto subscribes to the events of keys that have waiters. The first time a line stalls, the manager uses
+	// KeyspaceAuto subscribes to the events of keys that have waiters. The first time a queue stalls, the manager uses
 	// CONFIG SET to add the flags it needs ("Kgxe") to those already enabled, and logs the old and new flags at level
 	// Info, to slog.Default if it has no logger. If CONFIG is forbidden, or the flags cannot be merged without loss, it
 	// works without them, and says so once to the logger of WithLogger. This is the default.

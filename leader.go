@@ -13,7 +13,7 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// Lead elects one leader among all processes that call it with this key. It waits in the key's line, runs fn when its
+// Lead elects one leader among all processes that call it with this key. It waits in the key's queue, runs fn when its
 // turn comes, and holds the lock for as long as fn runs. The next process leads as soon as fn has returned.
 //
 // fn receives a context from Lock.Context and should return when it ends. The context ends when ctx ends, when Shutdown
@@ -27,7 +27,7 @@ import (
 // FromContext(ctx).Token().
 //
 // Lead returns the result of fn if the lock was held until fn returned. If the lock was lost, which is logged, or
-// Redis or the network fails, Lead rejoins the line after 0.05 to 10 s. Apart from fn returning, only these conditions
+// Redis or the network fails, Lead rejoins the queue after 0.05 to 10 s. Apart from fn returning, only these conditions
 // end Lead: the end of ctx, ErrClosed, a closed client, ErrInvalidArgument, and ErrReentrant (ctx belongs to a lock
 // that holds the key). Lead returns as soon as fn and Unlock have returned. A campaign that keeps failing, as with a
 // wrong password, is logged at level Error once a minute, to slog.Default if the manager has no logger.

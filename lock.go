@@ -89,7 +89,7 @@ func (l *Lock) Contended() <-chan struct{} { return l.in().Contended() }
 func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error { return l.in().Extend(ctx, ttl) }
 
 // Unlock releases the lock and hands it over to the next waiter. It removes the key only if the key still contains this
-// lock's owner value. A lock that is still waiting leaves the line, and Wait then returns ErrReleased.
+// lock's owner value. A lock that is still waiting leaves the queue, and Wait then returns ErrReleased.
 //
 // It is safe to defer Unlock straight after Lock. If the lock was never acquired or is already released, Unlock does no
 // harm and returns ErrNotHeld. If the lock was lost, the error matches both ErrNotHeld and ErrLost.

@@ -46,7 +46,7 @@ func NewLockManager(client redis.UniversalClient, opts ...Option) (*LockManager,
 //
 // A quorum differs from a single Redis in these ways:
 //
-//   - Callers of this manager are served in order, but there is no line between managers. Each manager's first waiter
+//   - Callers of this manager are served in order, but there is no queue between managers. Each manager's first waiter
 //     tries at random moments after the key becomes free, and after a short turn the manager backs off to give others
 //     a chance.
 //   - ValidUntil is another 2 ms earlier, and the TTL must be at least 5 ms.
@@ -89,7 +89,7 @@ func (m *LockManager) Prefix() string { return m.manager.Opts.Prefix }
 
 // Lock starts to acquire the key and returns at once; Wait returns the outcome. Acquire combines the two. Callers in
 // all processes get the lock in the order in which Redis received their requests. A caller whose turn has not come when
-// ctx ends leaves the line. Once acquired, the lock lasts for ttl, even if ctx ends.
+// ctx ends leaves the queue. Once acquired, the lock lasts for ttl, even if ctx ends.
 //
 // The key in Redis is the manager's prefix followed by key. It must not begin with "redislock:", and has at most 1 MiB.
 // ttl must be at least 1 ms and is truncated to whole milliseconds.

@@ -219,7 +219,7 @@ func (m *LockManager) Stats() Stats {
 //
 // The warning identifies the holder by name (see WithOwner) and by the id that the holder's own log shows as "owner".
 // It also gives how long the lock has been held (see Party.Since), the time left on its lease, and the waiter's place
-// in the line (if among the first 100). This takes one request to Redis per warning. In a quorum no request is made,
+// in the queue (if among the first 100). This takes one request to Redis per warning. In a quorum no request is made,
 // and warnings have no names or places. Default: no warnings.
 func WithSlowWait(d time.Duration) Option {
 	return func(o *lock.Options) error {

@@ -16,7 +16,7 @@ import (
 //
 // If get finds nothing, Once acquires the key as Do does, calls get again, and calls load if the value is still
 // missing. Only one caller per manager and key does this at a time; the others wait for it and then call get
-// themselves. The key's line therefore has at most one caller from each process. Both functions receive either ctx or a
+// themselves. The key's queue therefore has at most one caller from each process. Both functions receive either ctx or a
 // context derived from it that ends with the lock; FromContext on the latter gives access to the fencing token.
 //
 // The second call of get must see what the previous holder's load has stored, or the value is loaded again. So get must
@@ -30,7 +30,7 @@ import (
 //     waiting for that call. Callers in other processes make their own attempt.
 //   - If the loading caller's ctx ends, that caller gets whatever load returns, and another caller loads.
 //   - If ctx holds the key itself, Once fails with ErrReentrant. If its session holds other locks, the caller joins the
-//     line itself after one deadlock timeout, so that a cycle through it is found: see WithDeadlockTimeout. Neither
+//     queue itself after one deadlock timeout, so that a cycle through it is found: see WithDeadlockTimeout. Neither
 //     refusal, nor an ErrDeadlock from load, is passed on to other callers.
 //   - If the lock is lost while load runs, load's context ends. If load still succeeds, Once returns its value. Two
 //     processes may then have loaded.
@@ -121,7 +121,7 @@ type loading struct {
 	err   error // the error for the waiters; set before ended is closed
 }
 
-// await waits for the load, and returns its error. It returns false and nil if the caller has to wait in the key's line
+// await waits for the load, and returns its error. It returns false and nil if the caller has to wait in the key's queue
 // instead, because it may be waiting for itself.
 func (l *loading) await(ctx context.Context, id loadID) (ended bool, err error) {
 	var overdue <-chan time.Time

@@ -66,16 +66,16 @@ func WithOwner(name string) Option {
 	}
 }
 
-// WithPolling makes the manager wait without a line in Redis: its first waiter for a key tries about every interval (1 ms
+// WithPolling makes the manager wait without a queue in Redis: its first waiter for a key tries about every interval (1 ms
 // to 1 h), with jitter, and sooner after a keyspace event where there are any. Callers of this manager keep their order.
 // It is for a roll-out beside libraries that poll, and for servers and proxies without SUBSCRIBE. It applies to a quorum
-// too. Default: waiters of all processes stand in one line, and a release hands the key to the first.
+// too. Default: waiters of all processes wait in one queue, and a release hands the key to the first.
 //
 // Exclusive locks, renewal, loss signals, fencing tokens and Lead need no SUBSCRIBE, no CONFIG, and no TIME inside
 // scripts; with KeyspaceOff the first two are not even tried. Polling managers and others exclude each other, and their
 // tokens rise together. These things are weaker:
 //
-//   - There is no order between managers, and a line that never empties keeps a polling manager out.
+//   - There is no order between managers, and a queue that never empties keeps a polling manager out.
 //   - While a key is in constant demand, polling managers leave it free for 100 to 250 ms at a time: a tenth of the time,
 //     or half if another program has held it in the last minute. That gives slower pollers their share.
 //   - Without SUBSCRIBE, a holder learns of Break at its next renewal, and neither Contended nor deadlock detection works.
@@ -134,7 +134,7 @@ func WithRestartGuard(maxTTL time.Duration) Option {
 const maxGuard = 100 * 24 * time.Hour
 
 // WithoutLocalHandover makes every handover go through Redis. By default, callers of one manager that are next to each
-// other in the line hand a lock over in memory, as long as each holds it only briefly. That is many times faster when
+// other in the queue hand a lock over in memory, as long as each holds it only briefly. That is many times faster when
 // one process locks a key repeatedly. The order is the same, and each holder has its own fencing token.
 //
 // A local handover differs in these ways:
@@ -228,7 +228,7 @@ func WithValue(value string) LockOption {
 }
 
 // WithWaitTimeout makes a call give up if its turn does not come within d, which must be positive. The call leaves the
-// line and fails with ErrNotAcquired, not with context.DeadlineExceeded. It may take up to 100 ms longer to find out
+// queue and fails with ErrNotAcquired, not with context.DeadlineExceeded. It may take up to 100 ms longer to find out
 // who holds the key: see HeldError. Unlike a context deadline, the timeout limits only the wait and does not affect the
 // context of the function that Do runs. The option applies to Lock, Acquire and Do; calls that do not wait refuse it.
 // Default: the call waits until its context ends.

@@ -28,7 +28,7 @@ func WithMaxQueue(n int) Option {
 // manager does not know yet.
 //
 // In a quorum, the holder is the one that has the key on a majority of nodes. The queue is empty, because there is no
-// line between managers. If the nodes' answers leave it open whether anybody has a majority, Inspect returns an error
+// queue between managers. If the nodes' answers leave it open whether anybody has a majority, Inspect returns an error
 // that includes each answer.
 //
 // It waits until ctx ends, for at most 5 s, also while the key's slot is moving or the server is loading its data.
@@ -63,7 +63,7 @@ type Info struct {
 
 	// Holders and Queue list the first 100 holders and waiters. Queue is in the order in which the waiters will be
 	// served. QueueLen is the total number of waiters. Readers of one manager that asked at the same moment share one
-	// lease and one place in the line, and count as one.
+	// lease and one place in the queue, and count as one.
 	Holders  []Party
 	Queue    []Party
 	QueueLen int
@@ -89,7 +89,7 @@ type Party struct {
 	Note   map[string]string // information for people: see WithNote
 	Mode   Mode
 	Weight int64 // how many permits; 1 for a lock
-	// Since is when it got the lock or joined the line, by the server's clock. A holder tells that at once if it has a
+	// Since is when it got the lock or joined the queue, by the server's clock. A holder tells that at once if it has a
 	// note or leads, and otherwise after 2 to 3 s. Until then Since is zero.
 	Since time.Time
 	Left  time.Duration // time left on the lease; negative if it never expires

@@ -53,7 +53,7 @@ func (m *Mode) UnmarshalText(text []byte) error {
 }
 
 // RLock starts to acquire the key for reading and returns at once. Any number of readers can hold the key together, and
-// they exclude all other callers. Readers and writers (Lock, TryLock, Do) wait in the same line, first come, first
+// they exclude all other callers. Readers and writers (Lock, TryLock, Do) wait in the same queue, first come, first
 // served. A reader never overtakes a waiting writer, so neither side starves. The arguments and the methods of the
 // returned lock are the same as for Lock.
 //
@@ -62,7 +62,7 @@ func (m *Mode) UnmarshalText(text []byte) error {
 // lower than that of every later writer. Readers that come after a failover, a restart or a slot move get a higher one
 // than those who hold the key from before.
 //
-// RLock refuses WithValue. It does not work in a quorum, which has no line to keep writers from starving. The idea
+// RLock refuses WithValue. It does not work in a quorum, which has no queue to keep writers from starving. The idea
 // comes from sync.RWMutex and the fair queues of semaphores.
 func (m *LockManager) RLock(ctx context.Context, key string, ttl time.Duration, opts ...LockOption) *Lock {
 	return m.start(ctx, lock.CallRLock, key, ttl, with(opts, reading))
@@ -94,7 +94,7 @@ func with(opts []LockOption, opt LockOption) []LockOption {
 func (l *Lock) Mode() Mode { return Mode(l.in().View().Mode) }
 
 // Downgrade turns a write lock into a read lock, without anybody else holding the key in between. Readers at the front
-// of the line are admitted along with it. The lock gets a new fencing token, which all current readers share.
+// of the queue are admitted along with it. The lock gets a new fencing token, which all current readers share.
 // With WithAutoRenew the change also renews the lease; otherwise ValidUntil stays as it is.
 //
 // Downgrade returns when Redis confirms, when ctx or the lease ends, or after 10 s; the manager keeps trying until the
@@ -105,7 +105,7 @@ func (l *Lock) Downgrade(ctx context.Context) error { return l.in().Downgrade(ct
 
 // TryUpgrade turns a read lock into a write lock if there are no other readers. Otherwise it fails with ErrNotAcquired,
 // and the lock remains a read lock. It never waits for others, because two upgrading readers would deadlock. It ignores
-// the line, so a waiting writer keeps waiting. The upgraded lock has a new fencing token.
+// the queue, so a waiting writer keeps waiting. The upgraded lock has a new fencing token.
 //
 // TryUpgrade waits for as long as Downgrade. If it returns before Redis has answered, the manager ensures that the lock
 // remains a read lock. Other errors and restrictions are the same as for Downgrade. A manager that uses WithReplicas also

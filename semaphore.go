@@ -20,7 +20,7 @@ type Semaphore struct {
 // key at the same time must specify the same limit. Otherwise their calls fail with ErrLimit, unless SetLimit has set a
 // limit for all of them.
 //
-// Callers wait in the key's line, first come, first served. If the first waiter needs several permits, waiters that
+// Callers wait in the key's queue, first come, first served. If the first waiter needs several permits, waiters that
 // need fewer do not overtake it. Permits, read locks and the exclusive lock on one key exclude each other. Semaphores
 // do not work in a quorum. The idea comes from the weighted semaphore of golang.org/x/sync.
 func (m *LockManager) Semaphore(key string, limit int64) *Semaphore {
@@ -53,7 +53,7 @@ func (s *Semaphore) permits(n int64) LockOption { return manager.WithPermits(n, 
 // SetLimit sets the semaphore's number of permits, overriding the limit that its callers specify, until it is set
 // again. A limit of 0 removes the override. Raising the limit admits waiters at once. If the limit is lowered, holders
 // keep their permits until they are done. A waiter that needs more than the new limit fails with ErrLimit, at the
-// latest when it reaches the front of the line.
+// latest when it reaches the front of the queue.
 //
 // SetLimit returns when Redis confirms or ctx ends, or after 10 s. After an error the limit may still have been set,
 // but a call that begins later always prevails.

@@ -31,7 +31,7 @@ func (m *LockManager) LockAll(ctx context.Context, keys []string, ttl time.Durat
 	return l
 }
 
-// TryLockAll acquires all keys now or none, and joins no line. If one of them is taken or has waiters, it releases the
+// TryLockAll acquires all keys now or none, and joins no queue. If one of them is taken or has waiters, it releases the
 // others and fails with ErrNotAcquired; the Error names that key. Two calls that overlap may both fail. It waits only for
 // Redis's answers, each for as long as TryLock does, and after a failure up to 100 ms for the releases. The keys, the
 // options and the returned lock are as for LockAll, but WithWaitTimeout is refused.

@@ -86,7 +86,7 @@ func faults() (all []fault) {
 	// sites they happen amid others.
 	besides := []fault{
 		{name: "kill -9 of the holder", inject: func(e *episode) { e.kill("holder") }},
-		{name: "kill -9 of the head of the line", inject: func(e *episode) { e.kill("head") }},
+		{name: "kill -9 of the head of the queue", inject: func(e *episode) { e.kill("head") }},
 		{name: "kill -9 of a waiter", inject: func(e *episode) { e.kill("waiter") }},
 		{name: "requests get lost", inject: func(e *episode) { e.hole(true, false) }},
 		{name: "replies get lost", inject: func(e *episode) { e.hole(false, true) }},
@@ -110,7 +110,7 @@ func faults() (all []fault) {
 		}
 		if on.kind == single || on.kind == cluster {
 			own = append(own,
-				fault{name: "lines lost while all wait", rests: true, inject: reset, atTurns: linesLostAtTurns},
+				fault{name: "queues lost while all wait", rests: true, inject: reset, atTurns: linesLostAtTurns},
 				fault{name: "a release is lost, and its grant comes late", rests: true, inject: reset, atTurns: releaseLostAtTurns},
 				fault{name: "requests arrive after their callers have left", quitters: true, inject: stragglers},
 				fault{name: "messages as late as a lease", forgets: true, inject: lateMessages},
@@ -176,7 +176,7 @@ func atTurnsOfOne() []fault {
 		{name: "nobody can subscribe", atTurns: deafAtTurns},
 		{name: "skipped before the join is answered", atTurns: unansweredAtTurns},
 		{name: "a grant out of order is lost", atTurns: outOfOrderAtTurns},
-		{name: "a short lease ends in a line that nobody heard", atTurns: shortLeaseAtTurns, listeners: noManager},
+		{name: "a short lease ends in a queue that nobody heard", atTurns: shortLeaseAtTurns, listeners: noManager},
 		{name: "the clock is set forward while all wait", atTurns: clockSetAtTurns, movableClock: true, parkedTTL: timedTTL},
 		{name: "the clock is set forward, and nobody is told", atTurns: clockSetUntoldAtTurns, movableClock: true, parkedTTL: 5 * timedTTL},
 		{name: "answers of the old clock are under way", atTurns: oldAnswersAtTurns, movableClock: true, parkedTTL: timedTTL},

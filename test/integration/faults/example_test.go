@@ -18,7 +18,7 @@ func TestWaiterGivesUpWhileItsGrantIsInFlight(t *testing.T) {
 		holder := harness.Acquire(t, b.Another(t).Manager, "key", time.Hour)
 		waiting, giveUp := context.WithCancel(ctx)
 		waiter := b.Manager.Lock(waiting, "key", time.Hour)
-		synctest.Wait() // the waiter is in the line
+		synctest.Wait() // the waiter is in the queue
 
 		deliver := network.HoldIncoming(protocol.GrantChannel)
 		require.NoError(t, holder.Unlock())
