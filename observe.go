@@ -160,8 +160,8 @@ type Stats struct {
 	// cannot keep up.
 	Requests int
 
-	// NodesAway is the number of quorum nodes that are unreachable, are long overdue, or refused their last vote. It is
-	// 0 without a quorum.
+	// NodesAway is the number of quorum nodes that are unreachable, are long overdue, or refused their last vote.
+	// Without a quorum, it is the number of masters on which WithRestartGuard holds back new locks.
 	NodesAway int
 
 	// EventsDropped is the number of events dropped because the observers were too slow.

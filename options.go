@@ -113,13 +113,23 @@ func WithReplicas(n int, timeout time.Duration) Option {
 	}
 }
 
-// WithRestartGuard keeps the nodes of a quorum from voting until they have been up for maxTTL. Without it, a node that
-// restarts without its keys could give a second holder a majority. maxTTL must be the longest TTL that any client uses
-// on the nodes; this manager refuses locks with a longer one. The guard relies on each node's uptime, so a node that
-// starts for the first time does not vote for maxTTL either.
+// WithRestartGuard prevents a second holder after Redis has forgotten a lock in a restart, a flush or a failover: no
+// caller gets a lock until all leases that Redis may have forgotten have ended. maxTTL must be the longest TTL that any
+// program uses on these keys, and every program needs the option. This manager refuses a longer TTL, extension or
+// minimum hold.
 //
-// You can get the same protection from the servers: set appendonly yes and appendfsync always so that they keep their
-// keys, or delay their restart by maxTTL. This option is for NewQuorumManager only. Default: no guard.
+// The price is a pause of maxTTL after each of those events, even one that lost nothing, and when a server is first
+// used. Locks that Redis still has go on. Waiters keep their order, and then get a full lease. A try fails with
+// ErrNotAcquired and the time left, but without a *HeldError. The pause is logged, and shows in Stats.NodesAway.
+//
+// With NewLockManager, the manager checks the server with every acquisition, and every 10 s from its creation on.
+// Scripts must be allowed to call INFO and TIME. Acquisitions fail if they are not, or behind a proxy or a sharded
+// endpoint that the manager can recognize. TryUpgrade is refused, and there is no local handover or lingering. The guard
+// does not cover an old master that still takes writes, evicted keys or paused holders: see docs/failover.md.
+//
+// With NewQuorumManager, a node does not vote until it has been up for maxTTL, which covers restarts but not flushes.
+//
+// Default: no guard.
 func WithRestartGuard(maxTTL time.Duration) Option {
 	return func(o *lock.Options) error {
 		if maxTTL < time.Millisecond || maxTTL > maxGuard {

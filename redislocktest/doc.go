@@ -34,5 +34,6 @@
 //
 //   - redislock.WithReplicas makes every acquisition fail, and KeyspaceRequired makes New fail. Leave these options
 //     out.
+//   - redislock.WithRestartGuard limits TTLs, but never holds a lock back: the server seems to have been up for years.
 //   - Use Lose to take a lock away. If a test deletes the key directly, waiters may take half a minute to notice.
 package redislocktest

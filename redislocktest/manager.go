@@ -42,6 +42,9 @@ func New(t testing.TB, opts ...redislock.Option) *Manager {
 	t.Helper()
 	server := miniredis.NewMiniRedis()
 	server.ClockTTL(true) // keys expire on the same clock that their holders use
+	if err := imitateHistory(server); err != nil {
+		t.Fatalf("redislocktest: %v", err)
+	}
 	m := &Manager{t: t, opts: opts, server: server, wire: newWire(server), well: newWire(server)}
 	m.managers = make(map[*redislock.LockManager]*link)
 	t.Cleanup(m.close)

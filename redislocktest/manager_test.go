@@ -237,3 +237,12 @@ func (f *failing) Fatalf(format string, args ...any) {
 	f.Errorf(format, args...)
 	runtime.Goexit()
 }
+
+func TestRestartGuardHoldsNothingBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t, redislock.WithRestartGuard(time.Minute))
+		lock, err := locks.TryLock(t.Context(), "key", time.Minute)
+		require.NoError(t, err)
+		require.ErrorIs(t, lock.Extend(t.Context(), time.Hour), redislock.ErrInvalidArgument)
+	})
+}

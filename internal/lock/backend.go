@@ -66,6 +66,8 @@ type Progress struct {
 	Waits   bool  // the key was found taken, and the lease waits its turn
 	Joined  int64 // when it joined the line of all processes, in µs of the server's clock; 0 if that is not known
 	Unaware bool  // it has joined behind a waiter of another manager, and is to look at the line soon
+
+	HeldBack error // not nil while the restart guard holds back new locks on the key
 }
 
 // A Changer is a Backend that can also change a held lease in one step.

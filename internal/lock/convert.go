@@ -64,6 +64,8 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 		err = table.backend.Check(l.TTL, &LockOptions{Share: to})
 	case to == nil && table.Opts.Replicas > 0:
 		err = errs.Invalid("WithReplicas: no replica would have confirmed that the lock is a writer's")
+	case to == nil && table.Opts.Guard > 0:
+		err = errs.Invalid("WithRestartGuard: the writer could work beside a reader that Redis has forgotten")
 	case l.InRedis().IsConverting():
 		err = errs.Invalid("another call is changing the lock's mode")
 	case from == to:

@@ -95,9 +95,12 @@ func (l *Lock) waitTimedOut() {
 // error names the holder.
 func (l *Lock) missTurn(reason error) {
 	table := l.table
-	switch ln := l.Line; {
+	switch ln, heldBack := l.Line, l.InRedis().Driver.Progress().HeldBack; {
 	case l.extras().refusal != nil: // it was about to be told why it fails
 		l.Abandon(l.extras().refusal)
+	case heldBack != nil:
+		l.SetFailure(heldBack) // for the whole, if this is one of several keys
+		l.Abandon(errs.Causes(reason, heldBack))
 	case l.Try, ln.Contended.IsZero() && ln.Holder == nil:
 		l.Abandon(reason)
 	default:

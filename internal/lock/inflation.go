@@ -24,7 +24,7 @@ func (l *Lease) longestNeeded(now time.Time) time.Duration {
 // Believe is told what was left of the lease at some moment after sent, and returns how much of it may be promised.
 func (l *Lease) Believe(remaining time.Duration, sent, now time.Time) time.Duration {
 	if l.renewal == nil {
-		return remaining
+		return l.table.Opts.WithinGuard(remaining)
 	}
 	if remaining-minInflation > l.longestNeeded(now) {
 		l.setExtras().inflated = l.table.since(sent) + remaining

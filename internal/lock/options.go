@@ -30,7 +30,7 @@ type Options struct {
 	Keyspace KeyspaceMode
 	Owner    string        // the manager's name for people; empty for the default
 	Poll     time.Duration // how often the first waiter tries; 0: it waits in a line, where there is one
-	Guard    time.Duration // how long the nodes of a quorum must have been up
+	Guard    time.Duration // the longest lease, and so how long to wait after Redis may have forgotten locks; 0: no restart guard
 
 	Replicas       int // how many replicas must confirm an acquisition
 	ReplicaTimeout time.Duration
@@ -41,6 +41,14 @@ type Options struct {
 	Deadlock  time.Duration           // a longer wait is checked for deadlocks; 0: never
 	Direct    bool                    // see WithoutLocalHandover
 	Profile   bool
+}
+
+// WithinGuard returns how much of a remaining lease may be promised: the restart guard protects no more than its maxTTL.
+func (o *Options) WithinGuard(remaining time.Duration) time.Duration {
+	if o.Guard > 0 {
+		return min(remaining, o.Guard)
+	}
+	return remaining
 }
 
 // LockOption configures one acquisition.

@@ -48,6 +48,9 @@ func (table *Table) setAll(verb string, ttl time.Duration, opts []LockOption, o 
 	if err := o.checkMinHold(); err != nil {
 		return err
 	}
+	if table.Opts.WithinGuard(o.MinHold) < o.MinHold {
+		return errs.Invalid("min hold is %v: the restart guard is for %v or less", o.MinHold, table.Opts.Guard)
+	}
 	if o.Renew && o.MaxHold < ttl {
 		return errs.Invalid("auto-renew: max hold %v is below the ttl %v", o.MaxHold, ttl)
 	}
@@ -101,6 +104,8 @@ func (table *Table) checkTTL(ttl time.Duration) error {
 		return errs.Invalid("ttl is %v: want 1ms or more", ttl)
 	case ttl > clock.MaxTTL:
 		return errs.Invalid("ttl is %v: want 100 years or less", ttl)
+	case table.Opts.WithinGuard(ttl) < ttl:
+		return errs.Invalid("ttl is %v: the restart guard is for %v or less", ttl, table.Opts.Guard)
 	}
 	return table.backend.Check(ttl, &noOptions)
 }

@@ -29,9 +29,10 @@ var (
 	tryScript           = newScript(15, "try.lua")
 	joinScript          = newScript(16, "join.lua")
 	pollScript          = newScript(17, "poll.lua")
+	historyScript       = newScript(18, "history.lua")
 )
 
-const numScripts = 18
+const numScripts = 19
 
 type script struct {
 	index     int // in Loaded

@@ -88,9 +88,9 @@ func (awaited) tryAgain(_ *Backend, o *op, _ error, now time.Time) bool {
 // sent again rather than left to them, as they may hang for ever, and would hold back all later callers for the key.
 func (o *op) mayYetBeAnswered() bool { return o.Hedge != nil && !o.Failure.Refused() }
 
-func (*claims) complete(be *Backend, o *op, _ *shard, err error, now time.Time) {
+func (*claims) complete(be *Backend, o *op, s *shard, err error, now time.Time) {
 	o.markAnswered()
-	be.claimed(o, err, now)
+	be.claimed(o, s, err, now)
 	be.afterAcquire(o, now)
 }
 
@@ -120,7 +120,7 @@ func (be *Backend) afterAcquire(o *op, now time.Time) {
 }
 
 // claimed handles the answer to SET NX and to the drawing of a token.
-func (be *Backend) claimed(o *op, err error, now time.Time) {
+func (be *Backend) claimed(o *op, s *shard, err error, now time.Time) {
 	t := o.ticket
 	if err == nil {
 		token, ok := o.token()
@@ -131,7 +131,7 @@ func (be *Backend) claimed(o *op, err error, now time.Time) {
 			be.acquire(t, acquireAsk)
 			return
 		}
-		if be.replicated(o) {
+		if be.passesGuard(o, s, now) && be.replicated(o) {
 			be.granted(t, token, o.Sent.Add(t.TTL-clock.Drift(t.TTL)), now)
 		}
 		return
@@ -204,8 +204,9 @@ func (be *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 		if r.Remaining < 0 {
 			r.Remaining = t.TTL // the key's TTL was removed: assume the requested one
 		}
+		r.Remaining = be.opts.WithinGuard(r.Remaining)
 		stood := t.status.Joined()
-		if be.replicated(o) {
+		if be.passesGuard(o, s, now) && be.replicated(o) {
 			be.granted(t, r.Token, o.Sent.Add(r.Remaining-clock.Drift(r.Remaining)), now)
 			t.grantedAt(o.Sent, r.Server)
 		}
@@ -307,7 +308,7 @@ func (be *Backend) checkOtherWaiters(o *op, absent bool) {
 // checkSharers confirms the next waiter if it may share the key with t, which has learned by asking that it is a
 // holder. The two were let in together, and the grant message may be lost.
 func (be *Backend) checkSharers(ln *line, t *ticket) {
-	if next := ln.joinedBeside(t); t.IsShared() && next != nil && next.IsShared() {
+	if next := ln.joinedBeside(t); t.IsShared() && next != nil && next.IsShared() && !next.isHeldBack() {
 		be.confirm(next)
 	}
 }
@@ -329,6 +330,7 @@ func (be *Backend) taken(t *ticket, now time.Time) {
 	ln.FoundTaken(now)
 	switch {
 	case t.State() != lock.Waiting:
+	case t.Try && t.Resumes() == "" && t.failsByGuard():
 	case t.Try && t.isStealing(): // the holder that it named has gone, and the key may be free
 		t.StopStealing()
 		t.Enter()

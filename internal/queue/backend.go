@@ -48,9 +48,6 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	if err := be.checkReplicas(); err != nil {
 		return nil, err
 	}
-	if be.opts.Guard > 0 {
-		return nil, errs.Invalid("restart guard: only for a quorum")
-	}
 	be.InitServerSet(&table.Base, pipeline.Limits{Batch: pipeline.MaxBatch, Blocking: be.opts.Replicas > 0}, 0, table.FailAll)
 	if err := be.findServers(); err != nil {
 		return nil, err
@@ -60,6 +57,9 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 		{Client: client, RTT: s.RTT(), AllEvents: !be.topology.sharded()},
 	})
 	table.UseBackend(be, be.notifier, lock.Traits{Reserved: protocol.Reserved})
+	if be.guarded() {
+		be.startGuard()
+	}
 	return be, nil
 }
 
@@ -115,8 +115,15 @@ func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
 // Lines calls f for every line.
 func (be *Backend) Lines(f func(*lock.Line)) { be.allLines(func(ln *line) { f(&ln.Line) }) }
 
-// Load returns how many requests are kept. No server is dispensable.
-func (be *Backend) Load(time.Time) (requests, away int) { return be.Requests(), 0 }
+// Load returns how many requests are kept, and on how many masters the restart guard holds back new locks.
+func (be *Backend) Load(now time.Time) (requests, away int) {
+	for _, s := range be.Servers {
+		if now.Before(s.heldBackUntil) && s.Node != nil {
+			away++
+		}
+	}
+	return be.Requests(), away
+}
 
 // TurnAway releases the keys that linger, and fails the callers that wait in a local handover.
 func (be *Backend) TurnAway() {
@@ -140,6 +147,9 @@ func (be *Backend) Stop() {
 	}
 	be.forgetUnawaited()
 	be.minHolds.stop()
+	if be.guarded() {
+		be.guard.timer.Stop()
+	}
 	be.allLines((*line).stopTimer)
 }
 
@@ -148,7 +158,7 @@ func (s *shard) Unsubscribe() { s.events.Close() }
 
 // IsDone reports whether every request that matters to Close was answered.
 func (s *shard) IsDone() bool {
-	return !s.Owes() && s.Unanswered(func(o *op) bool { return !o.extends() && o.kind != opProbe }) == 0
+	return !s.Owes() && s.Unanswered(func(o *op) bool { return !o.extends() && o.kind != opProbe && o.kind != opCheck }) == 0
 }
 
 // Anticipate releases the keys that unanswered acquires may take, because this process may end before the answers come.

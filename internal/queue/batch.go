@@ -32,6 +32,7 @@ type batch struct {
 	args     []any    // the arguments of all commands, in one allocation
 	raises   []*raise // one for each fence that the batch's claims need raised
 	draws    []*draw
+	checks   []*check         // see guard.go
 	wait     pipeline.Command // WAIT for replicas, if they matter to what the batch writes
 	identity pipeline.Command // INFO or HELLO: see askIdentity
 	ahead    map[string]bool  // the keys whose later acquires must not overtake the batch; see precedes
@@ -89,6 +90,8 @@ func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 			o.kind, o.acquire, scripted = opAcquire, acquireTry, true
 		case o.kind == opClaim:
 			s.drawFor(b, o)
+		case o.kind == opAcquire:
+			s.addRefresh(b, o.ticket)
 		}
 		o.Cmd = b.add(o.kind.command(o, b.args, s.backend.idArg, s.scriptsAt(b)))
 		if o.kind == opClaim && o.draw.n == maxDraws {
@@ -102,6 +105,9 @@ func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 	}
 	if scripted {
 		s.askIdentity(b)
+	}
+	if s.backend.guarded() {
+		s.addChecks(b)
 	}
 	s.askReplicas(b)
 }
@@ -166,14 +172,14 @@ func (b *batch) precedes(key string) bool {
 // slotCommands locates a batch's commands for the keys of one slot, as indices or -1. It is stored in the slot and is valid
 // for one batch.
 type slotCommands struct {
-	of                 uint64 // the batch's number
-	frees, raise, draw int
+	of                        uint64 // the batch's number
+	frees, raise, draw, check int
 }
 
 // commandsOf returns the batch's commands for a slot.
 func (b *batch) commandsOf(sl *slot) *slotCommands {
 	if sl.commands.of != b.Number {
-		sl.commands = slotCommands{b.Number, -1, -1, -1}
+		sl.commands = slotCommands{b.Number, -1, -1, -1, -1}
 	}
 	return &sl.commands
 }

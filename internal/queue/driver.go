@@ -22,6 +22,7 @@ func (t *ticket) Enter() {
 		be.amidLeftovers[t] = true
 	}
 	switch {
+	case t.Try && t.failsByGuard():
 	case t.HasChosenValue() && be.named.Find(t.Key, t.Value) != t.Lease:
 		be.awaitName(t)
 	case be.takeLingering(t):
@@ -138,7 +139,7 @@ func (t *ticket) Awaited() {}
 
 // Progress returns how far the acquisition has come.
 func (t *ticket) Progress() lock.Progress {
-	return lock.Progress{Asking: t.status.Acquiring(), Waits: t.waits(), Joined: t.score, Unaware: t.isUnaware()}
+	return lock.Progress{Asking: t.status.Acquiring(), Waits: t.waits(), Joined: t.score, Unaware: t.isUnaware(), HeldBack: t.whyHeldBack()}
 }
 
 // Overdue returns why a TryLock had no answer in time.

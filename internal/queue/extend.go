@@ -19,13 +19,19 @@ func (*extensions) room(o *op) int {
 }
 
 func (*extensions) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
-	t, ln := o.ticket, o.ticket.line
-	x := protocol.Extend{Key: ln.lockArg, Value: t.valueArg, TTL: t.ExtensionTTL(o.extension, o.Sent), Kind: t.Kind()}
+	t := o.ticket
+	x := t.extendCall(t.ExtensionTTL(o.extension, o.Sent))
 	x.Inflated, x.Cut = t.Inflation(o.Sent)
-	if t.IsShared() {
-		x.Sharers = ln.keyArgs().Sharers()
-	}
 	return x.Append(args, have)
+}
+
+// extendCall returns the call of extend.lua for the ticket's lease.
+func (t *ticket) extendCall(ttl time.Duration) protocol.Extend {
+	x := protocol.Extend{Key: t.line.lockArg, Value: t.valueArg, TTL: ttl, Kind: t.Kind()}
+	if t.IsShared() {
+		x.Sharers = t.line.keyArgs().Sharers()
+	}
+	return x
 }
 
 func (*extensions) tryAgain(_ *Backend, o *op, _ error, now time.Time) bool {

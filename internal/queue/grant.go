@@ -50,7 +50,7 @@ func (be *Backend) onGrant(g protocol.Grant, from source, now time.Time) {
 	}
 	be.heardGrant(t)
 	switch {
-	case from.by == byAcquire, from.by == byLateRelease, misread, be.opts.Replicas > 0, !t.sharesClock(sl):
+	case from.by == byAcquire, from.by == byLateRelease, misread, be.opts.Replicas > 0, be.guarded(), !t.sharesClock(sl):
 		be.confirm(t)
 	case from.by == byRelease:
 		be.granted(t, g.Token, from.sent.Add(t.TTL-clock.Drift(t.TTL)), now)

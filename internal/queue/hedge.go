@@ -35,7 +35,7 @@ func (snd sender) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) 
 func (s *shard) mostCopies(o *op, now time.Time) int {
 	t := o.ticket
 	switch {
-	case o.acquires() && t.State() != lock.Waiting && !t.HasChosenValue(), o.kind == opProbe:
+	case o.acquires() && t.State() != lock.Waiting && !t.HasChosenValue(), o.kind == opProbe, o.kind == opCheck:
 		s.giveUp(o, now)
 		return 0
 	case o.extends() && t.State() == lock.Held && o.extension.IsWanted():

@@ -54,9 +54,10 @@ type op struct {
 
 	extension lock.Extension // of an opExtend
 
-	position int32 // from 1, among the requests that share its draw, or its call of free.lua or join.lua
-	draw     *draw // opClaim only: the INCRBY that draws its token
-	replicas int32 // how many replicas have confirmed the request, or notAsked or notAllowed
+	position int32  // from 1, among the requests that share its draw, or its call of free.lua or join.lua
+	replicas int32  // how many replicas have confirmed the request, or notAsked or notAllowed
+	draw     *draw  // opClaim only: the INCRBY that draws its token
+	check    *check // acquires only: the restart guard's check at the end of the batch, or nil
 }
 
 // An acquireMode says what an opAcquire is for. Those from acquireJoin on wait in the queue if the key is taken.

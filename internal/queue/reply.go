@@ -23,6 +23,9 @@ func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op,
 	if b.identity.Cmd != nil {
 		s.identity.hear(b.identity)
 	}
+	for _, c := range b.checks {
+		s.readCheck(c, c.cmd.Val(), c.cmd.Err(), b.Began, now)
+	}
 	cut, replies := b.IsCut(), s.Replies(sent, snd, now)
 	be.table.Expect(len(b.Requests))
 	for _, o := range b.Requests {
@@ -255,7 +258,7 @@ func (snd sender) IsSettled(o *op) bool { return o.IsAnswered() }
 // gone meanwhile, or the lease to release is over.
 func (snd sender) IsInVain(o *op, now time.Time) bool {
 	switch {
-	case o.IsAnswered():
+	case o.IsAnswered(), o.kind == opCheck && snd.backend.Closed():
 		return true
 	case o.acquires() && o.ticket.State() != lock.Waiting, o.extends() && !o.extension.IsWanted(),
 		o.kind == opRelease && !o.isWorthReleasing(now):

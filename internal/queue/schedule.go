@@ -164,6 +164,9 @@ func (be *Backend) recheck(ln *line) {
 		ln.recheckAgain = true
 	default:
 		be.acquire(t, acquireRecheck)
+		if be.guarded() {
+			be.confirmHeldBack(ln, t)
+		}
 	}
 }
 

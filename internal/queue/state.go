@@ -39,6 +39,7 @@ type Backend struct {
 	lingers        lingers
 	minHolds       minHolds
 	fleet          fleet
+	guard          guard
 	moves          server.MoveDetector
 	sentinel       server.SentinelWatch
 	ttlArg         any // the last TTL that was asked for
@@ -62,6 +63,8 @@ type shard struct {
 	events   events
 
 	proxied bool // it knows no SUBSCRIBE, so it may be a proxy that spreads keys over independent servers
+
+	heldBackUntil time.Time // the latest of its slots' times
 
 	converting time.Duration // how long the last answer to a conversion took
 }
@@ -103,6 +106,8 @@ type slot struct {
 
 	readyAt time.Time     // when ready was set
 	health  channelHealth // whether grants are believed
+
+	heldBackUntil time.Time // the restart guard holds back new locks at least until then; zero: it was not found to
 
 	lockArg, queueArg any // of a key that was released lately: see line.queueArg
 }

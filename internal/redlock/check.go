@@ -23,8 +23,6 @@ func (be *Backend) Check(ttl time.Duration, o *lock.LockOptions) error {
 	switch {
 	case ttl < minQuorumTTL:
 		return errs.Invalid("ttl is %v: want %v or more in a quorum, which deducts %v for clock drift", ttl, minQuorumTTL, quorumDrift)
-	case be.Opts.Guard > 0 && ttl > be.Opts.Guard:
-		return errs.Invalid("ttl is %v: the restart guard is for %v or less", ttl, be.Opts.Guard)
 	case o.Share != nil:
 		return errNoLine
 	case o.MinHold > 0:

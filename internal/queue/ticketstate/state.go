@@ -29,6 +29,7 @@ const (
 	Unknown     Position = iota // it is the first, or nothing was said
 	BehindOwn                   // straight behind another waiter of this manager
 	BehindOther                 // behind a waiter of another manager, and Redis has said no more than that
+	HeldBack                    // it has the key, and the restart guard holds back the grant
 )
 
 // facts are independent of one another: each records one thing that Redis has done or may have done.

@@ -110,8 +110,6 @@ func TestQuorumRejectsInvalidConfigurations(t *testing.T) {
 			require.ErrorContains(t, err, c.text)
 		})
 	}
-	_, err := redislock.NewLockManager(three[0], redislock.WithRestartGuard(time.Minute))
-	require.ErrorIs(t, err, redislock.ErrInvalidArgument)
 
 	m, err := redislock.NewQuorumManager(clients("h:1", "h:2", "[::1]:1"), redislock.WithRestartGuard(time.Minute))
 	require.NoError(t, err, "different servers")

@@ -1,0 +1,214 @@
+package queue
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/redislock/redislock/internal/errs"
+	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/queue/ticketstate"
+)
+
+// This file implements WithRestartGuard. Redis grants keys as usual, and the guard holds back the answer to the caller.
+// Every batch that acquires ends with a check, a call of history.lua, which tells for how long the server has forgotten
+// nothing. Until that is longer than any lease, a caller that has the key keeps waiting, and keeps the key.
+//
+// Invariant: a caller is granted a lock only by a reply whose own batch has found the marker old enough. What the
+// manager remembers of earlier checks can only refuse a try, or explain a wait.
+
+// minRefresh is the shortest pause between two requests of a caller that is held back.
+const minRefresh = 10 * time.Millisecond
+
+// guard is the manager's state of the restart guard.
+type guard struct {
+	timer     *time.Timer // runs checkPeriodically; nil without the option
+	pending   int         // checks in flight that no caller has asked for
+	unswept   int         // slots that the sweep has yet to check
+	sweepAt   time.Time   // when the last sweep was considered
+	loggedEnd time.Time   // the end of the last wait that was logged
+}
+
+// A check is one call of history.lua.
+type check struct {
+	slot   *slot
+	cmd    pipeline.Command
+	err    error
+	server time.Duration // the server's clock
+	left   time.Duration // how much longer new locks are held back; 0 or less: they are not
+}
+
+var (
+	errNoHistory = errors.New("WithRestartGuard needs a master that lets scripts call INFO and TIME: " +
+		"give the user +info and +time, or leave the option out")
+	errNotOneServer = errors.New("WithRestartGuard needs connections that lead to one Redis or Valkey server, not to a proxy or " +
+		"a sharded endpoint: connect directly, with a cluster client for a cluster, or leave the option out")
+)
+
+// guarded reports whether the manager has a restart guard. It does not need the mutex.
+func (be *Backend) guarded() bool { return be.opts.Guard > 0 }
+
+// hasSlotMarkers reports whether each slot has its own marker. Slots move between the masters of a cluster, so a slot
+// that has lost writes may come to a master that has lost none.
+func (be *Backend) hasSlotMarkers() bool { return be.topology.sharded() && !be.fleet.twoFences }
+
+// history returns the call of history.lua for the slot.
+func (sl *slot) history() protocol.History {
+	if sl.backend.hasSlotMarkers() {
+		return protocol.History{Tag: sl.key}
+	}
+	return protocol.History{}
+}
+
+// addChecks ends a batch with one check for each slot in which it acquires. A check ahead of the acquires would miss a
+// flush between the two. A batch that may be spread over several connections gets none.
+func (s *shard) addChecks(b *batch) {
+	for _, o := range b.Requests {
+		if o.check = nil; !o.acquires() || s.Node == nil || b.Follow {
+			continue
+		}
+		sl := o.slot()
+		at := &b.commandsOf(sl).check
+		if *at < 0 {
+			*at = len(b.checks)
+			b.checks = append(b.checks, &check{slot: sl, cmd: b.add(sl.history().Append(b.args, &s.Loaded))})
+		}
+		o.check = b.checks[*at]
+	}
+	if len(b.checks) > 0 && b.identity.Cmd == nil {
+		s.identity.notBefore = time.Time{} // nothing is granted until the answer is known
+		s.askIdentity(b)
+	}
+}
+
+// addRefresh puts an extension ahead of the acquire of a ticket that is held back, as an acquire prolongs no lease.
+func (s *shard) addRefresh(b *batch, t *ticket) {
+	if t.isHeldBack() && t.mayOwn() {
+		b.add(t.extendCall(t.TTL).Append(b.args, s.scriptsAt(b)))
+	}
+}
+
+// readCheck records the reply to a check, or its failure.
+func (s *shard) readCheck(c *check, reply any, err error, sent, now time.Time) {
+	be := s.backend
+	var r protocol.HistoryReply
+	if c.err = err; err == nil {
+		r, err = protocol.DecodeHistory(reply)
+	}
+	switch failure := protocol.Classify(c.err); {
+	case failure == protocol.NoScript:
+		s.ForgetScripts()
+	case protocol.IsCrossSlot(err), s.proxied, s.identity.known && !s.identity.inOrder && c.err == nil:
+		c.err = errNotOneServer
+	case failure == protocol.Final, c.err == nil && err != nil:
+		c.err = errs.Causes(errNoHistory, protocol.RedactArgs(err))
+	}
+	if c.isHopeless() {
+		be.AlertLater(slog.LevelError, "", "no lock can be acquired", "error", c.err)
+	}
+	if c.err != nil {
+		return
+	}
+	c.server, c.left = r.Server, be.opts.Guard+time.Millisecond-r.Age // the marker's time is rounded down
+	if c.slot.heldBackUntil = (time.Time{}); c.left <= 0 {
+		return
+	}
+	end := sent.Add(c.left)
+	c.slot.heldBackUntil = end
+	if end.After(s.heldBackUntil) {
+		s.heldBackUntil = end
+	}
+	if end.Sub(be.guard.loggedEnd) >= min(be.opts.Guard, 2*time.Second) { // else it is the same wait
+		be.guard.loggedEnd = end
+		be.IncidentLater(slog.LevelWarn, "", "restart guard: Redis may have forgotten locks in a restart, a flush or a failover, "+
+			"or is used for the first time: new locks are held back", "for", c.left.Round(time.Millisecond))
+	}
+	if r.Started && be.hasSlotMarkers() {
+		be.sweepIfFirst(s, now)
+	}
+}
+
+// isHopeless reports whether the check has shown that the guard cannot work with this server.
+func (c *check) isHopeless() bool {
+	return errors.Is(c.err, errNoHistory) || errors.Is(c.err, errNotOneServer)
+}
+
+// passesGuard reports whether the caller of an acquire that has the key may be granted the lock. If not, it fails the
+// caller or arranges for another acquire.
+func (be *Backend) passesGuard(o *op, s *shard, now time.Time) bool {
+	t, c := o.ticket, o.check
+	switch {
+	case !be.guarded() || t.State() != lock.Waiting:
+		return true
+	case c != nil && c.isHopeless():
+		t.Abandon(c.err)
+	case c == nil || c.err != nil || !s.identity.known && !be.fleet.twoFences:
+		be.confirm(t)
+	case c.left <= 0:
+		return true
+	case t.Try:
+		t.Abandon(errs.Causes(errs.ErrNotAcquired, heldBackFor(c.left)))
+	default:
+		be.holdBackGrant(t, c, now)
+	}
+	return false
+}
+
+// holdBackGrant keeps a caller waiting although it has the key, until the line is next rechecked. Should it lose the key,
+// it is the first in the queue.
+func (be *Backend) holdBackGrant(t *ticket, c *check, now time.Time) {
+	ln, wait := t.line, min(c.left, max(t.TTL/3, minRefresh))
+	if t.isStealing() {
+		t.StopStealing()
+	}
+	t.status.Queued(ticketstate.HeldBack)
+	ln.FoundTaken(now)
+	t.ReportQueued(now)
+	if be.polls() {
+		ln.sendAgain(t)
+		be.pollIn(ln, wait, now)
+		return
+	}
+	t.status.MayHaveJoined()
+	t.score = cmp.Or(t.score, c.server.Microseconds())
+	be.listen(ln.slot)
+	be.recheckBy(ln, now, wait)
+}
+
+// isHeldBack reports whether the ticket had the key at its last acquire, and waits only for the guard.
+func (t *ticket) isHeldBack() bool { return t.status.Position() == ticketstate.HeldBack }
+
+// confirmHeldBack is part of a recheck, which asks only for the first waiter: several may share the key.
+func (be *Backend) confirmHeldBack(ln *line, first *ticket) {
+	for t := first.next(); t != nil; t = t.next() {
+		if t.isHeldBack() && t.status.Joined() {
+			be.confirm(t)
+		}
+	}
+}
+
+// whyHeldBack returns an error if the guard is known to hold back new locks on the ticket's key, and otherwise nil.
+func (t *ticket) whyHeldBack() error {
+	if end := t.line.slot.heldBackUntil; !end.IsZero() && t.State() == lock.Waiting && (t.isHeldBack() || time.Now().Before(end)) {
+		return heldBackFor(max(time.Until(end), 0))
+	}
+	return nil
+}
+
+// failsByGuard fails a try if the guard is known to hold back new locks, and reports whether it did. Such a try should
+// not use up a handle or rob a holder for nothing. Nor may it report that the key is held, as it may only be held back.
+func (t *ticket) failsByGuard() bool {
+	why := t.whyHeldBack()
+	if why != nil {
+		t.Abandon(errs.Causes(errs.ErrNotAcquired, why))
+	}
+	return why != nil
+}
+
+func heldBackFor(left time.Duration) error {
+	return fmt.Errorf("restart guard: Redis may have forgotten locks, so new ones are held back for another %v", left.Round(time.Millisecond))
+}

@@ -1,0 +1,206 @@
+package guard
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/test/integration/harness"
+)
+
+func TestFailoverLosesAnAcquisition(t *testing.T) {
+	inBothModes(t, func(t *testing.T, s *site) {
+		first := harness.Acquire(t, s.Another(t).Manager, "key", maxTTL, redislock.WithAutoRenew(time.Hour))
+		lost := s.failOver("key")
+		s.requireHeldBack(s.Manager.Lock(ctx, "key", time.Second), lost, time.Second)
+		require.ErrorIs(t, first.Err(), redislock.ErrLost)
+	})
+}
+
+// The key ends early at the new master, and goes to a caller that has been waiting since before.
+func TestFailoverLosesAnExtension(t *testing.T) {
+	inBothModes(t, func(t *testing.T, s *site) {
+		first := harness.Acquire(t, s.unguarded, "key", time.Second)
+		second := s.Manager.Lock(ctx, "key", time.Second)
+		synctest.Wait()
+		require.NoError(t, first.Extend(ctx, maxTTL))
+		lost := s.failOver()
+		s.Server.SetTTL("key", time.Second)
+		s.requireHeldBack(second, lost, time.Second)
+		require.ErrorIs(t, first.Err(), redislock.ErrLost)
+	})
+}
+
+// The holder that the new master shows has gone, and its successor is at work.
+func TestFailoverLosesAReleaseAndTheSuccessor(t *testing.T) {
+	for name, remove := range map[string]func(s *site, stale *redislock.Lock) []redislock.LockOption{
+		"late release": func(s *site, stale *redislock.Lock) []redislock.LockOption { return nil },
+		"Break": func(s *site, stale *redislock.Lock) []redislock.LockOption {
+			require.NoError(s.t, s.Manager.Break(ctx, "key", harness.ManagerID(stale)))
+			return nil
+		},
+		"ReleaseValue": func(s *site, stale *redislock.Lock) []redislock.LockOption {
+			require.NoError(s.t, s.Manager.ReleaseValue(ctx, "key", stale.Value()))
+			return nil
+		},
+		"WithSteal": func(s *site, stale *redislock.Lock) []redislock.LockOption {
+			return []redislock.LockOption{redislock.WithSteal(harness.ManagerID(stale))}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBothModes(t, func(t *testing.T, s *site) {
+				stale := harness.Acquire(t, s.unguarded, "key", maxTTL)
+				lost := s.failOver()
+				l := s.Manager.Lock(ctx, "key", time.Second, remove(s, stale)...)
+				time.Sleep(time.Second)
+				_ = stale.Unlock() // if it still can, it hands the key over by a message
+				s.requireHeldBack(l, lost, time.Second)
+			})
+		})
+	}
+}
+
+func TestLocalSuccessorIsHeldBack(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		holder := harness.Acquire(t, s.unguarded, "key", maxTTL)
+		var waiters []*redislock.Lock
+		for range 4 {
+			waiters = append(waiters, s.Manager.Lock(ctx, "key", maxTTL))
+		}
+		synctest.Wait()
+		require.NoError(t, holder.Unlock())
+		harness.Serve(t, waiters[0])
+		require.NoError(t, waiters[1].Wait().Err)
+		lost := s.failOver()
+		require.NoError(t, waiters[1].Unlock())
+		s.requireHeldBack(waiters[2], lost, maxTTL)
+	})
+}
+
+func TestHandleFailsDuringTheWait(t *testing.T) {
+	inBothModes(t, func(t *testing.T, s *site) {
+		first, second := harness.Acquire(t, s.unguarded, "first", maxTTL), harness.Acquire(t, s.unguarded, "second", maxTTL)
+		s.failOver() // which may have lost their uses
+		_, err := s.Manager.Resume(ctx, first.Handle(), time.Second)
+		requireGuardError(t, err)
+		_, err = s.Manager.Resume(ctx, second.Handle(), time.Second)
+		requireGuardError(t, err)
+		synctest.Wait()
+		require.False(t, s.Server.Exists("first"), "the key that it took")
+		require.NoError(t, second.Extend(ctx, maxTTL), "once the wait is known, a handle is not used up")
+	})
+}
+
+func TestLossDuringTheWaitStartsItAgain(t *testing.T) {
+	for name, lose := range map[string]func(s *site) time.Time{
+		"flush":    (*site).flush,
+		"failover": func(s *site) time.Time { return s.failOver() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBothModes(t, func(t *testing.T, s *site) {
+				s.failOver()
+				first, second := s.Manager.Lock(ctx, "key", 3*time.Second), s.Manager.Lock(ctx, "key", 3*time.Second)
+				time.Sleep(maxTTL - 500*time.Millisecond)
+				s.requireHeldBack(first, lose(s), 3*time.Second)
+				require.NoError(t, first.Unlock())
+				harness.Serve(t, second)
+			})
+		})
+	}
+}
+
+func TestHeldBackCallerWaitsThroughAnOutage(t *testing.T) {
+	inBothModes(t, func(t *testing.T, s *site) {
+		s.flush()
+		l := s.Manager.Lock(ctx, "key", 3*time.Second)
+		synctest.Wait()
+		s.Refused.Store(true)
+		s.Cut()
+		time.Sleep(time.Minute)
+		lost := s.flush()
+		s.Refused.Store(false)
+		s.requireHeldBack(l, lost, 3*time.Second)
+	})
+}
+
+func TestFlushBetweenAcquisitionAndCheck(t *testing.T) {
+	inBothModes(t, func(t *testing.T, s *site) {
+		var done atomic.Bool
+		s.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			at := slices.IndexFunc(cmds, func(cmd redis.Cmder) bool { return harness.IsScript(cmd, "history.lua") })
+			if at < 1 || done.Swap(true) {
+				return next(ctx, cmds)
+			}
+			_ = next(ctx, cmds[:at])
+			s.Server.FlushAll()
+			return next(ctx, cmds[at:])
+		}))
+		lost := time.Now()
+		s.requireHeldBack(s.Manager.Lock(ctx, "key", time.Second), lost, time.Second)
+	})
+}
+
+func TestMarkerThatCannotBeTrustedStartsTheWait(t *testing.T) {
+	for name, change := range map[string]func(s *site){
+		"evicted":    func(s *site) { s.Server.Del(protocol.HistoryKey) },
+		"imported":   func(s *site) { _ = s.Server.Set(protocol.HistoryKey, "abc 0") },
+		"garbled":    func(s *site) { _ = s.Server.Set(protocol.HistoryKey, "0 0 0") },
+		"other type": func(s *site) { s.Server.Del(protocol.HistoryKey); s.Server.HSet(protocol.HistoryKey, "a", "b") },
+		"clock set back": func(s *site) {
+			_ = s.Server.Set(protocol.HistoryKey, fmt.Sprint("0 ", time.Now().Add(time.Hour).UnixMilli()))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onSite(t, func(t *testing.T, s *site) {
+				change(s)
+				lost := time.Now()
+				s.requireHeldBack(s.Manager.Lock(ctx, "key", time.Second), lost, time.Second)
+			})
+		})
+	}
+}
+
+func TestFailedCheckGrantsNothing(t *testing.T) {
+	inBothModes(t, func(t *testing.T, s *site) {
+		var failures atomic.Int32
+		s.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			err := next(ctx, cmds)
+			for _, cmd := range cmds {
+				if harness.IsScript(cmd, "history.lua") && failures.Add(-1) >= 0 {
+					cmd.SetErr(harness.ErrorReply([]string{"NOSCRIPT", "TRYAGAIN", "READONLY"}[failures.Load()]))
+				}
+			}
+			return err
+		}))
+		failures.Store(3)
+		_, err := s.Manager.TryLock(ctx, "old", time.Second)
+		require.NoError(t, err)
+		require.Negative(t, failures.Load(), "it was granted without a check")
+
+		denied := "ERR This Redis command is not allowed from script"
+		s.onInfo.Store(&denied)
+		_, err = s.Manager.Acquire(ctx, "key", time.Second)
+		require.ErrorContains(t, err, "lets scripts call INFO")
+		synctest.Wait()
+		require.False(t, s.Server.Exists("key"))
+	})
+}
+
+// Otherwise the first call after a restart fails, however much later it comes.
+func TestIdleManagerStartsTheWait(t *testing.T) {
+	inBothModes(t, func(t *testing.T, s *site) {
+		s.flush()
+		time.Sleep(maxTTL + 10*time.Second)
+		_, err := s.Manager.TryLock(ctx, "key", time.Second)
+		require.NoError(t, err)
+	})
+}
