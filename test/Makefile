@@ -36,7 +36,7 @@ FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -l' -g
 GOTEST ?= $(GO) test
 # The tests wait more than they work, so more run at a time than there are cores. make lint runs vet. Property tests draw
 # the same cases in every run; make soak tries others.
-TEST = $(FAST) RAPID_SEED=1 $(GOTEST) -race -vet=off -count=1 -timeout=30m -parallel=4
+TEST = $(FAST) RAPID_SEED=1 $(GOTEST) -race -tags=invariants -vet=off -count=1 -timeout=30m -parallel=4
 # $(call each,a b) runs the tests below these folders, a few at a time, and goes on after a failure.
 each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 
@@ -73,12 +73,13 @@ luacheck:
 	tools/luacheck.sh
 
 # With -race, the linters use what was compiled for the tests. They are never built with it themselves, which would make
-# staticcheck six times as slow.
+# staticcheck six times as slow. The last line lints the only package that has a file for builds without the tag.
 lint: format luacheck cc git
 	$(FAST) $(GO) run -race ./compat/release tidy -check
-	export $(FAST) && export GOFLAGS="$$GOFLAGS -race" && failed= && for module in $(LINTED); do \
+	export $(FAST) && export GOFLAGS="$$GOFLAGS -race -tags=invariants" && failed= && for module in $(LINTED); do \
 		(cd $$module && $(GO) vet ./... && $(GO) run -race=false $(STATICCHECK) ./...) || failed="$$failed $$module"; done; \
 		[ -z "$$failed" ] || { echo "lint failed in:$$failed"; exit 1; }
+	cd .. && export $(FAST) && $(GO) vet -race ./internal/base && $(GO) run $(STATICCHECK) ./internal/base
 
 # Modules and releases: see compat/release/main.go.
 
@@ -110,7 +111,7 @@ instances: redis cc
 		(cd ../adapters/$$each && REDISLOCK_TEST_ROUNDS=100 $(GO) test -race -count=1 -v -run Process ./...) || exit 1; done
 
 chaos: tools
-	$(GO) run -race ./chaos -for $(FOR) -jobs $(JOBS) $(SEED:%=-seed %) $(call report,../docs/reliability.md)
+	$(GO) run -race -tags=invariants ./chaos -for $(FOR) -jobs $(JOBS) $(SEED:%=-seed %) $(call report,../docs/reliability.md)
 
 mutants: redis
 	$(GO) run ./mutants -jobs 2 $(if $(RUN),-run '$(RUN)')
@@ -123,7 +124,7 @@ model: tools
 
 simulate:
 	$(call list,./simulation) && $(call match,^TestSeeds$$ ^TestMixes$$) && \
-		$(GO) test -timeout 0 -v ./simulation -run '^(TestSeeds|TestMixes)$$' -seeds $(SEEDS) -workers 2 -first $$(date +%s)
+		$(GO) test -tags=invariants -timeout 0 -v ./simulation -run '^(TestSeeds|TestMixes)$$' -seeds $(SEEDS) -workers 2 -first $$(date +%s)
 
 flat: redis
 	$(GO) run ./tools/flat

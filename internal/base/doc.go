@@ -7,8 +7,7 @@
 // never goes back. Shutdown stays at Stopping until the holders are done.
 //
 // While the mutex, a [Monitor], is held, it collects work. Exit calls each [Leaver], releases the mutex, and then calls
-// the [Waker] and the deferred functions, in that order. Work that is scheduled before a plain Unlock stays undone until
-// the next Exit.
+// the [Waker] and the deferred functions, in that order.
 //
 // # Invariants
 //

@@ -15,6 +15,9 @@ type Monitor struct {
 	touched []Leaver
 	waker   Waker // nil: nobody is to be woken
 	later   []func()
+
+	checks    []func() // see AddCheck
+	unchecked bool     // see DisableChecks
 }
 
 // A Leaver has work to do just before the mutex is released.
@@ -27,8 +30,13 @@ type Waker interface {
 	Wake() // is called when the mutex is free
 }
 
-// Unlock releases the mutex, and leaves deferred work undone.
-func (m *Monitor) Unlock() { m.mu.Unlock() }
+// Unlock releases the mutex. The caller must not have deferred any work.
+func (m *Monitor) Unlock() {
+	if ChecksInvariants {
+		m.check()
+	}
+	m.mu.Unlock()
+}
 
 // Exit calls Leave on every touched Leaver, releases the mutex, and runs the deferred work.
 func (m *Monitor) Exit() {
@@ -48,10 +56,16 @@ func (m *Monitor) Exit() {
 }
 
 // Touch schedules l.Leave for the next Exit. The caller must not touch l again until then.
-func (m *Monitor) Touch(l Leaver) { m.touched = append(m.touched, l) }
+func (m *Monitor) Touch(l Leaver) {
+	m.AssertHeld()
+	m.touched = append(m.touched, l)
+}
 
 // Later schedules f to be called by Exit once the mutex is free.
-func (m *Monitor) Later(f func()) { m.later = append(m.later, f) }
+func (m *Monitor) Later(f func()) {
+	m.AssertHeld()
+	m.later = append(m.later, f)
+}
 
 // PutOff removes and returns the functions scheduled with Later. It is for tests.
 func (m *Monitor) PutOff() []func() {

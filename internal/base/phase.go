@@ -11,17 +11,25 @@ const (
 	Closed         // Close has turned all waiters away
 )
 
-// Reach moves the manager on to a phase, unless it is past that. The caller holds the mutex, here and below.
-func (b *Base) Reach(p Phase) { b.phase = max(b.phase, p) }
+// Reach moves the manager on to a phase, unless it is past that.
+func (b *Base) Reach(p Phase) {
+	b.Mu.AssertHeld()
+	b.phase = max(b.phase, p)
+}
+
+func (b *Base) hasReached(p Phase) bool {
+	b.Mu.AssertHeld()
+	return b.phase >= p
+}
 
 // Stopping reports whether that phase has been reached.
-func (b *Base) Stopping() bool { return b.phase >= Stopping }
+func (b *Base) Stopping() bool { return b.hasReached(Stopping) }
 
 // Closing reports whether that phase has been reached.
-func (b *Base) Closing() bool { return b.phase >= Closing }
+func (b *Base) Closing() bool { return b.hasReached(Closing) }
 
 // Closed reports whether that phase has been reached.
-func (b *Base) Closed() bool { return b.phase == Closed }
+func (b *Base) Closed() bool { return b.hasReached(Closed) }
 
 // FailClose makes Close return err, unless it has an error already.
 func (b *Base) FailClose(err error) {

@@ -8,8 +8,8 @@ import (
 
 // holds tracks the held leases by when their loss is due. It is guarded by the manager's mutex.
 //
-// Invariant: a lease is in the timetable exactly while it is held, and its deadline is its loss or sooner. So a loss is
-// signalled and logged when it happens, whether or not anybody checks.
+// Invariant: a caller's lease on one key is in the timetable exactly while it is held, and its deadline is its loss or
+// sooner. So a loss is signalled and logged when it happens, whether or not anybody checks.
 //
 // An extension leaves a lease in place until its old deadline comes up. So a lease that is renewed again and again
 // costs one move per TTL.

@@ -2,25 +2,17 @@ package lock
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"time"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/mode"
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
-// State is the state of a lease. Only these functions of transitions.go change it. The last column is for the whole of a
-// lock of several keys, which has nothing of its own in Redis, and so skips Leaving.
-//
-//	Waiting -> Held      Hold, HoldMember  holdWhole
-//	Waiting -> Leaving   Abandon
-//	Waiting -> Gone      refuse            failWhole
-//	Held    -> Lost      Lose              loseWhole
-//	Held    -> Leaving   End               endWhole
-//	Held    -> Gone      detach
-//	Lost    -> Leaving   End               endWhole
-//	Leaving -> Gone      Forget
+// State is the state of a lease. Only moveTo changes it.
 type State uint8
 
 // The states of a lease.
@@ -31,6 +23,36 @@ const (
 	Leaving // the caller has its answer; something may still be in Redis
 	Gone    // nothing is left to do
 )
+
+// transitions lists the allowed changes of state, each with the functions of transitions.go that make it.
+var transitions = [Gone + 1][Gone + 1]bool{
+	Waiting: {Held: true, Leaving: true, Gone: true}, // Hold and HoldMember, Abandon, refuse
+	Held:    {Lost: true, Leaving: true, Gone: true}, // Lose, End, detach
+	Lost:    {Leaving: true},                         // End
+	Leaving: {Gone: true},                            // Forget
+}
+
+// multiKeyTransitions is the same for a lock of several keys. It has nothing of its own in Redis, so it skips Leaving.
+var multiKeyTransitions = [Gone + 1][Gone + 1]bool{
+	Waiting: {Held: true, Gone: true}, // holdWhole, failWhole
+	Held:    {Lost: true, Gone: true}, // loseWhole, endWhole
+	Lost:    {Gone: true},             // endWhole
+}
+
+// moveTo changes the state of the lease.
+func (l *Lease) moveTo(to State) {
+	if base.ChecksInvariants {
+		l.table.Mu.AssertHeld()
+		allowed := &transitions
+		if l.role == roleMultiKey {
+			allowed = &multiKeyTransitions
+		}
+		if !allowed[l.state][to] {
+			base.Assert(false, fmt.Sprintf("a lease does not move from state %d to state %d", l.state, to))
+		}
+	}
+	l.state = to
+}
 
 // A role says whom a lease serves, and whether Redis knows it.
 type role uint8

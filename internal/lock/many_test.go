@@ -28,6 +28,7 @@ func TestOverdueUnlocksFailInTurns(t *testing.T) {
 			})
 		}
 		left := 0
+		p.Mu.DisableChecks()
 		p.Mu.Lock()
 		p.Mu.Touch(leaverFunc(func() { left = p.awaited.count() })) // the next Exit is the timer's
 		p.Mu.Unlock()

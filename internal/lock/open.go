@@ -28,6 +28,7 @@ func (table *Table) Init(opts []Option) error {
 	table.holds.heap = timerHeap{kind: deadlineHeap, mu: &table.Mu, fire: table.losses}
 	table.awaited.heap = timerHeap{kind: deadlineHeap, mu: &table.Mu, fire: table.failOverdue}
 	table.renewals = timerHeap{kind: renewalHeap, mu: &table.Mu, fire: table.renew}
+	table.Mu.AddCheck(table.check)
 	return table.Base.Init(table.Opts.Log)
 }
 

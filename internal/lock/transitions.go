@@ -7,7 +7,7 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// This file has one function for each transition of a lease: see State. All of them are called with the mutex held.
+// This file has one function for each transition of a lease: see State.
 
 // NewOrphan returns a leaving lease without a caller, with which a backend releases an orphan.
 func (table *Table) NewOrphan(o Orphan) *Lease {
@@ -25,7 +25,7 @@ func (table *Table) NewOrphan(o Orphan) *Lease {
 
 // refuse moves a new lock to Gone, before anything was sent for it.
 func (l *Lock) refuse(reason error) {
-	l.state = Gone
+	l.moveTo(Gone)
 	l.setReason(reason)
 	l.endWait()
 	l.reportFailed(l.Began, true)
@@ -35,7 +35,7 @@ func (l *Lock) refuse(reason error) {
 // Hold moves a waiting lease to Held.
 func (l *Lease) Hold(token int64, validUntil, now time.Time) {
 	table := l.table
-	l.state = Held
+	l.moveTo(Held)
 	l.Token, l.ValidUntil = token, validUntil
 	l.leaveLine(now)
 	if l.renews {
@@ -56,7 +56,7 @@ func (l *Lease) Hold(token int64, validUntil, now time.Time) {
 
 // HoldMember moves a member from waiting to held.
 func (l *Lease) HoldMember(now time.Time) {
-	l.state = Held
+	l.moveTo(Held)
 	l.Token, l.ValidUntil = l.InRedis().Token, l.InRedis().ValidUntil
 	if r := l.Group.LocalHandover; r != nil {
 		l.Token = r.Token()
@@ -79,7 +79,7 @@ func (l *Lock) granted(now time.Time) {
 // Abandon moves a waiting lease to Leaving. The caller gets reason as its answer, and whatever Redis has of the lease
 // is cleaned up afterwards.
 func (l *Lease) Abandon(reason error) {
-	l.state = Leaving
+	l.moveTo(Leaving)
 	l.setReason(reason)
 	now := time.Now()
 	l.leaveLine(now)
@@ -105,7 +105,7 @@ func (l *Lease) End() {
 		l.releaseOwed = true
 		l.table.winding.releases++
 	}
-	l.state = Leaving
+	l.moveTo(Leaving)
 	l.release(was)
 	if l.IsMember() {
 		if was == Lost {
@@ -129,7 +129,7 @@ func (l *Lease) release(was State) {
 func (l *Lease) detach() {
 	l.Detached = true
 	l.endHeld()
-	l.state = Gone
+	l.moveTo(Gone)
 	l.dropContext()
 }
 
@@ -148,7 +148,7 @@ func (l *Lease) endHeld() {
 // Lose moves a held lease to Lost. Redis is left alone: the key has another holder or is about to expire.
 func (l *Lease) Lose(cause error) {
 	table := l.table
-	l.state = Lost
+	l.moveTo(Lost)
 	if l.IsMember() {
 		l.Group.losers++
 	}
@@ -190,7 +190,7 @@ func (l *Lease) Promised() time.Duration {
 
 // Forget moves a leaving lease to Gone: nothing in Redis names it any more, or nothing can be done about it.
 func (l *Lease) Forget() {
-	l.state = Gone
+	l.moveTo(Gone)
 	if l.releaseOwed {
 		l.releaseOwed = false
 		l.table.winding.releases--
@@ -249,7 +249,8 @@ func (l *Lease) leaseEnded() {
 func (l *Lock) holdWhole(now time.Time) {
 	table, mk := l.table, l.multiKey
 	table.multiKeys.Remove(&l.Lease)
-	l.state, l.ValidUntil = Held, mk.validUntil()
+	l.moveTo(Held)
+	l.ValidUntil = mk.validUntil()
 	for _, p := range mk.locks {
 		if !l.Options.Renew {
 			p.stopRenewing()
@@ -262,7 +263,7 @@ func (l *Lock) holdWhole(now time.Time) {
 
 // failWhole moves a waiting lock of several keys to Gone.
 func (l *Lock) failWhole(reason error) {
-	l.state = Gone
+	l.moveTo(Gone)
 	l.table.multiKeys.Remove(&l.Lease)
 	l.setReason(reason)
 	l.finish()
@@ -272,7 +273,8 @@ func (l *Lock) failWhole(reason error) {
 // loseWhole moves a held lock of several keys to Lost, because its part p is. The other keys stay until Unlock, or until
 // they expire: the caller may need time to stop.
 func (l *Lock) loseWhole(p *Lock) {
-	l.state, l.Key = Lost, p.Key
+	l.moveTo(Lost)
+	l.Key = p.Key
 	l.setReason(p.reason)
 	for _, other := range l.multiKey.locks {
 		other.stopRenewing()
@@ -283,7 +285,7 @@ func (l *Lock) loseWhole(p *Lock) {
 // endWhole moves a held or lost lock of several keys to Gone. The caller releases the parts.
 func (l *Lock) endWhole() {
 	was := l.state
-	l.state = Gone
+	l.moveTo(Gone)
 	if was == Held {
 		l.setReason(errs.ErrReleased)
 		l.finish()

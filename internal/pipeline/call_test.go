@@ -81,7 +81,9 @@ func TestCallThatHangsIsLeftBehind(t *testing.T) {
 				require.Equal(t, c.took, took)
 				require.Equal(t, time.Hour, time.Since(began), "Close would not have joined it")
 
+				manager.Mu.Lock()
 				manager.Reach(base.Closed)
+				manager.Exit()
 				_, err = Call(t.Context(), policy, hang)
 				require.ErrorIs(t, err, errs.ErrClosed)
 			})

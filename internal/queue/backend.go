@@ -41,6 +41,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 			Consequence: "keys freed by other programs are noticed when their time to live ends",
 		},
 	}
+	be.Mu.AddCheck(be.check)
 	be.moves = server.NewMoveDetector(be.Base, client, be.probeMovedSlots)
 	be.hasUser = server.HasUser(client)
 	be.fleet.sentinel, be.fleet.twoFences = server.OfSentinel(client)

@@ -18,6 +18,7 @@ var nowhere = redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
 func newStill(t *testing.T, key string) (*Backend, *ticket) {
 	table := new(lock.Table)
 	require.NoError(t, table.Init(nil))
+	table.Mu.DisableChecks()
 	m, err := New(table, nowhere)
 	require.NoError(t, err)
 	if m.table.CheckKey(t.Context(), key) != nil {

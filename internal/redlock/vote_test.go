@@ -28,6 +28,7 @@ func withOfflineQuorum(t *testing.T, test func(t *testing.T, q *offlineQuorum)) 
 	synctest.Test(t, func(t *testing.T) {
 		table := new(lock.Table)
 		require.NoError(t, table.Init(nil))
+		table.Mu.DisableChecks()
 		table.Opts.Keyspace = lock.KeyspaceOff
 		var clients []redis.UniversalClient
 		for node := range 3 {

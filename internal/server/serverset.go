@@ -76,7 +76,7 @@ func (set *ServerSet[S]) Join() error {
 		}
 	}
 	servers := slices.Clone(set.Servers) // none that is added from now on subscribes
-	set.base.Mu.Unlock()
+	set.base.Exit()
 	ended := base.Joins(within, set.drain)
 
 	set.base.EndQuit()

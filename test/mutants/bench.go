@@ -138,7 +138,10 @@ func (b *bench) try(ctx context.Context, m *mutant) (r result) {
 // compile builds the test binary of a package, with the compiler told to hurry.
 func compile(ctx context.Context, root, pkg string, race bool) (string, error) {
 	binary := filepath.Join(root, "mutant.test")
-	args := []string{"test", "-c", "-gcflags=github.com/redislock/redislock/...=-N -l -dwarf=0", "-ldflags=-s -w", "-vet=off", "-o", binary}
+	args := []string{
+		"test", "-c", "-tags=invariants", "-gcflags=github.com/redislock/redislock/...=-N -l -dwarf=0", "-ldflags=-s -w",
+		"-vet=off", "-o", binary,
+	}
 	if race {
 		args = append(args, "-race")
 	}

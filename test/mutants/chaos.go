@@ -77,7 +77,7 @@ var violated = regexp.MustCompile(`(?m)^  G\d+ .*$`)
 // build builds the chaos run with the library as it is on the bench.
 func (b *bench) build(ctx context.Context, name string) (string, error) {
 	binary := filepath.Join(b.root, name)
-	cmd := exec.CommandContext(ctx, "go", "build", "-ldflags=-s -w", "-o", binary, "./chaos")
+	cmd := exec.CommandContext(ctx, "go", "build", "-tags=invariants", "-ldflags=-s -w", "-o", binary, "./chaos")
 	cmd.Dir = filepath.Join(b.root, "test")
 	if output, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("does not compile: %w\n%s", err, output)

@@ -61,7 +61,8 @@ func draw() uint64 {
 	{"runtime/proc.go", "const randomizeScheduler = raceenabled", "const randomizeScheduler = false"},
 }
 
-// buildExact builds the tests of this package with that runtime, in a folder.
+// buildExact builds the tests of this package with that runtime, in a folder. It always checks the library's
+// invariants, so that a seed replays alike with and without the build tag.
 func buildExact(dir string) (binary string, err error) {
 	root, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
@@ -94,7 +95,8 @@ func buildExact(dir string) (binary string, err error) {
 	if err := os.WriteFile(overlay, text, 0o600); err != nil {
 		return "", err
 	}
-	build := exec.Command("go", "test", "-c", "-vet=off", fmt.Sprint("-race=", raceDetector), "-overlay", overlay, "-o", binary)
+	build := exec.Command("go", "test", "-c", "-tags=invariants", "-vet=off", fmt.Sprint("-race=", raceDetector),
+		"-overlay", overlay, "-o", binary)
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w: %s", err, out)
 	}

@@ -33,9 +33,9 @@ type suite struct {
 // build builds what the parts run, and sees that there are such tests.
 func (s *soak) build(ctx context.Context) error {
 	for _, args := range [][]string{
-		{"build", "-race", "-o", s.binary("chaos"), "./chaos"},
+		{"build", "-race", "-tags=invariants", "-o", s.binary("chaos"), "./chaos"},
 		{"build", "-o", s.binary("flat"), "./tools/flat"},
-		{"test", "-c", "-o", s.binary("simulation"), "./simulation"},
+		{"test", "-tags=invariants", "-c", "-o", s.binary("simulation"), "./simulation"},
 		{"test", "-race", "-c", "-o", s.binary("scripts"), "./model/scripts"},
 	} {
 		if _, err := goCommand(ctx, ".", args...); err != nil {

@@ -1,0 +1,47 @@
+//go:build invariants
+
+package base
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+type noLeaver struct{}
+
+func (noLeaver) Leave() {}
+
+func TestAssertHeldFailsWithoutTheMutex(t *testing.T) {
+	var m Monitor
+	require.PanicsWithValue(t, "redislock: invariant violated: the caller holds the mutex", m.AssertHeld)
+	m.Lock()
+	require.NotPanics(t, m.AssertHeld)
+}
+
+func TestUnlockFailsWithDeferredWork(t *testing.T) {
+	for _, deferWork := range []func(*Monitor){
+		func(m *Monitor) { m.Later(func() {}) },
+		func(m *Monitor) { m.Touch(noLeaver{}) },
+	} {
+		var m Monitor
+		m.Lock()
+		deferWork(&m)
+		require.PanicsWithValue(t, "redislock: invariant violated: code that defers work releases the mutex with Exit", m.Unlock)
+		require.NotPanics(t, m.Exit)
+	}
+}
+
+func TestChecksRunBeforeTheMutexIsReleased(t *testing.T) {
+	var m Monitor
+	runs := 0
+	m.AddCheck(func() {
+		m.AssertHeld()
+		runs++
+	})
+	m.Lock()
+	m.Unlock()
+	m.Lock()
+	m.Exit()
+	require.Equal(t, 2, runs)
+}

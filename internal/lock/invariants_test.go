@@ -1,0 +1,51 @@
+//go:build invariants
+
+package lock
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestViolatedInvariantsPanic(t *testing.T) {
+	hold := func(l *Lock) { l.Hold(1, time.Now().Add(time.Hour), time.Now()) }
+	for invariant, violate := range map[string]func(l *Lock){
+		"a lease does not move from state 0 to state 2": func(l *Lock) {
+			l.Lose(nil)
+		},
+		"a lease does not move from state 1 to state 1": func(l *Lock) {
+			hold(l)
+			hold(l)
+		},
+		"holds has the lease of every held lock": func(l *Lock) {
+			hold(l)
+			l.endHold()
+		},
+		"a held lease's deadline is no later than its loss": func(l *Lock) {
+			hold(l)
+			l.ValidUntil = time.Now()
+		},
+		"a member waits or holds": func(l *Lock) {
+			hold(l)
+			l.Group = &Group{Lease: &l.Lease}
+			l.Group.Add(&Lease{state: Gone})
+		},
+		"a line knows its length": func(l *Lock) {
+			l.Line.Key, l.Line.Length = l.Key, 2
+			l.Line.Check()
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPlayed(t)
+			l := lockOf(p.Table, "key", time.Hour)
+			p.Mu.Lock()
+			require.PanicsWithValue(t, "redislock: invariant violated: "+invariant, func() {
+				violate(l)
+				p.Exit()
+			})
+		})
+	}
+}

@@ -1,0 +1,75 @@
+package queue
+
+import (
+	"slices"
+
+	"github.com/redislock/redislock/internal/base"
+	"github.com/redislock/redislock/internal/lock"
+)
+
+// This file checks the invariants that line and localHandover document. It runs only with the build tag "invariants".
+
+// check checks the lines and the local handovers, unless there are many.
+func (be *Backend) check() {
+	if len(be.slots) > base.MaxChecked || len(be.tickets) > base.MaxChecked || len(be.localHandovers) > base.MaxChecked {
+		return
+	}
+	for _, sl := range be.slots {
+		if len(sl.lines) <= base.MaxChecked {
+			for _, ln := range sl.lines {
+				ln.check()
+			}
+		}
+	}
+	for _, t := range be.tickets {
+		base.Assert(t.State() != lock.Waiting || t.IsMember() || t.openLine() == t.line, "a line with waiters is in its slot")
+	}
+	for g := range be.localHandovers {
+		localHandoverOf(g).check()
+	}
+}
+
+func (ln *line) check() {
+	if ln.Length > base.MaxChecked {
+		return
+	}
+	ln.Check()
+	base.Assert(ln.acquiring >= 0 && ln.trying >= 0, "a line counts each answer once")
+	base.Assert(!ln.claiming || ln.acquiring > 0, "a line is claiming only while an acquire is in flight")
+	pastUnsent := false
+	for t := ln.first(); t != nil; t = t.next() {
+		pastUnsent = pastUnsent || t == ln.unsent
+		isSent := t.status.Joined() || t.status.Acquiring()
+		base.Assert(!pastUnsent || !isSent || t.isStealing(), "unsent waiters are the last in their line")
+	}
+	base.Assert(pastUnsent || ln.unsent == nil, "the first unsent waiter is in its line")
+	willRecheck := ln.waitState != nil && !ln.waitState.recheckAt.IsZero() && !ln.waitState.tickAt.IsZero()
+	if t := ln.firstInQueue(); ln.recheckAgain && t != nil && t.status.Acquiring() { // in a local handover's call
+		willRecheck = true
+	}
+	base.Assert(ln.Length == 0 || willRecheck || ln.acquiring > 0 || ln.delaysJoins(), "a line with waiters will be woken")
+}
+
+func (h *localHandover) check() {
+	if len(h.Members) > base.MaxChecked {
+		return
+	}
+	h.Check()
+	holders, waiters := 0, 0
+	if !h.Lease.HasEnded() {
+		holders++
+	}
+	for _, l := range h.Members {
+		switch {
+		case l.IsReentry():
+		case l.State() == lock.Held:
+			holders++
+		default:
+			waiters++
+		}
+	}
+	base.Assert(holders <= 1, "at most one caller of a local handover has the lock")
+	base.Assert(len(h.tokens) >= waiters, "a local handover has a token for each waiter")
+	base.Assert(slices.IsSorted(h.tokens) && (len(h.tokens) == 0 || h.tokens[0] > h.token), "a local handover's tokens increase")
+	base.Assert(h.call == noCall || !ticketOf(h.Lease).status.Releasing(), "a local handover releases no key during its call")
+}
