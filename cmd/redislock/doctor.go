@@ -43,7 +43,8 @@ type examination struct {
 	quorum  bool
 	cluster bool // the client is a cluster client
 	poll    polling
-	marker  string // the scratch key by which the nodes of a quorum are told apart
+	maxTTL  time.Duration // of the restart guard; 0 if none was named
+	marker  string        // the scratch key by which the nodes of a quorum are told apart
 
 	mu        sync.Mutex
 	findings  []finding
@@ -86,6 +87,7 @@ independent servers. It changes no configuration. It exits with 1 if there is a 
 	}
 	cmd.Flags().StringVar(&x.key, "key", doctorKey, "the key to test with, after --prefix; or, with --cert, the file of the private key")
 	x.poll.flag(cmd.Flags(), "check only what callers need that poll this often, with --poll or WithPolling")
+	durationVar(cmd.Flags(), &x.maxTTL, "restart-guard", "", 0, "also check what a restart guard for this longest TTL needs, and whether it holds locks back")
 	return cmd
 }
 
@@ -181,7 +183,7 @@ func eachMaster(ctx context.Context, client redis.UniversalClient, look func(ctx
 	}
 	return cluster.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error {
 		for n := range tagsForAllSlots {
-			tag := strconv.Itoa(n)
+			tag := strconv.Itoa(n + 1)                                                       // the library names a slot by the lowest positive number
 			if master, err := cluster.MasterForKey(ctx, tag); err == nil && master == node { // answered from memory
 				return look(ctx, node, scratchKey(tag))
 			}
@@ -190,7 +192,7 @@ func eachMaster(ctx context.Context, client redis.UniversalClient, look func(ctx
 	})
 }
 
-// tagsForAllSlots is how many numbers, from 0 on, it takes until one has hashed to each slot.
+// tagsForAllSlots is how many numbers, from 1 on, it takes until one has hashed to each slot.
 const tagsForAllSlots = 109_758
 
 func (x *examination) add(server, check string, l level, format string, args ...any) {
@@ -233,6 +235,9 @@ func (t trial) run(ctx context.Context) error {
 	t.rights(ctx)
 	if t.takesWrites(ctx) {
 		t.scripts(ctx)
+		if !t.quorum {
+			t.restartGuard(ctx, info)
+		}
 	}
 	return nil
 }
@@ -402,7 +407,7 @@ func (x *examination) persistence(ctx context.Context, name string, node *redis.
 	case aof:
 		x.add(name, "persistence", good, "a restart may forget the locks of the last second (appendonly yes)")
 	default:
-		x.add(name, "persistence", warning, "a restart may forget locks that are held: set appendonly yes, or keep it down for the longest TTL before it restarts")
+		x.add(name, "persistence", warning, "a restart may forget locks that are held: set appendonly yes, or use WithRestartGuard in all services")
 	}
 }
 

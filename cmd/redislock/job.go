@@ -25,6 +25,7 @@ type job struct {
 	grace  time.Duration // time from SIGTERM to SIGKILL when the lock is lost
 	events string        // a key of keyspaceModes
 	poll   polling
+	maxTTL time.Duration // of the restart guard; 0: there is none
 
 	signals *switchboard
 	guard   *watchman
@@ -47,6 +48,7 @@ func (j *job) flags(cmd *cobra.Command) {
 	durationVar(flags, &j.grace, "grace", "", 0, "how long the command has to exit after SIGTERM if the lock is lost; at most a third of the TTL (default 500ms, or that third if it is less)")
 	flags.StringVarP(&j.script, "command", "c", "", "run this text with sh -c, in place of COMMAND")
 	flags.StringVar(&j.events, "keyspace-events", "auto", "auto: switch the server's keyspace events on when waiting; passive: use them if they are on, and change no configuration; off")
+	durationVar(flags, &j.maxTTL, "restart-guard", "", 0, "the longest TTL of any program: after a restart, flush or failover of Redis, wait this long before taking a lock (default: no guard)")
 	j.poll.flag(flags, "wait without a line, and try this often: beside programs that poll, or on a server without SUBSCRIBE (default: wait in line)")
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -159,7 +160,7 @@ exits by itself, lead exits with the same code. If Redis cannot be reached, it k
 // a quorum. Only the first is a conflict, which -E 0 and --quiet may hide.
 func (c *claim) notAcquired(ctx context.Context, m *redislock.LockManager, key string, err error) error {
 	held, taken := as[*redislock.HeldError](err)
-	if !errors.Is(err, redislock.ErrNotAcquired) {
+	if !errors.Is(err, redislock.ErrNotAcquired) || !taken && strings.Contains(err.Error(), "restart guard:") {
 		return err
 	}
 	if !taken || len(held.Info.Holders) == 0 {
@@ -187,7 +188,11 @@ func (a *app) supervised(parent context.Context, j *job, c *claim, do func(conte
 	}
 	a.warnOfStrayCharacters(j.key)
 	w := newWaiting(a, j.key, c)
-	m, closeAll, err := a.connect(j.poll.with(j.owner(c.shared || c.permits > 0), redislock.WithKeyspaceEvents(keyspaceModes[j.events]), redislock.WithObserver(w))...)
+	opts := j.poll.with(j.owner(c.shared || c.permits > 0), redislock.WithKeyspaceEvents(keyspaceModes[j.events]), redislock.WithObserver(w))
+	if j.maxTTL > 0 {
+		opts = append(opts, redislock.WithRestartGuard(j.maxTTL))
+	}
+	m, closeAll, err := a.connect(opts...)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,61 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// This file has doctor's check of the restart guard. It only reads the marker, so it starts no wait.
+
+// readMarker returns INFO replication as a script sees it, the server's clock in ms, and the marker.
+const readMarker = `
+local time = redis.call('TIME')
+return {redis.call('INFO', 'replication'), string.format('%.0f', time[1] * 1000 + time[2] / 1000), redis.call('GET', KEYS[1]) or ''}`
+
+// restartGuard reports on WithRestartGuard outside a quorum, if it was asked for or has left a marker. info is the server's
+// reply to INFO.
+func (t trial) restartGuard(ctx context.Context, info map[string]string) {
+	const check = "restart guard"
+	keys := []string{"redislock:history", "redislock:probe"} // of two slots, as in the library
+	if t.cluster {
+		keys = []string{"redislock:history:" + t.scratch[strings.Index(t.scratch, "{"):strings.Index(t.scratch, "}")+1]}
+	}
+	if t.maxTTL == 0 && t.client.Get(ctx, keys[0]).Val() == "" {
+		return
+	}
+	unusable := bad
+	if t.maxTTL == 0 {
+		unusable = warning // it may be another user's
+	}
+	reply, err := t.client.Eval(ctx, readMarker, keys).StringSlice()
+	if err != nil || len(reply) != 3 {
+		t.add(t.name, check, unusable, "it cannot work (%v): it needs one server that lets scripts call INFO and TIME. "+
+			"Give the user +info, connect without a sharded endpoint, or do without it", err)
+		return
+	}
+	id := fields(reply[0])["master_replid"]
+	if id == "" || info["redis_version"] == "" || info["dragonfly_version"] != "" {
+		t.add(t.name, check, unusable, "it cannot work: it needs a direct connection to Redis or Valkey, and this is a proxy or another server")
+		return
+	}
+	now, _ := strconv.ParseInt(reply[1], 10, 64)
+	since, err := strconv.ParseInt(strings.TrimPrefix(reply[2], id+" "), 10, 64)
+	switch age := time.Duration(now-since) * time.Millisecond; {
+	case err != nil || age < 0:
+		t.add(t.name, check, warning, "no manager has checked since the last restart, flush or failover: the next one begins the wait")
+	case age <= t.maxTTL:
+		t.add(t.name, check, warning, "new locks are held back for another %v: Redis may have forgotten locks %v ago", t.maxTTL-age, age)
+	default:
+		t.add(t.name, check, good, "no restart, flush or failover for %v", age.Round(time.Second))
+	}
+
+	replicas, _ := strconv.Atoi(info["connected_slaves"])
+	if needed, err := strconv.Atoi(t.node.ConfigGet(ctx, "min-replicas-to-write").Val()["min-replicas-to-write"]); err == nil && needed < replicas && !t.cluster {
+		t.add(t.name, check, warning, "after a partition this master may take writes beside its successor, which the guard does not cover: "+
+			"set min-replicas-to-write to %d, and min-replicas-max-lag well below down-after-milliseconds", replicas)
+	}
+}
