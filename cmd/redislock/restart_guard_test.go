@@ -9,7 +9,6 @@ import (
 )
 
 func TestRestartGuardHoldsAJobBack(t *testing.T) {
-	t.Parallel()
 	s, _, _ := serve(t)
 	require.NotContains(t, findings(t, s, 0), "restart guard")
 	says(t, findings(t, s, 0, "--restart-guard", "1h")["restart guard"], warning, "no manager has checked")
@@ -25,7 +24,6 @@ func TestRestartGuardHoldsAJobBack(t *testing.T) {
 }
 
 func TestDoctorFindsThatTheRestartGuardCannotWork(t *testing.T) {
-	t.Parallel()
 	s, _, _ := serve(t, "--rename-command", "INFO", "")
 	says(t, findings(t, s, codeUnhealthy, "--restart-guard", "30s")["restart guard"], bad, "+info")
 }
