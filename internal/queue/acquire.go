@@ -14,7 +14,7 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// This file has the commands that acquire a lock, and handles their answers.
+// This file has the commands that acquire a lock, and handles their replies.
 
 func (*claims) room(*op) int { return 6 }
 
@@ -63,9 +63,9 @@ func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) 
 	}.Append(args, have)
 }
 
-// ahead returns the waiter that a join could overtake, or nil. That is the one just before it in the line, if both are
-// still asking for their places. acquire.lua refuses the join until that waiter has arrived. The first such join of a
-// line depends on no other, so they cannot all be refused.
+// ahead returns the waiter that a join could overtake, or nil: the previous one in the line, if neither has a place in
+// the queue yet. acquire.lua refuses the join until that waiter has arrived. The first such join of a line depends on
+// no other, so they cannot all be refused.
 func (o *op) ahead() *ticket {
 	if !o.joins() || o.ticket.score != 0 {
 		return nil
@@ -76,16 +76,16 @@ func (o *op) ahead() *ticket {
 	return nil
 }
 
-// tryAgain reports whether a caller still waits for the request and should not be told of the failure yet. A waiter
-// that stands in the queue waits for Redis to come back.
+// tryAgain reports whether a caller still waits for the request and should not get the error yet. A waiter that is in
+// the queue waits for Redis to come back.
 func (awaited) tryAgain(_ *Backend, o *op, _ error, now time.Time) bool {
 	t := o.ticket
 	return t.State() == lock.Waiting &&
 		(t.waits() || o.Attempts < server.MaxAttempts || o.mayYetBeAnswered() || maySoonBeServed(t.Lease, o.Failure, now))
 }
 
-// mayYetBeAnswered reports whether a request that has failed without an answer has other copies under way. It is then
-// sent again rather than left to them, as they may hang for ever, and would hold back all later callers for the key.
+// mayYetBeAnswered reports whether a request that has failed without a reply has other copies in flight. It is then
+// resent anyway, as the copies may hang for ever, and would hold back all later callers for the key.
 func (o *op) mayYetBeAnswered() bool { return o.Hedge != nil && !o.Failure.Refused() }
 
 func (*claims) complete(be *Backend, o *op, s *shard, err error, now time.Time) {
@@ -100,13 +100,13 @@ func (*acquires) complete(be *Backend, o *op, s *shard, err error, now time.Time
 	be.afterAcquire(o, now)
 }
 
-// markAnswered records that the ticket's acquire is no longer under way.
+// markAnswered records that the ticket's acquire is no longer in flight.
 func (o *op) markAnswered() {
 	o.ticket.status.Answered()
 	o.ticket.countAcquire(-1)
 }
 
-// afterAcquire does what had to wait for the answer to an acquire.
+// afterAcquire does the work that had to wait for the reply to an acquire.
 func (be *Backend) afterAcquire(o *op, now time.Time) {
 	t, ln := o.ticket, o.ticket.line
 	be.undoOutdated(o)
@@ -119,12 +119,12 @@ func (be *Backend) afterAcquire(o *op, now time.Time) {
 	be.dropIfIdle(ln, now)
 }
 
-// claimed handles the answer to SET NX and to the drawing of a token.
+// claimed handles the replies to a claim's SET NX and INCRBY.
 func (be *Backend) claimed(o *op, s *shard, err error, now time.Time) {
 	t := o.ticket
 	if err == nil {
 		token, ok := o.token()
-		o.Uncertain = true // whatever happens from here on
+		o.Uncertain = true // the key is set, whatever happens next
 		t.status.MayHaveSet()
 		if t.State() == lock.Waiting && (!ok || o.hasRecreatedFence()) {
 			// The script draws a token from a fence that restarts by the server's clock.
@@ -142,25 +142,25 @@ func (be *Backend) claimed(o *op, s *shard, err error, now time.Time) {
 			t.status.NoEffect()
 			be.taken(t, now)
 		case t.State() == lock.Waiting: // another copy of the request may have taken the key
-			be.acquire(t, acquireAsk) // which recognises its own value
+			be.acquire(t, acquireAsk) // the script recognizes the ticket's own value
 		}
 		return
 	}
-	if o.Failure != protocol.Unanswered && o.halfDone() { // the commands of an unanswered one may still be in flight
+	if o.Failure != protocol.Unanswered && o.halfDone() { // the commands of an unanswered claim may still be in flight
 		o.Uncertain = true
 		t.status.MayHaveSet()
 	}
 	be.acquireFailed(o, err)
 }
 
-// acquired handles the answer of acquire.lua.
+// acquired handles the reply of acquire.lua.
 func (be *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 	t, ln := o.ticket, o.ticket.line
 	var r protocol.AcquireReply
 	if err == nil {
 		r, err = o.acquireReply()
 		if err == nil && r.Limit != 0 && !t.IsShared() {
-			err = errors.New("a limit of permits for a lock that wants none")
+			err = errors.New("unexpected limit of permits in the reply for an exclusive lock")
 		}
 		o.Uncertain = o.Uncertain || err != nil
 	}
@@ -188,7 +188,7 @@ func (be *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 		t.Lose(errs.ErrTakenAway)
 		if !r.Held {
 			be.dequeue(t)
-		} else if !t.HasChosenValue() { // the request has taken the free key, for nobody
+		} else if !t.HasChosenValue() { // the request has taken the free key, which nobody wants
 			be.discard(be.orphanOf(t))
 		}
 		return
@@ -247,7 +247,7 @@ func (be *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 	t.seenAt(o.Sent, r.Server)
 	ln.FoundTaken(now)
 	switch {
-	case r.BehindOther: // waiters that get the lock soon need not know more
+	case r.BehindOther: // a waiter that gets the lock soon needs no details of the queue
 		be.recheckBy(ln, now, shortestRecheck)
 	case !r.Behind:
 		ln.waiting().shortest = r.Shortest
@@ -277,19 +277,19 @@ func positionOf(r protocol.AcquireReply) ticketstate.Position {
 	return ticketstate.Unknown
 }
 
-// checkOtherWaiters handles the news of whether a waiter had lost its place in the queue. If it had, the other local waiters
-// may have lost theirs. The earliest waiter is the first to lose its place. So if an earlier copy of the request, whose
-// answer is unknown, may have restored the place, the first of the other waiters is checked instead.
+// checkOtherWaiters handles a reply that shows whether a waiter had lost its place in the queue. If it had, the other
+// local waiters may have lost theirs. The earliest waiter is the first to lose its place. So if an earlier copy of the
+// request, whose reply is unknown, may have restored the place, the first of the other waiters is checked instead.
 func (be *Backend) checkOtherWaiters(o *op, absent bool) {
 	t, ln := o.ticket, o.ticket.line
 	switch {
 	case o.acquire == acquireRejoin, be.Closed():
 	case absent:
 		if at := ln.slot.at; at != nil {
-			at.events.CheckConnection() // we may have been skipped because Redis saw no subscriber
+			at.events.CheckConnection() // the waiter may have been skipped because Redis saw no subscriber
 		}
 		be.rejoin(ln)
-	case t.status.Requeued(): // this says nothing about waiters that have not returned
+	case t.status.Requeued(): // its place says nothing about waiters that have not rejoined
 		if next := ln.neverLeft(); next != nil {
 			be.confirm(next)
 		}
@@ -305,16 +305,15 @@ func (be *Backend) checkOtherWaiters(o *op, absent bool) {
 	}
 }
 
-// checkSharers confirms the next waiter if it may share the key with t, which has learned by asking that it is a
-// holder. The two were let in together, and the grant message may be lost.
+// checkSharers confirms the next waiter if it may share the key with t, which has learned from a reply that it is a
+// holder. The two were admitted together, and the grant message may be lost.
 func (be *Backend) checkSharers(ln *line, t *ticket) {
 	if next := ln.joinedBeside(t); t.IsShared() && next != nil && next.IsShared() && !next.isHeldBack() {
 		be.confirm(next)
 	}
 }
 
-// confirmHolder confirms the waiter, if there is one here, whose value the key holds: the
-// message that should have told it was lost.
+// confirmHolder confirms the local waiter, if any, whose value the key has: its grant message was lost.
 func (be *Backend) confirmHolder(ln *line, holder string) {
 	for t := ln.first(); t != nil; t = t.next() {
 		if (t.Value == holder || t.isFormat0Value(holder)) && t.mayOwn() {
@@ -324,20 +323,20 @@ func (be *Backend) confirmHolder(ln *line, holder string) {
 	}
 }
 
-// taken handles the news that the key has another holder, for a ticket that has not joined the queue.
+// taken handles the reply that the key has another holder, for a ticket that has not joined the queue.
 func (be *Backend) taken(t *ticket, now time.Time) {
 	ln := t.line
 	ln.FoundTaken(now)
 	switch {
 	case t.State() != lock.Waiting:
 	case t.Try && t.Resumes() == "" && t.failsByGuard():
-	case t.Try && t.isStealing(): // the holder that it named has gone, and the key may be free
+	case t.Try && t.isStealing(): // the holder to steal from has gone, and the key may be free
 		t.StopStealing()
 		t.Enter()
 	case t.Try:
 		be.refuse(t)
 	default:
-		if t.isStealing() { // the holder that it named has gone
+		if t.isStealing() { // the holder to steal from has gone
 			t.StopStealing()
 		}
 		ln.sendAgain(t)
@@ -350,11 +349,11 @@ func (be *Backend) taken(t *ticket, now time.Time) {
 	}
 }
 
-// refuse fails a try that has found its key taken. If that may be due to leftovers, it tries once more after them.
+// refuse fails a try that has found its key taken. If leftovers may be the cause, it retries once they are gone.
 func (be *Backend) refuse(t *ticket) {
 	amid := be.amidLeftovers[t]
 	delete(be.amidLeftovers, t)
-	if !amid || t.line.Length > 0 { // nobody may pass a waiter
+	if !amid || t.line.Length > 0 { // nobody may overtake a waiter
 		be.notifier.Refuse(t.Lease, t.WhyRefused())
 		return
 	}
@@ -372,8 +371,8 @@ func (be *Backend) acquireFailed(o *op, err error) {
 	}
 }
 
-// replicated reports whether enough replicas have an acquisition that was just answered. If they were not asked, it
-// asks them. If too few have it, the acquisition fails.
+// replicated reports whether enough replicas have an acquisition that was just answered. If the batch had no WAIT, it
+// repeats the request. If too few replicas have it, the acquisition fails.
 func (be *Backend) replicated(o *op) bool {
 	t := o.ticket
 	switch {
@@ -390,8 +389,8 @@ func (be *Backend) replicated(o *op) bool {
 	return false
 }
 
-// hasLost reports whether the answer to a request that crossed the grant shows that the key was free, or another's,
-// after the grant. It is the reverse of hasCrossed.
+// hasLost reports whether the reply to a request that raced with the grant shows that the key was free, or had another
+// holder, after the grant. It is the reverse of hasCrossed.
 func (t *ticket) hasLost(o *op, r protocol.AcquireReply) bool {
 	health := &t.line.slot.health
 	if t.State() != lock.Held || t.asOf == 0 || r.Server <= t.asOf || t.epoch != health.epoch || o.Sent.Before(health.doubted) || t.IsVoid(o.Sent) {
@@ -409,9 +408,8 @@ func (t *ticket) limitError(limit int64) error {
 	return errs.Causes(errs.ErrLimit, fmt.Errorf("%d permits requested, but the limit is %d", s.Weight, limit))
 }
 
-// maxReplicaTime is how long a replica may refuse a caller before the caller is told, if that caller is not in the
-// queue and its context has no deadline. A failover takes less time, whereas waiting does not help if the address is a
-// replica's.
+// maxReplicaTime is how long a replica may refuse a caller before the call fails, if the caller is not in the queue and
+// its context has no deadline. A failover takes less time, whereas waiting does not help if the address is a replica's.
 const maxReplicaTime = 10 * time.Second
 
 // maySoonBeServed reports whether to wait for servers that are changing roles. Any server that has refused a call from
@@ -428,7 +426,7 @@ func maySoonBeServed(l *lock.Lease, failure protocol.Failure, now time.Time) boo
 	return false
 }
 
-// acquireReply reads what Redis has answered to an opAcquire.
+// acquireReply decodes the reply to an opAcquire.
 func (o *op) acquireReply() (protocol.AcquireReply, error) {
 	if o.position > 0 {
 		return protocol.DecodeJoin(o.Cmd.Val(), int(o.position))

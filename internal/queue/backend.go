@@ -16,7 +16,7 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// This file has the start and the end of a backend, and what the table asks of it as a whole.
+// This file creates and stops a backend, and implements the methods of lock.Backend that concern no single lease.
 
 var _ lock.Changer = (*Backend)(nil)
 
@@ -201,7 +201,7 @@ func (be *Backend) forgetUnawaited() {
 	}
 }
 
-// Check refuses what a polling manager cannot serve. It is called without the mutex.
+// Check rejects the options that a polling manager cannot serve. It is called without the mutex.
 func (be *Backend) Check(_ time.Duration, o *lock.LockOptions) error {
 	if be.polls() && o.Share != nil {
 		return errPollsAlone

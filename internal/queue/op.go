@@ -52,7 +52,7 @@ type op struct {
 
 	as alias // acquires only: the ticket's value and mode when the request was last sent
 
-	extension lock.Extension // of an opExtend
+	extension lock.Extension // opExtend only
 
 	position int32  // from 1, among the requests that share its draw, or its call of free.lua or join.lua
 	replicas int32  // how many replicas have confirmed the request, or notAsked or notAllowed

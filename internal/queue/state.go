@@ -16,13 +16,13 @@ import (
 
 // This file has the state that all other files share: the backend, its shards and their slots.
 
-// A Backend implements lock.Backend with one line in Redis for the waiters of all processes.
+// A Backend implements lock.Backend with one queue in Redis for the waiters of all processes.
 type Backend struct {
 	*base.Base
 	server.ServerSet[*shard]
 
 	table    *lock.Table
-	opts     *lock.Options // the table's
+	opts     *lock.Options // the table's options
 	client   redis.UniversalClient
 	notifier *notify.Notifier
 	keyspace keyspace.Settings
@@ -33,24 +33,24 @@ type Backend struct {
 	topology       topology
 	slots          map[uint16]*slot
 	sweeping       bool                 // a timer will call sweepSlots
-	tickets        map[uint64]*ticket   // by Seq, those that may stand in a queue in Redis, until they are gone
+	tickets        map[uint64]*ticket   // by Seq: the tickets that may be in a queue in Redis, until they are gone
 	named          lock.Names           // the leases with a chosen value, until they are gone
-	localHandovers map[*lock.Group]bool // those in which somebody waits
+	localHandovers map[*lock.Group]bool // the local handovers that have a waiting member
 	lingers        lingers
 	minHolds       minHolds
 	fleet          fleet
 	guard          guard
 	moves          server.MoveDetector
 	sentinel       server.SentinelWatch
-	ttlArg         any // the last TTL that was asked for
+	ttlArg         any // caches the last TTL, as an argument of commands
 
-	noEventsUntil time.Time // see suspend
+	noEventsUntil time.Time // until when a polling manager does not subscribe: see suspend
 
 	leftovers     map[string]*leftovers // by key
-	amidLeftovers map[*ticket]bool      // the tries that began while their key had some
+	amidLeftovers map[*ticket]bool      // the tries that began while their key had leftovers
 }
 
-// polls reports whether the manager waits without a line. It does not need the mutex.
+// polls reports whether the manager's waiters poll instead of joining the queue. It does not need the mutex.
 func (be *Backend) polls() bool { return be.opts.Poll > 0 }
 
 // A shard is a server that keeps locks: the only one, or a master of a cluster. It has its own pipeline and
@@ -58,15 +58,15 @@ func (be *Backend) polls() bool { return be.opts.Poll > 0 }
 type shard struct {
 	server.Server[*op]
 	backend  *Backend
-	proven   bool // the server lets us run scripts, on the side keys too
+	proven   bool // the server has run a script that names the side keys
 	identity identity
 	events   events
 
-	proxied bool // it knows no SUBSCRIBE, so it may be a proxy that spreads keys over independent servers
+	proxied bool // the server lacks SUBSCRIBE, so it may be a proxy that spreads keys over independent servers
 
 	heldBackUntil time.Time // the latest of its slots' times
 
-	converting time.Duration // how long the last answer to a conversion took
+	converting time.Duration // the round trip of the last conversion
 }
 
 // newShard adds a shard. It is also called without the mutex during New, before the backend is shared.
@@ -78,9 +78,8 @@ func (be *Backend) newShard(client, node redis.UniversalClient) *shard {
 	return s
 }
 
-// A slot is a hash slot: the keys in it are on the same server, now and after they have moved to another one, and share
-// a fence and, for each manager, a grant channel. Without a cluster all keys are in one slot. It is guarded by the
-// manager's mutex.
+// A slot is a hash slot. Its keys are always on the same server, and share a fence and, for each manager, a grant
+// channel. Without a cluster all keys are in one slot. It is guarded by the manager's mutex.
 type slot struct {
 	backend *Backend
 	number  uint16           // 0 without a cluster
@@ -90,26 +89,26 @@ type slot struct {
 	forgotten bool // the backend has dropped this record: see sweepSlots
 
 	fence   any    // key of the fence, as an argument
-	probe   string // a key of this slot that is never there
-	absent  any    // in a cluster that key, as an argument; else nil. See also protocol.NewKeyArgs
+	probe   string // a key of this slot that never exists
+	absent  any    // in a cluster, probe as an argument; else nil. See also protocol.NewKeyArgs
 	grants  any    // the prefix of grant channels, as an argument
 	channel string // this manager's grant channel
 	sharded bool   // the channel belongs to the slot, as all do in a cluster
 
-	floor     int64        // the fence is known to be above this
-	raised    time.Time    // when it was last raised to the server's clock, or later
+	floor     int64        // the fence is known to be above this value
+	raised    time.Time    // the fence was raised to the server's clock at this time or later
 	repairing bool         // a claim has created the fence, and opRaise will give it a TTL
-	commands  slotCommands // of the batch that is being put together
+	commands  slotCommands // the slot's commands in the batch that is being packed
 
 	at    *shard // the shard that should subscribe to the grant channel; nil: none
-	ready bool   // it has subscribed, so grants arrive
+	ready bool   // the subscription is confirmed, so grants arrive
 
 	readyAt time.Time     // when ready was set
-	health  channelHealth // whether grants are believed
+	health  channelHealth // whether grants can be trusted
 
 	heldBackUntil time.Time // the restart guard holds back new locks at least until then; zero: it was not found to
 
-	lockArg, queueArg any // of a key that was released lately: see line.queueArg
+	lockArg, queueArg any // cached for a recently released key: see line.queueArg
 }
 
 // slotOf returns the slot of a key.
@@ -122,7 +121,7 @@ func (be *Backend) slotOf(key string) *slot {
 		if be.fleet.twoFences {
 			sl.absent = protocol.FenceKey
 		}
-		if !sl.sharded && sl.key != "" { // scripts take a channel with a hash tag for a sharded one
+		if !sl.sharded && sl.key != "" { // scripts treat a channel with a hash tag as sharded
 			grants := protocol.GrantChannel + sl.key + ":"
 			sl.grants, sl.channel = grants, grants+be.ID
 		}
@@ -132,8 +131,7 @@ func (be *Backend) slotOf(key string) *slot {
 	return sl
 }
 
-// newSlot names what the keys of a slot share. tag hashes to the slot; without a
-// cluster it is empty.
+// newSlot returns a slot with the names that its keys share. tag hashes to the slot; without a cluster it is empty.
 func newSlot(number uint16, tag, manager string) *slot {
 	fence, grants, probe := protocol.SharedNames(tag)
 	sl := &slot{
@@ -177,24 +175,24 @@ type topology interface {
 	sharded() bool                        // channels belong to slots, and the client follows redirections; needs no mutex
 	isUnexpectedCluster(err error) bool   // the error comes from a topology that the client does not know
 
-	servers(ctx context.Context, be *Backend) ([]redis.UniversalClient, error) // all that take writes; without the mutex
+	servers(ctx context.Context, be *Backend) ([]redis.UniversalClient, error) // the masters; called without the mutex
 
-	suspect(be *Backend)           // something failed that may have to do with the topology
+	suspect(be *Backend)           // a failure may have been caused by a change of topology
 	heard()                        // a request has succeeded
 	idle(be *Backend, sl *slot)    // nobody waits in the slot any more
-	unheard(be *Backend, sl *slot) // its server does not hear that the manager is subscribed
+	unheard(be *Backend, sl *slot) // the slot's server does not see the manager's subscription
 }
 
 // channelHealth is what is known of a slot's grant channel. It is guarded by the manager's mutex.
 type channelHealth struct {
-	heard   bool      // the server said that it hears this manager, and nothing has happened since
-	at      time.Time // when it was last asked
+	heard   bool      // the server has seen the manager's subscription since the last doubt
+	at      time.Time // when the last probe was sent
 	epoch   uint32    // counts doubts; times from an earlier epoch may be from another clock
-	probing bool      // a probe is under way
+	probing bool      // a probe is in flight
 	refused bool      // the last probe was refused
-	unheard int       // subscriptions in a row that it did not hear
+	unheard int       // consecutive subscriptions that the server did not see
 
-	doubted time.Time // answers to requests sent before this do not count here
+	doubted time.Time // replies to requests sent before this time are ignored
 }
 
 // listen subscribes to the slot's grant channel at the slot's server.
@@ -219,7 +217,7 @@ func (be *Backend) listen(sl *slot) {
 	e.Start()
 }
 
-// unlisten ends what listen began.
+// unlisten unsubscribes from the slot's grant channel, and from the events of its keys.
 func (be *Backend) unlisten(sl *slot) {
 	if sl.at == nil {
 		return
@@ -246,7 +244,7 @@ func (be *Backend) watch(ln *line) {
 	}
 }
 
-// unwatch ends what watch began.
+// unwatch unsubscribes from the events of a line's key.
 func (be *Backend) unwatch(ln *line) {
 	ln.watched = false
 	if at := ln.slot.at; at != nil {

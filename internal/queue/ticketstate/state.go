@@ -1,18 +1,18 @@
-// Package ticketstate tracks what is under way for one lease, and what Redis may have of it. It has no clock and does no
-// I/O: package queue reports events, and some of them answer with what to do next.
+// Package ticketstate tracks the request in flight for one lease, and what Redis may store for it. It has no clock and
+// does no I/O: package queue reports events, and some of them return what to do next.
 //
-// Invariant: once an acquire was sent, CleanUp does not say Forget until an event has shown that nothing of the lease's
-// own is left in Redis.
+// Invariant: once an acquire was sent, CleanUp does not return Forget until an event has shown that Redis stores
+// nothing for the lease.
 package ticketstate
 
-// A State is that of one ticket. The zero value is a ticket of which Redis has not heard.
+// A State is the state of one ticket. The zero value is a ticket that Redis knows nothing about.
 type State struct {
 	request  request
 	position Position
 	facts    facts
 }
 
-// A request is what is under way for a ticket. Copies of a hedged request count as one.
+// A request is what is in flight for a ticket. Copies of a hedged request count as one.
 type request uint8
 
 const (
@@ -21,14 +21,14 @@ const (
 	releasing
 )
 
-// A Position is what Redis has said of the waiter ahead in the queue.
+// A Position is what Redis has reported about the waiter ahead in the queue.
 type Position uint8
 
 // The positions of a waiter.
 const (
-	Unknown     Position = iota // it is the first, or nothing was said
-	BehindOwn                   // straight behind another waiter of this manager
-	BehindOther                 // behind a waiter of another manager, and Redis has said no more than that
+	Unknown     Position = iota // the ticket is the first, or nothing was reported
+	BehindOwn                   // directly behind another waiter of this manager
+	BehindOther                 // behind a waiter of another manager, and nothing more is known
 	HeldBack                    // it has the key, and the restart guard holds back the grant
 )
 
@@ -36,14 +36,14 @@ const (
 type facts uint8
 
 const (
-	trace        facts = 1 << iota // the key may hold its value, or the queue its member
-	joined                         // the queue may hold its member
-	own                            // it may itself have put its value in the key
-	doubt                          // a grant came while a request was under way
+	trace        facts = 1 << iota // the key may hold the ticket's value, or the queue its member
+	joined                         // the queue may hold the ticket's member
+	own                            // the ticket itself may have put its value in the key
+	doubt                          // a grant arrived while a request was in flight
 	repeated                       // an acquire was sent more than once, and may be answered at any time
-	joinRepeated                   // so was a join
+	joinRepeated                   // a join was sent more than once
 	late                           // a late acquire may have left something that the release has missed
-	requeued                       // it has taken its place in the queue again by itself
+	requeued                       // the ticket has rejoined the queue on its own
 )
 
 func (s *State) has(f facts) bool { return s.facts&f != 0 }
@@ -59,22 +59,22 @@ type Next uint8
 
 // The steps that may follow an event.
 const (
-	Nothing Next = iota // or wait for the answer that is under way
-	Confirm             // send an acquire, to learn where the ticket stands
+	Nothing Next = iota // nothing to do, or wait for the reply to the request in flight
+	Confirm             // send an acquire, to learn whether the ticket holds or waits
 	Release             // send a release
 	Forget              // nothing of the ticket is left in Redis
 )
 
-// Acquiring reports whether an acquire is under way, or a local handover's call about the ticket's place.
+// Acquiring reports whether an acquire is in flight, or a local handover's call about the ticket's place.
 func (s *State) Acquiring() bool { return s.request == acquiring }
 
 // Releasing reports whether the release was sent.
 func (s *State) Releasing() bool { return s.request == releasing }
 
-// Idle reports whether no request is under way.
+// Idle reports whether no request is in flight.
 func (s *State) Idle() bool { return s.request == idle }
 
-// Position returns what the last answer to a join has said.
+// Position returns what the last reply to a join reported.
 func (s *State) Position() Position { return s.position }
 
 // Joined reports whether the queue may hold the ticket's member.
@@ -92,13 +92,13 @@ func (s *State) Repeated() bool { return s.has(repeated) }
 // JoinRepeated reports whether a copy of a join may run at any time.
 func (s *State) JoinRepeated() bool { return s.has(joinRepeated) }
 
-// Requeued reports whether the ticket has taken its place in the queue again by itself.
+// Requeued reports whether the ticket has rejoined the queue on its own.
 func (s *State) Requeued() bool { return s.has(requeued) }
 
-// Fresh reports whether Redis knows nothing of the ticket, and will not hear of it late.
+// Fresh reports whether Redis knows nothing of the ticket, and no late request can change that.
 func (s *State) Fresh() bool { return !s.has(trace | joined | repeated) }
 
-// Quiet reports whether nothing is under way that may put the ticket into the queue, or find it there.
+// Quiet reports whether nothing is in flight that may put the ticket into the queue, or find it there.
 func (s *State) Quiet() bool { return !s.Acquiring() && !s.has(repeated|doubt|late) }
 
 // AcquireSent records an acquire. It reports whether the key may hold the ticket's value from before.
@@ -112,7 +112,7 @@ func (s *State) AcquireSent() (uncertain bool) {
 // HandoverCallSent records a local handover's call about the ticket's place.
 func (s *State) HandoverCallSent() { s.request = acquiring }
 
-// Answered records that either of these is no longer under way.
+// Answered records that an acquire or a handover call is no longer in flight.
 func (s *State) Answered() {
 	if s.request == acquiring {
 		s.request = idle
@@ -134,13 +134,13 @@ func (s *State) MayHaveSet() { s.set(own, true) }
 // MayHaveJoined records that a join has run, or may have.
 func (s *State) MayHaveJoined() { s.set(joined, true) }
 
-// Refused records the answer that the key is another's. A grant that was heard of meanwhile may be newer.
+// Refused records the reply that another holder has the key. A grant that arrived meanwhile may be newer.
 func (s *State) Refused() { s.set(own, s.has(own) && s.has(doubt)) }
 
 // Queued records where a join has found the ticket.
 func (s *State) Queued(p Position) { s.position = p }
 
-// Granted records that the ticket is the holder. A request that is still under way may put it back into the queue.
+// Granted records that the ticket is the holder. A request that is still in flight may put it back into the queue.
 func (s *State) Granted() {
 	s.set(own, true)
 	s.set(joined, s.Acquiring() || s.has(joinRepeated))
@@ -160,7 +160,7 @@ func (s *State) Doubted() Next {
 	return Confirm
 }
 
-// PlaceLost records that the queue may lack a waiter, which has to take its place again by itself.
+// PlaceLost records that the queue may have lost a waiter, which has to rejoin on its own.
 func (s *State) PlaceLost() Next {
 	if s.set(requeued, true); s.Acquiring() {
 		return s.Doubted()
@@ -183,14 +183,14 @@ func (s *State) LateReply(join bool) {
 // LateReplyAfterLeaving is LateReply for a ticket that is being cleaned up. The copy may have run after the release.
 func (s *State) LateReplyAfterLeaving() { s.set(late, true) }
 
-// Lost records that the key may be another's by now, even if it has the ticket's value.
+// Lost records that another holder may have the key by now, even if it has the ticket's value.
 func (s *State) Lost() { s.set(own, false) }
 
 // HoldEnded records the end of a lease that was held, whether or not it had the key by an acquire of its own.
 func (s *State) HoldEnded() { s.set(trace, true) }
 
-// CleanUp is for a ticket that leaves. A chosen value, which others may use too, is released only if it is the ticket's
-// own. After Release, that request counts as under way.
+// CleanUp returns the next step for a leaving ticket. A chosen value, which others may use too, is released only if it
+// is the ticket's own. If the result is Release, the release counts as in flight.
 func (s *State) CleanUp(chosen bool) Next {
 	switch {
 	case !s.Idle():
@@ -210,7 +210,7 @@ func (s *State) LeftQueue() {
 	s.set(trace|joined, false)
 }
 
-// Forgotten records the end of the ticket. It answers Release, once, if a late acquire has to be undone.
+// Forgotten records the end of the ticket. It returns Release, once, if a late acquire has to be undone.
 func (s *State) Forgotten() Next {
 	undo := s.has(late)
 	if s.set(trace|joined|late, false); undo {
