@@ -16,9 +16,9 @@ import (
 
 // This file has the commands that acquire a lock, and handles their replies.
 
-func (*claims) room(*op) int { return 6 }
+func (*claims) maxArgs(*op) int { return 6 }
 
-func (*acquires) room(o *op) int {
+func (*acquires) maxArgs(o *op) int {
 	switch {
 	case o.ahead() != nil, o.ticket.isStealing():
 		return 19
@@ -30,21 +30,21 @@ func (*acquires) room(o *op) int {
 
 func (*claims) command(o *op, args []any, _ any, _ *protocol.Loaded) []any {
 	t := o.ticket
-	o.as = t.alias()
+	o.sentAs = t.alias()
 	return protocol.Claim{Key: t.line.lockArg, Value: t.valueArg, TTL: t.ttlArg()}.Append(args)
 }
 
-func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
+func (*acquires) command(o *op, args []any, manager any, loaded *protocol.Loaded) []any {
 	t, ln := o.ticket, o.ticket.line
-	o.as, o.position = t.alias(), 0
+	o.sentAs, o.position = t.alias(), 0
 	if t.isStealing() {
-		return protocol.Steal{Keys: ln.scriptKeys(), From: t.stealNotice(), Value: t.valueArg, TTL: t.ttlArg(), Grants: ln.slot.grants}.Append(args, have)
+		return protocol.Steal{Keys: ln.scriptKeys(), From: t.stealNotice(), Value: t.valueArg, TTL: t.ttlArg(), Grants: ln.slot.grants}.Append(args, loaded)
 	}
 	if t.Resumes() != "" {
-		return protocol.Resume{Keys: ln.scriptKeys(), Lock: t.Key, OldValue: t.Resumes(), Value: t.valueArg, TTL: t.ttlArg()}.Append(args, have)
+		return protocol.Resume{Keys: ln.scriptKeys(), Lock: t.Key, OldValue: t.Resumes(), Value: t.valueArg, TTL: t.ttlArg()}.Append(args, loaded)
 	}
 	if t.backend().polls() {
-		return protocol.Poll{Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Now: o.Sent, Foreign: !t.mayOwn()}.Append(args, have)
+		return protocol.Poll{Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Now: o.Sent, Foreign: !t.mayOwn()}.Append(args, loaded)
 	}
 	score := any("")
 	if t.score != 0 {
@@ -60,7 +60,7 @@ func (*acquires) command(o *op, args []any, manager any, have *protocol.Loaded) 
 		Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Join: o.joins(), TryOnly: o.acquire == acquireTry,
 		Manager: manager, Grants: ln.slot.grants, Seq: t.Seq, Score: score, Foreign: !t.mayOwn(), Kind: t.Kind(),
 		Behind: behind,
-	}.Append(args, have)
+	}.Append(args, loaded)
 }
 
 // ahead returns the waiter that a join could overtake, or nil: the previous one in the line, if neither has a place in
@@ -76,27 +76,27 @@ func (o *op) ahead() *ticket {
 	return nil
 }
 
-// tryAgain reports whether a caller still waits for the request and should not get the error yet. A waiter that is in
+// shouldRetry reports whether a caller still waits for the request and should not get the error yet. A waiter that is in
 // the queue waits for Redis to come back.
-func (awaited) tryAgain(_ *Backend, o *op, _ error, now time.Time) bool {
+func (acquireRetries) shouldRetry(_ *Backend, o *op, _ error, now time.Time) bool {
 	t := o.ticket
 	return t.State() == lock.Waiting &&
-		(t.waits() || o.Attempts < server.MaxAttempts || o.mayYetBeAnswered() || maySoonBeServed(t.Lease, o.Failure, now))
+		(t.waits() || o.Attempts < server.MaxAttempts || o.hasCopiesInFlight() || shouldAwaitFailover(t.Lease, o.Failure, now))
 }
 
-// mayYetBeAnswered reports whether a request that has failed without a reply has other copies in flight. It is then
+// hasCopiesInFlight reports whether a request that has failed without a reply has other copies in flight. It is then
 // resent anyway, as the copies may hang for ever, and would hold back all later callers for the key.
-func (o *op) mayYetBeAnswered() bool { return o.Hedge != nil && !o.Failure.Refused() }
+func (o *op) hasCopiesInFlight() bool { return o.Hedge != nil && !o.Failure.Refused() }
 
 func (*claims) complete(be *Backend, o *op, s *shard, err error, now time.Time) {
 	o.markAnswered()
-	be.claimed(o, s, err, now)
+	be.onClaimReply(o, s, err, now)
 	be.afterAcquire(o, now)
 }
 
 func (*acquires) complete(be *Backend, o *op, s *shard, err error, now time.Time) {
 	o.markAnswered()
-	be.acquired(o, s, err, now)
+	be.onAcquireReply(o, s, err, now)
 	be.afterAcquire(o, now)
 }
 
@@ -109,7 +109,7 @@ func (o *op) markAnswered() {
 // afterAcquire does the work that had to wait for the reply to an acquire.
 func (be *Backend) afterAcquire(o *op, now time.Time) {
 	t, ln := o.ticket, o.ticket.line
-	be.undoOutdated(o)
+	be.undoFormerValue(o)
 	if t.State() == lock.Leaving && t.status.Idle() {
 		be.cleanUp(t)
 	}
@@ -119,8 +119,8 @@ func (be *Backend) afterAcquire(o *op, now time.Time) {
 	be.dropIfIdle(ln, now)
 }
 
-// claimed handles the replies to a claim's SET NX and INCRBY.
-func (be *Backend) claimed(o *op, s *shard, err error, now time.Time) {
+// onClaimReply handles the replies to a claim's SET NX and INCRBY.
+func (be *Backend) onClaimReply(o *op, s *shard, err error, now time.Time) {
 	t := o.ticket
 	if err == nil {
 		token, ok := o.token()
@@ -128,11 +128,11 @@ func (be *Backend) claimed(o *op, s *shard, err error, now time.Time) {
 		t.status.MayHaveSet()
 		if t.State() == lock.Waiting && (!ok || o.hasRecreatedFence()) {
 			// The script draws a token from a fence that restarts by the server's clock.
-			be.acquire(t, acquireAsk)
+			be.acquire(t, acquireNoWait)
 			return
 		}
 		if be.passesGuard(o, s, now) && be.replicated(o) {
-			be.granted(t, token, o.Sent.Add(t.TTL-clock.Drift(t.TTL)), now)
+			be.acceptGrant(t, token, o.Sent.Add(t.TTL-clock.Drift(t.TTL)), now)
 		}
 		return
 	}
@@ -140,9 +140,9 @@ func (be *Backend) claimed(o *op, s *shard, err error, now time.Time) {
 		switch {
 		case !o.Uncertain:
 			t.status.NoEffect()
-			be.taken(t, now)
+			be.onKeyTaken(t, now)
 		case t.State() == lock.Waiting: // another copy of the request may have taken the key
-			be.acquire(t, acquireAsk) // the script recognizes the ticket's own value
+			be.acquire(t, acquireNoWait) // the script recognizes the ticket's own value
 		}
 		return
 	}
@@ -153,8 +153,8 @@ func (be *Backend) claimed(o *op, s *shard, err error, now time.Time) {
 	be.acquireFailed(o, err)
 }
 
-// acquired handles the reply of acquire.lua.
-func (be *Backend) acquired(o *op, s *shard, err error, now time.Time) {
+// onAcquireReply handles the reply of acquire.lua.
+func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 	t, ln := o.ticket, o.ticket.line
 	var r protocol.AcquireReply
 	if err == nil {
@@ -175,7 +175,7 @@ func (be *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 		be.acquireFailed(o, err)
 		return
 	}
-	s.proven = s.proven || !o.follow
+	s.scriptsAllowed = s.scriptsAllowed || !o.follow
 	if r.Limit != 0 {
 		if t.State() == lock.Waiting {
 			t.Abandon(t.limitError(r.Limit))
@@ -183,7 +183,7 @@ func (be *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 		return
 	}
 	s.observe(o.Sent, now, r.Server)
-	be.grantedInTurn(t.Key, r)
+	be.onGrantToOtherWaiter(t.Key, r)
 	if t.hasLost(o, r) {
 		t.Lose(errs.ErrTakenAway)
 		if !r.Held {
@@ -193,7 +193,7 @@ func (be *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 		}
 		return
 	}
-	if r.Held && r.Absent && be.grantedAnew(t, r.Token) {
+	if r.Held && r.Absent && be.undoRegrant(t, r.Token) {
 		return
 	}
 	if r.Held {
@@ -205,12 +205,12 @@ func (be *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 			r.Remaining = t.TTL // the key's TTL was removed: assume the requested one
 		}
 		r.Remaining = be.opts.WithinGuard(r.Remaining)
-		stood := t.status.Joined()
+		wasQueued := t.status.Joined()
 		if be.passesGuard(o, s, now) && be.replicated(o) {
-			be.granted(t, r.Token, o.Sent.Add(r.Remaining-clock.Drift(r.Remaining)), now)
-			t.grantedAt(o.Sent, r.Server)
+			be.acceptGrant(t, r.Token, o.Sent.Add(r.Remaining-clock.Drift(r.Remaining)), now)
+			t.recordGrantTime(o.Sent, r.Server)
 		}
-		if stood {
+		if wasQueued {
 			be.checkOtherWaiters(o, r.Absent)
 			be.checkSharers(ln, t)
 		}
@@ -229,10 +229,10 @@ func (be *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 			be.confirm(t)
 			return
 		}
-		be.taken(t, now)
+		be.onKeyTaken(t, now)
 		return
 	}
-	stood := t.status.Joined()
+	wasQueued := t.status.Joined()
 	t.status.MayHaveJoined()
 	if t.State() != lock.Waiting { // granted in the meantime
 		if t.State() != lock.Leaving && (t.HasChosenValue() || t.Detached) {
@@ -244,25 +244,25 @@ func (be *Backend) acquired(o *op, s *shard, err error, now time.Time) {
 	t.status.Queued(positionOf(r))
 	be.notifier.Present(t.Lease, now)
 	t.ReportQueued(now)
-	t.seenAt(o.Sent, r.Server)
+	t.recordSeen(o.Sent, r.Server)
 	ln.FoundTaken(now)
 	switch {
 	case r.BehindOther: // a waiter that gets the lock soon needs no details of the queue
 		be.recheckBy(ln, now, shortestRecheck)
 	case !r.Behind:
-		ln.waiting().shortest = r.Shortest
+		ln.ensureWait().shortest = r.Shortest
 		be.recheckBy(ln, now, r.Remaining)
 		if r.RecheckIn > 0 {
 			be.recheckBy(ln, now, r.RecheckIn)
 		}
 	}
-	if t.status.InDoubt() || ln.waiting().recheckAt.IsZero() {
+	if t.status.InDoubt() || ln.ensureWait().recheckAt.IsZero() {
 		be.confirm(t)
 	}
 	if o.acquire == acquireRecheck {
 		be.confirmHolder(ln, r.Holder)
 	}
-	if stood {
+	if wasQueued {
 		be.checkOtherWaiters(o, r.Added)
 	}
 }
@@ -285,16 +285,16 @@ func (be *Backend) checkOtherWaiters(o *op, absent bool) {
 	switch {
 	case o.acquire == acquireRejoin, be.Closed():
 	case absent:
-		if at := ln.slot.at; at != nil {
+		if at := ln.slot.subscribedOn; at != nil {
 			at.events.CheckConnection() // the waiter may have been skipped because Redis saw no subscriber
 		}
 		be.rejoin(ln)
 	case t.status.Requeued(): // its place says nothing about waiters that have not rejoined
-		if next := ln.neverLeft(); next != nil {
+		if next := ln.firstNotRequeued(); next != nil {
 			be.confirm(next)
 		}
 	case o.repeated:
-		if next := ln.joinedBeside(t); next != nil {
+		if next := ln.firstJoinedExcept(t); next != nil {
 			be.confirm(next)
 		}
 	case o.acquire == acquireRecheck && t.status.JoinRepeated() && o.Sent.Sub(ln.slot.readyAt) < shortestRecheck: // a late copy may have rejoined while nobody listened
@@ -308,7 +308,7 @@ func (be *Backend) checkOtherWaiters(o *op, absent bool) {
 // checkSharers confirms the next waiter if it may share the key with t, which has learned from a reply that it is a
 // holder. The two were admitted together, and the grant message may be lost.
 func (be *Backend) checkSharers(ln *line, t *ticket) {
-	if next := ln.joinedBeside(t); t.IsShared() && next != nil && next.IsShared() && !next.isHeldBack() {
+	if next := ln.firstJoinedExcept(t); t.IsShared() && next != nil && next.IsShared() && !next.isHeldBack() {
 		be.confirm(next)
 	}
 }
@@ -323,8 +323,8 @@ func (be *Backend) confirmHolder(ln *line, holder string) {
 	}
 }
 
-// taken handles the reply that the key has another holder, for a ticket that has not joined the queue.
-func (be *Backend) taken(t *ticket, now time.Time) {
+// onKeyTaken handles the reply that the key has another holder, for a ticket that has not joined the queue.
+func (be *Backend) onKeyTaken(t *ticket, now time.Time) {
 	ln := t.line
 	ln.FoundTaken(now)
 	switch {
@@ -339,25 +339,25 @@ func (be *Backend) taken(t *ticket, now time.Time) {
 		if t.isStealing() { // the holder to steal from has gone
 			t.StopStealing()
 		}
-		ln.sendAgain(t)
+		ln.markUnsent(t)
 		if be.opts.MaxQueue > 0 && ln.Length > be.opts.MaxQueue {
 			ln.last().Abandon(errs.ErrQueueFull)
 		}
 		if seen := ln.Seen(); be.polls() {
-			be.polled(ln, seen.Holder, seen.Remaining-now.Sub(seen.At), now)
+			be.onPollResult(ln, seen.Holder, seen.Remaining-now.Sub(seen.At), now)
 		}
 	}
 }
 
 // refuse fails a try that has found its key taken. If leftovers may be the cause, it retries once they are gone.
 func (be *Backend) refuse(t *ticket) {
-	amid := be.amidLeftovers[t]
-	delete(be.amidLeftovers, t)
-	if !amid || t.line.Length > 0 { // nobody may overtake a waiter
+	hadLeftovers := be.triesWithLeftovers[t]
+	delete(be.triesWithLeftovers, t)
+	if !hadLeftovers || t.line.Length > 0 { // nobody may overtake a waiter
 		be.notifier.Refuse(t.Lease, t.WhyRefused())
 		return
 	}
-	be.afterLeftovers(t, func() { be.acquire(t, acquireAsk) })
+	be.afterLeftovers(t, func() { be.acquire(t, acquireNoWait) })
 }
 
 // acquireFailed handles an acquire that was refused or is given up.
@@ -390,10 +390,10 @@ func (be *Backend) replicated(o *op) bool {
 }
 
 // hasLost reports whether the reply to a request that raced with the grant shows that the key was free, or had another
-// holder, after the grant. It is the reverse of hasCrossed.
+// holder, after the grant. It is the reverse of isStaleGrant.
 func (t *ticket) hasLost(o *op, r protocol.AcquireReply) bool {
 	health := &t.line.slot.health
-	if t.State() != lock.Held || t.asOf == 0 || r.Server <= t.asOf || t.epoch != health.epoch || o.Sent.Before(health.doubted) || t.IsVoid(o.Sent) {
+	if t.State() != lock.Held || t.asOf == 0 || r.Server <= t.asOf || t.epoch != health.epoch || o.Sent.Before(health.doubtedAt) || t.IsVoid(o.Sent) {
 		return false
 	}
 	return r.Held && r.Absent || !r.Held && r.Holder != t.Value
@@ -412,11 +412,11 @@ func (t *ticket) limitError(limit int64) error {
 // its context has no deadline. A failover takes less time, whereas waiting does not help if the address is a replica's.
 const maxReplicaTime = 10 * time.Second
 
-// maySoonBeServed reports whether to wait for servers that are changing roles. Any server that has refused a call from
+// shouldAwaitFailover reports whether to wait for servers that are changing roles. Any server that has refused a call from
 // the start counts as one. TryLock has a timer of its own. A group waits for as long as one of its members does.
-func maySoonBeServed(l *lock.Lease, failure protocol.Failure, now time.Time) bool {
+func shouldAwaitFailover(l *lock.Lease, failure protocol.Failure, now time.Time) bool {
 	if l.IsGroup() {
-		return slices.ContainsFunc(l.Members(), func(member *lock.Lease) bool { return maySoonBeServed(member, failure, now) })
+		return slices.ContainsFunc(l.Members(), func(member *lock.Lease) bool { return shouldAwaitFailover(member, failure, now) })
 	}
 	refusedFor := now.Sub(l.Began)
 	switch failure {

@@ -134,7 +134,7 @@ func FuzzAnyReply(f *testing.F) {
 }
 
 func checkAnyReply(t *testing.T, o *op, now time.Time) {
-	m, l := newStill(t, "key")
+	m, l := newOfflineBackend(t, "key")
 	o.ticket, o.Sent = l, now
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -165,7 +165,7 @@ func checkAnyReply(t *testing.T, o *op, now time.Time) {
 		l.line.acquiring = 1
 		o.kind.complete(m, o, m.Servers[0], nil, now)
 		require.True(t, l.State() != lock.Waiting || l.status.Acquiring() ||
-			!l.line.waiting().recheckAt.IsZero() || l.line.unsent != nil, "the caller would hang")
+			!l.line.ensureWait().recheckAt.IsZero() || l.line.unsent != nil, "the caller would hang")
 	}
 	require.False(t, l.ValidUntil.After(now.Add(clock.MaxTTL)), "a lease beyond the longest")
 }
@@ -174,7 +174,7 @@ func checkAnyReply(t *testing.T, o *op, now time.Time) {
 // scheduled for the other waiter, and asks Redis if none is scheduled any more.
 func TestWaiterBehindOwnWaiterGetsARecheck(t *testing.T) {
 	for _, set := range []bool{true, false} {
-		m, l := newStill(t, "key")
+		m, l := newOfflineBackend(t, "key")
 		m.Mu.Lock()
 		now := time.Now()
 		o := &op{

@@ -34,8 +34,8 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	}
 	be := &Backend{
 		Base: &table.Base, table: table, opts: &table.Opts, client: client, idArg: table.ID, topology: new(oneServer),
-		slots: make(map[uint16]*slot), tickets: make(map[uint64]*ticket), named: make(lock.Names), localHandovers: make(map[*lock.Group]bool),
-		leftovers: make(map[string]*leftovers), amidLeftovers: make(map[*ticket]bool),
+		slots: make(map[uint16]*slot), tickets: make(map[uint64]*ticket), chosenValues: make(lock.Names), localHandovers: make(map[*lock.Group]bool),
+		leftovers: make(map[string]*leftovers), triesWithLeftovers: make(map[*ticket]bool),
 		keyspace: keyspace.Settings{
 			Base: &table.Base, Passive: table.Opts.Keyspace == lock.KeyspacePassive,
 			Consequence: "keys freed by other programs are noticed when their time to live ends",
@@ -96,20 +96,20 @@ func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
 	if ln != nil && l.FindsFull(&ln.Line, ln.claiming) {
 		return errs.ErrQueueFull
 	}
-	namesake := be.named.Namesake(l)
+	namesake := be.chosenValues.Namesake(l)
 	if namesake != nil && namesake.State() != lock.Held && !be.isLeftover(namesake) {
 		return l.RefuseNamesake()
 	}
-	ln = be.lineIn(sl, l.Key)
+	ln = be.lineFor(sl, l.Key)
 	switch {
-	case namesake != nil: // see takeName
+	case namesake != nil: // see takeChosenValue
 	case l.HasChosenValue():
-		be.named.Add(l)
+		be.chosenValues.Add(l)
 	default:
 		secret.Lingers = l.Options.Linger > 0 && ln.seemsFree(l.Began)
 		l.NewValue(secret)
 	}
-	ln.issue(l)
+	ln.newTicket(l)
 	return nil
 }
 
@@ -128,7 +128,7 @@ func (be *Backend) Load(now time.Time) (requests, away int) {
 
 // TurnAway releases the keys that linger, and fails the callers that wait in a local handover.
 func (be *Backend) TurnAway() {
-	for _, s := range be.lingers.keys {
+	for _, s := range be.lingers.idle {
 		be.releaseLingering(s)
 	}
 	for g := range be.localHandovers {
@@ -204,9 +204,9 @@ func (be *Backend) forgetUnawaited() {
 // Check rejects the options that a polling manager cannot serve. It is called without the mutex.
 func (be *Backend) Check(_ time.Duration, o *lock.LockOptions) error {
 	if be.polls() && o.Share != nil {
-		return errPollsAlone
+		return errPollingNotShared
 	}
 	return nil
 }
 
-var errPollsAlone = errs.Invalid("WithPolling: readers and permits need a line, so that no writer starves")
+var errPollingNotShared = errs.Invalid("WithPolling: readers and permits need a line, so that no writer starves")

@@ -29,15 +29,15 @@ const (
 // A batch is the requests that a pipeline sends together, with the state that they share.
 type batch struct {
 	*pipeline.Batch[*op]
-	args     []any    // the arguments of all commands, in one allocation
-	raises   []*raise // one for each fence that the batch's claims need raised
-	draws    []*draw
-	checks   []*check         // see guard.go
-	wait     pipeline.Command // WAIT for replicas, if they matter to what the batch writes
-	identity pipeline.Command // INFO or HELLO: see askIdentity
-	ahead    map[string]bool  // the keys whose later acquires must not overtake the batch; see precedes
-	barred   map[*line]error  // the error of each line's last failed join; see errOf
-	yields   bool             // the batch releases keys that have lingered: see linger.go
+	args         []any    // the arguments of all commands, in one allocation
+	raises       []*raise // one for each fence that the batch's claims need raised
+	draws        []*draw
+	checks       []*check         // see guard.go
+	wait         pipeline.Command // WAIT for replicas, if they matter to what the batch writes
+	identity     pipeline.Command // INFO or HELLO: see askIdentity
+	precededKeys map[string]bool  // the keys whose later acquires must not overtake the batch; see precedes
+	joinErrors   map[*line]error  // the error of each line's last failed join; see errOf
+	endsLinger   bool             // the batch releases keys that have lingered: see linger.go
 
 	// A small batch keeps the lists of its commands and its draws here, which saves their allocation.
 	fewCmds [5]redis.Cmder
@@ -55,19 +55,19 @@ func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 	s, b := snd.shard, sent.Packed.(*batch)
 	b.Batch = sent
 	b.Follow = slices.ContainsFunc(b.Requests, func(o *op) bool { return o.follow })
-	b.Cmds, b.args, b.draws = b.fewCmds[:0], make([]any, 0, argsOf(b.Requests)), b.oneDraw[:0]
+	b.Cmds, b.args, b.draws = b.fewCmds[:0], make([]any, 0, maxArgCount(b.Requests)), b.oneDraw[:0]
 	if n := len(b.Requests) + 4; n > cap(b.Cmds) {
 		b.Cmds = make([]redis.Cmder, 0, n)
 	}
 	for _, o := range b.Requests {
 		o.Sending(b.Began)
-		o.about = o.slot()
-		b.yields = b.yields || o.yields
-		if o.release == releaseLinger && o.ticket.openLine() != nil { // a local caller wants the key by now
+		o.target = o.slot()
+		b.endsLinger = b.endsLinger || o.endsLinger
+		if o.release == releaseLinger && o.ticket.currentLine() != nil { // a local caller wants the key by now
 			o.fallBack(wantedHere)
 		}
-		if o.kind == opRelease && o.spares(b.Began) {
-			o.fallBack(valueSpared)
+		if o.kind == opRelease && o.mustKeepKey(b.Began) {
+			o.fallBack(keyMustStay)
 			o.ticket.status.Lost()
 		}
 	}
@@ -85,8 +85,8 @@ func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 		}
 		switch {
 		case o.acquire == acquireTry:
-			o.acquire = acquireAsk
-		case o.kind == opClaim && !s.takesClaims(b):
+			o.acquire = acquireNoWait
+		case o.kind == opClaim && !s.allowsClaims(b):
 			o.kind, o.acquire, scripted = opAcquire, acquireTry, true
 		case o.kind == opClaim:
 			s.drawFor(b, o)
@@ -112,11 +112,11 @@ func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 	s.askReplicas(b)
 }
 
-// argsOf returns an upper bound on the number of arguments that the ops need.
-func argsOf(ops []*op) int {
+// maxArgCount returns an upper bound on the number of arguments that the ops need.
+func maxArgCount(ops []*op) int {
 	frees, claims, n := 0, 0, 0
 	for _, o := range ops {
-		n += o.kind.room(o)
+		n += o.kind.maxArgs(o)
 		if o.release == releaseFree {
 			frees++
 		} else if o.kind == opClaim {
@@ -142,11 +142,11 @@ func (b *batch) add(args []any) pipeline.Command {
 // After returns the batch that an acquire has to wait for, or nil. Such a batch is in flight and has a request for the
 // key that must arrive first. If the acquire overtook it on another connection, a caller that relies on a release would
 // find the key taken, and a join would be refused. No request waits for a batch that has stalled.
-func (snd sender) After(o *op, underWay []*pipeline.Batch[*op]) *pipeline.Batch[*op] {
+func (snd sender) After(o *op, inFlight []*pipeline.Batch[*op]) *pipeline.Batch[*op] {
 	if !o.acquires() {
 		return nil
 	}
-	for _, sent := range underWay {
+	for _, sent := range inFlight {
 		if sent.Packed.(*batch).precedes(o.ticket.Key) && sent.HoldsUp() {
 			return sent
 		}
@@ -158,15 +158,15 @@ func (snd sender) After(o *op, underWay []*pipeline.Batch[*op]) *pipeline.Batch[
 // may have returned, because the batch was full or the key has lingered; or a join in a full batch, which may have had
 // no room for the joins behind it.
 func (b *batch) precedes(key string) bool {
-	if (b.Full || b.yields) && b.ahead == nil {
-		b.ahead = make(map[string]bool)
+	if (b.Full || b.endsLinger) && b.precededKeys == nil {
+		b.precededKeys = make(map[string]bool)
 		for _, o := range b.Requests {
-			if o.kind == opRelease && (b.Full || o.yields) || o.joins() && b.Full {
-				b.ahead[o.ticket.Key] = true
+			if o.kind == opRelease && (b.Full || o.endsLinger) || o.joins() && b.Full {
+				b.precededKeys[o.ticket.Key] = true
 			}
 		}
 	}
-	return b.ahead[key]
+	return b.precededKeys[key]
 }
 
 // slotCommands locates a batch's commands for the keys of one slot, as indices or -1. It is stored in the slot and is valid
@@ -220,8 +220,8 @@ func (s *shard) freeTogether(b *batch) {
 }
 
 // appendFree appends the call of free.lua for several locks.
-func appendFree(args []any, ops []*op, have *protocol.Loaded) []any {
-	args = protocol.Free{N: len(ops)}.Append(args, have)
+func appendFree(args []any, ops []*op, loaded *protocol.Loaded) []any {
+	args = protocol.Free{N: len(ops)}.Append(args, loaded)
 	for _, o := range ops {
 		args = append(args, o.ticket.line.lockArg)
 	}
@@ -275,7 +275,7 @@ func (s *shard) joinTogether(b *batch, ops []*op) {
 	}
 	cmd := b.add(args)
 	for i, o := range ops {
-		o.Cmd, o.position, o.as = cmd, int32(i+1), o.ticket.alias()
+		o.Cmd, o.position, o.sentAs = cmd, int32(i+1), o.ticket.alias()
 	}
 }
 

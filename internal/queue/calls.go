@@ -31,7 +31,7 @@ func (be *Backend) Break(ctx context.Context, key string, b notify.Breaking) err
 	be.Mu.Lock()
 	left := lock.Orphan{Key: w.Key, Value: w.Value, Share: w.Share}
 	if w.Grace > 0 {
-		be.handOnAfter(be.orphan(left), w.Grace)
+		be.handOverAfter(be.orphan(left), w.Grace)
 		be.Exit()
 		return nil
 	}
@@ -72,10 +72,10 @@ func (be *Backend) Broken(value string, lease *lock.Lease) {
 			l.ForbidReuse()
 		}
 	}
-	for _, s := range be.lingers.keys {
+	for _, s := range be.lingers.idle {
 		if s.value == value {
 			be.forgetLinger(s)
-			be.handOnAfter(be.orphan(lock.Orphan{Key: s.key, Value: protocol.BrokenValue(s.value)}), brokenGrace)
+			be.handOverAfter(be.orphan(lock.Orphan{Key: s.key, Value: protocol.BrokenValue(s.value)}), brokenGrace)
 			return
 		}
 	}

@@ -12,15 +12,15 @@ import (
 // A claim takes a key by SET NX, and draws its token by an INCRBY later in the same pipeline. This file decides where
 // that is known to be safe. Everywhere else try.lua does both.
 
-// takesClaims reports whether the batch may claim keys by plain commands.
-func (s *shard) takesClaims(b *batch) bool {
-	return s.proven && s.identity.inOrder && s.couldTakeClaims(b)
+// allowsClaims reports whether the batch may claim keys by plain commands.
+func (s *shard) allowsClaims(b *batch) bool {
+	return s.scriptsAllowed && s.identity.inOrder && s.couldAllowClaims(b)
 }
 
-// couldTakeClaims reports whether SET and INCRBY would go to one server, and the key has only that fence. A client that
+// couldAllowClaims reports whether SET and INCRBY would go to one server, and the key has only that fence. A client that
 // follows redirections, or a proxy, may run them on different servers.
-func (s *shard) couldTakeClaims(b *batch) bool {
-	return s.Node != nil && !b.Follow && !s.proxied && !s.backend.isBeforeShards() && !s.backend.fleet.twoFences
+func (s *shard) couldAllowClaims(b *batch) bool {
+	return s.Node != nil && !b.Follow && !s.proxied && !s.backend.isShardedEndpoint() && !s.backend.fleet.twoFences
 }
 
 // An identity is what a server has reported about its software. It is guarded by the manager's mutex.
@@ -31,17 +31,17 @@ type identity struct {
 	notBefore time.Time // the earliest time to ask again
 }
 
-// askIdentityAgain is the delay after an unanswered request for the identity. A proxy may close the connection on it.
-const askIdentityAgain = 10 * time.Second
+// identityRetryDelay is the delay after an unanswered request for the identity. A proxy may close the connection on it.
+const identityRetryDelay = 10 * time.Second
 
 // askIdentity adds INFO or HELLO to a batch that has a script in place of a claim, to identify the server. INFO reveals
 // more, but an ACL user may lack the permission, and each denial shows in the server's ACL LOG.
 func (s *shard) askIdentity(b *batch) {
 	id := &s.identity
-	if id.known || b.Began.Before(id.notBefore) || !s.couldTakeClaims(b) {
+	if id.known || b.Began.Before(id.notBefore) || !s.couldAllowClaims(b) {
 		return
 	}
-	id.notBefore = b.Began.Add(askIdentityAgain)
+	id.notBefore = b.Began.Add(identityRetryDelay)
 	if s.backend.hasUser != id.refused {
 		b.identity = b.add(append(b.args, "hello"))
 	} else {
@@ -49,8 +49,8 @@ func (s *shard) askIdentity(b *batch) {
 	}
 }
 
-// hear handles the reply to askIdentity.
-func (id *identity) hear(cmd pipeline.Command) {
+// readReply handles the reply to askIdentity.
+func (id *identity) readReply(cmd pipeline.Command) {
 	err := cmd.Err()
 	switch failure := protocol.Classify(err); {
 	case failure == protocol.Final && !id.refused && (cmd.Name() == "hello" || protocol.IsForbidden(err, "")): // Redis 6.0 has no bare HELLO

@@ -29,7 +29,7 @@ func (be *Backend) cleanUp(t *ticket) {
 	switch t.status.CleanUp(t.HasChosenValue()) {
 	case ticketstate.Release:
 		how := be.releaseModeOf(t)
-		be.submit(&op{kind: opRelease, ticket: t, release: how, yields: how == releaseLinger, Attempt: server.Attempt{Since: t.ReleaseSince()}})
+		be.submit(&op{kind: opRelease, ticket: t, release: how, endsLinger: how == releaseLinger, Attempt: server.Attempt{Since: t.ReleaseSince()}})
 	case ticketstate.Forget:
 		be.forget(t)
 	}
@@ -40,9 +40,9 @@ func (be *Backend) releaseModeOf(t *ticket) releaseMode {
 	switch {
 	case t.IsInMinHold():
 		return releaseMinHold
-	case !t.neverQueued() || t.openLine() != nil:
+	case !t.neverQueued() || t.currentLine() != nil:
 		return releaseScript
-	case t.mayLinger() && be.lingers.lent[t] == nil && errors.Is(t.Reason(), errs.ErrReleased) &&
+	case t.mayLinger() && be.lingers.byHolder[t] == nil && errors.Is(t.Reason(), errs.ErrReleased) &&
 		be.shardOf(t.line.slot).RTT().Takes() < t.Options.LingerFor():
 		return releaseLinger
 	}
@@ -67,11 +67,11 @@ func (be *Backend) forget(t *ticket) {
 
 // unindex unregisters the ticket, so that messages that name it no longer find it.
 func (be *Backend) unindex(t *ticket) {
-	delete(be.lingers.lent, t)
+	delete(be.lingers.byHolder, t)
 	if be.tickets[t.Seq] == t {
 		delete(be.tickets, t.Seq)
 	}
-	be.named.Remove(t.Lease)
+	be.chosenValues.Remove(t.Lease)
 }
 
 // undoLate removes what a late acquire has left in Redis for a lock that is gone or lost. A loss is reported a little
@@ -84,21 +84,21 @@ func (be *Backend) undoLate(t *ticket) {
 	t.AfterPromise(func() { be.discard(be.orphanOf(t)) })
 }
 
-// noteWritten records that an acquire was written to a connection: its batch has ended, or has stalled after the write.
+// recordWritten records that an acquire was written to a connection: its batch has ended, or has stalled after the write.
 // If the ticket was forgotten as unwritten and the outcome is unknown, it undoes the acquire, as nothing else would.
-func (be *Backend) noteWritten(t *ticket, unknown bool) {
+func (be *Backend) recordWritten(t *ticket, unknown bool) {
 	if !t.written && unknown && t.State() == lock.Gone {
 		be.undoLate(t)
 	}
 	t.written = true
 }
 
-// undoOutdated releases what a finished acquire may have left under the value that the ticket had before a conversion.
+// undoFormerValue releases what a finished acquire may have left under the value that the ticket had before a conversion.
 // It reports whether the acquire was sent with such a value.
-func (be *Backend) undoOutdated(o *op) bool {
-	outdated := o.ticket.WasConverted() && o.as.value != o.ticket.Value
+func (be *Backend) undoFormerValue(o *op) bool {
+	outdated := o.ticket.WasConverted() && o.sentAs.value != o.ticket.Value
 	if outdated {
-		be.discard(be.queuedOrphan(o.ticket.orphanAs(o.as)))
+		be.discard(be.queuedOrphan(o.ticket.orphanAs(o.sentAs)))
 	}
 	return outdated
 }
@@ -114,7 +114,7 @@ func (be *Backend) dequeue(t *ticket) {
 
 // orphan returns a ticket for cleaning up after a lock that is gone or never existed.
 func (be *Backend) orphan(o lock.Orphan) *ticket {
-	return newLine(o.Key, be.slotOf(o.Key)).issue(be.table.NewOrphan(o))
+	return newLine(o.Key, be.slotOf(o.Key)).newTicket(be.table.NewOrphan(o))
 }
 
 // queuedOrphan is like orphan, for a lock that may also be in the queue.
@@ -195,7 +195,7 @@ func (be *Backend) afterLeftovers(t *ticket, next func()) {
 	resume := be.holdBack(t)
 	var timer *time.Timer
 	var entry *list.Element
-	goOn := func() {
+	proceed := func() {
 		if timer == nil {
 			return
 		}
@@ -204,8 +204,8 @@ func (be *Backend) afterLeftovers(t *ticket, next func()) {
 		left.waiting.Remove(entry)
 		resume(next)
 	}
-	timer = be.Mu.After(min(maxLeftoverWait, t.TTL/2), goOn)
-	entry = left.waiting.PushBack(goOn)
+	timer = be.Mu.After(min(maxLeftoverWait, t.TTL/2), proceed)
+	entry = left.waiting.PushBack(proceed)
 }
 
 // holdBack keeps later callers behind a ticket that has to wait for something before it can send an acquire. resume

@@ -25,19 +25,19 @@ func (be *Backend) Convert(c *lock.Conversion) {
 	// No other request can renew the lease meanwhile, so an attempt times out soon. The estimate of the round trip
 	// takes a while to rise, so the duration of the last conversion counts as well.
 	s := be.shardOf(t.line.slot)
-	be.askUntil(s, max(4*s.RTT().Takes(), min(2*s.converting, t.TTL/4), t.TTL/16), func(patience time.Duration) (any, error) {
-		return be.request(t.line.slot, patience, ask.Append(nil, new(protocol.Loaded)))
+	be.retryInBackground(s, max(4*s.RTT().Takes(), min(2*s.convertTime, t.TTL/4), t.TTL/16), func(timeout time.Duration) (any, error) {
+		return be.request(t.line.slot, timeout, ask.Append(nil, new(protocol.Loaded)))
 	}, func(sent time.Time, v any, err error) bool {
 		ask.Resent = ask.Resent || !protocol.IsErrorReply(err) || protocol.Classify(err) == protocol.Unanswered
 		if err == nil {
-			s.converting = time.Since(sent)
+			s.convertTime = time.Since(sent)
 		}
-		return be.converted(c, sent, v, err)
+		return be.onConvertReply(c, sent, v, err)
 	})
 }
 
-// converted handles the reply to a conversion. It reports whether to retry.
-func (be *Backend) converted(c *lock.Conversion, sent time.Time, v any, err error) bool {
+// onConvertReply handles the reply to a conversion. It reports whether to retry.
+func (be *Backend) onConvertReply(c *lock.Conversion, sent time.Time, v any, err error) bool {
 	t, now := ticketOf(c.Lease), time.Now()
 	var r protocol.ConvertReply
 	if err == nil {

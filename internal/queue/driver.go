@@ -19,12 +19,12 @@ import (
 func (t *ticket) Enter() {
 	be := t.backend()
 	if t.Try && be.leftovers[t.Key] != nil && t.Resumes() == "" {
-		be.amidLeftovers[t] = true
+		be.triesWithLeftovers[t] = true
 	}
 	switch {
 	case t.Try && t.failsByGuard():
-	case t.HasChosenValue() && be.named.Find(t.Key, t.Value) != t.Lease:
-		be.awaitName(t)
+	case t.HasChosenValue() && be.chosenValues.Find(t.Key, t.Value) != t.Lease:
+		be.awaitChosenValue(t)
 	case be.takeLingering(t):
 	case t.isStealing():
 		be.steal(t)
@@ -33,18 +33,18 @@ func (t *ticket) Enter() {
 	case t.Try && t.line.seemsFree(t.Began):
 		be.claim(t)
 	case t.Try:
-		be.acquire(t, acquireAsk)
+		be.acquire(t, acquireNoWait)
 	default:
-		t.line.sendAgain(t)
+		t.line.markUnsent(t)
 		be.sendUnsent(t.line, t.Began)
 	}
 }
 
-// awaitName holds back a ticket whose chosen value is also that of a leftover, or of a lock that may have lost the key
+// awaitChosenValue holds back a ticket whose chosen value is also that of a leftover, or of a lock that may have lost the key
 // without noticing.
-func (be *Backend) awaitName(t *ticket) {
-	next := func() { be.afterLeftovers(t, func() { be.takeName(t) }) }
-	if other := be.named.Namesake(t.Lease); other != nil && other.State() == lock.Held {
+func (be *Backend) awaitChosenValue(t *ticket) {
+	next := func() { be.afterLeftovers(t, func() { be.takeChosenValue(t) }) }
+	if other := be.chosenValues.Namesake(t.Lease); other != nil && other.State() == lock.Held {
 		resume := be.holdBack(t)
 		be.notifier.Check(other, &notify.CheckWaiter{Ctx: t.Ctx(), Done: func(err error) {
 			if err != nil {
@@ -57,13 +57,13 @@ func (be *Backend) awaitName(t *ticket) {
 	next()
 }
 
-// takeName lets a ticket with a chosen value proceed, unless the value is still in use.
-func (be *Backend) takeName(t *ticket) {
-	if be.named.Namesake(t.Lease) != nil {
+// takeChosenValue lets a ticket with a chosen value proceed, unless the value is still in use.
+func (be *Backend) takeChosenValue(t *ticket) {
+	if be.chosenValues.Namesake(t.Lease) != nil {
 		t.Abandon(t.RefuseNamesake())
 		return
 	}
-	be.named.Add(t.Lease)
+	be.chosenValues.Add(t.Lease)
 	t.Enter()
 }
 
@@ -73,12 +73,12 @@ func (be *Backend) enterPolling(t *ticket) {
 	case t.Try && ln.Length > 0 && t.Resumes() == "":
 		be.notifier.Refuse(t.Lease, errs.ErrNotAcquired)
 	case t.Try:
-		be.acquire(t, acquireAsk)
+		be.acquire(t, acquireNoWait)
 	case ln.Length == 1:
-		ln.sendAgain(t)
+		ln.markUnsent(t)
 		be.pollNow(ln)
 	default:
-		ln.sendAgain(t)
+		ln.markUnsent(t)
 		if ln.waitState != nil && ln.waitState.queued {
 			t.ReportQueued(t.Began)
 		}
@@ -91,7 +91,7 @@ func (t *ticket) Leave(now time.Time) {
 	if t.line.unsent == t {
 		t.line.unsent = t.next()
 	}
-	delete(t.backend().amidLeftovers, t)
+	delete(t.backend().triesWithLeftovers, t)
 	t.line.Remove(t.Lease)
 	t.backend().dropIfIdle(t.line, now)
 }
@@ -139,7 +139,7 @@ func (t *ticket) Awaited() {}
 
 // Progress returns how far the acquisition has come.
 func (t *ticket) Progress() lock.Progress {
-	return lock.Progress{Asking: t.status.Acquiring(), Waits: t.waits(), Joined: t.score, Unaware: t.isUnaware(), HeldBack: t.whyHeldBack()}
+	return lock.Progress{Asking: t.status.Acquiring(), Waits: t.waits(), Joined: t.score, Unaware: t.isBehindOther(), HeldBack: t.whyHeldBack()}
 }
 
 // Overdue returns why a TryLock had no answer in time.
@@ -159,7 +159,7 @@ func (be *Backend) Handle(l *lock.Lease) string {
 // Detached forgets a lease whose key is left as it is.
 //
 // Invariant: this manager never removes the owner value of a detached lock, as another process may rely on it. It only
-// removes the lock from the queue, where a late request may have put it, and undoes a later grant: see grantedAnew.
+// removes the lock from the queue, where a late request may have put it, and undoes a later grant: see undoRegrant.
 func (be *Backend) Detached(lease *lock.Lease) {
 	t := ticketOf(lease)
 	if t.status.Joined() {
@@ -193,7 +193,7 @@ func (be *Backend) steal(t *ticket) {
 				t.Abandon(errs.Invalid("WithSteal: the holder shares the key with others"))
 			default:
 				t.StealFrom(value)
-				be.acquire(t, acquireAsk)
+				be.acquire(t, acquireNoWait)
 			}
 		})
 	})

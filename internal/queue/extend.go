@@ -11,18 +11,18 @@ import (
 
 // This file has the requests that change no holder: extensions of a lease, and raises of the fence.
 
-func (*extensions) room(o *op) int {
+func (*extensions) maxArgs(o *op) int {
 	if o.ticket.IsShared() {
 		return 14
 	}
 	return 9
 }
 
-func (*extensions) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
+func (*extensions) command(o *op, args []any, _ any, loaded *protocol.Loaded) []any {
 	t := o.ticket
 	x := t.extendCall(t.ExtensionTTL(o.extension, o.Sent))
 	x.Inflated, x.Cut = t.Inflation(o.Sent)
-	return x.Append(args, have)
+	return x.Append(args, loaded)
 }
 
 // extendCall returns the call of extend.lua for the ticket's lease.
@@ -34,20 +34,20 @@ func (t *ticket) extendCall(ttl time.Duration) protocol.Extend {
 	return x
 }
 
-func (*extensions) tryAgain(_ *Backend, o *op, _ error, now time.Time) bool {
+func (*extensions) shouldRetry(_ *Backend, o *op, _ error, now time.Time) bool {
 	t := o.ticket
 	return t.State() == lock.Held && now.Before(t.ValidUntil) && o.extension.IsWanted() &&
 		(o.extension.IsRenewal || o.Attempts < server.MaxAttempts || o.Failure.Refused()) && o.IsNeeded()
 }
 
 func (*extensions) complete(be *Backend, o *op, _ *shard, err error, now time.Time) {
-	be.extended(o, err, now)
+	be.onExtendReply(o, err, now)
 }
 
-// doubtLoss turns the reply "not the holder" into a transient error, if the extension may have followed an ASK. An
+// distrustRedirectedLoss turns the reply "not the holder" into a transient error, if the extension may have followed an ASK. An
 // extension names a single key, so a node that imports the slot runs it even before the key has arrived there. The next
 // attempt goes directly to the slot's master.
-func (s *shard) doubtLoss(b *batch, o *op, err error) error {
+func (s *shard) distrustRedirectedLoss(b *batch, o *op, err error) error {
 	if err == nil && o.extends() && (b.Follow || s.Node == nil) {
 		if remaining, ok := protocol.AsInt(o.Cmd.Val()); ok && remaining == -2 {
 			return protocol.ErrRedirected
@@ -56,8 +56,8 @@ func (s *shard) doubtLoss(b *batch, o *op, err error) error {
 	return err
 }
 
-// extended handles the reply of extend.lua.
-func (be *Backend) extended(o *op, err error, now time.Time) {
+// onExtendReply handles the reply of extend.lua.
+func (be *Backend) onExtendReply(o *op, err error, now time.Time) {
 	if !o.Hedge.Decides(err != nil) {
 		return // another copy has been answered, or may still be answered
 	}
@@ -71,18 +71,18 @@ func (be *Backend) extended(o *op, err error, now time.Time) {
 	o.ticket.ExtensionEnded(o.extension, o.Sent, remaining, err, now)
 }
 
-func (*raises) room(*op) int { return 8 }
+func (*raises) maxArgs(*op) int { return 8 }
 
-func (*raises) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
-	return protocol.Raise{Fence: o.about.fence}.Append(args, have)
+func (*raises) command(o *op, args []any, _ any, loaded *protocol.Loaded) []any {
+	return protocol.Raise{Fence: o.target.fence}.Append(args, loaded)
 }
 
-func (*raises) tryAgain(_ *Backend, o *op, _ error, _ time.Time) bool {
+func (*raises) shouldRetry(_ *Backend, o *op, _ error, _ time.Time) bool {
 	return o.Attempts < server.MaxRefusals // there may be nobody else to raise the fence
 }
 
 func (*raises) complete(_ *Backend, o *op, _ *shard, _ error, _ time.Time) {
-	o.about.repairing = false
+	o.target.repairing = false
 }
 
 // repairFence raises a fence that a claim has created, in case no token is drawn from it soon. The fence has no TTL
@@ -90,6 +90,6 @@ func (*raises) complete(_ *Backend, o *op, _ *shard, _ error, _ time.Time) {
 func (be *Backend) repairFence(sl *slot) {
 	if !sl.repairing {
 		sl.repairing = true
-		be.submit(&op{kind: opRaise, about: sl})
+		be.submit(&op{kind: opRaise, target: sl})
 	}
 }

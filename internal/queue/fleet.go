@@ -32,8 +32,8 @@ type fleet struct {
 // client.
 const maxFleetPause = time.Minute
 
-// lookForOtherKind checks, when due, whether the other kind of Sentinel client uses the key of a lock just granted.
-func (be *Backend) lookForOtherKind(t *ticket, now time.Time) {
+// checkForMixedClients checks, when due, whether the other kind of Sentinel client uses the key of a lock just granted.
+func (be *Backend) checkForMixedClients(t *ticket, now time.Time) {
 	f := &be.fleet
 	if !f.sentinel || now.Before(f.notBefore) {
 		return

@@ -36,36 +36,36 @@ const (
 // accepted if it shows how long the lease lasts, and otherwise confirmed with Redis.
 func (be *Backend) onGrant(g protocol.Grant, from source, now time.Time) {
 	t := be.tickets[g.Seq]
-	misread := t != nil && from.by == byMessage && t.isFormat0Value(g.Value)
-	if t == nil || t.Key != g.Key || t.Value != g.Value && !misread {
-		be.giveBack(g)
+	isFormat0 := t != nil && from.by == byMessage && t.isFormat0Value(g.Value)
+	if t == nil || t.Key != g.Key || t.Value != g.Value && !isFormat0 {
+		be.releaseUnwantedGrant(g)
 		return
 	}
 	sl := t.line.slot
-	if from.by == byMessage && now.Sub(sl.health.at) >= probeAfter {
+	if from.by == byMessage && now.Sub(sl.health.probedAt) >= probeAfter {
 		be.probe(sl)
 	}
-	if from.by != byAcquire && (be.grantedAnew(t, g.Token) || be.hasCrossed(t, g.Server)) {
+	if from.by != byAcquire && (be.undoRegrant(t, g.Token) || be.isStaleGrant(t, g.Server)) {
 		return
 	}
-	be.heardGrant(t)
+	be.recordGrant(t)
 	switch {
-	case from.by == byAcquire, from.by == byLateRelease, misread, be.opts.Replicas > 0, be.guarded(), !t.sharesClock(sl):
+	case from.by == byAcquire, from.by == byLateRelease, isFormat0, be.opts.Replicas > 0, be.guarded(), !t.sharesClock(sl):
 		be.confirm(t)
 	case from.by == byRelease:
-		be.granted(t, g.Token, from.sent.Add(t.TTL-clock.Drift(t.TTL)), now)
-		t.grantedAt(from.sent, g.Server)
+		be.acceptGrant(t, g.Token, from.sent.Add(t.TTL-clock.Drift(t.TTL)), now)
+		t.recordGrantTime(from.sent, g.Server)
 	case t.State() != lock.Waiting: // the lock is already held, gone, or about to be released
-	case !sl.health.heard:
+	case !sl.health.verified:
 		be.confirm(t)
 	default:
-		be.dateGrant(t, g, &from.shard.Clock, now)
+		be.acceptGrantMessage(t, g, &from.shard.Clock, now)
 	}
 }
 
-// dateGrant makes a waiter the holder on the strength of a message. The lease began when the message was sent, which
+// acceptGrantMessage makes a waiter the holder on the strength of a message. The lease began when the message was sent, which
 // may be long ago if this process was paused. If the clocks cannot show when, the grant is confirmed with Redis.
-func (be *Backend) dateGrant(t *ticket, g protocol.Grant, s *clock.Server, now time.Time) {
+func (be *Backend) acceptGrantMessage(t *ticket, g protocol.Grant, s *clock.Server, now time.Time) {
 	sent := now
 	if s.Known() {
 		sent = s.Local(g.Server)
@@ -78,10 +78,10 @@ func (be *Backend) dateGrant(t *ticket, g protocol.Grant, s *clock.Server, now t
 	if sent.After(now) {
 		validUntil = now.Add(t.TTL - clock.Drift(t.TTL))
 	}
-	be.granted(t, g.Token, validUntil, now)
-	t.grantedAt(now, g.Server)
+	be.acceptGrant(t, g.Token, validUntil, now)
+	t.recordGrantTime(now, g.Server)
 	if group := t.Group; group != nil && group.LocalHandover != nil {
-		localHandoverOf(group).contested = true
+		localHandoverOf(group).fromOtherManager = true
 	}
 }
 
@@ -90,33 +90,33 @@ func grantIn(r protocol.ReleaseReply, key string) protocol.Grant {
 	return protocol.Grant{Token: r.Token, Server: r.Server, Seq: r.Seq, Key: key, Value: r.Value}
 }
 
-// grantedInTurn handles the grant, if any, that an acquire made to another local waiter on finding the key free.
-func (be *Backend) grantedInTurn(key string, r protocol.AcquireReply) {
+// onGrantToOtherWaiter handles the grant, if any, that an acquire made to another local waiter on finding the key free.
+func (be *Backend) onGrantToOtherWaiter(key string, r protocol.AcquireReply) {
 	if r.Turn != 0 {
 		be.onGrant(protocol.Grant{Seq: r.Turn, Key: key, Value: r.Holder}, source{by: byAcquire}, time.Now())
 	}
 }
 
-// grantedAnew handles a report that a script or a claim found the key free and set it to the ticket's value. If the
+// undoRegrant handles a report that a script or a claim found the key free and set it to the ticket's value. If the
 // ticket was detached or broken before that, it releases the key and returns true: a used or expired handle must not
 // work again, and the release of a broken lock names only the placeholder. The token distinguishes such a grant from
 // the first one, which may be reported twice.
-func (be *Backend) grantedAnew(t *ticket, token int64) bool {
+func (be *Backend) undoRegrant(t *ticket, token int64) bool {
 	broken := t.State() != lock.Waiting && !t.HasChosenValue() && t.valueArg == protocol.BrokenValue(t.Value)
-	anew := (t.Detached || broken) && token > t.Token
-	if anew {
+	regranted := (t.Detached || broken) && token > t.Token
+	if regranted {
 		be.discard(be.orphanOf(t))
 	}
-	return anew
+	return regranted
 }
 
-// hasCrossed reports whether a waiter that was made the holder at the given server time has been seen in the queue
+// isStaleGrant reports whether a waiter that was made the holder at the given server time has been seen in the queue
 // since. A waiter with a generated value has then lost the key in between, or it would have found its value there. A
 // waiter with a chosen value may have found it and, not knowing of the grant, mistaken it for another's. Such a waiter
 // is confirmed once more, unless the granted lease is over.
 //
 // A follower in a local handover was taken out of the queue while another member had the key, so any grant to it is older.
-func (be *Backend) hasCrossed(t *ticket, server time.Duration) bool {
+func (be *Backend) isStaleGrant(t *ticket, server time.Duration) bool {
 	if t.IsFollowing() {
 		return true
 	}
@@ -124,15 +124,15 @@ func (be *Backend) hasCrossed(t *ticket, server time.Duration) bool {
 		return false
 	}
 	if t.HasChosenValue() && t.asOf-server < t.TTL {
-		be.heardGrant(t)
+		be.recordGrant(t)
 		be.confirm(t)
 	}
 	return true
 }
 
-// heardGrant records that a local waiter was made the holder. A waiter with a chosen value that has left meanwhile
+// recordGrant records that a local waiter was made the holder. A waiter with a chosen value that has left meanwhile
 // releases the key.
-func (be *Backend) heardGrant(t *ticket) {
+func (be *Backend) recordGrant(t *ticket) {
 	if t.Token != 0 {
 		return // the lock was already held: the message is a duplicate
 	}
@@ -144,9 +144,9 @@ func (be *Backend) heardGrant(t *ticket) {
 	}
 }
 
-// giveBack releases a grant that no local caller waits for any more. It leaves the grant of a chosen value alone: the
+// releaseUnwantedGrant releases a grant that no local caller waits for any more. It leaves the grant of a chosen value alone: the
 // message may be a duplicate, and the key may have another holder by now.
-func (be *Backend) giveBack(g protocol.Grant) {
+func (be *Backend) releaseUnwantedGrant(g protocol.Grant) {
 	if lock.IsChosen(g.Seq) {
 		be.Warn("a grant that nobody waits for has to run out", "key", g.Key, "owner", ownvalue.ID(g.Value))
 		return
@@ -159,8 +159,8 @@ func (be *Backend) giveBack(g protocol.Grant) {
 	be.discard(be.orphan(x))
 }
 
-// granted handles a report that the key has the ticket's value until validUntil at least.
-func (be *Backend) granted(t *ticket, token int64, validUntil, now time.Time) {
+// acceptGrant handles a report that the key has the ticket's value until validUntil at least.
+func (be *Backend) acceptGrant(t *ticket, token int64, validUntil, now time.Time) {
 	if t.State() != lock.Waiting {
 		return // the lock is already held, or about to be released
 	}
@@ -191,20 +191,20 @@ func (be *Backend) granted(t *ticket, token int64, validUntil, now time.Time) {
 func (be *Backend) hold(t *ticket, token int64, validUntil, now time.Time) {
 	t.asOf = 0
 	t.status.Granted()
-	t.line.moved(now)
+	t.line.recordMove(now)
 	t.Hold(token, validUntil, now)
-	be.lookForOtherKind(t, now)
+	be.checkForMixedClients(t, now)
 	if be.polls() {
-		be.polled(t.line, t.Value, t.TTL, now)
+		be.onPollResult(t.line, t.Value, t.TTL, now)
 	} else if t.line.First != nil {
 		be.beginLocalHandover(t, now)
 	}
 }
 
-// grantedAt records the server's time at which a held lock was last seen to have the key.
-func (t *ticket) grantedAt(sent time.Time, server time.Duration) {
+// recordGrantTime records the server's time at which a held lock was last seen to have the key.
+func (t *ticket) recordGrantTime(sent time.Time, server time.Duration) {
 	if t.State() == lock.Held && server > t.asOf {
-		t.seenAt(sent, server)
+		t.recordSeen(sent, server)
 	}
 }
 

@@ -169,7 +169,7 @@ func (be *Backend) holdBackGrant(t *ticket, c *check, now time.Time) {
 	ln.FoundTaken(now)
 	t.ReportQueued(now)
 	if be.polls() {
-		ln.sendAgain(t)
+		ln.markUnsent(t)
 		be.pollIn(ln, wait, now)
 		return
 	}

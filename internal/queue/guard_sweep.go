@@ -24,13 +24,13 @@ var opCheck kind = &checks{} // history.lua by itself
 
 type checks struct{}
 
-func (*checks) room(*op) int { return 6 }
+func (*checks) maxArgs(*op) int { return 6 }
 
-func (*checks) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
-	return o.about.history().Append(args, have)
+func (*checks) command(o *op, args []any, _ any, loaded *protocol.Loaded) []any {
+	return o.target.history().Append(args, loaded)
 }
 
-func (*checks) tryAgain(_ *Backend, o *op, _ error, _ time.Time) bool {
+func (*checks) shouldRetry(_ *Backend, o *op, _ error, _ time.Time) bool {
 	return o.Attempts < server.MaxAttempts
 }
 
@@ -39,7 +39,7 @@ func (*checks) complete(be *Backend, o *op, s *shard, err error, now time.Time) 
 	if err == nil {
 		reply = o.Cmd.Val()
 	}
-	s.readCheck(&check{slot: o.about}, reply, err, o.Sent, now)
+	s.readCheck(&check{slot: o.target}, reply, err, o.Sent, now)
 	be.guard.pending--
 	be.continueSweep()
 }
@@ -64,7 +64,7 @@ func (be *Backend) checkPeriodically() {
 
 func (be *Backend) checkSlot(number uint16) {
 	be.guard.pending++
-	be.submit(&op{kind: opCheck, about: be.slotOf(protocol.SlotTag(number))})
+	be.submit(&op{kind: opCheck, target: be.slotOf(protocol.SlotTag(number))})
 }
 
 // sweepIfFirst is called when a slot's marker was new, so that those of other slots may be missing too. The first manager
@@ -76,7 +76,7 @@ func (be *Backend) sweepIfFirst(s *shard, now time.Time) {
 	}
 	g.sweepAt = now
 	claim := protocol.Claim{Key: protocol.SweepKey, Value: be.ID, TTL: pause.Milliseconds()}.Append(nil)
-	be.askUntil(s, pipeline.StallAfter, func(timeout time.Duration) (any, error) {
+	be.retryInBackground(s, pipeline.StallAfter, func(timeout time.Duration) (any, error) {
 		return pipeline.Send(be.client, timeout, claim)
 	}, func(_ time.Time, _ any, err error) bool {
 		if protocol.Classify(err) != protocol.Empty { // in doubt, sweep

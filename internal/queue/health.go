@@ -22,8 +22,8 @@ const (
 	// probeAfter is how often a subscription that somebody needs is probed.
 	probeAfter = 10 * time.Second
 
-	// maxUnheard is how many subscriptions in a row may go unheard before that is logged and the lines are polled.
-	maxUnheard = 2
+	// maxUnseen is how many subscriptions in a row may go unheard before that is logged and the lines are polled.
+	maxUnseen = 2
 )
 
 // doubt requires every grant to be confirmed until the server has said again that it hears this manager.
@@ -40,7 +40,7 @@ func (s *shard) doubtGrants() {
 	for _, sl := range s.events.slots {
 		sl.doubt()
 	}
-	s.events.doubted = true
+	s.events.needsProbe = true
 }
 
 // mayHaveMoved puts grants in doubt after a failure that may mean that the keys have moved to another server.
@@ -48,7 +48,7 @@ func (s *shard) mayHaveMoved(o *op, err error) {
 	switch {
 	case protocol.Classify(err) == protocol.Redirected:
 		o.slot().doubt()
-		s.events.doubted = true
+		s.events.needsProbe = true
 	case server.MayBeReplaced(err):
 		s.doubt()
 		s.backend.sentinel.Suspect()
@@ -66,56 +66,56 @@ func (s *shard) observe(sent, received time.Time, server time.Duration) {
 }
 
 func (sl *slot) doubt() {
-	sl.health.heard, sl.health.doubted = false, time.Now()
+	sl.health.verified, sl.health.doubtedAt = false, time.Now()
 	sl.health.epoch++
 }
 
-func (*probes) room(*op) int { return 8 }
+func (*probes) maxArgs(*op) int { return 8 }
 
-func (*probes) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
-	return protocol.Probe{Key: o.about.probe, Channel: o.about.channel, Sharded: o.about.sharded}.Append(args, have)
+func (*probes) command(o *op, args []any, _ any, loaded *protocol.Loaded) []any {
+	return protocol.Probe{Key: o.target.probe, Channel: o.target.channel, Sharded: o.target.sharded}.Append(args, loaded)
 }
 
-func (*probes) tryAgain(_ *Backend, o *op, _ error, _ time.Time) bool {
+func (*probes) shouldRetry(_ *Backend, o *op, _ error, _ time.Time) bool {
 	return o.Attempts < server.MaxAttempts
 }
 
 func (*probes) complete(be *Backend, o *op, s *shard, err error, now time.Time) {
-	be.probed(o, s, err, now)
+	be.onProbeReply(o, s, err, now)
 }
 
 // probe asks the server of a slot whether it hears this manager.
 func (be *Backend) probe(sl *slot) {
 	if !sl.health.probing && sl.ready && !be.Closed() && be.Ended == nil && !be.polls() {
 		sl.health.probing = true
-		be.submit(&op{kind: opProbe, about: sl})
+		be.submit(&op{kind: opProbe, target: sl})
 	}
 }
 
 // probeAll probes the slots that are due: those whose grants are in doubt, and those that have waiters and were last
 // probed long ago.
 func (e *events) probeAll(now time.Time) {
-	e.doubted = false
+	e.needsProbe = false
 	for _, sl := range e.slots {
 		t := &sl.health
-		switch rest := now.Sub(t.at); {
-		case t.heard && (rest < probeAfter || !sl.wanted()):
-		case !t.heard && (t.refused && rest < time.Second || t.unheard >= maxUnheard && rest < probeAfter):
-			e.doubted = true
+		switch rest := now.Sub(t.probedAt); {
+		case t.verified && (rest < probeAfter || !sl.hasWaiters()):
+		case !t.verified && (t.refused && rest < time.Second || t.unseen >= maxUnseen && rest < probeAfter):
+			e.needsProbe = true
 		default:
 			e.s.backend.probe(sl)
 		}
 	}
 }
 
-// probed handles the answer of probe.lua.
+// onProbeReply handles the answer of probe.lua.
 //
-// Invariant: heard means that, since the last doubt, the server whose clock dates the grants has said that it hears
+// Invariant: verified means that, since the last doubt, the server whose clock dates the grants has said that it hears
 // this manager.
-func (be *Backend) probed(o *op, s *shard, err error, now time.Time) {
-	sl := o.about
+func (be *Backend) onProbeReply(o *op, s *shard, err error, now time.Time) {
+	sl := o.target
 	t := &sl.health
-	t.probing, t.refused, t.at = false, err != nil, o.Sent
+	t.probing, t.refused, t.probedAt = false, err != nil, o.Sent
 	var receivers int64
 	var server time.Duration
 	if err == nil {
@@ -125,19 +125,19 @@ func (be *Backend) probed(o *op, s *shard, err error, now time.Time) {
 		s.observe(o.Sent, now, server) // this may find that the clock is another server's
 	}
 	switch {
-	case sl.at == nil || !sl.ready:
+	case sl.subscribedOn == nil || !sl.ready:
 	case err != nil:
-		sl.at.events.doubted = true // asked again with the next answer
-	case o.Sent.Before(t.doubted): // a new subscription is a doubt too
+		sl.subscribedOn.events.needsProbe = true // asked again with the next answer
+	case o.Sent.Before(t.doubtedAt): // a new subscription is a doubt too
 		be.probe(sl) // the answer was about the previous subscription or server
 	case o.follow:
 		// The answer came from a server that the slot is moving to or has moved to. That causes a check of the
 		// topology, which moves the subscription.
 	case receivers > 0:
-		if t.unheard >= maxUnheard {
+		if t.unseen >= maxUnseen {
 			be.Warn("Redis hears this manager again")
 		}
-		t.heard, t.unheard = true, 0
+		t.verified, t.unseen = true, 0
 	case receivers < 0:
 		// Grants are confirmed one by one, which is safe.
 		if be.IsNews("numsub") {
@@ -145,7 +145,7 @@ func (be *Backend) probed(o *op, s *shard, err error, now time.Time) {
 				"each lock that is handed over costs a round trip more, and waiters that died cost their TTL")
 		}
 	default:
-		t.unheard++
+		t.unseen++
 		be.resubscribe(sl)
 	}
 }
@@ -153,11 +153,11 @@ func (be *Backend) probed(o *op, s *shard, err error, now time.Time) {
 // resubscribe renews a slot's subscription that the server does not hear. If that does not help, as when a proxy routes
 // subscriptions elsewhere, it is retried now and then, and recheckBy polls the lines.
 func (be *Backend) resubscribe(sl *slot) {
-	if sl.health.unheard == maxUnheard {
+	if sl.health.unseen == maxUnseen {
 		be.AlertLater(slog.LevelError, "", "Redis does not hear this manager, although it is subscribed: waiters of other processes pass its own. "+
 			"Is there a proxy, or a client that subscribes at a replica?")
 	}
-	be.topology.unheard(be, sl)
+	be.topology.onUnseenSubscription(be, sl)
 }
 
 // probeMovedSlots probes the slots with waiters that the client may have left, and polls again while there are waiters.
@@ -167,10 +167,10 @@ func (be *Backend) resubscribe(sl *slot) {
 // it. A manager whose callers only wait would notice nothing until its next routine probe, and the key would stay free.
 func (be *Backend) probeMovedSlots(moved bool) {
 	for _, sl := range be.slots {
-		if be.Closed() || !sl.wanted() {
+		if be.Closed() || !sl.hasWaiters() {
 			continue
 		}
-		if moved && !sl.sharded || sl.at != be.shardOf(sl) {
+		if moved && !sl.sharded || sl.subscribedOn != be.shardOf(sl) {
 			be.probe(sl)
 		}
 		be.moves.Poll()

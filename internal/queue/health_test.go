@@ -16,23 +16,23 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// newHeard returns a backend that sends nothing, a ticket that is in the queue, and the grant that makes it the holder.
+// newVerified returns a backend that sends nothing, a ticket that is in the queue, and the grant that makes it the holder.
 // The server has confirmed the backend's subscription. It is called without the mutex.
-func newHeard(t *testing.T) (*Backend, *ticket, protocol.Grant) {
-	m, l := newStill(t, "key")
+func newVerified(t *testing.T) (*Backend, *ticket, protocol.Grant) {
+	m, l := newOfflineBackend(t, "key")
 	m.Mu.Lock()
 	t.Cleanup(m.Mu.Unlock)
 	s, sl, now := m.Servers[0], l.line.slot, time.Now()
 	s.events.slots[sl.channel] = sl
 	sl.ready, sl.readyAt = true, now.Add(-time.Second)
-	sl.health.heard, sl.health.at = true, now
+	sl.health.verified, sl.health.probedAt = true, now
 	l.epoch, l.asOf = sl.health.epoch, time.Hour
 	s.Clock.Observe(now, now, time.Hour)
 	return m, l, protocol.Grant{Token: 1, Server: time.Hour + time.Millisecond, Seq: l.Seq, Key: l.Key, Value: l.Value}
 }
 
-// requireAsked checks that the backend asks Redis whether the ticket is the holder, and trusts no grant until then.
-func requireAsked(t *testing.T, m *Backend, l *ticket, why string) {
+// requireConfirming checks that the backend asks Redis whether the ticket is the holder, and trusts no grant until then.
+func requireConfirming(t *testing.T, m *Backend, l *ticket, why string) {
 	t.Helper()
 	require.Equal(t, lock.Waiting, l.State(), why)
 	for _, o := range m.Servers[0].TakeBack() {
@@ -46,7 +46,7 @@ func requireAsked(t *testing.T, m *Backend, l *ticket, why string) {
 // All local waiters were skipped, and a late copy of a request has put the first one back. That waiter's place then
 // says nothing about the others.
 func TestRepeatedJoinDoesNotVouchForOtherWaiters(t *testing.T) {
-	m, first, _ := newHeard(t)
+	m, first, _ := newVerified(t)
 	second := addUnsent(m, first.line)
 	first.line.unsent = nil
 	second.status.MayHaveJoined()
@@ -57,19 +57,19 @@ func TestRepeatedJoinDoesNotVouchForOtherWaiters(t *testing.T) {
 	first.status.SentAgain(true)
 	first.line.slot.doubt() // as a new subscription does
 	m.checkOtherWaiters(look, false)
-	requireAsked(t, m, second, "the place of the second")
+	requireConfirming(t, m, second, "the place of the second")
 
 	second.status.Answered()
-	second.seenAt(time.Now(), time.Hour)
+	second.recordSeen(time.Now(), time.Hour)
 	m.checkOtherWaiters(look, false)
 	require.False(t, second.status.Acquiring(), "once is enough for one subscription")
 
 	m.checkOtherWaiters(&op{kind: opAcquire, ticket: first, acquire: acquireJoin, repeated: true}, false)
-	requireAsked(t, m, second, "after any request that was sent twice")
+	requireConfirming(t, m, second, "after any request that was sent twice")
 }
 
 func TestGrantIsTrustedAfterSuccessfulProbe(t *testing.T) {
-	m, l, g := newHeard(t)
+	m, l, g := newVerified(t)
 	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
 	require.Equal(t, lock.Held, l.State())
 	require.EqualValues(t, 1, l.Token)
@@ -78,7 +78,7 @@ func TestGrantIsTrustedAfterSuccessfulProbe(t *testing.T) {
 // A grant is confirmed after any sign that the keys may have moved to another server.
 func TestGrantIsConfirmedAfterPossibleFailover(t *testing.T) {
 	probe := func(m *Backend, l *ticket) *op {
-		return &op{kind: opProbe, about: l.line.slot}
+		return &op{kind: opProbe, target: l.line.slot}
 	}
 	for what, happens := range map[string]func(m *Backend, l *ticket){
 		"READONLY": func(m *Backend, l *ticket) {
@@ -97,14 +97,14 @@ func TestGrantIsConfirmedAfterPossibleFailover(t *testing.T) {
 		},
 		"the server passed us over": func(m *Backend, l *ticket) {
 			m.Mu.Unlock()
-			m.Servers[0].events.passedOver(l.line.slot.channel, "another")
+			m.Servers[0].events.onLookMessage(l.line.slot.channel, "another")
 			m.Mu.Lock()
 		},
 	} {
-		m, l, g := newHeard(t)
+		m, l, g := newVerified(t)
 		happens(m, l)
 		m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
-		requireAsked(t, m, l, what)
+		requireConfirming(t, m, l, what)
 	}
 }
 
@@ -115,7 +115,7 @@ func (refusal) RedisError()     {}
 
 // A failure that says nothing about the server does not put grants in doubt.
 func TestGrantIsStillTrustedAfterARefusal(t *testing.T) {
-	m, l, g := newHeard(t)
+	m, l, g := newVerified(t)
 	m.Servers[0].mayHaveMoved(&op{kind: opAcquire, ticket: l}, refusal("OOM command not allowed when used memory > 'maxmemory'."))
 	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
 	require.Equal(t, lock.Held, l.State())
@@ -124,41 +124,41 @@ func TestGrantIsStillTrustedAfterARefusal(t *testing.T) {
 // The server that sees the subscription may not be the one by whose clock a waiter was last seen in the queue. The
 // order of the two events is then unknown.
 func TestGrantOlderThanAnotherServersClockIsConfirmed(t *testing.T) {
-	m, l, g := newHeard(t)
+	m, l, g := newVerified(t)
 	sl := l.line.slot
 	sl.doubt()
-	sl.health.heard = true
+	sl.health.verified = true
 	l.asOf = g.Server + time.Hour // by the other server's clock
 	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
-	requireAsked(t, m, l, "the clock of another server")
+	requireConfirming(t, m, l, "the clock of another server")
 
-	m, l, g = newHeard(t)
+	m, l, g = newVerified(t)
 	l.line.slot.doubt()
 	o := &op{
 		kind: opRelease, ticket: m.orphan(lock.Orphan{Key: "key", Value: "another"}),
 		Attempt: server.Attempt{Cmd: pipeline.NewCommand()},
 	}
 	o.Cmd.SetVal([]any{int64(3), "3600", "1", "7", int64(2), l.Value})
-	m.released(o, nil, time.Now())
-	requireAsked(t, m, l, "handed over by the reply of another server")
+	m.onReleaseReply(o, nil, time.Now())
+	requireConfirming(t, m, l, "handed over by the reply of another server")
 	_ = g
 }
 
 // A grant may arrive before the reply to the join. It is trusted if the waiter began after the last doubt.
 func TestGrantArrivesBeforeJoinReply(t *testing.T) {
-	m, l, g := newHeard(t)
+	m, l, g := newVerified(t)
 	sl := l.line.slot
 	sl.doubt()
-	sl.health.heard, l.asOf, l.epoch = true, 0, 0
-	l.Began = sl.health.doubted.Add(-1)
+	sl.health.verified, l.asOf, l.epoch = true, 0, 0
+	l.Began = sl.health.doubtedAt.Add(-1)
 	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
-	requireAsked(t, m, l, "it may have joined the line of another server")
+	requireConfirming(t, m, l, "it may have joined the line of another server")
 
-	m, l, g = newHeard(t)
+	m, l, g = newVerified(t)
 	sl = l.line.slot
 	sl.doubt()
-	sl.health.heard, l.asOf, l.epoch = true, 0, 0
-	l.Began = sl.health.doubted.Add(1)
+	sl.health.verified, l.asOf, l.epoch = true, 0, 0
+	l.Began = sl.health.doubtedAt.Add(1)
 	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
 	require.Equal(t, lock.Held, l.State())
 }
@@ -166,18 +166,18 @@ func TestGrantArrivesBeforeJoinReply(t *testing.T) {
 // Each reply to a probe has the expected effect on the subscription's health.
 func TestProbe(t *testing.T) {
 	answer := func(m *Backend, sl *slot, sent time.Time, v any, err error) {
-		o := &op{kind: opProbe, about: sl, Attempt: server.Attempt{Sent: sent, Cmd: pipeline.NewCommand()}}
+		o := &op{kind: opProbe, target: sl, Attempt: server.Attempt{Sent: sent, Cmd: pipeline.NewCommand()}}
 		o.Cmd.SetVal([]any{v, "3600", "0"})
 		sl.health.probing = true
-		m.Servers[0].Clock, m.Servers[0].ClockSince, sl.health.doubted = clock.Server{}, time.Time{}, time.Time{}
-		m.probed(o, m.Servers[0], err, sent)
+		m.Servers[0].Clock, m.Servers[0].ClockSince, sl.health.doubtedAt = clock.Server{}, time.Time{}, time.Time{}
+		m.onProbeReply(o, m.Servers[0], err, sent)
 	}
 	renewed := func(m *Backend) bool { // or is about to be renewed
 		return len(m.Mu.PutOff()) > 0
 	}
-	m, l, _ := newHeard(t)
+	m, l, _ := newVerified(t)
 	e, sl := &m.Servers[0].events, l.line.slot
-	over := nowhere.Subscribe(t.Context())
+	over := unusedClient.Subscribe(t.Context())
 	e.SetConn(over)
 	t.Cleanup(func() { over.Close() })
 	now := time.Now()
@@ -187,66 +187,66 @@ func TestProbe(t *testing.T) {
 	require.NoError(t, e.Opened(sl.channel))
 	m.Mu.Lock()
 	sl.health.probing = true
-	old := &op{kind: opProbe, about: sl, Attempt: server.Attempt{Sent: sl.readyAt.Add(-time.Nanosecond), Cmd: pipeline.NewCommand()}}
+	old := &op{kind: opProbe, target: sl, Attempt: server.Attempt{Sent: sl.readyAt.Add(-time.Nanosecond), Cmd: pipeline.NewCommand()}}
 	old.Cmd.SetVal([]any{int64(1), "3600", "0"})
-	m.probed(old, m.Servers[0], nil, time.Now())
-	require.False(t, sl.health.heard, "it was about the subscription before")
+	m.onProbeReply(old, m.Servers[0], nil, time.Now())
+	require.False(t, sl.health.verified, "it was about the subscription before")
 	require.True(t, sl.health.probing, "and is asked again")
 
 	answer(m, sl, now, int64(1), nil)
-	require.True(t, sl.health.heard)
+	require.True(t, sl.health.verified)
 	require.False(t, renewed(m))
 
 	sl.doubt()
 	answer(m, sl, now, nil, refusal("NOPERM"))
-	require.False(t, sl.health.heard)
-	require.True(t, e.doubted, "asked again with the next answer")
+	require.False(t, sl.health.verified)
+	require.True(t, e.needsProbe, "asked again with the next answer")
 	e.probeAll(now)
 	require.False(t, sl.health.probing, "but not with each")
 	e.probeAll(now.Add(2 * time.Second))
 	require.True(t, sl.health.probing)
 
 	answer(m, sl, now, int64(-1), nil)
-	require.False(t, sl.health.heard, "where it is forbidden to ask, grants are confirmed")
+	require.False(t, sl.health.verified, "where it is forbidden to ask, grants are confirmed")
 	require.Len(t, m.Mu.PutOff(), 1, "and it is said")
 	answer(m, sl, now, int64(-1), nil)
 	require.Empty(t, m.Mu.PutOff(), "once")
 
 	answer(m, sl, now, int64(0), nil)
 	require.True(t, renewed(m), "not heard: subscribed anew")
-	require.Zero(t, sl.health.unheard-1)
+	require.Zero(t, sl.health.unseen-1)
 	answer(m, sl, now, int64(0), nil)
 	require.Len(t, m.Mu.PutOff(), 2, "twice in a row: said aloud, too")
-	l.line.waiting().recheckAt = time.Time{}
+	l.line.ensureWait().recheckAt = time.Time{}
 	m.recheckBy(l.line, now, time.Hour)
-	require.WithinDuration(t, now.Add(unboundedRecheck), l.line.waiting().recheckAt, 10*time.Millisecond, "and rechecked by the clock")
+	require.WithinDuration(t, now.Add(unboundedRecheck), l.line.ensureWait().recheckAt, 10*time.Millisecond, "and rechecked by the clock")
 	e.probeAll(now.Add(2 * time.Second))
 	require.False(t, sl.health.probing)
 	e.probeAll(now.Add(probeAfter))
 	require.True(t, sl.health.probing, "tried again now and then")
 	answer(m, sl, now.Add(probeAfter), int64(1), nil)
-	require.True(t, sl.health.heard)
-	require.Zero(t, sl.health.unheard)
+	require.True(t, sl.health.verified)
+	require.Zero(t, sl.health.unseen)
 }
 
 // A probe that a cluster has redirected says nothing about the server that has the subscription.
 func TestRedirectedProbeIsIgnored(t *testing.T) {
-	m, l, _ := newHeard(t)
+	m, l, _ := newVerified(t)
 	sl := l.line.slot
 	sl.doubt()
 	o := &op{
-		kind: opProbe, about: sl, follow: true,
+		kind: opProbe, target: sl, follow: true,
 		Attempt: server.Attempt{Sent: time.Now(), Cmd: pipeline.NewCommand()},
 	}
 	o.Cmd.SetVal([]any{int64(0), "3600", "0"})
-	m.probed(o, m.Servers[0], nil, time.Now())
-	require.False(t, sl.health.heard)
-	require.Zero(t, sl.health.unheard)
+	m.onProbeReply(o, m.Servers[0], nil, time.Now())
+	require.False(t, sl.health.verified)
+	require.Zero(t, sl.health.unseen)
 }
 
 // A silent subscription is probed while somebody waits.
 func TestSubscriptionIsProbedWhileSomebodyWaits(t *testing.T) {
-	m, l, g := newHeard(t)
+	m, l, g := newVerified(t)
 	e, sl := &m.Servers[0].events, l.line.slot
 	now := time.Now()
 	e.probeAll(now.Add(probeAfter - time.Second))
@@ -269,38 +269,38 @@ var _ redis.Error = refusal("")
 // A reply that was in flight when the doubt arose may come from the previous server. It does not show that the
 // subscription is seen, what the clock reads, or when a waiter was in the queue.
 func TestRepliesFromBeforePossibleFailoverAreIgnored(t *testing.T) {
-	m, l, g := newHeard(t)
+	m, l, g := newVerified(t)
 	s, sl := m.Servers[0], l.line.slot
 	before := time.Now()
 	time.Sleep(time.Millisecond)
 	s.doubt()
 
-	o := &op{kind: opProbe, about: sl, Attempt: server.Attempt{Sent: before, Cmd: pipeline.NewCommand()}}
+	o := &op{kind: opProbe, target: sl, Attempt: server.Attempt{Sent: before, Cmd: pipeline.NewCommand()}}
 	o.Cmd.SetVal([]any{int64(1), "3600", "0"})
 	sl.health.probing = true
-	m.probed(o, s, nil, time.Now())
-	require.False(t, sl.health.heard)
+	m.onProbeReply(o, s, nil, time.Now())
+	require.False(t, sl.health.verified)
 	require.True(t, sl.health.probing, "it is asked anew")
 	require.False(t, s.Clock.Known())
 
-	l.seenAt(before, time.Hour)
+	l.recordSeen(before, time.Hour)
 	require.False(t, l.sharesClock(sl))
 	m.onGrant(g, source{by: byMessage, shard: s}, time.Now())
-	requireAsked(t, m, l, "an answer from before the doubt")
+	requireConfirming(t, m, l, "an answer from before the doubt")
 }
 
 // Grants are dated by the clock of the server that confirms the subscription. If another server's clock was known,
 // grants are in doubt again.
 func TestProbeWithDifferentClockDistrustsGrants(t *testing.T) {
-	m, l, g := newHeard(t)
+	m, l, g := newVerified(t)
 	s, sl := m.Servers[0], l.line.slot
-	o := &op{kind: opProbe, about: sl, Attempt: server.Attempt{Sent: time.Now(), Cmd: pipeline.NewCommand()}}
+	o := &op{kind: opProbe, target: sl, Attempt: server.Attempt{Sent: time.Now(), Cmd: pipeline.NewCommand()}}
 	o.Cmd.SetVal([]any{int64(1), "3605", "0"}) // 5 s ahead
-	m.probed(o, s, nil, time.Now())
-	require.False(t, sl.health.heard)
+	m.onProbeReply(o, s, nil, time.Now())
+	require.False(t, sl.health.verified)
 	require.True(t, sl.health.probing)
 	m.onGrant(g, source{by: byMessage, shard: s}, time.Now())
-	requireAsked(t, m, l, "a clock that is not the known one")
+	requireConfirming(t, m, l, "a clock that is not the known one")
 }
 
 // A recheck that races with the grant finds the waiter's own value in the key, and mistakes a chosen value for another
@@ -316,24 +316,24 @@ func TestChosenValueGrantRacesWithRecheck(t *testing.T) {
 				Attempt: server.Attempt{Cmd: pipeline.NewCommand()},
 			}
 			o.Cmd.SetVal([]any{int64(3), "3600", "1000", "7", int64(2), l.Value})
-			m.released(o, nil, time.Now())
+			m.onReleaseReply(o, nil, time.Now())
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m, l, g := newHeard(t)
+			m, l, g := newVerified(t)
 			l.asOf = g.Server + time.Second // the time of the recheck
 			arrives(m, l, g)
 			require.Equal(t, lock.Waiting, l.State(), "a random value has been lost in between")
 			require.Empty(t, m.Servers[0].TakeBack())
 
-			m, l, g = newHeard(t)
+			m, l, g = newVerified(t)
 			l.Options = &lock.LockOptions{Value: l.Value}
 			l.asOf = g.Server + time.Second
 			arrives(m, l, g)
 			require.True(t, l.mayOwn())
-			requireAsked(t, m, l, "a chosen value")
+			requireConfirming(t, m, l, "a chosen value")
 
-			m, l, g = newHeard(t)
+			m, l, g = newVerified(t)
 			l.Options = &lock.LockOptions{Value: l.Value}
 			l.asOf = g.Server + l.TTL
 			arrives(m, l, g)
@@ -348,7 +348,7 @@ func TestChosenValueGrantRacesWithRecheck(t *testing.T) {
 func TestKeyLossRacesWithGrant(t *testing.T) {
 	for after, state := range map[time.Duration]lock.State{-time.Millisecond: lock.Held, time.Millisecond: lock.Lost} {
 		for _, free := range []bool{false, true} {
-			m, l, g := newHeard(t)
+			m, l, g := newVerified(t)
 			m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
 			require.Equal(t, lock.Held, l.State())
 			m.Servers[0].TakeBack()
@@ -363,7 +363,7 @@ func TestKeyLossRacesWithGrant(t *testing.T) {
 				reply = []any{int64(1), reply[1], reply[2], int64(7), int64(1000), int64(1)}
 			}
 			o.Cmd.SetVal(reply)
-			m.acquired(o, m.Servers[0], nil, began.Add(5*time.Millisecond))
+			m.onAcquireReply(o, m.Servers[0], nil, began.Add(5*time.Millisecond))
 			require.Equal(t, state, l.State(), "seen %v after the grant", after)
 			sent := m.Servers[0].TakeBack()
 			require.Equal(t, state == lock.Lost, len(sent) == 1 && sent[0].kind == opRelease, "what it has left behind")
@@ -374,22 +374,22 @@ func TestKeyLossRacesWithGrant(t *testing.T) {
 // The reply that made a waiter the holder may come from the previous server. Its time cannot be compared with another
 // server's, and a reply that is older than what is known says nothing either.
 func TestGrantUsesCurrentMastersClock(t *testing.T) {
-	m, l, g := newHeard(t)
+	m, l, g := newVerified(t)
 	sl, before := l.line.slot, time.Now()
-	sl.health.doubted = before.Add(1)
+	sl.health.doubtedAt = before.Add(1)
 	m.hold(l, 1, before.Add(l.TTL), before)
-	l.grantedAt(before, g.Server)
+	l.recordGrantTime(before, g.Server)
 	require.Zero(t, l.asOf)
 
 	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
-	l.grantedAt(time.Now(), g.Server)
-	l.grantedAt(time.Now(), g.Server-time.Millisecond)
+	l.recordGrantTime(time.Now(), g.Server)
+	l.recordGrantTime(time.Now(), g.Server-time.Millisecond)
 	require.Equal(t, g.Server, l.asOf)
 }
 
 // After a failover, the next connection may lead to a server with another clock.
 func TestClockIsForgottenWithTheConnection(t *testing.T) {
-	m, l := newStill(t, "key")
+	m, l := newOfflineBackend(t, "key")
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	now := time.Now()

@@ -22,17 +22,17 @@ import (
 func (snd sender) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 	for _, o := range b.Requests {
 		if o.acquires() && b.WasWritten() {
-			snd.backend.noteWritten(o.ticket, true)
+			snd.backend.recordWritten(o.ticket, true)
 		}
 	}
 	snd.backend.sentinel.Suspect()
-	return snd.HedgeBatch(b, now, func(o *op) int { return snd.mostCopies(o, now) }, snd.backend.submitCopy)
+	return snd.HedgeBatch(b, now, func(o *op) int { return snd.maxCopies(o, now) }, snd.backend.submitCopy)
 }
 
-// mostCopies returns how many copies of a stalled request may be in flight, and gives up a request that no caller waits
+// maxCopies returns how many copies of a stalled request may be in flight, and gives up a request that no caller waits
 // for. A release is resent only if its owner value is unique to the lock, because a late copy would release the next
 // lock that uses the value.
-func (s *shard) mostCopies(o *op, now time.Time) int {
+func (s *shard) maxCopies(o *op, now time.Time) int {
 	t := o.ticket
 	switch {
 	case o.acquires() && t.State() != lock.Waiting && !t.HasChosenValue(), o.kind == opProbe, o.kind == opCheck:
@@ -53,7 +53,7 @@ func (s *shard) mostCopies(o *op, now time.Time) int {
 // submitCopy submits one more copy of a request.
 func (be *Backend) submitCopy(o *op) {
 	if !o.extends() {
-		o.wasRepeated()
+		o.markRepeated()
 	}
 	x := &op{
 		kind: o.kind, ticket: o.ticket, extension: o.extension,
@@ -79,7 +79,7 @@ func (s *shard) giveUp(o *op, now time.Time) {
 	if o.acquires() {
 		o.ticket.status.MayHaveSet() // only the sending goroutine may read the request's commands
 	}
-	o.wasRepeated()
+	o.markRepeated()
 	o.Failure = protocol.Unanswered
 	o.kind.complete(s.backend, o, s, errs.ErrNoAnswer, now)
 }
@@ -129,8 +129,8 @@ func (be *Backend) acquireAnsweredLate(o *op, err error) {
 	if err != nil && !r.Held && (!o.Failure.MayHaveRun() || o.Hedge.N > 0 || be.HasClosed()) {
 		return // the copy had no effect, or another copy will show it; nothing is sent after Close
 	}
-	be.grantedInTurn(t.Key, r)
-	if err == nil && !r.Held && !o.joins() || be.undoOutdated(o) || r.Held && r.Absent && be.grantedAnew(t, r.Token) {
+	be.onGrantToOtherWaiter(t.Key, r)
+	if err == nil && !r.Held && !o.joins() || be.undoFormerValue(o) || r.Held && r.Absent && be.undoRegrant(t, r.Token) {
 		return
 	}
 	switch t.State() {

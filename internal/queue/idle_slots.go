@@ -3,7 +3,7 @@ package queue
 import "time"
 
 // A manager that keeps locking new keys in a cluster ends up using all 16,384 slots. So it forgets the slots in which
-// nobody waits. A lease may still use a forgotten slot for its key names, but must find the key's line with openLine.
+// nobody waits. A lease may still use a forgotten slot for its key names, but must find the key's line with currentLine.
 
 const (
 	// keptSlots is how many slots there may be before idle ones are forgotten, so that a few busy keys cost no allocations.
@@ -24,7 +24,7 @@ func (be *Backend) sweepSlotsSoon() {
 func (be *Backend) sweepSlots() {
 	kept := make(map[uint16]*slot) // a map never shrinks
 	for number, sl := range be.slots {
-		if sl.forgotten = len(sl.lines) == 0 && sl.at == nil; !sl.forgotten {
+		if sl.forgotten = len(sl.lines) == 0 && sl.subscribedOn == nil; !sl.forgotten {
 			kept[number] = sl
 		}
 	}
@@ -32,8 +32,8 @@ func (be *Backend) sweepSlots() {
 	be.sweepSlotsSoon()
 }
 
-// openLine returns the current line of the ticket's key, or nil. The ticket's own line may have been dropped.
-func (t *ticket) openLine() *line {
+// currentLine returns the current line of the ticket's key, or nil. The ticket's own line may have been dropped.
+func (t *ticket) currentLine() *line {
 	sl := t.line.slot
 	if sl.forgotten {
 		if sl = sl.backend.slots[sl.number]; sl == nil {

@@ -22,7 +22,7 @@ func (be *Backend) check() {
 		}
 	}
 	for _, t := range be.tickets {
-		base.Assert(t.State() != lock.Waiting || t.IsMember() || t.openLine() == t.line, "a line with waiters is in its slot")
+		base.Assert(t.State() != lock.Waiting || t.IsMember() || t.currentLine() == t.line, "a line with waiters is in its slot")
 	}
 	for g := range be.localHandovers {
 		localHandoverOf(g).check()

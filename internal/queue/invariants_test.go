@@ -24,7 +24,7 @@ func TestViolatedInvariantsPanic(t *testing.T) {
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			be, waiter := newStill(t, "key")
+			be, waiter := newOfflineBackend(t, "key")
 			be.Mu.Lock()
 			defer be.Mu.Unlock()
 			be.recheckBy(waiter.line, time.Now(), time.Minute)

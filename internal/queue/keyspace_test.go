@@ -10,8 +10,8 @@ import (
 // Redis reports each handover to every watcher of the key, which slows a long queue down to a few handovers in 20 ms.
 // The watchers must stop watching even at that rate.
 func TestKeyIsWatchedOnlyWhileQueueIsStalled(t *testing.T) {
-	for apart, watched := range map[time.Duration]bool{time.Millisecond: false, quiet / 2: false, quiet: false, quiet + 1: true} {
-		m, l := newStill(t, "key")
+	for apart, watched := range map[time.Duration]bool{time.Millisecond: false, watchDelay / 2: false, watchDelay: false, watchDelay + 1: true} {
+		m, l := newOfflineBackend(t, "key")
 		s, now := m.Servers[0], time.Now()
 		m.Mu.Lock()
 		m.watch(l.line)

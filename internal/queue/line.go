@@ -51,11 +51,11 @@ type waitState struct {
 	recheckAt time.Time     // when to recheck the queue; zero: not set
 	shortest  time.Duration // the shortest lease that may be granted to a waiter ahead
 
-	watchAt    time.Time     // when to subscribe to the key's events; zero: not set
-	movedAt    time.Time     // when a local waiter last became the holder
-	extraQuiet time.Duration // added to watchDelay; grows each time watching is given up
-	noise      int32         // consecutive keyspace events that freed nothing
-	noiseAt    time.Time     // when the last such event arrived
+	watchAt         time.Time     // when to subscribe to the key's events; zero: not set
+	movedAt         time.Time     // when a local waiter last became the holder
+	extraWatchDelay time.Duration // added to watchDelay; grows each time watching is given up
+	noise           int32         // consecutive keyspace events that freed nothing
+	noiseAt         time.Time     // when the last such event arrived
 
 	joinDelay *time.Timer // while it is set, newcomers are held back: see delayJoins
 
@@ -65,16 +65,16 @@ type waitState struct {
 	losses int // how often the queue was found to have lost the local waiters
 }
 
-// waiting returns the line's waitState, which it allocates if necessary.
-func (ln *line) waiting() *waitState {
+// ensureWait returns the line's waitState, which it allocates if necessary.
+func (ln *line) ensureWait() *waitState {
 	if ln.waitState == nil {
 		ln.waitState = new(waitState)
 	}
 	return ln.waitState
 }
 
-// moved records that a local waiter has become the holder. That does not matter until somebody has had to wait.
-func (ln *line) moved(now time.Time) {
+// recordMove records that a local waiter has become the holder. That does not matter until somebody has had to wait.
+func (ln *line) recordMove(now time.Time) {
 	if ln.waitState != nil {
 		ln.waitState.movedAt = now
 	}
@@ -87,8 +87,8 @@ func (ln *line) stopTimer() {
 	}
 }
 
-// lineIn returns the line for a key, which it creates if necessary.
-func (be *Backend) lineIn(sl *slot, key string) *line {
+// lineFor returns the line for a key, which it creates if necessary.
+func (be *Backend) lineFor(sl *slot, key string) *line {
 	ln := sl.lines[key]
 	if ln == nil {
 		ln = newLine(key, sl)
@@ -99,7 +99,7 @@ func (be *Backend) lineIn(sl *slot, key string) *line {
 
 func newLine(key string, sl *slot) *line {
 	arg := sl.lockArg
-	if !sl.wasLast(key) {
+	if !sl.hasCachedArgs(key) {
 		arg = key
 	}
 	return &line{Line: lock.Line{Key: key}, slot: sl, lockArg: arg}
@@ -124,25 +124,25 @@ func (ln *line) keyArgs() *protocol.KeyArgs {
 // arguments of one key, which saves three allocations for each lock of a key that is used repeatedly.
 func (ln *line) queueArg() any {
 	sl := ln.slot
-	if !sl.wasLast(ln.Key) {
+	if !sl.hasCachedArgs(ln.Key) {
 		sl.lockArg, sl.queueArg = ln.lockArg, protocol.QueueOf(ln.Key)
 	}
 	return sl.queueArg
 }
 
-// wasLast reports whether the slot's cached arguments are those of the key.
-func (sl *slot) wasLast(key string) bool { return sl.lockArg == key }
+// hasCachedArgs reports whether the slot's cached arguments are those of the key.
+func (sl *slot) hasCachedArgs(key string) bool { return sl.lockArg == key }
 
 // firstInQueue returns the first waiter that is in the queue in Redis.
-func (ln *line) firstInQueue() *ticket { return ln.joinedBeside(nil) }
+func (ln *line) firstInQueue() *ticket { return ln.firstJoinedExcept(nil) }
 
-// joinedBeside returns the first waiter in the queue, not counting other.
-func (ln *line) joinedBeside(other *ticket) *ticket {
+// firstJoinedExcept returns the first waiter in the queue, not counting other.
+func (ln *line) firstJoinedExcept(other *ticket) *ticket {
 	return ln.firstJoined(func(t *ticket) bool { return t != other })
 }
 
-// neverLeft returns the first waiter that is in the queue and has not rejoined it on its own.
-func (ln *line) neverLeft() *ticket {
+// firstNotRequeued returns the first waiter that is in the queue and has not rejoined it on its own.
+func (ln *line) firstNotRequeued() *ticket {
 	return ln.firstJoined(func(t *ticket) bool { return !t.status.Requeued() })
 }
 
@@ -156,9 +156,9 @@ func (ln *line) firstJoined(is func(*ticket) bool) *ticket {
 	return nil
 }
 
-// sendAgain marks a waiter that is not in the queue as unsent, ahead of those that came after it. An earlier waiter may
+// markUnsent marks a waiter that is not in the queue as unsent, ahead of those that came after it. An earlier waiter may
 // be marked already.
-func (ln *line) sendAgain(t *ticket) {
+func (ln *line) markUnsent(t *ticket) {
 	if ln.unsent == nil || t.Seq < ln.unsent.Seq {
 		ln.unsent = t
 	}
@@ -177,9 +177,9 @@ func (ln *line) seemsFree(now time.Time) bool {
 	return ln.acquiring == 0 && ln.firstInQueue() == nil && now.Sub(ln.Contended) > lock.LineMemory
 }
 
-// lossesOf returns how often the queue of a ticket's key was found lost since the key's current line was created.
-func lossesOf(t *ticket) int {
-	if ln := t.openLine(); ln != nil && ln.waitState != nil {
+// queueLosses returns how often the queue of a ticket's key was found lost since the key's current line was created.
+func queueLosses(t *ticket) int {
+	if ln := t.currentLine(); ln != nil && ln.waitState != nil {
 		return ln.waitState.losses
 	}
 	return 0

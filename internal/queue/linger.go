@@ -34,12 +34,12 @@ type linger struct {
 
 // lingers has all lingering keys of a manager. It is guarded by the manager's mutex.
 type lingers struct {
-	keys   map[string]*linger  // the lingers without a holder, by key
-	lent   map[*ticket]*linger // the lingers with a holder, by holder
-	timed  map[string]*linger  // all lingers whose timer is still running, by key
-	tokens int                 // how many tokens to draw for the next linger
+	idle      map[string]*linger  // the lingers without a holder, by key
+	byHolder  map[*ticket]*linger // the lingers with a holder, by holder
+	unexpired map[string]*linger  // all lingers whose timer is still running, by key
+	tokens    int                 // how many tokens to draw for the next linger
 
-	listened time.Time // when a linger last made sure that the manager is subscribed to notices
+	subscribedAt time.Time // when a linger last made sure that the manager is subscribed to notices
 }
 
 const (
@@ -47,8 +47,8 @@ const (
 	// brokenGrace is how long a caller that has broken a lingering lock has to hand the key on or take it.
 	brokenGrace = 100 * time.Millisecond
 
-	// listenAgain bounds how often lingers open a connection for notices, which the server may refuse each time.
-	listenAgain = 3 * time.Second
+	// lingerSubscribeInterval bounds how often lingers open a connection for notices, which the server may refuse each time.
+	lingerSubscribeInterval = 3 * time.Second
 
 	// These bound how many tokens are drawn at a time; the number grows when they are used up. Unused tokens are wasted
 	// and push the fence ahead of the clock, from which it restarts if it is lost.
@@ -57,10 +57,10 @@ const (
 )
 
 // appendLinger appends the call that asks Redis to keep the key of a released lock.
-func (o *op) appendLinger(args []any, have *protocol.Loaded) []any {
+func (o *op) appendLinger(args []any, loaded *protocol.Loaded) []any {
 	t, ln := o.ticket, o.ticket.line
 	o.tokens = int16(min(max(t.backend().lingers.tokens, minLingerTokens), maxLingerTokens))
-	return protocol.Linger{Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Tokens: int(o.tokens)}.Append(args, have)
+	return protocol.Linger{Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Tokens: int(o.tokens)}.Append(args, loaded)
 }
 
 // beginLinger handles the reply of linger.lua. It reports whether the lock had the key until now, and whether the key
@@ -72,7 +72,7 @@ func (be *Backend) beginLinger(o *op, now time.Time) (released, lingers bool, er
 	switch {
 	case err != nil, !r.Held:
 		return false, false, err
-	case r.Last == 0, t.openLine() != nil: // somebody waits, in this manager or another
+	case r.Last == 0, t.currentLine() != nil: // somebody waits, in this manager or another
 		return true, false, nil
 	case !now.Before(until): // the round trip is too long
 		be.lingers.tokens = int(o.tokens) / 2
@@ -87,54 +87,54 @@ func (be *Backend) beginLinger(o *op, now time.Time) (released, lingers bool, er
 	}
 	s.timer = be.Mu.After(until.Sub(now), func() { be.endLinger(s) })
 	be.lingers.add(s)
-	be.lingers.timed[s.key] = s
-	if now.Sub(be.lingers.listened) >= listenAgain {
-		be.lingers.listened = now
+	be.lingers.unexpired[s.key] = s
+	if now.Sub(be.lingers.subscribedAt) >= lingerSubscribeInterval {
+		be.lingers.subscribedAt = now
 		be.notifier.ListenToOthers()
 	}
 	return true, true, nil
 }
 
 func (ls *lingers) add(x *linger) {
-	if ls.keys == nil {
-		ls.keys, ls.lent, ls.timed = make(map[string]*linger), make(map[*ticket]*linger), make(map[string]*linger)
+	if ls.idle == nil {
+		ls.idle, ls.byHolder, ls.unexpired = make(map[string]*linger), make(map[*ticket]*linger), make(map[string]*linger)
 	}
-	ls.keys[x.key] = x
+	ls.idle[x.key] = x
 }
 
 // takeLingering gives a lingering key to a new lock at once, and reports whether it did. If the lock may not have the key, the
 // key is released before anything is sent for the lock.
 func (be *Backend) takeLingering(t *ticket) bool {
-	s := be.lingers.keys[t.Key]
+	s := be.lingers.idle[t.Key]
 	if s == nil {
 		return false
 	}
 	now := time.Now() // the call may have begun long ago
-	if !t.mayLinger() || t.IsPart() || t.TTL != s.ttl || !s.lasts(now) {
+	if !t.mayLinger() || t.IsPart() || t.TTL != s.ttl || !s.isUsable(now) {
 		be.releaseLingering(s)
 		return false
 	}
-	delete(be.lingers.keys, t.Key)
+	delete(be.lingers.idle, t.Key)
 	s.token++
-	be.lingers.lent[t], s.holder = s, t
+	be.lingers.byHolder[t], s.holder = s, t
 	t.Inherit(s.seq, s.value)
 	t.valueArg = s.value
 	be.hold(t, s.token, s.validUntil, now)
 	return true
 }
 
-// lasts reports whether another caller may have the key.
-func (s *linger) lasts(now time.Time) bool { return now.Before(s.until) && s.token < s.last }
+// isUsable reports whether another caller may have the key.
+func (s *linger) isUsable(now time.Time) bool { return now.Before(s.until) && s.token < s.last }
 
 // keepLingering forgets a held lock that got its key in memory, and keeps the key for the next caller. It reports whether that
 // was possible; otherwise the key must be released.
 func (be *Backend) keepLingering(t *ticket) bool {
-	s := be.lingers.lent[t]
+	s := be.lingers.byHolder[t]
 	switch {
 	case s == nil:
 		return false
-	case !s.lasts(time.Now()), !t.mayLinger(), t.openLine() != nil:
-		be.lingers.learn(s)
+	case !s.isUsable(time.Now()), !t.mayLinger(), t.currentLine() != nil:
+		be.lingers.adjustTokens(s)
 		return false
 	}
 	t.PassValueOn()
@@ -147,7 +147,7 @@ func (be *Backend) keepLingering(t *ticket) bool {
 // cutLingerShort ends the linger of a key for which another manager waits. A notice that is lost, late or about an
 // earlier linger does no harm: a timer ends the linger, and it may end at any time before.
 func (be *Backend) cutLingerShort(key string) {
-	if s := be.lingers.timed[key]; s != nil {
+	if s := be.lingers.unexpired[key]; s != nil {
 		s.until, s.wanted = time.Time{}, true
 		be.endLinger(s)
 	}
@@ -157,7 +157,7 @@ func (be *Backend) cutLingerShort(key string) {
 // lock Redis has not confirmed yet.
 func (be *Backend) endLinger(s *linger) {
 	be.lingers.stopTimer(s)
-	if be.lingers.keys[s.key] == s {
+	if be.lingers.idle[s.key] == s {
 		be.releaseLingering(s)
 	} else if s.holder != nil && s.holder.State() == lock.Held {
 		be.notifier.CheckLater(s.holder.Lease)
@@ -166,8 +166,8 @@ func (be *Backend) endLinger(s *linger) {
 
 func (ls *lingers) stopTimer(x *linger) {
 	x.timer.Stop()
-	if ls.timed[x.key] == x {
-		delete(ls.timed, x.key)
+	if ls.unexpired[x.key] == x {
+		delete(ls.unexpired, x.key)
 	}
 }
 
@@ -175,7 +175,7 @@ func (ls *lingers) stopTimer(x *linger) {
 func (be *Backend) releaseLingering(s *linger) {
 	be.forgetLinger(s)
 	x := be.orphan(lock.Orphan{Key: s.key, Value: s.value, TTL: s.ttl})
-	o := &op{kind: opRelease, ticket: x, yields: true}
+	o := &op{kind: opRelease, ticket: x, endsLinger: true}
 	if !s.wanted {
 		o.release = releaseFree
 	}
@@ -184,13 +184,13 @@ func (be *Backend) releaseLingering(s *linger) {
 
 // forgetLinger forgets a lingering key that has no holder.
 func (be *Backend) forgetLinger(s *linger) {
-	delete(be.lingers.keys, s.key)
+	delete(be.lingers.idle, s.key)
 	be.lingers.stopTimer(s)
-	be.lingers.learn(s)
+	be.lingers.adjustTokens(s)
 }
 
-// learn adjusts the number of tokens to draw, based on how many a finished linger has used.
-func (ls *lingers) learn(x *linger) {
+// adjustTokens adjusts the number of tokens to draw, based on how many a finished linger has used.
+func (ls *lingers) adjustTokens(x *linger) {
 	drawn := int(x.last - x.first + 1)
 	if used := int(x.token - x.first + 1); used == drawn {
 		ls.tokens = 2 * drawn

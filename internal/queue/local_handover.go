@@ -14,7 +14,7 @@ import (
 //   - At most one member has the lock, and only while the group's lease is held.
 //   - The lock is passed on only if Redis has recently confirmed that the group still has the key, and Redis is asked
 //     again soon afterwards. So if the key was deleted, or its server has lost it, nobody gets the lock more than
-//     maxLead later, and a member that does get it is notified within the same time again.
+//     maxConfirmAge later, and a member that does get it is notified within the same time again.
 //   - Waiters are taken only from the head of the queue. Their tokens are drawn in the same step, and given out in
 //     order.
 //   - Only the last member releases the key, and not while a request is in flight. So members that are put back into
@@ -24,20 +24,20 @@ import (
 type localHandover struct {
 	lock.Group
 
-	holder  *ticket       // the latest holder; nil: the next member may have the lock
-	token   int64         // the latest holder's token
-	tokens  []int64       // the tokens for the waiting members, in order; some may be spare
-	since   time.Time     // when the holder got the lock
-	heard   time.Time     // when the last request that confirmed the key was sent
-	back    []*ticket     // the waiters to put back into the queue
-	timer   *time.Timer   // runs checkHandover
-	checkAt time.Time     // when the timer fires; zero: not set
-	formed  chan struct{} // closed when the first call is answered
-	phase   handoverPhase
-	call    handoverCall
-	losses  int // lossesOf the key when the call in flight was sent
+	holder      *ticket       // the latest holder; nil: the next member may have the lock
+	token       int64         // the latest holder's token
+	tokens      []int64       // the tokens for the waiting members, in order; some may be spare
+	since       time.Time     // when the holder got the lock
+	confirmedAt time.Time     // when the last request that confirmed the key was sent
+	dismissed   []*ticket     // the waiters to put back into the queue
+	timer       *time.Timer   // runs checkHandover
+	checkAt     time.Time     // when the timer fires; zero: not set
+	formed      chan struct{} // closed when the first call is answered
+	phase       handoverPhase
+	call        handoverCall
+	losses      int // queueLosses the key when the call in flight was sent
 
-	contested bool // the key came from another manager
+	fromOtherManager bool // the key came from another manager
 }
 
 // A handoverPhase is the stage of a local handover. It only ever advances.
@@ -64,15 +64,15 @@ const (
 	minLocalHandover    = 2  // with fewer waiters, a local handover takes as many requests as ordinary handovers
 	minLocalHandoverTTL = 200 * time.Millisecond
 
-	// maxLead is how old the last confirmation by Redis may be when the lock is passed on, unless round trips are long.
-	maxLead = 5 * time.Millisecond
+	// maxConfirmAge is how old the last confirmation by Redis may be when the lock is passed on, unless round trips are long.
+	maxConfirmAge = 5 * time.Millisecond
 
 	// maxTurn is how long a member may keep the lock before the others are put back, unless round trips are long. It
 	// is also how soon waiters taken out of the queue get the lock. A handover through Redis is quick by comparison.
 	maxTurn = 50 * time.Millisecond
 
-	// minTimely is how late a request may arrive and still change the queue, unless round trips are long.
-	minTimely = 20 * time.Millisecond
+	// minCallDeadline is how late a request may arrive and still change the queue, unless round trips are long.
+	minCallDeadline = 20 * time.Millisecond
 )
 
 // localHandoverOf returns the local handover of a group that has one.
@@ -90,7 +90,7 @@ func (h *localHandover) Forming() (<-chan struct{}, time.Duration) {
 		return nil, 0
 	}
 	t := ticketOf(h.Lease)
-	return h.formed, t.backend().leadOf(t)
+	return h.formed, t.backend().maxConfirmAgeOf(t)
 }
 
 // Dissolve puts the waiting members back into the line and the queue.
@@ -105,7 +105,7 @@ func (h *localHandover) Left(l *lock.Lease) {
 	if l.IsReentry() {
 		be.passOn(g, time.Now())
 	} else {
-		be.follow(g, ticketOf(l))
+		be.passOnAfter(g, ticketOf(l))
 	}
 	if len(g.Members) == 0 && h.holder == nil && h.Lease.State() != lock.Lost { // a lost lease waits for Unlock
 		be.addLeftover(ticketOf(h.Lease))
@@ -120,13 +120,13 @@ func (t *ticket) mayHandOverLocally() bool {
 
 // followers returns up to limit waiters that seem to be next in the queue, one directly behind the other, and may have
 // the lock after t.
-func (be *Backend) followers(t *ticket, most int) (next []*ticket) {
-	ln := t.openLine()
+func (be *Backend) followers(t *ticket, limit int) (next []*ticket) {
+	ln := t.currentLine()
 	if ln == nil {
 		return nil
 	}
-	for x := ln.first(); x != nil && x != ln.unsent && len(next) < most; x = x.next() {
-		if !x.isBehindOwn() || !x.status.Joined() || x.score == 0 || !x.isQuiet() || !x.mayHandOverLocally() || !x.isLike(t) {
+	for x := ln.first(); x != nil && x != ln.unsent && len(next) < limit; x = x.next() {
+		if !x.isBehindOwn() || !x.status.Joined() || x.score == 0 || !x.isQuiet() || !x.mayHandOverLocally() || !x.hasSameLeaseTerms(t) {
 			break
 		}
 		next = append(next, x)
@@ -137,8 +137,8 @@ func (be *Backend) followers(t *ticket, most int) (next []*ticket) {
 	return next
 }
 
-// mostFollowers returns how many waiters may be taken out of the queue so that each gets the lock soon.
-func (be *Backend) mostFollowers(t *ticket) int {
+// maxFollowers returns how many waiters may be taken out of the queue so that each gets the lock soon.
+func (be *Backend) maxFollowers(t *ticket) int {
 	if t.line.holdTime == 0 {
 		return firstLocalHandover
 	}
@@ -148,7 +148,7 @@ func (be *Backend) mostFollowers(t *ticket) int {
 // beginLocalHandover starts a local handover, if possible, behind a holder that has just got the key from Redis.
 func (be *Backend) beginLocalHandover(t *ticket, now time.Time) {
 	if t.mayHandOverLocally() && t.isQuiet() && t.Group == nil && t.ValidUntil.Sub(now) > t.TTL/2 &&
-		len(be.followers(t, minLocalHandover)) > 0 && be.leadOf(t) > 0 && be.mostFollowers(t) >= minLocalHandover {
+		len(be.followers(t, minLocalHandover)) > 0 && be.maxConfirmAgeOf(t) > 0 && be.maxFollowers(t) >= minLocalHandover {
 		h := &localHandover{holder: t, token: t.Token, since: now, formed: make(chan struct{})}
 		h.BeginLocalHandover(t.Lease, h)
 		be.sendHandoverCall(t.Group)
@@ -156,12 +156,12 @@ func (be *Backend) beginLocalHandover(t *ticket, now time.Time) {
 	}
 }
 
-// leadOf returns how old the last confirmation by Redis may be when a lock is passed on, or 0 if the round trip is too
+// maxConfirmAgeOf returns how old the last confirmation by Redis may be when a lock is passed on, or 0 if the round trip is too
 // long for a local handover.
-func (be *Backend) leadOf(t *ticket) time.Duration {
+func (be *Backend) maxConfirmAgeOf(t *ticket) time.Duration {
 	takes := be.shardOf(t.line.slot).RTT().Takes()
-	if lead := min(max(maxLead, 3*takes), t.TTL/8); takes <= lead {
-		return lead
+	if maxAge := min(max(maxConfirmAge, 3*takes), t.TTL/8); takes <= maxAge {
+		return maxAge
 	}
 	return 0
 }
@@ -171,13 +171,13 @@ func (be *Backend) maxTurnOf(t *ticket) time.Duration {
 	return min(max(maxTurn, 10*be.shardOf(t.line.slot).RTT().Takes()), t.TTL/4)
 }
 
-// follow passes the lock to the next member if t, which has left, was the holder.
-func (be *Backend) follow(g *lock.Group, t *ticket) {
+// passOnAfter passes the lock to the next member if t, which has left, was the holder.
+func (be *Backend) passOnAfter(g *lock.Group, t *ticket) {
 	h := localHandoverOf(g)
 	if h.holder == t {
 		t.PassValueOn()
-		if rest := t.Promised(); rest > 0 { // the end of a lease is reported a little early
-			be.Mu.After(rest, func() {
+		if remaining := t.Promised(); remaining > 0 { // the end of a lease is reported a little early
+			be.Mu.After(remaining, func() {
 				if h.holder = nil; be.Closed() {
 					return
 				}
@@ -202,7 +202,7 @@ func (be *Backend) passOn(g *lock.Group, now time.Time) {
 	case len(g.Members) == 0:
 		if h.call == noCall {
 			t.End()
-			be.endJoinDelay(t.openLine(), now)
+			be.endJoinDelay(t.currentLine(), now)
 		}
 		return
 	case g.Members[0].IsReentry(): // the last holder has re-entered the lock, and still holds it
@@ -212,28 +212,28 @@ func (be *Backend) passOn(g *lock.Group, now time.Time) {
 		next.Abandon(errs.FromContext(next.Ctx(), nil)) // Abandon passes the lock on
 		return
 	}
-	lead, asked := be.leadOf(t), now.Sub(h.heard)
+	maxAge, age := be.maxConfirmAgeOf(t), now.Sub(h.confirmedAt)
 	switch {
-	case t.ValidUntil.Sub(now) > t.TTL-be.table.Drift(t.TTL), lead == 0, // the lease was extended, or the round trip is too long
+	case t.ValidUntil.Sub(now) > t.TTL-be.table.Drift(t.TTL), maxAge == 0, // the lease was extended, or the round trip is too long
 		!t.IsReusable(), !g.Members[0].IsReusable(): // a caller has seen an owner value
 		be.dissolve(g)
 		return
-	case asked > lead:
+	case age > maxAge:
 		be.sendHandoverCall(g)
 		return
 	}
 	t.line.recordHold(now.Sub(h.since))
 	next := ticketOf(g.Members[0])
 	h.holder, h.token, h.tokens, h.since = next, h.tokens[0], h.tokens[1:], now
-	t.line.moved(now)
-	be.checkHandoverIn(g, lead, now)
+	t.line.recordMove(now)
+	be.checkHandoverIn(g, maxAge, now)
 	if t.Renews() {
 		t.RestartRenewals(now)
 	}
 	next.TakeGroupValue()
 	next.HoldMember(now)
 	be.notifier.Attend(next.Lease, now)
-	if asked > lead/2 || len(g.Members) <= max(2, be.mostFollowers(t)/4) && len(be.followers(t, minLocalHandover)) > 0 {
+	if age > maxAge/2 || len(g.Members) <= max(2, be.maxFollowers(t)/4) && len(be.followers(t, minLocalHandover)) > 0 {
 		be.sendHandoverCall(g)
 	}
 }
@@ -260,15 +260,15 @@ func (be *Backend) checkHandover(g *lock.Group) {
 	if t.State() != lock.Held || h.holder == nil || be.Closed() {
 		return
 	}
-	rest := be.maxTurnOf(t) - now.Sub(h.since)
-	if rest <= 0 && t.IsFollowed() {
+	remaining := be.maxTurnOf(t) - now.Sub(h.since)
+	if remaining <= 0 && t.IsFollowed() {
 		t.line.holdTime = max(t.line.holdTime, now.Sub(h.since))
 		be.dissolve(g)
 	}
-	if !h.heard.After(h.since) {
+	if !h.confirmedAt.After(h.since) {
 		be.sendHandoverCall(g)
 	}
 	if t.IsFollowed() {
-		be.checkHandoverIn(g, rest, now)
+		be.checkHandoverIn(g, remaining, now)
 	}
 }

@@ -22,22 +22,22 @@ func (be *Backend) sendHandoverCall(g *lock.Group) {
 	if h.call != noCall {
 		return
 	}
-	h.call, h.losses = laterCall, lossesOf(t)
+	h.call, h.losses = laterCall, queueLosses(t)
 	s := be.shardOf(t.line.slot)
-	back, next := h.back, []*ticket(nil)
-	h.back = nil
+	back, next := h.dismissed, []*ticket(nil)
+	h.dismissed = nil
 	slices.SortFunc(back, func(a, b *ticket) int { return cmp.Compare(a.score, b.score) })
 	if h.phase == handoverOpen && len(back) == 0 && s.Clock.Known() {
-		next = be.followers(t, be.mostFollowers(t)-len(g.Members)+g.Held())
+		next = be.followers(t, be.maxFollowers(t)-len(g.Members)+g.Held())
 	}
 	for _, x := range next {
 		x.status.HandoverCallSent()
 	}
 	known, until, serverClock := true, time.Time{}, &s.Clock
-	be.askUntil(s, max(4*s.RTT().Takes(), min(pipeline.StallAfter, t.TTL/8)), func(patience time.Duration) (v any, err error) {
+	be.retryInBackground(s, max(4*s.RTT().Takes(), min(pipeline.StallAfter, t.TTL/8)), func(timeout time.Duration) (v any, err error) {
 		time.Sleep(time.Until(until)) // after this, the previous attempt is too late to take effect
 		be.Mu.Lock()
-		until = time.Now().Add(max(minTimely, min(4*s.RTT().Takes(), patience)))
+		until = time.Now().Add(max(minCallDeadline, min(4*s.RTT().Takes(), timeout)))
 		ask := protocol.LocalHandover{Keys: t.line.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Until: serverClock.At(until)}
 		for _, x := range back {
 			ask.Back = append(ask.Back, x.score, x.member())
@@ -47,7 +47,7 @@ func (be *Backend) sendHandoverCall(g *lock.Group) {
 		}
 		be.Mu.Unlock()
 		v, err = pipeline.Script(&known, func(known bool) (any, error) {
-			return be.request(t.line.slot, patience, ask.Append(nil, known))
+			return be.request(t.line.slot, timeout, ask.Append(nil, known))
 		})
 		if protocol.Classify(err).Refused() {
 			until = time.Time{} // the request has arrived, and was not executed
@@ -71,13 +71,13 @@ func (be *Backend) sendHandoverCall(g *lock.Group) {
 				return true
 			}
 		}
-		be.handoverAnswered(g, back, next, sent, reply, err)
+		be.onHandoverReply(g, back, next, sent, reply, err)
 		return false
 	})
 }
 
-// handoverAnswered handles the reply to sendHandoverCall.
-func (be *Backend) handoverAnswered(g *lock.Group, back, next []*ticket, sent time.Time, reply protocol.LocalHandoverReply, err error) {
+// onHandoverReply handles the reply to sendHandoverCall.
+func (be *Backend) onHandoverReply(g *lock.Group, back, next []*ticket, sent time.Time, reply protocol.LocalHandoverReply, err error) {
 	h, t, now := localHandoverOf(g), ticketOf(g.Lease), time.Now()
 	if err == nil { // this may be the only request while the local handover has the lock
 		be.shardOf(t.line.slot).RTT().Observe(now.Sub(sent), now)
@@ -86,16 +86,16 @@ func (be *Backend) handoverAnswered(g *lock.Group, back, next []*ticket, sent ti
 	h.call = noCall
 	if call == firstCall {
 		defer close(h.formed) // deferred, because Go first runs the goroutine that was woken last
-		if h.contested && h.holder == nil && reply.Taken > 0 {
+		if h.fromOtherManager && h.holder == nil && reply.Taken > 0 {
 			be.delayJoins(t, now.Sub(sent))
 		}
 	}
 	if taken := int64(reply.Taken); taken > 0 && reply.Token-taken < h.lastToken() {
 		// Another server has taken over, and lacks the latest tokens that the previous one drew.
-		h.phase, h.back, reply.Taken = max(h.phase, handoverDraining), append(h.back, next[:taken]...), 0
+		h.phase, h.dismissed, reply.Taken = max(h.phase, handoverDraining), append(h.dismissed, next[:taken]...), 0
 		next = next[taken:]
 	}
-	intact := lossesOf(t) == h.losses // otherwise the queue was lost, and these waiters did not rejoin with the others
+	intact := queueLosses(t) == h.losses // otherwise the queue was lost, and these waiters did not rejoin with the others
 	for i, x := range next {
 		if x.status.Answered(); i >= reply.Taken || x.State() != lock.Waiting {
 			be.afterHandoverCall(x, err == nil && intact)
@@ -112,7 +112,7 @@ func (be *Backend) handoverAnswered(g *lock.Group, back, next []*ticket, sent ti
 		x.status.Answered()
 		be.afterHandoverCall(x, reply.Held && intact)
 	}
-	ln := t.openLine()
+	ln := t.currentLine()
 	if ln != nil && ln.recheckAgain && !be.Closed() {
 		be.advance(ln, false, now)
 	}
@@ -125,13 +125,13 @@ func (be *Backend) handoverAnswered(g *lock.Group, back, next []*ticket, sent ti
 	case !reply.Held:
 		t.Lose(errs.ErrTakenAway)
 	default:
-		h.heard = sent
+		h.confirmedAt = sent
 		remaining := t.Believe(reply.Remaining, sent, now)
 		t.Prolong(sent.Add(remaining - be.table.Drift(remaining)))
 		if h.holder != nil && !t.Renews() { // renewals extend the holder's lease anyway
 			h.holder.Prolong(t.ValidUntil)
 		}
-		be.checkHandoverIn(g, maxLead, now)
+		be.checkHandoverIn(g, maxConfirmAge, now)
 		if h.phase != handoverOpen {
 			be.dissolve(g)
 		}
@@ -154,11 +154,11 @@ func (h *localHandover) lastToken() int64 {
 }
 
 // afterHandoverCall resumes a waiter after a handover call about its place in the queue has ended.
-func (be *Backend) afterHandoverCall(t *ticket, stands bool) {
+func (be *Backend) afterHandoverCall(t *ticket, inQueue bool) {
 	switch {
 	case t.State() == lock.Leaving && !t.status.Releasing():
 		be.cleanUp(t) // the cleanup was waiting for this reply
-	case t.State() == lock.Waiting && !stands:
+	case t.State() == lock.Waiting && !inQueue:
 		be.requeue(t)
 	case t.status.InDoubt():
 		be.confirm(t)
@@ -191,7 +191,7 @@ func (be *Backend) dissolve(g *lock.Group) {
 	h, t, now := localHandoverOf(g), ticketOf(g.Lease), time.Now()
 	h.phase = max(h.phase, handoverDraining)
 	delete(be.localHandovers, g)
-	ln := be.lineIn(be.slotOf(t.Key), t.Key)
+	ln := be.lineFor(be.slotOf(t.Key), t.Key)
 	before := ln.first()
 	for _, member := range t.Members() {
 		if member.State() != lock.Waiting || member.IsReentry() {
@@ -212,12 +212,12 @@ func (be *Backend) dissolve(g *lock.Group) {
 		}
 		if (t.State() == lock.Held || t.State() == lock.Leaving) && h.phase != handoverDenied {
 			x.status.HandoverCallSent()
-			h.back = append(h.back, x)
+			h.dismissed = append(h.dismissed, x)
 		} else {
 			be.requeue(x)
 		}
 	}
-	if len(h.back) > 0 {
+	if len(h.dismissed) > 0 {
 		be.recheckBy(ln, now, t.TTL)
 		be.sendHandoverCall(g)
 	}
@@ -238,7 +238,7 @@ func (be *Backend) dissolve(g *lock.Group) {
 // delayJoins holds back the newcomers to a ticket's key, until endJoinDelay or for one round trip. That is as long as
 // the local handover's request took, unless requests are usually quicker.
 func (be *Backend) delayJoins(t *ticket, took time.Duration) {
-	ln := t.openLine()
+	ln := t.currentLine()
 	if ln == nil || ln.unsent != nil || ln.delaysJoins() {
 		return
 	}
@@ -248,7 +248,7 @@ func (be *Backend) delayJoins(t *ticket, took time.Duration) {
 			be.endJoinDelay(ln, time.Now())
 		}
 	})
-	ln.waiting().joinDelay = timer
+	ln.ensureWait().joinDelay = timer
 }
 
 // endJoinDelay sends the joins that delayJoins has held back, if any. The line may be nil.

@@ -40,12 +40,12 @@ func (be *Backend) beginMinHold(o *op) (released bool, err error) {
 	if be.Closed() {
 		return true, nil // the placeholder expires by itself
 	}
-	be.handOnAfter(be.orphan(lock.Orphan{Key: o.ticket.Key, Value: o.ticket.minHoldValue()}), time.Duration(left)*time.Millisecond)
+	be.handOverAfter(be.orphan(lock.Orphan{Key: o.ticket.Key, Value: o.ticket.minHoldValue()}), time.Duration(left)*time.Millisecond)
 	return true, nil
 }
 
-// handOnAfter schedules the release, after d, of a key that is kept under the value of x.
-func (be *Backend) handOnAfter(x *ticket, d time.Duration) {
+// handOverAfter schedules the release, after d, of a key that is kept under the value of x.
+func (be *Backend) handOverAfter(x *ticket, d time.Duration) {
 	if be.minHolds == nil {
 		be.minHolds = make(minHolds)
 	}

@@ -24,11 +24,11 @@ func (be *Backend) WhyNotInLine(l *lock.Lease) error {
 	sl := ticketOf(l.InRedis()).line.slot
 	switch {
 	case be.polls():
-	case sl.health.unheard >= maxUnheard:
+	case sl.health.unseen >= maxUnseen:
 		return errors.New("cannot queue: Redis does not hear this manager, although it is subscribed")
-	case !sl.ready && sl.at != nil && sl.at.events.Failure() != nil:
+	case !sl.ready && sl.subscribedOn != nil && sl.subscribedOn.events.Failure() != nil:
 		// Not wrapped: what the call's error matches must not depend on the subscription.
-		return errors.New("cannot queue without a subscription: " + sl.at.events.Failure().Error())
+		return errors.New("cannot queue without a subscription: " + sl.subscribedOn.events.Failure().Error())
 	}
 	return nil
 }
@@ -46,7 +46,7 @@ func (be *Backend) LastPlace(lease *lock.Lease) int {
 	place, known := others, listed.IsZero()
 	for x := t.line.first(); x != nil; x = x.next() {
 		if listed.IsZero() {
-			known = known && !x.isUnaware()
+			known = known && !x.isBehindOther()
 		} else {
 			known = !x.Began.After(listed) || known && x.isBehindOwn()
 		}

@@ -15,16 +15,16 @@ import (
 // A kind is the purpose of a request. Each kind is a type of its own, listed at the end of this file. Its methods are
 // in the file of the feature that it serves.
 type kind interface {
-	// room returns an upper bound on the number of the command's arguments. Growing the slice later costs more than
+	// maxArgs returns an upper bound on the number of the command's arguments. Growing the slice later costs more than
 	// encoding them.
-	room(o *op) int
+	maxArgs(o *op) int
 
 	// command appends the request's command to args.
-	command(o *op, args []any, manager any, have *protocol.Loaded) []any
+	command(o *op, args []any, manager any, loaded *protocol.Loaded) []any
 
-	// tryAgain reports whether to resend a request after a failure that is not final, and prepares it to be resent. It
+	// shouldRetry reports whether to resend a request after a failure that is not final, and prepares it to be resent. It
 	// is called only while the manager is open.
-	tryAgain(be *Backend, o *op, err error, now time.Time) bool
+	shouldRetry(be *Backend, o *op, err error, now time.Time) bool
 
 	// complete handles the result. err is nil or redis.Nil, an error reply, or the failure after which the request is
 	// given up.
@@ -37,10 +37,10 @@ type op struct {
 	pipeline.Entry[*op]
 	server.Attempt
 
-	kind    kind
-	acquire acquireMode // opAcquire only
-	release releaseMode // opRelease only
-	yields  bool        // opRelease only: the key lingers, or is meant to
+	kind       kind
+	acquire    acquireMode // opAcquire only
+	release    releaseMode // opRelease only
+	endsLinger bool        // opRelease only: the key lingers, or is meant to
 
 	repeated bool // there were several copies, so a reply may reflect what another one did
 	follow   bool // the request has to follow a redirection
@@ -48,9 +48,9 @@ type op struct {
 	tokens int16 // releaseLinger: how many tokens it draws
 
 	ticket *ticket // nil if the request is about a slot
-	about  *slot   // the slot that the request is about; with a ticket, the slot whose names were last sent
+	target *slot   // the slot that the request is about; with a ticket, the slot whose names were last sent
 
-	as alias // acquires only: the ticket's value and mode when the request was last sent
+	sentAs alias // acquires only: the ticket's value and mode when the request was last sent
 
 	extension lock.Extension // opExtend only
 
@@ -64,7 +64,7 @@ type op struct {
 type acquireMode uint8
 
 const (
-	acquireAsk     acquireMode = iota // takes the key if it is free, or finds that the ticket has it
+	acquireNoWait  acquireMode = iota // takes the key if it is free, or finds that the ticket has it
 	acquireTry                        // try.lua: replaces a claim, for one attempt
 	acquireJoin                       // takes a place in the queue, or confirms it
 	acquireRecheck                    // asks for the state of the queue, for all local waiters
@@ -82,7 +82,7 @@ const (
 	releaseFree                       // free.lua: nobody is known to wait
 	releaseMinHold                    // rest.lua: the key stays taken for a while, see minhold.go
 	releaseLinger                     // linger.lua: the key stays with the manager for a moment, see linger.go
-	releasePlain                      // plain commands, because Redis refuses scripts: see releasePlainly
+	releasePlain                      // plain commands, because Redis refuses scripts: see releaseWithoutScript
 )
 
 // An obstacle is a reason why a release may need another mode.
@@ -90,7 +90,7 @@ type obstacle uint8
 
 const (
 	wantedHere  obstacle = iota // a local caller wants the key by now
-	valueSpared                 // the key may be another holder's: see op.spares
+	keyMustStay                 // the key may be another holder's: see op.spares
 	sentAgain                   // an earlier attempt may still run, so nobody else may get the owner value
 	declined                    // the script has not released the key
 	denied                      // the user may not run the script
@@ -103,7 +103,7 @@ func (o *op) fallBack(why obstacle) {
 		o.release = releasePlain
 	case why == wantedHere && lingers:
 		o.release = releaseFree
-	case why == declined, why == sentAgain && lingers, why == valueSpared && !lingers:
+	case why == declined, why == sentAgain && lingers, why == keyMustStay && !lingers:
 		o.release = releaseScript
 	}
 }
@@ -117,7 +117,7 @@ func (o *op) extends() bool { return o.kind == opExtend }
 // slot returns the slot of the request's keys.
 func (o *op) slot() *slot {
 	if o.ticket == nil {
-		return o.about
+		return o.target
 	}
 	return o.ticket.line.slot
 }
@@ -154,8 +154,8 @@ func (o *op) hasRecreatedFence() bool {
 	return ok && token <= o.draw.floor
 }
 
-// wasRepeated records that Redis may execute more than one copy of the request.
-func (o *op) wasRepeated() {
+// markRepeated records that Redis may execute more than one copy of the request.
+func (o *op) markRepeated() {
 	o.Uncertain, o.repeated = true, true
 	if o.acquires() {
 		o.ticket.status.SentAgain(o.joins())
@@ -173,9 +173,9 @@ var (
 )
 
 type (
-	claims   struct{ awaited }
-	acquires struct{ awaited }
-	awaited  struct{} // the retry policy of both
+	claims         struct{ acquireRetries }
+	acquires       struct{ acquireRetries }
+	acquireRetries struct{} // the retry policy of both
 )
 
 var opRelease kind = &releases{} // release.lua, or free.lua where nobody is known to wait, or rest.lua, or linger.lua
@@ -224,20 +224,20 @@ const (
 // therefore sent together, and in order.
 func (be *Backend) submit(o *op) { be.shardOf(o.slot()).Submit(o) }
 
-// askUntil calls send repeatedly in a new goroutine until onReply returns false. It calls send without the mutex and
+// retryInBackground calls send repeatedly in a new goroutine until onReply returns false. It calls send without the mutex and
 // onReply with it. Because a connection may have gone silent, the first attempt has the given timeout, and each later
 // one twice that of the one before.
-func (be *Backend) askUntil(s *shard, patience time.Duration, ask func(patience time.Duration) (any, error), heard func(sent time.Time, v any, err error) (again bool)) {
+func (be *Backend) retryInBackground(s *shard, timeout time.Duration, send func(timeout time.Duration) (any, error), onReply func(sent time.Time, v any, err error) (again bool)) {
 	be.Running.Go(func() { // so that Close joins it
 		var v any
 		var sent time.Time
 		pipeline.Retry(context.Background(), s.Client, func(attempts int) (err error) {
 			sent = time.Now()
-			v, err = ask(min(pipeline.MaxAnswerTime, min(pipeline.MaxAnswerTime, patience)<<min(attempts, 10)))
+			v, err = send(min(pipeline.MaxAnswerTime, min(pipeline.MaxAnswerTime, timeout)<<min(attempts, 10)))
 			return err
 		}, func(o pipeline.Outcome) (time.Duration, bool) {
 			be.Mu.Lock()
-			again, sendRest := heard(sent, v, o.Err), be.SendRest
+			again, sendRest := onReply(sent, v, o.Err), be.SendRest
 			be.Exit()
 			if !again && sendRest != nil { // nobody else sends the requests that onReply submitted
 				sendRest()
@@ -248,8 +248,8 @@ func (be *Backend) askUntil(s *shard, patience time.Duration, ask func(patience 
 }
 
 // request sends one command to the slot's server: see pipeline.Send. It is called without the mutex.
-func (be *Backend) request(sl *slot, patience time.Duration, args []any) (any, error) {
-	return pipeline.Send(be.clientFor(sl), patience, args)
+func (be *Backend) request(sl *slot, timeout time.Duration, args []any) (any, error) {
+	return pipeline.Send(be.clientFor(sl), timeout, args)
 }
 
 // clientFor returns the client of the slot's server. It is called without the mutex.

@@ -25,7 +25,7 @@ func TestUnbatchedCallRetriesPastStaleConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		be, s, pool, began := &Backend{Base: new(base.Base)}, new(shard), &oldPool{conns: 10}, time.Now()
 		s.Client = pool
-		be.askUntil(s, time.Second, func(time.Duration) (any, error) {
+		be.retryInBackground(s, time.Second, func(time.Duration) (any, error) {
 			if pool.conns == 0 {
 				return nil, nil
 			}

@@ -36,28 +36,28 @@ func (be *Backend) poll(ln *line, now time.Time) {
 		if !w.recheckAt.IsZero() {
 			return
 		}
-		hears := ln.watched && ln.slot.ready && ln.slot.at.events.On
-		if pause := w.turns.Pause(be.opts.Poll, hears, now); pause > 0 {
+		notified := ln.watched && ln.slot.ready && ln.slot.subscribedOn.events.On
+		if pause := w.turns.Pause(be.opts.Poll, notified, now); pause > 0 {
 			be.pollIn(ln, pause, now)
 			return
 		}
 	}
 	ln.claiming = ln.seemsFree(now)
-	be.acquire(be.takeUnsent(ln), acquireAsk)
+	be.acquire(be.takeUnsent(ln), acquireNoWait)
 }
 
 func (be *Backend) pollIn(ln *line, wait time.Duration, now time.Time) {
-	ln.waiting().recheckAt = now.Add(wait)
+	ln.ensureWait().recheckAt = now.Add(wait)
 	be.setTimer(ln, now)
 }
 
-// polled records who holds a line's key, possibly the waiter that has just tried, and schedules the next attempt.
-func (be *Backend) polled(ln *line, holder string, remaining time.Duration, now time.Time) {
+// onPollResult records who holds a line's key, possibly the waiter that has just tried, and schedules the next attempt.
+func (be *Backend) onPollResult(ln *line, holder string, remaining time.Duration, now time.Time) {
 	if ln.Length == 0 && ln.waitState == nil || be.Closed() {
 		return
 	}
-	w := ln.waiting()
-	w.turns.RecordHolder(holder, !ownvalue.IsOurs(holder) && be.named.Find(ln.Key, holder) == nil, now)
+	w := ln.ensureWait()
+	w.turns.RecordHolder(holder, !ownvalue.IsOurs(holder) && be.chosenValues.Find(ln.Key, holder) == nil, now)
 	if ln.Length == 0 {
 		return
 	}

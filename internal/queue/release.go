@@ -16,17 +16,17 @@ import (
 
 // This file has the commands that release a lock, and handles their replies.
 
-func (*releases) room(o *op) int {
+func (*releases) maxArgs(o *op) int {
 	if o.release == releaseFree { // its part of a call of free.lua
 		return 3
 	}
 	return 14
 }
 
-func (*releases) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
+func (*releases) command(o *op, args []any, manager any, loaded *protocol.Loaded) []any {
 	t, ln, member := o.ticket, o.ticket.line, any("")
 	if o.release == releaseLinger {
-		return o.appendLinger(args, have)
+		return o.appendLinger(args, loaded)
 	}
 	if t.status.Joined() {
 		member = t.member()
@@ -35,15 +35,15 @@ func (*releases) command(o *op, args []any, manager any, have *protocol.Loaded) 
 		return protocol.MinHold{
 			Key: ln.lockArg, Queue: ln.queueArg(), Value: t.valueArg, Placeholder: t.minHoldValue(),
 			For: t.MinHoldUntil().Sub(o.Sent), Grants: ln.slot.grants, Member: member,
-		}.Append(args, have)
+		}.Append(args, loaded)
 	}
 	return protocol.Release{
 		Keys: ln.scriptKeys(), Value: t.valueArg, Manager: manager, Grants: ln.slot.grants,
-		Member: member, Foreign: o.spares(o.Sent), Kind: t.Kind(),
-	}.Append(args, have)
+		Member: member, Foreign: o.mustKeepKey(o.Sent), Kind: t.Kind(),
+	}.Append(args, loaded)
 }
 
-func (*releases) tryAgain(_ *Backend, o *op, err error, now time.Time) bool {
+func (*releases) shouldRetry(_ *Backend, o *op, err error, now time.Time) bool {
 	o.fallBack(sentAgain)
 	if o.Attempts >= o.ReleaseAttempts() {
 		o.ticket.AnswerUnlock(err) // retrying may take long, and Unlock must not wait for it
@@ -59,13 +59,13 @@ func (o *op) isWorthReleasing(now time.Time) bool {
 }
 
 func (*releases) complete(be *Backend, o *op, _ *shard, err error, now time.Time) {
-	be.released(o, err, now)
+	be.onReleaseReply(o, err, now)
 }
 
-// released handles the reply to a release.
-func (be *Backend) released(o *op, err error, now time.Time) {
+// onReleaseReply handles the reply to a release.
+func (be *Backend) onReleaseReply(o *op, err error, now time.Time) {
 	t := o.ticket
-	ln := t.openLine()
+	ln := t.currentLine()
 	var r protocol.ReleaseReply
 	again := err != nil && o.release == releaseLinger && !protocol.IsDenied(err)
 	if err == nil {
@@ -77,7 +77,7 @@ func (be *Backend) released(o *op, err error, now time.Time) {
 		return
 	}
 	if err != nil && protocol.IsDenied(err) && o.release != releasePlain {
-		be.releasePlainly(o)
+		be.releaseWithoutScript(o)
 		return
 	}
 	switch {
@@ -139,13 +139,13 @@ func (be *Backend) readRelease(o *op, now time.Time) (r protocol.ReleaseReply, a
 func (be *Backend) awaitGrant(t *ticket) {
 	t.AnswerUnlock(nil)
 	t.status.LeftQueue()
-	be.named.Remove(t.Lease) // others may use the value
+	be.chosenValues.Remove(t.Lease) // others may use the value
 	if !t.status.Owns() {
 		be.removeLeftover(t)
 	}
 	switch {
 	case t.status.Owns(): // the grant has arrived meanwhile
-		be.heardGrant(t)
+		be.recordGrant(t)
 	case be.Closed():
 		be.forget(t)
 	default:
@@ -157,10 +157,10 @@ func (be *Backend) awaitGrant(t *ticket) {
 	}
 }
 
-// spares reports whether a release that is sent now must leave the key alone even if it has the lock's value. That
+// mustKeepKey reports whether a release that is sent now must leave the key alone even if it has the lock's value. That
 // never applies to a generated value. A chosen value may be another holder's as soon as any lease that the lock may
 // have had is over, whatever has delayed the release.
-func (o *op) spares(now time.Time) bool {
+func (o *op) mustKeepKey(now time.Time) bool {
 	t := o.ticket
 	return t.HasChosenValue() && (!t.status.Owns() || t.HasOutlived(o.Since, now))
 }
@@ -174,14 +174,14 @@ func (o *op) spares(now time.Time) bool {
 // plainTimeout is the timeout of a release by plain commands.
 const plainTimeout = 2 * time.Second
 
-// releasePlainly releases a lock with plain commands after Redis has refused the script. Waiters find the key free at
+// releaseWithoutScript releases a lock with plain commands after Redis has refused the script. Waiters find the key free at
 // their next recheck. The goroutine ends by itself, and Close joins it.
-func (be *Backend) releasePlainly(o *op) {
+func (be *Backend) releaseWithoutScript(o *op) {
 	t, s, refusal := o.ticket, be.shardOf(o.slot()), o.err()
 	minHold := o.release == releaseMinHold
 	o.fallBack(denied)
-	if minHold || t.IsShared() || o.spares(time.Now()) { // a key in its minimum hold must not be freed yet
-		be.released(o, refusal, time.Now())
+	if minHold || t.IsShared() || o.mustKeepKey(time.Now()) { // a key in its minimum hold must not be freed yet
+		be.onReleaseReply(o, refusal, time.Now())
 		return
 	}
 	be.Running.Add(1)
@@ -211,9 +211,9 @@ func (be *Backend) releasePlainly(o *op) {
 		o.Cmd = pipeline.NewCommand()
 		o.Cmd.SetVal(removed)
 		if err != nil && !errors.Is(err, redis.Nil) {
-			be.released(o, refusal, time.Now())
+			be.onReleaseReply(o, refusal, time.Now())
 			return
 		}
-		be.released(o, nil, time.Now())
+		be.onReleaseReply(o, nil, time.Now())
 	}()
 }

@@ -18,10 +18,10 @@ import (
 func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
 	s, be, b := snd.shard, snd.backend, sent.Packed.(*batch)
 	if len(b.raises) > 0 {
-		s.takeInFences(b, now)
+		s.readFences(b, now)
 	}
 	if b.identity.Cmd != nil {
-		s.identity.hear(b.identity)
+		s.identity.readReply(b.identity)
 	}
 	for _, c := range b.checks {
 		s.readCheck(c, c.cmd.Val(), c.cmd.Err(), b.Began, now)
@@ -29,18 +29,18 @@ func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op,
 	cut, replies := b.IsCut(), s.Replies(sent, snd, now)
 	be.table.Expect(len(b.Requests))
 	for _, o := range b.Requests {
-		err := o.Classify(s.doubtLoss(b, o, b.errOf(o)), cut)
+		err := o.Classify(s.distrustRedirectedLoss(b, o, b.errOf(o)), cut)
 		if o.acquires() && (b.WasWritten() || o.Failure < protocol.Unsent) {
-			be.noteWritten(o.ticket, o.Failure == protocol.Unanswered && o.Hedge != nil && o.Hedge.N > 1)
+			be.recordWritten(o.ticket, o.Failure == protocol.Unanswered && o.Hedge != nil && o.Hedge.N > 1)
 		}
 		if o.kind == opRelease && o.ticket.IsWorthRetries() {
 			o.Persevere(err)
 		}
 		if err != nil {
-			s.proven = s.proven && !protocol.IsDenied(err)
+			s.scriptsAllowed = s.scriptsAllowed && !protocol.IsDenied(err)
 		}
 		if o.Failure <= protocol.Empty {
-			be.topology.heard()
+			be.topology.onSuccess()
 		}
 		if o.kind == opClaim && (err != nil && o.draw.unanswered() || o.hasRecreatedFence()) {
 			be.repairFence(o.slot())
@@ -63,7 +63,7 @@ func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op,
 			replies.Failed = replies.Failed || !o.Failure.Settled() && !o.Failure.Refused()
 			continue
 		case o.Failure == protocol.Final && o.ticket != nil && protocol.IsCrossSlot(err):
-			s.crossedSlots(o, err)
+			s.onCrossSlot(o, err)
 			continue
 		case replies.Resends(o, err):
 			continue
@@ -76,7 +76,7 @@ func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op,
 	}
 	if replies.Failed {
 		be.topology.suspect(be)
-	} else if s.events.doubted {
+	} else if s.events.needsProbe {
 		s.events.probeAll(now)
 	}
 	*b = batch{} // for the next Pack
@@ -92,20 +92,20 @@ func (b *batch) errOf(o *op) error {
 		return err
 	}
 	ln := o.ticket.line
-	if cause := b.barred[ln]; cause != nil && protocol.IsJoinOutOfOrder(err) {
+	if cause := b.joinErrors[ln]; cause != nil && protocol.IsJoinOutOfOrder(err) {
 		return cause
 	}
-	if b.barred == nil {
-		b.barred = make(map[*line]error)
+	if b.joinErrors == nil {
+		b.joinErrors = make(map[*line]error)
 	}
-	b.barred[ln] = err
+	b.joinErrors[ln] = err
 	return err
 }
 
-// takeInFences records the state of the fences that the claims of a batch have drawn from.
-func (s *shard) takeInFences(b *batch, now time.Time) {
+// readFences records the state of the fences that the claims of a batch have drawn from.
+func (s *shard) readFences(b *batch, now time.Time) {
 	for _, r := range b.raises {
-		s.fenceRaised(b, r, now)
+		s.onRaiseReply(b, r, now)
 	}
 	for _, d := range b.draws {
 		if d.raise != nil {
@@ -114,8 +114,8 @@ func (s *shard) takeInFences(b *batch, now time.Time) {
 	}
 }
 
-// fenceRaised handles the reply of raise.lua.
-func (s *shard) fenceRaised(b *batch, r *raise, now time.Time) {
+// onRaiseReply handles the reply of raise.lua.
+func (s *shard) onRaiseReply(b *batch, r *raise, now time.Time) {
 	err := r.cmd.Err()
 	var server time.Duration
 	if err == nil {
@@ -159,7 +159,7 @@ func (snd sender) IsHopeless(err error) bool { return snd.backend.topology.isUne
 func (snd sender) AttemptFailed(o *op, _ *pipeline.Batch[*op], err error, mayHaveRun bool, now time.Time) server.Next {
 	s, be := snd.shard, snd.backend
 	if mayHaveRun {
-		o.wasRepeated()
+		o.markRepeated()
 	}
 	o.Uncertain = o.Uncertain || o.halfDone()
 	if o.acquires() && (mayHaveRun || o.halfDone()) {
@@ -172,7 +172,7 @@ func (snd sender) AttemptFailed(o *op, _ *pipeline.Batch[*op], err error, mayHav
 		s.failHeldBack(o, err, now)
 	}
 	switch {
-	case !be.tryAgain(o, err, now):
+	case !be.shouldRetry(o, err, now):
 		return server.GiveUp
 	case redirected:
 		return server.ResendNow
@@ -182,15 +182,15 @@ func (snd sender) AttemptFailed(o *op, _ *pipeline.Batch[*op], err error, mayHav
 	return server.Resend
 }
 
-// tryAgain reports whether to resend an op after a failure that is not final, and prepares the op to be resent.
-func (be *Backend) tryAgain(o *op, err error, now time.Time) bool {
+// shouldRetry reports whether to resend an op after a failure that is not final, and prepares the op to be resent.
+func (be *Backend) shouldRetry(o *op, err error, now time.Time) bool {
 	if o.ticket != nil {
 		o.ticket.SetFailure(err)
 	}
 	if be.Closed() {
 		return o.kind == opRelease && o.ReleasesAgainClosed(be.Base, o.ticket.IsAwaited())
 	}
-	return o.kind.tryAgain(be, o, err, now)
+	return o.kind.shouldRetry(be, o, err, now)
 }
 
 // failHeldBack applies a failed attempt of an acquire to its caller, and to the callers that it holds back. Those have
@@ -205,7 +205,7 @@ func (s *shard) failHeldBack(o *op, err error, now time.Time) {
 	if o.Failure != protocol.Unanswered || o.Hedge == nil { // one copy's silence does not show that the others can connect
 		t.NoteReach(s.HasAnswered(), o.Failure == protocol.Unsent, now, giveUpUnreached)
 	}
-	if t != ln.first() || t.waits() || o.Attempts < server.MaxAttempts || o.mayYetBeAnswered() {
+	if t != ln.first() || t.waits() || o.Attempts < server.MaxAttempts || o.hasCopiesInFlight() {
 		return
 	}
 	err = s.backend.explain(o.Failure, err)
@@ -214,7 +214,7 @@ func (s *shard) failHeldBack(o *op, err error, now time.Time) {
 		concerned = append(concerned, x.Lease)
 	}
 	for _, x := range concerned {
-		if x.State() == lock.Waiting && !maySoonBeServed(x, o.Failure, now) {
+		if x.State() == lock.Waiting && !shouldAwaitFailover(x, o.Failure, now) {
 			x.Abandon(err)
 		}
 	}
@@ -231,10 +231,10 @@ func giveUpUnreached(lease *lock.Lease) {
 	}
 }
 
-// crossedSlots handles a CROSSSLOT error. The request is resent if the endpoint turns out to be sharded, which gives
+// onCrossSlot handles a CROSSSLOT error. The request is resent if the endpoint turns out to be sharded, which gives
 // the lock's side keys other names.
-func (s *shard) crossedSlots(o *op, err error) {
-	be, named := s.backend, o.about
+func (s *shard) onCrossSlot(o *op, err error) {
+	be, named := s.backend, o.target
 	be.findShards(func() {
 		if be.moveToItsSlot(o.ticket.line); o.slot() == named {
 			if o.acquires() && !o.Uncertain && o.Hedge == nil {

@@ -20,11 +20,11 @@ const (
 	// shortestRecheck bounds how often a queue is rechecked because short leases may have been granted in it.
 	shortestRecheck = 500 * time.Millisecond
 
-	// quiet is how long a queue must stand still before its key's events are subscribed to. A moving queue needs no events.
-	quiet = 20 * time.Millisecond
+	// watchDelay is how long a queue must stand still before its key's events are subscribed to. A moving queue needs no events.
+	watchDelay = 20 * time.Millisecond
 
-	// maxQuiet bounds the delay before a key is watched, which doubles each time watching has to be given up.
-	maxQuiet = time.Second
+	// maxWatchDelay bounds the delay before a key is watched, which doubles each time watching has to be given up.
+	maxWatchDelay = time.Second
 
 	// noiseLimit is how many events that free nothing may arrive, each within watchDelay of the one before, before the
 	// key is no longer watched.
@@ -33,7 +33,7 @@ const (
 
 // advance sends a line's next requests after one of its acquires was answered.
 func (be *Backend) advance(ln *line, rechecked bool, now time.Time) {
-	if ln.recheckAgain || rechecked && ln.waiting().recheckAt.IsZero() {
+	if ln.recheckAgain || rechecked && ln.ensureWait().recheckAt.IsZero() {
 		ln.recheckAgain = false
 		be.recheck(ln)
 	}
@@ -86,10 +86,10 @@ func (be *Backend) formGroup(ln *line) {
 		return
 	}
 	g := lock.NewGroup(first.Lease)
-	t := ln.issue(g.Lease)
+	t := ln.newTicket(g.Lease)
 	ln.Insert(t.Lease, first.Lease)
 	ln.unsent = t
-	for next := first; next != nil && len(g.Members) < maxGroup && next.isFresh() && first.isLike(next); next = t.next() {
+	for next := first; next != nil && len(g.Members) < maxGroup && next.isFreshReader() && first.hasSameLeaseTerms(next); next = t.next() {
 		ln.Remove(next.Lease)
 		g.Add(next.Lease)
 		next.TakeGroupValue()
@@ -99,12 +99,12 @@ func (be *Backend) formGroup(ln *line) {
 
 // groupsWith reports whether two unsent readers can be in one group.
 func (t *ticket) groupsWith(other *ticket) bool {
-	return t.isFresh() && other.isFresh() && t.isLike(other)
+	return t.isFreshReader() && other.isFreshReader() && t.hasSameLeaseTerms(other)
 }
 
-// isFresh reports whether the ticket is a reader that may join a group: Redis knows nothing of it, and no late request
+// isFreshReader reports whether the ticket is a reader that may join a group: Redis knows nothing of it, and no late request
 // can change that. Undoing a member's late request would release the lease of the whole group.
-func (t *ticket) isFresh() bool {
+func (t *ticket) isFreshReader() bool {
 	return t.Share() == protocol.Reader && t.Permits(lock.ShortcutReaderGroup) && t.Group == nil && t.status.Fresh()
 }
 
@@ -116,7 +116,7 @@ func (be *Backend) claim(t *ticket) {
 	if t.Permits(lock.ShortcutClaim) {
 		be.sendAcquire(&op{kind: opClaim, ticket: t})
 	} else {
-		be.acquire(t, acquireAsk)
+		be.acquire(t, acquireNoWait)
 	}
 }
 
@@ -148,7 +148,7 @@ func (be *Backend) confirm(t *ticket) {
 	case t.status.Joined():
 		be.acquire(t, acquireJoin)
 	default:
-		be.acquire(t, acquireAsk)
+		be.acquire(t, acquireNoWait)
 	}
 }
 
@@ -206,7 +206,7 @@ func (be *Backend) confirmLast(ln *line) {
 // An acquire in flight restores a place by itself. A handover call does not, so a local handover compares the count of
 // losses before and after its call.
 func (be *Backend) rejoin(ln *line) {
-	ln.waiting().losses++
+	ln.ensureWait().losses++
 	be.Warn("line was lost in Redis, joining again", "key", ln.Key, "waiters", ln.Length)
 	for t := ln.first(); t != nil; t = t.next() {
 		switch {
@@ -223,22 +223,22 @@ func (be *Backend) rejoin(ln *line) {
 // One recheck per shortest lease in the queue is enough: a lease that began after the last recheck cannot end before
 // the next.
 func (be *Backend) recheckBy(ln *line, now time.Time, remaining time.Duration) {
-	w := ln.waiting()
+	w := ln.ensureWait()
 	if remaining < 0 {
 		remaining = unboundedRecheck
 	}
-	if ln.slot.health.unheard >= maxUnheard || ln.mayMissRelease() {
+	if ln.slot.health.unseen >= maxUnseen || ln.mayMissRelease() {
 		remaining = min(remaining, unboundedRecheck)
 	}
 	if w.shortest > 0 {
 		remaining = min(remaining, max(w.shortest, shortestRecheck))
 	}
 	at := now.Add(remaining + time.Millisecond)
-	if ln.waiting().recheckAt.IsZero() || at.Before(ln.waiting().recheckAt) {
-		ln.waiting().recheckAt = at
+	if ln.ensureWait().recheckAt.IsZero() || at.Before(ln.ensureWait().recheckAt) {
+		ln.ensureWait().recheckAt = at
 	}
 	if !ln.watched && w.watchAt.IsZero() && be.opts.Keyspace != lock.KeyspaceOff {
-		w.watchAt = now.Add(quiet + w.extraQuiet)
+		w.watchAt = now.Add(watchDelay + w.extraWatchDelay)
 	}
 	be.setTimer(ln, now)
 }
@@ -246,7 +246,7 @@ func (be *Backend) recheckBy(ln *line, now time.Time, remaining time.Duration) {
 // mayMissRelease reports whether the holder may free the key unnoticed: its value suggests another program, and the
 // key's events are not known to arrive.
 func (ln *line) mayMissRelease() bool {
-	if at := ln.slot.at; at != nil && ln.watched && at.events.On && !at.events.IsRefused() {
+	if at := ln.slot.subscribedOn; at != nil && ln.watched && at.events.On && !at.events.IsRefused() {
 		return false
 	}
 	s := protocol.LockState{Holder: ln.Seen().Holder}
@@ -258,11 +258,11 @@ func (ln *line) mayMissRelease() bool {
 // handover postpones that time. A timer that was only just set is then left running, because setting it may wake
 // another thread.
 func (be *Backend) setTimer(ln *line, now time.Time) {
-	w, at := ln.waiting(), ln.waiting().recheckAt
+	w, at := ln.ensureWait(), ln.ensureWait().recheckAt
 	if at.IsZero() || !w.watchAt.IsZero() && w.watchAt.Before(at) {
 		at = w.watchAt
 	}
-	if at.IsZero() || !w.tickAt.IsZero() && !at.Before(w.tickAt) && now.Sub(w.setAt) < quiet/2 {
+	if at.IsZero() || !w.tickAt.IsZero() && !at.Before(w.tickAt) && now.Sub(w.setAt) < watchDelay/2 {
 		return
 	}
 	w.tickAt, w.setAt = at, now
@@ -281,7 +281,7 @@ func (be *Backend) tick(ln *line) {
 	}
 	now := time.Now()
 	if ln.Length == 0 {
-		ln.waiting().recheckAt, ln.waiting().watchAt = time.Time{}, time.Time{}
+		ln.ensureWait().recheckAt, ln.ensureWait().watchAt = time.Time{}, time.Time{}
 		be.dropIfIdle(ln, now)
 		return
 	}
@@ -290,16 +290,16 @@ func (be *Backend) tick(ln *line) {
 
 // runDue rechecks the queue and subscribes to the key's events, each if it is due.
 func (be *Backend) runDue(ln *line, now time.Time) {
-	if w := ln.waiting(); !w.watchAt.IsZero() && !now.Before(w.watchAt) {
-		if still := now.Sub(w.movedAt); still < quiet+w.extraQuiet {
-			w.watchAt = w.movedAt.Add(quiet + w.extraQuiet)
+	if w := ln.ensureWait(); !w.watchAt.IsZero() && !now.Before(w.watchAt) {
+		if still := now.Sub(w.movedAt); still < watchDelay+w.extraWatchDelay {
+			w.watchAt = w.movedAt.Add(watchDelay + w.extraWatchDelay)
 		} else {
 			w.watchAt = time.Time{}
 			be.watch(ln)
 		}
 	}
-	if !ln.waiting().recheckAt.IsZero() && !now.Before(ln.waiting().recheckAt) {
-		ln.waiting().recheckAt = time.Time{}
+	if !ln.ensureWait().recheckAt.IsZero() && !now.Before(ln.ensureWait().recheckAt) {
+		ln.ensureWait().recheckAt = time.Time{}
 		if ln.firstInQueue() == nil && !ln.slot.ready && !be.polls() {
 			be.tryUnsubscribed(ln)
 		} else {
@@ -316,7 +316,7 @@ func (be *Backend) tryUnsubscribed(ln *line) {
 		return
 	}
 	if t := be.takeUnsent(ln); t != nil {
-		be.acquire(t, acquireAsk)
+		be.acquire(t, acquireNoWait)
 	}
 }
 
@@ -325,8 +325,8 @@ func (be *Backend) dropIfIdle(ln *line, now time.Time) {
 	if ln.Length > 0 || ln.acquiring > 0 || ln.trying > 0 || ln.slot.lines[ln.Key] != ln {
 		return
 	}
-	if rest := ln.Contended.Add(lock.LineMemory).Sub(now); rest > 0 && !be.Closed() {
-		ln.waiting().recheckAt, ln.waiting().watchAt = now.Add(rest), time.Time{}
+	if remaining := ln.Contended.Add(lock.LineMemory).Sub(now); remaining > 0 && !be.Closed() {
+		ln.ensureWait().recheckAt, ln.ensureWait().watchAt = now.Add(remaining), time.Time{}
 		be.setTimer(ln, now)
 		return
 	}

@@ -34,7 +34,7 @@ type Backend struct {
 	slots          map[uint16]*slot
 	sweeping       bool                 // a timer will call sweepSlots
 	tickets        map[uint64]*ticket   // by Seq: the tickets that may be in a queue in Redis, until they are gone
-	named          lock.Names           // the leases with a chosen value, until they are gone
+	chosenValues   lock.Names           // the leases with a chosen value, until they are gone
 	localHandovers map[*lock.Group]bool // the local handovers that have a waiting member
 	lingers        lingers
 	minHolds       minHolds
@@ -46,8 +46,8 @@ type Backend struct {
 
 	noEventsUntil time.Time // until when a polling manager does not subscribe: see suspend
 
-	leftovers     map[string]*leftovers // by key
-	amidLeftovers map[*ticket]bool      // the tries that began while their key had leftovers
+	leftovers          map[string]*leftovers // by key
+	triesWithLeftovers map[*ticket]bool      // the tries that began while their key had leftovers
 }
 
 // polls reports whether the manager's waiters poll instead of joining the queue. It does not need the mutex.
@@ -57,16 +57,16 @@ func (be *Backend) polls() bool { return be.opts.Poll > 0 }
 // subscription, so a server that is slow or gone holds up only the callers that need it.
 type shard struct {
 	server.Server[*op]
-	backend  *Backend
-	proven   bool // the server has run a script that names the side keys
-	identity identity
-	events   events
+	backend        *Backend
+	scriptsAllowed bool // the server has run a script that names the side keys
+	identity       identity
+	events         events
 
 	proxied bool // the server lacks SUBSCRIBE, so it may be a proxy that spreads keys over independent servers
 
 	heldBackUntil time.Time // the latest of its slots' times
 
-	converting time.Duration // the round trip of the last conversion
+	convertTime time.Duration // the round trip of the last conversion
 }
 
 // newShard adds a shard. It is also called without the mutex during New, before the backend is shared.
@@ -100,8 +100,8 @@ type slot struct {
 	repairing bool         // a claim has created the fence, and opRaise will give it a TTL
 	commands  slotCommands // the slot's commands in the batch that is being packed
 
-	at    *shard // the shard that should subscribe to the grant channel; nil: none
-	ready bool   // the subscription is confirmed, so grants arrive
+	subscribedOn *shard // the shard that should subscribe to the grant channel; nil: none
+	ready        bool   // the subscription is confirmed, so grants arrive
 
 	readyAt time.Time     // when ready was set
 	health  channelHealth // whether grants can be trusted
@@ -156,8 +156,8 @@ func (be *Backend) allLines(f func(*line)) {
 // shardOf returns the shard that serves the slot, as far as is known.
 func (be *Backend) shardOf(sl *slot) *shard { return be.topology.shardOf(be, sl) }
 
-// wanted reports whether callers wait for grants in this slot.
-func (sl *slot) wanted() bool {
+// hasWaiters reports whether callers wait for grants in this slot.
+func (sl *slot) hasWaiters() bool {
 	for _, ln := range sl.lines {
 		if ln.Length > 0 {
 			return true
@@ -177,27 +177,27 @@ type topology interface {
 
 	servers(ctx context.Context, be *Backend) ([]redis.UniversalClient, error) // the masters; called without the mutex
 
-	suspect(be *Backend)           // a failure may have been caused by a change of topology
-	heard()                        // a request has succeeded
-	idle(be *Backend, sl *slot)    // nobody waits in the slot any more
-	unheard(be *Backend, sl *slot) // the slot's server does not see the manager's subscription
+	suspect(be *Backend)                        // a failure may have been caused by a change of topology
+	onSuccess()                                 // a request has succeeded
+	idle(be *Backend, sl *slot)                 // nobody waits in the slot any more
+	onUnseenSubscription(be *Backend, sl *slot) // the slot's server does not see the manager's subscription
 }
 
 // channelHealth is what is known of a slot's grant channel. It is guarded by the manager's mutex.
 type channelHealth struct {
-	heard   bool      // the server has seen the manager's subscription since the last doubt
-	at      time.Time // when the last probe was sent
-	epoch   uint32    // counts doubts; times from an earlier epoch may be from another clock
-	probing bool      // a probe is in flight
-	refused bool      // the last probe was refused
-	unheard int       // consecutive subscriptions that the server did not see
+	verified bool      // the server has seen the manager's subscription since the last doubt
+	probedAt time.Time // when the last probe was sent
+	epoch    uint32    // counts doubts; times from an earlier epoch may be from another clock
+	probing  bool      // a probe is in flight
+	refused  bool      // the last probe was refused
+	unseen   int       // consecutive subscriptions that the server did not see
 
-	doubted time.Time // replies to requests sent before this time are ignored
+	doubtedAt time.Time // replies to requests sent before this time are ignored
 }
 
 // listen subscribes to the slot's grant channel at the slot's server.
 func (be *Backend) listen(sl *slot) {
-	if sl.at != nil || be.Closed() {
+	if sl.subscribedOn != nil || be.Closed() {
 		return
 	}
 	s := be.shardOf(sl)
@@ -205,7 +205,7 @@ func (be *Backend) listen(sl *slot) {
 		be.topology.suspect(be) // calls listen again once the server is known
 		return
 	}
-	sl.at = s
+	sl.subscribedOn = s
 	e := &s.events
 	e.slots[sl.channel] = sl
 	e.Change(sl.channel, true)
@@ -219,10 +219,10 @@ func (be *Backend) listen(sl *slot) {
 
 // unlisten unsubscribes from the slot's grant channel, and from the events of its keys.
 func (be *Backend) unlisten(sl *slot) {
-	if sl.at == nil {
+	if sl.subscribedOn == nil {
 		return
 	}
-	e := &sl.at.events
+	e := &sl.subscribedOn.events
 	for _, ln := range sl.lines {
 		if ln.watched {
 			e.Unwatch(ln.Key)
@@ -230,7 +230,7 @@ func (be *Backend) unlisten(sl *slot) {
 	}
 	delete(e.slots, sl.channel)
 	e.Change(sl.channel, false)
-	sl.at, sl.ready = nil, false
+	sl.subscribedOn, sl.ready = nil, false
 }
 
 // watch subscribes to the events of a line's key.
@@ -238,8 +238,8 @@ func (be *Backend) watch(ln *line) {
 	if be.opts.Keyspace == lock.KeyspaceOff {
 		return
 	}
-	ln.watched, ln.waiting().noise = true, 0
-	if at := ln.slot.at; at != nil {
+	ln.watched, ln.ensureWait().noise = true, 0
+	if at := ln.slot.subscribedOn; at != nil {
 		at.events.Watch(ln.Key, ln)
 	}
 }
@@ -247,7 +247,7 @@ func (be *Backend) watch(ln *line) {
 // unwatch unsubscribes from the events of a line's key.
 func (be *Backend) unwatch(ln *line) {
 	ln.watched = false
-	if at := ln.slot.at; at != nil {
+	if at := ln.slot.subscribedOn; at != nil {
 		at.events.Unwatch(ln.Key)
 	}
 }

@@ -11,23 +11,23 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// nowhere is a client that is never used.
-var nowhere = redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
+// unusedClient is a client that is never used.
+var unusedClient = redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
 
-// newStill returns a backend that sends nothing, and a ticket that is in the key's queue. It is called without the mutex.
-func newStill(t *testing.T, key string) (*Backend, *ticket) {
+// newOfflineBackend returns a backend that sends nothing, and a ticket that is in the key's queue. It is called without the mutex.
+func newOfflineBackend(t *testing.T, key string) (*Backend, *ticket) {
 	table := new(lock.Table)
 	require.NoError(t, table.Init(nil))
 	table.Mu.DisableChecks()
-	m, err := New(table, nowhere)
+	m, err := New(table, unusedClient)
 	require.NoError(t, err)
 	if m.table.CheckKey(t.Context(), key) != nil {
 		t.Skip("no lock can have this key")
 	}
 	m.Sending.Still()
 	m.notifier.Mute()
-	ln := m.lineIn(m.slotOf(key), key)
-	ln.slot.at = m.Servers[0]
+	ln := m.lineFor(m.slotOf(key), key)
+	ln.slot.subscribedOn = m.Servers[0]
 	ln.acquiring = 1 // holds the new lock back
 	l := lockOf(m, key, time.Minute)
 	ln.acquiring, ln.unsent = 0, nil

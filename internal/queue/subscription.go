@@ -29,8 +29,8 @@ type events struct {
 	// Guarded by the manager's mutex.
 
 	keyspace.Events[*line]
-	slots   map[string]*slot // the slots whose grant channels are wanted here, by channel
-	doubted bool             // the slots are to be probed after the next reply
+	slots      map[string]*slot // the slots whose grant channels are wanted here, by channel
+	needsProbe bool             // the slots are to be probed after the next reply
 
 }
 
@@ -68,7 +68,7 @@ func (e *events) Channels() (primary, secondary []string) {
 // LeaveUnneeded gives up the grant channels on which nobody waits. The next waiter subscribes again.
 func (e *events) LeaveUnneeded() {
 	for _, sl := range e.slots {
-		if !sl.wanted() {
+		if !sl.hasWaiters() {
 			e.s.backend.unlisten(sl)
 		}
 	}
@@ -113,9 +113,9 @@ func (e *events) Interrupted(err error, first bool) {
 // OnMessage handles a message on a grant channel, or a keyspace event. It is called without the mutex.
 func (e *events) OnMessage(channel, message string) {
 	if strings.HasPrefix(channel, protocol.GrantChannel) {
-		e.message(channel, message)
+		e.onGrantChannel(channel, message)
 	} else {
-		e.event(channel, keyspace.FreeingEvents[message])
+		e.onKeyEvent(channel, keyspace.FreeingEvents[message])
 	}
 }
 
@@ -194,24 +194,24 @@ func (e *events) relocate(sl *slot) {
 	e.s.backend.topology.suspect(e.s.backend)
 }
 
-// message handles a message on a grant channel. It is called without the mutex.
-func (e *events) message(channel, message string) {
+// onGrantChannel handles a message on a grant channel. It is called without the mutex.
+func (e *events) onGrantChannel(channel, message string) {
 	kind, rest, _ := strings.Cut(message, " ")
 	switch kind {
 	case "look":
-		e.passedOver(channel, rest)
+		e.onLookMessage(channel, rest)
 	case "share":
-		e.granted(protocol.DecodeShares(rest))
+		e.onGrantMessage(protocol.DecodeShares(rest))
 	case "limit":
-		e.limited(channel, rest)
+		e.onLimitMessage(channel, rest)
 	default:
 		g, err := protocol.DecodeGrant(message)
-		e.granted([]protocol.Grant{g}, err)
+		e.onGrantMessage([]protocol.Grant{g}, err)
 	}
 }
 
-// granted handles the message that local waiters were made holders. It is called without the mutex.
-func (e *events) granted(grants []protocol.Grant, err error) {
+// onGrantMessage handles the message that local waiters were made holders. It is called without the mutex.
+func (e *events) onGrantMessage(grants []protocol.Grant, err error) {
 	be := e.s.backend
 	if err != nil {
 		be.Log.Warn("redislock: grant message not understood", "error", err)
@@ -226,9 +226,9 @@ func (e *events) granted(grants []protocol.Grant, err error) {
 	}
 }
 
-// limited handles the message that a local waiter was refused because it can never have its permits. It is called
+// onLimitMessage handles the message that a local waiter was refused because it can never have its permits. It is called
 // without the mutex.
-func (e *events) limited(channel, key string) {
+func (e *events) onLimitMessage(channel, key string) {
 	be := e.s.backend
 	be.Mu.LockFirst()
 	defer be.Exit()
@@ -241,10 +241,10 @@ func (e *events) limited(channel, key string) {
 	}
 }
 
-// passedOver handles the message "look". Either the key's server does not see this manager's subscription, and has
+// onLookMessage handles the message "look". Either the key's server does not see this manager's subscription, and has
 // skipped a local waiter or left the queue unserved; the message then came through a replica. Or the key will be free
 // sooner than announced: see rest.lua. It is called without the mutex.
-func (e *events) passedOver(channel, key string) {
+func (e *events) onLookMessage(channel, key string) {
 	be := e.s.backend
 	be.Mu.LockFirst()
 	defer be.Exit()
@@ -267,8 +267,8 @@ func (be *Backend) refuseWaiters(sl *slot, err error) {
 	}
 }
 
-// event handles a keyspace event. It is called without the mutex.
-func (e *events) event(channel string, frees bool) {
+// onKeyEvent handles a keyspace event. It is called without the mutex.
+func (e *events) onKeyEvent(channel string, frees bool) {
 	e.s.backend.Mu.LockFirst()
 	defer e.s.backend.Exit()
 	e.RecordEvent()
@@ -295,15 +295,15 @@ func (e *events) countNoise(channel string, now time.Time) {
 	if ln == nil || be.Closed() || be.polls() {
 		return
 	}
-	w := ln.waiting()
-	if now.Sub(w.noiseAt) > quiet {
+	w := ln.ensureWait()
+	if now.Sub(w.noiseAt) > watchDelay {
 		w.noise = 0
 	}
 	w.noiseAt = now
 	if w.noise++; w.noise >= noiseLimit {
 		be.unwatch(ln)
-		w.extraQuiet = min(quiet+2*w.extraQuiet, maxQuiet)
-		w.movedAt, w.watchAt = now, now.Add(quiet+w.extraQuiet)
+		w.extraWatchDelay = min(watchDelay+2*w.extraWatchDelay, maxWatchDelay)
+		w.movedAt, w.watchAt = now, now.Add(watchDelay+w.extraWatchDelay)
 		be.setTimer(ln, now)
 	}
 }

@@ -27,10 +27,10 @@ func FuzzEvents(f *testing.F) {
 	f.Add("key", "__keyspace@0__:", "del", uint8(1))
 	f.Fuzz(func(t *testing.T, key, channel, name string, times uint8) {
 		synctest.Test(t, func(t *testing.T) { // so that no timer fires meanwhile
-			m, l := newStill(t, key)
+			m, l := newOfflineBackend(t, key)
 			m.watch(l.line)
 			for range times {
-				m.Servers[0].events.event(channel, keyspace.FreeingEvents[name])
+				m.Servers[0].events.onKeyEvent(channel, keyspace.FreeingEvents[name])
 			}
 			own := channel == "__keyspace@0__:"+key && times > 0
 			frees := name == "expired" || name == "del" || name == "evicted" || name == "rename_from" || name == "move_from"
@@ -54,9 +54,9 @@ func FuzzGrantToWaiter(f *testing.F) {
 	f.Add("key", "1 1 0 7 3 key")
 	f.Add("key", "")
 	f.Fuzz(func(t *testing.T, key, message string) {
-		m, l := newStill(t, key)
+		m, l := newOfflineBackend(t, key)
 		g, err := protocol.DecodeGrant(message)
-		m.Servers[0].events.granted([]protocol.Grant{g}, err)
+		m.Servers[0].events.onGrantMessage([]protocol.Grant{g}, err)
 		switch pending := m.Servers[0].TakeBack(); {
 		case err != nil:
 			require.Empty(t, pending)

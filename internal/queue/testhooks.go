@@ -15,7 +15,7 @@ const NoiseLimit = noiseLimit
 func (be *Backend) Remembered() int {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
-	return len(be.tickets) + len(be.named) + len(be.amidLeftovers) + len(be.leftovers)
+	return len(be.tickets) + len(be.chosenValues) + len(be.triesWithLeftovers) + len(be.leftovers)
 }
 
 // Idle reports whether nothing is kept for any lock, except for copies of requests that were answered already. It is
@@ -23,7 +23,7 @@ func (be *Backend) Remembered() int {
 func (be *Backend) Idle() bool {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
-	n := len(be.tickets) + len(be.named) + len(be.amidLeftovers) + be.table.Pending()
+	n := len(be.tickets) + len(be.chosenValues) + len(be.triesWithLeftovers) + be.table.Pending()
 	be.allLines(func(ln *line) { n += ln.Length + int(ln.acquiring) })
 	for _, s := range be.Servers {
 		n += s.Backlog() + s.Unanswered(func(*op) bool { return true })
@@ -51,7 +51,7 @@ func (be *Backend) SawNoiseEvent(key string) bool {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
 	ln := be.slotOf(key).lines[key]
-	return ln != nil && ln.waiting().noise > 0 && ln.acquiring == 0 && !ln.recheckAgain
+	return ln != nil && ln.ensureWait().noise > 0 && ln.acquiring == 0 && !ln.recheckAgain
 }
 
 // Watches reports whether the manager is subscribed to the events of a key. It is called without the mutex.
@@ -59,7 +59,7 @@ func (be *Backend) Watches(key string) bool {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
 	ln := be.slotOf(key).lines[key]
-	return ln != nil && ln.watched && ln.slot.at != nil && ln.slot.at.events.IsSynced()
+	return ln != nil && ln.watched && ln.slot.subscribedOn != nil && ln.slot.subscribedOn.events.IsSynced()
 }
 
 // Listens reports whether the manager believes that grants of the key reach it. It is called without the mutex.

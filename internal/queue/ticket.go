@@ -25,8 +25,8 @@ type ticket struct {
 	written bool              // an acquire is known to have been written to a connection
 }
 
-// issue creates the ticket for a lease of the line's key.
-func (ln *line) issue(lease *lock.Lease) *ticket {
+// newTicket creates the ticket for a lease of the line's key.
+func (ln *line) newTicket(lease *lock.Lease) *ticket {
 	t := &ln.firstTicket
 	if t.Lease != nil {
 		t = new(ticket)
@@ -50,8 +50,8 @@ func (t *ticket) next() *ticket { return ticketOf(t.Next) }
 // isBehindOwn reports whether the ticket is directly behind another waiter of this manager in the queue.
 func (t *ticket) isBehindOwn() bool { return t.status.Position() == ticketstate.BehindOwn }
 
-// isUnaware reports whether all that is known of the queue is that another manager's waiter is ahead.
-func (t *ticket) isUnaware() bool { return t.status.Position() == ticketstate.BehindOther }
+// isBehindOther reports whether all that is known of the queue is that another manager's waiter is ahead.
+func (t *ticket) isBehindOther() bool { return t.status.Position() == ticketstate.BehindOther }
 
 // backend returns the backend that has issued the ticket.
 func (t *ticket) backend() *Backend { return t.line.slot.backend }
@@ -95,10 +95,10 @@ func (t *ticket) waits() bool {
 	return t.status.Joined() || t.backend().polls() && !t.Try && !t.line.Contended.IsZero()
 }
 
-// seenAt records the server's time at which the ticket was seen in the queue or the key, unless the request may have
+// recordSeen records the server's time at which the ticket was seen in the queue or the key, unless the request may have
 // gone to a previous server.
-func (t *ticket) seenAt(sent time.Time, server time.Duration) {
-	if health := &t.line.slot.health; !sent.Before(health.doubted) {
+func (t *ticket) recordSeen(sent time.Time, server time.Duration) {
+	if health := &t.line.slot.health; !sent.Before(health.doubtedAt) {
 		t.asOf, t.epoch = server, health.epoch
 	}
 }
@@ -106,7 +106,7 @@ func (t *ticket) seenAt(sent time.Time, server time.Duration) {
 // sharesClock reports whether a time on the server's clock can be compared with the time at which the ticket was last seen
 // waiting. For a ticket that has not been seen yet, it reports whether all its requests went to the current server.
 func (t *ticket) sharesClock(sl *slot) bool {
-	return t.epoch == sl.health.epoch || t.asOf == 0 && t.Began.After(sl.health.doubted)
+	return t.epoch == sl.health.epoch || t.asOf == 0 && t.Began.After(sl.health.doubtedAt)
 }
 
 // isQuiet reports whether no request is in flight that may put the lock into the queue, or find it there. Only then may
@@ -123,8 +123,8 @@ func (t *ticket) mayLinger() bool {
 		t.isQuiet() && !t.status.Joined() && t.IsReusable()
 }
 
-// isLike reports whether one lease, renewed in the same way, suits both tickets.
-func (t *ticket) isLike(other *ticket) bool {
+// hasSameLeaseTerms reports whether one lease, renewed in the same way, suits both tickets.
+func (t *ticket) hasSameLeaseTerms(other *ticket) bool {
 	return t.TTL == other.TTL && t.Renews() == other.Renews() && t.Options.MaxHold == other.Options.MaxHold
 }
 

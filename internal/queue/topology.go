@@ -26,11 +26,11 @@ type oneServer struct {
 	behind endpoint // guarded by the manager's mutex
 }
 
-func (*oneServer) shardOf(be *Backend, _ *slot) *shard { return be.Servers[0] }
-func (*oneServer) sharded() bool                       { return false }
-func (*oneServer) suspect(*Backend)                    {}
-func (*oneServer) heard()                              {}
-func (*oneServer) unheard(_ *Backend, sl *slot)        { sl.at.events.Reconnect() }
+func (*oneServer) shardOf(be *Backend, _ *slot) *shard       { return be.Servers[0] }
+func (*oneServer) sharded() bool                             { return false }
+func (*oneServer) suspect(*Backend)                          {}
+func (*oneServer) onSuccess()                                {}
+func (*oneServer) onUnseenSubscription(_ *Backend, sl *slot) { sl.subscribedOn.events.Reconnect() }
 
 // isUnexpectedCluster reports whether the error says that the server is part of a cluster.
 func (*oneServer) isUnexpectedCluster(err error) bool {
@@ -42,7 +42,9 @@ func (ct *clusterTopology) tag(number uint16) string       { return protocol.Slo
 func (ct *clusterTopology) sharded() bool                  { return true }
 func (ct *clusterTopology) isUnexpectedCluster(error) bool { return false }
 func (ct *clusterTopology) idle(be *Backend, sl *slot)     { be.unlisten(sl) }
-func (ct *clusterTopology) unheard(_ *Backend, sl *slot)   { sl.at.events.relocate(sl) }
+func (ct *clusterTopology) onUnseenSubscription(_ *Backend, sl *slot) {
+	sl.subscribedOn.events.relocate(sl)
+}
 
 // servers returns the clients of all servers that take writes. It is called without the mutex.
 func (*oneServer) servers(_ context.Context, be *Backend) (all []redis.UniversalClient, err error) {
@@ -129,26 +131,26 @@ func (ct *clusterTopology) suspect(be *Backend) {
 
 // refresh moves unsent requests and subscriptions to the servers that the client now names for their slots.
 func (ct *clusterTopology) refresh(be *Backend) {
-	amiss := false
+	unhealthy := false
 	for _, s := range slices.Clone(be.Servers) {
 		for _, o := range s.TakeBack() {
 			be.submit(o)
 		}
 		// The first shard is never dropped, and may get no later request that would end its failures.
-		amiss = amiss || s.IsAmiss(time.Now()) && (s.Node != nil || !s.IsIdle())
+		unhealthy = unhealthy || s.IsAmiss(time.Now()) && (s.Node != nil || !s.IsIdle())
 	}
 	for _, sl := range be.slots {
-		if len(sl.lines) == 0 || sl.at == nil && (!sl.wanted() || !be.subscribes(time.Now())) {
+		if len(sl.lines) == 0 || sl.subscribedOn == nil && (!sl.hasWaiters() || !be.subscribes(time.Now())) {
 			continue
 		}
-		if s := be.shardOf(sl); sl.at != s {
+		if s := be.shardOf(sl); sl.subscribedOn != s {
 			be.unlisten(sl)
 			be.listen(sl)
 		}
-		amiss = amiss || sl.wanted() && !sl.ready
+		unhealthy = unhealthy || sl.hasWaiters() && !sl.ready
 	}
 	ct.drop(be)
-	if !amiss {
+	if !unhealthy {
 		ct.refreshes = 0
 		return
 	}
@@ -161,8 +163,8 @@ func (be *Backend) subscribes(now time.Time) bool {
 	return !be.polls() || be.opts.Keyspace != lock.KeyspaceOff && now.After(be.noEventsUntil)
 }
 
-// heard records that a request has succeeded, so the client knows which server has which slot.
-func (ct *clusterTopology) heard() {
+// onSuccess records that a request has succeeded, so the client knows which server has which slot.
+func (ct *clusterTopology) onSuccess() {
 	ct.known = true
 }
 
@@ -227,8 +229,8 @@ func (*oneServer) idle(be *Backend, sl *slot) {
 	}
 }
 
-// isBeforeShards reports whether the address is known to be an endpoint in front of several shards.
-func (be *Backend) isBeforeShards() bool {
+// isShardedEndpoint reports whether the address is known to be an endpoint in front of several shards.
+func (be *Backend) isShardedEndpoint() bool {
 	t, ok := be.topology.(*oneServer)
 	return ok && t.behind.kind == allSlots
 }
@@ -246,7 +248,7 @@ func (be *Backend) findShards(f func()) {
 		return
 	}
 	be.Running.Go(func() {
-		kind := kindOf(be.Quit, be.client)
+		kind := classifyEndpoint(be.Quit, be.client)
 		be.Mu.Lock()
 		defer be.ExitAndSend(context.Background(), pipeline.MaxCallTime)
 		e.kind = kind
@@ -264,9 +266,9 @@ func (be *Backend) findShards(f func()) {
 	})
 }
 
-// kindOf classifies an endpoint by asking for keys all over the hash slots: a node of a cluster redirects some. It is
+// classifyEndpoint classifies an endpoint by asking for keys all over the hash slots: a node of a cluster redirects some. It is
 // called without the mutex.
-func kindOf(ctx context.Context, client redis.UniversalClient) endpointKind {
+func classifyEndpoint(ctx context.Context, client redis.UniversalClient) endpointKind {
 	const samples = 32
 	pipe := client.Pipeline()
 	for i := range samples {
@@ -296,16 +298,16 @@ func (be *Backend) moveToItsSlot(ln *line) {
 		to.lines[ln.Key] = ln
 	}
 	ln.slot, ln.args = to, nil
-	if from.at != nil && ln.Length > 0 {
+	if from.subscribedOn != nil && ln.Length > 0 {
 		be.listen(to) // otherwise Redis would skip the line's waiters as dead
 	}
 }
 
 var (
-	errCluster = errors.New("the server is part of a Redis Cluster: NewLockManager needs a redis.ClusterClient")
-	errNoClock = errors.New("this server refuses TIME inside scripts, which the line needs: use WithPolling")
-	errHangsUp = errors.New("the server closes each connection without an answer: it may expect TLS, or be a proxy that does not know HELLO, such as twemproxy")
-	errNoWait  = errors.New("replicas cannot be asked: Redis refuses WAIT")
+	errCluster           = errors.New("the server is part of a Redis Cluster: NewLockManager needs a redis.ClusterClient")
+	errNoClock           = errors.New("this server refuses TIME inside scripts, which the line needs: use WithPolling")
+	errClosesConnections = errors.New("the server closes each connection without an answer: it may expect TLS, or be a proxy that does not know HELLO, such as twemproxy")
+	errNoWait            = errors.New("replicas cannot be asked: Redis refuses WAIT")
 )
 
 // explain adds a hint about the caller's setup to the error of an acquire, if one applies.
@@ -318,7 +320,7 @@ func (be *Backend) explain(failure protocol.Failure, err error) error {
 	case failure == protocol.Replica:
 		return errs.Causes(err, errs.ErrReplica)
 	case (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)) && !slices.ContainsFunc(be.Servers, (*shard).HasAnswered):
-		return errs.Causes(err, errHangsUp)
+		return errs.Causes(err, errClosesConnections)
 	}
 	return err
 }
