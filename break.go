@@ -54,7 +54,7 @@ type breakOption = manager.BreakOption
 // work. The key is handed over as soon as the holder unlocks, and after d at the latest. A quorum accepts only 0.
 // Default: 5 s for a leader (see Lead), and no grace period for other holders.
 func WithBreakGrace(d time.Duration) BreakOption {
-	return func(b *notify.Breaking) error {
+	return func(b *notify.BreakRequest) error {
 		if d < 0 || d > clock.MaxTTL {
 			return invalid("WithBreakGrace: %v: want 0 to 100 years", d)
 		}
@@ -66,7 +66,7 @@ func WithBreakGrace(d time.Duration) BreakOption {
 // WithReason sets the reason that appears in the holder's error message: 1 to 512 bytes of printable text. The reason
 // is not secret. Default: the message only says who broke the lock.
 func WithReason(reason string) BreakOption {
-	return func(b *notify.Breaking) error {
+	return func(b *notify.BreakRequest) error {
 		if reason == "" || len(reason) > maxReason || !isPrintable(reason) {
 			return invalid("reason %.200q: want 1 to %d bytes of printable text", reason, maxReason)
 		}

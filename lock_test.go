@@ -21,7 +21,7 @@ import (
 var ctx = context.Background()
 
 // Tests and examples expect errors that name the holder, which a busy machine may not find out in the usual time.
-func init() { notify.MaxHolderLookup = time.Minute }
+func init() { notify.HolderLookupTimeout = time.Minute }
 
 func newManager(t *testing.T, opts ...redislock.Option) *redislock.LockManager {
 	t.Helper()

@@ -153,6 +153,6 @@ func (e *HeldError) Error() string {
 }
 
 // name returns the part of the owner name that may be shown to anybody.
-func (p *Party) name() string { return inspect.NameOf(p.Owner, p.Host, p.PID) }
+func (p *Party) name() string { return inspect.PublicName(p.Owner, p.Host, p.PID) }
 
 func newHeldError(info inspect.Info, place int) error { return &HeldError{infoOf(info), place} }

@@ -27,7 +27,7 @@ var messages = map[string]string{
 }
 
 // options has the types that do not change after parsing.
-var options = []string{"lock.Options", "lock.LockOptions", "notify.Breaking", "keyspace.Settings", "pubsub.Options"}
+var options = []string{"lock.Options", "lock.LockOptions", "notify.BreakRequest", "keyspace.Settings", "pubsub.Options"}
 
 // exceptions has the findings that are allowed, each with its reason.
 var exceptions = map[string]string{

@@ -21,7 +21,7 @@ type Call struct {
 	Done func(reply any, err error) // called once with the reply, with the mutex held; may be nil
 
 	// Ctx, unless it is nil, is the context of a caller that waits for the call. The call is not sent once that has
-	// ended, and fails with its error. Until then it is sent again if Redis refuses it for the moment: see pipeline.WillPass.
+	// ended, and fails with its error. Until then it is sent again if Redis refuses it for the moment: see pipeline.IsTransient.
 	Ctx context.Context
 
 	refusals int    // how often it was put off
@@ -88,7 +88,7 @@ func (c *Call) fail(err error) {
 // connection had already broken or leads to a replica, if Redis refused to serve the connection, as during a password
 // change, or if the server does not know the script.
 func (r *Runner) exchange(batch []*Call) {
-	client := pipeline.Patient(r.client, callTime, 0)
+	client := pipeline.WithTimeout(r.client, callTime, 0)
 	if batch = wanted(batch); len(batch) == 0 {
 		return
 	}
@@ -119,7 +119,7 @@ func (r *Runner) takeIn(batch []*Call, o pipeline.Outcome) (again []*Call, refus
 		if f == protocol.NoScript && c.Args[0] == "evalsha" {
 			c.Args[0], c.Args[1] = "eval", c.script
 			again = append(again, c)
-		} else if pipeline.MayBeOld(err) && o.Attempts < maxAttempts && r.inspector.base.Quit.Err() == nil {
+		} else if pipeline.MayBeStaleConn(err) && o.Attempts < maxAttempts && r.inspector.base.Quit.Err() == nil {
 			again = append(again, c)
 		} else if f == protocol.Unsent && protocol.IsErrorReply(err) && o.Attempts < maxAttempts {
 			refused, again = true, append(again, c)
@@ -137,7 +137,7 @@ func (r *Runner) exec(client redis.UniversalClient, batch []*Call) error {
 		_ = pipe.Process(r.inspector.base.Quit, c.cmd)
 	}
 	hanging := r.calls.Add(1) - 1
-	_, err := pipeline.Call(context.Background(), pipeline.Policy{Within: pipeline.MaxCallTime << hanging}, func(context.Context) ([]redis.Cmder, error) {
+	_, err := pipeline.Call(context.Background(), pipeline.Policy{Timeout: pipeline.CallTimeout << hanging}, func(context.Context) ([]redis.Cmder, error) {
 		defer r.calls.Add(-1)
 		return pipe.Exec(r.inspector.base.Quit)
 	})

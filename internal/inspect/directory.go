@@ -99,8 +99,8 @@ func (ins *Inspector) Register(ttl time.Duration, now time.Time) {
 	}
 }
 
-// Name fills in p with the identity of the given manager, as far as it is known.
-func (ins *Inspector) Name(p *Party, manager string) {
+// FillIdentity fills in p with the identity of the given manager, as far as it is known.
+func (ins *Inspector) FillIdentity(p *Party, manager string) {
 	who := ins.directory.known[manager].who
 	if manager == ins.base.ID {
 		who = ins.Identity()
@@ -108,8 +108,8 @@ func (ins *Inspector) Name(p *Party, manager string) {
 	p.Owner, p.Host, p.PID = who.Owner, who.Host, who.PID
 }
 
-// Knows reports whether there is currently no need to look a manager up.
-func (ins *Inspector) Knows(manager string, now time.Time) bool {
+// IsCached reports whether there is currently no need to look a manager up.
+func (ins *Inspector) IsCached(manager string, now time.Time) bool {
 	a, ok := ins.directory.known[manager]
 	return manager == ins.base.ID || ok && (a.who.Owner != "" || now.Before(a.until))
 }
@@ -123,7 +123,7 @@ func (ins *Inspector) Resolve(managers map[string]bool, f func()) {
 		}
 	}
 	for id := range managers {
-		if !ins.Knows(id, now) {
+		if !ins.IsCached(id, now) {
 			open++
 			ins.resolveOne(id, done)
 		}
@@ -156,7 +156,7 @@ func (ins *Inspector) resolveOne(id string, done func()) {
 	}
 	if len(ins.runners) > 1 || ins.runners[0].cluster != nil { // the entry may be on a server that the caller does not need
 		overdue = ins.base.Mu.After(maxLookUp, func() {
-			if !ins.Knows(id, time.Now()) {
+			if !ins.IsCached(id, time.Now()) {
 				ins.remember(id, entry{until: time.Now().Add(absentFor)})
 			}
 			tell()

@@ -40,8 +40,8 @@ type Party struct {
 // MaxParties is the maximum number of waiters that are listed.
 const MaxParties = 100
 
-// NameOf returns the part of an owner's name that may be shown to anybody. For the default name, which begins with the
+// PublicName returns the part of an owner's name that may be shown to anybody. For the default name, which begins with the
 // host and process, that is only the program.
-func NameOf(owner, host string, pid int) string {
+func PublicName(owner, host string, pid int) string {
 	return strings.TrimPrefix(owner, fmt.Sprintf("%s/%d/", host, pid))
 }

@@ -55,10 +55,10 @@ func TestMajoritySaysWhoHasTheKey(t *testing.T) {
 func TestDefaultNameIsShownWithoutHostAndProcess(t *testing.T) {
 	ins := &Inspector{base: &base.Base{ID: "manager"}}
 	var p Party
-	ins.Name(&p, "manager")
+	ins.FillIdentity(&p, "manager")
 	require.NotEmpty(t, p.Host)
-	require.NotContains(t, NameOf(p.Owner, p.Host, p.PID), p.Host+"/")
-	require.Equal(t, "billing", NameOf("billing", p.Host, p.PID))
-	require.True(t, ins.Knows("manager", time.Now()))
-	require.False(t, ins.Knows("another", time.Now()))
+	require.NotContains(t, PublicName(p.Owner, p.Host, p.PID), p.Host+"/")
+	require.Equal(t, "billing", PublicName("billing", p.Host, p.PID))
+	require.True(t, ins.IsCached("manager", time.Now()))
+	require.False(t, ins.IsCached("another", time.Now()))
 }

@@ -25,7 +25,7 @@ type question struct {
 	failures  []error              // likewise; errs.ErrNoAnswer: not answered yet
 	answered  bool
 	tell      []func(Info, error)               // the callbacks of Ask
-	raw       []func(protocol.LockState, error) // the callbacks of AskOf
+	raw       []func(protocol.LockState, error) // the callbacks of QueryState
 }
 
 type questionKey struct {
@@ -33,16 +33,16 @@ type questionKey struct {
 	queue bool
 }
 
-// Ask fetches the state of a key and passes it to tell, with the mutex held. Concurrent callers share the answer.
+// Query fetches the state of a key and passes it to tell, with the mutex held. Concurrent callers share the answer.
 // tell may be called before Ask returns.
-func (ins *Inspector) Ask(key string, queue bool, tell func(Info, error)) {
+func (ins *Inspector) Query(key string, queue bool, tell func(Info, error)) {
 	q := ins.questionOf(key, queue)
 	q.tell = append(q.tell, tell)
 	q.send()
 }
 
-// AskOf passes the state of a key to tell as Redis reports it, without the list of waiters.
-func (ins *Inspector) AskOf(key string, tell func(protocol.LockState, error)) {
+// QueryState passes the state of a key to tell as Redis reports it, without the list of waiters.
+func (ins *Inspector) QueryState(key string, tell func(protocol.LockState, error)) {
 	q := ins.questionOf(key, false)
 	q.raw = append(q.raw, tell)
 	q.send()
@@ -132,7 +132,7 @@ func (q *question) count() {
 	for _, w := range s.Queue {
 		ids[w.Manager] = true
 	}
-	q.inspector.Resolve(ids, func() { q.conclude(q.inspector.InfoOf(q.key, s), nil) })
+	q.inspector.Resolve(ids, func() { q.conclude(q.inspector.ToInfo(q.key, s), nil) })
 }
 
 func (q *question) conclude(info Info, err error) {
@@ -201,8 +201,8 @@ func (q *question) undecided(answered int) error {
 	return errs.Causes(reasons...)
 }
 
-// InfoOf converts the state that Redis reported into an Info for display.
-func (ins *Inspector) InfoOf(key string, s protocol.LockState) Info {
+// ToInfo converts the state that Redis reported into an Info for display.
+func (ins *Inspector) ToInfo(key string, s protocol.LockState) Info {
 	info := Info{Key: key, Free: !s.Held, QueueLen: int(s.Waiting), At: time.UnixMicro(s.Server.Microseconds())}
 	if s.Server == 0 { // scripts cannot read the server's clock
 		info.At = time.Now()
@@ -244,7 +244,7 @@ func (ins *Inspector) InfoOf(key string, s protocol.LockState) Info {
 	for _, w := range s.Queue {
 		how, weight := w.ModeAndWeight()
 		p := Party{ID: ownvalue.ID(w.Value), Mode: mode.Mode(how), Weight: weight, Since: time.UnixMicro(w.Score)}
-		ins.Name(&p, w.Manager)
+		ins.FillIdentity(&p, w.Manager)
 		info.Queue = append(info.Queue, p)
 	}
 	return info
@@ -279,7 +279,7 @@ func (ins *Inspector) holder(value string, left time.Duration) Party {
 	id, _, ok := ownvalue.Parse(value)
 	p.Foreign = !ok
 	if ok {
-		ins.Name(&p, id)
+		ins.FillIdentity(&p, id)
 	}
 	return p
 }

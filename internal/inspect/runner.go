@@ -103,7 +103,7 @@ func (r *Runner) send(batch []*Call) {
 		r.heard = time.Now()
 	}
 	for _, c := range batch {
-		if c.Ctx != nil && pipeline.WillPass(c.cmd.Err()) {
+		if c.Ctx != nil && pipeline.IsTransient(c.cmd.Err()) {
 			r.sendLater(c)
 		} else {
 			c.answered(c.cmd.Val(), c.cmd.Err())
@@ -128,7 +128,7 @@ func (r *Runner) passOn(batch []*Call) {
 	for i, c := range batch {
 		keys[i] = c.key()
 	}
-	masters, _ := pipeline.Call(b.Quit, pipeline.Policy{Within: callTime}, func(ctx context.Context) ([]*redis.Client, error) {
+	masters, _ := pipeline.Call(b.Quit, pipeline.Policy{Timeout: callTime}, func(ctx context.Context) ([]*redis.Client, error) {
 		var masters []*redis.Client
 		for _, key := range keys {
 			master, err := r.cluster.MasterForKey(ctx, key)

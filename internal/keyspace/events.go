@@ -186,7 +186,7 @@ func (s Settings) logOnce(text string, err error) {
 }
 
 // boundedCall abandons a call that the client does not time out.
-var boundedCall = pipeline.Policy{Within: pipeline.MaxCallTime}
+var boundedCall = pipeline.Policy{Timeout: pipeline.CallTimeout}
 
 // fetchDatabase asks the server which database the keys are in. It reports whether the channel names have changed, in
 // which case they must be subscribed to again.

@@ -43,7 +43,7 @@ const eventsTimeout = 5 * time.Second
 func (s Settings) configure(ctx context.Context, server redis.UniversalClient) error {
 	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
 	defer cancel()
-	server = pipeline.Patient(server, pipeline.MaxAnswerTime, 0)
+	server = pipeline.WithTimeout(server, pipeline.ReplyTimeout, 0)
 	const name = "notify-keyspace-events"
 	values, err := server.ConfigGet(ctx, name).Result()
 	if err != nil {
@@ -84,7 +84,7 @@ func serverAddress(ctx context.Context, client redis.UniversalClient) string {
 
 // clientInfo returns a field of CLIENT INFO.
 func clientInfo(ctx context.Context, client redis.UniversalClient, name string) (string, error) {
-	info, err := pipeline.Patient(client, pipeline.MaxAnswerTime, 0).Do(ctx, "client", "info").Text()
+	info, err := pipeline.WithTimeout(client, pipeline.ReplyTimeout, 0).Do(ctx, "client", "info").Text()
 	if err != nil {
 		return "", err
 	}
@@ -143,7 +143,7 @@ func (s Settings) RequireOfAll(masters func(context.Context) ([]redis.UniversalC
 // withRequireTimeout calls f, and returns within requireTimeout. After that, f runs on until the client times out, and
 // starts nothing new because its context has ended.
 func withRequireTimeout(ctx context.Context, f func(ctx context.Context) error) error {
-	_, err := pipeline.Call(ctx, pipeline.Policy{Within: requireTimeout}, func(ctx context.Context) (any, error) { return nil, f(ctx) })
+	_, err := pipeline.Call(ctx, pipeline.Policy{Timeout: requireTimeout}, func(ctx context.Context) (any, error) { return nil, f(ctx) })
 	if errors.Is(err, errs.ErrNoAnswer) {
 		return fmt.Errorf("keyspace events: %w", err)
 	}

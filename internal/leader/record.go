@@ -48,7 +48,7 @@ var recordFields = []any{"id", "since", "token", "owner", "host", "pid", "procla
 
 // run runs a script on a lock's key and its record.
 func (r *redisRecord) run(ctx context.Context, script, key string, args ...any) (any, error) {
-	client, known := pipeline.Patient(r.client, pipeline.MaxAnswerTime, 0), true
+	client, known := pipeline.WithTimeout(r.client, pipeline.ReplyTimeout, 0), true
 	return pipeline.Script(&known, func(known bool) (any, error) {
 		return client.Do(ctx, slices.Concat(protocol.Eval(script, known), []any{2, key, protocol.AboutOf(key)}, args)...).Result()
 	})
@@ -63,7 +63,7 @@ func (r *redisRecord) read(ctx context.Context, verb, key string) (observation, 
 		return observation{}, errs.ErrClosed
 	}
 	name := r.KeyOf(key)
-	policy := pipeline.Policy{Resend: r.client, WaitOut: lock.MaxTry, Within: lock.MaxTry}
+	policy := pipeline.Policy{Resend: r.client, RetryTransientFor: lock.MaxTry, Timeout: lock.MaxTry}
 	reply, failure := pipeline.Call(ctx, policy, func(ctx context.Context) ([]any, error) {
 		return redis.NewCmdResult(r.run(ctx, "leader.lua", name, recordFields...)).Slice()
 	})
@@ -156,10 +156,10 @@ func (r *redisRecord) proclaim(l *lock.Lock, released <-chan struct{}) {
 const recordTTLs = 3
 
 func (r *redisRecord) putRecord(l *lock.Lock, by protocol.Identity, led time.Duration) error {
-	ctx, cancel := context.WithTimeout(context.Background(), pipeline.MaxAnswerTime)
+	ctx, cancel := context.WithTimeout(context.Background(), pipeline.ReplyTimeout)
 	defer cancel()
 	value := l.View().Value
-	_, err := pipeline.Call(context.Background(), pipeline.Policy{Within: pipeline.MaxCallTime}, func(context.Context) (any, error) {
+	_, err := pipeline.Call(context.Background(), pipeline.Policy{Timeout: pipeline.CallTimeout}, func(context.Context) (any, error) {
 		return r.run(ctx, "proclaim.lua", l.Key, value, ownvalue.ID(value), recordTTLs*l.TTL.Milliseconds(), led.Milliseconds(),
 			"token", l.View().Token, "owner", by.Owner, "host", by.Host, "pid", by.PID, "proclaim", l.Options.Proclaim)
 	})

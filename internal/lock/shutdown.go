@@ -17,8 +17,8 @@ type sender interface {
 	// IsSettled reports whether as many servers as are needed have answered all requests, but for extensions.
 	IsSettled() bool
 
-	// IsPutOff reports whether a server has refused a request that will be sent again.
-	IsPutOff() bool
+	// AnyPostponed reports whether a server has refused a request that will be sent again.
+	AnyPostponed() bool
 }
 
 const (
@@ -75,7 +75,7 @@ func (table *Table) windDown(done <-chan struct{}) {
 			case table.winding.resumes > 0:
 			case !sends, s.IsSettled(), table.Ended != nil:
 				return
-			case table.winding.releases > 0, s.IsPutOff():
+			case table.winding.releases > 0, s.AnyPostponed():
 				needed = time.Now()
 			case time.Since(needed) >= cleanUpWithin:
 				return

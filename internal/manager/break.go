@@ -10,7 +10,7 @@ import (
 )
 
 // BreakOption configures one call of Break.
-type BreakOption func(*notify.Breaking) error
+type BreakOption func(*notify.BreakRequest) error
 
 // Break takes a lock away from one particular holder. holderID is the Party.ID of one of Info.Holders, from Inspect or
 // a HeldError.
@@ -28,7 +28,7 @@ func (m *Manager) breakLock(ctx context.Context, key, holderID string, opts []Br
 	if err := CheckHolder(holderID); err != nil {
 		return err
 	}
-	b := notify.Breaking{HolderID: holderID, Grace: -1}
+	b := notify.BreakRequest{HolderID: holderID, Grace: -1}
 	for _, opt := range opts {
 		if opt == nil {
 			return errs.Invalid("a break option is nil")

@@ -49,7 +49,7 @@ func (m *Manager) inspect(ctx context.Context, queue bool, keys ...string) []ins
 		for i, key := range keys {
 			if pending[i] {
 				inspector := &m.notifier.Inspector
-				inspector.Ask(key, queue, func(info inspect.Info, err error) {
+				inspector.Query(key, queue, func(info inspect.Info, err error) {
 					inspector.DescribeSharers(info, func(info inspect.Info) { answers <- answer{i, inspectResult{info, err}} })
 				})
 			}
@@ -58,14 +58,14 @@ func (m *Manager) inspect(ctx context.Context, queue bool, keys ...string) []ins
 	if ctx.Err() == nil {
 		ask()
 	}
-	timer := time.NewTimer(notify.MaxInspect)
+	timer := time.NewTimer(notify.InspectTimeout)
 	defer timer.Stop()
 	var retry <-chan time.Time
 	for rounds := 0; len(pending) > 0; {
 		var failure func(last error) error
 		select {
 		case a := <-answers:
-			if all[a.i] = a.inspectResult; !pipeline.WillPass(a.err) {
+			if all[a.i] = a.inspectResult; !pipeline.IsTransient(a.err) {
 				delete(pending, a.i)
 			}
 			if inFlight--; inFlight == 0 && len(pending) > 0 {
@@ -81,7 +81,7 @@ func (m *Manager) inspect(ctx context.Context, queue bool, keys ...string) []ins
 		case <-m.Quit.Done():
 			failure = func(error) error { return errs.ErrClosed }
 		case <-timer.C:
-			failure = func(last error) error { return server.Overdue(notify.MaxInspect, last) }
+			failure = func(last error) error { return server.TimeoutError(notify.InspectTimeout, last) }
 		}
 		for i := range pending {
 			all[i].err = failure(all[i].err)

@@ -55,14 +55,14 @@ type listing struct {
 
 // scanAll scans every server for keys that match the pattern.
 func (w *listing) scanAll(pattern string) {
-	policy := pipeline.Policy{Within: pipeline.MaxCallTime, JoinedBy: &w.m.Base}
+	policy := pipeline.Policy{Timeout: pipeline.CallTimeout, JoinedBy: &w.m.Base}
 	servers, err := pipeline.Call(w.ctx, policy, w.m.backend.Masters)
 	if err != nil {
 		w.fail("", err)
 		return
 	}
 	for i, server := range servers {
-		policy.Resend, policy.WaitOut = server, notify.MaxInspect
+		policy.Resend, policy.RetryTransientFor = server, notify.InspectTimeout
 		for cursor, first := uint64(0), true; first || cursor != 0; first = false {
 			page, err := pipeline.Call(w.ctx, policy, func(ctx context.Context) (scanPage, error) { return scan(ctx, server, cursor, pattern) })
 			if err != nil {
@@ -127,7 +127,7 @@ type scanPage struct {
 }
 
 func scan(ctx context.Context, server redis.UniversalClient, cursor uint64, pattern string) (page scanPage, err error) {
-	server = pipeline.Patient(server, pipeline.MaxAnswerTime, 0)
+	server = pipeline.WithTimeout(server, pipeline.ReplyTimeout, 0)
 	keys, next, err := server.ScanType(ctx, cursor, pattern, scanCount, "string").Result()
 	if protocol.MayBeProxyError(err) { // a proxy may not know TYPE
 		keys, next, err = server.Scan(ctx, cursor, pattern, scanCount).Result()

@@ -20,7 +20,7 @@ import (
 // A Backend serves the calls that concern no lock of this manager. They are called without the mutex.
 type Backend interface {
 	Masters(ctx context.Context) ([]redis.UniversalClient, error)
-	Break(ctx context.Context, key string, b notify.Breaking) error
+	Break(ctx context.Context, key string, b notify.BreakRequest) error
 	SetLimit(ctx context.Context, key string, limit int64) error
 }
 
@@ -46,7 +46,7 @@ func (m *Manager) Open(client redis.UniversalClient, opts []lock.Option, e Error
 	if err := m.prepare(opts, e); err != nil {
 		return m.NewError(lock.CallNew, "", err)
 	}
-	if cluster := server.ClusterIn(client); cluster != nil && !server.IsNil(client) {
+	if cluster := server.AsCluster(client); cluster != nil && !server.IsNil(client) {
 		client = cluster // requests go to the cluster's nodes, bypassing any wrapper
 	}
 	be, err := queue.New(m.Table, client)

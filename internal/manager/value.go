@@ -32,7 +32,7 @@ func (m *Manager) releaseValue(ctx context.Context, name, value string) error {
 	if err := m.UnlockValue(ctx, key, value); !errors.Is(err, errs.ErrNotHeld) {
 		return err
 	}
-	err := m.backend.Break(ctx, key, notify.Breaking{Value: value})
+	err := m.backend.Break(ctx, key, notify.BreakRequest{Value: value})
 	if !errors.Is(err, errs.ErrNotHeld) {
 		return err
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/redislock/redislock/internal/inspect"
 )
 
-// MaxInspect is how long Inspect waits for an answer.
-const MaxInspect = 5 * time.Second
+// InspectTimeout is how long Inspect waits for an answer.
+const InspectTimeout = 5 * time.Second
 
 // A serverAnswer is the answer of one Source.
 type serverAnswer struct {
@@ -30,7 +30,7 @@ func (nt *Notifier) askServers(ctx context.Context, request func() *inspect.Call
 		return nil, errs.FromContext(ctx, nil)
 	}
 	sending, stop := context.WithCancel(context.Background())
-	timer := time.AfterFunc(MaxInspect, stop)
+	timer := time.AfterFunc(InspectTimeout, stop)
 	defer func() {
 		if err != nil || len(nt.sources) == 1 { // otherwise the other nodes of a quorum are still to get it
 			timer.Stop()
@@ -57,7 +57,7 @@ func (nt *Notifier) askServers(ctx context.Context, request func() *inspect.Call
 		case a := <-heard:
 			answers[a.i] = a.serverAnswer
 			if sending.Err() != nil {
-				return nil, errs.NoAnswerWithin(MaxInspect)
+				return nil, errs.NoAnswerWithin(InspectTimeout)
 			}
 			if errors.Is(a.err, errs.ErrClosed) {
 				return nil, errs.ErrClosed
@@ -70,7 +70,7 @@ func (nt *Notifier) askServers(ctx context.Context, request func() *inspect.Call
 		case <-nt.Quit.Done():
 			return nil, errs.ErrClosed
 		case <-sending.Done():
-			return nil, errs.NoAnswerWithin(MaxInspect)
+			return nil, errs.NoAnswerWithin(InspectTimeout)
 		}
 	}
 	return answers, nil

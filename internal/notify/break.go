@@ -21,7 +21,7 @@ const (
 )
 
 // Breaking describes one call of Break or ReleaseValue.
-type Breaking struct {
+type BreakRequest struct {
 	HolderID, Value string        // one of them names the holder
 	Grace           time.Duration // negative: leaderGrace for a leader, and none for others
 	Reason          string
@@ -40,13 +40,13 @@ type BrokenHold struct {
 type BreakTarget struct {
 	Fence, Grants any  // the names that the key shares with others, as arguments
 	SecondFence   any  // see draw.lua; mostly nil
-	Keeps         bool // the key stays taken, with the value of the BrokenHold, until the backend hands it on
+	KeepKey       bool // the key stays taken, with the value of the BrokenHold, until the backend hands it on
 }
 
-// TakeAway breaks the lock of one holder of the key, and notifies that holder. It is called without the mutex.
+// BreakLock breaks the lock of one holder of the key, and notifies that holder. It is called without the mutex.
 //
 // Invariant: only the owner value by which the holder was found is replaced, so a later holder loses nothing.
-func (nt *Notifier) TakeAway(ctx context.Context, key string, b Breaking, at BreakTarget) (_ *BrokenHold, err error) {
+func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, at BreakTarget) (_ *BrokenHold, err error) {
 	value, share, errGone := b.Value, (*mode.Sharing)(nil), errOtherValue
 	switch {
 	case value == "":
@@ -63,7 +63,7 @@ func (nt *Notifier) TakeAway(ctx context.Context, key string, b Breaking, at Bre
 		return hold, nil
 	}
 	nt.Mu.Lock()
-	told := nt.NoticeOfBreak(key, value, b.Reason)
+	told := nt.BreakNotice(key, value, b.Reason)
 	told.Released = b.Value != ""
 	// In a cluster the script removes no key, so it may run while its slot migrates.
 	keys := append(protocol.NewKeyArgs(key, key, at.Fence, at.SecondFence).All()[1:], protocol.AboutOf(key), protocol.BrokenOf(key))
@@ -75,7 +75,7 @@ func (nt *Notifier) TakeAway(ctx context.Context, key string, b Breaking, at Bre
 	if share != nil {
 		kind = share.Kind
 	}
-	if at.Keeps {
+	if at.KeepKey {
 		hold.Value = protocol.BrokenValue(value)
 	}
 	args := []any{value, hold.Value, grace, leaderGrace.Milliseconds(), at.Grants, kind, ownvalue.ID(value),
@@ -106,18 +106,18 @@ func (nt *Notifier) TakeAway(ctx context.Context, key string, b Breaking, at Bre
 	}
 	nt.Mu.Lock()
 	defer nt.Exit()
-	nt.TookAway(told, hold.Grace)
+	nt.RecordBreak(told, hold.Grace)
 	return hold, nil
 }
 
-// NoticeOfBreak returns what the holder with the given owner value is told if this manager takes its lock away.
-func (nt *Notifier) NoticeOfBreak(key, value, reason string) protocol.Broken {
+// BreakNotice returns what the holder with the given owner value is told if this manager takes its lock away.
+func (nt *Notifier) BreakNotice(key, value, reason string) protocol.Broken {
 	who := nt.Inspector.Identity()
-	return protocol.Broken{Value: protocol.ValueAlias(value), Key: []byte(key), By: inspect.NameOf(who.Owner, who.Host, who.PID), Reason: reason}
+	return protocol.Broken{Value: protocol.ValueAlias(value), Key: []byte(key), By: inspect.PublicName(who.Owner, who.Host, who.PID), Reason: reason}
 }
 
-// TookAway records that this manager has taken a lock away. The holder may be here, and may not listen yet.
-func (nt *Notifier) TookAway(b protocol.Broken, grace time.Duration) {
+// RecordBreak records that this manager has taken a lock away. The holder may be here, and may not listen yet.
+func (nt *Notifier) RecordBreak(b protocol.Broken, grace time.Duration) {
 	if b.Released {
 		nt.wasReleased(protocol.Released{Key: string(b.Key)})
 	} else {
@@ -178,7 +178,7 @@ func (nt *Notifier) wasBroken(b protocol.Broken) {
 	} else if l = nt.brokenWaiter(b); l != nil {
 		l.Abandon(errs.Causes(errs.ErrNotAcquired, errs.ErrLost, cause))
 	}
-	nt.backend.Broken(b.Value, l)
+	nt.backend.OnBroken(b.Value, l)
 }
 
 // brokenHolder returns the held lease that Redis knows by the broken value, or will once a conversion is answered.

@@ -113,7 +113,7 @@ func (nt *Notifier) announcePage(ln *lock.Line, r *inspect.Runner, below int64, 
 	if len(nt.Opts.Observers) > 0 && below < 0 {
 		keys = append(keys, protocol.AboutOf(ln.Key))
 	}
-	c := inspect.Script("ring.lua", keys, protocol.NoticeChannel, nt.backend.WaitedFor(ln), below, nt.ID)
+	c := inspect.Script("ring.lua", keys, protocol.NoticeChannel, nt.backend.AwaitedHolder(ln), below, nt.ID)
 	c.Done = func(reply any, err error) {
 		if holder, r := protocol.DecodeHolderRecord(reply); holder != "" && r.ID == ownvalue.ID(holder) {
 			ln.Notice().SawNote(r.Note, now)

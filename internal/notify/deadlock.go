@@ -78,7 +78,7 @@ func (nt *Notifier) chase(c protocol.Chase, begins protocol.Round, l *lock.Lease
 	if len(c.Links) >= maxLinks {
 		return
 	}
-	nt.Inspector.AskOf(l.Key, func(s protocol.LockState, err error) {
+	nt.Inspector.QueryState(l.Key, func(s protocol.LockState, err error) {
 		if err != nil || l.State() != lock.Waiting || nt.Closed() || s.HasPermits() {
 			return
 		}
@@ -204,7 +204,7 @@ func (nt *Notifier) deadlockOf(c protocol.Chase) error {
 	var cycle []Edge
 	party := func(end protocol.End) (p inspect.Party) {
 		p.ID = end.ID
-		nt.Inspector.Name(&p, end.Manager)
+		nt.Inspector.FillIdentity(&p, end.Manager)
 		return p
 	}
 	for _, link := range c.Links {

@@ -7,7 +7,7 @@
 // own channel at each [Source] (notice.go, listener.go), makes sure that it is heard there (probe.go), and announces
 // its waiters to the holders of their keys (contended.go).
 //
-// The manager's mutex guards all state. Callers hold it, except for TakeAway and its helpers; listening goroutines
+// The manager's mutex guards all state. Callers hold it, except for BreakLock and its helpers; listening goroutines
 // take it themselves.
 //
 // # Invariants

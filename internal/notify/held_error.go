@@ -13,8 +13,8 @@ import (
 
 // A caller that fails to get a taken key is told who holds it.
 
-// MaxHolderLookup is how long a call that has failed waits to be told why. Only tests in real time change it.
-var MaxHolderLookup = 100 * time.Millisecond
+// HolderLookupTimeout is how long a call that has failed waits to be told why. Only tests in real time change it.
+var HolderLookupTimeout = 100 * time.Millisecond
 
 // freshFor is how long a holder that was seen is assumed to still hold the key.
 const freshFor = 10 * time.Millisecond
@@ -34,7 +34,7 @@ func (nt *Notifier) Refuse(l *lock.Lease, reason error) {
 		l.Abandon(l.Refusal())
 		return
 	}
-	limit := MaxHolderLookup
+	limit := HolderLookupTimeout
 	if l.Try {
 		limit = min(limit, l.AnswerBy().Sub(now)) // TryLock takes no longer than its TTL
 	}
@@ -43,7 +43,7 @@ func (nt *Notifier) Refuse(l *lock.Lease, reason error) {
 			l.Abandon(l.Refusal())
 		}
 	})
-	nt.Inspector.Ask(l.Key, !l.Try, func(info inspect.Info, err error) {
+	nt.Inspector.Query(l.Key, !l.Try, func(info inspect.Info, err error) {
 		overdue.Stop()
 		if l.State() != lock.Waiting {
 			return
@@ -65,7 +65,7 @@ func (nt *Notifier) isFresh(ln *lock.Line, now time.Time) bool {
 	}
 	s := protocol.LockState{Holder: seen.Holder}
 	manager, _, ok := ownvalue.Parse(s.Holder)
-	return !ok && !s.IsShared() || ok && nt.Inspector.Knows(manager, now)
+	return !ok && !s.IsShared() || ok && nt.Inspector.IsCached(manager, now)
 }
 
 // seenIn returns the state of a key as far as it is known here.
@@ -76,7 +76,7 @@ func (nt *Notifier) seenIn(ln *lock.Line, now time.Time) inspect.Info {
 		if left >= 0 {
 			left = max(0, left-now.Sub(s.At))
 		}
-		standing := nt.Inspector.InfoOf(ln.Key, protocol.LockState{Held: true, Holder: s.Holder, Remaining: left})
+		standing := nt.Inspector.ToInfo(ln.Key, protocol.LockState{Held: true, Holder: s.Holder, Remaining: left})
 		info.Mode, info.Holders, info.At = standing.Mode, standing.Holders, s.At
 	}
 	return info

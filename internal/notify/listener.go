@@ -148,7 +148,7 @@ func (lis *listener) OnMessage(channel, message string) {
 	default:
 		switch notice := protocol.DecodeNotice(message).(type) {
 		case protocol.Wanted:
-			nt.backend.WantedBy(notice)
+			nt.backend.OnWanted(notice)
 		case protocol.Broken:
 			nt.wasBroken(notice)
 		case protocol.Released:

@@ -85,7 +85,7 @@ type generous struct {
 type witnessed = Backend
 
 func (generous) Check(time.Duration, *lock.LockOptions) error { return nil }
-func (generous) Broken(string, *lock.Lease)                   {}
+func (generous) OnBroken(string, *lock.Lease)                 {}
 func (generous) Lines(func(*lock.Line))                       {}
 
 func (generous) Admit(l *lock.Lease, secret ownvalue.Secret) error {

@@ -49,7 +49,7 @@ func (nt *Notifier) Present(l *lock.Lease, now time.Time) {
 	if nt.Closed() {
 		return
 	}
-	nt.Attend(l, now)
+	nt.TrackHold(l, now)
 	nt.Inspector.Register(l.TTL, now)
 	switch d := nt.described.of[l]; {
 	case l.State() != lock.Held || l.HasChosenValue():

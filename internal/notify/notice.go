@@ -44,8 +44,8 @@ func (n *notices) listens() bool {
 	return n.listeners != nil || n.muted
 }
 
-// Attend is called when a lock has been acquired or extended.
-func (nt *Notifier) Attend(l *lock.Lease, now time.Time) {
+// TrackHold is called when a lock has been acquired or extended.
+func (nt *Notifier) TrackHold(l *lock.Lease, now time.Time) {
 	n := &nt.notices
 	if l.State() != lock.Held {
 		return
@@ -80,9 +80,9 @@ func (nt *Notifier) HoldEnded(l *lock.Lease) {
 	nt.erase(l)
 }
 
-// HadItsTurn is called when a lock that stood in line is released. In a long line, the timer that Attend has set would
+// OnQueuedRelease is called when a lock that stood in line is released. In a long line, the timer that Attend has set would
 // fire in vain after every turn. In a short one it serves many turns, and is left running.
-func (nt *Notifier) HadItsTurn(l *lock.Lease) {
+func (nt *Notifier) OnQueuedRelease(l *lock.Lease) {
 	n := &nt.notices
 	if n.starting != nil && nt.Holding() == 0 && l.HeldSince().Sub(l.Began) > briefHold/2 && n.starting.Stop() {
 		n.starting = nil
@@ -203,7 +203,7 @@ func (nt *Notifier) watchSoon() {
 // watchesHolds reports whether the events of held keys are watched. In a cluster, only a key's own master publishes
 // them.
 func (nt *Notifier) watchesHolds() bool {
-	return nt.Opts.Keyspace != lock.KeyspaceOff && nt.sources[0].AllEvents
+	return nt.Opts.Keyspace != lock.KeyspaceOff && nt.sources[0].SingleServer
 }
 
 // watchHolds subscribes to the key events of long-held locks, so that a deletion by another program is noticed before

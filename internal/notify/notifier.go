@@ -15,31 +15,31 @@ import (
 
 // A Backend is what a Notifier needs to know of the lock.Backend. Its methods are called with the mutex held.
 type Backend interface {
-	// WantedBy is told that a caller of another manager waits for a key that may be held here.
-	WantedBy(w protocol.Wanted)
+	// OnWanted is told that a caller of another manager waits for a key that may be held here.
+	OnWanted(w protocol.Wanted)
 
 	// AskWhoWaits calls MarkContended, now or later, if somebody waits for the key of a held lease.
 	AskWhoWaits(l *lock.Lease)
 
-	// WaitedFor returns the owner value of the only holder that may be told of a line's waiters. It is empty if the
+	// AwaitedHolder returns the owner value of the only holder that may be told of a line's waiters. It is empty if the
 	// queue in Redis shows whether anybody waits.
-	WaitedFor(ln *lock.Line) string
+	AwaitedHolder(ln *lock.Line) string
 
-	// WhoHolds calls tell, now or later, with the log attributes of the holder that a lease waits for.
-	WhoHolds(l *lock.Lease, now time.Time, tell func(args []any))
+	// DescribeHolder calls tell, now or later, with the log attributes of the holder that a lease waits for.
+	DescribeHolder(l *lock.Lease, now time.Time, tell func(args []any))
 
 	// MayHaveRestarted is told that the connection to a Source has failed, and again when it is back.
 	MayHaveRestarted(source int)
 
 	// Broken is told that an owner value of this manager was taken away. l is the lease that held it, or nil.
-	Broken(value string, l *lock.Lease)
+	OnBroken(value string, l *lock.Lease)
 }
 
 // A Source is a server, or a cluster, that has all keys. The holder of a key has it on a majority of the sources.
 type Source struct {
-	Client    redis.UniversalClient
-	RTT       *pipeline.RoundTrip
-	AllEvents bool // one connection hears the events of all keys
+	Client       redis.UniversalClient
+	RTT          *pipeline.RoundTrip
+	SingleServer bool // one connection hears the events of all keys
 }
 
 // A Notifier implements lock.Notifier. It is guarded by the manager's mutex.
@@ -69,7 +69,7 @@ func New(table *lock.Table, backend Backend, sources []Source) *Notifier {
 	nt.moves = make([]server.MoveDetector, len(sources))
 	for i, s := range sources {
 		clients = append(clients, s.Client)
-		if s.AllEvents { // in a cluster, every node forwards notices
+		if s.SingleServer { // in a cluster, every node forwards notices
 			nt.moves[i] = server.NewMoveDetector(&nt.Base, s.Client, func(moved bool) { nt.notices.listeners[i].probeIfDue(moved) })
 		}
 	}
@@ -93,8 +93,8 @@ var plainErrors = Errors{
 // UseErrors sets how errors are made. It is called before the manager is used.
 func (nt *Notifier) UseErrors(e Errors) { nt.errors = e }
 
-// Hears reports whether the subscription to a Source works, so that a restart there would be noticed.
-func (nt *Notifier) Hears(source int) bool {
+// IsSubscribed reports whether the subscription to a Source works, so that a restart there would be noticed.
+func (nt *Notifier) IsSubscribed(source int) bool {
 	return nt.notices.listeners != nil && nt.notices.listeners[source].ready
 }
 

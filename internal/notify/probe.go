@@ -119,7 +119,7 @@ func (lis *listener) probeIfDue(moved bool) {
 		return
 	}
 	due := p.at.Add(nt.routine())
-	if written := nt.probes.written; written.After(p.at) && nt.sources[lis.source].AllEvents {
+	if written := nt.probes.written; written.After(p.at) && nt.sources[lis.source].SingleServer {
 		due = due.Add(min(written.Sub(p.at), probeAfter))
 	}
 	if p.missed < maxMissed && p.awaited == 0 && (p.moved || nt.acquiredSinceProbe(lis, now)) {
@@ -158,7 +158,7 @@ func (lis *listener) sendProbe(now time.Time) {
 	p.awaited = echo
 	// A plain PUBLISH is enough where writes have just shown that the connections for commands lead to the master.
 	request := &inspect.Call{Args: []any{"publish", lis.channel, echo.String()}}
-	if key != "" && (!s.AllEvents || !written && nt.Holding() > 0) {
+	if key != "" && (!s.SingleServer || !written && nt.Holding() > 0) {
 		request = inspect.Script("echo.lua", []any{key}, lis.channel, echo.String())
 	}
 	request.Done = func(reply any, err error) {
@@ -172,10 +172,10 @@ func (lis *listener) sendProbe(now time.Time) {
 			return
 		}
 		wait := pubsub.PongTimeout
-		if reply == int64(0) && s.AllEvents && p.missed == 0 {
+		if reply == int64(0) && s.SingleServer && p.missed == 0 {
 			wait = unheardWait
 		}
-		nt.Mu.AfterFirst(s.RTT.Stretch(wait), func() { lis.missEcho(echo) })
+		nt.Mu.AfterFirst(s.RTT.ScaleTimeout(wait), func() { lis.missEcho(echo) })
 	}
 	nt.Inspector.Runners()[lis.source].Send(request)
 }

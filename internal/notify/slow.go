@@ -91,7 +91,7 @@ func (nt *Notifier) findSlow() {
 func (nt *Notifier) logSlowWait(l *lock.Lease, now time.Time) {
 	args := []any{"key", l.Key, "waited", now.Sub(l.Began).Round(time.Millisecond), "waiters", l.Line.Length}
 	const text = "a caller has waited a long time"
-	nt.backend.WhoHolds(l, now, func(holder []any) {
+	nt.backend.DescribeHolder(l, now, func(holder []any) {
 		if !nt.Closed() { // else nobody waits any more
 			nt.Warn(text, append(args, holder...)...)
 		}

@@ -17,7 +17,7 @@ const trySubscribeAfter = 5 * time.Second
 // A proxiedBackend needs SUBSCRIBE for its line.
 type proxiedBackend interface {
 	// LacksSubscribe is told that the server does not know the command.
-	LacksSubscribe()
+	OnSubscribeUnsupported()
 }
 
 func (nt *Notifier) trySubscribeSoon() {
@@ -43,7 +43,7 @@ func (nt *Notifier) lacksSubscribe(err error) bool {
 		return false
 	}
 	nt.Mu.Lock()
-	k.LacksSubscribe()
+	k.OnSubscribeUnsupported()
 	nt.Mu.Unlock()
 	nt.Alert(slog.LevelWarn, "", "this server has no SUBSCRIBE, so callers cannot wait in line: use WithPolling", "cause", err)
 	return true

@@ -22,28 +22,28 @@ const (
 	maxCompany = 100
 )
 
-// A Batch is a set of requests that is sent as one pipeline. Its memory is reused once User.TakeIn has returned. Nothing
+// A Batch is a set of requests that is sent as one pipeline. Its memory is reused once User.HandleReplies has returned. Nothing
 // that the client gets may be part of it, as a hook may keep a command and its arguments.
 type Batch[R any] struct {
-	Number   uint64 // sequence number within the manager, from 1
-	Requests []R
-	Began    time.Time // before anything was sent
-	Full     bool      // there was more to send
-	Swept    bool      // it has failed only because its connection was old: see Sweep
+	Number    uint64 // sequence number within the manager, from 1
+	Requests  []R
+	Began     time.Time // before anything was sent
+	Full      bool      // there was more to send
+	StaleConn bool      // it has failed only because its connection was old: see Sweep
 
 	// User.Pack sets these fields.
 
-	Cmds   []redis.Cmder
-	Follow bool          // a request has to follow a redirection
-	Wait   time.Duration // extra time that the server may take for this batch
-	Packed any           // for User.TakeIn; Pack may reuse what it finds here
+	Cmds            []redis.Cmder
+	FollowsRedirect bool          // a request has to follow a redirection
+	Wait            time.Duration // extra time that the server may take for this batch
+	Packed          any           // for User.HandleReplies; Pack may reuse what it finds here
 
 	one      [1]R            // the usual backing array of Requests, so a lone request allocates nothing more
 	stamp    *stamp          // notes when the batch is written
 	ctx      context.Context // cancelled by Close, to end the wait for a connection
 	blocks   bool            // see Limits.Blocking
 	answered bool            // the server replied, even if with errors
-	behind   []R             // requests that have to be sent after this batch: see User.After
+	behind   []R             // requests that have to be sent after this batch: see User.MustFollow
 	hedged   bool            // its requests will not be resent any more
 	hedgeAt  time.Time       // when they may next be resent; zero: when the batch stalls
 	jitter   float64         // see Backoff; 0 until it is needed
@@ -52,13 +52,13 @@ type Batch[R any] struct {
 // WasWritten reports whether the batch got a connection, so that the server may have received it.
 func (b *Batch[R]) WasWritten() bool { return b.stamp.writtenAfter() > 0 }
 
-// IsCut reports whether Close has ended its wait for a connection.
-func (b *Batch[R]) IsCut() bool { return b.ctx.Err() != nil }
+// IsCancelled reports whether Close has ended its wait for a connection.
+func (b *Batch[R]) IsCancelled() bool { return b.ctx.Err() != nil }
 
 // Backoff is like the function Backoff, with one jitter for the whole batch. Requests that were refused together are
 // thus sent again together, and in their order. An old connection causes no pause.
 func (b *Batch[R]) Backoff(failures int) time.Duration {
-	if b.Swept {
+	if b.StaleConn {
 		return 0
 	}
 	if b.jitter == 0 {
@@ -67,6 +67,6 @@ func (b *Batch[R]) Backoff(failures int) time.Duration {
 	return backoff(failures, b.jitter)
 }
 
-// HoldsUp reports whether a request that must follow the batch still has to wait for it. Nothing waits for a stalled
+// BlocksFollowers reports whether a request that must follow the batch still has to wait for it. Nothing waits for a stalled
 // batch.
-func (b *Batch[R]) HoldsUp() bool { return !b.hedged && b.hedgeAt.IsZero() }
+func (b *Batch[R]) BlocksFollowers() bool { return !b.hedged && b.hedgeAt.IsZero() }

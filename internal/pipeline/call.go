@@ -20,13 +20,13 @@ type Policy struct {
 	// connection, as while a password is being changed.
 	Resend redis.UniversalClient
 
-	// WaitOut is for how long the call is repeated while Redis refuses it for the moment: see WillPass.
-	WaitOut time.Duration
+	// RetryTransientFor is for how long the call is repeated while Redis refuses it for the moment: see IsTransient.
+	RetryTransientFor time.Duration
 
 	// Within, unless it is 0, is when Call returns errs.ErrNoAnswer at the latest. It also returns when its context
 	// ends. The call is then left behind, so it may change nothing that its caller uses. A context alone would not do, as
-	// go-redis heeds none while it reads by default, and Patient can shorten the time-outs of a *redis.Client only.
-	Within time.Duration
+	// go-redis heeds none while it reads by default, and WithTimeout can shorten the time-outs of a *redis.Client only.
+	Timeout time.Duration
 
 	// JoinedBy, unless it is nil, is the manager whose Close waits for a call that was left behind. Call returns
 	// errs.ErrClosed once that is closed, and starts nothing if the context has ended. It needs Within.
@@ -38,10 +38,10 @@ const maxResend = 5
 // Call returns the result of f, which calls the client. f gets ctx, shortened to p.Within. The caller does not hold the
 // mutex.
 func Call[T any](ctx context.Context, p Policy, f func(context.Context) (T, error)) (T, error) {
-	if p.Within == 0 {
+	if p.Timeout == 0 {
 		return waitOut(ctx, p, f)
 	}
-	within, cancel := context.WithTimeout(ctx, p.Within)
+	within, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
 	var v, none T
 	var err error
@@ -73,7 +73,7 @@ func Call[T any](ctx context.Context, p Policy, f func(context.Context) (T, erro
 	if errs.HasEnded(ctx) {
 		return none, errs.FromContext(ctx, nil)
 	}
-	return none, errs.NoAnswerWithin(p.Within)
+	return none, errs.NoAnswerWithin(p.Timeout)
 }
 
 // startJoined starts f in a goroutine that Close waits for, and reports whether it was not too late for that.
@@ -86,17 +86,17 @@ func startJoined(b *base.Base, f func()) bool {
 	return !b.Closed()
 }
 
-// waitOut carries out p.WaitOut, and returns the last result.
+// waitOut carries out p.RetryTransientFor, and returns the last result.
 func waitOut[T any](ctx context.Context, p Policy, f func(context.Context) (T, error)) (v T, err error) {
-	if p.WaitOut == 0 {
+	if p.RetryTransientFor == 0 {
 		return resend(ctx, p, f)
 	}
-	waiting, cancel := context.WithTimeout(ctx, p.WaitOut)
+	waiting, cancel := context.WithTimeout(ctx, p.RetryTransientFor)
 	defer cancel()
 	Retry(waiting, nil, func(int) error {
 		v, err = resend(ctx, p, f)
 		return err
-	}, func(o Outcome) (time.Duration, bool) { return o.Backoff(), WillPass(err) })
+	}, func(o Outcome) (time.Duration, bool) { return o.Backoff(), IsTransient(err) })
 	return v, err
 }
 
@@ -109,15 +109,15 @@ func resend[T any](ctx context.Context, p Policy, f func(context.Context) (T, er
 		v, err = f(ctx)
 		return err
 	}, func(o Outcome) (time.Duration, bool) {
-		mayPass := MayBeOld(err) || protocol.IsErrorReply(err) && !protocol.Classify(err).Settled()
+		mayPass := MayBeStaleConn(err) || protocol.IsErrorReply(err) && !protocol.Classify(err).Settled()
 		return o.Backoff(), mayPass && ctx.Err() == nil && o.Attempts < maxResend
 	})
 	return v, err
 }
 
-// WillPass reports whether Redis has refused a request only for the moment: the key's slot is moving, the cluster is
+// IsTransient reports whether Redis has refused a request only for the moment: the key's slot is moving, the cluster is
 // electing a master, or the server is loading its data.
-func WillPass(err error) bool {
+func IsTransient(err error) bool {
 	f := protocol.Classify(err)
 	return f == protocol.Recovering || f == protocol.Redirected
 }
@@ -126,19 +126,19 @@ func WillPass(err error) bool {
 // connection gets patience to answer, or less if the client's time-out is shorter. The caller does not hold the mutex.
 func Send(client redis.UniversalClient, patience time.Duration, args []any) (any, error) {
 	patience = max(patience, time.Millisecond)
-	client, cmd := Patient(client, patience, 0), NewCommand(args...)
+	client, cmd := WithTimeout(client, patience, 0), NewCommand(args...)
 	var p Policy
 	if _, ok := client.(*redis.Client); !ok {
 		// The time-outs of a cluster's or a wrapped client cannot be changed, so the call is left behind. It gets twice the
 		// time, as it may have to make a connection first.
-		p.Within = 2 * patience
+		p.Timeout = 2 * patience
 	}
 	v, err := Call(context.Background(), p, func(ctx context.Context) (any, error) {
 		_ = client.Process(ctx, cmd)
 		return cmd.Result()
 	})
-	if p.Within > 0 && errors.Is(err, context.DeadlineExceeded) {
-		return nil, errs.NoAnswerWithin(p.Within)
+	if p.Timeout > 0 && errors.Is(err, context.DeadlineExceeded) {
+		return nil, errs.NoAnswerWithin(p.Timeout)
 	}
 	return v, err
 }

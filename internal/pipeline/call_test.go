@@ -27,7 +27,7 @@ func (withoutPools) PoolStats() *redis.PoolStats { return nil }
 
 func TestCallRepeatsWhatItsPolicyAllows(t *testing.T) {
 	const failures = 7
-	resend, waitOut := Policy{Resend: withoutPools{}}, Policy{WaitOut: time.Minute}
+	resend, waitOut := Policy{Resend: withoutPools{}}, Policy{RetryTransientFor: time.Minute}
 	for name, c := range map[string]struct {
 		policy   Policy
 		failure  error
@@ -37,7 +37,7 @@ func TestCallRepeatsWhatItsPolicyAllows(t *testing.T) {
 		"a broken connection":        {resend, io.EOF, maxResend},
 		"no final error":             {resend, errorReply("WRONGTYPE"), 1},
 		"a moving slot":              {waitOut, errorReply("TRYAGAIN"), failures + 1},
-		"only for as long as it may": {Policy{WaitOut: time.Millisecond}, errorReply("TRYAGAIN"), 1},
+		"only for as long as it may": {Policy{RetryTransientFor: time.Millisecond}, errorReply("TRYAGAIN"), 1},
 		"no break by waiting alone":  {waitOut, io.EOF, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -72,7 +72,7 @@ func TestCallThatHangsIsLeftBehind(t *testing.T) {
 				time.AfterFunc(c.quits, manager.EndQuit)
 				ctx, cancel := context.WithTimeout(t.Context(), c.ends)
 				defer cancel()
-				began, policy := time.Now(), Policy{Within: 2 * time.Second, JoinedBy: &manager}
+				began, policy := time.Now(), Policy{Timeout: 2 * time.Second, JoinedBy: &manager}
 				hang := func(context.Context) (any, error) { time.Sleep(time.Hour); return nil, nil }
 				_, err := Call(ctx, policy, hang)
 				took := time.Since(began)

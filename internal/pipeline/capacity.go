@@ -53,7 +53,7 @@ func (s *Server[R]) atOnce() int {
 	rtt := s.rtt.Estimate()
 	n := float64(min(int(rtt/apart)/max(1, s.dispatcher.limits.FanOut), s.mostAtOnce))
 	n = min(n, float64(s.rtt.replies/repliesPerBatch))
-	idle := min(1, tolerance*float64(s.rtt.unloaded())/float64(max(s.rtt.Takes(), 1)))
+	idle := min(1, tolerance*float64(s.rtt.unloaded())/float64(max(s.rtt.Latency(), 1)))
 	return max(minAtOnce, int(math.Round(n*idle*idle)))
 }
 
@@ -75,13 +75,13 @@ func (s *Server[R]) dueBy(b *Batch[R]) time.Time {
 	written := b.stamp.writtenAfter()
 	switch {
 	case written == 0 && known:
-		return b.Began.Add(max(connectAfter, 2*s.rtt.Stretch(StallAfter)))
+		return b.Began.Add(max(connectAfter, 2*s.rtt.ScaleTimeout(StallAfter)))
 	case written == 0:
 		return b.Began.Add(firstConnect)
 	case known:
-		written += s.rtt.Stretch(StallAfter)
+		written += s.rtt.ScaleTimeout(StallAfter)
 	default:
-		written += min(max(FirstStall, 4*written), maxPatient) // a connection was made meanwhile
+		written += min(max(FirstStallAfter, 4*written), maxPatient) // a connection was made meanwhile
 	}
 	return b.Began.Add(written + b.Wait + time.Duration(len(b.Requests))*100*time.Microsecond)
 }
@@ -100,7 +100,7 @@ func (s *Server[R]) hasRoom(blocks bool, now time.Time) bool {
 		}
 	}
 	if stalled > 0 {
-		s.user.Stalled()
+		s.user.OnStall()
 	}
 	atOnce := s.atOnce()
 	if blocks {
@@ -113,7 +113,7 @@ func (s *Server[R]) hasRoom(blocks bool, now time.Time) bool {
 func (s *Server[R]) places(atOnce int, now time.Time) int {
 	n := atOnce + maxStalled
 	if len(s.underWay) > 0 {
-		n += int(now.Sub(s.underWay[0].Began) / (2 * s.rtt.Stretch(StallAfter)))
+		n += int(now.Sub(s.underWay[0].Began) / (2 * s.rtt.ScaleTimeout(StallAfter)))
 	}
 	return min(n, maxPlaces)
 }

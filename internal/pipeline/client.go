@@ -54,13 +54,13 @@ func pipelinePoolSize(client redis.UniversalClient, o *redis.Options) int {
 	return cmp.Or(max(0, int(size.Int())), defaultPipelinePool)
 }
 
-// Patient returns the client with read and write time-outs no longer than most. If either of its own is longer or
+// WithTimeout returns the client with read and write time-outs no longer than most. If either of its own is longer or
 // absent, both become the shortest of most and those that it has. If Redis may block for wait before it replies, that
 // time is added, as far as the client's ReadTimeout allows. The result shares connections with the client. It has
 // the client's hooks with go-redis 9.24.1, but not with 9.23.0 and earlier.
 // The time-outs of implementations other than go-redis's can be neither read nor changed; the sender gives up on their
 // calls, and forgets them when they return.
-func Patient(client redis.UniversalClient, most, wait time.Duration) redis.UniversalClient {
+func WithTimeout(client redis.UniversalClient, most, wait time.Duration) redis.UniversalClient {
 	c, ok := client.(*redis.Client)
 	if !ok {
 		return client

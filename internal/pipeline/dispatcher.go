@@ -48,19 +48,19 @@ func (d *Dispatcher) Init(mu *base.Monitor, limits Limits, drain func()) {
 	d.ctx, d.cut = context.WithCancel(context.Background())
 }
 
-// Still stops all sending, so that a test can take the pending requests.
-func (d *Dispatcher) Still() { d.phase = max(d.phase, still) }
+// Suspend stops all sending, so that a test can take the pending requests.
+func (d *Dispatcher) Suspend() { d.phase = max(d.phase, still) }
 
 // Close stops all sending, except by Server.Drain.
 func (d *Dispatcher) Close() { d.phase = max(d.phase, closed) }
 
 func (d *Dispatcher) isClosed() bool { return d.phase >= closed }
 
-// Drained records, after Close, that the remaining requests have been sent.
-func (d *Dispatcher) Drained() { d.phase = drained }
+// MarkDrained records, after Close, that the remaining requests have been sent.
+func (d *Dispatcher) MarkDrained() { d.phase = drained }
 
-// Cut ends the wait for a connection of the batches in flight. Later ones, which follow from late replies, may wait.
-func (d *Dispatcher) Cut() {
+// CancelConnects ends the wait for a connection of the batches in flight. Later ones, which follow from late replies, may wait.
+func (d *Dispatcher) CancelConnects() {
 	d.cut()
 	d.ctx = context.Background()
 }

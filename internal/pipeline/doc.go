@@ -7,7 +7,7 @@
 // Invariants:
 //   - Nothing is sent while the mutex is held: requests are submitted under it, and sent when it is released. So
 //     requests that are submitted together are sent together, and in order.
-//   - A request is in one list, or in one batch in flight, until it is passed to User.TakeIn.
+//   - A request is in one list, or in one batch in flight, until it is passed to User.HandleReplies.
 //   - Every pending request will be sent: either a sending goroutine takes it next, or a timer is set.
 //
 // A batch that is not answered in time stalls and no longer counts as in flight (Server.dueBy). Later requests then use

@@ -50,11 +50,11 @@ func (s *Server[R]) Drain() bool {
 	}
 }
 
-// sendAll sends a batch, and then others for as long as there are any. It reports whether the last one was Swept.
+// sendAll sends a batch, and then others for as long as there are any. It reports whether the last one was StaleConn.
 func (s *Server[R]) sendAll(b *Batch[R], pipes *pipes) (swept bool) {
 	for b != nil {
 		s.exchange(b, pipes)
-		swept = b.Swept
+		swept = b.StaleConn
 		var more bool
 		if b, more = s.complete(b); more {
 			b = s.takeSoon()
@@ -103,11 +103,11 @@ type pipes [2]redis.Pipeliner
 // pipeFor returns the pipeline for a batch. It reuses the previous one if the client is go-redis's own.
 func (s *Server[R]) pipeFor(b *Batch[R], before *pipes) redis.Pipeliner {
 	client, patient, last := s.client, s.patientClient, &before[0]
-	if s.node != nil && !b.Follow {
+	if s.node != nil && !b.FollowsRedirect {
 		client, patient, last = s.node, s.patientNode, &before[1] // directly to the node
 	}
 	if b.Wait > 0 {
-		return Patient(client, MaxAnswerTime, b.Wait).Pipeline()
+		return WithTimeout(client, ReplyTimeout, b.Wait).Pipeline()
 	}
 	if _, ok := (*last).(*redis.Pipeline); !ok {
 		*last = patient.Pipeline()
@@ -121,7 +121,7 @@ func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 	b.stamp.putOn(b.Cmds[0].Args())
 	_ = pipe.BatchProcess(b.ctx, b.Cmds...)
 	var err error
-	b.Swept = s.sweep.Try(cmp.Or(s.node, s.client), func() error {
+	b.StaleConn = s.sweep.Try(cmp.Or(s.node, s.client), func() error {
 		_, err = pipe.Exec(b.ctx)
 		return err
 	})
@@ -159,9 +159,9 @@ func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 	if b.answered && (b.Wait == 0 || now.Sub(b.Began) < b.Wait) {
 		s.rtt.observe(now.Sub(b.Began), b.stamp.writtenAfter(), now)
 	}
-	again, failed := s.user.TakeIn(b, now)
+	again, failed := s.user.HandleReplies(b, now)
 	switch {
-	case b.Swept: // nothing was learned about the server
+	case b.StaleConn: // nothing was learned about the server
 	case failed:
 		s.failures++
 		if s.failures > 1 {
@@ -276,7 +276,7 @@ func (s *Server[R]) next(requests []R) []R {
 	apart := s.dispatcher.limits.Blocking
 	mayGo := func(blocks bool) bool { return !apart || s.dispatcher.isClosed() || s.hasRoom(blocks, time.Now()) }
 	for room := mayGo(false); room && s.first.length > 0 && len(requests) < maxFirst; {
-		if r := s.first.pop(); !s.user.IsSettled(r) {
+		if r := s.first.pop(); !s.user.IsRedundant(r) {
 			requests = append(requests, r)
 		}
 	}
@@ -288,10 +288,10 @@ func (s *Server[R]) next(requests []R) []R {
 	limit += len(requests)
 	for s.pending.length > 0 && len(requests) < limit {
 		r := s.pending.pop()
-		if s.user.IsSettled(r) {
+		if s.user.IsRedundant(r) {
 			continue
 		}
-		if b := s.user.After(r, s.underWay); b != nil {
+		if b := s.user.MustFollow(r, s.underWay); b != nil {
 			b.behind = append(b.behind, r)
 		} else {
 			requests = append(requests, r)

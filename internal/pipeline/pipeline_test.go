@@ -95,11 +95,11 @@ func (u *user) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipel
 	}
 }
 
-func (u *user) IsSettled(*asked) bool { return false }
+func (u *user) IsRedundant(*asked) bool { return false }
 
-func (u *user) After(r *asked, underWay []*Batch[*asked]) *Batch[*asked] {
+func (u *user) MustFollow(r *asked, underWay []*Batch[*asked]) *Batch[*asked] {
 	for _, b := range underWay {
-		if b.HoldsUp() && slices.ContainsFunc(b.Requests, func(other *asked) bool { return u.after[r.name] == other.name }) {
+		if b.BlocksFollowers() && slices.ContainsFunc(b.Requests, func(other *asked) bool { return u.after[r.name] == other.name }) {
 			return b
 		}
 	}
@@ -113,12 +113,12 @@ func (u *user) Pack(b *Batch[*asked]) {
 	}
 }
 
-func (u *user) TakeIn(b *Batch[*asked], now time.Time) (again []*asked, failed bool) {
+func (u *user) HandleReplies(b *Batch[*asked], now time.Time) (again []*asked, failed bool) {
 	for _, r := range b.Requests {
 		switch {
 		case u.refused[r.name]:
 			delete(u.refused, r.name)
-			u.server.PutAside(r, now.Add(time.Second), now)
+			u.server.Postpone(r, now.Add(time.Second), now)
 		case r.cmd.Err() != nil && u.again[r.name] > 0:
 			u.again[r.name]--
 			again, failed = append(again, r), true
@@ -136,9 +136,9 @@ func (u *user) Hedge(b *Batch[*asked], _ time.Time) time.Time {
 	return time.Time{}
 }
 
-func (u *user) IsInVain(r *asked, _ time.Time) bool { return u.vain[r.name] }
-func (u *user) Submit(r *asked)                     { u.server.Submit(r) }
-func (u *user) Stalled()                            { u.stalls++ }
+func (u *user) IsObsolete(r *asked, _ time.Time) bool { return u.vain[r.name] }
+func (u *user) Submit(r *asked)                       { u.server.Submit(r) }
+func (u *user) OnStall()                              { u.stalls++ }
 
 // submit submits requests together.
 func (u *user) submit(names ...string) {
@@ -222,14 +222,14 @@ func TestWhatHasFailedGoesFirst(t *testing.T) {
 		a = u.arrives("a", "c")
 		a <- errBroken
 		u.nothing()
-		require.True(t, u.says(u.server.Fails))
+		require.True(t, u.says(u.server.IsFailing))
 		time.Sleep(MaxBackoff)
 		u.arrives("a") <- nil
 		synctest.Wait()
 		b <- nil
 		synctest.Wait()
 		require.Equal(t, []string{"c", "a", "b"}, u.heard)
-		require.False(t, u.says(u.server.Fails))
+		require.False(t, u.says(u.server.IsFailing))
 	})
 }
 
@@ -242,7 +242,7 @@ func TestWhatIsRefusedIsPutAside(t *testing.T) {
 		u.arrives("c") <- nil // others need not suffer
 		time.Sleep(time.Second - 1)
 		u.nothing()
-		require.True(t, u.says(u.server.Owes))
+		require.True(t, u.says(u.server.HasUnsent))
 		time.Sleep(time.Microsecond)
 		u.arrives("a") <- nil
 		synctest.Wait()
@@ -292,7 +292,7 @@ func TestStalledBatchesDoNotCount(t *testing.T) {
 		time.Sleep(2 * StallAfter)
 		c := u.arrives("c")
 		require.Positive(t, u.stalls)
-		require.True(t, u.says(func() bool { return u.server.Hangs(time.Now(), StallAfter) }))
+		require.True(t, u.says(func() bool { return u.server.IsHanging(time.Now(), StallAfter) }))
 		a <- nil
 		b <- nil
 		c <- nil
@@ -367,7 +367,7 @@ func TestWithdraw(t *testing.T) {
 		}
 		require.True(t, u.server.Withdraw(c))
 		require.False(t, u.server.Withdraw(c))
-		require.Equal(t, []*asked{b, a}, u.server.TakeBack())
+		require.Equal(t, []*asked{b, a}, u.server.WithdrawAll())
 		require.True(t, u.server.IsIdle())
 	})
 }
@@ -396,7 +396,7 @@ func TestWhatFollowsARedirectionHasAPipeOfItsOwn(t *testing.T) {
 	var before pipes
 	for range 2 {
 		for follow, want := range map[bool]string{true: "from the client", false: "from the node"} {
-			pipe := s.pipeFor(&Batch[*asked]{Follow: follow}, &before)
+			pipe := s.pipeFor(&Batch[*asked]{FollowsRedirect: follow}, &before)
 			require.NoError(t, pipe.BatchProcess(t.Context(), NewCommand("ping")))
 			_, err := pipe.Exec(t.Context())
 			require.EqualError(t, err, want)

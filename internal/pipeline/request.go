@@ -2,13 +2,13 @@ package pipeline
 
 import "time"
 
-// A Request is one request to a server. The Server owns it from Submit until it is passed to User.TakeIn. R is the
+// A Request is one request to a server. The Server owns it from Submit until it is passed to User.HandleReplies. R is the
 // implementing type, a pointer to a struct that embeds an Entry.
 type Request[R any] interface {
 	comparable
 
 	// Place returns the request's Entry, which is always the same one.
-	Place() *Entry[R]
+	ListEntry() *Entry[R]
 
 	// IsUrgent reports whether anybody else waits, or may wait, for the outcome.
 	IsUrgent() bool
@@ -24,8 +24,8 @@ type Entry[R any] struct {
 	resumeAt   time.Time // when to resend a request that was put aside
 }
 
-// Place implements Request.Place for types that embed the Entry.
-func (p *Entry[R]) Place() *Entry[R] { return p }
+// ListEntry implements Request.Place for types that embed the Entry.
+func (p *Entry[R]) ListEntry() *Entry[R] { return p }
 
 // A list holds requests in the order in which they are to be sent. A request is in one at most.
 type list[R Request[R]] struct {
@@ -36,12 +36,12 @@ type list[R Request[R]] struct {
 // push puts a request at the end.
 func (l *list[R]) push(r R) {
 	var none R
-	p := r.Place()
+	p := r.ListEntry()
 	p.in, p.prev = &l.length, l.last
 	if l.last == none {
 		l.first = r
 	} else {
-		l.last.Place().next = r
+		l.last.ListEntry().next = r
 	}
 	l.last = r
 	l.length++
@@ -50,33 +50,33 @@ func (l *list[R]) push(r R) {
 // pushFirst puts a request at the front.
 func (l *list[R]) pushFirst(r R) {
 	var none R
-	p := r.Place()
+	p := r.ListEntry()
 	p.in, p.next = &l.length, l.first
 	if l.first == none {
 		l.last = r
 	} else {
-		l.first.Place().prev = r
+		l.first.ListEntry().prev = r
 	}
 	l.first = r
 	l.length++
 }
 
 // has reports whether a request is in the list.
-func (l *list[R]) has(r R) bool { return r.Place().in == &l.length }
+func (l *list[R]) has(r R) bool { return r.ListEntry().in == &l.length }
 
 // remove takes a request out, wherever it stands.
 func (l *list[R]) remove(r R) {
 	var none R
-	p := r.Place()
+	p := r.ListEntry()
 	if p.prev == none {
 		l.first = p.next
 	} else {
-		p.prev.Place().next = p.next
+		p.prev.ListEntry().next = p.next
 	}
 	if p.next == none {
 		l.last = p.prev
 	} else {
-		p.next.Place().prev = p.prev
+		p.next.ListEntry().prev = p.prev
 	}
 	p.in, p.prev, p.next = nil, none, none
 	l.length--

@@ -31,14 +31,14 @@ func NextPause(pause time.Duration) time.Duration { return min(max(2*pause, MinP
 
 // An Outcome is how an attempt of Retry has ended.
 type Outcome struct {
-	Err      error
-	Swept    bool // it has failed only because its connection was old: see Sweep
-	Attempts int  // how many there were, with this one and without those that were swept
+	Err       error
+	StaleConn bool // it has failed only because its connection was old: see Sweep
+	Attempts  int  // how many there were, with this one and without those that were swept
 }
 
 // Backoff returns the usual pause before the next attempt. An old connection causes none.
 func (o Outcome) Backoff() time.Duration {
-	if o.Swept {
+	if o.StaleConn {
 		return 0
 	}
 	return Backoff(o.Attempts - 1)
@@ -49,17 +49,17 @@ func (o Outcome) Backoff() time.Duration {
 // next begins. If ctx ends during a pause, there is none. send uses client, whose old connections are swept; with a nil
 // client every attempt counts. The caller does not hold the mutex.
 func Retry(ctx context.Context, client redis.UniversalClient, send func(attempts int) error, next func(Outcome) (pause time.Duration, again bool)) {
-	var sweep Sweep
+	var sweep StaleConnDetector
 	for o := (Outcome{}); ; {
 		if client == nil {
 			o.Err = send(o.Attempts)
 		} else {
-			o.Swept = sweep.Try(client, func() error {
+			o.StaleConn = sweep.Try(client, func() error {
 				o.Err = send(o.Attempts)
 				return o.Err
 			})
 		}
-		if !o.Swept {
+		if !o.StaleConn {
 			o.Attempts++
 		}
 		pause, again := next(o)

@@ -54,9 +54,9 @@ func (r *RoundTrip) observe(took, connecting time.Duration, now time.Time) {
 // Estimate returns how long a round trip takes, 0 if that is not known.
 func (r *RoundTrip) Estimate() time.Duration { return r.shortest.get() }
 
-// Connect returns how long the client has needed for a connection, with its name lookup and credentials; 0 if that is
+// ConnectTime returns how long the client has needed for a connection, with its name lookup and credentials; 0 if that is
 // not known.
-func (r *RoundTrip) Connect() time.Duration { return r.connect }
+func (r *RoundTrip) ConnectTime() time.Duration { return r.connect }
 
 // unloaded returns how long a reply takes on average without load. Jitter delays some replies at all times, whereas load
 // comes and goes with the batches in flight, so this is the lowest recent mean. A load that never ends must not pass for
@@ -66,11 +66,11 @@ func (r *RoundTrip) unloaded() time.Duration {
 	return min(max(rtt, r.calmest.get()), rtt+rtt/2)
 }
 
-// Takes returns how long an answer takes now, load included.
-func (r *RoundTrip) Takes() time.Duration { return max(r.Estimate(), r.recent) }
+// Latency returns how long an answer takes now, load included.
+func (r *RoundTrip) Latency() time.Duration { return max(r.Estimate(), r.recent) }
 
-// Stretch adapts a time limit that was chosen for a short round trip to the measured round trip.
-func (r *RoundTrip) Stretch(limit time.Duration) time.Duration {
+// ScaleTimeout adapts a time limit that was chosen for a short round trip to the measured round trip.
+func (r *RoundTrip) ScaleTimeout(limit time.Duration) time.Duration {
 	return min(max(limit, 4*r.Estimate()), max(limit, maxPatient))
 }
 
@@ -79,8 +79,8 @@ const (
 	// be dead, so later requests use another one.
 	StallAfter = 250 * time.Millisecond
 
-	// FirstStall replaces StallAfter while the round trip is unknown.
-	FirstStall = time.Second
+	// FirstStallAfter replaces StallAfter while the round trip is unknown.
+	FirstStallAfter = time.Second
 
 	// connectAfter is the time after which a batch that still waits for a connection counts as stalled. A new
 	// connection takes five round trips.
@@ -92,11 +92,11 @@ const (
 	// maxPatient bounds how far these limits are stretched for a long round trip.
 	maxPatient = 5 * time.Second
 
-	// MaxAnswerTime bounds the wait for a reply if the client would wait longer or for ever. A hanging batch occupies a
+	// ReplyTimeout bounds the wait for a reply if the client would wait longer or for ever. A hanging batch occupies a
 	// place (see maxPlaces) and one of the application's connections.
-	MaxAnswerTime = 5 * time.Second
+	ReplyTimeout = 5 * time.Second
 
-	// MaxCallTime bounds the wait for a call of the client outside the batches, which includes making a connection and
+	// CallTimeout bounds the wait for a call of the client outside the batches, which includes making a connection and
 	// the client's own retries.
-	MaxCallTime = 2 * MaxAnswerTime
+	CallTimeout = 2 * ReplyTimeout
 )

@@ -11,31 +11,31 @@ import (
 type User[R any] interface {
 	// IsSettled reports whether another copy of a request that is about to be sent has been answered. If so, the
 	// request is dropped.
-	IsSettled(r R) bool
+	IsRedundant(r R) bool
 
 	// After returns the batch under way that a request may not overtake, or nil.
-	After(r R, underWay []*Batch[R]) *Batch[R]
+	MustFollow(r R, underWay []*Batch[R]) *Batch[R]
 
 	// Pack makes the commands of a batch. The first may not end with a key: see stamp.
 	Pack(b *Batch[R])
 
-	// TakeIn processes the replies to a batch. It returns the requests to resend, ahead of all others, and whether the
+	// HandleReplies processes the replies to a batch. It returns the requests to resend, ahead of all others, and whether the
 	// server has failed and needs a back-off.
-	TakeIn(b *Batch[R], now time.Time) (again []R, failed bool)
+	HandleReplies(b *Batch[R], now time.Time) (again []R, failed bool)
 
 	// Hedge submits copies of those requests in a stalled batch that somebody waits for. It returns when to check
 	// again, or the zero time.
 	Hedge(b *Batch[R], now time.Time) (next time.Time)
 
-	// IsInVain reports whether a request that was put aside, or waits behind a failure, no longer needs to be sent. If so,
+	// IsObsolete reports whether a request that was put aside, or waits behind a failure, no longer needs to be sent. If so,
 	// it also handles the lack of a reply.
-	IsInVain(r R, now time.Time) bool
+	IsObsolete(r R, now time.Time) bool
 
 	// Submit resubmits a request, which may belong to another server by now.
 	Submit(r R)
 
 	// Stalled is called when batches have not been answered in time.
-	Stalled()
+	OnStall()
 }
 
 // A Server sends requests to one Redis server. It is guarded by the manager's mutex.
@@ -46,7 +46,7 @@ type Server[R Request[R]] struct {
 	client redis.UniversalClient // follows redirections
 	node   redis.UniversalClient // connects to this server, whatever it serves; nil if the server is unknown
 
-	patientClient, patientNode redis.UniversalClient // see Patient
+	patientClient, patientNode redis.UniversalClient // see WithTimeout
 
 	pending  list[R]   // to be sent
 	first    list[R]   // likewise, before the others
@@ -58,7 +58,7 @@ type Server[R Request[R]] struct {
 
 	wentAlone bool // the latest batch has only requests that go first, though others were pending
 
-	sweep Sweep // needs no mutex
+	sweep StaleConnDetector // needs no mutex
 
 	rtt        RoundTrip
 	mostAtOnce int // the limit on batches in flight that the client's pool allows
@@ -77,7 +77,7 @@ type Server[R Request[R]] struct {
 // Init prepares the server. client follows redirections. node connects to this server, whatever it serves, or is nil.
 func (s *Server[R]) Init(dispatcher *Dispatcher, user User[R], client, node redis.UniversalClient) {
 	s.dispatcher, s.user, s.client, s.node = dispatcher, user, client, node
-	s.patientClient, s.patientNode = Patient(client, MaxAnswerTime, 0), Patient(node, MaxAnswerTime, 0)
+	s.patientClient, s.patientNode = WithTimeout(client, ReplyTimeout, 0), WithTimeout(node, ReplyTimeout, 0)
 	s.work = make(chan *Batch[R], maxAtOnce)
 	s.mostAtOnce = minAtOnce
 	if c, ok := node.(interface{ Options() *redis.Options }); ok {
@@ -114,8 +114,8 @@ func (s *Server[R]) Withdraw(r R) bool {
 	return false
 }
 
-// TakeBack removes all pending requests, except those put aside, and returns them in order.
-func (s *Server[R]) TakeBack() (requests []R) {
+// WithdrawAll removes all pending requests, except those put aside, and returns them in order.
+func (s *Server[R]) WithdrawAll() (requests []R) {
 	for _, l := range []*list[R]{&s.first, &s.pending} {
 		for l.length > 0 {
 			requests = append(requests, l.pop())
@@ -127,8 +127,8 @@ func (s *Server[R]) TakeBack() (requests []R) {
 // Backlog returns the number of pending requests, not counting those put aside.
 func (s *Server[R]) Backlog() int { return s.first.length + s.pending.length }
 
-// Owes reports whether any requests remain to be sent, including those put aside.
-func (s *Server[R]) Owes() bool { return s.Backlog()+s.aside.length > 0 }
+// HasUnsent reports whether any requests remain to be sent, including those put aside.
+func (s *Server[R]) HasUnsent() bool { return s.Backlog()+s.aside.length > 0 }
 
 // Requests returns how many requests the server has: under way, or to be sent.
 func (s *Server[R]) Requests() int {
@@ -140,27 +140,27 @@ func (s *Server[R]) Requests() int {
 }
 
 // IsIdle reports whether nothing is to be sent, nor under way.
-func (s *Server[R]) IsIdle() bool { return !s.Owes() && len(s.underWay) == 0 }
+func (s *Server[R]) IsIdle() bool { return !s.HasUnsent() && len(s.underWay) == 0 }
 
-// UnderWay returns the batches that were not answered yet.
-func (s *Server[R]) UnderWay() []*Batch[R] { return s.underWay }
+// InFlight returns the batches that were not answered yet.
+func (s *Server[R]) InFlight() []*Batch[R] { return s.underWay }
 
-// IsAmiss reports whether requests have failed, or have not been answered in time.
-func (s *Server[R]) IsAmiss(now time.Time) bool {
+// IsUnhealthy reports whether requests have failed, or have not been answered in time.
+func (s *Server[R]) IsUnhealthy(now time.Time) bool {
 	return s.failures > 0 || s.aside.length > 0 || slices.ContainsFunc(s.underWay, func(b *Batch[R]) bool { return s.isStalled(b, now) })
 }
 
-// Fails reports whether the last batch has failed.
-func (s *Server[R]) Fails() bool { return s.failures > 0 }
+// IsFailing reports whether the last batch has failed.
+func (s *Server[R]) IsFailing() bool { return s.failures > 0 }
 
-// Hangs reports whether a batch has been unanswered for longer than timeout.
-func (s *Server[R]) Hangs(now time.Time, timeout time.Duration) bool {
+// IsHanging reports whether a batch has been unanswered for longer than timeout.
+func (s *Server[R]) IsHanging(now time.Time, timeout time.Duration) bool {
 	return len(s.underWay) > 0 && now.Sub(s.underWay[0].Began) > timeout
 }
 
-// IsAway reports whether the server cannot be reached at present, or hangs.
-func (s *Server[R]) IsAway(now time.Time, timeout time.Duration) bool {
-	return s.Fails() || s.Hangs(now, timeout)
+// IsUnavailable reports whether the server cannot be reached at present, or hangs.
+func (s *Server[R]) IsUnavailable(now time.Time, timeout time.Duration) bool {
+	return s.IsFailing() || s.IsHanging(now, timeout)
 }
 
 // RTT returns the server's round-trip estimate.
@@ -224,7 +224,7 @@ func (s *Server[R]) leaveIn(d time.Duration) {
 	s.wakeup = true
 	s.dispatcher.mu.AfterFirst(d, func() {
 		s.wakeup = false
-		if now := time.Now(); s.IsAmiss(now) {
+		if now := time.Now(); s.IsUnhealthy(now) {
 			s.dropObsolete(now)
 		}
 		s.Touch()
@@ -237,21 +237,21 @@ func (s *Server[R]) dropObsolete(now time.Time) {
 	var none R
 	for _, l := range []*list[R]{&s.first, &s.pending} {
 		requests := make([]R, 0, l.length) // the User may submit and withdraw others meanwhile
-		for r := l.first; r != none; r = r.Place().next {
+		for r := l.first; r != none; r = r.ListEntry().next {
 			requests = append(requests, r)
 		}
 		for _, r := range requests {
-			if l.has(r) && s.user.IsInVain(r, now) {
+			if l.has(r) && s.user.IsObsolete(r, now) {
 				s.Withdraw(r)
 			}
 		}
 	}
 }
 
-// PutAside schedules a request that the server was not ready for to be resent at the given time. Other requests are not
+// Postpone schedules a request that the server was not ready for to be resent at the given time. Other requests are not
 // delayed: a server that has no memory for a new waiter can still run a release.
-func (s *Server[R]) PutAside(r R, until, now time.Time) {
-	r.Place().resumeAt = until
+func (s *Server[R]) Postpone(r R, until, now time.Time) {
+	r.ListEntry().resumeAt = until
 	s.aside.push(r)
 	s.resendBy(until, now)
 }
@@ -276,9 +276,9 @@ func (s *Server[R]) resend(now time.Time) {
 	soon := now.Add(time.Duration(s.aside.length) * time.Microsecond) // avoids scanning a long list once per request
 	for range s.aside.length {
 		r := s.aside.pop()
-		at := r.Place().resumeAt
+		at := r.ListEntry().resumeAt
 		switch {
-		case s.user.IsInVain(r, now):
+		case s.user.IsObsolete(r, now):
 		case soon.Before(at) && !s.dispatcher.isClosed():
 			s.aside.push(r)
 			if next.IsZero() || at.Before(next) {

@@ -17,15 +17,15 @@ import (
 // and dropping it does not. That number cannot fall for ever, so a server that keeps failing still gets its pauses.
 //
 // The zero Sweep is ready for use, also by several goroutines.
-type Sweep struct {
+type StaleConnDetector struct {
 	left atomic.Uint32 // how many connections the client had after the last failure
 }
 
 // Try calls send, which uses the client, and reports whether it has failed because of an old connection. The first
 // failure cannot be recognized as such. Try is called without the mutex.
-func (s *Sweep) Try(client redis.UniversalClient, send func() error) (swept bool) {
+func (s *StaleConnDetector) Try(client redis.UniversalClient, send func() error) (swept bool) {
 	before := s.left.Load()
-	if !MayBeOld(send()) {
+	if !MayBeStaleConn(send()) {
 		return false
 	}
 	var left uint32
@@ -36,9 +36,9 @@ func (s *Sweep) Try(client redis.UniversalClient, send func() error) (swept bool
 	return left < before
 }
 
-// MayBeOld reports whether an error may be due to an old connection. A time-out does not count, as trying all silent
+// MayBeStaleConn reports whether an error may be due to an old connection. A time-out does not count, as trying all silent
 // connections would take longer than a call may.
-func MayBeOld(err error) bool {
+func MayBeStaleConn(err error) bool {
 	f := protocol.Classify(err)
 	return f == protocol.Replica || f == protocol.Unanswered && !protocol.IsTimeout(err)
 }

@@ -159,9 +159,9 @@ func (s *Subscription) ConnectTimeout(failures int) time.Duration {
 	most := max(maxConnectTimeout, dialTimeout(s.opts.Client))
 	s.base.Mu.LockFirst()
 	defer s.base.Mu.Unlock()
-	limit := pipeline.FirstStall
+	limit := pipeline.FirstStallAfter
 	if rtt := s.opts.RTT.Estimate(); rtt > 0 {
-		limit = max(connectTimeout, 10*rtt, s.opts.RTT.Connect()*3/2)
+		limit = max(connectTimeout, 10*rtt, s.opts.RTT.ConnectTime()*3/2)
 	}
 	return min(limit<<min(failures, 10), most)
 }
@@ -178,7 +178,7 @@ func dialTimeout(client redis.UniversalClient) time.Duration {
 func (s *Subscription) scaleTimeout(limit time.Duration) time.Duration {
 	s.base.Mu.LockFirst()
 	defer s.base.Mu.Unlock()
-	return s.opts.RTT.Stretch(limit)
+	return s.opts.RTT.ScaleTimeout(limit)
 }
 
 // losesPushes is true if this go-redis may mishandle a message in RESP3: 9.19 drops one whose name straddles the end of
@@ -213,7 +213,7 @@ func (s *Subscription) CheckConnection() {
 	s.checking = true
 	received := s.received.Load()
 	go func() { _ = conn.Ping(NoRedial) }()
-	s.base.Mu.AfterFirst(s.opts.RTT.Stretch(PongTimeout), func() {
+	s.base.Mu.AfterFirst(s.opts.RTT.ScaleTimeout(PongTimeout), func() {
 		s.checking = false
 		if s.conn == conn && s.received.Load() == received {
 			s.Reconnect()

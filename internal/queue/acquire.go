@@ -199,7 +199,7 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 	if r.Held {
 		t.status.MayHaveSet()
 		if t.isStealing() {
-			be.notifier.TookAway(t.stealNotice(), 0)
+			be.notifier.RecordBreak(t.stealNotice(), 0)
 		}
 		if r.Remaining < 0 {
 			r.Remaining = t.TTL // the key's TTL was removed: assume the requested one

@@ -125,7 +125,7 @@ func FuzzAnyReply(f *testing.F) {
 			{kind: opRelease, release: releaseFree, position: 1, Attempt: server.Attempt{Cmd: reply}},
 			{
 				kind: opExtend, extension: lock.Extension{Answer: make(chan error, 1)},
-				Attempt: server.Attempt{Cmd: reply, Hedge: &server.Hedge{N: 1}},
+				Attempt: server.Attempt{Cmd: reply, Hedge: &server.Hedge{Copies: 1}},
 			},
 		} {
 			checkAnyReply(t, o, now)
@@ -142,7 +142,7 @@ func checkAnyReply(t *testing.T, o *op, now time.Time) {
 	case opRelease:
 		m.hold(l, 5, now.Add(l.TTL), now)
 		l.End()
-		m.Servers[0].TakeBack()
+		m.Servers[0].WithdrawAll()
 		l.AwaitRelease(now)
 		o.kind.complete(m, o, m.Servers[0], nil, now)
 		if m.Servers[0].Backlog() > 0 {

@@ -44,7 +44,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	be.Mu.AddCheck(be.check)
 	be.moves = server.NewMoveDetector(be.Base, client, be.probeMovedSlots)
 	be.hasUser = server.HasUser(client)
-	be.fleet.sentinel, be.fleet.twoFences = server.OfSentinel(client)
+	be.fleet.sentinel, be.fleet.twoFences = server.UsesSentinel(client)
 	be.sentinel.Init(&table.Base, client)
 	if err := be.checkReplicas(); err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	}
 	s := be.Servers[0]
 	be.notifier = notify.New(table, be, []notify.Source{
-		{Client: client, RTT: s.RTT(), AllEvents: !be.topology.sharded()},
+		{Client: client, RTT: s.RTT(), SingleServer: !be.topology.sharded()},
 	})
 	table.UseBackend(be, be.notifier, lock.Traits{Reserved: protocol.Reserved})
 	if be.guarded() {
@@ -159,14 +159,14 @@ func (s *shard) Unsubscribe() { s.events.Close() }
 
 // IsDone reports whether every request that matters to Close was answered.
 func (s *shard) IsDone() bool {
-	return !s.Owes() && s.Unanswered(func(o *op) bool { return !o.extends() && o.kind != opProbe && o.kind != opCheck }) == 0
+	return !s.HasUnsent() && s.Unanswered(func(o *op) bool { return !o.extends() && o.kind != opProbe && o.kind != opCheck }) == 0
 }
 
-// Anticipate releases the keys that unanswered acquires may take, because this process may end before the answers come.
+// ReleaseUnanswered releases the keys that unanswered acquires may take, because this process may end before the answers come.
 // If they do come, the keys that were taken are released once more.
-func (s *shard) Anticipate() {
+func (s *shard) ReleaseUnanswered() {
 	be := s.backend
-	for _, b := range s.UnderWay() {
+	for _, b := range s.InFlight() {
 		for _, o := range b.Requests {
 			if t := o.ticket; o.acquires() && t.State() == lock.Leaving && t.status.Acquiring() && !t.HasChosenValue() {
 				x := be.orphan(t.orphanAs(t.alias()))

@@ -54,13 +54,13 @@ func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 	}
 	s, b := snd.shard, sent.Packed.(*batch)
 	b.Batch = sent
-	b.Follow = slices.ContainsFunc(b.Requests, func(o *op) bool { return o.follow })
+	b.FollowsRedirect = slices.ContainsFunc(b.Requests, func(o *op) bool { return o.follow })
 	b.Cmds, b.args, b.draws = b.fewCmds[:0], make([]any, 0, maxArgCount(b.Requests)), b.oneDraw[:0]
 	if n := len(b.Requests) + 4; n > cap(b.Cmds) {
 		b.Cmds = make([]redis.Cmder, 0, n)
 	}
 	for _, o := range b.Requests {
-		o.Sending(b.Began)
+		o.MarkSent(b.Began)
 		o.target = o.slot()
 		b.endsLinger = b.endsLinger || o.endsLinger
 		if o.release == releaseLinger && o.ticket.currentLine() != nil { // a local caller wants the key by now
@@ -139,15 +139,15 @@ func (b *batch) add(args []any) pipeline.Command {
 	return cmd
 }
 
-// After returns the batch that an acquire has to wait for, or nil. Such a batch is in flight and has a request for the
+// MustFollow returns the batch that an acquire has to wait for, or nil. Such a batch is in flight and has a request for the
 // key that must arrive first. If the acquire overtook it on another connection, a caller that relies on a release would
 // find the key taken, and a join would be refused. No request waits for a batch that has stalled.
-func (snd sender) After(o *op, inFlight []*pipeline.Batch[*op]) *pipeline.Batch[*op] {
+func (snd sender) MustFollow(o *op, inFlight []*pipeline.Batch[*op]) *pipeline.Batch[*op] {
 	if !o.acquires() {
 		return nil
 	}
 	for _, sent := range inFlight {
-		if sent.Packed.(*batch).precedes(o.ticket.Key) && sent.HoldsUp() {
+		if sent.Packed.(*batch).precedes(o.ticket.Key) && sent.BlocksFollowers() {
 			return sent
 		}
 	}
@@ -187,7 +187,7 @@ func (b *batch) commandsOf(sl *slot) *slotCommands {
 // scriptsAt returns the scripts that the batch's server is known to have. The target of a redirection may have none,
 // and a failed raise is expensive for its claims.
 func (s *shard) scriptsAt(b *batch) *protocol.Loaded {
-	if b.Follow {
+	if b.FollowsRedirect {
 		return new(protocol.Loaded)
 	}
 	return &s.Loaded
@@ -283,7 +283,7 @@ func (s *shard) joinTogether(b *batch, ops []*op) {
 // connection, so it is omitted if the batch follows redirections, and may be spread over several.
 func (s *shard) askReplicas(b *batch) {
 	o := s.backend.opts
-	if o.Replicas == 0 || s.Node == nil || b.Follow {
+	if o.Replicas == 0 || s.Node == nil || b.FollowsRedirect {
 		return
 	}
 	if slices.ContainsFunc(b.Requests, (*op).acquires) {

@@ -15,14 +15,14 @@ import (
 // This file has the calls that are about a key rather than a lease. They go outside the batches.
 
 // Break takes a key away from its holder, and hands it over. It is called without the mutex.
-func (be *Backend) Break(ctx context.Context, key string, b notify.Breaking) error {
+func (be *Backend) Break(ctx context.Context, key string, b notify.BreakRequest) error {
 	var w *notify.BrokenHold
 	err := be.inSlot(ctx, key, func(sl *slot) (err error) {
-		at := notify.BreakTarget{Fence: sl.fence, Grants: sl.grants, Keeps: true}
+		at := notify.BreakTarget{Fence: sl.fence, Grants: sl.grants, KeepKey: true}
 		if be.fleet.twoFences {
 			at.SecondFence = sl.absent
 		}
-		w, err = be.notifier.TakeAway(ctx, key, b, at)
+		w, err = be.notifier.BreakLock(ctx, key, b, at)
 		return err
 	})
 	if err != nil {
@@ -45,9 +45,9 @@ func (be *Backend) Break(ctx context.Context, key string, b notify.Breaking) err
 	return nil // if the release has failed, the key expires a moment later
 }
 
-// Broken makes sure that a key which was taken away is handed over, and that its owner value is not used again. lease
+// OnBroken makes sure that a key which was taken away is handed over, and that its owner value is not used again. lease
 // is the lease that the break has ended, or nil.
-func (be *Backend) Broken(value string, lease *lock.Lease) {
+func (be *Backend) OnBroken(value string, lease *lock.Lease) {
 	switch t := ticketOf(lease); {
 	case t == nil:
 	case t.State() == lock.Lost:
@@ -83,7 +83,7 @@ func (be *Backend) Broken(value string, lease *lock.Lease) {
 
 // stealNotice returns the notice for the holder that the ticket steals from.
 func (t *ticket) stealNotice() protocol.Broken {
-	return t.backend().notifier.NoticeOfBreak(t.Key, t.Resumes(), "")
+	return t.backend().notifier.BreakNotice(t.Key, t.Resumes(), "")
 }
 
 // SetLimit sets how many permits the semaphore of a key has. It is called without the mutex.
@@ -93,7 +93,7 @@ func (be *Backend) SetLimit(ctx context.Context, key string, limit int64) error 
 		be.Mu.Unlock()
 		return errs.ErrClosed
 	}
-	within, cancel := context.WithTimeout(ctx, pipeline.MaxCallTime)
+	within, cancel := context.WithTimeout(ctx, pipeline.CallTimeout)
 	defer cancel()
 	answer := make(chan error, 1)
 	be.Running.Go(func() { // so that Close joins it
@@ -110,7 +110,7 @@ func (be *Backend) SetLimit(ctx context.Context, key string, limit int64) error 
 	if ctx.Err() != nil {
 		return errs.FromContext(ctx, nil)
 	}
-	return errs.NoAnswerWithin(pipeline.MaxCallTime)
+	return errs.NoAnswerWithin(pipeline.CallTimeout)
 }
 
 // sendLimit calls limit.lua until it is done, or ctx ends. It is called without the mutex.
@@ -133,14 +133,14 @@ func (be *Backend) sendLimit(ctx context.Context, sl *slot, key string, limit in
 // requestWithin sends an idempotent command, and retries it while a slot moves or a connection fails. Nothing is sent
 // once ctx has ended or Close was called. It is called without the mutex.
 func (be *Backend) requestWithin(ctx context.Context, sl *slot, args []any) (any, error) {
-	return pipeline.Call(ctx, pipeline.Policy{Resend: be.clientFor(sl), WaitOut: pipeline.MaxCallTime}, func(ctx context.Context) (any, error) {
+	return pipeline.Call(ctx, pipeline.Policy{Resend: be.clientFor(sl), RetryTransientFor: pipeline.CallTimeout}, func(ctx context.Context) (any, error) {
 		switch {
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
 		case be.Quit.Err() != nil:
 			return nil, errs.ErrClosed
 		}
-		return be.request(sl, pipeline.MaxAnswerTime, args)
+		return be.request(sl, pipeline.ReplyTimeout, args)
 	})
 }
 

@@ -43,7 +43,7 @@ func (be *Backend) releaseModeOf(t *ticket) releaseMode {
 	case !t.neverQueued() || t.currentLine() != nil:
 		return releaseScript
 	case t.mayLinger() && be.lingers.byHolder[t] == nil && errors.Is(t.Reason(), errs.ErrReleased) &&
-		be.shardOf(t.line.slot).RTT().Takes() < t.Options.LingerFor():
+		be.shardOf(t.line.slot).RTT().Latency() < t.Options.LingerFor():
 		return releaseLinger
 	}
 	return releaseFree

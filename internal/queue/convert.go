@@ -25,7 +25,7 @@ func (be *Backend) Convert(c *lock.Conversion) {
 	// No other request can renew the lease meanwhile, so an attempt times out soon. The estimate of the round trip
 	// takes a while to rise, so the duration of the last conversion counts as well.
 	s := be.shardOf(t.line.slot)
-	be.retryInBackground(s, max(4*s.RTT().Takes(), min(2*s.convertTime, t.TTL/4), t.TTL/16), func(timeout time.Duration) (any, error) {
+	be.retryInBackground(s, max(4*s.RTT().Latency(), min(2*s.convertTime, t.TTL/4), t.TTL/16), func(timeout time.Duration) (any, error) {
 		return be.request(t.line.slot, timeout, ask.Append(nil, new(protocol.Loaded)))
 	}, func(sent time.Time, v any, err error) bool {
 		ask.Resent = ask.Resent || !protocol.IsErrorReply(err) || protocol.Classify(err) == protocol.Unanswered

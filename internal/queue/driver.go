@@ -98,7 +98,7 @@ func (t *ticket) Leave(now time.Time) {
 
 // Extend asks for a longer lease.
 func (t *ticket) Extend(ext lock.Extension) {
-	t.backend().submit(&op{kind: opExtend, ticket: t, extension: ext, Attempt: server.Attempt{Hedge: &server.Hedge{N: 1}}})
+	t.backend().submit(&op{kind: opExtend, ticket: t, extension: ext, Attempt: server.Attempt{Hedge: &server.Hedge{Copies: 1}}})
 }
 
 // Lost stops treating the key as the ticket's: it has another holder, or is about to expire.
@@ -119,7 +119,7 @@ func (t *ticket) Release(was lock.State) {
 			return
 		}
 		if t.score != 0 {
-			be.notifier.HadItsTurn(t.Lease)
+			be.notifier.OnQueuedRelease(t.Lease)
 		}
 		if t.line.holdTime > 0 && t.Group == nil {
 			t.line.recordHold(time.Since(t.HeldSince()))
@@ -144,7 +144,7 @@ func (t *ticket) Progress() lock.Progress {
 
 // Overdue returns why a TryLock had no answer in time.
 func (t *ticket) Overdue(within time.Duration) error {
-	err := server.Overdue(within, t.Failure(), t.backend().withSlowRTT(t, nil)...)
+	err := server.TimeoutError(within, t.Failure(), t.backend().withSlowRTT(t, nil)...)
 	if t.TTL <= lock.MaxTry { // any grant would come too late
 		return errs.Causes(errs.ErrNotAcquired, err)
 	}

@@ -37,7 +37,7 @@ func (t *ticket) extendCall(ttl time.Duration) protocol.Extend {
 func (*extensions) shouldRetry(_ *Backend, o *op, _ error, now time.Time) bool {
 	t := o.ticket
 	return t.State() == lock.Held && now.Before(t.ValidUntil) && o.extension.IsWanted() &&
-		(o.extension.IsRenewal || o.Attempts < server.MaxAttempts || o.Failure.Refused()) && o.IsNeeded()
+		(o.extension.IsRenewal || o.Attempts < server.MaxAttempts || o.Failure.Refused()) && o.ShouldRetry()
 }
 
 func (*extensions) complete(be *Backend, o *op, _ *shard, err error, now time.Time) {
@@ -48,7 +48,7 @@ func (*extensions) complete(be *Backend, o *op, _ *shard, err error, now time.Ti
 // extension names a single key, so a node that imports the slot runs it even before the key has arrived there. The next
 // attempt goes directly to the slot's master.
 func (s *shard) distrustRedirectedLoss(b *batch, o *op, err error) error {
-	if err == nil && o.extends() && (b.Follow || s.Node == nil) {
+	if err == nil && o.extends() && (b.FollowsRedirect || s.Node == nil) {
 		if remaining, ok := protocol.AsInt(o.Cmd.Val()); ok && remaining == -2 {
 			return protocol.ErrRedirected
 		}
@@ -58,7 +58,7 @@ func (s *shard) distrustRedirectedLoss(b *batch, o *op, err error) error {
 
 // onExtendReply handles the reply of extend.lua.
 func (be *Backend) onExtendReply(o *op, err error, now time.Time) {
-	if !o.Hedge.Decides(err != nil) {
+	if !o.Hedge.RecordOutcome(err != nil) {
 		return // another copy has been answered, or may still be answered
 	}
 	var remaining int64

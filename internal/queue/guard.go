@@ -68,7 +68,7 @@ func (sl *slot) history() protocol.History {
 // flush between the two. A batch that may be spread over several connections gets none.
 func (s *shard) addChecks(b *batch) {
 	for _, o := range b.Requests {
-		if o.check = nil; !o.acquires() || s.Node == nil || b.Follow {
+		if o.check = nil; !o.acquires() || s.Node == nil || b.FollowsRedirect {
 			continue
 		}
 		sl := o.slot()

@@ -51,12 +51,12 @@ func (s *shard) mayHaveMoved(o *op, err error) {
 		s.events.needsProbe = true
 	case server.MayBeReplaced(err):
 		s.doubt()
-		s.backend.sentinel.Suspect()
+		s.backend.sentinel.Check()
 	}
 }
 
 // MayHaveRestarted is told of a failed subscription for notices, which may be the only sign of a failover.
-func (be *Backend) MayHaveRestarted(int) { be.sentinel.Suspect() }
+func (be *Backend) MayHaveRestarted(int) { be.sentinel.Check() }
 
 // observe records a reading of the server's clock.
 func (s *shard) observe(sent, received time.Time, server time.Duration) {

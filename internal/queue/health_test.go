@@ -35,7 +35,7 @@ func newVerified(t *testing.T) (*Backend, *ticket, protocol.Grant) {
 func requireConfirming(t *testing.T, m *Backend, l *ticket, why string) {
 	t.Helper()
 	require.Equal(t, lock.Waiting, l.State(), why)
-	for _, o := range m.Servers[0].TakeBack() {
+	for _, o := range m.Servers[0].WithdrawAll() {
 		if o.kind == opAcquire && o.ticket == l {
 			return
 		}
@@ -324,7 +324,7 @@ func TestChosenValueGrantRacesWithRecheck(t *testing.T) {
 			l.asOf = g.Server + time.Second // the time of the recheck
 			arrives(m, l, g)
 			require.Equal(t, lock.Waiting, l.State(), "a random value has been lost in between")
-			require.Empty(t, m.Servers[0].TakeBack())
+			require.Empty(t, m.Servers[0].WithdrawAll())
 
 			m, l, g = newVerified(t)
 			l.Options = &lock.LockOptions{Value: l.Value}
@@ -338,7 +338,7 @@ func TestChosenValueGrantRacesWithRecheck(t *testing.T) {
 			l.asOf = g.Server + l.TTL
 			arrives(m, l, g)
 			require.False(t, l.mayOwn(), "that lease is over")
-			require.Empty(t, m.Servers[0].TakeBack())
+			require.Empty(t, m.Servers[0].WithdrawAll())
 		})
 	}
 }
@@ -351,7 +351,7 @@ func TestKeyLossRacesWithGrant(t *testing.T) {
 			m, l, g := newVerified(t)
 			m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
 			require.Equal(t, lock.Held, l.State())
-			m.Servers[0].TakeBack()
+			m.Servers[0].WithdrawAll()
 			began := m.Servers[0].Clock.Local(time.Hour) // derived from the known clock, or the reply would seem to be another server's
 			o := &op{
 				kind: opAcquire, ticket: l, acquire: acquireJoin,
@@ -365,7 +365,7 @@ func TestKeyLossRacesWithGrant(t *testing.T) {
 			o.Cmd.SetVal(reply)
 			m.onAcquireReply(o, m.Servers[0], nil, began.Add(5*time.Millisecond))
 			require.Equal(t, state, l.State(), "seen %v after the grant", after)
-			sent := m.Servers[0].TakeBack()
+			sent := m.Servers[0].WithdrawAll()
 			require.Equal(t, state == lock.Lost, len(sent) == 1 && sent[0].kind == opRelease, "what it has left behind")
 		}
 	}

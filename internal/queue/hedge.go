@@ -25,7 +25,7 @@ func (snd sender) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) 
 			snd.backend.recordWritten(o.ticket, true)
 		}
 	}
-	snd.backend.sentinel.Suspect()
+	snd.backend.sentinel.Check()
 	return snd.HedgeBatch(b, now, func(o *op) int { return snd.maxCopies(o, now) }, snd.backend.submitCopy)
 }
 
@@ -45,7 +45,7 @@ func (s *shard) maxCopies(o *op, now time.Time) int {
 		return 0
 	}
 	if o.kind == opRelease && !t.IsAwaited() {
-		return server.CopiesAtOnce // thousands of callers may have given up
+		return server.ImmediateCopies // thousands of callers may have given up
 	}
 	return server.MaxCopies
 }
@@ -71,7 +71,7 @@ func (be *Backend) submitCopy(o *op) {
 // request still has.
 func (s *shard) giveUp(o *op, now time.Time) {
 	if o.Hedge == nil {
-		o.Hedge = &server.Hedge{N: 1}
+		o.Hedge = &server.Hedge{Copies: 1}
 	} else if o.Hedge.Answered {
 		return
 	}
@@ -87,10 +87,10 @@ func (s *shard) giveUp(o *op, now time.Time) {
 // isDecisive reports whether the reply to a hedged acquire or release is the one that counts.
 func (be *Backend) isDecisive(o *op, err error) bool {
 	late, settled := o.Hedge.Answered, o.Failure.Settled()
-	if !late && !settled && (o.Failure.Refused() || o.Hedge.N > 1) && o.Hedge.Keep() {
+	if !late && !settled && (o.Failure.Refused() || o.Hedge.Copies > 1) && o.Hedge.ClaimRetry() {
 		return true
 	}
-	counts := o.Hedge.Decides(!settled)
+	counts := o.Hedge.RecordOutcome(!settled)
 	switch {
 	case late && o.kind == opRelease:
 		be.releaseAnsweredLate(o, err)
@@ -126,7 +126,7 @@ func (be *Backend) acquireAnsweredLate(o *op, err error) {
 	} else if err == nil {
 		r.Token, r.Absent = o.token()
 	}
-	if err != nil && !r.Held && (!o.Failure.MayHaveRun() || o.Hedge.N > 0 || be.HasClosed()) {
+	if err != nil && !r.Held && (!o.Failure.MayHaveRun() || o.Hedge.Copies > 0 || be.HasClosed()) {
 		return // the copy had no effect, or another copy will show it; nothing is sent after Close
 	}
 	be.onGrantToOtherWaiter(t.Key, r)

@@ -159,7 +159,7 @@ func (be *Backend) beginLocalHandover(t *ticket, now time.Time) {
 // maxConfirmAgeOf returns how old the last confirmation by Redis may be when a lock is passed on, or 0 if the round trip is too
 // long for a local handover.
 func (be *Backend) maxConfirmAgeOf(t *ticket) time.Duration {
-	takes := be.shardOf(t.line.slot).RTT().Takes()
+	takes := be.shardOf(t.line.slot).RTT().Latency()
 	if maxAge := min(max(maxConfirmAge, 3*takes), t.TTL/8); takes <= maxAge {
 		return maxAge
 	}
@@ -168,7 +168,7 @@ func (be *Backend) maxConfirmAgeOf(t *ticket) time.Duration {
 
 // maxTurnOf returns how long a member may keep the lock before the others are put back.
 func (be *Backend) maxTurnOf(t *ticket) time.Duration {
-	return min(max(maxTurn, 10*be.shardOf(t.line.slot).RTT().Takes()), t.TTL/4)
+	return min(max(maxTurn, 10*be.shardOf(t.line.slot).RTT().Latency()), t.TTL/4)
 }
 
 // passOnAfter passes the lock to the next member if t, which has left, was the holder.
@@ -232,7 +232,7 @@ func (be *Backend) passOn(g *lock.Group, now time.Time) {
 	}
 	next.TakeGroupValue()
 	next.HoldMember(now)
-	be.notifier.Attend(next.Lease, now)
+	be.notifier.TrackHold(next.Lease, now)
 	if age > maxAge/2 || len(g.Members) <= max(2, be.maxFollowers(t)/4) && len(be.followers(t, minLocalHandover)) > 0 {
 		be.sendHandoverCall(g)
 	}

@@ -34,10 +34,10 @@ func (be *Backend) sendHandoverCall(g *lock.Group) {
 		x.status.HandoverCallSent()
 	}
 	known, until, serverClock := true, time.Time{}, &s.Clock
-	be.retryInBackground(s, max(4*s.RTT().Takes(), min(pipeline.StallAfter, t.TTL/8)), func(timeout time.Duration) (v any, err error) {
+	be.retryInBackground(s, max(4*s.RTT().Latency(), min(pipeline.StallAfter, t.TTL/8)), func(timeout time.Duration) (v any, err error) {
 		time.Sleep(time.Until(until)) // after this, the previous attempt is too late to take effect
 		be.Mu.Lock()
-		until = time.Now().Add(max(minCallDeadline, min(4*s.RTT().Takes(), timeout)))
+		until = time.Now().Add(max(minCallDeadline, min(4*s.RTT().Latency(), timeout)))
 		ask := protocol.LocalHandover{Keys: t.line.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Until: serverClock.At(until)}
 		for _, x := range back {
 			ask.Back = append(ask.Back, x.score, x.member())
@@ -243,7 +243,7 @@ func (be *Backend) delayJoins(t *ticket, took time.Duration) {
 		return
 	}
 	var timer *time.Timer
-	timer = be.Mu.After(min(took, be.shardOf(ln.slot).RTT().Takes()), func() {
+	timer = be.Mu.After(min(took, be.shardOf(ln.slot).RTT().Latency()), func() {
 		if ln.waitState.joinDelay == timer {
 			be.endJoinDelay(ln, time.Now())
 		}

@@ -13,8 +13,8 @@ import (
 
 // This file answers the notifier's questions about waiters and holders.
 
-// WantedBy handles the notice that somebody waits for a key.
-func (be *Backend) WantedBy(w protocol.Wanted) {
+// OnWanted handles the notice that somebody waits for a key.
+func (be *Backend) OnWanted(w protocol.Wanted) {
 	be.cutLingerShort(w.Key)
 	be.table.MarkWanted(w.Key, w.Locks)
 }
@@ -78,18 +78,18 @@ func (be *Backend) AskWhoWaits(l *lock.Lease) {
 	}
 }
 
-// WaitedFor returns the owner value that a polling waiter has found in the key. For other managers it returns "": the
+// AwaitedHolder returns the owner value that a polling waiter has found in the key. For other managers it returns "": the
 // queue in Redis shows that somebody waits, whoever the holder is.
-func (be *Backend) WaitedFor(ln *lock.Line) string {
+func (be *Backend) AwaitedHolder(ln *lock.Line) string {
 	if be.polls() {
 		return ln.Seen().Holder
 	}
 	return ""
 }
 
-// WhoHolds asks Redis who holds the key that a lease waits for.
-func (be *Backend) WhoHolds(l *lock.Lease, _ time.Time, tell func(args []any)) {
-	be.notifier.Inspector.Ask(l.Key, true, func(info inspect.Info, err error) { tell(ticketOf(l).whoHolds(info, err)) })
+// DescribeHolder asks Redis who holds the key that a lease waits for.
+func (be *Backend) DescribeHolder(l *lock.Lease, _ time.Time, tell func(args []any)) {
+	be.notifier.Inspector.Query(l.Key, true, func(info inspect.Info, err error) { tell(ticketOf(l).whoHolds(info, err)) })
 }
 
 // whoHolds returns log attributes that describe the key's holder and the ticket's place in the queue.
@@ -120,5 +120,5 @@ func (t *ticket) whoHolds(info inspect.Info, err error) (args []any) {
 	return args
 }
 
-// LacksSubscribe records that the server does not know SUBSCRIBE.
-func (be *Backend) LacksSubscribe() { be.Servers[0].proxied = true }
+// OnSubscribeUnsupported records that the server does not know SUBSCRIBE.
+func (be *Backend) OnSubscribeUnsupported() { be.Servers[0].proxied = true }

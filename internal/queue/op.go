@@ -233,7 +233,7 @@ func (be *Backend) retryInBackground(s *shard, timeout time.Duration, send func(
 		var sent time.Time
 		pipeline.Retry(context.Background(), s.Client, func(attempts int) (err error) {
 			sent = time.Now()
-			v, err = send(min(pipeline.MaxAnswerTime, min(pipeline.MaxAnswerTime, timeout)<<min(attempts, 10)))
+			v, err = send(min(pipeline.ReplyTimeout, min(pipeline.ReplyTimeout, timeout)<<min(attempts, 10)))
 			return err
 		}, func(o pipeline.Outcome) (time.Duration, bool) {
 			be.Mu.Lock()

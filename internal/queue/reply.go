@@ -14,8 +14,8 @@ import (
 
 // This file dispatches the replies to a batch, and decides what is resent. Each kind of request handles its own reply.
 
-// TakeIn handles the replies to a batch. It returns the requests to resend, and whether the server has failed.
-func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
+// HandleReplies handles the replies to a batch. It returns the requests to resend, and whether the server has failed.
+func (snd sender) HandleReplies(sent *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
 	s, be, b := snd.shard, snd.backend, sent.Packed.(*batch)
 	if len(b.raises) > 0 {
 		s.readFences(b, now)
@@ -26,15 +26,15 @@ func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op,
 	for _, c := range b.checks {
 		s.readCheck(c, c.cmd.Val(), c.cmd.Err(), b.Began, now)
 	}
-	cut, replies := b.IsCut(), s.Replies(sent, snd, now)
+	cut, replies := b.IsCancelled(), s.Replies(sent, snd, now)
 	be.table.Expect(len(b.Requests))
 	for _, o := range b.Requests {
 		err := o.Classify(s.distrustRedirectedLoss(b, o, b.errOf(o)), cut)
 		if o.acquires() && (b.WasWritten() || o.Failure < protocol.Unsent) {
-			be.recordWritten(o.ticket, o.Failure == protocol.Unanswered && o.Hedge != nil && o.Hedge.N > 1)
+			be.recordWritten(o.ticket, o.Failure == protocol.Unanswered && o.Hedge != nil && o.Hedge.Copies > 1)
 		}
 		if o.kind == opRelease && o.ticket.IsWorthRetries() {
-			o.Persevere(err)
+			o.RetryProxyError(err)
 		}
 		if err != nil {
 			s.scriptsAllowed = s.scriptsAllowed && !protocol.IsDenied(err)
@@ -49,15 +49,15 @@ func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op,
 			if s.mayFollow(b) { // a cluster client closes the clients of servers that have left
 				s.mayHaveMoved(o, err)
 				o.follow = true
-				replies.Again = append(replies.Again, o)
+				replies.Retries = append(replies.Retries, o)
 				continue
 			}
-			s.EndClient()
+			s.MarkClientClosed()
 			be.ClientClosed(err)
 		}
 		switch {
-		case o.acquire == acquireTry && o.Failure == protocol.Empty && o.IsOpen(): // try.lua did nothing: acquire.lua is needed
-			replies.Again = append(replies.Again, o)
+		case o.acquire == acquireTry && o.Failure == protocol.Empty && o.IsUnanswered(): // try.lua did nothing: acquire.lua is needed
+			replies.Retries = append(replies.Retries, o)
 			continue
 		case (o.acquires() || o.kind == opRelease) && o.Hedge != nil && !be.isDecisive(o, err):
 			replies.Failed = replies.Failed || !o.Failure.Settled() && !o.Failure.Refused()
@@ -65,7 +65,7 @@ func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op,
 		case o.Failure == protocol.Final && o.ticket != nil && protocol.IsCrossSlot(err):
 			s.onCrossSlot(o, err)
 			continue
-		case replies.Resends(o, err):
+		case replies.RetryIfNeeded(o, err):
 			continue
 		}
 		if o.acquires() {
@@ -80,7 +80,7 @@ func (snd sender) TakeIn(sent *pipeline.Batch[*op], now time.Time) (again []*op,
 		s.events.probeAll(now)
 	}
 	*b = batch{} // for the next Pack
-	return replies.Again, replies.Failed
+	return replies.Retries, replies.Failed
 }
 
 // errOf returns the error of a request. It is called for each request of the batch, in order. A join that was refused
@@ -143,20 +143,20 @@ func (s *shard) onRaiseReply(b *batch, r *raise, now time.Time) {
 // mayFollow reports whether the cluster's client may know where to send a batch that failed because the client of one
 // of its servers was closed.
 func (s *shard) mayFollow(b *batch) bool {
-	return s.backend.topology.sharded() && s.Node != nil && !b.Follow
+	return s.backend.topology.sharded() && s.Node != nil && !b.FollowsRedirect
 }
 
-// LostScripts stops trusting grants and the server's identity: a server without the scripts may be a different one.
-func (snd sender) LostScripts() {
+// OnScriptsLost stops trusting grants and the server's identity: a server without the scripts may be a different one.
+func (snd sender) OnScriptsLost() {
 	snd.doubt()
 	snd.identity = identity{}
 }
 
-// IsHopeless reports whether the error comes from a cluster that the client does not know.
-func (snd sender) IsHopeless(err error) bool { return snd.backend.topology.isUnexpectedCluster(err) }
+// IsFatal reports whether the error comes from a cluster that the client does not know.
+func (snd sender) IsFatal(err error) bool { return snd.backend.topology.isUnexpectedCluster(err) }
 
 // AttemptFailed records an attempt that failed without a final result, and decides whether to retry.
-func (snd sender) AttemptFailed(o *op, _ *pipeline.Batch[*op], err error, mayHaveRun bool, now time.Time) server.Next {
+func (snd sender) AttemptFailed(o *op, _ *pipeline.Batch[*op], err error, mayHaveRun bool, now time.Time) server.RetryAction {
 	s, be := snd.shard, snd.backend
 	if mayHaveRun {
 		o.markRepeated()
@@ -188,7 +188,7 @@ func (be *Backend) shouldRetry(o *op, err error, now time.Time) bool {
 		o.ticket.SetFailure(err)
 	}
 	if be.Closed() {
-		return o.kind == opRelease && o.ReleasesAgainClosed(be.Base, o.ticket.IsAwaited())
+		return o.kind == opRelease && o.RetriesReleaseWhenClosed(be.Base, o.ticket.IsAwaited())
 	}
 	return o.kind.shouldRetry(be, o, err, now)
 }
@@ -251,14 +251,14 @@ func (s *shard) onCrossSlot(o *op, err error) {
 // Submit resubmits a request that could not be sent to its server. Its slot may have moved.
 func (snd sender) Submit(o *op) { snd.backend.submit(o) }
 
-// IsSettled reports whether another copy of the request was answered.
-func (snd sender) IsSettled(o *op) bool { return o.IsAnswered() }
+// IsRedundant reports whether another copy of the request was answered.
+func (snd sender) IsRedundant(o *op) bool { return o.DropIfAnswered() }
 
-// IsInVain reports whether a request that waits to be sent is no longer needed: another copy was answered, the caller has
+// IsObsolete reports whether a request that waits to be sent is no longer needed: another copy was answered, the caller has
 // gone meanwhile, or the lease to release is over.
-func (snd sender) IsInVain(o *op, now time.Time) bool {
+func (snd sender) IsObsolete(o *op, now time.Time) bool {
 	switch {
-	case o.IsAnswered(), o.kind == opCheck && snd.backend.Closed():
+	case o.DropIfAnswered(), o.kind == opCheck && snd.backend.Closed():
 		return true
 	case o.acquires() && o.ticket.State() != lock.Waiting, o.extends() && !o.extension.IsWanted(),
 		o.kind == opRelease && !o.isWorthReleasing(now):
@@ -271,17 +271,17 @@ func (snd sender) IsInVain(o *op, now time.Time) bool {
 	return false
 }
 
-// Stalled starts a check of the topology, because servers may have changed.
-func (snd sender) Stalled() { snd.backend.topology.suspect(snd.backend) }
+// OnStall starts a check of the topology, because servers may have changed.
+func (snd sender) OnStall() { snd.backend.topology.suspect(snd.backend) }
 
 // conclude handles the result of an op that is not resent. If there are several copies, a refusal now counts as the
 // result, unless another copy was answered meanwhile. Any other failure counts if it is the last copy's, or if nobody
 // waits for the lock any more.
 func (s *shard) conclude(o *op, err error, now time.Time) {
 	if h := o.Hedge; h != nil && !o.extends() && !o.Failure.Settled() {
-		h.Aside = false
+		h.Retrying = false
 		awaited := o.ticket == nil || o.kind == opRelease || o.ticket.State() == lock.Waiting
-		if !h.Decides(awaited && !o.Failure.Refused()) {
+		if !h.RecordOutcome(awaited && !o.Failure.Refused()) {
 			return
 		}
 	}

@@ -20,11 +20,11 @@ func TestDeclinedTryFallsBackToAcquireScript(t *testing.T) {
 		m.sendAcquire(o)
 		b := s.Take()
 		if late {
-			o.Hedge = &server.Hedge{N: 1, Answered: true}
+			o.Hedge = &server.Hedge{Copies: 1, Answered: true}
 		}
 		l.status.TakenOut()
 		o.Cmd.SetErr(redis.Nil)
-		again, failed := sender{s}.TakeIn(b, time.Now())
+		again, failed := sender{s}.HandleReplies(b, time.Now())
 		m.Mu.Unlock()
 		require.False(t, failed)
 		require.Equal(t, !late, len(again) == 1, "it is sent again")

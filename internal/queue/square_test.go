@@ -59,7 +59,7 @@ func TestWorkIsNotQuadraticInCallers(t *testing.T) {
 		defer m.Mu.Unlock()
 		for ln.first() != nil {
 			m.tryUnsubscribed(ln)
-			o := m.Servers[0].TakeBack()[0]
+			o := m.Servers[0].WithdrawAll()[0]
 			o.Cmd = pipeline.NewCommand()
 			o.kind.complete(m, o, m.Servers[0], errs.ErrInvalidArgument, time.Now())
 			check()

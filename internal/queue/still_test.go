@@ -24,7 +24,7 @@ func newOfflineBackend(t *testing.T, key string) (*Backend, *ticket) {
 	if m.table.CheckKey(t.Context(), key) != nil {
 		t.Skip("no lock can have this key")
 	}
-	m.Sending.Still()
+	m.Sending.Suspend()
 	m.notifier.Mute()
 	ln := m.lineFor(m.slotOf(key), key)
 	ln.slot.subscribedOn = m.Servers[0]

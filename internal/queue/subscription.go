@@ -86,7 +86,7 @@ func (e *events) Interrupted(err error, first bool) {
 		return
 	}
 	be.topology.suspect(be)
-	be.sentinel.Suspect()
+	be.sentinel.Check()
 	if be.polls() {
 		if !first || protocol.Classify(err) == protocol.Final {
 			e.suspend()

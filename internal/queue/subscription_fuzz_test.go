@@ -57,7 +57,7 @@ func FuzzGrantToWaiter(f *testing.F) {
 		m, l := newOfflineBackend(t, key)
 		g, err := protocol.DecodeGrant(message)
 		m.Servers[0].events.onGrantMessage([]protocol.Grant{g}, err)
-		switch pending := m.Servers[0].TakeBack(); {
+		switch pending := m.Servers[0].WithdrawAll(); {
 		case err != nil:
 			require.Empty(t, pending)
 			require.Equal(t, lock.Waiting, l.State())

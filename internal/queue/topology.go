@@ -34,7 +34,7 @@ func (*oneServer) onUnseenSubscription(_ *Backend, sl *slot) { sl.subscribedOn.e
 
 // isUnexpectedCluster reports whether the error says that the server is part of a cluster.
 func (*oneServer) isUnexpectedCluster(err error) bool {
-	return server.IsOfCluster(err)
+	return server.IsClusterError(err)
 }
 
 func (ct *clusterTopology) number(key string) uint16       { return protocol.SlotOf(key) }
@@ -133,11 +133,11 @@ func (ct *clusterTopology) suspect(be *Backend) {
 func (ct *clusterTopology) refresh(be *Backend) {
 	unhealthy := false
 	for _, s := range slices.Clone(be.Servers) {
-		for _, o := range s.TakeBack() {
+		for _, o := range s.WithdrawAll() {
 			be.submit(o)
 		}
 		// The first shard is never dropped, and may get no later request that would end its failures.
-		unhealthy = unhealthy || s.IsAmiss(time.Now()) && (s.Node != nil || !s.IsIdle())
+		unhealthy = unhealthy || s.IsUnhealthy(time.Now()) && (s.Node != nil || !s.IsIdle())
 	}
 	for _, sl := range be.slots {
 		if len(sl.lines) == 0 || sl.subscribedOn == nil && (!sl.hasWaiters() || !be.subscribes(time.Now())) {
@@ -250,7 +250,7 @@ func (be *Backend) findShards(f func()) {
 	be.Running.Go(func() {
 		kind := classifyEndpoint(be.Quit, be.client)
 		be.Mu.Lock()
-		defer be.ExitAndSend(context.Background(), pipeline.MaxCallTime)
+		defer be.ExitAndSend(context.Background(), pipeline.CallTimeout)
 		e.kind = kind
 		if sl := be.slots[0]; sl != nil {
 			for _, ln := range maps.Clone(sl.lines) {
@@ -275,12 +275,12 @@ func classifyEndpoint(ctx context.Context, client redis.UniversalClient) endpoin
 		_, _, probe := protocol.SharedNames(protocol.SlotTag(uint16(i * protocol.Slots / samples)))
 		pipe.Exists(ctx, probe)
 	}
-	_, err := pipeline.Call(context.Background(), pipeline.Policy{Within: pipeline.MaxAnswerTime},
+	_, err := pipeline.Call(context.Background(), pipeline.Policy{Timeout: pipeline.ReplyTimeout},
 		func(context.Context) ([]redis.Cmder, error) { return pipe.Exec(ctx) })
 	switch {
 	case err == nil:
 		return allSlots
-	case server.IsOfCluster(err):
+	case server.IsClusterError(err):
 		return clusterNode
 	}
 	return unsharded

@@ -74,7 +74,7 @@ func (be *Backend) sendNext(cand *candidate, node int) {
 	if st.needsRelease && !st.mayHold {
 		st.needsRelease, st.release = false, releaseSkipped
 	}
-	if n := be.Servers[node]; st.needsRelease && be.Closed() && n.Fails() && !be.HasClosed() {
+	if n := be.Servers[node]; st.needsRelease && be.Closed() && n.IsFailing() && !be.HasClosed() {
 		// Skip a failing node, so that Close does not wait for it again.
 		st.needsRelease, st.mayHold, st.release, st.releaseErr = false, false, releaseFailed, errs.ErrNoAnswer
 	}

@@ -93,7 +93,7 @@ func (cand *candidate) Overdue(within time.Duration) error {
 	if b := cand.ballot; b != nil && b.splitVotes > 0 && b.failedVotes == 0 {
 		return cand.Failure() // the votes were split, not unanswered
 	}
-	return server.Overdue(within, cand.Failure())
+	return server.TimeoutError(within, cand.Failure())
 }
 
 // giveUpUnreachable fails a caller that could not connect to a majority in time, with the answers that it has so far.

@@ -52,7 +52,7 @@ func validateClients(clients []redis.UniversalClient) error {
 		if err := server.CheckOneDatabase(name, client); err != nil {
 			return err
 		}
-		if server.ClusterIn(client) != nil {
+		if server.AsCluster(client) != nil {
 			return errs.Invalid("%s is a cluster client: a quorum is made of independent masters", name)
 		}
 		if server.IsRing(client) {

@@ -32,7 +32,7 @@ func (be *Backend) voteOnExtension(ext *extension) *vote {
 		v.ops[i] = &op{
 			kind: opNodeExtend, candidate: ext.candidate, vote: v, node: i,
 			goesFirst: ext.candidate.ballot.nodes[i].op == nil && !ext.isCheck,
-			Attempt:   server.Attempt{Hedge: &server.Hedge{N: 1}},
+			Attempt:   server.Attempt{Hedge: &server.Hedge{Copies: 1}},
 		}
 		if !ext.candidate.ballot.isHeldOn(i) {
 			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errNotOnNode}
@@ -42,7 +42,7 @@ func (be *Backend) voteOnExtension(ext *extension) *vote {
 			v.ops[i].Hedge.Answered = true
 			continue
 		}
-		if v.Answers[i].Verdict == protocol.None && n.Backlog() > 0 && n.Hangs(v.Began, quorum.Timeout(ext.candidate.TTL)) {
+		if v.Answers[i].Verdict == protocol.None && n.Backlog() > 0 && n.IsHanging(v.Began, quorum.Timeout(ext.candidate.TTL)) {
 			v.ops[i].Hedge.Answered = true // one pending request is enough to detect that the node is back
 			continue
 		}
@@ -53,7 +53,7 @@ func (be *Backend) voteOnExtension(ext *extension) *vote {
 
 // onExtendReply handles the answer of extend.lua.
 func (be *Backend) onExtendReply(o *op, err error, now time.Time) {
-	if !o.Hedge.Decides(err != nil) {
+	if !o.Hedge.RecordOutcome(err != nil) {
 		return // another copy was answered, or still may be answered
 	}
 	remaining, ok := protocol.AsInt(o.Cmd.Val())

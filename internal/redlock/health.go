@@ -51,7 +51,7 @@ func (n *node) recordExtension(verdict protocol.Verdict) {
 
 // isUnhealthy reports whether the node is unreachable, long overdue, or refuses to vote.
 func (n *node) isUnhealthy(now time.Time) bool {
-	return n.IsAway(now, quorum.MaxTimeout) || !n.health.failingSince.IsZero()
+	return n.IsUnavailable(now, quorum.MaxTimeout) || !n.health.failingSince.IsZero()
 }
 
 // warnOfDuplicateServer is called when the node had a lock's owner value before the first vote reached it. The value

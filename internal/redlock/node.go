@@ -41,42 +41,42 @@ func (be *Backend) submit(o *op) { be.Servers[o.node].Submit(o) }
 // isUnresponsive reports whether the node's last batch has failed, or the node has owed a reply and sent none for longer
 // than timeout. An old batch alone proves nothing: its connection may be dead, or still being made.
 func (n *node) isUnresponsive(now time.Time, timeout time.Duration) bool {
-	return n.Fails() || n.Hangs(now, timeout) && now.Sub(n.lastReply) > timeout
+	return n.IsFailing() || n.IsHanging(now, timeout) && now.Sub(n.lastReply) > timeout
 }
 
 // Unsubscribe closes the node's subscription.
 func (n *node) Unsubscribe() { n.events.Close() }
 
-// Anticipate does nothing: a release must never overtake the vote that it undoes.
-func (n *node) Anticipate() {}
+// ReleaseUnanswered does nothing: a release must never overtake the vote that it undoes.
+func (n *node) ReleaseUnanswered() {}
 
 // IsDone reports whether every request that matters to Close was answered.
 func (n *node) IsDone() bool {
-	return !n.Owes() && n.Unanswered(func(o *op) bool { return o.kind != opNodeExtend }) == 0
+	return !n.HasUnsent() && n.Unanswered(func(o *op) bool { return o.kind != opNodeExtend }) == 0
 }
 
 // The exported methods below implement pipeline.User.
 
-func (n *node) IsSettled(o *op) bool                                   { return o.IsAnswered() }
-func (n *node) IsInVain(o *op, _ time.Time) bool                       { return o.IsAnswered() }
-func (n *node) After(*op, []*pipeline.Batch[*op]) *pipeline.Batch[*op] { return nil }
-func (n *node) Stalled()                                               {}
+func (n *node) IsRedundant(o *op) bool                                      { return o.DropIfAnswered() }
+func (n *node) IsObsolete(o *op, _ time.Time) bool                          { return o.DropIfAnswered() }
+func (n *node) MustFollow(*op, []*pipeline.Batch[*op]) *pipeline.Batch[*op] { return nil }
+func (n *node) OnStall()                                                    {}
 
 // Pack makes one command for each request.
 func (n *node) Pack(b *pipeline.Batch[*op]) {
 	b.Cmds = make([]redis.Cmder, 0, len(b.Requests))
 	args := make([]any, 0, maxArgs*len(b.Requests))
 	for _, o := range b.Requests {
-		o.Sending(b.Began)
+		o.MarkSent(b.Began)
 		args = o.kind.command(o, args[len(args):], n.backend.idArg, &n.Loaded)
 		o.Cmd = pipeline.NewCommand(slices.Clip(args)...)
 		b.Cmds = append(b.Cmds, o.Cmd)
 	}
 }
 
-// TakeIn handles the replies to a batch. It returns the requests to send again, and whether the node has failed.
-func (n *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
-	be, cut, replies := n.backend, b.IsCut(), n.Replies(b, n, now)
+// HandleReplies handles the replies to a batch. It returns the requests to send again, and whether the node has failed.
+func (n *node) HandleReplies(b *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
+	be, cut, replies := n.backend, b.IsCancelled(), n.Replies(b, n, now)
 	be.Expect(len(b.Requests))
 	for _, o := range b.Requests {
 		err := o.Classify(o.Cmd.Err(), cut)
@@ -84,17 +84,17 @@ func (n *node) TakeIn(b *pipeline.Batch[*op], now time.Time) (again []*op, faile
 			n.lastReply = now
 		}
 		if o.kind == opNodeRelease && o.candidate.IsWorthRetries() {
-			o.Persevere(err)
+			o.RetryProxyError(err)
 		}
 		if o.Failure == protocol.ClientClosed {
-			n.EndClient()
+			n.MarkClientClosed()
 			be.ClientClosed(err)
 		}
-		if !replies.Resends(o, err) {
+		if !replies.RetryIfNeeded(o, err) {
 			o.kind.complete(be, o, n, err, now)
 		}
 	}
-	return replies.Again, replies.Failed
+	return replies.Retries, replies.Failed
 }
 
 // Hedge sends the extensions of a stalled batch again. Other requests are never hedged, because a node may have only
@@ -110,14 +110,14 @@ func (n *node) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 	})
 }
 
-// The exported methods below implement server.Decisions.
+// The exported methods below implement server.RetryPolicy.
 
-func (n *node) LostScripts()              { n.ForgetClock() }
-func (n *node) IsHopeless(err error) bool { return server.IsOfCluster(err) }
+func (n *node) OnScriptsLost()         { n.ForgetClock() }
+func (n *node) IsFatal(err error) bool { return server.IsClusterError(err) }
 
-func (n *node) AttemptFailed(o *op, b *pipeline.Batch[*op], err error, mayHaveRun bool, now time.Time) server.Next {
+func (n *node) AttemptFailed(o *op, b *pipeline.Batch[*op], err error, mayHaveRun bool, now time.Time) server.RetryAction {
 	o.Uncertain = o.Uncertain || mayHaveRun
-	if b.Swept && o.vote != nil {
+	if b.StaleConn && o.vote != nil {
 		o.vote.hitStaleConn = true
 	}
 	if server.MayBeReplaced(err) {
@@ -132,7 +132,7 @@ func (n *node) AttemptFailed(o *op, b *pipeline.Batch[*op], err error, mayHaveRu
 // tryAgain reports whether to resend a request after an inconclusive attempt.
 func (be *Backend) tryAgain(o *op, err error, now time.Time) bool {
 	if be.Closed() {
-		return o.kind == opNodeRelease && o.ReleasesAgainClosed(&be.Base, o.candidate.IsAwaited())
+		return o.kind == opNodeRelease && o.RetriesReleaseWhenClosed(&be.Base, o.candidate.IsAwaited())
 	}
 	return o.kind.tryAgain(be, o, err, now)
 }

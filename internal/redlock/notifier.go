@@ -12,8 +12,8 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// WantedBy records that another manager waits for a key.
-func (be *Backend) WantedBy(w protocol.Wanted) {
+// OnWanted records that another manager waits for a key.
+func (be *Backend) OnWanted(w protocol.Wanted) {
 	if ln := be.lines[w.Key]; ln != nil && ln.Holder != nil && slices.Contains(w.Locks, ln.Holder.Seq) {
 		ln.Holder.MarkContended()
 	}
@@ -29,8 +29,8 @@ func (ln *line) holderAttrs(now time.Time) (args []any) {
 	return args
 }
 
-// WhoHolds describes the key's holder from local state, without asking the nodes.
-func (be *Backend) WhoHolds(l *lock.Lease, now time.Time, tell func(args []any)) {
+// DescribeHolder describes the key's holder from local state, without asking the nodes.
+func (be *Backend) DescribeHolder(l *lock.Lease, now time.Time, tell func(args []any)) {
 	tell(candidateOf(l).line.holderAttrs(now))
 }
 
@@ -42,17 +42,17 @@ func (be *Backend) AskWhoWaits(l *lock.Lease) {
 	}
 }
 
-// WaitedFor returns the owner value of the holder that was last found, so that each new holder is notified.
-func (be *Backend) WaitedFor(ln *lock.Line) string { return ln.Seen().Holder }
+// AwaitedHolder returns the owner value of the holder that was last found, so that each new holder is notified.
+func (be *Backend) AwaitedHolder(ln *lock.Line) string { return ln.Seen().Holder }
 
-// Broken does nothing: Break has deleted the key.
-func (be *Backend) Broken(string, *lock.Lease) {}
+// OnBroken does nothing: Break has deleted the key.
+func (be *Backend) OnBroken(string, *lock.Lease) {}
 
 // Break takes a key away from its holder. The caller does not hold the mutex.
-func (be *Backend) Break(ctx context.Context, key string, b notify.Breaking) error {
+func (be *Backend) Break(ctx context.Context, key string, b notify.BreakRequest) error {
 	if b.Grace > 0 {
 		return errs.Invalid("WithBreakGrace: not supported by a quorum")
 	}
-	_, err := be.notifier.TakeAway(ctx, key, b, notify.BreakTarget{Fence: be.fence, Grants: be.grants})
+	_, err := be.notifier.BreakLock(ctx, key, b, notify.BreakTarget{Fence: be.fence, Grants: be.grants})
 	return err
 }

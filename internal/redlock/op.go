@@ -115,7 +115,7 @@ func (*votes) tryAgain(*Backend, *op, error, time.Time) bool         { return fa
 func (*confirmations) tryAgain(*Backend, *op, error, time.Time) bool { return false }
 
 func (*nodeExtensions) tryAgain(_ *Backend, o *op, _ error, now time.Time) bool {
-	return o.candidate.State() == lock.Held && now.Before(o.candidate.ValidUntil) && o.Attempts < server.MaxAttempts && o.IsNeeded()
+	return o.candidate.State() == lock.Held && now.Before(o.candidate.ValidUntil) && o.Attempts < server.MaxAttempts && o.ShouldRetry()
 }
 
 func (*nodeReleases) tryAgain(be *Backend, o *op, err error, now time.Time) bool {

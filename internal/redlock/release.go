@@ -78,7 +78,7 @@ func (cand *candidate) Awaited() {
 func (be *Backend) expectsAnswer(cand *candidate) bool {
 	now, timeout := time.Now(), quorum.Timeout(cand.TTL)
 	for i, st := range cand.ballot.nodes {
-		if st.release == releasePending && !be.Servers[i].IsAway(now, timeout) {
+		if st.release == releasePending && !be.Servers[i].IsUnavailable(now, timeout) {
 			return true
 		}
 	}

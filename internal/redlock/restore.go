@@ -135,7 +135,7 @@ func (be *Backend) updateRestore(o *op, verdict protocol.Verdict) {
 	case verdict == protocol.Yes && o.Sent.After(st.confirmedAt):
 		st.confirmedAt = o.Sent
 	case verdict == protocol.No && !expected && cand.State() == lock.Held &&
-		o.Sent.Sub(r.suspectedAt) > sampleInterval && !be.notifier.Hears(o.node):
+		o.Sent.Sub(r.suspectedAt) > sampleInterval && !be.notifier.IsSubscribed(o.node):
 		be.MayHaveRestarted(o.node)
 	}
 	if verdict == protocol.No && !cand.ballot.nodes[o.node].mayHold {
@@ -173,7 +173,7 @@ func (be *Backend) sampleOldestLock() {
 	be.scheduleSample()
 	unsubscribed := false
 	for i := range be.Servers {
-		unsubscribed = unsubscribed || !be.notifier.Hears(i)
+		unsubscribed = unsubscribed || !be.notifier.IsSubscribed(i)
 	}
 	if !unsubscribed {
 		return

@@ -290,7 +290,7 @@ func (v *vote) outstanding(node int) *op {
 // waited behind many other requests.
 func (be *Backend) wasDelayedLocally(o *op, now time.Time) bool {
 	timeout := quorum.Timeout(o.candidate.TTL)
-	return !be.Servers[o.node].IsAway(now, timeout) && (o.Sent.IsZero() || now.Sub(o.Sent) < timeout)
+	return !be.Servers[o.node].IsUnavailable(now, timeout) && (o.Sent.IsZero() || now.Sub(o.Sent) < timeout)
 }
 
 // noMajorityError explains why too few nodes have answered.

@@ -38,12 +38,12 @@ func withOfflineQuorum(t *testing.T, test func(t *testing.T, q *offlineQuorum)) 
 		}
 		m, err := New(table, clients)
 		require.NoError(t, err)
-		m.Sending.Still()
+		m.Sending.Suspend()
 		q := &offlineQuorum{m, t, startLock(m, "key", time.Minute)}
 		m.Mu.Lock()
 		defer func() {
 			for _, n := range m.Servers {
-				n.TakeBack()
+				n.WithdrawAll()
 			}
 			m.Reach(base.Closed) // disables the pending timers
 			m.Mu.Unlock()
@@ -63,7 +63,7 @@ func startLock(m *Backend, key string, ttl time.Duration) *candidate {
 func (q *offlineQuorum) next(node int) *op {
 	q.t.Helper()
 	n := q.Servers[node]
-	sent := n.TakeBack()
+	sent := n.WithdrawAll()
 	require.Len(q.t, sent, 1)
 	sent[0].Sent = time.Now()
 	return sent[0]

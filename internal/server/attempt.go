@@ -24,19 +24,19 @@ type Attempt struct {
 	Since time.Time // when the first one failed; for the release of a chosen value, when the request was made
 }
 
-// Progress implements Request for types that embed the Attempt.
-func (a *Attempt) Progress() *Attempt { return a }
+// AttemptState implements Request for types that embed the Attempt.
+func (a *Attempt) AttemptState() *Attempt { return a }
 
 // Copy returns the Attempt with which another copy of the request begins.
 func (a *Attempt) Copy() Attempt {
 	return Attempt{Hedge: a.Hedge, Attempts: a.Attempts, Since: a.Since, Uncertain: a.Uncertain}
 }
 
-// Sending records that the request goes out now.
-func (a *Attempt) Sending(now time.Time) {
+// MarkSent records that the request goes out now.
+func (a *Attempt) MarkSent(now time.Time) {
 	a.Sent = now
 	if a.Hedge != nil {
-		a.Hedge.Aside = false
+		a.Hedge.Retrying = false
 	}
 }
 
@@ -53,9 +53,9 @@ func (a *Attempt) Classify(err error, cut bool) error {
 	return err
 }
 
-// Persevere makes a release that has met an unknown error count as refused for now, so that it is sent again while the
+// RetryProxyError makes a release that has met an unknown error count as refused for now, so that it is sent again while the
 // lease lasts. To give up would leave the key taken for that long.
-func (a *Attempt) Persevere(err error) {
+func (a *Attempt) RetryProxyError(err error) {
 	if a.Failure == protocol.Final && protocol.MayBeProxyError(err) {
 		a.Failure, a.Uncertain = protocol.Unready, true
 	}
@@ -84,18 +84,18 @@ func (a *Attempt) ReleaseAttempts() int32 {
 	return maxReleaseAttempts
 }
 
-// ReleasesAgainClosed reports whether a closed manager retries a release. It does so a few times during Close, and
+// RetriesReleaseWhenClosed reports whether a closed manager retries a release. It does so a few times during Close, and
 // afterwards the usual number of times if a caller waits in Unlock.
-func (a *Attempt) ReleasesAgainClosed(b *base.Base, awaited bool) bool {
+func (a *Attempt) RetriesReleaseWhenClosed(b *base.Base, awaited bool) bool {
 	if b.HasClosed() {
 		return awaited && a.Attempts < a.ReleaseAttempts()
 	}
 	return a.Failure != protocol.Unsent && a.Attempts < maxClosingAttempts
 }
 
-// Overdue returns why a call fails that Redis has not served within the given time. last is the last failure, if any,
+// TimeoutError returns why a call fails that Redis has not served within the given time. last is the last failure, if any,
 // and hints are put before it.
-func Overdue(within time.Duration, last error, hints ...error) error {
+func TimeoutError(within time.Duration, last error, hints ...error) error {
 	reasons := []error{errs.NoAnswerWithin(within)}
 	if code, _ := protocol.ParseErrorReply(last); code != "" {
 		reasons = []error{fmt.Errorf("not served within %v", within)}

@@ -109,9 +109,9 @@ func optionsIn(client redis.UniversalClient) (*redis.Options, *redis.ClusterOpti
 	return new(redis.Options), nil
 }
 
-// OfSentinel reports whether a client follows Sentinel, and whether it is a cluster client too. That kind is known by
+// UsesSentinel reports whether a client follows Sentinel, and whether it is a cluster client too. That kind is known by
 // its ClusterSlots, a function that go-redis itself has made.
-func OfSentinel(client redis.UniversalClient) (follows, asCluster bool) {
+func UsesSentinel(client redis.UniversalClient) (follows, asCluster bool) {
 	o, cluster := optionsIn(client)
 	asCluster = cluster != nil && cluster.ClusterSlots != nil &&
 		strings.HasPrefix(runtime.FuncForPC(reflect.ValueOf(cluster.ClusterSlots).Pointer()).Name(), goRedis+".")
@@ -124,8 +124,8 @@ func HasUser(client redis.UniversalClient) bool {
 	return o.Username != "" || o.CredentialsProvider != nil || o.CredentialsProviderContext != nil || o.StreamingCredentialsProvider != nil
 }
 
-// ClusterIn returns the cluster client that client is or embeds, or nil.
-func ClusterIn(client redis.UniversalClient) Cluster {
+// AsCluster returns the cluster client that client is or embeds, or nil.
+func AsCluster(client redis.UniversalClient) Cluster {
 	for c := range layers(client) {
 		if cluster, ok := c.(Cluster); ok {
 			return cluster

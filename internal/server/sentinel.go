@@ -41,7 +41,7 @@ type SentinelWatch struct {
 // called without the mutex.
 func (w *SentinelWatch) Init(b *base.Base, client redis.UniversalClient) {
 	w.base = b
-	if follows, _ := OfSentinel(client); !follows {
+	if follows, _ := UsesSentinel(client); !follows {
 		return
 	}
 	o, cluster := optionsIn(client)
@@ -72,8 +72,8 @@ func dialMaster(ctx context.Context, o *redis.Options) error {
 	return err
 }
 
-// Suspect is called when the master is silent or has failed. It checks the Sentinel in the background.
-func (w *SentinelWatch) Suspect() {
+// Check is called when the master is silent or has failed. It checks the Sentinel in the background.
+func (w *SentinelWatch) Check() {
 	if w.lookUp == nil || w.base.Closed() {
 		return
 	}
@@ -92,7 +92,7 @@ func (w *SentinelWatch) Suspect() {
 		w.base.Mu.Lock()
 		defer w.base.Exit()
 		if w.busy = false; w.again {
-			w.Suspect()
+			w.Check()
 		}
 	}()
 }

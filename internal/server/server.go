@@ -14,7 +14,7 @@ import (
 // A Request embeds a pipeline.Entry and an Attempt.
 type Request[R any] interface {
 	pipeline.Request[R]
-	Progress() *Attempt
+	AttemptState() *Attempt
 }
 
 // A Server is one Redis, its pipeline, and what the manager has learned about it. It is guarded by the manager's mutex.
@@ -39,8 +39,8 @@ func (s *Server[R]) Init(b *base.Base, d *pipeline.Dispatcher, user pipeline.Use
 	s.Server.Init(d, user, client, node)
 }
 
-// EndClient records that the client was closed.
-func (s *Server[R]) EndClient() { s.ended = true }
+// MarkClientClosed records that the client was closed.
+func (s *Server[R]) MarkClientClosed() { s.ended = true }
 
 // ForgetScripts makes the next call of each script send its text.
 func (s *Server[R]) ForgetScripts() { s.Loaded = protocol.Loaded{} }
@@ -48,10 +48,10 @@ func (s *Server[R]) ForgetScripts() { s.Loaded = protocol.Loaded{} }
 // HasEnded reports whether the client was closed.
 func (s *Server[R]) HasEnded() bool { return s.ended }
 
-// HasPutAside reports whether a request that the server has refused is to be sent again.
-func (s *Server[R]) HasPutAside() bool {
+// HasPostponed reports whether a request that the server has refused is to be sent again.
+func (s *Server[R]) HasPostponed() bool {
 	others := s.Backlog()
-	for _, b := range s.UnderWay() {
+	for _, b := range s.InFlight() {
 		others += len(b.Requests)
 	}
 	return s.Requests() > others
@@ -59,9 +59,9 @@ func (s *Server[R]) HasPutAside() bool {
 
 // Unanswered returns how many requests are under way that matter, and of which no copy was answered.
 func (s *Server[R]) Unanswered(matters func(R) bool) (n int) {
-	for _, b := range s.UnderWay() {
+	for _, b := range s.InFlight() {
 		for _, o := range b.Requests {
-			if o.Progress().IsOpen() && matters(o) {
+			if o.AttemptState().IsUnanswered() && matters(o) {
 				n++
 			}
 		}
@@ -84,11 +84,11 @@ func (s *Server[R]) ReadClock(sent, received time.Time, server time.Duration) (c
 	return contradicts
 }
 
-// Failed counts an attempt that has settled nothing, unless an old connection was to blame. It reports whether Redis may
+// RecordFailure counts an attempt that has settled nothing, unless an old connection was to blame. It reports whether Redis may
 // have carried it out all the same.
-func (s *Server[R]) Failed(a *Attempt, b *pipeline.Batch[R], err error, now time.Time) (mayHaveRun bool) {
+func (s *Server[R]) RecordFailure(a *Attempt, b *pipeline.Batch[R], err error, now time.Time) (mayHaveRun bool) {
 	s.logIfLasting(a, err, now)
-	if !b.Swept {
+	if !b.StaleConn {
 		a.Attempts++
 	}
 	return a.Failure.MayHaveRun() && b.WasWritten() // a limiter may have refused to send it
@@ -104,8 +104,8 @@ func MayBeReplaced(err error) bool {
 	return false
 }
 
-// IsOfCluster reports whether an error shows that the server is part of a cluster.
-func IsOfCluster(err error) bool {
+// IsClusterError reports whether an error shows that the server is part of a cluster.
+func IsClusterError(err error) bool {
 	if err == nil {
 		return false
 	}

@@ -13,14 +13,14 @@ import (
 // A Member is one server of a ServerSet, with its subscription.
 type Member interface {
 	comparable
-	Close()            // ends the goroutines that send
-	Drain() bool       // sends what is left and reports whether there was anything; called without the mutex
-	Requests() int     // returns how many requests are under way or unsent
-	HasEnded() bool    // reports whether the client was closed
-	IsDone() bool      // reports whether every request that matters to Close was answered
-	HasPutAside() bool // reports whether a request that the server has refused is to be sent again
-	Anticipate()       // submits the releases for unanswered requests, because Close waits for them no longer
-	Unsubscribe()      // closes the subscription; called without the mutex
+	Close()             // ends the goroutines that send
+	Drain() bool        // sends what is left and reports whether there was anything; called without the mutex
+	Requests() int      // returns how many requests are under way or unsent
+	HasEnded() bool     // reports whether the client was closed
+	IsDone() bool       // reports whether every request that matters to Close was answered
+	HasPostponed() bool // reports whether a request that the server has refused is to be sent again
+	ReleaseUnanswered() // submits the releases for unanswered requests, because Close waits for them no longer
+	Unsubscribe()       // closes the subscription; called without the mutex
 }
 
 // A ServerSet is all the servers of a manager. It is guarded by the manager's mutex.
@@ -69,10 +69,10 @@ func (set *ServerSet[S]) Join() error {
 	answered := base.Joins(firstHalf, set.Sending.Join)
 	set.base.Mu.Lock()
 	set.base.SendRestBy(set.drain)
-	set.Sending.Drained()
+	set.Sending.MarkDrained()
 	if !answered {
 		for _, s := range set.Servers {
-			s.Anticipate()
+			s.ReleaseUnanswered()
 		}
 	}
 	servers := slices.Clone(set.Servers) // none that is added from now on subscribes
@@ -90,7 +90,7 @@ func (set *ServerSet[S]) Join() error {
 
 	set.base.Mu.Lock()
 	defer set.base.Mu.Unlock()
-	set.Sending.Cut()
+	set.Sending.CancelConnects()
 	if !ended && !set.enough(S.IsDone) {
 		set.base.FailClose(errs.NoAnswerWithin(base.CloseWithin))
 	}
@@ -100,8 +100,8 @@ func (set *ServerSet[S]) Join() error {
 // IsSettled reports whether as many servers as the manager needs have answered all requests that matter to Close.
 func (set *ServerSet[S]) IsSettled() bool { return set.enough(S.IsDone) }
 
-// IsPutOff reports whether a server has refused a request that will be sent again.
-func (set *ServerSet[S]) IsPutOff() bool { return slices.ContainsFunc(set.Servers, S.HasPutAside) }
+// AnyPostponed reports whether a server has refused a request that will be sent again.
+func (set *ServerSet[S]) AnyPostponed() bool { return slices.ContainsFunc(set.Servers, S.HasPostponed) }
 
 // enough reports whether a condition holds for as many servers as the manager needs.
 func (set *ServerSet[S]) enough(is func(S) bool) bool {

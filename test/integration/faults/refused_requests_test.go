@@ -144,7 +144,7 @@ func TestBackgroundReleaseIsHedgedOnlyAFewTimes(t *testing.T) {
 		l := b.Manager.Lock(ctx, "key", time.Hour, redislock.WithWaitTimeout(100*time.Millisecond))
 		require.ErrorIs(t, l.Wait().Err, redislock.ErrNotAcquired)
 		time.Sleep(time.Minute)
-		require.EqualValues(t, server.CopiesAtOnce, releases.Load())
+		require.EqualValues(t, server.ImmediateCopies, releases.Load())
 		time.Sleep(2 * time.Minute)
 	})
 }
