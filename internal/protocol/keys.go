@@ -41,7 +41,8 @@ const (
 	// of the channel that announces a change of leader.
 	aboutKeys = Reserved + "about:"
 
-	// descriptionKeys, followed by the lock key, holds the age, token and note of its holder. For a sharer, its id comes first.
+	// descriptionKeys, followed by the lock key, holds the age, token and note of its holder. For a sharer, its id
+	// comes first.
 	descriptionKeys = Reserved + "description:"
 
 	// brokenKeys, followed by the lock key, records the last holder whose lock break.lua took away.

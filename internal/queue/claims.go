@@ -56,7 +56,8 @@ func (id *identity) readReply(cmd pipeline.Command) {
 	case failure == protocol.Final && !id.refused && (cmd.Name() == "hello" || protocol.IsForbidden(err, "")): // Redis 6.0 has no bare HELLO
 		*id = identity{refused: true}
 	case failure == protocol.Success:
-		// Dragonfly spreads a pipeline over its threads. A proxy that answers by itself names no version of Redis, and no role.
+		// Dragonfly spreads a pipeline over its threads. A proxy that answers by itself names no version of Redis, and
+		// no role.
 		text := fmt.Sprint(cmd.Val())
 		isRedis := strings.Contains(text, "redis_version:") || cmd.Name() == "hello" && strings.Contains(text, "role")
 		id.known, id.inOrder = true, isRedis && !strings.Contains(text, "dragonfly_version")

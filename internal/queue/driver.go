@@ -40,8 +40,8 @@ func (t *ticket) Enter() {
 	}
 }
 
-// awaitChosenValue holds back a ticket whose chosen value is also that of a leftover, or of a lock that may have lost the key
-// without noticing.
+// awaitChosenValue holds back a ticket whose chosen value is also that of a leftover, or of a lock that may have lost
+// the key without noticing.
 func (be *Backend) awaitChosenValue(t *ticket) {
 	next := func() { be.afterLeftovers(t, func() { be.takeChosenValue(t) }) }
 	if other := be.chosenValues.Namesake(t.Lease); other != nil && other.State() == lock.Held {

@@ -44,9 +44,9 @@ func (*extensions) complete(be *Backend, o *op, _ *shard, err error, now time.Ti
 	be.onExtendReply(o, err, now)
 }
 
-// distrustRedirectedLoss turns the reply "not the holder" into a transient error, if the extension may have followed an ASK. An
-// extension names a single key, so a node that imports the slot runs it even before the key has arrived there. The next
-// attempt goes directly to the slot's master.
+// distrustRedirectedLoss turns the reply "not the holder" into a transient error, if the extension may have followed an
+// ASK. An extension names a single key, so a node that imports the slot runs it even before the key has arrived there.
+// The next attempt goes directly to the slot's master.
 func (s *shard) distrustRedirectedLoss(b *batch, o *op, err error) error {
 	if err == nil && o.extends() && (b.FollowsRedirect || s.Node == nil) {
 		if remaining, ok := protocol.AsInt(o.Cmd.Val()); ok && remaining == -2 {

@@ -63,8 +63,8 @@ func (be *Backend) onGrant(g protocol.Grant, from source, now time.Time) {
 	}
 }
 
-// acceptGrantMessage makes a waiter the holder on the strength of a message. The lease began when the message was sent, which
-// may be long ago if this process was paused. If the clocks cannot show when, the grant is confirmed with Redis.
+// acceptGrantMessage makes a waiter the holder on the strength of a message. The lease began when the message was sent,
+// which may be long ago if this process was paused. If the clocks cannot show when, the grant is confirmed with Redis.
 func (be *Backend) acceptGrantMessage(t *ticket, g protocol.Grant, s *clock.Server, now time.Time) {
 	sent := now
 	if s.Known() {
@@ -144,8 +144,8 @@ func (be *Backend) recordGrant(t *ticket) {
 	}
 }
 
-// releaseUnwantedGrant releases a grant that no local caller waits for any more. It leaves the grant of a chosen value alone: the
-// message may be a duplicate, and the key may have another holder by now.
+// releaseUnwantedGrant releases a grant that no local caller waits for any more. It leaves the grant of a chosen value
+// alone: the message may be a duplicate, and the key may have another holder by now.
 func (be *Backend) releaseUnwantedGrant(g protocol.Grant) {
 	if lock.IsChosen(g.Seq) {
 		be.Warn("a grant that nobody waits for has to run out", "key", g.Key, "owner", ownvalue.ID(g.Value))

@@ -102,8 +102,8 @@ func (ls *lingers) add(x *linger) {
 	ls.idle[x.key] = x
 }
 
-// takeLingering gives a lingering key to a new lock at once, and reports whether it did. If the lock may not have the key, the
-// key is released before anything is sent for the lock.
+// takeLingering gives a lingering key to a new lock at once, and reports whether it did. If the lock may not have the
+// key, the key is released before anything is sent for the lock.
 func (be *Backend) takeLingering(t *ticket) bool {
 	s := be.lingers.idle[t.Key]
 	if s == nil {
@@ -126,8 +126,8 @@ func (be *Backend) takeLingering(t *ticket) bool {
 // isUsable reports whether another caller may have the key.
 func (s *linger) isUsable(now time.Time) bool { return now.Before(s.until) && s.token < s.last }
 
-// keepLingering forgets a held lock that got its key in memory, and keeps the key for the next caller. It reports whether that
-// was possible; otherwise the key must be released.
+// keepLingering forgets a held lock that got its key in memory, and keeps the key for the next caller. It reports
+// whether that was possible; otherwise the key must be released.
 func (be *Backend) keepLingering(t *ticket) bool {
 	s := be.lingers.byHolder[t]
 	switch {

@@ -64,7 +64,8 @@ const (
 	minLocalHandover    = 2  // with fewer waiters, a local handover takes as many requests as ordinary handovers
 	minLocalHandoverTTL = 200 * time.Millisecond
 
-	// maxConfirmAge is how old the last confirmation by Redis may be when the lock is passed on, unless round trips are long.
+	// maxConfirmAge is how old the last confirmation by Redis may be when the lock is passed on, unless round trips are
+	// long.
 	maxConfirmAge = 5 * time.Millisecond
 
 	// maxTurn is how long a member may keep the lock before the others are put back, unless round trips are long. It
@@ -156,8 +157,8 @@ func (be *Backend) beginLocalHandover(t *ticket, now time.Time) {
 	}
 }
 
-// maxConfirmAgeOf returns how old the last confirmation by Redis may be when a lock is passed on, or 0 if the round trip is too
-// long for a local handover.
+// maxConfirmAgeOf returns how old the last confirmation by Redis may be when a lock is passed on, or 0 if the round
+// trip is too long for a local handover.
 func (be *Backend) maxConfirmAgeOf(t *ticket) time.Duration {
 	takes := be.shardOf(t.line.slot).RTT().Latency()
 	if maxAge := min(max(maxConfirmAge, 3*takes), t.TTL/8); takes <= maxAge {

@@ -224,9 +224,9 @@ const (
 // therefore sent together, and in order.
 func (be *Backend) submit(o *op) { be.shardOf(o.slot()).Submit(o) }
 
-// retryInBackground calls send repeatedly in a new goroutine until onReply returns false. It calls send without the mutex and
-// onReply with it. Because a connection may have gone silent, the first attempt has the given timeout, and each later
-// one twice that of the one before.
+// retryInBackground calls send repeatedly in a new goroutine until onReply returns false. It calls send without the
+// mutex and onReply with it. Because a connection may have gone silent, the first attempt has the given timeout, and
+// each later one twice that of the one before.
 func (be *Backend) retryInBackground(s *shard, timeout time.Duration, send func(timeout time.Duration) (any, error), onReply func(sent time.Time, v any, err error) (again bool)) {
 	be.Running.Go(func() { // so that Close joins it
 		var v any

@@ -20,7 +20,8 @@ const (
 	// shortestRecheck bounds how often a queue is rechecked because short leases may have been granted in it.
 	shortestRecheck = 500 * time.Millisecond
 
-	// watchDelay is how long a queue must stand still before its key's events are subscribed to. A moving queue needs no events.
+	// watchDelay is how long a queue must stand still before its key's events are subscribed to. A moving queue needs
+	// no events.
 	watchDelay = 20 * time.Millisecond
 
 	// maxWatchDelay bounds the delay before a key is watched, which doubles each time watching has to be given up.
@@ -309,8 +310,8 @@ func (be *Backend) runDue(ln *line, now time.Time) {
 	be.setTimer(ln, now)
 }
 
-// tryUnsubscribed tries to get the lock for the first local waiter while there is no subscription. Nobody can wait in the queue
-// without one.
+// tryUnsubscribed tries to get the lock for the first local waiter while there is no subscription. Nobody can wait in
+// the queue without one.
 func (be *Backend) tryUnsubscribed(ln *line) {
 	if ln.acquiring > 0 {
 		return

@@ -14,7 +14,8 @@ import (
 // unusedClient is a client that is never used.
 var unusedClient = redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
 
-// newOfflineBackend returns a backend that sends nothing, and a ticket that is in the key's queue. It is called without the mutex.
+// newOfflineBackend returns a backend that sends nothing, and a ticket that is in the key's queue. It is called without
+// the mutex.
 func newOfflineBackend(t *testing.T, key string) (*Backend, *ticket) {
 	table := new(lock.Table)
 	require.NoError(t, table.Init(nil))

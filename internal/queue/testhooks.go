@@ -69,7 +69,8 @@ func (be *Backend) Listens(key string) bool {
 	return be.slotOf(key).ready
 }
 
-// IsRefreshingTopology reports whether the manager is searching for the servers of its slots. It is called without the mutex.
+// IsRefreshingTopology reports whether the manager is searching for the servers of its slots. It is called without the
+// mutex.
 func (be *Backend) IsRefreshingTopology() bool {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()

@@ -266,8 +266,8 @@ func (be *Backend) findShards(f func()) {
 	})
 }
 
-// classifyEndpoint classifies an endpoint by asking for keys all over the hash slots: a node of a cluster redirects some. It is
-// called without the mutex.
+// classifyEndpoint classifies an endpoint by asking for keys all over the hash slots: a node of a cluster redirects
+// some. It is called without the mutex.
 func classifyEndpoint(ctx context.Context, client redis.UniversalClient) endpointKind {
 	const samples = 32
 	pipe := client.Pipeline()
