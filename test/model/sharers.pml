@@ -485,7 +485,7 @@ inline told(i)		/* the message that it holds the lock arrives. ask: the clocks a
 	if
 	:: waits(i) && v > 0 && !ok -> granted(i)
 	:: waits(i) && (v == 0 || ok) -> look[i] = 1
-	:: st[i] == GONE && ph[i] == 0 -> send(i, REL)	/* nobody waits for it: giveBack */
+	:: st[i] == GONE && ph[i] == 0 -> send(i, REL)	/* nobody waits for it: releaseUnwantedGrant */
 	:: else
 	fi
 }
