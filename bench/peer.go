@@ -134,7 +134,7 @@ func contenders() []contender {
 		onAutoPipeline(redsyncPeer, variant), onAutoPipeline(bsmPeer, variant),
 		rawPeer, tokenPeer, onAutoPipeline(rawPeer, floor),
 		onAutoPipeline(tokenPeer, floor), redsyncUntuned,
-		countingPeer, asynqPeer, sortingKeys(redsyncPeer), directPeer, lingerPeer,
+		countingPeer, asynqPeer, sortingKeys(redsyncPeer), directPeer, lingerPeer, guardPeer,
 	}
 }
 

@@ -42,6 +42,23 @@ var lingerPeer = contender{
 	inRedis: same,
 }
 
+// guardPeer has a restart guard whose wait is over.
+var guardPeer = contender{
+	name: "redislock, WithRestartGuard", role: variant, ownKeys: 64,
+	open: func(addrs []string, ttl time.Duration, s settings) (peer, error) {
+		const ageMarker = `return redis.call('SET', KEYS[1], string.match(redis.call('INFO', 'replication'), 'master_replid:(%x+)') .. ' 0')`
+		client := redis.NewClient(&redis.Options{Addr: addrs[0]})
+		defer client.Close()
+		if err := client.Eval(context.Background(), ageMarker, []string{"redislock:history"}).Err(); err != nil {
+			return nil, err
+		}
+		return openRedislock(redislock.WithRestartGuard(ttl))(addrs, ttl, s)
+	},
+	best:    always(settings{}),
+	why:     "An option of ours.",
+	inRedis: same,
+}
+
 type lingering struct {
 	*redislockProcess
 	option redislock.LockOption

@@ -33,7 +33,7 @@ func uncontended(n int) scenario {
 	s := throughput(fmt.Sprint("uncontended/", n), use{processes: 1, callers: n, keys: n})
 	s.rounds = 3
 	if slices.Index(goroutines, n)%2 == 1 {
-		s.takes = plain
+		s.takes = func(c contender) bool { return plain(c) || c.name == guardPeer.name && n == guardPeer.ownKeys }
 	}
 	return s
 }
