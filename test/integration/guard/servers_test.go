@@ -2,6 +2,7 @@ package guard
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -68,18 +69,23 @@ func TestRestartsAndFlushesOfARealServer(t *testing.T) {
 
 func TestFailoverAndFailBackOfRealServers(t *testing.T) {
 	harness.Parallel(t)
+	harness.SkipIfShort(t)
 	a := redistest.Start(t, "--repl-diskless-sync-delay", "0")
 	b := harness.StartReplica(t, a)
 	address := harness.NewAddress(a.Addr)
 	m := guarded(t, address.Client(t))
 	for i, move := range [][2]*redistest.Server{{a, b}, {b, a}, {a, b}} {
 		from, to := move[0], move[1]
-		if i == 2 { // the replica restarts from its snapshot, which makes it a master
-			require.NoError(t, harness.WaitForReplicas(from.Client(nil), 1))
+		if i == 2 { // the replica has restarted from its snapshot
 			require.NoError(t, to.Client(nil).Save(ctx).Err())
 			to.Kill()
 			to.Run()
 		}
+		master, replica := from.Client(nil), to.Client(nil)
+		harness.Eventually(t, "the replica is online", func() bool {
+			return strings.Contains(replica.Info(ctx, "replication").Val(), "master_link_status:up") &&
+				strings.Contains(master.Info(ctx, "replication").Val(), "state=online")
+		})
 		requireNewHistory(t, m, address.Client(t), protocol.HistoryKey, func() {
 			harness.HandOverTo(t, from, to)
 			address.LeadsTo.Store(&to.Addr)
@@ -102,6 +108,7 @@ func TestSentinelFailoverStartsTheWait(t *testing.T) {
 
 func TestClusterHasAMarkerForEachSlot(t *testing.T) {
 	harness.Parallel(t)
+	harness.SkipIfShort(t)
 	c := redistest.StartCluster(t, 2, 0)
 	client := c.Client(nil)
 	m := guarded(t, client)
