@@ -41,7 +41,7 @@ const (
 	maxAttempts = 4
 
 	// callTime is how long a server may take to reply, unless the client's time-out is shorter.
-	callTime = time.Second
+	replyTimeout = time.Second
 )
 
 // key returns the key or channel by which a cluster client chooses the server, or "".
@@ -59,14 +59,14 @@ func (c *Call) key() (key string) {
 // hasReply reports whether the server has answered the last attempt, if only with an error.
 func (c *Call) hasReply() bool { return c.cmd.Err() == nil || protocol.IsErrorReply(c.cmd.Err()) }
 
-func (c *Call) answered(reply any, err error) {
+func (c *Call) complete(reply any, err error) {
 	if c.Done != nil {
 		c.Done(reply, err)
 	}
 }
 
-// wanted returns the calls whose contexts last, and fails the others.
-func wanted(calls []*Call) (rest []*Call) {
+// dropCancelled returns the calls whose contexts last, and fails the others.
+func dropCancelled(calls []*Call) (rest []*Call) {
 	for _, c := range calls {
 		if c.Ctx == nil || c.Ctx.Err() == nil {
 			rest = append(rest, c)
@@ -88,23 +88,23 @@ func (c *Call) fail(err error) {
 // connection had already broken or leads to a replica, if Redis refused to serve the connection, as during a password
 // change, or if the server does not know the script.
 func (r *Runner) exchange(batch []*Call) {
-	client := pipeline.WithTimeout(r.client, callTime, 0)
-	if batch = wanted(batch); len(batch) == 0 {
+	client := pipeline.WithTimeout(r.client, replyTimeout, 0)
+	if batch = dropCancelled(batch); len(batch) == 0 {
 		return
 	}
 	pipeline.Retry(context.Background(), r.client, func(int) error { return r.exec(client, batch) }, func(o pipeline.Outcome) (time.Duration, bool) {
-		again, refused := r.takeIn(batch, o)
+		again, refused := r.handleReplies(batch, o)
 		if refused {
 			time.Sleep(pipeline.Backoff(o.Attempts)) // here, as contexts that end meanwhile count
 		}
-		batch = wanted(again)
+		batch = dropCancelled(again)
 		return 0, len(batch) > 0
 	})
 }
 
-// takeIn gives each call of an attempt its error. It returns those to send again, and whether Redis has refused to
+// handleReplies gives each call of an attempt its error. It returns those to send again, and whether Redis has refused to
 // serve the connection.
-func (r *Runner) takeIn(batch []*Call, o pipeline.Outcome) (again []*Call, refused bool) {
+func (r *Runner) handleReplies(batch []*Call, o pipeline.Outcome) (again []*Call, refused bool) {
 	for _, c := range batch {
 		if errors.Is(o.Err, errs.ErrNoAnswer) {
 			c.fail(o.Err)
@@ -136,9 +136,9 @@ func (r *Runner) exec(client redis.UniversalClient, batch []*Call) error {
 		c.cmd = pipeline.NewCommand(c.Args...)
 		_ = pipe.Process(r.inspector.base.Quit, c.cmd)
 	}
-	hanging := r.calls.Add(1) - 1
+	hanging := r.inFlight.Add(1) - 1
 	_, err := pipeline.Call(context.Background(), pipeline.Policy{Timeout: pipeline.CallTimeout << hanging}, func(context.Context) ([]redis.Cmder, error) {
-		defer r.calls.Add(-1)
+		defer r.inFlight.Add(-1)
 		return pipe.Exec(r.inspector.base.Quit)
 	})
 	return err

@@ -17,28 +17,28 @@ import (
 const (
 	// entryTTL is how long the directory keeps the entry of a manager that is gone, and refreshEvery is how often a live
 	// manager refreshes its entry.
-	entryTTL     = 6 * time.Hour
-	refreshEvery = time.Hour
+	entryTTL        = 6 * time.Hour
+	refreshInterval = time.Hour
 
 	// firstEntryTTL replaces entryTTL for a new manager, so that a command that takes a lock and exits leaves nothing
 	// behind for hours.
 	firstEntryTTL = 10 * time.Minute
 
 	// retryAfter is the delay before a failed write of the entry is retried.
-	retryAfter = 10 * time.Second
+	registerRetryDelay = 10 * time.Second
 
 	// absentFor is how long the absence of a manager from the directory is cached.
-	absentFor = 10 * time.Second
+	negativeCacheTTL = 10 * time.Second
 
 	// lookUpAgain is the delay before a missing entry is looked up a second time: a new manager's entry may still be on
 	// its way.
-	lookUpAgain = 25 * time.Millisecond
+	lookupRetryDelay = 25 * time.Millisecond
 
 	// maxLookUp is how long a name is waited for, where there are several servers.
-	maxLookUp = time.Second
+	lookupTimeout = time.Second
 
 	// maxKnown bounds how many managers are remembered.
-	maxKnown = 10_000
+	maxCached = 10_000
 )
 
 // A directory is what a manager knows about other managers. It is guarded by the mutex.
@@ -46,13 +46,13 @@ type directory struct {
 	self      protocol.Identity
 	refreshAt time.Time // when to write this manager's entry next; zero: never written
 	expires   time.Time // when that entry expires
-	known     map[string]entry
-	asked     map[string][]func() // callbacks that wait for an entry, by manager id
+	cache     map[string]entry
+	lookups   map[string][]func() // callbacks that wait for an entry, by manager id
 }
 
 type entry struct {
-	who   protocol.Identity // empty: the directory does not have it
-	until time.Time         // when to ask again, if it is empty
+	identity protocol.Identity // empty: the directory does not have it
+	retryAt  time.Time         // when to ask again, if it is empty
 }
 
 var hostName = sync.OnceValue(func() string {
@@ -77,22 +77,22 @@ func (ins *Inspector) Identity() protocol.Identity {
 
 // Register publishes the manager's identity, for at least as long as a lock with the given TTL lasts.
 func (ins *Inspector) Register(ttl time.Duration, now time.Time) {
-	who := &ins.directory
-	if now.Before(who.refreshAt) && !now.Add(ttl).After(who.expires) {
+	dir := &ins.directory
+	if now.Before(dir.refreshAt) && !now.Add(ttl).After(dir.expires) {
 		return
 	}
-	lasts, again := entryTTL, refreshEvery
-	if who.expires.IsZero() {
-		lasts, again = firstEntryTTL, firstEntryTTL/2
+	lifetime, refreshIn := entryTTL, refreshInterval
+	if dir.expires.IsZero() {
+		lifetime, refreshIn = firstEntryTTL, firstEntryTTL/2
 	}
-	lasts = max(lasts, ttl+firstEntryTTL) // a holder that has died is named as long as its key is taken
-	who.refreshAt, who.expires = now.Add(again), now.Add(lasts)
+	lifetime = max(lifetime, ttl+firstEntryTTL) // a holder that has died is named as long as its key is taken
+	dir.refreshAt, dir.expires = now.Add(refreshIn), now.Add(lifetime)
 	for _, r := range ins.Runners() {
 		r.Send(&Call{
-			Args: []any{"set", protocol.ManagerOf(ins.base.ID), ins.Identity().Encode(), "px", lasts.Milliseconds()},
+			Args: []any{"set", protocol.ManagerOf(ins.base.ID), ins.Identity().Encode(), "px", lifetime.Milliseconds()},
 			Done: func(_ any, err error) {
 				if err != nil && !protocol.IsErrorReply(err) {
-					who.refreshAt = now.Add(retryAfter)
+					dir.refreshAt = now.Add(registerRetryDelay)
 				}
 			},
 		})
@@ -101,30 +101,30 @@ func (ins *Inspector) Register(ttl time.Duration, now time.Time) {
 
 // FillIdentity fills in p with the identity of the given manager, as far as it is known.
 func (ins *Inspector) FillIdentity(p *Party, manager string) {
-	who := ins.directory.known[manager].who
+	identity := ins.directory.cache[manager].identity
 	if manager == ins.base.ID {
-		who = ins.Identity()
+		identity = ins.Identity()
 	}
-	p.Owner, p.Host, p.PID = who.Owner, who.Host, who.PID
+	p.Owner, p.Host, p.PID = identity.Owner, identity.Host, identity.PID
 }
 
 // IsCached reports whether there is currently no need to look a manager up.
 func (ins *Inspector) IsCached(manager string, now time.Time) bool {
-	a, ok := ins.directory.known[manager]
-	return manager == ins.base.ID || ok && (a.who.Owner != "" || now.Before(a.until))
+	a, ok := ins.directory.cache[manager]
+	return manager == ins.base.ID || ok && (a.identity.Owner != "" || now.Before(a.retryAt))
 }
 
 // Resolve looks up the unknown managers in the directory, and then calls f, possibly before Resolve returns.
 func (ins *Inspector) Resolve(managers map[string]bool, f func()) {
-	open, now := 1, time.Now()
+	pending, now := 1, time.Now()
 	done := func() {
-		if open--; open == 0 {
+		if pending--; pending == 0 {
 			f()
 		}
 	}
 	for id := range managers {
 		if !ins.IsCached(id, now) {
-			open++
+			pending++
 			ins.resolveOne(id, done)
 		}
 	}
@@ -134,71 +134,71 @@ func (ins *Inspector) Resolve(managers map[string]bool, f func()) {
 // resolveOne looks a manager up in the directory, and then calls done. Concurrent inquiries, such as one for each of the
 // manager's keys, share the answer.
 func (ins *Inspector) resolveOne(id string, done func()) {
-	asked := ins.directory.asked
-	if asked == nil {
-		asked = make(map[string][]func())
-		ins.directory.asked = asked
+	lookups := ins.directory.lookups
+	if lookups == nil {
+		lookups = make(map[string][]func())
+		ins.directory.lookups = lookups
 	}
-	asked[id] = append(asked[id], done)
-	if len(asked[id]) > 1 {
+	lookups[id] = append(lookups[id], done)
+	if len(lookups[id]) > 1 {
 		return
 	}
-	var overdue *time.Timer
-	tell := func() {
-		if overdue != nil {
-			overdue.Stop()
+	var timeout *time.Timer
+	finish := func() {
+		if timeout != nil {
+			timeout.Stop()
 		}
-		all := asked[id]
-		delete(asked, id)
+		all := lookups[id]
+		delete(lookups, id)
 		for _, done := range all {
 			done()
 		}
 	}
 	if len(ins.runners) > 1 || ins.runners[0].cluster != nil { // the entry may be on a server that the caller does not need
-		overdue = ins.base.Mu.After(maxLookUp, func() {
+		timeout = ins.base.Mu.After(lookupTimeout, func() {
 			if !ins.IsCached(id, time.Now()) {
-				ins.remember(id, entry{until: time.Now().Add(absentFor)})
+				ins.store(id, entry{retryAt: time.Now().Add(negativeCacheTTL)})
 			}
-			tell()
+			finish()
 		})
 	}
-	ins.lookUp(id, lookUpAgain, tell)
+	ins.lookUp(id, lookupRetryDelay, finish)
 }
 
 // lookUp reads a manager's directory entry. If the entry is missing, it retries once after a delay.
-func (ins *Inspector) lookUp(id string, again time.Duration, done func()) {
+func (ins *Inspector) lookUp(id string, retryDelay time.Duration, done func()) {
 	runners := ins.Runners()
-	open, found := len(runners), false
+	pending, found := len(runners), false
 	for _, r := range runners {
 		r.Send(&Call{Args: []any{"get", protocol.ManagerOf(id)}, Done: func(reply any, _ error) {
-			open--
+			pending--
 			if found {
 				return
 			}
 			text, _ := reply.(string)
-			who, err := protocol.DecodeIdentity(text)
+			identity, err := protocol.DecodeIdentity(text)
 			switch {
 			case err == nil:
 				found = true
-				ins.remember(id, entry{who: who})
+				ins.store(id, entry{identity: identity})
 				done()
-			case open > 0:
-			case again > 0 && !ins.isClosed():
-				ins.base.Mu.After(again, func() {
+			case pending > 0:
+			case retryDelay > 0 && !ins.isClosed():
+				ins.base.Mu.After(retryDelay, func() {
 					ins.lookUp(id, 0, done)
 				})
 			default:
-				ins.remember(id, entry{until: time.Now().Add(absentFor)})
+				ins.store(id, entry{retryAt: time.Now().Add(negativeCacheTTL)})
 				done()
 			}
 		}})
 	}
 }
 
-func (ins *Inspector) remember(id string, a entry) {
-	who := &ins.directory
-	if who.known == nil || len(who.known) >= maxKnown {
-		who.known = make(map[string]entry)
+func (ins *Inspector) store(id string, a entry) {
+	dir := &ins.directory
+	if dir.cache == nil || len(dir.cache) >= maxCached {
+		dir.cache = make(map[string]entry)
 	}
-	who.known[id] = a
+	dir.cache[id] = a
 }

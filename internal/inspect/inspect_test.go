@@ -18,27 +18,27 @@ func held(holder string, remaining time.Duration) protocol.LockState {
 // The holder is the owner on a majority of servers, for as long as a majority keeps its key. If that cannot be
 // determined, each server's answer is quoted.
 func TestMajoritySaysWhoHasTheKey(t *testing.T) {
-	gone := errors.New("connection refused")
+	errRefused := errors.New("connection refused")
 	free := protocol.LockState{}
 	for name, c := range map[string]struct {
 		answers   []protocol.LockState
 		failures  []error
 		holder    string
 		remaining time.Duration
-		says      string
+		wantErr   string
 	}{
 		"one server":       {answers: []protocol.LockState{held("a", time.Second)}, failures: []error{nil}, holder: "a", remaining: time.Second},
-		"it does not say":  {answers: make([]protocol.LockState, 1), failures: []error{gone}, says: "connection refused"},
+		"it does not say":  {answers: make([]protocol.LockState, 1), failures: []error{errRefused}, wantErr: "connection refused"},
 		"most":             {answers: []protocol.LockState{held("a", time.Minute), held("b", time.Hour), held("a", time.Second)}, failures: make([]error, 3), holder: "a", remaining: time.Second},
-		"one has no end":   {answers: []protocol.LockState{held("a", -1), held("a", time.Second), free}, failures: []error{nil, nil, gone}, holder: "a", remaining: time.Second},
+		"one has no end":   {answers: []protocol.LockState{held("a", -1), held("a", time.Second), free}, failures: []error{nil, nil, errRefused}, holder: "a", remaining: time.Second},
 		"nobody":           {answers: []protocol.LockState{free, free, held("a", time.Second)}, failures: make([]error, 3)},
-		"who, is not sure": {answers: []protocol.LockState{held("a", 1), held("b", 1), free}, failures: []error{nil, nil, gone}, says: "no majority: 2 of 3 nodes answered"},
+		"who, is not sure": {answers: []protocol.LockState{held("a", 1), held("b", 1), free}, failures: []error{nil, nil, errRefused}, wantErr: "no majority: 2 of 3 nodes answered"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, err := (&question{answers: c.answers, failures: c.failures}).majority()
-			if c.says != "" {
-				require.ErrorContains(t, err, c.says)
-				require.ErrorIs(t, err, gone)
+			s, err := (&query{answers: c.answers, failures: c.failures}).majority()
+			if c.wantErr != "" {
+				require.ErrorContains(t, err, c.wantErr)
+				require.ErrorIs(t, err, errRefused)
 				return
 			}
 			require.NoError(t, err)

@@ -11,7 +11,7 @@ type Inspector struct {
 	base      *base.Base
 	owner     string    // the manager's display name; empty: the default
 	runners   []*Runner // one per server
-	questions map[questionKey]*question
+	queries   map[queryKey]*query
 	directory directory
 	muted     bool
 }

@@ -16,63 +16,63 @@ import (
 
 // A question is how things stand with a key. It is put to all servers that have it, and has its
 // answer as soon as they agree. Guarded by the mutex.
-type question struct {
-	inspector *Inspector
-	key       string
-	queue     bool // whether to list the waiters
-	calls     []*Call
-	answers   []protocol.LockState // by server
-	failures  []error              // likewise; errs.ErrNoAnswer: not answered yet
-	answered  bool
-	tell      []func(Info, error)               // the callbacks of Ask
-	raw       []func(protocol.LockState, error) // the callbacks of QueryState
+type query struct {
+	inspector      *Inspector
+	key            string
+	withQueue      bool // whether to list the waiters
+	calls          []*Call
+	answers        []protocol.LockState // by server
+	failures       []error              // likewise; errs.ErrNoAnswer: not answered yet
+	decided        bool
+	infoCallbacks  []func(Info, error)               // the callbacks of Ask
+	stateCallbacks []func(protocol.LockState, error) // the callbacks of QueryState
 }
 
-type questionKey struct {
-	key   string
-	queue bool
+type queryKey struct {
+	key       string
+	withQueue bool
 }
 
 // Query fetches the state of a key and passes it to tell, with the mutex held. Concurrent callers share the answer.
 // tell may be called before Ask returns.
-func (ins *Inspector) Query(key string, queue bool, tell func(Info, error)) {
-	q := ins.questionOf(key, queue)
-	q.tell = append(q.tell, tell)
+func (ins *Inspector) Query(key string, withQueue bool, callback func(Info, error)) {
+	q := ins.findOrCreateQuery(key, withQueue)
+	q.infoCallbacks = append(q.infoCallbacks, callback)
 	q.send()
 }
 
 // QueryState passes the state of a key to tell as Redis reports it, without the list of waiters.
-func (ins *Inspector) QueryState(key string, tell func(protocol.LockState, error)) {
-	q := ins.questionOf(key, false)
-	q.raw = append(q.raw, tell)
+func (ins *Inspector) QueryState(key string, callback func(protocol.LockState, error)) {
+	q := ins.findOrCreateQuery(key, false)
+	q.stateCallbacks = append(q.stateCallbacks, callback)
 	q.send()
 }
 
-// questionOf returns the unsent question about a key, or a new one.
-func (ins *Inspector) questionOf(key string, queue bool) *question {
-	name := questionKey{key, queue}
-	if q := ins.questions[name]; q != nil && !slices.ContainsFunc(q.calls, func(c *Call) bool { return c.sent }) {
+// findOrCreateQuery returns the unsent question about a key, or a new one.
+func (ins *Inspector) findOrCreateQuery(key string, withQueue bool) *query {
+	name := queryKey{key, withQueue}
+	if q := ins.queries[name]; q != nil && !slices.ContainsFunc(q.calls, func(c *Call) bool { return c.sent }) {
 		return q
 	}
 	runners := ins.Runners()
-	q := &question{
-		inspector: ins, key: key, queue: queue,
+	q := &query{
+		inspector: ins, key: key, withQueue: withQueue,
 		answers: make([]protocol.LockState, len(runners)), failures: slices.Repeat([]error{errs.ErrNoAnswer}, len(runners)),
 	}
-	if ins.questions == nil {
-		ins.questions = make(map[questionKey]*question)
+	if ins.queries == nil {
+		ins.queries = make(map[queryKey]*query)
 	}
-	ins.questions[name] = q
+	ins.queries[name] = q
 	return q
 }
 
 // send sends the question, unless it has been sent already.
-func (q *question) send() {
+func (q *query) send() {
 	if q.calls != nil {
 		return
 	}
 	runners, names := q.inspector.Runners(), ""
-	if q.queue {
+	if q.withQueue {
 		names = "queue"
 	}
 	for i := range runners {
@@ -82,7 +82,7 @@ func (q *question) send() {
 				q.answers[i], err = protocol.DecodeLockState(reply)
 			}
 			q.failures[i] = err
-			q.count()
+			q.evaluate()
 		}
 		q.calls = append(q.calls, c)
 	}
@@ -91,33 +91,33 @@ func (q *question) send() {
 	}
 }
 
-// count evaluates the answers received so far.
-func (q *question) count() {
-	if q.answered {
+// evaluate evaluates the answers received so far.
+func (q *query) evaluate() {
+	if q.decided {
 		return
 	}
-	open := 0
+	pending := 0
 	for _, err := range q.failures {
 		if err == errs.ErrNoAnswer { //nolint:errorlint // it stands for no answer yet
-			open++
+			pending++
 		}
 	}
 	s, err := q.majority()
-	if err != nil && open > 0 {
+	if err != nil && pending > 0 {
 		return
 	}
-	q.answered = true
-	for _, tell := range q.raw {
-		tell(s, err)
+	q.decided = true
+	for _, callback := range q.stateCallbacks {
+		callback(s, err)
 	}
-	if name := (questionKey{q.key, q.queue}); q.inspector.questions[name] == q {
-		delete(q.inspector.questions, name)
+	if name := (queryKey{q.key, q.withQueue}); q.inspector.queries[name] == q {
+		delete(q.inspector.queries, name)
 	}
 	if err != nil {
-		q.conclude(Info{}, err)
+		q.deliver(Info{}, err)
 		return
 	}
-	if len(q.tell) == 0 {
+	if len(q.infoCallbacks) == 0 {
 		return
 	}
 	ids := make(map[string]bool)
@@ -132,22 +132,22 @@ func (q *question) count() {
 	for _, w := range s.Queue {
 		ids[w.Manager] = true
 	}
-	q.inspector.Resolve(ids, func() { q.conclude(q.inspector.ToInfo(q.key, s), nil) })
+	q.inspector.Resolve(ids, func() { q.deliver(q.inspector.ToInfo(q.key, s), nil) })
 }
 
-func (q *question) conclude(info Info, err error) {
-	for _, tell := range q.tell {
-		tell(info, err)
+func (q *query) deliver(info Info, err error) {
+	for _, callback := range q.infoCallbacks {
+		callback(info, err)
 	}
 }
 
 // majority returns the state of the key on a majority of servers, or on the only server. It returns an error if the
 // answers are inconclusive.
-func (q *question) majority() (protocol.LockState, error) {
+func (q *query) majority() (protocol.LockState, error) {
 	need := len(q.answers)/2 + 1
 	count, answered := make(map[string][]protocol.LockState), 0
 	var last protocol.LockState
-	most := 0
+	maxCount := 0
 	for i, s := range q.answers {
 		if q.failures[i] != nil {
 			continue
@@ -156,7 +156,7 @@ func (q *question) majority() (protocol.LockState, error) {
 		last = s
 		if s.Held {
 			count[s.Holder] = append(count[s.Holder], s)
-			most = max(most, len(count[s.Holder]))
+			maxCount = max(maxCount, len(count[s.Holder]))
 		}
 	}
 	for _, all := range count {
@@ -175,15 +175,15 @@ func (q *question) majority() (protocol.LockState, error) {
 		}
 		return s, nil
 	}
-	if answered >= need && most+len(q.answers)-answered < need {
+	if answered >= need && maxCount+len(q.answers)-answered < need {
 		last.Held, last.Holder, last.Remaining = false, "", 0 // a minority of servers may still have the key
 		return last, nil
 	}
-	return protocol.LockState{}, q.undecided(answered)
+	return protocol.LockState{}, q.noMajorityError(answered)
 }
 
-// undecided returns an error that explains why the holder cannot be determined.
-func (q *question) undecided(answered int) error {
+// noMajorityError returns an error that explains why the holder cannot be determined.
+func (q *query) noMajorityError(answered int) error {
 	if len(q.failures) == 1 {
 		return q.failures[0]
 	}
@@ -221,7 +221,7 @@ func (ins *Inspector) ToInfo(key string, s protocol.LockState) Info {
 			if protocol.IsBroken(x.Value) {
 				continue // its share will soon be free
 			}
-			p := ins.holder(x.Value, x.Remaining)
+			p := ins.holderParty(x.Value, x.Remaining)
 			p.Mode, p.Weight = info.Mode, x.Weight
 			if strings.HasSuffix(s.Holder, "."+x.Value) { // Redis keeps the token of the first sharer alone
 				p.Token = s.Token
@@ -229,7 +229,7 @@ func (ins *Inspector) ToInfo(key string, s protocol.LockState) Info {
 			info.Holders = append(info.Holders, p)
 		}
 	case s.Held:
-		p := ins.holder(s.Holder, s.Remaining)
+		p := ins.holderParty(s.Holder, s.Remaining)
 		if !p.Foreign && s.Record.ID == p.ID {
 			p.Since, p.Token, p.Note = s.Record.Since, s.Record.Token, s.Record.Note
 			if p.Owner == "" {
@@ -242,8 +242,8 @@ func (ins *Inspector) ToInfo(key string, s protocol.LockState) Info {
 		info.FreeIn = max(s.Remaining, time.Millisecond)
 	}
 	for _, w := range s.Queue {
-		how, weight := w.ModeAndWeight()
-		p := Party{ID: ownvalue.ID(w.Value), Mode: mode.Mode(how), Weight: weight, Since: time.UnixMicro(w.Score)}
+		kind, weight := w.ModeAndWeight()
+		p := Party{ID: ownvalue.ID(w.Value), Mode: mode.Mode(kind), Weight: weight, Since: time.UnixMicro(w.Score)}
 		ins.FillIdentity(&p, w.Manager)
 		info.Queue = append(info.Queue, p)
 	}
@@ -252,9 +252,9 @@ func (ins *Inspector) ToInfo(key string, s protocol.LockState) Info {
 
 // DescribeSharers adds to info what its readers or holders of permits say of themselves, and passes it to tell, with the
 // mutex held. That takes a request of its own, which is not made for other keys. If it fails, info stays as it is.
-func (ins *Inspector) DescribeSharers(info Info, tell func(Info)) {
+func (ins *Inspector) DescribeSharers(info Info, callback func(Info)) {
 	if info.Mode == mode.Exclusive || len(info.Holders) == 0 {
-		tell(info)
+		callback(info)
 		return
 	}
 	args := []any{"mget"}
@@ -269,12 +269,12 @@ func (ins *Inspector) DescribeSharers(info Info, tell func(Info)) {
 				p.Since, p.Token, p.Note = r.Since, cmp.Or(p.Token, r.Token), r.Note
 			}
 		}
-		tell(info)
+		callback(info)
 	}})
 }
 
-// holder returns the Party that holds a key with the given value.
-func (ins *Inspector) holder(value string, left time.Duration) Party {
+// holderParty returns the Party that holds a key with the given value.
+func (ins *Inspector) holderParty(value string, left time.Duration) Party {
 	p := Party{ID: ownvalue.ID(value), Mode: mode.Exclusive, Weight: 1, Left: left}
 	id, _, ok := ownvalue.Parse(value)
 	p.Foreign = !ok

@@ -20,11 +20,11 @@ type Runner struct {
 	cluster   cluster                   // nil unless it passes calls on
 	masters   map[*redis.Client]*Runner // those that have had calls lately
 
-	pending  []*Call
-	running  bool
-	heard    time.Time    // when the server last answered, or the Runner began to run
-	expiring bool         // a timer will call expire
-	calls    atomic.Int32 // pipelines that have not returned; not guarded by the mutex
+	pending         []*Call
+	running         bool
+	lastReplyAt     time.Time    // when the server last answered, or the Runner began to run
+	expiryScheduled bool         // a timer will call expire
+	inFlight        atomic.Int32 // pipelines that have not returned; not guarded by the mutex
 }
 
 // A cluster is a client that knows which master has a key.
@@ -34,12 +34,12 @@ type cluster interface {
 
 const (
 	// maxCalls is how many calls go out together.
-	maxCalls = 200
+	maxBatch = 200
 
 	// maxSilence is how long a call waits to be sent to a server that has not answered for that long, and maxQueued how
 	// long it waits for one that is merely slow. They bound the queue.
-	maxSilence = 5 * time.Second
-	maxQueued  = time.Minute
+	unresponsiveTimeout = 5 * time.Second
+	queueTimeout        = time.Minute
 )
 
 // Send schedules a call to run once the caller releases the mutex with Exit. Done may be called before Send
@@ -47,17 +47,17 @@ const (
 func (r *Runner) Send(c *Call) {
 	b := r.inspector.base
 	if r.inspector.isClosed() {
-		c.answered(nil, errs.ErrClosed)
+		c.complete(nil, errs.ErrClosed)
 		return
 	}
 	c.queued = time.Now()
 	r.pending = append(r.pending, c)
 	if !r.running {
-		r.running, r.heard = true, c.queued
+		r.running, r.lastReplyAt = true, c.queued
 		b.Running.Add(1)
 		b.Mu.Later(func() { go r.run() })
 	} else if len(r.pending) > 1 {
-		r.expireSoon()
+		r.scheduleExpiry()
 	}
 }
 
@@ -68,9 +68,9 @@ func (r *Runner) run() {
 	b.Mu.Lock()
 	defer b.Exit()
 	for len(r.pending) > 0 && !r.inspector.isClosed() {
-		batch := r.take(min(len(r.pending), maxCalls))
+		batch := r.take(min(len(r.pending), maxBatch))
 		if r.cluster != nil {
-			r.passOn(batch)
+			r.routeToMasters(batch)
 		} else {
 			r.send(batch)
 		}
@@ -78,7 +78,7 @@ func (r *Runner) run() {
 	left := r.pending
 	r.pending, r.running = nil, false
 	for _, c := range left {
-		c.answered(nil, errs.ErrClosed)
+		c.complete(nil, errs.ErrClosed)
 	}
 }
 
@@ -100,13 +100,13 @@ func (r *Runner) send(batch []*Call) {
 	r.exchange(batch)
 	b.Mu.Lock()
 	if slices.ContainsFunc(batch, (*Call).hasReply) {
-		r.heard = time.Now()
+		r.lastReplyAt = time.Now()
 	}
 	for _, c := range batch {
 		if c.Ctx != nil && pipeline.IsTransient(c.cmd.Err()) {
 			r.sendLater(c)
 		} else {
-			c.answered(c.cmd.Val(), c.cmd.Err())
+			c.complete(c.cmd.Val(), c.cmd.Err())
 		}
 	}
 }
@@ -119,16 +119,16 @@ func (r *Runner) sendLater(c *Call) {
 	})
 }
 
-// passOn gives each call to the Runner of its master, or to one for all if the client cannot tell. It releases the mutex
+// routeToMasters gives each call to the Runner of its master, or to one for all if the client cannot tell. It releases the mutex
 // meanwhile, as the client may have to ask the cluster.
-func (r *Runner) passOn(batch []*Call) {
+func (r *Runner) routeToMasters(batch []*Call) {
 	b := r.inspector.base
 	b.Exit()
 	keys := make([]string, len(batch))
 	for i, c := range batch {
 		keys[i] = c.key()
 	}
-	masters, _ := pipeline.Call(b.Quit, pipeline.Policy{Timeout: callTime}, func(ctx context.Context) ([]*redis.Client, error) {
+	masters, _ := pipeline.Call(b.Quit, pipeline.Policy{Timeout: replyTimeout}, func(ctx context.Context) ([]*redis.Client, error) {
 		var masters []*redis.Client
 		for _, key := range keys {
 			master, err := r.cluster.MasterForKey(ctx, key)
@@ -141,7 +141,7 @@ func (r *Runner) passOn(batch []*Call) {
 	})
 	b.Mu.Lock()
 	for master, other := range r.masters {
-		if !other.running && other.calls.Load() == 0 {
+		if !other.running && other.inFlight.Load() == 0 {
 			delete(r.masters, master)
 		}
 	}
@@ -157,28 +157,28 @@ func (r *Runner) passOn(batch []*Call) {
 	}
 }
 
-func (r *Runner) expireSoon() {
-	if !r.expiring {
-		r.expiring = true
+func (r *Runner) scheduleExpiry() {
+	if !r.expiryScheduled {
+		r.expiryScheduled = true
 		r.inspector.base.Mu.After(time.Second, r.expire)
 	}
 }
 
 // expire fails the calls that have waited too long to be sent.
 func (r *Runner) expire() {
-	r.expiring = false
-	limit := maxQueued
-	if time.Since(r.heard) >= maxSilence {
-		limit = maxSilence
+	r.expiryScheduled = false
+	limit := queueTimeout
+	if time.Since(r.lastReplyAt) >= unresponsiveTimeout {
+		limit = unresponsiveTimeout
 	}
 	n := 0
 	for n < len(r.pending) && time.Since(r.pending[n].queued) >= limit {
 		n++
 	}
 	for _, c := range r.take(n) {
-		c.answered(nil, errs.NoAnswerWithin(limit))
+		c.complete(nil, errs.NoAnswerWithin(limit))
 	}
 	if len(r.pending) > 0 {
-		r.expireSoon()
+		r.scheduleExpiry()
 	}
 }

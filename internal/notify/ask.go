@@ -22,10 +22,10 @@ type serverAnswer struct {
 	err   error // errs.ErrNoAnswer: no answer yet
 }
 
-// askServers sends a call to all servers. It returns their answers as soon as enough returns true for one of them,
+// callServers sends a call to all servers. It returns their answers as soon as enough returns true for one of them,
 // or all have arrived. It waits out the move of a slot, and sends nothing once it has failed. Both askServers and enough
 // are called without the mutex.
-func (nt *Notifier) askServers(ctx context.Context, request func() *inspect.Call, enough func(a serverAnswer, majority int) bool) (_ []serverAnswer, err error) {
+func (nt *Notifier) callServers(ctx context.Context, request func() *inspect.Call, enough func(a serverAnswer, majority int) bool) (_ []serverAnswer, err error) {
 	if ctx.Err() != nil {
 		return nil, errs.FromContext(ctx, nil)
 	}
@@ -37,24 +37,24 @@ func (nt *Notifier) askServers(ctx context.Context, request func() *inspect.Call
 			stop()
 		}
 	}()
-	type numbered struct {
+	type indexedAnswer struct {
 		i int
 		serverAnswer
 	}
 	nt.Mu.Lock()
 	runners := nt.Inspector.Runners()
-	heard := make(chan numbered, len(runners)) // room for answers that come when nobody waits any more
+	results := make(chan indexedAnswer, len(runners)) // room for answers that come when nobody waits any more
 	for i, r := range runners {
 		c := request()
 		c.Ctx = sending
-		c.Done = func(reply any, err error) { heard <- numbered{i, serverAnswer{reply, err}} }
+		c.Done = func(reply any, err error) { results <- indexedAnswer{i, serverAnswer{reply, err}} }
 		r.Send(c)
 	}
 	nt.Exit()
 	answers := slices.Repeat([]serverAnswer{{err: errs.ErrNoAnswer}}, len(runners))
 	for range runners {
 		select {
-		case a := <-heard:
+		case a := <-results:
 			answers[a.i] = a.serverAnswer
 			if sending.Err() != nil {
 				return nil, errs.NoAnswerWithin(InspectTimeout)
@@ -76,8 +76,8 @@ func (nt *Notifier) askServers(ctx context.Context, request func() *inspect.Call
 	return answers, nil
 }
 
-// undecided returns an error that explains why the outcome of a request is unknown.
-func undecided(answers []serverAnswer) error {
+// noMajorityError returns an error that explains why the outcome of a request is unknown.
+func noMajorityError(answers []serverAnswer) error {
 	var reasons []error
 	for i, a := range answers {
 		if a.err != nil && !errors.Is(a.err, redis.Nil) {

@@ -50,7 +50,7 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 	value, share, errGone := b.Value, (*mode.Sharing)(nil), errOtherValue
 	switch {
 	case value == "":
-		errGone = errNotThatOne
+		errGone = errOtherHolder
 		if value, share, err = nt.FindHolder(ctx, key, b.HolderID); err != nil {
 			return nil, err
 		}
@@ -63,8 +63,8 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 		return hold, nil
 	}
 	nt.Mu.Lock()
-	told := nt.BreakNotice(key, value, b.Reason)
-	told.Released = b.Value != ""
+	notice := nt.BreakNotice(key, value, b.Reason)
+	notice.Released = b.Value != ""
 	// In a cluster the script removes no key, so it may run while its slot migrates.
 	keys := append(protocol.NewKeyArgs(key, key, at.Fence, at.SecondFence).All()[1:], protocol.AboutOf(key), protocol.BrokenOf(key))
 	nt.Mu.Unlock()
@@ -79,12 +79,12 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 		hold.Value = protocol.BrokenValue(value)
 	}
 	args := []any{value, hold.Value, grace, leaderGrace.Milliseconds(), at.Grants, kind, ownvalue.ID(value),
-		protocol.BrokenMargin.Milliseconds(), protocol.ChannelOf(value), told.String()}
-	if told.Released { // even a value that looks generated may have been chosen
+		protocol.BrokenMargin.Milliseconds(), protocol.ChannelOf(value), notice.String()}
+	if notice.Released { // even a value that looks generated may have been chosen
 		args = append(args, protocol.ChosenChannel, protocol.Released{Key: key}.String())
 	}
 	broken, gone := 0, 0
-	answers, err := nt.askServers(ctx, func() *inspect.Call { return inspect.Script("break.lua", keys, args...) }, func(a serverAnswer, majority int) bool {
+	answers, err := nt.callServers(ctx, func() *inspect.Call { return inspect.Script("break.lua", keys, args...) }, func(a serverAnswer, majority int) bool {
 		left, ok := protocol.AsInt(a.reply)
 		switch {
 		case a.err != nil || !ok:
@@ -99,14 +99,14 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 	switch {
 	case err != nil:
 		return nil, err
-	case gone > len(answers)/2, told.Released && hold.Grace > 0: // the latter was broken, and keeps its grace period
+	case gone > len(answers)/2, notice.Released && hold.Grace > 0: // the latter was broken, and keeps its grace period
 		return nil, errGone
 	case broken <= len(answers)/2:
-		return nil, undecided(answers)
+		return nil, noMajorityError(answers)
 	}
 	nt.Mu.Lock()
 	defer nt.Exit()
-	nt.RecordBreak(told, hold.Grace)
+	nt.RecordBreak(notice, hold.Grace)
 	return hold, nil
 }
 
@@ -119,27 +119,27 @@ func (nt *Notifier) BreakNotice(key, value, reason string) protocol.Broken {
 // RecordBreak records that this manager has taken a lock away. The holder may be here, and may not listen yet.
 func (nt *Notifier) RecordBreak(b protocol.Broken, grace time.Duration) {
 	if b.Released {
-		nt.wasReleased(protocol.Released{Key: string(b.Key)})
+		nt.onReleased(protocol.Released{Key: string(b.Key)})
 	} else {
 		nt.LogLater(slog.LevelInfo, "lock broken", []any{"key", string(b.Key), "owner", ownvalue.ID(b.Value), "grace", grace, "reason", b.Reason})
 	}
 	if manager, _, _ := ownvalue.Parse(b.Value); manager == nt.ID {
-		nt.wasBroken(b)
+		nt.onBroken(b)
 	}
 }
 
 var (
-	errNotThatOne = errs.Causes(errs.ErrNotHeld, errors.New("that holder no longer holds the key"))
-	errOtherValue = errs.Causes(errs.ErrNotHeld, errors.New("the key does not have that owner value"))
+	errOtherHolder = errs.Causes(errs.ErrNotHeld, errors.New("that holder no longer holds the key"))
+	errOtherValue  = errs.Causes(errs.ErrNotHeld, errors.New("the key does not have that owner value"))
 )
 
 // FindHolder returns the owner value of the key's holder with the given id, and how that holder shares the key. It is
 // called without the mutex.
 func (nt *Notifier) FindHolder(ctx context.Context, key, id string) (value string, share *mode.Sharing, err error) {
-	keys, told := []any{key, protocol.KeysOf(key).Sharers}, 0
-	answers, err := nt.askServers(ctx, func() *inspect.Call { return inspect.Script("holders.lua", keys) }, func(a serverAnswer, _ int) bool {
+	keys, answered := []any{key, protocol.KeysOf(key).Sharers}, 0
+	answers, err := nt.callServers(ctx, func() *inspect.Call { return inspect.Script("holders.lua", keys) }, func(a serverAnswer, _ int) bool {
 		if a.err == nil {
-			told++
+			answered++
 			value, share = protocol.FindHolder(a.reply, id)
 		}
 		return value != ""
@@ -147,14 +147,14 @@ func (nt *Notifier) FindHolder(ctx context.Context, key, id string) (value strin
 	switch {
 	case err != nil, value != "":
 		return value, share, err
-	case told <= len(answers)/2:
-		return "", nil, undecided(answers)
+	case answered <= len(answers)/2:
+		return "", nil, noMajorityError(answers)
 	}
-	return "", nil, errNotThatOne
+	return "", nil, errOtherHolder
 }
 
-// causeOf returns why the holder of a lock that was taken away has lost it.
-func causeOf(b protocol.Broken) error {
+// lossCause returns why the holder of a lock that was taken away has lost it.
+func lossCause(b protocol.Broken) error {
 	if b.Released {
 		return errs.Causes(errs.ErrTakenAway, fmt.Errorf("released by %q", b.By))
 	}
@@ -165,24 +165,24 @@ func causeOf(b protocol.Broken) error {
 	return errs.Causes(errs.ErrBroken, errors.New(detail))
 }
 
-// wasBroken records that a lock here with a generated owner value was taken away. For chosen values, see wasReleased.
+// onBroken records that a lock here with a generated owner value was taken away. For chosen values, see wasReleased.
 //
 // Invariant: the notice counts even if it overtakes the news that the key has that value. Grants and replies arrive on
 // other connections, and a process that wakes from a pause reads them in any order.
-func (nt *Notifier) wasBroken(b protocol.Broken) {
-	cause := causeOf(b)
-	l := nt.brokenHolder(b)
+func (nt *Notifier) onBroken(b protocol.Broken) {
+	cause := lossCause(b)
+	l := nt.findBrokenHolder(b)
 	if l != nil {
 		l.Lose(cause)
 		l.WaiveMinHold()
-	} else if l = nt.brokenWaiter(b); l != nil {
+	} else if l = nt.findBrokenWaiter(b); l != nil {
 		l.Abandon(errs.Causes(errs.ErrNotAcquired, errs.ErrLost, cause))
 	}
 	nt.backend.OnBroken(b.Value, l)
 }
 
-// brokenHolder returns the held lease that Redis knows by the broken value, or will once a conversion is answered.
-func (nt *Notifier) brokenHolder(b protocol.Broken) *lock.Lease {
+// findBrokenHolder returns the held lease that Redis knows by the broken value, or will once a conversion is answered.
+func (nt *Notifier) findBrokenHolder(b protocol.Broken) *lock.Lease {
 	held := nt.AllHeld
 	if b.Key != nil {
 		held = nt.HeldOn(string(b.Key))
@@ -195,8 +195,8 @@ func (nt *Notifier) brokenHolder(b protocol.Broken) *lock.Lease {
 	return nil
 }
 
-// brokenWaiter returns the waiting lease that has the broken value.
-func (nt *Notifier) brokenWaiter(b protocol.Broken) (found *lock.Lease) {
+// findBrokenWaiter returns the waiting lease that has the broken value.
+func (nt *Notifier) findBrokenWaiter(b protocol.Broken) (found *lock.Lease) {
 	consider := func(l *lock.Lease) {
 		if l.State() == lock.Waiting && l.Value == b.Value && !l.IsMember() && !l.HasChosenValue() {
 			found = l

@@ -17,32 +17,32 @@ import (
 
 // checks has the checks that are still to be made. It is guarded by the manager's mutex.
 type checks struct {
-	opened time.Time // when a subscription was last confirmed
-	due    map[*lock.Lease]bool
-	timer  *time.Timer   // runs checkDue; it is set while due is not empty
-	pause  time.Duration // before the last checks; it grows until Redis answers one
+	subscribedAt time.Time // when a subscription was last confirmed
+	due          map[*lock.Lease]bool
+	timer        *time.Timer   // runs checkDue; it is set while due is not empty
+	pause        time.Duration // before the last checks; it grows until Redis answers one
 }
 
-// catchUpAll asks Redis for the news that may have been missed while nobody listened.
-func (nt *Notifier) catchUpAll() {
-	nt.checks.opened, nt.checks.pause = time.Now(), 0
-	nt.watchSoon()
+// recheckAll asks Redis for the news that may have been missed while nobody listened.
+func (nt *Notifier) recheckAll() {
+	nt.checks.subscribedAt, nt.checks.pause = time.Now(), 0
+	nt.scheduleWatch()
 	for l := range nt.AllHeld {
-		nt.catchUp(l)
+		nt.recheck(l)
 	}
 }
 
-func (nt *Notifier) catchUp(l *lock.Lease) {
+func (nt *Notifier) recheck(l *lock.Lease) {
 	nt.check(l)
 	if nt.IsWatched(l.Key) {
 		nt.AskWhoWaits(l)
 	}
 }
 
-// mayHaveMissed reports whether a lease that was just reported may have begun, and been broken, before the last
+// mayHaveMissedBreak reports whether a lease that was just reported may have begun, and been broken, before the last
 // subscription was confirmed. If the lock was still waiting here then, it was not checked.
-func (nt *Notifier) mayHaveMissed(l *lock.Lease) bool {
-	return l.Began.Before(nt.checks.opened) && l.ValidUntil.Add(-l.TTL).Before(nt.checks.opened)
+func (nt *Notifier) mayHaveMissedBreak(l *lock.Lease) bool {
+	return l.Began.Before(nt.checks.subscribedAt) && l.ValidUntil.Add(-l.TTL).Before(nt.checks.subscribedAt)
 }
 
 // CheckLater checks a lock after a pause, if it is still held then.
@@ -53,12 +53,12 @@ func (nt *Notifier) CheckLater(l *lock.Lease) {
 	}
 	if c.due == nil {
 		c.due = make(map[*lock.Lease]bool)
-		c.timer = nt.Mu.After(pipeline.NextPause(c.pause), nt.checkDue)
+		c.timer = nt.Mu.After(pipeline.NextPause(c.pause), nt.runDueChecks)
 	}
 	c.due[l] = true
 }
 
-func (nt *Notifier) checkDue() {
+func (nt *Notifier) runDueChecks() {
 	c := &nt.checks
 	due := c.due
 	c.due = nil
@@ -66,7 +66,7 @@ func (nt *Notifier) checkDue() {
 	for l := range due {
 		if l.State() == lock.Held {
 			sent = true
-			nt.catchUp(l)
+			nt.recheck(l)
 		}
 	}
 	if sent {
@@ -82,7 +82,7 @@ func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
 	sent, value, member := time.Now(), l.Value, sharerMember(l)
 	runners := nt.Inspector.Runners()
 	majority := len(runners)/2 + 1
-	answers, present, missing, mayPass, loss := 0, 0, 0, false, any(nil)
+	answers, present, missing, retryable, loss := 0, 0, 0, false, any(nil)
 	for _, r := range runners {
 		c := inspect.Script("check.lua", []any{l.Key, protocol.KeysOf(l.Key).Sharers, protocol.BrokenOf(l.Key)}, value, member)
 		if waiter != nil {
@@ -90,16 +90,18 @@ func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
 		}
 		c.Done = func(reply any, err error) {
 			answers++
-			defer func() { waiter.hear(err, present == majority || l.State() != lock.Held, answers == len(runners)) }()
+			defer func() {
+				waiter.recordAnswer(err, present == majority || l.State() != lock.Held, answers == len(runners))
+			}()
 			text, _ := reply.(string)
 			switch b, isRecord := protocol.DecodeNotice(text).(protocol.Broken); {
 			case isRecord && b.Value == l.Value && !l.HasChosenValue() && l.State() == lock.Held:
-				nt.wasBroken(b) // as after its notice, which counts from any one node
+				nt.onBroken(b) // as after its notice, which counts from any one node
 				return
 			case present == majority || missing == majority || l.State() != lock.Held:
 				return
 			case err != nil:
-				mayPass = mayPass || !protocol.Classify(err).Settled()
+				retryable = retryable || !protocol.Classify(err).Settled()
 			case reply == int64(1):
 				present++
 			case isRecord:
@@ -112,7 +114,7 @@ func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
 			case present == majority:
 				nt.checks.pause = 0
 			case missing < majority:
-				if answers == len(runners) && mayPass {
+				if answers == len(runners) && retryable {
 					nt.CheckLater(l)
 				}
 			case l.Value != value || l.IsVoid(sent): // the answer is about the value before or after a change of mode
@@ -120,7 +122,7 @@ func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
 			case !broken || b.Value != protocol.ValueAlias(value):
 				l.Lose(errs.ErrTakenAway)
 			default:
-				l.Lose(causeOf(b))
+				l.Lose(lossCause(b))
 			}
 		}
 		r.Send(c)
@@ -132,19 +134,19 @@ type CheckWaiter struct {
 	Ctx  context.Context
 	Done func(err error) // is called once, with the mutex held; err says why the outcome is unknown
 
-	failure error
-	told    bool
+	failure  error
+	finished bool
 }
 
-// hear takes in the answer of one server.
-func (c *CheckWaiter) hear(err error, decided, last bool) {
-	if c == nil || c.told {
+// recordAnswer takes in the answer of one server.
+func (c *CheckWaiter) recordAnswer(err error, decided, last bool) {
+	if c == nil || c.finished {
 		return
 	}
 	if c.failure = cmp.Or(c.failure, err); decided {
 		c.failure = nil
 	}
-	if c.told = decided || last; c.told {
+	if c.finished = decided || last; c.finished {
 		c.Done(c.failure)
 	}
 }

@@ -21,7 +21,7 @@ func (nt *Notifier) AskWhoWaits(l *lock.Lease) {
 
 // announceAgain is the delay before the same holder is told again: the message may be lost, and other waiters may have
 // come.
-const announceAgain = time.Second
+const reannounceInterval = time.Second
 
 // Queued tells the holder that a lock is waiting, if it still waits after a moment.
 func (nt *Notifier) Queued(l *lock.Lease, now time.Time) {
@@ -30,43 +30,43 @@ func (nt *Notifier) Queued(l *lock.Lease, now time.Time) {
 		return
 	}
 	notice := ln.Notice()
-	told, sent := notice.Last()
+	notified, sent := notice.Last()
 	progress := l.InRedis().Driver.Progress()
 	if progress.Unaware && len(nt.Opts.Observers) == 0 {
 		return // the waiter ahead tells the holder; if it has gone, this one does after its first look
 	}
-	if holder := ln.Seen().Holder; progress.Waits && holder != told && ownvalue.Lingers(holder) {
-		nt.announceAt(ln, now, now) // perhaps nobody has the lock
+	if holder := ln.Seen().Holder; progress.Waits && holder != notified && ownvalue.Lingers(holder) {
+		nt.scheduleAnnouncement(ln, now, now) // perhaps nobody has the lock
 		return
 	}
 	if !notice.Due().IsZero() {
 		return
 	}
 	at := now.Add(briefHold)
-	if again := sent.Add(announceAgain); told == ln.Seen().Holder && again.After(at) {
+	if again := sent.Add(reannounceInterval); notified == ln.Seen().Holder && again.After(at) {
 		at = again
 	}
-	nt.announceAt(ln, at, now)
+	nt.scheduleAnnouncement(ln, at, now)
 }
 
-// announceAt sets when the holders of a line's key are told of its waiters.
-func (nt *Notifier) announceAt(ln *lock.Line, at, now time.Time) {
+// scheduleAnnouncement sets when the holders of a line's key are told of its waiters.
+func (nt *Notifier) scheduleAnnouncement(ln *lock.Line, at, now time.Time) {
 	if ln.Notice().Due().IsZero() {
 		nt.notices.contended = append(nt.notices.contended, ln)
 	}
 	ln.Notice().Schedule(at)
-	nt.announceBy(at, now)
+	nt.setAnnounceTimer(at, now)
 }
 
-func (nt *Notifier) announceBy(at, now time.Time) {
+func (nt *Notifier) setAnnounceTimer(at, now time.Time) {
 	n := &nt.notices
 	switch {
 	case !n.announceAt.IsZero() && !at.Before(n.announceAt):
 		return
-	case n.announcer == nil:
-		n.announcer = nt.Mu.After(at.Sub(now), nt.announce)
+	case n.announceTimer == nil:
+		n.announceTimer = nt.Mu.After(at.Sub(now), nt.announce)
 	default:
-		n.announcer.Reset(at.Sub(now))
+		n.announceTimer.Reset(at.Sub(now))
 	}
 	n.announceAt = at
 }
@@ -101,7 +101,7 @@ func (nt *Notifier) announce() {
 		return true
 	})
 	if !next.IsZero() {
-		nt.announceBy(next, now)
+		nt.setAnnounceTimer(next, now)
 	}
 }
 
@@ -128,7 +128,7 @@ func (nt *Notifier) announcePage(ln *lock.Line, r *inspect.Runner, below int64, 
 			nt.announcePage(ln, r, page.SharersLeft, now)
 		case !protocol.Classify(err).Settled() && len(nt.sources) == 1 && ln.Notice().Due().IsZero(): // a quorum has other nodes
 			failed := time.Now()
-			nt.announceAt(ln, failed.Add(announceAgain), failed)
+			nt.scheduleAnnouncement(ln, failed.Add(reannounceInterval), failed)
 		}
 	}
 	r.Send(c)

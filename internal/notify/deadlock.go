@@ -21,10 +21,10 @@ const (
 	maxLinks = 100
 
 	// minRecent is the least time for which a search counts as recent.
-	minRecent = 100 * time.Millisecond
+	minSearchInterval = 100 * time.Millisecond
 
 	// roundTime is how long a wait remembers that a round has passed it, at least.
-	roundTime = time.Minute
+	roundMemory = time.Minute
 )
 
 // Every link of a cycle is known to one manager: that its lock is held, by which session, and what that session waits
@@ -51,30 +51,30 @@ func (nt *Notifier) Chase(l *lock.Lease) {
 // isBlocked reports whether l is the one wait of its session.
 func isBlocked(l *lock.Lease) bool { return l.State() == lock.Waiting && l.BlockedOn() == l }
 
-// takeOver searches from a wait that another search has led to, unless it has just done so. The other wait has lasted
+// takeOverSearch searches from a wait that another search has led to, unless it has just done so. The other wait has lasted
 // for a deadlock timeout by then, so a recent search began after it, and sees the same cycle.
-func (nt *Notifier) takeOver(l *lock.Lease) {
-	if isBlocked(l) && time.Since(l.Search().Began) >= nt.recent() {
+func (nt *Notifier) takeOverSearch(l *lock.Lease) {
+	if isBlocked(l) && time.Since(l.Search().Began) >= nt.searchInterval() {
 		nt.Chase(l)
 	}
 }
 
-// recent returns for how long a search counts as recent.
-func (nt *Notifier) recent() time.Duration { return max(nt.Opts.Deadlock/2, minRecent) }
+// searchInterval returns for how long a search counts as recent.
+func (nt *Notifier) searchInterval() time.Duration { return max(nt.Opts.Deadlock/2, minSearchInterval) }
 
 // beginRound sends a chase from a lock that waits.
 func (nt *Notifier) beginRound(l *lock.Lease, flags protocol.Round, before []uint64) {
-	nt.chase(protocol.Chase{Manager: nt.ID, Wait: l.Seq, Before: before}, protocol.NewRound(l.Search().NextRound(), flags), l)
+	nt.forwardChase(protocol.Chase{Manager: nt.ID, Wait: l.Seq, Before: before}, protocol.NewRound(l.Search().NextRound(), flags), l)
 }
 
-// waiterOf returns a wait of this manager as the end of a link.
-func (nt *Notifier) waiterOf(l *lock.Lease) protocol.End {
+// waiterEnd returns a wait of this manager as the end of a link.
+func (nt *Notifier) waiterEnd(l *lock.Lease) protocol.End {
 	return protocol.End{Manager: nt.ID, Number: l.Seq, ID: ownvalue.ID(l.Value), Since: l.Began.UnixMicro()}
 }
 
-// chase forwards a chase from a lock that waits here to the holders of its key. begins is its round if it begins here,
+// forwardChase forwards a chase from a lock that waits here to the holders of its key. begins is its round if it begins here,
 // and otherwise 0.
-func (nt *Notifier) chase(c protocol.Chase, begins protocol.Round, l *lock.Lease) {
+func (nt *Notifier) forwardChase(c protocol.Chase, newRound protocol.Round, l *lock.Lease) {
 	if len(c.Links) >= maxLinks {
 		return
 	}
@@ -95,24 +95,24 @@ func (nt *Notifier) chase(c protocol.Chase, begins protocol.Round, l *lock.Lease
 				continue
 			}
 			next := c.With(protocol.Link{
-				Key: []byte(l.Key), Waiter: nt.waiterOf(l),
-				Holder: protocol.End{Manager: manager, Number: number, ID: ownvalue.ID(value), Since: int64(begins)},
+				Key: []byte(l.Key), Waiter: nt.waiterEnd(l),
+				Holder: protocol.End{Manager: manager, Number: number, ID: ownvalue.ID(value), Since: int64(newRound)},
 			})
 			if next.MatchesFirstRound() {
-				nt.notify(manager, next, func() { nt.chased(next) })
+				nt.sendNotice(manager, next, func() { nt.onChase(next) })
 			}
 		}
 	})
 }
 
-// notify sends a message to another manager. If the recipient is this manager, it calls the function here instead, once
+// sendNotice sends a message to another manager. If the recipient is this manager, it calls the function here instead, once
 // the caller is done.
-func (nt *Notifier) notify(manager string, message fmt.Stringer, here func()) {
+func (nt *Notifier) sendNotice(manager string, message fmt.Stringer, local func()) {
 	if manager == nt.ID {
 		nt.Mu.Later(func() {
 			nt.Mu.Lock()
 			defer nt.Exit()
-			here()
+			local()
 		})
 		return
 	}
@@ -121,8 +121,8 @@ func (nt *Notifier) notify(manager string, message fmt.Stringer, here func()) {
 	}
 }
 
-// chased handles a chase that has come to a lock of this manager.
-func (nt *Notifier) chased(c protocol.Chase) {
+// onChase handles a chase that has come to a lock of this manager.
+func (nt *Notifier) onChase(c protocol.Chase) {
 	last := c.Links[len(c.Links)-1]
 	holder := last.Holder
 	if nt.Closed() || !c.MatchesFirstRound() {
@@ -135,33 +135,33 @@ func (nt *Notifier) chased(c protocol.Chase) {
 		wait := l.BlockedOn()
 		switch {
 		case wait == nil: // it is at work
-		case nt.waiterOf(wait).Compare(c.Links[0].Waiter) > 0:
-			nt.takeOver(wait)
-		case !nt.passes(c, wait):
+		case nt.waiterEnd(wait).Compare(c.Links[0].Waiter) > 0:
+			nt.takeOverSearch(wait)
+		case !nt.markVisited(c, wait):
 		case c.Manager == nt.ID && c.Wait == wait.Seq:
-			nt.cameBack(c, wait)
+			nt.onCycleFound(c, wait)
 		default:
-			nt.chase(c, 0, wait)
+			nt.forwardChase(c, 0, wait)
 		}
 	}
 }
 
-// passes reports whether a round comes to a wait for the first time. It may come again by another way, round a cycle
+// markVisited reports whether a round comes to a wait for the first time. It may come again by another way, round a cycle
 // that others are in, or as the copy of another node of a quorum. Rounds without a number are told apart by their time.
-func (nt *Notifier) passes(c protocol.Chase, l *lock.Lease) bool {
+func (nt *Notifier) markVisited(c protocol.Chase, l *lock.Lease) bool {
 	s, name, now := l.Search(), c.Name(), time.Now()
-	if at, again := s.Passed[name]; again && (c.Round() != 0 || now.Sub(at) < nt.recent()) {
+	if at, again := s.Passed[name]; again && (c.Round() != 0 || now.Sub(at) < nt.searchInterval()) {
 		return false
 	}
-	s.Pass(name, now, roundTime)
+	s.Pass(name, now, roundMemory)
 	return true
 }
 
-// cameBack handles a chase that began with a lock which waits here, and has found a cycle.
-func (nt *Notifier) cameBack(c protocol.Chase, l *lock.Lease) {
+// onCycleFound handles a chase that began with a lock which waits here, and has found a cycle.
+func (nt *Notifier) onCycleFound(c protocol.Chase, l *lock.Lease) {
 	// A manager of an earlier release lets a chase pass a younger wait.
 	if youngest := c.Youngest().Waiter; youngest.Manager != nt.ID || youngest.Number != l.Seq {
-		nt.notify(youngest.Manager, protocol.Suspect{Manager: youngest.Manager, Wait: youngest.Number}, func() { nt.suspected(youngest.Number) })
+		nt.sendNotice(youngest.Manager, protocol.Suspect{Manager: youngest.Manager, Wait: youngest.Number}, func() { nt.onSuspect(youngest.Number) })
 		return
 	}
 	switch {
@@ -182,25 +182,25 @@ func (nt *Notifier) failYoungest(c protocol.Chase, l *lock.Lease) {
 	}
 	nt.Inspector.Resolve(managers, func() {
 		if l.State() == lock.Waiting {
-			l.BreakDeadlock(nt.deadlockOf(c))
+			l.BreakDeadlock(nt.deadlockError(c))
 		}
 	})
 }
 
-// suspected handles the notice that a local waiter may have to give way.
-func (nt *Notifier) suspected(number uint64) {
+// onSuspect handles the notice that a local waiter may have to give way.
+func (nt *Notifier) onSuspect(number uint64) {
 	nt.Lines(func(ln *lock.Line) {
 		for l := ln.First; l != nil; l = l.Next {
 			for _, each := range append(l.Members(), l) {
 				if each.Seq == number && !each.IsGroup() {
-					nt.takeOver(each)
+					nt.takeOverSearch(each)
 				}
 			}
 		}
 	})
 }
 
-func (nt *Notifier) deadlockOf(c protocol.Chase) error {
+func (nt *Notifier) deadlockError(c protocol.Chase) error {
 	var cycle []Edge
 	party := func(end protocol.End) (p inspect.Party) {
 		p.ID = end.ID

@@ -17,7 +17,7 @@ import (
 var HolderLookupTimeout = 100 * time.Millisecond
 
 // freshFor is how long a holder that was seen is assumed to still hold the key.
-const freshFor = 10 * time.Millisecond
+const holderCacheTTL = 10 * time.Millisecond
 
 // Refuse fails a lock because its key is taken. It first asks Redis who the holder is, unless that was just reported;
 // meanwhile the lock keeps waiting, and may be granted. It does not ask if the context has ended, because that call
@@ -25,12 +25,12 @@ const freshFor = 10 * time.Millisecond
 // meanwhile hold other keys that it cannot use.
 func (nt *Notifier) Refuse(l *lock.Lease, reason error) {
 	now := time.Now()
-	place, outside := nt.lastPlace(l), nt.whyNotInLine(l)
-	if outside != nil {
-		place, reason = 0, errs.Causes(reason, outside)
+	place, notQueued := nt.lastPlace(l), nt.whyNotInLine(l)
+	if notQueued != nil {
+		place, reason = 0, errs.Causes(reason, notQueued)
 	}
-	l.SetRefusal(errs.Causes(reason, nt.errors.Held(nt.seenIn(l.Line, now), place)))
-	if nt.Closed() || l.Ctx().Err() != nil || l.Try && (l.IsPart() || nt.isFresh(l.Line, now)) {
+	l.SetRefusal(errs.Causes(reason, nt.errors.Held(nt.cachedInfo(l.Line, now), place)))
+	if nt.Closed() || l.Ctx().Err() != nil || l.Try && (l.IsPart() || nt.holderIsFresh(l.Line, now)) {
 		l.Abandon(l.Refusal())
 		return
 	}
@@ -38,13 +38,13 @@ func (nt *Notifier) Refuse(l *lock.Lease, reason error) {
 	if l.Try {
 		limit = min(limit, l.AnswerBy().Sub(now)) // TryLock takes no longer than its TTL
 	}
-	overdue := nt.Mu.After(limit, func() {
+	timeout := nt.Mu.After(limit, func() {
 		if l.State() == lock.Waiting {
 			l.Abandon(l.Refusal())
 		}
 	})
 	nt.Inspector.Query(l.Key, !l.Try, func(info inspect.Info, err error) {
-		overdue.Stop()
+		timeout.Stop()
 		if l.State() != lock.Waiting {
 			return
 		}
@@ -57,10 +57,10 @@ func (nt *Notifier) Refuse(l *lock.Lease, reason error) {
 	})
 }
 
-// isFresh reports whether asking Redis would reveal nothing new about the key's holder.
-func (nt *Notifier) isFresh(ln *lock.Line, now time.Time) bool {
+// holderIsFresh reports whether asking Redis would reveal nothing new about the key's holder.
+func (nt *Notifier) holderIsFresh(ln *lock.Line, now time.Time) bool {
 	seen := ln.Seen()
-	if seen.Holder == "" || now.Sub(seen.At) > freshFor {
+	if seen.Holder == "" || now.Sub(seen.At) > holderCacheTTL {
 		return false
 	}
 	s := protocol.LockState{Holder: seen.Holder}
@@ -68,16 +68,16 @@ func (nt *Notifier) isFresh(ln *lock.Line, now time.Time) bool {
 	return !ok && !s.IsShared() || ok && nt.Inspector.IsCached(manager, now)
 }
 
-// seenIn returns the state of a key as far as it is known here.
-func (nt *Notifier) seenIn(ln *lock.Line, now time.Time) inspect.Info {
+// cachedInfo returns the state of a key as far as it is known here.
+func (nt *Notifier) cachedInfo(ln *lock.Line, now time.Time) inspect.Info {
 	info := inspect.Info{Key: ln.Key, QueueLen: ln.Length, At: now}
 	if s := ln.Seen(); s.Holder != "" {
 		left := s.Remaining
 		if left >= 0 {
 			left = max(0, left-now.Sub(s.At))
 		}
-		standing := nt.Inspector.ToInfo(ln.Key, protocol.LockState{Held: true, Holder: s.Holder, Remaining: left})
-		info.Mode, info.Holders, info.At = standing.Mode, standing.Holders, s.At
+		holderInfo := nt.Inspector.ToInfo(ln.Key, protocol.LockState{Held: true, Holder: s.Holder, Remaining: left})
+		info.Mode, info.Holders, info.At = holderInfo.Mode, holderInfo.Holders, s.At
 	}
 	return info
 }
@@ -92,8 +92,8 @@ type lineBackend interface {
 }
 
 func (nt *Notifier) whyNotInLine(l *lock.Lease) error {
-	if k, ok := nt.backend.(lineBackend); ok && !l.Try && !l.IsFollowing() {
-		return k.WhyNotInLine(l)
+	if be, ok := nt.backend.(lineBackend); ok && !l.Try && !l.IsFollowing() {
+		return be.WhyNotInLine(l)
 	}
 	return nil
 }

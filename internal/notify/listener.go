@@ -35,20 +35,20 @@ func newListener(nt *Notifier, source int) *listener {
 	lis.Init(keyspace.Settings{Base: &nt.Base, Opportunistic: true}, pubsub.Options{
 		RTT: s.RTT, Client: s.Client, PrimaryPrefix: protocol.Reserved, NeedsPrimary: true, Quiet: true,
 		OnDown: func(cause error, lasted time.Duration) {
-			if nt.Opts.Poll > 0 || nt.lacksSubscribe(cause) {
+			if nt.Opts.Poll > 0 || nt.reportIfNoSubscribe(cause) {
 				return // a polling manager expects that
 			}
-			nt.Alert(slog.LevelWarn, "", "cannot subscribe to notices: "+withoutNotices,
-				append(lis.name(), "cause", cause, "for", lasted.Round(100*time.Millisecond))...)
+			nt.Alert(slog.LevelWarn, "", "cannot subscribe to notices: "+noNoticesEffect,
+				append(lis.logAttrs(), "cause", cause, "for", lasted.Round(100*time.Millisecond))...)
 		},
 	}, lis)
 	return lis
 }
 
-const withoutNotices = "holders hear late of who breaks their locks, and nothing of who waits"
+const noNoticesEffect = "holders hear late of who breaks their locks, and nothing of who waits"
 
-// name returns the log attributes that tell the nodes of a quorum apart.
-func (lis *listener) name() []any {
+// logAttrs returns the log attributes that tell the nodes of a quorum apart.
+func (lis *listener) logAttrs() []any {
 	if len(lis.notifier.sources) == 1 {
 		return nil
 	}
@@ -64,7 +64,7 @@ func (lis *listener) HasEnded() bool { return lis.notifier.Ended != nil }
 // Channels returns the manager's channel and those that are followed. Keys are watched anew for each connection.
 func (lis *listener) Channels() (first, others []string) {
 	first = []string{lis.channel}
-	if lis.notifier.notices.chosen {
+	if lis.notifier.notices.hasChosenValues {
 		first = append(first, protocol.ChosenChannel)
 	}
 	return slices.AppendSeq(first, maps.Keys(lis.notifier.notices.followers)), nil
@@ -112,7 +112,7 @@ func (lis *listener) Opened(channel string) error {
 	case channel == lis.channel:
 		lis.ready = true
 		lis.beginProbing(time.Now())
-		nt.catchUpAll()
+		nt.recheckAll()
 		if lis.failed {
 			nt.backend.MayHaveRestarted(lis.source)
 		}
@@ -150,15 +150,15 @@ func (lis *listener) OnMessage(channel, message string) {
 		case protocol.Wanted:
 			nt.backend.OnWanted(notice)
 		case protocol.Broken:
-			nt.wasBroken(notice)
+			nt.onBroken(notice)
 		case protocol.Released:
-			nt.wasReleased(notice)
+			nt.onReleased(notice)
 		case protocol.Chase:
-			nt.chased(notice)
+			nt.onChase(notice)
 		case protocol.Suspect:
-			nt.suspected(notice.Wait)
+			nt.onSuspect(notice.Wait)
 		case protocol.Echo:
-			lis.echoed(notice)
+			lis.onEcho(notice)
 		}
 	}
 }
@@ -176,6 +176,6 @@ func (lis *listener) watch(l *lock.Lease) bool {
 func (lis *listener) unwatch(l *lock.Lease) {
 	if len(lis.Watched) > 0 && time.Since(l.HeldSince()) >= watchAfter && lis.Watched[lis.Channel(l.Key)] == l {
 		lis.Unwatch(l.Key)
-		lis.notifier.watchSoon()
+		lis.notifier.scheduleWatch()
 	}
 }

@@ -32,7 +32,7 @@ func TestMessageAboutOneLockDoesNotVisitAll(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			lis, locks := holding(t, held)
+			lis, locks := withHeldLocks(t, held)
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
 			for _, l := range locks[:messages] {
@@ -47,7 +47,7 @@ func TestMessageAboutOneLockDoesNotVisitAll(t *testing.T) {
 
 // The key in the message is optional.
 func TestBrokenLockIsFoundWithOrWithoutItsKey(t *testing.T) {
-	lis, locks := holding(t, 3)
+	lis, locks := withHeldLocks(t, 3)
 	lis.OnMessage(ownChannel, "broken "+locks[0].Value+` {"by": "me"}`)
 	lis.OnMessage(ownChannel, protocol.Broken{Value: locks[1].Value, Key: []byte(locks[1].Key)}.String())
 	require.ErrorContains(t, locks[0].Err(), "lock broken")
@@ -57,13 +57,13 @@ func TestBrokenLockIsFoundWithOrWithoutItsKey(t *testing.T) {
 
 const ownChannel = protocol.NoticeChannel + "manager"
 
-// holding returns n held locks, and the listener of a manager that watches their keys and sends nothing.
-func holding(t *testing.T, n int) (*listener, []*lock.Lock) {
+// withHeldLocks returns n held locks, and the listener of a manager that watches their keys and sends nothing.
+func withHeldLocks(t *testing.T, n int) (*listener, []*lock.Lock) {
 	table := new(lock.Table)
 	require.NoError(t, table.Init(nil))
-	nt := New(table, generous{}, []Source{{}})
+	nt := New(table, grantingBackend{}, []Source{{}})
 	nt.Mute()
-	table.UseBackend(generous{}, nt, lock.Traits{Reserved: protocol.Reserved})
+	table.UseBackend(grantingBackend{}, nt, lock.Traits{Reserved: protocol.Reserved})
 	lis := newListener(nt, 0)
 	lis.channel = ownChannel
 	locks := make([]*lock.Lock, n)
@@ -77,29 +77,29 @@ func holding(t *testing.T, n int) (*listener, []*lock.Lock) {
 }
 
 // generous is a backend without a server, which grants every lock at once. The tests call none of the embedded methods.
-type generous struct {
+type grantingBackend struct {
 	lock.Backend
-	witnessed
+	notifyBackend
 }
 
-type witnessed = Backend
+type notifyBackend = Backend
 
-func (generous) Check(time.Duration, *lock.LockOptions) error { return nil }
-func (generous) OnBroken(string, *lock.Lease)                 {}
-func (generous) Lines(func(*lock.Line))                       {}
+func (grantingBackend) Check(time.Duration, *lock.LockOptions) error { return nil }
+func (grantingBackend) OnBroken(string, *lock.Lease)                 {}
+func (grantingBackend) Lines(func(*lock.Line))                       {}
 
-func (generous) Admit(l *lock.Lease, secret ownvalue.Secret) error {
-	l.Driver, l.Line, l.Value = grant{t: l}, &lock.Line{Key: l.Key}, secret.Value("manager", l.Seq)
+func (grantingBackend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
+	l.Driver, l.Line, l.Value = grantingDriver{lease: l}, &lock.Line{Key: l.Key}, secret.Value("manager", l.Seq)
 	return nil
 }
 
 // A grant is the driver of a generous backend.
-type grant struct {
+type grantingDriver struct {
 	lock.Driver
-	t *lock.Lease
+	lease *lock.Lease
 }
 
-func (g grant) Enter()                { g.t.Hold(1, g.t.Began.Add(g.t.TTL), g.t.Began) }
-func (g grant) Leave(time.Time)       { g.t.Line.Remove(g.t) }
-func (grant) Lost()                   {}
-func (grant) Progress() lock.Progress { return lock.Progress{} }
+func (g grantingDriver) Enter()                { g.lease.Hold(1, g.lease.Began.Add(g.lease.TTL), g.lease.Began) }
+func (g grantingDriver) Leave(time.Time)       { g.lease.Line.Remove(g.lease) }
+func (grantingDriver) Lost()                   {}
+func (grantingDriver) Progress() lock.Progress { return lock.Progress{} }

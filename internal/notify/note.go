@@ -19,15 +19,15 @@ const (
 	longHold = 2 * time.Second
 
 	// spareTime is by how much a description without a note outlasts the lease, so that few renewals rewrite it.
-	spareTime = time.Minute
+	descriptionMargin = time.Minute
 
 	// describeAgain is the first pause after Redis has refused to write a description. It doubles with each refusal.
-	describeAgain = 250 * time.Millisecond
+	describeRetryDelay = 250 * time.Millisecond
 )
 
 // descriptions is guarded by the manager's mutex.
 type descriptions struct {
-	of           map[*lock.Lease]*description // by the lease that Redis knows
+	byLease      map[*lock.Lease]*description // by the lease that Redis knows
 	timer        *time.Timer                  // runs describeLongHolds
 	scheduled    bool
 	hashesDenied bool
@@ -51,10 +51,10 @@ func (nt *Notifier) Present(l *lock.Lease, now time.Time) {
 	}
 	nt.TrackHold(l, now)
 	nt.Inspector.Register(l.TTL, now)
-	switch d := nt.described.of[l]; {
+	switch d := nt.described.byLease[l]; {
 	case l.State() != lock.Held || l.HasChosenValue():
 	case d != nil && d.value != l.Value:
-		nt.erase(l)
+		nt.eraseDescription(l)
 		nt.describe(l, d.since, l.Token, now)
 	case d != nil:
 		if l.ValidUntil.After(d.until) {
@@ -63,12 +63,12 @@ func (nt *Notifier) Present(l *lock.Lease, now time.Time) {
 	case len(l.Options.Note) > 0:
 		nt.describe(l, now, l.Token, now)
 	default:
-		nt.describeIn(longHold)
+		nt.scheduleDescribe(longHold)
 	}
 }
 
-// describeIn schedules describeLongHolds, unless it is scheduled. That is all that a short hold costs.
-func (nt *Notifier) describeIn(wait time.Duration) {
+// scheduleDescribe schedules describeLongHolds, unless it is scheduled. That is all that a short hold costs.
+func (nt *Notifier) scheduleDescribe(wait time.Duration) {
 	switch all := &nt.described; {
 	case all.scheduled:
 	case all.timer == nil:
@@ -82,15 +82,15 @@ func (nt *Notifier) describeIn(wait time.Duration) {
 // describeLongHolds describes the locks that have been held for longHold, unless there are too many to go through.
 func (nt *Notifier) describeLongHolds() {
 	nt.described.scheduled = false
-	if nt.Closed() || nt.Holding() > maxWatched {
+	if nt.Closed() || nt.Holding() > maxWatchedLocks {
 		return
 	}
 	now := time.Now()
 	for l := range nt.AllHeld {
 		switch {
-		case l.IsLeft() || l.HasChosenValue() || nt.described.of[l.InRedis()] != nil:
+		case l.IsLeft() || l.HasChosenValue() || nt.described.byLease[l.InRedis()] != nil:
 		case now.Sub(l.HeldSince()) < longHold:
-			nt.describeIn(longHold / 2)
+			nt.scheduleDescribe(longHold / 2)
 		default:
 			nt.describe(l.InRedis(), l.HeldSince(), l.Token, now)
 		}
@@ -104,16 +104,16 @@ func (nt *Notifier) describe(l *lock.Lease, since time.Time, token int64, now ti
 		d.key = protocol.DescriptionOf(l.Key, ownvalue.ID(l.Value))
 	}
 	if len(l.Options.Note) == 0 {
-		d.until = d.until.Add(spareTime)
+		d.until = d.until.Add(descriptionMargin)
 	} else {
 		d.inHash = !l.IsShared() && !nt.described.hashesDenied
 	}
-	if nt.described.of == nil {
-		nt.described.of = make(map[*lock.Lease]*description)
+	if nt.described.byLease == nil {
+		nt.described.byLease = make(map[*lock.Lease]*description)
 	}
-	nt.described.of[l] = d
+	nt.described.byLease[l] = d
 	for _, r := range nt.Inspector.Runners() {
-		nt.sendDescription(l, d, r, describeAgain, now)
+		nt.sendDescription(l, d, r, describeRetryDelay, now)
 	}
 }
 
@@ -121,7 +121,7 @@ func (nt *Notifier) describe(l *lock.Lease, since time.Time, token int64, now ti
 // the pause, unless the description has been replaced by then. After any other failure, the next extension tries.
 func (nt *Notifier) sendDescription(l *lock.Lease, d *description, r *inspect.Runner, pause time.Duration, now time.Time) {
 	record := protocol.Record{Token: d.token, Owner: nt.Inspector.Identity().Owner, Note: l.Options.Note}
-	spare := spareTime
+	spare := descriptionMargin
 	if len(record.Note) > 0 {
 		spare = 0
 	}
@@ -136,10 +136,10 @@ func (nt *Notifier) sendDescription(l *lock.Lease, d *description, r *inspect.Ru
 			nt.described.hashesDenied, d.inHash = true, false
 		case err == nil:
 		case protocol.IsDenied(err):
-			d.until = d.until.Add(spareTime)
+			d.until = d.until.Add(descriptionMargin)
 		case protocol.IsErrorReply(err):
 			nt.Mu.After(pause, func() {
-				if !nt.Closed() && nt.described.of[l] == d && l.Value == d.value {
+				if !nt.Closed() && nt.described.byLease[l] == d && l.Value == d.value {
 					nt.sendDescription(l, d, r, 2*pause, time.Now())
 				}
 			})
@@ -158,14 +158,14 @@ func sharerMember(l *lock.Lease) string {
 	return fmt.Sprint(l.Share().Weight, ":", l.Value)
 }
 
-// erase forgets the description of a lease, and removes it from Redis unless the key is left to another process.
-func (nt *Notifier) erase(l *lock.Lease) {
-	d := nt.described.of[l]
+// eraseDescription forgets the description of a lease, and removes it from Redis unless the key is left to another process.
+func (nt *Notifier) eraseDescription(l *lock.Lease) {
+	d := nt.described.byLease[l]
 	if d == nil {
 		return
 	}
-	if delete(nt.described.of, l); len(nt.described.of) == 0 {
-		nt.described.of = nil // a map never shrinks
+	if delete(nt.described.byLease, l); len(nt.described.byLease) == 0 {
+		nt.described.byLease = nil // a map never shrinks
 	}
 	if l.Detached {
 		return

@@ -16,26 +16,26 @@ import (
 
 // notices holds the connections and timers for notices. It is guarded by the manager's mutex.
 type notices struct {
-	listeners []*listener // by Source; nil: it has never listened
-	chosen    bool        // a lock has had a chosen owner value
-	released  time.Time   // when the last notice of a release by value came
-	muted     bool        // it never subscribes
-	starting  *time.Timer // runs startListeners; nil only if no lock is held, or the listeners run
+	listeners       []*listener // by Source; nil: it has never listened
+	hasChosenValues bool        // a lock has had a chosen owner value
+	lastReleaseAt   time.Time   // when the last notice of a release by value came
+	muted           bool        // it never subscribes
+	startTimer      *time.Timer // runs startListeners; nil only if no lock is held, or the listeners run
 
-	trial *time.Timer // runs trySubscribe; nil until a lock was held
+	subscribeTestTimer *time.Timer // runs trySubscribe; nil until a lock was held
 
 	followers map[string][]*follower // by channel
 
-	announcer  *time.Timer  // runs announce
-	announceAt time.Time    // when; zero: it does not run
-	contended  []*lock.Line // whose holders are to be told that somebody waits here
+	announceTimer *time.Timer  // runs announce
+	announceAt    time.Time    // when; zero: it does not run
+	contended     []*lock.Line // whose holders are to be told that somebody waits here
 
-	watching *time.Timer // runs watchHolds; nil: there is no such connection
-	watches  bool        // watchHolds is scheduled
+	watchTimer     *time.Timer // runs watchHolds; nil: there is no such connection
+	watchScheduled bool        // watchHolds is scheduled
 }
 
-// listens reports whether there is no listener to be started.
-func (n *notices) listens() bool {
+// allRunning reports whether there is no listener to be started.
+func (n *notices) allRunning() bool {
 	for _, lis := range n.listeners {
 		if !lis.IsRunning() {
 			return false
@@ -51,22 +51,22 @@ func (nt *Notifier) TrackHold(l *lock.Lease, now time.Time) {
 		return
 	}
 	nt.subscribeToReleases(l)
-	fresh := now.Sub(l.HeldSince()) < briefHold || n.released.After(l.ValidUntil.Add(-l.TTL)) // or the reply was slow
-	if l.HasChosenValue() && !n.released.Before(l.Began) && fresh {
+	fresh := now.Sub(l.HeldSince()) < briefHold || n.lastReleaseAt.After(l.ValidUntil.Add(-l.TTL)) // or the reply was slow
+	if l.HasChosenValue() && !n.lastReleaseAt.Before(l.Began) && fresh {
 		nt.check(l) // the notice of its release may have overtaken its grant
 	}
-	nt.trySubscribeSoon()
-	if n.starting == nil && !n.listens() {
-		n.starting = nt.Mu.After(briefHold, nt.startListeners)
+	nt.scheduleSubscribeTest()
+	if n.startTimer == nil && !n.allRunning() {
+		n.startTimer = nt.Mu.After(briefHold, nt.startListeners)
 	}
-	nt.noteTTL(l)
+	nt.recordTTL(l)
 	if n.listeners != nil {
-		nt.wrote(l, now)
-		if nt.mayHaveMissed(l) {
+		nt.recordWrite(l, now)
+		if nt.mayHaveMissedBreak(l) {
 			nt.CheckLater(l)
 		}
 	}
-	nt.watchSoon()
+	nt.scheduleWatch()
 	if nt.IsWatched(l.Key) {
 		nt.AskWhoWaits(l)
 	}
@@ -77,15 +77,15 @@ func (nt *Notifier) HoldEnded(l *lock.Lease) {
 	for _, lis := range nt.notices.listeners {
 		lis.unwatch(l)
 	}
-	nt.erase(l)
+	nt.eraseDescription(l)
 }
 
 // OnQueuedRelease is called when a lock that stood in line is released. In a long line, the timer that Attend has set would
 // fire in vain after every turn. In a short one it serves many turns, and is left running.
 func (nt *Notifier) OnQueuedRelease(l *lock.Lease) {
 	n := &nt.notices
-	if n.starting != nil && nt.Holding() == 0 && l.HeldSince().Sub(l.Began) > briefHold/2 && n.starting.Stop() {
-		n.starting = nil
+	if n.startTimer != nil && nt.Holding() == 0 && l.HeldSince().Sub(l.Began) > briefHold/2 && n.startTimer.Stop() {
+		n.startTimer = nil
 	}
 }
 
@@ -93,12 +93,12 @@ func (nt *Notifier) OnQueuedRelease(l *lock.Lease) {
 // holds.
 func (nt *Notifier) startListeners() {
 	n := &nt.notices
-	n.starting = nil
-	if nt.Closed() || n.listens() || nt.Holding() == 0 {
+	n.startTimer = nil
+	if nt.Closed() || n.allRunning() || nt.Holding() == 0 {
 		return
 	}
 	if rest := time.Until(nt.HoldingSince().Add(briefHold)); rest > 0 {
-		n.starting = nt.Mu.After(rest, nt.startListeners)
+		n.startTimer = nt.Mu.After(rest, nt.startListeners)
 		return
 	}
 	nt.ListenToOthers()
@@ -107,7 +107,7 @@ func (nt *Notifier) startListeners() {
 // ListenToOthers starts to listen for notices at every Source.
 func (nt *Notifier) ListenToOthers() {
 	n := &nt.notices
-	if nt.Closed() || n.listens() {
+	if nt.Closed() || n.allRunning() {
 		return
 	}
 	if n.listeners == nil {
@@ -118,8 +118,8 @@ func (nt *Notifier) ListenToOthers() {
 			context.AfterFunc(nt.Quit, lis.Close)
 		}
 		if nt.watchesHolds() {
-			n.watches = true
-			n.watching = nt.Mu.After(watchAfter, nt.watchHolds)
+			n.watchScheduled = true
+			n.watchTimer = nt.Mu.After(watchAfter, nt.watchHolds)
 		}
 	}
 	for _, lis := range n.listeners {
@@ -135,13 +135,13 @@ var _ lock.Follower = (*Notifier)(nil)
 
 // A follower wants the messages of a channel about a key.
 type follower struct {
-	key  string
-	news chan struct{}
+	key     string
+	wakeups chan struct{}
 }
 
 // Follow listens to one of the library's channels, which is about the key, until stop is called. news receives a value
 // after each message, and whenever one may have been missed. Follow and stop are called without the mutex.
-func (nt *Notifier) Follow(key, channel string) (news <-chan struct{}, stop func()) {
+func (nt *Notifier) Follow(key, channel string) (wakeups <-chan struct{}, stop func()) {
 	nt.Mu.Lock()
 	defer nt.Exit()
 	n, f := &nt.notices, &follower{key, make(chan struct{}, 1)}
@@ -156,11 +156,11 @@ func (nt *Notifier) Follow(key, channel string) (news <-chan struct{}, stop func
 	if n.followers[channel] = append(n.followers[channel], f); len(n.followers[channel]) == 1 {
 		change(true)
 	} else {
-		f.news <- struct{}{} // no confirmation may follow
+		f.wakeups <- struct{}{} // no confirmation may follow
 	}
 	nt.ListenToOthers()
 	nt.probeSoon(time.Now())
-	return f.news, func() {
+	return f.wakeups, func() {
 		nt.Mu.Lock()
 		defer nt.Exit()
 		n.followers[channel] = slices.DeleteFunc(n.followers[channel], func(other *follower) bool { return other == f })
@@ -175,7 +175,7 @@ func (nt *Notifier) Follow(key, channel string) (news <-chan struct{}, stop func
 func (nt *Notifier) wakeFollowers(channel string) {
 	for _, f := range nt.notices.followers[channel] {
 		select {
-		case f.news <- struct{}{}:
+		case f.wakeups <- struct{}{}:
 		default:
 		}
 	}
@@ -186,17 +186,17 @@ const (
 	watchAfter = time.Second
 
 	// maxWatched is the largest number of held locks at which keys are still watched.
-	maxWatched = 10_000
+	maxWatchedLocks = 10_000
 
 	// maxWatch is how many keys are subscribed to at once. The rest follows a moment later: answers to all at once would
 	// fill the connection.
-	maxWatch = 500
+	maxWatchBatch = 500
 )
 
-func (nt *Notifier) watchSoon() {
-	if n := &nt.notices; n.watching != nil && !n.watches {
-		n.watches = true
-		n.watching.Reset(watchAfter)
+func (nt *Notifier) scheduleWatch() {
+	if n := &nt.notices; n.watchTimer != nil && !n.watchScheduled {
+		n.watchScheduled = true
+		n.watchTimer.Reset(watchAfter)
 	}
 }
 
@@ -210,23 +210,23 @@ func (nt *Notifier) watchesHolds() bool {
 // the next renewal. This works only where events are on; they are not switched on for this purpose.
 func (nt *Notifier) watchHolds() {
 	n, now := &nt.notices, time.Now()
-	n.watches = false
-	if nt.Closed() || nt.Holding() > maxWatched {
+	n.watchScheduled = false
+	if nt.Closed() || nt.Holding() > maxWatchedLocks {
 		return
 	}
 	added := make([]int, len(n.listeners))
 	for l := range nt.AllHeld {
 		if now.Sub(l.HeldSince()) < watchAfter {
-			n.watches = true
+			n.watchScheduled = true
 			continue
 		}
 		for i, lis := range n.listeners {
-			if added[i] < maxWatch && lis.watch(l) {
+			if added[i] < maxWatchBatch && lis.watch(l) {
 				added[i]++
 			}
 		}
 	}
-	if n.watches = n.watches || slices.Contains(added, maxWatch); n.watches {
-		n.watching.Reset(watchAfter)
+	if n.watchScheduled = n.watchScheduled || slices.Contains(added, maxWatchBatch); n.watchScheduled {
+		n.watchTimer.Reset(watchAfter)
 	}
 }

@@ -26,7 +26,7 @@ type Backend interface {
 	AwaitedHolder(ln *lock.Line) string
 
 	// DescribeHolder calls tell, now or later, with the log attributes of the holder that a lease waits for.
-	DescribeHolder(l *lock.Lease, now time.Time, tell func(args []any))
+	DescribeHolder(l *lock.Lease, now time.Time, callback func(args []any))
 
 	// MayHaveRestarted is told that the connection to a Source has failed, and again when it is back.
 	MayHaveRestarted(source int)
@@ -101,7 +101,7 @@ func (nt *Notifier) IsSubscribed(source int) bool {
 // Stop ends the timers that would keep a closed manager in memory.
 func (nt *Notifier) Stop() {
 	nt.slow.stop()
-	for _, timer := range []*time.Timer{nt.notices.starting, nt.notices.trial, nt.notices.announcer, nt.notices.watching, nt.probes.timer, nt.checks.timer, nt.described.timer} {
+	for _, timer := range []*time.Timer{nt.notices.startTimer, nt.notices.subscribeTestTimer, nt.notices.announceTimer, nt.notices.watchTimer, nt.probes.timer, nt.checks.timer, nt.described.timer} {
 		if timer != nil {
 			timer.Stop()
 		}

@@ -19,27 +19,27 @@ import (
 // the routine probe off, by probeAfter at most, as they would make the client move.
 
 const (
-	probeAfter = 10 * time.Second
-	probeGap   = time.Second
+	probeInterval    = 10 * time.Second
+	minProbeInterval = time.Second
 
 	// unheardWait is how long an echo is waited for, if the round trip is short, when the server has counted no receiver.
 	// It may still come through a replica or a proxy.
-	unheardWait = 100 * time.Millisecond
+	noReceiverTimeout = 100 * time.Millisecond
 
 	// maxMissed is how many echoes in a row may be missing before that is logged, and only routine probes follow.
-	maxMissed = 2
+	maxMissedEchoes = 2
 )
 
 // probes has the timer for the probes of all listeners. It is guarded by the manager's mutex.
 type probes struct {
-	timer *time.Timer // runs probeDue
-	at    time.Time   // when; zero: it is not set
-	last  time.Time   // when it last ran
+	timer     *time.Timer // runs probeDue
+	at        time.Time   // when; zero: it is not set
+	lastRunAt time.Time   // when it last ran
 
-	began   time.Time // when the call began of the youngest lock that was acquired
-	written time.Time // when a lock was last acquired or extended
+	newestCallAt time.Time // when the call began of the youngest lock that was acquired
+	lastWriteAt  time.Time // when a lock was last acquired or extended
 
-	shortest time.Duration // the shortest TTL of the held locks, or less
+	shortestTTL time.Duration // the shortest TTL of the held locks, or less
 }
 
 // A probe is what a listener knows of whether notices reach it.
@@ -51,44 +51,44 @@ type probe struct {
 	moved   bool          // the client has closed connections since the last probe was answered
 }
 
-// wrote records that a lock was acquired or extended.
-func (nt *Notifier) wrote(l *lock.Lease, now time.Time) {
+// recordWrite records that a lock was acquired or extended.
+func (nt *Notifier) recordWrite(l *lock.Lease, now time.Time) {
 	p := &nt.probes
-	if p.written = now; l.Began.After(p.began) {
-		p.began = l.Began
+	if p.lastWriteAt = now; l.Began.After(p.newestCallAt) {
+		p.newestCallAt = l.Began
 	}
 	nt.probeSoon(now)
 }
 
-// noteTTL records the TTL of a held lock.
-func (nt *Notifier) noteTTL(l *lock.Lease) {
-	alone := nt.Holding() == 0 || nt.Holding() == 1 && nt.AnyHeld() == l // a new lock is not counted yet
-	if p := &nt.probes; alone || l.TTL < p.shortest {
-		p.shortest = l.TTL
+// recordTTL records the TTL of a held lock.
+func (nt *Notifier) recordTTL(l *lock.Lease) {
+	isOnlyLock := nt.Holding() == 0 || nt.Holding() == 1 && nt.AnyHeld() == l // a new lock is not counted yet
+	if p := &nt.probes; isOnlyLock || l.TTL < p.shortestTTL {
+		p.shortestTTL = l.TTL
 	}
 }
 
-// routine returns the time between routine probes. It is longer than probeAfter only if all leases are longer than an
+// routineInterval returns the time between routine probes. It is longer than probeAfter only if all leases are longer than an
 // hour, so that a lease costs a bounded number of them.
-func (nt *Notifier) routine() time.Duration {
+func (nt *Notifier) routineInterval() time.Duration {
 	if len(nt.notices.followers) > 0 {
-		return probeAfter
+		return probeInterval
 	}
-	return max(probeAfter, nt.probes.shortest/(time.Hour/probeAfter))
+	return max(probeInterval, nt.probes.shortestTTL/(time.Hour/probeInterval))
 }
 
 // probeSoon looks soon at whether a probe is due. Locks that are held for a moment cause none.
 func (nt *Notifier) probeSoon(now time.Time) {
-	nt.probeBy(now.Add(max(briefHold, probeGap-now.Sub(nt.probes.last))), now)
+	nt.scheduleProbes(now.Add(max(briefHold, minProbeInterval-now.Sub(nt.probes.lastRunAt))), now)
 }
 
-func (nt *Notifier) probeBy(at, now time.Time) {
+func (nt *Notifier) scheduleProbes(at, now time.Time) {
 	p := &nt.probes
 	switch {
 	case nt.Closed(), !p.at.IsZero() && !at.Before(p.at):
 		return
 	case p.timer == nil:
-		p.timer = nt.Mu.After(at.Sub(now), nt.probeDue)
+		p.timer = nt.Mu.After(at.Sub(now), nt.runDueProbes)
 	default:
 		p.timer.Reset(at.Sub(now))
 	}
@@ -97,15 +97,15 @@ func (nt *Notifier) probeBy(at, now time.Time) {
 
 // beginProbing is called for each new subscription. One that replaces an unheard one is probed at once.
 func (lis *listener) beginProbing(now time.Time) {
-	if lis.probe.at = now; 0 < lis.probe.missed && lis.probe.missed < maxMissed {
+	if lis.probe.at = now; 0 < lis.probe.missed && lis.probe.missed < maxMissedEchoes {
 		lis.sendProbe(now)
 	}
 	lis.notifier.probeSoon(now)
 }
 
-// probeDue runs probeIfDue for each listener.
-func (nt *Notifier) probeDue() {
-	nt.probes.at, nt.probes.last = time.Time{}, time.Now()
+// runDueProbes runs probeIfDue for each listener.
+func (nt *Notifier) runDueProbes() {
+	nt.probes.at, nt.probes.lastRunAt = time.Time{}, time.Now()
 	for i, lis := range nt.notices.listeners {
 		nt.moves[i].Check(lis.probeIfDue)
 	}
@@ -118,25 +118,25 @@ func (lis *listener) probeIfDue(moved bool) {
 	if nt.Closed() || nt.Ended != nil || !nt.needsNotices() || !lis.ready { // Opened resumes the probes
 		return
 	}
-	due := p.at.Add(nt.routine())
-	if written := nt.probes.written; written.After(p.at) && nt.sources[lis.source].SingleServer {
-		due = due.Add(min(written.Sub(p.at), probeAfter))
+	due := p.at.Add(nt.routineInterval())
+	if written := nt.probes.lastWriteAt; written.After(p.at) && nt.sources[lis.source].SingleServer {
+		due = due.Add(min(written.Sub(p.at), probeInterval))
 	}
-	if p.missed < maxMissed && p.awaited == 0 && (p.moved || nt.acquiredSinceProbe(lis, now)) {
-		due = p.at.Add(probeGap)
+	if p.missed < maxMissedEchoes && p.awaited == 0 && (p.moved || nt.acquiredSinceProbe(lis, now)) {
+		due = p.at.Add(minProbeInterval)
 	}
 	if !due.After(now) {
 		lis.sendProbe(now)
-		due = now.Add(nt.routine())
+		due = now.Add(nt.routineInterval())
 	}
-	nt.probeBy(due, now)
+	nt.scheduleProbes(due, now)
 	nt.moves[lis.source].Poll()
 }
 
 // acquiredSinceProbe reports whether a lock was asked for and acquired since a listener's last probe, and one is held for longer
 // than a moment.
 func (nt *Notifier) acquiredSinceProbe(lis *listener, now time.Time) bool {
-	if nt.Holding() == 0 || !nt.probes.began.After(lis.probe.at) {
+	if nt.Holding() == 0 || !nt.probes.newestCallAt.After(lis.probe.at) {
 		return false
 	}
 	if now.Sub(nt.HoldingSince()) < briefHold {
@@ -149,7 +149,7 @@ func (nt *Notifier) acquiredSinceProbe(lis *listener, now time.Time) bool {
 // sendProbe sends the listener an echo, unless one is under way.
 func (lis *listener) sendProbe(now time.Time) {
 	nt, p := lis.notifier, &lis.probe
-	key, written := nt.keyToProbe(), nt.probes.written.After(p.at)
+	key, written := nt.keyToProbe(), nt.probes.lastWriteAt.After(p.at)
 	if p.at = now; p.awaited != 0 {
 		return
 	}
@@ -173,9 +173,9 @@ func (lis *listener) sendProbe(now time.Time) {
 		}
 		wait := pubsub.PongTimeout
 		if reply == int64(0) && s.SingleServer && p.missed == 0 {
-			wait = unheardWait
+			wait = noReceiverTimeout
 		}
-		nt.Mu.AfterFirst(s.RTT.ScaleTimeout(wait), func() { lis.missEcho(echo) })
+		nt.Mu.AfterFirst(s.RTT.ScaleTimeout(wait), func() { lis.onEchoTimeout(echo) })
 	}
 	nt.Inspector.Runners()[lis.source].Send(request)
 }
@@ -196,23 +196,23 @@ func (nt *Notifier) keyToProbe() string {
 	return ""
 }
 
-// echoed handles the arrival of an echo.
-func (lis *listener) echoed(echo protocol.Echo) {
+// onEcho handles the arrival of an echo.
+func (lis *listener) onEcho(echo protocol.Echo) {
 	if p := &lis.probe; p.awaited == echo {
 		p.awaited, p.missed = 0, 0
 	}
 }
 
-// missEcho renews the subscription unless the echo has arrived.
-func (lis *listener) missEcho(echo protocol.Echo) {
+// onEchoTimeout renews the subscription unless the echo has arrived.
+func (lis *listener) onEchoTimeout(echo protocol.Echo) {
 	nt, p := lis.notifier, &lis.probe
 	if p.awaited != echo || nt.Closed() {
 		return
 	}
 	p.awaited = 0
-	if p.missed++; p.missed >= maxMissed {
-		nt.AlertLater(slog.LevelWarn, "", "notices do not reach this manager, although it is subscribed: "+withoutNotices+
-			". Do its subscriptions and its commands go to different servers?", lis.name()...)
+	if p.missed++; p.missed >= maxMissedEchoes {
+		nt.AlertLater(slog.LevelWarn, "", "notices do not reach this manager, although it is subscribed: "+noNoticesEffect+
+			". Do its subscriptions and its commands go to different servers?", lis.logAttrs()...)
 	}
 	lis.Reconnect()
 }

@@ -10,9 +10,9 @@ import (
 // A chosen owner value names no manager, and may serve one holder after another. So the notice that such a lock was
 // taken away goes to all managers that use chosen values, and only makes them ask Redis.
 
-// wasReleased handles the notice that another caller has released a key.
-func (nt *Notifier) wasReleased(r protocol.Released) {
-	nt.notices.released = time.Now()
+// onReleased handles the notice that another caller has released a key.
+func (nt *Notifier) onReleased(r protocol.Released) {
+	nt.notices.lastReleaseAt = time.Now()
 	for l := range nt.HeldOn(r.Key) {
 		nt.check(l) // earlier releases send this notice for generated values too
 	}
@@ -20,8 +20,8 @@ func (nt *Notifier) wasReleased(r protocol.Released) {
 
 // subscribeToReleases subscribes to the notices for chosen owner values, which name no manager, once a lock has one.
 func (nt *Notifier) subscribeToReleases(l *lock.Lease) {
-	if n := &nt.notices; !n.chosen && l.HasChosenValue() {
-		n.chosen = true
+	if n := &nt.notices; !n.hasChosenValues && l.HasChosenValue() {
+		n.hasChosenValues = true
 		for _, lis := range n.listeners {
 			lis.Change(protocol.ChosenChannel, true)
 		}

@@ -10,7 +10,7 @@ import (
 type slowWaits struct {
 	timer   *time.Timer
 	running bool
-	told    map[string]slowWait // the last wait that was logged, by key
+	logged  map[string]slowWait // the last wait that was logged, by key
 }
 
 type slowWait struct {
@@ -19,7 +19,7 @@ type slowWait struct {
 }
 
 // maxSlow is how many warnings there are at once. The others come a little later.
-const maxSlow = 10
+const maxSlowWarnings = 10
 
 // Waits makes sure that the timer fires once the lock has waited for a long time.
 func (nt *Notifier) Waits(l *lock.Lease) {
@@ -31,7 +31,7 @@ func (nt *Notifier) Waits(l *lock.Lease) {
 func (s *slowWaits) set(nt *Notifier, wait time.Duration) {
 	s.running = true
 	if s.timer == nil {
-		s.timer = nt.Mu.After(wait, nt.findSlow)
+		s.timer = nt.Mu.After(wait, nt.logSlowWaits)
 	} else {
 		s.timer.Reset(wait)
 	}
@@ -44,14 +44,14 @@ func (s *slowWaits) stop() {
 	}
 }
 
-// findSlow logs long waits, and sets the timer for the next one. It looks only at the longest wait of each line.
-func (nt *Notifier) findSlow() {
+// logSlowWaits logs long waits, and sets the timer for the next one. It looks only at the longest wait of each line.
+func (nt *Notifier) logSlowWaits() {
 	s, d, now := &nt.slow, nt.Opts.SlowWait, time.Now()
 	s.running = false
 	if nt.Closed() {
 		return
 	}
-	told := make(map[string]slowWait)
+	logged := make(map[string]slowWait)
 	var slow []*lock.Lease
 	next := time.Time{}
 	nt.Lines(func(ln *lock.Line) {
@@ -60,8 +60,8 @@ func (nt *Notifier) findSlow() {
 			return
 		}
 		due := l.Began.Add(d)
-		if last, ok := s.told[ln.Key]; ok {
-			told[ln.Key] = last
+		if last, ok := s.logged[ln.Key]; ok {
+			logged[ln.Key] = last
 			if again := last.at.Add(d); again.After(due) {
 				due = again
 			}
@@ -69,16 +69,16 @@ func (nt *Notifier) findSlow() {
 				due = now.Add(d) // the next waiter may have waited just as long
 			}
 		}
-		if !due.After(now) && len(slow) < maxSlow {
+		if !due.After(now) && len(slow) < maxSlowWarnings {
 			slow = append(slow, l)
-			told[ln.Key] = slowWait{l.Seq, now}
+			logged[ln.Key] = slowWait{l.Seq, now}
 			due = now.Add(d)
 		}
 		if next.IsZero() || due.Before(next) {
 			next = due
 		}
 	})
-	s.told = told
+	s.logged = logged
 	if !next.IsZero() {
 		s.set(nt, max(next.Sub(now), d/10))
 	}

@@ -12,38 +12,38 @@ import (
 // at the first contention.
 
 // trySubscribeAfter spares the question to programs that end at once, and to managers that subscribe anyway.
-const trySubscribeAfter = 5 * time.Second
+const subscribeTestDelay = 5 * time.Second
 
 // A proxiedBackend needs SUBSCRIBE for its line.
-type proxiedBackend interface {
+type subscribingBackend interface {
 	// LacksSubscribe is told that the server does not know the command.
 	OnSubscribeUnsupported()
 }
 
-func (nt *Notifier) trySubscribeSoon() {
-	if n := &nt.notices; n.trial == nil && n.listeners == nil && !n.muted && nt.Opts.Poll == 0 && len(nt.sources) == 1 {
-		n.trial = nt.Mu.After(trySubscribeAfter, nt.trySubscribe)
+func (nt *Notifier) scheduleSubscribeTest() {
+	if n := &nt.notices; n.subscribeTestTimer == nil && n.listeners == nil && !n.muted && nt.Opts.Poll == 0 && len(nt.sources) == 1 {
+		n.subscribeTestTimer = nt.Mu.After(subscribeTestDelay, nt.testSubscribe)
 	}
 }
 
-// trySubscribe sends SUBSCRIBE without a channel, which a server that knows it refuses for that reason.
-func (nt *Notifier) trySubscribe() {
+// testSubscribe sends SUBSCRIBE without a channel, which a server that knows it refuses for that reason.
+func (nt *Notifier) testSubscribe() {
 	if nt.notices.listeners == nil {
 		nt.Inspector.Runners()[0].Send(&inspect.Call{Args: []any{"SUBSCRIBE"}, Done: func(_ any, err error) {
-			nt.Mu.Later(func() { nt.lacksSubscribe(err) })
+			nt.Mu.Later(func() { nt.reportIfNoSubscribe(err) })
 		}})
 	}
 }
 
-// lacksSubscribe reports whether an error shows that the line cannot work, and then says so. It is called without the
+// reportIfNoSubscribe reports whether an error shows that the line cannot work, and then says so. It is called without the
 // mutex.
-func (nt *Notifier) lacksSubscribe(err error) bool {
-	k, needs := nt.backend.(proxiedBackend)
+func (nt *Notifier) reportIfNoSubscribe(err error) bool {
+	be, needs := nt.backend.(subscribingBackend)
 	if !needs || !protocol.IsUnknownCommand(err, "subscribe") {
 		return false
 	}
 	nt.Mu.Lock()
-	k.OnSubscribeUnsupported()
+	be.OnSubscribeUnsupported()
 	nt.Mu.Unlock()
 	nt.Alert(slog.LevelWarn, "", "this server has no SUBSCRIBE, so callers cannot wait in line: use WithPolling", "cause", err)
 	return true

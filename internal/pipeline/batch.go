@@ -15,11 +15,11 @@ const (
 
 	// maxFirst is how many GoesFirst requests a batch may have in addition. Without a limit, the batch could count as
 	// stalled before all were answered, and other requests would have to wait for it.
-	maxFirst = 500
+	maxPriorityBatch = 500
 
 	// maxCompany is how many ordinary requests may be pending for those that go first to share a batch with them. No
 	// reply counts before the whole batch is answered, and an overloaded server takes seconds for a full one.
-	maxCompany = 100
+	maxSharedBacklog = 100
 )
 
 // A Batch is a set of requests that is sent as one pipeline. Its memory is reused once User.HandleReplies has returned. Nothing
@@ -38,15 +38,15 @@ type Batch[R any] struct {
 	Wait            time.Duration // extra time that the server may take for this batch
 	Packed          any           // for User.HandleReplies; Pack may reuse what it finds here
 
-	one      [1]R            // the usual backing array of Requests, so a lone request allocates nothing more
-	stamp    *stamp          // notes when the batch is written
-	ctx      context.Context // cancelled by Close, to end the wait for a connection
-	blocks   bool            // see Limits.Blocking
-	answered bool            // the server replied, even if with errors
-	behind   []R             // requests that have to be sent after this batch: see User.MustFollow
-	hedged   bool            // its requests will not be resent any more
-	hedgeAt  time.Time       // when they may next be resent; zero: when the batch stalls
-	jitter   float64         // see Backoff; 0 until it is needed
+	one       [1]R            // the usual backing array of Requests, so a lone request allocates nothing more
+	stamp     *stamp          // notes when the batch is written
+	ctx       context.Context // cancelled by Close, to end the wait for a connection
+	blocks    bool            // see Limits.Blocking
+	answered  bool            // the server replied, even if with errors
+	followers []R             // requests that have to be sent after this batch: see User.MustFollow
+	hedged    bool            // its requests will not be resent any more
+	hedgeAt   time.Time       // when they may next be resent; zero: when the batch stalls
+	jitter    float64         // see Backoff; 0 until it is needed
 }
 
 // WasWritten reports whether the batch got a connection, so that the server may have received it.

@@ -39,9 +39,9 @@ const maxResend = 5
 // mutex.
 func Call[T any](ctx context.Context, p Policy, f func(context.Context) (T, error)) (T, error) {
 	if p.Timeout == 0 {
-		return waitOut(ctx, p, f)
+		return retryTransient(ctx, p, f)
 	}
-	within, cancel := context.WithTimeout(ctx, p.Timeout)
+	bounded, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
 	var v, none T
 	var err error
@@ -49,7 +49,7 @@ func Call[T any](ctx context.Context, p Policy, f func(context.Context) (T, erro
 	done := make(chan struct{})
 	run := func() {
 		defer close(done)
-		v, err = waitOut(within, p, f)
+		v, err = retryTransient(bounded, p, f)
 	}
 	switch {
 	case p.JoinedBy == nil:
@@ -63,10 +63,10 @@ func Call[T any](ctx context.Context, p Policy, f func(context.Context) (T, erro
 	}
 	select {
 	case <-done:
-		if err == nil || !errs.HasEnded(within) {
+		if err == nil || !errs.HasEnded(bounded) {
 			return v, err
 		}
-	case <-within.Done():
+	case <-bounded.Done():
 	case <-quit:
 		return none, errs.ErrClosed
 	}
@@ -86,8 +86,8 @@ func startJoined(b *base.Base, f func()) bool {
 	return !b.Closed()
 }
 
-// waitOut carries out p.RetryTransientFor, and returns the last result.
-func waitOut[T any](ctx context.Context, p Policy, f func(context.Context) (T, error)) (v T, err error) {
+// retryTransient carries out p.RetryTransientFor, and returns the last result.
+func retryTransient[T any](ctx context.Context, p Policy, f func(context.Context) (T, error)) (v T, err error) {
 	if p.RetryTransientFor == 0 {
 		return resend(ctx, p, f)
 	}
@@ -109,8 +109,8 @@ func resend[T any](ctx context.Context, p Policy, f func(context.Context) (T, er
 		v, err = f(ctx)
 		return err
 	}, func(o Outcome) (time.Duration, bool) {
-		mayPass := MayBeStaleConn(err) || protocol.IsErrorReply(err) && !protocol.Classify(err).Settled()
-		return o.Backoff(), mayPass && ctx.Err() == nil && o.Attempts < maxResend
+		retryable := MayBeStaleConn(err) || protocol.IsErrorReply(err) && !protocol.Classify(err).Settled()
+		return o.Backoff(), retryable && ctx.Err() == nil && o.Attempts < maxResend
 	})
 	return v, err
 }
@@ -124,14 +124,14 @@ func IsTransient(err error) bool {
 
 // Send sends one command outside the batches, once: the caller has to know if a copy may still be under way. A
 // connection gets patience to answer, or less if the client's time-out is shorter. The caller does not hold the mutex.
-func Send(client redis.UniversalClient, patience time.Duration, args []any) (any, error) {
-	patience = max(patience, time.Millisecond)
-	client, cmd := WithTimeout(client, patience, 0), NewCommand(args...)
+func Send(client redis.UniversalClient, timeout time.Duration, args []any) (any, error) {
+	timeout = max(timeout, time.Millisecond)
+	client, cmd := WithTimeout(client, timeout, 0), NewCommand(args...)
 	var p Policy
 	if _, ok := client.(*redis.Client); !ok {
 		// The time-outs of a cluster's or a wrapped client cannot be changed, so the call is left behind. It gets twice the
 		// time, as it may have to make a connection first.
-		p.Timeout = 2 * patience
+		p.Timeout = 2 * timeout
 	}
 	v, err := Call(context.Background(), p, func(ctx context.Context) (any, error) {
 		_ = client.Process(ctx, cmd)

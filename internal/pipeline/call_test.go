@@ -27,7 +27,7 @@ func (withoutPools) PoolStats() *redis.PoolStats { return nil }
 
 func TestCallRepeatsWhatItsPolicyAllows(t *testing.T) {
 	const failures = 7
-	resend, waitOut := Policy{Resend: withoutPools{}}, Policy{RetryTransientFor: time.Minute}
+	resend, retryTransient := Policy{Resend: withoutPools{}}, Policy{RetryTransientFor: time.Minute}
 	for name, c := range map[string]struct {
 		policy   Policy
 		failure  error
@@ -36,9 +36,9 @@ func TestCallRepeatsWhatItsPolicyAllows(t *testing.T) {
 		"nothing by default":         {Policy{}, io.EOF, 1},
 		"a broken connection":        {resend, io.EOF, maxResend},
 		"no final error":             {resend, errorReply("WRONGTYPE"), 1},
-		"a moving slot":              {waitOut, errorReply("TRYAGAIN"), failures + 1},
+		"a moving slot":              {retryTransient, errorReply("TRYAGAIN"), failures + 1},
 		"only for as long as it may": {Policy{RetryTransientFor: time.Millisecond}, errorReply("TRYAGAIN"), 1},
-		"no break by waiting alone":  {waitOut, io.EOF, 1},
+		"no break by waiting alone":  {retryTransient, io.EOF, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -60,24 +60,24 @@ func pipelinePoolSize(client redis.UniversalClient, o *redis.Options) int {
 // the client's hooks with go-redis 9.24.1, but not with 9.23.0 and earlier.
 // The time-outs of implementations other than go-redis's can be neither read nor changed; the sender gives up on their
 // calls, and forgets them when they return.
-func WithTimeout(client redis.UniversalClient, most, wait time.Duration) redis.UniversalClient {
+func WithTimeout(client redis.UniversalClient, ceiling, wait time.Duration) redis.UniversalClient {
 	c, ok := client.(*redis.Client)
 	if !ok {
 		return client
 	}
-	o, limit := c.Options(), most
+	o, limit := c.Options(), ceiling
 	for _, t := range []time.Duration{o.ReadTimeout, o.WriteTimeout} {
 		if t > 0 {
 			limit = min(limit, t)
 		}
 	}
-	if o.ReadTimeout > 0 && o.ReadTimeout <= most && o.WriteTimeout > 0 && o.WriteTimeout <= most {
+	if o.ReadTimeout > 0 && o.ReadTimeout <= ceiling && o.WriteTimeout > 0 && o.WriteTimeout <= ceiling {
 		return client
 	}
 	if wait > 0 && o.ReadTimeout > 0 {
-		limit = max(limit, min(wait+most, o.ReadTimeout))
+		limit = max(limit, min(wait+ceiling, o.ReadTimeout))
 	} else if wait > 0 {
-		limit = wait + most
+		limit = wait + ceiling
 	}
 	return c.WithTimeout(limit)
 }

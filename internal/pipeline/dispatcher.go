@@ -25,7 +25,7 @@ type Dispatcher struct {
 	drain  func()
 
 	ctx     context.Context // of all batches
-	cut     func()          // ends ctx
+	cancel  func()          // ends ctx
 	phase   phase
 	batches uint64
 	flushes sync.WaitGroup
@@ -35,21 +35,21 @@ type Dispatcher struct {
 type phase uint8
 
 const (
-	sending phase = iota // goroutines send in the background
-	still                // nobody: see Still
-	closed               // Server.Drain alone
-	drained              // whoever submits a request has to call drain
+	sending   phase = iota // goroutines send in the background
+	suspended              // nobody: see Still
+	closed                 // Server.Drain alone
+	drained                // whoever submits a request has to call drain
 )
 
 // Init prepares a dispatcher. drain sends the remaining requests of all servers; it is called without the mutex, after
 // Drained was called.
 func (d *Dispatcher) Init(mu *base.Monitor, limits Limits, drain func()) {
 	d.mu, d.limits, d.drain = mu, limits, drain
-	d.ctx, d.cut = context.WithCancel(context.Background())
+	d.ctx, d.cancel = context.WithCancel(context.Background())
 }
 
 // Suspend stops all sending, so that a test can take the pending requests.
-func (d *Dispatcher) Suspend() { d.phase = max(d.phase, still) }
+func (d *Dispatcher) Suspend() { d.phase = max(d.phase, suspended) }
 
 // Close stops all sending, except by Server.Drain.
 func (d *Dispatcher) Close() { d.phase = max(d.phase, closed) }
@@ -61,7 +61,7 @@ func (d *Dispatcher) MarkDrained() { d.phase = drained }
 
 // CancelConnects ends the wait for a connection of the batches in flight. Later ones, which follow from late replies, may wait.
 func (d *Dispatcher) CancelConnects() {
-	d.cut()
+	d.cancel()
 	d.ctx = context.Background()
 }
 

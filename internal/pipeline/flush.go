@@ -33,17 +33,17 @@ func (s *Server[R]) flush(b *Batch[R]) {
 func (s *Server[R]) Drain() bool {
 	for round, pauses := 0, 0; ; round++ {
 		s.dispatcher.mu.LockFirst()
-		s.resend(time.Now())
+		s.resendPostponed(time.Now())
 		b := s.Take() // also nil if all requests wait for batches in flight
 		s.dispatcher.mu.Exit()
 		if b == nil {
 			return round > 0
 		}
-		swept := s.sendAll(b, new(pipes))
+		stale := s.sendAll(b, new(pipes))
 		s.dispatcher.mu.LockFirst()
-		failed := s.Backlog()+s.aside.length > 0
+		failed := s.Backlog()+s.postponed.length > 0
 		s.dispatcher.mu.Unlock()
-		if failed && !swept {
+		if failed && !stale {
 			time.Sleep(Backoff(pauses))
 			pauses++
 		}
@@ -51,16 +51,16 @@ func (s *Server[R]) Drain() bool {
 }
 
 // sendAll sends a batch, and then others for as long as there are any. It reports whether the last one was StaleConn.
-func (s *Server[R]) sendAll(b *Batch[R], pipes *pipes) (swept bool) {
+func (s *Server[R]) sendAll(b *Batch[R], pipes *pipes) (stale bool) {
 	for b != nil {
 		s.exchange(b, pipes)
-		swept = b.StaleConn
+		stale = b.StaleConn
 		var more bool
 		if b, more = s.complete(b); more {
-			b = s.takeSoon()
+			b = s.yieldAndTake()
 		}
 	}
-	return swept
+	return stale
 }
 
 // park waits for the next batch. It returns nil if this goroutine is to end.
@@ -68,7 +68,7 @@ func (s *Server[R]) park() *Batch[R] {
 	m := s.dispatcher.mu
 	for {
 		m.LockFirst()
-		if s.dispatcher.isClosed() || s.parked >= minAtOnce && s.parked >= s.atOnce() {
+		if s.dispatcher.isClosed() || s.parked >= minInFlight && s.parked >= s.inFlightLimit() {
 			m.Unlock()
 			return nil
 		}
@@ -78,15 +78,15 @@ func (s *Server[R]) park() *Batch[R] {
 		if !ok || b != nil {
 			return b
 		}
-		if b = s.takeSoon(); b != nil {
+		if b = s.yieldAndTake(); b != nil {
 			return b
 		}
 	}
 }
 
-// takeSoon yields, so that goroutines about to submit can join the next batch, and then returns that batch. The caller
+// yieldAndTake yields, so that goroutines about to submit can join the next batch, and then returns that batch. The caller
 // has set waking. It returns nil if another goroutine has sent the requests or will send them.
-func (s *Server[R]) takeSoon() *Batch[R] {
+func (s *Server[R]) yieldAndTake() *Batch[R] {
 	runtime.Gosched()
 	s.dispatcher.mu.LockFirst()
 	defer s.dispatcher.mu.Exit()
@@ -101,16 +101,16 @@ func (s *Server[R]) takeSoon() *Batch[R] {
 type pipes [2]redis.Pipeliner
 
 // pipeFor returns the pipeline for a batch. It reuses the previous one if the client is go-redis's own.
-func (s *Server[R]) pipeFor(b *Batch[R], before *pipes) redis.Pipeliner {
-	client, patient, last := s.client, s.patientClient, &before[0]
+func (s *Server[R]) pipeFor(b *Batch[R], reused *pipes) redis.Pipeliner {
+	client, bounded, last := s.client, s.boundedClient, &reused[0]
 	if s.node != nil && !b.FollowsRedirect {
-		client, patient, last = s.node, s.patientNode, &before[1] // directly to the node
+		client, bounded, last = s.node, s.boundedNode, &reused[1] // directly to the node
 	}
 	if b.Wait > 0 {
 		return WithTimeout(client, ReplyTimeout, b.Wait).Pipeline()
 	}
 	if _, ok := (*last).(*redis.Pipeline); !ok {
-		*last = patient.Pipeline()
+		*last = bounded.Pipeline()
 	}
 	return *last
 }
@@ -118,10 +118,10 @@ func (s *Server[R]) pipeFor(b *Batch[R], before *pipes) redis.Pipeliner {
 // exchange sends the batch and reads the replies into its commands.
 func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 	pipe := s.pipeFor(b, pipes)
-	b.stamp.putOn(b.Cmds[0].Args())
+	b.stamp.replaceLastArg(b.Cmds[0].Args())
 	_ = pipe.BatchProcess(b.ctx, b.Cmds...)
 	var err error
-	b.StaleConn = s.sweep.Try(cmp.Or(s.node, s.client), func() error {
+	b.StaleConn = s.staleConns.Try(cmp.Or(s.node, s.client), func() error {
 		_, err = pipe.Exec(b.ctx)
 		return err
 	})
@@ -153,8 +153,8 @@ func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 	s.dispatcher.mu.LockFirst()
 	defer s.dispatcher.mu.Exit()
-	at := slices.Index(s.underWay, b)
-	s.underWay = slices.Delete(s.underWay, at, at+1)
+	at := slices.Index(s.inFlight, b)
+	s.inFlight = slices.Delete(s.inFlight, at, at+1)
 	now := time.Now()
 	if b.answered && (b.Wait == 0 || now.Sub(b.Began) < b.Wait) {
 		s.rtt.observe(now.Sub(b.Began), b.stamp.writtenAfter(), now)
@@ -174,7 +174,7 @@ func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 		s.listOf(r).pushFirst(r)
 		s.urgent = s.urgent || r.IsUrgent()
 	}
-	s.submitBehind(b)
+	s.submitFollowers(b)
 	*b, s.spare = Batch[R]{Packed: b.Packed}, b
 	if s.Backlog() == 0 || s.resumeAt.After(now) {
 		s.Touch()
@@ -187,26 +187,26 @@ func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 	return nil, true
 }
 
-func (s *Server[R]) watchIn(d time.Duration) {
-	s.watching = true
+func (s *Server[R]) scheduleWatch(d time.Duration) {
+	s.watchScheduled = true
 	s.dispatcher.mu.AfterFirst(d, s.watchBatches)
 }
 
 // watchBatches asks the User to hedge stalled batches. It reschedules itself as long as batches are in flight.
 func (s *Server[R]) watchBatches() {
-	s.watching = false
+	s.watchScheduled = false
 	if s.dispatcher.isClosed() {
 		return
 	}
 	now := time.Now()
 	next := time.Time{}
-	for _, b := range s.underWay {
+	for _, b := range s.inFlight {
 		if b.hedged {
 			continue
 		}
 		at := b.hedgeAt
 		if at.IsZero() {
-			at = s.dueBy(b)
+			at = s.replyDeadline(b)
 		}
 		if !now.Before(at) {
 			b.hedgeAt = s.hedge(b, now)
@@ -220,15 +220,15 @@ func (s *Server[R]) watchBatches() {
 		}
 	}
 	if !next.IsZero() { // Take does not move the timer, and a new batch may be due after StallAfter
-		s.watchIn(min(max(next.Sub(now), time.Millisecond), StallAfter))
+		s.scheduleWatch(min(max(next.Sub(now), time.Millisecond), StallAfter))
 	}
 }
 
 // hedge asks the User to send copies of a batch's requests, unless a connection is being made, for which the copies
 // would have to wait too. It returns when to check again, or the zero time.
 func (s *Server[R]) hedge(b *Batch[R], now time.Time) time.Time {
-	s.submitBehind(b)
-	if slices.ContainsFunc(s.underWay, func(other *Batch[R]) bool { return !other.WasWritten() && !s.isStalled(other, now) }) {
+	s.submitFollowers(b)
+	if slices.ContainsFunc(s.inFlight, func(other *Batch[R]) bool { return !other.WasWritten() && !s.isStalled(other, now) }) {
 		return now.Add(StallAfter)
 	}
 	return s.user.Hedge(b, now)
@@ -244,25 +244,25 @@ func (s *Server[R]) Take() *Batch[R] {
 	if blocking {
 		s.Touch() // the other kind of batch may be due too
 	}
-	if b.Requests = s.next(b.one[:0]); len(b.Requests) == 0 {
+	if b.Requests = s.nextRequests(b.one[:0]); len(b.Requests) == 0 {
 		return nil
 	}
 	s.spare = nil
 	b.ctx, b.Began = s.dispatcher.ctx, time.Now()
 	b.stamp = &stamp{began: b.Began}
 	b.Full, b.blocks = s.pending.length > 0, blocking && !b.Requests[0].GoesFirst()
-	s.underWay = append(s.underWay, b)
+	s.inFlight = append(s.inFlight, b)
 	s.dispatcher.batches++
 	b.Number = s.dispatcher.batches
 	s.user.Pack(b)
-	if !s.watching {
-		s.watchIn(StallAfter)
+	if !s.watchScheduled {
+		s.scheduleWatch(StallAfter)
 	}
 	return b
 }
 
-// next removes and returns the next pending requests. It reuses the given slice if that is large enough.
-func (s *Server[R]) next(requests []R) []R {
+// nextRequests removes and returns the next pending requests. It reuses the given slice if that is large enough.
+func (s *Server[R]) nextRequests(requests []R) []R {
 	limit := MaxBatch
 	switch {
 	case s.dispatcher.isClosed() && s.failures > 0:
@@ -270,19 +270,19 @@ func (s *Server[R]) next(requests []R) []R {
 	case !s.dispatcher.isClosed():
 		limit = s.dispatcher.limits.Batch
 	}
-	if n := min(s.first.length, maxFirst) + min(s.pending.length, limit); n > cap(requests) {
+	if n := min(s.priority.length, maxPriorityBatch) + min(s.pending.length, limit); n > cap(requests) {
 		requests = make([]R, 0, n)
 	}
-	apart := s.dispatcher.limits.Blocking
-	mayGo := func(blocks bool) bool { return !apart || s.dispatcher.isClosed() || s.hasRoom(blocks, time.Now()) }
-	for room := mayGo(false); room && s.first.length > 0 && len(requests) < maxFirst; {
-		if r := s.first.pop(); !s.user.IsRedundant(r) {
+	separate := s.dispatcher.limits.Blocking
+	hasRoom := func(blocks bool) bool { return !separate || s.dispatcher.isClosed() || s.hasRoom(blocks, time.Now()) }
+	for room := hasRoom(false); room && s.priority.length > 0 && len(requests) < maxPriorityBatch; {
+		if r := s.priority.pop(); !s.user.IsRedundant(r) {
 			requests = append(requests, r)
 		}
 	}
 	// Those go alone if many others are pending, but never twice in a row, so that the others do not starve.
-	s.wentAlone = !s.wentAlone && len(requests) > 0 && s.pending.length > maxCompany && !s.dispatcher.isClosed()
-	if s.wentAlone || apart && len(requests) > 0 || !mayGo(true) {
+	s.lastWasPriorityOnly = !s.lastWasPriorityOnly && len(requests) > 0 && s.pending.length > maxSharedBacklog && !s.dispatcher.isClosed()
+	if s.lastWasPriorityOnly || separate && len(requests) > 0 || !hasRoom(true) {
 		return requests
 	}
 	limit += len(requests)
@@ -291,8 +291,8 @@ func (s *Server[R]) next(requests []R) []R {
 		if s.user.IsRedundant(r) {
 			continue
 		}
-		if b := s.user.MustFollow(r, s.underWay); b != nil {
-			b.behind = append(b.behind, r)
+		if b := s.user.MustFollow(r, s.inFlight); b != nil {
+			b.followers = append(b.followers, r)
 		} else {
 			requests = append(requests, r)
 		}
@@ -301,10 +301,10 @@ func (s *Server[R]) next(requests []R) []R {
 	return requests
 }
 
-// submitBehind submits the requests that waited for the batch.
-func (s *Server[R]) submitBehind(b *Batch[R]) {
-	for _, r := range b.behind {
+// submitFollowers submits the requests that waited for the batch.
+func (s *Server[R]) submitFollowers(b *Batch[R]) {
+	for _, r := range b.followers {
 		s.user.Submit(r)
 	}
-	b.behind = nil
+	b.followers = nil
 }

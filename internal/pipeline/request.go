@@ -19,7 +19,7 @@ type Request[R any] interface {
 
 // An Entry is a server's state for one request. The zero Entry means that the request is not pending.
 type Entry[R any] struct {
-	in         *int // points to the length of the list that holds the request; nil if none does
+	owner      *int // points to the length of the list that holds the request; nil if none does
 	prev, next R
 	resumeAt   time.Time // when to resend a request that was put aside
 }
@@ -37,7 +37,7 @@ type list[R Request[R]] struct {
 func (l *list[R]) push(r R) {
 	var none R
 	p := r.ListEntry()
-	p.in, p.prev = &l.length, l.last
+	p.owner, p.prev = &l.length, l.last
 	if l.last == none {
 		l.first = r
 	} else {
@@ -51,7 +51,7 @@ func (l *list[R]) push(r R) {
 func (l *list[R]) pushFirst(r R) {
 	var none R
 	p := r.ListEntry()
-	p.in, p.next = &l.length, l.first
+	p.owner, p.next = &l.length, l.first
 	if l.first == none {
 		l.last = r
 	} else {
@@ -62,7 +62,7 @@ func (l *list[R]) pushFirst(r R) {
 }
 
 // has reports whether a request is in the list.
-func (l *list[R]) has(r R) bool { return r.ListEntry().in == &l.length }
+func (l *list[R]) has(r R) bool { return r.ListEntry().owner == &l.length }
 
 // remove takes a request out, wherever it stands.
 func (l *list[R]) remove(r R) {
@@ -78,7 +78,7 @@ func (l *list[R]) remove(r R) {
 	} else {
 		p.next.ListEntry().prev = p.prev
 	}
-	p.in, p.prev, p.next = nil, none, none
+	p.owner, p.prev, p.next = nil, none, none
 	l.length--
 }
 

@@ -49,12 +49,12 @@ func (o Outcome) Backoff() time.Duration {
 // next begins. If ctx ends during a pause, there is none. send uses client, whose old connections are swept; with a nil
 // client every attempt counts. The caller does not hold the mutex.
 func Retry(ctx context.Context, client redis.UniversalClient, send func(attempts int) error, next func(Outcome) (pause time.Duration, again bool)) {
-	var sweep StaleConnDetector
+	var staleConns StaleConnDetector
 	for o := (Outcome{}); ; {
 		if client == nil {
 			o.Err = send(o.Attempts)
 		} else {
-			o.StaleConn = sweep.Try(client, func() error {
+			o.StaleConn = staleConns.Try(client, func() error {
 				o.Err = send(o.Attempts)
 				return o.Err
 			})

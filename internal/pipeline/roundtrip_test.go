@@ -12,9 +12,9 @@ import (
 	"github.com/redislock/redislock/internal/redistest"
 )
 
-// measured returns what is known of a server that has given many replies.
-func measured(shortest, recent time.Duration) RoundTrip {
-	return RoundTrip{shortest: lowest{shortest}, recent: recent, replies: 1000}
+// measuredRTT returns what is known of a server that has given many replies.
+func measuredRTT(shortest, recent time.Duration) RoundTrip {
+	return RoundTrip{shortest: windowedMin{shortest}, recent: recent, replies: 1000}
 }
 
 // A longer round trip allows more batches under way; a busier server allows fewer.
@@ -33,67 +33,67 @@ func TestBatchesUnderWayFollowFromTheWayAndFromTheLoad(t *testing.T) {
 		{time.Millisecond, 10 * time.Millisecond, 2},
 		{100 * time.Millisecond, 100 * time.Millisecond, 12},
 	} {
-		s := &Server[*asked]{dispatcher: new(Dispatcher), mostAtOnce: maxAtOnce}
-		s.rtt = measured(test.rtt, test.recent)
-		require.Equal(t, test.want, s.atOnce(), "%+v", test)
+		s := &Server[*echoRequest]{dispatcher: new(Dispatcher), poolLimit: maxInFlight}
+		s.rtt = measuredRTT(test.rtt, test.recent)
+		require.Equal(t, test.want, s.inFlightLimit(), "%+v", test)
 	}
 }
 
 func TestJitterIsNoLoad(t *testing.T) {
 	const ms = time.Millisecond
-	s, now := &Server[*asked]{dispatcher: new(Dispatcher), mostAtOnce: maxAtOnce}, time.Now()
+	s, now := &Server[*echoRequest]{dispatcher: new(Dispatcher), poolLimit: maxInFlight}, time.Now()
 	// limitAfter lets replies take these times in turn for so long, one every millisecond.
 	limitAfter := func(span time.Duration, times ...time.Duration) int {
 		for i := range int(span / ms) {
 			now = now.Add(ms)
 			s.rtt.Observe(times[i%len(times)], now)
 		}
-		return s.atOnce()
+		return s.inFlightLimit()
 	}
 	jittery := []time.Duration{2 * ms, 3 * ms, 2 * ms, 5 * ms}
-	require.Equal(t, maxAtOnce, limitAfter(time.Minute, jittery...))
+	require.Equal(t, maxInFlight, limitAfter(time.Minute, jittery...))
 	require.Equal(t, 3, limitAfter(100*ms, 7*ms, 8*ms), "load")
 	require.Equal(t, 3, limitAfter(time.Minute, 2*ms, 8*ms, 9*ms, 8*ms, 8*ms, 8*ms, 8*ms, 8*ms), "lasting load, with some quick replies")
-	require.Equal(t, maxAtOnce, limitAfter(100*ms, jittery...), "the load is over")
+	require.Equal(t, maxInFlight, limitAfter(100*ms, jittery...), "the load is over")
 
 	limitAfter(time.Minute, 2*ms)
 	require.Equal(t, 8, limitAfter(100*ms, jittery...), "where there was no jitter, the same delays are load")
-	require.Equal(t, maxAtOnce, limitAfter(2*roundTripWindow, jittery...), "until that is long ago")
+	require.Equal(t, maxInFlight, limitAfter(2*roundTripWindow, jittery...), "until that is long ago")
 }
 
 func TestMakingAConnectionIsNoDistance(t *testing.T) {
-	start(t, func(u *user) {
+	withFakeUser(t, func(u *fakeUser) {
 		u.connecting = 50 * time.Millisecond
 		u.answerAfter(10 * time.Millisecond)
-		require.True(t, u.says(func() bool { return u.server.RTT().Estimate() == 10*time.Millisecond }))
+		require.True(t, u.locked(func() bool { return u.server.RTT().Estimate() == 10*time.Millisecond }))
 	})
 }
 
 // The first reply is slow, as Redis had to compile a script. The burst that follows must not take that for distance.
 func TestSlowFirstReplyOpensNoFurtherConnections(t *testing.T) {
-	start(t, func(u *user) {
+	withFakeUser(t, func(u *fakeUser) {
 		u.answerAfter(3 * time.Millisecond)
 		u.submit("a")
-		a := u.arrives("a")
+		a := u.expectBatch("a")
 		u.submit("b")
-		b := u.arrives("b")
+		b := u.expectBatch("b")
 		u.submit("c")
 		synctest.Wait()
-		assert.Empty(t, u.came, "a third batch is in flight")
+		assert.Empty(t, u.received, "a third batch is in flight")
 		a <- nil
 		b <- nil
-		u.arrives("c") <- nil
+		u.expectBatch("c") <- nil
 	})
 }
 
 func TestBatchesUnderWayRiseWithTheReplies(t *testing.T) {
-	s := &Server[*asked]{dispatcher: new(Dispatcher), mostAtOnce: maxAtOnce}
+	s := &Server[*echoRequest]{dispatcher: new(Dispatcher), poolLimit: maxInFlight}
 	var limits []int
 	for range 7 {
 		for range 4 {
 			s.rtt.Observe(10*time.Millisecond, time.Now())
 		}
-		limits = append(limits, s.atOnce())
+		limits = append(limits, s.inFlightLimit())
 	}
 	require.Equal(t, []int{2, 4, 6, 8, 10, 12, 12}, limits)
 }
@@ -104,32 +104,32 @@ func TestBatchesLeaveHalfOfTheConnectionsToTheApplication(t *testing.T) {
 		forPipelines int // PipelinePoolSize
 		want, alone  int // with a pool for pipelines, and with a go-redis that makes none
 	}{
-		"the defaults on two cores":   {&redis.Options{PoolSize: 20}, 0, maxAtOnce, 10},
-		"a small main pool":           {&redis.Options{PoolSize: 2}, 0, 6, minAtOnce},
+		"the defaults on two cores":   {&redis.Options{PoolSize: 20}, 0, maxInFlight, 10},
+		"a small main pool":           {&redis.Options{PoolSize: 2}, 0, 6, minInFlight},
 		"few active connections":      {&redis.Options{PoolSize: 100, MaxActiveConns: 6}, 0, 8, 3},
 		"a small pool for pipelines":  {&redis.Options{PoolSize: 8}, 2, 5, 4},
 		"no pool for pipelines":       {&redis.Options{PoolSize: 10}, -1, 5, 5},
-		"one connection for them all": {&redis.Options{PoolSize: 1}, -1, minAtOnce, minAtOnce},
+		"one connection for them all": {&redis.Options{PoolSize: 1}, -1, minInFlight, minInFlight},
 	} {
-		s := &Server[*asked]{}
+		s := &Server[*echoRequest]{}
 		redistest.SetOption(test.options, "PipelinePoolSize", test.forPipelines)
 		client := redis.NewClient(test.options)
 		s.Init(new(Dispatcher), nil, client, client)
-		s.rtt = measured(time.Second, time.Second)
+		s.rtt = measuredRTT(time.Second, time.Second)
 		if redistest.GoRedisAtLeast(23) {
-			require.Equal(t, test.want, s.atOnce(), name)
+			require.Equal(t, test.want, s.inFlightLimit(), name)
 		} else {
-			require.Equal(t, test.alone, s.atOnce(), name)
+			require.Equal(t, test.alone, s.inFlightLimit(), name)
 		}
 		require.NoError(t, client.Close())
 	}
-	require.Equal(t, 8, atOnceBy(&redis.Options{PoolSize: 6}, 10), "whichever go-redis runs this test")
+	require.Equal(t, 8, poolInFlightLimit(&redis.Options{PoolSize: 6}, 10), "whichever go-redis runs this test")
 }
 
 func TestServersOfAQuorumShareWhatMayBeInFlight(t *testing.T) {
 	for rtt, want := range map[time.Duration]int{time.Millisecond: 2, 1500 * time.Microsecond: 4, 3 * time.Millisecond: 8} {
-		s := &Server[*asked]{dispatcher: &Dispatcher{limits: Limits{FanOut: 3}}, mostAtOnce: maxAtOnce}
-		s.rtt = measured(rtt, rtt)
-		require.Equal(t, want, s.atOnce(), rtt)
+		s := &Server[*echoRequest]{dispatcher: &Dispatcher{limits: Limits{FanOut: 3}}, poolLimit: maxInFlight}
+		s.rtt = measuredRTT(rtt, rtt)
+		require.Equal(t, want, s.inFlightLimit(), rtt)
 	}
 }

@@ -14,7 +14,7 @@ type User[R any] interface {
 	IsRedundant(r R) bool
 
 	// After returns the batch under way that a request may not overtake, or nil.
-	MustFollow(r R, underWay []*Batch[R]) *Batch[R]
+	MustFollow(r R, inFlight []*Batch[R]) *Batch[R]
 
 	// Pack makes the commands of a batch. The first may not end with a key: see stamp.
 	Pack(b *Batch[R])
@@ -46,42 +46,42 @@ type Server[R Request[R]] struct {
 	client redis.UniversalClient // follows redirections
 	node   redis.UniversalClient // connects to this server, whatever it serves; nil if the server is unknown
 
-	patientClient, patientNode redis.UniversalClient // see WithTimeout
+	boundedClient, boundedNode redis.UniversalClient // see WithTimeout
 
-	pending  list[R]   // to be sent
-	first    list[R]   // likewise, before the others
-	urgent   bool      // others may be waiting for one of these requests
-	aside    list[R]   // refused by the server, to be retried after a while
-	resendAt time.Time // when the first of those is sent again; zero: there is none
-	underWay []*Batch[R]
-	spare    *Batch[R] // empty, for the next Take; may be nil
+	pending   list[R]   // to be sent
+	priority  list[R]   // likewise, before the others
+	urgent    bool      // others may be waiting for one of these requests
+	postponed list[R]   // refused by the server, to be retried after a while
+	resendAt  time.Time // when the first of those is sent again; zero: there is none
+	inFlight  []*Batch[R]
+	spare     *Batch[R] // empty, for the next Take; may be nil
 
-	wentAlone bool // the latest batch has only requests that go first, though others were pending
+	lastWasPriorityOnly bool // the latest batch has only requests that go first, though others were pending
 
-	sweep StaleConnDetector // needs no mutex
+	staleConns StaleConnDetector // needs no mutex
 
-	rtt        RoundTrip
-	mostAtOnce int // the limit on batches in flight that the client's pool allows
+	rtt       RoundTrip
+	poolLimit int // the limit on batches in flight that the client's pool allows
 
 	parked int            // goroutines that wait for work
 	work   chan *Batch[R] // at most one item per parked goroutine; nil means call takeSoon; closed by Close
 	waking bool           // a goroutine is about to take a batch in takeSoon
 
-	failures int       // batches in a row that failed
-	resumeAt time.Time // the end of the back-off after failures
-	touched  bool      // the mutex will call Leave
-	wakeup   bool      // a timer will call Leave
-	watching bool      // a timer will call watchBatches
+	failures       int       // batches in a row that failed
+	resumeAt       time.Time // the end of the back-off after failures
+	touched        bool      // the mutex will call Leave
+	leaveScheduled bool      // a timer will call Leave
+	watchScheduled bool      // a timer will call watchBatches
 }
 
 // Init prepares the server. client follows redirections. node connects to this server, whatever it serves, or is nil.
 func (s *Server[R]) Init(dispatcher *Dispatcher, user User[R], client, node redis.UniversalClient) {
 	s.dispatcher, s.user, s.client, s.node = dispatcher, user, client, node
-	s.patientClient, s.patientNode = WithTimeout(client, ReplyTimeout, 0), WithTimeout(node, ReplyTimeout, 0)
-	s.work = make(chan *Batch[R], maxAtOnce)
-	s.mostAtOnce = minAtOnce
+	s.boundedClient, s.boundedNode = WithTimeout(client, ReplyTimeout, 0), WithTimeout(node, ReplyTimeout, 0)
+	s.work = make(chan *Batch[R], maxInFlight)
+	s.poolLimit = minInFlight
 	if c, ok := node.(interface{ Options() *redis.Options }); ok {
-		s.mostAtOnce = atOnceBy(c.Options(), pipelinePoolSize(node, c.Options()))
+		s.poolLimit = poolInFlightLimit(c.Options(), pipelinePoolSize(node, c.Options()))
 	}
 }
 
@@ -98,14 +98,14 @@ func (s *Server[R]) Submit(r R) {
 // listOf returns where a request waits until it is sent.
 func (s *Server[R]) listOf(r R) *list[R] {
 	if r.GoesFirst() {
-		return &s.first
+		return &s.priority
 	}
 	return &s.pending
 }
 
 // Withdraw takes a request back, and reports whether it was still to be sent.
 func (s *Server[R]) Withdraw(r R) bool {
-	for _, l := range []*list[R]{&s.pending, &s.first, &s.aside} {
+	for _, l := range []*list[R]{&s.pending, &s.priority, &s.postponed} {
 		if l.has(r) {
 			l.remove(r)
 			return true
@@ -116,7 +116,7 @@ func (s *Server[R]) Withdraw(r R) bool {
 
 // WithdrawAll removes all pending requests, except those put aside, and returns them in order.
 func (s *Server[R]) WithdrawAll() (requests []R) {
-	for _, l := range []*list[R]{&s.first, &s.pending} {
+	for _, l := range []*list[R]{&s.priority, &s.pending} {
 		for l.length > 0 {
 			requests = append(requests, l.pop())
 		}
@@ -125,29 +125,29 @@ func (s *Server[R]) WithdrawAll() (requests []R) {
 }
 
 // Backlog returns the number of pending requests, not counting those put aside.
-func (s *Server[R]) Backlog() int { return s.first.length + s.pending.length }
+func (s *Server[R]) Backlog() int { return s.priority.length + s.pending.length }
 
 // HasUnsent reports whether any requests remain to be sent, including those put aside.
-func (s *Server[R]) HasUnsent() bool { return s.Backlog()+s.aside.length > 0 }
+func (s *Server[R]) HasUnsent() bool { return s.Backlog()+s.postponed.length > 0 }
 
 // Requests returns how many requests the server has: under way, or to be sent.
 func (s *Server[R]) Requests() int {
-	n := s.Backlog() + s.aside.length
-	for _, b := range s.underWay {
+	n := s.Backlog() + s.postponed.length
+	for _, b := range s.inFlight {
 		n += len(b.Requests)
 	}
 	return n
 }
 
 // IsIdle reports whether nothing is to be sent, nor under way.
-func (s *Server[R]) IsIdle() bool { return !s.HasUnsent() && len(s.underWay) == 0 }
+func (s *Server[R]) IsIdle() bool { return !s.HasUnsent() && len(s.inFlight) == 0 }
 
 // InFlight returns the batches that were not answered yet.
-func (s *Server[R]) InFlight() []*Batch[R] { return s.underWay }
+func (s *Server[R]) InFlight() []*Batch[R] { return s.inFlight }
 
 // IsUnhealthy reports whether requests have failed, or have not been answered in time.
 func (s *Server[R]) IsUnhealthy(now time.Time) bool {
-	return s.failures > 0 || s.aside.length > 0 || slices.ContainsFunc(s.underWay, func(b *Batch[R]) bool { return s.isStalled(b, now) })
+	return s.failures > 0 || s.postponed.length > 0 || slices.ContainsFunc(s.inFlight, func(b *Batch[R]) bool { return s.isStalled(b, now) })
 }
 
 // IsFailing reports whether the last batch has failed.
@@ -155,7 +155,7 @@ func (s *Server[R]) IsFailing() bool { return s.failures > 0 }
 
 // IsHanging reports whether a batch has been unanswered for longer than timeout.
 func (s *Server[R]) IsHanging(now time.Time, timeout time.Duration) bool {
-	return len(s.underWay) > 0 && now.Sub(s.underWay[0].Began) > timeout
+	return len(s.inFlight) > 0 && now.Sub(s.inFlight[0].Began) > timeout
 }
 
 // IsUnavailable reports whether the server cannot be reached at present, or hangs.
@@ -181,14 +181,14 @@ func (s *Server[R]) Leave() {
 	if s.waking && !s.urgent || !s.mayStart() {
 		return
 	}
-	patient := len(s.underWay) > 0 && !s.urgent
+	yieldFirst := len(s.inFlight) > 0 && !s.urgent
 	if s.parked == 0 {
 		s.dispatcher.flushes.Add(1)
 		go s.flush(s.Take())
 		return
 	}
 	s.parked--
-	if patient {
+	if yieldFirst {
 		s.waking = true
 		s.work <- nil
 		return
@@ -201,14 +201,14 @@ func (s *Server[R]) mayStart() bool {
 	if s.Backlog() == 0 || s.dispatcher.phase != sending { // Close sends what is left
 		return false
 	}
-	if len(s.underWay) >= minAtOnce || !s.resumeAt.IsZero() {
+	if len(s.inFlight) >= minInFlight || !s.resumeAt.IsZero() {
 		now := time.Now()
 		if wait := s.resumeAt.Sub(now); wait > 0 {
-			s.leaveIn(wait)
+			s.scheduleLeave(wait)
 			return false
 		}
-		if !(s.first.length > 0 && s.hasRoom(false, now) || s.pending.length > 0 && s.hasRoom(s.dispatcher.limits.Blocking, now)) {
-			s.leaveIn(StallAfter)
+		if !(s.priority.length > 0 && s.hasRoom(false, now) || s.pending.length > 0 && s.hasRoom(s.dispatcher.limits.Blocking, now)) {
+			s.scheduleLeave(StallAfter)
 			return false
 		}
 	}
@@ -216,14 +216,14 @@ func (s *Server[R]) mayStart() bool {
 	return true
 }
 
-// leaveIn schedules a call of Leave after d, unless one is already scheduled.
-func (s *Server[R]) leaveIn(d time.Duration) {
-	if s.wakeup {
+// scheduleLeave schedules a call of Leave after d, unless one is already scheduled.
+func (s *Server[R]) scheduleLeave(d time.Duration) {
+	if s.leaveScheduled {
 		return
 	}
-	s.wakeup = true
+	s.leaveScheduled = true
 	s.dispatcher.mu.AfterFirst(d, func() {
-		s.wakeup = false
+		s.leaveScheduled = false
 		if now := time.Now(); s.IsUnhealthy(now) {
 			s.dropObsolete(now)
 		}
@@ -235,7 +235,7 @@ func (s *Server[R]) leaveIn(d time.Duration) {
 // still wait, and a server that comes back gets no flood.
 func (s *Server[R]) dropObsolete(now time.Time) {
 	var none R
-	for _, l := range []*list[R]{&s.first, &s.pending} {
+	for _, l := range []*list[R]{&s.priority, &s.pending} {
 		requests := make([]R, 0, l.length) // the User may submit and withdraw others meanwhile
 		for r := l.first; r != none; r = r.ListEntry().next {
 			requests = append(requests, r)
@@ -252,35 +252,35 @@ func (s *Server[R]) dropObsolete(now time.Time) {
 // delayed: a server that has no memory for a new waiter can still run a release.
 func (s *Server[R]) Postpone(r R, until, now time.Time) {
 	r.ListEntry().resumeAt = until
-	s.aside.push(r)
-	s.resendBy(until, now)
+	s.postponed.push(r)
+	s.scheduleResend(until, now)
 }
 
-// resendBy schedules a call of resend for no later than the given time.
-func (s *Server[R]) resendBy(at, now time.Time) {
+// scheduleResend schedules a call of resend for no later than the given time.
+func (s *Server[R]) scheduleResend(at, now time.Time) {
 	if !s.resendAt.IsZero() && !at.Before(s.resendAt) {
 		return
 	}
 	s.resendAt = at
 	s.dispatcher.mu.AfterFirst(at.Sub(now), func() {
 		if s.resendAt.Equal(at) { // otherwise another timer is responsible
-			s.resend(time.Now())
+			s.resendPostponed(time.Now())
 		}
 	})
 }
 
-// resend submits the requests that were put aside and are now due, except those that are no longer needed.
-func (s *Server[R]) resend(now time.Time) {
+// resendPostponed submits the requests that were put aside and are now due, except those that are no longer needed.
+func (s *Server[R]) resendPostponed(now time.Time) {
 	s.resendAt = time.Time{}
 	var next time.Time
-	soon := now.Add(time.Duration(s.aside.length) * time.Microsecond) // avoids scanning a long list once per request
-	for range s.aside.length {
-		r := s.aside.pop()
+	soon := now.Add(time.Duration(s.postponed.length) * time.Microsecond) // avoids scanning a long list once per request
+	for range s.postponed.length {
+		r := s.postponed.pop()
 		at := r.ListEntry().resumeAt
 		switch {
 		case s.user.IsObsolete(r, now):
 		case soon.Before(at) && !s.dispatcher.isClosed():
-			s.aside.push(r)
+			s.postponed.push(r)
 			if next.IsZero() || at.Before(next) {
 				next = at
 			}
@@ -289,7 +289,7 @@ func (s *Server[R]) resend(now time.Time) {
 		}
 	}
 	if !next.IsZero() {
-		s.resendBy(next, now)
+		s.scheduleResend(next, now)
 	}
 }
 

@@ -21,8 +21,8 @@ type stamp struct {
 	written atomic.Int64 // time from began to the write, in ns; 0: not written yet
 }
 
-// putOn puts the stamp in the place of the last of a command's arguments.
-func (s *stamp) putOn(args []any) {
+// replaceLastArg puts the stamp in the place of the last of a command's arguments.
+func (s *stamp) replaceLastArg(args []any) {
 	last := &args[len(args)-1]
 	s.arg, *last = *last, s
 }

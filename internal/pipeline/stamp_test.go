@@ -16,7 +16,7 @@ func TestOnlyTheClientsWriteIsStamped(t *testing.T) {
 	defer client.Close()
 	for arg, text := range map[any]string{"": "", "text": "text", -1: "-1", int64(1) << 62: "4611686018427387904"} {
 		cmd, s := NewCommand("echo", arg), &stamp{began: time.Now()}
-		s.putOn(cmd.Args())
+		s.replaceLastArg(cmd.Args())
 
 		require.Equal(t, "echo "+text, cmd.String())
 		logged, err := json.Marshal(cmd.Args())

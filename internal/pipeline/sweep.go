@@ -18,13 +18,13 @@ import (
 //
 // The zero Sweep is ready for use, also by several goroutines.
 type StaleConnDetector struct {
-	left atomic.Uint32 // how many connections the client had after the last failure
+	lastCount atomic.Uint32 // how many connections the client had after the last failure
 }
 
 // Try calls send, which uses the client, and reports whether it has failed because of an old connection. The first
 // failure cannot be recognized as such. Try is called without the mutex.
-func (s *StaleConnDetector) Try(client redis.UniversalClient, send func() error) (swept bool) {
-	before := s.left.Load()
+func (s *StaleConnDetector) Try(client redis.UniversalClient, send func() error) (stale bool) {
+	before := s.lastCount.Load()
 	if !MayBeStaleConn(send()) {
 		return false
 	}
@@ -32,7 +32,7 @@ func (s *StaleConnDetector) Try(client redis.UniversalClient, send func() error)
 	for _, pool := range Pools(client) {
 		left += pool.TotalConns
 	}
-	s.left.Store(left)
+	s.lastCount.Store(left)
 	return left < before
 }
 

@@ -42,10 +42,10 @@ func (a *Attempt) MarkSent(now time.Time) {
 
 // Classify records the outcome of an attempt, and returns its error in the form that callers get. cut says that
 // Close has cut the batch short.
-func (a *Attempt) Classify(err error, cut bool) error {
+func (a *Attempt) Classify(err error, cancelled bool) error {
 	a.Failure = protocol.Success
 	if err != nil {
-		if cut && errors.Is(err, context.Canceled) {
+		if cancelled && errors.Is(err, context.Canceled) {
 			err = errs.ErrClosed // no caller's context goes with a batch
 		}
 		a.Failure = protocol.Classify(err)
@@ -95,10 +95,10 @@ func (a *Attempt) RetriesReleaseWhenClosed(b *base.Base, awaited bool) bool {
 
 // TimeoutError returns why a call fails that Redis has not served within the given time. last is the last failure, if any,
 // and hints are put before it.
-func TimeoutError(within time.Duration, last error, hints ...error) error {
-	reasons := []error{errs.NoAnswerWithin(within)}
+func TimeoutError(timeout time.Duration, last error, hints ...error) error {
+	reasons := []error{errs.NoAnswerWithin(timeout)}
 	if code, _ := protocol.ParseErrorReply(last); code != "" {
-		reasons = []error{fmt.Errorf("not served within %v", within)}
+		reasons = []error{fmt.Errorf("not served within %v", timeout)}
 	}
 	reasons = append(reasons, hints...)
 	if last != nil {

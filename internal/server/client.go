@@ -17,7 +17,7 @@ import (
 
 // IsNil reports whether client, or the client that it embeds, is nil or holds a nil pointer.
 func IsNil(client redis.UniversalClient) bool {
-	for c := range layers(client) {
+	for c := range unwrapAll(client) {
 		if isNil(c) {
 			return true
 		}
@@ -34,7 +34,7 @@ func isNil(client redis.UniversalClient) bool {
 // so it panics or, from go-redis 9.24 on, returns a subscription that only holds an error. Other clients send nothing
 // for such a subscription.
 func IsRing(client redis.UniversalClient) (yes bool) {
-	for c := range layers(client) {
+	for c := range unwrapAll(client) {
 		switch c.(type) {
 		case *redis.Client, Cluster:
 			return false
@@ -49,30 +49,30 @@ func IsRing(client redis.UniversalClient) (yes bool) {
 	return failed.IsValid() && !failed.IsNil()
 }
 
-// layers yields the client, and then those that it wraps, however deeply.
-func layers(client redis.UniversalClient) iter.Seq[redis.UniversalClient] {
+// unwrapAll yields the client, and then those that it wraps, however deeply.
+func unwrapAll(client redis.UniversalClient) iter.Seq[redis.UniversalClient] {
 	return func(yield func(redis.UniversalClient) bool) {
 		const deepest = 16 // a wrapper may embed itself
 		for depth, more := 0, true; more && depth < deepest && yield(client) && !isNil(client); depth++ {
-			client, more = embedded(client)
+			client, more = embeddedClient(client)
 		}
 	}
 }
 
-// embedded returns the client that a struct embeds, if it does. An unexported struct in between is looked into. So is
+// embeddedClient returns the client that a struct embeds, if it does. An unexported struct in between is looked into. So is
 // go-redis's AutoPipeliner, which has its client in a named field.
-func embedded(client redis.UniversalClient) (redis.UniversalClient, bool) {
+func embeddedClient(client redis.UniversalClient) (redis.UniversalClient, bool) {
 	v := reflect.Indirect(reflect.ValueOf(client))
 	if v.Kind() != reflect.Struct {
 		return nil, false
 	}
 	for _, field := range reflect.VisibleFields(v.Type()) {
 		embeds := field.Anonymous && field.Type.Implements(reflect.TypeFor[redis.UniversalClient]())
-		if !embeds && (field.Name != "pipeliner" || !isOfGoRedis(v.Type())) {
+		if !embeds && (field.Name != "pipeliner" || !isGoRedisType(v.Type())) {
 			continue
 		}
 		if inner, err := v.FieldByIndexErr(field.Index); err == nil {
-			if inner = readable(inner); inner.CanInterface() {
+			if inner = exposePointer(inner); inner.CanInterface() {
 				c, ok := inner.Interface().(redis.UniversalClient)
 				return c, ok || embeds
 			}
@@ -81,8 +81,8 @@ func embedded(client redis.UniversalClient) (redis.UniversalClient, bool) {
 	return nil, false
 }
 
-// readable returns the pointer in an unexported field of an interface type, or else the field itself.
-func readable(field reflect.Value) reflect.Value {
+// exposePointer returns the pointer in an unexported field of an interface type, or else the field itself.
+func exposePointer(field reflect.Value) reflect.Value {
 	if field.CanInterface() || field.Kind() != reflect.Interface || field.Elem().Kind() != reflect.Pointer {
 		return field
 	}
@@ -92,16 +92,16 @@ func readable(field reflect.Value) reflect.Value {
 // goRedis is the path of go-redis's package.
 var goRedis = reflect.TypeFor[redis.Client]().PkgPath()
 
-func isOfGoRedis(t reflect.Type) bool {
+func isGoRedisType(t reflect.Type) bool {
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
 	return t.PkgPath() == goRedis
 }
 
-// optionsIn is pipeline.OptionsOf for the outermost client that shows its options. If none does, the options are empty.
-func optionsIn(client redis.UniversalClient) (*redis.Options, *redis.ClusterOptions) {
-	for c := range layers(client) {
+// unwrappedOptions is pipeline.OptionsOf for the outermost client that shows its options. If none does, the options are empty.
+func unwrappedOptions(client redis.UniversalClient) (*redis.Options, *redis.ClusterOptions) {
+	for c := range unwrapAll(client) {
 		if o, cluster := pipeline.OptionsOf(c); o != nil {
 			return o, cluster
 		}
@@ -112,7 +112,7 @@ func optionsIn(client redis.UniversalClient) (*redis.Options, *redis.ClusterOpti
 // UsesSentinel reports whether a client follows Sentinel, and whether it is a cluster client too. That kind is known by
 // its ClusterSlots, a function that go-redis itself has made.
 func UsesSentinel(client redis.UniversalClient) (follows, asCluster bool) {
-	o, cluster := optionsIn(client)
+	o, cluster := unwrappedOptions(client)
 	asCluster = cluster != nil && cluster.ClusterSlots != nil &&
 		strings.HasPrefix(runtime.FuncForPC(reflect.ValueOf(cluster.ClusterSlots).Pointer()).Name(), goRedis+".")
 	return asCluster || o.Addr == protocol.SentinelAddr, asCluster
@@ -120,13 +120,13 @@ func UsesSentinel(client redis.UniversalClient) (follows, asCluster bool) {
 
 // HasUser reports whether a client may log in as another user than the default one.
 func HasUser(client redis.UniversalClient) bool {
-	o, _ := optionsIn(client)
+	o, _ := unwrappedOptions(client)
 	return o.Username != "" || o.CredentialsProvider != nil || o.CredentialsProviderContext != nil || o.StreamingCredentialsProvider != nil
 }
 
 // AsCluster returns the cluster client that client is or embeds, or nil.
 func AsCluster(client redis.UniversalClient) Cluster {
-	for c := range layers(client) {
+	for c := range unwrapAll(client) {
 		if cluster, ok := c.(Cluster); ok {
 			return cluster
 		}
@@ -137,7 +137,7 @@ func AsCluster(client redis.UniversalClient) Cluster {
 // CheckOneDatabase refuses a redis.MultiDBClient, and any type of go-redis that is not known and may be like it, even if
 // wrapped. name is what the error calls the client.
 func CheckOneDatabase(name string, client redis.UniversalClient) error {
-	for c := range layers(client) {
+	for c := range unwrapAll(client) {
 		if _, ok := c.(interface{ ActiveDatabaseID() int }); ok {
 			return errs.Invalid("%s is a %T, which chooses among several databases: two processes may choose differently "+
 				"and both get a lock; pass a client of one database", name, c)
@@ -147,7 +147,7 @@ func CheckOneDatabase(name string, client redis.UniversalClient) error {
 	switch client.(type) {
 	case nil, *redis.Client, *redis.ClusterClient, *redis.Ring:
 	default:
-		if isOfGoRedis(reflect.TypeOf(client)) {
+		if isGoRedisType(reflect.TypeOf(client)) {
 			return errs.Invalid("%s is a %T, which this release does not know: pass a *redis.Client or a *redis.ClusterClient", name, client)
 		}
 	}

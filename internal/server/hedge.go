@@ -52,9 +52,9 @@ const (
 )
 
 // nextCopy reports whether to make another copy now and, if not, when one may be due.
-func (h *Hedge) nextCopy(now time.Time, stall time.Duration, most int) (bool, time.Time) {
+func (h *Hedge) nextCopy(now time.Time, stall time.Duration, limit int) (bool, time.Time) {
 	switch {
-	case h.Answered || h.Copies >= most:
+	case h.Answered || h.Copies >= limit:
 		return false, time.Time{}
 	case h.Copies < ImmediateCopies:
 	case h.next.IsZero():

@@ -35,14 +35,14 @@ type Replies[R Request[R]] struct {
 	Failed  bool // the server needs a back-off
 
 	server *Server[R]
-	decide RetryPolicy[R]
+	policy RetryPolicy[R]
 	batch  *pipeline.Batch[R]
 	now    time.Time
 }
 
 // Replies begins to take in the replies to a batch.
-func (s *Server[R]) Replies(b *pipeline.Batch[R], decide RetryPolicy[R], now time.Time) Replies[R] {
-	return Replies[R]{server: s, decide: decide, batch: b, now: now}
+func (s *Server[R]) Replies(b *pipeline.Batch[R], policy RetryPolicy[R], now time.Time) Replies[R] {
+	return Replies[R]{server: s, policy: policy, batch: b, now: now}
 }
 
 // RetryIfNeeded reports whether a request is sent again after err, which Attempt.Classify has returned, and arranges that. If
@@ -54,16 +54,16 @@ func (rs *Replies[R]) RetryIfNeeded(r R, err error) bool {
 	s, b, a := rs.server, rs.batch, r.AttemptState()
 	if a.Failure == protocol.NoScript {
 		s.ForgetScripts()
-		rs.decide.OnScriptsLost()
+		rs.policy.OnScriptsLost()
 		rs.Retries = append(rs.Retries, r)
 		return true
 	}
-	if a.Failure.Settled() || rs.decide.IsFatal(err) {
+	if a.Failure.Settled() || rs.policy.IsFatal(err) {
 		return false
 	}
 	refused := a.Failure.Refused()
 	rs.Failed = rs.Failed || !refused
-	switch next := rs.decide.AttemptFailed(r, b, err, s.RecordFailure(a, b, err, rs.now), rs.now); {
+	switch next := rs.policy.AttemptFailed(r, b, err, s.RecordFailure(a, b, err, rs.now), rs.now); {
 	case next == GiveUp:
 		return false
 	case next == Resend && refused:
@@ -76,10 +76,10 @@ func (rs *Replies[R]) RetryIfNeeded(r R, err error) bool {
 
 // HedgeBatch implements pipeline.User.Hedge. most returns how many copies of a request may be under way, or 0 if it is
 // not to be copied. submitCopy submits one more, whose Attempt it gets from Attempt.Copy.
-func (s *Server[R]) HedgeBatch(b *pipeline.Batch[R], now time.Time, most func(R) int, submitCopy func(R)) (next time.Time) {
+func (s *Server[R]) HedgeBatch(b *pipeline.Batch[R], now time.Time, limit func(R) int, submitCopy func(R)) (next time.Time) {
 	stall := s.RTT().ScaleTimeout(pipeline.StallAfter)
 	for _, r := range b.Requests {
-		copies, a := most(r), r.AttemptState()
+		copies, a := limit(r), r.AttemptState()
 		if copies == 0 {
 			continue
 		}

@@ -22,7 +22,7 @@ import (
 // it first waits for up to two read timeouts, which only the client's options can shorten.
 
 // dropsSafely says that this go-redis can drop a Sentinel while a lookup reads from it. 9.19 then blocks for ever.
-var dropsSafely = redis.Version() >= "9.22"
+var canDropSentinel = redis.Version() >= "9.22"
 
 // sentinelTimeout is how long a Sentinel has to name the master, the pause between two questions, and the longest
 // ReadTimeout that is not warned of.
@@ -31,10 +31,10 @@ const sentinelTimeout = time.Second
 // A SentinelWatch makes a failover client leave a Sentinel that has gone silent. It does nothing for other clients. It
 // is guarded by the manager's mutex.
 type SentinelWatch struct {
-	base   *base.Base
-	lookUp func(context.Context) error // makes the client ask its Sentinel; nil: it has none
-	busy   bool
-	again  bool // Suspect was called while busy
+	base     *base.Base
+	lookUp   func(context.Context) error // makes the client ask its Sentinel; nil: it has none
+	checking bool
+	recheck  bool // Suspect was called while busy
 }
 
 // Init prepares the watch of a client, which may be wrapped, and warns if the client is slow to leave a Sentinel. It is
@@ -44,18 +44,18 @@ func (w *SentinelWatch) Init(b *base.Base, client redis.UniversalClient) {
 	if follows, _ := UsesSentinel(client); !follows {
 		return
 	}
-	o, cluster := optionsIn(client)
+	o, cluster := unwrappedOptions(client)
 	retries := o.MaxRetries
 	w.lookUp = func(ctx context.Context) error { return dialMaster(ctx, o) }
 	if cluster != nil {
 		retries = cluster.MaxRedirects // NewFailoverClusterClient puts MaxRetries there
 		w.lookUp = func(ctx context.Context) error { _, err := cluster.ClusterSlots(ctx); return err }
 	}
-	if o.ReadTimeout <= 0 || o.ReadTimeout > sentinelTimeout || retries > 0 && !dropsSafely {
+	if o.ReadTimeout <= 0 || o.ReadTimeout > sentinelTimeout || retries > 0 && !canDropSentinel {
 		b.Alert(slog.LevelWarn, "", "this Sentinel client may miss a failover if the master's machine hangs together with its Sentinel: "+
 			"set ReadTimeout to 1s and MaxRetries to -1 in redis.FailoverOptions, and use go-redis 9.22 or newer")
 	}
-	if !dropsSafely {
+	if !canDropSentinel {
 		w.lookUp = nil
 	}
 }
@@ -77,13 +77,13 @@ func (w *SentinelWatch) Check() {
 	if w.lookUp == nil || w.base.Closed() {
 		return
 	}
-	if w.again = w.busy; w.busy {
+	if w.recheck = w.checking; w.checking {
 		return
 	}
-	w.busy = true
+	w.checking = true
 	go func() { // Close does not wait for it: the client's reads cannot be interrupted
-		if w.isSilent() {
-			w.replace()
+		if w.isUnresponsive() {
+			w.switchSentinel()
 		}
 		select {
 		case <-time.After(sentinelTimeout):
@@ -91,14 +91,14 @@ func (w *SentinelWatch) Check() {
 		}
 		w.base.Mu.Lock()
 		defer w.base.Exit()
-		if w.busy = false; w.again {
+		if w.checking = false; w.recheck {
 			w.Check()
 		}
 	}()
 }
 
-// isSilent reports whether the Sentinel fails to answer in time.
-func (w *SentinelWatch) isSilent() bool {
+// isUnresponsive reports whether the Sentinel fails to answer in time.
+func (w *SentinelWatch) isUnresponsive() bool {
 	ctx, cancel := context.WithTimeout(w.base.Quit, sentinelTimeout)
 	defer cancel()
 	result := make(chan error, 1)
@@ -113,25 +113,25 @@ func (w *SentinelWatch) isSilent() bool {
 	}
 }
 
-// replace makes the client drop its Sentinel, and choose the one that answers first.
-func (w *SentinelWatch) replace() {
+// switchSentinel makes the client drop its Sentinel, and choose the one that answers first.
+func (w *SentinelWatch) switchSentinel() {
 	w.base.Alert(slog.LevelWarn, "", "the client's Sentinel does not answer: turning to the others")
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = w.lookUp(dropping{ended, time.Now().Add(sentinelTimeout / 4)})
+	_ = w.lookUp(dropSentinelContext{ended, time.Now().Add(sentinelTimeout / 4)})
 	_ = w.lookUp(w.base.Quit) // without a Sentinel, the client would not hear of a failover
 }
 
 // dropping is an ended context that makes a lookup drop the client's Sentinel. It does that only for a moment: a lookup
 // that takes longer has waited for the client to choose another.
-type dropping struct {
+type dropSentinelContext struct {
 	context.Context
 	until time.Time
 }
 
 var errSilentSentinel = errors.New("the Sentinel does not answer")
 
-func (d dropping) Err() error {
+func (d dropSentinelContext) Err() error {
 	if time.Now().Before(d.until) {
 		return errSilentSentinel
 	}
@@ -139,4 +139,4 @@ func (d dropping) Err() error {
 }
 
 // Value hides the embedded context from those derived from this one, which would take its error.
-func (dropping) Value(any) any { return nil }
+func (dropSentinelContext) Value(any) any { return nil }

@@ -28,9 +28,9 @@ type Server[R Request[R]] struct {
 	Clock      clock.Server
 	ClockSince time.Time // requests that were sent before this say nothing about the clock
 
-	base   *base.Base
-	ended  bool      // the client was closed
-	toldAt time.Time // when the log last said that requests are not served
+	base         *base.Base
+	clientClosed bool      // the client was closed
+	loggedAt     time.Time // when the log last said that requests are not served
 }
 
 // Init prepares an empty server.
@@ -40,13 +40,13 @@ func (s *Server[R]) Init(b *base.Base, d *pipeline.Dispatcher, user pipeline.Use
 }
 
 // MarkClientClosed records that the client was closed.
-func (s *Server[R]) MarkClientClosed() { s.ended = true }
+func (s *Server[R]) MarkClientClosed() { s.clientClosed = true }
 
 // ForgetScripts makes the next call of each script send its text.
 func (s *Server[R]) ForgetScripts() { s.Loaded = protocol.Loaded{} }
 
 // HasEnded reports whether the client was closed.
-func (s *Server[R]) HasEnded() bool { return s.ended }
+func (s *Server[R]) HasEnded() bool { return s.clientClosed }
 
 // HasPostponed reports whether a request that the server has refused is to be sent again.
 func (s *Server[R]) HasPostponed() bool {
@@ -58,10 +58,10 @@ func (s *Server[R]) HasPostponed() bool {
 }
 
 // Unanswered returns how many requests are under way that matter, and of which no copy was answered.
-func (s *Server[R]) Unanswered(matters func(R) bool) (n int) {
+func (s *Server[R]) Unanswered(relevant func(R) bool) (n int) {
 	for _, b := range s.InFlight() {
 		for _, o := range b.Requests {
-			if o.AttemptState().IsUnanswered() && matters(o) {
+			if o.AttemptState().IsUnanswered() && relevant(o) {
 				n++
 			}
 		}
@@ -87,7 +87,7 @@ func (s *Server[R]) ReadClock(sent, received time.Time, server time.Duration) (c
 // RecordFailure counts an attempt that has settled nothing, unless an old connection was to blame. It reports whether Redis may
 // have carried it out all the same.
 func (s *Server[R]) RecordFailure(a *Attempt, b *pipeline.Batch[R], err error, now time.Time) (mayHaveRun bool) {
-	s.logIfLasting(a, err, now)
+	s.logPersistentFailure(a, err, now)
 	if !b.StaleConn {
 		a.Attempts++
 	}
@@ -115,19 +115,19 @@ func IsClusterError(err error) bool {
 
 const (
 	// tellAfter is how long a request must keep failing before that is logged, at most once a minute.
-	tellAfter = 2500 * time.Millisecond
-	tellAgain = time.Minute
+	logFailureAfter    = 2500 * time.Millisecond
+	logFailureInterval = time.Minute
 )
 
-// logIfLasting records the failure of a request that may still succeed, and logs it once the failures have lasted long.
-func (s *Server[R]) logIfLasting(a *Attempt, err error, now time.Time) {
+// logPersistentFailure records the failure of a request that may still succeed, and logs it once the failures have lasted long.
+func (s *Server[R]) logPersistentFailure(a *Attempt, err error, now time.Time) {
 	if a.Since.IsZero() {
 		a.Since = now
 	}
-	if now.Sub(a.Since) < tellAfter || now.Sub(s.toldAt) < tellAgain {
+	if now.Sub(a.Since) < logFailureAfter || now.Sub(s.loggedAt) < logFailureInterval {
 		return
 	}
-	s.toldAt = now
+	s.loggedAt = now
 	s.base.Warn("requests are not served, and are sent again", "error", err,
 		"for", now.Sub(a.Since).Round(100*time.Millisecond), "waiting for", a.Failure.WaitingFor())
 }

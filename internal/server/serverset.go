@@ -28,15 +28,15 @@ type ServerSet[S Member] struct {
 	Servers []S
 	Sending pipeline.Dispatcher
 
-	base    *base.Base
-	spare   int         // how many servers the manager can do without
-	failAll func(error) // fails all waiters
+	base        *base.Base
+	dispensable int         // how many servers the manager can do without
+	failAll     func(error) // fails all waiters
 }
 
 // InitServerSet prepares an empty server set that works without spare of its servers. It calls failAll once the clients
 // of more than that were closed.
-func (set *ServerSet[S]) InitServerSet(b *base.Base, limits pipeline.Limits, spare int, failAll func(error)) {
-	set.base, set.spare, set.failAll = b, spare, failAll
+func (set *ServerSet[S]) InitServerSet(b *base.Base, limits pipeline.Limits, dispensable int, failAll func(error)) {
+	set.base, set.dispensable, set.failAll = b, dispensable, failAll
 	set.Sending.Init(&b.Mu, limits, set.drain)
 }
 
@@ -57,13 +57,13 @@ func (set *ServerSet[S]) StopSending() {
 }
 
 // closeWaits is how long Close waits for requests under way before it sends the rest over other connections.
-const closeWaits = base.CloseWithin / 2
+const closeInFlightTimeout = base.CloseWithin / 2
 
 // Join sends the remaining requests, and ends and joins the goroutines, as far as time allows.
 func (set *ServerSet[S]) Join() error {
-	within, cancel := context.WithTimeout(context.Background(), base.CloseWithin)
+	deadline, cancel := context.WithTimeout(context.Background(), base.CloseWithin)
 	defer cancel()
-	firstHalf, cancel := context.WithTimeout(within, closeWaits)
+	firstHalf, cancel := context.WithTimeout(deadline, closeInFlightTimeout)
 	defer cancel()
 
 	answered := base.Joins(firstHalf, set.Sending.Join)
@@ -77,41 +77,41 @@ func (set *ServerSet[S]) Join() error {
 	}
 	servers := slices.Clone(set.Servers) // none that is added from now on subscribes
 	set.base.Exit()
-	ended := base.Joins(within, set.drain)
+	ended := base.Joins(deadline, set.drain)
 
 	set.base.EndQuit()
-	ended = base.Joins(within, func() {
+	ended = base.Joins(deadline, func() {
 		for _, s := range servers {
 			s.Unsubscribe()
 		}
 		set.base.Running.Wait()
 	}) && ended
-	ended = base.Joins(within, set.Sending.Join) && ended
+	ended = base.Joins(deadline, set.Sending.Join) && ended
 
 	set.base.Mu.Lock()
 	defer set.base.Mu.Unlock()
 	set.Sending.CancelConnects()
-	if !ended && !set.enough(S.IsDone) {
+	if !ended && !set.holdsForEnough(S.IsDone) {
 		set.base.FailClose(errs.NoAnswerWithin(base.CloseWithin))
 	}
 	return set.base.CloseErr
 }
 
 // IsSettled reports whether as many servers as the manager needs have answered all requests that matter to Close.
-func (set *ServerSet[S]) IsSettled() bool { return set.enough(S.IsDone) }
+func (set *ServerSet[S]) IsSettled() bool { return set.holdsForEnough(S.IsDone) }
 
 // AnyPostponed reports whether a server has refused a request that will be sent again.
 func (set *ServerSet[S]) AnyPostponed() bool { return slices.ContainsFunc(set.Servers, S.HasPostponed) }
 
-// enough reports whether a condition holds for as many servers as the manager needs.
-func (set *ServerSet[S]) enough(is func(S) bool) bool {
+// holdsForEnough reports whether a condition holds for as many servers as the manager needs.
+func (set *ServerSet[S]) holdsForEnough(is func(S) bool) bool {
 	missing := 0
 	for _, s := range set.Servers {
 		if !is(s) {
 			missing++
 		}
 	}
-	return missing <= set.spare
+	return missing <= set.dispensable
 }
 
 // drain sends the remaining requests after the senders have ended. One server's answer may cause a request to another.
@@ -133,7 +133,7 @@ func (set *ServerSet[S]) drain() {
 // ClientClosed is called when a server's client was closed for good. If too few servers remain, nobody can be served,
 // and all waiters fail.
 func (set *ServerSet[S]) ClientClosed(err error) {
-	if set.base.Ended != nil || set.enough(func(s S) bool { return !s.HasEnded() }) {
+	if set.base.Ended != nil || set.holdsForEnough(func(s S) bool { return !s.HasEnded() }) {
 		return
 	}
 	set.base.EndClient(err)
