@@ -13,25 +13,24 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A Call is a command that usually changes no lock: it asks for the state of a key, or publishes an identity.
-// Calls are sent separately from lock traffic, over one connection to each server at a time, however many there are.
-// They may run twice.
+// A Call is a command outside the lock traffic, such as reading the state of a key or publishing an identity. Calls use
+// one connection to each server at a time, however many calls there are. A call must be idempotent, as it may run twice.
 type Call struct {
 	Args []any
 	Done func(reply any, err error) // called once with the reply, with the mutex held; may be nil
 
-	// Ctx, unless it is nil, is the context of a caller that waits for the call. The call is not sent once that has
-	// ended, and fails with its error. Until then it is sent again if Redis refuses it for the moment: see pipeline.IsTransient.
+	// Ctx, if not nil, is the context of a caller that waits for the call. While Ctx lasts, the call is retried after
+	// transient errors (pipeline.IsTransient). Once Ctx has ended, the call is not sent, and fails with Ctx's error.
 	Ctx context.Context
 
-	refusals int    // how often it was put off
+	refusals int    // how often the call was retried after a transient error
 	script   string // the text of the script whose digest is in Args; empty if there is none
-	sent     bool   // already sent, so the reply may be too old for a new question
+	sent     bool   // the call was sent, so its reply may be too old for a new query
 	cmd      pipeline.Command
-	queued   time.Time // when it was given to its Runner
+	queued   time.Time // when the call was given to its Runner
 }
 
-// Script returns the call of a script.
+// Script returns a Call that runs the named script.
 func Script(name string, keys []any, args ...any) *Call {
 	return &Call{Args: slices.Concat(protocol.Eval(name, true), []any{len(keys)}, keys, args), script: protocol.TextOf(name)}
 }
@@ -40,7 +39,7 @@ const (
 	// maxAttempts is how many times a call is sent if its connection breaks.
 	maxAttempts = 4
 
-	// callTime is how long a server may take to reply, unless the client's time-out is shorter.
+	// replyTimeout is how long a server may take to reply, unless the client's timeout is shorter.
 	replyTimeout = time.Second
 )
 
@@ -56,7 +55,7 @@ func (c *Call) key() (key string) {
 	return key
 }
 
-// hasReply reports whether the server has answered the last attempt, if only with an error.
+// hasReply reports whether the server has replied to the last attempt. An error reply counts.
 func (c *Call) hasReply() bool { return c.cmd.Err() == nil || protocol.IsErrorReply(c.cmd.Err()) }
 
 func (c *Call) complete(reply any, err error) {
@@ -65,7 +64,7 @@ func (c *Call) complete(reply any, err error) {
 	}
 }
 
-// dropCancelled returns the calls whose contexts last, and fails the others.
+// dropCancelled fails the calls whose contexts have ended, and returns the others.
 func dropCancelled(calls []*Call) (rest []*Call) {
 	for _, c := range calls {
 		if c.Ctx == nil || c.Ctx.Err() == nil {
@@ -77,16 +76,15 @@ func dropCancelled(calls []*Call) (rest []*Call) {
 	return rest
 }
 
-// fail makes err the outcome of a call. It leaves the last command alone, which the client may still have.
+// fail makes err the outcome of a call. It uses a new command, as the client may still be using the previous one.
 func (c *Call) fail(err error) {
 	c.cmd = pipeline.NewCommand()
 	c.cmd.SetErr(err)
 }
 
-// exchange sends calls through the client, with their own time-out. Before go-redis 9.24, that also hides them from
-// the client's hooks; some contain owner values, which must not appear in traces. It retries a call if the
-// connection had already broken or leads to a replica, if Redis refused to serve the connection, as during a password
-// change, or if the server does not know the script.
+// exchange sends calls with replyTimeout. Before go-redis 9.24, the changed timeout also hides the calls from the
+// client's hooks; some calls contain owner values, which must not appear in traces. A call is retried if the connection
+// was broken or leads to a replica, if Redis refused the connection, as during a password change, or after NOSCRIPT.
 func (r *Runner) exchange(batch []*Call) {
 	client := pipeline.WithTimeout(r.client, replyTimeout, 0)
 	if batch = dropCancelled(batch); len(batch) == 0 {
@@ -95,15 +93,15 @@ func (r *Runner) exchange(batch []*Call) {
 	pipeline.Retry(context.Background(), r.client, func(int) error { return r.exec(client, batch) }, func(o pipeline.Outcome) (time.Duration, bool) {
 		again, refused := r.handleReplies(batch, o)
 		if refused {
-			time.Sleep(pipeline.Backoff(o.Attempts)) // here, as contexts that end meanwhile count
+			time.Sleep(pipeline.Backoff(o.Attempts)) // sleeps here, so that calls cancelled meanwhile are dropped
 		}
 		batch = dropCancelled(again)
 		return 0, len(batch) > 0
 	})
 }
 
-// handleReplies gives each call of an attempt its error. It returns those to send again, and whether Redis has refused to
-// serve the connection.
+// handleReplies sets the error of each call after an attempt. It returns the calls to resend, and whether Redis has
+// refused the connection.
 func (r *Runner) handleReplies(batch []*Call, o pipeline.Outcome) (again []*Call, refused bool) {
 	for _, c := range batch {
 		if errors.Is(o.Err, errs.ErrNoAnswer) {
@@ -128,8 +126,8 @@ func (r *Runner) handleReplies(batch []*Call, o pipeline.Outcome) (again []*Call
 	return again, refused
 }
 
-// exec sends calls as one pipeline. It leaves that behind if the client does not end it, and returns
-// errs.ErrNoAnswer. Each such pipeline occupies a connection, so the wait doubles with each one that has not returned.
+// exec sends calls as one pipeline. If the client does not return in time, exec abandons the pipeline and returns
+// errs.ErrNoAnswer. Each abandoned pipeline occupies a connection, so the timeout doubles with each one that still hangs.
 func (r *Runner) exec(client redis.UniversalClient, batch []*Call) error {
 	pipe := client.Pipeline()
 	for _, c := range batch {

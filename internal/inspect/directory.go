@@ -10,13 +10,13 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// An owner value shows which manager holds a lock, and a directory in Redis holds that manager's human-readable
-// identity. An entry never changes, so it can be cached. Failures are harmless: a manager whose Redis user may not
-// write the directory just has no name.
+// An owner value shows which manager holds a lock, and a directory in Redis holds that manager's human-readable identity.
+// An entry never changes, so it can be cached. Failures are harmless: a manager whose Redis user may not write the
+// directory just has no name.
 
 const (
-	// entryTTL is how long the directory keeps the entry of a manager that is gone, and refreshEvery is how often a live
-	// manager refreshes its entry.
+	// entryTTL is how long the directory keeps the entry of a manager that is gone, and refreshInterval is how often a
+	// live manager refreshes its entry.
 	entryTTL        = 6 * time.Hour
 	refreshInterval = time.Hour
 
@@ -24,35 +24,35 @@ const (
 	// behind for hours.
 	firstEntryTTL = 10 * time.Minute
 
-	// retryAfter is the delay before a failed write of the entry is retried.
+	// registerRetryDelay is the delay before a failed write of the manager's entry is retried.
 	registerRetryDelay = 10 * time.Second
 
-	// absentFor is how long the absence of a manager from the directory is cached.
+	// negativeCacheTTL is how long the absence of a manager from the directory is cached.
 	negativeCacheTTL = 10 * time.Second
 
-	// lookUpAgain is the delay before a missing entry is looked up a second time: a new manager's entry may still be on
-	// its way.
+	// lookupRetryDelay is the delay before a missing entry is looked up a second time: a new manager's write may still be
+	// in flight.
 	lookupRetryDelay = 25 * time.Millisecond
 
-	// maxLookUp is how long a name is waited for, where there are several servers.
+	// lookupTimeout bounds the wait for a directory entry in a cluster or a quorum.
 	lookupTimeout = time.Second
 
-	// maxKnown bounds how many managers are remembered.
+	// maxCached bounds how many managers' identities are cached.
 	maxCached = 10_000
 )
 
-// A directory is what a manager knows about other managers. It is guarded by the mutex.
+// A directory holds this manager's identity, and a cache of other managers' identities. It is guarded by the mutex.
 type directory struct {
 	self      protocol.Identity
 	refreshAt time.Time // when to write this manager's entry next; zero: never written
-	expires   time.Time // when that entry expires
+	expires   time.Time // when this manager's entry expires
 	cache     map[string]entry
 	lookups   map[string][]func() // callbacks that wait for an entry, by manager id
 }
 
 type entry struct {
-	identity protocol.Identity // empty: the directory does not have it
-	retryAt  time.Time         // when to ask again, if it is empty
+	identity protocol.Identity // empty if the directory has no such entry
+	retryAt  time.Time         // when to look up an empty identity again
 }
 
 var hostName = sync.OnceValue(func() string {
@@ -85,7 +85,7 @@ func (ins *Inspector) Register(ttl time.Duration, now time.Time) {
 	if dir.expires.IsZero() {
 		lifetime, refreshIn = firstEntryTTL, firstEntryTTL/2
 	}
-	lifetime = max(lifetime, ttl+firstEntryTTL) // a holder that has died is named as long as its key is taken
+	lifetime = max(lifetime, ttl+firstEntryTTL) // keeps a dead holder's name for as long as its key is taken
 	dir.refreshAt, dir.expires = now.Add(refreshIn), now.Add(lifetime)
 	for _, r := range ins.Runners() {
 		r.Send(&Call{
@@ -108,7 +108,7 @@ func (ins *Inspector) FillIdentity(p *Party, manager string) {
 	p.Owner, p.Host, p.PID = identity.Owner, identity.Host, identity.PID
 }
 
-// IsCached reports whether there is currently no need to look a manager up.
+// IsCached reports whether a manager's identity, or its absence from the directory, is known without a lookup.
 func (ins *Inspector) IsCached(manager string, now time.Time) bool {
 	a, ok := ins.directory.cache[manager]
 	return manager == ins.base.ID || ok && (a.identity.Owner != "" || now.Before(a.retryAt))
@@ -131,8 +131,7 @@ func (ins *Inspector) Resolve(managers map[string]bool, f func()) {
 	done()
 }
 
-// resolveOne looks a manager up in the directory, and then calls done. Concurrent inquiries, such as one for each of the
-// manager's keys, share the answer.
+// resolveOne looks a manager up in the directory, and then calls done. Concurrent lookups of one manager share a request.
 func (ins *Inspector) resolveOne(id string, done func()) {
 	lookups := ins.directory.lookups
 	if lookups == nil {

@@ -3,7 +3,7 @@
 // request. A failure here costs only a name, a hint, or early notice of a loss.
 //
 // An [Inspector] sends calls to Redis separately from lock traffic, over at most one connection to each server at a time,
-// however many calls there are. Callers that ask the same question at the same time share the answer.
+// however many calls there are. Concurrent callers with the same query share the answer.
 //
 // # States
 //
@@ -12,12 +12,12 @@
 //
 // # Invariants
 //
-// A call's Done is called once, with the mutex held. A caller shares only a question that has not been sent yet, so
-// no answer is older than its question.
+// A call's Done is called once, with the mutex held. A caller joins only a query that has not been sent yet, so no caller
+// gets an answer from before it asked.
 //
 // # Failures
 //
-// A call is sent up to four times if its connection breaks, so it may run more than once. A pipeline that the client
-// does not end is left behind with its connection, and its calls fail. So do calls that wait for seconds behind a server
-// that hangs. If the answers of several servers are inconclusive, the question fails.
+// A call is sent up to four times if its connection breaks, so it may run more than once. A pipeline from which the
+// client does not return is abandoned with its connection, and its calls fail. Calls that wait for seconds behind a
+// hanging server fail too. If the answers of several servers are inconclusive, the query fails.
 package inspect

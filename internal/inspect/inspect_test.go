@@ -15,9 +15,9 @@ func held(holder string, remaining time.Duration) protocol.LockState {
 	return protocol.LockState{Held: true, Holder: holder, Remaining: remaining}
 }
 
-// The holder is the owner on a majority of servers, for as long as a majority keeps its key. If that cannot be
-// determined, each server's answer is quoted.
-func TestMajoritySaysWhoHasTheKey(t *testing.T) {
+// The holder is the owner on a majority of servers, for as long as a majority keeps its key. If no holder can be
+// determined, the error quotes each server's answer.
+func TestMajorityDeterminesHolder(t *testing.T) {
 	errRefused := errors.New("connection refused")
 	free := protocol.LockState{}
 	for name, c := range map[string]struct {
@@ -27,12 +27,12 @@ func TestMajoritySaysWhoHasTheKey(t *testing.T) {
 		remaining time.Duration
 		wantErr   string
 	}{
-		"one server":       {answers: []protocol.LockState{held("a", time.Second)}, failures: []error{nil}, holder: "a", remaining: time.Second},
-		"it does not say":  {answers: make([]protocol.LockState, 1), failures: []error{errRefused}, wantErr: "connection refused"},
-		"most":             {answers: []protocol.LockState{held("a", time.Minute), held("b", time.Hour), held("a", time.Second)}, failures: make([]error, 3), holder: "a", remaining: time.Second},
-		"one has no end":   {answers: []protocol.LockState{held("a", -1), held("a", time.Second), free}, failures: []error{nil, nil, errRefused}, holder: "a", remaining: time.Second},
-		"nobody":           {answers: []protocol.LockState{free, free, held("a", time.Second)}, failures: make([]error, 3)},
-		"who, is not sure": {answers: []protocol.LockState{held("a", 1), held("b", 1), free}, failures: []error{nil, nil, errRefused}, wantErr: "no majority: 2 of 3 nodes answered"},
+		"one server":         {answers: []protocol.LockState{held("a", time.Second)}, failures: []error{nil}, holder: "a", remaining: time.Second},
+		"one server fails":   {answers: make([]protocol.LockState, 1), failures: []error{errRefused}, wantErr: "connection refused"},
+		"a majority":         {answers: []protocol.LockState{held("a", time.Minute), held("b", time.Hour), held("a", time.Second)}, failures: make([]error, 3), holder: "a", remaining: time.Second},
+		"one without expiry": {answers: []protocol.LockState{held("a", -1), held("a", time.Second), free}, failures: []error{nil, nil, errRefused}, holder: "a", remaining: time.Second},
+		"free":               {answers: []protocol.LockState{free, free, held("a", time.Second)}, failures: make([]error, 3)},
+		"no majority":        {answers: []protocol.LockState{held("a", 1), held("b", 1), free}, failures: []error{nil, nil, errRefused}, wantErr: "no majority: 2 of 3 nodes answered"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, err := (&query{answers: c.answers, failures: c.failures}).majority()

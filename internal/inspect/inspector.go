@@ -6,7 +6,7 @@ import (
 	"github.com/redislock/redislock/internal/base"
 )
 
-// An Inspector answers a manager's questions about the state of keys. Callers of its methods hold the mutex.
+// An Inspector queries Redis for the state of keys. Callers of its methods hold the mutex.
 type Inspector struct {
 	base      *base.Base
 	owner     string    // the manager's display name; empty: the default

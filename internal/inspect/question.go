@@ -14,17 +14,17 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A question is how things stand with a key. It is put to all servers that have it, and has its
-// answer as soon as they agree. Guarded by the mutex.
+// A query asks all servers for the state of a key, and is decided as soon as a majority agrees. It is guarded by the
+// mutex.
 type query struct {
 	inspector      *Inspector
 	key            string
 	withQueue      bool // whether to list the waiters
 	calls          []*Call
 	answers        []protocol.LockState // by server
-	failures       []error              // likewise; errs.ErrNoAnswer: not answered yet
+	failures       []error              // by server; errs.ErrNoAnswer: not answered yet
 	decided        bool
-	infoCallbacks  []func(Info, error)               // the callbacks of Ask
+	infoCallbacks  []func(Info, error)               // the callbacks of Query
 	stateCallbacks []func(protocol.LockState, error) // the callbacks of QueryState
 }
 
@@ -33,22 +33,22 @@ type queryKey struct {
 	withQueue bool
 }
 
-// Query fetches the state of a key and passes it to tell, with the mutex held. Concurrent callers share the answer.
-// tell may be called before Ask returns.
+// Query fetches the state of a key and passes it to callback, with the mutex held. Concurrent callers share the answer.
+// callback may be called before Query returns.
 func (ins *Inspector) Query(key string, withQueue bool, callback func(Info, error)) {
 	q := ins.findOrCreateQuery(key, withQueue)
 	q.infoCallbacks = append(q.infoCallbacks, callback)
 	q.send()
 }
 
-// QueryState passes the state of a key to tell as Redis reports it, without the list of waiters.
+// QueryState is like Query, but passes the state as Redis reports it, without identities or the list of waiters.
 func (ins *Inspector) QueryState(key string, callback func(protocol.LockState, error)) {
 	q := ins.findOrCreateQuery(key, false)
 	q.stateCallbacks = append(q.stateCallbacks, callback)
 	q.send()
 }
 
-// findOrCreateQuery returns the unsent question about a key, or a new one.
+// findOrCreateQuery returns the unsent query about a key, or a new one.
 func (ins *Inspector) findOrCreateQuery(key string, withQueue bool) *query {
 	name := queryKey{key, withQueue}
 	if q := ins.queries[name]; q != nil && !slices.ContainsFunc(q.calls, func(c *Call) bool { return c.sent }) {
@@ -66,7 +66,7 @@ func (ins *Inspector) findOrCreateQuery(key string, withQueue bool) *query {
 	return q
 }
 
-// send sends the question, unless it has been sent already.
+// send sends the query, unless it has been sent already.
 func (q *query) send() {
 	if q.calls != nil {
 		return
@@ -91,7 +91,7 @@ func (q *query) send() {
 	}
 }
 
-// evaluate evaluates the answers received so far.
+// evaluate runs the callbacks if the answers received so far decide the query.
 func (q *query) evaluate() {
 	if q.decided {
 		return
@@ -208,7 +208,7 @@ func (ins *Inspector) ToInfo(key string, s protocol.LockState) Info {
 		info.At = time.Now()
 	}
 	switch {
-	case s.IsPlaceholder() && s.Remaining >= 0: // see WithMinHold and WithBreakGrace; without an expiry it only looks alike
+	case s.IsPlaceholder() && s.Remaining >= 0: // see WithMinHold and WithBreakGrace; a real placeholder always has an expiry
 		if ownvalue.IsMinHold(s.Holder) {
 			info.MinHoldID = ownvalue.ID(s.Holder)
 		}
@@ -219,11 +219,11 @@ func (ins *Inspector) ToInfo(key string, s protocol.LockState) Info {
 		}
 		for _, x := range s.Sharers {
 			if protocol.IsBroken(x.Value) {
-				continue // its share will soon be free
+				continue // the broken holder's share will soon be free
 			}
 			p := ins.holderParty(x.Value, x.Remaining)
 			p.Mode, p.Weight = info.Mode, x.Weight
-			if strings.HasSuffix(s.Holder, "."+x.Value) { // Redis keeps the token of the first sharer alone
+			if strings.HasSuffix(s.Holder, "."+x.Value) { // Redis keeps only the first sharer's token
 				p.Token = s.Token
 			}
 			info.Holders = append(info.Holders, p)
@@ -250,8 +250,8 @@ func (ins *Inspector) ToInfo(key string, s protocol.LockState) Info {
 	return info
 }
 
-// DescribeSharers adds to info what its readers or holders of permits say of themselves, and passes it to tell, with the
-// mutex held. That takes a request of its own, which is not made for other keys. If it fails, info stays as it is.
+// DescribeSharers adds the descriptions of readers or permit holders to info, and passes the result to callback, with the
+// mutex held. This takes an extra request, which exclusive locks do not need. If the request fails, info is unchanged.
 func (ins *Inspector) DescribeSharers(info Info, callback func(Info)) {
 	if info.Mode == mode.Exclusive || len(info.Holders) == 0 {
 		callback(info)
@@ -263,7 +263,7 @@ func (ins *Inspector) DescribeSharers(info Info, callback func(Info)) {
 	}
 	ins.runners[0].Send(&Call{Args: args, Done: func(reply any, _ error) { // a quorum has no sharers
 		texts, _ := reply.([]any)
-		info.Holders = slices.Clone(info.Holders) // concurrent callers share it
+		info.Holders = slices.Clone(info.Holders) // concurrent callers share the slice
 		for i := range min(len(texts), len(info.Holders)) {
 			if p, r := &info.Holders[i], protocol.DecodeDescription(texts[i]); r.ID == p.ID {
 				p.Since, p.Token, p.Note = r.Since, cmp.Or(p.Token, r.Token), r.Note

@@ -12,13 +12,16 @@ import (
 	"github.com/redislock/redislock/internal/pipeline"
 )
 
-// A Runner runs the calls for one server, one pipeline at a time. That of a cluster sends nothing itself: it passes each
-// call on to the Runner of its key's master, so that a master that hangs delays no other. It is guarded by the mutex.
+// A Runner sends the calls for one server, one pipeline at a time. A cluster's Runner sends nothing itself: it routes
+// each call to the Runner of the key's master, so that a hanging master delays no other. A Runner is guarded by the
+// mutex.
+// Unlike a pipeline.Server, it opens no second connection for a stalled pipeline, and keeps no goroutine while it is
+// idle.
 type Runner struct {
 	inspector *Inspector
 	client    redis.UniversalClient
-	cluster   cluster                   // nil unless it passes calls on
-	masters   map[*redis.Client]*Runner // those that have had calls lately
+	cluster   cluster                   // nil unless the Runner routes calls to masters
+	masters   map[*redis.Client]*Runner // the Runners of the masters that had calls recently
 
 	pending         []*Call
 	running         bool
@@ -33,11 +36,11 @@ type cluster interface {
 }
 
 const (
-	// maxCalls is how many calls go out together.
+	// maxBatch is the maximum number of calls in one pipeline.
 	maxBatch = 200
 
-	// maxSilence is how long a call waits to be sent to a server that has not answered for that long, and maxQueued how
-	// long it waits for one that is merely slow. They bound the queue.
+	// unresponsiveTimeout is how long a call waits to be sent to a server that has not replied for that long.
+	// queueTimeout is how long a call waits for a server that is only slow. Both keep the list of pending calls bounded.
 	unresponsiveTimeout = 5 * time.Second
 	queueTimeout        = time.Minute
 )
@@ -61,7 +64,7 @@ func (r *Runner) Send(c *Call) {
 	}
 }
 
-// run runs calls until there are none. It is started by Send.
+// run sends the pending calls until none is left. Send starts it as a goroutine.
 func (r *Runner) run() {
 	b := r.inspector.base
 	defer b.Running.Done()
@@ -90,7 +93,7 @@ func (r *Runner) take(n int) []*Call {
 	return taken
 }
 
-// send sends calls and passes their replies on. It releases the mutex meanwhile.
+// send sends calls and delivers their replies. It releases the mutex while it waits.
 func (r *Runner) send(batch []*Call) {
 	b := r.inspector.base
 	for _, c := range batch {
@@ -111,7 +114,7 @@ func (r *Runner) send(batch []*Call) {
 	}
 }
 
-// sendLater sends a call again after a pause, which holds up no other.
+// sendLater resends a call after a backoff, without delaying other calls.
 func (r *Runner) sendLater(c *Call) {
 	r.inspector.base.Mu.After(pipeline.Backoff(c.refusals), func() {
 		c.refusals++
@@ -119,8 +122,8 @@ func (r *Runner) sendLater(c *Call) {
 	})
 }
 
-// routeToMasters gives each call to the Runner of its master, or to one for all if the client cannot tell. It releases the mutex
-// meanwhile, as the client may have to ask the cluster.
+// routeToMasters gives each call to the Runner of its master, or to a shared Runner if the master is unknown. It releases
+// the mutex meanwhile, as the client may have to ask the cluster.
 func (r *Runner) routeToMasters(batch []*Call) {
 	b := r.inspector.base
 	b.Exit()

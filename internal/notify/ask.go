@@ -22,9 +22,9 @@ type serverAnswer struct {
 	err   error // errs.ErrNoAnswer: no answer yet
 }
 
-// callServers sends a call to all servers. It returns their answers as soon as enough returns true for one of them,
-// or all have arrived. It waits out the move of a slot, and sends nothing once it has failed. Both askServers and enough
-// are called without the mutex.
+// callServers sends a call to all servers. It returns their answers as soon as enough returns true for an answer, or all
+// have arrived. It retries while a slot moves, and sends nothing more after returning an error. Both callServers and
+// enough are called without the mutex.
 func (nt *Notifier) callServers(ctx context.Context, request func() *inspect.Call, enough func(a serverAnswer, majority int) bool) (_ []serverAnswer, err error) {
 	if ctx.Err() != nil {
 		return nil, errs.FromContext(ctx, nil)
@@ -32,7 +32,7 @@ func (nt *Notifier) callServers(ctx context.Context, request func() *inspect.Cal
 	sending, stop := context.WithCancel(context.Background())
 	timer := time.AfterFunc(InspectTimeout, stop)
 	defer func() {
-		if err != nil || len(nt.sources) == 1 { // otherwise the other nodes of a quorum are still to get it
+		if err != nil || len(nt.sources) == 1 { // otherwise the remaining nodes of a quorum should still get the call
 			timer.Stop()
 			stop()
 		}
@@ -43,7 +43,7 @@ func (nt *Notifier) callServers(ctx context.Context, request func() *inspect.Cal
 	}
 	nt.Mu.Lock()
 	runners := nt.Inspector.Runners()
-	results := make(chan indexedAnswer, len(runners)) // room for answers that come when nobody waits any more
+	results := make(chan indexedAnswer, len(runners)) // buffered for answers that arrive after the return
 	for i, r := range runners {
 		c := request()
 		c.Ctx = sending

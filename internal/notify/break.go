@@ -20,14 +20,14 @@ const (
 	leaderGrace = 5 * time.Second
 )
 
-// Breaking describes one call of Break or ReleaseValue.
+// A BreakRequest describes one call of Break or ReleaseValue.
 type BreakRequest struct {
-	HolderID, Value string        // one of them names the holder
+	HolderID, Value string        // one of the two identifies the holder
 	Grace           time.Duration // negative: leaderGrace for a leader, and none for others
 	Reason          string
 }
 
-// A BrokenHold is what is left of a lock that was broken, until its key is handed on.
+// A BrokenHold is what remains of a broken lock until its key is handed over.
 type BrokenHold struct {
 	Key       string
 	Value     string // the value of the key, or of one of its sharers
@@ -38,9 +38,9 @@ type BrokenHold struct {
 
 // A BreakTarget has what the backend knows about the key of a lock that is to be broken.
 type BreakTarget struct {
-	Fence, Grants any  // the names that the key shares with others, as arguments
+	Fence, Grants any  // the fence key and the prefix of grant channels, as script arguments
 	SecondFence   any  // see draw.lua; mostly nil
-	KeepKey       bool // the key stays taken, with the value of the BrokenHold, until the backend hands it on
+	KeepKey       bool // the key stays taken, with the BrokenHold's value, until the backend hands it over
 }
 
 // BreakLock breaks the lock of one holder of the key, and notifies that holder. It is called without the mutex.
@@ -54,11 +54,11 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 		if value, share, err = nt.FindHolder(ctx, key, b.HolderID); err != nil {
 			return nil, err
 		}
-	case protocol.LockState{Holder: value}.IsShared(): // the id of a phase is no holder's value
+	case protocol.LockState{Holder: value}.IsShared(): // the value of a shared key identifies no holder
 		return nil, errGone
 	}
 	hold := &BrokenHold{Key: key, Share: share}
-	if ownvalue.IsMinHold(value) && b.Value == "" { // it has no holder to tell, and is handed on as it is
+	if ownvalue.IsMinHold(value) && b.Value == "" { // a minimum hold has no holder to notify, and is handed over unchanged
 		hold.Value, hold.InMinHold = value, true
 		return hold, nil
 	}
@@ -99,7 +99,7 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 	switch {
 	case err != nil:
 		return nil, err
-	case gone > len(answers)/2, notice.Released && hold.Grace > 0: // the latter was broken, and keeps its grace period
+	case gone > len(answers)/2, notice.Released && hold.Grace > 0: // with a grace period, the lock was already broken
 		return nil, errGone
 	case broken <= len(answers)/2:
 		return nil, noMajorityError(answers)
@@ -110,13 +110,14 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 	return hold, nil
 }
 
-// BreakNotice returns what the holder with the given owner value is told if this manager takes its lock away.
+// BreakNotice returns the notice for the holder with the given owner value that this manager has broken its lock.
 func (nt *Notifier) BreakNotice(key, value, reason string) protocol.Broken {
 	who := nt.Inspector.Identity()
 	return protocol.Broken{Value: protocol.ValueAlias(value), Key: []byte(key), By: inspect.PublicName(who.Owner, who.Host, who.PID), Reason: reason}
 }
 
-// RecordBreak records that this manager has taken a lock away. The holder may be here, and may not listen yet.
+// RecordBreak records that this manager has broken a lock. A holder in this manager is notified directly, as the
+// subscription may not exist yet.
 func (nt *Notifier) RecordBreak(b protocol.Broken, grace time.Duration) {
 	if b.Released {
 		nt.onReleased(protocol.Released{Key: string(b.Key)})
@@ -153,7 +154,7 @@ func (nt *Notifier) FindHolder(ctx context.Context, key, id string) (value strin
 	return "", nil, errOtherHolder
 }
 
-// lossCause returns why the holder of a lock that was taken away has lost it.
+// lossCause returns the error for the holder of a lock that was broken, or released by another caller.
 func lossCause(b protocol.Broken) error {
 	if b.Released {
 		return errs.Causes(errs.ErrTakenAway, fmt.Errorf("released by %q", b.By))
@@ -165,10 +166,11 @@ func lossCause(b protocol.Broken) error {
 	return errs.Causes(errs.ErrBroken, errors.New(detail))
 }
 
-// onBroken records that a lock here with a generated owner value was taken away. For chosen values, see wasReleased.
+// onBroken handles the notice that a local lock with a generated owner value was broken. For chosen values, see
+// onReleased.
 //
-// Invariant: the notice counts even if it overtakes the news that the key has that value. Grants and replies arrive on
-// other connections, and a process that wakes from a pause reads them in any order.
+// Invariant: the notice takes effect even if it overtakes the grant or reply that gave the lock that value. Those arrive
+// on other connections, and a process that wakes from a pause reads its connections in any order.
 func (nt *Notifier) onBroken(b protocol.Broken) {
 	cause := lossCause(b)
 	l := nt.findBrokenHolder(b)
@@ -203,7 +205,7 @@ func (nt *Notifier) findBrokenWaiter(b protocol.Broken) (found *lock.Lease) {
 		}
 	}
 	for l := range nt.AllAwaited {
-		consider(l) // a try stands in no line
+		consider(l) // a TryLock is in no line
 	}
 	nt.Lines(func(ln *lock.Line) {
 		for l := ln.First; l != nil && (b.Key == nil || ln.Key == string(b.Key)); l = l.Next {

@@ -12,18 +12,18 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// Invariant: a holder whose notice may have been missed asks Redis whether it still has its key once a subscription is
-// confirmed, and asks again until it has an answer.
+// Invariant: once a subscription is confirmed, a holder that may have missed a notice asks Redis whether it still has its
+// key, and retries until it has an answer.
 
-// checks has the checks that are still to be made. It is guarded by the manager's mutex.
+// checks holds the scheduled checks of whether held locks still have their keys. It is guarded by the manager's mutex.
 type checks struct {
 	subscribedAt time.Time // when a subscription was last confirmed
 	due          map[*lock.Lease]bool
-	timer        *time.Timer   // runs checkDue; it is set while due is not empty
-	pause        time.Duration // before the last checks; it grows until Redis answers one
+	timer        *time.Timer   // runs runDueChecks; set while due is not empty
+	pause        time.Duration // the backoff before the last checks; it grows until Redis answers
 }
 
-// recheckAll asks Redis for the news that may have been missed while nobody listened.
+// recheckAll checks all held locks in Redis, because notices may have been missed while there was no subscription.
 func (nt *Notifier) recheckAll() {
 	nt.checks.subscribedAt, nt.checks.pause = time.Now(), 0
 	nt.scheduleWatch()
@@ -39,8 +39,8 @@ func (nt *Notifier) recheck(l *lock.Lease) {
 	}
 }
 
-// mayHaveMissedBreak reports whether a lease that was just reported may have begun, and been broken, before the last
-// subscription was confirmed. If the lock was still waiting here then, it was not checked.
+// mayHaveMissedBreak reports whether a newly held lease may have been granted and broken before the last subscription was
+// confirmed. recheckAll has skipped such a lease if it was still waiting locally.
 func (nt *Notifier) mayHaveMissedBreak(l *lock.Lease) bool {
 	return l.Began.Before(nt.checks.subscribedAt) && l.ValidUntil.Add(-l.TTL).Before(nt.checks.subscribedAt)
 }
@@ -77,7 +77,7 @@ func (nt *Notifier) runDueChecks() {
 // check finds out whether a held lock still has its key.
 func (nt *Notifier) check(l *lock.Lease) { nt.Check(l, nil) }
 
-// Check is check for a call that waits for the outcome, unless waiter is nil.
+// Check finds out whether a held lock still has its key, and reports the outcome to waiter, if that is not nil.
 func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
 	sent, value, member := time.Now(), l.Value, sharerMember(l)
 	runners := nt.Inspector.Runners()
@@ -96,7 +96,7 @@ func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
 			text, _ := reply.(string)
 			switch b, isRecord := protocol.DecodeNotice(text).(protocol.Broken); {
 			case isRecord && b.Value == l.Value && !l.HasChosenValue() && l.State() == lock.Held:
-				nt.onBroken(b) // as after its notice, which counts from any one node
+				nt.onBroken(b) // like a notice, the record of any one node is enough
 				return
 			case present == majority || missing == majority || l.State() != lock.Held:
 				return
@@ -129,16 +129,16 @@ func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
 	}
 }
 
-// A CheckWaiter is a call that cannot go on until a held lock is checked.
+// A CheckWaiter is a call that waits for the outcome of Check.
 type CheckWaiter struct {
 	Ctx  context.Context
-	Done func(err error) // is called once, with the mutex held; err says why the outcome is unknown
+	Done func(err error) // called once, with the mutex held; err says why the outcome is unknown
 
 	failure  error
 	finished bool
 }
 
-// recordAnswer takes in the answer of one server.
+// recordAnswer records one server's answer, and calls Done if the check is decided or this was the last answer.
 func (c *CheckWaiter) recordAnswer(err error, decided, last bool) {
 	if c == nil || c.finished {
 		return

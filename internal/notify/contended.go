@@ -19,11 +19,12 @@ func (nt *Notifier) AskWhoWaits(l *lock.Lease) {
 	nt.backend.AskWhoWaits(l)
 }
 
-// announceAgain is the delay before the same holder is told again: the message may be lost, and other waiters may have
-// come.
+// reannounceInterval is the delay before the same holder is notified of waiters again: the message may have been lost,
+// and other waiters may have come.
 const reannounceInterval = time.Second
 
-// Queued tells the holder that a lock is waiting, if it still waits after a moment.
+// Queued schedules a notice to the key's holder that a lock is waiting. It is sent if the lock still waits after
+// briefHold.
 func (nt *Notifier) Queued(l *lock.Lease, now time.Time) {
 	ln := l.Line
 	if l.Try || l.HasEnded() {
@@ -33,10 +34,10 @@ func (nt *Notifier) Queued(l *lock.Lease, now time.Time) {
 	notified, sent := notice.Last()
 	progress := l.InRedis().Driver.Progress()
 	if progress.Unaware && len(nt.Opts.Observers) == 0 {
-		return // the waiter ahead tells the holder; if it has gone, this one does after its first look
+		return // the waiter ahead notifies the holder; if that waiter leaves, this one does after its first recheck
 	}
 	if holder := ln.Seen().Holder; progress.Waits && holder != notified && ownvalue.Lingers(holder) {
-		nt.scheduleAnnouncement(ln, now, now) // perhaps nobody has the lock
+		nt.scheduleAnnouncement(ln, now, now) // the key may only be lingering, with no caller holding it
 		return
 	}
 	if !notice.Due().IsZero() {
@@ -49,7 +50,7 @@ func (nt *Notifier) Queued(l *lock.Lease, now time.Time) {
 	nt.scheduleAnnouncement(ln, at, now)
 }
 
-// scheduleAnnouncement sets when the holders of a line's key are told of its waiters.
+// scheduleAnnouncement sets when the holders of a line's key are notified of its waiters.
 func (nt *Notifier) scheduleAnnouncement(ln *lock.Line, at, now time.Time) {
 	if ln.Notice().Due().IsZero() {
 		nt.notices.contended = append(nt.notices.contended, ln)
@@ -71,7 +72,7 @@ func (nt *Notifier) setAnnounceTimer(at, now time.Time) {
 	n.announceAt = at
 }
 
-// announce tells the holders of all keys for which somebody has waited for a moment.
+// announce notifies the holders of all keys whose announcements are due.
 func (nt *Notifier) announce() {
 	n, now := &nt.notices, time.Now()
 	n.announceAt = time.Time{}
@@ -93,7 +94,7 @@ func (nt *Notifier) announce() {
 		}
 		notice.Sent(holder, now)
 		if manager, _, ok := ownvalue.Parse(holder); ok {
-			nt.Inspector.Resolve(map[string]bool{manager: true}, func() {}) // a call whose context ends asks nobody: see Refuse
+			nt.Inspector.Resolve(map[string]bool{manager: true}, func() {}) // caches the holder's name: see Refuse
 		}
 		for _, r := range nt.Inspector.Runners() {
 			nt.announcePage(ln, r, -1, now)
@@ -105,7 +106,7 @@ func (nt *Notifier) announce() {
 	}
 }
 
-// announcePage tells one page of the holders of a line's key, and goes on with the next page once that is answered. below
+// announcePage notifies one page of the holders of a line's key, and continues with the next page after the reply. below
 // is the rank at which the previous page began, or -1.
 func (nt *Notifier) announcePage(ln *lock.Line, r *inspect.Runner, below int64, now time.Time) {
 	k := protocol.KeysOf(ln.Key)

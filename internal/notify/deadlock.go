@@ -20,27 +20,28 @@ const (
 	// maxLinks is the length of the longest cycle that can be found.
 	maxLinks = 100
 
-	// minRecent is the least time for which a search counts as recent.
+	// minSearchInterval is the lower bound of searchInterval.
 	minSearchInterval = 100 * time.Millisecond
 
-	// roundTime is how long a wait remembers that a round has passed it, at least.
+	// roundMemory is the minimum time for which a wait remembers that a round has visited it.
 	roundMemory = time.Minute
 )
 
-// Every link of a cycle is known to one manager: that its lock is held, by which session, and what that session waits
-// for. So no link has to be stored in Redis, where it could be out of date: see protocol.Chase. Each wait and each hold
-// has a number that its manager never reuses.
+// Deadlocks are found by edge chasing: a message (protocol.Chase) follows the links from waiters to holders. Each link is
+// known to one manager: which session holds a lock, and what that session waits for. So no link has to be stored in
+// Redis, where it could be out of date. Each wait and each hold has a number that its manager never reuses.
 //
-// A search has up to three rounds. A scout finds out whether there is a cycle, with messages of bounded size. If it has
-// had to leave out links, the next round collects them all. The last one follows exactly these links again.
+// A deadlock search has up to three rounds. The scout round detects a cycle, with messages of bounded size. If the scout
+// had to omit links, a second round collects them all. The last round confirms the cycle by following the same links
+// again.
 //
-// Only the search of a cycle's youngest wait needs to get round. So a search that meets a younger wait ends there, and
-// that wait searches in its place (as in the election of Chang and Roberts).
+// Only the search from a cycle's youngest wait needs to complete the cycle. So a search that meets a younger wait ends
+// there, and the younger wait searches instead (as in the election of Chang and Roberts).
 //
-// Invariants: a call fails only if all links of its cycle existed at one moment. Only the youngest wait of a cycle
-// fails, and all managers agree on which that is. A round passes each wait once, however many ways lead there.
+// Invariants: a call fails only if all links of its cycle existed at one moment. Only the youngest wait of a cycle fails,
+// and all managers agree on which wait that is. A round visits each wait once, however many paths lead there.
 
-// Chase begins to look for a deadlock from a lease that waits.
+// Chase starts a deadlock search from a waiting lease.
 func (nt *Notifier) Chase(l *lock.Lease) {
 	if isBlocked(l) {
 		l.Search().Begin(time.Now())
@@ -48,32 +49,32 @@ func (nt *Notifier) Chase(l *lock.Lease) {
 	}
 }
 
-// isBlocked reports whether l is the one wait of its session.
+// isBlocked reports whether l is waiting, and is the only wait of its session.
 func isBlocked(l *lock.Lease) bool { return l.State() == lock.Waiting && l.BlockedOn() == l }
 
-// takeOverSearch searches from a wait that another search has led to, unless it has just done so. The other wait has lasted
-// for a deadlock timeout by then, so a recent search began after it, and sees the same cycle.
+// takeOverSearch starts a search from a wait that an older wait's search has reached, unless it has searched recently.
+// The older wait has lasted for a deadlock timeout, so a recent search began after that wait, and sees the same cycle.
 func (nt *Notifier) takeOverSearch(l *lock.Lease) {
 	if isBlocked(l) && time.Since(l.Search().Began) >= nt.searchInterval() {
 		nt.Chase(l)
 	}
 }
 
-// searchInterval returns for how long a search counts as recent.
+// searchInterval returns how long after its last search a wait does not take over another search.
 func (nt *Notifier) searchInterval() time.Duration { return max(nt.Opts.Deadlock/2, minSearchInterval) }
 
-// beginRound sends a chase from a lock that waits.
+// beginRound starts a round of a deadlock search from a waiting lock.
 func (nt *Notifier) beginRound(l *lock.Lease, flags protocol.Round, before []uint64) {
 	nt.forwardChase(protocol.Chase{Manager: nt.ID, Wait: l.Seq, Before: before}, protocol.NewRound(l.Search().NextRound(), flags), l)
 }
 
-// waiterEnd returns a wait of this manager as the end of a link.
+// waiterEnd describes a local wait as the waiting end of a link.
 func (nt *Notifier) waiterEnd(l *lock.Lease) protocol.End {
 	return protocol.End{Manager: nt.ID, Number: l.Seq, ID: ownvalue.ID(l.Value), Since: l.Began.UnixMicro()}
 }
 
-// forwardChase forwards a chase from a lock that waits here to the holders of its key. begins is its round if it begins here,
-// and otherwise 0.
+// forwardChase forwards a chase from a local waiting lock to the holders of its key. newRound is the chase's round if the
+// chase starts at this lock, and otherwise 0.
 func (nt *Notifier) forwardChase(c protocol.Chase, newRound protocol.Round, l *lock.Lease) {
 	if len(c.Links) >= maxLinks {
 		return
@@ -105,8 +106,8 @@ func (nt *Notifier) forwardChase(c protocol.Chase, newRound protocol.Round, l *l
 	})
 }
 
-// sendNotice sends a message to another manager. If the recipient is this manager, it calls the function here instead, once
-// the caller is done.
+// sendNotice sends a message to a manager. If the recipient is this manager, sendNotice calls local instead, after Exit
+// and with the mutex held again.
 func (nt *Notifier) sendNotice(manager string, message fmt.Stringer, local func()) {
 	if manager == nt.ID {
 		nt.Mu.Later(func() {
@@ -121,7 +122,7 @@ func (nt *Notifier) sendNotice(manager string, message fmt.Stringer, local func(
 	}
 }
 
-// onChase handles a chase that has come to a lock of this manager.
+// onChase handles a chase that has reached a lock of this manager.
 func (nt *Notifier) onChase(c protocol.Chase) {
 	last := c.Links[len(c.Links)-1]
 	holder := last.Holder
@@ -134,7 +135,7 @@ func (nt *Notifier) onChase(c protocol.Chase) {
 		}
 		wait := l.BlockedOn()
 		switch {
-		case wait == nil: // it is at work
+		case wait == nil: // the holder's session is not blocked
 		case nt.waiterEnd(wait).Compare(c.Links[0].Waiter) > 0:
 			nt.takeOverSearch(wait)
 		case !nt.markVisited(c, wait):
@@ -146,8 +147,9 @@ func (nt *Notifier) onChase(c protocol.Chase) {
 	}
 }
 
-// markVisited reports whether a round comes to a wait for the first time. It may come again by another way, round a cycle
-// that others are in, or as the copy of another node of a quorum. Rounds without a number are told apart by their time.
+// markVisited records that a round has reached a wait, and reports whether this is the first time. A round may arrive
+// again by another path, through a cycle of other waits, or from another node of a quorum. Rounds without a number are
+// distinguished by their time of arrival.
 func (nt *Notifier) markVisited(c protocol.Chase, l *lock.Lease) bool {
 	s, name, now := l.Search(), c.Name(), time.Now()
 	if at, again := s.Passed[name]; again && (c.Round() != 0 || now.Sub(at) < nt.searchInterval()) {
@@ -157,7 +159,7 @@ func (nt *Notifier) markVisited(c protocol.Chase, l *lock.Lease) bool {
 	return true
 }
 
-// onCycleFound handles a chase that began with a lock which waits here, and has found a cycle.
+// onCycleFound handles a chase that has returned to the local waiting lock at which it started.
 func (nt *Notifier) onCycleFound(c protocol.Chase, l *lock.Lease) {
 	// A manager of an earlier release lets a chase pass a younger wait.
 	if youngest := c.Youngest().Waiter; youngest.Manager != nt.ID || youngest.Number != l.Seq {
@@ -187,7 +189,7 @@ func (nt *Notifier) failYoungest(c protocol.Chase, l *lock.Lease) {
 	})
 }
 
-// onSuspect handles the notice that a local waiter may have to give way.
+// onSuspect handles the notice that a local waiter may be the youngest wait of a deadlock.
 func (nt *Notifier) onSuspect(number uint64) {
 	nt.Lines(func(ln *lock.Line) {
 		for l := ln.First; l != nil; l = l.Next {

@@ -11,18 +11,18 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A caller that fails to get a taken key is told who holds it.
+// This file adds the holder and the caller's place in the line to the error of a call that finds its key taken.
 
-// HolderLookupTimeout is how long a call that has failed waits to be told why. Only tests in real time change it.
+// HolderLookupTimeout is how long a failing call waits to learn who holds its key. Only real-time tests change it.
 var HolderLookupTimeout = 100 * time.Millisecond
 
-// freshFor is how long a holder that was seen is assumed to still hold the key.
+// holderCacheTTL is how long a holder that was seen is assumed to still hold the key.
 const holderCacheTTL = 10 * time.Millisecond
 
-// Refuse fails a lock because its key is taken. It first asks Redis who the holder is, unless that was just reported;
-// meanwhile the lock keeps waiting, and may be granted. It does not ask if the context has ended, because that call
-// returns at once, perhaps with a thousand others. Nor does it ask for one of several keys, because the call would
-// meanwhile hold other keys that it cannot use.
+// Refuse fails a lock because its key is taken. It first asks Redis who the holder is, unless the holder was just seen;
+// meanwhile the lock keeps waiting, and may be granted. There is no lookup if the context has ended, because such a call
+// must return at once, perhaps with a thousand others. There is none for a try of one of several keys either, because the
+// call would meanwhile hold other keys that it cannot use.
 func (nt *Notifier) Refuse(l *lock.Lease, reason error) {
 	now := time.Now()
 	place, notQueued := nt.lastPlace(l), nt.whyNotInLine(l)
@@ -68,7 +68,7 @@ func (nt *Notifier) holderIsFresh(ln *lock.Line, now time.Time) bool {
 	return !ok && !s.IsShared() || ok && nt.Inspector.IsCached(manager, now)
 }
 
-// cachedInfo returns the state of a key as far as it is known here.
+// cachedInfo returns what is known about a key without asking Redis.
 func (nt *Notifier) cachedInfo(ln *lock.Line, now time.Time) inspect.Info {
 	info := inspect.Info{Key: ln.Key, QueueLen: ln.Length, At: now}
 	if s := ln.Seen(); s.Holder != "" {
@@ -84,10 +84,10 @@ func (nt *Notifier) cachedInfo(ln *lock.Line, now time.Time) inspect.Info {
 
 // A lineBackend is a Backend that has one line in Redis for the waiters of all processes.
 type lineBackend interface {
-	// WhyNotInLine returns why a waiter cannot keep a place in that line, or nil if it can.
+	// WhyNotInLine returns why a waiter cannot keep a place in the line in Redis, or nil if it can.
 	WhyNotInLine(l *lock.Lease) error
 
-	// LastPlace returns the place that a waiter was last known to have in that line, or 0.
+	// LastPlace returns a waiter's last known place in the line in Redis, or 0.
 	LastPlace(l *lock.Lease) int
 }
 
@@ -98,13 +98,13 @@ func (nt *Notifier) whyNotInLine(l *lock.Lease) error {
 	return nil
 }
 
-// hasLocalPlace reports whether a waiter's place among the callers of this manager is all that there is to know.
+// hasLocalPlace reports whether a waiter has a place only among this manager's callers, and none in Redis.
 func (nt *Notifier) hasLocalPlace(l *lock.Lease) bool {
 	_, hasLine := nt.backend.(lineBackend)
 	return !hasLine || nt.Opts.Poll > 0 || l.Try || l.IsFollowing()
 }
 
-// lastPlace returns a waiter's place as far as it is known without asking Redis; 0 if it has none, or it is not known.
+// lastPlace returns a waiter's last known place without asking Redis, or 0 if it has none or the place is unknown.
 func (nt *Notifier) lastPlace(l *lock.Lease) int {
 	if nt.hasLocalPlace(l) {
 		return l.Place(inspect.MaxParties)
@@ -127,7 +127,7 @@ func (nt *Notifier) placeIn(l *lock.Lease, queue []inspect.Party) int {
 	case before >= 0 && queue[before].Since.Equal(joined):
 		return before + 1
 	case before < 0 && len(queue) >= inspect.MaxParties && nt.whyNotInLine(l) == nil:
-		return len(queue) + 1 // at best
+		return len(queue) + 1 // a lower bound
 	}
-	return 0 // it was skipped, or the queue was lost
+	return 0 // the waiter was skipped, or the queue was lost
 }

@@ -15,17 +15,17 @@ import (
 	"github.com/redislock/redislock/internal/pubsub"
 )
 
-// A listener is the subscription to one Source on which a manager hears what concerns its locks: its own channel, the
-// channels that are followed, and the events of held keys. It runs until the manager is closed, or until its connection
-// fails while nothing needs it. It implements pubsub.User, and is guarded by the manager's mutex.
+// A listener is a manager's subscription to one Source. It receives the manager's own channel, the followed channels, and
+// the events of held keys. It runs until the manager is closed, or until its connection fails while no notices are
+// needed. It implements pubsub.User, and is guarded by the manager's mutex.
 type listener struct {
 	keyspace.Events[*lock.Lease]
 	notifier *Notifier
-	source   int    // in notifier.sources
-	channel  string // the manager's own
+	source   int    // index in notifier.sources
+	channel  string // the manager's own channel
 
 	requested bool // one attempt to connect is wanted, whether or not a lock is held
-	ready     bool // the manager's channel is confirmed
+	ready     bool // the subscription to the manager's channel is confirmed
 	failed    bool // a connection, or an attempt to make one, has failed
 	probe     probe
 }
@@ -36,7 +36,7 @@ func newListener(nt *Notifier, source int) *listener {
 		RTT: s.RTT, Client: s.Client, PrimaryPrefix: protocol.Reserved, NeedsPrimary: true, Quiet: true,
 		OnDown: func(cause error, lasted time.Duration) {
 			if nt.Opts.Poll > 0 || nt.reportIfNoSubscribe(cause) {
-				return // a polling manager expects that
+				return // a polling manager expects a server without subscriptions
 			}
 			nt.Alert(slog.LevelWarn, "", "cannot subscribe to notices: "+noNoticesEffect,
 				append(lis.logAttrs(), "cause", cause, "for", lasted.Round(100*time.Millisecond))...)
@@ -45,9 +45,9 @@ func newListener(nt *Notifier, source int) *listener {
 	return lis
 }
 
-const noNoticesEffect = "holders hear late of who breaks their locks, and nothing of who waits"
+const noNoticesEffect = "holders learn late that their locks were broken, and never that others wait"
 
-// logAttrs returns the log attributes that tell the nodes of a quorum apart.
+// logAttrs returns the log attributes that identify a node of a quorum.
 func (lis *listener) logAttrs() []any {
 	if len(lis.notifier.sources) == 1 {
 		return nil
@@ -55,13 +55,13 @@ func (lis *listener) logAttrs() []any {
 	return []any{"node", lis.source + 1}
 }
 
-// IsUnused reports whether a new connection would be in vain.
+// IsUnused reports whether the listener has no need for a new connection.
 func (lis *listener) IsUnused() bool { return !lis.requested && !lis.notifier.needsNotices() }
 
 // HasEnded reports whether the client was closed.
 func (lis *listener) HasEnded() bool { return lis.notifier.Ended != nil }
 
-// Channels returns the manager's channel and those that are followed. Keys are watched anew for each connection.
+// Channels returns the manager's channel and the followed channels. watchHolds adds the keys for each new connection.
 func (lis *listener) Channels() (first, others []string) {
 	first = []string{lis.channel}
 	if lis.notifier.notices.hasChosenValues {
@@ -91,7 +91,7 @@ func (lis *listener) Interrupted(error, bool) {
 	}
 }
 
-// OnBusy asks again for the channels that may have been refused.
+// OnBusy subscribes again to the channels that a busy server may have refused.
 func (lis *listener) OnBusy(conn *redis.PubSub) {
 	nt := lis.notifier
 	if lis.IsCurrent(conn) {
@@ -102,7 +102,8 @@ func (lis *listener) OnBusy(conn *redis.PubSub) {
 	}
 }
 
-// Opened makes up for what a channel may have carried before it was subscribed to. It is called without the mutex.
+// Opened checks Redis for what may have been published on a channel before the subscription. It is called without the
+// mutex.
 func (lis *listener) Opened(channel string) error {
 	nt := lis.notifier
 	nt.Mu.LockFirst()
@@ -125,7 +126,7 @@ func (lis *listener) Opened(channel string) error {
 	case l == nil:
 		nt.wakeFollowers(channel)
 	default:
-		nt.check(l) // the key may have gone before its events were heard
+		nt.check(l) // the key may have been deleted before the subscription
 	}
 	return nil
 }
@@ -163,7 +164,7 @@ func (lis *listener) OnMessage(channel, message string) {
 	}
 }
 
-// watch subscribes to the events of a lock's key, and reports whether that was possible and necessary.
+// watch subscribes to the events of a lock's key if that is possible and not yet done, and reports whether it did.
 func (lis *listener) watch(l *lock.Lease) bool {
 	if !lis.ready || lis.IsRefused() || lis.Watched[lis.Channel(l.Key)] != nil {
 		return false
@@ -172,7 +173,8 @@ func (lis *listener) watch(l *lock.Lease) bool {
 	return true
 }
 
-// unwatch ends the watch of a lease that is no longer held, if it has one. Other holders of the key get their own.
+// unwatch unsubscribes from the key's events for a lease that is no longer held. Other holders of the key subscribe
+// again.
 func (lis *listener) unwatch(l *lock.Lease) {
 	if len(lis.Watched) > 0 && time.Since(l.HeldSince()) >= watchAfter && lis.Watched[lis.Channel(l.Key)] == l {
 		lis.Unwatch(l.Key)

@@ -14,19 +14,19 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A message about one lock must not make the manager go through all locks that it holds. There may be a message for
-// each of them, and all that work is done under the one mutex. Going through the locks copies their list, so the test
-// counts memory, which does not depend on how busy the machine is.
-func TestMessageAboutOneLockDoesNotVisitAll(t *testing.T) {
+// A message about one lock must not make the manager iterate over all held locks: there may be a message for each lock,
+// and all are handled under the mutex. Iterating copies the list of locks, so the test measures allocated memory, which
+// does not depend on how busy the machine is.
+func TestMessageAboutOneLockDoesNotScanAllLocks(t *testing.T) {
 	const held, messages = 10_000, 1000
 	for name, about := range map[string]func(l *lock.Lock) *redis.Message{
-		"its key is deleted": func(l *lock.Lock) *redis.Message {
+		"key deleted": func(l *lock.Lock) *redis.Message {
 			return &redis.Message{Channel: protocol.KeyspaceChannel(0, l.Key), Payload: "del"}
 		},
-		"it is broken": func(l *lock.Lock) *redis.Message {
+		"lock broken": func(l *lock.Lock) *redis.Message {
 			return &redis.Message{Channel: ownChannel, Payload: protocol.Broken{Value: l.Value, Key: []byte(l.Key)}.String()}
 		},
-		"a chase comes to it": func(l *lock.Lock) *redis.Message {
+		"deadlock chase": func(l *lock.Lock) *redis.Message {
 			link := protocol.Link{Key: []byte(l.Key), Holder: protocol.End{Number: l.Seq, ID: ownvalue.ID(l.Value)}}
 			return &redis.Message{Channel: ownChannel, Payload: protocol.Chase{Manager: "other", Links: []protocol.Link{link}}.String()}
 		},
@@ -76,7 +76,7 @@ func withHeldLocks(t *testing.T, n int) (*listener, []*lock.Lock) {
 	return lis, locks
 }
 
-// generous is a backend without a server, which grants every lock at once. The tests call none of the embedded methods.
+// A grantingBackend is a backend without a server, which grants every lock at once. The tests call no embedded method.
 type grantingBackend struct {
 	lock.Backend
 	notifyBackend
@@ -93,7 +93,7 @@ func (grantingBackend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
 	return nil
 }
 
-// A grant is the driver of a generous backend.
+// A grantingDriver is the driver of a grantingBackend.
 type grantingDriver struct {
 	lock.Driver
 	lease *lock.Lease

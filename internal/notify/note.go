@@ -10,37 +10,37 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A holder describes itself in Redis, so that others see its note, its token and its age: at once if it has a note, and
-// otherwise once it has held the lock for longHold. A lock with a chosen owner value has no id to be described by.
+// A holder writes a description to Redis, so that others see its note, token and age: at once if it has a note, and
+// otherwise after longHold. A lock with a chosen owner value has no id, and so no description.
 //
-// Invariant: a description is removed when its hold ends, or else expires at most spareTime after the lease.
+// Invariant: a description is removed when its hold ends, or else expires at most descriptionMargin after the lease.
 
 const (
 	longHold = 2 * time.Second
 
-	// spareTime is by how much a description without a note outlasts the lease, so that few renewals rewrite it.
+	// descriptionMargin is how long a description without a note outlasts the lease, so that few renewals rewrite it.
 	descriptionMargin = time.Minute
 
-	// describeAgain is the first pause after Redis has refused to write a description. It doubles with each refusal.
+	// describeRetryDelay is the first delay after Redis has refused to write a description. It doubles with each refusal.
 	describeRetryDelay = 250 * time.Millisecond
 )
 
-// descriptions is guarded by the manager's mutex.
+// descriptions tracks the descriptions that this manager has written. It is guarded by the manager's mutex.
 type descriptions struct {
-	byLease      map[*lock.Lease]*description // by the lease that Redis knows
+	byLease      map[*lock.Lease]*description // keyed by Lease.InRedis
 	timer        *time.Timer                  // runs describeLongHolds
 	scheduled    bool
 	hashesDenied bool
 }
 
-// A description is what was last sent for a lease.
+// A description records what was last written to Redis about the holder of a lease.
 type description struct {
 	value  string // the owner value, which changes with the mode
-	key    string // where it is in Redis
+	key    string // the Redis key of the description
 	since  time.Time
 	token  int64
-	until  time.Time // the latest end of the lease that it covers
-	inHash bool      // the holder's record has it too
+	until  time.Time // the description must be rewritten if the lease lasts longer
+	inHash bool      // the description is also in the hash protocol.AboutOf
 }
 
 // Present publishes the manager's identity, and keeps the lock's description current. It is called once the lock is held
@@ -67,7 +67,7 @@ func (nt *Notifier) Present(l *lock.Lease, now time.Time) {
 	}
 }
 
-// scheduleDescribe schedules describeLongHolds, unless it is scheduled. That is all that a short hold costs.
+// scheduleDescribe schedules describeLongHolds, unless it is scheduled already. A short hold costs nothing more.
 func (nt *Notifier) scheduleDescribe(wait time.Duration) {
 	switch all := &nt.described; {
 	case all.scheduled:
@@ -79,7 +79,7 @@ func (nt *Notifier) scheduleDescribe(wait time.Duration) {
 	}
 }
 
-// describeLongHolds describes the locks that have been held for longHold, unless there are too many to go through.
+// describeLongHolds describes the locks that have been held for longHold, unless more than maxWatchedLocks are held.
 func (nt *Notifier) describeLongHolds() {
 	nt.described.scheduled = false
 	if nt.Closed() || nt.Holding() > maxWatchedLocks {
@@ -117,8 +117,9 @@ func (nt *Notifier) describe(l *lock.Lease, since time.Time, token int64, now ti
 	}
 }
 
-// sendDescription writes to one server. If that refuses, as it does while the key's slot migrates, it tries again after
-// the pause, unless the description has been replaced by then. After any other failure, the next extension tries.
+// sendDescription writes a description to one server. If the server refuses, as it does while the key's slot migrates,
+// the write is retried after pause, unless the description has been replaced. After any other failure, the next extension
+// retries.
 func (nt *Notifier) sendDescription(l *lock.Lease, d *description, r *inspect.Runner, pause time.Duration, now time.Time) {
 	record := protocol.Record{Token: d.token, Owner: nt.Inspector.Identity().Owner, Note: l.Options.Note}
 	spare := descriptionMargin
@@ -171,7 +172,7 @@ func (nt *Notifier) eraseDescription(l *lock.Lease) {
 		return
 	}
 	keys := []any{l.Key, d.key}
-	if d.inHash && !l.IsCandidate() { // a leader removes its record itself, and tells its followers
+	if d.inHash && !l.IsCandidate() { // a leader removes its record itself, and notifies its followers
 		keys = append(keys, protocol.AboutOf(l.Key))
 	}
 	for _, r := range nt.Inspector.Runners() {

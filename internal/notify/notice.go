@@ -9,32 +9,32 @@ import (
 )
 
 // Managers send each other notices about held locks: that somebody waits (contended.go), and that a lock was broken
-// (break.go). Each manager has its own channel for them, and a separate connection to each Source. So a manager that
-// never waits hears them too, and in a cluster the connection need not follow the keys.
+// (break.go). Each manager has its own channel for notices, and a separate connection to each Source. So a manager that
+// never waits receives notices too, and in a cluster the connection need not follow the keys.
 //
-// This file decides when to listen, and to what.
+// This file decides when to subscribe, and to which channels.
 
 // notices holds the connections and timers for notices. It is guarded by the manager's mutex.
 type notices struct {
-	listeners       []*listener // by Source; nil: it has never listened
+	listeners       []*listener // by Source; nil until the first subscription
 	hasChosenValues bool        // a lock has had a chosen owner value
 	lastReleaseAt   time.Time   // when the last notice of a release by value came
-	muted           bool        // it never subscribes
+	muted           bool        // the notifier never subscribes
 	startTimer      *time.Timer // runs startListeners; nil only if no lock is held, or the listeners run
 
-	subscribeTestTimer *time.Timer // runs trySubscribe; nil until a lock was held
+	subscribeTestTimer *time.Timer // runs testSubscribe; nil until a lock was held
 
 	followers map[string][]*follower // by channel
 
 	announceTimer *time.Timer  // runs announce
-	announceAt    time.Time    // when; zero: it does not run
-	contended     []*lock.Line // whose holders are to be told that somebody waits here
+	announceAt    time.Time    // when announceTimer fires; zero: it is not set
+	contended     []*lock.Line // lines whose holders are to be notified of local waiters
 
-	watchTimer     *time.Timer // runs watchHolds; nil: there is no such connection
+	watchTimer     *time.Timer // runs watchHolds; nil while keys are not watched
 	watchScheduled bool        // watchHolds is scheduled
 }
 
-// allRunning reports whether there is no listener to be started.
+// allRunning reports whether no listener needs to be started.
 func (n *notices) allRunning() bool {
 	for _, lis := range n.listeners {
 		if !lis.IsRunning() {
@@ -44,14 +44,14 @@ func (n *notices) allRunning() bool {
 	return n.listeners != nil || n.muted
 }
 
-// TrackHold is called when a lock has been acquired or extended.
+// TrackHold schedules the subscriptions, probes and checks for a lock that has just been acquired or extended.
 func (nt *Notifier) TrackHold(l *lock.Lease, now time.Time) {
 	n := &nt.notices
 	if l.State() != lock.Held {
 		return
 	}
 	nt.subscribeToReleases(l)
-	fresh := now.Sub(l.HeldSince()) < briefHold || n.lastReleaseAt.After(l.ValidUntil.Add(-l.TTL)) // or the reply was slow
+	fresh := now.Sub(l.HeldSince()) < briefHold || n.lastReleaseAt.After(l.ValidUntil.Add(-l.TTL)) // the latter: a slow reply
 	if l.HasChosenValue() && !n.lastReleaseAt.Before(l.Began) && fresh {
 		nt.check(l) // the notice of its release may have overtaken its grant
 	}
@@ -80,8 +80,8 @@ func (nt *Notifier) HoldEnded(l *lock.Lease) {
 	nt.eraseDescription(l)
 }
 
-// OnQueuedRelease is called when a lock that stood in line is released. In a long line, the timer that Attend has set would
-// fire in vain after every turn. In a short one it serves many turns, and is left running.
+// OnQueuedRelease stops startTimer when the last held lock is released after a long wait in line: the timer would
+// otherwise fire needlessly after every turn. After a short wait, one timer serves many turns, and is left running.
 func (nt *Notifier) OnQueuedRelease(l *lock.Lease) {
 	n := &nt.notices
 	if n.startTimer != nil && nt.Holding() == 0 && l.HeldSince().Sub(l.Began) > briefHold/2 && n.startTimer.Stop() {
@@ -89,8 +89,7 @@ func (nt *Notifier) OnQueuedRelease(l *lock.Lease) {
 	}
 }
 
-// startListeners starts to listen once a lock has been held for longer than a moment. There are no notices about shorter
-// holds.
+// startListeners subscribes to notices once a lock has been held for briefHold. Shorter holds get no notices.
 func (nt *Notifier) startListeners() {
 	n := &nt.notices
 	n.startTimer = nil
@@ -133,14 +132,14 @@ func (nt *Notifier) needsNotices() bool { return nt.Holding() > 0 || len(nt.noti
 
 var _ lock.Follower = (*Notifier)(nil)
 
-// A follower wants the messages of a channel about a key.
+// A follower is a caller of Follow, which waits for messages on a channel about a key.
 type follower struct {
 	key     string
 	wakeups chan struct{}
 }
 
-// Follow listens to one of the library's channels, which is about the key, until stop is called. news receives a value
-// after each message, and whenever one may have been missed. Follow and stop are called without the mutex.
+// Follow subscribes to one of the library's channels about the key, until stop is called. wakeups receives a value after
+// each message, and whenever a message may have been missed. Follow and stop are called without the mutex.
 func (nt *Notifier) Follow(key, channel string) (wakeups <-chan struct{}, stop func()) {
 	nt.Mu.Lock()
 	defer nt.Exit()
@@ -156,7 +155,7 @@ func (nt *Notifier) Follow(key, channel string) (wakeups <-chan struct{}, stop f
 	if n.followers[channel] = append(n.followers[channel], f); len(n.followers[channel]) == 1 {
 		change(true)
 	} else {
-		f.wakeups <- struct{}{} // no confirmation may follow
+		f.wakeups <- struct{}{} // the channel's subscription may be confirmed already
 	}
 	nt.ListenToOthers()
 	nt.probeSoon(time.Now())
@@ -171,7 +170,7 @@ func (nt *Notifier) Follow(key, channel string) (wakeups <-chan struct{}, stop f
 	}
 }
 
-// wakeFollowers reports news on a channel.
+// wakeFollowers wakes the followers of a channel.
 func (nt *Notifier) wakeFollowers(channel string) {
 	for _, f := range nt.notices.followers[channel] {
 		select {
@@ -185,11 +184,11 @@ const (
 	// watchAfter is how long a lock must be held before its key is watched.
 	watchAfter = time.Second
 
-	// maxWatched is the largest number of held locks at which keys are still watched.
+	// maxWatchedLocks is the largest number of held locks at which keys are still watched.
 	maxWatchedLocks = 10_000
 
-	// maxWatch is how many keys are subscribed to at once. The rest follows a moment later: answers to all at once would
-	// fill the connection.
+	// maxWatchBatch is how many keys are subscribed to at once. The rest follow later, as the replies to all
+	// subscriptions would fill the connection's buffers.
 	maxWatchBatch = 500
 )
 
@@ -206,8 +205,8 @@ func (nt *Notifier) watchesHolds() bool {
 	return nt.Opts.Keyspace != lock.KeyspaceOff && nt.sources[0].SingleServer
 }
 
-// watchHolds subscribes to the key events of long-held locks, so that a deletion by another program is noticed before
-// the next renewal. This works only where events are on; they are not switched on for this purpose.
+// watchHolds subscribes to the key events of long-held locks, so that a deletion by another program is noticed before the
+// next renewal. It does not enable keyspace events, and so works only where they are enabled already.
 func (nt *Notifier) watchHolds() {
 	n, now := &nt.notices, time.Now()
 	n.watchScheduled = false

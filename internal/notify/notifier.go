@@ -15,23 +15,23 @@ import (
 
 // A Backend is what a Notifier needs to know of the lock.Backend. Its methods are called with the mutex held.
 type Backend interface {
-	// OnWanted is told that a caller of another manager waits for a key that may be held here.
+	// OnWanted is called when a caller of another manager waits for a key that this manager may hold.
 	OnWanted(w protocol.Wanted)
 
 	// AskWhoWaits calls MarkContended, now or later, if somebody waits for the key of a held lease.
 	AskWhoWaits(l *lock.Lease)
 
-	// AwaitedHolder returns the owner value of the only holder that may be told of a line's waiters. It is empty if the
-	// queue in Redis shows whether anybody waits.
+	// AwaitedHolder returns the owner value of the only holder that may be notified of a line's waiters. The result is
+	// empty if the queue in Redis shows whether anybody waits.
 	AwaitedHolder(ln *lock.Line) string
 
-	// DescribeHolder calls tell, now or later, with the log attributes of the holder that a lease waits for.
+	// DescribeHolder calls callback, now or later, with the log attributes of the holder that a lease waits for.
 	DescribeHolder(l *lock.Lease, now time.Time, callback func(args []any))
 
-	// MayHaveRestarted is told that the connection to a Source has failed, and again when it is back.
+	// MayHaveRestarted is called when the connection to a Source has failed, and again when it is restored.
 	MayHaveRestarted(source int)
 
-	// Broken is told that an owner value of this manager was taken away. l is the lease that held it, or nil.
+	// OnBroken is called when an owner value of this manager was broken. l is the lease that held the value, or nil.
 	OnBroken(value string, l *lock.Lease)
 }
 
@@ -39,7 +39,7 @@ type Backend interface {
 type Source struct {
 	Client       redis.UniversalClient
 	RTT          *pipeline.RoundTrip
-	SingleServer bool // one connection hears the events of all keys
+	SingleServer bool // not a cluster, so one connection receives the events of all keys
 }
 
 // A Notifier implements lock.Notifier. It is guarded by the manager's mutex.
@@ -59,7 +59,7 @@ type Notifier struct {
 	described descriptions
 }
 
-// briefHold is how long a lock is held, or waited for, before other managers are heard or told.
+// briefHold is how long a lock must be held before the manager subscribes to notices, or waited for before it sends one.
 const briefHold = 20 * time.Millisecond
 
 // New returns the notifier of a table.
@@ -78,13 +78,13 @@ func New(table *lock.Table, backend Backend, sources []Source) *Notifier {
 	return nt
 }
 
-// Errors makes the errors whose types belong to the public package.
+// Errors holds the constructors of the errors whose types belong to the public package.
 type Errors struct {
 	Held     func(info inspect.Info, place int) error // who has a key, and the caller's place in the line; 0: none
 	Deadlock func(cycle []Edge) error                 // who waits for whom
 }
 
-// plainErrors serve a notifier that stands alone, as in tests.
+// plainErrors are the default constructors, for a notifier without the public package, as in tests.
 var plainErrors = Errors{
 	Held:     func(info inspect.Info, place int) error { return fmt.Errorf("taken, place %d", place) },
 	Deadlock: func(cycle []Edge) error { return fmt.Errorf("a deadlock of %d", len(cycle)) },

@@ -10,44 +10,45 @@ import (
 	"github.com/redislock/redislock/internal/pubsub"
 )
 
-// A subscription may be useless although its server answers every ping: after a failover the old server may live on,
-// while notices are published at the new one. So a manager that needs notices sends itself one, by way of the
-// connections for commands, and subscribes anew unless it arrives. That also finds a connection that has gone silent.
+// A subscription may be useless although its server answers every ping: after a failover the old server may keep running,
+// while notices are published at the new one. So a manager that needs notices probes each listener: it publishes an echo
+// to itself over a command connection, and resubscribes unless the echo arrives. A probe also detects a dead connection.
 //
-// A listener is probed every probeAfter. It is probed sooner, but at most once in probeGap, when a lock was acquired,
-// and when the client has closed connections, as it does when it moves to another server. Writes to a single server put
-// the routine probe off, by probeAfter at most, as they would make the client move.
+// A listener is probed every probeInterval. It is probed sooner, but at most once per minProbeInterval, after a lock was
+// acquired, and when the client may have moved to another server. Writes to a single server delay the routine probe by up
+// to probeInterval, because a write to a former master would make the client move.
 
 const (
 	probeInterval    = 10 * time.Second
 	minProbeInterval = time.Second
 
-	// unheardWait is how long an echo is waited for, if the round trip is short, when the server has counted no receiver.
-	// It may still come through a replica or a proxy.
+	// noReceiverTimeout is how long to wait for an echo, on a short round trip, after PUBLISH has counted no receiver.
+	// The echo may still arrive through a replica or a proxy.
 	noReceiverTimeout = 100 * time.Millisecond
 
-	// maxMissed is how many echoes in a row may be missing before that is logged, and only routine probes follow.
+	// maxMissedEchoes is how many consecutive echoes must be missing for a warning. After that, only routine probes are
+	// sent.
 	maxMissedEchoes = 2
 )
 
 // probes has the timer for the probes of all listeners. It is guarded by the manager's mutex.
 type probes struct {
-	timer     *time.Timer // runs probeDue
-	at        time.Time   // when; zero: it is not set
-	lastRunAt time.Time   // when it last ran
+	timer     *time.Timer // runs runDueProbes
+	at        time.Time   // when the timer fires; zero: it is not set
+	lastRunAt time.Time   // when the timer last fired
 
-	newestCallAt time.Time // when the call began of the youngest lock that was acquired
+	newestCallAt time.Time // the latest start of a call that has acquired its lock
 	lastWriteAt  time.Time // when a lock was last acquired or extended
 
 	shortestTTL time.Duration // the shortest TTL of the held locks, or less
 }
 
-// A probe is what a listener knows of whether notices reach it.
+// A probe holds the state of a listener's test that notices reach it.
 type probe struct {
-	at      time.Time     // when the last one was sent, or the subscription confirmed
-	sent    protocol.Echo // the last one
-	awaited protocol.Echo // 0: none is under way
-	missed  int           // echoes in a row that did not arrive
+	at      time.Time     // when the last echo was sent, or the subscription was confirmed
+	sent    protocol.Echo // the last echo that was sent
+	awaited protocol.Echo // the echo in flight, or 0
+	missed  int           // consecutive echoes that did not arrive
 	moved   bool          // the client has closed connections since the last probe was answered
 }
 
@@ -68,8 +69,8 @@ func (nt *Notifier) recordTTL(l *lock.Lease) {
 	}
 }
 
-// routineInterval returns the time between routine probes. It is longer than probeAfter only if all leases are longer than an
-// hour, so that a lease costs a bounded number of them.
+// routineInterval returns the time between routine probes. It exceeds probeInterval only if all leases are longer than an
+// hour, so that a lease costs a bounded number of probes.
 func (nt *Notifier) routineInterval() time.Duration {
 	if len(nt.notices.followers) > 0 {
 		return probeInterval
@@ -77,7 +78,7 @@ func (nt *Notifier) routineInterval() time.Duration {
 	return max(probeInterval, nt.probes.shortestTTL/(time.Hour/probeInterval))
 }
 
-// probeSoon looks soon at whether a probe is due. Locks that are held for a moment cause none.
+// probeSoon schedules a check of whether a probe is due. Locks held for less than briefHold cause no probe.
 func (nt *Notifier) probeSoon(now time.Time) {
 	nt.scheduleProbes(now.Add(max(briefHold, minProbeInterval-now.Sub(nt.probes.lastRunAt))), now)
 }
@@ -95,7 +96,8 @@ func (nt *Notifier) scheduleProbes(at, now time.Time) {
 	p.at = at
 }
 
-// beginProbing is called for each new subscription. One that replaces an unheard one is probed at once.
+// beginProbing starts the probes of a new subscription. If the previous subscription missed an echo, the first probe is
+// sent at once.
 func (lis *listener) beginProbing(now time.Time) {
 	if lis.probe.at = now; 0 < lis.probe.missed && lis.probe.missed < maxMissedEchoes {
 		lis.sendProbe(now)
@@ -133,8 +135,8 @@ func (lis *listener) probeIfDue(moved bool) {
 	nt.moves[lis.source].Poll()
 }
 
-// acquiredSinceProbe reports whether a lock was asked for and acquired since a listener's last probe, and one is held for longer
-// than a moment.
+// acquiredSinceProbe reports whether a lock was requested and acquired since a listener's last probe, and some lock has
+// been held for briefHold.
 func (nt *Notifier) acquiredSinceProbe(lis *listener, now time.Time) bool {
 	if nt.Holding() == 0 || !nt.probes.newestCallAt.After(lis.probe.at) {
 		return false
@@ -146,7 +148,7 @@ func (nt *Notifier) acquiredSinceProbe(lis *listener, now time.Time) bool {
 	return true
 }
 
-// sendProbe sends the listener an echo, unless one is under way.
+// sendProbe publishes an echo to the listener, unless one is in flight.
 func (lis *listener) sendProbe(now time.Time) {
 	nt, p := lis.notifier, &lis.probe
 	key, written := nt.keyToProbe(), nt.probes.lastWriteAt.After(p.at)
@@ -156,7 +158,7 @@ func (lis *listener) sendProbe(now time.Time) {
 	p.sent++
 	echo, s := p.sent, nt.sources[lis.source]
 	p.awaited = echo
-	// A plain PUBLISH is enough where writes have just shown that the connections for commands lead to the master.
+	// A plain PUBLISH is enough if recent writes have shown that the command connections lead to the master.
 	request := &inspect.Call{Args: []any{"publish", lis.channel, echo.String()}}
 	if key != "" && (!s.SingleServer || !written && nt.Holding() > 0) {
 		request = inspect.Script("echo.lua", []any{key}, lis.channel, echo.String())
@@ -166,7 +168,7 @@ func (lis *listener) sendProbe(now time.Time) {
 		if p.awaited != echo {
 			return
 		}
-		if err != nil { // that says nothing about the subscription, of which only a ping can be asked
+		if err != nil { // says nothing about the subscription, so ping it instead
 			p.awaited = 0
 			lis.CheckConnection()
 			return
@@ -203,7 +205,7 @@ func (lis *listener) onEcho(echo protocol.Echo) {
 	}
 }
 
-// onEchoTimeout renews the subscription unless the echo has arrived.
+// onEchoTimeout resubscribes unless the echo has arrived.
 func (lis *listener) onEchoTimeout(echo protocol.Echo) {
 	nt, p := lis.notifier, &lis.probe
 	if p.awaited != echo || nt.Closed() {

@@ -7,18 +7,18 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A chosen owner value names no manager, and may serve one holder after another. So the notice that such a lock was
-// taken away goes to all managers that use chosen values, and only makes them ask Redis.
+// A chosen owner value identifies no manager, and successive holders may use the same value. So the notice that such a
+// lock was released by another caller goes to all managers that use chosen values, and only makes them check Redis.
 
 // onReleased handles the notice that another caller has released a key.
 func (nt *Notifier) onReleased(r protocol.Released) {
 	nt.notices.lastReleaseAt = time.Now()
 	for l := range nt.HeldOn(r.Key) {
-		nt.check(l) // earlier releases send this notice for generated values too
+		nt.check(l) // earlier versions send this notice for generated values too
 	}
 }
 
-// subscribeToReleases subscribes to the notices for chosen owner values, which name no manager, once a lock has one.
+// subscribeToReleases subscribes to the notices for chosen owner values, once a lock has such a value.
 func (nt *Notifier) subscribeToReleases(l *lock.Lease) {
 	if n := &nt.notices; !n.hasChosenValues && l.HasChosenValue() {
 		n.hasChosenValues = true

@@ -14,14 +14,14 @@ type slowWaits struct {
 }
 
 type slowWait struct {
-	seq uint64 // of the lock
+	seq uint64 // the lease's Seq
 	at  time.Time
 }
 
-// maxSlow is how many warnings there are at once. The others come a little later.
+// maxSlowWarnings is how many slow waits are logged at once. The others are logged a little later.
 const maxSlowWarnings = 10
 
-// Waits makes sure that the timer fires once the lock has waited for a long time.
+// Waits starts the timer for slow waits, if WithSlowWait is set and the timer is not running.
 func (nt *Notifier) Waits(l *lock.Lease) {
 	if s := &nt.slow; nt.Opts.SlowWait > 0 && !s.running && !l.IsCandidate() {
 		s.set(nt, nt.Opts.SlowWait)
@@ -92,7 +92,7 @@ func (nt *Notifier) logSlowWait(l *lock.Lease, now time.Time) {
 	args := []any{"key", l.Key, "waited", now.Sub(l.Began).Round(time.Millisecond), "waiters", l.Line.Length}
 	const text = "a caller has waited a long time"
 	nt.backend.DescribeHolder(l, now, func(holder []any) {
-		if !nt.Closed() { // else nobody waits any more
+		if !nt.Closed() { // Close has ended all waits
 			nt.Warn(text, append(args, holder...)...)
 		}
 	})

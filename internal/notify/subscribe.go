@@ -8,15 +8,16 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A manager that has a line cannot wait on a server without SUBSCRIBE. It says so soon after its first lock, rather than
-// at the first contention.
+// Callers cannot wait in line on a server without SUBSCRIBE. The manager tests for the command soon after its first lock,
+// so that the warning comes before the first contention.
 
-// trySubscribeAfter spares the question to programs that end at once, and to managers that subscribe anyway.
+// subscribeTestDelay delays the test for SUBSCRIBE, so that short-lived programs and managers that subscribe anyway skip
+// it.
 const subscribeTestDelay = 5 * time.Second
 
-// A proxiedBackend needs SUBSCRIBE for its line.
+// A subscribingBackend is a Backend whose line needs SUBSCRIBE.
 type subscribingBackend interface {
-	// LacksSubscribe is told that the server does not know the command.
+	// OnSubscribeUnsupported is called when the server does not know SUBSCRIBE.
 	OnSubscribeUnsupported()
 }
 
@@ -26,7 +27,7 @@ func (nt *Notifier) scheduleSubscribeTest() {
 	}
 }
 
-// testSubscribe sends SUBSCRIBE without a channel, which a server that knows it refuses for that reason.
+// testSubscribe sends SUBSCRIBE without a channel. The error shows whether the server knows the command.
 func (nt *Notifier) testSubscribe() {
 	if nt.notices.listeners == nil {
 		nt.Inspector.Runners()[0].Send(&inspect.Call{Args: []any{"SUBSCRIBE"}, Done: func(_ any, err error) {
@@ -35,8 +36,8 @@ func (nt *Notifier) testSubscribe() {
 	}
 }
 
-// reportIfNoSubscribe reports whether an error shows that the line cannot work, and then says so. It is called without the
-// mutex.
+// reportIfNoSubscribe reports whether err shows that the server lacks SUBSCRIBE and the backend needs it. If so, it
+// informs the backend and logs a warning. It is called without the mutex.
 func (nt *Notifier) reportIfNoSubscribe(err error) bool {
 	be, needs := nt.backend.(subscribingBackend)
 	if !needs || !protocol.IsUnknownCommand(err, "subscribe") {

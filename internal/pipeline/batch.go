@@ -13,50 +13,51 @@ const (
 	// its replies are processed, so this bounds how long others wait for the mutex, however large the backlog.
 	MaxBatch = 1000
 
-	// maxFirst is how many GoesFirst requests a batch may have in addition. Without a limit, the batch could count as
-	// stalled before all were answered, and other requests would have to wait for it.
+	// maxPriorityBatch is how many priority requests (Request.GoesFirst) a batch may have in addition to MaxBatch.
+	// Without a limit, the batch could count as stalled before all were answered, and other requests would have to wait
+	// for it.
 	maxPriorityBatch = 500
 
-	// maxCompany is how many ordinary requests may be pending for those that go first to share a batch with them. No
-	// reply counts before the whole batch is answered, and an overloaded server takes seconds for a full one.
+	// maxSharedBacklog is the largest backlog of ordinary requests with which priority requests still share a batch. No
+	// reply is handled before the whole batch is answered, and an overloaded server takes seconds for a full batch.
 	maxSharedBacklog = 100
 )
 
-// A Batch is a set of requests that is sent as one pipeline. Its memory is reused once User.HandleReplies has returned. Nothing
-// that the client gets may be part of it, as a hook may keep a command and its arguments.
+// A Batch is a set of requests that is sent as one pipeline. Its memory is reused once User.HandleReplies has returned,
+// so commands and their arguments must not point into the Batch: a client's hook may keep them.
 type Batch[R any] struct {
 	Number    uint64 // sequence number within the manager, from 1
 	Requests  []R
-	Began     time.Time // before anything was sent
-	Full      bool      // there was more to send
-	StaleConn bool      // it has failed only because its connection was old: see Sweep
+	Began     time.Time // taken before anything was sent
+	Full      bool      // more requests were pending than fit
+	StaleConn bool      // the batch failed only because of a stale connection: see StaleConnDetector
 
 	// User.Pack sets these fields.
 
 	Cmds            []redis.Cmder
-	FollowsRedirect bool          // a request has to follow a redirection
+	FollowsRedirect bool          // a request has to follow a cluster redirection
 	Wait            time.Duration // extra time that the server may take for this batch
-	Packed          any           // for User.HandleReplies; Pack may reuse what it finds here
+	Packed          any           // passed from User.Pack to User.HandleReplies; Pack may reuse the old value
 
 	one       [1]R            // the usual backing array of Requests, so a lone request allocates nothing more
-	stamp     *stamp          // notes when the batch is written
+	stamp     *stamp          // records when the batch is written
 	ctx       context.Context // cancelled by Close, to end the wait for a connection
 	blocks    bool            // see Limits.Blocking
 	answered  bool            // the server replied, even if with errors
 	followers []R             // requests that have to be sent after this batch: see User.MustFollow
-	hedged    bool            // its requests will not be resent any more
-	hedgeAt   time.Time       // when they may next be resent; zero: when the batch stalls
+	hedged    bool            // no more copies of the requests will be sent
+	hedgeAt   time.Time       // when copies may next be sent; zero: when the batch stalls
 	jitter    float64         // see Backoff; 0 until it is needed
 }
 
 // WasWritten reports whether the batch got a connection, so that the server may have received it.
 func (b *Batch[R]) WasWritten() bool { return b.stamp.writtenAfter() > 0 }
 
-// IsCancelled reports whether Close has ended its wait for a connection.
+// IsCancelled reports whether Close has cancelled the batch's wait for a connection.
 func (b *Batch[R]) IsCancelled() bool { return b.ctx.Err() != nil }
 
-// Backoff is like the function Backoff, with one jitter for the whole batch. Requests that were refused together are
-// thus sent again together, and in their order. An old connection causes no pause.
+// Backoff is like the function Backoff, with one jitter for the whole batch, so that requests that were refused together
+// are resent together and in order. It returns 0 after a stale connection.
 func (b *Batch[R]) Backoff(failures int) time.Duration {
 	if b.StaleConn {
 		return 0

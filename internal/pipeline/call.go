@@ -12,31 +12,31 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A Policy says how Call makes one call of the client outside the batches. The zero Policy makes one attempt, in the
-// caller's goroutine. Each setting works on the result of those above it.
+// A Policy configures the retries and the timeout of Call. The zero Policy makes one attempt, in the caller's goroutine.
+// The settings nest: RetryTransientFor repeats what Resend does, and Timeout bounds both.
 type Policy struct {
-	// Resend, unless it is nil, is the client that the call uses, and says that the request is safe to run twice. It is
-	// sent up to maxResend times, in about 0.1 s, if the connection breaks or Redis cannot serve it yet or not on this
-	// connection, as while a password is being changed.
+	// Resend, if not nil, is the client that the call uses, and declares the request idempotent. The request is sent up
+	// to maxResend times, in about 0.1 s, if the connection breaks, or if Redis cannot serve it yet or on this
+	// connection, as during a password change.
 	Resend redis.UniversalClient
 
-	// RetryTransientFor is for how long the call is repeated while Redis refuses it for the moment: see IsTransient.
+	// RetryTransientFor is how long the call is retried after transient errors: see IsTransient.
 	RetryTransientFor time.Duration
 
-	// Within, unless it is 0, is when Call returns errs.ErrNoAnswer at the latest. It also returns when its context
-	// ends. The call is then left behind, so it may change nothing that its caller uses. A context alone would not do, as
-	// go-redis heeds none while it reads by default, and WithTimeout can shorten the time-outs of a *redis.Client only.
+	// Timeout, if not 0, makes Call return when its context ends, or with errs.ErrNoAnswer after this time. The abandoned
+	// function keeps running, so it must not change anything that the caller uses. A context alone is not enough: by
+	// default go-redis ignores it while reading, and WithTimeout works only for a *redis.Client.
 	Timeout time.Duration
 
-	// JoinedBy, unless it is nil, is the manager whose Close waits for a call that was left behind. Call returns
-	// errs.ErrClosed once that is closed, and starts nothing if the context has ended. It needs Within.
+	// JoinedBy, if not nil, is the manager whose Close waits for an abandoned function. Call returns errs.ErrClosed once
+	// that manager is closed, and starts nothing if the context has ended. JoinedBy requires a Timeout.
 	JoinedBy *base.Base
 }
 
 const maxResend = 5
 
-// Call returns the result of f, which calls the client. f gets ctx, shortened to p.Within. The caller does not hold the
-// mutex.
+// Call runs f, which uses a Redis client outside the batches, under the given policy. f gets ctx, limited to p.Timeout.
+// The caller does not hold the mutex.
 func Call[T any](ctx context.Context, p Policy, f func(context.Context) (T, error)) (T, error) {
 	if p.Timeout == 0 {
 		return retryTransient(ctx, p, f)
@@ -76,7 +76,8 @@ func Call[T any](ctx context.Context, p Policy, f func(context.Context) (T, erro
 	return none, errs.NoAnswerWithin(p.Timeout)
 }
 
-// startJoined starts f in a goroutine that Close waits for, and reports whether it was not too late for that.
+// startJoined starts f in a goroutine that Close waits for. If the manager is closed, it starts nothing and returns
+// false.
 func startJoined(b *base.Base, f func()) bool {
 	b.Mu.Lock()
 	defer b.Mu.Unlock()
@@ -86,7 +87,7 @@ func startJoined(b *base.Base, f func()) bool {
 	return !b.Closed()
 }
 
-// retryTransient carries out p.RetryTransientFor, and returns the last result.
+// retryTransient implements Policy.RetryTransientFor, and returns the last result.
 func retryTransient[T any](ctx context.Context, p Policy, f func(context.Context) (T, error)) (v T, err error) {
 	if p.RetryTransientFor == 0 {
 		return resend(ctx, p, f)
@@ -100,12 +101,12 @@ func retryTransient[T any](ctx context.Context, p Policy, f func(context.Context
 	return v, err
 }
 
-// resend carries out p.Resend, and returns the last result.
+// resend implements Policy.Resend, and returns the last result.
 func resend[T any](ctx context.Context, p Policy, f func(context.Context) (T, error)) (v T, err error) {
 	if p.Resend == nil {
 		return f(ctx)
 	}
-	Retry(context.Background(), p.Resend, func(int) error { // these pauses are short, and f reports the end of ctx
+	Retry(context.Background(), p.Resend, func(int) error { // the pauses are short, and f reports the end of ctx
 		v, err = f(ctx)
 		return err
 	}, func(o Outcome) (time.Duration, bool) {
@@ -115,22 +116,23 @@ func resend[T any](ctx context.Context, p Policy, f func(context.Context) (T, er
 	return v, err
 }
 
-// IsTransient reports whether Redis has refused a request only for the moment: the key's slot is moving, the cluster is
-// electing a master, or the server is loading its data.
+// IsTransient reports whether Redis has refused a request temporarily: the key's slot is moving, the cluster is electing
+// a master, or the server is loading its data.
 func IsTransient(err error) bool {
 	f := protocol.Classify(err)
 	return f == protocol.Recovering || f == protocol.Redirected
 }
 
-// Send sends one command outside the batches, once: the caller has to know if a copy may still be under way. A
-// connection gets patience to answer, or less if the client's time-out is shorter. The caller does not hold the mutex.
+// Send sends one command outside the batches. It never retries, because the caller has to know whether a copy may still
+// be in flight. It waits for timeout, or for the client's own timeout if that is shorter. The caller does not hold the
+// mutex.
 func Send(client redis.UniversalClient, timeout time.Duration, args []any) (any, error) {
 	timeout = max(timeout, time.Millisecond)
 	client, cmd := WithTimeout(client, timeout, 0), NewCommand(args...)
 	var p Policy
 	if _, ok := client.(*redis.Client); !ok {
-		// The time-outs of a cluster's or a wrapped client cannot be changed, so the call is left behind. It gets twice the
-		// time, as it may have to make a connection first.
+		// The timeouts of a cluster client or a wrapped client cannot be changed, so the call is abandoned instead. It
+		// gets twice the time, as it may have to connect first.
 		p.Timeout = 2 * timeout
 	}
 	v, err := Call(context.Background(), p, func(ctx context.Context) (any, error) {
@@ -143,8 +145,8 @@ func Send(client redis.UniversalClient, timeout time.Duration, args []any) (any,
 	return v, err
 }
 
-// Script calls send, which sends a script's digest if known is true, and else its text. If Redis does not know the
-// digest, nothing has run: Script clears known, for later attempts too, and calls send again.
+// Script runs a script through send, which sends the digest if known is true, and otherwise the text. After NOSCRIPT
+// nothing has run, so Script clears known, which also affects later attempts, and calls send again.
 func Script[T any](known *bool, send func(known bool) (T, error)) (T, error) {
 	v, err := send(*known)
 	if *known && protocol.Classify(err) == protocol.NoScript {

@@ -14,18 +14,18 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// An errorReply imitates an error that Redis has answered.
+// An errorReply imitates an error reply from Redis.
 type errorReply string
 
 func (e errorReply) Error() string { return string(e) }
 func (errorReply) RedisError()     {}
 
-// withoutPools imitates a client that reports no connections, so that no failure is swept.
+// withoutPools imitates a client without pool statistics, so that no failure is blamed on a stale connection.
 type withoutPools struct{ redis.UniversalClient }
 
 func (withoutPools) PoolStats() *redis.PoolStats { return nil }
 
-func TestCallRepeatsWhatItsPolicyAllows(t *testing.T) {
+func TestCallRetriesAccordingToPolicy(t *testing.T) {
 	const failures = 7
 	resend, retryTransient := Policy{Resend: withoutPools{}}, Policy{RetryTransientFor: time.Minute}
 	for name, c := range map[string]struct {
@@ -33,12 +33,12 @@ func TestCallRepeatsWhatItsPolicyAllows(t *testing.T) {
 		failure  error
 		attempts int
 	}{
-		"nothing by default":         {Policy{}, io.EOF, 1},
-		"a broken connection":        {resend, io.EOF, maxResend},
-		"no final error":             {resend, errorReply("WRONGTYPE"), 1},
-		"a moving slot":              {retryTransient, errorReply("TRYAGAIN"), failures + 1},
-		"only for as long as it may": {Policy{RetryTransientFor: time.Millisecond}, errorReply("TRYAGAIN"), 1},
-		"no break by waiting alone":  {retryTransient, io.EOF, 1},
+		"no retry by default":          {Policy{}, io.EOF, 1},
+		"a broken connection":          {resend, io.EOF, maxResend},
+		"no retry of a final error":    {resend, errorReply("WRONGTYPE"), 1},
+		"a moving slot":                {retryTransient, errorReply("TRYAGAIN"), failures + 1},
+		"time for retries is over":     {Policy{RetryTransientFor: time.Millisecond}, errorReply("TRYAGAIN"), 1},
+		"broken connection, no Resend": {retryTransient, io.EOF, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -56,7 +56,7 @@ func TestCallRepeatsWhatItsPolicyAllows(t *testing.T) {
 	}
 }
 
-func TestCallThatHangsIsLeftBehind(t *testing.T) {
+func TestHangingCallIsAbandoned(t *testing.T) {
 	for name, c := range map[string]struct {
 		ends, quits, took time.Duration
 		want              error
@@ -79,7 +79,7 @@ func TestCallThatHangsIsLeftBehind(t *testing.T) {
 				manager.Running.Wait()
 				require.ErrorIs(t, err, c.want)
 				require.Equal(t, c.took, took)
-				require.Equal(t, time.Hour, time.Since(began), "Close would not have joined it")
+				require.Equal(t, time.Hour, time.Since(began), "Close must wait for the abandoned call")
 
 				manager.Mu.Lock()
 				manager.Reach(base.Closed)
@@ -91,7 +91,7 @@ func TestCallThatHangsIsLeftBehind(t *testing.T) {
 	}
 }
 
-func TestScriptSendsTheTextFromItsFirstMissOn(t *testing.T) {
+func TestScriptSendsTextAfterNoScript(t *testing.T) {
 	known := true
 	var sent []bool
 	for range 2 {

@@ -9,8 +9,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// OptionsOf returns a client's options, or nil if a wrapper hides them. For a cluster client it also returns the
-// cluster's options, and o has only copies of those that the library reads for every kind of client.
+// OptionsOf returns a client's options, or nil if a wrapper hides them. For a cluster client it returns the cluster
+// options as well, and o has only their DialTimeout, ReadTimeout, Username and credentials providers.
 func OptionsOf(client redis.UniversalClient) (o *redis.Options, cluster *redis.ClusterOptions) {
 	switch c := client.(type) {
 	case interface{ Options() *redis.Options }:
@@ -29,7 +29,7 @@ func OptionsOf(client redis.UniversalClient) (o *redis.Options, cluster *redis.C
 // A client of go-redis 9.22 or later may have a second pool of connections, for pipelines. Earlier versions lack the
 // fields that describe it, so they are read by reflection.
 
-// defaultPipelinePool is the size of that pool unless the options give one.
+// defaultPipelinePool is the size of go-redis's pipeline pool if the options give none.
 const defaultPipelinePool = 10
 
 // Pools returns the statistics of each of a client's pools, the main pool first. A wrapped client may report none.
@@ -54,12 +54,10 @@ func pipelinePoolSize(client redis.UniversalClient, o *redis.Options) int {
 	return cmp.Or(max(0, int(size.Int())), defaultPipelinePool)
 }
 
-// WithTimeout returns the client with read and write time-outs no longer than most. If either of its own is longer or
-// absent, both become the shortest of most and those that it has. If Redis may block for wait before it replies, that
-// time is added, as far as the client's ReadTimeout allows. The result shares connections with the client. It has
-// the client's hooks with go-redis 9.24.1, but not with 9.23.0 and earlier.
-// The time-outs of implementations other than go-redis's can be neither read nor changed; the sender gives up on their
-// calls, and forgets them when they return.
+// WithTimeout returns the client with read and write timeouts of at most ceiling. If one of the client's timeouts is
+// longer or absent, both become the minimum of ceiling and the client's timeouts. wait is how long Redis may block before
+// it replies; it is added as far as the client's ReadTimeout allows. The result shares the client's connections, and with
+// go-redis 9.24.1 its hooks, but not with 9.23.0 and earlier. Anything but a *redis.Client is returned unchanged.
 func WithTimeout(client redis.UniversalClient, ceiling, wait time.Duration) redis.UniversalClient {
 	c, ok := client.(*redis.Client)
 	if !ok {
@@ -86,7 +84,7 @@ func WithTimeout(client redis.UniversalClient, ceiling, wait time.Duration) redi
 // attempt failed.
 type Command struct{ *redis.Cmd }
 
-// NoRetry tells the client not to retry the command.
+// NoRetry prevents the client from retrying the command.
 func (Command) NoRetry() bool { return true }
 
 // NewCommand returns a command that was not sent yet.

@@ -9,40 +9,40 @@ import (
 
 // Limits says how much a manager sends at a time.
 type Limits struct {
-	Batch  int // maximum requests per batch, not counting those that go first
+	Batch  int // maximum number of ordinary requests in a batch
 	FanOut int // to how many servers each call sends a request; 0 means one
 
-	// Blocking says that requests which do not go first may block at the server. They then have batches, and places in
-	// flight, of their own.
+	// Blocking says that ordinary requests may block at the server. They are then batched and limited separately from
+	// priority requests.
 	Blocking bool
 }
 
-// A Dispatcher holds the state of sending that a manager's servers share. Callers of its methods hold the mutex, but
-// for Join.
+// A Dispatcher holds the sending state that a manager's servers share. Callers of its methods hold the mutex, except for
+// Join.
 type Dispatcher struct {
 	mu     *base.Monitor
 	limits Limits
 	drain  func()
 
-	ctx     context.Context // of all batches
+	ctx     context.Context // the context of all batches
 	cancel  func()          // ends ctx
 	phase   phase
 	batches uint64
 	flushes sync.WaitGroup
 }
 
-// A phase says who sends. It never goes back.
+// A phase says who sends requests. A Dispatcher's phase only advances.
 type phase uint8
 
 const (
 	sending   phase = iota // goroutines send in the background
-	suspended              // nobody: see Still
-	closed                 // Server.Drain alone
+	suspended              // nothing is sent: see Suspend
+	closed                 // only Server.Drain sends
 	drained                // whoever submits a request has to call drain
 )
 
 // Init prepares a dispatcher. drain sends the remaining requests of all servers; it is called without the mutex, after
-// Drained was called.
+// MarkDrained.
 func (d *Dispatcher) Init(mu *base.Monitor, limits Limits, drain func()) {
 	d.mu, d.limits, d.drain = mu, limits, drain
 	d.ctx, d.cancel = context.WithCancel(context.Background())
@@ -59,11 +59,12 @@ func (d *Dispatcher) isClosed() bool { return d.phase >= closed }
 // MarkDrained records, after Close, that the remaining requests have been sent.
 func (d *Dispatcher) MarkDrained() { d.phase = drained }
 
-// CancelConnects ends the wait for a connection of the batches in flight. Later ones, which follow from late replies, may wait.
+// CancelConnects makes the batches in flight stop waiting for a connection. Later batches, which late replies may cause,
+// are not affected.
 func (d *Dispatcher) CancelConnects() {
 	d.cancel()
 	d.ctx = context.Background()
 }
 
-// Join waits until no goroutine sends any more. The caller has closed all servers.
+// Join waits until all sending goroutines have ended. The caller must have closed all servers.
 func (d *Dispatcher) Join() { d.flushes.Wait() }

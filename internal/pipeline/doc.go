@@ -10,10 +10,10 @@
 //   - A request is in one list, or in one batch in flight, until it is passed to User.HandleReplies.
 //   - Every pending request will be sent: either a sending goroutine takes it next, or a timer is set.
 //
-// A batch that is not answered in time stalls and no longer counts as in flight (Server.dueBy). Later requests then use
-// another connection, and the User may resend the batch's requests (User.Hedge). A failing server is retried with a
-// growing back-off. The time limits depend on the round trip to the server (RoundTrip).
+// A batch that is not answered in time stalls, and no longer counts against the in-flight limit (Server.replyDeadline).
+// Later requests then use another connection, and the User may resend the batch's requests (User.Hedge). A failing server
+// is retried with a growing backoff. The timeouts depend on the round trip to the server (RoundTrip).
 //
-// A call that does not go in a batch is made by [Call], whose [Policy] gives its deadline and its attempts, or by [Send].
-// [Retry] is the one loop that repeats such calls.
+// A call outside the batches is made by [Call], whose [Policy] gives its timeout and retries, or by [Send]. [Retry] is
+// the retry loop for all such calls.
 package pipeline

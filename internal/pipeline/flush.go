@@ -23,7 +23,7 @@ func (s *Server[R]) flush(b *Batch[R]) {
 	s.dispatcher.mu.LockFirst()
 	late := s.dispatcher.phase == drained
 	s.dispatcher.mu.Unlock()
-	if late { // a reply this late may have caused more requests
+	if late { // a reply after Close may have caused more requests
 		s.dispatcher.drain()
 	}
 }
@@ -50,7 +50,8 @@ func (s *Server[R]) Drain() bool {
 	}
 }
 
-// sendAll sends a batch, and then others for as long as there are any. It reports whether the last one was StaleConn.
+// sendAll sends a batch, and then further batches until no request is pending. It reports whether the last batch failed
+// because of a stale connection.
 func (s *Server[R]) sendAll(b *Batch[R], pipes *pipes) (stale bool) {
 	for b != nil {
 		s.exchange(b, pipes)
@@ -97,7 +98,7 @@ func (s *Server[R]) yieldAndTake() *Batch[R] {
 	return s.Take()
 }
 
-// pipes holds the pipelines that one goroutine reuses, for the client and for the node. They are not shared.
+// pipes holds the two go-redis pipelines that one goroutine reuses: for Server.client and for Server.node.
 type pipes [2]redis.Pipeliner
 
 // pipeFor returns the pipeline for a batch. It reuses the previous one if the client is go-redis's own.
@@ -138,7 +139,7 @@ func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 			case c.Err() == nil && c.Val() == nil:
 				c.SetErr(protocol.MarkSetupError(err)) // the client does not set a setup error on the commands
 			case !b.WasWritten():
-				c.SetErr(protocol.MarkSetupError(c.Err())) // from go-redis 9.24 on, it does
+				c.SetErr(protocol.MarkSetupError(c.Err())) // go-redis 9.24 and later set a setup error on the commands
 			default:
 				c.SetErr(protocol.RedactArgs(c.Err()))
 			}
@@ -148,8 +149,8 @@ func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 	b.answered = err == nil || protocol.IsErrorReply(err)
 }
 
-// complete passes the replies to the User, and returns the next batch, if there is one. Or it reports that the next
-// batch should be taken after yielding, because most callers that just got a reply are about to send again.
+// complete passes the replies to the User, and returns the next batch, if there is one. If soon is true, the caller
+// should yield before it takes the next batch, because most callers that just got a reply are about to send again.
 func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 	s.dispatcher.mu.LockFirst()
 	defer s.dispatcher.mu.Exit()
@@ -161,7 +162,7 @@ func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 	}
 	again, failed := s.user.HandleReplies(b, now)
 	switch {
-	case b.StaleConn: // nothing was learned about the server
+	case b.StaleConn: // says nothing about the server's health
 	case failed:
 		s.failures++
 		if s.failures > 1 {
@@ -266,7 +267,7 @@ func (s *Server[R]) nextRequests(requests []R) []R {
 	limit := MaxBatch
 	switch {
 	case s.dispatcher.isClosed() && s.failures > 0:
-		limit = s.pending.length // Close does not wait for such a server again and again
+		limit = s.pending.length // one batch, so that Close waits for a failing server only once
 	case !s.dispatcher.isClosed():
 		limit = s.dispatcher.limits.Batch
 	}
@@ -280,7 +281,7 @@ func (s *Server[R]) nextRequests(requests []R) []R {
 			requests = append(requests, r)
 		}
 	}
-	// Those go alone if many others are pending, but never twice in a row, so that the others do not starve.
+	// Priority requests get their own batch under a backlog, but never twice in a row, so that others do not starve.
 	s.lastWasPriorityOnly = !s.lastWasPriorityOnly && len(requests) > 0 && s.pending.length > maxSharedBacklog && !s.dispatcher.isClosed()
 	if s.lastWasPriorityOnly || separate && len(requests) > 0 || !hasRoom(true) {
 		return requests

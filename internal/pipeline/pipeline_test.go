@@ -16,7 +16,7 @@ import (
 	"github.com/redislock/redislock/internal/base"
 )
 
-// asked is a request: an ECHO.
+// An echoRequest is a request that sends ECHO.
 type echoRequest struct {
 	Entry[*echoRequest]
 	name          string
@@ -27,24 +27,24 @@ type echoRequest struct {
 func (r *echoRequest) IsUrgent() bool  { return r.urgent }
 func (r *echoRequest) GoesFirst() bool { return r.first }
 
-// An arrival is the content of a batch that reaches the server. The server answers on the channel; nil means success.
+// A receivedBatch is a batch as the fake server sees it. The test replies on the channel; nil means success.
 type receivedBatch struct {
 	names  []string
 	answer chan error
 }
 
-// A user asks a server that the test plays: no network is there.
+// A fakeUser is a User whose server is played by the test, without a network.
 type fakeUser struct {
 	t          *testing.T
 	mon        base.Monitor
 	dispatcher Dispatcher
 	server     Server[*echoRequest]
 	received   chan receivedBatch
-	answered   []string          // whose answers have come
+	answered   []string          // the names of the answered requests
 	retries    map[string]int    // how often a request is sent again
-	refused    map[string]bool   // is put aside once
-	obsolete   map[string]bool   // need not be sent any more
-	mustFollow map[string]string // may not overtake
+	refused    map[string]bool   // requests to postpone once
+	obsolete   map[string]bool   // requests that are no longer needed
+	mustFollow map[string]string // for a request, the request that it must not overtake
 	hedged     []string
 	stalls     int
 
@@ -88,7 +88,7 @@ func (u *fakeUser) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessP
 			if err != nil {
 				cmd.SetErr(err)
 			} else if c, ok := cmd.(interface{ SetVal(any) }); ok {
-				c.SetVal("well")
+				c.SetVal("OK")
 			}
 		}
 		return err
@@ -163,7 +163,7 @@ func (u *fakeUser) expectBatch(names ...string) chan<- error {
 	}
 }
 
-// answerAfter has one request answered after the given time.
+// answerAfter submits one request, and answers it after the given time.
 func (u *fakeUser) answerAfter(d time.Duration) {
 	u.t.Helper()
 	u.submit("before")
@@ -174,7 +174,7 @@ func (u *fakeUser) answerAfter(d time.Duration) {
 	synctest.Wait()
 }
 
-// locked returns what the server says of itself.
+// locked evaluates a condition with the mutex held.
 func (u *fakeUser) locked(what func() bool) bool {
 	u.mon.Lock()
 	defer u.mon.Unlock()
@@ -189,7 +189,7 @@ func (u *fakeUser) expectNoBatch() {
 
 var errBroken = errors.New("read: connection reset by peer")
 
-func TestWhatComesWhileOthersAreUnderWayGoesTogether(t *testing.T) {
+func TestRequestsAreBatchedAtInFlightLimit(t *testing.T) {
 	withFakeUser(t, func(u *fakeUser) {
 		u.submit("a")
 		a := u.expectBatch("a")
@@ -209,8 +209,8 @@ func TestWhatComesWhileOthersAreUnderWayGoesTogether(t *testing.T) {
 	})
 }
 
-// A failed request is sent again before all later ones. A server that keeps failing is left alone for a moment.
-func TestWhatHasFailedGoesFirst(t *testing.T) {
+// A failed request is resent before all later requests. Repeated failures cause a backoff.
+func TestFailedRequestIsResentFirst(t *testing.T) {
 	withFakeUser(t, func(u *fakeUser) {
 		u.retries["a"] = 2
 		u.submit("a")
@@ -233,13 +233,13 @@ func TestWhatHasFailedGoesFirst(t *testing.T) {
 	})
 }
 
-func TestWhatIsRefusedIsPutAside(t *testing.T) {
+func TestRefusedRequestIsPostponed(t *testing.T) {
 	withFakeUser(t, func(u *fakeUser) {
 		u.refused["a"], u.refused["b"], u.obsolete["b"] = true, true, true
 		u.submit("a", "b")
 		u.expectBatch("a", "b") <- nil
 		u.submit("c")
-		u.expectBatch("c") <- nil // others need not suffer
+		u.expectBatch("c") <- nil // other requests are not delayed
 		time.Sleep(time.Second - 1)
 		u.expectNoBatch()
 		require.True(t, u.locked(u.server.HasUnsent))
@@ -250,8 +250,8 @@ func TestWhatIsRefusedIsPutAside(t *testing.T) {
 	})
 }
 
-// A request that must follow one under way does follow it, but does not wait for a batch that has stalled.
-func TestOvertaking(t *testing.T) {
+// A request does not overtake a batch that it must follow, unless that batch has stalled.
+func TestFollowerWaitsForBatchUntilItStalls(t *testing.T) {
 	withFakeUser(t, func(u *fakeUser) {
 		u.mustFollow["b"], u.mustFollow["d"] = "a", "c"
 		u.submit("a")
@@ -273,8 +273,8 @@ func TestOvertaking(t *testing.T) {
 	})
 }
 
-// A silent connection holds up nobody for longer than it takes to notice.
-func TestStalledBatchesDoNotCount(t *testing.T) {
+// An unresponsive connection delays other requests only until its batch counts as stalled.
+func TestStalledBatchesDoNotCountAgainstInFlightLimit(t *testing.T) {
 	withFakeUser(t, func(u *fakeUser) {
 		for range maxInFlight * repliesPerBatch {
 			u.answerAfter(2 * maxInFlight * batchSpacing)
@@ -299,8 +299,8 @@ func TestStalledBatchesDoNotCount(t *testing.T) {
 	})
 }
 
-// Each stalled batch has a goroutine. Once the batches are back, only as many stay as may be in flight.
-func TestSpareGoroutinesEnd(t *testing.T) {
+// Each stalled batch has a goroutine. Once the batches are answered, the goroutines beyond the in-flight limit end.
+func TestSurplusSenderGoroutinesExit(t *testing.T) {
 	withFakeUser(t, func(u *fakeUser) {
 		u.answerAfter(batchSpacing)
 		var stalled []chan<- error
@@ -317,12 +317,12 @@ func TestSpareGoroutinesEnd(t *testing.T) {
 	})
 }
 
-// The first batch may take long, as nothing is known of the server yet. That does not delay the hedging of a later one.
-func TestEachBatchIsRescuedWhenItIsDue(t *testing.T) {
+// The first batch has a long deadline, as the round trip is unknown. A later batch is still hedged at its own deadline.
+func TestEachBatchIsHedgedAtItsOwnDeadline(t *testing.T) {
 	withFakeUser(t, func(u *fakeUser) {
 		u.submit("first of all")
 		first := u.expectBatch("first of all")
-		time.Sleep(StallAfter + time.Millisecond) // the timer has found that it is not due yet
+		time.Sleep(StallAfter + time.Millisecond) // the timer has fired before the first batch's deadline
 		u.submit("quick")
 		u.expectBatch("quick") <- nil
 		u.expectNoBatch()
@@ -338,7 +338,7 @@ func TestEachBatchIsRescuedWhenItIsDue(t *testing.T) {
 }
 
 // After Close only Drain sends, and it sends everything.
-func TestDrain(t *testing.T) {
+func TestDrainSendsRemainingRequestsAfterClose(t *testing.T) {
 	withFakeUser(t, func(u *fakeUser) {
 		u.mon.Lock()
 		u.dispatcher.Close()
@@ -357,7 +357,7 @@ func TestDrain(t *testing.T) {
 	})
 }
 
-func TestWithdraw(t *testing.T) {
+func TestWithdrawRemovesUnsentRequests(t *testing.T) {
 	withFakeUser(t, func(u *fakeUser) {
 		u.mon.Lock()
 		defer u.mon.Exit()
@@ -372,7 +372,7 @@ func TestWithdraw(t *testing.T) {
 	})
 }
 
-// answers is a client's hook that answers everything with an error.
+// A failingHook is a client hook that fails every pipeline with its text.
 type failingHook string
 
 func (a failingHook) DialHook(next redis.DialHook) redis.DialHook { return next }
@@ -385,7 +385,7 @@ func (a failingHook) ProcessPipelineHook(redis.ProcessPipelineHook) redis.Proces
 
 // A redirected request uses the client that follows redirections, whatever the same goroutine has sent to the node
 // before, and vice versa.
-func TestWhatFollowsARedirectionHasAPipeOfItsOwn(t *testing.T) {
+func TestRedirectedBatchUsesSeparatePipeline(t *testing.T) {
 	var s Server[*echoRequest]
 	client, node := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"}), redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
 	defer client.Close()

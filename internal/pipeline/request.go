@@ -7,13 +7,13 @@ import "time"
 type Request[R any] interface {
 	comparable
 
-	// Place returns the request's Entry, which is always the same one.
+	// ListEntry returns the request's Entry, always the same one.
 	ListEntry() *Entry[R]
 
 	// IsUrgent reports whether anybody else waits, or may wait, for the outcome.
 	IsUrgent() bool
 
-	// GoesFirst reports whether the request is sent ahead of all ordinary requests, however many there are.
+	// GoesFirst reports whether this is a priority request, which is sent ahead of all ordinary requests.
 	GoesFirst() bool
 }
 
@@ -21,13 +21,13 @@ type Request[R any] interface {
 type Entry[R any] struct {
 	owner      *int // points to the length of the list that holds the request; nil if none does
 	prev, next R
-	resumeAt   time.Time // when to resend a request that was put aside
+	resumeAt   time.Time // when to resend a postponed request
 }
 
-// ListEntry implements Request.Place for types that embed the Entry.
+// ListEntry implements Request.ListEntry for types that embed the Entry.
 func (p *Entry[R]) ListEntry() *Entry[R] { return p }
 
-// A list holds requests in the order in which they are to be sent. A request is in one at most.
+// A list holds requests in the order in which they are to be sent. A request is in at most one list.
 type list[R Request[R]] struct {
 	first, last R
 	length      int
@@ -64,7 +64,7 @@ func (l *list[R]) pushFirst(r R) {
 // has reports whether a request is in the list.
 func (l *list[R]) has(r R) bool { return r.ListEntry().owner == &l.length }
 
-// remove takes a request out, wherever it stands.
+// remove removes a request, which must be in the list.
 func (l *list[R]) remove(r R) {
 	var none R
 	p := r.ListEntry()
@@ -82,7 +82,7 @@ func (l *list[R]) remove(r R) {
 	l.length--
 }
 
-// pop takes out the first request. There has to be one.
+// pop removes and returns the first request. The list must not be empty.
 func (l *list[R]) pop() R {
 	r := l.first
 	l.remove(r)

@@ -20,23 +20,23 @@ const (
 // Backoff returns how long to wait after the given number of failures.
 func Backoff(failures int) time.Duration { return backoff(failures, rand.Float64()) }
 
-// backoff returns a time between half of the pause for that many failures and all of it, as jitter goes from 0 to 1.
+// backoff returns between half and all of the exponential delay for the number of failures, as jitter goes from 0 to 1.
 func backoff(failures int, jitter float64) time.Duration {
 	half := min(10*time.Millisecond<<min(failures, 10), MaxBackoff) / 2
 	return half + time.Duration(jitter*float64(half))
 }
 
-// NextPause returns how long background work waits after a failure, given the pause after the previous one.
+// NextPause returns how long background work waits after a failure, given the pause after the previous failure.
 func NextPause(pause time.Duration) time.Duration { return min(max(2*pause, MinPause), MaxPause) }
 
-// An Outcome is how an attempt of Retry has ended.
+// An Outcome is the result of one attempt in Retry.
 type Outcome struct {
 	Err       error
-	StaleConn bool // it has failed only because its connection was old: see Sweep
-	Attempts  int  // how many there were, with this one and without those that were swept
+	StaleConn bool // the attempt failed only because of a stale connection: see StaleConnDetector
+	Attempts  int  // attempts so far, this one included, except those on stale connections
 }
 
-// Backoff returns the usual pause before the next attempt. An old connection causes none.
+// Backoff returns the usual pause before the next attempt, or 0 after a stale connection.
 func (o Outcome) Backoff() time.Duration {
 	if o.StaleConn {
 		return 0
@@ -44,10 +44,10 @@ func (o Outcome) Backoff() time.Duration {
 	return Backoff(o.Attempts - 1)
 }
 
-// Retry is the retry loop of all calls outside the batches. It calls send, which is told the number of earlier
-// attempts, and then next, which decides whether to try again and after what pause. One attempt has returned before the
-// next begins. If ctx ends during a pause, there is none. send uses client, whose old connections are swept; with a nil
-// client every attempt counts. The caller does not hold the mutex.
+// Retry is the retry loop of all calls outside the batches. It calls send with the number of earlier attempts, and then
+// next, which decides whether to retry and after what pause. Attempts never overlap. Retry returns if ctx ends during a
+// pause. client is the client that send uses; attempts on its stale connections are not counted. If client is nil, every
+// attempt counts. The caller does not hold the mutex.
 func Retry(ctx context.Context, client redis.UniversalClient, send func(attempts int) error, next func(Outcome) (pause time.Duration, again bool)) {
 	var staleConns StaleConnDetector
 	for o := (Outcome{}); ; {

@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// The time limits for a server derive from its measured response time, where that is known, and not from the client's
-// time-outs, which may be long or absent.
+// The timeouts for a server derive from its measured response time, where that is known, and not from the client's
+// timeouts, which may be long or absent.
 
-// A RoundTrip tracks a server's response times. The shortest recent one is the network's share of a response.
+// A RoundTrip tracks a server's response times. The shortest recent time estimates the network's round trip.
 type RoundTrip struct {
 	began      time.Time     // the start of the window
-	shortest   windowedMin   // of the single replies
-	lowestMean windowedMin   // of the means of meanOf replies in a row
-	sum        time.Duration // of the replies since the last of those means
+	shortest   windowedMin   // the shortest single reply
+	lowestMean windowedMin   // the lowest mean of meanSamples consecutive replies
+	sum        time.Duration // the total time of the replies for the next mean
 	recent     time.Duration // the current response time, including load
-	replies    uint64        // how many were observed
+	replies    uint64        // how many replies were observed
 	connect    time.Duration // how long the first request waited for its connection
 }
 
@@ -24,7 +24,7 @@ const (
 	meanSamples     = 32
 )
 
-// A lowest has the lowest time of the current window and that of the window before. Zero means that there was none.
+// A windowedMin holds the minimum of the current window and that of the previous window. Zero means no samples.
 type windowedMin [2]time.Duration
 
 func (l *windowedMin) add(d time.Duration) { l[0] = min(cmp.Or(l[0], d), d) }
@@ -33,7 +33,7 @@ func (l windowedMin) get() time.Duration   { return min(cmp.Or(l[0], l[1]), cmp.
 // Observe records how long a reply took.
 func (r *RoundTrip) Observe(took time.Duration, now time.Time) { r.observe(took, 0, now) }
 
-// observe is Observe for a request that spent a known part of that time getting a connection. That part is no distance.
+// observe is like Observe, but leaves the time spent waiting for a connection out of the round trip.
 func (r *RoundTrip) observe(took, connecting time.Duration, now time.Time) {
 	rtt := max(took-connecting, 1) // fake time may stand still
 	if now.Sub(r.began) >= roundTripWindow {
@@ -54,22 +54,21 @@ func (r *RoundTrip) observe(took, connecting time.Duration, now time.Time) {
 // Estimate returns how long a round trip takes, 0 if that is not known.
 func (r *RoundTrip) Estimate() time.Duration { return r.shortest.get() }
 
-// ConnectTime returns how long the client has needed for a connection, with its name lookup and credentials; 0 if that is
-// not known.
+// ConnectTime returns how long the client needed to connect, including name lookup and authentication, or 0 if unknown.
 func (r *RoundTrip) ConnectTime() time.Duration { return r.connect }
 
-// unloadedLatency returns how long a reply takes on average without load. Jitter delays some replies at all times, whereas load
-// comes and goes with the batches in flight, so this is the lowest recent mean. A load that never ends must not pass for
-// jitter, which is therefore taken to add no more than half of the round trip.
+// unloadedLatency estimates the mean latency without load. Jitter is always present, whereas load varies with the batches
+// in flight, so the estimate is the lowest recent mean. It is capped at one and a half round trips, so that constant load
+// is not mistaken for jitter.
 func (r *RoundTrip) unloadedLatency() time.Duration {
 	rtt := r.Estimate()
 	return min(max(rtt, r.lowestMean.get()), rtt+rtt/2)
 }
 
-// Latency returns how long an answer takes now, load included.
+// Latency returns the current response time, including load.
 func (r *RoundTrip) Latency() time.Duration { return max(r.Estimate(), r.recent) }
 
-// ScaleTimeout adapts a time limit that was chosen for a short round trip to the measured round trip.
+// ScaleTimeout adapts a timeout that was chosen for a short round trip to the measured round trip.
 func (r *RoundTrip) ScaleTimeout(limit time.Duration) time.Duration {
 	return min(max(limit, 4*r.Estimate()), max(limit, maxScaledTimeout))
 }
@@ -82,18 +81,18 @@ const (
 	// FirstStallAfter replaces StallAfter while the round trip is unknown.
 	FirstStallAfter = time.Second
 
-	// connectAfter is the time after which a batch that still waits for a connection counts as stalled. A new
+	// connectStallAfter is the time after which a batch that still waits for a connection counts as stalled. A new
 	// connection takes five round trips.
 	connectStallAfter = time.Second
 
-	// firstConnect replaces connectAfter while the round trip is unknown.
+	// firstConnectStallAfter replaces connectStallAfter while the round trip is unknown.
 	firstConnectStallAfter = 5 * time.Second
 
-	// maxPatient bounds how far these limits are stretched for a long round trip.
+	// maxScaledTimeout bounds how far a timeout is raised for a long round trip.
 	maxScaledTimeout = 5 * time.Second
 
-	// ReplyTimeout bounds the wait for a reply if the client would wait longer or for ever. A hanging batch occupies a
-	// place (see maxPlaces) and one of the application's connections.
+	// ReplyTimeout bounds the wait for a reply if the client's own timeout is longer or absent. A hanging batch counts
+	// against maxOutstanding, and occupies one of the application's connections.
 	ReplyTimeout = 5 * time.Second
 
 	// CallTimeout bounds the wait for a call of the client outside the batches, which includes making a connection and

@@ -12,13 +12,13 @@ import (
 	"github.com/redislock/redislock/internal/redistest"
 )
 
-// measuredRTT returns what is known of a server that has given many replies.
+// measuredRTT returns the RoundTrip of a server that has given many replies.
 func measuredRTT(shortest, recent time.Duration) RoundTrip {
 	return RoundTrip{shortest: windowedMin{shortest}, recent: recent, replies: 1000}
 }
 
-// A longer round trip allows more batches under way; a busier server allows fewer.
-func TestBatchesUnderWayFollowFromTheWayAndFromTheLoad(t *testing.T) {
+// A longer round trip allows more batches in flight; a busier server allows fewer.
+func TestInFlightLimitTracksRTTAndLoad(t *testing.T) {
 	for _, test := range []struct {
 		rtt, recent time.Duration
 		want        int
@@ -28,7 +28,7 @@ func TestBatchesUnderWayFollowFromTheWayAndFromTheLoad(t *testing.T) {
 		{40 * time.Microsecond, 10 * time.Millisecond, 2},
 		{500 * time.Microsecond, 500 * time.Microsecond, 4},
 		{time.Millisecond, time.Millisecond, 8},
-		{time.Millisecond, 1200 * time.Microsecond, 8}, // which is no load
+		{time.Millisecond, 1200 * time.Microsecond, 8}, // within latencyTolerance
 		{time.Millisecond, 1750 * time.Microsecond, 4},
 		{time.Millisecond, 10 * time.Millisecond, 2},
 		{100 * time.Millisecond, 100 * time.Millisecond, 12},
@@ -39,10 +39,10 @@ func TestBatchesUnderWayFollowFromTheWayAndFromTheLoad(t *testing.T) {
 	}
 }
 
-func TestJitterIsNoLoad(t *testing.T) {
+func TestJitterDoesNotLowerInFlightLimit(t *testing.T) {
 	const ms = time.Millisecond
 	s, now := &Server[*echoRequest]{dispatcher: new(Dispatcher), poolLimit: maxInFlight}, time.Now()
-	// limitAfter lets replies take these times in turn for so long, one every millisecond.
+	// limitAfter observes one reply per millisecond for span, cycling through times, and returns the in-flight limit.
 	limitAfter := func(span time.Duration, times ...time.Duration) int {
 		for i := range int(span / ms) {
 			now = now.Add(ms)
@@ -58,10 +58,10 @@ func TestJitterIsNoLoad(t *testing.T) {
 
 	limitAfter(time.Minute, 2*ms)
 	require.Equal(t, 8, limitAfter(100*ms, jittery...), "where there was no jitter, the same delays are load")
-	require.Equal(t, maxInFlight, limitAfter(2*roundTripWindow, jittery...), "until that is long ago")
+	require.Equal(t, maxInFlight, limitAfter(2*roundTripWindow, jittery...), "the period without jitter has left the window")
 }
 
-func TestMakingAConnectionIsNoDistance(t *testing.T) {
+func TestRTTExcludesConnectTime(t *testing.T) {
 	withFakeUser(t, func(u *fakeUser) {
 		u.connecting = 50 * time.Millisecond
 		u.answerAfter(10 * time.Millisecond)
@@ -69,7 +69,7 @@ func TestMakingAConnectionIsNoDistance(t *testing.T) {
 	})
 }
 
-// The first reply is slow, as Redis had to compile a script. The burst that follows must not take that for distance.
+// The first reply is slow, as Redis has to compile a script. That reply alone must not raise the in-flight limit.
 func TestSlowFirstReplyOpensNoFurtherConnections(t *testing.T) {
 	withFakeUser(t, func(u *fakeUser) {
 		u.answerAfter(3 * time.Millisecond)
@@ -86,7 +86,7 @@ func TestSlowFirstReplyOpensNoFurtherConnections(t *testing.T) {
 	})
 }
 
-func TestBatchesUnderWayRiseWithTheReplies(t *testing.T) {
+func TestInFlightLimitStartsSlowly(t *testing.T) {
 	s := &Server[*echoRequest]{dispatcher: new(Dispatcher), poolLimit: maxInFlight}
 	var limits []int
 	for range 7 {
@@ -98,18 +98,18 @@ func TestBatchesUnderWayRiseWithTheReplies(t *testing.T) {
 	require.Equal(t, []int{2, 4, 6, 8, 10, 12, 12}, limits)
 }
 
-func TestBatchesLeaveHalfOfTheConnectionsToTheApplication(t *testing.T) {
+func TestInFlightLimitIsHalfOfConnectionPool(t *testing.T) {
 	for name, test := range map[string]struct {
 		options      *redis.Options
 		forPipelines int // PipelinePoolSize
-		want, alone  int // with a pool for pipelines, and with a go-redis that makes none
+		want, alone  int // the limit with a pipeline pool, and with a go-redis that has none
 	}{
-		"the defaults on two cores":   {&redis.Options{PoolSize: 20}, 0, maxInFlight, 10},
-		"a small main pool":           {&redis.Options{PoolSize: 2}, 0, 6, minInFlight},
-		"few active connections":      {&redis.Options{PoolSize: 100, MaxActiveConns: 6}, 0, 8, 3},
-		"a small pool for pipelines":  {&redis.Options{PoolSize: 8}, 2, 5, 4},
-		"no pool for pipelines":       {&redis.Options{PoolSize: 10}, -1, 5, 5},
-		"one connection for them all": {&redis.Options{PoolSize: 1}, -1, minInFlight, minInFlight},
+		"the defaults on two cores":  {&redis.Options{PoolSize: 20}, 0, maxInFlight, 10},
+		"a small main pool":          {&redis.Options{PoolSize: 2}, 0, 6, minInFlight},
+		"few active connections":     {&redis.Options{PoolSize: 100, MaxActiveConns: 6}, 0, 8, 3},
+		"a small pool for pipelines": {&redis.Options{PoolSize: 8}, 2, 5, 4},
+		"no pool for pipelines":      {&redis.Options{PoolSize: 10}, -1, 5, 5},
+		"a single connection":        {&redis.Options{PoolSize: 1}, -1, minInFlight, minInFlight},
 	} {
 		s := &Server[*echoRequest]{}
 		redistest.SetOption(test.options, "PipelinePoolSize", test.forPipelines)
@@ -126,7 +126,7 @@ func TestBatchesLeaveHalfOfTheConnectionsToTheApplication(t *testing.T) {
 	require.Equal(t, 8, poolInFlightLimit(&redis.Options{PoolSize: 6}, 10), "whichever go-redis runs this test")
 }
 
-func TestServersOfAQuorumShareWhatMayBeInFlight(t *testing.T) {
+func TestQuorumNodesShareInFlightLimit(t *testing.T) {
 	for rtt, want := range map[time.Duration]int{time.Millisecond: 2, 1500 * time.Microsecond: 4, 3 * time.Millisecond: 8} {
 		s := &Server[*echoRequest]{dispatcher: &Dispatcher{limits: Limits{FanOut: 3}}, poolLimit: maxInFlight}
 		s.rtt = measuredRTT(rtt, rtt)

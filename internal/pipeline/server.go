@@ -9,32 +9,32 @@ import (
 
 // A User encodes the requests to a server and handles their replies. All its methods are called with the mutex held.
 type User[R any] interface {
-	// IsSettled reports whether another copy of a request that is about to be sent has been answered. If so, the
+	// IsRedundant reports whether another copy of a request that is about to be sent has been answered. If so, the
 	// request is dropped.
 	IsRedundant(r R) bool
 
-	// After returns the batch under way that a request may not overtake, or nil.
+	// MustFollow returns the batch in flight that a request must not overtake, or nil.
 	MustFollow(r R, inFlight []*Batch[R]) *Batch[R]
 
-	// Pack makes the commands of a batch. The first may not end with a key: see stamp.
+	// Pack builds the commands of a batch. The last argument of the first command must not be a key: see stamp.
 	Pack(b *Batch[R])
 
-	// HandleReplies processes the replies to a batch. It returns the requests to resend, ahead of all others, and whether the
-	// server has failed and needs a back-off.
+	// HandleReplies processes the replies to a batch. It returns the requests to resend, ahead of all others, and whether
+	// the server has failed and needs a backoff.
 	HandleReplies(b *Batch[R], now time.Time) (again []R, failed bool)
 
 	// Hedge submits copies of those requests in a stalled batch that somebody waits for. It returns when to check
 	// again, or the zero time.
 	Hedge(b *Batch[R], now time.Time) (next time.Time)
 
-	// IsObsolete reports whether a request that was put aside, or waits behind a failure, no longer needs to be sent. If so,
-	// it also handles the lack of a reply.
+	// IsObsolete reports whether a request that was postponed or delayed by a failure no longer needs to be sent. If so,
+	// IsObsolete also completes the request.
 	IsObsolete(r R, now time.Time) bool
 
 	// Submit resubmits a request, which may belong to another server by now.
 	Submit(r R)
 
-	// Stalled is called when batches have not been answered in time.
+	// OnStall is called when batches have not been answered in time.
 	OnStall()
 }
 
@@ -44,19 +44,19 @@ type Server[R Request[R]] struct {
 	user       User[R]
 
 	client redis.UniversalClient // follows redirections
-	node   redis.UniversalClient // connects to this server, whatever it serves; nil if the server is unknown
+	node   redis.UniversalClient // connects to this server without following redirections; nil if the server is unknown
 
-	boundedClient, boundedNode redis.UniversalClient // see WithTimeout
+	boundedClient, boundedNode redis.UniversalClient // client and node with bounded timeouts: see WithTimeout
 
-	pending   list[R]   // to be sent
-	priority  list[R]   // likewise, before the others
-	urgent    bool      // others may be waiting for one of these requests
+	pending   list[R]   // ordinary requests to be sent
+	priority  list[R]   // requests to be sent first: see Request.GoesFirst
+	urgent    bool      // a pending request is urgent: see Request.IsUrgent
 	postponed list[R]   // refused by the server, to be retried after a while
-	resendAt  time.Time // when the first of those is sent again; zero: there is none
+	resendAt  time.Time // when the next postponed request is resent; zero: there is none
 	inFlight  []*Batch[R]
-	spare     *Batch[R] // empty, for the next Take; may be nil
+	spare     *Batch[R] // an empty batch for the next Take, or nil
 
-	lastWasPriorityOnly bool // the latest batch has only requests that go first, though others were pending
+	lastWasPriorityOnly bool // the latest batch has only priority requests, although ordinary ones were pending
 
 	staleConns StaleConnDetector // needs no mutex
 
@@ -64,17 +64,17 @@ type Server[R Request[R]] struct {
 	poolLimit int // the limit on batches in flight that the client's pool allows
 
 	parked int            // goroutines that wait for work
-	work   chan *Batch[R] // at most one item per parked goroutine; nil means call takeSoon; closed by Close
-	waking bool           // a goroutine is about to take a batch in takeSoon
+	work   chan *Batch[R] // at most one item per parked goroutine; nil means call yieldAndTake; closed by Close
+	waking bool           // a goroutine is about to take a batch in yieldAndTake
 
-	failures       int       // batches in a row that failed
-	resumeAt       time.Time // the end of the back-off after failures
-	touched        bool      // the mutex will call Leave
+	failures       int       // consecutive failed batches
+	resumeAt       time.Time // the end of the backoff after failures
+	touched        bool      // Exit will call Leave
 	leaveScheduled bool      // a timer will call Leave
 	watchScheduled bool      // a timer will call watchBatches
 }
 
-// Init prepares the server. client follows redirections. node connects to this server, whatever it serves, or is nil.
+// Init prepares the server. client follows cluster redirections. node connects to this server alone, or is nil.
 func (s *Server[R]) Init(dispatcher *Dispatcher, user User[R], client, node redis.UniversalClient) {
 	s.dispatcher, s.user, s.client, s.node = dispatcher, user, client, node
 	s.boundedClient, s.boundedNode = WithTimeout(client, ReplyTimeout, 0), WithTimeout(node, ReplyTimeout, 0)
@@ -85,7 +85,7 @@ func (s *Server[R]) Init(dispatcher *Dispatcher, user User[R], client, node redi
 	}
 }
 
-// Close ends the goroutines that send, as soon as nothing is under way.
+// Close ends the sending goroutines, as soon as no batch is in flight.
 func (s *Server[R]) Close() { close(s.work) }
 
 // Submit adds a request, to be sent once the caller, which holds the mutex, releases it with Exit.
@@ -95,7 +95,7 @@ func (s *Server[R]) Submit(r R) {
 	s.Touch()
 }
 
-// listOf returns where a request waits until it is sent.
+// listOf returns the list in which a request waits until it is sent.
 func (s *Server[R]) listOf(r R) *list[R] {
 	if r.GoesFirst() {
 		return &s.priority
@@ -103,7 +103,7 @@ func (s *Server[R]) listOf(r R) *list[R] {
 	return &s.pending
 }
 
-// Withdraw takes a request back, and reports whether it was still to be sent.
+// Withdraw removes a request that has not been sent yet, and reports whether it did.
 func (s *Server[R]) Withdraw(r R) bool {
 	for _, l := range []*list[R]{&s.pending, &s.priority, &s.postponed} {
 		if l.has(r) {
@@ -114,7 +114,7 @@ func (s *Server[R]) Withdraw(r R) bool {
 	return false
 }
 
-// WithdrawAll removes all pending requests, except those put aside, and returns them in order.
+// WithdrawAll removes all pending requests, except postponed ones, and returns them in order.
 func (s *Server[R]) WithdrawAll() (requests []R) {
 	for _, l := range []*list[R]{&s.priority, &s.pending} {
 		for l.length > 0 {
@@ -124,13 +124,13 @@ func (s *Server[R]) WithdrawAll() (requests []R) {
 	return requests
 }
 
-// Backlog returns the number of pending requests, not counting those put aside.
+// Backlog returns the number of pending requests, not counting postponed ones.
 func (s *Server[R]) Backlog() int { return s.priority.length + s.pending.length }
 
-// HasUnsent reports whether any requests remain to be sent, including those put aside.
+// HasUnsent reports whether any requests remain to be sent, including postponed ones.
 func (s *Server[R]) HasUnsent() bool { return s.Backlog()+s.postponed.length > 0 }
 
-// Requests returns how many requests the server has: under way, or to be sent.
+// Requests returns how many requests are unsent or in flight.
 func (s *Server[R]) Requests() int {
 	n := s.Backlog() + s.postponed.length
 	for _, b := range s.inFlight {
@@ -139,7 +139,7 @@ func (s *Server[R]) Requests() int {
 	return n
 }
 
-// IsIdle reports whether nothing is to be sent, nor under way.
+// IsIdle reports whether no request is unsent or in flight.
 func (s *Server[R]) IsIdle() bool { return !s.HasUnsent() && len(s.inFlight) == 0 }
 
 // InFlight returns the batches that were not answered yet.
@@ -174,8 +174,8 @@ func (s *Server[R]) Touch() {
 	}
 }
 
-// Leave starts a flush if one is due. A request that is neither urgent nor alone yields first, so that goroutines about
-// to submit join its batch. A few concurrent callers thus make fewer and larger batches.
+// Leave starts to send a batch if one is due. If other batches are in flight and no request is urgent, the sender yields
+// first, so that goroutines about to submit can join the batch. Concurrent callers thus make fewer and larger batches.
 func (s *Server[R]) Leave() {
 	s.touched = false
 	if s.waking && !s.urgent || !s.mayStart() {
@@ -196,7 +196,7 @@ func (s *Server[R]) Leave() {
 	s.work <- s.Take()
 }
 
-// mayStart reports whether a batch can be sent now. If it has to wait, Leave will be called later.
+// mayStart reports whether a batch can be sent now. If the batch has to wait, mayStart schedules a call of Leave.
 func (s *Server[R]) mayStart() bool {
 	if s.Backlog() == 0 || s.dispatcher.phase != sending { // Close sends what is left
 		return false
@@ -232,7 +232,7 @@ func (s *Server[R]) scheduleLeave(d time.Duration) {
 }
 
 // dropObsolete drops the pending requests that are no longer needed. So an outage costs memory only for the callers that
-// still wait, and a server that comes back gets no flood.
+// still wait, and a server that recovers is not flooded.
 func (s *Server[R]) dropObsolete(now time.Time) {
 	var none R
 	for _, l := range []*list[R]{&s.priority, &s.pending} {
@@ -256,7 +256,7 @@ func (s *Server[R]) Postpone(r R, until, now time.Time) {
 	s.scheduleResend(until, now)
 }
 
-// scheduleResend schedules a call of resend for no later than the given time.
+// scheduleResend schedules a call of resendPostponed for no later than the given time.
 func (s *Server[R]) scheduleResend(at, now time.Time) {
 	if !s.resendAt.IsZero() && !at.Before(s.resendAt) {
 		return
@@ -269,7 +269,7 @@ func (s *Server[R]) scheduleResend(at, now time.Time) {
 	})
 }
 
-// resendPostponed submits the requests that were put aside and are now due, except those that are no longer needed.
+// resendPostponed submits the postponed requests that are due, and drops obsolete ones.
 func (s *Server[R]) resendPostponed(now time.Time) {
 	s.resendAt = time.Time{}
 	var next time.Time

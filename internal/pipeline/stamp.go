@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-// A stamp notes when a batch is written to a connection. Until then the server cannot have it, and its silence means
-// nothing. go-redis does not report that moment, so the stamp takes the place of the last argument of the batch's first
-// command, and is told by being encoded.
+// A stamp records when a batch is written to a connection. Before that, a missing reply says nothing about the server.
+// go-redis does not report the write, so the stamp replaces the last argument of the batch's first command, and records
+// the time at which go-redis encodes it.
 //
-// Only encoding counts. Hooks that trace or log read and print the arguments too, before there is a connection and after
-// the reply.
+// Only MarshalBinary records the time. Tracing and logging hooks also read and print the arguments, before there is a
+// connection and after the reply.
 //
-// Invariant: that argument is a string or an integer, and is no key. Hooks may rely on keys being strings.
+// Invariant: the replaced argument is a string or an integer, and not a key. Hooks may rely on keys being strings.
 type stamp struct {
 	arg     any
 	began   time.Time
 	written atomic.Int64 // time from began to the write, in ns; 0: not written yet
 }
 
-// replaceLastArg puts the stamp in the place of the last of a command's arguments.
+// replaceLastArg substitutes the stamp for a command's last argument.
 func (s *stamp) replaceLastArg(args []any) {
 	last := &args[len(args)-1]
 	s.arg, *last = *last, s
@@ -33,7 +33,7 @@ func (s *stamp) writtenAfter() time.Duration { return time.Duration(s.written.Lo
 // MarshalBinary is called by the client as it writes the command.
 func (s *stamp) MarshalBinary() ([]byte, error) {
 	s.written.Store(max(1, int64(time.Since(s.began))))
-	switch arg := s.arg.(type) { // the usual types do without fmt, as every batch comes here
+	switch arg := s.arg.(type) { // avoids fmt for the usual types, as this runs for every batch
 	case string:
 		return []byte(arg), nil
 	case int64:

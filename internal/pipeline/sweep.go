@@ -8,21 +8,21 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A Sweep recognizes failures that are due to an old connection, and say nothing about the server that a new one would
-// reach. Such a failure counts as no attempt, and needs no pause.
+// A StaleConnDetector recognizes failures that are due to a stale connection. Such a failure says nothing about the
+// server that a new connection would reach, so it does not count as an attempt, and needs no backoff.
 //
-// After a restart or a failover, the client's idle connections may be closed or lead to a former master. go-redis hands
-// them all out before it dials, and drops each when it has failed. It does not say which connection a request used. But
-// dropping an old connection leaves the client with fewer than after the previous failure, whereas dialing a new one
-// and dropping it does not. That number cannot fall for ever, so a server that keeps failing still gets its pauses.
+// After a restart or a failover, the client's idle connections may be closed or lead to a former master. go-redis uses
+// all of them before it dials, drops each one that fails, and does not say which connection a request used. But dropping
+// a stale connection leaves the client with fewer connections than after the previous failure, whereas dialing a new one
+// and dropping it does not. The count cannot fall for ever, so a server that keeps failing still causes a backoff.
 //
-// The zero Sweep is ready for use, also by several goroutines.
+// The zero StaleConnDetector is ready for use, and is safe for concurrent use.
 type StaleConnDetector struct {
 	lastCount atomic.Uint32 // how many connections the client had after the last failure
 }
 
-// Try calls send, which uses the client, and reports whether it has failed because of an old connection. The first
-// failure cannot be recognized as such. Try is called without the mutex.
+// Try calls send, which uses the client, and reports whether send failed because of a stale connection. The first failure
+// is never recognized as stale. Try is called without the mutex.
 func (s *StaleConnDetector) Try(client redis.UniversalClient, send func() error) (stale bool) {
 	before := s.lastCount.Load()
 	if !MayBeStaleConn(send()) {
@@ -36,8 +36,8 @@ func (s *StaleConnDetector) Try(client redis.UniversalClient, send func() error)
 	return left < before
 }
 
-// MayBeStaleConn reports whether an error may be due to an old connection. A time-out does not count, as trying all silent
-// connections would take longer than a call may.
+// MayBeStaleConn reports whether an error may be due to a stale connection. A timeout does not count, as trying all
+// unresponsive connections would take too long.
 func MayBeStaleConn(err error) bool {
 	f := protocol.Classify(err)
 	return f == protocol.Replica || f == protocol.Unanswered && !protocol.IsTimeout(err)

@@ -8,34 +8,35 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// A subscription may be useless even though its server answers every ping. The keys may have moved to another server,
-// by a failover, behind one address or through a proxy, while the old server lives on. The old server is then a replica
-// and delivers the new master's messages, although the master counts no subscriber. So a grant says that the key was
-// given to a waiter, but not when that was by the clock that is known here.
+// A subscription may be useless even though its server answers every ping. The keys may have moved to another server, by
+// a failover, behind one address or through a proxy, while the old server keeps running. The old server is then a replica
+// and delivers the new master's messages, although the master counts no subscriber. Such a grant proves that the key was
+// given to a waiter, but its time is by a clock that this manager does not know.
 //
-// Invariant: a grant is believed only if, since the subscription was made and since
-// anything happened that may have to do with another server, the server that takes
-// the writes has said that it hears this manager. Any other grant is confirmed by
-// asking. Whether it is believed or not, nobody else was told the same token.
+// Invariant: a grant is trusted only if the master has counted this manager as a subscriber, both since the subscription
+// was made and since the last sign of a server change. Any other grant is confirmed by a request. In both cases, no other
+// waiter has received the same token.
 
 const (
-	// probeAfter is how often a subscription that somebody needs is probed.
+	// probeAfter is how often the subscription of a slot with waiters is probed.
 	probeAfter = 10 * time.Second
 
-	// maxUnseen is how many subscriptions in a row may go unheard before that is logged and the lines are polled.
+	// maxUnseen is how many consecutive probes must find no subscriber before an error is logged and the lines are
+	// polled.
 	maxUnseen = 2
 )
 
-// doubt requires every grant to be confirmed until the server has said again that it hears this manager.
+// doubt forgets the server's clock, and requires every grant to be confirmed until a probe verifies the subscription
+// again.
 //
-// An answer that is still under way may come from the previous server. It shows neither that the manager is heard nor
-// what the clock reads.
+// Replies that are still in flight may come from the previous server, so they neither verify the subscription nor set the
+// clock.
 func (s *shard) doubt() {
 	s.ForgetClock()
 	s.doubtGrants()
 }
 
-// doubtGrants is the part of doubt that concerns the slots.
+// doubtGrants marks the subscriptions of all the shard's slots as unverified.
 func (s *shard) doubtGrants() {
 	for _, sl := range s.events.slots {
 		sl.doubt()
@@ -43,7 +44,7 @@ func (s *shard) doubtGrants() {
 	s.events.needsProbe = true
 }
 
-// mayHaveMoved puts grants in doubt after a failure that may mean that the keys have moved to another server.
+// mayHaveMoved marks subscriptions as unverified if err suggests that the keys have moved to another server.
 func (s *shard) mayHaveMoved(o *op, err error) {
 	switch {
 	case protocol.Classify(err) == protocol.Redirected:
@@ -55,7 +56,8 @@ func (s *shard) mayHaveMoved(o *op, err error) {
 	}
 }
 
-// MayHaveRestarted is told of a failed subscription for notices, which may be the only sign of a failover.
+// MayHaveRestarted checks the client's Sentinel when the subscription for notices fails, which may be the only sign of a
+// failover.
 func (be *Backend) MayHaveRestarted(int) { be.sentinel.Check() }
 
 // observe records a reading of the server's clock.
@@ -84,7 +86,7 @@ func (*probes) complete(be *Backend, o *op, s *shard, err error, now time.Time) 
 	be.onProbeReply(o, s, err, now)
 }
 
-// probe asks the server of a slot whether it hears this manager.
+// probe asks the master of a slot whether it counts this manager as a subscriber.
 func (be *Backend) probe(sl *slot) {
 	if !sl.health.probing && sl.ready && !be.Closed() && be.Ended == nil && !be.polls() {
 		sl.health.probing = true
@@ -92,15 +94,14 @@ func (be *Backend) probe(sl *slot) {
 	}
 }
 
-// probeAll probes the slots that are due: those whose grants are in doubt, and those that have waiters and were last
-// probed long ago.
+// probeAll probes the slots that are due: unverified slots, and slots with waiters that were last probed probeAfter ago.
 func (e *events) probeAll(now time.Time) {
 	e.needsProbe = false
 	for _, sl := range e.slots {
-		t := &sl.health
-		switch rest := now.Sub(t.probedAt); {
-		case t.verified && (rest < probeAfter || !sl.hasWaiters()):
-		case !t.verified && (t.refused && rest < time.Second || t.unseen >= maxUnseen && rest < probeAfter):
+		h := &sl.health
+		switch elapsed := now.Sub(h.probedAt); {
+		case h.verified && (elapsed < probeAfter || !sl.hasWaiters()):
+		case !h.verified && (h.refused && elapsed < time.Second || h.unseen >= maxUnseen && elapsed < probeAfter):
 			e.needsProbe = true
 		default:
 			e.s.backend.probe(sl)
@@ -108,36 +109,36 @@ func (e *events) probeAll(now time.Time) {
 	}
 }
 
-// onProbeReply handles the answer of probe.lua.
+// onProbeReply handles the reply of probe.lua.
 //
-// Invariant: verified means that, since the last doubt, the server whose clock dates the grants has said that it hears
-// this manager.
+// Invariant: a slot is verified only if, since the last call of doubt, the server whose clock dates the grants has
+// counted this manager as a subscriber.
 func (be *Backend) onProbeReply(o *op, s *shard, err error, now time.Time) {
 	sl := o.target
-	t := &sl.health
-	t.probing, t.refused, t.probedAt = false, err != nil, o.Sent
+	h := &sl.health
+	h.probing, h.refused, h.probedAt = false, err != nil, o.Sent
 	var receivers int64
 	var server time.Duration
 	if err == nil {
 		receivers, server, err = protocol.DecodeProbe(o.Cmd.Val())
 	}
 	if err == nil && !o.follow {
-		s.observe(o.Sent, now, server) // this may find that the clock is another server's
+		s.observe(o.Sent, now, server) // may detect the clock of another server
 	}
 	switch {
 	case sl.subscribedOn == nil || !sl.ready:
 	case err != nil:
-		sl.subscribedOn.events.needsProbe = true // asked again with the next answer
-	case o.Sent.Before(t.doubtedAt): // a new subscription is a doubt too
+		sl.subscribedOn.events.needsProbe = true // probe again after the next reply
+	case o.Sent.Before(h.doubtedAt): // a new subscription also sets doubtedAt
 		be.probe(sl) // the answer was about the previous subscription or server
 	case o.follow:
 		// The answer came from a server that the slot is moving to or has moved to. That causes a check of the
 		// topology, which moves the subscription.
 	case receivers > 0:
-		if t.unseen >= maxUnseen {
-			be.Warn("Redis hears this manager again")
+		if h.unseen >= maxUnseen {
+			be.Warn("Redis sees this manager's subscription again")
 		}
-		t.verified, t.unseen = true, 0
+		h.verified, h.unseen = true, 0
 	case receivers < 0:
 		// Grants are confirmed one by one, which is safe.
 		if be.IsNews("numsub") {
@@ -145,16 +146,16 @@ func (be *Backend) onProbeReply(o *op, s *shard, err error, now time.Time) {
 				"each lock that is handed over costs a round trip more, and waiters that died cost their TTL")
 		}
 	default:
-		t.unseen++
+		h.unseen++
 		be.resubscribe(sl)
 	}
 }
 
-// resubscribe renews a slot's subscription that the server does not hear. If that does not help, as when a proxy routes
-// subscriptions elsewhere, it is retried now and then, and recheckBy polls the lines.
+// resubscribe replaces a slot's subscription that the master does not count. If that does not help, as when a proxy
+// routes subscriptions elsewhere, it is retried periodically, and the lines are polled.
 func (be *Backend) resubscribe(sl *slot) {
 	if sl.health.unseen == maxUnseen {
-		be.AlertLater(slog.LevelError, "", "Redis does not hear this manager, although it is subscribed: waiters of other processes pass its own. "+
+		be.AlertLater(slog.LevelError, "", "Redis does not see this manager's subscription: waiters of other processes overtake its own. "+
 			"Is there a proxy, or a client that subscribes at a replica?")
 	}
 	be.topology.onUnseenSubscription(be, sl)

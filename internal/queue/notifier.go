@@ -25,7 +25,7 @@ func (be *Backend) WhyNotInLine(l *lock.Lease) error {
 	switch {
 	case be.polls():
 	case sl.health.unseen >= maxUnseen:
-		return errors.New("cannot queue: Redis does not hear this manager, although it is subscribed")
+		return errors.New("cannot queue: Redis does not see this manager's subscription")
 	case !sl.ready && sl.subscribedOn != nil && sl.subscribedOn.events.Failure() != nil:
 		// Not wrapped: what the call's error matches must not depend on the subscription.
 		return errors.New("cannot queue without a subscription: " + sl.subscribedOn.events.Failure().Error())

@@ -12,16 +12,16 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// An Attempt records how the sending of one request has gone so far.
+// An Attempt holds the retry state of one request.
 type Attempt struct {
 	Failure   protocol.Failure // the outcome of the last attempt
-	Uncertain bool             // an attempt has failed that may have reached Redis
-	Attempts  int32            // how many have failed without settling the request
+	Uncertain bool             // a failed attempt may have reached Redis
+	Attempts  int32            // how many attempts have failed without a final outcome
 
 	Hedge *Hedge // shared by all copies of the request; nil while there is only one, except for extensions
 	Cmd   pipeline.Command
 	Sent  time.Time // when the last attempt began
-	Since time.Time // when the first one failed; for the release of a chosen value, when the request was made
+	Since time.Time // start of the retry period: the first failure, unless set earlier by Lease.ReleaseSince
 }
 
 // AttemptState implements Request for types that embed the Attempt.
@@ -32,7 +32,7 @@ func (a *Attempt) Copy() Attempt {
 	return Attempt{Hedge: a.Hedge, Attempts: a.Attempts, Since: a.Since, Uncertain: a.Uncertain}
 }
 
-// MarkSent records that the request goes out now.
+// MarkSent records that the request is being sent now.
 func (a *Attempt) MarkSent(now time.Time) {
 	a.Sent = now
 	if a.Hedge != nil {
@@ -40,43 +40,43 @@ func (a *Attempt) MarkSent(now time.Time) {
 	}
 }
 
-// Classify records the outcome of an attempt, and returns its error in the form that callers get. cut says that
-// Close has cut the batch short.
+// Classify records the outcome of an attempt, and returns its error in the form that callers get. cancelled says that
+// Close has cancelled the batch.
 func (a *Attempt) Classify(err error, cancelled bool) error {
 	a.Failure = protocol.Success
 	if err != nil {
 		if cancelled && errors.Is(err, context.Canceled) {
-			err = errs.ErrClosed // no caller's context goes with a batch
+			err = errs.ErrClosed // only Close cancels a batch's context
 		}
 		a.Failure = protocol.Classify(err)
 	}
 	return err
 }
 
-// RetryProxyError makes a release that has met an unknown error count as refused for now, so that it is sent again while the
-// lease lasts. To give up would leave the key taken for that long.
+// RetryProxyError treats an unknown error of a release as a temporary refusal, so that the release is retried while the
+// lease lasts. Giving up would leave the key taken until the lease ends.
 func (a *Attempt) RetryProxyError(err error) {
 	if a.Failure == protocol.Final && protocol.MayBeProxyError(err) {
 		a.Failure, a.Uncertain = protocol.Unready, true
 	}
 }
 
-// MayHaveSet reports whether a failed attempt to acquire may have put the lock's owner value in the key, so that the
-// value has to be removed. A script that Redis has ended with an error may have done so, too. But a value that the
-// caller has chosen may as well be another holder's, so it is left to the end of its lease.
+// MayHaveSet reports whether a failed attempt to acquire may have written the lock's owner value, which then has to be
+// removed. That includes a script that ended with an error, unless the caller chose the value: a chosen value may belong
+// to another holder, so it is left to expire.
 func (a *Attempt) MayHaveSet(chosenValue bool) bool {
 	return a.Failure.MayHaveRun() && !(chosenValue && a.Failure == protocol.Final)
 }
 
-// These limits say how often a request is sent after failures.
+// These constants limit the attempts of a request.
 const (
-	MaxAttempts        = 4  // of a request that a caller waits for
-	maxReleaseAttempts = 6  // of a release, before Unlock returns an error
-	MaxRefusals        = 20 // likewise, by a Redis that answers but is not ready
-	maxClosingAttempts = 3  // likewise, by a manager that is closed
+	MaxAttempts        = 4  // for a request that a caller waits for
+	maxReleaseAttempts = 6  // for a release, before Unlock returns an error
+	MaxRefusals        = 20 // for a request to a Redis that answers but is not ready
+	maxClosingAttempts = 3  // for a release during Close
 )
 
-// ReleaseAttempts returns how often a release is tried before Unlock is told that it fails.
+// ReleaseAttempts returns how often a release is tried before Unlock returns an error.
 func (a *Attempt) ReleaseAttempts() int32 {
 	if a.Failure.Refused() {
 		return MaxRefusals
@@ -93,8 +93,8 @@ func (a *Attempt) RetriesReleaseWhenClosed(b *base.Base, awaited bool) bool {
 	return a.Failure != protocol.Unsent && a.Attempts < maxClosingAttempts
 }
 
-// TimeoutError returns why a call fails that Redis has not served within the given time. last is the last failure, if any,
-// and hints are put before it.
+// TimeoutError returns the error for a call that Redis has not served within timeout. The error lists the hints, and then
+// last, the most recent failure, if there was one.
 func TimeoutError(timeout time.Duration, last error, hints ...error) error {
 	reasons := []error{errs.NoAnswerWithin(timeout)}
 	if code, _ := protocol.ParseErrorReply(last); code != "" {

@@ -29,10 +29,10 @@ func isNil(client redis.UniversalClient) bool {
 	return client == nil || reflect.ValueOf(client).Kind() == reflect.Pointer && reflect.ValueOf(client).IsNil()
 }
 
-// IsRing reports whether client is a redis.Ring, even if wrapped in another type. It looks for a method that only a
-// Ring has. If a wrapper hides that, it prepares a subscription without channels. A Ring chooses the server by channel,
-// so it panics or, from go-redis 9.24 on, returns a subscription that only holds an error. Other clients send nothing
-// for such a subscription.
+// IsRing reports whether client is a redis.Ring, even if wrapped in another type. It looks for a method that only a Ring
+// has. If a wrapper hides the method, IsRing prepares a subscription without channels. A Ring chooses the server by
+// channel, so it panics or, from go-redis 9.24 on, returns a subscription that only holds an error. Other clients send
+// nothing for such a subscription.
 func IsRing(client redis.UniversalClient) (yes bool) {
 	for c := range unwrapAll(client) {
 		switch c.(type) {
@@ -49,7 +49,7 @@ func IsRing(client redis.UniversalClient) (yes bool) {
 	return failed.IsValid() && !failed.IsNil()
 }
 
-// unwrapAll yields the client, and then those that it wraps, however deeply.
+// unwrapAll yields the client, and then each client that it wraps, from the outside in.
 func unwrapAll(client redis.UniversalClient) iter.Seq[redis.UniversalClient] {
 	return func(yield func(redis.UniversalClient) bool) {
 		const deepest = 16 // a wrapper may embed itself
@@ -59,8 +59,8 @@ func unwrapAll(client redis.UniversalClient) iter.Seq[redis.UniversalClient] {
 	}
 }
 
-// embeddedClient returns the client that a struct embeds, if it does. An unexported struct in between is looked into. So is
-// go-redis's AutoPipeliner, which has its client in a named field.
+// embeddedClient returns the client that a wrapper struct embeds, if any, even through an unexported struct. It also
+// unwraps go-redis's AutoPipeliner, which has its client in a named field.
 func embeddedClient(client redis.UniversalClient) (redis.UniversalClient, bool) {
 	v := reflect.Indirect(reflect.ValueOf(client))
 	if v.Kind() != reflect.Struct {
@@ -81,7 +81,8 @@ func embeddedClient(client redis.UniversalClient) (redis.UniversalClient, bool) 
 	return nil, false
 }
 
-// exposePointer returns the pointer in an unexported field of an interface type, or else the field itself.
+// exposePointer makes a pointer in an unexported interface field accessible to reflection. Other fields are returned as
+// they are.
 func exposePointer(field reflect.Value) reflect.Value {
 	if field.CanInterface() || field.Kind() != reflect.Interface || field.Elem().Kind() != reflect.Pointer {
 		return field
@@ -99,7 +100,8 @@ func isGoRedisType(t reflect.Type) bool {
 	return t.PkgPath() == goRedis
 }
 
-// unwrappedOptions is pipeline.OptionsOf for the outermost client that shows its options. If none does, the options are empty.
+// unwrappedOptions is pipeline.OptionsOf for the outermost client that exposes its options. If no client does, it returns
+// empty options.
 func unwrappedOptions(client redis.UniversalClient) (*redis.Options, *redis.ClusterOptions) {
 	for c := range unwrapAll(client) {
 		if o, cluster := pipeline.OptionsOf(c); o != nil {
@@ -109,8 +111,8 @@ func unwrappedOptions(client redis.UniversalClient) (*redis.Options, *redis.Clus
 	return new(redis.Options), nil
 }
 
-// UsesSentinel reports whether a client follows Sentinel, and whether it is a cluster client too. That kind is known by
-// its ClusterSlots, a function that go-redis itself has made.
+// UsesSentinel reports whether a client follows Sentinel, and whether it does so as a cluster client. Such a cluster
+// client is recognized by a ClusterSlots function that go-redis itself has set.
 func UsesSentinel(client redis.UniversalClient) (follows, asCluster bool) {
 	o, cluster := unwrappedOptions(client)
 	asCluster = cluster != nil && cluster.ClusterSlots != nil &&
@@ -134,8 +136,8 @@ func AsCluster(client redis.UniversalClient) Cluster {
 	return nil
 }
 
-// CheckOneDatabase refuses a redis.MultiDBClient, and any type of go-redis that is not known and may be like it, even if
-// wrapped. name is what the error calls the client.
+// CheckOneDatabase rejects a redis.MultiDBClient, and unknown client types of go-redis, which may also switch databases.
+// It looks through wrappers. name is what the error calls the client.
 func CheckOneDatabase(name string, client redis.UniversalClient) error {
 	for c := range unwrapAll(client) {
 		if _, ok := c.(interface{ ActiveDatabaseID() int }); ok {

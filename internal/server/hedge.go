@@ -2,11 +2,11 @@ package server
 
 import "time"
 
-// Hedge counts the copies of one request that are under way.
+// A Hedge counts the copies of one request that are in flight.
 type Hedge struct {
 	Copies   int
-	Answered bool      // one of them was answered
-	Retrying bool      // one of them was refused or has failed, and is about to be sent again
+	Answered bool      // a copy was answered
+	Retrying bool      // a refused or failed copy is about to be resent
 	next     time.Time // the earliest time for another copy; zero: any time
 }
 
@@ -21,15 +21,15 @@ func (h *Hedge) RecordOutcome(failed bool) bool {
 	return true
 }
 
-// ClaimRetry reports whether a refused or failed copy is sent again although others, which may never be answered, are under
-// way. One such copy is enough.
+// ClaimRetry reports whether a refused or failed copy should be resent while other copies, which may never be answered,
+// are in flight. Only one copy at a time is resent.
 func (h *Hedge) ClaimRetry() bool {
 	kept := !h.Retrying
 	h.Retrying = true
 	return kept
 }
 
-// DropIfAnswered reports whether another copy was answered before this one was sent. If so, this one is dropped.
+// DropIfAnswered reports whether another copy of the request was answered. If so, this unsent copy is no longer counted.
 func (a *Attempt) DropIfAnswered() bool {
 	if a.Hedge == nil || !a.Hedge.Answered {
 		return false
@@ -38,20 +38,20 @@ func (a *Attempt) DropIfAnswered() bool {
 	return true
 }
 
-// ShouldRetry reports whether a failed extension is sent again.
+// ShouldRetry reports whether this copy of a failed extension should be resent.
 func (a *Attempt) ShouldRetry() bool {
 	return !a.Hedge.Answered && (a.Hedge.Copies <= 1 || a.Hedge.ClaimRetry())
 }
 
-// Up to ImmediateCopies copies are sent, each over another connection, as soon as the earlier ones have stalled. After
-// that the delay doubles with each copy, up to MaxCopies: a client may keep many dead connections, and Redis may be
-// stalled.
+// Up to ImmediateCopies copies of a request are sent, each over another connection, as soon as the earlier copies have
+// stalled. Beyond that the delay doubles with each copy, up to MaxCopies: a client may keep many dead connections, and
+// Redis may be stalled.
 const (
 	ImmediateCopies = 3
 	MaxCopies       = 8
 )
 
-// nextCopy reports whether to make another copy now and, if not, when one may be due.
+// nextCopy reports whether to send another copy now, and returns when the next copy may be due, if that is known.
 func (h *Hedge) nextCopy(now time.Time, stall time.Duration, limit int) (bool, time.Time) {
 	switch {
 	case h.Answered || h.Copies >= limit:

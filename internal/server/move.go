@@ -34,8 +34,8 @@ func NewMoveDetector(b *base.Base, client redis.UniversalClient, onPoll func(mov
 	return MoveDetector{base: b, client: client, onPoll: onPoll, needsPoll: needsPoll}
 }
 
-// Check calls f, with the mutex held, and tells it whether the client has closed connections since the last check. The
-// statistics are read after Exit, because a wrapped client may run a user's code.
+// Check reads whether the client has closed connections since the last check, and calls f with the result and with the
+// mutex held. The statistics are read after Exit, because a wrapped client may run a user's code.
 func (d *MoveDetector) Check(f func(moved bool)) {
 	if d.client == nil {
 		f(false)

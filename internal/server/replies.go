@@ -7,32 +7,34 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A Next is what becomes of a request after an attempt that has settled nothing.
+// A RetryAction says what happens to a request after an attempt without a final outcome.
 type RetryAction uint8
 
 const (
-	GiveUp    RetryAction = iota // the failure is its outcome
-	Resend                       // it is sent again: after a pause if Redis has refused it, else with the next batch
-	ResendNow                    // it is sent with the next batch even if it was refused, as when it follows a redirection
+	GiveUp    RetryAction = iota // the failure is the request's outcome
+	Resend                       // resend after a backoff if Redis refused the request, else with the next batch
+	ResendNow                    // resend with the next batch even after a refusal, as for a redirection
 )
 
-// Decisions is what a backend decides about the failed requests of one server. All are made with the mutex held.
+// A RetryPolicy holds a backend's decisions about the failed requests of one server. Its methods are called with the
+// mutex held.
 type RetryPolicy[R any] interface {
-	// LostScripts is called when the server lacks a script that it had, so that it may be another server.
+	// OnScriptsLost is called when the server lacks a script that it had, which may mean that it was replaced.
 	OnScriptsLost()
 
-	// IsFatal reports whether an error that usually passes is final for this backend.
+	// IsFatal reports whether an error that is usually transient is final for this backend.
 	IsFatal(err error) bool
 
-	// AttemptFailed records an attempt that has settled nothing, and that Redis may have run or not.
+	// AttemptFailed records an attempt without a final outcome, and decides whether to retry the request.
 	AttemptFailed(r R, b *pipeline.Batch[R], err error, mayHaveRun bool, now time.Time) RetryAction
 }
 
-// Replies applies the common rules to the replies to one batch, and collects the results of pipeline.User.HandleReplies. The
-// backend walks through the requests itself, so that one that has succeeded costs no indirect call.
+// Replies applies the common retry rules to the replies to one batch, and collects the results for
+// pipeline.User.HandleReplies. The backend loops over the requests itself, so that a successful request costs no indirect
+// call.
 type Replies[R Request[R]] struct {
 	Retries []R  // to be sent with the next batch
-	Failed  bool // the server needs a back-off
+	Failed  bool // the server needs a backoff
 
 	server *Server[R]
 	policy RetryPolicy[R]
@@ -40,13 +42,13 @@ type Replies[R Request[R]] struct {
 	now    time.Time
 }
 
-// Replies begins to take in the replies to a batch.
+// Replies returns the state for handling the replies to a batch.
 func (s *Server[R]) Replies(b *pipeline.Batch[R], policy RetryPolicy[R], now time.Time) Replies[R] {
 	return Replies[R]{server: s, policy: policy, batch: b, now: now}
 }
 
-// RetryIfNeeded reports whether a request is sent again after err, which Attempt.Classify has returned, and arranges that. If
-// not, err is the request's outcome.
+// RetryIfNeeded schedules a retry of the request if err calls for one, and reports whether it did. If not, err is the
+// request's outcome. err must come from Attempt.Classify.
 func (rs *Replies[R]) RetryIfNeeded(r R, err error) bool {
 	if err == nil {
 		return false
@@ -74,8 +76,8 @@ func (rs *Replies[R]) RetryIfNeeded(r R, err error) bool {
 	return true
 }
 
-// HedgeBatch implements pipeline.User.Hedge. most returns how many copies of a request may be under way, or 0 if it is
-// not to be copied. submitCopy submits one more, whose Attempt it gets from Attempt.Copy.
+// HedgeBatch implements pipeline.User.Hedge. limit returns how many copies of a request may be in flight, or 0 if the
+// request must not be copied. submitCopy submits one more copy, with an Attempt from Attempt.Copy.
 func (s *Server[R]) HedgeBatch(b *pipeline.Batch[R], now time.Time, limit func(R) int, submitCopy func(R)) (next time.Time) {
 	stall := s.RTT().ScaleTimeout(pipeline.StallAfter)
 	for _, r := range b.Requests {

@@ -12,33 +12,33 @@ import (
 	"github.com/redislock/redislock/internal/base"
 )
 
-// A failover client of go-redis (9.19 to 9.24.1) asks one Sentinel for the master, and turns to the others only if that
-// fails before the dial's context has ended. With the default options a silent Sentinel outlasts every such context. So
-// if the master's machine vanishes together with that Sentinel, the client never finds the new master.
+// A failover client of go-redis (9.19 to 9.24.1) asks one Sentinel for the master, and tries the others only if the
+// lookup fails before the dial's context has ended. With the default options, the context always ends first if the
+// Sentinel hangs. So if the master's machine vanishes together with that Sentinel, the client never finds the new master.
 //
-// The client has no call to drop its Sentinel, but it does so when a lookup fails with anything but a context's error.
-// A lookup whose context has ended with an error of our own fails like that at once. The client then asks all
-// Sentinels. If packets are dropped, it goes on with the first answer. If the silent Sentinel still accepts connections,
-// it first waits for up to two read timeouts, which only the client's options can shorten.
+// go-redis has no call to drop a Sentinel, but drops it when a lookup fails with anything but a context's error. A lookup
+// whose context has ended with a custom error fails in that way at once. The client then asks all Sentinels. If packets
+// are dropped, the client uses the first answer. If the hanging Sentinel still accepts connections, the client first
+// waits for up to two read timeouts, which only its options can shorten.
 
-// dropsSafely says that this go-redis can drop a Sentinel while a lookup reads from it. 9.19 then blocks for ever.
+// canDropSentinel says that this go-redis can drop a Sentinel while a lookup reads from it. 9.19 deadlocks in that case.
 var canDropSentinel = redis.Version() >= "9.22"
 
-// sentinelTimeout is how long a Sentinel has to name the master, the pause between two questions, and the longest
-// ReadTimeout that is not warned of.
+// sentinelTimeout is how long a Sentinel has to name the master. It is also the pause between two checks, and the longest
+// ReadTimeout that causes no warning.
 const sentinelTimeout = time.Second
 
-// A SentinelWatch makes a failover client leave a Sentinel that has gone silent. It does nothing for other clients. It
-// is guarded by the manager's mutex.
+// A SentinelWatch makes a failover client switch away from an unresponsive Sentinel. It does nothing for other clients.
+// It is guarded by the manager's mutex.
 type SentinelWatch struct {
 	base     *base.Base
-	lookUp   func(context.Context) error // makes the client ask its Sentinel; nil: it has none
+	lookUp   func(context.Context) error // makes the client ask its Sentinel for the master; nil: no checks
 	checking bool
-	recheck  bool // Suspect was called while busy
+	recheck  bool // Check was called during a check
 }
 
-// Init prepares the watch of a client, which may be wrapped, and warns if the client is slow to leave a Sentinel. It is
-// called without the mutex.
+// Init prepares the watch of a client, which may be wrapped, and warns if the client's options make it slow to switch
+// Sentinels. It is called without the mutex.
 func (w *SentinelWatch) Init(b *base.Base, client redis.UniversalClient) {
 	w.base = b
 	if follows, _ := UsesSentinel(client); !follows {
@@ -60,7 +60,8 @@ func (w *SentinelWatch) Init(b *base.Base, client redis.UniversalClient) {
 	}
 }
 
-// dialMaster connects to the master that the Sentinel names. It returns nil if one was named, whether or not it is there.
+// dialMaster connects to the master that the Sentinel names. It returns nil if a master was named, even an unreachable
+// one.
 func dialMaster(ctx context.Context, o *redis.Options) error {
 	conn, err := o.Dialer(ctx, o.Network, o.Addr)
 	if err == nil {
@@ -72,7 +73,8 @@ func dialMaster(ctx context.Context, o *redis.Options) error {
 	return err
 }
 
-// Check is called when the master is silent or has failed. It checks the Sentinel in the background.
+// Check tests in the background whether the client's Sentinel responds. It is called when the master has stalled or
+// failed.
 func (w *SentinelWatch) Check() {
 	if w.lookUp == nil || w.base.Closed() {
 		return
@@ -81,7 +83,7 @@ func (w *SentinelWatch) Check() {
 		return
 	}
 	w.checking = true
-	go func() { // Close does not wait for it: the client's reads cannot be interrupted
+	go func() { // Close does not wait for this goroutine: the client's reads cannot be interrupted
 		if w.isUnresponsive() {
 			w.switchSentinel()
 		}
@@ -115,15 +117,15 @@ func (w *SentinelWatch) isUnresponsive() bool {
 
 // switchSentinel makes the client drop its Sentinel, and choose the one that answers first.
 func (w *SentinelWatch) switchSentinel() {
-	w.base.Alert(slog.LevelWarn, "", "the client's Sentinel does not answer: turning to the others")
+	w.base.Alert(slog.LevelWarn, "", "the client's Sentinel does not answer: trying the others")
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	_ = w.lookUp(dropSentinelContext{ended, time.Now().Add(sentinelTimeout / 4)})
-	_ = w.lookUp(w.base.Quit) // without a Sentinel, the client would not hear of a failover
+	_ = w.lookUp(w.base.Quit) // without a Sentinel, the client would miss a failover
 }
 
-// dropping is an ended context that makes a lookup drop the client's Sentinel. It does that only for a moment: a lookup
-// that takes longer has waited for the client to choose another.
+// A dropSentinelContext is a cancelled context whose error makes a lookup drop the client's Sentinel. It has that error
+// only briefly: a lookup that takes longer has waited for the client to choose another Sentinel.
 type dropSentinelContext struct {
 	context.Context
 	until time.Time
@@ -138,5 +140,5 @@ func (d dropSentinelContext) Err() error {
 	return d.Context.Err()
 }
 
-// Value hides the embedded context from those derived from this one, which would take its error.
+// Value hides the embedded context from derived contexts, which would otherwise report the embedded context's error.
 func (dropSentinelContext) Value(any) any { return nil }

@@ -22,15 +22,15 @@ type Server[R Request[R]] struct {
 	pipeline.Server[R]
 
 	Client redis.UniversalClient // follows redirections
-	Node   redis.UniversalClient // reaches this very server; nil while it is not known which that is
+	Node   redis.UniversalClient // connects to this server alone; nil while the server is unknown
 
 	Loaded     protocol.Loaded
 	Clock      clock.Server
-	ClockSince time.Time // requests that were sent before this say nothing about the clock
+	ClockSince time.Time // replies to requests sent before this time are not used to read the clock
 
 	base         *base.Base
 	clientClosed bool      // the client was closed
-	loggedAt     time.Time // when the log last said that requests are not served
+	loggedAt     time.Time // when a persistent failure was last logged
 }
 
 // Init prepares an empty server.
@@ -57,7 +57,7 @@ func (s *Server[R]) HasPostponed() bool {
 	return s.Requests() > others
 }
 
-// Unanswered returns how many requests are under way that matter, and of which no copy was answered.
+// Unanswered counts the relevant requests in flight of which no copy was answered.
 func (s *Server[R]) Unanswered(relevant func(R) bool) (n int) {
 	for _, b := range s.InFlight() {
 		for _, o := range b.Requests {
@@ -72,7 +72,7 @@ func (s *Server[R]) Unanswered(relevant func(R) bool) (n int) {
 // ForgetClock drops what is known about the clock, because another server may answer from now on.
 func (s *Server[R]) ForgetClock() { s.Clock, s.ClockSince = clock.Server{}, time.Now() }
 
-// ReadClock records a reading of the server's clock. It reports whether that contradicts the earlier ones.
+// ReadClock records a reading of the server's clock, and reports whether it contradicts the earlier readings.
 func (s *Server[R]) ReadClock(sent, received time.Time, server time.Duration) (contradicts bool) {
 	if sent.Before(s.ClockSince) {
 		return false
@@ -84,14 +84,14 @@ func (s *Server[R]) ReadClock(sent, received time.Time, server time.Duration) (c
 	return contradicts
 }
 
-// RecordFailure counts an attempt that has settled nothing, unless an old connection was to blame. It reports whether Redis may
-// have carried it out all the same.
+// RecordFailure counts a failed attempt, unless a stale connection caused it. It reports whether Redis may have run the
+// request despite the failure.
 func (s *Server[R]) RecordFailure(a *Attempt, b *pipeline.Batch[R], err error, now time.Time) (mayHaveRun bool) {
 	s.logPersistentFailure(a, err, now)
 	if !b.StaleConn {
 		a.Attempts++
 	}
-	return a.Failure.MayHaveRun() && b.WasWritten() // a limiter may have refused to send it
+	return a.Failure.MayHaveRun() && b.WasWritten() // a client's limiter may have refused to send the batch
 }
 
 // MayBeReplaced reports whether an error suggests that another server answers at the address from now on.
@@ -114,12 +114,12 @@ func IsClusterError(err error) bool {
 }
 
 const (
-	// tellAfter is how long a request must keep failing before that is logged, at most once a minute.
+	// logFailureAfter is how long a request must keep failing before it is logged.
 	logFailureAfter    = 2500 * time.Millisecond
 	logFailureInterval = time.Minute
 )
 
-// logPersistentFailure records the failure of a request that may still succeed, and logs it once the failures have lasted long.
+// logPersistentFailure records the failure of a request that may still succeed, and logs it after logFailureAfter.
 func (s *Server[R]) logPersistentFailure(a *Attempt, err error, now time.Time) {
 	if a.Since.IsZero() {
 		a.Since = now

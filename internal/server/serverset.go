@@ -13,13 +13,13 @@ import (
 // A Member is one server of a ServerSet, with its subscription.
 type Member interface {
 	comparable
-	Close()             // ends the goroutines that send
+	Close()             // ends the sending goroutines
 	Drain() bool        // sends what is left and reports whether there was anything; called without the mutex
-	Requests() int      // returns how many requests are under way or unsent
+	Requests() int      // returns how many requests are unsent or in flight
 	HasEnded() bool     // reports whether the client was closed
 	IsDone() bool       // reports whether every request that matters to Close was answered
 	HasPostponed() bool // reports whether a request that the server has refused is to be sent again
-	ReleaseUnanswered() // submits the releases for unanswered requests, because Close waits for them no longer
+	ReleaseUnanswered() // submits releases for unanswered requests, as Close stops waiting for them
 	Unsubscribe()       // closes the subscription; called without the mutex
 }
 
@@ -33,8 +33,8 @@ type ServerSet[S Member] struct {
 	failAll     func(error) // fails all waiters
 }
 
-// InitServerSet prepares an empty server set that works without spare of its servers. It calls failAll once the clients
-// of more than that were closed.
+// InitServerSet prepares an empty server set that can work without dispensable of its servers. failAll is called once
+// more clients than that were closed.
 func (set *ServerSet[S]) InitServerSet(b *base.Base, limits pipeline.Limits, dispensable int, failAll func(error)) {
 	set.base, set.dispensable, set.failAll = b, dispensable, failAll
 	set.Sending.Init(&b.Mu, limits, set.drain)
@@ -56,10 +56,10 @@ func (set *ServerSet[S]) StopSending() {
 	}
 }
 
-// closeWaits is how long Close waits for requests under way before it sends the rest over other connections.
+// closeInFlightTimeout is how long Close waits for requests in flight before it sends the rest over other connections.
 const closeInFlightTimeout = base.CloseWithin / 2
 
-// Join sends the remaining requests, and ends and joins the goroutines, as far as time allows.
+// Join sends the remaining requests, stops the goroutines and waits for them, all within base.CloseWithin.
 func (set *ServerSet[S]) Join() error {
 	deadline, cancel := context.WithTimeout(context.Background(), base.CloseWithin)
 	defer cancel()
@@ -75,7 +75,7 @@ func (set *ServerSet[S]) Join() error {
 			s.ReleaseUnanswered()
 		}
 	}
-	servers := slices.Clone(set.Servers) // none that is added from now on subscribes
+	servers := slices.Clone(set.Servers) // servers that are added later do not subscribe
 	set.base.Exit()
 	ended := base.Joins(deadline, set.drain)
 
@@ -141,7 +141,7 @@ func (set *ServerSet[S]) ClientClosed(err error) {
 	set.failAll(err)
 }
 
-// Requests returns how many requests are under way or unsent.
+// Requests returns how many requests are unsent or in flight.
 func (set *ServerSet[S]) Requests() (n int) {
 	for _, s := range set.Servers {
 		n += s.Requests()
