@@ -46,7 +46,7 @@ func (l *Lock) Key() string { return l.in().Name() }
 //
 // The value names this holder alone. Local handover and WithLinger would let later holders use it, so the call turns both
 // off for this lock. If the lock has ended and passed its value on before the first call, Value returns one that no key has.
-func (l *Lock) Value() string { return l.in().Reveal() }
+func (l *Lock) Value() string { return l.in().RevealValue() }
 
 // Token returns the fencing token: a number greater than that of every earlier
 // holder of the key. A storage that remembers the highest token it has seen and

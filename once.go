@@ -125,7 +125,7 @@ type loading struct {
 // instead, because it may be waiting for itself.
 func (l *loading) await(ctx context.Context, id loadID) (ended bool, err error) {
 	var overdue <-chan time.Time
-	if most, limited := id.manager.manager.WaitInMemory(ctx, id.key); limited {
+	if most, limited := id.manager.manager.InMemoryWaitLimit(ctx, id.key); limited {
 		overdue = time.After(most)
 	}
 	select {

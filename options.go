@@ -160,7 +160,7 @@ const maxGuard = 100 * 24 * time.Hour
 // WithReplicas or WithMaxQueue. The idea comes from "Lock Cohorting" by Dice, Marathe and Shavit.
 func WithoutLocalHandover() Option {
 	return func(o *lock.Options) error {
-		o.Direct = true
+		o.NoLocalHandover = true
 		return nil
 	}
 }

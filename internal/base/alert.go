@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// AlertEvery is how often the same alert is logged at most.
-const AlertEvery = time.Minute
+// AlertInterval is how often the same alert is logged at most.
+const AlertInterval = time.Minute
 
 // alerts limits the rate of Alert. It has its own mutex.
 type alerts struct {
@@ -26,7 +26,7 @@ type lastAlert struct {
 }
 
 // Alert logs something that only an operator can mend. Unlike other records, it goes to slog.Default if the user has
-// given no logger. The same text about the same subject, such as a server, is logged once in AlertEvery, with the
+// given no logger. The same text about the same subject, such as a server, is logged once in AlertInterval, with the
 // number of those that were omitted; subjects must be few. The caller does not hold the mutex.
 func (b *Base) Alert(level slog.Level, subject, text string, args ...any) {
 	due, omitted := b.alerts.isDue([2]string{text, subject})
@@ -62,7 +62,7 @@ func (a *alerts) isDue(topic [2]string) (due bool, omitted int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	last, ok := a.last[topic]
-	if ok && time.Since(last.at) < AlertEvery {
+	if ok && time.Since(last.at) < AlertInterval {
 		a.last[topic] = lastAlert{last.at, last.omitted + 1}
 		return false, 0
 	}

@@ -16,24 +16,24 @@ type Base struct {
 	Log *slog.Logger
 	ID  string // names the manager in queues and channels; it contains no ":"
 
-	Running   sync.WaitGroup  // the goroutines that Close waits for
-	Quit      context.Context // ends when those goroutines must end
-	EndQuit   func()
-	CloseDone chan struct{} // closed when Close is done
+	Running    sync.WaitGroup  // the goroutines that Close waits for
+	Quit       context.Context // ends when those goroutines must end
+	CancelQuit func()
+	CloseDone  chan struct{} // closed when Close is done
 
-	Serving    context.Context // ends when Shutdown or Close is called
-	EndServing func()
+	Serving       context.Context // ends when Shutdown or Close is called
+	CancelServing func()
 
-	Mu       Monitor // guards the fields below, and the state of every part
-	phase    Phase
-	CloseErr error // what Close returns
-	Ended    error // the error of a client that was closed before the manager
+	Mu        Monitor // guards the fields below, and the state of every part
+	phase     Phase
+	CloseErr  error // what Close returns
+	ClientErr error // the error of a client that was closed before the manager
 
-	// SendRest is nil until Close has stopped the goroutines that send. From then on, code that submits a request
+	// SendRemaining is nil until Close has stopped the goroutines that send. From then on, code that submits a request
 	// must call it, without the mutex.
-	SendRest func()
+	SendRemaining func()
 
-	logged map[string]bool // see IsNews
+	logged map[string]bool // see IsFirstTime
 	alerts alerts
 	logs   logQueue
 }
@@ -51,15 +51,15 @@ func (b *Base) Init(log *slog.Logger) error {
 		b.Log = b.logger(log)
 	}
 	b.alerts.log = log
-	b.Quit, b.EndQuit = context.WithCancel(context.Background())
-	b.Serving, b.EndServing = context.WithCancel(context.Background())
+	b.Quit, b.CancelQuit = context.WithCancel(context.Background())
+	b.Serving, b.CancelServing = context.WithCancel(context.Background())
 	b.CloseDone = make(chan struct{})
 	b.logged = make(map[string]bool)
 	return nil
 }
 
-// IsNews reports whether this is the first call for a topic that is logged only once. The caller holds the mutex.
-func (b *Base) IsNews(topic string) bool {
+// IsFirstTime reports whether this is the first call for a topic that is logged only once. The caller holds the mutex.
+func (b *Base) IsFirstTime(topic string) bool {
 	first := !b.logged[topic]
 	b.logged[topic] = true
 	return first
@@ -77,13 +77,13 @@ func (b *Base) LogLater(level slog.Level, text string, args []any) {
 	b.Mu.Later(func() { b.Log.Log(context.Background(), level, "redislock: "+text, args...) })
 }
 
-// HasClosed reports whether Close is done.
-func (b *Base) HasClosed() bool {
+// IsCloseDone reports whether Close is done.
+func (b *Base) IsCloseDone() bool {
 	return IsClosed(b.CloseDone)
 }
 
-// Joins calls f in a new goroutine, and reports whether f returned before ctx ended.
-func Joins(ctx context.Context, f func()) bool {
+// RunWithin calls f in a new goroutine, and reports whether f returned before ctx ended.
+func RunWithin(ctx context.Context, f func()) bool {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -117,17 +117,17 @@ func (b *Base) InBackground(f func()) {
 	}
 }
 
-// ExitAndSend calls Exit, and then SendRest if Close has stopped the goroutines that send. It waits for SendRest until
+// ExitAndSend calls Exit, and then SendRemaining if Close has stopped the goroutines that send. It waits for SendRemaining until
 // ctx ends or longest has passed.
 func (b *Base) ExitAndSend(ctx context.Context, longest time.Duration) {
-	sendRest := b.SendRest
+	sendRest := b.SendRemaining
 	b.Exit()
 	if sendRest != nil {
 		within, cancel := context.WithTimeout(ctx, longest)
 		defer cancel()
-		Joins(within, sendRest)
+		RunWithin(within, sendRest)
 	}
 }
 
-// CloseWithin is how long Close takes at most.
-const CloseWithin = 1900 * time.Millisecond
+// CloseTimeout is how long Close takes at most.
+const CloseTimeout = 1900 * time.Millisecond

@@ -24,21 +24,21 @@ func TestRushWaitsAtItsGate(t *testing.T) {
 				served++
 			})
 		}
-		for blocked() < many {
+		for blockedGoroutines() < many {
 			runtime.Gosched()
 		}
 		require.EqualValues(t, many, g.waiting.Load())
-		require.False(t, g.turn.TryLock(), "the gate holds nobody back")
+		require.False(t, g.overflow.TryLock(), "the gate holds nobody back")
 		m.Unlock()
 		wg.Wait()
 		require.Equal(t, many, served)
 		require.Zero(t, g.waiting.Load())
-		require.True(t, g.turn.TryLock(), "the gate stays shut")
+		require.True(t, g.overflow.TryLock(), "the gate stays shut")
 	}
 }
 
-// blocked returns how many goroutines wait for a sync.Mutex.
-func blocked() int {
+// blockedGoroutines returns how many goroutines wait for a sync.Mutex.
+func blockedGoroutines() int {
 	stacks := make([]byte, 4<<20)
 	return strings.Count(string(stacks[:runtime.Stack(stacks, true)]), " [sync.Mutex.Lock")
 }

@@ -33,7 +33,7 @@ func (m *Monitor) check() {
 	if m.unchecked {
 		return
 	}
-	Assert(len(m.touched) == 0 && m.waker == nil && len(m.later) == 0, "code that defers work releases the mutex with Exit")
+	Assert(len(m.hooks) == 0 && m.waker == nil && len(m.later) == 0, "code that defers work releases the mutex with Exit")
 	for _, check := range m.checks {
 		check()
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-type noLeaver struct{}
+type noHook struct{}
 
-func (noLeaver) Leave() {}
+func (noHook) BeforeExit() {}
 
 func TestAssertHeldFailsWithoutTheMutex(t *testing.T) {
 	var m Monitor
@@ -22,7 +22,7 @@ func TestAssertHeldFailsWithoutTheMutex(t *testing.T) {
 func TestUnlockFailsWithDeferredWork(t *testing.T) {
 	for _, deferWork := range []func(*Monitor){
 		func(m *Monitor) { m.Later(func() {}) },
-		func(m *Monitor) { m.Touch(noLeaver{}) },
+		func(m *Monitor) { m.AddExitHook(noHook{}) },
 	} {
 		var m Monitor
 		m.Lock()

@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	// maxAlike is how many records with one message are logged in AlertEvery. The others are counted.
-	maxAlike = 50
+	// maxPerMessage is how many records with one message are logged in AlertInterval. The others are counted.
+	maxPerMessage = 50
 
 	// maxUnwritten is how many records may wait for a slow handler. The others are counted too.
 	maxUnwritten = 1000
 
-	// maxLogWait is for how long, in AlertEvery, the goroutines that log wait for the handler altogether. So a record is
+	// maxLogWait is for how long, in AlertInterval, the goroutines that log wait for the handler altogether. So a record is
 	// usually written when its call returns, and a handler that blocks stops nothing.
 	maxLogWait = 50 * time.Millisecond
 )
@@ -27,11 +27,11 @@ type logQueue struct {
 	mu        sync.Mutex
 	unwritten []logEntry // the first is being written
 
-	// These are about the current period of AlertEvery.
-	ends   time.Time
-	waited time.Duration
-	counts map[string]*logCount // by message
-	timer  *time.Timer          // calls endPeriod; nil while no record was left out
+	// These are about the current period of AlertInterval.
+	periodEnd time.Time
+	waited    time.Duration
+	counts    map[string]*logCount // by message
+	timer     *time.Timer          // calls endPeriod; nil while no record was left out
 }
 
 type logEntry struct {
@@ -46,30 +46,30 @@ type logCount struct {
 	logged, omitted int
 }
 
-// queued is the slog.Handler that adds to a logQueue. The library uses neither WithAttrs nor WithGroup.
-type queued struct {
+// queueHandler is the slog.Handler that adds to a logQueue. The library uses neither WithAttrs nor WithGroup.
+type queueHandler struct {
 	slog.Handler
 	queue *logQueue
 }
 
 // Enabled leaves the question to the queue's goroutine, as the user's handler may block in that too.
-func (queued) Enabled(context.Context, slog.Level) bool { return true }
+func (queueHandler) Enabled(context.Context, slog.Level) bool { return true }
 
-func (h queued) Handle(_ context.Context, r slog.Record) error {
+func (h queueHandler) Handle(_ context.Context, r slog.Record) error {
 	q := h.queue
 	q.mu.Lock()
-	if !r.Time.Before(q.ends) {
+	if !r.Time.Before(q.periodEnd) {
 		q.endPeriod()
-		q.ends = r.Time.Add(AlertEvery)
+		q.periodEnd = r.Time.Add(AlertInterval)
 	}
 	c := q.counts[r.Message]
 	if c == nil {
 		c = &logCount{to: h.Handler, level: r.Level}
 		q.counts[r.Message] = c
 	}
-	if c.logged == maxAlike || len(q.unwritten) >= maxUnwritten {
+	if c.logged == maxPerMessage || len(q.unwritten) >= maxUnwritten {
 		if c.omitted++; q.timer == nil {
-			q.timer = time.AfterFunc(q.ends.Sub(r.Time), func() { q.flush(0) })
+			q.timer = time.AfterFunc(q.periodEnd.Sub(r.Time), func() { q.flush(0) })
 		}
 		q.mu.Unlock()
 		return nil
@@ -123,7 +123,7 @@ func (q *logQueue) endPeriod() {
 	if q.timer != nil {
 		q.timer.Stop()
 	}
-	q.ends, q.waited, q.counts, q.timer = time.Time{}, 0, make(map[string]*logCount), nil
+	q.periodEnd, q.waited, q.counts, q.timer = time.Time{}, 0, make(map[string]*logCount), nil
 }
 
 // flush ends the period, and waits no longer than limit until all records are written.
@@ -155,5 +155,5 @@ func (b *Base) FlushLog(limit time.Duration) { b.logs.flush(limit) }
 
 // logger returns a logger that passes its records to log by way of the queue.
 func (b *Base) logger(log *slog.Logger) *slog.Logger {
-	return slog.New(queued{shorten.Logger(log).Handler(), &b.logs})
+	return slog.New(queueHandler{shorten.Logger(log).Handler(), &b.logs})
 }

@@ -12,17 +12,17 @@ type Monitor struct {
 	mu             sync.Mutex
 	calls, holders gate
 
-	touched []Leaver
-	waker   Waker // nil: nobody is to be woken
-	later   []func()
+	hooks []ExitHook
+	waker Waker // nil: nobody is to be woken
+	later []func()
 
 	checks    []func() // see AddCheck
 	unchecked bool     // see DisableChecks
 }
 
-// A Leaver has work to do just before the mutex is released.
-type Leaver interface {
-	Leave() // is called with the mutex held
+// A ExitHook has work to do just before the mutex is released.
+type ExitHook interface {
+	BeforeExit() // is called with the mutex held
 }
 
 // A Waker wakes goroutines that would want the mutex at once.
@@ -40,10 +40,10 @@ func (m *Monitor) Unlock() {
 
 // Exit calls Leave on every touched Leaver, releases the mutex, and runs the deferred work.
 func (m *Monitor) Exit() {
-	for i := 0; i < len(m.touched); i++ { // Leave may call Touch
-		m.touched[i].Leave()
+	for i := 0; i < len(m.hooks); i++ { // Leave may call Touch
+		m.hooks[i].BeforeExit()
 	}
-	m.touched = m.touched[:0]
+	m.hooks = m.hooks[:0]
 	waker, later := m.waker, m.later
 	m.waker, m.later = nil, nil
 	m.Unlock()
@@ -55,10 +55,10 @@ func (m *Monitor) Exit() {
 	}
 }
 
-// Touch schedules l.Leave for the next Exit. The caller must not touch l again until then.
-func (m *Monitor) Touch(l Leaver) {
+// AddExitHook schedules l.Leave for the next Exit. The caller must not touch l again until then.
+func (m *Monitor) AddExitHook(l ExitHook) {
 	m.AssertHeld()
-	m.touched = append(m.touched, l)
+	m.hooks = append(m.hooks, l)
 }
 
 // Later schedules f to be called by Exit once the mutex is free.
@@ -67,8 +67,8 @@ func (m *Monitor) Later(f func()) {
 	m.later = append(m.later, f)
 }
 
-// PutOff removes and returns the functions scheduled with Later. It is for tests.
-func (m *Monitor) PutOff() []func() {
+// TakeDeferred removes and returns the functions scheduled with Later. It is for tests.
+func (m *Monitor) TakeDeferred() []func() {
 	later := m.later
 	m.later = nil
 	return later
@@ -77,8 +77,8 @@ func (m *Monitor) PutOff() []func() {
 // Waker returns the Waker that Exit will call, or nil.
 func (m *Monitor) Waker() Waker { return m.waker }
 
-// WakeBy schedules w.Wake to be called by Exit once the mutex is free.
-func (m *Monitor) WakeBy(w Waker) { m.waker = w }
+// SetWaker schedules w.Wake to be called by Exit once the mutex is free.
+func (m *Monitor) SetWaker(w Waker) { m.waker = w }
 
 // After calls f after d, with the mutex held. The timer may be stopped and reset, but f may be waiting for the mutex by
 // then, so it has to check that it is still wanted.

@@ -11,8 +11,8 @@ const (
 	Closed         // Close has turned all waiters away
 )
 
-// Reach moves the manager on to a phase, unless it is past that.
-func (b *Base) Reach(p Phase) {
+// AdvanceTo moves the manager on to a phase, unless it is past that.
+func (b *Base) AdvanceTo(p Phase) {
 	b.Mu.AssertHeld()
 	b.phase = max(b.phase, p)
 }
@@ -31,15 +31,15 @@ func (b *Base) Closing() bool { return b.hasReached(Closing) }
 // Closed reports whether that phase has been reached.
 func (b *Base) Closed() bool { return b.hasReached(Closed) }
 
-// FailClose makes Close return err, unless it has an error already.
-func (b *Base) FailClose(err error) {
+// SetCloseErr makes Close return err, unless it has an error already.
+func (b *Base) SetCloseErr(err error) {
 	if b.CloseErr == nil {
 		b.CloseErr = err
 	}
 }
 
-// EndClient records the error of a client that was closed before the manager: see Ended.
-func (b *Base) EndClient(err error) { b.Ended = err }
+// SetClientErr records the error of a client that was closed before the manager: see Ended.
+func (b *Base) SetClientErr(err error) { b.ClientErr = err }
 
-// SendRestBy records that Close has stopped the goroutines that send: see SendRest.
-func (b *Base) SendRestBy(send func()) { b.SendRest = send }
+// SetSendRemaining records that Close has stopped the goroutines that send: see SendRemaining.
+func (b *Base) SetSendRemaining(send func()) { b.SendRemaining = send }

@@ -29,7 +29,7 @@ func Of(m *redislock.LockManager) Manager {
 func (m Manager) ID() string { return m.of.ID }
 
 // Rush holds back all that would wait behind a rush of calls, until end is called.
-func (m Manager) Rush() (end func()) { return m.of.Mu.Rush() }
+func (m Manager) Rush() (end func()) { return m.of.Mu.SimulateBurst() }
 
 // Idle reports whether the manager keeps nothing in memory for any lock.
 func (m Manager) Idle() bool { return m.of.Backend().(backend).Idle() }

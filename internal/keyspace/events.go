@@ -177,7 +177,7 @@ func (e *Events[L]) retryRefused(conn *redis.PubSub) {
 // logOnce logs, once for each text, that events may be missing.
 func (s Settings) logOnce(text string, err error) {
 	s.Mu.LockFirst()
-	isNew := !s.Closed() && s.IsNews(text) // after Close, the error is only the cancellation
+	isNew := !s.Closed() && s.IsFirstTime(text) // after Close, the error is only the cancellation
 	s.Mu.Unlock()
 	if !isNew {
 		return

@@ -101,7 +101,7 @@ func (e *Elections) campaign(l *lock.Lock) error {
 		e.Mu.Lock()
 		if l.State() == lock.Waiting {
 			lease := l.InRedis()
-			asking, at := lease.Driver.Progress().Asking, lease.Line.Seen().At
+			asking, at := lease.Driver.Progress().InFlight, lease.Line.LastHolder().At
 			if asking && wasAsking && at.Equal(answered) {
 				failure = cmp.Or(lease.Failure(), errs.ErrNoAnswer)
 			}

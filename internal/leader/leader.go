@@ -29,7 +29,7 @@ const recordDelay = 150 * time.Millisecond
 
 // Leader returns who leads, or the zero Leader if nobody does.
 func (e *Elections) Leader(ctx context.Context, verb, key string) (Leader, error) {
-	bounded, cancel := context.WithTimeout(ctx, lock.MaxTry)
+	bounded, cancel := context.WithTimeout(ctx, lock.TryTimeout)
 	defer cancel()
 	seen, err := e.record.read(ctx, verb, key)
 	for pause, waited := 10*time.Millisecond, time.Duration(0); seen.pending && waited < recordDelay; pause *= 2 {

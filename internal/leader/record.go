@@ -63,7 +63,7 @@ func (r *redisRecord) read(ctx context.Context, verb, key string) (observation, 
 		return observation{}, errs.ErrClosed
 	}
 	name := r.KeyOf(key)
-	policy := pipeline.Policy{Resend: r.client, RetryTransientFor: lock.MaxTry, Timeout: lock.MaxTry}
+	policy := pipeline.Policy{Resend: r.client, RetryTransientFor: lock.TryTimeout, Timeout: lock.TryTimeout}
 	reply, failure := pipeline.Call(ctx, policy, func(ctx context.Context) ([]any, error) {
 		return redis.NewCmdResult(r.run(ctx, "leader.lua", name, recordFields...)).Slice()
 	})
@@ -127,7 +127,7 @@ func (r *redisRecord) proclaim(l *lock.Lock, released <-chan struct{}) {
 			if pause == 0 {
 				r.Log.Warn("redislock: cannot tell others who leads, retrying", "key", l.Key, "cause", err)
 			}
-			pause, wait = pipeline.NextPause(pause), l.TTL/lock.RenewShare
+			pause, wait = pipeline.NextPause(pause), l.TTL/lock.RenewalsPerTTL
 			if !protocol.IsDenied(err) {
 				wait = min(wait, pause)
 			}

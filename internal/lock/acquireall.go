@@ -16,12 +16,12 @@ const (
 	// maxLosses is how often a call may lose keys that it holds while it waits for others.
 	maxLosses = 10
 
-	// afterWait is the first portion of keys that is tried after a wait. What is tried beyond the next taken key is in
-	// vain, so portions start small, and double up to maxAtOnce.
-	afterWait = 64
+	// firstChunkAfterWait is the first portion of keys that is tried after a wait. What is tried beyond the next taken key is in
+	// vain, so portions start small, and double up to maxChunk.
+	firstChunkAfterWait = 64
 
-	// releaseWithin is how long a call that has failed waits until its keys are released.
-	releaseWithin = 100 * time.Millisecond
+	// rollbackTimeout is how long a call that has failed waits until its keys are released.
+	rollbackTimeout = 100 * time.Millisecond
 )
 
 // acquireAll acquires all keys or none, and sets the result of Wait. It ends when the wait does, and Close waits for it.
@@ -36,11 +36,11 @@ func (l *Lock) acquireAll() {
 		}).Stop()
 	}
 
-	n, reason := l.takeAll()
+	n, reason := l.acquireParts()
 	if reason == nil {
 		return
 	}
-	within, cancel := context.WithTimeout(context.Background(), releaseWithin)
+	within, cancel := context.WithTimeout(context.Background(), rollbackTimeout)
 	defer cancel()
 	table.Mu.Lock()
 	if mk.ctx.Err() != nil {
@@ -48,27 +48,27 @@ func (l *Lock) acquireAll() {
 		if n < len(mk.locks) {
 			last = mk.locks[n].extras().failure
 		}
-		reason = mk.whyEnded(last)
+		reason = mk.cancelCause(last)
 	}
 	released := table.releaseAll(mk.locks)
-	table.ExitAndSend(within, releaseWithin)
+	table.ExitAndSend(within, rollbackTimeout)
 	_ = table.awaitReleases(within, 0, released) // failures are logged, and the manager keeps trying
 
 	table.Mu.Lock()
 	defer table.Exit()
 	if l.state == Waiting { // else Unlock was called
 		l.Key = mk.keys[n]
-		l.failWhole(reason)
+		l.failMultiKey(reason)
 	}
 }
 
-// takeAll returns once all keys are held. If it fails, it returns the index of the missing key and the reason. The
+// acquireParts returns once all keys are held. If it fails, it returns the index of the missing key and the reason. The
 // caller does not hold the mutex.
-func (l *Lock) takeAll() (missing int, reason error) {
+func (l *Lock) acquireParts() (missing int, reason error) {
 	var loss error
 	had := 0
-	for losses, portion := 0, maxAtOnce; losses <= maxLosses; portion = afterWait {
-		missing, reason = l.askAll(portion)
+	for losses, portion := 0, maxChunk; losses <= maxLosses; portion = firstChunkAfterWait {
+		missing, reason = l.requestAll(portion)
 		if reason == nil || l.Try {
 			return missing, reason
 		}
@@ -91,27 +91,27 @@ func (l *Lock) takeAll() (missing int, reason error) {
 	return missing, errs.Causes(errs.ErrNotAcquired, fmt.Errorf("%d times a key was lost during the wait for the others, the last time with: %v", maxLosses+1, loss))
 }
 
-// askAll asks for all keys, beginning with a portion of the given size, and moves l to Held if it gets every one.
+// requestAll asks for all keys, beginning with a portion of the given size, and moves l to Held if it gets every one.
 // Otherwise it returns the index of the first key that failed, and the reason. The caller does not hold the mutex.
-func (l *Lock) askAll(portion int) (n int, reason error) {
+func (l *Lock) requestAll(portion int) (n int, reason error) {
 	table := l.table
 	mk := l.multiKey
 	table.Mu.Lock()
-	held := mk.held(time.Now())
-	table.keep(mk, held)
+	held := mk.countLeadingHeld(time.Now())
+	table.keepFirst(mk, held)
 	table.Exit()
-	for ; len(mk.keys)-len(mk.locks) > portion; portion = min(2*portion, maxAtOnce) {
-		if n, reason = l.ask(0, 0, portion); reason != nil {
+	for ; len(mk.keys)-len(mk.locks) > portion; portion = min(2*portion, maxChunk) {
+		if n, reason = l.requestChunk(0, 0, portion); reason != nil {
 			return n, reason
 		}
 	}
 	from := 0
-	for ; held-from > maxAtOnce; from += maxAtOnce {
-		if n, reason = l.ask(from, from+maxAtOnce, 0); reason != nil {
+	for ; held-from > maxChunk; from += maxChunk {
+		if n, reason = l.requestChunk(from, from+maxChunk, 0); reason != nil {
 			return n, reason
 		}
 	}
-	if n, reason = l.ask(from, held, len(mk.keys)-len(mk.locks)); reason != nil {
+	if n, reason = l.requestChunk(from, held, len(mk.keys)-len(mk.locks)); reason != nil {
 		return n, reason
 	}
 	table.Mu.Lock()
@@ -119,9 +119,9 @@ func (l *Lock) askAll(portion int) (n int, reason error) {
 	return l.holdAll()
 }
 
-// ask extends the locks [from:to] and tries some more keys, in one round trip. If one fails, it returns its index and
+// requestChunk extends the locks [from:to] and tries some more keys, in one round trip. If one fails, it returns its index and
 // the reason. The caller does not hold the mutex.
-func (l *Lock) ask(from, to, more int) (n int, reason error) {
+func (l *Lock) requestChunk(from, to, more int) (n int, reason error) {
 	table := l.table
 	mk := l.multiKey
 	secrets, err := drawSecrets(mk.ctx, more)
@@ -131,7 +131,7 @@ func (l *Lock) ask(from, to, more int) (n int, reason error) {
 	table.Mu.Lock()
 	if mk.ctx.Err() != nil {
 		table.Exit()
-		return mk.last(), mk.ctx.Err()
+		return mk.lastIndex(), mk.ctx.Err()
 	}
 	answers := table.extendAll(mk.locks[from:to], l.TTL)
 	next := len(mk.locks)
@@ -172,7 +172,7 @@ func (l *Lock) waitFor(n int) (lost, reason error) {
 		table.Exit()
 		return nil, tried.reason // connecting again would exceed the call's time limit
 	}
-	table.keep(mk, n)
+	table.keepFirst(mk, n)
 	next := l.addPart(mk.keys[n], false, secrets[0])
 	next.pollAt(lastTry)
 	table.Exit()
@@ -182,7 +182,7 @@ func (l *Lock) waitFor(n int) (lost, reason error) {
 			return nil, errors.Unwrap(next.Wait().Err)
 		case <-mk.lost:
 			table.Mu.Lock()
-			if held := mk.held(time.Now()); held < n {
+			if held := mk.countLeadingHeld(time.Now()); held < n {
 				lost = mk.locks[held].reason
 			}
 			table.Exit()
@@ -217,27 +217,27 @@ func (l *Lock) addPart(key string, try bool, secret ownvalue.Secret) *Lock {
 	p.session = mk.session
 	w := &endHook{lock: p, end: func(error) { l.partEnded(p) }}
 	w.add()
-	table.begin(p, secret, mk.around, nil)
+	table.begin(p, secret, mk.parentScope, nil)
 	mk.locks = append(mk.locks, p)
 	return p
 }
 
 // holdAll moves a lock of several keys from Waiting to Held, unless a key is lost or the keys are no longer wanted. Its
-// results are those of askAll.
+// results are those of requestAll.
 func (l *Lock) holdAll() (n int, reason error) {
 	mk, now := l.multiKey, time.Now()
-	if n := mk.held(now); n < len(mk.keys) {
+	if n := mk.countLeadingHeld(now); n < len(mk.keys) {
 		return n, mk.locks[n].reason
 	}
 	if mk.ctx.Err() != nil {
-		return mk.last(), mk.ctx.Err()
+		return mk.lastIndex(), mk.ctx.Err()
 	}
-	l.holdWhole(now)
+	l.holdMultiKey(now)
 	return len(mk.keys), nil
 }
 
-// keep keeps the first n locks and releases the rest, as releaseAll does.
-func (table *Table) keep(mk *multiKey, n int) {
+// keepFirst keeps the first n locks and releases the rest, as releaseAll does.
+func (table *Table) keepFirst(mk *multiKey, n int) {
 	table.releaseAll(mk.locks[n:])
 	mk.locks = mk.locks[:n]
 }
@@ -252,12 +252,12 @@ func (l *Lock) partEnded(p *Lock) {
 		default:
 		}
 	case l.state == Held:
-		l.loseWhole(p)
+		l.loseMultiKey(p)
 	}
 }
 
-// held returns how many locks are held in a row, from the first on.
-func (mk *multiKey) held(now time.Time) int {
+// countLeadingHeld returns how many locks are held in a row, from the first on.
+func (mk *multiKey) countLeadingHeld(now time.Time) int {
 	mk.checkLeases(now)
 	if n := slices.IndexFunc(mk.locks, func(p *Lock) bool { return p.state != Held }); n >= 0 {
 		return n

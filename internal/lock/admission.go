@@ -50,14 +50,14 @@ func (table *Table) prepare(ctx context.Context, l *Lock, verb, key string, ttl 
 	l.TTL, l.Options = ttl.Truncate(time.Millisecond), &noOptions
 	l.caller = l
 	l.Began = time.Now()
-	l.Try = tries(verb)
+	l.Try = isTryCall(verb)
 }
 
 // begin starts to acquire a new lock, or fails it with err or with the error of admit. The caller holds the mutex.
 func (table *Table) begin(l *Lock, secret ownvalue.Secret, around *scope, err error) {
 	l.renews = l.Options.Renew
-	if err == nil && l.Options.Reenters && !table.Closing() && table.Ended == nil { // Shutdown lets holders finish
-		if outer := table.reentrant(l.Key, around, l.Began); outer != nil && l.reenter(outer) {
+	if err == nil && l.Options.Reenters && !table.Closing() && table.ClientErr == nil { // Shutdown lets holders finish
+		if outer := table.heldInScope(l.Key, around, l.Began); outer != nil && l.reenter(outer) {
 			return
 		}
 	}
@@ -69,11 +69,11 @@ func (table *Table) begin(l *Lock, secret ownvalue.Secret, around *scope, err er
 		return
 	}
 	if l.Try {
-		l.limitTry(l.Began)
+		l.startTryTimeout(l.Began)
 	}
-	l.limitWait()
+	l.startWaitLimits()
 	if l.verb == CallResume {
-		l.noteResume()
+		l.trackResume()
 	}
 	if l.session != nil {
 		l.session.add(l)
@@ -89,13 +89,13 @@ func (l *Lock) admit(secret ownvalue.Secret, around *scope) error {
 	if table.Stopping() {
 		return errs.ErrClosed
 	}
-	if table.Ended != nil {
-		return table.Ended
+	if table.ClientErr != nil {
+		return table.ClientErr
 	}
-	if outer := table.reentrant(l.Key, around, l.Began); outer != nil {
+	if outer := table.heldInScope(l.Key, around, l.Began); outer != nil {
 		return l.reentryRefusal(outer)
 	}
-	table.number(&l.Lease)
+	table.assignSeq(&l.Lease)
 	if err := table.backend.Admit(&l.Lease, secret); err != nil {
 		return err
 	}
@@ -122,12 +122,12 @@ func (l *Lock) IsRefused() bool {
 	return refusal != nil && l.reason == refusal && errors.Is(l.reason, errs.ErrNotAcquired) //nolint:errorlint // it is that very one
 }
 
-// noteResume makes Shutdown wait for a call of Resume, which takes over a lock that is in use.
-func (l *Lock) noteResume() {
+// trackResume makes Shutdown wait for a call of Resume, which takes over a lock that is in use.
+func (l *Lock) trackResume() {
 	table := l.table
-	table.winding.resumes++
+	table.shutdown.resumes++
 	l.atEndOfWait(func() {
-		table.winding.resumes--
+		table.shutdown.resumes--
 		table.wakeShutdown()
 	})
 }

@@ -7,29 +7,29 @@ import (
 
 // This file tells callers what has become of their calls and locks. The mutex is held.
 
-// MaxUnlock is how long Unlock waits for Redis to confirm, unless the TTL is shorter.
-const MaxUnlock = 10 * time.Second
+// UnlockTimeout is how long Unlock waits for Redis to confirm, unless the TTL is shorter.
+const UnlockTimeout = 10 * time.Second
 
-// MaxTry is how long TryLock waits for Redis's answer, unless the TTL is shorter.
-const MaxTry = 5 * time.Second
+// TryTimeout is how long TryLock waits for Redis's answer, unless the TTL is shorter.
+const TryTimeout = 5 * time.Second
 
-// AnswerBy returns until when Unlock or TryLock waits.
-func (l *Lease) AnswerBy() time.Time { return l.table.opened.Add(l.deadline) }
+// AnswerDeadline returns until when Unlock or TryLock waits.
+func (l *Lease) AnswerDeadline() time.Time { return l.table.opened.Add(l.deadline) }
 
-// limitTry limits the wait of TryLock to one TTL at most, because a later grant is of no use.
-func (l *Lease) limitTry(now time.Time) {
-	at := l.table.since(now)
-	l.table.awaited.add(l, at+min(l.TTL, MaxTry), at)
+// startTryTimeout limits the wait of TryLock to one TTL at most, because a later grant is of no use.
+func (l *Lease) startTryTimeout(now time.Time) {
+	at := l.table.offset(now)
+	l.table.answerTimeouts.add(l, at+min(l.TTL, TryTimeout), at)
 }
 
 // AwaitRelease records that a caller is about to wait for the release of a leaving lease. It waits until AnswerUnlock is
 // called, which happens within one TTL.
 func (l *Lease) AwaitRelease(now time.Time) {
-	at := l.table.since(now)
+	at := l.table.offset(now)
 	l.unlocking = true
-	l.cleaned.Add(1)
-	l.table.awaited.add(l, at+min(l.TTL, MaxUnlock), at)
-	l.Driver.Awaited()
+	l.releaseDone.Add(1)
+	l.table.answerTimeouts.add(l, at+min(l.TTL, UnlockTimeout), at)
+	l.Driver.OnUnlockWaiting()
 }
 
 // AnswerUnlock lets Unlock return, once.
@@ -37,30 +37,30 @@ func (l *Lease) AnswerUnlock(err error) {
 	if !l.unlocking {
 		return
 	}
-	l.unlocking, l.cleanErr = false, err
+	l.unlocking, l.releaseErr = false, err
 	l.table.wakeShutdown()
-	l.answered()
+	l.stopAnswerTimeout()
 	if c := l.table.wakeList(); c != nil {
 		c.released = append(c.released, l)
 	} else {
-		l.cleaned.Done()
+		l.releaseDone.Done()
 	}
 }
 
-// answered stops watching the deadline of Unlock or TryLock, if there is one.
-func (l *Lease) answered() {
-	l.table.awaited.remove(l)
+// stopAnswerTimeout stops watching the deadline of Unlock or TryLock, if there is one.
+func (l *Lease) stopAnswerTimeout() {
+	l.table.answerTimeouts.remove(l)
 	if l.table.Closed() {
-		l.table.awaited.stopUnused()
+		l.table.answerTimeouts.stopUnused()
 	}
 }
 
-// AllAwaited yields the leases for which a caller waits in Unlock or TryLock.
-func (table *Table) AllAwaited(yield func(*Lease) bool) { table.awaited.all(yield) }
+// AllAwaitingAnswer yields the leases for which a caller waits in Unlock or TryLock.
+func (table *Table) AllAwaitingAnswer(yield func(*Lease) bool) { table.answerTimeouts.all(yield) }
 
 // SetRefusal sets the error that Refusal returns.
 func (l *Lease) SetRefusal(err error) {
-	l.answered() // a TryLock has had its answer in time
+	l.stopAnswerTimeout() // a TryLock has had its answer in time
 	l.setExtras().refusal = err
 }
 
@@ -70,7 +70,7 @@ func (l *Lock) settle(r Result) {
 	if c := l.table.wakeList(); c != nil {
 		c.settled = append(c.settled, s)
 	} else {
-		s.tell()
+		s.deliver()
 	}
 }
 
@@ -83,15 +83,15 @@ func (l *Lock) finish() {
 	for l.extras().endHooks != nil {
 		w := l.extras().endHooks
 		w.remove()
-		w.end(l.why())
+		w.end(l.callError())
 	}
 	if l.extras().done != nil {
 		close(l.extras().done)
 	}
 }
 
-// tellEnd tells the caller, if there is one, that the lock is no longer held.
-func (l *Lease) tellEnd() {
+// notifyEnd tells the caller, if there is one, that the lock is no longer held.
+func (l *Lease) notifyEnd() {
 	if l.caller != nil {
 		l.caller.finish()
 	}

@@ -23,8 +23,8 @@ type Backend interface {
 	// Load returns how many requests are kept, and how many dispensable servers are away.
 	Load(now time.Time) (requests, away int)
 
-	// TurnAway gives back the keys that no caller holds, and fails the waiters that stand in no Line.
-	TurnAway()
+	// RejectWaiters gives back the keys that no caller holds, and fails the waiters that stand in no Line.
+	RejectWaiters()
 
 	// Stop ends all timers, and leaves further sending to Join.
 	Stop()
@@ -50,22 +50,22 @@ type Driver interface {
 	// Release removes what the servers have of a lease that was in the given state until now. Forget follows.
 	Release(was State)
 
-	// Awaited is told that a caller waits for the release. AnswerUnlock follows.
-	Awaited()
+	// OnUnlockWaiting is told that a caller waits for the release. AnswerUnlock follows.
+	OnUnlockWaiting()
 
 	// Progress returns how far the acquisition has come.
 	Progress() Progress
 
-	// Overdue returns why a TryLock had no answer within the given time.
-	Overdue(within time.Duration) error
+	// TimeoutError returns why a TryLock had no answer within the given time.
+	TimeoutError(within time.Duration) error
 }
 
 // Progress is how far an acquisition has come.
 type Progress struct {
-	Asking  bool  // a request is under way
-	Waits   bool  // the key was found taken, and the lease waits its turn
-	Joined  int64 // when it joined the line of all processes, in µs of the server's clock; 0 if that is not known
-	Unaware bool  // it has joined behind a waiter of another manager, and is to look at the line soon
+	InFlight    bool  // a request is under way
+	Waits       bool  // the key was found taken, and the lease waits its turn
+	Joined      int64 // when it joined the line of all processes, in µs of the server's clock; 0 if that is not known
+	BehindOther bool  // it has joined behind a waiter of another manager, and is to look at the line soon
 
 	HeldBack error // not nil while the restart guard holds back new locks on the key
 }
@@ -84,15 +84,15 @@ type Changer interface {
 
 // A Notifier shows the leases to other managers and to people. No lock depends on it for exclusion.
 type Notifier interface {
-	Waits(l *Lease)                  // l has entered its Line
-	Queued(l *Lease, now time.Time)  // l has found its key taken
-	Present(l *Lease, now time.Time) // l was granted or extended
-	HoldEnded(l *Lease)              // l was held until now
-	Refuse(l *Lease, reason error)   // finds out who holds the key, and then abandons l
-	Chase(l *Lease)                  // finds out whether l is part of a deadlock
-	ListenToOthers()                 // subscribes to what other managers tell this one
-	AskWhoWaits(l *Lease)            // finds out whether anybody waits for the key that l holds
-	Stop()                           // ends all timers
+	OnWait(l *Lease)                  // l has entered its Line
+	OnQueued(l *Lease, now time.Time) // l has found its key taken
+	OnHeld(l *Lease, now time.Time)   // l was granted or extended
+	HoldEnded(l *Lease)               // l was held until now
+	Refuse(l *Lease, reason error)    // finds out who holds the key, and then abandons l
+	DetectDeadlock(l *Lease)          // finds out whether l is part of a deadlock
+	SubscribeToNotices()              // subscribes to what other managers tell this one
+	QueryWaiters(l *Lease)            // finds out whether anybody waits for the key that l holds
+	Stop()                            // ends all timers
 }
 
 // A Follower is a Notifier that can also listen to a channel about a key.

@@ -38,17 +38,17 @@ type changes struct {
 	resumes, steals string
 }
 
-// current returns the changes of the lease, or nil if there are none.
-func (l *Lease) current() *changes {
+// changesIfAny returns the changes of the lease, or nil if there are none.
+func (l *Lease) changesIfAny() *changes {
 	if l.extra == nil {
 		return nil
 	}
 	return l.extra.changes
 }
 
-// change returns the changes of the lease for writing.
-func (l *Lease) change() *changes {
-	if o := l.Options; l.current() == nil {
+// setChanges returns the changes of the lease for writing.
+func (l *Lease) setChanges() *changes {
+	if o := l.Options; l.changesIfAny() == nil {
 		l.setExtras().changes = &changes{share: o.Share, resumes: o.Resumes, steals: o.Steals}
 	}
 	return l.extra.changes
@@ -56,7 +56,7 @@ func (l *Lease) change() *changes {
 
 // Share returns how the lease shares its key, or nil if it is exclusive.
 func (l *Lease) Share() *mode.Sharing {
-	if c := l.current(); c != nil {
+	if c := l.changesIfAny(); c != nil {
 		return c.share
 	}
 	return l.Options.Share
@@ -64,12 +64,12 @@ func (l *Lease) Share() *mode.Sharing {
 
 func (l *Lease) setShare(share *mode.Sharing) {
 	if share != l.Share() {
-		l.change().share = share
+		l.setChanges().share = share
 	}
 }
 
 func (l *Lease) conversion() *Conversion {
-	if c := l.current(); c != nil {
+	if c := l.changesIfAny(); c != nil {
 		return c.conversion
 	}
 	return nil
@@ -80,7 +80,7 @@ func (l *Lease) Renews() bool { return l.renews }
 
 // Resumes returns the owner value that the lease is to replace in the key, or "": see Resume and StealFrom.
 func (l *Lease) Resumes() string {
-	if c := l.current(); c != nil {
+	if c := l.changesIfAny(); c != nil {
 		return c.resumes
 	}
 	return l.Options.Resumes
@@ -88,17 +88,17 @@ func (l *Lease) Resumes() string {
 
 // Steals returns the id of the holder from which the lease is to take the key, or "".
 func (l *Lease) Steals() string {
-	if c := l.current(); c != nil {
+	if c := l.changesIfAny(); c != nil {
 		return c.steals
 	}
 	return l.Options.Steals
 }
 
 // StealFrom records the owner value of that holder.
-func (l *Lease) StealFrom(value string) { l.change().resumes = value }
+func (l *Lease) StealFrom(value string) { l.setChanges().resumes = value }
 
 // StopStealing makes an ordinary acquisition of a steal.
-func (l *Lease) StopStealing() { l.change().steals, l.change().resumes = "", "" }
+func (l *Lease) StopStealing() { l.setChanges().steals, l.setChanges().resumes = "", "" }
 
 // A Conversion changes the mode of a held lease.
 //
@@ -130,9 +130,9 @@ func (l *Lease) IsConvertingTo(value string) bool {
 	return l.IsConverting() && l.conversion().Value == value
 }
 
-// IsVoid reports whether a request was sent before a change of the lease's mode ended. The answer to such a request is
+// PredatesConversion reports whether a request was sent before a change of the lease's mode ended. The answer to such a request is
 // about another owner value.
-func (l *Lease) IsVoid(sent time.Time) bool {
+func (l *Lease) PredatesConversion(sent time.Time) bool {
 	return l.IsConverting() || l.conversion() != nil && !sent.After(l.conversion().ended)
 }
 

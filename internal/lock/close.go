@@ -24,14 +24,14 @@ func (table *Table) close() error {
 		return nil
 	}
 	defer close(table.CloseDone)
-	table.Reach(base.Closing)
+	table.AdvanceTo(base.Closing)
 	table.failReentries(errs.ErrClosed)
-	table.turnAway()
-	table.Reach(base.Closed)
+	table.rejectWaiters()
+	table.AdvanceTo(base.Closed)
 	table.backend.Stop()
 	table.notifier.Stop()
 	table.holds.stopUnused()
-	table.awaited.stopUnused()
+	table.answerTimeouts.stopUnused()
 	table.renewals.stop()
 	if table.dropTimer != nil {
 		table.dropTimer.Stop()
@@ -40,36 +40,36 @@ func (table *Table) close() error {
 
 	began := time.Now()
 	err := table.endObserving(began, table.backend.Join())
-	table.FlushLog(closingTime(began))
+	table.FlushLog(flushTimeout(began))
 	return err
 }
 
-// closingTime returns how long a Close that began at the given time waits for the observers, or for the log.
-func closingTime(began time.Time) time.Duration {
-	return max(minObserving, min(maxObserving, base.CloseWithin-time.Since(began)))
+// flushTimeout returns how long a Close that began at the given time waits for the observers, or for the log.
+func flushTimeout(began time.Time) time.Duration {
+	return max(minFlushTime, min(maxFlushTime, base.CloseTimeout-time.Since(began)))
 }
 
-// turnAway makes leaders resign and fails all waiters. It releases the mutex between batches, so that other work can go
+// rejectWaiters makes leaders resign and fails all waiters. It releases the mutex between batches, so that other work can go
 // on. The caller holds the mutex and has made sure that no new lock is admitted.
-func (table *Table) turnAway() {
-	table.EndServing()
+func (table *Table) rejectWaiters() {
+	table.CancelServing()
 	for l := table.multiKeys.First; l != nil; l = l.Next {
 		l.caller.multiKey.end(errs.ErrClosed)
 	}
-	for table.failWaiters() >= maxAtOnce {
+	for table.failWaiters() >= maxChunk {
 		// While the mutex was released, an answer may have moved waiters to where the pass had already been.
 	}
 }
 
 // failWaiters makes one pass over all waiters, and returns how many it found in lines.
 func (table *Table) failWaiters() (n int) {
-	table.backend.TurnAway()
+	table.backend.RejectWaiters()
 	var lines []*Line
 	table.backend.Lines(func(ln *Line) { lines = append(lines, ln) })
 	for _, ln := range lines {
 		for ln.First != nil {
 			ln.First.Abandon(errs.ErrClosed)
-			if n++; n%maxAtOnce == 0 {
+			if n++; n%maxChunk == 0 {
 				table.Exit()
 				table.Mu.Lock()
 			}

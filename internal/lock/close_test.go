@@ -10,20 +10,20 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// handingOver is a backend that takes the last waiter out of the line as soon as Close releases the mutex, as the answer
+// handoverBackend is a backend that takes the last waiter out of the line as soon as Close releases the mutex, as the answer
 // that fills a local handover does.
-type handingOver struct {
-	*played
+type handoverBackend struct {
+	*fakeBackend
 	aside *Lease
 }
 
-func (r *handingOver) TurnAway() {
+func (r *handoverBackend) RejectWaiters() {
 	if r.aside != nil {
 		r.line.Push(r.aside)
 		return
 	}
 	r.Mu.Later(func() {
-		r.does(func() {
+		r.runLocked(func() {
 			r.aside = r.line.Last
 			r.line.Remove(r.aside)
 		})
@@ -32,11 +32,11 @@ func (r *handingOver) TurnAway() {
 
 func TestCloseFindsWaitersThatMoveMeanwhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPlayed(t)
-		p.backend = &handingOver{played: p}
+		p := newFakeBackend(t)
+		p.backend = &handoverBackend{fakeBackend: p}
 		var last *Lock
-		for range maxAtOnce + 1 {
-			last = lockOf(p.Table, "key", time.Minute)
+		for range maxChunk + 1 {
+			last = startLock(p.Table, "key", time.Minute)
 		}
 		require.NoError(t, p.Close())
 		require.ErrorIs(t, last.Err(), errs.ErrClosed)

@@ -37,14 +37,14 @@ func (l *Lock) watchContention() {
 		keys = l.multiKey.keys
 	}
 	for _, key := range keys {
-		table.wanted[key] = append(table.wanted[key], l)
+		table.contentionWatchers[key] = append(table.contentionWatchers[key], l)
 	}
 	w := &endHook{lock: l, end: func(error) { table.unwatch(l, keys) }}
 	w.add()
-	table.notifier.ListenToOthers()
+	table.notifier.SubscribeToNotices()
 	for _, key := range keys {
-		if part := l.of(key); part != nil && part.state == Held {
-			table.notifier.AskWhoWaits(&part.Lease)
+		if part := l.lockOn(key); part != nil && part.state == Held {
+			table.notifier.QueryWaiters(&part.Lease)
 		}
 	}
 }
@@ -56,32 +56,32 @@ func (table *Table) unwatch(l *Lock, keys []string) {
 }
 
 func (table *Table) dropContentionWatchers(key string, drop func(*Lock) bool) {
-	if remaining := slices.DeleteFunc(table.wanted[key], drop); len(remaining) > 0 {
-		table.wanted[key] = remaining
+	if remaining := slices.DeleteFunc(table.contentionWatchers[key], drop); len(remaining) > 0 {
+		table.contentionWatchers[key] = remaining
 	} else {
-		delete(table.wanted, key)
+		delete(table.contentionWatchers, key)
 	}
 }
 
 // MarkContended closes the Contended channel of the lease's lock, or of the lock of several keys that it is part of.
 func (l *Lease) MarkContended() {
-	if l.noteContended() {
-		l.table.tellContentionWatchers(l.Key, func(part *Lease) bool { return part == l })
+	if l.recordContention() {
+		l.table.notifyContentionWatchers(l.Key, func(part *Lease) bool { return part == l })
 	}
 }
 
-// MarkWanted calls MarkContended for the watched leases on a key that Redis knows by one of the numbers. It passes the
+// MarkContendedBySeq calls MarkContended for the watched leases on a key that Redis knows by one of the numbers. It passes the
 // watchers once, as there may be very many.
-func (table *Table) MarkWanted(key string, numbers []uint64) {
+func (table *Table) MarkContendedBySeq(key string, numbers []uint64) {
 	slices.Sort(numbers)
-	table.tellContentionWatchers(key, func(part *Lease) bool {
+	table.notifyContentionWatchers(key, func(part *Lease) bool {
 		_, named := slices.BinarySearch(numbers, part.InRedis().Seq)
-		return named && part.noteContended()
+		return named && part.recordContention()
 	})
 }
 
-// noteContended records for later calls of Contended that somebody waits. It reports whether the lease is a holder.
-func (l *Lease) noteContended() bool {
+// recordContention records for later calls of Contended that somebody waits. It reports whether the lease is a holder.
+func (l *Lease) recordContention() bool {
 	if l.state != Held || l.IsGroup() { // the members of a group are marked one by one
 		return false
 	}
@@ -91,11 +91,11 @@ func (l *Lease) noteContended() bool {
 	return true
 }
 
-// tellContentionWatchers closes the Contended channels of the locks whose leases on the key are chosen, and stops
+// notifyContentionWatchers closes the Contended channels of the locks whose leases on the key are chosen, and stops
 // watching them.
-func (table *Table) tellContentionWatchers(key string, chosen func(part *Lease) bool) {
+func (table *Table) notifyContentionWatchers(key string, chosen func(part *Lease) bool) {
 	table.dropContentionWatchers(key, func(l *Lock) bool {
-		if part := l.of(key); part == nil || !chosen(&part.Lease) {
+		if part := l.lockOn(key); part == nil || !chosen(&part.Lease) {
 			return false
 		}
 		if !base.IsClosed(l.extras().contended) {
@@ -106,7 +106,7 @@ func (table *Table) tellContentionWatchers(key string, chosen func(part *Lease) 
 }
 
 // IsWatched reports whether any caller wants to know when somebody waits for the key.
-func (table *Table) IsWatched(key string) bool { return table.wanted[key] != nil }
+func (table *Table) IsWatched(key string) bool { return table.contentionWatchers[key] != nil }
 
 // AnyHeld returns one of the held leases, or nil.
 func (table *Table) AnyHeld() *Lease {

@@ -32,7 +32,7 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 	h.session = l.session
 	l.LoseIfExpired(time.Now())
 	if l.HasEnded() {
-		end(l.why())
+		end(l.callError())
 		return ctx, func() {}
 	}
 	w := &endHook{lock: l, end: end}
@@ -53,7 +53,7 @@ func (l *Lock) Run(public any, fn func(ctx context.Context) error) (err error) {
 	parent := l.ctx
 	defer func() {
 		if released := l.relinquish(parent, releaseGrace); released != nil {
-			err = l.doneWith(err, released)
+			err = l.combineErrors(err, released)
 		}
 	}()
 	ctx, cancel := l.Context(parent, public)
@@ -61,8 +61,8 @@ func (l *Lock) Run(public any, fn func(ctx context.Context) error) (err error) {
 	return fn(ctx)
 }
 
-// doneWith returns the error of Do. It combines the errors of fn and of the release, and repeats no reason.
-func (l *Lock) doneWith(err, released error) error {
+// combineErrors returns the error of Do. It combines the errors of fn and of the release, and repeats no reason.
+func (l *Lock) combineErrors(err, released error) error {
 	reason := fmt.Errorf("release failed: %w", released)
 	switch lost := l.Err(); {
 	case errors.Is(err, lost):

@@ -39,7 +39,7 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	if err != nil {
 		return err
 	}
-	table, limit := l.table, time.Now().Add(maxExtend)
+	table, limit := l.table, time.Now().Add(extendTimeout)
 	table.Mu.Lock()
 	for lease := l.InRedis(); lease.IsConverting() && !isAnswerWanted(lease.conversion().answer); { // left over from an earlier call
 		ended := make(chan error, 1)
@@ -54,7 +54,7 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	l.LeaveLocalHandover()
 	_, able := table.backend.(Changer)
 	switch from := l.Share(); {
-	case l.state != Held, l.left:
+	case l.state != Held, l.callerUnlocked:
 		err = l.notHeld()
 	case table.Closed():
 		err = errs.ErrClosed
@@ -91,7 +91,7 @@ func (l *Lease) beginConversion(to *mode.Sharing, secret ownvalue.Secret) *Conve
 	if l.renews && l.renewal != nil && !l.renewal.capped {
 		c.Renews = l.renewalTTL(time.Now())
 	}
-	l.change().conversion = c
+	l.setChanges().conversion = c
 	l.table.backend.(Changer).Convert(c)
 	return c
 }
@@ -101,8 +101,8 @@ func (c *Conversion) Renewed(sent time.Time, remaining time.Duration, now time.T
 	l := c.Lease
 	l.LoseIfExpired(now)
 	if c.Renews > 0 && remaining > 0 && l.state == Held && l.renewal != nil {
-		remaining = l.Believe(remaining, sent, now)
-		l.prolonged(l, l.withinHold(sent.Add(remaining-l.table.Drift(remaining))))
+		remaining = l.TrustedRemaining(remaining, sent, now)
+		l.applyExtension(l, l.capToMaxHold(sent.Add(remaining-l.table.Drift(remaining))))
 	}
 }
 
@@ -111,9 +111,9 @@ func (c *Conversion) Rename(now time.Time) {
 	l := c.Lease
 	l.Value = c.Value
 	if l.state == Held {
-		l.table.notifier.Present(l, now) // the record is kept by owner value
+		l.table.notifier.OnHeld(l, now) // the record is kept by owner value
 	}
-	l.mirror()
+	l.copyToMembers()
 }
 
 // End records the outcome of a conversion: the new token, or an error. ErrTakenAway means that the key was lost.

@@ -64,13 +64,13 @@ func (table *Table) contextEnded(w *ctxWatch) {
 		l := w.locks[0]
 		l.unwatchContext()
 		if l.state == Waiting {
-			l.missTurn(errs.FromContext(l.Ctx(), l.InRedis().Failure()))
+			l.abandonWait(errs.FromContext(l.Ctx(), l.InRedis().Failure()))
 		}
 	}
 }
 
-// limitWait makes the wait end with its context, or after WithWaitTimeout, until endWait is called.
-func (l *Lock) limitWait() {
+// startWaitLimits makes the wait end with its context, or after WithWaitTimeout, until endWait is called.
+func (l *Lock) startWaitLimits() {
 	l.table.watchContext(l.Ctx(), l)
 	if l.Options.Wait > 0 {
 		timer := l.table.Mu.After(l.Options.Wait, l.waitTimedOut)
@@ -85,15 +85,15 @@ func (l *Lock) waitTimedOut() {
 	reasons := []error{errs.ErrNotAcquired, fmt.Errorf("its turn did not come within %v", l.Options.Wait)}
 	if asked := l.InRedis(); asked.Failure() != nil {
 		reasons = append(reasons, asked.Failure())
-	} else if p := asked.Driver.Progress(); p.Asking && !p.Waits && l.Line.Contended.IsZero() {
+	} else if p := asked.Driver.Progress(); p.InFlight && !p.Waits && l.Line.Contended.IsZero() {
 		reasons = append(reasons, errs.ErrNoAnswer) // nobody has said that the key is taken
 	}
-	l.missTurn(errs.Causes(reasons...))
+	l.abandonWait(errs.Causes(reasons...))
 }
 
-// missTurn abandons a lock whose context or wait timeout ended before its turn came. If the key is known to be taken, the
+// abandonWait abandons a lock whose context or wait timeout ended before its turn came. If the key is known to be taken, the
 // error names the holder.
-func (l *Lock) missTurn(reason error) {
+func (l *Lock) abandonWait(reason error) {
 	table := l.table
 	switch ln, heldBack := l.Line, l.InRedis().Driver.Progress().HeldBack; {
 	case l.extras().refusal != nil: // it was about to be told why it fails

@@ -12,7 +12,7 @@ import (
 // The end of a context ends all waits that use it, even if some have left earlier, and no other waits.
 func TestContextEndsItsOwnWaitsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newPlayed(t).Table
+		m := newFakeBackend(t).Table
 		ending, end := context.WithCancel(context.Background())
 		lasting, stop := context.WithCancel(context.Background())
 		var locks []*Lock
@@ -65,7 +65,7 @@ func (c endsWhenAsked) Err() error {
 func TestNoLockJoinsAWatchThatIsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
-		m := newPlayed(t).Table
+		m := newFakeBackend(t).Table
 		waitWith(ctx, m)
 		l := waitWith(endsWhenAsked{ctx, cancel}, m)
 		synctest.Wait()

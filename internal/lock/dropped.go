@@ -11,23 +11,23 @@ import (
 // itself. A timer looks for that, and not a cleanup of the runtime, which would run outside a test's synctest bubble.
 
 const (
-	// firstLook is when a manager first checks whether it was dropped. The interval then doubles: a program can pile up
+	// firstDropCheck is when a manager first checks whether it was dropped. The interval then doubles: a program can pile up
 	// only managers that it uses briefly.
-	firstLook = 5 * time.Second
+	firstDropCheck = 5 * time.Second
 
-	// lastCalls is how long the calls may last that were under way when the manager was dropped.
-	lastCalls = 10 * time.Second
+	// droppedGracePeriod is how long the calls may last that were under way when the manager was dropped.
+	droppedGracePeriod = 10 * time.Second
 )
 
-// warnOfDropping makes the warning appear once in a process, which may drop a manager with each request.
-var warnOfDropping sync.Once
+// warnDroppedOnce makes the warning appear once in a process, which may drop a manager with each request.
+var warnDroppedOnce sync.Once
 
 // CloseWhenDropped closes the manager once isDropped reports that the program cannot reach it any more, and it has no
 // lock and no waiter. The caller does not hold the mutex.
 func (table *Table) CloseWhenDropped(isDropped func() bool) {
 	table.Mu.Lock()
 	defer table.Mu.Unlock()
-	interval, dropped := firstLook, false
+	interval, dropped := firstDropCheck, false
 	table.dropTimer = table.Mu.After(interval, func() {
 		switch {
 		case table.Closing():
@@ -35,7 +35,7 @@ func (table *Table) CloseWhenDropped(isDropped func() bool) {
 			table.Mu.Later(table.closeDropped)
 		case isDropped():
 			dropped = true
-			table.dropTimer.Reset(lastCalls)
+			table.dropTimer.Reset(droppedGracePeriod)
 		default:
 			interval *= 2
 			table.dropTimer.Reset(interval)
@@ -53,7 +53,7 @@ func (table *Table) inUse() bool {
 }
 
 func (table *Table) closeDropped() {
-	warnOfDropping.Do(func() {
+	warnDroppedOnce.Do(func() {
 		table.Alert(slog.LevelWarn, "", "a manager was dropped without Close: keep one manager for each Redis. This is not logged again")
 	})
 	_ = table.Shutdown(context.Background()) // with no holders, it waits only for releases

@@ -6,11 +6,11 @@ import (
 )
 
 var (
-	errLeaseEnded = errors.New("the lease ran out")
-	errNotRenewed = fmt.Errorf("%w (to keep a lock for longer than its ttl, use WithAutoRenew)", errLeaseEnded)
-	errMaxHold    = errors.New("the lease ran out: auto-renewal ended after the longest hold allowed")
-	errGoesOn     = errors.New("not confirmed yet: the manager keeps trying until the lease ends")
-	errResumed    = errors.New("another process has resumed it, or its lease has ended")
+	errLeaseEnded     = errors.New("the lease ran out")
+	errNotRenewed     = fmt.Errorf("%w (to keep a lock for longer than its ttl, use WithAutoRenew)", errLeaseEnded)
+	errMaxHold        = errors.New("the lease ran out: auto-renewal ended after the longest hold allowed")
+	errStillReleasing = errors.New("not confirmed yet: the manager keeps trying until the lease ends")
+	errResumed        = errors.New("another process has resumed it, or its lease has ended")
 )
 
 // An ErrorFunc makes the error of a call. Its type is one of the public package, which cannot be imported here. key is
@@ -52,8 +52,8 @@ const (
 	CallLeaders      = "leaders"
 )
 
-// tries reports whether a call never waits for its turn.
-func tries(call string) bool {
+// isTryCall reports whether a call never waits for its turn.
+func isTryCall(call string) bool {
 	switch call {
 	case CallTryLock, CallTryLockAll, CallTryDo, CallTryRLock, CallTryAcquire, CallResume:
 		return true

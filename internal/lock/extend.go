@@ -55,7 +55,7 @@ func (l *Lock) extend(ctx context.Context, ttl time.Duration) error {
 	table.Mu.LockAsHolder()
 	l.LoseIfExpired(time.Now())
 	switch {
-	case l.state != Held, l.left:
+	case l.state != Held, l.callerUnlocked:
 		err := l.notHeld()
 		table.Exit()
 		return err
@@ -66,34 +66,34 @@ func (l *Lock) extend(ctx context.Context, ttl time.Duration) error {
 	if l.multiKey != nil {
 		return l.multiKey.extend(ctx, table, ttl)
 	}
-	answer := l.askToExtend(ttl)
+	answer := l.requestExtension(ttl)
 	table.Exit()
 	return l.awaitAnswer(ctx, answer)
 }
 
-// askToExtend requests an extension and returns a channel that receives the outcome once. The caller holds the mutex.
-func (l *Lock) askToExtend(ttl time.Duration) chan error {
+// requestExtension requests an extension and returns a channel that receives the outcome once. The caller holds the mutex.
+func (l *Lock) requestExtension(ttl time.Duration) chan error {
 	answer := make(chan error, 1)
 	if ttl > l.TTL {
 		l.InRedis().ForbidReuse()
 	}
-	if lease := l.InRedis(); ttl > max(lease.TTL, lease.extras().longest) {
-		lease.setExtras().longest = ttl
+	if lease := l.InRedis(); ttl > max(lease.TTL, lease.extras().longestExtension) {
+		lease.setExtras().longestExtension = ttl
 	}
 	if l.IsMember() {
-		l.Group.await(answer, &l.Lease)
+		l.Group.trackExtension(answer, &l.Lease)
 	}
 	l.InRedis().Driver.Extend(Extension{TTL: ttl, Answer: answer})
 	return answer
 }
 
-// maxExtend is how long Extend, Downgrade and TryUpgrade wait for Redis to confirm.
-const maxExtend = 10 * time.Second
+// extendTimeout is how long Extend, Downgrade and TryUpgrade wait for Redis to confirm.
+const extendTimeout = 10 * time.Second
 
-// awaitAnswer waits for an answer, until ctx or the lease ends, or maxExtend is over. If none has come by then, it fills
+// awaitAnswer waits for an answer, until ctx or the lease ends, or extendTimeout is over. If none has come by then, it fills
 // the channel, which has room for one: see isAnswerWanted.
 func (l *Lock) awaitAnswer(ctx context.Context, answer chan error) error {
-	return l.awaitAnswerUntil(ctx, answer, time.Now().Add(maxExtend))
+	return l.awaitAnswerUntil(ctx, answer, time.Now().Add(extendTimeout))
 }
 
 // isAnswerWanted reports whether the caller still waits for the outcome of a request.
@@ -137,7 +137,7 @@ func (l *Lock) awaitAnswerUntil(ctx context.Context, answer chan error, limit ti
 			deliver(answer, failure)
 			return failure
 		case remaining <= 0:
-			return giveUp(errs.NoAnswerWithin(maxExtend))
+			return giveUp(errs.NoAnswerWithin(extendTimeout))
 		}
 		timer.Reset(remaining)
 	}
@@ -148,29 +148,29 @@ func (l *Lock) awaitAnswerUntil(ctx context.Context, answer chan error, limit ti
 // holder.
 func (l *Lease) ExtensionEnded(ext Extension, sent time.Time, remaining int64, err error, now time.Time) {
 	table := l.table
-	asker := l.asker(ext)
+	asker := l.extensionRequester(ext)
 	asker.reportExtension(remaining, err, now)
 	switch {
 	case err != nil:
 		table.Warn("extension failed", "key", l.Key, "owner", ownvalue.ID(l.Value), "error", err)
-	case remaining < 0 && l.IsVoid(sent):
+	case remaining < 0 && l.PredatesConversion(sent):
 		err = errConverted
 	case remaining < 0:
 		if l.state == Held {
 			l.Lose(errs.ErrTakenAway)
 		}
 	case l.state == Held:
-		d := l.Believe(time.Duration(min(remaining, clock.MaxTTL.Milliseconds()))*time.Millisecond, sent, now)
+		d := l.TrustedRemaining(time.Duration(min(remaining, clock.MaxTTL.Milliseconds()))*time.Millisecond, sent, now)
 		validUntil := sent.Add(d - table.Drift(d))
 		if ext.IsRenewal {
-			validUntil = l.withinHold(validUntil)
+			validUntil = l.capToMaxHold(validUntil)
 		}
-		l.prolonged(asker, validUntil)
-		table.notifier.Present(l, now)
+		l.applyExtension(asker, validUntil)
+		table.notifier.OnHeld(l, now)
 		l.LoseIfExpired(now)
 	}
 	if asker.state == Waiting {
-		asker.entered(err, now)
+		asker.finishReentry(err, now)
 		return
 	}
 	if asker.state != Held {
@@ -187,7 +187,7 @@ func (l *Lease) ExtensionEnded(ext Extension, sent time.Time, remaining int64, e
 func (table *Table) extendAll(locks []*Lock, ttl time.Duration) (answers []chan error) {
 	for _, p := range locks {
 		if p.state == Held && !table.Closed() {
-			answers = append(answers, p.askToExtend(ttl))
+			answers = append(answers, p.requestExtension(ttl))
 			continue
 		}
 		refused := make(chan error, 1)
@@ -205,9 +205,9 @@ func (table *Table) extendAll(locks []*Lock, ttl time.Duration) (answers []chan 
 func (mk *multiKey) extend(ctx context.Context, table *Table, ttl time.Duration) error {
 	locks := mk.locks
 	table.Exit()
-	within, cancel := context.WithTimeoutCause(ctx, maxExtend, fmt.Errorf("%w within %v", errs.ErrNoAnswer, maxExtend))
+	within, cancel := context.WithTimeoutCause(ctx, extendTimeout, fmt.Errorf("%w within %v", errs.ErrNoAnswer, extendTimeout))
 	defer cancel()
-	for portion := range slices.Chunk(locks, maxAtOnce) { // renewals would have to wait behind more
+	for portion := range slices.Chunk(locks, maxChunk) { // renewals would have to wait behind more
 		table.Mu.LockAsHolder()
 		answers := table.extendAll(portion, ttl)
 		table.Exit()
@@ -220,8 +220,8 @@ func (mk *multiKey) extend(ctx context.Context, table *Table, ttl time.Duration)
 	return nil
 }
 
-// entered ends the wait of a re-entry that needed a longer lease. err is the outcome of the extension.
-func (l *Lease) entered(err error, now time.Time) {
+// finishReentry ends the wait of a re-entry that needed a longer lease. err is the outcome of the extension.
+func (l *Lease) finishReentry(err error, now time.Time) {
 	if err != nil {
 		l.Abandon(err)
 	} else {

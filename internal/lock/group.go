@@ -26,8 +26,8 @@ type Group struct {
 	last          *Lease        // the member that left last
 	renewedFor    *Lease        // the re-entry for which the lease is renewed; nil if it is for none, or for all
 
-	losers   int  // how many members are Lost and were not unlocked yet
-	lossTold bool // the lease was lost, and its holders know that
+	lostMembers  int  // how many members are Lost and were not unlocked yet
+	lossReported bool // the lease was lost, and its holders know that
 
 	extends map[chan error]*Lease // the member that each pending extension is for
 }
@@ -35,10 +35,10 @@ type Group struct {
 // A LocalHandover hands the lease of a group from one member to the next. A Backend that can do so without asking Redis
 // implements it.
 type LocalHandover interface {
-	Token() int64   // returns the fencing token of the member whose turn it is
-	IsAsking() bool // reports whether Redis is being asked who follows
-	Left(l *Lease)  // is told that a caller neither holds nor waits any more
-	Dissolve()      // puts the waiting members back into the line
+	Token() int64         // returns the fencing token of the member whose turn it is
+	IsCallInFlight() bool // reports whether Redis is being asked who follows
+	Left(l *Lease)        // is told that a caller neither holds nor waits any more
+	Dissolve()            // puts the waiting members back into the line
 
 	// Forming returns a channel that is closed when Redis has first said who follows, and how long that should take at
 	// most. The channel is nil if Redis has answered, or if somebody holds the lock.
@@ -96,26 +96,26 @@ func (g *Group) removeInOrder(l *Lease) {
 	l.groupAt = -1
 }
 
-// mirror copies the owner value, fencing token and mode of a group's lease to its members.
-func (l *Lease) mirror() {
+// copyToMembers copies the owner value, fencing token and mode of a group's lease to its members.
+func (l *Lease) copyToMembers() {
 	for _, member := range l.Members() {
 		member.Value, member.Token = l.Value, l.Token
 		member.setShare(l.Share())
 	}
 }
 
-// await records which member an extension of the group's lease is for: a member does not get the time that another one
+// trackExtension records which member an extension of the group's lease is for: a member does not get the time that another one
 // asked for.
-func (g *Group) await(answer chan error, l *Lease) {
+func (g *Group) trackExtension(answer chan error, l *Lease) {
 	if g.extends == nil {
 		g.extends = make(map[chan error]*Lease)
 	}
 	g.extends[answer] = l
 }
 
-// asker returns the lease that asked for an extension; for a renewal, that is l itself. It is called once, when the
+// extensionRequester returns the lease that asked for an extension; for a renewal, that is l itself. It is called once, when the
 // answer arrives.
-func (l *Lease) asker(ext Extension) *Lease {
+func (l *Lease) extensionRequester(ext Extension) *Lease {
 	if l.Group == nil || ext.IsRenewal {
 		return l
 	}
@@ -127,8 +127,8 @@ func (l *Lease) asker(ext Extension) *Lease {
 	return asker
 }
 
-// prolonged extends the lease of l and of the members that the extension applies to.
-func (l *Lease) prolonged(asker *Lease, validUntil time.Time) {
+// applyExtension extends the lease of l and of the members that the extension applies to.
+func (l *Lease) applyExtension(asker *Lease, validUntil time.Time) {
 	l.Prolong(validUntil)
 	if asker != l && !l.Group.hasHost() {
 		asker.Prolong(validUntil)
@@ -141,19 +141,19 @@ func (l *Lease) prolonged(asker *Lease, validUntil time.Time) {
 	}
 }
 
-// IsAsking reports whether l is the lease of a local handover that is asking Redis which waiters follow.
-func (l *Lease) IsAsking() bool {
-	return l.role == roleHost && l.Group.LocalHandover != nil && l.Group.LocalHandover.IsAsking()
+// IsCallInFlight reports whether l is the lease of a local handover that is asking Redis which waiters follow.
+func (l *Lease) HasHandoverCallInFlight() bool {
+	return l.role == roleHost && l.Group.LocalHandover != nil && l.Group.LocalHandover.IsCallInFlight()
 }
 
-// IsFollowed reports whether a local waiter gets the key next.
-func (l *Lease) IsFollowed() bool {
+// HasLocalSuccessor reports whether a local waiter gets the key next.
+func (l *Lease) HasLocalSuccessor() bool {
 	g := l.Group
 	return g != nil && g.LocalHandover != nil && slices.ContainsFunc(g.Members, func(other *Lease) bool { return other.state == Waiting && !other.IsReentry() })
 }
 
-// IsFollowing reports whether the lease was taken out of the line to get the key by local handover.
-func (l *Lease) IsFollowing() bool { return l.IsMember() && l.Group.LocalHandover != nil }
+// IsHandoverMember reports whether the lease was taken out of the line to get the key by local handover.
+func (l *Lease) IsHandoverMember() bool { return l.IsMember() && l.Group.LocalHandover != nil }
 
 // Held returns how many members hold the lock. In a local handover that is at most one, and its re-entries.
 func (g *Group) Held() (n int) {
@@ -165,12 +165,12 @@ func (g *Group) Held() (n int) {
 	return n
 }
 
-// Place returns the position of a waiter among the local waiters. It stops counting along the line at most+1.
-func (l *Lease) Place(most int) int {
+// Position returns the position of a waiter among the local waiters. It stops counting along the line at most+1.
+func (l *Lease) Position(most int) int {
 	if l.Try {
 		return 0
 	}
-	if l.IsFollowing() {
+	if l.IsHandoverMember() {
 		return int(l.groupAt) + 1 - l.Group.Held()
 	}
 	n := 1
@@ -201,13 +201,13 @@ func (g *Group) BeginLocalHandover(holder *Lease, h LocalHandover) {
 
 // hasMembers reports whether l is the host of a group that has members, or is asking Redis who follows.
 func (l *Lease) hasMembers() bool {
-	return l.role == roleHost && (len(l.Group.Members) > 0 || l.IsAsking())
+	return l.role == roleHost && (len(l.Group.Members) > 0 || l.HasHandoverCallInFlight())
 }
 
 // hasOtherLocks reports whether other locks share the same lease in Redis.
 func (l *Lease) hasOtherLocks() bool {
 	g := l.Group
-	return g != nil && (len(g.Members) > 1 || len(g.Members) == 1 && g.hasHost() && !g.Lease.left)
+	return g != nil && (len(g.Members) > 1 || len(g.Members) == 1 && g.hasHost() && !g.Lease.callerUnlocked)
 }
 
 // isRenewedFor reports whether a renewal counts for a member. One that a re-entry has asked for does not count for

@@ -16,10 +16,10 @@ func (l *Lock) Handle() string {
 	defer table.Exit()
 	l.LoseIfExpired(time.Now())
 	changer, able := table.backend.(Changer)
-	if l.state != Held && !l.Detached || l.left || l.HasChosenValue() || l.IsShared() || l.InRedis().IsConverting() || l.multiKey != nil || !able {
+	if l.state != Held && !l.Detached || l.callerUnlocked || l.HasChosenValue() || l.IsShared() || l.InRedis().IsConverting() || l.multiKey != nil || !able {
 		return ""
 	}
-	l.keepValueToItself() // or the next local holder would reuse the owner value, and lose the key to the handle's user
+	l.reserveValue() // or the next local holder would reuse the owner value, and lose the key to the handle's user
 	return changer.Handle(&l.Lease)
 }
 
@@ -34,12 +34,12 @@ func (l *Lock) Detach() error {
 	defer table.Exit()
 	l.LoseIfExpired(time.Now())
 	changer, able := table.backend.(Changer)
-	l.keepValueToItself()
+	l.reserveValue()
 	var err error
 	switch {
 	case !able || l.multiKey != nil || l.IsShared():
 		err = errs.Invalid("only an exclusive lock on one key can be detached, and not in a quorum")
-	case l.state != Held, l.left:
+	case l.state != Held, l.callerUnlocked:
 		err = l.notHeld()
 	case l.hasOtherLocks():
 		err = errs.Invalid("the lock has been re-entered: see WithReentry")
@@ -57,8 +57,8 @@ func (l *Lock) Detach() error {
 	return l.table.NewError(CallDetach, l.Key, err)
 }
 
-// WhyRefused returns the error for a call that does not wait and has found that the key has another holder.
-func (l *Lease) WhyRefused() error {
+// RefusalReason returns the error for a call that does not wait and has found that the key has another holder.
+func (l *Lease) RefusalReason() error {
 	if l.caller.verb == CallResume {
 		return errs.Causes(errs.ErrNotHeld, errResumed)
 	}

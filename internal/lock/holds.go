@@ -24,13 +24,13 @@ func lossMargin(ttl time.Duration) time.Duration { return min(ttl/50, 5*time.Mil
 
 // lossDue returns when the loss of a held lease is due, as it stands now.
 func (l *Lease) lossDue() time.Duration {
-	return l.table.since(l.ValidUntil.Add(-lossMargin(l.TTL)))
+	return l.table.offset(l.ValidUntil.Add(-lossMargin(l.TTL)))
 }
 
 // beginHold starts to track a lease that has just been granted.
 func (l *Lease) beginHold(now time.Time) {
 	h := &l.table.holds
-	h.add(l, l.lossDue(), l.table.since(now))
+	h.add(l, l.lossDue(), l.table.offset(now))
 	h.byKey.add(l)
 }
 
@@ -65,12 +65,12 @@ func whileHeld(leases []*Lease) iter.Seq[*Lease] {
 	}
 }
 
-// Holding returns how many locks are held.
-func (table *Table) Holding() int { return table.holds.count() }
+// HeldCount returns how many locks are held.
+func (table *Table) HeldCount() int { return table.holds.count() }
 
-// HoldingSince returns when the oldest held lock was acquired, or the zero time if that was long ago or very many
+// OldestHeldSince returns when the oldest held lock was acquired, or the zero time if that was long ago or very many
 // locks ago. At least one lock must be held.
-func (table *Table) HoldingSince() time.Time {
+func (table *Table) OldestHeldSince() time.Time {
 	if len(table.holds.heap.entries) > 0 {
 		return time.Time{}
 	}
@@ -125,7 +125,7 @@ func (table *Table) HeldOn(key string) iter.Seq[*Lease] {
 
 // wakeShutdown makes Shutdown look again, if it waits and no lock is held.
 func (table *Table) wakeShutdown() {
-	if w := &table.winding; w.changed != nil && table.holds.count() == 0 {
+	if w := &table.shutdown; w.changed != nil && table.holds.count() == 0 {
 		close(w.changed)
 		w.changed = nil
 	}

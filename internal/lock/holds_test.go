@@ -16,21 +16,21 @@ import (
 // Locks come and go in a random order, while their number rises above fewHolds and falls to nothing, twice.
 func TestHeldOnFindsExactlyTheHolders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, random := newPlayed(t), rand.New(rand.NewPCG(1, 2))
+		p, random := newFakeBackend(t), rand.New(rand.NewPCG(1, 2))
 		anyKey := func() string { return strconv.Itoa(random.IntN(fewHolds)) }
 		var held []*Lock
 		for _, goal := range []int{4 * fewHolds, 0, 4 * fewHolds, 0} {
 			for len(held) != goal {
 				if rises := len(held) < goal; len(held) == 0 || rises == (random.IntN(3) > 0) {
-					l := lockOf(p.Table, anyKey(), time.Hour)
-					p.does(func() { l.Hold(1, time.Now().Add(time.Hour), time.Now()) })
+					l := startLock(p.Table, anyKey(), time.Hour)
+					p.runLocked(func() { l.Hold(1, time.Now().Add(time.Hour), time.Now()) })
 					held = append(held, l)
 				} else {
 					at := random.IntN(len(held))
 					if at%2 == 0 {
-						p.does(held[at].End)
+						p.runLocked(held[at].End)
 					} else {
-						p.does(func() { held[at].Lose(errs.ErrTakenAway) })
+						p.runLocked(func() { held[at].Lose(errs.ErrTakenAway) })
 					}
 					held = slices.Delete(held, at, at+1)
 					require.Equal(t, len(held) <= fewHolds, p.holds.byKey == nil, "whether the index is dropped")
@@ -43,7 +43,7 @@ func TestHeldOnFindsExactlyTheHolders(t *testing.T) {
 					}
 				}
 				indexed := 0
-				p.does(func() {
+				p.runLocked(func() {
 					for each := range p.HeldOn(key) {
 						got = append(got, each.Seq)
 					}

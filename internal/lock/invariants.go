@@ -18,7 +18,7 @@ func (table *Table) check() {
 			list, at := h.byKey[l.Key], int(l.caller.keyAt)
 			base.Assert(at < len(list) && list[at] == l, "byKey has every held lease")
 		}
-		if !l.left {
+		if !l.callerUnlocked {
 			callers++
 		}
 		l.Group.Check()

@@ -39,8 +39,8 @@ func TestViolatedInvariantsPanic(t *testing.T) {
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			p := newPlayed(t)
-			l := lockOf(p.Table, "key", time.Hour)
+			p := newFakeBackend(t)
+			l := startLock(p.Table, "key", time.Hour)
 			p.Mu.Lock()
 			require.PanicsWithValue(t, "redislock: invariant violated: "+invariant, func() {
 				violate(l)

@@ -34,9 +34,9 @@ var transitions = [Gone + 1][Gone + 1]bool{
 
 // multiKeyTransitions is the same for a lock of several keys. It has nothing of its own in Redis, so it skips Leaving.
 var multiKeyTransitions = [Gone + 1][Gone + 1]bool{
-	Waiting: {Held: true, Gone: true}, // holdWhole, failWhole
-	Held:    {Lost: true, Gone: true}, // loseWhole, endWhole
-	Lost:    {Gone: true},             // endWhole
+	Waiting: {Held: true, Gone: true}, // holdMultiKey, failMultiKey
+	Held:    {Lost: true, Gone: true}, // loseMultiKey, endMultiKey
+	Lost:    {Gone: true},             // endMultiKey
 }
 
 // moveTo changes the state of the lease.
@@ -86,19 +86,19 @@ type Lease struct {
 	Began   time.Time
 	waited  time.Duration // from Began until it was held
 
-	state       State
-	role        role
-	Try         bool // it does not wait its turn
-	Detached    bool // it is gone, and the key was left as it is
-	renews      bool // by its options, or for a re-entry: see renewFor
-	reuse       reuse
-	lateGrants  uint8
-	left        bool  // its caller has unlocked it, and it is held on for others: see reentry.go
-	unlocking   bool  // Unlock waits for cleaned
-	releaseOwed bool  // it was held and is leaving: see windingDown
-	unreached   bool  // the last attempt could not connect
-	failing     bool  // a timer will end the wait if Redis stays unreachable
-	groupAt     int32 // index in the group, -1 once it has left
+	state          State
+	role           role
+	Try            bool // it does not wait its turn
+	Detached       bool // it is gone, and the key was left as it is
+	renews         bool // by its options, or for a re-entry: see renewFor
+	reuse          reuse
+	lateGrants     uint8
+	callerUnlocked bool  // its caller has unlocked it, and it is held on for others: see reentry.go
+	unlocking      bool  // Unlock waits for cleaned
+	releasePending bool  // it was held and is leaving: see shutdownState
+	dialFailed     bool  // the last attempt could not connect
+	dialTimerSet   bool  // a timer will end the wait if Redis stays unreachable
+	groupAt        int32 // index in the group, -1 once it has left
 
 	heapIndex [heapKinds]int32 // valid only while the lease is in the heap: see timerHeap.contains
 
@@ -109,9 +109,9 @@ type Lease struct {
 	ValidUntil time.Time
 	reason     error // why it is not held; nil while it is held or waits
 
-	cleaned  sync.WaitGroup // done by AnswerUnlock
-	cleanErr error          // the outcome of the release; it does not change after that
-	deadline time.Duration  // in its timetable: when its loss is due, or see AnswerBy
+	releaseDone sync.WaitGroup // done by AnswerUnlock
+	releaseErr  error          // the outcome of the release; it does not change after that
+	deadline    time.Duration  // in its timetable: when its loss is due, or see AnswerDeadline
 
 	renewal *renewal // nil without WithAutoRenew, and before it is held
 	Group   *Group   // nil unless several locks share one lease
@@ -124,11 +124,11 @@ func (l *Lease) State() State { return l.state }
 // Reason returns why the lease is not held, or nil while it is held or waits.
 func (l *Lease) Reason() error { return l.reason }
 
-// IsLeft reports whether the caller has unlocked a lease that is held on for others.
-func (l *Lease) IsLeft() bool { return l.left }
+// CallerUnlocked reports whether the caller has unlocked a lease that is held on for others.
+func (l *Lease) CallerUnlocked() bool { return l.callerUnlocked }
 
-// IsAwaited reports whether a caller waits in Unlock for the release.
-func (l *Lease) IsAwaited() bool { return l.unlocking }
+// IsUnlockWaiting reports whether a caller waits in Unlock for the release.
+func (l *Lease) IsUnlockWaiting() bool { return l.unlocking }
 
 // IsPart reports whether the key is one of several that a caller wants together.
 func (l *Lease) IsPart() bool { return l.caller != nil && l.caller.part }
@@ -152,19 +152,19 @@ type extras struct {
 	refusal error // see Refusal
 	err     error // what Err returns, once somebody has asked
 
-	done      chan struct{} // made by Done
-	settled   chan struct{} // made by Settled
-	contended chan struct{} // made by Contended
-	endHooks  *endHook      // the head of the list
-	search    *Search       // made by Search
-	waitEnded func()        // is called once the lock does not wait any more
-	inProfile bool          // see WithProfile
+	done      chan struct{}   // made by Done
+	settled   chan struct{}   // made by Settled
+	contended chan struct{}   // made by Contended
+	endHooks  *endHook        // the head of the list
+	search    *DeadlockSearch // made by Search
+	waitEnded func()          // is called once the lock does not wait any more
+	inProfile bool            // see WithProfile
 
-	shielded     context.Context // stands in for the caller's context during the wait: see shieldWait
-	minHoldUntil *time.Time      // the key stays taken until then, or nil: see WithMinHold
-	changes      *changes        // nil while the options say it all
-	longest      time.Duration   // the longest extension that was asked for, if that is longer than the TTL
-	inflated     time.Duration   // when a lease ends that is too long, see inflation.go; 0: it is not
+	shielded         context.Context // stands in for the caller's context during the wait: see shieldWait
+	minHoldUntil     *time.Time      // the key stays taken until then, or nil: see WithMinHold
+	changes          *changes        // nil while the options say it all
+	longestExtension time.Duration   // the longest extension that was asked for, if that is longer than the TTL
+	inflatedUntil    time.Duration   // when a lease ends that is too long, see inflation.go; 0: it is not
 }
 
 // extras returns a copy of the lease's extras, for reading.
@@ -184,7 +184,7 @@ func (l *Lease) setExtras() *extras {
 }
 
 // HasEnded reports whether the lease's caller neither holds the key nor waits for it.
-func (l *Lease) HasEnded() bool { return l.state != Waiting && l.state != Held || l.left }
+func (l *Lease) HasEnded() bool { return l.state != Waiting && l.state != Held || l.callerUnlocked }
 
 // notHeld returns the error for a call that needs a held lock. If the lease was lost, the error includes the cause.
 func (l *Lease) notHeld() error {
@@ -204,11 +204,11 @@ func (l *Lease) HasChosenValue() bool { return l.Options.Value != "" }
 // is gone, the number is all that is known about it.
 const seqStep = 2
 
-// IsChosen reports whether a sequence number belongs to a lease with a chosen owner value.
-func IsChosen(seq uint64) bool { return seq%seqStep == 1 }
+// IsChosenValueSeq reports whether a sequence number belongs to a lease with a chosen owner value.
+func IsChosenValueSeq(seq uint64) bool { return seq%seqStep == 1 }
 
-// number gives a new lease its sequence number.
-func (table *Table) number(l *Lease) {
+// assignSeq gives a new lease its sequence number.
+func (table *Table) assignSeq(l *Lease) {
 	table.seq += seqStep
 	l.Seq = table.seq
 	if l.HasChosenValue() {
@@ -222,8 +222,8 @@ func (l *Lease) IsInMinHold() bool {
 	return until != nil && time.Now().Before(*until)
 }
 
-// ReleaseSince returns the start time to record for a new release: now if the owner value was chosen, otherwise zero.
-func (l *Lease) ReleaseSince() (now time.Time) {
+// ReleaseStartTime returns the start time to record for a new release: now if the owner value was chosen, otherwise zero.
+func (l *Lease) ReleaseStartTime() (now time.Time) {
 	if l.HasChosenValue() {
 		now = time.Now()
 	}
@@ -236,22 +236,22 @@ func (l *Lease) MinHoldUntil() time.Time { return *l.extras().minHoldUntil }
 // WaiveMinHold lets the key come free with the release, whatever WithMinHold said.
 func (l *Lease) WaiveMinHold() { l.setExtras().minHoldUntil = nil }
 
-// MayBeLeased reports whether Redis may still have the lease, for a release that has been tried since the given time.
+// MayBeInRedis reports whether Redis may still have the lease, for a release that has been tried since the given time.
 // If it was never held, nobody knows when one of its attempts took the key, except that it was before that time.
-func (l *Lease) MayBeLeased(since, now time.Time) bool {
+func (l *Lease) MayBeInRedis(since, now time.Time) bool {
 	if l.Token != 0 {
 		return now.Before(l.ValidUntil)
 	}
 	return since.IsZero() || now.Sub(since) < l.TTL
 }
 
-// IsWorthRetries reports whether a release goes on after an unknown error. That of a call which has failed with such an
+// ShouldRetryRelease reports whether a release goes on after an unknown error. That of a call which has failed with such an
 // error itself does not.
-func (l *Lease) IsWorthRetries() bool { return l.Token != 0 || l.caller == nil || l.caller.queued }
+func (l *Lease) ShouldRetryRelease() bool { return l.Token != 0 || l.caller == nil || l.caller.queued }
 
-// HasOutlived reports whether a release that was made at the given time has outlived every expiry that the lease may
+// IsReleaseObsolete reports whether a release that was made at the given time has outlived every expiry that the lease may
 // have had. A chosen value under the key may be another's from then on.
-func (l *Lease) HasOutlived(since, now time.Time) bool {
+func (l *Lease) IsReleaseObsolete(since, now time.Time) bool {
 	if l.Token != 0 {
 		return !now.Before(l.ValidUntil)
 	}
@@ -271,8 +271,8 @@ type Orphan struct {
 // Attach gives a new lease its driver and its line.
 func (l *Lease) Attach(d Driver, ln *Line) { l.Driver, l.Line = d, ln }
 
-// MoveTo gives another line to a lease that stands in none.
-func (l *Lease) MoveTo(ln *Line) { l.Line = ln }
+// SetLine gives another line to a lease that stands in none.
+func (l *Lease) SetLine(ln *Line) { l.Line = ln }
 
 // NewValue gives the lease an owner value of its own.
 func (l *Lease) NewValue(secret ownvalue.Secret) { l.Value = secret.Value(l.table.ID, l.Seq) }
@@ -338,9 +338,9 @@ type Lock struct {
 // IsNone reports whether l is nil, the zero Lock, or a result of None.
 func (l *Lock) IsNone() bool { return l == nil || l.table.IsNone() }
 
-// why returns the reason as an error of the lock's call: always the same one, so that it
+// callError returns the reason as an error of the lock's call: always the same one, so that it
 // can be compared.
-func (l *Lock) why() error {
+func (l *Lock) callError() error {
 	if l.reason == nil {
 		return nil
 	}

@@ -10,16 +10,16 @@ type Line struct {
 	Contended time.Time // when the key was last found taken
 	Holder    *Lease    // holds the key here; nil if none does, or if the backend does not track that
 
-	sighting *Sighting         // nil until Redis has named a holder
-	notice   *ContentionNotice // nil until somebody has had to wait
+	lastHolder *HolderInfo       // nil until Redis has named a holder
+	notice     *ContentionNotice // nil until somebody has had to wait
 }
 
-// LineMemory is how long a key that was found taken is remembered as contended.
-const LineMemory = time.Second
+// ContentionMemory is how long a key that was found taken is remembered as contended.
+const ContentionMemory = time.Second
 
-// FindsFull reports whether as many callers wait in a line as WithMaxQueue allows, so that the lease is refused.
+// ExceedsMaxQueue reports whether as many callers wait in a line as WithMaxQueue allows, so that the lease is refused.
 // mayBeFree says that the first of them may get the key without waiting.
-func (l *Lease) FindsFull(ln *Line, mayBeFree bool) bool {
+func (l *Lease) ExceedsMaxQueue(ln *Line, mayBeFree bool) bool {
 	queued := ln.Length
 	if mayBeFree {
 		queued--
@@ -27,41 +27,41 @@ func (l *Lease) FindsFull(ln *Line, mayBeFree bool) bool {
 	return l.table.Opts.MaxQueue > 0 && !l.Try && queued >= l.table.Opts.MaxQueue
 }
 
-// LongestWait returns the first lease in the line that is not a candidate, or nil. A standby is meant to wait.
-func (ln *Line) LongestWait() *Lease {
+// OldestWaiter returns the first lease in the line that is not a candidate, or nil. A standby is meant to wait.
+func (ln *Line) OldestWaiter() *Lease {
 	l := ln.First
-	for l != nil && l.IsCandidate() {
+	for l != nil && l.IsForLeader() {
 		l = l.Next
 	}
 	return l
 }
 
-// IsCandidate reports whether the lease is that of a leader, or of a caller that waits to become one.
-func (l *Lease) IsCandidate() bool { return l.caller != nil && l.caller.verb == CallLead }
+// IsForLeader reports whether the lease is that of a leader, or of a caller that waits to become one.
+func (l *Lease) IsForLeader() bool { return l.caller != nil && l.caller.verb == CallLead }
 
-// A Sighting records the holder of a key as Redis last reported it.
-type Sighting struct {
+// A HolderInfo records the holder of a key as Redis last reported it.
+type HolderInfo struct {
 	Holder    string        // the owner value; empty: none was seen
 	Remaining time.Duration // of its lease; negative if it never ends
 	At        time.Time
 }
 
-// Sees records the holder that Redis has reported. It ignores an empty holder.
-func (ln *Line) Sees(holder string, remaining time.Duration, now time.Time) {
+// RecordHolder records the holder that Redis has reported. It ignores an empty holder.
+func (ln *Line) RecordHolder(holder string, remaining time.Duration, now time.Time) {
 	if holder != "" {
-		if ln.sighting == nil {
-			ln.sighting = new(Sighting)
+		if ln.lastHolder == nil {
+			ln.lastHolder = new(HolderInfo)
 		}
-		*ln.sighting = Sighting{holder, remaining, now}
+		*ln.lastHolder = HolderInfo{holder, remaining, now}
 	}
 }
 
-// Seen returns the last sighting, or the zero Sighting if there is none.
-func (ln *Line) Seen() Sighting {
-	if ln.sighting == nil {
-		return Sighting{}
+// LastHolder returns the last sighting, or the zero Sighting if there is none.
+func (ln *Line) LastHolder() HolderInfo {
+	if ln.lastHolder == nil {
+		return HolderInfo{}
 	}
-	return *ln.sighting
+	return *ln.lastHolder
 }
 
 // A ContentionNotice tells the holder of a line's key that this manager has a waiter.
@@ -69,7 +69,7 @@ type ContentionNotice struct {
 	due, sent time.Time
 	holder    string // when it was sent, as far as that was known
 
-	note   map[string]string // see SawNote
+	note   map[string]string // see RecordNote
 	noteAt time.Time
 
 	others   []int64 // see Line.Others
@@ -84,8 +84,8 @@ func (n *ContentionNotice) noteOf(began time.Time) map[string]string {
 	return n.note
 }
 
-// FoundTaken records that the key has another holder, or that others want it.
-func (ln *Line) FoundTaken(now time.Time) { ln.Contended = now }
+// MarkTaken records that the key has another holder, or that others want it.
+func (ln *Line) MarkTaken(now time.Time) { ln.Contended = now }
 
 // SetHolder records which lease of this manager holds the key; nil: none.
 func (ln *Line) SetHolder(l *Lease) { ln.Holder = l }
@@ -121,12 +121,12 @@ func (n *ContentionNotice) Sent(holder string, now time.Time) {
 // Last returns the arguments of the last call of Sent.
 func (n *ContentionNotice) Last() (holder string, sent time.Time) { return n.holder, n.sent }
 
-// SawNote records the holder's note, for the observers.
-func (n *ContentionNotice) SawNote(note map[string]string, asOf time.Time) {
+// RecordNote records the holder's note, for the observers.
+func (n *ContentionNotice) RecordNote(note map[string]string, asOf time.Time) {
 	n.note, n.noteAt = note, asOf
 }
 
-// SawOthers sets what Line.Others returns.
-func (n *ContentionNotice) SawOthers(joined []int64, asOf time.Time) {
+// RecordOthers sets what Line.Others returns.
+func (n *ContentionNotice) RecordOthers(joined []int64, asOf time.Time) {
 	n.others, n.othersAt = joined, asOf
 }

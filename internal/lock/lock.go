@@ -78,7 +78,7 @@ func (l *Lock) Err() error {
 	l.table.Mu.LockAsHolder()
 	defer l.table.Exit()
 	l.LoseIfExpired(time.Now())
-	return l.why()
+	return l.callError()
 }
 
 // Name returns the key in Redis, prefix included. It is empty for a lock of several keys.
@@ -118,7 +118,7 @@ func (l *Lock) Format(f fmt.State, _ rune) {
 		fmt.Fprint(f, "redislock.Lock(none)")
 		return
 	}
-	key, id, state := l.shown()
+	key, id, state := l.displayFields()
 	fmt.Fprintf(f, "redislock.Lock(%q, id %s, %s)", shorten.Text(key), id, state)
 }
 
@@ -127,12 +127,12 @@ func (l *Lock) LogValue() slog.Value {
 	if l.IsNone() {
 		return slog.StringValue("none")
 	}
-	key, id, state := l.shown()
+	key, id, state := l.displayFields()
 	return slog.GroupValue(slog.String("key", shorten.Text(key)), slog.String("id", id), slog.String("state", state))
 }
 
-// shown returns what is printed of a lock. The key of a lock of several keys changes when it fails.
-func (l *Lock) shown() (key, id, state string) {
+// displayFields returns what is printed of a lock. The key of a lock of several keys changes when it fails.
+func (l *Lock) displayFields() (key, id, state string) {
 	l.table.Mu.Lock()
 	defer l.table.Mu.Unlock()
 	state = "not held"

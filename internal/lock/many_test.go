@@ -10,18 +10,18 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// leaverFunc adapts a function to monitor.Leaver.
-type leaverFunc func()
+// exitHookFunc adapts a function to monitor.Leaver.
+type exitHookFunc func()
 
-func (f leaverFunc) Leave() { f() }
+func (f exitHookFunc) BeforeExit() { f() }
 
 // Very many calls of Unlock that are overdue together fail in turns, between which the mutex is free.
 func TestOverdueUnlocksFailInTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPlayed(t)
-		for range maxAtOnce + 10 {
-			l := lockOf(p.Table, "key", time.Hour)
-			p.does(func() {
+		p := newFakeBackend(t)
+		for range maxChunk + 10 {
+			l := startLock(p.Table, "key", time.Hour)
+			p.runLocked(func() {
 				l.Hold(1, time.Now().Add(time.Hour), time.Now())
 				l.End()
 				l.AwaitRelease(time.Now())
@@ -30,12 +30,12 @@ func TestOverdueUnlocksFailInTurns(t *testing.T) {
 		left := 0
 		p.Mu.DisableChecks()
 		p.Mu.Lock()
-		p.Mu.Touch(leaverFunc(func() { left = p.awaited.count() })) // the next Exit is the timer's
+		p.Mu.AddExitHook(exitHookFunc(func() { left = p.answerTimeouts.count() })) // the next Exit is the timer's
 		p.Mu.Unlock()
-		time.Sleep(MaxUnlock)
-		p.does(func() {
+		time.Sleep(UnlockTimeout)
+		p.runLocked(func() {
 			require.Equal(t, 10, left, "after the first turn")
-			require.Zero(t, p.awaited.count())
+			require.Zero(t, p.answerTimeouts.count())
 		})
 	})
 }
@@ -43,21 +43,21 @@ func TestOverdueUnlocksFailInTurns(t *testing.T) {
 // The timer of losses has a bounded number of locks to sort before it signals one, however many are held.
 func TestFewHoldsAreLeftToSortBeforeALoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPlayed(t)
+		p := newFakeBackend(t)
 		hold := func(ttl time.Duration) *Lock {
-			l := lockOf(p.Table, "key", ttl)
-			p.does(func() { l.Hold(1, time.Now().Add(ttl), time.Now()) })
+			l := startLock(p.Table, "key", ttl)
+			p.runLocked(func() { l.Hold(1, time.Now().Add(ttl), time.Now()) })
 			return l
 		}
 		short := hold(time.Second)
-		for range 2 * maxAtOnce {
+		for range 2 * maxChunk {
 			hold(time.Hour)
 		}
-		p.does(func() { require.Equal(t, maxAtOnce, p.holds.recent.Length) })
+		p.runLocked(func() { require.Equal(t, maxChunk, p.holds.recent.Length) })
 		time.Sleep(time.Second)
-		p.does(func() {
+		p.runLocked(func() {
 			require.ErrorIs(t, short.Reason(), errs.ErrLost)
-			require.Equal(t, 2*maxAtOnce, p.Holding())
+			require.Equal(t, 2*maxChunk, p.HeldCount())
 		})
 	})
 }

@@ -23,30 +23,30 @@ import (
 //   - The whole is held only if all keys were confirmed after the last wait. A key that was acquired earlier may
 //     have been lost unnoticed by the time the last one is granted.
 type multiKey struct {
-	keys    []string                // in Redis, in order, each once
-	classes map[string]string       // the class of each key: see WithClass
-	around  *scope                  // the other locks that the caller's context carries
-	session *session                // the session in which the keys are held
-	ctx     context.Context         // ends when the keys are wanted no longer
-	cancel  context.CancelCauseFunc // see end
-	lost    chan struct{}           // signals that a key was lost during the wait for another
+	keys        []string                // in Redis, in order, each once
+	classes     map[string]string       // the class of each key: see WithClass
+	parentScope *scope                  // the other locks that the caller's context carries
+	session     *session                // the session in which the keys are held
+	ctx         context.Context         // ends when the keys are wanted no longer
+	cancel      context.CancelCauseFunc // see end
+	lost        chan struct{}           // signals that a key was lost during the wait for another
 
 	// Guarded by the manager's mutex, and written by acquireAll alone.
 	locks []*Lock // for the first keys: the held locks, then the requested ones
 
-	checked time.Time // until when no lease needs a look: see checkParts; guarded by the manager's mutex
+	nextExpiryCheck time.Time // until when no lease needs a look: see checkParts; guarded by the manager's mutex
 }
 
-// An ending is the cause of a multiKey's context that did not end with the caller's.
-type ending struct{ error }
+// An cancelReason is the cause of a multiKey's context that did not end with the caller's.
+type cancelReason struct{ error }
 
 // end makes acquireAll give up. The first reason that is given counts.
-func (mk *multiKey) end(reason error) { mk.cancel(ending{reason}) }
+func (mk *multiKey) end(reason error) { mk.cancel(cancelReason{reason}) }
 
-// whyEnded returns the reason why the keys are wanted no longer, and the last failure to
+// cancelCause returns the reason why the keys are wanted no longer, and the last failure to
 // reach Redis, if any.
-func (mk *multiKey) whyEnded(last error) error {
-	own, ok := context.Cause(mk.ctx).(ending)
+func (mk *multiKey) cancelCause(last error) error {
+	own, ok := context.Cause(mk.ctx).(cancelReason)
 	switch {
 	case !ok:
 		return errs.FromContext(mk.ctx, last)
@@ -56,8 +56,8 @@ func (mk *multiKey) whyEnded(last error) error {
 	return own.error
 }
 
-// of returns the lock that l has on a key: itself, or one of its parts, or nil.
-func (l *Lock) of(key string) *Lock {
+// lockOn returns the lock that l has on a key: itself, or one of its parts, or nil.
+func (l *Lock) lockOn(key string) *Lock {
 	if l.multiKey == nil {
 		if l.Key == key {
 			return l
@@ -81,5 +81,5 @@ func (mk *multiKey) validUntil() time.Time {
 	return first
 }
 
-// last returns the index of the last lock, whose key was waited for, or 0 if there is no lock yet.
-func (mk *multiKey) last() int { return max(len(mk.locks)-1, 0) }
+// lastIndex returns the index of the last lock, whose key was waited for, or 0 if there is no lock yet.
+func (mk *multiKey) lastIndex() int { return max(len(mk.locks)-1, 0) }

@@ -7,13 +7,13 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// Names finds leases by their key and owner value. It is guarded by the manager's mutex.
-type Names map[[2]string]*Lease
+// ValueIndex finds leases by their key and owner value. It is guarded by the manager's mutex.
+type ValueIndex map[[2]string]*Lease
 
 var errValueInUse = errs.Invalid("owner value is in use by another lock on this key")
 
-// RefuseNamesake returns the error for a second lock with the same chosen value.
-func (l *Lease) RefuseNamesake() error {
+// RefuseDuplicateValue returns the error for a second lock with the same chosen value.
+func (l *Lease) RefuseDuplicateValue() error {
 	err := l.asRefusal(errValueInUse)
 	if l.Try {
 		l.setExtras().refusal = err // so that TryDo skips its work
@@ -22,13 +22,13 @@ func (l *Lease) RefuseNamesake() error {
 }
 
 // Add registers a lease, replacing any other of the same name.
-func (n Names) Add(l *Lease) { n[[2]string{l.Key, l.Value}] = l }
+func (n ValueIndex) Add(l *Lease) { n[[2]string{l.Key, l.Value}] = l }
 
 // Find returns the lease of that name, or nil.
-func (n Names) Find(key, value string) *Lease { return n[[2]string{key, value}] }
+func (n ValueIndex) Find(key, value string) *Lease { return n[[2]string{key, value}] }
 
 // Remove undoes Add. It reports whether the name was still the lease's.
-func (n Names) Remove(l *Lease) bool {
+func (n ValueIndex) Remove(l *Lease) bool {
 	name := [2]string{l.Key, l.Value}
 	if n[name] != l {
 		return false
@@ -37,8 +37,8 @@ func (n Names) Remove(l *Lease) bool {
 	return true
 }
 
-// Namesake returns the lease that still uses the value which the caller of a new one has chosen, or nil.
-func (n Names) Namesake(l *Lease) *Lease {
+// Duplicate returns the lease that still uses the value which the caller of a new one has chosen, or nil.
+func (n ValueIndex) Duplicate(l *Lease) *Lease {
 	if !l.HasChosenValue() {
 		return nil
 	}
@@ -57,9 +57,9 @@ func (table *Table) UnlockValue(ctx context.Context, key, value string) error {
 	var locks []*Lock
 	table.Mu.Lock()
 	for lease := range table.HeldOn(key) {
-		if lease.Value == value && !lease.left && !lease.IsShared() && !lease.IsPart() {
+		if lease.Value == value && !lease.callerUnlocked && !lease.IsShared() && !lease.IsPart() {
 			locks = append(locks, lease.caller)
-			lease.keepValueToItself()
+			lease.reserveValue()
 			lease.InRedis().WaiveMinHold()
 		}
 	}
@@ -84,8 +84,8 @@ const (
 	valuePassedOn                    // see PassValueOn
 )
 
-// Reveal returns the owner value for the lock's caller, who does not hold the mutex.
-func (l *Lock) Reveal() string {
+// RevealValue returns the owner value for the lock's caller, who does not hold the mutex.
+func (l *Lock) RevealValue() string {
 	if l.IsNone() {
 		return ""
 	}
@@ -94,12 +94,12 @@ func (l *Lock) Reveal() string {
 	if l.reuse&valuePassedOn != 0 {
 		return fmt.Sprint(l.Value, "+", l.Token) // which no key has
 	}
-	l.keepValueToItself()
+	l.reserveValue()
 	return l.Value
 }
 
-// keepValueToItself keeps later holders from using the owner value.
-func (l *Lease) keepValueToItself() {
+// reserveValue keeps later holders from using the owner value.
+func (l *Lease) reserveValue() {
 	l.ForbidReuse()
 	if l.Token != 0 { // a waiter has not got its group's value yet
 		l.InRedis().ForbidReuse()

@@ -15,13 +15,13 @@ const (
 	// maxEvents is how many events may wait for the observers.
 	maxEvents = 8192
 
-	// maxKept is the capacity, in events, of the largest buffer that is reused after delivery.
-	maxKept = 512
+	// maxReusedBuffer is the capacity, in events, of the largest buffer that is reused after delivery.
+	maxReusedBuffer = 512
 
-	// maxObserving is the longest that Close waits for the observers. They get minObserving even if Redis has used up
+	// maxFlushTime is the longest that Close waits for the observers. They get minFlushTime even if Redis has used up
 	// all the time that Close has.
-	maxObserving = time.Second
-	minObserving = 40 * time.Millisecond
+	maxFlushTime = time.Second
+	minFlushTime = 40 * time.Millisecond
 )
 
 var errObserver = errors.New("an observer is blocked and was abandoned")
@@ -30,20 +30,20 @@ var errObserver = errors.New("an observer is blocked and was abandoned")
 // so they are in order. A single goroutine takes all pending events at once, so it rarely needs the mutex and is rarely
 // woken. It starts with the manager and ends with Close.
 type eventQueue struct {
-	table     *Table
-	observers []Observer
-	detach    []func()
-	ended     chan struct{} // closed when the goroutine has ended
-	abandoned atomic.Bool   // Close does not wait any longer
-	woken     chan struct{} // has room for one
-	wake      func()        // sends to woken
-	untold    atomic.Int64  // how many events the goroutine has taken but not begun to deliver
+	table       *Table
+	observers   []Observer
+	detach      []func()
+	ended       chan struct{} // closed when the goroutine has ended
+	abandoned   atomic.Bool   // Close does not wait any longer
+	woken       chan struct{} // has room for one
+	wake        func()        // sends to woken
+	undelivered atomic.Int64  // how many events the goroutine has taken but not begun to deliver
 
 	// Guarded by the manager's mutex.
 
-	news   []pendingEvent // the events that the goroutine has not taken yet
-	asleep bool           // the goroutine waits to be woken
-	last   bool           // there will be no more events
+	pending []pendingEvent // the events that the goroutine has not taken yet
+	asleep  bool           // the goroutine waits to be woken
+	closed  bool           // there will be no more events
 
 	// The rest belongs to the goroutine.
 
@@ -92,7 +92,7 @@ func (q *eventQueue) run() {
 			close(q.ended)
 			return
 		}
-		q.complain(recover())
+		q.logPanic(recover())
 		go q.run()
 	}()
 	for q.step() {
@@ -115,7 +115,7 @@ func (q *eventQueue) step() bool {
 		q.observers[q.next-1].Observe(q.event)
 		return true
 	}
-	remaining := q.untold.Load()
+	remaining := q.undelivered.Load()
 	if remaining == 0 {
 		q.event = Event{} // do not keep its context alive until the next event
 		return q.take()
@@ -124,7 +124,7 @@ func (q *eventQueue) step() bool {
 	q.event, q.next = next.event, 0
 	q.event.ID = q.idOf(next)
 	*next = pendingEvent{}
-	q.untold.Store(remaining - 1)
+	q.undelivered.Store(remaining - 1)
 	return true
 }
 
@@ -133,12 +133,12 @@ func (q *eventQueue) step() bool {
 func (q *eventQueue) take() bool {
 	for {
 		q.table.Mu.Lock()
-		if cap(q.taken) > maxKept {
+		if cap(q.taken) > maxReusedBuffer {
 			q.taken = nil
 		}
-		q.taken, q.news = q.news, q.taken[:0]
-		q.untold.Store(int64(len(q.taken)))
-		q.asleep = len(q.taken) == 0 && !q.last
+		q.taken, q.pending = q.pending, q.taken[:0]
+		q.undelivered.Store(int64(len(q.taken)))
+		q.asleep = len(q.taken) == 0 && !q.closed
 		asleep := q.asleep
 		q.table.Mu.Unlock()
 		if !asleep {
@@ -160,10 +160,10 @@ func (q *eventQueue) idOf(e *pendingEvent) string {
 
 // add queues an event unless too many are pending, and reports whether it did. The caller holds the manager's mutex.
 func (q *eventQueue) add(e pendingEvent) bool {
-	if len(q.news)+int(q.untold.Load()) >= maxEvents {
+	if len(q.pending)+int(q.undelivered.Load()) >= maxEvents {
 		return false
 	}
-	q.news = append(q.news, e)
+	q.pending = append(q.pending, e)
 	q.wakeLater()
 	return true
 }
@@ -176,8 +176,8 @@ func (q *eventQueue) wakeLater() {
 	}
 }
 
-// complain logs the first panic.
-func (q *eventQueue) complain(reason any) {
+// logPanic logs the first panic.
+func (q *eventQueue) logPanic(reason any) {
 	if reason == nil || q.logged {
 		return
 	}
@@ -194,10 +194,10 @@ func (table *Table) endObserving(began time.Time, err error) error {
 		table.Mu.Unlock()
 		return err
 	}
-	table.eventQueue, q.last = nil, true
+	table.eventQueue, q.closed = nil, true
 	q.wakeLater()
 	table.Exit()
-	timer := time.NewTimer(closingTime(began))
+	timer := time.NewTimer(flushTimeout(began))
 	defer timer.Stop()
 	select {
 	case <-q.ended:

@@ -11,8 +11,8 @@ import (
 
 // Without observers, reporting costs next to nothing.
 func TestCountingAllocatesNothing(t *testing.T) {
-	m := newPlayed(t).Table
-	l := lockOf(m, "key", time.Minute)
+	m := newFakeBackend(t).Table
+	l := startLock(m, "key", time.Minute)
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	now := time.Now()
@@ -27,8 +27,8 @@ func TestCountingAllocatesNothing(t *testing.T) {
 
 // There are two events for each lock. Only its id takes memory, once.
 func TestTellingOfAKnownLockAllocatesNothing(t *testing.T) {
-	m := newPlayed(t).Table
-	l := lockOf(m, "key", time.Minute)
+	m := newFakeBackend(t).Table
+	l := startLock(m, "key", time.Minute)
 	told := 0
 	m.Opts.Observers = []Observer{observerFunc(func(Event) { told++ })}
 	secret, err := ownvalue.Draw(l.ctx)

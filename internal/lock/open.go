@@ -18,16 +18,16 @@ func (table *Table) Init(opts []Option) error {
 		}
 	}
 	if len(table.Opts.Prefix) > MaxKey {
-		return TooLong("prefix", len(table.Opts.Prefix))
+		return TooLongError("prefix", len(table.Opts.Prefix))
 	}
 	if table.Opts.Profile {
 		heldProfile()
 	}
-	table.opened, table.classes, table.wanted = time.Now(), make(map[string]*counters), make(map[string][]*Lock)
+	table.opened, table.classes, table.contentionWatchers = time.Now(), make(map[string]*counters), make(map[string][]*Lock)
 	table.reentries = make(map[*Lock]bool)
-	table.holds.heap = timerHeap{kind: deadlineHeap, mu: &table.Mu, fire: table.losses}
-	table.awaited.heap = timerHeap{kind: deadlineHeap, mu: &table.Mu, fire: table.failOverdue}
-	table.renewals = timerHeap{kind: renewalHeap, mu: &table.Mu, fire: table.renew}
+	table.holds.heap = timerHeap{kind: deadlineHeap, mu: &table.Mu, fire: table.signalLosses}
+	table.answerTimeouts.heap = timerHeap{kind: deadlineHeap, mu: &table.Mu, fire: table.failTimedOut}
+	table.renewals = timerHeap{kind: renewalHeap, mu: &table.Mu, fire: table.sendRenewals}
 	table.Mu.AddCheck(table.check)
 	return table.Base.Init(table.Opts.Log)
 }

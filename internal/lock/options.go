@@ -35,12 +35,12 @@ type Options struct {
 	Replicas       int // how many replicas must confirm an acquisition
 	ReplicaTimeout time.Duration
 
-	Observers []Observer
-	Class     func(key string) string // nil if keys have no classes
-	SlowWait  time.Duration           // a longer wait is logged; 0: never
-	Deadlock  time.Duration           // a longer wait is checked for deadlocks; 0: never
-	Direct    bool                    // see WithoutLocalHandover
-	Profile   bool
+	Observers       []Observer
+	Class           func(key string) string // nil if keys have no classes
+	SlowWait        time.Duration           // a longer wait is logged; 0: never
+	Deadlock        time.Duration           // a longer wait is checked for deadlocks; 0: never
+	NoLocalHandover bool                    // see WithoutLocalHandover
+	Profile         bool
 }
 
 // WithinGuard returns how much of a remaining lease may be promised: the restart guard protects no more than its maxTTL.
@@ -89,8 +89,8 @@ const (
 	MaxKeys = 100_000 // of one LockAll
 )
 
-// TooLong refuses a text of more than MaxKey bytes.
-func TooLong(what string, size int) error {
+// TooLongError refuses a text of more than MaxKey bytes.
+func TooLongError(what string, size int) error {
 	return errs.Invalid("%s has %d bytes: the limit is 1 MiB (%d bytes)", what, size, MaxKey)
 }
 

@@ -21,7 +21,7 @@ func (table *Table) Parse(ctx context.Context, verb, name string, ttl time.Durat
 		return &noOptions, err
 	}
 	o := &LockOptions{ttl: ttl.Truncate(time.Millisecond)}
-	if err := table.setAll(verb, ttl, opts, o); err != nil || !o.Renew {
+	if err := table.applyOptions(verb, ttl, opts, o); err != nil || !o.Renew {
 		return o, err
 	}
 	// Renewed locks live long. Most have the same options as the previous one, so they share them. That saves
@@ -33,7 +33,7 @@ func (table *Table) Parse(ctx context.Context, verb, name string, ttl time.Durat
 	return o, nil
 }
 
-func (table *Table) setAll(verb string, ttl time.Duration, opts []LockOption, o *LockOptions) error {
+func (table *Table) applyOptions(verb string, ttl time.Duration, opts []LockOption, o *LockOptions) error {
 	for _, opt := range opts {
 		if opt == nil {
 			return errs.Invalid("a lock option is nil")
@@ -43,7 +43,7 @@ func (table *Table) setAll(verb string, ttl time.Duration, opts []LockOption, o 
 		}
 	}
 	if size := max(len(o.Value), len(o.Resumes)); size > MaxKey {
-		return TooLong("owner value", size)
+		return TooLongError("owner value", size)
 	}
 	if err := o.checkMinHold(); err != nil {
 		return err
@@ -62,7 +62,7 @@ func (table *Table) setAll(verb string, ttl time.Duration, opts []LockOption, o 
 			return errs.Invalid("WithMinHold: not supported by %s, which shares the key with others", verb)
 		}
 	}
-	if o.Wait > 0 && tries(verb) {
+	if o.Wait > 0 && isTryCall(verb) {
 		return errs.Invalid("WithWaitTimeout: %s does not wait", verb)
 	}
 	if err := o.checkLinger(verb, ttl); err != nil {
@@ -91,7 +91,7 @@ func (table *Table) CheckKey(ctx context.Context, name string) error {
 	case name == "":
 		return errs.Invalid("key is empty")
 	case len(table.Opts.Prefix)+len(name) > MaxKey:
-		return TooLong("key with its prefix", len(table.Opts.Prefix)+len(name))
+		return TooLongError("key with its prefix", len(table.Opts.Prefix)+len(name))
 	case strings.HasPrefix(table.Opts.Prefix+name, table.traits.Reserved):
 		return errs.Invalid("keys that begin with %q belong to the library", table.traits.Reserved)
 	}

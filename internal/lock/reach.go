@@ -7,35 +7,35 @@ import (
 )
 
 const (
-	// maxUnreached is how long a call may take if it cannot connect to a server that has never answered. maxLosing is
+	// firstConnectTimeout is how long a call may take if it cannot connect to a server that has never answered. reconnectTimeout is
 	// the limit if the server has answered before.
-	maxUnreached = 1800 * time.Millisecond
-	maxLosing    = 5 * time.Second
+	firstConnectTimeout = 1800 * time.Millisecond
+	reconnectTimeout    = 5 * time.Second
 )
 
-// NoteReach records, as dial, whether a waiter's attempt failed because it could not connect to Redis (in a quorum: to
+// RecordDialResult records, as dial, whether a waiter's attempt failed because it could not connect to Redis (in a quorum: to
 // so many nodes that no majority is left). Such attempts can be slow, because the client dials several times in each. A
 // timer makes sure that the call still fails in time, unless it stands in the line or knows that the key is taken.
 // reached says whether any server has ever answered. giveUp abandons the waiter, and those that it holds back.
-func (l *Lease) NoteReach(reached, dial bool, now time.Time, giveUp func(*Lease)) {
-	l.unreached = dial
-	if !dial || l.failing || l.Driver.Progress().Waits || l.state != Waiting {
+func (l *Lease) RecordDialResult(reached, dial bool, now time.Time, giveUp func(*Lease)) {
+	l.dialFailed = dial
+	if !dial || l.dialTimerSet || l.Driver.Progress().Waits || l.state != Waiting {
 		return
 	}
-	l.failing = true
-	limit := maxLosing
+	l.dialTimerSet = true
+	limit := reconnectTimeout
 	if !reached {
-		limit = maxUnreached
+		limit = firstConnectTimeout
 	}
 	l.table.Mu.After(max(l.Began.Add(limit).Sub(now), time.Millisecond), func() {
-		if l.failing = false; l.state == Waiting && l.unreached && !l.Driver.Progress().Waits {
+		if l.dialTimerSet = false; l.state == Waiting && l.dialFailed && !l.Driver.Progress().Waits {
 			giveUp(l)
 		}
 	})
 }
 
-// Reached records that the last attempt has come through to Redis.
-func (l *Lease) Reached() { l.unreached = false }
+// RecordConnected records that the last attempt has come through to Redis.
+func (l *Lease) RecordConnected() { l.dialFailed = false }
 
 // couldNotConnect reports whether a lease has failed for want of a connection: its time was up, or, with a client that
 // dials quickly, its attempts were. An error with several causes does not count, as a quorum can do without some nodes.
@@ -45,5 +45,5 @@ func (l *Lease) couldNotConnect() bool {
 			return true
 		}
 	}
-	return l.unreached
+	return l.dialFailed
 }

@@ -24,7 +24,7 @@ func (l *Lock) reenter(outer *Lock) bool {
 	}
 	g := shared.Group
 	l.Line = shared.Line
-	table.number(&l.Lease)
+	table.assignSeq(&l.Lease)
 	g.add(&l.Lease, roleReentry)
 	l.Value = shared.Value
 	l.setShare(shared.Share())
@@ -40,12 +40,12 @@ func (l *Lock) reenter(outer *Lock) bool {
 		return true
 	}
 	if l.Try {
-		l.limitTry(now)
+		l.startTryTimeout(now)
 	}
-	l.limitWait()
+	l.startWaitLimits()
 	table.reentries[l] = true
 	l.atEndOfWait(func() { delete(table.reentries, l) })
-	l.askToExtend(l.TTL) // see ExtensionEnded
+	l.requestExtension(l.TTL) // see ExtensionEnded
 	return true
 }
 
@@ -78,7 +78,7 @@ func (l *Lock) leaveToMembers() {
 	l.setReason(errs.ErrReleased)
 	l.reportReleased()
 	l.finish()
-	l.left = true
+	l.callerUnlocked = true
 	if r := l.Group.LocalHandover; r != nil {
 		r.Left(&l.Lease)
 	}

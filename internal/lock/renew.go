@@ -21,28 +21,28 @@ type renewal struct {
 
 // newRenewal returns the renewal state for a hold that begins now.
 func (table *Table) newRenewal(o *LockOptions, now time.Time) *renewal {
-	return &renewal{ttl: o.ttl, end: table.endOfHold(o, now)}
+	return &renewal{ttl: o.ttl, end: table.maxHoldEnd(o, now)}
 }
 
-// endOfHold returns the end of the longest hold that begins now. A hold without a limit ends at the last offset there is.
-func (table *Table) endOfHold(o *LockOptions, now time.Time) time.Duration {
+// maxHoldEnd returns the end of the longest hold that begins now. A hold without a limit ends at the last offset there is.
+func (table *Table) maxHoldEnd(o *LockOptions, now time.Time) time.Duration {
 	if o.MaxHold > clock.MaxTTL {
 		return math.MaxInt64
 	}
-	return table.since(now) + o.MaxHold
+	return table.offset(now) + o.MaxHold
 }
 
-// withinHold returns the end of a renewed lease, as far as it counts: a renewal that Redis ran late must not prolong the
+// capToMaxHold returns the end of a renewed lease, as far as it counts: a renewal that Redis ran late must not prolong the
 // longest hold.
-func (l *Lease) withinHold(validUntil time.Time) time.Time {
-	if at := l.table.since(validUntil); at > l.renewal.end {
+func (l *Lease) capToMaxHold(validUntil time.Time) time.Time {
+	if at := l.table.offset(validUntil); at > l.renewal.end {
 		return validUntil.Add(l.renewal.end - at)
 	}
 	return validUntil
 }
 
-// RenewShare is how many times a lease is renewed per TTL.
-const RenewShare = 3
+// RenewalsPerTTL is how many times a lease is renewed per TTL.
+const RenewalsPerTTL = 3
 
 // maxRenewals bounds how many renewals are attempted per TTL.
 const maxRenewals = 30
@@ -50,16 +50,16 @@ const maxRenewals = 30
 // scheduleRenewal schedules the next renewal, unless one is scheduled already.
 func (l *Lease) scheduleRenewal(now time.Time) {
 	table, ttl := l.table, l.renewal.ttl
-	if table.Closed() || table.Ended != nil || table.renewals.contains(l) {
+	if table.Closed() || table.ClientErr != nil || table.renewals.contains(l) {
 		return
 	}
 	// Less than a TTL is left of a lease that was granted late or not renewed in time.
-	wait := max(min(ttl, l.ValidUntil.Sub(now))/RenewShare, ttl/maxRenewals)
-	if l.extras().inflated != 0 {
+	wait := max(min(ttl, l.ValidUntil.Sub(now))/RenewalsPerTTL, ttl/maxRenewals)
+	if l.extras().inflatedUntil != 0 {
 		wait = min(ttl/maxRenewals, time.Second)
 	}
-	table.renewals.push(l, table.since(now)+wait)
-	table.renewals.rearm(table.since(now))
+	table.renewals.push(l, table.offset(now)+wait)
+	table.renewals.rearm(table.offset(now))
 }
 
 // renewalEnded schedules the next renewal once one has been answered or given up.
@@ -67,7 +67,7 @@ func (l *Lease) renewalEnded(now time.Time) {
 	if l.state != Held || !l.renews {
 		return
 	}
-	l.renewal.capped = l.table.since(l.ValidUntil) >= l.renewal.end-l.table.Drift(l.renewal.ttl)-time.Millisecond
+	l.renewal.capped = l.table.offset(l.ValidUntil) >= l.renewal.end-l.table.Drift(l.renewal.ttl)-time.Millisecond
 	if !l.renewal.capped {
 		l.scheduleRenewal(now)
 	}
@@ -80,7 +80,7 @@ func (l *Lease) stopRenewing() {
 
 // renewalTTL returns by how much a renewal that is sent now prolongs the lease: not beyond the longest hold.
 func (l *Lease) renewalTTL(now time.Time) time.Duration {
-	left := l.renewal.end - l.table.since(now)
+	left := l.renewal.end - l.table.offset(now)
 	return max(time.Millisecond, min(l.renewal.ttl, left.Truncate(time.Millisecond)))
 }
 
@@ -101,8 +101,8 @@ func (g *Group) renewFor(reentry *Lease, now time.Time) {
 	shared.scheduleRenewal(now)
 }
 
-// passRenewalsOn ends the renewals for a re-entry that leaves. They go on if another one has asked for them.
-func (g *Group) passRenewalsOn() {
+// transferRenewals ends the renewals for a re-entry that leaves. They go on if another one has asked for them.
+func (g *Group) transferRenewals() {
 	g.renewedFor = nil
 	g.Lease.stopRenewing()
 	for _, l := range g.Members {

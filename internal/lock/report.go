@@ -19,7 +19,7 @@ func (l *Lock) reportWaiting() {
 	table := l.table
 	l.counters.Waiting++
 	if !l.Try {
-		table.notifier.Waits(&l.Lease)
+		table.notifier.OnWait(&l.Lease)
 		if l.Line.First != &l.Lease {
 			l.ReportQueued(l.Began)
 		}
@@ -29,7 +29,7 @@ func (l *Lock) reportWaiting() {
 // ReportQueued records that the key was found taken. It may be called more than once.
 func (l *Lease) ReportQueued(now time.Time) {
 	table := l.table
-	table.notifier.Queued(l, now)
+	table.notifier.OnQueued(l, now)
 	if l.IsGroup() {
 		for _, member := range l.Members() {
 			member.ReportQueued(now)
@@ -51,7 +51,7 @@ func (l *Lock) WasQueued() bool {
 }
 
 func (l *Lock) reportHeld(now time.Time) {
-	if l.InRedis().Driver.Progress().Asking { // the grant overtook the answer that the key was taken
+	if l.InRedis().Driver.Progress().InFlight { // the grant overtook the answer that the key was taken
 		l.ReportQueued(now)
 	}
 	l.counters.Waiting--
@@ -110,13 +110,13 @@ func (l *Lease) logLoss(cause error) {
 	if stall := now.Sub(l.ValidUntil); stall >= minStall {
 		args = append(args, "process stalled for at least", stall.Round(time.Millisecond))
 	}
-	kind := fmt.Sprint(l.IsCandidate(), errors.Is(cause, errs.ErrBroken), errors.Is(cause, errs.ErrTakenAway), errors.Is(cause, errLeaseEnded))
+	kind := fmt.Sprint(l.IsForLeader(), errors.Is(cause, errs.ErrBroken), errors.Is(cause, errs.ErrTakenAway), errors.Is(cause, errLeaseEnded))
 	l.table.IncidentLater(slog.LevelWarn, kind, "lock lost", args...)
 }
 
 // ReportFoundLost records a loss that went unnoticed until the release.
 func (l *Lease) ReportFoundLost() {
-	if l.Group != nil && l.Group.lossTold {
+	if l.Group != nil && l.Group.lossReported {
 		return
 	}
 	l.table.IncidentLater(slog.LevelWarn, "", "lock was lost before it was released", "key", l.Key, "owner", ownvalue.ID(l.Value), "token", l.Token)
@@ -144,7 +144,7 @@ func (l *Lease) reportExtension(remaining int64, err error, now time.Time) {
 		l.caller.counters.ExtensionsFailed++
 	default:
 		l.caller.counters.Extended++
-		if l.ValidUntil.Sub(now) < l.TTL/RenewShare {
+		if l.ValidUntil.Sub(now) < l.TTL/RenewalsPerTTL {
 			l.caller.counters.ExtendedLate++
 		}
 	}
@@ -175,20 +175,20 @@ func (l *Lock) emit(kind EventKind, now time.Time, failure error) {
 	case kind == EventQueued:
 		e.Wait = now.Sub(l.Began)
 	case kind == EventFailed:
-		e.Wait, e.Err = now.Sub(l.Began), l.why()
+		e.Wait, e.Err = now.Sub(l.Began), l.callError()
 	case kind == EventLost && l.state == Leaving: // found by the release, whose event had the hold time
 		e.Err = l.table.NewError(l.verb, l.Key, errs.Causes(errs.ErrLost, errs.ErrTakenAway))
 	default:
 		e.Hold = now.Sub(l.Began) - l.waited
 		e.Left = max(0, l.ValidUntil.Sub(now))
 		if kind == EventLost {
-			e.Err, e.Expired = l.why(), !errors.Is(l.reason, errs.ErrTakenAway)
+			e.Err, e.Expired = l.callError(), !errors.Is(l.reason, errs.ErrTakenAway)
 		} else if failure != nil {
 			e.Err = l.table.NewError(CallExtend, l.Key, failure)
 		}
 	}
 	if !q.add(pendingEvent{e, l.Seq, l.Value}) {
-		table.dropped++
+		table.droppedEvents++
 	}
 }
 

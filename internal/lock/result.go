@@ -17,15 +17,15 @@ type Result struct {
 // channel of capacity one, and puts it back. The channel exists only while a reader is blocked on it.
 type outcome struct {
 	mu      sync.Mutex // guards what follows
-	told    *Result
+	result  *Result
 	results chan *Result
 }
 
-// tell sets the result. It is called once.
-func (o *outcome) tell(r Result) {
+// set sets the result. It is called once.
+func (o *outcome) set(r Result) {
 	o.mu.Lock()
 	results := o.results
-	o.told, o.results = &r, nil
+	o.result, o.results = &r, nil
 	o.mu.Unlock()
 	if results != nil {
 		results <- &r
@@ -34,10 +34,10 @@ func (o *outcome) tell(r Result) {
 
 func (o *outcome) read() Result {
 	o.mu.Lock()
-	if o.told == nil && o.results == nil {
+	if o.result == nil && o.results == nil {
 		o.results = make(chan *Result, 1)
 	}
-	r, results := o.told, o.results
+	r, results := o.result, o.results
 	o.mu.Unlock()
 	if r == nil {
 		r = <-results

@@ -13,12 +13,12 @@ type contextKey struct{}
 
 // A scope is the value that ties a context to its lock, and to the locks of its parent contexts.
 type scope struct {
-	lock    *Lock // nil if the context only begins a session
-	public  any   // the lock's public value
-	outer   *scope
-	begins  bool     // a session begins here, and ignores the outer locks
-	session *session // the session that the context belongs to
-	own     session  // storage for that session, if this context began it
+	lock          *Lock // nil if the context only begins a session
+	public        any   // the lock's public value
+	outer         *scope
+	beginsSession bool     // a session begins here, and ignores the outer locks
+	session       *session // the session that the context belongs to
+	own           session  // storage for that session, if this context began it
 }
 
 func scopeOf(ctx context.Context) *scope {
@@ -49,7 +49,7 @@ func PublicsIn(ctx context.Context) iter.Seq[any] {
 
 // Session returns a context for one flow of work that may hold several locks: a request that is served, say.
 func (table *Table) Session(ctx context.Context) context.Context {
-	h := &scope{outer: scopeOf(ctx), begins: true}
+	h := &scope{outer: scopeOf(ctx), beginsSession: true}
 	h.own.manager = table
 	h.session = &h.own
 	return context.WithValue(ctx, contextKey{}, h)
@@ -65,19 +65,19 @@ func (table *Table) sessionIn(h *scope) *session {
 	return nil
 }
 
-// reentrant returns the held lock on key that belongs to the context of h, or to the session begun with that context. A
+// heldInScope returns the held lock on key that belongs to the context of h, or to the session begun with that context. A
 // caller that waited for the key with that context would wait for itself. The caller holds the mutex.
-func (table *Table) reentrant(key string, h *scope, now time.Time) *Lock {
+func (table *Table) heldInScope(key string, h *scope, now time.Time) *Lock {
 	for ; h != nil; h = h.outer {
-		if l := table.heldOf(key, h.lock, now); l != nil {
+		if l := table.heldLockOn(key, h.lock, now); l != nil {
 			return l
 		}
-		if !h.begins {
+		if !h.beginsSession {
 			continue
 		}
 		if h.session.manager == table {
 			for _, l := range slices.Clone(h.session.heldOn(key)) { // a lock that has expired leaves the session
-				if l = table.heldOf(key, l, now); l != nil {
+				if l = table.heldLockOn(key, l, now); l != nil {
 					return l
 				}
 			}
@@ -87,18 +87,18 @@ func (table *Table) reentrant(key string, h *scope, now time.Time) *Lock {
 	return nil
 }
 
-// heldOf returns the lock that l has on a key, if it is held.
-func (table *Table) heldOf(key string, l *Lock, now time.Time) *Lock {
+// heldLockOn returns the lock that l has on a key, if it is held.
+func (table *Table) heldLockOn(key string, l *Lock, now time.Time) *Lock {
 	if l.IsNone() || l.table != table {
 		return nil
 	}
-	if l = l.of(key); l == nil {
+	if l = l.lockOn(key); l == nil {
 		return nil
 	}
 	if l.LoseIfExpired(now); l.state != Held {
 		return nil
 	}
-	if l.left && l.Group.LocalHandover != nil { // it was handed over to another caller
+	if l.callerUnlocked && l.Group.LocalHandover != nil { // it was handed over to another caller
 		return nil
 	}
 	return l

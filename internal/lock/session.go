@@ -15,9 +15,9 @@ type session struct {
 
 // A sessionLocks has the locks of a session, but for the first.
 type sessionLocks struct {
-	waiting map[*Lock]bool
-	held    map[string][]*Lock // by key
-	early   []*Lock            // those that began to wait while the session held nothing, in order; some may have ended
+	waiting   map[*Lock]bool
+	held      map[string][]*Lock // by key
+	unwatched []*Lock            // those that began to wait while the session held nothing, in order; some may have ended
 }
 
 // add adds a newly requested lock to the session.
@@ -39,8 +39,8 @@ func (s *session) granted(l *Lock) {
 		delete(r.waiting, l)
 		r.held[l.Key] = append(r.held[l.Key], l)
 	}
-	early := r.early
-	r.early = nil
+	early := r.unwatched
+	r.unwatched = nil
 	for _, other := range early {
 		if other.state == Waiting {
 			other.watchForDeadlock()
@@ -55,8 +55,8 @@ func (s *session) remove(l *Lock) {
 		return
 	}
 	delete(r.waiting, l)
-	if len(r.early) > 2*len(r.waiting) {
-		r.early = slices.DeleteFunc(r.early, (*Lock).HasEnded)
+	if len(r.unwatched) > 2*len(r.waiting) {
+		r.unwatched = slices.DeleteFunc(r.unwatched, (*Lock).HasEnded)
 	}
 	held := r.held[l.Key]
 	switch i := slices.Index(held, l); {
@@ -76,9 +76,9 @@ func (s *session) heldOn(key string) []*Lock {
 	return s.others.held[key]
 }
 
-// blocked returns the lock that the session waits for. It is nil if it waits for none, or for
+// blockedOn returns the lock that the session waits for. It is nil if it waits for none, or for
 // several at once: then it is no single flow, and may have more to do.
-func (s *session) blocked() (wait *Lock) {
+func (s *session) blockedOn() (wait *Lock) {
 	if s.first != nil && s.first.state == Waiting {
 		wait = s.first
 	}
@@ -94,9 +94,9 @@ func (s *session) blocked() (wait *Lock) {
 	return wait
 }
 
-// holds reports whether the session has a lock at present.
-func (s *session) holds() bool {
-	return s.first != nil && s.first.state == Held && !s.first.left || s.others != nil && len(s.others.held) > 0
+// holdsAny reports whether the session has a lock at present.
+func (s *session) holdsAny() bool {
+	return s.first != nil && s.first.state == Held && !s.first.callerUnlocked || s.others != nil && len(s.others.held) > 0
 }
 
 // InSession reports whether the lease's caller is part of a session.

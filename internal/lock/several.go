@@ -20,8 +20,8 @@ func (table *Table) StartAll(ctx context.Context, l *Lock, verb string, names []
 	if err == nil {
 		_, l.hasDeadline = ctx.Deadline()
 		mk.ctx, mk.cancel = childOf(ctx)
-		mk.around = scopeOf(ctx)
-		if mk.session = table.sessionIn(mk.around); mk.session == nil {
+		mk.parentScope = scopeOf(ctx)
+		if mk.session = table.sessionIn(mk.parentScope); mk.session == nil {
 			mk.session = &session{manager: table}
 		}
 		l.session = mk.session
@@ -35,7 +35,7 @@ func (table *Table) StartAll(ctx context.Context, l *Lock, verb string, names []
 		}
 	}
 	if err != nil {
-		l.failWhole(err)
+		l.failMultiKey(err)
 		return
 	}
 	table.multiKeys.Push(&l.Lease)
@@ -88,7 +88,7 @@ func (l *Lock) admitAll() error {
 		return errs.ErrClosed
 	}
 	for _, key := range l.multiKey.keys {
-		if outer := table.reentrant(key, l.multiKey.around, l.Began); outer != nil {
+		if outer := table.heldInScope(key, l.multiKey.parentScope, l.Began); outer != nil {
 			l.Key = key
 			return l.reentryRefusal(outer)
 		}

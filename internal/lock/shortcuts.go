@@ -26,7 +26,7 @@ func (l *Lease) Permits(s Shortcuts) bool {
 		option(manager.Replicas > 0, claim|join|group) &&
 		option(manager.Guard > 0, claim|join|group) &&
 		option(manager.MaxQueue > 0, claim|join|linger) && // each waiter must be counted
-		option(manager.Direct, claim|join|group|linger) &&
+		option(manager.NoLocalHandover, claim|join|group|linger) &&
 		option(l.IsShared(), group) &&
 		option(l.Resumes() != "", 0) &&
 		option(l.Steals() != "", 0) &&

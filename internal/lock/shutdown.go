@@ -22,11 +22,11 @@ type sender interface {
 }
 
 const (
-	// cleanUpWithin is how long Shutdown gives a silent server to answer requests that release no caller's lock.
-	cleanUpWithin = 250 * time.Millisecond
+	// cleanupTimeout is how long Shutdown gives a silent server to answer requests that release no caller's lock.
+	cleanupTimeout = 250 * time.Millisecond
 
-	// lookEvery is how soon Shutdown notices an answer that ends no lease.
-	lookEvery = 50 * time.Millisecond
+	// shutdownPollInterval is how soon Shutdown notices an answer that ends no lease.
+	shutdownPollInterval = 50 * time.Millisecond
 )
 
 // Shutdown ends the manager without taking a lock away from anybody. Waiters and new calls get ErrClosed at once. A
@@ -37,10 +37,10 @@ func (table *Table) Shutdown(ctx context.Context) error {
 	}
 	done := ctx.Done()
 	table.Mu.Lock()
-	table.Reach(base.Stopping)
-	table.turnAway()
-	table.windDown(done)
-	left, releases := table.holds.count(), table.winding.releases
+	table.AdvanceTo(base.Stopping)
+	table.rejectWaiters()
+	table.awaitIdle(done)
+	left, releases := table.holds.count(), table.shutdown.releases
 	table.Exit()
 	var reasons []error
 	if left > 0 {
@@ -63,29 +63,29 @@ func (table *Table) Shutdown(ctx context.Context) error {
 	return nil
 }
 
-// windDown returns once nothing is held or being released, done is closed, or the manager is closed. The caller holds
+// awaitIdle returns once nothing is held or being released, done is closed, or the manager is closed. The caller holds
 // the mutex, which is released during the wait.
-func (table *Table) windDown(done <-chan struct{}) {
+func (table *Table) awaitIdle(done <-chan struct{}) {
 	needed := time.Now() // when a server last gave a reason to wait for it
 	for !base.IsClosed(done) && !base.IsClosed(table.CloseDone) {
 		var look <-chan time.Time
 		if table.holds.count() == 0 {
 			s, sends := table.backend.(sender)
 			switch {
-			case table.winding.resumes > 0:
-			case !sends, s.IsSettled(), table.Ended != nil:
+			case table.shutdown.resumes > 0:
+			case !sends, s.IsSettled(), table.ClientErr != nil:
 				return
-			case table.winding.releases > 0, s.AnyPostponed():
+			case table.shutdown.releases > 0, s.AnyPostponed():
 				needed = time.Now()
-			case time.Since(needed) >= cleanUpWithin:
+			case time.Since(needed) >= cleanupTimeout:
 				return
 			}
-			look = time.After(lookEvery)
+			look = time.After(shutdownPollInterval)
 		}
-		if table.winding.changed == nil {
-			table.winding.changed = make(chan struct{})
+		if table.shutdown.changed == nil {
+			table.shutdown.changed = make(chan struct{})
 		}
-		changed := table.winding.changed
+		changed := table.shutdown.changed
 		table.Exit()
 		select {
 		case <-changed:

@@ -71,12 +71,12 @@ func (table *Table) Stats() Stats {
 		counts.OldestWait = 0
 	}
 	table.backend.Lines(func(ln *Line) {
-		if l := ln.LongestWait(); l != nil {
+		if l := ln.OldestWaiter(); l != nil {
 			counts := l.firstCaller().counters
 			counts.OldestWait = max(counts.OldestWait, now.Sub(l.Began))
 		}
 	})
-	s := Stats{EventsDropped: table.dropped}
+	s := Stats{EventsDropped: table.droppedEvents}
 	s.Requests, s.NodesAway = table.backend.Load(now)
 	if table.Opts.Class != nil {
 		s.Classes = make(map[string]Counts, len(table.classes))

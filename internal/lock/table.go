@@ -22,27 +22,27 @@ type Table struct {
 	lastOptions atomic.Pointer[LockOptions] // see Parse
 
 	// The rest is guarded by the mutex.
-	seq         uint64
-	latestWatch *ctxWatch // the only watch that a new lock may join, or nil
-	renewals    timerHeap
-	holds       holds
-	winding     windingDown
-	multiKeys   List               // the locks of several keys that are waited for
-	reentries   map[*Lock]bool     // the re-entries that wait; they stand in no line
-	awaited     timetable          // the leases for which a caller waits in Unlock or TryLock
-	wanted      map[string][]*Lock // by key, the locks that watch for waiters
-	dropTimer   *time.Timer        // see CloseWhenDropped
+	seq                uint64
+	latestWatch        *ctxWatch // the only watch that a new lock may join, or nil
+	renewals           timerHeap
+	holds              holds
+	shutdown           shutdownState
+	multiKeys          List               // the locks of several keys that are waited for
+	reentries          map[*Lock]bool     // the re-entries that wait; they stand in no line
+	answerTimeouts     timetable          // the leases for which a caller waits in Unlock or TryLock
+	contentionWatchers map[string][]*Lock // by key, the locks that watch for waiters
+	dropTimer          *time.Timer        // see CloseWhenDropped
 
-	classes    map[string]*counters // by class
-	eventQueue *eventQueue          // nil if there are no observers
-	dropped    uint64               // how many events no observer was told of
+	classes       map[string]*counters // by class
+	eventQueue    *eventQueue          // nil if there are no observers
+	droppedEvents uint64               // how many events no observer was told of
 }
 
 const (
 	defaultDeadlockTimeout = time.Second
 
-	// maxAtOnce is how many locks are dealt with before the mutex is released for others.
-	maxAtOnce = 1000
+	// maxChunk is how many locks are dealt with before the mutex is released for others.
+	maxChunk = 1000
 )
 
 // NewError returns the error of a call: see ErrorFunc.
@@ -56,8 +56,8 @@ func (table *Table) NewError(call, key string, reason error) error {
 // IsNone reports whether the Table is nil or was never initialized.
 func (table *Table) IsNone() bool { return table == nil || table.CloseDone == nil }
 
-// since returns t as an offset from when the Table was opened, which takes a third of the memory of a time.Time.
-func (table *Table) since(t time.Time) time.Duration { return t.Sub(table.opened) }
+// offset returns t as an offset from when the Table was opened, which takes a third of the memory of a time.Time.
+func (table *Table) offset(t time.Time) time.Duration { return t.Sub(table.opened) }
 
 // KeyOf returns the key in Redis for a name that a caller gives.
 func (table *Table) KeyOf(name string) string { return table.Opts.Prefix + name }
@@ -73,8 +73,8 @@ func (table *Table) Follow(key, channel string) (news <-chan struct{}, stop func
 	return table.notifier.(Follower).Follow(key, channel)
 }
 
-// windingDown is what Shutdown waits for, besides the held locks. It is guarded by the manager's mutex.
-type windingDown struct {
+// shutdownState is what Shutdown waits for, besides the held locks. It is guarded by the manager's mutex.
+type shutdownState struct {
 	releases int           // how many leases were held, and are leaving
 	resumes  int           // how many calls of Resume are under way
 	changed  chan struct{} // closed when Shutdown may have no more to wait for; nil unless it waits

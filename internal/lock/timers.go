@@ -9,10 +9,10 @@ import (
 
 // This file has what the three timers of a Table call, with the mutex held.
 
-// losses signals the losses that are due. It signals all of them in one turn, because nothing is more urgent.
-func (table *Table) losses() {
+// signalLosses signals the losses that are due. It signals all of them in one turn, because nothing is more urgent.
+func (table *Table) signalLosses() {
 	now := time.Now()
-	table.holds.serve(table.since(now), math.MaxInt, func(l *Lease) {
+	table.holds.handleDue(table.offset(now), math.MaxInt, func(l *Lease) {
 		if at := l.lossDue(); at > l.deadline { // extended in the meantime
 			table.holds.postpone(l, at)
 			return
@@ -21,15 +21,15 @@ func (table *Table) losses() {
 	})
 }
 
-// renew sends the renewals that are due or nearly due.
-func (table *Table) renew() {
+// sendRenewals sends the renewals that are due or nearly due.
+func (table *Table) sendRenewals() {
 	if table.Closed() {
 		return
 	}
 	now := time.Now()
-	for n := 0; n < maxAtOnce && len(table.renewals.entries) > 0; n++ { // the timer fires again at once for the rest
+	for n := 0; n < maxChunk && len(table.renewals.entries) > 0; n++ { // the timer fires again at once for the rest
 		at, l := table.renewals.entries[0].at, table.renewals.entries[0].lease
-		if at-table.since(now) > l.renewal.ttl/20 {
+		if at-table.offset(now) > l.renewal.ttl/20 {
 			break
 		}
 		table.renewals.remove(l)
@@ -39,25 +39,25 @@ func (table *Table) renew() {
 		}
 		l.Driver.Extend(Extension{IsRenewal: true})
 	}
-	table.renewals.rearm(table.since(now))
+	table.renewals.rearm(table.offset(now))
 }
 
-// failOverdue fails the calls of Unlock and TryLock whose deadline has passed.
-func (table *Table) failOverdue() {
-	table.awaited.serve(table.since(time.Now()), maxAtOnce, func(l *Lease) {
+// failTimedOut fails the calls of Unlock and TryLock whose deadline has passed.
+func (table *Table) failTimedOut() {
+	table.answerTimeouts.handleDue(table.offset(time.Now()), maxChunk, func(l *Lease) {
 		if !l.unlocking {
-			l.Abandon(l.overdue())
+			l.Abandon(l.timeoutError())
 			return
 		}
-		l.AnswerUnlock(unconfirmedWithin(min(l.TTL, MaxUnlock)))
+		l.AnswerUnlock(releaseTimeoutError(min(l.TTL, UnlockTimeout)))
 	})
 }
 
-// overdue returns why a TryLock had no answer in time.
-func (l *Lease) overdue() error {
-	within := min(l.TTL, MaxTry)
+// timeoutError returns why a TryLock had no answer in time.
+func (l *Lease) timeoutError() error {
+	within := min(l.TTL, TryTimeout)
 	if l.IsReentry() { // it has waited for a longer lease
 		return errs.NoAnswerWithin(within)
 	}
-	return l.Driver.Overdue(within)
+	return l.Driver.TimeoutError(within)
 }

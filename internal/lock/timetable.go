@@ -8,7 +8,7 @@ import "time"
 // Invariant: the timer fires at the earliest deadline or sooner, and finding what is due then takes a bounded time.
 //
 // Most leases are removed long before anything is due. So they are only listed at first, and those that remain move
-// into the heap when the timer fires, or when more than maxAtOnce are listed.
+// into the heap when the timer fires, or when more than maxChunk are listed.
 type timetable struct {
 	recent List
 	heap   timerHeap
@@ -18,12 +18,12 @@ type timetable struct {
 func (tt *timetable) add(l *Lease, at, now time.Duration) {
 	l.deadline = at
 	tt.recent.Push(l)
-	tt.shorten(maxAtOnce)
+	tt.moveToHeap(maxChunk)
 	tt.heap.setTimer(at, now)
 }
 
-// shorten moves the oldest of the recent leases into the heap, until no more than n are left.
-func (tt *timetable) shorten(n int) {
+// moveToHeap moves the oldest of the recent leases into the heap, until no more than n are left.
+func (tt *timetable) moveToHeap(n int) {
 	for tt.recent.Length > n {
 		l := tt.recent.First
 		tt.recent.Remove(l)
@@ -54,10 +54,10 @@ func (tt *timetable) all(yield func(*Lease) bool) {
 	}
 }
 
-// serve is called when the timer has fired. It calls handle for the leases whose deadline has come, the earliest first.
+// handleDue is called when the timer has fired. It calls handle for the leases whose deadline has come, the earliest first.
 // handle must remove or postpone the lease. If more than limit are due, the timer fires again at once for the rest.
-func (tt *timetable) serve(now time.Duration, limit int, handle func(*Lease)) {
-	tt.shorten(0)
+func (tt *timetable) handleDue(now time.Duration, limit int, handle func(*Lease)) {
+	tt.moveToHeap(0)
 	for n := 0; n < limit && len(tt.heap.entries) > 0 && tt.heap.entries[0].at <= now; n++ {
 		handle(tt.heap.entries[0].lease)
 	}

@@ -24,7 +24,7 @@ func TestTimetableServesEachLeaseAtItsDeadline(t *testing.T) {
 		want := make(map[*Lease]time.Duration)
 		tt.heap.mu = &mu
 		tt.heap.fire = func() {
-			tt.serve(time.Since(began), 2, func(due *Lease) {
+			tt.handleDue(time.Since(began), 2, func(due *Lease) {
 				assert.Equal(t, want[due], time.Since(began))
 				if random.IntN(4) == 0 {
 					want[due] = later()
@@ -40,7 +40,7 @@ func TestTimetableServesEachLeaseAtItsDeadline(t *testing.T) {
 		var all []*Lease
 		for range 10 {
 			mu.Lock()
-			for range random.IntN(2 * maxAtOnce) {
+			for range random.IntN(2 * maxChunk) {
 				added := new(Lease)
 				all, want[added] = append(all, added), later()
 				tt.add(added, want[added], time.Since(began))

@@ -29,7 +29,7 @@ func (l *Lock) refuse(reason error) {
 	l.setReason(reason)
 	l.endWait()
 	l.reportFailed(l.Began, true)
-	l.outcome.tell(Result{Err: l.why()})
+	l.outcome.set(Result{Err: l.callError()})
 }
 
 // Hold moves a waiting lease to Held.
@@ -46,7 +46,7 @@ func (l *Lease) Hold(token int64, validUntil, now time.Time) {
 		until := now.Add(l.Options.MinHold)
 		l.setExtras().minHoldUntil = &until
 	}
-	table.notifier.Present(l, now)
+	table.notifier.OnHeld(l, now)
 	if l.IsGroup() {
 		table.holdMembers(l.Group, now)
 		return
@@ -62,7 +62,7 @@ func (l *Lease) HoldMember(now time.Time) {
 		l.Token = r.Token()
 	}
 	l.caller.endWait()
-	l.answered() // it may be a TryLock
+	l.stopAnswerTimeout() // it may be a TryLock
 	l.caller.granted(now)
 }
 
@@ -90,7 +90,7 @@ func (l *Lease) Abandon(reason error) {
 	} else {
 		l.caller.reportFailed(now, false)
 		l.caller.finish()
-		l.caller.settle(Result{Err: l.caller.why(), Waited: now.Sub(l.Began)})
+		l.caller.settle(Result{Err: l.caller.callError(), Waited: now.Sub(l.Began)})
 	}
 	l.dropContext()
 	l.release(Waiting)
@@ -102,14 +102,14 @@ func (l *Lease) End() {
 	was := l.state
 	if was == Held {
 		l.endHeld()
-		l.releaseOwed = true
-		l.table.winding.releases++
+		l.releasePending = true
+		l.table.shutdown.releases++
 	}
 	l.moveTo(Leaving)
 	l.release(was)
 	if l.IsMember() {
 		if was == Lost {
-			l.Group.losers--
+			l.Group.lostMembers--
 		}
 		l.leaveGroup()
 		l.EndLostGroup()
@@ -138,10 +138,10 @@ func (l *Lease) endHeld() {
 	table := l.table
 	table.renewals.remove(l)
 	l.endHold()
-	if !l.left {
+	if !l.callerUnlocked {
 		l.setReason(errs.ErrReleased)
 		l.reportReleased()
-		l.tellEnd()
+		l.notifyEnd()
 	}
 }
 
@@ -150,13 +150,13 @@ func (l *Lease) Lose(cause error) {
 	table := l.table
 	l.moveTo(Lost)
 	if l.IsMember() {
-		l.Group.losers++
+		l.Group.lostMembers++
 	}
 	table.renewals.remove(l)
 	l.endHold()
-	if !l.left {
+	if !l.callerUnlocked {
 		l.setReason(errs.Causes(errs.ErrLost, cause))
-		l.tellEnd()
+		l.notifyEnd()
 	}
 	if !l.IsReentry() {
 		l.Driver.Lost()
@@ -168,10 +168,10 @@ func (l *Lease) Lose(cause error) {
 			member.Lose(cause)
 		}
 	}
-	if l.left && l.Group.LocalHandover == nil {
+	if l.callerUnlocked && l.Group.LocalHandover == nil {
 		l.EndLostGroup() // its members may all have been waiting
 	}
-	if l.IsGroup() || l.left {
+	if l.IsGroup() || l.callerUnlocked {
 		return
 	}
 	l.caller.reportLost()
@@ -179,9 +179,9 @@ func (l *Lease) Lose(cause error) {
 	l.logLoss(cause)
 }
 
-// Promised returns how much longer a lost lease still belongs to its caller, because the end of a lease is signalled a
+// RemainingValidity returns how much longer a lost lease still belongs to its caller, because the end of a lease is signalled a
 // little early.
-func (l *Lease) Promised() time.Duration {
+func (l *Lease) RemainingValidity() time.Duration {
 	if l.state != Lost || !errors.Is(l.reason, errLeaseEnded) && !errors.Is(l.reason, errMaxHold) {
 		return 0
 	}
@@ -191,17 +191,17 @@ func (l *Lease) Promised() time.Duration {
 // Forget moves a leaving lease to Gone: nothing in Redis names it any more, or nothing can be done about it.
 func (l *Lease) Forget() {
 	l.moveTo(Gone)
-	if l.releaseOwed {
-		l.releaseOwed = false
-		l.table.winding.releases--
+	if l.releasePending {
+		l.releasePending = false
+		l.table.shutdown.releases--
 	}
 	l.table.wakeShutdown()
 	l.AnswerUnlock(nil)
 }
 
-// AfterPromise calls f, with the mutex held, as soon as the lease is promised to nobody: see Promised.
-func (l *Lease) AfterPromise(f func()) {
-	if promised := l.Promised(); promised > 0 {
+// AfterValidity calls f, with the mutex held, as soon as the lease is promised to nobody: see Promised.
+func (l *Lease) AfterValidity(f func()) {
+	if promised := l.RemainingValidity(); promised > 0 {
 		l.table.Mu.After(promised, f)
 	} else {
 		f()
@@ -214,7 +214,7 @@ func (l *Lease) leaveLine(now time.Time) {
 		l.caller.endWait()
 	}
 	if l.Try {
-		l.answered()
+		l.stopAnswerTimeout()
 	}
 	if !l.IsMember() {
 		l.Driver.Leave(now)
@@ -239,14 +239,14 @@ func (l *Lease) leaseEnded() {
 	} else if !l.renews && !l.InRedis().renews {
 		cause = errNotRenewed
 	}
-	if l.renews && l.table.Ended != nil {
-		cause = errs.Causes(cause, l.table.Ended)
+	if l.renews && l.table.ClientErr != nil {
+		cause = errs.Causes(cause, l.table.ClientErr)
 	}
 	l.Lose(cause)
 }
 
-// holdWhole moves a lock of several keys, all of which are held, to Held.
-func (l *Lock) holdWhole(now time.Time) {
+// holdMultiKey moves a lock of several keys, all of which are held, to Held.
+func (l *Lock) holdMultiKey(now time.Time) {
 	table, mk := l.table, l.multiKey
 	table.multiKeys.Remove(&l.Lease)
 	l.moveTo(Held)
@@ -255,24 +255,24 @@ func (l *Lock) holdWhole(now time.Time) {
 		if !l.Options.Renew {
 			p.stopRenewing()
 		} else {
-			p.renewal.end = table.endOfHold(l.Options, now)
+			p.renewal.end = table.maxHoldEnd(l.Options, now)
 		}
 	}
 	l.settle(Result{ValidUntil: l.ValidUntil, Waited: now.Sub(l.Began)})
 }
 
-// failWhole moves a waiting lock of several keys to Gone.
-func (l *Lock) failWhole(reason error) {
+// failMultiKey moves a waiting lock of several keys to Gone.
+func (l *Lock) failMultiKey(reason error) {
 	l.moveTo(Gone)
 	l.table.multiKeys.Remove(&l.Lease)
 	l.setReason(reason)
 	l.finish()
-	l.settle(Result{Err: l.why(), Waited: time.Since(l.Began)})
+	l.settle(Result{Err: l.callError(), Waited: time.Since(l.Began)})
 }
 
-// loseWhole moves a held lock of several keys to Lost, because its part p is. The other keys stay until Unlock, or until
+// loseMultiKey moves a held lock of several keys to Lost, because its part p is. The other keys stay until Unlock, or until
 // they expire: the caller may need time to stop.
-func (l *Lock) loseWhole(p *Lock) {
+func (l *Lock) loseMultiKey(p *Lock) {
 	l.moveTo(Lost)
 	l.Key = p.Key
 	l.setReason(p.reason)
@@ -282,8 +282,8 @@ func (l *Lock) loseWhole(p *Lock) {
 	l.finish()
 }
 
-// endWhole moves a held or lost lock of several keys to Gone. The caller releases the parts.
-func (l *Lock) endWhole() {
+// endMultiKey moves a held or lost lock of several keys to Gone. The caller releases the parts.
+func (l *Lock) endMultiKey() {
 	was := l.state
 	l.moveTo(Gone)
 	if was == Held {
@@ -294,7 +294,7 @@ func (l *Lock) endWhole() {
 
 // holdMembers passes the group's grant on to its members.
 func (table *Table) holdMembers(g *Group, now time.Time) {
-	table.Expect(len(g.Members))
+	table.ExpectAnswers(len(g.Members))
 	for _, l := range g.Lease.Members() {
 		if l.Ctx().Err() != nil {
 			l.Abandon(errs.FromContext(l.Ctx(), nil))
@@ -312,7 +312,7 @@ func (l *Lease) leaveGroup() {
 	}
 	g := l.Group
 	if g.renewedFor == l {
-		g.passRenewalsOn()
+		g.transferRenewals()
 	}
 	if g.LocalHandover != nil {
 		g.removeInOrder(l)
@@ -324,16 +324,16 @@ func (l *Lease) leaveGroup() {
 	g.Members[len(g.Members)-1] = nil
 	g.Members = g.Members[:len(g.Members)-1]
 	l.groupAt = -1
-	if len(g.Members) > 0 || g.hasHost() && !g.Lease.left {
+	if len(g.Members) > 0 || g.hasHost() && !g.Lease.callerUnlocked {
 		return
 	}
 	g.last = l
 	switch {
 	case g.Lease.state == Waiting:
 		g.Lease.Abandon(l.reason)
-	case g.Lease.state == Held && l.Promised() > 0: // the end of a lease is told a little early
+	case g.Lease.state == Held && l.RemainingValidity() > 0: // the end of a lease is told a little early
 		table.renewals.remove(g.Lease)
-		l.AfterPromise(func() {
+		l.AfterValidity(func() {
 			if g.Lease.state == Held && !table.Closed() {
 				g.Lease.End()
 			}
@@ -346,8 +346,8 @@ func (l *Lease) leaveGroup() {
 // EndLostGroup releases what is left of the lost lease of l's group, once every caller that held it has unlocked.
 // Until then one of them may be using a grace period.
 func (l *Lease) EndLostGroup() {
-	if g := l.Group; g.Lease.state == Lost && g.losers == 0 && (!g.hasHost() || g.Lease.left) {
-		g.lossTold = true
+	if g := l.Group; g.Lease.state == Lost && g.lostMembers == 0 && (!g.hasHost() || g.Lease.callerUnlocked) {
+		g.lossReported = true
 		g.Lease.End()
 	}
 }
@@ -356,12 +356,12 @@ func (l *Lease) EndLostGroup() {
 // each key, so it does not look again while it knows that none can have.
 func (l *Lock) checkParts(now time.Time) {
 	mk := l.multiKey
-	if l.state == Held && now.Before(mk.checked) {
+	if l.state == Held && now.Before(mk.nextExpiryCheck) {
 		return
 	}
 	mk.checkLeases(now)
 	if l.state == Held {
-		mk.checked = now.Add(min(mk.validUntil().Sub(now), l.TTL/RenewShare))
+		mk.nextExpiryCheck = now.Add(min(mk.validUntil().Sub(now), l.TTL/RenewalsPerTTL))
 	}
 }
 

@@ -12,19 +12,19 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-func play(t *testing.T, name string, test func(t *testing.T, p *played)) {
-	t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, newPlayed(t)) }) })
+func runWithFake(t *testing.T, name string, test func(t *testing.T, p *fakeBackend)) {
+	t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, newFakeBackend(t)) }) })
 }
 
 // held returns a lock that was granted just now, for a minute and with the token 7.
-func (p *played) held(opts ...LockOption) *Lock {
-	l := lockOf(p.Table, "key", time.Minute, opts...)
-	p.does(func() { l.Hold(7, time.Now().Add(time.Minute), time.Now()) })
+func (p *fakeBackend) held(opts ...LockOption) *Lock {
+	l := startLock(p.Table, "key", time.Minute, opts...)
+	p.runLocked(func() { l.Hold(7, time.Now().Add(time.Minute), time.Now()) })
 	return l
 }
 
-// begun runs a call until it blocks, and returns where its result arrives.
-func begun(call func() error) chan error {
+// startCall runs a call until it blocks, and returns where its result arrives.
+func startCall(call func() error) chan error {
 	result := make(chan error, 1)
 	go func() { result <- call() }()
 	synctest.Wait()
@@ -33,14 +33,14 @@ func begun(call func() error) chan error {
 
 func TestEveryEndOfAWaitCleansUp(t *testing.T) {
 	broken := errors.New("client closed")
-	for want, end := range map[error]func(p *played, l *Lock, cancel func()){
-		context.Canceled:    func(_ *played, _ *Lock, cancel func()) { cancel() },
-		errs.ErrReleased:    func(_ *played, l *Lock, _ func()) { _ = l.Unlock() },
-		errs.ErrClosed:      func(p *played, _ *Lock, _ func()) { _ = p.Close() },
-		errs.ErrNotAcquired: func(*played, *Lock, func()) { time.Sleep(time.Hour) },
-		broken:              func(p *played, _ *Lock, _ func()) { p.does(func() { p.FailAll(broken) }) },
+	for want, end := range map[error]func(p *fakeBackend, l *Lock, cancel func()){
+		context.Canceled:    func(_ *fakeBackend, _ *Lock, cancel func()) { cancel() },
+		errs.ErrReleased:    func(_ *fakeBackend, l *Lock, _ func()) { _ = l.Unlock() },
+		errs.ErrClosed:      func(p *fakeBackend, _ *Lock, _ func()) { _ = p.Close() },
+		errs.ErrNotAcquired: func(*fakeBackend, *Lock, func()) { time.Sleep(time.Hour) },
+		broken:              func(p *fakeBackend, _ *Lock, _ func()) { p.runLocked(func() { p.FailAll(broken) }) },
 	} {
-		play(t, want.Error(), func(t *testing.T, p *played) {
+		runWithFake(t, want.Error(), func(t *testing.T, p *fakeBackend) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			l := new(Lock)
@@ -56,29 +56,29 @@ func TestEveryEndOfAWaitCleansUp(t *testing.T) {
 }
 
 func TestCallsWaitForTheBackendWithinBounds(t *testing.T) {
-	play(t, "Unlock is answered", func(t *testing.T, p *played) {
+	runWithFake(t, "Unlock is answered", func(t *testing.T, p *fakeBackend) {
 		l := p.held()
-		unlocked := begun(l.Unlock)
+		unlocked := startCall(l.Unlock)
 		require.ErrorIs(t, l.Err(), errs.ErrReleased)
 		require.Empty(t, unlocked)
-		p.does(l.Forget)
+		p.runLocked(l.Forget)
 		require.NoError(t, <-unlocked)
 		require.ErrorIs(t, l.Unlock(), errs.ErrNotHeld)
 		require.Equal(t, []string{"release"}, p.requests())
 	})
 	for name, c := range map[string]struct {
 		bound time.Duration
-		call  func(p *played) error
+		call  func(p *fakeBackend) error
 	}{
-		"Unlock": {MaxUnlock, func(p *played) error { return p.held().Unlock() }},
-		"Extend": {maxExtend, func(p *played) error { return p.held().Extend(context.Background(), time.Hour) }},
-		"TryLock": {MaxTry, func(p *played) error {
+		"Unlock": {UnlockTimeout, func(p *fakeBackend) error { return p.held().Unlock() }},
+		"Extend": {extendTimeout, func(p *fakeBackend) error { return p.held().Extend(context.Background(), time.Hour) }},
+		"TryLock": {TryTimeout, func(p *fakeBackend) error {
 			l := new(Lock)
 			p.Start(context.Background(), l, CallTryLock, "key", time.Minute, nil)
 			return l.Wait().Err
 		}},
 	} {
-		play(t, name+" is not answered", func(t *testing.T, p *played) {
+		runWithFake(t, name+" is not answered", func(t *testing.T, p *fakeBackend) {
 			began := time.Now()
 			require.ErrorIs(t, c.call(p), errs.ErrNoAnswer)
 			require.Equal(t, c.bound, time.Since(began))
@@ -88,26 +88,26 @@ func TestCallsWaitForTheBackendWithinBounds(t *testing.T) {
 
 func TestLease(t *testing.T) {
 	renewed := func(o *LockOptions) error { o.Renew, o.MaxHold = true, time.Hour; return nil }
-	play(t, "its end is told early, also while a renewal is under way", func(t *testing.T, p *played) {
+	runWithFake(t, "its end is told early, also while a renewal is under way", func(t *testing.T, p *fakeBackend) {
 		l := p.held(renewed)
 		<-l.Done()
 		require.Equal(t, lossMargin(time.Minute), time.Until(l.View().ValidUntil))
 		require.ErrorIs(t, l.Err(), errs.ErrLost)
 		require.Equal(t, []string{"extend"}, p.requests())
 	})
-	play(t, "an extension counts from when it was sent", func(t *testing.T, p *played) {
+	runWithFake(t, "an extension counts from when it was sent", func(t *testing.T, p *fakeBackend) {
 		l, sent := p.held(), time.Now()
-		extended := begun(func() error { return l.Extend(t.Context(), time.Hour) })
+		extended := startCall(func() error { return l.Extend(t.Context(), time.Hour) })
 		time.Sleep(time.Second)
-		p.does(func() { l.ExtensionEnded(p.extension, sent, time.Hour.Milliseconds(), nil, time.Now()) })
+		p.runLocked(func() { l.ExtensionEnded(p.extension, sent, time.Hour.Milliseconds(), nil, time.Now()) })
 		require.NoError(t, <-extended)
 		require.Equal(t, time.Hour-p.Drift(time.Hour), l.View().ValidUntil.Sub(sent))
 	})
-	play(t, "a renewal that finds another owner loses the lock", func(t *testing.T, p *played) {
+	runWithFake(t, "a renewal that finds another owner loses the lock", func(t *testing.T, p *fakeBackend) {
 		l := p.held(renewed)
-		time.Sleep(time.Minute / RenewShare)
+		time.Sleep(time.Minute / RenewalsPerTTL)
 		require.Equal(t, []string{"extend"}, p.requests())
-		p.does(func() { l.ExtensionEnded(Extension{IsRenewal: true}, time.Now(), -1, nil, time.Now()) })
+		p.runLocked(func() { l.ExtensionEnded(Extension{IsRenewal: true}, time.Now(), -1, nil, time.Now()) })
 		require.ErrorIs(t, l.Err(), errs.ErrTakenAway)
 		time.Sleep(time.Hour)
 		require.Empty(t, p.requests())
@@ -115,7 +115,7 @@ func TestLease(t *testing.T) {
 }
 
 func TestLeaseOutlastsItsFirstLock(t *testing.T) {
-	play(t, "re-entry", func(t *testing.T, p *played) {
+	runWithFake(t, "re-entry", func(t *testing.T, p *fakeBackend) {
 		outer, inner := p.held(), new(Lock)
 		ctx, cancel := outer.Context(t.Context(), nil)
 		defer cancel()
@@ -125,9 +125,9 @@ func TestLeaseOutlastsItsFirstLock(t *testing.T) {
 		require.NoError(t, inner.Err())
 		require.Empty(t, p.requests())
 
-		unlocked := begun(inner.Unlock)
+		unlocked := startCall(inner.Unlock)
 		require.Equal(t, []string{"release"}, p.requests())
-		p.does(outer.Forget)
+		p.runLocked(outer.Forget)
 		require.NoError(t, <-unlocked)
 	})
 }

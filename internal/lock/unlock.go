@@ -44,31 +44,31 @@ func (l *Lock) relinquish(ctx context.Context, grace time.Duration) error {
 	table.Mu.Lock()
 	now := time.Now()
 	l.LoseIfExpired(now)
-	if l.left || l.state == Leaving || l.state == Gone {
+	if l.callerUnlocked || l.state == Leaving || l.state == Gone {
 		table.Exit()
 		return errs.ErrNotHeld
 	}
 	if l.state == Lost {
 		err := errs.Causes(errs.ErrNotHeld, l.reason)
 		l.endForCaller()
-		table.ExitAndSend(ctx, min(l.TTL, MaxUnlock))
+		table.ExitAndSend(ctx, min(l.TTL, UnlockTimeout))
 		return err
 	}
 	l.endForCaller()
 	released := l.InRedis()
 	if released.state != Leaving { // there was nothing to clean up, or other locks still use the lease
-		released.exitWhenFormed(ctx)
+		released.exitAndAwaitHandover(ctx)
 		return nil
 	}
 	released.AwaitRelease(now)
 	return released.exitAndWait(ctx, grace)
 }
 
-// exitWhenFormed releases the mutex. If the lease's local handover does not know yet who follows, it waits for Redis to
+// exitAndAwaitHandover releases the mutex. If the lease's local handover does not know yet who follows, it waits for Redis to
 // say so, as it would otherwise have waited for the release. A caller that wants the key again then joins the line
 // together with its followers. A round trip earlier it would land among the callers of the previous process, and the
 // runs of both would get shorter with each turn. The lock is released in any case, so there is no error.
-func (l *Lease) exitWhenFormed(ctx context.Context) {
+func (l *Lease) exitAndAwaitHandover(ctx context.Context) {
 	var formed <-chan struct{}
 	var most time.Duration
 	if g := l.Group; g != nil && g.LocalHandover != nil {
@@ -78,7 +78,7 @@ func (l *Lease) exitWhenFormed(ctx context.Context) {
 	if formed == nil {
 		return
 	}
-	late := time.NewTimer(min(most, MaxUnlock))
+	late := time.NewTimer(min(most, UnlockTimeout))
 	defer late.Stop()
 	select {
 	case <-formed:
@@ -90,13 +90,13 @@ func (l *Lease) exitWhenFormed(ctx context.Context) {
 // endForCaller ends a lock for its caller. Every unlock goes through it, so that no lease ends while another lock uses it.
 func (l *Lock) endForCaller() {
 	switch {
-	case l.left:
+	case l.callerUnlocked:
 	case l.state == Waiting:
 		l.Abandon(errs.ErrReleased)
 	case l.state == Held && l.hasMembers():
 		l.leaveToMembers()
 	case l.state == Lost && l.role == roleHost:
-		l.left = true
+		l.callerUnlocked = true
 		l.EndLostGroup()
 	case l.state == Held, l.state == Lost:
 		l.End()
@@ -108,26 +108,26 @@ func (l *Lease) ExitAndWait(ctx context.Context) error { return l.exitAndWait(ct
 
 func (l *Lease) exitAndWait(ctx context.Context, grace time.Duration) error {
 	table := l.table
-	sendRest := table.SendRest
+	sendRest := table.SendRemaining
 	table.Exit()
 	if sendRest != nil {
 		go sendRest() // only the client's timeouts bound it, and this call must not wait for those
 	}
 	if ctx.Done() != nil {
-		defer table.limitRelease(ctx, grace, l.AnswerUnlock)()
+		defer table.startReleaseTimeout(ctx, grace, l.AnswerUnlock)()
 	}
-	l.cleaned.Wait()
-	return l.cleanErr
+	l.releaseDone.Wait()
+	return l.releaseErr
 }
 
-// limitRelease calls giveUp, with the mutex held, grace after ctx has ended, unless stop is called first. The caller
+// startReleaseTimeout calls giveUp, with the mutex held, grace after ctx has ended, unless stop is called first. The caller
 // does not hold the mutex.
-func (table *Table) limitRelease(ctx context.Context, grace time.Duration, giveUp func(reason error)) (stop func()) {
+func (table *Table) startReleaseTimeout(ctx context.Context, grace time.Duration, giveUp func(reason error)) (stop func()) {
 	stopped := make(chan struct{})
 	stopWatching := context.AfterFunc(ctx, func() {
-		reason := errs.FromContext(ctx, errGoesOn)
+		reason := errs.FromContext(ctx, errStillReleasing)
 		if grace > 0 {
-			reason = unconfirmedWithin(grace)
+			reason = releaseTimeoutError(grace)
 			select {
 			case <-time.After(grace):
 			case <-stopped:
@@ -144,8 +144,8 @@ func (table *Table) limitRelease(ctx context.Context, grace time.Duration, giveU
 	}
 }
 
-// unconfirmedWithin returns the error of a release that Redis has not answered in time.
-func unconfirmedWithin(d time.Duration) error {
+// releaseTimeoutError returns the error of a release that Redis has not answered in time.
+func releaseTimeoutError(d time.Duration) error {
 	return errs.Causes(
 		fmt.Errorf("%w within %v, the manager keeps trying until the lease ends", errs.ErrNoAnswer, d),
 		context.DeadlineExceeded,
@@ -161,18 +161,18 @@ func (l *Lock) unlockAll(ctx context.Context, grace time.Duration) error {
 	switch l.state {
 	case Waiting:
 		mk.end(errs.ErrReleased)
-		l.failWhole(errs.ErrReleased)
+		l.failMultiKey(errs.ErrReleased)
 	case Held:
-		l.endWhole()
+		l.endMultiKey()
 	case Lost:
-		l.endWhole()
+		l.endMultiKey()
 		loss = errs.Causes(errs.ErrNotHeld, l.reason)
 	default:
 		table.Exit()
 		return errs.ErrNotHeld
 	}
 	released := table.releaseAll(mk.locks)
-	table.ExitAndSend(ctx, min(l.TTL, MaxUnlock))
+	table.ExitAndSend(ctx, min(l.TTL, UnlockTimeout))
 	err := table.awaitReleases(ctx, grace, released)
 	if loss != nil {
 		return loss
@@ -185,7 +185,7 @@ func (l *Lock) unlockAll(ctx context.Context, grace time.Duration) error {
 func (table *Table) releaseAll(locks []*Lock) (released []*Lock) {
 	now := time.Now()
 	for i, p := range slices.Clone(locks) {
-		if i > 0 && i%maxAtOnce == 0 {
+		if i > 0 && i%maxChunk == 0 {
 			table.Exit()
 			table.Mu.Lock()
 			now = time.Now()
@@ -204,16 +204,16 @@ func (table *Table) releaseAll(locks []*Lock) (released []*Lock) {
 // awaitReleases waits until Redis has confirmed the releases, or until grace after ctx has ended. The caller
 // does not hold the mutex.
 func (table *Table) awaitReleases(ctx context.Context, grace time.Duration, released []*Lock) error {
-	defer table.limitRelease(ctx, grace, func(reason error) {
+	defer table.startReleaseTimeout(ctx, grace, func(reason error) {
 		for _, p := range released {
 			p.AnswerUnlock(reason)
 		}
 	})()
 	var reasons []error
 	for _, p := range released {
-		p.cleaned.Wait()
-		if p.cleanErr != nil {
-			reasons = append(reasons, fmt.Errorf("%q: %w", shorten.Text(p.Key), p.cleanErr))
+		p.releaseDone.Wait()
+		if p.releaseErr != nil {
+			reasons = append(reasons, fmt.Errorf("%q: %w", shorten.Text(p.Key), p.releaseErr))
 		}
 	}
 	if reasons == nil {

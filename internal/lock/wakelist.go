@@ -22,11 +22,11 @@ const minWakeList = 16
 
 var wakeLists = sync.Pool{New: func() any { return new(wakeList) }}
 
-// Expect announces that requests are about to be answered. If they are many, their callers are not woken until
+// ExpectAnswers announces that requests are about to be answered. If they are many, their callers are not woken until
 // Exit. The caller holds the mutex.
-func (table *Table) Expect(answers int) {
+func (table *Table) ExpectAnswers(answers int) {
 	if table.Mu.Waker() == nil && answers >= minWakeList {
-		table.Mu.WakeBy(wakeLists.Get().(*wakeList))
+		table.Mu.SetWaker(wakeLists.Get().(*wakeList))
 	}
 }
 
@@ -36,8 +36,8 @@ func (table *Table) wakeList() *wakeList {
 	return c
 }
 
-func (s settlement) tell() {
-	s.outcome.tell(s.result)
+func (s settlement) deliver() {
+	s.outcome.set(s.result)
 	if s.settled != nil {
 		close(s.settled)
 	}
@@ -46,10 +46,10 @@ func (s settlement) tell() {
 // Wake wakes the callers. It starts with the callers in Unlock, so that the new holders run first.
 func (c *wakeList) Wake() {
 	for _, l := range c.released {
-		l.cleaned.Done()
+		l.releaseDone.Done()
 	}
 	for _, s := range c.settled {
-		s.tell()
+		s.deliver()
 	}
 	clear(c.released)
 	clear(c.settled)

@@ -37,7 +37,7 @@ func (m *Manager) Locks(ctx context.Context, pattern string) iter.Seq2[inspect.I
 		case pattern == "":
 			yield(inspect.Info{}, m.NewError(lock.CallLocks, "", errs.Invalid("pattern is empty: want \"*\" for all locks")))
 		case len(m.Opts.Prefix)+len(pattern) > lock.MaxKey:
-			yield(inspect.Info{}, m.NewError(lock.CallLocks, "", lock.TooLong("pattern with its prefix", len(m.Opts.Prefix)+len(pattern))))
+			yield(inspect.Info{}, m.NewError(lock.CallLocks, "", lock.TooLongError("pattern with its prefix", len(m.Opts.Prefix)+len(pattern))))
 		default:
 			w := listing{m: m, ctx: ctx, yield: yield, seen: make(map[string]bool)}
 			w.scanAll(escapeGlob(m.Opts.Prefix) + pattern)

@@ -24,7 +24,7 @@ func (m *Manager) releaseValue(ctx context.Context, name, value string) error {
 	case value == "":
 		return errs.Invalid("owner value is empty")
 	case len(value) > lock.MaxKey:
-		return lock.TooLong("owner value", len(value))
+		return lock.TooLongError("owner value", len(value))
 	case ctx.Err() != nil:
 		return errs.FromContext(ctx, nil)
 	}

@@ -204,7 +204,7 @@ func (nt *Notifier) findBrokenWaiter(b protocol.Broken) (found *lock.Lease) {
 			found = l
 		}
 	}
-	for l := range nt.AllAwaited {
+	for l := range nt.AllAwaitingAnswer {
 		consider(l) // a TryLock is in no line
 	}
 	nt.Lines(func(ln *lock.Line) {

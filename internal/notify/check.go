@@ -35,7 +35,7 @@ func (nt *Notifier) recheckAll() {
 func (nt *Notifier) recheck(l *lock.Lease) {
 	nt.check(l)
 	if nt.IsWatched(l.Key) {
-		nt.AskWhoWaits(l)
+		nt.QueryWaiters(l)
 	}
 }
 
@@ -117,7 +117,7 @@ func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
 				if answers == len(runners) && retryable {
 					nt.CheckLater(l)
 				}
-			case l.Value != value || l.IsVoid(sent): // the answer is about the value before or after a change of mode
+			case l.Value != value || l.PredatesConversion(sent): // the answer is about the value before or after a change of mode
 				nt.CheckLater(l)
 			case !broken || b.Value != protocol.ValueAlias(value):
 				l.Lose(errs.ErrTakenAway)

@@ -10,9 +10,9 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// AskWhoWaits finds out whether somebody waits for the key of a held lease.
-func (nt *Notifier) AskWhoWaits(l *lock.Lease) {
-	if l.IsFollowed() {
+// QueryWaiters finds out whether somebody waits for the key of a held lease.
+func (nt *Notifier) QueryWaiters(l *lock.Lease) {
+	if l.HasLocalSuccessor() {
 		l.MarkContended()
 		return
 	}
@@ -23,9 +23,9 @@ func (nt *Notifier) AskWhoWaits(l *lock.Lease) {
 // and other waiters may have come.
 const reannounceInterval = time.Second
 
-// Queued schedules a notice to the key's holder that a lock is waiting. It is sent if the lock still waits after
+// OnQueued schedules a notice to the key's holder that a lock is waiting. It is sent if the lock still waits after
 // briefHold.
-func (nt *Notifier) Queued(l *lock.Lease, now time.Time) {
+func (nt *Notifier) OnQueued(l *lock.Lease, now time.Time) {
 	ln := l.Line
 	if l.Try || l.HasEnded() {
 		return
@@ -33,10 +33,10 @@ func (nt *Notifier) Queued(l *lock.Lease, now time.Time) {
 	notice := ln.Notice()
 	notified, sent := notice.Last()
 	progress := l.InRedis().Driver.Progress()
-	if progress.Unaware && len(nt.Opts.Observers) == 0 {
+	if progress.BehindOther && len(nt.Opts.Observers) == 0 {
 		return // the waiter ahead notifies the holder; if that waiter leaves, this one does after its first recheck
 	}
-	if holder := ln.Seen().Holder; progress.Waits && holder != notified && ownvalue.Lingers(holder) {
+	if holder := ln.LastHolder().Holder; progress.Waits && holder != notified && ownvalue.Lingers(holder) {
 		nt.scheduleAnnouncement(ln, now, now) // the key may only be lingering, with no caller holding it
 		return
 	}
@@ -44,7 +44,7 @@ func (nt *Notifier) Queued(l *lock.Lease, now time.Time) {
 		return
 	}
 	at := now.Add(briefHold)
-	if again := sent.Add(reannounceInterval); notified == ln.Seen().Holder && again.After(at) {
+	if again := sent.Add(reannounceInterval); notified == ln.LastHolder().Holder && again.After(at) {
 		at = again
 	}
 	nt.scheduleAnnouncement(ln, at, now)
@@ -81,7 +81,7 @@ func (nt *Notifier) announce() {
 	}
 	var next time.Time
 	n.contended = slices.DeleteFunc(n.contended, func(ln *lock.Line) bool {
-		notice, holder := ln.Notice(), ln.Seen().Holder
+		notice, holder := ln.Notice(), ln.LastHolder().Holder
 		if ln.Length == 0 {
 			notice.Schedule(time.Time{})
 			return true
@@ -117,11 +117,11 @@ func (nt *Notifier) announcePage(ln *lock.Line, r *inspect.Runner, below int64, 
 	c := inspect.Script("ring.lua", keys, protocol.NoticeChannel, nt.backend.AwaitedHolder(ln), below, nt.ID)
 	c.Done = func(reply any, err error) {
 		if holder, r := protocol.DecodeHolderRecord(reply); holder != "" && r.ID == ownvalue.ID(holder) {
-			ln.Notice().SawNote(r.Note, now)
+			ln.Notice().RecordNote(r.Note, now)
 		}
 		page := protocol.DecodeContention(reply)
 		if page.Listed {
-			ln.Notice().SawOthers(page.Others, now)
+			ln.Notice().RecordOthers(page.Others, now)
 		}
 		switch {
 		case nt.Closed() || ln.Length == 0:

@@ -41,10 +41,10 @@ const (
 // Invariants: a call fails only if all links of its cycle existed at one moment. Only the youngest wait of a cycle fails,
 // and all managers agree on which wait that is. A round visits each wait once, however many paths lead there.
 
-// Chase starts a deadlock search from a waiting lease.
-func (nt *Notifier) Chase(l *lock.Lease) {
+// DetectDeadlock starts a deadlock search from a waiting lease.
+func (nt *Notifier) DetectDeadlock(l *lock.Lease) {
 	if isBlocked(l) {
-		l.Search().Begin(time.Now())
+		l.DeadlockSearch().Begin(time.Now())
 		nt.beginRound(l, protocol.Scout, nil)
 	}
 }
@@ -55,8 +55,8 @@ func isBlocked(l *lock.Lease) bool { return l.State() == lock.Waiting && l.Block
 // takeOverSearch starts a search from a wait that an older wait's search has reached, unless it has searched recently.
 // The older wait has lasted for a deadlock timeout, so a recent search began after that wait, and sees the same cycle.
 func (nt *Notifier) takeOverSearch(l *lock.Lease) {
-	if isBlocked(l) && time.Since(l.Search().Began) >= nt.searchInterval() {
-		nt.Chase(l)
+	if isBlocked(l) && time.Since(l.DeadlockSearch().Began) >= nt.searchInterval() {
+		nt.DetectDeadlock(l)
 	}
 }
 
@@ -65,7 +65,7 @@ func (nt *Notifier) searchInterval() time.Duration { return max(nt.Opts.Deadlock
 
 // beginRound starts a round of a deadlock search from a waiting lock.
 func (nt *Notifier) beginRound(l *lock.Lease, flags protocol.Round, before []uint64) {
-	nt.forwardChase(protocol.Chase{Manager: nt.ID, Wait: l.Seq, Before: before}, protocol.NewRound(l.Search().NextRound(), flags), l)
+	nt.forwardChase(protocol.Chase{Manager: nt.ID, Wait: l.Seq, Before: before}, protocol.NewRound(l.DeadlockSearch().NextRound(), flags), l)
 }
 
 // waiterEnd describes a local wait as the waiting end of a link.
@@ -130,7 +130,7 @@ func (nt *Notifier) onChase(c protocol.Chase) {
 		return
 	}
 	for l := range nt.HeldOn(string(last.Key)) {
-		if !l.InSession() || l.IsLeft() || l.InRedis().Seq != holder.Number || ownvalue.ID(l.Value) != holder.ID {
+		if !l.InSession() || l.CallerUnlocked() || l.InRedis().Seq != holder.Number || ownvalue.ID(l.Value) != holder.ID {
 			continue
 		}
 		wait := l.BlockedOn()
@@ -151,11 +151,11 @@ func (nt *Notifier) onChase(c protocol.Chase) {
 // again by another path, through a cycle of other waits, or from another node of a quorum. Rounds without a number are
 // distinguished by their time of arrival.
 func (nt *Notifier) markVisited(c protocol.Chase, l *lock.Lease) bool {
-	s, name, now := l.Search(), c.Name(), time.Now()
-	if at, again := s.Passed[name]; again && (c.Round() != 0 || now.Sub(at) < nt.searchInterval()) {
+	s, name, now := l.DeadlockSearch(), c.Name(), time.Now()
+	if at, again := s.Visited[name]; again && (c.Round() != 0 || now.Sub(at) < nt.searchInterval()) {
 		return false
 	}
-	s.Pass(name, now, roundMemory)
+	s.Visit(name, now, roundMemory)
 	return true
 }
 

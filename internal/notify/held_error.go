@@ -36,7 +36,7 @@ func (nt *Notifier) Refuse(l *lock.Lease, reason error) {
 	}
 	limit := HolderLookupTimeout
 	if l.Try {
-		limit = min(limit, l.AnswerBy().Sub(now)) // TryLock takes no longer than its TTL
+		limit = min(limit, l.AnswerDeadline().Sub(now)) // TryLock takes no longer than its TTL
 	}
 	timeout := nt.Mu.After(limit, func() {
 		if l.State() == lock.Waiting {
@@ -59,7 +59,7 @@ func (nt *Notifier) Refuse(l *lock.Lease, reason error) {
 
 // holderIsFresh reports whether asking Redis would reveal nothing new about the key's holder.
 func (nt *Notifier) holderIsFresh(ln *lock.Line, now time.Time) bool {
-	seen := ln.Seen()
+	seen := ln.LastHolder()
 	if seen.Holder == "" || now.Sub(seen.At) > holderCacheTTL {
 		return false
 	}
@@ -71,7 +71,7 @@ func (nt *Notifier) holderIsFresh(ln *lock.Line, now time.Time) bool {
 // cachedInfo returns what is known about a key without asking Redis.
 func (nt *Notifier) cachedInfo(ln *lock.Line, now time.Time) inspect.Info {
 	info := inspect.Info{Key: ln.Key, QueueLen: ln.Length, At: now}
-	if s := ln.Seen(); s.Holder != "" {
+	if s := ln.LastHolder(); s.Holder != "" {
 		left := s.Remaining
 		if left >= 0 {
 			left = max(0, left-now.Sub(s.At))
@@ -92,7 +92,7 @@ type lineBackend interface {
 }
 
 func (nt *Notifier) whyNotInLine(l *lock.Lease) error {
-	if be, ok := nt.backend.(lineBackend); ok && !l.Try && !l.IsFollowing() {
+	if be, ok := nt.backend.(lineBackend); ok && !l.Try && !l.IsHandoverMember() {
 		return be.WhyNotInLine(l)
 	}
 	return nil
@@ -101,13 +101,13 @@ func (nt *Notifier) whyNotInLine(l *lock.Lease) error {
 // hasLocalPlace reports whether a waiter has a place only among this manager's callers, and none in Redis.
 func (nt *Notifier) hasLocalPlace(l *lock.Lease) bool {
 	_, hasLine := nt.backend.(lineBackend)
-	return !hasLine || nt.Opts.Poll > 0 || l.Try || l.IsFollowing()
+	return !hasLine || nt.Opts.Poll > 0 || l.Try || l.IsHandoverMember()
 }
 
 // lastPlace returns a waiter's last known place without asking Redis, or 0 if it has none or the place is unknown.
 func (nt *Notifier) lastPlace(l *lock.Lease) int {
 	if nt.hasLocalPlace(l) {
-		return l.Place(inspect.MaxParties)
+		return l.Position(inspect.MaxParties)
 	}
 	return nt.backend.(lineBackend).LastPlace(l)
 }
@@ -115,7 +115,7 @@ func (nt *Notifier) lastPlace(l *lock.Lease) int {
 // placeIn returns a waiter's place among the waiters of all processes, given the front of the queue; 0 if it has none.
 func (nt *Notifier) placeIn(l *lock.Lease, queue []inspect.Party) int {
 	if nt.hasLocalPlace(l) {
-		return l.Place(inspect.MaxParties)
+		return l.Position(inspect.MaxParties)
 	}
 	score := l.InRedis().Driver.Progress().Joined
 	if score == 0 {

@@ -59,7 +59,7 @@ func (lis *listener) logAttrs() []any {
 func (lis *listener) IsUnused() bool { return !lis.requested && !lis.notifier.needsNotices() }
 
 // HasEnded reports whether the client was closed.
-func (lis *listener) HasEnded() bool { return lis.notifier.Ended != nil }
+func (lis *listener) HasEnded() bool { return lis.notifier.ClientErr != nil }
 
 // Channels returns the manager's channel and the followed channels. watchHolds adds the keys for each new connection.
 func (lis *listener) Channels() (first, others []string) {

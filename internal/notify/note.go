@@ -43,9 +43,9 @@ type description struct {
 	inHash bool      // the description is also in the hash protocol.AboutOf
 }
 
-// Present publishes the manager's identity, and keeps the lock's description current. It is called once the lock is held
+// OnHeld publishes the manager's identity, and keeps the lock's description current. It is called once the lock is held
 // or waits in the line, and with each extension.
-func (nt *Notifier) Present(l *lock.Lease, now time.Time) {
+func (nt *Notifier) OnHeld(l *lock.Lease, now time.Time) {
 	if nt.Closed() {
 		return
 	}
@@ -82,13 +82,13 @@ func (nt *Notifier) scheduleDescribe(wait time.Duration) {
 // describeLongHolds describes the locks that have been held for longHold, unless more than maxWatchedLocks are held.
 func (nt *Notifier) describeLongHolds() {
 	nt.described.scheduled = false
-	if nt.Closed() || nt.Holding() > maxWatchedLocks {
+	if nt.Closed() || nt.HeldCount() > maxWatchedLocks {
 		return
 	}
 	now := time.Now()
 	for l := range nt.AllHeld {
 		switch {
-		case l.IsLeft() || l.HasChosenValue() || nt.described.byLease[l.InRedis()] != nil:
+		case l.CallerUnlocked() || l.HasChosenValue() || nt.described.byLease[l.InRedis()] != nil:
 		case now.Sub(l.HeldSince()) < longHold:
 			nt.scheduleDescribe(longHold / 2)
 		default:
@@ -172,7 +172,7 @@ func (nt *Notifier) eraseDescription(l *lock.Lease) {
 		return
 	}
 	keys := []any{l.Key, d.key}
-	if d.inHash && !l.IsCandidate() { // a leader removes its record itself, and notifies its followers
+	if d.inHash && !l.IsForLeader() { // a leader removes its record itself, and notifies its followers
 		keys = append(keys, protocol.AboutOf(l.Key))
 	}
 	for _, r := range nt.Inspector.Runners() {

@@ -68,7 +68,7 @@ func (nt *Notifier) TrackHold(l *lock.Lease, now time.Time) {
 	}
 	nt.scheduleWatch()
 	if nt.IsWatched(l.Key) {
-		nt.AskWhoWaits(l)
+		nt.QueryWaiters(l)
 	}
 }
 
@@ -84,7 +84,7 @@ func (nt *Notifier) HoldEnded(l *lock.Lease) {
 // otherwise fire needlessly after every turn. After a short wait, one timer serves many turns, and is left running.
 func (nt *Notifier) OnQueuedRelease(l *lock.Lease) {
 	n := &nt.notices
-	if n.startTimer != nil && nt.Holding() == 0 && l.HeldSince().Sub(l.Began) > briefHold/2 && n.startTimer.Stop() {
+	if n.startTimer != nil && nt.HeldCount() == 0 && l.HeldSince().Sub(l.Began) > briefHold/2 && n.startTimer.Stop() {
 		n.startTimer = nil
 	}
 }
@@ -93,18 +93,18 @@ func (nt *Notifier) OnQueuedRelease(l *lock.Lease) {
 func (nt *Notifier) startListeners() {
 	n := &nt.notices
 	n.startTimer = nil
-	if nt.Closed() || n.allRunning() || nt.Holding() == 0 {
+	if nt.Closed() || n.allRunning() || nt.HeldCount() == 0 {
 		return
 	}
-	if rest := time.Until(nt.HoldingSince().Add(briefHold)); rest > 0 {
+	if rest := time.Until(nt.OldestHeldSince().Add(briefHold)); rest > 0 {
 		n.startTimer = nt.Mu.After(rest, nt.startListeners)
 		return
 	}
-	nt.ListenToOthers()
+	nt.SubscribeToNotices()
 }
 
-// ListenToOthers starts to listen for notices at every Source.
-func (nt *Notifier) ListenToOthers() {
+// SubscribeToNotices starts to listen for notices at every Source.
+func (nt *Notifier) SubscribeToNotices() {
 	n := &nt.notices
 	if nt.Closed() || n.allRunning() {
 		return
@@ -128,7 +128,7 @@ func (nt *Notifier) ListenToOthers() {
 }
 
 // needsNotices reports whether a missed message would matter at present.
-func (nt *Notifier) needsNotices() bool { return nt.Holding() > 0 || len(nt.notices.followers) > 0 }
+func (nt *Notifier) needsNotices() bool { return nt.HeldCount() > 0 || len(nt.notices.followers) > 0 }
 
 var _ lock.Follower = (*Notifier)(nil)
 
@@ -157,7 +157,7 @@ func (nt *Notifier) Follow(key, channel string) (wakeups <-chan struct{}, stop f
 	} else {
 		f.wakeups <- struct{}{} // the channel's subscription may be confirmed already
 	}
-	nt.ListenToOthers()
+	nt.SubscribeToNotices()
 	nt.probeSoon(time.Now())
 	return f.wakeups, func() {
 		nt.Mu.Lock()
@@ -210,7 +210,7 @@ func (nt *Notifier) watchesHolds() bool {
 func (nt *Notifier) watchHolds() {
 	n, now := &nt.notices, time.Now()
 	n.watchScheduled = false
-	if nt.Closed() || nt.Holding() > maxWatchedLocks {
+	if nt.Closed() || nt.HeldCount() > maxWatchedLocks {
 		return
 	}
 	added := make([]int, len(n.listeners))

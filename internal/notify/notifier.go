@@ -18,7 +18,7 @@ type Backend interface {
 	// OnWanted is called when a caller of another manager waits for a key that this manager may hold.
 	OnWanted(w protocol.Wanted)
 
-	// AskWhoWaits calls MarkContended, now or later, if somebody waits for the key of a held lease.
+	// QueryWaiters calls MarkContended, now or later, if somebody waits for the key of a held lease.
 	AskWhoWaits(l *lock.Lease)
 
 	// AwaitedHolder returns the owner value of the only holder that may be notified of a line's waiters. The result is

@@ -63,7 +63,7 @@ func (nt *Notifier) recordWrite(l *lock.Lease, now time.Time) {
 
 // recordTTL records the TTL of a held lock.
 func (nt *Notifier) recordTTL(l *lock.Lease) {
-	isOnlyLock := nt.Holding() == 0 || nt.Holding() == 1 && nt.AnyHeld() == l // a new lock is not counted yet
+	isOnlyLock := nt.HeldCount() == 0 || nt.HeldCount() == 1 && nt.AnyHeld() == l // a new lock is not counted yet
 	if p := &nt.probes; isOnlyLock || l.TTL < p.shortestTTL {
 		p.shortestTTL = l.TTL
 	}
@@ -117,7 +117,7 @@ func (nt *Notifier) runDueProbes() {
 func (lis *listener) probeIfDue(moved bool) {
 	nt, p, now := lis.notifier, &lis.probe, time.Now()
 	p.moved = p.moved || moved
-	if nt.Closed() || nt.Ended != nil || !nt.needsNotices() || !lis.ready { // Opened resumes the probes
+	if nt.Closed() || nt.ClientErr != nil || !nt.needsNotices() || !lis.ready { // Opened resumes the probes
 		return
 	}
 	due := p.at.Add(nt.routineInterval())
@@ -138,10 +138,10 @@ func (lis *listener) probeIfDue(moved bool) {
 // acquiredSinceProbe reports whether a lock was requested and acquired since a listener's last probe, and some lock has
 // been held for briefHold.
 func (nt *Notifier) acquiredSinceProbe(lis *listener, now time.Time) bool {
-	if nt.Holding() == 0 || !nt.probes.newestCallAt.After(lis.probe.at) {
+	if nt.HeldCount() == 0 || !nt.probes.newestCallAt.After(lis.probe.at) {
 		return false
 	}
-	if now.Sub(nt.HoldingSince()) < briefHold {
+	if now.Sub(nt.OldestHeldSince()) < briefHold {
 		nt.probeSoon(now)
 		return false
 	}
@@ -160,7 +160,7 @@ func (lis *listener) sendProbe(now time.Time) {
 	p.awaited = echo
 	// A plain PUBLISH is enough if recent writes have shown that the command connections lead to the master.
 	request := &inspect.Call{Args: []any{"publish", lis.channel, echo.String()}}
-	if key != "" && (!s.SingleServer || !written && nt.Holding() > 0) {
+	if key != "" && (!s.SingleServer || !written && nt.HeldCount() > 0) {
 		request = inspect.Script("echo.lua", []any{key}, lis.channel, echo.String())
 	}
 	request.Done = func(reply any, err error) {

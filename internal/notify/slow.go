@@ -21,9 +21,9 @@ type slowWait struct {
 // maxSlowWarnings is how many slow waits are logged at once. The others are logged a little later.
 const maxSlowWarnings = 10
 
-// Waits starts the timer for slow waits, if WithSlowWait is set and the timer is not running.
-func (nt *Notifier) Waits(l *lock.Lease) {
-	if s := &nt.slow; nt.Opts.SlowWait > 0 && !s.running && !l.IsCandidate() {
+// OnWait starts the timer for slow waits, if WithSlowWait is set and the timer is not running.
+func (nt *Notifier) OnWait(l *lock.Lease) {
+	if s := &nt.slow; nt.Opts.SlowWait > 0 && !s.running && !l.IsForLeader() {
 		s.set(nt, nt.Opts.SlowWait)
 	}
 }
@@ -55,7 +55,7 @@ func (nt *Notifier) logSlowWaits() {
 	var slow []*lock.Lease
 	next := time.Time{}
 	nt.Lines(func(ln *lock.Line) {
-		l := ln.LongestWait()
+		l := ln.OldestWaiter()
 		if l == nil {
 			return
 		}

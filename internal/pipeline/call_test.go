@@ -69,7 +69,7 @@ func TestHangingCallIsAbandoned(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var manager base.Base
 				require.NoError(t, manager.Init(nil))
-				time.AfterFunc(c.quits, manager.EndQuit)
+				time.AfterFunc(c.quits, manager.CancelQuit)
 				ctx, cancel := context.WithTimeout(t.Context(), c.ends)
 				defer cancel()
 				began, policy := time.Now(), Policy{Timeout: 2 * time.Second, JoinedBy: &manager}
@@ -82,7 +82,7 @@ func TestHangingCallIsAbandoned(t *testing.T) {
 				require.Equal(t, time.Hour, time.Since(began), "Close must wait for the abandoned call")
 
 				manager.Mu.Lock()
-				manager.Reach(base.Closed)
+				manager.AdvanceTo(base.Closed)
 				manager.Exit()
 				_, err = Call(t.Context(), policy, hang)
 				require.ErrorIs(t, err, errs.ErrClosed)

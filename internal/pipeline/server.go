@@ -170,13 +170,13 @@ func (s *Server[R]) RTT() *RoundTrip { return &s.rtt }
 func (s *Server[R]) Touch() {
 	if !s.touched {
 		s.touched = true
-		s.dispatcher.mu.Touch(s)
+		s.dispatcher.mu.AddExitHook(s)
 	}
 }
 
-// Leave starts to send a batch if one is due. If other batches are in flight and no request is urgent, the sender yields
+// BeforeExit starts to send a batch if one is due. If other batches are in flight and no request is urgent, the sender yields
 // first, so that goroutines about to submit can join the batch. Concurrent callers thus make fewer and larger batches.
-func (s *Server[R]) Leave() {
+func (s *Server[R]) BeforeExit() {
 	s.touched = false
 	if s.waking && !s.urgent || !s.mayStart() {
 		return

@@ -48,8 +48,8 @@ func withSubscription(t *testing.T, first, secondary []string, test func(t *test
 		require.NoError(t, r.manager.Init(nil))
 		r.Init(&r.manager, Options{RTT: new(pipeline.RoundTrip), Client: client, PrimaryPrefix: "first", NeedsPrimary: true}, r)
 		defer func() { // also after a failure, as leftover goroutines cause a panic
-			r.do(func() { r.manager.Reach(base.Closed) })
-			r.manager.EndQuit()
+			r.do(func() { r.manager.AdvanceTo(base.Closed) })
+			r.manager.CancelQuit()
 			r.Close()
 			r.manager.Running.Wait()
 			_ = client.Close()

@@ -221,7 +221,7 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 		t.status.Refused()
 	}
 	if !r.Unfinished() {
-		ln.Sees(r.Holder, r.Remaining, now)
+		ln.RecordHolder(r.Holder, r.Remaining, now)
 	}
 	if !o.joins() {
 		t.status.NoEffect()
@@ -242,10 +242,10 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 	}
 	t.score = r.Score
 	t.status.Queued(positionOf(r))
-	be.notifier.Present(t.Lease, now)
+	be.notifier.OnHeld(t.Lease, now)
 	t.ReportQueued(now)
 	t.recordSeen(o.Sent, r.Server)
-	ln.FoundTaken(now)
+	ln.MarkTaken(now)
 	switch {
 	case r.BehindOther: // a waiter that gets the lock soon needs no details of the queue
 		be.recheckBy(ln, now, shortestRecheck)
@@ -326,7 +326,7 @@ func (be *Backend) confirmHolder(ln *line, holder string) {
 // onKeyTaken handles the reply that the key has another holder, for a ticket that has not joined the queue.
 func (be *Backend) onKeyTaken(t *ticket, now time.Time) {
 	ln := t.line
-	ln.FoundTaken(now)
+	ln.MarkTaken(now)
 	switch {
 	case t.State() != lock.Waiting:
 	case t.Try && t.Resumes() == "" && t.failsByGuard():
@@ -343,7 +343,7 @@ func (be *Backend) onKeyTaken(t *ticket, now time.Time) {
 		if be.opts.MaxQueue > 0 && ln.Length > be.opts.MaxQueue {
 			ln.last().Abandon(errs.ErrQueueFull)
 		}
-		if seen := ln.Seen(); be.polls() {
+		if seen := ln.LastHolder(); be.polls() {
 			be.onPollResult(ln, seen.Holder, seen.Remaining-now.Sub(seen.At), now)
 		}
 	}
@@ -354,7 +354,7 @@ func (be *Backend) refuse(t *ticket) {
 	hadLeftovers := be.triesWithLeftovers[t]
 	delete(be.triesWithLeftovers, t)
 	if !hadLeftovers || t.line.Length > 0 { // nobody may overtake a waiter
-		be.notifier.Refuse(t.Lease, t.WhyRefused())
+		be.notifier.Refuse(t.Lease, t.RefusalReason())
 		return
 	}
 	be.afterLeftovers(t, func() { be.acquire(t, acquireNoWait) })
@@ -393,7 +393,7 @@ func (be *Backend) replicated(o *op) bool {
 // holder, after the grant. It is the reverse of isStaleGrant.
 func (t *ticket) hasLost(o *op, r protocol.AcquireReply) bool {
 	health := &t.line.slot.health
-	if t.State() != lock.Held || t.asOf == 0 || r.Server <= t.asOf || t.epoch != health.epoch || o.Sent.Before(health.doubtedAt) || t.IsVoid(o.Sent) {
+	if t.State() != lock.Held || t.asOf == 0 || r.Server <= t.asOf || t.epoch != health.epoch || o.Sent.Before(health.doubtedAt) || t.PredatesConversion(o.Sent) {
 		return false
 	}
 	return r.Held && r.Absent || !r.Held && r.Holder != t.Value

@@ -149,7 +149,7 @@ func checkAnyReply(t *testing.T, o *op, now time.Time) {
 			require.False(t, o.release == releaseFree)
 			return // the release falls back to release.lua
 		}
-		require.False(t, l.IsAwaited(), "Unlock would hang")
+		require.False(t, l.IsUnlockWaiting(), "Unlock would hang")
 		require.Equal(t, lock.Gone, l.State())
 		return
 	case opExtend:

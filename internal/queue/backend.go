@@ -34,7 +34,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	}
 	be := &Backend{
 		Base: &table.Base, table: table, opts: &table.Opts, client: client, idArg: table.ID, topology: new(oneServer),
-		slots: make(map[uint16]*slot), tickets: make(map[uint64]*ticket), chosenValues: make(lock.Names), localHandovers: make(map[*lock.Group]bool),
+		slots: make(map[uint16]*slot), tickets: make(map[uint64]*ticket), chosenValues: make(lock.ValueIndex), localHandovers: make(map[*lock.Group]bool),
 		leftovers: make(map[string]*leftovers), triesWithLeftovers: make(map[*ticket]bool),
 		keyspace: keyspace.Settings{
 			Base: &table.Base, Passive: table.Opts.Keyspace == lock.KeyspacePassive,
@@ -93,12 +93,12 @@ func (be *Backend) Masters(ctx context.Context) ([]redis.UniversalClient, error)
 func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
 	sl := be.slotOf(l.Key)
 	ln := sl.lines[l.Key]
-	if ln != nil && l.FindsFull(&ln.Line, ln.claiming) {
+	if ln != nil && l.ExceedsMaxQueue(&ln.Line, ln.claiming) {
 		return errs.ErrQueueFull
 	}
-	namesake := be.chosenValues.Namesake(l)
+	namesake := be.chosenValues.Duplicate(l)
 	if namesake != nil && namesake.State() != lock.Held && !be.isLeftover(namesake) {
-		return l.RefuseNamesake()
+		return l.RefuseDuplicateValue()
 	}
 	ln = be.lineFor(sl, l.Key)
 	switch {
@@ -126,8 +126,8 @@ func (be *Backend) Load(now time.Time) (requests, away int) {
 	return be.Requests(), away
 }
 
-// TurnAway releases the keys that linger, and fails the callers that wait in a local handover.
-func (be *Backend) TurnAway() {
+// RejectWaiters releases the keys that linger, and fails the callers that wait in a local handover.
+func (be *Backend) RejectWaiters() {
 	for _, s := range be.lingers.idle {
 		be.releaseLingering(s)
 	}

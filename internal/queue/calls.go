@@ -35,7 +35,7 @@ func (be *Backend) Break(ctx context.Context, key string, b notify.BreakRequest)
 		be.Exit()
 		return nil
 	}
-	left.TTL = lock.MaxUnlock
+	left.TTL = lock.UnlockTimeout
 	x := be.orphan(left)
 	x.AwaitRelease(time.Now())
 	be.discard(x)
@@ -67,7 +67,7 @@ func (be *Backend) OnBroken(value string, lease *lock.Lease) {
 			g.Lease.Lose(errs.ErrBroken)
 		}
 	}
-	for l := range be.table.AllAwaited {
+	for l := range be.table.AllAwaitingAnswer {
 		if l.Value == value {
 			l.ForbidReuse()
 		}

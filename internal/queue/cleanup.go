@@ -19,7 +19,7 @@ func (be *Backend) cleanUp(t *ticket) {
 		be.forget(t) // Redis knows only the group's lease
 		return
 	}
-	if t.IsConverting() || t.IsAsking() {
+	if t.IsConverting() || t.HasHandoverCallInFlight() {
 		return
 	}
 	if t.status.Idle() && !t.written && t.Token == 0 {
@@ -29,7 +29,7 @@ func (be *Backend) cleanUp(t *ticket) {
 	switch t.status.CleanUp(t.HasChosenValue()) {
 	case ticketstate.Release:
 		how := be.releaseModeOf(t)
-		be.submit(&op{kind: opRelease, ticket: t, release: how, endsLinger: how == releaseLinger, Attempt: server.Attempt{Since: t.ReleaseSince()}})
+		be.submit(&op{kind: opRelease, ticket: t, release: how, endsLinger: how == releaseLinger, Attempt: server.Attempt{Since: t.ReleaseStartTime()}})
 	case ticketstate.Forget:
 		be.forget(t)
 	}
@@ -81,7 +81,7 @@ func (be *Backend) undoLate(t *ticket) {
 		be.dequeue(t)
 		return
 	}
-	t.AfterPromise(func() { be.discard(be.orphanOf(t)) })
+	t.AfterValidity(func() { be.discard(be.orphanOf(t)) })
 }
 
 // recordWritten records that an acquire was written to a connection: its batch has ended, or has stalled after the write.

@@ -44,7 +44,7 @@ func (t *ticket) Enter() {
 // the key without noticing.
 func (be *Backend) awaitChosenValue(t *ticket) {
 	next := func() { be.afterLeftovers(t, func() { be.takeChosenValue(t) }) }
-	if other := be.chosenValues.Namesake(t.Lease); other != nil && other.State() == lock.Held {
+	if other := be.chosenValues.Duplicate(t.Lease); other != nil && other.State() == lock.Held {
 		resume := be.holdBack(t)
 		be.notifier.Check(other, &notify.CheckWaiter{Ctx: t.Ctx(), Done: func(err error) {
 			if err != nil {
@@ -59,8 +59,8 @@ func (be *Backend) awaitChosenValue(t *ticket) {
 
 // takeChosenValue lets a ticket with a chosen value proceed, unless the value is still in use.
 func (be *Backend) takeChosenValue(t *ticket) {
-	if be.chosenValues.Namesake(t.Lease) != nil {
-		t.Abandon(t.RefuseNamesake())
+	if be.chosenValues.Duplicate(t.Lease) != nil {
+		t.Abandon(t.RefuseDuplicateValue())
 		return
 	}
 	be.chosenValues.Add(t.Lease)
@@ -106,7 +106,7 @@ func (t *ticket) Lost() {
 	be := t.backend()
 	t.status.Lost()
 	// A late grant message must not be mistaken for one that nobody waits for.
-	t.AfterPromise(func() { be.unindex(t) })
+	t.AfterValidity(func() { be.unindex(t) })
 	t.LeaveLocalHandover()
 	be.releaseIfLost(t)
 }
@@ -134,18 +134,18 @@ func (t *ticket) Release(was lock.State) {
 	}
 }
 
-// Awaited does nothing: Unlock gets its result from the one reply to the release.
-func (t *ticket) Awaited() {}
+// OnUnlockWaiting does nothing: Unlock gets its result from the one reply to the release.
+func (t *ticket) OnUnlockWaiting() {}
 
 // Progress returns how far the acquisition has come.
 func (t *ticket) Progress() lock.Progress {
-	return lock.Progress{Asking: t.status.Acquiring(), Waits: t.waits(), Joined: t.score, Unaware: t.isBehindOther(), HeldBack: t.whyHeldBack()}
+	return lock.Progress{InFlight: t.status.Acquiring(), Waits: t.waits(), Joined: t.score, BehindOther: t.isBehindOther(), HeldBack: t.whyHeldBack()}
 }
 
-// Overdue returns why a TryLock had no answer in time.
-func (t *ticket) Overdue(within time.Duration) error {
+// TimeoutError returns why a TryLock had no answer in time.
+func (t *ticket) TimeoutError(within time.Duration) error {
 	err := server.TimeoutError(within, t.Failure(), t.backend().withSlowRTT(t, nil)...)
-	if t.TTL <= lock.MaxTry { // any grant would come too late
+	if t.TTL <= lock.TryTimeout { // any grant would come too late
 		return errs.Causes(errs.ErrNotAcquired, err)
 	}
 	return err

@@ -40,7 +40,7 @@ func (be *Backend) checkForMixedClients(t *ticket, now time.Time) {
 	}
 	var call *inspect.Call
 	var found func(reply any) bool
-	switch before, _, known := ownvalue.Parse(t.line.Seen().Holder); {
+	switch before, _, known := ownvalue.Parse(t.line.LastHolder().Holder); {
 	case !f.twoFences:
 		fence, _, _ := protocol.SharedNames(protocol.SlotTag(protocol.SlotOf(t.Key)))
 		recent := t.Token - maxFleetPause.Microseconds()

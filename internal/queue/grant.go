@@ -117,7 +117,7 @@ func (be *Backend) undoRegrant(t *ticket, token int64) bool {
 //
 // A follower in a local handover was taken out of the queue while another member had the key, so any grant to it is older.
 func (be *Backend) isStaleGrant(t *ticket, server time.Duration) bool {
-	if t.IsFollowing() {
+	if t.IsHandoverMember() {
 		return true
 	}
 	if !t.sharesClock(t.line.slot) || server >= t.asOf {
@@ -147,7 +147,7 @@ func (be *Backend) recordGrant(t *ticket) {
 // releaseUnwantedGrant releases a grant that no local caller waits for any more. It leaves the grant of a chosen value
 // alone: the message may be a duplicate, and the key may have another holder by now.
 func (be *Backend) releaseUnwantedGrant(g protocol.Grant) {
-	if lock.IsChosen(g.Seq) {
+	if lock.IsChosenValueSeq(g.Seq) {
 		be.Warn("a grant that nobody waits for has to run out", "key", g.Key, "owner", ownvalue.ID(g.Value))
 		return
 	}

@@ -166,7 +166,7 @@ func (be *Backend) holdBackGrant(t *ticket, c *check, now time.Time) {
 		t.StopStealing()
 	}
 	t.status.Queued(ticketstate.HeldBack)
-	ln.FoundTaken(now)
+	ln.MarkTaken(now)
 	t.ReportQueued(now)
 	if be.polls() {
 		ln.markUnsent(t)

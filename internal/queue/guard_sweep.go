@@ -53,7 +53,7 @@ func (be *Backend) startGuard() {
 
 // checkPeriodically checks the one marker, or that of a random slot.
 func (be *Backend) checkPeriodically() {
-	if be.Closed() || be.Ended != nil {
+	if be.Closed() || be.ClientErr != nil {
 		return
 	}
 	be.guard.timer.Reset(checkEvery)
@@ -89,7 +89,7 @@ func (be *Backend) sweepIfFirst(s *shard, now time.Time) {
 
 // continueSweep checks the next slots, once the previous ones are done.
 func (be *Backend) continueSweep() {
-	if g := &be.guard; g.pending == 0 && !be.Closed() && be.Ended == nil {
+	if g := &be.guard; g.pending == 0 && !be.Closed() && be.ClientErr == nil {
 		for range min(g.unswept, sweepChunk) {
 			g.unswept--
 			be.checkSlot(uint16(g.unswept))

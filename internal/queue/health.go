@@ -88,7 +88,7 @@ func (*probes) complete(be *Backend, o *op, s *shard, err error, now time.Time) 
 
 // probe asks the master of a slot whether it counts this manager as a subscriber.
 func (be *Backend) probe(sl *slot) {
-	if !sl.health.probing && sl.ready && !be.Closed() && be.Ended == nil && !be.polls() {
+	if !sl.health.probing && sl.ready && !be.Closed() && be.ClientErr == nil && !be.polls() {
 		sl.health.probing = true
 		be.submit(&op{kind: opProbe, target: sl})
 	}
@@ -141,7 +141,7 @@ func (be *Backend) onProbeReply(o *op, s *shard, err error, now time.Time) {
 		h.verified, h.unseen = true, 0
 	case receivers < 0:
 		// Grants are confirmed one by one, which is safe.
-		if be.IsNews("numsub") {
+		if be.IsFirstTime("numsub") {
 			be.Warn("scripts cannot count subscribers, as the server does not allow it or the user lacks +pubsub|numsub (in a cluster +pubsub|shardnumsub): " +
 				"each lock that is handed over costs a round trip more, and waiters that died cost their TTL")
 		}

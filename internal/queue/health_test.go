@@ -173,7 +173,7 @@ func TestProbe(t *testing.T) {
 		m.onProbeReply(o, m.Servers[0], err, sent)
 	}
 	renewed := func(m *Backend) bool { // or is about to be renewed
-		return len(m.Mu.PutOff()) > 0
+		return len(m.Mu.TakeDeferred()) > 0
 	}
 	m, l, _ := newVerified(t)
 	e, sl := &m.Servers[0].events, l.line.slot
@@ -208,15 +208,15 @@ func TestProbe(t *testing.T) {
 
 	answer(m, sl, now, int64(-1), nil)
 	require.False(t, sl.health.verified, "where it is forbidden to ask, grants are confirmed")
-	require.Len(t, m.Mu.PutOff(), 1, "and it is said")
+	require.Len(t, m.Mu.TakeDeferred(), 1, "and it is said")
 	answer(m, sl, now, int64(-1), nil)
-	require.Empty(t, m.Mu.PutOff(), "once")
+	require.Empty(t, m.Mu.TakeDeferred(), "once")
 
 	answer(m, sl, now, int64(0), nil)
 	require.True(t, renewed(m), "not heard: subscribed anew")
 	require.Zero(t, sl.health.unseen-1)
 	answer(m, sl, now, int64(0), nil)
-	require.Len(t, m.Mu.PutOff(), 2, "twice in a row: said aloud, too")
+	require.Len(t, m.Mu.TakeDeferred(), 2, "twice in a row: said aloud, too")
 	l.line.ensureWait().recheckAt = time.Time{}
 	m.recheckBy(l.line, now, time.Hour)
 	require.WithinDuration(t, now.Add(unboundedRecheck), l.line.ensureWait().recheckAt, 10*time.Millisecond, "and rechecked by the clock")

@@ -40,11 +40,11 @@ func (s *shard) maxCopies(o *op, now time.Time) int {
 		return 0
 	case o.extends() && t.State() == lock.Held && o.extension.IsWanted():
 	case o.acquires() && t.State() == lock.Waiting && !t.HasChosenValue(): // a copy may come late
-	case o.kind == opRelease && !t.HasChosenValue() && (t.IsAwaited() || o.ticket.MayBeLeased(o.Since, now)):
+	case o.kind == opRelease && !t.HasChosenValue() && (t.IsUnlockWaiting() || o.ticket.MayBeInRedis(o.Since, now)):
 	default:
 		return 0
 	}
-	if o.kind == opRelease && !t.IsAwaited() {
+	if o.kind == opRelease && !t.IsUnlockWaiting() {
 		return server.ImmediateCopies // thousands of callers may have given up
 	}
 	return server.MaxCopies
@@ -126,7 +126,7 @@ func (be *Backend) acquireAnsweredLate(o *op, err error) {
 	} else if err == nil {
 		r.Token, r.Absent = o.token()
 	}
-	if err != nil && !r.Held && (!o.Failure.MayHaveRun() || o.Hedge.Copies > 0 || be.HasClosed()) {
+	if err != nil && !r.Held && (!o.Failure.MayHaveRun() || o.Hedge.Copies > 0 || be.IsCloseDone()) {
 		return // the copy had no effect, or another copy will show it; nothing is sent after Close
 	}
 	be.onGrantToOtherWaiter(t.Key, r)

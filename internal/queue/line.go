@@ -18,7 +18,7 @@ import (
 //   - unsent waiters are the last in the line, except for a steal, which does not wait its turn;
 //   - a line with waiters has recheckAt set, has an acquire in flight, delays its joins, or is rechecked after a local
 //     handover's call, so no wake-up is lost for good;
-//   - a line stays in its slot while it has waiters or acquires in flight, and for lock.LineMemory after its key was
+//   - a line stays in its slot while it has waiters or acquires in flight, and for lock.ContentionMemory after its key was
 //     last found taken.
 type line struct {
 	lock.Line
@@ -174,7 +174,7 @@ func (ln *line) refuseUnsent(err error) {
 // seemsFree reports whether a claim is worth trying: no local waiter is in the queue or has an acquire in flight, and
 // the key was not found taken recently.
 func (ln *line) seemsFree(now time.Time) bool {
-	return ln.acquiring == 0 && ln.firstInQueue() == nil && now.Sub(ln.Contended) > lock.LineMemory
+	return ln.acquiring == 0 && ln.firstInQueue() == nil && now.Sub(ln.Contended) > lock.ContentionMemory
 }
 
 // queueLosses returns how often the queue of a ticket's key was found lost since the key's current line was created.

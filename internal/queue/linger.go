@@ -77,7 +77,7 @@ func (be *Backend) beginLinger(o *op, now time.Time) (released, lingers bool, er
 	case !now.Before(until): // the round trip is too long
 		be.lingers.tokens = int(o.tokens) / 2
 		return true, false, nil
-	case !t.mayLinger(), !t.IsAwaited(), first <= t.Token: // a break would go unnoticed, or may have been missed
+	case !t.mayLinger(), !t.IsUnlockWaiting(), first <= t.Token: // a break would go unnoticed, or may have been missed
 		return true, false, nil
 	}
 	t.PassValueOn()
@@ -90,7 +90,7 @@ func (be *Backend) beginLinger(o *op, now time.Time) (released, lingers bool, er
 	be.lingers.unexpired[s.key] = s
 	if now.Sub(be.lingers.subscribedAt) >= lingerSubscribeInterval {
 		be.lingers.subscribedAt = now
-		be.notifier.ListenToOthers()
+		be.notifier.SubscribeToNotices()
 	}
 	return true, true, nil
 }

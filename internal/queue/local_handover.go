@@ -82,8 +82,8 @@ func localHandoverOf(g *lock.Group) *localHandover { return g.LocalHandover.(*lo
 // Token returns the fencing token of the current holder.
 func (h *localHandover) Token() int64 { return h.token }
 
-// IsAsking reports whether a call of local_handover.lua is in flight.
-func (h *localHandover) IsAsking() bool { return h.call != noCall }
+// IsCallInFlight reports whether a call of local_handover.lua is in flight.
+func (h *localHandover) IsCallInFlight() bool { return h.call != noCall }
 
 // Forming tells an unlocking caller how to wait for Redis's first answer: see lock.LocalHandover.
 func (h *localHandover) Forming() (<-chan struct{}, time.Duration) {
@@ -177,7 +177,7 @@ func (be *Backend) passOnAfter(g *lock.Group, t *ticket) {
 	h := localHandoverOf(g)
 	if h.holder == t {
 		t.PassValueOn()
-		if remaining := t.Promised(); remaining > 0 { // the end of a lease is reported a little early
+		if remaining := t.RemainingValidity(); remaining > 0 { // the end of a lease is reported a little early
 			be.Mu.After(remaining, func() {
 				if h.holder = nil; be.Closed() {
 					return
@@ -262,14 +262,14 @@ func (be *Backend) checkHandover(g *lock.Group) {
 		return
 	}
 	remaining := be.maxTurnOf(t) - now.Sub(h.since)
-	if remaining <= 0 && t.IsFollowed() {
+	if remaining <= 0 && t.HasLocalSuccessor() {
 		t.line.holdTime = max(t.line.holdTime, now.Sub(h.since))
 		be.dissolve(g)
 	}
 	if !h.confirmedAt.After(h.since) {
 		be.sendHandoverCall(g)
 	}
-	if t.IsFollowed() {
+	if t.HasLocalSuccessor() {
 		be.checkHandoverIn(g, remaining, now)
 	}
 }

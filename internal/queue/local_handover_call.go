@@ -126,7 +126,7 @@ func (be *Backend) onHandoverReply(g *lock.Group, back, next []*ticket, sent tim
 		t.Lose(errs.ErrTakenAway)
 	default:
 		h.confirmedAt = sent
-		remaining := t.Believe(reply.Remaining, sent, now)
+		remaining := t.TrustedRemaining(reply.Remaining, sent, now)
 		t.Prolong(sent.Add(remaining - be.table.Drift(remaining)))
 		if h.holder != nil && !t.Renews() { // renewals extend the holder's lease anyway
 			h.holder.Prolong(t.ValidUntil)
@@ -168,10 +168,10 @@ func (be *Backend) afterHandoverCall(t *ticket, inQueue bool) {
 // releaseIfLost releases what is left of a key that was lost between two holders of a local handover, since nobody will
 // unlock it. An unanswered request may have prolonged the lease.
 func (be *Backend) releaseIfLost(t *ticket) {
-	if !t.IsLeft() || t.Group.LocalHandover == nil || localHandoverOf(t.Group).holder != nil || t.Group.Held() > 0 {
+	if !t.CallerUnlocked() || t.Group.LocalHandover == nil || localHandoverOf(t.Group).holder != nil || t.Group.Held() > 0 {
 		return
 	}
-	be.Mu.After(t.Promised(), func() {
+	be.Mu.After(t.RemainingValidity(), func() {
 		if t.State() == lock.Lost && !be.Closed() {
 			t.End()
 		}
@@ -200,7 +200,7 @@ func (be *Backend) dissolve(g *lock.Group) {
 		g.Dismiss(member)
 		x := ticketOf(member)
 		x.line = ln
-		x.MoveTo(&ln.Line)
+		x.SetLine(&ln.Line)
 		x.status.PutBack()
 		for before != nil && before.Seq < x.Seq {
 			before = before.next()

@@ -16,7 +16,7 @@ import (
 // OnWanted handles the notice that somebody waits for a key.
 func (be *Backend) OnWanted(w protocol.Wanted) {
 	be.cutLingerShort(w.Key)
-	be.table.MarkWanted(w.Key, w.Locks)
+	be.table.MarkContendedBySeq(w.Key, w.Locks)
 }
 
 // WhyNotInLine returns why a waiter cannot keep a place in the queue in Redis, or nil if it can.
@@ -62,7 +62,7 @@ func (be *Backend) LastPlace(lease *lock.Lease) int {
 	return 0
 }
 
-// AskWhoWaits finds out whether somebody waits for a lock that is held.
+// QueryWaiters finds out whether somebody waits for a lock that is held.
 func (be *Backend) AskWhoWaits(l *lock.Lease) {
 	if ln := be.slotOf(l.Key).lines[l.Key]; be.polls() && ln != nil && ln.Length > 0 {
 		l.MarkContended()
@@ -82,7 +82,7 @@ func (be *Backend) AskWhoWaits(l *lock.Lease) {
 // queue in Redis shows that somebody waits, whoever the holder is.
 func (be *Backend) AwaitedHolder(ln *lock.Line) string {
 	if be.polls() {
-		return ln.Seen().Holder
+		return ln.LastHolder().Holder
 	}
 	return ""
 }

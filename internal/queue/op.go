@@ -237,7 +237,7 @@ func (be *Backend) retryInBackground(s *shard, timeout time.Duration, send func(
 			return err
 		}, func(o pipeline.Outcome) (time.Duration, bool) {
 			be.Mu.Lock()
-			again, sendRest := onReply(sent, v, o.Err), be.SendRest
+			again, sendRest := onReply(sent, v, o.Err), be.SendRemaining
 			be.Exit()
 			if !again && sendRest != nil { // nobody else sends the requests that onReply submitted
 				sendRest()

@@ -61,7 +61,7 @@ func (be *Backend) onPollResult(ln *line, holder string, remaining time.Duration
 	if ln.Length == 0 {
 		return
 	}
-	ln.FoundTaken(now)
+	ln.MarkTaken(now)
 	for t := ln.first(); t != nil && (t == ln.first() || !w.queued); t = t.next() {
 		t.ReportQueued(now)
 	}

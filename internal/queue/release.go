@@ -54,8 +54,8 @@ func (*releases) shouldRetry(_ *Backend, o *op, err error, now time.Time) bool {
 // isWorthReleasing reports whether a release should still be sent: it has attempts left and is recent, or the lease may
 // not have expired yet.
 func (o *op) isWorthReleasing(now time.Time) bool {
-	isRecent := o.Attempts == 0 || o.ticket.IsAwaited() || now.Sub(o.Since) < lock.MaxUnlock
-	return o.Attempts < o.ReleaseAttempts() && isRecent || o.ticket.MayBeLeased(o.Since, now)
+	isRecent := o.Attempts == 0 || o.ticket.IsUnlockWaiting() || now.Sub(o.Since) < lock.UnlockTimeout
+	return o.Attempts < o.ReleaseAttempts() && isRecent || o.ticket.MayBeInRedis(o.Since, now)
 }
 
 func (*releases) complete(be *Backend, o *op, _ *shard, err error, now time.Time) {
@@ -83,11 +83,11 @@ func (be *Backend) onReleaseReply(o *op, err error, now time.Time) {
 	switch {
 	case err != nil:
 		t.AnswerUnlock(err)
-		if be.Ended != nil && t.Token == 0 {
+		if be.ClientErr != nil && t.Token == 0 {
 			break // the cause has been reported already
 		}
 		if be.Closed() {
-			be.FailClose(err)
+			be.SetCloseErr(err)
 		}
 		be.Warn("release failed, the lease has to run out",
 			"key", t.Key, "owner", ownvalue.ID(t.Value), "error", err)
@@ -162,7 +162,7 @@ func (be *Backend) awaitGrant(t *ticket) {
 // have had is over, whatever has delayed the release.
 func (o *op) mustKeepKey(now time.Time) bool {
 	t := o.ticket
-	return t.HasChosenValue() && (!t.status.Owns() || t.HasOutlived(o.Since, now))
+	return t.HasChosenValue() && (!t.status.Owns() || t.IsReleaseObsolete(o.Since, now))
 }
 
 // The backend finds out what the Redis user may do before anything has an effect. Otherwise a claim by plain commands
@@ -207,7 +207,7 @@ func (be *Backend) releaseWithoutScript(o *op) {
 		s.Client.PExpire(ctx, t.line.slot.fence.(string), 24*time.Hour)
 
 		be.Mu.Lock()
-		defer be.ExitAndSend(context.Background(), lock.MaxUnlock)
+		defer be.ExitAndSend(context.Background(), lock.UnlockTimeout)
 		o.Cmd = pipeline.NewCommand()
 		o.Cmd.SetVal(removed)
 		if err != nil && !errors.Is(err, redis.Nil) {

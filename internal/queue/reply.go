@@ -27,13 +27,13 @@ func (snd sender) HandleReplies(sent *pipeline.Batch[*op], now time.Time) (again
 		s.readCheck(c, c.cmd.Val(), c.cmd.Err(), b.Began, now)
 	}
 	cut, replies := b.IsCancelled(), s.Replies(sent, snd, now)
-	be.table.Expect(len(b.Requests))
+	be.table.ExpectAnswers(len(b.Requests))
 	for _, o := range b.Requests {
 		err := o.Classify(s.distrustRedirectedLoss(b, o, b.errOf(o)), cut)
 		if o.acquires() && (b.WasWritten() || o.Failure < protocol.Unsent) {
 			be.recordWritten(o.ticket, o.Failure == protocol.Unanswered && o.Hedge != nil && o.Hedge.Copies > 1)
 		}
-		if o.kind == opRelease && o.ticket.IsWorthRetries() {
+		if o.kind == opRelease && o.ticket.ShouldRetryRelease() {
 			o.RetryProxyError(err)
 		}
 		if err != nil {
@@ -69,7 +69,7 @@ func (snd sender) HandleReplies(sent *pipeline.Batch[*op], now time.Time) (again
 			continue
 		}
 		if o.acquires() {
-			o.ticket.Reached()
+			o.ticket.RecordConnected()
 		}
 		o.replicas = int32(b.replicas())
 		s.conclude(o, err, now)
@@ -188,7 +188,7 @@ func (be *Backend) shouldRetry(o *op, err error, now time.Time) bool {
 		o.ticket.SetFailure(err)
 	}
 	if be.Closed() {
-		return o.kind == opRelease && o.RetriesReleaseWhenClosed(be.Base, o.ticket.IsAwaited())
+		return o.kind == opRelease && o.RetriesReleaseWhenClosed(be.Base, o.ticket.IsUnlockWaiting())
 	}
 	return o.kind.shouldRetry(be, o, err, now)
 }
@@ -203,7 +203,7 @@ func (s *shard) failHeldBack(o *op, err error, now time.Time) {
 		t.SetFailure(err)
 	}
 	if o.Failure != protocol.Unanswered || o.Hedge == nil { // one copy's silence does not show that the others can connect
-		t.NoteReach(s.HasAnswered(), o.Failure == protocol.Unsent, now, giveUpUnreached)
+		t.RecordDialResult(s.HasAnswered(), o.Failure == protocol.Unsent, now, giveUpUnreached)
 	}
 	if t != ln.first() || t.waits() || o.Attempts < server.MaxAttempts || o.hasCopiesInFlight() {
 		return

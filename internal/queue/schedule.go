@@ -94,7 +94,7 @@ func (be *Backend) formGroup(ln *line) {
 		ln.Remove(next.Lease)
 		g.Add(next.Lease)
 		next.TakeGroupValue()
-		next.Reached() // from now on the group's attempts count
+		next.RecordConnected() // from now on the group's attempts count
 	}
 }
 
@@ -141,7 +141,7 @@ func (be *Backend) sendAcquire(o *op) {
 // confirm asks Redis whether a waiter has become the holder, and for how long. If it does not hold the key, it keeps or
 // regains its old place in the queue.
 func (be *Backend) confirm(t *ticket) {
-	if t.State() != lock.Waiting || t.IsFollowing() {
+	if t.State() != lock.Waiting || t.IsHandoverMember() {
 		return
 	}
 	switch {
@@ -250,7 +250,7 @@ func (ln *line) mayMissRelease() bool {
 	if at := ln.slot.subscribedOn; at != nil && ln.watched && at.events.On && !at.events.IsRefused() {
 		return false
 	}
-	s := protocol.LockState{Holder: ln.Seen().Holder}
+	s := protocol.LockState{Holder: ln.LastHolder().Holder}
 	_, _, ours := ownvalue.Parse(s.Holder)
 	return !ours && s.Holder != "" && !s.IsShared() && !s.IsPlaceholder()
 }
@@ -326,7 +326,7 @@ func (be *Backend) dropIfIdle(ln *line, now time.Time) {
 	if ln.Length > 0 || ln.acquiring > 0 || ln.trying > 0 || ln.slot.lines[ln.Key] != ln {
 		return
 	}
-	if remaining := ln.Contended.Add(lock.LineMemory).Sub(now); remaining > 0 && !be.Closed() {
+	if remaining := ln.Contended.Add(lock.ContentionMemory).Sub(now); remaining > 0 && !be.Closed() {
 		ln.ensureWait().recheckAt, ln.ensureWait().watchAt = now.Add(remaining), time.Time{}
 		be.setTimer(ln, now)
 		return

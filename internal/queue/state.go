@@ -34,7 +34,7 @@ type Backend struct {
 	slots          map[uint16]*slot
 	sweeping       bool                 // a timer will call sweepSlots
 	tickets        map[uint64]*ticket   // by Seq: the tickets that may be in a queue in Redis, until they are gone
-	chosenValues   lock.Names           // the leases with a chosen value, until they are gone
+	chosenValues   lock.ValueIndex      // the leases with a chosen value, until they are gone
 	localHandovers map[*lock.Group]bool // the local handovers that have a waiting member
 	lingers        lingers
 	minHolds       minHolds

@@ -58,7 +58,7 @@ func (e *events) init(s *shard) {
 func (e *events) IsUnused() bool { return len(e.slots)+len(e.Watched) == 0 }
 
 // HasEnded reports whether the manager or the shard's client has ended.
-func (e *events) HasEnded() bool { return e.s.backend.Ended != nil || e.s.HasEnded() }
+func (e *events) HasEnded() bool { return e.s.backend.ClientErr != nil || e.s.HasEnded() }
 
 // Channels returns the grant channels, which are primary, and the channels of the watched keys.
 func (e *events) Channels() (primary, secondary []string) {

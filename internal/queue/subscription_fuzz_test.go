@@ -66,7 +66,7 @@ func FuzzGrantToWaiter(f *testing.F) {
 			require.Len(t, pending, 1)
 			require.Equal(t, opAcquire, pending[0].kind)
 			require.Same(t, l, pending[0].ticket)
-		case lock.IsChosen(g.Seq): // others may hold the key by that value
+		case lock.IsChosenValueSeq(g.Seq): // others may hold the key by that value
 			require.Empty(t, pending)
 			require.Equal(t, lock.Waiting, l.State())
 		default:

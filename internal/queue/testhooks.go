@@ -42,7 +42,7 @@ func (be *Backend) Slots() int {
 func (be *Backend) ForgetContention() {
 	be.Mu.Lock()
 	defer be.Exit()
-	be.allLines(func(ln *line) { be.dropIfIdle(ln, time.Now().Add(lock.LineMemory)) })
+	be.allLines(func(ln *line) { be.dropIfIdle(ln, time.Now().Add(lock.ContentionMemory)) })
 }
 
 // SawNoiseEvent reports whether the key had an event that frees nothing, and no recheck of it is in flight. It is called

@@ -118,7 +118,7 @@ func (t *ticket) isQuiet() bool {
 // mayLinger reports whether the key may stay with the manager once the lock is released.
 func (t *ticket) mayLinger() bool {
 	be := t.backend()
-	return t.Options.Linger > 0 && t.Permits(lock.ShortcutLinger) && !be.Stopping() && be.Ended == nil &&
+	return t.Options.Linger > 0 && t.Permits(lock.ShortcutLinger) && !be.Stopping() && be.ClientErr == nil &&
 		(!t.InSession() || t.BeganSession()) && t.Group == nil && !t.WasConverted() &&
 		t.isQuiet() && !t.status.Joined() && t.IsReusable()
 }

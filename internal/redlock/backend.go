@@ -39,7 +39,7 @@ type Backend struct {
 
 	// The fields below are guarded by the manager's mutex.
 	lines        map[string]*line // by key
-	byValue      lock.Names       // all leases by key and owner value, until they are gone
+	byValue      lock.ValueIndex  // all leases by key and owner value, until they are gone
 	highestToken int64            // the highest token that was seen
 
 	sampleTimer *time.Timer // runs sampleOldestLock; nil if not scheduled
@@ -56,7 +56,7 @@ func New(table *lock.Table, clients []redis.UniversalClient) (*Backend, error) {
 	fence, grants, _ := protocol.SharedNames("")
 	be := &Backend{
 		Table: table, majority: len(clients)/2 + 1, idArg: table.ID, fence: fence, grants: grants,
-		lines: make(map[string]*line), byValue: make(lock.Names),
+		lines: make(map[string]*line), byValue: make(lock.ValueIndex),
 		keyspace: keyspace.Settings{
 			Base: &table.Base, Passive: table.Opts.Keyspace == lock.KeyspacePassive,
 			Consequence: "waiters poll a taken key several times a second",
@@ -95,7 +95,7 @@ func (be *Backend) Masters(context.Context) (all []redis.UniversalClient, err er
 
 // Admit makes a new lease a candidate.
 func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
-	if ln := be.lines[l.Key]; ln != nil && l.FindsFull(&ln.Line, ln.mayBeFree()) {
+	if ln := be.lines[l.Key]; ln != nil && l.ExceedsMaxQueue(&ln.Line, ln.mayBeFree()) {
 		return errs.ErrQueueFull
 	}
 	return be.admitUniqueValue(l, secret)
@@ -108,8 +108,8 @@ func (be *Backend) Lines(f func(*lock.Line)) {
 	}
 }
 
-// TurnAway does nothing: in a quorum, every waiter is in a line, and every key has a caller.
-func (be *Backend) TurnAway() {}
+// RejectWaiters does nothing: in a quorum, every waiter is in a line, and every key has a caller.
+func (be *Backend) RejectWaiters() {}
 
 // Stop stops all timers. Join sends the remaining requests.
 func (be *Backend) Stop() {

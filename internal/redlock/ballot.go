@@ -74,7 +74,7 @@ func (be *Backend) sendNext(cand *candidate, node int) {
 	if st.needsRelease && !st.mayHold {
 		st.needsRelease, st.release = false, releaseSkipped
 	}
-	if n := be.Servers[node]; st.needsRelease && be.Closed() && n.IsFailing() && !be.HasClosed() {
+	if n := be.Servers[node]; st.needsRelease && be.Closed() && n.IsFailing() && !be.IsCloseDone() {
 		// Skip a failing node, so that Close does not wait for it again.
 		st.needsRelease, st.mayHold, st.release, st.releaseErr = false, false, releaseFailed, errs.ErrNoAnswer
 	}
@@ -82,7 +82,7 @@ func (be *Backend) sendNext(cand *candidate, node int) {
 	case st.needsRelease:
 		st.op = &op{
 			kind: opNodeRelease, candidate: cand, node: node, value: st.value,
-			Attempt: server.Attempt{Since: cand.ReleaseSince()},
+			Attempt: server.Attempt{Since: cand.ReleaseStartTime()},
 		}
 	case st.next != nil && st.next.kind == opVote && st.next.value == cand.valueArg && cand.ballot.excludes(node):
 		// The release that preceded this vote may have been sent twice, and could undo the vote.
@@ -134,7 +134,7 @@ func (be *Backend) replaceValue(cand *candidate) {
 // reuseValue lets a new lock reuse the owner value of a finished one whose release some nodes have not answered yet. The
 // new lock does without those nodes until they answer. It returns the new lock's ballot, or nil if no majority is left.
 func (be *Backend) reuseValue(other *candidate) *ballot {
-	if other.State() != lock.Leaving || other.IsAwaited() {
+	if other.State() != lock.Leaving || other.IsUnlockWaiting() {
 		return nil
 	}
 	b := &ballot{nodes: make([]nodeState, len(be.Servers)), previous: other}
@@ -213,8 +213,8 @@ func (b *ballot) isLost(majority int) bool {
 
 // isStuck reports whether the votes have found no winner for so long that nobody is known to hold the key.
 func (b *ballot) isStuck(now time.Time) bool {
-	return b != nil && (b.failedVotes > 0 && now.Sub(b.failedSince) > lock.LineMemory ||
-		b.splitVotes > 0 && now.Sub(b.splitSince) > lock.LineMemory)
+	return b != nil && (b.failedVotes > 0 && now.Sub(b.failedSince) > lock.ContentionMemory ||
+		b.splitVotes > 0 && now.Sub(b.splitSince) > lock.ContentionMemory)
 }
 
 // excludesMajority reports whether late releases exclude so many nodes that no majority can vote: see replaceValue.

@@ -71,7 +71,7 @@ func (cand *candidate) Lost() {
 	if cand.HasChosenValue() {
 		be.disown(cand)
 	}
-	cand.AfterPromise(func() { be.unregisterValue(cand) })
+	cand.AfterValidity(func() { be.unregisterValue(cand) })
 	be.onHolderLeft(cand)
 }
 
@@ -88,8 +88,8 @@ func (cand *candidate) Progress() lock.Progress {
 	return lock.Progress{Waits: cand.ballot != nil && cand.ballot.majorityAnswered}
 }
 
-// Overdue returns why a TryLock had no answer in time.
-func (cand *candidate) Overdue(within time.Duration) error {
+// TimeoutError returns why a TryLock had no answer in time.
+func (cand *candidate) TimeoutError(within time.Duration) error {
 	if b := cand.ballot; b != nil && b.splitVotes > 0 && b.failedVotes == 0 {
 		return cand.Failure() // the votes were split, not unanswered
 	}

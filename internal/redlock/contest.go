@@ -47,7 +47,7 @@ func (be *Backend) startTry(cand *candidate) {
 	case ln.first() != nil:
 		be.notifier.Refuse(cand.Lease, errs.ErrNotAcquired)
 	case ln.contest != nil && ln.contest.YieldUntil.After(now):
-		be.retry(cand, now.Add(min(ln.contest.YieldUntil.Sub(now), cand.AnswerBy().Sub(now)/2)))
+		be.retry(cand, now.Add(min(ln.contest.YieldUntil.Sub(now), cand.AnswerDeadline().Sub(now)/2)))
 	default:
 		be.startVote(cand)
 	}
@@ -119,7 +119,7 @@ func (be *Backend) onHolderLeft(cand *candidate) {
 	ln.SetHolder(nil)
 	now := time.Now()
 	if c := ln.contest; c != nil && now.Sub(c.RivalSeenAt) < rivalMemory {
-		ln.FoundTaken(now)
+		ln.MarkTaken(now)
 		if ln.first() == nil || !c.HasTurn(now) {
 			c.EndTurn(now)
 		}
@@ -194,7 +194,7 @@ func (be *Backend) onVoteLost(v *vote, now time.Time) {
 		// With a short TTL, four votes can pass during one brief stall of a busy machine.
 		keepWaiting := !cand.Try && v.HasTimeout() && now.Sub(b.failedSince) < quorum.MaxWait
 		tried := b.failedVotes >= server.MaxAttempts || cand.Try && now.Sub(b.failedSince) >= 2*cand.TTL/3
-		if !b.majorityAnswered && tried && !keepWaiting || be.Ended != nil {
+		if !b.majorityAnswered && tried && !keepWaiting || be.ClientErr != nil {
 			cand.giveUp(v.HasTimeout())
 			return
 		}
@@ -205,8 +205,8 @@ func (be *Backend) onVoteLost(v *vote, now time.Time) {
 	ln.recordMajorityAnswer()
 	holder, taken := v.Winner()
 	if taken {
-		ln.FoundTaken(now)
-		ln.Sees(holder, v.LeaseOf(holder), now)
+		ln.MarkTaken(now)
+		ln.RecordHolder(holder, v.LeaseOf(holder), now)
 		b.splitVotes = 0
 		if cand.Failure() != nil {
 			cand.SetFailure(nil)
@@ -242,8 +242,8 @@ func (cand *candidate) recordSplitVote(v *vote, now time.Time) {
 	if b.splitVotes++; b.splitVotes == 1 {
 		b.splitSince = v.Began
 	}
-	if now.Sub(b.splitSince) > lock.LineMemory {
-		cand.line.FoundTaken(time.Time{})
+	if now.Sub(b.splitSince) > lock.ContentionMemory {
+		cand.line.MarkTaken(time.Time{})
 	}
 	cand.SetFailure(errs.Causes(v.NoWinnerErrors(v.dialError)...))
 }
@@ -287,7 +287,7 @@ func (be *Backend) retry(cand *candidate, at time.Time) {
 	}
 	time.AfterFunc(time.Until(at), func() {
 		be.Mu.Lock()
-		defer be.ExitAndSend(context.Background(), lock.MaxUnlock)
+		defer be.ExitAndSend(context.Background(), lock.UnlockTimeout)
 		switch {
 		case cand.State() != lock.Waiting:
 		case be.Stopping():

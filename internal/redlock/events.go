@@ -42,7 +42,7 @@ func (be *Backend) unwatch(ln *line) {
 func (e *events) IsUnused() bool { return len(e.Watched) == 0 }
 
 // HasEnded reports whether the manager has ended or the node's client was closed.
-func (e *events) HasEnded() bool { return e.node.backend.Ended != nil || e.node.HasEnded() }
+func (e *events) HasEnded() bool { return e.node.backend.ClientErr != nil || e.node.HasEnded() }
 
 // Channels returns the channels of the watched keys.
 func (e *events) Channels() (first, others []string) {

@@ -10,7 +10,7 @@ import (
 // A line has the callers of this manager that wait for one key. Only the first of them competes with other managers.
 //
 // Invariant: the backend has a line for as long as somebody here waits for its key, tries for it or holds it, and for
-// lock.LineMemory after the key was last found taken.
+// lock.ContentionMemory after the key was last found taken.
 type line struct {
 	lock.Line
 	backend *Backend
@@ -83,7 +83,7 @@ func (be *Backend) dropIfIdle(ln *line, now time.Time) {
 	if ln.Length > 0 || ln.activeTries > 0 || ln.Holder != nil || be.lines[ln.Key] != ln {
 		return
 	}
-	if until := ln.Contended.Add(lock.LineMemory); until.After(now) && !be.Closed() {
+	if until := ln.Contended.Add(lock.ContentionMemory); until.After(now) && !be.Closed() {
 		ln.voteAt = until
 		be.setTimer(ln, now)
 		return

@@ -16,7 +16,7 @@ func (be *Backend) admitUniqueValue(l *lock.Lease, secret ownvalue.Secret) error
 	if !l.HasChosenValue() {
 		l.NewValue(secret)
 	}
-	if other := be.byValue.Namesake(l); other != nil && other.State() == lock.Held {
+	if other := be.byValue.Duplicate(l); other != nil && other.State() == lock.Held {
 		be.lineOf(l.Key).newCandidate(l).awaitsValue = true
 		return nil
 	}
@@ -30,9 +30,9 @@ func (be *Backend) admitUniqueValue(l *lock.Lease, secret ownvalue.Secret) error
 // registerValue registers a lease under its owner value. It returns the initial ballot if an earlier lock with that
 // value is still being released, and nil otherwise.
 func (be *Backend) registerValue(l *lock.Lease) (b *ballot, err error) {
-	if other := be.byValue.Namesake(l); other != nil {
+	if other := be.byValue.Duplicate(l); other != nil {
 		if b = be.reuseValue(candidateOf(other)); b == nil {
-			return nil, l.RefuseNamesake()
+			return nil, l.RefuseDuplicateValue()
 		}
 	}
 	be.byValue.Add(l)

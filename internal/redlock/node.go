@@ -77,13 +77,13 @@ func (n *node) Pack(b *pipeline.Batch[*op]) {
 // HandleReplies handles the replies to a batch. It returns the requests to send again, and whether the node has failed.
 func (n *node) HandleReplies(b *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
 	be, cut, replies := n.backend, b.IsCancelled(), n.Replies(b, n, now)
-	be.Expect(len(b.Requests))
+	be.ExpectAnswers(len(b.Requests))
 	for _, o := range b.Requests {
 		err := o.Classify(o.Cmd.Err(), cut)
 		if err == nil {
 			n.lastReply = now
 		}
-		if o.kind == opNodeRelease && o.candidate.IsWorthRetries() {
+		if o.kind == opNodeRelease && o.candidate.ShouldRetryRelease() {
 			o.RetryProxyError(err)
 		}
 		if o.Failure == protocol.ClientClosed {
@@ -132,7 +132,7 @@ func (n *node) AttemptFailed(o *op, b *pipeline.Batch[*op], err error, mayHaveRu
 // tryAgain reports whether to resend a request after an inconclusive attempt.
 func (be *Backend) tryAgain(o *op, err error, now time.Time) bool {
 	if be.Closed() {
-		return o.kind == opNodeRelease && o.RetriesReleaseWhenClosed(&be.Base, o.candidate.IsAwaited())
+		return o.kind == opNodeRelease && o.RetriesReleaseWhenClosed(&be.Base, o.candidate.IsUnlockWaiting())
 	}
 	return o.kind.tryAgain(be, o, err, now)
 }

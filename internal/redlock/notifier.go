@@ -34,7 +34,7 @@ func (be *Backend) DescribeHolder(l *lock.Lease, now time.Time, tell func(args [
 	tell(candidateOf(l).line.holderAttrs(now))
 }
 
-// AskWhoWaits checks only the local line. Redis has no line in a quorum: other managers announce their waiters
+// QueryWaiters checks only the local line. Redis has no line in a quorum: other managers announce their waiters
 // repeatedly.
 func (be *Backend) AskWhoWaits(l *lock.Lease) {
 	if l.Line.First != nil {
@@ -43,7 +43,7 @@ func (be *Backend) AskWhoWaits(l *lock.Lease) {
 }
 
 // AwaitedHolder returns the owner value of the holder that was last found, so that each new holder is notified.
-func (be *Backend) AwaitedHolder(ln *lock.Line) string { return ln.Seen().Holder }
+func (be *Backend) AwaitedHolder(ln *lock.Line) string { return ln.LastHolder().Holder }
 
 // OnBroken does nothing: Break has deleted the key.
 func (be *Backend) OnBroken(string, *lock.Lease) {}

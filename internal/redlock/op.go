@@ -105,7 +105,7 @@ func (*nodeExtensions) command(o *op, args []any, _ any, have *protocol.Loaded) 
 func (*nodeReleases) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
 	cand := o.candidate
 	return protocol.Retract{
-		Key: cand.line.lockArg, Value: o.value, Foreign: cand.HasChosenValue() && cand.HasOutlived(o.Since, o.Sent),
+		Key: cand.line.lockArg, Value: o.value, Foreign: cand.HasChosenValue() && cand.IsReleaseObsolete(o.Since, o.Sent),
 	}.Append(args, have)
 }
 
@@ -126,7 +126,7 @@ func (*nodeReleases) tryAgain(be *Backend, o *op, err error, now time.Time) bool
 	}
 	st.release = releaseFailed
 	be.countReleases(o.candidate)
-	return o.candidate.MayBeLeased(o.Since, now)
+	return o.candidate.MayBeInRedis(o.Since, now)
 }
 
 func (*votes) complete(be *Backend, o *op, n *node, err error, now time.Time) {

@@ -49,7 +49,7 @@ func (be *Backend) onReleaseReply(o *op, err error) {
 	switch {
 	case err != nil:
 		st.release, st.releaseErr = releaseFailed, err
-		if (be.Ended == nil || cand.Token != 0) && !be.Servers[o.node].health.logged {
+		if (be.ClientErr == nil || cand.Token != 0) && !be.Servers[o.node].health.logged {
 			be.Warn("release failed on a node: its key stays until the lease expires",
 				"key", cand.Key, "owner", ownvalue.ID(cand.Value), "node", o.node+1, "error", err)
 		}
@@ -64,12 +64,12 @@ func (be *Backend) onReleaseReply(o *op, err error) {
 	}
 }
 
-// Awaited is called when Unlock starts to wait for the releases. Unlock does not wait for unresponsive nodes if a
+// OnUnlockWaiting is called when Unlock starts to wait for the releases. Unlock does not wait for unresponsive nodes if a
 // majority has released the lock or never had it.
-func (cand *candidate) Awaited() {
+func (cand *candidate) OnUnlockWaiting() {
 	be := cand.line.backend
 	be.countReleases(cand)
-	if cand.IsAwaited() && slices.ContainsFunc(cand.ballot.nodes, func(st nodeState) bool { return st.release == releaseSkipped }) {
+	if cand.IsUnlockWaiting() && slices.ContainsFunc(cand.ballot.nodes, func(st nodeState) bool { return st.release == releaseSkipped }) {
 		be.Mu.After(quorum.Timeout(cand.TTL)+time.Millisecond, func() { be.countReleases(cand) })
 	}
 }
@@ -102,7 +102,7 @@ func (be *Backend) countReleases(cand *candidate) {
 	wasHeld := cand.Token != 0 && errors.Is(cand.Reason(), errs.ErrReleased)
 	free, lacking := count[releaseDone]+count[releaseSkipped], count[valueMissing]+count[releaseSkipped]
 	switch {
-	case !cand.IsAwaited():
+	case !cand.IsUnlockWaiting():
 	case count[releaseDone] >= need || !wasHeld && free+count[valueMissing] >= need:
 		cand.AnswerUnlock(nil)
 	case free >= need && count[releaseDone] > 0 && !be.expectsAnswer(cand):
@@ -114,8 +114,8 @@ func (be *Backend) countReleases(cand *candidate) {
 		cand.AnswerUnlock(cand.ballot.releaseError())
 	}
 	if idle {
-		if be.Closed() && be.Ended == nil && free+count[valueMissing] < need {
-			be.FailClose(cand.ballot.releaseError())
+		if be.Closed() && be.ClientErr == nil && free+count[valueMissing] < need {
+			be.SetCloseErr(cand.ballot.releaseError())
 		}
 		be.forget(cand)
 	}

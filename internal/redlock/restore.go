@@ -167,7 +167,7 @@ func (be *Backend) scheduleSample() {
 // sampleOldestLock checks the oldest held lock if some node has no subscription that would reveal its restart.
 func (be *Backend) sampleOldestLock() {
 	be.sampleTimer = nil
-	if be.Holding() == 0 || be.Closed() {
+	if be.HeldCount() == 0 || be.Closed() {
 		return
 	}
 	be.scheduleSample()

@@ -32,7 +32,7 @@ func (be *Backend) ForgetContention() {
 	be.Mu.Lock()
 	defer be.Exit()
 	for _, ln := range be.lines {
-		be.dropIfIdle(ln, time.Now().Add(lock.LineMemory))
+		be.dropIfIdle(ln, time.Now().Add(lock.ContentionMemory))
 	}
 }
 

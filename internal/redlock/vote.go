@@ -128,7 +128,7 @@ func (be *Backend) onVoteReply(o *op, n *node, err error, now time.Time) {
 	if o.Failure == protocol.Unsent {
 		st.dialErr = err
 	}
-	cand.NoteReach(be.reachesMajority(), cand.ballot.lacksReachableMajority(be.majority), now, giveUpUnreachable)
+	cand.RecordDialResult(be.reachesMajority(), cand.ballot.lacksReachableMajority(be.majority), now, giveUpUnreachable)
 	if cand.State() == lock.Lost || v.Lost {
 		st.needsRelease = true // the lock or the vote is lost already
 	}

@@ -45,7 +45,7 @@ func withOfflineQuorum(t *testing.T, test func(t *testing.T, q *offlineQuorum)) 
 			for _, n := range m.Servers {
 				n.WithdrawAll()
 			}
-			m.Reach(base.Closed) // disables the pending timers
+			m.AdvanceTo(base.Closed) // disables the pending timers
 			m.Mu.Unlock()
 		}()
 		test(t, q)

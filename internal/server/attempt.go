@@ -21,7 +21,7 @@ type Attempt struct {
 	Hedge *Hedge // shared by all copies of the request; nil while there is only one, except for extensions
 	Cmd   pipeline.Command
 	Sent  time.Time // when the last attempt began
-	Since time.Time // start of the retry period: the first failure, unless set earlier by Lease.ReleaseSince
+	Since time.Time // start of the retry period: the first failure, unless set earlier by Lease.ReleaseStartTime
 }
 
 // AttemptState implements Request for types that embed the Attempt.
@@ -87,7 +87,7 @@ func (a *Attempt) ReleaseAttempts() int32 {
 // RetriesReleaseWhenClosed reports whether a closed manager retries a release. It does so a few times during Close, and
 // afterwards the usual number of times if a caller waits in Unlock.
 func (a *Attempt) RetriesReleaseWhenClosed(b *base.Base, awaited bool) bool {
-	if b.HasClosed() {
+	if b.IsCloseDone() {
 		return awaited && a.Attempts < a.ReleaseAttempts()
 	}
 	return a.Failure != protocol.Unsent && a.Attempts < maxClosingAttempts

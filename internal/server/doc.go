@@ -6,7 +6,7 @@
 // A [Server] is a pipeline with a record of the loaded scripts and of the server's clock. An [Attempt] counts the
 // failures of one request, and a [Hedge] the copies that were sent because a connection stalled. [Replies] resends failed
 // requests according to a backend's [RetryPolicy]. A [ServerSet] sends in the background until StopSending, and after
-// that only through Join and the Base's SendRest.
+// that only through Join and the Base's SendRemaining.
 //
 // The manager's mutex guards all these types.
 //

@@ -57,18 +57,18 @@ func (set *ServerSet[S]) StopSending() {
 }
 
 // closeInFlightTimeout is how long Close waits for requests in flight before it sends the rest over other connections.
-const closeInFlightTimeout = base.CloseWithin / 2
+const closeInFlightTimeout = base.CloseTimeout / 2
 
-// Join sends the remaining requests, stops the goroutines and waits for them, all within base.CloseWithin.
+// Join sends the remaining requests, stops the goroutines and waits for them, all within base.CloseTimeout.
 func (set *ServerSet[S]) Join() error {
-	deadline, cancel := context.WithTimeout(context.Background(), base.CloseWithin)
+	deadline, cancel := context.WithTimeout(context.Background(), base.CloseTimeout)
 	defer cancel()
 	firstHalf, cancel := context.WithTimeout(deadline, closeInFlightTimeout)
 	defer cancel()
 
-	answered := base.Joins(firstHalf, set.Sending.Join)
+	answered := base.RunWithin(firstHalf, set.Sending.Join)
 	set.base.Mu.Lock()
-	set.base.SendRestBy(set.drain)
+	set.base.SetSendRemaining(set.drain)
 	set.Sending.MarkDrained()
 	if !answered {
 		for _, s := range set.Servers {
@@ -77,22 +77,22 @@ func (set *ServerSet[S]) Join() error {
 	}
 	servers := slices.Clone(set.Servers) // servers that are added later do not subscribe
 	set.base.Exit()
-	ended := base.Joins(deadline, set.drain)
+	ended := base.RunWithin(deadline, set.drain)
 
-	set.base.EndQuit()
-	ended = base.Joins(deadline, func() {
+	set.base.CancelQuit()
+	ended = base.RunWithin(deadline, func() {
 		for _, s := range servers {
 			s.Unsubscribe()
 		}
 		set.base.Running.Wait()
 	}) && ended
-	ended = base.Joins(deadline, set.Sending.Join) && ended
+	ended = base.RunWithin(deadline, set.Sending.Join) && ended
 
 	set.base.Mu.Lock()
 	defer set.base.Mu.Unlock()
 	set.Sending.CancelConnects()
 	if !ended && !set.holdsForEnough(S.IsDone) {
-		set.base.FailClose(errs.NoAnswerWithin(base.CloseWithin))
+		set.base.SetCloseErr(errs.NoAnswerWithin(base.CloseTimeout))
 	}
 	return set.base.CloseErr
 }
@@ -133,10 +133,10 @@ func (set *ServerSet[S]) drain() {
 // ClientClosed is called when a server's client was closed for good. If too few servers remain, nobody can be served,
 // and all waiters fail.
 func (set *ServerSet[S]) ClientClosed(err error) {
-	if set.base.Ended != nil || set.holdsForEnough(func(s S) bool { return !s.HasEnded() }) {
+	if set.base.ClientErr != nil || set.holdsForEnough(func(s S) bool { return !s.HasEnded() }) {
 		return
 	}
-	set.base.EndClient(err)
+	set.base.SetClientErr(err)
 	set.base.Warn("the client was closed before the manager: nothing can be acquired, renewed or released", "error", err)
 	set.failAll(err)
 }
