@@ -2,7 +2,7 @@
 # verify.sh small        the smallest configurations: minutes
 # verify.sh full [doc]   all configurations: half an hour; doc: writes the table into README.md
 #
-# ONLY=lock, failover, quorum, sharers, chase, local_handover or linger: one of the models, and its rows of the table
+# ONLY=lock, failover, quorum, sharers, chase, local_handover, linger or guard: one of the models, and its rows of the table
 #
 # Checks the models in this folder with Spin: each configuration has to hold, searched to the end, and each deliberate break has to be found. Anything else
 # is a failure.
@@ -15,7 +15,7 @@ case $size in small | full) ;; *)
 	exit 2 ;;
 esac
 
-models=(lock failover quorum sharers chase local_handover linger)
+models=(lock failover quorum sharers chase local_handover linger guard)
 if [ -n "${ONLY:-}" ] && ! printf '%s\n' "${models[@]}" | grep -qxF "$ONLY"; then
 	echo "ONLY=$ONLY is none of: ${models[*]}" >&2
 	exit 2
@@ -488,6 +488,43 @@ linger_deliberate() {
 	breaks linger-tokens-counted-on safety "$rises" -DBREAK_TOKENS
 }
 
+# --- guard.pml ---
+
+overlap='(valid[q]==0)'
+
+guard_small() {
+	holds guard-flushes safety -DFLUSHES=2 -DGHOSTS=1
+	holds guard-failover safety -DFAILOVERS=1
+}
+
+guard_full() {
+	guard_small
+	holds guard-restarts safety -DRESTARTS=2
+	holds guard-fail-back safety -DFAILOVERS=2
+	holds guard-all-losses safety -DFLUSHES=1 -DRESTARTS=1 -DFAILOVERS=1
+	holds guard-late-requests safety -DFAILOVERS=1 -DGHOSTS=1
+	holds guard-longer-leases safety -DFAILOVERS=1 -DTTL=3
+	holds guard-three safety -DN=3 -DFAILOVERS=1 -DTTL=1
+}
+
+guard_deliberate() {
+	breaks guard-check-first safety "$overlap" -DFLUSHES=1 -DBREAK_CHECKFIRST
+	breaks guard-marker-without-id safety "$overlap" -DRESTARTS=1 -DBREAK_NOID
+	breaks guard-marker-with-run-id safety "$overlap" -DFAILOVERS=2 -DBREAK_RUNID
+	breaks guard-age-remembered safety "$overlap" -DFLUSHES=1 -DBREAK_CACHED
+	breaks guard-granted-by-the-check-alone safety "$overlap" -DFLUSHES=1 -DBREAK_CHECKALONE
+}
+
+guard_known() {
+	breaks guard-off-flush safety "$overlap" -DFLUSHES=1 -DUNGUARDED
+	breaks guard-off-restart safety "$overlap" -DRESTARTS=1 -DUNGUARDED
+	breaks guard-off-failover safety "$overlap" -DFAILOVERS=1 -DUNGUARDED
+	breaks guard-below-the-ttl safety "$overlap" -DFLUSHES=1 -DMAXTTL=1
+	breaks guard-old-master-goes-on safety "$overlap" -DFAILOVERS=1 -DTWOMASTERS
+	breaks guard-rollback-in-one-process safety "$overlap" -DRESTARTS=1 -DROLLBACK
+	breaks guard-one-value-for-two safety "$overlap" -DFLUSHES=1 -DSAMEVALUE
+}
+
 for each in ${ONLY:-${models[*]}}; do
 	model=$here/$each.pml
 	"${each}_$size"
@@ -501,7 +538,7 @@ done
 if [ "$size" = full ] && [ "${2:-}" = doc ]; then
 	doc=$here/README.md
 	awk -v rows="$rows" -v only="${ONLY:-}" '
-		function model() { return match($2, /^(failover|quorum|sharers|chase|local_handover|linger)-/) ? substr($2, 1, RLENGTH - 1) : "lock" }
+		function model() { return match($2, /^(failover|quorum|sharers|chase|local_handover|linger|guard)-/) ? substr($2, 1, RLENGTH - 1) : "lock" }
 		function write() { while ((getline line < rows) > 0) print line }
 		/<!-- measured -->/ { measured = 1 }
 		/<!-- \/measured -->/ { write(); measured = 0 }
