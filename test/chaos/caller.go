@@ -73,7 +73,7 @@ func (c *caller) acquire(op string) {
 		renew: c.chance(15),
 	}
 	if c.alike && c.chance(80) {
-		a.key, a.ttl, a.renew = c.worker.Keys[c.worker.Seed%uint64(len(c.worker.Keys))], commonTTL, false
+		a.key, a.ttl, a.renew = c.worker.Keys[c.worker.Seed%uint64(len(c.worker.Keys))], (c.worker.MinTTL+c.worker.MaxTTL)/2, false
 	}
 	method := "lock"
 	switch n := c.rng.IntN(100); {

@@ -138,7 +138,7 @@ func (e *episode) run(hurt time.Duration) (out outcome, err error) {
 	out.healedAt = history.Now()
 	e.log.Add(history.Event{At: out.healedAt, Kind: history.Healed})
 
-	time.Sleep(maxTTL + 500*time.Millisecond)
+	time.Sleep(e.fault.maxTTL() + 500*time.Millisecond)
 	e.tellWorkers("stop")
 	if e.fault.parks() {
 		if e.fault.on != quorum { // which has no line, and whose waiters do poll

@@ -19,6 +19,8 @@ type failingOver interface {
 	outlive(e *episode, stands bool) // the master lives on, and believes that it is one
 }
 
+func killMaster(e *episode) { e.site.(failingOver).kill(e) }
+
 // outlived names the faults after which a master that was replaced goes on.
 var outlived = map[bool]string{true: "master stopped until it is replaced", false: "master that does not know that it was replaced"}
 
@@ -27,7 +29,6 @@ var outlived = map[bool]string{true: "master stopped until it is replaced", fals
 func failovers(others []fault) []fault {
 	others = slices.DeleteFunc(slices.Clone(others), func(f fault) bool { return f.still })
 	handOver := func(e *episode) { e.site.(failingOver).handOver(e) }
-	kill := func(e *episode) { e.site.(failingOver).kill(e) }
 	amid := func(e *episode) {
 		var both sync.WaitGroup
 		both.Go(func() {
@@ -59,9 +60,9 @@ func failovers(others []fault) []fault {
 			name: "planned failover to a clock that is behind", replaces: true, rests: true, movableClock: true,
 			second: check.SecondClass{ClockJump: true}, inject: reset, atTurns: clockBehindAtTurns,
 		},
-		{name: "kill -9 of the master, with WithReplicas", replaces: true, replicated: true, second: lost, inject: kill},
-		{name: "kill -9 of the master", replaces: true, second: lost, inject: kill},
-		{name: "kill -9 of the master while all wait", replaces: true, rests: true, second: lost, inject: kill},
+		{name: "kill -9 of the master, with WithReplicas", replaces: true, replicated: true, second: lost, inject: killMaster},
+		{name: "kill -9 of the master", replaces: true, second: lost, inject: killMaster},
+		{name: "kill -9 of the master while all wait", replaces: true, rests: true, second: lost, inject: killMaster},
 		{name: outlived[true], replaces: true, second: lost, inject: outlive(true)},
 		{name: outlived[false], replaces: true, second: lost, inject: outlive(false)},
 	}

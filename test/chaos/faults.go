@@ -40,6 +40,8 @@ type fault struct {
 	available    bool          // the episode checks availability: see availability.go
 	once         bool          // it is injected once, however long the episode is
 	parkedTTL    time.Duration // of the parked waiters, if not a day
+	longest      time.Duration // the longest lease, in a fault of losses
+	guarded      bool          // the managers use WithRestartGuard
 	inject       func(*episode)
 	atTurns      func(*episode) // what goes wrong as the parked waiters have their turns, see turns.go; not on a quorum
 	listeners    listeners      // of keyspace events
@@ -130,7 +132,7 @@ func faults() (all []fault) {
 		case single:
 			own = append(own,
 				fault{name: "FLUSHALL", second: check.SecondClass{Flush: true}, inject: flush},
-				fault{name: "kill -9 of Redis, restart empty", second: check.SecondClass{Restart: true}, inject: func(e *episode) { e.restart(false) }},
+				fault{name: "kill -9 of Redis, restart empty", second: check.SecondClass{Restart: true}, inject: restartEmpty},
 				fault{name: "eviction", second: check.SecondClass{Eviction: true}, inject: evict},
 				fault{name: "the server's clock jumps", second: check.SecondClass{ClockJump: true}, movableClock: true, inject: moveClock},
 			)
@@ -325,8 +327,10 @@ func halfOpen(e *episode) {
 
 func flush(e *episode) {
 	e.count("FLUSHALL", "")
-	e.server.admin.FlushAll(context.Background())
+	e.one(e.site.masters()).admin.FlushAll(context.Background())
 }
+
+func restartEmpty(e *episode) { e.restart(false) }
 
 // restart kills Redis and starts it again, with what it remembers or with nothing.
 func (e *episode) restart(remember bool) {

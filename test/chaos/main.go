@@ -46,6 +46,7 @@ func main() {
 		report = flag.String("report", "", "page to write the totals into, between its marks, if nothing was found")
 		into   = flag.String("results", "", "file to write what came of each episode into, as JSON")
 		beside = flag.Int("beside", 40, "of so many calls in a hundred readers, permits, or several keys are a part; 100: only under faults that let them take part")
+		guard  = flag.String("guard", "", "on, off: only lose writes, with or without WithRestartGuard, and count the overlaps")
 		jobs   = flag.Int("jobs", 1, "faults at a time, each with servers and processes of its own")
 		keep   = flag.String("keep", "", "folder for the logs of all episodes; empty: only those of failures are kept")
 	)
@@ -55,7 +56,15 @@ func main() {
 	if err != nil {
 		exit(err)
 	}
-	chosen := slices.DeleteFunc(faults(), func(f fault) bool {
+	catalogue := faults()
+	switch *guard {
+	case "":
+	case "on", "off":
+		catalogue = losses(*guard == "on")
+	default:
+		exit(fmt.Errorf("-guard is on or off: %q", *guard))
+	}
+	chosen := slices.DeleteFunc(catalogue, func(f fault) bool {
 		return !pattern.MatchString(f.name) || *beside == 100 && !f.besides()
 	})
 	if len(chosen) == 0 {
@@ -98,6 +107,9 @@ func main() {
 		failures += r.failures()
 	}
 	fmt.Printf("\n%s\n%sseed %d, %v\n", table(rows), times(rows), *seed, time.Since(began).Round(time.Second))
+	if *guard != "" {
+		fmt.Println(overlaps(rows))
+	}
 	if *into != "" {
 		if err := writeResults(*into, rows); err != nil {
 			exit(err)
@@ -179,7 +191,7 @@ func attack(f fault, seed uint64, beside int, dir string, hurt time.Duration) (r
 	}
 	for i, one := range out.records {
 		in := check.Input{
-			Events: about(one.keys, out.events), Entries: one.entries, WallMinusMono: wallMinusMono, MaxTTL: maxTTL,
+			Events: about(one.keys, out.events), Entries: one.entries, WallMinusMono: wallMinusMono, MaxTTL: f.maxTTL(), Guarded: f.guarded,
 			Slack: slack, SecondClass: f.second, Replicated: f.replicated, KeepDir: dir, Undisturbed: undisturbed(out.events),
 		}
 		if i == 0 {

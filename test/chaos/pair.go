@@ -38,6 +38,7 @@ type pair struct {
 	base   [2]string   // the file with the data that the server began with
 	before [2][]string // folders with the history before that
 	dead   []death     // of each master that was replaced before its replica had all
+	lives  []string    // folders with the files of a master that was restarted empty, and never replaced
 
 	id     string // of the master's history: another one, once it has been a replica
 	astray bool   // a master was replaced, and nobody had wanted that
@@ -126,7 +127,11 @@ func (p *pair) end(keys ...string) (record, error) {
 	if p.astray {
 		return r, errAstray
 	}
-	kept, err := aof.ReadFollowed(append(p.before[p.at], appendOnly(p.servers[p.at].Dir))...)
+	read, earlier := aof.ReadFollowed, p.before[p.at]
+	if len(p.lives) > 0 {
+		read, earlier = aof.Read, p.lives
+	}
+	kept, err := read(append(earlier, appendOnly(p.servers[p.at].Dir))...)
 	if err != nil {
 		return r, err
 	}
@@ -188,11 +193,11 @@ const retryAfter = 6 * time.Second
 func (p *pair) kill(e *episode, promote func(heir int) error) error {
 	p.check()
 	victim, heir := p.at, 1-p.at
-	if e.fault.replicated { // so that there is much to lose; the right comes back with the restart
+	if e.fault.replicated || e.fault.ofLosses() { // so that there is much to lose; the right comes back with the restart
 		master := p.nodes()[victim]
 		e.must(master.tell("acl", "setuser", replicas, "off"))
 		e.must(master.tell("client", "kill", "type", "replica"))
-		time.Sleep(e.upTo(maxTTL))
+		time.Sleep(e.upTo(e.fault.maxTTL()))
 	}
 	p.servers[victim].Kill()
 	copied, err := p.copy(victim)

@@ -47,7 +47,7 @@ func parkedOf(key string) string { return "{" + key + "}-parked" }
 // parks reports whether the episode has parked waiters. If Redis forgets their line without a sign, they may rightly
 // wait until the lease ends.
 func (f fault) parks() bool {
-	return !f.available && (f.second == check.SecondClass{} || f.second.Failover || f.rests)
+	return !f.available && !f.ofLosses() && (f.second == check.SecondClass{} || f.second.Failover || f.rests)
 }
 
 // park waits for one turn, as the nth waiter of its manager, and asks again whenever a fault makes it fail.

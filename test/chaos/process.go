@@ -64,8 +64,9 @@ func (e *episode) startWorker(slot int) error {
 	load := workload{
 		Name: name, Seed: e.rng.Uint64(), Log: filepath.Join(e.dir, name+".log"),
 		Reach: e.site.reach(), Via: e.proxies[slot].addrs(), Resource: e.resourceAddr, Password: e.password,
-		Managers: managers, Callers: callers, Keys: e.site.keys(), MinTTL: minTTL, MaxTTL: maxTTL, Parks: e.fault.parks(),
+		Managers: managers, Callers: callers, Keys: e.site.keys(), MinTTL: minTTL, MaxTTL: e.fault.maxTTL(), Parks: e.fault.parks(),
 		ParkedTTL: cmp.Or(e.fault.parkedTTL, parkedTTL), Quitters: e.fault.quitters, Forgets: e.fault.forgets, Replicated: e.fault.replicated,
+		Guarded: e.fault.guarded,
 	}
 	if e.fault.besides() {
 		load.Beside = e.beside

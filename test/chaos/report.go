@@ -28,6 +28,7 @@ func (r *row) add(report check.Report, lost int) {
 	r.lost += lost
 	r.report.Operations += report.Operations
 	r.report.Grants += report.Grants
+	r.report.Overlaps += report.Overlaps
 	r.report.Entries += report.Entries
 	r.report.Examined = append(r.report.Examined, report.Examined...)
 	r.report.Violations = append(r.report.Violations, report.Violations...)
@@ -35,11 +36,20 @@ func (r *row) add(report check.Report, lost int) {
 	r.report.Unknown = append(r.report.Unknown, report.Unknown...)
 }
 
-func (r row) losses() string {
-	if r.lost == 0 {
-		return ""
+func (r row) losses() (text string) {
+	if r.lost > 0 {
+		text = fmt.Sprintf(", %d writes lost with a master", r.lost)
 	}
-	return fmt.Sprintf(", %d writes lost with a master", r.lost)
+	if r.fault.ofLosses() {
+		text += fmt.Sprintf(", %d overlaps", r.report.Overlaps)
+	}
+	return text
+}
+
+// overlaps gives the totals of a run of losses.
+func overlaps(rows []row) string {
+	all := total(rows)
+	return fmt.Sprintf("%d losses, %d locks acquired, %d overlaps", all.count(), all.report.Grants, all.report.Overlaps)
 }
 
 // judged are the guarantees that a history can break.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/redisserver"
 	"github.com/redislock/redislock/test/chaos/aof"
 	"github.com/redislock/redislock/test/chaos/check"
@@ -97,6 +98,9 @@ func (e *episode) leftover() (left []check.Leftover, err error) {
 			return nil, err
 		}
 		for _, name := range names {
+			if e.fault.guarded && strings.HasPrefix(name, protocol.HistoryKey) { // the guard's markers stay
+				continue
+			}
 			ttl, err := master.admin.PTTL(ctx, name).Result()
 			if err != nil {
 				return nil, err

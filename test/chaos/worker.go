@@ -43,7 +43,7 @@ type workload struct {
 	Parks    bool  // see parked.go
 	CrashAt  int64 // kill -9 of itself at this step of the conversation with Redis; 0: never
 
-	Quitters, Forgets, Replicated, Available bool // see fault
+	Quitters, Forgets, Replicated, Available, Guarded bool // see fault
 
 	Polls bool // the second manager uses WithPolling
 
@@ -101,6 +101,9 @@ func runWorker(load workload) error {
 		}
 		if load.Replicated {
 			options = append(options, redislock.WithReplicas(1, minTTL/2))
+		}
+		if load.Guarded {
+			options = append(options, redislock.WithRestartGuard(load.MaxTTL))
 		}
 		if load.Polls && m == 1 {
 			options = append(options, redislock.WithPolling(20*time.Millisecond))

@@ -66,6 +66,9 @@ type Input struct {
 	// Replicated says that the managers waited for the replica that took the place of any master that died.
 	Replicated bool
 
+	// Guarded says that the managers had a restart guard, so that no lost write excuses a second holder.
+	Guarded bool
+
 	// Leftover are the keys found in Redis when all was over.
 	Leftover []Leftover
 
@@ -123,6 +126,7 @@ type Examined struct {
 type Report struct {
 	Operations int // calls
 	Grants     int // as the callers saw them
+	Overlaps   int // holders before whose end another caller was granted the key
 	Entries    int // of the append-only files
 	Examined   []Examined
 	Violations []Violation
@@ -163,6 +167,7 @@ func Check(in Input) Report {
 	for _, check := range []func(*run){
 		checkBelief,
 		checkReplicated,
+		checkGuard,
 		checkOwners,
 		checkProlongations,
 		checkLocalHandovers,

@@ -59,6 +59,26 @@ func TestFaultsThatTakeTheLockAway(t *testing.T) {
 	}
 }
 
+// With the restart guard no loss excuses a second holder, not even if the first was told.
+func TestGuardExcusesNoOverlap(t *testing.T) {
+	in := gone("FLUSHALL")
+	in.SecondClass.Flush = true
+	require.Equal(t, 1, check.Check(in).Overlaps)
+	in.Guarded = true
+	verify(t, in, "G22", "restart guard", true)
+
+	in.Events = append(in.Events, history.Event{
+		At: event(in.Events, history.Granted, "b").At - 1e6, Process: "p1", Kind: history.Done, Op: "a", Key: "k", Err: "lost", Is: "lost",
+	})
+	verify(t, in, "G22", "restart guard", true)
+
+	w := newWorld()
+	usual(w)
+	in = w.input()
+	in.Guarded = true
+	verify(t, in, "G22", "restart guard", false)
+}
+
 // The first holder has to learn of it, from Done, Extend or Unlock.
 func TestHolderMustLearnOfALoss(t *testing.T) {
 	in := gone("FLUSHALL")

@@ -135,6 +135,8 @@ func (l *line) join(f *aof.Fact, w *waiter) {
 	if w == nil || (w.served || w.untold || l.hasFailed(w, f.Step)) && !w.inLine && f.Score != w.score {
 		w = &waiter{value: f.Value, op: l.ops[f.Value], place: l.places, step: f.Step, score: f.Score, before: w}
 		w.adrift = l.SecondClass.Failover && f.Score < l.last // it has a place from a server that nobody has a record of
+		// A caller that the guard held back has a place from when it had the key.
+		w.adrift = w.adrift || l.Guarded && f.Score < l.last && w.op != nil && len(w.op.holds) > 0 && w.op.holds[0].Step < f.Step
 		l.last = max(l.last, f.Score)
 		l.waiters[f.Value] = w
 		l.places++

@@ -190,7 +190,7 @@ func checkProlongations(r *run) {
 				continue
 			}
 			_, latest := r.span(f.Step)
-			longest, asked := time.Duration(0), o.renew || o.mayBePassedOn()
+			longest, asked := time.Duration(0), o.renew || o.mayBePassedOn() || r.Guarded // which renews while it holds back
 			if asked {
 				longest = o.ttl
 			}
