@@ -14,6 +14,9 @@ type cluster struct {
 	masters []*server
 	moved   map[int]int // the slots that have left the range of their first master, and the index of the present one
 	moving  map[int]int // the slots that migrate, and the index of the master that imports them
+
+	// A sweep of the guard takes seconds of real time. Without one, it seems that another manager has claimed it, and died.
+	sweeps bool
 }
 
 const slotCount = 16384

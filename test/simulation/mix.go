@@ -23,7 +23,9 @@ type mix struct {
 
 	prefix  string
 	polled  bool          // some managers poll
-	guarded bool          // all managers of the quorum have a restart guard
+	guarded bool          // all managers have a restart guard
+	forgets bool          // it is a guarded mix: see mix_guard.go
+	exposed bool          // and is judged as one, although its managers have no guard
 	scale   time.Duration // TTLs are about as long as this
 	pace    time.Duration // most pauses and holds are shorter than this
 	slow    float64       // the share of holds that last about a TTL
@@ -48,8 +50,10 @@ const (
 )
 
 // playMix carries out the mix of a seed and returns its story.
-func playMix(t *testing.T, seed uint64) *story {
-	m := &mix{random: rand.New(rand.NewPCG(seed, 2)), planned: make(map[int][]func())}
+func playMix(t *testing.T, seed uint64) *story { return new(mix).tellOf(t, seed) }
+
+func (m *mix) tellOf(t *testing.T, seed uint64) *story {
+	m.random, m.planned = rand.New(rand.NewPCG(seed, 2)), make(map[int][]func())
 	inBubble(t, seed, func() *story { return m.story }, func() {
 		m.prepare(seed)
 		m.play()
@@ -71,6 +75,9 @@ func (m *mix) prepare(seed uint64) {
 	m.prefix = pick(r, "", "", "app:")
 	m.polled = r.IntN(5) == 0
 	m.guarded = m.topology == inQuorum && r.IntN(2) == 0
+	if m.forgets {
+		m.topology, m.guarded, m.slow = pick(r, oneServer, oneServer, inCluster), true, pick(r, 0.05, 0.3, 0.6)
+	}
 	for _, n := range r.Perm(9) {
 		m.limits = append(m.limits, int64(n))
 	}
@@ -88,6 +95,7 @@ func (m *mix) prepare(seed uint64) {
 	m.masters = make([]*server, map[topology]int{oneServer: 1, inCluster: 3, inQuorum: 3}[m.topology])
 	if m.topology == inCluster {
 		m.cluster = &cluster{masters: m.masters, moved: make(map[int]int), moving: make(map[int]int)}
+		m.cluster.sweeps = m.forgets && r.IntN(25) == 0
 	}
 	ahead := time.Duration(m.net.start.UnixNano()) + upTo(r, 2*time.Hour) - time.Hour
 	for i := range m.masters {
@@ -125,6 +133,9 @@ func (m *mix) addReplica(s *server) {
 // play lets the actors loose, and waits for them.
 func (m *mix) play() {
 	r := m.random
+	if m.forgets && r.IntN(5) > 0 { // else the callers meet the wait of the first use
+		m.warmUp()
+	}
 	var actors []*actor
 	total := 0
 	for _, s := range m.services {
@@ -142,7 +153,7 @@ func (m *mix) play() {
 	go func() { m.running.Wait(); close(finished) }()
 	select {
 	case <-finished:
-	case <-time.After(10 * m.scale):
+	case <-time.After(m.troubleLasts()):
 	}
 	m.locked(m.heal)
 	for _, s := range m.services {
@@ -155,6 +166,14 @@ func (m *mix) play() {
 	case <-time.After(2*time.Minute + 300*m.scale):
 		m.locked(func() { m.story.violation("hang: these still wait long after the healing: %v", m.busy) })
 	}
+}
+
+// troubleLasts returns the time until the healing.
+func (m *mix) troubleLasts() time.Duration {
+	if m.forgets {
+		return 10 * m.maxTTL()
+	}
+	return 10 * m.scale
 }
 
 // end closes everything, and checks the history and what is left.

@@ -83,6 +83,9 @@ func (a *actor) lock() {
 			return uses(redislock.WithNote)(map[string]string{"job": c.name})
 		case n == 2 && a.mix.topology != inQuorum:
 			c.minHold = a.upTo(min(5*a.mix.pace, 2*c.ttl))
+			if a.mix.forgets {
+				c.minHold = min(c.minHold, a.mix.maxTTL())
+			}
 			return uses(redislock.WithMinHold)(c.minHold)
 		case n == 3:
 			return a.lingering(c)
@@ -230,7 +233,7 @@ func (a *actor) convert() {
 					m.holdings = append(m.holdings, &holding{c, c.keys[0], redislock.Shared, 0, asked, asked, never})
 				}
 			})
-		} else if writes = true; a.replicas {
+		} else if writes = true; a.replicas || m.forgets {
 			cancel()
 			break
 		}

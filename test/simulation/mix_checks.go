@@ -22,6 +22,7 @@ func (m *mix) check() {
 		m.checkAnswer(c)
 		m.checkLoss(c)
 		m.checkOrder(c)
+		m.checkHeldBack(c)
 	}
 	for _, b := range m.breaks {
 		m.checkTold(b)
@@ -76,11 +77,12 @@ func (m *mix) checkAgainstEarlier(t *holding, earlier []*holding) {
 		}
 		both := sound && m.robbed(e.claim) > t.from
 		conflict := e.mode != t.mode || e.mode == redislock.Exclusive
+		until := m.protectedUntil(e)
 		switch {
 		case !both || e.claim == t.claim:
-		case e.until > t.from && conflict:
+		case until > t.from && conflict:
 			m.story.violation("exclusion: %s gets %s (%v) at %s, while %s holds it (%v)", t, t.key, t.mode, seconds(t.from), e, e.mode)
-		case e.until > t.from:
+		case until > t.from:
 			weight += e.weight
 		case t.from < e.called+e.minHold && m.robbed(e.claim) == never:
 			m.story.violation("minimum hold: %s gets %s at %s, within the %v of %s", t, t.key, seconds(t.from), e.minHold, e)
@@ -274,7 +276,7 @@ func (m *mix) checkHandle(h *handle) {
 			open = true // it may have taken the lock over, and released it
 		}
 	}
-	if len(worked) > 1 && !m.lostWrites(h.of.called, never) {
+	if len(worked) > 1 && (!m.lostWrites(h.of.called, never) || m.forgets && h.detached) {
 		m.story.violation("handle: that of %s works for each of %v", h.of, worked)
 	}
 	if len(worked) == 0 && h.detached && !open && last != 0 && last < h.expires && m.calm(h.of.called, last+prompt) && !m.brokenOn(h.of.keys[0]) {

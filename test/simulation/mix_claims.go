@@ -75,7 +75,8 @@ func (a *actor) answered(ctx context.Context, c *claim, l *redislock.Lock, err e
 		m.tell("%s fails: %v", c, err)
 		return false
 	}
-	m.locked(func() { c.lock = l })
+	lease := time.Until(l.ValidUntil())
+	m.locked(func() { c.lock, c.lease = l, lease })
 	a.begins(c, c.called)
 	done := uses(l.Done)()
 	go func() {

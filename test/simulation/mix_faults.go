@@ -32,7 +32,7 @@ func (m *mix) plan(acts int) {
 		some := func() float64 { return pick(r, 0, 0.01, 0.04, 0.1) * r.Float64() }
 		w.longest, w.keepalive = pick(r, 100*time.Millisecond, min(m.scale, 6*time.Second)), upTo(r, 2*m.scale)
 		w.spike, w.cut, w.hole, w.stall, w.refused = some(), some(), some(), some(), some()
-		m.troubled(disturbed, 10*m.scale+w.longest+recovery)
+		m.troubled(disturbed, m.troubleLasts()+w.longest+recovery)
 	}
 	m.net.weather = w
 	m.story.add("weather %+v", w)
@@ -49,6 +49,11 @@ func (m *mix) plan(acts int) {
 	few := []blow{pick(r, blows[m.topology]...), pick(r, blows[m.topology]...)}
 	for range pick(r, 0, 0, 1, 1, 2, 4, 8) {
 		add(pick(r, few...))
+	}
+	if m.forgets {
+		for range 1 + r.IntN(4) {
+			add(pick(r, forgettings...))
+		}
 	}
 	if m.topology == inCluster && r.IntN(3) == 0 { // it is being rebalanced
 		for range acts / 2 {
@@ -118,7 +123,7 @@ func (m *mix) silence(s *service) {
 	if last != nil {
 		m.story.add("FAULT %v goes silent", last)
 		last.upDead, last.downDead = true, true
-		m.troubled(disturbed, 10*m.scale+recovery)
+		m.troubled(disturbed, m.troubleLasts()+recovery)
 	}
 }
 
@@ -136,7 +141,7 @@ func (m *mix) cut(r *rand.Rand) {
 		}
 	}
 	if m.troubled(disturbed, recovery); silent {
-		m.troubled(disturbed, 10*m.scale+recovery)
+		m.troubled(disturbed, m.troubleLasts()+recovery)
 	}
 }
 
@@ -185,30 +190,40 @@ func (m *mix) takeDown(s *server) {
 // restart takes a server away for a while. It comes back with its data, or without.
 func (m *mix) restart(r *rand.Rand) {
 	s, d, empty := m.masters[m.someMaster(r)], outage+m.while(r), r.IntN(2) == 0
-	if s.down || s.alone {
+	if s.down || s.alone || m.migrates() {
 		return
 	}
 	m.story.add("FAULT server %d is down for %v, loses its data: %t", s.number, d, empty)
 	m.takeDown(s)
-	m.troubled(disturbed, d+2*m.scale+recovery) // a guarded node does not vote at once
+	m.forgetful(d)
 	m.after(d, func() {
-		s.down, s.started = false, m.now()
-		s.beginHistory()
-		clear(s.scripts)
-		if empty {
+		if m.startAgain(s); empty {
 			m.replaceData(s, nil)
 		}
 	})
 }
 
+func (m *mix) startAgain(s *server) {
+	s.down, s.started = false, m.now()
+	s.beginHistory()
+	clear(s.scripts)
+}
+
+// forgetful notes the trouble with a server that may have lost writes when d has passed. It lasts for the longest lease.
+func (m *mix) forgetful(d time.Duration) {
+	m.troubles = append(m.troubles, trouble{disturbed, m.now(), m.now() + d + m.maxTTL() + recovery, true})
+}
+
+func (m *mix) migrates() bool { return m.cluster != nil && len(m.cluster.moving) > 0 }
+
 // outage is how long a server that loses writes is away at least. Tokens rise only if that is more than 10 ms.
 const outage = 30 * time.Millisecond
 
 func (m *mix) flush(r *rand.Rand) {
-	if s := m.masters[m.someMaster(r)]; !s.down && !s.alone && (m.cluster == nil || len(m.cluster.moving) == 0) {
+	if s := m.masters[m.someMaster(r)]; !s.down && !s.alone && !m.migrates() {
 		m.story.add("FAULT FLUSHALL at server %d", s.number)
 		m.replaceData(s, nil)
-		m.troubled(disturbed, 2*m.scale+recovery)
+		m.forgetful(0)
 	}
 }
 
@@ -226,7 +241,7 @@ func (m *mix) replaceData(s *server, entries map[string]*entry) {
 func (m *mix) failOver(r *rand.Rand) {
 	index := m.someMaster(r)
 	old := m.masters[index]
-	if old.down || old.alone || m.cluster != nil && len(m.cluster.moving) > 0 {
+	if old.down || old.alone || m.migrates() {
 		return
 	}
 	promote := func() *server {
@@ -248,14 +263,10 @@ func (m *mix) failOver(r *rand.Rand) {
 		promote()
 		return
 	}
-	replica := make(map[string]*entry)
-	for key, e := range old.store.entries {
-		replica[key] = &entry{text: e.text, scores: maps.Clone(e.scores), fields: maps.Clone(e.fields), expires: e.expires}
-	}
-	lag, d := upTo(r, 5*m.pace), outage+upTo(r, m.pace)
+	replica, lag, d := old.store.snapshot(), upTo(r, 5*m.pace), outage+upTo(r, m.pace)
 	m.story.add("FAULT the replica of server %d misses the writes of %v; then the master is dead for %v", old.number, lag, d)
 	old.alone = true
-	m.troubled(disturbed, lag+d+2*m.scale+recovery)
+	m.forgetful(lag + d)
 	m.after(lag, func() { m.takeDown(old) })
 	m.after(lag+d, func() { m.replaceData(promote(), replica) })
 }
@@ -265,7 +276,7 @@ func (m *mix) moveSlot(r *rand.Rand) { m.moveSlotOf(pick(r, m.keys...), r) }
 // moveSlotOf migrates the slot of a lock, key by key.
 func (m *mix) moveSlotOf(lock string, r *rand.Rand) {
 	c, slot := m.cluster, slotOf(m.prefix+lock)
-	if _, moves := c.moving[slot]; moves || slices.ContainsFunc(m.masters, func(s *server) bool { return s.alone }) {
+	if _, moves := c.moving[slot]; moves || slices.ContainsFunc(m.masters, func(s *server) bool { return s.alone || s.down }) {
 		return
 	}
 	c.moving[slot] = (c.indexOf(slot) + 1 + r.IntN(2)) % len(m.masters)

@@ -22,6 +22,7 @@ type history struct {
 
 	troubles   []trouble
 	losses     []loss
+	markings   map[int][]time.Duration // when the guard's marker of each slot was written
 	lapses     []lapse
 	vacancies  []*vacancy
 	setAt      map[string]time.Duration   // when each lock key last got a value
@@ -39,6 +40,7 @@ const never = time.Duration(math.MaxInt64 / 2)
 func (h *history) init(n *network) {
 	h.clock, h.setAt, h.grants = n, make(map[string]time.Duration), make(map[string][]time.Duration)
 	h.removals, h.stored = make(map[string][]time.Duration), make(map[storedKey]string)
+	h.markings = make(map[int][]time.Duration)
 }
 
 // A storedKey is a key at a node of a quorum, or else at node 0.
@@ -66,7 +68,8 @@ type claim struct {
 	linger  time.Duration
 
 	called, answered time.Duration
-	err              error // the answer
+	err              error         // the answer
+	lease            time.Duration // what was left of it at the answer
 
 	lock    *redislock.Lock
 	values  []string
@@ -142,6 +145,7 @@ type vacancy struct {
 type trouble struct {
 	kind        troubleKind
 	from, until time.Duration
+	ofLoss      bool // its cause is that Redis may have forgotten
 }
 
 type troubleKind int
@@ -160,7 +164,7 @@ type loss struct {
 }
 
 func (h *history) troubled(kind troubleKind, d time.Duration) {
-	h.troubles = append(h.troubles, trouble{kind, h.now(), h.now() + d})
+	h.troubles = append(h.troubles, trouble{kind, h.now(), h.now() + d, false})
 }
 
 // spared reports whether a time had no trouble of that kind or a worse one.

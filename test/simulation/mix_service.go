@@ -55,8 +55,8 @@ func (m *mix) startService(name string) *service {
 		s.deaf = events == redislock.KeyspaceOff
 		opts = append(opts, uses(redislock.WithPolling)(pick(r, 20*time.Millisecond, 100*time.Millisecond)))
 	}
-	if m.guarded {
-		opts = append(opts, uses(redislock.WithRestartGuard)(2*m.scale))
+	if m.guarded && !m.exposed {
+		opts = append(opts, uses(redislock.WithRestartGuard)(m.maxTTL()))
 	}
 
 	var err error

@@ -15,6 +15,21 @@ import (
 // TestMixes plays the coarse scenario.
 func TestMixes(t *testing.T) { scenario(playMix).each(t, func(*story) {}) }
 
+// TestGuardedMixes plays it with the restart guard, on servers that lose writes.
+func TestGuardedMixes(t *testing.T) { scenario(playGuardedMix).each(t, func(*story) {}) }
+
+// The losses of those mixes are real: without the guard they lead to a second holder.
+func TestMixesOverlapWithoutTheGuard(t *testing.T) {
+	for seed := uint64(1); seed <= 300; seed++ {
+		var s *story
+		quietly(func() { s = (&mix{forgets: true, exposed: true}).tellOf(t, seed) })
+		if strings.Contains(s.problems(), "exclusion:") {
+			return
+		}
+	}
+	t.Fatal("no mix has two holders")
+}
+
 // notPlayed has the exported functions and methods of the root package that no mix calls by name, with the reason.
 var notPlayed = map[string]string{
 	"Counts.Add":           "adds numbers",

@@ -33,10 +33,13 @@ func (w *warden) subscribes(p *process, channel string, _ bool) {
 }
 
 func (w *warden) wasSet(key, value string, expires int64, _ bool) {
+	m := w.mix
+	if isMarker(key) {
+		m.marked(key)
+	}
 	if isSideKey(key) {
 		return
 	}
-	m := w.mix
 	if expires == 0 {
 		m.story.violation("left behind: %s is set without a time to live", key)
 	}
@@ -127,8 +130,8 @@ func (m *mix) storedLimit() int64 {
 	return 0
 }
 
-// mayStay reports whether a key may be there for good: a limit, or a fence that a claim has created and whose manager
-// has reached the server no more.
+// mayStay reports whether a key may be there for good: a limit, a marker of the guard, or a fence that a claim has
+// created and whose manager has reached the server no more.
 func mayStay(key string, e *entry) bool {
-	return e.scores["limit"] != 0 || strings.HasPrefix(key, fenceKey)
+	return e.scores["limit"] != 0 || isMarker(key) || strings.HasPrefix(key, fenceKey)
 }

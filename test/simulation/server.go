@@ -275,7 +275,12 @@ func (s *server) command(current *call, args []string) any {
 		}
 		return []any{args[2], s.listeners(args[2])}
 	case "INFO":
-		return fmt.Sprintf("# Server\r\nredis_version:7.4.0\r\nuptime_in_seconds:%d\r\nmaster_replid:%08x\r\n", (s.net.now()-s.started)/time.Second, s.replid)
+		role := "master"
+		if s.follows != nil {
+			role = "slave"
+		}
+		return fmt.Sprintf("# Server\r\nredis_version:7.4.0\r\nuptime_in_seconds:%d\r\n# Replication\r\nrole:%s\r\nmaster_replid:%08x\r\n",
+			(s.net.now()-s.started)/time.Second, role, s.head().replid)
 	case "WAIT": // does not take its time
 		if s.alone {
 			return int64(0)
@@ -283,6 +288,10 @@ func (s *server) command(current *call, args []string) any {
 		return int64(1)
 	case "SCAN":
 		return s.scan(args[1:])
+	case "SET":
+		if args[1] == protocol.SweepKey && !s.cluster.sweeps {
+			return nil
+		}
 	}
 	if needsMemory, ok := writes[name]; ok {
 		switch {
