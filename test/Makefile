@@ -40,7 +40,7 @@ TEST = $(FAST) RAPID_SEED=1 $(GOTEST) -race -tags=invariants -vet=off -count=1 -
 # $(call each,a b) runs the tests below these folders, a few at a time, and goes on after a failure.
 each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 
-LONG = heavy latest clients servers quirks instances simulate flat deadlocks chaos mutants model bench-test bench-quick
+LONG = heavy latest clients servers quirks instances simulate flat deadlocks chaos chaos-guard mutants model bench-test bench-quick
 
 .PHONY: test library modules newest lint format luacheck tidy pin release check-long $(LONG) adapters planted soak fuzz bench \
 	bench-topologies microbench redis cc databases chromium git tools
@@ -113,6 +113,11 @@ instances: redis cc
 chaos: tools
 	$(GO) run -race -tags=invariants ./chaos -for $(FOR) -jobs $(JOBS) $(SEED:%=-seed %) $(call report,../docs/reliability.md)
 
+chaos-guard: FOR = 4m
+chaos-guard: redis cc
+	for guard in off on; do \
+		$(GO) run -race -tags=invariants ./chaos -guard $$guard -for $(FOR) -jobs $(JOBS) $(SEED:%=-seed %) || exit 1; done
+
 mutants: redis
 	$(GO) run ./mutants -jobs 2 $(if $(RUN),-run '$(RUN)')
 
@@ -123,8 +128,9 @@ model: tools
 	model/verify.sh full $(if $(REPORT),doc)
 
 simulate:
-	$(call list,./simulation) && $(call match,^TestSeeds$$ ^TestMixes$$) && \
+	$(call list,./simulation) && $(call match,^TestSeeds$$ ^TestMixes$$ ^TestGuardedMixes$$) && \
 		$(GO) test -tags=invariants -timeout 0 -v ./simulation -run '^(TestSeeds|TestMixes)$$' -seeds $(SEEDS) -workers 2 -first $$(date +%s)
+	$(GO) test -tags=invariants -timeout 0 -v ./simulation -run '^TestGuardedMixes$$' -seeds $$(($(SEEDS) / 5)) -workers 2 -first $$(date +%s)
 
 flat: redis
 	$(GO) run ./tools/flat

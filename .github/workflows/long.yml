@@ -22,7 +22,7 @@ jobs:
           - instances deadlocks
           - simulate
           - flat
-          - chaos
+          - chaos chaos-guard
           - mutants
           - model
           - bench-test bench-quick
