@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/notify"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 )
@@ -145,15 +146,12 @@ func (be *Backend) updateRestore(o *op, verdict protocol.Verdict) {
 	be.trackRestore(cand)
 }
 
-// maxCauseLookup is how long the holder of a lock that a check has found lost waits to be told why.
-const maxCauseLookup = 100 * time.Millisecond
-
 // loseAfterCheck is like loseIfNoMajority, but first lets the notifier look up whether the lock was broken. A check may
 // find the loss before the break notice arrives, and the holder would then get the wrong cause.
 func (be *Backend) loseAfterCheck(cand *candidate) {
 	if cand.State() == lock.Held && cand.ballot.isLost(be.majority) {
 		be.notifier.Check(cand.Lease, nil)
-		be.Mu.AfterFirst(maxCauseLookup, func() { be.loseIfNoMajority(cand) })
+		be.Mu.AfterFirst(notify.HolderLookupTimeout, func() { be.loseIfNoMajority(cand) })
 	}
 }
 
