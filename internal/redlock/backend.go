@@ -62,6 +62,7 @@ func New(table *lock.Table, clients []redis.UniversalClient) (*Backend, error) {
 			Consequence: "waiters poll a taken key several times a second",
 		},
 	}
+	be.Mu.AddCheck(be.checkInvariants)
 	if be.Opts.Guard > 0 {
 		// Redis reports its uptime in whole seconds, and may overstate it by up to one.
 		be.minUptime = int64((be.Opts.Guard+time.Second-1)/time.Second) + 1

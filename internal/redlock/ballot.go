@@ -67,6 +67,7 @@ const (
 
 // sendNext sends a lock's next request to a node, unless a request of the lock is in flight there.
 func (be *Backend) sendNext(cand *candidate, node int) {
+	be.Mu.AssertHeld()
 	st := &cand.ballot.nodes[node]
 	if st.op != nil {
 		return

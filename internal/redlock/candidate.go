@@ -7,7 +7,7 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// A candidate is a lease that the nodes vote on. It implements lock.Driver, and is guarded by the manager's mutex.
+// A candidate is a lease that the nodes vote on. It implements lock.Driver.
 type candidate struct {
 	*lock.Lease
 	line        *line

@@ -31,6 +31,7 @@ type line struct {
 
 // lineOf returns the line of a key, and creates it if necessary.
 func (be *Backend) lineOf(key string) *line {
+	be.Mu.AssertHeld()
 	ln := be.lines[key]
 	if ln == nil {
 		ln = &line{Line: lock.Line{Key: key}, backend: be, lockArg: key}

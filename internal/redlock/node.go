@@ -6,6 +6,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
@@ -36,7 +37,11 @@ func (be *Backend) addNode(client redis.UniversalClient) *node {
 }
 
 // submit hands a request to its node, which sends it once the mutex is released.
-func (be *Backend) submit(o *op) { be.Servers[o.node].Submit(o) }
+func (be *Backend) submit(o *op) {
+	be.Mu.AssertHeld()
+	base.Assert(!o.restores || !o.candidate.ballot.keyMissing, "a lock is restored only after a majority has confirmed it")
+	be.Servers[o.node].Submit(o)
+}
 
 // isUnresponsive reports whether the node's last batch has failed, or the node has owed a reply and sent none for longer
 // than timeout. An old batch alone proves nothing: its connection may be dead, or still being made.

@@ -3,6 +3,7 @@ package redlock
 import (
 	"time"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
@@ -130,19 +131,19 @@ func (*nodeReleases) tryAgain(be *Backend, o *op, err error, now time.Time) bool
 }
 
 func (*votes) complete(be *Backend, o *op, n *node, err error, now time.Time) {
-	o.candidate.ballot.nodes[o.node].op = nil
+	o.clearInFlight()
 	be.onVoteReply(o, n, err, now)
 	be.afterReply(o)
 }
 
 func (*confirmations) complete(be *Backend, o *op, _ *node, err error, now time.Time) {
-	o.candidate.ballot.nodes[o.node].op = nil
+	o.clearInFlight()
 	be.onConfirmReply(o, err, now)
 	be.afterReply(o)
 }
 
 func (*nodeReleases) complete(be *Backend, o *op, _ *node, err error, _ time.Time) {
-	o.candidate.ballot.nodes[o.node].op = nil
+	o.clearInFlight()
 	be.onReleaseReply(o, err)
 	be.afterReply(o)
 }
@@ -154,6 +155,13 @@ func (*nodeExtensions) complete(be *Backend, o *op, _ *node, err error, now time
 	} else {
 		be.loseIfNoMajority(o.candidate)
 	}
+}
+
+// clearInFlight records that a vote, confirmation or release has been answered or given up.
+func (o *op) clearInFlight() {
+	st := &o.candidate.ballot.nodes[o.node]
+	base.Assert(st.op == o, "a node has one vote, confirmation or release of a lock in flight")
+	st.op = nil
 }
 
 // afterReply sends a lock's next request to a node that has answered the previous one.

@@ -65,6 +65,7 @@ func (be *Backend) untrackRestore(cand *candidate) {
 
 // MayHaveRestarted schedules a check of all held locks on a node.
 func (be *Backend) MayHaveRestarted(node int) {
+	be.Mu.AssertHeld()
 	n := be.Servers[node]
 	n.restore.suspectedAt, n.restore.pause = time.Now(), 0
 	for l := range be.AllHeld {
