@@ -119,7 +119,7 @@ func WithReplicas(n int, timeout time.Duration) Option {
 // minimum hold.
 //
 // The price is a pause of maxTTL after each of those events, even one that lost nothing, and when a server is first
-// used. Locks that Redis still has go on. Waiters keep their order, and then get a full lease. A try fails with
+// used. Locks that Redis still has go on. New waiters are served in order, with a full lease. A try fails with
 // ErrNotAcquired and the time left, but without a *HeldError. The pause is logged, and shows in Stats.NodesAway.
 //
 // With NewLockManager, the manager checks the server with every acquisition, and every 10 s from its creation on.

@@ -28,6 +28,8 @@ func (t *ticket) Enter() {
 	case be.takeLingering(t):
 	case t.isStealing():
 		be.steal(t)
+	case t.Resumes() != "":
+		be.takeOver(t)
 	case be.polls():
 		be.enterPolling(t)
 	case t.Try && t.line.seemsFree(t.Began):
@@ -70,7 +72,7 @@ func (be *Backend) takeChosenValue(t *ticket) {
 // enterPolling begins to acquire the key for a polling manager.
 func (be *Backend) enterPolling(t *ticket) {
 	switch ln := t.line; {
-	case t.Try && ln.Length > 0 && t.Resumes() == "":
+	case t.Try && ln.Length > 0:
 		be.notifier.Refuse(t.Lease, errs.ErrNotAcquired)
 	case t.Try:
 		be.acquire(t, acquireNoWait)
@@ -193,7 +195,7 @@ func (be *Backend) steal(t *ticket) {
 				t.Abandon(errs.Invalid("WithSteal: the holder shares the key with others"))
 			default:
 				t.StealFrom(value)
-				be.acquire(t, acquireNoWait)
+				be.takeOver(t)
 			}
 		})
 	})

@@ -28,7 +28,6 @@ const minRefresh = 10 * time.Millisecond
 type guard struct {
 	timer     *time.Timer // runs checkPeriodically; nil without the option
 	pending   int         // checks in flight that no caller has asked for
-	unswept   int         // slots that the sweep has yet to check
 	sweepAt   time.Time   // when the last sweep was considered
 	loggedEnd time.Time   // the end of the last wait that was logged
 }
@@ -36,7 +35,8 @@ type guard struct {
 // A check is one call of history.lua.
 type check struct {
 	slot   *slot
-	cmd    pipeline.Command
+	cmd    pipeline.Command // of a check that ends a batch
+	done   func()           // of a check by itself: is called after its reply or failure
 	err    error
 	server time.Duration // the server's clock
 	left   time.Duration // how much longer new locks are held back; 0 or less: they are not
@@ -68,7 +68,10 @@ func (sl *slot) history() protocol.History {
 // flush between the two. A batch that may be spread over several connections gets none.
 func (s *shard) addChecks(b *batch) {
 	for _, o := range b.Requests {
-		if o.check = nil; !o.acquires() || s.Node == nil || b.FollowsRedirect {
+		if !o.acquires() {
+			continue
+		}
+		if o.check = nil; s.Node == nil || b.FollowsRedirect {
 			continue
 		}
 		sl := o.slot()
@@ -191,6 +194,17 @@ func (be *Backend) confirmHeldBack(ln *line, first *ticket) {
 	}
 }
 
+// nextToPoll returns the waiter that a polling manager asks for. That is the first, unless a later one has stolen the key
+// and is held back.
+func (be *Backend) nextToPoll(ln *line) *ticket {
+	for t := ln.unsent.next(); t != nil && be.guarded(); t = t.next() {
+		if t.isHeldBack() && t.status.Owns() {
+			return t
+		}
+	}
+	return be.takeUnsent(ln)
+}
+
 // whyHeldBack returns an error if the guard is known to hold back new locks on the ticket's key, and otherwise nil.
 func (t *ticket) whyHeldBack() error {
 	if end := t.line.slot.heldBackUntil; !end.IsZero() && t.State() == lock.Waiting && (t.isHeldBack() || time.Now().Before(end)) {
@@ -199,8 +213,8 @@ func (t *ticket) whyHeldBack() error {
 	return nil
 }
 
-// failsByGuard fails a try if the guard is known to hold back new locks, and reports whether it did. Such a try should
-// not use up a handle or rob a holder for nothing. Nor may it report that the key is held, as it may only be held back.
+// failsByGuard fails a try if the guard is known to hold back new locks, and reports whether it did. Such a try must
+// not report that the key is held: the caller that has the key may only be held back.
 func (t *ticket) failsByGuard() bool {
 	why := t.whyHeldBack()
 	if why != nil {

@@ -9,16 +9,11 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// The wait of the restart guard begins with the first check after the loss. This file makes checks that no caller has
-// asked for, so that it begins early. No guarantee depends on them.
+// This file has the checks of the restart guard that are requests of their own. They make the pause begin early, and keep
+// a try from taking over a lock that it cannot use. G22 depends on none of them.
 
-const (
-	// checkEvery is how often a manager checks one marker.
-	checkEvery = 10 * time.Second
-
-	// sweepChunk is how many slots a sweep checks at a time, which takes Redis a few ms.
-	sweepChunk = 256
-)
+// checkInterval is how often a manager checks one marker.
+const checkInterval = 10 * time.Second
 
 var opCheck kind = &checks{} // history.lua by itself
 
@@ -34,14 +29,36 @@ func (*checks) shouldRetry(_ *Backend, o *op, _ error, _ time.Time) bool {
 	return o.Attempts < server.MaxAttempts
 }
 
-func (*checks) complete(be *Backend, o *op, s *shard, err error, now time.Time) {
+func (*checks) complete(_ *Backend, o *op, s *shard, err error, now time.Time) {
 	var reply any
 	if err == nil {
 		reply = o.Cmd.Val()
 	}
-	s.readCheck(&check{slot: o.target}, reply, err, o.Sent, now)
-	be.guard.pending--
-	be.continueSweep()
+	s.readCheck(o.check, reply, err, o.Sent, now)
+	o.check.done()
+}
+
+// submitCheck submits a check by itself.
+func (be *Backend) submitCheck(c *check) { be.submit(&op{kind: opCheck, target: c.slot, check: c}) }
+
+// takeOver sends the acquire of a ticket that resumes or steals a lock. A try that is held back would end that lock for
+// nothing, so it checks first.
+func (be *Backend) takeOver(t *ticket) {
+	if !be.guarded() || !t.Try {
+		be.acquire(t, acquireNoWait)
+		return
+	}
+	c, resume := &check{slot: t.line.slot}, be.holdBack(t)
+	c.done = func() {
+		resume(func() {
+			if c.isHopeless() {
+				t.Abandon(c.err)
+			} else if !t.failsByGuard() {
+				be.acquire(t, acquireNoWait)
+			}
+		})
+	}
+	be.submitCheck(c)
 }
 
 // startGuard makes the first check. It is called without the mutex.
@@ -56,22 +73,31 @@ func (be *Backend) checkPeriodically() {
 	if be.Closed() || be.ClientErr != nil {
 		return
 	}
-	be.guard.timer.Reset(checkEvery)
+	be.guard.timer.Reset(checkInterval)
 	if be.guard.pending == 0 {
-		be.checkSlot(rand.N[uint16](protocol.Slots))
+		first := rand.N(protocol.Slots)
+		be.checkSlots(first, first+1)
 	}
 }
 
-func (be *Backend) checkSlot(number uint16) {
-	be.guard.pending++
-	be.submit(&op{kind: opCheck, target: be.slotOf(protocol.SlotTag(number))})
+// checkSlots checks the markers of a range of slots. Each master gets its checks through its own pipeline.
+func (be *Backend) checkSlots(from, to int) {
+	done := func() { be.guard.pending-- }
+	for number := from; number < to; number++ {
+		sl := &slot{backend: be} // the backend keeps no record for it
+		if be.hasSlotMarkers() {
+			sl.key = protocol.SlotTag(uint16(number))
+		}
+		be.guard.pending++
+		be.submitCheck(&check{slot: sl, done: done})
+	}
 }
 
 // sweepIfFirst is called when a slot's marker was new, so that those of other slots may be missing too. The first manager
-// to notice that checks all slots.
+// to notice that checks all slots. Close sends these checks too, as no other manager may be running.
 func (be *Backend) sweepIfFirst(s *shard, now time.Time) {
-	g, pause := &be.guard, min(be.opts.Guard, checkEvery)
-	if g.unswept > 0 || g.pending > 1 || now.Sub(g.sweepAt) < pause || be.Closed() {
+	g, pause := &be.guard, min(be.opts.Guard, checkInterval)
+	if g.pending > 1 || now.Sub(g.sweepAt) < pause || be.Closed() {
 		return
 	}
 	g.sweepAt = now
@@ -80,19 +106,8 @@ func (be *Backend) sweepIfFirst(s *shard, now time.Time) {
 		return pipeline.Send(be.client, timeout, claim)
 	}, func(_ time.Time, _ any, err error) bool {
 		if protocol.Classify(err) != protocol.Empty { // in doubt, sweep
-			g.unswept = protocol.Slots
-			be.continueSweep()
+			be.checkSlots(0, protocol.Slots)
 		}
 		return false
 	})
-}
-
-// continueSweep checks the next slots, once the previous ones are done.
-func (be *Backend) continueSweep() {
-	if g := &be.guard; g.pending == 0 && !be.Closed() && be.ClientErr == nil {
-		for range min(g.unswept, sweepChunk) {
-			g.unswept--
-			be.checkSlot(uint16(g.unswept))
-		}
-	}
 }

@@ -40,7 +40,7 @@ func (ln *line) check() {
 	for t := ln.first(); t != nil; t = t.next() {
 		pastUnsent = pastUnsent || t == ln.unsent
 		isSent := t.status.Joined() || t.status.Acquiring()
-		base.Assert(!pastUnsent || !isSent || t.isStealing() || t.status.Repeated(), "unsent waiters are the last in their line")
+		base.Assert(!pastUnsent || !isSent || t.isStealing() || t.isHeldBack() || t.status.Repeated(), "unsent waiters are the last in their line")
 	}
 	base.Assert(pastUnsent || ln.unsent == nil, "the first unsent waiter is in its line")
 	willRecheck := ln.waitState != nil && !ln.waitState.recheckAt.IsZero() && !ln.waitState.tickAt.IsZero()

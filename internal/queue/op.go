@@ -57,7 +57,7 @@ type op struct {
 	position int32  // from 1, among the requests that share its draw, or its call of free.lua or join.lua
 	replicas int32  // how many replicas have confirmed the request, or notAsked or notAllowed
 	draw     *draw  // opClaim only: the INCRBY that draws its token
-	check    *check // acquires only: the restart guard's check at the end of the batch, or nil
+	check    *check // opCheck: itself; an acquire: the restart guard's check at the end of its batch, or nil
 }
 
 // An acquireMode says what an opAcquire is for. Those from acquireJoin on wait in the queue if the key is taken.

@@ -258,7 +258,7 @@ func (snd sender) IsRedundant(o *op) bool { return o.DropIfAnswered() }
 // gone meanwhile, or the lease to release is over.
 func (snd sender) IsObsolete(o *op, now time.Time) bool {
 	switch {
-	case o.DropIfAnswered(), o.kind == opCheck && snd.backend.Closed():
+	case o.DropIfAnswered():
 		return true
 	case o.acquires() && o.ticket.State() != lock.Waiting, o.extends() && !o.extension.IsWanted(),
 		o.kind == opRelease && !o.isWorthReleasing(now):

@@ -86,17 +86,29 @@ func TestLocalSuccessorIsHeldBack(t *testing.T) {
 	})
 }
 
-func TestHandleFailsDuringTheWait(t *testing.T) {
+func TestTakeoverFailsDuringTheWaitAndLeavesTheLock(t *testing.T) {
 	inBothModes(t, func(t *testing.T, s *site) {
 		first, second := harness.Acquire(t, s.unguarded, "first", maxTTL), harness.Acquire(t, s.unguarded, "second", maxTTL)
-		s.failOver() // which may have lost their uses
+		other := s.Another(t).Manager
+		s.failOver() // which may have lost a use of the handle
 		_, err := s.Manager.Resume(ctx, first.Handle(), time.Second)
 		requireGuardError(t, err)
-		_, err = s.Manager.Resume(ctx, second.Handle(), time.Second)
+		_, err = other.TryLock(ctx, "second", time.Second, redislock.WithSteal(harness.ManagerID(second)))
 		requireGuardError(t, err)
-		synctest.Wait()
-		require.False(t, s.Server.Exists("first"), "the key that it took")
-		require.NoError(t, second.Extend(ctx, maxTTL), "once the wait is known, a handle is not used up")
+		require.NoError(t, first.Extend(ctx, maxTTL))
+		require.NoError(t, second.Extend(ctx, maxTTL))
+	})
+}
+
+func TestHeldBackStealGoesAheadOfEarlierWaiters(t *testing.T) {
+	inBothModes(t, func(t *testing.T, s *site) {
+		holder := harness.Acquire(t, s.unguarded, "key", maxTTL)
+		waiter := s.Manager.Lock(ctx, "key", time.Second)
+		lost := s.failOver()
+		l := s.Manager.Lock(ctx, "key", 7*time.Second, redislock.WithSteal(harness.ManagerID(holder)))
+		s.requireHeldBack(l, lost, 7*time.Second)
+		require.NoError(t, l.Unlock())
+		harness.Serve(t, waiter)
 	})
 }
 

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"context"
 	"log/slog"
 	"strings"
 	"testing"
@@ -111,14 +112,26 @@ func TestClusterHasAMarkerForEachSlot(t *testing.T) {
 	harness.SkipIfShort(t)
 	c := redistest.StartCluster(t, 2, 0)
 	client := c.Client(nil)
-	m := guarded(t, client)
-	marker := func(key string) string {
-		return protocol.HistoryKey + ":{" + protocol.SlotTag(protocol.SlotOf(key)) + "}"
+	marker := func(key string) string { return protocol.HistoryKey + ":{" + protocol.SlotTag(protocol.SlotOf(key)) + "}" }
+
+	flush := func() {
+		require.NoError(t, client.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error { return node.FlushAll(ctx).Err() }))
 	}
 
-	// The sweep has started all markers, so that the first use of a slot need not wait.
+	// A process that ends at once still sweeps, as far as it gets within the time of Close.
+	harness.Eventually(t, "Close sends the sweep", func() bool {
+		flush()
+		brief, err := redislock.NewLockManager(client, redislock.WithRestartGuard(time.Minute), redislock.WithLogger(slog.New(slog.DiscardHandler)))
+		require.NoError(t, err)
+		_, _ = brief.TryLock(ctx, "key", time.Minute)
+		_ = brief.Close()
+		return client.DBSize(ctx).Val() > 1000
+	})
+
+	// The sweep starts all markers, so that the first use of a slot need not wait.
+	flush()
+	m := guarded(t, client)
 	harness.Eventually(t, "all slots are swept", func() bool {
-		m.Lock(ctx, "probe"+time.Now().String(), shortTTL).Unlock() // resumes a sweep that a busy machine has cut short
 		return client.DBSize(ctx).Val() >= protocol.Slots && client.Exists(ctx, marker("unused")).Val() == 1
 	})
 	time.Sleep(shortTTL + 2*time.Millisecond)
