@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// AlertInterval is how often the same alert is logged at most.
+// AlertInterval is the shortest time between two records of the same alert.
 const AlertInterval = time.Minute
 
 // alerts limits the rate of Alert. It has its own mutex.
 type alerts struct {
-	log *slog.Logger // the user's; nil: there is none
+	log *slog.Logger // the user's logger, or nil
 
 	mu   sync.Mutex
 	last map[[2]string]lastAlert // by text and subject
@@ -22,12 +22,12 @@ type alerts struct {
 
 type lastAlert struct {
 	at      time.Time
-	omitted int // since then
+	omitted int // alerts suppressed since that time
 }
 
-// Alert logs something that only an operator can mend. Unlike other records, it goes to slog.Default if the user has
-// given no logger. The same text about the same subject, such as a server, is logged once in AlertInterval, with the
-// number of those that were omitted; subjects must be few. The caller does not hold the mutex.
+// Alert logs a problem that only an operator can fix. Unlike other records, it goes to slog.Default if the user has set
+// no logger. The same text about the same subject, such as a server, is logged once per AlertInterval, with the number
+// of omitted alerts. There must be few distinct subjects. The caller does not hold the mutex.
 func (b *Base) Alert(level slog.Level, subject, text string, args ...any) {
 	due, omitted := b.alerts.isDue([2]string{text, subject})
 	if omitted > 0 {
@@ -38,8 +38,8 @@ func (b *Base) Alert(level slog.Level, subject, text string, args ...any) {
 	}
 }
 
-// Incident logs something that happens to a lock and must not go unnoticed. The user's logger gets a record each time;
-// without one, it is an Alert. The caller does not hold the mutex.
+// Incident logs an event of a lock that must not go unnoticed. The user's logger gets a record each time. Without such
+// a logger, Incident is the same as Alert. The caller does not hold the mutex.
 func (b *Base) Incident(level slog.Level, subject, text string, args ...any) {
 	if b.alerts.log == nil {
 		b.Alert(level, subject, text, args...)
@@ -48,12 +48,12 @@ func (b *Base) Incident(level slog.Level, subject, text string, args ...any) {
 	b.Log.Log(context.Background(), level, "redislock: "+text, args...)
 }
 
-// IncidentLater calls Incident at the next Exit. The caller holds the mutex.
+// IncidentLater calls Incident at the next Exit.
 func (b *Base) IncidentLater(level slog.Level, subject, text string, args ...any) {
 	b.Mu.Later(func() { b.Incident(level, subject, text, args...) })
 }
 
-// AlertLater calls Alert at the next Exit. The caller holds the mutex.
+// AlertLater calls Alert at the next Exit.
 func (b *Base) AlertLater(level slog.Level, subject, text string, args ...any) {
 	b.Mu.Later(func() { b.Alert(level, subject, text, args...) })
 }

@@ -17,20 +17,20 @@ type Base struct {
 	ID  string // names the manager in queues and channels; it contains no ":"
 
 	Running    sync.WaitGroup  // the goroutines that Close waits for
-	Quit       context.Context // ends when those goroutines must end
+	Quit       context.Context // ends when the goroutines in Running must stop
 	CancelQuit func()
 	CloseDone  chan struct{} // closed when Close is done
 
 	Serving       context.Context // ends when Shutdown or Close is called
 	CancelServing func()
 
-	Mu        Monitor // guards the fields below, and the state of every part
+	Mu        Monitor // guards the fields below, and the state of the whole manager
 	phase     Phase
 	CloseErr  error // what Close returns
-	ClientErr error // the error of a client that was closed before the manager
+	ClientErr error // set if the Redis client was closed before the manager
 
-	// SendRemaining is nil until Close has stopped the goroutines that send. From then on, code that submits a request
-	// must call it, without the mutex.
+	// SendRemaining is nil until Close has stopped the sender goroutines. From then on, code that submits a request
+	// must call SendRemaining after releasing the mutex.
 	SendRemaining func()
 
 	logged map[string]bool // see IsFirstTime
@@ -38,13 +38,13 @@ type Base struct {
 	logs   logQueue
 }
 
-// Init prepares an empty Base. A nil log discards all records but those of Alert.
+// Init prepares an empty Base. With a nil log, all records except alerts are discarded.
 func (b *Base) Init(log *slog.Logger) error {
 	id, err := uuid.NewRandom()
 	if err != nil {
 		return fmt.Errorf("no random id: %w", err)
 	}
-	// Redis is quicker with strings of up to 44 bytes, and owner values begin with the id.
+	// Owner values begin with the id, which is short because Redis is faster with strings of up to 44 bytes.
 	b.ID = base64.RawURLEncoding.EncodeToString(id[:12])
 	b.Log = slog.New(slog.DiscardHandler)
 	if log != nil {
@@ -58,26 +58,26 @@ func (b *Base) Init(log *slog.Logger) error {
 	return nil
 }
 
-// IsFirstTime reports whether this is the first call for a topic that is logged only once. The caller holds the mutex.
+// IsFirstTime reports whether this is the first call for a topic, so that a message is logged only once.
 func (b *Base) IsFirstTime(topic string) bool {
+	b.Mu.AssertHeld()
 	first := !b.logged[topic]
 	b.logged[topic] = true
 	return first
 }
 
-// Exit releases the mutex and then does the deferred work: it sends the submitted requests, wakes the callers
-// that have their answers, and logs.
+// Exit releases the mutex and then does the deferred work: it sends requests, wakes callers, and logs.
 func (b *Base) Exit() { b.Mu.Exit() }
 
-// Warn logs a warning at the next Exit. The caller holds the mutex.
+// Warn logs a warning at the next Exit.
 func (b *Base) Warn(text string, args ...any) { b.LogLater(slog.LevelWarn, text, args) }
 
-// LogLater logs a record at the next Exit. The caller holds the mutex.
+// LogLater logs a record at the next Exit.
 func (b *Base) LogLater(level slog.Level, text string, args []any) {
 	b.Mu.Later(func() { b.Log.Log(context.Background(), level, "redislock: "+text, args...) })
 }
 
-// IsCloseDone reports whether Close is done.
+// IsCloseDone reports whether Close has finished.
 func (b *Base) IsCloseDone() bool {
 	return IsClosed(b.CloseDone)
 }
@@ -117,17 +117,17 @@ func (b *Base) InBackground(f func()) {
 	}
 }
 
-// ExitAndSend calls Exit, and then SendRemaining if Close has stopped the goroutines that send. It waits for SendRemaining until
-// ctx ends or longest has passed.
-func (b *Base) ExitAndSend(ctx context.Context, longest time.Duration) {
-	sendRest := b.SendRemaining
+// ExitAndSend calls Exit, and then SendRemaining if Close has stopped the sender goroutines. It waits for SendRemaining
+// until ctx ends or the timeout has passed.
+func (b *Base) ExitAndSend(ctx context.Context, timeout time.Duration) {
+	sendRemaining := b.SendRemaining
 	b.Exit()
-	if sendRest != nil {
-		within, cancel := context.WithTimeout(ctx, longest)
+	if sendRemaining != nil {
+		bounded, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		RunWithin(within, sendRest)
+		RunWithin(bounded, sendRemaining)
 	}
 }
 
-// CloseTimeout is how long Close takes at most.
+// CloseTimeout is the longest time that Close takes.
 const CloseTimeout = 1900 * time.Millisecond

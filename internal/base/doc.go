@@ -1,13 +1,13 @@
-// Package base has what all parts of one manager share: the mutex, the log, the goroutines, and how far it is closed.
-// It knows neither locks nor Redis.
+// Package base has what all parts of one manager share: the mutex, the log, the goroutines, and the closing phase. It
+// knows neither locks nor Redis.
 //
 // # States
 //
-// A [Base] serves, then is Stopping (no new locks), Closing, Closed (no waiters), and at last CloseDone is closed. It
-// never goes back. Shutdown stays at Stopping until the holders are done.
+// A [Base] is Serving, then Stopping (no new locks), Closing and Closed (no waiters); finally CloseDone is closed. The
+// phase never goes back. Shutdown stays in Stopping until the holders have finished.
 //
-// While the mutex, a [Monitor], is held, it collects work. Exit calls each [Leaver], releases the mutex, and then calls
-// the [Waker] and the deferred functions, in that order.
+// The mutex is a [Monitor], which collects deferred work while it is held. Exit calls each [ExitHook], releases the
+// mutex, and then calls the [Waker] and the deferred functions, in that order.
 //
 // # Invariants
 //
@@ -19,5 +19,5 @@
 //
 // # Failures
 //
-// A client that is closed before the manager sets Ended, in any state. Nothing can be sent after that.
+// If the Redis client is closed before the manager, in any phase, ClientErr is set and nothing can be sent any more.
 package base

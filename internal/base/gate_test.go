@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A rush waits at its gate and not at the mutex, and all of it gets through in the end.
-func TestRushWaitsAtItsGate(t *testing.T) {
+// A burst of goroutines waits at its gate instead of at the mutex, and every goroutine gets the mutex eventually.
+func TestBurstOfGoroutinesWaitsAtTheGate(t *testing.T) {
 	var m Monitor
 	for g, lock := range map[*gate]func(){&m.calls: m.Lock, &m.holders: m.LockAsHolder} {
 		const many = maxWaiting + 100

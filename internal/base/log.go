@@ -10,28 +10,29 @@ import (
 )
 
 const (
-	// maxPerMessage is how many records with one message are logged in AlertInterval. The others are counted.
+	// maxPerMessage is how many records with the same message are logged per AlertInterval. The others are only
+	// counted.
 	maxPerMessage = 50
 
-	// maxUnwritten is how many records may wait for a slow handler. The others are counted too.
+	// maxUnwritten is how many records may wait for a slow handler. Further records are only counted.
 	maxUnwritten = 1000
 
-	// maxLogWait is for how long, in AlertInterval, the goroutines that log wait for the handler altogether. So a record is
-	// usually written when its call returns, and a handler that blocks stops nothing.
+	// maxLogWait is the total time per AlertInterval that logging goroutines wait for the handler. So a record is
+	// usually written when the log call returns, yet a handler that blocks cannot stall the manager.
 	maxLogWait = 50 * time.Millisecond
 )
 
-// A logQueue passes a manager's records to their handlers, in order, on a goroutine of its own that runs while there are
-// any. It has its own mutex.
+// A logQueue passes a manager's records to their handlers in order, on a goroutine that runs while records are pending.
+// It has its own mutex.
 type logQueue struct {
 	mu        sync.Mutex
-	unwritten []logEntry // the first is being written
+	unwritten []logEntry // the first entry is being written
 
-	// These are about the current period of AlertInterval.
+	// The following fields describe the current period, which lasts for AlertInterval.
 	periodEnd time.Time
 	waited    time.Duration
 	counts    map[string]*logCount // by message
-	timer     *time.Timer          // calls endPeriod; nil while no record was left out
+	timer     *time.Timer          // calls endPeriod; nil until a record is omitted
 }
 
 type logEntry struct {
@@ -52,7 +53,7 @@ type queueHandler struct {
 	queue *logQueue
 }
 
-// Enabled leaves the question to the queue's goroutine, as the user's handler may block in that too.
+// Enabled returns true. The queue's goroutine asks the user's handler later, because that call may block.
 func (queueHandler) Enabled(context.Context, slog.Level) bool { return true }
 
 func (h queueHandler) Handle(_ context.Context, r slog.Record) error {
@@ -85,7 +86,7 @@ func (h queueHandler) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// add queues a record, and returns a channel that is closed once it is written. The caller holds q.mu.
+// add queues a record, and returns a channel that is closed once the record is written. The caller holds q.mu.
 func (q *logQueue) add(to slog.Handler, r slog.Record) chan struct{} {
 	e := logEntry{to, r, make(chan struct{})}
 	if q.unwritten = append(q.unwritten, e); len(q.unwritten) == 1 {
@@ -94,7 +95,7 @@ func (q *logQueue) add(to slog.Handler, r slog.Record) chan struct{} {
 	return e.written
 }
 
-// write writes the first record, and then all that follow.
+// write writes e, the first entry, and then all later entries until the queue is empty.
 func (q *logQueue) write(e logEntry) {
 	for more := true; more; {
 		if e.to.Enabled(context.Background(), e.record.Level) {
@@ -111,7 +112,7 @@ func (q *logQueue) write(e logEntry) {
 	}
 }
 
-// endPeriod logs how many records were left out, and begins to count anew. The caller holds q.mu.
+// endPeriod logs how many records were omitted, and resets the counts. The caller holds q.mu.
 func (q *logQueue) endPeriod() {
 	for message, c := range q.counts {
 		if c.omitted > 0 && len(q.unwritten) < 2*maxUnwritten {
@@ -126,7 +127,7 @@ func (q *logQueue) endPeriod() {
 	q.periodEnd, q.waited, q.counts, q.timer = time.Time{}, 0, make(map[string]*logCount), nil
 }
 
-// flush ends the period, and waits no longer than limit until all records are written.
+// flush ends the current period, and waits until all records are written or limit has passed.
 func (q *logQueue) flush(limit time.Duration) {
 	q.mu.Lock()
 	q.endPeriod()
@@ -150,10 +151,10 @@ func awaitWritten(written chan struct{}, limit time.Duration) {
 	}
 }
 
-// FlushLog waits until the log has all records so far, but no longer than limit.
+// FlushLog waits until all pending records are written or limit has passed.
 func (b *Base) FlushLog(limit time.Duration) { b.logs.flush(limit) }
 
-// logger returns a logger that passes its records to log by way of the queue.
+// logger returns a logger that passes its records to log through the logQueue.
 func (b *Base) logger(log *slog.Logger) *slog.Logger {
 	return slog.New(queueHandler{shorten.Logger(log).Handler(), &b.logs})
 }

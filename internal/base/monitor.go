@@ -5,29 +5,29 @@ import (
 	"time"
 )
 
-// A Monitor guards all of a manager's state. While it is held, nothing is sent and no code from outside the library
-// runs; Exit does both, after it releases the mutex. So code that may have changed anything must leave with Exit, and
-// only code that merely read may use Unlock.
+// A Monitor is the mutex that guards all of a manager's state. While it is held, nothing is sent and no code from
+// outside the library runs: such work is deferred until Exit has released the mutex. So code that may have changed
+// anything must call Exit, and only code that defers no work may call Unlock.
 type Monitor struct {
 	mu             sync.Mutex
 	calls, holders gate
 
 	hooks []ExitHook
-	waker Waker // nil: nobody is to be woken
+	waker Waker // nil if no goroutine is to be woken
 	later []func()
 
 	checks    []func() // see AddCheck
 	unchecked bool     // see DisableChecks
 }
 
-// A ExitHook has work to do just before the mutex is released.
+// An ExitHook has work to do just before the mutex is released.
 type ExitHook interface {
-	BeforeExit() // is called with the mutex held
+	BeforeExit() // called with the mutex held
 }
 
-// A Waker wakes goroutines that would want the mutex at once.
+// A Waker wakes goroutines that would immediately contend for the mutex.
 type Waker interface {
-	Wake() // is called when the mutex is free
+	Wake() // called after the mutex is released
 }
 
 // Unlock releases the mutex. The caller must not have deferred any work.
@@ -38,9 +38,9 @@ func (m *Monitor) Unlock() {
 	m.mu.Unlock()
 }
 
-// Exit calls Leave on every touched Leaver, releases the mutex, and runs the deferred work.
+// Exit calls the exit hooks, releases the mutex, and runs the deferred work.
 func (m *Monitor) Exit() {
-	for i := 0; i < len(m.hooks); i++ { // Leave may call Touch
+	for i := 0; i < len(m.hooks); i++ { // a hook may add more hooks
 		m.hooks[i].BeforeExit()
 	}
 	m.hooks = m.hooks[:0]
@@ -55,10 +55,10 @@ func (m *Monitor) Exit() {
 	}
 }
 
-// AddExitHook schedules l.Leave for the next Exit. The caller must not touch l again until then.
-func (m *Monitor) AddExitHook(l ExitHook) {
+// AddExitHook schedules hook for the next Exit. The same hook must not be added again before it has run.
+func (m *Monitor) AddExitHook(hook ExitHook) {
 	m.AssertHeld()
-	m.hooks = append(m.hooks, l)
+	m.hooks = append(m.hooks, hook)
 }
 
 // Later schedules f to be called by Exit once the mutex is free.
@@ -80,8 +80,8 @@ func (m *Monitor) Waker() Waker { return m.waker }
 // SetWaker schedules w.Wake to be called by Exit once the mutex is free.
 func (m *Monitor) SetWaker(w Waker) { m.waker = w }
 
-// After calls f after d, with the mutex held. The timer may be stopped and reset, but f may be waiting for the mutex by
-// then, so it has to check that it is still wanted.
+// After calls f after d, with the mutex held. The timer may be stopped and reset, but f may already be waiting for the
+// mutex by then, so f must check that its work is still needed.
 func (m *Monitor) After(d time.Duration, f func()) *time.Timer {
 	return time.AfterFunc(d, func() {
 		m.Lock()
@@ -90,7 +90,7 @@ func (m *Monitor) After(d time.Duration, f func()) *time.Timer {
 	})
 }
 
-// AfterFirst is After for the few timers that must not wait behind a rush of calls: see LockFirst.
+// AfterFirst is After for the few timers that must not wait behind a burst of calls: see LockFirst.
 func (m *Monitor) AfterFirst(d time.Duration, f func()) *time.Timer {
 	return time.AfterFunc(d, func() {
 		m.LockFirst()

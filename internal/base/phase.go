@@ -1,17 +1,17 @@
 package base
 
-// A Phase says how far a manager is closed. It never goes back.
+// A Phase says how far a manager has got with closing. It never goes back.
 type Phase uint8
 
 // The phases of a manager.
 const (
 	Serving  Phase = iota
-	Stopping       // Shutdown or Close was called: nobody gets a lock any more
+	Stopping       // Shutdown or Close was called: no more locks are granted
 	Closing        // Close has begun
-	Closed         // Close has turned all waiters away
+	Closed         // Close has rejected all waiters
 )
 
-// AdvanceTo moves the manager on to a phase, unless it is past that.
+// AdvanceTo moves the manager to phase p, unless it is already in a later phase.
 func (b *Base) AdvanceTo(p Phase) {
 	b.Mu.AssertHeld()
 	b.phase = max(b.phase, p)
@@ -22,24 +22,24 @@ func (b *Base) hasReached(p Phase) bool {
 	return b.phase >= p
 }
 
-// Stopping reports whether that phase has been reached.
+// Stopping reports whether Shutdown or Close was called.
 func (b *Base) Stopping() bool { return b.hasReached(Stopping) }
 
-// Closing reports whether that phase has been reached.
+// Closing reports whether Close has begun.
 func (b *Base) Closing() bool { return b.hasReached(Closing) }
 
-// Closed reports whether that phase has been reached.
+// Closed reports whether Close has rejected all waiters.
 func (b *Base) Closed() bool { return b.hasReached(Closed) }
 
-// SetCloseErr makes Close return err, unless it has an error already.
+// SetCloseErr makes Close return err, unless an error is already set.
 func (b *Base) SetCloseErr(err error) {
 	if b.CloseErr == nil {
 		b.CloseErr = err
 	}
 }
 
-// SetClientErr records the error of a client that was closed before the manager: see Ended.
+// SetClientErr records the error of a Redis client that was closed before the manager.
 func (b *Base) SetClientErr(err error) { b.ClientErr = err }
 
-// SetSendRemaining records that Close has stopped the goroutines that send: see SendRemaining.
+// SetSendRemaining records that Close has stopped the sender goroutines: see SendRemaining.
 func (b *Base) SetSendRemaining(send func()) { b.SendRemaining = send }

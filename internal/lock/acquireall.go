@@ -13,18 +13,18 @@ import (
 )
 
 const (
-	// maxLosses is how often a call may lose keys that it holds while it waits for others.
+	// maxLosses is how often a multi-key call may lose a held key while it waits for other keys.
 	maxLosses = 10
 
-	// firstChunkAfterWait is the first portion of keys that is tried after a wait. What is tried beyond the next taken key is in
-	// vain, so portions start small, and double up to maxChunk.
+	// firstChunkAfterWait is how many keys are tried first after a wait. Tries beyond the next taken key are wasted, so
+	// chunks start small and double up to maxChunk.
 	firstChunkAfterWait = 64
 
-	// rollbackTimeout is how long a call that has failed waits until its keys are released.
+	// rollbackTimeout is how long a failed multi-key call waits for the release of its keys.
 	rollbackTimeout = 100 * time.Millisecond
 )
 
-// acquireAll acquires all keys or none, and sets the result of Wait. It ends when the wait does, and Close waits for it.
+// acquireAll acquires all keys or none, and sets the result of Wait. It runs in a goroutine that Close waits for.
 func (l *Lock) acquireAll() {
 	table := l.table
 	defer table.Running.Done()
@@ -40,7 +40,7 @@ func (l *Lock) acquireAll() {
 	if reason == nil {
 		return
 	}
-	within, cancel := context.WithTimeout(context.Background(), rollbackTimeout)
+	bounded, cancel := context.WithTimeout(context.Background(), rollbackTimeout)
 	defer cancel()
 	table.Mu.Lock()
 	if mk.ctx.Err() != nil {
@@ -51,12 +51,12 @@ func (l *Lock) acquireAll() {
 		reason = mk.cancelCause(last)
 	}
 	released := table.releaseAll(mk.locks)
-	table.ExitAndSend(within, rollbackTimeout)
-	_ = table.awaitReleases(within, 0, released) // failures are logged, and the manager keeps trying
+	table.ExitAndSend(bounded, rollbackTimeout)
+	_ = table.awaitReleases(bounded, 0, released) // failures are logged, and the manager keeps trying
 
 	table.Mu.Lock()
 	defer table.Exit()
-	if l.state == Waiting { // else Unlock was called
+	if l.state == Waiting { // otherwise Unlock was called
 		l.Key = mk.keys[n]
 		l.failMultiKey(reason)
 	}
@@ -67,8 +67,8 @@ func (l *Lock) acquireAll() {
 func (l *Lock) acquireParts() (missing int, reason error) {
 	var loss error
 	had := 0
-	for losses, portion := 0, maxChunk; losses <= maxLosses; portion = firstChunkAfterWait {
-		missing, reason = l.requestAll(portion)
+	for losses, chunk := 0, maxChunk; losses <= maxLosses; chunk = firstChunkAfterWait {
+		missing, reason = l.requestAll(chunk)
 		if reason == nil || l.Try {
 			return missing, reason
 		}
@@ -84,24 +84,25 @@ func (l *Lock) acquireParts() (missing int, reason error) {
 		if lost != nil {
 			losses++
 			loss = lost
-			had = 0 // this one is counted
+			had = 0 // this loss must not be counted again
 		}
 	}
 	// The caller never held the lock, so the error must not match ErrLost.
-	return missing, errs.Causes(errs.ErrNotAcquired, fmt.Errorf("%d times a key was lost during the wait for the others, the last time with: %v", maxLosses+1, loss))
+	return missing, errs.Causes(errs.ErrNotAcquired,
+		fmt.Errorf("%d times a key was lost during the wait for the others, the last time with: %v", maxLosses+1, loss))
 }
 
-// requestAll asks for all keys, beginning with a portion of the given size, and moves l to Held if it gets every one.
+// requestAll requests all keys in chunks, the first of the given size, and moves l to Held if it gets every key.
 // Otherwise it returns the index of the first key that failed, and the reason. The caller does not hold the mutex.
-func (l *Lock) requestAll(portion int) (n int, reason error) {
+func (l *Lock) requestAll(chunk int) (n int, reason error) {
 	table := l.table
 	mk := l.multiKey
 	table.Mu.Lock()
 	held := mk.countLeadingHeld(time.Now())
 	table.keepFirst(mk, held)
 	table.Exit()
-	for ; len(mk.keys)-len(mk.locks) > portion; portion = min(2*portion, maxChunk) {
-		if n, reason = l.requestChunk(0, 0, portion); reason != nil {
+	for ; len(mk.keys)-len(mk.locks) > chunk; chunk = min(2*chunk, maxChunk) {
+		if n, reason = l.requestChunk(0, 0, chunk); reason != nil {
 			return n, reason
 		}
 	}
@@ -119,8 +120,8 @@ func (l *Lock) requestAll(portion int) (n int, reason error) {
 	return l.holdAll()
 }
 
-// requestChunk extends the locks [from:to] and tries some more keys, in one round trip. If one fails, it returns its index and
-// the reason. The caller does not hold the mutex.
+// requestChunk extends the locks [from:to] and tries the next more keys, all in one round trip. If a key fails, it
+// returns that key's index and the reason. The caller does not hold the mutex.
 func (l *Lock) requestChunk(from, to, more int) (n int, reason error) {
 	table := l.table
 	mk := l.multiKey
@@ -147,7 +148,7 @@ func (l *Lock) requestChunk(from, to, more int) (n int, reason error) {
 	}
 	for n = next; n < len(mk.locks); n++ {
 		if err := mk.locks[n].Wait().Err; err != nil {
-			return n, errors.Unwrap(err) // without call and key
+			return n, errors.Unwrap(err) // strip the call's name and the key
 		}
 	}
 	return n, nil
@@ -193,7 +194,7 @@ func (l *Lock) waitFor(n int) (lost, reason error) {
 	}
 }
 
-// drawSecrets makes the secrets of n locks. It is called without the mutex.
+// drawSecrets returns the random parts of n owner values. It is called without the mutex.
 func drawSecrets(ctx context.Context, n int) ([]ownvalue.Secret, error) {
 	secrets := make([]ownvalue.Secret, n)
 	for i := range secrets {
@@ -205,25 +206,25 @@ func drawSecrets(ctx context.Context, n int) ([]ownvalue.Secret, error) {
 	return secrets, nil
 }
 
-// addPart starts to acquire the next key. Its lock is renewed until all keys are held.
+// addPart starts to acquire the next key of a multi-key lock. The new part is renewed until all keys are held.
 func (l *Lock) addPart(key string, try bool, secret ownvalue.Secret) *Lock {
 	table := l.table
 	mk := l.multiKey
 	p := new(Lock)
-	table.prepare(mk.ctx, p, l.verb, key, l.TTL)
+	table.prepare(mk.ctx, p, l.call, key, l.TTL)
 	p.counters = table.countersOf(mk.classes[key])
 	p.part, p.Try, p.hasDeadline = true, try, l.hasDeadline
 	p.Options = &LockOptions{ttl: p.TTL, Renew: true, MaxHold: math.MaxInt64}
 	p.session = mk.session
-	w := &endHook{lock: p, end: func(error) { l.partEnded(p) }}
-	w.add()
+	hook := &endHook{lock: p, end: func(error) { l.partEnded(p) }}
+	hook.add()
 	table.begin(p, secret, mk.parentScope, nil)
 	mk.locks = append(mk.locks, p)
 	return p
 }
 
-// holdAll moves a lock of several keys from Waiting to Held, unless a key is lost or the keys are no longer wanted. Its
-// results are those of requestAll.
+// holdAll moves a multi-key lock from Waiting to Held, unless a key was lost or the call was cancelled. In that case it
+// returns the index of the key and the reason.
 func (l *Lock) holdAll() (n int, reason error) {
 	mk, now := l.multiKey, time.Now()
 	if n := mk.countLeadingHeld(now); n < len(mk.keys) {
@@ -236,13 +237,13 @@ func (l *Lock) holdAll() (n int, reason error) {
 	return len(mk.keys), nil
 }
 
-// keepFirst keeps the first n locks and releases the rest, as releaseAll does.
+// keepFirst keeps the first n parts of a multi-key lock and releases the others.
 func (table *Table) keepFirst(mk *multiKey, n int) {
 	table.releaseAll(mk.locks[n:])
 	mk.locks = mk.locks[:n]
 }
 
-// partEnded handles the end of the lock on one key. If that lock was lost, so is the whole.
+// partEnded handles the end of p, a part of the multi-key lock l. If p was lost while l is held, l is lost too.
 func (l *Lock) partEnded(p *Lock) {
 	switch {
 	case p.state != Lost:
@@ -256,7 +257,7 @@ func (l *Lock) partEnded(p *Lock) {
 	}
 }
 
-// countLeadingHeld returns how many locks are held in a row, from the first on.
+// countLeadingHeld returns how many consecutive parts are held, counting from the first.
 func (mk *multiKey) countLeadingHeld(now time.Time) int {
 	mk.checkLeases(now)
 	if n := slices.IndexFunc(mk.locks, func(p *Lock) bool { return p.state != Held }); n >= 0 {

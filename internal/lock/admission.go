@@ -9,14 +9,12 @@ import (
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
-// This file turns a call into a waiting lock.
-
-// Start begins an acquisition in l, which must be empty. verb names the public call that asked for it.
-func (table *Table) Start(ctx context.Context, l *Lock, verb, name string, ttl time.Duration, opts []LockOption) {
-	table.prepare(ctx, l, verb, table.Opts.Prefix+name, ttl)
-	var around *scope
+// Start begins an acquisition in l, which must be empty. call names the public function that was called.
+func (table *Table) Start(ctx context.Context, l *Lock, call, name string, ttl time.Duration, opts []LockOption) {
+	table.prepare(ctx, l, call, table.Opts.Prefix+name, ttl)
+	var parentScope *scope
 	var err error
-	l.Options, err = table.Parse(ctx, verb, name, ttl, opts)
+	l.Options, err = table.Parse(ctx, call, name, ttl, opts)
 	class := table.Opts.classOf(l.Key, err)
 	if err == nil && ctx.Err() != nil {
 		err = errs.FromContext(ctx, nil)
@@ -27,8 +25,8 @@ func (table *Table) Start(ctx context.Context, l *Lock, verb, name string, ttl t
 	}
 	if err == nil {
 		l.shieldWait()
-		around = scopeOf(ctx)
-		l.session = table.sessionIn(around)
+		parentScope = scopeOf(ctx)
+		l.session = table.sessionIn(parentScope)
 	}
 	l.TTL = max(l.TTL, l.Options.MinHold)
 	l.Value = l.Options.Value
@@ -40,29 +38,30 @@ func (table *Table) Start(ctx context.Context, l *Lock, verb, name string, ttl t
 	table.Mu.Lock()
 	defer table.Exit()
 	l.counters = table.countersOf(class)
-	table.begin(l, secret, around, err)
+	table.begin(l, secret, parentScope, err)
 	l.pollAt(lastTry)
 }
 
 // prepare initializes an empty lock.
-func (table *Table) prepare(ctx context.Context, l *Lock, verb, key string, ttl time.Duration) {
-	l.table, l.verb, l.Key, l.ctx = table, verb, key, ctx
+func (table *Table) prepare(ctx context.Context, l *Lock, call, key string, ttl time.Duration) {
+	l.table, l.call, l.Key, l.ctx = table, call, key, ctx
 	l.TTL, l.Options = ttl.Truncate(time.Millisecond), &noOptions
 	l.caller = l
 	l.Began = time.Now()
-	l.Try = isTryCall(verb)
+	l.Try = isTryCall(call)
 }
 
-// begin starts to acquire a new lock, or fails it with err or with the error of admit. The caller holds the mutex.
-func (table *Table) begin(l *Lock, secret ownvalue.Secret, around *scope, err error) {
+// begin starts to acquire a new lock. It fails the lock instead if err is not nil or admit refuses it.
+func (table *Table) begin(l *Lock, secret ownvalue.Secret, parentScope *scope, err error) {
+	table.Mu.AssertHeld()
 	l.renews = l.Options.Renew
 	if err == nil && l.Options.Reenters && !table.Closing() && table.ClientErr == nil { // Shutdown lets holders finish
-		if outer := table.heldInScope(l.Key, around, l.Began); outer != nil && l.reenter(outer) {
+		if outer := table.heldInScope(l.Key, parentScope, l.Began); outer != nil && l.reenter(outer) {
 			return
 		}
 	}
 	if err == nil {
-		err = l.admit(secret, around)
+		err = l.admit(secret, parentScope)
 	}
 	if err != nil {
 		l.refuse(err)
@@ -72,7 +71,7 @@ func (table *Table) begin(l *Lock, secret ownvalue.Secret, around *scope, err er
 		l.startTryTimeout(l.Began)
 	}
 	l.startWaitLimits()
-	if l.verb == CallResume {
+	if l.call == CallResume {
 		l.trackResume()
 	}
 	if l.session != nil {
@@ -82,9 +81,9 @@ func (table *Table) begin(l *Lock, secret ownvalue.Secret, around *scope, err er
 	l.Driver.Enter()
 }
 
-// admit gives the lock its place in the local line and its owner value, or returns why it is refused. around lists the
-// other locks that its context carries.
-func (l *Lock) admit(secret ownvalue.Secret, around *scope) error {
+// admit gives the lock its place in the local line and its owner value, or returns why the lock is refused. parentScope
+// has the other locks that the caller's context carries.
+func (l *Lock) admit(secret ownvalue.Secret, parentScope *scope) error {
 	table := l.table
 	if table.Stopping() {
 		return errs.ErrClosed
@@ -92,7 +91,7 @@ func (l *Lock) admit(secret ownvalue.Secret, around *scope) error {
 	if table.ClientErr != nil {
 		return table.ClientErr
 	}
-	if outer := table.heldInScope(l.Key, around, l.Began); outer != nil {
+	if outer := table.heldInScope(l.Key, parentScope, l.Began); outer != nil {
 		return l.reentryRefusal(outer)
 	}
 	table.assignSeq(&l.Lease)
@@ -106,7 +105,7 @@ func (l *Lock) admit(secret ownvalue.Secret, around *scope) error {
 	return nil
 }
 
-// asRefusal returns the error of a call whose own manager has the key. For a try that is a refusal like any other.
+// asRefusal returns the error for a call whose key is held by the same manager. For a try, it matches ErrNotAcquired.
 func (l *Lease) asRefusal(reason error) error {
 	if l.Try {
 		return errs.Causes(errs.ErrNotAcquired, reason)
@@ -119,7 +118,7 @@ func (l *Lock) IsRefused() bool {
 	l.table.Mu.Lock()
 	defer l.table.Mu.Unlock()
 	refusal := l.extras().refusal
-	return refusal != nil && l.reason == refusal && errors.Is(l.reason, errs.ErrNotAcquired) //nolint:errorlint // it is that very one
+	return refusal != nil && l.reason == refusal && errors.Is(l.reason, errs.ErrNotAcquired) //nolint:errorlint // identity is intended
 }
 
 // trackResume makes Shutdown wait for a call of Resume, which takes over a lock that is in use.

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// This file tells callers what has become of their calls and locks. The mutex is held.
+// This file delivers the results of calls, and the end of locks, to their callers.
 
 // UnlockTimeout is how long Unlock waits for Redis to confirm, unless the TTL is shorter.
 const UnlockTimeout = 10 * time.Second
@@ -13,17 +13,17 @@ const UnlockTimeout = 10 * time.Second
 // TryTimeout is how long TryLock waits for Redis's answer, unless the TTL is shorter.
 const TryTimeout = 5 * time.Second
 
-// AnswerDeadline returns until when Unlock or TryLock waits.
+// AnswerDeadline returns the time at which the pending Unlock or TryLock times out.
 func (l *Lease) AnswerDeadline() time.Time { return l.table.opened.Add(l.deadline) }
 
-// startTryTimeout limits the wait of TryLock to one TTL at most, because a later grant is of no use.
+// startTryTimeout limits the wait of TryLock to at most one TTL, because a later grant would have expired.
 func (l *Lease) startTryTimeout(now time.Time) {
 	at := l.table.offset(now)
 	l.table.answerTimeouts.add(l, at+min(l.TTL, TryTimeout), at)
 }
 
-// AwaitRelease records that a caller is about to wait for the release of a leaving lease. It waits until AnswerUnlock is
-// called, which happens within one TTL.
+// AwaitRelease records that a caller is about to wait for the release of a leaving lease. The wait ends with
+// AnswerUnlock, which is called within one TTL.
 func (l *Lease) AwaitRelease(now time.Time) {
 	at := l.table.offset(now)
 	l.unlocking = true
@@ -32,7 +32,7 @@ func (l *Lease) AwaitRelease(now time.Time) {
 	l.Driver.OnUnlockWaiting()
 }
 
-// AnswerUnlock lets Unlock return, once.
+// AnswerUnlock makes a waiting Unlock return err. It does nothing if no Unlock waits.
 func (l *Lease) AnswerUnlock(err error) {
 	if !l.unlocking {
 		return
@@ -47,7 +47,7 @@ func (l *Lease) AnswerUnlock(err error) {
 	}
 }
 
-// stopAnswerTimeout stops watching the deadline of Unlock or TryLock, if there is one.
+// stopAnswerTimeout cancels the timeout of the pending Unlock or TryLock, if there is one.
 func (l *Lease) stopAnswerTimeout() {
 	l.table.answerTimeouts.remove(l)
 	if l.table.Closed() {
@@ -60,7 +60,7 @@ func (table *Table) AllAwaitingAnswer(yield func(*Lease) bool) { table.answerTim
 
 // SetRefusal sets the error that Refusal returns.
 func (l *Lease) SetRefusal(err error) {
-	l.stopAnswerTimeout() // a TryLock has had its answer in time
+	l.stopAnswerTimeout() // a TryLock can no longer time out
 	l.setExtras().refusal = err
 }
 
@@ -74,55 +74,55 @@ func (l *Lock) settle(r Result) {
 	}
 }
 
-// finish signals that the lock is not held. It ends the contexts first, so a caller that sees Done closed finds them
-// ended.
+// finish signals that the lock is not held. It ends the lock's contexts first, so that they have ended when a caller
+// sees Done closed.
 func (l *Lock) finish() {
 	if l.session != nil {
 		l.session.remove(l)
 	}
 	for l.extras().endHooks != nil {
-		w := l.extras().endHooks
-		w.remove()
-		w.end(l.callError())
+		hook := l.extras().endHooks
+		hook.remove()
+		hook.end(l.callError())
 	}
 	if l.extras().done != nil {
 		close(l.extras().done)
 	}
 }
 
-// notifyEnd tells the caller, if there is one, that the lock is no longer held.
+// notifyEnd signals to the lease's caller, if there is one, that the lock is no longer held.
 func (l *Lease) notifyEnd() {
 	if l.caller != nil {
 		l.caller.finish()
 	}
 }
 
-// An endHook is called when its lock ends, as a rule to end a context. The hooks of a lock form a linked list, so
+// An endHook is called when its lock ends, usually to cancel a context. The hooks of a lock form a linked list, so
 // removing one takes constant time. They are guarded by the manager's mutex.
 type endHook struct {
-	lock       *Lock // nil: not in the list
+	lock       *Lock // nil once the hook is removed
 	end        context.CancelCauseFunc
 	prev, next *endHook
 }
 
-func (w *endHook) add() {
-	if w.next = w.lock.extras().endHooks; w.next != nil {
-		w.next.prev = w
+func (hook *endHook) add() {
+	if hook.next = hook.lock.extras().endHooks; hook.next != nil {
+		hook.next.prev = hook
 	}
-	w.lock.setExtras().endHooks = w
+	hook.lock.setExtras().endHooks = hook
 }
 
-func (w *endHook) remove() {
-	if w.lock == nil {
+func (hook *endHook) remove() {
+	if hook.lock == nil {
 		return
 	}
-	if w.next != nil {
-		w.next.prev = w.prev
+	if hook.next != nil {
+		hook.next.prev = hook.prev
 	}
-	if w.prev != nil {
-		w.prev.next = w.next
+	if hook.prev != nil {
+		hook.prev.next = hook.next
 	} else {
-		w.lock.setExtras().endHooks = w.next
+		hook.lock.setExtras().endHooks = hook.next
 	}
-	w.lock, w.prev, w.next = nil, nil, nil
+	hook.lock, hook.prev, hook.next = nil, nil, nil
 }

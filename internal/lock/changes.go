@@ -31,10 +31,10 @@ func (l *Lease) KindText() string {
 // IsShared reports whether the lease holds or wants the key in a mode that admits other holders.
 func (l *Lease) IsShared() bool { return l.Share() != nil }
 
-// changes is the state of a lease that begins as its options say, and for most leases stays so.
+// changes has the current values of those options that can change during a lease. Most leases never need it.
 type changes struct {
 	share           *mode.Sharing
-	conversion      *Conversion // the last change of share; nil: there was none
+	conversion      *Conversion // the latest change of mode, or nil
 	resumes, steals string
 }
 
@@ -46,7 +46,7 @@ func (l *Lease) changesIfAny() *changes {
 	return l.extra.changes
 }
 
-// setChanges returns the changes of the lease for writing.
+// setChanges returns the lease's changes for writing, and allocates them if necessary.
 func (l *Lease) setChanges() *changes {
 	if o := l.Options; l.changesIfAny() == nil {
 		l.setExtras().changes = &changes{share: o.Share, resumes: o.Resumes, steals: o.Steals}
@@ -94,30 +94,30 @@ func (l *Lease) Steals() string {
 	return l.Options.Steals
 }
 
-// StealFrom records the owner value of that holder.
+// StealFrom records the owner value of the holder whose key the lease is to steal.
 func (l *Lease) StealFrom(value string) { l.setChanges().resumes = value }
 
-// StopStealing makes an ordinary acquisition of a steal.
+// StopStealing turns a steal into an ordinary acquisition.
 func (l *Lease) StopStealing() { l.setChanges().steals, l.setChanges().resumes = "", "" }
 
 // A Conversion changes the mode of a held lease.
 //
-// Invariant: an owner value stands for one hold in one mode. So the lease gets a new value, and answers to earlier
-// requests say nothing about it. Until Redis has answered, the lease is neither released nor considered lost.
+// Invariant: an owner value identifies one hold in one mode. So a converted lease gets a new value, and replies to
+// earlier requests do not apply to it. Until Redis has answered, the lease is neither released nor considered lost.
 type Conversion struct {
 	Lease  *Lease
 	To     *mode.Sharing // nil: exclusive
-	Value  string        // the owner value from then on
+	Value  string        // the owner value after the conversion
 	answer chan error
 
-	// Renews is the TTL to which it extends a lease that is being renewed, or 0. Renewals name the former owner value,
-	// so one conversion after another would leave none that succeeds.
+	// Renews is the TTL to which the conversion extends an auto-renewed lease, or 0. Renewals in flight name the old
+	// owner value, so without this extension a series of conversions could make every renewal fail.
 	Renews time.Duration
 
 	// The rest is guarded by the manager's mutex.
 
-	ended time.Time    // zero: under way
-	next  []chan error // of the calls that wait for it to end
+	ended time.Time    // zero while the conversion is in flight
+	next  []chan error // signal the calls that wait for the conversion to end
 }
 
 // IsConverting reports whether the lease's mode is being changed.
@@ -125,16 +125,16 @@ func (l *Lease) IsConverting() bool {
 	return l.conversion() != nil && l.conversion().ended.IsZero()
 }
 
-// IsConvertingTo reports whether the lease has the given owner value once the change of its mode is done.
+// IsConvertingTo reports whether a conversion in flight will give the lease the given owner value.
 func (l *Lease) IsConvertingTo(value string) bool {
 	return l.IsConverting() && l.conversion().Value == value
 }
 
-// PredatesConversion reports whether a request was sent before a change of the lease's mode ended. The answer to such a request is
-// about another owner value.
+// PredatesConversion reports whether a request was sent before the lease's latest conversion ended. The reply to such a
+// request refers to the old owner value.
 func (l *Lease) PredatesConversion(sent time.Time) bool {
 	return l.IsConverting() || l.conversion() != nil && !sent.After(l.conversion().ended)
 }
 
-// WasConverted reports whether the lease's mode was ever asked to change.
+// WasConverted reports whether a conversion of the lease was ever started.
 func (l *Lease) WasConverted() bool { return l.conversion() != nil }

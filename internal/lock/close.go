@@ -7,8 +7,8 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// Close ends the manager at once. It fails all waiters with ErrClosed, stops renewals, even of locks that are in use,
-// and returns when every goroutine of the manager has ended.
+// Close closes the manager immediately. It fails all waiters with ErrClosed, stops all renewals, even those of locks in
+// use, and returns when every goroutine of the manager has ended.
 func (table *Table) Close() error {
 	if err := table.close(); err != nil {
 		return table.NewError(CallClose, "", err)
@@ -49,15 +49,16 @@ func flushTimeout(began time.Time) time.Duration {
 	return max(minFlushTime, min(maxFlushTime, base.CloseTimeout-time.Since(began)))
 }
 
-// rejectWaiters makes leaders resign and fails all waiters. It releases the mutex between batches, so that other work can go
-// on. The caller holds the mutex and has made sure that no new lock is admitted.
+// rejectWaiters makes leaders resign and fails all waiters. It releases the mutex between chunks, so that other work
+// can proceed. The manager must already be Stopping, so that no new lock is admitted.
 func (table *Table) rejectWaiters() {
+	table.Mu.AssertHeld()
 	table.CancelServing()
 	for l := table.multiKeys.First; l != nil; l = l.Next {
 		l.caller.multiKey.end(errs.ErrClosed)
 	}
 	for table.failWaiters() >= maxChunk {
-		// While the mutex was released, an answer may have moved waiters to where the pass had already been.
+		// While the mutex was released, a reply may have moved waiters into a line that the pass had already visited.
 	}
 }
 
@@ -78,8 +79,9 @@ func (table *Table) failWaiters() (n int) {
 	return n
 }
 
-// FailAll fails all waiters and ends the renewals, because nothing can be sent any more. The caller holds the mutex.
+// FailAll fails all waiters and stops all renewals. It is called when nothing can be sent any more.
 func (table *Table) FailAll(err error) {
+	table.Mu.AssertHeld()
 	table.renewals.stop()
 	table.failReentries(err)
 	table.backend.Lines(func(ln *Line) {
@@ -89,5 +91,8 @@ func (table *Table) FailAll(err error) {
 	})
 }
 
-// Lines calls f for every line. The caller holds the mutex.
-func (table *Table) Lines(f func(*Line)) { table.backend.Lines(f) }
+// Lines calls f for every line.
+func (table *Table) Lines(f func(*Line)) {
+	table.Mu.AssertHeld()
+	table.backend.Lines(f)
+}

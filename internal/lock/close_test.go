@@ -10,8 +10,8 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// handoverBackend is a backend that takes the last waiter out of the line as soon as Close releases the mutex, as the answer
-// that fills a local handover does.
+// handoverBackend takes the last waiter out of the line as soon as Close releases the mutex, as the reply to a local
+// handover's call does.
 type handoverBackend struct {
 	*fakeBackend
 	aside *Lease
@@ -30,7 +30,7 @@ func (r *handoverBackend) RejectWaiters() {
 	})
 }
 
-func TestCloseFindsWaitersThatMoveMeanwhile(t *testing.T) {
+func TestCloseFailsWaitersThatMoveWhileTheMutexIsReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newFakeBackend(t)
 		p.backend = &handoverBackend{fakeBackend: p}

@@ -6,8 +6,8 @@ import (
 	"github.com/redislock/redislock/internal/base"
 )
 
-// Contended returns a channel that is closed when somebody else waits for the key while this lock holds it. A holder
-// that could go on for a long time can then give others their turn.
+// Contended returns a channel that is closed when somebody else waits for the key while this lock holds it. A
+// long-running holder can then yield the key.
 func (l *Lock) Contended() <-chan struct{} {
 	if l.IsNone() {
 		return nil
@@ -24,13 +24,13 @@ func (l *Lock) Contended() <-chan struct{} {
 	return l.extras().contended
 }
 
-// A holder learns of waiters in two ways. A waiter notifies the holders' managers once it has stood in line for a
-// moment, so a line that moves costs nothing. Earlier waiters are found by asking Redis, when the lock is acquired or
-// when Contended is called.
+// A holder learns of waiters in two ways. A waiter notifies the holders' managers after it has waited for a moment, so
+// a fast-moving line costs nothing. Earlier waiters are found by querying Redis, when the lock is acquired or when
+// Contended is called.
 
-// watchContention registers the lock to be told when somebody waits for one of its keys. The caller holds the mutex,
-// here and in the rest of this file.
+// watchContention registers the lock to be notified when somebody waits for one of its keys.
 func (l *Lock) watchContention() {
+	l.table.Mu.AssertHeld()
 	table := l.table
 	keys := []string{l.Key}
 	if l.multiKey != nil {
@@ -39,8 +39,8 @@ func (l *Lock) watchContention() {
 	for _, key := range keys {
 		table.contentionWatchers[key] = append(table.contentionWatchers[key], l)
 	}
-	w := &endHook{lock: l, end: func(error) { table.unwatch(l, keys) }}
-	w.add()
+	hook := &endHook{lock: l, end: func(error) { table.unwatch(l, keys) }}
+	hook.add()
 	table.notifier.SubscribeToNotices()
 	for _, key := range keys {
 		if part := l.lockOn(key); part != nil && part.state == Held {
@@ -63,15 +63,15 @@ func (table *Table) dropContentionWatchers(key string, drop func(*Lock) bool) {
 	}
 }
 
-// MarkContended closes the Contended channel of the lease's lock, or of the lock of several keys that it is part of.
+// MarkContended closes the Contended channel of the lease's lock, or of the multi-key lock that the lease is part of.
 func (l *Lease) MarkContended() {
 	if l.recordContention() {
 		l.table.notifyContentionWatchers(l.Key, func(part *Lease) bool { return part == l })
 	}
 }
 
-// MarkContendedBySeq calls MarkContended for the watched leases on a key that Redis knows by one of the numbers. It passes the
-// watchers once, as there may be very many.
+// MarkContendedBySeq is MarkContended for the watched leases on a key that Redis knows by one of the sequence numbers.
+// It makes a single pass over the watchers, of which there may be very many.
 func (table *Table) MarkContendedBySeq(key string, numbers []uint64) {
 	slices.Sort(numbers)
 	table.notifyContentionWatchers(key, func(part *Lease) bool {
@@ -80,7 +80,8 @@ func (table *Table) MarkContendedBySeq(key string, numbers []uint64) {
 	})
 }
 
-// recordContention records for later calls of Contended that somebody waits. It reports whether the lease is a holder.
+// recordContention records, for later calls of Contended, that somebody waits. It reports whether l is a holder's
+// lease.
 func (l *Lease) recordContention() bool {
 	if l.state != Held || l.IsGroup() { // the members of a group are marked one by one
 		return false
@@ -91,8 +92,8 @@ func (l *Lease) recordContention() bool {
 	return true
 }
 
-// notifyContentionWatchers closes the Contended channels of the locks whose leases on the key are chosen, and stops
-// watching them.
+// notifyContentionWatchers closes the Contended channel of each watching lock whose lease on the key satisfies chosen,
+// and stops watching that lock.
 func (table *Table) notifyContentionWatchers(key string, chosen func(part *Lease) bool) {
 	table.dropContentionWatchers(key, func(l *Lock) bool {
 		if part := l.lockOn(key); part == nil || !chosen(&part.Lease) {

@@ -10,11 +10,11 @@ import (
 )
 
 // Context returns a context that ends when the lock is no longer held (see Done), with Err as its context.Cause. It
-// also ends when parent ends or cancel is called. Always call cancel: it frees what the lock keeps for the context.
+// also ends when parent ends or cancel is called. Always call cancel, which frees the context's resources.
 func (l *Lock) Context(parent context.Context, public any) (ctx context.Context, cancel context.CancelFunc) {
-	h := &scope{lock: l, public: public, outer: scopeOf(parent)}
-	h.session = &h.own
-	ctx, end := childOf(context.WithValue(parent, contextKey{}, h))
+	sc := &scope{lock: l, public: public, outer: scopeOf(parent)}
+	sc.session = &sc.own
+	ctx, end := childOf(context.WithValue(parent, contextKey{}, sc))
 	if l.IsNone() {
 		end(l.reason)
 		return ctx, func() {}
@@ -23,23 +23,23 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 	table.Mu.Lock()
 	defer table.Exit()
 	if l.session == nil {
-		l.session = table.sessionIn(h.outer)
+		l.session = table.sessionIn(sc.outer)
 	}
 	if l.session == nil {
-		h.own.manager, h.own.first = table, l
-		l.session = &h.own
+		sc.own.manager, sc.own.first = table, l
+		l.session = &sc.own
 	}
-	h.session = l.session
+	sc.session = l.session
 	l.LoseIfExpired(time.Now())
 	if l.HasEnded() {
 		end(l.callError())
 		return ctx, func() {}
 	}
-	w := &endHook{lock: l, end: end}
-	w.add()
+	hook := &endHook{lock: l, end: end}
+	hook.add()
 	return ctx, func() {
 		table.Mu.Lock()
-		w.remove()
+		hook.remove()
 		table.Mu.Unlock()
 		end(nil)
 	}
@@ -48,7 +48,7 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 // releaseGrace is how long Run waits for the release once its context has ended.
 const releaseGrace = time.Second
 
-// Run runs fn while the lock is held, and then releases the lock. public is the lock's public value.
+// Run runs fn while the lock is held, and then releases the lock. public is the public package's wrapper of the lock.
 func (l *Lock) Run(public any, fn func(ctx context.Context) error) (err error) {
 	parent := l.ctx
 	defer func() {
@@ -61,7 +61,8 @@ func (l *Lock) Run(public any, fn func(ctx context.Context) error) (err error) {
 	return fn(ctx)
 }
 
-// combineErrors returns the error of Do. It combines the errors of fn and of the release, and repeats no reason.
+// combineErrors returns the error of Do, given the errors of the user's function and of the release. It repeats no
+// reason.
 func (l *Lock) combineErrors(err, released error) error {
 	reason := fmt.Errorf("release failed: %w", released)
 	switch lost := l.Err(); {
@@ -72,15 +73,15 @@ func (l *Lock) combineErrors(err, released error) error {
 	case errors.Is(released, errs.ErrLost):
 		reason = errs.Causes(errs.ErrLost, errs.ErrTakenAway) // only the release noticed the loss
 	case errors.Is(released, errs.ErrNotHeld):
-		return err // fn has released it
+		return err // the user's function has released the lock
 	case err == nil:
 		reason = errs.Causes(errs.ErrNotReleased, released)
 	}
 	if errors.Is(err, errs.ErrNotReleased) && errors.Is(reason, errs.ErrLost) {
-		err = errors.New(err.Error()) // from a nested call, which does not know that more than its release went wrong
+		err = errors.New(err.Error()) // drop a nested call's ErrNotReleased, because this lock was lost
 	}
 	if err != nil {
 		reason = fmt.Errorf("%w; the function returned: %w", reason, err)
 	}
-	return l.table.NewError(l.verb, l.Key, reason)
+	return l.table.NewError(l.call, l.Key, reason)
 }

@@ -10,8 +10,7 @@ import (
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
-// Downgrade turns a writer's lock into a reader's, without anybody else having the key in between: readers who stand
-// first in the line get in with it.
+// Downgrade atomically turns a write lock into a read lock. Readers at the head of the line get the key too.
 func (l *Lock) Downgrade(ctx context.Context, reader *mode.Sharing) error {
 	if err := l.convert(ctx, reader); err != nil {
 		return l.table.NewError(CallDowngrade, l.Name(), err)
@@ -19,8 +18,8 @@ func (l *Lock) Downgrade(ctx context.Context, reader *mode.Sharing) error {
 	return nil
 }
 
-// TryUpgrade turns a reader's lock into a writer's, if nobody else reads: it fails with ErrNotAcquired otherwise, and
-// the lock stays a reader's.
+// TryUpgrade turns a read lock into a write lock. If there are other readers, it fails with ErrNotAcquired and the lock
+// remains a read lock.
 func (l *Lock) TryUpgrade(ctx context.Context) error {
 	if err := l.convert(ctx, nil); err != nil {
 		return l.table.NewError(CallTryUpgrade, l.Name(), err)
@@ -41,7 +40,7 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	}
 	table, limit := l.table, time.Now().Add(extendTimeout)
 	table.Mu.Lock()
-	for lease := l.InRedis(); lease.IsConverting() && !isAnswerWanted(lease.conversion().answer); { // left over from an earlier call
+	for lease := l.InRedis(); lease.IsConverting() && !isAnswerWanted(lease.conversion().answer); { // an earlier call gave up waiting
 		ended := make(chan error, 1)
 		lease.conversion().next = append(lease.conversion().next, ended)
 		table.Exit()
@@ -85,7 +84,7 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	return l.awaitAnswerUntil(ctx, c.answer, limit)
 }
 
-// beginConversion asks the backend, which is a Changer, for another mode.
+// beginConversion requests another mode from the backend, which must be a Changer.
 func (l *Lease) beginConversion(to *mode.Sharing, secret ownvalue.Secret) *Conversion {
 	c := &Conversion{Lease: l, To: to, Value: secret.Value(l.table.ID, l.Seq), answer: make(chan error, 1)}
 	if l.renews && l.renewal != nil && !l.renewal.capped {
@@ -96,7 +95,7 @@ func (l *Lease) beginConversion(to *mode.Sharing, secret ownvalue.Secret) *Conve
 	return c
 }
 
-// Renewed records that at some moment after sent, so much was left of the converted lease.
+// Renewed records that the converted lease had the given time remaining at some moment after sent.
 func (c *Conversion) Renewed(sent time.Time, remaining time.Duration, now time.Time) {
 	l := c.Lease
 	l.LoseIfExpired(now)
@@ -106,12 +105,13 @@ func (c *Conversion) Renewed(sent time.Time, remaining time.Duration, now time.T
 	}
 }
 
-// Rename gives the lease the new owner value. A backend calls it if Redis has refused the new mode, but not that value.
+// Rename gives the lease its new owner value. A backend calls it if Redis has stored the new value but refused the new
+// mode.
 func (c *Conversion) Rename(now time.Time) {
 	l := c.Lease
 	l.Value = c.Value
 	if l.state == Held {
-		l.table.notifier.OnHeld(l, now) // the record is kept by owner value
+		l.table.notifier.OnHeld(l, now) // a holder's record is stored under its owner value
 	}
 	l.copyToMembers()
 }
@@ -137,9 +137,9 @@ func (c *Conversion) End(token int64, err error, now time.Time) {
 		}
 		err = errs.Causes(errs.ErrNotHeld, errs.ErrLost, errs.ErrTakenAway)
 	}
-	if heard := deliver(c.answer, err); err == nil && !heard && c.To == nil && l.state == Held && !table.Closed() {
+	if delivered := deliver(c.answer, err); err == nil && !delivered && c.To == nil && l.state == Held && !table.Closed() {
 		if secret, err := ownvalue.Draw(context.Background()); err == nil {
-			deliver(l.beginConversion(from, secret).answer, nil) // back to the mode that the caller believes it has
+			deliver(l.beginConversion(from, secret).answer, nil) // the caller gave up, so restore its old mode
 		}
 	}
 	for _, next := range c.next {

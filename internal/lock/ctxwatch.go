@@ -8,15 +8,15 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// A ctxWatch ends the waits of locks when their contexts end. Consecutive calls whose contexts end together share one
-// watch, because listening to a context takes a third as much memory as all the rest of a waiter.
+// A ctxWatch ends the waits of locks when their contexts end. Consecutive calls whose contexts share a Done channel
+// share one watch, because a watch takes a third as much memory as the rest of a waiter.
 //
-// Invariants: a lock is in a watch only while it waits. A watch listens only while it has locks. No lock joins a watch
-// that has seen its context end. A watch is guarded by the manager's mutex.
+// Invariants: a lock is in a watch only while it waits. A watch is registered with its context only while it has locks.
+// No lock joins a watch that has fired. A watch is guarded by the manager's mutex.
 type ctxWatch struct {
 	done  <-chan struct{} // the Done channel of the locks' contexts
 	stop  func() bool
-	locks []*Lock  // in the order in which they came
+	locks []*Lock  // in order of arrival
 	one   [1]*Lock // backs locks while there is only one
 }
 
@@ -60,7 +60,7 @@ func (l *Lock) unwatchContext() {
 func (table *Table) contextEnded(w *ctxWatch) {
 	table.Mu.Lock()
 	defer table.Exit()
-	for len(w.locks) > 0 { // one that gives up may take others with it
+	for len(w.locks) > 0 { // abandoning one lock may remove others
 		l := w.locks[0]
 		l.unwatchContext()
 		if l.state == Waiting {
@@ -86,20 +86,20 @@ func (l *Lock) waitTimedOut() {
 	if asked := l.InRedis(); asked.Failure() != nil {
 		reasons = append(reasons, asked.Failure())
 	} else if p := asked.Driver.Progress(); p.InFlight && !p.Waits && l.Line.Contended.IsZero() {
-		reasons = append(reasons, errs.ErrNoAnswer) // nobody has said that the key is taken
+		reasons = append(reasons, errs.ErrNoAnswer) // Redis has not reported the key as taken
 	}
 	l.abandonWait(errs.Causes(reasons...))
 }
 
-// abandonWait abandons a lock whose context or wait timeout ended before its turn came. If the key is known to be taken, the
-// error names the holder.
+// abandonWait abandons a lock whose context or wait timeout ended before it got the key. If the key is known to be
+// taken, the error names the holder.
 func (l *Lock) abandonWait(reason error) {
 	table := l.table
 	switch ln, heldBack := l.Line, l.InRedis().Driver.Progress().HeldBack; {
-	case l.extras().refusal != nil: // it was about to be told why it fails
+	case l.extras().refusal != nil: // the call was about to fail with this error anyway
 		l.Abandon(l.extras().refusal)
 	case heldBack != nil:
-		l.SetFailure(heldBack) // for the whole, if this is one of several keys
+		l.SetFailure(heldBack) // for the error of a multi-key lock
 		l.Abandon(errs.Causes(reason, heldBack))
 	case l.Try, ln.Contended.IsZero() && ln.Holder == nil:
 		l.Abandon(reason)

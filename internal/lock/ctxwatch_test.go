@@ -10,7 +10,7 @@ import (
 )
 
 // The end of a context ends all waits that use it, even if some have left earlier, and no other waits.
-func TestContextEndsItsOwnWaitsAlone(t *testing.T) {
+func TestCancelledContextEndsOnlyItsOwnWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newFakeBackend(t).Table
 		ending, end := context.WithCancel(context.Background())
@@ -47,7 +47,7 @@ func waitWith(ctx context.Context, m *Table) *Lock {
 	return l
 }
 
-// endsWhenAsked is a context that ends just after a call has found it alive.
+// endsWhenAsked is a context that ends just after a call has checked that it is alive.
 type endsWhenAsked struct {
 	context.Context
 	end func()
@@ -62,7 +62,7 @@ func (c endsWhenAsked) Err() error {
 	return err
 }
 
-func TestNoLockJoinsAWatchThatIsOver(t *testing.T) {
+func TestNoLockJoinsAContextWatchThatHasFired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		m := newFakeBackend(t).Table

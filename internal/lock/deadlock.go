@@ -6,27 +6,28 @@ import (
 	"time"
 )
 
-// This file has a lock's part in finding deadlocks. The Notifier does the search.
+// This file has the state of locks that deadlock detection needs. The Notifier does the search.
 
-// InMemoryWaitLimit returns for how long a caller with ctx may wait for the holder of a name without standing in line, where
-// the checks for re-entry and deadlock would not see it. limited is false if it may do so for ever. The caller does not
-// hold the mutex.
-func (table *Table) InMemoryWaitLimit(ctx context.Context, name string) (most time.Duration, limited bool) {
-	around := scopeOf(ctx)
-	if around == nil {
+// InMemoryWaitLimit returns how long a caller with ctx may wait for a key's holder outside the line, where the checks
+// for re-entry and deadlock cannot see the caller. limited is false if there is no limit. The caller does not hold the
+// mutex.
+func (table *Table) InMemoryWaitLimit(ctx context.Context, name string) (limit time.Duration, limited bool) {
+	parentScope := scopeOf(ctx)
+	if parentScope == nil {
 		return 0, false
 	}
 	table.Mu.Lock()
 	defer table.Exit()
-	if table.heldInScope(table.KeyOf(name), around, time.Now()) != nil {
+	if table.heldInScope(table.KeyOf(name), parentScope, time.Now()) != nil {
 		return 0, true
 	}
-	s := table.sessionIn(around)
+	s := table.sessionIn(parentScope)
 	return table.Opts.Deadlock, table.Opts.Deadlock > 0 && s != nil && (s.holdsAny() || s.blockedOn() != nil)
 }
 
-// watchForDeadlock schedules deadlock checks for as long as a lock of a session waits. The caller holds the mutex.
+// watchForDeadlock schedules deadlock checks for as long as a lock of a session waits.
 func (l *Lock) watchForDeadlock() {
+	l.table.Mu.AssertHeld()
 	table := l.table
 	if table.Opts.Deadlock == 0 || l.Try || l.deadlockWatched {
 		return
@@ -49,15 +50,15 @@ func (l *Lock) watchForDeadlock() {
 	l.atEndOfWait(func() { timer.Stop() })
 }
 
-// A DeadlockSearch is what the search for deadlocks remembers of a wait, for as long as that lasts.
+// A DeadlockSearch is the state that deadlock detection keeps for one waiting lock.
 type DeadlockSearch struct {
-	rounds  int64                // how many rounds have begun at this wait
-	Began   time.Time            // when the last search began there
-	Visited map[string]time.Time // when each round has passed it
-	kept    int                  // how many entries were left when Passed was last cleared out
+	rounds  int64                // how many rounds have started from this waiter
+	Began   time.Time            // when the latest search started from this waiter
+	Visited map[string]time.Time // when each round visited this waiter
+	kept    int                  // the size of Visited after it was last pruned
 }
 
-// DeadlockSearch returns the Search of a lease whose caller waits.
+// DeadlockSearch returns the search state of a lease whose caller waits, and allocates it if necessary.
 func (l *Lease) DeadlockSearch() *DeadlockSearch {
 	if x := l.setExtras(); x.search == nil {
 		x.search = &DeadlockSearch{Visited: make(map[string]time.Time)}
@@ -66,16 +67,16 @@ func (l *Lease) DeadlockSearch() *DeadlockSearch {
 	return l.extra.search
 }
 
-// Begin records that a search begins at this wait.
+// Begin records that a search starts from this waiter.
 func (s *DeadlockSearch) Begin(now time.Time) { s.Began = now }
 
-// NextRound returns the number of a new round that begins at this wait.
+// NextRound returns the number of a new round that starts from this waiter.
 func (s *DeadlockSearch) NextRound() int64 {
 	s.rounds++
 	return s.rounds
 }
 
-// Visit records in Passed that a round passes the wait. Now and then it forgets those that are older than keep.
+// Visit records that a round has visited the waiter. It occasionally prunes the visits that are older than keep.
 func (s *DeadlockSearch) Visit(round string, now time.Time, keep time.Duration) {
 	if len(s.Visited) > 2*s.kept {
 		maps.DeleteFunc(s.Visited, func(_ string, at time.Time) bool { return now.Sub(at) > keep })
@@ -84,8 +85,8 @@ func (s *DeadlockSearch) Visit(round string, now time.Time, keep time.Duration) 
 	s.Visited[round] = now
 }
 
-// BlockedOn returns the one lease that the caller's session waits for, or nil. A re-entry does not count: it has the
-// key already, and waits only for Redis to extend the lease. Nor does a try, which waits only for Redis to answer.
+// BlockedOn returns the one lease that the caller's session waits for, or nil. Re-entries and tries do not count,
+// because they wait only for a reply from Redis, not for another holder.
 func (l *Lease) BlockedOn() *Lease {
 	if l.InSession() {
 		if wait := l.caller.session.blockedOn(); wait != nil && !wait.IsReentry() && !wait.Try {
@@ -95,7 +96,7 @@ func (l *Lease) BlockedOn() *Lease {
 	return nil
 }
 
-// BreakDeadlock abandons the waiter that has to give way in a deadlock.
+// BreakDeadlock abandons the waiter that was chosen as the victim of a deadlock.
 func (l *Lease) BreakDeadlock(reason error) {
 	l.caller.counters.Deadlocks++
 	l.Abandon(reason)

@@ -7,23 +7,23 @@ import (
 	"time"
 )
 
-// A manager that the program has dropped without Close would keep its goroutines and a connection for ever. So it closes
-// itself. A timer looks for that, and not a cleanup of the runtime, which would run outside a test's synctest bubble.
+// A manager that the program has dropped without Close would keep its goroutines and a connection forever, so it closes
+// itself. A timer checks for that, because a runtime cleanup would run outside a test's synctest bubble.
 
 const (
-	// firstDropCheck is when a manager first checks whether it was dropped. The interval then doubles: a program can pile up
-	// only managers that it uses briefly.
+	// firstDropCheck is when a manager first checks whether it was dropped. The interval then doubles, because only
+	// short-lived managers can pile up.
 	firstDropCheck = 5 * time.Second
 
-	// droppedGracePeriod is how long the calls may last that were under way when the manager was dropped.
+	// droppedGracePeriod is the time given to calls that were in progress when the manager was dropped.
 	droppedGracePeriod = 10 * time.Second
 )
 
-// warnDroppedOnce makes the warning appear once in a process, which may drop a manager with each request.
+// warnDroppedOnce limits the warning about dropped managers to one per process, as a program may drop one per request.
 var warnDroppedOnce sync.Once
 
-// CloseWhenDropped closes the manager once isDropped reports that the program cannot reach it any more, and it has no
-// lock and no waiter. The caller does not hold the mutex.
+// CloseWhenDropped closes the manager once isDropped reports that it is unreachable, and it has no holder and no
+// waiter. The caller does not hold the mutex.
 func (table *Table) CloseWhenDropped(isDropped func() bool) {
 	table.Mu.Lock()
 	defer table.Mu.Unlock()
@@ -56,5 +56,5 @@ func (table *Table) closeDropped() {
 	warnDroppedOnce.Do(func() {
 		table.Alert(slog.LevelWarn, "", "a manager was dropped without Close: keep one manager for each Redis. This is not logged again")
 	})
-	_ = table.Shutdown(context.Background()) // with no holders, it waits only for releases
+	_ = table.Shutdown(context.Background()) // there are no holders, so this waits only for releases
 }

@@ -13,11 +13,11 @@ var (
 	errResumed        = errors.New("another process has resumed it, or its lease has ended")
 )
 
-// An ErrorFunc makes the error of a call. Its type is one of the public package, which cannot be imported here. key is
-// empty if the call concerns no key.
+// An ErrorFunc builds the error of a call. The error's type belongs to the public package, which cannot be imported
+// here. key is empty if the call concerns no key.
 type ErrorFunc func(call, key string, reason error) error
 
-// The calls of the public package, as its errors name them.
+// The names of the public calls, as they appear in errors.
 const (
 	CallLock         = "lock"
 	CallAcquire      = "acquire"

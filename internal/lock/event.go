@@ -39,11 +39,11 @@ const (
 	EventLost
 )
 
-// An Observer is told what happens to the locks of a manager.
+// An Observer receives the events of a manager's locks.
 type Observer interface {
 	Observe(e Event)
 
-	// Attach is called with the public value of a new manager, before any event. detach, which may be nil, is called
-	// when the manager closes.
+	// Attach is called with the public package's wrapper of a new manager, before any event. detach, which may be nil,
+	// is called when the manager closes.
 	Attach(public any) (detach func())
 }

@@ -71,8 +71,9 @@ func (l *Lock) extend(ctx context.Context, ttl time.Duration) error {
 	return l.awaitAnswer(ctx, answer)
 }
 
-// requestExtension requests an extension and returns a channel that receives the outcome once. The caller holds the mutex.
+// requestExtension requests an extension and returns a channel that receives the outcome once.
 func (l *Lock) requestExtension(ttl time.Duration) chan error {
+	l.table.Mu.AssertHeld()
 	answer := make(chan error, 1)
 	if ttl > l.TTL {
 		l.InRedis().ForbidReuse()
@@ -90,8 +91,8 @@ func (l *Lock) requestExtension(ttl time.Duration) chan error {
 // extendTimeout is how long Extend, Downgrade and TryUpgrade wait for Redis to confirm.
 const extendTimeout = 10 * time.Second
 
-// awaitAnswer waits for an answer, until ctx or the lease ends, or extendTimeout is over. If none has come by then, it fills
-// the channel, which has room for one: see isAnswerWanted.
+// awaitAnswer waits for the outcome of a request, until ctx ends, the lease ends or extendTimeout passes. If it gives
+// up, it fills the channel's buffer to signal that: see isAnswerWanted.
 func (l *Lock) awaitAnswer(ctx context.Context, answer chan error) error {
 	return l.awaitAnswerUntil(ctx, answer, time.Now().Add(extendTimeout))
 }
@@ -114,7 +115,7 @@ func (l *Lock) awaitAnswerUntil(ctx context.Context, answer chan error, limit ti
 		if deliver(answer, err) {
 			return err
 		}
-		return <-answer // it came just as the wait ended
+		return <-answer // the outcome arrived just as the wait ended
 	}
 	timer := time.NewTimer(min(time.Until(limit), time.Until(l.View().ValidUntil)))
 	defer timer.Stop()
@@ -143,13 +144,12 @@ func (l *Lock) awaitAnswerUntil(ctx context.Context, answer chan error, limit ti
 	}
 }
 
-// ExtensionEnded records the outcome of an extension and passes it to the caller that waits for it. At some moment
-// after sent, the lease had remaining milliseconds or more left. A negative number means that the key has another
-// holder.
+// ExtensionEnded records the outcome of an extension and passes it to the waiting caller. At some moment after sent,
+// the lease had at least remaining milliseconds left. A negative number means that the key has another holder.
 func (l *Lease) ExtensionEnded(ext Extension, sent time.Time, remaining int64, err error, now time.Time) {
 	table := l.table
-	asker := l.extensionRequester(ext)
-	asker.reportExtension(remaining, err, now)
+	requester := l.extensionRequester(ext)
+	requester.reportExtension(remaining, err, now)
 	switch {
 	case err != nil:
 		table.Warn("extension failed", "key", l.Key, "owner", ownvalue.ID(l.Value), "error", err)
@@ -165,16 +165,16 @@ func (l *Lease) ExtensionEnded(ext Extension, sent time.Time, remaining int64, e
 		if ext.IsRenewal {
 			validUntil = l.capToMaxHold(validUntil)
 		}
-		l.applyExtension(asker, validUntil)
+		l.applyExtension(requester, validUntil)
 		table.notifier.OnHeld(l, now)
 		l.LoseIfExpired(now)
 	}
-	if asker.state == Waiting {
-		asker.finishReentry(err, now)
+	if requester.state == Waiting {
+		requester.finishReentry(err, now)
 		return
 	}
-	if asker.state != Held {
-		err = asker.notHeld() // whatever this request's outcome: another may have found the lock lost
+	if requester.state != Held {
+		err = requester.notHeld() // another request may have found the lock lost, even if this one succeeded
 	}
 	if ext.IsRenewal {
 		l.renewalEnded(now)
@@ -183,7 +183,7 @@ func (l *Lease) ExtensionEnded(ext Extension, sent time.Time, remaining int64, e
 	}
 }
 
-// extendAll asks for longer leases, and returns the channels that receive the outcomes.
+// extendAll requests an extension for each lock, and returns the channels that receive the outcomes.
 func (table *Table) extendAll(locks []*Lock, ttl time.Duration) (answers []chan error) {
 	for _, p := range locks {
 		if p.state == Held && !table.Closed() {
@@ -201,18 +201,18 @@ func (table *Table) extendAll(locks []*Lock, ttl time.Duration) (answers []chan 
 	return answers
 }
 
-// extend is the rest of Lock.extend for several keys. It releases the mutex, and waits no longer than for one key.
+// extend continues Lock.extend for a multi-key lock. It releases the mutex, and has the same timeout as for one key.
 func (mk *multiKey) extend(ctx context.Context, table *Table, ttl time.Duration) error {
 	locks := mk.locks
 	table.Exit()
-	within, cancel := context.WithTimeoutCause(ctx, extendTimeout, fmt.Errorf("%w within %v", errs.ErrNoAnswer, extendTimeout))
+	bounded, cancel := context.WithTimeoutCause(ctx, extendTimeout, fmt.Errorf("%w within %v", errs.ErrNoAnswer, extendTimeout))
 	defer cancel()
-	for portion := range slices.Chunk(locks, maxChunk) { // renewals would have to wait behind more
+	for chunk := range slices.Chunk(locks, maxChunk) { // larger chunks would delay renewals
 		table.Mu.LockAsHolder()
-		answers := table.extendAll(portion, ttl)
+		answers := table.extendAll(chunk, ttl)
 		table.Exit()
-		for i, p := range portion {
-			if err := p.awaitAnswer(within, answers[i]); err != nil {
+		for i, p := range chunk {
+			if err := p.awaitAnswer(bounded, answers[i]); err != nil {
 				return fmt.Errorf("%q: %w", shorten.Text(p.Key), err)
 			}
 		}

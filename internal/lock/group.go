@@ -5,47 +5,45 @@ import (
 	"time"
 )
 
-// A Group is a group of this manager's readers that came to a key one after another while nothing could be sent for it.
-// They ask for the key together: however many they are, Redis sees one lease, with one place in the line and one
-// expiry.
+// A Group is a set of locks that share one lease, so Redis sees one place in the line and one expiry. There are three
+// kinds: readers that arrived one after another while no request could be sent for their key; a lock and its re-entries
+// (see WithReentry); and callers that hold the lease in turn (see LocalHandover). In the last two, the lease belongs to
+// the first lock, which is called the host. A Group is guarded by the manager's mutex.
 //
 // Invariants:
-//   - The members stood next to each other in the line, and no request had been sent for any of them. No member joins
-//     later. So none of them passes a writer.
-//   - They ask for the same thing and get it at the same moment. So the shared lease ends when each member's would.
 //   - Redis keeps the lease as long as there are members. The last one to leave releases it.
+//   - Grouped readers were adjacent in the line, no request had been sent for any of them, and no reader joins later.
+//     So none of them overtakes a writer.
+//   - Grouped readers request the same TTL and are granted at the same moment. So the shared lease ends when each
+//     member's own lease would.
 //
-// The members' own expiries are kept here. If a process dies, the longest of them counts.
-//
-// A lease that was re-entered is the host of a group: see WithReentry. So is a lease that its caller hands over to
-// others, which hold it one after another: see LocalHandover. A Group is guarded by the manager's mutex.
+// Each member's own expiry is kept only in memory. If the process dies, the latest of them applies.
 type Group struct {
-	Lease         *Lease        // what Redis has
-	LocalHandover LocalHandover // nil: the members have the key together
+	Lease         *Lease        // the shared lease, which Redis knows
+	LocalHandover LocalHandover // nil if the members hold the key at the same time
 	Members       []*Lease      // the members that wait or hold
 	last          *Lease        // the member that left last
-	renewedFor    *Lease        // the re-entry for which the lease is renewed; nil if it is for none, or for all
+	renewedFor    *Lease        // the re-entry whose WithAutoRenew renews the lease; nil if none does, or if all members do
 
-	lostMembers  int  // how many members are Lost and were not unlocked yet
-	lossReported bool // the lease was lost, and its holders know that
+	lostMembers  int  // how many members are Lost and not unlocked yet
+	lossReported bool // the lease was lost, and its holders were notified
 
 	extends map[chan error]*Lease // the member that each pending extension is for
 }
 
-// A LocalHandover hands the lease of a group from one member to the next. A Backend that can do so without asking Redis
-// implements it.
+// A LocalHandover passes the lease of a group from one member to the next in memory. A Backend may implement it.
 type LocalHandover interface {
-	Token() int64         // returns the fencing token of the member whose turn it is
-	IsCallInFlight() bool // reports whether Redis is being asked who follows
-	Left(l *Lease)        // is told that a caller neither holds nor waits any more
+	Token() int64         // returns the fencing token of the current holder
+	IsCallInFlight() bool // reports whether the handover's request to Redis is in flight
+	Left(l *Lease)        // is called when a caller no longer holds or waits
 	Dissolve()            // puts the waiting members back into the line
 
-	// Forming returns a channel that is closed when Redis has first said who follows, and how long that should take at
-	// most. The channel is nil if Redis has answered, or if somebody holds the lock.
+	// Forming returns a channel that is closed when the handover's first request is answered, and the longest time that
+	// this should take. The channel is nil if the request was already answered, or if somebody holds the lock.
 	Forming() (<-chan struct{}, time.Duration)
 }
 
-// NewGroup returns a group without members. Its lease is modeled on first, a waiting reader.
+// NewGroup returns an empty group of readers. Its lease is a copy of first, a waiting reader.
 func NewGroup(first *Lease) *Group {
 	l := &Lease{
 		table: first.table, Key: first.Key, Options: first.Options, Value: first.Value, TTL: first.TTL,
@@ -55,7 +53,7 @@ func NewGroup(first *Lease) *Group {
 	return l.Group
 }
 
-// Add makes a lease the last member.
+// Add appends a lease to the group's members.
 func (g *Group) Add(l *Lease) { g.add(l, roleMember) }
 
 func (g *Group) add(l *Lease, as role) {
@@ -63,7 +61,7 @@ func (g *Group) add(l *Lease, as role) {
 	g.Members = append(g.Members, l)
 }
 
-// Dismiss removes a waiting member, which then goes on alone.
+// Dismiss removes a waiting member, which continues as an ordinary waiter.
 func (g *Group) Dismiss(l *Lease) {
 	g.removeInOrder(l)
 	l.role, l.Group, l.groupAt = roleSingle, nil, 0
@@ -86,7 +84,7 @@ func (l *Lease) Members() []*Lease {
 	return slices.Clone(l.Group.Members)
 }
 
-// removeInOrder takes a member out, and leaves the others in their order.
+// removeInOrder removes a member and keeps the order of the others.
 func (g *Group) removeInOrder(l *Lease) {
 	i := int(l.groupAt)
 	g.Members = slices.Delete(g.Members, i, i+1)
@@ -104,8 +102,8 @@ func (l *Lease) copyToMembers() {
 	}
 }
 
-// trackExtension records which member an extension of the group's lease is for: a member does not get the time that another one
-// asked for.
+// trackExtension records which member requested an extension of the group's lease, because the extra time applies only
+// to that member.
 func (g *Group) trackExtension(answer chan error, l *Lease) {
 	if g.extends == nil {
 		g.extends = make(map[chan error]*Lease)
@@ -113,25 +111,25 @@ func (g *Group) trackExtension(answer chan error, l *Lease) {
 	g.extends[answer] = l
 }
 
-// extensionRequester returns the lease that asked for an extension; for a renewal, that is l itself. It is called once, when the
-// answer arrives.
+// extensionRequester returns the lease that requested an extension; for a renewal, that is l itself. It is called once,
+// when the reply arrives.
 func (l *Lease) extensionRequester(ext Extension) *Lease {
 	if l.Group == nil || ext.IsRenewal {
 		return l
 	}
-	asker := l.Group.extends[ext.Answer]
-	if asker == nil {
+	requester := l.Group.extends[ext.Answer]
+	if requester == nil {
 		return l
 	}
 	delete(l.Group.extends, ext.Answer)
-	return asker
+	return requester
 }
 
-// applyExtension extends the lease of l and of the members that the extension applies to.
-func (l *Lease) applyExtension(asker *Lease, validUntil time.Time) {
+// applyExtension prolongs l, and those members of its group to which the extension applies.
+func (l *Lease) applyExtension(requester *Lease, validUntil time.Time) {
 	l.Prolong(validUntil)
-	if asker != l && !l.Group.hasHost() {
-		asker.Prolong(validUntil)
+	if requester != l && !l.Group.hasHost() {
+		requester.Prolong(validUntil)
 		return
 	}
 	for _, member := range l.Members() {
@@ -141,7 +139,7 @@ func (l *Lease) applyExtension(asker *Lease, validUntil time.Time) {
 	}
 }
 
-// IsCallInFlight reports whether l is the lease of a local handover that is asking Redis which waiters follow.
+// HasHandoverCallInFlight reports whether l is the lease of a local handover that has a request in flight.
 func (l *Lease) HasHandoverCallInFlight() bool {
 	return l.role == roleHost && l.Group.LocalHandover != nil && l.Group.LocalHandover.IsCallInFlight()
 }
@@ -149,13 +147,14 @@ func (l *Lease) HasHandoverCallInFlight() bool {
 // HasLocalSuccessor reports whether a local waiter gets the key next.
 func (l *Lease) HasLocalSuccessor() bool {
 	g := l.Group
-	return g != nil && g.LocalHandover != nil && slices.ContainsFunc(g.Members, func(other *Lease) bool { return other.state == Waiting && !other.IsReentry() })
+	return g != nil && g.LocalHandover != nil &&
+		slices.ContainsFunc(g.Members, func(other *Lease) bool { return other.state == Waiting && !other.IsReentry() })
 }
 
 // IsHandoverMember reports whether the lease was taken out of the line to get the key by local handover.
 func (l *Lease) IsHandoverMember() bool { return l.IsMember() && l.Group.LocalHandover != nil }
 
-// Held returns how many members hold the lock. In a local handover that is at most one, and its re-entries.
+// Held returns how many members hold the lock. In a local handover, that is at most one member and its re-entries.
 func (g *Group) Held() (n int) {
 	for _, l := range g.Members {
 		if l.state == Held {
@@ -165,8 +164,8 @@ func (g *Group) Held() (n int) {
 	return n
 }
 
-// Position returns the position of a waiter among the local waiters. It stops counting along the line at most+1.
-func (l *Lease) Position(most int) int {
+// Position returns a waiter's position among the local waiters, from 1. It stops counting at limit+1.
+func (l *Lease) Position(limit int) int {
 	if l.Try {
 		return 0
 	}
@@ -174,32 +173,32 @@ func (l *Lease) Position(most int) int {
 		return int(l.groupAt) + 1 - l.Group.Held()
 	}
 	n := 1
-	for before := l.InRedis().prev; before != nil && n <= most; before = before.prev {
+	for before := l.InRedis().prev; before != nil && n <= limit; before = before.prev {
 		n++
 	}
 	return n
 }
 
-// LeaveLocalHandover lets a holder go on with the key alone.
+// LeaveLocalHandover dissolves the holder's local handover, if any, so that the holder keeps the key to itself.
 func (l *Lease) LeaveLocalHandover() {
 	if g := l.Group; g != nil && g.LocalHandover != nil && l.state != Waiting {
 		g.LocalHandover.Dissolve()
 	}
 }
 
-// hasHost reports whether the lease has a caller of its own, besides the members.
+// hasHost reports whether the group's lease has a caller of its own, besides the members.
 func (g *Group) hasHost() bool { return g.Lease.role == roleHost }
 
 // TakeGroupValue gives a member the owner value of its group's lease.
 func (l *Lease) TakeGroupValue() { l.Value = l.Group.Lease.Value }
 
-// BeginLocalHandover makes an empty group that of a holder, whose lease h hands on.
+// BeginLocalHandover initializes g as a local handover that begins with holder's lease.
 func (g *Group) BeginLocalHandover(holder *Lease, h LocalHandover) {
 	*g = Group{Lease: holder, LocalHandover: h}
 	holder.role, holder.Group = roleHost, g
 }
 
-// hasMembers reports whether l is the host of a group that has members, or is asking Redis who follows.
+// hasMembers reports whether l is the host of a group that has members, or may get some from a request in flight.
 func (l *Lease) hasMembers() bool {
 	return l.role == roleHost && (len(l.Group.Members) > 0 || l.HasHandoverCallInFlight())
 }
@@ -210,8 +209,8 @@ func (l *Lease) hasOtherLocks() bool {
 	return g != nil && (len(g.Members) > 1 || len(g.Members) == 1 && g.hasHost() && !g.Lease.callerUnlocked)
 }
 
-// isRenewedFor reports whether a renewal counts for a member. One that a re-entry has asked for does not count for
-// the readers of other sessions that merely came at the same time.
+// isRenewedFor reports whether a renewal of the group's lease applies to a member. A renewal that a re-entry has
+// requested does not apply to readers of other sessions in the same group.
 func (g *Group) isRenewedFor(lease *Lease) bool {
 	if g.hasHost() || lease.renews {
 		return true

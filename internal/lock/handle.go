@@ -16,10 +16,11 @@ func (l *Lock) Handle() string {
 	defer table.Exit()
 	l.LoseIfExpired(time.Now())
 	changer, able := table.backend.(Changer)
-	if l.state != Held && !l.Detached || l.callerUnlocked || l.HasChosenValue() || l.IsShared() || l.InRedis().IsConverting() || l.multiKey != nil || !able {
+	if l.state != Held && !l.Detached || l.callerUnlocked || l.HasChosenValue() || l.IsShared() ||
+		l.InRedis().IsConverting() || l.multiKey != nil || !able {
 		return ""
 	}
-	l.reserveValue() // or the next local holder would reuse the owner value, and lose the key to the handle's user
+	l.reserveValue() // otherwise the next local holder could reuse the value, and lose the key to the handle's user
 	return changer.Handle(&l.Lease)
 }
 
@@ -48,7 +49,7 @@ func (l *Lock) Detach() error {
 	default:
 		l.InRedis().detach()
 		changer.Detached(l.InRedis())
-		if l.IsMember() { // a reader that has become a writer
+		if l.IsMember() { // an upgraded member of a reader group
 			l.End()
 			l.Detached = true
 		}
@@ -57,9 +58,9 @@ func (l *Lock) Detach() error {
 	return l.table.NewError(CallDetach, l.Key, err)
 }
 
-// RefusalReason returns the error for a call that does not wait and has found that the key has another holder.
+// RefusalReason returns the error for a try that has found its key taken.
 func (l *Lease) RefusalReason() error {
-	if l.caller.verb == CallResume {
+	if l.caller.call == CallResume {
 		return errs.Causes(errs.ErrNotHeld, errResumed)
 	}
 	return errs.ErrNotAcquired

@@ -7,7 +7,7 @@ import (
 )
 
 // A timerHeap orders leases by time, the earliest first, and has one timer for all of them. Times are offsets: see
-// Table.since. A timerHeap is guarded by the manager's mutex.
+// Table.offset. A timerHeap is guarded by the manager's mutex.
 //
 // The timer keeps running when a lease is removed, so it rarely needs to be set, and may fire while nothing is due.
 type timerHeap struct {

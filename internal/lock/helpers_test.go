@@ -12,12 +12,12 @@ import (
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
-// fakeBackend is a Backend and a Notifier without any server. It notes what it is asked for, and the test gives the answers.
+// fakeBackend is a Backend and a Notifier without a server. It records the requests, and the test supplies the results.
 type fakeBackend struct {
 	*Table
 	line      Line
 	requested []string
-	extension Extension // the last one asked for
+	extension Extension // the latest one requested
 }
 
 func newFakeBackend(t *testing.T) *fakeBackend {
@@ -27,7 +27,8 @@ func newFakeBackend(t *testing.T) *fakeBackend {
 	return p
 }
 
-// runLocked runs f as a backend would, and waits for whatever follows. It needs fake time.
+// runLocked runs f with the mutex held, as a backend would, and waits until all goroutines are idle. It needs fake
+// time.
 func (p *fakeBackend) runLocked(f func()) {
 	synctest.Wait()
 	p.Mu.Lock()
@@ -36,10 +37,10 @@ func (p *fakeBackend) runLocked(f func()) {
 	synctest.Wait()
 }
 
-// requests returns what was asked for since the last call.
-func (p *fakeBackend) requests() (asked []string) {
-	p.runLocked(func() { asked, p.requested = p.requested, nil })
-	return asked
+// requests returns the requests that were recorded since the last call.
+func (p *fakeBackend) requests() (requested []string) {
+	p.runLocked(func() { requested, p.requested = p.requested, nil })
+	return requested
 }
 
 func (p *fakeBackend) Admit(l *Lease, _ ownvalue.Secret) error {
@@ -64,7 +65,7 @@ func (*fakeBackend) SubscribeToNotices()           {}
 func (*fakeBackend) QueryWaiters(*Lease)           {}
 func (*fakeBackend) HoldEnded(*Lease)              {}
 
-// An fakeDriver is the Driver of a played backend. It immediately forgets a lease that was never held.
+// A fakeDriver is the Driver of a fakeBackend. It immediately forgets a lease that was never held.
 type fakeDriver struct {
 	p *fakeBackend
 	t *Lease

@@ -6,23 +6,22 @@ import (
 	"time"
 )
 
-// holds tracks the held leases by when their loss is due. It is guarded by the manager's mutex.
+// holds orders the held leases by the time at which their loss is due. It is guarded by the manager's mutex.
 //
-// Invariant: a caller's lease on one key is in the timetable exactly while it is held, and its deadline is its loss or
-// sooner. So a loss is signalled and logged when it happens, whether or not anybody checks.
+// Invariant: the lease of a single-key lock is in the timetable exactly while it is held, and its deadline is no later
+// than its loss. So a loss is signalled and logged when it happens, whether or not the holder checks.
 //
-// An extension leaves a lease in place until its old deadline comes up. So a lease that is renewed again and again
-// costs one move per TTL.
+// An extension does not move a lease until its old deadline is reached. So a lease that is renewed repeatedly costs one
+// move per TTL.
 type holds struct {
 	timetable
 	byKey byKey
 }
 
-// lossMargin is how long before ValidUntil the loss is signalled, so that the
-// signal is there by then.
+// lossMargin is how long before ValidUntil a loss is signalled, so that the holder has the signal by ValidUntil.
 func lossMargin(ttl time.Duration) time.Duration { return min(ttl/50, 5*time.Millisecond) }
 
-// lossDue returns when the loss of a held lease is due, as it stands now.
+// lossDue returns when the loss of a held lease is due, unless the lease is extended first.
 func (l *Lease) lossDue() time.Duration {
 	return l.table.offset(l.ValidUntil.Add(-lossMargin(l.TTL)))
 }
@@ -54,7 +53,7 @@ func (table *Table) AllHeld(yield func(*Lease) bool) {
 	whileHeld(slices.AppendSeq(make([]*Lease, 0, table.holds.count()), table.holds.all))(yield)
 }
 
-// whileHeld yields those of the leases that are still held when their turn comes.
+// whileHeld yields the leases, skipping those that are no longer held when the iteration reaches them.
 func whileHeld(leases []*Lease) iter.Seq[*Lease] {
 	return func(yield func(*Lease) bool) {
 		for _, l := range leases {
@@ -68,8 +67,8 @@ func whileHeld(leases []*Lease) iter.Seq[*Lease] {
 // HeldCount returns how many locks are held.
 func (table *Table) HeldCount() int { return table.holds.count() }
 
-// OldestHeldSince returns when the oldest held lock was acquired, or the zero time if that was long ago or very many
-// locks ago. At least one lock must be held.
+// OldestHeldSince returns when the oldest held lock was acquired. It returns the zero time if that is no longer
+// tracked, because the lock is old or very many are held. At least one lock must be held.
 func (table *Table) OldestHeldSince() time.Time {
 	if len(table.holds.heap.entries) > 0 {
 		return time.Time{}
@@ -77,13 +76,13 @@ func (table *Table) OldestHeldSince() time.Time {
 	return table.holds.recent.First.HeldSince()
 }
 
-// byKey finds the held leases of a key. Most managers never ask, so it is nil until HeldOn is called, and again once
-// few locks are left. It is guarded by the manager's mutex.
+// byKey indexes the held leases by key. Most managers never need it, so it is nil until HeldOn is called, and is
+// dropped when few locks are left. It is guarded by the manager's mutex.
 //
 // Invariant: unless it is nil, it has exactly the leases of holds, each at the index Lock.keyAt of its key's list.
 type byKey map[string][]*Lease
 
-// fewHolds is how many locks are cheaper to index again than to keep track of.
+// fewHolds is the number of held locks up to which rebuilding byKey is cheaper than maintaining it.
 const fewHolds = 64
 
 func (index byKey) add(l *Lease) {
@@ -93,7 +92,7 @@ func (index byKey) add(l *Lease) {
 	}
 }
 
-// remove takes a lease out, if it is in the index. A group of readers never is, only its members are.
+// remove removes a lease, if it is in the index. Only the members of a reader group are indexed, not the group's lease.
 func (index byKey) remove(l *Lease) {
 	if index == nil || l.caller == nil {
 		return
@@ -110,8 +109,7 @@ func (index byKey) remove(l *Lease) {
 	}
 }
 
-// HeldOn is like AllHeld for one key. Apart from the call that builds the index, it takes no longer if very many other
-// keys are held.
+// HeldOn is like AllHeld for one key. Once the index is built, its cost does not depend on the number of other keys.
 func (table *Table) HeldOn(key string) iter.Seq[*Lease] {
 	h := &table.holds
 	if h.byKey == nil {
@@ -123,7 +121,7 @@ func (table *Table) HeldOn(key string) iter.Seq[*Lease] {
 	return whileHeld(slices.Clone(h.byKey[key]))
 }
 
-// wakeShutdown makes Shutdown look again, if it waits and no lock is held.
+// wakeShutdown wakes a waiting Shutdown if no lock is held.
 func (table *Table) wakeShutdown() {
 	if w := &table.shutdown; w.changed != nil && table.holds.count() == 0 {
 		close(w.changed)

@@ -13,7 +13,7 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// Locks come and go in a random order, while their number rises above fewHolds and falls to nothing, twice.
+// Locks are acquired and ended in random order, while their number twice rises above fewHolds and falls to zero.
 func TestHeldOnFindsExactlyTheHolders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, random := newFakeBackend(t), rand.New(rand.NewPCG(1, 2))
@@ -48,7 +48,7 @@ func TestHeldOnFindsExactlyTheHolders(t *testing.T) {
 						got = append(got, each.Seq)
 					}
 					for _, list := range p.holds.byKey {
-						indexed += max(1, len(list)) // an empty list is one too many
+						indexed += max(1, len(list)) // an empty list counts as a leak
 					}
 				})
 				require.ElementsMatch(t, want, got)

@@ -2,28 +2,30 @@ package lock
 
 import "time"
 
-// A lease runs on the server's wall clock. If that is set back by an hour, the lease lasts an hour longer, and the
-// successor of a holder that dies waits that long. So a renewal cuts a remaining time that is longer than any TTL that
-// was asked for.
+// A lease expires by the server's wall clock. If that clock is set back by an hour, the lease is inflated: it lasts an
+// hour longer, and so does the wait for a crashed holder's key. So a renewal cuts a remaining time that exceeds every
+// requested TTL.
 //
-// Invariant: the caller is never promised more than the lease would be cut to.
+// Invariant: the caller's ValidUntil is never later than the end of the lease after such a cut.
 
-// minInflation is by how much a lease has to be too long before it is cut. extend.lua takes a lease for the inflated one
-// if it is within half of that.
+// minInflation is by how much a lease must be too long before it is cut. extend.lua cuts a lease only if its remaining
+// time is within half of minInflation of the expected inflated time.
 const minInflation = 2 * time.Second
 
-// longestRequested returns the longest TTL that a renewed lease has asked for.
+// longestRequested returns the longest TTL that was requested for an auto-renewed lease.
 func (l *Lease) longestRequested() time.Duration {
 	return max(l.TTL, l.renewal.ttl, l.extras().longestExtension)
 }
 
-// longestNeeded returns that, or what covers the lease's promise if that is more, as after Resume.
+// longestNeeded returns longestRequested, or the TTL that covers ValidUntil if that is longer, as it can be after
+// Resume.
 func (l *Lease) longestNeeded(now time.Time) time.Duration {
-	promised := l.ValidUntil.Sub(now)
-	return max(l.longestRequested(), promised+promised/99+time.Millisecond).Truncate(time.Millisecond)
+	validity := l.ValidUntil.Sub(now)
+	return max(l.longestRequested(), validity+validity/99+time.Millisecond).Truncate(time.Millisecond)
 }
 
-// TrustedRemaining is told what was left of the lease at some moment after sent, and returns how much of it may be promised.
+// TrustedRemaining takes the remaining time that Redis reported at some moment after sent, and returns how much of it
+// may count towards ValidUntil. It records whether the lease is inflated.
 func (l *Lease) TrustedRemaining(remaining time.Duration, sent, now time.Time) time.Duration {
 	if l.renewal == nil {
 		return l.table.Opts.WithinGuard(remaining)
@@ -36,7 +38,8 @@ func (l *Lease) TrustedRemaining(remaining time.Duration, sent, now time.Time) t
 	return min(remaining, l.longestRequested())
 }
 
-// Inflation returns what should be left now of a lease that is too long, and what to cut it to; or 0.
+// Inflation returns the expected remaining time of an inflated lease, and the TTL to cut it to. Both are 0 for other
+// leases.
 func (l *Lease) Inflation(now time.Time) (left, cut time.Duration) {
 	if l.renewal == nil || l.extras().inflatedUntil == 0 {
 		return 0, 0

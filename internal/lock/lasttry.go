@@ -7,15 +7,15 @@ import (
 
 // A Poller is a Driver whose waiters may have to poll.
 type Poller interface {
-	// PollNow lets the first waiter of the lease's line try without waiting for its interval.
+	// PollNow makes the first waiter of the lease's line try immediately, without waiting for the polling interval.
 	PollNow()
 }
 
-// lastTryLead is how long before the end of a wait the last try is made, unless that is more than a quarter of the wait.
+// lastTryLead is how long before the end of a wait a polling waiter makes its last try; at most a quarter of the wait.
 const lastTryLead = 250 * time.Millisecond
 
-// lastTryAt returns when a waiter of a polling manager tries once more before it gives up, because the key may have
-// been free since its last try. It returns the zero time if there is no need. The caller does not hold the mutex.
+// lastTryAt returns when a polling waiter makes a last try before it gives up, in case the key has become free since
+// its previous try. It returns the zero time if no last try is needed. The caller does not hold the mutex.
 func (l *Lock) lastTryAt(ctx context.Context) time.Time {
 	if l.table.Opts.Poll == 0 || l.Try {
 		return time.Time{}
@@ -25,7 +25,7 @@ func (l *Lock) lastTryAt(ctx context.Context) time.Time {
 		end, limited = at, true
 	}
 	lead := min(time.Until(end)/4, lastTryLead)
-	if !limited || l.table.Opts.Poll < lead/2 { // a regular try comes later
+	if !limited || l.table.Opts.Poll < lead/2 { // a regular poll will happen even closer to the end
 		return time.Time{}
 	}
 	return end.Add(-lead)

@@ -17,10 +17,10 @@ type State uint8
 
 // The states of a lease.
 const (
-	Waiting State = iota // no answer yet
+	Waiting State = iota // the caller has no result yet
 	Held
-	Lost    // was held, no longer is; the key may still be there
-	Leaving // the caller has its answer; something may still be in Redis
+	Lost    // expired or taken away; the key may still exist
+	Leaving // the caller has its result; the lease may still be in Redis
 	Gone    // nothing is left to do
 )
 
@@ -32,7 +32,7 @@ var transitions = [Gone + 1][Gone + 1]bool{
 	Leaving: {Gone: true},                            // Forget
 }
 
-// multiKeyTransitions is the same for a lock of several keys. It has nothing of its own in Redis, so it skips Leaving.
+// multiKeyTransitions lists the allowed changes of a multi-key lock. Only its parts are in Redis, so it skips Leaving.
 var multiKeyTransitions = [Gone + 1][Gone + 1]bool{
 	Waiting: {Held: true, Gone: true}, // holdMultiKey, failMultiKey
 	Held:    {Lost: true, Gone: true}, // loseMultiKey, endMultiKey
@@ -54,86 +54,86 @@ func (l *Lease) moveTo(to State) {
 	l.state = to
 }
 
-// A role says whom a lease serves, and whether Redis knows it.
+// A role says which callers a lease serves, and whether Redis knows the lease.
 type role uint8
 
 const (
-	roleSingle   role = iota // it serves its caller alone
-	roleHost                 // it serves its caller, and the members of its group: re-entries, or a local handover
-	roleGroup                // it serves a group of readers, and has no caller
-	roleMember               // a reader, or a follower in a local handover: Redis knows only its group's lease
-	roleReentry              // a member that has re-entered a held lock; it has no driver, and stands in no line
-	roleMultiKey             // the whole of a lock of several keys: Redis knows only the leases of its parts
-	roleOrphan               // it serves nobody, and is only cleaned up
+	roleSingle   role = iota // serves only its own caller
+	roleHost                 // serves its caller and the members of its group: re-entries, or a local handover
+	roleGroup                // serves a group of readers, and has no caller
+	roleMember               // a grouped reader, or a successor in a local handover: Redis knows only the group's lease
+	roleReentry              // a member that has re-entered a held lock; it has no driver and is in no line
+	roleMultiKey             // a multi-key lock: Redis knows only the leases of its parts
+	roleOrphan               // serves nobody, and is only released
 )
 
-// A Lease is one hold on one key in Redis, from the first request until nothing of it is left there: an owner value, a
-// fencing token and an expiry. It is all that a Backend knows of a lock. Most leases belong to one Lock: see role for
-// the others. Other packages read its fields, and change it only through its methods.
+// A Lease is one hold on one key, from the first request until it is removed from Redis: an owner value, a fencing
+// token and an expiry. It is all that a Backend knows of a lock. Most leases belong to one Lock: see role for the
+// others. Other packages read its fields, but change it only through its methods.
 //
 // A Lease is guarded by the manager's mutex, which the caller of every method holds.
 type Lease struct {
 	table  *Table
 	caller *Lock  // nil for an orphan, and for a group of readers
-	Driver Driver // nil for a call that was refused at once, for a re-entry, and for several keys as a whole
+	Driver Driver // nil for a call that was refused at once, a re-entry, and a multi-key lock
 	Line   *Line
 
 	Key     string
 	Value   string
 	TTL     time.Duration
-	Options *LockOptions // as parsed: they never change, and other leases may share them
-	Seq     uint64       // names this lease among the manager's
+	Options *LockOptions // immutable; may be shared with other leases
+	Seq     uint64       // identifies the lease within its manager
 	Began   time.Time
-	waited  time.Duration // from Began until it was held
+	waited  time.Duration // the time from Began to the grant
 
 	state          State
 	role           role
-	Try            bool // it does not wait its turn
-	Detached       bool // it is gone, and the key was left as it is
-	renews         bool // by its options, or for a re-entry: see renewFor
+	Try            bool // the call fails instead of waiting for a taken key
+	Detached       bool // the lease is gone, but its key stays in Redis
+	renews         bool // auto-renewed, because of its own options or a re-entry's: see renewFor
 	reuse          reuse
 	lateGrants     uint8
-	callerUnlocked bool  // its caller has unlocked it, and it is held on for others: see reentry.go
-	unlocking      bool  // Unlock waits for cleaned
-	releasePending bool  // it was held and is leaving: see shutdownState
+	callerUnlocked bool  // the host has unlocked, but the members still use the lease: see reentry.go
+	unlocking      bool  // Unlock waits for releaseDone
+	releasePending bool  // the lease was held and is Leaving: see shutdownState
 	dialFailed     bool  // the last attempt could not connect
 	dialTimerSet   bool  // a timer will end the wait if Redis stays unreachable
-	groupAt        int32 // index in the group, -1 once it has left
+	groupAt        int32 // index in Group.Members; -1 after leaving the group
 
 	heapIndex [heapKinds]int32 // valid only while the lease is in the heap: see timerHeap.contains
 
-	list       *List // its Line, or the recent ones of its timetable
+	list       *List // the lease's Line, or the recent list of its timetable
 	prev, Next *Lease
 
 	Token      int64
 	ValidUntil time.Time
-	reason     error // why it is not held; nil while it is held or waits
+	reason     error // why the lease is not held; nil while it is Waiting or Held
 
-	releaseDone sync.WaitGroup // done by AnswerUnlock
-	releaseErr  error          // the outcome of the release; it does not change after that
-	deadline    time.Duration  // in its timetable: when its loss is due, or see AnswerDeadline
+	releaseDone sync.WaitGroup // AnswerUnlock calls Done
+	releaseErr  error          // the outcome of the release; constant once releaseDone is done
+	deadline    time.Duration  // in a timetable: when the loss is due, or when Unlock or TryLock times out
 
-	renewal *renewal // nil without WithAutoRenew, and before it is held
+	renewal *renewal // nil without WithAutoRenew, and before the grant
 	Group   *Group   // nil unless several locks share one lease
-	extra   *extras  // nil while it has needed none
+	extra   *extras  // nil until needed
 }
 
-// State returns where the lease stands.
+// State returns the state of the lease.
 func (l *Lease) State() State { return l.state }
 
 // Reason returns why the lease is not held, or nil while it is held or waits.
 func (l *Lease) Reason() error { return l.reason }
 
-// CallerUnlocked reports whether the caller has unlocked a lease that is held on for others.
+// CallerUnlocked reports whether the lease's own caller has unlocked it while members of its group still use it.
 func (l *Lease) CallerUnlocked() bool { return l.callerUnlocked }
 
 // IsUnlockWaiting reports whether a caller waits in Unlock for the release.
 func (l *Lease) IsUnlockWaiting() bool { return l.unlocking }
 
-// IsPart reports whether the key is one of several that a caller wants together.
+// IsPart reports whether the lease is for one key of a multi-key lock.
 func (l *Lease) IsPart() bool { return l.caller != nil && l.caller.part }
 
-// IsReentry reports whether the caller has re-entered another lock. A re-entry never stands in a line.
+// IsReentry reports whether the caller has re-entered another lock. A re-entry is never in a line.
 func (l *Lease) IsReentry() bool { return l.role == roleReentry }
 
 // Failure returns the last failure to reach Redis, or nil.
@@ -150,21 +150,21 @@ func (l *Lease) Refusal() error { return l.extras().refusal }
 type extras struct {
 	failure error // the last failure to reach Redis
 	refusal error // see Refusal
-	err     error // what Err returns, once somebody has asked
+	err     error // the cached result of Err
 
-	done      chan struct{}   // made by Done
-	settled   chan struct{}   // made by Settled
-	contended chan struct{}   // made by Contended
+	done      chan struct{}   // created by Done
+	settled   chan struct{}   // created by Settled
+	contended chan struct{}   // created by Contended
 	endHooks  *endHook        // the head of the list
-	search    *DeadlockSearch // made by Search
-	waitEnded func()          // is called once the lock does not wait any more
+	search    *DeadlockSearch // created by DeadlockSearch
+	waitEnded func()          // called when the lock stops waiting
 	inProfile bool            // see WithProfile
 
-	shielded         context.Context // stands in for the caller's context during the wait: see shieldWait
-	minHoldUntil     *time.Time      // the key stays taken until then, or nil: see WithMinHold
-	changes          *changes        // nil while the options say it all
-	longestExtension time.Duration   // the longest extension that was asked for, if that is longer than the TTL
-	inflatedUntil    time.Duration   // when a lease ends that is too long, see inflation.go; 0: it is not
+	shielded         context.Context // replaces the caller's context during the wait: see shieldWait
+	minHoldUntil     *time.Time      // the end of the minimum hold, or nil: see WithMinHold
+	changes          *changes        // nil while the parsed options are still accurate
+	longestExtension time.Duration   // the longest requested extension, if it exceeds the TTL
+	inflatedUntil    time.Duration   // when an inflated lease ends, or 0: see inflation.go
 }
 
 // extras returns a copy of the lease's extras, for reading.
@@ -200,8 +200,8 @@ func (l *Lease) HeldSince() time.Time { return l.Began.Add(l.waited) }
 // HasChosenValue reports whether the caller chose the owner value.
 func (l *Lease) HasChosenValue() bool { return l.Options.Value != "" }
 
-// seqStep leaves the odd sequence numbers to leases with a chosen owner value. When a grant arrives for a lease that
-// is gone, the number is all that is known about it.
+// seqStep reserves the odd sequence numbers for leases with a chosen owner value. When a grant arrives for a lease that
+// is gone, its sequence number is all that is known about it.
 const seqStep = 2
 
 // IsChosenValueSeq reports whether a sequence number belongs to a lease with a chosen owner value.
@@ -230,14 +230,14 @@ func (l *Lease) ReleaseStartTime() (now time.Time) {
 	return now
 }
 
-// MinHoldUntil returns until when the key must stay taken. Call it only after IsInMinHold has reported true.
+// MinHoldUntil returns when the minimum hold ends. Call it only after IsInMinHold has reported true.
 func (l *Lease) MinHoldUntil() time.Time { return *l.extras().minHoldUntil }
 
-// WaiveMinHold lets the key come free with the release, whatever WithMinHold said.
+// WaiveMinHold makes the release free the key immediately, despite WithMinHold.
 func (l *Lease) WaiveMinHold() { l.setExtras().minHoldUntil = nil }
 
-// MayBeInRedis reports whether Redis may still have the lease, for a release that has been tried since the given time.
-// If it was never held, nobody knows when one of its attempts took the key, except that it was before that time.
+// MayBeInRedis reports whether Redis may still have the lease, for a release that was first tried at since. If the
+// lease was never held, one of its acquires may have taken the key at any time before since.
 func (l *Lease) MayBeInRedis(since, now time.Time) bool {
 	if l.Token != 0 {
 		return now.Before(l.ValidUntil)
@@ -245,12 +245,12 @@ func (l *Lease) MayBeInRedis(since, now time.Time) bool {
 	return since.IsZero() || now.Sub(since) < l.TTL
 }
 
-// ShouldRetryRelease reports whether a release goes on after an unknown error. That of a call which has failed with such an
-// error itself does not.
+// ShouldRetryRelease reports whether a release is retried after an unknown error. It is not if the call never waited or
+// held the key, because the call itself has then failed with such an error.
 func (l *Lease) ShouldRetryRelease() bool { return l.Token != 0 || l.caller == nil || l.caller.queued }
 
-// IsReleaseObsolete reports whether a release that was made at the given time has outlived every expiry that the lease may
-// have had. A chosen value under the key may be another's from then on.
+// IsReleaseObsolete reports whether the lease has certainly expired, for a release that was first tried at since. From
+// then on, a chosen owner value in the key may belong to another lock.
 func (l *Lease) IsReleaseObsolete(since, now time.Time) bool {
 	if l.Token != 0 {
 		return !now.Before(l.ValidUntil)
@@ -262,31 +262,32 @@ func (l *Lease) IsReleaseObsolete(since, now time.Time) bool {
 type Orphan struct {
 	Key, Value string
 	Share      *mode.Sharing // nil: exclusive
-	Seq        uint64        // of the lease that it stands for, if any
-	TTL        time.Duration // how long its release is retried
-	Token      int64         // not 0: the key was held
+	Seq        uint64        // the sequence number of the original lease, if any
+	TTL        time.Duration // how long the release is retried
+	Token      int64         // not 0 if the key was held
 	Chosen     bool          // a caller chose the value
 }
 
 // Attach gives a new lease its driver and its line.
 func (l *Lease) Attach(d Driver, ln *Line) { l.Driver, l.Line = d, ln }
 
-// SetLine gives another line to a lease that stands in none.
+// SetLine assigns another line to a lease that is currently in none.
 func (l *Lease) SetLine(ln *Line) { l.Line = ln }
 
-// NewValue gives the lease an owner value of its own.
+// NewValue generates the lease's owner value.
 func (l *Lease) NewValue(secret ownvalue.Secret) { l.Value = secret.Value(l.table.ID, l.Seq) }
 
-// Inherit gives a waiting lease the number and the owner value under which its key has lingered.
+// Inherit gives a waiting lease the sequence number and the owner value of a lingering key.
 func (l *Lease) Inherit(seq uint64, value string) { l.Seq, l.Value = seq, value }
 
-// ForbidReuse keeps later locks from reusing the owner value: another process may have it, or it may last longer.
+// ForbidReuse keeps later locks from reusing the owner value, because another process may know it or its TTL may be
+// longer.
 func (l *Lease) ForbidReuse() { l.reuse |= reuseForbidden }
 
 // IsReusable reports whether a later lock may reuse the owner value.
 func (l *Lease) IsReusable() bool { return l.reuse&reuseForbidden == 0 }
 
-// CountLateGrant records a grant that came too late to be of use.
+// CountLateGrant records a grant that arrived after its lease had expired.
 func (l *Lease) CountLateGrant() { l.lateGrants++ }
 
 // LateGrants returns how often CountLateGrant was called.
@@ -295,7 +296,7 @@ func (l *Lease) LateGrants() int { return int(l.lateGrants) }
 // IsGroup reports whether l is the lease of a group and has no caller of its own.
 func (l *Lease) IsGroup() bool { return l.role == roleGroup }
 
-// IsMember reports whether the lease of a group stands for l in Redis.
+// IsMember reports whether l is a member of a group, so that Redis knows only the group's lease.
 func (l *Lease) IsMember() bool { return l.role == roleMember || l.role == roleReentry }
 
 // setReason records why the lease is not held.
@@ -306,46 +307,46 @@ func (l *Lease) setReason(reason error) {
 	}
 }
 
-// Prolong extends the lease after Redis has confirmed the extension.
+// Prolong moves ValidUntil forward after Redis has confirmed an extension.
 func (l *Lease) Prolong(validUntil time.Time) {
 	if validUntil.After(l.ValidUntil) {
 		l.ValidUntil = validUntil
 	}
 }
 
-// A Lock is one acquisition of a key, or of several: what a caller has, from the call on. What Redis has is its
-// Lease, or the lease of its group.
+// A Lock is the caller's side of one acquisition of one or several keys. Redis has only its Lease, or the lease of its
+// group.
 type Lock struct {
 	Lease
 
-	verb    string          // the call that made it, for errors
-	ctx     context.Context // the caller's; nil once the wait has failed, or the lock was detached
+	call    string          // the public call that created the lock, for errors
+	ctx     context.Context // the caller's context; nil once the wait has failed or the lock was detached
 	outcome outcome
 
 	// The rest is guarded by the manager's mutex.
-	part            bool  // it is one of several keys: nobody asks why the first attempt did not get it
-	deadlockWatched bool  // it is checked for deadlocks now and then
-	queued          bool  // it has had to wait its turn
-	hasDeadline     bool  // its context has one
+	part            bool  // one key of a multi-key lock, whose failed tries need no lookup of the holder
+	deadlockWatched bool  // periodic deadlock checks are scheduled
+	queued          bool  // the call has found its key taken
+	hasDeadline     bool  // the caller's context has a deadline
 	keyAt           int32 // see byKey
 
-	multiKey *multiKey // nil unless it is of several keys
-	session  *session  // the session that it was acquired in, or nil
-	counters *counters // the statistics of its class
-	ctxWatch *ctxWatch // listens to its context while it waits, or nil
+	multiKey *multiKey // nil for a single-key lock
+	session  *session  // the session in which the lock was acquired, or nil
+	counters *counters // the statistics of the key's class
+	ctxWatch *ctxWatch // watches the context during the wait, or nil
 }
 
 // IsNone reports whether l is nil, the zero Lock, or a result of None.
 func (l *Lock) IsNone() bool { return l == nil || l.table.IsNone() }
 
-// callError returns the reason as an error of the lock's call: always the same one, so that it
-// can be compared.
+// callError returns why the lock is not held, as an error of the lock's call. It caches the error, so that callers can
+// compare it.
 func (l *Lock) callError() error {
 	if l.reason == nil {
 		return nil
 	}
 	if l.extras().err == nil {
-		l.setExtras().err = l.table.NewError(l.verb, l.Key, l.reason)
+		l.setExtras().err = l.table.NewError(l.call, l.Key, l.reason)
 	}
 	return l.extras().err
 }

@@ -2,13 +2,13 @@ package lock
 
 import "time"
 
-// A Line has the leases of this manager that wait for one key, in the order in which they came. A Backend embeds it in
-// what it keeps for the key. It is guarded by the manager's mutex.
+// A Line has this manager's leases that wait for one key, in order of arrival. A Backend embeds it in its state for the
+// key. It is guarded by the manager's mutex.
 type Line struct {
 	List
-	Key       string    // in Redis
+	Key       string    // with its prefix
 	Contended time.Time // when the key was last found taken
-	Holder    *Lease    // holds the key here; nil if none does, or if the backend does not track that
+	Holder    *Lease    // the local holder; nil if there is none, or if the backend does not track it
 
 	lastHolder *HolderInfo       // nil until Redis has named a holder
 	notice     *ContentionNotice // nil until somebody has had to wait
@@ -17,8 +17,8 @@ type Line struct {
 // ContentionMemory is how long a key that was found taken is remembered as contended.
 const ContentionMemory = time.Second
 
-// ExceedsMaxQueue reports whether as many callers wait in a line as WithMaxQueue allows, so that the lease is refused.
-// mayBeFree says that the first of them may get the key without waiting.
+// ExceedsMaxQueue reports whether the lease must be refused because its line has as many waiters as WithMaxQueue
+// allows. If mayBeFree is true, the first of them may get the key without waiting, and is not counted.
 func (l *Lease) ExceedsMaxQueue(ln *Line, mayBeFree bool) bool {
 	queued := ln.Length
 	if mayBeFree {
@@ -27,7 +27,8 @@ func (l *Lease) ExceedsMaxQueue(ln *Line, mayBeFree bool) bool {
 	return l.table.Opts.MaxQueue > 0 && !l.Try && queued >= l.table.Opts.MaxQueue
 }
 
-// OldestWaiter returns the first lease in the line that is not a candidate, or nil. A standby is meant to wait.
+// OldestWaiter returns the first lease in the line, or nil. It skips candidates for leadership, which are meant to
+// wait.
 func (ln *Line) OldestWaiter() *Lease {
 	l := ln.First
 	for l != nil && l.IsForLeader() {
@@ -37,12 +38,12 @@ func (ln *Line) OldestWaiter() *Lease {
 }
 
 // IsForLeader reports whether the lease is that of a leader, or of a caller that waits to become one.
-func (l *Lease) IsForLeader() bool { return l.caller != nil && l.caller.verb == CallLead }
+func (l *Lease) IsForLeader() bool { return l.caller != nil && l.caller.call == CallLead }
 
 // A HolderInfo records the holder of a key as Redis last reported it.
 type HolderInfo struct {
-	Holder    string        // the owner value; empty: none was seen
-	Remaining time.Duration // of its lease; negative if it never ends
+	Holder    string        // the owner value; empty if unknown
+	Remaining time.Duration // the rest of the holder's lease; negative if it has no TTL
 	At        time.Time
 }
 
@@ -56,7 +57,7 @@ func (ln *Line) RecordHolder(holder string, remaining time.Duration, now time.Ti
 	}
 }
 
-// LastHolder returns the last sighting, or the zero Sighting if there is none.
+// LastHolder returns the holder that Redis last reported, or the zero HolderInfo.
 func (ln *Line) LastHolder() HolderInfo {
 	if ln.lastHolder == nil {
 		return HolderInfo{}
@@ -64,10 +65,10 @@ func (ln *Line) LastHolder() HolderInfo {
 	return *ln.lastHolder
 }
 
-// A ContentionNotice tells the holder of a line's key that this manager has a waiter.
+// A ContentionNotice is the state of the message that notifies a key's holder that this manager has a waiter.
 type ContentionNotice struct {
 	due, sent time.Time
-	holder    string // when it was sent, as far as that was known
+	holder    string // the holder's owner value when the notice was sent, if known
 
 	note   map[string]string // see RecordNote
 	noteAt time.Time
@@ -90,7 +91,7 @@ func (ln *Line) MarkTaken(now time.Time) { ln.Contended = now }
 // SetHolder records which lease of this manager holds the key; nil: none.
 func (ln *Line) SetHolder(l *Lease) { ln.Holder = l }
 
-// Notice returns the line's contention notice, and makes it if there is none.
+// Notice returns the line's contention notice, and allocates it if necessary.
 func (ln *Line) Notice() *ContentionNotice {
 	if ln.notice == nil {
 		ln.notice = new(ContentionNotice)
@@ -98,8 +99,8 @@ func (ln *Line) Notice() *ContentionNotice {
 	return ln.notice
 }
 
-// Others returns when the waiters of other managers at the front of the queue joined it (see Progress.Joined), and when
-// Redis was asked for that; zero: never.
+// Others returns the join times (see Progress.Joined) of the other managers' waiters at the head of the queue. asOf is
+// when Redis was queried, or zero if it never was.
 func (ln *Line) Others() (joined []int64, asOf time.Time) {
 	if ln.notice == nil {
 		return nil, time.Time{}
@@ -110,15 +111,15 @@ func (ln *Line) Others() (joined []int64, asOf time.Time) {
 // Due returns when the notice is to be sent, or zero.
 func (n *ContentionNotice) Due() time.Time { return n.due }
 
-// Schedule sets what Due returns.
+// Schedule sets when the notice is to be sent.
 func (n *ContentionNotice) Schedule(at time.Time) { n.due = at }
 
-// Sent records that the notice is on its way to a holder, and is no longer due.
+// Sent records that the notice was sent to a holder, and is no longer due.
 func (n *ContentionNotice) Sent(holder string, now time.Time) {
 	n.due, n.sent, n.holder = time.Time{}, now, holder
 }
 
-// Last returns the arguments of the last call of Sent.
+// Last returns to which holder and when the notice was last sent.
 func (n *ContentionNotice) Last() (holder string, sent time.Time) { return n.holder, n.sent }
 
 // RecordNote records the holder's note, for the observers.
@@ -126,7 +127,7 @@ func (n *ContentionNotice) RecordNote(note map[string]string, asOf time.Time) {
 	n.note, n.noteAt = note, asOf
 }
 
-// RecordOthers sets what Line.Others returns.
+// RecordOthers records the join times of the other managers' waiters: see Line.Others.
 func (n *ContentionNotice) RecordOthers(joined []int64, asOf time.Time) {
 	n.others, n.othersAt = joined, asOf
 }

@@ -12,13 +12,13 @@ import (
 	"github.com/redislock/redislock/internal/shorten"
 )
 
-// None returns the lock that stands in for one that no manager has returned. It was never acquired.
+// None returns a placeholder for a public Lock that is nil or was not returned by a manager. It is never held.
 func None(f ErrorFunc) *Lock {
 	reason := errs.Causes(errs.ErrNotAcquired, errors.New("the Lock is nil, or was not returned by a manager"))
 	return &Lock{Lease: Lease{table: &Table{newError: f}, reason: f(CallLock, "", reason)}}
 }
 
-// alreadyClosed is a channel that is closed.
+// alreadyClosed is a closed channel, shared by all locks.
 var alreadyClosed = func() chan struct{} {
 	c := make(chan struct{})
 	close(c)
@@ -51,9 +51,9 @@ func (l *Lock) Settled() <-chan struct{} {
 	return settled
 }
 
-// Done returns a channel that is closed when the lock is no longer held, for whatever reason: it was released, its
-// lease ran out (no later than at the last confirmed ValidUntil, with Redis reachable or not), it was taken away, or
-// it was never acquired.
+// Done returns a channel that is closed when the lock is not held, for any reason: it was released, taken away or never
+// acquired, or its lease expired. An expiry is signalled by the last confirmed ValidUntil, even if Redis is
+// unreachable.
 func (l *Lock) Done() <-chan struct{} {
 	if l.IsNone() {
 		return alreadyClosed
@@ -81,7 +81,7 @@ func (l *Lock) Err() error {
 	return l.callError()
 }
 
-// Name returns the key in Redis, prefix included. It is empty for a lock of several keys.
+// Name returns the key in Redis, prefix included. It is empty for a multi-key lock.
 func (l *Lock) Name() string {
 	if l.IsNone() || l.multiKey != nil {
 		return ""
@@ -89,7 +89,7 @@ func (l *Lock) Name() string {
 	return l.Key
 }
 
-// A View is what a caller may see of a lease.
+// A View is a snapshot of the fields of a lease that a caller may see.
 type View struct {
 	Value      string
 	Token      int64
@@ -131,7 +131,8 @@ func (l *Lock) LogValue() slog.Value {
 	return slog.GroupValue(slog.String("key", shorten.Text(key)), slog.String("id", id), slog.String("state", state))
 }
 
-// displayFields returns what is printed of a lock. The key of a lock of several keys changes when it fails.
+// displayFields returns the fields that Format and LogValue print. It needs the mutex because the key of a multi-key
+// lock changes when the lock fails.
 func (l *Lock) displayFields() (key, id, state string) {
 	l.table.Mu.Lock()
 	defer l.table.Mu.Unlock()
@@ -145,7 +146,7 @@ func (l *Lock) displayFields() (key, id, state string) {
 		state = "lost"
 	}
 	if l.Value == "" {
-		return l.Key, "none", state // it was refused from the start
+		return l.Key, "none", state // the call was refused before it got an owner value
 	}
 	return l.Key, ownvalue.ID(l.Value), state
 }

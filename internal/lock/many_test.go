@@ -10,13 +10,13 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// exitHookFunc adapts a function to monitor.Leaver.
+// exitHookFunc adapts a function to base.ExitHook.
 type exitHookFunc func()
 
 func (f exitHookFunc) BeforeExit() { f() }
 
-// Very many calls of Unlock that are overdue together fail in turns, between which the mutex is free.
-func TestOverdueUnlocksFailInTurns(t *testing.T) {
+// If very many calls of Unlock time out together, they fail in chunks, and the mutex is released between the chunks.
+func TestTimedOutUnlocksFailInChunks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newFakeBackend(t)
 		for range maxChunk + 10 {
@@ -34,14 +34,14 @@ func TestOverdueUnlocksFailInTurns(t *testing.T) {
 		p.Mu.Unlock()
 		time.Sleep(UnlockTimeout)
 		p.runLocked(func() {
-			require.Equal(t, 10, left, "after the first turn")
+			require.Equal(t, 10, left, "after the first chunk")
 			require.Zero(t, p.answerTimeouts.count())
 		})
 	})
 }
 
-// The timer of losses has a bounded number of locks to sort before it signals one, however many are held.
-func TestFewHoldsAreLeftToSortBeforeALoss(t *testing.T) {
+// However many locks are held, the loss timer has to sort only a bounded number of them before it signals a loss.
+func TestLossTimerSortsABoundedNumberOfLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newFakeBackend(t)
 		hold := func(ttl time.Duration) *Lock {

@@ -8,43 +8,42 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// A multiKey is the extra state of a Lock of several keys: one lock for each key. These are ordinary locks, but no caller
+// A multiKey is the extra state of a multi-key Lock: one part for each key. The parts are ordinary locks, but no caller
 // sees them.
 //
-// A goroutine, acquireAll, acquires the keys. It asks for all of them in one round trip: it extends those that it holds,
-// and tries the others as TryLock does. If every request succeeds, all keys are held. Otherwise it releases the keys
-// after the first one that failed, waits in line for that one, and asks again. Very many keys are asked for in portions,
-// one after another, so that neither the mutex nor Redis is kept from the renewals of other locks for long.
+// A goroutine, acquireAll, requests all keys in one round trip: it extends the parts that it holds, and tries the
+// others as TryLock does. If every request succeeds, all keys are held. Otherwise it releases the keys after the first
+// one that failed, waits in line for the failed key, and requests all again. Very many keys are requested in chunks,
+// one after another, so that the renewals of other locks do not wait long for the mutex or for Redis.
 //
 // Invariants:
 //   - A caller that waits for a key holds no key that sorts after it. The order is the same in all programs and must
 //     never change: bytewise, by the whole name in Redis. So callers cannot wait for each other in a cycle: one of them
 //     would have to wait for a key that sorts before one that it holds.
-//   - The whole is held only if all keys were confirmed after the last wait. A key that was acquired earlier may
-//     have been lost unnoticed by the time the last one is granted.
+//   - The multi-key lock is held only if all keys were confirmed after the last wait. A key that was acquired earlier
+//     may have been lost unnoticed by the time the last one is granted.
 type multiKey struct {
-	keys        []string                // in Redis, in order, each once
+	keys        []string                // with prefix, sorted, without duplicates
 	classes     map[string]string       // the class of each key: see WithClass
 	parentScope *scope                  // the other locks that the caller's context carries
 	session     *session                // the session in which the keys are held
-	ctx         context.Context         // ends when the keys are wanted no longer
+	ctx         context.Context         // ends when the acquisition is cancelled
 	cancel      context.CancelCauseFunc // see end
 	lost        chan struct{}           // signals that a key was lost during the wait for another
 
 	// Guarded by the manager's mutex, and written by acquireAll alone.
-	locks []*Lock // for the first keys: the held locks, then the requested ones
+	locks []*Lock // the parts for the first keys: the held ones, then the requested ones
 
-	nextExpiryCheck time.Time // until when no lease needs a look: see checkParts; guarded by the manager's mutex
+	nextExpiryCheck time.Time // see checkParts; guarded by the manager's mutex
 }
 
-// An cancelReason is the cause of a multiKey's context that did not end with the caller's.
+// A cancelReason is the cause of a multiKey's context if the library, not the caller, has cancelled it.
 type cancelReason struct{ error }
 
-// end makes acquireAll give up. The first reason that is given counts.
+// end makes acquireAll give up. Only the first reason is kept.
 func (mk *multiKey) end(reason error) { mk.cancel(cancelReason{reason}) }
 
-// cancelCause returns the reason why the keys are wanted no longer, and the last failure to
-// reach Redis, if any.
+// cancelCause returns why the acquisition was cancelled, joined with last, the latest failure to reach Redis, if any.
 func (mk *multiKey) cancelCause(last error) error {
 	own, ok := context.Cause(mk.ctx).(cancelReason)
 	switch {
@@ -56,7 +55,7 @@ func (mk *multiKey) cancelCause(last error) error {
 	return own.error
 }
 
-// lockOn returns the lock that l has on a key: itself, or one of its parts, or nil.
+// lockOn returns l's lock on a key: l itself, one of its parts, or nil.
 func (l *Lock) lockOn(key string) *Lock {
 	if l.multiKey == nil {
 		if l.Key == key {
@@ -70,7 +69,7 @@ func (l *Lock) lockOn(key string) *Lock {
 	return nil
 }
 
-// validUntil returns when the first lease ends.
+// validUntil returns the earliest ValidUntil of the parts.
 func (mk *multiKey) validUntil() time.Time {
 	first := mk.locks[0].ValidUntil
 	for _, p := range mk.locks {
@@ -81,5 +80,5 @@ func (mk *multiKey) validUntil() time.Time {
 	return first
 }
 
-// lastIndex returns the index of the last lock, whose key was waited for, or 0 if there is no lock yet.
+// lastIndex returns the index of the last part, whose key was waited for, or 0 if there is no part yet.
 func (mk *multiKey) lastIndex() int { return max(len(mk.locks)-1, 0) }

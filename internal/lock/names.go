@@ -12,7 +12,7 @@ type ValueIndex map[[2]string]*Lease
 
 var errValueInUse = errs.Invalid("owner value is in use by another lock on this key")
 
-// RefuseDuplicateValue returns the error for a second lock with the same chosen value.
+// RefuseDuplicateValue returns the error for a lock whose chosen owner value is in use by another lock on the key.
 func (l *Lease) RefuseDuplicateValue() error {
 	err := l.asRefusal(errValueInUse)
 	if l.Try {
@@ -21,13 +21,13 @@ func (l *Lease) RefuseDuplicateValue() error {
 	return err
 }
 
-// Add registers a lease, replacing any other of the same name.
+// Add registers a lease, replacing any other with the same key and owner value.
 func (n ValueIndex) Add(l *Lease) { n[[2]string{l.Key, l.Value}] = l }
 
-// Find returns the lease of that name, or nil.
+// Find returns the lease with the given key and owner value, or nil.
 func (n ValueIndex) Find(key, value string) *Lease { return n[[2]string{key, value}] }
 
-// Remove undoes Add. It reports whether the name was still the lease's.
+// Remove undoes Add. It reports whether the lease was still registered.
 func (n ValueIndex) Remove(l *Lease) bool {
 	name := [2]string{l.Key, l.Value}
 	if n[name] != l {
@@ -37,7 +37,7 @@ func (n ValueIndex) Remove(l *Lease) bool {
 	return true
 }
 
-// Duplicate returns the lease that still uses the value which the caller of a new one has chosen, or nil.
+// Duplicate returns another lease that still uses the owner value chosen for the new lease l, or nil.
 func (n ValueIndex) Duplicate(l *Lease) *Lease {
 	if !l.HasChosenValue() {
 		return nil
@@ -66,17 +66,17 @@ func (table *Table) UnlockValue(ctx context.Context, key, value string) error {
 	table.Exit()
 	err := errs.ErrNotHeld
 	for _, l := range locks {
-		err = l.Relinquish(ctx) // the last one releases the key
+		err = l.Relinquish(ctx) // the last lock releases the key
 	}
 	return err
 }
 
-// Local handover and lingering let one holder after another use the same owner value in Redis.
+// Local handover and lingering let successive holders use the same owner value in Redis.
 //
-// Invariant: a value that a caller has seen names one holder. Once seen, it is passed on to nobody; and once it may have
-// been passed on, it is not shown.
+// Invariant: an owner value that a caller has seen identifies one holder. A value that was revealed is never passed on,
+// and a value that may have been passed on is never revealed.
 
-// reuse has flags about later holders of a lease's owner value.
+// reuse has flags that say whether later holders may use a lease's owner value.
 type reuse uint8
 
 const (
@@ -84,7 +84,7 @@ const (
 	valuePassedOn                    // see PassValueOn
 )
 
-// RevealValue returns the owner value for the lock's caller, who does not hold the mutex.
+// RevealValue returns the owner value for the lock's caller. It is called without the mutex.
 func (l *Lock) RevealValue() string {
 	if l.IsNone() {
 		return ""
@@ -92,7 +92,7 @@ func (l *Lock) RevealValue() string {
 	l.table.Mu.LockAsHolder()
 	defer l.table.Exit()
 	if l.reuse&valuePassedOn != 0 {
-		return fmt.Sprint(l.Value, "+", l.Token) // which no key has
+		return fmt.Sprint(l.Value, "+", l.Token) // a value that no key has
 	}
 	l.reserveValue()
 	return l.Value
@@ -101,7 +101,7 @@ func (l *Lock) RevealValue() string {
 // reserveValue keeps later holders from using the owner value.
 func (l *Lease) reserveValue() {
 	l.ForbidReuse()
-	if l.Token != 0 { // a waiter has not got its group's value yet
+	if l.Token != 0 { // a waiter does not have its group's value yet
 		l.InRedis().ForbidReuse()
 	}
 	if l.state == Held {
@@ -109,7 +109,7 @@ func (l *Lease) reserveValue() {
 	}
 }
 
-// PassValueOn records that the next holder may use the owner value of a lock that has ended, unless that is forbidden.
+// PassValueOn records that the next holder may use the owner value of this ended lock, unless reuse is forbidden.
 func (l *Lease) PassValueOn() {
 	if l.InRedis().IsReusable() {
 		l.reuse |= valuePassedOn

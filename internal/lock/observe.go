@@ -18,24 +18,24 @@ const (
 	// maxReusedBuffer is the capacity, in events, of the largest buffer that is reused after delivery.
 	maxReusedBuffer = 512
 
-	// maxFlushTime is the longest that Close waits for the observers. They get minFlushTime even if Redis has used up
-	// all the time that Close has.
+	// maxFlushTime and minFlushTime bound how long Close waits for the observers or the log. They get minFlushTime even
+	// if Redis has used up Close's whole timeout.
 	maxFlushTime = time.Second
 	minFlushTime = 40 * time.Millisecond
 )
 
 var errObserver = errors.New("an observer is blocked and was abandoned")
 
-// An eventQueue delivers events to the observers of a manager. Events are appended to news under the manager's mutex,
-// so they are in order. A single goroutine takes all pending events at once, so it rarely needs the mutex and is rarely
-// woken. It starts with the manager and ends with Close.
+// An eventQueue delivers events to the observers of a manager. Events are appended to pending under the manager's
+// mutex, so they are in order. A single goroutine takes all pending events at once, so it rarely needs the mutex and is
+// rarely woken. The goroutine starts with the manager and ends with Close.
 type eventQueue struct {
 	table       *Table
 	observers   []Observer
 	detach      []func()
 	ended       chan struct{} // closed when the goroutine has ended
-	abandoned   atomic.Bool   // Close does not wait any longer
-	woken       chan struct{} // has room for one
+	abandoned   atomic.Bool   // Close has stopped waiting for the observers
+	woken       chan struct{} // capacity 1
 	wake        func()        // sends to woken
 	undelivered atomic.Int64  // how many events the goroutine has taken but not begun to deliver
 
@@ -49,19 +49,19 @@ type eventQueue struct {
 
 	taken  []pendingEvent
 	event  Event
-	next   int                             // the observer that gets the event next
+	next   int                             // index of the observer that gets the current event next
 	ids    [256]struct{ value, id string } // cached ids of the locks in recent events
 	logged bool
 }
 
-// A pendingEvent is an event without its ID, which takes time to compute.
+// A pendingEvent is an event without its ID, which is expensive to compute.
 type pendingEvent struct {
 	event Event
-	seq   uint64 // of the lock
+	seq   uint64 // the lock's sequence number
 	value string // the owner value
 }
 
-// StartObserving starts to deliver events. The manager must be complete, and public is its public value.
+// StartObserving starts to deliver events. The manager must be fully initialized; public is its public wrapper.
 func (table *Table) StartObserving(public any) {
 	if len(table.Opts.Observers) == 0 {
 		return
@@ -105,7 +105,7 @@ func (q *eventQueue) run() {
 	done = true
 }
 
-// step tells one observer of one event. It reports whether there may be more.
+// step delivers one event to one observer. It reports whether more events may follow.
 func (q *eventQueue) step() bool {
 	if q.abandoned.Load() {
 		return false
@@ -117,7 +117,7 @@ func (q *eventQueue) step() bool {
 	}
 	remaining := q.undelivered.Load()
 	if remaining == 0 {
-		q.event = Event{} // do not keep its context alive until the next event
+		q.event = Event{} // do not keep the event's context alive
 		return q.take()
 	}
 	next := &q.taken[len(q.taken)-int(remaining)]
@@ -128,8 +128,8 @@ func (q *eventQueue) step() bool {
 	return true
 }
 
-// take takes all pending events, or waits for some. It reports whether it got any, which is false only after the last
-// event was delivered.
+// take moves all pending events to taken, and waits for some if there are none. It returns false only after the queue
+// is closed and empty.
 func (q *eventQueue) take() bool {
 	for {
 		q.table.Mu.Lock()
@@ -158,8 +158,9 @@ func (q *eventQueue) idOf(e *pendingEvent) string {
 	return known.id
 }
 
-// add queues an event unless too many are pending, and reports whether it did. The caller holds the manager's mutex.
+// add queues an event unless too many are pending, and reports whether it did.
 func (q *eventQueue) add(e pendingEvent) bool {
+	q.table.Mu.AssertHeld()
 	if len(q.pending)+int(q.undelivered.Load()) >= maxEvents {
 		return false
 	}
@@ -168,7 +169,7 @@ func (q *eventQueue) add(e pendingEvent) bool {
 	return true
 }
 
-// wakeLater wakes the goroutine once the manager's mutex is released.
+// wakeLater wakes the delivering goroutine once the manager's mutex is released.
 func (q *eventQueue) wakeLater() {
 	if q.asleep {
 		q.asleep = false
@@ -176,7 +177,7 @@ func (q *eventQueue) wakeLater() {
 	}
 }
 
-// logPanic logs the first panic.
+// logPanic logs the first panic of an observer.
 func (q *eventQueue) logPanic(reason any) {
 	if reason == nil || q.logged {
 		return
@@ -185,8 +186,8 @@ func (q *eventQueue) logPanic(reason any) {
 	q.table.Log.Error("redislock: an observer panics, this is not logged again", "panic", reason, "stack", string(debug.Stack()))
 }
 
-// endObserving waits until all events are delivered and returns err. If time runs out, it adds errObserver. began is
-// when Close began.
+// endObserving waits until all events are delivered and returns err. After a timeout, it adds errObserver to err. began
+// is when Close began.
 func (table *Table) endObserving(began time.Time, err error) error {
 	table.Mu.Lock()
 	q := table.eventQueue

@@ -9,8 +9,8 @@ import (
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
-// Without observers, reporting costs next to nothing.
-func TestCountingAllocatesNothing(t *testing.T) {
+// Without observers, reporting allocates nothing.
+func TestUpdatingStatisticsAllocatesNothing(t *testing.T) {
 	m := newFakeBackend(t).Table
 	l := startLock(m, "key", time.Minute)
 	m.Mu.Lock()
@@ -25,12 +25,12 @@ func TestCountingAllocatesNothing(t *testing.T) {
 	}))
 }
 
-// There are two events for each lock. Only its id takes memory, once.
-func TestTellingOfAKnownLockAllocatesNothing(t *testing.T) {
+// Each lock has two events, but its id is computed and allocated only once.
+func TestEventWithCachedIDAllocatesNothing(t *testing.T) {
 	m := newFakeBackend(t).Table
 	l := startLock(m, "key", time.Minute)
-	told := 0
-	m.Opts.Observers = []Observer{observerFunc(func(Event) { told++ })}
+	delivered := 0
+	m.Opts.Observers = []Observer{observerFunc(func(Event) { delivered++ })}
 	secret, err := ownvalue.Draw(l.ctx)
 	require.NoError(t, err)
 	l.Value = secret.Value(m.ID, l.Seq)
@@ -41,7 +41,7 @@ func TestTellingOfAKnownLockAllocatesNothing(t *testing.T) {
 		l.emit(EventAcquired, l.Began, nil)
 		l.emit(EventReleased, l.Began, nil)
 		m.Mu.Unlock()
-		for told = 0; told < 2; {
+		for delivered = 0; delivered < 2; {
 			q.step()
 		}
 	}))

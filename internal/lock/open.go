@@ -32,10 +32,10 @@ func (table *Table) Init(opts []Option) error {
 	return table.Base.Init(table.Opts.Log)
 }
 
-// UseErrors sets how the errors of calls are made. It is called before Init.
+// UseErrors sets the function that builds the errors of calls. It is called before Init.
 func (table *Table) UseErrors(f ErrorFunc) { table.newError = f }
 
-// UseBackend sets the backend and the notifier that act for the Table.
+// UseBackend sets the Table's backend and notifier.
 func (table *Table) UseBackend(backend Backend, notifier Notifier, traits Traits) {
 	table.backend, table.notifier, table.traits = backend, notifier, traits
 }

@@ -28,9 +28,9 @@ type Options struct {
 	Log      *slog.Logger
 	MaxQueue int
 	Keyspace KeyspaceMode
-	Owner    string        // the manager's name for people; empty for the default
-	Poll     time.Duration // how often the first waiter tries; 0: it waits in a line, where there is one
-	Guard    time.Duration // the longest lease, and so how long to wait after Redis may have forgotten locks; 0: no restart guard
+	Owner    string        // the manager's human-readable name; empty for the default
+	Poll     time.Duration // the polling interval; 0: wait in the queue, if the backend has one
+	Guard    time.Duration // the restart guard's maxTTL; 0: no guard
 
 	Replicas       int // how many replicas must confirm an acquisition
 	ReplicaTimeout time.Duration
@@ -54,22 +54,22 @@ func (o *Options) WithinGuard(remaining time.Duration) time.Duration {
 // LockOption configures one acquisition.
 type LockOption func(*LockOptions) error
 
-// LockOptions are the settings of one acquisition. They do not change once Parse has returned them. For Renew, Share,
-// Resumes and Steals, the Lease has methods that say what holds now.
+// LockOptions are the settings of one acquisition. They do not change once Parse has returned them. For the current
+// values of Renew, Share, Resumes and Steals, use the methods of Lease.
 type LockOptions struct {
 	Renew   bool
 	Linger  int32 // how long the key may stay with the manager, in µs; 0: not at all
 	MaxHold time.Duration
 	Value   string
-	Wait    time.Duration // 0: for as long as the context lasts
+	Wait    time.Duration // 0: wait as long as the context lasts
 	Share   *mode.Sharing // nil: exclusive
 
-	Proclaim string        // the name under which the leader is known
+	Proclaim string        // the name that a leader publishes
 	MinHold  time.Duration // the key stays taken at least this long
 	ttl      time.Duration // the TTL that the caller gave, which renewals use
-	Resumes  string        // the owner value of the lock to go on with: see Resume
-	Steals   string        // the id of the holder whose lock it takes away: see WithSteal
-	Reenters bool          // it may share a key that its session holds: see WithReentry
+	Resumes  string        // the owner value of the lock to resume: see Resume
+	Steals   string        // the id of the holder to steal the key from: see WithSteal
+	Reenters bool          // the lock may share a key that its session holds: see WithReentry
 	Note     map[string]string
 }
 
@@ -85,11 +85,11 @@ func (o *LockOptions) equal(p *LockOptions) bool {
 
 // These limits keep one call from blocking Redis, and with it the renewals of other locks.
 const (
-	MaxKey  = 1 << 20 // bytes of a key with its prefix, and of an owner value
-	MaxKeys = 100_000 // of one LockAll
+	MaxKey  = 1 << 20 // the most bytes in a key with its prefix, or in an owner value
+	MaxKeys = 100_000 // the most keys in one LockAll
 )
 
-// TooLongError refuses a text of more than MaxKey bytes.
+// TooLongError returns the error for a text of more than MaxKey bytes.
 func TooLongError(what string, size int) error {
 	return errs.Invalid("%s has %d bytes: the limit is 1 MiB (%d bytes)", what, size, MaxKey)
 }

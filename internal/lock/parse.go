@@ -10,10 +10,8 @@ import (
 	"github.com/redislock/redislock/internal/mode"
 )
 
-// This file validates the arguments of an acquisition.
-
 // Parse validates the arguments of one acquisition. It returns options even if it returns an error.
-func (table *Table) Parse(ctx context.Context, verb, name string, ttl time.Duration, opts []LockOption) (*LockOptions, error) {
+func (table *Table) Parse(ctx context.Context, call, name string, ttl time.Duration, opts []LockOption) (*LockOptions, error) {
 	if err := table.CheckKey(ctx, name); err != nil {
 		return &noOptions, err
 	}
@@ -21,11 +19,11 @@ func (table *Table) Parse(ctx context.Context, verb, name string, ttl time.Durat
 		return &noOptions, err
 	}
 	o := &LockOptions{ttl: ttl.Truncate(time.Millisecond)}
-	if err := table.applyOptions(verb, ttl, opts, o); err != nil || !o.Renew {
+	if err := table.applyOptions(call, ttl, opts, o); err != nil || !o.Renew {
 		return o, err
 	}
-	// Renewed locks live long. Most have the same options as the previous one, so they share them. That saves
-	// an eighth of a held lock's memory: see the benchmark renew/100000.
+	// Auto-renewed locks live long, and most have the same options as the previous one. Sharing the options saves an
+	// eighth of a held lock's memory: see the benchmark renew/100000.
 	if last := table.lastOptions.Load(); last != nil && last.equal(o) {
 		return last, nil
 	}
@@ -33,7 +31,7 @@ func (table *Table) Parse(ctx context.Context, verb, name string, ttl time.Durat
 	return o, nil
 }
 
-func (table *Table) applyOptions(verb string, ttl time.Duration, opts []LockOption, o *LockOptions) error {
+func (table *Table) applyOptions(call string, ttl time.Duration, opts []LockOption, o *LockOptions) error {
 	for _, opt := range opts {
 		if opt == nil {
 			return errs.Invalid("a lock option is nil")
@@ -57,27 +55,27 @@ func (table *Table) applyOptions(verb string, ttl time.Duration, opts []LockOpti
 	if o.Share != nil {
 		switch {
 		case o.Value != "":
-			return errs.Invalid("WithValue: not supported by %s, which shares the key with others", verb)
+			return errs.Invalid("WithValue: not supported by %s, which shares the key with others", call)
 		case o.MinHold > 0:
-			return errs.Invalid("WithMinHold: not supported by %s, which shares the key with others", verb)
+			return errs.Invalid("WithMinHold: not supported by %s, which shares the key with others", call)
 		}
 	}
-	if o.Wait > 0 && isTryCall(verb) {
-		return errs.Invalid("WithWaitTimeout: %s does not wait", verb)
+	if o.Wait > 0 && isTryCall(call) {
+		return errs.Invalid("WithWaitTimeout: %s does not wait", call)
 	}
-	if err := o.checkLinger(verb, ttl); err != nil {
+	if err := o.checkLinger(call, ttl); err != nil {
 		return err
 	}
 	if err := o.checkNote(); err != nil {
 		return err
 	}
-	if err := o.checkSteal(verb); err != nil {
+	if err := o.checkSteal(call); err != nil {
 		return err
 	}
-	if err := o.checkReentry(verb); err != nil {
+	if err := o.checkReentry(call); err != nil {
 		return err
 	}
-	if err := o.checkLeading(verb); err != nil {
+	if err := o.checkLeading(call); err != nil {
 		return err
 	}
 	return table.backend.Check(ttl, o)
@@ -120,14 +118,14 @@ func (o *LockOptions) checkMinHold() error {
 	return nil
 }
 
-func (o *LockOptions) checkSteal(verb string) error {
+func (o *LockOptions) checkSteal(call string) error {
 	if o.Steals == "" {
 		return nil
 	}
-	switch verb {
+	switch call {
 	case CallLock, CallAcquire, CallDo, CallTryLock, CallTryDo:
 	default:
-		return errs.Invalid("WithSteal: not supported by %s", verb)
+		return errs.Invalid("WithSteal: not supported by %s", call)
 	}
 	switch {
 	case o.Share != nil:
@@ -138,13 +136,13 @@ func (o *LockOptions) checkSteal(verb string) error {
 	return nil
 }
 
-func (o *LockOptions) checkReentry(verb string) error {
+func (o *LockOptions) checkReentry(call string) error {
 	switch {
 	case !o.Reenters:
 	case o.Share != nil && o.Share.Mode != mode.Shared:
 		return errs.Invalid("WithReentry: not supported for permits")
-	case verb == CallLockAll, verb == CallTryLockAll, verb == CallDoAll, verb == CallLead, verb == CallResume:
-		return errs.Invalid("WithReentry: not supported by %s", verb)
+	case call == CallLockAll, call == CallTryLockAll, call == CallDoAll, call == CallLead, call == CallResume:
+		return errs.Invalid("WithReentry: not supported by %s", call)
 	case o.Value != "", o.MinHold > 0, o.Note != nil:
 		return errs.Invalid("WithReentry: cannot be combined with WithValue, WithMinHold or WithNote")
 	}
@@ -152,11 +150,11 @@ func (o *LockOptions) checkReentry(verb string) error {
 }
 
 // checkLeading refuses a leader's options on other calls, and options that a leader cannot use.
-func (o *LockOptions) checkLeading(verb string) error {
+func (o *LockOptions) checkLeading(call string) error {
 	switch {
-	case verb != CallLead && o.Proclaim != "":
-		return errs.Invalid("WithProclaim: only for Lead and Elector, not for %s", verb)
-	case verb != CallLead:
+	case call != CallLead && o.Proclaim != "":
+		return errs.Invalid("WithProclaim: only for Lead and Elector, not for %s", call)
+	case call != CallLead:
 		return nil
 	case o.Value != "":
 		return errs.Invalid("WithValue: not supported for a leader: use WithProclaim to publish a value")
@@ -175,13 +173,13 @@ func (o *LockOptions) checkNote() error {
 	return nil
 }
 
-func (o *LockOptions) checkLinger(verb string, ttl time.Duration) error {
+func (o *LockOptions) checkLinger(call string, ttl time.Duration) error {
 	switch {
 	case o.Linger == 0:
 	case o.LingerFor() > ttl/10:
 		return errs.Invalid("WithLinger: %v is more than a tenth of the ttl %v", o.LingerFor(), ttl)
-	case o.Share != nil, verb == CallLockAll, verb == CallTryLockAll, verb == CallDoAll, verb == CallLead, verb == CallResume:
-		return errs.Invalid("WithLinger: not supported by %s", verb)
+	case o.Share != nil, call == CallLockAll, call == CallTryLockAll, call == CallDoAll, call == CallLead, call == CallResume:
+		return errs.Invalid("WithLinger: not supported by %s", call)
 	case o.Value != "", o.MinHold > 0, o.Note != nil, o.Steals != "", o.Reenters:
 		return errs.Invalid("WithLinger: cannot be combined with WithValue, WithMinHold, WithNote, WithSteal or WithReentry")
 	}

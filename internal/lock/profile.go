@@ -30,7 +30,7 @@ func (l *Lock) addToProfile() {
 	defer table.Mu.Unlock()
 	if !l.HasEnded() && !l.extras().inProfile {
 		l.setExtras().inProfile = true
-		heldProfile().Add(l, 4) // begins with the call of the public package
+		heldProfile().Add(l, 4) // skip the frames below the public call
 		(&endHook{lock: l, end: func(error) { heldProfile().Remove(l) }}).add()
 	}
 }

@@ -7,17 +7,17 @@ import (
 	"github.com/redislock/redislock/internal/mode"
 )
 
-// reenter lets a new lock share the lease that its session holds, and reports whether that is possible. The caller
-// holds the mutex, here and in the rest of this file.
+// reenter lets a new lock share the lease that its session holds, and reports whether that was possible.
 //
-// The locks that share the lease form a group. The first lock is its host, whose caller may unlock it before the
-// others do.
+// The locks that share the lease form a group. The first lock is the group's host, and may be unlocked before the
+// others.
 func (l *Lock) reenter(outer *Lock) bool {
+	l.table.Mu.AssertHeld()
 	table := l.table
 	if !l.canShareWith(outer) {
 		return false
 	}
-	outer.LeaveLocalHandover() // nobody may be handed the key until the new lock is released as well
+	outer.LeaveLocalHandover() // no successor may get the key until the new lock is released too
 	shared, now := outer.InRedis(), l.Began
 	if shared.Group == nil {
 		shared.role, shared.Group = roleHost, &Group{Lease: shared}
@@ -49,18 +49,19 @@ func (l *Lock) reenter(outer *Lock) bool {
 	return true
 }
 
-// canShareWith reports whether outer's lease would serve the new lock.
+// canShareWith reports whether the new lock l can re-enter outer's lease.
 func (l *Lock) canShareWith(outer *Lock) bool {
 	return (l.IsShared() || !outer.IsShared()) &&
 		!outer.InRedis().IsConverting() && outer.Mode() != mode.Permits && !outer.HasChosenValue()
 }
 
-// reentryRefusal returns the error of a call that would wait for outer. It advises WithReentry only where that helps.
+// reentryRefusal returns the error for a call that would wait for outer, which its own session holds. The error
+// suggests WithReentry only where that option would help.
 func (l *Lock) reentryRefusal(outer *Lock) error {
 	advice := "wait with a context of another Session"
 	withReentry := *l.Options
 	withReentry.Reenters = true
-	if withReentry.checkReentry(l.verb) == nil && l.canShareWith(outer) {
+	if withReentry.checkReentry(l.call) == nil && l.canShareWith(outer) {
 		advice = "see WithReentry, or " + advice
 	}
 	return l.asRefusal(fmt.Errorf("%w: %s", errs.ErrReentrant, advice))

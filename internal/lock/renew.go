@@ -7,16 +7,16 @@ import (
 	"github.com/redislock/redislock/internal/clock"
 )
 
-// This file prolongs the leases with WithAutoRenew. Renewals that are due at about the same time are sent together.
+// This file renews the leases with WithAutoRenew. Renewals that are due at about the same time are sent together.
 //
 // Invariant: a lease is in Table.renewals, or its renewal is in flight, from Hold until it is no longer held or reaches
-// the end of its longest hold.
+// its MaxHold.
 
 // A renewal is the extra state of a lease with WithAutoRenew.
 type renewal struct {
 	ttl    time.Duration // the TTL of each renewal; the first TTL may have been longer
-	end    time.Duration // when the longest hold is over, as an offset: see Table.since
-	capped bool          // renewed up to the end
+	end    time.Duration // when MaxHold is reached: see Table.offset
+	capped bool          // the lease was renewed up to end
 }
 
 // newRenewal returns the renewal state for a hold that begins now.
@@ -24,7 +24,7 @@ func (table *Table) newRenewal(o *LockOptions, now time.Time) *renewal {
 	return &renewal{ttl: o.ttl, end: table.maxHoldEnd(o, now)}
 }
 
-// maxHoldEnd returns the end of the longest hold that begins now. A hold without a limit ends at the last offset there is.
+// maxHoldEnd returns when a hold that begins now reaches MaxHold. Without a limit, it returns the largest offset.
 func (table *Table) maxHoldEnd(o *LockOptions, now time.Time) time.Duration {
 	if o.MaxHold > clock.MaxTTL {
 		return math.MaxInt64
@@ -32,8 +32,7 @@ func (table *Table) maxHoldEnd(o *LockOptions, now time.Time) time.Duration {
 	return table.offset(now) + o.MaxHold
 }
 
-// capToMaxHold returns the end of a renewed lease, as far as it counts: a renewal that Redis ran late must not prolong the
-// longest hold.
+// capToMaxHold limits validUntil to the end of MaxHold, which a renewal that Redis ran late must not exceed.
 func (l *Lease) capToMaxHold(validUntil time.Time) time.Time {
 	if at := l.table.offset(validUntil); at > l.renewal.end {
 		return validUntil.Add(l.renewal.end - at)
@@ -53,7 +52,7 @@ func (l *Lease) scheduleRenewal(now time.Time) {
 	if table.Closed() || table.ClientErr != nil || table.renewals.contains(l) {
 		return
 	}
-	// Less than a TTL is left of a lease that was granted late or not renewed in time.
+	// A lease that was granted or renewed late has less than a TTL left.
 	wait := max(min(ttl, l.ValidUntil.Sub(now))/RenewalsPerTTL, ttl/maxRenewals)
 	if l.extras().inflatedUntil != 0 {
 		wait = min(ttl/maxRenewals, time.Second)
@@ -62,7 +61,7 @@ func (l *Lease) scheduleRenewal(now time.Time) {
 	table.renewals.rearm(table.offset(now))
 }
 
-// renewalEnded schedules the next renewal once one has been answered or given up.
+// renewalEnded schedules the next renewal after the previous one was answered or has failed.
 func (l *Lease) renewalEnded(now time.Time) {
 	if l.state != Held || !l.renews {
 		return
@@ -78,13 +77,13 @@ func (l *Lease) stopRenewing() {
 	l.table.renewals.remove(l)
 }
 
-// renewalTTL returns by how much a renewal that is sent now prolongs the lease: not beyond the longest hold.
+// renewalTTL returns the TTL for a renewal that is sent now, which does not reach beyond MaxHold.
 func (l *Lease) renewalTTL(now time.Time) time.Duration {
 	left := l.renewal.end - l.table.offset(now)
 	return max(time.Millisecond, min(l.renewal.ttl, left.Truncate(time.Millisecond)))
 }
 
-// RestartRenewals counts the longest hold from now on, for the next holder of the same lease.
+// RestartRenewals counts MaxHold from now, for the next holder of the same lease.
 func (l *Lease) RestartRenewals(now time.Time) {
 	table := l.table
 	table.renewals.remove(l)
@@ -92,7 +91,7 @@ func (l *Lease) RestartRenewals(now time.Time) {
 	l.scheduleRenewal(now)
 }
 
-// renewFor renews the group's lease as a re-entry has asked for.
+// renewFor starts to renew the group's lease with the options of a re-entry.
 func (g *Group) renewFor(reentry *Lease, now time.Time) {
 	shared := g.Lease
 	g.renewedFor = reentry
@@ -101,7 +100,8 @@ func (g *Group) renewFor(reentry *Lease, now time.Time) {
 	shared.scheduleRenewal(now)
 }
 
-// transferRenewals ends the renewals for a re-entry that leaves. They go on if another one has asked for them.
+// transferRenewals stops the renewals that a leaving re-entry requested, and continues them for another re-entry with
+// WithAutoRenew, if there is one.
 func (g *Group) transferRenewals() {
 	g.renewedFor = nil
 	g.Lease.stopRenewing()

@@ -12,8 +12,7 @@ import (
 	"github.com/redislock/redislock/internal/shorten"
 )
 
-// The functions in this file are called when a lock changes state. They update the statistics and tell the observers,
-// if there are any. The caller holds the mutex.
+// The functions in this file are called when a lock changes state. They update the statistics and notify the observers.
 
 func (l *Lock) reportWaiting() {
 	table := l.table
@@ -51,7 +50,7 @@ func (l *Lock) WasQueued() bool {
 }
 
 func (l *Lock) reportHeld(now time.Time) {
-	if l.InRedis().Driver.Progress().InFlight { // the grant overtook the answer that the key was taken
+	if l.InRedis().Driver.Progress().InFlight { // the grant arrived before the reply that the key was taken
 		l.ReportQueued(now)
 	}
 	l.counters.Waiting--
@@ -65,7 +64,8 @@ func (l *Lock) reportHeld(now time.Time) {
 	l.emit(EventAcquired, now, nil)
 }
 
-// reportFailed records that the call ended without the lock. refused means that it failed before it began to wait.
+// reportFailed records that the call ended without the lock. refused means that the call failed before it began to
+// wait.
 func (l *Lock) reportFailed(now time.Time, refused bool) {
 	if !refused {
 		l.counters.Waiting--
@@ -80,7 +80,7 @@ func (l *Lock) reportFailed(now time.Time, refused bool) {
 
 func (l *Lease) reportReleased() {
 	if l.IsGroup() {
-		return // only its members are counted
+		return // only the group's members are counted
 	}
 	l.caller.counters.Held--
 	l.caller.counters.Released++
@@ -100,17 +100,21 @@ func (l *Lock) reportLost() {
 	l.emit(EventLost, time.Time{}, nil)
 }
 
-// minStall is how late a loss must be noticed for the log to blame the process: the timer is due before the lease ends.
+// minStall is how long after ValidUntil a loss must be noticed for the log to report a stalled process. Normally the
+// timer fires before ValidUntil.
 const minStall = 50 * time.Millisecond
 
-// logLoss logs a loss. Where losses are rate-limited, those of one kind hide none of another, nor those of a leader.
+// logLoss logs a loss. Each cause has its own rate limit, and so do leaders, so that one kind of loss cannot hide
+// another.
 func (l *Lease) logLoss(cause error) {
 	now := time.Now()
-	args := []any{"key", l.Key, "owner", ownvalue.ID(l.Value), "token", l.Token, "cause", cause, "held for", now.Sub(l.HeldSince()).Round(time.Millisecond)}
+	args := []any{"key", l.Key, "owner", ownvalue.ID(l.Value), "token", l.Token, "cause", cause,
+		"held for", now.Sub(l.HeldSince()).Round(time.Millisecond)}
 	if stall := now.Sub(l.ValidUntil); stall >= minStall {
 		args = append(args, "process stalled for at least", stall.Round(time.Millisecond))
 	}
-	kind := fmt.Sprint(l.IsForLeader(), errors.Is(cause, errs.ErrBroken), errors.Is(cause, errs.ErrTakenAway), errors.Is(cause, errLeaseEnded))
+	kind := fmt.Sprint(l.IsForLeader(), errors.Is(cause, errs.ErrBroken), errors.Is(cause, errs.ErrTakenAway),
+		errors.Is(cause, errLeaseEnded))
 	l.table.IncidentLater(slog.LevelWarn, kind, "lock lost", args...)
 }
 
@@ -119,7 +123,8 @@ func (l *Lease) ReportFoundLost() {
 	if l.Group != nil && l.Group.lossReported {
 		return
 	}
-	l.table.IncidentLater(slog.LevelWarn, "", "lock was lost before it was released", "key", l.Key, "owner", ownvalue.ID(l.Value), "token", l.Token)
+	l.table.IncidentLater(slog.LevelWarn, "", "lock was lost before it was released",
+		"key", l.Key, "owner", ownvalue.ID(l.Value), "token", l.Token)
 	if l.IsGroup() {
 		l = l.Group.last
 	}
@@ -176,8 +181,8 @@ func (l *Lock) emit(kind EventKind, now time.Time, failure error) {
 		e.Wait = now.Sub(l.Began)
 	case kind == EventFailed:
 		e.Wait, e.Err = now.Sub(l.Began), l.callError()
-	case kind == EventLost && l.state == Leaving: // found by the release, whose event had the hold time
-		e.Err = l.table.NewError(l.verb, l.Key, errs.Causes(errs.ErrLost, errs.ErrTakenAway))
+	case kind == EventLost && l.state == Leaving: // the release found the loss, and its event had the hold time
+		e.Err = l.table.NewError(l.call, l.Key, errs.Causes(errs.ErrLost, errs.ErrTakenAway))
 	default:
 		e.Hold = now.Sub(l.Began) - l.waited
 		e.Left = max(0, l.ValidUntil.Sub(now))

@@ -13,15 +13,15 @@ type Result struct {
 	Waited     time.Duration
 }
 
-// An outcome is a Result that is set once and read any number of times. A reader that comes early receives it from a
-// channel of capacity one, and puts it back. The channel exists only while a reader is blocked on it.
+// An outcome is a Result that is set once and read any number of times. A reader that arrives before the result
+// receives it from a channel of capacity one, and puts it back. The channel exists only while a reader is blocked.
 type outcome struct {
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	result  *Result
 	results chan *Result
 }
 
-// set sets the result. It is called once.
+// set stores the result and wakes the readers. It is called once.
 func (o *outcome) set(r Result) {
 	o.mu.Lock()
 	results := o.results

@@ -11,72 +11,71 @@ import (
 
 type contextKey struct{}
 
-// A scope is the value that ties a context to its lock, and to the locks of its parent contexts.
+// A scope is the context value that ties a context to its lock, and to the locks of its parent contexts.
 type scope struct {
 	lock          *Lock // nil if the context only begins a session
-	public        any   // the lock's public value
+	public        any   // the public package's wrapper of the lock
 	outer         *scope
-	beginsSession bool     // a session begins here, and ignores the outer locks
+	beginsSession bool     // a new session begins here, which ignores the outer locks
 	session       *session // the session that the context belongs to
-	own           session  // storage for that session, if this context began it
+	own           session  // storage for session, if this context began it
 }
 
 func scopeOf(ctx context.Context) *scope {
-	h, _ := ctx.Value(contextKey{}).(*scope)
-	return h
+	sc, _ := ctx.Value(contextKey{}).(*scope)
+	return sc
 }
 
-// PublicIn returns the public value of the innermost lock that ctx belongs to, or nil if there is none.
+// PublicIn returns the public wrapper of the innermost lock that ctx belongs to, or nil.
 func PublicIn(ctx context.Context) any {
-	for h := scopeOf(ctx); h != nil; h = h.outer {
-		if h.public != nil {
-			return h.public
-		}
+	for public := range PublicsIn(ctx) {
+		return public
 	}
 	return nil
 }
 
-// PublicsIn yields the public values of all locks that ctx belongs to, the innermost first.
+// PublicsIn yields the public wrappers of all locks that ctx belongs to, the innermost first.
 func PublicsIn(ctx context.Context) iter.Seq[any] {
 	return func(yield func(any) bool) {
-		for h := scopeOf(ctx); h != nil; h = h.outer {
-			if h.public != nil && !yield(h.public) {
+		for sc := scopeOf(ctx); sc != nil; sc = sc.outer {
+			if sc.public != nil && !yield(sc.public) {
 				return
 			}
 		}
 	}
 }
 
-// Session returns a context for one flow of work that may hold several locks: a request that is served, say.
+// Session returns a context for one flow of work that may hold several locks, such as serving one request.
 func (table *Table) Session(ctx context.Context) context.Context {
-	h := &scope{outer: scopeOf(ctx), beginsSession: true}
-	h.own.manager = table
-	h.session = &h.own
-	return context.WithValue(ctx, contextKey{}, h)
+	sc := &scope{outer: scopeOf(ctx), beginsSession: true}
+	sc.own.manager = table
+	sc.session = &sc.own
+	return context.WithValue(ctx, contextKey{}, sc)
 }
 
-// sessionIn returns this manager's session that the context of h belongs to, or nil.
-func (table *Table) sessionIn(h *scope) *session {
-	for ; h != nil; h = h.outer {
-		if h.session.manager == table {
-			return h.session
+// sessionIn returns this manager's session to which a scope belongs, or nil.
+func (table *Table) sessionIn(sc *scope) *session {
+	for ; sc != nil; sc = sc.outer {
+		if sc.session.manager == table {
+			return sc.session
 		}
 	}
 	return nil
 }
 
-// heldInScope returns the held lock on key that belongs to the context of h, or to the session begun with that context. A
-// caller that waited for the key with that context would wait for itself. The caller holds the mutex.
-func (table *Table) heldInScope(key string, h *scope, now time.Time) *Lock {
-	for ; h != nil; h = h.outer {
-		if l := table.heldLockOn(key, h.lock, now); l != nil {
+// heldInScope returns the held lock on key that belongs to a scope or to the scope's session, or nil. A caller that
+// waited for the key in that scope would wait for itself.
+func (table *Table) heldInScope(key string, sc *scope, now time.Time) *Lock {
+	table.Mu.AssertHeld()
+	for ; sc != nil; sc = sc.outer {
+		if l := table.heldLockOn(key, sc.lock, now); l != nil {
 			return l
 		}
-		if !h.beginsSession {
+		if !sc.beginsSession {
 			continue
 		}
-		if h.session.manager == table {
-			for _, l := range slices.Clone(h.session.heldOn(key)) { // a lock that has expired leaves the session
+		if sc.session.manager == table {
+			for _, l := range slices.Clone(sc.session.heldOn(key)) { // a lock that has expired leaves the session
 				if l = table.heldLockOn(key, l, now); l != nil {
 					return l
 				}
@@ -87,7 +86,7 @@ func (table *Table) heldInScope(key string, h *scope, now time.Time) *Lock {
 	return nil
 }
 
-// heldLockOn returns the lock that l has on a key, if it is held.
+// heldLockOn returns l or its part if that holds the key in this manager, and otherwise nil.
 func (table *Table) heldLockOn(key string, l *Lock, now time.Time) *Lock {
 	if l.IsNone() || l.table != table {
 		return nil
@@ -98,7 +97,7 @@ func (table *Table) heldLockOn(key string, l *Lock, now time.Time) *Lock {
 	if l.LoseIfExpired(now); l.state != Held {
 		return nil
 	}
-	if l.callerUnlocked && l.Group.LocalHandover != nil { // it was handed over to another caller
+	if l.callerUnlocked && l.Group.LocalHandover != nil { // the key was handed over to another caller
 		return nil
 	}
 	return l

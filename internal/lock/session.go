@@ -5,19 +5,19 @@ import "slices"
 // A session is one sequential flow of work. It may hold several locks, and it releases none of them while it waits for
 // another. Deadlock detection relies on this.
 //
-// Its locks are those that were acquired with its contexts, from their admission until they end. No operation takes
-// longer if there are very many. A session is guarded by the manager's mutex.
+// A session has the locks that were acquired with its contexts, from their admission until they end. The cost of its
+// methods does not grow with their number. A session is guarded by the manager's mutex.
 type session struct {
 	manager *Table
 	first   *Lock         // the lock whose Context began the session; nil if Session began it
-	others  *sessionLocks // nil while there were none
+	others  *sessionLocks // nil until a second lock is added
 }
 
-// A sessionLocks has the locks of a session, but for the first.
+// A sessionLocks has all locks of a session except session.first.
 type sessionLocks struct {
 	waiting   map[*Lock]bool
 	held      map[string][]*Lock // by key
-	unwatched []*Lock            // those that began to wait while the session held nothing, in order; some may have ended
+	unwatched []*Lock            // locks that began to wait while the session held nothing, in order; some may have ended
 }
 
 // add adds a newly requested lock to the session.
@@ -28,19 +28,19 @@ func (s *session) add(l *Lock) {
 	s.others.waiting[l] = true
 }
 
-// granted records that a lock is held. While the session held nothing, nobody could be waiting for it; so its other
-// waits are watched for deadlocks from now on.
+// granted records that a lock of the session is held. Others can now wait for the session, so its other waiting locks
+// are checked for deadlocks from now on.
 func (s *session) granted(l *Lock) {
-	r := s.others
-	if r == nil {
+	others := s.others
+	if others == nil {
 		return
 	}
-	if r.waiting[l] {
-		delete(r.waiting, l)
-		r.held[l.Key] = append(r.held[l.Key], l)
+	if others.waiting[l] {
+		delete(others.waiting, l)
+		others.held[l.Key] = append(others.held[l.Key], l)
 	}
-	early := r.unwatched
-	r.unwatched = nil
+	early := others.unwatched
+	others.unwatched = nil
 	for _, other := range early {
 		if other.state == Waiting {
 			other.watchForDeadlock()
@@ -50,25 +50,25 @@ func (s *session) granted(l *Lock) {
 
 // remove takes out a lock that has ended, if it is in the session.
 func (s *session) remove(l *Lock) {
-	r := s.others
-	if r == nil {
+	others := s.others
+	if others == nil {
 		return
 	}
-	delete(r.waiting, l)
-	if len(r.unwatched) > 2*len(r.waiting) {
-		r.unwatched = slices.DeleteFunc(r.unwatched, (*Lock).HasEnded)
+	delete(others.waiting, l)
+	if len(others.unwatched) > 2*len(others.waiting) {
+		others.unwatched = slices.DeleteFunc(others.unwatched, (*Lock).HasEnded)
 	}
-	held := r.held[l.Key]
+	held := others.held[l.Key]
 	switch i := slices.Index(held, l); {
 	case i < 0:
 	case len(held) == 1:
-		delete(r.held, l.Key)
+		delete(others.held, l.Key)
 	default:
-		r.held[l.Key] = slices.Delete(held, i, i+1)
+		others.held[l.Key] = slices.Delete(held, i, i+1)
 	}
 }
 
-// heldOn returns the session's locks that hold a key, but for the first. The caller must not change the result.
+// heldOn returns the session's locks that hold a key, except session.first. The caller must not change the result.
 func (s *session) heldOn(key string) []*Lock {
 	if s.others == nil {
 		return nil
@@ -76,8 +76,8 @@ func (s *session) heldOn(key string) []*Lock {
 	return s.others.held[key]
 }
 
-// blockedOn returns the lock that the session waits for. It is nil if it waits for none, or for
-// several at once: then it is no single flow, and may have more to do.
+// blockedOn returns the lock that the session waits for. It returns nil if there is none, or if there are several: such
+// a session is not sequential, and may not be blocked.
 func (s *session) blockedOn() (wait *Lock) {
 	if s.first != nil && s.first.state == Waiting {
 		wait = s.first
@@ -94,7 +94,7 @@ func (s *session) blockedOn() (wait *Lock) {
 	return wait
 }
 
-// holdsAny reports whether the session has a lock at present.
+// holdsAny reports whether the session currently holds a lock.
 func (s *session) holdsAny() bool {
 	return s.first != nil && s.first.state == Held && !s.first.callerUnlocked || s.others != nil && len(s.others.held) > 0
 }

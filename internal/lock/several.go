@@ -9,8 +9,8 @@ import (
 )
 
 // StartAll is Start for several keys. It starts the goroutine that acquires them.
-func (table *Table) StartAll(ctx context.Context, l *Lock, verb string, names []string, ttl time.Duration, opts []LockOption) {
-	table.prepare(ctx, l, verb, "", ttl)
+func (table *Table) StartAll(ctx context.Context, l *Lock, call string, names []string, ttl time.Duration, opts []LockOption) {
+	table.prepare(ctx, l, call, "", ttl)
 	mk := &multiKey{lost: make(chan struct{}, 1)}
 	l.role, l.multiKey = roleMultiKey, mk
 	err := l.parseAll(names, ttl, opts)
@@ -54,7 +54,7 @@ func (l *Lock) parseAll(names []string, ttl time.Duration, opts []LockOption) er
 	for _, name := range names {
 		l.Key = table.Opts.Prefix + name
 		var err error
-		if l.Options, err = table.Parse(l.ctx, l.verb, name, ttl, opts); err != nil {
+		if l.Options, err = table.Parse(l.ctx, l.call, name, ttl, opts); err != nil {
 			return err
 		}
 		if _, again := l.multiKey.classes[l.Key]; !again {
@@ -69,10 +69,10 @@ func (l *Lock) parseAll(names []string, ttl time.Duration, opts []LockOption) er
 		return errs.Invalid("there are %d keys: the limit is %d", len(names), MaxKeys)
 	}
 	if l.Options.Value != "" {
-		return errs.Invalid("WithValue: %s acquires several keys, each with a value of its own", l.verb)
+		return errs.Invalid("WithValue: %s acquires several keys, each with a value of its own", l.call)
 	}
 	if l.Options.MinHold > 0 || l.Options.Note != nil {
-		return errs.Invalid("WithMinHold, WithNote: not supported by %s", l.verb)
+		return errs.Invalid("WithMinHold, WithNote: not supported by %s", l.call)
 	}
 	slices.Sort(l.multiKey.keys)
 	for _, key := range l.multiKey.keys {
@@ -81,8 +81,9 @@ func (l *Lock) parseAll(names []string, ttl time.Duration, opts []LockOption) er
 	return nil
 }
 
-// admitAll returns why the call is refused before anything is sent, or nil. The caller holds the mutex.
+// admitAll returns why a multi-key call is refused before anything is sent, or nil.
 func (l *Lock) admitAll() error {
+	l.table.Mu.AssertHeld()
 	table := l.table
 	if table.Stopping() {
 		return errs.ErrClosed

@@ -7,22 +7,22 @@ import (
 )
 
 // A caller's context may be of any type, and its methods may block or call the manager. With the mutex held, the
-// manager therefore uses only contexts whose Done, Err and cause the standard library serves.
+// manager therefore uses only contexts whose Done, Err and cause are implemented by the standard library.
 
-// isStandard reports whether that is true of ctx.
+// isStandard reports whether the standard library implements the Done, Err and cause of ctx.
 func isStandard(ctx context.Context) bool {
 	switch v := reflect.ValueOf(ctx); v.Type().String() {
 	case "context.backgroundCtx", "context.todoCtx", "context.withoutCancelCtx", "*context.cancelCtx", "*context.timerCtx":
 		return true
-	case "*context.valueCtx", "*signal.signalCtx": // these pass everything on to their first field
+	case "*context.valueCtx", "*signal.signalCtx": // both delegate to their first field
 		parent, ok := v.Elem().Field(0).Interface().(context.Context)
 		return ok && isStandard(parent)
 	}
 	return false
 }
 
-// childOf is context.WithCancelCause, but cancel calls no method of a parent that is not standard. So it may be called
-// with the mutex held, unlike childOf.
+// childOf is context.WithCancelCause, except that cancel calls no method of a non-standard parent. So cancel may be
+// called with the mutex held; childOf itself may not.
 func childOf(parent context.Context) (ctx context.Context, cancel context.CancelCauseFunc) {
 	if isStandard(parent) {
 		return context.WithCancelCause(parent)
@@ -33,13 +33,13 @@ func childOf(parent context.Context) (ctx context.Context, cancel context.Cancel
 	return ctx, cancel
 }
 
-// A shield stands between a context and its child. When a child is cancelled, it asks its parent the same as when it was
-// made, and the shield repeats the answers.
+// A shield sits between a non-standard context and its child. When a child is cancelled, it makes the same calls to its
+// parent as when it was created. The shield answers them from its cache.
 type shield struct {
 	context.Context
 	done       <-chan struct{}
 	key, value any
-	complete   atomic.Bool // the child was made
+	complete   atomic.Bool // the child has been created
 }
 
 func (s *shield) Done() <-chan struct{} { return s.done }
@@ -55,7 +55,8 @@ func (s *shield) Value(key any) any {
 	return s.value
 }
 
-// shieldWait prepares the context of a new lock's wait: see Ctx. The caller does not hold the mutex.
+// shieldWait replaces a non-standard context with a standard child for the lock's wait: see Ctx. The caller does not
+// hold the mutex.
 func (l *Lock) shieldWait() {
 	_, l.hasDeadline = l.ctx.Deadline()
 	if !isStandard(l.ctx) {
@@ -65,7 +66,7 @@ func (l *Lock) shieldWait() {
 	}
 }
 
-// Ctx returns the context that bounds the wait. With the mutex held, only its Done, Err and cause may be asked for.
+// Ctx returns the context that bounds the wait. With the mutex held, only its Done, Err and cause may be used.
 func (l *Lease) Ctx() context.Context {
 	switch {
 	case l.extra != nil && l.extra.shielded != nil:
@@ -79,7 +80,7 @@ func (l *Lease) Ctx() context.Context {
 // HasDeadline reports whether the context that bounds the wait has a deadline.
 func (l *Lease) HasDeadline() bool { return l.caller != nil && l.caller.hasDeadline }
 
-// dropContext lets go of the context of a caller that has left, as the lease may be kept until it would have ended.
+// dropContext drops the reference to the caller's context, because the lease may stay in memory until its TTL is over.
 func (l *Lease) dropContext() {
 	if l.caller != nil {
 		l.caller.ctx = nil

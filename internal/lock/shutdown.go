@@ -9,12 +9,12 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// A closed manager tries a release only a few times. So Shutdown closes it only once Redis has all releases, and until
-// then they are retried as at any other time.
+// A closed manager tries a release only a few times. So Shutdown waits for all releases, with the usual retries, before
+// it closes the manager.
 
-// A sender is a Backend that knows how its requests fare. Its methods are called with the mutex held.
+// A sender is a Backend that reports the status of its requests. Its methods are called with the mutex held.
 type sender interface {
-	// IsSettled reports whether as many servers as are needed have answered all requests, but for extensions.
+	// IsSettled reports whether enough servers have answered all requests other than extensions.
 	IsSettled() bool
 
 	// AnyPostponed reports whether a server has refused a request that will be sent again.
@@ -22,14 +22,15 @@ type sender interface {
 }
 
 const (
-	// cleanupTimeout is how long Shutdown gives a silent server to answer requests that release no caller's lock.
+	// cleanupTimeout is how long Shutdown waits for an unresponsive server to answer requests that release no caller's
+	// lock.
 	cleanupTimeout = 250 * time.Millisecond
 
-	// shutdownPollInterval is how soon Shutdown notices an answer that ends no lease.
+	// shutdownPollInterval is how often Shutdown checks for replies that end no lease, and so do not wake it.
 	shutdownPollInterval = 50 * time.Millisecond
 )
 
-// Shutdown ends the manager without taking a lock away from anybody. Waiters and new calls get ErrClosed at once. A
+// Shutdown closes the manager without taking a lock from its holder. Waiters and new calls get ErrClosed at once. A
 // holder keeps its lock, with renewals, until it releases or loses the lock, or until ctx ends.
 func (table *Table) Shutdown(ctx context.Context) error {
 	if ctx == nil {
@@ -63,12 +64,13 @@ func (table *Table) Shutdown(ctx context.Context) error {
 	return nil
 }
 
-// awaitIdle returns once nothing is held or being released, done is closed, or the manager is closed. The caller holds
-// the mutex, which is released during the wait.
+// awaitIdle returns once nothing is held or being released, done is closed, or the manager is closed. It releases the
+// mutex while it waits.
 func (table *Table) awaitIdle(done <-chan struct{}) {
-	needed := time.Now() // when a server last gave a reason to wait for it
+	table.Mu.AssertHeld()
+	lastActivity := time.Now() // when there was last a reason to wait for a server
 	for !base.IsClosed(done) && !base.IsClosed(table.CloseDone) {
-		var look <-chan time.Time
+		var poll <-chan time.Time
 		if table.holds.count() == 0 {
 			s, sends := table.backend.(sender)
 			switch {
@@ -76,11 +78,11 @@ func (table *Table) awaitIdle(done <-chan struct{}) {
 			case !sends, s.IsSettled(), table.ClientErr != nil:
 				return
 			case table.shutdown.releases > 0, s.AnyPostponed():
-				needed = time.Now()
-			case time.Since(needed) >= cleanupTimeout:
+				lastActivity = time.Now()
+			case time.Since(lastActivity) >= cleanupTimeout:
 				return
 			}
-			look = time.After(shutdownPollInterval)
+			poll = time.After(shutdownPollInterval)
 		}
 		if table.shutdown.changed == nil {
 			table.shutdown.changed = make(chan struct{})
@@ -89,13 +91,13 @@ func (table *Table) awaitIdle(done <-chan struct{}) {
 		table.Exit()
 		select {
 		case <-changed:
-		case <-look:
+		case <-poll:
 		case <-table.CloseDone:
 		case <-done:
 		}
 		table.Mu.Lock()
-		if look == nil {
-			needed = time.Now()
+		if poll == nil {
+			lastActivity = time.Now()
 		}
 	}
 }

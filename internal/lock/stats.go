@@ -41,22 +41,22 @@ type counters struct {
 // maxClasses is how many classes are counted separately.
 const maxClasses = 100
 
-// otherClass stands for all classes that appear after maxClasses is reached.
+// otherClass is the class of all keys whose own class appears after maxClasses is reached.
 const otherClass = "other"
 
 func (table *Table) countersOf(class string) *counters {
-	t := table.classes[class]
-	if t == nil {
+	c := table.classes[class]
+	if c == nil {
 		if len(table.classes) >= maxClasses {
 			class = otherClass
-			if t = table.classes[class]; t != nil {
-				return t
+			if c = table.classes[class]; c != nil {
+				return c
 			}
 		}
-		t = &counters{class: class}
-		table.classes[class] = t
+		c = &counters{class: class}
+		table.classes[class] = c
 	}
-	return t
+	return c
 }
 
 // Stats returns the manager's statistics, even after Close.
@@ -113,7 +113,7 @@ func (c Counts) Add(o Counts) Counts {
 	}
 }
 
-// firstCaller returns the caller of a lease that waits, or one of its group.
+// firstCaller returns the caller of a waiting lease; for a group of readers, the caller of its first member.
 func (l *Lease) firstCaller() *Lock {
 	if l.IsGroup() {
 		return l.Group.Members[0].caller
@@ -121,5 +121,5 @@ func (l *Lease) firstCaller() *Lock {
 	return l.caller
 }
 
-// Pending returns how many renewals are scheduled and how many locks of several keys are waited for. It is for tests.
+// Pending returns the number of scheduled renewals and waiting multi-key locks. It is for tests.
 func (table *Table) Pending() int { return len(table.renewals.entries) + table.multiKeys.Length }

@@ -18,7 +18,7 @@ type Table struct {
 	backend     Backend
 	notifier    Notifier
 	traits      Traits
-	opened      time.Time                   // see since
+	opened      time.Time                   // see offset
 	lastOptions atomic.Pointer[LockOptions] // see Parse
 
 	// The rest is guarded by the mutex.
@@ -27,25 +27,25 @@ type Table struct {
 	renewals           timerHeap
 	holds              holds
 	shutdown           shutdownState
-	multiKeys          List               // the locks of several keys that are waited for
-	reentries          map[*Lock]bool     // the re-entries that wait; they stand in no line
+	multiKeys          List               // the multi-key locks that wait
+	reentries          map[*Lock]bool     // the re-entries that wait, which are in no line
 	answerTimeouts     timetable          // the leases for which a caller waits in Unlock or TryLock
-	contentionWatchers map[string][]*Lock // by key, the locks that watch for waiters
+	contentionWatchers map[string][]*Lock // by key, the locks on which Contended was called
 	dropTimer          *time.Timer        // see CloseWhenDropped
 
 	classes       map[string]*counters // by class
 	eventQueue    *eventQueue          // nil if there are no observers
-	droppedEvents uint64               // how many events no observer was told of
+	droppedEvents uint64               // how many events were dropped because the queue was full
 }
 
 const (
 	defaultDeadlockTimeout = time.Second
 
-	// maxChunk is how many locks are dealt with before the mutex is released for others.
+	// maxChunk is how many locks are processed before the mutex is released for other goroutines.
 	maxChunk = 1000
 )
 
-// NewError returns the error of a call: see ErrorFunc.
+// NewError builds the error of a call: see ErrorFunc.
 func (table *Table) NewError(call, key string, reason error) error {
 	if table.newError == nil {
 		return fmt.Errorf("%s %q: %w", call, key, reason)
@@ -56,7 +56,7 @@ func (table *Table) NewError(call, key string, reason error) error {
 // IsNone reports whether the Table is nil or was never initialized.
 func (table *Table) IsNone() bool { return table == nil || table.CloseDone == nil }
 
-// offset returns t as an offset from when the Table was opened, which takes a third of the memory of a time.Time.
+// offset returns the time from the Table's creation to t. An offset takes a third of the memory of a time.Time.
 func (table *Table) offset(t time.Time) time.Duration { return t.Sub(table.opened) }
 
 // KeyOf returns the key in Redis for a name that a caller gives.
@@ -67,15 +67,15 @@ func (table *Table) Drift(remaining time.Duration) time.Duration {
 	return clock.Drift(remaining) + table.traits.Drift
 }
 
-// Follow listens to a channel about a key until stop is called. news receives a value after each message, and whenever
-// one may have been missed. The notifier must be a Follower. The caller does not hold the mutex.
-func (table *Table) Follow(key, channel string) (news <-chan struct{}, stop func()) {
+// Follow subscribes to a channel about a key until stop is called. changed receives a value after each message, and
+// whenever a message may have been missed. The notifier must be a Follower. The caller does not hold the mutex.
+func (table *Table) Follow(key, channel string) (changed <-chan struct{}, stop func()) {
 	return table.notifier.(Follower).Follow(key, channel)
 }
 
 // shutdownState is what Shutdown waits for, besides the held locks. It is guarded by the manager's mutex.
 type shutdownState struct {
-	releases int           // how many leases were held, and are leaving
-	resumes  int           // how many calls of Resume are under way
-	changed  chan struct{} // closed when Shutdown may have no more to wait for; nil unless it waits
+	releases int           // how many formerly held leases are Leaving
+	resumes  int           // how many calls of Resume are in progress
+	changed  chan struct{} // closed to wake Shutdown; nil unless Shutdown waits
 }

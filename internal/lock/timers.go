@@ -7,9 +7,10 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// This file has what the three timers of a Table call, with the mutex held.
+// This file has the callbacks of a Table's three timers.
 
-// signalLosses signals the losses that are due. It signals all of them in one turn, because nothing is more urgent.
+// signalLosses signals all losses that are due. It does not release the mutex in between, because nothing is more
+// urgent.
 func (table *Table) signalLosses() {
 	now := time.Now()
 	table.holds.handleDue(table.offset(now), math.MaxInt, func(l *Lease) {
@@ -53,11 +54,11 @@ func (table *Table) failTimedOut() {
 	})
 }
 
-// timeoutError returns why a TryLock had no answer in time.
+// timeoutError returns the error for a TryLock that got no reply in time.
 func (l *Lease) timeoutError() error {
-	within := min(l.TTL, TryTimeout)
-	if l.IsReentry() { // it has waited for a longer lease
-		return errs.NoAnswerWithin(within)
+	timeout := min(l.TTL, TryTimeout)
+	if l.IsReentry() { // the re-entry was waiting for an extension
+		return errs.NoAnswerWithin(timeout)
 	}
-	return l.Driver.TimeoutError(within)
+	return l.Driver.TimeoutError(timeout)
 }

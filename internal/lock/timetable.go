@@ -2,19 +2,19 @@ package lock
 
 import "time"
 
-// A timetable orders leases by their deadlines, with one timer for all of them. Times are offsets: see Table.since. A
+// A timetable orders leases by their deadlines, with one timer for all of them. Times are offsets: see Table.offset. A
 // lease is in at most one timetable. A timetable is guarded by the manager's mutex.
 //
-// Invariant: the timer fires at the earliest deadline or sooner, and finding what is due then takes a bounded time.
+// Invariant: the timer fires at the earliest deadline or sooner, and finding the due leases then takes a bounded time.
 //
-// Most leases are removed long before anything is due. So they are only listed at first, and those that remain move
-// into the heap when the timer fires, or when more than maxChunk are listed.
+// Most leases are removed long before their deadline. So new leases go into an unsorted list, and move into the heap
+// when the timer fires or the list exceeds maxChunk.
 type timetable struct {
 	recent List
 	heap   timerHeap
 }
 
-// add enters a lease with its deadline.
+// add adds a lease with its deadline.
 func (tt *timetable) add(l *Lease, at, now time.Duration) {
 	l.deadline = at
 	tt.recent.Push(l)
@@ -64,7 +64,7 @@ func (tt *timetable) handleDue(now time.Duration, limit int, handle func(*Lease)
 	tt.heap.rearm(now)
 }
 
-// postpone gives a later deadline to the lease that serve is handling.
+// postpone gives a later deadline to the lease that handleDue is handling.
 func (tt *timetable) postpone(l *Lease, at time.Duration) {
 	l.deadline = at
 	tt.heap.place(int(l.heapIndex[deadlineHeap]), entry{at, l})

@@ -14,8 +14,8 @@ import (
 	"github.com/redislock/redislock/internal/base"
 )
 
-// Leases are added, removed and postponed at random. Each is served exactly at its deadline, unless it was removed.
-func TestTimetableServesEachLeaseAtItsDeadline(t *testing.T) {
+// Leases are added, removed and postponed at random. Each is handled exactly at its deadline, unless it was removed.
+func TestTimetableHandlesEachLeaseAtItsDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu base.Monitor
 		var tt, other timetable
@@ -46,7 +46,7 @@ func TestTimetableServesEachLeaseAtItsDeadline(t *testing.T) {
 				tt.add(added, want[added], time.Since(began))
 				other.remove(added)
 				if random.IntN(3) == 0 {
-					removed := all[random.IntN(len(all))] // it may be gone already
+					removed := all[random.IntN(len(all))] // the lease may have been handled already
 					tt.remove(removed)
 					delete(want, removed)
 				}

@@ -54,7 +54,7 @@ func (l *Lease) Hold(token int64, validUntil, now time.Time) {
 	l.caller.granted(now)
 }
 
-// HoldMember moves a member from waiting to held.
+// HoldMember moves a waiting member of a group to Held.
 func (l *Lease) HoldMember(now time.Time) {
 	l.moveTo(Held)
 	l.Token, l.ValidUntil = l.InRedis().Token, l.InRedis().ValidUntil
@@ -62,11 +62,11 @@ func (l *Lease) HoldMember(now time.Time) {
 		l.Token = r.Token()
 	}
 	l.caller.endWait()
-	l.stopAnswerTimeout() // it may be a TryLock
+	l.stopAnswerTimeout() // the call may be a TryLock
 	l.caller.granted(now)
 }
 
-// granted tells the caller that it holds the lock, and watches the lease from now on.
+// granted delivers a successful result to the caller, and starts to track the lease's expiry.
 func (l *Lock) granted(now time.Time) {
 	l.beginHold(now)
 	if l.session != nil {
@@ -76,8 +76,8 @@ func (l *Lock) granted(now time.Time) {
 	l.settle(Result{Token: l.Token, ValidUntil: l.ValidUntil, Waited: now.Sub(l.Began)})
 }
 
-// Abandon moves a waiting lease to Leaving. The caller gets reason as its answer, and whatever Redis has of the lease
-// is cleaned up afterwards.
+// Abandon moves a waiting lease to Leaving. The caller gets reason as its error, and the lease is then removed from
+// Redis.
 func (l *Lease) Abandon(reason error) {
 	l.moveTo(Leaving)
 	l.setReason(reason)
@@ -116,7 +116,7 @@ func (l *Lease) End() {
 	}
 }
 
-// release starts to remove from the servers a lease that was in the given state until now.
+// release starts to remove the lease from the servers. was is the lease's previous state.
 func (l *Lease) release(was State) {
 	if l.IsReentry() {
 		l.Forget()
@@ -133,7 +133,7 @@ func (l *Lease) detach() {
 	l.dropContext()
 }
 
-// endHeld ends a held lease for its caller, which has released it.
+// endHeld stops tracking and renewing a held lease that its caller has released or detached, and notifies the caller.
 func (l *Lease) endHeld() {
 	table := l.table
 	table.renewals.remove(l)
@@ -145,7 +145,7 @@ func (l *Lease) endHeld() {
 	}
 }
 
-// Lose moves a held lease to Lost. Redis is left alone: the key has another holder or is about to expire.
+// Lose moves a held lease to Lost. It releases nothing, because the key has another holder or is about to expire.
 func (l *Lease) Lose(cause error) {
 	table := l.table
 	l.moveTo(Lost)
@@ -162,14 +162,14 @@ func (l *Lease) Lose(cause error) {
 		l.Driver.Lost()
 	}
 	for _, member := range l.Members() {
-		if member.state == Waiting { // a re-entry that waits for a longer lease
+		if member.state == Waiting { // a re-entry that waits for an extension
 			member.Abandon(errs.Causes(errs.ErrLost, cause))
 		} else {
 			member.Lose(cause)
 		}
 	}
 	if l.callerUnlocked && l.Group.LocalHandover == nil {
-		l.EndLostGroup() // its members may all have been waiting
+		l.EndLostGroup() // needed if all members were still waiting
 	}
 	if l.IsGroup() || l.callerUnlocked {
 		return
@@ -179,8 +179,8 @@ func (l *Lease) Lose(cause error) {
 	l.logLoss(cause)
 }
 
-// RemainingValidity returns how much longer a lost lease still belongs to its caller, because the end of a lease is signalled a
-// little early.
+// RemainingValidity returns the time until ValidUntil for a lease that was lost by expiry, and 0 for other leases. An
+// expiry is signalled slightly early, but the caller may use the key until ValidUntil.
 func (l *Lease) RemainingValidity() time.Duration {
 	if l.state != Lost || !errors.Is(l.reason, errLeaseEnded) && !errors.Is(l.reason, errMaxHold) {
 		return 0
@@ -188,7 +188,7 @@ func (l *Lease) RemainingValidity() time.Duration {
 	return time.Until(l.ValidUntil)
 }
 
-// Forget moves a leaving lease to Gone: nothing in Redis names it any more, or nothing can be done about it.
+// Forget moves a leaving lease to Gone, because it was removed from Redis or cannot be removed.
 func (l *Lease) Forget() {
 	l.moveTo(Gone)
 	if l.releasePending {
@@ -199,10 +199,10 @@ func (l *Lease) Forget() {
 	l.AnswerUnlock(nil)
 }
 
-// AfterValidity calls f, with the mutex held, as soon as the lease is promised to nobody: see Promised.
+// AfterValidity calls f, with the mutex held, as soon as the lease has no RemainingValidity.
 func (l *Lease) AfterValidity(f func()) {
-	if promised := l.RemainingValidity(); promised > 0 {
-		l.table.Mu.After(promised, f)
+	if validity := l.RemainingValidity(); validity > 0 {
+		l.table.Mu.After(validity, f)
 	} else {
 		f()
 	}
@@ -221,7 +221,7 @@ func (l *Lease) leaveLine(now time.Time) {
 	}
 }
 
-// LoseIfExpired moves a held lease to Lost if it has run out.
+// LoseIfExpired moves a held lease to Lost if it has expired.
 func (l *Lease) LoseIfExpired(now time.Time) {
 	if l.role == roleMultiKey {
 		l.caller.checkParts(now)
@@ -245,7 +245,7 @@ func (l *Lease) leaseEnded() {
 	l.Lose(cause)
 }
 
-// holdMultiKey moves a lock of several keys, all of which are held, to Held.
+// holdMultiKey moves a multi-key lock to Held, once all its parts are held.
 func (l *Lock) holdMultiKey(now time.Time) {
 	table, mk := l.table, l.multiKey
 	table.multiKeys.Remove(&l.Lease)
@@ -261,7 +261,7 @@ func (l *Lock) holdMultiKey(now time.Time) {
 	l.settle(Result{ValidUntil: l.ValidUntil, Waited: now.Sub(l.Began)})
 }
 
-// failMultiKey moves a waiting lock of several keys to Gone.
+// failMultiKey moves a waiting multi-key lock to Gone.
 func (l *Lock) failMultiKey(reason error) {
 	l.moveTo(Gone)
 	l.table.multiKeys.Remove(&l.Lease)
@@ -270,8 +270,8 @@ func (l *Lock) failMultiKey(reason error) {
 	l.settle(Result{Err: l.callError(), Waited: time.Since(l.Began)})
 }
 
-// loseMultiKey moves a held lock of several keys to Lost, because its part p is. The other keys stay until Unlock, or until
-// they expire: the caller may need time to stop.
+// loseMultiKey moves a held multi-key lock to Lost, because its part p was lost. The other keys stay taken until Unlock
+// or until they expire, because the caller may need time to stop.
 func (l *Lock) loseMultiKey(p *Lock) {
 	l.moveTo(Lost)
 	l.Key = p.Key
@@ -282,7 +282,7 @@ func (l *Lock) loseMultiKey(p *Lock) {
 	l.finish()
 }
 
-// endMultiKey moves a held or lost lock of several keys to Gone. The caller releases the parts.
+// endMultiKey moves a held or lost multi-key lock to Gone. Its parts must be released separately.
 func (l *Lock) endMultiKey() {
 	was := l.state
 	l.moveTo(Gone)
@@ -331,7 +331,7 @@ func (l *Lease) leaveGroup() {
 	switch {
 	case g.Lease.state == Waiting:
 		g.Lease.Abandon(l.reason)
-	case g.Lease.state == Held && l.RemainingValidity() > 0: // the end of a lease is told a little early
+	case g.Lease.state == Held && l.RemainingValidity() > 0: // the member may use the key until its ValidUntil
 		table.renewals.remove(g.Lease)
 		l.AfterValidity(func() {
 			if g.Lease.state == Held && !table.Closed() {
@@ -343,8 +343,8 @@ func (l *Lease) leaveGroup() {
 	}
 }
 
-// EndLostGroup releases what is left of the lost lease of l's group, once every caller that held it has unlocked.
-// Until then one of them may be using a grace period.
+// EndLostGroup releases the lost lease of l's group, once every caller that held it has unlocked. Until then, one of
+// those callers may be using a grace period.
 func (l *Lease) EndLostGroup() {
 	if g := l.Group; g.Lease.state == Lost && g.lostMembers == 0 && (!g.hasHost() || g.Lease.callerUnlocked) {
 		g.lossReported = true
@@ -352,8 +352,8 @@ func (l *Lease) EndLostGroup() {
 	}
 }
 
-// checkParts notices leases of a lock of several keys that have run out. It is called for each Err, perhaps once for
-// each key, so it does not look again while it knows that none can have.
+// checkParts marks the expired parts of a multi-key lock as lost. Err calls it, possibly once per key, so it skips the
+// scan until nextExpiryCheck, before which no part can expire.
 func (l *Lock) checkParts(now time.Time) {
 	mk := l.multiKey
 	if l.state == Held && now.Before(mk.nextExpiryCheck) {
@@ -365,7 +365,7 @@ func (l *Lock) checkParts(now time.Time) {
 	}
 }
 
-// checkLeases notices leases that have run out.
+// checkLeases marks the expired parts as lost.
 func (mk *multiKey) checkLeases(now time.Time) {
 	for _, p := range mk.locks {
 		p.LoseIfExpired(now)

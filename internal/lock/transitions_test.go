@@ -16,14 +16,14 @@ func runWithFake(t *testing.T, name string, test func(t *testing.T, p *fakeBacke
 	t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, newFakeBackend(t)) }) })
 }
 
-// held returns a lock that was granted just now, for a minute and with the token 7.
+// held returns a lock that was just granted, for a minute and with the token 7.
 func (p *fakeBackend) held(opts ...LockOption) *Lock {
 	l := startLock(p.Table, "key", time.Minute, opts...)
 	p.runLocked(func() { l.Hold(7, time.Now().Add(time.Minute), time.Now()) })
 	return l
 }
 
-// startCall runs a call until it blocks, and returns where its result arrives.
+// startCall runs a call until it blocks, and returns the channel that receives its result.
 func startCall(call func() error) chan error {
 	result := make(chan error, 1)
 	go func() { result <- call() }()
@@ -31,7 +31,7 @@ func startCall(call func() error) chan error {
 	return result
 }
 
-func TestEveryEndOfAWaitCleansUp(t *testing.T) {
+func TestEveryFailedWaitReleasesItsLease(t *testing.T) {
 	broken := errors.New("client closed")
 	for want, end := range map[error]func(p *fakeBackend, l *Lock, cancel func()){
 		context.Canceled:    func(_ *fakeBackend, _ *Lock, cancel func()) { cancel() },
@@ -55,7 +55,7 @@ func TestEveryEndOfAWaitCleansUp(t *testing.T) {
 	}
 }
 
-func TestCallsWaitForTheBackendWithinBounds(t *testing.T) {
+func TestCallsTimeOutIfTheBackendDoesNotAnswer(t *testing.T) {
 	runWithFake(t, "Unlock is answered", func(t *testing.T, p *fakeBackend) {
 		l := p.held()
 		unlocked := startCall(l.Unlock)
@@ -86,9 +86,9 @@ func TestCallsWaitForTheBackendWithinBounds(t *testing.T) {
 	}
 }
 
-func TestLease(t *testing.T) {
+func TestLeaseExpiryAndExtension(t *testing.T) {
 	renewed := func(o *LockOptions) error { o.Renew, o.MaxHold = true, time.Hour; return nil }
-	runWithFake(t, "its end is told early, also while a renewal is under way", func(t *testing.T, p *fakeBackend) {
+	runWithFake(t, "expiry is signalled early, even while a renewal is in flight", func(t *testing.T, p *fakeBackend) {
 		l := p.held(renewed)
 		<-l.Done()
 		require.Equal(t, lossMargin(time.Minute), time.Until(l.View().ValidUntil))
@@ -114,7 +114,7 @@ func TestLease(t *testing.T) {
 	})
 }
 
-func TestLeaseOutlastsItsFirstLock(t *testing.T) {
+func TestReentryKeepsTheLeaseAfterTheOuterUnlock(t *testing.T) {
 	runWithFake(t, "re-entry", func(t *testing.T, p *fakeBackend) {
 		outer, inner := p.held(), new(Lock)
 		ctx, cancel := outer.Context(t.Context(), nil)

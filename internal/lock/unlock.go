@@ -10,7 +10,7 @@ import (
 	"github.com/redislock/redislock/internal/shorten"
 )
 
-// Unlock releases the lock to the next in line.
+// Unlock releases the lock, so that the next waiter gets the key.
 func (l *Lock) Unlock() error {
 	if err := l.Relinquish(context.Background()); err != nil {
 		return l.table.NewError(CallUnlock, l.Name(), err)
@@ -18,7 +18,7 @@ func (l *Lock) Unlock() error {
 	return nil
 }
 
-// Release is Unlock, but waits for no longer than ctx lasts.
+// Release is like Unlock, but stops waiting for Redis when ctx ends.
 func (l *Lock) Release(ctx context.Context) error {
 	if err := l.Relinquish(ctx); err != nil {
 		return l.table.NewError(CallRelease, l.Name(), err)
@@ -26,10 +26,10 @@ func (l *Lock) Release(ctx context.Context) error {
 	return nil
 }
 
-// Relinquish is Release, but its error names neither the call nor the key. The caller does not hold the mutex.
+// Relinquish is like Release, but its error names neither the call nor the key. The caller does not hold the mutex.
 func (l *Lock) Relinquish(ctx context.Context) error { return l.relinquish(ctx, 0) }
 
-// relinquish releases the lock, and waits for Redis until grace after ctx has ended.
+// relinquish releases the lock, and waits for Redis to confirm, but no longer than grace after ctx has ended.
 func (l *Lock) relinquish(ctx context.Context, grace time.Duration) error {
 	if l.IsNone() {
 		return errs.ErrNotHeld
@@ -64,21 +64,22 @@ func (l *Lock) relinquish(ctx context.Context, grace time.Duration) error {
 	return released.exitAndWait(ctx, grace)
 }
 
-// exitAndAwaitHandover releases the mutex. If the lease's local handover does not know yet who follows, it waits for Redis to
-// say so, as it would otherwise have waited for the release. A caller that wants the key again then joins the line
-// together with its followers. A round trip earlier it would land among the callers of the previous process, and the
-// runs of both would get shorter with each turn. The lock is released in any case, so there is no error.
+// exitAndAwaitHandover releases the mutex. If the first request of the lease's local handover is still in flight, it
+// waits for the reply, as Unlock would otherwise have waited for the release. A caller that wants the key again then
+// joins the queue together with its local successors. One round trip earlier, it would join among the callers of the
+// previous process, and both processes would hand over to fewer callers each time. The lock is released in any case, so
+// there is no error.
 func (l *Lease) exitAndAwaitHandover(ctx context.Context) {
 	var formed <-chan struct{}
-	var most time.Duration
+	var limit time.Duration
 	if g := l.Group; g != nil && g.LocalHandover != nil {
-		formed, most = g.LocalHandover.Forming()
+		formed, limit = g.LocalHandover.Forming()
 	}
 	l.table.Exit()
 	if formed == nil {
 		return
 	}
-	late := time.NewTimer(min(most, UnlockTimeout))
+	late := time.NewTimer(min(limit, UnlockTimeout))
 	defer late.Stop()
 	select {
 	case <-formed:
@@ -87,7 +88,8 @@ func (l *Lease) exitAndAwaitHandover(ctx context.Context) {
 	}
 }
 
-// endForCaller ends a lock for its caller. Every unlock goes through it, so that no lease ends while another lock uses it.
+// endForCaller ends a lock for its caller. Every unlock goes through endForCaller, so that no lease ends while another
+// lock still uses it.
 func (l *Lock) endForCaller() {
 	switch {
 	case l.callerUnlocked:
@@ -103,15 +105,16 @@ func (l *Lock) endForCaller() {
 	}
 }
 
-// ExitAndWait follows AwaitRelease. It releases the mutex and returns the outcome, or an error once ctx has ended.
+// ExitAndWait releases the mutex and waits for the release that AwaitRelease has announced. It returns the outcome, or
+// an error once ctx has ended.
 func (l *Lease) ExitAndWait(ctx context.Context) error { return l.exitAndWait(ctx, 0) }
 
 func (l *Lease) exitAndWait(ctx context.Context, grace time.Duration) error {
 	table := l.table
-	sendRest := table.SendRemaining
+	sendRemaining := table.SendRemaining
 	table.Exit()
-	if sendRest != nil {
-		go sendRest() // only the client's timeouts bound it, and this call must not wait for those
+	if sendRemaining != nil {
+		go sendRemaining() // bounded only by the client's timeouts, which this call must not wait for
 	}
 	if ctx.Done() != nil {
 		defer table.startReleaseTimeout(ctx, grace, l.AnswerUnlock)()
@@ -144,7 +147,7 @@ func (table *Table) startReleaseTimeout(ctx context.Context, grace time.Duration
 	}
 }
 
-// releaseTimeoutError returns the error of a release that Redis has not answered in time.
+// releaseTimeoutError returns the error for a release that Redis has not confirmed within d.
 func releaseTimeoutError(d time.Duration) error {
 	return errs.Causes(
 		fmt.Errorf("%w within %v, the manager keeps trying until the lease ends", errs.ErrNoAnswer, d),
@@ -180,8 +183,8 @@ func (l *Lock) unlockAll(ctx context.Context, grace time.Duration) error {
 	return err
 }
 
-// releaseAll ends locks, whatever has become of them, and returns those whose release
-// Redis has to confirm. If there are very many, it releases the mutex now and then.
+// releaseAll ends the locks, whatever their state, and returns those whose release Redis has to confirm. It releases
+// the mutex after every maxChunk locks.
 func (table *Table) releaseAll(locks []*Lock) (released []*Lock) {
 	now := time.Now()
 	for i, p := range slices.Clone(locks) {
@@ -201,7 +204,7 @@ func (table *Table) releaseAll(locks []*Lock) (released []*Lock) {
 	return released
 }
 
-// awaitReleases waits until Redis has confirmed the releases, or until grace after ctx has ended. The caller
+// awaitReleases waits until Redis has confirmed the releases, but no longer than grace after ctx has ended. The caller
 // does not hold the mutex.
 func (table *Table) awaitReleases(ctx context.Context, grace time.Duration, released []*Lock) error {
 	defer table.startReleaseTimeout(ctx, grace, func(reason error) {

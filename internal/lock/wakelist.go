@@ -6,15 +6,15 @@ import "sync"
 // would block on it if it were woken while the mutex is held. A small group is woken immediately, which is faster.
 // With 256 callers, a lock takes 5 to 10 % more CPU time without wake lists (BenchmarkUncontended).
 type wakeList struct {
-	released []*Lease // their callers wait in Unlock
+	released []*Lease // leases whose callers wait in Unlock
 	settled  []settlement
 }
 
-// A settlement is what Wait returns.
+// A settlement is a result that is about to be delivered to Wait and Settled.
 type settlement struct {
 	outcome *outcome
 	result  Result
-	settled chan struct{} // nil: nobody has asked for it
+	settled chan struct{} // nil unless Settled was called
 }
 
 // minWakeList is the smallest number of simultaneous answers that makes a wakeList.
@@ -22,9 +22,10 @@ const minWakeList = 16
 
 var wakeLists = sync.Pool{New: func() any { return new(wakeList) }}
 
-// ExpectAnswers announces that requests are about to be answered. If they are many, their callers are not woken until
-// Exit. The caller holds the mutex.
+// ExpectAnswers announces that some requests are about to be answered. If there are many, their callers are not woken
+// until Exit.
 func (table *Table) ExpectAnswers(answers int) {
+	table.Mu.AssertHeld()
 	if table.Mu.Waker() == nil && answers >= minWakeList {
 		table.Mu.SetWaker(wakeLists.Get().(*wakeList))
 	}
