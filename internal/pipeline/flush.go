@@ -236,8 +236,9 @@ func (s *Server[R]) hedge(b *Batch[R], now time.Time) time.Time {
 }
 
 // Take builds a batch from as many pending requests as fit. It returns nil if there are none, or if none may be sent
-// now. The caller holds the mutex.
+// now.
 func (s *Server[R]) Take() *Batch[R] {
+	s.dispatcher.mu.AssertHeld()
 	if s.spare == nil {
 		s.spare = new(Batch[R])
 	}

@@ -12,8 +12,9 @@ import (
 
 // This file tracks the channels that a subscription should have, and subscribes to them.
 
-// Change schedules subscribing to a channel, or leaving it. The caller holds the mutex.
+// Change schedules subscribing to a channel, or leaving it.
 func (s *Subscription) Change(channel string, subscribe bool) {
+	s.base.Mu.AssertHeld()
 	if s.phase != open || s.base.Closed() {
 		return // connect subscribes to all wanted channels
 	}
@@ -25,15 +26,24 @@ func (s *Subscription) Change(channel string, subscribe bool) {
 	}
 }
 
-// SetChecked sets whether User.Check may be skipped on the current connection. The caller holds the mutex.
-func (s *Subscription) SetChecked(checked bool) { s.checked = checked }
+// SetChecked sets whether User.Check may be skipped on the current connection.
+func (s *Subscription) SetChecked(checked bool) {
+	s.base.Mu.AssertHeld()
+	s.checked = checked
+}
 
 // SubscribeSeparately sends one command for each secondary channel on the current connection, so that a forbidden
-// channel does not block the others. The caller holds the mutex.
-func (s *Subscription) SubscribeSeparately() { s.separately = true }
+// channel does not block the others.
+func (s *Subscription) SubscribeSeparately() {
+	s.base.Mu.AssertHeld()
+	s.separately = true
+}
 
-// IsSynced reports whether all changes of channels were sent to the server. The caller holds the mutex.
-func (s *Subscription) IsSynced() bool { return len(s.changed) == 0 }
+// IsSynced reports whether all changes of channels were sent to the server.
+func (s *Subscription) IsSynced() bool {
+	s.base.Mu.AssertHeld()
+	return len(s.changed) == 0
+}
 
 // sync sends the pending changes of channels. It ends when there are none left or there is no connection.
 func (s *Subscription) sync() {

@@ -41,9 +41,9 @@ func (o *outage) end() {
 	}
 }
 
-// Failure returns why the subscription does not work, or nil if it works or has not failed yet. The caller holds the
-// mutex.
+// Failure returns why the subscription does not work, or nil if it works or has not failed yet.
 func (s *Subscription) Failure() error {
+	s.base.Mu.AssertHeld()
 	o := &s.outage
 	if o.rejection != nil && mayHideRejection(o.cause) {
 		return o.rejection
@@ -51,8 +51,9 @@ func (s *Subscription) Failure() error {
 	return o.cause
 }
 
-// recordFailure records the end of a connection, or a failed attempt to connect. The caller holds the mutex.
+// recordFailure records the end of a connection, or a failed attempt to connect.
 func (s *Subscription) recordFailure(err error) {
+	s.base.Mu.AssertHeld()
 	if errors.Is(err, errUnused) || errors.Is(err, redis.ErrClosed) || s.base.Closed() {
 		return // this process ended the connection
 	}

@@ -135,8 +135,9 @@ func (s *Subscription) Init(b *base.Base, opts Options, user User) {
 	s.changed, s.leaving = make(map[string]bool), make(map[string]int)
 }
 
-// Start starts the subscription, unless it is already running. The caller holds the mutex.
+// Start starts the subscription, unless it is already running.
 func (s *Subscription) Start() {
+	s.base.Mu.AssertHeld()
 	if s.phase == stopped && !s.base.Closed() {
 		s.phase = connecting
 		s.base.Running.Add(1)
@@ -203,9 +204,9 @@ func (s *Subscription) newPubSub(limit time.Duration) (conn *redis.PubSub, stopD
 	}
 }
 
-// CheckConnection pings now instead of after a long silence, because an expected message has not arrived. The caller
-// holds the mutex.
+// CheckConnection pings now instead of after a long silence, because an expected message has not arrived.
 func (s *Subscription) CheckConnection() {
+	s.base.Mu.AssertHeld()
 	conn := s.conn
 	if s.phase != open || s.checking || s.base.Closed() {
 		return
@@ -221,8 +222,9 @@ func (s *Subscription) CheckConnection() {
 	})
 }
 
-// Reconnect resubscribes to all channels over a new connection. The caller holds the mutex.
+// Reconnect resubscribes to all channels over a new connection.
 func (s *Subscription) Reconnect() {
+	s.base.Mu.AssertHeld()
 	if conn := s.conn; conn != nil {
 		s.base.Mu.Later(func() { _ = conn.Close() }) // Close may have to wait for a dial
 	}
