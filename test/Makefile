@@ -63,7 +63,7 @@ rest/...: # of this module
 	@cd $* && $(TEST) ./...
 
 newest: redis cc
-	@compat/clients/with.sh $(NEWEST) $(MAKE) --no-print-directory library
+	@compat/clients/with.sh $(NEWEST) $(MAKE) --no-print-directory library compat/clients/testdata/multidb/...
 
 format:
 	@unformatted=$$(gofmt -l ..); if [ -n "$$unformatted" ]; then echo "not gofmt-ed: $$unformatted"; exit 1; fi
