@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -10,6 +11,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/redistest"
 )
 
@@ -133,6 +136,60 @@ func TestMixedVersionsShareOneQueue(t *testing.T) {
 				require.Greater(t, shares[commit], locks/4, "%s has less than half of its share", commit)
 			}
 		})
+	}
+}
+
+// ReleaseValue takes a key from a holder of a release and hands it to the next waiter. A release that understands no
+// notice for that kind of value detects the loss when it extends the lease.
+func TestReleaseValueTakesALockFromEarlierVersions(t *testing.T) {
+	build(t)
+	for _, old := range releases {
+		for _, kind := range []string{"generated", "custom"} {
+			t.Run(old+"/"+kind, func(t *testing.T) {
+				// Without keyspace channels, as a holder that subscribes to its key also checks it, and so needs no notice.
+				s := newSite(t, "resetchannels &redislock:*")
+				options, err := redis.ParseURL(s.limitedURL)
+				require.NoError(t, err)
+				client := redis.NewClient(options)
+				defer client.Close()
+				m, err := redislock.NewLockManager(client, redislock.WithPrefix("app:"))
+				require.NoError(t, err)
+				defer m.Close()
+
+				holder, next := s.start(t, old, "obey"), s.start(t, old, "obey")
+				notified := old != format0
+				if kind == "custom" {
+					holder.tell(t, "lock key mine")
+					notified = notified && old != format1[0]
+				} else {
+					holder.tell(t, "lock key")
+				}
+				holder.hear(t)
+				holder.tell(t, "value")
+				value := holder.hear(t)
+				if notified { // or else the holder finds the loss by the check that follows its subscription
+					channel := cmp.Or(protocol.ChannelOf(value), protocol.ChosenChannel)
+					require.Eventually(t, func() bool { return s.admin.PubSubNumSub(t.Context(), channel).Val()[channel] > 0 },
+						patience, time.Millisecond, "the holder subscribes to %s", channel)
+				}
+				next.tell(t, "lock key")
+				s.awaitWaiters(t, "key", 1)
+
+				require.NoError(t, m.ReleaseValue(t.Context(), "key", value))
+				next.hear(t)
+				if !notified {
+					holder.tell(t, "extend")
+				}
+				holder.tell(t, "lost")
+				require.Equal(t, "true", holder.hear(t))
+				holder.finish(t)
+
+				next.tell(t, "value")
+				require.NoError(t, m.ReleaseValue(t.Context(), "key", next.hear(t)), "the next holder has kept the key")
+				require.Zero(t, s.admin.Exists(t.Context(), "app:key", "redislock:queue:{app:key}").Val())
+				next.finish(t)
+			})
+		}
 	}
 }
 

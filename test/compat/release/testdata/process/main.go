@@ -6,10 +6,12 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -55,16 +57,35 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// obey reads lines: "lock KEY" waits for the key and prints the token, "unlock" releases it and prints "released".
+// obey reads commands, one on each line:
+//
+//	lock KEY [VALUE]  waits for the key, and prints the token
+//	value             prints the owner value
+//	extend            extends the lease, and ignores a failure
+//	lost              waits for the end of the lock, unlocks it, and prints whether it was lost
+//	unlock            releases the lock, and prints "released"
 func obey([]string) {
 	var lock *redislock.Lock
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
-		var key string
-		if _, err := fmt.Sscanf(in.Text(), "lock %s", &key); err == nil {
-			lock = manager.Lock(ctx, key, lease)
+		switch words := strings.Fields(in.Text()); words[0] {
+		case "lock":
+			var options []redislock.LockOption
+			if len(words) > 2 {
+				options = append(options, redislock.WithValue(words[2]))
+			}
+			lock = manager.Lock(ctx, words[1], lease, options...)
 			check(lock.Wait().Err)
 			fmt.Println(lock.Token())
-		} else {
+		case "value":
+			fmt.Println(lock.Value())
+		case "extend":
+			_ = lock.Extend(ctx, lease)
+		case "lost":
+			<-lock.Done()
+			lost := errors.Is(lock.Err(), redislock.ErrLost)
+			_ = lock.Unlock()
+			fmt.Println(lost)
+		case "unlock":
 			check(lock.Unlock())
 			fmt.Println("released")
 		}
