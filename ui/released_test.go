@@ -17,7 +17,7 @@ import (
 	"github.com/redislock/redislock/redislocktest"
 )
 
-// The routes and JSON fields in this file were released at 8db097d. Others may be added, but these may not change.
+// The routes and JSON fields in this file were released up to 48f6ff0. Others may be added, but these may not change.
 
 // request returns the answer to a request that lasts at most half a second.
 func request(t *testing.T, page http.Handler, method, path string) *httptest.ResponseRecorder {
@@ -49,6 +49,9 @@ func TestReleasedRoutesStillExist(t *testing.T) {
 			{"GET", "locks.json?sort=lease", 200, "application/json"},
 			{"GET", "locks.json?sort=size", 400, "text/plain"},
 			{"GET", "events?key=a&search=a&sort=key&rows=1000", 200, "text/event-stream"},
+			{"GET", "locks.json?key_display=a", 200, "application/json"},
+			{"GET", "locks.json?key_display=%22a%22...%230123456789abcdef", 404, "text/plain"},
+			{"GET", "events?key_display=a", 200, "text/event-stream"},
 			{"POST", "break", 401, "text/plain"},
 			{"GET", "break", 405, "text/plain"},
 			{"POST", "locks.json", 405, "text/plain"},
@@ -85,13 +88,16 @@ func TestReleasedJSONFieldsStillExist(t *testing.T) {
 		party  = "id:string owner:string host:string pid:float64 mode:string weight:float64 since:string"
 		holder = party + " left_seconds:float64 token:float64 note.job:string"
 		state  = "key:string free:bool mode:string held_seconds:float64 waiting:float64 at:string"
+		marks  = " held_at_least:bool leader:bool possible_deadlock:bool"
+		rest   = " free_in_seconds:float64 min_hold_id:string"
+		odd    = " key_base64:string key_display:string"
 	)
 	released := map[string]string{
-		"list[]": state, "list[].holders[]": holder,
-		"one": state + " limit:float64", "one.holders[]": holder + " foreign:bool", "one.queue[]": party,
+		"list[]": state + marks + rest + odd, "list[].holders[]": holder,
+		"one": state + rest + odd + " limit:float64 possible_deadlock:bool", "one.holders[]": holder + " foreign:bool", "one.queue[]": party,
 		"event": "at:float64 now:float64 took_seconds:float64 failure:string locks:float64 waiting:float64 " +
-			"contended:float64 found:float64 can_break:bool",
-		"event.rows[]": state, "event.rows[].holders[]": holder,
+			"contended:float64 found:float64 can_break:bool possible_deadlocks[]:string",
+		"event.rows[]": state + marks + rest, "event.rows[].holders[]": holder,
 		"event.longest": state,
 		"event.key":     state + " circle:bool failure:string", "event.key.holders[]": holder, "event.key.queue[]": party,
 		"event.key.chain[]": "key:string wants:string wait_seconds:float64 others:float64", "event.key.chain[].holder": holder,
@@ -120,7 +126,7 @@ func TestReleasedJSONFieldsStillExist(t *testing.T) {
 		}
 		watch(8)
 		add("list", get(page, "/locks.json").Body.String())
-		for _, key := range []string{"a", "permits", "foreign"} {
+		for _, key := range []string{"a", "permits", "foreign", "bad%ff", "two%0Alines"} {
 			add("one", get(page, "/locks.json?key="+key).Body.String())
 		}
 		locks.Down()
@@ -149,4 +155,12 @@ func playEverything(t *testing.T, locks *redislocktest.Manager) {
 	_, err := locks.Semaphore("permits", 3).Acquire(t.Context(), 2, time.Hour)
 	require.NoError(t, err)
 	require.NoError(t, locks.Client().Set(t.Context(), "foreign", "value", time.Hour).Err())
+	require.NoError(t, hold(t, billing, "bad\xff", redislock.WithMinHold(time.Hour)).Unlock())
+	gone := process(t, locks, "gone") // it never records the age of its lock
+	hold(t, gone, "two\nlines")
+	require.NoError(t, gone.Close())
+	for _, m := range []*redislock.LockManager{process(t, locks, "leader"), process(t, locks, "standby")} {
+		go m.Lead(t.Context(), "led", time.Minute, func(ctx context.Context) error { <-ctx.Done(); return nil })
+	}
+	time.Sleep(6 * time.Second) // until the cycle counts as a possible deadlock
 }

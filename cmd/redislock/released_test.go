@@ -13,35 +13,52 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Scripts depend on what these tests list, which was released at 8db097d. Add to the lists, and remove nothing.
+// Scripts depend on what these tests list, which was released up to 48f6ff0. Add to the lists, and remove nothing.
 
 func TestReleasedFlags(t *testing.T) {
 	t.Parallel()
-	const common = "url:stringArray=[] quorum:bool=false cluster:bool=false sentinel:string= json:bool=false "
-	const job = "ttl:duration=15s grace:duration=0 "
+	// A flag is name[,shorthand]:type=default. A later entry for a name replaces an earlier one.
+	const (
+		common = "url,u:stringArray=[] quorum:bool=false cluster:bool=false sentinel:string= json:bool=false " +
+			"tls:bool=false cacert:string= cert:string= key:string= "
+		job = "ttl:duration=15s grace:duration=0 command,c:string= keyspace-events:string=auto poll:duration=0 "
+		run = job + "try,n:bool=false wait,w:duration=0 min-hold:duration=0 shared,s:bool=false exclusive,x:bool=false " +
+			"permits:int64=0 nonblock,n:bool=false nonblocking,n:bool=false nb,n:bool=false timeout,w:duration=0"
+	)
 	for command, flags := range map[string]string{
-		"run":     job + "try:bool=false wait:duration=0 min-hold:duration=0",
-		"try":     job + "try:bool=false wait:duration=0 min-hold:duration=0",
-		"lead":    job + "proclaim:string=",
-		"break":   "reason:string= grace:duration=0 yes:bool=false",
-		"doctor":  "key:string=redislock-doctor",
-		"ls":      "",
-		"inspect": "",
-		"watch":   "every:duration=1s",
-		"top":     "every:duration=2s sort:string=waiting rows:int=20",
-		"serve":   "listen:string=127.0.0.1:8092 title:string=redislock break:bool=false",
+		"redislock":  "version,V:bool=false",
+		"run":        run,
+		"try":        run,
+		"lead":       job + "proclaim:string=",
+		"break":      "reason:string= grace:duration=0 yes,y:bool=false",
+		"doctor":     "key:string=redislock-doctor poll:duration=0",
+		"ls":         "",
+		"inspect":    "",
+		"watch":      "every:duration=1s",
+		"top":        "every:duration=2s sort:string=waiting rows:int=20",
+		"serve":      "listen:string=127.0.0.1:8092 title:string=redislock break:bool=false",
+		"completion": "",
 	} {
-		cmd, _, err := newApp(lookup(nil), io.Discard, io.Discard).rootCommand().Find([]string{command})
-		require.NoError(t, err)
+		cmd := newApp(lookup(nil), io.Discard, io.Discard).rootCommand()
+		if command != cmd.Name() {
+			var err error
+			cmd, _, err = cmd.Find([]string{command})
+			require.NoError(t, err)
+		}
 		require.Equal(t, command, cmd.Name())
-		for _, want := range strings.Fields(common + flags) {
-			name, _, _ := strings.Cut(want, ":")
+		released := make(map[string]string)
+		for _, each := range strings.Fields(common + flags) {
+			names, rest, _ := strings.Cut(each, ":")
+			released[names] = rest
+		}
+		for names, want := range released {
+			name, shorthand, hasShorthand := strings.Cut(names, ",")
 			flag := cmd.Flag(name)
 			require.NotNil(t, flag, "%s --%s", command, name)
-			require.Equal(t, want, fmt.Sprintf("%s:%s=%s", flag.Name, flag.Value.Type(), flag.DefValue), command)
-		}
-		if command == "break" {
-			require.Equal(t, "y", cmd.Flag("yes").Shorthand)
+			require.Equal(t, want, fmt.Sprintf("%s=%s", flag.Value.Type(), flag.DefValue), "%s --%s", command, name)
+			if hasShorthand {
+				require.Equal(t, shorthand, flag.Shorthand, "%s --%s", command, name)
+			}
 		}
 	}
 }
@@ -125,4 +142,10 @@ func TestReleasedJSON(t *testing.T) {
 	hasFields(t, refused.errOut.String(), "holders.id:string")
 	s.start(t, "run", "--permits", "3", "pool", "--", "sh", "-c", "echo ready; exec sleep 100").line()
 	hasFields(t, s.output(t, 0, "--json", "inspect", "pool"), "limit:number")
+
+	s.output(t, 0, "run", "--min-hold", "1h", "bad\xff", "--", "true")
+	const oddKey = "key:string key_base64:string "
+	hasFields(t, s.output(t, 0, "--json", "inspect", "bad\xff"), oddKey+"free_in_seconds:number min_hold_id:string")
+	hasFields(t, s.output(t, 0, "--json", "break", "-y", "bad\xff"), oddKey)
+	hasFields(t, s.output(t, 0, "--json", "inspect", "two\nlines"), "key_display:string")
 }
