@@ -42,7 +42,7 @@ var floors = []struct {
 	{"leader", []string{"errs", "inspect", "lock", "mode", "ownvalue", "pipeline", "protocol"}},
 	{"queue/ticketstate", nil},
 	{"queue", []string{"base", "clock", "errs", "inspect", "keyspace", "lock", "mode", "notify", "ownvalue", "pipeline", "polling", "protocol", "pubsub", "queue/ticketstate", "server"}},
-	{"redlock", []string{"clock", "errs", "keyspace", "lock", "notify", "ownvalue", "pipeline", "protocol", "pubsub", "quorum", "server"}},
+	{"redlock", []string{"base", "clock", "errs", "keyspace", "lock", "notify", "ownvalue", "pipeline", "protocol", "pubsub", "quorum", "server"}},
 	{"manager", []string{"errs", "inspect", "leader", "lock", "notify", "ownvalue", "pipeline", "protocol", "queue", "redlock", "server"}},
 
 	// For tests.

@@ -12,9 +12,9 @@ import (
 
 // logged holds, by level, the pattern that finds log messages in the source.
 var logged = map[string]*regexp.Regexp{
-	"Error": regexp.MustCompile(`(?:slog\.LevelError, (?:[\w.]+, |"", )?|Log\.Error\(|\tcomplaint :?= )"(?:redislock: )?([^"]+)"`),
+	"Error": regexp.MustCompile(`(?:slog\.LevelError, (?:[\w.]+, |"", )?|Log\.Error\(|\tmessage :?= )"(?:redislock: )?([^"]+)"`),
 	"Warn":  regexp.MustCompile(`(?:slog\.LevelWarn, (?:[\w.()]+|""), |\.Warn\(|const text = )"(?:redislock: )?([^"]+)"`),
-	"Info":  regexp.MustCompile(`(?:slog\.LevelInfo, (?:[\w.()]+, |"", )?|e\.refuse\(conn, |Log\.Info\()"(?:redislock: )?([^"]+)"`),
+	"Info":  regexp.MustCompile(`(?:slog\.LevelInfo, (?:[\w.()]+, |"", )?|e\.recordRefusal\(conn, |Log\.Info\()"(?:redislock: )?([^"]+)"`),
 }
 
 // docs/observing.md has every record that the library logs, and its level.
