@@ -62,6 +62,7 @@ func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 	for _, o := range b.Requests {
 		o.MarkSent(b.Began)
 		o.target = o.slot()
+		o.follow = o.follow || o.kind == opProbe && b.FollowsRedirect // the client may take it to an importing server too
 		b.endsLinger = b.endsLinger || o.endsLinger
 		if o.release == releaseLinger && o.ticket.currentLine() != nil { // a local caller wants the key by now
 			o.fallBack(wantedHere)

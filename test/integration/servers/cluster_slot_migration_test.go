@@ -284,3 +284,32 @@ func TestClusterRunsNoPartialScriptDuringSlotMigration(t *testing.T) {
 		}
 	}
 }
+
+// A probe that follows an ASK finds no subscriber at the importing server, and that is no fault.
+func TestSlotMigrationRaisesNoSubscriptionAlert(t *testing.T) {
+	harness.Parallel(t)
+	harness.SkipIfShort(t)
+	c := redistest.StartCluster(t, 2, 0)
+	client := c.Client(nil)
+	var log harness.LogBuffer
+	m := harness.NewManager(t, client, redislock.WithKeyspaceEvents(redislock.KeyspaceOff), redislock.WithLogger(log.Logger()))
+	require.NoError(t, client.Set(ctx, "key", "another program's, so it is rechecked every second", time.Hour).Err())
+	l := m.Lock(ctx, "key", time.Minute)
+	harness.AwaitWaiters(t, client, "key", 1)
+
+	slot := slotOf(t, client, "key")
+	to := harness.OtherMaster(t, c, slot)
+	require.NoError(t, c.BeginMove(slot, to))
+	require.NoError(t, c.MoveKeys(slot, to))
+	importing := c.Node(to)
+	harness.Eventually(t, "several probes have followed", func() bool {
+		var calls int
+		_, _ = fmt.Sscanf(importing.InfoMap(ctx, "commandstats").Item("Commandstats", "cmdstat_pubsub|shardnumsub"), "calls=%d", &calls)
+		return calls >= 6
+	})
+	require.NotContains(t, log.String(), "level=ERROR")
+
+	require.NoError(t, c.EndMove(slot, to))
+	require.NoError(t, client.Del(ctx, "key").Err())
+	harness.Serve(t, l)
+}
