@@ -80,5 +80,5 @@ func ExampleWithSlowWait() {
 	fmt.Println(err)
 	// Output:
 	// msg="redislock: a caller has waited a long time" key=order:42 place=1
-	// redislock: acquire "order:42": lock not acquired: its turn did not come within 4s: held by "billing", place 1 in the line
+	// redislock: acquire "order:42": lock not acquired: its turn did not come within 4s: held by "billing", place 1 in the queue
 }

@@ -145,7 +145,7 @@ func ExampleLockManager_Acquire() {
 	_, err := manager.Acquire(context.Background(), "report", time.Minute,
 		redislock.WithWaitTimeout(2*time.Second)) // of which the context knows nothing
 	fmt.Println(err)
-	// Output: redislock: acquire "report": lock not acquired: its turn did not come within 2s: held by "billing", place 1 in the line
+	// Output: redislock: acquire "report": lock not acquired: its turn did not come within 2s: held by "billing", place 1 in the queue
 }
 
 // One process runs the job that is due, and the others skip it.

@@ -147,7 +147,7 @@ func (e *HeldError) Error() string {
 		}
 	}
 	if e.Place > 0 {
-		text += fmt.Sprintf(", place %d in the line", e.Place)
+		text += fmt.Sprintf(", place %d in the queue", e.Place)
 	}
 	return text
 }

@@ -47,7 +47,7 @@ func (t *telemetry) instrument(meter metric.Meter) error {
 
 	held := gauge("redislock.held", "{lock}", "Locks that are held.")
 	waiting := gauge("redislock.waiting", "{call}", "Calls that wait for a lock.")
-	handovers := counter("redislock.handovers", "{lock}", "Locks that were acquired after a wait in line.")
+	handovers := counter("redislock.handovers", "{lock}", "Locks that were acquired after a wait in the queue.")
 	renewals := counter("redislock.renewals", "{renewal}", "Lease renewals. A renewal is late if less than a third of the lease was left.")
 	deadlocks := counter("redislock.deadlocks", "{call}", "Calls that failed in order to resolve a deadlock.")
 	losses := counter("redislock.losses", "{lock}", "Locks that were lost while held.")

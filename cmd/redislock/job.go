@@ -49,7 +49,7 @@ func (j *job) flags(cmd *cobra.Command) {
 	flags.StringVarP(&j.script, "command", "c", "", "run this text with sh -c, in place of COMMAND")
 	flags.StringVar(&j.events, "keyspace-events", "auto", "auto: switch the server's keyspace events on when waiting; passive: use them if they are on, and change no configuration; off")
 	durationVar(flags, &j.maxTTL, "restart-guard", "", 0, "the longest TTL of any program: after a restart, flush or failover of Redis, wait this long before taking a lock (default: no guard)")
-	j.poll.flag(flags, "wait without a line, and try this often: beside programs that poll, or on a server without SUBSCRIBE (default: wait in line)")
+	j.poll.flag(flags, "wait without a queue, and try this often: beside programs that poll, or on a server without SUBSCRIBE (default: wait in the queue)")
 }
 
 // parse reads KEY [flags] [--] COMMAND …, and looks up the command before any waiting begins. The flags before KEY

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// polling is the value of --poll, the interval of WithPolling. It is 0 if callers wait in line.
+// polling is the value of --poll, the interval of WithPolling. It is 0 if callers wait in the queue.
 type polling struct{ duration }
 
 var errInterval = errors.New("must be from 1ms to 1h, such as 100ms")

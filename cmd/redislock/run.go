@@ -52,7 +52,7 @@ REDISLOCK_TOKEN. A duration looks like 30 (seconds), 500ms, 5m, 1h30m or 1d.`,
 				return usage("--conflict-exit-code must be from 0 to 255")
 			}
 			if j.poll.on() && (c.shared || c.permits > 0) {
-				return usage("--shared and --permits need a line: leave out --poll")
+				return usage("--shared and --permits need a queue: leave out --poll")
 			}
 			c.try = c.try || cmd.Flags().Changed("wait") && c.wait == 0
 			opts := []redislock.LockOption{redislock.WithAutoRenew(redislock.UntilUnlock), j.note(cmd)}
@@ -176,7 +176,7 @@ func (c *claim) notAcquired(ctx context.Context, m *redislock.LockManager, key s
 		}
 	}
 	if flagForPolling(err.Error()) != "" {
-		return err // this process cannot join the line, which must not go unnoticed
+		return err // this process cannot join the queue, which must not go unnoticed
 	}
 	return &exit{code: c.conflict, err: err, usual: true}
 }

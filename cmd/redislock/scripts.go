@@ -22,7 +22,7 @@ import (
 // inside a script, or run a script with other guarantees than Redis gives.
 
 // usePolling is the remedy for all that only the line in Redis needs.
-const usePolling = "use WithPolling in programs and --poll here, which wait without a line"
+const usePolling = "use WithPolling in programs and --poll here, which wait without a queue"
 
 // scripts examines how the server runs scripts.
 func (t trial) scripts(ctx context.Context) {

@@ -80,7 +80,7 @@ func (nt *Notifier) HoldEnded(l *lock.Lease) {
 	nt.eraseDescription(l)
 }
 
-// OnQueuedRelease stops startTimer when the last held lock is released after a long wait in line: the timer would
+// OnQueuedRelease stops startTimer when the last held lock is released after a long wait in the queue: the timer would
 // otherwise fire needlessly after every turn. After a short wait, one timer serves many turns, and is left running.
 func (nt *Notifier) OnQueuedRelease(l *lock.Lease) {
 	n := &nt.notices

@@ -8,7 +8,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// Callers cannot wait in line on a server without SUBSCRIBE. The manager tests for the command soon after its first lock,
+// Callers cannot wait in the queue on a server without SUBSCRIBE. The manager tests for the command soon after its first lock,
 // so that the warning comes before the first contention.
 
 // subscribeTestDelay delays the test for SUBSCRIBE, so that short-lived programs and managers that subscribe anyway skip
@@ -46,6 +46,6 @@ func (nt *Notifier) reportIfNoSubscribe(err error) bool {
 	nt.Mu.Lock()
 	be.OnSubscribeUnsupported()
 	nt.Mu.Unlock()
-	nt.Alert(slog.LevelWarn, "", "this server has no SUBSCRIBE, so callers cannot wait in line: use WithPolling", "cause", err)
+	nt.Alert(slog.LevelWarn, "", "this server has no SUBSCRIBE, so callers cannot wait in the queue: use WithPolling", "cause", err)
 	return true
 }

@@ -209,4 +209,4 @@ func (be *Backend) Check(_ time.Duration, o *lock.LockOptions) error {
 	return nil
 }
 
-var errPollingNotShared = errs.Invalid("WithPolling: readers and permits need a line, so that no writer starves")
+var errPollingNotShared = errs.Invalid("WithPolling: readers and permits need a queue, so that no writer starves")

@@ -208,7 +208,7 @@ func (be *Backend) confirmLast(ln *line) {
 // losses before and after its call.
 func (be *Backend) rejoin(ln *line) {
 	ln.ensureWait().losses++
-	be.Warn("line was lost in Redis, joining again", "key", ln.Key, "waiters", ln.Length)
+	be.Warn("the queue was lost in Redis, joining again", "key", ln.Key, "waiters", ln.Length)
 	for t := ln.first(); t != nil; t = t.next() {
 		switch {
 		case !t.status.Joined(), t.status.Acquiring():

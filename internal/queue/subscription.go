@@ -46,7 +46,7 @@ func (e *events) init(s *shard) {
 			if be.polls() {
 				return
 			}
-			be.Alert(slog.LevelWarn, "", "cannot subscribe to grants: waiters cannot join the line, and get a key only if nobody else waits",
+			be.Alert(slog.LevelWarn, "", "cannot subscribe to grants: waiters cannot join the queue, and get a key only if nobody else waits",
 				"cause", cause, "for", lasted.Round(100*time.Millisecond))
 		},
 	}, e)

@@ -305,7 +305,7 @@ func (be *Backend) moveToItsSlot(ln *line) {
 
 var (
 	errCluster           = errors.New("the server is part of a Redis Cluster: NewLockManager needs a redis.ClusterClient")
-	errNoClock           = errors.New("this server refuses TIME inside scripts, which the line needs: use WithPolling")
+	errNoClock           = errors.New("this server refuses TIME inside scripts, which the queue needs: use WithPolling")
 	errClosesConnections = errors.New("the server closes each connection without an answer: it may expect TLS, or be a proxy that does not know HELLO, such as twemproxy")
 	errNoWait            = errors.New("replicas cannot be asked: Redis refuses WAIT")
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-var errNoLine = errs.Invalid("a quorum has no line: readers and permits need a single server, a Sentinel or a cluster")
+var errNoLine = errs.Invalid("a quorum has no queue: readers and permits need a single server, a Sentinel or a cluster")
 
 // Check rejects a TTL that a quorum cannot keep, and options that need several steps to be atomic across nodes.
 func (be *Backend) Check(ttl time.Duration, o *lock.LockOptions) error {

@@ -58,7 +58,7 @@ func TestAcquireIsLockAndWait(t *testing.T) {
 		defer cancel()
 		none, err := m.Acquire(short, "key", time.Minute)
 		require.Nil(t, none)
-		harness.RequireError(t, err, "acquire", "key", `context deadline exceeded: held by "me", place 1 in the line`)
+		harness.RequireError(t, err, "acquire", "key", `context deadline exceeded: held by "me", place 1 in the queue`)
 		require.NoError(t, next.Unlock())
 	})
 }
@@ -163,7 +163,7 @@ func TestWaitTimeoutBoundsOnlyTheWait(t *testing.T) {
 		require.Equal(t, 1, harness.Waiters(t, b.Client, "key"))
 		err := l.Wait().Err
 		require.Equal(t, 5*time.Second, time.Since(began))
-		harness.RequireError(t, err, "lock", "key", `lock not acquired: its turn did not come within 5s: held by "me", place 1 in the line`)
+		harness.RequireError(t, err, "lock", "key", `lock not acquired: its turn did not come within 5s: held by "me", place 1 in the queue`)
 		require.ErrorIs(t, err, redislock.ErrNotAcquired)
 		require.NotErrorIs(t, err, context.DeadlineExceeded)
 		synctest.Wait()

@@ -51,7 +51,7 @@ func TestEveryErrorNamesCallAndKey(t *testing.T) {
 		waiter = m.Lock(cancelled, "key", time.Minute)
 		synctest.Wait()
 		cancel(errors.New("one\ntwo"))
-		harness.RequireError(t, waiter.Wait().Err, "lock", "key", `context canceled: one; two: held by "me", place 1 in the line`)
+		harness.RequireError(t, waiter.Wait().Err, "lock", "key", `context canceled: one; two: held by "me", place 1 in the queue`)
 		harness.RequireError(t, m.Lock(ctx, "key", 0).Err(), "lock", "key", "invalid argument: ttl is 0s: want 1ms or more")
 		require.NoError(t, holder.Unlock())
 	})

@@ -75,7 +75,7 @@ func TestContextErrorNamesTheHolder(t *testing.T) {
 		began := time.Now()
 		_, err := b.Manager.Acquire(short, "key", time.Minute)
 		require.Equal(t, time.Second, time.Since(began))
-		require.ErrorContains(t, err, `context deadline exceeded: held by "me", place 1 in the line`)
+		require.ErrorContains(t, err, `context deadline exceeded: held by "me", place 1 in the queue`)
 		require.NoError(t, holder.Unlock())
 	})
 }

@@ -115,7 +115,7 @@ func TestLocalHandoverOnAHighLatencyLink(t *testing.T) {
 	}
 }
 
-// The first of a local handover returns from Unlock when Redis has said who follows, so that it cannot join the line a round trip
+// The first of a local handover returns from Unlock when Redis has said who follows, so that it cannot join the queue a round trip
 // ahead of them. It does not wait for long, nor beyond its context.
 func TestFirstUnlockOfALocalHandoverWaitsBrieflyForRedis(t *testing.T) {
 	const way = time.Millisecond

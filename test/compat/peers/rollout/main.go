@@ -72,7 +72,7 @@ type row struct {
 	peer     string
 	events   bool
 	upgraded int           // how many instances are new
-	poll     time.Duration // of the new ones; 0 if they wait in line
+	poll     time.Duration // of the new ones; 0 if they wait in the queue
 
 	old, new          side
 	holders, overlaps atomic.Int64
