@@ -112,7 +112,9 @@ func TestClusterHasAMarkerForEachSlot(t *testing.T) {
 	harness.SkipIfShort(t)
 	c := redistest.StartCluster(t, 2, 0)
 	client := c.Client(nil)
-	marker := func(key string) string { return protocol.HistoryKey + ":{" + protocol.SlotTag(protocol.SlotOf(key)) + "}" }
+	marker := func(key string) string {
+		return protocol.HistoryKey + ":{" + protocol.SlotTag(protocol.SlotOf(key)) + "}"
+	}
 
 	flush := func() {
 		require.NoError(t, client.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error { return node.FlushAll(ctx).Err() }))
