@@ -37,6 +37,7 @@ func startCluster(dir string, env []string, replaces bool) (site, error) {
 				s.close()
 				return nil, err
 			}
+			server.Args = append(server.Args, "--cluster-node-timeout", fmt.Sprint(patience.Milliseconds())) // after a restart
 		}
 	}
 	for i := range 3 {
@@ -143,7 +144,13 @@ const electionsApart = 4500 * time.Millisecond
 
 func (s *clusterSite) kill(e *episode) {
 	e.count("kill -9 of a master", "")
-	e.must(s.pairs[e.below(3)].kill(e, func(int) error { return nil }))
+	p := s.pairs[e.below(3)]
+	e.must(p.kill(e, func(heir int) error {
+		if e.fault.replaces {
+			return nil
+		}
+		return takeOver(p, heir)
+	}))
 	e.work()
 }
 
@@ -153,9 +160,14 @@ func (s *clusterSite) outlive(e *episode, stands bool) {
 		if stands {
 			return nil
 		}
-		return until("the replica takes over", func(ctx context.Context) error {
-			return p.admins[heir].Do(ctx, "cluster", "failover", "takeover").Err()
-		})
+		return takeOver(p, heir)
 	}, func(int) error { return nil }))
 	e.work()
+}
+
+// takeOver promotes a replica without an election.
+func takeOver(p *pair, heir int) error {
+	return until("the replica takes over", func(ctx context.Context) error {
+		return p.admins[heir].Do(ctx, "cluster", "failover", "takeover").Err()
+	})
 }

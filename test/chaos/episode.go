@@ -139,6 +139,9 @@ func (e *episode) run(hurt time.Duration) (out outcome, err error) {
 	e.log.Add(history.Event{At: out.healedAt, Kind: history.Healed})
 
 	time.Sleep(e.fault.maxTTL() + 500*time.Millisecond)
+	if e.fault.guarded {
+		time.Sleep(e.fault.maxTTL() + 2*time.Second) // so that a wait that is too long shows
+	}
 	e.tellWorkers("stop")
 	if e.fault.parks() {
 		if e.fault.on != quorum { // which has no line, and whose waiters do poll

@@ -28,7 +28,7 @@ func losses(guarded bool) (all []fault) {
 		case sentinel, cluster:
 			own = append(own,
 				fault{name: "kill -9 of the master, restart empty", second: restarted, longest: outlastingTTL, inject: restartMaster},
-				fault{name: "kill -9 of a master whose replica lags", second: replaced, longest: outlastingTTL, replaces: true, inject: killMaster},
+				fault{name: "kill -9 of a master whose replica lags", second: replaced, longest: outlastingTTL, replaces: on.kind == sentinel, inject: killMaster},
 			)
 		default:
 			continue
@@ -82,6 +82,7 @@ func (p *pair) restartEmpty() error {
 	if err := master.Run(); err != nil {
 		return err
 	}
-	p.turn(p.at)
-	return nil
+	err := p.follow(1 - p.at)
+	p.turn(p.at) // only now, as the first replica changes the id of the history
+	return err
 }

@@ -59,6 +59,9 @@ func (r *run) stoppedForEver(p *process) bool {
 func (r *run) checkIdle(key string) {
 	const guarantee, checker = "G5", "no idle key"
 	begin := r.HealedAt + int64(r.MaxTTL) + int64(mayWait)
+	if r.Guarded { // the wait begins with the first check, which a waiter makes at the end of the lease that it knows of
+		begin += int64(r.MaxTTL)
+	}
 	var waits, held intervals
 	for _, o := range r.byKey[key] {
 		if from, to := o.waits(); !o.try {
