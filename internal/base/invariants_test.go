@@ -39,9 +39,9 @@ func TestChecksRunBeforeTheMutexIsReleased(t *testing.T) {
 		m.AssertHeld()
 		runs++
 	})
-	m.Lock()
-	m.Unlock()
-	m.Lock()
-	m.Exit()
+	for _, release := range []func(){m.Unlock, m.Exit} {
+		m.Lock()
+		release()
+	}
 	require.Equal(t, 2, runs)
 }
