@@ -87,7 +87,7 @@ func TestEachDocumentedPermissionIsNeeded(t *testing.T) {
 func TestNoScriptNeedsAnUndocumentedPermission(t *testing.T) {
 	further := map[string][]string{
 		"break.lua": {"+hget", "+hexists"}, "describe.lua": {"+hget", "+hset"}, "erase.lua": {"+hget"}, "inspect.lua": {"+hgetall", "+zrangebyscore"},
-		"leader.lua": {"+hmget"}, "proclaim.lua": {"+hget", "+hset", "+hexists"}, "ring.lua": {"+hgetall"}, "vote.lua": {"+info"},
+		"leader.lua": {"+hmget"}, "proclaim.lua": {"+hget", "+hset", "+hexists"}, "ring.lua": {"+hgetall"}, "vote.lua": {"+info"}, "history.lua": {"+info"},
 		"limit.lua": {"+persist"}, "sharing.lua": {"+zrangebyscore", "+info"},
 	}
 	page, err := os.ReadFile("../../../docs/redis.md")
