@@ -149,9 +149,10 @@ func TestFlushBetweenAcquisitionAndCheck(t *testing.T) {
 		var done atomic.Bool
 		s.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 			at := slices.IndexFunc(cmds, func(cmd redis.Cmder) bool { return harness.IsScript(cmd, "history.lua") })
-			if at < 1 || done.Swap(true) {
+			if at < 0 || len(cmds) == 1 || done.Swap(true) {
 				return next(ctx, cmds)
 			}
+			at = max(at, 1) // between the two, whichever comes first
 			_ = next(ctx, cmds[:at])
 			s.Server.FlushAll()
 			return next(ctx, cmds[at:])
