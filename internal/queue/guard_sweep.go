@@ -30,12 +30,17 @@ func (*checks) shouldRetry(_ *Backend, o *op, _ error, _ time.Time) bool {
 }
 
 func (*checks) complete(_ *Backend, o *op, s *shard, err error, now time.Time) {
+	done := o.check.done
+	if done == nil { // a late reply to a check that was given up
+		return
+	}
+	o.check.done = nil
 	var reply any
 	if err == nil {
 		reply = o.Cmd.Val()
 	}
 	s.readCheck(o.check, reply, err, o.Sent, now)
-	o.check.done()
+	done()
 }
 
 // submitCheck submits a check by itself.
