@@ -28,7 +28,7 @@ func (m *LockManager) Session(ctx context.Context) context.Context { return m.ma
 // unlocked, in any order. Each Lock has its own Done channel. If the lease is lost, all of these locks are lost.
 //
 // If ttl is longer than the time left on the lease, the lease is first extended. It is never shortened, and TTLs do not
-// add up. Unless the lock was already being renewed, WithAutoRenew applies from the reentry until this Lock is
+// add up. Unless the lock is still being renewed, WithAutoRenew applies from the reentry until this Lock is
 // unlocked. A reader may reenter a key that its session holds exclusively; the reverse still fails with ErrReentrant.
 //
 // A reentry ends a run of local handovers (see WithoutLocalHandover): the waiters that would have followed go back to

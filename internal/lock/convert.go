@@ -101,7 +101,7 @@ func (c *Conversion) Renewed(sent time.Time, remaining time.Duration, now time.T
 	l.LoseIfExpired(now)
 	if c.Renews > 0 && remaining > 0 && l.state == Held && l.renewal != nil {
 		remaining = l.TrustedRemaining(remaining, sent, now)
-		l.applyExtension(l, l.capToMaxHold(sent.Add(remaining-l.table.Drift(remaining))))
+		l.applyExtension(l, l.table.notAfter(sent.Add(remaining-l.table.Drift(remaining)), l.renewal.end))
 	}
 }
 

@@ -85,7 +85,7 @@ func (l *Lock) waitTimedOut() {
 	reasons := []error{errs.ErrNotAcquired, fmt.Errorf("its turn did not come within %v", l.Options.Wait)}
 	if asked := l.InRedis(); asked.Failure() != nil {
 		reasons = append(reasons, asked.Failure())
-	} else if p := asked.Driver.Progress(); p.InFlight && !p.Waits && l.Line.Contended.IsZero() {
+	} else if p := asked.Driver.Progress(); l.IsReentry() || p.InFlight && !p.Waits && l.Line.Contended.IsZero() {
 		reasons = append(reasons, errs.ErrNoAnswer) // Redis has not reported the key as taken
 	}
 	l.abandonWait(errs.Causes(reasons...))
@@ -101,7 +101,7 @@ func (l *Lock) abandonWait(reason error) {
 	case heldBack != nil:
 		l.SetFailure(heldBack) // for the error of a multi-key lock
 		l.Abandon(errs.Causes(reason, heldBack))
-	case l.Try, ln.Contended.IsZero() && ln.Holder == nil:
+	case l.Try, l.IsReentry(), ln.Contended.IsZero() && ln.Holder == nil:
 		l.Abandon(reason)
 	default:
 		table.notifier.Refuse(&l.Lease, reason)

@@ -163,7 +163,7 @@ func (l *Lease) ExtensionEnded(ext Extension, sent time.Time, remaining int64, e
 		d := l.TrustedRemaining(time.Duration(min(remaining, clock.MaxTTL.Milliseconds()))*time.Millisecond, sent, now)
 		validUntil := sent.Add(d - table.Drift(d))
 		if ext.IsRenewal {
-			validUntil = l.capToMaxHold(validUntil)
+			validUntil = l.table.notAfter(validUntil, l.renewal.end)
 		}
 		l.applyExtension(requester, validUntil)
 		table.notifier.OnHeld(l, now)

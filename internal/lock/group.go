@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"maps"
 	"slices"
 	"time"
 )
@@ -125,16 +126,17 @@ func (l *Lease) extensionRequester(ext Extension) *Lease {
 	return requester
 }
 
-// applyExtension prolongs l, and those members of its group to which the extension applies.
+// applyExtension prolongs l, and those members of its group to which the extension applies. In a group of readers,
+// what one session requests does not apply to the others.
 func (l *Lease) applyExtension(requester *Lease, validUntil time.Time) {
 	l.Prolong(validUntil)
-	if requester != l && !l.Group.hasHost() {
-		requester.Prolong(validUntil)
-		return
-	}
 	for _, member := range l.Members() {
-		if member.state == Held && l.Group.isRenewedFor(member) {
+		switch {
+		case member.state != Held:
+		case l.Group.hasHost(), member == requester, requester != l && requester.InSession() && requester.caller.session == member.caller.session:
 			member.Prolong(validUntil)
+		case requester == l:
+			member.Prolong(l.table.notAfter(validUntil, l.Group.renewalEnd(member)))
 		}
 	}
 }
@@ -209,21 +211,18 @@ func (l *Lease) hasOtherLocks() bool {
 	return g != nil && (len(g.Members) > 1 || len(g.Members) == 1 && g.hasHost() && !g.Lease.callerUnlocked)
 }
 
-// isRenewedFor reports whether a renewal of the group's lease applies to a member. A renewal that a re-entry has
-// requested does not apply to readers of other sessions in the same group.
-func (g *Group) isRenewedFor(lease *Lease) bool {
-	if g.hasHost() || lease.renews {
-		return true
+// renewalEnd returns until when renewals of a reader group's lease apply to a member: the latest MaxHold of the member
+// and of its session's locks in the group. It returns 0 if none of them has WithAutoRenew.
+func (g *Group) renewalEnd(member *Lease) time.Duration {
+	end := member.renewedUntil()
+	if !member.InSession() {
+		return end
 	}
-	if !lease.InSession() {
-		return false
-	}
-	s := lease.caller.session
-	renews := func(l *Lock) bool { return l.session == s && l.Group == g && l.Options.Renew }
-	for reentry := range lease.table.reentries {
-		if renews(reentry) {
-			return true
+	s := member.caller.session
+	for _, l := range slices.AppendSeq(slices.Clip(s.heldOn(member.Key)), maps.Keys(member.table.reentries)) {
+		if l.session == s && l.Group == g {
+			end = max(end, l.renewedUntil())
 		}
 	}
-	return slices.ContainsFunc(s.heldOn(lease.Key), renews)
+	return end
 }

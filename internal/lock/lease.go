@@ -90,7 +90,7 @@ type Lease struct {
 	role           role
 	Try            bool // the call fails instead of waiting for a taken key
 	Detached       bool // the lease is gone, but its key stays in Redis
-	renews         bool // auto-renewed, because of its own options or a re-entry's: see renewFor
+	renews         bool // auto-renewed, because of its own options or a re-entry's: see renewForReentries
 	reuse          reuse
 	lateGrants     uint8
 	callerUnlocked bool  // the host has unlocked, but the members still use the lease: see reentry.go

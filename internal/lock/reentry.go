@@ -32,8 +32,8 @@ func (l *Lock) reenter(outer *Lock) bool {
 	if l.session != nil {
 		l.session.add(l)
 	}
-	if l.Options.Renew && !shared.renews {
-		g.renewFor(&l.Lease, now)
+	if l.Options.Renew {
+		g.renewForReentries(now)
 	}
 	if shared.ValidUntil.Sub(now) >= l.TTL-table.Drift(l.TTL) {
 		l.HoldMember(now)

@@ -32,10 +32,10 @@ func (table *Table) maxHoldEnd(o *LockOptions, now time.Time) time.Duration {
 	return table.offset(now) + o.MaxHold
 }
 
-// capToMaxHold limits validUntil to the end of MaxHold, which a renewal that Redis ran late must not exceed.
-func (l *Lease) capToMaxHold(validUntil time.Time) time.Time {
-	if at := l.table.offset(validUntil); at > l.renewal.end {
-		return validUntil.Add(l.renewal.end - at)
+// notAfter limits validUntil to the end of a MaxHold, which a renewal that Redis ran late must not exceed.
+func (table *Table) notAfter(validUntil time.Time, end time.Duration) time.Time {
+	if at := table.offset(validUntil); at > end {
+		return validUntil.Add(end - at)
 	}
 	return validUntil
 }
@@ -48,17 +48,20 @@ const maxRenewals = 30
 
 // scheduleRenewal schedules the next renewal, unless one is scheduled already.
 func (l *Lease) scheduleRenewal(now time.Time) {
-	table, ttl := l.table, l.renewal.ttl
-	if table.Closed() || table.ClientErr != nil || table.renewals.contains(l) {
-		return
-	}
+	ttl := l.renewal.ttl
 	// A lease that was granted or renewed late has less than a TTL left.
 	wait := max(min(ttl, l.ValidUntil.Sub(now))/RenewalsPerTTL, ttl/maxRenewals)
 	if l.extras().inflatedUntil != 0 {
 		wait = min(ttl/maxRenewals, time.Second)
 	}
-	table.renewals.push(l, table.offset(now)+wait)
-	table.renewals.rearm(table.offset(now))
+	l.scheduleRenewalIn(wait, now)
+}
+
+func (l *Lease) scheduleRenewalIn(wait time.Duration, now time.Time) {
+	if table := l.table; !table.Closed() && table.ClientErr == nil && !table.renewals.contains(l) {
+		table.renewals.push(l, table.offset(now)+wait)
+		table.renewals.rearm(table.offset(now))
+	}
 }
 
 // renewalEnded schedules the next renewal after the previous one was answered or has failed.
@@ -91,24 +94,34 @@ func (l *Lease) RestartRenewals(now time.Time) {
 	l.scheduleRenewal(now)
 }
 
-// renewFor starts to renew the group's lease with the options of a re-entry.
-func (g *Group) renewFor(reentry *Lease, now time.Time) {
+// renewForReentries is called when a re-entry with WithAutoRenew comes or goes. It renews the group's lease with the
+// options of the re-entry whose MaxHold ends last, unless the lease is still renewed by its own options.
+func (g *Group) renewForReentries(now time.Time) {
 	shared := g.Lease
-	g.renewedFor = reentry
-	shared.renews = true
-	shared.renewal = shared.table.newRenewal(reentry.Options, reentry.Began)
-	shared.scheduleRenewal(now)
-}
-
-// transferRenewals stops the renewals that a leaving re-entry requested, and continues them for another re-entry with
-// WithAutoRenew, if there is one.
-func (g *Group) transferRenewals() {
+	if shared.state != Held || g.renewedFor == nil && shared.renews && !shared.renewal.capped {
+		return
+	}
 	g.renewedFor = nil
-	g.Lease.stopRenewing()
 	for _, l := range g.Members {
-		if l.IsReentry() && l.renews && !l.HasEnded() && g.Lease.state == Held {
-			g.renewFor(l, time.Now())
-			return
+		if l.IsReentry() && l.renews && !l.HasEnded() && (g.renewedFor == nil || l.renewedUntil() > g.renewedFor.renewedUntil()) {
+			g.renewedFor = l
 		}
 	}
+	if l := g.renewedFor; l != nil {
+		shared.renews, shared.renewal = true, shared.table.newRenewal(l.Options, l.Began)
+		shared.scheduleRenewalIn(min(l.Options.ttl, shared.ValidUntil.Sub(now))/RenewalsPerTTL, now)
+	} else {
+		shared.stopRenewing()
+	}
+}
+
+// renewedUntil returns when a member of a group reaches its MaxHold (see Table.offset), or 0 without WithAutoRenew.
+func (l *Lease) renewedUntil() time.Duration {
+	switch {
+	case !l.renews:
+		return 0
+	case l.IsReentry():
+		return l.table.maxHoldEnd(l.Options, l.Began)
+	}
+	return l.table.maxHoldEnd(l.Options, l.HeldSince())
 }

@@ -137,7 +137,7 @@ func (l *Lease) ReportFoundLost() {
 func (l *Lease) reportExtension(remaining int64, err error, now time.Time) {
 	if l.IsGroup() {
 		for _, member := range l.Members() {
-			if l.Group.isRenewedFor(member) {
+			if l.Group.hasHost() || l.Group.renewalEnd(member) > 0 {
 				member.reportExtension(remaining, err, now)
 			}
 		}

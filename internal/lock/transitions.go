@@ -312,7 +312,7 @@ func (l *Lease) leaveGroup() {
 	}
 	g := l.Group
 	if g.renewedFor == l {
-		g.transferRenewals()
+		g.renewForReentries(time.Now())
 	}
 	if g.LocalHandover != nil {
 		g.removeInOrder(l)
