@@ -108,14 +108,16 @@ func TestManyTimeoutsShareOneHolderLookup(t *testing.T) {
 		for range 150 {
 			late = append(late, b.Manager.Lock(ctx, "key", time.Minute, redislock.WithWaitTimeout(time.Minute)))
 		}
-		var held *redislock.HeldError
+		longest := 0 // a later lookup finds only those who have not left yet
 		for i, l := range late {
+			var held *redislock.HeldError
 			require.ErrorAs(t, l.Wait().Err, &held)
+			longest = max(longest, held.Info.QueueLen)
 			require.Positive(t, held.Place)
 			require.LessOrEqual(t, held.Place, min(i+1, 101), "some before it may have left")
 			require.Equal(t, ownvalue.ID(holder.Value()), held.Info.Holders[0].ID)
 		}
-		require.Greater(t, held.Info.QueueLen, 100)
+		require.Greater(t, longest, 100)
 		require.NotZero(t, asked.Load())
 		require.LessOrEqual(t, asked.Load(), int32(4), "two may be under way, and sent once more with the script's text")
 		require.NoError(t, holder.Unlock())
