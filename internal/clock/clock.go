@@ -44,13 +44,13 @@ func (s *Server) Contradicts(sent, received time.Time, server time.Duration) boo
 // Known reports whether the clock was ever read.
 func (s *Server) Known() bool { return s.server != 0 }
 
-// At returns what the server's clock will show at t, or a moment earlier.
+// At returns what the server's clock will show at local time t. The result may be slightly early, never late.
 func (s *Server) At(t time.Time) time.Duration {
 	d := t.Sub(s.received)
 	return s.server + d - skew(d)
 }
 
-// Estimate is like At, but assumes that both clocks run at the same rate.
+// Estimate returns what the server's clock will show at local time t, assuming that both clocks run at the same rate.
 func (s *Server) Estimate(t time.Time) time.Duration { return s.server + t.Sub(s.received) }
 
 // Local returns when, on this process's clock, the server's clock showed t, or
@@ -60,5 +60,5 @@ func (s *Server) Local(t time.Duration) time.Time {
 	return s.sent.Add(d - skew(d))
 }
 
-// MaxTTL keeps every sum of a time and a TTL far from overflow.
+// MaxTTL is the longest lease. The limit keeps every sum of a time and a TTL far from overflow.
 const MaxTTL = 100 * 365 * 24 * time.Hour

@@ -42,12 +42,12 @@ type Batch[R any] struct {
 	one       [1]R            // the usual backing array of Requests, so a lone request allocates nothing more
 	stamp     *stamp          // records when the batch is written
 	ctx       context.Context // cancelled by Close, to end the wait for a connection
-	blocks    bool            // see Limits.Blocking
+	blocks    bool            // the batch may block at the server, as WAIT does: see Limits.Blocking
 	answered  bool            // the server replied, even if with errors
 	followers []R             // requests that have to be sent after this batch: see User.MustFollow
 	hedged    bool            // no more copies of the requests will be sent
 	hedgeAt   time.Time       // when copies may next be sent; zero: when the batch stalls
-	jitter    float64         // see Backoff; 0 until it is needed
+	jitter    float64         // the random factor of Backoff, from 0 to 1; 0 until it is needed
 }
 
 // WasWritten reports whether the batch got a connection, so that the server may have received it.

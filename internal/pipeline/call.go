@@ -13,7 +13,7 @@ import (
 )
 
 // A Policy configures the retries and the timeout of Call. The zero Policy makes one attempt, in the caller's goroutine.
-// The settings nest: RetryTransientFor repeats what Resend does, and Timeout bounds both.
+// The settings nest: each attempt under RetryTransientFor includes the resends of Resend, and Timeout bounds the total.
 type Policy struct {
 	// Resend, if not nil, is the client that the call uses, and declares the request idempotent. The request is sent up
 	// to maxResend times, in about 0.1 s, if the connection breaks, or if Redis cannot serve it yet or on this

@@ -18,7 +18,7 @@ const (
 	// tend to return close together, so with a lower limit some requests wait for most of a round trip.
 	maxInFlight = 12
 
-	// maxStalled bounds the number of stalled batches, until one of them has been stalled for a long time.
+	// maxStalled bounds the number of stalled batches. The bound rises while the oldest stays unanswered.
 	maxStalled = 6
 
 	// maxOutstanding bounds all unanswered batches, stalled ones included: see outstandingLimit.
@@ -32,7 +32,7 @@ const batchSpacing = 125 * time.Microsecond
 // falls.
 const latencyTolerance = 1.25
 
-// repliesPerBatch is how many replies a server must have given for each batch that may be in flight.
+// repliesPerBatch sets the slow start: the in-flight limit rises by one for every so many replies of the server.
 const repliesPerBatch = 2
 
 // inFlightLimit returns how many batches may be in flight at a time. At the limit, a request waits for a batch to return.

@@ -38,7 +38,7 @@ const (
 	sending   phase = iota // goroutines send in the background
 	suspended              // nothing is sent: see Suspend
 	closed                 // only Server.Drain sends
-	drained                // whoever submits a request has to call drain
+	drained                // the last requests were sent; whoever submits another has to call drain
 )
 
 // Init prepares a dispatcher. drain sends the remaining requests of all servers; it is called without the mutex, after

@@ -11,7 +11,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// flush sends a batch and any that follow it. Leave starts it as a goroutine. A few of these goroutines are kept for
+// flush sends a batch and any that follow it. BeforeExit starts it as a goroutine. A few such goroutines are kept for
 // reuse, as growing a new stack costs as much as a system call; Close ends them, and Join waits for them.
 func (s *Server[R]) flush(b *Batch[R]) {
 	defer s.dispatcher.flushes.Done()
@@ -64,7 +64,7 @@ func (s *Server[R]) sendAll(b *Batch[R], pipes *pipes) (stale bool) {
 	return stale
 }
 
-// park waits for the next batch. It returns nil if this goroutine is to end.
+// park blocks an idle sending goroutine until there is another batch. It returns nil if the goroutine is to end.
 func (s *Server[R]) park() *Batch[R] {
 	m := s.dispatcher.mu
 	for {

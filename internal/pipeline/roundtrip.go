@@ -10,7 +10,7 @@ import (
 
 // A RoundTrip tracks a server's response times. The shortest recent time estimates the network's round trip.
 type RoundTrip struct {
-	began      time.Time     // the start of the window
+	began      time.Time     // the start of the current window for the minimums below
 	shortest   windowedMin   // the shortest single reply
 	lowestMean windowedMin   // the lowest mean of meanSamples consecutive replies
 	sum        time.Duration // the total time of the replies for the next mean
@@ -57,9 +57,9 @@ func (r *RoundTrip) Estimate() time.Duration { return r.shortest.get() }
 // ConnectTime returns how long the client needed to connect, including name lookup and authentication, or 0 if unknown.
 func (r *RoundTrip) ConnectTime() time.Duration { return r.connect }
 
-// unloadedLatency estimates the mean latency without load. Jitter is always present, whereas load varies with the batches
-// in flight, so the estimate is the lowest recent mean. It is capped at one and a half round trips, so that constant load
-// is not mistaken for jitter.
+// unloadedLatency estimates the mean response time of an idle server, network jitter included, as the lowest recent mean.
+// The estimate is capped at one and a half round trips, so that a server under constant load is not mistaken for an
+// idle one behind a jittery network.
 func (r *RoundTrip) unloadedLatency() time.Duration {
 	rtt := r.Estimate()
 	return min(max(rtt, r.lowestMean.get()), rtt+rtt/2)

@@ -69,8 +69,8 @@ type Server[R Request[R]] struct {
 
 	failures       int       // consecutive failed batches
 	resumeAt       time.Time // the end of the backoff after failures
-	touched        bool      // Exit will call Leave
-	leaveScheduled bool      // a timer will call Leave
+	touched        bool      // releasing the mutex with Exit will call BeforeExit
+	leaveScheduled bool      // a timer will call BeforeExit
 	watchScheduled bool      // a timer will call watchBatches
 }
 
@@ -166,7 +166,7 @@ func (s *Server[R]) IsUnavailable(now time.Time, timeout time.Duration) bool {
 // RTT returns the server's round-trip estimate.
 func (s *Server[R]) RTT() *RoundTrip { return &s.rtt }
 
-// Touch schedules Leave for when the mutex is released, so that pending requests can go out.
+// Touch schedules BeforeExit for when the mutex is released, so that pending requests can go out.
 func (s *Server[R]) Touch() {
 	if !s.touched {
 		s.touched = true
@@ -196,9 +196,9 @@ func (s *Server[R]) BeforeExit() {
 	s.work <- s.Take()
 }
 
-// mayStart reports whether a batch can be sent now. If the batch has to wait, mayStart schedules a call of Leave.
+// mayStart reports whether a batch can be sent now. If the batch has to wait, mayStart schedules another try.
 func (s *Server[R]) mayStart() bool {
-	if s.Backlog() == 0 || s.dispatcher.phase != sending { // Close sends what is left
+	if s.Backlog() == 0 || s.dispatcher.phase != sending { // after Close, only Drain sends
 		return false
 	}
 	if len(s.inFlight) >= minInFlight || !s.resumeAt.IsZero() {
@@ -216,7 +216,7 @@ func (s *Server[R]) mayStart() bool {
 	return true
 }
 
-// scheduleLeave schedules a call of Leave after d, unless one is already scheduled.
+// scheduleLeave schedules a call of BeforeExit after d, unless one is already scheduled.
 func (s *Server[R]) scheduleLeave(d time.Duration) {
 	if s.leaveScheduled {
 		return
@@ -263,7 +263,7 @@ func (s *Server[R]) scheduleResend(at, now time.Time) {
 	}
 	s.resendAt = at
 	s.dispatcher.mu.AfterFirst(at.Sub(now), func() {
-		if s.resendAt.Equal(at) { // otherwise another timer is responsible
+		if s.resendAt.Equal(at) { // otherwise another timer has replaced this one
 			s.resendPostponed(time.Now())
 		}
 	})

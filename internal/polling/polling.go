@@ -16,7 +16,7 @@ const (
 	minPause = 100 * time.Millisecond
 	maxPause = 250 * time.Millisecond
 
-	// The period of the pauses, in pause lengths, without and with another program that wants the key.
+	// A pause begins once in so many pause lengths: rarely by default, and often if another program wants the key.
 	periodAlone      = 10
 	periodWithRivals = 2
 
@@ -26,7 +26,7 @@ const (
 	// maxCredit bounds how long the pauses are skipped to make up for the time that another program held the key.
 	maxCredit = 5 * time.Second
 
-	// minRun is how many consecutive holders of this library make a key count as busy.
+	// minRun is how many consecutive holders of this library a key must have had before managers pause.
 	minRun = 3
 )
 
@@ -40,7 +40,7 @@ func Next(interval, remaining time.Duration) time.Duration {
 	return wait
 }
 
-// Turns is what a manager has seen of the holders of one key.
+// Turns records who has recently held one key, this library or other programs, so that Pause can give the others a turn.
 type Turns struct {
 	holder  string    // the last holder's value
 	run     int       // the number of consecutive holders of this library

@@ -9,17 +9,17 @@ import (
 	"strconv"
 )
 
-// A Chase follows a chain of waits: from a waiter to the holder of its key, on to the key that this holder waits for,
-// and so on until it is back at the start. Each manager adds what it knows about its own locks and forwards the chase.
-// A chase that returns has found a cycle, and goes round once more. If it finds the same waits and holds, they all
-// existed at the same time.
+// A DeadlockProbe is a message that follows a chain of waits: from a waiter to the holder of its key, on to the key that
+// this holder waits for, and so on. Each manager adds what it knows about its own locks and forwards the probe. One trip
+// along the chain is a round. A probe that returns to its start has found a cycle, and makes a second round. If that round
+// finds the same waits and holds, they all existed at the same time.
 //
-// A manager drops the fields that it does not know when it forwards a chase, so none can be added: see Round.
+// A manager drops the fields that it does not know when it forwards a probe, so none can be added: see Round.
 type Chase struct {
-	Manager string   // the manager that started the chase
+	Manager string   // the manager that started the probe
 	Wait    uint64   // the number of the waiting lock in that manager
 	Links   []Link   // the links so far; the last one's holder is a lock of the receiver
-	Before  []uint64 `json:",omitempty"` // the digest of the first round
+	Before  []uint64 `json:",omitempty"` // the Digest of the first trip around the cycle; empty during that trip
 }
 
 // A Link says that one lock waits for another.
@@ -29,7 +29,7 @@ type Link struct {
 	Holder End
 }
 
-// An End is a lock at one end of a link.
+// An End identifies the waiting or the holding lock of a Link.
 type End struct {
 	Manager string
 	Number  uint64 // the lock's number in its manager
@@ -37,8 +37,8 @@ type End struct {
 	Since   int64  `json:",omitempty"` // waiter: when its wait began, in us since the epoch; holder: see Round
 }
 
-// A Round identifies one run of a chase among those that start at the same wait. It is stored in Since of the first
-// link's holder, which every release forwards. It is 0 if the starting manager does not number its rounds.
+// A Round identifies one trip of a DeadlockProbe among those that start at the same wait. It is stored in Since of the first
+// link's holder, a field that all library versions forward. It is 0 if the starting manager does not number its rounds.
 type Round int64
 
 // These flags are the lowest bits of a Round.
@@ -52,13 +52,13 @@ const (
 // NewRound returns the round with the given number, counted from 1, and flags.
 func NewRound(number int64, flags Round) Round { return Round(number<<flagBits) | flags }
 
-// Round returns the round of a chase that has a link.
+// Round returns the number and flags of the probe's current trip. The probe must have a link.
 func (c Chase) Round() Round { return Round(c.Links[0].Holder.Since) }
 
 // maxScoutLinks is the maximum number of links in a round with the Scout flag.
 const maxScoutLinks = 8
 
-// With returns the chase with one more link. A Scout round that has too many keeps only the first link, the link of the
+// With returns the probe with one more link. A Scout round that has too many keeps only the first link, the link of the
 // youngest wait, and the new one.
 func (c Chase) With(link Link) Chase {
 	links := slices.Clip(c.Links)
@@ -78,7 +78,7 @@ func (c Chase) Youngest() Link {
 	return slices.MaxFunc(c.Links, func(a, b Link) int { return a.Waiter.Compare(b.Waiter) })
 }
 
-// MatchesFirstRound reports whether a chase is in its first round, or has so far found the same links as in the first.
+// MatchesFirstRound reports whether a probe is in its first round, or has so far found the same links as in the first.
 func (c Chase) MatchesFirstRound() bool {
 	return c.Before == nil || len(c.Links) <= len(c.Before) && slices.Equal(c.Before[:len(c.Links)], c.Digest())
 }
@@ -108,7 +108,7 @@ func (c Chase) Digest() (digest []uint64) {
 	return digest
 }
 
-// IsConfirmed reports whether the chase is in its second round, and has found the same links as in the first.
+// IsConfirmed reports whether the probe is in its second round, and has found the same links as in the first.
 func (c Chase) IsConfirmed() bool { return slices.Equal(c.Before, c.Digest()) }
 
 func (c Chase) String() string {

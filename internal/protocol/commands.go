@@ -16,7 +16,7 @@ func (c Claim) Append(args []any) []any {
 	return append(args, "set", c.Key, c.Value, "nx", "px", c.TTL)
 }
 
-// Draw draws n tokens at once, without a script.
+// Draw reserves N fencing tokens with one INCRBY, without a script.
 type Draw struct {
 	Fence any
 	N     int
@@ -34,7 +34,7 @@ func (c Wait) Append(args []any) []any {
 	return append(args, "wait", c.Replicas, c.Timeout.Milliseconds())
 }
 
-// Acquire calls acquire.lua, or try.lua.
+// Acquire takes a key or joins its queue, by acquire.lua or try.lua.
 type Acquire struct {
 	Keys       []any // see KeyArgs
 	Value, TTL any
@@ -72,7 +72,7 @@ func (c Acquire) Append(args []any, loaded *Loaded) []any {
 	return append(args, c.Behind)
 }
 
-// Poll calls poll.lua.
+// Poll tries to take a key without joining its queue, by poll.lua.
 type Poll struct {
 	Keys       []any // see KeyArgs
 	Value, TTL any
@@ -85,7 +85,7 @@ func (c Poll) Append(args []any, loaded *Loaded) []any {
 	return appendForeign(append(args, c.Value, c.TTL, c.Now.UnixMicro()), c.Foreign)
 }
 
-// Release calls release.lua.
+// Release releases a key or leaves its queue, by release.lua.
 type Release struct {
 	Keys            []any // see KeyArgs
 	Value           any
@@ -102,7 +102,7 @@ func (c Release) Append(args []any, loaded *Loaded) []any {
 	return appendOptional(args, c.Foreign, c.Kind)
 }
 
-// Free calls free.lua for n locks. After the arguments here, the caller appends all their
+// Free releases N locks for which nobody is known to wait, by free.lua. After the arguments here, the caller appends their
 // keys, then all their queues, and then all their values.
 type Free struct{ N int }
 
@@ -110,7 +110,7 @@ func (c Free) Append(args []any, loaded *Loaded) []any {
 	return append(freeScript.appendCall(args, loaded), 2*c.N)
 }
 
-// Extend calls extend.lua.
+// Extend prolongs a lease, by extend.lua.
 type Extend struct {
 	Key, Value any
 	TTL        time.Duration
@@ -138,7 +138,7 @@ func (c Extend) Append(args []any, loaded *Loaded) []any {
 	return args
 }
 
-// Raise calls raise.lua. Its empty argument is there because a command that begins a batch may not end with a key.
+// Raise lifts the fence to the server's clock, by raise.lua. It ends with an empty argument: see pipeline.User.Pack.
 type Raise struct {
 	Fence any
 	Other any // a key in another slot, so that an endpoint in front of several shards refuses the script; or nil
@@ -151,7 +151,7 @@ func (c Raise) Append(args []any, loaded *Loaded) []any {
 	return append(args, 1, c.Fence, "")
 }
 
-// Probe calls probe.lua.
+// Probe asks whether the master counts this manager as a subscriber, by probe.lua.
 type Probe struct {
 	Key     string // a key that never exists
 	Channel string // the manager's grant channel
@@ -166,7 +166,7 @@ func (c Probe) Append(args []any, loaded *Loaded) []any {
 	return append(probeScript.appendCall(args, loaded), 1, c.Key, c.Channel, count)
 }
 
-// SetLimit calls limit.lua.
+// SetLimit sets the number of permits of a semaphore, by limit.lua.
 type SetLimit struct {
 	Lock   string
 	Keys   []any // see KeyArgs
@@ -194,7 +194,7 @@ func appendKeys(args, keys []any, more string) []any {
 	return append(append(append(args, len(keys)), keys[1:]...), more)
 }
 
-// Convert calls convert.lua.
+// Convert changes the mode of a held lock, by convert.lua.
 type Convert struct {
 	Keys        []any // see KeyArgs
 	Value, Kind string
@@ -214,7 +214,7 @@ func (c Convert) Append(args []any, loaded *Loaded) []any {
 	return append(args, c.Value, c.Kind, c.To, c.ToKind, c.Grants, again, c.TTL.Milliseconds())
 }
 
-// Vote calls vote.lua.
+// Vote asks one node of a quorum for a key, by vote.lua.
 type Vote struct {
 	Lock       string
 	Key, Value any // Key is Lock, boxed
@@ -254,7 +254,7 @@ func (c Confirm) Append(args []any, loaded *Loaded) []any {
 	return append(confirmScript.appendCall(args, loaded), 2, c.Key, c.Fence, c.Value, c.Token)
 }
 
-// Retract calls retract.lua. DecodeRelease reads its reply.
+// Retract releases a key at one node of a quorum, by retract.lua. DecodeRelease reads its reply.
 type Retract struct {
 	Key, Value any
 	Foreign    bool

@@ -210,7 +210,7 @@ func IsErrorReply(err error) bool {
 	if err == nil {
 		return false
 	}
-	var answer redis.Error // this allocates
+	var answer redis.Error // declared late, as errors.As moves it to the heap
 	return errors.As(err, &answer)
 }
 
@@ -234,7 +234,7 @@ func ParseErrorReply(err error) (code, text string) {
 	if err == nil {
 		return "", ""
 	}
-	var answer redis.Error // this allocates
+	var answer redis.Error // declared late, as errors.As moves it to the heap
 	if !errors.As(err, &answer) || errors.As(err, new(*setupError)) {
 		return "", ""
 	}

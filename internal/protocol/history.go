@@ -3,7 +3,7 @@ package protocol
 import "time"
 
 const (
-	// HistoryKey is the marker of history.lua. A cluster has one for each slot.
+	// HistoryKey is the restart guard's marker: since when the server has lost no writes. A cluster has one per slot.
 	HistoryKey = Reserved + "history"
 
 	// SweepKey exists for a few seconds after a manager has begun to check the markers of all slots.
@@ -27,7 +27,7 @@ func (c History) Append(args []any, have *Loaded) []any {
 // A HistoryReply is the reply of history.lua.
 type HistoryReply struct {
 	Server  time.Duration // the server's clock
-	Age     time.Duration // of the marker
+	Age     time.Duration // the time since the restart guard's marker was written
 	Started bool          // this call has written the marker
 }
 

@@ -16,7 +16,7 @@ import (
 // it holds.
 const NoticeChannel = Reserved + "notice:"
 
-// ChosenChannel reaches all managers that have held a lock with a chosen owner value. No manager's id is that short.
+// ChosenChannel reaches all managers that have held a lock with a caller-chosen owner value. "chosen" is too short for an id.
 const ChosenChannel = NoticeChannel + "chosen"
 
 // ChannelOf returns the channel of the manager that has generated an owner value, or "" for any other value.
@@ -66,7 +66,7 @@ type Wanted struct {
 // A Contention is the reply of ring.lua, except for the holder's record, which DecodeHolderRecord reads.
 type Contention struct {
 	SharersLeft int64   // how many sharers are left for another call
-	Listed      bool    // the reply included Others
+	Listed      bool    // the reply listed the other managers' waiters: see Others
 	Others      []int64 // the scores of the other managers' waiters at the front of the queue, in order
 }
 

@@ -213,7 +213,7 @@ type VoteReply struct {
 	Server  time.Duration // the server's clock
 
 	Token     int64  // set for Yes
-	Rival     string // set for Yes
+	Rival     string // set for Yes: the manager that this node last refused
 	Repeated  bool   // set for Yes: the key held the value before
 	Remaining time.Duration
 	Holder    string
@@ -240,7 +240,7 @@ func DecodeVote(v any) (r VoteReply, err error) {
 	return r, err
 }
 
-// HasVoted reports whether the node may have voted for another lock since it last saw the token. A node that draws its
+// HasVoted reports whether the node may have voted for another lock since it issued the given token. A node that draws its
 // token from its clock has not voted recently.
 func (r VoteReply) HasVoted(token int64) bool {
 	return r.Token > token+1 && r.Token != r.Server.Microseconds()

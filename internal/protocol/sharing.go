@@ -2,7 +2,7 @@ package protocol
 
 import "github.com/redislock/redislock/internal/mode"
 
-// Reader is the sharing that all readers use.
+// Reader is the sharing mode, weight and kind of every read lock.
 var Reader = &mode.Sharing{Mode: mode.Shared, Weight: 1, Kind: KindOfReader}
 
 // Permits returns the sharing of a lock that takes weight permits out of limit.

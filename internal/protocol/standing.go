@@ -40,7 +40,7 @@ func (s LockState) IsPlaceholder() bool {
 	return strings.HasPrefix(s.Holder, minHoldPrefix) || IsBroken(s.Holder)
 }
 
-// IsShared reports whether the lock can have several holders, that is, whether the key has the id of a phase (see
+// IsShared reports whether the lock can have several holders: the key then has the id of their sharing period (see
 // sharing.lua). Sharers is unknown if only the key itself was read.
 func (s LockState) IsShared() bool {
 	kind, rest, _ := strings.Cut(s.Holder, ".")
@@ -208,13 +208,13 @@ type Identity struct {
 	PID   int    `json:"pid"`
 }
 
-// Encode returns the identity's directory entry.
+// Encode returns the identity as the JSON that is stored under the key ManagerOf.
 func (i Identity) Encode() string {
 	text, _ := json.Marshal(i)
 	return string(text)
 }
 
-// DecodeIdentity reads a manager's directory entry.
+// DecodeIdentity parses the JSON that Identity.Encode returns.
 func DecodeIdentity(text string) (i Identity, err error) {
 	err = json.Unmarshal([]byte(text), &i)
 	if err == nil && i == (Identity{}) {

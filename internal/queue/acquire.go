@@ -124,10 +124,10 @@ func (be *Backend) onClaimReply(o *op, s *shard, err error, now time.Time) {
 	t := o.ticket
 	if err == nil {
 		token, ok := o.token()
-		o.Uncertain = true // the key is set, whatever happens next
+		o.Uncertain = true // SET NX has taken the key, whatever happens to the token
 		t.status.MayHaveSet()
 		if t.State() == lock.Waiting && (!ok || o.hasRecreatedFence()) {
-			// The script draws a token from a fence that restarts by the server's clock.
+			// acquire.lua restarts a lost fence from the server's clock, and draws a valid token.
 			be.acquire(t, acquireNoWait)
 			return
 		}
@@ -188,7 +188,7 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 		t.Lose(errs.ErrTakenAway)
 		if !r.Held {
 			be.dequeue(t)
-		} else if !t.HasChosenValue() { // the request has taken the free key, which nobody wants
+		} else if !t.HasChosenValue() { // the request has taken the free key, but its caller no longer waits
 			be.discard(be.orphanOf(t))
 		}
 		return
@@ -289,7 +289,7 @@ func (be *Backend) checkOtherWaiters(o *op, absent bool) {
 			at.events.CheckConnection() // the waiter may have been skipped because Redis saw no subscriber
 		}
 		be.rejoin(ln)
-	case t.status.Requeued(): // its place says nothing about waiters that have not rejoined
+	case t.status.Requeued(): // this waiter rejoined on its own, so its place says nothing about the others
 		if next := ln.firstNotRequeued(); next != nil {
 			be.confirm(next)
 		}
@@ -349,7 +349,7 @@ func (be *Backend) onKeyTaken(t *ticket, now time.Time) {
 	}
 }
 
-// refuse fails a try that has found its key taken. If leftovers may be the cause, it retries once they are gone.
+// refuse fails a try that has found its key taken. If an ended call may still occupy the key, it retries after the cleanup.
 func (be *Backend) refuse(t *ticket) {
 	hadLeftovers := be.triesWithLeftovers[t]
 	delete(be.triesWithLeftovers, t)
@@ -360,7 +360,7 @@ func (be *Backend) refuse(t *ticket) {
 	be.afterLeftovers(t, func() { be.acquire(t, acquireNoWait) })
 }
 
-// acquireFailed handles an acquire that was refused or is given up.
+// acquireFailed handles an acquire that Redis refused, or that is no longer retried.
 func (be *Backend) acquireFailed(o *op, err error) {
 	t := o.ticket
 	if !o.Uncertain {
@@ -412,8 +412,8 @@ func (t *ticket) limitError(limit int64) error {
 // its context has no deadline. A failover takes less time, whereas waiting does not help if the address is a replica's.
 const maxReplicaTime = 10 * time.Second
 
-// shouldAwaitFailover reports whether to wait for servers that are changing roles. Any server that has refused a call from
-// the start counts as one. TryLock has a timer of its own. A group waits for as long as one of its members does.
+// shouldAwaitFailover reports whether a refused acquire should be retried because servers may be changing roles, even if
+// it was refused from its first attempt. TryLock has its own timer. A group waits as long as one of its members does.
 func shouldAwaitFailover(l *lock.Lease, failure protocol.Failure, now time.Time) bool {
 	if l.IsGroup() {
 		return slices.ContainsFunc(l.Members(), func(member *lock.Lease) bool { return shouldAwaitFailover(member, failure, now) })

@@ -20,7 +20,7 @@ import (
 
 var _ lock.Changer = (*Backend)(nil)
 
-// New returns the backend of a table. The client may be for a single server, a Sentinel or a cluster. It is called
+// New returns the queue backend for a lock table. The client may be for a single server, a Sentinel or a cluster. It is called
 // without the mutex.
 func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	if server.IsNil(client) {
@@ -89,7 +89,7 @@ func (be *Backend) Masters(ctx context.Context) ([]redis.UniversalClient, error)
 	return be.topology.servers(ctx, be)
 }
 
-// Admit gives a new lease its ticket.
+// Admit creates the ticket that tracks a new lease in this backend.
 func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
 	sl := be.slotOf(l.Key)
 	ln := sl.lines[l.Key]
@@ -102,7 +102,7 @@ func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
 	}
 	ln = be.lineFor(sl, l.Key)
 	switch {
-	case namesake != nil: // see takeChosenValue
+	case namesake != nil: // another lease has the same chosen owner value: see takeChosenValue
 	case l.HasChosenValue():
 		be.chosenValues.Add(l)
 	default:
@@ -116,7 +116,7 @@ func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
 // Lines calls f for every line.
 func (be *Backend) Lines(f func(*lock.Line)) { be.allLines(func(ln *line) { f(&ln.Line) }) }
 
-// Load returns how many requests are kept, and on how many masters the restart guard holds back new locks.
+// Load returns how many requests are unsent or in flight, and on how many masters the restart guard holds back new locks.
 func (be *Backend) Load(now time.Time) (requests, away int) {
 	for _, s := range be.Servers {
 		if now.Before(s.heldBackUntil) && s.Node != nil {
@@ -140,7 +140,7 @@ func (be *Backend) RejectWaiters() {
 	}
 }
 
-// Stop ends all timers, and leaves further sending to Join.
+// Stop cancels all timers and stops background sending; Join sends the remaining requests.
 func (be *Backend) Stop() {
 	be.StopSending()
 	for key := range be.leftovers {

@@ -17,8 +17,8 @@ const (
 	// maxFrees is how many locks one call of free.lua releases, which takes Redis about 0.2 ms.
 	maxFrees = 100
 
-	// maxDraws is how many claims draw their tokens together. The fewer, the less can
-	// come between a claim and its token: see G10 in docs/guarantees.md.
+	// maxDraws is how many claims get their tokens from one INCRBY. A low limit keeps the gap between a claim
+	// and its token short: see G10 in docs/guarantees.md.
 	maxDraws = 32
 
 	// fenceAge is how far the fence may fall behind the server's clock while tokens
@@ -32,7 +32,7 @@ type batch struct {
 	args         []any    // the arguments of all commands, in one allocation
 	raises       []*raise // one for each fence that the batch's claims need raised
 	draws        []*draw
-	checks       []*check         // see guard.go
+	checks       []*check         // the restart guard's checks at the end of the batch: see guard.go
 	wait         pipeline.Command // WAIT for replicas, if they matter to what the batch writes
 	identity     pipeline.Command // INFO or HELLO: see askIdentity
 	precededKeys map[string]bool  // the keys whose later acquires must not overtake the batch; see precedes
@@ -62,7 +62,7 @@ func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 	for _, o := range b.Requests {
 		o.MarkSent(b.Began)
 		o.target = o.slot()
-		o.follow = o.follow || o.kind == opProbe && b.FollowsRedirect // the client may take it to an importing server too
+		o.follow = o.follow || o.kind == opProbe && b.FollowsRedirect // the client may redirect the probe to an importing server too
 		b.endsLinger = b.endsLinger || o.endsLinger
 		if o.release == releaseLinger && o.ticket.currentLine() != nil { // a local caller wants the key by now
 			o.fallBack(wantedHere)
@@ -77,7 +77,7 @@ func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 	for i := 0; i < len(b.Requests); i++ {
 		o := b.Requests[i]
 		if o.release == releaseFree {
-			continue // done by freeTogether
+			continue // freeTogether has packed this release
 		}
 		if n := joinsTogether(b.Requests[i:]); n > 1 {
 			s.joinTogether(b, b.Requests[i:i+n])
@@ -173,7 +173,7 @@ func (b *batch) precedes(key string) bool {
 // slotCommands locates a batch's commands for the keys of one slot, as indices or -1. It is stored in the slot and is valid
 // for one batch.
 type slotCommands struct {
-	of                        uint64 // the batch's number
+	of                        uint64 // the number of the batch that the indices refer to
 	frees, raise, draw, check int
 }
 
@@ -185,8 +185,8 @@ func (b *batch) commandsOf(sl *slot) *slotCommands {
 	return &sl.commands
 }
 
-// scriptsAt returns the scripts that the batch's server is known to have. The target of a redirection may have none,
-// and a failed raise is expensive for its claims.
+// scriptsAt returns the scripts that the batch's server is known to have. A redirection may lead to a server without any,
+// where a NOSCRIPT for raise.lua would waste all the claims behind it.
 func (s *shard) scriptsAt(b *batch) *protocol.Loaded {
 	if b.FollowsRedirect {
 		return new(protocol.Loaded)
@@ -238,8 +238,8 @@ func appendFree(args []any, ops []*op, loaded *protocol.Loaded) []any {
 // The joins of several callers are sent as one call of join.lua, which takes Redis far less time than a call for each.
 // They remain separate requests: each gets its part of the reply, and is retried or hedged on its own.
 
-// maxJoins is how many callers join by one call. Their places are a microsecond apart, so this also bounds how far the
-// last of them is ahead of the server's clock.
+// maxJoins is how many callers join by one call. Their scores are a microsecond apart, so this also bounds how far the
+// last score is ahead of the server's clock.
 const maxJoins = 64
 
 // joinsTogether returns how many of the first requests fit into one call of join.lua.
@@ -314,7 +314,7 @@ func (b *batch) confirmedBy() int {
 	return notAsked
 }
 
-// drawFor adds a claim to a draw, and raises the fence first if necessary.
+// drawFor adds a claim to the INCRBY that draws the batch's tokens, and raises the fence first if necessary.
 func (s *shard) drawFor(b *batch, o *op) {
 	sl := o.slot()
 	at := &b.commandsOf(sl).draw

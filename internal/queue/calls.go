@@ -39,7 +39,7 @@ func (be *Backend) Break(ctx context.Context, key string, b notify.BreakRequest)
 	x := be.orphan(left)
 	x.AwaitRelease(time.Now())
 	be.discard(x)
-	if err := x.ExitAndWait(ctx); w.InMinHold || b.Value != "" { // the release is what the caller has asked for
+	if err := x.ExitAndWait(ctx); w.InMinHold || b.Value != "" { // in these cases the caller needs the release's result
 		return err
 	}
 	return nil // if the release has failed, the key expires a moment later
@@ -96,7 +96,7 @@ func (be *Backend) SetLimit(ctx context.Context, key string, limit int64) error 
 	within, cancel := context.WithTimeout(ctx, pipeline.CallTimeout)
 	defer cancel()
 	answer := make(chan error, 1)
-	be.Running.Go(func() { // so that Close joins it
+	be.Running.Go(func() { // Close waits for this goroutine
 		answer <- be.inSlot(within, key, func(sl *slot) error { return be.sendLimit(within, sl, key, limit) })
 	})
 	be.Mu.Unlock()

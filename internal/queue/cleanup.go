@@ -23,7 +23,7 @@ func (be *Backend) cleanUp(t *ticket) {
 		return
 	}
 	if t.status.Idle() && !t.written && t.Token == 0 {
-		be.forget(t) // a request that is written after all is undone like any late one
+		be.forget(t) // should the request still be written, recordWritten undoes it
 		return
 	}
 	switch t.status.CleanUp(t.HasChosenValue()) {
@@ -54,7 +54,7 @@ func (t *ticket) neverQueued() bool {
 	return t.Token != 0 && !t.status.Joined() && t.score == 0 && !t.IsShared()
 }
 
-// forget ends a leaving lease: nothing in Redis names it any more, or nothing can be done about it.
+// forget ends a lease that is being released, once Redis stores nothing for it or the release was given up.
 func (be *Backend) forget(t *ticket) {
 	next := t.status.Forgotten()
 	be.unindex(t)
@@ -124,10 +124,10 @@ func (be *Backend) queuedOrphan(o lock.Orphan) *ticket {
 	return x
 }
 
-// orphanOf returns an orphan with the value of t and its place in the queue.
+// orphanOf returns a cleanup-only ticket with the owner value of t and its place in the queue.
 func (be *Backend) orphanOf(t *ticket) *ticket { return be.queuedOrphan(t.orphanAs(t.alias())) }
 
-// orphanAs describes what is left of the ticket under an alias that it has or once had.
+// orphanAs describes what Redis may store for the ticket under a current or former owner value and mode.
 func (t *ticket) orphanAs(as alias) lock.Orphan {
 	return lock.Orphan{Key: t.Key, Value: as.value, Share: as.share, Seq: t.Seq, TTL: t.TTL}
 }
@@ -146,7 +146,7 @@ type leftovers struct {
 	waiting list.List // the func() values to call when no leftover remains
 }
 
-// discard releases an orphan in the background.
+// discard releases in the background what Redis stores for a ticket that has no lock.
 func (be *Backend) discard(x *ticket) {
 	be.addLeftover(x)
 	be.submit(&op{kind: opRelease, ticket: x})

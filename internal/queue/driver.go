@@ -103,7 +103,7 @@ func (t *ticket) Extend(ext lock.Extension) {
 	t.backend().submit(&op{kind: opExtend, ticket: t, extension: ext, Attempt: server.Attempt{Hedge: &server.Hedge{Copies: 1}}})
 }
 
-// Lost stops treating the key as the ticket's: it has another holder, or is about to expire.
+// Lost records that the ticket no longer owns the key, which has another holder or is about to expire.
 func (t *ticket) Lost() {
 	be := t.backend()
 	t.status.Lost()
@@ -136,7 +136,7 @@ func (t *ticket) Release(was lock.State) {
 	}
 }
 
-// OnUnlockWaiting does nothing: Unlock gets its result from the one reply to the release.
+// OnUnlockWaiting does nothing: in this backend, Unlock gets its result from the single reply to the release.
 func (t *ticket) OnUnlockWaiting() {}
 
 // Progress returns how far the acquisition has come.
@@ -180,7 +180,7 @@ func (be *Backend) Detached(lease *lock.Lease) {
 // its lock. One script replaces the value and notifies the holder, so nobody else can get the key in between.
 func (be *Backend) steal(t *ticket) {
 	ctx, id, resume := t.Ctx(), t.Steals(), be.holdBack(t)
-	be.Running.Go(func() { // so that Close joins it
+	be.Running.Go(func() { // Close waits for this goroutine
 		value, share, err := be.notifier.FindHolder(ctx, t.Key, id)
 		be.Mu.Lock()
 		defer be.Exit()

@@ -78,7 +78,7 @@ func (*raises) command(o *op, args []any, _ any, loaded *protocol.Loaded) []any 
 }
 
 func (*raises) shouldRetry(_ *Backend, o *op, _ error, _ time.Time) bool {
-	return o.Attempts < server.MaxRefusals // there may be nobody else to raise the fence
+	return o.Attempts < server.MaxRefusals // a fence that no other request raises would keep no TTL
 }
 
 func (*raises) complete(_ *Backend, o *op, _ *shard, _ error, _ time.Time) {

@@ -18,8 +18,8 @@ import (
 // The two kinds still do not receive each other's grants, and an earlier release draws from one fence only. So a
 // manager periodically checks for the other kind, and logs it.
 
-// A fleet is the state of the check for managers that use the other kind of Sentinel client. It is guarded by the
-// manager's mutex.
+// A fleet is the state of the periodic check for managers with the other kind of Sentinel client. It is guarded
+// by the manager's mutex.
 type fleet struct {
 	sentinel  bool // the client is a Sentinel client; constant
 	twoFences bool // the client is Sentinel's cluster client; constant

@@ -115,7 +115,7 @@ func (be *Backend) undoRegrant(t *ticket, token int64) bool {
 // waiter with a chosen value may have found it and, not knowing of the grant, mistaken it for another's. Such a waiter
 // is confirmed once more, unless the granted lease is over.
 //
-// A follower in a local handover was taken out of the queue while another member had the key, so any grant to it is older.
+// A waiter in a local handover left the queue while another member had the key, so any grant to that waiter is stale.
 func (be *Backend) isStaleGrant(t *ticket, server time.Duration) bool {
 	if t.IsHandoverMember() {
 		return true

@@ -27,16 +27,16 @@ const minRefresh = 10 * time.Millisecond
 // guard is the manager's state of the restart guard.
 type guard struct {
 	timer     *time.Timer // runs checkPeriodically; nil without the option
-	pending   int         // checks in flight that no caller has asked for
-	sweepAt   time.Time   // when the last sweep was considered
-	loggedEnd time.Time   // the end of the last wait that was logged
+	pending   int         // periodic and sweep checks in flight
+	sweepAt   time.Time   // when a check of all slots was last considered: see sweepIfFirst
+	loggedEnd time.Time   // the end of the last guard pause that was logged
 }
 
-// A check is one call of history.lua.
+// A check is one call of history.lua, which tells the restart guard for how long the server has lost no writes.
 type check struct {
 	slot   *slot
-	cmd    pipeline.Command // of a check that ends a batch
-	done   func()           // of a check by itself: is called after its reply or failure
+	cmd    pipeline.Command // the command, if the check is appended to a batch of acquires
+	done   func()           // called after the reply or failure, if the check is a request of its own
 	err    error
 	server time.Duration // the server's clock
 	left   time.Duration // how much longer new locks are held back; 0 or less: they are not
@@ -125,7 +125,7 @@ func (s *shard) readCheck(c *check, reply any, err error, sent, now time.Time) {
 	if end.After(s.heldBackUntil) {
 		s.heldBackUntil = end
 	}
-	if end.Sub(be.guard.loggedEnd) >= min(be.opts.Guard, 2*time.Second) { // else it is the same wait
+	if end.Sub(be.guard.loggedEnd) >= min(be.opts.Guard, 2*time.Second) { // otherwise this pause was logged already
 		be.guard.loggedEnd = end
 		be.IncidentLater(slog.LevelWarn, "", "restart guard: Redis may have forgotten locks in a restart, a flush or a failover, "+
 			"or is used for the first time: new locks are held back", "for", c.left.Round(time.Millisecond))
@@ -185,7 +185,7 @@ func (be *Backend) holdBackGrant(t *ticket, c *check, now time.Time) {
 // isHeldBack reports whether the ticket had the key at its last acquire, and waits only for the guard.
 func (t *ticket) isHeldBack() bool { return t.status.Position() == ticketstate.HeldBack }
 
-// confirmHeldBack is part of a recheck, which asks only for the first waiter: several may share the key.
+// confirmHeldBack confirms the held-back waiters behind first. A recheck covers only first, but several may share the key.
 func (be *Backend) confirmHeldBack(ln *line, first *ticket) {
 	for t := first.next(); t != nil; t = t.next() {
 		if t.isHeldBack() && t.status.Joined() {
@@ -194,7 +194,7 @@ func (be *Backend) confirmHeldBack(ln *line, first *ticket) {
 	}
 }
 
-// nextToPoll returns the waiter that a polling manager asks for. That is the first, unless a later one has stolen the key
+// nextToPoll returns the waiter for which a polling manager tries next: the first, unless a later one has stolen the key
 // and is held back.
 func (be *Backend) nextToPoll(ln *line) *ticket {
 	for t := ln.unsent.next(); t != nil && be.guarded(); t = t.next() {

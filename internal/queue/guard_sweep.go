@@ -9,13 +9,13 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// This file has the checks of the restart guard that are requests of their own. They make the pause begin early, and keep
-// a try from taking over a lock that it cannot use. G22 depends on none of them.
+// This file has the restart guard's checks that are sent without an acquire. They start the guard's pause early, and keep
+// a try from taking over a lock that it cannot use. The guard's guarantee (G22) depends on none of them.
 
-// checkInterval is how often a manager checks one marker.
+// checkInterval is how often a manager checks one of the restart guard's markers.
 const checkInterval = 10 * time.Second
 
-var opCheck kind = &checks{} // history.lua by itself
+var opCheck kind = &checks{} // history.lua, sent without an acquire
 
 type checks struct{}
 
@@ -43,11 +43,11 @@ func (*checks) complete(_ *Backend, o *op, s *shard, err error, now time.Time) {
 	done()
 }
 
-// submitCheck submits a check by itself.
+// submitCheck submits a check of the restart guard as a request of its own.
 func (be *Backend) submitCheck(c *check) { be.submit(&op{kind: opCheck, target: c.slot, check: c}) }
 
-// takeOver sends the acquire of a ticket that resumes or steals a lock. A try that is held back would end that lock for
-// nothing, so it checks first.
+// takeOver sends the acquire of a ticket that resumes or steals a lock. A try checks the restart guard first: if the guard
+// held it back, the try would fail after it has ended the other holder's lock.
 func (be *Backend) takeOver(t *ticket) {
 	if !be.guarded() || !t.Try {
 		be.acquire(t, acquireNoWait)
@@ -66,14 +66,14 @@ func (be *Backend) takeOver(t *ticket) {
 	be.submitCheck(c)
 }
 
-// startGuard makes the first check. It is called without the mutex.
+// startGuard makes the restart guard's first check. It is called without the mutex.
 func (be *Backend) startGuard() {
 	be.Mu.Lock()
 	defer be.Exit()
 	be.guard.timer = be.Mu.After(0, be.checkPeriodically)
 }
 
-// checkPeriodically checks the one marker, or that of a random slot.
+// checkPeriodically checks the restart guard's marker; in a cluster, the marker of a random slot.
 func (be *Backend) checkPeriodically() {
 	if be.Closed() || be.ClientErr != nil {
 		return
@@ -89,7 +89,7 @@ func (be *Backend) checkPeriodically() {
 func (be *Backend) checkSlots(from, to int) {
 	done := func() { be.guard.pending-- }
 	for number := from; number < to; number++ {
-		sl := &slot{backend: be} // the backend keeps no record for it
+		sl := &slot{backend: be} // a temporary slot, not added to the backend's index
 		if be.hasSlotMarkers() {
 			sl.key = protocol.SlotTag(uint16(number))
 		}
@@ -110,7 +110,7 @@ func (be *Backend) sweepIfFirst(s *shard, now time.Time) {
 	be.retryInBackground(s, pipeline.StallAfter, func(timeout time.Duration) (any, error) {
 		return pipeline.Send(be.client, timeout, claim)
 	}, func(_ time.Time, _ any, err error) bool {
-		if protocol.Classify(err) != protocol.Empty { // in doubt, sweep
+		if protocol.Classify(err) != protocol.Empty { // sweep unless another manager is known to do so
 			be.checkSlots(0, protocol.Slots)
 		}
 		return false

@@ -140,7 +140,7 @@ func (be *Backend) onProbeReply(o *op, s *shard, err error, now time.Time) {
 		}
 		h.verified, h.unseen = true, 0
 	case receivers < 0:
-		// Grants are confirmed one by one, which is safe.
+		// Subscribers cannot be counted, so each grant is confirmed by a request, which is safe.
 		if be.IsFirstTime("numsub") {
 			be.Warn("scripts cannot count subscribers, as the server does not allow it or the user lacks +pubsub|numsub (in a cluster +pubsub|shardnumsub): " +
 				"each lock that is handed over costs a round trip more, and waiters that died cost their TTL")

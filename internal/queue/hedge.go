@@ -39,13 +39,13 @@ func (s *shard) maxCopies(o *op, now time.Time) int {
 		s.giveUp(o, now)
 		return 0
 	case o.extends() && t.State() == lock.Held && o.extension.IsWanted():
-	case o.acquires() && t.State() == lock.Waiting && !t.HasChosenValue(): // a copy may come late
+	case o.acquires() && t.State() == lock.Waiting && !t.HasChosenValue(): // with a chosen value, a late copy would be unsafe
 	case o.kind == opRelease && !t.HasChosenValue() && (t.IsUnlockWaiting() || o.ticket.MayBeInRedis(o.Since, now)):
 	default:
 		return 0
 	}
 	if o.kind == opRelease && !t.IsUnlockWaiting() {
-		return server.ImmediateCopies // thousands of callers may have given up
+		return server.ImmediateCopies // few copies, as thousands of callers may have given up
 	}
 	return server.MaxCopies
 }
@@ -84,7 +84,7 @@ func (s *shard) giveUp(o *op, now time.Time) {
 	o.kind.complete(s.backend, o, s, errs.ErrNoAnswer, now)
 }
 
-// isDecisive reports whether the reply to a hedged acquire or release is the one that counts.
+// isDecisive reports whether a reply decides a hedged acquire or release: it is the first answer, or the last failure.
 func (be *Backend) isDecisive(o *op, err error) bool {
 	late, settled := o.Hedge.Answered, o.Failure.Settled()
 	if !late && !settled && (o.Failure.Refused() || o.Hedge.Copies > 1) && o.Hedge.ClaimRetry() {

@@ -58,7 +58,7 @@ type waitState struct {
 	noise           int32         // consecutive keyspace events that freed nothing
 	noiseAt         time.Time     // when the last such event arrived
 
-	joinDelay *time.Timer // while it is set, newcomers are held back: see delayJoins
+	joinDelay *time.Timer // ends the delay of new joins; nil if there is none: see delayJoins
 
 	turns  polling.Turns // WithPolling only: the key's recent holders
 	queued bool          // WithPolling only: the waiters are known to be behind a holder
@@ -74,7 +74,7 @@ func (ln *line) ensureWait() *waitState {
 	return ln.waitState
 }
 
-// recordMove records that a local waiter has become the holder. That does not matter until somebody has had to wait.
+// recordMove records when a local waiter became the holder. It does nothing for a line in which nobody has had to wait.
 func (ln *line) recordMove(now time.Time) {
 	if ln.waitState != nil {
 		ln.waitState.movedAt = now

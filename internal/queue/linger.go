@@ -29,7 +29,7 @@ type linger struct {
 	validUntil time.Time     // when the lease ends
 	timer      *time.Timer   // runs endLinger
 	holder     *ticket       // the latest holder; nil while the key waits for the next
-	wanted     bool          // another manager has a waiter
+	wanted     bool          // another manager waits for the key
 }
 
 // lingers has all lingering keys of a manager. It is guarded by the manager's mutex.
@@ -123,7 +123,7 @@ func (be *Backend) takeLingering(t *ticket) bool {
 	return true
 }
 
-// isUsable reports whether another caller may have the key.
+// isUsable reports whether the lingering key may go to another local caller: time and tokens are left.
 func (s *linger) isUsable(now time.Time) bool { return now.Before(s.until) && s.token < s.last }
 
 // keepLingering forgets a held lock that got its key in memory, and keeps the key for the next caller. It reports

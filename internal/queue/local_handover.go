@@ -29,13 +29,13 @@ type localHandover struct {
 	tokens      []int64       // the tokens for the waiting members, in order; some may be spare
 	since       time.Time     // when the holder got the lock
 	confirmedAt time.Time     // when the last request that confirmed the key was sent
-	dismissed   []*ticket     // the waiters to put back into the queue
+	dismissed   []*ticket     // members that must return to the queue in Redis
 	timer       *time.Timer   // runs checkHandover
 	checkAt     time.Time     // when the timer fires; zero: not set
 	formed      chan struct{} // closed when the first call is answered
 	phase       handoverPhase
 	call        handoverCall
-	losses      int // queueLosses the key when the call in flight was sent
+	losses      int // the value of queueLosses when the call in flight was sent
 
 	fromOtherManager bool // the key came from another manager
 }

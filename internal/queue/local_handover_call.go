@@ -85,7 +85,7 @@ func (be *Backend) onHandoverReply(g *lock.Group, back, next []*ticket, sent tim
 	call := h.call
 	h.call = noCall
 	if call == firstCall {
-		defer close(h.formed) // deferred, because Go first runs the goroutine that was woken last
+		defer close(h.formed) // closed last, so that the goroutine that it wakes runs first
 		if h.fromOtherManager && h.holder == nil && reply.Taken > 0 {
 			be.delayJoins(t, now.Sub(sent))
 		}

@@ -16,7 +16,7 @@ import (
 // Invariants: a key stays taken from the release until its minimum hold is over, and hardly longer. It is not handed over
 // earlier.
 
-// minHolds has the timers of the keys that this manager must hand over, by value. It is guarded by the manager's mutex.
+// minHolds has the timers that end minimum holds, by the key's placeholder value. It is guarded by the manager's mutex.
 type minHolds map[string]*time.Timer
 
 // minHoldValue returns the value that the key of a released lock has during its minimum hold. Another lock may have the same
@@ -38,13 +38,13 @@ func (be *Backend) beginMinHold(o *op) (released bool, err error) {
 		return false, nil
 	}
 	if be.Closed() {
-		return true, nil // the placeholder expires by itself
+		return true, nil // the minimum-hold marker expires by itself
 	}
 	be.handOverAfter(be.orphan(lock.Orphan{Key: o.ticket.Key, Value: o.ticket.minHoldValue()}), time.Duration(left)*time.Millisecond)
 	return true, nil
 }
 
-// handOverAfter schedules the release, after d, of a key that is kept under the value of x.
+// handOverAfter schedules the release, after d, of a key that holds the placeholder value of the orphan x.
 func (be *Backend) handOverAfter(x *ticket, d time.Duration) {
 	if be.minHolds == nil {
 		be.minHolds = make(minHolds)

@@ -27,7 +27,7 @@ func (be *Backend) WhyNotInLine(l *lock.Lease) error {
 	case sl.health.unseen >= maxUnseen:
 		return errors.New("cannot queue: Redis does not see this manager's subscription")
 	case !sl.ready && sl.subscribedOn != nil && sl.subscribedOn.events.Failure() != nil:
-		// Not wrapped: what the call's error matches must not depend on the subscription.
+		// The cause is not wrapped, so that errors.Is on the call's error does not depend on the subscription.
 		return errors.New("cannot queue without a subscription: " + sl.subscribedOn.events.Failure().Error())
 	}
 	return nil
@@ -52,7 +52,7 @@ func (be *Backend) LastPlace(lease *lock.Lease) int {
 		}
 		switch place++; {
 		case place > inspect.MaxParties:
-			return inspect.MaxParties + 1 // or further back
+			return inspect.MaxParties + 1 // the true place may be further back
 		case x == t && known:
 			return place
 		case x == t:
@@ -62,7 +62,7 @@ func (be *Backend) LastPlace(lease *lock.Lease) int {
 	return 0
 }
 
-// QueryWaiters finds out whether somebody waits for a lock that is held.
+// AskWhoWaits finds out whether somebody waits for a lock that is held.
 func (be *Backend) AskWhoWaits(l *lock.Lease) {
 	if ln := be.slotOf(l.Key).lines[l.Key]; be.polls() && ln != nil && ln.Length > 0 {
 		l.MarkContended()

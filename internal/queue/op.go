@@ -57,7 +57,7 @@ type op struct {
 	position int32  // from 1, among the requests that share its draw, or its call of free.lua or join.lua
 	replicas int32  // how many replicas have confirmed the request, or notAsked or notAllowed
 	draw     *draw  // opClaim only: the INCRBY that draws its token
-	check    *check // opCheck: itself; an acquire: the restart guard's check at the end of its batch, or nil
+	check    *check // the restart guard's check: the request itself, or the one that ends an acquire's batch; or nil
 }
 
 // An acquireMode says what an opAcquire is for. Those from acquireJoin on wait in the queue if the key is taken.
@@ -85,12 +85,12 @@ const (
 	releasePlain                      // plain commands, because Redis refuses scripts: see releaseWithoutScript
 )
 
-// An obstacle is a reason why a release may need another mode.
+// An obstacle is a reason why a release may have to fall back to another releaseMode.
 type obstacle uint8
 
 const (
 	wantedHere  obstacle = iota // a local caller wants the key by now
-	keyMustStay                 // the key may be another holder's: see op.spares
+	keyMustStay                 // the key may be another holder's: see op.mustKeepKey
 	sentAgain                   // an earlier attempt may still run, so nobody else may get the owner value
 	declined                    // the script has not released the key
 	denied                      // the user may not run the script
@@ -175,7 +175,7 @@ var (
 type (
 	claims         struct{ acquireRetries }
 	acquires       struct{ acquireRetries }
-	acquireRetries struct{} // the retry policy of both
+	acquireRetries struct{} // the retry policy that claims and acquires share
 )
 
 var opRelease kind = &releases{} // release.lua, or free.lua where nobody is known to wait, or rest.lua, or linger.lua
@@ -190,7 +190,7 @@ var opProbe kind = &probes{} // probe.lua
 
 type probes struct{}
 
-var opRaise kind = &raises{} // raise.lua by itself
+var opRaise kind = &raises{} // raise.lua, sent without claims
 
 type raises struct{}
 
@@ -214,7 +214,7 @@ type draw struct {
 // unanswered reports whether the draw got no answer. It may then have run and recreated a lost fence.
 func (d *draw) unanswered() bool { return protocol.Classify(d.cmd.Err()) == protocol.Unanswered }
 
-// These values take the place of a number of replicas.
+// These values stand in for a number of replicas when WAIT gave none.
 const (
 	notAsked   = -1
 	notAllowed = -2 // Redis refuses WAIT permanently
@@ -228,7 +228,7 @@ func (be *Backend) submit(o *op) { be.shardOf(o.slot()).Submit(o) }
 // mutex and onReply with it. Because a connection may have gone silent, the first attempt has the given timeout, and
 // each later one twice that of the one before.
 func (be *Backend) retryInBackground(s *shard, timeout time.Duration, send func(timeout time.Duration) (any, error), onReply func(sent time.Time, v any, err error) (again bool)) {
-	be.Running.Go(func() { // so that Close joins it
+	be.Running.Go(func() { // Close waits for this goroutine
 		var v any
 		var sent time.Time
 		pipeline.Retry(context.Background(), s.Client, func(attempts int) (err error) {

@@ -12,7 +12,7 @@ import (
 //
 // Invariant: a line with waiters has an attempt in flight, or recheckAt set. Keyspace events only make the attempt earlier.
 
-// noEventsFor is how long a polling manager does without events after it could not subscribe.
+// noEventsFor is how long a polling manager waits before it subscribes to keyspace events again after a failure.
 const noEventsFor = time.Minute
 
 // pollNow sends the first waiter's attempt without waiting for the timer.

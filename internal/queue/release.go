@@ -112,7 +112,7 @@ func (be *Backend) onReleaseReply(o *op, err error, now time.Time) {
 	}
 }
 
-// readRelease reads the reply to a release according to its mode. It reports whether release.lua has to finish the job.
+// readRelease decodes the reply to a release according to its mode. It reports whether release.lua must still be called.
 func (be *Backend) readRelease(o *op, now time.Time) (r protocol.ReleaseReply, again bool, err error) {
 	switch o.release {
 	case releaseFree:

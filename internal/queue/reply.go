@@ -79,7 +79,7 @@ func (snd sender) HandleReplies(sent *pipeline.Batch[*op], now time.Time) (again
 	} else if s.events.needsProbe {
 		s.events.probeAll(now)
 	}
-	*b = batch{} // for the next Pack
+	*b = batch{} // cleared for reuse by the next Pack
 	return replies.Retries, replies.Failed
 }
 
@@ -152,7 +152,7 @@ func (snd sender) OnScriptsLost() {
 	snd.identity = identity{}
 }
 
-// IsFatal reports whether the error comes from a cluster that the client does not know.
+// IsFatal reports whether the error shows that a non-cluster client is connected to a Redis Cluster.
 func (snd sender) IsFatal(err error) bool { return snd.backend.topology.isUnexpectedCluster(err) }
 
 // AttemptFailed records an attempt that failed without a final result, and decides whether to retry.
@@ -199,7 +199,7 @@ func (be *Backend) shouldRetry(o *op, err error, now time.Time) bool {
 func (s *shard) failHeldBack(o *op, err error, now time.Time) {
 	t, ln := o.ticket, o.ticket.line
 	if t.State() != lock.Waiting && ln.unsent != nil && ln.unsent == ln.first() {
-		t = ln.unsent // the caller has gone, and its request still holds the next one back
+		t = ln.unsent // the request's caller has gone, so the failure applies to the next waiter
 		t.SetFailure(err)
 	}
 	if o.Failure != protocol.Unanswered || o.Hedge == nil { // one copy's silence does not show that the others can connect

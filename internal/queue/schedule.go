@@ -20,8 +20,8 @@ const (
 	// shortestRecheck bounds how often a queue is rechecked because short leases may have been granted in it.
 	shortestRecheck = 500 * time.Millisecond
 
-	// watchDelay is how long a queue must stand still before its key's events are subscribed to. A moving queue needs
-	// no events.
+	// watchDelay is how long a queue must go without a handover before its key's keyspace events are subscribed to. While
+	// handovers occur, no events are needed.
 	watchDelay = 20 * time.Millisecond
 
 	// maxWatchDelay bounds the delay before a key is watched, which doubles each time watching has to be given up.
@@ -55,7 +55,7 @@ func (be *Backend) sendUnsent(ln *line, now time.Time) {
 			ln.claiming = true
 			be.claim(t)
 			for n := 1; t.IsShared() && ln.unsent != nil && ln.unsent.IsShared() && n < pipeline.MaxBatch; n++ {
-				be.claim(be.takeUnsent(ln)) // sharers are likely to be admitted together
+				be.claim(be.takeUnsent(ln)) // claim at once: sharers are likely to be admitted together
 			}
 		}
 		return
@@ -94,7 +94,7 @@ func (be *Backend) formGroup(ln *line) {
 		ln.Remove(next.Lease)
 		g.Add(next.Lease)
 		next.TakeGroupValue()
-		next.RecordConnected() // from now on the group's attempts count
+		next.RecordConnected() // connection failures now count against the group, not the member
 	}
 }
 
@@ -121,12 +121,12 @@ func (be *Backend) claim(t *ticket) {
 	}
 }
 
-// acquire sends an opAcquire.
+// acquire sends an acquire script for the ticket in the given mode.
 func (be *Backend) acquire(t *ticket, how acquireMode) {
 	be.sendAcquire(&op{kind: opAcquire, ticket: t, acquire: how})
 }
 
-// sendAcquire sends an opClaim or opAcquire.
+// sendAcquire records that the ticket has an acquire in flight, and submits the request.
 func (be *Backend) sendAcquire(o *op) {
 	t := o.ticket
 	o.Uncertain = t.status.AcquireSent()

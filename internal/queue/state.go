@@ -64,7 +64,7 @@ type shard struct {
 
 	proxied bool // the server lacks SUBSCRIBE, so it may be a proxy that spreads keys over independent servers
 
-	heldBackUntil time.Time // the latest of its slots' times
+	heldBackUntil time.Time // the latest heldBackUntil of the shard's slots
 
 	convertTime time.Duration // the round trip of the last conversion
 }
@@ -106,7 +106,7 @@ type slot struct {
 	readyAt time.Time     // when ready was set
 	health  channelHealth // whether grants can be trusted
 
-	heldBackUntil time.Time // the restart guard holds back new locks at least until then; zero: it was not found to
+	heldBackUntil time.Time // the restart guard holds back new locks at least until then; zero: no pause is known
 
 	lockArg, queueArg any // cached for a recently released key: see line.queueArg
 }
@@ -173,7 +173,7 @@ type topology interface {
 	tag(number uint16) string             // a tag that hashes to the slot; empty if there is only one
 	shardOf(be *Backend, sl *slot) *shard // the slot's shard, as far as is known
 	sharded() bool                        // channels belong to slots, and the client follows redirections; needs no mutex
-	isUnexpectedCluster(err error) bool   // the error comes from a topology that the client does not know
+	isUnexpectedCluster(err error) bool   // the error shows that a non-cluster client has reached a cluster
 
 	servers(ctx context.Context, be *Backend) ([]redis.UniversalClient, error) // the masters; called without the mutex
 
@@ -185,14 +185,14 @@ type topology interface {
 
 // channelHealth is what is known of a slot's grant channel. It is guarded by the manager's mutex.
 type channelHealth struct {
-	verified bool      // the server has seen the manager's subscription since the last doubt
+	verified bool      // the server has counted the manager as a subscriber since the last markUnverified
 	probedAt time.Time // when the last probe was sent
-	epoch    uint32    // counts doubts; times from an earlier epoch may be from another clock
+	epoch    uint32    // counts possible server changes; times from an earlier epoch may be from another clock
 	probing  bool      // a probe is in flight
 	refused  bool      // the last probe was refused
 	unseen   int       // consecutive subscriptions that the server did not see
 
-	doubtedAt time.Time // replies to requests sent before this time are ignored
+	doubtedAt time.Time // the last possible server change; replies to earlier requests are ignored
 }
 
 // listen subscribes to the slot's grant channel at the slot's server.

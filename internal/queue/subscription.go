@@ -65,7 +65,7 @@ func (e *events) Channels() (primary, secondary []string) {
 	return slices.Collect(maps.Keys(e.slots)), slices.Collect(maps.Keys(e.Watched))
 }
 
-// LeaveUnneeded gives up the grant channels on which nobody waits. The next waiter subscribes again.
+// LeaveUnneeded unsubscribes from the grant channels on which nobody waits. The next waiter subscribes again.
 func (e *events) LeaveUnneeded() {
 	for _, sl := range e.slots {
 		if !sl.hasWaiters() {
@@ -241,7 +241,7 @@ func (e *events) onLimitMessage(channel, key string) {
 	}
 }
 
-// onLookMessage handles the message "look". Either the key's server does not see this manager's subscription, and has
+// onLookMessage handles the request to recheck a queue ("look"). Either the server does not see this subscription, and has
 // skipped a local waiter or left the queue unserved; the message then came through a replica. Or the key will be free
 // sooner than announced: see rest.lua. It is called without the mutex.
 func (e *events) onLookMessage(channel, key string) {
@@ -288,8 +288,8 @@ func (e *events) recheck(channel string) {
 }
 
 // countNoise counts events that free nothing, and stops watching a key that has too many. Every handover sets the key,
-// and Redis notifies all its watchers, but a queue that keeps moving needs no watching. The threshold rate is no higher
-// because, with many watchers, the events themselves slow the queue down, so it would never reach a higher rate.
+// and Redis notifies all its watchers, but a queue that keeps moving needs no watching. The threshold is low because,
+// with many watchers, the events themselves slow the queue down, so that a high rate of events would never be reached.
 func (e *events) countNoise(channel string, now time.Time) {
 	be, ln := e.s.backend, e.Watched[channel]
 	if ln == nil || be.Closed() || be.polls() {
@@ -308,7 +308,7 @@ func (e *events) countNoise(channel string, now time.Time) {
 	}
 }
 
-// suspend gives up a polling manager's subscription for a while.
+// suspend stops a polling manager from subscribing for noEventsFor.
 func (e *events) suspend() {
 	be := e.s.backend
 	be.noEventsUntil = time.Now().Add(noEventsFor)

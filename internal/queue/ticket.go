@@ -103,8 +103,8 @@ func (t *ticket) recordSeen(sent time.Time, server time.Duration) {
 	}
 }
 
-// sharesClock reports whether a time on the server's clock can be compared with the time at which the ticket was last seen
-// waiting. For a ticket that has not been seen yet, it reports whether all its requests went to the current server.
+// sharesClock reports whether the ticket was last seen waiting on the slot's current server, so that their times can be
+// compared. For a ticket that has not been seen yet, it reports whether all its requests went to the current server.
 func (t *ticket) sharesClock(sl *slot) bool {
 	return t.epoch == sl.health.epoch || t.asOf == 0 && t.Began.After(sl.health.doubtedAt)
 }

@@ -74,7 +74,7 @@ func (ct *clusterTopology) servers(ctx context.Context, _ *Backend) ([]redis.Uni
 	for slot := range uint16(protocol.Slots) {
 		master, err := ct.cluster.MasterForKey(ctx, protocol.SlotTag(slot))
 		if err != nil {
-			return all, nil // the slot's master has failed, as the caller will find
+			return all, nil // the slot's master has failed; the caller's own request will report that
 		}
 		serving[master] = true
 	}
@@ -103,7 +103,7 @@ func (ct *clusterTopology) shardOf(be *Backend, sl *slot) *shard {
 	}
 	node, err := ct.cluster.MasterForKey(context.Background(), sl.key) // from memory
 	if err != nil {
-		return be.Servers[0] // through this shard, the client keeps looking for the cluster
+		return be.Servers[0] // the master is unknown; the first shard's client keeps looking for it
 	}
 	s := ct.byNode[node]
 	if s == nil {

@@ -93,8 +93,8 @@ func (a *Attempt) RetriesReleaseWhenClosed(b *base.Base, awaited bool) bool {
 	return a.Failure != protocol.Unsent && a.Attempts < maxClosingAttempts
 }
 
-// TimeoutError returns the error for a call that Redis has not served within timeout. The error lists the hints, and then
-// last, the most recent failure, if there was one.
+// TimeoutError returns the error for a call that Redis has not served within timeout. The error lists the hints,
+// followed by the most recent failure (last) if that is not nil.
 func TimeoutError(timeout time.Duration, last error, hints ...error) error {
 	reasons := []error{errs.NoAnswerWithin(timeout)}
 	if code, _ := protocol.ParseErrorReply(last); code != "" {

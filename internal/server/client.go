@@ -52,7 +52,7 @@ func IsRing(client redis.UniversalClient) (yes bool) {
 // unwrapAll yields the client, and then each client that it wraps, from the outside in.
 func unwrapAll(client redis.UniversalClient) iter.Seq[redis.UniversalClient] {
 	return func(yield func(redis.UniversalClient) bool) {
-		const deepest = 16 // a wrapper may embed itself
+		const deepest = 16 // bounds the loop, as a wrapper may embed itself
 		for depth, more := 0, true; more && depth < deepest && yield(client) && !isNil(client); depth++ {
 			client, more = embeddedClient(client)
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// movePollInterval is the delay of MoveDetector.Poll.
+// movePollInterval is how long MoveDetector.Poll waits before it checks the client's pools.
 const movePollInterval = 200 * time.Millisecond
 
 // A MoveDetector detects that a client may have moved to another server, as it does when Sentinel names a new master.

@@ -11,7 +11,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A Request embeds a pipeline.Entry and an Attempt.
+// A Request is a pipeline request with retry state: its type embeds a pipeline.Entry and an Attempt.
 type Request[R any] interface {
 	pipeline.Request[R]
 	AttemptState() *Attempt

@@ -29,12 +29,12 @@ type ServerSet[S Member] struct {
 	Sending pipeline.Dispatcher
 
 	base        *base.Base
-	dispensable int         // how many servers the manager can do without
+	dispensable int         // how many servers may fail without stopping the manager
 	failAll     func(error) // fails all waiters
 }
 
-// InitServerSet prepares an empty server set that can work without dispensable of its servers. failAll is called once
-// more clients than that were closed.
+// InitServerSet prepares an empty server set that tolerates the loss of dispensable servers. failAll is called once
+// the clients of more servers than that were closed.
 func (set *ServerSet[S]) InitServerSet(b *base.Base, limits pipeline.Limits, dispensable int, failAll func(error)) {
 	set.base, set.dispensable, set.failAll = b, dispensable, failAll
 	set.Sending.Init(&b.Mu, limits, set.drain)
@@ -48,7 +48,7 @@ func (set *ServerSet[S]) RemoveServer(s S) {
 	set.Servers = slices.DeleteFunc(set.Servers, func(other S) bool { return other == s })
 }
 
-// StopSending leaves all further sending to Join.
+// StopSending stops background sending; Join sends the remaining requests.
 func (set *ServerSet[S]) StopSending() {
 	set.Sending.Close()
 	for _, s := range set.Servers {

@@ -32,7 +32,7 @@ const (
 	HeldBack                    // it has the key, and the restart guard holds back the grant
 )
 
-// facts are independent of one another: each records one thing that Redis has done or may have done.
+// facts is a set of independent flags, each for one thing that Redis has done or may have done for the ticket.
 type facts uint8
 
 const (
@@ -54,7 +54,7 @@ func (s *State) set(f facts, to bool) {
 	}
 }
 
-// Next is what to do after an event.
+// Next is the step that package queue must take after an event.
 type Next uint8
 
 // The steps that may follow an event.
@@ -83,7 +83,7 @@ func (s *State) Joined() bool { return s.has(joined) }
 // Owns reports whether the ticket may itself have put its value in the key.
 func (s *State) Owns() bool { return s.has(own) }
 
-// InDoubt reports whether the ticket has to be confirmed once its request is answered.
+// InDoubt reports whether the ticket may have got the key while a request was in flight, and so must be confirmed.
 func (s *State) InDoubt() bool { return s.has(doubt) }
 
 // Repeated reports whether a copy of an acquire may run at any time.
@@ -180,7 +180,7 @@ func (s *State) LateReply(join bool) {
 	s.set(joined, join || s.has(joined))
 }
 
-// LateReplyAfterLeaving is LateReply for a ticket that is being cleaned up. The copy may have run after the release.
+// LateReplyAfterLeaving records that a copy of an acquire has run during the ticket's cleanup, possibly after the release.
 func (s *State) LateReplyAfterLeaving() { s.set(late, true) }
 
 // Lost records that another holder may have the key by now, even if it has the ticket's value.
