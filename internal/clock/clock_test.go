@@ -9,7 +9,7 @@ import (
 
 // A server's time is never converted to one that is too late, whenever in the round trip the server read its clock, and
 // even if the clocks differ in rate.
-func TestClockErrsOnTheSafeSide(t *testing.T) {
+func TestConvertedTimesAreNeverTooLate(t *testing.T) {
 	const roundTrip, since = 400 * time.Millisecond, 9 * time.Second
 	sent := time.Now()
 	for _, rate := range []float64{0.9995, 1, 1.0005} { // of the server's clock

@@ -27,8 +27,8 @@ const (
 	roundMemory = time.Minute
 )
 
-// Deadlocks are found by edge chasing: a message (protocol.Chase) follows the links from waiters to holders. Each link is
-// known to one manager: which session holds a lock, and what that session waits for. So no link has to be stored in
+// Deadlocks are found by edge chasing: a message (protocol.DeadlockProbe) follows the links from waiters to holders. Each
+// link is known to one manager: which session holds a lock, and what that session waits for. So no link has to be stored in
 // Redis, where it could be out of date. Each wait and each hold has a number that its manager never reuses.
 //
 // A deadlock search has up to three rounds. The scout round detects a cycle, with messages of bounded size. If the scout
@@ -65,7 +65,7 @@ func (nt *Notifier) searchInterval() time.Duration { return max(nt.Opts.Deadlock
 
 // beginRound starts a round of a deadlock search from a waiting lock.
 func (nt *Notifier) beginRound(l *lock.Lease, flags protocol.Round, before []uint64) {
-	nt.forwardChase(protocol.Chase{Manager: nt.ID, Wait: l.Seq, Before: before}, protocol.NewRound(l.DeadlockSearch().NextRound(), flags), l)
+	nt.forwardChase(protocol.DeadlockProbe{Manager: nt.ID, Wait: l.Seq, Before: before}, protocol.NewRound(l.DeadlockSearch().NextRound(), flags), l)
 }
 
 // waiterEnd describes a local wait as the waiting end of a link.
@@ -75,7 +75,7 @@ func (nt *Notifier) waiterEnd(l *lock.Lease) protocol.End {
 
 // forwardChase forwards a chase from a local waiting lock to the holders of its key. newRound is the chase's round if the
 // chase starts at this lock, and otherwise 0.
-func (nt *Notifier) forwardChase(c protocol.Chase, newRound protocol.Round, l *lock.Lease) {
+func (nt *Notifier) forwardChase(c protocol.DeadlockProbe, newRound protocol.Round, l *lock.Lease) {
 	if len(c.Links) >= maxLinks {
 		return
 	}
@@ -123,7 +123,7 @@ func (nt *Notifier) sendNotice(manager string, message fmt.Stringer, local func(
 }
 
 // onChase handles a chase that has reached a lock of this manager.
-func (nt *Notifier) onChase(c protocol.Chase) {
+func (nt *Notifier) onChase(c protocol.DeadlockProbe) {
 	last := c.Links[len(c.Links)-1]
 	holder := last.Holder
 	if nt.Closed() || !c.MatchesFirstRound() {
@@ -150,7 +150,7 @@ func (nt *Notifier) onChase(c protocol.Chase) {
 // markVisited records that a round has reached a wait, and reports whether this is the first time. A round may arrive
 // again by another path, through a cycle of other waits, or from another node of a quorum. Rounds without a number are
 // distinguished by their time of arrival.
-func (nt *Notifier) markVisited(c protocol.Chase, l *lock.Lease) bool {
+func (nt *Notifier) markVisited(c protocol.DeadlockProbe, l *lock.Lease) bool {
 	s, name, now := l.DeadlockSearch(), c.Name(), time.Now()
 	if at, again := s.Visited[name]; again && (c.Round() != 0 || now.Sub(at) < nt.searchInterval()) {
 		return false
@@ -160,7 +160,7 @@ func (nt *Notifier) markVisited(c protocol.Chase, l *lock.Lease) bool {
 }
 
 // onCycleFound handles a chase that has returned to the local waiting lock at which it started.
-func (nt *Notifier) onCycleFound(c protocol.Chase, l *lock.Lease) {
+func (nt *Notifier) onCycleFound(c protocol.DeadlockProbe, l *lock.Lease) {
 	// A manager of an earlier release lets a chase pass a younger wait.
 	if youngest := c.Youngest().Waiter; youngest.Manager != nt.ID || youngest.Number != l.Seq {
 		nt.sendNotice(youngest.Manager, protocol.Suspect{Manager: youngest.Manager, Wait: youngest.Number}, func() { nt.onSuspect(youngest.Number) })
@@ -177,7 +177,7 @@ func (nt *Notifier) onCycleFound(c protocol.Chase, l *lock.Lease) {
 }
 
 // failYoungest fails the youngest wait of a cycle, once the names for its error are known.
-func (nt *Notifier) failYoungest(c protocol.Chase, l *lock.Lease) {
+func (nt *Notifier) failYoungest(c protocol.DeadlockProbe, l *lock.Lease) {
 	managers := make(map[string]bool)
 	for _, link := range c.Links {
 		managers[link.Holder.Manager] = true
@@ -202,7 +202,7 @@ func (nt *Notifier) onSuspect(number uint64) {
 	})
 }
 
-func (nt *Notifier) deadlockError(c protocol.Chase) error {
+func (nt *Notifier) deadlockError(c protocol.DeadlockProbe) error {
 	var cycle []Edge
 	party := func(end protocol.End) (p inspect.Party) {
 		p.ID = end.ID

@@ -154,7 +154,7 @@ func (lis *listener) OnMessage(channel, message string) {
 			nt.onBroken(notice)
 		case protocol.Released:
 			nt.onReleased(notice)
-		case protocol.Chase:
+		case protocol.DeadlockProbe:
 			nt.onChase(notice)
 		case protocol.Suspect:
 			nt.onSuspect(notice.Wait)

@@ -28,7 +28,7 @@ func TestMessageAboutOneLockDoesNotScanAllLocks(t *testing.T) {
 		},
 		"deadlock chase": func(l *lock.Lock) *redis.Message {
 			link := protocol.Link{Key: []byte(l.Key), Holder: protocol.End{Number: l.Seq, ID: ownvalue.ID(l.Value)}}
-			return &redis.Message{Channel: ownChannel, Payload: protocol.Chase{Manager: "other", Links: []protocol.Link{link}}.String()}
+			return &redis.Message{Channel: ownChannel, Payload: protocol.DeadlockProbe{Manager: "other", Links: []protocol.Link{link}}.String()}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

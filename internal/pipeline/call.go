@@ -16,7 +16,7 @@ import (
 // The settings nest: each attempt under RetryTransientFor includes the resends of Resend, and Timeout bounds the total.
 type Policy struct {
 	// Resend, if not nil, is the client that the call uses, and declares the request idempotent. The request is sent up
-	// to maxResend times, in about 0.1 s, if the connection breaks, or if Redis cannot serve it yet or on this
+	// to maxResendAttempts times, in about 0.1 s, if the connection breaks, or if Redis cannot serve it yet or on this
 	// connection, as during a password change.
 	Resend redis.UniversalClient
 
@@ -33,7 +33,7 @@ type Policy struct {
 	JoinedBy *base.Base
 }
 
-const maxResend = 5
+const maxResendAttempts = 5
 
 // Call runs f, which uses a Redis client outside the batches, under the given policy. f gets ctx, limited to p.Timeout.
 // The caller does not hold the mutex.
@@ -111,7 +111,7 @@ func resend[T any](ctx context.Context, p Policy, f func(context.Context) (T, er
 		return err
 	}, func(o Outcome) (time.Duration, bool) {
 		retryable := MayBeStaleConn(err) || protocol.IsErrorReply(err) && !protocol.Classify(err).Settled()
-		return o.Backoff(), retryable && ctx.Err() == nil && o.Attempts < maxResend
+		return o.Backoff(), retryable && ctx.Err() == nil && o.Attempts < maxResendAttempts
 	})
 	return v, err
 }

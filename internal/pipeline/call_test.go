@@ -34,7 +34,7 @@ func TestCallRetriesAccordingToPolicy(t *testing.T) {
 		attempts int
 	}{
 		"no retry by default":          {Policy{}, io.EOF, 1},
-		"a broken connection":          {resend, io.EOF, maxResend},
+		"a broken connection":          {resend, io.EOF, maxResendAttempts},
 		"no retry of a final error":    {resend, errorReply("WRONGTYPE"), 1},
 		"a moving slot":                {retryTransient, errorReply("TRYAGAIN"), failures + 1},
 		"time for retries is over":     {Policy{RetryTransientFor: time.Millisecond}, errorReply("TRYAGAIN"), 1},

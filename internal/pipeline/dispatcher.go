@@ -35,10 +35,10 @@ type Dispatcher struct {
 type phase uint8
 
 const (
-	sending   phase = iota // goroutines send in the background
-	suspended              // nothing is sent: see Suspend
-	closed                 // only Server.Drain sends
-	drained                // the last requests were sent; whoever submits another has to call drain
+	phaseSending   phase = iota // goroutines send in the background
+	phaseSuspended              // nothing is sent: see Suspend
+	phaseClosed                 // only Server.Drain sends
+	phaseDrained                // the last requests were sent; whoever submits another has to call drain
 )
 
 // Init prepares a dispatcher. drain sends the remaining requests of all servers; it is called without the mutex, after
@@ -49,15 +49,15 @@ func (d *Dispatcher) Init(mu *base.Monitor, limits Limits, drain func()) {
 }
 
 // Suspend stops all sending, so that a test can take the pending requests.
-func (d *Dispatcher) Suspend() { d.phase = max(d.phase, suspended) }
+func (d *Dispatcher) Suspend() { d.phase = max(d.phase, phaseSuspended) }
 
 // Close stops all sending, except by Server.Drain.
-func (d *Dispatcher) Close() { d.phase = max(d.phase, closed) }
+func (d *Dispatcher) Close() { d.phase = max(d.phase, phaseClosed) }
 
-func (d *Dispatcher) isClosed() bool { return d.phase >= closed }
+func (d *Dispatcher) isClosed() bool { return d.phase >= phaseClosed }
 
 // MarkDrained records, after Close, that the remaining requests have been sent.
-func (d *Dispatcher) MarkDrained() { d.phase = drained }
+func (d *Dispatcher) MarkDrained() { d.phase = phaseDrained }
 
 // CancelConnects makes the batches in flight stop waiting for a connection. Later batches, which late replies may cause,
 // are not affected.

@@ -21,7 +21,7 @@ func (s *Server[R]) flush(b *Batch[R]) {
 		b = s.park()
 	}
 	s.dispatcher.mu.LockFirst()
-	late := s.dispatcher.phase == drained
+	late := s.dispatcher.phase == phaseDrained
 	s.dispatcher.mu.Unlock()
 	if late { // a reply after Close may have caused more requests
 		s.dispatcher.drain()

@@ -251,7 +251,7 @@ func TestRefusedRequestIsPostponed(t *testing.T) {
 }
 
 // A request does not overtake a batch that it must follow, unless that batch has stalled.
-func TestFollowerWaitsForBatchUntilItStalls(t *testing.T) {
+func TestDependentRequestWaitsForBatchUntilItStalls(t *testing.T) {
 	withFakeUser(t, func(u *fakeUser) {
 		u.mustFollow["b"], u.mustFollow["d"] = "a", "c"
 		u.submit("a")

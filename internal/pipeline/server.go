@@ -69,8 +69,8 @@ type Server[R Request[R]] struct {
 
 	failures       int       // consecutive failed batches
 	resumeAt       time.Time // the end of the backoff after failures
-	touched        bool      // releasing the mutex with Exit will call BeforeExit
-	leaveScheduled bool      // a timer will call BeforeExit
+	exitHookSet    bool      // releasing the mutex with Exit will call BeforeExit
+	touchScheduled bool      // a timer will call BeforeExit
 	watchScheduled bool      // a timer will call watchBatches
 }
 
@@ -168,8 +168,8 @@ func (s *Server[R]) RTT() *RoundTrip { return &s.rtt }
 
 // Touch schedules BeforeExit for when the mutex is released, so that pending requests can go out.
 func (s *Server[R]) Touch() {
-	if !s.touched {
-		s.touched = true
+	if !s.exitHookSet {
+		s.exitHookSet = true
 		s.dispatcher.mu.AddExitHook(s)
 	}
 }
@@ -177,7 +177,7 @@ func (s *Server[R]) Touch() {
 // BeforeExit starts to send a batch if one is due. If other batches are in flight and no request is urgent, the sender yields
 // first, so that goroutines about to submit can join the batch. Concurrent callers thus make fewer and larger batches.
 func (s *Server[R]) BeforeExit() {
-	s.touched = false
+	s.exitHookSet = false
 	if s.waking && !s.urgent || !s.mayStart() {
 		return
 	}
@@ -198,17 +198,17 @@ func (s *Server[R]) BeforeExit() {
 
 // mayStart reports whether a batch can be sent now. If the batch has to wait, mayStart schedules another try.
 func (s *Server[R]) mayStart() bool {
-	if s.Backlog() == 0 || s.dispatcher.phase != sending { // after Close, only Drain sends
+	if s.Backlog() == 0 || s.dispatcher.phase != phaseSending { // after Close, only Drain sends
 		return false
 	}
 	if len(s.inFlight) >= minInFlight || !s.resumeAt.IsZero() {
 		now := time.Now()
 		if wait := s.resumeAt.Sub(now); wait > 0 {
-			s.scheduleLeave(wait)
+			s.scheduleTouch(wait)
 			return false
 		}
 		if !(s.priority.length > 0 && s.hasRoom(false, now) || s.pending.length > 0 && s.hasRoom(s.dispatcher.limits.Blocking, now)) {
-			s.scheduleLeave(StallAfter)
+			s.scheduleTouch(StallAfter)
 			return false
 		}
 	}
@@ -216,14 +216,14 @@ func (s *Server[R]) mayStart() bool {
 	return true
 }
 
-// scheduleLeave schedules a call of BeforeExit after d, unless one is already scheduled.
-func (s *Server[R]) scheduleLeave(d time.Duration) {
-	if s.leaveScheduled {
+// scheduleTouch schedules a call of BeforeExit after d, unless one is already scheduled.
+func (s *Server[R]) scheduleTouch(d time.Duration) {
+	if s.touchScheduled {
 		return
 	}
-	s.leaveScheduled = true
+	s.touchScheduled = true
 	s.dispatcher.mu.AfterFirst(d, func() {
-		s.leaveScheduled = false
+		s.touchScheduled = false
 		if now := time.Now(); s.IsUnhealthy(now) {
 			s.dropObsolete(now)
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestStampRecordsWriteButNotLogging(t *testing.T) {
+func TestWriteTimeIsRecordedOnEncodingButNotOnLogging(t *testing.T) {
 	client := redis.NewClient(&redis.Options{Addr: miniredis.RunT(t).Addr()})
 	defer client.Close()
 	for arg, text := range map[any]string{"": "", "text": "text", -1: "-1", int64(1) << 62: "4611686018427387904"} {

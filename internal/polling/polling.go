@@ -17,17 +17,17 @@ const (
 	maxPause = 250 * time.Millisecond
 
 	// A pause begins once in so many pause lengths: rarely by default, and often if another program wants the key.
-	periodAlone      = 10
-	periodWithRivals = 2
+	pausePeriodAlone      = 10
+	pausePeriodWithRivals = 2
 
 	// rivalMemory is how long another program is assumed to want a key after it was last seen to hold it.
 	rivalMemory = time.Minute
 
-	// maxCredit bounds how long the pauses are skipped to make up for the time that another program held the key.
-	maxCredit = 5 * time.Second
+	// maxPauseFreeTime bounds how long the pauses are skipped to make up for the time that another program held the key.
+	maxPauseFreeTime = 5 * time.Second
 
-	// minRun is how many consecutive holders of this library a key must have had before managers pause.
-	minRun = 3
+	// minConsecutiveHolders is how many consecutive holders of this library a key must have had before managers pause.
+	minConsecutiveHolders = 3
 )
 
 // Next returns how long to wait before the next attempt: about the interval, or until the holder's lease ends. A
@@ -42,11 +42,11 @@ func Next(interval, remaining time.Duration) time.Duration {
 
 // Turns records who has recently held one key, this library or other programs, so that Pause can give the others a turn.
 type Turns struct {
-	holder  string    // the last holder's value
-	run     int       // the number of consecutive holders of this library
-	since   time.Time // when the current run of holders began, of this library or of other programs
-	credit  time.Duration
-	rivalAt time.Time // when another program last held the key
+	holder        string    // the last holder's value
+	run           int       // the number of consecutive holders of this library
+	since         time.Time // when the current run of holders began, of this library or of other programs
+	pauseFreeTime time.Duration
+	rivalAt       time.Time // when another program last held the key
 }
 
 // RecordHolder records the holder of the key. foreign is true if the holder is another program.
@@ -58,8 +58,8 @@ func (t *Turns) RecordHolder(holder string, foreign bool, now time.Time) {
 		}
 		t.run, t.rivalAt = 0, now
 	case t.run == 0:
-		if t.credit = 0; !t.since.IsZero() {
-			t.credit = min(now.Sub(t.since), maxCredit)
+		if t.pauseFreeTime = 0; !t.since.IsZero() {
+			t.pauseFreeTime = min(now.Sub(t.since), maxPauseFreeTime)
 		}
 		t.run, t.since = 1, now
 	case holder != t.holder:
@@ -72,14 +72,14 @@ func (t *Turns) RecordHolder(holder string, foreign bool, now time.Time) {
 // is notified of releases. Otherwise it has no advantage over another program, and does not pause for one.
 func (t *Turns) Pause(interval time.Duration, notified bool, now time.Time) time.Duration {
 	length := min(max(interval, minPause), maxPause)
-	period, after := periodAlone*length, 2*length
+	period, after := pausePeriodAlone*length, 2*length
 	if !t.rivalAt.IsZero() && now.Sub(t.rivalAt) < rivalMemory {
 		if !notified {
 			return 0
 		}
-		period, after = periodWithRivals*length, t.credit
+		period, after = pausePeriodWithRivals*length, t.pauseFreeTime
 	}
-	if t.run < minRun || now.Sub(t.since) < after {
+	if t.run < minConsecutiveHolders || now.Sub(t.since) < after {
 		return 0
 	}
 	return max(0, length-time.Duration(now.UnixNano()%int64(period)))

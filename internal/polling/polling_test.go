@@ -19,7 +19,7 @@ func TestNextWaitsForIntervalOrLeaseEnd(t *testing.T) {
 	require.Equal(t, 11*time.Millisecond, Next(time.Second, 10*time.Millisecond))
 }
 
-func TestFractionOfTimePaused(t *testing.T) {
+func TestPausesDependOnRecentHoldersOfTheKey(t *testing.T) {
 	for _, tt := range []struct {
 		name        string
 		foreign     time.Duration // for how long another program has the key first
@@ -33,7 +33,7 @@ func TestFractionOfTimePaused(t *testing.T) {
 		{"beside another program", time.Millisecond, 5, true, time.Second, 500 * time.Millisecond},
 		{"beside another program, without events", time.Millisecond, 5, false, time.Second, 0},
 		{"while it makes up for the other's time", 3 * time.Second, 5, true, time.Second, 0},
-		{"when it has done that", time.Hour, 5, true, maxCredit, 500 * time.Millisecond},
+		{"when it has done that", time.Hour, 5, true, maxPauseFreeTime, 500 * time.Millisecond},
 		{"when the other is long gone", time.Millisecond, 5, true, 2 * time.Minute, 100 * time.Millisecond},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -9,13 +9,13 @@ import (
 	"strconv"
 )
 
-// A DeadlockProbe is a message that follows a chain of waits: from a waiter to the holder of its key, on to the key that
+// A DeadlockProbe (a "chase" message) follows a chain of waits: from a waiter to the holder of its key, on to the key that
 // this holder waits for, and so on. Each manager adds what it knows about its own locks and forwards the probe. One trip
 // along the chain is a round. A probe that returns to its start has found a cycle, and makes a second round. If that round
 // finds the same waits and holds, they all existed at the same time.
 //
 // A manager drops the fields that it does not know when it forwards a probe, so none can be added: see Round.
-type Chase struct {
+type DeadlockProbe struct {
 	Manager string   // the manager that started the probe
 	Wait    uint64   // the number of the waiting lock in that manager
 	Links   []Link   // the links so far; the last one's holder is a lock of the receiver
@@ -53,14 +53,14 @@ const (
 func NewRound(number int64, flags Round) Round { return Round(number<<flagBits) | flags }
 
 // Round returns the number and flags of the probe's current trip. The probe must have a link.
-func (c Chase) Round() Round { return Round(c.Links[0].Holder.Since) }
+func (c DeadlockProbe) Round() Round { return Round(c.Links[0].Holder.Since) }
 
 // maxScoutLinks is the maximum number of links in a round with the Scout flag.
 const maxScoutLinks = 8
 
 // With returns the probe with one more link. A Scout round that has too many keeps only the first link, the link of the
 // youngest wait, and the new one.
-func (c Chase) With(link Link) Chase {
+func (c DeadlockProbe) With(link Link) DeadlockProbe {
 	links := slices.Clip(c.Links)
 	if len(links) > 0 && c.Round()&Scout != 0 && (len(links) >= maxScoutLinks || c.Round()&Truncated != 0) {
 		links = []Link{links[0]}
@@ -74,17 +74,17 @@ func (c Chase) With(link Link) Chase {
 }
 
 // Youngest returns the link whose wait began last.
-func (c Chase) Youngest() Link {
+func (c DeadlockProbe) Youngest() Link {
 	return slices.MaxFunc(c.Links, func(a, b Link) int { return a.Waiter.Compare(b.Waiter) })
 }
 
 // MatchesFirstRound reports whether a probe is in its first round, or has so far found the same links as in the first.
-func (c Chase) MatchesFirstRound() bool {
+func (c DeadlockProbe) MatchesFirstRound() bool {
 	return c.Before == nil || len(c.Links) <= len(c.Before) && slices.Equal(c.Before[:len(c.Links)], c.Digest())
 }
 
 // Name returns an identifier that all copies and branches of a round share. Unnumbered rounds may have the same name.
-func (c Chase) Name() string {
+func (c DeadlockProbe) Name() string {
 	h := fnv.New64a()
 	fmt.Fprint(h, c.Before)
 	return fmt.Sprint(c.Manager, " ", c.Wait, " ", c.Round()&^Truncated, " ", h.Sum64())
@@ -97,7 +97,7 @@ func (e End) Compare(other End) int {
 
 // Digest returns a fingerprint of the links, for comparing two rounds. Lock numbers alone are not enough, as locks of
 // two managers may have the same number.
-func (c Chase) Digest() (digest []uint64) {
+func (c DeadlockProbe) Digest() (digest []uint64) {
 	for _, l := range c.Links {
 		h := fnv.New64a()
 		for _, end := range []End{l.Waiter, l.Holder} {
@@ -109,9 +109,9 @@ func (c Chase) Digest() (digest []uint64) {
 }
 
 // IsConfirmed reports whether the probe is in its second round, and has found the same links as in the first.
-func (c Chase) IsConfirmed() bool { return slices.Equal(c.Before, c.Digest()) }
+func (c DeadlockProbe) IsConfirmed() bool { return slices.Equal(c.Before, c.Digest()) }
 
-func (c Chase) String() string {
+func (c DeadlockProbe) String() string {
 	text, _ := json.Marshal(c) // cannot fail for this type
 	return "chase " + c.Manager + " " + string(text)
 }

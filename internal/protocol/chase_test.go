@@ -10,8 +10,8 @@ import (
 
 // All managers number their locks alike. So a second round may pass through other managers with the same numbers, and
 // then its links are not those of the first round.
-func TestChaseDigestDistinguishesManagers(t *testing.T) {
-	around := func(managers ...string) (c protocol.Chase) {
+func TestDeadlockProbeDigestDistinguishesManagers(t *testing.T) {
+	around := func(managers ...string) (c protocol.DeadlockProbe) {
 		for i, m := range managers {
 			next := managers[(i+1)%len(managers)]
 			c.Links = append(c.Links, protocol.Link{
@@ -21,7 +21,7 @@ func TestChaseDigestDistinguishesManagers(t *testing.T) {
 		return c
 	}
 	first := around("a", "b", "c")
-	for _, other := range []protocol.Chase{around("a", "d", "c"), around("a", "c", "b"), around("a", "b")} {
+	for _, other := range []protocol.DeadlockProbe{around("a", "d", "c"), around("a", "c", "b"), around("a", "b")} {
 		other.Before = first.Digest()
 		require.False(t, other.IsConfirmed())
 	}

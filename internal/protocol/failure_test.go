@@ -58,7 +58,7 @@ func TestClassifyRefusalsWrappedByScripts(t *testing.T) {
 	}
 }
 
-func TestClassifyErrors(t *testing.T) {
+func TestClassifyMapsEachErrorToItsFailure(t *testing.T) {
 	for text, want := range map[string]Failure{
 		"NOSCRIPT No matching script. Please use EVAL.":                                     NoScript,
 		"NOSCRIPT No matching script.":                                                      NoScript,

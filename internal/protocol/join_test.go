@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestDecodeJoin(t *testing.T) {
+func TestDecodeJoinGivesEachWaiterItsOwnReply(t *testing.T) {
 	const place = int64(1795315007927870)
 	const now = time.Duration(place) * time.Microsecond
 	reply := []any{[]any{int64(1), "1795315007", "927870", int64(9), int64(50), int64(1)}, -place}

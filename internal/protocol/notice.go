@@ -16,7 +16,7 @@ import (
 // it holds.
 const NoticeChannel = Reserved + "notice:"
 
-// ChosenChannel reaches all managers that have held a lock with a caller-chosen owner value. "chosen" is too short for an id.
+// ChosenChannel reaches all managers that have held a lock with a caller-chosen owner value. No manager has the id "chosen".
 const ChosenChannel = NoticeChannel + "chosen"
 
 // ChannelOf returns the channel of the manager that has generated an owner value, or "" for any other value.
@@ -107,8 +107,8 @@ func (b Broken) String() string {
 	return "broken " + b.Value + " " + string(text)
 }
 
-// DecodeNotice decodes a message to a manager: a Wanted, Broken, Released, Chase, Suspect or Echo. It returns nil for
-// any other message, which a newer version may send.
+// DecodeNotice decodes a message to a manager: a Wanted, Broken, Released, DeadlockProbe, Suspect or Echo. It returns nil
+// for any other message, which a newer version may send.
 func DecodeNotice(message string) any {
 	kind, rest, _ := strings.Cut(message, " ")
 	name, rest, found := strings.Cut(rest, " ")
@@ -129,7 +129,7 @@ func DecodeNotice(message string) any {
 		}
 		return w
 	case kind == "chase":
-		c := Chase{}
+		c := DeadlockProbe{}
 		if json.Unmarshal([]byte(rest), &c) == nil && len(c.Links) > 0 {
 			return c
 		}

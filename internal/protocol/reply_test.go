@@ -11,7 +11,7 @@ import (
 	"github.com/redislock/redislock/internal/clock"
 )
 
-func TestGrantMessage(t *testing.T) {
+func TestDecodeGrantSplitsKeyAndValueByLength(t *testing.T) {
 	g, err := DecodeGrant("1795315007927871 1795315007 927870 7 3 a bowner value\x00")
 	require.NoError(t, err)
 	require.Equal(t, Grant{
@@ -70,7 +70,7 @@ func TestDecodeRESP2AndRESP3Replies(t *testing.T) {
 	}
 }
 
-func TestShortRepliesToAJoin(t *testing.T) {
+func TestDecodeAcquireReadsCompactJoinReplies(t *testing.T) {
 	const place = int64(1795315007927870)
 	server := time.Duration(place) * time.Microsecond
 	for reply, want := range map[any]AcquireReply{

@@ -20,7 +20,7 @@ func (*claims) maxArgs(*op) int { return 6 }
 
 func (*acquires) maxArgs(o *op) int {
 	switch {
-	case o.ahead() != nil, o.ticket.isStealing():
+	case o.pendingJoinAhead() != nil, o.ticket.isStealing():
 		return 19
 	case o.ticket.IsShared() || o.ticket.HasChosenValue():
 		return 18
@@ -53,7 +53,7 @@ func (*acquires) command(o *op, args []any, manager any, loaded *protocol.Loaded
 		score = "?"
 	}
 	var behind any
-	if x := o.ahead(); x != nil {
+	if x := o.pendingJoinAhead(); x != nil {
 		behind = x.member()
 	}
 	return protocol.Acquire{
@@ -63,10 +63,10 @@ func (*acquires) command(o *op, args []any, manager any, loaded *protocol.Loaded
 	}.Append(args, loaded)
 }
 
-// ahead returns the waiter that a join could overtake, or nil: the previous one in the line, if neither has a place in
-// the queue yet. acquire.lua refuses the join until that waiter has arrived. The first such join of a line depends on
-// no other, so they cannot all be refused.
-func (o *op) ahead() *ticket {
+// pendingJoinAhead returns the waiter that a join could overtake, or nil: the previous one in the line, if neither has a
+// place in the queue yet. acquire.lua refuses the join until that waiter has arrived. The first such join of a line depends
+// on no other, so they cannot all be refused.
+func (o *op) pendingJoinAhead() *ticket {
 	if !o.joins() || o.ticket.score != 0 {
 		return nil
 	}
@@ -114,7 +114,7 @@ func (be *Backend) afterAcquire(o *op, now time.Time) {
 		be.cleanUp(t)
 	}
 	if !be.Closed() {
-		be.advance(ln, o.acquire == acquireRecheck, now)
+		be.sendNextRequests(ln, o.acquire == acquireRecheck, now)
 	}
 	be.dropIfIdle(ln, now)
 }
@@ -131,7 +131,7 @@ func (be *Backend) onClaimReply(o *op, s *shard, err error, now time.Time) {
 			be.acquire(t, acquireNoWait)
 			return
 		}
-		if be.passesGuard(o, s, now) && be.replicated(o) {
+		if be.passesGuard(o, s, now) && be.ensureReplicated(o) {
 			be.acceptGrant(t, token, o.Sent.Add(t.TTL-clock.Drift(t.TTL)), now)
 		}
 		return
@@ -146,7 +146,7 @@ func (be *Backend) onClaimReply(o *op, s *shard, err error, now time.Time) {
 		}
 		return
 	}
-	if o.Failure != protocol.Unanswered && o.halfDone() { // the commands of an unanswered claim may still be in flight
+	if o.Failure != protocol.Unanswered && o.setKeyWithoutToken() { // the commands of an unanswered claim may still be in flight
 		o.Uncertain = true
 		t.status.MayHaveSet()
 	}
@@ -184,7 +184,7 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 	}
 	s.observe(o.Sent, now, r.Server)
 	be.onGrantToOtherWaiter(t.Key, r)
-	if t.hasLost(o, r) {
+	if t.lostKeyAfterGrant(o, r) {
 		t.Lose(errs.ErrTakenAway)
 		if !r.Held {
 			be.dequeue(t)
@@ -206,7 +206,7 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 		}
 		r.Remaining = be.opts.WithinGuard(r.Remaining)
 		wasQueued := t.status.Joined()
-		if be.passesGuard(o, s, now) && be.replicated(o) {
+		if be.passesGuard(o, s, now) && be.ensureReplicated(o) {
 			be.acceptGrant(t, r.Token, o.Sent.Add(r.Remaining-clock.Drift(r.Remaining)), now)
 			t.recordGrantTime(o.Sent, r.Server)
 		}
@@ -248,7 +248,7 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 	ln.MarkTaken(now)
 	switch {
 	case r.BehindOther: // a waiter that gets the lock soon needs no details of the queue
-		be.recheckBy(ln, now, shortestRecheck)
+		be.recheckBy(ln, now, minRecheckInterval)
 	case !r.Behind:
 		ln.ensureWait().shortest = r.Shortest
 		be.recheckBy(ln, now, r.Remaining)
@@ -297,9 +297,9 @@ func (be *Backend) checkOtherWaiters(o *op, absent bool) {
 		if next := ln.firstJoinedExcept(t); next != nil {
 			be.confirm(next)
 		}
-	case o.acquire == acquireRecheck && t.status.JoinRepeated() && o.Sent.Sub(ln.slot.readyAt) < shortestRecheck: // a late copy may have rejoined while nobody listened
+	case o.acquire == acquireRecheck && t.status.JoinRepeated() && o.Sent.Sub(ln.slot.readyAt) < minRecheckInterval: // a late copy may have rejoined while nobody listened
 		// A waiter that was seen in the queue since the subscription was made need not be asked again.
-		if next := ln.firstJoined(func(x *ticket) bool { return !x.status.JoinRepeated() }); next != nil && !next.sharesClock(ln.slot) {
+		if next := ln.firstJoined(func(x *ticket) bool { return !x.status.JoinRepeated() }); next != nil && !next.seenOnCurrentServer(ln.slot) {
 			be.confirm(next)
 		}
 	}
@@ -367,13 +367,13 @@ func (be *Backend) acquireFailed(o *op, err error) {
 		t.status.NoEffect()
 	}
 	if t.State() == lock.Waiting {
-		t.Abandon(be.explain(o.Failure, err))
+		t.Abandon(be.withSetupHint(o.Failure, err))
 	}
 }
 
-// replicated reports whether enough replicas have an acquisition that was just answered. If the batch had no WAIT, it
+// ensureReplicated reports whether enough replicas have an acquisition that was just answered. If the batch had no WAIT, it
 // repeats the request. If too few replicas have it, the acquisition fails.
-func (be *Backend) replicated(o *op) bool {
+func (be *Backend) ensureReplicated(o *op) bool {
 	t := o.ticket
 	switch {
 	case be.opts.Replicas == 0 || t.State() != lock.Waiting || int(o.replicas) >= be.opts.Replicas:
@@ -389,11 +389,11 @@ func (be *Backend) replicated(o *op) bool {
 	return false
 }
 
-// hasLost reports whether the reply to a request that raced with the grant shows that the key was free, or had another
-// holder, after the grant. It is the reverse of isStaleGrant.
-func (t *ticket) hasLost(o *op, r protocol.AcquireReply) bool {
+// lostKeyAfterGrant reports whether the reply to a request that raced with the grant shows that the key was free, or had
+// another holder, after the grant. It is the reverse of isStaleGrant.
+func (t *ticket) lostKeyAfterGrant(o *op, r protocol.AcquireReply) bool {
 	health := &t.line.slot.health
-	if t.State() != lock.Held || t.asOf == 0 || r.Server <= t.asOf || t.epoch != health.epoch || o.Sent.Before(health.doubtedAt) || t.PredatesConversion(o.Sent) {
+	if t.State() != lock.Held || t.asOf == 0 || r.Server <= t.asOf || t.epoch != health.epoch || o.Sent.Before(health.mayHaveChangedAt) || t.PredatesConversion(o.Sent) {
 		return false
 	}
 	return r.Held && r.Absent || !r.Held && r.Holder != t.Value
@@ -408,9 +408,9 @@ func (t *ticket) limitError(limit int64) error {
 	return errs.Causes(errs.ErrLimit, fmt.Errorf("%d permits requested, but the limit is %d", s.Weight, limit))
 }
 
-// maxReplicaTime is how long a replica may refuse a caller before the call fails, if the caller is not in the queue and
+// maxFailoverWait is how long a replica may refuse a caller before the call fails, if the caller is not in the queue and
 // its context has no deadline. A failover takes less time, whereas waiting does not help if the address is a replica's.
-const maxReplicaTime = 10 * time.Second
+const maxFailoverWait = 10 * time.Second
 
 // shouldAwaitFailover reports whether a refused acquire should be retried because servers may be changing roles, even if
 // it was refused from its first attempt. TryLock has its own timer. A group waits as long as one of its members does.
@@ -421,7 +421,7 @@ func shouldAwaitFailover(l *lock.Lease, failure protocol.Failure, now time.Time)
 	refusedFor := now.Sub(l.Began)
 	switch failure {
 	case protocol.Redirected, protocol.Recovering, protocol.Replica:
-		return l.HasDeadline() || failure != protocol.Replica || refusedFor < maxReplicaTime
+		return l.HasDeadline() || failure != protocol.Replica || refusedFor < maxFailoverWait
 	}
 	return false
 }

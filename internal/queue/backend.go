@@ -20,8 +20,8 @@ import (
 
 var _ lock.Changer = (*Backend)(nil)
 
-// New returns the queue backend for a lock table. The client may be for a single server, a Sentinel or a cluster. It is called
-// without the mutex.
+// New returns the queue backend for a lock table. The client may be for a single server, a Sentinel or a cluster. It is
+// called without the mutex.
 func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	if server.IsNil(client) {
 		return nil, errs.Invalid("client is nil")
@@ -44,7 +44,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	be.Mu.AddCheck(be.check)
 	be.moves = server.NewMoveDetector(be.Base, client, be.probeMovedSlots)
 	be.hasUser = server.HasUser(client)
-	be.fleet.sentinel, be.fleet.twoFences = server.UsesSentinel(client)
+	be.clientKind.sentinel, be.clientKind.twoFences = server.UsesSentinel(client)
 	be.sentinel.Init(&table.Base, client)
 	if err := be.checkReplicas(); err != nil {
 		return nil, err
@@ -96,13 +96,13 @@ func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
 	if ln != nil && l.ExceedsMaxQueue(&ln.Line, ln.claiming) {
 		return errs.ErrQueueFull
 	}
-	namesake := be.chosenValues.Duplicate(l)
-	if namesake != nil && namesake.State() != lock.Held && !be.isLeftover(namesake) {
+	sameValueLease := be.chosenValues.Duplicate(l)
+	if sameValueLease != nil && sameValueLease.State() != lock.Held && !be.isLeftover(sameValueLease) {
 		return l.RefuseDuplicateValue()
 	}
 	ln = be.lineFor(sl, l.Key)
 	switch {
-	case namesake != nil: // another lease has the same chosen owner value: see takeChosenValue
+	case sameValueLease != nil: // another lease has the same chosen owner value: see takeChosenValue
 	case l.HasChosenValue():
 		be.chosenValues.Add(l)
 	default:
@@ -146,7 +146,7 @@ func (be *Backend) Stop() {
 	for key := range be.leftovers {
 		be.endLeftovers(key)
 	}
-	be.forgetUnawaited()
+	be.forgetTicketsOnClose()
 	be.minHolds.stop()
 	if be.guarded() {
 		be.guard.timer.Stop()
@@ -189,8 +189,8 @@ func (be *Backend) checkReplicas() error {
 	return nil
 }
 
-// forgetUnawaited forgets the tickets whose grants Close does not wait for.
-func (be *Backend) forgetUnawaited() {
+// forgetTicketsOnClose forgets the tickets whose grants Close does not wait for.
+func (be *Backend) forgetTicketsOnClose() {
 	for _, t := range be.tickets {
 		if t.Detached {
 			be.unindex(t)

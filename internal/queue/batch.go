@@ -14,16 +14,16 @@ import (
 // This file decides how many requests go out together, and as which commands.
 
 const (
-	// maxFrees is how many locks one call of free.lua releases, which takes Redis about 0.2 ms.
-	maxFrees = 100
+	// maxLocksPerFree is how many locks one call of free.lua releases, which takes Redis about 0.2 ms.
+	maxLocksPerFree = 100
 
-	// maxDraws is how many claims get their tokens from one INCRBY. A low limit keeps the gap between a claim
+	// maxClaimsPerDraw is how many claims get their tokens from one INCRBY. A low limit keeps the gap between a claim
 	// and its token short: see G10 in docs/guarantees.md.
-	maxDraws = 32
+	maxClaimsPerDraw = 32
 
-	// fenceAge is how far the fence may fall behind the server's clock while tokens
+	// maxFenceLag is how far the fence may fall behind the server's clock while tokens
 	// are drawn by claims: see G10 in docs/guarantees.md.
-	fenceAge = 10 * time.Millisecond
+	maxFenceLag = 10 * time.Millisecond
 )
 
 // A batch is the requests that a pipeline sends together, with the state that they share.
@@ -62,10 +62,10 @@ func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 	for _, o := range b.Requests {
 		o.MarkSent(b.Began)
 		o.target = o.slot()
-		o.follow = o.follow || o.kind == opProbe && b.FollowsRedirect // the client may redirect the probe to an importing server too
+		o.follow = o.follow || o.kind == opProbe && b.FollowsRedirect // the probe too may reach an importing server
 		b.endsLinger = b.endsLinger || o.endsLinger
 		if o.release == releaseLinger && o.ticket.currentLine() != nil { // a local caller wants the key by now
-			o.fallBack(wantedHere)
+			o.fallBack(wantedLocally)
 		}
 		if o.kind == opRelease && o.mustKeepKey(b.Began) {
 			o.fallBack(keyMustStay)
@@ -95,7 +95,7 @@ func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 			s.addRefresh(b, o.ticket)
 		}
 		o.Cmd = b.add(o.kind.command(o, b.args, s.backend.idArg, s.scriptsAt(b)))
-		if o.kind == opClaim && o.draw.n == maxDraws {
+		if o.kind == opClaim && o.draw.n == maxClaimsPerDraw {
 			b.addDraw(o.draw)
 		}
 	}
@@ -110,7 +110,7 @@ func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 	if s.backend.guarded() {
 		s.addChecks(b)
 	}
-	s.askReplicas(b)
+	s.appendWait(b)
 }
 
 // maxArgCount returns an upper bound on the number of arguments that the ops need.
@@ -125,10 +125,10 @@ func maxArgCount(ops []*op) int {
 		}
 	}
 	if frees > 0 { // the calls of free.lua
-		n += 3 * (1 + frees/maxFrees)
+		n += 3 * (1 + frees/maxLocksPerFree)
 	}
 	if claims > 0 { // the raise before the claims, and the draws after them
-		n += 6 + 3*(1+claims/maxDraws)
+		n += 6 + 3*(1+claims/maxClaimsPerDraw)
 	}
 	return n
 }
@@ -204,7 +204,7 @@ func (s *shard) freeTogether(b *batch) {
 			continue
 		}
 		at := &b.commandsOf(o.slot()).frees
-		if *at < 0 || len(calls[*at]) == maxFrees {
+		if *at < 0 || len(calls[*at]) == maxLocksPerFree {
 			*at = len(calls)
 			calls = append(calls, b.Requests[i:i+1:i+1]) // a lone release needs no list of its own
 		} else {
@@ -238,13 +238,13 @@ func appendFree(args []any, ops []*op, loaded *protocol.Loaded) []any {
 // The joins of several callers are sent as one call of join.lua, which takes Redis far less time than a call for each.
 // They remain separate requests: each gets its part of the reply, and is retried or hedged on its own.
 
-// maxJoins is how many callers join by one call. Their scores are a microsecond apart, so this also bounds how far the
-// last score is ahead of the server's clock.
-const maxJoins = 64
+// maxJoinsPerCall is how many callers join by one call. Their scores are a microsecond apart, so this also bounds how far
+// the last score is ahead of the server's clock.
+const maxJoinsPerCall = 64
 
 // joinsTogether returns how many of the first requests fit into one call of join.lua.
 func joinsTogether(ops []*op) (n int) {
-	for n < min(len(ops), maxJoins) && ops[n].isPlainJoin() && (n == 0 || ops[n].follows(ops[n-1])) {
+	for n < min(len(ops), maxJoinsPerCall) && ops[n].isPlainJoin() && (n == 0 || ops[n].follows(ops[n-1])) {
 		n++
 	}
 	return n
@@ -258,7 +258,7 @@ func (o *op) isPlainJoin() bool {
 
 // follows reports whether a join is that of the next caller in the line, with the same TTL.
 func (o *op) follows(before *op) bool {
-	return o.ahead() == before.ticket && o.ticket.TTL == before.ticket.TTL
+	return o.pendingJoinAhead() == before.ticket && o.ticket.TTL == before.ticket.TTL
 }
 
 // joinTogether adds the call of join.lua for the requests.
@@ -267,7 +267,7 @@ func (s *shard) joinTogether(b *batch, ops []*op) {
 	call := protocol.Join{
 		Keys: first.line.scriptKeys(), TTL: first.ttlArg(), Manager: s.backend.idArg, Grants: first.line.slot.grants, Behind: "",
 	}
-	if x := ops[0].ahead(); x != nil {
+	if x := ops[0].pendingJoinAhead(); x != nil {
 		call.Behind = x.member()
 	}
 	args := call.Append(b.args, s.scriptsAt(b))
@@ -280,9 +280,9 @@ func (s *shard) joinTogether(b *batch, ops []*op) {
 	}
 }
 
-// askReplicas ends the batch with WAIT, if it acquires anything. WAIT counts only what was written over its own
+// appendWait ends the batch with WAIT, if it acquires anything. WAIT counts only what was written over its own
 // connection, so it is omitted if the batch follows redirections, and may be spread over several.
-func (s *shard) askReplicas(b *batch) {
+func (s *shard) appendWait(b *batch) {
 	o := s.backend.opts
 	if o.Replicas == 0 || s.Node == nil || b.FollowsRedirect {
 		return
@@ -298,10 +298,10 @@ func (b *batch) replicas() int {
 	if b.wait.Cmd == nil {
 		return notAsked
 	}
-	return b.confirmedBy()
+	return b.confirmingReplicas()
 }
 
-func (b *batch) confirmedBy() int {
+func (b *batch) confirmingReplicas() int {
 	switch protocol.Classify(b.wait.Err()) {
 	case protocol.Success:
 		if n, ok := protocol.AsInt(b.wait.Val()); ok {
@@ -318,7 +318,7 @@ func (b *batch) confirmedBy() int {
 func (s *shard) drawFor(b *batch, o *op) {
 	sl := o.slot()
 	at := &b.commandsOf(sl).draw
-	if *at < 0 || b.draws[*at].n == maxDraws {
+	if *at < 0 || b.draws[*at].n == maxClaimsPerDraw {
 		*at = len(b.draws)
 		b.draws = append(b.draws, &draw{slot: sl, floor: sl.floor, raise: s.raiseFence(b, sl)})
 	}
@@ -333,7 +333,7 @@ func (b *batch) addDraw(d *draw) {
 
 // raiseFence adds a raise of the fence ahead of the claims. It returns nil if the fence was raised recently.
 func (s *shard) raiseFence(b *batch, sl *slot) *raise {
-	if b.Began.Sub(sl.raised) <= fenceAge {
+	if b.Began.Sub(sl.raised) <= maxFenceLag {
 		return nil
 	}
 	at := &b.commandsOf(sl).raise

@@ -19,7 +19,7 @@ func (be *Backend) Break(ctx context.Context, key string, b notify.BreakRequest)
 	var w *notify.BrokenHold
 	err := be.inSlot(ctx, key, func(sl *slot) (err error) {
 		at := notify.BreakTarget{Fence: sl.fence, Grants: sl.grants, KeepKey: true}
-		if be.fleet.twoFences {
+		if be.clientKind.twoFences {
 			at.SecondFence = sl.absent
 		}
 		w, err = be.notifier.BreakLock(ctx, key, b, at)
@@ -168,5 +168,5 @@ func (be *Backend) inSlot(ctx context.Context, key string, f func(*slot) error) 
 	if sl := slotOf(); sl != first {
 		return f(sl)
 	}
-	return be.explain(protocol.Final, err)
+	return be.withSetupHint(protocol.Final, err)
 }

@@ -20,7 +20,7 @@ func (s *shard) allowsClaims(b *batch) bool {
 // couldAllowClaims reports whether SET and INCRBY would go to one server, and the key has only that fence. A client that
 // follows redirections, or a proxy, may run them on different servers.
 func (s *shard) couldAllowClaims(b *batch) bool {
-	return s.Node != nil && !b.FollowsRedirect && !s.proxied && !s.backend.isShardedEndpoint() && !s.backend.fleet.twoFences
+	return s.Node != nil && !b.FollowsRedirect && !s.proxied && !s.backend.isShardedEndpoint() && !s.backend.clientKind.twoFences
 }
 
 // An identity is what a server has reported about its software. It is guarded by the manager's mutex.

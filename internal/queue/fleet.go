@@ -18,9 +18,9 @@ import (
 // The two kinds still do not receive each other's grants, and an earlier release draws from one fence only. So a
 // manager periodically checks for the other kind, and logs it.
 
-// A fleet is the state of the periodic check for managers with the other kind of Sentinel client. It is guarded
+// A clientKindCheck is the state of the periodic check for managers with the other kind of Sentinel client. It is guarded
 // by the manager's mutex.
-type fleet struct {
+type clientKindCheck struct {
 	sentinel  bool // the client is a Sentinel client; constant
 	twoFences bool // the client is Sentinel's cluster client; constant
 
@@ -28,13 +28,13 @@ type fleet struct {
 	notBefore time.Time
 }
 
-// maxFleetPause bounds the interval between checks. It is also how long a token counts as a sign of the other kind of
-// client.
-const maxFleetPause = time.Minute
+// maxClientKindCheckInterval bounds the interval between checks. It is also how long a token counts as a sign of the other
+// kind of client.
+const maxClientKindCheckInterval = time.Minute
 
 // checkForMixedClients checks, when due, whether the other kind of Sentinel client uses the key of a lock just granted.
 func (be *Backend) checkForMixedClients(t *ticket, now time.Time) {
-	f := &be.fleet
+	f := &be.clientKind
 	if !f.sentinel || now.Before(f.notBefore) {
 		return
 	}
@@ -43,7 +43,7 @@ func (be *Backend) checkForMixedClients(t *ticket, now time.Time) {
 	switch before, _, known := ownvalue.Parse(t.line.LastHolder().Holder); {
 	case !f.twoFences:
 		fence, _, _ := protocol.SharedNames(protocol.SlotTag(protocol.SlotOf(t.Key)))
-		recent := t.Token - maxFleetPause.Microseconds()
+		recent := t.Token - maxClientKindCheckInterval.Microseconds()
 		call, found = &inspect.Call{Args: []any{"get", fence}}, func(reply any) bool {
 			text, _ := reply.(string)
 			token, err := strconv.ParseInt(text, 10, 64)
@@ -57,7 +57,7 @@ func (be *Backend) checkForMixedClients(t *ticket, now time.Time) {
 	default:
 		return
 	}
-	f.pause = min(max(2*f.pause, pipeline.MinPause), maxFleetPause)
+	f.pause = min(max(2*f.pause, pipeline.MinPause), maxClientKindCheckInterval)
 	f.notBefore = now.Add(f.pause)
 	call.Done = func(reply any, err error) {
 		if err == nil && found(reply) {

@@ -42,7 +42,7 @@ func (be *Backend) onGrant(g protocol.Grant, from source, now time.Time) {
 		return
 	}
 	sl := t.line.slot
-	if from.by == byMessage && now.Sub(sl.health.probedAt) >= probeAfter {
+	if from.by == byMessage && now.Sub(sl.health.probedAt) >= probeInterval {
 		be.probe(sl)
 	}
 	if from.by != byAcquire && (be.undoRegrant(t, g.Token) || be.isStaleGrant(t, g.Server)) {
@@ -50,7 +50,7 @@ func (be *Backend) onGrant(g protocol.Grant, from source, now time.Time) {
 	}
 	be.recordGrant(t)
 	switch {
-	case from.by == byAcquire, from.by == byLateRelease, isFormat0, be.opts.Replicas > 0, be.guarded(), !t.sharesClock(sl):
+	case from.by == byAcquire, from.by == byLateRelease, isFormat0, be.opts.Replicas > 0, be.guarded(), !t.seenOnCurrentServer(sl):
 		be.confirm(t)
 	case from.by == byRelease:
 		be.acceptGrant(t, g.Token, from.sent.Add(t.TTL-clock.Drift(t.TTL)), now)
@@ -120,7 +120,7 @@ func (be *Backend) isStaleGrant(t *ticket, server time.Duration) bool {
 	if t.IsHandoverMember() {
 		return true
 	}
-	if !t.sharesClock(t.line.slot) || server >= t.asOf {
+	if !t.seenOnCurrentServer(t.line.slot) || server >= t.asOf {
 		return false
 	}
 	if t.HasChosenValue() && t.asOf-server < t.TTL {
@@ -183,7 +183,7 @@ func (be *Backend) acceptGrant(t *ticket, token int64, validUntil, now time.Time
 			be.confirm(t)
 		}
 	default:
-		t.Abandon(errs.Causes(be.withSlowRTT(t, []error{errs.ErrNotAcquired, errs.ErrLate})...))
+		t.Abandon(errs.Causes(be.appendSlowRTTReason(t, []error{errs.ErrNotAcquired, errs.ErrLate})...))
 	}
 }
 
@@ -208,8 +208,8 @@ func (t *ticket) recordGrantTime(sent time.Time, server time.Duration) {
 	}
 }
 
-// withSlowRTT adds one more reason why a lock came too late, if the round trip is at least as long as the TTL.
-func (be *Backend) withSlowRTT(t *ticket, reasons []error) []error {
+// appendSlowRTTReason adds one more reason why a lock came too late, if the round trip is at least as long as the TTL.
+func (be *Backend) appendSlowRTTReason(t *ticket, reasons []error) []error {
 	rtt := be.shardOf(t.line.slot).RTT().Estimate()
 	if rtt < t.TTL {
 		return reasons

@@ -21,8 +21,8 @@ import (
 // Invariant: a caller is granted a lock only by a reply whose own batch has found the marker old enough. What the
 // manager remembers of earlier checks can only refuse a try, or explain a wait.
 
-// minRefresh is the shortest pause between two requests of a caller that is held back.
-const minRefresh = 10 * time.Millisecond
+// minRefreshInterval is the shortest pause between two requests of a caller that is held back.
+const minRefreshInterval = 10 * time.Millisecond
 
 // guard is the manager's state of the restart guard.
 type guard struct {
@@ -54,7 +54,9 @@ func (be *Backend) guarded() bool { return be.opts.Guard > 0 }
 
 // hasSlotMarkers reports whether each slot has its own marker. Slots move between the masters of a cluster, so a slot
 // that has lost writes may come to a master that has lost none.
-func (be *Backend) hasSlotMarkers() bool { return be.topology.sharded() && !be.fleet.twoFences }
+func (be *Backend) hasSlotMarkers() bool {
+	return be.topology.sharded() && !be.clientKind.twoFences
+}
 
 // history returns the call of history.lua for the slot.
 func (sl *slot) history() protocol.History {
@@ -110,7 +112,7 @@ func (s *shard) readCheck(c *check, reply any, err error, sent, now time.Time) {
 	case failure == protocol.Final, c.err == nil && err != nil:
 		c.err = errs.Causes(errNoHistory, protocol.RedactArgs(err))
 	}
-	if c.isHopeless() {
+	if c.showsUnsupportedServer() {
 		be.AlertLater(slog.LevelError, "", "no lock can be acquired", "error", c.err)
 	}
 	if c.err != nil {
@@ -135,8 +137,8 @@ func (s *shard) readCheck(c *check, reply any, err error, sent, now time.Time) {
 	}
 }
 
-// isHopeless reports whether the check has shown that the guard cannot work with this server.
-func (c *check) isHopeless() bool {
+// showsUnsupportedServer reports whether the check has shown that the guard cannot work with this server.
+func (c *check) showsUnsupportedServer() bool {
 	return errors.Is(c.err, errNoHistory) || errors.Is(c.err, errNotOneServer)
 }
 
@@ -147,9 +149,9 @@ func (be *Backend) passesGuard(o *op, s *shard, now time.Time) bool {
 	switch {
 	case !be.guarded() || t.State() != lock.Waiting:
 		return true
-	case c != nil && c.isHopeless():
+	case c != nil && c.showsUnsupportedServer():
 		t.Abandon(c.err)
-	case c == nil || c.err != nil || !s.identity.known && !be.fleet.twoFences:
+	case c == nil || c.err != nil || !s.identity.known && !be.clientKind.twoFences:
 		be.confirm(t)
 	case c.left <= 0:
 		return true
@@ -164,7 +166,7 @@ func (be *Backend) passesGuard(o *op, s *shard, now time.Time) bool {
 // holdBackGrant keeps a caller waiting although it has the key, until the line is next rechecked. Should it lose the key,
 // it is the first in the queue.
 func (be *Backend) holdBackGrant(t *ticket, c *check, now time.Time) {
-	ln, wait := t.line, min(c.left, max(t.TTL/3, minRefresh))
+	ln, wait := t.line, min(c.left, max(t.TTL/3, minRefreshInterval))
 	if t.isStealing() {
 		t.StopStealing()
 	}

@@ -56,7 +56,7 @@ func (be *Backend) takeOver(t *ticket) {
 	c, resume := &check{slot: t.line.slot}, be.holdBack(t)
 	c.done = func() {
 		resume(func() {
-			if c.isHopeless() {
+			if c.showsUnsupportedServer() {
 				t.Abandon(c.err)
 			} else if !t.failsByGuard() {
 				be.acquire(t, acquireNoWait)

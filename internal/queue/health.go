@@ -18,40 +18,40 @@ import (
 // waiter has received the same token.
 
 const (
-	// probeAfter is how often the subscription of a slot with waiters is probed.
-	probeAfter = 10 * time.Second
+	// probeInterval is how often the subscription of a slot with waiters is probed.
+	probeInterval = 10 * time.Second
 
-	// maxUnseen is how many consecutive probes must find no subscriber before an error is logged and the lines are
+	// maxUnseenProbes is how many consecutive probes must find no subscriber before an error is logged and the lines are
 	// polled.
-	maxUnseen = 2
+	maxUnseenProbes = 2
 )
 
-// doubt forgets the server's clock, and requires every grant to be confirmed until a probe verifies the subscription
-// again.
+// markUnverified forgets the server's clock, and requires every grant to be confirmed until a probe verifies the
+// subscription again.
 //
 // Replies that are still in flight may come from the previous server, so they neither verify the subscription nor set the
 // clock.
-func (s *shard) doubt() {
+func (s *shard) markUnverified() {
 	s.ForgetClock()
-	s.doubtGrants()
+	s.markSlotsUnverified()
 }
 
-// doubtGrants marks the subscriptions of all the shard's slots as unverified.
-func (s *shard) doubtGrants() {
+// markSlotsUnverified marks the subscriptions of all the shard's slots as unverified.
+func (s *shard) markSlotsUnverified() {
 	for _, sl := range s.events.slots {
-		sl.doubt()
+		sl.markUnverified()
 	}
 	s.events.needsProbe = true
 }
 
-// mayHaveMoved marks subscriptions as unverified if err suggests that the keys have moved to another server.
-func (s *shard) mayHaveMoved(o *op, err error) {
+// markUnverifiedIfMoved marks subscriptions as unverified if err suggests that the keys have moved to another server.
+func (s *shard) markUnverifiedIfMoved(o *op, err error) {
 	switch {
 	case protocol.Classify(err) == protocol.Redirected:
-		o.slot().doubt()
+		o.slot().markUnverified()
 		s.events.needsProbe = true
 	case server.MayBeReplaced(err):
-		s.doubt()
+		s.markUnverified()
 		s.backend.sentinel.Check()
 	}
 }
@@ -63,12 +63,12 @@ func (be *Backend) MayHaveRestarted(int) { be.sentinel.Check() }
 // observe records a reading of the server's clock.
 func (s *shard) observe(sent, received time.Time, server time.Duration) {
 	if s.ReadClock(sent, received, server) {
-		s.doubtGrants()
+		s.markSlotsUnverified()
 	}
 }
 
-func (sl *slot) doubt() {
-	sl.health.verified, sl.health.doubtedAt = false, time.Now()
+func (sl *slot) markUnverified() {
+	sl.health.verified, sl.health.mayHaveChangedAt = false, time.Now()
 	sl.health.epoch++
 }
 
@@ -94,14 +94,14 @@ func (be *Backend) probe(sl *slot) {
 	}
 }
 
-// probeAll probes the slots that are due: unverified slots, and slots with waiters that were last probed probeAfter ago.
+// probeAll probes the slots that are due: unverified slots, and slots with waiters that were last probed probeInterval ago.
 func (e *events) probeAll(now time.Time) {
 	e.needsProbe = false
 	for _, sl := range e.slots {
 		h := &sl.health
 		switch elapsed := now.Sub(h.probedAt); {
-		case h.verified && (elapsed < probeAfter || !sl.hasWaiters()):
-		case !h.verified && (h.refused && elapsed < time.Second || h.unseen >= maxUnseen && elapsed < probeAfter):
+		case h.verified && (elapsed < probeInterval || !sl.hasWaiters()):
+		case !h.verified && (h.refused && elapsed < time.Second || h.unseen >= maxUnseenProbes && elapsed < probeInterval):
 			e.needsProbe = true
 		default:
 			e.s.backend.probe(sl)
@@ -111,7 +111,7 @@ func (e *events) probeAll(now time.Time) {
 
 // onProbeReply handles the reply of probe.lua.
 //
-// Invariant: a slot is verified only if, since the last call of doubt, the server whose clock dates the grants has
+// Invariant: a slot is verified only if, since the last call of markUnverified, the server whose clock dates the grants has
 // counted this manager as a subscriber.
 func (be *Backend) onProbeReply(o *op, s *shard, err error, now time.Time) {
 	sl := o.target
@@ -129,13 +129,13 @@ func (be *Backend) onProbeReply(o *op, s *shard, err error, now time.Time) {
 	case sl.subscribedOn == nil || !sl.ready:
 	case err != nil:
 		sl.subscribedOn.events.needsProbe = true // probe again after the next reply
-	case o.Sent.Before(h.doubtedAt): // a new subscription also sets doubtedAt
+	case o.Sent.Before(h.mayHaveChangedAt): // a new subscription also sets mayHaveChangedAt
 		be.probe(sl) // the answer was about the previous subscription or server
 	case o.follow:
 		// The answer came from a server that the slot is moving to or has moved to. That causes a check of the
 		// topology, which moves the subscription.
 	case receivers > 0:
-		if h.unseen >= maxUnseen {
+		if h.unseen >= maxUnseenProbes {
 			be.Warn("Redis sees this manager's subscription again")
 		}
 		h.verified, h.unseen = true, 0
@@ -154,7 +154,7 @@ func (be *Backend) onProbeReply(o *op, s *shard, err error, now time.Time) {
 // resubscribe replaces a slot's subscription that the master does not count. If that does not help, as when a proxy
 // routes subscriptions elsewhere, it is retried periodically, and the lines are polled.
 func (be *Backend) resubscribe(sl *slot) {
-	if sl.health.unseen == maxUnseen {
+	if sl.health.unseen == maxUnseenProbes {
 		be.AlertLater(slog.LevelError, "", "Redis does not see this manager's subscription: waiters of other processes overtake its own. "+
 			"Is there a proxy, or a client that subscribes at a replica?")
 	}

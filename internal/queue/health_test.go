@@ -45,7 +45,7 @@ func requireConfirming(t *testing.T, m *Backend, l *ticket, why string) {
 
 // All local waiters were skipped, and a late copy of a request has put the first one back. That waiter's place then
 // says nothing about the others.
-func TestRepeatedJoinDoesNotVouchForOtherWaiters(t *testing.T) {
+func TestRepeatedJoinDoesNotProveOtherWaitersAreQueued(t *testing.T) {
 	m, first, _ := newVerified(t)
 	second := addUnsent(m, first.line)
 	first.line.unsent = nil
@@ -55,7 +55,7 @@ func TestRepeatedJoinDoesNotVouchForOtherWaiters(t *testing.T) {
 	require.False(t, second.status.Acquiring(), "one look does for all, as a rule")
 
 	first.status.SentAgain(true)
-	first.line.slot.doubt() // as a new subscription does
+	first.line.slot.markUnverified() // as a new subscription does
 	m.checkOtherWaiters(look, false)
 	requireConfirming(t, m, second, "the place of the second")
 
@@ -82,14 +82,16 @@ func TestGrantIsConfirmedAfterPossibleFailover(t *testing.T) {
 	}
 	for what, happens := range map[string]func(m *Backend, l *ticket){
 		"READONLY": func(m *Backend, l *ticket) {
-			m.Servers[0].mayHaveMoved(probe(m, l), refusal("READONLY You can't write against a read only replica."))
+			m.Servers[0].markUnverifiedIfMoved(probe(m, l), refusal("READONLY You can't write against a read only replica."))
 		},
 		"MASTERDOWN": func(m *Backend, l *ticket) {
-			m.Servers[0].mayHaveMoved(probe(m, l), refusal("MASTERDOWN Link with MASTER is down"))
+			m.Servers[0].markUnverifiedIfMoved(probe(m, l), refusal("MASTERDOWN Link with MASTER is down"))
 		},
-		"MOVED": func(m *Backend, l *ticket) { m.Servers[0].mayHaveMoved(probe(m, l), refusal("MOVED 1 127.0.0.1:1")) },
+		"MOVED": func(m *Backend, l *ticket) {
+			m.Servers[0].markUnverifiedIfMoved(probe(m, l), refusal("MOVED 1 127.0.0.1:1"))
+		},
 		"a connection that failed": func(m *Backend, l *ticket) {
-			m.Servers[0].mayHaveMoved(probe(m, l), errors.New("read: connection reset by peer"))
+			m.Servers[0].markUnverifiedIfMoved(probe(m, l), errors.New("read: connection reset by peer"))
 		},
 		"a clock that cannot be the same": func(m *Backend, l *ticket) {
 			now := time.Now()
@@ -113,10 +115,10 @@ type refusal string
 func (r refusal) Error() string { return string(r) }
 func (refusal) RedisError()     {}
 
-// A failure that says nothing about the server does not put grants in doubt.
+// A failure that says nothing about the server leaves grants trusted.
 func TestGrantIsStillTrustedAfterARefusal(t *testing.T) {
 	m, l, g := newVerified(t)
-	m.Servers[0].mayHaveMoved(&op{kind: opAcquire, ticket: l}, refusal("OOM command not allowed when used memory > 'maxmemory'."))
+	m.Servers[0].markUnverifiedIfMoved(&op{kind: opAcquire, ticket: l}, refusal("OOM command not allowed when used memory > 'maxmemory'."))
 	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
 	require.Equal(t, lock.Held, l.State())
 }
@@ -126,14 +128,14 @@ func TestGrantIsStillTrustedAfterARefusal(t *testing.T) {
 func TestGrantOlderThanAnotherServersClockIsConfirmed(t *testing.T) {
 	m, l, g := newVerified(t)
 	sl := l.line.slot
-	sl.doubt()
+	sl.markUnverified()
 	sl.health.verified = true
 	l.asOf = g.Server + time.Hour // by the other server's clock
 	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
 	requireConfirming(t, m, l, "the clock of another server")
 
 	m, l, g = newVerified(t)
-	l.line.slot.doubt()
+	l.line.slot.markUnverified()
 	o := &op{
 		kind: opRelease, ticket: m.orphan(lock.Orphan{Key: "key", Value: "another"}),
 		Attempt: server.Attempt{Cmd: pipeline.NewCommand()},
@@ -144,32 +146,32 @@ func TestGrantOlderThanAnotherServersClockIsConfirmed(t *testing.T) {
 	_ = g
 }
 
-// A grant may arrive before the reply to the join. It is trusted if the waiter began after the last doubt.
-func TestGrantArrivesBeforeJoinReply(t *testing.T) {
+// A grant may arrive before the reply to the join. It is trusted if the waiter began after the last server change.
+func TestGrantBeforeJoinReplyIsConfirmedIfTheServerMayHaveChanged(t *testing.T) {
 	m, l, g := newVerified(t)
 	sl := l.line.slot
-	sl.doubt()
+	sl.markUnverified()
 	sl.health.verified, l.asOf, l.epoch = true, 0, 0
-	l.Began = sl.health.doubtedAt.Add(-1)
+	l.Began = sl.health.mayHaveChangedAt.Add(-1)
 	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
 	requireConfirming(t, m, l, "it may have joined the line of another server")
 
 	m, l, g = newVerified(t)
 	sl = l.line.slot
-	sl.doubt()
+	sl.markUnverified()
 	sl.health.verified, l.asOf, l.epoch = true, 0, 0
-	l.Began = sl.health.doubtedAt.Add(1)
+	l.Began = sl.health.mayHaveChangedAt.Add(1)
 	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
 	require.Equal(t, lock.Held, l.State())
 }
 
 // Each reply to a probe has the expected effect on the subscription's health.
-func TestProbe(t *testing.T) {
+func TestProbeVerifiesOnlyASubscriptionThatTheMasterCounts(t *testing.T) {
 	answer := func(m *Backend, sl *slot, sent time.Time, v any, err error) {
 		o := &op{kind: opProbe, target: sl, Attempt: server.Attempt{Sent: sent, Cmd: pipeline.NewCommand()}}
 		o.Cmd.SetVal([]any{v, "3600", "0"})
 		sl.health.probing = true
-		m.Servers[0].Clock, m.Servers[0].ClockSince, sl.health.doubtedAt = clock.Server{}, time.Time{}, time.Time{}
+		m.Servers[0].Clock, m.Servers[0].ClockSince, sl.health.mayHaveChangedAt = clock.Server{}, time.Time{}, time.Time{}
 		m.onProbeReply(o, m.Servers[0], err, sent)
 	}
 	renewed := func(m *Backend) bool { // or is about to be renewed
@@ -197,7 +199,7 @@ func TestProbe(t *testing.T) {
 	require.True(t, sl.health.verified)
 	require.False(t, renewed(m))
 
-	sl.doubt()
+	sl.markUnverified()
 	answer(m, sl, now, nil, refusal("NOPERM"))
 	require.False(t, sl.health.verified)
 	require.True(t, e.needsProbe, "asked again with the next answer")
@@ -219,12 +221,12 @@ func TestProbe(t *testing.T) {
 	require.Len(t, m.Mu.TakeDeferred(), 2, "twice in a row: said aloud, too")
 	l.line.ensureWait().recheckAt = time.Time{}
 	m.recheckBy(l.line, now, time.Hour)
-	require.WithinDuration(t, now.Add(unboundedRecheck), l.line.ensureWait().recheckAt, 10*time.Millisecond, "and rechecked by the clock")
+	require.WithinDuration(t, now.Add(noTTLRecheckInterval), l.line.ensureWait().recheckAt, 10*time.Millisecond, "and rechecked by the clock")
 	e.probeAll(now.Add(2 * time.Second))
 	require.False(t, sl.health.probing)
-	e.probeAll(now.Add(probeAfter))
+	e.probeAll(now.Add(probeInterval))
 	require.True(t, sl.health.probing, "tried again now and then")
-	answer(m, sl, now.Add(probeAfter), int64(1), nil)
+	answer(m, sl, now.Add(probeInterval), int64(1), nil)
 	require.True(t, sl.health.verified)
 	require.Zero(t, sl.health.unseen)
 }
@@ -233,7 +235,7 @@ func TestProbe(t *testing.T) {
 func TestRedirectedProbeIsIgnored(t *testing.T) {
 	m, l, _ := newVerified(t)
 	sl := l.line.slot
-	sl.doubt()
+	sl.markUnverified()
 	o := &op{
 		kind: opProbe, target: sl, follow: true,
 		Attempt: server.Attempt{Sent: time.Now(), Cmd: pipeline.NewCommand()},
@@ -249,31 +251,31 @@ func TestSubscriptionIsProbedWhileSomebodyWaits(t *testing.T) {
 	m, l, g := newVerified(t)
 	e, sl := &m.Servers[0].events, l.line.slot
 	now := time.Now()
-	e.probeAll(now.Add(probeAfter - time.Second))
+	e.probeAll(now.Add(probeInterval - time.Second))
 	require.False(t, sl.health.probing)
-	e.probeAll(now.Add(probeAfter))
+	e.probeAll(now.Add(probeInterval))
 	require.True(t, sl.health.probing)
 
 	sl.health.probing = false
-	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, now.Add(probeAfter)) // a subscription that is never silent
+	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, now.Add(probeInterval)) // a subscription that is never silent
 	require.True(t, sl.health.probing)
 
 	sl.health.probing = false
 	l.line.Remove(l.Lease)
-	e.probeAll(now.Add(2 * probeAfter))
+	e.probeAll(now.Add(2 * probeInterval))
 	require.False(t, sl.health.probing, "nobody waits")
 }
 
 var _ redis.Error = refusal("")
 
-// A reply that was in flight when the doubt arose may come from the previous server. It does not show that the
+// A reply that was in flight during a server change may come from the previous server. It does not show that the
 // subscription is seen, what the clock reads, or when a waiter was in the queue.
 func TestRepliesFromBeforePossibleFailoverAreIgnored(t *testing.T) {
 	m, l, g := newVerified(t)
 	s, sl := m.Servers[0], l.line.slot
 	before := time.Now()
 	time.Sleep(time.Millisecond)
-	s.doubt()
+	s.markUnverified()
 
 	o := &op{kind: opProbe, target: sl, Attempt: server.Attempt{Sent: before, Cmd: pipeline.NewCommand()}}
 	o.Cmd.SetVal([]any{int64(1), "3600", "0"})
@@ -284,13 +286,13 @@ func TestRepliesFromBeforePossibleFailoverAreIgnored(t *testing.T) {
 	require.False(t, s.Clock.Known())
 
 	l.recordSeen(before, time.Hour)
-	require.False(t, l.sharesClock(sl))
+	require.False(t, l.seenOnCurrentServer(sl))
 	m.onGrant(g, source{by: byMessage, shard: s}, time.Now())
 	requireConfirming(t, m, l, "an answer from before the doubt")
 }
 
 // Grants are dated by the clock of the server that confirms the subscription. If another server's clock was known,
-// grants are in doubt again.
+// grants must be confirmed again.
 func TestProbeWithDifferentClockDistrustsGrants(t *testing.T) {
 	m, l, g := newVerified(t)
 	s, sl := m.Servers[0], l.line.slot
@@ -305,7 +307,7 @@ func TestProbeWithDifferentClockDistrustsGrants(t *testing.T) {
 
 // A recheck that races with the grant finds the waiter's own value in the key, and mistakes a chosen value for another
 // holder's. When the grant arrives, the waiter asks again.
-func TestChosenValueGrantRacesWithRecheck(t *testing.T) {
+func TestGrantOfChosenValueIsConfirmedIfARecheckOvertookIt(t *testing.T) {
 	for name, arrives := range map[string]func(m *Backend, l *ticket, g protocol.Grant){
 		"by message": func(m *Backend, l *ticket, g protocol.Grant) {
 			m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
@@ -345,7 +347,7 @@ func TestChosenValueGrantRacesWithRecheck(t *testing.T) {
 
 // The key is lost while its grant is in flight, and one of the holder's requests finds the key with another owner.
 // Whichever arrives first, the holder stops believing that it has the lock.
-func TestKeyLossRacesWithGrant(t *testing.T) {
+func TestLockIsLostOnlyIfTheKeyWasSeenLostAfterTheGrant(t *testing.T) {
 	for after, state := range map[time.Duration]lock.State{-time.Millisecond: lock.Held, time.Millisecond: lock.Lost} {
 		for _, free := range []bool{false, true} {
 			m, l, g := newVerified(t)
@@ -376,7 +378,7 @@ func TestKeyLossRacesWithGrant(t *testing.T) {
 func TestGrantUsesCurrentMastersClock(t *testing.T) {
 	m, l, g := newVerified(t)
 	sl, before := l.line.slot, time.Now()
-	sl.health.doubtedAt = before.Add(1)
+	sl.health.mayHaveChangedAt = before.Add(1)
 	m.hold(l, 1, before.Add(l.TTL), before)
 	l.recordGrantTime(before, g.Server)
 	require.Zero(t, l.asOf)
@@ -405,5 +407,5 @@ func TestClockIsForgottenWithTheConnection(t *testing.T) {
 	require.NoError(t, s.events.Opened(sl.channel))
 	m.Mu.Lock()
 	require.True(t, sl.ready)
-	require.False(t, l.sharesClock(sl), "compared with the old clock")
+	require.False(t, l.seenOnCurrentServer(sl), "compared with the old clock")
 }

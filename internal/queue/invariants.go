@@ -43,7 +43,7 @@ func (ln *line) check() {
 		base.Assert(!pastUnsent || !isSent || t.isStealing() || t.isHeldBack() || t.status.Repeated(), "unsent waiters are the last in their line")
 	}
 	base.Assert(pastUnsent || ln.unsent == nil, "the first unsent waiter is in its line")
-	willRecheck := ln.waitState != nil && !ln.waitState.recheckAt.IsZero() && !ln.waitState.tickAt.IsZero()
+	willRecheck := ln.waitState != nil && !ln.waitState.recheckAt.IsZero() && !ln.waitState.firesAt.IsZero()
 	if t := ln.firstInQueue(); ln.recheckAgain && t != nil && t.status.Acquiring() { // in a local handover's call
 		willRecheck = true
 	}

@@ -14,7 +14,7 @@ import (
 // Invariants:
 //   - at most one batch of a line's acquires is in flight, and newcomers are held back until it is answered, so that
 //     they join the queue in the order in which they called;
-//   - within that batch, a join that is refused or lost is not overtaken: see op.ahead;
+//   - within that batch, a join that is refused or lost is not overtaken: see op.pendingJoinAhead;
 //   - unsent waiters are the last in the line, except for a steal, which does not wait its turn, and for a waiter that
 //     is confirmed because a late copy of its request had the key;
 //   - a line with waiters has recheckAt set, has an acquire in flight, delays its joins, or is rechecked after a local
@@ -46,8 +46,8 @@ type line struct {
 // waitState is the state that a line needs only if somebody has to wait: when to recheck the queue, and when to watch
 // the key's events.
 type waitState struct {
-	timer     *time.Timer   // runs tick
-	tickAt    time.Time     // when the timer fires; zero: it is not set
+	timer     *time.Timer   // runs onLineTimer
+	firesAt   time.Time     // when the timer fires; zero: it is not set
 	setAt     time.Time     // when the timer was set
 	recheckAt time.Time     // when to recheck the queue; zero: not set
 	shortest  time.Duration // the shortest lease that may be granted to a waiter ahead
@@ -55,7 +55,7 @@ type waitState struct {
 	watchAt         time.Time     // when to subscribe to the key's events; zero: not set
 	movedAt         time.Time     // when a local waiter last became the holder
 	extraWatchDelay time.Duration // added to watchDelay; grows each time watching is given up
-	noise           int32         // consecutive keyspace events that freed nothing
+	noiseEvents     int32         // consecutive keyspace events that freed nothing
 	noiseAt         time.Time     // when the last such event arrived
 
 	joinDelay *time.Timer // ends the delay of new joins; nil if there is none: see delayJoins
@@ -63,7 +63,7 @@ type waitState struct {
 	turns  polling.Turns // WithPolling only: the key's recent holders
 	queued bool          // WithPolling only: the waiters are known to be behind a holder
 
-	losses int // how often the queue was found to have lost the local waiters
+	queueLossCount int // how often the queue was found to have lost the local waiters
 }
 
 // ensureWait returns the line's waitState, which it allocates if necessary.
@@ -181,7 +181,7 @@ func (ln *line) seemsFree(now time.Time) bool {
 // queueLosses returns how often the queue of a ticket's key was found lost since the key's current line was created.
 func queueLosses(t *ticket) int {
 	if ln := t.currentLine(); ln != nil && ln.waitState != nil {
-		return ln.waitState.losses
+		return ln.waitState.queueLossCount
 	}
 	return 0
 }

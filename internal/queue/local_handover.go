@@ -24,18 +24,18 @@ import (
 type localHandover struct {
 	lock.Group
 
-	holder      *ticket       // the latest holder; nil: the next member may have the lock
-	token       int64         // the latest holder's token
-	tokens      []int64       // the tokens for the waiting members, in order; some may be spare
-	since       time.Time     // when the holder got the lock
-	confirmedAt time.Time     // when the last request that confirmed the key was sent
-	dismissed   []*ticket     // members that must return to the queue in Redis
-	timer       *time.Timer   // runs checkHandover
-	checkAt     time.Time     // when the timer fires; zero: not set
-	formed      chan struct{} // closed when the first call is answered
-	phase       handoverPhase
-	call        handoverCall
-	losses      int // the value of queueLosses when the call in flight was sent
+	holder         *ticket       // the latest holder; nil: the next member may have the lock
+	token          int64         // the latest holder's token
+	tokens         []int64       // the tokens for the waiting members, in order; some may be spare
+	since          time.Time     // when the holder got the lock
+	confirmedAt    time.Time     // when the last request that confirmed the key was sent
+	dismissed      []*ticket     // members that must return to the queue in Redis
+	timer          *time.Timer   // runs checkHandover
+	checkAt        time.Time     // when the timer fires; zero: not set
+	formed         chan struct{} // closed when the first call is answered
+	phase          handoverPhase
+	call           handoverCall
+	queueLossCount int // the value of queueLosses when the call in flight was sent
 
 	fromOtherManager bool // the key came from another manager
 }
@@ -59,18 +59,18 @@ const (
 )
 
 const (
-	maxLocalHandover    = 64 // the most waiters that are taken out of the queue together
-	firstLocalHandover  = 8  // replaces maxLocalHandover while the line's hold time is unknown
-	minLocalHandover    = 2  // with fewer waiters, a local handover takes as many requests as ordinary handovers
+	maxHandoverSize     = 64 // the most waiters that are taken out of the queue together
+	firstHandoverSize   = 8  // replaces maxHandoverSize while the line's hold time is unknown
+	minHandoverSize     = 2  // with fewer waiters, a local handover takes as many requests as ordinary handovers
 	minLocalHandoverTTL = 200 * time.Millisecond
 
 	// maxConfirmAge is how old the last confirmation by Redis may be when the lock is passed on, unless round trips are
 	// long.
 	maxConfirmAge = 5 * time.Millisecond
 
-	// maxTurn is how long a member may keep the lock before the others are put back, unless round trips are long. It
+	// maxMemberHold is how long a member may keep the lock before the others are put back, unless round trips are long. It
 	// is also how soon waiters taken out of the queue get the lock. A handover through Redis is quick by comparison.
-	maxTurn = 50 * time.Millisecond
+	maxMemberHold = 50 * time.Millisecond
 
 	// minCallDeadline is how late a request may arrive and still change the queue, unless round trips are long.
 	minCallDeadline = 20 * time.Millisecond
@@ -132,7 +132,7 @@ func (be *Backend) followers(t *ticket, limit int) (next []*ticket) {
 		}
 		next = append(next, x)
 	}
-	if len(next) < minLocalHandover {
+	if len(next) < minHandoverSize {
 		return nil
 	}
 	return next
@@ -141,15 +141,15 @@ func (be *Backend) followers(t *ticket, limit int) (next []*ticket) {
 // maxFollowers returns how many waiters may be taken out of the queue so that each gets the lock soon.
 func (be *Backend) maxFollowers(t *ticket) int {
 	if t.line.holdTime == 0 {
-		return firstLocalHandover
+		return firstHandoverSize
 	}
-	return int(min(maxLocalHandover, be.maxTurnOf(t)/t.line.holdTime))
+	return int(min(maxHandoverSize, be.maxMemberHoldOf(t)/t.line.holdTime))
 }
 
 // beginLocalHandover starts a local handover, if possible, behind a holder that has just got the key from Redis.
 func (be *Backend) beginLocalHandover(t *ticket, now time.Time) {
 	if t.mayHandOverLocally() && t.isQuiet() && t.Group == nil && t.ValidUntil.Sub(now) > t.TTL/2 &&
-		len(be.followers(t, minLocalHandover)) > 0 && be.maxConfirmAgeOf(t) > 0 && be.maxFollowers(t) >= minLocalHandover {
+		len(be.followers(t, minHandoverSize)) > 0 && be.maxConfirmAgeOf(t) > 0 && be.maxFollowers(t) >= minHandoverSize {
 		h := &localHandover{holder: t, token: t.Token, since: now, formed: make(chan struct{})}
 		h.BeginLocalHandover(t.Lease, h)
 		be.sendHandoverCall(t.Group)
@@ -167,9 +167,9 @@ func (be *Backend) maxConfirmAgeOf(t *ticket) time.Duration {
 	return 0
 }
 
-// maxTurnOf returns how long a member may keep the lock before the others are put back.
-func (be *Backend) maxTurnOf(t *ticket) time.Duration {
-	return min(max(maxTurn, 10*be.shardOf(t.line.slot).RTT().Latency()), t.TTL/4)
+// maxMemberHoldOf returns how long a member may keep the lock before the others are put back.
+func (be *Backend) maxMemberHoldOf(t *ticket) time.Duration {
+	return min(max(maxMemberHold, 10*be.shardOf(t.line.slot).RTT().Latency()), t.TTL/4)
 }
 
 // passOnAfter passes the lock to the next member if t, which has left, was the holder.
@@ -234,7 +234,7 @@ func (be *Backend) passOn(g *lock.Group, now time.Time) {
 	next.TakeGroupValue()
 	next.HoldMember(now)
 	be.notifier.TrackHold(next.Lease, now)
-	if age > maxAge/2 || len(g.Members) <= max(2, be.maxFollowers(t)/4) && len(be.followers(t, minLocalHandover)) > 0 {
+	if age > maxAge/2 || len(g.Members) <= max(2, be.maxFollowers(t)/4) && len(be.followers(t, minHandoverSize)) > 0 {
 		be.sendHandoverCall(g)
 	}
 }
@@ -261,7 +261,7 @@ func (be *Backend) checkHandover(g *lock.Group) {
 	if t.State() != lock.Held || h.holder == nil || be.Closed() {
 		return
 	}
-	remaining := be.maxTurnOf(t) - now.Sub(h.since)
+	remaining := be.maxMemberHoldOf(t) - now.Sub(h.since)
 	if remaining <= 0 && t.HasLocalSuccessor() {
 		t.line.holdTime = max(t.line.holdTime, now.Sub(h.since))
 		be.dissolve(g)

@@ -22,7 +22,7 @@ func (be *Backend) sendHandoverCall(g *lock.Group) {
 	if h.call != noCall {
 		return
 	}
-	h.call, h.losses = laterCall, queueLosses(t)
+	h.call, h.queueLossCount = laterCall, queueLosses(t)
 	s := be.shardOf(t.line.slot)
 	back, next := h.dismissed, []*ticket(nil)
 	h.dismissed = nil
@@ -95,7 +95,7 @@ func (be *Backend) onHandoverReply(g *lock.Group, back, next []*ticket, sent tim
 		h.phase, h.dismissed, reply.Taken = max(h.phase, handoverDraining), append(h.dismissed, next[:taken]...), 0
 		next = next[taken:]
 	}
-	intact := queueLosses(t) == h.losses // otherwise the queue was lost, and these waiters did not rejoin with the others
+	intact := queueLosses(t) == h.queueLossCount // otherwise the queue was lost, and these waiters did not rejoin with the others
 	for i, x := range next {
 		if x.status.Answered(); i >= reply.Taken || x.State() != lock.Waiting {
 			be.afterHandoverCall(x, err == nil && intact)
@@ -114,7 +114,7 @@ func (be *Backend) onHandoverReply(g *lock.Group, back, next []*ticket, sent tim
 	}
 	ln := t.currentLine()
 	if ln != nil && ln.recheckAgain && !be.Closed() {
-		be.advance(ln, false, now)
+		be.sendNextRequests(ln, false, now)
 	}
 	switch {
 	case t.State() != lock.Held, t.WasConverted(): // the reply is about an owner value that is no longer held

@@ -8,7 +8,7 @@ import (
 )
 
 // Go allocates memory in size classes, so one more field may cost each waiter or key 16 bytes or more.
-func TestSizes(t *testing.T) {
+func TestTicketAndLineStayWithinTheirSizeLimits(t *testing.T) {
 	require.LessOrEqual(t, unsafe.Sizeof(ticket{}), uintptr(64))
 	require.LessOrEqual(t, unsafe.Sizeof(line{}), uintptr(224))
 }

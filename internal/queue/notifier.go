@@ -24,7 +24,7 @@ func (be *Backend) WhyNotInLine(l *lock.Lease) error {
 	sl := ticketOf(l.InRedis()).line.slot
 	switch {
 	case be.polls():
-	case sl.health.unseen >= maxUnseen:
+	case sl.health.unseen >= maxUnseenProbes:
 		return errors.New("cannot queue: Redis does not see this manager's subscription")
 	case !sl.ready && sl.subscribedOn != nil && sl.subscribedOn.events.Failure() != nil:
 		// The cause is not wrapped, so that errors.Is on the call's error does not depend on the subscription.

@@ -89,21 +89,21 @@ const (
 type obstacle uint8
 
 const (
-	wantedHere  obstacle = iota // a local caller wants the key by now
-	keyMustStay                 // the key may be another holder's: see op.mustKeepKey
-	sentAgain                   // an earlier attempt may still run, so nobody else may get the owner value
-	declined                    // the script has not released the key
-	denied                      // the user may not run the script
+	wantedLocally  obstacle = iota // a local caller wants the key by now
+	keyMustStay                    // the key may be another holder's: see op.mustKeepKey
+	sentAgain                      // an earlier attempt may still run, so nobody else may get the owner value
+	scriptDeclined                 // the script has not released the key
+	scriptDenied                   // the user may not run the script
 )
 
 // fallBack changes the mode of a release, if the obstacle rules out the current one.
 func (o *op) fallBack(why obstacle) {
 	switch lingers := o.release == releaseLinger; {
-	case why == denied:
+	case why == scriptDenied:
 		o.release = releasePlain
-	case why == wantedHere && lingers:
+	case why == wantedLocally && lingers:
 		o.release = releaseFree
-	case why == declined, why == sentAgain && lingers, why == keyMustStay && !lingers:
+	case why == scriptDeclined, why == sentAgain && lingers, why == keyMustStay && !lingers:
 		o.release = releaseScript
 	}
 }
@@ -162,8 +162,8 @@ func (o *op) markRepeated() {
 	}
 }
 
-// halfDone reports whether the request is a claim that set the key and failed to draw a token.
-func (o *op) halfDone() bool {
+// setKeyWithoutToken reports whether the request is a claim that set the key and failed to draw a token.
+func (o *op) setKeyWithoutToken() bool {
 	return o.kind == opClaim && o.Cmd.Cmd != nil && o.Cmd.Err() == nil && o.err() != nil
 }
 

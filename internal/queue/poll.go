@@ -12,8 +12,8 @@ import (
 //
 // Invariant: a line with waiters has an attempt in flight, or recheckAt set. Keyspace events only make the attempt earlier.
 
-// noEventsFor is how long a polling manager waits before it subscribes to keyspace events again after a failure.
-const noEventsFor = time.Minute
+// resubscribeDelay is how long a polling manager waits before it subscribes to keyspace events again after a failure.
+const resubscribeDelay = time.Minute
 
 // pollNow sends the first waiter's attempt without waiting for the timer.
 func (be *Backend) pollNow(ln *line) {

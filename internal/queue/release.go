@@ -72,7 +72,7 @@ func (be *Backend) onReleaseReply(o *op, err error, now time.Time) {
 		r, again, err = be.readRelease(o, now)
 	}
 	if again {
-		o.fallBack(declined)
+		o.fallBack(scriptDeclined)
 		be.submit(o)
 		return
 	}
@@ -171,15 +171,15 @@ func (o *op) mustKeepKey(now time.Time) bool {
 //
 // If a permission is withdrawn later, plain commands clean up, as far as they are allowed.
 
-// plainTimeout is the timeout of a release by plain commands.
-const plainTimeout = 2 * time.Second
+// plainReleaseTimeout is the timeout of a release by plain commands.
+const plainReleaseTimeout = 2 * time.Second
 
 // releaseWithoutScript releases a lock with plain commands after Redis has refused the script. Waiters find the key free at
 // their next recheck. The goroutine ends by itself, and Close joins it.
 func (be *Backend) releaseWithoutScript(o *op) {
 	t, s, refusal := o.ticket, be.shardOf(o.slot()), o.err()
 	minHold := o.release == releaseMinHold
-	o.fallBack(denied)
+	o.fallBack(scriptDenied)
 	if minHold || t.IsShared() || o.mustKeepKey(time.Now()) { // a key in its minimum hold must not be freed yet
 		be.onReleaseReply(o, refusal, time.Now())
 		return
@@ -187,7 +187,7 @@ func (be *Backend) releaseWithoutScript(o *op) {
 	be.Running.Add(1)
 	go func() {
 		defer be.Running.Done()
-		ctx, cancel := context.WithTimeout(context.Background(), plainTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), plainReleaseTimeout)
 		defer cancel()
 		removed := int64(0) // the reply that release.lua would give
 		err := s.Client.Watch(ctx, func(tx *redis.Tx) error {

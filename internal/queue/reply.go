@@ -46,8 +46,8 @@ func (snd sender) HandleReplies(sent *pipeline.Batch[*op], now time.Time) (again
 			be.repairFence(o.slot())
 		}
 		if o.Failure == protocol.ClientClosed {
-			if s.mayFollow(b) { // a cluster client closes the clients of servers that have left
-				s.mayHaveMoved(o, err)
+			if s.clientMayReroute(b) { // a cluster client closes the clients of servers that have left
+				s.markUnverifiedIfMoved(o, err)
 				o.follow = true
 				replies.Retries = append(replies.Retries, o)
 				continue
@@ -72,7 +72,7 @@ func (snd sender) HandleReplies(sent *pipeline.Batch[*op], now time.Time) (again
 			o.ticket.RecordConnected()
 		}
 		o.replicas = int32(b.replicas())
-		s.conclude(o, err, now)
+		s.handleFinalResult(o, err, now)
 	}
 	if replies.Failed {
 		be.topology.suspect(be)
@@ -140,15 +140,15 @@ func (s *shard) onRaiseReply(b *batch, r *raise, now time.Time) {
 	}
 }
 
-// mayFollow reports whether the cluster's client may know where to send a batch that failed because the client of one
+// clientMayReroute reports whether the cluster's client may know where to send a batch that failed because the client of one
 // of its servers was closed.
-func (s *shard) mayFollow(b *batch) bool {
+func (s *shard) clientMayReroute(b *batch) bool {
 	return s.backend.topology.sharded() && s.Node != nil && !b.FollowsRedirect
 }
 
 // OnScriptsLost stops trusting grants and the server's identity: a server without the scripts may be a different one.
 func (snd sender) OnScriptsLost() {
-	snd.doubt()
+	snd.markUnverified()
 	snd.identity = identity{}
 }
 
@@ -161,12 +161,12 @@ func (snd sender) AttemptFailed(o *op, _ *pipeline.Batch[*op], err error, mayHav
 	if mayHaveRun {
 		o.markRepeated()
 	}
-	o.Uncertain = o.Uncertain || o.halfDone()
-	if o.acquires() && (mayHaveRun || o.halfDone()) {
+	o.Uncertain = o.Uncertain || o.setKeyWithoutToken()
+	if o.acquires() && (mayHaveRun || o.setKeyWithoutToken()) {
 		o.ticket.status.MayHaveSet()
 	}
 	redirected := o.Failure == protocol.Redirected && !o.follow
-	s.mayHaveMoved(o, err)
+	s.markUnverifiedIfMoved(o, err)
 	o.follow = o.Failure == protocol.Redirected
 	if o.acquires() {
 		s.failHeldBack(o, err, now)
@@ -203,12 +203,12 @@ func (s *shard) failHeldBack(o *op, err error, now time.Time) {
 		t.SetFailure(err)
 	}
 	if o.Failure != protocol.Unanswered || o.Hedge == nil { // one copy's silence does not show that the others can connect
-		t.RecordDialResult(s.HasAnswered(), o.Failure == protocol.Unsent, now, giveUpUnreached)
+		t.RecordDialResult(s.HasAnswered(), o.Failure == protocol.Unsent, now, failUnconnected)
 	}
 	if t != ln.first() || t.waits() || o.Attempts < server.MaxAttempts || o.hasCopiesInFlight() {
 		return
 	}
-	err = s.backend.explain(o.Failure, err)
+	err = s.backend.withSetupHint(o.Failure, err)
 	concerned := t.Members()
 	for x := ln.unsent; x != nil; x = x.next() {
 		concerned = append(concerned, x.Lease)
@@ -220,8 +220,8 @@ func (s *shard) failHeldBack(o *op, err error, now time.Time) {
 	}
 }
 
-// giveUpUnreached fails a caller that could not connect to Redis in time, and the callers that it holds back.
-func giveUpUnreached(lease *lock.Lease) {
+// failUnconnected fails a caller that could not connect to Redis in time, and the callers that it holds back.
+func failUnconnected(lease *lock.Lease) {
 	t := ticketOf(lease)
 	ln, err := t.line, t.Failure()
 	first := t == ln.first()
@@ -240,7 +240,7 @@ func (s *shard) onCrossSlot(o *op, err error) {
 			if o.acquires() && !o.Uncertain && o.Hedge == nil {
 				o.Failure = protocol.Redirected // nothing has run, so nothing is left to release
 			}
-			s.conclude(o, err, time.Now())
+			s.handleFinalResult(o, err, time.Now())
 			return
 		}
 		o.Hedge = nil // the request is resent without copies
@@ -265,7 +265,7 @@ func (snd sender) IsObsolete(o *op, now time.Time) bool {
 		if o.Failure.Settled() || o.Failure == protocol.NoScript { // no attempt has failed
 			o.Failure = protocol.Unsent
 		}
-		snd.conclude(o, cmp.Or(o.ticket.Failure(), errs.ErrNoAnswer), now)
+		snd.handleFinalResult(o, cmp.Or(o.ticket.Failure(), errs.ErrNoAnswer), now)
 		return true
 	}
 	return false
@@ -274,10 +274,10 @@ func (snd sender) IsObsolete(o *op, now time.Time) bool {
 // OnStall starts a check of the topology, because servers may have changed.
 func (snd sender) OnStall() { snd.backend.topology.suspect(snd.backend) }
 
-// conclude handles the result of an op that is not resent. If there are several copies, a refusal now counts as the
+// handleFinalResult handles the result of an op that is not resent. If there are several copies, a refusal now counts as the
 // result, unless another copy was answered meanwhile. Any other failure counts if it is the last copy's, or if nobody
 // waits for the lock any more.
-func (s *shard) conclude(o *op, err error, now time.Time) {
+func (s *shard) handleFinalResult(o *op, err error, now time.Time) {
 	if h := o.Hedge; h != nil && !o.extends() && !o.Failure.Settled() {
 		h.Retrying = false
 		awaited := o.ticket == nil || o.kind == opRelease || o.ticket.State() == lock.Waiting

@@ -14,11 +14,11 @@ import (
 
 const (
 
-	// unboundedRecheck is how often to recheck a key whose holder set no TTL.
-	unboundedRecheck = time.Second
+	// noTTLRecheckInterval is how often to recheck a key whose holder set no TTL.
+	noTTLRecheckInterval = time.Second
 
-	// shortestRecheck bounds how often a queue is rechecked because short leases may have been granted in it.
-	shortestRecheck = 500 * time.Millisecond
+	// minRecheckInterval bounds how often a queue is rechecked because short leases may have been granted in it.
+	minRecheckInterval = 500 * time.Millisecond
 
 	// watchDelay is how long a queue must go without a handover before its key's keyspace events are subscribed to. While
 	// handovers occur, no events are needed.
@@ -32,8 +32,8 @@ const (
 	noiseLimit = 8
 )
 
-// advance sends a line's next requests after one of its acquires was answered.
-func (be *Backend) advance(ln *line, rechecked bool, now time.Time) {
+// sendNextRequests sends a line's next requests after one of its acquires was answered.
+func (be *Backend) sendNextRequests(ln *line, rechecked bool, now time.Time) {
 	if ln.recheckAgain || rechecked && ln.ensureWait().recheckAt.IsZero() {
 		ln.recheckAgain = false
 		be.recheck(ln)
@@ -90,7 +90,7 @@ func (be *Backend) formGroup(ln *line) {
 	t := ln.newTicket(g.Lease)
 	ln.Insert(t.Lease, first.Lease)
 	ln.unsent = t
-	for next := first; next != nil && len(g.Members) < maxGroup && next.isFreshReader() && first.hasSameLeaseTerms(next); next = t.next() {
+	for next := first; next != nil && len(g.Members) < maxReaderGroupSize && next.isFreshReader() && first.hasSameLeaseTerms(next); next = t.next() {
 		ln.Remove(next.Lease)
 		g.Add(next.Lease)
 		next.TakeGroupValue()
@@ -109,8 +109,8 @@ func (t *ticket) isFreshReader() bool {
 	return t.Share() == protocol.Reader && t.Permits(lock.ShortcutReaderGroup) && t.Group == nil && t.status.Fresh()
 }
 
-// maxGroup bounds the size of a group of readers, and so how long the mutex is held while they are notified.
-const maxGroup = pipeline.MaxBatch
+// maxReaderGroupSize bounds the size of a group of readers, and so how long the mutex is held while they are notified.
+const maxReaderGroupSize = pipeline.MaxBatch
 
 // claim tries to take a key that is thought to be free: by plain commands, if the options permit that.
 func (be *Backend) claim(t *ticket) {
@@ -171,11 +171,11 @@ func (be *Backend) recheck(ln *line) {
 	}
 }
 
-// catchUp rechecks the queue after a time in which Redis may not have seen this manager's subscription, and so may have
-// skipped its waiters. Redis skips from the head of the queue. In the exceptions to G2 that docs/guarantees.md names,
-// the first waiter of the line is not the first in the queue, so the waiter with the earliest place is confirmed as
-// well.
-func (be *Backend) catchUp(ln *line) {
+// recheckAfterSubscriptionGap rechecks the queue after a time in which Redis may not have seen this manager's subscription,
+// and so may have skipped its waiters. Redis skips from the head of the queue. In the exceptions to G2 that
+// docs/guarantees.md names, the first waiter of the line is not the first in the queue, so the waiter with the earliest
+// place is confirmed as well.
+func (be *Backend) recheckAfterSubscriptionGap(ln *line) {
 	first := ln.firstInQueue()
 	foremost := first
 	for t := first; t != nil && t != ln.unsent; t = t.next() {
@@ -207,7 +207,7 @@ func (be *Backend) confirmLast(ln *line) {
 // An acquire in flight restores a place by itself. A handover call does not, so a local handover compares the count of
 // losses before and after its call.
 func (be *Backend) rejoin(ln *line) {
-	ln.ensureWait().losses++
+	ln.ensureWait().queueLossCount++
 	be.Warn("the queue was lost in Redis, joining again", "key", ln.Key, "waiters", ln.Length)
 	for t := ln.first(); t != nil; t = t.next() {
 		switch {
@@ -226,13 +226,13 @@ func (be *Backend) rejoin(ln *line) {
 func (be *Backend) recheckBy(ln *line, now time.Time, remaining time.Duration) {
 	w := ln.ensureWait()
 	if remaining < 0 {
-		remaining = unboundedRecheck
+		remaining = noTTLRecheckInterval
 	}
-	if ln.slot.health.unseen >= maxUnseen || ln.mayMissRelease() {
-		remaining = min(remaining, unboundedRecheck)
+	if ln.slot.health.unseen >= maxUnseenProbes || ln.mayMissRelease() {
+		remaining = min(remaining, noTTLRecheckInterval)
 	}
 	if w.shortest > 0 {
-		remaining = min(remaining, max(w.shortest, shortestRecheck))
+		remaining = min(remaining, max(w.shortest, minRecheckInterval))
 	}
 	at := now.Add(remaining + time.Millisecond)
 	if ln.ensureWait().recheckAt.IsZero() || at.Before(ln.ensureWait().recheckAt) {
@@ -263,20 +263,20 @@ func (be *Backend) setTimer(ln *line, now time.Time) {
 	if at.IsZero() || !w.watchAt.IsZero() && w.watchAt.Before(at) {
 		at = w.watchAt
 	}
-	if at.IsZero() || !w.tickAt.IsZero() && !at.Before(w.tickAt) && now.Sub(w.setAt) < watchDelay/2 {
+	if at.IsZero() || !w.firesAt.IsZero() && !at.Before(w.firesAt) && now.Sub(w.setAt) < watchDelay/2 {
 		return
 	}
-	w.tickAt, w.setAt = at, now
+	w.firesAt, w.setAt = at, now
 	if w.timer == nil {
-		w.timer = be.Mu.After(at.Sub(now), func() { be.tick(ln) })
+		w.timer = be.Mu.After(at.Sub(now), func() { be.onLineTimer(ln) })
 	} else {
 		w.timer.Reset(at.Sub(now))
 	}
 }
 
-// tick runs when the line's timer fires.
-func (be *Backend) tick(ln *line) {
-	ln.waitState.tickAt = time.Time{}
+// onLineTimer runs when the line's timer fires.
+func (be *Backend) onLineTimer(ln *line) {
+	ln.waitState.firesAt = time.Time{}
 	if be.Closed() || ln.slot.lines[ln.Key] != ln {
 		return
 	}

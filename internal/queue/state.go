@@ -38,7 +38,7 @@ type Backend struct {
 	localHandovers map[*lock.Group]bool // the local handovers that have a waiting member
 	lingers        lingers
 	minHolds       minHolds
-	fleet          fleet
+	clientKind     clientKindCheck
 	guard          guard
 	moves          server.MoveDetector
 	sentinel       server.SentinelWatch
@@ -118,7 +118,7 @@ func (be *Backend) slotOf(key string) *slot {
 	if sl == nil {
 		sl = newSlot(number, be.topology.tag(number), be.ID)
 		sl.backend, sl.sharded = be, be.topology.sharded()
-		if be.fleet.twoFences {
+		if be.clientKind.twoFences {
 			sl.absent = protocol.FenceKey
 		}
 		if !sl.sharded && sl.key != "" { // scripts treat a channel with a hash tag as sharded
@@ -192,7 +192,7 @@ type channelHealth struct {
 	refused  bool      // the last probe was refused
 	unseen   int       // consecutive subscriptions that the server did not see
 
-	doubtedAt time.Time // the last possible server change; replies to earlier requests are ignored
+	mayHaveChangedAt time.Time // the last possible server change; replies to earlier requests are ignored
 }
 
 // listen subscribes to the slot's grant channel at the slot's server.
@@ -238,7 +238,7 @@ func (be *Backend) watch(ln *line) {
 	if be.opts.Keyspace == lock.KeyspaceOff {
 		return
 	}
-	ln.watched, ln.ensureWait().noise = true, 0
+	ln.watched, ln.ensureWait().noiseEvents = true, 0
 	if at := ln.slot.subscribedOn; at != nil {
 		at.events.Watch(ln.Key, ln)
 	}

@@ -77,7 +77,7 @@ func (e *events) LeaveUnneeded() {
 // Interrupted handles the loss of the subscription. If the error is final, it fails the unsent waiters.
 func (e *events) Interrupted(err error, first bool) {
 	be := e.s.backend
-	e.s.doubt() // the next connection may lead to another server
+	e.s.markUnverified() // the next connection may lead to another server
 	for _, sl := range e.slots {
 		sl.ready = false
 	}
@@ -152,10 +152,10 @@ func (e *events) Opened(channel string) error {
 		return errors.New("subscription was renewed unexpectedly")
 	default:
 		sl.ready, sl.readyAt = true, time.Now()
-		sl.doubt()
+		sl.markUnverified()
 		be.probe(sl)
 		for _, ln := range sl.lines {
-			be.catchUp(ln)
+			be.recheckAfterSubscriptionGap(ln)
 			be.confirmLast(ln)
 			be.sendUnsent(ln, time.Now())
 		}
@@ -252,11 +252,11 @@ func (e *events) onLookMessage(channel, key string) {
 	if sl == nil || be.Closed() {
 		return
 	}
-	sl.doubt()
+	sl.markUnverified()
 	be.probe(sl)
 	if ln := sl.lines[key]; ln != nil {
 		ln.recheckAgain = ln.recheckAgain || ln.acquiring > 0 // the pending answer may be older than this message
-		be.catchUp(ln)
+		be.recheckAfterSubscriptionGap(ln)
 	}
 }
 
@@ -297,10 +297,10 @@ func (e *events) countNoise(channel string, now time.Time) {
 	}
 	w := ln.ensureWait()
 	if now.Sub(w.noiseAt) > watchDelay {
-		w.noise = 0
+		w.noiseEvents = 0
 	}
 	w.noiseAt = now
-	if w.noise++; w.noise >= noiseLimit {
+	if w.noiseEvents++; w.noiseEvents >= noiseLimit {
 		be.unwatch(ln)
 		w.extraWatchDelay = min(watchDelay+2*w.extraWatchDelay, maxWatchDelay)
 		w.movedAt, w.watchAt = now, now.Add(watchDelay+w.extraWatchDelay)
@@ -308,10 +308,10 @@ func (e *events) countNoise(channel string, now time.Time) {
 	}
 }
 
-// suspend stops a polling manager from subscribing for noEventsFor.
+// suspend stops a polling manager from subscribing for resubscribeDelay.
 func (e *events) suspend() {
 	be := e.s.backend
-	be.noEventsUntil = time.Now().Add(noEventsFor)
+	be.noEventsUntil = time.Now().Add(resubscribeDelay)
 	for _, sl := range e.slots {
 		be.unlisten(sl)
 	}

@@ -51,7 +51,7 @@ func (be *Backend) SawNoiseEvent(key string) bool {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
 	ln := be.slotOf(key).lines[key]
-	return ln != nil && ln.ensureWait().noise > 0 && ln.acquiring == 0 && !ln.recheckAgain
+	return ln != nil && ln.ensureWait().noiseEvents > 0 && ln.acquiring == 0 && !ln.recheckAgain
 }
 
 // Watches reports whether the manager is subscribed to the events of a key. It is called without the mutex.

@@ -98,15 +98,15 @@ func (t *ticket) waits() bool {
 // recordSeen records the server's time at which the ticket was seen in the queue or the key, unless the request may have
 // gone to a previous server.
 func (t *ticket) recordSeen(sent time.Time, server time.Duration) {
-	if health := &t.line.slot.health; !sent.Before(health.doubtedAt) {
+	if health := &t.line.slot.health; !sent.Before(health.mayHaveChangedAt) {
 		t.asOf, t.epoch = server, health.epoch
 	}
 }
 
-// sharesClock reports whether the ticket was last seen waiting on the slot's current server, so that their times can be
-// compared. For a ticket that has not been seen yet, it reports whether all its requests went to the current server.
-func (t *ticket) sharesClock(sl *slot) bool {
-	return t.epoch == sl.health.epoch || t.asOf == 0 && t.Began.After(sl.health.doubtedAt)
+// seenOnCurrentServer reports whether the ticket was last seen waiting on the slot's current server, so that their times can
+// be compared. For a ticket that has not been seen yet, it reports whether all its requests went to the current server.
+func (t *ticket) seenOnCurrentServer(sl *slot) bool {
+	return t.epoch == sl.health.epoch || t.asOf == 0 && t.Began.After(sl.health.mayHaveChangedAt)
 }
 
 // isQuiet reports whether no request is in flight that may put the lock into the queue, or find it there. Only then may

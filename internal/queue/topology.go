@@ -149,7 +149,7 @@ func (ct *clusterTopology) refresh(be *Backend) {
 		}
 		unhealthy = unhealthy || sl.hasWaiters() && !sl.ready
 	}
-	ct.drop(be)
+	ct.dropIdleShards(be)
 	if !unhealthy {
 		ct.refreshes = 0
 		return
@@ -168,8 +168,8 @@ func (ct *clusterTopology) onSuccess() {
 	ct.known = true
 }
 
-// drop forgets idle shards, as their servers may be gone for good. The next request recreates a shard that is needed.
-func (ct *clusterTopology) drop(be *Backend) {
+// dropIdleShards forgets idle shards, as their servers may be gone for good. A request recreates a shard that it needs.
+func (ct *clusterTopology) dropIdleShards(be *Backend) {
 	for node, s := range ct.byNode {
 		if !s.IsIdle() || s.events.IsRunning() {
 			continue
@@ -310,8 +310,8 @@ var (
 	errNoWait            = errors.New("replicas cannot be asked: Redis refuses WAIT")
 )
 
-// explain adds a hint about the caller's setup to the error of an acquire, if one applies.
-func (be *Backend) explain(failure protocol.Failure, err error) error {
+// withSetupHint adds a hint about the caller's setup to the error of an acquire, if one applies.
+func (be *Backend) withSetupHint(failure protocol.Failure, err error) error {
 	switch {
 	case be.topology.isUnexpectedCluster(err):
 		return errs.Causes(err, errCluster)

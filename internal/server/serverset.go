@@ -91,20 +91,20 @@ func (set *ServerSet[S]) Join() error {
 	set.base.Mu.Lock()
 	defer set.base.Mu.Unlock()
 	set.Sending.CancelConnects()
-	if !ended && !set.holdsForEnough(S.IsDone) {
+	if !ended && !set.trueForEnoughServers(S.IsDone) {
 		set.base.SetCloseErr(errs.NoAnswerWithin(base.CloseTimeout))
 	}
 	return set.base.CloseErr
 }
 
 // IsSettled reports whether as many servers as the manager needs have answered all requests that matter to Close.
-func (set *ServerSet[S]) IsSettled() bool { return set.holdsForEnough(S.IsDone) }
+func (set *ServerSet[S]) IsSettled() bool { return set.trueForEnoughServers(S.IsDone) }
 
 // AnyPostponed reports whether a server has refused a request that will be sent again.
 func (set *ServerSet[S]) AnyPostponed() bool { return slices.ContainsFunc(set.Servers, S.HasPostponed) }
 
-// holdsForEnough reports whether a condition holds for as many servers as the manager needs.
-func (set *ServerSet[S]) holdsForEnough(is func(S) bool) bool {
+// trueForEnoughServers reports whether a condition holds for as many servers as the manager needs.
+func (set *ServerSet[S]) trueForEnoughServers(is func(S) bool) bool {
 	missing := 0
 	for _, s := range set.Servers {
 		if !is(s) {
@@ -133,7 +133,7 @@ func (set *ServerSet[S]) drain() {
 // ClientClosed is called when a server's client was closed for good. If too few servers remain, nobody can be served,
 // and all waiters fail.
 func (set *ServerSet[S]) ClientClosed(err error) {
-	if set.base.ClientErr != nil || set.holdsForEnough(func(s S) bool { return !s.HasEnded() }) {
+	if set.base.ClientErr != nil || set.trueForEnoughServers(func(s S) bool { return !s.HasEnded() }) {
 		return
 	}
 	set.base.SetClientErr(err)

@@ -36,13 +36,13 @@ const (
 type facts uint8
 
 const (
-	trace        facts = 1 << iota // the key may hold the ticket's value, or the queue its member
+	mayBeStored  facts = 1 << iota // the key may hold the ticket's value, or the queue its member
 	joined                         // the queue may hold the ticket's member
-	own                            // the ticket itself may have put its value in the key
-	doubt                          // a grant arrived while a request was in flight
+	mayOwnValue                    // the ticket itself may have put its value in the key
+	needsConfirm                   // a grant arrived while a request was in flight
 	repeated                       // an acquire was sent more than once, and may be answered at any time
 	joinRepeated                   // a join was sent more than once
-	late                           // a late acquire may have left something that the release has missed
+	needsUndo                      // a late acquire may have left something that the release has missed
 	requeued                       // the ticket has rejoined the queue on its own
 )
 
@@ -81,10 +81,10 @@ func (s *State) Position() Position { return s.position }
 func (s *State) Joined() bool { return s.has(joined) }
 
 // Owns reports whether the ticket may itself have put its value in the key.
-func (s *State) Owns() bool { return s.has(own) }
+func (s *State) Owns() bool { return s.has(mayOwnValue) }
 
 // InDoubt reports whether the ticket may have got the key while a request was in flight, and so must be confirmed.
-func (s *State) InDoubt() bool { return s.has(doubt) }
+func (s *State) InDoubt() bool { return s.has(needsConfirm) }
 
 // Repeated reports whether a copy of an acquire may run at any time.
 func (s *State) Repeated() bool { return s.has(repeated) }
@@ -96,16 +96,16 @@ func (s *State) JoinRepeated() bool { return s.has(joinRepeated) }
 func (s *State) Requeued() bool { return s.has(requeued) }
 
 // Fresh reports whether Redis knows nothing of the ticket, and no late request can change that.
-func (s *State) Fresh() bool { return !s.has(trace | joined | repeated) }
+func (s *State) Fresh() bool { return !s.has(mayBeStored | joined | repeated) }
 
 // Quiet reports whether nothing is in flight that may put the ticket into the queue, or find it there.
-func (s *State) Quiet() bool { return !s.Acquiring() && !s.has(repeated|doubt|late) }
+func (s *State) Quiet() bool { return !s.Acquiring() && !s.has(repeated|needsConfirm|needsUndo) }
 
 // AcquireSent records an acquire. It reports whether the key may hold the ticket's value from before.
 func (s *State) AcquireSent() (uncertain bool) {
-	uncertain = s.has(trace)
+	uncertain = s.has(mayBeStored)
 	s.request = acquiring
-	s.set(trace, true)
+	s.set(mayBeStored, true)
 	return uncertain
 }
 
@@ -126,35 +126,35 @@ func (s *State) SentAgain(join bool) {
 }
 
 // NoEffect records that an acquire has neither taken the key nor joined the queue.
-func (s *State) NoEffect() { s.set(trace, s.has(joined)) }
+func (s *State) NoEffect() { s.set(mayBeStored, s.has(joined)) }
 
 // MayHaveSet records that an acquire or a grant has put the ticket's value in the key, or may have.
-func (s *State) MayHaveSet() { s.set(own, true) }
+func (s *State) MayHaveSet() { s.set(mayOwnValue, true) }
 
 // MayHaveJoined records that a join has run, or may have.
 func (s *State) MayHaveJoined() { s.set(joined, true) }
 
 // Refused records the reply that another holder has the key. A grant that arrived meanwhile may be newer.
-func (s *State) Refused() { s.set(own, s.has(own) && s.has(doubt)) }
+func (s *State) Refused() { s.set(mayOwnValue, s.has(mayOwnValue) && s.has(needsConfirm)) }
 
 // Queued records where a join has found the ticket.
 func (s *State) Queued(p Position) { s.position = p }
 
 // Granted records that the ticket is the holder. A request that is still in flight may put it back into the queue.
 func (s *State) Granted() {
-	s.set(own, true)
+	s.set(mayOwnValue, true)
 	s.set(joined, s.Acquiring() || s.has(joinRepeated))
 }
 
 // GrantedAfterLeaving records a grant for a waiter that has left. A pending answer will not reflect it.
 func (s *State) GrantedAfterLeaving() {
-	s.set(own|trace, true)
-	s.set(doubt, s.Acquiring())
+	s.set(mayOwnValue|mayBeStored, true)
+	s.set(needsConfirm, s.Acquiring())
 }
 
 // Doubted records that a waiter may have become the holder.
 func (s *State) Doubted() Next {
-	if s.set(doubt, s.Acquiring()); s.Acquiring() {
+	if s.set(needsConfirm, s.Acquiring()); s.Acquiring() {
 		return Nothing
 	}
 	return Confirm
@@ -169,25 +169,25 @@ func (s *State) PlaceLost() Next {
 }
 
 // TakenOut records that a local handover has taken the ticket out of the queue.
-func (s *State) TakenOut() { s.set(trace|joined|doubt, false) }
+func (s *State) TakenOut() { s.set(mayBeStored|joined|needsConfirm, false) }
 
 // PutBack records that a local handover is returning the ticket to the queue.
-func (s *State) PutBack() { s.set(trace|joined, true) }
+func (s *State) PutBack() { s.set(mayBeStored|joined, true) }
 
 // LateReply records that a copy of an acquire has run after another one was answered.
 func (s *State) LateReply(join bool) {
-	s.set(trace, true)
+	s.set(mayBeStored, true)
 	s.set(joined, join || s.has(joined))
 }
 
 // LateReplyAfterLeaving records that a copy of an acquire has run during the ticket's cleanup, possibly after the release.
-func (s *State) LateReplyAfterLeaving() { s.set(late, true) }
+func (s *State) LateReplyAfterLeaving() { s.set(needsUndo, true) }
 
 // Lost records that another holder may have the key by now, even if it has the ticket's value.
-func (s *State) Lost() { s.set(own, false) }
+func (s *State) Lost() { s.set(mayOwnValue, false) }
 
 // HoldEnded records the end of a lease that was held, whether or not it had the key by an acquire of its own.
-func (s *State) HoldEnded() { s.set(trace, true) }
+func (s *State) HoldEnded() { s.set(mayBeStored, true) }
 
 // CleanUp returns the next step for a leaving ticket. A chosen value, which others may use too, is released only if it
 // is the ticket's own. If the result is Release, the release counts as in flight.
@@ -195,7 +195,7 @@ func (s *State) CleanUp(chosen bool) Next {
 	switch {
 	case !s.Idle():
 		return Nothing
-	case s.has(trace) && (s.has(joined|own) || !chosen):
+	case s.has(mayBeStored) && (s.has(joined|mayOwnValue) || !chosen):
 		s.request = releasing
 		return Release
 	}
@@ -207,13 +207,13 @@ func (s *State) LeftQueue() {
 	if s.request == releasing {
 		s.request = idle
 	}
-	s.set(trace|joined, false)
+	s.set(mayBeStored|joined, false)
 }
 
 // Forgotten records the end of the ticket. It returns Release, once, if a late acquire has to be undone.
 func (s *State) Forgotten() Next {
-	undo := s.has(late)
-	if s.set(trace|joined|late, false); undo {
+	undo := s.has(needsUndo)
+	if s.set(mayBeStored|joined|needsUndo, false); undo {
 		return Release
 	}
 	return Nothing

@@ -39,7 +39,7 @@ func after(events ...event) *State {
 	return s
 }
 
-func TestCleanUp(t *testing.T) {
+func TestCleanUpReleasesOnlyWhatRedisMayStore(t *testing.T) {
 	for name, c := range map[string]struct {
 		events         []event
 		random, chosen Next // by the kind of owner value
@@ -71,7 +71,7 @@ func TestCleanUp(t *testing.T) {
 	}
 }
 
-func TestFreshQuietAndJoinedAfterEvents(t *testing.T) {
+func TestStatePredicatesReflectTheRecordedEvents(t *testing.T) {
 	type answers struct{ fresh, quiet, joined bool }
 	for name, c := range map[string]struct {
 		events []event
@@ -106,7 +106,7 @@ func TestOnlyOneAcquireIsInFlight(t *testing.T) {
 	}
 }
 
-func TestAcquireIsUncertainAfterOneThatMayHaveRun(t *testing.T) {
+func TestAcquireIsUncertainAfterALostReply(t *testing.T) {
 	require.False(t, after().AcquireSent())
 	require.True(t, after(sent, answered).AcquireSent())
 	require.False(t, after(sent, answered, noEffect).AcquireSent())

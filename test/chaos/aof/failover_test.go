@@ -23,7 +23,7 @@ func plain(entries []Entry) (list []string) {
 }
 
 // A server that began to follow another one goes on where both have the same mark.
-func TestHistoryAcrossFailovers(t *testing.T) {
+func TestAOFsAreJoinedAtTheirCommonMarkerAfterFailover(t *testing.T) {
 	file := func(base, increment string) string {
 		return write(t, map[string]string{
 			"appendonly.aof.manifest":   "file appendonly.aof.1.base.aof seq 1 type b\nfile appendonly.aof.1.incr.aof seq 1 type i\n",

@@ -17,7 +17,7 @@ func timed(at int64, texts ...string) []Entry {
 
 // A key is at the source first, and then at the target, be the clocks ever so close; what
 // MIGRATE wrote is left out.
-func TestHistoryOfASlotThatIsMoved(t *testing.T) {
+func TestMigratedKeyIsAtTheSourceBeforeTheTarget(t *testing.T) {
 	about := func(name string) bool { return strings.Contains(name, "k") }
 	source := timed(100, "SET redislock:mark:{s} 1", "SET other 1", "SET k a", "INCR fence:k", "DEL k", "DEL fence:k queue:k", "SET redislock:mark:{s} 2")
 	source[3].Step = source[2].Step

@@ -217,7 +217,9 @@ func theFacts(t *testing.T, p *pace) bool {
 }
 
 // Any key can be found from the name of its queue.
-func TestQueuesOfAnyKey(t *testing.T) { inPace(t, func(p *pace) bool { return queues(t, p) }) }
+func TestAnyKeyIsRecoveredFromItsQueueName(t *testing.T) {
+	inPace(t, func(p *pace) bool { return queues(t, p) })
+}
 
 func queues(t *testing.T, p *pace) bool {
 	server, dir := recorded(t)
@@ -245,7 +247,7 @@ func queues(t *testing.T, p *pace) bool {
 
 // A server that is killed and starts again goes on in its files; one that begins
 // with nothing has others.
-func TestRestarts(t *testing.T) {
+func TestHistoryContinuesAcrossServerRestarts(t *testing.T) {
 	server, dir := recorded(t)
 	client := server.Client(nil)
 	require.NoError(t, client.Do(ctx, "SET", "k", "a", "PX", 60000).Err())
@@ -261,7 +263,7 @@ func TestRestarts(t *testing.T) {
 	require.Equal(t, "set a, delete a, set b, restart b, set c", tell(t, read(t, dir, second), "k"))
 }
 
-func TestExpiryAndEvictionReadUnlink(t *testing.T) {
+func TestExpiryAndEvictionAppearAsUnlink(t *testing.T) {
 	server, dir := recorded(t)
 	client := server.Client(nil)
 	before := time.Now().UnixMilli()

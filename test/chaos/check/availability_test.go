@@ -10,7 +10,7 @@ import (
 	"github.com/redislock/redislock/test/chaos/history"
 )
 
-func TestAvailability(t *testing.T) {
+func TestAvailabilityChecksFlagUnexcusedFailures(t *testing.T) {
 	const s = int64(time.Second)
 	try := func(op string, at int64, answer history.Event) []history.Event {
 		answer.Op, answer.At = op, at+s/10

@@ -358,7 +358,7 @@ func TestLeftoverKeysAreAViolation(t *testing.T) {
 
 // A flush lets two believe. That is no violation if the run admits to it, the
 // first is told as soon as it asks, and nothing else took the key away.
-func TestFlushMayBreakExclusionButIsSeen(t *testing.T) {
+func TestOverlapAfterAFlushIsExcusedOnlyIfTheLossIsReported(t *testing.T) {
 	build := func() check.Input {
 		w := newWorld()
 		a := w.lock("a", "k", "p1", 1000, false)

@@ -32,7 +32,7 @@ func gone(end ...string) check.Input {
 	return w.input()
 }
 
-func TestFaultsThatTakeTheLockAway(t *testing.T) {
+func TestLostKeyIsExcusedOnlyByAMatchingFault(t *testing.T) {
 	for name, test := range map[string]struct {
 		end   []string
 		admit check.SecondClass
@@ -60,7 +60,7 @@ func TestFaultsThatTakeTheLockAway(t *testing.T) {
 }
 
 // With the restart guard no loss excuses a second holder, not even if the first was told.
-func TestGuardExcusesNoOverlap(t *testing.T) {
+func TestAnyOverlapIsAViolationWithTheRestartGuard(t *testing.T) {
 	in := gone("FLUSHALL")
 	in.SecondClass.Flush = true
 	require.Equal(t, 1, check.Check(in).Overlaps)
@@ -250,7 +250,7 @@ func TestMissedGrantOutsideTheQueueCountsAsATurn(t *testing.T) {
 }
 
 // A process that was killed is known to be gone only some time later.
-func TestProcessDeathDetectedLate(t *testing.T) {
+func TestLateDetectionOfProcessDeathIsNoViolation(t *testing.T) {
 	w := newWorld()
 	a := w.lock("a", "k", "p1", 100, false)
 	w.dead[a.process] = true
@@ -260,7 +260,7 @@ func TestProcessDeathDetectedLate(t *testing.T) {
 }
 
 // A request that arrives after its caller has left puts that caller last. A caller that still waits keeps its place.
-func TestLateJoinOfACallerThatHasLeft(t *testing.T) {
+func TestLateJoinMayRequeueOnlyACallerThatHasLeft(t *testing.T) {
 	w := newWorld()
 	holder := w.lock("holder", "k", "p1", 1000, false)
 	gone := w.lock("gone", "k", "p2", 1000, false)

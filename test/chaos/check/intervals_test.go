@@ -8,7 +8,7 @@ import (
 )
 
 // Intervals do what sets of whole numbers do.
-func TestIntervals(t *testing.T) {
+func TestIntervalOperationsMatchIntegerSets(t *testing.T) {
 	const size = 40
 	rapid.Check(t, func(t *rapid.T) {
 		draw := func(name string) (s intervals, has [size]bool) {

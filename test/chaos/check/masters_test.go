@@ -33,7 +33,7 @@ func lostWithAMaster() check.Input {
 	return w.input()
 }
 
-func TestLockThatIsLostWithAMaster(t *testing.T) {
+func TestLockLostWithAMasterIsExcusedByAFailover(t *testing.T) {
 	in := lostWithAMaster()
 	verify(t, in, "G1", "belief windows", true)
 	verify(t, in, "G8", "owners", true)
@@ -47,7 +47,7 @@ func TestLockThatIsLostWithAMaster(t *testing.T) {
 
 // Of a release that is lost with a master, the lease is left. Nobody can have done
 // anything wrong.
-func TestReleaseThatIsLostWithAMaster(t *testing.T) {
+func TestReleaseLostWithAMasterIsNoViolation(t *testing.T) {
 	w := newWorld()
 	a := w.lock("a", "k", "p1", 100, false)
 	until := w.key("k").deadline
@@ -96,7 +96,7 @@ func twoMasters() (w *world, x, y, late *acquisition) {
 	return w, x, y, late
 }
 
-func TestTwoMastersAtATime(t *testing.T) {
+func TestOverlapAcrossTwoMastersIsExcusedByAFailover(t *testing.T) {
 	w, x, y, late := twoMasters()
 	w.lock("z", "k", "p2", 1000, false) // joins before late, which has an older place
 	w.look(late)
@@ -114,7 +114,7 @@ func TestTwoMastersAtATime(t *testing.T) {
 	verify(t, in, "G1", "belief windows", true)
 }
 
-func TestGrantThatTheReplicaLacks(t *testing.T) {
+func TestUnreplicatedGrantIsAViolationIfReplicasAreRequired(t *testing.T) {
 	w, x, y, _ := twoMasters()
 	w.unlock(x)
 	w.unlock(y)
@@ -137,7 +137,7 @@ func TestLockOnAReplacedMasterMustBeReportedLost(t *testing.T) {
 }
 
 // Each of the two is a lock by itself.
-func TestTwoHoldersAtOneOfTwoMasters(t *testing.T) {
+func TestTwoHoldersOnOneMasterAreAViolationDespiteFailover(t *testing.T) {
 	w, _, y, _ := twoMasters()
 	w.key("k").holder = ""
 	z := w.lock("z", "k", "p2", 1000, false)
@@ -150,7 +150,7 @@ func TestTwoHoldersAtOneOfTwoMasters(t *testing.T) {
 }
 
 // What the one has not, the other may have.
-func TestLockLostOnOneOfTwoMasters(t *testing.T) {
+func TestReportedLossIsExcusedOnlyWhileThereAreTwoMasters(t *testing.T) {
 	for _, during := range []bool{true, false} {
 		w, x, y, _ := twoMasters()
 		w.pass(10)
@@ -170,7 +170,7 @@ func TestLockLostOnOneOfTwoMasters(t *testing.T) {
 }
 
 // Tokens of two servers are apart by 10 ms at most.
-func TestTokensOfTwoMasters(t *testing.T) {
+func TestTokensMayFallByAtMost10msAcrossMasters(t *testing.T) {
 	tokens := func(behind int64) check.Input {
 		w, x, y, _ := twoMasters()
 		w.unlock(x)

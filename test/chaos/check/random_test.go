@@ -117,7 +117,7 @@ func TestRandomHistoriesPass(t *testing.T) {
 
 // One change in a correct history is mostly found. Not all can be: some make
 // another correct history.
-func TestMutationsAreFound(t *testing.T) {
+func TestMostCorruptedHistoriesFailTheChecks(t *testing.T) {
 	tried, found := make(map[string]int), make(map[string]int)
 	rapid.Check(t, func(t *rapid.T) {
 		in := random(t).input()

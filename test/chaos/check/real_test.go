@@ -254,7 +254,7 @@ func requireNothingWrong(t *testing.T, in check.Input) check.Report {
 	return report
 }
 
-func TestARealRun(t *testing.T) {
+func TestRealRunWithoutFaultsPassesAllChecks(t *testing.T) {
 	r := record(t, "k", "{l}")
 	r.add(history.Event{Kind: history.Healed}) // nothing is done to anybody
 	report := requireNothingWrong(t, r.run(t, 50, nil))
@@ -263,7 +263,7 @@ func TestARealRun(t *testing.T) {
 	}
 }
 
-func TestARealRunWithSubscriptionsCut(t *testing.T) {
+func TestRealRunWithSubscriptionsCutPassesAllChecks(t *testing.T) {
 	r := record(t, "k")
 	requireNothingWrong(t, r.run(t, 15, func(client *redis.Client) {
 		client.Do(ctx, "CLIENT", "KILL", "TYPE", "pubsub")
@@ -271,7 +271,7 @@ func TestARealRunWithSubscriptionsCut(t *testing.T) {
 }
 
 // The server is killed and comes back with all it had.
-func TestARealRunWithRestarts(t *testing.T) {
+func TestRealRunWithRestartsPassesAllChecks(t *testing.T) {
 	r := record(t, "k")
 	requireNothingWrong(t, r.run(t, 15, func(*redis.Client) {
 		r.server.Kill()
@@ -281,7 +281,7 @@ func TestARealRunWithRestarts(t *testing.T) {
 	}))
 }
 
-func TestARealRunWithFlushes(t *testing.T) {
+func TestRealRunWithFlushesPassesAllChecks(t *testing.T) {
 	r := record(t, "k")
 	in := r.run(t, 15, func(client *redis.Client) { client.FlushAll(ctx) })
 	in.SecondClass.Flush = true

@@ -13,7 +13,7 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-func TestEveryKindOfWaiterIsHeldBack(t *testing.T) {
+func TestGuardPauseDelaysEveryKindOfWaiter(t *testing.T) {
 	const ttl = 3 * time.Second
 	for name, wait := range map[string]func(m *redislock.LockManager) *redislock.Lock{
 		"lock": func(m *redislock.LockManager) *redislock.Lock { return m.Lock(ctx, "key", ttl) },
@@ -37,7 +37,7 @@ func TestEveryKindOfWaiterIsHeldBack(t *testing.T) {
 	}
 }
 
-func TestLeaderAndOnceAreHeldBack(t *testing.T) {
+func TestGuardPauseDelaysLeaderAndOnce(t *testing.T) {
 	inBothModes(t, func(t *testing.T, s *site) {
 		lost := s.flush()
 		leading, stop := context.WithCancel(ctx)
@@ -54,7 +54,7 @@ func TestLeaderAndOnceAreHeldBack(t *testing.T) {
 }
 
 // Each holder of a permit has to keep its own lease alive during the wait.
-func TestSharersJoiningARevivedPhaseAreHeldBack(t *testing.T) {
+func TestGuardPauseDelaysSharersJoiningARestoredSharedLock(t *testing.T) {
 	const ttl = 3 * time.Second
 	onSite(t, func(t *testing.T, s *site) {
 		harness.AcquireRead(t, s.Manager, "read", maxTTL, redislock.WithAutoRenew(time.Hour))
@@ -86,7 +86,7 @@ func TestSharersJoiningARevivedPhaseAreHeldBack(t *testing.T) {
 	})
 }
 
-func TestTriesFailAndNameTheGuard(t *testing.T) {
+func TestTryLockFailsWithAnErrorThatNamesTheGuard(t *testing.T) {
 	inBothModes(t, func(t *testing.T, s *site) {
 		other := s.Another(t).Manager
 		s.flush()
@@ -147,7 +147,7 @@ func TestHeldBackCallersKeepTheirOrderAcrossManagers(t *testing.T) {
 	})
 }
 
-func TestMinHoldCountsFromTheEndOfTheWait(t *testing.T) {
+func TestMinHoldCountsFromTheEndOfTheGuardPause(t *testing.T) {
 	inBothModes(t, func(t *testing.T, s *site) {
 		s.flush()
 		l, err := s.Manager.Acquire(ctx, "key", time.Second, redislock.WithMinHold(20*time.Second))
@@ -159,7 +159,7 @@ func TestMinHoldCountsFromTheEndOfTheWait(t *testing.T) {
 	})
 }
 
-func TestSurvivingHolderGoesOn(t *testing.T) {
+func TestExistingHolderIsNotDelayedByTheGuardPause(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		l := harness.Acquire(t, s.Manager, "key", 3*time.Second, redislock.WithAutoRenew(time.Hour))
 		s.failOver()
@@ -176,7 +176,7 @@ func TestSurvivingHolderGoesOn(t *testing.T) {
 	})
 }
 
-func TestLeasesAreLimitedToTheGuard(t *testing.T) {
+func TestLeasesAreLimitedToTheGuardsMaxTTL(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		requireRefused := func(err error) {
 			t.Helper()
@@ -197,7 +197,7 @@ func TestLeasesAreLimitedToTheGuard(t *testing.T) {
 	})
 }
 
-func TestEachWaitIsLoggedOnceAndCounted(t *testing.T) {
+func TestEachGuardPauseIsLoggedOnceAndCounted(t *testing.T) {
 	inBothModes(t, func(t *testing.T, s *site) {
 		for waits := 2; waits <= 3; waits++ { // the first was that of a new server
 			require.Zero(t, s.Manager.Stats().NodesAway)

@@ -17,7 +17,7 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-func TestFailoverLosesAnAcquisition(t *testing.T) {
+func TestGuardPreventsOverlapWhenFailoverLosesAnAcquisition(t *testing.T) {
 	inBothModes(t, func(t *testing.T, s *site) {
 		first := harness.Acquire(t, s.Another(t).Manager, "key", maxTTL, redislock.WithAutoRenew(time.Hour))
 		lost := s.failOver("key")
@@ -27,7 +27,7 @@ func TestFailoverLosesAnAcquisition(t *testing.T) {
 }
 
 // The key ends early at the new master, and goes to a caller that has been waiting since before.
-func TestFailoverLosesAnExtension(t *testing.T) {
+func TestGuardPreventsOverlapWhenFailoverLosesAnExtension(t *testing.T) {
 	inBothModes(t, func(t *testing.T, s *site) {
 		first := harness.Acquire(t, s.unguarded, "key", time.Second)
 		second := s.Manager.Lock(ctx, "key", time.Second)
@@ -41,7 +41,7 @@ func TestFailoverLosesAnExtension(t *testing.T) {
 }
 
 // The holder that the new master shows has gone, and its successor is at work.
-func TestFailoverLosesAReleaseAndTheSuccessor(t *testing.T) {
+func TestGuardPreventsOverlapWhenFailoverLosesAHandover(t *testing.T) {
 	for name, remove := range map[string]func(s *site, stale *redislock.Lock) []redislock.LockOption{
 		"late release": func(s *site, stale *redislock.Lock) []redislock.LockOption { return nil },
 		"Break": func(s *site, stale *redislock.Lock) []redislock.LockOption {
@@ -69,7 +69,7 @@ func TestFailoverLosesAReleaseAndTheSuccessor(t *testing.T) {
 	}
 }
 
-func TestLocalSuccessorIsHeldBack(t *testing.T) {
+func TestGuardPauseDelaysTheNextLocalHolder(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		holder := harness.Acquire(t, s.unguarded, "key", maxTTL)
 		var waiters []*redislock.Lock
@@ -86,7 +86,7 @@ func TestLocalSuccessorIsHeldBack(t *testing.T) {
 	})
 }
 
-func TestTakeoverFailsDuringTheWaitAndLeavesTheLock(t *testing.T) {
+func TestTakeoverFailsDuringTheGuardPauseAndLeavesTheLock(t *testing.T) {
 	inBothModes(t, func(t *testing.T, s *site) {
 		first, second := harness.Acquire(t, s.unguarded, "first", maxTTL), harness.Acquire(t, s.unguarded, "second", maxTTL)
 		other := s.Another(t).Manager
@@ -112,7 +112,7 @@ func TestHeldBackStealGoesAheadOfEarlierWaiters(t *testing.T) {
 	})
 }
 
-func TestLossDuringTheWaitStartsItAgain(t *testing.T) {
+func TestSecondDataLossRestartsTheGuardPause(t *testing.T) {
 	for name, lose := range map[string]func(s *site) time.Time{
 		"flush":    (*site).flush,
 		"failover": func(s *site) time.Time { return s.failOver() },
@@ -144,7 +144,7 @@ func TestHeldBackCallerWaitsThroughAnOutage(t *testing.T) {
 	})
 }
 
-func TestFlushBetweenAcquisitionAndCheck(t *testing.T) {
+func TestFlushBetweenAcquireAndGuardCheckDelaysTheGrant(t *testing.T) {
 	inBothModes(t, func(t *testing.T, s *site) {
 		var done atomic.Bool
 		s.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
@@ -162,7 +162,7 @@ func TestFlushBetweenAcquisitionAndCheck(t *testing.T) {
 	})
 }
 
-func TestMarkerThatCannotBeTrustedStartsTheWait(t *testing.T) {
+func TestUntrustedMarkerStartsTheGuardPause(t *testing.T) {
 	for name, change := range map[string]func(s *site){
 		"evicted":    func(s *site) { s.Server.Del(protocol.HistoryKey) },
 		"imported":   func(s *site) { _ = s.Server.Set(protocol.HistoryKey, "abc 0") },
@@ -182,7 +182,7 @@ func TestMarkerThatCannotBeTrustedStartsTheWait(t *testing.T) {
 	}
 }
 
-func TestFailedCheckGrantsNothing(t *testing.T) {
+func TestFailedGuardCheckGrantsNothing(t *testing.T) {
 	inBothModes(t, func(t *testing.T, s *site) {
 		var failures atomic.Int32
 		s.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
@@ -209,7 +209,7 @@ func TestFailedCheckGrantsNothing(t *testing.T) {
 }
 
 // Otherwise the first call after a restart fails, however much later it comes.
-func TestIdleManagerStartsTheWait(t *testing.T) {
+func TestIdleManagerStartsTheGuardPause(t *testing.T) {
 	inBothModes(t, func(t *testing.T, s *site) {
 		s.flush()
 		time.Sleep(maxTTL + 10*time.Second)

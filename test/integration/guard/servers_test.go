@@ -51,7 +51,7 @@ func requireNewHistory(t *testing.T, m *redislock.LockManager, client redis.Univ
 	require.NotEqual(t, before, after)
 }
 
-func TestRestartsAndFlushesOfARealServer(t *testing.T) {
+func TestRestartOrFlushOfARealServerStartsTheGuardPause(t *testing.T) {
 	harness.Parallel(t)
 	for name, forget := range map[string]func(*redistest.Server, *redis.Client){
 		"empty":    func(s *redistest.Server, _ *redis.Client) { s.Kill(); s.Run() },
@@ -68,7 +68,7 @@ func TestRestartsAndFlushesOfARealServer(t *testing.T) {
 	}
 }
 
-func TestFailoverAndFailBackOfRealServers(t *testing.T) {
+func TestFailoverAndFailBackEachStartTheGuardPause(t *testing.T) {
 	harness.Parallel(t)
 	harness.SkipIfShort(t)
 	a := redistest.Start(t, "--repl-diskless-sync-delay", "0")
@@ -94,7 +94,7 @@ func TestFailoverAndFailBackOfRealServers(t *testing.T) {
 	}
 }
 
-func TestSentinelFailoverStartsTheWait(t *testing.T) {
+func TestSentinelFailoverStartsTheGuardPause(t *testing.T) {
 	harness.Parallel(t)
 	harness.SkipIfShort(t)
 	s := redistest.StartSentinels(t, 1, 3)
@@ -107,7 +107,7 @@ func TestSentinelFailoverStartsTheWait(t *testing.T) {
 	requireNewHistory(t, m, plain, protocol.HistoryKey, s.Master.Kill)
 }
 
-func TestClusterHasAMarkerForEachSlot(t *testing.T) {
+func TestClusterHasAGuardMarkerForEachSlot(t *testing.T) {
 	harness.Parallel(t)
 	harness.SkipIfShort(t)
 	c := redistest.StartCluster(t, 2, 0)
@@ -147,7 +147,7 @@ func TestClusterHasAMarkerForEachSlot(t *testing.T) {
 	require.Equal(t, before, client.Get(ctx, marker("unused")).Val(), "only the slot that has moved waits")
 }
 
-func TestGuardFailsClosed(t *testing.T) {
+func TestGuardGrantsNothingOnAnUnsupportedServer(t *testing.T) {
 	harness.Parallel(t)
 	const noHistory, notOneServer = "give the user +info", "not to a proxy or a sharded endpoint"
 	imitating := func(change harness.Imitation) func(*testing.T) *redis.Client {
