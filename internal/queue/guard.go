@@ -54,9 +54,7 @@ func (be *Backend) guarded() bool { return be.opts.Guard > 0 }
 
 // hasSlotMarkers reports whether each slot has its own marker. Slots move between the masters of a cluster, so a slot
 // that has lost writes may come to a master that has lost none.
-func (be *Backend) hasSlotMarkers() bool {
-	return be.topology.sharded() && !be.clientKind.twoFences
-}
+func (be *Backend) hasSlotMarkers() bool { return be.topology.sharded() && !be.clientKind.twoFences }
 
 // history returns the call of history.lua for the slot.
 func (sl *slot) history() protocol.History {

@@ -44,8 +44,8 @@ func (s *shard) markSlotsUnverified() {
 	s.events.needsProbe = true
 }
 
-// markUnverifiedIfMoved marks subscriptions as unverified if err suggests that the keys have moved to another server.
-func (s *shard) markUnverifiedIfMoved(o *op, err error) {
+// distrustIfMoved marks subscriptions as unverified if err suggests that the keys have moved to another server.
+func (s *shard) distrustIfMoved(o *op, err error) {
 	switch {
 	case protocol.Classify(err) == protocol.Redirected:
 		o.slot().markUnverified()

@@ -82,16 +82,16 @@ func TestGrantIsConfirmedAfterPossibleFailover(t *testing.T) {
 	}
 	for what, happens := range map[string]func(m *Backend, l *ticket){
 		"READONLY": func(m *Backend, l *ticket) {
-			m.Servers[0].markUnverifiedIfMoved(probe(m, l), refusal("READONLY You can't write against a read only replica."))
+			m.Servers[0].distrustIfMoved(probe(m, l), refusal("READONLY You can't write against a read only replica."))
 		},
 		"MASTERDOWN": func(m *Backend, l *ticket) {
-			m.Servers[0].markUnverifiedIfMoved(probe(m, l), refusal("MASTERDOWN Link with MASTER is down"))
+			m.Servers[0].distrustIfMoved(probe(m, l), refusal("MASTERDOWN Link with MASTER is down"))
 		},
 		"MOVED": func(m *Backend, l *ticket) {
-			m.Servers[0].markUnverifiedIfMoved(probe(m, l), refusal("MOVED 1 127.0.0.1:1"))
+			m.Servers[0].distrustIfMoved(probe(m, l), refusal("MOVED 1 127.0.0.1:1"))
 		},
 		"a connection that failed": func(m *Backend, l *ticket) {
-			m.Servers[0].markUnverifiedIfMoved(probe(m, l), errors.New("read: connection reset by peer"))
+			m.Servers[0].distrustIfMoved(probe(m, l), errors.New("read: connection reset by peer"))
 		},
 		"a clock that cannot be the same": func(m *Backend, l *ticket) {
 			now := time.Now()
@@ -118,7 +118,7 @@ func (refusal) RedisError()     {}
 // A failure that says nothing about the server leaves grants trusted.
 func TestGrantIsStillTrustedAfterARefusal(t *testing.T) {
 	m, l, g := newVerified(t)
-	m.Servers[0].markUnverifiedIfMoved(&op{kind: opAcquire, ticket: l}, refusal("OOM command not allowed when used memory > 'maxmemory'."))
+	m.Servers[0].distrustIfMoved(&op{kind: opAcquire, ticket: l}, refusal("OOM command not allowed when used memory > 'maxmemory'."))
 	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
 	require.Equal(t, lock.Held, l.State())
 }

@@ -47,7 +47,7 @@ func (snd sender) HandleReplies(sent *pipeline.Batch[*op], now time.Time) (again
 		}
 		if o.Failure == protocol.ClientClosed {
 			if s.clientMayReroute(b) { // a cluster client closes the clients of servers that have left
-				s.markUnverifiedIfMoved(o, err)
+				s.distrustIfMoved(o, err)
 				o.follow = true
 				replies.Retries = append(replies.Retries, o)
 				continue
@@ -166,7 +166,7 @@ func (snd sender) AttemptFailed(o *op, _ *pipeline.Batch[*op], err error, mayHav
 		o.ticket.status.MayHaveSet()
 	}
 	redirected := o.Failure == protocol.Redirected && !o.follow
-	s.markUnverifiedIfMoved(o, err)
+	s.distrustIfMoved(o, err)
 	o.follow = o.Failure == protocol.Redirected
 	if o.acquires() {
 		s.failHeldBack(o, err, now)
