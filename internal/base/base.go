@@ -33,7 +33,7 @@ type Base struct {
 	// must call SendRemaining after releasing the mutex.
 	SendRemaining func()
 
-	logged map[string]bool // see IsFirstTime
+	logged map[string]bool // the topics that IsFirstTime has seen
 	alerts alerts
 	logs   logQueue
 }

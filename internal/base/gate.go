@@ -5,13 +5,13 @@ import (
 	"sync/atomic"
 )
 
-// maxWaiting is how many goroutines from one gate may wait for the mutex itself.
-const maxWaiting = 1000
+// maxMutexWaiters is how many goroutines from one gate may wait for the mutex itself.
+const maxMutexWaiters = 1000
 
 // A gate keeps a burst of goroutines away from the mutex. A contended sync.Mutex serves its waiters in order, and on a
 // busy machine it takes seconds to serve 100,000 of them. A renewal that waited behind them would come too late.
 //
-// Invariant: at most maxWaiting+1 goroutines are past the gate and wait for the mutex. The others wait at the gate.
+// Invariant: at most maxMutexWaiters+1 goroutines are past the gate and wait for the mutex. The others wait at the gate.
 type gate struct {
 	waiting  atomic.Int32 // goroutines that wait at the gate or for the mutex
 	overflow sync.Mutex
@@ -19,7 +19,7 @@ type gate struct {
 
 // lock passes the gate and locks mu.
 func (g *gate) lock(mu *sync.Mutex) {
-	if g.waiting.Add(1) > maxWaiting {
+	if g.waiting.Add(1) > maxMutexWaiters {
 		g.overflow.Lock()
 		defer g.overflow.Unlock()
 	}
@@ -34,16 +34,16 @@ func (m *Monitor) Lock() { m.calls.lock(&m.mu) }
 // gate, so they neither wait for a burst of other calls nor delay those calls.
 func (m *Monitor) LockAsHolder() { m.holders.lock(&m.mu) }
 
-// LockFirst locks the mutex without waiting at a gate. It is for the goroutines that send, receive, renew and signal
-// losses, whose number does not grow with the number of locks.
+// LockFirst locks the mutex with priority over a burst of calls. It is for the goroutines that send, receive, renew and
+// signal losses, whose number does not grow with the number of locks.
 func (m *Monitor) LockFirst() { m.mu.Lock() }
 
 // SimulateBurst makes Lock block, as it would behind a burst of goroutines, until end is called. It is for tests.
 func (m *Monitor) SimulateBurst() (end func()) {
 	m.calls.overflow.Lock()
-	m.calls.waiting.Add(maxWaiting)
+	m.calls.waiting.Add(maxMutexWaiters)
 	return func() {
-		m.calls.waiting.Add(-maxWaiting)
+		m.calls.waiting.Add(-maxMutexWaiters)
 		m.calls.overflow.Unlock()
 	}
 }

@@ -13,7 +13,7 @@ import (
 func TestBurstOfGoroutinesWaitsAtTheGate(t *testing.T) {
 	var m Monitor
 	for g, lock := range map[*gate]func(){&m.calls: m.Lock, &m.holders: m.LockAsHolder} {
-		const many = maxWaiting + 100
+		const many = maxMutexWaiters + 100
 		var wg sync.WaitGroup
 		served := 0
 		m.LockFirst()

@@ -16,8 +16,8 @@ type Monitor struct {
 	waker Waker // nil if no goroutine is to be woken
 	later []func()
 
-	checks    []func() // see AddCheck
-	unchecked bool     // see DisableChecks
+	checks    []func() // invariant checks, run before the mutex is released
+	unchecked bool     // a test has disabled the invariant checks
 }
 
 // An ExitHook has work to do just before the mutex is released.
@@ -90,7 +90,7 @@ func (m *Monitor) After(d time.Duration, f func()) *time.Timer {
 	})
 }
 
-// AfterFirst is After for the few timers that must not wait behind a burst of calls: see LockFirst.
+// AfterFirst is like After, but takes the mutex with LockFirst. It is for timers that must not wait behind a burst of calls.
 func (m *Monitor) AfterFirst(d time.Duration, f func()) *time.Timer {
 	return time.AfterFunc(d, func() {
 		m.LockFirst()

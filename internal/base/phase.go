@@ -1,6 +1,6 @@
 package base
 
-// A Phase says how far a manager has got with closing. It never goes back.
+// A Phase is a stage of a manager's shutdown. A manager never returns to an earlier phase.
 type Phase uint8
 
 // The phases of a manager.

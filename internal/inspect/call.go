@@ -93,7 +93,7 @@ func (r *Runner) exchange(batch []*Call) {
 	pipeline.Retry(context.Background(), r.client, func(int) error { return r.exec(client, batch) }, func(o pipeline.Outcome) (time.Duration, bool) {
 		again, refused := r.handleReplies(batch, o)
 		if refused {
-			time.Sleep(pipeline.Backoff(o.Attempts)) // sleeps here, so that calls cancelled meanwhile are dropped
+			time.Sleep(pipeline.Backoff(o.Attempts)) // before dropCancelled, which then sees calls cancelled during the sleep
 		}
 		batch = dropCancelled(again)
 		return 0, len(batch) > 0

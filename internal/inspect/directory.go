@@ -153,7 +153,7 @@ func (ins *Inspector) resolveOne(id string, done func()) {
 			done()
 		}
 	}
-	if len(ins.runners) > 1 || ins.runners[0].cluster != nil { // the entry may be on a server that the caller does not need
+	if len(ins.runners) > 1 || ins.runners[0].cluster != nil { // an unrelated server that hangs must not delay the caller
 		timeout = ins.base.Mu.After(lookupTimeout, func() {
 			if !ins.IsCached(id, time.Now()) {
 				ins.store(id, entry{retryAt: time.Now().Add(negativeCacheTTL)})

@@ -98,7 +98,7 @@ func (q *query) evaluate() {
 	}
 	pending := 0
 	for _, err := range q.failures {
-		if err == errs.ErrNoAnswer { //nolint:errorlint // it stands for no answer yet
+		if err == errs.ErrNoAnswer { //nolint:errorlint // the sentinel marks a server that has not answered yet
 			pending++
 		}
 	}

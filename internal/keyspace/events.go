@@ -18,7 +18,7 @@ import (
 type Events[L any] struct {
 	pubsub.Subscription
 	Watched map[string]L // by channel
-	On      bool         // the server has the flags, or an event has arrived on this connection
+	On      bool         // events are known to be enabled: by the server's flags, or because one arrived
 
 	settings Settings
 	client   redis.UniversalClient
@@ -29,7 +29,7 @@ type Events[L any] struct {
 // Init prepares an empty subscription.
 func (e *Events[L]) Init(settings Settings, opts pubsub.Options, user pubsub.User) {
 	e.settings, e.client, e.Watched = settings, opts.Client, make(map[string]L)
-	if c, ok := e.client.(*redis.Client); ok { // a first guess; a wrapper's methods may not run under the mutex
+	if c, ok := e.client.(*redis.Client); ok { // guess the database number until Check asks; call no wrapper under the mutex
 		e.db = c.Options().DB
 	}
 	e.Subscription.Init(settings.Base, opts, user)
@@ -104,7 +104,7 @@ func (r *refusals) add(mu *base.Monitor, now time.Time, f func()) {
 	}
 }
 
-// reset forgets the refusals of a connection. The next connection requests everything anyway.
+// reset forgets the refusals of a connection, as the next connection subscribes to all channels again.
 func (r *refusals) reset() {
 	r.refused = false
 	if r.timer != nil {
@@ -123,7 +123,7 @@ func (e *Events[L]) Forbidden(conn *redis.PubSub, err error) {
 func (e *Events[L]) databaseUnknown(conn *redis.PubSub, err error) {
 	e.settings.Mu.LockFirst()
 	if e.IsCurrent(conn) {
-		e.SetChecked(false) // keys that are watched meanwhile have no channel name either
+		e.SetChecked(false) // so that watching another key asks for the database number again
 	}
 	e.settings.Mu.Unlock()
 	e.recordRefusal(conn, "keyspace events are not asked for", err, true)
@@ -161,7 +161,7 @@ func (e *Events[L]) recordRefusal(conn *redis.PubSub, text string, err error, su
 // retryRefused repeats the requests that were refused on conn.
 func (e *Events[L]) retryRefused(conn *redis.PubSub) {
 	if !e.IsCurrent(conn) {
-		return // the new connection has requested everything
+		return // conn was replaced, and the new connection has subscribed to all channels
 	}
 	refused := e.refusals.refused
 	e.refusals.refused, e.refusals.timer = false, nil
@@ -185,13 +185,13 @@ func (s Settings) logOnce(text string, err error) {
 	s.Log.Info("redislock: "+text+": "+s.Consequence, "error", err)
 }
 
-// boundedCall abandons a call that the client does not time out.
-var boundedCall = pipeline.Policy{Timeout: pipeline.CallTimeout}
+// callTimeoutPolicy abandons a call that the client does not time out.
+var callTimeoutPolicy = pipeline.Policy{Timeout: pipeline.CallTimeout}
 
 // fetchDatabase asks the server which database the keys are in. It reports whether the channel names have changed, in
 // which case they must be subscribed to again.
 func (e *Events[L]) fetchDatabase(ctx context.Context) (renamed bool, err error) {
-	db, err := pipeline.Call(context.Background(), boundedCall, func(context.Context) (int, error) { return DatabaseOf(ctx, e.client) })
+	db, err := pipeline.Call(context.Background(), callTimeoutPolicy, func(context.Context) (int, error) { return DatabaseOf(ctx, e.client) })
 	if err != nil {
 		return false, err
 	}
@@ -222,7 +222,7 @@ func (e *Events[L]) Check(conn *redis.PubSub) (useful, resubscribe bool) {
 	if e.settings.Opportunistic {
 		return true, renamed
 	}
-	_, err := pipeline.Call(context.Background(), boundedCall, func(context.Context) (any, error) {
+	_, err := pipeline.Call(context.Background(), callTimeoutPolicy, func(context.Context) (any, error) {
 		return nil, e.settings.configure(e.settings.Quit, e.client)
 	})
 	e.recordConfigResult(conn, err)

@@ -54,7 +54,7 @@ func FuzzFlags(f *testing.F) {
 
 // This tests each flag and many sets of flags as a real Redis understands and rewrites them. It omits n, which Redis
 // 7.0 does not report beside A; in that case the flags are left alone.
-func TestFlagsOnRedis(t *testing.T) {
+func TestFlagsAreOnlyAddedOnRealRedis(t *testing.T) {
 	client := redistest.Start(t).Client(nil)
 	ctx := context.Background()
 	settings := Settings{Base: new(base.Base)}

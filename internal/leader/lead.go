@@ -55,12 +55,12 @@ func (e *Elections) Lead(ctx context.Context, fn func(ctx context.Context) error
 			}
 		} else if l.WasQueued() && errors.Is(err, ctx.Err()) {
 			return e.NewError(lock.CallLead, l.Key, fmt.Errorf("stopped as a standby: %w", errors.Unwrap(err)))
-		} else if isFinal(err) || errors.Is(err, ctx.Err()) {
+		} else if isPermanentError(err) || errors.Is(err, ctx.Err()) {
 			return err
 		} else {
 			last = errors.Unwrap(err)
 			e.Log.Warn("redislock: cannot campaign, retrying", "key", l.Key, "cause", last)
-			if failures++; failures >= alertAfter {
+			if failures++; failures >= failuresBeforeAlert {
 				e.alertFailing(l, last)
 			}
 		}
@@ -78,17 +78,17 @@ func (e *Elections) Lead(ctx context.Context, fn func(ctx context.Context) error
 }
 
 const (
-	// alertAfter is how many campaigns in a row fail before the operator is alerted.
-	alertAfter = 3
+	// failuresBeforeAlert is how many campaigns in a row fail before the operator is alerted.
+	failuresBeforeAlert = 3
 
-	// stuckAfter is how long a campaign's request may go unanswered or refused before the operator is alerted.
-	stuckAfter = 3 * time.Second
+	// stuckAlertDelay is how long a campaign's request may go unanswered or refused before the operator is alerted.
+	stuckAlertDelay = 3 * time.Second
 )
 
 // campaign waits for the lock. A wait survives some failures, such as a Redis that is frozen, full or a replica, so
 // campaign raises an alert for them: the process would otherwise look like a healthy standby.
 func (e *Elections) campaign(l *lock.Lock) error {
-	ticker := time.NewTicker(stuckAfter)
+	ticker := time.NewTicker(stuckAlertDelay)
 	defer ticker.Stop()
 	var answered time.Time // when Redis last reported the key's state, as of the previous tick
 	for wasAsking := false; ; {
@@ -118,8 +118,8 @@ func (e *Elections) alertFailing(l *lock.Lock, cause error) {
 	e.Alert(slog.LevelError, "", "a campaign keeps failing: this process cannot become the leader", "key", l.Key, "cause", protocol.RedactArgs(cause))
 }
 
-// isFinal reports whether a failure would recur on every retry.
-func isFinal(err error) bool {
+// isPermanentError reports whether a failure would recur on every retry.
+func isPermanentError(err error) bool {
 	return errors.Is(err, errs.ErrInvalidArgument) || errors.Is(err, errs.ErrClosed) || errors.Is(err, errs.ErrReentrant) ||
 		protocol.Classify(err) == protocol.ClientClosed
 }

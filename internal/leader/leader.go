@@ -24,15 +24,15 @@ type observation struct {
 	left    time.Duration // the holder's remaining lease, whether it leads or not; not positive if it has no expiry
 }
 
-// recordDelay is how long a new holder has to write its record, before it counts as not being a leader.
-const recordDelay = 150 * time.Millisecond
+// recordWriteGrace is how long a new holder has to write its record, before it counts as not being a leader.
+const recordWriteGrace = 150 * time.Millisecond
 
 // Leader returns who leads, or the zero Leader if nobody does.
 func (e *Elections) Leader(ctx context.Context, verb, key string) (Leader, error) {
 	bounded, cancel := context.WithTimeout(ctx, lock.TryTimeout)
 	defer cancel()
 	seen, err := e.record.read(ctx, verb, key)
-	for pause, waited := 10*time.Millisecond, time.Duration(0); seen.pending && waited < recordDelay; pause *= 2 {
+	for pause, waited := 10*time.Millisecond, time.Duration(0); seen.pending && waited < recordWriteGrace; pause *= 2 {
 		select {
 		case <-time.After(pause):
 		case <-bounded.Done():
@@ -50,17 +50,17 @@ func (e *Elections) Leaders(ctx context.Context, key string) iter.Seq2[Leader, e
 	return func(yield func(Leader, error) bool) {
 		var (
 			changes <-chan struct{}
-			leaders succession
+			leaders leaderTracker
 			pause   time.Duration
 		)
 		name := e.Opts.Prefix + key
 		for {
 			seen, err := e.record.read(ctx, lock.CallLeaders, key)
-			if err != nil && (isFinal(err) || ctx.Err() != nil) {
+			if err != nil && (isPermanentError(err) || ctx.Err() != nil) {
 				yield(Leader{}, e.NewError(lock.CallLeaders, name, err))
 				return
 			}
-			if changes == nil { // the arguments have proved valid
+			if changes == nil { // subscribe only after the first read has validated the arguments
 				var stop func()
 				changes, stop = e.record.subscribe(name)
 				defer stop()
@@ -92,10 +92,10 @@ func (e *Elections) Leaders(ctx context.Context, key string) iter.Seq2[Leader, e
 	}
 }
 
-// A succession turns observations into changes of leader.
-type succession struct {
+// A leaderTracker compares successive reads of the leader record, and detects changes of leader.
+type leaderTracker struct {
 	shown    Leader // the last leader that was reported
-	reported bool   // shown has been reported
+	reported bool   // the first leader, or its absence, has been reported
 	term     int64  // the term of the last leader that was reported
 
 	recordDeadline time.Time // the deadline for a holder to write its record; zero: no such holder
@@ -106,7 +106,7 @@ type succession struct {
 //
 // A lower term may belong to a leader that resigned long ago, on a stale replica that has become the master. Nobody
 // renews that lease, so a lower term is accepted only if it is still seen after its lease should have ended.
-func (s *succession) observe(seen observation, now time.Time) (changed bool, readAt time.Time) {
+func (s *leaderTracker) observe(seen observation, now time.Time) (changed bool, readAt time.Time) {
 	remaining := pipeline.MaxPause
 	if seen.left > 0 {
 		remaining = seen.left + time.Millisecond
@@ -123,7 +123,7 @@ func (s *succession) observe(seen observation, now time.Time) (changed bool, rea
 	}
 	if !seen.pending {
 		s.recordDeadline = time.Time{}
-	} else if isPending(&s.recordDeadline, recordDelay) {
+	} else if isPending(&s.recordDeadline, recordWriteGrace) {
 		return false, readAt
 	}
 	leader := seen.Leader

@@ -19,7 +19,7 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// noRecord is the record of a quorum, whose nodes cannot keep a common one.
+// noRecord stores no leader record. A quorum uses it, because its nodes cannot keep a common record.
 type noRecord struct{}
 
 func (noRecord) proclaim(*lock.Lock, <-chan struct{}) {}
@@ -118,7 +118,7 @@ func (r *redisRecord) proclaim(l *lock.Lock, released <-chan struct{}) {
 	r.Mu.Lock()
 	self := r.inspector.Identity()
 	r.Mu.Unlock()
-	var pause time.Duration // after the last failure; 0 after a success
+	var pause time.Duration // the backoff after the last failed write; 0 after a success
 	for ended, last := l.Done(), false; ; {
 		wait := l.TTL
 		if err := r.putRecord(l, self, time.Since(began)); err == nil {
@@ -140,7 +140,7 @@ func (r *redisRecord) proclaim(l *lock.Lock, released <-chan struct{}) {
 			case <-again:
 				again = nil
 			case <-ended:
-				if ended = nil; errors.Is(l.Err(), errs.ErrLost) { // followers need not wait for the function to return
+				if ended = nil; errors.Is(l.Err(), errs.ErrLost) { // publish a loss at once, before the function returns
 					again = nil
 				}
 			case <-released:
@@ -152,15 +152,15 @@ func (r *redisRecord) proclaim(l *lock.Lock, released <-chan struct{}) {
 	}
 }
 
-// recordTTLs is how long the leader record outlives its last write, in TTLs of the lock. It is written once per TTL.
-const recordTTLs = 3
+// recordLifetimeInTTLs is how many lock TTLs the leader record outlives its last write. It is written once per TTL.
+const recordLifetimeInTTLs = 3
 
 func (r *redisRecord) putRecord(l *lock.Lock, by protocol.Identity, led time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), pipeline.ReplyTimeout)
 	defer cancel()
 	value := l.View().Value
 	_, err := pipeline.Call(context.Background(), pipeline.Policy{Timeout: pipeline.CallTimeout}, func(context.Context) (any, error) {
-		return r.run(ctx, "proclaim.lua", l.Key, value, ownvalue.ID(value), recordTTLs*l.TTL.Milliseconds(), led.Milliseconds(),
+		return r.run(ctx, "proclaim.lua", l.Key, value, ownvalue.ID(value), recordLifetimeInTTLs*l.TTL.Milliseconds(), led.Milliseconds(),
 			"token", l.View().Token, "owner", by.Owner, "host", by.Host, "pid", by.PID, "proclaim", l.Options.Proclaim)
 	})
 	return protocol.RedactArgs(err)

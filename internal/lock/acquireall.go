@@ -56,7 +56,7 @@ func (l *Lock) acquireAll() {
 
 	table.Mu.Lock()
 	defer table.Exit()
-	if l.state == Waiting { // otherwise Unlock was called
+	if l.state == Waiting { // any other state means that Unlock was called
 		l.Key = mk.keys[n]
 		l.failMultiKey(reason)
 	}
@@ -84,7 +84,7 @@ func (l *Lock) acquireParts() (missing int, reason error) {
 		if lost != nil {
 			losses++
 			loss = lost
-			had = 0 // this loss must not be counted again
+			had = 0 // so that the next round does not count the same lost key again
 		}
 	}
 	// The caller never held the lock, so the error must not match ErrLost.
@@ -120,12 +120,12 @@ func (l *Lock) requestAll(chunk int) (n int, reason error) {
 	return l.holdAll()
 }
 
-// requestChunk extends the locks [from:to] and tries the next more keys, all in one round trip. If a key fails, it
-// returns that key's index and the reason. The caller does not hold the mutex.
+// requestChunk extends the parts [from:to] and tries further keys, in one round trip; more is the number of those keys.
+// If a key fails, it returns that key's index and the reason. The caller does not hold the mutex.
 func (l *Lock) requestChunk(from, to, more int) (n int, reason error) {
 	table := l.table
 	mk := l.multiKey
-	secrets, err := drawSecrets(mk.ctx, more)
+	secrets, err := generateSecrets(mk.ctx, more)
 	if err != nil {
 		return 0, err
 	}
@@ -159,7 +159,7 @@ func (l *Lock) requestChunk(from, to, more int) (n int, reason error) {
 func (l *Lock) waitFor(n int) (lost, reason error) {
 	table := l.table
 	mk := l.multiKey
-	secrets, err := drawSecrets(mk.ctx, 1)
+	secrets, err := generateSecrets(mk.ctx, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -194,8 +194,8 @@ func (l *Lock) waitFor(n int) (lost, reason error) {
 	}
 }
 
-// drawSecrets returns the random parts of n owner values. It is called without the mutex.
-func drawSecrets(ctx context.Context, n int) ([]ownvalue.Secret, error) {
+// generateSecrets returns the random parts of n owner values. It is called without the mutex.
+func generateSecrets(ctx context.Context, n int) ([]ownvalue.Secret, error) {
 	secrets := make([]ownvalue.Secret, n)
 	for i := range secrets {
 		var err error
@@ -259,7 +259,7 @@ func (l *Lock) partEnded(p *Lock) {
 
 // countLeadingHeld returns how many consecutive parts are held, counting from the first.
 func (mk *multiKey) countLeadingHeld(now time.Time) int {
-	mk.checkLeases(now)
+	mk.loseExpiredParts(now)
 	if n := slices.IndexFunc(mk.locks, func(p *Lock) bool { return p.state != Held }); n >= 0 {
 		return n
 	}

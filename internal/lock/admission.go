@@ -24,7 +24,7 @@ func (table *Table) Start(ctx context.Context, l *Lock, call, name string, ttl t
 		secret, err = ownvalue.Draw(ctx)
 	}
 	if err == nil {
-		l.shieldWait()
+		l.standardizeContext()
 		parentScope = scopeOf(ctx)
 		l.session = table.sessionIn(parentScope)
 	}
@@ -51,11 +51,11 @@ func (table *Table) prepare(ctx context.Context, l *Lock, call, key string, ttl 
 	l.Try = isTryCall(call)
 }
 
-// begin starts to acquire a new lock. It fails the lock instead if err is not nil or admit refuses it.
+// begin starts to acquire a new lock, or fails the lock if err is not nil or admit returns an error.
 func (table *Table) begin(l *Lock, secret ownvalue.Secret, parentScope *scope, err error) {
 	table.Mu.AssertHeld()
 	l.renews = l.Options.Renew
-	if err == nil && l.Options.Reenters && !table.Closing() && table.ClientErr == nil { // Shutdown lets holders finish
+	if err == nil && l.Options.Reenters && !table.Closing() && table.ClientErr == nil { // re-entry works during Shutdown
 		if outer := table.heldInScope(l.Key, parentScope, l.Began); outer != nil && l.reenter(outer) {
 			return
 		}
@@ -81,7 +81,7 @@ func (table *Table) begin(l *Lock, secret ownvalue.Secret, parentScope *scope, e
 	l.Driver.Enter()
 }
 
-// admit gives the lock its place in the local line and its owner value, or returns why the lock is refused. parentScope
+// admit gives the lock its owner value and its place among the local waiters, or returns why it is refused. parentScope
 // has the other locks that the caller's context carries.
 func (l *Lock) admit(secret ownvalue.Secret, parentScope *scope) error {
 	table := l.table

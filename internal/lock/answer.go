@@ -51,7 +51,7 @@ func (l *Lease) AnswerUnlock(err error) {
 func (l *Lease) stopAnswerTimeout() {
 	l.table.answerTimeouts.remove(l)
 	if l.table.Closed() {
-		l.table.answerTimeouts.stopUnused()
+		l.table.answerTimeouts.stopTimerIfEmpty()
 	}
 }
 
@@ -64,9 +64,9 @@ func (l *Lease) SetRefusal(err error) {
 	l.setExtras().refusal = err
 }
 
-// settle delivers the result to Settled and Wait.
+// settle publishes the result of the acquisition: Wait returns r, and the Settled channel is closed.
 func (l *Lock) settle(r Result) {
-	s := settlement{&l.outcome, r, l.extras().settled}
+	s := pendingResult{&l.outcome, r, l.extras().settled}
 	if c := l.table.wakeList(); c != nil {
 		c.settled = append(c.settled, s)
 	} else {

@@ -17,7 +17,7 @@ type Backend interface {
 	// Admit gives a new lease its Driver, its Line, and its owner value unless the caller has chosen one.
 	Admit(l *Lease, secret ownvalue.Secret) error
 
-	// Lines calls f for every line.
+	// Lines calls f with the local waiters of each key.
 	Lines(f func(*Line))
 
 	// Load returns how many requests are pending, and how many nodes of a quorum are unavailable.
@@ -35,7 +35,7 @@ type Backend interface {
 
 // A Driver sends the requests of one lease. It reports their results by calling the lease's transitions.
 type Driver interface {
-	// Enter begins to acquire the key. The driver later calls Hold or Abandon.
+	// Enter begins to acquire the key. The driver later calls Lease.Hold on success, or Lease.Abandon on failure.
 	Enter()
 
 	// Leave takes the lease out of its Line, because the lease is now held or abandoned.
@@ -65,9 +65,9 @@ type Progress struct {
 	InFlight    bool  // an acquire request is in flight
 	Waits       bool  // the key was found taken, and the lease waits its turn
 	Joined      int64 // when the lease joined the queue in Redis, in µs of the server's clock; 0 if unknown
-	BehindOther bool  // the lease joined behind another manager's waiter, and must recheck the line soon
+	BehindOther bool  // the lease is queued behind another manager's waiter
 
-	HeldBack error // not nil while the restart guard holds back new locks on the key
+	HeldBack error // why WithRestartGuard delays new locks on the key; nil if it does not
 }
 
 // A Changer is a Backend that can also convert, detach and resume held leases.
@@ -88,7 +88,7 @@ type Notifier interface {
 	OnQueued(l *Lease, now time.Time) // l has found its key taken
 	OnHeld(l *Lease, now time.Time)   // l was granted or extended
 	HoldEnded(l *Lease)               // l is no longer held
-	Refuse(l *Lease, reason error)    // finds out who holds the key, and then abandons l
+	Refuse(l *Lease, reason error)    // looks up the key's holder for the error, and then fails l
 	DetectDeadlock(l *Lease)          // finds out whether l is part of a deadlock
 	SubscribeToNotices()              // subscribes to the notices that other managers send to this one
 	QueryWaiters(l *Lease)            // finds out whether anybody waits for the key that l holds
@@ -102,6 +102,6 @@ type Follower interface {
 
 // Traits are the constant properties of a Backend.
 type Traits struct {
-	Drift    time.Duration // deducted from every lease, in addition to 1%
+	Drift    time.Duration // clock drift allowance, deducted from every lease in addition to 1% of it
 	Reserved string        // prefix of the keys that the backend uses itself
 }

@@ -31,32 +31,32 @@ func (l *Lease) KindText() string {
 // IsShared reports whether the lease holds or wants the key in a mode that admits other holders.
 func (l *Lease) IsShared() bool { return l.Share() != nil }
 
-// changes has the current values of those options that can change during a lease. Most leases never need it.
-type changes struct {
+// changedOptions has the current values of the options that can change during a lease. Most leases never need it.
+type changedOptions struct {
 	share           *mode.Sharing
 	conversion      *Conversion // the latest change of mode, or nil
 	resumes, steals string
 }
 
-// changesIfAny returns the changes of the lease, or nil if there are none.
-func (l *Lease) changesIfAny() *changes {
+// changedOptionsOrNil returns the lease's changed options, or nil if none has changed.
+func (l *Lease) changedOptionsOrNil() *changedOptions {
 	if l.extra == nil {
 		return nil
 	}
-	return l.extra.changes
+	return l.extra.changedOptions
 }
 
-// setChanges returns the lease's changes for writing, and allocates them if necessary.
-func (l *Lease) setChanges() *changes {
-	if o := l.Options; l.changesIfAny() == nil {
-		l.setExtras().changes = &changes{share: o.Share, resumes: o.Resumes, steals: o.Steals}
+// ensureChanges returns the lease's changed options for writing, and allocates them if necessary.
+func (l *Lease) ensureChanges() *changedOptions {
+	if o := l.Options; l.changedOptionsOrNil() == nil {
+		l.setExtras().changedOptions = &changedOptions{share: o.Share, resumes: o.Resumes, steals: o.Steals}
 	}
-	return l.extra.changes
+	return l.extra.changedOptions
 }
 
 // Share returns how the lease shares its key, or nil if it is exclusive.
 func (l *Lease) Share() *mode.Sharing {
-	if c := l.changesIfAny(); c != nil {
+	if c := l.changedOptionsOrNil(); c != nil {
 		return c.share
 	}
 	return l.Options.Share
@@ -64,12 +64,12 @@ func (l *Lease) Share() *mode.Sharing {
 
 func (l *Lease) setShare(share *mode.Sharing) {
 	if share != l.Share() {
-		l.setChanges().share = share
+		l.ensureChanges().share = share
 	}
 }
 
 func (l *Lease) conversion() *Conversion {
-	if c := l.changesIfAny(); c != nil {
+	if c := l.changedOptionsOrNil(); c != nil {
 		return c.conversion
 	}
 	return nil
@@ -78,9 +78,9 @@ func (l *Lease) conversion() *Conversion {
 // Renews reports whether the lease is to be renewed.
 func (l *Lease) Renews() bool { return l.renews }
 
-// Resumes returns the owner value that the lease is to replace in the key, or "": see Resume and StealFrom.
+// Resumes returns the owner value of the holder whose key the lease takes over (by Resume or a steal), or "".
 func (l *Lease) Resumes() string {
-	if c := l.changesIfAny(); c != nil {
+	if c := l.changedOptionsOrNil(); c != nil {
 		return c.resumes
 	}
 	return l.Options.Resumes
@@ -88,17 +88,17 @@ func (l *Lease) Resumes() string {
 
 // Steals returns the id of the holder from which the lease is to take the key, or "".
 func (l *Lease) Steals() string {
-	if c := l.changesIfAny(); c != nil {
+	if c := l.changedOptionsOrNil(); c != nil {
 		return c.steals
 	}
 	return l.Options.Steals
 }
 
 // StealFrom records the owner value of the holder whose key the lease is to steal.
-func (l *Lease) StealFrom(value string) { l.setChanges().resumes = value }
+func (l *Lease) StealFrom(value string) { l.ensureChanges().resumes = value }
 
 // StopStealing turns a steal into an ordinary acquisition.
-func (l *Lease) StopStealing() { l.setChanges().steals, l.setChanges().resumes = "", "" }
+func (l *Lease) StopStealing() { l.ensureChanges().steals, l.ensureChanges().resumes = "", "" }
 
 // A Conversion changes the mode of a held lease.
 //
@@ -117,7 +117,7 @@ type Conversion struct {
 	// The rest is guarded by the manager's mutex.
 
 	ended time.Time    // zero while the conversion is in flight
-	next  []chan error // signal the calls that wait for the conversion to end
+	next  []chan error // one channel for each call that waits for this conversion to end
 }
 
 // IsConverting reports whether the lease's mode is being changed.

@@ -30,8 +30,8 @@ func (table *Table) close() error {
 	table.AdvanceTo(base.Closed)
 	table.backend.Stop()
 	table.notifier.Stop()
-	table.holds.stopUnused()
-	table.answerTimeouts.stopUnused()
+	table.heldLeases.stopTimerIfEmpty()
+	table.answerTimeouts.stopTimerIfEmpty()
 	table.renewals.stop()
 	if table.dropTimer != nil {
 		table.dropTimer.Stop()
@@ -91,7 +91,7 @@ func (table *Table) FailAll(err error) {
 	})
 }
 
-// Lines calls f for every line.
+// Lines calls f with the local waiters of each key.
 func (table *Table) Lines(f func(*Line)) {
 	table.Mu.AssertHeld()
 	table.backend.Lines(f)

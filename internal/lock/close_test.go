@@ -10,8 +10,8 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// handoverBackend takes the last waiter out of the line as soon as Close releases the mutex, as the reply to a local
-// handover's call does.
+// handoverBackend takes the last waiter out of its Line as soon as Close releases the mutex. This simulates a reply
+// from Redis that moves the waiter into a local handover.
 type handoverBackend struct {
 	*fakeBackend
 	aside *Lease

@@ -25,7 +25,7 @@ func (l *Lock) Contended() <-chan struct{} {
 }
 
 // A holder learns of waiters in two ways. A waiter notifies the holders' managers after it has waited for a moment, so
-// a fast-moving line costs nothing. Earlier waiters are found by querying Redis, when the lock is acquired or when
+// short waits send no message. Earlier waiters are found by querying Redis, when the lock is acquired or when
 // Contended is called.
 
 // watchContention registers the lock to be notified when somebody waits for one of its keys.
@@ -70,7 +70,7 @@ func (l *Lease) MarkContended() {
 	}
 }
 
-// MarkContendedBySeq is MarkContended for the watched leases on a key that Redis knows by one of the sequence numbers.
+// MarkContendedBySeq closes the Contended channel of each lock on key whose lease in Redis has one of the sequence numbers.
 // It makes a single pass over the watchers, of which there may be very many.
 func (table *Table) MarkContendedBySeq(key string, numbers []uint64) {
 	slices.Sort(numbers)
@@ -111,7 +111,7 @@ func (table *Table) IsWatched(key string) bool { return table.contentionWatchers
 
 // AnyHeld returns one of the held leases, or nil.
 func (table *Table) AnyHeld() *Lease {
-	for l := range table.holds.all {
+	for l := range table.heldLeases.all {
 		return l
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 func (l *Lock) Context(parent context.Context, public any) (ctx context.Context, cancel context.CancelFunc) {
 	sc := &scope{lock: l, public: public, outer: scopeOf(parent)}
 	sc.session = &sc.own
-	ctx, end := childOf(context.WithValue(parent, contextKey{}, sc))
+	ctx, end := withSafeCancel(context.WithValue(parent, contextKey{}, sc))
 	if l.IsNone() {
 		end(l.reason)
 		return ctx, func() {}
@@ -61,8 +61,8 @@ func (l *Lock) Run(public any, fn func(ctx context.Context) error) (err error) {
 	return fn(ctx)
 }
 
-// combineErrors returns the error of Do, given the errors of the user's function and of the release. It repeats no
-// reason.
+// combineErrors returns the error of Do, given the errors of the user's function and of the release. A cause that
+// both errors share is reported once.
 func (l *Lock) combineErrors(err, released error) error {
 	reason := fmt.Errorf("release failed: %w", released)
 	switch lost := l.Err(); {

@@ -40,7 +40,7 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	}
 	table, limit := l.table, time.Now().Add(extendTimeout)
 	table.Mu.Lock()
-	for lease := l.InRedis(); lease.IsConverting() && !isAnswerWanted(lease.conversion().answer); { // an earlier call gave up waiting
+	for lease := l.InRedis(); lease.IsConverting() && !isAnswerWanted(lease.conversion().answer); { // its caller gave up waiting
 		ended := make(chan error, 1)
 		lease.conversion().next = append(lease.conversion().next, ended)
 		table.Exit()
@@ -90,12 +90,12 @@ func (l *Lease) beginConversion(to *mode.Sharing, secret ownvalue.Secret) *Conve
 	if l.renews && l.renewal != nil && !l.renewal.capped {
 		c.Renews = l.renewalTTL(time.Now())
 	}
-	l.setChanges().conversion = c
+	l.ensureChanges().conversion = c
 	l.table.backend.(Changer).Convert(c)
 	return c
 }
 
-// Renewed records that the converted lease had the given time remaining at some moment after sent.
+// Renewed extends the converted lease's validity, given the remaining TTL that Redis reported for a request sent at sent.
 func (c *Conversion) Renewed(sent time.Time, remaining time.Duration, now time.Time) {
 	l := c.Lease
 	l.LoseIfExpired(now)

@@ -47,13 +47,13 @@ func waitWith(ctx context.Context, m *Table) *Lock {
 	return l
 }
 
-// endsWhenAsked is a context that ends just after a call has checked that it is alive.
-type endsWhenAsked struct {
+// cancelAfterErrContext is a context that ends just after a call has checked that it is alive.
+type cancelAfterErrContext struct {
 	context.Context
 	end func()
 }
 
-func (c endsWhenAsked) Err() error {
+func (c cancelAfterErrContext) Err() error {
 	err := c.Context.Err()
 	if err == nil {
 		c.end()
@@ -67,7 +67,7 @@ func TestNoLockJoinsAContextWatchThatHasFired(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		m := newFakeBackend(t).Table
 		waitWith(ctx, m)
-		l := waitWith(endsWhenAsked{ctx, cancel}, m)
+		l := waitWith(cancelAfterErrContext{ctx, cancel}, m)
 		synctest.Wait()
 		require.ErrorIs(t, l.Err(), context.Canceled)
 	})

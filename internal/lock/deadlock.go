@@ -8,8 +8,8 @@ import (
 
 // This file has the state of locks that deadlock detection needs. The Notifier does the search.
 
-// InMemoryWaitLimit returns how long a caller with ctx may wait for a key's holder outside the line, where the checks
-// for re-entry and deadlock cannot see the caller. limited is false if there is no limit. The caller does not hold the
+// InMemoryWaitLimit returns how long a caller with ctx may wait for a key's holder without requesting the lock. The checks
+// for re-entry and deadlock cannot see such a wait. limited is false if there is no limit. The caller does not hold the
 // mutex.
 func (table *Table) InMemoryWaitLimit(ctx context.Context, name string) (limit time.Duration, limited bool) {
 	parentScope := scopeOf(ctx)
@@ -52,9 +52,9 @@ func (l *Lock) watchForDeadlock() {
 
 // A DeadlockSearch is the state that deadlock detection keeps for one waiting lock.
 type DeadlockSearch struct {
-	rounds  int64                // how many rounds have started from this waiter
+	rounds  int64                // how many search rounds have started from this waiter
 	Began   time.Time            // when the latest search started from this waiter
-	Visited map[string]time.Time // when each round visited this waiter
+	Visited map[string]time.Time // when each search round reached this waiter, by round id
 	kept    int                  // the size of Visited after it was last pruned
 }
 

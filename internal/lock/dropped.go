@@ -11,9 +11,9 @@ import (
 // itself. A timer checks for that, because a runtime cleanup would run outside a test's synctest bubble.
 
 const (
-	// firstDropCheck is when a manager first checks whether it was dropped. The interval then doubles, because only
+	// firstDropCheckDelay is the delay before a manager first checks whether it is unreachable. The delay doubles, as only
 	// short-lived managers can pile up.
-	firstDropCheck = 5 * time.Second
+	firstDropCheckDelay = 5 * time.Second
 
 	// droppedGracePeriod is the time given to calls that were in progress when the manager was dropped.
 	droppedGracePeriod = 10 * time.Second
@@ -27,7 +27,7 @@ var warnDroppedOnce sync.Once
 func (table *Table) CloseWhenDropped(isDropped func() bool) {
 	table.Mu.Lock()
 	defer table.Mu.Unlock()
-	interval, dropped := firstDropCheck, false
+	interval, dropped := firstDropCheckDelay, false
 	table.dropTimer = table.Mu.After(interval, func() {
 		switch {
 		case table.Closing():

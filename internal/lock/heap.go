@@ -30,7 +30,7 @@ const (
 	heapKinds
 )
 
-// An entry keeps the time next to the lease, so that sorting need not read very many leases.
+// An entry keeps the time next to the lease, so that comparisons do not dereference the leases.
 type entry struct {
 	at    time.Duration
 	lease *Lease

@@ -13,13 +13,13 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// Locks are acquired and ended in random order, while their number twice rises above fewHolds and falls to zero.
+// Locks are acquired and ended in random order, while their number twice rises above maxHoldsWithoutIndex and falls to zero.
 func TestHeldOnFindsExactlyTheHolders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, random := newFakeBackend(t), rand.New(rand.NewPCG(1, 2))
-		anyKey := func() string { return strconv.Itoa(random.IntN(fewHolds)) }
+		anyKey := func() string { return strconv.Itoa(random.IntN(maxHoldsWithoutIndex)) }
 		var held []*Lock
-		for _, goal := range []int{4 * fewHolds, 0, 4 * fewHolds, 0} {
+		for _, goal := range []int{4 * maxHoldsWithoutIndex, 0, 4 * maxHoldsWithoutIndex, 0} {
 			for len(held) != goal {
 				if rises := len(held) < goal; len(held) == 0 || rises == (random.IntN(3) > 0) {
 					l := startLock(p.Table, anyKey(), time.Hour)
@@ -33,7 +33,7 @@ func TestHeldOnFindsExactlyTheHolders(t *testing.T) {
 						p.runLocked(func() { held[at].Lose(errs.ErrTakenAway) })
 					}
 					held = slices.Delete(held, at, at+1)
-					require.Equal(t, len(held) <= fewHolds, p.holds.byKey == nil, "whether the index is dropped")
+					require.Equal(t, len(held) <= maxHoldsWithoutIndex, p.heldLeases.byKey == nil, "whether the index is dropped")
 				}
 				key := anyKey()
 				var want, got []uint64
@@ -47,7 +47,7 @@ func TestHeldOnFindsExactlyTheHolders(t *testing.T) {
 					for each := range p.HeldOn(key) {
 						got = append(got, each.Seq)
 					}
-					for _, list := range p.holds.byKey {
+					for _, list := range p.heldLeases.byKey {
 						indexed += max(1, len(list)) // an empty list counts as a leak
 					}
 				})

@@ -8,8 +8,8 @@ import "time"
 //
 // Invariant: the caller's ValidUntil is never later than the end of the lease after such a cut.
 
-// minInflation is by how much a lease must be too long before it is cut. extend.lua cuts a lease only if its remaining
-// time is within half of minInflation of the expected inflated time.
+// minInflation is how far a key's remaining time must exceed the longest requested TTL before a renewal shortens it.
+// extend.lua shortens it only if it is within minInflation/2 of the value that this process expects.
 const minInflation = 2 * time.Second
 
 // longestRequested returns the longest TTL that was requested for an auto-renewed lease.
@@ -38,8 +38,8 @@ func (l *Lease) TrustedRemaining(remaining time.Duration, sent, now time.Time) t
 	return min(remaining, l.longestRequested())
 }
 
-// Inflation returns the expected remaining time of an inflated lease, and the TTL to cut it to. Both are 0 for other
-// leases.
+// Inflation returns the expected remaining time of a lease that a backward step of the server's clock has made too long,
+// and the TTL to shorten it to. Both are 0 for other leases.
 func (l *Lease) Inflation(now time.Time) (left, cut time.Duration) {
 	if l.renewal == nil || l.extras().inflatedUntil == 0 {
 		return 0, 0

@@ -2,20 +2,20 @@ package lock
 
 import "github.com/redislock/redislock/internal/base"
 
-// This file checks the invariants that holds, Group and Line document. It runs only with the build tag "invariants".
+// This file checks the invariants of heldLeases, Group and Line. It runs only with the build tag "invariants".
 
 // check checks the held leases and their groups.
 func (table *Table) check() {
-	h := &table.holds
+	h := &table.heldLeases
 	if h.count() > base.MaxChecked {
 		return
 	}
 	callers := 0
 	for l := range h.all {
 		base.Assert(l.state == Held, "holds has only held leases")
-		base.Assert(l.deadline <= l.lossDue(), "a held lease's deadline is no later than its loss")
+		base.Assert(l.deadline <= l.lossDeadline(), "a held lease's deadline is no later than its loss")
 		if h.byKey != nil {
-			list, at := h.byKey[l.Key], int(l.caller.keyAt)
+			list, at := h.byKey[l.Key], int(l.caller.byKeyIndex)
 			base.Assert(at < len(list) && list[at] == l, "byKey has every held lease")
 		}
 		if !l.callerUnlocked {

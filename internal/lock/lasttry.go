@@ -11,8 +11,8 @@ type Poller interface {
 	PollNow()
 }
 
-// lastTryLead is how long before the end of a wait a polling waiter makes its last try; at most a quarter of the wait.
-const lastTryLead = 250 * time.Millisecond
+// lastTryMargin is how long before its deadline a polling waiter tries one last time, capped at a quarter of the wait.
+const lastTryMargin = 250 * time.Millisecond
 
 // lastTryAt returns when a polling waiter makes a last try before it gives up, in case the key has become free since
 // its previous try. It returns the zero time if no last try is needed. The caller does not hold the mutex.
@@ -24,7 +24,7 @@ func (l *Lock) lastTryAt(ctx context.Context) time.Time {
 	if at := l.Began.Add(l.Options.Wait); l.Options.Wait > 0 && (!limited || at.Before(end)) {
 		end, limited = at, true
 	}
-	lead := min(time.Until(end)/4, lastTryLead)
+	lead := min(time.Until(end)/4, lastTryMargin)
 	if !limited || l.table.Opts.Poll < lead/2 { // a regular poll will happen even closer to the end
 		return time.Time{}
 	}

@@ -20,8 +20,8 @@ const (
 	Waiting State = iota // the caller has no result yet
 	Held
 	Lost    // expired or taken away; the key may still exist
-	Leaving // the caller has its result; the lease may still be in Redis
-	Gone    // nothing is left to do
+	Leaving // unlocked or failed, but Redis may still have the lease
+	Gone    // final state: the manager no longer tracks the lease
 )
 
 // transitions lists the allowed changes of state, each with the functions of transitions.go that make it.
@@ -58,13 +58,13 @@ func (l *Lease) moveTo(to State) {
 type role uint8
 
 const (
-	roleSingle   role = iota // serves only its own caller
-	roleHost                 // serves its caller and the members of its group: re-entries, or a local handover
-	roleGroup                // serves a group of readers, and has no caller
+	roleSingle   role = iota // an ordinary lease, used by one caller
+	roleHost                 // used by its own caller, and by re-entries or the successors in a local handover
+	roleGroup                // shared by a group of readers, with no caller of its own
 	roleMember               // a grouped reader, or a successor in a local handover: Redis knows only the group's lease
 	roleReentry              // a member that has re-entered a held lock; it has no driver and is in no line
 	roleMultiKey             // a multi-key lock: Redis knows only the leases of its parts
-	roleOrphan               // serves nobody, and is only released
+	roleOrphan               // has no caller, and exists only to be released
 )
 
 // A Lease is one hold on one key, from the first request until it is removed from Redis: an owner value, a fencing
@@ -93,9 +93,9 @@ type Lease struct {
 	renews         bool // auto-renewed, because of its own options or a re-entry's: see renewForReentries
 	reuse          reuse
 	lateGrants     uint8
-	callerUnlocked bool  // the host has unlocked, but the members still use the lease: see reentry.go
+	callerUnlocked bool  // the lease's own caller has unlocked, but its group still uses it: see reentry.go
 	unlocking      bool  // Unlock waits for releaseDone
-	releasePending bool  // the lease was held and is Leaving: see shutdownState
+	releasePending bool  // the lease was held, and Shutdown waits for its release
 	dialFailed     bool  // the last attempt could not connect
 	dialTimerSet   bool  // a timer will end the wait if Redis stays unreachable
 	groupAt        int32 // index in Group.Members; -1 after leaving the group
@@ -109,7 +109,7 @@ type Lease struct {
 	ValidUntil time.Time
 	reason     error // why the lease is not held; nil while it is Waiting or Held
 
-	releaseDone sync.WaitGroup // AnswerUnlock calls Done
+	releaseDone sync.WaitGroup // Unlock waits on it until AnswerUnlock is called
 	releaseErr  error          // the outcome of the release; constant once releaseDone is done
 	deadline    time.Duration  // in a timetable: when the loss is due, or when Unlock or TryLock times out
 
@@ -146,10 +146,10 @@ func (l *Lease) SetFailure(err error) { l.setExtras().failure = err }
 func (l *Lease) Refusal() error { return l.extras().refusal }
 
 // extras has the fields that most leases do not need. They are kept apart because there may be very many locks: see
-// TestSizes. They are guarded by the manager's mutex.
+// TestLockAndRenewalFitTheirSizeClasses. They are guarded by the manager's mutex.
 type extras struct {
 	failure error // the last failure to reach Redis
-	refusal error // see Refusal
+	refusal error // the error of a call that is about to fail because the key is taken
 	err     error // the cached result of Err
 
 	done      chan struct{}   // created by Done
@@ -158,13 +158,13 @@ type extras struct {
 	endHooks  *endHook        // the head of the list
 	search    *DeadlockSearch // created by DeadlockSearch
 	waitEnded func()          // called when the lock stops waiting
-	inProfile bool            // see WithProfile
+	inProfile bool            // the lock is listed in the pprof profile: see WithProfile
 
-	shielded         context.Context // replaces the caller's context during the wait: see shieldWait
+	standardCtx      context.Context // replaces the caller's context during the wait: see standardizeContext
 	minHoldUntil     *time.Time      // the end of the minimum hold, or nil: see WithMinHold
-	changes          *changes        // nil while the parsed options are still accurate
+	changedOptions   *changedOptions // nil while the parsed options are still accurate
 	longestExtension time.Duration   // the longest requested extension, if it exceeds the TTL
-	inflatedUntil    time.Duration   // when an inflated lease ends, or 0: see inflation.go
+	inflatedUntil    time.Duration   // when a lease prolonged by a server clock step ends, or 0: see inflation.go
 }
 
 // extras returns a copy of the lease's extras, for reading.
@@ -222,7 +222,7 @@ func (l *Lease) IsInMinHold() bool {
 	return until != nil && time.Now().Before(*until)
 }
 
-// ReleaseStartTime returns the start time to record for a new release: now if the owner value was chosen, otherwise zero.
+// ReleaseStartTime returns the start time of a new release: now if the caller chose the owner value, otherwise zero.
 func (l *Lease) ReleaseStartTime() (now time.Time) {
 	if l.HasChosenValue() {
 		now = time.Now()
@@ -245,8 +245,8 @@ func (l *Lease) MayBeInRedis(since, now time.Time) bool {
 	return since.IsZero() || now.Sub(since) < l.TTL
 }
 
-// ShouldRetryRelease reports whether a release is retried after an unknown error. It is not if the call never waited or
-// held the key, because the call itself has then failed with such an error.
+// ShouldRetryRelease reports whether a release is retried after an unknown error. There is no retry if the call
+// never waited or held the key, because the acquisition itself has then failed with an unknown error.
 func (l *Lease) ShouldRetryRelease() bool { return l.Token != 0 || l.caller == nil || l.caller.queued }
 
 // IsReleaseObsolete reports whether the lease has certainly expired, for a release that was first tried at since. From
@@ -277,7 +277,7 @@ func (l *Lease) SetLine(ln *Line) { l.Line = ln }
 // NewValue generates the lease's owner value.
 func (l *Lease) NewValue(secret ownvalue.Secret) { l.Value = secret.Value(l.table.ID, l.Seq) }
 
-// Inherit gives a waiting lease the sequence number and the owner value of a lingering key.
+// Inherit gives a waiting lease the sequence number and owner value of a key that was kept after Unlock (WithLinger).
 func (l *Lease) Inherit(seq uint64, value string) { l.Seq, l.Value = seq, value }
 
 // ForbidReuse keeps later locks from reusing the owner value, because another process may know it or its TTL may be
@@ -328,7 +328,7 @@ type Lock struct {
 	deadlockWatched bool  // periodic deadlock checks are scheduled
 	queued          bool  // the call has found its key taken
 	hasDeadline     bool  // the caller's context has a deadline
-	keyAt           int32 // see byKey
+	byKeyIndex      int32 // position in the key's list in the byKey index
 
 	multiKey *multiKey // nil for a single-key lock
 	session  *session  // the session in which the lock was acquired, or nil
@@ -336,7 +336,7 @@ type Lock struct {
 	ctxWatch *ctxWatch // watches the context during the wait, or nil
 }
 
-// IsNone reports whether l is nil, the zero Lock, or a result of None.
+// IsNone reports whether l belongs to no manager: it is nil, the zero Lock, or the placeholder that None returns.
 func (l *Lock) IsNone() bool { return l == nil || l.table.IsNone() }
 
 // callError returns why the lock is not held, as an error of the lock's call. It caches the error, so that callers can

@@ -11,7 +11,7 @@ type Line struct {
 	Holder    *Lease    // the local holder; nil if there is none, or if the backend does not track it
 
 	lastHolder *HolderInfo       // nil until Redis has named a holder
-	notice     *ContentionNotice // nil until somebody has had to wait
+	notice     *ContentionNotice // nil until a caller has had to wait for the key
 }
 
 // ContentionMemory is how long a key that was found taken is remembered as contended.
@@ -70,15 +70,15 @@ type ContentionNotice struct {
 	due, sent time.Time
 	holder    string // the holder's owner value when the notice was sent, if known
 
-	note   map[string]string // see RecordNote
+	note   map[string]string // the holder's note, for the observers
 	noteAt time.Time
 
-	others   []int64 // see Line.Others
+	others   []int64 // when the other managers' waiters joined the queue: see Line.Others
 	othersAt time.Time
 }
 
-// noteOf returns the note of a holder for a wait that began at the given time, or nil if none is known.
-func (n *ContentionNotice) noteOf(began time.Time) map[string]string {
+// holderNoteSince returns the note of a holder for a wait that began at the given time, or nil if none is known.
+func (n *ContentionNotice) holderNoteSince(began time.Time) map[string]string {
 	if n == nil || n.noteAt.Before(began) {
 		return nil
 	}
@@ -88,7 +88,7 @@ func (n *ContentionNotice) noteOf(began time.Time) map[string]string {
 // MarkTaken records that the key has another holder, or that others want it.
 func (ln *Line) MarkTaken(now time.Time) { ln.Contended = now }
 
-// SetHolder records which lease of this manager holds the key; nil: none.
+// SetHolder records which lease of this manager holds the key. l is nil if none does.
 func (ln *Line) SetHolder(l *Lease) { ln.Holder = l }
 
 // Notice returns the line's contention notice, and allocates it if necessary.

@@ -30,7 +30,7 @@ func (l *Lock) Wait() Result {
 	if l.IsNone() {
 		return Result{Err: l.reason}
 	}
-	return l.profiled(l.outcome.read())
+	return l.profileIfAcquired(l.outcome.read())
 }
 
 // Settled returns a channel that is closed when Wait would not block: the lock was acquired, or has failed.

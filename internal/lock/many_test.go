@@ -53,7 +53,7 @@ func TestLossTimerSortsABoundedNumberOfLeases(t *testing.T) {
 		for range 2 * maxChunk {
 			hold(time.Hour)
 		}
-		p.runLocked(func() { require.Equal(t, maxChunk, p.holds.recent.Length) })
+		p.runLocked(func() { require.Equal(t, maxChunk, p.heldLeases.recent.Length) })
 		time.Sleep(time.Second)
 		p.runLocked(func() {
 			require.ErrorIs(t, short.Reason(), errs.ErrLost)

@@ -9,7 +9,7 @@ import (
 
 // Go allocates memory in size classes, so one more field may cost each lock 32 bytes. Fields that few locks need belong
 // in extras.
-func TestSizes(t *testing.T) {
+func TestLockAndRenewalFitTheirSizeClasses(t *testing.T) {
 	require.LessOrEqual(t, unsafe.Sizeof(Lock{}), uintptr(384))
 	require.LessOrEqual(t, unsafe.Sizeof(renewal{}), uintptr(32))
 }

@@ -28,13 +28,13 @@ type multiKey struct {
 	parentScope *scope                  // the other locks that the caller's context carries
 	session     *session                // the session in which the keys are held
 	ctx         context.Context         // ends when the acquisition is cancelled
-	cancel      context.CancelCauseFunc // see end
+	cancel      context.CancelCauseFunc // cancels ctx
 	lost        chan struct{}           // signals that a key was lost during the wait for another
 
 	// Guarded by the manager's mutex, and written by acquireAll alone.
 	locks []*Lock // the parts for the first keys: the held ones, then the requested ones
 
-	nextExpiryCheck time.Time // see checkParts; guarded by the manager's mutex
+	nextExpiryCheck time.Time // no part expires before this time; guarded by the manager's mutex
 }
 
 // A cancelReason is the cause of a multiKey's context if the library, not the caller, has cancelled it.

@@ -80,8 +80,8 @@ func (table *Table) UnlockValue(ctx context.Context, key, value string) error {
 type reuse uint8
 
 const (
-	reuseForbidden reuse = 1 << iota // see ForbidReuse
-	valuePassedOn                    // see PassValueOn
+	reuseForbidden reuse = 1 << iota // no later lock may use the value
+	valuePassedOn                    // the next holder may already be using the value
 )
 
 // RevealValue returns the owner value for the lock's caller. It is called without the mutex.
@@ -92,7 +92,7 @@ func (l *Lock) RevealValue() string {
 	l.table.Mu.LockAsHolder()
 	defer l.table.Exit()
 	if l.reuse&valuePassedOn != 0 {
-		return fmt.Sprint(l.Value, "+", l.Token) // a value that no key has
+		return fmt.Sprint(l.Value, "+", l.Token) // a dummy value, as the next holder may be using the real one
 	}
 	l.reserveValue()
 	return l.Value

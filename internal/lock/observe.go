@@ -24,7 +24,7 @@ const (
 	minFlushTime = 40 * time.Millisecond
 )
 
-var errObserver = errors.New("an observer is blocked and was abandoned")
+var errObserverBlocked = errors.New("an observer is blocked and was abandoned")
 
 // An eventQueue delivers events to the observers of a manager. Events are appended to pending under the manager's
 // mutex, so they are in order. A single goroutine takes all pending events at once, so it rarely needs the mutex and is
@@ -35,7 +35,7 @@ type eventQueue struct {
 	detach      []func()
 	ended       chan struct{} // closed when the goroutine has ended
 	abandoned   atomic.Bool   // Close has stopped waiting for the observers
-	woken       chan struct{} // capacity 1
+	woken       chan struct{} // wakes the delivering goroutine; capacity 1
 	wake        func()        // sends to woken
 	undelivered atomic.Int64  // how many events the goroutine has taken but not begun to deliver
 
@@ -45,13 +45,13 @@ type eventQueue struct {
 	asleep  bool           // the goroutine waits to be woken
 	closed  bool           // there will be no more events
 
-	// The rest belongs to the goroutine.
+	// Only the delivering goroutine uses the fields below.
 
-	taken  []pendingEvent
-	event  Event
-	next   int                             // index of the observer that gets the current event next
-	ids    [256]struct{ value, id string } // cached ids of the locks in recent events
-	logged bool
+	taken       []pendingEvent
+	event       Event
+	next        int                             // index of the observer that gets the current event next
+	ids         [256]struct{ value, id string } // cached ids of the locks in recent events
+	panicLogged bool
 }
 
 // A pendingEvent is an event without its ID, which is expensive to compute.
@@ -179,15 +179,15 @@ func (q *eventQueue) wakeLater() {
 
 // logPanic logs the first panic of an observer.
 func (q *eventQueue) logPanic(reason any) {
-	if reason == nil || q.logged {
+	if reason == nil || q.panicLogged {
 		return
 	}
-	q.logged = true
+	q.panicLogged = true
 	q.table.Log.Error("redislock: an observer panics, this is not logged again", "panic", reason, "stack", string(debug.Stack()))
 }
 
-// endObserving waits until all events are delivered and returns err. After a timeout, it adds errObserver to err. began
-// is when Close began.
+// endObserving waits until all events are delivered and returns err. After a timeout, it adds errObserverBlocked to err.
+// began is when Close began.
 func (table *Table) endObserving(began time.Time, err error) error {
 	table.Mu.Lock()
 	q := table.eventQueue
@@ -207,7 +207,7 @@ func (table *Table) endObserving(began time.Time, err error) error {
 	}
 	q.abandoned.Store(true)
 	if err != nil {
-		return errs.Causes(err, errObserver)
+		return errs.Causes(err, errObserverBlocked)
 	}
-	return errObserver
+	return errObserverBlocked
 }

@@ -25,7 +25,7 @@ func (table *Table) Init(opts []Option) error {
 	}
 	table.opened, table.classes, table.contentionWatchers = time.Now(), make(map[string]*counters), make(map[string][]*Lock)
 	table.reentries = make(map[*Lock]bool)
-	table.holds.heap = timerHeap{kind: deadlineHeap, mu: &table.Mu, fire: table.signalLosses}
+	table.heldLeases.heap = timerHeap{kind: deadlineHeap, mu: &table.Mu, fire: table.signalLosses}
 	table.answerTimeouts.heap = timerHeap{kind: deadlineHeap, mu: &table.Mu, fire: table.failTimedOut}
 	table.renewals = timerHeap{kind: renewalHeap, mu: &table.Mu, fire: table.sendRenewals}
 	table.Mu.AddCheck(table.check)

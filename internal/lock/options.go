@@ -30,7 +30,7 @@ type Options struct {
 	Keyspace KeyspaceMode
 	Owner    string        // the manager's human-readable name; empty for the default
 	Poll     time.Duration // the polling interval; 0: wait in the queue, if the backend has one
-	Guard    time.Duration // the restart guard's maxTTL; 0: no guard
+	Guard    time.Duration // the maxTTL of WithRestartGuard; 0 without that option
 
 	Replicas       int // how many replicas must confirm an acquisition
 	ReplicaTimeout time.Duration
@@ -43,7 +43,7 @@ type Options struct {
 	Profile         bool
 }
 
-// WithinGuard returns how much of a remaining lease may be promised: the restart guard protects no more than its maxTTL.
+// WithinGuard caps a remaining lease at the maxTTL of WithRestartGuard, beyond which a restart could break exclusion.
 func (o *Options) WithinGuard(remaining time.Duration) time.Duration {
 	if o.Guard > 0 {
 		return min(remaining, o.Guard)
@@ -58,7 +58,7 @@ type LockOption func(*LockOptions) error
 // values of Renew, Share, Resumes and Steals, use the methods of Lease.
 type LockOptions struct {
 	Renew   bool
-	Linger  int32 // how long the key may stay with the manager, in µs; 0: not at all
+	Linger  int32 // how long the manager may keep the key after Unlock, in µs; 0: not at all
 	MaxHold time.Duration
 	Value   string
 	Wait    time.Duration // 0: wait as long as the context lasts
@@ -97,5 +97,5 @@ func TooLongError(what string, size int) error {
 // LingerFor returns Linger as a duration.
 func (o *LockOptions) LingerFor() time.Duration { return time.Duration(o.Linger) * time.Microsecond }
 
-// MaxLinger bounds how long a key may stay with the manager after its release.
+// MaxLinger bounds how long the manager may keep a key after Unlock, for its next local caller.
 const MaxLinger = 10 * time.Millisecond

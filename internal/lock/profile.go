@@ -16,8 +16,8 @@ var heldProfile = sync.OnceValue(func() *pprof.Profile {
 	return pprof.NewProfile(profileName)
 })
 
-// profiled adds an acquired lock to the profile, with the stack of the goroutine that reads the result.
-func (l *Lock) profiled(r Result) Result {
+// profileIfAcquired adds an acquired lock to the profile, with the stack of the goroutine that reads the result.
+func (l *Lock) profileIfAcquired(r Result) Result {
 	if r.Err == nil && l.table.Opts.Profile && !l.part {
 		l.addToProfile()
 	}

@@ -8,7 +8,7 @@ import (
 
 const (
 	// firstConnectTimeout is how long a call may take if it cannot connect to a server that has never answered.
-	// reconnectTimeout applies if the server has answered before.
+	// reconnectTimeout is how long a call may take if it cannot connect to a server that has answered before.
 	firstConnectTimeout = 1800 * time.Millisecond
 	reconnectTimeout    = 5 * time.Second
 )

@@ -100,9 +100,9 @@ func (l *Lock) reportLost() {
 	l.emit(EventLost, time.Time{}, nil)
 }
 
-// minStall is how long after ValidUntil a loss must be noticed for the log to report a stalled process. Normally the
+// minReportedStall is how long after ValidUntil a loss must be noticed for the log to report a stalled process. Normally the
 // timer fires before ValidUntil.
-const minStall = 50 * time.Millisecond
+const minReportedStall = 50 * time.Millisecond
 
 // logLoss logs a loss. Each cause has its own rate limit, and so do leaders, so that one kind of loss cannot hide
 // another.
@@ -110,7 +110,7 @@ func (l *Lease) logLoss(cause error) {
 	now := time.Now()
 	args := []any{"key", l.Key, "owner", ownvalue.ID(l.Value), "token", l.Token, "cause", cause,
 		"held for", now.Sub(l.HeldSince()).Round(time.Millisecond)}
-	if stall := now.Sub(l.ValidUntil); stall >= minStall {
+	if stall := now.Sub(l.ValidUntil); stall >= minReportedStall {
 		args = append(args, "process stalled for at least", stall.Round(time.Millisecond))
 	}
 	kind := fmt.Sprint(l.IsForLeader(), errors.Is(cause, errs.ErrBroken), errors.Is(cause, errs.ErrTakenAway),
@@ -174,14 +174,14 @@ func (l *Lock) emit(kind EventKind, now time.Time, failure error) {
 		e.Ctx = context.Background() // the call was refused for its nil context
 	}
 	if l.queued && (kind == EventAcquired || kind == EventFailed) {
-		e.HolderNote = l.Line.notice.noteOf(l.Began)
+		e.HolderNote = l.Line.notice.holderNoteSince(l.Began)
 	}
 	switch {
 	case kind == EventQueued:
 		e.Wait = now.Sub(l.Began)
 	case kind == EventFailed:
 		e.Wait, e.Err = now.Sub(l.Began), l.callError()
-	case kind == EventLost && l.state == Leaving: // the release found the loss, and its event had the hold time
+	case kind == EventLost && l.state == Leaving: // found by the release, whose event has reported the hold time
 		e.Err = l.table.NewError(l.call, l.Key, errs.Causes(errs.ErrLost, errs.ErrTakenAway))
 	default:
 		e.Hold = now.Sub(l.Began) - l.waited

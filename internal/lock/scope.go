@@ -18,7 +18,7 @@ type scope struct {
 	outer         *scope
 	beginsSession bool     // a new session begins here, which ignores the outer locks
 	session       *session // the session that the context belongs to
-	own           session  // storage for session, if this context began it
+	own           session  // the session field points here if this context began the session
 }
 
 func scopeOf(ctx context.Context) *scope {

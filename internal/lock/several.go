@@ -19,7 +19,7 @@ func (table *Table) StartAll(ctx context.Context, l *Lock, call string, names []
 	}
 	if err == nil {
 		_, l.hasDeadline = ctx.Deadline()
-		mk.ctx, mk.cancel = childOf(ctx)
+		mk.ctx, mk.cancel = withSafeCancel(ctx)
 		mk.parentScope = scopeOf(ctx)
 		if mk.session = table.sessionIn(mk.parentScope); mk.session == nil {
 			mk.session = &session{manager: table}

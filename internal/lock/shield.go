@@ -9,42 +9,42 @@ import (
 // A caller's context may be of any type, and its methods may block or call the manager. With the mutex held, the
 // manager therefore uses only contexts whose Done, Err and cause are implemented by the standard library.
 
-// isStandard reports whether the standard library implements the Done, Err and cause of ctx.
-func isStandard(ctx context.Context) bool {
+// isStandardContext reports whether the standard library implements the Done, Err and cause of ctx.
+func isStandardContext(ctx context.Context) bool {
 	switch v := reflect.ValueOf(ctx); v.Type().String() {
 	case "context.backgroundCtx", "context.todoCtx", "context.withoutCancelCtx", "*context.cancelCtx", "*context.timerCtx":
 		return true
 	case "*context.valueCtx", "*signal.signalCtx": // both delegate to their first field
 		parent, ok := v.Elem().Field(0).Interface().(context.Context)
-		return ok && isStandard(parent)
+		return ok && isStandardContext(parent)
 	}
 	return false
 }
 
-// childOf is context.WithCancelCause, except that cancel calls no method of a non-standard parent. So cancel may be
-// called with the mutex held; childOf itself may not.
-func childOf(parent context.Context) (ctx context.Context, cancel context.CancelCauseFunc) {
-	if isStandard(parent) {
+// withSafeCancel is context.WithCancelCause, except that cancel calls no method of a non-standard parent. So cancel may be
+// called with the mutex held; withSafeCancel itself may not.
+func withSafeCancel(parent context.Context) (ctx context.Context, cancel context.CancelCauseFunc) {
+	if isStandardContext(parent) {
 		return context.WithCancelCause(parent)
 	}
-	s := &shield{Context: parent, done: parent.Done()}
+	s := &cachedParentContext{Context: parent, done: parent.Done()}
 	ctx, cancel = context.WithCancelCause(s)
 	s.complete.Store(true)
 	return ctx, cancel
 }
 
-// A shield sits between a non-standard context and its child. When a child is cancelled, it makes the same calls to its
-// parent as when it was created. The shield answers them from its cache.
-type shield struct {
+// A cachedParentContext wraps a non-standard context, and caches the results of the Done and Value calls that
+// context.WithCancelCause makes. Cancelling the child repeats those calls, which then run no user code.
+type cachedParentContext struct {
 	context.Context
 	done       <-chan struct{}
 	key, value any
 	complete   atomic.Bool // the child has been created
 }
 
-func (s *shield) Done() <-chan struct{} { return s.done }
+func (s *cachedParentContext) Done() <-chan struct{} { return s.done }
 
-func (s *shield) Value(key any) any {
+func (s *cachedParentContext) Value(key any) any {
 	switch {
 	case key == s.key:
 	case s.key != nil || s.complete.Load():
@@ -55,13 +55,13 @@ func (s *shield) Value(key any) any {
 	return s.value
 }
 
-// shieldWait replaces a non-standard context with a standard child for the lock's wait: see Ctx. The caller does not
+// standardizeContext replaces a non-standard context with a standard child for the lock's wait: see Ctx. The caller does not
 // hold the mutex.
-func (l *Lock) shieldWait() {
+func (l *Lock) standardizeContext() {
 	_, l.hasDeadline = l.ctx.Deadline()
-	if !isStandard(l.ctx) {
-		ctx, cancel := childOf(l.ctx)
-		l.setExtras().shielded = ctx
+	if !isStandardContext(l.ctx) {
+		ctx, cancel := withSafeCancel(l.ctx)
+		l.setExtras().standardCtx = ctx
 		l.atEndOfWait(func() { cancel(nil) })
 	}
 }
@@ -69,8 +69,8 @@ func (l *Lock) shieldWait() {
 // Ctx returns the context that bounds the wait. With the mutex held, only its Done, Err and cause may be used.
 func (l *Lease) Ctx() context.Context {
 	switch {
-	case l.extra != nil && l.extra.shielded != nil:
-		return l.extra.shielded
+	case l.extra != nil && l.extra.standardCtx != nil:
+		return l.extra.standardCtx
 	case l.caller == nil || l.caller.ctx == nil:
 		return context.Background()
 	}
@@ -86,6 +86,6 @@ func (l *Lease) dropContext() {
 		l.caller.ctx = nil
 	}
 	if l.extra != nil {
-		l.extra.shielded = nil
+		l.extra.standardCtx = nil
 	}
 }

@@ -1,6 +1,6 @@
 package lock
 
-// Shortcuts is a set of fast paths. Each bypasses acquire.lua or Redis, and with it whatever an option adds there.
+// Shortcuts is a set of fast paths. Each bypasses acquire.lua or Redis, and so cannot serve options that need them.
 type Shortcuts uint8
 
 // The shortcuts of the queue backend.
@@ -15,7 +15,7 @@ const (
 // Permits reports whether the options of the call and of the manager all permit a shortcut. The backend still has to
 // check that the lease's state suits it.
 //
-// Each option lists the shortcuts that it permits. TestEveryOptionIsClassified fails for a new option until it is
+// Each option lists the shortcuts that it permits. TestEveryOptionDeclaresItsShortcuts fails for a new option until it is
 // listed here, or named there as permitting all of them.
 func (l *Lease) Permits(s Shortcuts) bool {
 	const claim, join, group, linger, handover = ShortcutClaim, ShortcutJointJoin, ShortcutReaderGroup, ShortcutLinger,
@@ -25,7 +25,7 @@ func (l *Lease) Permits(s Shortcuts) bool {
 	return option(manager.Poll > 0, 0) &&
 		option(manager.Replicas > 0, claim|join|group) &&
 		option(manager.Guard > 0, claim|join|group) &&
-		option(manager.MaxQueue > 0, claim|join|linger) && // each waiter must be counted
+		option(manager.MaxQueue > 0, claim|join|linger) && // WithMaxQueue has to count each waiter separately
 		option(manager.NoLocalHandover, claim|join|group|linger) &&
 		option(l.IsShared(), group) &&
 		option(l.Resumes() != "", 0) &&

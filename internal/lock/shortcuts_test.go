@@ -11,7 +11,7 @@ import (
 
 // A shortcut would silently ignore a new option. So every option either restricts the shortcuts in Lease.Permits, or is
 // named here because it works with all of them.
-func TestEveryOptionIsClassified(t *testing.T) {
+func TestEveryOptionDeclaresItsShortcuts(t *testing.T) {
 	const all = ShortcutClaim | ShortcutJointJoin | ShortcutReaderGroup | ShortcutLinger | ShortcutLocalHandover
 	require.True(t, (&Lease{table: new(Table), Options: &noOptions}).Permits(all))
 

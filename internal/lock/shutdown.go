@@ -41,7 +41,7 @@ func (table *Table) Shutdown(ctx context.Context) error {
 	table.AdvanceTo(base.Stopping)
 	table.rejectWaiters()
 	table.awaitIdle(done)
-	left, releases := table.holds.count(), table.shutdown.releases
+	left, releases := table.heldLeases.count(), table.shutdown.releases
 	table.Exit()
 	var reasons []error
 	if left > 0 {
@@ -71,7 +71,7 @@ func (table *Table) awaitIdle(done <-chan struct{}) {
 	lastActivity := time.Now() // when there was last a reason to wait for a server
 	for !base.IsClosed(done) && !base.IsClosed(table.CloseDone) {
 		var poll <-chan time.Time
-		if table.holds.count() == 0 {
+		if table.heldLeases.count() == 0 {
 			s, sends := table.backend.(sender)
 			switch {
 			case table.shutdown.resumes > 0:

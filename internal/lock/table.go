@@ -18,20 +18,20 @@ type Table struct {
 	backend     Backend
 	notifier    Notifier
 	traits      Traits
-	opened      time.Time                   // see offset
-	lastOptions atomic.Pointer[LockOptions] // see Parse
+	opened      time.Time                   // when the Table was created; the origin of offsets
+	lastOptions atomic.Pointer[LockOptions] // the options of a recent lock, for Parse to reuse
 
 	// The rest is guarded by the mutex.
 	seq                uint64
-	latestWatch        *ctxWatch // the only watch that a new lock may join, or nil
+	latestWatch        *ctxWatch // the newest context watch, which a new lock may share, or nil
 	renewals           timerHeap
-	holds              holds
+	heldLeases         heldLeases
 	shutdown           shutdownState
 	multiKeys          List               // the multi-key locks that wait
 	reentries          map[*Lock]bool     // the re-entries that wait, which are in no line
 	answerTimeouts     timetable          // the leases for which a caller waits in Unlock or TryLock
 	contentionWatchers map[string][]*Lock // by key, the locks on which Contended was called
-	dropTimer          *time.Timer        // see CloseWhenDropped
+	dropTimer          *time.Timer        // checks whether the manager is unreachable: see CloseWhenDropped
 
 	classes       map[string]*counters // by class
 	eventQueue    *eventQueue          // nil if there are no observers

@@ -9,13 +9,13 @@ import (
 
 // This file has the callbacks of a Table's three timers.
 
-// signalLosses signals all losses that are due. It does not release the mutex in between, because nothing is more
-// urgent.
+// signalLosses marks all expired leases as lost. It keeps the mutex throughout, because holders must learn of a loss
+// before any other work is done.
 func (table *Table) signalLosses() {
 	now := time.Now()
-	table.holds.handleDue(table.offset(now), math.MaxInt, func(l *Lease) {
-		if at := l.lossDue(); at > l.deadline { // extended in the meantime
-			table.holds.postpone(l, at)
+	table.heldLeases.handleDue(table.offset(now), math.MaxInt, func(l *Lease) {
+		if at := l.lossDeadline(); at > l.deadline { // extended in the meantime
+			table.heldLeases.postpone(l, at)
 			return
 		}
 		l.LoseIfExpired(now.Add(lossMargin(l.TTL)))
@@ -28,7 +28,7 @@ func (table *Table) sendRenewals() {
 		return
 	}
 	now := time.Now()
-	for n := 0; n < maxChunk && len(table.renewals.entries) > 0; n++ { // the timer fires again at once for the rest
+	for n := 0; n < maxChunk && len(table.renewals.entries) > 0; n++ { // further renewals make the timer fire again
 		at, l := table.renewals.entries[0].at, table.renewals.entries[0].lease
 		if at-table.offset(now) > l.renewal.ttl/20 {
 			break

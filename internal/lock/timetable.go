@@ -70,8 +70,8 @@ func (tt *timetable) postpone(l *Lease, at time.Duration) {
 	tt.heap.place(int(l.heapIndex[deadlineHeap]), entry{at, l})
 }
 
-// stopUnused stops the timer if the timetable is empty.
-func (tt *timetable) stopUnused() {
+// stopTimerIfEmpty stops the timer if the timetable is empty.
+func (tt *timetable) stopTimerIfEmpty() {
 	if tt.count() == 0 {
 		tt.heap.stop()
 	}

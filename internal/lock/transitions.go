@@ -169,7 +169,7 @@ func (l *Lease) Lose(cause error) {
 		}
 	}
 	if l.callerUnlocked && l.Group.LocalHandover == nil {
-		l.EndLostGroup() // needed if all members were still waiting
+		l.EndLostGroup() // if all members were still waiting, no Unlock will release the lease
 	}
 	if l.IsGroup() || l.callerUnlocked {
 		return
@@ -224,15 +224,15 @@ func (l *Lease) leaveLine(now time.Time) {
 // LoseIfExpired moves a held lease to Lost if it has expired.
 func (l *Lease) LoseIfExpired(now time.Time) {
 	if l.role == roleMultiKey {
-		l.caller.checkParts(now)
+		l.caller.checkPartsForExpiry(now)
 		return
 	}
 	if l.state == Held && !now.Before(l.ValidUntil) {
-		l.leaseEnded()
+		l.loseByExpiry()
 	}
 }
 
-func (l *Lease) leaseEnded() {
+func (l *Lease) loseByExpiry() {
 	cause := errLeaseEnded
 	if r := l.InRedis().renewal; r != nil && r.capped {
 		cause = errMaxHold
@@ -343,8 +343,8 @@ func (l *Lease) leaveGroup() {
 	}
 }
 
-// EndLostGroup releases the lost lease of l's group, once every caller that held it has unlocked. Until then, one of
-// those callers may be using a grace period.
+// EndLostGroup releases the lost lease of l's group, once every caller that held it has unlocked. Until then, a
+// caller may still be working within the grace period of a Break.
 func (l *Lease) EndLostGroup() {
 	if g := l.Group; g.Lease.state == Lost && g.lostMembers == 0 && (!g.hasHost() || g.Lease.callerUnlocked) {
 		g.lossReported = true
@@ -352,21 +352,21 @@ func (l *Lease) EndLostGroup() {
 	}
 }
 
-// checkParts marks the expired parts of a multi-key lock as lost. Err calls it, possibly once per key, so it skips the
-// scan until nextExpiryCheck, before which no part can expire.
-func (l *Lock) checkParts(now time.Time) {
+// checkPartsForExpiry marks the expired parts of a multi-key lock as lost. Err calls it, possibly once per key, so it
+// skips the scan until nextExpiryCheck, before which no part can expire.
+func (l *Lock) checkPartsForExpiry(now time.Time) {
 	mk := l.multiKey
 	if l.state == Held && now.Before(mk.nextExpiryCheck) {
 		return
 	}
-	mk.checkLeases(now)
+	mk.loseExpiredParts(now)
 	if l.state == Held {
 		mk.nextExpiryCheck = now.Add(min(mk.validUntil().Sub(now), l.TTL/RenewalsPerTTL))
 	}
 }
 
-// checkLeases marks the expired parts as lost.
-func (mk *multiKey) checkLeases(now time.Time) {
+// loseExpiredParts marks the expired parts as lost.
+func (mk *multiKey) loseExpiredParts(now time.Time) {
 	for _, p := range mk.locks {
 		p.LoseIfExpired(now)
 	}

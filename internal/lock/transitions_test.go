@@ -86,7 +86,7 @@ func TestCallsTimeOutIfTheBackendDoesNotAnswer(t *testing.T) {
 	}
 }
 
-func TestLeaseExpiryAndExtension(t *testing.T) {
+func TestLeaseIsLostAtExpiryUnlessExtended(t *testing.T) {
 	renewed := func(o *LockOptions) error { o.Renew, o.MaxHold = true, time.Hour; return nil }
 	runWithFake(t, "expiry is signalled early, even while a renewal is in flight", func(t *testing.T, p *fakeBackend) {
 		l := p.held(renewed)

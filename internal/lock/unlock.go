@@ -64,11 +64,10 @@ func (l *Lock) relinquish(ctx context.Context, grace time.Duration) error {
 	return released.exitAndWait(ctx, grace)
 }
 
-// exitAndAwaitHandover releases the mutex. If the first request of the lease's local handover is still in flight, it
-// waits for the reply, as Unlock would otherwise have waited for the release. A caller that wants the key again then
-// joins the queue together with its local successors. One round trip earlier, it would join among the callers of the
-// previous process, and both processes would hand over to fewer callers each time. The lock is released in any case, so
-// there is no error.
+// exitAndAwaitHandover releases the mutex, and waits for the reply to the first request of the lease's local handover,
+// if that is in flight. The wait keeps a process's callers adjacent in the queue: a caller that locked again one round
+// trip earlier would be queued among the callers of the previous process, and both processes would hand over to fewer
+// callers each time. There is no error, because the lock is released in any case.
 func (l *Lease) exitAndAwaitHandover(ctx context.Context) {
 	var formed <-chan struct{}
 	var limit time.Duration
@@ -105,8 +104,8 @@ func (l *Lock) endForCaller() {
 	}
 }
 
-// ExitAndWait releases the mutex and waits for the release that AwaitRelease has announced. It returns the outcome, or
-// an error once ctx has ended.
+// ExitAndWait unlocks the mutex, and waits until Redis confirms the lease's release or ctx ends. AwaitRelease must have
+// been called first.
 func (l *Lease) ExitAndWait(ctx context.Context) error { return l.exitAndWait(ctx, 0) }
 
 func (l *Lease) exitAndWait(ctx context.Context, grace time.Duration) error {

@@ -7,18 +7,18 @@ import "sync"
 // With 256 callers, a lock takes 5 to 10 % more CPU time without wake lists (BenchmarkUncontended).
 type wakeList struct {
 	released []*Lease // leases whose callers wait in Unlock
-	settled  []settlement
+	settled  []pendingResult
 }
 
-// A settlement is a result that is about to be delivered to Wait and Settled.
-type settlement struct {
+// A pendingResult is a result that is about to be delivered to Wait and Settled.
+type pendingResult struct {
 	outcome *outcome
 	result  Result
 	settled chan struct{} // nil unless Settled was called
 }
 
-// minWakeList is the smallest number of simultaneous answers that makes a wakeList.
-const minWakeList = 16
+// minAnswersToDeferWake is the number of simultaneous answers from which callers are woken only after the mutex is released.
+const minAnswersToDeferWake = 16
 
 var wakeLists = sync.Pool{New: func() any { return new(wakeList) }}
 
@@ -26,7 +26,7 @@ var wakeLists = sync.Pool{New: func() any { return new(wakeList) }}
 // until Exit.
 func (table *Table) ExpectAnswers(answers int) {
 	table.Mu.AssertHeld()
-	if table.Mu.Waker() == nil && answers >= minWakeList {
+	if table.Mu.Waker() == nil && answers >= minAnswersToDeferWake {
 		table.Mu.SetWaker(wakeLists.Get().(*wakeList))
 	}
 }
@@ -37,7 +37,7 @@ func (table *Table) wakeList() *wakeList {
 	return c
 }
 
-func (s settlement) deliver() {
+func (s pendingResult) deliver() {
 	s.outcome.set(s.result)
 	if s.settled != nil {
 		close(s.settled)

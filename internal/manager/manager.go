@@ -17,7 +17,7 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-// A Backend serves the calls that concern no lock of this manager. They are called without the mutex.
+// A Backend serves the calls that need no lock of this manager, such as Break. Its methods are called without the mutex.
 type Backend interface {
 	Masters(ctx context.Context) ([]redis.UniversalClient, error)
 	Break(ctx context.Context, key string, b notify.BreakRequest) error

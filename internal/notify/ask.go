@@ -32,7 +32,7 @@ func (nt *Notifier) callServers(ctx context.Context, request func() *inspect.Cal
 	sending, stop := context.WithCancel(context.Background())
 	timer := time.AfterFunc(InspectTimeout, stop)
 	defer func() {
-		if err != nil || len(nt.sources) == 1 { // otherwise the remaining nodes of a quorum should still get the call
+		if err != nil || len(nt.sources) == 1 { // after a success, a quorum's slower nodes must still get the call
 			timer.Stop()
 			stop()
 		}

@@ -39,7 +39,7 @@ type BrokenHold struct {
 // A BreakTarget has what the backend knows about the key of a lock that is to be broken.
 type BreakTarget struct {
 	Fence, Grants any  // the fence key and the prefix of grant channels, as script arguments
-	SecondFence   any  // see draw.lua; mostly nil
+	SecondFence   any  // a second fence key that draw.lua also raises; usually nil
 	KeepKey       bool // the key stays taken, with the BrokenHold's value, until the backend hands it over
 }
 
@@ -80,7 +80,7 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 	}
 	args := []any{value, hold.Value, grace, leaderGrace.Milliseconds(), at.Grants, kind, ownvalue.ID(value),
 		protocol.BrokenMargin.Milliseconds(), protocol.ChannelOf(value), notice.String()}
-	if notice.Released { // even a value that looks generated may have been chosen
+	if notice.Released { // a caller may have chosen any owner value, even one that looks generated
 		args = append(args, protocol.ChosenChannel, protocol.Released{Key: key}.String())
 	}
 	broken, gone := 0, 0
@@ -99,7 +99,7 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 	switch {
 	case err != nil:
 		return nil, err
-	case gone > len(answers)/2, notice.Released && hold.Grace > 0: // with a grace period, the lock was already broken
+	case gone > len(answers)/2, notice.Released && hold.Grace > 0: // a grace period: Break came before this release
 		return nil, errGone
 	case broken <= len(answers)/2:
 		return nil, noMajorityError(answers)

@@ -96,7 +96,7 @@ func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
 			text, _ := reply.(string)
 			switch b, isRecord := protocol.DecodeNotice(text).(protocol.Broken); {
 			case isRecord && b.Value == l.Value && !l.HasChosenValue() && l.State() == lock.Held:
-				nt.onBroken(b) // like a notice, the record of any one node is enough
+				nt.onBroken(b) // one node's record of the break is proof enough
 				return
 			case present == majority || missing == majority || l.State() != lock.Held:
 				return

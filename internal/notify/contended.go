@@ -16,7 +16,7 @@ func (nt *Notifier) QueryWaiters(l *lock.Lease) {
 		l.MarkContended()
 		return
 	}
-	nt.backend.AskWhoWaits(l)
+	nt.backend.QueryWaiters(l)
 }
 
 // reannounceInterval is the delay before the same holder is notified of waiters again: the message may have been lost,
@@ -24,7 +24,7 @@ func (nt *Notifier) QueryWaiters(l *lock.Lease) {
 const reannounceInterval = time.Second
 
 // OnQueued schedules a notice to the key's holder that a lock is waiting. It is sent if the lock still waits after
-// briefHold.
+// noticeDelay.
 func (nt *Notifier) OnQueued(l *lock.Lease, now time.Time) {
 	ln := l.Line
 	if l.Try || l.HasEnded() {
@@ -37,13 +37,13 @@ func (nt *Notifier) OnQueued(l *lock.Lease, now time.Time) {
 		return // the waiter ahead notifies the holder; if that waiter leaves, this one does after its first recheck
 	}
 	if holder := ln.LastHolder().Holder; progress.Waits && holder != notified && ownvalue.Lingers(holder) {
-		nt.scheduleAnnouncement(ln, now, now) // the key may only be lingering, with no caller holding it
+		nt.scheduleAnnouncement(ln, now, now) // the holder's manager may only be keeping the key after Unlock
 		return
 	}
 	if !notice.Due().IsZero() {
 		return
 	}
-	at := now.Add(briefHold)
+	at := now.Add(noticeDelay)
 	if again := sent.Add(reannounceInterval); notified == ln.LastHolder().Holder && again.After(at) {
 		at = again
 	}
@@ -94,7 +94,7 @@ func (nt *Notifier) announce() {
 		}
 		notice.Sent(holder, now)
 		if manager, _, ok := ownvalue.Parse(holder); ok {
-			nt.Inspector.Resolve(map[string]bool{manager: true}, func() {}) // caches the holder's name: see Refuse
+			nt.Inspector.Resolve(map[string]bool{manager: true}, func() {}) // caches the holder's name for a HeldError
 		}
 		for _, r := range nt.Inspector.Runners() {
 			nt.announcePage(ln, r, -1, now)
@@ -127,7 +127,7 @@ func (nt *Notifier) announcePage(ln *lock.Line, r *inspect.Runner, below int64, 
 		case nt.Closed() || ln.Length == 0:
 		case page.SharersLeft > 0:
 			nt.announcePage(ln, r, page.SharersLeft, now)
-		case !protocol.Classify(err).Settled() && len(nt.sources) == 1 && ln.Notice().Due().IsZero(): // a quorum has other nodes
+		case !protocol.Classify(err).Settled() && len(nt.sources) == 1 && ln.Notice().Due().IsZero(): // a quorum needs no retry
 			failed := time.Now()
 			nt.scheduleAnnouncement(ln, failed.Add(reannounceInterval), failed)
 		}

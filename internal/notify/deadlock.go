@@ -23,8 +23,8 @@ const (
 	// minSearchInterval is the lower bound of searchInterval.
 	minSearchInterval = 100 * time.Millisecond
 
-	// roundMemory is the minimum time for which a wait remembers that a round has visited it.
-	roundMemory = time.Minute
+	// visitRetention is the minimum time for which a waiter remembers that a round of a deadlock search has visited it.
+	visitRetention = time.Minute
 )
 
 // Deadlocks are found by edge chasing: a message (protocol.DeadlockProbe) follows the links from waiters to holders. Each
@@ -60,7 +60,7 @@ func (nt *Notifier) takeOverSearch(l *lock.Lease) {
 	}
 }
 
-// searchInterval returns how long after its last search a wait does not take over another search.
+// searchInterval returns the minimum time between a waiter's last deadlock search and one that it takes over.
 func (nt *Notifier) searchInterval() time.Duration { return max(nt.Opts.Deadlock/2, minSearchInterval) }
 
 // beginRound starts a round of a deadlock search from a waiting lock.
@@ -68,13 +68,13 @@ func (nt *Notifier) beginRound(l *lock.Lease, flags protocol.Round, before []uin
 	nt.forwardChase(protocol.DeadlockProbe{Manager: nt.ID, Wait: l.Seq, Before: before}, protocol.NewRound(l.DeadlockSearch().NextRound(), flags), l)
 }
 
-// waiterEnd describes a local wait as the waiting end of a link.
+// waiterEnd describes a local waiter as one end of an edge in the wait-for graph.
 func (nt *Notifier) waiterEnd(l *lock.Lease) protocol.End {
 	return protocol.End{Manager: nt.ID, Number: l.Seq, ID: ownvalue.ID(l.Value), Since: l.Began.UnixMicro()}
 }
 
-// forwardChase forwards a chase from a local waiting lock to the holders of its key. newRound is the chase's round if the
-// chase starts at this lock, and otherwise 0.
+// forwardChase sends a deadlock search message from a local waiter to the holders of its key. newRound is the round if the
+// search starts at this lock, and otherwise 0.
 func (nt *Notifier) forwardChase(c protocol.DeadlockProbe, newRound protocol.Round, l *lock.Lease) {
 	if len(c.Links) >= maxLinks {
 		return
@@ -122,7 +122,7 @@ func (nt *Notifier) sendNotice(manager string, message fmt.Stringer, local func(
 	}
 }
 
-// onChase handles a chase that has reached a lock of this manager.
+// onChase handles a deadlock search message that has reached a lock of this manager.
 func (nt *Notifier) onChase(c protocol.DeadlockProbe) {
 	last := c.Links[len(c.Links)-1]
 	holder := last.Holder
@@ -155,15 +155,15 @@ func (nt *Notifier) markVisited(c protocol.DeadlockProbe, l *lock.Lease) bool {
 	if at, again := s.Visited[name]; again && (c.Round() != 0 || now.Sub(at) < nt.searchInterval()) {
 		return false
 	}
-	s.Visit(name, now, roundMemory)
+	s.Visit(name, now, visitRetention)
 	return true
 }
 
-// onCycleFound handles a chase that has returned to the local waiting lock at which it started.
+// onCycleFound handles a deadlock search that has returned to the local waiting lock at which it started.
 func (nt *Notifier) onCycleFound(c protocol.DeadlockProbe, l *lock.Lease) {
-	// A manager of an earlier release lets a chase pass a younger wait.
+	// Older library versions do not end a search at a younger wait, so the youngest wait may not be l.
 	if youngest := c.Youngest().Waiter; youngest.Manager != nt.ID || youngest.Number != l.Seq {
-		nt.sendNotice(youngest.Manager, protocol.Suspect{Manager: youngest.Manager, Wait: youngest.Number}, func() { nt.onSuspect(youngest.Number) })
+		nt.sendNotice(youngest.Manager, protocol.Suspect{Manager: youngest.Manager, Wait: youngest.Number}, func() { nt.onDeadlockSuspected(youngest.Number) })
 		return
 	}
 	switch {
@@ -189,8 +189,8 @@ func (nt *Notifier) failYoungest(c protocol.DeadlockProbe, l *lock.Lease) {
 	})
 }
 
-// onSuspect handles the notice that a local waiter may be the youngest wait of a deadlock.
-func (nt *Notifier) onSuspect(number uint64) {
+// onDeadlockSuspected handles the notice that a local waiter may be the youngest wait of a deadlock.
+func (nt *Notifier) onDeadlockSuspected(number uint64) {
 	nt.Lines(func(ln *lock.Line) {
 		for l := ln.First; l != nil; l = l.Next {
 			for _, each := range append(l.Members(), l) {

@@ -3,7 +3,7 @@
 //
 // # States
 //
-// A [Notifier] is inactive until a lock has been held or waited for longer than briefHold. Then it subscribes to the
+// A [Notifier] is inactive until a lock has been held or waited for longer than noticeDelay. Then it subscribes to the
 // manager's own channel at each [Source] (notice.go, listener.go), verifies that messages arrive (probe.go), and
 // announces its waiters to the holders of their keys (contended.go).
 //

@@ -24,7 +24,7 @@ type listener struct {
 	source   int    // index in notifier.sources
 	channel  string // the manager's own channel
 
-	requested bool // one attempt to connect is wanted, whether or not a lock is held
+	requested bool // connect once, even if no lock is held
 	ready     bool // the subscription to the manager's channel is confirmed
 	failed    bool // a connection, or an attempt to make one, has failed
 	probe     probe
@@ -70,7 +70,7 @@ func (lis *listener) Channels() (first, others []string) {
 	return slices.AppendSeq(first, maps.Keys(lis.notifier.notices.followers)), nil
 }
 
-// LeaveUnneeded and the next three methods do nothing: the channels are not sharded, and probes replace pings.
+// LeaveUnneeded, Left, OnRedirect and OnIdle do nothing: the channels are not sharded, and probes replace pings.
 func (lis *listener) LeaveUnneeded()   {}
 func (lis *listener) Left(string)      {}
 func (lis *listener) OnRedirect(error) {}
@@ -157,7 +157,7 @@ func (lis *listener) OnMessage(channel, message string) {
 		case protocol.DeadlockProbe:
 			nt.onChase(notice)
 		case protocol.Suspect:
-			nt.onSuspect(notice.Wait)
+			nt.onDeadlockSuspected(notice.Wait)
 		case protocol.Echo:
 			lis.onEcho(notice)
 		}
@@ -176,7 +176,7 @@ func (lis *listener) watch(l *lock.Lease) bool {
 // unwatch unsubscribes from the key's events for a lease that is no longer held. Other holders of the key subscribe
 // again.
 func (lis *listener) unwatch(l *lock.Lease) {
-	if len(lis.Watched) > 0 && time.Since(l.HeldSince()) >= watchAfter && lis.Watched[lis.Channel(l.Key)] == l {
+	if len(lis.Watched) > 0 && time.Since(l.HeldSince()) >= keyWatchDelay && lis.Watched[lis.Channel(l.Key)] == l {
 		lis.Unwatch(l.Key)
 		lis.notifier.scheduleWatch()
 	}

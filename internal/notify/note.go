@@ -11,12 +11,12 @@ import (
 )
 
 // A holder writes a description to Redis, so that others see its note, token and age: at once if it has a note, and
-// otherwise after longHold. A lock with a chosen owner value has no id, and so no description.
+// otherwise after describeDelay. A lock with a chosen owner value has no id, and so no description.
 //
 // Invariant: a description is removed when its hold ends, or else expires at most descriptionMargin after the lease.
 
 const (
-	longHold = 2 * time.Second
+	describeDelay = 2 * time.Second
 
 	// descriptionMargin is how long a description without a note outlasts the lease, so that few renewals rewrite it.
 	descriptionMargin = time.Minute
@@ -27,7 +27,7 @@ const (
 
 // descriptions tracks the descriptions that this manager has written. It is guarded by the manager's mutex.
 type descriptions struct {
-	byLease      map[*lock.Lease]*description // keyed by Lease.InRedis
+	byLease      map[*lock.Lease]*description // keyed by the lease that Redis knows (Lease.InRedis)
 	timer        *time.Timer                  // runs describeLongHolds
 	scheduled    bool
 	hashesDenied bool
@@ -63,7 +63,7 @@ func (nt *Notifier) OnHeld(l *lock.Lease, now time.Time) {
 	case len(l.Options.Note) > 0:
 		nt.describe(l, now, l.Token, now)
 	default:
-		nt.scheduleDescribe(longHold)
+		nt.scheduleDescribe(describeDelay)
 	}
 }
 
@@ -79,7 +79,7 @@ func (nt *Notifier) scheduleDescribe(wait time.Duration) {
 	}
 }
 
-// describeLongHolds describes the locks that have been held for longHold, unless more than maxWatchedLocks are held.
+// describeLongHolds describes the locks that have been held for describeDelay, unless more than maxWatchedLocks are held.
 func (nt *Notifier) describeLongHolds() {
 	nt.described.scheduled = false
 	if nt.Closed() || nt.HeldCount() > maxWatchedLocks {
@@ -89,8 +89,8 @@ func (nt *Notifier) describeLongHolds() {
 	for l := range nt.AllHeld {
 		switch {
 		case l.CallerUnlocked() || l.HasChosenValue() || nt.described.byLease[l.InRedis()] != nil:
-		case now.Sub(l.HeldSince()) < longHold:
-			nt.scheduleDescribe(longHold / 2)
+		case now.Sub(l.HeldSince()) < describeDelay:
+			nt.scheduleDescribe(describeDelay / 2)
 		default:
 			nt.describe(l.InRedis(), l.HeldSince(), l.Token, now)
 		}
@@ -144,7 +144,7 @@ func (nt *Notifier) sendDescription(l *lock.Lease, d *description, r *inspect.Ru
 					nt.sendDescription(l, d, r, 2*pause, time.Now())
 				}
 			})
-		case len(nt.sources) == 1: // a quorum has other nodes
+		case len(nt.sources) == 1: // retry at the next extension; a quorum relies on its other nodes
 			d.until = time.Time{}
 		}
 	}
@@ -166,7 +166,7 @@ func (nt *Notifier) eraseDescription(l *lock.Lease) {
 		return
 	}
 	if delete(nt.described.byLease, l); len(nt.described.byLease) == 0 {
-		nt.described.byLease = nil // a map never shrinks
+		nt.described.byLease = nil // frees the memory, as Go maps never shrink
 	}
 	if l.Detached {
 		return

@@ -17,7 +17,7 @@ import (
 // notices holds the connections and timers for notices. It is guarded by the manager's mutex.
 type notices struct {
 	listeners       []*listener // by Source; nil until the first subscription
-	hasChosenValues bool        // a lock has had a chosen owner value
+	hasChosenValues bool        // some caller has chosen its own owner value
 	lastReleaseAt   time.Time   // when the last notice of a release by value came
 	muted           bool        // the notifier never subscribes
 	startTimer      *time.Timer // runs startListeners; nil only if no lock is held, or the listeners run
@@ -51,13 +51,13 @@ func (nt *Notifier) TrackHold(l *lock.Lease, now time.Time) {
 		return
 	}
 	nt.subscribeToReleases(l)
-	fresh := now.Sub(l.HeldSince()) < briefHold || n.lastReleaseAt.After(l.ValidUntil.Add(-l.TTL)) // the latter: a slow reply
+	fresh := now.Sub(l.HeldSince()) < noticeDelay || n.lastReleaseAt.After(l.ValidUntil.Add(-l.TTL)) // or its reply was slow
 	if l.HasChosenValue() && !n.lastReleaseAt.Before(l.Began) && fresh {
-		nt.check(l) // the notice of its release may have overtaken its grant
+		nt.check(l) // the release notice may have arrived before the lock's grant
 	}
 	nt.scheduleSubscribeTest()
 	if n.startTimer == nil && !n.allRunning() {
-		n.startTimer = nt.Mu.After(briefHold, nt.startListeners)
+		n.startTimer = nt.Mu.After(noticeDelay, nt.startListeners)
 	}
 	nt.recordTTL(l)
 	if n.listeners != nil {
@@ -84,19 +84,19 @@ func (nt *Notifier) HoldEnded(l *lock.Lease) {
 // otherwise fire needlessly after every turn. After a short wait, one timer serves many turns, and is left running.
 func (nt *Notifier) OnQueuedRelease(l *lock.Lease) {
 	n := &nt.notices
-	if n.startTimer != nil && nt.HeldCount() == 0 && l.HeldSince().Sub(l.Began) > briefHold/2 && n.startTimer.Stop() {
+	if n.startTimer != nil && nt.HeldCount() == 0 && l.HeldSince().Sub(l.Began) > noticeDelay/2 && n.startTimer.Stop() {
 		n.startTimer = nil
 	}
 }
 
-// startListeners subscribes to notices once a lock has been held for briefHold. Shorter holds get no notices.
+// startListeners subscribes to notices once a lock has been held for noticeDelay. Shorter holds get no notices.
 func (nt *Notifier) startListeners() {
 	n := &nt.notices
 	n.startTimer = nil
 	if nt.Closed() || n.allRunning() || nt.HeldCount() == 0 {
 		return
 	}
-	if rest := time.Until(nt.OldestHeldSince().Add(briefHold)); rest > 0 {
+	if rest := time.Until(nt.OldestHeldSince().Add(noticeDelay)); rest > 0 {
 		n.startTimer = nt.Mu.After(rest, nt.startListeners)
 		return
 	}
@@ -113,12 +113,12 @@ func (nt *Notifier) SubscribeToNotices() {
 		for i := range nt.sources {
 			lis := newListener(nt, i)
 			n.listeners = append(n.listeners, lis)
-			lis.resetMoved()
+			lis.resetMoveDetector()
 			context.AfterFunc(nt.Quit, lis.Close)
 		}
 		if nt.watchesHolds() {
 			n.watchScheduled = true
-			n.watchTimer = nt.Mu.After(watchAfter, nt.watchHolds)
+			n.watchTimer = nt.Mu.After(keyWatchDelay, nt.watchHolds)
 		}
 	}
 	for _, lis := range n.listeners {
@@ -181,8 +181,8 @@ func (nt *Notifier) wakeFollowers(channel string) {
 }
 
 const (
-	// watchAfter is how long a lock must be held before its key is watched.
-	watchAfter = time.Second
+	// keyWatchDelay is how long a lock must be held before its key is watched.
+	keyWatchDelay = time.Second
 
 	// maxWatchedLocks is the largest number of held locks at which keys are still watched.
 	maxWatchedLocks = 10_000
@@ -195,7 +195,7 @@ const (
 func (nt *Notifier) scheduleWatch() {
 	if n := &nt.notices; n.watchTimer != nil && !n.watchScheduled {
 		n.watchScheduled = true
-		n.watchTimer.Reset(watchAfter)
+		n.watchTimer.Reset(keyWatchDelay)
 	}
 }
 
@@ -215,7 +215,7 @@ func (nt *Notifier) watchHolds() {
 	}
 	added := make([]int, len(n.listeners))
 	for l := range nt.AllHeld {
-		if now.Sub(l.HeldSince()) < watchAfter {
+		if now.Sub(l.HeldSince()) < keyWatchDelay {
 			n.watchScheduled = true
 			continue
 		}
@@ -226,6 +226,6 @@ func (nt *Notifier) watchHolds() {
 		}
 	}
 	if n.watchScheduled = n.watchScheduled || slices.Contains(added, maxWatchBatch); n.watchScheduled {
-		n.watchTimer.Reset(watchAfter)
+		n.watchTimer.Reset(keyWatchDelay)
 	}
 }

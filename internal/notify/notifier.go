@@ -19,7 +19,7 @@ type Backend interface {
 	OnWanted(w protocol.Wanted)
 
 	// QueryWaiters calls MarkContended, now or later, if somebody waits for the key of a held lease.
-	AskWhoWaits(l *lock.Lease)
+	QueryWaiters(l *lock.Lease)
 
 	// AwaitedHolder returns the owner value of the only holder that may be notified of a line's waiters. The result is
 	// empty if the queue in Redis shows whether anybody waits.
@@ -59,8 +59,8 @@ type Notifier struct {
 	described descriptions
 }
 
-// briefHold is how long a lock must be held before the manager subscribes to notices, or waited for before it sends one.
-const briefHold = 20 * time.Millisecond
+// noticeDelay is how long a lock must be held before the manager subscribes to notices, or waited for before it sends one.
+const noticeDelay = 20 * time.Millisecond
 
 // New returns the notifier of a table.
 func New(table *lock.Table, backend Backend, sources []Source) *Notifier {

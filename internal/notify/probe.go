@@ -49,7 +49,7 @@ type probe struct {
 	sent    protocol.Echo // the last echo that was sent
 	awaited protocol.Echo // the echo in flight, or 0
 	missed  int           // consecutive echoes that did not arrive
-	moved   bool          // the client has closed connections since the last probe was answered
+	moved   bool          // the client has closed connections since the last probe's reply: a possible failover
 }
 
 // recordWrite records that a lock was acquired or extended.
@@ -78,9 +78,9 @@ func (nt *Notifier) routineInterval() time.Duration {
 	return max(probeInterval, nt.probes.shortestTTL/(time.Hour/probeInterval))
 }
 
-// probeSoon schedules a check of whether a probe is due. Locks held for less than briefHold cause no probe.
+// probeSoon schedules a check of whether a probe is due. Locks held for less than noticeDelay cause no probe.
 func (nt *Notifier) probeSoon(now time.Time) {
-	nt.scheduleProbes(now.Add(max(briefHold, minProbeInterval-now.Sub(nt.probes.lastRunAt))), now)
+	nt.scheduleProbes(now.Add(max(noticeDelay, minProbeInterval-now.Sub(nt.probes.lastRunAt))), now)
 }
 
 func (nt *Notifier) scheduleProbes(at, now time.Time) {
@@ -136,12 +136,12 @@ func (lis *listener) probeIfDue(moved bool) {
 }
 
 // acquiredSinceProbe reports whether a lock was requested and acquired since a listener's last probe, and some lock has
-// been held for briefHold.
+// been held for noticeDelay.
 func (nt *Notifier) acquiredSinceProbe(lis *listener, now time.Time) bool {
 	if nt.HeldCount() == 0 || !nt.probes.newestCallAt.After(lis.probe.at) {
 		return false
 	}
-	if now.Sub(nt.OldestHeldSince()) < briefHold {
+	if now.Sub(nt.OldestHeldSince()) < noticeDelay {
 		nt.probeSoon(now)
 		return false
 	}
@@ -164,11 +164,11 @@ func (lis *listener) sendProbe(now time.Time) {
 		request = inspect.Script("echo.lua", []any{key}, lis.channel, echo.String())
 	}
 	request.Done = func(reply any, err error) {
-		lis.resetMoved()
+		lis.resetMoveDetector()
 		if p.awaited != echo {
 			return
 		}
-		if err != nil { // says nothing about the subscription, so ping it instead
+		if err != nil { // a failed PUBLISH says nothing about the subscription, so ping the subscription
 			p.awaited = 0
 			lis.CheckConnection()
 			return
@@ -182,12 +182,12 @@ func (lis *listener) sendProbe(now time.Time) {
 	nt.Inspector.Runners()[lis.source].Send(request)
 }
 
-// resetMoved disregards the connections that the client has closed so far, some perhaps because of a probe.
-func (lis *listener) resetMoved() {
+// resetMoveDetector stops counting the connections closed so far as a sign of a failover: a probe may have closed them.
+func (lis *listener) resetMoveDetector() {
 	lis.notifier.moves[lis.source].Check(func(bool) { lis.probe.moved = false })
 }
 
-// keyToProbe returns a key about which a message may come, or "".
+// keyToProbe returns a key for which this manager may receive a notice, or "".
 func (nt *Notifier) keyToProbe() string {
 	if l := nt.AnyHeld(); l != nil {
 		return l.Key

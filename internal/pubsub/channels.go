@@ -12,7 +12,7 @@ import (
 
 // This file tracks the channels that a subscription should have, and subscribes to them.
 
-// Change schedules subscribing to a channel, or leaving it.
+// Change schedules subscribing to a channel, or unsubscribing from it.
 func (s *Subscription) Change(channel string, subscribe bool) {
 	s.base.Mu.AssertHeld()
 	if s.phase != open || s.base.Closed() {

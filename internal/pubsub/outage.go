@@ -24,12 +24,12 @@ type outage struct {
 }
 
 const (
-	// A subscription is down after minFailures consecutive failures that span at least downAfter.
-	minFailures = 3
-	downAfter   = 2 * time.Second
+	// A subscription is down after minFailures consecutive failures that span at least minOutageDuration.
+	minFailures       = 3
+	minOutageDuration = 2 * time.Second
 
-	// outageMemory is how long a failure or a rejection stays relevant.
-	outageMemory = 30 * time.Second
+	// failureRetention is how long a failure or a rejection stays relevant.
+	failureRetention = 30 * time.Second
 
 	// rejectionTimeout is how long to wait for a server to reject a new connection, if the round trip is short.
 	rejectionTimeout = time.Second
@@ -58,17 +58,17 @@ func (s *Subscription) recordFailure(err error) {
 		return // this process ended the connection
 	}
 	o, now := &s.outage, time.Now()
-	if now.Sub(o.last) > outageMemory {
+	if now.Sub(o.last) > failureRetention {
 		*o = outage{began: now}
 	}
 	o.failures++
 	o.last, o.cause = now, protocol.RedactArgs(err)
-	if o.failures > 1 && mayHideRejection(err) && now.Sub(o.probedAt) > outageMemory {
+	if o.failures > 1 && mayHideRejection(err) && now.Sub(o.probedAt) > failureRetention {
 		o.probedAt = now
 		s.base.Running.Go(s.probeRejection)
 	}
 	lasted := now.Sub(o.began)
-	if s.opts.OnDown != nil && (protocol.Classify(err) == protocol.Final || o.failures >= minFailures && lasted >= downAfter) {
+	if s.opts.OnDown != nil && (protocol.Classify(err) == protocol.Final || o.failures >= minFailures && lasted >= minOutageDuration) {
 		cause := s.Failure()
 		s.base.Mu.Later(func() { s.opts.OnDown(cause, lasted) })
 	}

@@ -71,7 +71,7 @@ func (s *Subscription) receive(conn *redis.PubSub) error {
 			// The server is busy with a long script, so retry later. The connection is healthy and has to stay open, or
 			// the waiters would seem to be gone.
 			pinged = false
-			if now := time.Now(); !now.Before(nextRetry) { // once for all refusals, as each call may make many requests
+			if now := time.Now(); !now.Before(nextRetry) { // one OnBusy for many refusals, as it may send many requests
 				nextRetry = now.Add(pipeline.MaxBackoff)
 				s.base.Mu.AfterFirst(pipeline.MaxBackoff, func() { s.user.OnBusy(conn) })
 			}
@@ -81,7 +81,7 @@ func (s *Subscription) receive(conn *redis.PubSub) error {
 			pinged = false
 			continue
 		case (up || !s.opts.NeedsPrimary) && (aboutSecondary || protocol.Classify(err) == protocol.Final && protocol.IsForbidden(err, "")):
-			up = true // the primary channels were allowed, if they are needed, so the refusal is about secondary ones
+			up = true // only secondary channels were refused, so the connection is usable
 			s.user.Forbidden(conn, protocol.RedactArgs(err))
 			continue
 		case s.opts.Sharded && protocol.IsUnknownCommand(err, "ssubscribe"):

@@ -22,7 +22,7 @@ type User interface {
 	// IsUnused reports whether there is nothing to listen for.
 	IsUnused() bool
 
-	// LeaveUnneeded gives up channels that nobody needs at present. It is called when the server is unreachable.
+	// LeaveUnneeded unsubscribes from channels that nobody needs at present. It is called when the server is unreachable.
 	LeaveUnneeded()
 
 	// Channels returns the channels to subscribe to. A connection starts with the primary ones.
@@ -39,7 +39,7 @@ type User interface {
 	// Opened is called when a channel begins to deliver messages. An error ends the connection.
 	Opened(channel string) error
 
-	// Left is called when a channel was left. For a primary channel, it is called only if the server dropped it by itself.
+	// Left is called when a channel was unsubscribed from; for a primary channel, only if the server did so unasked.
 	Left(channel string)
 
 	// OnMessage handles a message.
@@ -83,7 +83,7 @@ type phase uint8
 const (
 	stopped    phase = iota
 	connecting       // includes the backoff before an attempt
-	open             // changes can be sent over its connection
+	open             // connected: channels can be subscribed to and unsubscribed from
 )
 
 // A Subscription is one subscribed connection, which reconnects when it fails. It is guarded by the manager's mutex.
@@ -108,7 +108,7 @@ type Subscription struct {
 
 const (
 	idleBeforePing    = 3 * time.Second
-	firstReplyTimeout = 700 * time.Millisecond // for a connection's first reply, which callers wait for, a second at most
+	firstReplyTimeout = 700 * time.Millisecond // for a connection's first reply; callers must not wait over a second
 
 	// PongTimeout is how long the reply to a ping may take if the round trip is short.
 	PongTimeout = time.Second
@@ -182,9 +182,9 @@ func (s *Subscription) scaleTimeout(limit time.Duration) time.Duration {
 	return s.opts.RTT.ScaleTimeout(limit)
 }
 
-// losesPushes is true if this go-redis may mishandle a message in RESP3: 9.19 drops one whose name straddles the end of
-// what it has read so far, and up to 9.21 a very short one may be held back. RESP2 is not affected.
-var losesPushes = redis.Version() < "9.22"
+// clientLosesRESP3Pushes is true if this go-redis may mishandle a message in RESP3: 9.19 drops one whose name straddles
+// the end of what it has read so far, and up to 9.21 a very short one may be held back. RESP2 is not affected.
+var clientLosesRESP3Pushes = redis.Version() < "9.22"
 
 // newPubSub returns a PubSub that has sent nothing yet, and a function that stops it from connecting again.
 func (s *Subscription) newPubSub(limit time.Duration) (conn *redis.PubSub, stopDialing func()) {
@@ -193,10 +193,10 @@ func (s *Subscription) newPubSub(limit time.Duration) (conn *redis.PubSub, stopD
 		return s.opts.Client.Subscribe(NoRedial), func() {}
 	}
 	shared := c.Options()
-	if c = c.WithTimeout(limit); c.Options() == shared { // WithTimeout copies the options so far; the application's must not change
+	if c = c.WithTimeout(limit); c.Options() == shared { // not a copy: the application's options must not be changed
 		return c.Subscribe(NoRedial), func() {}
 	}
-	if losesPushes {
+	if clientLosesRESP3Pushes {
 		c.Options().Protocol = 2
 	}
 	return c.Subscribe(NoRedial), func() {
@@ -342,7 +342,7 @@ func (s *Subscription) connect(conn *redis.PubSub, limit time.Duration, stopDial
 		}
 		delete(subscribed, channel)
 	}
-	for channel := range subscribed { // not wanted any more
+	for channel := range subscribed { // the remaining channels are no longer wanted
 		s.Change(channel, false)
 	}
 	for _, channel := range secondary {

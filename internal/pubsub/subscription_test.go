@@ -28,8 +28,8 @@ type fakeUser struct {
 
 	// Guarded by the mutex.
 	primary, secondary []string
-	conn               *wire // the latest connection
-	wires              []*wire
+	conn               *silenceableConn // the latest connection
+	wires              []*silenceableConn
 	calls              []string
 	useless            bool     // Check reports that the secondary channels are useless
 	late               []string // replaces the primary channels while the next connection is being made
@@ -76,7 +76,7 @@ func (r *fakeUser) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.conn = newWire(conn)
+	r.conn = newSilenceableConn(conn)
 	r.wires = append(r.wires, r.conn)
 	if r.late != nil {
 		r.primary = r.late
@@ -84,17 +84,17 @@ func (r *fakeUser) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return r.conn, nil
 }
 
-// A wire discards writes once it is silent. It has a buffer, like a socket and unlike the pipes of miniredis, so that a
-// write does not block while the server is writing.
-type wire struct {
+// A silenceableConn discards writes once it is silent. It has a buffer, like a socket and unlike the pipes of miniredis,
+// so that a write does not block while the server is writing.
+type silenceableConn struct {
 	net.Conn
 	written chan []byte
 	silent  atomic.Bool
 	slow    atomic.Bool // each write takes a millisecond to arrive
 }
 
-func newWire(conn net.Conn) *wire {
-	w := &wire{Conn: conn, written: make(chan []byte, 100)}
+func newSilenceableConn(conn net.Conn) *silenceableConn {
+	w := &silenceableConn{Conn: conn, written: make(chan []byte, 100)}
 	go func() {
 		for p := range w.written {
 			if w.slow.Load() {
@@ -106,7 +106,7 @@ func newWire(conn net.Conn) *wire {
 	return w
 }
 
-func (w *wire) Write(p []byte) (int, error) {
+func (w *silenceableConn) Write(p []byte) (int, error) {
 	if !w.silent.Load() {
 		w.written <- bytes.Clone(p)
 	}
@@ -157,7 +157,7 @@ func TestSubscriptionTracksWantedChannels(t *testing.T) {
 
 // A channel is wanted again before the server has confirmed that it was left. It counts as open once the last request
 // is answered, even if the request to leave is refused, or lost with its connection.
-func TestResubscribeBeforeUnsubscribeIsConfirmed(t *testing.T) {
+func TestResubscribedChannelOpensAfterTheLastReply(t *testing.T) {
 	withSubscription(t, []string{"first"}, nil, func(t *testing.T, r *fakeUser) {
 		leaveAndJoin := func() {
 			for _, subscribe := range []bool{false, true} {
@@ -191,7 +191,7 @@ func TestResubscribeBeforeUnsubscribeIsConfirmed(t *testing.T) {
 	})
 }
 
-func TestSubscriptionSkipsUselessChannels(t *testing.T) {
+func TestSecondaryChannelsAreSkippedIfCheckRejectsThem(t *testing.T) {
 	withSubscription(t, []string{"first"}, nil, func(t *testing.T, r *fakeUser) {
 		r.useless = true
 		r.do(func() { r.Change("other", true) })

@@ -390,7 +390,7 @@ func TestGrantUsesCurrentMastersClock(t *testing.T) {
 }
 
 // After a failover, the next connection may lead to a server with another clock.
-func TestClockIsForgottenWithTheConnection(t *testing.T) {
+func TestServerClockIsResetOnReconnect(t *testing.T) {
 	m, l := newOfflineBackend(t, "key")
 	m.Mu.Lock()
 	defer m.Mu.Unlock()

@@ -62,8 +62,8 @@ func (be *Backend) LastPlace(lease *lock.Lease) int {
 	return 0
 }
 
-// AskWhoWaits finds out whether somebody waits for a lock that is held.
-func (be *Backend) AskWhoWaits(l *lock.Lease) {
+// QueryWaiters finds out whether somebody waits for a lock that is held.
+func (be *Backend) QueryWaiters(l *lock.Lease) {
 	if ln := be.slotOf(l.Key).lines[l.Key]; be.polls() && ln != nil && ln.Length > 0 {
 		l.MarkContended()
 	}

@@ -14,7 +14,7 @@ type Contest struct {
 	FreeAt     []time.Time // when each node's key is free, as far as is known; zero: unknown
 	FreedAt    []time.Time // when an event last reported the key free on each node
 	Subscribed []bool      // whether the manager is subscribed to the key's events on each node
-	revote     bool        // a subscription was confirmed during the current vote
+	revote     bool        // vote again at once: a release event may have been missed during this vote
 
 	Polling      bool      // this manager polls, as too few nodes send it events
 	PollingSince time.Time // when this manager began to poll
@@ -25,30 +25,30 @@ type Contest struct {
 	PollInterval time.Duration // the interval of WithPolling; 0 without that option
 	Turns        polling.Turns // used only with WithPolling
 
-	Window      time.Duration // the minimum range of the random delays: see JitterRange
-	RivalSeenAt time.Time     // when somebody else was last known to want the key
-	YieldUntil  time.Time     // until when other managers go first
+	BackoffWindow time.Duration // the minimum range of the random delays: see JitterRange
+	RivalSeenAt   time.Time     // when somebody else was last known to want the key
+	YieldUntil    time.Time     // this manager does not vote before this time, so that others can win
 
 	turnBegan time.Time // when this manager got the key from another
 	turnHolds int       // how many of this manager's callers have held the key since turnBegan
 }
 
 const (
-	minWindow = 700 * time.Microsecond
-	maxWindow = 50 * time.Millisecond // slow votes may exceed it
+	minBackoffWindow = 700 * time.Microsecond
+	maxBackoffWindow = 50 * time.Millisecond // slow votes may exceed it
 
-	// maxSplitWindow bounds the random delays when votes are slow or repeatedly split, as when keys were left on some
+	// maxSplitBackoff bounds the random delays when votes are slow or repeatedly split, as when keys were left on some
 	// nodes and other nodes are down.
-	maxSplitWindow = 500 * time.Millisecond
+	maxSplitBackoff = 500 * time.Millisecond
 
-	// A manager's turn lasts for maxTurnHolds of its callers, or for maxTurn. Passing the key to another manager takes a
-	// random delay, which would dominate short holds.
-	maxTurnHolds = 4
-	maxTurn      = 10 * time.Millisecond
+	// A manager's turn lasts for maxTurnHolds of its callers, or for maxTurnDuration. Passing the key to another manager
+	// takes a random delay, which would dominate short holds.
+	maxTurnHolds    = 4
+	maxTurnDuration = 10 * time.Millisecond
 
-	// minPoll and maxPoll bound the average polling interval of a manager that receives no release events.
-	minPoll = 10 * time.Millisecond
-	maxPoll = 100 * time.Millisecond
+	// minPollInterval and maxPollInterval bound the average polling interval of a manager that receives no release events.
+	minPollInterval = 10 * time.Millisecond
+	maxPollInterval = 100 * time.Millisecond
 )
 
 // NewContest returns the Contest for a key about which nothing is known yet. interval is the interval of WithPolling,
@@ -56,7 +56,7 @@ const (
 func NewContest(nodes int, interval time.Duration) *Contest {
 	return &Contest{
 		FreeAt: make([]time.Time, nodes), FreedAt: make([]time.Time, nodes), Subscribed: make([]bool, nodes),
-		PollInterval: interval, Window: minWindow,
+		PollInterval: interval, BackoffWindow: minBackoffWindow,
 	}
 }
 
@@ -64,16 +64,16 @@ func NewContest(nodes int, interval time.Duration) *Contest {
 // time for which the key has been held, so both the delay after a release and the cost of polling are a fraction of the
 // hold time. All managers compute about the same interval, as they all saw the holder arrive.
 func (c *Contest) adaptivePollInterval(now time.Time) time.Duration {
-	return max(minPoll, min(now.Sub(c.HolderSince)/2, maxPoll))
+	return max(minPollInterval, min(now.Sub(c.HolderSince)/2, maxPollInterval))
 }
 
 // JitterRange returns the range from which random delays are drawn. If a manager polls, the range covers its polling
 // interval, so that subscribed managers are no more likely to win than the polling one.
 func (c *Contest) JitterRange(now time.Time) time.Duration {
 	if c.HasPoller {
-		return max(c.Window, c.adaptivePollInterval(now))
+		return max(c.BackoffWindow, c.adaptivePollInterval(now))
 	}
-	return c.Window
+	return c.BackoffWindow
 }
 
 // Jitter returns a random delay before a vote.
@@ -99,7 +99,7 @@ func (c *Contest) RecordWin(now time.Time) {
 
 // HasTurn reports whether the next caller of this manager may follow a release at once, although others want the key.
 func (c *Contest) HasTurn(now time.Time) bool {
-	return c.turnHolds < maxTurnHolds && now.Sub(c.turnBegan) < maxTurn
+	return c.turnHolds < maxTurnHolds && now.Sub(c.turnBegan) < maxTurnDuration
 }
 
 // EndTurn ends this manager's turn, and lets the other managers go first.
@@ -119,8 +119,8 @@ func (c *Contest) RecordTaken(node int) { c.FreeAt[node], c.FreedAt[node] = time
 // RequestRevote asks for another vote right after the current one, because a release event may have been missed.
 func (c *Contest) RequestRevote() { c.revote = true }
 
-// ShrinkWindow halves the range of the random delays after a vote that had a winner.
-func (c *Contest) ShrinkWindow() { c.Window = max(c.Window/2, minWindow) }
+// ShrinkBackoff halves the range of the random delays after a vote that had a winner.
+func (c *Contest) ShrinkBackoff() { c.BackoffWindow = max(c.BackoffWindow/2, minBackoffWindow) }
 
 // PlanRetry records the answers to a lost vote, and returns when to vote again. splits is the number of consecutive
 // votes that nobody won, including this one. subscribed is the number of nodes that deliver the key's events.
@@ -143,12 +143,12 @@ func (c *Contest) PlanRetry(v *Count, splits, subscribed int, now time.Time) tim
 	if _, taken := v.Winner(); !taken {
 		// Overlapping votes split the nodes, so the delays have to be longer than a vote. A vote that took very long
 		// was held up by something else.
-		took := min(now.Sub(v.Began), maxSplitWindow/4)
-		c.Window = min(2*max(c.Window, took), max(maxWindow, min(8*took, maxSplitWindow)))
-		most := c.Window << max(0, min(splits, 12)-8)
-		return now.Add(rand.N(min(most, maxSplitWindow)))
+		took := min(now.Sub(v.Began), maxSplitBackoff/4)
+		c.BackoffWindow = min(2*max(c.BackoffWindow, took), max(maxBackoffWindow, min(8*took, maxSplitBackoff)))
+		most := c.BackoffWindow << max(0, min(splits, 12)-8)
+		return now.Add(rand.N(min(most, maxSplitBackoff)))
 	}
-	c.ShrinkWindow()
+	c.ShrinkBackoff()
 	at := now.Add(time.Second)
 	polled := c.Polling
 	if c.Polling = subscribed < v.Majority; c.Polling {

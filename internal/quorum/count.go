@@ -14,19 +14,19 @@ import (
 // An Answer is one node's answer to a vote.
 type Answer struct {
 	Verdict   protocol.Verdict
-	Token     int64         // for Yes: a token that the node's fence has reached
+	Token     int64         // for Yes: a value that the node's fencing counter has reached
 	Remaining time.Duration // for No, and for Yes to an extension: the key's remaining lease
 	Holder    string        // for No: the owner value in the key
 	Rival     string        // for Yes: the manager that the node refused last, if any
 	Polled    bool          // for Yes and No: a manager polls for the key
-	Err       error         // for None: the reason
+	Err       error         // for None: why the node gave no vote
 }
 
 // A Count holds the answers to one vote, on a lock or on an extension.
 type Count struct {
 	Majority  int
 	Answers   []Answer      // by node
-	Began     time.Time     // taken before any request was sent
+	Began     time.Time     // a time before the vote's first request was sent
 	TTL       time.Duration // the lock's TTL
 	LeaseLeft time.Duration // what remains of the lease being extended; for a new lock, TTL
 	Token     int64         // the proposed token; once a majority has agreed, the lock's token

@@ -54,7 +54,7 @@ func TestWinnerHasAMajority(t *testing.T) {
 }
 
 // A vote waits a third of the lease for the nodes that a majority still needs, and as long again for a token.
-func TestVoteWaitLimits(t *testing.T) {
+func TestVoteWaitsAThirdOfTheLeasePerPhase(t *testing.T) {
 	c := count(voteFor(1), pending, pending)
 	c.TTL, c.LeaseLeft = 300*time.Millisecond, 300*time.Millisecond
 	require.True(t, c.KeepsWaiting(c.Began.Add(99*time.Millisecond)))
@@ -86,7 +86,7 @@ func TestNoMajorityErrorListsEachNodesFailure(t *testing.T) {
 }
 
 // A subscribed waiter votes again when the key expires on a majority of nodes. A waiter without a subscription polls.
-func TestRetryTimeFollowsExpiryOrPolling(t *testing.T) {
+func TestWaiterRetriesAtExpiryIfSubscribedAndPollsOtherwise(t *testing.T) {
 	now := time.Now()
 	c := NewContest(3, 0)
 	at := c.PlanRetry(count(voteAgainst("a", 200*time.Millisecond), voteAgainst("a", 100*time.Millisecond), voteAgainst("a", time.Hour)), 0, 3, now)
@@ -96,7 +96,7 @@ func TestRetryTimeFollowsExpiryOrPolling(t *testing.T) {
 	c = NewContest(3, 0)
 	at = c.PlanRetry(count(voteAgainst("a", time.Hour), voteAgainst("a", time.Hour), pending), 0, 1, now)
 	require.True(t, c.Polling)
-	require.WithinRange(t, at, now.Add(minPoll/2), now.Add(2*maxPoll))
+	require.WithinRange(t, at, now.Add(minPollInterval/2), now.Add(2*maxPollInterval))
 
 	c.revote = true
 	at = c.PlanRetry(count(voteAgainst("a", time.Hour), voteAgainst("a", time.Hour), pending), 0, 3, now)
@@ -110,14 +110,14 @@ func TestSplitVotesWidenTheRandomDelay(t *testing.T) {
 	now := split.Began.Add(20 * time.Millisecond)
 	for splits := range 20 {
 		at := c.PlanRetry(split, splits, 3, now)
-		require.WithinRange(t, at, now, now.Add(maxSplitWindow))
+		require.WithinRange(t, at, now, now.Add(maxSplitBackoff))
 	}
-	require.Greater(t, c.Window, 100*time.Millisecond)
-	require.LessOrEqual(t, c.Window, maxSplitWindow)
+	require.Greater(t, c.BackoffWindow, 100*time.Millisecond)
+	require.LessOrEqual(t, c.BackoffWindow, maxSplitBackoff)
 	for range 20 {
-		c.ShrinkWindow()
+		c.ShrinkBackoff()
 	}
-	require.Equal(t, minWindow, c.Window)
+	require.Equal(t, minBackoffWindow, c.BackoffWindow)
 }
 
 // Once a majority has agreed, a node whose fence is below the token has yet to confirm it.

@@ -94,7 +94,7 @@ func (be *Backend) Masters(context.Context) (all []redis.UniversalClient, err er
 	return all, nil
 }
 
-// Admit makes a new lease a candidate.
+// Admit gives a new lease its driver (a candidate), its line and its owner value.
 func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
 	if ln := be.lines[l.Key]; ln != nil && l.ExceedsMaxQueue(&ln.Line, ln.mayBeFree()) {
 		return errs.ErrQueueFull
@@ -102,7 +102,7 @@ func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
 	return be.admitUniqueValue(l, secret)
 }
 
-// Lines calls f for every line.
+// Lines calls f with the local waiters of each key.
 func (be *Backend) Lines(f func(*lock.Line)) {
 	for _, ln := range be.lines {
 		f(&ln.Line)
@@ -148,8 +148,8 @@ func (be *Backend) Load(now time.Time) (requests, nodes int) {
 	return be.Requests(), nodes
 }
 
-// reachesMajority reports whether a majority of nodes has ever answered.
-func (be *Backend) reachesMajority() bool {
+// majorityHasEverAnswered reports whether a majority of nodes has ever answered.
+func (be *Backend) majorityHasEverAnswered() bool {
 	reached := 0
 	for _, n := range be.Servers {
 		if n.HasAnswered() {

@@ -43,7 +43,7 @@ type nodeState struct {
 	doubtSince       time.Time // set if the node may have voted for another lock since the grant
 	confirmedAt      time.Time // the send time of the last accepted vote or extension; zero if one was missed
 	value            any       // the owner value of the last vote
-	lateReleaseUntil time.Time // until when a release sent over a failed connection may still arrive
+	lateReleaseUntil time.Time // a release sent over a failed connection may arrive until this time
 	needsRelease     bool      // release the key as soon as no other request is in flight
 	release          releaseState
 	releaseErr       error // the error of the last failed release
@@ -59,7 +59,7 @@ type releaseState uint8
 
 const (
 	releasePending releaseState = iota // not answered yet
-	releaseDone                        // the key held the value, or may have
+	releaseDone                        // the node deleted the key, or a lost attempt may have
 	valueMissing                       // the key did not hold the value
 	releaseSkipped                     // not sent, because the node is known not to have the value
 	releaseFailed                      // the node could not be reached in many attempts
@@ -112,8 +112,8 @@ func (be *Backend) withdraw(cand *candidate, node int) {
 }
 
 // replaceValue gives a competing lock a new owner value if a release of its current one, sent over a failed connection, may
-// still arrive and undo a later vote. A value that the caller chose cannot change, so such a lock does without that
-// node.
+// still arrive and undo a later vote. A value that the caller chose cannot change, so such a lock gets no vote from
+// that node.
 func (be *Backend) replaceValue(cand *candidate) {
 	hasLateRelease := func(st nodeState) bool { return !st.lateReleaseUntil.IsZero() }
 	if cand.Options.Value != "" || !slices.ContainsFunc(cand.ballot.nodes, hasLateRelease) {
@@ -133,7 +133,7 @@ func (be *Backend) replaceValue(cand *candidate) {
 }
 
 // reuseValue lets a new lock reuse the owner value of a finished one whose release some nodes have not answered yet. The
-// new lock does without those nodes until they answer. It returns the new lock's ballot, or nil if no majority is left.
+// new lock skips those nodes until they answer. It returns the new lock's ballot, or nil if no majority is left.
 func (be *Backend) reuseValue(other *candidate) *ballot {
 	if other.State() != lock.Leaving || other.IsUnlockWaiting() {
 		return nil
@@ -145,7 +145,7 @@ func (be *Backend) reuseValue(other *candidate) *ballot {
 	return b
 }
 
-// predecessor returns the earlier lock that takes the owner value back when cand is forgotten.
+// predecessor returns the earlier lock with cand's owner value whose release is still unanswered, or nil.
 func (be *Backend) predecessor(cand *candidate) *candidate {
 	if cand.ballot == nil {
 		return nil
@@ -153,8 +153,8 @@ func (be *Backend) predecessor(cand *candidate) *candidate {
 	return cand.ballot.unreleasedPredecessor()
 }
 
-// disown records that no node's key belongs to the lock any more, even if it has the same owner value.
-func (be *Backend) disown(cand *candidate) {
+// markNotHeldOnAnyNode records that no node's key belongs to the lock any more, even if it has the same owner value.
+func (be *Backend) markNotHeldOnAnyNode(cand *candidate) {
 	if cand.ballot != nil {
 		for i := range cand.ballot.nodes {
 			cand.ballot.nodes[i].mayHold = false

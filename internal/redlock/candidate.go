@@ -48,7 +48,7 @@ func (cand *candidate) Enter() {
 	}
 }
 
-// Leave takes the waiter out of the line, and lets the next one move up.
+// Leave takes the waiter out of the line, and lets the next waiter compete.
 func (cand *candidate) Leave(now time.Time) {
 	be := cand.line.backend
 	if cand.State() == lock.Held {
@@ -69,7 +69,7 @@ func (cand *candidate) Lost() {
 	be := cand.line.backend
 	be.untrackRestore(cand)
 	if cand.HasChosenValue() {
-		be.disown(cand)
+		be.markNotHeldOnAnyNode(cand)
 	}
 	cand.AfterValidity(func() { be.unregisterValue(cand) })
 	be.onHolderLeft(cand)

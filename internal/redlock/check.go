@@ -16,7 +16,7 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-var errNoLine = errs.Invalid("a quorum has no queue: readers and permits need a single server, a Sentinel or a cluster")
+var errQuorumHasNoQueue = errs.Invalid("a quorum has no queue: readers and permits need a single server, a Sentinel or a cluster")
 
 // Check rejects a TTL that a quorum cannot keep, and options that need several steps to be atomic across nodes.
 func (be *Backend) Check(ttl time.Duration, o *lock.LockOptions) error {
@@ -24,7 +24,7 @@ func (be *Backend) Check(ttl time.Duration, o *lock.LockOptions) error {
 	case ttl < minQuorumTTL:
 		return errs.Invalid("ttl is %v: want %v or more in a quorum, which deducts %v for clock drift", ttl, minQuorumTTL, quorumDrift)
 	case o.Share != nil:
-		return errNoLine
+		return errQuorumHasNoQueue
 	case o.MinHold > 0:
 		return errs.Invalid("WithMinHold: not supported by a quorum")
 	case o.Steals != "":
@@ -36,7 +36,7 @@ func (be *Backend) Check(ttl time.Duration, o *lock.LockOptions) error {
 }
 
 // SetLimit fails: a quorum has no semaphores.
-func (be *Backend) SetLimit(context.Context, string, int64) error { return errNoLine }
+func (be *Backend) SetLimit(context.Context, string, int64) error { return errQuorumHasNoQueue }
 
 // validateClients returns an error if the clients evidently cannot form a quorum.
 func validateClients(clients []redis.UniversalClient) error {

@@ -14,16 +14,16 @@ import (
 )
 
 // This file implements waiting in a quorum. There is no queue in Redis, because a majority of nodes cannot advance one
-// atomically. A manager's callers stand in its line, and the first of them competes with other managers.
+// atomically. A manager's callers wait in a local line, and the first of them competes with other managers.
 
 const (
 	// localHolderWait is how long the next waiter waits for a holder of its own manager before it competes anyway and starts
 	// to watch the key.
 	localHolderWait = 100 * time.Millisecond
 
-	// rivalMemory is how long other managers are assumed to want the key after they were last seen. Waiting managers
+	// rivalRetention is how long other managers are assumed to want the key after they were last seen. Waiting managers
 	// vote at least once a second.
-	rivalMemory = 2500 * time.Millisecond
+	rivalRetention = 2500 * time.Millisecond
 
 	// subscribeGrace is how long it may take to subscribe to a key's events. A waiter that has no subscription after
 	// this time reports that it polls, which slows the other managers down.
@@ -118,7 +118,7 @@ func (be *Backend) onHolderLeft(cand *candidate) {
 	}
 	ln.SetHolder(nil)
 	now := time.Now()
-	if c := ln.contest; c != nil && now.Sub(c.RivalSeenAt) < rivalMemory {
+	if c := ln.contest; c != nil && now.Sub(c.RivalSeenAt) < rivalRetention {
 		ln.MarkTaken(now)
 		if ln.first() == nil || !c.HasTurn(now) {
 			c.EndTurn(now)
@@ -149,7 +149,7 @@ func (be *Backend) onVoteWon(v *vote, now time.Time) {
 	}
 	if c := ln.contest; c != nil {
 		be.recordHolder(c, cand.Value, v, now)
-		c.ShrinkWindow()
+		c.ShrinkBackoff()
 		c.RecordWin(now)
 	}
 	validUntil := v.Began.Add(cand.TTL - be.Drift(cand.TTL))
@@ -188,10 +188,10 @@ func (be *Backend) onVoteLost(v *vote, now time.Time) {
 			b.failedVotes++
 		}
 		if b.excludesMajority(be.majority) {
-			cand.Abandon(errs.Causes(errs.ErrNotAcquired, cand.Failure())) // a retry cannot succeed
+			cand.Abandon(errs.Causes(errs.ErrNotAcquired, cand.Failure())) // another vote cannot succeed
 			return
 		}
-		// With a short TTL, four votes can pass during one brief stall of a busy machine.
+		// With a short TTL, one brief stall of a busy machine can time out all attempts, so wait for at least MaxWait.
 		keepWaiting := !cand.Try && v.HasTimeout() && now.Sub(b.failedSince) < quorum.MaxWait
 		tried := b.failedVotes >= server.MaxAttempts || cand.Try && now.Sub(b.failedSince) >= 2*cand.TTL/3
 		if !b.majorityAnswered && tried && !keepWaiting || be.ClientErr != nil {

@@ -49,7 +49,7 @@ func (e *events) Channels() (first, others []string) {
 	return nil, slices.Collect(maps.Keys(e.Watched))
 }
 
-// LeaveUnneeded and the next three methods do nothing: they concern grant channels, which a quorum does not have.
+// LeaveUnneeded, Left, OnRedirect and OnIdle do nothing: they concern grant channels, which a quorum does not have.
 func (e *events) LeaveUnneeded()   {}
 func (e *events) Left(string)      {}
 func (e *events) OnRedirect(error) {}
@@ -142,8 +142,8 @@ func (be *Backend) onKeyFreed(e *events, channel string) {
 	}
 }
 
-// takenPause is how long a vote is postponed if another manager took the key first. The vote then finds the new holder.
-const takenPause = 20 * time.Millisecond
+// voteDelayAfterKeyTaken postpones a vote if another manager took the key first, so that the vote finds the new holder.
+const voteDelayAfterKeyTaken = 20 * time.Millisecond
 
 // onKeyTaken handles an event that says that the key has a new lease on a node. It postpones a vote that onKeyFreed has
 // scheduled, if no majority is free any more.
@@ -155,6 +155,6 @@ func (be *Backend) onKeyTaken(e *events, channel string) {
 	now, c := time.Now(), ln.contest
 	c.RecordTaken(slices.Index(be.Servers, e.node))
 	if free := c.MajorityFreeAt(be.majority); free.IsZero() || free.After(now) {
-		be.compete(ln, now.Add(min(takenPause, ln.voteAtBeforeEvent.Sub(now))))
+		be.compete(ln, now.Add(min(voteDelayAfterKeyTaken, ln.voteAtBeforeEvent.Sub(now))))
 	}
 }

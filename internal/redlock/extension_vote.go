@@ -25,7 +25,7 @@ type extension struct {
 // voteOnExtension sends the extension to the nodes that have the lock. It skips nodes that may have the owner value
 // only briefly, because a release is pending or the value is that of another lock.
 func (be *Backend) voteOnExtension(ext *extension) *vote {
-	// A retry relies on no node, because the responsive ones were not enough for the first attempt.
+	// A retry waits for all nodes, even unresponsive ones, because the others were not enough for the first attempt.
 	v := be.newVote(ext.candidate, func(node int) bool { return ext.attempts == 0 && ext.candidate.ballot.isHeldOn(node) })
 	v.extension, v.ops = ext, make([]*op, len(be.Servers))
 	for i, n := range be.Servers {
@@ -54,7 +54,7 @@ func (be *Backend) voteOnExtension(ext *extension) *vote {
 // onExtendReply handles the answer of extend.lua.
 func (be *Backend) onExtendReply(o *op, err error, now time.Time) {
 	if !o.Hedge.RecordOutcome(err != nil) {
-		return // another copy was answered, or still may be answered
+		return // a hedged copy of the request was answered, or still may be
 	}
 	remaining, ok := protocol.AsInt(o.Cmd.Val())
 	if err == nil && !ok {
@@ -77,8 +77,8 @@ func (be *Backend) onExtendReply(o *op, err error, now time.Time) {
 	be.updateRestore(o, a.Verdict)
 }
 
-// clearDoubts records that a majority has held the lock continuously until the given time. Nodes that came into doubt
-// before that time count fully again.
+// clearDoubts records that a majority has held the lock continuously until the given time. Nodes that were suspected
+// before then of having voted for another lock count towards the majority again.
 func (b *ballot) clearDoubts(until time.Time) {
 	b.keyMissing = false
 	for i := range b.nodes {

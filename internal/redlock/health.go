@@ -41,8 +41,8 @@ func (n *node) recordVote(o *op, err error, now time.Time) {
 	}
 }
 
-// recordExtension records the outcome of an extension at the node. A no also resets the node's health, because the vote
-// that restores the lock will test it.
+// recordExtension records the outcome of an extension at the node. A missing key also marks the node healthy,
+// because the vote that restores the lock will test the node again.
 func (n *node) recordExtension(verdict protocol.Verdict) {
 	if verdict == protocol.No || verdict == protocol.Yes && !n.health.refusesNewKeys {
 		n.health = health{}

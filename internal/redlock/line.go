@@ -17,7 +17,7 @@ type line struct {
 
 	lockArg any // the key, as an argument of commands
 
-	activeTries       int32           // how many calls of TryLock compete
+	activeTries       int32           // how many calls of TryLock are in progress
 	watched           bool            // the manager subscribes to the key's events
 	voteAt            time.Time       // when the first waiter votes next; zero if no vote is scheduled
 	voteAtBeforeEvent time.Time       // voteAt before an event brought it forward, or zero

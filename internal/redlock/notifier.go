@@ -36,7 +36,7 @@ func (be *Backend) DescribeHolder(l *lock.Lease, now time.Time, tell func(args [
 
 // QueryWaiters checks only the local line. Redis has no line in a quorum: other managers announce their waiters
 // repeatedly.
-func (be *Backend) AskWhoWaits(l *lock.Lease) {
+func (be *Backend) QueryWaiters(l *lock.Lease) {
 	if l.Line.First != nil {
 		l.MarkContended()
 	}

@@ -67,7 +67,7 @@ type (
 func (*votes) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
 	cand, ln, waits, polls := o.candidate, o.candidate.line, any(""), false
 	if !cand.Try {
-		// A manager is not its own rival. Sending its id while it holds the key would hide the real rivals, because a
+		// The manager omits its id while it holds the key. The id would hide the other managers that want the key, as a
 		// node remembers only the last manager that it refused.
 		if ln.Holder == nil {
 			waits = manager

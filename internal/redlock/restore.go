@@ -29,7 +29,7 @@ type restore struct {
 }
 
 const (
-	// minRestorePause leaves a rival that has lost the vote the time to release the node.
+	// minRestorePause gives another manager that has lost the vote time to release its key on the node.
 	minRestorePause = 50 * time.Millisecond
 
 	// maxRestoresPerRound is how many locks are restored on a node in one round.

@@ -91,7 +91,7 @@ func (be *Backend) onVoteReply(o *op, n *node, err error, now time.Time) {
 	if err == nil {
 		r, err = protocol.DecodeVote(o.Cmd.Val())
 		o.Uncertain = o.Uncertain || err != nil
-	} else if o.Failure != protocol.Unanswered && o.MayHaveSet(cand.HasChosenValue()) { // AttemptFailed handles Unanswered
+	} else if o.Failure != protocol.Unanswered && o.MayHaveSet(cand.HasChosenValue()) { // for Unanswered, see AttemptFailed
 		o.Uncertain = true
 	}
 	if err == nil {
@@ -128,15 +128,15 @@ func (be *Backend) onVoteReply(o *op, n *node, err error, now time.Time) {
 	if o.Failure == protocol.Unsent {
 		st.dialErr = err
 	}
-	cand.RecordDialResult(be.reachesMajority(), cand.ballot.lacksReachableMajority(be.majority), now, giveUpUnreachable)
+	cand.RecordDialResult(be.majorityHasEverAnswered(), cand.ballot.lacksReachableMajority(be.majority), now, giveUpUnreachable)
 	if cand.State() == lock.Lost || v.Lost {
-		st.needsRelease = true // the lock or the vote is lost already
+		st.needsRelease = true // the answer came after the lock or the vote was lost
 	}
 	switch a := &v.Answers[o.node]; {
 	case !v.Agreed || v.decided:
 	case a.Verdict == protocol.Yes && a.Token > v.Token:
-		// If a key was lost since the majority agreed, another caller may have held the lock with a token between the
-		// two.
+		// If a key was lost since the majority agreed, another caller may have held the lock with a token between
+		// v.Token and a.Token.
 		a.Verdict, a.Err = protocol.None, errLateVote
 	default:
 		be.confirmToken(v, o.node)

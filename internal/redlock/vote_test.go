@@ -154,7 +154,7 @@ func TestManagerYieldsAfterItsOwnRelease(t *testing.T) {
 		q.Mu.Lock()
 		ln := next.line
 		c := q.contestOf(ln)
-		c.RivalSeenAt, c.Window = time.Now(), time.Hour
+		c.RivalSeenAt, c.BackoffWindow = time.Now(), time.Hour
 		for _, n := range q.Servers {
 			n.events.Watched[n.events.Channel(ln.Key)] = ln
 		}
@@ -192,7 +192,7 @@ func TestCallFailsWhenLateReleasesExcludeAMajority(t *testing.T) {
 
 // A late release of a chosen owner value leaves a node's key alone: by then the key may belong to another holder with
 // the same value.
-func TestLateReleaseSparesAnEqualValueAtANode(t *testing.T) {
+func TestLateReleaseKeepsANewHoldersKeyWithTheSameValue(t *testing.T) {
 	for _, rest := range []time.Duration{time.Minute, -time.Millisecond} {
 		withOfflineQuorum(t, func(t *testing.T, q *offlineQuorum) {
 			l := q.candidate
@@ -216,7 +216,7 @@ func TestStalledVoteDoesNotInflateRetryDelays(t *testing.T) {
 		q.answer(0, q.next(0), yesReply(5))
 		q.answer(1, q.next(1), noReply)
 		q.answer(2, q.next(2), []any{int64(0), "1795315007", "927870", int64(60000), "a third", int64(0)})
-		require.LessOrEqual(t, q.candidate.line.contest.Window, 500*time.Millisecond)
+		require.LessOrEqual(t, q.candidate.line.contest.BackoffWindow, 500*time.Millisecond)
 	})
 }
 
@@ -234,12 +234,12 @@ func TestVoteIsPostponedIfARivalTookTheKey(t *testing.T) {
 				event(&n.events, n.events.Channel(ln.Key))
 			}
 		}
-		ln.contest.Window = takenPause / 2
+		ln.contest.BackoffWindow = voteDelayAfterKeyTaken / 2
 		tell(q.onKeyFreed)
-		require.Less(t, time.Until(ln.voteAt), takenPause)
+		require.Less(t, time.Until(ln.voteAt), voteDelayAfterKeyTaken)
 		tell(q.onKeyTaken)
-		require.Equal(t, takenPause, time.Until(ln.voteAt))
+		require.Equal(t, voteDelayAfterKeyTaken, time.Until(ln.voteAt))
 		tell(q.onKeyFreed)
-		require.Less(t, time.Until(ln.voteAt), takenPause)
+		require.Less(t, time.Until(ln.voteAt), voteDelayAfterKeyTaken)
 	})
 }
