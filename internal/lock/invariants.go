@@ -12,7 +12,7 @@ func (table *Table) check() {
 	}
 	callers := 0
 	for l := range h.all {
-		base.Assert(l.state == Held, "holds has only held leases")
+		base.Assert(l.state == Held, "heldLeases has only held leases")
 		base.Assert(l.deadline <= l.lossDeadline(), "a held lease's deadline is no later than its loss")
 		if h.byKey != nil {
 			list, at := h.byKey[l.Key], int(l.caller.byKeyIndex)
@@ -26,7 +26,7 @@ func (table *Table) check() {
 	for _, c := range table.classes {
 		callers -= c.Held
 	}
-	base.Assert(callers == 0, "holds has the lease of every held lock")
+	base.Assert(callers == 0, "heldLeases has the lease of every held lock")
 }
 
 // Check checks the invariants of a group, which may be nil.

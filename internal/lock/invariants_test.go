@@ -20,7 +20,7 @@ func TestViolatedInvariantsPanic(t *testing.T) {
 			hold(l)
 			hold(l)
 		},
-		"holds has the lease of every held lock": func(l *Lock) {
+		"heldLeases has the lease of every held lock": func(l *Lock) {
 			hold(l)
 			l.endHold()
 		},
