@@ -186,6 +186,9 @@ func (m *mix) end() {
 	for _, s := range m.services {
 		processes = append(processes, s.process)
 	}
+	if m.forgets { // a sweep may be under way, and a search for leftovers among its checks takes minutes
+		time.Sleep(time.Minute)
+	}
 	m.net.awaitIdle(processes)
 	for _, s := range m.services[1:] {
 		m.stop(s, 0)
