@@ -39,8 +39,8 @@ func (ln *line) check() {
 	pastUnsent := false
 	for t := ln.first(); t != nil; t = t.next() {
 		pastUnsent = pastUnsent || t == ln.unsent
-		isSent := t.status.Joined() || t.status.Acquiring()
-		base.Assert(!pastUnsent || !isSent || t.isStealing() || t.isHeldBack() || t.status.Repeated(), "unsent waiters are the last in their line")
+		hasJoined := t.backend().tickets[t.Seq] == t
+		base.Assert(!pastUnsent || !hasJoined || t.status.Repeated() || t.backend().guarded(), "no join overtakes an unsent waiter")
 	}
 	base.Assert(pastUnsent || ln.unsent == nil, "the first unsent waiter is in its line")
 	willRecheck := ln.waitState != nil && !ln.waitState.recheckAt.IsZero() && !ln.waitState.firesAt.IsZero()

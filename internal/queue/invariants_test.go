@@ -13,7 +13,7 @@ import (
 func TestViolatedInvariantsPanic(t *testing.T) {
 	for invariant, violate := range map[string]func(be *Backend, waiter *ticket){
 		"a line with waiters will be woken":         func(_ *Backend, waiter *ticket) { waiter.line.waitState.recheckAt = time.Time{} },
-		"unsent waiters are the last in their line": func(_ *Backend, waiter *ticket) { waiter.line.unsent = waiter },
+		"no join overtakes an unsent waiter": func(_ *Backend, waiter *ticket) { waiter.line.unsent = waiter },
 		"a line with waiters is in its slot":        func(_ *Backend, waiter *ticket) { clear(waiter.line.slot.lines) },
 		"a local handover's tokens increase": func(be *Backend, waiter *ticket) {
 			now := time.Now()
