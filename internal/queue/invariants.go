@@ -39,8 +39,8 @@ func (ln *line) check() {
 	pastUnsent := false
 	for t := ln.first(); t != nil; t = t.next() {
 		pastUnsent = pastUnsent || t == ln.unsent
-		hasJoined := t.backend().tickets[t.Seq] == t
-		base.Assert(!pastUnsent || !hasJoined || t.status.Repeated() || t.backend().guarded(), "no join overtakes an unsent waiter")
+		overtakes := pastUnsent && t.hasSentJoin() && !ln.unsent.hasSentJoin()
+		base.Assert(!overtakes || t.status.Repeated() || t.backend().guarded(), "no join overtakes an unsent waiter")
 	}
 	base.Assert(pastUnsent || ln.unsent == nil, "the first unsent waiter is in its line")
 	willRecheck := ln.waitState != nil && !ln.waitState.recheckAt.IsZero() && !ln.waitState.firesAt.IsZero()
@@ -49,6 +49,8 @@ func (ln *line) check() {
 	}
 	base.Assert(ln.Length == 0 || willRecheck || ln.acquiring > 0 || ln.delaysJoins(), "a line with waiters will be woken")
 }
+
+func (t *ticket) hasSentJoin() bool { return t.backend().tickets[t.Seq] == t }
 
 func (h *localHandover) check() {
 	if len(h.Members) > base.MaxChecked {

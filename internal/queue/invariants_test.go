@@ -12,9 +12,14 @@ import (
 
 func TestViolatedInvariantsPanic(t *testing.T) {
 	for invariant, violate := range map[string]func(be *Backend, waiter *ticket){
-		"a line with waiters will be woken":         func(_ *Backend, waiter *ticket) { waiter.line.waitState.recheckAt = time.Time{} },
-		"no join overtakes an unsent waiter": func(_ *Backend, waiter *ticket) { waiter.line.unsent = waiter },
-		"a line with waiters is in its slot":        func(_ *Backend, waiter *ticket) { clear(waiter.line.slot.lines) },
+		"a line with waiters will be woken": func(_ *Backend, waiter *ticket) { waiter.line.waitState.recheckAt = time.Time{} },
+		"no join overtakes an unsent waiter": func(be *Backend, waiter *ticket) {
+			ln := waiter.line
+			later := addUnsent(be, ln)
+			delete(be.tickets, waiter.Seq)
+			ln.unsent, be.tickets[later.Seq] = waiter, later
+		},
+		"a line with waiters is in its slot": func(_ *Backend, waiter *ticket) { clear(waiter.line.slot.lines) },
 		"a local handover's tokens increase": func(be *Backend, waiter *ticket) {
 			now := time.Now()
 			be.hold(waiter, 5, now.Add(waiter.TTL), now)

@@ -15,8 +15,8 @@ import (
 //   - at most one batch of a line's acquires is in flight, and newcomers are held back until it is answered, so that
 //     they join the queue in the order in which they called;
 //   - within that batch, a join that is refused or lost is not overtaken: see op.pendingJoinAhead;
-//   - no waiter behind an unsent one has sent a join, unless its request was repeated or it has had the key under the
-//     restart guard. A steal or a sharer's claim may be in flight there;
+//   - no join overtakes an unsent waiter, unless that waiter has had its turn and got the key too late, a request was
+//     repeated, or the restart guard holds back a later caller;
 //   - a line with waiters has recheckAt set, has an acquire in flight, delays its joins, or is rechecked after a local
 //     handover's call, so no wake-up is lost for good;
 //   - a line stays in its slot while it has waiters or acquires in flight, and for lock.ContentionMemory after its key was
