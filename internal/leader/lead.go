@@ -64,8 +64,8 @@ func (e *Elections) Lead(ctx context.Context, fn func(ctx context.Context) error
 				e.alertFailing(l, last)
 			}
 		}
-		if time.Since(began) > pipeline.MaxPause {
-			pause = 0 // the attempt lasted a while, so the backoff restarts
+		if time.Since(began) > pipeline.MaxPause || errors.Is(l.Err(), errs.ErrBroken) {
+			pause = 0 // the attempt lasted a while, or did not fail by itself, so the backoff restarts
 		}
 		pause = pipeline.NextPause(pause)
 		select {

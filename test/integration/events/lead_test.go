@@ -278,3 +278,27 @@ func TestPausedLeaderDetectsTheLossOnResume(t *testing.T) {
 	require.NoError(t, harness.Receive(t, result))
 	require.Greater(t, c.Hear("leads a "), first) // as many digits
 }
+
+// The backoff is for campaigns and terms that fail by themselves. Here it would leave the key without a leader.
+func TestLeaderThatIsBrokenRepeatedlyReturnsPromptly(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		leading, stop := context.WithCancel(ctx)
+		terms, result := make(chan string), make(chan error)
+		go func() {
+			result <- b.Manager.Lead(leading, "key", time.Minute, func(term context.Context) error {
+				terms <- harness.ManagerID(redislock.FromContext(term))
+				<-term.Done()
+				return nil
+			})
+		}()
+		id, began := <-terms, time.Now()
+		for range 10 {
+			require.NoError(t, b.Manager.Break(ctx, "key", id))
+			id = <-terms
+		}
+		took := time.Since(began)
+		stop()
+		<-result
+		require.Less(t, took, 5*time.Second)
+	})
+}
