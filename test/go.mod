@@ -27,7 +27,7 @@ require (
 
 require (
 	github.com/redis/go-redis/v9 v9.19.0
-	github.com/redislock/redislock v0.0.0-20261230032205-e7e1a62ce1b9
+	github.com/redislock/redislock v0.0.0-20261230060052-50f24d9c4cb1
 	github.com/yuin/gopher-lua v1.1.1
 )
 

@@ -8,7 +8,7 @@ replace github.com/redislock/redislock => ../..
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/redislock/redislock v0.0.0-20261230032205-e7e1a62ce1b9
+	github.com/redislock/redislock v0.0.0-20261230060052-50f24d9c4cb1
 )
 
 require (
