@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261230060052-50f24d9c4cb1
-	github.com/redislock/redislock/ui v0.0.0-20261230032402-f4587b6473de
+	github.com/redislock/redislock/ui v0.0.0-20261230060812-d2d78bbb9a7f
 )
 
 require (
