@@ -248,7 +248,8 @@ func (m *mix) checkSteal(b *breaking) {
 	i := slices.IndexFunc(m.holdings, func(t *holding) bool {
 		return t.key == b.key && t.mode == redislock.Exclusive && b.names(t.claim) && !t.vague && errors.Is(t.loss, redislock.ErrBroken)
 	})
-	if i < 0 || isOfContext(thief.err) {
+	// A thief may reach its own time limit while the steal is in flight.
+	if i < 0 || isOfContext(thief.err) || thief.err != nil && strings.Contains(thief.err.Error(), "its turn did not come within") {
 		return
 	}
 	victim := m.holdings[i]
