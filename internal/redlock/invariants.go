@@ -23,7 +23,8 @@ func (be *Backend) checkInvariants() {
 		if !ok {
 			continue
 		}
-		base.Assert(be.lines[cand.Key] == cand.line, "a held lock's line is registered")
+		// An earlier holder may not know yet that it has lost the key, and outlast its line.
+		base.Assert(cand.line.Holder != l || be.lines[cand.Key] == cand.line, "the latest holder's line is registered")
 		for i, n := range be.Servers {
 			st := &cand.ballot.nodes[i]
 			base.Assert(st.op != nil || st.next == nil, "a request waits only behind one that is in flight")

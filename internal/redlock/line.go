@@ -9,7 +9,7 @@ import (
 
 // A line has the callers of this manager that wait for one key. Only the first of them competes with other managers.
 //
-// Invariant: the backend has a line for as long as somebody here waits for its key, tries for it or holds it, and for
+// Invariant: the backend has a line for as long as somebody here waits for its key, tries for it or is its latest holder, and for
 // lock.ContentionMemory after the key was last found taken.
 type line struct {
 	lock.Line
