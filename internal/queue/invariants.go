@@ -44,9 +44,7 @@ func (ln *line) check() {
 	}
 	base.Assert(pastUnsent || ln.unsent == nil, "the first unsent waiter is in its line")
 	willRecheck := ln.waitState != nil && !ln.waitState.recheckAt.IsZero() && !ln.waitState.firesAt.IsZero()
-	if t := ln.firstInQueue(); ln.recheckAgain && t != nil && t.status.Acquiring() { // in a local handover's call
-		willRecheck = true
-	}
+	willRecheck = willRecheck || ln.recheckAgain // after a local handover's call, even if the waiter that it is about has left
 	base.Assert(ln.Length == 0 || willRecheck || ln.acquiring > 0 || ln.delaysJoins(), "a line with waiters will be woken")
 }
 
