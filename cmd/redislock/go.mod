@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261230064736-3b4276734c45
-	github.com/redislock/redislock/ui v0.0.0-20261230060812-d2d78bbb9a7f
+	github.com/redislock/redislock/ui v0.0.0-20261230064738-94f4aa9d6e15
 )
 
 require (
