@@ -95,22 +95,30 @@ func (s *shard) addRefresh(b *batch, t *ticket) {
 	}
 }
 
+// decodeCheck decodes the reply to a check. An error that rules out the guard on this server becomes errNoHistory or
+// errNotOneServer.
+func (s *shard) decodeCheck(reply any, err error) (r protocol.HistoryReply, _ error) {
+	switch failure := protocol.Classify(err); {
+	case failure == protocol.NoScript:
+		s.ForgetScripts()
+		return r, err
+	case protocol.IsCrossSlot(err), s.proxied, err == nil && s.identity.known && !s.identity.inOrder:
+		return r, errNotOneServer
+	case err == nil:
+		if r, err = protocol.DecodeHistory(reply); err == nil {
+			return r, nil
+		}
+	case failure != protocol.Final:
+		return r, err
+	}
+	return r, errs.Causes(errNoHistory, protocol.RedactArgs(err))
+}
+
 // readCheck records the reply to a check, or its failure.
 func (s *shard) readCheck(c *check, reply any, err error, sent, now time.Time) {
 	be := s.backend
 	var r protocol.HistoryReply
-	if c.err = err; err == nil {
-		r, err = protocol.DecodeHistory(reply)
-	}
-	switch failure := protocol.Classify(c.err); {
-	case failure == protocol.NoScript:
-		s.ForgetScripts()
-	case protocol.IsCrossSlot(err), s.proxied, s.identity.known && !s.identity.inOrder && c.err == nil:
-		c.err = errNotOneServer
-	case failure == protocol.Final, c.err == nil && err != nil:
-		c.err = errs.Causes(errNoHistory, protocol.RedactArgs(err))
-	}
-	if c.showsUnsupportedServer() {
+	if r, c.err = s.decodeCheck(reply, err); c.showsUnsupportedServer() {
 		be.AlertLater(slog.LevelError, "", "no lock can be acquired", "error", c.err)
 	}
 	if c.err != nil {
@@ -164,7 +172,7 @@ func (be *Backend) passesGuard(o *op, s *shard, now time.Time) bool {
 // holdBackGrant keeps a caller waiting although it has the key, until the line is next rechecked. Should it lose the key,
 // it is the first in the queue.
 func (be *Backend) holdBackGrant(t *ticket, c *check, now time.Time) {
-	ln, wait := t.line, min(c.left, max(t.TTL/3, minRefreshInterval))
+	ln, wait := t.line, min(c.left, max(t.TTL/lock.RenewalsPerTTL, minRefreshInterval))
 	if t.isStealing() {
 		t.StopStealing()
 	}
