@@ -5,15 +5,23 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/redislock/redislock/internal/protocol"
 )
+
+type departure struct {
+	slot int
+	from *server
+}
 
 // A cluster imitates how Redis 7 spreads keys over masters. All nodes learn of a change at once.
 type cluster struct {
 	masters []*server
 	moved   map[int]int // the slots that have left the range of their first master, and the index of the present one
 	moving  map[int]int // the slots that migrate, and the index of the master that imports them
+
+	departures map[departure]time.Duration // when a slot last left a server
 
 	// A sweep of the guard takes seconds of real time. Without one, it seems that another manager has claimed it, and died.
 	sweeps bool

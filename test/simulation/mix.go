@@ -94,7 +94,8 @@ func (m *mix) prepare(seed uint64) {
 
 	m.masters = make([]*server, map[topology]int{oneServer: 1, inCluster: 3, inQuorum: 3}[m.topology])
 	if m.topology == inCluster {
-		m.cluster = &cluster{masters: m.masters, moved: make(map[int]int), moving: make(map[int]int)}
+		m.cluster = &cluster{masters: m.masters, moved: make(map[int]int), moving: make(map[int]int),
+			departures: make(map[departure]time.Duration)}
 		m.cluster.sweeps = m.forgets && r.IntN(25) == 0
 	}
 	ahead := time.Duration(m.net.start.UnixNano()) + upTo(r, 2*time.Hour) - time.Hour

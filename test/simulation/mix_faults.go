@@ -279,7 +279,11 @@ func (m *mix) moveSlotOf(lock string, r *rand.Rand) {
 	if _, moves := c.moving[slot]; moves || slices.ContainsFunc(m.masters, func(s *server) bool { return s.alone || s.down }) {
 		return
 	}
-	c.moving[slot] = (c.indexOf(slot) + 1 + r.IntN(2)) % len(m.masters)
+	to := (c.indexOf(slot) + 1 + r.IntN(2)) % len(m.masters)
+	if left, ok := c.departures[departure{slot, m.masters[to]}]; ok && !m.guarded && m.lostWrites(left, m.now()) {
+		return // the server cannot tell that the slot was away, so readers would keep an old token: see docs/limits.md
+	}
+	c.moving[slot], c.departures[departure{slot, m.masters[c.indexOf(slot)]}] = to, m.now()
 	m.story.add("FAULT slot %d begins to move to server %d", slot, m.masters[c.moving[slot]].number)
 	longest := pick(r, 2*time.Millisecond, 10*time.Millisecond, 100*time.Millisecond)
 	var step func()
