@@ -19,12 +19,26 @@ type exchange struct {
 	*Config
 	w       http.ResponseWriter
 	r       *http.Request
+	body    []byte // of r, which has been read
 	caller  string
 	request string // its digest
 }
 
+// withRequest calls f with a copy of the request whose body can be read from the start. It removes the temporary files
+// of a form that f has parsed, which net/http does only for the original.
+func (x *exchange) withRequest(ctx context.Context, f func(*http.Request)) {
+	r := x.r.WithContext(ctx)
+	r.Body = io.NopCloser(bytes.NewReader(x.body))
+	defer func() {
+		if form := r.MultipartForm; form != nil && form != x.r.MultipartForm {
+			_ = form.RemoveAll()
+		}
+	}()
+	f(r)
+}
+
 // carryOut calls the handler under the key's lock, unless an answer is stored by then.
-func (x *exchange) carryOut(k key, body []byte, next http.Handler) {
+func (x *exchange) carryOut(k key, next http.Handler) {
 	held, err := x.lock(k)
 	if errors.As(err, new(*redislock.HeldError)) {
 		x.refuse(x.w, http.StatusConflict, "A request with this Idempotency-Key is under way", "")
@@ -49,10 +63,8 @@ func (x *exchange) carryOut(k key, body []byte, next http.Handler) {
 		x.unavailable(x.w, x.r, err)
 		return
 	}
-	r := x.r.WithContext(ctx)
-	r.Body = io.NopCloser(bytes.NewReader(body))
 	recorded := newRecorder(x.w)
-	next.ServeHTTP(recorded, r)
+	x.withRequest(ctx, func(r *http.Request) { next.ServeHTTP(recorded, r) })
 	a := recorded.answer(x.request)
 	a.Service = x.service()
 	switch lost := held.err(); {

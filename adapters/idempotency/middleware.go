@@ -29,7 +29,7 @@ type Config struct {
 
 	// Caller identifies the sender of a request, for example by the ID of the logged-in user. It must return the same
 	// value when the request is resent. Callers never get the response to another caller's request, even if they know
-	// or guess the key. Caller is required.
+	// or guess the key. Caller may read the body, and is required.
 	Caller func(*http.Request) string
 
 	Lifetime time.Duration // how long a response is stored; default 24 h
@@ -71,7 +71,7 @@ func (c *Config) logger() *slog.Logger {
 // same key is still running after Wait, 413 if the body is too large, 422 if the key belongs to a different request,
 // and 503 if Redis cannot be reached. These responses are application/problem+json, and the handler is not called.
 // Requests with a method that changes nothing pass through unchanged, as do requests without a key unless one is
-// Required.
+// Required. Outer middleware that reads the body must restore it, or requests that differ only there count as the same.
 //
 // The handler sees the headers that outer middleware has set; only its changes to them are stored and replayed. Its
 // response is sent when it is complete; it cannot be flushed earlier.
@@ -127,7 +127,8 @@ func (c *Config) serve(w http.ResponseWriter, r *http.Request, next http.Handler
 		c.refuse(w, status, "The body cannot be read", err.Error())
 		return
 	}
-	x := &exchange{Config: c, w: w, r: r, caller: c.Caller(r), request: digest(r.Method, r.URL.RequestURI(), string(body))}
+	x := &exchange{Config: c, w: w, r: r, body: body, request: digest(r.Method, r.URL.RequestURI(), string(body))}
+	x.withRequest(r.Context(), func(r *http.Request) { x.caller = c.Caller(r) })
 	if x.replay(lines[:1]) { // most retries end here; an earlier release may have accepted a key that is malformed
 		return
 	}
@@ -136,5 +137,5 @@ func (c *Config) serve(w http.ResponseWriter, r *http.Request, next http.Handler
 		c.refuse(w, http.StatusBadRequest, "The Idempotency-Key is malformed", err.Error())
 		return
 	}
-	x.carryOut(k, body, next)
+	x.carryOut(k, next)
 }
