@@ -29,6 +29,7 @@ type Count struct {
 	Began     time.Time     // a time before the vote's first request was sent
 	TTL       time.Duration // the lock's TTL
 	LeaseLeft time.Duration // what remains of the lease being extended; for a new lock, TTL
+	IsRenewal bool          // the vote is on an extension that no caller waits for
 	Token     int64         // the proposed token; once a majority has agreed, the lock's token
 	Agreed    bool          // a majority has agreed, and has to confirm the token
 	Lost      bool          // no majority can agree any more
@@ -40,6 +41,10 @@ const (
 
 	// MaxWait bounds how long a vote waits for a majority to answer.
 	MaxWait = time.Second
+
+	// maxRenewalWait replaces MaxWait for a renewal, where giving up on a slow majority would cost the lock. It is as
+	// long as a connection waits for a reply.
+	maxRenewalWait = 5 * time.Second
 )
 
 // Timeout returns how long a node may take to answer before the other nodes decide without it. The result is far less
@@ -50,7 +55,13 @@ func Timeout(ttl time.Duration) time.Duration {
 
 // WaitLimit returns how long an undecided vote waits for the nodes: a third of the lease, so that a lease of a few
 // round trips is enough. For an extension it is a third of the remaining lease, which leaves time for a retry.
-func (c *Count) WaitLimit() time.Duration { return min(c.TTL/3, c.LeaseLeft/3, MaxWait) }
+func (c *Count) WaitLimit() time.Duration {
+	most := MaxWait
+	if c.IsRenewal {
+		most = maxRenewalWait
+	}
+	return min(c.TTL/3, c.LeaseLeft/3, most)
+}
 
 // KeepsWaiting reports whether an undecided vote should keep waiting. A majority that has agreed gets the same time again
 // to confirm the token.

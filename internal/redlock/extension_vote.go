@@ -27,7 +27,7 @@ type extension struct {
 func (be *Backend) voteOnExtension(ext *extension) *vote {
 	// A retry waits for all nodes, even unresponsive ones, because the others were not enough for the first attempt.
 	v := be.newVote(ext.candidate, func(node int) bool { return ext.attempts == 0 && ext.candidate.ballot.isHeldOn(node) })
-	v.extension, v.ops = ext, make([]*op, len(be.Servers))
+	v.extension, v.IsRenewal, v.ops = ext, ext.IsRenewal, make([]*op, len(be.Servers))
 	for i, n := range be.Servers {
 		v.ops[i] = &op{
 			kind: opNodeExtend, candidate: ext.candidate, vote: v, node: i,

@@ -133,3 +133,31 @@ func TestQuorumConfirmsTokensOnASlowNetwork(t *testing.T) {
 		}
 	})
 }
+
+// A renewal counts although the majority takes longer than a caller would wait for it.
+func TestQuorumRenewsThroughASlowMajority(t *testing.T) {
+	const slow = 2 * time.Second
+	for name, degrade := range map[string]func(ways []*harness.Way){
+		"all nodes are slow": func(ways []*harness.Way) {
+			for _, w := range ways {
+				w.Delay.Store(int64(slow))
+			}
+		},
+		"one is down, one is slow": func(ways []*harness.Way) {
+			ways[0].GoAway()
+			ways[1].Delay.Store(int64(slow))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+				p := q.Process()
+				l := harness.Acquire(t, p.LockManager, "key", 30*time.Second, redislock.WithAutoRenew(time.Hour))
+				time.Sleep(time.Second)
+				degrade(p.Ways)
+				time.Sleep(2 * time.Minute)
+				require.NoError(t, l.Err())
+				require.NoError(t, l.Unlock())
+			})
+		})
+	}
+}
