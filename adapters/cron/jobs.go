@@ -28,10 +28,16 @@ type Jobs struct {
 // In a quorum, [redislock.LockManager.Shutdown] waits until a minute after this instance last started a job. Close does
 // not, and no instance needs that wait.
 //
-// Any error matches [redislock.ErrInvalidArgument].
+// Any error matches [redislock.ErrInvalidArgument]. A run is recorded with a lease of a minute, so New refuses a manager
+// whose [redislock.WithRestartGuard] is shorter.
 func New(ctx context.Context, c *cron.Cron, locks *redislock.LockManager, log cron.Logger) (*Jobs, error) {
 	if ctx == nil || c == nil || locks == nil || log == nil {
 		return nil, fmt.Errorf("cronlock: %w: context, cron, lock manager and logger are all needed", redislock.ErrInvalidArgument)
+	}
+	ended, cancel := context.WithCancel(ctx)
+	cancel() // so that the call only checks its arguments
+	if err := locks.Lock(ended, "job", remembered).Wait().Err; errors.Is(err, redislock.ErrInvalidArgument) {
+		return nil, fmt.Errorf("cronlock: no job could run: %w", err)
 	}
 	return &Jobs{ctx, c, locks, log, time.Now}, nil
 }

@@ -15,6 +15,8 @@ import (
 	"github.com/redislock/redislock/internal/adaptertest"
 	"github.com/redislock/redislock/internal/redistest"
 	"github.com/redislock/redislock/redislocktest"
+
+	cronlock "github.com/redislock/redislock/adapters/cron"
 )
 
 // once is a schedule with one time.
@@ -155,4 +157,34 @@ func (p pausing) Next(t time.Time) time.Time {
 		time.Sleep(2 * time.Minute)
 	}
 	return p.once.Next(t)
+}
+
+func TestRestartGuardThatRefusesEveryRunIsReportedAtTheStart(t *testing.T) {
+	t.Parallel()
+	client := redistest.Start(t).Client(nil)
+	for guard, want := range map[time.Duration]error{30 * time.Second: redislock.ErrInvalidArgument, time.Minute: nil} {
+		locks := adaptertest.Manager(t, client, redislock.WithRestartGuard(guard))
+		_, err := cronlock.New(t.Context(), cron.New(), locks, cron.DiscardLogger)
+		require.ErrorIs(t, err, want, guard)
+	}
+}
+
+// A restart guard of a minute would refuse a longer lease, and the manager would report a loss for each run.
+func TestQuorumRecordsARunWithLeasesOfAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes, begin := adaptertest.MemoryNodes(t), time.Now()
+		locks, err := redislock.NewQuorumManager(nodes)
+		require.NoError(t, err)
+		defer locks.Close()
+		require.Empty(t, runDue(t, locks, begin, func(context.Context) {}))
+		for range 59 {
+			time.Sleep(time.Second)
+			left := nodes[0].PTTL(t.Context(), "report@2000-01-01T00:00:00Z").Val()
+			require.Positive(t, left)
+			require.LessOrEqual(t, left, time.Minute)
+		}
+		require.NoError(t, locks.Shutdown(t.Context()))
+		require.Equal(t, time.Minute, time.Since(begin))
+		require.Zero(t, locks.Stats().Expired)
+	})
 }

@@ -61,15 +61,17 @@ func take(ctx context.Context, locks *redislock.LockManager, name string, tick t
 		_ = mark.Unlock() // if this fails, the lease ends soon anyway
 		return nil, err
 	}
-	leave(ctx, mark)
+	leave(mark)
 	return lock, nil
 }
 
 // leave lets a mark stay in Redis for its lease, without the manager's Shutdown waiting for it. A quorum cannot do
-// that. There the mark is released in time, and its lease is extended so that the manager does not report a loss.
-func leave(ctx context.Context, mark *redislock.Lock) {
+// that. There the mark is released in time, and its lease is renewed once so that the manager does not report a loss.
+func leave(mark *redislock.Lock) {
 	if err := mark.Detach(); errors.Is(err, redislock.ErrInvalidArgument) {
 		time.AfterFunc(remembered, func() { _ = mark.Unlock() })
-		_ = mark.Extend(ctx, remembered+remembered/4) // if this fails, the mark still lasts long enough
+		time.AfterFunc(remembered/4, func() {
+			_ = mark.Extend(context.Background(), remembered) // if this fails, the mark still lasts long enough
+		})
 	}
 }

@@ -56,9 +56,7 @@ func NewElector(locks *redislock.LockManager, key string) (*Elector, error) {
 	if locks == nil {
 		return nil, invalid("the lock manager is nil")
 	}
-	ended, cancel := context.WithCancel(context.Background())
-	cancel() // so that the call only checks its arguments
-	if err := locks.Lock(ended, key, lease).Wait().Err; errors.Is(err, redislock.ErrInvalidArgument) {
+	if err := check(locks, key, lease); err != nil {
 		return nil, err
 	}
 	ctx, resign := context.WithCancel(context.Background())

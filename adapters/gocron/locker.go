@@ -39,13 +39,17 @@ var _ gocron.Locker = (*Locker)(nil)
 // In a quorum, [redislock.LockManager.Shutdown] waits until minHold after this instance last started a job. Close does
 // not, and no instance needs that wait.
 //
-// Any error matches [redislock.ErrInvalidArgument].
+// Any error matches [redislock.ErrInvalidArgument]. The leases are 15 s and minHold, so NewLocker refuses a manager whose
+// [redislock.WithRestartGuard] is shorter than either.
 func NewLocker(locks *redislock.LockManager, minHold time.Duration) (*Locker, error) {
 	switch {
 	case locks == nil:
 		return nil, invalid("the lock manager is nil")
 	case minHold < 4*time.Millisecond:
 		return nil, invalid("the shortest hold is %v: want 4ms or more", minHold)
+	}
+	if err := check(locks, "job", max(lease, minHold)); err != nil {
+		return nil, fmt.Errorf("gocronlock: no job could run: %w", err)
 	}
 	return &Locker{locks: locks, minHold: minHold, running: make(map[string]*redislock.Lock)}, nil
 }

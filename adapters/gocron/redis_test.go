@@ -12,6 +12,7 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/internal/redistest"
 	"github.com/redislock/redislock/redislocktest"
 
 	gocronlock "github.com/redislock/redislock/adapters/gocron"
@@ -112,5 +113,41 @@ func TestJobIsCancelledDuringALongOutage(t *testing.T) {
 		begin := time.Now()
 		require.ErrorIs(t, <-told, redislock.ErrLost)
 		require.LessOrEqual(t, time.Since(begin), 15*time.Second)
+	})
+}
+
+func TestRestartGuardThatRefusesEveryRunIsReportedAtTheStart(t *testing.T) {
+	t.Parallel()
+	client := redistest.Start(t).Client(nil)
+	for _, c := range []struct {
+		guard, minHold time.Duration
+		want           error
+	}{
+		{30 * time.Second, 30 * time.Second, nil},
+		{30 * time.Second, time.Minute, redislock.ErrInvalidArgument},
+		{10 * time.Second, time.Second, redislock.ErrInvalidArgument},
+	} {
+		_, err := gocronlock.NewLocker(adaptertest.Manager(t, client, redislock.WithRestartGuard(c.guard)), c.minHold)
+		require.ErrorIs(t, err, c.want, "%+v", c)
+	}
+}
+
+// A restart guard of minHold would refuse a longer lease, and the manager would report a loss for each run.
+func TestQuorumRecordsARunWithLeasesOfMinHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes, begin := adaptertest.MemoryNodes(t), time.Now()
+		locks, err := redislock.NewQuorumManager(nodes)
+		require.NoError(t, err)
+		defer locks.Close()
+		require.NoError(t, <-runLocked(t, locks, func() {}))
+		for range 119 {
+			time.Sleep(time.Second)
+			left := nodes[0].PTTL(t.Context(), "report:started").Val()
+			require.Positive(t, left)
+			require.LessOrEqual(t, left, 2*time.Minute)
+		}
+		require.NoError(t, locks.Shutdown(t.Context()))
+		require.Equal(t, 2*time.Minute, time.Since(begin))
+		require.Zero(t, locks.Stats().Expired)
 	})
 }

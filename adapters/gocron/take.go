@@ -16,6 +16,16 @@ const (
 	minQuorumLease = 5 * time.Millisecond
 )
 
+// check returns an error if the manager refuses every lock with this key and TTL. It does not contact Redis.
+func check(locks *redislock.LockManager, key string, ttl time.Duration) error {
+	ended, cancel := context.WithCancel(context.Background())
+	cancel() // so that the call only checks its arguments
+	if err := locks.Lock(ended, key, ttl).Wait().Err; errors.Is(err, redislock.ErrInvalidArgument) {
+		return err
+	}
+	return nil
+}
+
 // take acquires a job's lock for one run. It fails if another instance holds the lock, or acquired it less than minHold
 // ago.
 //
@@ -30,15 +40,17 @@ func take(ctx context.Context, locks *redislock.LockManager, name string, minHol
 		_ = mark.Unlock() // if this fails, the lease ends soon anyway
 		return nil, err
 	}
-	leave(ctx, mark, minHold)
+	leave(mark, minHold)
 	return lock, nil
 }
 
 // leave lets a mark stay in Redis for its lease, d, without the manager's Shutdown waiting for it. A quorum cannot do
-// that. There the mark is released after d, and its lease is extended so that the manager does not report a loss.
-func leave(ctx context.Context, mark *redislock.Lock, d time.Duration) {
+// that. There the mark is released after d, and its lease is renewed once so that the manager does not report a loss.
+func leave(mark *redislock.Lock, d time.Duration) {
 	if err := mark.Detach(); errors.Is(err, redislock.ErrInvalidArgument) {
 		time.AfterFunc(d, func() { _ = mark.Unlock() })
-		_ = mark.Extend(ctx, d+d/4) // if this fails, the mark still lasts for d
+		time.AfterFunc(d/4, func() {
+			_ = mark.Extend(context.Background(), d) // if this fails, the mark still lasts for d
+		})
 	}
 }

@@ -93,16 +93,22 @@ func restricted(t *testing.T) Instances {
 	}
 }
 
-// SplitQuorum returns a manager on three in-memory nodes, of which two have each of the keys under different values.
-// Nobody holds such a key, and nobody can win it.
-func SplitQuorum(t testing.TB, keys ...string) *redislock.LockManager {
+// MemoryNodes returns the clients of three in-memory nodes, for a quorum.
+func MemoryNodes(t testing.TB) (clients []redis.UniversalClient) {
 	t.Helper()
-	var clients []redis.UniversalClient
 	for _, name := range []string{"a", "b", "c"} {
 		client := redislocktest.New(t).Client()
 		client.Options().Addr = name + ".test:1" // never dialed; a quorum refuses equal addresses
 		clients = append(clients, client)
 	}
+	return clients
+}
+
+// SplitQuorum returns a manager on three in-memory nodes, of which two have each of the keys under different values.
+// Nobody holds such a key, and nobody can win it.
+func SplitQuorum(t testing.TB, keys ...string) *redislock.LockManager {
+	t.Helper()
+	clients := MemoryNodes(t)
 	for _, key := range keys {
 		for i, value := range []string{"one", "another"} {
 			if err := clients[i].Set(t.Context(), key, value, 0).Err(); err != nil {
