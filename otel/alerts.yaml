@@ -4,7 +4,12 @@ groups:
   - name: redislock
     rules:
       - alert: RedislockLost
-        expr: sum by (redislock_class, redislock_cause) (increase(redislock_losses_total[10m])) > 0
+        # The series of a class begin with its first lock, and increase misses what they count before their first scrape.
+        expr: >-
+          sum by (redislock_class, redislock_cause) (
+            increase(redislock_losses_total[10m]) > 0
+            or (redislock_losses_total > 0 unless redislock_losses_total offset 10m)
+              and on (job, instance) redislock_requests offset 10m)
         labels:
           severity: critical
         annotations:
@@ -23,7 +28,11 @@ groups:
           description: redislock top shows the key and its holder, as does the log with WithSlowWait. Standbys of Lead do not count.
 
       - alert: RedislockDeadlocks
-        expr: sum by (redislock_class) (increase(redislock_deadlocks_total[1h])) > 0
+        expr: >-
+          sum by (redislock_class) (
+            increase(redislock_deadlocks_total[1h]) > 0
+            or (redislock_deadlocks_total > 0 unless redislock_deadlocks_total offset 1h)
+              and on (job, instance) redislock_requests offset 1h)
         labels:
           severity: warning
         annotations:
@@ -56,5 +65,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $value }} nodes of a quorum do not vote'
-          description: Locks keep working as long as a majority answers.
+          summary: '{{ $value }} nodes of a quorum do not vote, or masters hold new locks back'
+          description: >-
+            A quorum keeps working as long as a majority answers. Elsewhere this is the pause of the restart guard,
+            during which nobody gets a new lock on those masters.
