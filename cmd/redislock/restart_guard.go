@@ -54,8 +54,15 @@ func (t trial) restartGuard(ctx context.Context, info map[string]string) {
 	}
 
 	replicas, _ := strconv.Atoi(info["connected_slaves"])
-	if needed, err := strconv.Atoi(t.node.ConfigGet(ctx, "min-replicas-to-write").Val()["min-replicas-to-write"]); err == nil && needed < replicas && !t.cluster {
+	needed, err := strconv.Atoi(t.node.ConfigGet(ctx, "min-replicas-to-write").Val()["min-replicas-to-write"])
+	switch {
+	case err != nil || replicas == 0 || t.cluster:
+	case needed >= replicas:
+		t.add(t.name, check, warning, "min-replicas-to-write is %d, and no replica is to spare: once this master or a replica fails, "+
+			"no lock can be acquired or renewed until it is back. Add a replica, or lower the setting", needed)
+	case needed < max(replicas-1, 1):
 		t.add(t.name, check, warning, "after a partition this master may take writes beside its successor, which the guard does not cover: "+
-			"set min-replicas-to-write to %d, and min-replicas-max-lag well below down-after-milliseconds", replicas)
+			"with two replicas or more, set min-replicas-to-write to one less than the number of replicas, "+
+			"and min-replicas-max-lag well below down-after-milliseconds")
 	}
 }
