@@ -3,7 +3,6 @@ package fence
 import (
 	"context"
 	_ "embed"
-	"errors"
 	"strconv"
 	"strings"
 
@@ -66,7 +65,7 @@ func Eval(ctx context.Context, client redis.Scripter, resource string, token int
 	keys = append(keys[:len(keys):len(keys)], protocol.HighestOf(resource))
 	args = append(args[:len(args):len(args)], token)
 	reply, err := client.Eval(ctx, script, keys, args...).Result() // EVALSHA needs SHA-1, which FIPS 140 mode forbids
-	if errors.Is(err, redis.Nil) {
+	if protocol.Classify(err) == protocol.Empty {
 		return nil, nil
 	}
 	if err != nil {

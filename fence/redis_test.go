@@ -10,6 +10,7 @@ import (
 
 	"github.com/redislock/redislock/fence"
 	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/redistest"
 )
 
 func TestEvalWritesUnlessTheTokenIsStale(t *testing.T) {
@@ -43,6 +44,11 @@ func TestEvalWritesUnlessTheTokenIsStale(t *testing.T) {
 	require.Equal(t, []any{int64(2), int64(2), "two"}, reply)
 	_, err = fence.Eval(ctx, client, "a", high, `return redis.error_reply('STALE bread')`, nil)
 	require.EqualError(t, err, "STALE bread")
+}
+
+func TestEvalFailsIfNoSentinelKnowsTheMaster(t *testing.T) {
+	_, err := fence.Eval(ctx, redistest.UnknownMaster(t), "a", 1, `redis.call('SET', KEYS[1], 1)`, []string{"key"})
+	require.ErrorContains(t, err, "sentinels", "nothing was written")
 }
 
 // In a cluster all keys of a script must be in one slot. The key of the highest token is in the slot of the resource

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/redislock/redislock"
 )
 
@@ -122,10 +120,10 @@ func (l locks) release() {
 func (x *exchange) replay(spellings []string) (answered bool) {
 	a, err := x.find(x.r.Context(), x.caller, spellings)
 	switch {
-	case errors.Is(err, redis.Nil):
-		return false
 	case err != nil:
 		x.unavailable(x.w, x.r, err)
+	case a == nil:
+		return false
 	case a.Request != x.request:
 		x.refuse(x.w, http.StatusUnprocessableEntity, "This Idempotency-Key belongs to a different request", "")
 	default:

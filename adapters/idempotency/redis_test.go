@@ -65,6 +65,15 @@ func TestWrongPasswordIsLoggedAndNotShown(t *testing.T) {
 	requireOrder(t, send(h, "key", "tea"), 1, "tea")
 }
 
+// A Sentinel's nil does not say that no response is stored.
+func TestRequestIsRefusedIfNoSentinelKnowsTheStore(t *testing.T) {
+	t.Parallel()
+	var log adaptertest.Transcript
+	c := idempotency.Config{Locks: redislocktest.New(t).LockManager, Redis: redistest.UnknownMaster(t), Caller: nobody, Logger: log.Logger()}
+	requireProblem(t, send(behind(t, c, &shop{status: http.StatusCreated}), "key", "tea"), http.StatusServiceUnavailable, "")
+	require.Contains(t, log.String(), "sentinels")
+}
+
 func TestResponseIsStoredWhenRedisRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -28,7 +29,7 @@ func (c *Config) namesOf(caller, spelling string) []string {
 // service identifies those who share locks, and thus answers.
 func (c *Config) service() string { return digest(c.Locks.Prefix()) }
 
-// find returns this service's answer under the first of the spellings that has one, or fails with redis.Nil.
+// find returns this service's answer under the first of the spellings that has one, or nil.
 func (c *Config) find(ctx context.Context, caller string, spellings []string) (*answer, error) {
 	var names []string
 	for _, spelling := range spellings {
@@ -50,7 +51,7 @@ func (c *Config) find(ctx context.Context, caller string, spellings []string) (*
 			return a, nil
 		}
 	}
-	return nil, redis.Nil
+	return nil, nil
 }
 
 // get returns the values of those names that exist, in one round trip. ask adds the *redis.Cmd for a name.
@@ -60,18 +61,24 @@ func (c *Config) get(ctx context.Context, names []string, ask func(pipe redis.Pi
 		ask(pipe, name)
 	}
 	replies, err := pipe.Exec(ctx)
-	if err != nil && !errors.Is(err, redis.Nil) {
+	if err != nil && !isMissing(err) {
 		return nil, err
 	}
 	for _, reply := range replies {
 		switch value, err := reply.(*redis.Cmd).Text(); {
 		case err == nil:
 			values = append(values, value)
-		case !errors.Is(err, redis.Nil):
+		case !isMissing(err):
 			return nil, err
 		}
 	}
 	return values, nil
+}
+
+// isMissing reports whether the master has replied nil. A Sentinel that does not know the master replies nil too, which
+// go-redis wraps in its error.
+func isMissing(err error) bool {
+	return errors.Is(err, redis.Nil) && !strings.Contains(err.Error(), "all sentinels specified in configuration are unreachable")
 }
 
 // keep stores an answer. If a lost lock has led to two answers, the first one is found.

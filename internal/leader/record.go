@@ -67,7 +67,7 @@ func (r *redisRecord) read(ctx context.Context, verb, key string) (observation, 
 	reply, failure := pipeline.Call(ctx, policy, func(ctx context.Context) ([]any, error) {
 		return redis.NewCmdResult(r.run(ctx, "leader.lua", name, recordFields...)).Slice()
 	})
-	if errors.Is(failure, redis.Nil) {
+	if protocol.Classify(failure) == protocol.Empty {
 		return observation{}, nil
 	}
 	if failure != nil {

@@ -7,10 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/inspect"
+	"github.com/redislock/redislock/internal/protocol"
 )
 
 // InspectTimeout is how long Inspect waits for an answer.
@@ -80,7 +79,7 @@ func (nt *Notifier) callServers(ctx context.Context, request func() *inspect.Cal
 func noMajorityError(answers []serverAnswer) error {
 	var reasons []error
 	for i, a := range answers {
-		if a.err != nil && !errors.Is(a.err, redis.Nil) {
+		if protocol.Classify(a.err) > protocol.Empty {
 			if len(answers) == 1 {
 				return a.err
 			}

@@ -70,7 +70,8 @@ func Classify(err error) Failure {
 		return Unanswered
 	}
 	f := classifyReply(answer)
-	if errors.As(err, new(*setupError)) && (!f.Refused() || f == NoScript || f == Redirected) {
+	inSetup := errors.As(err, new(*setupError)) || strings.Contains(err.Error(), noMasterNamed)
+	if inSetup && (!f.Refused() || f == NoScript || f == Redirected) {
 		return Unsent // the error is about the connection, not the request
 	}
 	return f
@@ -79,6 +80,10 @@ func Classify(err error) Failure {
 // unhealthyTopology is the text of redis.ErrClusterTopologyUnhealthy, which go-redis has from 9.24 on. The client has
 // found the slot's master marked as failed, and has sent nothing.
 const unhealthyTopology = "redis: cluster topology contains a node that is not online"
+
+// noMasterNamed begins go-redis's error when no Sentinel has named the master. That error wraps their replies, and a
+// Sentinel that does not know the master replies nil. So an error that matches redis.Nil need not be Empty.
+const noMasterNamed = "redis: all sentinels specified in configuration are unreachable"
 
 func classifyReply(answer redis.Error) Failure {
 	if errors.Is(answer, redis.Nil) {

@@ -40,3 +40,10 @@ func (s *Sentinels) Client(change func(*redis.FailoverOptions)) *redis.Client {
 
 // Node returns a client of this server alone, which is closed with the test.
 func (s *Sentinels) Node(server *redisserver.Server) *redis.Client { return node(s.t, server) }
+
+// UnknownMaster starts a sentinel, and returns a client of a master that it does not know. The sentinel answers nil, so
+// each error of the client matches redis.Nil.
+func UnknownMaster(t testing.TB) *redis.Client {
+	t.Helper()
+	return StartSentinels(t, 0, 1).Client(func(o *redis.FailoverOptions) { o.MasterName, o.DialerRetries = "unknown", 1 })
+}

@@ -36,6 +36,18 @@ func heirOf(t *testing.T, s *redistest.Sentinels, victim *redisserver.Server) (h
 	}
 }
 
+// A Sentinel's nil is not the master's: it does not say that the key is free.
+func TestCallsFailIfNoSentinelKnowsTheMaster(t *testing.T) {
+	harness.Parallel(t)
+	manager := harness.NewManager(t, redistest.UnknownMaster(t))
+	_, err := manager.Leader(ctx, "key")
+	require.Error(t, err)
+	require.NotErrorIs(t, err, redislock.ErrNoLeader)
+	err = manager.ReleaseValue(ctx, "key", "value")
+	require.Error(t, err)
+	require.NotContains(t, err.Error(), "majority")
+}
+
 // kill -9 of the master under load: all go on with the new one, tokens rise, and a
 // line whose holder is still there keeps its order over all managers.
 func TestSentinelFailover(t *testing.T) {
