@@ -21,7 +21,8 @@ import (
 // are dropped, the client uses the first answer. If the hanging Sentinel still accepts connections, the client first
 // waits for up to two read timeouts, which only its options can shorten.
 
-// canDropSentinel says that this go-redis can drop a Sentinel while a lookup reads from it. 9.19 deadlocks in that case.
+// canDropSentinel says that this go-redis can drop a Sentinel while a lookup reads from it. 9.19 deadlocks in that case,
+// also when it drops the Sentinel by itself, and whatever its options are.
 var canDropSentinel = redis.Version() >= "9.22"
 
 // sentinelTimeout is how long a Sentinel has to name the master. It is also the pause between two checks, and the longest
@@ -37,7 +38,7 @@ type SentinelWatch struct {
 	recheck  bool // Check was called during a check
 }
 
-// Init prepares the watch of a client, which may be wrapped, and warns if the client's options make it slow to switch
+// Init prepares the watch of a client, which may be wrapped, and warns if its options or version make it slow to switch
 // Sentinels. It is called without the mutex.
 func (w *SentinelWatch) Init(b *base.Base, client redis.UniversalClient) {
 	w.base = b
@@ -45,13 +46,11 @@ func (w *SentinelWatch) Init(b *base.Base, client redis.UniversalClient) {
 		return
 	}
 	o, cluster := unwrappedOptions(client)
-	retries := o.MaxRetries
 	w.lookUp = func(ctx context.Context) error { return dialMaster(ctx, o) }
 	if cluster != nil {
-		retries = cluster.MaxRedirects // NewFailoverClusterClient puts MaxRetries there
 		w.lookUp = func(ctx context.Context) error { _, err := cluster.ClusterSlots(ctx); return err }
 	}
-	if o.ReadTimeout <= 0 || o.ReadTimeout > sentinelTimeout || retries > 0 && !canDropSentinel {
+	if o.ReadTimeout <= 0 || o.ReadTimeout > sentinelTimeout || !canDropSentinel {
 		b.Alert(slog.LevelWarn, "", "this Sentinel client may miss a failover if the master's machine hangs together with its Sentinel: "+
 			"set ReadTimeout to 1s and MaxRetries to -1 in redis.FailoverOptions, and use go-redis 9.22 or newer")
 	}

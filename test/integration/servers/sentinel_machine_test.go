@@ -31,7 +31,11 @@ func TestSentinelClientWithLongTimeoutsLogsAWarning(t *testing.T) {
 			return log.String()
 		}
 		require.Contains(t, logOf(redis.FailoverOptions{}), slowClientWarning, name)
-		require.NotContains(t, logOf(redis.FailoverOptions{ReadTimeout: time.Second, MaxRetries: -1}), slowClientWarning, name)
+		if advised := logOf(redis.FailoverOptions{ReadTimeout: time.Second, MaxRetries: -1}); redistest.GoRedisAtLeast(22) {
+			require.NotContains(t, advised, slowClientWarning, name)
+		} else {
+			require.Contains(t, advised, slowClientWarning, "%s: no option keeps this go-redis from deadlocking", name)
+		}
 	}
 }
 
