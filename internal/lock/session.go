@@ -6,7 +6,7 @@ import "slices"
 // another. Deadlock detection relies on this.
 //
 // A session has the locks that were acquired with its contexts, from their admission until they end. The cost of its
-// methods does not grow with their number. A session is guarded by the manager's mutex.
+// methods does not grow with their number, apart from parallel calls of Once. A session is guarded by the manager's mutex.
 type session struct {
 	manager *Table
 	first   *Lock         // the lock whose Context began the session; nil if Session began it
@@ -86,12 +86,22 @@ func (s *session) blockedOn() (wait *Lock) {
 		return wait
 	}
 	for l := range s.others.waiting {
+		if s.isLoadingFor(l) {
+			continue
+		}
 		if wait != nil {
 			return nil
 		}
 		wait = l
 	}
 	return wait
+}
+
+// isLoadingFor reports whether l is a call of Once whose key the session holds in another such call. The two run in
+// parallel, because a call from within the load is refused. So l is blocked only if that load is.
+func (s *session) isLoadingFor(l *Lock) bool {
+	isOnce := func(l *Lock) bool { return l.call == CallOnce }
+	return isOnce(l) && slices.ContainsFunc(s.heldOn(l.Key), isOnce)
 }
 
 // holdsAny reports whether the session currently holds a lock.

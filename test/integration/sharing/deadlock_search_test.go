@@ -141,6 +141,13 @@ func TestCycleThroughOnceInOneManager(t *testing.T) {
 	hold := func(key string, w work) work {
 		return func(ctx context.Context) error { return m.Do(ctx, key, time.Minute, w) }
 	}
+	inParallel := func(w work) work {
+		return func(ctx context.Context) error {
+			other := make(chan error)
+			go func() { other <- w(ctx) }()
+			return errors.Join(w(ctx), <-other)
+		}
+	}
 	const ms = time.Millisecond
 	for name, tt := range map[string]struct {
 		flows  []work
@@ -154,6 +161,10 @@ func TestCycleThroughOnceInOneManager(t *testing.T) {
 		"a load and a lock": {[]work{
 			hold("a", later(20*ms, load("b", nothing))), load("b", later(10*ms, hold("a", nothing))),
 		}, redislock.ErrDeadlock, 3 * time.Second},
+		"a load for which its session waits twice": {[]work{
+			load("a", inParallel(load("b", later(5*time.Second, hold("c", nothing))))),
+			hold("c", later(6*time.Second, hold("b", nothing))),
+		}, redislock.ErrDeadlock, 20 * time.Second},
 		"its own key": {[]work{
 			hold("a", later(10*ms, load("a", nothing))), later(ms, load("a", nothing)),
 		}, redislock.ErrReentrant, 100 * ms},
@@ -178,4 +189,25 @@ func TestCycleThroughOnceInOneManager(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A load fetches its parts in parallel, and two of them need the same slow entry.
+func TestParallelCallsOfOnceAreNoDeadlock(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		var loads atomic.Int32
+		get := func(context.Context) (int32, bool, error) { n := loads.Load(); return n, n > 0, nil }
+		load := func(context.Context) (int32, error) { time.Sleep(time.Minute); return loads.Add(1), nil }
+		_, err := redislock.Once(ctx, b.Manager, "page", time.Minute, get, func(ctx context.Context) (int32, error) {
+			results := make(chan error)
+			for range 2 {
+				go func() {
+					_, err := redislock.Once(ctx, b.Manager, "prices", time.Minute, get, load)
+					results <- err
+				}()
+			}
+			return 0, errors.Join(<-results, <-results)
+		})
+		require.NoError(t, err)
+		require.EqualValues(t, 1, loads.Load())
+	})
 }
