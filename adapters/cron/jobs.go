@@ -83,7 +83,7 @@ func (j *job) Run() {
 		j.log.Error(errLate, "not run", "job", j.name)
 		return
 	}
-	lock, err := take(j.ctx, j.locks, j.name, tick, j.now)
+	lock, err := j.take(tick)
 	switch {
 	case errors.As(err, new(*redislock.HeldError)): // ErrNotAcquired has other causes too, such as missing replicas
 		j.log.Info("left to another instance", "job", j.name, "planned", tick)

@@ -45,24 +45,41 @@ func (a aligned) Next(t time.Time) time.Time { return t.Truncate(a.Delay).Add(a.
 // take acquires a job's lock for the run scheduled at tick. It fails if another instance has started that run or is
 // still busy with an earlier one.
 //
-// A mark under a separate key records that the run has started. It is not released with the lock. now is the
-// instance's clock.
-func take(ctx context.Context, locks *redislock.LockManager, name string, tick time.Time, now func() time.Time) (*redislock.Lock, error) {
-	mark, err := locks.TryLock(ctx, name+"@"+tick.UTC().Format(time.RFC3339Nano), remembered)
+// A mark under a separate key records that the run has started. It is not released with the lock.
+func (j *job) take(tick time.Time) (*redislock.Lock, error) {
+	mark, err := j.try(tick, j.name+"@"+tick.UTC().Format(time.RFC3339Nano), remembered)
 	if err != nil {
 		return nil, err
 	}
-	if now().Sub(tick) > late+answer { // the process was paused, and an earlier mark may have expired
+	if j.now().Sub(tick) > late+answer { // the process was paused, and an earlier mark may have expired
 		_ = mark.Unlock()
 		return nil, errLate
 	}
-	lock, err := locks.TryLock(ctx, name, lease, redislock.WithAutoRenew(redislock.UntilUnlock))
+	lock, err := j.try(tick, j.name, lease, redislock.WithAutoRenew(redislock.UntilUnlock))
 	if err != nil {
 		_ = mark.Unlock() // if this fails, the lease ends soon anyway
 		return nil, err
 	}
 	leave(mark)
 	return lock, nil
+}
+
+// try is TryLock, repeated while Redis is silent, until the run is too late or the next one is due. If it then finds the
+// key taken, it returns the timeout: the holder may be a request that somebody has given up.
+func (j *job) try(tick time.Time, key string, ttl time.Duration, opts ...redislock.LockOption) (*redislock.Lock, error) {
+	lock, first := j.locks.TryLock(j.ctx, key, ttl, opts...)
+	for err := first; errors.Is(err, context.DeadlineExceeded) && j.ctx.Err() == nil && j.isCurrent(tick); {
+		if lock, err = j.locks.TryLock(j.ctx, key, ttl, opts...); err == nil {
+			return lock, nil
+		}
+	}
+	return lock, first
+}
+
+// isCurrent reports whether tick is the run that the job would start now.
+func (j *job) isCurrent(tick time.Time) bool {
+	latest, ok := due(j.schedule, j.now().In(j.cron.Location()))
+	return ok && latest.Equal(tick)
 }
 
 // leave lets a mark stay in Redis for its lease, without the manager's Shutdown waiting for it. A quorum cannot do

@@ -31,17 +31,31 @@ func check(locks *redislock.LockManager, key string, ttl time.Duration) error {
 //
 // A mark under a separate key records the recent start. It is not released with the lock.
 func take(ctx context.Context, locks *redislock.LockManager, name string, minHold time.Duration) (*redislock.Lock, error) {
-	mark, err := locks.TryLock(ctx, name+":started", max(minHold, minQuorumLease))
+	mark, err := try(ctx, locks, name+":started", max(minHold, minQuorumLease))
 	if err != nil {
 		return nil, err
 	}
-	lock, err := locks.TryLock(ctx, name, lease, redislock.WithAutoRenew(redislock.UntilUnlock))
+	lock, err := try(ctx, locks, name, lease, redislock.WithAutoRenew(redislock.UntilUnlock))
 	if err != nil {
 		_ = mark.Unlock() // if this fails, the lease ends soon anyway
 		return nil, err
 	}
 	leave(mark, minHold)
 	return lock, nil
+}
+
+// try is TryLock, repeated while Redis is silent, until ctx ends. If it then finds the key taken, it returns the timeout:
+// the holder may be a request that somebody has given up.
+func try(
+	ctx context.Context, locks *redislock.LockManager, key string, ttl time.Duration, opts ...redislock.LockOption,
+) (*redislock.Lock, error) {
+	lock, first := locks.TryLock(ctx, key, ttl, opts...)
+	for err := first; errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil; {
+		if lock, err = locks.TryLock(ctx, key, ttl, opts...); err == nil {
+			return lock, nil
+		}
+	}
+	return lock, first
 }
 
 // leave lets a mark stay in Redis for its lease, d, without the manager's Shutdown waiting for it. A quorum cannot do
