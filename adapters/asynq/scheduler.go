@@ -34,7 +34,7 @@ var (
 //
 // Another instance takes over at once when the leader resigns, and within 15 s when the leader crashes or loses
 // Redis. Tasks that are due in between are not enqueued. If the clocks differ, a task that is due at the moment of the
-// handover may be enqueued twice.
+// handover may be enqueued twice. An "@every" interval starts again with each term, so schedule rare tasks by the clock.
 func RunScheduler(ctx context.Context, locks *redislock.LockManager, key string, newScheduler func() (Scheduler, error)) error {
 	if ctx == nil || locks == nil || newScheduler == nil {
 		return invalid("context, lock manager and a function that makes the scheduler are all needed")
