@@ -223,6 +223,14 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 	if !r.Unfinished() {
 		ln.RecordHolder(r.Holder, r.Remaining, now)
 	}
+	if t.State() == lock.Waiting && t.isBrokenAs(r.Holder) { // it has missed both its grant and the notice of the break
+		if o.joins() {
+			t.status.MayHaveJoined()
+		}
+		t.Abandon(errs.Causes(errs.ErrNotAcquired, errs.ErrLost, errs.ErrBroken))
+		be.endGrace(t)
+		return
+	}
 	if !o.joins() {
 		t.status.NoEffect()
 		if r.Unfinished() {

@@ -59,7 +59,7 @@ func (be *Backend) OnBroken(value string, lease *lock.Lease) {
 		}
 		return
 	default: // nobody works under the lease, so it needs no grace period
-		be.discard(be.orphan(lock.Orphan{Key: t.Key, Value: protocol.BrokenValue(value), Share: t.Share()}))
+		be.endGrace(t)
 		return
 	}
 	for g := range be.localHandovers { // a local handover may be between two holders
@@ -79,6 +79,16 @@ func (be *Backend) OnBroken(value string, lease *lock.Lease) {
 			return
 		}
 	}
+}
+
+// isBrokenAs reports whether value is what Break leaves of the ticket's owner value, and of no other lock's.
+func (t *ticket) isBrokenAs(value string) bool {
+	return protocol.IsBroken(value) && !t.HasChosenValue() && value == protocol.BrokenValue(t.Value)
+}
+
+// endGrace hands the key over if it is in the grace period of a Break of the ticket's lease, under which nobody works.
+func (be *Backend) endGrace(t *ticket) {
+	be.discard(be.orphan(lock.Orphan{Key: t.Key, Value: protocol.BrokenValue(t.Value), Share: t.Share()}))
 }
 
 // stealNotice returns the notice for the holder that the ticket steals from.

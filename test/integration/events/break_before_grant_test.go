@@ -50,6 +50,23 @@ func TestBreakNoticeVoidsAnInFlightGrant(t *testing.T) {
 	}
 }
 
+// Without the notice, the waiter finds its own broken value when it next asks.
+func TestWaiterFindsItsGrantBroken(t *testing.T) {
+	harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
+		b.LoseNotices(t)
+		other := b.Another(t).Manager
+		first := harness.Acquire(t, other, "key", time.Second)
+		l := b.Manager.Lock(ctx, "key", time.Hour)
+		synctest.Wait()
+		defer d.HoldIncoming("redislock:grant:")()
+		require.NoError(t, first.Unlock())
+		breakHolder(t, other, redislock.WithBreakGrace(time.Hour))
+		time.Sleep(2 * time.Second)
+		require.ErrorIs(t, l.Err(), redislock.ErrBroken)
+		require.Empty(t, b.Taken("key"), "nobody needs the grace period")
+	})
+}
+
 func TestBreakNoticeVoidsAnInFlightAcquire(t *testing.T) {
 	harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
 		other := b.Another(t).Manager

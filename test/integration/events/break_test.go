@@ -3,6 +3,7 @@ package events
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -159,6 +160,54 @@ func TestGracePeriodLastsAsConfigured(t *testing.T) {
 				time.Sleep(time.Minute) // until it has noticed, and sent again what it had to
 			})
 		})
+	}
+}
+
+// The holder may learn of the break from the reply to a request of its own, before the notice or instead of it.
+func TestUnlockEndsTheGracePeriodWithoutANotice(t *testing.T) {
+	hold := func(t *testing.T, b *harness.Bubble) *redislock.Lock {
+		return harness.Acquire(t, b.Manager, "key", time.Minute)
+	}
+	for name, holder := range map[string]func(*testing.T, *harness.Bubble) *redislock.Lock{
+		"a writer": hold,
+		"a reader": func(t *testing.T, b *harness.Bubble) *redislock.Lock {
+			return harness.AcquireRead(t, b.Manager, "key", time.Minute)
+		},
+		"a re-entry": func(t *testing.T, b *harness.Bubble) *redislock.Lock {
+			outer := hold(t, b)
+			inner := b.EnterAgain(t, outer)
+			require.NoError(t, outer.Unlock())
+			return inner
+		},
+		"a local handover": func(t *testing.T, b *harness.Bubble) *redislock.Lock {
+			callers := b.LocalHandover(t)
+			require.NoError(t, callers[0].Unlock())
+			require.NoError(t, callers[1].Wait().Err)
+			for _, l := range callers[2:] {
+				require.NoError(t, l.Unlock())
+			}
+			return callers[1]
+		},
+	} {
+		for _, extends := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ", extends: ", extends), func(t *testing.T) {
+				harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
+					b.LoseNotices(t)
+					other, l := b.Another(t), holder(t, b)
+					other.BreakGently(t)
+					next := other.Manager.Lock(ctx, "key", time.Minute)
+					if extends {
+						require.ErrorIs(t, l.Extend(ctx, time.Minute), redislock.ErrLost)
+					}
+					synctest.Wait()
+					harness.RequireWaiting(t, next)
+					require.ErrorIs(t, l.Unlock(), redislock.ErrLost)
+					synctest.Wait()
+					require.True(t, harness.IsClosed(next.Settled()), "the key stays taken for nobody")
+					harness.Serve(t, next)
+				})
+			})
+		}
 	}
 }
 
