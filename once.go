@@ -31,7 +31,7 @@ import (
 //   - If the loading caller's ctx ends, that caller gets whatever load returns, and another caller loads.
 //   - If ctx holds the key itself, Once fails with ErrReentrant. If its session holds other locks, the caller joins the
 //     queue itself after one deadlock timeout, so that a cycle through it is found: see WithDeadlockTimeout. Neither
-//     refusal, nor an ErrDeadlock from load, is passed on to other callers.
+//     refusal is passed on to other callers, even if it comes from load.
 //   - If the lock is lost while load runs, load's context ends. If load still succeeds, Once returns its value. Two
 //     processes may then have loaded.
 //
@@ -76,10 +76,10 @@ func loadLocked[T any](
 	ctx context.Context, id loadID, mine *loading, ttl time.Duration,
 	get func(context.Context) (T, bool, error), load func(context.Context) (T, error),
 ) (value T, err error) {
-	own := false // the error is due to the locks that this caller holds
 	if mine != nil {
 		defer func() {
-			if ctx.Err() == nil && !own { // an error caused by this caller's context does not concern the waiters
+			// An error that is due to this caller's context, or to the locks that it holds, does not concern the waiters.
+			if !errors.Is(err, ErrReentrant) && !errors.Is(err, ErrDeadlock) && !errs.HasEnded(ctx) {
 				mine.err = err
 			}
 			loads.Delete(id)
@@ -88,7 +88,6 @@ func loadLocked[T any](
 	}
 	l := id.manager.start(ctx, lock.CallOnce, id.key, ttl, []LockOption{WithAutoRenew(UntilUnlock)})
 	if _, err := l.acquired(); err != nil {
-		own = errors.Is(err, ErrReentrant) || errors.Is(err, ErrDeadlock)
 		return value, err
 	}
 	held := l.lock.Run(l, func(ctx context.Context) error {
@@ -101,7 +100,6 @@ func loadLocked[T any](
 	if err == nil {
 		return value, nil // the value exists, whatever has happened to the lock
 	}
-	own = errors.Is(err, ErrDeadlock)
 	return value, held
 }
 

@@ -199,6 +199,26 @@ func TestOnceWithinItsOwnLoad(t *testing.T) {
 	})
 }
 
+// A load that is refused because of its caller's locks says nothing about the load of another caller.
+func TestOnceKeepsErrReentrantOfLoadToItsCaller(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		c, row := &cache{takes: time.Second}, harness.Acquire(t, b.Manager, "row", time.Minute)
+		inside, refused := harness.InsideOf(t, row), make(chan error, 1)
+		go func() {
+			_, err := redislock.Once(inside, b.Manager, "entry", time.Second, c.get, func(ctx context.Context) (string, error) {
+				time.Sleep(time.Second)
+				return "", b.Manager.Lock(ctx, "row", time.Minute).Wait().Err
+			})
+			refused <- err
+		}()
+		synctest.Wait()
+		value, err := c.once(ctx, b.Manager)
+		require.NoError(t, err)
+		require.Equal(t, "loaded", value)
+		require.ErrorIs(t, <-refused, redislock.ErrReentrant)
+	})
+}
+
 // What is wrong with a call is told at once, and not when the value is first missing.
 func TestOnceArguments(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
