@@ -104,18 +104,23 @@ func (e *Elector) Run(ctx context.Context) error {
 // IsLeader reports whether this process is the leader now, by its own clock and without asking Redis. Work that starts
 // afterwards may outlast the term: see Context.
 func (e *Elector) IsLeader() bool {
-	_, _, leads := e.Context()
-	return leads
+	return e.currentTerm() != nil
+}
+
+// currentTerm returns the context of the term, or nil if this process is not the leader.
+func (e *Elector) currentTerm() context.Context {
+	if term := e.term.Load(); term != nil && FromContext(*term).Err() == nil && (*term).Err() == nil {
+		return *term
+	}
+	return nil
 }
 
 // Context returns a context that ends with the term, like the one that Lead passes to its function, and the term's
 // number, which is its fencing token. If this process is not the leader, it returns a cancelled context, 0 and false.
-// It returns at once.
+// It returns at once. Each call begins a session, so jobs that run side by side should each call it.
 func (e *Elector) Context() (ctx context.Context, term int64, leads bool) {
-	if current := e.term.Load(); current != nil {
-		if l := FromContext(*current); l.Err() == nil && (*current).Err() == nil {
-			return *current, l.Token(), true
-		}
+	if current := e.currentTerm(); current != nil {
+		return e.manager.manager.Branch(current), FromContext(current).Token(), true
 	}
 	return noTerm, 0, false
 }

@@ -51,7 +51,8 @@ func WithReentry() LockOption {
 // for each session in the cycle take less than d. The others proceed as soon as its session releases its locks. Cycles
 // of up to 100 sessions are detected across all processes, also through Once, unless they involve permits, a key with
 // more than 100 readers, other programs, locks that use WithValue, a session that waits for several keys at once, or an
-// unresponsive process. Those cycles, and longer ones, end when a lease runs out.
+// unresponsive process. Those cycles, and longer ones, end when a lease runs out. Lead, which would only campaign again,
+// counts as the call that came first.
 //
 // Detection costs nothing until a session that holds a lock waits longer than d. It then searches after d, after twice
 // d more, and so on. A search passes each wait that it leads to once, and sends one message to each holder of that

@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,14 +23,14 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 	table := l.table
 	table.Mu.Lock()
 	defer table.Exit()
-	if l.session == nil {
-		l.session = table.sessionIn(sc.outer)
+	sc.own.manager = table
+	sc.session = cmp.Or(table.sessionIn(sc.outer), &sc.own)
+	switch {
+	case l.session == nil:
+		sc.own.first, l.session = l, sc.session
+	case !l.IsForLeader(): // further contexts of a leader are for jobs, which run side by side
+		sc.session = l.session
 	}
-	if l.session == nil {
-		sc.own.manager, sc.own.first = table, l
-		l.session = &sc.own
-	}
-	sc.session = l.session
 	l.LoseIfExpired(time.Now())
 	if l.HasEnded() {
 		end(l.callError())

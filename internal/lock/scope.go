@@ -46,8 +46,14 @@ func PublicsIn(ctx context.Context) iter.Seq[any] {
 }
 
 // Session returns a context for one flow of work that may hold several locks, such as serving one request.
-func (table *Table) Session(ctx context.Context) context.Context {
-	sc := &scope{outer: scopeOf(ctx), beginsSession: true}
+func (table *Table) Session(ctx context.Context) context.Context { return table.newSession(ctx, true) }
+
+// Branch returns a context for work that runs beside that of ctx and under its locks. Like the context of Do, it has a
+// session for deadlock detection, and only the locks of the context itself count as re-entered.
+func (table *Table) Branch(ctx context.Context) context.Context { return table.newSession(ctx, false) }
+
+func (table *Table) newSession(ctx context.Context, explicit bool) context.Context {
+	sc := &scope{outer: scopeOf(ctx), beginsSession: explicit}
 	sc.own.manager = table
 	sc.session = &sc.own
 	return context.WithValue(ctx, contextKey{}, sc)

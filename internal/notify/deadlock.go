@@ -68,9 +68,14 @@ func (nt *Notifier) beginRound(l *lock.Lease, flags protocol.Round, before []uin
 	nt.forwardChase(protocol.DeadlockProbe{Manager: nt.ID, Wait: l.Seq, Before: before}, protocol.NewRound(l.DeadlockSearch().NextRound(), flags), l)
 }
 
-// waiterEnd describes a local waiter as one end of an edge in the wait-for graph.
+// waiterEnd describes a local waiter as one end of an edge in the wait-for graph. A campaign counts as the oldest wait:
+// if it failed, Lead would campaign again and the cycle would remain.
 func (nt *Notifier) waiterEnd(l *lock.Lease) protocol.End {
-	return protocol.End{Manager: nt.ID, Number: l.Seq, ID: ownvalue.ID(l.Value), Since: l.Began.UnixMicro()}
+	end := protocol.End{Manager: nt.ID, Number: l.Seq, ID: ownvalue.ID(l.Value)}
+	if !l.IsForLeader() {
+		end.Since = l.Began.UnixMicro()
+	}
+	return end
 }
 
 // forwardChase sends a deadlock search message from a local waiter to the holders of its key. newRound is the round if the
@@ -211,7 +216,9 @@ func (nt *Notifier) deadlockError(c protocol.DeadlockProbe) error {
 	}
 	for _, link := range c.Links {
 		waiter := party(link.Waiter)
-		waiter.Since = time.UnixMicro(link.Waiter.Since)
+		if link.Waiter.Since != 0 {
+			waiter.Since = time.UnixMicro(link.Waiter.Since)
+		}
 		cycle = append(cycle, Edge{Key: string(link.Key), Holder: party(link.Holder), Waiter: waiter})
 	}
 	return nt.errors.Deadlock(cycle)

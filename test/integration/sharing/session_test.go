@@ -102,6 +102,53 @@ func TestDeadlockOfSessionsThatInitiallyHeldNothing(t *testing.T) {
 	})
 }
 
+// The jobs of a leader run side by side, so one that waits for another does not wait for itself.
+func TestJobsOfALeaderAreNoDeadlock(t *testing.T) {
+	for name, jobOf := range map[string]func(*testing.T, *redislock.Elector) context.Context{
+		"Elector.Context": func(_ *testing.T, e *redislock.Elector) context.Context {
+			job, _, _ := e.Context()
+			return job
+		},
+		"Lock.Context": func(t *testing.T, e *redislock.Elector) context.Context {
+			term, _, _ := e.Context()
+			return harness.InsideOf(t, redislock.FromContext(term))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+				m := b.Manager
+				e := m.Elector("leader", time.Hour)
+				go func() { _ = e.Run(t.Context()) }()
+				synctest.Wait()
+				one, two := jobOf(t, e), jobOf(t, e)
+				require.ErrorIs(t, m.Lock(one, "leader", time.Hour).Wait().Err, redislock.ErrReentrant)
+				require.NoError(t, m.Lock(one, "a", time.Hour).Wait().Err)
+				require.NoError(t, m.Lock(two, "b", time.Hour).Wait().Err)
+				waits := m.Lock(two, "a", time.Hour)
+				time.Sleep(time.Minute)
+				harness.RequireWaiting(t, waits)
+				require.ErrorIs(t, m.Lock(one, "b", time.Hour).Wait().Err, redislock.ErrDeadlock, "now it is one")
+			})
+		})
+	}
+}
+
+// Lead would campaign again after ErrDeadlock and keep its session's locks, so another call has to fail.
+func TestCycleThatACampaignClosesEnds(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		m, other := b.Manager, b.Another(t).Manager
+		a, leader := harness.Acquire(t, m, "a", time.Hour), harness.Acquire(t, other, "leader", time.Hour)
+		waits := other.Lock(harness.InsideOf(t, leader), "a", time.Hour)
+		time.Sleep(time.Minute)
+		inside, led := harness.InsideOf(t, a), make(chan error, 1)
+		go func() { led <- m.Lead(inside, "leader", time.Hour, func(context.Context) error { return nil }) }()
+		time.Sleep(3 * time.Second)
+		require.ErrorIs(t, waits.Err(), redislock.ErrDeadlock)
+		require.NoError(t, leader.Unlock())
+		require.NoError(t, <-led)
+	})
+}
+
 // A session that waits for a long time, but not for itself, is left alone.
 func TestNoFalseDeadlocks(t *testing.T) {
 	harness.SkipIfShort(t)
