@@ -96,7 +96,8 @@ func (be *Backend) onReleaseReply(o *op, err error, now time.Time) {
 		t.AnswerUnlock(errs.Causes(errs.ErrNotHeld, errs.ErrLost, errs.ErrTakenAway))
 		t.ReportFoundLost()
 	}
-	if err == nil && !r.Released && (t.Token != 0 || o.endsLinger) && !t.HasChosenValue() && t.valueArg != protocol.BrokenValue(t.Value) {
+	wasHeld := t.Token != 0 || o.endsLinger
+	if err == nil && !r.Released && wasHeld && !t.HasChosenValue() && t.valueArg != protocol.BrokenValue(t.Value) {
 		be.endGrace(t) // the lock may have been broken, with a notice that is late or lost
 	}
 	if r.Foreign && t.Token == 0 {

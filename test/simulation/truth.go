@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/protocol"
 )
 
 // truth is the reference model: from the changes of the store, in the order in
@@ -177,6 +178,11 @@ func (t *truth) running(c *call) {
 
 func (t *truth) runningFor(c *call, value string) {
 	a := t.byValue[value]
+	if owner, broken := strings.CutPrefix(value, protocol.BrokenValue("")); a == nil && broken && c.script == "release" {
+		if done := t.byValue[owner]; done != nil && done.process == c.conn.process && done.over != 0 {
+			return // it ends the grace period of a Break, in case there is one
+		}
+	}
 	if a == nil {
 		t.story.violation("a script is run for %s, which nobody has asked for", value)
 		return
