@@ -214,7 +214,7 @@ func (be *Backend) releaseWithoutScript(o *op) {
 		defer be.ExitAndSend(context.Background(), lock.UnlockTimeout)
 		o.Cmd = pipeline.NewCommand()
 		o.Cmd.SetVal(removed)
-		if err != nil && !errors.Is(err, redis.Nil) {
+		if protocol.Classify(err) > protocol.Empty {
 			be.onReleaseReply(o, refusal, time.Now())
 			return
 		}
