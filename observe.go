@@ -45,7 +45,8 @@ type Event struct {
 	At time.Time // when it happened
 
 	// Ctx is the context that the caller passed to Lock, which gives access to its trace, for example. It may have
-	// ended. Observe must not retain it.
+	// ended. Observe must not retain it. Events arrive after the call has returned, so a manager with an observer needs
+	// the request's own context, not a *gin.Context, fiber.Ctx or *fasthttp.RequestCtx, which the next request reuses.
 	Ctx context.Context
 }
 

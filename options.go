@@ -2,7 +2,6 @@ package redislock
 
 import (
 	"log/slog"
-	"maps"
 	"math"
 	"strings"
 	"time"
@@ -258,16 +257,20 @@ func WithWaitTimeout(d time.Duration) LockOption {
 // A note costs one extra request after the acquisition, each extension and the release. The caller does not wait for
 // these requests, and others see the note once it has been written. It cannot be combined with WithValue. Default: none.
 func WithNote(note map[string]string) LockOption {
-	note = maps.Clone(note)
+	var own map[string]string // nil only if note is
+	if note != nil {
+		own = make(map[string]string, len(note))
+	}
+	size := 0
+	for name, text := range note {
+		own[strings.Clone(name)] = strings.Clone(text) // a web framework may reuse their memory
+		size += len(name) + len(text)
+	}
 	return func(o *lock.LockOptions) error {
-		size := 0
-		for name, text := range note {
-			size += len(name) + len(text)
+		if len(own) > maxNotes || size > maxNotesBytes {
+			return invalid("note is too large (pairs: %d, bytes: %d): the limit is %d pairs and %d bytes", len(own), size, maxNotes, maxNotesBytes)
 		}
-		if len(note) > maxNotes || size > maxNotesBytes {
-			return invalid("note is too large (pairs: %d, bytes: %d): the limit is %d pairs and %d bytes", len(note), size, maxNotes, maxNotesBytes)
-		}
-		o.Note = note
+		o.Note = own
 		return nil
 	}
 }

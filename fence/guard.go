@@ -2,6 +2,7 @@ package fence
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
 )
@@ -63,7 +64,7 @@ func (g *Guard) enter(name string) *record {
 		if g.resources == nil {
 			g.resources = make(map[string]*record)
 		}
-		g.resources[name] = r
+		g.resources[strings.Clone(name)] = r // fiber and fasthttp reuse the memory of a request's strings
 	}
 	r.callers++
 	return r

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unsafe"
 
 	"github.com/stretchr/testify/require"
 
@@ -37,6 +38,15 @@ func TestGuardRefusesStaleTokens(t *testing.T) {
 
 	failed := errors.New("failed")
 	require.Equal(t, failed, guard.Do(ctx, "a", 34, func() error { return failed }))
+}
+
+// The strings of fiber and fasthttp point into a buffer that the next request overwrites.
+func TestGuardRemembersANameWhoseMemoryIsReused(t *testing.T) {
+	var guard fence.Guard
+	buffer := []byte("a")
+	require.NoError(t, guard.Do(ctx, unsafe.String(&buffer[0], len(buffer)), 34, nothing))
+	buffer[0] = 'b'
+	require.ErrorIs(t, guard.Do(ctx, "a", 33, nothing), fence.ErrStale)
 }
 
 // A successor waits until the previous holder has finished writing, or until its own context ends.

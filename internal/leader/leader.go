@@ -53,7 +53,7 @@ func (e *Elections) Leaders(ctx context.Context, key string) iter.Seq2[Leader, e
 			leaders leaderTracker
 			pause   time.Duration
 		)
-		name := e.Opts.Prefix + key
+		name := e.KeyOf(key)
 		for {
 			seen, err := e.record.read(ctx, lock.CallLeaders, key)
 			if err != nil && (isPermanentError(err) || ctx.Err() != nil) {

@@ -11,7 +11,7 @@ import (
 
 // Start begins an acquisition in l, which must be empty. call names the public function that was called.
 func (table *Table) Start(ctx context.Context, l *Lock, call, name string, ttl time.Duration, opts []LockOption) {
-	table.prepare(ctx, l, call, table.Opts.Prefix+name, ttl)
+	table.prepare(ctx, l, call, table.KeyOf(name), ttl)
 	var parentScope *scope
 	var err error
 	l.Options, err = table.Parse(ctx, call, name, ttl, opts)

@@ -43,6 +43,7 @@ func (table *Table) applyOptions(call string, ttl time.Duration, opts []LockOpti
 	if size := max(len(o.Value), len(o.Resumes)); size > MaxKey {
 		return TooLongError("owner value", size)
 	}
+	o.Value, o.Steals, o.Proclaim = strings.Clone(o.Value), strings.Clone(o.Steals), strings.Clone(o.Proclaim) // see KeyOf
 	if err := o.checkMinHold(); err != nil {
 		return err
 	}

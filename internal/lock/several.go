@@ -52,7 +52,7 @@ func (l *Lock) parseAll(names []string, ttl time.Duration, opts []LockOption) er
 	}
 	l.multiKey.classes = make(map[string]string, min(len(names), MaxKeys))
 	for _, name := range names {
-		l.Key = table.Opts.Prefix + name
+		l.Key = table.KeyOf(name)
 		var err error
 		if l.Options, err = table.Parse(l.ctx, l.call, name, ttl, opts); err != nil {
 			return err

@@ -2,6 +2,7 @@ package lock
 
 import (
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -59,8 +60,14 @@ func (table *Table) IsNone() bool { return table == nil || table.CloseDone == ni
 // offset returns the time from the Table's creation to t. An offset takes a third of the memory of a time.Time.
 func (table *Table) offset(t time.Time) time.Duration { return t.Sub(table.opened) }
 
-// KeyOf returns the key in Redis for a name that a caller gives.
-func (table *Table) KeyOf(name string) string { return table.Opts.Prefix + name }
+// KeyOf returns the key in Redis for a name that a caller gives. The key never shares the name's memory: it outlives the
+// call, and serves other callers, but fiber and fasthttp overwrite the strings of a request when the next one arrives.
+func (table *Table) KeyOf(name string) string {
+	if table.Opts.Prefix == "" {
+		return strings.Clone(name)
+	}
+	return table.Opts.Prefix + name
+}
 
 // Drift returns how much this manager deducts from a remaining time for clock drift.
 func (table *Table) Drift(remaining time.Duration) time.Duration {

@@ -16,7 +16,7 @@ type BreakOption func(*notify.BreakRequest) error
 // a HeldError.
 func (m *Manager) Break(ctx context.Context, key, holderID string, opts []BreakOption) error {
 	if err := m.breakLock(ctx, key, holderID, opts); err != nil {
-		return m.NewError(lock.CallBreak, m.Opts.Prefix+key, err)
+		return m.NewError(lock.CallBreak, m.KeyOf(key), err)
 	}
 	return nil
 }

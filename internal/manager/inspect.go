@@ -15,11 +15,11 @@ import (
 // Inspect returns who holds a key, and who waits for it.
 func (m *Manager) Inspect(ctx context.Context, key string) (inspect.Info, error) {
 	if err := m.CheckKey(ctx, key); err != nil {
-		return inspect.Info{}, m.NewError(lock.CallInspect, m.Opts.Prefix+key, err)
+		return inspect.Info{}, m.NewError(lock.CallInspect, m.KeyOf(key), err)
 	}
-	a := m.inspect(ctx, true, m.Opts.Prefix+key)[0]
+	a := m.inspect(ctx, true, m.KeyOf(key))[0]
 	if a.err != nil {
-		return inspect.Info{}, m.NewError(lock.CallInspect, m.Opts.Prefix+key, a.err)
+		return inspect.Info{}, m.NewError(lock.CallInspect, m.KeyOf(key), a.err)
 	}
 	return a.info, nil
 }

@@ -12,7 +12,7 @@ import (
 // ReleaseValue releases a key that has the given owner value, whoever acquired it.
 func (m *Manager) ReleaseValue(ctx context.Context, key, value string) error {
 	if err := m.releaseValue(ctx, key, value); err != nil {
-		return m.NewError(lock.CallReleaseValue, m.Opts.Prefix+key, err)
+		return m.NewError(lock.CallReleaseValue, m.KeyOf(key), err)
 	}
 	return nil
 }
