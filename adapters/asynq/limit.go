@@ -55,7 +55,7 @@ func Limit(locks *redislock.LockManager, n int, key func(*asynq.Task) string) (a
 			case err != nil:
 				return fmt.Errorf("asynqlock: %w: %w", ErrPutBack, err)
 			}
-			defer seat.leave()
+			defer seat.leave(ctx)
 			ctx, cancel := seat.context(ctx)
 			defer cancel()
 			return next.ProcessTask(ctx, task)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"time"
 
 	"github.com/redislock/redislock"
 )
@@ -35,12 +36,14 @@ func (r room) placeKey(i int) string { return fmt.Sprintf("%s:%d", r.key, i) }
 
 // tryEnter takes a seat if one is free.
 func (r room) tryEnter(ctx context.Context) (seat, error) {
+	ctx, cancel := halfOf(ctx)
+	defer cancel()
 	permit, err := r.permits().TryAcquire(ctx, 1, lease, renewed)
 	if errors.As(err, new(*redislock.HeldError)) && !errors.Is(err, redislock.ErrLimit) {
 		return seat{}, r.full()
 	}
 	place, err := r.tryPlaces(ctx)
-	return seated(permit, place, err)
+	return seated(ctx, permit, place, err)
 }
 
 // enter waits for a seat.
@@ -50,13 +53,13 @@ func (r room) enter(ctx context.Context) (seat, error) {
 	if errors.Is(err, errFull) {
 		place, err = r.awaitPlace(ctx)
 	}
-	return seated(permit, place, err)
+	return seated(ctx, permit, place, err)
 }
 
 // seated returns the seat, or gives the permit back if there is no place.
-func seated(permit, place *redislock.Lock, err error) (seat, error) {
+func seated(ctx context.Context, permit, place *redislock.Lock, err error) (seat, error) {
 	if err != nil {
-		_ = permit.Unlock() // the manager logs a failed release
+		seat{permit: permit}.leave(ctx)
 		return seat{}, err
 	}
 	if permit.Err() != nil { // there is none, or it was lost during the wait; the place suffices
@@ -121,8 +124,25 @@ func (s seat) context(parent context.Context) (context.Context, context.CancelFu
 	}
 }
 
-// leave frees the place first, so that the next holder of the permit finds it. The manager logs a failed release.
-func (s seat) leave() {
-	_ = s.place.Unlock()
-	_ = s.permit.Unlock()
+// maxLeave is how long a task waits for its releases. A server that shuts down requeues a task that is still waiting.
+const maxLeave = time.Second
+
+// leave frees the place first, so that the next holder of the permit finds it. The manager goes on with a release that
+// takes too long, and logs one that fails.
+func (s seat) leave(ctx context.Context) {
+	ctx, cancelOuter := halfOf(ctx)
+	defer cancelOuter()
+	ctx, cancel := context.WithTimeout(ctx, maxLeave)
+	defer cancel()
+	_ = s.place.Release(ctx)
+	_ = s.permit.Release(ctx)
+}
+
+// halfOf returns a context for waiting on Redis, which has half of the time that a task has left. At its deadline, asynq
+// counts a task as failed, even if it is done or about to be put back.
+func halfOf(task context.Context) (context.Context, context.CancelFunc) {
+	if deadline, ok := task.Deadline(); ok {
+		return context.WithTimeout(task, time.Until(deadline)/2)
+	}
+	return context.WithCancel(task)
 }

@@ -204,3 +204,44 @@ func TestTaskWhoseKeyIsRefusedFails(t *testing.T) {
 		require.Zero(t, runs.Load())
 	})
 }
+
+// asynq counts a task as failed when its timeout passes, whatever the handler has done or is going to return.
+func TestSilentRedisDoesNotUseUpTheTimeoutOfATask(t *testing.T) {
+	for name, silentFrom := range map[string]time.Duration{"before the work": 0, "during the work": time.Second} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				adaptertest.DefaultTranscript(t)
+				tasks, locks := redislocktest.New(t), redislocktest.New(t)
+				var export busy
+				time.AfterFunc(silentFrom, func() { locks.Slow(time.Hour) })
+				synctest.Wait()
+				enqueue(t, tasks, "export", 1, asynq.Timeout(4*time.Second))
+				serveApart(t, tasks.Client(), locks.LockManager, 1, export.takes(3500*time.Millisecond))
+				time.Sleep(time.Minute)
+				locks.Slow(0)
+				time.Sleep(2 * time.Minute)
+				require.EqualValues(t, 1, export.done.Load())
+				queue, err := asynq.NewInspectorFromRedisClient(tasks.Client()).History("default", 1)
+				require.NoError(t, err)
+				require.Zero(t, queue[0].Failed)
+			})
+		})
+	}
+}
+
+func TestSilentRedisDoesNotMakeAShutdownRequeueAFinishedTask(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		adaptertest.DefaultTranscript(t)
+		tasks, locks := redislocktest.New(t), redislocktest.New(t)
+		var export busy
+		enqueue(t, tasks, "export", 1)
+		first := serveApart(t, tasks.Client(), locks.LockManager, 1, export.takes(3*time.Second))
+		time.Sleep(time.Second)
+		locks.Slow(time.Hour)
+		first.Shutdown()
+		locks.Slow(0)
+		serveApart(t, tasks.Client(), locks.Another(), 1, export.takes(0))
+		time.Sleep(time.Minute)
+		require.EqualValues(t, 1, export.done.Load())
+	})
+}
