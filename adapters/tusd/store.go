@@ -49,7 +49,7 @@ func wrapStore(composer *handler.StoreComposer, locker *Locker) {
 
 func (s *store) NewUpload(ctx context.Context, info handler.FileInfo) (handler.Upload, error) {
 	u, err := s.inner.Core.NewUpload(ctx, info)
-	return s.wrap(u, info.ID), err
+	return s.wrap(u, ""), err // the store may change even an ID that a hook has chosen
 }
 
 func (s *store) GetUpload(ctx context.Context, id string) (handler.Upload, error) {
@@ -163,8 +163,13 @@ func (u *upload) DeclareLength(ctx context.Context, length int64) error {
 	return u.guard(ctx, func(ctx context.Context) error { return declarable.DeclareLength(ctx, length) })
 }
 
+// Terminate does not end with the lock, which may be that of an unrelated request: applications call it too, as for an
+// upload that has just been completed. An upload that is half removed is of no use either.
 func (u *upload) Terminate(ctx context.Context) error {
-	return u.guard(ctx, u.store.inner.Terminater.AsTerminatableUpload(u.Upload).Terminate)
+	if h := u.store.locker.holdOf(u.id); h != nil && errors.Is(h.Err(), redislock.ErrLost) {
+		return handler.ErrUploadInterrupted
+	}
+	return u.store.inner.Terminater.AsTerminatableUpload(u.Upload).Terminate(ctx)
 }
 
 // FinishUpload acquires a lost lock again, and is not cancelled by a loss: once all bytes are stored, tusd lets no

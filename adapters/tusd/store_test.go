@@ -224,3 +224,63 @@ func TestExtensionsOfTheStoreWorkInAnyOrderOfRegistration(t *testing.T) {
 		})
 	}
 }
+
+// A renamingStore extends the ID that a hook has chosen, as the store for S3 does.
+type renamingStore struct{ filestore.FileStore }
+
+func (s renamingStore) NewUpload(ctx context.Context, info handler.FileInfo) (handler.Upload, error) {
+	info.ID += "+part"
+	return s.FileStore.NewUpload(ctx, info)
+}
+
+func TestWritesAreCheckedIfTheStoreChangesAChosenID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, dir, composer := redislocktest.New(t), t.TempDir(), handler.NewStoreComposer()
+		composer.UseCore(renamingStore{filestore.New(dir)})
+		tusdlock.New(locks.LockManager).UseIn(composer)
+		upload, err := composer.Core.NewUpload(t.Context(), handler.FileInfo{ID: "chosen", Size: 10})
+		require.NoError(t, err)
+		info, err := upload.GetInfo(t.Context())
+		require.NoError(t, err)
+		lock, err := composer.Locker.NewLock(info.ID)
+		require.NoError(t, err)
+		require.NoError(t, lock.Lock(t.Context(), func() {}))
+		defer lock.Unlock()
+
+		locks.Lose("tusd:" + info.ID)
+		time.Sleep(10 * time.Second)
+		_, err = upload.WriteChunk(t.Context(), 0, strings.NewReader("stale"))
+		require.ErrorContains(t, err, "ERR_UPLOAD_INTERRUPTED")
+		requireContent(t, dir, info.ID, "")
+	})
+}
+
+// A slowRemoval takes a second to remove an upload, unless its context ends.
+type slowRemoval struct{ handler.Upload }
+
+func (slowRemoval) AsTerminatableUpload(u handler.Upload) handler.TerminatableUpload {
+	return slowRemoval{u}
+}
+
+func (slowRemoval) Terminate(ctx context.Context) error {
+	time.Sleep(time.Second)
+	return ctx.Err()
+}
+
+// tusd announces a complete upload before its last request has released the lock.
+func TestApplicationCanRemoveAnUploadWhileARequestEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var composer *handler.StoreComposer
+		tusd := newInstance(t, redislocktest.New(t).LockManager, t.TempDir(), func(c *handler.StoreComposer) {
+			composer = c
+			c.UseTerminater(slowRemoval{})
+		})
+		url, id := tusd.create(t)
+		client, answer := tusd.begin(url)
+		time.AfterFunc(time.Millisecond, func() { _ = client.Close() })
+		upload, err := composer.Core.GetUpload(t.Context(), id)
+		require.NoError(t, err)
+		require.NoError(t, composer.Terminater.AsTerminatableUpload(upload).Terminate(t.Context()))
+		require.Equal(t, http.StatusNoContent, (<-answer).Code)
+	})
+}
