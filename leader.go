@@ -86,19 +86,22 @@ func (e *Elector) Run(ctx context.Context) error {
 	if e.began.Swap(true) {
 		return m.failure(lock.CallLead, e.key, invalid("Run was called before: an Elector runs once"))
 	}
-	err := m.Lead(ctx, e.key, e.ttl, func(term context.Context) error {
-		e.term.Store(&term)
-		<-term.Done()
-		e.term.Store(nil)
-		return nil
-	}, e.opts...)
-	switch {
-	case err != nil:
-		return err
-	case ctx.Err() != nil:
-		return m.failure(lock.CallLead, e.key, errs.FromContext(ctx, nil))
+	for {
+		err := m.Lead(ctx, e.key, e.ttl, func(term context.Context) error {
+			e.term.Store(&term)
+			<-term.Done()
+			e.term.Store(nil)
+			return nil
+		}, e.opts...)
+		switch { // if nothing applies, a caller has released the term's lock
+		case err != nil:
+			return err
+		case ctx.Err() != nil:
+			return m.failure(lock.CallLead, e.key, errs.FromContext(ctx, nil))
+		case m.manager.Serving.Err() != nil:
+			return m.failure(lock.CallLead, e.key, ErrClosed)
+		}
 	}
-	return m.failure(lock.CallLead, e.key, ErrClosed)
 }
 
 // IsLeader reports whether this process is the leader now, by its own clock and without asking Redis. Work that starts

@@ -258,6 +258,12 @@ func TestElector(t *testing.T) {
 		require.True(t, leads)
 		require.Greater(t, later, number)
 
+		term, _, _ = e.Context()
+		require.NoError(t, redislock.FromContext(term).Unlock())
+		synctest.Wait()
+		_, next, _ := e.Context()
+		require.Greater(t, next, later, "it campaigns again after an Unlock too")
+
 		resign()
 		require.ErrorIs(t, <-result, context.Canceled)
 		require.False(t, e.IsLeader())
