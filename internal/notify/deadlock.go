@@ -2,6 +2,7 @@ package notify
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/redislock/redislock/internal/inspect"
@@ -94,6 +95,9 @@ func (nt *Notifier) forwardChase(c protocol.DeadlockProbe, newRound protocol.Rou
 			for _, x := range s.Sharers {
 				holders = append(holders, x.Value)
 			}
+		}
+		if slices.Contains(holders, l.Value) {
+			return // Redis has admitted the waiter, which the restart guard holds back: it waits for no other reader
 		}
 		for _, value := range holders {
 			manager, number, ok := ownvalue.Parse(value)

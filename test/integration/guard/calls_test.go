@@ -86,6 +86,20 @@ func TestGuardPauseDelaysSharersJoiningARestoredSharedLock(t *testing.T) {
 	})
 }
 
+// The second reader waits for the guard, and not for the first, which waits for it.
+func TestHeldBackReaderIsNoDeadlock(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		other, renewed := s.Another(t).Manager, redislock.WithAutoRenew(time.Hour)
+		reading := harness.InsideOf(t, harness.AcquireRead(t, s.Manager, "a", maxTTL, renewed))
+		holding := harness.InsideOf(t, harness.Acquire(t, other, "b", maxTTL, renewed))
+		lost := s.failOver()
+		waits := s.Manager.Lock(reading, "b", maxTTL)
+		time.Sleep(time.Millisecond)
+		s.requireHeldBack(other.RLock(holding, "a", maxTTL), lost, maxTTL)
+		harness.RequireWaiting(t, waits)
+	})
+}
+
 func TestTryLockFailsWithAnErrorThatNamesTheGuard(t *testing.T) {
 	inBothModes(t, func(t *testing.T, s *site) {
 		other := s.Another(t).Manager
