@@ -76,6 +76,7 @@ func (table *Table) begin(l *Lock, secret ownvalue.Secret, parentScope *scope, e
 	}
 	if l.session != nil {
 		l.session.add(l)
+		l.recordEnclosingOnce(parentScope)
 		l.watchForDeadlock()
 	}
 	l.Driver.Enter()

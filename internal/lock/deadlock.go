@@ -86,10 +86,10 @@ func (s *DeadlockSearch) Visit(round string, now time.Time, keep time.Duration) 
 }
 
 // BlockedOn returns the one lease that the caller's session waits for, or nil. Re-entries and tries do not count,
-// because they wait only for a reply from Redis, not for another holder.
+// because they wait only for a reply from Redis, not for another holder. Nor does a wait in a parallel call of Once.
 func (l *Lease) BlockedOn() *Lease {
 	if l.InSession() {
-		if wait := l.caller.session.blockedOn(); wait != nil && !wait.IsReentry() && !wait.Try {
+		if wait := l.caller.session.blockedOn(); wait != nil && !wait.IsReentry() && !wait.Try && !wait.runsBeside(l.caller) {
 			return &wait.Lease
 		}
 	}

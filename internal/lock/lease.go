@@ -152,13 +152,14 @@ type extras struct {
 	refusal error // the error of a call that is about to fail because the key is taken
 	err     error // the cached result of Err
 
-	done      chan struct{}   // created by Done
-	settled   chan struct{}   // created by Settled
-	contended chan struct{}   // created by Contended
-	endHooks  *endHook        // the head of the list
-	search    *DeadlockSearch // created by DeadlockSearch
-	waitEnded func()          // called when the lock stops waiting
-	inProfile bool            // the lock is listed in the pprof profile: see WithProfile
+	done       chan struct{}   // created by Done
+	settled    chan struct{}   // created by Settled
+	contended  chan struct{}   // created by Contended
+	endHooks   *endHook        // the head of the list
+	search     *DeadlockSearch // created by DeadlockSearch
+	withinOnce *Lock           // the call of Once whose load has made this call, or nil
+	waitEnded  func()          // called when the lock stops waiting
+	inProfile  bool            // the lock is listed in the pprof profile: see WithProfile
 
 	standardCtx      context.Context // replaces the caller's context during the wait: see standardizeContext
 	minHoldUntil     *time.Time      // the end of the minimum hold, or nil: see WithMinHold

@@ -69,6 +69,16 @@ func (table *Table) sessionIn(sc *scope) *session {
 	return nil
 }
 
+// recordEnclosingOnce records the innermost call of Once to which the scope of a new lock belongs, if there is one.
+func (l *Lock) recordEnclosingOnce(sc *scope) {
+	for ; sc != nil; sc = sc.outer {
+		if outer := sc.lock; outer != nil && outer.table == l.table && outer.call == CallOnce {
+			l.setExtras().withinOnce = outer
+			return
+		}
+	}
+}
+
 // heldInScope returns the held lock on key that belongs to a scope or to the scope's session, or nil. A caller that
 // waited for the key in that scope would wait for itself.
 func (table *Table) heldInScope(key string, sc *scope, now time.Time) *Lock {

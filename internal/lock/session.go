@@ -104,6 +104,23 @@ func (s *session) isLoadingFor(l *Lock) bool {
 	return isOnce(l) && slices.ContainsFunc(s.heldOn(l.Key), isOnce)
 }
 
+// runsBeside reports whether two locks of a session belong to calls of Once of which neither was made within the other.
+// Such calls run in parallel, so the wait of one does not keep the other from releasing.
+func (l *Lock) runsBeside(other *Lock) bool {
+	mine, others := l.callsOfOnce(), other.callsOfOnce()
+	return len(mine) > 0 && len(others) > 0 && !slices.Contains(mine, others[0]) && !slices.Contains(others, mine[0])
+}
+
+// callsOfOnce returns the running calls of Once to which l belongs, the innermost first. That may be l itself.
+func (l *Lock) callsOfOnce() (calls []*Lock) {
+	for ; l != nil; l = l.extras().withinOnce {
+		if l.call == CallOnce && !l.HasEnded() {
+			calls = append(calls, l)
+		}
+	}
+	return calls
+}
+
 // holdsAny reports whether the session currently holds a lock.
 func (s *session) holdsAny() bool {
 	return s.first != nil && s.first.state == Held && !s.first.callerUnlocked || s.others != nil && len(s.others.held) > 0

@@ -211,3 +211,43 @@ func TestParallelCallsOfOnceAreNoDeadlock(t *testing.T) {
 		require.EqualValues(t, 1, loads.Load())
 	})
 }
+
+// Two requests fetch the same two parts in parallel. Each gets to load one and waits for the other, but no load waits.
+func TestParallelLoadsOfTwoSessionsAreNoDeadlock(t *testing.T) {
+	locked := func(m *redislock.LockManager, key string, w func(context.Context) error) func(context.Context) error {
+		return func(ctx context.Context) error { return m.Do(ctx, key, time.Hour, w) }
+	}
+	loaded := func(m *redislock.LockManager, key string, w func(context.Context) error) func(context.Context) error {
+		return func(ctx context.Context) error {
+			missing := func(context.Context) (string, bool, error) { return "", false, nil }
+			_, err := redislock.Once(ctx, m, key, time.Hour, missing, func(ctx context.Context) (string, error) { return "", w(ctx) })
+			return err
+		}
+	}
+	slow := func(context.Context) error { time.Sleep(time.Minute); return nil }
+	for name, fetch := range map[string]func(ctx context.Context, m *redislock.LockManager, request, part string) error{
+		"the same entries": func(ctx context.Context, m *redislock.LockManager, _, part string) error {
+			return loaded(m, part, slow)(ctx)
+		},
+		"loads that take the same locks": func(ctx context.Context, m *redislock.LockManager, request, part string) error {
+			return loaded(m, request+part, locked(m, part, slow))(ctx)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+				results := make(chan error)
+				serve := func(m *redislock.LockManager, request, first, second string) {
+					results <- m.Do(ctx, request, time.Hour, func(ctx context.Context) error {
+						other := make(chan error)
+						go func() { other <- fetch(ctx, m, request, first) }()
+						time.Sleep(time.Millisecond)
+						return errors.Join(fetch(ctx, m, request, second), <-other)
+					})
+				}
+				go serve(b.Manager, "one", "users", "prices")
+				go serve(b.Another(t).Manager, "two", "prices", "users")
+				require.NoError(t, errors.Join(<-results, <-results))
+			})
+		})
+	}
+}
