@@ -132,3 +132,31 @@ func TestTheGuardIsNotNamedLikeTheProgram(t *testing.T) {
 	file := "/proc/" + strconv.Itoa(guardOf(t, p)) + "/comm"
 	eventually(t, func() bool { name, _ := os.ReadFile(file); return string(name) == "lock-guard\n" }, "it is renamed")
 }
+
+// Many daemons take a second SIGTERM as the order to exit at once. The process in a session of its own is signalled last.
+func TestTheChildOfAWrapperScriptGetsOneSIGTERM(t *testing.T) {
+	const (
+		wrapper = `trap 'until [ -e "$0.got" ]; do sleep 0.01; done; trap - TERM; kill $$' TERM
+			setsid sh -c "$1" "$0" & sh -c "$2" "$0" & wait`
+		apart  = `trap ': >"$0.last"; exit' TERM; echo ready; for i in $(seq 600); do sleep 0.1; done`
+		daemon = `trap 'echo TERM; : >"$0.got"' TERM; echo ready; until [ -e "$0.last" ]; do sleep 0.01; done; echo done`
+	)
+	s, _, _ := serve(t)
+	file := filepath.Join(t.TempDir(), "file")
+	p := s.start(t, "run", "--ttl", "1m", "--grace", "20s", "key", "--", "sh", "-c", wrapper, file, apart, daemon)
+	require.Equal(t, []string{"ready", "ready"}, []string{p.line(), p.line()})
+	p.signal(syscall.SIGTERM)
+	require.Equal(t, "TERM\ndone\n", p.output(codeSignal+int(syscall.SIGTERM)))
+}
+
+// A standby may wait for longer than the folder of its release exists.
+func TestTheCommandStartsAfterTheProgramWasRemoved(t *testing.T) {
+	s, _, client := serve(t)
+	require.NoError(t, client.Set(t.Context(), "key", "other", 0).Err())
+	path := filepath.Join(t.TempDir(), "redislock")
+	p := s.script(t, `cp "$REDISLOCK" "$0" && exec "$0" run key -- echo ran`, path)
+	eventually(t, func() bool { return strings.Contains(s.output(t, 0, "--json", "inspect", "key"), `"waiting":1`) }, "it waits")
+	require.NoError(t, os.Remove(path))
+	require.NoError(t, client.Del(t.Context(), "key").Err())
+	require.Equal(t, "ran\n", p.output(0))
+}

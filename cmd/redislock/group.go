@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -19,6 +20,8 @@ type group struct {
 	exited  chan struct{} // closed when the command has exited; its children may still run
 	family  *descendants
 	console *console // nil without a controlling terminal
+
+	terminated atomic.Bool // the process group was sent SIGTERM
 }
 
 // startGroup starts the command with the descriptors of this process, once the guard knows that it has to be gone by
@@ -28,7 +31,7 @@ func startGroup(argv, env []string, guard *watchman, deadline time.Time, warn fu
 	if err != nil {
 		return nil, err
 	}
-	program, err := os.Executable()
+	program, err := ownProgram()
 	if err != nil {
 		return nil, err
 	}
@@ -68,13 +71,33 @@ func startGroup(argv, env []string, guard *watchman, deadline time.Time, warn fu
 	return g, nil
 }
 
-// signal sends a signal to the command's process group, as a terminal or a shell would.
-func (g *group) signal(sig syscall.Signal) error { return kill(-g.id, sig) }
+// ownProgram returns a path of this program. Linux has one even if an upgrade has removed the file during the wait.
+func ownProgram() (string, error) {
+	const running = "/proc/self/exe"
+	program, err := os.Executable()
+	if _, gone := os.Stat(program); gone != nil {
+		if _, missing := os.Stat(running); missing == nil {
+			return running, nil
+		}
+	}
+	return program, err
+}
 
-// signalAll sends a signal to all processes, once each.
-func (g *group) signalAll(sig syscall.Signal) error {
+// signal sends a signal to the command's process group, as a terminal or a shell would.
+func (g *group) signal(sig syscall.Signal) error {
+	if sig == syscall.SIGTERM {
+		g.terminated.Store(true)
+	}
+	return kill(-g.id, sig)
+}
+
+// signalAll sends a signal to all processes, once each. If the command has died of a forwarded SIGTERM, as a wrapper
+// script does, its process group gets no second one: many daemons would give up their orderly shutdown.
+func (g *group) signalAll(sig syscall.Signal) (err error) {
 	all := g.family.list()
-	err := g.signal(sig)
+	if repeated := sig == syscall.SIGTERM && g.terminated.Load() && g.hasExited() && g.outcome().signal == sig; !repeated {
+		err = g.signal(sig)
+	}
 	for _, p := range all {
 		if p.group != g.id || sig == syscall.SIGKILL { // which also reaches one that has just left the group
 			if failed := kill(p.id, sig); err == nil {
