@@ -149,7 +149,7 @@ var _ Doer = (*LockManager)(nil)
 // continues in the background.
 //
 // A call that uses fn's context to ask the same manager for the same key would wait for fn itself. While the lock is
-// held, such a call fails at once with ErrReentrant.
+// held, such a call fails at once with ErrReentrant. Goroutines of fn that take locks each need their own Session.
 func (m *LockManager) Do(ctx context.Context, key string, ttl time.Duration, fn func(ctx context.Context) error, opts ...LockOption) error {
 	return m.do(ctx, lock.CallDo, key, ttl, fn, opts)
 }

@@ -31,7 +31,8 @@ import (
 //   - If the loading caller's ctx ends, that caller gets whatever load returns, and another caller loads.
 //   - If ctx holds the key itself, Once fails with ErrReentrant. If its session holds other locks, the caller joins the
 //     queue itself after one deadlock timeout, so that a cycle through it is found: see WithDeadlockTimeout. Neither
-//     refusal is passed on to other callers, even if it comes from load.
+//     refusal is passed on to other callers, even if it comes from load. A nested call of Once counts as part of load
+//     only if it is given load's context.
 //   - If the lock is lost while load runs, load's context ends. If load still succeeds, Once returns its value. Two
 //     processes may then have loaded.
 //

@@ -127,6 +127,7 @@ func WithReplicas(n int, timeout time.Duration) Option {
 // does not cover an old master that still takes writes, evicted keys or paused holders: see docs/failover.md.
 //
 // With NewQuorumManager, a node does not vote until it has been up for maxTTL, which covers restarts but not flushes.
+// There is no pause unless too few nodes are left to vote. New calls then fail as they do when those nodes are down.
 //
 // Default: no guard.
 func WithRestartGuard(maxTTL time.Duration) Option {

@@ -19,7 +19,8 @@ import (
 // A call for a key that its own session holds would wait for itself, so it fails with ErrReentrant unless WithReentry
 // is given. If sessions wait for each other in a cycle, one of them fails with ErrDeadlock: see WithDeadlockTimeout.
 //
-// A session is for one goroutine at a time. Concurrent work that the session does not wait for needs its own session.
+// A session is for one goroutine at a time. Goroutines that take locks side by side, as within Do or Lead, each need
+// their own, or one that waits for another may fail with ErrDeadlock. Only Once may be called in parallel there.
 // Session always creates a new one, which knows nothing about the locks of ctx. It returns at once.
 func (m *LockManager) Session(ctx context.Context) context.Context { return m.manager.Session(ctx) }
 
