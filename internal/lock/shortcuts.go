@@ -28,6 +28,7 @@ func (l *Lease) Permits(s Shortcuts) bool {
 		option(manager.MaxQueue > 0, claim|join|linger) && // WithMaxQueue has to count each waiter separately
 		option(manager.NoLocalHandover, claim|join|group|linger) &&
 		option(l.IsShared(), group) &&
+		option(l.IsForLeader(), claim|join) && // a leader needs its own owner value, which says that it leads
 		option(l.Resumes() != "", 0) &&
 		option(l.Steals() != "", 0) &&
 		option(call.Value != "", claim) &&

@@ -71,6 +71,8 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 	grace, kind := any(""), any("")
 	if b.Grace >= 0 {
 		grace = b.Grace.Milliseconds()
+	} else if ownvalue.Leads.IsOn(value) { // the script knows a leader of an earlier release by its record
+		grace = leaderGrace.Milliseconds()
 	}
 	if share != nil {
 		kind = share.Kind

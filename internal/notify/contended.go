@@ -36,7 +36,7 @@ func (nt *Notifier) OnQueued(l *lock.Lease, now time.Time) {
 	if progress.BehindOther && len(nt.Opts.Observers) == 0 {
 		return // the waiter ahead notifies the holder; if that waiter leaves, this one does after its first recheck
 	}
-	if holder := ln.LastHolder().Holder; progress.Waits && holder != notified && ownvalue.Lingers(holder) {
+	if holder := ln.LastHolder().Holder; progress.Waits && holder != notified && ownvalue.Lingers.IsOn(holder) {
 		nt.scheduleAnnouncement(ln, now, now) // the holder's manager may only be keeping the key after Unlock
 		return
 	}

@@ -16,8 +16,20 @@ type Secret struct {
 	text   [secretLen]byte
 	preset string // the entire value, if a test program supplied it: see EnablePresets
 
-	// Lingers marks the value to show that the key may stay taken after its lock is released.
-	Lingers bool
+	Mark Mark
+}
+
+// A Mark precedes the secret in an owner value, and tells other processes something about the holder. Most values have none.
+type Mark string
+
+const (
+	Lingers Mark = "l." // the key may stay taken after its lock is released
+	Leads   Mark = "e." // the holder is an elected leader
+)
+
+// IsOn reports whether a value has the mark.
+func (m Mark) IsOn(value string) bool {
+	return len(value) > secretLen && strings.HasSuffix(value[:len(value)-secretLen], "."+string(m))
 }
 
 const secretLen = 16 // 12 bytes in base64
@@ -42,18 +54,7 @@ func (s Secret) Value(manager string, number uint64) string {
 	var buf [80]byte
 	text := append(append(buf[:0], manager...), '.')
 	text = append(strconv.AppendUint(text, number, 10), '.')
-	if s.Lingers {
-		text = append(text, lingerMark...)
-	}
-	return string(append(text, s.text[:]...))
-}
-
-// lingerMark precedes the secret in the value of a key that may linger.
-const lingerMark = "l."
-
-// Lingers reports whether a key that has the value may be taken although nobody holds its lock.
-func Lingers(value string) bool {
-	return len(value) > secretLen && strings.HasSuffix(value[:len(value)-secretLen], "."+lingerMark)
+	return string(append(append(text, s.Mark...), s.text[:]...))
 }
 
 // Parse returns the manager and the lock number in an owner value. It reports whether this library generated the value.

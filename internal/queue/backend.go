@@ -106,7 +106,11 @@ func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
 	case l.HasChosenValue():
 		be.chosenValues.Add(l)
 	default:
-		secret.Lingers = l.Options.Linger > 0 && ln.seemsFree(l.Began)
+		if l.IsForLeader() {
+			secret.Mark = ownvalue.Leads
+		} else if l.Options.Linger > 0 && ln.seemsFree(l.Began) {
+			secret.Mark = ownvalue.Lingers
+		}
 		l.NewValue(secret)
 	}
 	ln.newTicket(l)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -249,6 +250,45 @@ func TestBrokenLeaderGetsAGracePeriod(t *testing.T) {
 		cancel()
 		<-ended
 		<-ended
+	})
+}
+
+// A leader has its grace period without its record, as just after the election, and also if it follows callers of
+// its own manager.
+func TestLeaderGetsAGracePeriodFromItsFirstMoment(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		operator := b.Another(t).Manager
+		gate := harness.Acquire(t, operator, "key", time.Minute)
+		var ahead []*redislock.Lock // enough for a local handover
+		for range 3 {
+			ahead = append(ahead, b.Manager.Lock(ctx, "key", time.Minute, redislock.WithAutoRenew(redislock.UntilUnlock)))
+		}
+		leading, stop := context.WithCancel(ctx)
+		defer stop()
+		terms, ended := make(chan struct{}), make(chan error)
+		go func() {
+			ended <- b.Manager.Lead(leading, "key", time.Minute, func(context.Context) error {
+				close(terms)
+				<-leading.Done()
+				return nil
+			})
+		}()
+		synctest.Wait()
+		require.NoError(t, gate.Unlock())
+		for _, l := range ahead {
+			harness.Serve(t, l)
+		}
+		<-terms
+		synctest.Wait()
+		b.Server.Del(protocol.AboutOf("key"))
+
+		info, err := operator.Inspect(ctx, "key")
+		require.NoError(t, err)
+		require.NoError(t, operator.Break(ctx, "key", info.Holders[0].ID))
+		_, err = operator.Acquire(ctx, "key", time.Minute, redislock.WithWaitTimeout(4*time.Second))
+		stop()
+		<-ended
+		require.ErrorIs(t, err, redislock.ErrNotAcquired)
 	})
 }
 

@@ -1,6 +1,7 @@
 package servers
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -214,4 +215,27 @@ func TestDocumentedACLAllowsBreakingLocks(t *testing.T) {
 		harness.AwaitDone(t, l)
 	}
 	require.Empty(t, aclDenials(t, server.Client(nil), "config"))
+}
+
+// G17 does not depend on the leader's record, which this user may not write.
+func TestDocumentedACLGivesABrokenLeaderItsGracePeriod(t *testing.T) {
+	harness.Parallel(t)
+	server := redistest.Start(t)
+	var log harness.LogBuffer
+	client := harness.ACLClient(t, server, harness.ACLRules)
+	leader := harness.NewManager(t, client, redislock.WithPrefix("app:"))
+	operator := harness.NewManager(t, client, redislock.WithPrefix("app:"), redislock.WithLogger(log.Logger()))
+
+	leading, stop := context.WithCancel(ctx)
+	defer stop()
+	err := leader.Lead(leading, "key", time.Hour, func(term context.Context) error {
+		defer stop()
+		require.NoError(t, operator.Break(ctx, "key", harness.ManagerID(redislock.FromContext(term))))
+		return nil
+	})
+	if err != nil { // it has heard of the break
+		require.ErrorIs(t, err, context.Canceled)
+	}
+	harness.Eventually(t, "the break is logged", func() bool { return strings.Contains(log.String(), "lock broken") })
+	require.Contains(t, log.String(), "grace=5s")
 }
