@@ -20,20 +20,20 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-// copiedRules are those of the line that users copy.
-func copiedRules(t *testing.T) []string {
+// documentedRules returns the rules that users copy from the page, where they follow that text.
+func documentedRules(t *testing.T, after string) []string {
 	text, err := os.ReadFile("../../../docs/redis.md")
 	require.NoError(t, err)
-	_, line, _ := strings.Cut(string(text), "ACL SETUSER locker on >secret ")
-	line, _, found := strings.Cut(line, "```")
+	_, line, _ := strings.Cut(string(text), after)
+	line, _, found := strings.Cut(line, "`")
 	require.True(t, found)
-	return strings.Fields(line)
+	return strings.Fields(strings.ReplaceAll(line, `\|`, "|"))
 }
 
 // Each right of that line is used, and none is missing.
 func TestEachDocumentedPermissionIsNeeded(t *testing.T) {
 	harness.Parallel(t)
-	rules := copiedRules(t)
+	rules := documentedRules(t, "ACL SETUSER locker on >secret ")
 	require.Equal(t, append([]string{"resetchannels"}, harness.ACLRules...), rules)
 	server := redistest.Start(t)
 	admin := server.Client(nil)
@@ -164,7 +164,7 @@ func aclDenials(t *testing.T, admin *redis.Client, expected string) (denied []st
 	entries, err := admin.ACLLog(ctx, 100).Result()
 	require.NoError(t, err)
 	// What the client asks for itself, and can do without, is not the library's.
-	own := []string{expected, "client", "hello", "command", "cluster|shards"}
+	own := []string{expected, "client", "hello", "cluster|shards"}
 	if admin.Eval(ctx, "return redis.acl_check_cmd ~= nil", nil).Err() != nil {
 		own = append(own, "info") // before Redis 7.0 a script finds out by trying
 	}

@@ -239,10 +239,10 @@ func TestClusterReleasesAreBatched(t *testing.T) {
 func TestClusterMinimalACLUser(t *testing.T) {
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 1)
+	forCluster := documentedRules(t, "| a cluster | `")
 	for _, server := range c.Servers {
-		args := []any{"acl", "setuser", "locker", "reset", "on", ">secret"}
-		for _, rule := range append(harness.ACLRules,
-			"+pubsub|shardnumsub", "+spublish", "+ssubscribe", "+sunsubscribe", "+cluster|slots", "+asking", "+wait") {
+		args := []any{"acl", "setuser", "locker", "reset", "on", ">secret", "+wait"}
+		for _, rule := range append(harness.ACLRules, forCluster...) {
 			args = append(args, rule)
 		}
 		require.NoError(t, c.Node(server).Do(ctx, args...).Err())
@@ -268,6 +268,9 @@ func TestClusterMinimalACLUser(t *testing.T) {
 		harness.Serve(t, next)
 		harness.Serve(t, again)
 	}
+	// go-redis asks other nodes about commands before such a call, and again each time if it is refused.
+	_, err := m.Leader(ctx, "key")
+	require.ErrorIs(t, err, redislock.ErrNoLeader)
 	clean(t, c, admin)
 	for _, server := range c.Servers {
 		require.Empty(t, aclDenials(t, c.Node(server), "config"))
