@@ -105,11 +105,11 @@ func (c *Config) keep(ctx context.Context, caller string, k key, a *answer) erro
 func (c *Config) keepTrying(ctx context.Context, caller string, k key, a *answer, err error) {
 	end := time.Now().Add(time.Minute)
 	for pause := 50 * time.Millisecond; err != nil; pause = min(2*pause, time.Second) {
-		if errors.Is(err, redis.ErrClosed) || time.Now().After(end) {
+		time.Sleep(pause)
+		wasClosed := errors.Is(err, redis.ErrClosed) // once, it may mean only that a failover has closed a new connection
+		if err = c.keep(ctx, caller, k, a); wasClosed && errors.Is(err, redis.ErrClosed) || err != nil && time.Now().After(end) {
 			c.logger().ErrorContext(ctx, notStored, "cause", err)
 			return
 		}
-		time.Sleep(pause)
-		err = c.keep(ctx, caller, k, a)
 	}
 }

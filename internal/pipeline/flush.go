@@ -120,9 +120,9 @@ func (s *Server[R]) pipeFor(b *Batch[R], reused *pipes) redis.Pipeliner {
 func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 	pipe := s.pipeFor(b, pipes)
 	b.stamp.replaceLastArg(b.Cmds[0].Args())
-	_ = pipe.BatchProcess(b.ctx, b.Cmds...)
 	var err error
 	b.StaleConn = s.staleConns.Try(cmp.Or(s.node, s.client), func() error {
+		_ = pipe.BatchProcess(b.ctx, b.Cmds...)
 		_, err = pipe.Exec(b.ctx)
 		return err
 	})

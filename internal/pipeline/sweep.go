@@ -23,9 +23,16 @@ type StaleConnDetector struct {
 
 // Try calls send, which uses the client, and reports whether send failed because of a stale connection. The first failure
 // is never recognized as stale. Try is called without the mutex.
+//
+// A closed client is final, so Try believes it only if a second call of send finds the same. From 9.24 on, go-redis gives
+// that error too if a failover closes a connection during its handshake. In both cases nothing was sent.
 func (s *StaleConnDetector) Try(client redis.UniversalClient, send func() error) (stale bool) {
 	before := s.lastCount.Load()
-	if !MayBeStaleConn(send()) {
+	err := send()
+	if protocol.Classify(err) == protocol.ClientClosed {
+		err = send()
+	}
+	if !MayBeStaleConn(err) {
 		return false
 	}
 	var left uint32

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -214,16 +215,41 @@ func TestWaitersDetectAClosedClient(t *testing.T) {
 	})
 }
 
+// From 9.24 on, go-redis also says that it is closed if a failover closes a connection during its handshake.
+func TestClosedConnectionIsNoClosedClient(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		var closed atomic.Bool // the next request finds its connection closed
+		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if harness.IsGreeting(cmds) || !closed.Swap(false) {
+				return next(ctx, cmds)
+			}
+			return harness.FailAll(cmds, redis.ErrClosed)
+		}))
+		renewed := harness.Acquire(t, b.Manager, "key", 3*time.Second, redislock.WithAutoRenew(time.Hour))
+		waiter := b.Manager.Lock(ctx, "key", time.Hour)
+		synctest.Wait()
+
+		closed.Store(true)
+		require.NoError(t, harness.Acquire(t, b.Manager, "other", time.Hour).Unlock())
+		require.False(t, closed.Load())
+		time.Sleep(10 * time.Second)
+		require.NoError(t, renewed.Unlock())
+		require.NoError(t, waiter.Wait().Err)
+		require.NoError(t, waiter.Unlock())
+	})
+}
+
 // In a cluster the client closes the connections to a server that has left it, too.
 // Only the cluster's client itself knows.
 func TestClosedClusterClientFailsAllCalls(t *testing.T) {
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
-	var closed atomic.Bool // the next pipeline finds its node's client closed
+	var closed atomic.Int32 // how many more pipelines find their node's client closed
+	isExtension := func(cmd redis.Cmder) bool { return harness.IsScript(cmd, "extend.lua") }
 	client.OnNewNode(func(node *redis.Client) {
 		node.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
-			if harness.IsGreeting(cmds) || !closed.Swap(false) {
+			if !slices.ContainsFunc(cmds, isExtension) || closed.Add(-1) < 0 {
 				return next(ctx, cmds)
 			}
 			return harness.FailAll(cmds, redis.ErrClosed)
@@ -234,9 +260,9 @@ func TestClosedClusterClientFailsAllCalls(t *testing.T) {
 	waiter := m.Lock(ctx, "key", time.Hour)
 	harness.Eventually(t, "stands in the line", func() bool { return client.ZCard(ctx, "redislock:queue:{key}").Val() == 1 })
 
-	closed.Store(true)
+	closed.Store(2) // the first refusal is not believed
 	require.NoError(t, holder.Extend(ctx, 2*time.Hour), "to the server that has the key now")
-	require.False(t, closed.Load())
+	require.Negative(t, closed.Load())
 
 	require.NoError(t, client.Close())
 	require.ErrorIs(t, harness.Soon(t, waiter).Err, redis.ErrClosed)
