@@ -122,6 +122,11 @@ func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
 	b.stamp.replaceLastArg(b.Cmds[0].Args())
 	var err error
 	b.StaleConn = s.staleConns.Try(cmp.Or(s.node, s.client), func() error {
+		if err != nil { // the second try: if it fails too, the client sets its error only on commands that have none
+			for _, cmd := range b.Cmds {
+				cmd.SetErr(nil)
+			}
+		}
 		_ = pipe.BatchProcess(b.ctx, b.Cmds...)
 		_, err = pipe.Exec(b.ctx)
 		return err

@@ -232,6 +232,15 @@ func TestClosedConnectionIsNoClosedClient(t *testing.T) {
 		closed.Store(true)
 		require.NoError(t, harness.Acquire(t, b.Manager, "other", time.Hour).Unlock())
 		require.False(t, closed.Load())
+
+		// The second try fails too, in another way, and go-redis leaves the first error on the commands.
+		time.Sleep(100 * time.Millisecond)
+		closed.Store(true)
+		key := "third"
+		b.Loses.Store(&key)
+		require.NoError(t, harness.Acquire(t, b.Manager, key, time.Hour).Unlock())
+		require.Nil(t, b.Loses.Load())
+
 		time.Sleep(10 * time.Second)
 		require.NoError(t, renewed.Unlock())
 		require.NoError(t, waiter.Wait().Err)
