@@ -89,6 +89,7 @@ func (be *Backend) sendNext(cand *candidate, node int) {
 		// The release that preceded this vote may have been sent twice, and could undo the vote.
 		v := st.next.vote
 		st.next = nil
+		v.spoiled = v.spoiled || !cand.HasChosenValue()
 		v.Answers[node] = quorum.Answer{Verdict: protocol.None, Err: errLateRelease}
 		be.countVote(v, time.Now())
 		return

@@ -184,10 +184,10 @@ func (be *Backend) onVoteLost(v *vote, now time.Time) {
 		if b.failedVotes == 0 {
 			b.failedSince = v.Began
 		}
-		if b.failedVotes == 0 || !v.hitStaleConn {
+		if b.failedVotes == 0 || !v.spoiled {
 			b.failedVotes++
 		}
-		if b.excludesMajority(be.majority) {
+		if cand.HasChosenValue() && b.excludesMajority(be.majority) { // a generated value is replaced
 			cand.Abandon(errs.Causes(errs.ErrNotAcquired, cand.Failure())) // another vote cannot succeed
 			return
 		}
@@ -195,6 +195,9 @@ func (be *Backend) onVoteLost(v *vote, now time.Time) {
 		keepWaiting := !cand.Try && v.HasTimeout() && now.Sub(b.failedSince) < quorum.MaxWait
 		tried := b.failedVotes >= server.MaxAttempts || cand.Try && now.Sub(b.failedSince) >= 2*cand.TTL/3
 		if !b.majorityAnswered && tried && !keepWaiting || be.ClientErr != nil {
+			if cand.Try && v.HasTimeout() { // as on one server, so that callers can tell silence from a refusal
+				cand.SetFailure(errs.Causes(cand.Failure(), context.DeadlineExceeded))
+			}
 			cand.giveUp(v.HasTimeout())
 			return
 		}

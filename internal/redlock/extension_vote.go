@@ -88,9 +88,10 @@ func (b *ballot) clearDoubts(until time.Time) {
 	}
 }
 
-// countExtension decides the vote on an extension if that can be done.
+// countExtension decides the vote on an extension if that can be done. A renewal that has failed still succeeds if a
+// majority confirms it later: the retries have less time, and may need new connections.
 func (be *Backend) countExtension(v *vote, now time.Time) {
-	if v.decided {
+	if v.decided && !v.countsLate {
 		return
 	}
 	yes, no, undecided, remaining := 0, 0, 0, clock.MaxTTL
@@ -120,15 +121,18 @@ func (be *Backend) countExtension(v *vote, now time.Time) {
 			b.clearDoubts(v.Began)
 		}
 	case yes >= need:
-		v.decided = true
-		b.clearDoubts(v.Began)
+		if !v.countsLate {
+			b.clearDoubts(v.Began)
+		}
+		v.decided, v.countsLate = true, false
 		v.candidate.LoseIfExpired(now) // a late extension never revives an expired lease
 		v.candidate.ExtensionEnded(v.extension.Extension, v.Began, remaining.Milliseconds(), nil, now)
+	case v.countsLate:
 	case no >= need:
 		v.decided = true
 		v.candidate.ExtensionEnded(v.extension.Extension, v.Began, -1, nil, now)
 	case yes+undecided < need && no+undecided < need && (b.keyMissing || undecided == 0 || yes+doubtful+undecided < need):
-		v.decided = true
+		v.decided, v.countsLate = true, v.IsRenewal
 		be.retryOrFailExtension(v, now)
 	}
 }

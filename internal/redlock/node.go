@@ -123,7 +123,7 @@ func (n *node) IsFatal(err error) bool { return server.IsClusterError(err) }
 func (n *node) AttemptFailed(o *op, b *pipeline.Batch[*op], err error, mayHaveRun bool, now time.Time) server.RetryAction {
 	o.Uncertain = o.Uncertain || mayHaveRun
 	if b.StaleConn && o.vote != nil {
-		o.vote.hitStaleConn = true
+		o.vote.spoiled = true
 	}
 	if server.MayBeReplaced(err) {
 		n.ForgetClock()

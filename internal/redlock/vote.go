@@ -21,15 +21,16 @@ var (
 // once, as soon as a majority has agreed or no majority can.
 type vote struct {
 	quorum.Count
-	candidate    *candidate
-	ttlArg       any // the TTL in ms, as an argument of commands
-	decided      bool
-	hitStaleConn bool // a request failed only because its idle connection was stale
-	timer        *time.Timer
+	candidate *candidate
+	ttlArg    any // the TTL in ms, as an argument of commands
+	decided   bool
+	spoiled   bool // a request failed only because its idle connection or its generated owner value was stale
+	timer     *time.Timer
 
 	// These are set only for an extension.
-	extension *extension // the request that this vote serves
-	ops       []*op      // by node
+	extension  *extension // the request that this vote serves
+	ops        []*op      // by node
+	countsLate bool       // the vote was on a renewal and has failed, but a majority may still confirm it
 }
 
 const (

@@ -173,6 +173,7 @@ func TestCallFailsWhenLateReleasesExcludeAMajority(t *testing.T) {
 	for lateReleases, ends := range []bool{false, false, true, true} {
 		withOfflineQuorum(t, func(t *testing.T, q *offlineQuorum) {
 			l := q.candidate
+			l.Options = &lock.LockOptions{Value: "value"}
 			l.ballot.majorityAnswered = true // as if the key had been found taken
 			for node := range 3 {
 				o := q.next(node)

@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -160,4 +161,41 @@ func TestQuorumRenewsThroughASlowMajority(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The first renewal is confirmed after its vote has ended, and its retries get no answer.
+func TestQuorumCountsARenewalThatIsConfirmedLate(t *testing.T) {
+	const ttl = 3 * time.Second // the renewal is sent after 1 s, and its vote waits for 0.7 s
+	for late, kept := range map[time.Duration]bool{1500 * time.Millisecond: true, 2100 * time.Millisecond: false} {
+		harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+			p := q.Process()
+			l := harness.Acquire(t, p.LockManager, "key", ttl, redislock.WithAutoRenew(time.Hour))
+			require.NoError(t, l.Extend(ctx, ttl)) // loads the script
+			first := l.ValidUntil()
+			time.Sleep(ttl/3 - 100*time.Millisecond)
+			for _, w := range p.Ways {
+				w.Meets("extend.lua", harness.Fate{After: late})
+				w.Meets("extend.lua", slices.Repeat([]harness.Fate{{After: time.Minute}}, 50)...)
+			}
+			time.Sleep(time.Until(first) + ttl/10)
+			require.Equal(t, kept, l.Err() == nil, l.Err())
+			require.LessOrEqual(t, l.ValidUntil().Sub(first), ttl/3, "the lease counts from the start of the vote")
+		})
+	}
+}
+
+// Twice a vote gets no answer, and neither does its release, which may still arrive. That spoils the next vote, but not
+// the one after it, which has another owner value.
+func TestQuorumCallOutlastsReleasesWithoutAnswer(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := q.Process()
+		require.NoError(t, harness.Acquire(t, p.LockManager, "key", time.Minute).Unlock()) // loads the scripts
+		synctest.Wait()
+		lost, late := harness.Fate{Lost: true}, harness.Fate{After: 400 * time.Millisecond, Lost: true}
+		for _, w := range p.Ways {
+			w.Meets("vote.lua", lost, lost)
+			w.Meets("retract.lua", late, harness.Fate{}, late)
+		}
+		require.NoError(t, harness.Acquire(t, p.LockManager, "key", time.Minute).Unlock())
+	})
 }
