@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 )
 
@@ -40,4 +42,14 @@ func TestRunWaitsOutAStallUnlessItIsTooLate(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRunWaitsOutEachKindOfStall(t *testing.T) {
+	adaptertest.OnEachStall(t, "report@2000-01-01T00:00:00Z", func(t *testing.T, locks *redislock.LockManager) {
+		i, ran := start(t.Context(), t, locks), new(runs)
+		id, err := i.AddFunc("report", "@hourly", ran.note)
+		require.NoError(t, err)
+		i.cron.Entry(id).WrappedJob.Run()
+		require.Equal(t, 1, ran.count(), i.told())
+	})
 }

@@ -3,6 +3,7 @@ package cronlock
 import (
 	"context"
 	"errors"
+	"os"
 	"time"
 
 	"github.com/robfig/cron/v3"
@@ -24,6 +25,8 @@ const (
 
 	// answer is the longest that TryLock waits for Redis.
 	answer = 5 * time.Second
+	// undone is how long a request that was given up may keep a key, once Redis answers again.
+	undone = 2 * time.Second
 )
 
 var errLate = errors.New("the instance comes more than 30s late, and cannot tell whether another one has run the job")
@@ -65,11 +68,14 @@ func (j *job) take(tick time.Time) (*redislock.Lock, error) {
 }
 
 // try is TryLock, repeated while Redis is silent, until the run is too late or the next one is due. If it then finds the
-// key taken, it returns the timeout: the holder may be a request that somebody has given up.
+// key taken, the holder may be a request that somebody has given up. So it waits briefly, and else returns the timeout.
 func (j *job) try(tick time.Time, key string, ttl time.Duration, opts ...redislock.LockOption) (*redislock.Lock, error) {
 	lock, first := j.locks.TryLock(j.ctx, key, ttl, opts...)
-	for err := first; errors.Is(err, context.DeadlineExceeded) && j.ctx.Err() == nil && j.isCurrent(tick); {
-		if lock, err = j.locks.TryLock(j.ctx, key, ttl, opts...); err == nil {
+	for err := first; isTimeout(err) && j.ctx.Err() == nil && j.isCurrent(tick); {
+		if lock, err = j.locks.TryLock(j.ctx, key, ttl, opts...); errors.As(err, new(*redislock.HeldError)) {
+			lock, err = j.locks.Acquire(j.ctx, key, ttl, append(opts, redislock.WithWaitTimeout(undone))...)
+		}
+		if err == nil {
 			return lock, nil
 		}
 	}
@@ -80,6 +86,11 @@ func (j *job) try(tick time.Time, key string, ttl time.Duration, opts ...redislo
 func (j *job) isCurrent(tick time.Time) bool {
 	latest, ok := due(j.schedule, j.now().In(j.cron.Location()))
 	return ok && latest.Equal(tick)
+}
+
+// isTimeout reports whether the call or the client has given up waiting for Redis.
+func isTimeout(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 // leave lets a mark stay in Redis for its lease, without the manager's Shutdown waiting for it. A quorum cannot do

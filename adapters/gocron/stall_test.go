@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 
 	gocronlock "github.com/redislock/redislock/adapters/gocron"
@@ -30,5 +32,15 @@ func TestLockWaitsOutAStallForHalfOfMinHold(t *testing.T) {
 		_, err = locker.Lock(t.Context(), "another")
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.Equal(t, 15*time.Second, time.Since(began))
+	})
+}
+
+func TestLockWaitsOutEachKindOfStall(t *testing.T) {
+	adaptertest.OnEachStall(t, "report:started", func(t *testing.T, locks *redislock.LockManager) {
+		locker, err := gocronlock.NewLocker(locks, 30*time.Second)
+		require.NoError(t, err)
+		lock, err := locker.Lock(t.Context(), "report")
+		require.NoError(t, err)
+		require.NoError(t, lock.Unlock(t.Context()))
 	})
 }

@@ -3,6 +3,7 @@ package gocronlock
 import (
 	"context"
 	"errors"
+	"os"
 	"time"
 
 	"github.com/redislock/redislock"
@@ -14,6 +15,8 @@ const (
 
 	// minQuorumLease is the shortest lease that a quorum accepts.
 	minQuorumLease = 5 * time.Millisecond
+	// undone is how long a request that was given up may keep a key, once Redis answers again.
+	undone = 2 * time.Second
 )
 
 // check returns an error if the manager refuses every lock with this key and TTL. It does not contact Redis.
@@ -44,18 +47,26 @@ func take(ctx context.Context, locks *redislock.LockManager, name string, minHol
 	return lock, nil
 }
 
-// try is TryLock, repeated while Redis is silent, until ctx ends. If it then finds the key taken, it returns the timeout:
-// the holder may be a request that somebody has given up.
+// try is TryLock, repeated while Redis is silent, until ctx ends. If it then finds the key taken, the holder may be a
+// request that somebody has given up. So it waits briefly, and else returns the timeout.
 func try(
 	ctx context.Context, locks *redislock.LockManager, key string, ttl time.Duration, opts ...redislock.LockOption,
 ) (*redislock.Lock, error) {
 	lock, first := locks.TryLock(ctx, key, ttl, opts...)
-	for err := first; errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil; {
-		if lock, err = locks.TryLock(ctx, key, ttl, opts...); err == nil {
+	for err := first; isTimeout(err) && ctx.Err() == nil; {
+		if lock, err = locks.TryLock(ctx, key, ttl, opts...); errors.As(err, new(*redislock.HeldError)) {
+			lock, err = locks.Acquire(ctx, key, ttl, append(opts, redislock.WithWaitTimeout(undone))...)
+		}
+		if err == nil {
 			return lock, nil
 		}
 	}
 	return lock, first
+}
+
+// isTimeout reports whether the call or the client has given up waiting for Redis.
+func isTimeout(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 // leave lets a mark stay in Redis for its lease, d, without the manager's Shutdown waiting for it. A quorum cannot do
