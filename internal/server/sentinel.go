@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/base"
+	"github.com/redislock/redislock/internal/pipeline"
 )
 
 // A failover client of go-redis (9.19 to 9.24.1) asks one Sentinel for the master, and tries the others only if the
@@ -25,9 +26,15 @@ import (
 // also when it drops the Sentinel by itself, and whatever its options are.
 var canDropSentinel = redis.Version() >= "9.22"
 
-// sentinelTimeout is how long a Sentinel has to name the master. It is also the pause between two checks, and the longest
-// ReadTimeout that causes no warning.
-const sentinelTimeout = time.Second
+const (
+	// sentinelTimeout is how long a Sentinel has to name the master, perhaps over a new connection. One that is only slow
+	// must be kept: while the client chooses among slow Sentinels, its dials pile up and time out, and each of them makes
+	// it drop the one that it has just chosen.
+	sentinelTimeout = pipeline.ReplyTimeout
+
+	// sentinelPause is the pause between two checks. It is also the longest ReadTimeout that causes no warning.
+	sentinelPause = time.Second
+)
 
 // A SentinelWatch makes a failover client switch away from an unresponsive Sentinel. It does nothing for other clients.
 // It is guarded by the manager's mutex.
@@ -50,7 +57,7 @@ func (w *SentinelWatch) Init(b *base.Base, client redis.UniversalClient) {
 	if cluster != nil {
 		w.lookUp = func(ctx context.Context) error { _, err := cluster.ClusterSlots(ctx); return err }
 	}
-	if o.ReadTimeout <= 0 || o.ReadTimeout > sentinelTimeout || !canDropSentinel {
+	if o.ReadTimeout <= 0 || o.ReadTimeout > sentinelPause || !canDropSentinel {
 		b.Alert(slog.LevelWarn, "", "this Sentinel client may miss a failover if the master's machine hangs together with its Sentinel: "+
 			"set ReadTimeout to 1s and MaxRetries to -1 in redis.FailoverOptions, and use go-redis 9.22 or newer")
 	}
@@ -87,7 +94,7 @@ func (w *SentinelWatch) Check() {
 			w.switchSentinel()
 		}
 		select {
-		case <-time.After(sentinelTimeout):
+		case <-time.After(sentinelPause):
 		case <-w.base.Quit.Done():
 		}
 		w.base.Mu.Lock()
@@ -107,7 +114,7 @@ func (w *SentinelWatch) isUnresponsive() bool {
 	select {
 	case err := <-result:
 		return errors.Is(err, context.DeadlineExceeded)
-	case <-time.After(sentinelTimeout + sentinelTimeout/4): // a dial of the master has ended by now
+	case <-time.After(sentinelTimeout + sentinelPause/4): // a dial of the master has ended by now
 		return true
 	case <-w.base.Quit.Done():
 		return false
@@ -119,7 +126,7 @@ func (w *SentinelWatch) switchSentinel() {
 	w.base.Alert(slog.LevelWarn, "", "the client's Sentinel does not answer: trying the others")
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = w.lookUp(dropSentinelContext{ended, time.Now().Add(sentinelTimeout / 4)})
+	_ = w.lookUp(dropSentinelContext{ended, time.Now().Add(sentinelPause / 4)})
 	_ = w.lookUp(w.base.Quit) // without a Sentinel, the client would miss a failover
 }
 
