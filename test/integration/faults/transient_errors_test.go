@@ -273,7 +273,7 @@ func TestClosedClusterClientFailsAllCalls(t *testing.T) {
 	require.NoError(t, holder.Extend(ctx, 2*time.Hour), "to the server that has the key now")
 	require.Negative(t, closed.Load())
 
-	require.NoError(t, client.Close())
+	redistest.Close(client)
 	require.ErrorIs(t, harness.Soon(t, waiter).Err, redis.ErrClosed)
 	require.ErrorIs(t, holder.Unlock(), redis.ErrClosed)
 }
@@ -286,7 +286,7 @@ func TestQuorumOfClientsThatAreClosed(t *testing.T) {
 	m := harness.NewQuorum(t, clients)
 	holder := harness.Acquire(t, m, "key", time.Hour)
 	harness.Eventually(t, "all nodes have it", func() bool { return ns.Holders("key", holder.Value()) == 3 })
-	require.NoError(t, clients[0].Close())
+	redistest.Close(clients[0])
 	require.NoError(t, clients[2].Set(ctx, "split", "foreign", time.Hour).Err())
 	_, err := m.TryLock(ctx, "split", time.Hour) // the others disagree, so the manager has to notice the closed one
 	require.Error(t, err)
@@ -294,7 +294,7 @@ func TestQuorumOfClientsThatAreClosed(t *testing.T) {
 	require.NoError(t, holder.Unlock())
 	require.NoError(t, harness.Soon(t, waiter).Err)
 	next := m.Lock(ctx, "key", time.Hour)
-	require.NoError(t, clients[1].Close())
+	redistest.Close(clients[1])
 	require.ErrorIs(t, harness.Soon(t, next).Err, redis.ErrClosed)
 	require.ErrorIs(t, harness.Soon(t, m.Lock(ctx, "other", time.Hour)).Err, redis.ErrClosed)
 	require.NoError(t, waiter.Unlock(), "the first never had it, and the third has released it")
