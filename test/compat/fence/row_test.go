@@ -19,6 +19,10 @@ func TestTokenColumnPreventsDoublePayment(t *testing.T) {
 	statements := regexp.MustCompile("(?m)^(UPDATE accounts .*)-- the (?:read|write)$").FindAllStringSubmatch(string(page), -1)
 	require.Len(t, statements, 2)
 	read, write := statements[0][1], statements[1][1]
+	for _, statement := range []string{read, write} {
+		// SQLite takes $1 for a name, and drivers such as mattn/go-sqlite3 bind names in the order in which they appear.
+		require.Regexp(t, `^[^$]*\$1[^$]*\$2`, statement)
+	}
 
 	inEachDatabase(t, patience, func(t *testing.T, d *database) {
 		if d.dialect == fence.MySQL || d.level > sql.LevelReadCommitted {
@@ -40,7 +44,7 @@ func TestTokenColumnPreventsDoublePayment(t *testing.T) {
 					}
 					seen[holder] = balance
 				case balance >= 80:
-					result, err := d.Exec(write, token, id, balance-80)
+					result, err := d.Exec(write, balance-80, id, token)
 					require.NoError(t, err)
 					rows, err := result.RowsAffected()
 					require.NoError(t, err)
