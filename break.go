@@ -2,6 +2,7 @@ package redislock
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/redislock/redislock/internal/clock"
@@ -70,7 +71,7 @@ func WithReason(reason string) BreakOption {
 		if reason == "" || len(reason) > maxReason || !isPrintable(reason) {
 			return invalid("reason %.200q: want 1 to %d bytes of printable text", reason, maxReason)
 		}
-		b.Reason = reason
+		b.Reason = strings.Clone(reason) // a web framework may reuse its memory
 		return nil
 	}
 }

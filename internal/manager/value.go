@@ -3,6 +3,7 @@ package manager
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
@@ -28,7 +29,7 @@ func (m *Manager) releaseValue(ctx context.Context, name, value string) error {
 	case ctx.Err() != nil:
 		return errs.FromContext(ctx, nil)
 	}
-	key := m.KeyOf(name)
+	key, value := m.KeyOf(name), strings.Clone(value) // see KeyOf: the request may be sent after ctx has ended
 	if err := m.UnlockValue(ctx, key, value); !errors.Is(err, errs.ErrNotHeld) {
 		return err
 	}
