@@ -2,7 +2,10 @@
 
 package main
 
-import "syscall"
+import (
+	"context"
+	"syscall"
+)
 
 // descendants knows of no process here: only the command's process group is within reach.
 type descendants struct{}
@@ -14,6 +17,8 @@ func trackDescendants(_, _ int) *descendants { return &descendants{} }
 func (*descendants) list() []descendant { return nil }
 
 func (*descendants) close() {}
+
+func (*job) reapOrphans(context.Context) {}
 
 func renameGuard() {}
 

@@ -207,6 +207,7 @@ func (a *app) supervised(parent context.Context, j *job, c *claim, do func(conte
 	ctx, signals := a.openSwitchboard(parent, withCommand...)
 	defer signals.close()
 	j.signals, j.warn = signals, a.warn
+	go j.reapOrphans(ctx)
 
 	began, limit := time.Now(), probeWithin
 	if c.wait > 0 {
