@@ -29,9 +29,13 @@ const recordWriteGrace = 150 * time.Millisecond
 
 // Leader returns who leads, or the zero Leader if nobody does.
 func (e *Elections) Leader(ctx context.Context, verb, key string) (Leader, error) {
-	bounded, cancel := context.WithTimeout(ctx, lock.TryTimeout)
-	defer cancel()
+	deadline := time.Now().Add(lock.TryTimeout)
 	seen, err := e.record.read(ctx, verb, key)
+	if err != nil {
+		return Leader{}, err
+	}
+	bounded, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
 	for pause, waited := 10*time.Millisecond, time.Duration(0); seen.pending && waited < recordWriteGrace; pause *= 2 {
 		select {
 		case <-time.After(pause):

@@ -223,6 +223,8 @@ func TestCampaignEndsOnPermanentErrors(t *testing.T) {
 		_, err = m.TryLock(ctx, "key", time.Minute, redislock.WithProclaim("a"))
 		require.ErrorIs(t, err, redislock.ErrInvalidArgument)
 		require.ErrorContains(t, err, "WithProclaim")
+		_, err = m.Leader(none, "key")
+		require.ErrorIs(t, err, redislock.ErrInvalidArgument)
 
 		require.NoError(t, m.Do(ctx, "key", time.Minute, func(ctx context.Context) error {
 			require.ErrorIs(t, m.Lead(ctx, "key", time.Minute, fn), redislock.ErrReentrant)
