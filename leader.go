@@ -5,6 +5,7 @@ import (
 	"errors"
 	"iter"
 	"runtime"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -75,7 +76,7 @@ type Elector struct {
 // Elector returns an elector for the key, which campaigns once Run is called. The arguments are the same as for Lead;
 // Run returns an error if they are invalid.
 func (m *LockManager) Elector(key string, ttl time.Duration, opts ...LockOption) *Elector {
-	return &Elector{manager: m, key: key, ttl: ttl, opts: opts}
+	return &Elector{manager: m, key: strings.Clone(key), ttl: ttl, opts: opts} // see Table.KeyOf
 }
 
 // Run campaigns, leads and campaigns again until ctx ends or another condition ends Lead. It returns the reason, which

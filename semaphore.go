@@ -2,6 +2,7 @@ package redislock
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/redislock/redislock/internal/lock"
@@ -24,7 +25,7 @@ type Semaphore struct {
 // need fewer do not overtake it. Permits, read locks and the exclusive lock on one key exclude each other. Semaphores
 // do not work in a quorum. The idea comes from the weighted semaphore of golang.org/x/sync.
 func (m *LockManager) Semaphore(key string, limit int64) *Semaphore {
-	return &Semaphore{m, key, limit}
+	return &Semaphore{m, strings.Clone(key), limit} // see Table.KeyOf
 }
 
 // Acquire waits for n permits (1 or more) until ctx ends, and returns a lock that represents them. Unlock releases the

@@ -79,3 +79,23 @@ func TestLockOutlivesTheStringsOfItsOptions(t *testing.T) {
 		require.NoError(t, chosen.Unlock())
 	})
 }
+
+func TestSemaphoreAndElectorOutliveTheirKeys(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		var r request
+		pool, elector := b.Manager.Semaphore(r.param("pool"), 2), b.Manager.Elector(r.param("leader"), time.Minute)
+		r.end()
+
+		permit, err := pool.Acquire(ctx, 1, time.Minute)
+		require.NoError(t, err)
+		require.Equal(t, "pool", permit.Key())
+		require.NoError(t, permit.Unlock())
+
+		running, stop := context.WithCancel(ctx)
+		go func() { _ = elector.Run(running) }()
+		synctest.Wait()
+		require.True(t, b.Server.Exists("leader"))
+		stop()
+		synctest.Wait()
+	})
+}
