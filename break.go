@@ -21,9 +21,9 @@ import (
 //
 // The holder is notified at once, whether or not its lock is being renewed: Done is closed, its context ends, and Err
 // returns ErrBroken with the reason. The key then goes to the next waiter. With WithBreakGrace, or if the holder is a
-// leader, the handover waits until the holder unlocks or the grace period ends. A holder that is cut off from Redis
-// misses the notification and keeps working until its lease ends or until its next renewal; storage that checks fencing
-// tokens refuses its writes. If the holder has not learned of its grant yet, its call fails with ErrBroken.
+// leader outside a quorum, the handover waits until the holder unlocks or the grace period ends. A holder that is cut off
+// from Redis misses the notification and keeps working until its lease ends or until its next renewal; storage that checks
+// fencing tokens refuses its writes. If the holder has not learned of its grant yet, its call fails with ErrBroken.
 //
 // With Info.MinHoldID in place of a holder's id, Break ends a minimum hold (WithMinHold), and the options do not apply.
 //
