@@ -6,7 +6,7 @@ go 1.26.0
 // line in the modules that use the adapter.
 replace github.com/redislock/redislock => ../..
 
-require github.com/redislock/redislock v0.0.0-20261230064736-3b4276734c45
+require github.com/redislock/redislock v0.0.0-20261230085459-045d7670403d
 
 require (
 	github.com/alicebob/miniredis/v2 v2.40.0

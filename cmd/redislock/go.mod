@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20261230064736-3b4276734c45
+	github.com/redislock/redislock v0.0.0-20261230085459-045d7670403d
 	github.com/redislock/redislock/ui v0.0.0-20261230064738-94f4aa9d6e15
 )
 
