@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261230085459-045d7670403d
-	github.com/redislock/redislock/ui v0.0.0-20261230064738-94f4aa9d6e15
+	github.com/redislock/redislock/ui v0.0.0-20261230085523-094f71e7c0f2
 )
 
 require (
