@@ -31,6 +31,7 @@ type LocalHandoverReply struct {
 	Remaining time.Duration
 	Taken     int   // how many members were removed from the queue
 	Token     int64 // the last token drawn for the removed members
+	Moved     bool  // members were put back with other scores, as the server's clock has gone back
 }
 
 // DecodeLocalHandover reads the reply of a local_handover.lua call with the given number of queue members.
@@ -43,7 +44,7 @@ func DecodeLocalHandover(v any, members int) (r LocalHandoverReply, err error) {
 		r.Late, r.Now = true, f.time(1)
 		return r, err
 	}
-	r.Held, r.Remaining, r.Taken, r.Token = true, f.milliseconds(0), int(f.int(1)), f.int(2)
+	r.Held, r.Remaining, r.Taken, r.Token, r.Moved = true, f.milliseconds(0), int(f.int(1)), f.int(2), f.int(3) == 1
 	if r.Taken < 0 || r.Taken > members {
 		f.fail(1)
 	}

@@ -110,7 +110,7 @@ func (be *Backend) onHandoverReply(g *lock.Group, back, next []*ticket, sent tim
 	}
 	for _, x := range back {
 		x.status.Answered()
-		be.afterHandoverCall(x, reply.Held && intact)
+		be.afterHandoverCall(x, reply.Held && intact && !reply.Moved) // by rejoining, a waiter learns its score
 	}
 	ln := t.currentLine()
 	if ln != nil && ln.recheckAgain && !be.Closed() {

@@ -6,8 +6,9 @@
 --       3 the last moment at which the line may be changed, in us of the server's clock
 --       4 'next'; 5 and on: the manager's queue members, in the order that it expects
 --         'back'; 5 and on: pairs of a former score and its member
--- Reply {lease, taken, token}: the time left in ms, how many of the members were consecutive at the
---       front of the line, and the last of the tokens drawn, one for each of them
+-- Reply {lease, taken, token, moved}: the time left in ms, how many of the members were consecutive at the
+--       front of the line, the last of the tokens drawn, one for each of them, and 1 if members were put back with
+--       other scores
 --       -2: not the holder (any more)
 --       {-3, seconds, us}: by this time of the server's clock the request came too late, and changed nothing
 --
@@ -35,7 +36,8 @@ end
 if ARGV[4] == 'back' then
   -- include full.lua
   local line, now = redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES'), time[1] * 1000000 + time[2]
-  if line[2] and tonumber(line[2]) <= now and tonumber(ARGV[#ARGV - 1]) > now then
+  local moved = line[2] and tonumber(line[2]) <= now and tonumber(ARGV[#ARGV - 1]) > now
+  if moved then
     -- The clock was set back, or is another server's. Waiters that joined by this clock still came later.
     local first = tonumber(line[2])
     for i = #ARGV - 1, 5, -2 do
@@ -46,7 +48,7 @@ if ARGV[4] == 'back' then
   redis.call('ZADD', KEYS[2], 'NX', unpack(ARGV, 5))
   local first = true -- they may have been the only waiters
   -- include keep.lua
-  return {lease, 0, 0}
+  return {lease, 0, 0, moved and 1 or 0}
 end
 local taken, token = 0, 0
 if time then
@@ -59,4 +61,4 @@ if taken > 0 then
   redis.call('ZPOPMIN', KEYS[2], taken)
   token = draw(KEYS[3], time, 10000, taken)
 end
-return {lease, taken, token}
+return {lease, taken, token, 0}

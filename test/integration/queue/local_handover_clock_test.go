@@ -90,3 +90,27 @@ func TestLocalHandoverTokensRiseAcrossAFailover(t *testing.T) {
 		}
 	})
 }
+
+// Waiters that are put back after the clock has gone back get new places. With their old ones, they would stand behind
+// later callers the next time that they enter the queue.
+func TestWaitersLearnThePlacesThatALocalHandoverGivesThem(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		waiting, queue := b.LocalHandover(t), protocol.KeysOf("key").Queue
+		b.Server.SetTime(time.Now().Add(-time.Second))
+		late := b.Another(t).Manager.Lock(ctx, "key", time.Minute)
+		time.Sleep(time.Second) // the holder is slow, so the others are put back
+		before, err := b.Server.SortedSet(queue)
+		require.NoError(t, err)
+		require.Len(t, before, len(waiting))
+
+		b.Server.Del(queue)
+		require.NoError(t, waiting[0].Extend(ctx, time.Hour))
+		time.Sleep(2 * time.Minute) // all notice the loss, and rejoin
+		after, err := b.Server.SortedSet(queue)
+		require.NoError(t, err)
+		require.Equal(t, before, after)
+		for _, l := range append(waiting, late) {
+			harness.Serve(t, l)
+		}
+	})
+}
