@@ -169,7 +169,7 @@ func TestTimeBoundsAreNarrowedByAdjacentSteps(t *testing.T) {
 		second(5, 11, "SET k c PXAT 13050"), // took until 12.050, as the server was stopped meanwhile
 		second(6, 12, "SET k d PXAT 99999"), // 98.999: cannot be
 	}, func(string) (int64, bool) { return 1000, true })
-	for step, want := range [][2]int64{1: {10200, 10200}, {10200, 10700}, {10700, 10700}, {10700, 10999}, {12050, 12050}, {12050, 12999}} {
+	for step, want := range [][2]int64{1: {10200, 10200}, {10200, 10700}, {10700, 10700}, {10700, 11999}, {12050, 12050}, {12050, 12999}} {
 		if want != [2]int64{} {
 			earliest, latest := log.Span(step)
 			require.Equal(t, want, [2]int64{earliest, latest}, "step %d", step)
@@ -266,4 +266,18 @@ func TestRequeuedWaiterDoesNotCountAsPopped(t *testing.T) {
 		told = append(told, fmt.Sprintf("%v %s %v %t", f.Kind, f.Value, f.Score, f.Granted))
 	}
 	require.Equal(t, []string{"join a 20 false", "join b 30 false", "pop a 20 false", "pop b 30 true", "set b 0 false", "join a 40 false"}, told)
+}
+
+// Redis reads the second as a step begins. If it is stopped just then, the step takes place in a later one.
+func TestLastStepOfASecondMayEndInALaterOne(t *testing.T) {
+	entries, err := Read(write(t, map[string]string{
+		"a.manifest": "file f seq 1 type i",
+		"f":          resp("#TS:5", "DEL a", "DEL b", "#TS:7", "DEL c"),
+	}))
+	require.NoError(t, err)
+	log := Replay(entries, nil)
+	for i, want := range []int64{5999, 7999, 7999} {
+		_, latest := log.Span(entries[i].Step)
+		require.Equal(t, want, latest, "step %d", i)
+	}
 }

@@ -77,14 +77,15 @@ func (t *times) settle() []span {
 		if m.second > 0 {
 			latest = m.second + 999
 		}
-		spans[i] = span{m.second, latest}
 		if m.exact == 0 {
 			m.exact, m.till = m.raise-m.ahead, m.raise
 		}
-		bound := max(latest, next)
-		if next == never {
-			bound = latest + 1000
+		bound := latest + 1000
+		if next != never {
+			latest = max(latest, next)
+			bound = latest
 		}
+		spans[i] = span{m.second, latest}
 		if m.exact > 0 && m.exact >= m.second && m.exact <= bound {
 			spans[i] = span{m.exact, m.till}
 		}
