@@ -298,3 +298,32 @@ func TestKeyMustExistBetweenLossSignalAndValidUntil(t *testing.T) {
 		verify(t, w.input(), "G8", "owners", early)
 	}
 }
+
+// Each late copy of a join takes a new place, once its caller has had the lock.
+func TestLateJoinsOfAFormerHolderHaveNoOldPlace(t *testing.T) {
+	w := newWorld()
+	w.of("", history.Fault, nil)
+	a := w.lock("a", "k", "p1", 1000, false)
+	b := w.lock("b", "k", "p2", 1000, false)
+	c := w.lock("c", "k", "p1", 1000, false)
+	w.unlock(a)
+	w.pass(10)
+	w.unlock(b)
+	lateJoin := func() {
+		b.score = ""
+		w.look(b)
+	}
+	leave := func() {
+		w.begin()
+		w.entry("ZREM", queueOf("k"), b.member())
+		w.key("k").queue = nil
+	}
+	lateJoin()
+	leave()
+	d := w.lock("d", "k", "p1", 1000, false)
+	lateJoin()
+	w.unlock(c)
+	leave()
+	w.unlock(d)
+	verify(t, w.input(), "G2", "first come, first served", false)
+}

@@ -132,7 +132,7 @@ func (l *line) join(f *aof.Fact, w *waiter) {
 				"%s joined with score %.0f and again (entry %d) with %.0f", w.value, w.score, f.Serial, f.Score)
 		}
 	}
-	if w == nil || (w.served || w.untold || l.hasFailed(w, f.Step)) && !w.inLine && f.Score != w.score {
+	if w == nil || (w.served || w.untold || l.isAnswered(w, f.Step)) && !w.inLine && f.Score != w.score {
 		w = &waiter{value: f.Value, op: l.ops[f.Value], place: l.places, step: f.Step, score: f.Score, before: w}
 		w.adrift = l.SecondClass.Failover && f.Score < l.last // it has a place from a server that nobody has a record of
 		// A caller that the guard held back has a place from when it had the key.
@@ -154,10 +154,10 @@ func (l *line) join(f *aof.Fact, w *waiter) {
 	}
 }
 
-// hasFailed reports whether the waiter's call had failed by a step.
-func (l *line) hasFailed(w *waiter, step int) bool {
-	_, latest := l.span(step)
-	return w.op != nil && w.op.failed != nil && w.op.failed.At <= latest
+// isAnswered reports whether the waiter's call may have failed by a step, or had certainly got the lock.
+func (l *line) isAnswered(w *waiter, step int) bool {
+	earliest, latest := l.span(step)
+	return w.op != nil && (w.op.failed != nil && w.op.failed.At <= latest || w.op.granted != nil && w.op.granted.At < earliest)
 }
 
 func (l *line) leave(w *waiter) {
