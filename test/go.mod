@@ -27,7 +27,7 @@ require (
 
 require (
 	github.com/redis/go-redis/v9 v9.19.0
-	github.com/redislock/redislock v0.0.0-20261230085459-045d7670403d
+	github.com/redislock/redislock v0.0.0-20261230095055-b486d4a81ce1
 	github.com/yuin/gopher-lua v1.1.1
 )
 

@@ -6,7 +6,7 @@ go 1.26.0
 // line in the modules that use the adapter.
 replace github.com/redislock/redislock => ../..
 
-require github.com/redislock/redislock v0.0.0-20261230085459-045d7670403d
+require github.com/redislock/redislock v0.0.0-20261230095055-b486d4a81ce1
 
 require (
 	github.com/alicebob/miniredis/v2 v2.40.0
