@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261230095055-b486d4a81ce1
-	github.com/redislock/redislock/ui v0.0.0-20261230085523-094f71e7c0f2
+	github.com/redislock/redislock/ui v0.0.0-20261230095056-59a32b067e98
 )
 
 require (
