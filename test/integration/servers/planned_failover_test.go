@@ -340,13 +340,17 @@ func TestPlannedFailoversOfAClusterUnderLoad(t *testing.T) {
 func TestReplicaReplyIsNotTreatedAsALoss(t *testing.T) {
 	harness.Parallel(t)
 	server := redistest.Start(t)
-	manager := harness.NewManager(t, server.Client(nil), redislock.WithKeyspaceEvents(redislock.KeyspaceOff)) // or it hears of the deletion
+	manager := harness.NewManager(t, server.Client(nil))
 	held, err := manager.TryLock(ctx, "key", time.Minute)
 	require.NoError(t, err)
 
 	admin := server.Client(nil)
-	require.NoError(t, admin.Del(ctx, "key").Err())
-	require.NoError(t, admin.Do(ctx, "replicaof", "127.0.0.1", "1").Err())
+	_, err = admin.TxPipelined(ctx, func(tx redis.Pipeliner) error { // or the holder may find the key gone from a master
+		tx.Del(ctx, "key")
+		tx.Do(ctx, "replicaof", "127.0.0.1", "1")
+		return nil
+	})
+	require.NoError(t, err)
 	for _, call := range []func(context.Context) error{
 		func(ctx context.Context) error { return held.Extend(ctx, time.Minute) },
 		held.Release,
