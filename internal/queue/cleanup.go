@@ -93,6 +93,21 @@ func (be *Backend) recordWritten(t *ticket, unknown bool) {
 	t.written = true
 }
 
+// followUp undoes what an acquire whose connection has failed may still do, once the lock has no more use for the
+// acquire's owner value. A chosen value may be another lock's by then, and is left to expire.
+func (be *Backend) followUp(o *op) {
+	t := o.ticket
+	if t.HasChosenValue() {
+		return
+	}
+	sent := &op{ticket: t, sentAs: o.sentAs} // o itself may be resent
+	server.FollowUp(be.Base, t.TTL, func() {
+		if !be.undoFormerValue(sent) && (t.State() == lock.Gone || t.State() == lock.Lost) {
+			be.undoLate(t)
+		}
+	})
+}
+
 // undoFormerValue releases what a finished acquire may have left under the value that the ticket had before a conversion.
 // It reports whether the acquire was sent with such a value.
 func (be *Backend) undoFormerValue(o *op) bool {

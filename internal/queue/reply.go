@@ -32,6 +32,9 @@ func (snd sender) HandleReplies(sent *pipeline.Batch[*op], now time.Time) (again
 		err := o.Classify(s.distrustRedirectedLoss(b, o, b.errOf(o)), cut)
 		if o.acquires() && (b.WasWritten() || o.Failure < protocol.Unsent) {
 			be.recordWritten(o.ticket, o.Failure == protocol.Unanswered && o.Hedge != nil && o.Hedge.Copies > 1)
+			if o.Failure == protocol.Unanswered && !b.StaleConn {
+				be.followUp(o)
+			}
 		}
 		if o.kind == opRelease && o.ticket.ShouldRetryRelease() {
 			o.RetryProxyError(err)

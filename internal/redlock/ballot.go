@@ -51,9 +51,6 @@ type nodeState struct {
 	dialErr error // the connection error of the last vote, or nil
 }
 
-// maxDeliveryDelay is how long a request that was sent over a failed connection may still arrive.
-const maxDeliveryDelay = time.Minute
-
 // releaseState is the outcome of a release on one node.
 type releaseState uint8
 

@@ -125,6 +125,9 @@ func (n *node) AttemptFailed(o *op, b *pipeline.Batch[*op], err error, mayHaveRu
 	if b.StaleConn && o.vote != nil {
 		o.vote.spoiled = true
 	}
+	if o.kind == opVote && o.Failure == protocol.Unanswered && mayHaveRun && !b.StaleConn {
+		n.backend.followUp(o)
+	}
 	if server.MayBeReplaced(err) {
 		n.ForgetClock()
 	}

@@ -55,6 +55,7 @@ var (
 	opConfirm     kind = &confirmations{}  // confirm.lua
 	opNodeExtend  kind = &nodeExtensions{} // extend.lua
 	opNodeRelease kind = &nodeReleases{}   // retract.lua
+	opFollowUp    kind = &followUps{}      // retract.lua, for a vote that may have run after its release
 )
 
 type (
@@ -62,6 +63,7 @@ type (
 	confirmations  struct{}
 	nodeExtensions struct{}
 	nodeReleases   struct{}
+	followUps      struct{ nodeReleases }
 )
 
 func (*votes) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
@@ -114,6 +116,11 @@ func (*nodeReleases) command(o *op, args []any, _ any, have *protocol.Loaded) []
 
 func (*votes) tryAgain(*Backend, *op, error, time.Time) bool         { return false }
 func (*confirmations) tryAgain(*Backend, *op, error, time.Time) bool { return false }
+
+// Nobody waits for a follow-up, and the next one replaces it.
+
+func (*followUps) tryAgain(*Backend, *op, error, time.Time) bool   { return false }
+func (*followUps) complete(*Backend, *op, *node, error, time.Time) {}
 
 func (*nodeExtensions) tryAgain(_ *Backend, o *op, _ error, now time.Time) bool {
 	return o.candidate.State() == lock.Held && now.Before(o.candidate.ValidUntil) && o.Attempts < server.MaxAttempts && o.ShouldRetry()

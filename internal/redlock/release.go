@@ -10,6 +10,7 @@ import (
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/quorum"
+	"github.com/redislock/redislock/internal/server"
 )
 
 // This file removes a lock from the nodes, and counts their answers.
@@ -39,6 +40,20 @@ func (be *Backend) cleanUp(cand *candidate) {
 	be.countReleases(cand)
 }
 
+// followUp releases what a vote whose connection has failed may still do on its node, once the lock has no more use for the
+// vote's owner value. A chosen value may be another lock's by then, and is left to expire.
+func (be *Backend) followUp(o *op) {
+	cand, node, value := o.candidate, o.node, o.value
+	if cand.HasChosenValue() {
+		return
+	}
+	server.FollowUp(&be.Base, cand.TTL, func() {
+		if cand.State() == lock.Gone || value != cand.valueArg {
+			be.submit(&op{kind: opFollowUp, candidate: cand, node: node, value: value})
+		}
+	})
+}
+
 // onReleaseReply handles the answer of retract.lua.
 func (be *Backend) onReleaseReply(o *op, err error) {
 	cand, st := o.candidate, &o.candidate.ballot.nodes[o.node]
@@ -60,7 +75,7 @@ func (be *Backend) onReleaseReply(o *op, err error) {
 	}
 	st.mayHold, st.needsRelease = false, false
 	if o.value == cand.valueArg && (err != nil || o.Uncertain) {
-		st.lateReleaseUntil = time.Now().Add(maxDeliveryDelay)
+		st.lateReleaseUntil = time.Now().Add(server.MaxDeliveryDelay)
 	}
 }
 

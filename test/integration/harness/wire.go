@@ -3,6 +3,7 @@ package harness
 import (
 	"context"
 	"io"
+	"os"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -14,6 +15,7 @@ import (
 type Fate struct {
 	Before, After time.Duration // on the way to Redis, and back
 	Lost          bool          // the answer
+	Timeout       time.Duration // if not 0, the client gives up the connection after so long, and the request still arrives
 }
 
 // A Wire is a hook of a client: the next request of the library meets its fate.
@@ -47,6 +49,15 @@ func (w *Wire) pass(ctx context.Context, cmds []redis.Cmder, next redis.ProcessP
 // Befall passes on a request that meets the fate.
 func (f *Fate) Befall(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 	AsIfWritten(cmds)
+	if f.Timeout > 0 {
+		var written []redis.Cmder
+		for _, cmd := range cmds {
+			written = append(written, redis.NewCmd(ctx, slices.Clone(cmd.Args())...))
+		}
+		time.AfterFunc(f.Before, func() { _ = next(context.Background(), written) })
+		time.Sleep(f.Timeout)
+		return FailAll(cmds, os.ErrDeadlineExceeded)
+	}
 	time.Sleep(f.Before)
 	err := next(ctx, cmds)
 	time.Sleep(f.After)
