@@ -32,12 +32,13 @@ type batch struct {
 	args         []any    // the arguments of all commands, in one allocation
 	raises       []*raise // one for each fence that the batch's claims need raised
 	draws        []*draw
-	checks       []*check         // the restart guard's checks at the end of the batch: see guard.go
-	wait         pipeline.Command // WAIT for replicas, if they matter to what the batch writes
-	identity     pipeline.Command // INFO or HELLO: see askIdentity
-	precededKeys map[string]bool  // the keys whose later acquires must not overtake the batch; see precedes
-	joinErrors   map[*line]error  // the error of each line's last failed join; see errOf
-	endsLinger   bool             // the batch releases keys that have lingered: see linger.go
+	checks       []*check           // the restart guard's checks at the end of the batch: see guard.go
+	refreshes    []pipeline.Command // the extensions of leases that the guard holds back
+	wait         pipeline.Command   // WAIT for replicas, if they matter to what the batch writes
+	identity     pipeline.Command   // INFO or HELLO: see askIdentity
+	precededKeys map[string]bool    // the keys whose later acquires must not overtake the batch; see precedes
+	joinErrors   map[*line]error    // the error of each line's last failed join; see errOf
+	endsLinger   bool               // the batch releases keys that have lingered: see linger.go
 
 	// A small batch keeps the lists of its commands and its draws here, which saves their allocation.
 	fewCmds [5]redis.Cmder

@@ -91,7 +91,21 @@ func (s *shard) addChecks(b *batch) {
 // addRefresh puts an extension ahead of the acquire of a ticket that is held back, as an acquire prolongs no lease.
 func (s *shard) addRefresh(b *batch, t *ticket) {
 	if t.isHeldBack() && t.mayOwn() {
-		b.add(t.extendCall(t.TTL).Append(b.args, s.scriptsAt(b)))
+		b.refreshes = append(b.refreshes, b.add(t.extendCall(t.TTL).Append(b.args, s.scriptsAt(b))))
+	}
+}
+
+// readChecks records the replies to the checks of a batch. A refresh whose script the server has lost makes them fail,
+// so the callers ask again rather than get what is left of their leases.
+func (s *shard) readChecks(b *batch, now time.Time) {
+	var noScript error
+	for _, cmd := range b.refreshes {
+		if protocol.Classify(cmd.Err()) == protocol.NoScript {
+			noScript = cmd.Err()
+		}
+	}
+	for _, c := range b.checks {
+		s.readCheck(c, c.cmd.Val(), cmp.Or(c.cmd.Err(), noScript), b.Began, now)
 	}
 }
 

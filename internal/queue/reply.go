@@ -23,9 +23,7 @@ func (snd sender) HandleReplies(sent *pipeline.Batch[*op], now time.Time) (again
 	if b.identity.Cmd != nil {
 		s.identity.readReply(b.identity)
 	}
-	for _, c := range b.checks {
-		s.readCheck(c, c.cmd.Val(), c.cmd.Err(), b.Began, now)
-	}
+	s.readChecks(b, now)
 	cut, replies := b.IsCancelled(), s.Replies(sent, snd, now)
 	be.table.ExpectAnswers(len(b.Requests))
 	for _, o := range b.Requests {

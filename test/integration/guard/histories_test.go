@@ -130,6 +130,21 @@ func TestSecondDataLossRestartsTheGuardPause(t *testing.T) {
 	}
 }
 
+// After a restart, other managers may have loaded every script again but the one that prolongs the held-back lease.
+func TestHeldBackCallerGetsAFullLeaseFromAServerThatLostItsScripts(t *testing.T) {
+	inBothModes(t, func(t *testing.T, s *site) {
+		before := harness.Acquire(t, s.Manager, "before", time.Second)
+		require.NoError(t, before.Extend(ctx, 2*time.Second))
+		require.NoError(t, before.Unlock())
+		lost := s.flush()
+		require.NoError(t, s.Client.ScriptFlush(ctx).Err())
+		for _, script := range []string{"acquire", "try", "poll", "raise", "probe", "history"} {
+			require.NoError(t, s.Client.ScriptLoad(ctx, protocol.TextOf(script+".lua")).Err())
+		}
+		s.requireHeldBack(s.Manager.Lock(ctx, "key", 20*time.Second), lost, 20*time.Second)
+	})
+}
+
 func TestHeldBackCallerWaitsThroughAnOutage(t *testing.T) {
 	inBothModes(t, func(t *testing.T, s *site) {
 		s.flush()
