@@ -109,7 +109,7 @@ func (o *op) markAnswered() {
 // afterAcquire does the work that had to wait for the reply to an acquire.
 func (be *Backend) afterAcquire(o *op, now time.Time) {
 	t, ln := o.ticket, o.ticket.line
-	be.undoFormerValue(o)
+	be.undoFormerValue(t, o.sentAs)
 	if t.State() == lock.Leaving && t.status.Idle() {
 		be.cleanUp(t)
 	}

@@ -96,13 +96,12 @@ func (be *Backend) recordWritten(t *ticket, unknown bool) {
 // followUp undoes what an acquire whose connection has failed may still do, once the lock has no more use for the
 // acquire's owner value. A chosen value may be another lock's by then, and is left to expire.
 func (be *Backend) followUp(o *op) {
-	t := o.ticket
+	t, sentAs := o.ticket, o.sentAs
 	if t.HasChosenValue() {
 		return
 	}
-	sent := &op{ticket: t, sentAs: o.sentAs} // o itself may be resent
 	server.FollowUp(be.Base, t.TTL, func() {
-		if !be.undoFormerValue(sent) && (t.State() == lock.Gone || t.State() == lock.Lost) {
+		if !be.undoFormerValue(t, sentAs) && (t.State() == lock.Gone || t.State() == lock.Lost) {
 			be.undoLate(t)
 		}
 	})
@@ -110,10 +109,10 @@ func (be *Backend) followUp(o *op) {
 
 // undoFormerValue releases what a finished acquire may have left under the value that the ticket had before a conversion.
 // It reports whether the acquire was sent with such a value.
-func (be *Backend) undoFormerValue(o *op) bool {
-	outdated := o.ticket.WasConverted() && o.sentAs.value != o.ticket.Value
+func (be *Backend) undoFormerValue(t *ticket, sentAs alias) bool {
+	outdated := t.WasConverted() && sentAs.value != t.Value
 	if outdated {
-		be.discard(be.queuedOrphan(o.ticket.orphanAs(o.sentAs)))
+		be.discard(be.queuedOrphan(t.orphanAs(sentAs)))
 	}
 	return outdated
 }

@@ -130,7 +130,7 @@ func (be *Backend) acquireAnsweredLate(o *op, err error) {
 		return // the copy had no effect, or another copy will show it; nothing is sent after Close
 	}
 	be.onGrantToOtherWaiter(t.Key, r)
-	if err == nil && !r.Held && !o.joins() || be.undoFormerValue(o) || r.Held && r.Absent && be.undoRegrant(t, r.Token) {
+	if err == nil && !r.Held && !o.joins() || be.undoFormerValue(t, o.sentAs) || r.Held && r.Absent && be.undoRegrant(t, r.Token) {
 		return
 	}
 	switch t.State() {
