@@ -230,6 +230,9 @@ func TestIdleHolderUnsubscribesFromADemotedMaster(t *testing.T) {
 	}))
 	l, admin, heir := harness.Acquire(t, m, "key", time.Hour), old.Client(nil), next.Client(nil)
 	awaitNotices(t, admin, m)
+	harness.Eventually(t, "the holder has written its age", func() bool { // a refusal of that would make the client move
+		return len(admin.Keys(ctx, "redislock:description:*").Val()) > 0
+	})
 	require.NoError(t, heir.Set(ctx, "key", l.Value(), time.Hour).Err())
 	host, port, _ := net.SplitHostPort(old.Addr)
 	require.NoError(t, admin.Do(ctx, "replicaof", host, port).Err()) // of itself, so it never synchronizes
