@@ -27,7 +27,7 @@ func (be *Backend) sendHandoverCall(g *lock.Group) {
 	back, next := h.dismissed, []*ticket(nil)
 	h.dismissed = nil
 	slices.SortFunc(back, func(a, b *ticket) int { return cmp.Compare(a.score, b.score) })
-	if h.phase == handoverOpen && len(back) == 0 && s.Clock.Known() {
+	if h.phase == handoverOpen && len(back) == 0 {
 		next = be.followers(t, be.maxFollowers(t)-len(g.Members)+g.Held())
 	}
 	for _, x := range next {
@@ -42,8 +42,10 @@ func (be *Backend) sendHandoverCall(g *lock.Group) {
 		for _, x := range back {
 			ask.Back = append(ask.Back, x.score, x.member())
 		}
-		for _, x := range next {
-			ask.Next = append(ask.Next, x.member())
+		if serverClock.Known() { // otherwise the request has no deadline, and could take waiters out at any later time
+			for _, x := range next {
+				ask.Next = append(ask.Next, x.member())
+			}
 		}
 		be.Mu.Unlock()
 		v, err = pipeline.Script(&known, func(known bool) (any, error) {

@@ -62,6 +62,9 @@ func (t *truth) wereTaken(c *call) {
 	if c.conn.closed && t.calm(t.now()-time.Second) {
 		t.story.violation("G4: a request that comes late takes %s out of the line", c.taken[0])
 	}
+	if deadline := time.UnixMicro(int64(integer(c.args[2]))); deadline.After(time.Now().AddDate(1, 0, 0)) {
+		t.story.violation("G2: a request without a deadline takes %s out of the line", c.taken[0])
+	}
 	for i, a := range c.taken {
 		t.draws++
 		a.follows, a.drawn, a.due = base, t.draws, t.fence-int64(len(c.taken)-1-i)
