@@ -27,7 +27,7 @@ require (
 
 require (
 	github.com/redis/go-redis/v9 v9.19.0
-	github.com/redislock/redislock v0.0.0-20261230095055-b486d4a81ce1
+	github.com/redislock/redislock v0.0.0-20261230130250-cc2fb61a3d08
 	github.com/yuin/gopher-lua v1.1.1
 )
 
