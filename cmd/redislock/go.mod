@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261230130250-cc2fb61a3d08
-	github.com/redislock/redislock/ui v0.0.0-20261230095056-59a32b067e98
+	github.com/redislock/redislock/ui v0.0.0-20261230130252-61f7709561ec
 )
 
 require (
