@@ -119,7 +119,8 @@ func WithReplicas(n int, timeout time.Duration) Option {
 //
 // The price is a pause of maxTTL after each of those events, even one that lost nothing, and when a server is first
 // used. Locks that Redis still has go on. New waiters are served in order, with a full lease. A try fails with
-// ErrNotAcquired and the time left, but without a *HeldError. The pause is logged, and shows in Stats.NodesAway.
+// ErrNotAcquired, but without a *HeldError: nobody else may be doing the work, so try again after the time left, which
+// errors.As finds with an interface{ RetryAfter() time.Duration }. The pause is logged, and shows in Stats.NodesAway.
 //
 // With NewLockManager, the manager checks the server with every acquisition, and every 10 s from its creation on.
 // Scripts must be allowed to call INFO and TIME. Acquisitions fail if they are not, or behind a proxy or a sharded
@@ -127,7 +128,8 @@ func WithReplicas(n int, timeout time.Duration) Option {
 // does not cover an old master that still takes writes, evicted keys or paused holders: see docs/failover.md.
 //
 // With NewQuorumManager, a node does not vote until it has been up for maxTTL, which covers restarts but not flushes.
-// There is no pause unless too few nodes are left to vote. New calls then fail as they do when those nodes are down.
+// There is no pause unless too few nodes are left to vote. New calls then fail as they do when those nodes are down,
+// and RetryAfter tells when one of them votes again.
 //
 // Default: no guard.
 func WithRestartGuard(maxTTL time.Duration) Option {

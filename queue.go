@@ -90,7 +90,8 @@ type Party struct {
 	Mode   Mode
 	Weight int64 // how many permits; 1 for a lock
 	// Since is when it got the lock or joined the queue, by the server's clock. A holder tells that at once if it has a
-	// note or leads, and otherwise after 2 to 3 s. Until then Since is zero.
+	// note or leads, and otherwise after 2 to 3 s. Until then Since is zero. If the restart guard holds back the caller
+	// that has the key, Since is the end of the pause, and Note has the entry "restart guard".
 	Since time.Time
 	Left  time.Duration // time left on the lease; negative if it never expires
 	Token int64         // the fencing token; 0 if unknown

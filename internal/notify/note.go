@@ -39,6 +39,7 @@ type description struct {
 	key    string // the Redis key of the description
 	since  time.Time
 	token  int64
+	note   map[string]string
 	until  time.Time // the description must be rewritten if the lease lasts longer
 	inHash bool      // the description is also in the hash protocol.AboutOf
 }
@@ -64,6 +65,20 @@ func (nt *Notifier) OnHeld(l *lock.Lease, now time.Time) {
 		nt.describe(l, now, l.Token, now)
 	default:
 		nt.scheduleDescribe(describeDelay)
+	}
+}
+
+// OnHeldBack describes a lease that has its key while the restart guard keeps its caller waiting, so that nobody takes
+// it for a stuck holder. The description gives the end of the pause as the start of the hold, and expires with the lease.
+func (nt *Notifier) OnHeldBack(l *lock.Lease, left time.Duration, now time.Time) {
+	if nt.Closed() || l.HasChosenValue() || left < time.Second { // a late write could replace the holder's own description
+		return
+	}
+	nt.Inspector.Register(l.TTL, now)
+	d := newDescription(l, now.Add(left), 0)
+	d.note = map[string]string{"restart guard": "the hold begins after the pause"}
+	for _, r := range nt.Inspector.Runners() {
+		nt.sendDescription(l, d, r, describeRetryDelay, now)
 	}
 }
 
@@ -97,12 +112,17 @@ func (nt *Notifier) describeLongHolds() {
 	}
 }
 
-// describe writes the description of a held lease to all servers.
-func (nt *Notifier) describe(l *lock.Lease, since time.Time, token int64, now time.Time) {
-	d := &description{value: l.Value, key: protocol.DescriptionOf(l.Key, ""), since: since, token: token, until: l.ValidUntil}
+func newDescription(l *lock.Lease, since time.Time, token int64) *description {
+	d := &description{value: l.Value, key: protocol.DescriptionOf(l.Key, ""), since: since, token: token, note: l.Options.Note, until: l.ValidUntil}
 	if l.IsShared() {
 		d.key = protocol.DescriptionOf(l.Key, ownvalue.ID(l.Value))
 	}
+	return d
+}
+
+// describe writes the description of a held lease to all servers.
+func (nt *Notifier) describe(l *lock.Lease, since time.Time, token int64, now time.Time) {
+	d := newDescription(l, since, token)
 	if len(l.Options.Note) == 0 {
 		d.until = d.until.Add(descriptionMargin)
 	} else {
@@ -121,7 +141,7 @@ func (nt *Notifier) describe(l *lock.Lease, since time.Time, token int64, now ti
 // the write is retried after pause, unless the description has been replaced. After any other failure, the next extension
 // retries.
 func (nt *Notifier) sendDescription(l *lock.Lease, d *description, r *inspect.Runner, pause time.Duration, now time.Time) {
-	record := protocol.Record{Token: d.token, Owner: nt.Inspector.Identity().Owner, Note: l.Options.Note}
+	record := protocol.Record{Token: d.token, Owner: nt.Inspector.Identity().Owner, Note: d.note}
 	spare := descriptionMargin
 	if len(record.Note) > 0 {
 		spare = 0

@@ -6,22 +6,26 @@ const (
 	// HistoryKey is the restart guard's marker: since when the server has lost no writes. A cluster has one per slot.
 	HistoryKey = Reserved + "history"
 
-	// SweepKey exists for a few seconds after a manager has begun to check the markers of all slots.
+	// PauseKey expires when the restart guard's pause ends. It is only for people: no lock depends on it.
+	PauseKey = Reserved + "pause"
+
+	// SweepKey exists for a second after a manager has begun to check the markers of all slots.
 	SweepKey = Reserved + "sweep"
 )
 
-// History calls history.lua. Its empty argument is there because a command that begins a batch may not end with a key.
+// History calls history.lua.
 type History struct {
-	Tag string // hashes to the slot; empty without a cluster
+	Tag   string // hashes to the slot; empty without a cluster
+	Guard time.Duration
 }
 
 func (c History) Append(args []any, have *Loaded) []any {
 	args = historyScript.appendCall(args, have)
 	if c.Tag == "" {
-		return append(args, 2, HistoryKey, ProbeKey, "")
+		return append(args, 3, HistoryKey, ProbeKey, PauseKey, c.Guard.Milliseconds())
 	}
 	suffix := ":{" + c.Tag + "}"
-	return append(args, 2, HistoryKey+suffix, ProbeKey+suffix, "")
+	return append(args, 3, HistoryKey+suffix, ProbeKey+suffix, PauseKey+suffix, c.Guard.Milliseconds())
 }
 
 // A HistoryReply is the reply of history.lua.

@@ -26,15 +26,18 @@ const minRefreshInterval = 10 * time.Millisecond
 
 // guard is the manager's state of the restart guard.
 type guard struct {
-	timer     *time.Timer // runs checkPeriodically; nil without the option
-	pending   int         // periodic and sweep checks in flight
-	sweepAt   time.Time   // when a check of all slots was last considered: see sweepIfFirst
-	loggedEnd time.Time   // the end of the last guard pause that was logged
+	began     time.Time         // when the manager was created
+	timer     *time.Timer       // runs checkPeriodically; nil without the option
+	checking  bool              // the periodic check is in flight
+	sweep     *sweep            // nil unless one is under way
+	suspects  map[*shard]uint16 // for each master, a slot with a new marker that a sweep may have missed
+	loggedEnd time.Time         // the end of the last guard pause that was logged
 }
 
 // A check is one call of history.lua, which tells the restart guard for how long the server has lost no writes.
 type check struct {
 	slot   *slot
+	swept  bool             // the check is part of a sweep
 	cmd    pipeline.Command // the command, if the check is appended to a batch of acquires
 	done   func()           // called after the reply or failure, if the check is a request of its own
 	err    error
@@ -58,10 +61,11 @@ func (be *Backend) hasSlotMarkers() bool { return be.topology.sharded() && !be.c
 
 // history returns the call of history.lua for the slot.
 func (sl *slot) history() protocol.History {
+	call := protocol.History{Guard: sl.backend.opts.Guard}
 	if sl.backend.hasSlotMarkers() {
-		return protocol.History{Tag: sl.key}
+		call.Tag = sl.key
 	}
-	return protocol.History{}
+	return call
 }
 
 // addChecks ends a batch with one check for each slot in which it acquires. A check ahead of the acquires would miss a
@@ -152,8 +156,8 @@ func (s *shard) readCheck(c *check, reply any, err error, sent, now time.Time) {
 		be.IncidentLater(slog.LevelWarn, "", "restart guard: Redis may have forgotten locks in a restart, a flush or a failover, "+
 			"or is used for the first time: new locks are held back", "for", c.left.Round(time.Millisecond))
 	}
-	if r.Started && be.hasSlotMarkers() {
-		be.sweepIfFirst(s, now)
+	if r.Started && be.hasSlotMarkers() && !c.swept {
+		be.sweepIfFirst(s, c.slot.number, now)
 	}
 }
 
@@ -176,7 +180,7 @@ func (be *Backend) passesGuard(o *op, s *shard, now time.Time) bool {
 	case c.left <= 0:
 		return true
 	case t.Try:
-		t.Abandon(errs.Causes(errs.ErrNotAcquired, heldBackFor(c.left)))
+		be.refuseInPause(t, heldBackFor(c.left))
 	default:
 		be.holdBackGrant(t, c, now)
 	}
@@ -193,6 +197,7 @@ func (be *Backend) holdBackGrant(t *ticket, c *check, now time.Time) {
 	t.status.Queued(ticketstate.HeldBack)
 	ln.MarkTaken(now)
 	t.ReportQueued(now)
+	be.notifier.OnHeldBack(t.Lease, c.left, now)
 	if be.polls() {
 		ln.markUnsent(t)
 		be.pollIn(ln, wait, now)
@@ -240,11 +245,12 @@ func (t *ticket) whyHeldBack() error {
 func (t *ticket) failsByGuard() bool {
 	why := t.whyHeldBack()
 	if why != nil {
-		t.Abandon(errs.Causes(errs.ErrNotAcquired, why))
+		t.backend().refuseInPause(t, why)
 	}
 	return why != nil
 }
 
 func heldBackFor(left time.Duration) error {
-	return fmt.Errorf("restart guard: Redis may have forgotten locks, so new ones are held back for another %v", left.Round(time.Millisecond))
+	const message = "restart guard: Redis may have forgotten locks, so new ones are held back for another %v"
+	return errs.Paused(fmt.Sprintf(message, left.Round(time.Millisecond)), left)
 }

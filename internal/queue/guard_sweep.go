@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/redislock/redislock/internal/errs"
+	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/server"
@@ -12,14 +14,29 @@ import (
 // This file has the restart guard's checks that are sent without an acquire. They start the guard's pause early, and keep
 // a try from taking over a lock that it cannot use. The guard's guarantee (G22) depends on none of them.
 
-// checkInterval is how often a manager checks one of the restart guard's markers.
-const checkInterval = 10 * time.Second
+const (
+	// checkInterval is how often a manager checks one of the restart guard's markers.
+	checkInterval = 10 * time.Second
+
+	// sweepLanes is how many checks of a sweep are in flight at a time, and so how many can be ahead of another request.
+	sweepLanes = 256
+
+	// sweepTime is how long a sweep is expected to take. No other begins, and a refused try waits, for that long.
+	sweepTime = time.Second
+)
+
+// A sweep checks the markers of all slots of a cluster, so that their pauses run at the same time.
+type sweep struct {
+	early bool     // the manager was young when the sweep began
+	lanes int      // how many have not ended
+	atEnd []func() // the refusals of tries: see refuseInPause
+}
 
 var opCheck kind = &checks{} // history.lua, sent without an acquire
 
 type checks struct{}
 
-func (*checks) maxArgs(*op) int { return 6 }
+func (*checks) maxArgs(*op) int { return 7 }
 
 func (*checks) command(o *op, args []any, _ any, loaded *protocol.Loaded) []any {
 	return o.target.history().Append(args, loaded)
@@ -70,49 +87,114 @@ func (be *Backend) takeOver(t *ticket) {
 func (be *Backend) startGuard() {
 	be.Mu.Lock()
 	defer be.Exit()
+	be.guard.began, be.guard.suspects = time.Now(), make(map[*shard]uint16)
 	be.guard.timer = be.Mu.After(0, be.checkPeriodically)
 }
 
-// checkPeriodically checks the restart guard's marker; in a cluster, the marker of a random slot.
+// checkPeriodically checks the restart guard's marker; in a cluster, those of a random slot and of the suspects' neighbors.
 func (be *Backend) checkPeriodically() {
+	g := &be.guard
 	if be.Closed() || be.ClientErr != nil {
 		return
 	}
-	be.guard.timer.Reset(checkInterval)
-	if be.guard.pending == 0 {
-		first := rand.N(protocol.Slots)
-		be.checkSlots(first, first+1)
+	g.timer.Reset(checkInterval)
+	for _, number := range g.suspects {
+		be.submitCheck(&check{slot: be.markerSlot(number ^ 1), done: func() {}})
+	}
+	clear(g.suspects)
+	if !g.checking {
+		g.checking = true
+		be.submitCheck(&check{slot: be.markerSlot(rand.N[uint16](protocol.Slots)), done: func() { g.checking = false }})
 	}
 }
 
-// checkSlots checks the markers of a range of slots. Each master gets its checks through its own pipeline.
-func (be *Backend) checkSlots(from, to int) {
-	done := func() { be.guard.pending-- }
-	for number := from; number < to; number++ {
-		sl := &slot{backend: be} // a temporary slot, not added to the backend's index
-		if be.hasSlotMarkers() {
-			sl.key = protocol.SlotTag(uint16(number))
-		}
-		be.guard.pending++
-		be.submitCheck(&check{slot: sl, done: done})
+// markerSlot returns a temporary slot for a check. It is not added to the backend's index.
+func (be *Backend) markerSlot(number uint16) *slot {
+	if !be.hasSlotMarkers() {
+		return &slot{backend: be}
 	}
+	return &slot{backend: be, number: number, key: protocol.SlotTag(number)}
 }
 
 // sweepIfFirst is called when a slot's marker was new, so that those of other slots may be missing too. The first manager
-// to notice that checks all slots. Close sends these checks too, as no other manager may be running.
-func (be *Backend) sweepIfFirst(s *shard, now time.Time) {
-	g, pause := &be.guard, min(be.opts.Guard, checkInterval)
-	if g.pending > 1 || now.Sub(g.sweepAt) < pause || be.Closed() {
+// to notice that sweeps. Close sends these checks too, as no other manager may be running.
+//
+// A sweep that is under way, here or elsewhere, may have passed this master's slots before the master lost their markers.
+// So the slot is noted as a suspect, and if its neighbor's marker is new after that sweep, another one follows.
+func (be *Backend) sweepIfFirst(s *shard, number uint16, now time.Time) {
+	g := &be.guard
+	if be.Closed() {
 		return
 	}
-	g.sweepAt = now
-	claim := protocol.Claim{Key: protocol.SweepKey, Value: be.ID, TTL: pause.Milliseconds()}.Append(nil)
+	g.suspects[s] = number
+	if g.sweep != nil {
+		return
+	}
+	g.sweep = &sweep{early: now.Sub(g.began) < checkInterval}
+	claim := protocol.Claim{Key: protocol.SweepKey, Value: be.ID, TTL: sweepTime.Milliseconds()}.Append(nil)
 	be.retryInBackground(s, pipeline.StallAfter, func(timeout time.Duration) (any, error) {
 		return pipeline.Send(be.client, timeout, claim)
 	}, func(_ time.Time, _ any, err error) bool {
 		if protocol.Classify(err) != protocol.Empty { // sweep unless another manager is known to do so
-			be.checkSlots(0, protocol.Slots)
+			be.startSweep(number)
+		} else {
+			be.endSweep()
 		}
 		return false
 	})
+}
+
+// startSweep divides the slots among lanes, which a hanging master holds up only if they come to its slots. The first lane
+// begins at a slot that had no marker, so a sweep does not repeat the work of one whose process has ended halfway.
+func (be *Backend) startSweep(first uint16) {
+	const length = protocol.Slots / sweepLanes
+	be.guard.sweep.lanes = sweepLanes
+	for lane := range uint16(sweepLanes) {
+		be.sweepLane(first+lane*length, length)
+	}
+}
+
+// sweepLane checks n slots, one after the other. It gives up at the first failure, or when Close does.
+func (be *Backend) sweepLane(from uint16, n int) {
+	c := &check{slot: be.markerSlot(from % protocol.Slots), swept: true}
+	c.done = func() {
+		if n > 1 && c.err == nil && be.Quit.Err() == nil {
+			be.sweepLane(from+1, n-1)
+			return
+		}
+		if be.guard.sweep.lanes--; be.guard.sweep.lanes == 0 {
+			be.endSweep()
+		}
+	}
+	be.submitCheck(c)
+}
+
+// endSweep refuses the tries that have waited, and has the suspects checked once another sweep may begin.
+func (be *Backend) endSweep() {
+	ended := be.guard.sweep
+	be.guard.sweep = nil
+	for _, refuse := range ended.atEnd {
+		refuse()
+	}
+	if !be.Closed() {
+		be.guard.timer.Reset(sweepTime)
+	}
+}
+
+// refuseInPause fails a try that the guard holds back. A young manager may belong to a program that ends with this error,
+// and whose next run needs another slot. So it first gives its sweep some time, or every run would begin a new pause.
+func (be *Backend) refuseInPause(t *ticket, why error) {
+	reason, g := errs.Causes(errs.ErrNotAcquired, why), &be.guard
+	if g.sweep == nil || !g.sweep.early {
+		t.Abandon(reason)
+		return
+	}
+	refuse := func() {
+		if t.State() == lock.Waiting {
+			t.Abandon(reason)
+		}
+	}
+	timeout := be.Mu.After(min(sweepTime, time.Until(t.AnswerDeadline())), refuse)
+	t.SetRefusal(reason)
+	g.sweep.atEnd = append(g.sweep.atEnd, func() { timeout.Stop(); refuse() })
 }

@@ -99,7 +99,7 @@ func (be *Backend) onVoteReply(o *op, n *node, err error, now time.Time) {
 		n.ReadClock(o.Sent, now, r.Server)
 		be.highestToken = max(be.highestToken, r.Token)
 		if r.Verdict == protocol.None {
-			err = fmt.Errorf("started %v ago: no vote before %v", r.Uptime, be.Opts.Guard)
+			err = errs.Paused(fmt.Sprintf("started %v ago: no vote before %v", r.Uptime, be.Opts.Guard), time.Duration(be.minUptime)*time.Second-r.Uptime)
 		}
 		st.mayHold = r.Verdict == protocol.Yes || r.Verdict == protocol.None && o.Uncertain
 		if r.Verdict == protocol.Yes {

@@ -2,7 +2,8 @@
 --
 -- KEYS  1 the marker   2 a key that never exists. In a cluster it has the marker's slot, so the script is refused while
 --       that slot migrates. Otherwise it has another slot, so an endpoint before several shards refuses the script
--- ARGV  1 is not used
+--       3 a key that expires with the longest pause of any caller, so that others can see the pause
+-- ARGV  1 the guard's maxTTL in ms
 -- Reply {seconds, microseconds, age, started}: the server's clock, the marker's age in ms, and 1 if it is new
 --
 -- The marker holds the server's replication id, and the time at which it was first seen with that id. A restart and a
@@ -28,8 +29,14 @@ local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 local stored = redis.pcall('GET', marker)
 local storedID, since = string.match(type(stored) == 'string' and stored or '', '^(%x+) (%d+)$')
+local age, started = 0, 1
 if storedID == id and tonumber(since) <= now then
-  return {time[1], time[2], now - tonumber(since), 0}
+  age, started = now - tonumber(since), 0
+else
+  redis.call('SET', marker, id .. string.format(' %.0f', now))
 end
-redis.call('SET', marker, id .. string.format(' %.0f', now))
-return {time[1], time[2], 0, 1}
+local left = ARGV[1] - age
+if left > 0 and redis.call('PTTL', KEYS[3]) < left then
+  redis.call('SET', KEYS[3], '', 'PX', string.format('%.0f', left))
+end
+return {time[1], time[2], age, started}

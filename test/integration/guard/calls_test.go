@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -118,6 +119,47 @@ func TestTryLockFailsWithAnErrorThatNamesTheGuard(t *testing.T) {
 		_, err = other.TryLockAll(ctx, []string{"a", "b"}, time.Second)
 		requireGuardError(t, err)
 	})
+}
+
+func TestTrySucceedsAfterTheTimeThatItsErrorGives(t *testing.T) {
+	inBothModes(t, func(t *testing.T, s *site) {
+		lost := s.flush()
+		_, err := s.Manager.TryLock(ctx, "key", time.Second)
+		time.Sleep(timeLeft(t, err) / 2)
+		_, err = s.Manager.TryLock(ctx, "key", time.Second)
+		time.Sleep(timeLeft(t, err))
+		_, err = s.Manager.TryLock(ctx, "key", time.Second)
+		require.NoError(t, err)
+		s.requireWaitIsOver(lost)
+	})
+}
+
+func TestOthersSeeThatACallerIsHeldBack(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		lost, renewed := s.flush(), redislock.WithAutoRenew(time.Hour)
+		s.Manager.Lock(ctx, "lock", 3*time.Second, renewed)
+		s.Manager.RLock(ctx, "read", 3*time.Second, renewed)
+		holder := func(key string) redislock.Party {
+			info, err := s.unguarded.Inspect(ctx, key)
+			require.NoError(t, err)
+			require.Len(t, info.Holders, 1)
+			return info.Holders[0]
+		}
+
+		time.Sleep(maxTTL / 2)
+		require.InDelta(t, maxTTL/2, s.Server.TTL(protocol.PauseKey), float64(time.Second))
+		for _, key := range []string{"lock", "read"} {
+			p := holder(key)
+			require.Equal(t, "service", p.Owner)
+			require.Contains(t, p.Note, "restart guard")
+			require.WithinDuration(t, lost.Add(maxTTL), p.Since, time.Second)
+		}
+
+		time.Sleep(maxTTL/2 + 4*time.Second)
+		require.False(t, s.Server.Exists(protocol.PauseKey))
+		require.Empty(t, holder("lock").Note)
+		require.Empty(t, holder("read").Note)
+	}, redislock.WithOwner("service"))
 }
 
 func TestWaitThatEndsEarlyNamesTheGuardAndFreesTheKey(t *testing.T) {

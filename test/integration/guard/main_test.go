@@ -96,6 +96,15 @@ func requireGuardError(t *testing.T, err error) {
 	require.ErrorIs(t, err, redislock.ErrNotAcquired)
 	require.ErrorContains(t, err, "restart guard")
 	require.NotErrorAs(t, err, new(*redislock.HeldError))
+	require.Positive(t, timeLeft(t, err))
+}
+
+// timeLeft returns what an error says about the end of the pause.
+func timeLeft(t *testing.T, err error) time.Duration {
+	t.Helper()
+	var pause interface{ RetryAfter() time.Duration }
+	require.ErrorAs(t, err, &pause)
+	return pause.RetryAfter()
 }
 
 // inBothModes runs a test with a queue and with polling.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -120,22 +121,40 @@ func TestClusterHasAGuardMarkerForEachSlot(t *testing.T) {
 		require.NoError(t, client.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error { return node.FlushAll(ctx).Err() }))
 	}
 
-	// A process that ends at once still sweeps, as far as it gets within the time of Close.
-	harness.Eventually(t, "Close sends the sweep", func() bool {
+	brief := func() *redislock.LockManager {
+		m := harness.NewManager(t, client, redislock.WithRestartGuard(time.Minute), redislock.WithLogger(slog.New(slog.DiscardHandler)))
+		_, err := m.TryLock(ctx, "key", time.Minute)
+		requireGuardError(t, err)
+		return m
+	}
+
+	// A process that ends with the error of its try has swept, as far as it got within a second, and never with many requests.
+	harness.Eventually(t, "the try waits for the sweep", func() bool {
 		flush()
-		brief, err := redislock.NewLockManager(client, redislock.WithRestartGuard(time.Minute), redislock.WithLogger(slog.New(slog.DiscardHandler)))
-		require.NoError(t, err)
-		_, _ = brief.TryLock(ctx, "key", time.Minute)
-		_ = brief.Close()
+		m := brief()
+		defer m.Close()
+		require.Less(t, m.Stats().Requests, 300)
 		return client.DBSize(ctx).Val() > 1000
 	})
+
+	// Another manager's sweep may have passed these slots before they were lost, so this one looks again afterwards.
+	flush()
+	require.NoError(t, client.Set(ctx, protocol.SweepKey, "another manager", 0).Err())
+	loser, neighbor := brief(), protocol.SlotTag(protocol.SlotOf("key")^1)
+	harness.Eventually(t, "another slot is checked", func() bool { return client.Exists(ctx, marker(neighbor)).Val() == 1 })
+	require.NoError(t, loser.Close())
 
 	// The sweep starts all markers, so that the first use of a slot need not wait.
 	flush()
 	m := guarded(t, client)
-	harness.Eventually(t, "all slots are swept", func() bool {
-		return client.DBSize(ctx).Val() >= protocol.Slots && client.Exists(ctx, marker("unused")).Val() == 1
-	})
+	harness.Eventually(t, "all slots are swept", func() bool { return m.Stats().Requests == 0 })
+	var markers atomic.Int64
+	require.NoError(t, client.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error {
+		keys, err := node.Keys(ctx, protocol.HistoryKey+"*").Result()
+		markers.Add(int64(len(keys)))
+		return err
+	}))
+	require.EqualValues(t, protocol.Slots, markers.Load())
 	time.Sleep(shortTTL + 2*time.Millisecond)
 	before := client.Get(ctx, marker("unused")).Val()
 	l := harness.Acquire(t, m, "unused", shortTTL)
