@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/golang-migrate/migrate/v4/database"
@@ -18,10 +19,13 @@ import (
 // that time without anybody losing the lock.
 const lease = 30 * time.Second
 
-// Wrap returns a driver that delegates to db, and takes a lock of manager before db's own. The latter keeps out those
-// who do not use this package, such as the migrate command. Pass the driver to
+// Wrap returns a driver that delegates to db, and takes a lock of manager before db's own. Pass the driver to
 // [github.com/golang-migrate/migrate/v4.NewWithDatabaseInstance]. All instances need managers on the same Redis and
 // must pass the same key, which names the lock in Redis. Use one key per database.
+//
+// db's own lock is for those who do not use this package, such as the migrate command. The driver waits for them. It
+// gives that lock up while a migration runs, so that others can open the database. They find it dirty then, and do not
+// migrate, but nothing stops their Force or Drop.
 //
 // timeout is the LockTimeout of the [github.com/golang-migrate/migrate/v4.Migrate], which defaults to
 // DefaultLockTimeout (15 s). A waiter gets [database.ErrLocked] shortly before it, because migrate never releases a
@@ -47,7 +51,9 @@ type driver struct {
 	close   context.CancelCauseFunc
 
 	mu   sync.Mutex      // guards held: migrate leaves Lock running after its timeout
-	held *redislock.Lock // nil unless both locks are held
+	held *redislock.Lock // nil unless Lock has succeeded
+
+	databaseLocked atomic.Bool // whether the inner driver's lock is held
 }
 
 func (d *driver) Lock() error {
@@ -77,9 +83,24 @@ func (d *driver) Lock() error {
 	return nil
 }
 
-// lockDatabase takes the inner driver's lock. That wait cannot be cancelled, so a lock that comes after ctx has ended
-// is released.
+// lockDatabase takes the inner driver's lock. Some drivers wait for it, and others fail while it is taken.
 func (d *driver) lockDatabase(ctx context.Context) error {
+	for ctx.Err() == nil {
+		if err := d.askDatabase(ctx); !errors.Is(err, database.ErrLocked) {
+			d.databaseLocked.Store(err == nil)
+			return err
+		}
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
+		}
+	}
+	return fmt.Errorf("%w: wait for the database's own lock: %w", database.ErrLocked, context.Cause(ctx))
+}
+
+// askDatabase calls the inner driver's Lock. That cannot be cancelled, so a lock that comes after ctx has ended is
+// released.
+func (d *driver) askDatabase(ctx context.Context) error {
 	result := make(chan error)
 	go func() {
 		err := d.Driver.Lock()
@@ -95,8 +116,19 @@ func (d *driver) lockDatabase(ctx context.Context) error {
 	case err := <-result:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("%w: wait for the database's own lock: %w", database.ErrLocked, context.Cause(ctx))
+		return database.ErrLocked
 	}
+}
+
+// unlockDatabase releases the inner driver's lock, if that is held.
+func (d *driver) unlockDatabase() error {
+	wasLocked := d.databaseLocked.Swap(false)
+	if !wasLocked {
+		return nil
+	}
+	err := d.Driver.Unlock()
+	d.databaseLocked.Store(err != nil)
+	return err
 }
 
 // Unlock reports no failure of Redis, because the migrations are done, and Migrate would consider itself locked
@@ -110,7 +142,7 @@ func (d *driver) Unlock() error {
 		return database.ErrNotLocked
 	}
 	defer held.Unlock()
-	return d.Driver.Unlock()
+	return d.unlockDatabase()
 }
 
 // Close also releases the locks that migrate has left locked, as it does when a migration panics.
@@ -122,15 +154,36 @@ func (d *driver) Close() error {
 
 // SetVersion is called before each migration, with dirty set, and after it. It fails if the lock was lost, which stops
 // the migrations. A completed migration is still recorded, so that the next run can resume from there.
+//
+// The database is either locked or dirty throughout, so no outsider begins a migration. It must not stay locked while a
+// migration runs: an instance that opens PostgreSQL waits for that lock inside a statement, CREATE INDEX CONCURRENTLY
+// waits for that statement to end, and PostgreSQL fails one of the two. With MySQL, the opening gives up after 10 s.
 func (d *driver) SetVersion(version int, dirty bool) error {
-	var lost error
 	d.mu.Lock()
-	if d.held != nil {
-		lost = d.held.Err()
-	}
+	held := d.held
 	d.mu.Unlock()
-	if dirty && lost != nil {
+	switch {
+	case held == nil:
+		return d.Driver.SetVersion(version, dirty)
+	case dirty:
+		return d.beginMigration(held, version)
+	}
+	var notLocked error
+	if !d.databaseLocked.Load() {
+		ctx, cancel := context.WithTimeout(d.open, d.timeout)
+		defer cancel()
+		notLocked = d.lockDatabase(ctx)
+	}
+	return errors.Join(d.Driver.SetVersion(version, false), notLocked, held.Err())
+}
+
+func (d *driver) beginMigration(held *redislock.Lock, version int) error {
+	if lost := held.Err(); lost != nil {
 		return lost
 	}
-	return errors.Join(d.Driver.SetVersion(version, dirty), lost)
+	if err := d.Driver.SetVersion(version, true); err != nil {
+		return err
+	}
+	_ = d.unlockDatabase() // an error would leave the database dirty; Unlock tries again
+	return nil
 }

@@ -1,6 +1,7 @@
 package migratelock_test
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -50,6 +51,64 @@ func TestLockOfTheDatabaseIsTakenToo(t *testing.T) {
 		require.Less(t, time.Since(start), time.Minute)
 		require.NoError(t, db.Unlock())
 		requireBothFree(t, locks, db)
+	})
+}
+
+// A row imitates a driver whose Lock fails while the lock is taken, as that of CockroachDB does.
+type row struct{ advisory }
+
+func (r row) Lock() error {
+	select {
+	case r.taken <- struct{}{}:
+		return nil
+	default:
+		return database.ErrLocked
+	}
+}
+
+func TestOutsiderIsAwaitedIfTheDriverDoesNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, db := redislocktest.New(t), row{newAdvisory()}
+		wrapped := migratelock.Wrap(db, locks.LockManager, "key", time.Minute)
+		require.NoError(t, db.Lock())
+		time.AfterFunc(30*time.Second, func() { _ = db.Unlock() })
+		require.NoError(t, wrapped.Lock())
+		require.NoError(t, wrapped.Unlock())
+		requireBothFree(t, locks, db.advisory)
+	})
+}
+
+// A journal notes each version, and whether the database was locked when it was set.
+type journal struct {
+	advisory
+	entries []string
+}
+
+func (j *journal) SetVersion(version int, dirty bool) error {
+	j.entries = append(j.entries, fmt.Sprintf("%d dirty=%v locked=%v", version, dirty, len(j.taken) == 1))
+	return nil
+}
+
+func TestDatabaseIsEitherLockedOrDirty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, db := redislocktest.New(t), &journal{advisory: newAdvisory()}
+		wrapped := migratelock.Wrap(db, locks.LockManager, "key", time.Minute)
+		require.NoError(t, wrapped.Lock())
+		require.NoError(t, wrapped.SetVersion(1, true))
+		require.Empty(t, db.taken, "while the migration runs")
+		require.NoError(t, wrapped.SetVersion(1, false))
+		require.Len(t, db.taken, 1, "between migrations")
+
+		require.NoError(t, wrapped.SetVersion(2, true))
+		require.NoError(t, db.Lock()) // an outsider that freezes
+		require.ErrorIs(t, wrapped.SetVersion(2, false), database.ErrLocked)
+		require.NoError(t, wrapped.Unlock())
+		require.Len(t, db.taken, 1, "the outsider's lock")
+		require.NoError(t, db.Unlock())
+		requireBothFree(t, locks, db.advisory)
+		require.Equal(t, []string{
+			"1 dirty=true locked=true", "1 dirty=false locked=true", "2 dirty=true locked=true", "2 dirty=false locked=true",
+		}, db.entries)
 	})
 }
 
