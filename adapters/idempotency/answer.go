@@ -10,6 +10,7 @@ import (
 // are no part of it: that middleware sets them anew for each request.
 type answer struct {
 	Request string // the digest of the request that it belongs to
+	Form    string `json:",omitempty"` // the request's formDigest
 	Service string // the digest of its manager's prefix; empty if an earlier release has stored it
 	Status  int
 	Head    http.Header // the values that the handler has added or set
@@ -20,9 +21,18 @@ type answer struct {
 	Replaced []string `json:",omitempty"`
 }
 
-// final reports whether the response is final. If it is not, the client may try again.
+// final reports whether the response is the request's outcome. Any other asks the client to send the request again:
+// later, elsewhere, or with credentials.
 func (a *answer) final() bool {
-	return a.Status < http.StatusInternalServerError && a.Status != http.StatusTooManyRequests
+	switch a.Status {
+	case http.StatusTemporaryRedirect, http.StatusPermanentRedirect, http.StatusUnauthorized, http.StatusRequestTimeout,
+		http.StatusMisdirectedRequest, http.StatusTooEarly, http.StatusTooManyRequests:
+		return false
+	}
+	if a.Status < http.StatusBadRequest { // here Retry-After says when to ask for the result
+		return true
+	}
+	return a.Status < http.StatusInternalServerError && a.Head.Get("Retry-After") == ""
 }
 
 func (a *answer) send(w http.ResponseWriter) {
@@ -75,6 +85,9 @@ func (r *recorder) Write(p []byte) (int, error) {
 	r.body = append(r.body, p...)
 	return len(p), nil
 }
+
+// succeeded reports whether the handler has written a response that is no error.
+func (r *recorder) succeeded() bool { return r.status != 0 && r.status < http.StatusBadRequest }
 
 // answer returns what the handler has written in response to the request with that digest.
 func (r *recorder) answer(request string) *answer {

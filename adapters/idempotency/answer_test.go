@@ -1,6 +1,7 @@
 package idempotency_test
 
 import (
+	"fmt"
 	"net/http"
 	"testing"
 
@@ -71,4 +72,31 @@ func TestHandlerFindsAFencingTokenWhateverTheSpelling(t *testing.T) {
 	require.Len(t, tokens, len(spellings))
 	require.Positive(t, tokens[0])
 	require.IsIncreasing(t, tokens)
+}
+
+func TestResponseThatAsksForARetryIsNotStored(t *testing.T) {
+	locks := redislocktest.New(t)
+	for _, c := range []struct {
+		status     int
+		retryAfter string
+		stored     bool
+	}{
+		{202, "3", true}, {303, "", true}, {400, "", true}, {409, "", true},
+		{409, "3", false}, {413, "3", false}, {307, "", false}, {308, "", false}, {401, "", false}, {408, "", false},
+		{421, "", false}, {425, "", false}, {429, "", false}, {503, "", false},
+	} {
+		calls := 0
+		h := behind(t, idempotency.Config{Locks: locks.LockManager, Redis: locks.Client(), Caller: nobody},
+			http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				calls++
+				if c.retryAfter != "" {
+					w.Header().Set("Retry-After", c.retryAfter)
+				}
+				w.WriteHeader(c.status)
+			}))
+		for range 2 {
+			require.Equal(t, c.status, send(h, fmt.Sprint(c), "tea").Code)
+		}
+		require.Equal(t, c.stored, calls == 1, "%+v", c)
+	}
 }

@@ -67,3 +67,34 @@ func TestUploadsLeaveNoTemporaryFiles(t *testing.T) {
 		require.Empty(t, files())
 	})
 }
+
+func TestFormThatIsBuiltAgainIsTheSameRequest(t *testing.T) {
+	locks, s := redislocktest.New(t), &shop{status: http.StatusCreated}
+	h := instance(t, s, locks)
+	upload := func(cut int, files ...[3]string) int { // field, file name, content
+		var body bytes.Buffer
+		form := multipart.NewWriter(&body) // with a new boundary
+		for _, f := range files {
+			file, err := form.CreateFormFile(f[0], f[1])
+			require.NoError(t, err)
+			fmt.Fprint(file, f[2])
+		}
+		require.NoError(t, form.Close())
+		return send(h, "key", body.String()[:body.Len()-cut], "Content-Type", form.FormDataContentType()).Code
+	}
+	front, back, bill := [3]string{"photo", "1.jpg", "front"}, [3]string{"photo", "2.jpg", "back"}, [3]string{"bill", "a.txt", "paid"}
+	require.Equal(t, http.StatusCreated, upload(0, front, back, bill))
+	require.Equal(t, http.StatusCreated, upload(0, front, back, bill))
+	require.Equal(t, http.StatusCreated, upload(0, bill, front, back))
+	for name, status := range map[string]int{
+		"order within a field": upload(0, back, front, bill),
+		"content":              upload(0, front, back, [3]string{"bill", "a.txt", "due"}),
+		"file name":            upload(0, front, back, [3]string{"bill", "b.txt", "paid"}),
+		"field":                upload(0, front, back, [3]string{"receipt", "a.txt", "paid"}),
+		"fewer fields":         upload(0, front, back),
+		"cut short":            upload(10, front, back, bill),
+	} {
+		require.Equal(t, http.StatusUnprocessableEntity, status, name)
+	}
+	require.EqualValues(t, 1, s.orders.Load())
+}

@@ -20,6 +20,7 @@ type exchange struct {
 	body    []byte // of r, which has been read
 	caller  string
 	request string // its digest
+	form    string // its formDigest
 }
 
 // withRequest calls f with a copy of the request whose body can be read from the start. It removes the temporary files
@@ -50,8 +51,8 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 	if x.replay(k.sought()) {
 		return
 	}
-	lasting := context.WithoutCancel(x.r.Context())
-	ctx := lasting
+	ctx, stop := outlastClient(x.w, x.r)
+	defer stop()
 	for _, lock := range held {
 		var cancel context.CancelFunc
 		ctx, cancel = lock.Context(ctx)
@@ -63,12 +64,16 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 	}
 	recorded := newRecorder(x.w)
 	x.withRequest(ctx, func(r *http.Request) { next.ServeHTTP(recorded, r) })
+	cutShort := ctx.Err() != nil && !recorded.succeeded()
 	a := recorded.answer(x.request)
-	a.Service = x.service()
+	a.Form, a.Service = x.form, x.service()
+	lasting := context.WithoutCancel(x.r.Context())
 	switch lost := held.err(); {
 	case !a.final():
 	case lost != nil:
 		x.logger().ErrorContext(lasting, notStored, "cause", lost)
+	case cutShort:
+		x.logger().WarnContext(lasting, notStored, "cause", context.Cause(ctx))
 	default:
 		if err := x.keep(lasting, x.caller, k, a); err != nil {
 			go func(held locks) {
@@ -116,6 +121,10 @@ func (l locks) release() {
 	}
 }
 
+func (x *exchange) isRequestOf(a *answer) bool {
+	return a.Request == x.request || (x.form != "" && a.Form == x.form)
+}
+
 // replay responds if an outcome is stored under one of the spellings, or if Redis cannot say whether one is.
 func (x *exchange) replay(spellings []string) (answered bool) {
 	a, err := x.find(x.r.Context(), x.caller, spellings)
@@ -124,7 +133,7 @@ func (x *exchange) replay(spellings []string) (answered bool) {
 		x.unavailable(x.w, x.r, err)
 	case a == nil:
 		return false
-	case a.Request != x.request:
+	case !x.isRequestOf(a):
 		x.refuse(x.w, http.StatusUnprocessableEntity, "This Idempotency-Key belongs to a different request", "")
 	default:
 		x.w.Header().Set("Idempotent-Replayed", "true")

@@ -57,9 +57,12 @@ func (c *Config) logger() *slog.Logger {
 // New returns a middleware for all handlers of requests that change something.
 //
 // Requests with the same key are executed one at a time; the others wait and get the same response. A response is
-// stored before it is sent, unless its status is 429, or 500 and above, after which the client may retry with the same
-// key. A running request is completed even if its client disconnects, because that is when clients resend it: the
-// handler's context ends only when the lock is lost.
+// stored before it is sent, unless it asks the client to send the request again: its status is 307, 308, 401, 408, 421,
+// 425, 429, or 500 and above, or it is an error with Retry-After.
+//
+// A running request is completed even if its client disconnects, because that is when clients resend it. The handler's
+// context ends at the request's deadline, with the server's BaseContext, and when the lock is lost. After the first two,
+// a response is stored only if the handler writes one with a status below 400.
 //
 // If Redis fails to store a response, the response is sent, and the middleware keeps the lock and tries again in the
 // background for a minute.
@@ -128,6 +131,7 @@ func (c *Config) serve(w http.ResponseWriter, r *http.Request, next http.Handler
 		return
 	}
 	x := &exchange{Config: c, w: w, r: r, body: body, request: digest(r.Method, r.URL.RequestURI(), string(body))}
+	x.form = formDigest(r, body)
 	x.withRequest(r.Context(), func(r *http.Request) { x.caller = c.Caller(r) })
 	if x.replay(lines[:1]) { // most retries end here; an earlier release may have accepted a key that is malformed
 		return

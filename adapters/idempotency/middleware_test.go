@@ -115,8 +115,8 @@ func TestClientThatTimesOutGetsTheResponseOnRetry(t *testing.T) {
 			}
 		}}
 		h := instance(t, s, locks)
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-		defer cancel()
+		ctx, hangUp := context.WithCancel(t.Context())
+		time.AfterFunc(10*time.Second, hangUp)
 		go sendWith(ctx, h, "key", "tea")
 		time.Sleep(time.Second)
 		start := time.Now()

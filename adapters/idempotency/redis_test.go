@@ -2,6 +2,7 @@ package idempotency_test
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -140,4 +141,36 @@ func TestRequestExecutesOnceOnEachTopology(t *testing.T) {
 			}
 		}
 	})
+}
+
+// An opaque connection hides its socket, as one with TLS does. go-redis cannot see that it is closed.
+type opaque struct{ net.Conn }
+
+func TestClosedIdleConnectionsFailNoRequest(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	admin, client := server.Client(nil), server.Client(func(o *redis.Options) {
+		o.MaxRetries, o.PoolSize = -1, 20
+		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+			return opaque{conn}, err
+		}
+	})
+	leaveClosedConnections := func() {
+		var conns []*redis.Conn
+		for range 15 {
+			conn := client.Conn()
+			require.NoError(t, conn.Ping(t.Context()).Err())
+			conns = append(conns, conn)
+		}
+		for _, conn := range conns {
+			require.NoError(t, conn.Close()) // which returns it to the pool
+		}
+		require.NoError(t, admin.ClientKillByFilter(t.Context(), "type", "normal").Err())
+	}
+	s := &shop{status: http.StatusCreated, work: func(context.Context, int32) { leaveClosedConnections() }}
+	h := behind(t, idempotency.Config{Locks: redislocktest.New(t).LockManager, Redis: client, Caller: nobody}, s)
+	leaveClosedConnections()
+	requireOrder(t, send(h, "key", "tea"), 1, "tea")
+	require.EqualValues(t, 1, admin.DBSize(t.Context()).Val(), "the response is stored before it is sent")
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"strings"
 	"time"
 
@@ -56,11 +58,15 @@ func (c *Config) find(ctx context.Context, caller string, spellings []string) (*
 
 // get returns the values of those names that exist, in one round trip. ask adds the *redis.Cmd for a name.
 func (c *Config) get(ctx context.Context, names []string, ask func(pipe redis.Pipeliner, name string)) (values []string, err error) {
-	pipe := c.Redis.Pipeline()
-	for _, name := range names {
-		ask(pipe, name)
-	}
-	replies, err := pipe.Exec(ctx)
+	var replies []redis.Cmder
+	err = c.pastClosedConns(func() (err error) {
+		pipe := c.Redis.Pipeline()
+		for _, name := range names {
+			ask(pipe, name)
+		}
+		replies, err = pipe.Exec(ctx)
+		return err
+	})
 	if err != nil && !isMissing(err) {
 		return nil, err
 	}
@@ -73,6 +79,27 @@ func (c *Config) get(ctx context.Context, names []string, ask func(pipe redis.Pi
 		}
 	}
 	return values, nil
+}
+
+// pastClosedConns calls send again for as long as it may have met an idle connection that Redis or a proxy had closed.
+// go-redis drops one such connection with each attempt, and may have more of them than retries.
+func (c *Config) pastClosedConns(send func() error) error {
+	err := send()
+	if !isClosedConn(err) {
+		return err
+	}
+	const pipelinePool = 10 // by default; recent versions of go-redis count these connections apart
+	for left := c.Redis.PoolStats().IdleConns + pipelinePool + 1; left > 0 && isClosedConn(err); left-- {
+		err = send()
+	}
+	return err
+}
+
+func isClosedConn(err error) bool {
+	if failed := new(net.OpError); errors.As(err, &failed) {
+		return failed.Op != "dial" && !failed.Timeout()
+	}
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 // isMissing reports whether the master has replied nil. A Sentinel that does not know the master replies nil too, which
@@ -89,7 +116,11 @@ func (c *Config) keep(ctx context.Context, caller string, k key, a *answer) erro
 	}
 	for _, spelling := range k.stored() {
 		for _, name := range c.namesOf(caller, spelling) {
-			stored, err := c.Redis.SetNX(ctx, name, value, c.Lifetime).Result()
+			var stored bool
+			err := c.pastClosedConns(func() (err error) {
+				stored, err = c.Redis.SetNX(ctx, name, value, c.Lifetime).Result()
+				return err
+			})
 			if err != nil {
 				return err
 			}

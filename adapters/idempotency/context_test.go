@@ -1,0 +1,141 @@
+package idempotency_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/adapters/idempotency"
+	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/redislocktest"
+)
+
+func TestDeadlineReachesTheHandler(t *testing.T) {
+	for status, wantCalls := range map[int]int{0: 2, http.StatusBadRequest: 2, http.StatusCreated: 1} {
+		t.Run(fmt.Sprint("late status ", status), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks, log := redislocktest.New(t), new(adaptertest.Transcript)
+				c := idempotency.Config{Locks: locks.LockManager, Redis: locks.Client(), Caller: nobody, Logger: log.Logger()}
+				ended := make(chan error, 2)
+				h := http.TimeoutHandler(behind(t, c, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					<-r.Context().Done()
+					ended <- r.Context().Err()
+					if status != 0 {
+						w.WriteHeader(status)
+					}
+				})), 2*time.Second, "")
+				ctx, hangUp := context.WithCancel(t.Context())
+				time.AfterFunc(time.Second, hangUp)
+				sendWith(ctx, h, "key", "tea")
+				synctest.Wait()
+				require.Empty(t, ended, "after the client has hung up")
+				time.Sleep(time.Second)
+				synctest.Wait()
+				require.Len(t, ended, 1, "at the deadline")
+
+				send(h, "key", "tea")
+				synctest.Wait()
+				require.Len(t, ended, wantCalls)
+				for range wantCalls {
+					require.Equal(t, context.DeadlineExceeded, <-ended)
+				}
+			})
+		})
+	}
+}
+
+// A call is a request to a real server, whose handler runs until the test ends.
+type call struct {
+	server           *httptest.Server
+	handler          context.Context
+	outer            context.Context // what the middleware was given
+	hangUp, stopBase context.CancelFunc
+	cancelOuter      context.CancelCauseFunc
+}
+
+func startCall(t *testing.T, http2 bool, wrap func(http.Handler) http.Handler) *call {
+	c, locks, begun := new(call), redislocktest.New(t), make(chan bool)
+	config := idempotency.Config{Locks: locks.LockManager, Redis: locks.Client(), Caller: nobody, Logger: new(adaptertest.Transcript).Logger()}
+	h := behind(t, config, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		c.handler = r.Context()
+		close(begun)
+		<-t.Context().Done()
+	}))
+	c.server = httptest.NewUnstartedServer(wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c.outer, c.cancelOuter = context.WithCancelCause(r.Context())
+		h.ServeHTTP(w, r.WithContext(c.outer))
+	})))
+	var base, client context.Context
+	base, c.stopBase = context.WithCancel(t.Context())
+	c.server.Config.BaseContext = func(net.Listener) context.Context { return base }
+	c.server.EnableHTTP2 = http2
+	c.server.StartTLS()
+	t.Cleanup(c.server.Close)
+
+	client, c.hangUp = context.WithCancel(t.Context())
+	r, err := http.NewRequestWithContext(client, http.MethodPost, c.server.URL, nil)
+	require.NoError(t, err)
+	r.Header.Set("Idempotency-Key", "key")
+	go func() {
+		if response, err := c.server.Client().Do(r); err == nil {
+			response.Body.Close()
+		}
+	}()
+	<-begun
+	return c
+}
+
+func (c *call) requireEnds(t *testing.T, cause error) {
+	t.Helper()
+	require.Eventually(t, func() bool { return c.handler.Err() != nil }, time.Minute, time.Millisecond)
+	require.Equal(t, cause, context.Cause(c.handler))
+}
+
+func bare(h http.Handler) http.Handler { return h }
+
+func TestServerEndsTheHandlerAndTheClientDoesNot(t *testing.T) {
+	for name, wrap := range map[string]func(http.Handler) http.Handler{
+		"bare":           bare,
+		"TimeoutHandler": func(h http.Handler) http.Handler { return http.TimeoutHandler(h, time.Hour, "") },
+	} {
+		for _, http2 := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, HTTP2 %v", name, http2), func(t *testing.T) {
+				t.Parallel()
+				c := startCall(t, http2, wrap)
+				c.hangUp()
+				<-c.outer.Done()
+				require.Never(t, func() bool { return c.handler.Err() != nil }, 100*time.Millisecond, time.Millisecond)
+				c.stopBase()
+				c.requireEnds(t, context.Canceled)
+
+				c = startCall(t, http2, wrap)
+				c.stopBase()
+				c.requireEnds(t, context.Canceled)
+
+				c = startCall(t, http2, wrap)
+				draining := errors.New("draining")
+				c.cancelOuter(draining)
+				c.requireEnds(t, draining)
+			})
+		}
+	}
+}
+
+func TestCloseAndCancelWithoutCauseEndTheHandlerOverHTTP1(t *testing.T) {
+	t.Parallel()
+	c := startCall(t, false, bare)
+	require.NoError(t, c.server.Config.Close())
+	c.requireEnds(t, context.Canceled)
+
+	c = startCall(t, false, bare)
+	c.cancelOuter(nil)
+	c.requireEnds(t, context.Canceled)
+}
