@@ -20,9 +20,9 @@ var ErrPutBack = errors.New("task put back")
 // Limit returns a middleware that processes at most n tasks with the same key at a time, across all servers that use it
 // with the same n. Tasks whose key is empty have no limit.
 //
-// Each running task occupies one of n places. If none is free, the task is put back to free the worker: the handler
-// fails with [ErrPutBack]. Configure asynq to count this as neither a failure nor a retry, and to deliver the task
-// again soon:
+// Each running task occupies one of n places. If none is free, a task may wait in its worker for some seconds, at most
+// a tenth of its timeout, so that the places stay busy. Otherwise it is put back to free the worker: the handler fails
+// with [ErrPutBack]. Configure asynq to count this as neither a failure nor a retry, and to deliver the task again soon:
 //
 //	asynq.Config{IsFailure: asynqlock.IsFailure, RetryDelayFunc: asynqlock.RetryDelay}
 //
@@ -42,19 +42,24 @@ func Limit(locks *redislock.LockManager, n int, key func(*asynq.Task) string) (a
 	case n < 1:
 		return nil, invalid(fmt.Sprintf("limit %d: want 1 or more", n))
 	}
+	b := &backlog{lines: make(map[string]*line)} // a ServeMux calls the middleware for each task
 	return func(next asynq.Handler) asynq.Handler {
 		return asynq.HandlerFunc(func(ctx context.Context, task *asynq.Task) error {
 			key := key(task)
 			if key == "" {
 				return next.ProcessTask(ctx, task)
 			}
-			seat, err := admit(ctx, room{locks, key, n})
+			id, _ := asynq.GetTaskID(ctx)
+			b.arrive(id)
+			seat, err := admit(ctx, b, room{locks, key, n})
 			switch {
 			case errors.Is(err, redislock.ErrInvalidArgument): // it would be put back for ever
 				return fmt.Errorf("asynqlock: %w", err)
 			case err != nil:
+				b.putBack(id)
 				return fmt.Errorf("asynqlock: %w: %w", ErrPutBack, err)
 			}
+			defer b.finish(key, time.Now())
 			defer seat.leave(ctx)
 			ctx, cancel := seat.context(ctx)
 			defer cancel()
@@ -71,10 +76,10 @@ const (
 
 // admit finds a seat for the task that ctx belongs to. For a task that asynq would not deliver again, it fails only
 // when ctx ends or the call can never succeed.
-func admit(ctx context.Context, r room) (seat, error) {
+func admit(ctx context.Context, b *backlog, r room) (seat, error) {
 	retried, _ := asynq.GetRetryCount(ctx)
 	if most, _ := asynq.GetMaxRetry(ctx); retried < most {
-		return r.tryEnter(ctx)
+		return b.enter(ctx, r)
 	}
 	var last error // the latest failure before ctx ended
 	for pause := minPause; ; pause = min(2*pause, maxPause) {
@@ -101,10 +106,13 @@ func admit(ctx context.Context, r room) (seat, error) {
 // back is not.
 func IsFailure(err error) bool { return err != nil && !errors.Is(err, ErrPutBack) }
 
-// RetryDelay is meant for the RetryDelayFunc field of [asynq.Config]. It delays a task that was put back by 1 to 3 s,
+// RetryDelay is meant for the RetryDelayFunc field of [asynq.Config]. It delays a task that was put back by at most 3 s,
 // and uses [asynq.DefaultRetryDelayFunc] for other tasks.
 func RetryDelay(n int, err error, task *asynq.Task) time.Duration {
-	if errors.Is(err, ErrPutBack) {
+	switch {
+	case errors.Is(err, errMakesWay): // its places are about to be idle
+		return 0
+	case errors.Is(err, ErrPutBack):
 		return time.Second + rand.N(2*time.Second)
 	}
 	return asynq.DefaultRetryDelayFunc(n, err, task)

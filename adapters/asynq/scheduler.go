@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"time"
 
 	"github.com/hibiken/asynq"
 
@@ -32,18 +34,21 @@ var (
 // When the lock manager is shut down or closed, RunScheduler shuts the scheduler down, resigns, and returns
 // [redislock.ErrClosed]. It also returns the other errors that end Lead, such as [redislock.ErrInvalidArgument].
 //
-// Another instance takes over at once when the leader resigns, and within 15 s when the leader crashes or loses
-// Redis. Tasks that are due in between are not enqueued. If the clocks differ, a task that is due at the moment of the
-// handover may be enqueued twice. An "@every" interval starts again with each term, so schedule rare tasks by the clock.
+// Another instance takes over within 15 s when the leader crashes or loses Redis. When the leader resigns, it takes over
+// within half a second from an [asynq.Scheduler], and from any other when Shutdown has returned. Tasks that are due in
+// between are not enqueued. If the clocks differ, a task that is due at the moment of the handover may be enqueued
+// twice. An "@every" interval starts again with each term, so schedule rare tasks by the clock.
 func RunScheduler(ctx context.Context, locks *redislock.LockManager, key string, newScheduler func() (Scheduler, error)) error {
 	if ctx == nil || locks == nil || newScheduler == nil {
 		return invalid("context, lock manager and a function that makes the scheduler are all needed")
 	}
+	var stopping sync.WaitGroup
+	defer stopping.Wait()
 	var failure error // kept here, because Lead drops the result of a term whose lock was lost
 	campaign, stop := context.WithCancel(ctx)
 	defer stop()
 	err := locks.Lead(campaign, key, lease, func(term context.Context) error {
-		if failure = schedule(term, newScheduler); failure != nil {
+		if failure = schedule(term, newScheduler, &stopping); failure != nil {
 			stop()
 		}
 		return nil
@@ -59,8 +64,12 @@ func RunScheduler(ctx context.Context, locks *redislock.LockManager, key string,
 	return err
 }
 
-// schedule runs a scheduler for one term, and returns when it has stopped enqueuing.
-func schedule(term context.Context, newScheduler func() (Scheduler, error)) error {
+// maxCleanUp is how long a leader keeps its lock for the Shutdown of an asynq.Scheduler. That stops the clock first, and
+// then takes a round trip for each registered task. Other schedulers may enqueue until their Shutdown returns.
+const maxCleanUp = 500 * time.Millisecond
+
+// schedule runs a scheduler for one term, and returns when no more tasks become due. stopping gets the rest of its shutdown.
+func schedule(term context.Context, newScheduler func() (Scheduler, error), stopping *sync.WaitGroup) error {
 	scheduler, err := newScheduler()
 	if err != nil {
 		return fmt.Errorf("asynqlock: make the scheduler: %w", err)
@@ -68,7 +77,19 @@ func schedule(term context.Context, newScheduler func() (Scheduler, error)) erro
 	if err := scheduler.Start(); err != nil {
 		return fmt.Errorf("asynqlock: start the scheduler: %w", err)
 	}
-	defer scheduler.Shutdown()
 	<-term.Done()
+	if _, stopsAtOnce := scheduler.(*asynq.Scheduler); !stopsAtOnce {
+		scheduler.Shutdown()
+		return nil
+	}
+	stopped := make(chan struct{})
+	stopping.Go(func() {
+		defer close(stopped)
+		scheduler.Shutdown()
+	})
+	select {
+	case <-stopped:
+	case <-time.After(maxCleanUp):
+	}
 	return nil
 }

@@ -203,6 +203,30 @@ func TestLeaderLeadsUntilItsSchedulerIsShutDown(t *testing.T) {
 	})
 }
 
+// asynq deletes the history of each registered task when it shuts down.
+func TestSuccessorDoesNotWaitForTheCleanUpOfAsynq(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tasks, locks := redislocktest.New(t), redislocktest.New(t)
+		end := run(t, locks.LockManager, func() (asynqlock.Scheduler, error) {
+			scheduler := asynq.NewSchedulerFromRedisClient(tasks.Client(), &asynq.SchedulerOpts{LogLevel: asynq.FatalLevel})
+			for range 100 {
+				if _, err := scheduler.Register("@yearly", asynq.NewTask("report", nil)); err != nil {
+					return nil, err
+				}
+			}
+			return scheduler, nil
+		})
+		synctest.Wait()
+		tasks.Slow(100 * time.Millisecond)
+		begin, successor := time.Now(), locks.Another().Lock(t.Context(), "scheduler", time.Minute)
+		go end()
+		require.NoError(t, successor.Wait().Err)
+		require.Less(t, time.Since(begin), time.Second)
+		require.NoError(t, end())
+		require.GreaterOrEqual(t, time.Since(begin), 10*time.Second, "RunScheduler returns after the clean-up")
+	})
+}
+
 func TestRunSchedulerReturnsPermanentErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)

@@ -1,0 +1,66 @@
+package asynqlock_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hibiken/asynq"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/redislocktest"
+)
+
+// One customer has a backlog, and another's task is behind it.
+func TestBacklogKeepsItsPlacesBusyAndLetsOthersPass(t *testing.T) {
+	for _, c := range []struct {
+		takes        time.Duration
+		tasks, limit int
+		othersWithin time.Duration
+	}{
+		{50 * time.Millisecond, 60, 2, 2 * time.Second},
+		{250 * time.Millisecond, 100, 1, 10 * time.Second},
+		{3 * time.Second, 30, 2, 3 * time.Second},
+	} {
+		t.Run(fmt.Sprint(c.tasks, " of ", c.takes), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks := redislocktest.New(t)
+				enqueue(t, locks, "export", c.tasks)
+				enqueue(t, locks, "mail", 1)
+				var export busy
+				begin, mailed := time.Now(), make(chan time.Duration, 1)
+				for range 2 {
+					serve(t, locks, c.limit, func(_ context.Context, task *asynq.Task) error {
+						if task.Type() == "mail" {
+							mailed <- time.Since(begin)
+						} else {
+							export.work(c.takes)
+						}
+						return nil
+					})
+				}
+				shortest := c.takes * time.Duration(c.tasks/c.limit)
+				time.Sleep(shortest * 10 / 8)
+				require.EqualValues(t, c.tasks, export.done.Load(), "at 0.8 of what the limit allows")
+				require.EqualValues(t, c.limit, export.most.Load())
+				require.Less(t, <-mailed, c.othersWithin)
+			})
+		})
+	}
+}
+
+func TestWaitingLeavesATaskTheTimeForItsWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		var export busy
+		enqueue(t, locks, "export", 3, asynq.Timeout(4*time.Second))
+		serve(t, locks, 1, export.takes(2500*time.Millisecond))
+		time.Sleep(20 * time.Second)
+		days, err := asynq.NewInspectorFromRedisClient(locks.Client()).History("default", 1)
+		require.NoError(t, err)
+		require.Zero(t, days[0].Failed)
+		require.EqualValues(t, 3, export.done.Load())
+	})
+}
