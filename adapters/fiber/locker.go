@@ -21,6 +21,9 @@ import (
 // lease is how long a request that was cut short by a crash keeps others with its key out.
 const lease = 30 * time.Second
 
+// maxRelease is how long a finished response waits for the release of its lock. After that the manager goes on alone.
+const maxRelease = time.Second
+
 // New returns a Locker for the Config of [idempotency.New]. All instances need managers on the same Redis with the same
 // prefix, and a shared Storage. A lock key is "idempotency:lock:" followed by a digest, because anyone who knows a
 // request's key may get its response.
@@ -102,7 +105,9 @@ func (l *locker) Unlock(key string) error {
 	if h == nil {
 		return redislock.ErrNotHeld
 	}
-	return h.lock.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), maxRelease)
+	defer cancel()
+	return h.lock.Release(ctx)
 }
 
 // begin reserves the key for h, or returns the existing hold.

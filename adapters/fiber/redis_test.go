@@ -147,3 +147,13 @@ func TestRequestExecutesOnceOnEachTopology(t *testing.T) {
 		require.ErrorIs(t, fiberlock.New(another(), 0).Lock("other"), fiber.ErrConflict)
 	})
 }
+
+func TestSilentRedisDoesNotHoldBackAFinishedResponse(t *testing.T) {
+	transcript(t)
+	synctest.Test(t, func(t *testing.T) {
+		locks, begin := redislocktest.New(t), time.Now()
+		s := &shop{work: func() { locks.Slow(time.Hour) }}
+		requireOrder(t, s.start(locks.LockManager), "1")
+		require.LessOrEqual(t, time.Since(begin), time.Second)
+	})
+}

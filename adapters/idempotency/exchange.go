@@ -116,8 +116,10 @@ func (l locks) err() error {
 }
 
 func (l locks) release() {
+	ctx, cancel := context.WithTimeout(context.Background(), maxRelease)
+	defer cancel()
 	for _, lock := range slices.Backward(l) {
-		_ = lock.Unlock() // the manager logs a failed release
+		_ = lock.Release(ctx) // the manager logs a failed release
 	}
 }
 

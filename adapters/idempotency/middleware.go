@@ -22,6 +22,9 @@ import (
 // lease is how long a request that was cut short by a crash keeps others with its key out.
 const lease = 30 * time.Second
 
+// maxRelease is how long a finished response waits for the release of its lock. After that the manager goes on alone.
+const maxRelease = time.Second
+
 // A Config configures [New].
 type Config struct {
 	Locks *redislock.LockManager // required; the keys of its locks begin with "idempotency:lock:"

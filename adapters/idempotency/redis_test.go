@@ -174,3 +174,13 @@ func TestClosedIdleConnectionsFailNoRequest(t *testing.T) {
 	requireOrder(t, send(h, "key", "tea"), 1, "tea")
 	require.EqualValues(t, 1, admin.DBSize(t.Context()).Val(), "the response is stored before it is sent")
 }
+
+func TestSilentLockServerDoesNotHoldBackAFinishedResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, begin := redislocktest.New(t), time.Now()
+		s := &shop{status: http.StatusCreated, work: func(context.Context, int32) { locks.Slow(time.Hour) }}
+		c := idempotency.Config{Locks: locks.LockManager, Redis: redislocktest.New(t).Client(), Caller: nobody}
+		requireOrder(t, send(behind(t, c, s), "key", "tea"), 1, "tea")
+		require.LessOrEqual(t, time.Since(begin), time.Second)
+	})
+}

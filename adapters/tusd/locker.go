@@ -20,6 +20,9 @@ const (
 
 	// minTurn is how long a request may keep its lock from others before it starts to write.
 	minTurn = 500 * time.Millisecond
+
+	// maxRelease is how long a finished response waits for the release of its lock. After that the manager goes on alone.
+	maxRelease = time.Second
 )
 
 var renewed = redislock.WithAutoRenew(redislock.UntilUnlock)
@@ -136,12 +139,14 @@ func (h *hold) beginWrite() bool {
 	}
 }
 
-// Unlock releases the lock. It waits at most 10 s for Redis.
+// Unlock releases the lock.
 func (l *lock) Unlock() error {
 	h := l.hold
 	if h == nil || !l.locker.holds.CompareAndDelete(l.id, h) {
 		return redislock.ErrNotHeld
 	}
 	close(h.over)
-	return h.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), maxRelease)
+	defer cancel()
+	return h.Release(ctx)
 }

@@ -107,3 +107,17 @@ func TestUploadIsTakenOverOnEachTopology(t *testing.T) {
 		require.Contains(t, (<-stalled).Body.String(), "ERR_UPLOAD_INTERRUPTED")
 	})
 }
+
+func TestSilentRedisDoesNotHoldBackAFinishedResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		tusd := newInstance(t, locks.LockManager, t.TempDir())
+		url, _ := tusd.create(t)
+		client, answers := tusd.begin(url)
+		locks.Slow(time.Hour)
+		begin := time.Now()
+		require.NoError(t, client.Close())
+		require.Equal(t, http.StatusNoContent, (<-answers).Code)
+		require.LessOrEqual(t, time.Since(begin), time.Second)
+	})
+}
