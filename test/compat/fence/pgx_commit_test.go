@@ -1,0 +1,50 @@
+package fence_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/internal/redistest"
+)
+
+// A deferred trigger keeps the COMMIT waiting until the program has learned that its lock is lost. The wallets are in a
+// schema of their own, as is the table of tokens.
+func TestPgxReadmeProgramReportsAPaymentWhoseLockIsLostDuringCommit(t *testing.T) {
+	const beforeCommit = "lock := fence.LockOf(ctx)"
+	program := redistest.BuildReadme(t, "../../../adapters/pgx/README.md",
+		beforeCommit, beforeCommit+`; context.AfterFunc(ctx, func() { log.Print("context ended") })`)
+	log, server := newPgxLog(t), redistest.Start(t)
+	_, err := log.pool.Exec(ctx, `
+		CREATE SCHEMA slow;
+		CREATE TABLE slow.fencing_tokens (LIKE fencing_tokens INCLUDING ALL);
+		CREATE TABLE slow.wallets AS SELECT 'ann' AS id, 100 AS cents;
+		CREATE FUNCTION slow.gate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(80); RETURN NULL; END';
+		CREATE CONSTRAINT TRIGGER gate AFTER UPDATE ON slow.wallets INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION slow.gate()`)
+	require.NoError(t, err)
+	defer log.pool.Exec(ctx, "DROP SCHEMA slow CASCADE")
+	gate, err := log.pool.Begin(ctx)
+	require.NoError(t, err)
+	defer gate.Rollback(ctx)
+	_, err = gate.Exec(ctx, "SELECT pg_advisory_xact_lock(80)")
+	require.NoError(t, err)
+
+	run := program.Start(server.Addr, "", "DATABASE_URL="+log.pool.Config().ConnString()+" search_path=slow")
+	require.Eventually(t, func() (committing bool) {
+		err := log.QueryRow("SELECT true FROM pg_locks WHERE locktype = 'advisory' AND objid = 80 AND NOT granted").Scan(&committing)
+		return err == nil
+	}, patience, 10*time.Millisecond)
+	locks := adaptertest.Manager(t, server.Client(nil))
+	info, err := locks.Inspect(ctx, "wallet:ann")
+	require.NoError(t, err)
+	require.NoError(t, locks.Break(ctx, info.Key, info.Holders[0].ID))
+	redistest.Await("context ended", 1, run)
+	require.NoError(t, gate.Rollback(ctx))
+
+	require.NoError(t, run.Wait())
+	var cents int
+	require.NoError(t, log.QueryRow("SELECT cents FROM slow.wallets").Scan(&cents))
+	require.Equal(t, 20, cents)
+}
