@@ -27,6 +27,7 @@ type rows map[string]func(*testing.T, *world)
 var tables = map[string]rows{
 	"the old instances use": fleetRows,
 	"release":               releaseRows,
+	"hand-written":          setNXRows,
 	"redsync":               redsyncRows,
 	"bsm/redislock":         bsmRows,
 	"rueidislock":           rueidisRows,
@@ -68,6 +69,6 @@ func TestPageShowsTestedCode(t *testing.T) {
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(read(t, page)+read(t, "../../../docs/servers.md"), -1)
 	require.NotEmpty(t, blocks)
 	for _, block := range blocks {
-		require.Contains(t, read(t, "rollout_test.go")+read(t, "clients_test.go"), block[1])
+		require.Contains(t, read(t, "rollout_test.go")+read(t, "clients_test.go")+read(t, "first_test.go"), block[1])
 	}
 }

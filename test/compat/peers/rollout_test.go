@@ -84,6 +84,14 @@ func once(m *redsync.Mutex) func() (func(), error) {
 }
 
 var fleetRows = rows{
+	"SET NX": func(t *testing.T, w *world) {
+		w.starves(w.setNX)
+		w.shares(w.manager, func() (func(), error) { return func() { w.compareAndDelete() }, w.setNX() })
+		w.hold()
+		require.False(t, w.compareAndDelete())
+		require.NoError(t, w.client.Del(w.ctx, key).Err())
+		require.NoError(t, w.setNX(), "beside the holder")
+	},
 	"redsync, with one Redis": func(t *testing.T, w *world) {
 		w.starves(w.mutex().TryLock)
 		m := w.locked()
