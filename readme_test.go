@@ -1,8 +1,10 @@
 package redislock_test
 
 import (
+	"os"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -10,8 +12,17 @@ import (
 	"github.com/redislock/redislock/internal/redistest"
 )
 
+// The README's second block, which calls Do, runs as a part of its program.
 func TestReadmeProgramGivesEachProcessItsOwnToken(t *testing.T) {
-	runs := redistest.BuildReadme(t, "README.md").StartFive(redistest.Start(t).Addr, "")
+	page, err := os.ReadFile("README.md")
+	require.NoError(t, err)
+	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(page), -1)
+	require.Len(t, blocks, 2)
+	const lock = "lock := manager.Lock("
+	withDo := `sendReport := func(context.Context) error { log.Print("report sent"); return nil }
+		` + blocks[1][1] + "if err != nil { log.Fatal(err) }\n" + lock
+
+	runs := redistest.BuildReadme(t, "README.md", lock, withDo).StartFive(redistest.Start(t).Addr, "")
 	for _, r := range runs {
 		require.NoError(t, r.Wait())
 	}
@@ -19,4 +30,5 @@ func TestReadmeProgramGivesEachProcessItsOwnToken(t *testing.T) {
 	tokens := regexp.MustCompile(`fencing token: \d+`).FindAllString(output, -1)
 	slices.Sort(tokens)
 	require.Len(t, slices.Compact(tokens), len(runs), output)
+	require.Equal(t, len(runs), strings.Count(output, "report sent"), output)
 }
