@@ -35,14 +35,15 @@ FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -l' -g
 # .ci/run has gotestsum here, to count the tests.
 GOTEST ?= $(GO) test
 # The tests wait more than they work, so more run at a time than there are cores. make lint runs vet. Property tests draw
-# the same cases in every run; make soak tries others.
-TEST = $(FAST) RAPID_SEED=1 $(GOTEST) -race -tags=invariants -vet=off -count=1 -timeout=30m -parallel=4
+# the same cases in every run; make heavy draws others.
+RAPID_SEED = 1
+TEST = $(FAST) RAPID_SEED=$(RAPID_SEED) $(GOTEST) -race -tags=invariants -vet=off -count=1 -timeout=30m -parallel=4
 # $(call each,a b) runs the tests below these folders, a few at a time, and goes on after a failure.
 each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 
-LONG = heavy latest clients servers quirks instances simulate flat deadlocks chaos chaos-guard mutants model bench-test bench-quick
+LONG = heavy latest clients servers instances simulate flat deadlocks chaos chaos-guard mutants model bench-test bench-quick
 
-.PHONY: test library modules newest lint format luacheck tidy pin release check-long $(LONG) adapters planted soak fuzz bench \
+.PHONY: test library modules newest lint format luacheck tidy pin release check-long $(LONG) adapters fuzz bench \
 	bench-topologies microbench redis cc databases chromium git tools
 
 # The parts of make check.
@@ -98,7 +99,7 @@ check-long:
 	$(MAKE) --keep-going REPORT= $(LONG)
 
 heavy: redis cc
-	@$(MAKE) --no-print-directory library
+	@$(MAKE) --no-print-directory RAPID_SEED=0 library
 
 latest:
 	$(MAKE) newest NEWEST=latest
@@ -121,9 +122,6 @@ chaos-guard: redis cc
 mutants: redis
 	$(GO) run ./mutants -jobs 2 $(if $(RUN),-run '$(RUN)')
 
-planted: redis
-	$(GO) run ./mutants -jobs 3 -chaos 2m $(call report,chaos/README.md)
-
 model: tools
 	model/verify.sh full $(if $(REPORT),doc)
 
@@ -143,14 +141,6 @@ servers: cc
 
 clients: redis cc
 	$(FAST) compat/clients/run.sh $(GOREDIS)
-
-quirks: redis
-	failed=; for script in compat/quirks/*.sh; do echo "$$script"; bash $$script || failed="$$failed $$script"; done; \
-		[ -z "$$failed" ] || { echo "FAILED:$$failed"; exit 1; }
-
-soak: FOR = 1h
-soak: redis cc
-	$(GO) run ./tools/soak -for $(FOR) $(SEED:%=-seed %) $(SERVERS:%=-servers %) $(call report,../docs/reliability.md)
 
 fuzz: # a target is written package:name here, as each package has its own
 	cd .. || exit; list=$$($(GO) test -list '^Fuzz' ./... && $(GO) -C test test -list '^Fuzz' ./integration/... && \

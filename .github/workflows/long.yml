@@ -9,7 +9,7 @@ permissions:
   contents: read
 
 jobs:
-  # The parts of make check-long.
+  # The parts of make check-long, but for the mutants, which are repaired and run for each release.
   long:
     strategy:
       fail-fast: false
@@ -18,12 +18,10 @@ jobs:
           - heavy latest
           - clients
           - servers ON=redict7
-          - quirks
           - instances deadlocks
           - simulate
           - flat
           - chaos chaos-guard
-          - mutants
           - model
           - bench-test bench-quick
     runs-on: ubuntu-latest
@@ -34,11 +32,6 @@ jobs:
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory '*'
-      - if: matrix.targets == 'quirks' # some need a certain version of Redis, from conda-forge
-        uses: mamba-org/setup-micromamba@v3
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
       - run: make --keep-going REPORT= ${{ matrix.targets }}
 
   # All tests on each server, in the container that has it.

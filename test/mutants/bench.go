@@ -20,8 +20,7 @@ import (
 type bench struct {
 	root  string
 	all   bool
-	seeds int           // run the simulation, with so many; or 0
-	chaos time.Duration // run the chaos run, for at most so long; or 0
+	seeds int // run the simulation, with so many; or 0
 }
 
 // result is what became of a mutant.
@@ -112,9 +111,6 @@ func (b *bench) try(ctx context.Context, m *mutant) (r result) {
 	}()
 	if err != nil {
 		return result{err: err}
-	}
-	if b.chaos > 0 {
-		return b.hunt(ctx, m, undo)
 	}
 	binary, err := compile(ctx, b.root, m.pkg, m.race)
 	if err != nil {

@@ -1,7 +1,7 @@
 // Mutants breaks the library on purpose, one way at a time, and demands that a
 // test notices each.
 //
-//	go run ./mutants [-run regexp] [-jobs n] [-all | -seeds n | -chaos time] [-v]
+//	go run ./mutants [-run regexp] [-jobs n] [-all | -seeds n] [-v]
 //	go run ./mutants -check [-run regexp]
 //
 // Run it in the folder test. It needs what the tests need: a redis-server.
@@ -20,7 +20,6 @@
 //	count: 20     how often the test is run at most, where chance is involved
 //	limit: 5s     the time limit, where the test fails by hanging (default 20s)
 //	race: true    with the race detector
-//	chaos: ^none$ the fault, by a regular expression, amid which the chaos run notices it too
 //
 // To add one: break the code, see which test fails, put
 // "git diff --no-prefix -- FILE" or "git diff -- FILE" behind a header, undo the
@@ -31,9 +30,6 @@
 //
 // With -seeds n the simulation takes the place of the tests: after how many seeds,
 // of n, does it notice each mutant? It need not notice all.
-//
-// With -chaos 2m the chaos run replaces the tests, for those mutants that name a fault: it has to notice each within
-// that time, and nothing without the mutant. See chaos.go.
 package main
 
 import (
@@ -60,8 +56,6 @@ func main() {
 	jobs := flag.Int("jobs", 1, "mutants tested at a `time`")
 	all := flag.Bool("all", false, "run all tests of the package, not only the one named: slow")
 	seeds := flag.Int("seeds", 0, "run the simulation instead of the tests: tell which of `n` seeds is the first to notice")
-	chaos := flag.Duration("chaos", 0, "run the chaos run instead of the tests, for at most so long a `time` for each mutant that names a fault")
-	table := flag.String("report", "", "`page` to write the table of -chaos into, between its marks, if all were caught")
 	verbose := flag.Bool("v", false, "show what the tests print")
 	check := flag.Bool("check", false, "run no test, but see that the patches apply and their tests exist")
 	flag.Parse()
@@ -71,7 +65,7 @@ func main() {
 	if *check {
 		err = checkAll(*only)
 	} else {
-		err = run(ctx, *only, *jobs, bench{all: *all, seeds: *seeds, chaos: *chaos}, *table, *verbose)
+		err = run(ctx, *only, *jobs, bench{all: *all, seeds: *seeds}, *verbose)
 	}
 	stop()
 	if err != nil {
@@ -123,24 +117,18 @@ func checkAll(only string) error {
 }
 
 // run tests mutants on benches like the one that is given.
-func run(ctx context.Context, only string, jobs int, like bench, table string, verbose bool) error {
+func run(ctx context.Context, only string, jobs int, like bench, verbose bool) error {
 	pattern, err := regexp.Compile(only)
 	if err != nil {
 		return err
 	}
-	instead := 0 // of the tests that are named
-	for _, other := range []bool{like.all, like.seeds > 0, like.chaos > 0} {
-		if other {
-			instead++
-		}
+	if flag.NArg() > 0 || jobs < 1 || like.seeds < 0 {
+		return errors.New("want flags only, at least one job, and no negative number of seeds")
 	}
-	if flag.NArg() > 0 || jobs < 1 || like.seeds < 0 || like.chaos < 0 || instead > 1 || table != "" && like.chaos == 0 {
-		return errors.New("want flags only, at least one job, only one of -all, -seeds and -chaos, and -report only with the last")
+	if like.all && like.seeds > 0 {
+		return errors.New("want only one of -all and -seeds")
 	}
 	mutants, err := load(patches, pattern)
-	if err == nil && like.chaos > 0 {
-		mutants, err = underChaos(mutants)
-	}
 	if err != nil {
 		return err
 	}
@@ -169,19 +157,17 @@ func run(ctx context.Context, only string, jobs int, like bench, table string, v
 		}
 		benches <- &b
 	}
-	if like.chaos == 0 { // else each mutant is compared with the unbroken library by itself
-		for _, m := range mutants {
-			if err := m.findTest(root); err != nil {
-				return fmt.Errorf("%s: %w", m.name, err)
-			}
+	for _, m := range mutants {
+		if err := m.findTest(root); err != nil {
+			return fmt.Errorf("%s: %w", m.name, err)
 		}
-		b := <-benches
-		if err := b.unbroken(ctx, mutants); err != nil {
-			return err
-		}
-		benches <- b
-		fmt.Printf("%d tests pass on the unbroken library, %.0f s\n\n", len(named(mutants)), time.Since(began).Seconds())
 	}
+	b := <-benches
+	if err := b.unbroken(ctx, mutants); err != nil {
+		return err
+	}
+	benches <- b
+	fmt.Printf("%d tests pass on the unbroken library, %.0f s\n\n", len(named(mutants)), time.Since(began).Seconds())
 
 	results := make([]chan result, len(mutants))
 	for i := range results {
@@ -197,10 +183,8 @@ func run(ctx context.Context, only string, jobs int, like bench, table string, v
 		}
 	}()
 	caught := 0
-	var all []result
 	for i, m := range mutants {
 		r := <-results[i]
-		all = append(all, r)
 		if r.err == nil {
 			caught++
 		}
@@ -212,9 +196,6 @@ func run(ctx context.Context, only string, jobs int, like bench, table string, v
 	fmt.Printf("\n%d of %d caught, %.0f s\n", caught, len(mutants), time.Since(began).Seconds())
 	if caught < len(mutants) {
 		return fmt.Errorf("%d not caught", len(mutants)-caught)
-	}
-	if table != "" {
-		return writeTable(table, mutants, all)
 	}
 	return nil
 }

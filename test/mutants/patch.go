@@ -22,7 +22,6 @@ type mutant struct {
 	count  int
 	limit  time.Duration
 	race   bool
-	fault  string // that the chaos run notices it amid: a regular expression, or empty
 	hunks  []hunk
 }
 
@@ -111,8 +110,7 @@ func parse(name, text string) (*mutant, error) {
 			m.limit, err = time.ParseDuration(value)
 		case "race":
 			m.race, err = strconv.ParseBool(value)
-		case "chaos":
-			m.fault = value
+		case "chaos": // a remark for people: the fault amid which a chaos run notices the mutant too
 		default:
 			if line != "" && !strings.HasPrefix(line, "diff ") && !strings.HasPrefix(line, "index ") {
 				err = fmt.Errorf("header %q", line)

@@ -8,7 +8,6 @@
 # their model, and a short chaos run. With -quick the tests are those of the suite alone, without the
 # variants of topologies that ask nothing new of a server. What a server below 7.0 cannot have is
 # left out, and said. On Kvrocks and through proxies it runs the suite alone.
-# For a long chaos run on each, see make soak.
 #
 # "here" is the redis-server that is found in PATH.
 #
