@@ -22,7 +22,7 @@ const (
 	maxLogWait = 50 * time.Millisecond
 )
 
-// A logQueue passes a manager's records to their handlers in order, on a goroutine that runs while records are pending.
+// A logQueue passes a manager's records to their handlers in order, one at a time, on goroutines of its own.
 // It has its own mutex.
 type logQueue struct {
 	mu        sync.Mutex
@@ -95,20 +95,22 @@ func (q *logQueue) add(to slog.Handler, r slog.Record) chan struct{} {
 	return e.written
 }
 
-// write writes e, the first entry, and then all later entries until the queue is empty.
+// write writes e, the first entry, and starts a goroutine for the next. A handler that panics or calls runtime.Goexit
+// loses only its record: there is nowhere to report that.
 func (q *logQueue) write(e logEntry) {
-	for more := true; more; {
-		if e.to.Enabled(context.Background(), e.record.Level) {
-			_ = e.to.Handle(context.Background(), e.record)
-		}
+	defer func() {
+		_ = recover()
 		q.mu.Lock()
+		defer q.mu.Unlock()
 		close(e.written)
 		q.unwritten[0] = logEntry{}
 		q.unwritten = q.unwritten[1:]
-		if more = len(q.unwritten) > 0; more {
-			e = q.unwritten[0]
+		if len(q.unwritten) > 0 {
+			go q.write(q.unwritten[0])
 		}
-		q.mu.Unlock()
+	}()
+	if e.to.Enabled(context.Background(), e.record.Level) {
+		_ = e.to.Handle(context.Background(), e.record)
 	}
 }
 
