@@ -33,7 +33,8 @@
 -- Invariants: the lock never goes to a newcomer while a live waiter stands in
 -- the queue. Running it again, after a reply that was lost or a restart,
 -- changes nothing but the token: an owner finds its own value, a waiter its
--- own member.
+-- own member. A call that replies "held" has written something: from Redis 7.2
+-- on, WAIT covers only what its own connection has changed.
 
 -- include draw.lua
 -- include sharing.lua
@@ -67,6 +68,9 @@ if kind then
   local reply = sharers.held(kind, ARGV[1], 0)
   if reply then
     redis.call('ZREM', KEYS[2], member)
+    if string.sub(kind, 2, 2) == 's' then -- a reader's token is its phase's, so nothing has been written yet
+      draw(KEYS[3], time, 10000)
+    end
     return reply
   end
   local limit = sharers.refused(kind)
