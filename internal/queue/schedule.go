@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/redislock/redislock/internal/lock"
-	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/queue/ticketstate"
@@ -14,7 +13,7 @@ import (
 
 const (
 
-	// noTTLRecheckInterval is how often to recheck a key whose holder set no TTL.
+	// noTTLRecheckInterval is how often to recheck a key whose holder set no TTL, or whose release may be missed.
 	noTTLRecheckInterval = time.Second
 
 	// minRecheckInterval bounds how often a queue is rechecked because short leases may have been granted in it.
@@ -244,15 +243,14 @@ func (be *Backend) recheckBy(ln *line, now time.Time, remaining time.Duration) {
 	be.setTimer(ln, now)
 }
 
-// mayMissRelease reports whether the holder may free the key unnoticed: its value suggests another program, and the
-// key's events are not known to arrive.
+// mayMissRelease reports whether the key may become free unnoticed, because its events are not known to arrive. Whoever
+// holds the key, another program may release or delete it, and tells no waiter.
 func (ln *line) mayMissRelease() bool {
-	if at := ln.slot.subscribedOn; at != nil && ln.watched && at.events.On && !at.events.IsRefused() {
-		return false
+	at := ln.slot.subscribedOn
+	if at == nil || !ln.watched {
+		return true
 	}
-	s := protocol.LockState{Holder: ln.LastHolder().Holder}
-	_, _, ours := ownvalue.Parse(s.Holder)
-	return !ours && s.Holder != "" && !s.IsShared() && !s.IsPlaceholder()
+	return !at.events.On || at.events.IsRefused()
 }
 
 // setTimer makes the line's timer fire when the next recheck or watch is due, or sooner. In a moving queue, every

@@ -170,7 +170,7 @@ func TestLocalWaitersRejoinTogetherAfterLosingTheirPositions(t *testing.T) {
 				first, second := b.Manager.Lock(ctx, "key", ttl), b.Manager.Lock(ctx, "key", ttl)
 				time.Sleep(5 * time.Second)
 				third := other.Manager.Lock(ctx, "key", ttl)
-				time.Sleep(3 * time.Second) // it looks as soon as it is listened for, and then at 16 s
+				time.Sleep(3600 * time.Millisecond) // each manager looks once a second: the first's at 9 s, the third's at 9.5 s
 				require.Equal(t, 3, harness.Waiters(t, b.Client, "key"))
 				leaveQueue(t, b, "key", first, second)
 				w := harness.NewWire(b)
@@ -180,7 +180,7 @@ func TestLocalWaitersRejoinTogetherAfterLosingTheirPositions(t *testing.T) {
 				if test.free {
 					b.Server.Del("key")
 				}
-				time.Sleep(time.Until(start.Add(ttl + 1900*time.Millisecond))) // the first looks once in a TTL
+				time.Sleep(time.Until(start.Add(ttl + 1900*time.Millisecond)))
 				require.Nil(t, w.Next.Load(), "nobody has looked")
 				if test.free {
 					require.NoError(t, first.Err())
