@@ -237,6 +237,10 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 			be.confirm(t)
 			return
 		}
+		if r.Holder == "" && t.isResuming() { // the handle's lease has ended, and the key is free
+			t.Abandon(t.RefusalReason())
+			return
+		}
 		be.onKeyTaken(t, now)
 		return
 	}
@@ -273,6 +277,11 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 	if wasQueued {
 		be.checkOtherWaiters(o, r.Added)
 	}
+}
+
+// isResuming reports whether the ticket's caller waits in Resume.
+func (t *ticket) isResuming() bool {
+	return t.State() == lock.Waiting && t.Resumes() != "" && !t.isStealing()
 }
 
 func positionOf(r protocol.AcquireReply) ticketstate.Position {
