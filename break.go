@@ -38,10 +38,11 @@ func (m *LockManager) Break(ctx context.Context, key, holderID string, opts ...B
 // the next waiter. A minimum hold does not apply. Otherwise it returns ErrNotHeld, with a *HeldError if somebody else holds
 // the key. That may also follow a release whose reply was lost.
 //
-// A lock of this manager with that value ends as by Unlock. One of another manager is taken away as by Break: its holder is
-// told at once, and gets ErrLost. A value from WithValue cannot tell a holder from a successor that uses the same one, so
-// use each value once if a call may be late. ReleaseValue waits for Redis until ctx ends, for at most 10 s. After an error
-// other than ErrNotHeld the lock may have been taken away, and its key is then free within a second.
+// A lock of this manager with that value ends as by Unlock. One of another manager is taken away as by Break: its
+// holder is told at once, and gets ErrLost, but logs no warning and counts the lock as released. A value from WithValue
+// cannot tell a holder from a successor that uses the same one, so use each value once if a call may be late.
+// ReleaseValue waits for Redis until ctx ends, for at most 10 s. After an error other than ErrNotHeld the lock may have
+// been taken away, and its key is then free within a second.
 func (m *LockManager) ReleaseValue(ctx context.Context, key, value string) error {
 	return m.manager.ReleaseValue(ctx, key, value)
 }

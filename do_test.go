@@ -68,6 +68,18 @@ func TestErrNotReleasedMeansThatTheWorkIsDone(t *testing.T) {
 		})
 		require.ErrorIs(t, err, redislock.ErrLost)
 		require.NotErrorIs(t, err, redislock.ErrNotReleased, "the lock was lost")
+		recovers()
+
+		var inner error
+		err = do(ctx, func(held context.Context) error {
+			inner = m.Do(held, "another", time.Minute, func(context.Context) error { m.Down(); return nil })
+			m.Up()
+			return errors.Join(failed, inner)
+		})
+		require.ErrorIs(t, inner, redislock.ErrNotReleased)
+		require.NotErrorIs(t, err, redislock.ErrNotReleased, "only the inner function succeeded")
+		require.ErrorIs(t, err, failed)
+		require.ErrorIs(t, err, inner)
 	})
 }
 

@@ -12,7 +12,8 @@ import (
 	"github.com/redislock/redislock/internal/shorten"
 )
 
-// These are the sentinel errors, for use with errors.Is.
+// These are the sentinel errors, for use with errors.Is. If a call's context was cancelled with the error of another call,
+// as an errgroup does, the sentinels and the HeldError of that other call do not match.
 var (
 	// ErrNotAcquired means that TryLock found the key taken, that a waiter's turn did not come within WithWaitTimeout,
 	// or that a lock was granted but its lease ran out before the grant arrived.
@@ -34,8 +35,8 @@ var (
 	// trying, and the lock ends with its lease. Test for it first, because the error also matches its cause, such as
 	// context.DeadlineExceeded.
 	//
-	// Do passes on the error of its function. So a function that gets ErrNotReleased from a nested call must finish its
-	// own work before it returns that error.
+	// Test for it at the call, and do not return it from the function of another call: that function has then failed,
+	// and the outer call's error does not match ErrNotReleased.
 	ErrNotReleased error = errNotReleased
 
 	// ErrReentrant means that the call would wait for its own caller: its context belongs to a lock or a session that
@@ -74,6 +75,8 @@ var (
 	errLimit           = errs.ErrLimit
 	errInvalidArgument = errs.ErrInvalidArgument
 	errBroken          = errs.ErrBroken
+	errDeadlock        = errs.ErrDeadlock
+	errNoLeader        = errs.ErrNoLeader
 )
 
 // Error is the type of the errors that this package returns, and of the causes with which the contexts from Do and

@@ -2,7 +2,6 @@ package redislock
 
 import (
 	"context"
-	"errors"
 	"iter"
 	"runtime"
 	"strings"
@@ -40,10 +39,10 @@ func (m *LockManager) Lead(ctx context.Context, key string, ttl time.Duration, f
 		return m.failure(lock.CallLead, key, invalid("function is nil"))
 	}
 	opts = append([]LockOption{WithAutoRenew(UntilUnlock)}, opts...)
-	return m.manager.Elections.Lead(ctx, fn, func() (*lock.Lock, any) {
+	return errs.FromFunction(m.manager.Elections.Lead(ctx, fn, func() (*lock.Lock, any) {
 		l := m.start(ctx, lock.CallLead, key, ttl, opts)
 		return &l.lock, l
-	})
+	}))
 }
 
 // WithProclaim sets a value of up to 512 bytes that the leader publishes, such as its address. Other processes read it
@@ -137,7 +136,7 @@ var noTerm = func() context.Context {
 }()
 
 // ErrNoLeader means that there is currently no leader.
-var ErrNoLeader = errors.New("nobody leads")
+var ErrNoLeader error = errNoLeader
 
 // A Leader describes the process that leads. Token is the number of its term and increases from leader to leader. The
 // zero Leader means that there is no leader.

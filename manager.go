@@ -143,13 +143,15 @@ var _ Doer = (*LockManager)(nil)
 //
 // Do returns the reason why the lock was not acquired, or else the result of fn. That result is joined with ErrLost if
 // the lock was lost in the meantime, or with the network error if the lock could not be released; errors.Is finds both
-// parts. If fn returned nil and only the release failed, the error matches ErrNotReleased: the work is done.
+// parts. If fn returned nil and only the release failed, the error matches ErrNotReleased: the work is done. An
+// error from fn keeps its other sentinels, so ErrNotAcquired, for example, may be about a call that fn has made.
 //
 // Do takes as long as Acquire, fn and Unlock together. Once ctx has ended, it waits at most 1 s for the release, which
 // continues in the background.
 //
 // A call that uses fn's context to ask the same manager for the same key would wait for fn itself. While the lock is
-// held, such a call fails at once with ErrReentrant. Goroutines of fn that take locks each need their own Session.
+// held, such a call fails at once with ErrReentrant. Goroutines of fn that call Acquire or Lock each need their own
+// Session.
 func (m *LockManager) Do(ctx context.Context, key string, ttl time.Duration, fn func(ctx context.Context) error, opts ...LockOption) error {
 	return m.do(ctx, lock.CallDo, key, ttl, fn, opts)
 }

@@ -16,8 +16,8 @@ import (
 //
 // If get finds nothing, Once acquires the key as Do does, calls get again, and calls load if the value is still
 // missing. Only one caller per manager and key does this at a time; the others wait for it and then call get
-// themselves. The key's queue therefore has at most one caller from each process. Both functions receive either ctx or a
-// context derived from it that ends with the lock; FromContext on the latter gives access to the fencing token.
+// themselves. The key's queue therefore has at most one caller from each process. Under the lock, both functions run on
+// another goroutine. Their context has the values of ctx and ends with the lock; FromContext gives the fencing token.
 //
 // The second call of get must see what the previous holder's load has stored, or the value is loaded again. So get must
 // read from the master and past any cache. A go-redis cluster client with ReadOnly, RouteByLatency or RouteRandomly sends
@@ -28,13 +28,17 @@ import (
 //   - If the loading process dies, the next process loads ttl later.
 //   - If load or the preceding get fails, Once returns that error unchanged, also to this manager's callers that were
 //     waiting for that call. Callers in other processes make their own attempt.
-//   - If the loading caller's ctx ends, that caller gets whatever load returns, and another caller loads.
+//   - If the loading caller's ctx ends, that caller gets the error of ctx at once, and load goes on for the others. So load
+//     must not use what the caller frees when it returns, such as a transaction or a pooled request. Its context ends
+//     30 s later, or after ttl or as long again as the call had lasted if that is longer; then another caller loads. It
+//     ends at once on Close, and if ctx has ended because a lock was lost.
+//   - If load panics, the panic is logged with its stack, and is raised again in the caller unless that has left.
 //   - If ctx holds the key itself, Once fails with ErrReentrant. If its session holds other locks, the caller joins the
 //     queue itself after one deadlock timeout, so that a cycle through it is found: see WithDeadlockTimeout. Neither
 //     refusal is passed on to other callers, even if it comes from load. A nested call of Once counts as part of load
 //     only if it is given load's context.
-//   - If the lock is lost while load runs, load's context ends. If load still succeeds, Once returns its value. Two
-//     processes may then have loaded.
+//   - If the lock is lost while load runs, load's context ends, and the waiters try for themselves. If load still
+//     succeeds, Once returns its value. Two processes may then have loaded.
 //
 // Arguments that Do would refuse cause ErrInvalidArgument before get is called. Once takes as long as get if get finds
 // the value, and otherwise as long as the acquisition and load.
@@ -53,7 +57,7 @@ func Once[T any](
 	id := loadID{m, key}
 	for {
 		if value, found, err := get(ctx); found || err != nil {
-			return value, err
+			return value, errs.FromFunction(err)
 		}
 		mine := &loading{ended: make(chan struct{})}
 		if other, taken := loads.LoadOrStore(id, mine); taken && ctx.Value(id) == nil {
@@ -76,32 +80,36 @@ func Once[T any](
 func loadLocked[T any](
 	ctx context.Context, id loadID, mine *loading, ttl time.Duration,
 	get func(context.Context) (T, bool, error), load func(context.Context) (T, error),
-) (value T, err error) {
-	if mine != nil {
-		defer func() {
-			// An error that is due to this caller's context, or to the locks that it holds, does not concern the waiters.
-			if !errors.Is(err, ErrReentrant) && !errors.Is(err, ErrDeadlock) && !errs.HasEnded(ctx) {
-				mine.err = err
-			}
-			loads.Delete(id)
-			close(mine.ended)
-		}()
-	}
+) (T, error) {
+	var none T
 	l := id.manager.start(ctx, lock.CallOnce, id.key, ttl, []LockOption{WithAutoRenew(UntilUnlock)})
 	if _, err := l.acquired(); err != nil {
-		return value, err
+		mine.end(id, err, !errs.HasEnded(ctx))
+		return none, err
 	}
-	held := l.lock.Run(l, func(ctx context.Context) error {
-		var found bool
-		if value, found, err = get(ctx); !found && err == nil {
+	type result struct {
+		value T
+		err   error
+	}
+	results, failed := make(chan result, 1), false
+	err := l.lock.RunToEnd(l, func(ctx context.Context) error {
+		value, found, err := get(ctx)
+		if !found && err == nil {
 			value, err = load(ctx)
 		}
+		failed = err != nil && ctx.Err() == nil // by itself, and not because it was cancelled
+		results <- result{value, err}
 		return err
-	})
-	if err == nil {
-		return value, nil // the value exists, whatever has happened to the lock
+	}, func(err error) { mine.end(id, err, failed) })
+	select {
+	case r := <-results:
+		if r.err == nil {
+			return r.value, nil // the value exists, whatever has happened to the lock
+		}
+		return r.value, err
+	default: // ctx has ended, and the load goes on
+		return none, err
 	}
-	return value, held
 }
 
 // loads maps each loadID that this process is about to load to its *loading.
@@ -118,6 +126,19 @@ type loadID struct {
 type loading struct {
 	ended chan struct{}
 	err   error // the error for the waiters; set before ended is closed
+}
+
+// end wakes the waiters, if l is not nil. They get err if it concerns them, and otherwise try for themselves. An error that
+// is due to the locks that the loading caller holds never concerns them.
+func (l *loading) end(id loadID, err error, concernsAll bool) {
+	if l == nil {
+		return
+	}
+	if concernsAll && !errors.Is(err, ErrReentrant) && !errors.Is(err, ErrDeadlock) {
+		l.err = err
+	}
+	loads.Delete(id)
+	close(l.ended)
 }
 
 // await waits for the load, and returns its error. It returns false and nil if the caller has to wait in the key's queue

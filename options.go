@@ -241,9 +241,12 @@ func WithValue(value string) LockOption {
 
 // WithWaitTimeout makes a call give up if its turn does not come within d, which must be positive. The call leaves the
 // queue and fails with ErrNotAcquired, not with context.DeadlineExceeded. It may take up to 100 ms longer to find out
-// who holds the key: see HeldError. Unlike a context deadline, the timeout limits only the wait and does not affect the
-// context of the function that Do runs. The option applies to Lock, Acquire and Do; calls that do not wait refuse it.
-// Default: the call waits until its context ends.
+// who holds the key: see HeldError.
+//
+// d bounds the wait for other holders, not the request: however short d is, the first attempt gets as long as TryLock
+// does (5 s, or the TTL if that is shorter), so a free key is acquired. To bound the whole call, use its context. Unlike
+// a context deadline, d does not affect the context of the function that Do runs. The option applies to Lock, Acquire
+// and Do; calls that do not wait refuse it. Default: the call waits until its context ends.
 func WithWaitTimeout(d time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
 		if d <= 0 {

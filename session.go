@@ -2,7 +2,6 @@ package redislock
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -19,8 +18,9 @@ import (
 // A call for a key that its own session holds would wait for itself, so it fails with ErrReentrant unless WithReentry
 // is given. If sessions wait for each other in a cycle, one of them fails with ErrDeadlock: see WithDeadlockTimeout.
 //
-// A session is for one goroutine at a time. Goroutines that take locks side by side, as within Do or Lead, each need
-// their own, or one that waits for another may fail with ErrDeadlock. Only Once may be called in parallel there.
+// A session from this method is for one goroutine at a time; only Once may be called in parallel there. Goroutines may
+// share the context that Do or Lead has passed, if they take their locks with Do and its relatives. Those that call
+// Acquire or Lock each need their own session, or one that waits for another may fail with ErrDeadlock.
 // Session always creates a new one, which knows nothing about the locks of ctx. It returns at once.
 func (m *LockManager) Session(ctx context.Context) context.Context { return m.manager.Session(ctx) }
 
@@ -51,9 +51,9 @@ func WithReentry() LockOption {
 // In such a cycle, the call that came last fails with ErrDeadlock within three times d, provided that six round trips
 // for each session in the cycle take less than d. The others proceed as soon as its session releases its locks. Cycles
 // of up to 100 sessions are detected across all processes, also through Once, unless they involve permits, a key with
-// more than 100 readers, other programs, locks that use WithValue, a session that waits for several keys at once, or an
-// unresponsive process. Those cycles, and longer ones, end when a lease runs out. Lead, which would only campaign again,
-// counts as the call that came first.
+// more than 100 readers, other programs, locks that use WithValue, work that waits for several keys at once, a nested
+// call that was not given the context of the lock around it, or an unresponsive process. Those cycles, and longer ones,
+// end when a lease runs out. Lead, which would only campaign again, counts as the call that came first.
 //
 // Detection costs nothing until a session that holds a lock waits longer than d. It then searches after d, after twice
 // d more, and so on. A search passes each wait that it leads to once, and sends one message to each holder of that
@@ -70,7 +70,7 @@ func WithDeadlockTimeout(d time.Duration) Option {
 
 // ErrDeadlock means that sessions are waiting for each other in a cycle, and this call was chosen to fail. The error
 // wraps a *DeadlockError that describes the cycle.
-var ErrDeadlock = errors.New("deadlock")
+var ErrDeadlock error = errDeadlock
 
 // A DeadlockError describes a cycle of sessions that wait for each other.
 type DeadlockError struct {

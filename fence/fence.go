@@ -30,6 +30,8 @@ func (e *StaleError) Unwrap() error { return ErrStale }
 // LockOf returns the lock whose token fences the writes made with ctx: the innermost one that is not a permit of a
 // semaphore. It returns nil if there is none. [redislock.FromContext] may return a permit, whose token cannot fence,
 // because other rightful holders have lower ones.
+//
+// Inside DoAll, the lock has no Key or Token of its own: check each of its [redislock.Lock.Tokens].
 func LockOf(ctx context.Context) *redislock.Lock {
 	for public := range lock.PublicsIn(ctx) {
 		if l := public.(*redislock.Lock); l.Mode() != redislock.Permits {
@@ -54,7 +56,7 @@ const maxResource = 512
 func valid(resource string, token int64) error {
 	switch {
 	case token <= 0:
-		return invalid("%d is not a fencing token: only an acquired lock on a single key has one", token)
+		return invalid("%d is not a fencing token: only an acquired lock on a single key has one; for several keys, see Lock.Tokens", token)
 	case resource == "" || len(resource) > maxResource:
 		return invalid("the name of the resource has %d bytes: want 1 to %d", len(resource), maxResource)
 	}

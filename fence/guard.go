@@ -5,6 +5,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/redislock/redislock/internal/errs"
 )
 
 // Guard checks fencing tokens for a service that keeps its state in memory. It remembers the highest token for each
@@ -44,7 +46,7 @@ func (g *Guard) Do(ctx context.Context, resource string, token int64, write func
 	select {
 	case r.turn <- struct{}{}:
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return errs.Cause(ctx)
 	}
 	defer func() { <-r.turn }()
 	if err := compare(resource, token, r.highest); err != nil {

@@ -104,7 +104,7 @@ func TestPackagesKeepToTheirFloors(t *testing.T) {
 			}
 			for _, imported := range fields[1:] {
 				name, below := strings.CutPrefix(imported, module+"/internal/")
-				allowed := name == "protocol" || top == "fence" && name == "lock" // for the outer locks of a context
+				allowed := name == "protocol" || (top == "fence" && (name == "lock" || name == "errs")) // for the locks and the cause of a context
 				require.False(t, below && fields[0] != module && !allowed, "%s imports what is below the root", fields[0])
 			}
 			continue

@@ -23,6 +23,8 @@ var (
 	ErrQueueFull       = errors.New("lock queue full")
 	ErrLimit           = errors.New("semaphore limit does not fit the request")
 	ErrInvalidArgument = errors.New("invalid argument")
+	ErrDeadlock        = errors.New("deadlock")
+	ErrNoLeader        = errors.New("nobody leads")
 )
 
 // These causes are wrapped in other errors.
@@ -31,6 +33,8 @@ var (
 	ErrLate      = errors.New("the lease had run out when the grant arrived")
 	ErrReplica   = errors.New("the address leads to a replica, which has not become a master")
 	ErrTakenAway = errors.New("the key is gone or has another owner")
+
+	ErrReleasedByValue = errors.New("released") // by ReleaseValue of another manager
 )
 
 // Causes combines several errors into one with a one-line message. errors.Is and errors.As find each of them.
@@ -67,7 +71,7 @@ func (c *chain) Unwrap() []error { return c.reasons }
 // failure to reach Redis, if any.
 func FromContext(ctx context.Context, last error) error {
 	reasons := []error{ctx.Err()}
-	if cause := context.Cause(ctx); cause != ctx.Err() {
+	if cause := Cause(ctx); cause != ctx.Err() {
 		reasons = append(reasons, cause)
 	}
 	if last != nil {

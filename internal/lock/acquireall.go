@@ -30,11 +30,6 @@ func (l *Lock) acquireAll() {
 	defer table.Running.Done()
 	mk := l.multiKey
 	defer mk.cancel(nil)
-	if d := l.Options.Wait; d > 0 {
-		defer time.AfterFunc(d, func() {
-			mk.end(errs.Causes(errs.ErrNotAcquired, fmt.Errorf("its turn did not come within %v", d)))
-		}).Stop()
-	}
 
 	n, reason := l.acquireParts()
 	if reason == nil {
@@ -67,11 +62,12 @@ func (l *Lock) acquireAll() {
 func (l *Lock) acquireParts() (missing int, reason error) {
 	var loss error
 	had := 0
-	for losses, chunk := 0, maxChunk; losses <= maxLosses; chunk = firstChunkAfterWait {
-		missing, reason = l.requestAll(chunk)
-		if reason == nil || l.Try {
-			return missing, reason
-		}
+	missing, reason = l.requestAll(maxChunk)
+	if reason == nil || l.Try {
+		return missing, reason
+	}
+	defer l.limitWaitForParts()()
+	for losses := 0; ; {
 		if missing < had {
 			losses++
 			loss = reason
@@ -86,10 +82,31 @@ func (l *Lock) acquireParts() (missing int, reason error) {
 			loss = lost
 			had = 0 // so that the next round does not count the same lost key again
 		}
+		if losses > maxLosses { // the caller never held the lock, so the error must not match ErrLost
+			return missing, errs.Causes(errs.ErrNotAcquired,
+				fmt.Errorf("%d times a key was lost during the wait for the others, the last time with: %v", maxLosses+1, loss))
+		}
+		missing, reason = l.requestAll(firstChunkAfterWait)
+		if reason == nil {
+			return missing, nil
+		}
 	}
-	// The caller never held the lock, so the error must not match ErrLost.
-	return missing, errs.Causes(errs.ErrNotAcquired,
-		fmt.Errorf("%d times a key was lost during the wait for the others, the last time with: %v", maxLosses+1, loss))
+}
+
+// limitWaitForParts makes the call give up when its WithWaitTimeout is over, unless stop is called first. The timeout bounds
+// the wait for others, so it must not end the first attempt.
+func (l *Lock) limitWaitForParts() (stop func()) {
+	d := l.Options.Wait
+	if d == 0 {
+		return func() {}
+	}
+	timeout := errs.Causes(errs.ErrNotAcquired, fmt.Errorf("its turn did not come within %v", d))
+	left := d - time.Since(l.Began)
+	if left <= 0 {
+		l.multiKey.end(timeout)
+	}
+	timer := time.AfterFunc(left, func() { l.multiKey.end(timeout) })
+	return func() { timer.Stop() }
 }
 
 // requestAll requests all keys in chunks, the first of the given size, and moves l to Held if it gets every key.
@@ -218,7 +235,7 @@ func (l *Lock) addPart(key string, try bool, secret ownvalue.Secret) *Lock {
 	p.session = mk.session
 	hook := &endHook{lock: p, end: func(error) { l.partEnded(p) }}
 	hook.add()
-	table.begin(p, secret, mk.parentScope, nil)
+	table.begin(p, secret, &mk.scope, nil)
 	mk.locks = append(mk.locks, p)
 	return p
 }

@@ -76,7 +76,7 @@ func (table *Table) begin(l *Lock, secret ownvalue.Secret, parentScope *scope, e
 	}
 	if l.session != nil {
 		l.session.add(l)
-		l.recordEnclosingOnce(parentScope)
+		l.nestIn(parentScope)
 		l.watchForDeadlock()
 	}
 	l.Driver.Enter()

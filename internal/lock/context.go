@@ -23,6 +23,7 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 	table := l.table
 	table.Mu.Lock()
 	defer table.Exit()
+	l.setExtras().hasContext = true
 	sc.own.manager = table
 	sc.session = cmp.Or(table.sessionIn(sc.outer), &sc.own)
 	switch {
@@ -50,8 +51,11 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 const releaseGrace = time.Second
 
 // Run runs fn while the lock is held, and then releases the lock. public is the public package's wrapper of the lock.
-func (l *Lock) Run(public any, fn func(ctx context.Context) error) (err error) {
-	parent := l.ctx
+func (l *Lock) Run(public any, fn func(ctx context.Context) error) error {
+	return l.run(l.ctx, public, fn)
+}
+
+func (l *Lock) run(parent context.Context, public any, fn func(ctx context.Context) error) (err error) {
 	defer func() {
 		if released := l.relinquish(parent, releaseGrace); released != nil {
 			err = l.combineErrors(err, released)
@@ -59,7 +63,7 @@ func (l *Lock) Run(public any, fn func(ctx context.Context) error) (err error) {
 	}()
 	ctx, cancel := l.Context(parent, public)
 	defer cancel()
-	return fn(ctx)
+	return errs.FromFunction(fn(ctx))
 }
 
 // combineErrors returns the error of Do, given the errors of the user's function and of the release. A cause that
@@ -67,19 +71,16 @@ func (l *Lock) Run(public any, fn func(ctx context.Context) error) (err error) {
 func (l *Lock) combineErrors(err, released error) error {
 	reason := fmt.Errorf("release failed: %w", released)
 	switch lost := l.Err(); {
-	case errors.Is(err, lost):
-		return err // err already reports the loss
+	case errors.Is(err, lost) && errors.Is(err, errs.ErrLost):
+		return errs.AfterRun(err) // err already reports the loss
 	case errors.Is(lost, errs.ErrLost):
-		reason = l.reason
+		reason = errs.AfterRun(l.reason)
 	case errors.Is(released, errs.ErrLost):
-		reason = errs.Causes(errs.ErrLost, errs.ErrTakenAway) // only the release noticed the loss
+		reason = errs.AfterRun(errs.Causes(errs.ErrLost, errs.ErrTakenAway)) // only the release noticed the loss
 	case errors.Is(released, errs.ErrNotHeld):
 		return err // the user's function has released the lock
 	case err == nil:
 		reason = errs.Causes(errs.ErrNotReleased, released)
-	}
-	if errors.Is(err, errs.ErrNotReleased) && errors.Is(reason, errs.ErrLost) {
-		err = errors.New(err.Error()) // drop a nested call's ErrNotReleased, because this lock was lost
 	}
 	if err != nil {
 		reason = fmt.Errorf("%w; the function returned: %w", reason, err)

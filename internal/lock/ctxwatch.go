@@ -2,8 +2,11 @@ package lock
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"slices"
+	"time"
 
 	"github.com/redislock/redislock/internal/errs"
 )
@@ -73,20 +76,46 @@ func (table *Table) contextEnded(w *ctxWatch) {
 func (l *Lock) startWaitLimits() {
 	l.table.watchContext(l.Ctx(), l)
 	if l.Options.Wait > 0 {
-		timer := l.table.Mu.After(l.Options.Wait, l.waitTimedOut)
+		var timer *time.Timer
+		timer = l.table.Mu.After(l.Options.Wait, func() {
+			waited, limit := time.Since(l.Began), min(l.TTL, TryTimeout)
+			switch {
+			case l.state != Waiting:
+			case waited < limit && l.awaitsFirstAnswer():
+				timer.Reset(min(max(waited/4, time.Millisecond), limit-waited))
+			default:
+				l.waitTimedOut()
+			}
+		})
 		l.atEndOfWait(func() { timer.Stop() })
 	}
 }
 
-func (l *Lock) waitTimedOut() {
-	if l.state != Waiting {
-		return
+// awaitsFirstAnswer reports whether the key may be free for a waiter: no attempt has failed, and the key was not found taken
+// since the first waiter of its line called. WithWaitTimeout bounds the wait for others, so such a call gets as long as
+// a try does.
+func (l *Lock) awaitsFirstAnswer() bool {
+	asked, ln := l.InRedis(), l.Line
+	switch {
+	case asked.Failure() != nil, asked.Driver.Progress().HeldBack != nil:
+		return false
+	case l.IsReentry():
+		return true
+	case ln.Holder != nil, ln.First == nil, l.IsHandoverMember():
+		return false
 	}
+	return ln.Contended.Before(ln.First.Began)
+}
+
+func (l *Lock) waitTimedOut() {
 	reasons := []error{errs.ErrNotAcquired, fmt.Errorf("its turn did not come within %v", l.Options.Wait)}
-	if asked := l.InRedis(); asked.Failure() != nil {
-		reasons = append(reasons, asked.Failure())
-	} else if p := asked.Driver.Progress(); l.IsReentry() || p.InFlight && !p.Waits && l.Line.Contended.IsZero() {
+	failure, p := l.InRedis().Failure(), l.InRedis().Driver.Progress()
+	unanswered := l.IsReentry() || (p.InFlight && !p.Waits && l.Line.Contended.IsZero())
+	if unanswered && (failure == nil || errors.Is(failure, os.ErrDeadlineExceeded)) {
 		reasons = append(reasons, errs.ErrNoAnswer) // Redis has not reported the key as taken
+	}
+	if failure != nil {
+		reasons = append(reasons, failure)
 	}
 	l.abandonWait(errs.Causes(reasons...))
 }

@@ -2,11 +2,155 @@ package lock
 
 import (
 	"context"
+	"fmt"
 	"maps"
+	"slices"
 	"time"
 )
 
-// This file has the state of locks that deadlock detection needs. The Notifier does the search.
+// This file says which wait keeps which lock from being released. The Notifier searches these links for a cycle.
+//
+// The goroutines of one function share its context, and so its session. So a lock that has a context, like that of Do, is
+// blocked only by a wait whose context descends from it. Any other lock belongs to the work of the innermost such lock
+// around it, or else to its whole session. Work with several waits is not sequential, and may not be blocked.
+
+// waits is a set of waiting locks.
+type waits map[*Lock]bool
+
+// sole returns the only wait, or nil.
+func (all waits) sole() (wait *Lock) {
+	for l := range all {
+		if l.awaitsParallelLoad() {
+			continue
+		}
+		if wait != nil {
+			return nil
+		}
+		wait = l
+	}
+	return wait
+}
+
+// awaitsParallelLoad reports whether l is a call of Once whose key its session holds in another such call. The two run in
+// parallel, because a call from within the load is refused. So l is blocked only if that load is.
+func (l *Lock) awaitsParallelLoad() bool {
+	isOnce := func(l *Lock) bool { return l.call == CallOnce }
+	return isOnce(l) && slices.ContainsFunc(l.session.heldOn(l.Key), isOnce)
+}
+
+// nestIn records the scope of a new lock, and adds its wait to the locks around it.
+func (l *Lock) nestIn(sc *scope) {
+	l.setExtras().scope = sc
+	for outer := range l.enclosing {
+		x := outer.setExtras()
+		if x.nested == nil {
+			x.nested = make(waits)
+		}
+		x.nested[l] = true
+		l.atEndOfWait(func() { delete(x.nested, l) })
+	}
+}
+
+// hasOwnWork reports whether only the waits that are nested in l can block it. A caller of Session has promised that the
+// calls with that very context are sequential, apart from those of Once.
+func (l *Lock) hasOwnWork() bool {
+	x := l.extras()
+	switch {
+	case l.state == Waiting:
+		return l.multiKey != nil
+	case l.HasEnded() || !x.hasContext:
+		return false
+	}
+	return l.call == CallOnce || x.scope == nil || !x.scope.beginsSession
+}
+
+// work returns the innermost lock with work of its own that l is or belongs to, or nil if l belongs to its whole session.
+func (l *Lock) work() *Lock {
+	if l.hasOwnWork() {
+		return l
+	}
+	for outer := range l.enclosing {
+		if outer.hasOwnWork() {
+			return outer
+		}
+	}
+	return nil
+}
+
+// canBlock reports whether a wait can keep the other lock from being released. Re-entries and tries wait only for a reply
+// from Redis. A load whose caller has left holds up nothing outside itself.
+func (l *Lock) canBlock(other *Lock) bool {
+	if l.IsReentry() || l.Try {
+		return false
+	}
+	for outer := range l.enclosing {
+		if outer.extras().callerLeft {
+			return other == outer || slices.Contains(slices.Collect(other.enclosing), outer)
+		}
+	}
+	return true
+}
+
+// BlockedOn returns the wait that keeps a held lease from being released, or nil. For a waiting lease, it returns that
+// lease if it may keep any other from being released.
+func (l *Lease) BlockedOn() *Lease {
+	if !l.InSession() {
+		return nil
+	}
+	if wait := l.caller.blockedOn(); wait != nil && wait.canBlock(l.caller) {
+		return &wait.Lease
+	}
+	return nil
+}
+
+func (l *Lock) blockedOn() *Lock {
+	if l.state == Waiting {
+		for outer := range l.enclosing {
+			if outer.extras().nested.sole() == l {
+				return l
+			}
+		}
+		return l.session.soleWait()
+	}
+	work := l.work()
+	if work == nil {
+		return l.session.soleWait()
+	}
+	wait := work.extras().nested.sole()
+	if wait != nil && work.IsForLeader() && wait.Key == l.Key {
+		return nil // the jobs of a leader run side by side, and two of them want the same key
+	}
+	return wait
+}
+
+// BreakDeadlock abandons the waiter that was chosen as the victim of a deadlock.
+func (l *Lease) BreakDeadlock(reason error) {
+	if l.caller.mayBeMistakenForHolder() {
+		reason = fmt.Errorf("%w (goroutines that share a context and call Acquire or Lock each need their own Session)", reason)
+	}
+	l.caller.counters.Deadlocks++
+	l.Abandon(reason)
+}
+
+// mayBeMistakenForHolder reports whether a wait counts as blocking a lock that another goroutine may hold: one from which
+// its context does not descend, in work that no call of Session has declared sequential.
+func (l *Lock) mayBeMistakenForHolder() bool {
+	if l.session.others == nil {
+		return false
+	}
+	for _, locks := range l.session.others.held {
+		for _, held := range locks {
+			x := held.extras()
+			if x.hasContext || held.part {
+				continue
+			}
+			if x.scope != nil && !x.scope.beginsSession && held.blockedOn() == l {
+				return true
+			}
+		}
+	}
+	return false
+}
 
 // InMemoryWaitLimit returns how long a caller with ctx may wait for a key's holder without requesting the lock. The checks
 // for re-entry and deadlock cannot see such a wait. limited is false if there is no limit. The caller does not hold the
@@ -22,7 +166,7 @@ func (table *Table) InMemoryWaitLimit(ctx context.Context, name string) (limit t
 		return 0, true
 	}
 	s := table.sessionIn(parentScope)
-	return table.Opts.Deadlock, table.Opts.Deadlock > 0 && s != nil && (s.holdsAny() || s.blockedOn() != nil)
+	return table.Opts.Deadlock, table.Opts.Deadlock > 0 && s != nil && (s.holdsAny() || s.soleWait() != nil)
 }
 
 // watchForDeadlock schedules deadlock checks for as long as a lock of a session waits.
@@ -83,21 +227,4 @@ func (s *DeadlockSearch) Visit(round string, now time.Time, keep time.Duration) 
 		s.kept = len(s.Visited)
 	}
 	s.Visited[round] = now
-}
-
-// BlockedOn returns the one lease that the caller's session waits for, or nil. Re-entries and tries do not count,
-// because they wait only for a reply from Redis, not for another holder. Nor does a wait in a parallel call of Once.
-func (l *Lease) BlockedOn() *Lease {
-	if l.InSession() {
-		if wait := l.caller.session.blockedOn(); wait != nil && !wait.IsReentry() && !wait.Try && !wait.runsBeside(l.caller) {
-			return &wait.Lease
-		}
-	}
-	return nil
-}
-
-// BreakDeadlock abandons the waiter that was chosen as the victim of a deadlock.
-func (l *Lease) BreakDeadlock(reason error) {
-	l.caller.counters.Deadlocks++
-	l.Abandon(reason)
 }

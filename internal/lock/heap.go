@@ -41,6 +41,14 @@ func (h *timerHeap) contains(l *Lease) bool {
 	return i < len(h.entries) && h.entries[i].lease == l
 }
 
+// timeOf returns the time of a lease, and whether the lease is in the heap.
+func (h *timerHeap) timeOf(l *Lease) (at time.Duration, ok bool) {
+	if !h.contains(l) {
+		return 0, false
+	}
+	return h.entries[l.heapIndex[h.kind]].at, true
+}
+
 // push adds a lease. It does not set the timer.
 func (h *timerHeap) push(l *Lease, at time.Duration) {
 	h.entries = append(h.entries, entry{})

@@ -152,14 +152,18 @@ type extras struct {
 	refusal error // the error of a call that is about to fail because the key is taken
 	err     error // the cached result of Err
 
-	done       chan struct{}   // created by Done
-	settled    chan struct{}   // created by Settled
-	contended  chan struct{}   // created by Contended
-	endHooks   *endHook        // the head of the list
-	search     *DeadlockSearch // created by DeadlockSearch
-	withinOnce *Lock           // the call of Once whose load has made this call, or nil
-	waitEnded  func()          // called when the lock stops waiting
-	inProfile  bool            // the lock is listed in the pprof profile: see WithProfile
+	done      chan struct{}   // created by Done
+	settled   chan struct{}   // created by Settled
+	contended chan struct{}   // created by Contended
+	endHooks  *endHook        // the head of the list
+	search    *DeadlockSearch // created by DeadlockSearch
+	waitEnded func()          // called when the lock stops waiting
+	inProfile bool            // the lock is listed in the pprof profile: see WithProfile
+
+	scope      *scope // that of the call's context, if the lock is in a session
+	nested     waits  // the waits whose contexts descend from this lock's
+	hasContext bool   // Context was called
+	callerLeft bool   // the lock's function runs on although its call has returned: see RunToEnd
 
 	standardCtx      context.Context // replaces the caller's context during the wait: see standardizeContext
 	minHoldUntil     *time.Time      // the end of the minimum hold, or nil: see WithMinHold

@@ -23,13 +23,13 @@ import (
 //   - The multi-key lock is held only if all keys were confirmed after the last wait. A key that was acquired earlier
 //     may have been lost unnoticed by the time the last one is granted.
 type multiKey struct {
-	keys        []string                // with prefix, sorted, without duplicates
-	classes     map[string]string       // the class of each key: see WithClass
-	parentScope *scope                  // the other locks that the caller's context carries
-	session     *session                // the session in which the keys are held
-	ctx         context.Context         // ends when the acquisition is cancelled
-	cancel      context.CancelCauseFunc // cancels ctx
-	lost        chan struct{}           // signals that a key was lost during the wait for another
+	keys    []string                // with prefix, sorted, without duplicates
+	classes map[string]string       // the class of each key: see WithClass
+	scope   scope                   // the scope of the parts: this lock, within those of the caller's context
+	session *session                // the session in which the keys are held
+	ctx     context.Context         // ends when the acquisition is cancelled
+	cancel  context.CancelCauseFunc // cancels ctx
+	lost    chan struct{}           // signals that a key was lost during the wait for another
 
 	// Guarded by the manager's mutex, and written by acquireAll alone.
 	locks []*Lock // the parts for the first keys: the held ones, then the requested ones

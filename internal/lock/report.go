@@ -100,19 +100,30 @@ func (l *Lock) reportLost() {
 	l.emit(EventLost, time.Time{}, nil)
 }
 
-// minReportedStall is how long after ValidUntil a loss must be noticed for the log to report a stalled process. Normally the
-// timer fires before ValidUntil.
-const minReportedStall = 50 * time.Millisecond
+// minReportedDelay is how long after ValidUntil a loss must be noticed for the log to say so. Normally the timer fires before
+// ValidUntil.
+const minReportedDelay = 50 * time.Millisecond
+
+// delayAttrs returns the log attributes for a loss that is noticed late, because the process did not run. A renewal that
+// is still unsent shows roughly since when. Otherwise the process may have stalled for up to a whole lease longer than
+// the delay, which is then not called a stall.
+func (l *Lease) delayAttrs() []any {
+	now := time.Now()
+	late := now.Sub(l.ValidUntil)
+	if late < minReportedDelay {
+		return nil
+	}
+	if due, unsent := l.table.renewals.timeOf(l.InRedis()); unsent {
+		return []any{"process stalled for at least", max(late, l.table.offset(now)-due).Round(time.Millisecond)}
+	}
+	return []any{"noticed late by", late.Round(time.Millisecond)}
+}
 
 // logLoss logs a loss. Each cause has its own rate limit, and so do leaders, so that one kind of loss cannot hide
 // another.
-func (l *Lease) logLoss(cause error) {
-	now := time.Now()
-	args := []any{"key", l.Key, "owner", ownvalue.ID(l.Value), "token", l.Token, "cause", cause,
-		"held for", now.Sub(l.HeldSince()).Round(time.Millisecond)}
-	if stall := now.Sub(l.ValidUntil); stall >= minReportedStall {
-		args = append(args, "process stalled for at least", stall.Round(time.Millisecond))
-	}
+func (l *Lease) logLoss(cause error, delay []any) {
+	args := append([]any{"key", l.Key, "owner", ownvalue.ID(l.Value), "token", l.Token, "cause", cause,
+		"held for", time.Since(l.HeldSince()).Round(time.Millisecond)}, delay...)
 	kind := fmt.Sprint(l.IsForLeader(), errors.Is(cause, errs.ErrBroken), errors.Is(cause, errs.ErrTakenAway),
 		errors.Is(cause, errLeaseEnded))
 	l.table.IncidentLater(slog.LevelWarn, kind, "lock lost", args...)

@@ -69,11 +69,14 @@ func (table *Table) sessionIn(sc *scope) *session {
 	return nil
 }
 
-// recordEnclosingOnce records the innermost call of Once to which the scope of a new lock belongs, if there is one.
-func (l *Lock) recordEnclosingOnce(sc *scope) {
-	for ; sc != nil; sc = sc.outer {
-		if outer := sc.lock; outer != nil && outer.table == l.table && outer.call == CallOnce {
-			l.setExtras().withinOnce = outer
+// enclosing yields the locks of l's session from whose contexts l's own descends, the innermost first.
+func (l *Lock) enclosing(yield func(*Lock) bool) {
+	for sc := l.extras().scope; sc != nil && !sc.beginsSession; sc = sc.outer {
+		outer := sc.lock
+		if outer.IsNone() || outer.table != l.table {
+			continue
+		}
+		if outer.session == l.session && !yield(outer) {
 			return
 		}
 	}

@@ -2,11 +2,10 @@ package lock
 
 import "slices"
 
-// A session is one sequential flow of work. It may hold several locks, and it releases none of them while it waits for
-// another. Deadlock detection relies on this.
+// A session is the locks that were acquired with related contexts, from their admission until they end. Deadlock detection
+// follows the waits within a session: see deadlock.go.
 //
-// A session has the locks that were acquired with its contexts, from their admission until they end. The cost of its
-// methods does not grow with their number, apart from parallel calls of Once. A session is guarded by the manager's mutex.
+// The cost of a session's methods does not grow with the number of its locks. It is guarded by the manager's mutex.
 type session struct {
 	manager *Table
 	first   *Lock         // the lock whose Context began the session; nil if Session began it
@@ -15,7 +14,7 @@ type session struct {
 
 // A sessionLocks has all locks of a session except session.first.
 type sessionLocks struct {
-	waiting   map[*Lock]bool
+	waiting   waits
 	held      map[string][]*Lock // by key
 	unwatched []*Lock            // locks that began to wait while the session held nothing, in order; some may have ended
 }
@@ -23,7 +22,7 @@ type sessionLocks struct {
 // add adds a newly requested lock to the session.
 func (s *session) add(l *Lock) {
 	if s.others == nil {
-		s.others = &sessionLocks{waiting: make(map[*Lock]bool), held: make(map[string][]*Lock)}
+		s.others = &sessionLocks{waiting: make(waits), held: make(map[string][]*Lock)}
 	}
 	s.others.waiting[l] = true
 }
@@ -76,49 +75,19 @@ func (s *session) heldOn(key string) []*Lock {
 	return s.others.held[key]
 }
 
-// blockedOn returns the lock that the session waits for. It returns nil if there is none, or if there are several: such
-// a session is not sequential, and may not be blocked.
-func (s *session) blockedOn() (wait *Lock) {
-	if s.first != nil && s.first.state == Waiting {
-		wait = s.first
+// soleWait returns the only lock of the session that waits, or nil.
+func (s *session) soleWait() *Lock {
+	var others waits
+	if s.others != nil {
+		others = s.others.waiting
 	}
-	if s.others == nil {
-		return wait
+	switch {
+	case s.first == nil || s.first.state != Waiting:
+		return others.sole()
+	case len(others) == 0:
+		return s.first
 	}
-	for l := range s.others.waiting {
-		if s.isLoadingFor(l) {
-			continue
-		}
-		if wait != nil {
-			return nil
-		}
-		wait = l
-	}
-	return wait
-}
-
-// isLoadingFor reports whether l is a call of Once whose key the session holds in another such call. The two run in
-// parallel, because a call from within the load is refused. So l is blocked only if that load is.
-func (s *session) isLoadingFor(l *Lock) bool {
-	isOnce := func(l *Lock) bool { return l.call == CallOnce }
-	return isOnce(l) && slices.ContainsFunc(s.heldOn(l.Key), isOnce)
-}
-
-// runsBeside reports whether two locks of a session belong to calls of Once of which neither was made within the other.
-// Such calls run in parallel, so the wait of one does not keep the other from releasing.
-func (l *Lock) runsBeside(other *Lock) bool {
-	mine, others := l.callsOfOnce(), other.callsOfOnce()
-	return len(mine) > 0 && len(others) > 0 && !slices.Contains(mine, others[0]) && !slices.Contains(others, mine[0])
-}
-
-// callsOfOnce returns the running calls of Once to which l belongs, the innermost first. That may be l itself.
-func (l *Lock) callsOfOnce() (calls []*Lock) {
-	for ; l != nil; l = l.extras().withinOnce {
-		if l.call == CallOnce && !l.HasEnded() {
-			calls = append(calls, l)
-		}
-	}
-	return calls
+	return nil
 }
 
 // holdsAny reports whether the session currently holds a lock.

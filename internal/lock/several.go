@@ -20,11 +20,12 @@ func (table *Table) StartAll(ctx context.Context, l *Lock, call string, names []
 	if err == nil {
 		_, l.hasDeadline = ctx.Deadline()
 		mk.ctx, mk.cancel = withSafeCancel(ctx)
-		mk.parentScope = scopeOf(ctx)
-		if mk.session = table.sessionIn(mk.parentScope); mk.session == nil {
+		l.setExtras().scope = scopeOf(ctx)
+		if mk.session = table.sessionIn(l.extra.scope); mk.session == nil {
 			mk.session = &session{manager: table}
 		}
 		l.session = mk.session
+		mk.scope = scope{lock: l, outer: l.extra.scope, session: mk.session}
 	}
 
 	table.Mu.Lock()
@@ -89,7 +90,7 @@ func (l *Lock) admitAll() error {
 		return errs.ErrClosed
 	}
 	for _, key := range l.multiKey.keys {
-		if outer := table.heldInScope(key, l.multiKey.parentScope, l.Began); outer != nil {
+		if outer := table.heldInScope(key, l.extras().scope, l.Began); outer != nil {
 			l.Key = key
 			return l.reentryRefusal(outer)
 		}

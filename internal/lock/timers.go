@@ -33,8 +33,8 @@ func (table *Table) sendRenewals() {
 		if at-table.offset(now) > l.renewal.ttl/20 {
 			break
 		}
+		l.LoseIfExpired(now) // first, so that the log can say how overdue the renewal is
 		table.renewals.remove(l)
-		l.LoseIfExpired(now)
 		if l.state != Held {
 			continue
 		}

@@ -147,7 +147,7 @@ func (l *Lease) endHeld() {
 
 // Lose moves a held lease to Lost. It releases nothing, because the key has another holder or is about to expire.
 func (l *Lease) Lose(cause error) {
-	table := l.table
+	table, delay := l.table, l.delayAttrs()
 	l.moveTo(Lost)
 	if l.IsMember() {
 		l.Group.lostMembers++
@@ -174,9 +174,13 @@ func (l *Lease) Lose(cause error) {
 	if l.IsGroup() || l.callerUnlocked {
 		return
 	}
-	l.caller.reportLost()
+	if errors.Is(cause, errs.ErrReleasedByValue) { // whoever was given the value may release the lock
+		l.reportReleased()
+	} else {
+		l.caller.reportLost()
+		l.logLoss(cause, delay)
+	}
 	l.leaveGroup()
-	l.logLoss(cause)
 }
 
 // RemainingValidity returns the time until ValidUntil for a lease that was lost by expiry, and 0 for other leases. An

@@ -164,8 +164,86 @@ func TestOnceCancellationAffectsOnlyItsCaller(t *testing.T) {
 		value, err := c.once(ctx, b.Manager)
 		require.NoError(t, err)
 		require.Equal(t, "loaded", value)
-		require.Equal(t, 2, c.loads)
+		require.Equal(t, 1, c.loads, "the load was not finished for the others")
 		calls.Wait()
+	})
+}
+
+// A load whose caller has left is cancelled in the end, and only then.
+func TestOnceEndsALoadWhoseCallerHasLeft(t *testing.T) {
+	type world struct {
+		*harness.Bubble
+		outer *redislock.Lock
+	}
+	for name, c := range map[string]struct {
+		ttl, patience, lasts time.Duration
+		then                 func(world)
+		cause                error
+	}{
+		"30 s later":    {time.Second, time.Second, 31 * time.Second, nil, context.DeadlineExceeded},
+		"a TTL later":   {time.Minute, time.Second, 61 * time.Second, nil, context.DeadlineExceeded},
+		"as long again": {time.Second, 40 * time.Second, 80 * time.Second, nil, context.DeadlineExceeded},
+		"by Close":      {time.Hour, time.Second, 2 * time.Second, func(w world) { _ = w.Manager.Close() }, redislock.ErrClosed},
+		"with its lock": {9 * time.Second, time.Second, 2970 * time.Millisecond, func(w world) { w.Server.Del("entry") }, redislock.ErrLost},
+		"with an outer one": {time.Hour, time.Hour, 2 * time.Second, func(w world) {
+			w.Server.Del("outer")
+			_ = w.outer.Extend(ctx, time.Hour)
+		}, redislock.ErrLost},
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
+				w := world{b, harness.Acquire(t, b.Manager, "outer", time.Hour)}
+				inside, leave := w.outer.Context(ctx)
+				defer leave()
+				request, cancel := context.WithTimeout(inside, c.patience)
+				defer cancel()
+				if c.then != nil {
+					time.AfterFunc(2*time.Second, func() { c.then(w) })
+				}
+				began, cause := time.Now(), make(chan error, 1)
+				_, err := redislock.Once(request, b.Manager, "entry", c.ttl, new(cache).get, func(ctx context.Context) (string, error) {
+					<-ctx.Done()
+					cause <- context.Cause(ctx)
+					return "", ctx.Err()
+				})
+				require.ErrorIs(t, err, request.Err())
+				require.ErrorIs(t, <-cause, c.cause)
+				require.WithinDuration(t, began.Add(c.lasts), time.Now(), 10*time.Millisecond)
+				time.Sleep(time.Second)
+				require.False(t, b.Server.Exists("entry"))
+			})
+		})
+	}
+}
+
+// The waiters never held the lock, so they do not get the ErrLost of the caller that did.
+func TestOnceLoadsAgainAfterALoss(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		c, first := &cache{takes: 10 * time.Second}, make(chan error, 1)
+		go func() { _, err := c.once(ctx, b.Manager); first <- err }()
+		time.AfterFunc(time.Second/2, func() { b.Server.Del("entry") })
+		synctest.Wait()
+		value, err := c.once(ctx, b.Manager)
+		require.NoError(t, err)
+		require.Equal(t, "loaded", value)
+		require.ErrorIs(t, <-first, redislock.ErrLost)
+	})
+}
+
+func TestOnceLogsThePanicOfALoadWhoseCallerHasLeft(t *testing.T) {
+	var log harness.LogBuffer
+	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithLogger(log.Logger())}}, func(t *testing.T, b *harness.Bubble) {
+		request, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		c := &cache{}
+		_, err := redislock.Once(request, b.Manager, "entry", time.Hour, c.get, func(context.Context) (string, error) {
+			time.Sleep(2 * time.Second)
+			panic("in load")
+		})
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		_, err = c.once(ctx, b.Manager)
+		require.NoError(t, err)
+		require.Contains(t, log.String(), `panic="in load"`)
 	})
 }
 

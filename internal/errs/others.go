@@ -1,0 +1,81 @@
+package errs
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// One call's error gets into another's as a function's result, or as a context's cause: an errgroup cancels its context
+// with the first error of its goroutines. This file keeps such an error from speaking for the call that passes it on.
+
+// errRan is matched by the errors that AfterRun returns.
+var errRan = errors.New("the function has run")
+
+var (
+	// outcomes say how a call has ended.
+	outcomes = []error{
+		ErrNotAcquired, ErrNotHeld, ErrNotReleased, ErrReentrant, ErrDeadlock, ErrQueueFull, ErrLimit, ErrNoLeader,
+		ErrInvalidArgument, errRan,
+	}
+
+	// sentinels also has the reasons for which the library itself ends a context.
+	sentinels = append([]error{ErrLost, ErrBroken, ErrReleased, ErrClosed}, outcomes...)
+)
+
+// FromFunction returns the result of a user's function as that of the call that ran it. It does not match
+// ErrNotReleased, which would say that the function has succeeded.
+func FromFunction(err error) error {
+	if errors.Is(err, ErrNotReleased) {
+		return &functionError{err}
+	}
+	return err
+}
+
+// A functionError has no Unwrap method, with which errors.Is would look past it.
+type functionError struct{ error }
+
+func (e *functionError) Is(target error) bool {
+	return target != ErrNotReleased && errors.Is(e.error, target) //nolint:errorlint // target is a sentinel
+}
+
+func (e *functionError) As(target any) bool { return errors.As(e.error, target) }
+
+// Cause is context.Cause, for the error of a call. If the cause is the outcome of another call, the result matches none
+// of the library's sentinels and types.
+func Cause(ctx context.Context) error {
+	cause := context.Cause(ctx)
+	if slices.ContainsFunc(outcomes, func(outcome error) bool { return errors.Is(cause, outcome) }) {
+		return &otherOutcome{cause}
+	}
+	return cause
+}
+
+// An otherOutcome has no Unwrap method either.
+type otherOutcome struct{ error }
+
+func (e *otherOutcome) Is(target error) bool {
+	return !slices.Contains(sentinels, target) && errors.Is(e.error, target)
+}
+
+func (e *otherOutcome) As(target any) bool {
+	wanted := reflect.TypeOf(target).Elem()
+	return !isPublicType(wanted) && errors.As(e.error, target)
+}
+
+// isPublicType reports whether t points to a type of the module's root package, which cannot be imported here.
+func isPublicType(t reflect.Type) bool {
+	root := strings.TrimSuffix(reflect.TypeFor[otherOutcome]().PkgPath(), "/internal/errs")
+	return t.Kind() == reflect.Pointer && t.Elem().PkgPath() == root
+}
+
+// AfterRun marks the ErrLost of a call that has run its function, so that Cause can tell it from the ErrLost with which
+// a lock ends its own contexts.
+func AfterRun(loss error) error { return &ranError{loss} }
+
+type ranError struct{ error }
+
+func (e *ranError) Unwrap() error        { return e.error }
+func (e *ranError) Is(target error) bool { return target == errRan } //nolint:errorlint // target is a sentinel

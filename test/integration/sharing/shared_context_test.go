@@ -1,0 +1,100 @@
+package sharing
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/test/integration/harness"
+)
+
+type job = func(context.Context) error
+
+// sideBySide runs jobs with the same context, as an errgroup does. Each begins a millisecond after the one before.
+func sideBySide(jobs ...job) job {
+	return func(ctx context.Context) (err error) {
+		results := make(chan error)
+		for _, j := range jobs {
+			go func() { results <- j(ctx) }()
+			time.Sleep(time.Millisecond)
+		}
+		for range jobs {
+			err = errors.Join(err, <-results)
+		}
+		return err
+	}
+}
+
+func TestGoroutinesThatShareAContext(t *testing.T) {
+	var m *redislock.LockManager
+	nothing := func(context.Context) error { return nil }
+	slow := func(context.Context) error { time.Sleep(10 * time.Second); return nil }
+	soon := func(j job) job {
+		return func(ctx context.Context) error { time.Sleep(time.Second); return j(ctx) }
+	}
+	do := func(key string, j job) job {
+		return func(ctx context.Context) error { return m.Do(ctx, key, time.Hour, j) }
+	}
+	doAll := func(j job, keys ...string) job {
+		return func(ctx context.Context) error { return m.DoAll(ctx, keys, time.Hour, j) }
+	}
+	lead := func(j job) job {
+		return func(ctx context.Context) error { return m.Lead(ctx, "leader", time.Hour, j) }
+	}
+	acquire := func(key string, j job) job {
+		return func(ctx context.Context) error {
+			l, err := m.Acquire(ctx, key, time.Hour)
+			if err != nil {
+				return err
+			}
+			defer l.Unlock()
+			return j(ctx)
+		}
+	}
+	leaveLoad := func(j job) job { // the caller leaves after a second, and works on
+		return func(ctx context.Context) error {
+			request, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			_, _ = redislock.Once(request, m, "load", time.Hour, func(context.Context) (int, bool, error) { return 0, false, nil },
+				func(ctx context.Context) (int, error) { return 0, j(ctx) })
+			return slow(ctx)
+		}
+	}
+	for name, c := range map[string]struct {
+		work           job
+		fails, advises bool
+	}{
+		"jobs of a leader":                    {work: lead(sideBySide(do("a", slow), do("a", slow)))},
+		"jobs of a leader with Acquire":       {work: lead(sideBySide(acquire("a", slow), acquire("a", slow)))},
+		"jobs within Do":                      {work: do("outer", sideBySide(do("a", slow), do("a", slow)))},
+		"jobs with several keys":              {work: do("outer", sideBySide(doAll(slow, "b", "c"), doAll(slow, "a", "b")))},
+		"Acquire within each job":             {work: lead(sideBySide(do("1", acquire("a", slow)), do("2", acquire("a", slow))))},
+		"a load whose caller has left":        {work: sideBySide(do("a", leaveLoad(do("b", soon(soon(nothing))))), do("b", soon(soon(do("a", nothing)))))},
+		"a cycle of two jobs":                 {work: lead(sideBySide(do("a", soon(do("b", slow))), do("b", soon(do("a", slow))))), fails: true},
+		"a cycle through DoAll":               {work: lead(sideBySide(doAll(soon(do("c", slow)), "a", "b"), do("c", soon(do("a", slow))))), fails: true},
+		"Acquire, which may be a goroutine's": {work: do("outer", acquire("a", acquire("a", slow))), fails: true, advises: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+				m = b.Manager
+				within, cancel := context.WithTimeout(ctx, time.Minute)
+				defer cancel()
+				err := c.work(within)
+				switch {
+				case !c.fails:
+					require.NoError(t, err)
+				case c.advises:
+					require.ErrorIs(t, err, redislock.ErrDeadlock)
+					require.ErrorContains(t, err, "their own Session")
+				default:
+					require.ErrorIs(t, err, redislock.ErrDeadlock)
+					require.NotContains(t, err.Error(), "Session")
+				}
+			})
+		})
+	}
+}
