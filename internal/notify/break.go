@@ -48,14 +48,11 @@ type BreakTarget struct {
 // Invariant: only the owner value by which the holder was found is replaced, so a later holder loses nothing.
 func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, at BreakTarget) (_ *BrokenHold, err error) {
 	value, share, errGone := b.Value, (*mode.Sharing)(nil), errOtherValue
-	switch {
-	case value == "":
+	if value == "" {
 		errGone = errOtherHolder
 		if value, share, err = nt.FindHolder(ctx, key, b.HolderID); err != nil {
 			return nil, err
 		}
-	case protocol.LockState{Holder: value}.IsShared(): // the value of a shared key identifies no holder
-		return nil, errGone
 	}
 	hold := &BrokenHold{Key: key, Share: share}
 	if ownvalue.IsMinHold(value) && b.Value == "" { // a minimum hold has no holder to notify, and is handed over unchanged
@@ -66,7 +63,7 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 	notice := nt.BreakNotice(key, value, b.Reason)
 	notice.Released = b.Value != ""
 	// In a cluster the script removes no key, so it may run while its slot migrates.
-	keys := append(protocol.NewKeyArgs(key, key, at.Fence, at.SecondFence).All()[1:], protocol.AboutOf(key), protocol.BrokenOf(key))
+	keys := append(protocol.NewKeyArgs(key, key, at.Fence, at.SecondFence).All()[1:], protocol.DescriptionOf(key, ""), protocol.AboutOf(key), protocol.BrokenOf(key))
 	nt.Mu.Unlock()
 	grace, kind := any(""), any("")
 	if b.Grace >= 0 {
@@ -159,7 +156,7 @@ func (nt *Notifier) FindHolder(ctx context.Context, key, id string) (value strin
 // lossCause returns the error for the holder of a lock that was broken, or released by another caller.
 func lossCause(b protocol.Broken) error {
 	if b.Released {
-		return errs.Causes(errs.ErrTakenAway, fmt.Errorf("released by %q", b.By))
+		return errs.Causes(errs.ErrTakenAway, fmt.Errorf("%w by %q", errs.ErrReleasedByValue, b.By))
 	}
 	detail := fmt.Sprintf("by %q", b.By)
 	if b.Reason != "" {

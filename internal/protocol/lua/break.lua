@@ -1,6 +1,6 @@
 -- Take a lock away from a holder, and notify that holder. It serves Break and ReleaseValue.
 --
--- KEYS  as for acquire.lua, followed by the leader record, and the record of the last holder broken by this script
+-- KEYS  as for acquire.lua, followed by the holder's description, the leader record, and the record of the last holder broken by this script
 -- ARGV  1 owner value   2 placeholder value that keeps the key taken until the handover;
 --         '' to delete the key, in a quorum
 --       3 grace period for which the holder is left alone, in ms; '' means ARGV[4] for a
@@ -39,6 +39,9 @@ if ARGV[6] ~= '' then
   sharing(redis.call('TIME')).settle(holder)
 end
 local lease = leaseOf(ARGV[1])
+if lease and ARGV[11] and string.find(ARGV[1], '^[SP]%.') and redis.call('ZSCORE', KEYS[6], ARGV[1]) then
+  lease = nil -- the id of a phase names no holder, unlike a chosen value that looks like one
+end
 if not lease then
   local stays = ARGV[2] ~= '' and leaseOf(ARGV[2])
   if stays then
@@ -66,7 +69,18 @@ else
   redis.call('DEL', KEYS[1])
 end
 local record, notices, message = KEYS[#KEYS], ARGV[9], ARGV[10]
--- include broken.lua
+do
+  -- ReleaseValue is how some programs end every lock, so what it leaves must not last as long as the lease. A holder
+  -- that has detached its lock does not erase its description.
+  local lease = ARGV[11] and math.min(lease, 60000) or lease
+  -- include broken.lua
+  if ARGV[11] and string.match(redis.call('GET', KEYS[#KEYS - 2]) or '', '^%x+') == ARGV[7] then
+    redis.call('PEXPIRE', KEYS[#KEYS - 2], '1000')
+    if described and redis.pcall('HGET', about, 'id') == ARGV[7] then
+      redis.call('PEXPIRE', about, '1000')
+    end
+  end
+end
 if ARGV[11] then
   redis.pcall('PUBLISH', ARGV[11], ARGV[12])
 end
