@@ -402,25 +402,27 @@ func (a *actor) once() {
 func (a *actor) memo(ctx context.Context) {
 	m, called, outer := a.mix, a.mix.now(), redislock.FromContext(ctx)
 	m.tell("%s calls Once", a)
+	a.claims++
+	loader := m.newActor(a.ownKey()+"/loader", a.service, a.random) // the load may outlast the call
 	holds := func(ctx context.Context, step string) *claim {
-		c := a.claim(step, memoKey)
+		c := loader.claim(step, memoKey)
 		c.called, c.ttl, c.renews, c.aside = called, m.scale, true, true
-		a.answered(context.Background(), c, redislock.FromContext(ctx), nil)
+		loader.answered(context.Background(), c, redislock.FromContext(ctx), nil)
 		return c
 	}
 	get := func(ctx context.Context) (value string, found bool, _ error) {
 		m.locked(func() { value, found = "loaded", m.now() < m.memoUntil })
 		if found && redislock.FromContext(ctx) != outer { // Once has taken the lock, and will not load
-			a.ends(holds(ctx, "the second get of Once"))
+			loader.ends(holds(ctx, "the second get of Once"))
 		}
 		return value, found, nil
 	}
 	load := func(ctx context.Context) (string, error) {
 		c := holds(ctx, "the load of Once")
-		if a.sleep(m.pace); outer == nil && a.oneIn(2) {
-			a.within(ctx, pick(a.random, nested...), func(context.Context) {})
+		if loader.sleep(m.pace); outer == nil && loader.oneIn(2) {
+			loader.within(ctx, pick(loader.random, nested...), func(context.Context) {})
 		}
-		a.ends(c)
+		loader.ends(c)
 		m.locked(func() { m.memoUntil = m.now() + m.pace })
 		return "loaded", nil
 	}

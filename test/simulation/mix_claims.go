@@ -34,7 +34,7 @@ func (a *actor) claim(call string, keys ...string) *claim {
 // context returns a context that may end while its call waits.
 func (a *actor) context() (context.Context, context.CancelFunc) {
 	if a.oneIn(5) {
-		return context.WithTimeout(context.Background(), a.upTo(pick(a.random, 2*time.Millisecond, 3*a.mix.pace, a.mix.scale)))
+		return context.WithTimeoutCause(context.Background(), a.upTo(pick(a.random, 2*time.Millisecond, 3*a.mix.pace, a.mix.scale)), errOfAnotherCall)
 	}
 	return context.WithCancel(context.Background())
 }
@@ -73,6 +73,7 @@ func (a *actor) answered(ctx context.Context, c *claim, l *redislock.Lock, err e
 	m.locked(func() { c.answered, c.err = now, err })
 	if err != nil {
 		m.tell("%s fails: %v", c, err)
+		a.judgeFailure(ctx, c, err)
 		return false
 	}
 	lease := time.Until(l.ValidUntil())
@@ -248,6 +249,7 @@ func (a *actor) do(ctx context.Context, c *claim, call func(fn func(context.Cont
 		a.answered(ctx, c, nil, err)
 	} else {
 		a.unlocked(c, returned, err)
+		a.judgeRun(c, err)
 	}
 	return err
 }

@@ -91,6 +91,10 @@ var suite = []struct {
 	// suite_switching_test.go
 	{"ReleaseValue", suiteReleaseValue},
 	{"TryLockAll", suiteTryLockAll},
+	// suite_results_test.go
+	{"ErrorsOfOtherCalls", suiteErrorsOfOtherCalls},
+	{"ShortWaitForAFreeKey", suiteShortWaitForAFreeKey},
+	{"ReleaseValueIsNoLoss", suiteReleaseValueIsNoLoss},
 }
 
 func TestSuite(t *testing.T) {

@@ -1,0 +1,70 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/redislock/redislock"
+)
+
+// This file checks what an error says against what has happened. checkAnswer asks whether a call may fail at all.
+
+// errOfAnotherCall is the cause with which contexts end, as those of an errgroup do. None of it is true of their calls.
+var errOfAnotherCall = errors.Join(
+	redislock.ErrNotReleased, redislock.ErrNotAcquired, redislock.ErrNotHeld, redislock.ErrBroken, redislock.ErrReleased,
+	redislock.ErrReentrant, redislock.ErrClosed, redislock.ErrQueueFull, redislock.ErrLimit, redislock.ErrInvalidArgument,
+	&redislock.DeadlockError{}, &redislock.HeldError{Info: redislock.Info{Key: "another key"}},
+)
+
+// judgeFailure checks the error of a call that got no lock.
+func (a *actor) judgeFailure(ctx context.Context, c *claim, err error) {
+	m := a.mix
+	is := func(target error) bool { return errors.Is(err, target) }
+	ended := ctx.Err() != nil
+	m.locked(func() {
+		m.later = append(m.later, func() {
+			for _, claimed := range []struct {
+				sentinel error
+				isTrue   bool
+			}{
+				{redislock.ErrNotReleased, false},
+				{redislock.ErrReentrant, false},
+				{redislock.ErrInvalidArgument, false},
+				{redislock.ErrDeadlock, c.nested},
+				{redislock.ErrClosed, c.service.stopped <= c.answered},
+				{redislock.ErrLimit, c.weight > 0 && len(m.limitCalls) > 0},
+				{redislock.ErrBroken, slices.ContainsFunc(c.keys, m.brokenOn)},
+				{errOfAnotherCall, ended},
+			} {
+				if is(claimed.sentinel) && !claimed.isTrue {
+					m.story.violation("result: %s is told %q: %v", c, claimed.sentinel, err)
+				}
+			}
+			if held := new(redislock.HeldError); errors.As(err, &held) && !m.wantedByAnother(c, held.Info.Key) {
+				m.story.violation("result: %s is told that %s is taken: %v", c, held.Info.Key, err)
+			}
+		})
+	})
+}
+
+// wantedByAnother reports whether key is one of a claim's, and something else may have taken it before the answer.
+func (m *mix) wantedByAnother(c *claim, key string) bool {
+	if !slices.Contains(c.keys, key) {
+		return false
+	}
+	return !m.calm(c.called, c.answered) || slices.ContainsFunc(m.claims, func(other *claim) bool {
+		return other != c && other.called <= c.answered && slices.Contains(other.keys, key)
+	})
+}
+
+// judgeRun checks the error of a call whose function has returned nil.
+func (a *actor) judgeRun(c *claim, err error) {
+	lost, done := errors.Is(err, redislock.ErrLost), errors.Is(err, redislock.ErrNotReleased)
+	switch {
+	case err != nil && lost == done, errors.Is(err, redislock.ErrNotAcquired):
+		a.mix.violation("result: the function of %s has succeeded, and it is told: %v", c, err)
+	case errors.Is(c.lock.Err(), redislock.ErrLost) && !lost:
+		a.mix.violation("result: %s has lost its lock, and is told: %v", c, err)
+	}
+}
