@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/robfig/cron/v3"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/scheduled"
 )
 
 // Jobs adds jobs to a [cron.Cron]. Each job runs once across all instances that have a job of that name. The methods
@@ -23,7 +25,7 @@ type Jobs struct {
 
 // New returns the Jobs of c. When ctx ends, the contexts of running jobs end and no more jobs start. A job that did not
 // run or lost its lock is reported to log.Error with the reason; a job left to another instance is reported to
-// log.Info.
+// log.Info, unless an earlier run has kept the job for over a minute.
 //
 // In a quorum, [redislock.LockManager.Shutdown] waits until a minute after this instance last started a job. Close does
 // not, and no instance needs that wait.
@@ -34,9 +36,7 @@ func New(ctx context.Context, c *cron.Cron, locks *redislock.LockManager, log cr
 	if ctx == nil || c == nil || locks == nil || log == nil {
 		return nil, fmt.Errorf("cronlock: %w: context, cron, lock manager and logger are all needed", redislock.ErrInvalidArgument)
 	}
-	ended, cancel := context.WithCancel(ctx)
-	cancel() // so that the call only checks its arguments
-	if err := locks.Lock(ended, "job", remembered).Wait().Err; errors.Is(err, redislock.ErrInvalidArgument) {
+	if err := scheduled.Check(locks, "job", remembered); err != nil {
 		return nil, fmt.Errorf("cronlock: no job could run: %w", err)
 	}
 	return &Jobs{ctx, c, locks, log, time.Now}, nil
@@ -62,10 +62,10 @@ func (j *Jobs) AddFunc(name, spec string, fn func(ctx context.Context)) (cron.En
 // The context passed to fn ends when the job's lock is lost. Use [redislock.FromContext] on it to get the lock and its
 // fencing token.
 func (j *Jobs) Schedule(name string, schedule cron.Schedule, fn func(ctx context.Context)) cron.EntryID {
-	if every, ok := schedule.(cron.ConstantDelaySchedule); ok {
+	if every, ok := schedule.(cron.ConstantDelaySchedule); ok && every.Delay > 0 {
 		schedule = aligned(every)
 	}
-	return j.cron.Schedule(schedule, &job{j, name, schedule, fn})
+	return j.cron.Schedule(schedule, &job{Jobs: j, name: name, schedule: schedule, fn: fn})
 }
 
 // A job implements cron.Job.
@@ -74,18 +74,15 @@ type job struct {
 	name     string
 	schedule cron.Schedule
 	fn       func(ctx context.Context)
+	seen     atomic.Pointer[time.Time] // the tick of the last call of Run
 }
 
 // Run runs the job, unless another instance is running it or has already run it.
 func (j *job) Run() {
-	tick, ok := due(j.schedule, j.now().In(j.cron.Location()))
-	if !ok {
-		j.log.Error(errLate, "not run", "job", j.name)
-		return
-	}
-	lock, err := j.take(tick)
+	tick := j.dueTick()
+	lock, err := j.await(tick)
 	switch {
-	case errors.As(err, new(*redislock.HeldError)): // ErrNotAcquired has other causes too, such as missing replicas
+	case scheduled.IsTaken(err):
 		j.log.Info("left to another instance", "job", j.name, "planned", tick)
 		return
 	case err != nil:

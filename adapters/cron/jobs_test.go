@@ -282,7 +282,8 @@ func TestInstanceThatStartsTooLateSkipsTheRun(t *testing.T) {
 		} {
 			i := start(t.Context(), t, locks.Another())
 			time.Sleep(test.after - time.Duration(time.Now().Second())*time.Second)
-			i.startNow(t, ran.note)
+			i.startDue("report", time.Now().Truncate(time.Minute), ran.note)
+			<-i.cron.Stop().Done()
 			require.Equal(t, test.runs, ran.count(), "%v late", test.after)
 			require.Equal(t, test.after > 30*time.Second, len(i.told()) > 0, "%v", i.told())
 		}

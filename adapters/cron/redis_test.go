@@ -19,21 +19,28 @@ import (
 	cronlock "github.com/redislock/redislock/adapters/cron"
 )
 
-// once is a schedule with one time.
-type once time.Time
+// once is a schedule with one time, which may have passed. It counts on being asked by the Cron alone.
+type once struct{ at time.Time }
 
-func (o once) Next(t time.Time) time.Time {
-	if t.Before(time.Time(o)) {
-		return time.Time(o)
+func (o *once) Next(time.Time) (at time.Time) {
+	at, o.at = o.at, time.Time{}
+	return at
+}
+
+// startDue has the Cron start a job that has been due since at.
+func (i *instance) startDue(name string, at time.Time, fn func(context.Context)) {
+	id := i.Schedule(name, &once{at}, fn)
+	for i.cron.Entry(id).Prev.IsZero() {
+		time.Sleep(time.Millisecond)
 	}
-	return time.Time{}
 }
 
 // runDue runs a job that has been due since at, in a new instance. It returns what the log was told at Error.
 func runDue(t *testing.T, locks *redislock.LockManager, at time.Time, fn func(context.Context)) []error {
 	t.Helper()
 	i := start(t.Context(), t, locks)
-	i.cron.Entry(i.Schedule("report", once(at), fn)).WrappedJob.Run()
+	i.startDue("report", at, fn)
+	<-i.cron.Stop().Done()
 	return i.told()
 }
 
@@ -102,7 +109,11 @@ func TestRunExecutesOnceOnEachTopology(t *testing.T) {
 			at := time.Now()
 			var together sync.WaitGroup
 			for _, i := range all {
-				together.Go(i.cron.Entry(i.Schedule(fmt.Sprint("job ", n), once(at), ran.note)).WrappedJob.Run)
+				together.Go(func() {
+					i.cron.Start()
+					i.startDue(fmt.Sprint("job ", n), at, ran.note)
+					<-i.cron.Stop().Done()
+				})
 			}
 			together.Wait()
 			require.Equal(t, 2+n, ran.count())
@@ -143,20 +154,12 @@ func TestPausedInstanceDoesNotRepeatTheRun(t *testing.T) {
 		locks, ran := redislocktest.New(t), new(runs)
 		require.Empty(t, runDue(t, locks.Another(), time.Now(), ran.note))
 		paused := start(t.Context(), t, locks.LockManager)
-		paused.cron.Entry(paused.Schedule("report", pausing{once(time.Now())}, ran.note)).WrappedJob.Run()
+		paused.Suspend(2 * time.Minute)
+		paused.startDue("report", time.Now(), ran.note)
+		<-paused.cron.Stop().Done()
 		require.Equal(t, 1, ran.count())
 		require.Len(t, paused.told(), 1)
 	})
-}
-
-// pausing imitates a pause of the process just after the job has looked at the clock.
-type pausing struct{ once }
-
-func (p pausing) Next(t time.Time) time.Time {
-	if t.Before(time.Time(p.once)) {
-		time.Sleep(2 * time.Minute)
-	}
-	return p.once.Next(t)
 }
 
 func TestRestartGuardThatRefusesEveryRunIsReportedAtTheStart(t *testing.T) {

@@ -1,20 +1,18 @@
 package cronlock
 
 import (
-	"context"
 	"errors"
-	"os"
 	"time"
 
 	"github.com/robfig/cron/v3"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/scheduled"
 )
 
-const (
-	// lease is how long a lock outlives the process that holds it.
-	lease = 15 * time.Second
+// This file finds out which run of a job is due, and claims it. A tick is the time for which a run is scheduled.
 
+const (
 	// remembered is how long Redis remembers that a scheduled run was started.
 	remembered = time.Minute
 
@@ -25,81 +23,97 @@ const (
 
 	// answer is the longest that TryLock waits for Redis.
 	answer = 5 * time.Second
-	// undone is how long a request that was given up may keep a key, once Redis answers again.
-	undone = 2 * time.Second
 )
 
 var errLate = errors.New("the instance comes more than 30s late, and cannot tell whether another one has run the job")
-
-// due returns the job's latest scheduled time that is not after now. Cron does not tell a job which scheduled time it
-// was started for.
-func due(schedule cron.Schedule, now time.Time) (tick time.Time, ok bool) {
-	for next := schedule.Next(now.Add(-late)); !next.IsZero() && !next.After(now); next = schedule.Next(next) {
-		tick, ok = next, true
-	}
-	return tick, ok
-}
 
 // aligned yields the same times in every process, unlike cron.ConstantDelaySchedule, which counts from its first use.
 type aligned cron.ConstantDelaySchedule
 
 func (a aligned) Next(t time.Time) time.Time { return t.Truncate(a.Delay).Add(a.Delay) }
 
-// take acquires a job's lock for the run scheduled at tick. It fails if another instance has started that run or is
-// still busy with an earlier one.
+// ticks returns the job's latest tick and its next one. Either may be zero. Cron does not tell a job which tick it was
+// started for, so a recent one is computed. A program's own schedule may keep state: only the Cron may call it, and is asked.
+func (j *job) ticks() (latest, next time.Time) {
+	switch j.schedule.(type) {
+	case *cron.SpecSchedule, aligned:
+		now := j.now().In(j.cron.Location())
+		for next = j.schedule.Next(now.Add(-late)); !next.IsZero() && !next.After(now); next = j.schedule.Next(next) {
+			latest = next
+		}
+		if !latest.IsZero() {
+			return latest, next
+		}
+	}
+	for _, entry := range j.cron.Entries() {
+		if entry.Job == j {
+			return entry.Prev, entry.Next
+		}
+	}
+	return latest, next
+}
+
+// dueTick returns the tick for which Run was called, or zero if the program has called Run itself: the Cron has not
+// started the job at all, or only long ago, for a tick that Run has seen.
+func (j *job) dueTick() time.Time {
+	tick, _ := j.ticks()
+	if seen := j.seen.Swap(&tick); seen != nil && seen.Equal(tick) && j.now().Sub(tick) > late {
+		return time.Time{}
+	}
+	return tick
+}
+
+// await is take, repeated after a pause of the restart guard. A run gives way to the next one, if that is due in the pause.
+func (j *job) await(tick time.Time) (*redislock.Lock, error) {
+	due := tick
+	if tick.IsZero() {
+		due = j.now()
+	}
+	for {
+		lock, err := j.take(tick, due)
+		left, paused := scheduled.Pause(err)
+		if !paused {
+			return lock, err
+		}
+		due = j.now().Add(left)
+		if _, next := j.ticks(); !next.IsZero() && next.Before(due) {
+			return nil, err
+		}
+		if err := scheduled.AwaitPause(j.ctx, j.locks, err); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// take acquires a job's lock for the run of a tick, which all instances try to start at about the time due. It fails if
+// another instance has started that run or is still busy with an earlier one.
 //
-// A mark under a separate key records that the run has started. It is not released with the lock.
-func (j *job) take(tick time.Time) (*redislock.Lock, error) {
-	mark, err := j.try(tick, j.name+"@"+tick.UTC().Format(time.RFC3339Nano), remembered)
+// A mark under a separate key records that the run has started. It is not released with the lock. A run without a tick
+// has no mark.
+func (j *job) take(tick, due time.Time) (*redislock.Lock, error) {
+	if j.now().Sub(due) > late {
+		return nil, errLate
+	}
+	run := scheduled.Run{Locks: j.locks, IsDue: func() bool {
+		latest, _ := j.ticks()
+		return j.now().Sub(due) < late && !latest.After(due)
+	}}
+	if tick.IsZero() {
+		return run.Lock(j.ctx, j.name)
+	}
+	mark, err := run.Try(j.ctx, j.name+"@"+tick.UTC().Format(time.RFC3339Nano), remembered)
 	if err != nil {
 		return nil, err
 	}
-	if j.now().Sub(tick) > late+answer { // the process was paused, and an earlier mark may have expired
+	if j.now().Sub(due) > late+answer { // the process was paused, and an earlier mark may have expired
 		_ = mark.Unlock()
 		return nil, errLate
 	}
-	lock, err := j.try(tick, j.name, lease, redislock.WithAutoRenew(redislock.UntilUnlock))
+	lock, err := run.Lock(j.ctx, j.name)
 	if err != nil {
 		_ = mark.Unlock() // if this fails, the lease ends soon anyway
 		return nil, err
 	}
-	leave(mark)
+	scheduled.Leave(mark, remembered)
 	return lock, nil
-}
-
-// try is TryLock, repeated while Redis is silent, until the run is too late or the next one is due. If it then finds the
-// key taken, the holder may be a request that somebody has given up. So it waits briefly, and else returns the timeout.
-func (j *job) try(tick time.Time, key string, ttl time.Duration, opts ...redislock.LockOption) (*redislock.Lock, error) {
-	lock, first := j.locks.TryLock(j.ctx, key, ttl, opts...)
-	for err := first; isTimeout(err) && j.ctx.Err() == nil && j.isCurrent(tick); {
-		if lock, err = j.locks.TryLock(j.ctx, key, ttl, opts...); errors.As(err, new(*redislock.HeldError)) {
-			lock, err = j.locks.Acquire(j.ctx, key, ttl, append(opts, redislock.WithWaitTimeout(undone))...)
-		}
-		if err == nil {
-			return lock, nil
-		}
-	}
-	return lock, first
-}
-
-// isCurrent reports whether tick is the run that the job would start now.
-func (j *job) isCurrent(tick time.Time) bool {
-	latest, ok := due(j.schedule, j.now().In(j.cron.Location()))
-	return ok && latest.Equal(tick)
-}
-
-// isTimeout reports whether the call or the client has given up waiting for Redis.
-func isTimeout(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
-}
-
-// leave lets a mark stay in Redis for its lease, without the manager's Shutdown waiting for it. A quorum cannot do
-// that. There the mark is released in time, and its lease is renewed once so that the manager does not report a loss.
-func leave(mark *redislock.Lock) {
-	if err := mark.Detach(); errors.Is(err, redislock.ErrInvalidArgument) {
-		time.AfterFunc(remembered, func() { _ = mark.Unlock() })
-		time.AfterFunc(remembered/4, func() {
-			_ = mark.Extend(context.Background(), remembered) // if this fails, the mark still lasts long enough
-		})
-	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/scheduled"
 )
 
 // An Elector makes all jobs run in one instance, the leader. Pass it to [gocron.WithDistributedElector].
@@ -46,6 +47,9 @@ const (
 	// such a pause. Round trips are counted, not time, so that a process that stalls does not give up its own victory.
 	losingLooks = 10
 	lookPause   = 20 * time.Millisecond
+
+	// afterPause is how long after the restart guard's pause a candidate that was held back has become the leader.
+	afterPause = time.Second
 )
 
 // NewElector returns an Elector that campaigns until it or the lock manager is closed. All instances that use the same
@@ -56,7 +60,7 @@ func NewElector(locks *redislock.LockManager, key string) (*Elector, error) {
 	if locks == nil {
 		return nil, invalid("the lock manager is nil")
 	}
-	if err := check(locks, key, lease); err != nil {
+	if err := scheduled.Check(locks, key, scheduled.Lease); err != nil {
 		return nil, err
 	}
 	ctx, resign := context.WithCancel(context.Background())
@@ -75,7 +79,7 @@ func (e *Elector) campaign(ctx context.Context) {
 	} else {
 		go e.noticeDefeat()
 	}
-	e.ended = e.locks.Lead(ctx, e.key, lease, func(leading context.Context) error {
+	e.ended = e.locks.Lead(ctx, e.key, scheduled.Lease, func(leading context.Context) error {
 		t := newTerm(leading)
 		e.term.Store(t)
 		e.decide()
@@ -114,12 +118,38 @@ func (e *Elector) noticeDefeat() {
 // otherwise an error that matches [redislock.ErrNotHeld].
 //
 // So that a run at the start is not skipped by all instances, IsLeader waits for the outcome of the first election,
-// until ctx ends or 5 s have passed since NewElector. After that it returns at once, without a round trip.
+// until ctx ends or 5 s have passed since NewElector. After that it returns at once, without a round trip, unless a
+// pause of [redislock.WithRestartGuard] holds back the next leader: then it waits for the end of the pause.
 func (e *Elector) IsLeader(ctx context.Context) error {
 	select {
 	case <-e.undecided.Done():
 	case <-ctx.Done():
 	}
+	err := e.whyNotLeader()
+	if err != nil && e.awaitPause(ctx) {
+		return e.whyNotLeader()
+	}
+	return err
+}
+
+// awaitPause waits while the restart guard holds back the candidate that has the key, and reports whether it has waited.
+func (e *Elector) awaitPause(ctx context.Context) bool {
+	if e.locks.Stats().NodesAway == 0 {
+		return false
+	}
+	info, err := e.locks.Inspect(ctx, e.key)
+	if err != nil || len(info.Holders) == 0 || !info.Holders[0].Since.After(info.At) {
+		return false
+	}
+	select {
+	case <-time.After(info.Holders[0].Since.Sub(info.At) + afterPause):
+	case <-e.resigned:
+	case <-ctx.Done():
+	}
+	return true
+}
+
+func (e *Elector) whyNotLeader() error {
 	if t := e.term.Load(); t != nil {
 		if err := t.err(); err != nil {
 			return fmt.Errorf("gocronlock: this instance is no longer the leader: %w: %w", redislock.ErrNotHeld, err)

@@ -9,7 +9,11 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/scheduled"
 )
+
+// minQuorumLease is the shortest lease that a quorum accepts.
+const minQuorumLease = 5 * time.Millisecond
 
 // A Locker ensures that each run of a job takes place in only one instance. Pass it to [gocron.WithDistributedLocker],
 // or to [gocron.WithDistributedJobLocker] for a single job.
@@ -48,7 +52,7 @@ func NewLocker(locks *redislock.LockManager, minHold time.Duration) (*Locker, er
 	case minHold < 4*time.Millisecond:
 		return nil, invalid("the shortest hold is %v: want 4ms or more", minHold)
 	}
-	if err := check(locks, "job", max(lease, minHold)); err != nil {
+	if err := scheduled.Check(locks, "job", max(scheduled.Lease, minHold)); err != nil {
 		return nil, fmt.Errorf("gocronlock: no job could run: %w", err)
 	}
 	return &Locker{locks: locks, minHold: minHold, running: make(map[string]*redislock.Lock)}, nil
@@ -60,19 +64,44 @@ func invalid(format string, args ...any) error {
 
 // Lock is called by gocron. It fails with [redislock.ErrNotAcquired] if the job is running in another instance, or ran
 // there a moment ago. After this or any other error, gocron skips the run and calls the [gocron.AfterLockError]
-// listener. Lock never waits for the other instance, and waits at most half of minHold for Redis.
+// listener. The error has a [redislock.HeldError] in that case, unless an earlier run has kept the job for over a minute.
+//
+// Lock never waits for the other instance, and waits at most half of minHold for Redis. It waits out a pause of
+// [redislock.WithRestartGuard], and then tries again.
 func (l *Locker) Lock(ctx context.Context, name string) (gocron.Lock, error) {
-	// If the reply takes longer than this, the job may have run elsewhere with no trace of it left in Redis.
-	ctx, cancel := context.WithTimeout(ctx, l.minHold/2)
-	defer cancel()
-	lock, err := take(ctx, l.locks, name, l.minHold)
-	if err != nil {
-		return nil, err
+	lock, err := l.take(ctx, name)
+	for err != nil {
+		if err := scheduled.AwaitPause(ctx, l.locks, err); err != nil {
+			return nil, err
+		}
+		lock, err = l.take(ctx, name)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.running[name] = lock
 	return &held{l, name, lock}, nil
+}
+
+// take acquires a job's lock for one run. It fails if another instance holds the lock, or acquired it less than minHold
+// ago.
+//
+// A mark under a separate key records the recent start. It is not released with the lock.
+func (l *Locker) take(ctx context.Context, name string) (*redislock.Lock, error) {
+	// If the reply takes longer than this, the job may have run elsewhere with no trace of it left in Redis.
+	ctx, cancel := context.WithTimeout(ctx, l.minHold/2)
+	defer cancel()
+	run := scheduled.Run{Locks: l.locks}
+	mark, err := run.Try(ctx, name+":started", max(l.minHold, minQuorumLease))
+	if err != nil {
+		return nil, err
+	}
+	lock, err := run.Lock(ctx, name)
+	if err != nil {
+		_ = mark.Unlock() // if this fails, the lease ends soon anyway
+		return nil, err
+	}
+	scheduled.Leave(mark, l.minHold)
+	return lock, nil
 }
 
 // Context returns a context for a job's work. It ends when the job's lock is lost, or when parent, the context that

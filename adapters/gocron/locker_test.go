@@ -232,6 +232,22 @@ func TestJobThatEndsBetweenTwoInstancesCanRunAgain(t *testing.T) {
 }
 
 // The request of an instance was under way for so long that the job may have run elsewhere.
+// The README's listener ignores a HeldError, and gocron alone would go on starting the job.
+func TestJobThatHangsIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		_, err := newLocker(t, locks.Another()).Lock(t.Context(), "report")
+		require.NoError(t, err)
+		time.Sleep(40 * time.Second)
+		require.ErrorAs(t, <-runLocked(t, locks.LockManager, func() {}), new(*redislock.HeldError))
+		time.Sleep(40 * time.Second)
+		err = <-runLocked(t, locks.LockManager, func() {})
+		require.ErrorIs(t, err, redislock.ErrNotAcquired)
+		require.NotErrorAs(t, err, new(*redislock.HeldError))
+		require.ErrorContains(t, err, "an earlier run has not ended after 1m20s")
+	})
+}
+
 func TestLateReplyStartsNoJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)

@@ -1,0 +1,92 @@
+package cronlock_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/robfig/cron/v3"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/redislocktest"
+)
+
+// These tests compare a job with one that is added directly to the Cron.
+
+type schedule func(time.Time) time.Time
+
+func (s schedule) Next(t time.Time) time.Time { return s(t) }
+
+func TestOwnScheduleRunsAsInAPlainCron(t *testing.T) {
+	for name, next := range map[string]func(at, now time.Time, asked int) time.Time{
+		"at once, and then hourly": func(_, now time.Time, asked int) time.Time {
+			return now.Add(time.Duration(min(asked-1, 1)) * time.Hour)
+		},
+		"slower each time": func(_, now time.Time, asked int) time.Time { return now.Add(time.Duration(asked) * time.Minute) },
+		"never later than a fixed time": func(at, _ time.Time, asked int) time.Time {
+			if asked > 1 {
+				return time.Time{}
+			}
+			return at
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				i, at := start(t.Context(), t, redislocktest.New(t).LockManager), time.Now().Add(time.Second)
+				counting := func(asked *int) schedule {
+					return func(now time.Time) time.Time { *asked++; return next(at, now, *asked) }
+				}
+				var plain, locked runs
+				var askedPlain, askedLocked int
+				i.cron.Schedule(counting(&askedPlain), cron.FuncJob(func() { plain.note(t.Context()) }))
+				i.Schedule("report", counting(&askedLocked), locked.note)
+				time.Sleep(90 * time.Minute)
+				<-i.cron.Stop().Done()
+				require.NotEmpty(t, plain.times)
+				require.Equal(t, plain.times, locked.times)
+				require.Equal(t, askedPlain, askedLocked)
+				require.Empty(t, i.told())
+			})
+		})
+	}
+}
+
+func TestRunThatTheProgramCallsTakesPlaceUnderTheLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, ran := redislocktest.New(t), new(runs)
+		i := start(t.Context(), t, locks.LockManager)
+		id, err := i.AddFunc("report", "0 3 * * *", func(ctx context.Context) {
+			if redislock.FromContext(ctx).Err() == nil {
+				ran.note(ctx)
+			}
+		})
+		require.NoError(t, err)
+		run := i.cron.Entry(id).Job.Run
+		run()
+		require.Equal(t, 1, ran.count(), "at the start")
+		time.Sleep(4 * time.Hour)
+		run()
+		require.Equal(t, 3, ran.count(), "after a scheduled run")
+		locks.Hold("report", time.Minute)
+		run()
+		require.Equal(t, 3, ran.count(), "beside another instance's run")
+		require.Empty(t, i.told())
+	})
+}
+
+// A plain Cron would go on starting the job.
+func TestJobThatHangsIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t, redislock.WithOwner("billing"))
+		start(t.Context(), t, locks.Another()).startDue("report", time.Now(), func(ctx context.Context) { <-ctx.Done() })
+		i := start(t.Context(), t, locks.LockManager)
+		i.add(t, "@every 10s", func(context.Context) { t.Error("it has run") })
+		time.Sleep(65 * time.Second)
+		require.Empty(t, i.told())
+		time.Sleep(10 * time.Second)
+		require.Len(t, i.told(), 1)
+		require.ErrorContains(t, i.told()[0], `an earlier run has not ended after 1m10s, in "billing"`)
+	})
+}
