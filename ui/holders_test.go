@@ -10,7 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
+	redislockui "github.com/redislock/redislock/ui"
 	"github.com/redislock/redislock/ui/survey"
 )
 
@@ -121,6 +123,19 @@ func TestLeadersWithStandbysRaiseNoWarning(t *testing.T) {
 		require.Equal(t, []bool{true, true, false}, []bool{rows["a"].Leader, rows["b"].Leader, rows["Report"].Leader})
 		require.Equal(t, "Report", v.Longest.Key)
 		require.Empty(t, v.Deadlocks)
+	})
+}
+
+func TestCallerThatTheRestartGuardHoldsBackIsShownAsPaused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		page, err := redislockui.New()
+		require.NoError(t, err)
+		another, _ := adaptertest.Guarded(t, time.Minute)
+		another(redislock.WithObserver(page)).Lock(t.Context(), "key", 15*time.Second, redislock.WithAutoRenew(time.Hour))
+		time.Sleep(20 * time.Second)
+		require.InDelta(t, 40, listed(t, page, "")[0].PausedFor, 1)
+		time.Sleep(41 * time.Second)
+		require.Zero(t, listed(t, page, "")[0].PausedFor)
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -235,6 +236,11 @@ func (ins *Inspector) ToInfo(key string, s protocol.LockState) Info {
 			if p.Owner == "" {
 				p.Owner = s.Record.Owner
 			}
+		}
+		if hasRecord := s.Record.ID == p.ID && s.Record.Owner != ""; ownvalue.Leads.IsOn(s.Holder) && !hasRecord {
+			note := map[string]string{"redislock": "leader"} // in a quorum, or without the rights for hashes, nothing else says so
+			maps.Copy(note, p.Note)
+			p.Note = note
 		}
 		info.Mode, info.Holders = p.Mode, []Party{p}
 	}

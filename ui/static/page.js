@@ -224,7 +224,7 @@ function fill(row, lock, most) {
   const mark = () => (lock.possible_deadlock ? make("span", { className: "mark" }, "deadlock?") : "");
   holder.replaceChildren(mark(), who, make("span", { className: "quiet" }, `${more}  ${where}`));
   holder.title = `${who}${more} ${where}`;
-  const how = !first ? (lock.min_hold_id ? "minimum hold" : "grace period") : lock.leader ? "leader" : lock.limit ? `${permitsHeld(lock)}/${count(lock.limit)} permits` : lock.mode;
+  const how = !first ? (lock.min_hold_id ? "minimum hold" : "grace period") : lock.paused_seconds ? "restart guard" : lock.leader ? "leader" : lock.limit ? `${permitsHeld(lock)}/${count(lock.limit)} permits` : lock.mode;
   row.under.replaceChildren(mark(), [how === "exclusive" ? "" : how, `${who}${more}`, where].filter(Boolean).join(" · "));
   mode.textContent = mode.title = how;
   mode.classList.toggle("quiet", how === "exclusive"); // so that others stand out
@@ -306,6 +306,7 @@ function summary(lock) {
   if (lock.free) return "Nobody holds it.";
   if (lock.min_hold_id) return `Released, but a minimum hold keeps it taken for another ${span(lock.free_in_seconds)}.`;
   if (lock.free_in_seconds) return `Broken. The former holder has a grace period of another ${span(lock.free_in_seconds)} to finish.`;
+  if (lock.paused_seconds) return `Redis may have forgotten locks, so the restart guard holds new ones back for another ${span(lock.paused_seconds)}.`;
   const time = lock.held_seconds === undefined ? "" : `for ${lock.held_at_least ? "at least " : ""}${span(lock.held_seconds)}`;
   const oldest = !time ? "" : lock.holders.length > 1 ? `, the oldest ${time}` : `, ${time}`;
   if (lock.limit) return `${permitsHeld(lock)} of ${plural(lock.limit, "permit")} held${oldest}.`;

@@ -18,6 +18,9 @@ const (
 	maxQuestions = 20
 )
 
+// leads reports whether the library has marked a holder as a leader, as it does where LockManager.Leader cannot tell.
+func leads(p redislock.Party) bool { return p.Note["redislock"] == "leader" }
+
 // markLeaders sets Leader on the locks with waiters that a leader holds. Locks does not tell a leader from another
 // holder, so Redis is asked, once for each holder. The questions go together, as a no takes 150 ms.
 func markLeaders(ctx context.Context, m *redislock.LockManager, locks []Lock, holders map[holding]sighting) {
@@ -30,7 +33,10 @@ func markLeaders(ctx context.Context, m *redislock.LockManager, locks []Lock, ho
 			continue
 		}
 		of := holding{l.Key, l.Holders[0].ID}
-		if seen := holders[of]; !seen.asked && l.For >= leaderKnown && len(answers) < maxQuestions {
+		if seen := holders[of]; leads(l.Holders[0]) {
+			seen.asked, seen.leads = true, true
+			holders[of] = seen
+		} else if !seen.asked && l.For >= leaderKnown && len(answers) < maxQuestions {
 			answers[of] = &seen
 			questions.Go(func() {
 				leader, err := m.Leader(ctx, strings.TrimPrefix(of.key, m.Prefix()))

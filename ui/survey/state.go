@@ -24,6 +24,7 @@ type State struct {
 	KeyDisplay string  `json:"key_display,omitempty"`       // see Key
 	FreeIn     float64 `json:"free_in_seconds,omitempty"`   // see redislock.Info.FreeIn
 	MinHoldID  string  `json:"min_hold_id,omitempty"`       // see redislock.Info.MinHoldID
+	PausedFor  float64 `json:"paused_seconds,omitempty"`    // for how much longer the restart guard holds back the holder
 	AtLeast    bool    `json:"held_at_least,omitempty"`     // see Lock.AtLeast
 	Leader     bool    `json:"leader,omitempty"`            // see Lock.Leader
 	Deadlock   bool    `json:"possible_deadlock,omitempty"` // see Graph.IsDeadlocked
@@ -52,6 +53,9 @@ func StateOf(info redislock.Info) State {
 		Free: info.Free, FreeIn: info.FreeIn.Seconds(), MinHoldID: info.MinHoldID, Mode: info.Mode.String(), Limit: info.Limit,
 		Holders: Parties(info.Holders), Queue: Parties(info.Queue), Waiting: info.QueueLen, At: info.At,
 	}
+	for _, p := range info.Holders {
+		s.PausedFor = max(s.PausedFor, heldBackFor(info, p).Seconds())
+	}
 	for i := range s.Queue {
 		s.Queue[i].Left = nil // a waiter has no lease
 	}
@@ -60,6 +64,14 @@ func StateOf(info redislock.Info) State {
 		s.For, s.AtLeast = &seconds, atLeast
 	}
 	return s
+}
+
+// heldBackFor returns for how much longer the restart guard holds back a caller that has the key.
+func heldBackFor(info redislock.Info, p redislock.Party) time.Duration {
+	if p.Note["restart guard"] == "" {
+		return 0
+	}
+	return max(p.Since.Sub(info.At), 0)
 }
 
 // State returns the JSON form of the lock.
