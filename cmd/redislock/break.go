@@ -86,7 +86,7 @@ func (a *app) breakLock(ctx context.Context, m *redislock.LockManager, b breakin
 		done = fmt.Sprintf("the minimum hold of %s was ended", shown(b.key))
 	}
 	if !b.sure {
-		a.show(info, "")
+		a.show(info)
 		if err := a.confirm(ctx, b, question); err != nil {
 			return err
 		}
@@ -155,7 +155,11 @@ func called(p redislock.Party) string {
 
 // confirm asks whether to proceed. No answer counts as no.
 func (a *app) confirm(ctx context.Context, b breaking, question string) error {
-	fmt.Fprint(a.errOut, question, " [y/N] ")
+	if a.json {
+		a.print(a.errOut, map[string]string{"question": question + " [y/N]"})
+	} else {
+		fmt.Fprint(a.errOut, question, " [y/N] ")
+	}
 	answer := make(chan string, 1)
 	go func() { // it ends with the process, if nobody answers
 		line, _ := bufio.NewReader(b.answers).ReadString('\n')

@@ -42,6 +42,7 @@ type examination struct {
 	prefix  string
 	quorum  bool
 	cluster bool // the client is a cluster client
+	slots   bool // of a Redis Cluster, not of Sentinel
 	poll    polling
 	maxTTL  time.Duration // of the restart guard; 0 if none was named
 	marker  string        // the scratch key by which the nodes of a quorum are told apart
@@ -94,6 +95,7 @@ independent servers. It changes no configuration. It exits with 1 if there is a 
 func (a *app) examine(ctx context.Context, x *examination, clients []redis.UniversalClient) error {
 	x.quorum, x.prefix = a.server.quorum, a.prefix
 	_, x.cluster = clients[0].(*redis.ClusterClient)
+	x.slots = x.cluster && a.server.failover == nil
 	reached := 0
 	for i, client := range clients {
 		name, nodes := fmt.Sprintf("server %d", i+1), a.server.nodes

@@ -19,16 +19,23 @@ import (
 )
 
 // show prints the state of a key.
-func (a *app) show(info redislock.Info, proclaimed string) {
+func (a *app) show(info redislock.Info) { a.showWith(info, survey.StateOf(info)) }
+
+// showWith prints the state of a key, with what further requests have added to s.
+func (a *app) showWith(info redislock.Info, s survey.State) {
 	if a.json {
-		s := survey.StateOf(info)
-		s.Proclaim = proclaimed
 		a.print(a.out, s)
 		return
 	}
 	how := stateOf(info)
-	if proclaimed != "" {
-		how += ", leader " + shown(proclaimed)
+	if s.Leader {
+		how += ", leader"
+	}
+	if s.Proclaim != "" {
+		how += " " + shown(s.Proclaim)
+	}
+	if s.PausedFor > 0 {
+		how += "; the restart guard holds new locks back for another " + left(time.Duration(s.PausedFor*float64(time.Second)))
 	}
 	fmt.Fprintf(a.out, "%s  %s: %s; %d waiting\n", info.At.Local().Format(time.TimeOnly), shown(info.Key), how, info.QueueLen)
 	if len(info.Holders)+len(info.Queue) == 0 {
@@ -57,7 +64,7 @@ func (a *app) showChange(info redislock.Info) {
 		if !a.json {
 			info.Queue = nil
 		}
-		a.show(info, "")
+		a.show(info)
 		return
 	}
 	p := info.Holders[0]
@@ -71,13 +78,20 @@ func stateOf(info redislock.Info) string {
 		return "free"
 	case len(info.Holders) == 0:
 		return nobody(info)
+	case isPaused(info):
+		return "kept for a caller that waits"
+	case info.Holders[0].Foreign && info.Holders[0].Left < 0:
+		return "taken, and never expires: it may be an application's data and no lock"
 	}
 	return "held, " + modeOf(info)
 }
 
+// isPaused reports whether the restart guard holds back a caller that has the key.
+func isPaused(info redislock.Info) bool { return survey.StateOf(info).PausedFor > 0 }
+
 // age says for how long a party has held the lock or waited for it.
 func age(info redislock.Info, p redislock.Party) string {
-	if p.Since.IsZero() {
+	if p.Since.IsZero() || p.Since.Sub(info.At) > time.Second {
 		return "-"
 	}
 	return max(0, info.At.Sub(p.Since)).Round(time.Second).String()
@@ -101,6 +115,8 @@ func modeOf(info redislock.Info) string {
 		return "min-hold"
 	case len(info.Holders) == 0:
 		return "grace"
+	case isPaused(info):
+		return "restart guard"
 	case info.Mode == redislock.Shared && len(info.Holders) >= survey.ListedHolders:
 		return fmt.Sprintf("shared by %d+", len(info.Holders))
 	case info.Mode != redislock.Permits:

@@ -10,10 +10,13 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/redislock/redislock"
 )
 
 // guardName is the name under which this program runs a second time, as the guard.
@@ -100,9 +103,16 @@ func (w *watchman) variable() string {
 	return runsVariable + "=" + strings.TrimSpace(os.Getenv(runsVariable)+" "+w.run)
 }
 
-// insideOf reports whether this process was started, directly or not, by the redislock with that process ID.
-func insideOf(pid int) bool {
-	return strings.Contains(" "+os.Getenv(runsVariable), " "+strconv.Itoa(pid)+"-")
+// isOuter reports whether this process was started, directly or not, by the redislock that holds a lock. Host and process
+// ID do not tell, as the containers of a pod may share both. But they are all that an earlier release gives.
+func isOuter(holder redislock.Party) bool {
+	runs := strings.Fields(os.Getenv(runsVariable))
+	if run := holder.Note["run"]; run != "" {
+		return slices.Contains(runs, run)
+	}
+	host, _ := os.Hostname()
+	isLocalJob := strings.HasPrefix(holder.Note["by"], "redislock ") && holder.Host == host
+	return isLocalJob && slices.ContainsFunc(runs, func(run string) bool { return strings.HasPrefix(run, strconv.Itoa(holder.PID)+"-") })
 }
 
 // watch tells the guard which process group to kill, and when, unless it is told otherwise before.

@@ -123,7 +123,7 @@ func ownerNamed(name string) redislock.Option {
 }
 
 // note tells others that this program holds the lock, and tells break how long the command may take to exit: see
-// survey.BreakGrace.
+// survey.BreakGrace. It names the run for isOuter, so the guard must have been started.
 func (j *job) note(cmd *cobra.Command) redislock.LockOption {
-	return redislock.WithNote(map[string]string{"by": cmd.CommandPath(), "grace": j.grace.String()})
+	return redislock.WithNote(map[string]string{"by": cmd.CommandPath(), "grace": j.grace.String(), "run": j.guard.run})
 }

@@ -130,6 +130,9 @@ func (a *app) rootCommand() *cobra.Command {
 	root.PersistentFlags().BoolVarP(&a.quiet, "quiet", "q", false, "print no notices or hints, and nothing if the key is taken or a signal ends the wait")
 	root.AddCommand(manCommand(), a.runCommand(), a.tryCommand(), a.leadCommand(), a.breakCommand(), a.doctorCommand())
 	root.AddCommand(a.lsCommand(), a.topCommand(), a.inspectCommand(), a.watchCommand(), a.serveCommand())
+	for _, cmd := range root.Commands() {
+		cmd.ValidArgsFunction = completeArguments
+	}
 	a.guide(root)
 	root.InitDefaultHelpFlag() // so that the search for the subcommand knows that it takes no value
 	root.InitDefaultCompletionCmd("completion")
@@ -138,6 +141,14 @@ func (a *app) rootCommand() *cobra.Command {
 		cmd.Args = arguments(0, 0)
 	}
 	return root
+}
+
+// completeArguments lets the shell offer files only where one may be meant: not for a key, a pattern or an ID.
+func completeArguments(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	if strings.Contains(cmd.Use, "DIRECTORY") || (strings.Contains(cmd.Use, "COMMAND") && len(args) > 0) {
+		return nil, cobra.ShellCompDirectiveDefault
+	}
+	return nil, cobra.ShellCompDirectiveNoFileComp
 }
 
 // execute runs the command that args name, reports its error, and returns how to exit.

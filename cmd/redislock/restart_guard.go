@@ -9,7 +9,23 @@ import (
 	"time"
 )
 
-// This file has doctor's check of the restart guard. It only reads the marker, so it starts no wait.
+// This file has what doctor and inspect say of the restart guard. They only read, so they start no pause.
+
+// pauseKey expires with the pause that a manager has last seen. A cluster has one for each slot.
+const pauseKey = "redislock:pause"
+
+// pauseLeft returns how much is left of a pause that covers all keys, or 0 if none is known.
+func (a *app) pauseLeft(ctx context.Context) time.Duration {
+	if a.server.quorum || a.server.cluster {
+		return 0
+	}
+	clients, err := a.server.clients()
+	if err != nil {
+		return 0
+	}
+	defer discard(clients...)
+	return max(clients[0].PTTL(ctx, pauseKey).Val(), 0)
+}
 
 // readMarker returns INFO replication as a script sees it, the server's clock in ms, and the marker.
 const readMarker = `
@@ -20,9 +36,10 @@ return {redis.call('INFO', 'replication'), string.format('%.0f', time[1] * 1000 
 // reply to INFO.
 func (t trial) restartGuard(ctx context.Context, info map[string]string) {
 	const check = "restart guard"
-	keys := []string{"redislock:history", "redislock:probe"} // of two slots, as in the library
-	if t.cluster {
-		keys = []string{"redislock:history:" + t.scratch[strings.Index(t.scratch, "{"):strings.Index(t.scratch, "}")+1]}
+	keys, pause := []string{"redislock:history", "redislock:probe"}, pauseKey // of two slots, as in the library
+	if t.slots {
+		tag := ":" + t.scratch[strings.Index(t.scratch, "{"):strings.Index(t.scratch, "}")+1]
+		keys, pause = []string{keys[0] + tag}, pause+tag
 	}
 	if t.maxTTL == 0 && t.client.Get(ctx, keys[0]).Val() == "" {
 		return
@@ -44,11 +61,12 @@ func (t trial) restartGuard(ctx context.Context, info map[string]string) {
 	}
 	now, _ := strconv.ParseInt(reply[1], 10, 64)
 	since, err := strconv.ParseInt(strings.TrimPrefix(reply[2], id+" "), 10, 64)
-	switch age := time.Duration(now-since) * time.Millisecond; {
+	age := time.Duration(now-since) * time.Millisecond
+	switch left := max(t.maxTTL-age, t.client.PTTL(ctx, pause).Val()); {
 	case err != nil || age < 0:
 		t.add(t.name, check, warning, "no manager has checked since the last restart, flush or failover: the next one begins the wait")
-	case age <= t.maxTTL:
-		t.add(t.name, check, warning, "new locks are held back for another %v: Redis may have forgotten locks %v ago", t.maxTTL-age, age)
+	case left > 0:
+		t.add(t.name, check, warning, "new locks are held back for another %v: Redis may have forgotten locks %v ago", left, age)
 	default:
 		t.add(t.name, check, good, "no restart, flush or failover for %v", age.Round(time.Second))
 	}
@@ -56,7 +74,7 @@ func (t trial) restartGuard(ctx context.Context, info map[string]string) {
 	replicas, _ := strconv.Atoi(info["connected_slaves"])
 	needed, err := strconv.Atoi(t.node.ConfigGet(ctx, "min-replicas-to-write").Val()["min-replicas-to-write"])
 	switch {
-	case err != nil || replicas == 0 || t.cluster:
+	case err != nil || replicas == 0 || t.slots:
 	case needed >= replicas:
 		t.add(t.name, check, warning, "min-replicas-to-write is %d, and no replica is to spare: once this master or a replica fails, "+
 			"no lock can be acquired or renewed until it is back. Add a replica, or lower the setting", needed)

@@ -4,6 +4,7 @@ package main
 
 import (
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -13,18 +14,32 @@ import (
 )
 
 func TestRestartGuardHoldsAJobBack(t *testing.T) {
-	s, _, _ := serve(t)
+	s, _, client := serve(t)
 	require.NotContains(t, findings(t, s, 0), "restart guard")
 	says(t, findings(t, s, 0, "--restart-guard", "1h")["restart guard"], warning, "no manager has checked")
 
-	try := s.start(t, "run", "--try", "--quiet", "-E", "0", "--restart-guard", "1h", "key", "true")
-	try.output(codeNotAcquired)
-	require.Contains(t, try.errOut.String(), "held back for another")
-	says(t, findings(t, s, 0, "--restart-guard", "1h")["restart guard"], warning, "held back for another")
+	waiter := s.start(t, "run", "--restart-guard", "1h", "key", "true")
+	eventually(t, func() bool { return strings.Contains(s.output(t, 0, "ls"), "restart guard") }, "the caller is shown as held back")
+	says(t, findings(t, s, 0)["restart guard"], warning, "held back for another")
+	require.Contains(t, s.output(t, 0, "inspect", "key"), "kept for a caller that waits; the restart guard holds new locks back")
+	require.Contains(t, s.output(t, 0, "inspect", "other"), "free; the restart guard holds new locks back")
+	limited := s.start(t, "run", "--wait", "1s", "--quiet", "-E", "0", "--restart-guard", "1h", "other", "true")
+	limited.output(codeNotAcquired)
+	require.Contains(t, limited.errOut.String(), "held back for another")
+	waiter.signal(syscall.SIGTERM)
+	waiter.code()
 
-	require.Equal(t, "ran\n", s.output(t, 0, "run", "--restart-guard", "5s", "--ttl", "5s", "key", "echo", "ran"))
+	require.NoError(t, client.FlushAll(t.Context()).Err())
+	require.Equal(t, "ran\n", s.output(t, 0, "try", "--restart-guard", "5s", "--ttl", "5s", "key", "echo", "ran"), "a try waits out the pause")
 	says(t, findings(t, s, 0)["restart guard"], good, "no restart, flush or failover for")
 	s.output(t, codeUsage, "run", "--restart-guard", "1s", "key", "true") // below the TTL
+}
+
+// Another machine has run the job just before the event, which has kept its minimum hold.
+func TestTryInThePauseDoesNotRepeatAJob(t *testing.T) {
+	s, _, _ := serve(t)
+	s.output(t, 0, "try", "--min-hold", "10m", "key", "true")
+	require.Empty(t, s.output(t, 9, "try", "-E", "9", "--restart-guard", "1h", "--min-hold", "10m", "key", "echo", "ran"))
 }
 
 func TestDoctorFindsThatTheRestartGuardCannotWork(t *testing.T) {

@@ -8,11 +8,11 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/scheduled"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
@@ -55,12 +55,12 @@ REDISLOCK_TOKEN. A duration looks like 30 (seconds), 500ms, 5m, 1h30m or 1d.`,
 				return usage("--shared and --permits need a queue: leave out --poll")
 			}
 			c.try = c.try || cmd.Flags().Changed("wait") && c.wait == 0
-			opts := []redislock.LockOption{redislock.WithAutoRenew(redislock.UntilUnlock), j.note(cmd)}
+			opts := []redislock.LockOption{redislock.WithAutoRenew(redislock.UntilUnlock)}
 			if c.minHold > 0 {
 				opts = append(opts, redislock.WithMinHold(c.minHold))
 			}
 			return a.supervised(cmd.Context(), j, c, func(ctx context.Context, m *redislock.LockManager) error {
-				lock, err := c.acquire(ctx, m, j, opts)
+				lock, err := c.acquire(ctx, m, j, append(opts, j.note(cmd)))
 				if err != nil {
 					return c.notAcquired(ctx, m, j.key, err)
 				}
@@ -70,9 +70,9 @@ REDISLOCK_TOKEN. A duration looks like 30 (seconds), 500ms, 5m, 1h30m or 1d.`,
 	}
 	j.flags(cmd)
 	flags := cmd.Flags()
-	flags.BoolVarP(&c.try, "try", "n", false, "do not wait: fail if the key is taken")
+	flags.BoolVarP(&c.try, "try", "n", false, "do not wait, except for the restart guard: fail if the key is taken")
 	durationVar(flags, &c.wait, "wait", "w", 0, "maximum time to wait; 0 is the same as --try (default: no limit)")
-	durationVar(flags, &c.minHold, "min-hold", "", 0, "keep the key taken for this long, even if the command finishes sooner")
+	durationVar(flags, &c.minHold, "min-hold", "", 0, "keep the key taken for this long, even if the command finishes or fails sooner")
 	flags.BoolVarP(&c.shared, "shared", "s", false, "take a read lock, which others may hold at the same time")
 	flags.BoolP("exclusive", "x", false, "take the lock alone, which is the default")
 	integerVar(flags, &c.permits, "permits", "", 0, "take one permit of a semaphore that has this many")
@@ -88,7 +88,20 @@ REDISLOCK_TOKEN. A duration looks like 30 (seconds), 500ms, 5m, 1h30m or 1d.`,
 	return cmd
 }
 
+// acquire takes the key. A try waits out a pause of the restart guard, because no other machine runs the command either.
 func (c *claim) acquire(ctx context.Context, m *redislock.LockManager, j *job, opts []redislock.LockOption) (*redislock.Lock, error) {
+	for {
+		lock, err := c.ask(ctx, m, j, opts)
+		if err == nil || !c.try {
+			return lock, err
+		}
+		if err := scheduled.AwaitPause(ctx, m, err); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (c *claim) ask(ctx context.Context, m *redislock.LockManager, j *job, opts []redislock.LockOption) (*redislock.Lock, error) {
 	if c.wait > 0 {
 		opts = append(opts, redislock.WithWaitTimeout(c.wait))
 	}
@@ -122,7 +135,7 @@ exits by itself, lead exits with the same code. If Redis cannot be reached, it k
 			if err := j.parse(cmd, args); err != nil {
 				return err
 			}
-			opts := []redislock.LockOption{j.note(cmd)}
+			var opts []redislock.LockOption
 			if proclaim != "" {
 				opts = append(opts, redislock.WithProclaim(proclaim))
 			}
@@ -139,7 +152,7 @@ exits by itself, lead exits with the same code. If Redis cannot be reached, it k
 							stop(outcome) // do not run it again, even if the lock turns out to have been lost
 						}
 						return nil
-					}, opts...)
+					}, append(opts, j.note(cmd))...)
 					if err != nil {
 						return err
 					}
@@ -160,7 +173,7 @@ exits by itself, lead exits with the same code. If Redis cannot be reached, it k
 // a quorum. Only the first is a conflict, which -E 0 and --quiet may hide.
 func (c *claim) notAcquired(ctx context.Context, m *redislock.LockManager, key string, err error) error {
 	held, taken := as[*redislock.HeldError](err)
-	if !errors.Is(err, redislock.ErrNotAcquired) || !taken && strings.Contains(err.Error(), "restart guard:") {
+	if _, paused := scheduled.Pause(err); paused || !errors.Is(err, redislock.ErrNotAcquired) {
 		return err
 	}
 	if !taken || len(held.Info.Holders) == 0 {

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/redistest"
 	"github.com/stretchr/testify/require"
 )
@@ -90,6 +91,9 @@ func TestReadmeCrontabAndSystemdUnitWork(t *testing.T) {
 		require.Empty(t, p.errOut.String(), "cron would mail it")
 	}
 	require.NoError(t, client.FlushAll(t.Context()).Err())
+	for range 2 { // the line for a scheduler that retries
+		require.Equal(t, "ran\n", start(``).output(0))
+	}
 	require.Equal(t, "ran\n", start(`ExecStart=`).output(0))
 }
 
@@ -139,6 +143,46 @@ func TestDocumentedACLUserWorks(t *testing.T) {
 	require.Equal(t, "finished\n", next.output(0))
 }
 
+func TestLeaderIsShownAsOneWithTheBasicRights(t *testing.T) {
+	_, server, client := serve(t)
+	s := documentedUser(t, server)
+	require.NoError(t, client.Do(t.Context(), "acl", "setuser", "locker", "+scan", "+getrange").Err())
+	s.start(t, "lead", "app:key", "-c", "echo ready; exec sleep 100").line()
+	s.start(t, "lead", "app:key", "true")
+	awaitWaiter(t, client, "app:key")
+	require.Contains(t, s.output(t, 0, "inspect", "app:key"), "exclusive, leader;")
+	top := s.start(t, "--json", "top", "--every", "100ms")
+	eventually(t, func() bool { return strings.Contains(top.line(), `"leader":true`) }, "top shows the leader")
+}
+
+// The containers of a pod share a host name, and may give redislock the same process ID.
+func TestHolderWithThePIDOfAnOuterRunIsWaitedFor(t *testing.T) {
+	host, err := os.Hostname()
+	require.NoError(t, err)
+	t.Setenv(runsVariable, "7-OUTERMOST 1-OUTER")
+	for run, want := range map[string]bool{"1-OUTER": true, "1-NEIGHBOR": false, "": true} { // an earlier release names no run
+		require.Equal(t, want, isOuter(redislock.Party{Host: host, PID: 1, Note: map[string]string{"by": "redislock run", "run": run}}), run)
+	}
+	require.False(t, isOuter(redislock.Party{Host: host, PID: 1}), "it is a service")
+}
+
+func TestDataOfAnApplicationIsNotShownAsAHeldLock(t *testing.T) {
+	s, _, client := serve(t)
+	require.NoError(t, client.HSet(t.Context(), "order:42", "total", 7).Err())
+	require.Contains(t, s.output(t, 0, "inspect", "order:42"), "application's data")
+}
+
+func TestQuestionOfBreakIsJSONToo(t *testing.T) {
+	s, _, _ := serve(t)
+	s.start(t, "run", "key", "-c", "echo ready; exec sleep 100").line()
+	p := s.start(t, "--json", "break", "key")
+	p.output(codeNotAcquired)
+	require.Contains(t, p.errOut.String(), "[y/N]")
+	for line := range strings.Lines(p.errOut.String()) {
+		require.True(t, json.Valid([]byte(line)), line)
+	}
+}
+
 func TestItWorksInStrictFIPSMode(t *testing.T) {
 	s, _, _ := serve(t)
 	p := s.script(t, `export GODEBUG=fips140=only; $REDISLOCK doctor >/dev/null && $REDISLOCK run "$0" $REDISLOCK ls`, strings.Repeat("k", 300))
@@ -150,7 +194,9 @@ func TestManualPagesAreWritten(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "man1")
 	code, text := here(nil, "man", dir)
 	require.Zero(t, code, text)
-	for name, part := range map[string]string{"redislock.1": "the lock was lost", "redislock-run.1": "conflict-exit-code"} {
+	for name, part := range map[string]string{
+		"redislock.1": "the lock was lost", "redislock-run.1": "--wait\\fP=DURATION", "redislock-lead.1": "--grace\\fP=DURATION", "redislock-ls.1": ".SH ENVIRONMENT",
+	} {
 		page, err := os.ReadFile(filepath.Join(dir, name))
 		require.NoError(t, err)
 		require.Contains(t, string(page), part)

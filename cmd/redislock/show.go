@@ -85,23 +85,26 @@ func (a *app) inspectCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				a.show(info, a.proclaimed(ctx, m, key))
+				s := survey.StateOf(info)
+				s.Leader, s.Proclaim = leaderOf(ctx, m, key, info)
+				s.PausedFor = max(s.PausedFor, a.pauseLeft(ctx).Seconds())
+				a.showWith(info, s)
 				return nil
 			})
 		},
 	}
 }
 
-// proclaimed returns the value that the key's leader has proclaimed, if any.
-func (a *app) proclaimed(ctx context.Context, m *redislock.LockManager, key string) string {
-	if a.server.quorum {
-		return "" // a quorum does not record it
+// leaderOf reports whether the key's holder is a leader, and returns the value that it has proclaimed, if any.
+func leaderOf(ctx context.Context, m *redislock.LockManager, key string, info redislock.Info) (leads bool, proclaimed string) {
+	if len(info.Holders) != 1 {
+		return false, ""
 	}
 	leader, err := m.Leader(ctx, key)
-	if err != nil {
-		return "" // no leader, or no permission to read it; the rest is still worth showing
+	if err != nil { // no leader, a quorum, or no permission to read its record
+		return info.Holders[0].Note["redislock"] == "leader", ""
 	}
-	return leader.Value
+	return true, leader.Value
 }
 
 func (a *app) watchCommand() *cobra.Command {
@@ -131,7 +134,7 @@ func (a *app) watch(ctx context.Context, m *redislock.LockManager, key string, e
 	if err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
-	a.show(info, "")
+	a.show(info)
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
 	for last, failing := whoIsThere(info), false; a.out.failure() == nil; failing = err != nil {

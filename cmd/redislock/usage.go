@@ -43,7 +43,9 @@ var elsewhere = map[string]string{
 	"--sni":      "the host in the URL is sent as the server's name",
 	"-e":         "locks are exclusive unless you pass --shared",
 	"-E":         "only run and try take -E",
-	"-o":         "the command inherits no descriptor of the lock",
+	"-o":         "for JSON, use --json; unlike flock, redislock has no descriptor to close",
+	"--output":   "for JSON, use --json",
+	"--format":   "for JSON, use --json",
 	"-F":         "redislock has to keep running, to renew the lock",
 }
 
@@ -71,6 +73,8 @@ func flagError(cmd *cobra.Command, err error) error {
 	}
 	if e, ok := as[*pflag.InvalidValueError](err); ok {
 		switch flag := e.GetFlag(); {
+		case errors.Is(err, errTryWaits):
+			return usage("%w", errTryWaits)
 		case errors.Is(err, errDuration):
 			return usage("--%s %w", flag.Name, errDuration)
 		case errors.Is(err, errInterval):

@@ -55,6 +55,9 @@ func TestCommandLineParsing(t *testing.T) {
 		{"help run", 0, "--min-hold"},
 		{"--help run", 0, "--min-hold"},
 		{"completion bash", 0, "bash completion"},
+		{"__complete inspect ''", 0, ":4\n"}, // no files
+		{"__complete run ''", 0, ":4\n"},
+		{"__complete run key ''", 0, ":0\n"},
 
 		{"run -n taken echo ran", codeNotAcquired, "taken"},
 		{"run --nonblock taken echo ran", codeNotAcquired, "taken"},
@@ -86,6 +89,9 @@ func TestCommandLineParsing(t *testing.T) {
 		{"run key --wait", codeUsage, "needs a value"},
 		{"run -E 256 key echo ran", codeUsage, "0 to 255"},
 		{"lead -E 0 key echo ran", codeUsage, "only run and try"},
+		{"try --wait 5 key echo ran", codeUsage, "use run --wait"},
+		{"try key --wait 5 -- echo ran", codeUsage, "use run --wait"},
+		{"ls -o json", codeUsage, "--json"},
 		{"ls -p 7001", codeUsage, "--url HOST:PORT"},
 		{"ls -a x", codeUsage, "REDISCLI_AUTH"},
 		{"ls --user x", codeUsage, "USER@HOST"},

@@ -64,9 +64,8 @@ func (w *waiting) follow(parent context.Context, m *redislock.LockManager) (cont
 	}
 }
 
-// look asks again, a few times, while the holder has no name: it writes that only after it has got the lock.
+// look asks a few times, because a holder writes its name and its note only after it has got the lock.
 func (w *waiting) look(ctx context.Context, m *redislock.LockManager) error {
-	host, _ := os.Hostname()
 	told := !isTerminal(w.app.errOut)
 	for _, pause := range []time.Duration{100 * time.Millisecond, time.Second, 5 * time.Second} {
 		select {
@@ -78,20 +77,15 @@ func (w *waiting) look(ctx context.Context, m *redislock.LockManager) error {
 		if !w.waits.Load() {
 			return nil
 		}
-		named := err == nil
 		for _, p := range info.Holders {
-			if p.Host == host && insideOf(p.PID) && !(w.permits && p.Mode == redislock.Permits && info.Limit > 1) {
+			if isOuter(p) && !(w.permits && p.Mode == redislock.Permits && info.Limit > 1) {
 				return &exit{code: codeNotAcquired, err: fmt.Errorf(
 					"%s is held by the redislock (pid %d) that started this one, which would wait for ever: take the lock only once", quoted(info.Key), p.PID)}
 			}
-			named = named && (p.Foreign || p.PID != 0)
 		}
 		if !told && err == nil && !info.Free {
 			told = true
 			w.app.notice("waiting for %s: %s", quoted(info.Key), heldBy(info))
-		}
-		if named && told {
-			return nil
 		}
 	}
 	return nil
