@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/types"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -19,7 +20,7 @@ var messages = map[string]string{
 	"server.Attempt": "is part of a backend's request",
 	"server.Hedge":   "is shared by the copies of one request",
 	"server.Replies": "lasts for the replies to one batch",
-	"inspect.Call":   "is filled in before it is sent",
+	"calls.Call":     "is filled in before it is sent",
 	"inspect.Info":   "is an answer",
 	"inspect.Party":  "is part of an answer",
 	"quorum.Count":   "is part of one vote",
@@ -34,12 +35,13 @@ var exceptions = map[string]string{
 	"redlock.retry creates a timer that takes the mutex": "it leaves by ExitAndSend, as Close may have stopped the senders",
 }
 
-// The library keeps four rules, so that a reader can tell who may change what:
+// The library keeps five rules, so that a reader can tell who may change what:
 //
 //  1. No package assigns a variable of another package, or a field of its long-lived state.
 //  2. Options do not change after parsing.
 //  3. There is no init function.
 //  4. Only the package base creates timers that take the mutex.
+//  5. Only pipeline/exchange.go gives commands to go-redis, apart from those of a subscription.
 //
 // The test sees assignments, delete and clear. It does not follow the address of a field, or a copy of a map or slice.
 func TestLibraryKeepsItsRules(t *testing.T) {
@@ -71,6 +73,17 @@ func TestRulesFindWhatBreaksThem(t *testing.T) {
 		func (l *Lease) own() { l.N++ }
 		func (l *Lease) amend() { l.Opts.N = 1 }
 		func option(o *Options) { o.N = 1 }`))
+	p.add(t, module+"/redis", p.parse(t, "redis.go", `package redis
+		type Client struct{}
+		type StringCmd struct{}
+		func (c *Client) Get() *StringCmd { return nil }
+		func (c *Client) Pipeline() {}
+		func (c *Client) Options() {}`))
+	p.add(t, module+"/internal/leader", p.parse(t, "leader.go", `package leader
+		import "`+module+`/redis"
+		func read(c *redis.Client) { c.Get() }
+		func batch(c *redis.Client) { c.Pipeline() }
+		func look(c *redis.Client) { c.Options() }`))
 	p.add(t, module+"/internal/queue", p.parse(t, "queue.go", `package queue
 		import ("time"; "`+module+`/internal/base"; "`+module+`/internal/lock")
 		type ticket struct{ *lock.Lease; mu base.Monitor }
@@ -86,6 +99,8 @@ func TestRulesFindWhatBreaksThem(t *testing.T) {
 		func harmless(c chan int) { time.AfterFunc(0, func() { close(c) }) }`))
 	require.ElementsMatch(t, []string{
 		"lock.amend changes options: lock.Options.N",
+		"leader.read gives a command to go-redis",
+		"leader.batch gives a command to go-redis",
 		"queue.init is an init function",
 		"queue.init assigns lock.Hook",
 		"queue.embedded assigns lock.Lease.N",
@@ -127,6 +142,9 @@ func (p *program) findings() map[string]string {
 						report(n, p.judge(d.pkg, n.Args[0], true))
 					}
 				case *types.Func:
+					if sendsCommands(f) && !strings.HasSuffix(p.files.Position(n.Pos()).Filename, "pipeline/exchange.go") {
+						report(n, "gives a command to go-redis")
+					}
 					if f.FullName() == "time.AfterFunc" && d.pkg.Name() != "base" && p.mayLock(n.Args[1], make(map[*types.Func]bool)) {
 						report(n, "creates a timer that takes the mutex")
 					}
@@ -135,6 +153,16 @@ func (p *program) findings() map[string]string {
 		}
 	}
 	return found
+}
+
+// sendsCommands reports whether f is a method of go-redis that sends a command or makes a pipeline.
+func sendsCommands(f *types.Func) bool {
+	signature := f.Signature()
+	if f.Pkg() == nil || f.Pkg().Name() != "redis" || signature.Recv() == nil {
+		return false
+	}
+	returnsCommand := signature.Results().Len() > 0 && strings.HasSuffix(signature.Results().At(0).Type().String(), "Cmd")
+	return returnsCommand || regexp.MustCompile(`Process$|Pipelined?$|^Watch$|^Conn$|^Exec$`).MatchString(f.Name())
 }
 
 // judge returns which rule pkg breaks by changing target, or its elements, or "".

@@ -44,7 +44,7 @@ type visit struct {
 }
 
 // unguarded has the types whose fields other goroutines change without the manager's mutex. None refers to a lease.
-var unguarded = map[string]bool{"base.Base": true, "lock.eventQueue": true, "inspect.Call": true, "pipeline.stamp": true, "pipeline.Command": true}
+var unguarded = map[string]bool{"base.Base": true, "lock.eventQueue": true, "pipeline.stamp": true, "pipeline.Command": true}
 
 func (w *walk) value(v reflect.Value, path string) {
 	switch v.Kind() {

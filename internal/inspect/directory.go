@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
@@ -87,8 +88,8 @@ func (ins *Inspector) Register(ttl time.Duration, now time.Time) {
 	}
 	lifetime = max(lifetime, ttl+firstEntryTTL) // keeps a dead holder's name for as long as its key is taken
 	dir.refreshAt, dir.expires = now.Add(refreshIn), now.Add(lifetime)
-	for _, r := range ins.Runners() {
-		r.Send(&Call{
+	for _, s := range ins.senders {
+		s.Send(&calls.Call{
 			Args: []any{"set", protocol.ManagerOf(ins.base.ID), ins.Identity().Encode(), "px", lifetime.Milliseconds()},
 			Done: func(_ any, err error) {
 				if err != nil && !protocol.IsErrorReply(err) {
@@ -153,7 +154,7 @@ func (ins *Inspector) resolveOne(id string, done func()) {
 			done()
 		}
 	}
-	if len(ins.runners) > 1 || ins.runners[0].cluster != nil { // an unrelated server that hangs must not delay the caller
+	if len(ins.senders) > 1 || ins.senders[0].IsCluster() { // an unrelated server that hangs must not delay the caller
 		timeout = ins.base.Mu.After(lookupTimeout, func() {
 			if !ins.IsCached(id, time.Now()) {
 				ins.store(id, entry{retryAt: time.Now().Add(negativeCacheTTL)})
@@ -166,10 +167,9 @@ func (ins *Inspector) resolveOne(id string, done func()) {
 
 // lookUp reads a manager's directory entry. If the entry is missing, it retries once after a delay.
 func (ins *Inspector) lookUp(id string, retryDelay time.Duration, done func()) {
-	runners := ins.Runners()
-	pending, found := len(runners), false
-	for _, r := range runners {
-		r.Send(&Call{Args: []any{"get", protocol.ManagerOf(id)}, Done: func(reply any, _ error) {
+	pending, found := len(ins.senders), false
+	for _, s := range ins.senders {
+		s.Send(&calls.Call{Args: []any{"get", protocol.ManagerOf(id)}, Waiter: calls.Caller, Timeout: calls.QueryTimeout, Done: func(reply any, _ error) {
 			pending--
 			if found {
 				return
@@ -182,7 +182,7 @@ func (ins *Inspector) lookUp(id string, retryDelay time.Duration, done func()) {
 				ins.store(id, entry{identity: identity})
 				done()
 			case pending > 0:
-			case retryDelay > 0 && !ins.isClosed():
+			case retryDelay > 0 && !ins.base.Closed():
 				ins.base.Mu.After(retryDelay, func() {
 					ins.lookUp(id, 0, done)
 				})

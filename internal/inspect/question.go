@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/mode"
 	"github.com/redislock/redislock/internal/ownvalue"
@@ -21,7 +22,7 @@ type query struct {
 	inspector      *Inspector
 	key            string
 	withQueue      bool // whether to list the waiters
-	calls          []*Call
+	calls          []*calls.Call
 	answers        []protocol.LockState // by server
 	failures       []error              // by server; errs.ErrNoAnswer: not answered yet
 	decided        bool
@@ -35,11 +36,17 @@ type queryKey struct {
 }
 
 // Query fetches the state of a key and passes it to callback, with the mutex held. Concurrent callers share the answer.
-// callback may be called before Query returns.
-func (ins *Inspector) Query(key string, withQueue bool, callback func(Info, error)) {
+// callback may be called before Query returns. lastFailure tells a caller that stops waiting why there is no answer yet.
+func (ins *Inspector) Query(key string, withQueue bool, callback func(Info, error)) (lastFailure func() error) {
 	q := ins.findOrCreateQuery(key, withQueue)
 	q.infoCallbacks = append(q.infoCallbacks, callback)
 	q.send()
+	return func() (err error) {
+		for _, c := range q.calls {
+			err = cmp.Or(err, c.Failure())
+		}
+		return err
+	}
 }
 
 // QueryState is like Query, but passes the state as Redis reports it, without identities or the list of waiters.
@@ -52,13 +59,12 @@ func (ins *Inspector) QueryState(key string, callback func(protocol.LockState, e
 // findOrCreateQuery returns the unsent query about a key, or a new one.
 func (ins *Inspector) findOrCreateQuery(key string, withQueue bool) *query {
 	name := queryKey{key, withQueue}
-	if q := ins.queries[name]; q != nil && !slices.ContainsFunc(q.calls, func(c *Call) bool { return c.sent }) {
+	if q := ins.queries[name]; q != nil && !slices.ContainsFunc(q.calls, func(c *calls.Call) bool { return !c.Sent().IsZero() }) {
 		return q
 	}
-	runners := ins.Runners()
 	q := &query{
 		inspector: ins, key: key, withQueue: withQueue,
-		answers: make([]protocol.LockState, len(runners)), failures: slices.Repeat([]error{errs.ErrNoAnswer}, len(runners)),
+		answers: make([]protocol.LockState, len(ins.senders)), failures: slices.Repeat([]error{errs.ErrNoAnswer}, len(ins.senders)),
 	}
 	if ins.queries == nil {
 		ins.queries = make(map[queryKey]*query)
@@ -72,12 +78,12 @@ func (q *query) send() {
 	if q.calls != nil {
 		return
 	}
-	runners, names := q.inspector.Runners(), ""
+	senders, names := q.inspector.senders, ""
 	if q.withQueue {
 		names = "queue"
 	}
-	for i := range runners {
-		c := Script("inspect.lua", []any{q.key, protocol.QueueOf(q.key), protocol.AboutOf(q.key), protocol.KeysOf(q.key).Sharers, protocol.DescriptionOf(q.key, "")}, names)
+	for i := range senders {
+		c := calls.Script("inspect.lua", []any{q.key, protocol.QueueOf(q.key), protocol.AboutOf(q.key), protocol.KeysOf(q.key).Sharers, protocol.DescriptionOf(q.key, "")}, names)
 		c.Done = func(reply any, err error) {
 			if err == nil {
 				q.answers[i], err = protocol.DecodeLockState(reply)
@@ -85,10 +91,10 @@ func (q *query) send() {
 			q.failures[i] = err
 			q.evaluate()
 		}
-		q.calls = append(q.calls, c)
+		q.calls = append(q.calls, c.For(calls.Caller, calls.QueryTimeout))
 	}
-	for i, r := range runners {
-		r.Send(q.calls[i])
+	for i, s := range senders {
+		s.Send(q.calls[i])
 	}
 }
 
@@ -267,7 +273,7 @@ func (ins *Inspector) DescribeSharers(info Info, callback func(Info)) {
 	for _, p := range info.Holders {
 		args = append(args, protocol.DescriptionOf(info.Key, p.ID))
 	}
-	ins.runners[0].Send(&Call{Args: args, Done: func(reply any, _ error) { // a quorum has no sharers
+	ins.senders[0].Send(&calls.Call{Args: args, Waiter: calls.Caller, Timeout: calls.QueryTimeout, Done: func(reply any, _ error) { // a quorum has no sharers
 		texts, _ := reply.([]any)
 		info.Holders = slices.Clone(info.Holders) // concurrent callers share the slice
 		for i := range min(len(texts), len(info.Holders)) {

@@ -8,7 +8,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/base"
-	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/pubsub"
 )
@@ -185,13 +184,10 @@ func (s Settings) logOnce(text string, err error) {
 	s.Log.Info("redislock: "+text+": "+s.Consequence, "error", err)
 }
 
-// callTimeoutPolicy abandons a call that the client does not time out.
-var callTimeoutPolicy = pipeline.Policy{Timeout: pipeline.CallTimeout}
-
 // fetchDatabase asks the server which database the keys are in. It reports whether the channel names have changed, in
 // which case they must be subscribed to again.
 func (e *Events[L]) fetchDatabase(ctx context.Context) (renamed bool, err error) {
-	db, err := pipeline.Call(context.Background(), callTimeoutPolicy, func(context.Context) (int, error) { return DatabaseOf(ctx, e.client) })
+	db, err := e.settings.databaseOf(ctx, e.client)
 	if err != nil {
 		return false, err
 	}
@@ -222,9 +218,6 @@ func (e *Events[L]) Check(conn *redis.PubSub) (useful, resubscribe bool) {
 	if e.settings.Opportunistic {
 		return true, renamed
 	}
-	_, err := pipeline.Call(context.Background(), callTimeoutPolicy, func(context.Context) (any, error) {
-		return nil, e.settings.configure(e.settings.Quit, e.client)
-	})
-	e.recordConfigResult(conn, err)
+	e.recordConfigResult(conn, e.settings.configure(e.settings.Quit, e.client))
 	return true, renamed
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/base"
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
@@ -33,23 +34,31 @@ type Settings struct {
 // FreeingEvents is the set of events after which a key may be free.
 var FreeingEvents = map[string]bool{"expired": true, "del": true, "evicted": true, "rename_from": true, "move_from": true}
 
-// eventsTimeout bounds the time to read and set a server's flags.
-const eventsTimeout = 5 * time.Second
+// ask sends a command to a server, apart from other calls: a proxy may close the connection at a command that it does
+// not know. It is called without the mutex.
+func (s Settings) ask(ctx context.Context, server redis.UniversalClient, args ...any) (any, error) {
+	return calls.NewSender(s.Base, server, nil).Do(ctx, calls.Command(args...).For(calls.Nobody, calls.QueryTimeout))
+}
 
 // configure adds the flags that the manager needs to those of the server, if it is allowed to. An error means that
 // events may be off.
 //
 // Invariant: no flag that is on is switched off.
 func (s Settings) configure(ctx context.Context, server redis.UniversalClient) error {
-	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
-	defer cancel()
-	server = pipeline.WithTimeout(server, pipeline.ReplyTimeout, 0)
 	const name = "notify-keyspace-events"
-	values, err := server.ConfigGet(ctx, name).Result()
+	reply, err := s.ask(ctx, server, "config", "get", name)
 	if err != nil {
 		return fmt.Errorf("CONFIG GET %s: %w", name, err)
 	}
-	have := values[name]
+	var have string
+	switch values := reply.(type) {
+	case map[any]any: // RESP3
+		have, _ = values[name].(string)
+	case []any:
+		if len(values) == 2 {
+			have, _ = values[1].(string)
+		}
+	}
 	missing := MissingFlags(have)
 	switch {
 	case missing == "":
@@ -61,10 +70,10 @@ func (s Settings) configure(ctx context.Context, server redis.UniversalClient) e
 		return fmt.Errorf("%s is %q, without %q, and is left alone: "+
 			"\"n\" may be on as well, which Redis does not show beside \"A\"", name, have, missing)
 	}
-	if err := server.ConfigSet(ctx, name, have+missing).Err(); err != nil {
+	if _, err := s.ask(ctx, server, "config", "set", name, have+missing); err != nil {
 		return fmt.Errorf("CONFIG SET %s: %w", name, err)
 	}
-	address := serverAddress(ctx, server)
+	address := s.serverAddress(ctx, server)
 	s.Alert(slog.LevelInfo, address, "keyspace events switched on: set "+name+" on the server to prevent that, or use KeyspacePassive",
 		"server", address, "before", have, "after", have+missing)
 	return nil
@@ -72,22 +81,23 @@ func (s Settings) configure(ctx context.Context, server redis.UniversalClient) e
 
 // serverAddress returns a server's address for the log. It asks the server if the client is a Sentinel client, which
 // has no address, or is wrapped in another type.
-func serverAddress(ctx context.Context, client redis.UniversalClient) string {
+func (s Settings) serverAddress(ctx context.Context, client redis.UniversalClient) string {
 	if c, ok := client.(interface{ Options() *redis.Options }); ok && c.Options().Addr != protocol.SentinelAddr {
 		return c.Options().Addr
 	}
-	if addr, err := clientInfo(ctx, client, "laddr"); err == nil {
+	if addr, err := s.clientInfo(ctx, client, "laddr"); err == nil {
 		return addr
 	}
 	return fmt.Sprintf("of a %T", client)
 }
 
 // clientInfo returns a field of CLIENT INFO.
-func clientInfo(ctx context.Context, client redis.UniversalClient, name string) (string, error) {
-	info, err := pipeline.WithTimeout(client, pipeline.ReplyTimeout, 0).Do(ctx, "client", "info").Text()
+func (s Settings) clientInfo(ctx context.Context, client redis.UniversalClient, name string) (string, error) {
+	reply, err := s.ask(ctx, client, "client", "info")
 	if err != nil {
 		return "", err
 	}
+	info, _ := reply.(string)
 	for _, field := range strings.Fields(info) {
 		if value, ok := strings.CutPrefix(field, name+"="); ok {
 			return value, nil
@@ -96,13 +106,11 @@ func clientInfo(ctx context.Context, client redis.UniversalClient, name string) 
 	return "", fmt.Errorf("CLIENT INFO has no field %s", name)
 }
 
-// DatabaseOf returns the number of a client's database, which is part of the names of event channels. It asks the
+// databaseOf returns the number of a client's database, which is part of the names of event channels. It asks the
 // server, because the client's options are wrong if a connection switches databases during setup, and unavailable if
 // the client is wrapped in another type.
-func DatabaseOf(ctx context.Context, client redis.UniversalClient) (int, error) {
-	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
-	defer cancel()
-	number, err := clientInfo(ctx, client, "db")
+func (s Settings) databaseOf(ctx context.Context, client redis.UniversalClient) (int, error) {
+	number, err := s.clientInfo(ctx, client, "db")
 	if err == nil {
 		return strconv.Atoi(number)
 	}
@@ -121,7 +129,7 @@ func (s Settings) Require(ctx context.Context, server redis.UniversalClient) err
 		if err := s.configure(ctx, server); err != nil {
 			return err
 		}
-		_, err := DatabaseOf(ctx, server)
+		_, err := s.databaseOf(ctx, server)
 		return err
 	})
 }
@@ -140,10 +148,9 @@ func (s Settings) RequireOfAll(masters func(context.Context) ([]redis.UniversalC
 	})
 }
 
-// withRequireTimeout calls f, and returns within requireTimeout. After that, f runs on until the client times out, and
-// starts nothing new because its context has ended.
+// withRequireTimeout calls f, and returns within requireTimeout.
 func withRequireTimeout(ctx context.Context, f func(ctx context.Context) error) error {
-	_, err := pipeline.Call(ctx, pipeline.Policy{Timeout: requireTimeout}, func(ctx context.Context) (any, error) { return nil, f(ctx) })
+	_, err := pipeline.Within(ctx, requireTimeout, func(ctx context.Context) (any, error) { return nil, f(ctx) })
 	if errors.Is(err, errs.ErrNoAnswer) {
 		return fmt.Errorf("keyspace events: %w", err)
 	}

@@ -9,8 +9,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
@@ -32,8 +31,8 @@ type record interface {
 }
 
 // New returns elections that keep a record of who leads beside each key.
-func New(table *lock.Table, client redis.UniversalClient, inspector *inspect.Inspector) *Elections {
-	return &Elections{table, &redisRecord{table, client, inspector}}
+func New(table *lock.Table, sender *calls.Sender, inspector *inspect.Inspector) *Elections {
+	return &Elections{table, &redisRecord{table, sender, inspector}}
 }
 
 // WithoutRecord returns elections whose leaders nobody can look up.

@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
@@ -33,7 +31,7 @@ func (noRecord) read(context.Context, string, string) (observation, error) {
 // redisRecord is the leader record that is stored beside the key.
 type redisRecord struct {
 	*lock.Table
-	client    redis.UniversalClient
+	sender    *calls.Sender
 	inspector *inspect.Inspector
 }
 
@@ -46,12 +44,9 @@ func (r *redisRecord) subscribe(key string) (changes <-chan struct{}, stop func(
 // recordFields are the fields of the record that leader.lua returns, in this order.
 var recordFields = []any{"id", "since", "token", "owner", "host", "pid", "proclaim"}
 
-// run runs a script on a lock's key and its record.
-func (r *redisRecord) run(ctx context.Context, script, key string, args ...any) (any, error) {
-	client, known := pipeline.WithTimeout(r.client, pipeline.ReplyTimeout, 0), true
-	return pipeline.Script(&known, func(known bool) (any, error) {
-		return client.Do(ctx, slices.Concat(protocol.Eval(script, known), []any{2, key, protocol.AboutOf(key)}, args)...).Result()
-	})
+// recordScript returns the call of a script on a lock's key and its record.
+func recordScript(name, key string, args ...any) *calls.Call {
+	return calls.Script(name, []any{key, protocol.AboutOf(key)}, args...)
 }
 
 // read asks Redis who leads.
@@ -62,18 +57,15 @@ func (r *redisRecord) read(ctx context.Context, verb, key string) (observation, 
 	if r.Serving.Err() != nil {
 		return observation{}, errs.ErrClosed
 	}
-	name := r.KeyOf(key)
-	policy := pipeline.Policy{Resend: r.client, RetryTransientFor: lock.TryTimeout, Timeout: lock.TryTimeout}
-	reply, failure := pipeline.Call(ctx, policy, func(ctx context.Context) ([]any, error) {
-		return redis.NewCmdResult(r.run(ctx, "leader.lua", name, recordFields...)).Slice()
-	})
-	if protocol.Classify(failure) == protocol.Empty {
+	reply, err := r.sender.Do(ctx, recordScript("leader.lua", r.KeyOf(key), recordFields...).For(calls.Caller, calls.QueryTimeout))
+	if protocol.Classify(err) == protocol.Empty {
 		return observation{}, nil
 	}
-	if failure != nil {
-		return observation{}, protocol.RedactArgs(failure)
+	if err != nil {
+		return observation{}, err
 	}
-	return decodeLeader(reply)
+	parts, _ := reply.([]any)
+	return decodeLeader(parts)
 }
 
 // decodeLeader decodes the reply of leader.lua.
@@ -156,12 +148,9 @@ func (r *redisRecord) proclaim(l *lock.Lock, released <-chan struct{}) {
 const recordLifetimeInTTLs = 3
 
 func (r *redisRecord) putRecord(l *lock.Lock, by protocol.Identity, led time.Duration) error {
-	ctx, cancel := context.WithTimeout(context.Background(), pipeline.ReplyTimeout)
-	defer cancel()
-	value := l.View().Value
-	_, err := pipeline.Call(context.Background(), pipeline.Policy{Timeout: pipeline.CallTimeout}, func(context.Context) (any, error) {
-		return r.run(ctx, "proclaim.lua", l.Key, value, ownvalue.ID(value), recordLifetimeInTTLs*l.TTL.Milliseconds(), led.Milliseconds(),
-			"token", l.View().Token, "owner", by.Owner, "host", by.Host, "pid", by.PID, "proclaim", l.Options.Proclaim)
-	})
-	return protocol.RedactArgs(err)
+	held := l.View()
+	c := recordScript("proclaim.lua", l.Key, held.Value, ownvalue.ID(held.Value), recordLifetimeInTTLs*l.TTL.Milliseconds(), led.Milliseconds(),
+		"token", held.Token, "owner", by.Owner, "host", by.Host, "pid", by.PID, "proclaim", l.Options.Proclaim)
+	_, err := r.sender.Do(context.Background(), c.For(calls.Lease, calls.QueryTimeout))
+	return err
 }

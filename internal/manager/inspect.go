@@ -2,13 +2,13 @@ package manager
 
 import (
 	"context"
+	"slices"
 	"time"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
-	"github.com/redislock/redislock/internal/notify"
-	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/server"
 )
 
@@ -30,63 +30,57 @@ type inspectResult struct {
 	err  error
 }
 
-// inspect fetches the state of each key and, if queue is set, its waiters. It retries after transient errors.
+// inspect fetches the state of each key and, if queue is set, its waiters.
 func (m *Manager) inspect(ctx context.Context, queue bool, keys ...string) []inspectResult {
-	type answer struct {
-		i int
-		inspectResult
+	if len(keys) == 0 {
+		return nil
 	}
-	answers := make(chan answer, len(keys)) // buffered for answers that arrive after inspect has returned
-	all, pending := make([]inspectResult, len(keys)), make(map[int]bool)
+	if ctx.Err() != nil {
+		return slices.Repeat([]inspectResult{{err: errs.FromContext(ctx, nil)}}, len(keys))
+	}
+	all, done := make([]inspectResult, len(keys)), make(chan struct{})
+	pending := make(map[int]func() error) // for each key without an answer, a function that returns its last failure
+	inspector := &m.notifier.Inspector
+	m.Mu.Lock()
 	for i := range keys {
-		pending[i] = true
+		pending[i] = nil
 	}
-	inFlight := 0 // the number of requests in flight
-	ask := func() {
-		m.Mu.Lock()
-		defer m.Exit()
-		inFlight = len(pending)
-		for i, key := range keys {
-			if pending[i] {
-				inspector := &m.notifier.Inspector
-				inspector.Query(key, queue, func(info inspect.Info, err error) {
-					inspector.DescribeSharers(info, func(info inspect.Info) { answers <- answer{i, inspectResult{info, err}} })
-				})
-			}
+	for i, key := range keys {
+		lastFailure := inspector.Query(key, queue, func(info inspect.Info, err error) {
+			inspector.DescribeSharers(info, func(info inspect.Info) {
+				all[i] = inspectResult{info, err}
+				delete(pending, i)
+				if len(pending) == 0 {
+					close(done)
+				}
+			})
+		})
+		if _, unanswered := pending[i]; unanswered {
+			pending[i] = lastFailure
 		}
 	}
-	if ctx.Err() == nil {
-		ask()
+	m.Exit()
+
+	timeout := time.NewTimer(calls.QueryTimeout) // a query may take several calls
+	defer timeout.Stop()
+	failure := func(error) error { return errs.ErrClosed }
+	select {
+	case <-done:
+		return all
+	case <-m.Quit.Done():
+	case <-ctx.Done():
+		failure = func(last error) error { return errs.FromContext(ctx, last) }
+	case <-timeout.C:
+		failure = func(last error) error { return server.TimeoutError(calls.QueryTimeout, last) }
 	}
-	timer := time.NewTimer(notify.InspectTimeout)
-	defer timer.Stop()
-	var retry <-chan time.Time
-	for rounds := 0; len(pending) > 0; {
-		var failure func(last error) error
-		select {
-		case a := <-answers:
-			if all[a.i] = a.inspectResult; !pipeline.IsTransient(a.err) {
-				delete(pending, a.i)
-			}
-			if inFlight--; inFlight == 0 && len(pending) > 0 {
-				retry = time.After(pipeline.Backoff(rounds))
-			}
-			continue
-		case <-retry:
-			rounds++
-			ask()
-			continue
-		case <-ctx.Done():
-			failure = func(last error) error { return errs.FromContext(ctx, last) }
-		case <-m.Quit.Done():
-			failure = func(error) error { return errs.ErrClosed }
-		case <-timer.C:
-			failure = func(last error) error { return server.TimeoutError(notify.InspectTimeout, last) }
-		}
-		for i := range pending {
-			all[i].err = failure(all[i].err)
-		}
-		break
+	m.Mu.Lock()
+	results, unanswered := slices.Clone(all), make(map[int]error)
+	for i, lastFailure := range pending {
+		unanswered[i] = lastFailure()
 	}
-	return all
+	m.Mu.Unlock()
+	for i, last := range unanswered { // without the mutex, as ctx may be of a user's type
+		results[i].err = failure(last)
+	}
+	return results
 }

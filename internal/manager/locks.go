@@ -7,16 +7,18 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
-	"github.com/redislock/redislock/internal/notify"
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/server"
 )
 
 const (
@@ -55,16 +57,15 @@ type listing struct {
 
 // scanAll scans every server for keys that match the pattern.
 func (w *listing) scanAll(pattern string) {
-	policy := pipeline.Policy{Timeout: pipeline.CallTimeout, JoinedBy: &w.m.Base}
-	servers, err := pipeline.Call(w.ctx, policy, w.m.backend.Masters)
+	servers, err := w.masters()
 	if err != nil {
 		w.fail("", err)
 		return
 	}
 	for i, server := range servers {
-		policy.Resend, policy.RetryTransientFor = server, notify.InspectTimeout
-		for cursor, first := uint64(0), true; first || cursor != 0; first = false {
-			page, err := pipeline.Call(w.ctx, policy, func(ctx context.Context) (scanPage, error) { return scan(ctx, server, cursor, pattern) })
+		sender := calls.NewSender(&w.m.Base, server, nil)
+		for cursor, first := "0", true; first || cursor != "0"; first = false {
+			page, err := w.scan(sender, cursor, pattern)
 			if err != nil {
 				if !w.fail("", fmt.Errorf("server %d of %d: %w", i+1, len(servers), err)) {
 					return
@@ -77,6 +78,18 @@ func (w *listing) scanAll(pattern string) {
 			cursor = page.next
 		}
 	}
+}
+
+// masters returns the clients of the servers to scan.
+func (w *listing) masters() ([]redis.UniversalClient, error) {
+	ctx, cancel := context.WithCancel(w.ctx)
+	defer cancel()
+	defer context.AfterFunc(w.m.Quit, cancel)()
+	servers, err := pipeline.Within(ctx, calls.DefaultTimeout, w.m.backend.Masters)
+	if w.m.Quit.Err() != nil {
+		return nil, errs.ErrClosed
+	}
+	return servers, err
 }
 
 // yieldLocks yields the keys that are taken and were not yielded before. It reports whether to continue.
@@ -123,40 +136,43 @@ func (w *listing) fail(key string, err error) bool {
 // A scanPage is the result of one SCAN.
 type scanPage struct {
 	keys []string // the keys that may be locks
-	next uint64   // the next cursor; 0 at the end
+	next string   // the next cursor; "0" at the end
 }
 
-func scan(ctx context.Context, server redis.UniversalClient, cursor uint64, pattern string) (page scanPage, err error) {
-	server = pipeline.WithTimeout(server, pipeline.ReplyTimeout, 0)
-	keys, next, err := server.ScanType(ctx, cursor, pattern, scanCount, "string").Result()
+// scan reads one page of a server's keys.
+func (w *listing) scan(sender *calls.Sender, cursor, pattern string) (page scanPage, err error) {
+	began := time.Now()
+	call := func(args ...any) *calls.Call { return &calls.Call{Args: args, Waiter: calls.Caller, Began: began} }
+	reply, err := sender.Do(w.ctx, call("scan", cursor, "match", pattern, "count", scanCount, "type", "string"))
 	if protocol.MayBeProxyError(err) { // a proxy may not know TYPE
-		keys, next, err = server.Scan(ctx, cursor, pattern, scanCount).Result()
+		reply, err = sender.Do(w.ctx, call("scan", cursor, "match", pattern, "count", scanCount))
 	}
 	if err != nil {
-		return page, protocol.RedactArgs(err)
-	}
-	keys = slices.DeleteFunc(keys, func(key string) bool { return strings.HasPrefix(key, protocol.Reserved) })
-	page.next = next
-	if len(keys) == 0 {
-		return page, nil
-	}
-	pipe := server.Pipeline()
-	values := make([]*redis.StringCmd, len(keys))
-	for i, key := range keys {
-		values[i] = pipe.GetRange(ctx, key, 0, maxValueLen)
-	}
-	if _, err := pipe.Exec(ctx); err != nil && !protocol.IsErrorReply(err) {
 		return page, err
 	}
-	for i, key := range keys {
-		switch err := values[i].Err(); {
-		case protocol.IsForbidden(err, "getrange"):
-			return scanPage{}, err
-		case protocol.Classify(err).Refused(), isLockValue(values[i].Val()): // a key that has moved is inspected at its new server
-			page.keys = append(page.keys, key)
+	parts, _ := reply.([]any)
+	if len(parts) != 2 {
+		return page, errors.New("unexpected reply to SCAN")
+	}
+	page.next = fmt.Sprint(parts[0])
+	found, _ := parts[1].([]any)
+	var keys []string
+	var reads []*calls.Call
+	for _, name := range found {
+		if key, _ := name.(string); !strings.HasPrefix(key, protocol.Reserved) {
+			keys, reads = append(keys, key), append(reads, call("getrange", key, 0, maxValueLen))
 		}
 	}
-	return page, nil
+	values, err := sender.DoAll(w.ctx, reads)
+	for i, v := range values {
+		switch value, _ := v.Reply.(string); {
+		case server.IsClusterError(v.Err), isLockValue(value): // a key that has moved is inspected at its new server
+			page.keys = append(page.keys, keys[i])
+		case protocol.IsForbidden(v.Err, "getrange"), !protocol.Classify(v.Err).Settled():
+			return scanPage{}, v.Err
+		}
+	}
+	return page, err
 }
 
 // isLockValue reports whether this library made the value of a key: an owner value, the id of a phase of sharers, or

@@ -53,7 +53,7 @@ func (m *Manager) Open(client redis.UniversalClient, opts []lock.Option, e Error
 	if err != nil {
 		return m.NewError(lock.CallNew, "", err)
 	}
-	m.backend, m.notifier, m.Elections = be, be.Notifier(), leader.New(m.Table, client, &be.Notifier().Inspector)
+	m.backend, m.notifier, m.Elections = be, be.Notifier(), leader.New(m.Table, be.Calls(), &be.Notifier().Inspector)
 	m.notifier.UseErrors(notify.Errors{Held: e.Held, Deadlock: e.Deadlock})
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
@@ -47,6 +48,7 @@ type BreakTarget struct {
 //
 // Invariant: only the owner value by which the holder was found is replaced, so a later holder loses nothing.
 func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, at BreakTarget) (_ *BrokenHold, err error) {
+	began := time.Now()
 	value, share, errGone := b.Value, (*mode.Sharing)(nil), errOtherValue
 	if value == "" {
 		errGone = errOtherHolder
@@ -82,11 +84,16 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 	if notice.Released { // a caller may have chosen any owner value, even one that looks generated
 		args = append(args, protocol.ChosenChannel, protocol.Released{Key: key}.String())
 	}
-	broken, gone := 0, 0
-	answers, err := nt.callServers(ctx, func() *inspect.Call { return inspect.Script("break.lua", keys, args...) }, func(a serverAnswer, majority int) bool {
-		left, ok := protocol.AsInt(a.reply)
+	c := calls.Script("break.lua", keys, args...)
+	c.Waiter, c.Began = calls.Caller, began
+	if _, _, generated := ownvalue.Parse(value); !generated { // a late copy would release the next lock that is given this value
+		c.Overlap = calls.NoOverlap
+	}
+	broken, gone, majority := 0, 0, len(nt.senders)/2+1
+	answers, err := calls.Ask(ctx, nt.senders, c, func(a calls.Answer) bool {
+		left, ok := protocol.AsInt(a.Reply)
 		switch {
-		case a.err != nil || !ok:
+		case a.Err != nil || !ok:
 		case left < 0:
 			gone++
 		default:
@@ -136,13 +143,13 @@ var (
 // FindHolder returns the owner value of the key's holder with the given id, and how that holder shares the key. It is
 // called without the mutex.
 func (nt *Notifier) FindHolder(ctx context.Context, key, id string) (value string, share *mode.Sharing, err error) {
-	keys, answered := []any{key, protocol.KeysOf(key).Sharers}, 0
-	answers, err := nt.callServers(ctx, func() *inspect.Call { return inspect.Script("holders.lua", keys) }, func(a serverAnswer, _ int) bool {
-		if a.err == nil {
+	c, answered := calls.Script("holders.lua", []any{key, protocol.KeysOf(key).Sharers}), 0
+	answers, err := calls.Ask(ctx, nt.senders, c.For(calls.Caller, calls.DefaultTimeout), func(a calls.Answer) bool {
+		if a.Err == nil {
 			answered++
-			value, share = protocol.FindHolder(a.reply, id)
+			value, share = protocol.FindHolder(a.Reply, id)
 		}
-		return value != ""
+		return value != "" || answered > len(nt.senders)/2 // a holder has the key on some node of every majority
 	})
 	switch {
 	case err != nil, value != "":
@@ -151,6 +158,21 @@ func (nt *Notifier) FindHolder(ctx context.Context, key, id string) (value strin
 		return "", nil, noMajorityError(answers)
 	}
 	return "", nil, errOtherHolder
+}
+
+// noMajorityError returns an error that explains why the outcome of a call is unknown.
+func noMajorityError(answers []calls.Answer) error {
+	reasons := []error{errors.New("no majority of the nodes agrees")}
+	for i, a := range answers {
+		switch {
+		case protocol.Classify(a.Err).Succeeded():
+		case len(answers) == 1:
+			return a.Err
+		default:
+			reasons = append(reasons, fmt.Errorf("node %d of %d: %w", i+1, len(answers), a.Err))
+		}
+	}
+	return errs.Causes(reasons...)
 }
 
 // lossCause returns the error for the holder of a lock that was broken, or released by another caller.

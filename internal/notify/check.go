@@ -2,18 +2,18 @@ package notify
 
 import (
 	"cmp"
-	"context"
+	"slices"
 	"time"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
-	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
 // Invariant: once a subscription is confirmed, a holder that may have missed a notice asks Redis whether it still has its
-// key, and retries until it has an answer.
+// key, and retries until it has an answer. It does so too whenever the last subscription, or an attempt at one, fails.
 
 // checks holds the scheduled checks of whether held locks still have their keys. It is guarded by the manager's mutex.
 type checks struct {
@@ -29,6 +29,15 @@ func (nt *Notifier) recheckAll() {
 	nt.scheduleWatch()
 	for l := range nt.AllHeld {
 		nt.recheck(l)
+	}
+}
+
+// checkIfDeaf checks all held locks soon, unless some subscription delivers notices.
+func (nt *Notifier) checkIfDeaf() {
+	if !slices.ContainsFunc(nt.notices.listeners, func(lis *listener) bool { return lis.ready }) {
+		for l := range nt.AllHeld {
+			nt.CheckLater(l)
+		}
 	}
 }
 
@@ -80,18 +89,17 @@ func (nt *Notifier) check(l *lock.Lease) { nt.Check(l, nil) }
 // Check finds out whether a held lock still has its key, and reports the outcome to waiter, if that is not nil.
 func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
 	sent, value, member := time.Now(), l.Value, sharerMember(l)
-	runners := nt.Inspector.Runners()
-	majority := len(runners)/2 + 1
+	majority := len(nt.senders)/2 + 1
 	answers, present, missing, retryable, loss := 0, 0, 0, false, any(nil)
-	for _, r := range runners {
-		c := inspect.Script("check.lua", []any{l.Key, protocol.KeysOf(l.Key).Sharers, protocol.BrokenOf(l.Key)}, value, member)
+	for _, sender := range nt.senders {
+		c := calls.Script("check.lua", []any{l.Key, protocol.KeysOf(l.Key).Sharers, protocol.BrokenOf(l.Key)}, value, member)
 		if waiter != nil {
-			c.Ctx = waiter.Ctx
+			c.For(calls.Caller, calls.QueryTimeout)
 		}
 		c.Done = func(reply any, err error) {
 			answers++
 			defer func() {
-				waiter.recordAnswer(err, present == majority || l.State() != lock.Held, answers == len(runners))
+				waiter.recordAnswer(err, present == majority || l.State() != lock.Held, answers == len(nt.senders))
 			}()
 			text, _ := reply.(string)
 			switch b, isRecord := protocol.DecodeNotice(text).(protocol.Broken); {
@@ -114,7 +122,7 @@ func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
 			case present == majority:
 				nt.checks.pause = 0
 			case missing < majority:
-				if answers == len(runners) && retryable {
+				if answers == len(nt.senders) && retryable {
 					nt.CheckLater(l)
 				}
 			case l.Value != value || l.PredatesConversion(sent): // the answer is about the value before or after a change of mode
@@ -125,13 +133,12 @@ func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
 				l.Lose(lossCause(b))
 			}
 		}
-		r.Send(c)
+		sender.Send(c)
 	}
 }
 
 // A CheckWaiter is a call that waits for the outcome of Check.
 type CheckWaiter struct {
-	Ctx  context.Context
 	Done func(err error) // called once, with the mutex held; err says why the outcome is unknown
 
 	failure  error

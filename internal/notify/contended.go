@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/redislock/redislock/internal/inspect"
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
@@ -96,8 +96,8 @@ func (nt *Notifier) announce() {
 		if manager, _, ok := ownvalue.Parse(holder); ok {
 			nt.Inspector.Resolve(map[string]bool{manager: true}, func() {}) // caches the holder's name for a HeldError
 		}
-		for _, r := range nt.Inspector.Runners() {
-			nt.announcePage(ln, r, -1, now)
+		for _, sender := range nt.senders {
+			nt.announcePage(ln, sender, -1, now)
 		}
 		return true
 	})
@@ -108,13 +108,13 @@ func (nt *Notifier) announce() {
 
 // announcePage notifies one page of the holders of a line's key, and continues with the next page after the reply. below
 // is the rank at which the previous page began, or -1.
-func (nt *Notifier) announcePage(ln *lock.Line, r *inspect.Runner, below int64, now time.Time) {
+func (nt *Notifier) announcePage(ln *lock.Line, sender *calls.Sender, below int64, now time.Time) {
 	k := protocol.KeysOf(ln.Key)
 	keys := []any{ln.Key, k.Sharers, k.Queue}
 	if len(nt.Opts.Observers) > 0 && below < 0 {
 		keys = append(keys, protocol.AboutOf(ln.Key))
 	}
-	c := inspect.Script("ring.lua", keys, protocol.NoticeChannel, nt.backend.AwaitedHolder(ln), below, nt.ID)
+	c := calls.Script("ring.lua", keys, protocol.NoticeChannel, nt.backend.AwaitedHolder(ln), below, nt.ID)
 	c.Done = func(reply any, err error) {
 		if holder, r := protocol.DecodeHolderRecord(reply); holder != "" && r.ID == ownvalue.ID(holder) {
 			ln.Notice().RecordNote(r.Note, now)
@@ -126,11 +126,11 @@ func (nt *Notifier) announcePage(ln *lock.Line, r *inspect.Runner, below int64, 
 		switch {
 		case nt.Closed() || ln.Length == 0:
 		case page.SharersLeft > 0:
-			nt.announcePage(ln, r, page.SharersLeft, now)
+			nt.announcePage(ln, sender, page.SharersLeft, now)
 		case !protocol.Classify(err).Settled() && len(nt.sources) == 1 && ln.Notice().Due().IsZero(): // a quorum needs no retry
 			failed := time.Now()
 			nt.scheduleAnnouncement(ln, failed.Add(reannounceInterval), failed)
 		}
 	}
-	r.Send(c)
+	sender.Send(c.For(calls.Caller, calls.QueryTimeout))
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/ownvalue"
@@ -126,8 +127,8 @@ func (nt *Notifier) sendNotice(manager string, message fmt.Stringer, local func(
 		})
 		return
 	}
-	for _, r := range nt.Inspector.Runners() {
-		r.Send(&inspect.Call{Args: []any{"publish", protocol.NoticeChannel + manager, message.String()}})
+	for _, sender := range nt.senders {
+		sender.Send(calls.Command("publish", protocol.NoticeChannel+manager, message.String()).For(calls.Caller, calls.QueryTimeout))
 	}
 }
 

@@ -24,6 +24,8 @@ type listener struct {
 	source   int    // index in notifier.sources
 	channel  string // the manager's own channel
 
+	master, failedMaster *redis.Client // in a cluster, those of the latest connection and of the one before, if it failed
+
 	requested bool // connect once, even if no lock is held
 	ready     bool // the subscription to the manager's channel is confirmed
 	failed    bool // a connection, or an attempt to make one, has failed
@@ -32,8 +34,12 @@ type listener struct {
 
 func newListener(nt *Notifier, source int) *listener {
 	lis, s := &listener{notifier: nt, source: source, channel: protocol.NoticeChannel + nt.ID}, nt.sources[source]
+	var node func() *redis.Client
+	if s.Calls.IsCluster() {
+		node = lis.chooseMaster
+	}
 	lis.Init(keyspace.Settings{Base: &nt.Base, Opportunistic: true}, pubsub.Options{
-		RTT: s.RTT, Client: s.Client, PrimaryPrefix: protocol.Reserved, NeedsPrimary: true, Quiet: true,
+		RTT: s.RTT, Client: s.Client, Node: node, PrimaryPrefix: protocol.Reserved, NeedsPrimary: true, Quiet: true,
 		OnDown: func(cause error, lasted time.Duration) {
 			if nt.Opts.Poll > 0 || nt.reportIfNoSubscribe(cause) {
 				return // a polling manager expects a server without subscriptions
@@ -77,15 +83,21 @@ func (lis *listener) OnRedirect(error) {}
 func (lis *listener) OnIdle()          {}
 
 // Interrupted handles the failure of the connection.
-func (lis *listener) Interrupted(error, bool) {
+func (lis *listener) Interrupted(err error, _ bool) {
 	nt := lis.notifier
 	if lis.ready {
 		nt.backend.MayHaveRestarted(lis.source)
 	}
 	lis.requested, lis.ready, lis.failed = false, false, true
-	lis.probe.awaited = 0
+	lis.probe.awaited, lis.failedMaster = 0, nil
+	if nt.needsNotices() {
+		lis.failedMaster = lis.master
+	}
 	lis.Reset()
 	lis.DropWatches()
+	if protocol.Classify(err) != protocol.Final { // a server that refuses subscriptions would be asked for ever
+		nt.checkIfDeaf()
+	}
 	if cluster, ok := nt.sources[lis.source].Client.(interface{ ReloadState(context.Context) }); ok && !nt.Closed() && nt.needsNotices() {
 		nt.Mu.Later(func() { cluster.ReloadState(context.Background()) }) // the node may have left the cluster
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
@@ -61,7 +62,7 @@ const ownChannel = protocol.NoticeChannel + "manager"
 func withHeldLocks(t *testing.T, n int) (*listener, []*lock.Lock) {
 	table := new(lock.Table)
 	require.NoError(t, table.Init(nil))
-	nt := New(table, grantingBackend{}, []Source{{}})
+	nt := New(table, grantingBackend{}, []Source{{Calls: calls.NewSender(&table.Base, nil, nil)}})
 	nt.Mute()
 	table.UseBackend(grantingBackend{}, nt, lock.Traits{Reserved: protocol.Reserved})
 	lis := newListener(nt, 0)

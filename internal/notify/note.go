@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/redislock/redislock/internal/inspect"
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
@@ -77,8 +77,8 @@ func (nt *Notifier) OnHeldBack(l *lock.Lease, left time.Duration, now time.Time)
 	nt.Inspector.Register(l.TTL, now)
 	d := newDescription(l, now.Add(left), 0)
 	d.note = map[string]string{"restart guard": "the hold begins after the pause"}
-	for _, r := range nt.Inspector.Runners() {
-		nt.sendDescription(l, d, r, describeRetryDelay, now)
+	for _, sender := range nt.senders {
+		nt.sendDescription(l, d, sender, describeRetryDelay, now)
 	}
 }
 
@@ -132,15 +132,15 @@ func (nt *Notifier) describe(l *lock.Lease, since time.Time, token int64, now ti
 		nt.described.byLease = make(map[*lock.Lease]*description)
 	}
 	nt.described.byLease[l] = d
-	for _, r := range nt.Inspector.Runners() {
-		nt.sendDescription(l, d, r, describeRetryDelay, now)
+	for _, sender := range nt.senders {
+		nt.sendDescription(l, d, sender, describeRetryDelay, now)
 	}
 }
 
 // sendDescription writes a description to one server. If the server refuses, as it does while the key's slot migrates,
 // the write is retried after pause, unless the description has been replaced. After any other failure, the next extension
 // retries.
-func (nt *Notifier) sendDescription(l *lock.Lease, d *description, r *inspect.Runner, pause time.Duration, now time.Time) {
+func (nt *Notifier) sendDescription(l *lock.Lease, d *description, sender *calls.Sender, pause time.Duration, now time.Time) {
 	record := protocol.Record{Token: d.token, Owner: nt.Inspector.Identity().Owner, Note: d.note}
 	spare := descriptionMargin
 	if len(record.Note) > 0 {
@@ -150,7 +150,7 @@ func (nt *Notifier) sendDescription(l *lock.Lease, d *description, r *inspect.Ru
 	if d.inHash {
 		args = append(args, record.Args()...)
 	}
-	c := inspect.Script("describe.lua", []any{l.Key, d.key, protocol.KeysOf(l.Key).Sharers, protocol.AboutOf(l.Key)}, args...)
+	c := calls.Script("describe.lua", []any{l.Key, d.key, protocol.KeysOf(l.Key).Sharers, protocol.AboutOf(l.Key)}, args...)
 	c.Done = func(reply any, err error) {
 		switch {
 		case reply == int64(2):
@@ -161,14 +161,14 @@ func (nt *Notifier) sendDescription(l *lock.Lease, d *description, r *inspect.Ru
 		case protocol.IsErrorReply(err):
 			nt.Mu.After(pause, func() {
 				if !nt.Closed() && nt.described.byLease[l] == d && l.Value == d.value {
-					nt.sendDescription(l, d, r, 2*pause, time.Now())
+					nt.sendDescription(l, d, sender, 2*pause, time.Now())
 				}
 			})
 		case len(nt.sources) == 1: // retry at the next extension; a quorum relies on its other nodes
 			d.until = time.Time{}
 		}
 	}
-	r.Send(c)
+	sender.Send(c)
 }
 
 // sharerMember returns the entry of a lease in the set of sharers, or "" if it is exclusive.
@@ -195,7 +195,7 @@ func (nt *Notifier) eraseDescription(l *lock.Lease) {
 	if d.inHash && !l.IsForLeader() { // a leader removes its record itself, and notifies its followers
 		keys = append(keys, protocol.AboutOf(l.Key))
 	}
-	for _, r := range nt.Inspector.Runners() {
-		r.Send(inspect.Script("erase.lua", keys, ownvalue.ID(d.value)))
+	for _, sender := range nt.senders {
+		sender.Send(calls.Script("erase.lua", keys, ownvalue.ID(d.value)))
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
@@ -38,6 +39,7 @@ type Backend interface {
 // A Source is a server, or a cluster, that has all keys. The holder of a key has it on a majority of the sources.
 type Source struct {
 	Client       redis.UniversalClient
+	Calls        *calls.Sender
 	RTT          *pipeline.RoundTrip
 	SingleServer bool // not a cluster, so one connection receives the events of all keys
 }
@@ -49,6 +51,7 @@ type Notifier struct {
 
 	backend Backend
 	sources []Source
+	senders []*calls.Sender       // by Source
 	moves   []server.MoveDetector // by Source
 	errors  Errors
 	slow    slowWaits
@@ -65,15 +68,14 @@ const noticeDelay = 20 * time.Millisecond
 // New returns the notifier of a table.
 func New(table *lock.Table, backend Backend, sources []Source) *Notifier {
 	nt := &Notifier{Table: table, backend: backend, sources: sources, errors: plainErrors}
-	var clients []redis.UniversalClient
 	nt.moves = make([]server.MoveDetector, len(sources))
 	for i, s := range sources {
-		clients = append(clients, s.Client)
+		nt.senders = append(nt.senders, s.Calls)
 		if s.SingleServer { // in a cluster, every node forwards notices
 			nt.moves[i] = server.NewMoveDetector(&nt.Base, s.Client, func(moved bool) { nt.notices.listeners[i].probeIfDue(moved) })
 		}
 	}
-	nt.Inspector.Init(&table.Base, nt.Opts.Owner, clients)
+	nt.Inspector.Init(&table.Base, nt.Opts.Owner, nt.senders)
 	nt.notices.muted = nt.Opts.Poll > 0 && nt.Opts.Keyspace == lock.KeyspaceOff
 	return nt
 }
@@ -110,6 +112,8 @@ func (nt *Notifier) Stop() {
 
 // Mute keeps the notifier from sending or subscribing. It is for tests.
 func (nt *Notifier) Mute() {
-	nt.Inspector.Mute()
+	for _, s := range nt.senders {
+		s.Mute()
+	}
 	nt.notices.muted, nt.notices.announceAt = true, time.Now()
 }

@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/redislock/redislock/internal/inspect"
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/pubsub"
@@ -45,11 +45,12 @@ type probes struct {
 
 // A probe holds the state of a listener's test that notices reach it.
 type probe struct {
-	at      time.Time     // when the last echo was sent, or the subscription was confirmed
-	sent    protocol.Echo // the last echo that was sent
-	awaited protocol.Echo // the echo in flight, or 0
-	missed  int           // consecutive echoes that did not arrive
-	moved   bool          // the client has closed connections since the last probe's reply: a possible failover
+	at       time.Time     // when the last echo was sent, or the subscription was confirmed
+	pingedAt time.Time     // see pingIfDue
+	sent     protocol.Echo // the last echo that was sent
+	awaited  protocol.Echo // the echo in flight, or 0
+	missed   int           // consecutive echoes that did not arrive
+	moved    bool          // the client has closed connections since the last probe's reply: a possible failover
 }
 
 // recordWrite records that a lock was acquired or extended.
@@ -131,6 +132,10 @@ func (lis *listener) probeIfDue(moved bool) {
 		lis.sendProbe(now)
 		due = now.Add(nt.routineInterval())
 	}
+	if lis.dependsOnOtherMaster() {
+		lis.pingIfDue(now)
+		nt.scheduleProbes(lis.probe.pingedAt.Add(pingInterval), now)
+	}
 	nt.scheduleProbes(due, now)
 	nt.moves[lis.source].Poll()
 }
@@ -159,9 +164,9 @@ func (lis *listener) sendProbe(now time.Time) {
 	echo, s := p.sent, nt.sources[lis.source]
 	p.awaited = echo
 	// A plain PUBLISH is enough if recent writes have shown that the command connections lead to the master.
-	request := &inspect.Call{Args: []any{"publish", lis.channel, echo.String()}}
+	request := calls.Command("publish", lis.channel, echo.String())
 	if key != "" && (!s.SingleServer || !written && nt.HeldCount() > 0) {
-		request = inspect.Script("echo.lua", []any{key}, lis.channel, echo.String())
+		request = calls.Script("echo.lua", []any{key}, lis.channel, echo.String())
 	}
 	request.Done = func(reply any, err error) {
 		lis.resetMoveDetector()
@@ -179,7 +184,7 @@ func (lis *listener) sendProbe(now time.Time) {
 		}
 		nt.Mu.AfterFirst(s.RTT.ScaleTimeout(wait), func() { lis.onEchoTimeout(echo) })
 	}
-	nt.Inspector.Runners()[lis.source].Send(request)
+	s.Calls.Send(request.For(calls.Caller, s.RTT.ScaleTimeout(pubsub.PongTimeout)))
 }
 
 // resetMoveDetector stops counting the connections closed so far as a sign of a failover: a probe may have closed them.

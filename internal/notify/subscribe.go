@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/redislock/redislock/internal/inspect"
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
@@ -30,7 +30,7 @@ func (nt *Notifier) scheduleSubscribeTest() {
 // testSubscribe sends SUBSCRIBE without a channel. The error shows whether the server knows the command.
 func (nt *Notifier) testSubscribe() {
 	if nt.notices.listeners == nil {
-		nt.Inspector.Runners()[0].Send(&inspect.Call{Args: []any{"SUBSCRIBE"}, Done: func(_ any, err error) {
+		nt.senders[0].Send(&calls.Call{Args: []any{"SUBSCRIBE"}, Done: func(_ any, err error) {
 			nt.Mu.Later(func() { nt.reportIfNoSubscribe(err) })
 		}})
 	}

@@ -30,7 +30,7 @@ type Batch[R any] struct {
 	Requests  []R
 	Began     time.Time // taken before anything was sent
 	Full      bool      // more requests were pending than fit
-	StaleConn bool      // the batch failed only because of a stale connection: see StaleConnDetector
+	StaleConn bool      // the batch failed only because of a stale connection: see staleConnDetector
 
 	// User.Pack sets these fields.
 

@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"math"
+	"math/bits"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -48,6 +49,9 @@ const repliesPerBatch = 2
 // A burst would then wait for new connections, which the client keeps, with their buffers. So the limit rises only as
 // replies come in, like the window in TCP's slow start.
 func (s *Server[R]) inFlightLimit() int {
+	if s.dispatcher.limits.Serial {
+		return 1
+	}
 	rtt := s.rtt.Estimate()
 	n := float64(min(int(rtt/batchSpacing)/max(1, s.dispatcher.limits.FanOut), s.poolLimit))
 	n = min(n, float64(s.rtt.replies/repliesPerBatch))
@@ -112,11 +116,14 @@ func (s *Server[R]) hasRoom(blocks bool, now time.Time) bool {
 
 // outstandingLimit returns how many batches may be unanswered, stalled ones included. The limit rises by one for every
 // two stall periods that the oldest batch has lasted. So pending requests are sent however long others hang, but do not
-// take all of the application's connections.
+// take all of the application's connections. For a Serial dispatcher it rises by one whenever that time doubles.
 func (s *Server[R]) outstandingLimit(limit int, now time.Time) int {
-	n := limit + maxStalled
-	if len(s.inFlight) > 0 {
-		n += int(now.Sub(s.inFlight[0].Began) / (2 * s.rtt.ScaleTimeout(StallAfter)))
+	if len(s.inFlight) == 0 {
+		return limit + maxStalled
 	}
-	return min(n, maxOutstanding)
+	periods := uint(now.Sub(s.inFlight[0].Began) / (2 * s.rtt.ScaleTimeout(StallAfter)))
+	if s.dispatcher.limits.Serial {
+		return limit + bits.Len(periods) + 1
+	}
+	return min(limit+maxStalled+int(periods), maxOutstanding)
 }

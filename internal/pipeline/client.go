@@ -3,10 +3,14 @@ package pipeline
 import (
 	"cmp"
 	"context"
+	"math"
 	"reflect"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/base"
+	"github.com/redislock/redislock/internal/errs"
 )
 
 // OptionsOf returns a client's options, or nil if a wrapper hides them. For a cluster client it returns the cluster
@@ -54,40 +58,55 @@ func pipelinePoolSize(client redis.UniversalClient, o *redis.Options) int {
 	return cmp.Or(max(0, int(size.Int())), defaultPipelinePool)
 }
 
-// WithTimeout returns the client with read and write timeouts of at most ceiling. If one of the client's timeouts is
-// longer or absent, both become the minimum of ceiling and the client's timeouts. wait is how long Redis may block before
-// it replies; it is added as far as the client's ReadTimeout allows. The result shares the client's connections, and with
-// go-redis 9.24.1 its hooks, but not with 9.23.0 and earlier. Anything but a *redis.Client is returned unchanged.
-func WithTimeout(client redis.UniversalClient, ceiling, wait time.Duration) redis.UniversalClient {
+// copyDropsHooks is true if this go-redis's Client.WithTimeout returns a client without hooks.
+var copyDropsHooks = redis.Version() < "9.24"
+
+// withTimeout returns a copy of the client whose read and write timeouts are at most ReplyTimeout, or nil if the client
+// needs none or is not a *redis.Client. The copy shares the client's connections and hooks. wait is how long Redis may
+// block before it replies; it is added as far as the client's ReadTimeout allows.
+func withTimeout(client redis.UniversalClient, wait time.Duration) *redis.Client {
 	c, ok := client.(*redis.Client)
 	if !ok {
-		return client
+		return nil
 	}
-	o, limit := c.Options(), ceiling
-	for _, t := range []time.Duration{o.ReadTimeout, o.WriteTimeout} {
-		if t > 0 {
-			limit = min(limit, t)
+	read, write := orForever(c.Options().ReadTimeout), orForever(c.Options().WriteTimeout)
+	if max(read, write) <= ReplyTimeout {
+		return nil
+	}
+	limit := min(ReplyTimeout, read, write)
+	if wait > 0 {
+		limit = min(wait+ReplyTimeout, read)
+	}
+	bounded := c.WithTimeout(limit)
+	if copyDropsHooks {
+		for _, hook := range HooksOf(c) {
+			bounded.AddHook(hook)
 		}
 	}
-	if o.ReadTimeout > 0 && o.ReadTimeout <= ceiling && o.WriteTimeout > 0 && o.WriteTimeout <= ceiling {
-		return client
-	}
-	if wait > 0 && o.ReadTimeout > 0 {
-		limit = max(limit, min(wait+ceiling, o.ReadTimeout))
-	} else if wait > 0 {
-		limit = wait + ceiling
-	}
-	return c.WithTimeout(limit)
+	return bounded
 }
 
-// A Command is a redis.Cmd that the client sends only once. Retries are left to the User, which has to know that an
-// attempt failed.
-type Command struct{ *redis.Cmd }
+// orForever returns a client's timeout, or the longest duration if it has none.
+func orForever(timeout time.Duration) time.Duration {
+	if timeout <= 0 {
+		return math.MaxInt64
+	}
+	return timeout
+}
 
-// NoRetry prevents the client from retrying the command.
-func (Command) NoRetry() bool { return true }
-
-// NewCommand returns a command that was not sent yet.
-func NewCommand(args ...any) Command {
-	return Command{redis.NewCmd(context.Background(), args...)}
+// Within calls f, which uses a client, and returns when ctx ends, or with errs.ErrNoAnswer after timeout. A context alone is
+// not enough, as by default go-redis ignores it while reading. The abandoned f keeps running, so it must not change
+// anything that the caller uses. Within is called without the mutex.
+func Within[T any](ctx context.Context, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
+	bounded, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var v, none T
+	var err error
+	if base.RunWithin(bounded, func() { v, err = f(bounded) }) && (err == nil || !errs.HasEnded(bounded)) {
+		return v, err
+	}
+	if errs.HasEnded(ctx) {
+		return none, errs.FromContext(ctx, nil)
+	}
+	return none, errs.NoAnswerWithin(timeout)
 }

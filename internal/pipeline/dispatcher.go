@@ -15,6 +15,17 @@ type Limits struct {
 	// Blocking says that ordinary requests may block at the server. They are then batched and limited separately from
 	// priority requests.
 	Blocking bool
+
+	// Serial says that only one batch is in flight, unless it stalls, so that requests are executed in order.
+	Serial bool
+}
+
+// minInFlight returns how many batches may always be in flight.
+func (l Limits) minInFlight() int {
+	if l.Serial {
+		return 1
+	}
+	return minInFlight
 }
 
 // A Dispatcher holds the sending state that a manager's servers share. Callers of its methods hold the mutex, except for
@@ -22,13 +33,13 @@ type Limits struct {
 type Dispatcher struct {
 	mu     *base.Monitor
 	limits Limits
-	drain  func()
+	drain  func() // nil for calls: see InitForCalls
 
 	ctx     context.Context // the context of all batches
 	cancel  func()          // ends ctx
 	phase   phase
 	batches uint64
-	flushes sync.WaitGroup
+	flushes *sync.WaitGroup // the sending goroutines
 }
 
 // A phase says who sends requests. A Dispatcher's phase only advances.
@@ -44,9 +55,18 @@ const (
 // Init prepares a dispatcher. drain sends the remaining requests of all servers; it is called without the mutex, after
 // MarkDrained.
 func (d *Dispatcher) Init(mu *base.Monitor, limits Limits, drain func()) {
-	d.mu, d.limits, d.drain = mu, limits, drain
+	d.mu, d.limits, d.drain, d.flushes = mu, limits, drain, new(sync.WaitGroup)
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 }
+
+// InitForCalls prepares a dispatcher that needs no Close: its goroutines end as soon as nothing is left to send, and
+// are among those that the manager waits for. Its batches wait for a connection until ctx ends.
+func (d *Dispatcher) InitForCalls(ctx context.Context, b *base.Base, limits Limits) {
+	d.mu, d.limits, d.flushes, d.ctx = &b.Mu, limits, &b.Running, ctx
+}
+
+// keepsSenders reports whether idle sending goroutines may wait for more work.
+func (d *Dispatcher) keepsSenders() bool { return d.drain != nil && !d.isClosed() }
 
 // Suspend stops all sending, so that a test can take the pending requests.
 func (d *Dispatcher) Suspend() { d.phase = max(d.phase, phaseSuspended) }

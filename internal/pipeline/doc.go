@@ -14,6 +14,6 @@
 // Later requests then use another connection, and the User may resend the batch's requests (User.Hedge). A failing server
 // is retried with a growing backoff. The timeouts depend on the round trip to the server (RoundTrip).
 //
-// A call outside the batches is made by [Call], whose [Policy] gives its timeout and retries, or by [Send]. [Retry] is
-// the retry loop for all such calls.
+// A request that may not be copied gets past silent connections with the help of scouts (scout.go). Only exchange.go gives
+// commands to go-redis.
 package pipeline

@@ -1,23 +1,18 @@
 package pipeline
 
 import (
-	"cmp"
 	"runtime"
 	"slices"
 	"time"
-
-	"github.com/redis/go-redis/v9"
-
-	"github.com/redislock/redislock/internal/protocol"
 )
 
 // flush sends a batch and any that follow it. BeforeExit starts it as a goroutine. A few such goroutines are kept for
 // reuse, as growing a new stack costs as much as a system call; Close ends them, and Join waits for them.
 func (s *Server[R]) flush(b *Batch[R]) {
 	defer s.dispatcher.flushes.Done()
-	var pipes pipes
+	var w wire
 	for b != nil {
-		s.sendAll(b, &pipes)
+		s.sendAll(b, &w)
 		b = s.park()
 	}
 	s.dispatcher.mu.LockFirst()
@@ -39,7 +34,7 @@ func (s *Server[R]) Drain() bool {
 		if b == nil {
 			return round > 0
 		}
-		stale := s.sendAll(b, new(pipes))
+		stale := s.sendAll(b, new(wire))
 		s.dispatcher.mu.LockFirst()
 		failed := s.Backlog()+s.postponed.length > 0
 		s.dispatcher.mu.Unlock()
@@ -52,9 +47,9 @@ func (s *Server[R]) Drain() bool {
 
 // sendAll sends a batch, and then further batches until no request is pending. It reports whether the last batch failed
 // because of a stale connection.
-func (s *Server[R]) sendAll(b *Batch[R], pipes *pipes) (stale bool) {
+func (s *Server[R]) sendAll(b *Batch[R], w *wire) (stale bool) {
 	for b != nil {
-		s.exchange(b, pipes)
+		s.exchange(b, w)
 		stale = b.StaleConn
 		var more bool
 		if b, more = s.complete(b); more {
@@ -69,7 +64,7 @@ func (s *Server[R]) park() *Batch[R] {
 	m := s.dispatcher.mu
 	for {
 		m.LockFirst()
-		if s.dispatcher.isClosed() || s.parked >= minInFlight && s.parked >= s.inFlightLimit() {
+		if !s.dispatcher.keepsSenders() || s.parked >= s.inFlightLimit() {
 			m.Unlock()
 			return nil
 		}
@@ -96,62 +91,6 @@ func (s *Server[R]) yieldAndTake() *Batch[R] {
 		return nil
 	}
 	return s.Take()
-}
-
-// pipes holds the two go-redis pipelines that one goroutine reuses: for Server.client and for Server.node.
-type pipes [2]redis.Pipeliner
-
-// pipeFor returns the pipeline for a batch. It reuses the previous one if the client is go-redis's own.
-func (s *Server[R]) pipeFor(b *Batch[R], reused *pipes) redis.Pipeliner {
-	client, bounded, last := s.client, s.boundedClient, &reused[0]
-	if s.node != nil && !b.FollowsRedirect {
-		client, bounded, last = s.node, s.boundedNode, &reused[1] // directly to the node
-	}
-	if b.Wait > 0 {
-		return WithTimeout(client, ReplyTimeout, b.Wait).Pipeline()
-	}
-	if _, ok := (*last).(*redis.Pipeline); !ok {
-		*last = bounded.Pipeline()
-	}
-	return *last
-}
-
-// exchange sends the batch and reads the replies into its commands.
-func (s *Server[R]) exchange(b *Batch[R], pipes *pipes) {
-	pipe := s.pipeFor(b, pipes)
-	b.stamp.replaceLastArg(b.Cmds[0].Args())
-	var err error
-	b.StaleConn = s.staleConns.Try(cmp.Or(s.node, s.client), func() error {
-		if err != nil { // the second try: if it fails too, the client sets its error only on commands that have none
-			for _, cmd := range b.Cmds {
-				cmd.SetErr(nil)
-			}
-		}
-		_ = pipe.BatchProcess(b.ctx, b.Cmds...)
-		_, err = pipe.Exec(b.ctx)
-		return err
-	})
-	if err != nil {
-		// Each command has its own error, except for some errors that affect the whole pipeline. If the connection
-		// fails half-way, the client also sets its error on the commands that were already answered.
-		for _, cmd := range b.Cmds {
-			switch c := cmd.(interface {
-				redis.Cmder
-				Val() any
-			}); {
-			case protocol.IsComplete(c.Val()) && !protocol.IsErrorReply(c.Err()):
-				c.SetErr(nil)
-			case c.Err() == nil && c.Val() == nil:
-				c.SetErr(protocol.MarkSetupError(err)) // the client does not set a setup error on the commands
-			case !b.WasWritten():
-				c.SetErr(protocol.MarkSetupError(c.Err())) // go-redis 9.24 and later set a setup error on the commands
-			default:
-				c.SetErr(protocol.RedactArgs(c.Err()))
-			}
-		}
-	}
-	err = b.Cmds[0].Err()
-	b.answered = err == nil || protocol.IsErrorReply(err)
 }
 
 // complete passes the replies to the User, and returns the next batch, if there is one. If soon is true, the caller
@@ -256,12 +195,12 @@ func (s *Server[R]) Take() *Batch[R] {
 	}
 	s.spare = nil
 	b.ctx, b.Began = s.dispatcher.ctx, time.Now()
-	b.stamp = &stamp{began: b.Began}
 	b.Full, b.blocks = s.pending.length > 0, blocking && !b.Requests[0].GoesFirst()
 	s.inFlight = append(s.inFlight, b)
 	s.dispatcher.batches++
 	b.Number = s.dispatcher.batches
 	s.user.Pack(b)
+	b.setStamp()
 	if !s.watchScheduled {
 		s.scheduleWatch(StallAfter)
 	}

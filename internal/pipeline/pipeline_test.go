@@ -393,13 +393,13 @@ func TestRedirectedBatchUsesSeparatePipeline(t *testing.T) {
 	client.AddHook(failingHook("from the client"))
 	node.AddHook(failingHook("from the node"))
 	s.Init(new(Dispatcher), nil, client, node)
-	var before pipes
+	var before wire
 	for range 2 {
 		for follow, want := range map[bool]string{true: "from the client", false: "from the node"} {
-			pipe := s.pipeFor(&Batch[*echoRequest]{FollowsRedirect: follow}, &before)
-			require.NoError(t, pipe.BatchProcess(t.Context(), NewCommand("ping")))
-			_, err := pipe.Exec(t.Context())
-			require.EqualError(t, err, want)
+			b := &Batch[*echoRequest]{FollowsRedirect: follow, Cmds: []redis.Cmder{NewCommand("ping")}, ctx: t.Context()}
+			b.setStamp()
+			s.exchange(b, &before)
+			require.EqualError(t, b.Cmds[0].Err(), want)
 		}
 	}
 }

@@ -94,8 +94,4 @@ const (
 	// ReplyTimeout bounds the wait for a reply if the client's own timeout is longer or absent. A hanging batch counts
 	// against maxOutstanding, and occupies one of the application's connections.
 	ReplyTimeout = 5 * time.Second
-
-	// CallTimeout bounds the wait for a call of the client outside the batches, which includes making a connection and
-	// the client's own retries.
-	CallTimeout = 2 * ReplyTimeout
 )

@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -16,7 +17,7 @@ type User[R any] interface {
 	// MustFollow returns the batch in flight that a request must not overtake, or nil.
 	MustFollow(r R, inFlight []*Batch[R]) *Batch[R]
 
-	// Pack builds the commands of a batch. The last argument of the first command must not be a key: see stamp.
+	// Pack builds the commands of a batch. They are of type Command, and new for each batch.
 	Pack(b *Batch[R])
 
 	// HandleReplies processes the replies to a batch. It returns the requests to resend, ahead of all others, and whether
@@ -46,8 +47,6 @@ type Server[R Request[R]] struct {
 	client redis.UniversalClient // follows redirections
 	node   redis.UniversalClient // connects to this server without following redirections; nil if the server is unknown
 
-	boundedClient, boundedNode redis.UniversalClient // client and node with bounded timeouts: see WithTimeout
-
 	pending   list[R]   // ordinary requests to be sent
 	priority  list[R]   // requests to be sent first: see Request.GoesFirst
 	urgent    bool      // a pending request is urgent: see Request.IsUrgent
@@ -58,7 +57,8 @@ type Server[R Request[R]] struct {
 
 	lastWasPriorityOnly bool // the latest batch has only priority requests, although ordinary ones were pending
 
-	staleConns StaleConnDetector // needs no mutex
+	staleConns staleConnDetector // needs no mutex
+	scouts     scouts
 
 	rtt       RoundTrip
 	poolLimit int // the limit on batches in flight that the client's pool allows
@@ -77,13 +77,15 @@ type Server[R Request[R]] struct {
 // Init prepares the server. client follows cluster redirections. node connects to this server alone, or is nil.
 func (s *Server[R]) Init(dispatcher *Dispatcher, user User[R], client, node redis.UniversalClient) {
 	s.dispatcher, s.user, s.client, s.node = dispatcher, user, client, node
-	s.boundedClient, s.boundedNode = WithTimeout(client, ReplyTimeout, 0), WithTimeout(node, ReplyTimeout, 0)
 	s.work = make(chan *Batch[R], maxInFlight)
 	s.poolLimit = minInFlight
 	if c, ok := node.(interface{ Options() *redis.Options }); ok {
 		s.poolLimit = poolInFlightLimit(c.Options(), pipelinePoolSize(node, c.Options()))
 	}
 }
+
+// direct returns the client that connects to this server alone, if there is one, and else the client that finds it.
+func (s *Server[R]) direct() redis.UniversalClient { return cmp.Or(s.node, s.client) }
 
 // Close ends the sending goroutines, as soon as no batch is in flight.
 func (s *Server[R]) Close() { close(s.work) }
@@ -201,7 +203,7 @@ func (s *Server[R]) mayStart() bool {
 	if s.Backlog() == 0 || s.dispatcher.phase != phaseSending { // after Close, only Drain sends
 		return false
 	}
-	if len(s.inFlight) >= minInFlight || !s.resumeAt.IsZero() {
+	if len(s.inFlight) >= s.dispatcher.limits.minInFlight() || !s.resumeAt.IsZero() {
 		now := time.Now()
 		if wait := s.resumeAt.Sub(now); wait > 0 {
 			s.scheduleTouch(wait)

@@ -21,10 +21,30 @@ type stamp struct {
 	written atomic.Int64 // time from began to the write, in ns; 0: not written yet
 }
 
-// replaceLastArg substitutes the stamp for a command's last argument.
-func (s *stamp) replaceLastArg(args []any) {
+// setStamp substitutes a stamp for the last argument of the batch's first command. If that argument may be a key, the batch
+// counts as written from the start.
+func (b *Batch[R]) setStamp() {
+	b.stamp = &stamp{began: b.Began}
+	args := b.Cmds[0].Args()
+	if mayEndWithKey(args) {
+		b.stamp.written.Store(1)
+		return
+	}
 	last := &args[len(args)-1]
-	s.arg, *last = *last, s
+	b.stamp.arg, *last = *last, b.stamp
+}
+
+// mayEndWithKey reports whether the last argument of one of the library's commands may be a key, or part of its name.
+func mayEndWithKey(args []any) bool {
+	if isScript(args) {
+		keys, _ := args[2].(int)
+		return len(args) == 3+keys
+	}
+	switch args[0] {
+	case "get", "mget", "exists", "client":
+		return true
+	}
+	return len(args) == 1
 }
 
 // writtenAfter returns how long the batch took to get a connection, or 0 if it has none yet.

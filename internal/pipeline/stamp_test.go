@@ -15,8 +15,10 @@ func TestWriteTimeIsRecordedOnEncodingButNotOnLogging(t *testing.T) {
 	client := redis.NewClient(&redis.Options{Addr: miniredis.RunT(t).Addr()})
 	defer client.Close()
 	for arg, text := range map[any]string{"": "", "text": "text", -1: "-1", int64(1) << 62: "4611686018427387904"} {
-		cmd, s := NewCommand("echo", arg), &stamp{began: time.Now()}
-		s.replaceLastArg(cmd.Args())
+		cmd := NewCommand("echo", arg)
+		b := Batch[*echoRequest]{Began: time.Now(), Cmds: []redis.Cmder{cmd}}
+		b.setStamp()
+		s := b.stamp
 
 		require.Equal(t, "echo "+text, cmd.String())
 		logged, err := json.Marshal(cmd.Args())

@@ -1,6 +1,9 @@
 package protocol
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // This file encodes requests as commands. Each type is one kind of request, and its method appends the command to the
 // arguments of a pipeline. Values that many commands share have type `any`, so that the caller can box them once:
@@ -175,9 +178,9 @@ type SetLimit struct {
 	Began  time.Duration // when the call began, by the server's clock; 0 if that is not known yet
 }
 
-func (c SetLimit) Append(args []any, loaded *Loaded) []any {
-	args = appendKeys(limitScript.appendCall(args, loaded), c.Keys, sideKey(LimitedKeys, c.Lock))
-	return append(args, c.Limit, c.Grants, c.Began.Microseconds())
+// Args returns the script's keys and arguments.
+func (c SetLimit) Args() []any {
+	return append(appendKeys(nil, c.Keys, sideKey(LimitedKeys, c.Lock)), c.Limit, c.Grants, c.Began.Microseconds())
 }
 
 // Read decodes a reply of limit.lua, and reports whether the call is done. Otherwise the call must be resent.
@@ -205,13 +208,13 @@ type Convert struct {
 	TTL time.Duration // the new lease; 0 leaves the lease unchanged
 }
 
-func (c Convert) Append(args []any, loaded *Loaded) []any {
+// Args returns the script's keys and arguments.
+func (c Convert) Args() []any {
 	again := ""
 	if c.Resent {
 		again = "again"
 	}
-	args = append(convertScript.appendCall(args, loaded), c.Keys...)
-	return append(args, c.Value, c.Kind, c.To, c.ToKind, c.Grants, again, c.TTL.Milliseconds())
+	return append(slices.Clip(c.Keys), c.Value, c.Kind, c.To, c.ToKind, c.Grants, again, c.TTL.Milliseconds())
 }
 
 // Vote asks one node of a quorum for a key, by vote.lua.

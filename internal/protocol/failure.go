@@ -25,6 +25,9 @@ const (
 	ClientClosed                // the client was closed
 )
 
+// Succeeded reports whether Redis has executed the request without an error.
+func (f Failure) Succeeded() bool { return f == Success || f == Empty }
+
 // Settled reports whether there is nothing to retry.
 func (f Failure) Settled() bool { return f <= Final || f == ClientClosed }
 
@@ -135,7 +138,7 @@ var uncodedErrors = []struct {
 // or slots, and no script raised it.
 func MayBeProxyError(err error) bool {
 	code, _ := ParseErrorReply(err)
-	return Classify(err) == Final && !IsDenied(err) && code != "WRONGTYPE" && code != "NOTATOMIC" && code != "CROSSSLOT" &&
+	return Classify(err) == Final && !IsDenied(err) && !errors.Is(err, ErrKeyRewritten) && code != "WRONGTYPE" && code != "NOTATOMIC" && code != "CROSSSLOT" &&
 		!strings.Contains(err.Error(), "user_script") && !strings.Contains(err.Error(), "script: ")
 }
 
@@ -201,6 +204,10 @@ func RedactArgs(err error) error {
 
 // ErrRedirected replaces a reply that cannot be trusted, as it may come from a node that is only importing the slot.
 var ErrRedirected error = errorReply("TRYAGAIN the key was not found after a redirection")
+
+// ErrKeyRewritten replaces the reply to a command whose key a hook has changed. Like an error reply, it is final.
+var ErrKeyRewritten error = errorReply("a hook of the client rewrites keys, so that two callers could hold one lock: " +
+	"give the manager a client without that hook, and use WithPrefix")
 
 // errorReply is the text of an error reply from Redis.
 type errorReply string

@@ -1,6 +1,9 @@
 package protocol
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // LocalHandover calls local_handover.lua.
 type LocalHandover struct {
@@ -11,12 +14,9 @@ type LocalHandover struct {
 	Back       []any         // alternatively, pairs of a score and a queue member to put back
 }
 
-// Append appends the call, with the script's text unless Redis is known to have the script.
-func (c LocalHandover) Append(args []any, known bool) []any {
-	var loaded Loaded
-	loaded[localHandoverScript.index] = known
-	args = append(localHandoverScript.appendCall(args, &loaded), c.Keys...)
-	args = append(args, c.Value, c.TTL, c.Until.Microseconds())
+// Args returns the script's keys and arguments.
+func (c LocalHandover) Args() []any {
+	args := append(slices.Clip(c.Keys), c.Value, c.TTL, c.Until.Microseconds())
 	if len(c.Back) > 0 {
 		return append(append(args, "back"), c.Back...)
 	}

@@ -6,33 +6,30 @@ import (
 	"sync"
 )
 
-// These are the scripts. Each file begins with its arguments, its reply and its invariants.
+// These are the scripts of the lock traffic; calls name theirs. Each file begins with its arguments, its reply and its invariants.
 var (
 	//go:embed lua
 	texts embed.FS
 
-	acquireScript       = newScript(0, "acquire.lua")
-	releaseScript       = newScript(1, "release.lua")
-	extendScript        = newScript(2, "extend.lua")
-	raiseScript         = newScript(3, "raise.lua")
-	voteScript          = newScript(4, "vote.lua")
-	confirmScript       = newScript(5, "confirm.lua")
-	freeScript          = newScript(6, "free.lua")
-	probeScript         = newScript(7, "probe.lua")
-	limitScript         = newScript(8, "limit.lua")
-	convertScript       = newScript(9, "convert.lua")
-	restScript          = newScript(10, "rest.lua")
-	resumeScript        = newScript(11, "resume.lua")
-	localHandoverScript = newScript(12, "local_handover.lua")
-	lingerScript        = newScript(13, "linger.lua")
-	retractScript       = newScript(14, "retract.lua")
-	tryScript           = newScript(15, "try.lua")
-	joinScript          = newScript(16, "join.lua")
-	pollScript          = newScript(17, "poll.lua")
-	historyScript       = newScript(18, "history.lua")
+	acquireScript = newScript(0, "acquire.lua")
+	releaseScript = newScript(1, "release.lua")
+	extendScript  = newScript(2, "extend.lua")
+	raiseScript   = newScript(3, "raise.lua")
+	voteScript    = newScript(4, "vote.lua")
+	confirmScript = newScript(5, "confirm.lua")
+	freeScript    = newScript(6, "free.lua")
+	probeScript   = newScript(7, "probe.lua")
+	restScript    = newScript(8, "rest.lua")
+	resumeScript  = newScript(9, "resume.lua")
+	lingerScript  = newScript(10, "linger.lua")
+	retractScript = newScript(11, "retract.lua")
+	tryScript     = newScript(12, "try.lua")
+	joinScript    = newScript(13, "join.lua")
+	pollScript    = newScript(14, "poll.lua")
+	historyScript = newScript(15, "history.lua")
 )
 
-const numScripts = 19
+const numScripts = 16
 
 type script struct {
 	index     int // in Loaded

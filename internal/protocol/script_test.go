@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Redis 7.2.4 passes the Lua number 100000000 on as 1e+8, which is no TTL to it: see
-// test/compat/quirks/redis-round-number-is-no-integer.sh. So a script formats every TTL that it computes.
+// Redis 7.2.4 passes the Lua number 100000000 on as 1e+8, which is no TTL to it.
+// So a script formats every TTL that it computes.
 func TestScriptsPassComputedTTLsAsText(t *testing.T) {
 	files, err := texts.ReadDir("lua")
 	require.NoError(t, err)

@@ -64,6 +64,10 @@ type Options struct {
 	RTT    *pipeline.RoundTrip
 	Client redis.UniversalClient // the server's client
 
+	// Node, if not nil, is called with the mutex held before each connection. It returns the node of a cluster to connect
+	// to, or nil to let Client choose.
+	Node func() *redis.Client
+
 	PrimaryPrefix string // the prefix of the primary channels, with which a connection starts
 	NeedsPrimary  bool   // the connection is useless without the primary channels
 	Sharded       bool   // the primary channels are sharded by cluster slot
@@ -188,8 +192,13 @@ var clientLosesRESP3Pushes = redis.Version() < "9.22"
 
 // newPubSub returns a PubSub that has sent nothing yet, and a function that stops it from connecting again.
 func (s *Subscription) newPubSub(limit time.Duration) (conn *redis.PubSub, stopDialing func()) {
-	c, ok := s.opts.Client.(*redis.Client)
-	if !ok {
+	c, _ := s.opts.Client.(*redis.Client)
+	if s.opts.Node != nil {
+		s.base.Mu.LockFirst()
+		c = s.opts.Node()
+		s.base.Mu.Unlock()
+	}
+	if c == nil {
 		return s.opts.Client.Subscribe(NoRedial), func() {}
 	}
 	shared := c.Options()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/keyspace"
 	"github.com/redislock/redislock/internal/lock"
@@ -26,7 +27,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	if server.IsNil(client) {
 		return nil, errs.Invalid("client is nil")
 	}
-	if err := server.CheckOneDatabase("client", client); err != nil {
+	if err := server.ValidateClient("client", client); err != nil {
 		return nil, err
 	}
 	if server.IsRing(client) {
@@ -42,6 +43,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 		},
 	}
 	be.Mu.AddCheck(be.check)
+	be.calls = calls.NewSender(be.Base, client, be.suspectFailover)
 	be.moves = server.NewMoveDetector(be.Base, client, be.probeMovedSlots)
 	be.hasUser = server.HasUser(client)
 	be.clientKind.sentinel, be.clientKind.twoFences = server.UsesSentinel(client)
@@ -55,7 +57,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	}
 	s := be.Servers[0]
 	be.notifier = notify.New(table, be, []notify.Source{
-		{Client: client, RTT: s.RTT(), SingleServer: !be.topology.sharded()},
+		{Client: client, Calls: be.calls, RTT: s.RTT(), SingleServer: !be.topology.sharded()},
 	})
 	table.UseBackend(be, be.notifier, lock.Traits{Reserved: protocol.Reserved})
 	if be.guarded() {
@@ -83,6 +85,15 @@ func (be *Backend) findServers() error {
 
 // Notifier returns the notifier that the backend has given its table. It does not need the mutex.
 func (be *Backend) Notifier() *notify.Notifier { return be.notifier }
+
+// Calls returns the sender of the backend's calls. It does not need the mutex.
+func (be *Backend) Calls() *calls.Sender { return be.calls }
+
+// suspectFailover makes the client find out whether another master has taken over.
+func (be *Backend) suspectFailover() {
+	be.topology.suspect(be)
+	be.sentinel.Check()
+}
 
 // Masters returns the clients of all servers that take writes. It is called without the mutex.
 func (be *Backend) Masters(ctx context.Context) ([]redis.UniversalClient, error) {

@@ -2,17 +2,16 @@ package queue
 
 import (
 	"context"
-	"errors"
 	"time"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/notify"
-	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// This file has the calls that are about a key rather than a lease. They go outside the batches.
+// This file has the calls that are about a key rather than a lease.
 
 // Break takes a key away from its holder, and hands it over. It is called without the mutex.
 func (be *Backend) Break(ctx context.Context, key string, b notify.BreakRequest) error {
@@ -98,59 +97,21 @@ func (t *ticket) stealNotice() protocol.Broken {
 
 // SetLimit sets how many permits the semaphore of a key has. It is called without the mutex.
 func (be *Backend) SetLimit(ctx context.Context, key string, limit int64) error {
-	be.Mu.Lock()
-	if be.Stopping() {
-		be.Mu.Unlock()
+	if be.Serving.Err() != nil {
 		return errs.ErrClosed
 	}
-	within, cancel := context.WithTimeout(ctx, pipeline.CallTimeout)
-	defer cancel()
-	answer := make(chan error, 1)
-	be.Running.Go(func() { // Close waits for this goroutine
-		answer <- be.inSlot(within, key, func(sl *slot) error { return be.sendLimit(within, sl, key, limit) })
-	})
-	be.Mu.Unlock()
-	select {
-	case err := <-answer:
-		if err == nil || within.Err() == nil {
-			return err
+	began := time.Now()
+	return be.inSlot(ctx, key, func(sl *slot) error {
+		ask := protocol.SetLimit{Lock: key, Keys: protocol.NewKeyArgs(key, key, sl.fence, sl.absent).All(), Limit: limit, Grants: sl.grants}
+		for { // the script takes several steps
+			reply, err := be.calls.Do(ctx, &calls.Call{Script: "limit.lua", Args: ask.Args(), Waiter: calls.Caller, Began: began})
+			if err != nil {
+				return err
+			}
+			if done, err := ask.Read(reply); done || err != nil {
+				return err
+			}
 		}
-	case <-within.Done():
-	}
-	if ctx.Err() != nil {
-		return errs.FromContext(ctx, nil)
-	}
-	return errs.NoAnswerWithin(pipeline.CallTimeout)
-}
-
-// sendLimit calls limit.lua until it is done, or ctx ends. It is called without the mutex.
-func (be *Backend) sendLimit(ctx context.Context, sl *slot, key string, limit int64) error {
-	ask := protocol.SetLimit{Lock: key, Keys: protocol.NewKeyArgs(key, key, sl.fence, sl.absent).All(), Limit: limit, Grants: sl.grants}
-	for {
-		v, err := be.requestWithin(ctx, sl, ask.Append(nil, new(protocol.Loaded)))
-		if ctx.Err() == nil && (protocol.IsTimeout(err) || errors.Is(err, errs.ErrNoAnswer)) {
-			continue // another connection may answer
-		}
-		if err != nil {
-			return err
-		}
-		if done, err := ask.Read(v); done || err != nil {
-			return err
-		}
-	}
-}
-
-// requestWithin sends an idempotent command, and retries it while a slot moves or a connection fails. Nothing is sent
-// once ctx has ended or Close was called. It is called without the mutex.
-func (be *Backend) requestWithin(ctx context.Context, sl *slot, args []any) (any, error) {
-	return pipeline.Call(ctx, pipeline.Policy{Resend: be.clientFor(sl), RetryTransientFor: pipeline.CallTimeout}, func(ctx context.Context) (any, error) {
-		switch {
-		case ctx.Err() != nil:
-			return nil, ctx.Err()
-		case be.Quit.Err() != nil:
-			return nil, errs.ErrClosed
-		}
-		return be.request(sl, pipeline.ReplyTimeout, args)
 	})
 }
 

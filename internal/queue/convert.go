@@ -1,8 +1,10 @@
 package queue
 
 import (
+	"cmp"
 	"time"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/protocol"
@@ -22,28 +24,28 @@ func (be *Backend) Convert(c *lock.Conversion) {
 	if to != nil {
 		ask.ToKind = to.Kind.(string)
 	}
-	// No other request can renew the lease meanwhile, so an attempt times out soon. The estimate of the round trip
-	// takes a while to rise, so the duration of the last conversion counts as well.
-	s := be.shardOf(t.line.slot)
-	be.retryInBackground(s, max(4*s.RTT().Latency(), min(2*s.convertTime, t.TTL/4), t.TTL/16), func(timeout time.Duration) (any, error) {
-		return be.request(t.line.slot, timeout, ask.Append(nil, new(protocol.Loaded)))
-	}, func(sent time.Time, v any, err error) bool {
-		ask.Resent = ask.Resent || !protocol.IsErrorReply(err) || protocol.Classify(err) == protocol.Unanswered
-		if err == nil {
-			s.convertTime = time.Since(sent)
+	call := &calls.Call{Script: "convert.lua", Args: ask.Args(), Waiter: calls.Lease, Overlap: calls.LastReply}
+	call.Patience = max(4*be.shardOf(t.line.slot).RTT().Latency(), t.TTL/16) // no other request can renew the lease meanwhile
+	call.Prepare = func(uncertain bool) []any {
+		ask.Resent = uncertain
+		return ask.Args()
+	}
+	call.Until = func() error {
+		if time.Now().Before(t.ValidUntil) {
+			return nil
 		}
-		return be.onConvertReply(c, sent, v, err)
-	})
+		return cmp.Or(call.Failure(), errs.ErrNoAnswer)
+	}
+	call.Done = func(reply any, err error) { be.onConvertReply(c, call.Sent(), reply, err) }
+	be.calls.Send(call)
 }
 
-// onConvertReply handles the reply to a conversion. It reports whether to retry.
-func (be *Backend) onConvertReply(c *lock.Conversion, sent time.Time, v any, err error) bool {
+// onConvertReply handles the reply to a conversion.
+func (be *Backend) onConvertReply(c *lock.Conversion, sent time.Time, v any, err error) {
 	t, now := ticketOf(c.Lease), time.Now()
 	var r protocol.ConvertReply
 	if err == nil {
 		r, err = protocol.DecodeConvert(v)
-	} else if f := protocol.Classify(err); f != protocol.Final && !be.Closed() && now.Before(t.ValidUntil) {
-		return true
 	}
 	switch {
 	case err != nil:
@@ -69,5 +71,4 @@ func (be *Backend) onConvertReply(c *lock.Conversion, sent time.Time, v any, err
 	if t.State() == lock.Leaving {
 		be.cleanUp(t) // the cleanup was waiting for this reply
 	}
-	return false
 }

@@ -48,7 +48,7 @@ func (be *Backend) awaitChosenValue(t *ticket) {
 	next := func() { be.afterLeftovers(t, func() { be.takeChosenValue(t) }) }
 	if other := be.chosenValues.Duplicate(t.Lease); other != nil && other.State() == lock.Held {
 		resume := be.holdBack(t)
-		be.notifier.Check(other, &notify.CheckWaiter{Ctx: t.Ctx(), Done: func(err error) {
+		be.notifier.Check(other, &notify.CheckWaiter{Done: func(err error) {
 			if err != nil {
 				next = func() { t.Abandon(err) }
 			}

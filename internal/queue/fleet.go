@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/redislock/redislock/internal/inspect"
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
@@ -38,19 +38,19 @@ func (be *Backend) checkForMixedClients(t *ticket, now time.Time) {
 	if !f.sentinel || now.Before(f.notBefore) {
 		return
 	}
-	var call *inspect.Call
+	var call *calls.Call
 	var found func(reply any) bool
 	switch before, _, known := ownvalue.Parse(t.line.LastHolder().Holder); {
 	case !f.twoFences:
 		fence, _, _ := protocol.SharedNames(protocol.SlotTag(protocol.SlotOf(t.Key)))
 		recent := t.Token - maxClientKindCheckInterval.Microseconds()
-		call, found = &inspect.Call{Args: []any{"get", fence}}, func(reply any) bool {
+		call, found = &calls.Call{Args: []any{"get", fence}}, func(reply any) bool {
 			text, _ := reply.(string)
 			token, err := strconv.ParseInt(text, 10, 64)
 			return err == nil && token > recent
 		}
 	case known && before != be.ID:
-		call, found = inspect.Script("probe.lua", []any{t.line.slot.probe}, protocol.GrantChannel+before, "numsub"), func(reply any) bool {
+		call, found = calls.Script("probe.lua", []any{t.line.slot.probe}, protocol.GrantChannel+before, "numsub"), func(reply any) bool {
 			subscribers, _, err := protocol.DecodeProbe(reply)
 			return err == nil && subscribers > 0
 		}
@@ -65,5 +65,5 @@ func (be *Backend) checkForMixedClients(t *ticket, now time.Time) {
 				"releases tokens can fall: use NewFailoverClient in all programs, or NewUniversalClient without RouteByLatency and RouteRandomly")
 		}
 	}
-	be.notifier.Inspector.Runners()[0].Send(call)
+	be.calls.Send(call)
 }

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
@@ -132,16 +133,13 @@ func (be *Backend) sweepIfFirst(s *shard, number uint16, now time.Time) {
 	}
 	g.sweep = &sweep{early: now.Sub(g.began) < checkInterval}
 	claim := protocol.Claim{Key: protocol.SweepKey, Value: be.ID, TTL: sweepTime.Milliseconds()}.Append(nil)
-	be.retryInBackground(s, pipeline.StallAfter, func(timeout time.Duration) (any, error) {
-		return pipeline.Send(be.client, timeout, claim)
-	}, func(_ time.Time, _ any, err error) bool {
+	be.calls.Send(&calls.Call{Args: claim, Waiter: calls.Lease, Timeout: 2 * pipeline.StallAfter, Done: func(_ any, err error) {
 		if protocol.Classify(err) != protocol.Empty { // sweep unless another manager is known to do so
 			be.startSweep(number)
 		} else {
 			be.endSweep()
 		}
-		return false
-	})
+	}})
 }
 
 // startSweep divides the slots among lanes, which a hanging master holds up only if they come to its slots. The first lane

@@ -30,8 +30,8 @@ func (snd sender) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) 
 }
 
 // maxCopies returns how many copies of a stalled request may be in flight, and gives up a request that no caller waits
-// for. A release is resent only if its owner value is unique to the lock, because a late copy would release the next
-// lock that uses the value.
+// for. An acquire or a release is copied only if its owner value is unique to the lock, because a late copy would take
+// or release the key of the next lock that uses the value.
 func (s *shard) maxCopies(o *op, now time.Time) int {
 	t := o.ticket
 	switch {
@@ -39,12 +39,15 @@ func (s *shard) maxCopies(o *op, now time.Time) int {
 		s.giveUp(o, now)
 		return 0
 	case o.extends() && t.State() == lock.Held && o.extension.IsWanted():
-	case o.acquires() && t.State() == lock.Waiting && !t.HasChosenValue(): // with a chosen value, a late copy would be unsafe
-	case o.kind == opRelease && !t.HasChosenValue() && (t.IsUnlockWaiting() || o.ticket.MayBeInRedis(o.Since, now)):
+	case o.acquires() && t.State() == lock.Waiting:
+	case o.kind == opRelease && (t.IsUnlockWaiting() || t.MayBeInRedis(o.Since, now)):
 	default:
 		return 0
 	}
-	if o.kind == opRelease && !t.IsUnlockWaiting() {
+	switch {
+	case t.HasChosenValue() && !o.extends():
+		return 1
+	case o.kind == opRelease && !t.IsUnlockWaiting():
 		return server.ImmediateCopies // few copies, as thousands of callers may have given up
 	}
 	return server.MaxCopies

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/clock"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
@@ -23,7 +24,6 @@ func (be *Backend) sendHandoverCall(g *lock.Group) {
 		return
 	}
 	h.call, h.queueLossCount = laterCall, queueLosses(t)
-	s := be.shardOf(t.line.slot)
 	back, next := h.dismissed, []*ticket(nil)
 	h.dismissed = nil
 	slices.SortFunc(back, func(a, b *ticket) int { return cmp.Compare(a.score, b.score) })
@@ -33,49 +33,83 @@ func (be *Backend) sendHandoverCall(g *lock.Group) {
 	for _, x := range next {
 		x.status.HandoverCallSent()
 	}
-	known, until, serverClock := true, time.Time{}, &s.Clock
-	be.retryInBackground(s, max(4*s.RTT().Latency(), min(pipeline.StallAfter, t.TTL/8)), func(timeout time.Duration) (v any, err error) {
-		time.Sleep(time.Until(until)) // after this, the previous attempt is too late to take effect
-		be.Mu.Lock()
-		until = time.Now().Add(max(minCallDeadline, min(4*s.RTT().Latency(), timeout)))
-		ask := protocol.LocalHandover{Keys: t.line.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Until: serverClock.At(until)}
-		for _, x := range back {
-			ask.Back = append(ask.Back, x.score, x.member())
+	r := &handoverRequest{group: g, back: back, next: next, began: time.Now(), clock: &be.shardOf(t.line.slot).Clock}
+	r.send()
+}
+
+// A handoverRequest is the state of one sendHandoverCall. Each attempt has a deadline, after which it changes nothing.
+type handoverRequest struct {
+	group      *lock.Group
+	back, next []*ticket // the members to put back, and the waiters to take out
+	began      time.Time
+	clock      *clock.Server // the server's
+	allowance  time.Duration // the least time until an attempt's deadline; it grows with each that came too late
+	call       *calls.Call
+}
+
+func (r *handoverRequest) send() {
+	t := ticketOf(r.group.Lease)
+	r.call = &calls.Call{
+		Script: "local_handover.lua", Args: t.line.scriptKeys(), Prepare: r.prepare, Done: r.onReply,
+		Waiter: calls.Lease, Overlap: calls.LastReply, Until: r.givesUp,
+		Patience: max(4*t.backend().shardOf(t.line.slot).RTT().Latency(), t.TTL/8),
+	}
+	t.backend().calls.Send(r.call)
+}
+
+// prepare returns the arguments of an attempt.
+func (r *handoverRequest) prepare(uncertain bool) []any {
+	t := ticketOf(r.group.Lease)
+	if uncertain { // an attempt whose reply was lost may have taken the next waiters out
+		r.back, r.next = append(r.back, r.next...), nil
+	}
+	allowance := max(minCallDeadline, 4*t.backend().shardOf(t.line.slot).RTT().Latency(), r.allowance)
+	r.call.EffectiveUntil = time.Now().Add(min(allowance, pipeline.ReplyTimeout))
+	ask := protocol.LocalHandover{Keys: t.line.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Until: r.clock.At(r.call.EffectiveUntil)}
+	for _, x := range r.back {
+		ask.Back = append(ask.Back, x.score, x.member())
+	}
+	if r.clock.Known() { // otherwise the request has no deadline, and could take waiters out at any later time
+		for _, x := range r.next {
+			ask.Next = append(ask.Next, x.member())
 		}
-		if serverClock.Known() { // otherwise the request has no deadline, and could take waiters out at any later time
-			for _, x := range next {
-				ask.Next = append(ask.Next, x.member())
-			}
+	}
+	return ask.Args()
+}
+
+// givesUp returns an error once a request that was sent is not worth another attempt. The local handover then dissolves,
+// so that renewals do not keep a key under which nobody works.
+func (r *handoverRequest) givesUp() error {
+	t, now := ticketOf(r.group.Lease), time.Now()
+	held := t.State() == lock.Held && now.Before(t.ValidUntil)
+	endless := t.Renews() && now.Sub(r.began) >= calls.DefaultTimeout
+	if r.call.Sent().IsZero() || (held && !endless) {
+		return nil
+	}
+	return errs.ErrNoAnswer
+}
+
+// onReply sends the request again if it came too late, and otherwise passes the reply on.
+func (r *handoverRequest) onReply(v any, err error) {
+	t, sent, now := ticketOf(r.group.Lease), r.call.Sent(), time.Now()
+	be := t.backend()
+	var reply protocol.LocalHandoverReply
+	if err == nil {
+		reply, err = protocol.DecodeLocalHandover(v, len(r.next))
+	}
+	if err == nil && reply.Late {
+		// The attempt was slow, as when it waits for a connection, or the known reading of the clock is too old. The new
+		// reading is used for this request only, as it may come from a server that the client was redirected to.
+		r.allowance, r.clock = 2*max(r.allowance, now.Sub(sent)), new(clock.Server)
+		r.clock.Observe(sent, now, reply.Now)
+		be.probe(t.line.slot)
+		if r.givesUp() == nil && !be.Closed() {
+			r.back, r.next = append(r.back, r.next...), nil // an earlier attempt may have taken them out
+			r.send()
+			return
 		}
-		be.Mu.Unlock()
-		v, err = pipeline.Script(&known, func(known bool) (any, error) {
-			return be.request(t.line.slot, timeout, ask.Append(nil, known))
-		})
-		if protocol.Classify(err).Refused() {
-			until = time.Time{} // the request has arrived, and was not executed
-		}
-		return v, err
-	}, func(sent time.Time, v any, err error) (again bool) {
-		var reply protocol.LocalHandoverReply
-		if err == nil {
-			reply, err = protocol.DecodeLocalHandover(v, len(next))
-		}
-		if err == nil && reply.Late {
-			// The known reading of the clock may be too old, and then the next attempt would be late too. The new
-			// reading is used for this request only, as it may come from a server that the client was redirected to.
-			serverClock = new(clock.Server)
-			serverClock.Observe(sent, time.Now(), reply.Now)
-			be.probe(t.line.slot)
-		}
-		if err != nil && protocol.Classify(err) != protocol.Final || reply.Late {
-			if t.State() == lock.Held && !be.Closed() && time.Now().Before(t.ValidUntil) {
-				back, next = append(back, next...), nil // the next waiters may have been taken out of the queue
-				return true
-			}
-		}
-		be.onHandoverReply(g, back, next, sent, reply, err)
-		return false
-	})
+	}
+	be.onHandoverReply(r.group, r.back, r.next, sent, reply, err)
 }
 
 // onHandoverReply handles the reply to sendHandoverCall.

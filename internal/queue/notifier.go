@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/ownvalue"
@@ -67,15 +68,13 @@ func (be *Backend) QueryWaiters(l *lock.Lease) {
 	if ln := be.slotOf(l.Key).lines[l.Key]; be.polls() && ln != nil && ln.Length > 0 {
 		l.MarkContended()
 	}
-	for _, r := range be.notifier.Inspector.Runners() {
-		r.Send(&inspect.Call{Args: []any{"zrange", protocol.QueueOf(l.Key), 0, 1}, Done: func(reply any, _ error) {
-			members, _ := reply.([]any)
-			// A late request may have put the holder itself into the queue.
-			if slices.ContainsFunc(members, func(member any) bool { return member != ticketOf(l.InRedis()).member() }) {
-				l.MarkContended()
-			}
-		}})
-	}
+	be.calls.Send(&calls.Call{Args: []any{"zrange", protocol.QueueOf(l.Key), 0, 1}, Done: func(reply any, _ error) {
+		members, _ := reply.([]any)
+		// A late request may have put the holder itself into the queue.
+		if slices.ContainsFunc(members, func(member any) bool { return member != ticketOf(l.InRedis()).member() }) {
+			l.MarkContended()
+		}
+	}})
 }
 
 // AwaitedHolder returns the owner value that a polling waiter has found in the key. For other managers it returns "": the

@@ -1,10 +1,7 @@
 package queue
 
 import (
-	"context"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
@@ -223,38 +220,3 @@ const (
 // submit hands over an op to be sent once the caller releases the mutex with Exit. Ops that are submitted together are
 // therefore sent together, and in order.
 func (be *Backend) submit(o *op) { be.shardOf(o.slot()).Submit(o) }
-
-// retryInBackground calls send repeatedly in a new goroutine until onReply returns false. It calls send without the
-// mutex and onReply with it. Because a connection may have gone silent, the first attempt has the given timeout, and
-// each later one twice that of the one before.
-func (be *Backend) retryInBackground(s *shard, timeout time.Duration, send func(timeout time.Duration) (any, error), onReply func(sent time.Time, v any, err error) (again bool)) {
-	be.Running.Go(func() { // Close waits for this goroutine
-		var v any
-		var sent time.Time
-		pipeline.Retry(context.Background(), s.Client, func(attempts int) (err error) {
-			sent = time.Now()
-			v, err = send(min(pipeline.ReplyTimeout, min(pipeline.ReplyTimeout, timeout)<<min(attempts, 10)))
-			return err
-		}, func(o pipeline.Outcome) (time.Duration, bool) {
-			be.Mu.Lock()
-			again, sendRest := onReply(sent, v, o.Err), be.SendRemaining
-			be.Exit()
-			if !again && sendRest != nil { // nobody else sends the requests that onReply submitted
-				sendRest()
-			}
-			return o.Backoff(), again
-		})
-	})
-}
-
-// request sends one command to the slot's server: see pipeline.Send. It is called without the mutex.
-func (be *Backend) request(sl *slot, timeout time.Duration, args []any) (any, error) {
-	return pipeline.Send(be.clientFor(sl), timeout, args)
-}
-
-// clientFor returns the client of the slot's server. It is called without the mutex.
-func (be *Backend) clientFor(sl *slot) redis.UniversalClient {
-	be.Mu.Lock()
-	defer be.Mu.Unlock()
-	return be.shardOf(sl).Client
-}

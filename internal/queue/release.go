@@ -5,8 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/ownvalue"
@@ -175,9 +174,6 @@ func (o *op) mustKeepKey(now time.Time) bool {
 //
 // If a permission is withdrawn later, plain commands clean up, as far as they are allowed.
 
-// plainReleaseTimeout is the timeout of a release by plain commands.
-const plainReleaseTimeout = 2 * time.Second
-
 // releaseWithoutScript releases a lock with plain commands after Redis has refused the script. Waiters find the key free at
 // their next recheck. The goroutine ends by itself, and Close joins it.
 func (be *Backend) releaseWithoutScript(o *op) {
@@ -188,36 +184,21 @@ func (be *Backend) releaseWithoutScript(o *op) {
 		be.onReleaseReply(o, refusal, time.Now())
 		return
 	}
-	be.Running.Add(1)
-	go func() {
-		defer be.Running.Done()
-		ctx, cancel := context.WithTimeout(context.Background(), plainReleaseTimeout)
-		defer cancel()
-		removed := int64(0) // the reply that release.lua would give
-		err := s.Client.Watch(ctx, func(tx *redis.Tx) error {
-			if value, err := tx.Get(ctx, t.Key).Result(); err != nil || value != t.Value {
-				return err
-			}
-			_, err := tx.TxPipelined(ctx, func(pipe redis.Pipeliner) error {
-				pipe.Del(ctx, t.Key)
-				return nil
-			})
-			if err == nil {
-				removed = 1
-			}
-			return err
-		}, t.Key)
-		// A claim may have created a fence, and no script is allowed to give it a TTL.
-		s.Client.PExpire(ctx, t.line.slot.fence.(string), 24*time.Hour)
-
+	// A claim may have created a fence, and no script is allowed to give it a TTL.
+	be.calls.Send(calls.Command("pexpire", t.line.slot.fence, (24*time.Hour).Milliseconds()).For(calls.Lease, calls.QueryTimeout))
+	key, value := t.Key, t.Value
+	be.Running.Go(func() {
+		deleted, err := pipeline.DeleteIfEqual(s.Client, key, value)
 		be.Mu.Lock()
 		defer be.ExitAndSend(context.Background(), lock.UnlockTimeout)
-		o.Cmd = pipeline.NewCommand()
-		o.Cmd.SetVal(removed)
-		if protocol.Classify(err) > protocol.Empty {
-			be.onReleaseReply(o, refusal, time.Now())
-			return
+		if protocol.Classify(err).Succeeded() {
+			refusal = nil
 		}
-		be.onReleaseReply(o, nil, time.Now())
-	}()
+		o.Cmd = pipeline.NewCommand()
+		o.Cmd.SetVal(int64(0)) // the reply that release.lua would give
+		if deleted {
+			o.Cmd.SetVal(int64(1))
+		}
+		be.onReleaseReply(o, refusal, time.Now())
+	})
 }

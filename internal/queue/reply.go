@@ -30,7 +30,7 @@ func (snd sender) HandleReplies(sent *pipeline.Batch[*op], now time.Time) (again
 		err := o.Classify(s.distrustRedirectedLoss(b, o, b.errOf(o)), cut)
 		if o.acquires() && (b.WasWritten() || o.Failure < protocol.Unsent) {
 			be.recordWritten(o.ticket, o.Failure == protocol.Unanswered && o.Hedge != nil && o.Hedge.Copies > 1)
-			if o.Failure == protocol.Unanswered && !b.StaleConn {
+			if server.MayStillArrive(&o.Attempt, sent) {
 				be.followUp(o)
 			}
 		}
@@ -40,8 +40,8 @@ func (snd sender) HandleReplies(sent *pipeline.Batch[*op], now time.Time) (again
 		if err != nil {
 			s.scriptsAllowed = s.scriptsAllowed && !protocol.IsDenied(err)
 		}
-		if o.Failure <= protocol.Empty {
-			be.topology.onSuccess()
+		if o.Failure.Succeeded() {
+			be.calls.MarkReached()
 		}
 		if o.kind == opClaim && (err != nil && o.draw.unanswered() || o.hasRecreatedFence()) {
 			be.repairFence(o.slot())

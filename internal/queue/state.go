@@ -7,6 +7,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/base"
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/keyspace"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/notify"
@@ -24,6 +25,7 @@ type Backend struct {
 	table    *lock.Table
 	opts     *lock.Options // the table's options
 	client   redis.UniversalClient
+	calls    *calls.Sender
 	notifier *notify.Notifier
 	keyspace keyspace.Settings
 	hasUser  bool // the client logs in as an ACL user
@@ -65,8 +67,6 @@ type shard struct {
 	proxied bool // the server lacks SUBSCRIBE, so it may be a proxy that spreads keys over independent servers
 
 	heldBackUntil time.Time // the latest heldBackUntil of the shard's slots
-
-	convertTime time.Duration // the round trip of the last conversion
 }
 
 // newShard adds a shard. It is also called without the mutex during New, before the backend is shared.
@@ -178,7 +178,6 @@ type topology interface {
 	servers(ctx context.Context, be *Backend) ([]redis.UniversalClient, error) // the masters; called without the mutex
 
 	suspect(be *Backend)                        // a failure may have been caused by a change of topology
-	onSuccess()                                 // a request has succeeded
 	idle(be *Backend, sl *slot)                 // nobody waits in the slot any more
 	onUnseenSubscription(be *Backend, sl *slot) // the slot's server does not see the manager's subscription
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
@@ -29,7 +30,6 @@ type oneServer struct {
 func (*oneServer) shardOf(be *Backend, _ *slot) *shard       { return be.Servers[0] }
 func (*oneServer) sharded() bool                             { return false }
 func (*oneServer) suspect(*Backend)                          {}
-func (*oneServer) onSuccess()                                {}
 func (*oneServer) onUnseenSubscription(_ *Backend, sl *slot) { sl.subscribedOn.events.Reconnect() }
 
 // isUnexpectedCluster reports whether the error says that the server is part of a cluster.
@@ -54,43 +54,50 @@ func (*oneServer) servers(_ context.Context, be *Backend) (all []redis.Universal
 	return all, nil
 }
 
+// reloadTimeout is how long a list of the masters waits for the client to reload it. The client asks over its main pool,
+// and may ask a node that hangs.
+const reloadTimeout = 2 * time.Second
+
 // servers returns the clients of the masters that have slots. From 9.24 on, go-redis also lists those without any,
 // which may be dead. It is called without the mutex.
 func (ct *clusterTopology) servers(ctx context.Context, _ *Backend) ([]redis.UniversalClient, error) {
-	var (
-		mu  sync.Mutex
-		all []redis.UniversalClient
-	)
-	err := ct.cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error {
-		mu.Lock()
-		defer mu.Unlock()
-		all = append(all, master)
-		return nil
+	listed, err := pipeline.Within(ctx, reloadTimeout, func(ctx context.Context) (all []redis.UniversalClient, err error) {
+		var mu sync.Mutex
+		err = ct.cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error {
+			mu.Lock()
+			defer mu.Unlock()
+			all = append(all, master)
+			return nil
+		})
+		return all, err
 	})
-	if err != nil {
+	if err != nil && !errors.Is(err, errs.ErrNoAnswer) {
 		return nil, err
 	}
-	serving := make(map[redis.UniversalClient]bool)
+	var serving []redis.UniversalClient
 	for slot := range uint16(protocol.Slots) {
 		master, err := ct.cluster.MasterForKey(ctx, protocol.SlotTag(slot))
-		if err != nil {
-			return all, nil // the slot's master has failed; the caller's own request will report that
+		switch {
+		case err != nil && listed == nil:
+			return nil, err
+		case err != nil:
+			return listed, nil // the slot's master has failed; the caller's own request will report that
+		case !slices.Contains(serving, redis.UniversalClient(master)):
+			serving = append(serving, master)
 		}
-		serving[master] = true
 	}
-	return slices.DeleteFunc(all, func(master redis.UniversalClient) bool { return !serving[master] }), nil
+	return serving, nil
 }
 
 // clusterTopology tracks which master of a cluster serves which slot. The client knows this too; the backend needs it to
 // separate the requests for different servers, and to subscribe where the keys are.
 //
 // The client first contacts the cluster with the first request. Until one has succeeded, everything goes through the
-// first shard, which has no node of its own. From then on the client answers MasterForKey from memory.
+// first shard, which has no node of its own.
 //
 // It is guarded by the manager's mutex.
 type clusterTopology struct {
 	cluster server.Cluster
-	known   bool
 	byNode  map[*redis.Client]*shard
 
 	refreshing bool // a timer will call refresh
@@ -98,11 +105,8 @@ type clusterTopology struct {
 }
 
 func (ct *clusterTopology) shardOf(be *Backend, sl *slot) *shard {
-	if !ct.known {
-		return be.Servers[0]
-	}
-	node, err := ct.cluster.MasterForKey(context.Background(), sl.key) // from memory
-	if err != nil {
+	node := be.calls.MasterOf(sl.key)
+	if node == nil {
 		return be.Servers[0] // the master is unknown; the first shard's client keeps looking for it
 	}
 	s := ct.byNode[node]
@@ -161,11 +165,6 @@ func (ct *clusterTopology) refresh(be *Backend) {
 // subscribes reports whether waiters should have a subscription at present. Polling waiters need one only for events.
 func (be *Backend) subscribes(now time.Time) bool {
 	return !be.polls() || be.opts.Keyspace != lock.KeyspaceOff && now.After(be.noEventsUntil)
-}
-
-// onSuccess records that a request has succeeded, so the client knows which server has which slot.
-func (ct *clusterTopology) onSuccess() {
-	ct.known = true
 }
 
 // dropIdleShards forgets idle shards, as their servers may be gone for good. A request recreates a shard that it needs.
@@ -247,10 +246,7 @@ func (be *Backend) findShards(f func()) {
 	if e.waiting = append(e.waiting, f); len(e.waiting) > 1 {
 		return
 	}
-	be.Running.Go(func() {
-		kind := classifyEndpoint(be.Quit, be.client)
-		be.Mu.Lock()
-		defer be.ExitAndSend(context.Background(), pipeline.CallTimeout)
+	be.classifyEndpoint(func(kind endpointKind) {
 		e.kind = kind
 		if sl := be.slots[0]; sl != nil {
 			for _, ln := range maps.Clone(sl.lines) {
@@ -266,24 +262,24 @@ func (be *Backend) findShards(f func()) {
 	})
 }
 
-// classifyEndpoint classifies an endpoint by asking for keys all over the hash slots: a node of a cluster redirects
-// some. It is called without the mutex.
-func classifyEndpoint(ctx context.Context, client redis.UniversalClient) endpointKind {
+// classifyEndpoint classifies an endpoint by asking for keys all over the hash slots: a node of a cluster redirects some.
+func (be *Backend) classifyEndpoint(done func(endpointKind)) {
 	const samples = 32
-	pipe := client.Pipeline()
+	kind, pending := allSlots, samples
 	for i := range samples {
 		_, _, probe := protocol.SharedNames(protocol.SlotTag(uint16(i * protocol.Slots / samples)))
-		pipe.Exists(ctx, probe)
+		be.calls.Send(&calls.Call{Args: []any{"exists", probe}, Waiter: calls.Caller, Timeout: calls.QueryTimeout, Done: func(_ any, err error) {
+			if server.IsClusterError(err) {
+				kind = clusterNode
+			} else if err != nil && kind == allSlots {
+				kind = unsharded
+			}
+			pending--
+			if pending == 0 {
+				done(kind)
+			}
+		}})
 	}
-	_, err := pipeline.Call(context.Background(), pipeline.Policy{Timeout: pipeline.ReplyTimeout},
-		func(context.Context) ([]redis.Cmder, error) { return pipe.Exec(ctx) })
-	switch {
-	case err == nil:
-		return allSlots
-	case server.IsClusterError(err):
-		return clusterNode
-	}
-	return unsharded
 }
 
 // moveToItsSlot moves a line to its key's slot, which changes when a sharded endpoint is discovered.

@@ -71,7 +71,7 @@ func New(table *lock.Table, clients []redis.UniversalClient) (*Backend, error) {
 	var sources []notify.Source
 	for _, client := range clients {
 		n := be.addNode(client)
-		sources = append(sources, notify.Source{Client: client, RTT: n.RTT(), SingleServer: true})
+		sources = append(sources, notify.Source{Client: client, Calls: n.calls, RTT: n.RTT(), SingleServer: true})
 	}
 	if be.Opts.Keyspace == lock.KeyspaceRequired {
 		if err := be.configureNodes(be.majority); err != nil {

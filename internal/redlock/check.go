@@ -49,7 +49,7 @@ func validateClients(clients []redis.UniversalClient) error {
 		if server.IsNil(client) {
 			return errs.Invalid("%s is nil", name)
 		}
-		if err := server.CheckOneDatabase(name, client); err != nil {
+		if err := server.ValidateClient(name, client); err != nil {
 			return err
 		}
 		if server.AsCluster(client) != nil {

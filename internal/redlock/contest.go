@@ -30,6 +30,13 @@ const (
 	subscribeGrace = 250 * time.Millisecond
 )
 
+// silenceTolerance returns how long a waiter keeps voting although no majority has answered. With a short TTL, one brief
+// stall of a busy machine can time out all attempts. A vote with a chosen value stays on a silent connection for up to
+// pipeline.ReplyTimeout, and the next one needs time too.
+func silenceTolerance(ttl time.Duration) time.Duration {
+	return min(max(ttl, quorum.MaxWait), pipeline.ReplyTimeout+2*quorum.MaxWait)
+}
+
 func (be *Backend) contestOf(ln *line) *quorum.Contest {
 	if ln.contest == nil {
 		ln.contest = quorum.NewContest(len(be.Servers), be.Opts.Poll)
@@ -191,8 +198,7 @@ func (be *Backend) onVoteLost(v *vote, now time.Time) {
 			cand.Abandon(errs.Causes(errs.ErrNotAcquired, cand.Failure())) // another vote cannot succeed
 			return
 		}
-		// With a short TTL, one brief stall of a busy machine can time out all attempts, so wait for at least MaxWait.
-		keepWaiting := !cand.Try && v.HasTimeout() && now.Sub(b.failedSince) < quorum.MaxWait
+		keepWaiting := !cand.Try && v.HasTimeout() && now.Sub(b.failedSince) < silenceTolerance(cand.TTL)
 		tried := b.failedVotes >= server.MaxAttempts || cand.Try && now.Sub(b.failedSince) >= 2*cand.TTL/3
 		if !b.majorityAnswered && tried && !keepWaiting || be.ClientErr != nil {
 			if cand.Try && v.HasTimeout() { // as on one server, so that callers can tell silence from a refusal

@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/redislock/redislock/internal/clock"
@@ -142,8 +143,11 @@ func (be *Backend) countExtension(v *vote, now time.Time) {
 func (be *Backend) retryOrFailExtension(v *vote, now time.Time) {
 	ext, cand := v.extension, v.candidate
 	ext.attempts++
-	if ext.IsRenewal || ext.attempts >= server.MaxAttempts || be.Closed() ||
-		cand.State() != lock.Held || !now.Before(cand.ValidUntil) {
+	// As on one server, nodes that answer but are not ready are asked for as long as the caller waits.
+	refused := slices.ContainsFunc(v.Answers, func(a quorum.Answer) bool { return protocol.Classify(a.Err).Refused() })
+	mayRetry := ext.attempts < server.MaxAttempts || (refused && ext.IsWanted())
+	held := cand.State() == lock.Held && now.Before(cand.ValidUntil)
+	if ext.IsRenewal || !mayRetry || be.Closed() || !held {
 		cand.ExtensionEnded(ext.Extension, v.Began, 0, v.noMajorityError(), now)
 		return
 	}

@@ -1,12 +1,15 @@
 package redlock
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/base"
+	"github.com/redislock/redislock/internal/calls"
+	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
@@ -20,6 +23,7 @@ type node struct {
 	server.Server[*op]
 	backend *Backend
 	number  int // starts at 1; used in logs and errors
+	calls   *calls.Sender
 	events  events
 	health  health
 	restore restore
@@ -28,7 +32,7 @@ type node struct {
 }
 
 func (be *Backend) addNode(client redis.UniversalClient) *node {
-	n := &node{backend: be, number: len(be.Servers) + 1}
+	n := &node{backend: be, number: len(be.Servers) + 1, calls: calls.NewSender(&be.Base, client, nil)}
 	n.Init(&be.Base, &be.Sending, n, client, client)
 	n.events.node = n
 	n.events.Init(be.keyspace, pubsub.Options{RTT: n.RTT(), Client: client, PrimaryPrefix: protocol.GrantChannel}, &n.events)
@@ -87,6 +91,11 @@ func (n *node) HandleReplies(b *pipeline.Batch[*op], now time.Time) (again []*op
 		err := o.Classify(o.Cmd.Err(), cut)
 		if err == nil {
 			n.lastReply = now
+			n.calls.MarkReached()
+		}
+		if o.superseded {
+			be.undoVote(o)
+			continue
 		}
 		if o.kind == opNodeRelease && o.candidate.ShouldRetryRelease() {
 			o.RetryProxyError(err)
@@ -102,17 +111,44 @@ func (n *node) HandleReplies(b *pipeline.Batch[*op], now time.Time) (again []*op
 	return replies.Retries, replies.Failed
 }
 
-// Hedge sends the extensions of a stalled batch again. Other requests are never hedged, because a node may have only
-// one of them in flight for a lock. Hedge returns when to call it again, or the zero time.
+// Hedge sends the extensions of a stalled batch again. Other requests are never copied, because a node may have only one
+// of them in flight for a lock: they fail once their connection is found silent. Hedge returns when to call it again, or
+// the zero time.
 func (n *node) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) {
 	return n.HedgeBatch(b, now, func(o *op) int {
-		if o.kind != opNodeExtend || o.candidate.State() != lock.Held {
+		switch {
+		case o.kind == opNodeExtend && o.candidate.State() == lock.Held:
+			return server.MaxCopies
+		case o.kind == opNodeExtend, o.kind == opFollowUp, o.superseded:
+			return 0
+		case n.IsSilent(b) && !o.candidate.HasChosenValue(): // a chosen value cannot be replaced, see replaceValue
+			n.supersede(o, now)
 			return 0
 		}
-		return server.MaxCopies
+		return 1
 	}, func(o *op) {
 		n.Submit(&op{kind: o.kind, candidate: o.candidate, vote: o.vote, node: o.node, goesFirst: o.goesFirst, Attempt: o.Copy()})
 	})
+}
+
+// supersede treats a request on a silent connection as if the client had timed out: its outcome is unknown, and it may
+// still arrive. The sending goroutine keeps the request, so a stand-in takes its place in the ballot.
+func (n *node) supersede(o *op, now time.Time) {
+	o.superseded, o.Hedge = true, &server.Hedge{Copies: 1, Answered: true}
+	x := &op{kind: o.kind, candidate: o.candidate, vote: o.vote, node: o.node, value: o.value, restores: o.restores}
+	x.Attempt = server.Attempt{Failure: protocol.Unanswered, Uncertain: true, Sent: o.Sent, Since: cmp.Or(o.Since, now), Attempts: o.Attempts + 1, Cmd: pipeline.NewCommand()}
+	o.candidate.ballot.nodes[o.node].op = x
+	if o.vote != nil {
+		o.vote.spoiled = true
+	}
+	if o.kind == opVote {
+		n.backend.followUp(o)
+	}
+	if n.backend.tryAgain(x, errs.ErrNoAnswer, now) {
+		n.Submit(x)
+	} else {
+		x.kind.complete(n.backend, x, n, errs.ErrNoAnswer, now)
+	}
 }
 
 // The exported methods below implement server.RetryPolicy.
@@ -125,7 +161,7 @@ func (n *node) AttemptFailed(o *op, b *pipeline.Batch[*op], err error, mayHaveRu
 	if b.StaleConn && o.vote != nil {
 		o.vote.spoiled = true
 	}
-	if o.kind == opVote && o.Failure == protocol.Unanswered && mayHaveRun && !b.StaleConn {
+	if o.kind == opVote && server.MayStillArrive(&o.Attempt, b) {
 		n.backend.followUp(o)
 	}
 	if server.MayBeReplaced(err) {

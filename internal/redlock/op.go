@@ -38,6 +38,8 @@ type op struct {
 	value     any   // the owner value to send; the lock may have a new one by now
 	goesFirst bool  // an extension that may skip the queue, as its lock has no request in flight
 	restores  bool  // a vote for a lock that is held already: see restore.go
+
+	superseded bool // the request counts as failed, although it is in flight: see node.supersede
 }
 
 // maxArgs is the maximum number of arguments of a command.
@@ -112,9 +114,16 @@ func (*nodeReleases) command(o *op, args []any, _ any, have *protocol.Loaded) []
 	}.Append(args, have)
 }
 
-// Votes and confirmations are never resent. The node counts as not having answered, and a waiter votes again anyway.
+// Votes and confirmations are not resent. The node counts as not having answered, and a waiter votes again anyway.
+//
+// The exception is a vote with a chosen value whose connection was closed. Its release might take the next closed
+// connection, and then the node could not vote for that value for a minute: see ballot.excludes.
 
-func (*votes) tryAgain(*Backend, *op, error, time.Time) bool         { return false }
+func (*votes) tryAgain(_ *Backend, o *op, err error, _ time.Time) bool {
+	closed := o.Failure == protocol.Unanswered && !protocol.IsTimeout(err)
+	return closed && o.candidate.HasChosenValue() && !o.vote.decided && o.Attempts < server.MaxAttempts
+}
+
 func (*confirmations) tryAgain(*Backend, *op, error, time.Time) bool { return false }
 
 // Nobody waits for a follow-up, and the next one replaces it.

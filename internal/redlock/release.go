@@ -40,18 +40,19 @@ func (be *Backend) cleanUp(cand *candidate) {
 	be.countReleases(cand)
 }
 
-// followUp releases what a vote whose connection has failed may still do on its node, once the lock has no more use for the
-// vote's owner value. A chosen value may be another lock's by then, and is left to expire.
+// followUp schedules undoVote for a vote whose connection has failed, and that may still arrive. A chosen value may be
+// another lock's by then, and is left to expire.
 func (be *Backend) followUp(o *op) {
-	cand, node, value := o.candidate, o.node, o.value
-	if cand.HasChosenValue() {
-		return
+	if !o.candidate.HasChosenValue() {
+		server.FollowUp(&be.Base, o.candidate.TTL, func() { be.undoVote(o) })
 	}
-	server.FollowUp(&be.Base, cand.TTL, func() {
-		if cand.State() == lock.Gone || value != cand.valueArg {
-			be.submit(&op{kind: opFollowUp, candidate: cand, node: node, value: value})
-		}
-	})
+}
+
+// undoVote releases what a late vote may have done on its node, unless the lock still has use for the vote's owner value.
+func (be *Backend) undoVote(o *op) {
+	if cand := o.candidate; o.kind == opVote && (cand.State() == lock.Gone || o.value != cand.valueArg) {
+		be.submit(&op{kind: opFollowUp, candidate: cand, node: o.node, value: o.value})
+	}
 }
 
 // onReleaseReply handles the answer of retract.lua.

@@ -115,7 +115,7 @@ func (be *Backend) onVoteReply(o *op, n *node, err error, now time.Time) {
 		}
 	}
 	n.recordVote(o, err, now)
-	if r.Repeated && !st.voteCompleted {
+	if r.Repeated && !st.voteCompleted && !o.Uncertain {
 		n.warnOfDuplicateServer()
 	}
 	st.voteCompleted = true

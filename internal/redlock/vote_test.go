@@ -205,7 +205,7 @@ func TestLateReleaseKeepsANewHoldersKeyWithTheSameValue(t *testing.T) {
 			l.End()
 			l.ValidUntil = time.Now().Add(rest)
 			args := q.Servers[0].Take().Requests[0].Cmd.Args()
-			require.Equal(t, rest < 0, args[len(args)-1] == "foreign")
+			require.Equal(t, rest < 0, fmt.Sprint(args[len(args)-1]) == "foreign")
 		})
 	}
 }

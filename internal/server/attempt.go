@@ -68,6 +68,12 @@ func (a *Attempt) MayHaveSet(chosenValue bool) bool {
 	return a.Failure.MayHaveRun() && !(chosenValue && a.Failure == protocol.Final)
 }
 
+// MayStillArrive reports whether a failed attempt may yet be executed: its connection failed after the batch was written,
+// and the network or a proxy may still deliver it. That holds for a connection that seemed stale too.
+func MayStillArrive[R any](a *Attempt, b *pipeline.Batch[R]) bool {
+	return a.Failure == protocol.Unanswered && b.WasWritten()
+}
+
 // These constants limit the attempts of a request.
 const (
 	MaxAttempts        = 4  // for a request that a caller waits for

@@ -136,13 +136,17 @@ func AsCluster(client redis.UniversalClient) Cluster {
 	return nil
 }
 
-// CheckOneDatabase rejects a redis.MultiDBClient, and unknown client types of go-redis, which may also switch databases.
-// It looks through wrappers. name is what the error calls the client.
-func CheckOneDatabase(name string, client redis.UniversalClient) error {
+// ValidateClient rejects a client with which two callers could hold one lock: a redis.MultiDBClient, an unknown client type of
+// go-redis, which may also switch databases, and a client whose hooks rewrite keys. It looks through wrappers. name is what
+// the error calls the client.
+func ValidateClient(name string, client redis.UniversalClient) error {
 	for c := range unwrapAll(client) {
 		if _, ok := c.(interface{ ActiveDatabaseID() int }); ok {
 			return errs.Invalid("%s is a %T, which chooses among several databases: two processes may choose differently "+
 				"and both get a lock; pass a client of one database", name, c)
+		}
+		if pipeline.RewritesKeys(c) {
+			return errs.Invalid("%s: %v", name, protocol.ErrKeyRewritten)
 		}
 		client = c
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/redislock/redislock/internal/pipeline"
@@ -76,8 +77,8 @@ func (rs *Replies[R]) RetryIfNeeded(r R, err error) bool {
 	return true
 }
 
-// HedgeBatch implements pipeline.User.Hedge. limit returns how many copies of a request may be in flight, or 0 if the
-// request must not be copied. submitCopy submits one more copy, with an Attempt from Attempt.Copy.
+// HedgeBatch implements pipeline.User.Hedge. limit returns how many copies of a request may be in flight, or 0 if nobody
+// waits for it. If the limit is 1, scouts clear the way for the next attempt. submitCopy submits one more copy, with an Attempt from Attempt.Copy.
 func (s *Server[R]) HedgeBatch(b *pipeline.Batch[R], now time.Time, limit func(R) int, submitCopy func(R)) (next time.Time) {
 	stall := s.RTT().ScaleTimeout(pipeline.StallAfter)
 	for _, r := range b.Requests {
@@ -85,10 +86,13 @@ func (s *Server[R]) HedgeBatch(b *pipeline.Batch[R], now time.Time, limit func(R
 		if copies == 0 {
 			continue
 		}
-		if a.Hedge == nil {
-			a.Hedge = &Hedge{Copies: 1}
+		more, at := false, time.Time{}
+		if copies == 1 {
+			at = s.Scout(b, now)
+		} else {
+			a.Hedge = cmp.Or(a.Hedge, &Hedge{Copies: 1})
+			more, at = a.Hedge.nextCopy(now, stall, copies)
 		}
-		more, at := a.Hedge.nextCopy(now, stall, copies)
 		if !at.IsZero() && (next.IsZero() || at.Before(next)) {
 			next = at
 		}

@@ -52,8 +52,11 @@ func (w *SentinelWatch) Init(b *base.Base, client redis.UniversalClient) {
 	if follows, _ := UsesSentinel(client); !follows {
 		return
 	}
+	if needsHandshakeHook {
+		addHandshakeHook(b, client)
+	}
 	o, cluster := unwrappedOptions(client)
-	w.lookUp = func(ctx context.Context) error { return dialMaster(ctx, o) }
+	w.lookUp = func(ctx context.Context) error { return lookUpMaster(ctx, o) }
 	if cluster != nil {
 		w.lookUp = func(ctx context.Context) error { _, err := cluster.ClusterSlots(ctx); return err }
 	}
@@ -66,10 +69,10 @@ func (w *SentinelWatch) Init(b *base.Base, client redis.UniversalClient) {
 	}
 }
 
-// dialMaster connects to the master that the Sentinel names. It returns nil if a master was named, even an unreachable
-// one.
-func dialMaster(ctx context.Context, o *redis.Options) error {
-	conn, err := o.Dialer(ctx, o.Network, o.Addr)
+// lookUpMaster makes the client's dialer ask the Sentinel for the master, and returns nil if it names one. The network
+// does not exist, so that the dial fails next, and the Sentinel is not blamed for a master that hangs in its handshake.
+func lookUpMaster(ctx context.Context, o *redis.Options) error {
+	conn, err := o.Dialer(ctx, "none", o.Addr)
 	if err == nil {
 		_ = conn.Close()
 	}
@@ -85,10 +88,11 @@ func (w *SentinelWatch) Check() {
 	if w.lookUp == nil || w.base.Closed() {
 		return
 	}
-	if w.recheck = w.checking; w.checking {
+	if w.checking {
+		w.recheck = true
 		return
 	}
-	w.checking = true
+	w.checking, w.recheck = true, false
 	go func() { // Close does not wait for this goroutine: the client's reads cannot be interrupted
 		if w.isUnresponsive() {
 			w.switchSentinel()
@@ -99,7 +103,8 @@ func (w *SentinelWatch) Check() {
 		}
 		w.base.Mu.Lock()
 		defer w.base.Exit()
-		if w.checking = false; w.recheck {
+		w.checking = false
+		if w.recheck {
 			w.Check()
 		}
 	}()

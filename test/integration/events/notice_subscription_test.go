@@ -272,16 +272,11 @@ func TestNoticeSubscriptionLeavesARemovedClusterNode(t *testing.T) {
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	m := harness.NewManager(t, c.Client(nil))
-	slot := int(protocol.SlotOf(protocol.NoticeChannel + inside.Of(m).ID()))
-	key := "key"
-	for _, used := range []string{key, protocol.ManagerOf(inside.Of(m).ID())} {
-		if int(protocol.SlotOf(used)) == slot {
-			key = "another key"
-		}
-	}
+	const key = "key"
+	slot := int(protocol.SlotOf(key))
 	leaver, err := c.Join()
 	require.NoError(t, err)
-	require.NoError(t, c.Move(slot, leaver))
+	require.NoError(t, c.Move(slot, leaver)) // the manager listens at the master of its key
 	l, node := harness.Acquire(t, m, key, time.Hour), c.Node(leaver)
 	awaitNotices(t, node, m)
 

@@ -2,7 +2,6 @@ package faults
 
 import (
 	"context"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -32,10 +31,6 @@ func TestInspectRecoversAfterAHungRequest(t *testing.T) {
 		require.NoError(t, err)
 		b.Silence()
 		_, err = b.Manager.Inspect(ctx, "key")
-		require.ErrorContains(t, err, "no answer from Redis")
-
-		time.Sleep(5 * time.Second)
-		_, err = b.Manager.Inspect(ctx, "key")
 		require.NoError(t, err)
 	})
 }
@@ -55,7 +50,7 @@ func TestInspectionsThatHangDoNotPileUp(t *testing.T) {
 			_, err := b.Manager.Inspect(ctx, "key")
 			require.ErrorContains(t, err, "no answer from Redis")
 		}
-		require.EqualValues(t, 6, sent.Load(), "after 0, 10, 30, 70, 150 and 310 s")
+		require.EqualValues(t, 12, sent.Load(), "one more whenever the age of the first doubles")
 	})
 }
 
@@ -89,7 +84,9 @@ func TestSubscriptionContinuesAfterAHungQuery(t *testing.T) {
 				m.Lock(ctx, "key", time.Minute)
 
 				time.Sleep(15 * time.Second)
-				require.Equal(t, 1, strings.Count(log.String(), "no answer from Redis within 10s"), log.String())
+				require.Nil(t, b.Swallows.Load())
+				require.Contains(t, log.String(), "keyspace events may be off", "miniredis has no CONFIG, and says so")
+				require.NotContains(t, log.String(), "no answer from Redis")
 			})
 		})
 	}

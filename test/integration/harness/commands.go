@@ -54,6 +54,11 @@ func isListing(cmds []redis.Cmder) bool {
 	return len(cmds) == 1 && cmds[0].Name() == "set" && strings.HasPrefix(fmt.Sprint(cmds[0].Args()[1]), protocol.ManagerOf(""))
 }
 
+// isHookTest tells the pipeline with which a new manager finds out whether hooks rewrite keys. It is never sent.
+func isHookTest(cmds []redis.Cmder) bool {
+	return cmds[0].Name() == "set" && cmds[0].Args()[1] == "redislock-hook-test"
+}
+
 // asRefusedByReplica returns, for commands that may write, as many that are answered with READONLY.
 func asRefusedByReplica(commands []byte) []byte {
 	if !bytes.Contains(commands, []byte("\neval")) && !bytes.Contains(commands, []byte("\nset\r")) {

@@ -74,7 +74,7 @@ func (PipelineHook) DialHook(next redis.DialHook) redis.DialHook          { retu
 func (PipelineHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
 func (h PipelineHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []redis.Cmder) error {
-		if isListing(cmds) {
+		if isListing(cmds) || isHookTest(cmds) {
 			return next(ctx, cmds)
 		}
 		return h(ctx, cmds, next)

@@ -56,7 +56,7 @@ func TestLocalHandoverRequeuesInOrderAfterTheClockGoesBack(t *testing.T) {
 					Back:  []any{now.Add(time.Second / 10).UnixMicro(), "first", now.Add(time.Second).UnixMicro(), "second"},
 					Until: time.Duration(now.Add(time.Second).UnixNano()),
 				}
-				require.NoError(t, b.Client.Do(ctx, ask.Append(nil, false)...).Err())
+				require.NoError(t, b.Client.Do(ctx, append(protocol.Eval("local_handover.lua", false), ask.Args()...)...).Err())
 				line, err := b.Server.ZMembers(queue)
 				require.NoError(t, err)
 				require.Equal(t, c.want, line)

@@ -169,7 +169,7 @@ func TestLateRequestDoesNotChangeTheQueue(t *testing.T) {
 			if late {
 				ask.Until = now - time.Millisecond
 			}
-			v, err := b.Client.Do(ctx, ask.Append(nil, false)...).Result()
+			v, err := b.Client.Do(ctx, append(protocol.Eval("local_handover.lua", false), ask.Args()...)...).Result()
 			require.NoError(t, err)
 			reply, err := protocol.DecodeLocalHandover(v, 2)
 			require.NoError(t, err)

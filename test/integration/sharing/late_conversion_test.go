@@ -13,6 +13,7 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/inside"
+	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -53,45 +54,37 @@ func TestLateAcquireAfterAModeChangeLeavesNothing(t *testing.T) {
 	})
 }
 
-// slowConversions is a hook of a client that delays the answers of convert.lua.
-type slowConversions time.Duration
-
-func (slowConversions) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (slowConversions) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-
-func (d slowConversions) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		if harness.IsScript(cmd, "convert.lua") {
-			defer time.Sleep(time.Duration(d))
+// slowConversions returns a hook of a client that delays the answers of convert.lua.
+func slowConversions(d time.Duration) harness.PipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+		if harness.IsScript(cmds[0], "convert.lua") {
+			defer time.Sleep(d)
 		}
-		return next(ctx, cmd)
+		return next(ctx, cmds)
 	}
 }
 
-// firstConversion is a hook of a client that reports a time-out for the first call of convert.lua.
+// firstConversion makes a hook of a client that reports a time-out for the first call of convert.lua.
 type firstConversion struct {
-	harness.PipelineHook
 	runs bool // Redis gets the call, and the time-out comes seconds later; otherwise the call is kept back
 	args atomic.Pointer[[]any]
 }
 
-func (*firstConversion) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-
-func (h *firstConversion) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		if args := cmd.Args(); harness.IsScript(cmd, "convert.lua") && h.args.CompareAndSwap(nil, &args) {
-			if h.runs {
-				_ = next(ctx, cmd)
-				time.Sleep(5 * time.Second)
-			}
-			return os.ErrDeadlineExceeded
+func (h *firstConversion) hook() harness.PipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+		if !harness.IsScript(cmds[0], "convert.lua") {
+			return next(ctx, cmds)
 		}
-		return next(ctx, cmd)
+		args := append(protocol.Eval("convert.lua", false), cmds[0].Args()[2:]...)
+		if !h.args.CompareAndSwap(nil, &args) {
+			return next(ctx, cmds)
+		}
+		harness.AsIfWritten(cmds)
+		if h.runs {
+			_ = next(ctx, []redis.Cmder{redis.NewCmd(ctx, args...)})
+			time.Sleep(5 * time.Second)
+		}
+		return harness.FailAll(cmds, os.ErrDeadlineExceeded)
 	}
 }
 
@@ -99,7 +92,7 @@ func (h *firstConversion) ProcessHook(next redis.ProcessHook) redis.ProcessHook 
 func TestLateUpgradeThatWasRefusedChangesNothing(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		first, other := new(firstConversion), b.Another(t)
-		b.AddHook(first)
+		b.AddHook(first.hook())
 		l, beside := harness.AcquireRead(t, b.Manager, "key", time.Hour), harness.AcquireRead(t, other.Manager, "key", time.Hour)
 		token, until := l.Token(), l.ValidUntil()
 		require.ErrorIs(t, l.TryUpgrade(ctx), redislock.ErrNotAcquired)
@@ -156,7 +149,7 @@ func TestRepeatedModeChangesKeepARenewedLock(t *testing.T) {
 	})
 }
 
-// The way to Redis gets long all at once. A conversion is given the time that the last one needed.
+// The way to Redis gets long all at once. A conversion whose answer is only slow is not sent again.
 func TestModeChangesWithRisingLatency(t *testing.T) {
 	const way = 600 * time.Millisecond
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -181,7 +174,7 @@ func TestHedgedModeChangeRenewsTheLease(t *testing.T) {
 					require.NoError(t, l.Downgrade(ctx))
 					convert = l.TryUpgrade
 				}
-				b.AddHook(&firstConversion{runs: true})
+				b.AddHook((&firstConversion{runs: true}).hook())
 				require.NoError(t, convert(ctx))
 				require.Equal(t, time.Hour-time.Hour/100, time.Until(l.ValidUntil()).Round(time.Second))
 				require.NoError(t, l.Unlock())

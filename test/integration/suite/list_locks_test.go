@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/inside"
+	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
@@ -36,7 +38,7 @@ func TestLocksListsOnlyLockKeys(t *testing.T) {
 		}
 		require.Equal(t, []string{l.Key()}, found)
 
-		b.AddHook(twice{})
+		b.AddHook(twice)
 		found = nil
 		for info, err := range b.Manager.Locks(ctx, "*") {
 			require.NoError(t, err)
@@ -48,20 +50,13 @@ func TestLocksListsOnlyLockKeys(t *testing.T) {
 }
 
 // twice has SCAN name each key twice, as it may while the table of keys grows.
-type twice struct{ harness.PipelineHook }
-
-func (twice) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-func (twice) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		err := next(ctx, cmd)
-		if scan, ok := cmd.(*redis.ScanCmd); ok {
-			keys, cursor := scan.Val()
-			scan.SetVal(append(keys, keys...), cursor)
-		}
-		return err
+var twice harness.PipelineHook = func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+	err := next(ctx, cmds)
+	if scan, ok := cmds[0].(pipeline.Command); ok && scan.Name() == "scan" && err == nil {
+		page := scan.Val().([]any)
+		page[1] = slices.Repeat(page[1].([]any), 2)
 	}
+	return err
 }
 
 // A server that falls silent amid a loop fails once, and not once for each of its keys.
@@ -85,7 +80,7 @@ func TestLocksFailsOnceOnAnUnresponsiveServer(t *testing.T) {
 		silent = false
 		require.Len(t, all, 1)
 		require.ErrorIs(t, all[0], gone)
-		require.EqualError(t, all[0], "redislock: locks: 20 keys: gone")
+		require.EqualError(t, all[0], "redislock: locks: 20 keys: no answer from Redis within 5s: context deadline exceeded: gone")
 	})
 }
 
