@@ -43,7 +43,7 @@ each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 
 LONG = heavy latest clients servers instances simulate flat deadlocks chaos chaos-guard mutants model bench-test bench-quick
 
-.PHONY: test library modules newest lint format luacheck tidy pin release check-long $(LONG) adapters fuzz bench \
+.PHONY: test library troubles modules newest lint format luacheck tidy pin release check-long $(LONG) adapters fuzz bench \
 	bench-topologies microbench redis cc databases chromium git tools
 
 # The parts of make check.
@@ -52,7 +52,10 @@ test: redis cc
 	@$(MAKE) --no-print-directory library SHORT=-short
 
 library:
-	@(cd .. && $(TEST) -p=6 $(SHORT) ./...); root=$$?; $(TEST) -p=6 $(SHORT) $(LIBRARY) && exit $$root
+	@(cd .. && $(TEST) -p=6 $(SHORT) ./...); root=$$?; $(TEST) -p=6 $(or $(SHORT),-skip='^TestTroubles$$') $(LIBRARY) && exit $$root
+
+troubles: # the whole table, which the race detector would make five times as slow
+	@$(FAST) $(GOTEST) -tags=invariants -vet=off -count=1 -timeout=30m ./integration/troubles
 
 modules: redis cc databases chromium git
 	@$(call each,simulation rest compat/peers $(ON_TOP))
@@ -64,7 +67,7 @@ rest/...: # of this module
 	@cd $* && $(TEST) ./...
 
 newest: redis cc
-	@compat/clients/with.sh $(NEWEST) $(MAKE) --no-print-directory library compat/clients/testdata/multidb/...
+	@compat/clients/with.sh $(NEWEST) $(MAKE) --no-print-directory --keep-going library troubles compat/clients/testdata/multidb/...
 
 format:
 	@unformatted=$$(gofmt -l ..); if [ -n "$$unformatted" ]; then echo "not gofmt-ed: $$unformatted"; exit 1; fi
@@ -99,7 +102,7 @@ check-long:
 	$(MAKE) --keep-going REPORT= $(LONG)
 
 heavy: redis cc
-	@$(MAKE) --no-print-directory RAPID_SEED=0 library
+	@$(MAKE) --no-print-directory --keep-going RAPID_SEED=0 library troubles
 
 latest:
 	$(MAKE) newest NEWEST=latest

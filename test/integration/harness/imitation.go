@@ -85,7 +85,7 @@ func (c *imitatingConn) Write(p []byte) (int, error) {
 	for {
 		rest := bytes.NewReader(c.written)
 		reader := bufio.NewReader(rest)
-		command, err := readCommand(reader)
+		command, err := ReadCommand(reader)
 		if err != nil {
 			break
 		}
@@ -108,8 +108,8 @@ func (c *imitatingConn) Write(p []byte) (int, error) {
 	return len(p), err
 }
 
-// readCommand reads an array of bulk strings.
-func readCommand(r *bufio.Reader) (command []string, err error) {
+// ReadCommand reads an array of bulk strings.
+func ReadCommand(r *bufio.Reader) (command []string, err error) {
 	length := func(form string) (n int) {
 		var line string
 		if line, err = r.ReadString('\n'); err == nil {
