@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
-	"weak"
 
 	"github.com/redis/go-redis/v9"
 
@@ -18,21 +17,25 @@ import (
 //
 // A manager sends requests from two goroutines, or up to twelve if round trips are long, and from more only while a
 // connection is stuck. Another goroutine listens to Redis from the first time a caller has to wait. In a cluster, these
-// numbers apply to each master. One more watches a context that call after call comes with. Close stops them all. A
-// manager that the program can no longer reach eventually closes itself, once it has no locks.
+// numbers apply to each master.
+//
+// An idle manager holds nothing: at most 30 s after its last lock, waiter and request, it has no goroutine, timer or
+// subscription, and is garbage once the program drops it. Its next call starts what it needs. So [LockManager.Close] is
+// optional. Only [WithRestartGuard] keeps checking, for as long as the program can reach the manager.
 type LockManager struct{ manager manager.Manager }
 
-// NewLockManager returns a manager that uses client, which it neither closes nor configures. The client may connect to
+// NewLockManager returns a manager that uses client, which it does not close. The client may connect to
 // a single Redis 6.0 or newer (or a compatible server), to a Redis monitored by Sentinel (redis.NewFailoverClient), or
 // to a Redis Cluster 7.0 or newer (redis.NewClusterClient). All processes that share locks must use the same one of
 // these three kinds of client. A plain client may also connect to one endpoint in front of several shards, as some managed
 // services ask for; the manager finds that out by itself.
 //
 // client may be a struct that embeds one of these. Requests for a cluster then go past that struct's own methods. A
-// redis.Ring and a redis.MultiDBClient are refused, because two processes may send one key to different servers.
+// redis.Ring and a redis.MultiDBClient are refused, because two processes may send one key to different servers. So is a
+// client whose hooks rewrite keys: use [WithPrefix].
 //
-// NewLockManager sends nothing and returns at once, except with KeyspaceRequired, where it takes up to 5 s to fail if
-// Redis does not answer.
+// NewLockManager returns at once, except with KeyspaceRequired, where it takes up to 5 s to fail if Redis does not
+// answer. Otherwise nothing is sent before the first call, except the checks of [WithRestartGuard].
 func NewLockManager(client redis.UniversalClient, opts ...Option) (*LockManager, error) {
 	m := new(LockManager)
 	return m.opened(m.manager.Open(client, opts, errorTypes))
@@ -56,7 +59,7 @@ func NewLockManager(client redis.UniversalClient, opts ...Option) (*LockManager,
 //     data, make the storage check the token: no lease, on however many nodes, stops a holder that was paused beyond
 //     its end.
 //   - A call that has never heard from a majority of nodes fails after four votes, or after 2 s if they refuse
-//     connections. If the nodes were merely too slow, Lock keeps trying for at least a second. The error matches no
+//     connections. If the nodes were merely too slow, Lock keeps trying for its TTL, from 1 to 7 s. The error matches no
 //     sentinel and includes each node's response. A call that has heard from a majority keeps trying until its context
 //     ends.
 //   - A key counts as taken only if one holder has a majority. If every vote is split, a try fails after 5 s or its TTL,
@@ -78,8 +81,6 @@ func (m *LockManager) opened(err error) (*LockManager, error) {
 		return nil, err
 	}
 	m.manager.StartObserving(m)
-	handle := weak.Make(m)
-	m.manager.CloseWhenDropped(func() bool { return handle.Value() == nil })
 	return m, nil
 }
 

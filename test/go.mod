@@ -29,7 +29,10 @@ require (
 	github.com/yuin/gopher-lua v1.1.1
 )
 
-require golang.org/x/tools v0.48.0 // indirect
+require (
+	go.uber.org/goleak v1.3.0 // indirect
+	golang.org/x/tools v0.48.0 // indirect
+)
 
 require (
 	filippo.io/edwards25519 v1.2.0 // indirect

@@ -3,6 +3,7 @@ package base
 import (
 	"sync"
 	"time"
+	"weak"
 )
 
 // A Monitor is the mutex that guards all of a manager's state. While it is held, nothing is sent and no code from
@@ -87,6 +88,19 @@ func (m *Monitor) After(d time.Duration, f func()) *time.Timer {
 		m.Lock()
 		defer m.Exit()
 		f()
+	})
+}
+
+// AfterWhileReachable is like Monitor.After, but the timer does not keep the manager in memory. It calls f(owner) only if
+// something else refers to owner. f must not refer to the manager.
+func AfterWhileReachable[T any](m *Monitor, d time.Duration, owner *T, f func(*T)) *time.Timer {
+	weakMonitor, weakOwner := weak.Make(m), weak.Make(owner)
+	return time.AfterFunc(d, func() {
+		if m, owner := weakMonitor.Value(), weakOwner.Value(); m != nil && owner != nil {
+			m.Lock()
+			defer m.Exit()
+			f(owner)
+		}
 	})
 }
 

@@ -26,6 +26,9 @@ type Backend interface {
 	// RejectWaiters releases the keys that no caller holds, and fails the waiters that are in no Line.
 	RejectWaiters()
 
+	// Rest ends the goroutines and subscriptions of an idle manager. The next request starts what it needs.
+	Rest()
+
 	// Stop stops all timers and all sending. Join sends the remaining requests.
 	Stop()
 
@@ -92,6 +95,7 @@ type Notifier interface {
 	DetectDeadlock(l *Lease)          // finds out whether l is part of a deadlock
 	SubscribeToNotices()              // subscribes to the notices that other managers send to this one
 	QueryWaiters(l *Lease)            // finds out whether anybody waits for the key that l holds
+	Rest()                            // ends the timers and subscriptions of an idle manager
 	Stop()                            // stops all timers
 }
 

@@ -33,8 +33,8 @@ func (table *Table) close() error {
 	table.heldLeases.stopTimerIfEmpty()
 	table.answerTimeouts.stopTimerIfEmpty()
 	table.renewals.stop()
-	if table.dropTimer != nil {
-		table.dropTimer.Stop()
+	if table.idle.timer != nil {
+		table.idle.timer.Stop()
 	}
 	table.Exit()
 

@@ -53,6 +53,7 @@ func (p *fakeBackend) Lines(f func(*Line))                   { f(&p.line) }
 func (*fakeBackend) Check(time.Duration, *LockOptions) error { return nil }
 func (*fakeBackend) Load(time.Time) (requests, away int)     { return 0, 0 }
 func (*fakeBackend) RejectWaiters()                          {}
+func (*fakeBackend) Rest()                                   {}
 func (*fakeBackend) Stop()                                   {}
 func (*fakeBackend) Join() error                             { return nil }
 

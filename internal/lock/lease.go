@@ -52,6 +52,7 @@ func (l *Lease) moveTo(to State) {
 		}
 	}
 	l.state = to
+	l.table.MarkUsed()
 }
 
 // A role says which callers a lease serves, and whether Redis knows the lease.

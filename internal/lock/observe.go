@@ -28,21 +28,22 @@ var errObserverBlocked = errors.New("an observer is blocked and was abandoned")
 
 // An eventQueue delivers events to the observers of a manager. Events are appended to pending under the manager's
 // mutex, so they are in order. A single goroutine takes all pending events at once, so it rarely needs the mutex and is
-// rarely woken. The goroutine starts with the manager and ends with Close.
+// rarely woken. The goroutine starts with the first event, and ends when the manager rests or is closed.
 type eventQueue struct {
 	table       *Table
 	observers   []Observer
 	detach      []func()
 	ended       chan struct{} // closed when the goroutine has ended
 	abandoned   atomic.Bool   // Close has stopped waiting for the observers
-	woken       chan struct{} // wakes the delivering goroutine; capacity 1
-	wake        func()        // sends to woken
+	woken       chan bool     // wakes the delivering goroutine, which ends if it receives false; capacity 1
+	wake        func()        // sends true to woken
 	undelivered atomic.Int64  // how many events the goroutine has taken but not begun to deliver
 
 	// Guarded by the manager's mutex.
 
 	pending []pendingEvent // the events that the goroutine has not taken yet
 	asleep  bool           // the goroutine waits to be woken
+	stopped bool           // there is no goroutine
 	closed  bool           // there will be no more events
 
 	// Only the delivering goroutine uses the fields below.
@@ -70,46 +71,53 @@ func (table *Table) StartObserving(public any) {
 		table:     table,
 		observers: table.Opts.Observers,
 		ended:     make(chan struct{}),
-		woken:     make(chan struct{}, 1),
+		woken:     make(chan bool, 1),
+		stopped:   true,
 	}
 	q.next = len(q.observers)
-	q.wake = func() { q.woken <- struct{}{} }
+	q.wake = func() { q.woken <- true }
 	table.eventQueue = q
 	for _, observer := range q.observers {
 		if detach := observer.Attach(public); detach != nil {
 			q.detach = append(q.detach, detach)
 		}
 	}
-	go q.run()
 }
 
 // run calls the observers one after another. If one panics, or ends the goroutine as a failing test does, it is skipped
 // for this event and a new goroutine takes over.
 func (q *eventQueue) run() {
-	done := false
+	returned := false
 	defer func() {
-		if done {
-			close(q.ended)
+		if !returned {
+			q.logPanic(recover())
+			go q.run()
+		}
+	}()
+	for !q.abandoned.Load() {
+		if q.step() {
+			continue
+		}
+		more, closed := q.take()
+		if closed {
+			break
+		}
+		if !more {
+			returned = true
 			return
 		}
-		q.logPanic(recover())
-		go q.run()
-	}()
-	for q.step() {
 	}
 	for len(q.detach) > 0 {
 		f := q.detach[0]
 		q.detach = q.detach[1:]
 		f()
 	}
-	done = true
+	returned = true
+	close(q.ended)
 }
 
-// step delivers one event to one observer. It reports whether more events may follow.
+// step delivers one event to one observer. It reports false if no event that was taken is left.
 func (q *eventQueue) step() bool {
-	if q.abandoned.Load() {
-		return false
-	}
 	if q.next < len(q.observers) {
 		q.next++
 		q.observers[q.next-1].Observe(q.event)
@@ -118,7 +126,7 @@ func (q *eventQueue) step() bool {
 	remaining := q.undelivered.Load()
 	if remaining == 0 {
 		q.event = Event{} // do not keep the event's context alive
-		return q.take()
+		return false
 	}
 	next := &q.taken[len(q.taken)-int(remaining)]
 	q.event, q.next = next.event, 0
@@ -128,9 +136,9 @@ func (q *eventQueue) step() bool {
 	return true
 }
 
-// take moves all pending events to taken, and waits for some if there are none. It returns false only after the queue
-// is closed and empty.
-func (q *eventQueue) take() bool {
+// take moves all pending events to taken, and waits for some if there are none. There are no more if the manager rests,
+// or the queue is closed and empty.
+func (q *eventQueue) take() (more, closed bool) {
 	for {
 		q.table.Mu.Lock()
 		if cap(q.taken) > maxReusedBuffer {
@@ -142,9 +150,11 @@ func (q *eventQueue) take() bool {
 		asleep := q.asleep
 		q.table.Mu.Unlock()
 		if !asleep {
-			return len(q.taken) > 0
+			return len(q.taken) > 0, len(q.taken) == 0
 		}
-		<-q.woken
+		if !<-q.woken {
+			return false, false
+		}
 		runtime.Gosched() // other goroutines may add events, and larger batches cost less per event
 	}
 }
@@ -169,11 +179,26 @@ func (q *eventQueue) add(e pendingEvent) bool {
 	return true
 }
 
-// wakeLater wakes the delivering goroutine once the manager's mutex is released.
+// wakeLater wakes the delivering goroutine once the manager's mutex is released, or starts one.
 func (q *eventQueue) wakeLater() {
-	if q.asleep {
+	switch {
+	case q.asleep:
 		q.asleep = false
 		q.table.Mu.Later(q.wake)
+	case q.stopped:
+		q.stopped = false
+		go q.run()
+	}
+}
+
+// isDelivering reports whether the goroutine is at work. The queue may be nil.
+func (q *eventQueue) isDelivering() bool { return q != nil && !q.asleep && !q.stopped }
+
+// rest ends the goroutine if it is asleep. The queue may be nil.
+func (q *eventQueue) rest() {
+	if q != nil && q.asleep {
+		q.asleep, q.stopped = false, true
+		q.table.Mu.Later(func() { q.woken <- false })
 	}
 }
 

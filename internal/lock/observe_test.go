@@ -42,7 +42,9 @@ func TestEventWithCachedIDAllocatesNothing(t *testing.T) {
 		l.emit(EventReleased, l.Began, nil)
 		m.Mu.Unlock()
 		for delivered = 0; delivered < 2; {
-			q.step()
+			if !q.step() {
+				q.take()
+			}
 		}
 	}))
 }

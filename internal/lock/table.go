@@ -32,7 +32,7 @@ type Table struct {
 	reentries          map[*Lock]bool     // the re-entries that wait, which are in no line
 	answerTimeouts     timetable          // the leases for which a caller waits in Unlock or TryLock
 	contentionWatchers map[string][]*Lock // by key, the locks on which Contended was called
-	dropTimer          *time.Timer        // checks whether the manager is unreachable: see CloseWhenDropped
+	idle               idleState
 
 	classes       map[string]*counters // by class
 	eventQueue    *eventQueue          // nil if there are no observers

@@ -24,8 +24,7 @@ type Backend interface {
 	SetLimit(ctx context.Context, key string, limit int64) error
 }
 
-// A Manager is a table of locks, together with the parts that act for it. No part refers to the Manager, so it is
-// reachable only while the program uses it: see lock.Table.CloseWhenDropped.
+// A Manager is a table of locks, together with the parts that act for it.
 type Manager struct {
 	*lock.Table
 	Elections *leader.Elections

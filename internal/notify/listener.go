@@ -16,7 +16,7 @@ import (
 )
 
 // A listener is a manager's subscription to one Source. It receives the manager's own channel, the followed channels, and
-// the events of held keys. It runs until the manager is closed, or until its connection fails while no notices are
+// the events of held keys. It runs until the manager rests or is closed, or until its connection fails while no notices are
 // needed. It implements pubsub.User, and is guarded by the manager's mutex.
 type listener struct {
 	keyspace.Events[*lock.Lease]

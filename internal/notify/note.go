@@ -159,7 +159,7 @@ func (nt *Notifier) sendDescription(l *lock.Lease, d *description, sender *calls
 		case protocol.IsDenied(err):
 			d.until = d.until.Add(descriptionMargin)
 		case protocol.IsErrorReply(err):
-			nt.Mu.After(pause, func() {
+			nt.AfterOrAtRest(pause, func() {
 				if !nt.Closed() && nt.described.byLease[l] == d && l.Value == d.value {
 					nt.sendDescription(l, d, sender, 2*pause, time.Now())
 				}

@@ -166,6 +166,7 @@ func (nt *Notifier) Follow(key, channel string) (wakeups <-chan struct{}, stop f
 		if len(n.followers[channel]) == 0 {
 			delete(n.followers, channel)
 			change(false)
+			nt.MarkUsed()
 		}
 	}
 }

@@ -100,6 +100,22 @@ func (nt *Notifier) IsSubscribed(source int) bool {
 	return nt.notices.listeners != nil && nt.notices.listeners[source].ready
 }
 
+// Rest ends the subscriptions of an idle manager, and the timers that may be far away.
+func (nt *Notifier) Rest() {
+	nt.slow.stop()
+	if nt.needsNotices() {
+		return // the last follower to stop calls MarkUsed
+	}
+	if p := &nt.probes; p.timer != nil {
+		p.timer.Stop()
+		p.at = time.Time{}
+	}
+	for _, lis := range nt.notices.listeners {
+		lis.requested, lis.ready = false, false
+		lis.Reconnect() // finds the listener unused, unless a lock is held by then
+	}
+}
+
 // Stop ends the timers that would keep a closed manager in memory.
 func (nt *Notifier) Stop() {
 	nt.slow.stop()

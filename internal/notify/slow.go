@@ -37,8 +37,9 @@ func (s *slowWaits) set(nt *Notifier, wait time.Duration) {
 	}
 }
 
-// stop ends the timer when the manager is closed.
+// stop ends the timer when nobody waits any more.
 func (s *slowWaits) stop() {
+	s.running, s.logged = false, nil
 	if s.timer != nil {
 		s.timer.Stop()
 	}

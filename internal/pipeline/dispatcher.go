@@ -38,6 +38,7 @@ type Dispatcher struct {
 	ctx     context.Context // the context of all batches
 	cancel  func()          // ends ctx
 	phase   phase
+	resting bool // see Rest
 	batches uint64
 	flushes *sync.WaitGroup // the sending goroutines
 }
@@ -62,11 +63,17 @@ func (d *Dispatcher) Init(mu *base.Monitor, limits Limits, drain func()) {
 // InitForCalls prepares a dispatcher that needs no Close: its goroutines end as soon as nothing is left to send, and
 // are among those that the manager waits for. Its batches wait for a connection until ctx ends.
 func (d *Dispatcher) InitForCalls(ctx context.Context, b *base.Base, limits Limits) {
-	d.mu, d.limits, d.flushes, d.ctx = &b.Mu, limits, &b.Running, ctx
+	d.mu, d.limits, d.flushes, d.ctx, d.resting = &b.Mu, limits, &b.Running, ctx, true
 }
 
 // keepsSenders reports whether idle sending goroutines may wait for more work.
-func (d *Dispatcher) keepsSenders() bool { return d.drain != nil && !d.isClosed() }
+func (d *Dispatcher) keepsSenders() bool { return !d.resting && !d.isClosed() }
+
+// Rest makes each sending goroutine end as soon as nothing is left to send, until Wake. See also Server.Rest.
+func (d *Dispatcher) Rest() { d.resting = true }
+
+// Wake lets idle sending goroutines wait for more work.
+func (d *Dispatcher) Wake() { d.resting = false }
 
 // Suspend stops all sending, so that a test can take the pending requests.
 func (d *Dispatcher) Suspend() { d.phase = max(d.phase, phaseSuspended) }

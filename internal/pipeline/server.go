@@ -90,6 +90,13 @@ func (s *Server[R]) direct() redis.UniversalClient { return cmp.Or(s.node, s.cli
 // Close ends the sending goroutines, as soon as no batch is in flight.
 func (s *Server[R]) Close() { close(s.work) }
 
+// Rest ends the idle sending goroutines. The Dispatcher must be resting.
+func (s *Server[R]) Rest() {
+	for ; s.parked > 0; s.parked-- {
+		s.work <- nil
+	}
+}
+
 // Submit adds a request, to be sent once the caller, which holds the mutex, releases it with Exit.
 func (s *Server[R]) Submit(r R) {
 	s.listOf(r).push(r)

@@ -125,6 +125,7 @@ func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
 		l.NewValue(secret)
 	}
 	ln.newTicket(l)
+	be.Sending.Wake()
 	return nil
 }
 
@@ -167,6 +168,12 @@ func (be *Backend) Stop() {
 		be.guard.timer.Stop()
 	}
 	be.allLines((*line).stopTimer)
+}
+
+// Rest ends the shard's sending goroutines, and leaves its channels. The subscription then ends by itself.
+func (s *shard) Rest() {
+	s.Server.Rest()
+	s.events.LeaveUnneeded()
 }
 
 // Unsubscribe closes the shard's subscription. It is called without the mutex.

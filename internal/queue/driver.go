@@ -172,7 +172,7 @@ func (be *Backend) Detached(lease *lock.Lease) {
 	if wasGranted && !be.Closed() {
 		// The grant may arrive again, and must not be mistaken for one that nobody waits for.
 		be.tickets[t.Seq] = t
-		be.Mu.After(time.Until(t.ValidUntil), func() { be.unindex(t) })
+		be.table.AfterOrAtRest(time.Until(t.ValidUntil), func() { be.unindex(t) })
 	}
 }
 

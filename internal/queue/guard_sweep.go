@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
@@ -89,7 +90,7 @@ func (be *Backend) startGuard() {
 	be.Mu.Lock()
 	defer be.Exit()
 	be.guard.began, be.guard.suspects = time.Now(), make(map[*shard]uint16)
-	be.guard.timer = be.Mu.After(0, be.checkPeriodically)
+	be.guard.timer = base.AfterWhileReachable(&be.Mu, 0, be, (*Backend).checkPeriodically)
 }
 
 // checkPeriodically checks the restart guard's marker; in a cluster, those of a random slot and of the suspects' neighbors.

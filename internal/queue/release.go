@@ -152,7 +152,7 @@ func (be *Backend) awaitGrant(t *ticket) {
 	case be.Closed():
 		be.forget(t)
 	default:
-		be.Mu.After(t.TTL, func() {
+		be.table.AfterOrAtRest(t.TTL, func() {
 			if t.State() == lock.Leaving && !t.status.Releasing() {
 				be.forget(t)
 			}

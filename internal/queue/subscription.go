@@ -18,8 +18,8 @@ import (
 )
 
 // events is the manager's one subscription to a shard: to its own grant channels, and to the keyspace events of keys
-// whose queues do not move while callers wait. It starts when a caller first has to wait, and ends with the manager, or
-// when a cluster has moved all its slots elsewhere.
+// whose queues do not move while callers wait. It starts when a caller first has to wait, and ends when the manager rests or
+// is closed, or when a cluster has moved all its slots elsewhere.
 //
 // Its messages only make things faster; correctness does not depend on them. The recheck at the end of the lease makes
 // up for a lost message, and a recheck of every line makes up for an interrupted subscription.

@@ -99,6 +99,7 @@ func (be *Backend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
 	if ln := be.lines[l.Key]; ln != nil && l.ExceedsMaxQueue(&ln.Line, ln.mayBeFree()) {
 		return errs.ErrQueueFull
 	}
+	be.Sending.Wake()
 	return be.admitUniqueValue(l, secret)
 }
 

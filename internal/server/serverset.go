@@ -13,6 +13,7 @@ import (
 // A Member is one server of a ServerSet, with its subscription.
 type Member interface {
 	comparable
+	Rest()              // ends what an idle manager does not need
 	Close()             // ends the sending goroutines
 	Drain() bool        // sends what is left and reports whether there was anything; called without the mutex
 	Requests() int      // returns how many requests are unsent or in flight
@@ -38,6 +39,7 @@ type ServerSet[S Member] struct {
 func (set *ServerSet[S]) InitServerSet(b *base.Base, limits pipeline.Limits, dispensable int, failAll func(error)) {
 	set.base, set.dispensable, set.failAll = b, dispensable, failAll
 	set.Sending.Init(&b.Mu, limits, set.drain)
+	set.Sending.Rest() // until the first lock, whose end leads to the next Rest
 }
 
 // AddServer adds a server.
@@ -46,6 +48,14 @@ func (set *ServerSet[S]) AddServer(s S) { set.Servers = append(set.Servers, s) }
 // RemoveServer forgets a server.
 func (set *ServerSet[S]) RemoveServer(s S) {
 	set.Servers = slices.DeleteFunc(set.Servers, func(other S) bool { return other == s })
+}
+
+// Rest ends the goroutines and subscriptions of an idle manager.
+func (set *ServerSet[S]) Rest() {
+	set.Sending.Rest()
+	for _, s := range set.Servers {
+		s.Rest()
+	}
 }
 
 // StopSending stops background sending; Join sends the remaining requests.

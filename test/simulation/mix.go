@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/redislock/redislock/internal/lock"
 )
 
 // A mix is one run of the coarse scenario: a few kinds of calls, drawn from all that the library has, on one of its
@@ -54,6 +56,7 @@ func playMix(t *testing.T, seed uint64) *story { return new(mix).tellOf(t, seed)
 
 func (m *mix) tellOf(t *testing.T, seed uint64) *story {
 	m.random, m.planned = rand.New(rand.NewPCG(seed, 2)), make(map[int][]func())
+	defer func(usual time.Duration) { lock.IdleCheckInterval = usual }(lock.IdleCheckInterval)
 	inBubble(t, seed, func() *story { return m.story }, func() {
 		m.prepare(seed)
 		m.play()
@@ -71,6 +74,9 @@ func (m *mix) prepare(seed uint64) {
 	m.topology = pick(r, oneServer, oneServer, inCluster, inCluster, inQuorum)
 	m.scale = pick(r, 400*time.Millisecond, 2*time.Second, 10*time.Second)
 	m.pace = pick(r, 2*time.Millisecond, 20*time.Millisecond, 100*time.Millisecond, m.scale/2)
+	if seed%3 == 0 { // managers rest in the actors' pauses, so that calls and late messages meet a manager that is just doing so
+		lock.IdleCheckInterval = m.pace / 4
+	}
 	m.slow = pick(r, 0, 0.05, 0.3)
 	m.prefix = pick(r, "", "", "app:")
 	m.polled = r.IntN(5) == 0

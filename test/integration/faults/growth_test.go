@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"runtime"
 	"runtime/pprof"
@@ -207,41 +206,6 @@ func TestCallsForAQuorumNodeThatHangsDoNotPileUp(t *testing.T) {
 		p.Ways[2].Frozen.Store(false)
 		time.Sleep(time.Minute)
 		require.Less(t, q.Servers[2].CommandCount()-before, 100, "it gets the calls that nobody waits for")
-	})
-}
-
-func TestUnreachableManagerClosesItself(t *testing.T) {
-	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
-		m, err := redislock.NewLockManager(b.Client, redislock.WithLogger(slog.New(slog.DiscardHandler)))
-		require.NoError(t, err)
-		l := harness.Acquire(t, m, "key", time.Minute, redislock.WithAutoRenew(redislock.UntilUnlock))
-		time.Sleep(time.Second)
-		runtime.GC()
-		time.Sleep(10 * time.Minute)
-		require.NoError(t, l.Err(), "its lock is still renewed")
-		require.Len(t, b.Server.PubSubChannels("redislock:notice:*"), 1)
-
-		require.NoError(t, l.Unlock())
-		time.Sleep(time.Minute)
-		require.Empty(t, b.Server.PubSubChannels(""))
-		require.NoError(t, harness.Acquire(t, b.Manager, "key", time.Minute).Unlock(), "one that is in use stays open")
-	}) // the bubble cannot end while a goroutine is left
-}
-
-func TestManagerUsedOnlyByLeadersIsNotCollected(t *testing.T) {
-	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
-		m, err := redislock.NewLockManager(b.Client, redislock.WithLogger(slog.New(slog.DiscardHandler)))
-		require.NoError(t, err)
-		within, cancel := context.WithTimeout(ctx, time.Minute)
-		defer cancel()
-		time.AfterFunc(time.Second, runtime.GC)
-		for _, err := range m.Leaders(within, "key") {
-			require.NotErrorIs(t, err, redislock.ErrClosed)
-		}
-		require.Error(t, within.Err())
-		synctest.Wait()
-		runtime.GC()
-		time.Sleep(5 * time.Minute)
 	})
 }
 

@@ -1,0 +1,170 @@
+package api
+
+import (
+	"context"
+	"log/slog"
+	"runtime"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+	"weak"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/test/integration/harness"
+)
+
+// restsWithin is how long a manager may keep anything after its last use.
+const restsWithin = 30 * time.Second
+
+// waitOnce makes m wait for a key that other holds, and then hold it for long enough to listen for notices.
+func waitOnce(t *testing.T, m, other *redislock.LockManager, opts ...redislock.LockOption) {
+	held := harness.Acquire(t, other, "key", time.Hour)
+	waiter := m.Lock(ctx, "key", time.Hour, opts...)
+	time.Sleep(time.Second)
+	require.NoError(t, held.Unlock())
+	require.NoError(t, waiter.Wait().Err)
+	time.Sleep(3 * time.Second)
+	require.NoError(t, waiter.Unlock())
+}
+
+// Whatever a manager has done, it is garbage 30 s later, without Close. So no goroutine and no timer refers to it.
+func TestIdleManagerIsGarbage(t *testing.T) {
+	type use func(t *testing.T, m, other *redislock.LockManager)
+	waits := func(t *testing.T, m, other *redislock.LockManager) { waitOnce(t, m, other) }
+	for name, c := range map[string]struct {
+		opts []redislock.Option
+		use  use
+	}{
+		"unused":   {use: func(*testing.T, *redislock.LockManager, *redislock.LockManager) {}},
+		"waited":   {use: waits},
+		"polled":   {[]redislock.Option{redislock.WithPolling(100 * time.Millisecond)}, waits},
+		"slow":     {[]redislock.Option{redislock.WithSlowWait(time.Hour)}, waits},
+		"observed": {[]redislock.Option{redislock.WithObserver(redislock.ObserverFunc(func(redislock.Event) {}))}, waits},
+		"guarded": {[]redislock.Option{redislock.WithRestartGuard(time.Minute)}, func(t *testing.T, m, _ *redislock.LockManager) {
+			_, _ = m.TryLock(ctx, "key", time.Second)
+		}},
+		"renewed": {use: func(t *testing.T, m, other *redislock.LockManager) {
+			waitOnce(t, m, other, redislock.WithAutoRenew(redislock.UntilUnlock))
+		}},
+		"expired": {use: func(t *testing.T, m, _ *redislock.LockManager) {
+			for i := range 100 { // so many that log records are omitted
+				harness.Acquire(t, m, string(rune('0'+i)), time.Second)
+			}
+			time.Sleep(time.Second)
+		}},
+		"detached": {use: func(t *testing.T, m, other *redislock.LockManager) {
+			held := harness.Acquire(t, other, "key", time.Hour)
+			waiter := m.Lock(ctx, "key", time.Hour)
+			time.Sleep(time.Second)
+			require.NoError(t, held.Unlock())
+			require.NoError(t, waiter.Wait().Err)
+			require.NoError(t, waiter.Detach())
+		}},
+		"followed": {use: func(t *testing.T, m, _ *redislock.LockManager) {
+			within, cancel := context.WithTimeout(ctx, 2*time.Minute)
+			defer cancel()
+			for _, err := range m.Leaders(within, "key") {
+				require.NotErrorIs(t, err, redislock.ErrClosed)
+			}
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+				kept := func() weak.Pointer[slog.Logger] { // only the manager's state refers to its logger
+					logger := slog.New(slog.DiscardHandler)
+					m, err := redislock.NewLockManager(b.Client, append(c.opts, redislock.WithLogger(logger))...)
+					require.NoError(t, err)
+					c.use(t, m, b.Manager)
+					return weak.Make(logger)
+				}()
+				time.Sleep(restsWithin + time.Millisecond)
+				synctest.Wait()
+				require.Empty(t, b.Server.PubSubChannels(""))
+				runtime.GC()
+				require.Nil(t, kept.Value())
+			})
+		})
+	}
+}
+
+func TestIdleManagersLeakNoGoroutine(t *testing.T) {
+	ofTheClient := []goleak.Option{ // and of the server: they serve the connections that stay in the client's pool
+		goleak.IgnoreAnyFunction("github.com/alicebob/miniredis/v2/server.(*Server).ServeConn.func1"),
+	}
+	t.Run("one server", func(t *testing.T) {
+		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+			m, err := redislock.NewLockManager(b.Client)
+			require.NoError(t, err)
+			before := append(ofTheClient, goleak.IgnoreCurrent())
+			waitOnce(t, m, b.Manager)
+			require.ErrorContains(t, goleak.Find(before...), "redislock/internal/pubsub")
+			time.Sleep(restsWithin)
+			goleak.VerifyNone(t, before...)
+		})
+	})
+	t.Run("quorum", func(t *testing.T) {
+		harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+			m, other := q.Process(), q.Process()
+			before := append(ofTheClient, goleak.IgnoreCurrent())
+			waitOnce(t, m.LockManager, other.LockManager)
+			time.Sleep(restsWithin)
+			goleak.VerifyNone(t, before...)
+		})
+	})
+}
+
+// A call may come at any moment of the change from busy to idle. The first waiter after it keeps its place, its holder is
+// told of a break, and the observer misses nothing.
+func TestManagerWorksAfterItHasRested(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		var acquired atomic.Int64
+		original, err := redislock.NewLockManager(b.Client, redislock.WithObserver(redislock.ObserverFunc(func(e redislock.Event) {
+			if e.Kind == redislock.EventAcquired {
+				acquired.Add(1)
+			}
+		})))
+		require.NoError(t, err)
+		m, rounds := *original, int64(0) // a copy works as well
+		for pause := 9 * time.Second; pause <= restsWithin; pause += 500 * time.Millisecond {
+			held := harness.Acquire(t, b.Manager, "key", time.Hour)
+			first := m.Lock(ctx, "key", time.Hour)
+			time.Sleep(10 * time.Millisecond)
+			second := b.Manager.Lock(ctx, "key", time.Hour)
+			time.Sleep(10 * time.Millisecond)
+			began := time.Now()
+			require.NoError(t, held.Unlock())
+			require.NoError(t, first.Wait().Err)
+			require.Less(t, time.Since(began), 10*time.Millisecond, "after %v", pause)
+
+			time.Sleep(200 * time.Millisecond)
+			info, err := b.Manager.Inspect(ctx, "key")
+			require.NoError(t, err)
+			require.NoError(t, b.Manager.Break(ctx, "key", info.Holders[0].ID))
+			time.Sleep(10 * time.Millisecond)
+			require.ErrorIs(t, first.Err(), redislock.ErrBroken, "after %v", pause)
+			harness.Serve(t, second)
+			rounds++
+			time.Sleep(pause)
+		}
+		require.Equal(t, rounds, acquired.Load())
+	})
+}
+
+// A manager that is called every few seconds keeps its subscriptions.
+func TestManagerInUseDoesNotRest(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		m := harness.NewManager(t, b.Client)
+		waitOnce(t, m, b.Manager)
+		time.Sleep(time.Second)
+		for range 10 {
+			require.NoError(t, harness.Acquire(t, m, "other", time.Minute).Unlock())
+			time.Sleep(9 * time.Second)
+			require.Len(t, b.Server.PubSubChannels("redislock:grant:*"), 1)
+		}
+		require.NoError(t, m.Close())
+	})
+}
