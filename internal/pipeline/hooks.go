@@ -62,7 +62,7 @@ func RewritesKeys(client redis.UniversalClient) bool {
 			}
 		}
 		_ = single(ended, redis.NewStatusCmd(ended, "set", key, "", "xx")) // as in the application's own SET NX
-		_ = batch(ended, []redis.Cmder{NewCommand("set", key, "", "xx"), NewCommand("eval", scoutScript, 1, key)})
+		_ = batch(ended, []redis.Cmder{NewCommand("set", key, "", "xx"), NewCommand("eval", protocol.TextOf("scout.lua"), 1, key)})
 		return found, nil
 	})
 	return found

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/protocol"
 )
 
 // A stalled batch does not show whether the server hangs, or only its connection has gone silent, as when a firewall has
@@ -13,9 +15,6 @@ import (
 // counts as silent (IsSilent), and the client's next command takes the connection that has just worked.
 
 const (
-	// scoutScript is a script, so that a server that has paused writes holds it back like the stalled requests.
-	scoutScript = "return 1"
-
 	// scoutBurst is how many scouts start together, if the client has as many idle connections.
 	scoutBurst = 4
 
@@ -26,7 +25,7 @@ const (
 	scoutLead = 20 * time.Millisecond
 )
 
-func newScoutCommand() Command { return NewCommand("eval", scoutScript, 0, "") }
+func newScoutCommand() Command { return NewCommand("eval", protocol.TextOf("scout.lua"), 0, "") }
 
 // scouts is the state of a server's scouts. It is guarded by the manager's mutex.
 type scouts struct {
