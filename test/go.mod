@@ -27,12 +27,10 @@ require (
 	github.com/redis/go-redis/v9 v9.19.0
 	github.com/redislock/redislock v0.0.0-20261230130250-cc2fb61a3d08
 	github.com/yuin/gopher-lua v1.1.1
+	go.uber.org/goleak v1.3.0
 )
 
-require (
-	go.uber.org/goleak v1.3.0 // indirect
-	golang.org/x/tools v0.48.0 // indirect
-)
+require golang.org/x/tools v0.48.0 // indirect
 
 require (
 	filippo.io/edwards25519 v1.2.0 // indirect
