@@ -107,7 +107,7 @@ heavy: redis cc
 latest:
 	$(MAKE) newest NEWEST=latest
 
-adapters: redis cc
+adapters: redis cc databases
 	@$(call each,$(ADAPTERS))
 
 instances: redis cc
