@@ -71,8 +71,10 @@ func (l *Lock) run(parent context.Context, public any, fn func(ctx context.Conte
 func (l *Lock) combineErrors(err, released error) error {
 	reason := fmt.Errorf("release failed: %w", released)
 	switch lost := l.Err(); {
+	case err == lost && errors.Is(lost, errs.ErrLost): //nolint:errorlint // the function returned its context's cause
+		err, reason = nil, errs.AfterRun(l.reason)
 	case errors.Is(err, lost) && errors.Is(err, errs.ErrLost):
-		return errs.AfterRun(err) // err already reports the loss
+		return err // err already reports the loss, and callers may compare it or assert its type
 	case errors.Is(lost, errs.ErrLost):
 		reason = errs.AfterRun(l.reason)
 	case errors.Is(released, errs.ErrLost):
