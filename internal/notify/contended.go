@@ -23,6 +23,10 @@ func (nt *Notifier) QueryWaiters(l *lock.Lease) {
 // and other waiters may have come.
 const reannounceInterval = time.Second
 
+// queuedReannounceInterval replaces reannounceInterval for a waiter in Redis's queue that was announced before. A holder
+// can look at the queue itself, and the waiter's check once a second must not cost a second request.
+const queuedReannounceInterval = 10 * time.Second
+
 // OnQueued schedules a notice to the key's holder that a lock is waiting. It is sent if the lock still waits after
 // noticeDelay.
 func (nt *Notifier) OnQueued(l *lock.Lease, now time.Time) {
@@ -40,7 +44,9 @@ func (nt *Notifier) OnQueued(l *lock.Lease, now time.Time) {
 		nt.scheduleAnnouncement(ln, now, now) // the holder's manager may only be keeping the key after Unlock
 		return
 	}
-	if !notice.Due().IsZero() {
+	inQueue := progress.Waits && nt.backend.AwaitedHolder(ln) == ""
+	announced := notified == ln.LastHolder().Holder && sent.After(l.Began) && now.Sub(sent) < queuedReannounceInterval
+	if !notice.Due().IsZero() || (inQueue && announced) {
 		return
 	}
 	at := now.Add(noticeDelay)

@@ -56,7 +56,7 @@ func TestWaiterWithoutEventsFindsAFreeKeyWithinASecond(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		trips := b.CountTrips()
 		time.Sleep(10 * time.Second)
-		require.LessOrEqual(t, trips.Load(), int32(12), "one check a second for all waiters, and a probe")
+		require.LessOrEqual(t, trips.Load(), int32(12), "one check a second for all waiters, a probe and a notice")
 		b.Server.Del("key")
 		require.Less(t, first.Wait().Waited, 16100*time.Millisecond)
 	})
