@@ -34,9 +34,11 @@ func (table *Table) restIfIdle() {
 	case table.Closed():
 	case table.inUse():
 		idle.timer = nil // a long hold costs no checks: its end calls MarkUsed
-	case idle.used, requests > 0, table.eventQueue.isDelivering():
+	case idle.used:
 		idle.used = false
 		idle.timer.Reset(IdleCheckInterval)
+	case requests > 0, table.eventQueue.isDelivering():
+		idle.timer.Reset(IdleCheckInterval / 4) // not in step with the restart guard, whose check would be in flight each time
 	default:
 		table.rest()
 		idle.timer, idle.used = nil, false

@@ -81,7 +81,7 @@ func TestIdleManagerIsGarbage(t *testing.T) {
 					c.use(t, m, b.Manager)
 					return weak.Make(logger)
 				}()
-				time.Sleep(restsWithin + time.Millisecond)
+				time.Sleep(restsWithin - time.Second) // between two checks of the restart guard
 				synctest.Wait()
 				require.Empty(t, b.Server.PubSubChannels(""))
 				runtime.GC()
@@ -92,14 +92,16 @@ func TestIdleManagerIsGarbage(t *testing.T) {
 }
 
 func TestIdleManagersLeakNoGoroutine(t *testing.T) {
-	ofTheClient := []goleak.Option{ // and of the server: they serve the connections that stay in the client's pool
-		goleak.IgnoreAnyFunction("github.com/alicebob/miniredis/v2/server.(*Server).ServeConn.func1"),
+	ofTheServer := []goleak.Option{ // they serve the connections that stay in the client's pool
+		goleak.IgnoreAnyFunction("github.com/alicebob/miniredis/v2/server.(*Server).servePeer"),
+		goleak.IgnoreAnyFunction("github.com/alicebob/miniredis/v2/server.readArray"),
+		goleak.IgnoreAnyFunction("github.com/redislock/redislock/test/integration/harness.newBubbleConn.func1"),
 	}
 	t.Run("one server", func(t *testing.T) {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			m, err := redislock.NewLockManager(b.Client)
 			require.NoError(t, err)
-			before := append(ofTheClient, goleak.IgnoreCurrent())
+			before := append(ofTheServer, goleak.IgnoreCurrent())
 			waitOnce(t, m, b.Manager)
 			require.ErrorContains(t, goleak.Find(before...), "redislock/internal/pubsub")
 			time.Sleep(restsWithin)
@@ -109,7 +111,7 @@ func TestIdleManagersLeakNoGoroutine(t *testing.T) {
 	t.Run("quorum", func(t *testing.T) {
 		harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 			m, other := q.Process(), q.Process()
-			before := append(ofTheClient, goleak.IgnoreCurrent())
+			before := append(ofTheServer, goleak.IgnoreCurrent())
 			waitOnce(t, m.LockManager, other.LockManager)
 			time.Sleep(restsWithin)
 			goleak.VerifyNone(t, before...)
