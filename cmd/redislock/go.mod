@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20261230130250-cc2fb61a3d08
+	github.com/redislock/redislock v0.0.0-20261230195211-420ab4bce2be
 	github.com/redislock/redislock/ui v0.0.0-20261230130252-61f7709561ec
 )
 
