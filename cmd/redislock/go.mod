@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261230195211-420ab4bce2be
-	github.com/redislock/redislock/ui v0.0.0-20261230130252-61f7709561ec
+	github.com/redislock/redislock/ui v0.0.0-20261230195214-c42fe401d54f
 )
 
 require (
