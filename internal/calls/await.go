@@ -5,7 +5,9 @@ import (
 	"context"
 	"slices"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/errs"
+	"github.com/redislock/redislock/internal/pipeline"
 )
 
 // This file lets a goroutine wait for calls.
@@ -84,6 +86,9 @@ func await(ctx context.Context, senders []*Sender, each []*Call, enough func(Ans
 				return nil, errs.ErrClosed
 			}
 			if enough(answers[i]) {
+				if len(each) > 1 && each[0].Overlap == NoOverlap {
+					endRetries(b, each)
+				}
 				return answers, nil
 			}
 		case <-ctx.Done():
@@ -94,4 +99,17 @@ func await(ctx context.Context, senders []*Sender, each []*Call, enough func(Ans
 		}
 	}
 	return answers, nil
+}
+
+// endRetries lets the calls to slower servers have one attempt, and only soon. Their caller goes on, and may take the next
+// lock with the same chosen value, which a later attempt would release.
+func endRetries(b *base.Base, each []*Call) {
+	b.Mu.Lock()
+	defer b.Mu.Unlock()
+	for _, c := range each {
+		if c.current != nil {
+			c.Until = c.Failure
+			c.timer.Reset(pipeline.FirstStallAfter)
+		}
+	}
 }

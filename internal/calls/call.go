@@ -56,9 +56,10 @@ type Call struct {
 	Began   time.Time
 	Until   func() error
 
-	// Patience is for a call with Until whose lease is too short to wait for scouts. If it is below pipeline.StallAfter,
-	// the first attempt counts as silent after that time.
-	Patience time.Duration
+	// Patience and RoundTrip are for a call with Until whose lease is too short to wait for scouts. If Patience is below
+	// pipeline.StallAfter, the first attempt counts as silent after that time, and the next few after twice as long each.
+	// RoundTrip is the estimate for a lane that has had no reply yet.
+	Patience, RoundTrip time.Duration
 
 	// EffectiveUntil may be set by Prepare, if the attempt cannot take effect after that time. An attempt with an
 	// unknown outcome is then neither repeated nor given up earlier.
@@ -69,6 +70,7 @@ type Call struct {
 	current   *attempt // nil once the call is done
 	timer     *time.Timer
 	sent      time.Time
+	stalled   bool
 	uncertain bool
 	needsText bool  // a server lacks the script
 	failure   error // of the last attempt that failed
@@ -93,6 +95,9 @@ func (c *Call) Sent() time.Time { return c.sent }
 
 // Failure returns the error of the last attempt that failed, or nil.
 func (c *Call) Failure() error { return c.failure }
+
+// HasFailed reports whether an attempt has failed or stalled. A missing script does not count.
+func (c *Call) HasFailed() bool { return c.failure != nil || c.stalled }
 
 // key returns the key or channel by which a cluster client chooses the server, or "".
 func (c *Call) key() (key string) {

@@ -134,7 +134,9 @@ func (p policy) AttemptFailed(a *attempt, _ *pipeline.Batch[*attempt], err error
 func (p policy) Hedge(b *pipeline.Batch[*attempt], now time.Time) (next time.Time) {
 	waiting := false
 	for _, a := range b.Requests {
-		switch c := a.call; {
+		c := a.call
+		c.stalled = true
+		switch {
 		case a != c.current || c.endIfUnwanted(now):
 		case c.Overlap != NoOverlap && (p.IsSilent(b) || p.sender.laneKeyOf(c) != p.key):
 			c.supersede()
@@ -152,11 +154,26 @@ func (p policy) Hedge(b *pipeline.Batch[*attempt], now time.Time) (next time.Tim
 // supersede starts another attempt of a call whose current one has stalled.
 func (c *Call) supersede() {
 	stalled := c.current
-	c.uncertain, c.current = true, &attempt{call: c, Attempt: stalled.Copy()}
+	c.stalled, c.uncertain, c.current = true, true, &attempt{call: c, Attempt: stalled.Copy()}
 	c.current.Attempts++
 	if c.Waiter == Nobody && c.current.Attempts >= server.MaxAttempts {
 		c.finish(nil, errs.ErrNoAnswer)
 		return
 	}
 	c.sender.submit(c.current)
+}
+
+// supersedeAfter implements Call.Patience for the current attempt.
+func (c *Call) supersedeAfter(patience time.Duration) {
+	a := c.current
+	c.timer = c.sender.base.Mu.After(patience, func() {
+		if a != c.current || a.Sent.IsZero() || c.sender.isClosed() {
+			return
+		}
+		a.lane.Withdraw(a)
+		c.supersede()
+		if 2*patience < pipeline.FirstStallAfter {
+			c.supersedeAfter(2 * patience)
+		}
+	})
 }

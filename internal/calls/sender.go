@@ -85,13 +85,8 @@ func (s *Sender) Send(c *Call) {
 			left -= time.Since(c.Began)
 		}
 		c.timer = s.base.Mu.After(left, func() { c.finish(nil, server.TimeoutError(timeout, c.failure)) })
-	} else if first := c.current; 0 < c.Patience && c.Patience < pipeline.StallAfter {
-		c.timer = s.base.Mu.After(c.Patience, func() {
-			if first == c.current && !c.sent.IsZero() && !s.isClosed() {
-				first.lane.Withdraw(first)
-				c.supersede()
-			}
-		})
+	} else if 0 < c.Patience && c.Patience < pipeline.StallAfter {
+		c.supersedeAfter(c.Patience)
 	}
 	if s.cluster == nil || s.reached {
 		s.submit(c.current)
@@ -126,6 +121,9 @@ func (s *Sender) submit(a *attempt) {
 	if a.lane == nil {
 		maps.DeleteFunc(s.lanes, func(_ laneKey, ln *lane) bool { return ln.IsIdle() && now.Sub(ln.usedAt) > laneRetention })
 		a.lane = s.newLane(key)
+	}
+	if rtt := a.call.RoundTrip; rtt > 0 && !a.lane.HasAnswered() {
+		a.lane.RTT().Observe(rtt, now)
 	}
 	a.lane.usedAt = now
 	a.lane.Submit(a)

@@ -25,7 +25,8 @@ func (be *Backend) Convert(c *lock.Conversion) {
 		ask.ToKind = to.Kind.(string)
 	}
 	call := &calls.Call{Script: "convert.lua", Args: ask.Args(), Waiter: calls.Lease, Overlap: calls.LastReply}
-	call.Patience = max(4*be.shardOf(t.line.slot).RTT().Latency(), t.TTL/16) // no other request can renew the lease meanwhile
+	rtt := be.shardOf(t.line.slot).RTT()
+	call.Patience, call.RoundTrip = max(4*rtt.Latency(), t.TTL/16), rtt.Estimate() // no other request can renew the lease meanwhile
 	call.Prepare = func(uncertain bool) []any {
 		ask.Resent = uncertain
 		return ask.Args()

@@ -49,10 +49,11 @@ type handoverRequest struct {
 
 func (r *handoverRequest) send() {
 	t := ticketOf(r.group.Lease)
+	rtt := t.backend().shardOf(t.line.slot).RTT()
 	r.call = &calls.Call{
 		Script: "local_handover.lua", Args: t.line.scriptKeys(), Prepare: r.prepare, Done: r.onReply,
 		Waiter: calls.Lease, Overlap: calls.LastReply, Until: r.givesUp,
-		Patience: max(4*t.backend().shardOf(t.line.slot).RTT().Latency(), t.TTL/8),
+		Patience: max(4*rtt.Latency(), t.TTL/8), RoundTrip: rtt.Estimate(),
 	}
 	t.backend().calls.Send(r.call)
 }
@@ -77,16 +78,20 @@ func (r *handoverRequest) prepare(uncertain bool) []any {
 	return ask.Args()
 }
 
-// givesUp returns an error once a request that was sent is not worth another attempt. The local handover then dissolves,
-// so that renewals do not keep a key under which nobody works.
+// givesUp returns an error once an attempt has failed, and the request is not worth another.
 func (r *handoverRequest) givesUp() error {
-	t, now := ticketOf(r.group.Lease), time.Now()
-	held := t.State() == lock.Held && now.Before(t.ValidUntil)
-	endless := t.Renews() && now.Sub(r.began) >= calls.DefaultTimeout
-	if r.call.Sent().IsZero() || (held && !endless) {
-		return nil
+	if r.call.HasFailed() && !r.isWorthRetrying() {
+		return errs.ErrNoAnswer
 	}
-	return errs.ErrNoAnswer
+	return nil
+}
+
+// isWorthRetrying reports whether the lease lasts. If it is renewed, the request must not fail for long either: the local
+// handover then dissolves, so that renewals do not keep a key under which nobody works.
+func (r *handoverRequest) isWorthRetrying() bool {
+	t, now := ticketOf(r.group.Lease), time.Now()
+	endless := t.Renews() && now.Sub(r.began) >= calls.DefaultTimeout
+	return t.State() == lock.Held && now.Before(t.ValidUntil) && !endless
 }
 
 // onReply sends the request again if it came too late, and otherwise passes the reply on.
@@ -103,7 +108,7 @@ func (r *handoverRequest) onReply(v any, err error) {
 		r.allowance, r.clock = 2*max(r.allowance, now.Sub(sent)), new(clock.Server)
 		r.clock.Observe(sent, now, reply.Now)
 		be.probe(t.line.slot)
-		if r.givesUp() == nil && !be.Closed() {
+		if r.isWorthRetrying() && !be.Closed() {
 			r.back, r.next = append(r.back, r.next...), nil // an earlier attempt may have taken them out
 			r.send()
 			return

@@ -43,3 +43,22 @@ func TestBreakThatLosesItsRepliesSucceeds(t *testing.T) {
 		harness.RequireBroken(t, l)
 	})
 }
+
+// A node was out of reach when a majority confirmed the release. Another attempt there would hit the next lock.
+func TestReleaseValueIsNotRepeatedAfterItHasReturned(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		releaser, next, value := q.Process(), q.Process(), redislock.WithValue("worker")
+		require.NoError(t, harness.Acquire(t, releaser.LockManager, "warm", time.Minute).Unlock())
+		harness.Acquire(t, q.Process().LockManager, "key", time.Second, value)
+		time.Sleep(100 * time.Millisecond)
+		releaser.Ways[2].Refused.Store(true)
+		releaser.Ways[2].Cut()
+		require.NoError(t, releaser.ReleaseValue(ctx, "key", "worker"))
+
+		time.Sleep(3 * time.Second)
+		harness.Acquire(t, next.LockManager, "key", time.Minute, value)
+		releaser.Ways[2].Refused.Store(false)
+		time.Sleep(5 * time.Second)
+		require.Equal(t, []string{"worker", "worker", "worker"}, q.Values("key"))
+	})
+}

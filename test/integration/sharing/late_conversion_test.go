@@ -268,3 +268,16 @@ func TestLateAcquireReleasesNothingOfALocalHandover(t *testing.T) {
 		}
 	})
 }
+
+// A manager's first conversion knows the round trip from its locks, and does not wait as for an unknown server.
+func TestFirstModeChangeGetsPastASilentConnectionInTime(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		l := harness.Acquire(t, b.Manager, "key", 8*time.Second)
+		time.Sleep(10 * time.Millisecond)
+		digest := protocol.DigestOf("convert.lua")
+		b.Swallows.Store(&digest)
+		harness.RequireTakesAtMost(t, 500*time.Millisecond, func() { require.NoError(t, l.Downgrade(ctx)) })
+		require.Nil(t, b.Swallows.Load())
+		require.NoError(t, l.Unlock())
+	})
+}
