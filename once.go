@@ -31,7 +31,7 @@ import (
 //   - If the loading caller's ctx ends, that caller gets the error of ctx at once, and load goes on for the others. So load
 //     must not use what the caller frees when it returns, such as a transaction or a pooled request. Its context ends
 //     30 s later, or after ttl or as long again as the call had lasted if that is longer; then another caller loads. It
-//     ends at once on Close, and if ctx has ended because a lock was lost.
+//     ends at once on Close. If ctx comes from a lock or a Session, load is part of that work, and ends with ctx.
 //   - If load panics, the panic is logged with its stack, and is raised again in the caller unless that has left.
 //   - If ctx holds the key itself, Once fails with ErrReentrant. If its session holds other locks, the caller joins the
 //     queue itself after one deadlock timeout, so that a cycle through it is found: see WithDeadlockTimeout. Neither

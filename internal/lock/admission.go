@@ -56,7 +56,7 @@ func (table *Table) begin(l *Lock, secret ownvalue.Secret, parentScope *scope, e
 	table.Mu.AssertHeld()
 	l.renews = l.Options.Renew
 	if err == nil && l.Options.Reenters && !table.Closing() && table.ClientErr == nil { // re-entry works during Shutdown
-		if outer := table.heldInScope(l.Key, parentScope, l.Began); outer != nil && l.reenter(outer) {
+		if outer := table.heldInScope(l.Key, parentScope, l.Began, l.call); outer != nil && l.reenter(outer) {
 			return
 		}
 	}
@@ -92,7 +92,7 @@ func (l *Lock) admit(secret ownvalue.Secret, parentScope *scope) error {
 	if table.ClientErr != nil {
 		return table.ClientErr
 	}
-	if outer := table.heldInScope(l.Key, parentScope, l.Began); outer != nil {
+	if outer := table.heldInScope(l.Key, parentScope, l.Began, l.call); outer != nil {
 		return l.reentryRefusal(outer)
 	}
 	table.assignSeq(&l.Lease)

@@ -23,7 +23,6 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 	table := l.table
 	table.Mu.Lock()
 	defer table.Exit()
-	l.setExtras().hasContext = true
 	sc.own.manager = table
 	sc.session = cmp.Or(table.sessionIn(sc.outer), &sc.own)
 	switch {
@@ -39,9 +38,15 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 	}
 	hook := &endHook{lock: l, end: end}
 	hook.add()
+	l.setExtras().contexts++
+	cancelled := false
 	return ctx, func() {
 		table.Mu.Lock()
 		hook.remove()
+		if !cancelled {
+			cancelled = true
+			l.setExtras().contexts--
+		}
 		table.Mu.Unlock()
 		end(nil)
 	}

@@ -17,10 +17,10 @@ import (
 // waits is a set of waiting locks.
 type waits map[*Lock]bool
 
-// sole returns the only wait, or nil.
-func (all waits) sole() (wait *Lock) {
+// sole returns the only wait of the given work, or nil. If work is nil, the waits are those of a whole session.
+func (all waits) sole(work *Lock) (wait *Lock) {
 	for l := range all {
-		if l.awaitsParallelLoad() {
+		if l.awaitsParallelLoad(work) {
 			continue
 		}
 		if wait != nil {
@@ -32,10 +32,12 @@ func (all waits) sole() (wait *Lock) {
 }
 
 // awaitsParallelLoad reports whether l is a call of Once whose key its session holds in another such call. The two run in
-// parallel, because a call from within the load is refused. So l is blocked only if that load is.
-func (l *Lock) awaitsParallelLoad() bool {
-	isOnce := func(l *Lock) bool { return l.call == CallOnce }
-	return isOnce(l) && slices.ContainsFunc(l.session.heldOn(l.Key), isOnce)
+// parallel, because a call from within the load is refused. So l is blocked only if that load is, and its wait stands
+// for it if both belong to the same work.
+func (l *Lock) awaitsParallelLoad(work *Lock) bool {
+	return l.call == CallOnce && slices.ContainsFunc(l.session.heldOn(l.Key), func(load *Lock) bool {
+		return load.call == CallOnce && (work == nil || slices.Contains(slices.Collect(load.enclosing), work))
+	})
 }
 
 // nestIn records the scope of a new lock, and adds its wait to the locks around it.
@@ -58,7 +60,7 @@ func (l *Lock) hasOwnWork() bool {
 	switch {
 	case l.state == Waiting:
 		return l.multiKey != nil
-	case l.HasEnded() || !x.hasContext:
+	case l.HasEnded() || x.contexts == 0:
 		return false
 	}
 	return l.call == CallOnce || x.scope == nil || !x.scope.beginsSession
@@ -77,19 +79,8 @@ func (l *Lock) work() *Lock {
 	return nil
 }
 
-// canBlock reports whether a wait can keep the other lock from being released. Re-entries and tries wait only for a reply
-// from Redis. A load whose caller has left holds up nothing outside itself.
-func (l *Lock) canBlock(other *Lock) bool {
-	if l.IsReentry() || l.Try {
-		return false
-	}
-	for outer := range l.enclosing {
-		if outer.extras().callerLeft {
-			return other == outer || slices.Contains(slices.Collect(other.enclosing), outer)
-		}
-	}
-	return true
-}
+// canBlock reports whether a wait can keep a lock from being released. Re-entries and tries wait only for a reply from Redis.
+func (l *Lock) canBlock() bool { return !l.IsReentry() && !l.Try }
 
 // BlockedOn returns the wait that keeps a held lease from being released, or nil. For a waiting lease, it returns that
 // lease if it may keep any other from being released.
@@ -97,7 +88,7 @@ func (l *Lease) BlockedOn() *Lease {
 	if !l.InSession() {
 		return nil
 	}
-	if wait := l.caller.blockedOn(); wait != nil && wait.canBlock(l.caller) {
+	if wait := l.caller.blockedOn(); wait != nil && wait.canBlock() {
 		return &wait.Lease
 	}
 	return nil
@@ -106,7 +97,7 @@ func (l *Lease) BlockedOn() *Lease {
 func (l *Lock) blockedOn() *Lock {
 	if l.state == Waiting {
 		for outer := range l.enclosing {
-			if outer.extras().nested.sole() == l {
+			if outer.extras().nested.sole(outer) == l {
 				return l
 			}
 		}
@@ -116,7 +107,7 @@ func (l *Lock) blockedOn() *Lock {
 	if work == nil {
 		return l.session.soleWait()
 	}
-	wait := work.extras().nested.sole()
+	wait := work.extras().nested.sole(work)
 	if wait != nil && work.IsForLeader() && wait.Key == l.Key {
 		return nil // the jobs of a leader run side by side, and two of them want the same key
 	}
@@ -141,7 +132,7 @@ func (l *Lock) mayBeMistakenForHolder() bool {
 	for _, locks := range l.session.others.held {
 		for _, held := range locks {
 			x := held.extras()
-			if x.hasContext || held.part {
+			if x.contexts > 0 || held.part {
 				continue
 			}
 			if x.scope != nil && !x.scope.beginsSession && held.blockedOn() == l {
@@ -162,7 +153,7 @@ func (table *Table) InMemoryWaitLimit(ctx context.Context, name string) (limit t
 	}
 	table.Mu.Lock()
 	defer table.Exit()
-	if table.heldInScope(table.KeyOf(name), parentScope, time.Now()) != nil {
+	if table.heldInScope(table.KeyOf(name), parentScope, time.Now(), CallOnce) != nil {
 		return 0, true
 	}
 	s := table.sessionIn(parentScope)

@@ -32,9 +32,16 @@ type ending struct {
 
 // RunToEnd is like Run, but calls fn on another goroutine, and with a context that outlasts the caller's. If the caller's
 // context ends first, RunToEnd returns its error at once. In any case, released is called with the result of Run, or with
-// nil if fn has not returned.
+// nil if fn has not returned. Within a lock or a session, fn runs as in Run.
 func (l *Lock) RunToEnd(public any, fn func(ctx context.Context) error, released func(error)) error {
 	caller := l.ctx
+	if scopeOf(caller) != nil {
+		// fn belongs to the caller's session. If it ran on, it could re-enter a lock under which the caller works again.
+		var err error
+		defer func() { released(err) }()
+		err = l.Run(public, fn)
+		return err
+	}
 	own, cancel := context.WithCancelCause(context.WithoutCancel(caller))
 	var end ending
 	ended := make(chan struct{})
@@ -55,7 +62,7 @@ func (l *Lock) RunToEnd(public any, fn func(ctx context.Context) error, released
 	select {
 	case <-ended:
 	case <-caller.Done():
-		l.limitOvertime(context.Cause(caller), cancel, ended)
+		l.limitOvertime(cancel, ended)
 		return l.table.NewError(l.call, l.Key, errs.FromContext(caller, nil))
 	}
 	switch {
@@ -67,17 +74,13 @@ func (l *Lock) RunToEnd(public any, fn func(ctx context.Context) error, released
 	return end.err
 }
 
-// limitOvertime arranges for a function to be cancelled whose caller has left with the given cause. The function gets at
+// limitOvertime arranges for a function to be cancelled whose caller has left. The function gets at
 // least as long as that caller has waited, so it can finish if any caller's deadline would have allowed that.
-func (l *Lock) limitOvertime(cause error, cancel context.CancelCauseFunc, ended <-chan struct{}) {
+func (l *Lock) limitOvertime(cancel context.CancelCauseFunc, ended <-chan struct{}) {
 	table := l.table
-	if errors.Is(cause, errs.ErrLost) { // the function may rely on the caller's other locks too
-		cancel(cause)
-	}
 	closed := table.NewError(l.call, l.Key, errs.ErrClosed)
 	table.Mu.Lock()
 	defer table.Exit()
-	l.setExtras().callerLeft = true
 	if table.Closing() {
 		table.Mu.Later(func() { cancel(closed) })
 		return

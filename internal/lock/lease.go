@@ -161,10 +161,9 @@ type extras struct {
 	waitEnded func()          // called when the lock stops waiting
 	inProfile bool            // the lock is listed in the pprof profile: see WithProfile
 
-	scope      *scope // that of the call's context, if the lock is in a session
-	nested     waits  // the waits whose contexts descend from this lock's
-	hasContext bool   // Context was called
-	callerLeft bool   // the lock's function runs on although its call has returned: see RunToEnd
+	scope    *scope // that of the call's context, if the lock is in a session
+	nested   waits  // the waits whose contexts descend from this lock's
+	contexts int32  // how many results of Context have not been cancelled
 
 	standardCtx      context.Context // replaces the caller's context during the wait: see standardizeContext
 	minHoldUntil     *time.Time      // the end of the minimum hold, or nil: see WithMinHold

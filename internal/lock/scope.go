@@ -83,8 +83,9 @@ func (l *Lock) enclosing(yield func(*Lock) bool) {
 }
 
 // heldInScope returns the held lock on key that belongs to a scope or to the scope's session, or nil. A caller that
-// waited for the key in that scope would wait for itself.
-func (table *Table) heldInScope(key string, sc *scope, now time.Time) *Lock {
+// waited for the key in that scope would wait for itself. Calls of Once in one session may run in parallel, unless one is
+// within the other.
+func (table *Table) heldInScope(key string, sc *scope, now time.Time, call string) *Lock {
 	table.Mu.AssertHeld()
 	for ; sc != nil; sc = sc.outer {
 		if l := table.heldLockOn(key, sc.lock, now); l != nil {
@@ -95,7 +96,7 @@ func (table *Table) heldInScope(key string, sc *scope, now time.Time) *Lock {
 		}
 		if sc.session.manager == table {
 			for _, l := range slices.Clone(sc.session.heldOn(key)) { // a lock that has expired leaves the session
-				if l = table.heldLockOn(key, l, now); l != nil {
+				if l = table.heldLockOn(key, l, now); l != nil && (call != CallOnce || l.call != CallOnce) {
 					return l
 				}
 			}

@@ -83,7 +83,7 @@ func (s *session) soleWait() *Lock {
 	}
 	switch {
 	case s.first == nil || s.first.state != Waiting:
-		return others.sole()
+		return others.sole(nil)
 	case len(others) == 0:
 		return s.first
 	}

@@ -90,7 +90,7 @@ func (l *Lock) admitAll() error {
 		return errs.ErrClosed
 	}
 	for _, key := range l.multiKey.keys {
-		if outer := table.heldInScope(key, l.extras().scope, l.Began); outer != nil {
+		if outer := table.heldInScope(key, l.extras().scope, l.Began, l.call); outer != nil {
 			l.Key = key
 			return l.reentryRefusal(outer)
 		}

@@ -171,34 +171,23 @@ func TestOnceCancellationAffectsOnlyItsCaller(t *testing.T) {
 
 // A load whose caller has left is cancelled in the end, and only then.
 func TestOnceEndsALoadWhoseCallerHasLeft(t *testing.T) {
-	type world struct {
-		*harness.Bubble
-		outer *redislock.Lock
-	}
 	for name, c := range map[string]struct {
 		ttl, patience, lasts time.Duration
-		then                 func(world)
+		then                 func(*harness.Bubble)
 		cause                error
 	}{
 		"30 s later":    {time.Second, time.Second, 31 * time.Second, nil, context.DeadlineExceeded},
 		"a TTL later":   {time.Minute, time.Second, 61 * time.Second, nil, context.DeadlineExceeded},
 		"as long again": {time.Second, 40 * time.Second, 80 * time.Second, nil, context.DeadlineExceeded},
-		"by Close":      {time.Hour, time.Second, 2 * time.Second, func(w world) { _ = w.Manager.Close() }, redislock.ErrClosed},
-		"with its lock": {9 * time.Second, time.Second, 2970 * time.Millisecond, func(w world) { w.Server.Del("entry") }, redislock.ErrLost},
-		"with an outer one": {time.Hour, time.Hour, 2 * time.Second, func(w world) {
-			w.Server.Del("outer")
-			_ = w.outer.Extend(ctx, time.Hour)
-		}, redislock.ErrLost},
+		"by Close":      {time.Hour, time.Second, 2 * time.Second, func(w *harness.Bubble) { _ = w.Manager.Close() }, redislock.ErrClosed},
+		"with its lock": {9 * time.Second, time.Second, 2970 * time.Millisecond, func(w *harness.Bubble) { w.Server.Del("entry") }, redislock.ErrLost},
 	} {
 		t.Run(name, func(t *testing.T) {
 			harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
-				w := world{b, harness.Acquire(t, b.Manager, "outer", time.Hour)}
-				inside, leave := w.outer.Context(ctx)
-				defer leave()
-				request, cancel := context.WithTimeout(inside, c.patience)
+				request, cancel := context.WithTimeout(ctx, c.patience)
 				defer cancel()
 				if c.then != nil {
-					time.AfterFunc(2*time.Second, func() { c.then(w) })
+					time.AfterFunc(2*time.Second, func() { c.then(b) })
 				}
 				began, cause := time.Now(), make(chan error, 1)
 				_, err := redislock.Once(request, b.Manager, "entry", c.ttl, new(cache).get, func(ctx context.Context) (string, error) {
@@ -214,6 +203,24 @@ func TestOnceEndsALoadWhoseCallerHasLeft(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A load that went on could re-enter a lock under which its caller works again.
+func TestOnceInASessionEndsWithItsCaller(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		session, c := b.Manager.Session(ctx), &cache{takes: 5 * time.Second}
+		request, cancel := context.WithTimeout(session, time.Second)
+		defer cancel()
+		_, err := c.once(request, b.Manager)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+
+		parallel := make(chan error)
+		time.AfterFunc(time.Second, func() { _, err := c.once(session, b.Manager); parallel <- err })
+		_, err = c.once(session, b.Manager)
+		require.NoError(t, err)
+		require.NoError(t, <-parallel)
+		require.Equal(t, 2, c.loads)
+	})
 }
 
 // The waiters never held the lock, so they do not get the ErrLost of the caller that did.
