@@ -46,11 +46,12 @@ func Limit(locks *redislock.LockManager, n int, key func(*asynq.Task) string) (a
 	return func(next asynq.Handler) asynq.Handler {
 		return asynq.HandlerFunc(func(ctx context.Context, task *asynq.Task) error {
 			key := key(task)
-			if key == "" {
-				return next.ProcessTask(ctx, task)
-			}
 			id, _ := asynq.GetTaskID(ctx)
 			b.arrive(id)
+			if key == "" {
+				defer b.finish(key, time.Now())
+				return next.ProcessTask(ctx, task)
+			}
 			seat, err := admit(ctx, b, room{locks, key, n})
 			switch {
 			case errors.Is(err, redislock.ErrInvalidArgument): // it would be put back for ever

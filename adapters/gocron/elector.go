@@ -126,8 +126,8 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	err := e.whyNotLeader()
-	if err != nil && e.awaitPause(ctx) {
-		return e.whyNotLeader()
+	for err != nil && e.awaitPause(ctx) { // another event makes the pause longer
+		err = e.whyNotLeader()
 	}
 	return err
 }
@@ -143,10 +143,11 @@ func (e *Elector) awaitPause(ctx context.Context) bool {
 	}
 	select {
 	case <-time.After(info.Holders[0].Since.Sub(info.At) + afterPause):
+		return true
 	case <-e.resigned:
 	case <-ctx.Done():
 	}
-	return true
+	return false
 }
 
 func (e *Elector) whyNotLeader() error {

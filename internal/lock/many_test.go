@@ -19,8 +19,9 @@ func (f exitHookFunc) BeforeExit() { f() }
 func TestTimedOutUnlocksFailInChunks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newFakeBackend(t)
+		const ttl = time.Second // bounds Unlock; no other timer is due at that time
 		for range maxChunk + 10 {
-			l := startLock(p.Table, "key", time.Hour)
+			l := startLock(p.Table, "key", ttl)
 			p.runLocked(func() {
 				l.Hold(1, time.Now().Add(time.Hour), time.Now())
 				l.End()
@@ -32,7 +33,7 @@ func TestTimedOutUnlocksFailInChunks(t *testing.T) {
 		p.Mu.Lock()
 		p.Mu.AddExitHook(exitHookFunc(func() { left = p.answerTimeouts.count() })) // the next Exit is the timer's
 		p.Mu.Unlock()
-		time.Sleep(UnlockTimeout)
+		time.Sleep(ttl)
 		p.runLocked(func() {
 			require.Equal(t, 10, left, "after the first chunk")
 			require.Zero(t, p.answerTimeouts.count())

@@ -32,8 +32,10 @@ func AwaitPause(ctx context.Context, locks *redislock.LockManager, refusal error
 		return refusal
 	}
 	over := time.After(left)
+	watch, cancel := context.WithTimeout(ctx, left) // a slow look must not delay the next try
+	defer cancel()
 	for before := ""; ; {
-		info, err := locks.Inspect(ctx, strings.TrimPrefix(call.Key, locks.Prefix()))
+		info, err := locks.Inspect(watch, strings.TrimPrefix(call.Key, locks.Prefix()))
 		if errors.Is(err, redislock.ErrClosed) {
 			return err
 		}
