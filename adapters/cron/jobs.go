@@ -10,7 +10,7 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/scheduled"
+	"github.com/redislock/redislock/adapters/cron/internal/scheduled"
 )
 
 // Jobs adds jobs to a [cron.Cron]. Each job runs once across all instances that have a job of that name. The methods

@@ -7,7 +7,7 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/scheduled"
+	"github.com/redislock/redislock/adapters/cron/internal/scheduled"
 )
 
 // This file finds out which run of a job is due, and claims it. A tick is the time for which a run is scheduled.

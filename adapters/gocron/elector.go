@@ -10,7 +10,7 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/scheduled"
+	"github.com/redislock/redislock/adapters/gocron/internal/scheduled"
 )
 
 // An Elector makes all jobs run in one instance, the leader. Pass it to [gocron.WithDistributedElector].

@@ -9,7 +9,7 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/scheduled"
+	"github.com/redislock/redislock/adapters/gocron/internal/scheduled"
 )
 
 // minQuorumLease is the shortest lease that a quorum accepts.

@@ -1,7 +1,8 @@
 // Package scheduled has what the command and the adapters for cron and gocron share: tries that do not drop a run
 // because Redis stalls or the restart guard pauses. It uses only the library's public calls.
 //
-// Those modules may be built with a later library than their own, so the exported names here keep their signatures.
+// An adapter imports nothing internal of the library, which users may upgrade alone. So each of those two has a copy of
+// this package: change all three together.
 package scheduled
 
 import (

@@ -1,0 +1,100 @@
+// Package scheduled has what the command and the adapters for cron and gocron share: tries that do not drop a run
+// because Redis stalls or the restart guard pauses. It uses only the library's public calls.
+//
+// An adapter imports nothing internal of the library, which users may upgrade alone. So each of those two has a copy of
+// this package: change all three together.
+package scheduled
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/redislock/redislock"
+)
+
+const (
+	// Lease is how long a job's lock outlives the process that holds it.
+	Lease = 15 * time.Second
+
+	// undone is how long a request that was given up may keep a key, once Redis answers again.
+	undone = 2 * time.Second
+
+	// longRun is how long a run may keep later ones from starting before that is reported.
+	longRun = time.Minute
+)
+
+// Check returns an error if the manager refuses every lock with this key and TTL. It does not contact Redis.
+func Check(locks *redislock.LockManager, key string, ttl time.Duration) error {
+	ended, cancel := context.WithCancel(context.Background())
+	cancel() // so that the call only checks its arguments
+	if err := locks.Lock(ended, key, ttl).Wait().Err; errors.Is(err, redislock.ErrInvalidArgument) {
+		return err
+	}
+	return nil
+}
+
+// IsTaken reports whether a try has failed because somebody else has the key. ErrNotAcquired has other causes too, such
+// as missing replicas.
+func IsTaken(err error) bool { return errors.As(err, new(*redislock.HeldError)) }
+
+// A Run is one run of a job, which one of several instances is to start.
+type Run struct {
+	Locks *redislock.LockManager
+	IsDue func() bool // reports whether the run is still worth another try; nil: until the context ends
+}
+
+// Try is TryLock, repeated while Redis is silent. If it then finds the key taken, the holder may be a request that
+// somebody has given up. So it waits briefly, and else returns the timeout.
+func (r Run) Try(ctx context.Context, key string, ttl time.Duration, opts ...redislock.LockOption) (*redislock.Lock, error) {
+	lock, first := r.Locks.TryLock(ctx, key, ttl, opts...)
+	for err := first; isTimeout(err) && r.goesOn(ctx); {
+		lock, err = r.Locks.TryLock(ctx, key, ttl, opts...)
+		if IsTaken(err) {
+			lock, err = r.Locks.Acquire(ctx, key, ttl, append(opts, redislock.WithWaitTimeout(undone))...)
+		}
+		if _, paused := Pause(err); err == nil || paused { // a failover is a stall, and then a pause
+			return lock, err
+		}
+	}
+	return lock, first
+}
+
+func (r Run) goesOn(ctx context.Context) bool {
+	return ctx.Err() == nil && (r.IsDue == nil || r.IsDue())
+}
+
+// isTimeout reports whether the call or the client has given up waiting for Redis.
+func isTimeout(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+// Lock tries the lock under which the job runs. If an earlier run has had it for long, the error is no HeldError, which
+// programs ignore: that run may hang, and the job has then stopped in all instances.
+func (r Run) Lock(ctx context.Context, job string) (*redislock.Lock, error) {
+	lock, err := r.Try(ctx, job, Lease, redislock.WithAutoRenew(redislock.UntilUnlock))
+	if !IsTaken(err) {
+		return lock, err
+	}
+	info, _ := r.Locks.Inspect(ctx, job) // without an answer, there is no holder to report
+	for _, p := range info.Holders {
+		if age := info.At.Sub(p.Since).Truncate(time.Second); !p.Since.IsZero() && age > longRun {
+			return nil, fmt.Errorf("%w: an earlier run has not ended after %v, in %q", redislock.ErrNotAcquired, age, p.Owner)
+		}
+	}
+	return nil, err
+}
+
+// Leave lets the mark of a run stay in Redis for its lease, d, without the manager's Shutdown waiting for it. A quorum
+// cannot do that. There the mark is released after d, and its lease is renewed once so that the manager does not report
+// a loss.
+func Leave(mark *redislock.Lock, d time.Duration) {
+	if err := mark.Detach(); errors.Is(err, redislock.ErrInvalidArgument) {
+		time.AfterFunc(d, func() { _ = mark.Unlock() })
+		time.AfterFunc(d/4, func() {
+			_ = mark.Extend(context.Background(), d) // if this fails, the mark still lasts for d
+		})
+	}
+}

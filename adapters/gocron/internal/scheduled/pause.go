@@ -1,0 +1,67 @@
+package scheduled
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/redislock/redislock"
+)
+
+// Pause reports whether the restart guard has refused a call, and how much of its pause was left.
+func Pause(err error) (left time.Duration, paused bool) {
+	var pause interface{ RetryAfter() time.Duration }
+	if !errors.As(err, &pause) || IsTaken(err) {
+		return 0, false
+	}
+	return pause.RetryAfter(), true
+}
+
+// AwaitPause takes the result of a try. If the restart guard has refused it, AwaitPause waits until the pause is over,
+// and returns nil: try again. It returns any other error as it is.
+//
+// It watches the key meanwhile, because of this race: A starts a run; a failover keeps A's key and begins a pause; B's
+// try for the same run is refused by the guard; the key expires; the pause ends; B repeats the run. So a key that stays
+// with one holder ends the wait with a HeldError. A refused try has the key too, but only for a moment.
+func AwaitPause(ctx context.Context, locks *redislock.LockManager, refusal error) error {
+	var call *redislock.Error
+	left, paused := Pause(refusal)
+	if !paused || !errors.As(refusal, &call) {
+		return refusal
+	}
+	over := time.After(left)
+	watch, cancel := context.WithTimeout(ctx, left) // a slow look must not delay the next try
+	defer cancel()
+	for before := ""; ; {
+		info, err := locks.Inspect(watch, strings.TrimPrefix(call.Key, locks.Prefix()))
+		if errors.Is(err, redislock.ErrClosed) {
+			return err
+		}
+		holder := soleHolder(info)
+		if holder != "" && holder == before {
+			info.Queue = nil
+			return &redislock.Error{Op: call.Op, Key: call.Key, Err: fmt.Errorf("%w: %w", redislock.ErrNotAcquired, &redislock.HeldError{Info: info})}
+		}
+		before = holder
+		select {
+		case <-time.After(undone):
+		case <-over:
+			return nil
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", context.Cause(ctx), refusal)
+		}
+	}
+}
+
+// soleHolder returns the ID of the exclusive holder or the minimum hold, or "". A caller that is held back is no holder.
+func soleHolder(info redislock.Info) string {
+	if info.Mode != redislock.Exclusive || len(info.Holders) == 0 {
+		return info.MinHoldID
+	}
+	if p := info.Holders[0]; !p.Since.After(info.At) {
+		return p.ID
+	}
+	return ""
+}
