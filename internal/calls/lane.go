@@ -123,6 +123,9 @@ func (p policy) HandleReplies(b *pipeline.Batch[*attempt], now time.Time) (again
 func (p policy) AttemptFailed(a *attempt, _ *pipeline.Batch[*attempt], err error, mayHaveRun bool, _ time.Time) server.RetryAction {
 	c := a.call
 	c.failure, c.uncertain = err, c.uncertain || mayHaveRun
+	if a.Failure.Refused() { // a node that has left the cluster refuses, and names no other
+		p.OnStall()
+	}
 	if !c.mayRetry() {
 		return server.GiveUp
 	}

@@ -281,6 +281,7 @@ func TestNoticeSubscriptionLeavesARemovedClusterNode(t *testing.T) {
 	awaitNotices(t, node, m)
 
 	require.NoError(t, c.Move(slot, c.Servers[0]))
+	require.NoError(t, l.Extend(ctx, time.Hour)) // the client follows the key, and the subscription stays behind
 	id := node.Do(ctx, "cluster", "myid").Val().(string)
 	for _, s := range c.Servers[:3] {
 		require.NoError(t, c.Node(s).ClusterForget(ctx, id).Err())

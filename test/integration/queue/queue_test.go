@@ -92,7 +92,7 @@ func TestLaterHolderWithAShortLeaseIsReplacedInTime(t *testing.T) {
 	})
 }
 
-// G11: one look per lease, however many wait.
+// G11: one look a second, as this server has no keyspace events, however many wait.
 func TestIdleWaitersSendFewRequests(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -104,14 +104,14 @@ func TestIdleWaitersSendFewRequests(t *testing.T) {
 		synctest.Wait()
 		before := b.Server.CommandCount()
 		time.Sleep(10 * time.Minute)
-		// Commands inside scripts count too: ten in a look, and then five to notify the holder; three in a renewal,
+		// Commands inside scripts count too: ten in a look, and six to notify the holder; three in a renewal,
 		// after which the holder's connection for notifications is probed; and two in a probe of the subscription.
-		looks, renewals, pings, probes := 10*60/30, 10*60/10, 10*60/3, 10*60/10
+		looks, notices, renewals, pings, probes := 10*60, 10*60/10, 10*60/10, 10*60/3, 10*60/10
 		// This server has no CONFIG. It is asked for it again, ever more rarely, and the line
 		// is looked after then.
 		again := 10*60/30 + 5
 		descriptions := 10 + 1 // of the holder, once a minute
-		require.LessOrEqual(t, b.Server.CommandCount()-before, looks*(11+6)+renewals*(4+1)+pings+probes*3+again*12+descriptions*5)
+		require.LessOrEqual(t, b.Server.CommandCount()-before, looks*10+notices*6+renewals*(4+1)+pings+probes*3+again*12+descriptions*5)
 		require.NoError(t, holder.Unlock())
 		for _, l := range parked {
 			require.NoError(t, l.Wait().Err)
