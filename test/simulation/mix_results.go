@@ -21,7 +21,8 @@ var errOfAnotherCall = errors.Join(
 func (a *actor) judgeFailure(ctx context.Context, c *claim, err error) {
 	m := a.mix
 	is := func(target error) bool { return errors.Is(err, target) }
-	ended := ctx.Err() != nil
+	ended, cause := ctx.Err() != nil, context.Cause(ctx)
+	withinBroken := errors.Is(cause, redislock.ErrBroken) && !errors.Is(cause, errOfAnotherCall) // ctx has ended with its own lock
 	m.locked(func() {
 		m.later = append(m.later, func() {
 			for _, claimed := range []struct {
@@ -34,7 +35,7 @@ func (a *actor) judgeFailure(ctx context.Context, c *claim, err error) {
 				{redislock.ErrDeadlock, c.nested},
 				{redislock.ErrClosed, c.service.stopped <= c.answered},
 				{redislock.ErrLimit, c.weight > 0 && len(m.limitCalls) > 0},
-				{redislock.ErrBroken, slices.ContainsFunc(c.keys, m.brokenOn)},
+				{redislock.ErrBroken, withinBroken || slices.ContainsFunc(c.keys, m.brokenOn)},
 				{errOfAnotherCall, ended},
 			} {
 				if is(claimed.sentinel) && !claimed.isTrue {
