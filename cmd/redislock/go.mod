@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20261230195211-420ab4bce2be
+	github.com/redislock/redislock v0.0.0-20261230202854-ad23f79886f9
 	github.com/redislock/redislock/ui v0.0.0-20261230195214-c42fe401d54f
 )
 
