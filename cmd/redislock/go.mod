@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261230202854-ad23f79886f9
-	github.com/redislock/redislock/ui v0.0.0-20261230195214-c42fe401d54f
+	github.com/redislock/redislock/ui v0.0.0-20261230202904-69dc87e99e28
 )
 
 require (
