@@ -101,14 +101,13 @@ func await(ctx context.Context, senders []*Sender, each []*Call, enough func(Ans
 	return answers, nil
 }
 
-// endRetries lets the calls to slower servers have one attempt, and only soon. Their caller goes on, and may take the next
-// lock with the same chosen value, which a later attempt would release.
+// endRetries leaves the calls to slower servers a second, enough for one more attempt after a backoff. Their caller goes
+// on, and may take the next lock with the same chosen value, which a later attempt would release.
 func endRetries(b *base.Base, each []*Call) {
 	b.Mu.Lock()
 	defer b.Mu.Unlock()
 	for _, c := range each {
 		if c.current != nil {
-			c.Until = c.Failure
 			c.timer.Reset(pipeline.FirstStallAfter)
 		}
 	}
