@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20261230202854-ad23f79886f9
+	github.com/redislock/redislock v0.0.0-20261230203644-5ee2fc714680
 	github.com/redislock/redislock/ui v0.0.0-20261230202904-69dc87e99e28
 )
 
