@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261230203644-5ee2fc714680
-	github.com/redislock/redislock/ui v0.0.0-20261230202904-69dc87e99e28
+	github.com/redislock/redislock/ui v0.0.0-20261230203645-c10112ea809a
 )
 
 require (
