@@ -32,7 +32,7 @@ var options = []string{"lock.Options", "lock.LockOptions", "notify.BreakRequest"
 
 // exceptions has the findings that are allowed, each with its reason.
 var exceptions = map[string]string{
-	"redlock.retry creates a timer that takes the mutex": "it leaves by ExitAndSend, as Close may have stopped the senders",
+	"redlock.retry creates a timer that takes the mutex": "it leaves by UnlockMuAndSend, as Close may have stopped the senders",
 }
 
 // The library keeps five rules, so that a reader can tell who may change what:

@@ -51,12 +51,12 @@ func (b *Base) Incident(level slog.Level, subject, text string, args ...any) {
 	b.Log.Log(context.Background(), level, "redislock: "+text, args...)
 }
 
-// IncidentLater calls Incident at the next Exit.
+// IncidentLater calls Incident at the next UnlockAndRun.
 func (b *Base) IncidentLater(level slog.Level, subject, text string, args ...any) {
 	b.Mu.Later(func() { b.Incident(level, subject, text, args...) })
 }
 
-// AlertLater calls Alert at the next Exit.
+// AlertLater calls Alert at the next UnlockAndRun.
 func (b *Base) AlertLater(level slog.Level, subject, text string, args ...any) {
 	b.Mu.Later(func() { b.Alert(level, subject, text, args...) })
 }

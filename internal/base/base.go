@@ -66,13 +66,10 @@ func (b *Base) IsFirstTime(topic string) bool {
 	return first
 }
 
-// Exit releases the mutex and then does the deferred work: it sends requests, wakes callers, and logs.
-func (b *Base) Exit() { b.Mu.Exit() }
-
-// Warn logs a warning at the next Exit.
+// Warn logs a warning at the next UnlockAndRun.
 func (b *Base) Warn(text string, args ...any) { b.LogLater(slog.LevelWarn, text, args) }
 
-// LogLater logs a record at the next Exit.
+// LogLater logs a record at the next UnlockAndRun.
 func (b *Base) LogLater(level slog.Level, text string, args []any) {
 	b.Mu.Later(func() { b.Log.Log(context.Background(), level, "redislock: "+text, args...) })
 }
@@ -117,11 +114,11 @@ func (b *Base) InBackground(f func()) {
 	}
 }
 
-// ExitAndSend calls Exit, and then SendRemaining if Close has stopped the sender goroutines. It waits for SendRemaining
+// UnlockMuAndSend calls UnlockAndRun, and then SendRemaining if Close has stopped the sender goroutines. It waits for SendRemaining
 // until ctx ends or the timeout has passed.
-func (b *Base) ExitAndSend(ctx context.Context, timeout time.Duration) {
+func (b *Base) UnlockMuAndSend(ctx context.Context, timeout time.Duration) {
 	sendRemaining := b.SendRemaining
-	b.Exit()
+	b.Mu.UnlockAndRun()
 	if sendRemaining != nil {
 		bounded, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()

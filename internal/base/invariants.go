@@ -29,11 +29,11 @@ func (m *Monitor) AddCheck(check func()) {
 // DisableChecks is for unit tests that set up state by hand, and inspect deferred work instead of running it.
 func (m *Monitor) DisableChecks() { m.unchecked = true }
 
-func (m *Monitor) check() {
+func (m *Monitor) checkInvariants() {
 	if m.unchecked {
 		return
 	}
-	Assert(len(m.hooks) == 0 && m.waker == nil && len(m.later) == 0, "code that defers work releases the mutex with Exit")
+	Assert(len(m.hooks) == 0 && m.waker == nil && len(m.later) == 0, "code that defers work releases the mutex with UnlockAndRun")
 	for _, check := range m.checks {
 		check()
 	}

@@ -10,7 +10,7 @@ import (
 
 type noHook struct{}
 
-func (noHook) BeforeExit() {}
+func (noHook) BeforeUnlock() {}
 
 func TestAssertHeldFailsWithoutTheMutex(t *testing.T) {
 	var m Monitor
@@ -22,13 +22,13 @@ func TestAssertHeldFailsWithoutTheMutex(t *testing.T) {
 func TestUnlockFailsWithDeferredWork(t *testing.T) {
 	for _, deferWork := range []func(*Monitor){
 		func(m *Monitor) { m.Later(func() {}) },
-		func(m *Monitor) { m.AddExitHook(noHook{}) },
+		func(m *Monitor) { m.AddUnlockHook(noHook{}) },
 	} {
 		var m Monitor
 		m.Lock()
 		deferWork(&m)
-		require.PanicsWithValue(t, "redislock: invariant violated: code that defers work releases the mutex with Exit", m.Unlock)
-		require.NotPanics(t, m.Exit)
+		require.PanicsWithValue(t, "redislock: invariant violated: code that defers work releases the mutex with UnlockAndRun", m.Unlock)
+		require.NotPanics(t, m.UnlockAndRun)
 	}
 }
 
@@ -39,7 +39,7 @@ func TestChecksRunBeforeTheMutexIsReleased(t *testing.T) {
 		m.AssertHeld()
 		runs++
 	})
-	for _, release := range []func(){m.Unlock, m.Exit} {
+	for _, release := range []func(){m.Unlock, m.UnlockAndRun} {
 		m.Lock()
 		release()
 	}

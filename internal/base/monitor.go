@@ -7,13 +7,13 @@ import (
 )
 
 // A Monitor is the mutex that guards all of a manager's state. While it is held, nothing is sent and no code from
-// outside the library runs: such work is deferred until Exit has released the mutex. So code that may have changed
-// anything must call Exit, and only code that defers no work may call Unlock.
+// outside the library runs: such work is deferred until UnlockAndRun has released the mutex. So code that may have changed
+// anything must call UnlockAndRun, and only code that defers no work may call Unlock.
 type Monitor struct {
 	mu             sync.Mutex
 	calls, holders gate
 
-	hooks []ExitHook
+	hooks []UnlockHook
 	waker Waker // nil if no goroutine is to be woken
 	later []func()
 
@@ -21,9 +21,9 @@ type Monitor struct {
 	unchecked bool     // a test has disabled the invariant checks
 }
 
-// An ExitHook has work to do just before the mutex is released.
-type ExitHook interface {
-	BeforeExit() // called with the mutex held
+// An UnlockHook has work to do just before the mutex is released.
+type UnlockHook interface {
+	BeforeUnlock() // called with the mutex held
 }
 
 // A Waker wakes goroutines that would immediately contend for the mutex.
@@ -34,15 +34,15 @@ type Waker interface {
 // Unlock releases the mutex. The caller must not have deferred any work.
 func (m *Monitor) Unlock() {
 	if ChecksInvariants {
-		m.check()
+		m.checkInvariants()
 	}
 	m.mu.Unlock()
 }
 
-// Exit calls the exit hooks, releases the mutex, and runs the deferred work.
-func (m *Monitor) Exit() {
+// UnlockAndRun calls the unlock hooks, releases the mutex, and runs the deferred work.
+func (m *Monitor) UnlockAndRun() {
 	for i := 0; i < len(m.hooks); i++ { // a hook may add more hooks
-		m.hooks[i].BeforeExit()
+		m.hooks[i].BeforeUnlock()
 	}
 	m.hooks = m.hooks[:0]
 	waker, later := m.waker, m.later
@@ -56,13 +56,13 @@ func (m *Monitor) Exit() {
 	}
 }
 
-// AddExitHook schedules hook for the next Exit. The same hook must not be added again before it has run.
-func (m *Monitor) AddExitHook(hook ExitHook) {
+// AddUnlockHook schedules hook for the next UnlockAndRun. The same hook must not be added again before it has run.
+func (m *Monitor) AddUnlockHook(hook UnlockHook) {
 	m.AssertHeld()
 	m.hooks = append(m.hooks, hook)
 }
 
-// Later schedules f to be called by Exit once the mutex is free.
+// Later schedules f to be called by UnlockAndRun once the mutex is free.
 func (m *Monitor) Later(f func()) {
 	m.AssertHeld()
 	m.later = append(m.later, f)
@@ -75,10 +75,10 @@ func (m *Monitor) TakeDeferred() []func() {
 	return later
 }
 
-// Waker returns the Waker that Exit will call, or nil.
+// Waker returns the Waker that UnlockAndRun will call, or nil.
 func (m *Monitor) Waker() Waker { return m.waker }
 
-// SetWaker schedules w.Wake to be called by Exit once the mutex is free.
+// SetWaker schedules w.Wake to be called by UnlockAndRun once the mutex is free.
 func (m *Monitor) SetWaker(w Waker) { m.waker = w }
 
 // After calls f after d, with the mutex held. The timer may be stopped and reset, but f may already be waiting for the
@@ -86,7 +86,7 @@ func (m *Monitor) SetWaker(w Waker) { m.waker = w }
 func (m *Monitor) After(d time.Duration, f func()) *time.Timer {
 	return time.AfterFunc(d, func() {
 		m.Lock()
-		defer m.Exit()
+		defer m.UnlockAndRun()
 		f()
 	})
 }
@@ -98,7 +98,7 @@ func AfterWhileReachable[T any](m *Monitor, d time.Duration, owner *T, f func(*T
 	return time.AfterFunc(d, func() {
 		if m, owner := weakMonitor.Value(), weakOwner.Value(); m != nil && owner != nil {
 			m.Lock()
-			defer m.Exit()
+			defer m.UnlockAndRun()
 			f(owner)
 		}
 	})
@@ -108,7 +108,7 @@ func AfterWhileReachable[T any](m *Monitor, d time.Duration, owner *T, f func(*T
 func (m *Monitor) AfterFirst(d time.Duration, f func()) *time.Timer {
 	return time.AfterFunc(d, func() {
 		m.LockFirst()
-		defer m.Exit()
+		defer m.UnlockAndRun()
 		f()
 	})
 }

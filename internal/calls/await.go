@@ -63,10 +63,10 @@ func await(ctx context.Context, senders []*Sender, each []*Call, enough func(Ans
 		}
 		senders[i].Send(c)
 	}
-	b.Exit()
+	b.Mu.UnlockAndRun()
 	giveUp := func() (lastFailure error) {
 		b.Mu.Lock()
-		defer b.Exit()
+		defer b.Mu.UnlockAndRun()
 		for _, c := range each {
 			lastFailure = cmp.Or(lastFailure, c.failure)
 			c.finish(nil, errs.ErrNoAnswer)

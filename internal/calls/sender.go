@@ -68,7 +68,7 @@ func (s *Sender) Mute() { s.muted = true }
 
 func (s *Sender) isClosed() bool { return s.muted || s.base.Closed() }
 
-// Send sends a call once the caller releases the mutex with Exit. After Close, Done may be called before Send returns.
+// Send sends a call once the caller releases the mutex with UnlockAndRun. After Close, Done may be called before Send returns.
 func (s *Sender) Send(c *Call) {
 	if s.isClosed() && c.Waiter != Lease {
 		if c.Done != nil {
@@ -106,7 +106,7 @@ func (s *Sender) loadMasters(key string) {
 		return s.cluster.MasterForKey(ctx, key)
 	})
 	s.base.Mu.Lock()
-	defer s.base.Exit()
+	defer s.base.Mu.UnlockAndRun()
 	s.reached = s.reached || err == nil
 	for _, a := range s.unrouted {
 		s.submit(a)

@@ -28,7 +28,7 @@ type Events[L any] struct {
 // Init prepares an empty subscription.
 func (e *Events[L]) Init(settings Settings, opts pubsub.Options, user pubsub.User) {
 	e.settings, e.client, e.Watched = settings, opts.Client, make(map[string]L)
-	if c, ok := e.client.(*redis.Client); ok { // guess the database number until Check asks; call no wrapper under the mutex
+	if c, ok := e.client.(*redis.Client); ok { // guess the database number until EnsurePublished asks; call no wrapper under the mutex
 		e.db = c.Options().DB
 	}
 	e.Subscription.Init(settings.Base, opts, user)
@@ -208,8 +208,8 @@ func (e *Events[L]) fetchDatabase(ctx context.Context) (renamed bool, err error)
 	return true, nil
 }
 
-// Check fetches the database number, and then makes sure that the server has the flags for keyspace events.
-func (e *Events[L]) Check(conn *redis.PubSub) (useful, resubscribe bool) {
+// EnsurePublished fetches the database number, and then makes sure that the server has the flags for keyspace events.
+func (e *Events[L]) EnsurePublished(conn *redis.PubSub) (useful, resubscribe bool) {
 	renamed, unknown := e.fetchDatabase(e.settings.Quit)
 	if unknown != nil {
 		e.databaseUnknown(conn, unknown)

@@ -41,16 +41,16 @@ func (l *Lock) acquireAll() {
 	if mk.ctx.Err() != nil {
 		var last error
 		if n < len(mk.locks) {
-			last = mk.locks[n].extras().failure
+			last = mk.locks[n].readExtras().failure
 		}
 		reason = mk.cancelCause(last)
 	}
 	released := table.releaseAll(mk.locks)
-	table.ExitAndSend(bounded, rollbackTimeout)
+	table.UnlockMuAndSend(bounded, rollbackTimeout)
 	_ = table.awaitReleases(bounded, 0, released) // failures are logged, and the manager keeps trying
 
 	table.Mu.Lock()
-	defer table.Exit()
+	defer table.Mu.UnlockAndRun()
 	if l.state == Waiting { // any other state means that Unlock was called
 		l.Key = mk.keys[n]
 		l.failMultiKey(reason)
@@ -117,7 +117,7 @@ func (l *Lock) requestAll(chunk int) (n int, reason error) {
 	table.Mu.Lock()
 	held := mk.countLeadingHeld(time.Now())
 	table.keepFirst(mk, held)
-	table.Exit()
+	table.Mu.UnlockAndRun()
 	for ; len(mk.keys)-len(mk.locks) > chunk; chunk = min(2*chunk, maxChunk) {
 		if n, reason = l.requestChunk(0, 0, chunk); reason != nil {
 			return n, reason
@@ -133,7 +133,7 @@ func (l *Lock) requestAll(chunk int) (n int, reason error) {
 		return n, reason
 	}
 	table.Mu.Lock()
-	defer table.Exit()
+	defer table.Mu.UnlockAndRun()
 	return l.holdAll()
 }
 
@@ -148,7 +148,7 @@ func (l *Lock) requestChunk(from, to, more int) (n int, reason error) {
 	}
 	table.Mu.Lock()
 	if mk.ctx.Err() != nil {
-		table.Exit()
+		table.Mu.UnlockAndRun()
 		return mk.lastIndex(), mk.ctx.Err()
 	}
 	answers := table.extendAll(mk.locks[from:to], l.TTL)
@@ -156,7 +156,7 @@ func (l *Lock) requestChunk(from, to, more int) (n int, reason error) {
 	for i, secret := range secrets {
 		l.addPart(mk.keys[next+i], true, secret)
 	}
-	table.Exit()
+	table.Mu.UnlockAndRun()
 
 	for i, answer := range answers {
 		if err := mk.locks[from+i].awaitAnswer(mk.ctx, answer); err != nil {
@@ -183,17 +183,17 @@ func (l *Lock) waitFor(n int) (lost, reason error) {
 	lastTry := l.lastTryAt(mk.ctx)
 	table.Mu.Lock()
 	if mk.ctx.Err() != nil {
-		table.Exit()
+		table.Mu.UnlockAndRun()
 		return nil, mk.ctx.Err()
 	}
 	if tried := mk.locks[n]; tried.couldNotConnect() && tried.Token == 0 && tried.state != Held {
-		table.Exit()
+		table.Mu.UnlockAndRun()
 		return nil, tried.reason // connecting again would exceed the call's time limit
 	}
 	table.keepFirst(mk, n)
 	next := l.addPart(mk.keys[n], false, secrets[0])
 	next.pollAt(lastTry)
-	table.Exit()
+	table.Mu.UnlockAndRun()
 	for {
 		select {
 		case <-next.Settled():
@@ -203,7 +203,7 @@ func (l *Lock) waitFor(n int) (lost, reason error) {
 			if held := mk.countLeadingHeld(time.Now()); held < n {
 				lost = mk.locks[held].reason
 			}
-			table.Exit()
+			table.Mu.UnlockAndRun()
 			if lost != nil {
 				return lost, nil
 			}

@@ -36,7 +36,7 @@ func (table *Table) Start(ctx context.Context, l *Lock, call, name string, ttl t
 	}
 
 	table.Mu.Lock()
-	defer table.Exit()
+	defer table.Mu.UnlockAndRun()
 	l.counters = table.countersOf(class)
 	table.begin(l, secret, parentScope, err)
 	l.pollAt(lastTry)
@@ -118,7 +118,7 @@ func (l *Lease) asRefusal(reason error) error {
 func (l *Lock) IsRefused() bool {
 	l.table.Mu.Lock()
 	defer l.table.Mu.Unlock()
-	refusal := l.extras().refusal
+	refusal := l.readExtras().refusal
 	return refusal != nil && l.reason == refusal && errors.Is(l.reason, errs.ErrNotAcquired) //nolint:errorlint // identity is intended
 }
 

@@ -61,12 +61,12 @@ func (table *Table) AllAwaitingAnswer(yield func(*Lease) bool) { table.answerTim
 // SetRefusal sets the error that Refusal returns.
 func (l *Lease) SetRefusal(err error) {
 	l.stopAnswerTimeout() // a TryLock can no longer time out
-	l.setExtras().refusal = err
+	l.ensureExtras().refusal = err
 }
 
 // settle publishes the result of the acquisition: Wait returns r, and the Settled channel is closed.
 func (l *Lock) settle(r Result) {
-	s := pendingResult{&l.outcome, r, l.extras().settled}
+	s := pendingResult{&l.outcome, r, l.readExtras().settled}
 	if c := l.table.wakeList(); c != nil {
 		c.settled = append(c.settled, s)
 	} else {
@@ -80,13 +80,13 @@ func (l *Lock) finish() {
 	if l.session != nil {
 		l.session.remove(l)
 	}
-	for l.extras().endHooks != nil {
-		hook := l.extras().endHooks
+	for l.readExtras().endHooks != nil {
+		hook := l.readExtras().endHooks
 		hook.remove()
 		hook.end(l.callError())
 	}
-	if l.extras().done != nil {
-		close(l.extras().done)
+	if l.readExtras().done != nil {
+		close(l.readExtras().done)
 	}
 }
 
@@ -106,10 +106,10 @@ type endHook struct {
 }
 
 func (hook *endHook) add() {
-	if hook.next = hook.lock.extras().endHooks; hook.next != nil {
+	if hook.next = hook.lock.readExtras().endHooks; hook.next != nil {
 		hook.next.prev = hook
 	}
-	hook.lock.setExtras().endHooks = hook
+	hook.lock.ensureExtras().endHooks = hook
 }
 
 func (hook *endHook) remove() {
@@ -122,7 +122,7 @@ func (hook *endHook) remove() {
 	if hook.prev != nil {
 		hook.prev.next = hook.next
 	} else {
-		hook.lock.setExtras().endHooks = hook.next
+		hook.lock.ensureExtras().endHooks = hook.next
 	}
 	hook.lock, hook.prev, hook.next = nil, nil, nil
 }

@@ -11,8 +11,8 @@ import (
 //
 // All methods in this file are called with the mutex held, unless they say otherwise.
 type Backend interface {
-	// Check refuses a TTL or options that the backend cannot serve. It is called without the mutex.
-	Check(ttl time.Duration, o *LockOptions) error
+	// Validate refuses a TTL or options that the backend cannot serve. It is called without the mutex.
+	Validate(ttl time.Duration, o *LockOptions) error
 
 	// Admit gives a new lease its Driver, its Line, and its owner value unless the caller has chosen one.
 	Admit(l *Lease, secret ownvalue.Secret) error

@@ -49,7 +49,7 @@ func (l *Lease) changedOptionsOrNil() *changedOptions {
 // ensureChanges returns the lease's changed options for writing, and allocates them if necessary.
 func (l *Lease) ensureChanges() *changedOptions {
 	if o := l.Options; l.changedOptionsOrNil() == nil {
-		l.setExtras().changedOptions = &changedOptions{share: o.Share, resumes: o.Resumes, steals: o.Steals}
+		l.ensureExtras().changedOptions = &changedOptions{share: o.Share, resumes: o.Resumes, steals: o.Steals}
 	}
 	return l.extra.changedOptions
 }

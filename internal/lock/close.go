@@ -36,7 +36,7 @@ func (table *Table) close() error {
 	if table.idle.timer != nil {
 		table.idle.timer.Stop()
 	}
-	table.Exit()
+	table.Mu.UnlockAndRun()
 
 	began := time.Now()
 	err := table.endObserving(began, table.backend.Join())
@@ -71,7 +71,7 @@ func (table *Table) failWaiters() (n int) {
 		for ln.First != nil {
 			ln.First.Abandon(errs.ErrClosed)
 			if n++; n%maxChunk == 0 {
-				table.Exit()
+				table.Mu.UnlockAndRun()
 				table.Mu.Lock()
 			}
 		}

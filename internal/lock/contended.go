@@ -14,14 +14,14 @@ func (l *Lock) Contended() <-chan struct{} {
 	}
 	table := l.table
 	table.Mu.Lock()
-	defer table.Exit()
-	if l.extras().contended == nil {
-		l.setExtras().contended = make(chan struct{})
+	defer table.Mu.UnlockAndRun()
+	if l.readExtras().contended == nil {
+		l.ensureExtras().contended = make(chan struct{})
 		if !l.HasEnded() && !table.Closed() {
 			l.watchContention()
 		}
 	}
-	return l.extras().contended
+	return l.readExtras().contended
 }
 
 // A holder learns of waiters in two ways. A waiter notifies the holders' managers after it has waited for a moment, so
@@ -86,8 +86,8 @@ func (l *Lease) recordContention() bool {
 	if l.state != Held || l.IsGroup() { // the members of a group are marked one by one
 		return false
 	}
-	if l.extras().contended == nil {
-		l.setExtras().contended = alreadyClosed
+	if l.readExtras().contended == nil {
+		l.ensureExtras().contended = alreadyClosed
 	}
 	return true
 }
@@ -99,8 +99,8 @@ func (table *Table) notifyContentionWatchers(key string, chosen func(part *Lease
 		if part := l.lockOn(key); part == nil || !chosen(&part.Lease) {
 			return false
 		}
-		if !base.IsClosed(l.extras().contended) {
-			close(l.extras().contended)
+		if !base.IsClosed(l.readExtras().contended) {
+			close(l.readExtras().contended)
 		}
 		return true
 	})

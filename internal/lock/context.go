@@ -22,7 +22,7 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 	}
 	table := l.table
 	table.Mu.Lock()
-	defer table.Exit()
+	defer table.Mu.UnlockAndRun()
 	sc.own.manager = table
 	sc.session = cmp.Or(table.sessionIn(sc.outer), &sc.own)
 	switch {
@@ -38,14 +38,14 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 	}
 	hook := &endHook{lock: l, end: end}
 	hook.add()
-	l.setExtras().contexts++
+	l.ensureExtras().contexts++
 	cancelled := false
 	return ctx, func() {
 		table.Mu.Lock()
 		hook.remove()
 		if !cancelled {
 			cancelled = true
-			l.setExtras().contexts--
+			l.ensureExtras().contexts--
 		}
 		table.Mu.Unlock()
 		end(nil)

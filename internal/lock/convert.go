@@ -43,7 +43,7 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	for lease := l.InRedis(); lease.IsConverting() && !isAnswerWanted(lease.conversion().answer); { // its caller gave up waiting
 		ended := make(chan error, 1)
 		lease.conversion().next = append(lease.conversion().next, ended)
-		table.Exit()
+		table.Mu.UnlockAndRun()
 		if err := l.awaitAnswerUntil(ctx, ended, limit); err != nil {
 			return err
 		}
@@ -60,7 +60,7 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	case !able || l.multiKey != nil || l.HasChosenValue() || l.InRedis().Options.MinHold > 0 || from != nil && from.Mode != mode.Shared:
 		err = errs.Invalid("only a read or write lock on one key can change its mode, and not with WithValue or WithMinHold, or in a quorum")
 	case to != nil && table.Opts.Poll > 0:
-		err = table.backend.Check(l.TTL, &LockOptions{Share: to})
+		err = table.backend.Validate(l.TTL, &LockOptions{Share: to})
 	case to == nil && table.Opts.Replicas > 0:
 		err = errs.Invalid("WithReplicas: no replica would have confirmed that the lock is a writer's")
 	case to == nil && table.Opts.Guard > 0:
@@ -68,7 +68,7 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	case l.InRedis().IsConverting():
 		err = errs.Invalid("another call is changing the lock's mode")
 	case from == to:
-		table.Exit()
+		table.Mu.UnlockAndRun()
 		return nil
 	case l.hasOtherLocks() && l.Group.hasHost():
 		err = errs.Invalid("the lock has been re-entered: see WithReentry")
@@ -76,11 +76,11 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 		err = errs.ErrNotAcquired // other members of the group still read
 	}
 	if err != nil {
-		table.Exit()
+		table.Mu.UnlockAndRun()
 		return err
 	}
 	c := l.InRedis().beginConversion(to, secret)
-	table.Exit()
+	table.Mu.UnlockAndRun()
 	return l.awaitAnswerUntil(ctx, c.answer, limit)
 }
 

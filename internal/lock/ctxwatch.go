@@ -62,7 +62,7 @@ func (l *Lock) unwatchContext() {
 // contextEnded ends the waits of all locks in a watch. The caller does not hold the mutex.
 func (table *Table) contextEnded(w *ctxWatch) {
 	table.Mu.Lock()
-	defer table.Exit()
+	defer table.Mu.UnlockAndRun()
 	for len(w.locks) > 0 { // abandoning one lock may remove others
 		l := w.locks[0]
 		l.unwatchContext()
@@ -125,8 +125,8 @@ func (l *Lock) waitTimedOut() {
 func (l *Lock) abandonWait(reason error) {
 	table := l.table
 	switch ln, heldBack := l.Line, l.InRedis().Driver.Progress().HeldBack; {
-	case l.extras().refusal != nil: // the call was about to fail with this error anyway
-		l.Abandon(l.extras().refusal)
+	case l.readExtras().refusal != nil: // the call was about to fail with this error anyway
+		l.Abandon(l.readExtras().refusal)
 	case heldBack != nil:
 		l.SetFailure(heldBack) // for the error of a multi-key lock
 		l.Abandon(errs.Causes(reason, heldBack))
@@ -139,7 +139,7 @@ func (l *Lock) abandonWait(reason error) {
 
 func (l *Lock) endWait() {
 	l.unwatchContext()
-	if waitEnded := l.extras().waitEnded; waitEnded != nil {
+	if waitEnded := l.readExtras().waitEnded; waitEnded != nil {
 		l.extra.waitEnded = nil
 		waitEnded()
 	}

@@ -42,9 +42,9 @@ func (l *Lock) awaitsParallelLoad(work *Lock) bool {
 
 // nestIn records the scope of a new lock, and adds its wait to the locks around it.
 func (l *Lock) nestIn(sc *scope) {
-	l.setExtras().scope = sc
+	l.ensureExtras().scope = sc
 	for outer := range l.enclosing {
-		x := outer.setExtras()
+		x := outer.ensureExtras()
 		if x.nested == nil {
 			x.nested = make(waits)
 		}
@@ -56,7 +56,7 @@ func (l *Lock) nestIn(sc *scope) {
 // hasOwnWork reports whether only the waits that are nested in l can block it. A caller of Session has promised that the
 // calls with that very context are sequential, apart from those of Once.
 func (l *Lock) hasOwnWork() bool {
-	x := l.extras()
+	x := l.readExtras()
 	switch {
 	case l.state == Waiting:
 		return l.multiKey != nil
@@ -97,7 +97,7 @@ func (l *Lease) BlockedOn() *Lease {
 func (l *Lock) blockedOn() *Lock {
 	if l.state == Waiting {
 		for outer := range l.enclosing {
-			if outer.extras().nested.sole(outer) == l {
+			if outer.readExtras().nested.sole(outer) == l {
 				return l
 			}
 		}
@@ -107,7 +107,7 @@ func (l *Lock) blockedOn() *Lock {
 	if work == nil {
 		return l.session.soleWait()
 	}
-	wait := work.extras().nested.sole(work)
+	wait := work.readExtras().nested.sole(work)
 	if wait != nil && work.IsForLeader() && wait.Key == l.Key {
 		return nil // the jobs of a leader run side by side, and two of them want the same key
 	}
@@ -131,7 +131,7 @@ func (l *Lock) mayBeMistakenForHolder() bool {
 	}
 	for _, locks := range l.session.others.held {
 		for _, held := range locks {
-			x := held.extras()
+			x := held.readExtras()
 			if x.contexts > 0 || held.part {
 				continue
 			}
@@ -152,7 +152,7 @@ func (table *Table) InMemoryWaitLimit(ctx context.Context, name string) (limit t
 		return 0, false
 	}
 	table.Mu.Lock()
-	defer table.Exit()
+	defer table.Mu.UnlockAndRun()
 	if table.heldInScope(table.KeyOf(name), parentScope, time.Now(), CallOnce) != nil {
 		return 0, true
 	}
@@ -195,7 +195,7 @@ type DeadlockSearch struct {
 
 // DeadlockSearch returns the search state of a lease whose caller waits, and allocates it if necessary.
 func (l *Lease) DeadlockSearch() *DeadlockSearch {
-	if x := l.setExtras(); x.search == nil {
+	if x := l.ensureExtras(); x.search == nil {
 		x.search = &DeadlockSearch{Visited: make(map[string]time.Time)}
 		l.caller.atEndOfWait(func() { x.search = nil })
 	}

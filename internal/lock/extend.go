@@ -57,17 +57,17 @@ func (l *Lock) extend(ctx context.Context, ttl time.Duration) error {
 	switch {
 	case l.state != Held, l.callerUnlocked:
 		err := l.notHeld()
-		table.Exit()
+		table.Mu.UnlockAndRun()
 		return err
 	case table.Closed():
-		table.Exit()
+		table.Mu.UnlockAndRun()
 		return errs.ErrClosed
 	}
 	if l.multiKey != nil {
 		return l.multiKey.extend(ctx, table, ttl)
 	}
 	answer := l.requestExtension(ttl)
-	table.Exit()
+	table.Mu.UnlockAndRun()
 	return l.awaitAnswer(ctx, answer)
 }
 
@@ -78,8 +78,8 @@ func (l *Lock) requestExtension(ttl time.Duration) chan error {
 	if ttl > l.TTL {
 		l.InRedis().ForbidReuse()
 	}
-	if lease := l.InRedis(); ttl > max(lease.TTL, lease.extras().longestExtension) {
-		lease.setExtras().longestExtension = ttl
+	if lease := l.InRedis(); ttl > max(lease.TTL, lease.readExtras().longestExtension) {
+		lease.ensureExtras().longestExtension = ttl
 	}
 	if l.IsMember() {
 		l.Group.trackExtension(answer, &l.Lease)
@@ -132,7 +132,7 @@ func (l *Lock) awaitAnswerUntil(ctx context.Context, answer chan error, limit ti
 		l.LoseIfExpired(now)
 		state, remaining := l.state, min(limit.Sub(now), l.ValidUntil.Sub(now))
 		failure := l.notHeld()
-		l.table.Exit()
+		l.table.Mu.UnlockAndRun()
 		switch {
 		case state != Held:
 			deliver(answer, failure)
@@ -204,13 +204,13 @@ func (table *Table) extendAll(locks []*Lock, ttl time.Duration) (answers []chan 
 // extend continues Lock.extend for a multi-key lock. It releases the mutex, and has the same timeout as for one key.
 func (mk *multiKey) extend(ctx context.Context, table *Table, ttl time.Duration) error {
 	locks := mk.locks
-	table.Exit()
+	table.Mu.UnlockAndRun()
 	bounded, cancel := context.WithTimeoutCause(ctx, extendTimeout, fmt.Errorf("%w within %v", errs.ErrNoAnswer, extendTimeout))
 	defer cancel()
 	for chunk := range slices.Chunk(locks, maxChunk) { // larger chunks would delay renewals
 		table.Mu.LockAsHolder()
 		answers := table.extendAll(chunk, ttl)
-		table.Exit()
+		table.Mu.UnlockAndRun()
 		for i, p := range chunk {
 			if err := p.awaitAnswer(bounded, answers[i]); err != nil {
 				return fmt.Errorf("%q: %w", shorten.Text(p.Key), err)

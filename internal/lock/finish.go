@@ -80,7 +80,7 @@ func (l *Lock) limitOvertime(cancel context.CancelCauseFunc, ended <-chan struct
 	table := l.table
 	closed := table.NewError(l.call, l.Key, errs.ErrClosed)
 	table.Mu.Lock()
-	defer table.Exit()
+	defer table.Mu.UnlockAndRun()
 	if table.Closing() {
 		table.Mu.Later(func() { cancel(closed) })
 		return

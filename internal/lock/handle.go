@@ -13,7 +13,7 @@ func (l *Lock) Handle() string {
 	}
 	table := l.table
 	table.Mu.Lock()
-	defer table.Exit()
+	defer table.Mu.UnlockAndRun()
 	l.LoseIfExpired(time.Now())
 	changer, able := table.backend.(Changer)
 	if l.state != Held && !l.Detached || l.callerUnlocked || l.HasChosenValue() || l.IsShared() ||
@@ -32,7 +32,7 @@ func (l *Lock) Detach() error {
 	}
 	table := l.table
 	table.Mu.Lock()
-	defer table.Exit()
+	defer table.Mu.UnlockAndRun()
 	l.LoseIfExpired(time.Now())
 	changer, able := table.backend.(Changer)
 	l.reserveValue()

@@ -33,7 +33,7 @@ func (p *fakeBackend) runLocked(f func()) {
 	synctest.Wait()
 	p.Mu.Lock()
 	f()
-	p.Exit()
+	p.Mu.UnlockAndRun()
 	synctest.Wait()
 }
 
@@ -49,13 +49,13 @@ func (p *fakeBackend) Admit(l *Lease, _ ownvalue.Secret) error {
 	return nil
 }
 
-func (p *fakeBackend) Lines(f func(*Line))                   { f(&p.line) }
-func (*fakeBackend) Check(time.Duration, *LockOptions) error { return nil }
-func (*fakeBackend) Load(time.Time) (requests, away int)     { return 0, 0 }
-func (*fakeBackend) RejectWaiters()                          {}
-func (*fakeBackend) Rest()                                   {}
-func (*fakeBackend) Stop()                                   {}
-func (*fakeBackend) Join() error                             { return nil }
+func (p *fakeBackend) Lines(f func(*Line))                      { f(&p.line) }
+func (*fakeBackend) Validate(time.Duration, *LockOptions) error { return nil }
+func (*fakeBackend) Load(time.Time) (requests, away int)        { return 0, 0 }
+func (*fakeBackend) RejectWaiters()                             {}
+func (*fakeBackend) Rest()                                      {}
+func (*fakeBackend) Stop()                                      {}
+func (*fakeBackend) Join() error                                { return nil }
 
 func (*fakeBackend) Refuse(l *Lease, reason error) { l.Abandon(reason) }
 func (*fakeBackend) OnWait(*Lease)                 {}

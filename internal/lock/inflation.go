@@ -14,7 +14,7 @@ const minInflation = 2 * time.Second
 
 // longestRequested returns the longest TTL that was requested for an auto-renewed lease.
 func (l *Lease) longestRequested() time.Duration {
-	return max(l.TTL, l.renewal.ttl, l.extras().longestExtension)
+	return max(l.TTL, l.renewal.ttl, l.readExtras().longestExtension)
 }
 
 // longestNeeded returns longestRequested, or the TTL that covers ValidUntil if that is longer, as it can be after
@@ -31,7 +31,7 @@ func (l *Lease) TrustedRemaining(remaining time.Duration, sent, now time.Time) t
 		return l.table.Opts.WithinGuard(remaining)
 	}
 	if remaining-minInflation > l.longestNeeded(now) {
-		l.setExtras().inflatedUntil = l.table.offset(sent) + remaining
+		l.ensureExtras().inflatedUntil = l.table.offset(sent) + remaining
 	} else if l.extra != nil {
 		l.extra.inflatedUntil = 0
 	}
@@ -41,10 +41,10 @@ func (l *Lease) TrustedRemaining(remaining time.Duration, sent, now time.Time) t
 // Inflation returns the expected remaining time of a lease that a backward step of the server's clock has made too long,
 // and the TTL to shorten it to. Both are 0 for other leases.
 func (l *Lease) Inflation(now time.Time) (left, cut time.Duration) {
-	if l.renewal == nil || l.extras().inflatedUntil == 0 {
+	if l.renewal == nil || l.readExtras().inflatedUntil == 0 {
 		return 0, 0
 	}
-	left, cut = l.extras().inflatedUntil-l.table.offset(now), l.longestNeeded(now)
+	left, cut = l.readExtras().inflatedUntil-l.table.offset(now), l.longestNeeded(now)
 	if left-minInflation <= cut {
 		return 0, 0
 	}

@@ -4,8 +4,8 @@ import "github.com/redislock/redislock/internal/base"
 
 // This file checks the invariants of heldLeases, Group and Line. It runs only with the build tag "invariants".
 
-// check checks the held leases and their groups.
-func (table *Table) check() {
+// checkInvariants checks the held leases and their groups.
+func (table *Table) checkInvariants() {
 	h := &table.heldLeases
 	if h.count() > base.MaxChecked {
 		return
@@ -21,7 +21,7 @@ func (table *Table) check() {
 		if !l.callerUnlocked {
 			callers++
 		}
-		l.Group.Check()
+		l.Group.CheckInvariants()
 	}
 	for _, c := range table.classes {
 		callers -= c.Held
@@ -29,8 +29,8 @@ func (table *Table) check() {
 	base.Assert(callers == 0, "heldLeases has the lease of every held lock")
 }
 
-// Check checks the invariants of a group, which may be nil.
-func (g *Group) Check() {
+// CheckInvariants checks the invariants of a group, which may be nil.
+func (g *Group) CheckInvariants() {
 	if g == nil || len(g.Members) > base.MaxChecked {
 		return
 	}
@@ -47,8 +47,8 @@ func (g *Group) Check() {
 	}
 }
 
-// Check checks the invariants of a line, and of the groups that wait in it.
-func (ln *Line) Check() {
+// CheckInvariants checks the invariants of a line, and of the groups that wait in it.
+func (ln *Line) CheckInvariants() {
 	if ln.Length > base.MaxChecked {
 		return
 	}
@@ -56,7 +56,7 @@ func (ln *Line) Check() {
 	for l := ln.First; l != nil; l = l.Next {
 		base.Assert(l.state == Waiting && !l.Try && !l.IsMember(), "a line has only leases that wait their turn")
 		base.Assert(l.Line == ln && l.Key == ln.Key, "a waiter knows its line")
-		l.Group.Check()
+		l.Group.CheckInvariants()
 		n++
 	}
 	base.Assert(n == ln.Length, "a line knows its length")

@@ -35,7 +35,7 @@ func TestViolatedInvariantsPanic(t *testing.T) {
 		},
 		"a line knows its length": func(l *Lock) {
 			l.Line.Key, l.Line.Length = l.Key, 2
-			l.Line.Check()
+			l.Line.CheckInvariants()
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -44,7 +44,7 @@ func TestViolatedInvariantsPanic(t *testing.T) {
 			p.Mu.Lock()
 			require.PanicsWithValue(t, "redislock: invariant violated: "+invariant, func() {
 				violate(l)
-				p.Exit()
+				p.Mu.UnlockAndRun()
 			})
 		})
 	}

@@ -138,13 +138,13 @@ func (l *Lease) IsPart() bool { return l.caller != nil && l.caller.part }
 func (l *Lease) IsReentry() bool { return l.role == roleReentry }
 
 // Failure returns the last failure to reach Redis, or nil.
-func (l *Lease) Failure() error { return l.extras().failure }
+func (l *Lease) Failure() error { return l.readExtras().failure }
 
 // SetFailure records the last failure to reach Redis.
-func (l *Lease) SetFailure(err error) { l.setExtras().failure = err }
+func (l *Lease) SetFailure(err error) { l.ensureExtras().failure = err }
 
 // Refusal returns the error with which the call is about to fail because the key is taken, or nil.
-func (l *Lease) Refusal() error { return l.extras().refusal }
+func (l *Lease) Refusal() error { return l.readExtras().refusal }
 
 // extras has the fields that most leases do not need. They are kept apart because there may be very many locks: see
 // TestLockAndRenewalFitTheirSizeClasses. They are guarded by the manager's mutex.
@@ -172,16 +172,16 @@ type extras struct {
 	inflatedUntil    time.Duration   // when a lease prolonged by a server clock step ends, or 0: see inflation.go
 }
 
-// extras returns a copy of the lease's extras, for reading.
-func (l *Lease) extras() extras {
+// readExtras returns a copy of the lease's extras, for reading.
+func (l *Lease) readExtras() extras {
 	if l.extra == nil {
 		return extras{}
 	}
 	return *l.extra
 }
 
-// setExtras returns the lease's extras for writing, and allocates them if necessary.
-func (l *Lease) setExtras() *extras {
+// ensureExtras returns the lease's extras for writing, and allocates them if necessary.
+func (l *Lease) ensureExtras() *extras {
 	if l.extra == nil {
 		l.extra = new(extras)
 	}
@@ -223,7 +223,7 @@ func (table *Table) assignSeq(l *Lease) {
 
 // IsInMinHold reports whether the lease, which is about to be released, was held for less than its minimum hold.
 func (l *Lease) IsInMinHold() bool {
-	until := l.extras().minHoldUntil
+	until := l.readExtras().minHoldUntil
 	return until != nil && time.Now().Before(*until)
 }
 
@@ -236,10 +236,10 @@ func (l *Lease) ReleaseStartTime() (now time.Time) {
 }
 
 // MinHoldUntil returns when the minimum hold ends. Call it only after IsInMinHold has reported true.
-func (l *Lease) MinHoldUntil() time.Time { return *l.extras().minHoldUntil }
+func (l *Lease) MinHoldUntil() time.Time { return *l.readExtras().minHoldUntil }
 
 // WaiveMinHold makes the release free the key immediately, despite WithMinHold.
-func (l *Lease) WaiveMinHold() { l.setExtras().minHoldUntil = nil }
+func (l *Lease) WaiveMinHold() { l.ensureExtras().minHoldUntil = nil }
 
 // MayBeInRedis reports whether Redis may still have the lease, for a release that was first tried at since. If the
 // lease was never held, one of its acquires may have taken the key at any time before since.
@@ -350,15 +350,15 @@ func (l *Lock) callError() error {
 	if l.reason == nil {
 		return nil
 	}
-	if l.extras().err == nil {
-		l.setExtras().err = l.table.NewError(l.call, l.Key, l.reason)
+	if l.readExtras().err == nil {
+		l.ensureExtras().err = l.table.NewError(l.call, l.Key, l.reason)
 	}
-	return l.extras().err
+	return l.readExtras().err
 }
 
 // atEndOfWait arranges for f to be called when the lock stops waiting.
 func (l *Lock) atEndOfWait(f func()) {
-	x := l.setExtras()
+	x := l.ensureExtras()
 	if before := x.waitEnded; before != nil {
 		x.waitEnded = func() { f(); before() }
 	} else {

@@ -39,10 +39,10 @@ func (l *Lock) Settled() <-chan struct{} {
 		return alreadyClosed
 	}
 	l.table.Mu.Lock()
-	if l.extras().settled == nil && l.state == Waiting {
-		l.setExtras().settled = make(chan struct{})
+	if l.readExtras().settled == nil && l.state == Waiting {
+		l.ensureExtras().settled = make(chan struct{})
 	}
-	settled := l.extras().settled
+	settled := l.readExtras().settled
 	l.table.Mu.Unlock()
 	if settled == nil {
 		l.outcome.read() // the result is set, or is about to be
@@ -60,13 +60,13 @@ func (l *Lock) Done() <-chan struct{} {
 	}
 	l.table.Mu.LockAsHolder()
 	defer l.table.Mu.Unlock()
-	if l.extras().done == nil {
-		l.setExtras().done = make(chan struct{})
+	if l.readExtras().done == nil {
+		l.ensureExtras().done = make(chan struct{})
 		if l.HasEnded() {
-			close(l.extras().done)
+			close(l.readExtras().done)
 		}
 	}
-	return l.extras().done
+	return l.readExtras().done
 }
 
 // Err returns why the lock is not held, or nil while it is held or waits. The error is always the same *Error, and
@@ -76,7 +76,7 @@ func (l *Lock) Err() error {
 		return l.reason
 	}
 	l.table.Mu.LockAsHolder()
-	defer l.table.Exit()
+	defer l.table.Mu.UnlockAndRun()
 	l.LoseIfExpired(time.Now())
 	return l.callError()
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// exitHookFunc adapts a function to base.ExitHook.
-type exitHookFunc func()
+// unlockHookFunc adapts a function to base.UnlockHook.
+type unlockHookFunc func()
 
-func (f exitHookFunc) BeforeExit() { f() }
+func (f unlockHookFunc) BeforeUnlock() { f() }
 
 // If very many calls of Unlock time out together, they fail in chunks, and the mutex is released between the chunks.
 func TestTimedOutUnlocksFailInChunks(t *testing.T) {
@@ -31,7 +31,7 @@ func TestTimedOutUnlocksFailInChunks(t *testing.T) {
 		left := 0
 		p.Mu.DisableChecks()
 		p.Mu.Lock()
-		p.Mu.AddExitHook(exitHookFunc(func() { left = p.answerTimeouts.count() })) // the next Exit is the timer's
+		p.Mu.AddUnlockHook(unlockHookFunc(func() { left = p.answerTimeouts.count() })) // the next UnlockAndRun is the timer's
 		p.Mu.Unlock()
 		time.Sleep(ttl)
 		p.runLocked(func() {

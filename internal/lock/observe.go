@@ -222,7 +222,7 @@ func (table *Table) endObserving(began time.Time, err error) error {
 	}
 	table.eventQueue, q.closed = nil, true
 	q.wakeLater()
-	table.Exit()
+	table.Mu.UnlockAndRun()
 	timer := time.NewTimer(flushTimeout(began))
 	defer timer.Stop()
 	select {

@@ -28,7 +28,7 @@ func (table *Table) Init(opts []Option) error {
 	table.heldLeases.heap = timerHeap{kind: deadlineHeap, mu: &table.Mu, fire: table.signalLosses}
 	table.answerTimeouts.heap = timerHeap{kind: deadlineHeap, mu: &table.Mu, fire: table.failTimedOut}
 	table.renewals = timerHeap{kind: renewalHeap, mu: &table.Mu, fire: table.sendRenewals}
-	table.Mu.AddCheck(table.check)
+	table.Mu.AddCheck(table.checkInvariants)
 	return table.Base.Init(table.Opts.Log)
 }
 

@@ -79,7 +79,7 @@ func (table *Table) applyOptions(call string, ttl time.Duration, opts []LockOpti
 	if err := o.checkLeading(call); err != nil {
 		return err
 	}
-	return table.backend.Check(ttl, o)
+	return table.backend.Validate(ttl, o)
 }
 
 // CheckKey refuses a nil context, and a key that is empty, too long or reserved.
@@ -106,7 +106,7 @@ func (table *Table) checkTTL(ttl time.Duration) error {
 	case table.Opts.WithinGuard(ttl) < ttl:
 		return errs.Invalid("ttl is %v: the restart guard is for %v or less", ttl, table.Opts.Guard)
 	}
-	return table.backend.Check(ttl, &noOptions)
+	return table.backend.Validate(ttl, &noOptions)
 }
 
 func (o *LockOptions) checkMinHold() error {

@@ -28,8 +28,8 @@ func (l *Lock) addToProfile() {
 	table := l.table
 	table.Mu.Lock()
 	defer table.Mu.Unlock()
-	if !l.HasEnded() && !l.extras().inProfile {
-		l.setExtras().inProfile = true
+	if !l.HasEnded() && !l.readExtras().inProfile {
+		l.ensureExtras().inProfile = true
 		heldProfile().Add(l, 4) // skip the frames below the public call
 		(&endHook{lock: l, end: func(error) { heldProfile().Remove(l) }}).add()
 	}

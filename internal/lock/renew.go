@@ -51,7 +51,7 @@ func (l *Lease) scheduleRenewal(now time.Time) {
 	ttl := l.renewal.ttl
 	// A lease that was granted or renewed late has less than a TTL left.
 	wait := max(min(ttl, l.ValidUntil.Sub(now))/RenewalsPerTTL, ttl/maxRenewals)
-	if l.extras().inflatedUntil != 0 {
+	if l.readExtras().inflatedUntil != 0 {
 		wait = min(ttl/maxRenewals, time.Second)
 	}
 	l.scheduleRenewalIn(wait, now)

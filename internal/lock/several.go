@@ -20,7 +20,7 @@ func (table *Table) StartAll(ctx context.Context, l *Lock, call string, names []
 	if err == nil {
 		_, l.hasDeadline = ctx.Deadline()
 		mk.ctx, mk.cancel = withSafeCancel(ctx)
-		l.setExtras().scope = scopeOf(ctx)
+		l.ensureExtras().scope = scopeOf(ctx)
 		if mk.session = table.sessionIn(l.extra.scope); mk.session == nil {
 			mk.session = &session{manager: table}
 		}
@@ -29,7 +29,7 @@ func (table *Table) StartAll(ctx context.Context, l *Lock, call string, names []
 	}
 
 	table.Mu.Lock()
-	defer table.Exit()
+	defer table.Mu.UnlockAndRun()
 	if err == nil {
 		if err = l.admitAll(); err != nil {
 			mk.end(err)
@@ -90,7 +90,7 @@ func (l *Lock) admitAll() error {
 		return errs.ErrClosed
 	}
 	for _, key := range l.multiKey.keys {
-		if outer := table.heldInScope(key, l.extras().scope, l.Began, l.call); outer != nil {
+		if outer := table.heldInScope(key, l.readExtras().scope, l.Began, l.call); outer != nil {
 			l.Key = key
 			return l.reentryRefusal(outer)
 		}

@@ -61,7 +61,7 @@ func (l *Lock) standardizeContext() {
 	_, l.hasDeadline = l.ctx.Deadline()
 	if !isStandardContext(l.ctx) {
 		ctx, cancel := withSafeCancel(l.ctx)
-		l.setExtras().standardCtx = ctx
+		l.ensureExtras().standardCtx = ctx
 		l.atEndOfWait(func() { cancel(nil) })
 	}
 }

@@ -42,7 +42,7 @@ func (table *Table) Shutdown(ctx context.Context) error {
 	table.rejectWaiters()
 	table.awaitIdle(done)
 	left, releases := table.heldLeases.count(), table.shutdown.releases
-	table.Exit()
+	table.Mu.UnlockAndRun()
 	var reasons []error
 	if left > 0 {
 		held := fmt.Errorf("locks that are still held: %d", left)
@@ -88,7 +88,7 @@ func (table *Table) awaitIdle(done <-chan struct{}) {
 			table.shutdown.changed = make(chan struct{})
 		}
 		changed := table.shutdown.changed
-		table.Exit()
+		table.Mu.UnlockAndRun()
 		select {
 		case <-changed:
 		case <-poll:

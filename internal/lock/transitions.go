@@ -44,7 +44,7 @@ func (l *Lease) Hold(token int64, validUntil, now time.Time) {
 	}
 	if l.Options.MinHold > 0 {
 		until := now.Add(l.Options.MinHold)
-		l.setExtras().minHoldUntil = &until
+		l.ensureExtras().minHoldUntil = &until
 	}
 	table.notifier.OnHeld(l, now)
 	if l.IsGroup() {

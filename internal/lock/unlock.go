@@ -45,36 +45,36 @@ func (l *Lock) relinquish(ctx context.Context, grace time.Duration) error {
 	now := time.Now()
 	l.LoseIfExpired(now)
 	if l.callerUnlocked || l.state == Leaving || l.state == Gone {
-		table.Exit()
+		table.Mu.UnlockAndRun()
 		return errs.ErrNotHeld
 	}
 	if l.state == Lost {
 		err := errs.Causes(errs.ErrNotHeld, l.reason)
 		l.endForCaller()
-		table.ExitAndSend(ctx, min(l.TTL, UnlockTimeout))
+		table.UnlockMuAndSend(ctx, min(l.TTL, UnlockTimeout))
 		return err
 	}
 	l.endForCaller()
 	released := l.InRedis()
 	if released.state != Leaving { // there was nothing to clean up, or other locks still use the lease
-		released.exitAndAwaitHandover(ctx)
+		released.unlockMuAndAwaitHandover(ctx)
 		return nil
 	}
 	released.AwaitRelease(now)
-	return released.exitAndWait(ctx, grace)
+	return released.unlockMuAndWait(ctx, grace)
 }
 
-// exitAndAwaitHandover releases the mutex, and waits for the reply to the first request of the lease's local handover,
+// unlockMuAndAwaitHandover releases the mutex, and waits for the reply to the first request of the lease's local handover,
 // if that is in flight. The wait keeps a process's callers adjacent in the queue: a caller that locked again one round
 // trip earlier would be queued among the callers of the previous process, and both processes would hand over to fewer
 // callers each time. There is no error, because the lock is released in any case.
-func (l *Lease) exitAndAwaitHandover(ctx context.Context) {
+func (l *Lease) unlockMuAndAwaitHandover(ctx context.Context) {
 	var formed <-chan struct{}
 	var limit time.Duration
 	if g := l.Group; g != nil && g.LocalHandover != nil {
 		formed, limit = g.LocalHandover.Forming()
 	}
-	l.table.Exit()
+	l.table.Mu.UnlockAndRun()
 	if formed == nil {
 		return
 	}
@@ -104,14 +104,14 @@ func (l *Lock) endForCaller() {
 	}
 }
 
-// ExitAndWait unlocks the mutex, and waits until Redis confirms the lease's release or ctx ends. AwaitRelease must have
+// UnlockMuAndWait unlocks the mutex, and waits until Redis confirms the lease's release or ctx ends. AwaitRelease must have
 // been called first.
-func (l *Lease) ExitAndWait(ctx context.Context) error { return l.exitAndWait(ctx, 0) }
+func (l *Lease) UnlockMuAndWait(ctx context.Context) error { return l.unlockMuAndWait(ctx, 0) }
 
-func (l *Lease) exitAndWait(ctx context.Context, grace time.Duration) error {
+func (l *Lease) unlockMuAndWait(ctx context.Context, grace time.Duration) error {
 	table := l.table
 	sendRemaining := table.SendRemaining
-	table.Exit()
+	table.Mu.UnlockAndRun()
 	if sendRemaining != nil {
 		go sendRemaining() // bounded only by the client's timeouts, which this call must not wait for
 	}
@@ -137,7 +137,7 @@ func (table *Table) startReleaseTimeout(ctx context.Context, grace time.Duration
 			}
 		}
 		table.Mu.Lock()
-		defer table.Exit()
+		defer table.Mu.UnlockAndRun()
 		giveUp(reason)
 	})
 	return func() {
@@ -170,11 +170,11 @@ func (l *Lock) unlockAll(ctx context.Context, grace time.Duration) error {
 		l.endMultiKey()
 		loss = errs.Causes(errs.ErrNotHeld, l.reason)
 	default:
-		table.Exit()
+		table.Mu.UnlockAndRun()
 		return errs.ErrNotHeld
 	}
 	released := table.releaseAll(mk.locks)
-	table.ExitAndSend(ctx, min(l.TTL, UnlockTimeout))
+	table.UnlockMuAndSend(ctx, min(l.TTL, UnlockTimeout))
 	err := table.awaitReleases(ctx, grace, released)
 	if loss != nil {
 		return loss
@@ -188,7 +188,7 @@ func (table *Table) releaseAll(locks []*Lock) (released []*Lock) {
 	now := time.Now()
 	for i, p := range slices.Clone(locks) {
 		if i > 0 && i%maxChunk == 0 {
-			table.Exit()
+			table.Mu.UnlockAndRun()
 			table.Mu.Lock()
 			now = time.Now()
 		}

@@ -23,7 +23,7 @@ const minAnswersToDeferWake = 16
 var wakeLists = sync.Pool{New: func() any { return new(wakeList) }}
 
 // ExpectAnswers announces that some requests are about to be answered. If there are many, their callers are not woken
-// until Exit.
+// until UnlockAndRun.
 func (table *Table) ExpectAnswers(answers int) {
 	table.Mu.AssertHeld()
 	if table.Mu.Waker() == nil && answers >= minAnswersToDeferWake {
@@ -31,7 +31,7 @@ func (table *Table) ExpectAnswers(answers int) {
 	}
 }
 
-// wakeList returns the callers that Exit will wake, or nil if callers are woken immediately.
+// wakeList returns the callers that UnlockAndRun will wake, or nil if callers are woken immediately.
 func (table *Table) wakeList() *wakeList {
 	c, _ := table.Mu.Waker().(*wakeList)
 	return c

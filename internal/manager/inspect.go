@@ -59,7 +59,7 @@ func (m *Manager) inspect(ctx context.Context, queue bool, keys ...string) []ins
 			pending[i] = lastFailure
 		}
 	}
-	m.Exit()
+	m.Mu.UnlockAndRun()
 
 	timeout := time.NewTimer(calls.QueryTimeout) // a query may take several calls
 	defer timeout.Stop()

@@ -111,7 +111,7 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 		return nil, noMajorityError(answers)
 	}
 	nt.Mu.Lock()
-	defer nt.Exit()
+	defer nt.Mu.UnlockAndRun()
 	nt.RecordBreak(notice, hold.Grace)
 	return hold, nil
 }

@@ -116,13 +116,13 @@ func (nt *Notifier) forwardChase(c protocol.DeadlockProbe, newRound protocol.Rou
 	})
 }
 
-// sendNotice sends a message to a manager. If the recipient is this manager, sendNotice calls local instead, after Exit
+// sendNotice sends a message to a manager. If the recipient is this manager, sendNotice calls local instead, after UnlockAndRun
 // and with the mutex held again.
 func (nt *Notifier) sendNotice(manager string, message fmt.Stringer, local func()) {
 	if manager == nt.ID {
 		nt.Mu.Later(func() {
 			nt.Mu.Lock()
-			defer nt.Exit()
+			defer nt.Mu.UnlockAndRun()
 			local()
 		})
 		return

@@ -19,6 +19,6 @@
 // # Failures
 //
 // After each new subscription the notifier checks Redis for what it may have missed, and retries until it has an answer
-// (check.go). A subscription that fails, or that notices do not reach, is logged once a minute. A call that fails because
+// (ownership.go). A subscription that fails, or that notices do not reach, is logged once a minute. A call that fails because
 // its key is taken waits at most 100 ms to learn who the holder is.
 package notify

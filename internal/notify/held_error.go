@@ -82,26 +82,26 @@ func (nt *Notifier) cachedInfo(ln *lock.Line, now time.Time) inspect.Info {
 	return info
 }
 
-// A lineBackend is a Backend that has one line in Redis for the waiters of all processes.
-type lineBackend interface {
-	// WhyNotInLine returns why a waiter cannot keep a place in the line in Redis, or nil if it can.
-	WhyNotInLine(l *lock.Lease) error
+// A queueBackend is a Backend that has one queue in Redis for the waiters of all processes.
+type queueBackend interface {
+	// WhyNotInQueue returns why a waiter cannot keep a place in the queue in Redis, or nil if it can.
+	WhyNotInQueue(l *lock.Lease) error
 
-	// LastPlace returns a waiter's last known place in the line in Redis, or 0.
+	// LastPlace returns a waiter's last known place in the queue in Redis, or 0.
 	LastPlace(l *lock.Lease) int
 }
 
 func (nt *Notifier) whyNotInLine(l *lock.Lease) error {
-	if be, ok := nt.backend.(lineBackend); ok && !l.Try && !l.IsHandoverMember() {
-		return be.WhyNotInLine(l)
+	if be, ok := nt.backend.(queueBackend); ok && !l.Try && !l.IsHandoverMember() {
+		return be.WhyNotInQueue(l)
 	}
 	return nil
 }
 
 // hasLocalPlace reports whether a waiter has a place only among this manager's callers, and none in Redis.
 func (nt *Notifier) hasLocalPlace(l *lock.Lease) bool {
-	_, hasLine := nt.backend.(lineBackend)
-	return !hasLine || nt.Opts.Poll > 0 || l.Try || l.IsHandoverMember()
+	_, hasQueue := nt.backend.(queueBackend)
+	return !hasQueue || nt.Opts.Poll > 0 || l.Try || l.IsHandoverMember()
 }
 
 // lastPlace returns a waiter's last known place without asking Redis, or 0 if it has none or the place is unknown.
@@ -109,7 +109,7 @@ func (nt *Notifier) lastPlace(l *lock.Lease) int {
 	if nt.hasLocalPlace(l) {
 		return l.Position(inspect.MaxParties)
 	}
-	return nt.backend.(lineBackend).LastPlace(l)
+	return nt.backend.(queueBackend).LastPlace(l)
 }
 
 // placeIn returns a waiter's place among the waiters of all processes, given the front of the queue; 0 if it has none.

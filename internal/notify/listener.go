@@ -119,7 +119,7 @@ func (lis *listener) OnBusy(conn *redis.PubSub) {
 func (lis *listener) Opened(channel string) error {
 	nt := lis.notifier
 	nt.Mu.LockFirst()
-	defer nt.Exit()
+	defer nt.Mu.UnlockAndRun()
 	switch l := lis.Watched[channel]; {
 	case nt.Closed():
 	case channel == lis.channel:
@@ -132,13 +132,13 @@ func (lis *listener) Opened(channel string) error {
 	case channel == protocol.ChosenChannel:
 		for l := range nt.AllHeld {
 			if l.HasChosenValue() {
-				nt.check(l)
+				nt.CheckOwnership(l, nil)
 			}
 		}
 	case l == nil:
 		nt.wakeFollowers(channel)
 	default:
-		nt.check(l) // the key may have been deleted before the subscription
+		nt.CheckOwnership(l, nil) // the key may have been deleted before the subscription
 	}
 	return nil
 }
@@ -147,13 +147,13 @@ func (lis *listener) Opened(channel string) error {
 func (lis *listener) OnMessage(channel, message string) {
 	nt := lis.notifier
 	nt.Mu.LockFirst()
-	defer nt.Exit()
+	defer nt.Mu.UnlockAndRun()
 	switch l := lis.Watched[channel]; {
 	case nt.Closed():
 	case l != nil:
 		if keyspace.FreeingEvents[message] {
 			for holder := range nt.HeldOn(l.Key) {
-				nt.check(holder)
+				nt.CheckOwnership(holder, nil)
 			}
 		}
 	case channel != lis.channel && channel != protocol.ChosenChannel:

@@ -85,11 +85,11 @@ type grantingBackend struct {
 
 type notifyBackend = Backend
 
-func (grantingBackend) Check(time.Duration, *lock.LockOptions) error { return nil }
-func (grantingBackend) OnBroken(string, *lock.Lease)                 {}
-func (grantingBackend) Lines(func(*lock.Line))                       {}
-func (grantingBackend) Load(time.Time) (requests, away int)          { return 0, 0 }
-func (grantingBackend) Rest()                                        {}
+func (grantingBackend) Validate(time.Duration, *lock.LockOptions) error { return nil }
+func (grantingBackend) OnBroken(string, *lock.Lease)                    {}
+func (grantingBackend) Lines(func(*lock.Line))                          {}
+func (grantingBackend) Load(time.Time) (requests, away int)             { return 0, 0 }
+func (grantingBackend) Rest()                                           {}
 
 func (grantingBackend) Admit(l *lock.Lease, secret ownvalue.Secret) error {
 	l.Driver, l.Line, l.Value = grantingDriver{lease: l}, &lock.Line{Key: l.Key}, secret.Value("manager", l.Seq)

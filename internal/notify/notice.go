@@ -53,7 +53,7 @@ func (nt *Notifier) TrackHold(l *lock.Lease, now time.Time) {
 	nt.subscribeToReleases(l)
 	fresh := now.Sub(l.HeldSince()) < noticeDelay || n.lastReleaseAt.After(l.ValidUntil.Add(-l.TTL)) // or its reply was slow
 	if l.HasChosenValue() && !n.lastReleaseAt.Before(l.Began) && fresh {
-		nt.check(l) // the release notice may have arrived before the lock's grant
+		nt.CheckOwnership(l, nil) // the release notice may have arrived before the lock's grant
 	}
 	nt.scheduleSubscribeTest()
 	if n.startTimer == nil && !n.allRunning() {
@@ -142,7 +142,7 @@ type follower struct {
 // each message, and whenever a message may have been missed. Follow and stop are called without the mutex.
 func (nt *Notifier) Follow(key, channel string) (wakeups <-chan struct{}, stop func()) {
 	nt.Mu.Lock()
-	defer nt.Exit()
+	defer nt.Mu.UnlockAndRun()
 	n, f := &nt.notices, &follower{key, make(chan struct{}, 1)}
 	if n.followers == nil {
 		n.followers = make(map[string][]*follower)
@@ -161,7 +161,7 @@ func (nt *Notifier) Follow(key, channel string) (wakeups <-chan struct{}, stop f
 	nt.probeSoon(time.Now())
 	return f.wakeups, func() {
 		nt.Mu.Lock()
-		defer nt.Exit()
+		defer nt.Mu.UnlockAndRun()
 		n.followers[channel] = slices.DeleteFunc(n.followers[channel], func(other *follower) bool { return other == f })
 		if len(n.followers[channel]) == 0 {
 			delete(n.followers, channel)

@@ -110,7 +110,7 @@ func (lis *listener) beginProbing(now time.Time) {
 func (nt *Notifier) runDueProbes() {
 	nt.probes.at, nt.probes.lastRunAt = time.Time{}, time.Now()
 	for i, lis := range nt.notices.listeners {
-		nt.moves[i].Check(lis.probeIfDue)
+		nt.moves[i].Detect(lis.probeIfDue)
 	}
 }
 
@@ -189,7 +189,7 @@ func (lis *listener) sendProbe(now time.Time) {
 
 // resetMoveDetector stops counting the connections closed so far as a sign of a failover: a probe may have closed them.
 func (lis *listener) resetMoveDetector() {
-	lis.notifier.moves[lis.source].Check(func(bool) { lis.probe.moved = false })
+	lis.notifier.moves[lis.source].Detect(func(bool) { lis.probe.moved = false })
 }
 
 // keyToProbe returns a key for which this manager may receive a notice, or "".

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// flush sends a batch and any that follow it. BeforeExit starts it as a goroutine. A few such goroutines are kept for
+// flush sends a batch and any that follow it. BeforeUnlock starts it as a goroutine. A few such goroutines are kept for
 // reuse, as growing a new stack costs as much as a system call; Close ends them, and Join waits for them.
 func (s *Server[R]) flush(b *Batch[R]) {
 	defer s.dispatcher.flushes.Done()
@@ -30,7 +30,7 @@ func (s *Server[R]) Drain() bool {
 		s.dispatcher.mu.LockFirst()
 		s.resendPostponed(time.Now())
 		b := s.Take() // also nil if all requests wait for batches in flight
-		s.dispatcher.mu.Exit()
+		s.dispatcher.mu.UnlockAndRun()
 		if b == nil {
 			return round > 0
 		}
@@ -85,7 +85,7 @@ func (s *Server[R]) park() *Batch[R] {
 func (s *Server[R]) yieldAndTake() *Batch[R] {
 	runtime.Gosched()
 	s.dispatcher.mu.LockFirst()
-	defer s.dispatcher.mu.Exit()
+	defer s.dispatcher.mu.UnlockAndRun()
 	s.waking = false
 	if !s.mayStart() {
 		return nil
@@ -97,7 +97,7 @@ func (s *Server[R]) yieldAndTake() *Batch[R] {
 // should yield before it takes the next batch, because most callers that just got a reply are about to send again.
 func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 	s.dispatcher.mu.LockFirst()
-	defer s.dispatcher.mu.Exit()
+	defer s.dispatcher.mu.UnlockAndRun()
 	at := slices.Index(s.inFlight, b)
 	s.inFlight = slices.Delete(s.inFlight, at, at+1)
 	now := time.Now()

@@ -63,7 +63,7 @@ func withFakeUser(t *testing.T, test func(u *fakeUser)) {
 		u.mon.Lock()
 		u.dispatcher.Close()
 		u.server.Close()
-		u.mon.Exit()
+		u.mon.UnlockAndRun()
 		u.dispatcher.Join()
 	})
 }
@@ -143,7 +143,7 @@ func (u *fakeUser) OnStall()                                    { u.stalls++ }
 // submit submits requests together.
 func (u *fakeUser) submit(names ...string) {
 	u.mon.Lock()
-	defer u.mon.Exit()
+	defer u.mon.UnlockAndRun()
 	for _, name := range names {
 		u.server.Submit(&echoRequest{name: name, urgent: true, first: name == "first"})
 	}
@@ -342,7 +342,7 @@ func TestDrainSendsRemainingRequestsAfterClose(t *testing.T) {
 	withFakeUser(t, func(u *fakeUser) {
 		u.mon.Lock()
 		u.dispatcher.Close()
-		u.mon.Exit()
+		u.mon.UnlockAndRun()
 		u.submit("a")
 		u.expectNoBatch()
 		u.retries["a"] = 1
@@ -360,7 +360,7 @@ func TestDrainSendsRemainingRequestsAfterClose(t *testing.T) {
 func TestWithdrawRemovesUnsentRequests(t *testing.T) {
 	withFakeUser(t, func(u *fakeUser) {
 		u.mon.Lock()
-		defer u.mon.Exit()
+		defer u.mon.UnlockAndRun()
 		a, b, c := &echoRequest{name: "a"}, &echoRequest{name: "b", first: true}, &echoRequest{name: "c"}
 		for _, r := range []*echoRequest{a, b, c} {
 			u.server.Submit(r)

@@ -69,8 +69,8 @@ type Server[R Request[R]] struct {
 
 	failures       int       // consecutive failed batches
 	resumeAt       time.Time // the end of the backoff after failures
-	exitHookSet    bool      // releasing the mutex with Exit will call BeforeExit
-	touchScheduled bool      // a timer will call BeforeExit
+	unlockHookSet  bool      // releasing the mutex with UnlockAndRun will call BeforeUnlock
+	touchScheduled bool      // a timer will call BeforeUnlock
 	watchScheduled bool      // a timer will call watchBatches
 }
 
@@ -97,7 +97,7 @@ func (s *Server[R]) Rest() {
 	}
 }
 
-// Submit adds a request, to be sent once the caller, which holds the mutex, releases it with Exit.
+// Submit adds a request, to be sent once the caller, which holds the mutex, releases it with UnlockAndRun.
 func (s *Server[R]) Submit(r R) {
 	s.listOf(r).push(r)
 	s.urgent = s.urgent || r.IsUrgent()
@@ -175,18 +175,18 @@ func (s *Server[R]) IsUnavailable(now time.Time, timeout time.Duration) bool {
 // RTT returns the server's round-trip estimate.
 func (s *Server[R]) RTT() *RoundTrip { return &s.rtt }
 
-// Touch schedules BeforeExit for when the mutex is released, so that pending requests can go out.
+// Touch schedules BeforeUnlock for when the mutex is released, so that pending requests can go out.
 func (s *Server[R]) Touch() {
-	if !s.exitHookSet {
-		s.exitHookSet = true
-		s.dispatcher.mu.AddExitHook(s)
+	if !s.unlockHookSet {
+		s.unlockHookSet = true
+		s.dispatcher.mu.AddUnlockHook(s)
 	}
 }
 
-// BeforeExit starts to send a batch if one is due. If other batches are in flight and no request is urgent, the sender yields
+// BeforeUnlock starts to send a batch if one is due. If other batches are in flight and no request is urgent, the sender yields
 // first, so that goroutines about to submit can join the batch. Concurrent callers thus make fewer and larger batches.
-func (s *Server[R]) BeforeExit() {
-	s.exitHookSet = false
+func (s *Server[R]) BeforeUnlock() {
+	s.unlockHookSet = false
 	if s.waking && !s.urgent || !s.mayStart() {
 		return
 	}
@@ -225,7 +225,7 @@ func (s *Server[R]) mayStart() bool {
 	return true
 }
 
-// scheduleTouch schedules a call of BeforeExit after d, unless one is already scheduled.
+// scheduleTouch schedules a call of BeforeUnlock after d, unless one is already scheduled.
 func (s *Server[R]) scheduleTouch(d time.Duration) {
 	if s.touchScheduled {
 		return

@@ -26,7 +26,7 @@ func (s *Subscription) Change(channel string, subscribe bool) {
 	}
 }
 
-// SetChecked sets whether User.Check may be skipped on the current connection.
+// SetChecked sets whether User.EnsurePublished may be skipped on the current connection.
 func (s *Subscription) SetChecked(checked bool) {
 	s.base.Mu.AssertHeld()
 	s.checked = checked
@@ -72,7 +72,7 @@ func (s *Subscription) sync() {
 
 		err := c.sendPrimary(NoRedial, conn, s.opts.Sharded)
 		if check && err == nil {
-			useful, resubscribe := s.user.Check(conn)
+			useful, resubscribe := s.user.EnsurePublished(conn)
 			if !useful {
 				c.watch = nil
 			}

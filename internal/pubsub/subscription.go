@@ -54,9 +54,9 @@ type User interface {
 	// Forbidden is called when the server refuses some secondary channels, for whatever reason.
 	Forbidden(conn *redis.PubSub, err error)
 
-	// Check makes sure that the server publishes on the secondary channels. It reports whether they are worth
+	// EnsurePublished makes sure that the server publishes on the secondary channels. It reports whether they are worth
 	// subscribing to for now, and whether they have to be requested again.
-	Check(conn *redis.PubSub) (useful, resubscribe bool)
+	EnsurePublished(conn *redis.PubSub) (useful, resubscribe bool)
 }
 
 // Options say where and how a subscription is made.
@@ -106,7 +106,7 @@ type Subscription struct {
 	syncing    bool            // a goroutine is running sync
 	outage     outage
 
-	checked    bool // User.Check was called for this connection, and need not be called again
+	checked    bool // User.EnsurePublished was called for this connection, and need not be called again
 	separately bool // each secondary channel is requested by its own command
 }
 
@@ -287,7 +287,7 @@ func (s *Subscription) run() {
 		clear(s.leaving)
 		s.recordFailure(err)
 		s.user.Interrupted(err, failures == 0)
-		m.Exit()
+		m.UnlockAndRun()
 		if pause := s.backoff(failures, err); pause > 0 {
 			select {
 			case <-time.After(pause):

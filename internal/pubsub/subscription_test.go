@@ -31,7 +31,7 @@ type fakeUser struct {
 	conn               *silenceableConn // the latest connection
 	wires              []*silenceableConn
 	calls              []string
-	useless            bool     // Check reports that the secondary channels are useless
+	useless            bool     // EnsurePublished reports that the secondary channels are useless
 	late               []string // replaces the primary channels while the next connection is being made
 	checks             int
 }
@@ -115,7 +115,7 @@ func (w *silenceableConn) Write(p []byte) (int, error) {
 
 func (r *fakeUser) do(f func()) {
 	r.manager.Mu.Lock()
-	defer r.manager.Mu.Exit()
+	defer r.manager.Mu.UnlockAndRun()
 	f()
 }
 
@@ -140,7 +140,10 @@ func (r *fakeUser) OnIdle()                               {}
 func (r *fakeUser) OnRedirect(error)                      {}
 func (r *fakeUser) Forbidden(*redis.PubSub, error)        {}
 func (r *fakeUser) OnBusy(*redis.PubSub)                  {}
-func (r *fakeUser) Check(*redis.PubSub) (useful, _ bool)  { r.checks++; return !r.useless, false }
+func (r *fakeUser) EnsurePublished(*redis.PubSub) (useful, _ bool) {
+	r.checks++
+	return !r.useless, false
+}
 
 func TestSubscriptionTracksWantedChannels(t *testing.T) {
 	withSubscription(t, []string{"first"}, []string{"other"}, func(t *testing.T, r *fakeUser) {

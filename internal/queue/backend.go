@@ -42,7 +42,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 			Consequence: "keys freed by other programs are noticed when their time to live ends",
 		},
 	}
-	be.Mu.AddCheck(be.check)
+	be.Mu.AddCheck(be.checkInvariants)
 	be.calls = calls.NewSender(be.Base, client, be.suspectFailover)
 	be.moves = server.NewMoveDetector(be.Base, client, be.probeMovedSlots)
 	be.hasUser = server.HasUser(client)
@@ -92,7 +92,7 @@ func (be *Backend) Calls() *calls.Sender { return be.calls }
 // suspectFailover makes the client find out whether another master has taken over.
 func (be *Backend) suspectFailover() {
 	be.topology.suspect(be)
-	be.sentinel.Check()
+	be.sentinel.Ping()
 }
 
 // Masters returns the clients of all servers that take writes. It is called without the mutex.
@@ -223,8 +223,8 @@ func (be *Backend) forgetTicketsOnClose() {
 	}
 }
 
-// Check rejects the options that a polling manager cannot serve. It is called without the mutex.
-func (be *Backend) Check(_ time.Duration, o *lock.LockOptions) error {
+// Validate rejects the options that a polling manager cannot serve. It is called without the mutex.
+func (be *Backend) Validate(_ time.Duration, o *lock.LockOptions) error {
 	if be.polls() && o.Share != nil {
 		return errPollingNotShared
 	}

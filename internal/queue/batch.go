@@ -32,7 +32,7 @@ type batch struct {
 	args         []any    // the arguments of all commands, in one allocation
 	raises       []*raise // one for each fence that the batch's claims need raised
 	draws        []*draw
-	checks       []*check           // the restart guard's checks at the end of the batch: see guard.go
+	checks       []*markerCheck     // the restart guard's checks at the end of the batch: see guard.go
 	refreshes    []pipeline.Command // the extensions of leases that the guard holds back
 	wait         pipeline.Command   // WAIT for replicas, if they matter to what the batch writes
 	identity     pipeline.Command   // INFO or HELLO: see askIdentity

@@ -31,14 +31,14 @@ func (be *Backend) Break(ctx context.Context, key string, b notify.BreakRequest)
 	left := lock.Orphan{Key: w.Key, Value: w.Value, Share: w.Share}
 	if w.Grace > 0 {
 		be.handOverAfter(be.orphan(left), w.Grace)
-		be.Exit()
+		be.Mu.UnlockAndRun()
 		return nil
 	}
 	left.TTL = lock.UnlockTimeout
 	x := be.orphan(left)
 	x.AwaitRelease(time.Now())
 	be.discard(x)
-	if err := x.ExitAndWait(ctx); w.InMinHold || b.Value != "" { // in these cases the caller needs the release's result
+	if err := x.UnlockMuAndWait(ctx); w.InMinHold || b.Value != "" { // in these cases the caller needs the release's result
 		return err
 	}
 	return nil // if the release has failed, the key expires a moment later
@@ -131,7 +131,7 @@ func (be *Backend) inSlot(ctx context.Context, key string, f func(*slot) error) 
 	found := make(chan struct{})
 	be.Mu.Lock()
 	be.findShards(func() { close(found) })
-	be.Exit()
+	be.Mu.UnlockAndRun()
 	select {
 	case <-found:
 	case <-ctx.Done():

@@ -48,7 +48,7 @@ func (be *Backend) awaitChosenValue(t *ticket) {
 	next := func() { be.afterLeftovers(t, func() { be.takeChosenValue(t) }) }
 	if other := be.chosenValues.Duplicate(t.Lease); other != nil && other.State() == lock.Held {
 		resume := be.holdBack(t)
-		be.notifier.Check(other, &notify.CheckWaiter{Done: func(err error) {
+		be.notifier.CheckOwnership(other, &notify.CheckWaiter{Done: func(err error) {
 			if err != nil {
 				next = func() { t.Abandon(err) }
 			}
@@ -183,7 +183,7 @@ func (be *Backend) steal(t *ticket) {
 	be.Running.Go(func() { // Close waits for this goroutine
 		value, share, err := be.notifier.FindHolder(ctx, t.Key, id)
 		be.Mu.Lock()
-		defer be.Exit()
+		defer be.Mu.UnlockAndRun()
 		resume(func() {
 			switch {
 			case errors.Is(err, errs.ErrNotHeld), ownvalue.IsMinHold(value):

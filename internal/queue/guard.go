@@ -34,8 +34,8 @@ type guard struct {
 	loggedEnd time.Time         // the end of the last guard pause that was logged
 }
 
-// A check is one call of history.lua, which tells the restart guard for how long the server has lost no writes.
-type check struct {
+// A markerCheck is one call of history.lua, which tells the restart guard for how long the server has lost no writes.
+type markerCheck struct {
 	slot   *slot
 	swept  bool             // the check is part of a sweep
 	cmd    pipeline.Command // the command, if the check is appended to a batch of acquires
@@ -82,7 +82,7 @@ func (s *shard) addChecks(b *batch) {
 		at := &b.commandsOf(sl).check
 		if *at < 0 {
 			*at = len(b.checks)
-			b.checks = append(b.checks, &check{slot: sl, cmd: b.add(sl.history().Append(b.args, &s.Loaded))})
+			b.checks = append(b.checks, &markerCheck{slot: sl, cmd: b.add(sl.history().Append(b.args, &s.Loaded))})
 		}
 		o.check = b.checks[*at]
 	}
@@ -133,7 +133,7 @@ func (s *shard) decodeCheck(reply any, err error) (r protocol.HistoryReply, _ er
 }
 
 // readCheck records the reply to a check, or its failure.
-func (s *shard) readCheck(c *check, reply any, err error, sent, now time.Time) {
+func (s *shard) readCheck(c *markerCheck, reply any, err error, sent, now time.Time) {
 	be := s.backend
 	var r protocol.HistoryReply
 	if r, c.err = s.decodeCheck(reply, err); c.showsUnsupportedServer() {
@@ -162,7 +162,7 @@ func (s *shard) readCheck(c *check, reply any, err error, sent, now time.Time) {
 }
 
 // showsUnsupportedServer reports whether the check has shown that the guard cannot work with this server.
-func (c *check) showsUnsupportedServer() bool {
+func (c *markerCheck) showsUnsupportedServer() bool {
 	return errors.Is(c.err, errNoHistory) || errors.Is(c.err, errNotOneServer)
 }
 
@@ -189,7 +189,7 @@ func (be *Backend) passesGuard(o *op, s *shard, now time.Time) bool {
 
 // holdBackGrant keeps a caller waiting although it has the key, until the line is next rechecked. Should it lose the key,
 // it is the first in the queue.
-func (be *Backend) holdBackGrant(t *ticket, c *check, now time.Time) {
+func (be *Backend) holdBackGrant(t *ticket, c *markerCheck, now time.Time) {
 	ln, wait := t.line, min(c.left, max(t.TTL/lock.RenewalsPerTTL, minRefreshInterval))
 	if t.isStealing() {
 		t.StopStealing()

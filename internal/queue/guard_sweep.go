@@ -63,7 +63,9 @@ func (*checks) complete(_ *Backend, o *op, s *shard, err error, now time.Time) {
 }
 
 // submitCheck submits a check of the restart guard as a request of its own.
-func (be *Backend) submitCheck(c *check) { be.submit(&op{kind: opCheck, target: c.slot, check: c}) }
+func (be *Backend) submitCheck(c *markerCheck) {
+	be.submit(&op{kind: opCheck, target: c.slot, check: c})
+}
 
 // takeOver sends the acquire of a ticket that resumes or steals a lock. A try checks the restart guard first: if the guard
 // held it back, the try would fail after it has ended the other holder's lock.
@@ -72,7 +74,7 @@ func (be *Backend) takeOver(t *ticket) {
 		be.acquire(t, acquireNoWait)
 		return
 	}
-	c, resume := &check{slot: t.line.slot}, be.holdBack(t)
+	c, resume := &markerCheck{slot: t.line.slot}, be.holdBack(t)
 	c.done = func() {
 		resume(func() {
 			if c.showsUnsupportedServer() {
@@ -88,7 +90,7 @@ func (be *Backend) takeOver(t *ticket) {
 // startGuard makes the restart guard's first check. It is called without the mutex.
 func (be *Backend) startGuard() {
 	be.Mu.Lock()
-	defer be.Exit()
+	defer be.Mu.UnlockAndRun()
 	be.guard.began, be.guard.suspects = time.Now(), make(map[*shard]uint16)
 	be.guard.timer = base.AfterWhileReachable(&be.Mu, 0, be, (*Backend).checkPeriodically)
 }
@@ -101,12 +103,12 @@ func (be *Backend) checkPeriodically() {
 	}
 	g.timer.Reset(checkInterval)
 	for _, number := range g.suspects {
-		be.submitCheck(&check{slot: be.markerSlot(number ^ 1), done: func() {}})
+		be.submitCheck(&markerCheck{slot: be.markerSlot(number ^ 1), done: func() {}})
 	}
 	clear(g.suspects)
 	if !g.checking {
 		g.checking = true
-		be.submitCheck(&check{slot: be.markerSlot(rand.N[uint16](protocol.Slots)), done: func() { g.checking = false }})
+		be.submitCheck(&markerCheck{slot: be.markerSlot(rand.N[uint16](protocol.Slots)), done: func() { g.checking = false }})
 	}
 }
 
@@ -155,7 +157,7 @@ func (be *Backend) startSweep(first uint16) {
 
 // sweepLane checks n slots, one after the other. It gives up at the first failure, or when Close does.
 func (be *Backend) sweepLane(from uint16, n int) {
-	c := &check{slot: be.markerSlot(from % protocol.Slots), swept: true}
+	c := &markerCheck{slot: be.markerSlot(from % protocol.Slots), swept: true}
 	c.done = func() {
 		if n > 1 && c.err == nil && be.Quit.Err() == nil {
 			be.sweepLane(from+1, n-1)

@@ -52,13 +52,13 @@ func (s *shard) distrustIfMoved(o *op, err error) {
 		s.events.needsProbe = true
 	case server.MayBeReplaced(err):
 		s.markUnverified()
-		s.backend.sentinel.Check()
+		s.backend.sentinel.Ping()
 	}
 }
 
 // MayHaveRestarted checks the client's Sentinel when the subscription for notices fails, which may be the only sign of a
 // failover.
-func (be *Backend) MayHaveRestarted(int) { be.sentinel.Check() }
+func (be *Backend) MayHaveRestarted(int) { be.sentinel.Ping() }
 
 // observe records a reading of the server's clock.
 func (s *shard) observe(sent, received time.Time, server time.Duration) {

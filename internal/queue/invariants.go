@@ -9,15 +9,15 @@ import (
 
 // This file checks the invariants that line and localHandover document. It runs only with the build tag "invariants".
 
-// check checks the lines and the local handovers, unless there are many.
-func (be *Backend) check() {
+// checkInvariants checks the lines and the local handovers, unless there are many.
+func (be *Backend) checkInvariants() {
 	if len(be.slots) > base.MaxChecked || len(be.tickets) > base.MaxChecked || len(be.localHandovers) > base.MaxChecked {
 		return
 	}
 	for _, sl := range be.slots {
 		if len(sl.lines) <= base.MaxChecked {
 			for _, ln := range sl.lines {
-				ln.check()
+				ln.checkInvariants()
 			}
 		}
 	}
@@ -25,15 +25,15 @@ func (be *Backend) check() {
 		base.Assert(t.State() != lock.Waiting || t.IsMember() || t.currentLine() == t.line, "a line with waiters is in its slot")
 	}
 	for g := range be.localHandovers {
-		localHandoverOf(g).check()
+		localHandoverOf(g).checkInvariants()
 	}
 }
 
-func (ln *line) check() {
+func (ln *line) checkInvariants() {
 	if ln.Length > base.MaxChecked {
 		return
 	}
-	ln.Check()
+	ln.CheckInvariants()
 	base.Assert(ln.acquiring >= 0 && ln.trying >= 0, "a line counts each answer once")
 	base.Assert(!ln.claiming || ln.acquiring > 0, "a line is claiming only while an acquire is in flight")
 	pastUnsent := false
@@ -50,11 +50,11 @@ func (ln *line) check() {
 
 func (t *ticket) hasSentJoin() bool { return t.backend().tickets[t.Seq] == t }
 
-func (h *localHandover) check() {
+func (h *localHandover) checkInvariants() {
 	if len(h.Members) > base.MaxChecked {
 		return
 	}
-	h.Check()
+	h.CheckInvariants()
 	holders, waiters := 0, 0
 	if !h.Lease.HasEnded() {
 		holders++

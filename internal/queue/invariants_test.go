@@ -29,13 +29,13 @@ func TestViolatedInvariantsPanic(t *testing.T) {
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			be, waiter := newOfflineBackend(t, "key")
+			be, waiter := newOffqueueBackend(t, "key")
 			be.Mu.Lock()
 			defer be.Mu.Unlock()
 			be.recheckBy(waiter.line, time.Now(), time.Minute)
-			require.NotPanics(t, be.check)
+			require.NotPanics(t, be.checkInvariants)
 			violate(be, waiter)
-			require.PanicsWithValue(t, "redislock: invariant violated: "+invariant, be.check)
+			require.PanicsWithValue(t, "redislock: invariant violated: "+invariant, be.checkInvariants)
 		})
 	}
 }

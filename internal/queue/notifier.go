@@ -20,8 +20,8 @@ func (be *Backend) OnWanted(w protocol.Wanted) {
 	be.table.MarkContendedBySeq(w.Key, w.Locks)
 }
 
-// WhyNotInLine returns why a waiter cannot keep a place in the queue in Redis, or nil if it can.
-func (be *Backend) WhyNotInLine(l *lock.Lease) error {
+// WhyNotInQueue returns why a waiter cannot keep a place in the queue in Redis, or nil if it can.
+func (be *Backend) WhyNotInQueue(l *lock.Lease) error {
 	sl := ticketOf(l.InRedis()).line.slot
 	switch {
 	case be.polls():

@@ -51,10 +51,10 @@ type op struct {
 
 	extension lock.Extension // opExtend only
 
-	position int32  // from 1, among the requests that share its draw, or its call of free.lua or join.lua
-	replicas int32  // how many replicas have confirmed the request, or notAsked or notAllowed
-	draw     *draw  // opClaim only: the INCRBY that draws its token
-	check    *check // the restart guard's check: the request itself, or the one that ends an acquire's batch; or nil
+	position int32        // from 1, among the requests that share its draw, or its call of free.lua or join.lua
+	replicas int32        // how many replicas have confirmed the request, or notAsked or notAllowed
+	draw     *draw        // opClaim only: the INCRBY that draws its token
+	check    *markerCheck // the restart guard's check: the request itself, or the one that ends an acquire's batch; or nil
 }
 
 // An acquireMode says what an opAcquire is for. Those from acquireJoin on wait in the queue if the key is taken.
@@ -217,6 +217,6 @@ const (
 	notAllowed = -2 // Redis refuses WAIT permanently
 )
 
-// submit hands over an op to be sent once the caller releases the mutex with Exit. Ops that are submitted together are
+// submit hands over an op to be sent once the caller releases the mutex with UnlockAndRun. Ops that are submitted together are
 // therefore sent together, and in order.
 func (be *Backend) submit(o *op) { be.shardOf(o.slot()).Submit(o) }

@@ -190,7 +190,7 @@ func (be *Backend) releaseWithoutScript(o *op) {
 	be.Running.Go(func() {
 		deleted, err := pipeline.DeleteIfEqual(s.Client, key, value)
 		be.Mu.Lock()
-		defer be.ExitAndSend(context.Background(), lock.UnlockTimeout)
+		defer be.UnlockMuAndSend(context.Background(), lock.UnlockTimeout)
 		if protocol.Classify(err).Succeeded() {
 			refusal = nil
 		}

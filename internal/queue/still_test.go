@@ -14,9 +14,9 @@ import (
 // unusedClient is a client that is never used.
 var unusedClient = redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
 
-// newOfflineBackend returns a backend that sends nothing, and a ticket that is in the key's queue. It is called without
+// newOffqueueBackend returns a backend that sends nothing, and a ticket that is in the key's queue. It is called without
 // the mutex.
-func newOfflineBackend(t *testing.T, key string) (*Backend, *ticket) {
+func newOffqueueBackend(t *testing.T, key string) (*Backend, *ticket) {
 	table := new(lock.Table)
 	require.NoError(t, table.Init(nil))
 	table.Mu.DisableChecks()

@@ -86,7 +86,7 @@ func (e *events) Interrupted(err error, first bool) {
 		return
 	}
 	be.topology.suspect(be)
-	be.sentinel.Check()
+	be.sentinel.Ping()
 	if be.polls() {
 		if !first || protocol.Classify(err) == protocol.Final {
 			e.suspend()
@@ -122,7 +122,7 @@ func (e *events) OnMessage(channel, message string) {
 // OnIdle probes the slots that are due when nothing has arrived for a while. It is called without the mutex.
 func (e *events) OnIdle() {
 	e.s.backend.Mu.LockFirst()
-	defer e.s.backend.Exit()
+	defer e.s.backend.Mu.UnlockAndRun()
 	e.probeAll(time.Now())
 }
 
@@ -143,7 +143,7 @@ func (e *events) OnBusy(ps *redis.PubSub) {
 func (e *events) Opened(channel string) error {
 	be := e.s.backend
 	be.Mu.LockFirst()
-	defer be.Exit()
+	defer be.Mu.UnlockAndRun()
 	sl := e.slots[channel]
 	switch {
 	case sl == nil:
@@ -167,7 +167,7 @@ func (e *events) Opened(channel string) error {
 func (e *events) Left(channel string) {
 	be := e.s.backend
 	be.Mu.LockFirst()
-	defer be.Exit()
+	defer be.Mu.UnlockAndRun()
 	if sl := e.slots[channel]; sl != nil {
 		e.relocate(sl)
 	}
@@ -178,7 +178,7 @@ func (e *events) Left(channel string) {
 func (e *events) OnRedirect(err error) {
 	be := e.s.backend
 	be.Mu.LockFirst()
-	defer be.Exit()
+	defer be.Mu.UnlockAndRun()
 	var number uint16
 	if _, scanned := fmt.Sscanf(err.Error(), "MOVED %d ", &number); scanned != nil {
 		return
@@ -218,7 +218,7 @@ func (e *events) onGrantMessage(grants []protocol.Grant, err error) {
 		return
 	}
 	be.Mu.LockFirst()
-	defer be.Exit()
+	defer be.Mu.UnlockAndRun()
 	for _, g := range grants {
 		if !be.Closed() {
 			be.onGrant(g, source{by: byMessage, shard: e.s}, time.Now())
@@ -231,7 +231,7 @@ func (e *events) onGrantMessage(grants []protocol.Grant, err error) {
 func (e *events) onLimitMessage(channel, key string) {
 	be := e.s.backend
 	be.Mu.LockFirst()
-	defer be.Exit()
+	defer be.Mu.UnlockAndRun()
 	sl := e.slots[channel]
 	if sl == nil || be.Closed() {
 		return
@@ -247,7 +247,7 @@ func (e *events) onLimitMessage(channel, key string) {
 func (e *events) onLookMessage(channel, key string) {
 	be := e.s.backend
 	be.Mu.LockFirst()
-	defer be.Exit()
+	defer be.Mu.UnlockAndRun()
 	sl := e.slots[channel]
 	if sl == nil || be.Closed() {
 		return
@@ -270,7 +270,7 @@ func (be *Backend) refuseWaiters(sl *slot, err error) {
 // onKeyEvent handles a keyspace event. It is called without the mutex.
 func (e *events) onKeyEvent(channel string, frees bool) {
 	e.s.backend.Mu.LockFirst()
-	defer e.s.backend.Exit()
+	defer e.s.backend.Mu.UnlockAndRun()
 	e.RecordEvent()
 	if frees {
 		e.recheck(channel)

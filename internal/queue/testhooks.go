@@ -41,7 +41,7 @@ func (be *Backend) Slots() int {
 // ForgetContention drops the lines that are kept only because their keys were taken. It is called without the mutex.
 func (be *Backend) ForgetContention() {
 	be.Mu.Lock()
-	defer be.Exit()
+	defer be.Mu.UnlockAndRun()
 	be.allLines(func(ln *line) { be.dropIfIdle(ln, time.Now().Add(lock.ContentionMemory)) })
 }
 
@@ -80,6 +80,6 @@ func (be *Backend) IsRefreshingTopology() bool {
 // Recheck rechecks the queue of a key now. It is called without the mutex.
 func (be *Backend) Recheck(key string) {
 	be.Mu.Lock()
-	defer be.Exit()
+	defer be.Mu.UnlockAndRun()
 	be.recheck(be.slotOf(key).lines[key])
 }

@@ -296,7 +296,7 @@ func (be *Backend) retry(cand *candidate, at time.Time) {
 	}
 	time.AfterFunc(time.Until(at), func() {
 		be.Mu.Lock()
-		defer be.ExitAndSend(context.Background(), lock.UnlockTimeout)
+		defer be.UnlockMuAndSend(context.Background(), lock.UnlockTimeout)
 		switch {
 		case cand.State() != lock.Waiting:
 		case be.Stopping():

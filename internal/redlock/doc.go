@@ -17,5 +17,5 @@
 // # Failures
 //
 // A node that times out counts for neither side, and is cleaned up later. Features that need several steps to be
-// atomic, such as readers and permits, are rejected (check.go).
+// atomic, such as readers and permits, are rejected (validate.go).
 package redlock

@@ -76,7 +76,7 @@ func (e *events) OnBusy(conn *redis.PubSub) {
 // Opened handles the confirmation of a subscription.
 func (e *events) Opened(channel string) error {
 	e.node.backend.Mu.LockFirst()
-	defer e.node.backend.Exit()
+	defer e.node.backend.Mu.UnlockAndRun()
 	e.node.backend.onSubscribed(e, channel)
 	return nil
 }
@@ -84,7 +84,7 @@ func (e *events) Opened(channel string) error {
 // OnMessage handles an event of a key.
 func (e *events) OnMessage(channel, event string) {
 	e.node.backend.Mu.LockFirst()
-	defer e.node.backend.Exit()
+	defer e.node.backend.Mu.UnlockAndRun()
 	e.RecordEvent()
 	if keyspace.FreeingEvents[event] {
 		e.node.backend.onKeyFreed(e, channel)

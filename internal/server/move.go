@@ -34,9 +34,9 @@ func NewMoveDetector(b *base.Base, client redis.UniversalClient, onPoll func(mov
 	return MoveDetector{base: b, client: client, onPoll: onPoll, needsPoll: needsPoll}
 }
 
-// Check reads whether the client has closed connections since the last check, and calls f with the result and with the
-// mutex held. The statistics are read after Exit, because a wrapped client may run a user's code.
-func (d *MoveDetector) Check(f func(moved bool)) {
+// Detect reads whether the client has closed connections since the last check, and calls f with the result and with the
+// mutex held. The statistics are read after UnlockAndRun, because a wrapped client may run a user's code.
+func (d *MoveDetector) Detect(f func(moved bool)) {
 	if d.client == nil {
 		f(false)
 		return
@@ -47,7 +47,7 @@ func (d *MoveDetector) Check(f func(moved bool)) {
 			closed += pool.StaleConns
 		}
 		d.base.Mu.Lock()
-		defer d.base.Exit()
+		defer d.base.Mu.UnlockAndRun()
 		moved := closed != d.closed
 		d.closed = closed
 		f(moved)
@@ -60,7 +60,7 @@ func (d *MoveDetector) Poll() {
 		d.scheduled = true
 		d.base.Mu.After(movePollInterval, func() {
 			d.scheduled = false
-			d.Check(d.onPoll)
+			d.Detect(d.onPoll)
 		})
 	}
 }

@@ -42,7 +42,7 @@ type SentinelWatch struct {
 	base     *base.Base
 	lookUp   func(context.Context) error // makes the client ask its Sentinel for the master; nil: no checks
 	checking bool
-	recheck  bool // Check was called during a check
+	recheck  bool // Ping was called during a check
 }
 
 // Init prepares the watch of a client, which may be wrapped, and warns if its options or version make it slow to switch
@@ -82,9 +82,9 @@ func lookUpMaster(ctx context.Context, o *redis.Options) error {
 	return err
 }
 
-// Check tests in the background whether the client's Sentinel responds. It is called when the master has stalled or
+// Ping tests in the background whether the client's Sentinel responds. It is called when the master has stalled or
 // failed.
-func (w *SentinelWatch) Check() {
+func (w *SentinelWatch) Ping() {
 	if w.lookUp == nil || w.base.Closed() {
 		return
 	}
@@ -102,10 +102,10 @@ func (w *SentinelWatch) Check() {
 		case <-w.base.Quit.Done():
 		}
 		w.base.Mu.Lock()
-		defer w.base.Exit()
+		defer w.base.Mu.UnlockAndRun()
 		w.checking = false
 		if w.recheck {
-			w.Check()
+			w.Ping()
 		}
 	}()
 }

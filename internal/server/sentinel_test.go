@@ -29,8 +29,8 @@ func TestWatchDropsASilentSentinelButNoSlowOne(t *testing.T) {
 			}}
 			require.NoError(t, w.base.Init(slog.New(slog.DiscardHandler)))
 			w.base.Mu.Lock()
-			w.Check()
-			w.base.Exit()
+			w.Ping()
+			w.base.Mu.UnlockAndRun()
 			time.Sleep(6 * time.Second)
 			require.Equal(t, wantDropped, dropped.Load(), lookup)
 			time.Sleep(time.Hour) // for the lookups to end

@@ -86,7 +86,7 @@ func (set *ServerSet[S]) Join() error {
 		}
 	}
 	servers := slices.Clone(set.Servers) // servers that are added later do not subscribe
-	set.base.Exit()
+	set.base.Mu.UnlockAndRun()
 	ended := base.RunWithin(deadline, set.drain)
 
 	set.base.CancelQuit()

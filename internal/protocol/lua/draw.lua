@@ -11,7 +11,7 @@
 -- restarts. The token is a Lua number: tostring would round it, and Redis is slow to convert numbers that are passed as
 -- arguments.
 --
--- If KEYS[7] is the fence of plain clients, the tokens are above both fences, and both are raised: see queue/fleet.go.
+-- If KEYS[7] is the fence of plain clients, the tokens are above both fences, and both are raised: see queue/mixed_clients.go.
 
 local function draw(fence, time, lag, count)
   local now = time[1] * 1000000 + time[2]

@@ -30,7 +30,7 @@ func (be *Backend) Idle() bool {
 // ForgetContention drops the lines that are kept only because their keys were taken.
 func (be *Backend) ForgetContention() {
 	be.Mu.Lock()
-	defer be.Exit()
+	defer be.Mu.UnlockAndRun()
 	for _, ln := range be.lines {
 		be.dropIfIdle(ln, time.Now().Add(lock.ContentionMemory))
 	}

@@ -42,7 +42,7 @@ func (be *Backend) registerValue(l *lock.Lease) (b *ballot, err error) {
 // awaitValue checks the held lock that has the candidate's owner value. The candidate competes if that lock is lost,
 // and fails otherwise.
 func (be *Backend) awaitValue(cand *candidate) {
-	be.notifier.Check(be.byValue.Find(cand.Key, cand.Value), &notify.CheckWaiter{Done: func(err error) {
+	be.notifier.CheckOwnership(be.byValue.Find(cand.Key, cand.Value), &notify.CheckWaiter{Done: func(err error) {
 		if cand.State() != lock.Waiting {
 			return
 		}

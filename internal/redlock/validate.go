@@ -18,8 +18,8 @@ import (
 
 var errQuorumHasNoQueue = errs.Invalid("a quorum has no queue: readers and permits need a single server, a Sentinel or a cluster")
 
-// Check rejects a TTL that a quorum cannot keep, and options that need several steps to be atomic across nodes.
-func (be *Backend) Check(ttl time.Duration, o *lock.LockOptions) error {
+// Validate rejects a TTL that a quorum cannot keep, and options that need several steps to be atomic across nodes.
+func (be *Backend) Validate(ttl time.Duration, o *lock.LockOptions) error {
 	switch {
 	case ttl < minQuorumTTL:
 		return errs.Invalid("ttl is %v: want %v or more in a quorum, which deducts %v for clock drift", ttl, minQuorumTTL, quorumDrift)

@@ -42,7 +42,7 @@ func (nt *Notifier) checkIfDeaf() {
 }
 
 func (nt *Notifier) recheck(l *lock.Lease) {
-	nt.check(l)
+	nt.CheckOwnership(l, nil)
 	if nt.IsWatched(l.Key) {
 		nt.QueryWaiters(l)
 	}
@@ -83,11 +83,8 @@ func (nt *Notifier) runDueChecks() {
 	}
 }
 
-// check finds out whether a held lock still has its key.
-func (nt *Notifier) check(l *lock.Lease) { nt.Check(l, nil) }
-
-// Check finds out whether a held lock still has its key, and reports the outcome to waiter, if that is not nil.
-func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
+// CheckOwnership finds out whether a held lock still has its key, and reports the outcome to waiter, if that is not nil.
+func (nt *Notifier) CheckOwnership(l *lock.Lease, waiter *CheckWaiter) {
 	sent, value, member := time.Now(), l.Value, sharerMember(l)
 	majority := len(nt.senders)/2 + 1
 	answers, present, missing, retryable, loss := 0, 0, 0, false, any(nil)
@@ -137,7 +134,7 @@ func (nt *Notifier) Check(l *lock.Lease, waiter *CheckWaiter) {
 	}
 }
 
-// A CheckWaiter is a call that waits for the outcome of Check.
+// A CheckWaiter is a call that waits for the outcome of CheckOwnership.
 type CheckWaiter struct {
 	Done func(err error) // called once, with the mutex held; err says why the outcome is unknown
 

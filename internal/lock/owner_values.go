@@ -16,7 +16,7 @@ var errValueInUse = errs.Invalid("owner value is in use by another lock on this 
 func (l *Lease) RefuseDuplicateValue() error {
 	err := l.asRefusal(errValueInUse)
 	if l.Try {
-		l.setExtras().refusal = err // so that TryDo skips its work
+		l.ensureExtras().refusal = err // so that TryDo skips its work
 	}
 	return err
 }
@@ -63,7 +63,7 @@ func (table *Table) UnlockValue(ctx context.Context, key, value string) error {
 			lease.InRedis().WaiveMinHold()
 		}
 	}
-	table.Exit()
+	table.Mu.UnlockAndRun()
 	err := errs.ErrNotHeld
 	for _, l := range locks {
 		err = l.Relinquish(ctx) // the last lock releases the key
@@ -90,7 +90,7 @@ func (l *Lock) RevealValue() string {
 		return ""
 	}
 	l.table.Mu.LockAsHolder()
-	defer l.table.Exit()
+	defer l.table.Mu.UnlockAndRun()
 	if l.reuse&valuePassedOn != 0 {
 		return fmt.Sprint(l.Value, "+", l.Token) // a dummy value, as the next holder may be using the real one
 	}
