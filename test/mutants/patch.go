@@ -110,7 +110,6 @@ func parse(name, text string) (*mutant, error) {
 			m.limit, err = time.ParseDuration(value)
 		case "race":
 			m.race, err = strconv.ParseBool(value)
-		case "chaos": // a remark for people: the fault amid which a chaos run notices the mutant too
 		default:
 			if line != "" && !strings.HasPrefix(line, "diff ") && !strings.HasPrefix(line, "index ") {
 				err = fmt.Errorf("header %q", line)
