@@ -34,6 +34,9 @@ func (f Failure) Settled() bool { return f <= Final || f == ClientClosed }
 // Refused reports whether Redis answered without running the request, which may succeed later or elsewhere.
 func (f Failure) Refused() bool { return NoScript <= f && f <= Unready }
 
+// Answered reports whether Redis has replied to the request itself, and so has received it.
+func (f Failure) Answered() bool { return f < Unsent }
+
 // MayHaveRun reports whether Redis may have executed a failed request, at least in part: a script stops where it fails.
 func (f Failure) MayHaveRun() bool { return f == Empty || f == Final || f == Unanswered }
 
@@ -63,8 +66,10 @@ func Classify(err error) Failure {
 	var answer redis.Error
 	if !errors.As(err, &answer) {
 		var dial *net.OpError
-		if errors.As(err, &dial) && dial.Op == "dial" ||
-			errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted) {
+		if errors.As(err, &dial) && dial.Op == "dial" {
+			return Unsent
+		}
+		if errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted) {
 			return Unsent
 		}
 		if dial == nil && strings.Contains(err.Error(), unhealthyTopology) {
