@@ -72,7 +72,7 @@ func New(table *lock.Table, backend Backend, sources []Source) *Notifier {
 	for i, s := range sources {
 		nt.senders = append(nt.senders, s.Calls)
 		if s.SingleServer { // in a cluster, every node forwards notices
-			nt.moves[i] = server.NewMoveDetector(&nt.Base, s.Client, func(moved bool) { nt.notices.listeners[i].probeIfDue(moved) })
+			nt.moves[i].Init(&nt.Base, s.Client, func(moved bool) { nt.notices.listeners[i].probeIfDue(moved) })
 		}
 	}
 	nt.Inspector.Init(&table.Base, nt.Opts.Owner, nt.senders)

@@ -99,7 +99,8 @@ func (s *Server[R]) hasRoom(blocks bool, now time.Time) bool {
 	all, stalled := 0, 0
 	for _, b := range s.inFlight {
 		if b.blocks == blocks {
-			if all++; s.isStalled(b, now) {
+			all++
+			if s.isStalled(b, now) {
 				stalled++
 			}
 		}

@@ -81,7 +81,7 @@ func (d *Dispatcher) Suspend() { d.phase = max(d.phase, phaseSuspended) }
 // Close stops all sending, except by Server.Drain.
 func (d *Dispatcher) Close() { d.phase = max(d.phase, phaseClosed) }
 
-func (d *Dispatcher) isClosed() bool { return d.phase >= phaseClosed }
+func (d *Dispatcher) isClosed() bool { return d.phase == phaseClosed || d.phase == phaseDrained }
 
 // MarkDrained records, after Close, that the remaining requests have been sent.
 func (d *Dispatcher) MarkDrained() { d.phase = phaseDrained }

@@ -28,7 +28,7 @@ func (s *Server[R]) flush(b *Batch[R]) {
 func (s *Server[R]) Drain() bool {
 	for round, pauses := 0, 0; ; round++ {
 		s.dispatcher.mu.LockFirst()
-		s.resendPostponed(time.Now())
+		s.resendPostponed()
 		b := s.Take() // also nil if all requests wait for batches in flight
 		s.dispatcher.mu.UnlockAndRun()
 		if b == nil {
@@ -36,7 +36,7 @@ func (s *Server[R]) Drain() bool {
 		}
 		stale := s.sendAll(b, new(wire))
 		s.dispatcher.mu.LockFirst()
-		failed := s.Backlog()+s.postponed.length > 0
+		failed := s.HasUnsent()
 		s.dispatcher.mu.Unlock()
 		if failed && !stale {
 			time.Sleep(Backoff(pauses))
@@ -51,10 +51,11 @@ func (s *Server[R]) sendAll(b *Batch[R], w *wire) (stale bool) {
 	for b != nil {
 		s.exchange(b, w)
 		stale = b.StaleConn
-		var more bool
-		if b, more = s.complete(b); more {
-			b = s.yieldAndTake()
+		next, soon := s.complete(b)
+		if soon {
+			next = s.yieldAndTake()
 		}
+		b = next
 	}
 	return stale
 }
@@ -74,7 +75,7 @@ func (s *Server[R]) park() *Batch[R] {
 		if !ok || b != nil {
 			return b
 		}
-		if b = s.yieldAndTake(); b != nil {
+		if b := s.yieldAndTake(); b != nil {
 			return b
 		}
 	}
@@ -132,14 +133,8 @@ func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 	return nil, true
 }
 
-func (s *Server[R]) scheduleWatch(d time.Duration) {
-	s.watchScheduled = true
-	s.dispatcher.mu.AfterFirst(d, s.watchBatches)
-}
-
 // watchBatches asks the User to hedge stalled batches. It reschedules itself as long as batches are in flight.
 func (s *Server[R]) watchBatches() {
-	s.watchScheduled = false
 	if s.dispatcher.isClosed() {
 		return
 	}
@@ -155,7 +150,8 @@ func (s *Server[R]) watchBatches() {
 		}
 		if !now.Before(at) {
 			b.hedgeAt = s.hedge(b, now)
-			if b.hedged = b.hedgeAt.IsZero(); b.hedged {
+			b.hedged = b.hedgeAt.IsZero()
+			if b.hedged {
 				continue
 			}
 			at = b.hedgeAt
@@ -165,7 +161,7 @@ func (s *Server[R]) watchBatches() {
 		}
 	}
 	if !next.IsZero() { // Take does not move the timer, and a new batch may be due after StallAfter
-		s.scheduleWatch(min(max(next.Sub(now), time.Millisecond), StallAfter))
+		s.watchTimer.Reset(min(max(next.Sub(now), time.Millisecond), StallAfter))
 	}
 }
 
@@ -190,7 +186,8 @@ func (s *Server[R]) Take() *Batch[R] {
 	if blocking {
 		s.Touch() // the other kind of batch may be due too
 	}
-	if b.Requests = s.nextRequests(b.one[:0]); len(b.Requests) == 0 {
+	b.Requests = s.nextRequests(b.one[:0])
+	if len(b.Requests) == 0 {
 		return nil
 	}
 	s.spare = nil
@@ -201,49 +198,72 @@ func (s *Server[R]) Take() *Batch[R] {
 	b.Number = s.dispatcher.batches
 	s.user.Pack(b)
 	b.setStamp()
-	if !s.watchScheduled {
-		s.scheduleWatch(StallAfter)
-	}
+	s.watchTimer.Arm(StallAfter)
 	return b
 }
 
 // nextRequests removes and returns the next pending requests. It reuses the given slice if that is large enough.
 func (s *Server[R]) nextRequests(requests []R) []R {
-	limit := MaxBatch
-	switch {
-	case s.dispatcher.isClosed() && s.failures > 0:
-		limit = s.pending.length // one batch, so that Close waits for a failing server only once
-	case !s.dispatcher.isClosed():
-		limit = s.dispatcher.limits.Batch
-	}
+	limit := s.batchLimit()
 	if n := min(s.priority.length, maxPriorityBatch) + min(s.pending.length, limit); n > cap(requests) {
 		requests = make([]R, 0, n)
 	}
-	separate := s.dispatcher.limits.Blocking
-	hasRoom := func(blocks bool) bool { return !separate || s.dispatcher.isClosed() || s.hasRoom(blocks, time.Now()) }
-	for room := hasRoom(false); room && s.priority.length > 0 && len(requests) < maxPriorityBatch; {
+	if s.mayTake(false) {
+		requests = s.appendPriority(requests)
+	}
+	// Priority requests get their own batch under a backlog, but never twice in a row, so that others do not starve.
+	backlog := s.pending.length > maxSharedBacklog && !s.dispatcher.isClosed()
+	s.lastWasPriorityOnly = backlog && len(requests) > 0 && !s.lastWasPriorityOnly
+	switch {
+	case s.lastWasPriorityOnly:
+	case s.dispatcher.limits.Blocking && len(requests) > 0: // the WAIT of ordinary requests would delay their replies
+	case s.mayTake(true):
+		requests = s.appendOrdinary(requests, len(requests)+limit)
+		s.urgent = s.urgent && s.Backlog() > 0
+	}
+	return requests
+}
+
+// batchLimit returns how many ordinary requests the next batch may have.
+func (s *Server[R]) batchLimit() int {
+	switch {
+	case !s.dispatcher.isClosed():
+		return s.dispatcher.limits.Batch
+	case s.failures > 0:
+		return s.pending.length // one batch, so that Close waits for a failing server only once
+	}
+	return MaxBatch
+}
+
+// mayTake reports whether there is room for a blocking batch, or for another. Where no batch blocks, mayStart has found
+// that out already, and Close waits for no room.
+func (s *Server[R]) mayTake(blocks bool) bool {
+	return !s.dispatcher.limits.Blocking || s.dispatcher.isClosed() || s.hasRoom(blocks, time.Now())
+}
+
+func (s *Server[R]) appendPriority(requests []R) []R {
+	for s.priority.length > 0 && len(requests) < maxPriorityBatch {
 		if r := s.priority.pop(); !s.user.IsRedundant(r) {
 			requests = append(requests, r)
 		}
 	}
-	// Priority requests get their own batch under a backlog, but never twice in a row, so that others do not starve.
-	s.lastWasPriorityOnly = !s.lastWasPriorityOnly && len(requests) > 0 && s.pending.length > maxSharedBacklog && !s.dispatcher.isClosed()
-	if s.lastWasPriorityOnly || separate && len(requests) > 0 || !hasRoom(true) {
-		return requests
-	}
-	limit += len(requests)
+	return requests
+}
+
+func (s *Server[R]) appendOrdinary(requests []R, limit int) []R {
 	for s.pending.length > 0 && len(requests) < limit {
 		r := s.pending.pop()
 		if s.user.IsRedundant(r) {
 			continue
 		}
+		// Batches travel over different connections, so Redis may run this one before an earlier one. A request whose
+		// order matters (G2) therefore waits for the earlier batch's reply.
 		if b := s.user.MustFollow(r, s.inFlight); b != nil {
 			b.followers = append(b.followers, r)
 		} else {
 			requests = append(requests, r)
 		}
 	}
-	s.urgent = s.urgent && s.Backlog() > 0
 	return requests
 }
 

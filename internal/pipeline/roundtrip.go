@@ -45,7 +45,8 @@ func (r *RoundTrip) observe(took, connecting time.Duration, now time.Time) {
 	r.shortest.add(rtt)
 	r.recent += (took - r.recent) / 8
 	r.sum += rtt
-	if r.replies++; r.replies%meanSamples == 0 {
+	r.replies++
+	if r.replies%meanSamples == 0 {
 		r.lowestMean.add(r.sum / meanSamples)
 		r.sum = 0
 	}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/base"
 )
 
 // A User encodes the requests to a server and handles their replies. All its methods are called with the mutex held.
@@ -47,11 +49,10 @@ type Server[R Request[R]] struct {
 	client redis.UniversalClient // follows redirections
 	node   redis.UniversalClient // connects to this server without following redirections; nil if the server is unknown
 
-	pending   list[R]   // ordinary requests to be sent
-	priority  list[R]   // requests to be sent first: see Request.GoesFirst
-	urgent    bool      // a pending request is urgent: see Request.IsUrgent
-	postponed list[R]   // refused by the server, to be retried after a while
-	resendAt  time.Time // when the next postponed request is resent; zero: there is none
+	pending   list[R] // ordinary requests to be sent
+	priority  list[R] // requests to be sent first: see Request.GoesFirst
+	urgent    bool    // a pending request is urgent: see Request.IsUrgent
+	postponed list[R] // refused by the server, to be retried after a while
 	inFlight  []*Batch[R]
 	spare     *Batch[R] // an empty batch for the next Take, or nil
 
@@ -67,17 +68,22 @@ type Server[R Request[R]] struct {
 	work   chan *Batch[R] // at most one item per parked goroutine; nil means call yieldAndTake; closed by Close
 	waking bool           // a goroutine is about to take a batch in yieldAndTake
 
-	failures       int       // consecutive failed batches
-	resumeAt       time.Time // the end of the backoff after failures
-	unlockHookSet  bool      // releasing the mutex with UnlockAndRun will call BeforeUnlock
-	touchScheduled bool      // a timer will call BeforeUnlock
-	watchScheduled bool      // a timer will call watchBatches
+	failures      int       // consecutive failed batches
+	resumeAt      time.Time // the end of the backoff after failures
+	unlockHookSet bool      // releasing the mutex with UnlockAndRun will call BeforeUnlock
+
+	touchTimer  base.Timer // runs touchAgain
+	watchTimer  base.Timer // runs watchBatches
+	resendTimer base.Timer // runs resendPostponed
 }
 
 // Init prepares the server. client follows cluster redirections. node connects to this server alone, or is nil.
 func (s *Server[R]) Init(dispatcher *Dispatcher, user User[R], client, node redis.UniversalClient) {
 	s.dispatcher, s.user, s.client, s.node = dispatcher, user, client, node
 	s.work = make(chan *Batch[R], maxInFlight)
+	s.touchTimer.InitFirst(dispatcher.mu, s.touchAgain)
+	s.watchTimer.InitFirst(dispatcher.mu, s.watchBatches)
+	s.resendTimer.InitFirst(dispatcher.mu, s.resendPostponed)
 	s.poolLimit = minInFlight
 	if c, ok := node.(interface{ Options() *redis.Options }); ok {
 		s.poolLimit = poolInFlightLimit(c.Options(), pipelinePoolSize(node, c.Options()))
@@ -187,7 +193,10 @@ func (s *Server[R]) Touch() {
 // first, so that goroutines about to submit can join the batch. Concurrent callers thus make fewer and larger batches.
 func (s *Server[R]) BeforeUnlock() {
 	s.unlockHookSet = false
-	if s.waking && !s.urgent || !s.mayStart() {
+	if s.waking && !s.urgent { // the goroutine that is waking takes the new requests too
+		return
+	}
+	if !s.mayStart() {
 		return
 	}
 	yieldFirst := len(s.inFlight) > 0 && !s.urgent
@@ -213,11 +222,11 @@ func (s *Server[R]) mayStart() bool {
 	if len(s.inFlight) >= s.dispatcher.limits.minInFlight() || !s.resumeAt.IsZero() {
 		now := time.Now()
 		if wait := s.resumeAt.Sub(now); wait > 0 {
-			s.scheduleTouch(wait)
+			s.touchTimer.Arm(wait)
 			return false
 		}
-		if !(s.priority.length > 0 && s.hasRoom(false, now) || s.pending.length > 0 && s.hasRoom(s.dispatcher.limits.Blocking, now)) {
-			s.scheduleTouch(StallAfter)
+		if !s.hasRoomForBacklog(now) {
+			s.touchTimer.Arm(StallAfter) // a batch in flight counts as stalled by then, and makes room
 			return false
 		}
 	}
@@ -225,19 +234,20 @@ func (s *Server[R]) mayStart() bool {
 	return true
 }
 
-// scheduleTouch schedules a call of BeforeUnlock after d, unless one is already scheduled.
-func (s *Server[R]) scheduleTouch(d time.Duration) {
-	if s.touchScheduled {
-		return
+// hasRoomForBacklog reports whether a batch may be sent for some of the pending requests.
+func (s *Server[R]) hasRoomForBacklog(now time.Time) bool {
+	if s.priority.length > 0 && s.hasRoom(false, now) {
+		return true
 	}
-	s.touchScheduled = true
-	s.dispatcher.mu.AfterFirst(d, func() {
-		s.touchScheduled = false
-		if now := time.Now(); s.IsUnhealthy(now) {
-			s.dropObsolete(now)
-		}
-		s.Touch()
-	})
+	return s.pending.length > 0 && s.hasRoom(s.dispatcher.limits.Blocking, now)
+}
+
+// touchAgain tries again to send the requests that had to wait.
+func (s *Server[R]) touchAgain() {
+	if now := time.Now(); s.IsUnhealthy(now) {
+		s.dropObsolete(now)
+	}
+	s.Touch()
 }
 
 // dropObsolete drops the pending requests that are no longer needed. So an outage costs memory only for the callers that
@@ -262,26 +272,13 @@ func (s *Server[R]) dropObsolete(now time.Time) {
 func (s *Server[R]) Postpone(r R, until, now time.Time) {
 	r.ListEntry().resumeAt = until
 	s.postponed.push(r)
-	s.scheduleResend(until, now)
-}
-
-// scheduleResend schedules a call of resendPostponed for no later than the given time.
-func (s *Server[R]) scheduleResend(at, now time.Time) {
-	if !s.resendAt.IsZero() && !at.Before(s.resendAt) {
-		return
-	}
-	s.resendAt = at
-	s.dispatcher.mu.AfterFirst(at.Sub(now), func() {
-		if s.resendAt.Equal(at) { // otherwise another timer has replaced this one
-			s.resendPostponed(time.Now())
-		}
-	})
+	s.resendTimer.ArmBy(until, now)
 }
 
 // resendPostponed submits the postponed requests that are due, and drops obsolete ones.
-func (s *Server[R]) resendPostponed(now time.Time) {
-	s.resendAt = time.Time{}
-	var next time.Time
+func (s *Server[R]) resendPostponed() {
+	s.resendTimer.Stop()
+	now := time.Now()
 	soon := now.Add(time.Duration(s.postponed.length) * time.Microsecond) // avoids scanning a long list once per request
 	for range s.postponed.length {
 		r := s.postponed.pop()
@@ -290,15 +287,10 @@ func (s *Server[R]) resendPostponed(now time.Time) {
 		case s.user.IsObsolete(r, now):
 		case soon.Before(at) && !s.dispatcher.isClosed():
 			s.postponed.push(r)
-			if next.IsZero() || at.Before(next) {
-				next = at
-			}
+			s.resendTimer.ArmBy(at, now)
 		default:
 			s.user.Submit(r)
 		}
-	}
-	if !next.IsZero() {
-		s.scheduleResend(next, now)
 	}
 }
 

@@ -62,7 +62,7 @@ const maxScoutLinks = 8
 // youngest wait, and the new one.
 func (c DeadlockProbe) With(link Link) DeadlockProbe {
 	links := slices.Clip(c.Links)
-	if len(links) > 0 && c.Round()&Scout != 0 && (len(links) >= maxScoutLinks || c.Round()&Truncated != 0) {
+	if c.isFullScout() {
 		links = []Link{links[0]}
 		links[0].Holder.Since |= int64(Truncated)
 		if youngest := c.Youngest(); youngest.Waiter != links[0].Waiter {
@@ -73,6 +73,14 @@ func (c DeadlockProbe) With(link Link) DeadlockProbe {
 	return c
 }
 
+// isFullScout reports whether the probe is of a Scout round, and has too many links or has dropped some already.
+func (c DeadlockProbe) isFullScout() bool {
+	if len(c.Links) == 0 || c.Round()&Scout == 0 {
+		return false
+	}
+	return len(c.Links) >= maxScoutLinks || c.Round()&Truncated != 0
+}
+
 // Youngest returns the link whose wait began last.
 func (c DeadlockProbe) Youngest() Link {
 	return slices.MaxFunc(c.Links, func(a, b Link) int { return a.Waiter.Compare(b.Waiter) })
@@ -80,7 +88,7 @@ func (c DeadlockProbe) Youngest() Link {
 
 // MatchesFirstRound reports whether a probe is in its first round, or has so far found the same links as in the first.
 func (c DeadlockProbe) MatchesFirstRound() bool {
-	return c.Before == nil || len(c.Links) <= len(c.Before) && slices.Equal(c.Before[:len(c.Links)], c.Digest())
+	return c.Before == nil || (len(c.Links) <= len(c.Before) && slices.Equal(c.Before[:len(c.Links)], c.Digest()))
 }
 
 // Name returns an identifier that all copies and branches of a round share. Unnumbered rounds may have the same name.

@@ -148,7 +148,8 @@ type Raise struct {
 }
 
 func (c Raise) Append(args []any, loaded *Loaded) []any {
-	if args = raiseScript.appendCall(args, loaded); c.Other != nil {
+	args = raiseScript.appendCall(args, loaded)
+	if c.Other != nil {
 		return append(args, 2, c.Fence, c.Other, "")
 	}
 	return append(args, 1, c.Fence, "")

@@ -3,6 +3,7 @@ package protocol
 import (
 	"errors"
 	"net"
+	"slices"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -79,7 +80,8 @@ func Classify(err error) Failure {
 	}
 	f := classifyReply(answer)
 	inSetup := errors.As(err, new(*setupError)) || strings.Contains(err.Error(), noMasterNamed)
-	if inSetup && (!f.Refused() || f == NoScript || f == Redirected) {
+	aboutServer := f == Recovering || f == Replica || f == Unready
+	if inSetup && !aboutServer {
 		return Unsent // the error is about the connection, not the request
 	}
 	return f
@@ -142,9 +144,12 @@ var uncodedErrors = []struct {
 // MayBeProxyError reports whether a Final error may be a transient error of a proxy: it is not about permissions, types
 // or slots, and no script raised it.
 func MayBeProxyError(err error) bool {
+	if Classify(err) != Final || IsDenied(err) || errors.Is(err, ErrKeyRewritten) {
+		return false
+	}
 	code, _ := ParseErrorReply(err)
-	return Classify(err) == Final && !IsDenied(err) && !errors.Is(err, ErrKeyRewritten) && code != "WRONGTYPE" && code != "NOTATOMIC" && code != "CROSSSLOT" &&
-		!strings.Contains(err.Error(), "user_script") && !strings.Contains(err.Error(), "script: ")
+	byScript := strings.Contains(err.Error(), "user_script") || strings.Contains(err.Error(), "script: ")
+	return !byScript && !slices.Contains([]string{"WRONGTYPE", "NOTATOMIC", "CROSSSLOT"}, code)
 }
 
 // errorCode returns the first word of a Redis error, which identifies it, and the whole text. It strips the prefix that

@@ -73,9 +73,10 @@ type Contention struct {
 // DecodeContention reads the reply of ring.lua.
 func DecodeContention(v any) (r Contention) {
 	reply, _ := v.([]any)
-	if r.Listed = len(reply) >= 4; !r.Listed {
+	if len(reply) < 4 {
 		return r
 	}
+	r.Listed = true
 	r.SharersLeft, _ = AsInt(reply[0])
 	others, _ := reply[3].([]any)
 	for _, other := range others {
@@ -157,7 +158,8 @@ func FindHolder(v any, id string) (value string, share *mode.Sharing) {
 		return "", nil
 	}
 	var s LockState
-	if s.Holder, _ = reply[0].(string); ownvalue.ID(s.Holder) == id {
+	s.Holder, _ = reply[0].(string)
+	if ownvalue.ID(s.Holder) == id {
 		return s.Holder, nil
 	}
 	sharers, _ := reply[1].([]any)

@@ -38,7 +38,8 @@ type AcquireReply struct {
 
 // Unfinished reports whether the script stopped scanning a long queue before it found the next holder.
 func (r AcquireReply) Unfinished() bool {
-	return !r.Held && !r.Behind && r.Limit == 0 && r.Remaining == 0 && r.Holder == ""
+	describesHolder := !r.Held && !r.Behind && r.Limit == 0
+	return describesHolder && r.Remaining == 0 && r.Holder == ""
 }
 
 // DecodeAcquire reads the reply of acquire.lua.
@@ -52,7 +53,8 @@ func DecodeAcquire(v any) (r AcquireReply, err error) {
 	f := fields(v, &err)
 	kind := f.int(0)
 	if kind == 3 {
-		if r.Limit = f.int(1); r.Limit < 1 {
+		r.Limit = f.int(1)
+		if r.Limit < 1 {
 			f.fail(1)
 		}
 		return r, err
@@ -297,11 +299,11 @@ func DecodeShares(message string) ([]Grant, error) {
 	rest := message
 	for i, n := range []*int64{&token, &seconds, &micros, &length} {
 		field, after, _ := strings.Cut(rest, " ")
-		var err error
-		if *n, err = strconv.ParseInt(field, 10, 64); err != nil || *n < 0 {
+		number, err := strconv.ParseInt(field, 10, 64)
+		if err != nil || number < 0 {
 			return nil, fmt.Errorf("share message: field %d is not a number", i+1)
 		}
-		rest = after
+		*n, rest = number, after
 	}
 	server, ok := clockTime(seconds, micros)
 	if !ok || length > int64(len(rest)) {
@@ -361,8 +363,10 @@ func (r replyReader) int(i int) int64 {
 // IsComplete reports whether a complete reply has arrived. The client turns a truncated array into a nil slice, and
 // a truncated string into an empty one, which no script replies.
 func IsComplete(v any) bool {
-	values, isArray := v.([]any)
-	return v != nil && v != "" && (!isArray || values != nil)
+	if values, isArray := v.([]any); isArray {
+		return values != nil
+	}
+	return v != nil && v != ""
 }
 
 // AsInt converts a reply to an integer, from any of the forms that RESP2 and RESP3 use.
@@ -412,7 +416,8 @@ func (r replyReader) time(i int) time.Duration {
 }
 
 func clockTime(seconds, micros int64) (time.Duration, bool) {
-	if seconds < 0 || seconds > math.MaxInt64/int64(time.Second)-1 || micros < 0 || micros >= 1e6 {
+	fitsDuration := 0 <= seconds && seconds < math.MaxInt64/int64(time.Second)
+	if !fitsDuration || micros < 0 || micros >= 1e6 {
 		return 0, false
 	}
 	return time.Duration(seconds)*time.Second + time.Duration(micros)*time.Microsecond, true

@@ -46,7 +46,8 @@ func (s LockState) IsShared() bool {
 	kind, rest, _ := strings.Cut(s.Holder, ".")
 	token, _, found := strings.Cut(rest, ".")
 	_, err := strconv.ParseInt(token, 10, 64)
-	return found && err == nil && (kind == "S" || kind == "P")
+	hasToken := found && err == nil
+	return hasToken && (kind == "S" || kind == "P")
 }
 
 // HasPermits reports whether the sharers are holders of permits rather than readers.

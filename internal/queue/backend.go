@@ -44,7 +44,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	}
 	be.Mu.AddCheck(be.checkInvariants)
 	be.calls = calls.NewSender(be.Base, client, be.suspectFailover)
-	be.moves = server.NewMoveDetector(be.Base, client, be.probeMovedSlots)
+	be.moves.Init(be.Base, client, be.probeMovedSlots)
 	be.hasUser = server.HasUser(client)
 	be.clientKind.sentinel, be.clientKind.twoFences = server.UsesSentinel(client)
 	be.sentinel.Init(&table.Base, client)

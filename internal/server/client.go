@@ -26,7 +26,7 @@ func IsNil(client redis.UniversalClient) bool {
 }
 
 func isNil(client redis.UniversalClient) bool {
-	return client == nil || reflect.ValueOf(client).Kind() == reflect.Pointer && reflect.ValueOf(client).IsNil()
+	return client == nil || (reflect.ValueOf(client).Kind() == reflect.Pointer && reflect.ValueOf(client).IsNil())
 }
 
 // IsRing reports whether client is a redis.Ring, even if wrapped in another type. It looks for a method that only a Ring
@@ -53,8 +53,15 @@ func IsRing(client redis.UniversalClient) (yes bool) {
 func unwrapAll(client redis.UniversalClient) iter.Seq[redis.UniversalClient] {
 	return func(yield func(redis.UniversalClient) bool) {
 		const deepest = 16 // bounds the loop, as a wrapper may embed itself
-		for depth, more := 0, true; more && depth < deepest && yield(client) && !isNil(client); depth++ {
-			client, more = embeddedClient(client)
+		for range deepest {
+			if !yield(client) || isNil(client) {
+				return
+			}
+			inner, found := embeddedClient(client)
+			if !found {
+				return
+			}
+			client = inner
 		}
 	}
 }
@@ -72,7 +79,7 @@ func embeddedClient(client redis.UniversalClient) (redis.UniversalClient, bool) 
 			continue
 		}
 		if inner, err := v.FieldByIndexErr(field.Index); err == nil {
-			if inner = exposePointer(inner); inner.CanInterface() {
+			if inner := exposePointer(inner); inner.CanInterface() {
 				c, ok := inner.Interface().(redis.UniversalClient)
 				return c, ok || embeds
 			}
@@ -123,7 +130,8 @@ func UsesSentinel(client redis.UniversalClient) (follows, asCluster bool) {
 // HasUser reports whether a client may log in as another user than the default one.
 func HasUser(client redis.UniversalClient) bool {
 	o, _ := unwrappedOptions(client)
-	return o.Username != "" || o.CredentialsProvider != nil || o.CredentialsProviderContext != nil || o.StreamingCredentialsProvider != nil
+	hasProvider := o.CredentialsProvider != nil || o.CredentialsProviderContext != nil || o.StreamingCredentialsProvider != nil
+	return o.Username != "" || hasProvider
 }
 
 // AsCluster returns the cluster client that client is or embeds, or nil.

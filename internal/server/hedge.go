@@ -14,7 +14,7 @@ type Hedge struct {
 // counts, or else the last failure.
 func (h *Hedge) RecordOutcome(failed bool) bool {
 	h.Copies--
-	if h.Answered || failed && h.Copies > 0 {
+	if h.Answered || (failed && h.Copies > 0) {
 		return false
 	}
 	h.Answered = true

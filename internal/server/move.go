@@ -21,17 +21,17 @@ const movePollInterval = 200 * time.Millisecond
 type MoveDetector struct {
 	base      *base.Base
 	client    redis.UniversalClient
-	onPoll    func(moved bool)
-	needsPoll bool   // the client may follow Sentinel, and so move although no request has failed
-	scheduled bool   // a poll is scheduled
-	closed    uint32 // how many connections the client had closed at the last check
+	needsPoll bool       // the client may follow Sentinel, and so move although no request has failed
+	timer     base.Timer // runs the next poll
+	closed    uint32     // how many connections the client had closed at the last check
 }
 
-// NewMoveDetector returns the detector for a client. It is called without the mutex.
-func NewMoveDetector(b *base.Base, client redis.UniversalClient, onPoll func(moved bool)) MoveDetector {
+// Init prepares the detector for a client. It is called without the mutex.
+func (d *MoveDetector) Init(b *base.Base, client redis.UniversalClient, onPoll func(moved bool)) {
 	o, cluster := pipeline.OptionsOf(client)
-	needsPoll := o == nil || o.Addr == protocol.SentinelAddr || cluster != nil && cluster.ClusterSlots != nil
-	return MoveDetector{base: b, client: client, onPoll: onPoll, needsPoll: needsPoll}
+	choosesMasters := cluster != nil && cluster.ClusterSlots != nil // as Sentinel's cluster client does
+	d.base, d.client, d.needsPoll = b, client, o == nil || o.Addr == protocol.SentinelAddr || choosesMasters
+	d.timer.Init(&b.Mu, func() { d.Detect(onPoll) })
 }
 
 // Detect reads whether the client has closed connections since the last check, and calls f with the result and with the
@@ -54,13 +54,9 @@ func (d *MoveDetector) Detect(f func(moved bool)) {
 	})
 }
 
-// Poll calls Check with onPoll after a short delay, unless a poll is scheduled or the client does not follow Sentinel.
+// Poll calls Detect with onPoll after a short delay, unless a poll is scheduled or the client does not follow Sentinel.
 func (d *MoveDetector) Poll() {
-	if d.needsPoll && !d.scheduled {
-		d.scheduled = true
-		d.base.Mu.After(movePollInterval, func() {
-			d.scheduled = false
-			d.Detect(d.onPoll)
-		})
+	if d.needsPoll {
+		d.timer.Arm(movePollInterval)
 	}
 }

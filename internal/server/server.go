@@ -77,7 +77,8 @@ func (s *Server[R]) ReadClock(sent, received time.Time, server time.Duration) (c
 	if sent.Before(s.ClockSince) {
 		return false
 	}
-	if contradicts = s.Clock.Contradicts(sent, received, server); contradicts {
+	contradicts = s.Clock.Contradicts(sent, received, server)
+	if contradicts {
 		s.ForgetClock() // another server answers now, or its clock was set
 	}
 	s.Clock.Observe(sent, received, server)
