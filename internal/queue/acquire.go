@@ -76,17 +76,19 @@ func (o *op) pendingJoinAhead() *ticket {
 	return nil
 }
 
-// shouldRetry reports whether a caller still waits for the request and should not get the error yet. A waiter that is in
-// the queue waits for Redis to come back.
+// shouldRetry reports whether a caller still waits for the request and should not get the error yet.
 func (acquireRetries) shouldRetry(_ *Backend, o *op, _ error, now time.Time) bool {
 	t := o.ticket
-	return t.State() == lock.Waiting &&
-		(t.waits() || o.Attempts < server.MaxAttempts || o.hasCopiesInFlight() || shouldAwaitFailover(t.Lease, o.Failure, now))
+	return t.State() == lock.Waiting && (o.isRetriedFor(t) || shouldAwaitFailover(t.Lease, o.Failure, now))
 }
 
-// hasCopiesInFlight reports whether a request that has failed without a reply has other copies in flight. It is then
-// resent anyway, as the copies may hang for ever, and would hold back all later callers for the key.
-func (o *op) hasCopiesInFlight() bool { return o.Hedge != nil && !o.Failure.Refused() }
+// isRetriedFor reports whether a failed acquire is resent for the waiter t, whatever the error. A waiter that is in the
+// queue waits for Redis to come back. Other copies of the request are no reason to stop: they may hang for ever, and
+// would hold back all later callers for the key.
+func (o *op) isRetriedFor(t *ticket) bool {
+	hasCopiesInFlight := o.Hedge != nil && !o.Failure.Refused()
+	return t.waits() || o.Attempts < server.MaxAttempts || hasCopiesInFlight
+}
 
 func (*claims) complete(be *Backend, o *op, s *shard, err error, now time.Time) {
 	o.markAnswered()
@@ -109,7 +111,9 @@ func (o *op) markAnswered() {
 // afterAcquire does the work that had to wait for the reply to an acquire.
 func (be *Backend) afterAcquire(o *op, now time.Time) {
 	t, ln := o.ticket, o.ticket.line
-	be.undoFormerValue(t, o.sentAs)
+	if t.isFormerAlias(o.sentAs) {
+		be.undoAlias(t, o.sentAs)
+	}
 	if t.State() == lock.Leaving && t.status.Idle() {
 		be.cleanUp(t)
 	}
@@ -153,9 +157,10 @@ func (be *Backend) onClaimReply(o *op, s *shard, err error, now time.Time) {
 	be.acquireFailed(o, err)
 }
 
-// onAcquireReply handles the reply of acquire.lua.
+// onAcquireReply handles the reply of acquire.lua. The ticket may be in any state: while the request was in flight, a grant
+// may have made the waiter the holder, and the caller may have left or unlocked.
 func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
-	t, ln := o.ticket, o.ticket.line
+	t := o.ticket
 	var r protocol.AcquireReply
 	if err == nil {
 		r, err = o.acquireReply()
@@ -165,14 +170,7 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 		o.Uncertain = o.Uncertain || err != nil
 	}
 	if err != nil {
-		o.Uncertain = o.Uncertain || o.Failure.MayHaveRun()
-		if o.Failure == protocol.Success || o.MayHaveSet(t.HasChosenValue()) { // Success: an unreadable reply
-			t.status.MayHaveSet()
-		}
-		if o.joins() && o.Uncertain {
-			t.status.MayHaveJoined()
-		}
-		be.acquireFailed(o, err)
+		be.onAcquireError(o, err)
 		return
 	}
 	s.scriptsAllowed = s.scriptsAllowed || !o.follow
@@ -184,46 +182,90 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 	}
 	s.observe(o.Sent, now, r.Server)
 	be.onGrantToOtherWaiter(t.Key, r)
-	if t.lostKeyAfterGrant(o, r) {
-		t.Lose(errs.ErrTakenAway)
-		if !r.Held {
-			be.dequeue(t)
-		} else if !t.HasChosenValue() { // the request has taken the free key, but its caller no longer waits
-			be.discard(be.orphanOf(t))
-		}
-		return
+	switch {
+	case t.lostKeyAfterGrant(o, r):
+		be.onLostAfterGrant(t, r)
+	case t.isRegrantIn(r):
+		be.undoAcquire(t)
+	case r.Held:
+		be.onAcquired(o, s, r, now)
+	default:
+		be.onNotAcquired(o, r, now)
 	}
-	if r.Held && r.Absent && be.undoRegrant(t, r.Token) {
-		return
+}
+
+// onAcquireError records what a failed acquire.lua may have done, so that the clean-up removes it (G9), and fails the caller.
+func (be *Backend) onAcquireError(o *op, err error) {
+	t := o.ticket
+	o.Uncertain = o.Uncertain || o.Failure.MayHaveRun()
+	if o.Failure == protocol.Success || o.MayHaveSet(t.HasChosenValue()) { // Success: an unreadable reply
+		t.status.MayHaveSet()
+	}
+	if o.joins() && o.Uncertain {
+		t.status.MayHaveJoined()
+	}
+	be.acquireFailed(o, err)
+}
+
+// lostKeyAfterGrant reports whether a reply shows this race: the waiter sent an acquire, a grant made it the holder, the key
+// was lost, and only then did the acquire run (TestLockIsLostOnlyIfTheKeyWasSeenLostAfterTheGrant).
+func (t *ticket) lostKeyAfterGrant(o *op, r protocol.AcquireReply) bool {
+	health := &t.line.slot.health
+	byOneClock := t.asOf != 0 && t.epoch == health.epoch && !o.Sent.Before(health.mayHaveChangedAt)
+	ranAfterGrant := byOneClock && r.Server > t.asOf
+	if t.State() != lock.Held || !ranAfterGrant || t.PredatesConversion(o.Sent) {
+		return false
 	}
 	if r.Held {
-		t.status.MayHaveSet()
-		if t.isStealing() {
-			be.notifier.RecordBreak(t.stealNotice(), 0)
-		}
-		if r.Remaining < 0 {
-			r.Remaining = t.TTL // the key's TTL was removed: assume the requested one
-		}
-		r.Remaining = be.opts.WithinGuard(r.Remaining)
-		wasQueued := t.status.Joined()
-		if be.passesGuard(o, s, now) && be.ensureReplicated(o) {
-			be.acceptGrant(t, r.Token, o.Sent.Add(r.Remaining-clock.Drift(r.Remaining)), now)
-			t.recordGrantTime(o.Sent, r.Server)
-		}
-		if wasQueued {
-			be.checkOtherWaiters(o, r.Absent)
-			be.checkSharers(ln, t)
-		}
-		return
+		return r.Absent // the script found the key free, and took it anew
 	}
+	return r.Holder != t.Value
+}
 
+// onLostAfterGrant tells the holder of the loss, and undoes the acquire that has shown it, for which no caller waits.
+func (be *Backend) onLostAfterGrant(t *ticket, r protocol.AcquireReply) {
+	t.Lose(errs.ErrTakenAway)
+	if !r.Held {
+		be.dequeue(t)
+	} else if !t.HasChosenValue() { // a chosen value is never released after a loss (G8)
+		be.undoAcquire(t)
+	}
+}
+
+// onAcquired handles the reply that the key has the ticket's value.
+func (be *Backend) onAcquired(o *op, s *shard, r protocol.AcquireReply, now time.Time) {
+	t := o.ticket
+	t.status.MayHaveSet()
+	if t.isStealing() {
+		be.notifier.RecordBreak(t.stealNotice(), 0)
+	}
+	if r.Remaining < 0 {
+		r.Remaining = t.TTL // the key's TTL was removed: assume the requested one
+	}
+	r.Remaining = be.opts.WithinGuard(r.Remaining)
+	wasQueued := t.status.Joined()
+	if be.passesGuard(o, s, now) && be.ensureReplicated(o) {
+		be.acceptGrant(t, r.Token, o.Sent.Add(r.Remaining-clock.Drift(r.Remaining)), now)
+		t.recordGrantTime(o.Sent, r.Server)
+	}
+	if wasQueued {
+		be.checkOtherWaiters(o, r.Absent)
+		be.checkSharers(t)
+	}
+}
+
+// onNotAcquired handles the reply that the key does not have the ticket's value.
+func (be *Backend) onNotAcquired(o *op, r protocol.AcquireReply, now time.Time) {
+	t := o.ticket
 	if t.Token == 0 {
 		t.status.Refused()
 	}
 	if !r.Unfinished() {
-		ln.RecordHolder(r.Holder, r.Remaining, now)
+		t.line.RecordHolder(r.Holder, r.Remaining, now)
 	}
-	if t.State() == lock.Waiting && t.isBrokenAs(r.Holder) { // it has missed both its grant and the notice of the break
+	if t.State() == lock.Waiting && t.isBrokenAs(r.Holder) {
+		// Redis granted the lock to this waiter, an operator broke it, and neither message has arrived. Asking again would
+		// make the waiter the holder of a lock that was just taken from it (G19, TestWaiterFindsItsGrantBroken).
 		if o.joins() {
 			t.status.MayHaveJoined()
 		}
@@ -231,22 +273,30 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 		be.endGrace(t)
 		return
 	}
-	if !o.joins() {
-		t.status.NoEffect()
-		if r.Unfinished() {
-			be.confirm(t)
-			return
-		}
-		if r.Holder == "" && t.isResuming() { // the handle's lease has ended, and the key is free
-			t.Abandon(t.RefusalReason())
-			return
-		}
-		be.onKeyTaken(t, now)
+	if o.joins() {
+		be.onJoined(o, r, now)
 		return
 	}
+	t.status.NoEffect()
+	switch {
+	case r.Unfinished(): // the script has removed dead waiters, and has more to examine (G4)
+		be.confirm(t)
+	case r.Holder == "" && t.isResuming(): // the handle's lease has ended, and the key is free
+		t.Abandon(t.RefusalReason())
+	default:
+		be.onKeyTaken(t, now)
+	}
+}
+
+// onJoined handles the reply that the ticket is in the queue.
+func (be *Backend) onJoined(o *op, r protocol.AcquireReply, now time.Time) {
+	t, ln := o.ticket, o.ticket.line
 	wasQueued := t.status.Joined()
 	t.status.MayHaveJoined()
-	if t.State() != lock.Waiting { // granted in the meantime
+	if t.State() != lock.Waiting {
+		// The waiter sent a join, a grant made it the holder, and the join has then put the lock into the queue again. The
+		// lock's release takes it out. But a detached lock has no release, and a second grant of a chosen value could not be
+		// given back (G8, TestCustomValueIsNotGrantedTwice).
 		if t.State() != lock.Leaving && (t.HasChosenValue() || t.Detached) {
 			be.dequeue(t)
 		}
@@ -258,6 +308,22 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 	t.ReportQueued(now)
 	t.recordSeen(o.Sent, r.Server)
 	ln.MarkTaken(now)
+	be.recheckAfterJoin(ln, r, now)
+	// Ask again if a grant arrived while the join was in flight, as the reply may be older than the grant; or if the reply
+	// relies on a local waiter ahead, and no recheck is scheduled for the line (G5).
+	if t.status.InDoubt() || ln.ensureWait().recheckAt.IsZero() {
+		be.confirm(t)
+	}
+	if o.acquire == acquireRecheck {
+		be.confirmHolder(ln, r.Holder)
+	}
+	if wasQueued {
+		be.checkOtherWaiters(o, r.Added)
+	}
+}
+
+// recheckAfterJoin schedules the recheck that the reply to a join calls for.
+func (be *Backend) recheckAfterJoin(ln *line, r protocol.AcquireReply, now time.Time) {
 	switch {
 	case r.BehindOther: // a waiter that gets the lock soon needs no details of the queue
 		be.recheckBy(ln, now, minRecheckInterval)
@@ -267,15 +333,6 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 		if r.RecheckIn > 0 {
 			be.recheckBy(ln, now, r.RecheckIn)
 		}
-	}
-	if t.status.InDoubt() || ln.ensureWait().recheckAt.IsZero() {
-		be.confirm(t)
-	}
-	if o.acquire == acquireRecheck {
-		be.confirmHolder(ln, r.Holder)
-	}
-	if wasQueued {
-		be.checkOtherWaiters(o, r.Added)
 	}
 }
 
@@ -307,7 +364,7 @@ func (be *Backend) checkOtherWaiters(o *op, absent bool) {
 		}
 		be.rejoin(ln)
 	case t.status.Requeued(): // this waiter rejoined on its own, so its place says nothing about the others
-		if next := ln.firstNotRequeued(); next != nil {
+		if next := ln.firstJoined(func(x *ticket) bool { return !x.status.Requeued() }); next != nil {
 			be.confirm(next)
 		}
 	case o.repeated:
@@ -324,8 +381,10 @@ func (be *Backend) checkOtherWaiters(o *op, absent bool) {
 
 // checkSharers confirms the next waiter if it may share the key with t, which has learned from a reply that it is a
 // holder. The two were admitted together, and the grant message may be lost.
-func (be *Backend) checkSharers(ln *line, t *ticket) {
-	if next := ln.firstJoinedExcept(t); t.IsShared() && next != nil && next.IsShared() && !next.isHeldBack() {
+func (be *Backend) checkSharers(t *ticket) {
+	next := t.line.firstJoinedExcept(t)
+	bothShare := next != nil && t.IsShared() && next.IsShared()
+	if bothShare && !next.isHeldBack() {
 		be.confirm(next)
 	}
 }
@@ -406,16 +465,6 @@ func (be *Backend) ensureReplicated(o *op) bool {
 	return false
 }
 
-// lostKeyAfterGrant reports whether the reply to a request that raced with the grant shows that the key was free, or had
-// another holder, after the grant. It is the reverse of isStaleGrant.
-func (t *ticket) lostKeyAfterGrant(o *op, r protocol.AcquireReply) bool {
-	health := &t.line.slot.health
-	if t.State() != lock.Held || t.asOf == 0 || r.Server <= t.asOf || t.epoch != health.epoch || o.Sent.Before(health.mayHaveChangedAt) || t.PredatesConversion(o.Sent) {
-		return false
-	}
-	return r.Held && r.Absent || !r.Held && r.Holder != t.Value
-}
-
 // limitError returns the reason why a caller can never have its permits.
 func (t *ticket) limitError(limit int64) error {
 	s := t.Share()
@@ -435,12 +484,10 @@ func shouldAwaitFailover(l *lock.Lease, failure protocol.Failure, now time.Time)
 	if l.IsGroup() {
 		return slices.ContainsFunc(l.Members(), func(member *lock.Lease) bool { return shouldAwaitFailover(member, failure, now) })
 	}
-	refusedFor := now.Sub(l.Began)
-	switch failure {
-	case protocol.Redirected, protocol.Recovering, protocol.Replica:
-		return l.HasDeadline() || failure != protocol.Replica || refusedFor < maxFailoverWait
+	if failure == protocol.Replica {
+		return l.HasDeadline() || now.Sub(l.Began) < maxFailoverWait
 	}
-	return false
+	return failure == protocol.Redirected || failure == protocol.Recovering
 }
 
 // acquireReply decodes the reply to an opAcquire.

@@ -36,13 +36,15 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	be := &Backend{
 		Base: &table.Base, table: table, opts: &table.Opts, client: client, idArg: table.ID, topology: new(oneServer),
 		slots: make(map[uint16]*slot), tickets: make(map[uint64]*ticket), chosenValues: make(lock.ValueIndex), localHandovers: make(map[*lock.Group]bool),
-		leftovers: make(map[string]*leftovers), triesWithLeftovers: make(map[*ticket]bool),
+		leftovers: make(map[string]*leftovers), triesWithLeftovers: make(map[*ticket]bool), minHolds: make(minHolds),
+		lingers: lingers{idle: make(map[string]*linger), byHolder: make(map[*ticket]*linger), unexpired: make(map[string]*linger)},
 		keyspace: keyspace.Settings{
 			Base: &table.Base, Passive: table.Opts.Keyspace == lock.KeyspacePassive,
 			Consequence: "keys freed by other programs are noticed when their time to live ends",
 		},
 	}
 	be.Mu.AddCheck(be.checkInvariants)
+	be.slotSweep.Init(&be.Mu, be.sweepSlots)
 	be.calls = calls.NewSender(be.Base, client, be.suspectFailover)
 	be.moves.Init(be.Base, client, be.probeMovedSlots)
 	be.hasUser = server.HasUser(client)
@@ -69,7 +71,9 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 // findServers chooses the topology and makes the first shard. It is called without the mutex.
 func (be *Backend) findServers() error {
 	if c, ok := be.client.(server.Cluster); ok {
-		be.topology = &clusterTopology{cluster: c, byNode: make(map[*redis.Client]*shard)}
+		ct := &clusterTopology{cluster: c, byNode: make(map[*redis.Client]*shard)}
+		ct.timer.Init(&be.Mu, func() { ct.refresh(be) })
+		be.topology = ct
 		be.newShard(c, nil)
 		if be.opts.Keyspace == lock.KeyspaceRequired {
 			return be.keyspace.RequireOfAll(be.Masters)
@@ -190,7 +194,7 @@ func (s *shard) ReleaseUnanswered() {
 	be := s.backend
 	for _, b := range s.InFlight() {
 		for _, o := range b.Requests {
-			if t := o.ticket; o.acquires() && t.State() == lock.Leaving && t.status.Acquiring() && !t.HasChosenValue() {
+			if t := o.ticket; o.isAbandoned() && t.State() == lock.Leaving && t.status.Acquiring() {
 				x := be.orphan(t.orphanAs(t.alias()))
 				if o.joins() || t.status.Joined() {
 					x.status.MayHaveJoined()
@@ -205,7 +209,8 @@ func (s *shard) ReleaseUnanswered() {
 // the mutex.
 func (be *Backend) checkReplicas() error {
 	o, _ := pipeline.OptionsOf(be.client)
-	if be.opts.Replicas > 0 && o != nil && 0 < o.ReadTimeout && o.ReadTimeout <= be.opts.ReplicaTimeout {
+	hasReadTimeout := o != nil && o.ReadTimeout > 0
+	if be.opts.Replicas > 0 && hasReadTimeout && o.ReadTimeout <= be.opts.ReplicaTimeout {
 		return errs.Invalid("replicas: timeout %v is not below the client's ReadTimeout %v", be.opts.ReplicaTimeout, o.ReadTimeout)
 	}
 	return nil

@@ -29,16 +29,17 @@ const (
 // A batch is the requests that a pipeline sends together, with the state that they share.
 type batch struct {
 	*pipeline.Batch[*op]
-	args         []any    // the arguments of all commands, in one allocation
-	raises       []*raise // one for each fence that the batch's claims need raised
-	draws        []*draw
-	checks       []*markerCheck     // the restart guard's checks at the end of the batch: see guard.go
-	refreshes    []pipeline.Command // the extensions of leases that the guard holds back
-	wait         pipeline.Command   // WAIT for replicas, if they matter to what the batch writes
-	identity     pipeline.Command   // INFO or HELLO: see askIdentity
-	precededKeys map[string]bool    // the keys whose later acquires must not overtake the batch; see precedes
-	joinErrors   map[*line]error    // the error of each line's last failed join; see errOf
-	endsLinger   bool               // the batch releases keys that have lingered: see linger.go
+	args          []any    // the arguments of all commands, in one allocation
+	raises        []*raise // one for each fence that the batch's claims need raised
+	draws         []*draw
+	checks        []*markerCheck     // the restart guard's checks at the end of the batch: see guard.go
+	refreshes     []pipeline.Command // the extensions of leases that the guard holds back
+	wait          pipeline.Command   // WAIT for replicas, if they matter to what the batch writes
+	identity      pipeline.Command   // INFO or HELLO: see askIdentity
+	precededKeys  map[string]bool    // the keys whose later acquires must not overtake the batch; see precedes
+	joinErrors    map[*line]error    // the error of each line's last failed join; see errOf
+	endsLinger    bool               // the batch releases keys that have lingered: see linger.go
+	replacesClaim bool               // the batch has try.lua in place of a claim: see identity.go
 
 	// A small batch keeps the lists of its commands and its draws here, which saves their allocation.
 	fewCmds [5]redis.Cmder
@@ -61,51 +62,24 @@ func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 		b.Cmds = make([]redis.Cmder, 0, n)
 	}
 	for _, o := range b.Requests {
-		o.MarkSent(b.Began)
-		o.target = o.slot()
-		o.follow = o.follow || o.kind == opProbe && b.FollowsRedirect // the probe too may reach an importing server
-		b.endsLinger = b.endsLinger || o.endsLinger
-		if o.release == releaseLinger && o.ticket.currentLine() != nil { // a local caller wants the key by now
-			o.fallBack(wantedLocally)
-		}
-		if o.kind == opRelease && o.mustKeepKey(b.Began) {
-			o.fallBack(keyMustStay)
-			o.ticket.status.Lost()
-		}
+		b.prepare(o)
 	}
 	s.freeTogether(b)
-	scripted := false
-	for i := 0; i < len(b.Requests); i++ {
-		o := b.Requests[i]
-		if o.release == releaseFree {
-			continue // freeTogether has packed this release
+	for rest := b.Requests; len(rest) > 0; {
+		n := max(1, joinsTogether(rest))
+		if n > 1 {
+			s.joinTogether(b, rest[:n])
+		} else if rest[0].release != releaseFree { // freeTogether has packed those
+			s.addRequest(b, rest[0])
 		}
-		if n := joinsTogether(b.Requests[i:]); n > 1 {
-			s.joinTogether(b, b.Requests[i:i+n])
-			i += n - 1
-			continue
-		}
-		switch {
-		case o.acquire == acquireTry:
-			o.acquire = acquireNoWait
-		case o.kind == opClaim && !s.allowsClaims(b):
-			o.kind, o.acquire, scripted = opAcquire, acquireTry, true
-		case o.kind == opClaim:
-			s.drawFor(b, o)
-		case o.kind == opAcquire:
-			s.addRefresh(b, o.ticket)
-		}
-		o.Cmd = b.add(o.kind.command(o, b.args, s.backend.idArg, s.scriptsAt(b)))
-		if o.kind == opClaim && o.draw.n == maxClaimsPerDraw {
-			b.addDraw(o.draw)
-		}
+		rest = rest[n:]
 	}
 	for _, d := range b.draws {
-		if d.cmd.Cmd == nil {
+		if d.cmd.Cmd == nil { // addRequest has added the draws that are full
 			b.addDraw(d)
 		}
 	}
-	if scripted {
+	if b.replacesClaim {
 		s.askIdentity(b)
 	}
 	if s.backend.guarded() {
@@ -113,6 +87,45 @@ func (snd sender) Pack(sent *pipeline.Batch[*op]) {
 	}
 	s.appendWait(b)
 }
+
+// prepare brings a request up to date as it is sent. It may have waited for long, or be sent for the second time.
+func (b *batch) prepare(o *op) {
+	o.MarkSent(b.Began)
+	o.target = o.slot()
+	if o.kind == opProbe && b.FollowsRedirect { // the probe too may reach an importing server
+		o.follow = true
+	}
+	b.endsLinger = b.endsLinger || o.endsLinger
+	if o.release == releaseLinger && o.ticket.currentLine() != nil {
+		o.fallBack(wantedLocally)
+	}
+	if o.kind == opRelease && o.mustKeepKey(b.Began) {
+		o.fallBack(keyMustStay)
+		o.ticket.status.Lost()
+	}
+}
+
+// addRequest adds the command of a request that shares it with no other, and the commands that have to go with it.
+func (s *shard) addRequest(b *batch, o *op) {
+	switch {
+	case o.acquire == acquireTry: // try.lua has had its one attempt
+		o.acquire = acquireNoWait
+	case o.kind == opClaim && !s.allowsClaims(b):
+		o.kind, o.acquire, b.replacesClaim = opAcquire, acquireTry, true
+	case o.kind == opClaim:
+		s.drawFor(b, o)
+	case o.kind == opAcquire:
+		s.addRefresh(b, o.ticket)
+	}
+	o.Cmd = b.add(o.kind.command(o, b.args, s.backend.idArg, s.scriptsAt(b)))
+	if o.kind == opClaim && o.draw.n == maxClaimsPerDraw {
+		b.addDraw(o.draw)
+	}
+}
+
+// usesOneConnection reports whether all commands of the batch go over one connection to the shard's server. A cluster
+// client that follows redirections, or has yet to find the master, may spread them over several.
+func (s *shard) usesOneConnection(b *batch) bool { return s.Node != nil && !b.FollowsRedirect }
 
 // maxArgCount returns an upper bound on the number of arguments that the ops need.
 func maxArgCount(ops []*op) int {
@@ -163,7 +176,8 @@ func (b *batch) precedes(key string) bool {
 	if (b.Full || b.endsLinger) && b.precededKeys == nil {
 		b.precededKeys = make(map[string]bool)
 		for _, o := range b.Requests {
-			if o.kind == opRelease && (b.Full || o.endsLinger) || o.joins() && b.Full {
+			isReliedOn := o.kind == opRelease || o.joins()
+			if o.endsLinger || (b.Full && isReliedOn) {
 				b.precededKeys[o.ticket.Key] = true
 			}
 		}
@@ -245,17 +259,17 @@ const maxJoinsPerCall = 64
 
 // joinsTogether returns how many of the first requests fit into one call of join.lua.
 func joinsTogether(ops []*op) (n int) {
-	for n < min(len(ops), maxJoinsPerCall) && ops[n].isPlainJoin() && (n == 0 || ops[n].follows(ops[n-1])) {
+	for n < min(len(ops), maxJoinsPerCall) && ops[n].isFirstJoin() && ops[n].ticket.Permits(lock.ShortcutJointJoin) {
+		if n > 0 && !ops[n].follows(ops[n-1]) {
+			break
+		}
 		n++
 	}
 	return n
 }
 
-// isPlainJoin reports whether the request is a join that may use join.lua, and that Redis cannot have run before.
-func (o *op) isPlainJoin() bool {
-	t := o.ticket
-	return o.joins() && !o.Uncertain && !t.status.Joined() && t.score == 0 && t.Permits(lock.ShortcutJointJoin)
-}
+// isFirstJoin reports whether the request is a join that Redis cannot have run before.
+func (o *op) isFirstJoin() bool { return o.joins() && !o.Uncertain && !o.ticket.mayHaveQueued() }
 
 // follows reports whether a join is that of the next caller in the line, with the same TTL.
 func (o *op) follows(before *op) bool {
@@ -282,13 +296,10 @@ func (s *shard) joinTogether(b *batch, ops []*op) {
 }
 
 // appendWait ends the batch with WAIT, if it acquires anything. WAIT counts only what was written over its own
-// connection, so it is omitted if the batch follows redirections, and may be spread over several.
+// connection.
 func (s *shard) appendWait(b *batch) {
 	o := s.backend.opts
-	if o.Replicas == 0 || s.Node == nil || b.FollowsRedirect {
-		return
-	}
-	if slices.ContainsFunc(b.Requests, (*op).acquires) {
+	if o.Replicas != 0 && s.usesOneConnection(b) && slices.ContainsFunc(b.Requests, (*op).acquires) {
 		b.wait = b.add(protocol.Wait{Replicas: o.Replicas, Timeout: o.ReplicaTimeout}.Append(b.args))
 		b.Wait = o.ReplicaTimeout
 	}
@@ -299,10 +310,6 @@ func (b *batch) replicas() int {
 	if b.wait.Cmd == nil {
 		return notAsked
 	}
-	return b.confirmingReplicas()
-}
-
-func (b *batch) confirmingReplicas() int {
 	switch protocol.Classify(b.wait.Err()) {
 	case protocol.Success:
 		if n, ok := protocol.AsInt(b.wait.Val()); ok {

@@ -54,7 +54,7 @@ func (be *Backend) OnBroken(value string, lease *lock.Lease) {
 
 		// The notice may be about an earlier grant, since which a recheck has taken the key again.
 		if t.score != 0 && !t.HasChosenValue() {
-			be.discard(be.orphanOf(t))
+			be.undoAcquire(t)
 		}
 		return
 	default: // nobody works under the lease, so it needs no grace period
@@ -84,6 +84,9 @@ func (be *Backend) OnBroken(value string, lease *lock.Lease) {
 func (t *ticket) isBrokenAs(value string) bool {
 	return protocol.IsBroken(value) && !t.HasChosenValue() && value == protocol.BrokenValue(t.Value)
 }
+
+// isKnownBroken reports whether OnBroken has replaced the value that the ticket's release names.
+func (t *ticket) isKnownBroken() bool { return t.valueArg == protocol.BrokenValue(t.Value) }
 
 // endGrace hands the key over if it is in the grace period of a Break of the ticket's lease, under which nobody works.
 func (be *Backend) endGrace(t *ticket) {

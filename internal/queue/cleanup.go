@@ -1,9 +1,7 @@
 package queue
 
 import (
-	"container/list"
 	"errors"
-	"time"
 
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
@@ -12,6 +10,58 @@ import (
 )
 
 // This file removes what Redis may still store for a lease that is ending, or for an orphan, whose lock is already gone.
+//
+// # What can arrive late
+//
+// Redis may run a request at any time after it was written, and replies and messages overtake each other, as they come
+// over different connections.
+//
+// Invariant: whatever a late request does in Redis belongs to its lock, if that still waits or is held, and is undone
+// otherwise (G9). The exception is a chosen owner value, which may be another lock's by then: it is left to expire (G8).
+//
+//	what arrives late                              what notices it              what undoes it
+//
+//	Requests
+//	an acquire whose caller has left               afterAcquire                 cleanUp, which has waited for the reply
+//	  and that has stalled                         giveUp                       cleanUp at once; the reply is a copy's
+//	  and that is written after cleanUp            recordWritten                undoLate
+//	  and that Close cannot wait for               ReleaseUnanswered            discard, without the reply
+//	an acquire whose connection has failed         nothing: no reply comes      followUp, repeated by server.FollowUp
+//	an acquire sent before a change of mode        isFormerAlias                undoAlias; onConvertReply if answered first
+//	an acquire that runs after the lock was lost   lostKeyAfterGrant            onLostAfterGrant
+//	an acquire that runs after Detach or Break     isRegrant                    undoAcquire
+//	a join that runs after its waiter's grant      onJoined                     the lock's release, or dequeue
+//	a claim that recreates a lost fence            mayHaveCreatedFence          repairFence
+//	a release of a chosen value, sent too late     mustKeepKey                  not needed: it leaves the key alone
+//	a release or an extension of an ended lease    its script, by the value     not needed: it changes nothing
+//
+//	Copies of a hedged request (hedge.go), after the first reply
+//	an acquire, while its lock waits or is held    acquireAnsweredLate          confirm, or the lock's release
+//	an acquire, during its lock's release          acquireAnsweredLate          undoLate, from forget
+//	an acquire, after its lock is lost or gone     acquireAnsweredLate          undoLate
+//	a release that has handed the key over         releaseAnsweredLate          not needed: onGrant confirms the grant
+//
+//	Replies, grants and notices
+//	a reply or grant whose lease is over           acceptGrant                  not needed: the waiter asks again
+//	a reply from the previous server               channelHealth                not needed: its time is ignored
+//	a grant message, after a pause                 acceptGrantMessage           not needed: confirm dates the lease
+//	a grant that a later reply has outdated        wasSeenWaitingAfter          not needed: it is ignored
+//	a grant for a lock that is gone                onGrant                      releaseUnwantedGrant
+//	a grant of a chosen value, as its waiter left  awaitGrant                   cleanUp, from recordGrant
+//	the notice of a break, after a reply           isBrokenAs, onNotReleased    endGrace
+//	the notice of a break, after a second grant    OnBroken                     undoAcquire
+//	the notice that a lingering key is wanted      cutLingerShort               not needed: a linger may end at any time
+//
+//	Calls (package calls), whose attempts may overlap as calls.Overlap says
+//	the reply to a superseded attempt              calls' HandleReplies         not needed: it counts only with FirstReply
+//	a local handover's call                        its script, by a deadline    not needed: it changes nothing
+//	a call of SetLimit                             limit.lua, by its start      not needed: a later call prevails
+//
+//	In a quorum (package redlock)
+//	a vote on a silent connection                  its reply, if one comes      undoVote, at the reply and from followUp
+//	a vote whose connection has failed             nothing: no reply comes      followUp, repeated by server.FollowUp
+//	a release, after the lock's next vote          lateReleaseUntil             replaceValue, or the node has no vote
+//	an extension's majority, after the lease       Lease.LoseIfExpired          not needed: the lock stays lost
 
 // cleanUp removes what Redis may store for a leaving lock, unless a request in flight has to be answered first.
 func (be *Backend) cleanUp(t *ticket) {
@@ -40,18 +90,16 @@ func (be *Backend) releaseModeOf(t *ticket) releaseMode {
 	switch {
 	case t.IsInMinHold():
 		return releaseMinHold
-	case !t.neverQueued() || t.currentLine() != nil:
+	case t.Token == 0, t.IsShared(), t.mayHaveQueued(): // only release.lua removes a sharer, or a member of the queue
 		return releaseScript
-	case t.mayLinger() && be.lingers.byHolder[t] == nil && errors.Is(t.Reason(), errs.ErrReleased) &&
-		be.shardOf(t.line.slot).RTT().Latency() < t.Options.LingerFor():
+	case t.currentLine() != nil: // a local caller wants the key, or has recently found it taken
+		return releaseScript
+	case !t.mayLinger(), be.lingers.byHolder[t] != nil: // a lock that got its key from a linger ends that linger
+		return releaseFree
+	case errors.Is(t.Reason(), errs.ErrReleased) && t.rtt().Latency() < t.Options.LingerFor():
 		return releaseLinger
 	}
 	return releaseFree
-}
-
-// neverQueued reports whether the lock was acquired exclusively and, as far as is known, without joining the queue.
-func (t *ticket) neverQueued() bool {
-	return t.Token != 0 && !t.status.Joined() && t.score == 0 && !t.IsShared()
 }
 
 // forget ends a lease that is being released, once Redis stores nothing for it or the release was given up.
@@ -81,7 +129,7 @@ func (be *Backend) undoLate(t *ticket) {
 		be.dequeue(t)
 		return
 	}
-	t.AfterValidity(func() { be.discard(be.orphanOf(t)) })
+	t.AfterValidity(func() { be.undoAcquire(t) })
 }
 
 // recordWritten records that an acquire was written to a connection: its batch has ended, or has stalled after the write.
@@ -94,28 +142,26 @@ func (be *Backend) recordWritten(t *ticket, unknown bool) {
 }
 
 // followUp undoes what an acquire whose connection has failed may still do, once the lock has no more use for the
-// acquire's owner value. A chosen value may be another lock's by then, and is left to expire.
+// acquire's owner value.
 func (be *Backend) followUp(o *op) {
 	t, sentAs := o.ticket, o.sentAs
 	if t.HasChosenValue() {
 		return
 	}
 	server.FollowUp(be.Base, t.TTL, func() {
-		if !be.undoFormerValue(t, sentAs) && (t.State() == lock.Gone || t.State() == lock.Lost) {
+		if t.isFormerAlias(sentAs) {
+			be.undoAlias(t, sentAs)
+		} else if t.State() == lock.Gone || t.State() == lock.Lost {
 			be.undoLate(t)
 		}
 	})
 }
 
-// undoFormerValue releases what a finished acquire may have left under the value that the ticket had before a conversion.
-// It reports whether the acquire was sent with such a value.
-func (be *Backend) undoFormerValue(t *ticket, sentAs alias) bool {
-	outdated := t.WasConverted() && sentAs.value != t.Value
-	if outdated {
-		be.discard(be.queuedOrphan(t.orphanAs(sentAs)))
-	}
-	return outdated
-}
+// undoAcquire releases the ticket's owner value and its place in the queue, in the background.
+func (be *Backend) undoAcquire(t *ticket) { be.undoAlias(t, t.alias()) }
+
+// undoAlias is like undoAcquire, for a current or former owner value.
+func (be *Backend) undoAlias(t *ticket, as alias) { be.discard(be.queuedOrphan(t.orphanAs(as))) }
 
 // dequeue removes a granted lock from the queue again. A request that raced with the grant found the lock's value in
 // the key, could not tell whose it was because others may use the same value, and rejoined the queue. If left there,
@@ -138,111 +184,7 @@ func (be *Backend) queuedOrphan(o lock.Orphan) *ticket {
 	return x
 }
 
-// orphanOf returns a cleanup-only ticket with the owner value of t and its place in the queue.
-func (be *Backend) orphanOf(t *ticket) *ticket { return be.queuedOrphan(t.orphanAs(t.alias())) }
-
 // orphanAs describes what Redis may store for the ticket under a current or former owner value and mode.
 func (t *ticket) orphanAs(as alias) lock.Orphan {
 	return lock.Orphan{Key: t.Key, Value: as.value, Share: as.share, Seq: t.Seq, TTL: t.TTL}
-}
-
-// A leftover is what Redis may still store for a call that has returned: a place in the queue, or a grant that raced
-// with a cancellation. It is cleaned up in the background.
-//
-// Invariant: a call is not refused because of the leftovers of calls that had returned when it began, unless their
-// cleanup takes longer than maxLeftoverWait.
-
-const maxLeftoverWait = time.Second
-
-// leftovers tracks the leftovers of one key. It is guarded by the manager's mutex.
-type leftovers struct {
-	tickets map[*ticket]bool
-	waiting list.List // the func() values to call when no leftover remains
-}
-
-// discard releases in the background what Redis stores for a ticket that has no lock.
-func (be *Backend) discard(x *ticket) {
-	be.addLeftover(x)
-	be.submit(&op{kind: opRelease, ticket: x})
-}
-
-// addLeftover records that no call waits for the clean-up of a ticket.
-func (be *Backend) addLeftover(t *ticket) {
-	if t.State() == lock.Gone {
-		return
-	}
-	left := be.leftovers[t.Key]
-	if left == nil {
-		left = &leftovers{tickets: make(map[*ticket]bool)}
-		be.leftovers[t.Key] = left
-	}
-	left.tickets[t] = true
-}
-
-// removeLeftover records that a ticket is not, or no longer, a leftover.
-func (be *Backend) removeLeftover(t *ticket) {
-	left := be.leftovers[t.Key]
-	if left == nil {
-		return
-	}
-	if delete(left.tickets, t); len(left.tickets) == 0 {
-		be.endLeftovers(t.Key)
-	}
-}
-
-// endLeftovers resumes the calls that wait for the leftovers of a key.
-func (be *Backend) endLeftovers(key string) {
-	waiting := &be.leftovers[key].waiting
-	delete(be.leftovers, key)
-	for waiting.Len() > 0 {
-		waiting.Front().Value.(func())()
-	}
-}
-
-// afterLeftovers calls next once the leftovers of a waiting ticket's key are gone, if the ticket still waits then.
-func (be *Backend) afterLeftovers(t *ticket, next func()) {
-	left := be.leftovers[t.Key]
-	if left == nil {
-		next()
-		return
-	}
-	resume := be.holdBack(t)
-	var timer *time.Timer
-	var entry *list.Element
-	proceed := func() {
-		if timer == nil {
-			return
-		}
-		timer.Stop()
-		timer = nil
-		left.waiting.Remove(entry)
-		resume(next)
-	}
-	timer = be.Mu.After(min(maxLeftoverWait, t.TTL/2), proceed)
-	entry = left.waiting.PushBack(proceed)
-}
-
-// holdBack keeps later callers behind a ticket that has to wait for something before it can send an acquire. resume
-// lets them proceed, after calling next if the ticket still waits.
-func (be *Backend) holdBack(t *ticket) (resume func(next func())) {
-	t.countAcquire(1)
-	return func(next func()) {
-		t.countAcquire(-1)
-		switch {
-		case t.State() != lock.Waiting:
-		case be.Stopping():
-			t.Abandon(errs.ErrClosed)
-		default:
-			next()
-		}
-		now := time.Now()
-		be.sendUnsent(t.line, now)
-		be.dropIfIdle(t.line, now)
-	}
-}
-
-// isLeftover reports whether a lease is only being cleaned up, and no call waits for that.
-func (be *Backend) isLeftover(l *lock.Lease) bool {
-	left := be.leftovers[l.Key]
-	return left != nil && left.tickets[ticketOf(l)]
 }

@@ -10,11 +10,6 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-// A conversion gives a ticket another owner value while acquires with the former one may be in flight. Redis treats
-// such a request as a newcomer's: it may take the key, share it, or join the queue.
-//
-// Invariant: a former value is released after each acquire that may have run later than the conversion.
-
 // Convert asks Redis to change the mode of a lease.
 func (be *Backend) Convert(c *lock.Conversion) {
 	t, to := ticketOf(c.Lease), c.To
@@ -25,7 +20,7 @@ func (be *Backend) Convert(c *lock.Conversion) {
 		ask.ToKind = to.Kind.(string)
 	}
 	call := &calls.Call{Script: "convert.lua", Args: ask.Args(), Waiter: calls.Lease, Overlap: calls.LastReply}
-	rtt := be.shardOf(t.line.slot).RTT()
+	rtt := t.rtt()
 	call.Patience, call.RoundTrip = max(4*rtt.Latency(), t.TTL/16), rtt.Estimate() // no other request can renew the lease meanwhile
 	call.Prepare = func(uncertain bool) []any {
 		ask.Resent = uncertain
@@ -52,7 +47,7 @@ func (be *Backend) onConvertReply(c *lock.Conversion, sent time.Time, v any, err
 	case err != nil:
 	case r.Done, r.Renamed:
 		if t.status.Joined() || t.status.Repeated() { // an acquire may have run after the conversion, and been answered first
-			be.discard(be.orphanOf(t))
+			be.undoAcquire(t)
 		}
 		if t.valueArg != protocol.BrokenValue(c.Value) { // the notice of a break may have overtaken this reply
 			t.valueArg = c.Value

@@ -34,5 +34,5 @@
 // # Failures
 //
 // A failed request is resent for as long as somebody may benefit (reply.go), and over another connection if one has
-// gone silent (hedge.go). If nobody wants the effect of a late request, it is undone.
+// gone silent (hedge.go). The table in cleanup.go lists what can arrive late, what notices it, and what undoes it.
 package queue

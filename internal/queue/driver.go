@@ -21,24 +21,26 @@ func (t *ticket) Enter() {
 	if t.Try && be.leftovers[t.Key] != nil && t.Resumes() == "" {
 		be.triesWithLeftovers[t] = true
 	}
+	if t.Try && t.failsByGuard() {
+		return
+	}
 	switch {
-	case t.Try && t.failsByGuard():
 	case t.HasChosenValue() && be.chosenValues.Find(t.Key, t.Value) != t.Lease:
 		be.awaitChosenValue(t)
-	case be.takeLingering(t):
+	case be.takeLingering(t): // the caller has the lock, without a request
 	case t.isStealing():
 		be.steal(t)
 	case t.Resumes() != "":
 		be.takeOver(t)
 	case be.polls():
 		be.enterPolling(t)
-	case t.Try && t.line.seemsFree(t.Began):
-		be.claim(t)
-	case t.Try:
-		be.acquire(t, acquireNoWait)
-	default:
+	case !t.Try:
 		t.line.markUnsent(t)
 		be.sendUnsent(t.line, t.Began)
+	case t.line.seemsFree(t.Began):
+		be.claim(t)
+	default:
+		be.acquire(t, acquireNoWait)
 	}
 }
 
@@ -161,7 +163,7 @@ func (be *Backend) Handle(l *lock.Lease) string {
 // Detached forgets a lease whose key is left as it is.
 //
 // Invariant: this manager never removes the owner value of a detached lock, as another process may rely on it. It only
-// removes the lock from the queue, where a late request may have put it, and undoes a later grant: see undoRegrant.
+// removes the lock from the queue, where a late request may have put it, and undoes a later grant: see isRegrant.
 func (be *Backend) Detached(lease *lock.Lease) {
 	t := ticketOf(lease)
 	if t.status.Joined() {

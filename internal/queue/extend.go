@@ -4,7 +4,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/server"
 )
@@ -35,20 +34,16 @@ func (t *ticket) extendCall(ttl time.Duration) protocol.Extend {
 }
 
 func (*extensions) shouldRetry(_ *Backend, o *op, _ error, now time.Time) bool {
-	t := o.ticket
-	return t.State() == lock.Held && now.Before(t.ValidUntil) && o.extension.IsWanted() &&
-		(o.extension.IsRenewal || o.Attempts < server.MaxAttempts || o.Failure.Refused()) && o.ShouldRetry()
-}
-
-func (*extensions) complete(be *Backend, o *op, _ *shard, err error, now time.Time) {
-	be.onExtendReply(o, err, now)
+	stillMatters := o.isAwaited(now) && now.Before(o.ticket.ValidUntil)
+	hasAttemptsLeft := o.extension.IsRenewal || o.Attempts < server.MaxAttempts || o.Failure.Refused()
+	return stillMatters && hasAttemptsLeft && o.ShouldRetry()
 }
 
 // distrustRedirectedLoss turns the reply "not the holder" into a transient error, if the extension may have followed an
 // ASK. An extension names a single key, so a node that imports the slot runs it even before the key has arrived there.
 // The next attempt goes directly to the slot's master.
 func (s *shard) distrustRedirectedLoss(b *batch, o *op, err error) error {
-	if err == nil && o.extends() && (b.FollowsRedirect || s.Node == nil) {
+	if err == nil && o.extends() && !s.usesOneConnection(b) {
 		if remaining, ok := protocol.AsInt(o.Cmd.Val()); ok && remaining == -2 {
 			return protocol.ErrRedirected
 		}
@@ -56,15 +51,15 @@ func (s *shard) distrustRedirectedLoss(b *batch, o *op, err error) error {
 	return err
 }
 
-// onExtendReply handles the reply of extend.lua.
-func (be *Backend) onExtendReply(o *op, err error, now time.Time) {
+func (*extensions) complete(_ *Backend, o *op, _ *shard, err error, now time.Time) {
 	if !o.Hedge.RecordOutcome(err != nil) {
 		return // another copy has been answered, or may still be answered
 	}
 	var remaining int64
 	if err == nil {
 		var ok bool
-		if remaining, ok = protocol.AsInt(o.Cmd.Val()); !ok {
+		remaining, ok = protocol.AsInt(o.Cmd.Val())
+		if !ok {
 			err = errors.New("unexpected reply to extend")
 		}
 	}

@@ -36,27 +36,57 @@ const (
 // accepted if it shows how long the lease lasts, and otherwise confirmed with Redis.
 func (be *Backend) onGrant(g protocol.Grant, from source, now time.Time) {
 	t := be.tickets[g.Seq]
-	isFormat0 := t != nil && from.by == byMessage && t.isFormat0Value(g.Value)
-	if t == nil || t.Key != g.Key || t.Value != g.Value && !isFormat0 {
+	if t == nil || !t.isNamedIn(g, from) {
 		be.releaseUnwantedGrant(g)
 		return
 	}
-	sl := t.line.slot
-	if from.by == byMessage && now.Sub(sl.health.probedAt) >= probeInterval {
+	if sl := t.line.slot; from.by == byMessage && now.Sub(sl.health.probedAt) >= probeInterval {
 		be.probe(sl)
 	}
-	if from.by != byAcquire && (be.undoRegrant(t, g.Token) || be.isStaleGrant(t, g.Server)) {
-		return
-	}
-	be.recordGrant(t)
 	switch {
-	case from.by == byAcquire, from.by == byLateRelease, isFormat0, be.opts.Replicas > 0, be.guarded(), !t.seenOnCurrentServer(sl):
+	case from.by == byAcquire: // without token and time, the grant can be neither judged nor accepted
+		be.recordGrant(t)
 		be.confirm(t)
-	case from.by == byRelease:
+	case t.isRegrant(g.Token):
+		be.undoAcquire(t)
+	case t.IsHandoverMember():
+		// The waiter left the queue while another member had the key, so the grant is stale.
+	case t.wasSeenWaitingAfter(g.Server):
+		// Redis granted the key, the waiter's acquire then found it waiting, and the grant arrives last. With a generated
+		// value the key was lost in between, or the acquire would have found that value. A chosen value may have been there,
+		// and been mistaken for another lock's (TestGrantOfChosenValueIsConfirmedIfARecheckOvertookIt).
+		if t.HasChosenValue() && t.asOf-g.Server < t.TTL {
+			be.recordGrant(t)
+			be.confirm(t)
+		}
+	default:
+		be.recordGrant(t)
+		be.acceptOrConfirm(t, g, from, now)
+	}
+}
+
+// isNamedIn reports whether a grant with the ticket's number also has its key and owner value.
+func (t *ticket) isNamedIn(g protocol.Grant, from source) bool {
+	isFormat0 := from.by == byMessage && t.isFormat0Value(g.Value)
+	return t.Key == g.Key && (t.Value == g.Value || isFormat0)
+}
+
+// acceptOrConfirm makes a waiter the holder if its grant is proof enough, and otherwise asks Redis.
+func (be *Backend) acceptOrConfirm(t *ticket, g protocol.Grant, from source, now time.Time) {
+	switch {
+	case from.by == byLateRelease: // the reply has come over a stalled connection, so the grant may be of any age
+		be.confirm(t)
+	case g.Value != t.Value: // a script of format 0 has put another value in the key, which acquire.lua corrects
+		be.confirm(t)
+	case be.opts.Replicas > 0, be.guarded(): // only a batch of acquires ends with WAIT, or with the guard's check (G22)
+		be.confirm(t)
+	case !t.seenOnCurrentServer(t.line.slot): // by two servers' clocks, a stale grant cannot be told from a new one
+		be.confirm(t)
+	case from.by == byRelease: // the lease began after this manager sent the release (G6)
 		be.acceptGrant(t, g.Token, from.sent.Add(t.TTL-clock.Drift(t.TTL)), now)
 		t.recordGrantTime(from.sent, g.Server)
 	case t.State() != lock.Waiting: // the lock is already held, gone, or about to be released
-	case !sl.health.verified:
+	case !t.line.slot.health.verified: // the message may be dated by a clock that this manager does not know (health.go)
 		be.confirm(t)
 	default:
 		be.acceptGrantMessage(t, g, &from.shard.Clock, now)
@@ -97,37 +127,23 @@ func (be *Backend) onGrantToOtherWaiter(key string, r protocol.AcquireReply) {
 	}
 }
 
-// undoRegrant handles a report that a script or a claim found the key free and set it to the ticket's value. If the
-// ticket was detached or broken before that, it releases the key and returns true: a used or expired handle must not
-// work again, and the release of a broken lock names only the placeholder. The token distinguishes such a grant from
-// the first one, which may be reported twice.
-func (be *Backend) undoRegrant(t *ticket, token int64) bool {
-	broken := t.State() != lock.Waiting && !t.HasChosenValue() && t.valueArg == protocol.BrokenValue(t.Value)
-	regranted := (t.Detached || broken) && token > t.Token
-	if regranted {
-		be.discard(be.orphanOf(t))
-	}
-	return regranted
+// isRegrant reports whether a grant has given the key once more to a lock that was detached or broken: a late acquire of
+// that lock ran, and found the key free or joined the queue. Such a grant must be undone, as a used or expired handle must
+// not work again, and the release of a broken lock names only the placeholder (TestLateRecheckDoesNotReviveAUsedHandle,
+// TestLateRecheckDoesNotReacquireABrokenLock). The token distinguishes it from the first grant, which may be reported twice.
+func (t *ticket) isRegrant(token int64) bool {
+	broken := t.State() != lock.Waiting && !t.HasChosenValue() && t.isKnownBroken()
+	return (t.Detached || broken) && token > t.Token
 }
 
-// isStaleGrant reports whether a waiter that was made the holder at the given server time has been seen in the queue
-// since. A waiter with a generated value has then lost the key in between, or it would have found its value there. A
-// waiter with a chosen value may have found it and, not knowing of the grant, mistaken it for another's. Such a waiter
-// is confirmed once more, unless the granted lease is over.
-//
-// A waiter in a local handover left the queue while another member had the key, so any grant to that waiter is stale.
-func (be *Backend) isStaleGrant(t *ticket, server time.Duration) bool {
-	if t.IsHandoverMember() {
-		return true
-	}
-	if !t.seenOnCurrentServer(t.line.slot) || server >= t.asOf {
-		return false
-	}
-	if t.HasChosenValue() && t.asOf-server < t.TTL {
-		be.recordGrant(t)
-		be.confirm(t)
-	}
-	return true
+// isRegrantIn is like isRegrant, for the reply to the ticket's own acquire.
+func (t *ticket) isRegrantIn(r protocol.AcquireReply) bool {
+	return r.Held && r.Absent && t.isRegrant(r.Token)
+}
+
+// wasSeenWaitingAfter reports whether the waiter is known to have been in the queue later than the given server time.
+func (t *ticket) wasSeenWaitingAfter(server time.Duration) bool {
+	return t.seenOnCurrentServer(t.line.slot) && server < t.asOf
 }
 
 // recordGrant records that a local waiter was made the holder. A waiter with a chosen value that has left meanwhile
@@ -210,7 +226,7 @@ func (t *ticket) recordGrantTime(sent time.Time, server time.Duration) {
 
 // appendSlowRTTReason adds one more reason why a lock came too late, if the round trip is at least as long as the TTL.
 func (be *Backend) appendSlowRTTReason(t *ticket, reasons []error) []error {
-	rtt := be.shardOf(t.line.slot).RTT().Estimate()
+	rtt := t.rtt().Estimate()
 	if rtt < t.TTL {
 		return reasons
 	}

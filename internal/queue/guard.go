@@ -75,7 +75,8 @@ func (s *shard) addChecks(b *batch) {
 		if !o.acquires() {
 			continue
 		}
-		if o.check = nil; s.Node == nil || b.FollowsRedirect {
+		o.check = nil
+		if !s.usesOneConnection(b) {
 			continue
 		}
 		sl := o.slot()
@@ -123,7 +124,8 @@ func (s *shard) decodeCheck(reply any, err error) (r protocol.HistoryReply, _ er
 	case protocol.IsCrossSlot(err), s.proxied, err == nil && s.identity.known && !s.identity.inOrder:
 		return r, errNotOneServer
 	case err == nil:
-		if r, err = protocol.DecodeHistory(reply); err == nil {
+		r, err = protocol.DecodeHistory(reply)
+		if err == nil {
 			return r, nil
 		}
 	case failure != protocol.Final:
@@ -135,15 +137,17 @@ func (s *shard) decodeCheck(reply any, err error) (r protocol.HistoryReply, _ er
 // readCheck records the reply to a check, or its failure.
 func (s *shard) readCheck(c *markerCheck, reply any, err error, sent, now time.Time) {
 	be := s.backend
-	var r protocol.HistoryReply
-	if r, c.err = s.decodeCheck(reply, err); c.showsUnsupportedServer() {
+	r, err := s.decodeCheck(reply, err)
+	c.err = err
+	if c.showsUnsupportedServer() {
 		be.AlertLater(slog.LevelError, "", "no lock can be acquired", "error", c.err)
 	}
 	if c.err != nil {
 		return
 	}
 	c.server, c.left = r.Server, be.opts.Guard+time.Millisecond-r.Age // the marker's time is rounded down
-	if c.slot.heldBackUntil = (time.Time{}); c.left <= 0 {
+	if c.left <= 0 {
+		c.slot.heldBackUntil = time.Time{}
 		return
 	}
 	end := sent.Add(c.left)
@@ -175,7 +179,10 @@ func (be *Backend) passesGuard(o *op, s *shard, now time.Time) bool {
 		return true
 	case c != nil && c.showsUnsupportedServer():
 		t.Abandon(c.err)
-	case c == nil || c.err != nil || !s.identity.known && !be.clientKind.twoFences:
+	case c == nil || c.err != nil: // only a check in the acquire's own batch counts (G22)
+		be.confirm(t)
+	case !s.identity.known && !be.clientKind.twoFences:
+		// The server may not run a batch in order. With Sentinel's cluster client, askIdentity never asks.
 		be.confirm(t)
 	case c.left <= 0:
 		return true
@@ -234,7 +241,9 @@ func (be *Backend) nextToPoll(ln *line) *ticket {
 
 // whyHeldBack returns an error if the guard is known to hold back new locks on the ticket's key, and otherwise nil.
 func (t *ticket) whyHeldBack() error {
-	if end := t.line.slot.heldBackUntil; !end.IsZero() && t.State() == lock.Waiting && (t.isHeldBack() || time.Now().Before(end)) {
+	end := t.line.slot.heldBackUntil
+	inPause := !end.IsZero() && (t.isHeldBack() || time.Now().Before(end))
+	if inPause && t.State() == lock.Waiting {
 		return heldBackFor(max(time.Until(end), 0))
 	}
 	return nil

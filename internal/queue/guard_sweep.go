@@ -163,7 +163,8 @@ func (be *Backend) sweepLane(from uint16, n int) {
 			be.sweepLane(from+1, n-1)
 			return
 		}
-		if be.guard.sweep.lanes--; be.guard.sweep.lanes == 0 {
+		be.guard.sweep.lanes--
+		if be.guard.sweep.lanes == 0 {
 			be.endSweep()
 		}
 	}

@@ -88,7 +88,8 @@ func (*probes) complete(be *Backend, o *op, s *shard, err error, now time.Time) 
 
 // probe asks the master of a slot whether it counts this manager as a subscriber.
 func (be *Backend) probe(sl *slot) {
-	if !sl.health.probing && sl.ready && !be.Closed() && be.ClientErr == nil && !be.polls() {
+	getsGrants, canSend := sl.ready && !be.polls(), !be.Closed() && be.ClientErr == nil
+	if getsGrants && canSend && !sl.health.probing {
 		sl.health.probing = true
 		be.submit(&op{kind: opProbe, target: sl})
 	}
@@ -100,9 +101,12 @@ func (e *events) probeAll(now time.Time) {
 	for _, sl := range e.slots {
 		h := &sl.health
 		switch elapsed := now.Sub(h.probedAt); {
-		case h.verified && (elapsed < probeInterval || !sl.hasWaiters()):
-		case !h.verified && (h.refused && elapsed < time.Second || h.unseen >= maxUnseenProbes && elapsed < probeInterval):
-			e.needsProbe = true
+		case h.verified:
+			if elapsed >= probeInterval && sl.hasWaiters() {
+				e.s.backend.probe(sl)
+			}
+		case h.refused && elapsed < time.Second, h.unseen >= maxUnseenProbes && elapsed < probeInterval:
+			e.needsProbe = true // the last probe has failed, and it is too early for the next
 		default:
 			e.s.backend.probe(sl)
 		}
@@ -171,7 +175,7 @@ func (be *Backend) probeMovedSlots(moved bool) {
 		if be.Closed() || !sl.hasWaiters() {
 			continue
 		}
-		if moved && !sl.sharded || sl.subscribedOn != be.shardOf(sl) {
+		if (moved && !sl.sharded) || sl.subscribedOn != be.shardOf(sl) {
 			be.probe(sl)
 		}
 		be.moves.Poll()

@@ -11,11 +11,8 @@ import (
 )
 
 // A connection may go silent without being closed, and the client's timeouts are longer than callers want to wait. So a
-// request that is not answered in time is hedged: sent again over another connection. The first reply counts, and the
-// original may still be executed at any later time.
-//
-// Invariant: whatever a late request does in Redis belongs to its lock, if that is still waiting or held, and is undone
-// otherwise.
+// request that is not answered in time is hedged: sent again over another connection. The first reply counts; for the
+// others, see the table in cleanup.go.
 
 // Hedge resends the requests of a stalled batch that somebody waits for. It returns the time at which there may be
 // more to do, or zero.
@@ -33,24 +30,34 @@ func (snd sender) Hedge(b *pipeline.Batch[*op], now time.Time) (next time.Time) 
 // for. An acquire or a release is copied only if its owner value is unique to the lock, because a late copy would take
 // or release the key of the next lock that uses the value.
 func (s *shard) maxCopies(o *op, now time.Time) int {
-	t := o.ticket
-	switch {
-	case o.acquires() && t.State() != lock.Waiting && !t.HasChosenValue(), o.kind == opProbe, o.kind == opCheck:
+	switch t := o.ticket; {
+	case o.isAbandoned(), o.kind == opProbe, o.kind == opCheck:
 		s.giveUp(o, now)
 		return 0
-	case o.extends() && t.State() == lock.Held && o.extension.IsWanted():
-	case o.acquires() && t.State() == lock.Waiting:
-	case o.kind == opRelease && (t.IsUnlockWaiting() || t.MayBeInRedis(o.Since, now)):
-	default:
+	case !o.isAwaited(now):
 		return 0
-	}
-	switch {
 	case t.HasChosenValue() && !o.extends():
 		return 1
 	case o.kind == opRelease && !t.IsUnlockWaiting():
 		return server.ImmediateCopies // few copies, as thousands of callers may have given up
 	}
 	return server.MaxCopies
+}
+
+// isAbandoned reports whether the request is an acquire for which no caller waits, and that can be undone at any time.
+func (o *op) isAbandoned() bool {
+	return o.acquires() && o.ticket.State() != lock.Waiting && !o.ticket.HasChosenValue()
+}
+
+// isAwaited reports whether a caller, or the next waiter for the key, depends on the request.
+func (o *op) isAwaited(now time.Time) bool {
+	switch t := o.ticket; {
+	case o.extends():
+		return t.State() == lock.Held && o.extension.IsWanted()
+	case o.kind == opRelease:
+		return t.IsUnlockWaiting() || t.MayBeInRedis(o.Since, now)
+	}
+	return o.acquires() && o.ticket.State() == lock.Waiting
 }
 
 // submitCopy submits one more copy of a request.
@@ -70,8 +77,7 @@ func (be *Backend) submitCopy(o *op) {
 }
 
 // giveUp treats a request as unanswered when no caller waits for it but other work does. An acquire whose caller has
-// left holds up the release of its lock and the next acquire of its line. acquireAnsweredLate handles any effect that the
-// request still has.
+// left holds up the release of its lock and the next acquire of its line.
 func (s *shard) giveUp(o *op, now time.Time) {
 	if o.Hedge == nil {
 		o.Hedge = &server.Hedge{Copies: 1}
@@ -87,10 +93,16 @@ func (s *shard) giveUp(o *op, now time.Time) {
 	o.kind.complete(s.backend, o, s, errs.ErrNoAnswer, now)
 }
 
-// isDecisive reports whether a reply decides a hedged acquire or release: it is the first answer, or the last failure.
-func (be *Backend) isDecisive(o *op, err error) bool {
+// hasCopies reports whether the request is an acquire or a release that was hedged or given up.
+func (o *op) hasCopies() bool { return o.Hedge != nil && (o.acquires() || o.kind == opRelease) }
+
+// onCopyReply handles the outcome of one copy of an acquire or a release. It reports whether the outcome is to be handled
+// like that of a single request: it is the first answer, the last failure, or the one failure that is retried.
+func (be *Backend) onCopyReply(o *op, err error) bool {
 	late, settled := o.Hedge.Answered, o.Failure.Settled()
-	if !late && !settled && (o.Failure.Refused() || o.Hedge.Copies > 1) && o.Hedge.ClaimRetry() {
+	// The copies in flight may never be answered, so a failed copy is resent without waiting for them.
+	needsRetry := !settled && (o.Failure.Refused() || o.Hedge.Copies > 1)
+	if !late && needsRetry && o.Hedge.ClaimRetry() {
 		return true
 	}
 	counts := o.Hedge.RecordOutcome(!settled)
@@ -121,29 +133,50 @@ func (be *Backend) releaseAnsweredLate(o *op, err error) {
 func (be *Backend) acquireAnsweredLate(o *op, err error) {
 	t := o.ticket
 	if !t.written {
-		return
+		return // no copy has reached a connection
 	}
-	r := protocol.AcquireReply{Held: o.Cmd.Err() == nil}
+	r := protocol.AcquireReply{Held: o.Cmd.Err() == nil} // a claim's SET may succeed although its draw fails
 	if o.kind == opAcquire && err == nil {
 		r, err = o.acquireReply()
 	} else if err == nil {
 		r.Token, r.Absent = o.token()
 	}
-	if err != nil && !r.Held && (!o.Failure.MayHaveRun() || o.Hedge.Copies > 0 || be.IsCloseDone()) {
-		return // the copy had no effect, or another copy will show it; nothing is sent after Close
-	}
-	be.onGrantToOtherWaiter(t.Key, r)
-	if err == nil && !r.Held && !o.joins() || be.undoFormerValue(t, o.sentAs) || r.Held && r.Absent && be.undoRegrant(t, r.Token) {
+	if err != nil && !r.Held && !be.mustAssumeEffect(o) {
 		return
 	}
-	switch t.State() {
+	be.onGrantToOtherWaiter(t.Key, r)
+	switch {
+	case err == nil && !r.Held && !o.joins(): // the copy found the key taken, and has left nothing
+	case t.isFormerAlias(o.sentAs):
+		be.undoAlias(t, o.sentAs)
+	case t.isRegrantIn(r):
+		be.undoAcquire(t)
+	default:
+		be.adoptOrUndo(o, r)
+	}
+}
+
+// mustAssumeEffect reports whether a late copy that has failed is treated as if it had run. That is left to the last copy
+// in flight, and after Close nothing is sent.
+func (be *Backend) mustAssumeEffect(o *op) bool {
+	return o.Failure.MayHaveRun() && o.Hedge.Copies <= 0 && !be.IsCloseDone()
+}
+
+// adoptOrUndo handles a late copy of an acquire that may have taken the key or joined the queue.
+func (be *Backend) adoptOrUndo(o *op, r protocol.AcquireReply) {
+	switch t := o.ticket; t.State() {
 	case lock.Leaving:
+		// The lock's release is in flight, and may have run before the copy. A second release must not overtake it, or Unlock
+		// would report a loss. So forget sends the second one (TestLateReplyDuringRelease).
 		t.status.LateReplyAfterLeaving()
 	case lock.Gone, lock.Lost:
 		be.undoLate(t)
 	case lock.Waiting:
 		t.status.LateReply(o.joins())
-		if r.Held || t.score != 0 && r.Score > t.score { // the copy took the key, or a later place than the ticket's
+		// The queue lost the waiter, and the copy, which was sent without a score, has put it at the end. An acquire restores
+		// its place (G2, TestLateJoinKeepsTheQueuePosition).
+		lostPlace := t.score != 0 && r.Score > t.score
+		if r.Held || lostPlace {
 			be.confirm(t)
 		}
 	default:

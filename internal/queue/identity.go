@@ -20,7 +20,8 @@ func (s *shard) allowsClaims(b *batch) bool {
 // couldAllowClaims reports whether SET and INCRBY would go to one server, and the key has only that fence. A client that
 // follows redirections, or a proxy, may run them on different servers.
 func (s *shard) couldAllowClaims(b *batch) bool {
-	return s.Node != nil && !b.FollowsRedirect && !s.proxied && !s.backend.isShardedEndpoint() && !s.backend.clientKind.twoFences
+	behindProxy := s.proxied || s.backend.isShardedEndpoint()
+	return s.usesOneConnection(b) && !behindProxy && !s.backend.clientKind.twoFences
 }
 
 // An identity is what a server has reported about its software. It is guarded by the manager's mutex.
@@ -52,14 +53,15 @@ func (s *shard) askIdentity(b *batch) {
 // readReply handles the reply to askIdentity.
 func (id *identity) readReply(cmd pipeline.Command) {
 	err := cmd.Err()
+	otherMayWork := cmd.Name() == "hello" || protocol.IsForbidden(err, "") // Redis 6.0 has no bare HELLO
 	switch failure := protocol.Classify(err); {
-	case failure == protocol.Final && !id.refused && (cmd.Name() == "hello" || protocol.IsForbidden(err, "")): // Redis 6.0 has no bare HELLO
+	case failure == protocol.Final && !id.refused && otherMayWork:
 		*id = identity{refused: true}
 	case failure == protocol.Success:
 		// Dragonfly spreads a pipeline over its threads. A proxy that answers by itself names no version of Redis, and
 		// no role.
 		text := fmt.Sprint(cmd.Val())
-		isRedis := strings.Contains(text, "redis_version:") || cmd.Name() == "hello" && strings.Contains(text, "role")
+		isRedis := strings.Contains(text, "redis_version:") || (cmd.Name() == "hello" && strings.Contains(text, "role"))
 		id.known, id.inOrder = true, isRedis && !strings.Contains(text, "dragonfly_version")
 	case failure == protocol.Final:
 		id.known, id.inOrder = true, err.Error() == "section (server) is not supported" // miniredis

@@ -15,20 +15,20 @@ const (
 
 // sweepSlotsSoon schedules a sweep of the idle slots, if there are too many slots.
 func (be *Backend) sweepSlotsSoon() {
-	if len(be.slots) > keptSlots && !be.sweeping && !be.Closed() {
-		be.sweeping = true
-		be.Mu.After(sweepEvery, be.sweepSlots)
+	if len(be.slots) > keptSlots && !be.Closed() {
+		be.slotSweep.Arm(sweepEvery)
 	}
 }
 
 func (be *Backend) sweepSlots() {
 	kept := make(map[uint16]*slot) // a map never shrinks
 	for number, sl := range be.slots {
-		if sl.forgotten = len(sl.lines) == 0 && sl.subscribedOn == nil; !sl.forgotten {
+		sl.forgotten = len(sl.lines) == 0 && sl.subscribedOn == nil
+		if !sl.forgotten {
 			kept[number] = sl
 		}
 	}
-	be.slots, be.sweeping = kept, false
+	be.slots = kept
 	be.sweepSlotsSoon()
 }
 
@@ -36,9 +36,10 @@ func (be *Backend) sweepSlots() {
 func (t *ticket) currentLine() *line {
 	sl := t.line.slot
 	if sl.forgotten {
-		if sl = sl.backend.slots[sl.number]; sl == nil {
-			return nil
-		}
+		sl = sl.backend.slots[sl.number]
+	}
+	if sl == nil {
+		return nil
 	}
 	return sl.lines[t.Key]
 }

@@ -36,6 +36,13 @@ func (ln *line) checkInvariants() {
 	ln.CheckInvariants()
 	base.Assert(ln.acquiring >= 0 && ln.trying >= 0, "a line counts each answer once")
 	base.Assert(!ln.claiming || ln.acquiring > 0, "a line is claiming only while an acquire is in flight")
+	willRecheck := ln.waitState != nil && !ln.waitState.recheckAt.IsZero() && ln.waitState.timer.Armed()
+	willRecheck = willRecheck || ln.recheckAgain // after a local handover's call, even if the waiter that it is about has left
+	base.Assert(ln.Length == 0 || willRecheck || ln.holdsBackUnsent(), "a line with waiters will be woken")
+	ln.checkUnsent()
+}
+
+func (ln *line) checkUnsent() {
 	pastUnsent := false
 	for t := ln.first(); t != nil; t = t.next() {
 		pastUnsent = pastUnsent || t == ln.unsent
@@ -43,9 +50,6 @@ func (ln *line) checkInvariants() {
 		base.Assert(!overtakes || t.status.Repeated() || t.backend().guarded(), "no join overtakes an unsent waiter")
 	}
 	base.Assert(pastUnsent || ln.unsent == nil, "the first unsent waiter is in its line")
-	willRecheck := ln.waitState != nil && !ln.waitState.recheckAt.IsZero() && !ln.waitState.firesAt.IsZero()
-	willRecheck = willRecheck || ln.recheckAgain // after a local handover's call, even if the waiter that it is about has left
-	base.Assert(ln.Length == 0 || willRecheck || ln.acquiring > 0 || ln.delaysJoins(), "a line with waiters will be woken")
 }
 
 func (t *ticket) hasSentJoin() bool { return t.backend().tickets[t.Seq] == t }

@@ -3,6 +3,7 @@ package queue
 import (
 	"time"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/polling"
 	"github.com/redislock/redislock/internal/protocol"
@@ -40,14 +41,12 @@ type line struct {
 	waitState *waitState    // nil: nobody has had to wait
 
 	firstTicket ticket // the first lease's ticket; most lines never have another, so this saves an allocation
-
 }
 
 // waitState is the state that a line needs only if somebody has to wait: when to recheck the queue, and when to watch
 // the key's events.
 type waitState struct {
-	timer     *time.Timer   // runs onLineTimer
-	firesAt   time.Time     // when the timer fires; zero: it is not set
+	timer     base.Timer    // runs line.onTimer
 	setAt     time.Time     // when the timer was set
 	recheckAt time.Time     // when to recheck the queue; zero: not set
 	shortest  time.Duration // the shortest lease that may be granted to a waiter ahead
@@ -58,7 +57,7 @@ type waitState struct {
 	noiseEvents     int32         // consecutive keyspace events that freed nothing
 	noiseAt         time.Time     // when the last such event arrived
 
-	joinDelay *time.Timer // ends the delay of new joins; nil if there is none: see delayJoins
+	joinDelay base.Timer // armed while new joins are delayed: see delayJoins
 
 	turns  polling.Turns // WithPolling only: the key's recent holders
 	queued bool          // WithPolling only: the waiters are known to be behind a holder
@@ -70,6 +69,7 @@ type waitState struct {
 func (ln *line) ensureWait() *waitState {
 	if ln.waitState == nil {
 		ln.waitState = new(waitState)
+		ln.waitState.timer.Init(&ln.slot.backend.Mu, ln.onTimer)
 	}
 	return ln.waitState
 }
@@ -83,7 +83,7 @@ func (ln *line) recordMove(now time.Time) {
 
 // stopTimer cancels the next recheck of a line that has ended.
 func (ln *line) stopTimer() {
-	if ln.waitState != nil && ln.waitState.timer != nil {
+	if ln.waitState != nil {
 		ln.waitState.timer.Stop()
 	}
 }
@@ -142,11 +142,6 @@ func (ln *line) firstJoinedExcept(other *ticket) *ticket {
 	return ln.firstJoined(func(t *ticket) bool { return t != other })
 }
 
-// firstNotRequeued returns the first waiter that is in the queue and has not rejoined it on its own.
-func (ln *line) firstNotRequeued() *ticket {
-	return ln.firstJoined(func(t *ticket) bool { return !t.status.Requeued() })
-}
-
 // firstJoined returns the first waiter that is in the queue and satisfies the predicate, or nil.
 func (ln *line) firstJoined(is func(*ticket) bool) *ticket {
 	for t := ln.first(); t != ln.unsent; t = t.next() {
@@ -194,4 +189,7 @@ func (ln *line) recordHold(d time.Duration) {
 	ln.holdTime = max(1, ln.holdTime+(d-ln.holdTime)/4)
 }
 
-func (ln *line) delaysJoins() bool { return ln.waitState != nil && ln.waitState.joinDelay != nil }
+// holdsBackUnsent reports whether the unsent waiters have to wait for a reply, or for the end of the join delay.
+func (ln *line) holdsBackUnsent() bool { return ln.acquiring > 0 || ln.delaysJoins() }
+
+func (ln *line) delaysJoins() bool { return ln.waitState != nil && ln.waitState.joinDelay.Armed() }

@@ -43,7 +43,6 @@ type lingers struct {
 }
 
 const (
-
 	// brokenGrace is how long a caller that has broken a lingering lock has to hand the key on or take it.
 	brokenGrace = 100 * time.Millisecond
 
@@ -86,20 +85,12 @@ func (be *Backend) beginLinger(o *op, now time.Time) (released, lingers bool, er
 		until: until, validUntil: o.Sent.Add(t.TTL - be.table.Drift(t.TTL)),
 	}
 	s.timer = be.Mu.After(until.Sub(now), func() { be.endLinger(s) })
-	be.lingers.add(s)
-	be.lingers.unexpired[s.key] = s
+	be.lingers.idle[s.key], be.lingers.unexpired[s.key] = s, s
 	if now.Sub(be.lingers.subscribedAt) >= lingerSubscribeInterval {
 		be.lingers.subscribedAt = now
 		be.notifier.SubscribeToNotices()
 	}
 	return true, true, nil
-}
-
-func (ls *lingers) add(x *linger) {
-	if ls.idle == nil {
-		ls.idle, ls.byHolder, ls.unexpired = make(map[string]*linger), make(map[*ticket]*linger), make(map[string]*linger)
-	}
-	ls.idle[x.key] = x
 }
 
 // takeLingering gives a lingering key to a new lock at once, and reports whether it did. If the lock may not have the
@@ -110,7 +101,8 @@ func (be *Backend) takeLingering(t *ticket) bool {
 		return false
 	}
 	now := time.Now() // the call may have begun long ago
-	if !t.mayLinger() || t.IsPart() || t.TTL != s.ttl || !s.isUsable(now) {
+	mayInherit := t.mayLinger() && !t.IsPart() && t.TTL == s.ttl
+	if !mayInherit || !s.isUsable(now) {
 		be.releaseLingering(s)
 		return false
 	}
@@ -140,12 +132,11 @@ func (be *Backend) keepLingering(t *ticket) bool {
 	t.PassValueOn()
 	be.forget(t)
 	s.holder, s.validUntil = nil, t.ValidUntil
-	be.lingers.add(s)
+	be.lingers.idle[s.key] = s
 	return true
 }
 
-// cutLingerShort ends the linger of a key for which another manager waits. A notice that is lost, late or about an
-// earlier linger does no harm: a timer ends the linger, and it may end at any time before.
+// cutLingerShort ends the linger of a key for which another manager waits. If the notice is lost, a timer ends it.
 func (be *Backend) cutLingerShort(key string) {
 	if s := be.lingers.unexpired[key]; s != nil {
 		s.until, s.wanted = time.Time{}, true

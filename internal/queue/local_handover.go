@@ -3,6 +3,7 @@ package queue
 import (
 	"time"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
 )
@@ -30,8 +31,7 @@ type localHandover struct {
 	since          time.Time     // when the holder got the lock
 	confirmedAt    time.Time     // when the last request that confirmed the key was sent
 	dismissed      []*ticket     // members that must return to the queue in Redis
-	timer          *time.Timer   // runs checkHandover
-	checkAt        time.Time     // when the timer fires; zero: not set
+	timer          base.Timer    // runs checkHandover
 	formed         chan struct{} // closed when the first call is answered
 	phase          handoverPhase
 	call           handoverCall
@@ -49,6 +49,11 @@ const (
 	handoverDenied                        // Redis refuses the call, so each member rejoins the queue on its own
 )
 
+func (p handoverPhase) String() string { return [...]string{"open", "draining", "denied"}[p] }
+
+// drain ends the phase in which waiters are taken out of the queue.
+func (h *localHandover) drain() { h.phase = max(h.phase, handoverDraining) }
+
 // A handoverCall says which request a local handover has in flight: see sendHandoverCall.
 type handoverCall uint8
 
@@ -57,6 +62,8 @@ const (
 	firstCall
 	laterCall
 )
+
+func (c handoverCall) String() string { return [...]string{"no call", "first call", "later call"}[c] }
 
 const (
 	maxHandoverSize     = 64 // the most waiters that are taken out of the queue together
@@ -115,8 +122,10 @@ func (h *localHandover) Left(l *lock.Lease) {
 
 // mayHandOverLocally reports whether the ticket may be a member of a local handover.
 func (t *ticket) mayHandOverLocally() bool {
-	return t.Permits(lock.ShortcutLocalHandover) && t.TTL >= minLocalHandoverTTL && !t.Try && !t.InSession() && !t.IsPart() &&
-		t.IsReusable()
+	isAllowed := t.Permits(lock.ShortcutLocalHandover) && t.TTL >= minLocalHandoverTTL
+	isPlainLock := !t.Try && !t.InSession() && !t.IsPart()
+	mayShareValue := t.IsReusable() && t.isQuiet()
+	return isAllowed && isPlainLock && mayShareValue
 }
 
 // followers returns up to limit waiters that seem to be next in the queue, one directly behind the other, and may have
@@ -127,7 +136,8 @@ func (be *Backend) followers(t *ticket, limit int) (next []*ticket) {
 		return nil
 	}
 	for x := ln.first(); x != nil && x != ln.unsent && len(next) < limit; x = x.next() {
-		if !x.isBehindOwn() || !x.status.Joined() || x.score == 0 || !x.isQuiet() || !x.mayHandOverLocally() || !x.hasSameLeaseTerms(t) {
+		isNextInQueue := x.isBehindOwn() && x.hasKnownPlace()
+		if !isNextInQueue || !x.mayHandOverLocally() || !x.hasSameLeaseTerms(t) {
 			break
 		}
 		next = append(next, x)
@@ -148,19 +158,24 @@ func (be *Backend) maxFollowers(t *ticket) int {
 
 // beginLocalHandover starts a local handover, if possible, behind a holder that has just got the key from Redis.
 func (be *Backend) beginLocalHandover(t *ticket, now time.Time) {
-	if t.mayHandOverLocally() && t.isQuiet() && t.Group == nil && t.ValidUntil.Sub(now) > t.TTL/2 &&
-		len(be.followers(t, minHandoverSize)) > 0 && be.maxConfirmAgeOf(t) > 0 && be.maxFollowers(t) >= minHandoverSize {
-		h := &localHandover{holder: t, token: t.Token, since: now, formed: make(chan struct{})}
-		h.BeginLocalHandover(t.Lease, h)
-		be.sendHandoverCall(t.Group)
-		h.call = firstCall
+	mayHost := t.mayHandOverLocally() && t.Group == nil && t.ValidUntil.Sub(now) > t.TTL/2
+	if !mayHost || len(be.followers(t, minHandoverSize)) == 0 {
+		return
 	}
+	if be.maxConfirmAgeOf(t) <= 0 || be.maxFollowers(t) < minHandoverSize { // round trips, or holds, take too long
+		return
+	}
+	h := &localHandover{holder: t, token: t.Token, since: now, formed: make(chan struct{})}
+	h.timer.Init(&be.Mu, func() { be.checkHandover(&h.Group) })
+	h.BeginLocalHandover(t.Lease, h)
+	be.sendHandoverCall(t.Group)
+	h.call = firstCall
 }
 
 // maxConfirmAgeOf returns how old the last confirmation by Redis may be when a lock is passed on, or 0 if the round
 // trip is too long for a local handover.
 func (be *Backend) maxConfirmAgeOf(t *ticket) time.Duration {
-	takes := be.shardOf(t.line.slot).RTT().Latency()
+	takes := t.rtt().Latency()
 	if maxAge := min(max(maxConfirmAge, 3*takes), t.TTL/8); takes <= maxAge {
 		return maxAge
 	}
@@ -169,7 +184,7 @@ func (be *Backend) maxConfirmAgeOf(t *ticket) time.Duration {
 
 // maxMemberHoldOf returns how long a member may keep the lock before the others are put back.
 func (be *Backend) maxMemberHoldOf(t *ticket) time.Duration {
-	return min(max(maxMemberHold, 10*be.shardOf(t.line.slot).RTT().Latency()), t.TTL/4)
+	return min(max(maxMemberHold, 10*t.rtt().Latency()), t.TTL/4)
 }
 
 // passOnAfter passes the lock to the next member if t, which has left, was the holder.
@@ -179,10 +194,12 @@ func (be *Backend) passOnAfter(g *lock.Group, t *ticket) {
 		t.PassValueOn()
 		if remaining := t.RemainingValidity(); remaining > 0 { // the end of a lease is reported a little early
 			be.Mu.After(remaining, func() {
-				if h.holder = nil; be.Closed() {
+				h.holder = nil
+				if be.Closed() {
 					return
 				}
-				if be.passOn(g, time.Now()); t.State() != lock.Lost {
+				be.passOn(g, time.Now())
+				if t.State() != lock.Lost {
 					t.EndLostGroup()
 				}
 			})
@@ -227,37 +244,24 @@ func (be *Backend) passOn(g *lock.Group, now time.Time) {
 	next := ticketOf(g.Members[0])
 	h.holder, h.token, h.tokens, h.since = next, h.tokens[0], h.tokens[1:], now
 	t.line.recordMove(now)
-	be.checkHandoverIn(g, maxAge, now)
+	h.timer.ArmBy(now.Add(maxAge), now)
 	if t.Renews() {
 		t.RestartRenewals(now)
 	}
 	next.TakeGroupValue()
 	next.HoldMember(now)
 	be.notifier.TrackHold(next.Lease, now)
-	if age > maxAge/2 || len(g.Members) <= max(2, be.maxFollowers(t)/4) && len(be.followers(t, minHandoverSize)) > 0 {
+	// Ask Redis ahead of time, so that the next member need wait neither for a confirmation nor for its token.
+	runsLow := len(g.Members) <= max(2, be.maxFollowers(t)/4)
+	if age > maxAge/2 || (runsLow && len(be.followers(t, minHandoverSize)) > 0) {
 		be.sendHandoverCall(g)
 	}
-}
-
-// checkHandoverIn schedules checkHandover to run after the given time, unless it is due sooner.
-func (be *Backend) checkHandoverIn(g *lock.Group, after time.Duration, now time.Time) {
-	h, at := localHandoverOf(g), now.Add(after)
-	switch {
-	case !h.checkAt.IsZero() && !at.Before(h.checkAt):
-		return
-	case h.timer == nil:
-		h.timer = be.Mu.After(after, func() { be.checkHandover(g) })
-	default:
-		h.timer.Reset(after)
-	}
-	h.checkAt = at
 }
 
 // checkHandover dissolves a local handover whose lock is no longer being passed on, and asks Redis if the key has not been
 // confirmed since the holder got it.
 func (be *Backend) checkHandover(g *lock.Group) {
 	h, t, now := localHandoverOf(g), ticketOf(g.Lease), time.Now()
-	h.checkAt = time.Time{}
 	if t.State() != lock.Held || h.holder == nil || be.Closed() {
 		return
 	}
@@ -270,6 +274,6 @@ func (be *Backend) checkHandover(g *lock.Group) {
 		be.sendHandoverCall(g)
 	}
 	if t.HasLocalSuccessor() {
-		be.checkHandoverIn(g, remaining, now)
+		h.timer.ArmBy(now.Add(remaining), now)
 	}
 }

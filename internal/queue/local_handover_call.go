@@ -49,7 +49,7 @@ type handoverRequest struct {
 
 func (r *handoverRequest) send() {
 	t := ticketOf(r.group.Lease)
-	rtt := t.backend().shardOf(t.line.slot).RTT()
+	rtt := t.rtt()
 	r.call = &calls.Call{
 		Script: "local_handover.lua", Args: t.line.scriptKeys(), Prepare: r.prepare, Done: r.onReply,
 		Waiter: calls.Lease, Overlap: calls.LastReply, Until: r.givesUp,
@@ -64,7 +64,7 @@ func (r *handoverRequest) prepare(uncertain bool) []any {
 	if uncertain { // an attempt whose reply was lost may have taken the next waiters out
 		r.back, r.next = append(r.back, r.next...), nil
 	}
-	allowance := max(minCallDeadline, 4*t.backend().shardOf(t.line.slot).RTT().Latency(), r.allowance)
+	allowance := max(minCallDeadline, 4*t.rtt().Latency(), r.allowance)
 	r.call.EffectiveUntil = time.Now().Add(min(allowance, pipeline.ReplyTimeout))
 	ask := protocol.LocalHandover{Keys: t.line.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Until: r.clock.At(r.call.EffectiveUntil)}
 	for _, x := range r.back {
@@ -114,14 +114,15 @@ func (r *handoverRequest) onReply(v any, err error) {
 			return
 		}
 	}
-	be.onHandoverReply(r.group, r.back, r.next, sent, reply, err)
+	be.onHandoverReply(r, reply, err)
 }
 
 // onHandoverReply handles the reply to sendHandoverCall.
-func (be *Backend) onHandoverReply(g *lock.Group, back, next []*ticket, sent time.Time, reply protocol.LocalHandoverReply, err error) {
+func (be *Backend) onHandoverReply(r *handoverRequest, reply protocol.LocalHandoverReply, err error) {
+	g, sent := r.group, r.call.Sent()
 	h, t, now := localHandoverOf(g), ticketOf(g.Lease), time.Now()
 	if err == nil { // this may be the only request while the local handover has the lock
-		be.shardOf(t.line.slot).RTT().Observe(now.Sub(sent), now)
+		t.rtt().Observe(now.Sub(sent), now)
 	}
 	call := h.call
 	h.call = noCall
@@ -131,14 +132,37 @@ func (be *Backend) onHandoverReply(g *lock.Group, back, next []*ticket, sent tim
 			be.delayJoins(t, now.Sub(sent))
 		}
 	}
-	if taken := int64(reply.Taken); taken > 0 && reply.Token-taken < h.lastToken() {
-		// Another server has taken over, and lacks the latest tokens that the previous one drew.
-		h.phase, h.dismissed, reply.Taken = max(h.phase, handoverDraining), append(h.dismissed, next[:taken]...), 0
-		next = next[taken:]
+	be.settlePlaces(r, reply, err)
+	ln := t.currentLine()
+	if ln != nil && ln.recheckAgain && !be.Closed() { // a recheck was due while the call was about the first waiter
+		be.sendNextRequests(ln, false, now)
 	}
-	intact := queueLosses(t) == h.queueLossCount // otherwise the queue was lost, and these waiters did not rejoin with the others
+	be.settleLease(r, reply, err, now)
+	if ln != nil {
+		be.dropIfIdle(ln, now)
+	}
+	if t.State() == lock.Leaving {
+		be.cleanUp(t) // the cleanup was waiting for this reply
+	}
+	be.passOn(g, now)
+}
+
+// settlePlaces makes members of the waiters that a call has taken out of the queue, and resumes the others that it was about.
+func (be *Backend) settlePlaces(r *handoverRequest, reply protocol.LocalHandoverReply, err error) {
+	g, next := r.group, r.next
+	h, t := localHandoverOf(g), ticketOf(g.Lease)
+	if taken := int64(reply.Taken); taken > 0 && reply.Token-taken < h.lastToken() {
+		// One server drew the members' tokens, another took over without that draw, and has now drawn lower ones. The waiters
+		// must not get them, so they go back into the queue (G10, TestLocalHandoverTokensRiseAcrossAFailover).
+		h.drain()
+		h.dismissed, next, reply.Taken = append(h.dismissed, next[:taken]...), next[taken:], 0
+	}
+	// If the queue was found lost during the call, rejoin has skipped the call's waiters, and they have to rejoin on their own
+	// (TestLostQueueIsRestoredDuringALocalHandoverRequest).
+	intact := queueLosses(t) == h.queueLossCount
 	for i, x := range next {
-		if x.status.Answered(); i >= reply.Taken || x.State() != lock.Waiting {
+		x.status.Answered()
+		if i >= reply.Taken || x.State() != lock.Waiting {
 			be.afterHandoverCall(x, err == nil && intact)
 			continue
 		}
@@ -149,18 +173,19 @@ func (be *Backend) onHandoverReply(g *lock.Group, back, next []*ticket, sent tim
 		be.localHandovers[g] = true
 		be.removeLeftover(t) // the group's lease is in use again
 	}
-	for _, x := range back {
+	for _, x := range r.back {
 		x.status.Answered()
 		be.afterHandoverCall(x, reply.Held && intact && !reply.Moved) // by rejoining, a waiter learns its score
 	}
-	ln := t.currentLine()
-	if ln != nil && ln.recheckAgain && !be.Closed() {
-		be.sendNextRequests(ln, false, now)
-	}
-	switch {
+}
+
+// settleLease prolongs the group's lease if a call has confirmed the key, and otherwise ends the local handover (G20).
+func (be *Backend) settleLease(r *handoverRequest, reply protocol.LocalHandoverReply, err error, now time.Time) {
+	g, sent := r.group, r.call.Sent()
+	switch h, t := localHandoverOf(g), ticketOf(g.Lease); {
 	case t.State() != lock.Held, t.WasConverted(): // the reply is about an owner value that is no longer held
 		be.dissolve(g)
-	case err != nil, reply.Late:
+	case err != nil, reply.Late: // the call was given up, so no call is relied on to put the members back
 		h.phase = handoverDenied
 		be.dissolve(g)
 	case !reply.Held:
@@ -172,18 +197,11 @@ func (be *Backend) onHandoverReply(g *lock.Group, back, next []*ticket, sent tim
 		if h.holder != nil && !t.Renews() { // renewals extend the holder's lease anyway
 			h.holder.Prolong(t.ValidUntil)
 		}
-		be.checkHandoverIn(g, maxConfirmAge, now)
+		h.timer.ArmBy(now.Add(maxConfirmAge), now)
 		if h.phase != handoverOpen {
 			be.dissolve(g)
 		}
 	}
-	if ln != nil {
-		be.dropIfIdle(ln, now)
-	}
-	if t.State() == lock.Leaving {
-		be.cleanUp(t) // the cleanup was waiting for this reply
-	}
-	be.passOn(g, now)
 }
 
 // lastToken returns the highest token that was drawn for a local handover.
@@ -209,7 +227,8 @@ func (be *Backend) afterHandoverCall(t *ticket, inQueue bool) {
 // releaseIfLost releases what is left of a key that was lost between two holders of a local handover, since nobody will
 // unlock it. An unanswered request may have prolonged the lease.
 func (be *Backend) releaseIfLost(t *ticket) {
-	if !t.CallerUnlocked() || t.Group.LocalHandover == nil || localHandoverOf(t.Group).holder != nil || t.Group.Held() > 0 {
+	hostHasLeft := t.CallerUnlocked() && t.Group.LocalHandover != nil
+	if !hostHasLeft || localHandoverOf(t.Group).holder != nil || t.Group.Held() > 0 {
 		return
 	}
 	be.Mu.After(t.RemainingValidity(), func() {
@@ -230,7 +249,7 @@ func (be *Backend) requeue(t *ticket) {
 // key, nobody else can get it before they are back.
 func (be *Backend) dissolve(g *lock.Group) {
 	h, t, now := localHandoverOf(g), ticketOf(g.Lease), time.Now()
-	h.phase = max(h.phase, handoverDraining)
+	h.drain()
 	delete(be.localHandovers, g)
 	ln := be.lineFor(be.slotOf(t.Key), t.Key)
 	before := ln.first()
@@ -283,20 +302,15 @@ func (be *Backend) delayJoins(t *ticket, took time.Duration) {
 	if ln == nil || ln.unsent != nil || ln.delaysJoins() {
 		return
 	}
-	var timer *time.Timer
-	timer = be.Mu.After(min(took, be.shardOf(ln.slot).RTT().Latency()), func() {
-		if ln.waitState.joinDelay == timer {
-			be.endJoinDelay(ln, time.Now())
-		}
-	})
-	ln.ensureWait().joinDelay = timer
+	delay := &ln.ensureWait().joinDelay
+	delay.Init(&be.Mu, func() { be.sendUnsent(ln, time.Now()) })
+	delay.Reset(min(took, be.shardOf(ln.slot).RTT().Latency()))
 }
 
 // endJoinDelay sends the joins that delayJoins has held back, if any. The line may be nil.
 func (be *Backend) endJoinDelay(ln *line, now time.Time) {
 	if ln != nil && ln.delaysJoins() {
 		ln.waitState.joinDelay.Stop()
-		ln.waitState.joinDelay = nil
 		be.sendUnsent(ln, now)
 	}
 }

@@ -46,9 +46,6 @@ func (be *Backend) beginMinHold(o *op) (released bool, err error) {
 
 // handOverAfter schedules the release, after d, of a key that holds the placeholder value of the orphan x.
 func (be *Backend) handOverAfter(x *ticket, d time.Duration) {
-	if be.minHolds == nil {
-		be.minHolds = make(minHolds)
-	}
 	be.minHolds[x.Value] = be.Mu.After(d, func() {
 		if be.minHolds[x.Value] != nil {
 			delete(be.minHolds, x.Value)

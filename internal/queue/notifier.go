@@ -49,9 +49,10 @@ func (be *Backend) LastPlace(lease *lock.Lease) int {
 		if listed.IsZero() {
 			known = known && !x.isBehindOther()
 		} else {
-			known = !x.Began.After(listed) || known && x.isBehindOwn()
+			known = !x.Began.After(listed) || (known && x.isBehindOwn())
 		}
-		switch place++; {
+		place++
+		switch {
 		case place > inspect.MaxParties:
 			return inspect.MaxParties + 1 // the true place may be further back
 		case x == t && known:

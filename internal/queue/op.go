@@ -128,7 +128,7 @@ func (o *op) IsUrgent() bool {
 // of requests. With WithReplicas, so is everything but acquires, as only those wait for replicas: see
 // pipeline.Limits.Blocking.
 func (o *op) GoesFirst() bool {
-	return o.kind == opExtend || !o.acquires() && o.slot().backend.opts.Replicas > 0
+	return o.kind == opExtend || (!o.acquires() && o.slot().backend.opts.Replicas > 0)
 }
 
 // err returns the first error of the op's commands, including redis.Nil.
@@ -151,6 +151,12 @@ func (o *op) hasRecreatedFence() bool {
 	return ok && token <= o.draw.floor
 }
 
+// mayHaveCreatedFence reports whether a claim's INCRBY has recreated a lost fence, or got no answer and so may have.
+func (o *op) mayHaveCreatedFence(err error) bool {
+	unanswered := err != nil && protocol.Classify(o.draw.cmd.Err()) == protocol.Unanswered
+	return unanswered || o.hasRecreatedFence()
+}
+
 // markRepeated records that Redis may execute more than one copy of the request.
 func (o *op) markRepeated() {
 	o.Uncertain, o.repeated = true, true
@@ -161,35 +167,28 @@ func (o *op) markRepeated() {
 
 // setKeyWithoutToken reports whether the request is a claim that set the key and failed to draw a token.
 func (o *op) setKeyWithoutToken() bool {
-	return o.kind == opClaim && o.Cmd.Cmd != nil && o.Cmd.Err() == nil && o.err() != nil
+	setKey := o.kind == opClaim && o.Cmd.Cmd != nil && o.Cmd.Err() == nil
+	return setKey && o.draw.cmd.Err() != nil
 }
 
 var (
-	opClaim   kind = &claims{}   // plain SET NX and a token: for a key thought to be free
-	opAcquire kind = &acquires{} // acquire.lua, or try.lua, or join.lua, or resume.lua
+	opClaim   kind = &claims{}     // plain SET NX and a token: for a key thought to be free
+	opAcquire kind = &acquires{}   // acquire.lua, or try.lua, or join.lua, or resume.lua
+	opRelease kind = &releases{}   // release.lua, or free.lua where nobody is known to wait, or rest.lua, or linger.lua
+	opExtend  kind = &extensions{} // extend.lua
+	opProbe   kind = &probes{}     // probe.lua
+	opRaise   kind = &raises{}     // raise.lua, sent without claims
 )
 
 type (
 	claims         struct{ acquireRetries }
 	acquires       struct{ acquireRetries }
 	acquireRetries struct{} // the retry policy that claims and acquires share
+	releases       struct{}
+	extensions     struct{}
+	probes         struct{}
+	raises         struct{}
 )
-
-var opRelease kind = &releases{} // release.lua, or free.lua where nobody is known to wait, or rest.lua, or linger.lua
-
-type releases struct{}
-
-var opExtend kind = &extensions{} // extend.lua
-
-type extensions struct{}
-
-var opProbe kind = &probes{} // probe.lua
-
-type probes struct{}
-
-var opRaise kind = &raises{} // raise.lua, sent without claims
-
-type raises struct{}
 
 // A raise is a call of raise.lua, ahead of the claims that draw from the fence.
 type raise struct {
@@ -207,9 +206,6 @@ type draw struct {
 	raise *raise // precedes the claims; may be nil
 	floor int64  // the fence was above this value before the draw
 }
-
-// unanswered reports whether the draw got no answer. It may then have run and recreated a lost fence.
-func (d *draw) unanswered() bool { return protocol.Classify(d.cmd.Err()) == protocol.Unanswered }
 
 // These values stand in for a number of replicas when WAIT gave none.
 const (

@@ -53,7 +53,7 @@ func (be *Backend) pollIn(ln *line, wait time.Duration, now time.Time) {
 
 // onPollResult records who holds a line's key, possibly the waiter that has just tried, and schedules the next attempt.
 func (be *Backend) onPollResult(ln *line, holder string, remaining time.Duration, now time.Time) {
-	if ln.Length == 0 && ln.waitState == nil || be.Closed() {
+	if (ln.Length == 0 && ln.waitState == nil) || be.Closed() {
 		return
 	}
 	w := ln.ensureWait()

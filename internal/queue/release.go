@@ -54,64 +54,84 @@ func (*releases) shouldRetry(_ *Backend, o *op, err error, now time.Time) bool {
 // not have expired yet.
 func (o *op) isWorthReleasing(now time.Time) bool {
 	isRecent := o.Attempts == 0 || o.ticket.IsUnlockWaiting() || now.Sub(o.Since) < lock.UnlockTimeout
-	return o.Attempts < o.ReleaseAttempts() && isRecent || o.ticket.MayBeInRedis(o.Since, now)
+	return (o.Attempts < o.ReleaseAttempts() && isRecent) || o.ticket.MayBeInRedis(o.Since, now)
 }
 
 func (*releases) complete(be *Backend, o *op, _ *shard, err error, now time.Time) {
 	be.onReleaseReply(o, err, now)
 }
 
-// onReleaseReply handles the reply to a release.
+// onReleaseReply handles the reply to a release, and sends it again in another mode if this one has not done the job.
 func (be *Backend) onReleaseReply(o *op, err error, now time.Time) {
-	t := o.ticket
-	ln := t.currentLine()
 	var r protocol.ReleaseReply
 	again := err != nil && o.release == releaseLinger && !protocol.IsDenied(err)
 	if err == nil {
 		r, again, err = be.readRelease(o, now)
 	}
-	if again {
+	switch {
+	case again:
 		o.fallBack(scriptDeclined)
 		be.submit(o)
-		return
-	}
-	if err != nil && protocol.IsDenied(err) && o.release != releasePlain {
+	case err != nil && protocol.IsDenied(err) && o.release != releasePlain:
 		be.releaseWithoutScript(o)
-		return
+	default:
+		be.endRelease(o, r, err, now)
 	}
-	switch {
-	case err != nil:
-		t.AnswerUnlock(err)
-		if be.ClientErr != nil && t.Token == 0 {
-			break // the cause has been reported already
-		}
-		if be.Closed() {
-			be.SetCloseErr(err)
-		}
-		be.Warn("release failed, the lease has to run out",
-			"key", t.Key, "owner", ownvalue.ID(t.Value), "error", err)
-	case !r.Released && t.Token != 0 && errors.Is(t.Reason(), errs.ErrReleased) && !o.Uncertain:
-		// An uncertain release is excluded: an attempt whose reply was lost may have released the key.
-		t.AnswerUnlock(errs.Causes(errs.ErrNotHeld, errs.ErrLost, errs.ErrTakenAway))
-		t.ReportFoundLost()
-	}
-	wasHeld := t.Token != 0 || o.endsLinger
-	if err == nil && !r.Released && wasHeld && !t.HasChosenValue() && t.valueArg != protocol.BrokenValue(t.Value) {
-		be.endGrace(t) // the lock may have been broken, with a notice that is late or lost
+}
+
+// endRelease ends a lease after its last release, and serves the local waiters.
+func (be *Backend) endRelease(o *op, r protocol.ReleaseReply, err error, now time.Time) {
+	t, ln := o.ticket, o.ticket.currentLine()
+	if err != nil {
+		be.onReleaseError(t, err)
+	} else if !r.Released {
+		be.onNotReleased(o)
 	}
 	if r.Foreign && t.Token == 0 {
 		be.awaitGrant(t)
 	} else {
 		be.forget(t)
 	}
-
 	if r.HandedOver {
 		be.onGrant(grantIn(r, t.Key), source{by: byRelease, sent: o.Sent}, now)
 	}
-	// A lost reply may have contained a grant. And if the key is free although a local waiter had joined, the queue was
-	// lost.
-	if ln != nil && !be.Closed() && (o.Uncertain || be.polls() || r.Freed && ln.firstInQueue() != nil) {
+	if ln == nil || be.Closed() {
+		return
+	}
+	// An earlier attempt may have handed the key to a local waiter, and its reply was lost (G5, TestGrantInALostReply). A
+	// polling waiter gets no grant at all. And if Redis saw nobody waiting although a local waiter had joined, it has lost
+	// the queue.
+	queueLost := r.Freed && ln.firstInQueue() != nil
+	if o.Uncertain || be.polls() || queueLost {
 		be.recheck(ln)
+	}
+}
+
+// onReleaseError reports a release that was given up.
+func (be *Backend) onReleaseError(t *ticket, err error) {
+	t.AnswerUnlock(err)
+	if be.ClientErr != nil && t.Token == 0 {
+		return // the cause has been reported already
+	}
+	if be.Closed() {
+		be.SetCloseErr(err)
+	}
+	be.Warn("release failed, the lease has to run out", "key", t.Key, "owner", ownvalue.ID(t.Value), "error", err)
+}
+
+// onNotReleased handles the reply that the key did not have the lock's value.
+func (be *Backend) onNotReleased(o *op) {
+	t := o.ticket
+	// After an attempt whose reply was lost, this is no sign of a loss: that attempt may have released the key.
+	if t.Token != 0 && errors.Is(t.Reason(), errs.ErrReleased) && !o.Uncertain {
+		t.AnswerUnlock(errs.Causes(errs.ErrNotHeld, errs.ErrLost, errs.ErrTakenAway))
+		t.ReportFoundLost()
+	}
+	// An operator may have broken the lock, and the holder has unlocked before the notice came. The key would keep the
+	// placeholder for the whole grace period, although nobody works under it.
+	wasHeld := t.Token != 0 || o.endsLinger
+	if wasHeld && !t.HasChosenValue() && !t.isKnownBroken() {
+		be.endGrace(t)
 	}
 }
 
@@ -127,7 +147,7 @@ func (be *Backend) readRelease(o *op, now time.Time) (r protocol.ReleaseReply, a
 	case releaseLinger:
 		var lingers bool
 		r.Released, lingers, err = be.beginLinger(o, now)
-		again = r.Released && !lingers || err != nil
+		again = (r.Released && !lingers) || err != nil
 	default:
 		r, err = protocol.DecodeRelease(o.Cmd.Val())
 		again = r.Unfinished

@@ -17,9 +17,7 @@ import (
 // HandleReplies handles the replies to a batch. It returns the requests to resend, and whether the server has failed.
 func (snd sender) HandleReplies(sent *pipeline.Batch[*op], now time.Time) (again []*op, failed bool) {
 	s, be, b := snd.shard, snd.backend, sent.Packed.(*batch)
-	if len(b.raises) > 0 {
-		s.readFences(b, now)
-	}
+	s.readFences(b, now)
 	if b.identity.Cmd != nil {
 		s.identity.readReply(b.identity)
 	}
@@ -28,52 +26,20 @@ func (snd sender) HandleReplies(sent *pipeline.Batch[*op], now time.Time) (again
 	be.table.ExpectAnswers(len(b.Requests))
 	for _, o := range b.Requests {
 		err := o.Classify(s.distrustRedirectedLoss(b, o, b.errOf(o)), cut)
-		if o.acquires() && (b.WasWritten() || o.Failure < protocol.Unsent) {
-			be.recordWritten(o.ticket, o.Failure == protocol.Unanswered && o.Hedge != nil && o.Hedge.Copies > 1)
-			if server.MayStillArrive(&o.Attempt, sent) {
-				be.followUp(o)
-			}
-		}
-		if o.kind == opRelease && o.ticket.ShouldRetryRelease() {
+		if o.acquires() {
+			be.recordAttempt(b, o)
+		} else if o.kind == opRelease && o.ticket.ShouldRetryRelease() {
 			o.RetryProxyError(err)
 		}
-		if err != nil {
-			s.scriptsAllowed = s.scriptsAllowed && !protocol.IsDenied(err)
-		}
-		if o.Failure.Succeeded() {
-			be.calls.MarkReached()
-		}
-		if o.kind == opClaim && (err != nil && o.draw.unanswered() || o.hasRecreatedFence()) {
-			be.repairFence(o.slot())
-		}
-		if o.Failure == protocol.ClientClosed {
-			if s.clientMayReroute(b) { // a cluster client closes the clients of servers that have left
-				s.distrustIfMoved(o, err)
-				o.follow = true
-				replies.Retries = append(replies.Retries, o)
-				continue
-			}
-			s.MarkClientClosed()
-			be.ClientClosed(err)
-		}
-		switch {
-		case o.acquire == acquireTry && o.Failure == protocol.Empty && o.IsUnanswered(): // try.lua did nothing: acquire.lua is needed
+		s.learnFrom(o, err)
+		if o.Failure == protocol.ClientClosed && s.clientMayReroute(b) {
+			// The server has left the cluster, and the cluster's client has closed only that server's client.
+			s.distrustIfMoved(o, err)
+			o.follow = true
 			replies.Retries = append(replies.Retries, o)
 			continue
-		case (o.acquires() || o.kind == opRelease) && o.Hedge != nil && !be.isDecisive(o, err):
-			replies.Failed = replies.Failed || !o.Failure.Settled() && !o.Failure.Refused()
-			continue
-		case o.Failure == protocol.Final && o.ticket != nil && protocol.IsCrossSlot(err):
-			s.onCrossSlot(o, err)
-			continue
-		case replies.RetryIfNeeded(o, err):
-			continue
 		}
-		if o.acquires() {
-			o.ticket.RecordConnected()
-		}
-		o.replicas = int32(b.replicas())
-		s.handleFinalResult(o, err, now)
+		s.dispatch(b, o, err, &replies, now)
 	}
 	if replies.Failed {
 		be.topology.suspect(be)
@@ -82,6 +48,68 @@ func (snd sender) HandleReplies(sent *pipeline.Batch[*op], now time.Time) (again
 	}
 	*b = batch{} // cleared for reuse by the next Pack
 	return replies.Retries, replies.Failed
+}
+
+// recordAttempt records that an acquire may have reached Redis, and arranges to undo it if no reply is going to show its effect.
+func (be *Backend) recordAttempt(b *batch, o *op) {
+	if !b.WasWritten() && !o.Failure.Answered() {
+		return
+	}
+	// While other copies are in flight, acquireAnsweredLate ignores this one's failure.
+	staysUnknown := o.Failure == protocol.Unanswered && o.Hedge != nil && o.Hedge.Copies > 1
+	be.recordWritten(o.ticket, staysUnknown)
+	if server.MayStillArrive(&o.Attempt, b.Batch) {
+		be.followUp(o)
+	}
+}
+
+// learnFrom records what the outcome of a request shows about the server.
+func (s *shard) learnFrom(o *op, err error) {
+	if err != nil && protocol.IsDenied(err) {
+		s.scriptsAllowed = false
+	}
+	if o.Failure.Succeeded() {
+		s.backend.calls.MarkReached()
+	}
+	if o.kind == opClaim && o.mayHaveCreatedFence(err) {
+		s.backend.repairFence(o.slot())
+	}
+}
+
+// dispatch resends a request, or passes its result to its kind.
+func (s *shard) dispatch(b *batch, o *op, err error, replies *server.Replies[*op], now time.Time) {
+	if o.Failure == protocol.ClientClosed {
+		s.MarkClientClosed()
+		s.backend.ClientClosed(err)
+	}
+	if o.acquire == acquireTry && o.Failure == protocol.Empty && o.IsUnanswered() { // try.lua did nothing: acquire.lua is needed
+		replies.Retries = append(replies.Retries, o)
+		return
+	}
+	if o.hasCopies() {
+		if counts := s.backend.onCopyReply(o, err); !counts {
+			connectionFailed := !o.Failure.Settled() && !o.Failure.Refused()
+			replies.Failed = replies.Failed || connectionFailed
+			return
+		}
+	}
+	if o.isCrossSlot(err) {
+		s.onCrossSlot(o, err)
+		return
+	}
+	if resent := replies.RetryIfNeeded(o, err); resent {
+		return
+	}
+	if o.acquires() {
+		o.ticket.RecordConnected()
+	}
+	o.replicas = int32(b.replicas())
+	s.handleFinalResult(o, err, now)
+}
+
+// isCrossSlot reports whether a lock's request was refused because its keys are in different hash slots.
+func (o *op) isCrossSlot(err error) bool {
+	return o.Failure == protocol.Final && o.ticket != nil && protocol.IsCrossSlot(err)
 }
 
 // errOf returns the error of a request. It is called for each request of the batch, in order. A join that was refused
@@ -144,7 +172,7 @@ func (s *shard) onRaiseReply(b *batch, r *raise, now time.Time) {
 // clientMayReroute reports whether the cluster's client may know where to send a batch that failed because the client of one
 // of its servers was closed.
 func (s *shard) clientMayReroute(b *batch) bool {
-	return s.backend.topology.sharded() && s.Node != nil && !b.FollowsRedirect
+	return s.backend.topology.sharded() && s.usesOneConnection(b)
 }
 
 // OnScriptsLost stops trusting grants and the server's identity: a server without the scripts may be a different one.
@@ -206,7 +234,7 @@ func (s *shard) failHeldBack(o *op, err error, now time.Time) {
 	if o.Failure != protocol.Unanswered || o.Hedge == nil { // one copy's silence does not show that the others can connect
 		t.RecordDialResult(s.HasAnswered(), o.Failure == protocol.Unsent, now, failUnconnected)
 	}
-	if t != ln.first() || t.waits() || o.Attempts < server.MaxAttempts || o.hasCopiesInFlight() {
+	if t != ln.first() || o.isRetriedFor(t) {
 		return
 	}
 	err = s.backend.withSetupHint(o.Failure, err)
@@ -237,7 +265,8 @@ func failUnconnected(lease *lock.Lease) {
 func (s *shard) onCrossSlot(o *op, err error) {
 	be, named := s.backend, o.target
 	be.findShards(func() {
-		if be.moveToItsSlot(o.ticket.line); o.slot() == named {
+		be.moveToItsSlot(o.ticket.line)
+		if o.slot() == named {
 			if o.acquires() && !o.Uncertain && o.Hedge == nil {
 				o.Failure = protocol.Redirected // nothing has run, so nothing is left to release
 			}

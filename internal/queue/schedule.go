@@ -12,7 +12,6 @@ import (
 // This file decides when the acquires of a line's waiters are sent, and when the queue is rechecked.
 
 const (
-
 	// noTTLRecheckInterval is how often to recheck a key whose holder set no TTL, or whose release may be missed.
 	noTTLRecheckInterval = time.Second
 
@@ -33,7 +32,7 @@ const (
 
 // sendNextRequests sends a line's next requests after one of its acquires was answered.
 func (be *Backend) sendNextRequests(ln *line, rechecked bool, now time.Time) {
-	if ln.recheckAgain || rechecked && ln.ensureWait().recheckAt.IsZero() {
+	if ln.recheckAgain || (rechecked && ln.ensureWait().recheckAt.IsZero()) {
 		ln.recheckAgain = false
 		be.recheck(ln)
 	}
@@ -42,32 +41,29 @@ func (be *Backend) sendNextRequests(ln *line, rechecked bool, now time.Time) {
 
 // sendUnsent sends the acquires of as many unsent waiters as can go now.
 func (be *Backend) sendUnsent(ln *line, now time.Time) {
-	if ln.acquiring > 0 || ln.unsent == nil || be.Closed() || ln.delaysJoins() {
-		return
-	}
-	if be.polls() {
+	switch {
+	case ln.unsent == nil, be.Closed(), ln.holdsBackUnsent():
+	case be.polls():
 		be.poll(ln, now)
-		return
-	}
-	if ln.seemsFree(now) {
-		if t := be.takeUnsent(ln); t != nil {
-			ln.claiming = true
-			be.claim(t)
-			for n := 1; t.IsShared() && ln.unsent != nil && ln.unsent.IsShared() && n < pipeline.MaxBatch; n++ {
-				be.claim(be.takeUnsent(ln)) // claim at once: sharers are likely to be admitted together
-			}
+	case ln.seemsFree(now):
+		t := be.takeUnsent(ln)
+		ln.claiming = true
+		be.claim(t)
+		for n := 1; t.IsShared() && ln.isSharerNext() && n < pipeline.MaxBatch; n++ {
+			be.claim(be.takeUnsent(ln)) // claim at once: sharers are likely to be admitted together
 		}
-		return
-	}
-	if !ln.slot.ready {
+	case !ln.slot.ready:
 		be.listen(ln.slot) // Opened calls sendUnsent again once grants can arrive
 		be.recheckBy(ln, now, -1)
-		return
-	}
-	for n := 0; n < pipeline.MaxBatch && ln.unsent != nil; n++ { // the others follow once these are answered
-		be.acquire(be.takeUnsent(ln), acquireJoin)
+	default:
+		for n := 0; n < pipeline.MaxBatch && ln.unsent != nil; n++ { // the others follow once these are answered
+			be.acquire(be.takeUnsent(ln), acquireJoin)
+		}
 	}
 }
+
+// isSharerNext reports whether the first unsent waiter is a reader, or wants permits.
+func (ln *line) isSharerNext() bool { return ln.unsent != nil && ln.unsent.IsShared() }
 
 // takeUnsent takes the first unsent waiter, or a group of the first few.
 func (be *Backend) takeUnsent(ln *line) *ticket {
@@ -82,14 +78,14 @@ func (be *Backend) takeUnsent(ln *line) *ticket {
 // formGroup makes a group of the next unsent waiters, if several of them can form one.
 func (be *Backend) formGroup(ln *line) {
 	first := ln.unsent
-	if first == nil || first.next() == nil || !first.groupsWith(first.next()) {
+	if first == nil || !first.groupsWith(first.next()) || !first.isFreshReader() {
 		return
 	}
 	g := lock.NewGroup(first.Lease)
 	t := ln.newTicket(g.Lease)
 	ln.Insert(t.Lease, first.Lease)
 	ln.unsent = t
-	for next := first; next != nil && len(g.Members) < maxReaderGroupSize && next.isFreshReader() && first.hasSameLeaseTerms(next); next = t.next() {
+	for next := first; len(g.Members) < maxReaderGroupSize && first.groupsWith(next); next = t.next() {
 		ln.Remove(next.Lease)
 		g.Add(next.Lease)
 		next.TakeGroupValue()
@@ -97,15 +93,16 @@ func (be *Backend) formGroup(ln *line) {
 	}
 }
 
-// groupsWith reports whether two unsent readers can be in one group.
+// groupsWith reports whether an unsent waiter, which may be nil, can be in a group of readers that begins with t.
 func (t *ticket) groupsWith(other *ticket) bool {
-	return t.isFreshReader() && other.isFreshReader() && t.hasSameLeaseTerms(other)
+	return other != nil && other.isFreshReader() && t.hasSameLeaseTerms(other)
 }
 
 // isFreshReader reports whether the ticket is a reader that may join a group: Redis knows nothing of it, and no late request
 // can change that. Undoing a member's late request would release the lease of the whole group.
 func (t *ticket) isFreshReader() bool {
-	return t.Share() == protocol.Reader && t.Permits(lock.ShortcutReaderGroup) && t.Group == nil && t.status.Fresh()
+	mayBeGrouped := t.Share() == protocol.Reader && t.Permits(lock.ShortcutReaderGroup)
+	return mayBeGrouped && t.Group == nil && t.status.Fresh()
 }
 
 // maxReaderGroupSize bounds the size of a group of readers, and so how long the mutex is held while they are notified.
@@ -178,7 +175,7 @@ func (be *Backend) recheckAfterSubscriptionGap(ln *line) {
 	first := ln.firstInQueue()
 	foremost := first
 	for t := first; t != nil && t != ln.unsent; t = t.next() {
-		if t.status.Joined() && t.score != 0 && (foremost.score == 0 || t.score < foremost.score) {
+		if t.hasKnownPlace() && (foremost.score == 0 || t.score < foremost.score) {
 			foremost = t
 		}
 	}
@@ -209,9 +206,7 @@ func (be *Backend) rejoin(ln *line) {
 	ln.ensureWait().queueLossCount++
 	be.Warn("the queue was lost in Redis, joining again", "key", ln.Key, "waiters", ln.Length)
 	for t := ln.first(); t != nil; t = t.next() {
-		switch {
-		case !t.status.Joined(), t.status.Acquiring():
-		default:
+		if t.status.Joined() && !t.status.Acquiring() {
 			be.acquire(t, acquireRejoin)
 		}
 	}
@@ -234,8 +229,8 @@ func (be *Backend) recheckBy(ln *line, now time.Time, remaining time.Duration) {
 		remaining = min(remaining, max(w.shortest, minRecheckInterval))
 	}
 	at := now.Add(remaining + time.Millisecond)
-	if ln.ensureWait().recheckAt.IsZero() || at.Before(ln.ensureWait().recheckAt) {
-		ln.ensureWait().recheckAt = at
+	if w.recheckAt.IsZero() || at.Before(w.recheckAt) {
+		w.recheckAt = at
 	}
 	if !ln.watched && w.watchAt.IsZero() && be.opts.Keyspace != lock.KeyspaceOff {
 		w.watchAt = now.Add(watchDelay + w.extraWatchDelay)
@@ -247,49 +242,43 @@ func (be *Backend) recheckBy(ln *line, now time.Time, remaining time.Duration) {
 // holds the key, another program may release or delete it, and tells no waiter.
 func (ln *line) mayMissRelease() bool {
 	at := ln.slot.subscribedOn
-	if at == nil || !ln.watched {
-		return true
-	}
-	return !at.events.On || at.events.IsRefused()
+	eventsArrive := at != nil && at.events.On && !at.events.IsRefused()
+	return !ln.watched || !eventsArrive
 }
 
 // setTimer makes the line's timer fire when the next recheck or watch is due, or sooner. In a moving queue, every
 // handover postpones that time. A timer that was only just set is then left running, because setting it may wake
 // another thread.
 func (be *Backend) setTimer(ln *line, now time.Time) {
-	w, at := ln.ensureWait(), ln.ensureWait().recheckAt
-	if at.IsZero() || !w.watchAt.IsZero() && w.watchAt.Before(at) {
+	w := ln.ensureWait()
+	at := w.recheckAt
+	if at.IsZero() || (!w.watchAt.IsZero() && w.watchAt.Before(at)) {
 		at = w.watchAt
 	}
-	if at.IsZero() || !w.firesAt.IsZero() && !at.Before(w.firesAt) && now.Sub(w.setAt) < watchDelay/2 {
+	firesInTime := w.timer.Armed() && !at.Before(w.timer.Due())
+	if at.IsZero() || (firesInTime && now.Sub(w.setAt) < watchDelay/2) {
 		return
 	}
-	w.firesAt, w.setAt = at, now
-	if w.timer == nil {
-		w.timer = be.Mu.After(at.Sub(now), func() { be.onLineTimer(ln) })
-	} else {
-		w.timer.Reset(at.Sub(now))
-	}
+	w.setAt = now
+	w.timer.ResetTo(at, now)
 }
 
-// onLineTimer runs when the line's timer fires.
-func (be *Backend) onLineTimer(ln *line) {
-	ln.waitState.firesAt = time.Time{}
-	if be.Closed() || ln.slot.lines[ln.Key] != ln {
-		return
-	}
-	now := time.Now()
-	if ln.Length == 0 {
-		ln.ensureWait().recheckAt, ln.ensureWait().watchAt = time.Time{}, time.Time{}
+// onTimer runs when the line's timer fires.
+func (ln *line) onTimer() {
+	switch be, w, now := ln.slot.backend, ln.waitState, time.Now(); {
+	case be.Closed(), ln.isDropped():
+	case ln.Length == 0:
+		w.recheckAt, w.watchAt = time.Time{}, time.Time{}
 		be.dropIfIdle(ln, now)
-		return
+	default:
+		be.runDue(ln, now)
 	}
-	be.runDue(ln, now)
 }
 
 // runDue rechecks the queue and subscribes to the key's events, each if it is due.
 func (be *Backend) runDue(ln *line, now time.Time) {
-	if w := ln.ensureWait(); !w.watchAt.IsZero() && !now.Before(w.watchAt) {
+	w := ln.ensureWait()
+	if !w.watchAt.IsZero() && !now.Before(w.watchAt) {
 		if still := now.Sub(w.movedAt); still < watchDelay+w.extraWatchDelay {
 			w.watchAt = w.movedAt.Add(watchDelay + w.extraWatchDelay)
 		} else {
@@ -297,8 +286,8 @@ func (be *Backend) runDue(ln *line, now time.Time) {
 			be.watch(ln)
 		}
 	}
-	if !ln.ensureWait().recheckAt.IsZero() && !now.Before(ln.ensureWait().recheckAt) {
-		ln.ensureWait().recheckAt = time.Time{}
+	if !w.recheckAt.IsZero() && !now.Before(w.recheckAt) {
+		w.recheckAt = time.Time{}
 		if ln.firstInQueue() == nil && !ln.slot.ready && !be.polls() {
 			be.tryUnsubscribed(ln)
 		} else {
@@ -311,17 +300,18 @@ func (be *Backend) runDue(ln *line, now time.Time) {
 // tryUnsubscribed tries to get the lock for the first local waiter while there is no subscription. Nobody can wait in
 // the queue without one.
 func (be *Backend) tryUnsubscribed(ln *line) {
-	if ln.acquiring > 0 {
-		return
-	}
-	if t := be.takeUnsent(ln); t != nil {
-		be.acquire(t, acquireNoWait)
+	if ln.acquiring == 0 && ln.unsent != nil {
+		be.acquire(be.takeUnsent(ln), acquireNoWait)
 	}
 }
 
+// isDropped reports whether the line is no longer, or never was, the one that its slot has for the key.
+func (ln *line) isDropped() bool { return ln.slot.lines[ln.Key] != ln }
+
 // dropIfIdle drops a line that has nothing to do.
 func (be *Backend) dropIfIdle(ln *line, now time.Time) {
-	if ln.Length > 0 || ln.acquiring > 0 || ln.trying > 0 || ln.slot.lines[ln.Key] != ln {
+	isBusy := ln.Length > 0 || ln.acquiring > 0 || ln.trying > 0
+	if isBusy || ln.isDropped() {
 		return
 	}
 	if remaining := ln.Contended.Add(lock.ContentionMemory).Sub(now); remaining > 0 && !be.Closed() {

@@ -40,7 +40,7 @@ func TestWorkIsNotQuadraticInCallers(t *testing.T) {
 		m.Mu.Lock()
 		ln.Remove(l.Lease)
 		ln.Contended = time.Now().Add(time.Hour)
-		ln.ensureWait().timer = time.NewTimer(time.Hour) // a timer that triggers no recheck
+		ln.ensureWait().timer.Init(&m.Mu, func() {}) // a timer that triggers no recheck
 		m.Mu.Unlock()
 		for range many {
 			lockOf(m, "key", time.Hour)

@@ -34,7 +34,7 @@ type Backend struct {
 	// The rest is guarded by the manager's mutex.
 	topology       topology
 	slots          map[uint16]*slot
-	sweeping       bool                 // a timer will call sweepSlots
+	slotSweep      base.Timer           // runs sweepSlots
 	tickets        map[uint64]*ticket   // by Seq: the tickets that may be in a queue in Redis, until they are gone
 	chosenValues   lock.ValueIndex      // the leases with a chosen value, until they are gone
 	localHandovers map[*lock.Group]bool // the local handovers that have a waiting member
@@ -114,33 +114,23 @@ type slot struct {
 // slotOf returns the slot of a key.
 func (be *Backend) slotOf(key string) *slot {
 	number := be.topology.number(key)
-	sl := be.slots[number]
-	if sl == nil {
-		sl = newSlot(number, be.topology.tag(number), be.ID)
-		sl.backend, sl.sharded = be, be.topology.sharded()
-		if be.clientKind.twoFences {
-			sl.absent = protocol.FenceKey
-		}
-		if !sl.sharded && sl.key != "" { // scripts treat a channel with a hash tag as sharded
-			grants := protocol.GrantChannel + sl.key + ":"
-			sl.grants, sl.channel = grants, grants+be.ID
-		}
-		be.slots[number] = sl
-		be.sweepSlotsSoon()
+	if sl := be.slots[number]; sl != nil {
+		return sl
 	}
-	return sl
-}
-
-// newSlot returns a slot with the names that its keys share. tag hashes to the slot; without a cluster it is empty.
-func newSlot(number uint16, tag, manager string) *slot {
+	tag := be.topology.tag(number)
 	fence, grants, probe := protocol.SharedNames(tag)
-	sl := &slot{
-		number: number, key: tag, lines: make(map[string]*line),
-		fence: fence, grants: grants, channel: grants + manager, probe: probe,
-	}
-	if tag != "" {
+	sl := &slot{backend: be, number: number, key: tag, lines: make(map[string]*line), fence: fence, probe: probe, sharded: be.topology.sharded()}
+	if be.clientKind.twoFences {
+		sl.absent = protocol.FenceKey
+	} else if tag != "" {
 		sl.absent = probe
 	}
+	if !sl.sharded && tag != "" { // scripts treat a channel with a hash tag as sharded
+		grants = protocol.GrantChannel + tag + ":"
+	}
+	sl.grants, sl.channel = grants, grants+be.ID
+	be.slots[number] = sl
+	be.sweepSlotsSoon()
 	return sl
 }
 

@@ -31,7 +31,6 @@ type events struct {
 	keyspace.Events[*line]
 	slots      map[string]*slot // the slots whose grant channels are wanted here, by channel
 	needsProbe bool             // the slots are to be probed after the next reply
-
 }
 
 // init prepares the subscription of a new shard. During New it is called without the mutex.
@@ -85,8 +84,7 @@ func (e *events) Interrupted(err error, first bool) {
 	if be.Closed() || e.IsUnused() {
 		return
 	}
-	be.topology.suspect(be)
-	be.sentinel.Ping()
+	be.suspectFailover()
 	if be.polls() {
 		if !first || protocol.Classify(err) == protocol.Final {
 			e.suspend()
@@ -99,7 +97,9 @@ func (e *events) Interrupted(err error, first bool) {
 	switch protocol.Classify(err) {
 	case protocol.Final:
 		for _, sl := range e.slots {
-			be.refuseWaiters(sl, err)
+			for _, ln := range sl.lines {
+				ln.refuseUnsent(err) // grants cannot arrive
+			}
 		}
 	case protocol.ClientClosed: // a request will show whether the client is really closed
 		for _, sl := range e.slots {
@@ -233,11 +233,8 @@ func (e *events) onLimitMessage(channel, key string) {
 	be.Mu.LockFirst()
 	defer be.Mu.UnlockAndRun()
 	sl := e.slots[channel]
-	if sl == nil || be.Closed() {
-		return
-	}
-	if ln := sl.lines[key]; ln != nil {
-		be.confirmPermits(ln)
+	if sl != nil && sl.lines[key] != nil && !be.Closed() {
+		be.confirmPermits(sl.lines[key])
 	}
 }
 
@@ -257,13 +254,6 @@ func (e *events) onLookMessage(channel, key string) {
 	if ln := sl.lines[key]; ln != nil {
 		ln.recheckAgain = ln.recheckAgain || ln.acquiring > 0 // the pending answer may be older than this message
 		be.recheckAfterSubscriptionGap(ln)
-	}
-}
-
-// refuseWaiters fails the callers that cannot wait because grants cannot arrive.
-func (be *Backend) refuseWaiters(sl *slot, err error) {
-	for _, ln := range sl.lines {
-		ln.refuseUnsent(err)
 	}
 }
 
@@ -300,7 +290,8 @@ func (e *events) countNoise(channel string, now time.Time) {
 		w.noiseEvents = 0
 	}
 	w.noiseAt = now
-	if w.noiseEvents++; w.noiseEvents >= noiseLimit {
+	w.noiseEvents++
+	if w.noiseEvents >= noiseLimit {
 		be.unwatch(ln)
 		w.extraWatchDelay = min(watchDelay+2*w.extraWatchDelay, maxWatchDelay)
 		w.movedAt, w.watchAt = now, now.Add(watchDelay+w.extraWatchDelay)

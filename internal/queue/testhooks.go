@@ -51,7 +51,8 @@ func (be *Backend) SawNoiseEvent(key string) bool {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
 	ln := be.slotOf(key).lines[key]
-	return ln != nil && ln.ensureWait().noiseEvents > 0 && ln.acquiring == 0 && !ln.recheckAgain
+	sawNoise := ln != nil && ln.ensureWait().noiseEvents > 0
+	return sawNoise && ln.acquiring == 0 && !ln.recheckAgain
 }
 
 // Watches reports whether the manager is subscribed to the events of a key. It is called without the mutex.
@@ -59,7 +60,8 @@ func (be *Backend) Watches(key string) bool {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
 	ln := be.slotOf(key).lines[key]
-	return ln != nil && ln.watched && ln.slot.subscribedOn != nil && ln.slot.subscribedOn.events.IsSynced()
+	watched := ln != nil && ln.watched
+	return watched && ln.slot.subscribedOn != nil && ln.slot.subscribedOn.events.IsSynced()
 }
 
 // Listens reports whether the manager believes that grants of the key reach it. It is called without the mutex.
@@ -74,7 +76,7 @@ func (be *Backend) Listens(key string) bool {
 func (be *Backend) IsRefreshingTopology() bool {
 	be.Mu.Lock()
 	defer be.Mu.Unlock()
-	return be.topology.(*clusterTopology).refreshing
+	return be.topology.(*clusterTopology).timer.Armed()
 }
 
 // Recheck rechecks the queue of a key now. It is called without the mutex.

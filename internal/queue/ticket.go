@@ -6,6 +6,7 @@ import (
 
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/mode"
+	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/queue/ticketstate"
 )
@@ -56,6 +57,15 @@ func (t *ticket) isBehindOther() bool { return t.status.Position() == ticketstat
 // backend returns the backend that has issued the ticket.
 func (t *ticket) backend() *Backend { return t.line.slot.backend }
 
+// rtt returns the round trips to the server that has the ticket's key.
+func (t *ticket) rtt() *pipeline.RoundTrip { return t.backend().shardOf(t.line.slot).RTT() }
+
+// mayHaveQueued reports whether the ticket may be in the queue, or is known to have been.
+func (t *ticket) mayHaveQueued() bool { return t.status.Joined() || t.score != 0 }
+
+// hasKnownPlace reports whether the ticket is in the queue, and a reply has told its score.
+func (t *ticket) hasKnownPlace() bool { return t.status.Joined() && t.score != 0 }
+
 // member returns the string that represents the ticket in the queue.
 func (t *ticket) member() string {
 	return protocol.Member{Manager: t.backend().ID, TTL: t.TTL, Seq: t.Seq, Value: t.Value, Kind: t.KindText()}.String()
@@ -92,7 +102,8 @@ func (t *ticket) countAcquire(by int32) {
 
 // waits reports whether the ticket has found its key taken, and waits for its turn however long that takes.
 func (t *ticket) waits() bool {
-	return t.status.Joined() || t.backend().polls() && !t.Try && !t.line.Contended.IsZero()
+	waitsByPolling := t.backend().polls() && !t.Try && !t.line.Contended.IsZero()
+	return t.status.Joined() || waitsByPolling
 }
 
 // recordSeen records the server's time at which the ticket was seen in the queue or the key, unless the request may have
@@ -106,7 +117,7 @@ func (t *ticket) recordSeen(sent time.Time, server time.Duration) {
 // seenOnCurrentServer reports whether the ticket was last seen waiting on the slot's current server, so that their times can
 // be compared. For a ticket that has not been seen yet, it reports whether all its requests went to the current server.
 func (t *ticket) seenOnCurrentServer(sl *slot) bool {
-	return t.epoch == sl.health.epoch || t.asOf == 0 && t.Began.After(sl.health.mayHaveChangedAt)
+	return t.epoch == sl.health.epoch || (t.asOf == 0 && t.Began.After(sl.health.mayHaveChangedAt))
 }
 
 // isQuiet reports whether no request is in flight that may put the lock into the queue, or find it there. Only then may
@@ -118,9 +129,14 @@ func (t *ticket) isQuiet() bool {
 // mayLinger reports whether the key may stay with the manager once the lock is released.
 func (t *ticket) mayLinger() bool {
 	be := t.backend()
-	return t.Options.Linger > 0 && t.Permits(lock.ShortcutLinger) && !be.Stopping() && be.ClientErr == nil &&
-		(!t.InSession() || t.BeganSession()) && t.Group == nil && !t.WasConverted() &&
-		t.isQuiet() && !t.status.Joined() && t.IsReusable()
+	wantsToLinger := t.Options.Linger > 0 && t.Permits(lock.ShortcutLinger)
+	if !wantsToLinger || be.Stopping() || be.ClientErr != nil {
+		return false
+	}
+	standsAlone := t.Group == nil && (!t.InSession() || t.BeganSession())
+	hasReusableValue := t.IsReusable() && !t.WasConverted()
+	staysOutOfQueue := t.isQuiet() && !t.status.Joined()
+	return standsAlone && hasReusableValue && staysOutOfQueue
 }
 
 // hasSameLeaseTerms reports whether one lease, renewed in the same way, suits both tickets.
@@ -135,6 +151,10 @@ type alias struct {
 }
 
 func (t *ticket) alias() alias { return alias{t.Value, t.Share()} }
+
+// isFormerAlias reports whether a change of mode has replaced the owner value. Redis treats an acquire with the former one
+// as a newcomer's: it may take the key, share it, or join the queue.
+func (t *ticket) isFormerAlias(as alias) bool { return t.WasConverted() && as.value != t.Value }
 
 // The caller may choose the owner value (WithValue). Several managers may use the same one, so finding a lock's value
 // in a key does not prove that the lock holds the key.

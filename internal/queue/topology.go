@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
@@ -31,11 +32,7 @@ func (*oneServer) shardOf(be *Backend, _ *slot) *shard       { return be.Servers
 func (*oneServer) sharded() bool                             { return false }
 func (*oneServer) suspect(*Backend)                          {}
 func (*oneServer) onUnseenSubscription(_ *Backend, sl *slot) { sl.subscribedOn.events.Reconnect() }
-
-// isUnexpectedCluster reports whether the error says that the server is part of a cluster.
-func (*oneServer) isUnexpectedCluster(err error) bool {
-	return server.IsClusterError(err)
-}
+func (*oneServer) isUnexpectedCluster(err error) bool        { return server.IsClusterError(err) }
 
 func (ct *clusterTopology) number(key string) uint16       { return protocol.SlotOf(key) }
 func (ct *clusterTopology) tag(number uint16) string       { return protocol.SlotTag(number) }
@@ -100,8 +97,8 @@ type clusterTopology struct {
 	cluster server.Cluster
 	byNode  map[*redis.Client]*shard
 
-	refreshing bool // a timer will call refresh
-	refreshes  int  // consecutive refreshes that found a problem
+	timer     base.Timer // runs refresh
+	refreshes int        // consecutive refreshes that found a problem
 }
 
 func (ct *clusterTopology) shardOf(be *Backend, sl *slot) *shard {
@@ -120,38 +117,36 @@ func (ct *clusterTopology) shardOf(be *Backend, sl *slot) *shard {
 // suspect refreshes the topology, repeatedly until it is healthy, after a failure that a change of topology may have
 // caused.
 func (ct *clusterTopology) suspect(be *Backend) {
-	if ct.refreshing || be.Closed() {
+	if ct.timer.Armed() || be.Closed() {
 		return
 	}
-	ct.refreshing = true
 	be.Mu.Later(func() { ct.cluster.ReloadState(context.Background()) }) // ReloadState is asynchronous
-	be.Mu.After(pipeline.Backoff(ct.refreshes), func() {
-		ct.refreshing = false
-		if !be.Closed() {
-			ct.refresh(be)
-		}
-	})
+	ct.timer.Reset(pipeline.Backoff(ct.refreshes))
 }
 
 // refresh moves unsent requests and subscriptions to the servers that the client now names for their slots.
 func (ct *clusterTopology) refresh(be *Backend) {
+	if be.Closed() {
+		return
+	}
 	unhealthy := false
 	for _, s := range slices.Clone(be.Servers) {
 		for _, o := range s.WithdrawAll() {
 			be.submit(o)
 		}
 		// The first shard is never dropped, and may get no later request that would end its failures.
-		unhealthy = unhealthy || s.IsUnhealthy(time.Now()) && (s.Node != nil || !s.IsIdle())
+		counts := s.Node != nil || !s.IsIdle()
+		unhealthy = unhealthy || (counts && s.IsUnhealthy(time.Now()))
 	}
 	for _, sl := range be.slots {
-		if len(sl.lines) == 0 || sl.subscribedOn == nil && (!sl.hasWaiters() || !be.subscribes(time.Now())) {
+		if !be.wantsSubscription(sl) {
 			continue
 		}
 		if s := be.shardOf(sl); sl.subscribedOn != s {
 			be.unlisten(sl)
 			be.listen(sl)
 		}
-		unhealthy = unhealthy || sl.hasWaiters() && !sl.ready
+		unhealthy = unhealthy || (sl.hasWaiters() && !sl.ready)
 	}
 	ct.dropIdleShards(be)
 	if !unhealthy {
@@ -162,9 +157,17 @@ func (ct *clusterTopology) refresh(be *Backend) {
 	ct.suspect(be)
 }
 
+// wantsSubscription reports whether a slot that is in use has a subscription, or has waiters that need one.
+func (be *Backend) wantsSubscription(sl *slot) bool {
+	if sl.subscribedOn != nil {
+		return len(sl.lines) > 0
+	}
+	return sl.hasWaiters() && be.subscribes(time.Now())
+}
+
 // subscribes reports whether waiters should have a subscription at present. Polling waiters need one only for events.
 func (be *Backend) subscribes(now time.Time) bool {
-	return !be.polls() || be.opts.Keyspace != lock.KeyspaceOff && now.After(be.noEventsUntil)
+	return !be.polls() || (be.opts.Keyspace != lock.KeyspaceOff && now.After(be.noEventsUntil))
 }
 
 // dropIdleShards forgets idle shards, as their servers may be gone for good. A request recreates a shard that it needs.
@@ -243,7 +246,8 @@ func (be *Backend) findShards(f func()) {
 		return
 	}
 	e := &t.behind
-	if e.waiting = append(e.waiting, f); len(e.waiting) > 1 {
+	e.waiting = append(e.waiting, f)
+	if len(e.waiting) > 1 {
 		return
 	}
 	be.classifyEndpoint(func(kind endpointKind) {
@@ -288,7 +292,7 @@ func (be *Backend) moveToItsSlot(ln *line) {
 	if from == to {
 		return
 	}
-	if from.lines[ln.Key] == ln {
+	if !ln.isDropped() {
 		be.unwatch(ln)
 		delete(from.lines, ln.Key)
 		to.lines[ln.Key] = ln

@@ -21,6 +21,8 @@ const (
 	releasing
 )
 
+func (r request) String() string { return [...]string{"idle", "acquiring", "releasing"}[r] }
+
 // A Position is what Redis has reported about the waiter ahead in the queue.
 type Position uint8
 
@@ -31,6 +33,11 @@ const (
 	BehindOther                 // behind a waiter of another manager, and nothing more is known
 	HeldBack                    // it has the key, and the restart guard holds back the grant
 )
+
+// String returns the name of the position.
+func (p Position) String() string {
+	return [...]string{"unknown", "behind own", "behind other", "held back"}[p]
+}
 
 // facts is a set of independent flags, each for one thing that Redis has done or may have done for the ticket.
 type facts uint8
@@ -49,7 +56,8 @@ const (
 func (s *State) has(f facts) bool { return s.facts&f != 0 }
 
 func (s *State) set(f facts, to bool) {
-	if s.facts &^= f; to {
+	s.facts &^= f
+	if to {
 		s.facts |= f
 	}
 }
@@ -64,6 +72,9 @@ const (
 	Release             // send a release
 	Forget              // nothing of the ticket is left in Redis
 )
+
+// String returns the name of the step.
+func (n Next) String() string { return [...]string{"nothing", "confirm", "release", "forget"}[n] }
 
 // Acquiring reports whether an acquire is in flight, or a local handover's call about the ticket's place.
 func (s *State) Acquiring() bool { return s.request == acquiring }
@@ -154,7 +165,8 @@ func (s *State) GrantedAfterLeaving() {
 
 // Doubted records that a waiter may have become the holder.
 func (s *State) Doubted() Next {
-	if s.set(needsConfirm, s.Acquiring()); s.Acquiring() {
+	s.set(needsConfirm, s.Acquiring())
+	if s.Acquiring() {
 		return Nothing
 	}
 	return Confirm
@@ -162,7 +174,8 @@ func (s *State) Doubted() Next {
 
 // PlaceLost records that the queue may have lost a waiter, which has to rejoin on its own.
 func (s *State) PlaceLost() Next {
-	if s.set(requeued, true); s.Acquiring() {
+	s.set(requeued, true)
+	if s.Acquiring() {
 		return s.Doubted()
 	}
 	return Confirm
@@ -213,7 +226,8 @@ func (s *State) LeftQueue() {
 // Forgotten records the end of the ticket. It returns Release, once, if a late acquire has to be undone.
 func (s *State) Forgotten() Next {
 	undo := s.has(needsUndo)
-	if s.set(mayBeStored|joined|needsUndo, false); undo {
+	s.set(mayBeStored|joined|needsUndo, false)
+	if undo {
 		return Release
 	}
 	return Nothing

@@ -1,6 +1,7 @@
 package ticketstate
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -92,6 +93,10 @@ func TestStatePredicatesReflectTheRecordedEvents(t *testing.T) {
 		s := after(c.events...)
 		require.Equal(t, c.want, answers{s.Fresh(), s.Quiet(), s.Joined()}, name)
 	}
+}
+
+func TestStatesPrintTheirNames(t *testing.T) {
+	require.Equal(t, "releasing, held back, forget", fmt.Sprintf("%v, %v, %v", releasing, HeldBack, Forget))
 }
 
 func TestOnlyOneAcquireIsInFlight(t *testing.T) {
