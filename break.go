@@ -31,7 +31,7 @@ import (
 // it with ErrInvalidArgument. Break waits for Redis until ctx ends, for at most 10 s. After any error other than
 // ErrNotHeld and ErrInvalidArgument, the lock may have been broken.
 func (m *LockManager) Break(ctx context.Context, key, holderID string, opts ...BreakOption) error {
-	return m.manager.Break(ctx, key, holderID, opts)
+	return m.failure(lock.CallBreak, key, m.manager.Break(ctx, key, holderID, opts))
 }
 
 // ReleaseValue releases the key if it has exactly this owner value (WithValue, Lock.Value), whichever process acquired it, and serves
@@ -44,7 +44,7 @@ func (m *LockManager) Break(ctx context.Context, key, holderID string, opts ...B
 // ReleaseValue waits for Redis until ctx ends, for at most 10 s. After an error other than ErrNotHeld the lock may have
 // been taken away, and its key is then free within a second.
 func (m *LockManager) ReleaseValue(ctx context.Context, key, value string) error {
-	return m.manager.ReleaseValue(ctx, key, value)
+	return m.failure(lock.CallReleaseValue, key, m.manager.ReleaseValue(ctx, key, value))
 }
 
 // BreakOption configures one call of Break.

@@ -31,15 +31,9 @@ const (
 
 // String returns the name of the constant.
 func (mode KeyspaceMode) String() string {
-	switch mode {
-	case KeyspaceAuto:
-		return "KeyspaceAuto"
-	case KeyspaceRequired:
-		return "KeyspaceRequired"
-	case KeyspaceOff:
-		return "KeyspaceOff"
-	case KeyspacePassive:
-		return "KeyspacePassive"
+	names := [...]string{"KeyspaceAuto", "KeyspaceRequired", "KeyspaceOff", "KeyspacePassive"}
+	if mode >= 0 && int(mode) < len(names) {
+		return names[mode]
 	}
 	return fmt.Sprintf("KeyspaceMode(%d)", int(mode))
 }

@@ -106,9 +106,7 @@ func (e *Elector) Run(ctx context.Context) error {
 
 // IsLeader reports whether this process is the leader now, by its own clock and without asking Redis. Work that starts
 // afterwards may outlast the term: see Context.
-func (e *Elector) IsLeader() bool {
-	return e.currentTerm() != nil
-}
+func (e *Elector) IsLeader() bool { return e.currentTerm() != nil }
 
 // currentTerm returns the context of the term, or nil if this process is not the leader.
 func (e *Elector) currentTerm() context.Context {

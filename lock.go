@@ -127,8 +127,10 @@ func (l *Lock) Context(parent context.Context) (ctx context.Context, cancel cont
 // holds for the function that received ctx, or the lock whose Context method created ctx. FromContext returns the
 // innermost lock if there are several, and nil if there is none. Ask the lock itself whether it is still held.
 func FromContext(ctx context.Context) *Lock {
-	l, _ := lock.PublicIn(ctx).(*Lock)
-	return l
+	for public := range lock.PublicsIn(ctx) {
+		return public.(*Lock)
+	}
+	return nil
 }
 
 // Format prints the key, the id and the state of the lock, whatever the verb. It does not print

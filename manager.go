@@ -186,9 +186,9 @@ func (m *LockManager) TryDo(ctx context.Context, key string, ttl time.Duration, 
 	return true, l.lock.Run(l, fn)
 }
 
-// failure returns the *Error for a failed call on key.
+// failure returns the *Error of a call on key, or nil if reason is nil.
 func (m *LockManager) failure(call, key string, reason error) error {
-	return &Error{call, m.manager.KeyOf(key), reason}
+	return m.manager.NewError(call, m.manager.KeyOf(key), reason)
 }
 
 // Shutdown stops the manager without taking a lock away from any holder. Waiters and new calls fail at once with

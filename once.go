@@ -60,7 +60,12 @@ func Once[T any](
 			return value, errs.FromFunction(err)
 		}
 		mine := &loading{ended: make(chan struct{})}
-		if other, taken := loads.LoadOrStore(id, mine); taken && ctx.Value(id) == nil {
+		other, taken := loads.LoadOrStore(id, mine)
+		if taken {
+			mine = nil
+		}
+		// If load itself has called, it would wait for its own end. It requests the lock instead, and gets ErrReentrant.
+		if taken && ctx.Value(id) == nil {
 			ended, err := other.(*loading).await(ctx, id)
 			if err != nil {
 				return none, err
@@ -68,9 +73,6 @@ func Once[T any](
 			if ended {
 				continue
 			}
-			mine = nil
-		} else if taken {
-			mine = nil // this is a call by load itself, which Do refuses
 		}
 		return loadLocked(context.WithValue(ctx, id, true), id, mine, ttl, get, load)
 	}

@@ -1,9 +1,10 @@
 package redislock
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/redislock/redislock/internal/lock"
@@ -39,17 +40,12 @@ func (m Mode) MarshalText() ([]byte, error) { return []byte(m.String()), nil }
 
 // UnmarshalText parses the output of MarshalText.
 func (m *Mode) UnmarshalText(text []byte) error {
-	for mode := Exclusive; mode <= Permits; mode++ {
-		if string(text) == strings.ToLower(mode.String()) {
-			*m = mode
-			return nil
-		}
+	mode := slices.Index(modes[:], cmp.Or(string(text), "none"))
+	if mode < 0 {
+		return invalid("mode is %q: want exclusive, shared or permits", text)
 	}
-	if len(text) == 0 || string(text) == "none" {
-		*m = 0
-		return nil
-	}
-	return invalid("mode is %q: want exclusive, shared or permits", text)
+	*m = Mode(mode)
+	return nil
 }
 
 // RLock starts to acquire the key for reading and returns at once. Any number of readers can hold the key together, and

@@ -59,8 +59,5 @@ func (s *Semaphore) permits(n int64) LockOption { return manager.WithPermits(n, 
 // SetLimit returns when Redis confirms or ctx ends, or after 10 s. After an error the limit may still have been set,
 // but a call that begins later always prevails.
 func (s *Semaphore) SetLimit(ctx context.Context, limit int64) error {
-	if err := s.manager.manager.SetLimit(ctx, s.key, s.limit, limit); err != nil {
-		return s.manager.failure(lock.CallSetLimit, s.key, err)
-	}
-	return nil
+	return s.manager.failure(lock.CallSetLimit, s.key, s.manager.manager.SetLimit(ctx, s.key, s.limit, limit))
 }

@@ -60,7 +60,7 @@ func WithReentry() LockOption {
 // wait's key. Only a cycle is gone round again.
 func WithDeadlockTimeout(d time.Duration) Option {
 	return func(o *lock.Options) error {
-		if d < 0 || d > 0 && d < time.Millisecond {
+		if d != 0 && d < time.Millisecond {
 			return invalid("deadlock timeout is %v: want 1ms or more, or 0 for none", d)
 		}
 		o.Deadlock = d

@@ -26,8 +26,12 @@ import (
 //
 // After ctx ends, Wait blocks for up to 100 ms more, until Redis confirms the release of the keys acquired so far.
 func (m *LockManager) LockAll(ctx context.Context, keys []string, ttl time.Duration, opts ...LockOption) *Lock {
+	return m.startAll(ctx, lock.CallLockAll, keys, ttl, opts)
+}
+
+func (m *LockManager) startAll(ctx context.Context, call string, keys []string, ttl time.Duration, opts []LockOption) *Lock {
 	l := new(Lock)
-	m.manager.StartAll(ctx, &l.lock, lock.CallLockAll, keys, ttl, opts)
+	m.manager.StartAll(ctx, &l.lock, call, keys, ttl, opts)
 	return l
 }
 
@@ -36,9 +40,7 @@ func (m *LockManager) LockAll(ctx context.Context, keys []string, ttl time.Durat
 // Redis's answers, each for as long as TryLock does, and after a failure up to 100 ms for the releases. The keys, the
 // options and the returned lock are as for LockAll, but WithWaitTimeout is refused.
 func (m *LockManager) TryLockAll(ctx context.Context, keys []string, ttl time.Duration, opts ...LockOption) (*Lock, error) {
-	l := new(Lock)
-	m.manager.StartAll(ctx, &l.lock, lock.CallTryLockAll, keys, ttl, opts)
-	return l.acquired()
+	return m.startAll(ctx, lock.CallTryLockAll, keys, ttl, opts).acquired()
 }
 
 // DoAll is Do for several keys, which it acquires and releases together, as LockAll does.
@@ -47,9 +49,8 @@ func (m *LockManager) DoAll(ctx context.Context, keys []string, ttl time.Duratio
 	if fn == nil {
 		return &Error{lock.CallDoAll, "", invalid("function is nil")}
 	}
-	l := new(Lock)
-	m.manager.StartAll(ctx, &l.lock, lock.CallDoAll, keys, ttl, opts)
-	if _, err := l.acquired(); err != nil {
+	l, err := m.startAll(ctx, lock.CallDoAll, keys, ttl, opts).acquired()
+	if err != nil {
 		return err
 	}
 	return l.lock.Run(l, fn)

@@ -75,9 +75,7 @@ func (b *Base) LogLater(level slog.Level, text string, args []any) {
 }
 
 // IsCloseDone reports whether Close has finished.
-func (b *Base) IsCloseDone() bool {
-	return IsClosed(b.CloseDone)
-}
+func (b *Base) IsCloseDone() bool { return IsClosed(b.CloseDone) }
 
 // RunWithin calls f in a new goroutine, and reports whether f returned before ctx ended.
 func RunWithin(ctx context.Context, f func()) bool {

@@ -17,7 +17,6 @@ type gate struct {
 	overflow sync.Mutex
 }
 
-// lock passes the gate and locks mu.
 func (g *gate) lock(mu *sync.Mutex) {
 	if g.waiting.Add(1) > maxMutexWaiters {
 		g.overflow.Lock()

@@ -69,7 +69,8 @@ func (h queueHandler) Handle(_ context.Context, r slog.Record) error {
 		q.counts[r.Message] = c
 	}
 	if c.logged == maxPerMessage || len(q.unwritten) >= maxUnwritten {
-		if c.omitted++; q.timer == nil {
+		c.omitted++
+		if q.timer == nil {
 			q.timer = time.AfterFunc(q.periodEnd.Sub(r.Time), func() { q.flush(0) })
 		}
 		q.mu.Unlock()
@@ -89,7 +90,8 @@ func (h queueHandler) Handle(_ context.Context, r slog.Record) error {
 // add queues a record, and returns a channel that is closed once the record is written. The caller holds q.mu.
 func (q *logQueue) add(to slog.Handler, r slog.Record) chan struct{} {
 	e := logEntry{to, r, make(chan struct{})}
-	if q.unwritten = append(q.unwritten, e); len(q.unwritten) == 1 {
+	q.unwritten = append(q.unwritten, e)
+	if len(q.unwritten) == 1 {
 		go q.write(e)
 	}
 	return e.written

@@ -11,6 +11,8 @@ const (
 	Closed         // Close has rejected all waiters
 )
 
+func (p Phase) String() string { return [...]string{"serving", "stopping", "closing", "closed"}[p] }
+
 // AdvanceTo moves the manager to phase p, unless it is already in a later phase.
 func (b *Base) AdvanceTo(p Phase) {
 	b.Mu.AssertHeld()

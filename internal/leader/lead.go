@@ -47,19 +47,21 @@ func (e *Elections) Lead(ctx context.Context, fn func(ctx context.Context) error
 		began := time.Now()
 		l, public := begin()
 		var last error
-		if err := e.campaign(l); err == nil {
+		switch err := e.campaign(l); {
+		case err == nil:
 			failures = 0
 			if held, err := e.serveTerm(ctx, l, public, fn); held {
 				return err
 			}
-		} else if l.WasQueued() && errors.Is(err, ctx.Err()) {
+		case l.WasQueued() && errors.Is(err, ctx.Err()):
 			return e.NewError(lock.CallLead, l.Key, fmt.Errorf("stopped as a standby: %w", errors.Unwrap(err)))
-		} else if isPermanentError(err) || errors.Is(err, ctx.Err()) {
+		case isPermanentError(err) || errors.Is(err, ctx.Err()):
 			return err
-		} else {
+		default:
 			last = errors.Unwrap(err)
 			e.Log.Warn("redislock: cannot campaign, retrying", "key", l.Key, "cause", last)
-			if failures++; failures >= failuresBeforeAlert {
+			failures++
+			if failures >= failuresBeforeAlert {
 				e.alertFailing(l, last)
 			}
 		}
@@ -119,8 +121,8 @@ func (e *Elections) alertFailing(l *lock.Lock, cause error) {
 
 // isPermanentError reports whether a failure would recur on every retry.
 func isPermanentError(err error) bool {
-	return errors.Is(err, errs.ErrInvalidArgument) || errors.Is(err, errs.ErrClosed) || errors.Is(err, errs.ErrReentrant) ||
-		protocol.Classify(err) == protocol.ClientClosed
+	isMisuse := errors.Is(err, errs.ErrInvalidArgument) || errors.Is(err, errs.ErrReentrant)
+	return isMisuse || errors.Is(err, errs.ErrClosed) || protocol.Classify(err) == protocol.ClientClosed
 }
 
 // serveTerm runs fn while the lock is held, and releases the lock however fn ends. It reports whether fn ran and the
@@ -142,7 +144,7 @@ func (e *Elections) serveTerm(ctx context.Context, l *lock.Lock, public any, fn 
 		served = e.stepDown(l, err) && served
 		close(released)
 	}()
-	if term.Err() != nil {
+	if term.Err() != nil { // between the grant and now, the caller or Shutdown has ended the term, or the lock was lost
 		return false, nil
 	}
 	e.InBackground(func() { e.record.proclaim(l, released) })

@@ -42,7 +42,8 @@ func (e *Elections) Leader(ctx context.Context, verb, key string) (Leader, error
 		case <-bounded.Done():
 		}
 		waited += pause
-		if seen, err = e.record.read(bounded, verb, key); err != nil && errs.HasEnded(bounded) {
+		seen, err = e.record.read(bounded, verb, key)
+		if err != nil && errs.HasEnded(bounded) {
 			return Leader{}, nil // the last successful read showed no leader
 		}
 	}
@@ -75,10 +76,10 @@ func (e *Elections) Leaders(ctx context.Context, key string) iter.Seq2[Leader, e
 				pause = pipeline.NextPause(pause)
 				readAt = time.Now().Add(pause)
 			} else {
-				var changed bool
 				term := leaders.term
-				changed, readAt = leaders.observe(seen, time.Now())
-				if pause = 0; leaders.term < term {
+				changed, next := leaders.observe(seen, time.Now())
+				pause, readAt = 0, next
+				if leaders.term < term {
 					e.Log.Warn("redislock: a leader's term is lower than an earlier one: Redis has lost data, or its clock was set back",
 						"key", name, "term", leaders.term, "earlier", term)
 				}
@@ -128,6 +129,8 @@ func (s *leaderTracker) observe(seen observation, now time.Time) (changed bool, 
 	if !seen.pending {
 		s.recordDeadline = time.Time{}
 	} else if isPending(&s.recordDeadline, recordWriteGrace) {
+		// A candidate may have taken the key, and this read ran before the candidate wrote its record. It is too early to
+		// report that nobody leads.
 		return false, readAt
 	}
 	leader := seen.Leader

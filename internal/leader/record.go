@@ -49,7 +49,6 @@ func recordScript(name, key string, args ...any) *calls.Call {
 	return calls.Script(name, []any{key, protocol.AboutOf(key)}, args...)
 }
 
-// read asks Redis who leads.
 func (r *redisRecord) read(ctx context.Context, verb, key string) (observation, error) {
 	if _, err := r.Parse(ctx, verb, key, time.Millisecond, nil); err != nil {
 		return observation{}, err
@@ -132,7 +131,8 @@ func (r *redisRecord) proclaim(l *lock.Lock, released <-chan struct{}) {
 			case <-again:
 				again = nil
 			case <-ended:
-				if ended = nil; errors.Is(l.Err(), errs.ErrLost) { // publish a loss at once, before the function returns
+				ended = nil
+				if errors.Is(l.Err(), errs.ErrLost) { // publish a loss at once, before the function returns
 					again = nil
 				}
 			case <-released:

@@ -61,14 +61,14 @@ func (l *Lock) acquireAll() {
 // caller does not hold the mutex.
 func (l *Lock) acquireParts() (missing int, reason error) {
 	var loss error
-	had := 0
+	had := 0 // how many keys were held after the last wait
 	missing, reason = l.requestAll(maxChunk)
 	if reason == nil || l.Try {
 		return missing, reason
 	}
 	defer l.limitWaitForParts()()
 	for losses := 0; ; {
-		if missing < had {
+		if missing < had { // a key was lost unnoticed during the wait, and requestAll has found that out (G16)
 			losses++
 			loss = reason
 		}
@@ -112,24 +112,23 @@ func (l *Lock) limitWaitForParts() (stop func()) {
 // requestAll requests all keys in chunks, the first of the given size, and moves l to Held if it gets every key.
 // Otherwise it returns the index of the first key that failed, and the reason. The caller does not hold the mutex.
 func (l *Lock) requestAll(chunk int) (n int, reason error) {
-	table := l.table
-	mk := l.multiKey
+	table, mk := l.table, l.multiKey
 	table.Mu.Lock()
 	held := mk.countLeadingHeld(time.Now())
 	table.keepFirst(mk, held)
 	table.Mu.UnlockAndRun()
 	for ; len(mk.keys)-len(mk.locks) > chunk; chunk = min(2*chunk, maxChunk) {
-		if n, reason = l.requestChunk(0, 0, chunk); reason != nil {
+		if n, reason := l.requestChunk(0, 0, chunk); reason != nil {
 			return n, reason
 		}
 	}
 	from := 0
 	for ; held-from > maxChunk; from += maxChunk {
-		if n, reason = l.requestChunk(from, from+maxChunk, 0); reason != nil {
+		if n, reason := l.requestChunk(from, from+maxChunk, 0); reason != nil {
 			return n, reason
 		}
 	}
-	if n, reason = l.requestChunk(from, held, len(mk.keys)-len(mk.locks)); reason != nil {
+	if n, reason := l.requestChunk(from, held, len(mk.keys)-len(mk.locks)); reason != nil {
 		return n, reason
 	}
 	table.Mu.Lock()
@@ -140,8 +139,7 @@ func (l *Lock) requestAll(chunk int) (n int, reason error) {
 // requestChunk extends the parts [from:to] and tries further keys, in one round trip; more is the number of those keys.
 // If a key fails, it returns that key's index and the reason. The caller does not hold the mutex.
 func (l *Lock) requestChunk(from, to, more int) (n int, reason error) {
-	table := l.table
-	mk := l.multiKey
+	table, mk := l.table, l.multiKey
 	secrets, err := generateSecrets(mk.ctx, more)
 	if err != nil {
 		return 0, err
@@ -174,8 +172,7 @@ func (l *Lock) requestChunk(from, to, more int) (n int, reason error) {
 // waitFor releases the locks from index n on, and waits until key n is held. If an earlier key is lost first, it
 // returns the cause as lost. The caller does not hold the mutex.
 func (l *Lock) waitFor(n int) (lost, reason error) {
-	table := l.table
-	mk := l.multiKey
+	table, mk := l.table, l.multiKey
 	secrets, err := generateSecrets(mk.ctx, 1)
 	if err != nil {
 		return nil, err
@@ -215,26 +212,25 @@ func (l *Lock) waitFor(n int) (lost, reason error) {
 func generateSecrets(ctx context.Context, n int) ([]ownvalue.Secret, error) {
 	secrets := make([]ownvalue.Secret, n)
 	for i := range secrets {
-		var err error
-		if secrets[i], err = ownvalue.Draw(ctx); err != nil {
+		secret, err := ownvalue.Draw(ctx)
+		if err != nil {
 			return nil, err
 		}
+		secrets[i] = secret
 	}
 	return secrets, nil
 }
 
 // addPart starts to acquire the next key of a multi-key lock. The new part is renewed until all keys are held.
 func (l *Lock) addPart(key string, try bool, secret ownvalue.Secret) *Lock {
-	table := l.table
-	mk := l.multiKey
+	table, mk := l.table, l.multiKey
 	p := new(Lock)
 	table.prepare(mk.ctx, p, l.call, key, l.TTL)
 	p.counters = table.countersOf(mk.classes[key])
 	p.part, p.Try, p.hasDeadline = true, try, l.hasDeadline
 	p.Options = &LockOptions{ttl: p.TTL, Renew: true, MaxHold: math.MaxInt64}
 	p.session = mk.session
-	hook := &endHook{lock: p, end: func(error) { l.partEnded(p) }}
-	hook.add()
+	p.addEndHook(func(error) { l.partEnded(p) })
 	table.begin(p, secret, &mk.scope, nil)
 	mk.locks = append(mk.locks, p)
 	return p
@@ -254,7 +250,7 @@ func (l *Lock) holdAll() (n int, reason error) {
 	return len(mk.keys), nil
 }
 
-// keepFirst keeps the first n parts of a multi-key lock and releases the others.
+// keepFirst releases all but the first n parts: a call that waits for a key must hold none that sorts after it (G16).
 func (table *Table) keepFirst(mk *multiKey, n int) {
 	table.releaseAll(mk.locks[n:])
 	mk.locks = mk.locks[:n]

@@ -42,7 +42,6 @@ func (table *Table) Start(ctx context.Context, l *Lock, call, name string, ttl t
 	l.pollAt(lastTry)
 }
 
-// prepare initializes an empty lock.
 func (table *Table) prepare(ctx context.Context, l *Lock, call, key string, ttl time.Duration) {
 	l.table, l.call, l.Key, l.ctx = table, call, key, ctx
 	l.TTL, l.Options = ttl.Truncate(time.Millisecond), &noOptions
@@ -55,10 +54,8 @@ func (table *Table) prepare(ctx context.Context, l *Lock, call, key string, ttl 
 func (table *Table) begin(l *Lock, secret ownvalue.Secret, parentScope *scope, err error) {
 	table.Mu.AssertHeld()
 	l.renews = l.Options.Renew
-	if err == nil && l.Options.Reenters && !table.Closing() && table.ClientErr == nil { // re-entry works during Shutdown
-		if outer := table.heldInScope(l.Key, parentScope, l.Began, l.call); outer != nil && l.reenter(outer) {
-			return
-		}
+	if err == nil && l.Options.Reenters && l.reenter(parentScope) {
+		return
 	}
 	if err == nil {
 		err = l.admit(secret, parentScope)

@@ -105,11 +105,14 @@ type endHook struct {
 	prev, next *endHook
 }
 
-func (hook *endHook) add() {
-	if hook.next = hook.lock.readExtras().endHooks; hook.next != nil {
+func (l *Lock) addEndHook(end context.CancelCauseFunc) *endHook {
+	x := l.ensureExtras()
+	hook := &endHook{lock: l, end: end, next: x.endHooks}
+	if hook.next != nil {
 		hook.next.prev = hook
 	}
-	hook.lock.ensureExtras().endHooks = hook
+	x.endHooks = hook
+	return hook
 }
 
 func (hook *endHook) remove() {

@@ -133,7 +133,7 @@ func (l *Lease) IsConvertingTo(value string) bool {
 // PredatesConversion reports whether a request was sent before the lease's latest conversion ended. The reply to such a
 // request refers to the old owner value.
 func (l *Lease) PredatesConversion(sent time.Time) bool {
-	return l.IsConverting() || l.conversion() != nil && !sent.After(l.conversion().ended)
+	return l.WasConverted() && (l.IsConverting() || !sent.After(l.conversion().ended))
 }
 
 // WasConverted reports whether a conversion of the lease was ever started.

@@ -7,14 +7,8 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// Close closes the manager immediately. It fails all waiters with ErrClosed, stops all renewals, even those of locks in
-// use, and returns when every goroutine of the manager has ended.
-func (table *Table) Close() error {
-	if err := table.close(); err != nil {
-		return table.NewError(CallClose, "", err)
-	}
-	return nil
-}
+// Close fails all waiters, stops all renewals, and returns when every goroutine of the manager has ended.
+func (table *Table) Close() error { return table.NewError(CallClose, "", table.close()) }
 
 func (table *Table) close() error {
 	table.Mu.Lock()
@@ -33,9 +27,7 @@ func (table *Table) close() error {
 	table.heldLeases.stopTimerIfEmpty()
 	table.answerTimeouts.stopTimerIfEmpty()
 	table.renewals.stop()
-	if table.idle.timer != nil {
-		table.idle.timer.Stop()
-	}
+	table.idle.timer.Stop()
 	table.Mu.UnlockAndRun()
 
 	began := time.Now()
@@ -70,7 +62,8 @@ func (table *Table) failWaiters() (n int) {
 	for _, ln := range lines {
 		for ln.First != nil {
 			ln.First.Abandon(errs.ErrClosed)
-			if n++; n%maxChunk == 0 {
+			n++
+			if n%maxChunk == 0 {
 				table.Mu.UnlockAndRun()
 				table.Mu.Lock()
 			}

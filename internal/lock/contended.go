@@ -6,8 +6,7 @@ import (
 	"github.com/redislock/redislock/internal/base"
 )
 
-// Contended returns a channel that is closed when somebody else waits for the key while this lock holds it. A
-// long-running holder can then yield the key.
+// Contended returns a channel that is closed when another caller waits for the key while this lock holds it.
 func (l *Lock) Contended() <-chan struct{} {
 	if l.IsNone() {
 		return nil
@@ -39,19 +38,16 @@ func (l *Lock) watchContention() {
 	for _, key := range keys {
 		table.contentionWatchers[key] = append(table.contentionWatchers[key], l)
 	}
-	hook := &endHook{lock: l, end: func(error) { table.unwatch(l, keys) }}
-	hook.add()
+	l.addEndHook(func(error) {
+		for _, key := range keys {
+			table.dropContentionWatchers(key, func(other *Lock) bool { return other == l })
+		}
+	})
 	table.notifier.SubscribeToNotices()
 	for _, key := range keys {
 		if part := l.lockOn(key); part != nil && part.state == Held {
 			table.notifier.QueryWaiters(&part.Lease)
 		}
-	}
-}
-
-func (table *Table) unwatch(l *Lock, keys []string) {
-	for _, key := range keys {
-		table.dropContentionWatchers(key, func(other *Lock) bool { return other == l })
 	}
 }
 
@@ -108,11 +104,3 @@ func (table *Table) notifyContentionWatchers(key string, chosen func(part *Lease
 
 // IsWatched reports whether any caller wants to know when somebody waits for the key.
 func (table *Table) IsWatched(key string) bool { return table.contentionWatchers[key] != nil }
-
-// AnyHeld returns one of the held leases, or nil.
-func (table *Table) AnyHeld() *Lease {
-	for l := range table.heldLeases.all {
-		return l
-	}
-	return nil
-}

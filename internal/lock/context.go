@@ -10,8 +10,7 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// Context returns a context that ends when the lock is no longer held (see Done), with Err as its context.Cause. It
-// also ends when parent ends or cancel is called. Always call cancel, which frees the context's resources.
+// Context returns a child of parent that ends when the lock is no longer held, with Err as its cause.
 func (l *Lock) Context(parent context.Context, public any) (ctx context.Context, cancel context.CancelFunc) {
 	sc := &scope{lock: l, public: public, outer: scopeOf(parent)}
 	sc.session = &sc.own
@@ -36,8 +35,7 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 		end(l.callError())
 		return ctx, func() {}
 	}
-	hook := &endHook{lock: l, end: end}
-	hook.add()
+	hook := l.addEndHook(end)
 	l.ensureExtras().contexts++
 	cancelled := false
 	return ctx, func() {

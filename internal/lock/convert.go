@@ -12,19 +12,12 @@ import (
 
 // Downgrade atomically turns a write lock into a read lock. Readers at the head of the line get the key too.
 func (l *Lock) Downgrade(ctx context.Context, reader *mode.Sharing) error {
-	if err := l.convert(ctx, reader); err != nil {
-		return l.table.NewError(CallDowngrade, l.Name(), err)
-	}
-	return nil
+	return l.table.NewError(CallDowngrade, l.Name(), l.convert(ctx, reader))
 }
 
-// TryUpgrade turns a read lock into a write lock. If there are other readers, it fails with ErrNotAcquired and the lock
-// remains a read lock.
+// TryUpgrade turns a read lock into a write lock, unless there are other readers.
 func (l *Lock) TryUpgrade(ctx context.Context) error {
-	if err := l.convert(ctx, nil); err != nil {
-		return l.table.NewError(CallTryUpgrade, l.Name(), err)
-	}
-	return nil
+	return l.table.NewError(CallTryUpgrade, l.Name(), l.convert(ctx, nil))
 }
 
 func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
@@ -40,7 +33,9 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	}
 	table, limit := l.table, time.Now().Add(extendTimeout)
 	table.Mu.Lock()
-	for lease := l.InRedis(); lease.IsConverting() && !isAnswerWanted(lease.conversion().answer); { // its caller gave up waiting
+	// An earlier caller has given up on a conversion that is still in flight. That must not make this call fail, so it
+	// waits for the reply, and for the conversion with which End may undo an upgrade.
+	for lease := l.InRedis(); lease.IsConverting() && !isAnswerWanted(lease.conversion().answer); {
 		ended := make(chan error, 1)
 		lease.conversion().next = append(lease.conversion().next, ended)
 		table.Mu.UnlockAndRun()
@@ -51,37 +46,54 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	}
 	l.LoseIfExpired(time.Now())
 	l.LeaveLocalHandover()
-	_, able := table.backend.(Changer)
-	switch from := l.Share(); {
-	case l.state != Held, l.callerUnlocked:
-		err = l.notHeld()
-	case table.Closed():
-		err = errs.ErrClosed
-	case !able || l.multiKey != nil || l.HasChosenValue() || l.InRedis().Options.MinHold > 0 || from != nil && from.Mode != mode.Shared:
-		err = errs.Invalid("only a read or write lock on one key can change its mode, and not with WithValue or WithMinHold, or in a quorum")
-	case to != nil && table.Opts.Poll > 0:
-		err = table.backend.Validate(l.TTL, &LockOptions{Share: to})
-	case to == nil && table.Opts.Replicas > 0:
-		err = errs.Invalid("WithReplicas: no replica would have confirmed that the lock is a writer's")
-	case to == nil && table.Opts.Guard > 0:
-		err = errs.Invalid("WithRestartGuard: the writer could work beside a reader that Redis has forgotten")
-	case l.InRedis().IsConverting():
-		err = errs.Invalid("another call is changing the lock's mode")
-	case from == to:
-		table.Mu.UnlockAndRun()
-		return nil
-	case l.hasOtherLocks() && l.Group.hasHost():
-		err = errs.Invalid("the lock has been re-entered: see WithReentry")
-	case l.hasOtherLocks():
-		err = errs.ErrNotAcquired // other members of the group still read
-	}
-	if err != nil {
+	if err := l.checkConversion(to); err != nil || l.Share() == to {
 		table.Mu.UnlockAndRun()
 		return err
 	}
 	c := l.InRedis().beginConversion(to, secret)
 	table.Mu.UnlockAndRun()
 	return l.awaitAnswerUntil(ctx, c.answer, limit)
+}
+
+// checkConversion returns why the lock cannot have the given mode, or nil.
+func (l *Lock) checkConversion(to *mode.Sharing) error {
+	table, isUpgrade := l.table, to == nil
+	switch err := l.checkHeld(); {
+	case err != nil:
+		return err
+	case !l.isConvertible():
+		return errs.Invalid("only a read or write lock on one key can change its mode, and not with WithValue or WithMinHold, or in a quorum")
+	case !isUpgrade && table.Opts.Poll > 0:
+		return table.backend.Validate(l.TTL, &LockOptions{Share: to}) // which refuses readers
+	case isUpgrade && table.Opts.Replicas > 0:
+		return errs.Invalid("WithReplicas: no replica would have confirmed that the lock is a writer's")
+	case isUpgrade && table.Opts.Guard > 0:
+		return errs.Invalid("WithRestartGuard: the writer could work beside a reader that Redis has forgotten")
+	case l.InRedis().IsConverting():
+		return errs.Invalid("another call is changing the lock's mode")
+	case l.Share() == to, !l.hasOtherLocks():
+		return nil
+	case l.Group.hasHost():
+		return errs.Invalid("the lock has been re-entered: see WithReentry")
+	}
+	return errs.ErrNotAcquired // other members of the group still read, and Redis counts them all as one reader (G14)
+}
+
+// isConvertible reports whether the lock is of a kind that can change its mode.
+func (l *Lock) isConvertible() bool {
+	// A conversion replaces the owner value. The minimum hold of a re-entry is that of the lease that it shares.
+	if l.HasChosenValue() || l.InRedis().Options.MinHold > 0 {
+		return false
+	}
+	return l.changer() != nil && l.Mode() != mode.Permits
+}
+
+// changer returns the backend if it can convert, detach and resume this lock. It is nil in a quorum, and for several keys.
+func (l *Lock) changer() Changer {
+	if changer, ok := l.table.backend.(Changer); ok && l.multiKey == nil {
+		return changer
+	}
+	return nil
 }
 
 // beginConversion requests another mode from the backend, which must be a Changer.
@@ -99,7 +111,8 @@ func (l *Lease) beginConversion(to *mode.Sharing, secret ownvalue.Secret) *Conve
 func (c *Conversion) Renewed(sent time.Time, remaining time.Duration, now time.Time) {
 	l := c.Lease
 	l.LoseIfExpired(now)
-	if c.Renews > 0 && remaining > 0 && l.state == Held && l.renewal != nil {
+	renewed := c.Renews > 0 && remaining > 0
+	if renewed && l.state == Held && l.renewal != nil {
 		remaining = l.TrustedRemaining(remaining, sent, now)
 		l.applyExtension(l, l.table.notAfter(sent.Add(remaining-l.table.Drift(remaining)), l.renewal.end))
 	}
@@ -128,7 +141,7 @@ func (c *Conversion) End(token int64, err error, now time.Time) {
 			l.Token = token
 		}
 		c.Rename(now)
-		if l.state == Lost {
+		if l.state == Lost { // the lease ran out or was broken while the reply was on its way
 			err = l.notHeld()
 		}
 	case errors.Is(err, errs.ErrTakenAway):
@@ -137,9 +150,13 @@ func (c *Conversion) End(token int64, err error, now time.Time) {
 		}
 		err = errs.Causes(errs.ErrNotHeld, errs.ErrLost, errs.ErrTakenAway)
 	}
-	if delivered := deliver(c.answer, err); err == nil && !delivered && c.To == nil && l.state == Held && !table.Closed() {
+	delivered, upgraded := deliver(c.answer, err), err == nil && c.To == nil
+	// The caller of TryUpgrade gave up and got an error, and then Redis made it the writer. The caller was promised that
+	// it remains a reader, so the upgrade is undone.
+	mustUndo := upgraded && !delivered
+	if mustUndo && l.state == Held && !table.Closed() {
 		if secret, err := ownvalue.Draw(context.Background()); err == nil {
-			deliver(l.beginConversion(from, secret).answer, nil) // the caller gave up, so restore its old mode
+			deliver(l.beginConversion(from, secret).answer, nil) // no caller waits for this conversion
 		}
 	}
 	for _, next := range c.next {

@@ -109,10 +109,9 @@ func (l *Lock) awaitsFirstAnswer() bool {
 
 func (l *Lock) waitTimedOut() {
 	reasons := []error{errs.ErrNotAcquired, fmt.Errorf("its turn did not come within %v", l.Options.Wait)}
-	failure, p := l.InRedis().Failure(), l.InRedis().Driver.Progress()
-	unanswered := l.IsReentry() || (p.InFlight && !p.Waits && l.Line.Contended.IsZero())
-	if unanswered && (failure == nil || errors.Is(failure, os.ErrDeadlineExceeded)) {
-		reasons = append(reasons, errs.ErrNoAnswer) // Redis has not reported the key as taken
+	failure := l.InRedis().Failure()
+	if l.waitsForRedis() && (failure == nil || errors.Is(failure, os.ErrDeadlineExceeded)) {
+		reasons = append(reasons, errs.ErrNoAnswer)
 	}
 	if failure != nil {
 		reasons = append(reasons, failure)
@@ -120,10 +119,18 @@ func (l *Lock) waitTimedOut() {
 	l.abandonWait(errs.Causes(reasons...))
 }
 
+// waitsForRedis reports whether the call waits for a reply, and not for a holder: Redis has not reported the key as taken.
+func (l *Lock) waitsForRedis() bool {
+	if l.IsReentry() { // which waits only for an extension
+		return true
+	}
+	p := l.InRedis().Driver.Progress()
+	return p.InFlight && !p.Waits && l.Line.Contended.IsZero()
+}
+
 // abandonWait abandons a lock whose context or wait timeout ended before it got the key. If the key is known to be
 // taken, the error names the holder.
 func (l *Lock) abandonWait(reason error) {
-	table := l.table
 	switch ln, heldBack := l.Line, l.InRedis().Driver.Progress().HeldBack; {
 	case l.readExtras().refusal != nil: // the call was about to fail with this error anyway
 		l.Abandon(l.readExtras().refusal)
@@ -133,7 +140,7 @@ func (l *Lock) abandonWait(reason error) {
 	case l.Try, l.IsReentry(), ln.Contended.IsZero() && ln.Holder == nil:
 		l.Abandon(reason)
 	default:
-		table.notifier.Refuse(&l.Lease, reason)
+		l.table.notifier.Refuse(&l.Lease, reason)
 	}
 }
 

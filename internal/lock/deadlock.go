@@ -157,13 +157,16 @@ func (table *Table) InMemoryWaitLimit(ctx context.Context, name string) (limit t
 		return 0, true
 	}
 	s := table.sessionIn(parentScope)
-	return table.Opts.Deadlock, table.Opts.Deadlock > 0 && s != nil && (s.holdsAny() || s.soleWait() != nil)
+	if s == nil || table.Opts.Deadlock == 0 {
+		return 0, false
+	}
+	return table.Opts.Deadlock, s.holdsAny() || s.soleWait() != nil
 }
 
 // watchForDeadlock schedules deadlock checks for as long as a lock of a session waits.
 func (l *Lock) watchForDeadlock() {
-	l.table.Mu.AssertHeld()
 	table := l.table
+	table.Mu.AssertHeld()
 	if table.Opts.Deadlock == 0 || l.Try || l.deadlockWatched {
 		return
 	}

@@ -19,7 +19,7 @@ const (
 // ever answered. giveUp abandons the waiter, and the waiters held back behind it.
 func (l *Lease) RecordDialResult(everConnected, failed bool, now time.Time, giveUp func(*Lease)) {
 	l.dialFailed = failed
-	if !failed || l.dialTimerSet || l.Driver.Progress().Waits || l.state != Waiting {
+	if l.dialTimerSet || !l.waitsToConnect() {
 		return
 	}
 	l.dialTimerSet = true
@@ -28,10 +28,15 @@ func (l *Lease) RecordDialResult(everConnected, failed bool, now time.Time, give
 		limit = firstConnectTimeout
 	}
 	l.table.Mu.After(max(l.Began.Add(limit).Sub(now), time.Millisecond), func() {
-		if l.dialTimerSet = false; l.state == Waiting && l.dialFailed && !l.Driver.Progress().Waits {
+		l.dialTimerSet = false
+		if l.waitsToConnect() {
 			giveUp(l)
 		}
 	})
+}
+
+func (l *Lease) waitsToConnect() bool {
+	return l.state == Waiting && l.dialFailed && !l.Driver.Progress().Waits
 }
 
 // RecordConnected records that the latest attempt has reached Redis.

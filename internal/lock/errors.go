@@ -11,6 +11,7 @@ var (
 	errMaxHold        = errors.New("the lease ran out: auto-renewal ended after the longest hold allowed")
 	errStillReleasing = errors.New("not confirmed yet: the manager keeps trying until the lease ends")
 	errResumed        = errors.New("another process has resumed it, or its lease has ended")
+	errConverted      = errors.New("the lock's mode was changed meanwhile")
 )
 
 // An ErrorFunc builds the error of a call. The error's type belongs to the public package, which cannot be imported
@@ -60,5 +61,3 @@ func isTryCall(call string) bool {
 	}
 	return false
 }
-
-var errConverted = errors.New("the lock's mode was changed meanwhile")

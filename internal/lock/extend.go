@@ -32,10 +32,7 @@ func (l *Lease) ExtensionTTL(ext Extension, now time.Time) time.Duration {
 
 // Extend prolongs the lease to end ttl from now.
 func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
-	if err := l.extend(ctx, ttl); err != nil {
-		return l.table.NewError(CallExtend, l.Name(), err)
-	}
-	return nil
+	return l.table.NewError(CallExtend, l.Name(), l.extend(ctx, ttl))
 }
 
 func (l *Lock) extend(ctx context.Context, ttl time.Duration) error {
@@ -54,14 +51,9 @@ func (l *Lock) extend(ctx context.Context, ttl time.Duration) error {
 	table := l.table
 	table.Mu.LockAsHolder()
 	l.LoseIfExpired(time.Now())
-	switch {
-	case l.state != Held, l.callerUnlocked:
-		err := l.notHeld()
+	if err := l.checkHeld(); err != nil {
 		table.Mu.UnlockAndRun()
 		return err
-	case table.Closed():
-		table.Mu.UnlockAndRun()
-		return errs.ErrClosed
 	}
 	if l.multiKey != nil {
 		return l.multiKey.extend(ctx, table, ttl)
@@ -69,6 +61,17 @@ func (l *Lock) extend(ctx context.Context, ttl time.Duration) error {
 	answer := l.requestExtension(ttl)
 	table.Mu.UnlockAndRun()
 	return l.awaitAnswer(ctx, answer)
+}
+
+// checkHeld returns why the caller can no longer extend or convert the lock, or nil.
+func (l *Lock) checkHeld() error {
+	switch {
+	case !l.isHeldByCaller():
+		return l.notHeld()
+	case l.table.Closed():
+		return errs.ErrClosed
+	}
+	return nil
 }
 
 // requestExtension requests an extension and returns a channel that receives the outcome once.
@@ -154,6 +157,8 @@ func (l *Lease) ExtensionEnded(ext Extension, sent time.Time, remaining int64, e
 	case err != nil:
 		table.Warn("extension failed", "key", l.Key, "owner", ownvalue.ID(l.Value), "error", err)
 	case remaining < 0 && l.PredatesConversion(sent):
+		// The manager sent the extension with the old owner value, a conversion replaced that value, and Redis then found
+		// another value in the key. That value is the lease's own, so this is no loss.
 		err = errConverted
 	case remaining < 0:
 		if l.state == Held {
@@ -169,16 +174,21 @@ func (l *Lease) ExtensionEnded(ext Extension, sent time.Time, remaining int64, e
 		table.notifier.OnHeld(l, now)
 		l.LoseIfExpired(now)
 	}
-	if requester.state == Waiting {
-		requester.finishReentry(err, now)
-		return
-	}
-	if requester.state != Held {
-		err = requester.notHeld() // another request may have found the lock lost, even if this one succeeded
-	}
-	if ext.IsRenewal {
+	requester.answerExtension(ext, err, now)
+}
+
+// answerExtension passes the outcome of an extension to the lease that requested it.
+func (l *Lease) answerExtension(ext Extension, err error, now time.Time) {
+	switch {
+	case l.state == Waiting && err != nil: // a re-entry that needed a longer lease
+		l.Abandon(err)
+	case l.state == Waiting:
+		l.HoldMember(now)
+	case ext.IsRenewal:
 		l.renewalEnded(now)
-	} else {
+	case l.state != Held: // another request may have found the lock lost, even if this one succeeded
+		deliver(ext.Answer, l.notHeld())
+	default:
 		deliver(ext.Answer, err)
 	}
 }
@@ -218,13 +228,4 @@ func (mk *multiKey) extend(ctx context.Context, table *Table, ttl time.Duration)
 		}
 	}
 	return nil
-}
-
-// finishReentry ends the wait of a re-entry that needed a longer lease. err is the outcome of the extension.
-func (l *Lease) finishReentry(err error, now time.Time) {
-	if err != nil {
-		l.Abandon(err)
-	} else {
-		l.HoldMember(now)
-	}
 }

@@ -85,7 +85,6 @@ func (l *Lease) Members() []*Lease {
 	return slices.Clone(l.Group.Members)
 }
 
-// removeInOrder removes a member and keeps the order of the others.
 func (g *Group) removeInOrder(l *Lease) {
 	i := int(l.groupAt)
 	g.Members = slices.Delete(g.Members, i, i+1)
@@ -135,7 +134,7 @@ func (l *Lease) applyExtension(requester *Lease, validUntil time.Time) {
 		case member.state != Held:
 		case l.Group.hasHost(), member == requester, requester != l && requester.InSession() && requester.caller.session == member.caller.session:
 			member.Prolong(validUntil)
-		case requester == l:
+		case requester == l: // a renewal, which counts for each reader only up to its own MaxHold
 			member.Prolong(l.table.notAfter(validUntil, l.Group.renewalEnd(member)))
 		}
 	}
@@ -191,6 +190,9 @@ func (l *Lease) LeaveLocalHandover() {
 // hasHost reports whether the group's lease has a caller of its own, besides the members.
 func (g *Group) hasHost() bool { return g.Lease.role == roleHost }
 
+// hostRemains reports whether the group has a host whose caller has not unlocked yet.
+func (g *Group) hostRemains() bool { return g.hasHost() && !g.Lease.callerUnlocked }
+
 // TakeGroupValue gives a member the owner value of its group's lease.
 func (l *Lease) TakeGroupValue() { l.Value = l.Group.Lease.Value }
 
@@ -208,7 +210,10 @@ func (l *Lease) hasMembers() bool {
 // hasOtherLocks reports whether other locks share the same lease in Redis.
 func (l *Lease) hasOtherLocks() bool {
 	g := l.Group
-	return g != nil && (len(g.Members) > 1 || len(g.Members) == 1 && g.hasHost() && !g.Lease.callerUnlocked)
+	if g == nil || len(g.Members) == 0 {
+		return false
+	}
+	return len(g.Members) > 1 || g.hostRemains()
 }
 
 // renewalEnd returns until when renewals of a reader group's lease apply to a member: the latest MaxHold of the member

@@ -15,17 +15,20 @@ func (l *Lock) Handle() string {
 	table.Mu.Lock()
 	defer table.Mu.UnlockAndRun()
 	l.LoseIfExpired(time.Now())
-	changer, able := table.backend.(Changer)
-	if l.state != Held && !l.Detached || l.callerUnlocked || l.HasChosenValue() || l.IsShared() ||
-		l.InRedis().IsConverting() || l.multiKey != nil || !able {
+	changer := l.changer()
+	switch {
+	case changer == nil || l.IsShared():
+		return ""
+	case l.callerUnlocked || (l.state != Held && !l.Detached):
+		return ""
+	case l.HasChosenValue() || l.InRedis().IsConverting(): // another lock may have the owner value, or it is about to change
 		return ""
 	}
 	l.reserveValue() // otherwise the next local holder could reuse the value, and lose the key to the handle's user
 	return changer.Handle(&l.Lease)
 }
 
-// Detach gives up a lock without releasing it. The lock is no longer renewed, and the key stays taken until its lease
-// ends or another process resumes it with its Handle.
+// Detach gives up a lock without releasing it: the key stays taken until its lease ends or it is resumed.
 func (l *Lock) Detach() error {
 	if l.IsNone() {
 		return l.table.NewError(CallDetach, "", errs.ErrNotHeld)
@@ -34,13 +37,13 @@ func (l *Lock) Detach() error {
 	table.Mu.Lock()
 	defer table.Mu.UnlockAndRun()
 	l.LoseIfExpired(time.Now())
-	changer, able := table.backend.(Changer)
+	changer := l.changer()
 	l.reserveValue()
 	var err error
 	switch {
-	case !able || l.multiKey != nil || l.IsShared():
+	case changer == nil || l.IsShared():
 		err = errs.Invalid("only an exclusive lock on one key can be detached, and not in a quorum")
-	case l.state != Held, l.callerUnlocked:
+	case !l.isHeldByCaller():
 		err = l.notHeld()
 	case l.hasOtherLocks():
 		err = errs.Invalid("the lock has been re-entered: see WithReentry")

@@ -13,12 +13,14 @@ import (
 type timerHeap struct {
 	entries []entry
 	kind    heapKind
+	origin  time.Time // of the offsets
+	timer   base.Timer
+}
 
-	mu      *base.Monitor
-	fire    func() // called by the timer, with the mutex held
-	timer   *time.Timer
-	isSet   bool
-	firesAt time.Duration // valid if isSet
+// init prepares an empty heap, whose timer calls fire with the mutex held.
+func (h *timerHeap) init(kind heapKind, mu *base.Monitor, origin time.Time, fire func()) {
+	h.kind, h.origin = kind, origin
+	h.timer.InitFirst(mu, fire)
 }
 
 // A heapKind selects an element of Lease.heapIndex. A lease can be in one heap of each kind.
@@ -93,15 +95,7 @@ func (h *timerHeap) put(i int, e entry) {
 
 // setTimer makes the timer fire at the given time or sooner.
 func (h *timerHeap) setTimer(at, now time.Duration) {
-	if h.isSet && h.firesAt <= at {
-		return
-	}
-	h.isSet, h.firesAt = true, at
-	if h.timer == nil {
-		h.timer = h.mu.AfterFirst(at-now, func() { h.isSet = false; h.fire() })
-	} else {
-		h.timer.Reset(at - now)
-	}
+	h.timer.ArmBy(h.origin.Add(at), h.origin.Add(now))
 }
 
 // rearm makes the timer fire for the earliest entry, if there is one.
@@ -113,8 +107,6 @@ func (h *timerHeap) rearm(now time.Duration) {
 
 // stop empties the heap and stops the timer, which would keep a closed manager in memory.
 func (h *timerHeap) stop() {
-	h.entries, h.isSet = nil, false
-	if h.timer != nil {
-		h.timer.Stop()
-	}
+	h.entries = nil
+	h.timer.Stop()
 }

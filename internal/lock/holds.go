@@ -64,6 +64,14 @@ func whileHeld(leases []*Lease) iter.Seq[*Lease] {
 	}
 }
 
+// AnyHeld returns one of the held leases, or nil.
+func (table *Table) AnyHeld() *Lease {
+	for l := range table.heldLeases.all {
+		return l
+	}
+	return nil
+}
+
 // HeldCount returns how many locks are held.
 func (table *Table) HeldCount() int { return table.heldLeases.count() }
 

@@ -1,6 +1,10 @@
 package lock
 
-import "time"
+import (
+	"time"
+
+	"github.com/redislock/redislock/internal/base"
+)
 
 // A manager without locks, waiters and requests rests: it ends its goroutines, timers and subscriptions. Nothing refers to
 // it then, so it needs no Close. Resting is no state that a call has to leave: each part starts what it needs, as it does
@@ -13,17 +17,16 @@ var IdleCheckInterval = 10 * time.Second
 
 // idleState tracks the use of a manager. It is guarded by the manager's mutex.
 type idleState struct {
-	timer    *time.Timer // runs restIfIdle; nil while no check is due
-	used     bool        // since the last check
+	timer    base.Timer // calls restIfIdle
+	used     bool       // since the last check
 	deferred map[*time.Timer]func()
 }
 
 // MarkUsed records a use of the manager, after which it may have something to end when it rests.
 func (table *Table) MarkUsed() {
-	idle := &table.idle
-	idle.used = true
-	if idle.timer == nil && !table.Closed() {
-		idle.timer = table.Mu.After(IdleCheckInterval, table.restIfIdle)
+	table.idle.used = true
+	if !table.Closed() {
+		table.idle.timer.Arm(IdleCheckInterval)
 	}
 }
 
@@ -32,8 +35,7 @@ func (table *Table) restIfIdle() {
 	requests, _ := table.backend.Load(time.Now())
 	switch {
 	case table.Closed():
-	case table.inUse():
-		idle.timer = nil // a long hold costs no checks: its end calls MarkUsed
+	case table.inUse(): // a long hold costs no checks: its end calls MarkUsed
 	case idle.used:
 		idle.used = false
 		idle.timer.Reset(IdleCheckInterval)
@@ -41,7 +43,8 @@ func (table *Table) restIfIdle() {
 		idle.timer.Reset(IdleCheckInterval / 4) // not in step with the restart guard, whose check would be in flight each time
 	default:
 		table.rest()
-		idle.timer, idle.used = nil, false
+		idle.used = false // a lease that rest has ended is no use, although it calls MarkUsed
+		idle.timer.Stop()
 	}
 }
 

@@ -40,10 +40,12 @@ func (g *Group) CheckInvariants() {
 	for i, l := range g.Members {
 		base.Assert(l.Group == g && int(l.groupAt) == i, "a member knows its group and its index")
 		base.Assert(l.state == Waiting || l.state == Held, "a member waits or holds")
-		base.Assert(l.state != Held || shared.state == Held && !l.ValidUntil.After(shared.ValidUntil),
-			"a member holds the key no longer than its group's lease")
-		base.Assert(!shared.IsGroup() || l.IsReentry() || l.state == shared.state && l.TTL == shared.TTL,
-			"the readers of a group get the same lease at the same moment")
+		if l.state == Held {
+			base.Assert(shared.state == Held && !l.ValidUntil.After(shared.ValidUntil), "a member holds the key no longer than its group's lease")
+		}
+		if shared.IsGroup() && !l.IsReentry() {
+			base.Assert(l.state == shared.state && l.TTL == shared.TTL, "the readers of a group get the same lease at the same moment")
+		}
 	}
 }
 

@@ -13,10 +13,10 @@ import (
 func TestViolatedInvariantsPanic(t *testing.T) {
 	hold := func(l *Lock) { l.Hold(1, time.Now().Add(time.Hour), time.Now()) }
 	for invariant, violate := range map[string]func(l *Lock){
-		"a lease does not move from state 0 to state 2": func(l *Lock) {
+		"a lease does not move from waiting to lost": func(l *Lock) {
 			l.Lose(nil)
 		},
-		"a lease does not move from state 1 to state 1": func(l *Lock) {
+		"a lease does not move from held to held": func(l *Lock) {
 			hold(l)
 			hold(l)
 		},

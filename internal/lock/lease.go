@@ -24,6 +24,8 @@ const (
 	Gone    // final state: the manager no longer tracks the lease
 )
 
+func (s State) String() string { return [...]string{"waiting", "held", "lost", "leaving", "gone"}[s] }
+
 // transitions lists the allowed changes of state, each with the functions of transitions.go that make it.
 var transitions = [Gone + 1][Gone + 1]bool{
 	Waiting: {Held: true, Leaving: true, Gone: true}, // Hold and HoldMember, Abandon, refuse
@@ -39,7 +41,6 @@ var multiKeyTransitions = [Gone + 1][Gone + 1]bool{
 	Lost:    {Gone: true},             // endMultiKey
 }
 
-// moveTo changes the state of the lease.
 func (l *Lease) moveTo(to State) {
 	if base.ChecksInvariants {
 		l.table.Mu.AssertHeld()
@@ -48,7 +49,7 @@ func (l *Lease) moveTo(to State) {
 			allowed = &multiKeyTransitions
 		}
 		if !allowed[l.state][to] {
-			base.Assert(false, fmt.Sprintf("a lease does not move from state %d to state %d", l.state, to))
+			base.Assert(false, fmt.Sprintf("a lease does not move from %v to %v", l.state, to))
 		}
 	}
 	l.state = to
@@ -98,7 +99,7 @@ type Lease struct {
 	unlocking      bool  // Unlock waits for releaseDone
 	releasePending bool  // the lease was held, and Shutdown waits for its release
 	dialFailed     bool  // the last attempt could not connect
-	dialTimerSet   bool  // a timer will end the wait if Redis stays unreachable
+	dialTimerSet   bool  // a timer will end the wait if Redis stays unreachable; a Lock has no room for a base.Timer
 	groupAt        int32 // index in Group.Members; -1 after leaving the group
 
 	heapIndex [heapKinds]int32 // valid only while the lease is in the heap: see timerHeap.contains
@@ -189,7 +190,10 @@ func (l *Lease) ensureExtras() *extras {
 }
 
 // HasEnded reports whether the lease's caller neither holds the key nor waits for it.
-func (l *Lease) HasEnded() bool { return l.state != Waiting && l.state != Held || l.callerUnlocked }
+func (l *Lease) HasEnded() bool { return (l.state != Waiting && l.state != Held) || l.callerUnlocked }
+
+// isHeldByCaller reports whether the lease is held for its own caller, and not only for the members of its group.
+func (l *Lease) isHeldByCaller() bool { return l.state == Held && !l.callerUnlocked }
 
 // notHeld returns the error for a call that needs a held lock. If the lease was lost, the error includes the cause.
 func (l *Lease) notHeld() error {
@@ -212,7 +216,6 @@ const seqStep = 2
 // IsChosenValueSeq reports whether a sequence number belongs to a lease with a chosen owner value.
 func IsChosenValueSeq(seq uint64) bool { return seq%seqStep == 1 }
 
-// assignSeq gives a new lease its sequence number.
 func (table *Table) assignSeq(l *Lease) {
 	table.seq += seqStep
 	l.Seq = table.seq

@@ -30,7 +30,11 @@ func (l *Lock) Wait() Result {
 	if l.IsNone() {
 		return Result{Err: l.reason}
 	}
-	return l.profileIfAcquired(l.outcome.read())
+	r := l.outcome.read()
+	if r.Err == nil && l.table.Opts.Profile && !l.part {
+		l.addToProfile()
+	}
+	return r
 }
 
 // Settled returns a channel that is closed when Wait would not block: the lock was acquired, or has failed.
@@ -51,9 +55,7 @@ func (l *Lock) Settled() <-chan struct{} {
 	return settled
 }
 
-// Done returns a channel that is closed when the lock is not held, for any reason: it was released, taken away or never
-// acquired, or its lease expired. An expiry is signalled by the last confirmed ValidUntil, even if Redis is
-// unreachable.
+// Done returns a channel that is closed when the lock is not held, for any reason (G7).
 func (l *Lock) Done() <-chan struct{} {
 	if l.IsNone() {
 		return alreadyClosed
@@ -69,8 +71,7 @@ func (l *Lock) Done() <-chan struct{} {
 	return l.readExtras().done
 }
 
-// Err returns why the lock is not held, or nil while it is held or waits. The error is always the same *Error, and
-// wraps ErrReleased, ErrLost (and the cause), or the reason that Wait gave.
+// Err returns why the lock is not held, always as the same error, or nil while it is held or waits.
 func (l *Lock) Err() error {
 	if l.IsNone() {
 		return l.reason
@@ -136,14 +137,9 @@ func (l *Lock) LogValue() slog.Value {
 func (l *Lock) displayFields() (key, id, state string) {
 	l.table.Mu.Lock()
 	defer l.table.Mu.Unlock()
-	state = "not held"
-	switch l.state {
-	case Waiting:
-		state = "waiting"
-	case Held:
-		state = "held"
-	case Lost:
-		state = "lost"
+	state = l.state.String()
+	if l.state == Leaving || l.state == Gone {
+		state = "not held"
 	}
 	if l.Value == "" {
 		return l.Key, "none", state // the call was refused before it got an owner value

@@ -71,13 +71,7 @@ func (l *Lock) lockOn(key string) *Lock {
 
 // validUntil returns the earliest ValidUntil of the parts.
 func (mk *multiKey) validUntil() time.Time {
-	first := mk.locks[0].ValidUntil
-	for _, p := range mk.locks {
-		if p.ValidUntil.Before(first) {
-			first = p.ValidUntil
-		}
-	}
-	return first
+	return slices.MinFunc(mk.locks, func(p, q *Lock) int { return p.ValidUntil.Compare(q.ValidUntil) }).ValidUntil
 }
 
 // lastIndex returns the index of the last part, whose key was waited for, or 0 if there is no part yet.

@@ -25,9 +25,10 @@ func (table *Table) Init(opts []Option) error {
 	}
 	table.opened, table.classes, table.contentionWatchers = time.Now(), make(map[string]*counters), make(map[string][]*Lock)
 	table.reentries = make(map[*Lock]bool)
-	table.heldLeases.heap = timerHeap{kind: deadlineHeap, mu: &table.Mu, fire: table.signalLosses}
-	table.answerTimeouts.heap = timerHeap{kind: deadlineHeap, mu: &table.Mu, fire: table.failTimedOut}
-	table.renewals = timerHeap{kind: renewalHeap, mu: &table.Mu, fire: table.sendRenewals}
+	table.heldLeases.heap.init(deadlineHeap, &table.Mu, table.opened, table.signalLosses)
+	table.answerTimeouts.heap.init(deadlineHeap, &table.Mu, table.opened, table.failTimedOut)
+	table.renewals.init(renewalHeap, &table.Mu, table.opened, table.sendRenewals)
+	table.idle.timer.Init(&table.Mu, table.restIfIdle)
 	table.Mu.AddCheck(table.checkInvariants)
 	return table.Base.Init(table.Opts.Log)
 }

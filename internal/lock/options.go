@@ -78,6 +78,7 @@ var noOptions LockOptions
 
 // equal reports whether o and p are interchangeable. Options with a note never are.
 func (o *LockOptions) equal(p *LockOptions) bool {
+	// One term for each field, because the map rules out ==. TestOptionsThatDifferAreNotShared finds a missing one.
 	return o.Renew == p.Renew && o.Linger == p.Linger && o.MaxHold == p.MaxHold && o.Value == p.Value && o.Wait == p.Wait &&
 		o.Share == p.Share && o.Proclaim == p.Proclaim && o.MinHold == p.MinHold && o.ttl == p.ttl && o.Resumes == p.Resumes &&
 		o.Steals == p.Steals && o.Reenters == p.Reenters && o.Note == nil && p.Note == nil

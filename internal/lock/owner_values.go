@@ -43,7 +43,7 @@ func (n ValueIndex) Duplicate(l *Lease) *Lease {
 		return nil
 	}
 	if other := n.Find(l.Key, l.Value); other != nil {
-		other.LoseIfExpired(l.Began)
+		other.LoseIfExpired(l.Began) // which may remove it from the index
 	}
 	if other := n.Find(l.Key, l.Value); other != nil && other.state != Lost {
 		return other
@@ -57,7 +57,8 @@ func (table *Table) UnlockValue(ctx context.Context, key, value string) error {
 	var locks []*Lock
 	table.Mu.Lock()
 	for lease := range table.HeldOn(key) {
-		if lease.Value == value && !lease.callerUnlocked && !lease.IsShared() && !lease.IsPart() {
+		isExclusiveOnOneKey := !lease.IsShared() && !lease.IsPart()
+		if lease.Value == value && lease.isHeldByCaller() && isExclusiveOnOneKey {
 			locks = append(locks, lease.caller)
 			lease.reserveValue()
 			lease.InRedis().WaiveMinHold()

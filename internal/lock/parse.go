@@ -1,7 +1,9 @@
 package lock
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -44,39 +46,10 @@ func (table *Table) applyOptions(call string, ttl time.Duration, opts []LockOpti
 		return TooLongError("owner value", size)
 	}
 	o.Value, o.Steals, o.Proclaim = strings.Clone(o.Value), strings.Clone(o.Steals), strings.Clone(o.Proclaim) // see KeyOf
-	if err := o.checkMinHold(); err != nil {
-		return err
-	}
-	if table.Opts.WithinGuard(o.MinHold) < o.MinHold {
-		return errs.Invalid("min hold is %v: the restart guard is for %v or less", o.MinHold, table.Opts.Guard)
-	}
-	if o.Renew && o.MaxHold < ttl {
-		return errs.Invalid("auto-renew: max hold %v is below the ttl %v", o.MaxHold, ttl)
-	}
-	if o.Share != nil {
-		switch {
-		case o.Value != "":
-			return errs.Invalid("WithValue: not supported by %s, which shares the key with others", call)
-		case o.MinHold > 0:
-			return errs.Invalid("WithMinHold: not supported by %s, which shares the key with others", call)
-		}
-	}
-	if o.Wait > 0 && isTryCall(call) {
-		return errs.Invalid("WithWaitTimeout: %s does not wait", call)
-	}
-	if err := o.checkLinger(call, ttl); err != nil {
-		return err
-	}
-	if err := o.checkNote(); err != nil {
-		return err
-	}
-	if err := o.checkSteal(call); err != nil {
-		return err
-	}
-	if err := o.checkReentry(call); err != nil {
-		return err
-	}
-	if err := o.checkLeading(call); err != nil {
+	if err := cmp.Or(
+		o.checkHoldTimes(ttl, &table.Opts), o.checkSharing(call), o.checkWait(call), o.checkLinger(call, ttl),
+		o.checkNote(), o.checkSteal(call), o.checkReentry(call), o.checkLeading(call),
+	); err != nil {
 		return err
 	}
 	return table.backend.Validate(ttl, o)
@@ -109,26 +82,41 @@ func (table *Table) checkTTL(ttl time.Duration) error {
 	return table.backend.Validate(ttl, &noOptions)
 }
 
-func (o *LockOptions) checkMinHold() error {
+func (o *LockOptions) checkHoldTimes(ttl time.Duration, manager *Options) error {
 	switch {
-	case o.MinHold == 0:
-		return nil
 	case o.Renew && o.MaxHold < o.MinHold:
 		return errs.Invalid("auto-renew: max hold %v is below the min hold %v", o.MaxHold, o.MinHold)
+	case manager.WithinGuard(o.MinHold) < o.MinHold:
+		return errs.Invalid("min hold is %v: the restart guard is for %v or less", o.MinHold, manager.Guard)
+	case o.Renew && o.MaxHold < ttl:
+		return errs.Invalid("auto-renew: max hold %v is below the ttl %v", o.MaxHold, ttl)
+	}
+	return nil
+}
+
+func (o *LockOptions) checkSharing(call string) error {
+	switch {
+	case o.Share == nil:
+	case o.Value != "":
+		return errs.Invalid("WithValue: not supported by %s, which shares the key with others", call)
+	case o.MinHold > 0:
+		return errs.Invalid("WithMinHold: not supported by %s, which shares the key with others", call)
+	}
+	return nil
+}
+
+func (o *LockOptions) checkWait(call string) error {
+	if o.Wait > 0 && isTryCall(call) {
+		return errs.Invalid("WithWaitTimeout: %s does not wait", call)
 	}
 	return nil
 }
 
 func (o *LockOptions) checkSteal(call string) error {
-	if o.Steals == "" {
-		return nil
-	}
-	switch call {
-	case CallLock, CallAcquire, CallDo, CallTryLock, CallTryDo:
-	default:
-		return errs.Invalid("WithSteal: not supported by %s", call)
-	}
 	switch {
+	case o.Steals == "":
+	case !slices.Contains([]string{CallLock, CallAcquire, CallDo, CallTryLock, CallTryDo}, call):
+		return errs.Invalid("WithSteal: not supported by %s", call)
 	case o.Share != nil:
 		return errs.Invalid("WithSteal: only for exclusive locks")
 	case o.Value != "":

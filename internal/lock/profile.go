@@ -5,7 +5,6 @@ import (
 	"sync"
 )
 
-// profileName is the name of the profile in runtime/pprof.
 const profileName = "redislock.held"
 
 // heldProfile lists the held locks, each with the stack of the goroutine that waited for it.
@@ -16,21 +15,14 @@ var heldProfile = sync.OnceValue(func() *pprof.Profile {
 	return pprof.NewProfile(profileName)
 })
 
-// profileIfAcquired adds an acquired lock to the profile, with the stack of the goroutine that reads the result.
-func (l *Lock) profileIfAcquired(r Result) Result {
-	if r.Err == nil && l.table.Opts.Profile && !l.part {
-		l.addToProfile()
-	}
-	return r
-}
-
+// addToProfile lists an acquired lock in the profile, with the stack of the goroutine that reads the result.
 func (l *Lock) addToProfile() {
 	table := l.table
 	table.Mu.Lock()
 	defer table.Mu.Unlock()
 	if !l.HasEnded() && !l.readExtras().inProfile {
 		l.ensureExtras().inProfile = true
-		heldProfile().Add(l, 4) // skip the frames below the public call
-		(&endHook{lock: l, end: func(error) { heldProfile().Remove(l) }}).add()
+		heldProfile().Add(l, 3) // skip the frames below the public call
+		l.addEndHook(func(error) { heldProfile().Remove(l) })
 	}
 }

@@ -11,10 +11,13 @@ import (
 //
 // The locks that share the lease form a group. The first lock is the group's host, and may be unlocked before the
 // others.
-func (l *Lock) reenter(outer *Lock) bool {
-	l.table.Mu.AssertHeld()
+func (l *Lock) reenter(parentScope *scope) bool {
 	table := l.table
-	if !l.canShareWith(outer) {
+	if table.Closing() || table.ClientErr != nil { // not Stopping: a holder may re-enter while Shutdown waits for it
+		return false
+	}
+	outer := table.heldInScope(l.Key, parentScope, l.Began, l.call)
+	if outer == nil || !l.canShareWith(outer) {
 		return false
 	}
 	outer.LeaveLocalHandover() // no successor may get the key until the new lock is released too
@@ -51,8 +54,10 @@ func (l *Lock) reenter(outer *Lock) bool {
 
 // canShareWith reports whether the new lock l can re-enter outer's lease.
 func (l *Lock) canShareWith(outer *Lock) bool {
-	return (l.IsShared() || !outer.IsShared()) &&
-		!outer.InRedis().IsConverting() && outer.Mode() != mode.Permits && !outer.HasChosenValue()
+	if outer.IsShared() && !l.IsShared() { // other readers may hold the key too
+		return false
+	}
+	return !outer.InRedis().IsConverting() && outer.Mode() != mode.Permits && !outer.HasChosenValue()
 }
 
 // reentryRefusal returns the error for a call that would wait for outer, which its own session holds. The error

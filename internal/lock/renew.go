@@ -98,12 +98,16 @@ func (l *Lease) RestartRenewals(now time.Time) {
 // options of the re-entry whose MaxHold ends last, unless the lease is still renewed by its own options.
 func (g *Group) renewForReentries(now time.Time) {
 	shared := g.Lease
-	if shared.state != Held || g.renewedFor == nil && shared.renews && !shared.renewal.capped {
+	if shared.state != Held {
+		return
+	}
+	if g.renewedFor == nil && shared.renews && !shared.renewal.capped { // by its own options
 		return
 	}
 	g.renewedFor = nil
 	for _, l := range g.Members {
-		if l.IsReentry() && l.renews && !l.HasEnded() && (g.renewedFor == nil || l.renewedUntil() > g.renewedFor.renewedUntil()) {
+		wantsRenewals := l.IsReentry() && l.renews && !l.HasEnded()
+		if wantsRenewals && (g.renewedFor == nil || l.renewedUntil() > g.renewedFor.renewedUntil()) {
 			g.renewedFor = l
 		}
 	}

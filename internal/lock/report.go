@@ -15,10 +15,9 @@ import (
 // The functions in this file are called when a lock changes state. They update the statistics and notify the observers.
 
 func (l *Lock) reportWaiting() {
-	table := l.table
 	l.counters.Waiting++
 	if !l.Try {
-		table.notifier.OnWait(&l.Lease)
+		l.table.notifier.OnWait(&l.Lease)
 		if l.Line.First != &l.Lease {
 			l.ReportQueued(l.Began)
 		}
@@ -27,14 +26,14 @@ func (l *Lock) reportWaiting() {
 
 // ReportQueued records that the key was found taken. It may be called more than once.
 func (l *Lease) ReportQueued(now time.Time) {
-	table := l.table
-	table.notifier.OnQueued(l, now)
+	l.table.notifier.OnQueued(l, now)
 	if l.IsGroup() {
 		for _, member := range l.Members() {
 			member.ReportQueued(now)
 		}
+		return
 	}
-	if l.IsGroup() || l.caller.queued || l.Try || l.HasEnded() {
+	if l.caller.queued || l.Try || l.HasEnded() {
 		return
 	}
 	l.caller.queued = true
@@ -148,7 +147,7 @@ func (l *Lease) ReportFoundLost() {
 func (l *Lease) reportExtension(remaining int64, err error, now time.Time) {
 	if l.IsGroup() {
 		for _, member := range l.Members() {
-			if l.Group.hasHost() || l.Group.renewalEnd(member) > 0 {
+			if l.Group.renewalEnd(member) > 0 {
 				member.reportExtension(remaining, err, now)
 			}
 		}

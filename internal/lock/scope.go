@@ -26,14 +26,6 @@ func scopeOf(ctx context.Context) *scope {
 	return sc
 }
 
-// PublicIn returns the public wrapper of the innermost lock that ctx belongs to, or nil.
-func PublicIn(ctx context.Context) any {
-	for public := range PublicsIn(ctx) {
-		return public
-	}
-	return nil
-}
-
 // PublicsIn yields the public wrappers of all locks that ctx belongs to, the innermost first.
 func PublicsIn(ctx context.Context) iter.Seq[any] {
 	return func(yield func(any) bool) {
@@ -96,8 +88,8 @@ func (table *Table) heldInScope(key string, sc *scope, now time.Time, call strin
 		}
 		if sc.session.manager == table {
 			for _, l := range slices.Clone(sc.session.heldOn(key)) { // a lock that has expired leaves the session
-				if l = table.heldLockOn(key, l, now); l != nil && (call != CallOnce || l.call != CallOnce) {
-					return l
+				if held := table.heldLockOn(key, l, now); held != nil && (call != CallOnce || held.call != CallOnce) {
+					return held
 				}
 			}
 		}
@@ -111,13 +103,17 @@ func (table *Table) heldLockOn(key string, l *Lock, now time.Time) *Lock {
 	if l.IsNone() || l.table != table {
 		return nil
 	}
-	if l = l.lockOn(key); l == nil {
+	l = l.lockOn(key)
+	if l == nil {
 		return nil
 	}
-	if l.LoseIfExpired(now); l.state != Held {
+	l.LoseIfExpired(now)
+	if l.state != Held {
 		return nil
 	}
-	if l.callerUnlocked && l.Group.LocalHandover != nil { // the key was handed over to another caller
+	// The caller unlocked, a local handover passed its lease to another caller, and work that had kept the first caller's
+	// context asks for the key. The lease is still held, but re-entering it would make a second holder (G1).
+	if l.callerUnlocked && l.Group.LocalHandover != nil {
 		return nil
 	}
 	return l

@@ -19,7 +19,6 @@ type sessionLocks struct {
 	unwatched []*Lock            // locks that began to wait while the session held nothing, in order; some may have ended
 }
 
-// add adds a newly requested lock to the session.
 func (s *session) add(l *Lock) {
 	if s.others == nil {
 		s.others = &sessionLocks{waiting: make(waits), held: make(map[string][]*Lock)}
@@ -92,7 +91,8 @@ func (s *session) soleWait() *Lock {
 
 // holdsAny reports whether the session currently holds a lock.
 func (s *session) holdsAny() bool {
-	return s.first != nil && s.first.state == Held && !s.first.callerUnlocked || s.others != nil && len(s.others.held) > 0
+	firstHolds := s.first != nil && s.first.isHeldByCaller()
+	return firstHolds || (s.others != nil && len(s.others.held) > 0)
 }
 
 // InSession reports whether the lease's caller is part of a session.

@@ -21,7 +21,8 @@ func (table *Table) StartAll(ctx context.Context, l *Lock, call string, names []
 		_, l.hasDeadline = ctx.Deadline()
 		mk.ctx, mk.cancel = withSafeCancel(ctx)
 		l.ensureExtras().scope = scopeOf(ctx)
-		if mk.session = table.sessionIn(l.extra.scope); mk.session == nil {
+		mk.session = table.sessionIn(l.extra.scope)
+		if mk.session == nil {
 			mk.session = &session{manager: table}
 		}
 		l.session = mk.session
@@ -31,7 +32,8 @@ func (table *Table) StartAll(ctx context.Context, l *Lock, call string, names []
 	table.Mu.Lock()
 	defer table.Mu.UnlockAndRun()
 	if err == nil {
-		if err = l.admitAll(); err != nil {
+		err = l.admitAll()
+		if err != nil {
 			mk.end(err)
 		}
 	}
@@ -55,7 +57,8 @@ func (l *Lock) parseAll(names []string, ttl time.Duration, opts []LockOption) er
 	for _, name := range names {
 		l.Key = table.KeyOf(name)
 		var err error
-		if l.Options, err = table.Parse(l.ctx, l.call, name, ttl, opts); err != nil {
+		l.Options, err = table.Parse(l.ctx, l.call, name, ttl, opts)
+		if err != nil {
 			return err
 		}
 		if _, again := l.multiKey.classes[l.Key]; !again {
@@ -84,7 +87,6 @@ func (l *Lock) parseAll(names []string, ttl time.Duration, opts []LockOption) er
 
 // admitAll returns why a multi-key call is refused before anything is sent, or nil.
 func (l *Lock) admitAll() error {
-	l.table.Mu.AssertHeld()
 	table := l.table
 	if table.Stopping() {
 		return errs.ErrClosed

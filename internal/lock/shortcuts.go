@@ -15,13 +15,13 @@ const (
 // Permits reports whether the options of the call and of the manager all permit a shortcut. The backend still has to
 // check that the lease's state suits it.
 //
-// Each option lists the shortcuts that it permits. TestEveryOptionDeclaresItsShortcuts fails for a new option until it is
-// listed here, or named there as permitting all of them.
+// TestEveryOptionDeclaresItsShortcuts fails for a new option until it is listed here, or named there as permitting all.
 func (l *Lease) Permits(s Shortcuts) bool {
 	const claim, join, group, linger, handover = ShortcutClaim, ShortcutJointJoin, ShortcutReaderGroup, ShortcutLinger,
 		ShortcutLocalHandover
 	option := func(isSet bool, permitted Shortcuts) bool { return !isSet || permitted&s == s }
 	manager, call := &l.table.Opts, l.Options
+	// One line for each option: when it is set, and what it then permits.
 	return option(manager.Poll > 0, 0) &&
 		option(manager.Replicas > 0, claim|join|group) &&
 		option(manager.Guard > 0, claim|join|group) &&

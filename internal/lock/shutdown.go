@@ -30,8 +30,7 @@ const (
 	shutdownPollInterval = 50 * time.Millisecond
 )
 
-// Shutdown closes the manager without taking a lock from its holder. Waiters and new calls get ErrClosed at once. A
-// holder keeps its lock, with renewals, until it releases or loses the lock, or until ctx ends.
+// Shutdown fails all waiters and new calls, waits until the holders have finished or ctx ends, and closes the manager.
 func (table *Table) Shutdown(ctx context.Context) error {
 	if ctx == nil {
 		return table.NewError(CallShutdown, "", errs.Invalid("context is nil"))
@@ -74,12 +73,12 @@ func (table *Table) awaitIdle(done <-chan struct{}) {
 		if table.heldLeases.count() == 0 {
 			s, sends := table.backend.(sender)
 			switch {
-			case table.shutdown.resumes > 0:
+			case table.shutdown.resumes > 0: // a call of Resume is about to hold a lock that is in use
 			case !sends, s.IsSettled(), table.ClientErr != nil:
 				return
 			case table.shutdown.releases > 0, s.AnyPostponed():
 				lastActivity = time.Now()
-			case time.Since(lastActivity) >= cleanupTimeout:
+			case time.Since(lastActivity) >= cleanupTimeout: // the unanswered requests release no caller's lock
 				return
 			}
 			poll = time.After(shutdownPollInterval)

@@ -46,13 +46,10 @@ const otherClass = "other"
 
 func (table *Table) countersOf(class string) *counters {
 	c := table.classes[class]
+	if c == nil && len(table.classes) >= maxClasses {
+		class, c = otherClass, table.classes[otherClass]
+	}
 	if c == nil {
-		if len(table.classes) >= maxClasses {
-			class = otherClass
-			if c = table.classes[class]; c != nil {
-				return c
-			}
-		}
 		c = &counters{class: class}
 		table.classes[class] = c
 	}

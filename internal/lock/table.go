@@ -46,9 +46,12 @@ const (
 	maxChunk = 1000
 )
 
-// NewError builds the error of a call: see ErrorFunc.
+// NewError builds the error of a call: see ErrorFunc. It returns nil if reason is nil.
 func (table *Table) NewError(call, key string, reason error) error {
-	if table.newError == nil {
+	switch {
+	case reason == nil:
+		return nil
+	case table.newError == nil:
 		return fmt.Errorf("%s %q: %w", call, key, reason)
 	}
 	return table.newError(call, key, reason)

@@ -35,10 +35,9 @@ func (table *Table) sendRenewals() {
 		}
 		l.LoseIfExpired(now) // first, so that the log can say how overdue the renewal is
 		table.renewals.remove(l)
-		if l.state != Held {
-			continue
+		if l.state == Held {
+			l.Driver.Extend(Extension{IsRenewal: true})
 		}
-		l.Driver.Extend(Extension{IsRenewal: true})
 	}
 	table.renewals.rearm(table.offset(now))
 }
@@ -46,19 +45,13 @@ func (table *Table) sendRenewals() {
 // failTimedOut fails the calls of Unlock and TryLock whose deadline has passed.
 func (table *Table) failTimedOut() {
 	table.answerTimeouts.handleDue(table.offset(time.Now()), maxChunk, func(l *Lease) {
-		if !l.unlocking {
-			l.Abandon(l.timeoutError())
-			return
+		switch {
+		case l.unlocking:
+			l.AnswerUnlock(releaseTimeoutError(min(l.TTL, UnlockTimeout)))
+		case l.IsReentry(): // it has no driver, and was waiting for an extension
+			l.Abandon(errs.NoAnswerWithin(min(l.TTL, TryTimeout)))
+		default:
+			l.Abandon(l.Driver.TimeoutError(min(l.TTL, TryTimeout)))
 		}
-		l.AnswerUnlock(releaseTimeoutError(min(l.TTL, UnlockTimeout)))
 	})
-}
-
-// timeoutError returns the error for a TryLock that got no reply in time.
-func (l *Lease) timeoutError() error {
-	timeout := min(l.TTL, TryTimeout)
-	if l.IsReentry() { // the re-entry was waiting for an extension
-		return errs.NoAnswerWithin(timeout)
-	}
-	return l.Driver.TimeoutError(timeout)
 }

@@ -14,7 +14,6 @@ type timetable struct {
 	heap   timerHeap
 }
 
-// add adds a lease with its deadline.
 func (tt *timetable) add(l *Lease, at, now time.Duration) {
 	l.deadline = at
 	tt.recent.Push(l)
@@ -37,7 +36,6 @@ func (tt *timetable) remove(l *Lease) {
 	tt.heap.remove(l)
 }
 
-// count returns how many leases are in the timetable.
 func (tt *timetable) count() int { return tt.recent.Length + len(tt.heap.entries) }
 
 // all yields the leases in no particular order. None may be added or removed meanwhile.
@@ -70,7 +68,6 @@ func (tt *timetable) postpone(l *Lease, at time.Duration) {
 	tt.heap.place(int(l.heapIndex[deadlineHeap]), entry{at, l})
 }
 
-// stopTimerIfEmpty stops the timer if the timetable is empty.
 func (tt *timetable) stopTimerIfEmpty() {
 	if tt.count() == 0 {
 		tt.heap.stop()

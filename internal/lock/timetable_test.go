@@ -22,8 +22,7 @@ func TestTimetableHandlesEachLeaseAtItsDeadline(t *testing.T) {
 		random, began := rand.New(rand.NewPCG(1, 2)), time.Now()
 		later := func() time.Duration { return time.Since(began) + time.Duration(random.IntN(5000))*time.Millisecond }
 		want := make(map[*Lease]time.Duration)
-		tt.heap.mu = &mu
-		tt.heap.fire = func() {
+		tt.heap.init(deadlineHeap, &mu, began, func() {
 			tt.handleDue(time.Since(began), 2, func(due *Lease) {
 				assert.Equal(t, want[due], time.Since(began))
 				if random.IntN(4) == 0 {
@@ -34,7 +33,7 @@ func TestTimetableHandlesEachLeaseAtItsDeadline(t *testing.T) {
 				tt.remove(due)
 				delete(want, due)
 			})
-		}
+		})
 		other.heap.push(new(Lease), 0)
 
 		var all []*Lease

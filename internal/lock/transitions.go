@@ -135,8 +135,7 @@ func (l *Lease) detach() {
 
 // endHeld stops tracking and renewing a held lease that its caller has released or detached, and notifies the caller.
 func (l *Lease) endHeld() {
-	table := l.table
-	table.renewals.remove(l)
+	l.table.renewals.remove(l)
 	l.endHold()
 	if !l.callerUnlocked {
 		l.setReason(errs.ErrReleased)
@@ -186,10 +185,10 @@ func (l *Lease) Lose(cause error) {
 // RemainingValidity returns the time until ValidUntil for a lease that was lost by expiry, and 0 for other leases. An
 // expiry is signalled slightly early, but the caller may use the key until ValidUntil.
 func (l *Lease) RemainingValidity() time.Duration {
-	if l.state != Lost || !errors.Is(l.reason, errLeaseEnded) && !errors.Is(l.reason, errMaxHold) {
-		return 0
+	if l.state == Lost && (errors.Is(l.reason, errLeaseEnded) || errors.Is(l.reason, errMaxHold)) {
+		return time.Until(l.ValidUntil)
 	}
-	return time.Until(l.ValidUntil)
+	return 0
 }
 
 // Forget moves a leaving lease to Gone, because it was removed from Redis or cannot be removed.
@@ -300,17 +299,16 @@ func (l *Lock) endMultiKey() {
 func (table *Table) holdMembers(g *Group, now time.Time) {
 	table.ExpectAnswers(len(g.Members))
 	for _, l := range g.Lease.Members() {
-		if l.Ctx().Err() != nil {
+		if l.Ctx().Err() != nil { // the member's context has ended, and the grant got the mutex before contextEnded did
 			l.Abandon(errs.FromContext(l.Ctx(), nil))
-			continue
+		} else {
+			l.HoldMember(now)
 		}
-		l.HoldMember(now)
 	}
 }
 
 // leaveGroup removes a member that no longer waits or holds. The last one to leave releases the group's lease.
 func (l *Lease) leaveGroup() {
-	table := l.table
 	if !l.IsMember() || l.groupAt < 0 {
 		return
 	}
@@ -328,17 +326,19 @@ func (l *Lease) leaveGroup() {
 	g.Members[len(g.Members)-1] = nil
 	g.Members = g.Members[:len(g.Members)-1]
 	l.groupAt = -1
-	if len(g.Members) > 0 || g.hasHost() && !g.Lease.callerUnlocked {
+	if len(g.Members) > 0 || g.hostRemains() {
 		return
 	}
 	g.last = l
 	switch {
 	case g.Lease.state == Waiting:
 		g.Lease.Abandon(l.reason)
-	case g.Lease.state == Held && l.RemainingValidity() > 0: // the member may use the key until its ValidUntil
-		table.renewals.remove(g.Lease)
+	case g.Lease.state == Held && l.RemainingValidity() > 0:
+		// The timer signalled the last member's expiry a lossMargin early, and its caller may use the key until
+		// ValidUntil. A release now would let the next holder in before then (G1).
+		l.table.renewals.remove(g.Lease)
 		l.AfterValidity(func() {
-			if g.Lease.state == Held && !table.Closed() {
+			if g.Lease.state == Held && !l.table.Closed() {
 				g.Lease.End()
 			}
 		})
@@ -350,7 +350,7 @@ func (l *Lease) leaveGroup() {
 // EndLostGroup releases the lost lease of l's group, once every caller that held it has unlocked. Until then, a
 // caller may still be working within the grace period of a Break.
 func (l *Lease) EndLostGroup() {
-	if g := l.Group; g.Lease.state == Lost && g.lostMembers == 0 && (!g.hasHost() || g.Lease.callerUnlocked) {
+	if g := l.Group; g.Lease.state == Lost && g.lostMembers == 0 && !g.hostRemains() {
 		g.lossReported = true
 		g.Lease.End()
 	}
@@ -369,7 +369,6 @@ func (l *Lock) checkPartsForExpiry(now time.Time) {
 	}
 }
 
-// loseExpiredParts marks the expired parts as lost.
 func (mk *multiKey) loseExpiredParts(now time.Time) {
 	for _, p := range mk.locks {
 		p.LoseIfExpired(now)

@@ -12,18 +12,12 @@ import (
 
 // Unlock releases the lock, so that the next waiter gets the key.
 func (l *Lock) Unlock() error {
-	if err := l.Relinquish(context.Background()); err != nil {
-		return l.table.NewError(CallUnlock, l.Name(), err)
-	}
-	return nil
+	return l.table.NewError(CallUnlock, l.Name(), l.Relinquish(context.Background()))
 }
 
 // Release is like Unlock, but stops waiting for Redis when ctx ends.
 func (l *Lock) Release(ctx context.Context) error {
-	if err := l.Relinquish(ctx); err != nil {
-		return l.table.NewError(CallRelease, l.Name(), err)
-	}
-	return nil
+	return l.table.NewError(CallRelease, l.Name(), l.Relinquish(ctx))
 }
 
 // Relinquish is like Release, but its error names neither the call nor the key. The caller does not hold the mutex.
@@ -49,7 +43,7 @@ func (l *Lock) relinquish(ctx context.Context, grace time.Duration) error {
 		return errs.ErrNotHeld
 	}
 	if l.state == Lost {
-		err := errs.Causes(errs.ErrNotHeld, l.reason)
+		err := l.notHeld()
 		l.endForCaller()
 		table.UnlockMuAndSend(ctx, min(l.TTL, UnlockTimeout))
 		return err

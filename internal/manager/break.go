@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/redislock/redislock/internal/errs"
-	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/notify"
 	"github.com/redislock/redislock/internal/ownvalue"
 )
@@ -12,16 +11,8 @@ import (
 // BreakOption configures one call of Break.
 type BreakOption func(*notify.BreakRequest) error
 
-// Break takes a lock away from one particular holder. holderID is the Party.ID of one of Info.Holders, from Inspect or
-// a HeldError.
+// Break takes a lock away from one particular holder. The error names neither the call nor the key.
 func (m *Manager) Break(ctx context.Context, key, holderID string, opts []BreakOption) error {
-	if err := m.breakLock(ctx, key, holderID, opts); err != nil {
-		return m.NewError(lock.CallBreak, m.KeyOf(key), err)
-	}
-	return nil
-}
-
-func (m *Manager) breakLock(ctx context.Context, key, holderID string, opts []BreakOption) error {
 	if err := m.CheckKey(ctx, key); err != nil {
 		return err
 	}

@@ -42,7 +42,7 @@ func (m *Manager) inspect(ctx context.Context, queue bool, keys ...string) []ins
 	pending := make(map[int]func() error) // for each key without an answer, a function that returns its last failure
 	inspector := &m.notifier.Inspector
 	m.Mu.Lock()
-	for i := range keys {
+	for i := range keys { // all of them first: a query that is answered at once must not close done
 		pending[i] = nil
 	}
 	for i, key := range keys {

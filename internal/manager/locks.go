@@ -29,8 +29,7 @@ const (
 	maxValueLen = 128
 )
 
-// Locks yields, in no order, the taken keys that match the pattern after the manager's prefix. The pattern has
-// the syntax of Redis's KEYS, such as "order:*".
+// Locks yields, in no order, the taken keys that match the pattern after the manager's prefix.
 func (m *Manager) Locks(ctx context.Context, pattern string) iter.Seq2[inspect.Info, error] {
 	return func(yield func(inspect.Info, error) bool) {
 		switch {
@@ -55,7 +54,6 @@ type listing struct {
 	seen  map[string]bool // SCAN may return a key twice, and so may two servers while its slot migrates
 }
 
-// scanAll scans every server for keys that match the pattern.
 func (w *listing) scanAll(pattern string) {
 	servers, err := w.masters()
 	if err != nil {

@@ -43,7 +43,7 @@ type Errors struct {
 // Open initializes an empty manager with the client of one server, of Sentinel or of a cluster.
 func (m *Manager) Open(client redis.UniversalClient, opts []lock.Option, e Errors) error {
 	if err := m.prepare(opts, e); err != nil {
-		return m.NewError(lock.CallNew, "", err)
+		return err
 	}
 	if cluster := server.AsCluster(client); cluster != nil && !server.IsNil(client) {
 		client = cluster // requests go to the cluster's nodes, bypassing any wrapper
@@ -60,7 +60,7 @@ func (m *Manager) Open(client redis.UniversalClient, opts []lock.Option, e Error
 // OpenQuorum initializes an empty manager that holds each lock on a majority of independent masters.
 func (m *Manager) OpenQuorum(clients []redis.UniversalClient, opts []lock.Option, e Errors) error {
 	if err := m.prepare(opts, e); err != nil {
-		return m.NewError(lock.CallNew, "", err)
+		return err
 	}
 	be, err := redlock.New(m.Table, clients)
 	if err != nil {
@@ -74,7 +74,7 @@ func (m *Manager) OpenQuorum(clients []redis.UniversalClient, opts []lock.Option
 func (m *Manager) prepare(opts []lock.Option, e Errors) error {
 	m.Table, m.errors = new(lock.Table), e
 	m.UseErrors(e.Call)
-	return m.Init(opts)
+	return m.NewError(lock.CallNew, "", m.Init(opts))
 }
 
 // Backend returns the backend. It is for tests.

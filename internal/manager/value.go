@@ -10,15 +10,9 @@ import (
 	"github.com/redislock/redislock/internal/notify"
 )
 
-// ReleaseValue releases a key that has the given owner value, whoever acquired it.
-func (m *Manager) ReleaseValue(ctx context.Context, key, value string) error {
-	if err := m.releaseValue(ctx, key, value); err != nil {
-		return m.NewError(lock.CallReleaseValue, m.KeyOf(key), err)
-	}
-	return nil
-}
-
-func (m *Manager) releaseValue(ctx context.Context, name, value string) error {
+// ReleaseValue releases a key that has the given owner value, whoever acquired it. The error names neither the call nor
+// the key.
+func (m *Manager) ReleaseValue(ctx context.Context, name, value string) error {
 	switch err := m.CheckKey(ctx, name); {
 	case err != nil:
 		return err

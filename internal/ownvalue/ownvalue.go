@@ -82,7 +82,8 @@ func Parse(value string) (manager string, number uint64, ok bool) {
 // broken or in its minimum hold.
 func IsOurs(value string) bool {
 	_, _, ok := Parse(value)
-	return ok || len(value) > 2 && value[1] == '.' && strings.Contains("SPMB", value[:1])
+	isMarked := len(value) > 2 && value[1] == '.' && strings.Contains("SPMB", value[:1])
+	return ok || isMarked
 }
 
 // IsMinHold reports whether this library has made a value for a key in its minimum hold: "M." and then a generated owner
@@ -95,7 +96,7 @@ func IsMinHold(value string) bool {
 	_, _, generated := Parse(rest)
 	manager, digits, _ := strings.Cut(rest, ".")
 	_, err := strconv.ParseUint(digits, 10, 64)
-	return generated || len(manager) == managerLen && err == nil
+	return generated || (len(manager) == managerLen && err == nil)
 }
 
 const managerLen = 16

@@ -58,7 +58,8 @@ func (t *Turns) RecordHolder(holder string, foreign bool, now time.Time) {
 		}
 		t.run, t.rivalAt = 0, now
 	case t.run == 0:
-		if t.pauseFreeTime = 0; !t.since.IsZero() {
+		t.pauseFreeTime = 0
+		if !t.since.IsZero() {
 			t.pauseFreeTime = min(now.Sub(t.since), maxPauseFreeTime)
 		}
 		t.run, t.since = 1, now
