@@ -12,7 +12,7 @@
 // To hold a lock yourself, call [LockManager.Lock], which returns at once, defer [Lock.Unlock], and wait for your turn
 // with [Lock.Wait]. A release makes the next live waiter the holder in the same step; nobody polls.
 //
-// If the function of Do has succeeded and only the release has failed, the error matches [ErrNotReleased].
+// If the function of [LockManager.Do] has succeeded and only the release has failed, the error matches [ErrNotReleased].
 //
 // # Other kinds of locks
 //
@@ -49,7 +49,8 @@
 // of a key, even across restarts and failovers of Redis.
 //
 // Redis replicates asynchronously, so a failover may lose a lock that is held. FLUSHALL, a restart without persistence,
-// and eviction also lose locks.
+// and eviction also lose locks. With [WithRestartGuard], no caller gets a lock until the leases that a restart, a flush or
+// a failover may have lost have ended.
 //
 // When a lease ends without a release, one newcomer may slip in ahead of the queue.
 //

@@ -12,45 +12,45 @@ import (
 	"github.com/redislock/redislock/internal/shorten"
 )
 
-// These are the sentinel errors, for use with errors.Is. If a call's context was cancelled with the error of another call,
-// as an errgroup does, the sentinels and the HeldError of that other call do not match.
+// These are the sentinel errors, for use with [errors.Is]. If a call's context was cancelled with the error of another call,
+// as an errgroup does, the sentinels and the [HeldError] of that other call do not match.
 var (
-	// ErrNotAcquired means that TryLock found the key taken, that a waiter's turn did not come within WithWaitTimeout,
-	// or that a lock was granted but its lease ran out before the grant arrived.
+	// ErrNotAcquired means that [LockManager.TryLock] found the key taken, that a waiter's turn did not come within
+	// [WithWaitTimeout], or that a lock was granted but its lease ran out before the grant arrived.
 	ErrNotAcquired error = errNotAcquired
 
-	// ErrNotHeld means that Unlock or Extend was called on a lock that was never acquired, was already released, or was
-	// lost.
+	// ErrNotHeld means that [Lock.Unlock] or [Lock.Extend] was called on a lock that was never acquired, was already
+	// released, or was lost.
 	ErrNotHeld error = errNotHeld
 
 	// ErrLost means that a held lock ended without a release: its lease ran out, or somebody removed the key.
 	ErrLost error = errLost
 
-	// ErrReleased means that Unlock was called. Lock.Err returns it after a release, and Wait returns it if the lock
-	// left the queue before its turn.
+	// ErrReleased means that [Lock.Unlock] was called. [Lock.Err] returns it after a release, and [Lock.Wait] returns it
+	// if the lock left the queue before its turn.
 	ErrReleased error = errReleased
 
-	// ErrNotReleased matches the error of Do and its relatives if nothing but the release went wrong: the function
-	// returned nil under the lock, and Redis has not confirmed the release. Do not repeat the work. The manager keeps
-	// trying, and the lock ends with its lease. Test for it first, because the error also matches its cause, such as
-	// context.DeadlineExceeded.
+	// ErrNotReleased matches the error of [LockManager.Do] and its relatives if nothing but the release went wrong: the
+	// function returned nil under the lock, and Redis has not confirmed the release. Do not repeat the work. The manager
+	// keeps trying, and the lock ends with its lease. Test for it first, because the error also matches its cause, such
+	// as [context.DeadlineExceeded].
 	//
 	// Test for it at the call, and do not return it from the function of another call: that function has then failed,
 	// and the outer call's error does not match ErrNotReleased.
 	ErrNotReleased error = errNotReleased
 
 	// ErrReentrant means that the call would wait for its own caller: its context belongs to a lock or a session that
-	// already holds the key, like the context that Do passes to its function. See WithReentry, or LockManager.Session
-	// for work that should wait.
+	// already holds the key, like the context that [LockManager.Do] passes to its function. See [WithReentry], or
+	// [LockManager.Session] for work that should wait.
 	ErrReentrant error = errReentrant
 
 	// ErrClosed means that the manager is closed or is shutting down.
 	ErrClosed error = errClosed
 
-	// ErrQueueFull means that this manager already has as many waiters for the key as WithMaxQueue allows.
+	// ErrQueueFull means that this manager already has as many waiters for the key as [WithMaxQueue] allows.
 	ErrQueueFull error = errQueueFull
 
-	// ErrLimit means that a Semaphore's limit is lower than the number of permits requested, or differs from the limit
+	// ErrLimit means that a [Semaphore]'s limit is lower than the number of permits requested, or differs from the limit
 	// that the caller specified. The message includes both numbers.
 	ErrLimit error = errLimit
 
@@ -58,8 +58,8 @@ var (
 	ErrInvalidArgument error = errInvalidArgument
 )
 
-// ErrBroken means that Break or WithSteal took the lock away. The error also matches ErrLost. Its message says who
-// broke the lock and what reason they gave.
+// ErrBroken means that [LockManager.Break] or [WithSteal] took the lock away. The error also matches [ErrLost]. Its
+// message says who broke the lock and what reason they gave.
 var ErrBroken error = errBroken
 
 // The sentinels come from the layers that return them. These names keep that package out of the documentation.
@@ -79,11 +79,11 @@ var (
 	errNoLeader        = errs.ErrNoLeader
 )
 
-// Error is the type of the errors that this package returns, and of the causes with which the contexts from Do and
-// Lock.Context end. Its message is a single line, in which a key is shortened to 256 bytes.
+// Error is the type of the errors that this package returns, and of the causes with which the contexts from
+// [LockManager.Do] and [Lock.Context] end. Its message is a single line, in which a key is shortened to 256 bytes.
 type Error struct {
-	// Op is the name of the call in lower case: "lock", "trylock", "unlock", "new", and so on. Errors from Wait and Err
-	// name the call that started the acquisition.
+	// Op is the name of the call in lower case: "lock", "trylock", "unlock", "new", and so on. Errors from [Lock.Wait]
+	// and [Lock.Err] name the call that started the acquisition.
 	Op  string
 	Key string // the key in Redis, prefix included; empty if no key is involved
 	Err error
@@ -116,7 +116,7 @@ func hintFor(err error) string {
 	return ""
 }
 
-// Unwrap returns the underlying error, for errors.Is and errors.As.
+// Unwrap returns the underlying error, for [errors.Is] and [errors.As].
 func (e *Error) Unwrap() error { return e.Err }
 
 func newError(call, key string, reason error) error { return &Error{call, key, reason} }

@@ -14,11 +14,11 @@ type KeyspaceMode int
 const (
 	// KeyspaceAuto subscribes to the events of keys that have waiters. The first time a queue stalls, the manager uses
 	// CONFIG SET to add the flags it needs ("Kgxe") to those already enabled, and logs the old and new flags at level
-	// Info, to slog.Default if it has no logger. If CONFIG is forbidden, or the flags cannot be merged without loss, it
-	// works without them, and says so once to the logger of WithLogger. This is the default.
+	// Info, to [slog.Default] if it has no logger. If CONFIG is forbidden, or the flags cannot be merged without loss, it
+	// works without them, and says so once to the logger of [WithLogger]. This is the default.
 	KeyspaceAuto KeyspaceMode = iota
 
-	// KeyspaceRequired is like KeyspaceAuto, but NewLockManager fails unless it can verify or enable the flags and
+	// KeyspaceRequired is like [KeyspaceAuto], but [NewLockManager] fails unless it can verify or enable the flags and
 	// determine the database number. If Redis does not answer, it fails after at most 5 s.
 	KeyspaceRequired
 
@@ -38,7 +38,7 @@ func (mode KeyspaceMode) String() string {
 	return fmt.Sprintf("KeyspaceMode(%d)", int(mode))
 }
 
-// WithKeyspaceEvents sets how the manager uses keyspace notifications. Default: KeyspaceAuto.
+// WithKeyspaceEvents sets how the manager uses keyspace notifications. Default: [KeyspaceAuto].
 func WithKeyspaceEvents(mode KeyspaceMode) Option {
 	return func(o *lock.Options) error {
 		if mode < KeyspaceAuto || mode > KeyspacePassive {

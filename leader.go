@@ -16,23 +16,23 @@ import (
 // Lead elects one leader among all processes that call it with this key. It waits in the key's queue, runs fn when its
 // turn comes, and holds the lock for as long as fn runs. The next process leads as soon as fn has returned.
 //
-// fn receives a context from Lock.Context and should return when it ends. The context ends when ctx ends, when Shutdown
-// or Close is called, and when the lock is lost. In the last case it ends before the lease does, and thus before
-// another process can lead. The lock is renewed until fn returns or panics, and is released only then. While fn
-// outlives its context nobody else leads, and this is logged at level Error: see WithLogger.
-// WithAutoRenew limits the length of a term; the default is UntilUnlock.
+// fn receives a context from [Lock.Context] and should return when it ends. The context ends when ctx ends, when
+// [LockManager.Shutdown] or [LockManager.Close] is called, and when the lock is lost. In the last case it ends before the
+// lease does, and thus before another process can lead. The lock is renewed until fn returns or panics, and is released
+// only then. While fn outlives its context nobody else leads, and this is logged at level Error: see [WithLogger].
+// [WithAutoRenew] limits the length of a term; the default is [UntilUnlock].
 //
 // If the lease ends early in Redis, for example through deletion of the key or a failover, the leader notices at the
 // next renewal, after a third of ttl. Until then there may be two leaders, which their fencing tokens distinguish:
-// FromContext(ctx).Token().
+// see [FromContext] and [Lock.Token].
 //
 // Lead returns the result of fn if the lock was held until fn returned. If the lock was lost, which is logged, or
 // Redis or the network fails, Lead rejoins the queue after 0.05 to 10 s. Apart from fn returning, only these conditions
-// end Lead: the end of ctx, ErrClosed, a closed client, ErrInvalidArgument, and ErrReentrant (ctx belongs to a lock
-// that holds the key). Lead returns as soon as fn and Unlock have returned. A campaign that keeps failing, as with a
-// wrong password, is logged at level Error once a minute, to slog.Default if the manager has no logger.
+// end Lead: the end of ctx, [ErrClosed], a closed client, [ErrInvalidArgument], and [ErrReentrant] (ctx belongs to a lock
+// that holds the key). Lead returns as soon as fn and [Lock.Unlock] have returned. A campaign that keeps failing, as with a
+// wrong password, is logged at level Error once a minute, to [slog.Default] if the manager has no logger.
 //
-// ttl is how long there is no leader after a leader dies, for example 10 s. The options WithValue and WithWaitTimeout
+// ttl is how long there is no leader after a leader dies, for example 10 s. The options [WithValue] and [WithWaitTimeout]
 // are refused.
 func (m *LockManager) Lead(ctx context.Context, key string, ttl time.Duration, fn func(ctx context.Context) error, opts ...LockOption) error {
 	if fn == nil {
@@ -46,8 +46,8 @@ func (m *LockManager) Lead(ctx context.Context, key string, ttl time.Duration, f
 }
 
 // WithProclaim sets a value of up to 512 bytes that the leader publishes, such as its address. Other processes read it
-// with LockManager.Leader. The option applies to Lead and Elector, but not in a quorum, which keeps no record of the
-// leader. Default: no value.
+// with [LockManager.Leader]. The option applies to [LockManager.Lead] and [Elector], but not in a quorum, which keeps no
+// record of the leader. Default: no value.
 func WithProclaim(value string) LockOption {
 	return func(o *lock.LockOptions) error {
 		if value == "" || len(value) > maxProclaim {
@@ -61,8 +61,8 @@ func WithProclaim(value string) LockOption {
 const maxProclaim = 512
 
 // An Elector tracks whether this process is the leader, for code that asks repeatedly, such as a scheduler before each
-// job. To run a single function as the leader, use Lead: only Lead makes the next leader wait until the work has
-// stopped.
+// job. To run a single function as the leader, use [LockManager.Lead]: only Lead makes the next leader wait until the
+// work has stopped.
 type Elector struct {
 	manager *LockManager
 	key     string
@@ -72,15 +72,15 @@ type Elector struct {
 	term    atomic.Pointer[context.Context] // nil while this process is not the leader
 }
 
-// Elector returns an elector for the key, which campaigns once Run is called. The arguments are the same as for Lead;
-// Run returns an error if they are invalid.
+// Elector returns an elector for the key, which campaigns once [Elector.Run] is called. The arguments are the same as for
+// [LockManager.Lead]; Run returns an error if they are invalid.
 func (m *LockManager) Elector(key string, ttl time.Duration, opts ...LockOption) *Elector {
 	return &Elector{manager: m, key: strings.Clone(key), ttl: ttl, opts: opts} // see Table.KeyOf
 }
 
-// Run campaigns, leads and campaigns again until ctx ends or another condition ends Lead. It returns the reason, which
-// is never nil. If this process is the leader at that point, Run releases the lock first. Run can be called once; a
-// second call fails with ErrInvalidArgument.
+// Run campaigns, leads and campaigns again until ctx ends or another condition ends [LockManager.Lead]. It returns the
+// reason, which is never nil. If this process is the leader at that point, Run releases the lock first. Run can be called
+// once; a second call fails with [ErrInvalidArgument].
 func (e *Elector) Run(ctx context.Context) error {
 	m := e.manager
 	if e.began.Swap(true) {
@@ -105,7 +105,7 @@ func (e *Elector) Run(ctx context.Context) error {
 }
 
 // IsLeader reports whether this process is the leader now, by its own clock and without asking Redis. Work that starts
-// afterwards may outlast the term: see Context.
+// afterwards may outlast the term: see [Elector.Context].
 func (e *Elector) IsLeader() bool { return e.currentTerm() != nil }
 
 // currentTerm returns the context of the term, or nil if this process is not the leader.
@@ -116,9 +116,9 @@ func (e *Elector) currentTerm() context.Context {
 	return nil
 }
 
-// Context returns a context that ends with the term, like the one that Lead passes to its function, and the term's
-// number, which is its fencing token. If this process is not the leader, it returns a cancelled context, 0 and false.
-// It returns at once. Each call begins a session, so jobs that run side by side should each call it.
+// Context returns a context that ends with the term, like the one that [LockManager.Lead] passes to its function, and the
+// term's number, which is its fencing token. If this process is not the leader, it returns a cancelled context, 0 and
+// false. It returns at once. Each call begins a session, so jobs that run side by side should each call it.
 func (e *Elector) Context() (ctx context.Context, term int64, leads bool) {
 	if current := e.currentTerm(); current != nil {
 		return e.manager.manager.Branch(current), FromContext(current).Token(), true
@@ -136,21 +136,21 @@ var noTerm = func() context.Context {
 // ErrNoLeader means that there is currently no leader.
 var ErrNoLeader error = errNoLeader
 
-// A Leader describes the process that leads. Token is the number of its term and increases from leader to leader. The
-// zero Leader means that there is no leader.
+// A Leader describes the process that leads. [Party.Token] is the number of its term and increases from leader to leader.
+// The zero Leader means that there is no leader.
 type Leader struct {
 	Party
-	Value string // the value set by WithProclaim
+	Value string // the value set by [WithProclaim]
 }
 
-// Leader returns the current leader, or fails with ErrNoLeader. The leader may have changed by the time the caller
+// Leader returns the current leader, or fails with [ErrNoLeader]. The leader may have changed by the time the caller
 // reads the result.
 //
-// Only a caller of Lead or Elector.Run leads. Nobody does while the key is held through another call or by another
-// program, or stays taken for a minimum hold or the grace period of Break. A new leader is known one round trip after its
-// election, so Leader asks again for about 150 ms if the holder may be one.
+// Only a caller of [LockManager.Lead] or [Elector.Run] leads. Nobody does while the key is held through another call or
+// by another program, or stays taken for a minimum hold or the grace period of [LockManager.Break]. A new leader is known
+// one round trip after its election, so Leader asks again for about 150 ms if the holder may be one.
 //
-// Leader waits for Redis until ctx ends, for at most 5 s. It fails with ErrInvalidArgument in a quorum, which keeps no
+// Leader waits for Redis until ctx ends, for at most 5 s. It fails with [ErrInvalidArgument] in a quorum, which keeps no
 // record of the leader.
 func (m *LockManager) Leader(ctx context.Context, key string) (Leader, error) {
 	leader, err := m.manager.Elections.Leader(ctx, lock.CallLeader, key)
@@ -163,14 +163,14 @@ func (m *LockManager) Leader(ctx context.Context, key string) (Leader, error) {
 	return leaderOf(leader), nil
 }
 
-// Leaders yields the current leader and then each change, with the zero Leader when there is no leader. If changes come
-// in quick succession, it may yield only the last. Every leader comes with its term and value: see Leader.
+// Leaders yields the current leader and then each change, with the zero [Leader] when there is no leader. If changes come
+// in quick succession, it may yield only the last. Every leader comes with its term and value: see [LockManager.Leader].
 //
 // Term numbers increase, unless Redis has lost data or its clock was set back. A leader with a lower term is yielded,
 // and logged, only once it has outlasted its lease; until then nobody leads.
 //
 // The sequence continues until the caller leaves the loop, or ends with one of these errors: the error of ctx,
-// ErrClosed, the error of a closed client, or ErrInvalidArgument (in a quorum, for example). Other failures are treated
+// [ErrClosed], the error of a closed client, or [ErrInvalidArgument] (in a quorum, for example). Other failures are treated
 // as temporary and logged.
 //
 // A change is reported at once, and the death of a leader is reported when its lease ends. All calls of Leaders share

@@ -9,12 +9,12 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// A Lock represents one acquisition of one or more keys, starting with the call to Lock. Its methods may be called from
-// any goroutine. The zero Lock and a nil *Lock (which TryLock and Acquire return with an error) behave like locks that
-// were never acquired: no method panics or blocks.
+// A Lock represents one acquisition of one or more keys, starting with the call to [LockManager.Lock]. Its methods may be
+// called from any goroutine. The zero Lock and a nil *Lock (which [LockManager.TryLock] and [LockManager.Acquire] return
+// with an error) behave like locks that were never acquired: no method panics or blocks.
 //
-// Wait, Unlock, Release, Extend, Downgrade and TryUpgrade can block, and each documents for how long. All other methods
-// return at once.
+// [Lock.Wait], [Lock.Unlock], [Lock.Release], [Lock.Extend], [Lock.Downgrade] and [Lock.TryUpgrade] can block, and each
+// documents for how long. All other methods return at once.
 type Lock struct{ lock lock.Lock }
 
 var noLock = lock.None(newError)
@@ -28,23 +28,23 @@ func (l *Lock) in() *lock.Lock {
 }
 
 // Wait blocks until the acquisition succeeds or fails, and returns the outcome. The acquisition fails when the context
-// passed to Lock ends, WithWaitTimeout expires, or the manager is closed. Wait returns the same result on every call,
-// from any number of goroutines.
+// passed to [LockManager.Lock] ends, [WithWaitTimeout] expires, or the manager is closed. Wait returns the same result on
+// every call, from any number of goroutines.
 func (l *Lock) Wait() Result { return Result(l.in().Wait()) }
 
-// Settled returns a channel that is closed when Wait would not block: the lock was
+// Settled returns a channel that is closed when [Lock.Wait] would not block: the lock was
 // acquired, or has failed.
 func (l *Lock) Settled() <-chan struct{} { return l.in().Settled() }
 
 // Key returns the key in Redis, prefix included. A lock on several keys has no key, owner value or fencing token of its
-// own: see Tokens.
+// own: see [Lock.Tokens].
 func (l *Lock) Key() string { return l.in().Name() }
 
 // Value returns the owner value that Redis stores under the key while this lock holds it. In a quorum the value may
-// change until the lock is acquired, unless it was set by WithValue. Downgrade and TryUpgrade change it, the latter at
-// times even if it is refused.
+// change until the lock is acquired, unless it was set by [WithValue]. [Lock.Downgrade] and [Lock.TryUpgrade] change it,
+// the latter at times even if it is refused.
 //
-// The value names this holder alone. Local handover and WithLinger would let later holders use it, so the call turns both
+// The value names this holder alone. Local handover and [WithLinger] would let later holders use it, so the call turns both
 // off for this lock. If the lock has ended and passed its value on before the first call, Value returns one that no key has.
 func (l *Lock) Value() string { return l.in().RevealValue() }
 
@@ -61,17 +61,17 @@ func (l *Lock) ValidUntil() time.Time { return l.in().View().ValidUntil }
 
 // Done returns a channel that is closed when the lock is no longer held, for
 // whatever reason: it was released, its lease ran out (no later than at the last
-// confirmed ValidUntil, with Redis reachable or not), it was taken away, or it
+// confirmed [Lock.ValidUntil], with Redis reachable or not), it was taken away, or it
 // was never acquired.
 func (l *Lock) Done() <-chan struct{} { return l.in().Done() }
 
 // Err returns the reason why the lock is not held, or nil while it is held or still waiting. The error is always the
-// same *Error. It wraps ErrReleased, ErrLost (and its cause), or the reason that Wait returned.
+// same [*Error]. It wraps [ErrReleased], [ErrLost] (and its cause), or the reason that [Lock.Wait] returned.
 func (l *Lock) Err() error { return l.in().Err() }
 
 // Contended returns a channel that is closed when another caller waits for the key while this lock holds it, so that a
 // long-running holder can let others have their turn. The signal comes only once, and the waiter may have left by then.
-// If no waiter comes, the channel stays open even after the lock ends, so select on Done as well.
+// If no waiter comes, the channel stays open even after the lock ends, so select on [Lock.Done] as well.
 //
 // A reader is notified of a waiting writer, and a holder of permits is notified of callers that wait for permits; other
 // holders of the key do not count. For a lock on several keys, a waiter for any of them counts. Waiters that use this
@@ -84,22 +84,22 @@ func (l *Lock) Contended() <-chan struct{} { return l.in().Contended() }
 //
 // It waits for Redis's answer until ctx or the lease ends, for at most 10 s.
 //
-// It fails with ErrNotHeld if the lock is not held; the error also matches ErrLost if the lock turns out to be lost.
-// After any other error the lease may have been extended in Redis, but ValidUntil does not assume that it was.
+// It fails with [ErrNotHeld] if the lock is not held; the error also matches [ErrLost] if the lock turns out to be lost.
+// After any other error the lease may have been extended in Redis, but [Lock.ValidUntil] does not assume that it was.
 func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error { return l.in().Extend(ctx, ttl) }
 
 // Unlock releases the lock and hands it over to the next waiter. It removes the key only if the key still contains this
-// lock's owner value. A lock that is still waiting leaves the queue, and Wait then returns ErrReleased.
+// lock's owner value. A lock that is still waiting leaves the queue, and [Lock.Wait] then returns [ErrReleased].
 //
-// It is safe to defer Unlock straight after Lock. If the lock was never acquired or is already released, Unlock does no
-// harm and returns ErrNotHeld. If the lock was lost, the error matches both ErrNotHeld and ErrLost.
+// It is safe to defer Unlock straight after [LockManager.Lock]. If the lock was never acquired or is already released,
+// Unlock does no harm and returns [ErrNotHeld]. If the lock was lost, the error matches both ErrNotHeld and [ErrLost].
 //
 // When callers of this manager hand the lock over among themselves, Unlock returns as soon as the next one holds it,
-// and Redis may be informed later: see WithoutLocalHandover. Otherwise Unlock waits for Redis to confirm, for at most
+// and Redis may be informed later: see [WithoutLocalHandover]. Otherwise Unlock waits for Redis to confirm, for at most
 // one TTL or 10 s, whichever is shorter. It takes no context, because a release must go through even if the caller's
 // context has ended.
 //
-// Unlock returns the network error if several attempts fail to reach Redis, and context.DeadlineExceeded if Redis does
+// Unlock returns the network error if several attempts fail to reach Redis, and [context.DeadlineExceeded] if Redis does
 // not answer in time; the manager keeps trying until the lease runs out. After a lost reply, Unlock returns nil if the
 // key no longer belongs to this lock: the first attempt may have released it, or the lock may have been lost earlier.
 //
@@ -107,15 +107,15 @@ func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error { return l.i
 // closed manager cannot do that, so Unlock then does the cleanup itself and waits as for any other release.
 func (l *Lock) Unlock() error { return l.in().Unlock() }
 
-// Release is like Unlock, but stops waiting when ctx ends. The release is always sent, even if ctx has already ended.
+// Release is like [Lock.Unlock], but stops waiting when ctx ends. The release is always sent, even if ctx has already ended.
 // If ctx ends before Redis confirms, Release returns the context's error, and the manager keeps trying until the lease
 // ends.
 func (l *Lock) Release(ctx context.Context) error { return l.in().Release(ctx) }
 
-// Context returns a context that ends when the lock's Done channel is closed, with Err as its context.Cause. It also
-// ends when parent ends or cancel is called. Always call cancel, so that the lock drops its reference to the context.
-// FromContext retrieves the lock from the context. If the lock is still waiting, the context lasts until the
-// acquisition fails or the acquired lock ends. Context returns at once.
+// Context returns a context that ends when the lock's [Lock.Done] channel is closed, with [Lock.Err] as its
+// [context.Cause]. It also ends when parent ends or cancel is called. Always call cancel, so that the lock drops its
+// reference to the context. [FromContext] retrieves the lock from the context. If the lock is still waiting, the context
+// lasts until the acquisition fails or the acquired lock ends. Context returns at once.
 func (l *Lock) Context(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
 	if l == nil {
 		return noLock.Context(parent, nil)
@@ -123,9 +123,10 @@ func (l *Lock) Context(parent context.Context) (ctx context.Context, cancel cont
 	return l.in().Context(parent, l)
 }
 
-// FromContext returns the lock that ctx belongs to, for example to read its fencing token. This is the lock that Do
-// holds for the function that received ctx, or the lock whose Context method created ctx. FromContext returns the
-// innermost lock if there are several, and nil if there is none. Ask the lock itself whether it is still held.
+// FromContext returns the lock that ctx belongs to, for example to read its fencing token. This is the lock that
+// [LockManager.Do] holds for the function that received ctx, or the lock whose [Lock.Context] method created ctx.
+// FromContext returns the innermost lock if there are several, and nil if there is none. Ask the lock itself whether it
+// is still held.
 func FromContext(ctx context.Context) *Lock {
 	for public := range lock.PublicsIn(ctx) {
 		return public.(*Lock)

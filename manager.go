@@ -26,16 +26,16 @@ import (
 type LockManager struct{ manager manager.Manager }
 
 // NewLockManager returns a manager that uses client, which it does not close. The client may connect to
-// a single Redis 6.0 or newer (or a compatible server), to a Redis monitored by Sentinel (redis.NewFailoverClient), or
-// to a Redis Cluster 7.0 or newer (redis.NewClusterClient). All processes that share locks must use the same one of
+// a single Redis 6.0 or newer (or a compatible server), to a Redis monitored by Sentinel ([redis.NewFailoverClient]), or
+// to a Redis Cluster 7.0 or newer ([redis.NewClusterClient]). All processes that share locks must use the same one of
 // these three kinds of client. A plain client may also connect to one endpoint in front of several shards, as some managed
 // services ask for; the manager finds that out by itself.
 //
 // client may be a struct that embeds one of these. Requests for a cluster then go past that struct's own methods. A
-// redis.Ring and a redis.MultiDBClient are refused, because two processes may send one key to different servers. So is a
+// [redis.Ring] and a [redis.MultiDBClient] are refused, because two processes may send one key to different servers. So is a
 // client whose hooks rewrite keys: use [WithPrefix].
 //
-// NewLockManager returns at once, except with KeyspaceRequired, where it takes up to 5 s to fail if Redis does not
+// NewLockManager returns at once, except with [KeyspaceRequired], where it takes up to 5 s to fail if Redis does not
 // answer. Otherwise nothing is sent before the first call, except the checks of [WithRestartGuard].
 func NewLockManager(client redis.UniversalClient, opts ...Option) (*LockManager, error) {
 	m := new(LockManager)
@@ -53,23 +53,23 @@ func NewLockManager(client redis.UniversalClient, opts ...Option) (*LockManager,
 //   - Callers of this manager are served in order, but there is no queue between managers. Each manager's first waiter
 //     tries at random moments after the key becomes free, and after a short turn the manager backs off to give others
 //     a chance.
-//   - ValidUntil is another 2 ms earlier, and the TTL must be at least 5 ms.
+//   - [Lock.ValidUntil] is another 2 ms earlier, and the TTL must be at least 5 ms.
 //   - A node that lost its keys in a restart may give a second holder a majority while the first holder's lease lasts:
-//     see WithRestartGuard. So may a node whose clock jumps. A call that starts after another has returned still gets
+//     see [WithRestartGuard]. So may a node whose clock jumps. A call that starts after another has returned still gets
 //     the higher fencing token, provided that the nodes' clocks differ by less than the restart took. If a lock guards
 //     data, make the storage check the token: no lease, on however many nodes, stops a holder that was paused beyond
 //     its end.
 //   - A call that has never heard from a majority of nodes fails after four votes, or after 2 s if they refuse
-//     connections. If the nodes were merely too slow, Lock keeps trying for its TTL, from 1 to 7 s. The error matches no
-//     sentinel and includes each node's response. A call that has heard from a majority keeps trying until its context
-//     ends.
+//     connections. If the nodes were merely too slow, [LockManager.Lock] keeps trying for its TTL, from 1 to 7 s. The
+//     error matches no sentinel and includes each node's response. A call that has heard from a majority keeps trying
+//     until its context ends.
 //   - A key counts as taken only if one holder has a majority. If every vote is split, a try fails after 5 s or its TTL,
-//     with an error that matches no sentinel and has no HeldError.
+//     with an error that matches no sentinel and has no [HeldError].
 //   - Nodes that can still decide a vote get a third of the TTL to answer, at most a second; the others get a
 //     tenth, at most 250 ms. A TTL below 100 ms therefore fails when the machines or the network are busy. Choose a TTL
 //     of ten round trips or more: the first call has to connect, which takes five.
 //
-// NewQuorumManager sends nothing, except with KeyspaceRequired, where it waits up to 5 s for all nodes and fails unless
+// NewQuorumManager sends nothing, except with [KeyspaceRequired], where it waits up to 5 s for all nodes and fails unless
 // a majority has keyspace events enabled.
 func NewQuorumManager(clients []redis.UniversalClient, opts ...Option) (*LockManager, error) {
 	m := new(LockManager)
@@ -85,13 +85,14 @@ func (m *LockManager) opened(err error) (*LockManager, error) {
 	return m, nil
 }
 
-// Prefix returns the prefix that the manager puts before every key (WithPrefix). Methods take keys without it. The keys
-// that the manager reports, as in Info, Event, Error and Lock.Tokens, include it: strings.TrimPrefix converts them.
+// Prefix returns the prefix that the manager puts before every key ([WithPrefix]). Methods take keys without it. The keys
+// that the manager reports, as in [Info], [Event], [Error] and [Lock.Tokens], include it: [strings.TrimPrefix] converts
+// them.
 func (m *LockManager) Prefix() string { return m.manager.Opts.Prefix }
 
-// Lock starts to acquire the key and returns at once; Wait returns the outcome. Acquire combines the two. Callers in
-// all processes get the lock in the order in which Redis received their requests. A caller whose turn has not come when
-// ctx ends leaves the queue. Once acquired, the lock lasts for ttl, even if ctx ends.
+// Lock starts to acquire the key and returns at once; [Lock.Wait] returns the outcome. [LockManager.Acquire] combines the
+// two. Callers in all processes get the lock in the order in which Redis received their requests. A caller whose turn has
+// not come when ctx ends leaves the queue. [Once] acquired, the lock lasts for ttl, even if ctx ends.
 //
 // The key in Redis is the manager's prefix followed by key. It must not begin with "redislock:", and has at most 1 MiB.
 // ttl must be at least 1 ms and is truncated to whole milliseconds.
@@ -113,22 +114,22 @@ func (l *Lock) acquired() (*Lock, error) {
 	return l, nil
 }
 
-// Acquire combines Lock and Wait: it returns the lock once it is held, or nil and an error. It waits for its turn until
-// ctx ends or WithWaitTimeout expires. The arguments are the same as for Lock.
+// Acquire combines [LockManager.Lock] and [Lock.Wait]: it returns the lock once it is held, or nil and an error. It waits
+// for its turn until ctx ends or [WithWaitTimeout] expires. The arguments are the same as for Lock.
 func (m *LockManager) Acquire(ctx context.Context, key string, ttl time.Duration, opts ...LockOption) (*Lock, error) {
 	return m.start(ctx, lock.CallAcquire, key, ttl, opts).acquired()
 }
 
-// TryLock acquires the key if it is free and has no waiters. Otherwise it fails with ErrNotAcquired and a *HeldError
+// TryLock acquires the key if it is free and has no waiters. Otherwise it fails with [ErrNotAcquired] and a [*HeldError]
 // that describes the holder. It never waits for a holder, only for Redis's answer. The arguments are the same as for
-// Lock.
+// [LockManager.Lock].
 func (m *LockManager) TryLock(ctx context.Context, key string, ttl time.Duration, opts ...LockOption) (*Lock, error) {
 	return m.start(ctx, lock.CallTryLock, key, ttl, opts).acquired()
 }
 
-// A Doer runs functions while holding a lock. LockManager implements it. Code that needs nothing more can accept a
-// Doer, so that its tests can pass a fake that needs no Redis and simply calls fn or skips it. In that fn, FromContext
-// returns nil, which is harmless and behaves like a Lock that was never acquired.
+// A Doer runs functions while holding a lock. [LockManager] implements it. Code that needs nothing more can accept a
+// Doer, so that its tests can pass a fake that needs no Redis and simply calls fn or skips it. In that fn, [FromContext]
+// returns nil, which is harmless and behaves like a [Lock] that was never acquired.
 //
 // No methods will be added to this interface, so existing implementations will remain valid.
 type Doer interface {
@@ -138,22 +139,22 @@ type Doer interface {
 
 var _ Doer = (*LockManager)(nil)
 
-// Do runs fn while holding the lock: it acquires the key as Lock does, runs fn, and releases the lock. fn receives a
-// context from Lock.Context, which is cancelled as soon as the lock is lost, with Err as the cause; fn should then
-// stop. Without WithAutoRenew, that happens at most one ttl after the acquisition. fn can get the lock and its fencing
-// token with FromContext.
+// Do runs fn while holding the lock: it acquires the key as [LockManager.Lock] does, runs fn, and releases the lock. fn
+// receives a context from [Lock.Context], which is cancelled as soon as the lock is lost, with [Lock.Err] as the cause;
+// fn should then stop. Without [WithAutoRenew], that happens at most one ttl after the acquisition. fn can get the lock
+// and its fencing token with [FromContext].
 //
-// Do returns the reason why the lock was not acquired, or else the result of fn. That result is joined with ErrLost if
-// the lock was lost in the meantime, or with the network error if the lock could not be released; errors.Is finds both
-// parts. If fn returned nil and only the release failed, the error matches ErrNotReleased: the work is done. An
-// error from fn keeps its other sentinels, so ErrNotAcquired, for example, may be about a call that fn has made.
+// Do returns the reason why the lock was not acquired, or else the result of fn. That result is joined with [ErrLost] if
+// the lock was lost in the meantime, or with the network error if the lock could not be released; [errors.Is] finds both
+// parts. If fn returned nil and only the release failed, the error matches [ErrNotReleased]: the work is done. An
+// error from fn keeps its other sentinels, so [ErrNotAcquired], for example, may be about a call that fn has made.
 //
-// Do takes as long as Acquire, fn and Unlock together. Once ctx has ended, it waits at most 1 s for the release, which
-// continues in the background.
+// Do takes as long as [LockManager.Acquire], fn and [Lock.Unlock] together. [Once] ctx has ended, it waits at most 1 s
+// for the release, which continues in the background.
 //
 // A call that uses fn's context to ask the same manager for the same key would wait for fn itself. While the lock is
-// held, such a call fails at once with ErrReentrant. Goroutines of fn that call Acquire or Lock each need their own
-// Session.
+// held, such a call fails at once with [ErrReentrant]. Goroutines of fn that call Acquire or Lock each need their own
+// [LockManager.Session].
 func (m *LockManager) Do(ctx context.Context, key string, ttl time.Duration, fn func(ctx context.Context) error, opts ...LockOption) error {
 	return m.do(ctx, lock.CallDo, key, ttl, fn, opts)
 }
@@ -169,9 +170,9 @@ func (m *LockManager) do(ctx context.Context, call, key string, ttl time.Duratio
 	return l.lock.Run(l, fn)
 }
 
-// TryDo is like Do, but runs fn only if the key is free and has no waiters. ran reports whether fn was run, and err is
-// the same as for Do. If the key is taken, TryDo returns false and nil. It never waits for a holder, only for Redis's
-// answer and for fn.
+// TryDo is like [LockManager.Do], but runs fn only if the key is free and has no waiters. ran reports whether fn was run,
+// and err is the same as for Do. If the key is taken, TryDo returns false and nil. It never waits for a holder, only for
+// Redis's answer and for fn.
 func (m *LockManager) TryDo(ctx context.Context, key string, ttl time.Duration, fn func(ctx context.Context) error, opts ...LockOption) (ran bool, err error) {
 	if fn == nil {
 		return false, m.failure(lock.CallTryDo, key, invalid("function is nil"))
@@ -192,38 +193,40 @@ func (m *LockManager) failure(call, key string, reason error) error {
 }
 
 // Shutdown stops the manager without taking a lock away from any holder. Waiters and new calls fail at once with
-// ErrClosed. Holders keep their locks, and renewals continue, until the locks are released or lost, or until ctx ends.
-// Shutdown then calls Close. The contexts of leaders (see Lead) end at once, but leaders keep their locks until their
-// functions return. A service that is asked to stop should call Shutdown once it no longer accepts work:
+// [ErrClosed]. Holders keep their locks, and renewals continue, until the locks are released or lost, or until ctx ends.
+// Shutdown then calls [LockManager.Close]. The contexts of leaders (see [LockManager.Lead]) end at once, but leaders keep
+// their locks until their functions return. A service that is asked to stop should call Shutdown once it no longer
+// accepts work:
 //
 //	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 //	defer cancel()
 //	err := manager.Shutdown(ctx)
 //
-// A holder may still reenter its own lock (WithReentry) until Close begins.
+// A holder may still reenter its own lock ([WithReentry]) until Close begins.
 //
-// A lock counts as released once Redis has confirmed that, in a quorum on a majority of nodes, even if Unlock has
+// A lock counts as released once Redis has confirmed that, in a quorum on a majority of nodes, even if [Lock.Unlock] has
 // returned before. While Redis is unreachable or refuses the release, as during a failover or a slot move, Shutdown
-// waits, at most until the lock's lease ends. It also waits for a Resume that is under way, and for the lock that it gives.
+// waits, at most until the lock's lease ends. It also waits for a [LockManager.Resume] that is under way, and for the
+// lock that it gives.
 //
 // Shutdown returns nil if all locks were released or lost in time and Close returned nil. If ctx ends first, the error
 // says why it ended and how many locks are still held, or how many releases are unconfirmed. Held locks are no longer
 // renewed, can still be unlocked, and end with their leases. Shutdown blocks at most until ctx ends, plus the time that
-// Close takes. A holder, such as a function run by Do, must not wait for it.
+// Close takes. A holder, such as a function run by [LockManager.Do], must not wait for it.
 func (m *LockManager) Shutdown(ctx context.Context) error { return m.manager.Shutdown(ctx) }
 
-// Close stops the manager at once. It fails all waiters with ErrClosed, stops renewals, even of locks that are in use,
-// and returns when all of the manager's goroutines have exited. Held locks stay held until their lease ends, which Done
-// signals, and can still be unlocked. Close returns an error if it could not tell Redis that the waiters have left;
-// Redis then finds out when their turn comes.
+// Close stops the manager at once. It fails all waiters with [ErrClosed], stops renewals, even of locks that are in use,
+// and returns when all of the manager's goroutines have exited. Held locks stay held until their lease ends, which
+// [Lock.Done] signals, and can still be unlocked. Close returns an error if it could not tell Redis that the waiters have
+// left; Redis then finds out when their turn comes.
 //
-// Close takes at most 2 s. If Redis has not answered by then, the error matches context.DeadlineExceeded. Pending
-// requests are left to run into the client's timeouts, which takes 5 to 30 s with a redis.Client. If Redis executes
+// Close takes at most 2 s. If Redis has not answered by then, the error matches [context.DeadlineExceeded]. Pending
+// requests are left to run into the client's timeouts, which takes 5 to 30 s with a [redis.Client]. If Redis executes
 // them late, within that time, their effects are undone. That is not possible once the process has exited, so a key
 // that was just being acquired may then stay taken for one TTL. Close also abandons a blocked observer after 1 s, and
 // reports that in its error.
 //
-// A service that stops while locks are in use should call Shutdown, which waits for them.
+// A service that stops while locks are in use should call [LockManager.Shutdown], which waits for them.
 func (m *LockManager) Close() error { return m.manager.Close() }
 
 // Format prints only the manager's owner name, whatever the verb, because its fields contain secret owner values.

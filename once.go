@@ -14,10 +14,10 @@ import (
 // while the others wait, so that an expiry causes one load instead of one per caller. get looks up the value and
 // reports whether it was found. load computes the value and must store it where get finds it.
 //
-// If get finds nothing, Once acquires the key as Do does, calls get again, and calls load if the value is still
-// missing. Only one caller per manager and key does this at a time; the others wait for it and then call get
+// If get finds nothing, Once acquires the key as [LockManager.Do] does, calls get again, and calls load if the value is
+// still missing. Only one caller per manager and key does this at a time; the others wait for it and then call get
 // themselves. The key's queue therefore has at most one caller from each process. Under the lock, both functions run on
-// another goroutine. Their context has the values of ctx and ends with the lock; FromContext gives the fencing token.
+// another goroutine. Their context has the values of ctx and ends with the lock; [FromContext] gives the fencing token.
 //
 // The second call of get must see what the previous holder's load has stored, or the value is loaded again. So get must
 // read from the master and past any cache. A go-redis cluster client with ReadOnly, RouteByLatency or RouteRandomly sends
@@ -28,19 +28,20 @@ import (
 //   - If the loading process dies, the next process loads ttl later.
 //   - If load or the preceding get fails, Once returns that error unchanged, also to this manager's callers that were
 //     waiting for that call. Callers in other processes make their own attempt.
-//   - If the loading caller's ctx ends, that caller gets the error of ctx at once, and load goes on for the others. So load
-//     must not use what the caller frees when it returns, such as a transaction or a pooled request. Its context ends
-//     30 s later, or after ttl or as long again as the call had lasted if that is longer; then another caller loads. It
-//     ends at once on Close. If ctx comes from a lock or a Session, load is part of that work, and ends with ctx.
+//   - If the loading caller's ctx ends, that caller gets the error of ctx at once, and load goes on for the others. So
+//     load must not use what the caller frees when it returns, such as a transaction or a pooled request. Its context
+//     ends 30 s later, or after ttl or as long again as the call had lasted if that is longer; then another caller loads.
+//     It ends at once on [LockManager.Close]. If ctx comes from a lock or a [LockManager.Session], load is part of that
+//     work, and ends with ctx.
 //   - If load panics, the panic is logged with its stack, and is raised again in the caller unless that has left.
-//   - If ctx holds the key itself, Once fails with ErrReentrant. If its session holds other locks, the caller joins the
-//     queue itself after one deadlock timeout, so that a cycle through it is found: see WithDeadlockTimeout. Neither
+//   - If ctx holds the key itself, Once fails with [ErrReentrant]. If its session holds other locks, the caller joins the
+//     queue itself after one deadlock timeout, so that a cycle through it is found: see [WithDeadlockTimeout]. Neither
 //     refusal is passed on to other callers, even if it comes from load. A nested call of Once counts as part of load
 //     only if it is given load's context.
 //   - If the lock is lost while load runs, load's context ends, and the waiters try for themselves. If load still
 //     succeeds, Once returns its value. Two processes may then have loaded.
 //
-// Arguments that Do would refuse cause ErrInvalidArgument before get is called. Once takes as long as get if get finds
+// Arguments that Do would refuse cause [ErrInvalidArgument] before get is called. Once takes as long as get if get finds
 // the value, and otherwise as long as the acquisition and load.
 func Once[T any](
 	ctx context.Context, m *LockManager, key string, ttl time.Duration,

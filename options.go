@@ -18,7 +18,7 @@ type (
 	lockOption    = lock.LockOption
 )
 
-// Option configures a LockManager. The functions that return one are the only way to make it.
+// Option configures a [LockManager]. The functions that return one are the only way to make it.
 type Option = managerOption
 
 // WithPrefix prepends prefix to every key that callers pass. The prefix is part of the key in Redis, so lock clients in
@@ -35,7 +35,7 @@ func WithPrefix(prefix string) Option {
 
 // WithLogger sets where the manager logs. Owner values are never logged, only IDs that do not reveal them.
 //
-// By default the manager logs only what needs an operator, to slog.Default, and each at most once a minute: a lost lock,
+// By default the manager logs only what needs an operator, to [slog.Default], and each at most once a minute: a lost lock,
 // a leader that cannot be elected or does not stop, a change to the server's configuration, and a subscription that
 // cannot be made. To log nothing at all, pass slog.New(slog.DiscardHandler).
 func WithLogger(log *slog.Logger) Option {
@@ -48,9 +48,9 @@ func WithLogger(log *slog.Logger) Option {
 	}
 }
 
-// WithOwner sets the name under which this manager's holders and waiters appear in Inspect, and in the errors of
-// callers that find a key taken. The name is not secret and may be shown to anybody. It must be 1 to 128 bytes of
-// printable text. Default: host/pid/program, of which errors show only the program.
+// WithOwner sets the name under which this manager's holders and waiters appear in [LockManager.Inspect], and in the
+// errors of callers that find a key taken. The name is not secret and may be shown to anybody. It must be 1 to 128 bytes
+// of printable text. Default: host/pid/program, of which errors show only the program.
 //
 // The name, the host and the process id are written to Redis after the first lock, and expire after 10 minutes. A
 // manager that is still in use after 5 minutes writes them again, and then about once an hour, each time for 6 hours.
@@ -70,17 +70,19 @@ func WithOwner(name string) Option {
 // It is for a roll-out beside libraries that poll, and for servers and proxies without SUBSCRIBE. It applies to a quorum
 // too. Default: waiters of all processes wait in one queue, and a release hands the key to the first.
 //
-// Exclusive locks, renewal, loss signals, fencing tokens and Lead need no SUBSCRIBE, no CONFIG, and no TIME inside
-// scripts; with KeyspaceOff the first two are not even tried. Polling managers and others exclude each other, and their
-// tokens rise together. These things are weaker:
+// Exclusive locks, renewal, loss signals, fencing tokens and [LockManager.Lead] need no SUBSCRIBE, no CONFIG, and no TIME
+// inside scripts; with [KeyspaceOff] the first two are not even tried. Polling managers and others exclude each other,
+// and their tokens rise together. These things are weaker:
 //
 //   - There is no order between managers, and a queue that never empties keeps a polling manager out.
 //   - While a key is in constant demand, polling managers leave it free for 100 to 250 ms at a time: a tenth of the time,
 //     or half if another program has held it in the last minute. That gives slower pollers their share.
-//   - Without SUBSCRIBE, a holder learns of Break at its next renewal, and neither Contended nor deadlock detection works.
-//   - Without TIME inside scripts, tokens restart from the caller's clock if Redis loses data, and Resume and WithSteal fail.
+//   - Without SUBSCRIBE, a holder learns of [LockManager.Break] at its next renewal, and neither [Lock.Contended] nor
+//     deadlock detection works.
+//   - Without TIME inside scripts, tokens restart from the caller's clock if Redis loses data, and [LockManager.Resume]
+//     and [WithSteal] fail.
 //
-// Read locks, Downgrade and semaphores are refused with ErrInvalidArgument, and WithLinger has no effect.
+// Read locks, [Lock.Downgrade] and semaphores are refused with [ErrInvalidArgument], and [WithLinger] has no effect.
 func WithPolling(interval time.Duration) Option {
 	return func(o *lock.Options) error {
 		if interval < time.Millisecond || interval > time.Hour {
@@ -92,7 +94,7 @@ func WithPolling(interval time.Duration) Option {
 }
 
 // WithReplicas makes an acquisition succeed only once n replicas have confirmed it. If they do not confirm within
-// timeout, the lock is released and the call fails with ErrNotAcquired; the message says how many did confirm. timeout
+// timeout, the lock is released and the call fails with [ErrNotAcquired]; the message says how many did confirm. timeout
 // is counted in whole milliseconds, and must be at least 1 ms and less than the client's ReadTimeout. Default: the
 // manager does not wait for replicas.
 //
@@ -119,15 +121,15 @@ func WithReplicas(n int, timeout time.Duration) Option {
 //
 // The price is a pause of maxTTL after each of those events, even one that lost nothing, and when a server is first
 // used. Locks that Redis still has go on. New waiters are served in order, with a full lease. A try fails with
-// ErrNotAcquired, but without a *HeldError: nobody else may be doing the work, so try again after the time left, which
-// errors.As finds with an interface{ RetryAfter() time.Duration }. The pause is logged, and shows in Stats.NodesAway.
+// [ErrNotAcquired], but without a [*HeldError]: nobody else may be doing the work, so try again after the time left, which
+// [errors.As] finds with an interface{ RetryAfter() time.Duration }. The pause is logged, and shows in [Stats.NodesAway].
 //
-// With NewLockManager, the manager checks the server with every acquisition, and every 10 s from its creation on.
+// With [NewLockManager], the manager checks the server with every acquisition, and every 10 s from its creation on.
 // Scripts must be allowed to call INFO and TIME. Acquisitions fail if they are not, or behind a proxy or a sharded
-// endpoint that the manager can recognize. TryUpgrade is refused, and there is no local handover or lingering. The guard
-// does not cover an old master that still takes writes, evicted keys or paused holders: see docs/failover.md.
+// endpoint that the manager can recognize. [Lock.TryUpgrade] is refused, and there is no local handover or lingering. The
+// guard does not cover an old master that still takes writes, evicted keys or paused holders: see docs/failover.md.
 //
-// With NewQuorumManager, a node does not vote until it has been up for maxTTL, which covers restarts but not flushes.
+// With [NewQuorumManager], a node does not vote until it has been up for maxTTL, which covers restarts but not flushes.
 // There is no pause unless too few nodes are left to vote. New calls then fail as they do when those nodes are down,
 // and RetryAfter tells when one of them votes again.
 //
@@ -150,16 +152,18 @@ const maxGuard = 100 * 24 * time.Hour
 // one process locks a key repeatedly. The order is the same, and each holder has its own fencing token.
 //
 // A local handover differs in these ways:
-//   - Unlock may return before Redis knows of the release. If the key was taken away in the meantime, that is noticed
+//   - [Lock.Unlock] may return before Redis knows of the release. If the key was taken away in the meantime, that is noticed
 //     about 5 ms later. Only the holder at that moment is notified, not the earlier ones.
-//   - Holders that hand the lock over locally share one Value and one Party.ID. Break takes the lock away from
+//   - Holders that hand the lock over locally share one [Party.ID]. [LockManager.Break] takes the lock away from
 //     whichever of them holds it when the call arrives.
-//   - The queue that Inspect returns omits waiters that get the lock from another caller in their process within 50 ms.
+//   - The queue that [LockManager.Inspect] returns omits waiters that get the lock from another caller in their process
+//     within 50 ms.
 //
-// Local handover applies only to exclusive locks on a single key that have the same TTL, of at least 200 ms, and the
-// same WithAutoRenew. Other locks go through Redis: locks from TryLock, LockAll and Lead; locks in a session; locks
-// that use WithValue, WithMinHold, WithNote, WithSteal or WithReentry; and all locks of a manager that uses a quorum,
-// WithReplicas or WithMaxQueue. The idea comes from "Lock Cohorting" by Dice, Marathe and Shavit.
+// Local handover applies only to exclusive locks on a single key that have the same TTL, of at least 200 ms, and the same
+// [WithAutoRenew]. Other locks go through Redis: locks from [LockManager.TryLock], [LockManager.LockAll] and
+// [LockManager.Lead]; locks in a session; locks that use [WithValue], [WithMinHold], [WithNote], [WithSteal] or
+// [WithReentry]; and all locks of a manager that uses a quorum, [WithReplicas], [WithRestartGuard], [WithPolling] or
+// [WithMaxQueue]. The idea comes from "Lock Cohorting" by Dice, Marathe and Shavit.
 func WithoutLocalHandover() Option {
 	return func(o *lock.Options) error {
 		o.NoLocalHandover = true
@@ -170,12 +174,12 @@ func WithoutLocalHandover() Option {
 // LockOption configures one acquisition.
 type LockOption = lockOption
 
-// UntilUnlock, passed to WithAutoRenew, renews a lock without a time limit.
+// UntilUnlock, passed to [WithAutoRenew], renews a lock without a time limit.
 const UntilUnlock time.Duration = math.MaxInt64
 
 // WithAutoRenew renews the lease for another TTL, every third of a TTL, while the lock is held. maxHold, counted from
 // the acquisition, limits the renewal, so that a stuck process does not hold the lock forever. maxHold must be at least
-// the TTL. UntilUnlock, like any value above 100 years, means no limit. Default: no renewal; the lock lasts for one
+// the TTL. [UntilUnlock], like any value above 100 years, means no limit. Default: no renewal; the lock lasts for one
 // TTL.
 func WithAutoRenew(maxHold time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
@@ -190,20 +194,22 @@ func WithAutoRenew(maxHold time.Duration) LockOption {
 // WithLinger lets the manager keep the key for d after the lock is released, if the key has no waiters. Until d has
 // passed, calls on the same manager with this option and the same TTL get the lock at once, without contacting Redis.
 // Use it for keys that one process locks repeatedly. d must be 1 to 10 ms, and at most a tenth of the TTL. Default: the
-// key is free as soon as Unlock returns.
+// key is free as soon as [Lock.Unlock] returns.
 //
 // Lingering has these costs:
-//   - A new waiter must ask the manager to give up the key, which takes two extra round trips. If that notice is
-//     missed, the waiter waits for up to d, however often the key is used in the meantime. TryLock on other managers
-//     may fail although nobody holds the lock. If the process dies while the key lingers, the key stays taken until its
-//     lease ends.
+//   - A new waiter must ask the manager to give up the key, which takes two extra round trips. If that notice is missed,
+//     the waiter waits for up to d, however often the key is used in the meantime. [LockManager.TryLock] on other
+//     managers may fail although nobody holds the lock. If the process dies while the key lingers, the key stays taken
+//     until its lease ends.
 //   - If Redis loses the key, this manager may still grant the lock for up to d. The holder at the end of that time is
 //     notified, but Unlock has already returned nil to earlier holders.
-//   - All holders during one period of lingering share one id in Inspect. A call of Lock.Value ends the period.
+//   - All holders during one period of lingering share one id in [LockManager.Inspect]. A call of [Lock.Value] ends the
+//     period.
 //
 // Each holder has its own fencing token. The option has no effect if the key has waiters, in a session, in a quorum, or
-// with WithReplicas. It cannot be combined with RLock, permits, LockAll, Lead, Resume, WithValue, WithMinHold,
-// WithNote, WithSteal or WithReentry. The idea comes from the glocks of GFS2 and from Chubby.
+// with [WithReplicas], [WithRestartGuard] or [WithPolling]. It cannot be combined with [LockManager.RLock], permits,
+// [LockManager.LockAll], [LockManager.Lead], [LockManager.Resume], [WithValue], [WithMinHold], [WithNote], [WithSteal] or
+// [WithReentry]. The idea comes from the glocks of GFS2 and from Chubby.
 func WithLinger(d time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
 		if d < time.Millisecond || d > lock.MaxLinger {
@@ -240,13 +246,14 @@ func WithValue(value string) LockOption {
 }
 
 // WithWaitTimeout makes a call give up if its turn does not come within d, which must be positive. The call leaves the
-// queue and fails with ErrNotAcquired, not with context.DeadlineExceeded. It may take up to 100 ms longer to find out
-// who holds the key: see HeldError.
+// queue and fails with [ErrNotAcquired], not with [context.DeadlineExceeded]. It may take up to 100 ms longer to find out
+// who holds the key: see [HeldError].
 //
-// d bounds the wait for other holders, not the request: however short d is, the first attempt gets as long as TryLock
-// does (5 s, or the TTL if that is shorter), so a free key is acquired. To bound the whole call, use its context. Unlike
-// a context deadline, d does not affect the context of the function that Do runs. The option applies to Lock, Acquire
-// and Do; calls that do not wait refuse it. Default: the call waits until its context ends.
+// d bounds the wait for other holders, not the request: however short d is, the first attempt gets as long as
+// [LockManager.TryLock] does (5 s, or the TTL if that is shorter), so a free key is acquired. To bound the whole call,
+// use its context. Unlike a context deadline, d does not affect the context of the function that [LockManager.Do] runs.
+// The option applies to [LockManager.Lock], [LockManager.Acquire] and Do; calls that do not wait refuse it. Default: the
+// call waits until its context ends.
 func WithWaitTimeout(d time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
 		if d <= 0 {
@@ -257,11 +264,12 @@ func WithWaitTimeout(d time.Duration) LockOption {
 	}
 }
 
-// WithNote attaches information for people to the lock, such as the job it is for. Inspect shows the note while the
-// lock is held, also for a reader or permits, so it is not secret. A note may have up to 8 pairs and 512 bytes in total.
+// WithNote attaches information for people to the lock, such as the job it is for. [LockManager.Inspect] shows the note
+// while the lock is held, also for a reader or permits, so it is not secret. A note may have up to 8 pairs and 512 bytes
+// in total.
 //
 // A note costs one extra request after the acquisition, each extension and the release. The caller does not wait for
-// these requests, and others see the note once it has been written. It cannot be combined with WithValue. Default: none.
+// these requests, and others see the note once it has been written. It cannot be combined with [WithValue]. Default: none.
 func WithNote(note map[string]string) LockOption {
 	var own map[string]string // nil only if note is
 	if note != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // WithMaxQueue limits how many callers of this manager may wait for one key;
-// the next one gets ErrQueueFull. Default: 0, no limit.
+// the next one gets [ErrQueueFull]. Default: 0, no limit.
 func WithMaxQueue(n int) Option {
 	return func(o *lock.Options) error {
 		if n < 0 {
@@ -38,14 +38,14 @@ func (m *LockManager) Inspect(ctx context.Context, key string) (Info, error) {
 }
 
 // Locks yields, in no particular order, the taken keys that match pattern after the manager's prefix: exclusive locks,
-// read locks, semaphores, and keys in a minimum hold or a grace period (see Info.FreeIn). The pattern has the syntax of
+// read locks, semaphores, and keys in a minimum hold or a grace period (see [Info.FreeIn]). The pattern has the syntax of
 // the Redis KEYS command, for example "order:*", and at most 1 MiB. Each key appears once. One that is taken throughout
 // the scan always appears, unless a cluster moves it meanwhile to a master that was already scanned; others may have
 // been released by the time the caller sees them. Queue is omitted, but QueueLen gives the number of waiters.
 //
 // Locks scans all keys of the database in steps of 1,000, between which Redis serves other clients. It is meant for
-// people, not for routine use by services. Locks that use WithValue or belong to other programs look like any other
-// string and are omitted; Inspect does show them.
+// people, not for routine use by services. Locks that use [WithValue] or belong to other programs look like any other
+// string and are omitted; [LockManager.Inspect] does show them.
 //
 // An error that affects one server or some keys is yielded once, and the scan continues with the rest. When ctx ends or
 // the manager is closed, that error is yielded last. No step outlasts ctx, or waits for Redis for over 10 s.
@@ -71,22 +71,22 @@ type Info struct {
 	Limit int64     // how many permits there are; 0 for a lock
 	At    time.Time // when this snapshot was taken, by the server's clock
 
-	// FreeIn is positive if the key is taken although nobody holds it: in a minimum hold (WithMinHold), or in the grace
-	// period of a Break. Holders is then empty, and so is Mode unless the key was shared. The key is handed on within
-	// FreeIn, usually up to a second sooner.
+	// FreeIn is positive if the key is taken although nobody holds it: in a minimum hold ([WithMinHold]), or in the grace
+	// period of a [LockManager.Break]. Holders is then empty, and so is Mode unless the key was shared. The key is handed
+	// on within FreeIn, usually up to a second sooner.
 	FreeIn time.Duration
 
-	// MinHoldID identifies the minimum hold that the key is in, as Party.ID does a holder. Otherwise it is empty.
+	// MinHoldID identifies the minimum hold that the key is in, as [Party.ID] does a holder. Otherwise it is empty.
 	MinHoldID string
 }
 
 // A Party is a holder or a waiter, as others may see it.
 type Party struct {
 	ID     string            // identifies one acquisition without revealing the owner value
-	Owner  string            // the human-readable name: see WithOwner
+	Owner  string            // the human-readable name: see [WithOwner]
 	Host   string            // the host of its process
 	PID    int               // the id of its process
-	Note   map[string]string // information for people: see WithNote
+	Note   map[string]string // information for people: see [WithNote]
 	Mode   Mode
 	Weight int64 // how many permits; 1 for a lock
 	// Since is when it got the lock or joined the queue, by the server's clock. A holder tells that at once if it has a
@@ -121,12 +121,12 @@ func partiesOf(all []inspect.Party) (parties []Party) {
 	return parties
 }
 
-// HeldError describes the holder of a key that could not be acquired. Use errors.As to find it in the error of a call
+// HeldError describes the holder of a key that could not be acquired. Use [errors.As] to find it in the error of a call
 // that found the key taken or whose turn did not come in time. It matches no sentinel and does not change what else the
 // error matches.
 //
-// A call that was refused, or whose WithWaitTimeout expired, spends up to 100 ms asking Redis for the holder. A call
-// whose context ends returns at once with the last known state: see Info.At. Holders may be empty if nothing was known
+// A call that was refused, or whose [WithWaitTimeout] expired, spends up to 100 ms asking Redis for the holder. A call
+// whose context ends returns at once with the last known state: see [Info.At]. Holders may be empty if nothing was known
 // or the holder had just left.
 type HeldError struct {
 	Info Info // without Queue
@@ -136,7 +136,7 @@ type HeldError struct {
 	Place int
 }
 
-// Error identifies the holder by the name set with WithOwner. It omits the host, the process and the note, because
+// Error identifies the holder by the name set with [WithOwner]. It omits the host, the process and the note, because
 // errors may be shown to anybody.
 func (e *HeldError) Error() string {
 	text := "the key is taken"

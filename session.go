@@ -12,31 +12,33 @@ import (
 )
 
 // Session returns a context for one flow of work that may hold several locks, such as serving a request. Locks acquired
-// with this context, or with one derived from it, belong to the session. Do and Lock.Context create a session if there
-// is none.
+// with this context, or with one derived from it, belong to the session. [LockManager.Do] and [Lock.Context] create a
+// session if there is none.
 //
-// A call for a key that its own session holds would wait for itself, so it fails with ErrReentrant unless WithReentry
-// is given. If sessions wait for each other in a cycle, one of them fails with ErrDeadlock: see WithDeadlockTimeout.
+// A call for a key that its own session holds would wait for itself, so it fails with [ErrReentrant] unless [WithReentry]
+// is given. If sessions wait for each other in a cycle, one of them fails with [ErrDeadlock]: see [WithDeadlockTimeout].
 //
-// A session from this method is for one goroutine at a time; only Once may be called in parallel there. Goroutines may
-// share the context that Do or Lead has passed, if they take their locks with Do and its relatives. Those that call
-// Acquire or Lock each need their own session, or one that waits for another may fail with ErrDeadlock.
-// Session always creates a new one, which knows nothing about the locks of ctx. It returns at once.
+// A session from this method is for one goroutine at a time; only [Once] may be called in parallel there. Goroutines may
+// share the context that Do or [LockManager.Lead] has passed, if they take their locks with Do and its relatives. Those
+// that call [LockManager.Acquire] or [LockManager.Lock] each need their own session, or one that waits for another may
+// fail with ErrDeadlock. Session always creates a new one, which knows nothing about the locks of ctx. It returns at
+// once.
 func (m *LockManager) Session(ctx context.Context) context.Context { return m.manager.Session(ctx) }
 
-// WithReentry lets a call acquire a key that its own session already holds, instead of failing with ErrReentrant. The
-// call succeeds at once, with the same fencing token. The key is released when every Lock that holds it has been
-// unlocked, in any order. Each Lock has its own Done channel. If the lease is lost, all of these locks are lost.
+// WithReentry lets a call acquire a key that its own session already holds, instead of failing with [ErrReentrant]. The
+// call succeeds at once, with the same fencing token. The key is released when every [Lock] that holds it has been
+// unlocked, in any order. Each Lock has its own [Lock.Done] channel. If the lease is lost, all of these locks are lost.
 //
 // If ttl is longer than the time left on the lease, the lease is first extended. It is never shortened, and TTLs do not
-// add up. Unless the lock is still being renewed, WithAutoRenew applies from the reentry until this Lock is
+// add up. Unless the lock is still being renewed, [WithAutoRenew] applies from the reentry until this Lock is
 // unlocked. A reader may reenter a key that its session holds exclusively; the reverse still fails with ErrReentrant.
 //
-// A reentry ends a run of local handovers (see WithoutLocalHandover): the waiters that would have followed go back to
+// A reentry ends a run of local handovers (see [WithoutLocalHandover]): the waiters that would have followed go back to
 // their places in the queue.
 //
-// If the session does not hold the key, the option has no effect. It cannot be combined with permits, LockAll, Lead,
-// WithValue, WithMinHold or WithNote. Default: reentry fails with ErrReentrant. The idea comes from Java's monitors.
+// If the session does not hold the key, the option has no effect. It cannot be combined with permits,
+// [LockManager.LockAll], [LockManager.Lead], [WithValue], [WithMinHold] or [WithNote]. Default: reentry fails with
+// ErrReentrant. The idea comes from Java's monitors.
 func WithReentry() LockOption {
 	return func(o *lock.LockOptions) error {
 		o.Reenters = true
@@ -48,12 +50,12 @@ func WithReentry() LockOption {
 // holder of the key it wants is waiting, directly or indirectly, for a lock that the call's session holds. d must be at
 // least 1 ms, or 0 to disable the check. Default: 1 s.
 //
-// In such a cycle, the call that came last fails with ErrDeadlock within three times d, provided that six round trips
+// In such a cycle, the call that came last fails with [ErrDeadlock] within three times d, provided that six round trips
 // for each session in the cycle take less than d. The others proceed as soon as its session releases its locks. Cycles
-// of up to 100 sessions are detected across all processes, also through Once, unless they involve permits, a key with
-// more than 100 readers, other programs, locks that use WithValue, work that waits for several keys at once, a nested
+// of up to 100 sessions are detected across all processes, also through [Once], unless they involve permits, a key with
+// more than 100 readers, other programs, locks that use [WithValue], work that waits for several keys at once, a nested
 // call that was not given the context of the lock around it, or an unresponsive process. Those cycles, and longer ones,
-// end when a lease runs out. Lead, which would only campaign again, counts as the call that came first.
+// end when a lease runs out. [LockManager.Lead], which would only campaign again, counts as the call that came first.
 //
 // Detection costs nothing until a session that holds a lock waits longer than d. It then searches after d, after twice
 // d more, and so on. A search passes each wait that it leads to once, and sends one message to each holder of that
@@ -69,7 +71,7 @@ func WithDeadlockTimeout(d time.Duration) Option {
 }
 
 // ErrDeadlock means that sessions are waiting for each other in a cycle, and this call was chosen to fail. The error
-// wraps a *DeadlockError that describes the cycle.
+// wraps a [*DeadlockError] that describes the cycle.
 var ErrDeadlock error = errDeadlock
 
 // A DeadlockError describes a cycle of sessions that wait for each other.
@@ -83,7 +85,7 @@ type Edge struct {
 	Holder, Waiter Party
 }
 
-// Error describes the cycle, using the names set by WithOwner.
+// Error describes the cycle, using the names set by [WithOwner].
 func (e *DeadlockError) Error() string {
 	var waits []string
 	for _, edge := range e.Cycle {
@@ -93,7 +95,7 @@ func (e *DeadlockError) Error() string {
 	return "deadlock: " + strings.Join(waits, "; ")
 }
 
-// Is reports whether target is ErrDeadlock.
+// Is reports whether target is [ErrDeadlock].
 func (e *DeadlockError) Is(target error) bool { return target == ErrDeadlock }
 
 func newDeadlockError(cycle []notify.Edge) error {

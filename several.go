@@ -7,22 +7,22 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// LockAll starts to acquire several keys together and returns at once. Wait returns the outcome: the caller holds
-// either all keys or none. The Lock represents the whole set. It is lost as soon as one of its keys is lost, and Unlock
-// releases them all.
+// LockAll starts to acquire several keys together and returns at once. [Lock.Wait] returns the outcome: the caller holds
+// either all keys or none. The [Lock] represents the whole set. It is lost as soon as one of its keys is lost, and
+// [Lock.Unlock] releases them all.
 //
 // Free keys take one round trip for every 1,000. LockAll waits for taken keys one after another, in the order
 // of their names in Redis, while it keeps and renews the keys that sort earlier. Calls to LockAll therefore never
 // deadlock with each other, in whatever order they list their keys. A caller that already holds another lock when it
-// calls Lock or LockAll can still deadlock.
+// calls [LockManager.Lock] or LockAll can still deadlock.
 //
-// A key that is listed twice counts once. ttl and the options work as for Lock and apply to all keys together: the
-// lease and the maxHold of WithAutoRenew begin when the last key is acquired. WithValue, WithMinHold and WithNote are
-// refused with ErrInvalidArgument, as is a call without keys or with more than 100,000. Of more than 1,000 keys,
-// some have begun their leases a few round trips before the last: ValidUntil is the end of the earliest.
+// A key that is listed twice counts once. ttl and the options work as for Lock and apply to all keys together: the lease
+// and the maxHold of [WithAutoRenew] begin when the last key is acquired. [WithValue], [WithMinHold] and [WithNote] are
+// refused with [ErrInvalidArgument], as is a call without keys or with more than 100,000. Of more than 1,000 keys, some
+// have begun their leases a few round trips before the last: [Lock.ValidUntil] is the end of the earliest.
 //
-// LockAll first tries all keys as TryLock does, and then waits as Lock does. So if Redis refuses to serve it, as a
-// replica does, it fails up to 5 s later than Lock would.
+// LockAll first tries all keys as [LockManager.TryLock] does, and then waits as Lock does. So if Redis refuses to serve
+// it, as a replica does, it fails up to 5 s later than Lock would.
 //
 // After ctx ends, Wait blocks for up to 100 ms more, until Redis confirms the release of the keys acquired so far.
 func (m *LockManager) LockAll(ctx context.Context, keys []string, ttl time.Duration, opts ...LockOption) *Lock {
@@ -36,14 +36,14 @@ func (m *LockManager) startAll(ctx context.Context, call string, keys []string, 
 }
 
 // TryLockAll acquires all keys now or none, and joins no queue. If one of them is taken or has waiters, it releases the
-// others and fails with ErrNotAcquired; the Error names that key. Two calls that overlap may both fail. It waits only for
-// Redis's answers, each for as long as TryLock does, and after a failure up to 100 ms for the releases. The keys, the
-// options and the returned lock are as for LockAll, but WithWaitTimeout is refused.
+// others and fails with [ErrNotAcquired]; the [Error] names that key. Two calls that overlap may both fail. It waits only
+// for Redis's answers, each for as long as [LockManager.TryLock] does, and after a failure up to 100 ms for the releases.
+// The keys, the options and the returned lock are as for [LockManager.LockAll], but [WithWaitTimeout] is refused.
 func (m *LockManager) TryLockAll(ctx context.Context, keys []string, ttl time.Duration, opts ...LockOption) (*Lock, error) {
 	return m.startAll(ctx, lock.CallTryLockAll, keys, ttl, opts).acquired()
 }
 
-// DoAll is Do for several keys, which it acquires and releases together, as LockAll does.
+// DoAll is [LockManager.Do] for several keys, which it acquires and releases together, as [LockManager.LockAll] does.
 // The context that fn gets ends as soon as one of them is lost.
 func (m *LockManager) DoAll(ctx context.Context, keys []string, ttl time.Duration, fn func(ctx context.Context) error, opts ...LockOption) error {
 	if fn == nil {
@@ -57,5 +57,5 @@ func (m *LockManager) DoAll(ctx context.Context, keys []string, ttl time.Duratio
 }
 
 // Tokens returns the fencing token for each of the lock's keys, indexed by the key in Redis, prefix included. It
-// corresponds to Key and Token for a lock on one key. It returns nil before the acquisition.
+// corresponds to [Lock.Key] and [Lock.Token] for a lock on one key. It returns nil before the acquisition.
 func (l *Lock) Tokens() map[string]int64 { return l.in().Tokens() }

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrStale means that a higher token has been seen for the resource. The caller has lost its lock to a later holder and
-// must not write. Test for it with errors.Is; the error itself is a *StaleError.
+// must not write. Test for it with [errors.Is]; the error itself is a [*StaleError].
 var ErrStale = errors.New("stale fencing token")
 
 // StaleError describes a token that was too low.
@@ -24,14 +24,15 @@ func (e *StaleError) Error() string {
 	return fmt.Sprintf("fence: %.256q: stale fencing token %d: the highest token seen is %d", e.Resource, e.Token, e.Highest)
 }
 
-// Unwrap returns ErrStale, so that errors.Is matches it.
+// Unwrap returns [ErrStale], so that [errors.Is] matches it.
 func (e *StaleError) Unwrap() error { return ErrStale }
 
 // LockOf returns the lock whose token fences the writes made with ctx: the innermost one that is not a permit of a
 // semaphore. It returns nil if there is none. [redislock.FromContext] may return a permit, whose token cannot fence,
 // because other rightful holders have lower ones.
 //
-// Inside DoAll, the lock has no Key or Token of its own: check each of its [redislock.Lock.Tokens].
+// Inside [redislock.LockManager.DoAll], the lock has no [redislock.Lock.Key] or [redislock.Lock.Token] of its own: check
+// each of its [redislock.Lock.Tokens].
 func LockOf(ctx context.Context) *redislock.Lock {
 	for public := range lock.PublicsIn(ctx) {
 		if l := public.(*redislock.Lock); l.Mode() != redislock.Permits {

@@ -34,7 +34,7 @@ type record struct {
 	left    time.Time
 }
 
-// Do runs write and returns its result, or fails with ErrStale if a higher token has been seen for the resource. The
+// Do runs write and returns its result, or fails with [ErrStale] if a higher token has been seen for the resource. The
 // same token passes any number of times. Calls for one resource run one at a time: Do waits for its turn, and fails
 // with the cause of ctx if ctx ends first.
 func (g *Guard) Do(ctx context.Context, resource string, token int64, write func() error) error {

@@ -17,7 +17,7 @@ import (
 const Header = "Lock-Token"
 
 // FromRequest returns the resource and the token from the request's header, for a service that checks the token in its
-// storage with Check or Eval. Without the header the token is 0, which both refuse. The client chooses the resource
+// storage with [Check] or [Eval]. Without the header the token is 0, which both refuse. The client chooses the resource
 // name, so verify that it matches the subject of the request.
 func FromRequest(r *http.Request) (resource string, token int64, err error) {
 	values := r.Header.Values(Header)
@@ -50,7 +50,7 @@ func FromRequest(r *http.Request) (resource string, token int64, err error) {
 //	503 Service Unavailable    the request ended before it was its turn
 //
 // with a line of text. If a service has several processes, each would see only some of the tokens. In that case, get
-// the token with FromRequest and check it in the storage that they all write to.
+// the token with [FromRequest] and check it in the storage that they all write to.
 type Handler struct {
 	Next     http.Handler
 	Guard    *Guard // may be shared with other handlers; default: one of its own
@@ -95,7 +95,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 //
 // The recipient of a request learns the lock's key, so use Transport for clients that talk to your own services.
 type Transport struct {
-	Base http.RoundTripper // default: http.DefaultTransport
+	Base http.RoundTripper // default: [http.DefaultTransport]
 }
 
 // RoundTrip sends a request.

@@ -37,7 +37,7 @@ func withCheck(script string) (string, error) {
 }
 
 // Eval runs a Lua script that writes to Redis, as client.Eval does. If a higher token has been seen for the resource,
-// it does nothing and fails with ErrStale. The check and the script form one atomic step. The same token passes any
+// it does nothing and fails with [ErrStale]. The check and the script form one atomic step. The same token passes any
 // number of times.
 //
 //	fence.Eval(ctx, client, lock.Key(), lock.Token(),

@@ -12,7 +12,7 @@ import (
 // Dialect identifies the SQL dialect of a database.
 type Dialect int
 
-// Check and Schema support these databases.
+// [Check] and [Schema] support these databases.
 const (
 	PostgreSQL Dialect = iota + 1
 	MySQL              // and MariaDB
@@ -25,7 +25,7 @@ const (
 // Run it like any other migration: if two processes create a table at the same moment, PostgreSQL may fail one of them.
 func Schema(d Dialect) string { return dialects[d].schema }
 
-// Check records token as the highest token for the resource, as part of tx, or fails with ErrStale if the database has
+// Check records token as the highest token for the resource, as part of tx, or fails with [ErrStale] if the database has
 // seen a higher one. It is best to name the resource after the lock's key, [redislock.Lock.Key]. The name must be 1 to
 // 512 bytes long, may contain any bytes, and is compared byte for byte.
 //

@@ -1,4 +1,4 @@
-// Package redislocktest supports unit tests of services that use redislock. It provides a LockManager with an
+// Package redislocktest supports unit tests of services that use redislock. It provides a [redislock.LockManager] with an
 // in-process Redis, and simulates the situations that a service must be ready for.
 //
 //	locks := redislocktest.New(t)
@@ -24,16 +24,16 @@
 //		…
 //	})
 //
-// A bubble's clock stops while a goroutine waits for a socket, so use httptest.NewRecorder there instead of
-// httptest.NewServer. Test code that needs a real connection, for example to a database, outside a bubble. Everything
-// works there too, but in real time, so keep TTLs short.
+// A bubble's clock stops while a goroutine waits for a socket, so use [net/http/httptest.NewRecorder] there instead of
+// [net/http/httptest.NewServer]. Test code that needs a real connection, for example to a database, outside a bubble.
+// Everything works there too, but in real time, so keep TTLs short.
 //
 // # What differs from a real Redis
 //
 // The server is a single miniredis, which has no replicas and sends no notifications when keys are deleted:
 //
-//   - redislock.WithReplicas makes every acquisition fail, and KeyspaceRequired makes New fail. Leave these options
-//     out.
-//   - redislock.WithRestartGuard limits TTLs, but never holds a lock back: the server seems to have been up for years.
-//   - Use Lose to take a lock away. If a test deletes the key directly, waiters may take half a minute to notice.
+//   - [redislock.WithReplicas] makes every acquisition fail, and [redislock.KeyspaceRequired] makes [New] fail. Leave
+//     these options out.
+//   - [redislock.WithRestartGuard] limits TTLs, but never holds a lock back: the server seems to have been up for years.
+//   - Use [Manager.Lose] to take a lock away. If a test deletes the key directly, waiters may take half a minute to notice.
 package redislocktest

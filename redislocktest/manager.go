@@ -60,12 +60,12 @@ func (m *Manager) Another() *redislock.LockManager {
 	return m.newManager(m.wire)
 }
 
-// Client returns a new client for the test's Redis. Use it for code that creates its own LockManager (which it must
-// close before the test ends), and for anything else that needs a Redis.
+// Client returns a new client for the test's Redis. Use it for code that creates its own [redislock.LockManager] (which
+// it must close before the test ends), and for anything else that needs a Redis.
 func (m *Manager) Client() *redis.Client { return m.newClient(&link{wire: m.wire}) }
 
 // Hold simulates another process that holds the key and does not renew it. The key is free again after ttl, or once the
-// test unlocks the returned lock. Down and Slow do not affect that process.
+// test unlocks the returned lock. [Manager.Down] and [Manager.Slow] do not affect that process.
 //
 // It fails the test, and returns nil, if the key is taken or somebody waits for it.
 func (m *Manager) Hold(key string, ttl time.Duration) *redislock.Lock {
@@ -81,8 +81,8 @@ func (m *Manager) Hold(key string, ttl time.Duration) *redislock.Lock {
 // goes to the next waiter or to a caller that asks at that moment, which may be the former holder.
 //
 // The holder finds out when it would in production: at once if it has held the lock for a few seconds, and otherwise at
-// its next renewal, after a third of the TTL, or without WithAutoRenew at the end of its lease. In a bubble that takes
-// no real time.
+// its next renewal, after a third of the TTL, or without [redislock.WithAutoRenew] at the end of its lease. In a bubble
+// that takes no real time.
 //
 // It fails the test if nobody holds the key.
 func (m *Manager) Lose(key string) {
@@ -95,21 +95,21 @@ func (m *Manager) Lose(key string) {
 	m.server.Publish(protocol.KeyspaceChannel(0, name), "del") // as Redis would
 }
 
-// Down makes Redis unreachable until Up is called: connections are closed and new ones are refused. Redis keeps its
-// keys, and their leases keep running.
+// Down makes Redis unreachable until [Manager.Up] is called: connections are closed and new ones are refused. Redis keeps
+// its keys, and their leases keep running.
 func (m *Manager) Down() { m.wire.setDown(true) }
 
-// Up makes Redis reachable again after Down.
+// Up makes Redis reachable again after [Manager.Down].
 func (m *Manager) Up() { m.wire.setDown(false) }
 
-// CutOff makes Redis unreachable for one instance until Reconnect is called, as Down does for all. The instance is the
-// LockManager field or a result of Another.
+// CutOff makes Redis unreachable for one instance until [Manager.Reconnect] is called, as [Manager.Down] does for all.
+// The instance is the LockManager field or a result of [Manager.Another].
 func (m *Manager) CutOff(instance *redislock.LockManager) {
 	m.t.Helper()
 	m.setCut(instance, true)
 }
 
-// Reconnect makes Redis reachable again for an instance after CutOff.
+// Reconnect makes Redis reachable again for an instance after [Manager.CutOff].
 func (m *Manager) Reconnect(instance *redislock.LockManager) {
 	m.t.Helper()
 	m.setCut(instance, false)
