@@ -158,7 +158,7 @@ func (l *Lease) ExtensionEnded(ext Extension, sent time.Time, remaining int64, e
 		table.Warn("extension failed", "key", l.Key, "owner", ownvalue.ID(l.Value), "error", err)
 	case remaining < 0 && l.PredatesConversion(sent):
 		// The manager sent the extension with the old owner value, a conversion replaced that value, and Redis then found
-		// another value in the key. That value is the lease's own, so this is no loss.
+		// another value in the key. That value may be the lease's own, so the reply proves no loss.
 		err = errConverted
 	case remaining < 0:
 		if l.state == Held {

@@ -43,7 +43,7 @@ func (table *Table) restIfIdle() {
 		idle.timer.Reset(IdleCheckInterval / 4) // not in step with the restart guard, whose check would be in flight each time
 	default:
 		table.rest()
-		idle.used = false // a lease that rest has ended is no use, although it calls MarkUsed
+		idle.used = false // the tidying up in rest may have called MarkUsed
 		idle.timer.Stop()
 	}
 }
