@@ -95,15 +95,16 @@ func (s *Subscription) sync() {
 func (s *Subscription) recordConfirmation(channel string, left bool) (current bool) {
 	s.base.Mu.LockFirst()
 	defer s.base.Mu.Unlock()
-	s.outage.end()
+	s.outage = outage{}
 	s.unanswered = s.unanswered[slices.Index(s.unanswered, channel)+1:]
 	if s.leaving[channel] == 0 {
 		return true
 	}
 	if left {
-		if s.leaving[channel]--; s.leaving[channel] == 0 {
-			delete(s.leaving, channel)
-		}
+		s.leaving[channel]--
+	}
+	if s.leaving[channel] == 0 {
+		delete(s.leaving, channel)
 	}
 	return false
 }
@@ -115,7 +116,8 @@ func (s *Subscription) recordRefusal(err error) (aboutSecondary bool) {
 	s.base.Mu.LockFirst()
 	defer s.base.Mu.Unlock()
 	clear(s.leaving)
-	if len(s.unanswered) == 0 || isPingRefusal(err) || s.opts.Sharded && protocol.Classify(err) == protocol.Redirected {
+	aboutPrimary := s.opts.Sharded && protocol.Classify(err) == protocol.Redirected // only sharded channels have a slot
+	if len(s.unanswered) == 0 || isPingRefusal(err) || aboutPrimary {
 		return false
 	}
 	s.unanswered = s.unanswered[1:]

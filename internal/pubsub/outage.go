@@ -35,12 +35,6 @@ const (
 	rejectionTimeout = time.Second
 )
 
-func (o *outage) end() {
-	if o.failures > 0 {
-		*o = outage{}
-	}
-}
-
 // Failure returns why the subscription does not work, or nil if it works or has not failed yet.
 func (s *Subscription) Failure() error {
 	s.base.Mu.AssertHeld()
@@ -68,7 +62,8 @@ func (s *Subscription) recordFailure(err error) {
 		s.base.Running.Go(s.probeRejection)
 	}
 	lasted := now.Sub(o.began)
-	if s.opts.OnDown != nil && (protocol.Classify(err) == protocol.Final || o.failures >= minFailures && lasted >= minOutageDuration) {
+	isDown := protocol.Classify(err) == protocol.Final || (o.failures >= minFailures && lasted >= minOutageDuration)
+	if isDown && s.opts.OnDown != nil {
 		cause := s.Failure()
 		s.base.Mu.Later(func() { s.opts.OnDown(cause, lasted) })
 	}

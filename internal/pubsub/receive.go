@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 )
@@ -26,87 +27,113 @@ var (
 	errClosed = errors.New("closed")
 )
 
-// receive processes messages until the connection fails or goes silent.
-func (s *Subscription) receive(conn *redis.PubSub) error {
-	up, pinged := false, false
-	var nextRetry time.Time // the earliest time to schedule OnBusy again
-	for {
-		timeout := idleBeforePing
-		switch {
-		case !up:
-			timeout = s.scaleTimeout(firstReplyTimeout)
-		case pinged:
-			timeout = s.scaleTimeout(PongTimeout)
-		case s.opts.Quiet:
-			timeout = 0
-		}
-		msg, err := conn.ReceiveTimeout(NoRedial, timeout)
-		aboutSecondary := protocol.IsErrorReply(err) && s.recordRefusal(err)
-		switch {
-		case err == nil:
-			s.received.Add(1)
-			pinged = false
-		case protocol.IsTimeout(err):
-			if pinged || !up {
-				return fmt.Errorf("subscription is silent: %w", err)
-			}
-			s.user.OnIdle()
-			s.base.Mu.LockFirst()
-			unused := s.user.IsUnused()
-			s.base.Mu.Unlock()
-			if unused {
-				return errUnused
-			}
-			// Wait for the pong: the health check of PubSub.Channel only sends the ping.
-			if err := conn.Ping(NoRedial); err != nil {
-				return err
-			}
-			pinged = true
-			continue
-		case protocol.Classify(err) == protocol.Redirected:
-			up = true
-			s.user.OnRedirect(err)
-			continue
-		case up && protocol.Classify(err) == protocol.Unready:
-			// The server is busy with a long script, so retry later. The connection is healthy and has to stay open, or
-			// the waiters would seem to be gone.
-			pinged = false
-			if now := time.Now(); !now.Before(nextRetry) { // one OnBusy for many refusals, as it may send many requests
-				nextRetry = now.Add(pipeline.MaxBackoff)
-				s.base.Mu.AfterFirst(pipeline.MaxBackoff, func() { s.user.OnBusy(conn) })
-			}
-			continue
-		case up && isPingRefusal(err):
-			s.received.Add(1)
-			pinged = false
-			continue
-		case (up || !s.opts.NeedsPrimary) && (aboutSecondary || protocol.Classify(err) == protocol.Final && protocol.IsForbidden(err, "")):
-			up = true // only secondary channels were refused, so the connection is usable
-			s.user.Forbidden(conn, protocol.RedactArgs(err))
-			continue
-		case s.opts.Sharded && protocol.IsUnknownCommand(err, "ssubscribe"):
-			return fmt.Errorf("a cluster needs Redis 7.0 or newer, which has sharded channels: %w", err)
-		default:
-			return err
-		}
+// A receiver reads one connection of a subscription. Only the goroutine of run uses it.
+type receiver struct {
+	s      *Subscription
+	conn   *redis.PubSub
+	up     bool       // the server has served a request to subscribe
+	pinged bool       // a ping is unanswered
+	retry  base.Timer // runs User.OnBusy; guarded by the mutex
+}
 
-		switch msg := msg.(type) {
-		case *redis.Subscription:
-			left := msg.Kind != "subscribe" && msg.Kind != "ssubscribe"
-			up = up || !left
-			switch {
-			case !s.recordConfirmation(msg.Channel, left):
-			case left:
-				s.user.Left(msg.Channel)
-			default:
-				if err := s.user.Opened(msg.Channel); err != nil {
-					return err
-				}
-			}
-		case *redis.Message:
-			s.user.OnMessage(msg.Channel, msg.Payload)
+// receive processes messages until the connection fails or goes silent.
+func (s *Subscription) receive(conn *redis.PubSub) (err error) {
+	r := &receiver{s: s, conn: conn}
+	r.retry.InitFirst(&s.base.Mu, func() { s.user.OnBusy(conn) })
+	for err == nil {
+		var msg any
+		msg, err = conn.ReceiveTimeout(NoRedial, r.timeout())
+		if err == nil {
+			err = r.onMessage(msg)
+		} else {
+			aboutSecondary := protocol.IsErrorReply(err) && s.recordRefusal(err)
+			err = r.onError(err, aboutSecondary)
 		}
 	}
+	return err
+}
+
+// timeout returns how long to wait for the next message, or 0 for no limit.
+func (r *receiver) timeout() time.Duration {
+	switch {
+	case !r.up:
+		return r.s.scaleTimeout(firstReplyTimeout)
+	case r.pinged:
+		return r.s.scaleTimeout(PongTimeout)
+	case r.s.opts.Quiet:
+		return 0
+	}
+	return idleBeforePing
+}
+
+// onMessage handles a message, a confirmation or a pong. An error ends the connection.
+func (r *receiver) onMessage(msg any) error {
+	r.s.received.Add(1)
+	r.pinged = false
+	switch msg := msg.(type) {
+	case *redis.Subscription:
+		left := msg.Kind != "subscribe" && msg.Kind != "ssubscribe"
+		r.up = r.up || !left
+		switch current := r.s.recordConfirmation(msg.Channel, left); {
+		case current && left:
+			r.s.user.Left(msg.Channel)
+		case current:
+			return r.s.user.Opened(msg.Channel)
+		}
+	case *redis.Message:
+		r.s.user.OnMessage(msg.Channel, msg.Payload)
+	}
+	return nil
+}
+
+// onError handles an error reply or a failed read. It returns nil if the connection is still usable.
+func (r *receiver) onError(err error, aboutSecondary bool) error {
+	s, failure := r.s, protocol.Classify(err)
+	forbidden := aboutSecondary || (failure == protocol.Final && protocol.IsForbidden(err, ""))
+	switch {
+	case protocol.IsTimeout(err):
+		return r.onSilence(err)
+	case failure == protocol.Redirected:
+		r.up = true
+		s.user.OnRedirect(err)
+	case r.up && failure == protocol.Unready:
+		r.onBusy()
+	case r.up && isPingRefusal(err):
+		return r.onMessage(&redis.Pong{})
+	case forbidden && (r.up || !s.opts.NeedsPrimary):
+		r.up = true // only secondary channels were refused
+		s.user.Forbidden(r.conn, protocol.RedactArgs(err))
+	case s.opts.Sharded && protocol.IsUnknownCommand(err, "ssubscribe"):
+		return fmt.Errorf("a cluster needs Redis 7.0 or newer, which has sharded channels: %w", err)
+	default:
+		return err
+	}
+	return nil
+}
+
+// onSilence pings an idle connection. It returns an error if the server owes a reply, or the subscription is unused.
+func (r *receiver) onSilence(timeout error) error {
+	if r.pinged || !r.up {
+		return fmt.Errorf("subscription is silent: %w", timeout)
+	}
+	r.s.user.OnIdle()
+	r.s.base.Mu.LockFirst()
+	unused := r.s.user.IsUnused()
+	r.s.base.Mu.Unlock()
+	if unused {
+		return errUnused
+	}
+	r.pinged = true // the health check of PubSub.Channel would send the ping, but not wait for the pong
+	return r.conn.Ping(NoRedial)
+}
+
+// onBusy handles a refusal by a server that runs a long script. The connection is healthy and has to stay open, or a
+// release would take the waiters for dead (G4). One retry serves many refusals, as it may send many requests.
+func (r *receiver) onBusy() {
+	r.pinged = false
+	r.s.base.Mu.LockFirst()
+	defer r.s.base.Mu.Unlock()
+	r.retry.Arm(pipeline.MaxBackoff)
 }
 
 // isPingRefusal reports whether the server refused a ping, which proves as well as a pong that the connection works.

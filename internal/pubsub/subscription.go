@@ -90,6 +90,8 @@ const (
 	open             // connected: channels can be subscribed to and unsubscribed from
 )
 
+func (p phase) String() string { return [...]string{"stopped", "connecting", "open"}[p] }
+
 // A Subscription is one subscribed connection, which reconnects when it fails. It is guarded by the manager's mutex.
 type Subscription struct {
 	base *base.Base
@@ -161,7 +163,10 @@ func (s *Subscription) SetConn(conn *redis.PubSub) { s.conn = conn }
 // ConnectTimeout returns how long connecting may take after the given number of failures. A new connection takes five
 // round trips. The caller does not hold the mutex.
 func (s *Subscription) ConnectTimeout(failures int) time.Duration {
-	most := max(maxConnectTimeout, dialTimeout(s.opts.Client))
+	most := 30 * time.Second // for a client that does not expose its DialTimeout
+	if o, _ := pipeline.OptionsOf(s.opts.Client); o != nil {
+		most = max(maxConnectTimeout, o.DialTimeout)
+	}
 	s.base.Mu.LockFirst()
 	defer s.base.Mu.Unlock()
 	limit := pipeline.FirstStallAfter
@@ -169,14 +174,6 @@ func (s *Subscription) ConnectTimeout(failures int) time.Duration {
 		limit = max(connectTimeout, 10*rtt, s.opts.RTT.ConnectTime()*3/2)
 	}
 	return min(limit<<min(failures, 10), most)
-}
-
-// dialTimeout returns the client's DialTimeout, or half a minute if the client does not expose its options.
-func dialTimeout(client redis.UniversalClient) time.Duration {
-	if o, _ := pipeline.OptionsOf(client); o != nil {
-		return o.DialTimeout
-	}
-	return 30 * time.Second
 }
 
 // scaleTimeout lengthens a timeout if the round trip is long.
@@ -202,7 +199,8 @@ func (s *Subscription) newPubSub(limit time.Duration) (conn *redis.PubSub, stopD
 		return s.opts.Client.Subscribe(NoRedial), func() {}
 	}
 	shared := c.Options()
-	if c = c.WithTimeout(limit); c.Options() == shared { // not a copy: the application's options must not be changed
+	c = c.WithTimeout(limit)
+	if c.Options() == shared { // not a copy: the application's options must not be changed
 		return c.Subscribe(NoRedial), func() {}
 	}
 	if clientLosesRESP3Pushes {
