@@ -111,15 +111,16 @@ func (ins *Inspector) FillIdentity(p *Party, manager string) {
 
 // IsCached reports whether a manager's identity, or its absence from the directory, is known without a lookup.
 func (ins *Inspector) IsCached(manager string, now time.Time) bool {
-	a, ok := ins.directory.cache[manager]
-	return manager == ins.base.ID || ok && (a.identity.Owner != "" || now.Before(a.retryAt))
+	a := ins.directory.cache[manager]
+	return manager == ins.base.ID || a.identity.Owner != "" || now.Before(a.retryAt)
 }
 
 // Resolve looks up the unknown managers in the directory, and then calls f, possibly before Resolve returns.
 func (ins *Inspector) Resolve(managers map[string]bool, f func()) {
 	pending, now := 1, time.Now()
 	done := func() {
-		if pending--; pending == 0 {
+		pending--
+		if pending == 0 {
 			f()
 		}
 	}
@@ -135,10 +136,6 @@ func (ins *Inspector) Resolve(managers map[string]bool, f func()) {
 // resolveOne looks a manager up in the directory, and then calls done. Concurrent lookups of one manager share a request.
 func (ins *Inspector) resolveOne(id string, done func()) {
 	lookups := ins.directory.lookups
-	if lookups == nil {
-		lookups = make(map[string][]func())
-		ins.directory.lookups = lookups
-	}
 	lookups[id] = append(lookups[id], done)
 	if len(lookups[id]) > 1 {
 		return
@@ -183,9 +180,7 @@ func (ins *Inspector) lookUp(id string, retryDelay time.Duration, done func()) {
 				done()
 			case pending > 0:
 			case retryDelay > 0 && !ins.base.Closed():
-				ins.base.Mu.After(retryDelay, func() {
-					ins.lookUp(id, 0, done)
-				})
+				ins.base.Mu.After(retryDelay, func() { ins.lookUp(id, 0, done) })
 			default:
 				ins.store(id, entry{retryAt: time.Now().Add(negativeCacheTTL)})
 				done()

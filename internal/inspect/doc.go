@@ -1,6 +1,5 @@
 // Package inspect finds the holders and waiters of a key, and identifies them by name, host and process. It knows
-// nothing of the manager's locks and never acquires, renews or releases one, except for locks that are broken on
-// request. A failure here costs only a name, a hint, or early notice of a loss.
+// nothing of the manager's locks, and never acquires, renews or releases one.
 //
 // Concurrent callers with the same query share the answer.
 //

@@ -17,4 +17,5 @@ type Inspector struct {
 // Init prepares an empty inspector. Each sender leads to a server, or a cluster, that has all keys.
 func (ins *Inspector) Init(b *base.Base, owner string, senders []*calls.Sender) {
 	ins.base, ins.owner, ins.senders = b, owner, senders
+	ins.queries, ins.directory.lookups = make(map[queryKey]*query), make(map[string][]func())
 }

@@ -4,14 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
-	"github.com/redislock/redislock/internal/mode"
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
 )
@@ -66,9 +62,6 @@ func (ins *Inspector) findOrCreateQuery(key string, withQueue bool) *query {
 		inspector: ins, key: key, withQueue: withQueue,
 		answers: make([]protocol.LockState, len(ins.senders)), failures: slices.Repeat([]error{errs.ErrNoAnswer}, len(ins.senders)),
 	}
-	if ins.queries == nil {
-		ins.queries = make(map[queryKey]*query)
-	}
 	ins.queries[name] = q
 	return q
 }
@@ -103,14 +96,8 @@ func (q *query) evaluate() {
 	if q.decided {
 		return
 	}
-	pending := 0
-	for _, err := range q.failures {
-		if err == errs.ErrNoAnswer { //nolint:errorlint // the sentinel marks a server that has not answered yet
-			pending++
-		}
-	}
 	s, err := q.majority()
-	if err != nil && pending > 0 {
+	if err != nil && slices.Contains(q.failures, errs.ErrNoAnswer) {
 		return
 	}
 	q.decided = true
@@ -206,92 +193,4 @@ func (q *query) noMajorityError(answered int) error {
 		reasons = append(reasons, fmt.Errorf("node %d of %d: %w", i+1, len(q.failures), err))
 	}
 	return errs.Causes(reasons...)
-}
-
-// ToInfo converts the state that Redis reported into an Info for display.
-func (ins *Inspector) ToInfo(key string, s protocol.LockState) Info {
-	info := Info{Key: key, Free: !s.Held, QueueLen: int(s.Waiting), At: time.UnixMicro(s.Server.Microseconds())}
-	if s.Server == 0 { // scripts cannot read the server's clock
-		info.At = time.Now()
-	}
-	switch {
-	case s.IsPlaceholder() && s.Remaining >= 0: // see WithMinHold and WithBreakGrace; a real placeholder always has an expiry
-		if ownvalue.IsMinHold(s.Holder) {
-			info.MinHoldID = ownvalue.ID(s.Holder)
-		}
-	case s.Held && s.IsShared():
-		info.Mode, info.Limit = mode.Shared, s.Limit
-		if s.HasPermits() {
-			info.Mode = mode.Permits
-		}
-		for _, x := range s.Sharers {
-			if protocol.IsBroken(x.Value) {
-				continue // the broken holder's share will soon be free
-			}
-			p := ins.holderParty(x.Value, x.Remaining)
-			p.Mode, p.Weight = info.Mode, x.Weight
-			if strings.HasSuffix(s.Holder, "."+x.Value) { // Redis keeps only the first sharer's token
-				p.Token = s.Token
-			}
-			info.Holders = append(info.Holders, p)
-		}
-	case s.Held:
-		p := ins.holderParty(s.Holder, s.Remaining)
-		if !p.Foreign && s.Record.ID == p.ID {
-			p.Since, p.Token, p.Note = s.Record.Since, s.Record.Token, s.Record.Note
-			if p.Owner == "" {
-				p.Owner = s.Record.Owner
-			}
-		}
-		if hasRecord := s.Record.ID == p.ID && s.Record.Owner != ""; ownvalue.Leads.IsOn(s.Holder) && !hasRecord {
-			note := map[string]string{"redislock": "leader"} // in a quorum, or without the rights for hashes, nothing else says so
-			maps.Copy(note, p.Note)
-			p.Note = note
-		}
-		info.Mode, info.Holders = p.Mode, []Party{p}
-	}
-	if s.Held && len(info.Holders) == 0 {
-		info.FreeIn = max(s.Remaining, time.Millisecond)
-	}
-	for _, w := range s.Queue {
-		kind, weight := w.ModeAndWeight()
-		p := Party{ID: ownvalue.ID(w.Value), Mode: mode.Mode(kind), Weight: weight, Since: time.UnixMicro(w.Score)}
-		ins.FillIdentity(&p, w.Manager)
-		info.Queue = append(info.Queue, p)
-	}
-	return info
-}
-
-// DescribeSharers adds the descriptions of readers or permit holders to info, and passes the result to callback, with the
-// mutex held. This takes an extra request, which exclusive locks do not need. If the request fails, info is unchanged.
-func (ins *Inspector) DescribeSharers(info Info, callback func(Info)) {
-	if info.Mode == mode.Exclusive || len(info.Holders) == 0 {
-		callback(info)
-		return
-	}
-	args := []any{"mget"}
-	for _, p := range info.Holders {
-		args = append(args, protocol.DescriptionOf(info.Key, p.ID))
-	}
-	ins.senders[0].Send(&calls.Call{Args: args, Waiter: calls.Caller, Timeout: calls.QueryTimeout, Done: func(reply any, _ error) { // a quorum has no sharers
-		texts, _ := reply.([]any)
-		info.Holders = slices.Clone(info.Holders) // concurrent callers share the slice
-		for i := range min(len(texts), len(info.Holders)) {
-			if p, r := &info.Holders[i], protocol.DecodeDescription(texts[i]); r.ID == p.ID {
-				p.Since, p.Token, p.Note = r.Since, cmp.Or(p.Token, r.Token), r.Note
-			}
-		}
-		callback(info)
-	}})
-}
-
-// holderParty returns the Party that holds a key with the given value.
-func (ins *Inspector) holderParty(value string, left time.Duration) Party {
-	p := Party{ID: ownvalue.ID(value), Mode: mode.Exclusive, Weight: 1, Left: left}
-	id, _, ok := ownvalue.Parse(value)
-	p.Foreign = !ok
-	if ok {
-		ins.FillIdentity(&p, id)
-	}
-	return p
 }
