@@ -31,6 +31,7 @@ func (e *Events[L]) Init(settings Settings, opts pubsub.Options, user pubsub.Use
 	if c, ok := e.client.(*redis.Client); ok { // guess the database number until EnsurePublished asks; call no wrapper under the mutex
 		e.db = c.Options().DB
 	}
+	e.refusals.retry.InitFirst(&settings.Mu, e.retryRefused)
 	e.Subscription.Init(settings.Base, opts, user)
 }
 
@@ -43,10 +44,10 @@ func (e *Events[L]) Channel(key string) string { return protocol.KeyspaceChannel
 // IsRefused reports whether events cannot be subscribed to at present.
 func (e *Events[L]) IsRefused() bool { return e.refusals.refused }
 
-// Reset clears the state of a connection that has ended.
+// Reset clears the state of a connection that has ended. The next one subscribes to all channels, refused or not.
 func (e *Events[L]) Reset() {
-	e.On = false
-	e.refusals.reset()
+	e.On, e.refusals.refused = false, false
+	e.refusals.retry.Stop()
 }
 
 // Resubscribe subscribes to all watched keys once more.
@@ -78,10 +79,10 @@ func (e *Events[L]) DropWatches() { clear(e.Watched) }
 // refusals tracks a server's refusals of keyspace events. The server may permit them later, so the requests are retried
 // with backoff.
 type refusals struct {
-	refused bool        // keyspace events may not be subscribed to at present
-	n       int         // the number of consecutive refusals
-	at      time.Time   // the time of the last refusal
-	timer   *time.Timer // runs retryRefused; nil: nothing is refused
+	refused bool       // keyspace events may not be subscribed to at present
+	n       int        // the number of consecutive refusals
+	at      time.Time  // the time of the last refusal
+	retry   base.Timer // runs retryRefused
 }
 
 const (
@@ -91,24 +92,15 @@ const (
 	maxRetryDelay = 30 * time.Second
 )
 
-// add records a refusal, and schedules f as the retry.
-func (r *refusals) add(mu *base.Monitor, now time.Time, f func()) {
+// add records a refusal, and schedules the retry.
+func (r *refusals) add(now time.Time) {
 	if now.Sub(r.at) > 2*maxRetryDelay {
 		r.n = 0
 	}
 	r.at = now
-	if r.timer == nil {
-		r.timer = mu.AfterFirst(min(minRetryDelay<<min(r.n, 10), maxRetryDelay), f)
+	if !r.retry.Armed() {
+		r.retry.Arm(min(minRetryDelay<<min(r.n, 10), maxRetryDelay))
 		r.n++
-	}
-}
-
-// reset forgets the refusals of a connection, as the next connection subscribes to all channels again.
-func (r *refusals) reset() {
-	r.refused = false
-	if r.timer != nil {
-		r.timer.Stop()
-		r.timer = nil
 	}
 }
 
@@ -117,28 +109,7 @@ func (e *Events[L]) Forbidden(conn *redis.PubSub, err error) {
 	e.recordRefusal(conn, "keyspace events may not be subscribed to", err, true)
 }
 
-// databaseUnknown records that the keys' database, and so the names of their channels, are unknown. Nothing is
-// subscribed to meanwhile: another database's events are about other keys with the same names.
-func (e *Events[L]) databaseUnknown(conn *redis.PubSub, err error) {
-	e.settings.Mu.LockFirst()
-	if e.IsCurrent(conn) {
-		e.SetChecked(false) // so that watching another key asks for the database number again
-	}
-	e.settings.Mu.Unlock()
-	e.recordRefusal(conn, "keyspace events are not asked for", err, true)
-}
-
-// recordConfigResult handles the outcome of the attempt to set the server's flags.
-func (e *Events[L]) recordConfigResult(conn *redis.PubSub, err error) {
-	if err != nil {
-		e.recordRefusal(conn, "keyspace events may be off", err, false)
-		return
-	}
-	e.settings.Mu.LockFirst()
-	defer e.settings.Mu.Unlock()
-	e.On = e.On || e.IsCurrent(conn)
-}
-
+// recordRefusal schedules a retry, and logs once for each text that events may be missing.
 func (e *Events[L]) recordRefusal(conn *redis.PubSub, text string, err error, subscribing bool) {
 	s := e.settings
 	s.Mu.LockFirst()
@@ -148,22 +119,20 @@ func (e *Events[L]) recordRefusal(conn *redis.PubSub, text string, err error, su
 			e.SubscribeSeparately()
 		}
 		if !s.Opportunistic {
-			e.refusals.add(&s.Mu, time.Now(), func() { e.retryRefused(conn) })
+			e.refusals.add(time.Now())
 		}
 	}
+	logs := !s.Opportunistic && !s.Closed() && s.IsFirstTime(text) // after Close, the error is only the cancellation
 	s.Mu.Unlock()
-	if !s.Opportunistic {
-		s.logOnce(text, err)
+	if logs {
+		s.Log.Info("redislock: "+text+": "+s.Consequence, "error", err)
 	}
 }
 
-// retryRefused repeats the requests that were refused on conn.
-func (e *Events[L]) retryRefused(conn *redis.PubSub) {
-	if !e.IsCurrent(conn) {
-		return // conn was replaced, and the new connection has subscribed to all channels
-	}
+// retryRefused repeats the requests that were refused on the current connection.
+func (e *Events[L]) retryRefused() {
 	refused := e.refusals.refused
-	e.refusals.refused, e.refusals.timer = false, nil
+	e.refusals.refused = false
 	e.SetChecked(e.On)
 	for channel := range e.Watched {
 		e.Change(channel, true)
@@ -171,17 +140,6 @@ func (e *Events[L]) retryRefused(conn *redis.PubSub) {
 			break // one channel is enough to trigger a check of the flags
 		}
 	}
-}
-
-// logOnce logs, once for each text, that events may be missing.
-func (s Settings) logOnce(text string, err error) {
-	s.Mu.LockFirst()
-	isNew := !s.Closed() && s.IsFirstTime(text) // after Close, the error is only the cancellation
-	s.Mu.Unlock()
-	if !isNew {
-		return
-	}
-	s.Log.Info("redislock: "+text+": "+s.Consequence, "error", err)
 }
 
 // fetchDatabase asks the server which database the keys are in. It reports whether the channel names have changed, in
@@ -210,14 +168,25 @@ func (e *Events[L]) fetchDatabase(ctx context.Context) (renamed bool, err error)
 
 // EnsurePublished fetches the database number, and then makes sure that the server has the flags for keyspace events.
 func (e *Events[L]) EnsurePublished(conn *redis.PubSub) (useful, resubscribe bool) {
-	renamed, unknown := e.fetchDatabase(e.settings.Quit)
-	if unknown != nil {
-		e.databaseUnknown(conn, unknown)
+	renamed, err := e.fetchDatabase(e.settings.Quit)
+	if err != nil { // subscribe to nothing: another database's events are about other keys with the same names
+		e.settings.Mu.LockFirst()
+		if e.IsCurrent(conn) {
+			e.SetChecked(false) // so that watching another key asks for the database number again
+		}
+		e.settings.Mu.Unlock()
+		e.recordRefusal(conn, "keyspace events are not asked for", err, true)
 		return false, renamed
 	}
 	if e.settings.Opportunistic {
 		return true, renamed
 	}
-	e.recordConfigResult(conn, e.settings.configure(e.settings.Quit, e.client))
+	if err := e.settings.configure(e.settings.Quit, e.client); err != nil {
+		e.recordRefusal(conn, "keyspace events may be off", err, false)
+		return true, renamed
+	}
+	e.settings.Mu.LockFirst()
+	defer e.settings.Mu.Unlock()
+	e.On = e.On || e.IsCurrent(conn)
 	return true, renamed
 }

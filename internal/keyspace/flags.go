@@ -138,14 +138,19 @@ func (s Settings) Require(ctx context.Context, server redis.UniversalClient) err
 func (s Settings) RequireOfAll(masters func(context.Context) ([]redis.UniversalClient, error)) error {
 	return withRequireTimeout(context.Background(), func(ctx context.Context) error {
 		all, err := masters(ctx)
-		failures := make([]error, len(all))
-		var wg sync.WaitGroup
-		for i, master := range all {
-			wg.Go(func() { failures[i] = s.Require(ctx, master) })
-		}
-		wg.Wait()
-		return cmp.Or(append(failures, err)...)
+		return cmp.Or(append(s.RequireOfEach(ctx, all), err)...)
 	})
+}
+
+// RequireOfEach calls Require for all servers at once, and returns the outcome for each.
+func (s Settings) RequireOfEach(ctx context.Context, servers []redis.UniversalClient) []error {
+	failures := make([]error, len(servers))
+	var wg sync.WaitGroup
+	for i, server := range servers {
+		wg.Go(func() { failures[i] = s.Require(ctx, server) })
+	}
+	wg.Wait()
+	return failures
 }
 
 // withRequireTimeout calls f, and returns within requireTimeout.

@@ -18,16 +18,15 @@ func TestRefusalsAreRetriedWithBackoff(t *testing.T) {
 		var asked []time.Duration // the delay before each retry
 		var last time.Time
 		recordRefusal := true
-		var ask func()
-		ask = func() {
+		ask := func() {
 			now := time.Now()
 			asked, last = append(asked, now.Sub(last)), now
-			r.timer = nil
 			if recordRefusal {
-				r.add(&mu, now, ask)
-				r.add(&mu, now, ask) // another key's refusal shares the first one's retry
+				r.add(now)
+				r.add(now) // another key's refusal shares the first one's retry
 			}
 		}
+		r.retry.InitFirst(&mu, ask)
 		during := func(d time.Duration, refused bool) []time.Duration {
 			mu.Lock()
 			asked, last, recordRefusal = nil, time.Now(), refused
@@ -50,6 +49,6 @@ func TestRefusalsAreRetriedWithBackoff(t *testing.T) {
 		mu.AfterFirst(0, ask)
 		synctest.Wait()
 		require.Equal(t, minRetryDelay, during(time.Minute, true)[0])
-		r.reset()
+		r.retry.Stop()
 	})
 }
