@@ -92,9 +92,10 @@ func (c *Contest) RecordRival(now time.Time) { c.RivalSeenAt = now }
 
 // RecordWin records that a caller of this manager has got the key.
 func (c *Contest) RecordWin(now time.Time) {
-	if c.turnHolds++; c.turnHolds == 1 {
+	if c.turnHolds == 0 {
 		c.turnBegan = now
 	}
+	c.turnHolds++
 }
 
 // HasTurn reports whether the next caller of this manager may follow a release at once, although others want the key.
@@ -150,9 +151,10 @@ func (c *Contest) PlanRetry(v *Count, splits, subscribed int, now time.Time) tim
 	}
 	c.ShrinkBackoff()
 	at := now.Add(time.Second)
-	polled := c.Polling
-	if c.Polling = subscribed < v.Majority; c.Polling {
-		if !polled {
+	wasPolling := c.Polling
+	c.Polling = subscribed < v.Majority
+	if c.Polling {
+		if !wasPolling {
 			c.PollingSince = now
 		}
 		every := c.adaptivePollInterval(now)

@@ -88,7 +88,8 @@ func (c *Count) Tally() (agreed, undecided int) {
 // IsPending reports whether the vote is still waiting for the node's answer.
 func (c *Count) IsPending(node int) bool {
 	a := c.Answers[node]
-	return a.Verdict == protocol.Open || !c.Lost && a.Verdict == protocol.Yes && c.Agreed && a.Token < c.Token
+	owesConfirmation := c.Agreed && a.Verdict == protocol.Yes && a.Token < c.Token
+	return a.Verdict == protocol.Open || (owesConfirmation && !c.Lost)
 }
 
 // Agree records that a majority has agreed. The token is above that of every earlier holder, as the two majorities

@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/keyspace"
 	"github.com/redislock/redislock/internal/lock"
@@ -19,11 +19,8 @@ import (
 	"github.com/redislock/redislock/internal/server"
 )
 
-const (
-	// maxBatchSize limits the requests in one batch. It is small because a node has only a fraction of the lease to
-	// answer.
-	maxBatchSize = 100
-)
+// maxBatchSize limits the requests in one batch. It is small because a node has only a fraction of the lease to answer.
+const maxBatchSize = 100
 
 // A Backend implements lock.Backend with a majority of independent masters.
 type Backend struct {
@@ -42,7 +39,7 @@ type Backend struct {
 	byValue      lock.ValueIndex  // all leases by key and owner value, until they are gone
 	highestToken int64            // the highest token that was seen
 
-	sampleTimer *time.Timer // runs sampleOldestLock; nil if not scheduled
+	sampleTimer base.Timer // runs sampleOldestLock
 }
 
 // New returns the backend of a table, which works through one client for each node.
@@ -62,6 +59,7 @@ func New(table *lock.Table, clients []redis.UniversalClient) (*Backend, error) {
 			Consequence: "waiters poll a taken key several times a second",
 		},
 	}
+	be.sampleTimer.Init(&be.Mu, be.sampleOldestLock)
 	be.Mu.AddCheck(be.checkInvariants)
 	if be.Opts.Guard > 0 {
 		// Redis reports its uptime in whole seconds, and may overstate it by up to one.
@@ -74,7 +72,7 @@ func New(table *lock.Table, clients []redis.UniversalClient) (*Backend, error) {
 		sources = append(sources, notify.Source{Client: client, Calls: n.calls, RTT: n.RTT(), SingleServer: true})
 	}
 	if be.Opts.Keyspace == lock.KeyspaceRequired {
-		if err := be.configureNodes(be.majority); err != nil {
+		if err := be.configureNodes(clients); err != nil {
 			return nil, err
 		}
 	}
@@ -119,24 +117,21 @@ func (be *Backend) Stop() {
 	for _, ln := range be.lines {
 		ln.stopTimer()
 	}
-	be.stopRestoring()
+	for _, n := range be.Servers {
+		n.restore.timer.Stop()
+	}
+	be.sampleTimer.Stop()
 }
 
 // configureNodes switches keyspace events on for KeyspaceRequired. A majority of nodes is enough, as it is for holding
 // a lock.
-func (be *Backend) configureNodes(majority int) error {
-	failures := make([]error, len(be.Servers))
-	var wg sync.WaitGroup
-	for i, n := range be.Servers {
-		wg.Go(func() { failures[i] = be.keyspace.Require(context.Background(), n.Node) })
-	}
-	wg.Wait()
-	reasons := slices.DeleteFunc(slices.Clone(failures), func(err error) bool { return err == nil })
-	configured := len(failures) - len(reasons)
-	if configured >= majority {
+func (be *Backend) configureNodes(clients []redis.UniversalClient) error {
+	reasons := slices.DeleteFunc(be.keyspace.RequireOfEach(context.Background(), clients), func(err error) bool { return err == nil })
+	configured := len(clients) - len(reasons)
+	if configured >= be.majority {
 		return nil
 	}
-	return fmt.Errorf("keyspace events on %d of %d nodes: %w", configured, len(failures), errs.Causes(reasons...))
+	return fmt.Errorf("keyspace events on %d of %d nodes: %w", configured, len(clients), errs.Causes(reasons...))
 }
 
 // Load returns the number of pending and in-flight requests, and the number of unhealthy nodes.

@@ -2,8 +2,6 @@ package redlock
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -23,10 +21,8 @@ type ballot struct {
 	nodes            []nodeState // by node
 	vote             *vote       // the undecided vote for the lock, or nil
 	winningVote      *vote       // nil until the lock is won
-	failedVotes      int         // consecutive votes that no majority answered
-	failedSince      time.Time   // when the first of the failedVotes began
-	splitVotes       int         // consecutive votes in which nobody had a majority
-	splitSince       time.Time   // when the first of the splitVotes began
+	failed           streak      // votes that no majority answered
+	split            streak      // votes in which nobody had a majority
 	majorityAnswered bool        // a majority has answered at least one vote
 	keyMissing       bool        // a node has lost the key since a majority confirmed the lock
 	lastCheck        *vote       // the latest check of which nodes have the lock: see restore.go
@@ -51,16 +47,26 @@ type nodeState struct {
 	dialErr error // the connection error of the last vote, or nil
 }
 
-// releaseState is the outcome of a release on one node.
-type releaseState uint8
+// isBusy reports whether a request is in flight to the node, or a release is yet to be sent.
+func (st *nodeState) isBusy() bool { return st.op != nil || st.needsRelease }
 
-const (
-	releasePending releaseState = iota // not answered yet
-	releaseDone                        // the node deleted the key, or a lost attempt may have
-	valueMissing                       // the key did not hold the value
-	releaseSkipped                     // not sent, because the node is known not to have the value
-	releaseFailed                      // the node could not be reached in many attempts
-)
+// A streak counts consecutive votes with the same outcome.
+type streak struct {
+	votes int
+	since time.Time // when the first of them began
+}
+
+func (s *streak) add(v *vote) {
+	if s.votes == 0 {
+		s.since = v.Began
+	}
+	s.votes++
+}
+
+// isLong reports whether the streak has outlasted what was known about the key's holder before it.
+func (s *streak) isLong(now time.Time) bool {
+	return s.votes > 0 && now.Sub(s.since) > lock.ContentionMemory
+}
 
 // sendNext sends a lock's next request to a node, unless a request of the lock is in flight there.
 func (be *Backend) sendNext(cand *candidate, node int) {
@@ -69,35 +75,36 @@ func (be *Backend) sendNext(cand *candidate, node int) {
 	if st.op != nil {
 		return
 	}
-	if st.needsRelease && !st.mayHold {
+	switch {
+	case !st.needsRelease:
+	case !st.mayHold:
 		st.needsRelease, st.release = false, releaseSkipped
-	}
-	if n := be.Servers[node]; st.needsRelease && be.Closed() && n.IsFailing() && !be.IsCloseDone() {
+	case be.Closed() && be.Servers[node].IsFailing() && !be.IsCloseDone():
 		// Skip a failing node, so that Close does not wait for it again.
 		st.needsRelease, st.mayHold, st.release, st.releaseErr = false, false, releaseFailed, errs.ErrNoAnswer
-	}
-	switch {
-	case st.needsRelease:
+	default:
 		st.op = &op{
 			kind: opNodeRelease, candidate: cand, node: node, value: st.value,
 			Attempt: server.Attempt{Since: cand.ReleaseStartTime()},
 		}
-	case st.next != nil && st.next.kind == opVote && st.next.value == cand.valueArg && cand.ballot.excludes(node):
-		// The release that preceded this vote may have been sent twice, and could undo the vote.
-		v := st.next.vote
-		st.next = nil
-		v.spoiled = v.spoiled || !cand.HasChosenValue()
-		v.Answers[node] = quorum.Answer{Verdict: protocol.None, Err: errLateRelease}
-		be.countVote(v, time.Now())
-		return
-	case st.next != nil:
-		st.op, st.next = st.next, nil
-		st.op.Uncertain = st.mayHold // an earlier vote may have set the key
-		st.mayHold, st.value = true, st.op.value
-	default:
+		be.submit(st.op)
 		return
 	}
-	be.submit(st.op)
+	o := st.next
+	st.next = nil
+	switch {
+	case o == nil:
+	case o.kind == opVote && o.value == cand.valueArg && cand.ballot.excludes(node):
+		// This vote waited behind a release of its value, whose connection then failed. A copy of that release may
+		// reach the node after the vote, and free the key for a second holder (G1).
+		o.vote.spoiled = o.vote.spoiled || !cand.HasChosenValue()
+		o.vote.Answers[node] = quorum.Answer{Verdict: protocol.None, Err: errLateRelease}
+		be.countVote(o.vote, time.Now())
+	default:
+		o.Uncertain = st.mayHold // an earlier vote may have set the key
+		st.op, st.mayHold, st.value = o, true, o.value
+		be.submit(o)
+	}
 }
 
 // withdraw cancels a lock's unsent requests to a node, except a release.
@@ -143,23 +150,6 @@ func (be *Backend) reuseValue(other *candidate) *ballot {
 	return b
 }
 
-// predecessor returns the earlier lock with cand's owner value whose release is still unanswered, or nil.
-func (be *Backend) predecessor(cand *candidate) *candidate {
-	if cand.ballot == nil {
-		return nil
-	}
-	return cand.ballot.unreleasedPredecessor()
-}
-
-// markNotHeldOnAnyNode records that no node's key belongs to the lock any more, even if it has the same owner value.
-func (be *Backend) markNotHeldOnAnyNode(cand *candidate) {
-	if cand.ballot != nil {
-		for i := range cand.ballot.nodes {
-			cand.ballot.nodes[i].mayHold = false
-		}
-	}
-}
-
 // unreleasedPredecessor returns the latest earlier lock with the same owner value whose release some nodes have not
 // answered, or nil. It drops predecessors that are gone, and copies their lateReleaseUntil into this ballot.
 func (b *ballot) unreleasedPredecessor() *candidate {
@@ -190,60 +180,41 @@ func (b *ballot) excludes(node int) bool {
 		return false
 	}
 	st := &other.ballot.nodes[node]
-	return st.mayHold || st.needsRelease || st.op != nil || other.ballot.excludes(node)
+	return st.mayHold || st.isBusy() || other.ballot.excludes(node)
 }
 
 // isHeldOn reports whether the node's key belongs to the lock, as far as is known, and no release may remove it.
 func (b *ballot) isHeldOn(node int) bool {
 	st := &b.nodes[node]
-	return st.mayHold && !st.needsRelease && st.op == nil && !b.excludes(node)
+	return st.mayHold && !st.isBusy() && !b.excludes(node)
+}
+
+// count returns for how many nodes f is true.
+func (b *ballot) count(f func(node int) bool) (n int) {
+	for i := range b.nodes {
+		if f(i) {
+			n++
+		}
+	}
+	return n
 }
 
 // isLost reports whether too few nodes are left that may have the lock.
 func (b *ballot) isLost(majority int) bool {
-	may := 0
-	for _, st := range b.nodes {
-		if st.op != nil || st.mayHold {
-			may++
-		}
-	}
-	return may < majority
-}
-
-// isStuck reports whether the votes have found no winner for so long that nobody is known to hold the key.
-func (b *ballot) isStuck(now time.Time) bool {
-	return b != nil && (b.failedVotes > 0 && now.Sub(b.failedSince) > lock.ContentionMemory ||
-		b.splitVotes > 0 && now.Sub(b.splitSince) > lock.ContentionMemory)
+	return b.count(func(i int) bool { return b.nodes[i].op != nil || b.nodes[i].mayHold }) < majority
 }
 
 // excludesMajority reports whether late releases exclude so many nodes that no majority can vote: see replaceValue.
 func (b *ballot) excludesMajority(majority int) bool {
-	able := 0
-	for i := range b.nodes {
-		if !b.excludes(i) {
-			able++
-		}
-	}
-	return able < majority
-}
-
-func (b *ballot) releaseError() error {
-	reasons := []error{errors.New("no majority of nodes confirmed the release")}
-	for i, st := range b.nodes {
-		if st.release == releaseFailed && st.releaseErr != nil {
-			reasons = append(reasons, fmt.Errorf("node %d of %d: %w", i+1, len(b.nodes), st.releaseErr))
-		}
-	}
-	return errs.Causes(reasons...)
+	return len(b.nodes)-b.count(b.excludes) < majority
 }
 
 // lacksReachableMajority reports whether the last votes could connect to fewer nodes than a majority.
 func (b *ballot) lacksReachableMajority(majority int) bool {
-	within := 0
-	for _, st := range b.nodes {
-		if st.dialErr == nil {
-			within++
-		}
-	}
-	return within < majority
+	return b.count(func(i int) bool { return b.nodes[i].dialErr == nil }) < majority
+}
+
+// isStuck reports whether the votes have found no winner for so long that nobody is known to hold the key.
+func (b *ballot) isStuck(now time.Time) bool {
+	return b != nil && (b.failed.isLong(now) || b.split.isLong(now))
 }

@@ -68,8 +68,10 @@ func (cand *candidate) Extend(ext lock.Extension) {
 func (cand *candidate) Lost() {
 	be := cand.line.backend
 	be.untrackRestore(cand)
-	if cand.HasChosenValue() {
-		be.markNotHeldOnAnyNode(cand)
+	if cand.HasChosenValue() && cand.ballot != nil { // a key with this value may be the next holder's by now (G8)
+		for i := range cand.ballot.nodes {
+			cand.ballot.nodes[i].mayHold = false
+		}
 	}
 	cand.AfterValidity(func() { be.unregisterValue(cand) })
 	be.onHolderLeft(cand)
@@ -88,9 +90,17 @@ func (cand *candidate) Progress() lock.Progress {
 	return lock.Progress{Waits: cand.ballot != nil && cand.ballot.majorityAnswered}
 }
 
+// isVoting reports whether a vote for the lock is undecided.
+func (cand *candidate) isVoting() bool { return cand.ballot != nil && cand.ballot.vote != nil }
+
+// isValid reports whether the lock is held, and its lease has not run out.
+func (cand *candidate) isValid(now time.Time) bool {
+	return cand.State() == lock.Held && now.Before(cand.ValidUntil)
+}
+
 // TimeoutError returns why a TryLock had no answer in time.
 func (cand *candidate) TimeoutError(within time.Duration) error {
-	if b := cand.ballot; b != nil && b.splitVotes > 0 && b.failedVotes == 0 {
+	if b := cand.ballot; b != nil && b.split.votes > 0 && b.failed.votes == 0 {
 		return cand.Failure() // the votes were split, not unanswered
 	}
 	return server.TimeoutError(within, cand.Failure())
@@ -99,8 +109,8 @@ func (cand *candidate) TimeoutError(within time.Duration) error {
 // giveUpUnreachable fails a caller that could not connect to a majority in time, with the answers that it has so far.
 func giveUpUnreachable(lease *lock.Lease) {
 	cand := candidateOf(lease)
-	if b := cand.ballot; b != nil && b.vote != nil {
-		cand.SetFailure(b.vote.noMajorityError())
+	if cand.isVoting() {
+		cand.SetFailure(cand.ballot.vote.noMajorityError())
 	}
 	cand.giveUp(false)
 }
@@ -128,10 +138,11 @@ func (be *Backend) forget(cand *candidate) {
 
 // unregisterValue frees the lease's owner value, or returns it to an earlier lock whose release is still unanswered.
 func (be *Backend) unregisterValue(cand *candidate) {
-	if !be.byValue.Remove(cand.Lease) {
+	removed := be.byValue.Remove(cand.Lease)
+	if !removed || cand.ballot == nil {
 		return
 	}
-	if other := be.predecessor(cand); other != nil {
+	if other := cand.ballot.unreleasedPredecessor(); other != nil {
 		be.byValue.Add(other.Lease)
 	}
 }

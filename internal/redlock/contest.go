@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/redislock/redislock/internal/errs"
@@ -62,7 +63,7 @@ func (be *Backend) startTry(cand *candidate) {
 
 // mayBeFree reports whether the first waiter may get the key without waiting.
 func (ln *line) mayBeFree() bool {
-	return ln.Holder == nil && ln.first() != nil && (ln.first().ballot == nil || !ln.first().ballot.majorityAnswered)
+	return ln.Holder == nil && ln.first() != nil && !ln.first().Progress().Waits
 }
 
 // competeAt returns when the first waiter should compete: at once, or after yielding to other managers. While this
@@ -86,7 +87,8 @@ func (be *Backend) compete(ln *line, at time.Time) {
 		at = now.Add(c.Turns.Pause(c.PollInterval, be.subscribedNodes(c) >= be.majority, now))
 	}
 	switch {
-	case be.Closed() || cand == nil || cand.awaitsValue || cand.ballot != nil && cand.ballot.vote != nil:
+	case be.Closed() || cand == nil:
+	case cand.awaitsValue || cand.isVoting(): // the end of the check or of the vote decides what follows
 	case at.After(now):
 		ln.voteAt = at
 		be.setTimer(ln, now)
@@ -139,16 +141,16 @@ func (be *Backend) onHolderLeft(cand *candidate) {
 // during subscribeGrace.
 func (be *Backend) mustPoll(ln *line, now time.Time) bool {
 	c := ln.contest
-	return c != nil && c.Polling && be.subscribedNodes(c) < be.majority &&
-		(be.Opts.Keyspace == lock.KeyspaceOff || now.Sub(c.PollingSince) > subscribeGrace)
+	lacksEvents := c != nil && c.Polling && be.subscribedNodes(c) < be.majority
+	return lacksEvents && (be.Opts.Keyspace == lock.KeyspaceOff || now.Sub(c.PollingSince) > subscribeGrace)
 }
 
 // onVoteWon is called when a majority of nodes has the lock's owner value and token.
 func (be *Backend) onVoteWon(v *vote, now time.Time) {
 	cand := v.candidate
 	b, ln := cand.ballot, cand.line
-	b.failedVotes, b.splitVotes, b.majorityAnswered = 0, 0, true
-	ln.recordMajorityAnswer()
+	b.split = streak{}
+	cand.recordMajorityAnswer()
 	for _, a := range v.Answers {
 		if a.Rival != "" && a.Rival != be.ID {
 			be.contestOf(ln).RecordRival(now)
@@ -169,7 +171,7 @@ func (be *Backend) onVoteWon(v *vote, now time.Time) {
 		b.winningVote = v
 		cand.Hold(v.Token, validUntil, now)
 		be.trackRestore(cand)
-		be.scheduleSample()
+		be.sampleTimer.Arm(sampleInterval)
 	case cand.LateGrants() < server.MaxAttempts:
 		cand.CountLateGrant()
 		be.releaseAll(cand)
@@ -179,44 +181,51 @@ func (be *Backend) onVoteWon(v *vote, now time.Time) {
 	}
 }
 
-// onVoteLost is called when the lock got no majority. It releases the nodes that the lock won, and retries later or
-// fails the caller.
-func (be *Backend) onVoteLost(v *vote, now time.Time) {
+// onVoteUnanswered is called when a vote is lost because no majority has answered. It retries, or fails the caller.
+func (be *Backend) onVoteUnanswered(v *vote, now time.Time) {
+	cand, b := v.candidate, v.candidate.ballot
+	cand.SetFailure(v.noMajorityError())
+	if b.failed.votes == 0 || !v.spoiled { // a spoiled vote says nothing about the nodes
+		b.failed.add(v)
+	}
+	switch {
+	case cand.HasChosenValue() && b.excludesMajority(be.majority):
+		// Releases of the value may still reach a majority, and the value cannot be replaced. No vote can succeed.
+		cand.Abandon(errs.Causes(errs.ErrNotAcquired, cand.Failure()))
+	case be.ClientErr != nil || cand.hasTriedEnough(v, now):
+		if cand.Try && v.HasTimeout() { // as on one server, so that callers can tell silence from a refusal
+			cand.SetFailure(errs.Causes(cand.Failure(), context.DeadlineExceeded))
+		}
+		cand.giveUp(v.HasTimeout())
+	default:
+		be.retry(cand, now.Add(pipeline.Backoff(b.failed.votes)))
+	}
+}
+
+// hasTriedEnough reports whether a caller gives up after v, the latest vote that no majority has answered (G13).
+func (cand *candidate) hasTriedEnough(v *vote, now time.Time) bool {
+	switch failingFor := now.Sub(cand.ballot.failed.since); {
+	case cand.ballot.majorityAnswered:
+		return false // a caller that has found the key taken waits out the outage (TestQuorumWithoutAMajority)
+	case cand.Try && failingFor >= 2*cand.TTL/3:
+		return true // a try ends within its TTL, and another vote may take a third of that
+	case !cand.Try && v.HasTimeout() && failingFor < silenceTolerance(cand.TTL):
+		return false
+	}
+	return cand.ballot.failed.votes >= server.MaxAttempts
+}
+
+// onVoteRefused is called when a majority has answered a lost vote: the key is taken, or the vote was split. It fails a
+// try for a taken key, and otherwise plans the next vote.
+func (be *Backend) onVoteRefused(v *vote, now time.Time) {
 	cand := v.candidate
 	b, ln := cand.ballot, cand.line
-	be.releaseAll(cand)
-
-	if v.Answered() < be.majority {
-		cand.SetFailure(v.noMajorityError())
-		if b.failedVotes == 0 {
-			b.failedSince = v.Began
-		}
-		if b.failedVotes == 0 || !v.spoiled {
-			b.failedVotes++
-		}
-		if cand.HasChosenValue() && b.excludesMajority(be.majority) { // a generated value is replaced
-			cand.Abandon(errs.Causes(errs.ErrNotAcquired, cand.Failure())) // another vote cannot succeed
-			return
-		}
-		keepWaiting := !cand.Try && v.HasTimeout() && now.Sub(b.failedSince) < silenceTolerance(cand.TTL)
-		tried := b.failedVotes >= server.MaxAttempts || cand.Try && now.Sub(b.failedSince) >= 2*cand.TTL/3
-		if !b.majorityAnswered && tried && !keepWaiting || be.ClientErr != nil {
-			if cand.Try && v.HasTimeout() { // as on one server, so that callers can tell silence from a refusal
-				cand.SetFailure(errs.Causes(cand.Failure(), context.DeadlineExceeded))
-			}
-			cand.giveUp(v.HasTimeout())
-			return
-		}
-		be.retry(cand, now.Add(pipeline.Backoff(b.failedVotes)))
-		return
-	}
-	b.failedVotes, b.majorityAnswered = 0, true
-	ln.recordMajorityAnswer()
+	cand.recordMajorityAnswer()
 	holder, taken := v.Winner()
 	if taken {
 		ln.MarkTaken(now)
 		ln.RecordHolder(holder, v.LeaseOf(holder), now)
-		b.splitVotes = 0
+		b.split = streak{}
 		if cand.Failure() != nil {
 			cand.SetFailure(nil)
 		}
@@ -227,7 +236,7 @@ func (be *Backend) onVoteLost(v *vote, now time.Time) {
 		be.notifier.Refuse(cand.Lease, errs.ErrNotAcquired)
 		return
 	}
-	if be.Opts.MaxQueue > 0 && ln.Length > be.Opts.MaxQueue {
+	if be.Opts.MaxQueue > 0 && ln.Length > be.Opts.MaxQueue { // Admit has let one more in while the key might be free
 		ln.Last.Abandon(errs.ErrQueueFull)
 	}
 	cand.ReportQueued(now)
@@ -241,17 +250,14 @@ func (be *Backend) onVoteLost(v *vote, now time.Time) {
 	if taken {
 		be.recordHolder(c, holder, v, now)
 	}
-	be.retry(cand, c.PlanRetry(&v.Count, b.splitVotes, be.subscribedNodes(c), now))
+	be.retry(cand, c.PlanRetry(&v.Count, b.split.votes, be.subscribedNodes(c), now))
 }
 
 // recordSplitVote records a vote that nobody won. If votes stay split, the last holder is forgotten, so that a caller
 // that gives up does not get a HeldError.
 func (cand *candidate) recordSplitVote(v *vote, now time.Time) {
-	b := cand.ballot
-	if b.splitVotes++; b.splitVotes == 1 {
-		b.splitSince = v.Began
-	}
-	if now.Sub(b.splitSince) > lock.ContentionMemory {
+	cand.ballot.split.add(v)
+	if cand.ballot.split.isLong(now) {
 		cand.line.MarkTaken(time.Time{})
 	}
 	cand.SetFailure(errs.Causes(v.NoWinnerErrors(v.dialError)...))
@@ -267,12 +273,9 @@ func (be *Backend) recordHolder(c *quorum.Contest, holder string, v *vote, now t
 
 // foundRival reports whether the vote found another manager's value in the key on some node.
 func (be *Backend) foundRival(v *vote) bool {
-	for _, a := range v.Answers {
-		if a.Verdict == protocol.No && be.byValue.Find(v.candidate.Key, a.Holder) == nil {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(v.Answers, func(a quorum.Answer) bool {
+		return a.Verdict == protocol.No && be.byValue.Find(v.candidate.Key, a.Holder) == nil
+	})
 }
 
 // subscribedNodes returns how many nodes deliver the key's events.

@@ -60,7 +60,11 @@ func (e *events) Interrupted(err error, first bool) {
 	be := e.node.backend
 	e.node.ForgetClock() // the next connection may lead to another server
 	e.Reset()
-	be.onSubscriptionLost(e)
+	for _, ln := range e.Watched {
+		if ln.contest != nil {
+			ln.contest.SetSubscribed(e.node.index, false)
+		}
+	}
 	if first && !be.Closed() && !e.IsUnused() {
 		be.Warn("subscription interrupted", "error", err)
 	}
@@ -73,11 +77,25 @@ func (e *events) OnBusy(conn *redis.PubSub) {
 	}
 }
 
-// Opened handles the confirmation of a subscription.
+// Opened records that the channel's events arrive from now on. Once a majority of nodes is subscribed, the first waiter
+// votes again: a holder may have released the key after the waiter's last vote, and before the subscription.
 func (e *events) Opened(channel string) error {
-	e.node.backend.Mu.LockFirst()
-	defer e.node.backend.Mu.UnlockAndRun()
-	e.node.backend.onSubscribed(e, channel)
+	be := e.node.backend
+	be.Mu.LockFirst()
+	defer be.Mu.UnlockAndRun()
+	ln := e.Watched[channel]
+	if ln == nil || be.Closed() {
+		return nil
+	}
+	c := be.contestOf(ln)
+	c.SetSubscribed(e.node.index, true)
+	switch {
+	case be.subscribedNodes(c) != be.majority || ln.first() == nil:
+	case ln.first().isVoting():
+		c.RequestRevote()
+	default:
+		be.compete(ln, time.Now())
+	}
 	return nil
 }
 
@@ -93,35 +111,6 @@ func (e *events) OnMessage(channel, event string) {
 	}
 }
 
-// onSubscribed records that the channel's events arrive from now on. Once a majority of nodes is subscribed, the first
-// waiter votes again, because it may have missed a release.
-func (be *Backend) onSubscribed(e *events, channel string) {
-	ln := e.Watched[channel]
-	if ln == nil || be.Closed() {
-		return
-	}
-	c := be.contestOf(ln)
-	c.SetSubscribed(slices.Index(be.Servers, e.node), true)
-	if be.subscribedNodes(c) != be.majority || ln.first() == nil {
-		return
-	}
-	if b := ln.first().ballot; b != nil && b.vote != nil {
-		c.RequestRevote()
-	} else {
-		be.compete(ln, time.Now())
-	}
-}
-
-// onSubscriptionLost records that a node's events no longer arrive.
-func (be *Backend) onSubscriptionLost(e *events) {
-	node := slices.Index(be.Servers, e.node)
-	for _, ln := range e.Watched {
-		if ln.contest != nil {
-			ln.contest.SetSubscribed(node, false)
-		}
-	}
-}
-
 // onKeyFreed handles an event that says that the key is free on a node. The first waiter votes only once a majority is
 // free, and after a random delay, because all other managers receive the event too.
 func (be *Backend) onKeyFreed(e *events, channel string) {
@@ -129,10 +118,9 @@ func (be *Backend) onKeyFreed(e *events, channel string) {
 	if ln == nil || be.Closed() {
 		return
 	}
-	now := time.Now()
-	c, node := be.contestOf(ln), slices.Index(be.Servers, e.node)
-	c.RecordFreed(node, now)
-	if ln.first() == nil || ln.voteAt.IsZero() || ln.voteAt.Sub(now) <= c.JitterRange(now) || c.YieldUntil.After(now) {
+	now, c := time.Now(), be.contestOf(ln)
+	c.RecordFreed(e.node.index, now)
+	if !ln.isVoteScheduled() || ln.voteAt.Sub(now) <= c.JitterRange(now) || c.YieldUntil.After(now) {
 		return // the waiter is voting, is about to vote, or yields to other managers
 	}
 	if free := c.MajorityFreeAt(be.majority); !free.IsZero() && !free.After(now) {
@@ -149,11 +137,12 @@ const voteDelayAfterKeyTaken = 20 * time.Millisecond
 // scheduled, if no majority is free any more.
 func (be *Backend) onKeyTaken(e *events, channel string) {
 	ln := e.Watched[channel]
-	if ln == nil || be.Closed() || ln.voteAtBeforeEvent.IsZero() || ln.voteAt.IsZero() || ln.first() == nil {
+	broughtForward := ln != nil && ln.isVoteScheduled() && !ln.voteAtBeforeEvent.IsZero()
+	if !broughtForward || be.Closed() {
 		return
 	}
 	now, c := time.Now(), ln.contest
-	c.RecordTaken(slices.Index(be.Servers, e.node))
+	c.RecordTaken(e.node.index)
 	if free := c.MajorityFreeAt(be.majority); free.IsZero() || free.After(now) {
 		be.compete(ln, now.Add(min(voteDelayAfterKeyTaken, ln.voteAtBeforeEvent.Sub(now))))
 	}

@@ -89,20 +89,20 @@ func (b *ballot) clearDoubts(until time.Time) {
 	}
 }
 
-// countExtension decides the vote on an extension if that can be done. A renewal that has failed still succeeds if a
-// majority confirms it later: the retries have less time, and may need new connections.
-func (be *Backend) countExtension(v *vote, now time.Time) {
-	if v.decided && !v.countsLate {
-		return
-	}
-	yes, no, undecided, remaining := 0, 0, 0, clock.MaxTTL
-	doubtful, b := 0, v.candidate.ballot
+// tallyExtension counts the answers to an extension, and returns the shortest lease among those that say yes.
+//
+// A node in doubt may have voted for a rival: some nodes lost the lock's key, the rival won those and this node, and
+// only after the rival's release did the lock's delayed vote arrive. So a doubtful yes counts only once all nodes have
+// answered and none has lost the key (G1; TestQuorumIgnoresNodesThatVotedForAnotherLockMeanwhile).
+func (v *vote) tallyExtension() (yes, doubtful, no, undecided int, remaining time.Duration) {
+	b := v.candidate.ballot
+	remaining = clock.MaxTTL
 	for i, a := range v.Answers {
 		switch a.Verdict {
 		case protocol.Yes:
 			if b.nodes[i].doubtSince.IsZero() {
 				yes++
-			} else {
+			} else if !b.keyMissing {
 				doubtful++
 			}
 			remaining = min(remaining, a.Remaining)
@@ -112,27 +112,35 @@ func (be *Backend) countExtension(v *vote, now time.Time) {
 			undecided++
 		}
 	}
-	need := be.majority
-	if undecided == 0 && !b.keyMissing { // nobody else can have had the lock
-		yes += doubtful
+	if undecided == 0 {
+		yes, doubtful = yes+doubtful, 0
+	}
+	return yes, doubtful, no, undecided, remaining
+}
+
+// countExtension decides the vote on an extension if that can be done. A renewal that has failed still succeeds if a
+// majority confirms it later: the retries have less time, and may need new connections.
+func (be *Backend) countExtension(v *vote, now time.Time) {
+	if v.decided && !v.countsLate {
+		return
+	}
+	cand, need := v.candidate, be.majority
+	yes, doubtful, no, undecided, remaining := v.tallyExtension()
+	if yes >= need && !v.countsLate {
+		cand.ballot.clearDoubts(v.Began)
 	}
 	switch {
 	case v.extension.isCheck:
-		if v.decided = yes >= need || undecided == 0; yes >= need {
-			b.clearDoubts(v.Began)
-		}
+		v.decided = yes >= need || undecided == 0
 	case yes >= need:
-		if !v.countsLate {
-			b.clearDoubts(v.Began)
-		}
 		v.decided, v.countsLate = true, false
-		v.candidate.LoseIfExpired(now) // a late extension never revives an expired lease
-		v.candidate.ExtensionEnded(v.extension.Extension, v.Began, remaining.Milliseconds(), nil, now)
-	case v.countsLate:
+		cand.LoseIfExpired(now) // a late extension never revives an expired lease
+		cand.ExtensionEnded(v.extension.Extension, v.Began, remaining.Milliseconds(), nil, now)
+	case v.countsLate: // the failure has been reported
 	case no >= need:
 		v.decided = true
-		v.candidate.ExtensionEnded(v.extension.Extension, v.Began, -1, nil, now)
-	case yes+undecided < need && no+undecided < need && (b.keyMissing || undecided == 0 || yes+doubtful+undecided < need):
+		cand.ExtensionEnded(v.extension.Extension, v.Began, -1, nil, now)
+	case yes+doubtful+undecided < need && no+undecided < need: // neither side can get a majority any more
 		v.decided, v.countsLate = true, v.IsRenewal
 		be.retryOrFailExtension(v, now)
 	}
@@ -146,8 +154,8 @@ func (be *Backend) retryOrFailExtension(v *vote, now time.Time) {
 	// As on one server, nodes that answer but are not ready are asked for as long as the caller waits.
 	refused := slices.ContainsFunc(v.Answers, func(a quorum.Answer) bool { return protocol.Classify(a.Err).Refused() })
 	mayRetry := ext.attempts < server.MaxAttempts || (refused && ext.IsWanted())
-	held := cand.State() == lock.Held && now.Before(cand.ValidUntil)
-	if ext.IsRenewal || !mayRetry || be.Closed() || !held {
+	tooLate := be.Closed() || !cand.isValid(now)
+	if ext.IsRenewal || !mayRetry || tooLate {
 		cand.ExtensionEnded(ext.Extension, v.Began, 0, v.noMajorityError(), now)
 		return
 	}

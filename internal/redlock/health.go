@@ -36,15 +36,16 @@ func (n *node) recordVote(o *op, err error, now time.Time) {
 	lasting := o.Failure == protocol.Final || o.Failure == protocol.Replica || now.Sub(h.failingSince) >= logFailureAfter
 	if be := n.backend; lasting && !be.Closed() && !n.HasEnded() {
 		h.logged = true
-		be.AlertLater(slog.LevelWarn, strconv.Itoa(n.number), "a node does not vote: the quorum can lose one node fewer",
-			"node", n.number, "error", err)
+		number := n.index + 1
+		be.AlertLater(slog.LevelWarn, strconv.Itoa(number), "a node does not vote: the quorum can lose one node fewer",
+			"node", number, "error", err)
 	}
 }
 
 // recordExtension records the outcome of an extension at the node. A missing key also marks the node healthy,
 // because the vote that restores the lock will test the node again.
 func (n *node) recordExtension(verdict protocol.Verdict) {
-	if verdict == protocol.No || verdict == protocol.Yes && !n.health.refusesNewKeys {
+	if verdict == protocol.No || (verdict == protocol.Yes && !n.health.refusesNewKeys) {
 		n.health = health{}
 	}
 }
@@ -58,5 +59,5 @@ func (n *node) isUnhealthy(now time.Time) bool {
 // must have arrived through another node's address.
 func (n *node) warnOfDuplicateServer() {
 	n.backend.AlertLater(slog.LevelError, "", "two nodes of the quorum are the same server: its failure can stop locking, "+
-		"and its restart can give a lock to two holders", "node", n.number)
+		"and its restart can give a lock to two holders", "node", n.index+1)
 }

@@ -13,7 +13,7 @@ func (be *Backend) checkInvariants() {
 		return
 	}
 	for _, n := range be.Servers {
-		base.Assert(len(n.restore.locks) == 0 || n.restore.timer != nil, "a timer is set while a node has locks to restore")
+		base.Assert(len(n.restore.locks) == 0 || n.restore.timer.Armed(), "a timer is set while a node has locks to restore")
 		for cand := range n.restore.locks {
 			base.Assert(cand.State() == lock.Held, "only held locks are restored")
 		}

@@ -43,9 +43,13 @@ func (be *Backend) lineOf(key string) *line {
 // first returns the first waiter, or nil.
 func (ln *line) first() *candidate { return candidateOf(ln.First) }
 
-// recordMajorityAnswer records that a majority has answered a vote for the key.
-func (ln *line) recordMajorityAnswer() {
-	if ln.Last != nil {
+// isVoteScheduled reports whether the first waiter is waiting for its time to vote.
+func (ln *line) isVoteScheduled() bool { return ln.First != nil && !ln.voteAt.IsZero() }
+
+// recordMajorityAnswer records that a majority has answered the candidate's vote, which also speaks for its line.
+func (cand *candidate) recordMajorityAnswer() {
+	cand.ballot.failed, cand.ballot.majorityAnswered = streak{}, true
+	if ln := cand.line; ln.Last != nil {
 		ln.lastAnsweredSeq = ln.Last.Seq
 	}
 }
@@ -81,7 +85,8 @@ func (be *Backend) onLineTimer(ln *line) {
 
 // dropIfIdle drops a line without waiters, tries or a holder, unless its key was recently found taken.
 func (be *Backend) dropIfIdle(ln *line, now time.Time) {
-	if ln.Length > 0 || ln.activeTries > 0 || ln.Holder != nil || be.lines[ln.Key] != ln {
+	inUse := ln.Length > 0 || ln.activeTries > 0 || ln.Holder != nil
+	if inUse || be.lines[ln.Key] != ln {
 		return
 	}
 	if until := ln.Contended.Add(lock.ContentionMemory); until.After(now) && !be.Closed() {

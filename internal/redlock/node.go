@@ -22,7 +22,7 @@ import (
 type node struct {
 	server.Server[*op]
 	backend *Backend
-	number  int // starts at 1; used in logs and errors
+	index   int // in Backend.Servers; logs and errors count from 1
 	calls   *calls.Sender
 	events  events
 	health  health
@@ -32,8 +32,9 @@ type node struct {
 }
 
 func (be *Backend) addNode(client redis.UniversalClient) *node {
-	n := &node{backend: be, number: len(be.Servers) + 1, calls: calls.NewSender(&be.Base, client, nil)}
+	n := &node{backend: be, index: len(be.Servers), calls: calls.NewSender(&be.Base, client, nil)}
 	n.Init(&be.Base, &be.Sending, n, client, client)
+	n.restore.timer.Init(&be.Mu, func() { be.restoreOn(n.index) })
 	n.events.node = n
 	n.events.Init(be.keyspace, pubsub.Options{RTT: n.RTT(), Client: client, PrimaryPrefix: protocol.GrantChannel}, &n.events)
 	be.AddServer(n)
@@ -50,7 +51,7 @@ func (be *Backend) submit(o *op) {
 // isUnresponsive reports whether the node's last batch has failed, or the node has owed a reply and sent none for longer
 // than timeout. An old batch alone proves nothing: its connection may be dead, or still being made.
 func (n *node) isUnresponsive(now time.Time, timeout time.Duration) bool {
-	return n.IsFailing() || n.IsHanging(now, timeout) && now.Sub(n.lastReply) > timeout
+	return n.IsFailing() || (n.IsHanging(now, timeout) && now.Sub(n.lastReply) > timeout)
 }
 
 // Unsubscribe closes the node's subscription.
@@ -77,7 +78,7 @@ func (n *node) Pack(b *pipeline.Batch[*op]) {
 	args := make([]any, 0, maxArgs*len(b.Requests))
 	for _, o := range b.Requests {
 		o.MarkSent(b.Began)
-		args = o.kind.command(o, args[len(args):], n.backend.idArg, &n.Loaded)
+		args = o.kind.command(o, args[len(args):], &n.Loaded)
 		o.Cmd = pipeline.NewCommand(slices.Clip(args)...)
 		b.Cmds = append(b.Cmds, o.Cmd)
 	}

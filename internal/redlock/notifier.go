@@ -19,19 +19,16 @@ func (be *Backend) OnWanted(w protocol.Wanted) {
 	}
 }
 
-// holderAttrs returns log attributes that describe the key's holder, as far as it is known here.
-func (ln *line) holderAttrs(now time.Time) (args []any) {
-	if c := ln.contest; ln.Holder != nil {
-		args = []any{"holder", ownvalue.ID(ln.Holder.Value)}
-	} else if c != nil && c.Holder != "" {
-		args = []any{"holder", ownvalue.ID(c.Holder), "held for at least", now.Sub(c.HolderSince).Round(time.Millisecond)}
-	}
-	return args
-}
-
 // DescribeHolder describes the key's holder from local state, without asking the nodes.
 func (be *Backend) DescribeHolder(l *lock.Lease, now time.Time, tell func(args []any)) {
-	tell(candidateOf(l).line.holderAttrs(now))
+	switch ln := candidateOf(l).line; {
+	case ln.Holder != nil:
+		tell([]any{"holder", ownvalue.ID(ln.Holder.Value)})
+	case ln.contest != nil && ln.contest.Holder != "":
+		tell([]any{"holder", ownvalue.ID(ln.contest.Holder), "held for at least", now.Sub(ln.contest.HolderSince).Round(time.Millisecond)})
+	default:
+		tell(nil)
+	}
 }
 
 // QueryWaiters checks only the local line. Redis has no line in a quorum: other managers announce their waiters

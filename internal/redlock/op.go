@@ -17,7 +17,7 @@ import (
 // A kind is the type of a request: vote, confirmation, extension or release.
 type kind interface {
 	// command appends the command that carries out the request.
-	command(o *op, args []any, manager any, have *protocol.Loaded) []any
+	command(o *op, args []any, have *protocol.Loaded) []any
 
 	// tryAgain reports whether an open manager resends the request after an inconclusive attempt.
 	tryAgain(be *Backend, o *op, err error, now time.Time) bool
@@ -68,37 +68,37 @@ type (
 	followUps      struct{ nodeReleases }
 )
 
-func (*votes) command(o *op, args []any, manager any, have *protocol.Loaded) []any {
+func (*votes) command(o *op, args []any, have *protocol.Loaded) []any {
 	cand, ln, waits, polls := o.candidate, o.candidate.line, any(""), false
 	if !cand.Try {
 		// The manager omits its id while it holds the key. The id would hide the other managers that want the key, as a
 		// node remembers only the last manager that it refused.
 		if ln.Holder == nil {
-			waits = manager
+			waits = ln.backend.idArg
 		}
-		polls = cand.line.backend.mustPoll(ln, time.Now())
+		polls = ln.backend.mustPoll(ln, time.Now())
 	}
 	ttl := o.vote.ttlArg
 	if remaining := cand.ValidUntil.Sub(o.Sent); cand.State() == lock.Held { // expire together with the other nodes
-		ttl = max(remaining+cand.line.backend.Drift(max(remaining, cand.TTL)), 0).Milliseconds() + 1
+		ttl = max(remaining+ln.backend.Drift(max(remaining, cand.TTL)), 0).Milliseconds() + 1
 	}
 	var now time.Time
-	if cand.line.backend.Opts.Poll > 0 {
+	if ln.backend.Opts.Poll > 0 {
 		now = o.Sent
 	}
 	return protocol.Vote{
 		Now:  now,
 		Lock: cand.Key, Key: ln.lockArg, Value: o.value, Fence: ln.backend.fence, TTL: ttl, Token: o.vote.Token,
-		MinUptime: cand.line.backend.minUptime, Waits: waits, Polls: polls, Foreign: cand.HasChosenValue() && !o.Uncertain,
+		MinUptime: ln.backend.minUptime, Waits: waits, Polls: polls, Foreign: cand.HasChosenValue() && !o.Uncertain,
 	}.Append(args, have)
 }
 
-func (*confirmations) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
+func (*confirmations) command(o *op, args []any, have *protocol.Loaded) []any {
 	ln := o.candidate.line
 	return protocol.Confirm{Key: ln.lockArg, Fence: ln.backend.fence, Value: o.value, Token: o.vote.Token}.Append(args, have)
 }
 
-func (*nodeExtensions) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
+func (*nodeExtensions) command(o *op, args []any, have *protocol.Loaded) []any {
 	cand, ext := o.candidate, o.vote.extension
 	ttl := cand.ExtensionTTL(ext.Extension, o.Sent)
 	if ext.isCheck {
@@ -107,7 +107,7 @@ func (*nodeExtensions) command(o *op, args []any, _ any, have *protocol.Loaded) 
 	return protocol.Extend{Key: cand.line.lockArg, Value: cand.valueArg, TTL: ttl}.Append(args, have)
 }
 
-func (*nodeReleases) command(o *op, args []any, _ any, have *protocol.Loaded) []any {
+func (*nodeReleases) command(o *op, args []any, have *protocol.Loaded) []any {
 	cand := o.candidate
 	return protocol.Retract{
 		Key: cand.line.lockArg, Value: o.value, Foreign: cand.HasChosenValue() && cand.IsReleaseObsolete(o.Since, o.Sent),
@@ -120,8 +120,8 @@ func (*nodeReleases) command(o *op, args []any, _ any, have *protocol.Loaded) []
 // connection, and then the node could not vote for that value for a minute: see ballot.excludes.
 
 func (*votes) tryAgain(_ *Backend, o *op, err error, _ time.Time) bool {
-	closed := o.Failure == protocol.Unanswered && !protocol.IsTimeout(err)
-	return closed && o.candidate.HasChosenValue() && !o.vote.decided && o.Attempts < server.MaxAttempts
+	isException := o.candidate.HasChosenValue() && o.Failure == protocol.Unanswered && !protocol.IsTimeout(err)
+	return isException && !o.vote.decided && o.Attempts < server.MaxAttempts
 }
 
 func (*confirmations) tryAgain(*Backend, *op, error, time.Time) bool { return false }
@@ -132,7 +132,7 @@ func (*followUps) tryAgain(*Backend, *op, error, time.Time) bool   { return fals
 func (*followUps) complete(*Backend, *op, *node, error, time.Time) {}
 
 func (*nodeExtensions) tryAgain(_ *Backend, o *op, _ error, now time.Time) bool {
-	return o.candidate.State() == lock.Held && now.Before(o.candidate.ValidUntil) && o.Attempts < server.MaxAttempts && o.ShouldRetry()
+	return o.candidate.isValid(now) && o.Attempts < server.MaxAttempts && o.ShouldRetry()
 }
 
 func (*nodeReleases) tryAgain(be *Backend, o *op, err error, now time.Time) bool {

@@ -31,7 +31,8 @@ func (be *Backend) admitUniqueValue(l *lock.Lease, secret ownvalue.Secret) error
 // value is still being released, and nil otherwise.
 func (be *Backend) registerValue(l *lock.Lease) (b *ballot, err error) {
 	if other := be.byValue.Duplicate(l); other != nil {
-		if b = be.reuseValue(candidateOf(other)); b == nil {
+		b = be.reuseValue(candidateOf(other))
+		if b == nil {
 			return nil, l.RefuseDuplicateValue()
 		}
 	}

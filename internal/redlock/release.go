@@ -2,7 +2,7 @@ package redlock
 
 import (
 	"errors"
-	"slices"
+	"fmt"
 	"time"
 
 	"github.com/redislock/redislock/internal/errs"
@@ -14,6 +14,41 @@ import (
 )
 
 // This file removes a lock from the nodes, and counts their answers.
+
+// releaseState is the outcome of a release on one node.
+type releaseState uint8
+
+const (
+	releasePending releaseState = iota // not answered yet
+	releaseDone                        // the node deleted the key, or a lost attempt may have
+	valueMissing                       // the key did not hold the value
+	releaseSkipped                     // not sent, because the node is known not to have the value
+	releaseFailed                      // the node could not be reached in many attempts
+)
+
+func (s releaseState) String() string {
+	return [...]string{"pending", "done", "value missing", "skipped", "failed"}[s]
+}
+
+// releases returns on how many nodes the release is in the given state.
+func (b *ballot) releases(state releaseState) int {
+	return b.count(func(i int) bool { return b.nodes[i].release == state })
+}
+
+// isGone reports whether a majority is known to be without the lock's value, whether or not the release removed it.
+func (b *ballot) isGone(majority int) bool {
+	return b.releases(releaseDone)+b.releases(releaseSkipped)+b.releases(valueMissing) >= majority
+}
+
+func (b *ballot) releaseError() error {
+	reasons := []error{errors.New("no majority of nodes confirmed the release")}
+	for i, st := range b.nodes {
+		if st.release == releaseFailed && st.releaseErr != nil {
+			reasons = append(reasons, fmt.Errorf("node %d of %d: %w", i+1, len(b.nodes), st.releaseErr))
+		}
+	}
+	return errs.Causes(reasons...)
+}
 
 // releaseAll releases the lock on every node that may have it, including those that have not answered.
 func (be *Backend) releaseAll(cand *candidate) {
@@ -85,7 +120,7 @@ func (be *Backend) onReleaseReply(o *op, err error) {
 func (cand *candidate) OnUnlockWaiting() {
 	be := cand.line.backend
 	be.countReleases(cand)
-	if cand.IsUnlockWaiting() && slices.ContainsFunc(cand.ballot.nodes, func(st nodeState) bool { return st.release == releaseSkipped }) {
+	if cand.IsUnlockWaiting() && cand.ballot.releases(releaseSkipped) > 0 {
 		be.Mu.After(quorum.Timeout(cand.TTL)+time.Millisecond, func() { be.countReleases(cand) })
 	}
 }
@@ -107,32 +142,37 @@ func (be *Backend) countReleases(cand *candidate) {
 	if cand.State() != lock.Leaving {
 		return
 	}
-	var count [releaseFailed + 1]int
-	idle := true
-	for i := range cand.ballot.nodes {
-		st := &cand.ballot.nodes[i]
-		count[st.release]++
-		idle = idle && st.op == nil
+	b := cand.ballot
+	idle := b.count(func(i int) bool { return b.nodes[i].op != nil }) == 0
+	if cand.IsUnlockWaiting() {
+		be.decideUnlock(cand)
 	}
-	need := be.majority
+	if !idle {
+		return
+	}
+	if be.Closed() && be.ClientErr == nil && !b.isGone(be.majority) {
+		be.SetCloseErr(b.releaseError())
+	}
+	be.forget(cand)
+}
+
+// decideUnlock answers a waiting Unlock if the releases so far determine its outcome.
+func (be *Backend) decideUnlock(cand *candidate) {
+	b, need := cand.ballot, be.majority
+	done, skipped, pending := b.releases(releaseDone), b.releases(releaseSkipped), b.releases(releasePending)
+	free, lacking := done+skipped, b.releases(valueMissing)+skipped
 	wasHeld := cand.Token != 0 && errors.Is(cand.Reason(), errs.ErrReleased)
-	free, lacking := count[releaseDone]+count[releaseSkipped], count[valueMissing]+count[releaseSkipped]
 	switch {
-	case !cand.IsUnlockWaiting():
-	case count[releaseDone] >= need || !wasHeld && free+count[valueMissing] >= need:
+	case done >= need, !wasHeld && b.isGone(need):
 		cand.AnswerUnlock(nil)
-	case free >= need && count[releaseDone] > 0 && !be.expectsAnswer(cand):
+	case free >= need && done > 0 && !be.expectsAnswer(cand):
+		// The lock had a bare majority, and one of its nodes hangs. The others have released it, and with the nodes that
+		// never had it they are a free majority (G13; TestQuorumUnlockCountsNodesThatNeverHadTheLock).
 		cand.AnswerUnlock(nil)
 	case lacking >= need:
 		cand.AnswerUnlock(errs.Causes(errs.ErrNotHeld, errs.ErrLost, errs.ErrTakenAway))
 		cand.ReportFoundLost()
-	case free+count[releasePending] < need && lacking+count[releasePending] < need:
-		cand.AnswerUnlock(cand.ballot.releaseError())
-	}
-	if idle {
-		if be.Closed() && be.ClientErr == nil && free+count[valueMissing] < need {
-			be.SetCloseErr(cand.ballot.releaseError())
-		}
-		be.forget(cand)
+	case max(free, lacking)+pending < need: // the pending answers cannot decide it either way
+		cand.AnswerUnlock(b.releaseError())
 	}
 }

@@ -1,8 +1,10 @@
 package redlock
 
 import (
+	"slices"
 	"time"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/notify"
 	"github.com/redislock/redislock/internal/pipeline"
@@ -24,7 +26,7 @@ import (
 type restore struct {
 	locks       map[*candidate]struct{}
 	suspectedAt time.Time     // when the node may last have lost its keys
-	timer       *time.Timer   // runs restoreOn; nil if not scheduled
+	timer       base.Timer    // runs restoreOn
 	pause       time.Duration // the delay before the last round; grows until a lock is restored
 }
 
@@ -43,8 +45,11 @@ const (
 // a request of the lock is in flight to the node.
 func (be *Backend) needsRestoring(cand *candidate, node int) bool {
 	st := &cand.ballot.nodes[node]
-	return st.op == nil && (!st.mayHold || !st.doubtSince.IsZero() || st.confirmedAt.IsZero() ||
-		st.confirmedAt.Before(be.Servers[node].restore.suspectedAt))
+	if st.op != nil {
+		return false
+	}
+	mayHaveLost := st.confirmedAt.IsZero() || st.confirmedAt.Before(be.Servers[node].restore.suspectedAt)
+	return !st.mayHold || !st.doubtSince.IsZero() || mayHaveLost
 }
 
 // trackRestore schedules a lock, if it is held, to be restored on the nodes that need it.
@@ -77,14 +82,14 @@ func (be *Backend) MayHaveRestarted(node int) {
 
 // scheduleRestore adds a lock to the node's next round.
 func (n *node) scheduleRestore(cand *candidate) {
-	be, r := n.backend, &n.restore
+	r := &n.restore
 	if r.locks == nil {
 		r.locks = make(map[*candidate]struct{})
 	}
 	r.locks[cand] = struct{}{}
-	if r.timer == nil && !be.Closed() {
+	if !r.timer.Armed() && !n.backend.Closed() {
 		r.pause = min(max(2*r.pause, minRestorePause), pipeline.MaxBackoff)
-		r.timer = be.Mu.After(r.pause, func() { be.restoreOn(n.number - 1) })
+		r.timer.Arm(r.pause)
 	}
 }
 
@@ -93,21 +98,22 @@ func (n *node) scheduleRestore(cand *candidate) {
 func (be *Backend) restoreOn(node int) {
 	n := be.Servers[node]
 	r, most := &n.restore, maxRestoresPerRound
-	r.timer = nil
 	if n.isUnhealthy(time.Now()) {
 		most = max(0, 1-n.Backlog())
 	}
 	for cand := range r.locks {
 		b, st := cand.ballot, &cand.ballot.nodes[node]
-		if st.op == nil && !be.needsRestoring(cand, node) || be.Closed() || n.HasEnded() {
+		restored := st.op == nil && !be.needsRestoring(cand, node)
+		if restored || be.Closed() || n.HasEnded() {
 			delete(r.locks, cand)
 			r.pause = 0
 			continue
 		}
 		n.scheduleRestore(cand)
-		if most--; most < 0 {
+		if most == 0 {
 			return
 		}
+		most--
 		switch {
 		case st.op != nil || b.excludes(node):
 		case !st.mayHold && !b.keyMissing:
@@ -124,8 +130,9 @@ func (be *Backend) restoreOn(node int) {
 
 // startCheck asks the nodes whether they have a lock, unless a check is in flight.
 func (be *Backend) startCheck(cand *candidate) {
-	if b := cand.ballot; (b.lastCheck == nil || b.lastCheck.decided) && cand.State() == lock.Held && !be.Closed() {
-		b.lastCheck = be.voteOnExtension(&extension{candidate: cand, isCheck: true})
+	inFlight := cand.ballot.lastCheck != nil && !cand.ballot.lastCheck.decided
+	if !inFlight && cand.State() == lock.Held && !be.Closed() {
+		cand.ballot.lastCheck = be.voteOnExtension(&extension{candidate: cand, isCheck: true})
 	}
 }
 
@@ -133,11 +140,12 @@ func (be *Backend) startCheck(cand *candidate) {
 func (be *Backend) updateRestore(o *op, verdict protocol.Verdict) {
 	cand, r := o.candidate, &be.Servers[o.node].restore
 	_, expected := r.locks[cand]
+	surprisingLoss := verdict == protocol.No && !expected && cand.State() == lock.Held
 	switch st := &cand.ballot.nodes[o.node]; {
 	case verdict == protocol.Yes && o.Sent.After(st.confirmedAt):
 		st.confirmedAt = o.Sent
-	case verdict == protocol.No && !expected && cand.State() == lock.Held &&
-		o.Sent.Sub(r.suspectedAt) > sampleInterval && !be.notifier.IsSubscribed(o.node):
+	case surprisingLoss && o.Sent.Sub(r.suspectedAt) > sampleInterval && !be.notifier.IsSubscribed(o.node):
+		// Without a subscription, a missing key is the only sign that the node has restarted and lost the others too.
 		be.MayHaveRestarted(o.node)
 	}
 	if verdict == protocol.No && !cand.ballot.nodes[o.node].mayHold {
@@ -156,25 +164,13 @@ func (be *Backend) loseAfterCheck(cand *candidate) {
 	}
 }
 
-// scheduleSample schedules sampleOldestLock, unless it is scheduled already.
-func (be *Backend) scheduleSample() {
-	if be.sampleTimer == nil && !be.Closed() {
-		be.sampleTimer = be.Mu.After(sampleInterval, be.sampleOldestLock)
-	}
-}
-
 // sampleOldestLock checks the oldest held lock if some node has no subscription that would reveal its restart.
 func (be *Backend) sampleOldestLock() {
-	be.sampleTimer = nil
 	if be.HeldCount() == 0 || be.Closed() {
 		return
 	}
-	be.scheduleSample()
-	unsubscribed := false
-	for i := range be.Servers {
-		unsubscribed = unsubscribed || !be.notifier.IsSubscribed(i)
-	}
-	if !unsubscribed {
+	be.sampleTimer.Arm(sampleInterval)
+	if !slices.ContainsFunc(be.Servers, func(n *node) bool { return !be.notifier.IsSubscribed(n.index) }) {
 		return
 	}
 	var oldest *candidate
@@ -185,17 +181,5 @@ func (be *Backend) sampleOldestLock() {
 	}
 	if oldest != nil && time.Since(oldest.HeldSince()) > sampleInterval/2 {
 		be.startCheck(oldest)
-	}
-}
-
-// stopRestoring stops the restore and sample timers.
-func (be *Backend) stopRestoring() {
-	for _, n := range be.Servers {
-		if n.restore.timer != nil {
-			n.restore.timer.Stop()
-		}
-	}
-	if be.sampleTimer != nil {
-		be.sampleTimer.Stop()
 	}
 }

@@ -88,61 +88,71 @@ func (be *Backend) startVote(cand *candidate) {
 // onVoteReply handles the answer of vote.lua.
 func (be *Backend) onVoteReply(o *op, n *node, err error, now time.Time) {
 	cand, v, st := o.candidate, o.vote, &o.candidate.ballot.nodes[o.node]
-	var r protocol.VoteReply
-	if err == nil {
-		r, err = protocol.DecodeVote(o.Cmd.Val())
-		o.Uncertain = o.Uncertain || err != nil
-	} else if o.Failure != protocol.Unanswered && o.MayHaveSet(cand.HasChosenValue()) { // for Unanswered, see AttemptFailed
-		o.Uncertain = true
-	}
-	if err == nil {
+	r, err := o.decodeVote(err)
+	st.recordVote(o, r, err, now)
+	a := &v.Answers[o.node]
+	*a = quorum.Answer{Verdict: r.Verdict, Token: r.Token, Remaining: r.Remaining, Holder: r.Holder, Rival: r.Rival, Polled: r.Polled}
+	if err != nil {
+		a.Verdict, a.Err = protocol.None, err
+	} else {
 		n.ReadClock(o.Sent, now, r.Server)
 		be.highestToken = max(be.highestToken, r.Token)
 		if r.Verdict == protocol.None {
-			err = errs.Paused(fmt.Sprintf("started %v ago: no vote before %v", r.Uptime, be.Opts.Guard), time.Duration(be.minUptime)*time.Second-r.Uptime)
-		}
-		st.mayHold = r.Verdict == protocol.Yes || r.Verdict == protocol.None && o.Uncertain
-		if r.Verdict == protocol.Yes {
-			st.votedAt, st.confirmedAt, st.doubtSince = o.Sent, o.Sent, time.Time{}
-			if o.restores || v.Agreed && r.HasVoted(v.Token) {
-				st.doubtSince = now
-			}
-		}
-	} else {
-		st.mayHold = o.Uncertain
-		if v.Agreed && st.mayHold { // without the reply, a vote for another lock in between cannot be ruled out
-			st.doubtSince = now
+			a.Err = errs.Paused(fmt.Sprintf("started %v ago: no vote before %v", r.Uptime, be.Opts.Guard), time.Duration(be.minUptime)*time.Second-r.Uptime)
 		}
 	}
-	n.recordVote(o, err, now)
+	n.recordVote(o, a.Err, now)
 	if r.Repeated && !st.voteCompleted && !o.Uncertain {
 		n.warnOfDuplicateServer()
 	}
 	st.voteCompleted = true
-	v.Answers[o.node] = quorum.Answer{
-		Verdict: r.Verdict, Token: r.Token, Remaining: r.Remaining, Holder: r.Holder, Rival: r.Rival, Polled: r.Polled, Err: err,
-	}
-	if err != nil {
-		v.Answers[o.node].Verdict = protocol.None
-	}
-	st.dialErr = nil
-	if o.Failure == protocol.Unsent {
-		st.dialErr = err
-	}
 	cand.RecordDialResult(be.majorityHasEverAnswered(), cand.ballot.lacksReachableMajority(be.majority), now, giveUpUnreachable)
 	if cand.State() == lock.Lost || v.Lost {
 		st.needsRelease = true // the answer came after the lock or the vote was lost
 	}
-	switch a := &v.Answers[o.node]; {
+	switch {
 	case !v.Agreed || v.decided:
 	case a.Verdict == protocol.Yes && a.Token > v.Token:
-		// If a key was lost since the majority agreed, another caller may have held the lock with a token between
-		// v.Token and a.Token.
+		// A majority agreed on v.Token, one of its nodes lost the key, and a rival held the lock with a higher token. Then
+		// this vote reached its node. If it counted, the lock would follow the rival with a lower token (G10).
 		a.Verdict, a.Err = protocol.None, errLateVote
 	default:
 		be.confirmToken(v, o.node)
 	}
 	be.countVote(v, now)
+}
+
+// decodeVote returns the reply to a vote, and marks the request as uncertain if it failed but may have set the key.
+func (o *op) decodeVote(err error) (r protocol.VoteReply, _ error) {
+	if err == nil {
+		r, err = protocol.DecodeVote(o.Cmd.Val())
+		o.Uncertain = o.Uncertain || err != nil
+	} else if o.Failure != protocol.Unanswered && o.MayHaveSet(o.candidate.HasChosenValue()) { // for Unanswered, see AttemptFailed
+		o.Uncertain = true
+	}
+	return r, err
+}
+
+// recordVote records what the outcome of a vote shows about the node and its key. For doubts, see tallyExtension.
+func (st *nodeState) recordVote(o *op, r protocol.VoteReply, err error, now time.Time) {
+	switch v := o.vote; {
+	case err != nil:
+		st.mayHold = o.Uncertain
+		if v.Agreed && st.mayHold { // without the reply, a vote for another lock in between cannot be ruled out
+			st.doubtSince = now
+		}
+	case r.Verdict == protocol.Yes:
+		st.mayHold, st.votedAt, st.confirmedAt, st.doubtSince = true, o.Sent, o.Sent, time.Time{}
+		if o.restores || (v.Agreed && r.HasVoted(v.Token)) {
+			st.doubtSince = now
+		}
+	default: // a node in its restart guard may still have the value from an earlier vote
+		st.mayHold = r.Verdict == protocol.None && o.Uncertain
+	}
+	st.dialErr = nil
+	if o.Failure == protocol.Unsent {
+		st.dialErr = err
+	}
 }
 
 // countVote decides the vote for a lock if the answers so far allow it.
@@ -174,7 +184,12 @@ func (be *Backend) countVote(v *vote, now time.Time) {
 	if _, taken := v.Winner(); v.Lost && (undecided == 0 || taken) {
 		v.decide()
 		v.timer.Stop()
-		be.onVoteLost(v, now)
+		be.releaseAll(v.candidate)
+		if v.Answered() < be.majority {
+			be.onVoteUnanswered(v, now)
+		} else {
+			be.onVoteRefused(v, now)
+		}
 	}
 }
 
@@ -238,24 +253,10 @@ func (be *Backend) onVoteTimeout(v *vote) {
 	v.updateLeaseLeft()
 	keepWaiting := !v.decided && v.KeepsWaiting(now)
 	for i := range be.Servers {
-		o := v.outstanding(i)
-		if o != nil && (keepWaiting || be.wasDelayedLocally(o, now) && now.Sub(v.Began) < v.candidate.TTL/2) {
+		if o := v.outstanding(i); o != nil && (keepWaiting || be.getsMoreTime(o, now)) {
 			again = true
-			continue
-		}
-		if v.extension != nil {
-			if o := v.ops[i]; !o.Hedge.Answered && be.Servers[i].Withdraw(o) {
-				o.Hedge.Answered = true
-			}
-		} else if v.outstanding(i) != nil {
-			be.withdraw(v.candidate, i)
-			be.sendNext(v.candidate, i)
-		}
-		if v.IsPending(i) {
-			v.Answers[i].Verdict, v.Answers[i].Err = protocol.None, errs.ErrNoAnswer
-		}
-		if v.extension != nil && !v.extension.isCheck && v.Answers[i].Verdict != protocol.Yes {
-			v.candidate.ballot.nodes[i].confirmedAt = time.Time{}
+		} else {
+			be.stopWaitingFor(v, i)
 		}
 	}
 	if again {
@@ -268,6 +269,25 @@ func (be *Backend) onVoteTimeout(v *vote) {
 	}
 	be.countVote(v, now)
 	be.countReleases(v.candidate)
+}
+
+// stopWaitingFor counts a node as not having answered, unless it has, and drops the vote's request if that is unsent.
+func (be *Backend) stopWaitingFor(v *vote, node int) {
+	switch o := v.outstanding(node); {
+	case o == nil:
+	case v.extension != nil:
+		o.Hedge.Answered = be.Servers[node].Withdraw(o)
+	default:
+		be.withdraw(v.candidate, node)
+		be.sendNext(v.candidate, node)
+	}
+	a := &v.Answers[node]
+	if v.IsPending(node) {
+		a.Verdict, a.Err = protocol.None, errs.ErrNoAnswer
+	}
+	if v.extension != nil && !v.extension.isCheck && a.Verdict != protocol.Yes {
+		v.candidate.ballot.nodes[node].confirmedAt = time.Time{} // the node's key may expire before the lease: see needsRestoring
+	}
 }
 
 // outstanding returns the vote's unanswered request to a node, or nil.
@@ -287,11 +307,12 @@ func (v *vote) outstanding(node int) *op {
 	return nil
 }
 
-// wasDelayedLocally reports whether a request to a responsive node is unsent or was sent only recently, because it
-// waited behind many other requests.
-func (be *Backend) wasDelayedLocally(o *op, now time.Time) bool {
+// getsMoreTime reports whether a request to a responsive node is unsent or was sent only recently, because it waited
+// behind many other requests. Its vote waits for it for up to half the TTL.
+func (be *Backend) getsMoreTime(o *op, now time.Time) bool {
 	timeout := quorum.Timeout(o.candidate.TTL)
-	return !be.Servers[o.node].IsUnavailable(now, timeout) && (o.Sent.IsZero() || now.Sub(o.Sent) < timeout)
+	delayed := o.Sent.IsZero() || now.Sub(o.Sent) < timeout
+	return delayed && !be.Servers[o.node].IsUnavailable(now, timeout) && now.Sub(o.vote.Began) < o.candidate.TTL/2
 }
 
 // noMajorityError explains why too few nodes have answered.
