@@ -46,9 +46,6 @@ var floors = []struct {
 	{"redlock", []string{"base", "calls", "clock", "errs", "keyspace", "lock", "notify", "ownvalue", "pipeline", "protocol", "pubsub", "quorum", "server"}},
 	{"manager", []string{"calls", "errs", "inspect", "leader", "lock", "notify", "ownvalue", "pipeline", "protocol", "queue", "redlock", "server"}},
 
-	// For the command and the adapters.
-	{"scheduled", []string{""}},
-
 	// For tests.
 	{"redisserver", nil},
 	{"redistest", []string{"redisserver"}},

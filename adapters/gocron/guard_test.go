@@ -63,3 +63,20 @@ func TestSchedulerShutsDownDuringTheGuardsPause(t *testing.T) {
 		require.NoError(t, scheduler.Shutdown())
 	})
 }
+
+func TestElectorKeepsARunThroughAPauseThatGrows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		another, failOver := adaptertest.Guarded(t, guard)
+		elector, err := gocronlock.NewElector(another(), "leader")
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = elector.Close() })
+		ran := new(runs)
+		add(t, start(t, 0, gocron.WithDistributedElector(elector)), gocron.CronJob("1 0 * * *", false), ran.note)
+		time.Sleep(90 * time.Second) // the run waits for the end of the first pause
+		failOver()
+		time.Sleep(guard - time.Second)
+		require.Zero(t, ran.count())
+		time.Sleep(30 * time.Second)
+		require.Equal(t, 1, ran.count())
+	})
+}

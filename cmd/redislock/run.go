@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/scheduled"
+	"github.com/redislock/redislock/cmd/redislock/internal/scheduled"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )

@@ -1,8 +1,3 @@
-// Package scheduled has what the command and the adapters for cron and gocron share: tries that do not drop a run
-// because Redis stalls or the restart guard pauses. It uses only the library's public calls.
-//
-// An adapter imports nothing internal of the library, which users may upgrade alone. So each of those two has a copy of
-// this package: change all three together.
 package scheduled
 
 import (
@@ -19,9 +14,6 @@ const (
 	// Lease is how long a job's lock outlives the process that holds it.
 	Lease = 15 * time.Second
 
-	// undone is how long a request that was given up may keep a key, once Redis answers again.
-	undone = 2 * time.Second
-
 	// longRun is how long a run may keep later ones from starting before that is reported.
 	longRun = time.Minute
 )
@@ -35,10 +27,6 @@ func Check(locks *redislock.LockManager, key string, ttl time.Duration) error {
 	}
 	return nil
 }
-
-// IsTaken reports whether a try has failed because somebody else has the key. ErrNotAcquired has other causes too, such
-// as missing replicas.
-func IsTaken(err error) bool { return errors.As(err, new(*redislock.HeldError)) }
 
 // A Run is one run of a job, which one of several instances is to start.
 type Run struct {

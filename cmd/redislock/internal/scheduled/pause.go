@@ -1,3 +1,7 @@
+// Package scheduled keeps a scheduled run from being dropped, using only the library's public calls.
+//
+// The command and the adapters for cron and gocron each have a copy of the files that they use, because they import
+// nothing internal of the library. A test in test/compat/release keeps the copies equal.
 package scheduled
 
 import (
@@ -9,6 +13,13 @@ import (
 
 	"github.com/redislock/redislock"
 )
+
+// undone is how long a request that was given up may keep a key, once Redis answers again.
+const undone = 2 * time.Second
+
+// IsTaken reports whether a try has failed because somebody else has the key. ErrNotAcquired has other causes too, such
+// as missing replicas.
+func IsTaken(err error) bool { return errors.As(err, new(*redislock.HeldError)) }
 
 // Pause reports whether the restart guard has refused a call, and how much of its pause was left.
 func Pause(err error) (left time.Duration, paused bool) {
