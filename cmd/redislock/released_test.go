@@ -13,17 +13,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Scripts depend on what these tests list, which was released up to 48f6ff0. Add to the lists, and remove nothing.
+// Scripts depend on what these tests list, which was released up to 00dfb2a. Add to the lists, and remove nothing.
 
 func TestReleasedFlags(t *testing.T) {
 	t.Parallel()
 	// A flag is name[,shorthand]:type=default. A later entry for a name replaces an earlier one.
 	const (
 		common = "url,u:stringArray=[] quorum:bool=false cluster:bool=false sentinel:string= json:bool=false " +
-			"tls:bool=false cacert:string= cert:string= key:string= "
-		job = "ttl:duration=15s grace:duration=0 command,c:string= keyspace-events:string=auto poll:duration=0 "
+			"tls:bool=false cacert:string= cert:string= key:string= prefix:string= quiet,q:bool=false failover-cluster:bool=false "
+		job = "ttl:duration=15s grace:duration=0 command,c:string= keyspace-events:string=auto poll:duration=0 restart-guard:duration=0 "
 		run = job + "try,n:bool=false wait,w:duration=0 min-hold:duration=0 shared,s:bool=false exclusive,x:bool=false " +
-			"permits:int64=0 nonblock,n:bool=false nonblocking,n:bool=false nb,n:bool=false timeout,w:duration=0"
+			"permits:int64=0 nonblock,n:bool=false nonblocking,n:bool=false nb,n:bool=false timeout,w:duration=0 " +
+			"conflict-exit-code,E:int=75"
 	)
 	for command, flags := range map[string]string{
 		"redislock":  "version,V:bool=false",
@@ -31,7 +32,7 @@ func TestReleasedFlags(t *testing.T) {
 		"try":        run,
 		"lead":       job + "proclaim:string=",
 		"break":      "reason:string= grace:duration=0 yes,y:bool=false",
-		"doctor":     "key:string=redislock-doctor poll:duration=0",
+		"doctor":     "key:string=redislock-doctor poll:duration=0 restart-guard:duration=0",
 		"ls":         "",
 		"inspect":    "",
 		"watch":      "every:duration=1s",
@@ -73,6 +74,7 @@ func TestReleasedExitCodes(t *testing.T) {
 		"run key":                             64,
 		"--url " + string(nowhere(t)) + " ls": 69,
 		"run --try taken -- true":             75,
+		"run --try -E 9 taken -- true":        9,
 		"break --yes key":                     75,
 		"run key -- /":                        126,
 		"run key -- no-such-command":          127,

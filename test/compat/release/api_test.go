@@ -44,7 +44,11 @@ func compareAPI(t *testing.T, commit string) {
 			compared++
 		}
 	}
-	require.Equal(t, 15, compared, "the library, fence, redislocktest, otel, ui, ui/survey and nine adapters")
+	want := 15 // the library, fence, redislocktest, otel, ui, ui/survey and nine adapters
+	if !slices.Contains(format1[:2], commit) {
+		want++ // adapters/pgx
+	}
+	require.Equal(t, want, compared)
 }
 
 // load returns the types of some packages of a module.

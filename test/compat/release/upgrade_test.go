@@ -222,6 +222,25 @@ another request with that key: 422
 	}
 }
 
+// A release and the checkout date the restart guard's pause from one marker, so a roll-out begins no new pause.
+func TestRestartGuardKeepsItsMarkerInARollOut(t *testing.T) {
+	build(t)
+	for _, old := range format1[2:] { // earlier releases have the guard only in a quorum
+		for _, commits := range [][2]string{{old, current}, {current, old}} {
+			t.Run(commits[0]+" to "+commits[1], func(t *testing.T) {
+				s := newSite(t, "+info")
+				markerAfter := func(commit string) string {
+					s.start(t, commit, "use", "guard").finish(t)
+					marker, err := s.admin.Get(t.Context(), protocol.HistoryKey).Result()
+					require.NoError(t, err, commit)
+					return marker
+				}
+				require.Equal(t, markerAfter(commits[0]), markerAfter(commits[1]))
+			})
+		}
+	}
+}
+
 // What the documented permissions allow with the release, they allow with the checkout.
 func TestDocumentedPermissionsSuffice(t *testing.T) {
 	build(t)

@@ -106,6 +106,12 @@ var features = map[string]func(){
 		}
 		panic("the lock is not listed")
 	},
+	"guard": func() {
+		guarded := must(redislock.NewLockManager(client, redislock.WithPrefix("app:"), redislock.WithRestartGuard(lease)))
+		_, err := guarded.TryLock(ctx, "guard", lease)
+		is(err, redislock.ErrNotAcquired) // the pause has just begun
+		check(guarded.Close())
+	},
 	"long line": func() {
 		must(manager.Acquire(ctx, "long", lease))
 		other := newManager()
