@@ -7,6 +7,7 @@ before:
     - go run -ldflags=-X=main.releasedAs=v{{ .Version }} . man manual/man1
     - sh -c 'for shell in bash zsh fish; do go run . completion $shell >manual/redislock.$shell || exit; done'
     - cp ../../LICENSE manual/ # an archive cannot take files from above this folder
+    - sh -c './notices.sh >manual/THIRD_PARTY_NOTICES'
 
 git:
   ignore_tags: ['*/*'] # those of the other modules
@@ -24,6 +25,7 @@ archives:
     files:
       - README.md
       - {src: manual/LICENSE, strip_parent: true}
+      - {src: manual/THIRD_PARTY_NOTICES, strip_parent: true}
       - {src: manual/man1/*, dst: man1}
       - {src: manual/redislock.*, dst: completions, strip_parent: true}
 
