@@ -30,6 +30,8 @@ var errMakesWay = errors.New("the workers make way for other tasks")
 // and keep the tasks behind them waiting. So tasks wait for a turn, as many as their places can serve in that time. Then
 // all are put back until the workers have been through asynq's queue, and the next turn begins.
 type backlog struct {
+	server serverWatch
+
 	mu      sync.Mutex
 	began   time.Time       // when the turn began
 	markers map[string]bool // IDs of tasks put back since; when one returns, the workers have been through the queue
@@ -109,9 +111,17 @@ func (b *backlog) enter(ctx context.Context, r room) (seat, error) {
 			}
 		}).Stop()
 	}
+	go func() {
+		b.server.await(waiting)
+		giveUp()
+	}()
 	s, err = r.enter(waiting)
-	if err != nil && waiting.Err() != nil {
+	switch {
+	case err != nil && waiting.Err() != nil:
 		return s, r.full()
+	case err == nil && b.server.hasStopped():
+		s.leave(ctx)
+		return seat{}, r.full()
 	}
 	return s, err
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock/redislocktest"
+
+	asynqlock "github.com/redislock/redislock/adapters/asynq"
 )
 
 // One customer has a backlog, and another's task is behind it.
@@ -62,5 +64,29 @@ func TestWaitingLeavesATaskTheTimeForItsWork(t *testing.T) {
 		require.NoError(t, err)
 		require.Zero(t, days[0].Failed)
 		require.EqualValues(t, 3, export.done.Load())
+	})
+}
+
+// A worker that is busy with such a task has not found the queue empty, so the backlog gets no new turn.
+func TestTasksWithoutAKeyWaitForOnlyOneTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		locks.Hold("export:0", time.Hour)
+		for range 3 {
+			enqueue(t, locks, "export", 1)
+			enqueue(t, locks, "mail", 1)
+		}
+		limit, err := asynqlock.Limit(locks.LockManager, 1, func(task *asynq.Task) string {
+			return map[string]string{"export": "export"}[task.Type()]
+		})
+		require.NoError(t, err)
+		server := asynq.NewServerFromRedisClient(locks.Client(), asynq.Config{
+			Concurrency: 1, LogLevel: asynq.FatalLevel, IsFailure: asynqlock.IsFailure, RetryDelayFunc: asynqlock.RetryDelay,
+		})
+		var mail busy
+		require.NoError(t, server.Start(limit(mail.takes(time.Second))))
+		defer server.Shutdown()
+		time.Sleep(13 * time.Second)
+		require.EqualValues(t, 3, mail.done.Load())
 	})
 }

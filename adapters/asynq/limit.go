@@ -21,8 +21,9 @@ var ErrPutBack = errors.New("task put back")
 // with the same n. Tasks whose key is empty have no limit.
 //
 // Each running task occupies one of n places. If none is free, a task may wait in its worker for some seconds, at most
-// a tenth of its timeout, so that the places stay busy. Otherwise it is put back to free the worker: the handler fails
-// with [ErrPutBack]. Configure asynq to count this as neither a failure nor a retry, and to deliver the task again soon:
+// a tenth of its timeout and only until its server stops, so that the places stay busy. Otherwise it is put back to free
+// the worker: the handler fails with [ErrPutBack]. Configure asynq to count this as neither a failure nor a retry, and
+// to deliver the task again soon:
 //
 //	asynq.Config{IsFailure: asynqlock.IsFailure, RetryDelayFunc: asynqlock.RetryDelay}
 //
@@ -34,13 +35,19 @@ var ErrPutBack = errors.New("task put back")
 // keeps its place. [redislock.FromContext] returns the lock of the place.
 //
 // In Redis, the key is followed by ":permits" for the [redislock.Semaphore] in whose line tasks wait, and by ":" and a
-// number for each place. A task whose key the manager refuses fails with [redislock.ErrInvalidArgument]. So does Limit.
+// number for each place. A task whose key the manager refuses fails with [redislock.ErrInvalidArgument]. So does Limit,
+// also if the manager's [redislock.WithRestartGuard] is shorter than the lease of 15 s.
 func Limit(locks *redislock.LockManager, n int, key func(*asynq.Task) string) (asynq.MiddlewareFunc, error) {
 	switch {
 	case locks == nil || key == nil:
 		return nil, invalid("lock manager and a function that tells the key are both needed")
 	case n < 1:
 		return nil, invalid(fmt.Sprintf("limit %d: want 1 or more", n))
+	}
+	ended, cancel := context.WithCancel(context.Background())
+	cancel() // so that the call only checks its arguments
+	if err := locks.Lock(ended, "task", lease).Wait().Err; errors.Is(err, redislock.ErrInvalidArgument) {
+		return nil, fmt.Errorf("asynqlock: no task with a key could run: %w", err)
 	}
 	b := &backlog{lines: make(map[string]*line)} // a ServeMux calls the middleware for each task
 	return func(next asynq.Handler) asynq.Handler {

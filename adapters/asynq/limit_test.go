@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 
 	asynqlock "github.com/redislock/redislock/adapters/asynq"
@@ -197,4 +198,16 @@ func TestInvalidLimitsAreRejected(t *testing.T) {
 	require.ErrorIs(t, err, redislock.ErrInvalidArgument)
 	_, err = asynqlock.Limit(nil, 1, byType)
 	require.ErrorIs(t, err, redislock.ErrInvalidArgument)
+}
+
+func TestRestartGuardMustCoverTheLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tooShort, _ := adaptertest.Guarded(t, 14*time.Second)
+		_, err := asynqlock.Limit(tooShort(), 1, byType)
+		require.ErrorIs(t, err, redislock.ErrInvalidArgument)
+		require.ErrorContains(t, err, "restart guard")
+		enough, _ := adaptertest.Guarded(t, 15*time.Second)
+		_, err = asynqlock.Limit(enough(), 1, byType)
+		require.NoError(t, err)
+	})
 }
