@@ -3,6 +3,7 @@ package idempotency
 import (
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -60,6 +61,7 @@ type recorder struct {
 	conn   *http.ResponseController
 	outer  http.Header // as outer middleware has left it
 	head   http.Header
+	sent   http.Header // head as it was when the status was written
 	status int
 	body   []byte
 }
@@ -76,7 +78,7 @@ func (r *recorder) Header() http.Header { return r.head }
 
 func (r *recorder) WriteHeader(status int) {
 	if r.status == 0 && status >= http.StatusOK { // a 1xx status only announces the response
-		r.status = status
+		r.status, r.sent = status, r.head.Clone()
 	}
 }
 
@@ -89,11 +91,23 @@ func (r *recorder) Write(p []byte) (int, error) {
 // succeeded reports whether the handler has written a response that is no error.
 func (r *recorder) succeeded() bool { return r.status != 0 && r.status < http.StatusBadRequest }
 
+// addTrailers adds the only headers that net/http lets a handler set after the status.
+func (r *recorder) addTrailers() {
+	declared := strings.Split(strings.Join(r.sent["Trailer"], ","), ",")
+	for name, values := range r.head {
+		declares := func(trailer string) bool { return strings.EqualFold(strings.TrimSpace(trailer), name) }
+		if strings.HasPrefix(name, http.TrailerPrefix) || slices.ContainsFunc(declared, declares) {
+			r.sent[name] = values
+		}
+	}
+}
+
 // answer returns what the handler has written in response to the request with that digest.
 func (r *recorder) answer(request string) *answer {
 	r.WriteHeader(http.StatusOK)
+	r.addTrailers()
 	a := &answer{Request: request, Status: r.status, Head: make(http.Header), Body: r.body}
-	for name, values := range r.head {
+	for name, values := range r.sent {
 		before, had := r.outer[name]
 		switch {
 		case !had:
@@ -106,7 +120,7 @@ func (r *recorder) answer(request string) *answer {
 		}
 	}
 	for name := range r.outer {
-		if _, kept := r.head[name]; !kept {
+		if _, kept := r.sent[name]; !kept {
 			a.Replaced = append(a.Replaced, name)
 		}
 	}

@@ -63,7 +63,10 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 		return
 	}
 	recorded := newRecorder(x.w)
-	x.withRequest(ctx, func(r *http.Request) { next.ServeHTTP(recorded, r) })
+	x.withRequest(ctx, func(r *http.Request) {
+		defer func() { x.r.Pattern = r.Pattern }() // a ServeMux sets it in place, where outer middleware reads it
+		next.ServeHTTP(recorded, r)
+	})
 	cutShort := ctx.Err() != nil && !recorded.succeeded()
 	a := recorded.answer(x.request)
 	a.Form, a.Service = x.form, x.service()

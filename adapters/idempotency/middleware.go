@@ -4,6 +4,7 @@
 package idempotency
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -81,6 +82,8 @@ func (c *Config) logger() *slog.Logger {
 //
 // The handler sees the headers that outer middleware has set; only its changes to them are stored and replayed. Its
 // response is sent when it is complete; it cannot be flushed earlier.
+//
+// New refuses a manager whose [redislock.WithRestartGuard] is shorter than the lease of 30 s.
 func New(c Config) (func(http.Handler) http.Handler, error) {
 	if c.Locks == nil || c.Redis == nil || c.Caller == nil {
 		return nil, fmt.Errorf("%w: Locks, Redis and Caller are required", redislock.ErrInvalidArgument)
@@ -102,6 +105,11 @@ func New(c Config) (func(http.Handler) http.Handler, error) {
 	}
 	if _, err := url.Parse(c.Docs); err != nil || strings.ContainsAny(c.Docs, `<>" `) {
 		return nil, fmt.Errorf("%w: Docs %q is not a URL", redislock.ErrInvalidArgument, c.Docs)
+	}
+	ended, cancel := context.WithCancel(context.Background())
+	cancel() // so that the call only checks its arguments
+	if err := c.Locks.Lock(ended, "idempotency:lock:", lease).Wait().Err; errors.Is(err, redislock.ErrInvalidArgument) {
+		return nil, fmt.Errorf("no request with a key could be served: %w", err)
 	}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { c.serve(w, r, next) })
