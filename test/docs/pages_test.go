@@ -67,16 +67,27 @@ var fenced = regexp.MustCompile("(?s)```.*?```")
 // prose returns the page without its code blocks.
 func (f file) prose() string { return fenced.ReplaceAllString(f.text, "") }
 
+// internals are the pages of docs/ that a user does not need.
+var internals = []string{"architecture.md", "guarantees.md", "model.md", "performance.md", "protocol.md", "reliability.md"}
+
 func TestManualIsShort(t *testing.T) {
-	const perPage, inAll = 6_000, 42_000 // words, as wc -w counts them
-	total := 0
+	const perPage, forUsers, inAll = 6_000, 20_000, 33_000 // words, as wc -w counts them
+	users, total := 0, 0
 	for _, page := range manual(t) {
 		words := len(strings.Fields(page.text))
-		if total += words; words > perPage {
+		if words > perPage {
 			t.Errorf("%s has %d words: want at most %d", page.name, words, perPage)
 		}
+		if page.name != "README.md" && path.Dir(page.name) != "docs" {
+			continue
+		}
+		total += words
+		if !slices.Contains(internals, path.Base(page.name)) {
+			users += words
+		}
 	}
-	require.LessOrEqual(t, total, inAll)
+	require.LessOrEqual(t, users, forUsers, "words in the pages for users")
+	require.LessOrEqual(t, total, inAll, "words in README.md and docs/")
 }
 
 func TestCitedGuaranteesAreDefined(t *testing.T) {
