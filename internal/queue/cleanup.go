@@ -122,8 +122,8 @@ func (be *Backend) unindex(t *ticket) {
 	be.chosenValues.Remove(t.Lease)
 }
 
-// undoLate removes what a late acquire has left in Redis for a lock that is gone or lost. A loss is reported a little
-// early, so this waits until the validity that the caller was promised is over.
+// undoLate is undoAcquire for a lock that is gone or lost. A loss is reported a little early, so it waits until the
+// validity that the caller was promised is over.
 func (be *Backend) undoLate(t *ticket) {
 	if t.Detached { // the key may be in use by another process
 		be.dequeue(t)
@@ -163,9 +163,7 @@ func (be *Backend) undoAcquire(t *ticket) { be.undoAlias(t, t.alias()) }
 // undoAlias is like undoAcquire, for a current or former owner value.
 func (be *Backend) undoAlias(t *ticket, as alias) { be.discard(be.queuedOrphan(t.orphanAs(as))) }
 
-// dequeue removes a granted lock from the queue again. A request that raced with the grant found the lock's value in
-// the key, could not tell whose it was because others may use the same value, and rejoined the queue. If left there,
-// the lock would be granted the key once more, long after it has ended.
+// dequeue takes a lock that was granted out of the queue, where a late join has put it: see onJoined.
 func (be *Backend) dequeue(t *ticket) {
 	x := t.orphanAs(t.alias())
 	x.Chosen, x.Token = true, t.Token // so that the release leaves the key alone

@@ -99,7 +99,7 @@ func TestGrantIsConfirmedAfterPossibleFailover(t *testing.T) {
 		},
 		"the server passed us over": func(m *Backend, l *ticket) {
 			m.Mu.Unlock()
-			m.Servers[0].events.onLookMessage(l.line.slot.channel, "another")
+			m.Servers[0].events.onGrantChannel(l.line.slot.channel, "look another")
 			m.Mu.Lock()
 		},
 	} {

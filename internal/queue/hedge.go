@@ -128,8 +128,7 @@ func (be *Backend) releaseAnsweredLate(o *op, err error) {
 	}
 }
 
-// acquireAnsweredLate handles the reply to an acquire that was already answered over another connection. This copy may
-// have had further effects, which belong to the lock, or are undone if the lock is gone by now.
+// acquireAnsweredLate handles the reply to an acquire that was already answered over another connection.
 func (be *Backend) acquireAnsweredLate(o *op, err error) {
 	t := o.ticket
 	if !t.written {

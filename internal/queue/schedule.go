@@ -65,20 +65,18 @@ func (be *Backend) sendUnsent(ln *line, now time.Time) {
 // isSharerNext reports whether the first unsent waiter is a reader, or wants permits.
 func (ln *line) isSharerNext() bool { return ln.unsent != nil && ln.unsent.IsShared() }
 
-// takeUnsent takes the first unsent waiter, or a group of the first few.
+// takeUnsent takes the first unsent waiter, which must exist, or a group of the first few.
 func (be *Backend) takeUnsent(ln *line) *ticket {
 	be.formGroup(ln)
 	t := ln.unsent
-	if t != nil {
-		ln.unsent = t.next()
-	}
+	ln.unsent = t.next()
 	return t
 }
 
 // formGroup makes a group of the next unsent waiters, if several of them can form one.
 func (be *Backend) formGroup(ln *line) {
 	first := ln.unsent
-	if first == nil || !first.groupsWith(first.next()) || !first.isFreshReader() {
+	if !first.groupsWith(first.next()) || !first.isFreshReader() {
 		return
 	}
 	g := lock.NewGroup(first.Lease)

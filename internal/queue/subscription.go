@@ -199,11 +199,11 @@ func (e *events) onGrantChannel(channel, message string) {
 	kind, rest, _ := strings.Cut(message, " ")
 	switch kind {
 	case "look":
-		e.onLookMessage(channel, rest)
+		e.onKeyMessage(channel, rest, (*Backend).onLook)
+	case "limit":
+		e.onKeyMessage(channel, rest, (*Backend).onLimit)
 	case "share":
 		e.onGrantMessage(protocol.DecodeShares(rest))
-	case "limit":
-		e.onLimitMessage(channel, rest)
 	default:
 		g, err := protocol.DecodeGrant(message)
 		e.onGrantMessage([]protocol.Grant{g}, err)
@@ -226,32 +226,36 @@ func (e *events) onGrantMessage(grants []protocol.Grant, err error) {
 	}
 }
 
-// onLimitMessage handles the message that a local waiter was refused because it can never have its permits. It is called
-// without the mutex.
-func (e *events) onLimitMessage(channel, key string) {
+// onKeyMessage passes a message that names a key to its handler, with the key's line or nil. It is called without the mutex.
+func (e *events) onKeyMessage(channel, key string, handle func(*Backend, *slot, *line)) {
 	be := e.s.backend
 	be.Mu.LockFirst()
 	defer be.Mu.UnlockAndRun()
-	sl := e.slots[channel]
-	if sl != nil && sl.lines[key] != nil && !be.Closed() {
-		be.confirmPermits(sl.lines[key])
+	if sl := e.slots[channel]; sl != nil && !be.Closed() {
+		handle(be, sl, sl.lines[key])
 	}
 }
 
-// onLookMessage handles the request to recheck a queue ("look"). Either the server does not see this subscription, and has
-// skipped a local waiter or left the queue unserved; the message then came through a replica. Or the key will be free
-// sooner than announced: see rest.lua. It is called without the mutex.
-func (e *events) onLookMessage(channel, key string) {
-	be := e.s.backend
-	be.Mu.LockFirst()
-	defer be.Mu.UnlockAndRun()
-	sl := e.slots[channel]
-	if sl == nil || be.Closed() {
+// onLimit confirms the waiters for permits, after Redis has refused one of them for wanting more permits than there are,
+// or for naming a limit other than the one in force.
+func (be *Backend) onLimit(_ *slot, ln *line) {
+	if ln == nil {
 		return
 	}
+	for t := ln.first(); t != ln.unsent; t = t.next() {
+		if t.status.Joined() && t.Mode() == mode.Permits {
+			be.confirm(t)
+		}
+	}
+}
+
+// onLook handles the request to recheck a queue. Either the server does not see this subscription, and has skipped a local
+// waiter or left the queue unserved; the message then came through a replica. Or the key will be free sooner than
+// announced: see rest.lua.
+func (be *Backend) onLook(sl *slot, ln *line) {
 	sl.markUnverified()
 	be.probe(sl)
-	if ln := sl.lines[key]; ln != nil {
+	if ln != nil {
 		ln.recheckAgain = ln.recheckAgain || ln.acquiring > 0 // the pending answer may be older than this message
 		be.recheckAfterSubscriptionGap(ln)
 	}
@@ -305,15 +309,5 @@ func (e *events) suspend() {
 	be.noEventsUntil = time.Now().Add(resubscribeDelay)
 	for _, sl := range e.slots {
 		be.unlisten(sl)
-	}
-}
-
-// confirmPermits confirms the waiters for permits, after Redis has refused one of them for wanting more permits than
-// there are, or for naming a limit other than the one in force.
-func (be *Backend) confirmPermits(ln *line) {
-	for t := ln.first(); t != ln.unsent; t = t.next() {
-		if t.status.Joined() && t.Mode() == mode.Permits {
-			be.confirm(t)
-		}
 	}
 }

@@ -643,7 +643,7 @@ inline told(i)		/* the message that it holds the lock */
 	:: inLine(i) && v > 0 -> hold(i, rest)
 	:: inLine(i) && v == 0 -> standAgain(i)		/* confirm */
 #ifndef BREAK_OLDGRANT
-	:: waits(i) && localHandoverOf[i] != 0		/* isStaleGrant */
+	:: waits(i) && localHandoverOf[i] != 0		/* a stale grant, in onGrant */
 #else
 	:: waits(i) && localHandoverOf[i] != 0 -> stray[i] = 1
 #endif
