@@ -16,10 +16,8 @@ import (
 	"github.com/redislock/redislock/internal/protocol"
 )
 
-const (
-	// leaderGrace is how long a leader whose lock is broken has to finish its work, unless the caller says otherwise.
-	leaderGrace = 5 * time.Second
-)
+// leaderGrace is how long a leader whose lock is broken has to finish its work, unless the caller says otherwise.
+const leaderGrace = 5 * time.Second
 
 // A BreakRequest describes one call of Break or ReleaseValue.
 type BreakRequest struct {
@@ -52,7 +50,8 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 	value, share, errGone := b.Value, (*mode.Sharing)(nil), errOtherValue
 	if value == "" {
 		errGone = errOtherHolder
-		if value, share, err = nt.FindHolder(ctx, key, b.HolderID); err != nil {
+		value, share, err = nt.FindHolder(ctx, key, b.HolderID)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -61,35 +60,16 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 		hold.Value, hold.InMinHold = value, true
 		return hold, nil
 	}
-	nt.Mu.Lock()
-	notice := nt.BreakNotice(key, value, b.Reason)
-	notice.Released = b.Value != ""
-	// In a cluster the script removes no key, so it may run while its slot migrates.
-	keys := append(protocol.NewKeyArgs(key, key, at.Fence, at.SecondFence).All()[1:], protocol.DescriptionOf(key, ""), protocol.AboutOf(key), protocol.BrokenOf(key))
-	nt.Mu.Unlock()
-	grace, kind := any(""), any("")
-	if b.Grace >= 0 {
-		grace = b.Grace.Milliseconds()
-	} else if ownvalue.Leads.IsOn(value) { // the script knows a leader of an earlier release by its record
-		grace = leaderGrace.Milliseconds()
-	}
-	if share != nil {
-		kind = share.Kind
-	}
 	if at.KeepKey {
 		hold.Value = protocol.BrokenValue(value)
 	}
-	args := []any{value, hold.Value, grace, leaderGrace.Milliseconds(), at.Grants, kind, ownvalue.ID(value),
-		protocol.BrokenMargin.Milliseconds(), protocol.ChannelOf(value), notice.String()}
-	if notice.Released { // a caller may have chosen any owner value, even one that looks generated
-		args = append(args, protocol.ChosenChannel, protocol.Released{Key: key}.String())
-	}
-	c := calls.Script("break.lua", keys, args...)
+	nt.Mu.Lock()
+	notice := nt.BreakNotice(key, value, b.Reason)
+	nt.Mu.Unlock()
+	notice.Released = b.Value != ""
+	c := breakCall(value, b.Grace, hold, at, notice)
 	c.Waiter, c.Began = calls.Caller, began
-	if _, _, generated := ownvalue.Parse(value); !generated { // a late copy would release the next lock that is given this value
-		c.Overlap = calls.NoOverlap
-	}
-	broken, gone, majority := 0, 0, len(nt.senders)/2+1
+	broken, gone, majority := 0, 0, nt.majority()
 	answers, err := calls.Ask(ctx, nt.senders, c, func(a calls.Answer) bool {
 		left, ok := protocol.AsInt(a.Reply)
 		switch {
@@ -114,6 +94,31 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 	defer nt.Mu.UnlockAndRun()
 	nt.RecordBreak(notice, hold.Grace)
 	return hold, nil
+}
+
+// breakCall returns the call of break.lua that replaces an owner value by hold.Value. For grace, see BreakRequest.
+func breakCall(value string, grace time.Duration, hold *BrokenHold, at BreakTarget, notice protocol.Broken) *calls.Call {
+	key, graceArg, kind := hold.Key, any(""), any("")
+	if grace >= 0 {
+		graceArg = grace.Milliseconds()
+	} else if ownvalue.Leads.IsOn(value) { // the script knows a leader of an earlier release by its record
+		graceArg = leaderGrace.Milliseconds()
+	}
+	if hold.Share != nil {
+		kind = hold.Share.Kind
+	}
+	// In a cluster the script removes no key, so it may run while its slot migrates.
+	keys := append(protocol.NewKeyArgs(key, key, at.Fence, at.SecondFence).All()[1:], protocol.DescriptionOf(key, ""), protocol.AboutOf(key), protocol.BrokenOf(key))
+	args := []any{value, hold.Value, graceArg, leaderGrace.Milliseconds(), at.Grants, kind, ownvalue.ID(value),
+		protocol.BrokenMargin.Milliseconds(), protocol.ChannelOf(value), notice.String()}
+	if notice.Released { // a caller may have chosen any owner value, even one that looks generated
+		args = append(args, protocol.ChosenChannel, protocol.Released{Key: key}.String())
+	}
+	c := calls.Script("break.lua", keys, args...)
+	if _, _, generated := ownvalue.Parse(value); !generated { // a late copy would release the next lock that is given this value
+		c.Overlap = calls.NoOverlap
+	}
+	return c
 }
 
 // BreakNotice returns the notice for the holder with the given owner value that this manager has broken its lock.
@@ -193,16 +198,21 @@ func lossCause(b protocol.Broken) error {
 // Invariant: the notice takes effect even if it overtakes the grant or reply that gave the lock that value. Those arrive
 // on other connections, and a process that wakes from a pause reads its connections in any order.
 func (nt *Notifier) onBroken(b protocol.Broken) {
-	cause := lossCause(b)
 	l := nt.findBrokenHolder(b)
 	if l != nil {
-		l.Lose(cause)
+		l.Lose(lossCause(b))
 		l.WaiveMinHold()
-	} else if l = nt.findBrokenWaiter(b); l != nil {
-		l.Abandon(errs.Causes(errs.ErrNotAcquired, errs.ErrLost, cause))
+	} else {
+		l = nt.findBrokenWaiter(b)
+		if l != nil {
+			l.Abandon(errs.Causes(errs.ErrNotAcquired, errs.ErrLost, lossCause(b)))
+		}
 	}
 	nt.backend.OnBroken(b.Value, l)
 }
+
+// isAbout reports whether a notice can only be about this lease. A chosen value may have been an earlier holder's too.
+func isAbout(b protocol.Broken, l *lock.Lease) bool { return l.Value == b.Value && !l.HasChosenValue() }
 
 // findBrokenHolder returns the held lease that Redis knows by the broken value, or will once a conversion is answered.
 func (nt *Notifier) findBrokenHolder(b protocol.Broken) *lock.Lease {
@@ -211,7 +221,7 @@ func (nt *Notifier) findBrokenHolder(b protocol.Broken) *lock.Lease {
 		held = nt.HeldOn(string(b.Key))
 	}
 	for l := range held {
-		if l.Value == b.Value && !l.HasChosenValue() || l.InRedis().IsConvertingTo(b.Value) {
+		if isAbout(b, l) || l.InRedis().IsConvertingTo(b.Value) {
 			return l.InRedis()
 		}
 	}
@@ -221,7 +231,7 @@ func (nt *Notifier) findBrokenHolder(b protocol.Broken) *lock.Lease {
 // findBrokenWaiter returns the waiting lease that has the broken value.
 func (nt *Notifier) findBrokenWaiter(b protocol.Broken) (found *lock.Lease) {
 	consider := func(l *lock.Lease) {
-		if l.State() == lock.Waiting && l.Value == b.Value && !l.IsMember() && !l.HasChosenValue() {
+		if l.State() == lock.Waiting && isAbout(b, l) && !l.IsMember() {
 			found = l
 		}
 	}

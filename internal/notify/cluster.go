@@ -41,11 +41,3 @@ func (lis *listener) dependsOnOtherMaster() bool {
 	}
 	return false
 }
-
-// pingIfDue pings the listener's master, unless it was pinged recently.
-func (lis *listener) pingIfDue(now time.Time) {
-	if !now.Before(lis.probe.pingedAt.Add(pingInterval)) {
-		lis.probe.pingedAt = now
-		lis.CheckConnection()
-	}
-}

@@ -30,30 +30,26 @@ const queuedReannounceInterval = 10 * time.Second
 // OnQueued schedules a notice to the key's holder that a lock is waiting. It is sent if the lock still waits after
 // noticeDelay.
 func (nt *Notifier) OnQueued(l *lock.Lease, now time.Time) {
-	ln := l.Line
 	if l.Try || l.HasEnded() {
 		return
 	}
-	notice := ln.Notice()
-	notified, sent := notice.Last()
-	progress := l.InRedis().Driver.Progress()
-	if progress.BehindOther && len(nt.Opts.Observers) == 0 {
-		return // the waiter ahead notifies the holder; if that waiter leaves, this one does after its first recheck
-	}
-	if holder := ln.LastHolder().Holder; progress.Waits && holder != notified && ownvalue.Lingers.IsOn(holder) {
+	ln, notice, progress := l.Line, l.Line.Notice(), l.InRedis().Driver.Progress()
+	holder := ln.LastHolder().Holder
+	switch notified, sent := notice.Last(); {
+	case progress.BehindOther && len(nt.Opts.Observers) == 0:
+		// The waiter ahead notifies the holder. If that waiter leaves, this one does after its first recheck.
+	case holder != notified && progress.Waits && ownvalue.Lingers.IsOn(holder):
 		nt.scheduleAnnouncement(ln, now, now) // the holder's manager may only be keeping the key after Unlock
-		return
+	case !notice.Due().IsZero():
+	case holder != notified:
+		nt.scheduleAnnouncement(ln, now.Add(noticeDelay), now)
+	default:
+		inQueue := progress.Waits && nt.backend.AwaitedHolder(ln) == ""
+		announced := sent.After(l.Began) && now.Sub(sent) < queuedReannounceInterval
+		if !inQueue || !announced {
+			nt.scheduleAnnouncement(ln, now.Add(max(noticeDelay, sent.Add(reannounceInterval).Sub(now))), now)
+		}
 	}
-	inQueue := progress.Waits && nt.backend.AwaitedHolder(ln) == ""
-	announced := notified == ln.LastHolder().Holder && sent.After(l.Began) && now.Sub(sent) < queuedReannounceInterval
-	if !notice.Due().IsZero() || (inQueue && announced) {
-		return
-	}
-	at := now.Add(noticeDelay)
-	if again := sent.Add(reannounceInterval); notified == ln.LastHolder().Holder && again.After(at) {
-		at = again
-	}
-	nt.scheduleAnnouncement(ln, at, now)
 }
 
 // scheduleAnnouncement sets when the holders of a line's key are notified of its waiters.
@@ -62,30 +58,15 @@ func (nt *Notifier) scheduleAnnouncement(ln *lock.Line, at, now time.Time) {
 		nt.notices.contended = append(nt.notices.contended, ln)
 	}
 	ln.Notice().Schedule(at)
-	nt.setAnnounceTimer(at, now)
-}
-
-func (nt *Notifier) setAnnounceTimer(at, now time.Time) {
-	n := &nt.notices
-	switch {
-	case !n.announceAt.IsZero() && !at.Before(n.announceAt):
-		return
-	case n.announceTimer == nil:
-		n.announceTimer = nt.Mu.After(at.Sub(now), nt.announce)
-	default:
-		n.announceTimer.Reset(at.Sub(now))
-	}
-	n.announceAt = at
+	nt.notices.announceTimer.ArmBy(at, now)
 }
 
 // announce notifies the holders of all keys whose announcements are due.
 func (nt *Notifier) announce() {
 	n, now := &nt.notices, time.Now()
-	n.announceAt = time.Time{}
 	if nt.Closed() {
 		return
 	}
-	var next time.Time
 	n.contended = slices.DeleteFunc(n.contended, func(ln *lock.Line) bool {
 		notice, holder := ln.Notice(), ln.LastHolder().Holder
 		if ln.Length == 0 {
@@ -93,9 +74,7 @@ func (nt *Notifier) announce() {
 			return true
 		}
 		if due := notice.Due(); due.After(now) {
-			if next.IsZero() || due.Before(next) {
-				next = due
-			}
+			n.announceTimer.ArmBy(due, now)
 			return false
 		}
 		notice.Sent(holder, now)
@@ -107,9 +86,6 @@ func (nt *Notifier) announce() {
 		}
 		return true
 	})
-	if !next.IsZero() {
-		nt.setAnnounceTimer(next, now)
-	}
 }
 
 // announcePage notifies one page of the holders of a line's key, and continues with the next page after the reply. below

@@ -87,8 +87,11 @@ func (nt *Notifier) forwardChase(c protocol.DeadlockProbe, newRound protocol.Rou
 		return
 	}
 	nt.Inspector.QueryState(l.Key, func(s protocol.LockState, err error) {
-		if err != nil || l.State() != lock.Waiting || nt.Closed() || s.HasPermits() {
+		if err != nil || l.State() != lock.Waiting || nt.Closed() {
 			return
+		}
+		if s.HasPermits() {
+			return // a holder outside the cycle may free enough permits
 		}
 		holders := []string{s.Holder}
 		if s.IsShared() {
@@ -140,8 +143,11 @@ func (nt *Notifier) onChase(c protocol.DeadlockProbe) {
 		return
 	}
 	for l := range nt.HeldOn(string(last.Key)) {
-		if !l.InSession() || l.CallerUnlocked() || l.InRedis().Seq != holder.Number || ownvalue.ID(l.Value) != holder.ID {
+		if !l.InSession() || l.InRedis().Seq != holder.Number || ownvalue.ID(l.Value) != holder.ID {
 			continue
+		}
+		if l.CallerUnlocked() {
+			continue // Redis still names this lease, but its caller has passed the lock on and blocks nobody (G18)
 		}
 		wait := l.BlockedOn()
 		switch {

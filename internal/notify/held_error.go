@@ -25,12 +25,13 @@ const holderCacheTTL = 10 * time.Millisecond
 // call would meanwhile hold other keys that it cannot use.
 func (nt *Notifier) Refuse(l *lock.Lease, reason error) {
 	now := time.Now()
-	place, notQueued := nt.lastPlace(l), nt.whyNotInLine(l)
+	place, notQueued := nt.lastPlace(l), nt.whyNotInQueue(l)
 	if notQueued != nil {
 		place, reason = 0, errs.Causes(reason, notQueued)
 	}
 	l.SetRefusal(errs.Causes(reason, nt.errors.Held(nt.cachedInfo(l.Line, now), place)))
-	if nt.Closed() || l.Ctx().Err() != nil || l.Try && (l.IsPart() || nt.holderIsFresh(l.Line, now)) {
+	isQuickTry := l.Try && (l.IsPart() || nt.holderIsFresh(l.Line, now))
+	if isQuickTry || nt.Closed() || l.Ctx().Err() != nil {
 		l.Abandon(l.Refusal())
 		return
 	}
@@ -63,9 +64,10 @@ func (nt *Notifier) holderIsFresh(ln *lock.Line, now time.Time) bool {
 	if seen.Holder == "" || now.Sub(seen.At) > holderCacheTTL {
 		return false
 	}
-	s := protocol.LockState{Holder: seen.Holder}
-	manager, _, ok := ownvalue.Parse(s.Holder)
-	return !ok && !s.IsShared() || ok && nt.Inspector.IsCached(manager, now)
+	if manager, _, ok := ownvalue.Parse(seen.Holder); ok {
+		return nt.Inspector.IsCached(manager, now)
+	}
+	return !protocol.LockState{Holder: seen.Holder}.IsShared() // the value of a shared key does not name its holders
 }
 
 // cachedInfo returns what is known about a key without asking Redis.
@@ -91,7 +93,7 @@ type queueBackend interface {
 	LastPlace(l *lock.Lease) int
 }
 
-func (nt *Notifier) whyNotInLine(l *lock.Lease) error {
+func (nt *Notifier) whyNotInQueue(l *lock.Lease) error {
 	if be, ok := nt.backend.(queueBackend); ok && !l.Try && !l.IsHandoverMember() {
 		return be.WhyNotInQueue(l)
 	}
@@ -101,7 +103,8 @@ func (nt *Notifier) whyNotInLine(l *lock.Lease) error {
 // hasLocalPlace reports whether a waiter has a place only among this manager's callers, and none in Redis.
 func (nt *Notifier) hasLocalPlace(l *lock.Lease) bool {
 	_, hasQueue := nt.backend.(queueBackend)
-	return !hasQueue || nt.Opts.Poll > 0 || l.Try || l.IsHandoverMember()
+	nobodyQueues := !hasQueue || nt.Opts.Poll > 0
+	return nobodyQueues || l.Try || l.IsHandoverMember()
 }
 
 // lastPlace returns a waiter's last known place without asking Redis, or 0 if it has none or the place is unknown.
@@ -126,7 +129,7 @@ func (nt *Notifier) placeIn(l *lock.Lease, queue []inspect.Party) int {
 	switch {
 	case before >= 0 && queue[before].Since.Equal(joined):
 		return before + 1
-	case before < 0 && len(queue) >= inspect.MaxParties && nt.whyNotInLine(l) == nil:
+	case before < 0 && len(queue) >= inspect.MaxParties && nt.whyNotInQueue(l) == nil:
 		return len(queue) + 1 // a lower bound
 	}
 	return 0 // the waiter was skipped, or the queue was lost

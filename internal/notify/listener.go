@@ -105,9 +105,8 @@ func (lis *listener) Interrupted(err error, _ bool) {
 
 // OnBusy subscribes again to the channels that a busy server may have refused.
 func (lis *listener) OnBusy(conn *redis.PubSub) {
-	nt := lis.notifier
 	if lis.IsCurrent(conn) {
-		for channel := range nt.notices.followers {
+		for channel := range lis.notifier.notices.followers {
 			lis.Change(channel, true)
 		}
 		lis.Resubscribe()
@@ -176,13 +175,9 @@ func (lis *listener) OnMessage(channel, message string) {
 	}
 }
 
-// watch subscribes to the events of a lock's key if that is possible and not yet done, and reports whether it did.
-func (lis *listener) watch(l *lock.Lease) bool {
-	if !lis.ready || lis.IsRefused() || lis.Watched[lis.Channel(l.Key)] != nil {
-		return false
-	}
-	lis.Watch(l.Key, l)
-	return true
+// canWatch reports whether the events of a key can be subscribed to, and are not yet.
+func (lis *listener) canWatch(key string) bool {
+	return lis.ready && !lis.IsRefused() && lis.Watched[lis.Channel(key)] == nil
 }
 
 // unwatch unsubscribes from the key's events for a lease that is no longer held. Other holders of the key subscribe

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/ownvalue"
@@ -28,8 +29,7 @@ const (
 // descriptions tracks the descriptions that this manager has written. It is guarded by the manager's mutex.
 type descriptions struct {
 	byLease      map[*lock.Lease]*description // keyed by the lease that Redis knows (Lease.InRedis)
-	timer        *time.Timer                  // runs describeLongHolds
-	scheduled    bool
+	timer        base.Timer                   // runs describeLongHolds
 	hashesDenied bool
 }
 
@@ -64,7 +64,7 @@ func (nt *Notifier) OnHeld(l *lock.Lease, now time.Time) {
 	case len(l.Options.Note) > 0:
 		nt.describe(l, now, l.Token, now)
 	default:
-		nt.scheduleDescribe(describeDelay)
+		nt.described.timer.Arm(describeDelay)
 	}
 }
 
@@ -82,21 +82,8 @@ func (nt *Notifier) OnHeldBack(l *lock.Lease, left time.Duration, now time.Time)
 	}
 }
 
-// scheduleDescribe schedules describeLongHolds, unless it is scheduled already. A short hold costs nothing more.
-func (nt *Notifier) scheduleDescribe(wait time.Duration) {
-	switch all := &nt.described; {
-	case all.scheduled:
-	case all.timer == nil:
-		all.scheduled, all.timer = true, nt.Mu.After(wait, nt.describeLongHolds)
-	default:
-		all.scheduled = true
-		all.timer.Reset(wait)
-	}
-}
-
 // describeLongHolds describes the locks that have been held for describeDelay, unless more than maxWatchedLocks are held.
 func (nt *Notifier) describeLongHolds() {
-	nt.described.scheduled = false
 	if nt.Closed() || nt.HeldCount() > maxWatchedLocks {
 		return
 	}
@@ -105,7 +92,7 @@ func (nt *Notifier) describeLongHolds() {
 		switch {
 		case l.CallerUnlocked() || l.HasChosenValue() || nt.described.byLease[l.InRedis()] != nil:
 		case now.Sub(l.HeldSince()) < describeDelay:
-			nt.scheduleDescribe(describeDelay / 2)
+			nt.described.timer.Arm(describeDelay / 2)
 		default:
 			nt.describe(l.InRedis(), l.HeldSince(), l.Token, now)
 		}
@@ -185,7 +172,8 @@ func (nt *Notifier) eraseDescription(l *lock.Lease) {
 	if d == nil {
 		return
 	}
-	if delete(nt.described.byLease, l); len(nt.described.byLease) == 0 {
+	delete(nt.described.byLease, l)
+	if len(nt.described.byLease) == 0 {
 		nt.described.byLease = nil // frees the memory, as Go maps never shrink
 	}
 	if l.Detached {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/lock"
 )
 
@@ -20,18 +21,14 @@ type notices struct {
 	hasChosenValues bool        // some caller has chosen its own owner value
 	lastReleaseAt   time.Time   // when the last notice of a release by value came
 	muted           bool        // the notifier never subscribes
-	startTimer      *time.Timer // runs startListeners; nil only if no lock is held, or the listeners run
-
-	subscribeTestTimer *time.Timer // runs testSubscribe; nil until a lock was held
 
 	followers map[string][]*follower // by channel
+	contended []*lock.Line           // lines whose holders are to be notified of local waiters
 
-	announceTimer *time.Timer  // runs announce
-	announceAt    time.Time    // when announceTimer fires; zero: it is not set
-	contended     []*lock.Line // lines whose holders are to be notified of local waiters
-
-	watchTimer     *time.Timer // runs watchHolds; nil while keys are not watched
-	watchScheduled bool        // watchHolds is scheduled
+	startTimer         base.Timer  // runs startListeners; armed while a lock is held, unless the listeners run
+	announceTimer      base.Timer  // runs announce
+	watchTimer         base.Timer  // runs watchHolds
+	subscribeTestTimer *time.Timer // runs testSubscribe; nil until a lock was held
 }
 
 // allRunning reports whether no listener needs to be started.
@@ -56,8 +53,8 @@ func (nt *Notifier) TrackHold(l *lock.Lease, now time.Time) {
 		nt.CheckOwnership(l, nil) // the release notice may have arrived before the lock's grant
 	}
 	nt.scheduleSubscribeTest()
-	if n.startTimer == nil && !n.allRunning() {
-		n.startTimer = nt.Mu.After(noticeDelay, nt.startListeners)
+	if !n.allRunning() {
+		n.startTimer.Arm(noticeDelay)
 	}
 	nt.recordTTL(l)
 	if n.listeners != nil {
@@ -83,21 +80,19 @@ func (nt *Notifier) HoldEnded(l *lock.Lease) {
 // OnQueuedRelease stops startTimer when the last held lock is released after a long wait in the queue: the timer would
 // otherwise fire needlessly after every turn. After a short wait, one timer serves many turns, and is left running.
 func (nt *Notifier) OnQueuedRelease(l *lock.Lease) {
-	n := &nt.notices
-	if n.startTimer != nil && nt.HeldCount() == 0 && l.HeldSince().Sub(l.Began) > noticeDelay/2 && n.startTimer.Stop() {
-		n.startTimer = nil
+	if nt.HeldCount() == 0 && l.HeldSince().Sub(l.Began) > noticeDelay/2 {
+		nt.notices.startTimer.Stop()
 	}
 }
 
 // startListeners subscribes to notices once a lock has been held for noticeDelay. Shorter holds get no notices.
 func (nt *Notifier) startListeners() {
 	n := &nt.notices
-	n.startTimer = nil
 	if nt.Closed() || n.allRunning() || nt.HeldCount() == 0 {
 		return
 	}
 	if rest := time.Until(nt.OldestHeldSince().Add(noticeDelay)); rest > 0 {
-		n.startTimer = nt.Mu.After(rest, nt.startListeners)
+		n.startTimer.Arm(rest)
 		return
 	}
 	nt.SubscribeToNotices()
@@ -116,10 +111,7 @@ func (nt *Notifier) SubscribeToNotices() {
 			lis.resetMoveDetector()
 			context.AfterFunc(nt.Quit, lis.Close)
 		}
-		if nt.watchesHolds() {
-			n.watchScheduled = true
-			n.watchTimer = nt.Mu.After(keyWatchDelay, nt.watchHolds)
-		}
+		nt.scheduleWatch()
 	}
 	for _, lis := range n.listeners {
 		lis.requested = lis.requested || !lis.IsRunning()
@@ -144,15 +136,13 @@ func (nt *Notifier) Follow(key, channel string) (wakeups <-chan struct{}, stop f
 	nt.Mu.Lock()
 	defer nt.Mu.UnlockAndRun()
 	n, f := &nt.notices, &follower{key, make(chan struct{}, 1)}
-	if n.followers == nil {
-		n.followers = make(map[string][]*follower)
-	}
 	change := func(subscribe bool) {
 		for _, lis := range n.listeners {
 			lis.Change(channel, subscribe)
 		}
 	}
-	if n.followers[channel] = append(n.followers[channel], f); len(n.followers[channel]) == 1 {
+	n.followers[channel] = append(n.followers[channel], f)
+	if len(n.followers[channel]) == 1 {
 		change(true)
 	} else {
 		f.wakeups <- struct{}{} // the channel's subscription may be confirmed already
@@ -193,40 +183,35 @@ const (
 	maxWatchBatch = 500
 )
 
+// scheduleWatch schedules watchHolds, except in a cluster, where only a key's own master publishes its events.
 func (nt *Notifier) scheduleWatch() {
-	if n := &nt.notices; n.watchTimer != nil && !n.watchScheduled {
-		n.watchScheduled = true
-		n.watchTimer.Reset(keyWatchDelay)
+	listening := nt.notices.listeners != nil && !nt.Closed()
+	if listening && nt.Opts.Keyspace != lock.KeyspaceOff && nt.sources[0].SingleServer {
+		nt.notices.watchTimer.Arm(keyWatchDelay)
 	}
-}
-
-// watchesHolds reports whether the events of held keys are watched. In a cluster, only a key's own master publishes
-// them.
-func (nt *Notifier) watchesHolds() bool {
-	return nt.Opts.Keyspace != lock.KeyspaceOff && nt.sources[0].SingleServer
 }
 
 // watchHolds subscribes to the key events of long-held locks, so that a deletion by another program is noticed before the
 // next renewal. It does not enable keyspace events, and so works only where they are enabled already.
 func (nt *Notifier) watchHolds() {
 	n, now := &nt.notices, time.Now()
-	n.watchScheduled = false
 	if nt.Closed() || nt.HeldCount() > maxWatchedLocks {
 		return
 	}
 	added := make([]int, len(n.listeners))
 	for l := range nt.AllHeld {
 		if now.Sub(l.HeldSince()) < keyWatchDelay {
-			n.watchScheduled = true
+			n.watchTimer.Arm(keyWatchDelay)
 			continue
 		}
 		for i, lis := range n.listeners {
-			if added[i] < maxWatchBatch && lis.watch(l) {
+			if added[i] < maxWatchBatch && lis.canWatch(l.Key) {
+				lis.Watch(l.Key, l)
 				added[i]++
 			}
 		}
 	}
-	if n.watchScheduled = n.watchScheduled || slices.Contains(added, maxWatchBatch); n.watchScheduled {
-		n.watchTimer.Reset(keyWatchDelay)
+	if slices.Contains(added, maxWatchBatch) {
+		n.watchTimer.Arm(keyWatchDelay)
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
@@ -75,7 +76,15 @@ func New(table *lock.Table, backend Backend, sources []Source) *Notifier {
 			nt.moves[i].Init(&nt.Base, s.Client, func(moved bool) { nt.notices.listeners[i].probeIfDue(moved) })
 		}
 	}
+	nt.notices.startTimer.Init(&nt.Mu, nt.startListeners)
+	nt.notices.announceTimer.Init(&nt.Mu, nt.announce)
+	nt.notices.watchTimer.Init(&nt.Mu, nt.watchHolds)
+	nt.probes.timer.Init(&nt.Mu, nt.runDueProbes)
+	nt.checks.timer.Init(&nt.Mu, nt.runDueChecks)
+	nt.described.timer.Init(&nt.Mu, nt.describeLongHolds)
+	nt.slow.timer.Init(&nt.Mu, nt.logSlowWaits)
 	nt.Inspector.Init(&table.Base, nt.Opts.Owner, nt.senders)
+	nt.notices.followers = make(map[string][]*follower)
 	nt.notices.muted = nt.Opts.Poll > 0 && nt.Opts.Keyspace == lock.KeyspaceOff
 	return nt
 }
@@ -95,6 +104,8 @@ var plainErrors = Errors{
 // UseErrors sets how errors are made. It is called before the manager is used.
 func (nt *Notifier) UseErrors(e Errors) { nt.errors = e }
 
+func (nt *Notifier) majority() int { return len(nt.senders)/2 + 1 }
+
 // IsSubscribed reports whether the subscription to a Source works, so that a restart there would be noticed.
 func (nt *Notifier) IsSubscribed(source int) bool {
 	return nt.notices.listeners != nil && nt.notices.listeners[source].ready
@@ -106,10 +117,7 @@ func (nt *Notifier) Rest() {
 	if nt.needsNotices() {
 		return // the last follower to stop calls MarkUsed
 	}
-	if p := &nt.probes; p.timer != nil {
-		p.timer.Stop()
-		p.at = time.Time{}
-	}
+	nt.probes.timer.Stop()
 	for _, lis := range nt.notices.listeners {
 		lis.requested, lis.ready = false, false
 		lis.Reconnect() // finds the listener unused, unless a lock is held by then
@@ -119,10 +127,12 @@ func (nt *Notifier) Rest() {
 // Stop ends the timers that would keep a closed manager in memory.
 func (nt *Notifier) Stop() {
 	nt.slow.stop()
-	for _, timer := range []*time.Timer{nt.notices.startTimer, nt.notices.subscribeTestTimer, nt.notices.announceTimer, nt.notices.watchTimer, nt.probes.timer, nt.checks.timer, nt.described.timer} {
-		if timer != nil {
-			timer.Stop()
-		}
+	n := &nt.notices
+	for _, timer := range []*base.Timer{&n.startTimer, &n.announceTimer, &n.watchTimer, &nt.probes.timer, &nt.checks.timer, &nt.described.timer} {
+		timer.Stop()
+	}
+	if n.subscribeTestTimer != nil {
+		n.subscribeTestTimer.Stop()
 	}
 }
 
@@ -131,5 +141,6 @@ func (nt *Notifier) Mute() {
 	for _, s := range nt.senders {
 		s.Mute()
 	}
-	nt.notices.muted, nt.notices.announceAt = true, time.Now()
+	nt.notices.muted = true
+	nt.notices.announceTimer.Init(&nt.Mu, func() {})
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
@@ -19,7 +20,7 @@ import (
 type checks struct {
 	subscribedAt time.Time // when a subscription was last confirmed
 	due          map[*lock.Lease]bool
-	timer        *time.Timer   // runs runDueChecks; set while due is not empty
+	timer        base.Timer    // runs runDueChecks; armed while due is not empty
 	pause        time.Duration // the backoff before the last checks; it grows until Redis answers
 }
 
@@ -62,9 +63,9 @@ func (nt *Notifier) CheckLater(l *lock.Lease) {
 	}
 	if c.due == nil {
 		c.due = make(map[*lock.Lease]bool)
-		c.timer = nt.Mu.After(pipeline.NextPause(c.pause), nt.runDueChecks)
 	}
 	c.due[l] = true
+	c.timer.Arm(pipeline.NextPause(c.pause))
 }
 
 func (nt *Notifier) runDueChecks() {
@@ -83,74 +84,90 @@ func (nt *Notifier) runDueChecks() {
 	}
 }
 
+// A CheckWaiter is a call that waits for the outcome of CheckOwnership.
+type CheckWaiter struct {
+	Done func(err error) // called once, with the mutex held; err says why the outcome is unknown
+}
+
+// An ownershipCheck counts the answers of the sources to one call of CheckOwnership.
+type ownershipCheck struct {
+	lease  *lock.Lease
+	value  string // the owner value that was asked about
+	sent   time.Time
+	waiter *CheckWaiter // nil if there is none, or it has its outcome
+
+	answers, present, missing int
+	failure                   error           // the first error among the answers
+	retryable                 bool            // a source has failed that may answer another time
+	record                    protocol.Broken // the last record of a break among the answers, if any
+}
+
 // CheckOwnership finds out whether a held lock still has its key, and reports the outcome to waiter, if that is not nil.
 func (nt *Notifier) CheckOwnership(l *lock.Lease, waiter *CheckWaiter) {
-	sent, value, member := time.Now(), l.Value, sharerMember(l)
-	majority := len(nt.senders)/2 + 1
-	answers, present, missing, retryable, loss := 0, 0, 0, false, any(nil)
+	check := &ownershipCheck{lease: l, value: l.Value, sent: time.Now(), waiter: waiter}
 	for _, sender := range nt.senders {
-		c := calls.Script("check.lua", []any{l.Key, protocol.KeysOf(l.Key).Sharers, protocol.BrokenOf(l.Key)}, value, member)
+		c := calls.Script("check.lua", []any{l.Key, protocol.KeysOf(l.Key).Sharers, protocol.BrokenOf(l.Key)}, check.value, sharerMember(l))
 		if waiter != nil {
 			c.For(calls.Caller, calls.QueryTimeout)
 		}
-		c.Done = func(reply any, err error) {
-			answers++
-			defer func() {
-				waiter.recordAnswer(err, present == majority || l.State() != lock.Held, answers == len(nt.senders))
-			}()
-			text, _ := reply.(string)
-			switch b, isRecord := protocol.DecodeNotice(text).(protocol.Broken); {
-			case isRecord && b.Value == l.Value && !l.HasChosenValue() && l.State() == lock.Held:
-				nt.onBroken(b) // one node's record of the break is proof enough
-				return
-			case present == majority || missing == majority || l.State() != lock.Held:
-				return
-			case err != nil:
-				retryable = retryable || !protocol.Classify(err).Settled()
-			case reply == int64(1):
-				present++
-			case isRecord:
-				loss = b
-				fallthrough
-			default:
-				missing++
-			}
-			switch b, broken := loss.(protocol.Broken); {
-			case present == majority:
-				nt.checks.pause = 0
-			case missing < majority:
-				if answers == len(nt.senders) && retryable {
-					nt.CheckLater(l)
-				}
-			case l.Value != value || l.PredatesConversion(sent): // the answer is about the value before or after a change of mode
-				nt.CheckLater(l)
-			case !broken || b.Value != protocol.ValueAlias(value):
-				l.Lose(errs.ErrTakenAway)
-			default:
-				l.Lose(lossCause(b))
-			}
-		}
+		c.Done = func(reply any, err error) { nt.onCheckReply(check, reply, err) }
 		sender.Send(c)
 	}
 }
 
-// A CheckWaiter is a call that waits for the outcome of CheckOwnership.
-type CheckWaiter struct {
-	Done func(err error) // called once, with the mutex held; err says why the outcome is unknown
-
-	failure  error
-	finished bool
+// onCheckReply handles one source's answer to check.lua.
+func (nt *Notifier) onCheckReply(c *ownershipCheck, reply any, err error) {
+	c.answers, c.failure = c.answers+1, cmp.Or(c.failure, err)
+	text, _ := reply.(string)
+	record, isRecord := protocol.DecodeNotice(text).(protocol.Broken) // of the last break of the key
+	switch {
+	case c.lease.State() != lock.Held:
+	case isRecord && isAbout(record, c.lease):
+		nt.onBroken(record) // one node's record of the break is proof enough (G19)
+	case max(c.present, c.missing) < nt.majority():
+		if isRecord {
+			c.record = record
+		}
+		nt.countCheck(c, reply, err)
+	}
+	if c.present == nt.majority() || c.lease.State() != lock.Held {
+		c.finish(nil)
+	} else if c.answers == len(nt.senders) {
+		c.finish(c.failure)
+	}
 }
 
-// recordAnswer records one server's answer, and calls Done if the check is decided or this was the last answer.
-func (c *CheckWaiter) recordAnswer(err error, decided, last bool) {
-	if c == nil || c.finished {
-		return
+// countCheck counts an answer to an undecided check, and acts if the answers so far decide it.
+func (nt *Notifier) countCheck(c *ownershipCheck, reply any, err error) {
+	switch {
+	case err != nil:
+		c.retryable = c.retryable || !protocol.Classify(err).Settled()
+	case reply == int64(1):
+		c.present++
+	default:
+		c.missing++
 	}
-	if c.failure = cmp.Or(c.failure, err); decided {
-		c.failure = nil
+	switch l := c.lease; {
+	case c.present == nt.majority():
+		nt.checks.pause = 0
+	case c.missing < nt.majority():
+		if c.answers == len(nt.senders) && c.retryable {
+			nt.CheckLater(l)
+		}
+	case l.Value != c.value || l.PredatesConversion(c.sent):
+		// The holder asked for another mode, Redis replaced the owner value, and the check then missed the old value.
+		// The lock may well be held under the new one.
+		nt.CheckLater(l)
+	case c.record.Value == protocol.ValueAlias(c.value):
+		l.Lose(lossCause(c.record))
+	default:
+		l.Lose(errs.ErrTakenAway)
 	}
-	if c.finished = decided || last; c.finished {
-		c.Done(c.failure)
+}
+
+func (c *ownershipCheck) finish(err error) {
+	if waiter := c.waiter; waiter != nil {
+		c.waiter = nil
+		waiter.Done(err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/protocol"
@@ -33,9 +34,8 @@ const (
 
 // probes has the timer for the probes of all listeners. It is guarded by the manager's mutex.
 type probes struct {
-	timer     *time.Timer // runs runDueProbes
-	at        time.Time   // when the timer fires; zero: it is not set
-	lastRunAt time.Time   // when the timer last fired
+	timer     base.Timer // runs runDueProbes
+	lastRunAt time.Time  // when the timer last fired
 
 	newestCallAt time.Time // the latest start of a call that has acquired its lock
 	lastWriteAt  time.Time // when a lock was last acquired or extended
@@ -46,7 +46,7 @@ type probes struct {
 // A probe holds the state of a listener's test that notices reach it.
 type probe struct {
 	at       time.Time     // when the last echo was sent, or the subscription was confirmed
-	pingedAt time.Time     // see pingIfDue
+	pingedAt time.Time     // when the listener's master was last pinged: see cluster.go
 	sent     protocol.Echo // the last echo that was sent
 	awaited  protocol.Echo // the echo in flight, or 0
 	missed   int           // consecutive echoes that did not arrive
@@ -56,7 +56,8 @@ type probe struct {
 // recordWrite records that a lock was acquired or extended.
 func (nt *Notifier) recordWrite(l *lock.Lease, now time.Time) {
 	p := &nt.probes
-	if p.lastWriteAt = now; l.Began.After(p.newestCallAt) {
+	p.lastWriteAt = now
+	if l.Began.After(p.newestCallAt) {
 		p.newestCallAt = l.Began
 	}
 	nt.probeSoon(now)
@@ -64,7 +65,7 @@ func (nt *Notifier) recordWrite(l *lock.Lease, now time.Time) {
 
 // recordTTL records the TTL of a held lock.
 func (nt *Notifier) recordTTL(l *lock.Lease) {
-	isOnlyLock := nt.HeldCount() == 0 || nt.HeldCount() == 1 && nt.AnyHeld() == l // a new lock is not counted yet
+	isOnlyLock := nt.HeldCount() == 0 || (nt.HeldCount() == 1 && nt.AnyHeld() == l) // a new lock is not counted yet
 	if p := &nt.probes; isOnlyLock || l.TTL < p.shortestTTL {
 		p.shortestTTL = l.TTL
 	}
@@ -85,22 +86,16 @@ func (nt *Notifier) probeSoon(now time.Time) {
 }
 
 func (nt *Notifier) scheduleProbes(at, now time.Time) {
-	p := &nt.probes
-	switch {
-	case nt.Closed(), !p.at.IsZero() && !at.Before(p.at):
-		return
-	case p.timer == nil:
-		p.timer = nt.Mu.After(at.Sub(now), nt.runDueProbes)
-	default:
-		p.timer.Reset(at.Sub(now))
+	if !nt.Closed() {
+		nt.probes.timer.ArmBy(at, now)
 	}
-	p.at = at
 }
 
 // beginProbing starts the probes of a new subscription. If the previous subscription missed an echo, the first probe is
 // sent at once.
 func (lis *listener) beginProbing(now time.Time) {
-	if lis.probe.at = now; 0 < lis.probe.missed && lis.probe.missed < maxMissedEchoes {
+	lis.probe.at = now
+	if 0 < lis.probe.missed && lis.probe.missed < maxMissedEchoes {
 		lis.sendProbe(now)
 	}
 	lis.notifier.probeSoon(now)
@@ -108,7 +103,7 @@ func (lis *listener) beginProbing(now time.Time) {
 
 // runDueProbes runs probeIfDue for each listener.
 func (nt *Notifier) runDueProbes() {
-	nt.probes.at, nt.probes.lastRunAt = time.Time{}, time.Now()
+	nt.probes.lastRunAt = time.Now()
 	for i, lis := range nt.notices.listeners {
 		nt.moves[i].Detect(lis.probeIfDue)
 	}
@@ -118,46 +113,50 @@ func (nt *Notifier) runDueProbes() {
 func (lis *listener) probeIfDue(moved bool) {
 	nt, p, now := lis.notifier, &lis.probe, time.Now()
 	p.moved = p.moved || moved
-	if nt.Closed() || nt.ClientErr != nil || !nt.needsNotices() || !lis.ready { // Opened resumes the probes
+	ended := nt.Closed() || nt.ClientErr != nil
+	if ended || !nt.needsNotices() || !lis.ready { // Opened resumes the probes
 		return
 	}
-	due := p.at.Add(nt.routineInterval())
-	if written := nt.probes.lastWriteAt; written.After(p.at) && nt.sources[lis.source].SingleServer {
-		due = due.Add(min(written.Sub(p.at), probeInterval))
-	}
-	if p.missed < maxMissedEchoes && p.awaited == 0 && (p.moved || nt.acquiredSinceProbe(lis, now)) {
-		due = p.at.Add(minProbeInterval)
-	}
+	due := lis.planProbe(now)
 	if !due.After(now) {
 		lis.sendProbe(now)
 		due = now.Add(nt.routineInterval())
 	}
 	if lis.dependsOnOtherMaster() {
-		lis.pingIfDue(now)
-		nt.scheduleProbes(lis.probe.pingedAt.Add(pingInterval), now)
+		if now.Sub(p.pingedAt) >= pingInterval {
+			p.pingedAt = now
+			lis.CheckConnection()
+		}
+		nt.scheduleProbes(p.pingedAt.Add(pingInterval), now)
 	}
 	nt.scheduleProbes(due, now)
 	nt.moves[lis.source].Poll()
 }
 
-// acquiredSinceProbe reports whether a lock was requested and acquired since a listener's last probe, and some lock has
-// been held for noticeDelay.
-func (nt *Notifier) acquiredSinceProbe(lis *listener, now time.Time) bool {
-	if nt.HeldCount() == 0 || !nt.probes.newestCallAt.After(lis.probe.at) {
-		return false
-	}
-	if now.Sub(nt.OldestHeldSince()) < noticeDelay {
+// planProbe returns when the next probe is due. If a new lock is too young to decide that, it schedules another look.
+func (lis *listener) planProbe(now time.Time) time.Time {
+	nt, p := lis.notifier, &lis.probe
+	acquired := nt.HeldCount() > 0 && nt.probes.newestCallAt.After(p.at)
+	switch {
+	case p.missed >= maxMissedEchoes || p.awaited != 0:
+	case p.moved, acquired && now.Sub(nt.OldestHeldSince()) >= noticeDelay:
+		return p.at.Add(minProbeInterval)
+	case acquired:
 		nt.probeSoon(now)
-		return false
 	}
-	return true
+	due := p.at.Add(nt.routineInterval())
+	if written := nt.probes.lastWriteAt; written.After(p.at) && nt.sources[lis.source].SingleServer {
+		return due.Add(min(written.Sub(p.at), probeInterval))
+	}
+	return due
 }
 
 // sendProbe publishes an echo to the listener, unless one is in flight.
 func (lis *listener) sendProbe(now time.Time) {
 	nt, p := lis.notifier, &lis.probe
 	key, written := nt.keyToProbe(), nt.probes.lastWriteAt.After(p.at)
-	if p.at = now; p.awaited != 0 {
+	p.at = now
+	if p.awaited != 0 {
 		return
 	}
 	p.sent++
@@ -165,7 +164,8 @@ func (lis *listener) sendProbe(now time.Time) {
 	p.awaited = echo
 	// A plain PUBLISH is enough if recent writes have shown that the command connections lead to the master.
 	request := calls.Command("publish", lis.channel, echo.String())
-	if key != "" && (!s.SingleServer || !written && nt.HeldCount() > 0) {
+	plainIsEnough := s.SingleServer && (written || nt.HeldCount() == 0)
+	if key != "" && !plainIsEnough {
 		request = calls.Script("echo.lua", []any{key}, lis.channel, echo.String())
 	}
 	request.Done = func(reply any, err error) {
@@ -216,8 +216,8 @@ func (lis *listener) onEchoTimeout(echo protocol.Echo) {
 	if p.awaited != echo || nt.Closed() {
 		return
 	}
-	p.awaited = 0
-	if p.missed++; p.missed >= maxMissedEchoes {
+	p.awaited, p.missed = 0, p.missed+1
+	if p.missed >= maxMissedEchoes {
 		nt.AlertLater(slog.LevelWarn, "", "notices do not reach this manager, although it is subscribed: "+noNoticesEffect+
 			". Do its subscriptions and its commands go to different servers?", lis.logAttrs()...)
 	}

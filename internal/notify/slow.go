@@ -3,14 +3,14 @@ package notify
 import (
 	"time"
 
+	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/lock"
 )
 
 // slowWaits finds long waits, with one timer for all of them. It is guarded by the manager's mutex.
 type slowWaits struct {
-	timer   *time.Timer
-	running bool
-	logged  map[string]slowWait // the last wait that was logged, by key
+	timer  base.Timer          // runs logSlowWaits
+	logged map[string]slowWait // the last wait that was logged, by key
 }
 
 type slowWait struct {
@@ -23,32 +23,20 @@ const maxSlowWarnings = 10
 
 // OnWait starts the timer for slow waits, if WithSlowWait is set and the timer is not running.
 func (nt *Notifier) OnWait(l *lock.Lease) {
-	if s := &nt.slow; nt.Opts.SlowWait > 0 && !s.running && !l.IsForLeader() {
-		s.set(nt, nt.Opts.SlowWait)
-	}
-}
-
-func (s *slowWaits) set(nt *Notifier, wait time.Duration) {
-	s.running = true
-	if s.timer == nil {
-		s.timer = nt.Mu.After(wait, nt.logSlowWaits)
-	} else {
-		s.timer.Reset(wait)
+	if nt.Opts.SlowWait > 0 && !l.IsForLeader() {
+		nt.slow.timer.Arm(nt.Opts.SlowWait)
 	}
 }
 
 // stop ends the timer when nobody waits any more.
 func (s *slowWaits) stop() {
-	s.running, s.logged = false, nil
-	if s.timer != nil {
-		s.timer.Stop()
-	}
+	s.logged = nil
+	s.timer.Stop()
 }
 
 // logSlowWaits logs long waits, and sets the timer for the next one. It looks only at the longest wait of each line.
 func (nt *Notifier) logSlowWaits() {
 	s, d, now := &nt.slow, nt.Opts.SlowWait, time.Now()
-	s.running = false
 	if nt.Closed() {
 		return
 	}
@@ -81,7 +69,7 @@ func (nt *Notifier) logSlowWaits() {
 	})
 	s.logged = logged
 	if !next.IsZero() {
-		s.set(nt, max(next.Sub(now), d/10))
+		s.timer.Arm(max(next.Sub(now), d/10))
 	}
 	for _, l := range slow {
 		nt.logSlowWait(l, now)
@@ -91,10 +79,9 @@ func (nt *Notifier) logSlowWaits() {
 // logSlowWait logs a long wait, once the holder is known.
 func (nt *Notifier) logSlowWait(l *lock.Lease, now time.Time) {
 	args := []any{"key", l.Key, "waited", now.Sub(l.Began).Round(time.Millisecond), "waiters", l.Line.Length}
-	const text = "a caller has waited a long time"
 	nt.backend.DescribeHolder(l, now, func(holder []any) {
 		if !nt.Closed() { // Close has ended all waits
-			nt.Warn(text, append(args, holder...)...)
+			nt.Warn("a caller has waited a long time", append(args, holder...)...)
 		}
 	})
 }

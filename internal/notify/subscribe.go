@@ -22,7 +22,8 @@ type subscribingBackend interface {
 }
 
 func (nt *Notifier) scheduleSubscribeTest() {
-	if n := &nt.notices; n.subscribeTestTimer == nil && n.listeners == nil && !n.muted && nt.Opts.Poll == 0 && len(nt.sources) == 1 {
+	needsSubscribe := nt.Opts.Poll == 0 && len(nt.sources) == 1 && !nt.notices.muted
+	if n := &nt.notices; needsSubscribe && n.subscribeTestTimer == nil && n.listeners == nil {
 		n.subscribeTestTimer = nt.Mu.After(subscribeTestDelay, nt.testSubscribe)
 	}
 }
