@@ -39,7 +39,7 @@ var floors = []struct {
 	{"quorum", []string{"errs", "polling", "protocol"}},
 	{"inspect", []string{"base", "calls", "errs", "mode", "ownvalue", "protocol"}},
 	{"lock", []string{"base", "clock", "errs", "mode", "ownvalue", "shorten"}},
-	{"notify", []string{"calls", "errs", "inspect", "keyspace", "lock", "mode", "ownvalue", "pipeline", "protocol", "pubsub", "server"}},
+	{"notify", []string{"base", "calls", "errs", "inspect", "keyspace", "lock", "mode", "ownvalue", "pipeline", "protocol", "pubsub", "server"}},
 	{"leader", []string{"calls", "errs", "inspect", "lock", "mode", "ownvalue", "pipeline", "protocol"}},
 	{"queue/ticketstate", nil},
 	{"queue", []string{"base", "calls", "clock", "errs", "inspect", "keyspace", "lock", "mode", "notify", "ownvalue", "pipeline", "polling", "protocol", "pubsub", "queue/ticketstate", "server"}},
