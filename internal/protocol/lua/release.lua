@@ -33,13 +33,18 @@ if holder ~= ARGV[1] then
   if type(holder) == 'table' and not string.find(holder.err, 'WRONGTYPE', 1, true) then
     return holder
   end
-  -- include replica.lua
-  if refusal or type(holder) ~= 'string' or string.byte(holder, 2) ~= 46 then -- the dot in the id of a phase
-    return refusal or 0
+  local shared = type(holder) == 'string' and string.byte(holder, 2) == 46 -- the dot in the id of a phase
+  if shared then
+    sharing(redis.call('TIME')).settle(holder)
   end
-  sharing(redis.call('TIME')).settle(holder)
-  local released = ARGV[6] and sharers.leave(ARGV[6], ARGV[1])
-  if not released or sharers.settle(holder) then
+  local released = shared and ARGV[6] and sharers.leave(ARGV[6], ARGV[1])
+  if not released then
+    -- include replica.lua
+    if refusal or not shared then
+      return refusal or 0
+    end
+  end
+  if not released or sharers.phase() then
     sharers.serve(ARGV[3]) -- waiters that the caller blocked may fit now
     return unfinished and 5 or released and 2 or 0
   end

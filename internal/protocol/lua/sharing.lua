@@ -29,7 +29,38 @@ local function sharing(time)
   local now = time[1] * 1000 + math.floor(time[2] / 1000)
   local id, taken, alone = nil, 0, false -- the current phase's id and total weight; whether the holder is exclusive
   local token
+  local marks, keyEnds -- what this script has read of the set and of the lock key's expiry; nil: not read yet
   sharers = {}
+
+  -- scored returns the members in a range of scores, each followed by its score. Redis 6.0 has only the second form, and
+  -- a user may have the right to the first alone.
+  local function scored(first, last, ...)
+    local found = redis.pcall('ZRANGE', KEYS[6], first, last, 'BYSCORE', 'WITHSCORES', ...)
+    return found.err and redis.call('ZRANGEBYSCORE', KEYS[6], first, last, 'WITHSCORES', ...) or found
+  end
+
+  -- read reads all members that are not sharers with one command, and returns the sharers whose scores are up to last.
+  local function read(last)
+    local found, over = scored('-inf', last), {}
+    marks = {}
+    for i = 1, #found, 2 do
+      local number = -found[i + 1]
+      if number < 0 then
+        over[#over + 1] = found[i]
+      else
+        marks[found[i]] = number
+      end
+    end
+    return over
+  end
+
+  -- mark returns the number that a member such as limit stands for, or nil.
+  local function mark(name)
+    if not marks then
+      read('0')
+    end
+    return marks[name]
+  end
 
   -- history returns a number that changes when the server is promoted or restarted, or nil if it does not tell.
   local function history()
@@ -49,11 +80,11 @@ local function sharing(time)
       return token
     end
     local reads = id and string.sub(id, 1, 1) == 'S'
-    local was = reads and redis.call('ZSCORE', KEYS[6], 'history')
+    local was = reads and mark('history')
     local is = was and history()
-    if reads and (not is or is == -was) then
-      local redrawn = was and redis.call('ZSCORE', KEYS[6], 'token')
-      token = redrawn and string.format('%.0f', -redrawn) or string.match(id, '^..(%d+)')
+    if reads and (not is or is == was) then
+      local redrawn = was and mark('token')
+      token = redrawn and string.format('%.0f', redrawn) or string.match(id, '^..(%d+)')
       return token
     end
     token = string.format('%.0f', draw(KEYS[3], time, 10000))
@@ -64,39 +95,40 @@ local function sharing(time)
   end
 
   -- A kind is 1s1 for a reader, and 1p3/5 for three permits of five.
+  local kinds = {} -- those that were parsed
   local function parse(kind)
-    local mode, weight, declared = string.match(kind, '^1([sp])([1-9]%d*)/?(%d*)$')
-    if mode == 's' and declared == '' or mode == 'p' and declared ~= '' then
-      return mode, tonumber(weight), tonumber(declared)
+    local known = kinds[kind]
+    if not known then
+      local mode, weight, declared = string.match(kind, '^1([sp])([1-9]%d*)/?(%d*)$')
+      local valid = mode == 's' and declared == '' or mode == 'p' and declared ~= ''
+      known = valid and {mode, tonumber(weight), tonumber(declared)} or {}
+      kinds[kind] = known
     end
+    return known[1], known[2], known[3]
   end
 
   function sharers.knows(kind) return parse(kind) ~= nil end
 
   -- limit returns how many permits there are.
-  local function limit(declared)
-    local set = redis.call('ZSCORE', KEYS[6], 'limit')
-    return set and -set or declared
-  end
+  local function limit(declared) return mark('limit') or declared end
 
-  -- endingBy returns the sharers whose leases end by then, the earliest first. Redis 6.0 has only the second form, and
-  -- a user may have the right to the first alone.
-  local function endingBy(last, ...)
-    local found = redis.pcall('ZRANGE', KEYS[6], '(0', last, 'BYSCORE', ...)
-    return found.err and redis.call('ZRANGEBYSCORE', KEYS[6], '(0', last, ...) or found
+  -- phase returns the id of the phase, or nil if its last sharer has gone.
+  function sharers.phase()
+    id = taken ~= 0 and id or nil
+    return id
   end
 
   -- settle removes the sharers whose leases have ended. A lease expires in the first ms after its end, like a Redis
   -- key, and callers rely on that. settle returns the value of the lock key, or nil if the key is now free.
   function sharers.settle(holder)
-    id, taken, alone = nil, 0, false
-    local count = holder and string.find(holder, '^[SP]%.') and redis.call('ZSCORE', KEYS[6], holder)
+    id, taken, alone, marks, keyEnds = nil, 0, false, nil, nil
+    local over = holder and string.find(holder, '^[SP]%.') and read(string.format('(%.0f', now))
+    local count = over and marks[holder]
     if not count then
       alone = holder ~= nil and holder ~= false
       return holder -- if the set of sharers was lost, the key is left to expire
     end
-    id, taken = holder, -count
-    local over = endingBy('(' .. now)
+    id, taken = holder, count
     if #over > 0 then
       for _, sharer in ipairs(over) do
         taken = taken - string.match(sharer, '^%d+')
@@ -104,10 +136,7 @@ local function sharing(time)
       remove(KEYS[6], over)
       redis.call('ZADD', KEYS[6], -taken, id)
     end
-    if taken == 0 then
-      id = nil
-    end
-    return id
+    return sharers.phase()
   end
 
   -- outlive makes the key last as long as a lease, and the set longer. The key gets some slack, so that few of many
@@ -115,14 +144,16 @@ local function sharing(time)
   local slack = 200 -- ms
   local function outlive(ends, ttl, opened)
     local left = ends - now + math.min(math.ceil(ttl / 10), slack)
+    keyEnds = opened and 0 or keyEnds or now + redis.call('PTTL', KEYS[1])
     if opened then
       redis.call('SET', KEYS[1], id, 'PX', string.format('%.0f', left))
-    elseif now + redis.call('PTTL', KEYS[1]) < ends then
+    elseif keyEnds < ends then
       redis.call('PEXPIRE', KEYS[1], string.format('%.0f', left))
     else
       return
     end
-    if not redis.call('ZSCORE', KEYS[6], 'limit') then
+    keyEnds = now + left
+    if not mark('limit') then
       redis.call('PEXPIRE', KEYS[6], string.format('%.0f', left + 60000))
     end
   end
@@ -138,10 +169,11 @@ local function sharing(time)
 
   -- forget removes the data of a finished phase when the lock key is overwritten or deleted.
   function sharers.forget()
-    local set = redis.call('ZSCORE', KEYS[6], 'limit')
+    local set = mark('limit')
     redis.call('DEL', KEYS[6])
+    marks = {limit = set}
     if set then
-      redis.call('ZADD', KEYS[6], set, 'limit')
+      redis.call('ZADD', KEYS[6], -set, 'limit')
     end
   end
 
@@ -164,6 +196,7 @@ local function sharing(time)
       if is then
         redis.call('ZADD', KEYS[6], -is, 'history')
       end
+      marks.declared, marks.history = declared, is or nil
     end
     taken = taken + weight
     redis.call('ZADD', KEYS[6], now + ttl, weight .. ':' .. value, -taken, id)
@@ -182,7 +215,7 @@ local function sharing(time)
     local deaf, passed, first, stands, refused = {}, {}, nil, false, {}
     local rank, more, next, walked = 0, true, nil, 0
     while more do
-      local line = redis.call('ZRANGE', KEYS[2], rank, rank + 19, 'WITHSCORES')
+      local line = redis.call('ZRANGE', KEYS[2], rank, rank + 19)
       if walked >= longestWalk and #line > 0 then
         unfinished, next = true, not callsAgain and parseMember(line[1]) or nil
         if #passed > 0 then
@@ -190,9 +223,9 @@ local function sharing(time)
         end
         break
       end
-      more = #line == 40
+      more = #line == 20
       local gone = {}
-      for i = 1, #line, 2 do
+      for i = 1, #line do
         local manager, ttl, seq, kind, value = parseMember(line[i])
         walked = walked + (manager and 1 or 0)
         if manager and hears[manager] == nil then
@@ -203,14 +236,15 @@ local function sharing(time)
         end
         local _, weight = parse(kind or '')
         if manager and not hears[manager] and line[i] ~= asks then
-          passed[#passed + 1] = line[i + 1]
+          passed[#passed + 1] = redis.call('ZSCORE', KEYS[2], line[i])
           passed[#passed + 1] = line[i]
         elseif manager and sharers.refused(kind) then
           gone[#gone + 1] = line[i]
           refused[manager] = true
         elseif manager and not sharers.fits(kind) then
           more, stands = false, true
-          for j = i + 2, first and #line or 0, 2 do
+          local full = first and mark('declared') and taken >= limit(mark('declared'))
+          for j = i + 1, first and not full and #line or 0 do
             local other, _, _, behind = parseMember(line[j])
             if other and other ~= manager and sharers.fits(behind) then
               next = other
@@ -237,7 +271,7 @@ local function sharing(time)
         end
       end
       remove(KEYS[2], gone)
-      rank = rank + #line / 2 - #gone
+      rank = rank + #line - #gone
     end
     for _, manager in ipairs(told) do
       publish(manager, channel, 'share ' .. sharers.token() .. ' ' .. time[1] .. ' ' .. time[2] .. ' ' ..
@@ -273,7 +307,7 @@ local function sharing(time)
 
   -- soonest returns the time in ms until the earliest lease ends.
   function sharers.soonest()
-    local first = id and endingBy('+inf', 'LIMIT', 0, 1, 'WITHSCORES')
+    local first = id and scored('(0', '+inf', 'LIMIT', 0, 1)
     return first and first[2] and first[2] - now or redis.call('PTTL', KEYS[1])
   end
 
@@ -284,12 +318,11 @@ local function sharing(time)
     if mode ~= 'p' then
       return nil
     end
-    local known = redis.call('ZSCORE', KEYS[6], 'limit')
-    if known then
-      return weight > -known and -known or nil
+    local set = mark('limit')
+    if set then
+      return weight > set and set or nil
     end
-    known = id and string.sub(id, 1, 1) == 'P' and redis.call('ZSCORE', KEYS[6], 'declared')
-    local most = known and -known or declared
+    local most = id and string.sub(id, 1, 1) == 'P' and mark('declared') or declared
     return (weight > most or most ~= declared) and most or nil
   end
 
@@ -307,9 +340,11 @@ local function sharing(time)
 
   -- shrink keeps the key from outlasting the longest lease, once that has become shorter.
   local function shrink()
-    local last = redis.call('ZRANGE', KEYS[6], -1, -1, 'WITHSCORES')[2] - now
-    if last > 0 and redis.call('PTTL', KEYS[1]) > last + slack then
+    local last = redis.call('ZRANGE', KEYS[6], '-1', '-1', 'WITHSCORES')[2] - now
+    keyEnds = keyEnds or now + redis.call('PTTL', KEYS[1])
+    if last > 0 and keyEnds > now + last + slack then
       redis.call('PEXPIRE', KEYS[1], string.format('%.0f', last))
+      keyEnds = now + last
     end
   end
 
