@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -40,7 +41,9 @@ func (s *Server[R]) exchange(b *Batch[R], w *wire) {
 	if err != nil {
 		b.StaleConn = s.staleConns.isStale(s.direct(), connections, err)
 		b.settleErrors(err)
+		b.spreadLoss()
 	}
+	b.fillBlanks()
 	if protocol.Classify(err) == protocol.ClientClosed {
 		doubtClosed(b.ctx, client, b.Cmds)
 	}
@@ -61,6 +64,37 @@ func (b *Batch[R]) settleErrors(err error) {
 			c.SetErr(protocol.MarkSetupError(c.Err())) // go-redis 9.24 and later set a setup error on the commands
 		default:
 			c.SetErr(protocol.RedactArgs(c.Err()))
+		}
+	}
+}
+
+// spreadLoss gives the error of a lost reply to the later commands that seem not to have run. A cluster client sent the
+// commands again after a redirection or a failed dial, Redis ran them, and the connection broke. The client then leaves
+// the first attempt's error in each command behind the one that it was reading.
+func (b *Batch[R]) spreadLoss() {
+	var lost error
+	for _, cmd := range b.Cmds {
+		switch protocol.Classify(cmd.Err()) {
+		case protocol.Unanswered:
+			lost = cmd.Err()
+		case protocol.Redirected, protocol.Unsent:
+			cmd.SetErr(cmp.Or(lost, cmd.Err()))
+		}
+	}
+}
+
+var errRefusedByHook = errors.New("a hook of the client did not let the request through")
+
+// fillBlanks gives an error to the commands that have neither a reply nor an error, and would pass for successes. A hook
+// has cleared redis.Nil, or has refused the batch: before 9.22, a cluster client drops the error of a node's hook.
+func (b *Batch[R]) fillBlanks() {
+	for _, cmd := range b.Cmds {
+		switch c := cmd.(Command); {
+		case c.Err() != nil || c.Val() != nil:
+		case b.WasWritten():
+			c.SetErr(redis.Nil)
+		default:
+			c.SetErr(errRefusedByHook)
 		}
 	}
 }

@@ -360,11 +360,14 @@ func (r replyReader) int(i int) int64 {
 	return 0
 }
 
-// IsComplete reports whether a complete reply has arrived. The client turns a truncated array into a nil slice, and
+// IsComplete reports whether a complete reply has arrived. The client turns a truncated array or map into a nil one, and
 // a truncated string into an empty one, which no script replies.
 func IsComplete(v any) bool {
-	if values, isArray := v.([]any); isArray {
-		return values != nil
+	switch v := v.(type) {
+	case []any:
+		return v != nil
+	case map[any]any:
+		return v != nil
 	}
 	return v != nil && v != ""
 }

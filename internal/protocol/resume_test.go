@@ -23,10 +23,10 @@ func TestHandleRoundTrip(t *testing.T) {
 }
 
 func TestTruncatedReplyIsNotComplete(t *testing.T) {
-	for _, whole := range []any{int64(0), "OK", []any{}, []any{int64(1)}} {
+	for _, whole := range []any{int64(0), "OK", []any{}, []any{int64(1)}, map[any]any{}} {
 		require.True(t, IsComplete(whole))
 	}
-	for _, not := range []any{nil, "", []any(nil)} {
+	for _, not := range []any{nil, "", []any(nil), map[any]any(nil)} {
 		require.False(t, IsComplete(not))
 	}
 }
