@@ -18,7 +18,8 @@ const (
 	// scoutBurst is how many scouts start together, if the client has as many idle connections.
 	scoutBurst = 4
 
-	// maxScouts bounds the scouts in flight. It is enough for the pool that go-redis keeps for pipelines.
+	// maxScouts bounds the scouts in flight. It is enough for the pool that go-redis keeps for pipelines. A small pool gets
+	// fewer: a server that pauses writes blocks each scout, and the application needs connections for its reads.
 	maxScouts = 12
 
 	// scoutLead is how long a scout's reply may precede that of a stalled batch, when a server that hung answers both.
@@ -30,6 +31,7 @@ func newScoutCommand() Command { return NewCommand("eval", protocol.TextOf("scou
 // scouts is the state of a server's scouts. It is guarded by the manager's mutex.
 type scouts struct {
 	inFlight   int
+	limit      int           // for inFlight
 	notBefore  time.Time     // when the next may start
 	pause      time.Duration // the last pause after a scout that needed a new connection
 	answeredAt time.Time     // when the latest scout that was answered had started
@@ -43,7 +45,7 @@ func (s *Server[R]) IsSilent(b *Batch[R]) bool { return s.isStalled(b, s.scouts.
 // as the batch is found silent.
 func (s *Server[R]) Scout(b *Batch[R], now time.Time) (next time.Time) {
 	sc := &s.scouts
-	if !s.IsSilent(b) && !now.Before(sc.notBefore) && sc.inFlight < maxScouts {
+	if !s.IsSilent(b) && !now.Before(sc.notBefore) && sc.inFlight < sc.limit {
 		sc.notBefore = now.Add(StallAfter)
 		s.dispatcher.flushes.Add(1)
 		go s.startScouts()
@@ -66,7 +68,7 @@ func (s *Server[R]) startScouts() {
 		sc.pause = min(max(2*sc.pause, s.rtt.ScaleTimeout(StallAfter)), ReplyTimeout)
 		sc.notBefore = now.Add(sc.pause)
 	}
-	for range min(max(idle, 1), scoutBurst, maxScouts-sc.inFlight) {
+	for range min(max(idle, 1), scoutBurst, sc.limit-sc.inFlight) {
 		sc.inFlight++
 		b := &Batch[R]{Began: now, Cmds: []redis.Cmder{newScoutCommand()}, ctx: s.dispatcher.ctx}
 		b.setStamp()

@@ -84,9 +84,10 @@ func (s *Server[R]) Init(dispatcher *Dispatcher, user User[R], client, node redi
 	s.touchTimer.InitFirst(dispatcher.mu, s.touchAgain)
 	s.watchTimer.InitFirst(dispatcher.mu, s.watchBatches)
 	s.resendTimer.InitFirst(dispatcher.mu, s.resendPostponed)
-	s.poolLimit = minInFlight
+	s.poolLimit, s.scouts.limit = minInFlight, maxScouts
 	if c, ok := node.(interface{ Options() *redis.Options }); ok {
 		s.poolLimit = poolInFlightLimit(c.Options(), pipelinePoolSize(node, c.Options()))
+		s.scouts.limit = min(maxScouts, s.poolLimit)
 	}
 }
 
