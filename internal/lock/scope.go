@@ -63,7 +63,10 @@ func (table *Table) sessionIn(sc *scope) *session {
 
 // enclosing yields the locks of l's session from whose contexts l's own descends, the innermost first.
 func (l *Lock) enclosing(yield func(*Lock) bool) {
-	for sc := l.readExtras().scope; sc != nil && !sc.beginsSession; sc = sc.outer {
+	for sc := l.readExtras().scope; sc != nil; sc = sc.outer {
+		if sc.beginsSession && sc.session.manager == l.table { // a session of another manager separates nothing here
+			return
+		}
 		outer := sc.lock
 		if outer.IsNone() || outer.table != l.table {
 			continue

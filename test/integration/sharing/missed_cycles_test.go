@@ -54,3 +54,18 @@ func TestCancelledContextOfALockHidesNoCycle(t *testing.T) {
 		require.ErrorIs(t, sideBySide(both("a", "b"), both("b", "a"))(ctx), redislock.ErrDeadlock)
 	})
 }
+
+func TestSessionOfAnotherManagerHidesNoCycle(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		m, other := b.Manager, b.Another(t).Manager
+		both := func(first, second string) job {
+			return func(ctx context.Context) error {
+				return m.Do(ctx, first, time.Hour, func(ctx context.Context) error {
+					time.Sleep(time.Second)
+					return m.Do(other.Session(ctx), second, time.Hour, func(context.Context) error { return nil }, redislock.WithWaitTimeout(time.Minute))
+				})
+			}
+		}
+		require.ErrorIs(t, sideBySide(both("a", "b"), both("b", "a"))(ctx), redislock.ErrDeadlock)
+	})
+}
