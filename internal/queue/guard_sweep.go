@@ -75,16 +75,19 @@ func (be *Backend) takeOver(t *ticket) {
 		return
 	}
 	c, resume := &markerCheck{slot: t.line.slot}, be.holdBack(t)
-	c.done = func() {
+	args := c.slot.history().Append(nil, new(protocol.Loaded))[2:] // without EVAL and the script
+	call := &calls.Call{Script: "history.lua", Args: args, Waiter: calls.Caller, Timeout: lock.TryTimeout}
+	call.Done = func(reply any, err error) {
+		be.shardOf(c.slot).readCheck(c, reply, err, call.Sent(), time.Now())
 		resume(func() {
-			if c.showsUnsupportedServer() {
-				t.Abandon(c.err)
+			if c.err != nil {
+				t.Abandon(be.withSetupHint(protocol.Classify(c.err), c.err))
 			} else if !t.failsByGuard() {
 				be.acquire(t, acquireNoWait)
 			}
 		})
 	}
-	be.submitCheck(c)
+	be.calls.Send(call)
 }
 
 // startGuard makes the restart guard's first check. It is called without the mutex.

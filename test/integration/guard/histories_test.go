@@ -87,17 +87,23 @@ func TestGuardPauseDelaysTheNextLocalHolder(t *testing.T) {
 }
 
 func TestTakeoverFailsDuringTheGuardPauseAndLeavesTheLock(t *testing.T) {
-	inBothModes(t, func(t *testing.T, s *site) {
-		first, second := harness.Acquire(t, s.unguarded, "first", maxTTL), harness.Acquire(t, s.unguarded, "second", maxTTL)
-		other := s.Another(t).Manager
-		s.failOver() // which may have lost a use of the handle
-		_, err := s.Manager.Resume(ctx, first.Handle(), time.Second)
-		requireGuardError(t, err)
-		_, err = other.TryLock(ctx, "second", time.Second, redislock.WithSteal(harness.ManagerID(second)))
-		requireGuardError(t, err)
-		require.NoError(t, first.Extend(ctx, maxTTL))
-		require.NoError(t, second.Extend(ctx, maxTTL))
-	})
+	for _, delay := range []time.Duration{0, 400 * time.Millisecond} { // the latter counts as a stall
+		t.Run(delay.String(), func(t *testing.T) {
+			inBothModes(t, func(t *testing.T, s *site) {
+				first, second := harness.Acquire(t, s.unguarded, "first", maxTTL), harness.Acquire(t, s.unguarded, "second", maxTTL)
+				other := s.Another(t).Manager
+				s.failOver() // which may have lost a use of the handle
+				s.Delay.Store(int64(delay))
+				_, err := s.Manager.Resume(ctx, first.Handle(), time.Second)
+				requireGuardError(t, err)
+				s.Delay.Store(0)
+				_, err = other.TryLock(ctx, "second", time.Second, redislock.WithSteal(harness.ManagerID(second)))
+				requireGuardError(t, err)
+				require.NoError(t, first.Extend(ctx, maxTTL))
+				require.NoError(t, second.Extend(ctx, maxTTL))
+			})
+		})
+	}
 }
 
 func TestHeldBackStealGoesAheadOfEarlierWaiters(t *testing.T) {
