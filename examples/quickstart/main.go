@@ -6,6 +6,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -50,18 +51,19 @@ func run(ctx context.Context) error {
 	fmt.Printf("process %d on %s\n", os.Getpid(), where)
 	fmt.Println("time          process  caller  fencing token     waited")
 	var wg sync.WaitGroup
+	failures := make([]error, callers)
 	for caller := 1; caller <= callers; caller++ {
 		wg.Go(func() {
 			for range rounds {
 				if err := work(ctx, manager, caller); err != nil {
-					log.Printf("caller %d: %v", caller, err)
+					failures[caller-1] = fmt.Errorf("caller %d: %w", caller, err)
 					return
 				}
 			}
 		})
 	}
 	wg.Wait()
-	return ctx.Err()
+	return errors.Join(failures...)
 }
 
 // work waits for the caller's turn, does some work, and releases the lock.
