@@ -11,7 +11,7 @@
 //	locks.Another()                     // for a second instance of the service
 //	locks.CutOff(instance)              // Redis is gone for that instance alone; Reconnect
 //
-// docs/testing.md has a test for each of them.
+// service_test.go has a test for each of them; docs/testing.md explains one.
 //
 // # Time
 //

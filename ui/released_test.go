@@ -17,7 +17,7 @@ import (
 	"github.com/redislock/redislock/redislocktest"
 )
 
-// The routes and JSON fields in this file were released up to 48f6ff0. Others may be added, but these may not change.
+// The routes and JSON fields in this file were released up to 00dfb2a. Others may be added, but these may not change.
 
 // request returns the answer to a request that lasts at most half a second.
 func request(t *testing.T, page http.Handler, method, path string) *httptest.ResponseRecorder {

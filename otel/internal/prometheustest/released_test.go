@@ -11,7 +11,7 @@ import (
 )
 
 // Dashboards and alerts depend on these names, types and labels, as Prometheus has them. They are those of 8db097d and
-// 48f6ff0: metrics may be added, but none of these may change.
+// 00dfb2a: metrics may be added, but none of these may change.
 func TestReleasedMetricsStillExist(t *testing.T) {
 	released := map[string]string{
 		"redislock_wait_duration_seconds": "histogram class immediate mode result",
