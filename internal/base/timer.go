@@ -68,7 +68,11 @@ func (t *Timer) Stop() {
 
 func (t *Timer) fire() {
 	// The runtime fired the timer, and while its goroutine waited for the mutex, the mutex's holder stopped or postponed it.
-	if !t.Armed() || time.Now().Before(t.due) {
+	if !t.Armed() {
+		return
+	}
+	if left := time.Until(t.due); left > 0 {
+		t.timer.Reset(left)
 		return
 	}
 	t.due = time.Time{}

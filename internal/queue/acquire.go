@@ -173,7 +173,7 @@ func (be *Backend) onAcquireReply(o *op, s *shard, err error, now time.Time) {
 		be.onAcquireError(o, err)
 		return
 	}
-	s.scriptsAllowed = s.scriptsAllowed || !o.follow
+	s.scriptsAllowed = s.scriptsAllowed || !o.follow // after a redirection, another server has run the script
 	if r.Limit != 0 {
 		if t.State() == lock.Waiting {
 			t.Abandon(t.limitError(r.Limit))
@@ -257,7 +257,7 @@ func (be *Backend) onAcquired(o *op, s *shard, r protocol.AcquireReply, now time
 // onNotAcquired handles the reply that the key does not have the ticket's value.
 func (be *Backend) onNotAcquired(o *op, r protocol.AcquireReply, now time.Time) {
 	t := o.ticket
-	if t.Token == 0 {
+	if t.Token == 0 { // otherwise a grant has overtaken this reply, and the key may have the value
 		t.status.Refused()
 	}
 	if !r.Unfinished() {

@@ -40,6 +40,7 @@ func (be *Backend) onGrant(g protocol.Grant, from source, now time.Time) {
 		be.releaseUnwantedGrant(g)
 		return
 	}
+	// A replica forwards messages too, so this one does not prove that the subscription is at the master (health.go).
 	if sl := t.line.slot; from.by == byMessage && now.Sub(sl.health.probedAt) >= probeInterval {
 		be.probe(sl)
 	}
@@ -54,7 +55,8 @@ func (be *Backend) onGrant(g protocol.Grant, from source, now time.Time) {
 	case t.wasSeenWaitingAfter(g.Server):
 		// Redis granted the key, the waiter's acquire then found it waiting, and the grant arrives last. With a generated
 		// value the key was lost in between, or the acquire would have found that value. A chosen value may have been there,
-		// and been mistaken for another lock's (TestGrantOfChosenValueIsConfirmedIfARecheckOvertookIt).
+		// and been mistaken for another lock's (TestGrantOfChosenValueIsConfirmedIfARecheckOvertookIt), unless the grant's
+		// lease was over by then.
 		if t.HasChosenValue() && t.asOf-g.Server < t.TTL {
 			be.recordGrant(t)
 			be.confirm(t)

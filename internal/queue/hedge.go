@@ -138,7 +138,7 @@ func (be *Backend) acquireAnsweredLate(o *op, err error) {
 	if o.kind == opAcquire && err == nil {
 		r, err = o.acquireReply()
 	} else if err == nil {
-		r.Token, r.Absent = o.token()
+		r.Token, r.Absent = o.token() // a claim that succeeds has found the key free, and its caller in no queue
 	}
 	if err != nil && !r.Held && !be.mustAssumeEffect(o) {
 		return

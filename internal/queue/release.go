@@ -64,6 +64,7 @@ func (*releases) complete(be *Backend, o *op, _ *shard, err error, now time.Time
 // onReleaseReply handles the reply to a release, and sends it again in another mode if this one has not done the job.
 func (be *Backend) onReleaseReply(o *op, err error, now time.Time) {
 	var r protocol.ReleaseReply
+	// If linger.lua has failed, the key may still be the lock's, so release.lua is tried. A denial is handled below.
 	again := err != nil && o.release == releaseLinger && !protocol.IsDenied(err)
 	if err == nil {
 		r, again, err = be.readRelease(o, now)
@@ -111,7 +112,7 @@ func (be *Backend) endRelease(o *op, r protocol.ReleaseReply, err error, now tim
 func (be *Backend) onReleaseError(t *ticket, err error) {
 	t.AnswerUnlock(err)
 	if be.ClientErr != nil && t.Token == 0 {
-		return // the cause has been reported already
+		return // the client's failure has been reported, and only a lock that was held is worth another warning
 	}
 	if be.Closed() {
 		be.SetCloseErr(err)

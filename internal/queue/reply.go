@@ -82,7 +82,7 @@ func (s *shard) dispatch(b *batch, o *op, err error, replies *server.Replies[*op
 		s.MarkClientClosed()
 		s.backend.ClientClosed(err)
 	}
-	if o.acquire == acquireTry && o.Failure == protocol.Empty && o.IsUnanswered() { // try.lua did nothing: acquire.lua is needed
+	if o.acquire == acquireTry && o.Failure == protocol.Empty && o.NoCopyAnswered() { // try.lua did nothing: acquire.lua is needed
 		replies.Retries = append(replies.Retries, o)
 		return
 	}

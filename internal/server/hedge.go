@@ -69,5 +69,5 @@ func (h *Hedge) nextCopy(now time.Time, stall time.Duration, limit int) (bool, t
 	return true, h.next
 }
 
-// IsUnanswered reports whether no copy of the request was answered.
-func (a *Attempt) IsUnanswered() bool { return a.Hedge == nil || !a.Hedge.Answered }
+// NoCopyAnswered reports whether no copy of the request was answered.
+func (a *Attempt) NoCopyAnswered() bool { return a.Hedge == nil || !a.Hedge.Answered }

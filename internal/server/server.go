@@ -61,7 +61,7 @@ func (s *Server[R]) HasPostponed() bool {
 func (s *Server[R]) Unanswered(relevant func(R) bool) (n int) {
 	for _, b := range s.InFlight() {
 		for _, o := range b.Requests {
-			if o.AttemptState().IsUnanswered() && relevant(o) {
+			if o.AttemptState().NoCopyAnswered() && relevant(o) {
 				n++
 			}
 		}
