@@ -158,7 +158,7 @@ func (s samples) networkCharts() (all []chart) {
 
 // serviceChart shows the percentiles of the wait for a hot key under the highest load.
 func (s samples) serviceChart() chart {
-	scenario := atRoundTrip(fmt.Sprint(ofService, "/", slices.Max(serviceRates)), far)
+	scenario := atRoundTrip(serviceName(heavyRate), far)
 	c := chart{file: "service.svg", axis: "ms", log: true, floor: 1, title: "Wait for a hot key by percentile: " + describeService(scenario)}
 	for _, p := range percentiles {
 		c.groups = append(c.groups, fmt.Sprint(p, "th"))

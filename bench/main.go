@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -67,6 +68,7 @@ func main() {
 		if earlier != nil {
 			r = r.merge(earlier)
 		}
+		heavyRate = cmp.Or(r.HeavyRate, highestRate)
 		fmt.Print(r.benchmarks(), "\n", r.report(), r.besideEarlier())
 		return r.publish(*out, *page, *plots)
 	}()
@@ -101,8 +103,7 @@ func measure(o options) (*results, error) {
 		all = trials()
 	}
 	all = slices.DeleteFunc(all, func(c contender) bool { return !o.peers.MatchString(c.name) })
-	some := onTheWay(chosen(scenarios(o.quick), o.scenarios), o.roundTrips, o.quick)
-	if len(all) == 0 || len(some) == 0 || o.rounds < 1 {
+	if len(all) == 0 || len(chosen(scenarios(o.quick), o.scenarios)) == 0 || o.rounds < 1 {
 		return nil, fmt.Errorf("nothing to measure")
 	}
 	dir, err := os.MkdirTemp("", "bench-")
@@ -125,7 +126,13 @@ func measure(o options) (*results, error) {
 	r.Rounds, r.Span = o.rounds, o.span.String()
 	b := &bench{span: o.span, rounds: o.rounds, log: os.Stderr}
 	defer func() { b.leave() }()
-	for _, s := range some {
+	if !o.quick && o.scenarios.MatchString(serviceName(lightRate)) && o.scenarios.MatchString(serviceName(highestRate)) {
+		if err := b.chooseHeavyRate(all, dir); err != nil {
+			return nil, err
+		}
+	}
+	r.HeavyRate = heavyRate
+	for _, s := range onTheWay(chosen(scenarios(o.quick), o.scenarios), o.roundTrips, o.quick) {
 		if err := b.enter(s.on, s.roundTrip, dir); err != nil {
 			return nil, err
 		}

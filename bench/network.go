@@ -53,13 +53,13 @@ const (
 var usualWays = []struct {
 	roundTrip time.Duration
 	rounds    int
-	scenarios []string
+	scenarios []string // by name or kind
 }{
 	{near, 3, []string{
 		"uncontended/1", "uncontended/16", "uncontended/256", "contended/1x64", "contended/8x8", "contended/16x1",
-		"contended/8x8-shuffled", "keys/64x4", "quorum/16", "quorum/4x4", "cluster/16", "cluster/8x8",
+		"contended/8x8-shuffled", "keys/64x4", "permits/5of16", "quorum/16", "quorum/4x4", "cluster/16", "cluster/8x8",
 	}},
-	{far, defaultRounds, append([]string{"service/1000", "service/5000", "contended/8x8"}, uncontendedAt(0)...)},
+	{far, defaultRounds, append([]string{string(ofService), "contended/8x8"}, uncontendedAt(0)...)},
 }
 
 // uncontendedAt returns the names of the scenarios with a key for each goroutine.
@@ -90,7 +90,7 @@ func onTheWay(all []scenario, roundTrips []time.Duration, quick bool) (some []sc
 			continue
 		}
 		for _, s := range all {
-			if !slices.Contains(way.scenarios, s.name) {
+			if !slices.Contains(way.scenarios, s.name) && !slices.Contains(way.scenarios, string(kindOf(s.name))) {
 				continue
 			}
 			takes := s.takes

@@ -8,8 +8,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-
-	"github.com/redislock/earlier"
+	"github.com/redislock/redislock"
 )
 
 // An earlier build of the library, as a module of another name, takes part beside today's:

@@ -29,6 +29,7 @@ type run struct {
 	Flags      []string          `json:"flags"`
 	Rounds     int               `json:"rounds"`
 	Span       string            `json:"span"`
+	HeavyRate  int               `json:"heavy_rate,omitempty"`
 	Go         string            `json:"go"`
 	System     string            `json:"system"`
 	CPU        string            `json:"cpu"`

@@ -50,7 +50,7 @@ var growth = []int{2, 8, 32, 128}
 const ttl = time.Minute
 
 func scenarios(quick bool) (all []scenario) {
-	for _, rate := range serviceRates {
+	for _, rate := range serviceRates() {
 		s := service(rate)
 		s.rounds = 3
 		all = append(all, s)

@@ -4,11 +4,40 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"slices"
 	"time"
 )
 
-// serviceRates are the requests per second at which a service is measured.
-var serviceRates = []int{1000, 5000}
+// A service is measured at two rates of requests per second. The heavy one is the highest that all libraries can keep
+// up with on the machine: see chooseHeavyRate.
+const lightRate, highestRate = 1000, 5000
+
+var heavyRate = highestRate
+
+func serviceRates() []int { return []int{lightRate, heavyRate} }
+
+func serviceName(rate int) string { return fmt.Sprint(ofService, "/", rate) }
+
+// chooseHeavyRate lowers heavyRate until every library keeps up: no request times out, and the median wait for a free
+// key stays below two round trips. Beyond that, waits measure the machine and not the lock.
+func (b *bench) chooseHeavyRate(all []contender, dir string) error {
+	libraries := slices.DeleteFunc(slices.Clone(all), func(c contender) bool { return c.role != ours && c.role != rival })
+	fallsBehind := func(s sample) bool {
+		return s.Failure != "" || s.Figures["timed-out"] > 0 || s.Figures[waitFigure("free", 50)] > micros(2*far)
+	}
+	for heavyRate = highestRate; heavyRate > 2*lightRate; heavyRate -= lightRate {
+		s := service(heavyRate).over(far)
+		if err := b.enter(s.on, s.roundTrip, dir); err != nil {
+			return err
+		}
+		trial := &bench{site: b.site, span: b.span, rounds: 1, log: b.log}
+		samples, err := trial.run(s, libraries)
+		if err != nil || !slices.ContainsFunc(samples, fallsBehind) {
+			return err
+		}
+	}
+	return nil
+}
 
 // percentiles are those of the waits that are recorded.
 var percentiles = []int{25, 50, 75, 90, 95, 99}
@@ -17,7 +46,7 @@ var percentiles = []int{25, 50, 75, 90, 95, 99}
 func service(rate int) scenario {
 	l := load{rate: float64(rate), hotRate: 320, hotKeys: 4, hold: 2 * time.Millisecond}
 	return scenario{
-		name: fmt.Sprint(ofService, "/", rate), use: use{processes: 4, ttl: ttl, arriving: true}, limit: time.Minute,
+		name: serviceName(rate), use: use{processes: 4, ttl: ttl, arriving: true}, limit: time.Minute,
 		takes: func(c contender) bool { return queuers(c) || c.only == ofService },
 		measure: func(ctx context.Context, b *bench, _ contender, peers []peer) (figures, error) {
 			return b.endure(ctx, l, peers, serviceSpans*b.span)

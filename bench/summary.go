@@ -12,6 +12,7 @@ var headlines = []struct{ scenario, text string }{
 	{"contended/8x8", "one key, 8 managers of 8 callers, queued manager by manager"},
 	{"contended/8x8-shuffled", "the same callers, queued in random order"},
 	{"contended/16x1", "one key, 16 managers of one caller"},
+	{"permits/5of16", "5 permits, 4 managers of 4 callers"},
 	{"quorum/16", "quorum of three, 16 goroutines, a key each"},
 	{"quorum/4x4", "quorum of three, one key, 4 managers of 4 callers"},
 	{"cluster/16", "cluster of three, 16 goroutines, a key each"},
@@ -49,7 +50,7 @@ func (r *results) summary() string {
 func (d *document) headlineWaits() {
 	libraries := []string{redislockPeer.name, redsyncPeer.name, redsyncUntuned.name, bsmPeer.name, rueidislockPeer.name}
 	var rows [][]string
-	for _, scenario := range []string{atRoundTrip("service/1000", far), atRoundTrip("service/5000", far), "service/1000"} {
+	for _, scenario := range []string{atRoundTrip(serviceName(lightRate), far), atRoundTrip(serviceName(heavyRate), far), serviceName(lightRate)} {
 		rows = append(rows, d.figureRows(libraries, []headlineFigure{
 			{scenario, waitFigure("hot", 99), describeService(scenario) + ": hot key, 99th percentile, ms", 1000},
 			{scenario, waitFigure("free", 50), "free key, median, ms", 1000},

@@ -20,14 +20,14 @@ func (s samples) targets() []verdict {
 
 func (s samples) targetsOfAService() (all []verdict) {
 	hot, free := waitFigure("hot", 99), waitFigure("free", 50)
-	for _, rate := range serviceRates {
-		scenario := atRoundTrip(fmt.Sprint(ofService, "/", rate), far)
+	for _, rate := range serviceRates() {
+		scenario := atRoundTrip(serviceName(rate), far)
 		all = append(all,
 			s.shorter("hot key, 99th percentile", scenario, hot, 1/2.5, s.leastPeer(scenario, hot)),
 			s.shorter("free key, median", scenario, free, 1.05, s.leastPeer(scenario, free)),
 		)
 	}
-	const light, heavy = "service/1000", "service/5000"
+	light, heavy := serviceName(lightRate), serviceName(heavyRate)
 	return append(all,
 		s.shorter("free key, median", light, free, 1.15, s.leastPeer(light, free)),
 		s.shorter("Redis CPU per lock", atRoundTrip(heavy, far), "server-us/pair", 1, bsmPeer.name),
