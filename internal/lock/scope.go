@@ -82,6 +82,7 @@ func (l *Lock) enclosing(yield func(*Lock) bool) {
 // within the other.
 func (table *Table) heldInScope(key string, sc *scope, now time.Time, call string) *Lock {
 	table.Mu.AssertHeld()
+	nested := sc != nil && !sc.beginsSession
 	for ; sc != nil; sc = sc.outer {
 		if l := table.heldLockOn(key, sc.lock, now); l != nil {
 			return l
@@ -91,6 +92,9 @@ func (table *Table) heldInScope(key string, sc *scope, now time.Time, call strin
 		}
 		if sc.session.manager == table {
 			for _, l := range slices.Clone(sc.session.heldOn(key)) { // a lock that has expired leaves the session
+				if nested && l.isNestedDo() {
+					continue // the caller's context does not descend from l, so l may be another goroutine's (G1)
+				}
 				if held := table.heldLockOn(key, l, now); held != nil && (call != CallOnce || held.call != CallOnce) {
 					return held
 				}
@@ -99,6 +103,12 @@ func (table *Table) heldInScope(key string, sc *scope, now time.Time, call strin
 		return nil
 	}
 	return nil
+}
+
+// isNestedDo reports whether Do or a relative has taken the lock with the context of another lock, which goroutines may share.
+func (l *Lock) isNestedDo() bool {
+	sc := l.readExtras().scope
+	return sc != nil && !sc.beginsSession && slices.Contains([]string{CallDo, CallTryDo, CallRDo, CallDoAll}, l.call)
 }
 
 // heldLockOn returns l or its part if that holds the key in this manager, and otherwise nil.

@@ -98,3 +98,16 @@ func TestGoroutinesThatShareAContext(t *testing.T) {
 		})
 	}
 }
+
+func TestGoroutinesOfDoTakeTurnsWithinASession(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		for _, opts := range [][]redislock.LockOption{nil, {redislock.WithReentry()}} {
+			work := func(ctx context.Context) error {
+				return b.Manager.Do(ctx, "account", time.Hour, func(context.Context) error { time.Sleep(time.Second); return nil }, opts...)
+			}
+			began := time.Now()
+			require.NoError(t, b.Manager.Do(b.Manager.Session(ctx), "job", time.Hour, sideBySide(work, work)))
+			require.GreaterOrEqual(t, time.Since(began), 2*time.Second, "both have worked at once")
+		}
+	})
+}
