@@ -22,7 +22,8 @@ import (
 // An idle manager holds nothing: at most 30 s after its last lock, waiter and request, it has no goroutine, timer or
 // subscription, and is garbage once the program drops it. Its next call starts what it needs. So [LockManager.Close] is
 // optional. Only [WithRestartGuard] keeps checking, for as long as the program can reach the manager, and
-// a minimum hold keeps its timer. Close a manager that has an [Attacher], which may refer to it.
+// a minimum hold or the grace period of a break keeps its timer. Close a manager that has an [Attacher], which may refer
+// to it.
 type LockManager struct{ manager manager.Manager }
 
 // NewLockManager returns a manager that uses client, which it does not close. The client may connect to

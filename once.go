@@ -85,7 +85,13 @@ func loadLocked[T any](
 	get func(context.Context) (T, bool, error), load func(context.Context) (T, error),
 ) (T, error) {
 	var none T
-	l := id.manager.start(ctx, lock.CallOnce, id.key, ttl, []LockOption{WithAutoRenew(UntilUnlock)})
+	var l *Lock
+	defer func() {
+		if l == nil { // the function of WithClass has panicked
+			mine.end(id, nil, false)
+		}
+	}()
+	l = id.manager.start(ctx, lock.CallOnce, id.key, ttl, []LockOption{WithAutoRenew(UntilUnlock)})
 	if _, err := l.acquired(); err != nil {
 		mine.end(id, err, !errs.HasEnded(ctx))
 		return none, err
@@ -100,7 +106,7 @@ func loadLocked[T any](
 		if !found && err == nil {
 			value, err = load(ctx)
 		}
-		failed = err != nil && ctx.Err() == nil // by itself, and not because it was cancelled
+		failed = err != nil && !errs.HasEnded(ctx) // by itself, and not because it was cancelled
 		results <- result{value, err}
 		return err
 	}, func(err error) { mine.end(id, err, failed) })

@@ -320,3 +320,51 @@ func TestOnceArguments(t *testing.T) {
 		}
 	})
 }
+
+func TestOncePanicInTheClassFunctionDoesNotBlockOthers(t *testing.T) {
+	first := true
+	class := redislock.WithClass(func(string) string {
+		if first {
+			first = false
+			panic("in class")
+		}
+		return "entry"
+	})
+	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{class}}, func(t *testing.T, b *harness.Bubble) {
+		c := &cache{}
+		require.Panics(t, func() { _, _ = c.once(ctx, b.Manager) })
+		within, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
+		_, err := c.once(within, b.Manager)
+		require.NoError(t, err)
+	})
+}
+
+// An earlyDeadline reports a deadline that passes just before the context ends.
+type earlyDeadline struct{ context.Context }
+
+func (c earlyDeadline) Deadline() (time.Time, bool) {
+	deadline, ok := c.Context.Deadline()
+	return deadline.Add(-time.Millisecond), ok
+}
+
+// A connection that was given the context's deadline often times out before the context does.
+func TestOnceKeepsTheTimeoutOfALoadToItsCaller(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		request, cancel := context.WithTimeout(b.Manager.Session(ctx), time.Second)
+		defer cancel()
+		c := &cache{}
+		var call sync.WaitGroup
+		defer call.Wait()
+		call.Go(func() {
+			_, _ = redislock.Once(earlyDeadline{request}, b.Manager, "entry", time.Hour, c.get, func(ctx context.Context) (string, error) {
+				deadline, _ := ctx.Deadline()
+				time.Sleep(time.Until(deadline))
+				return "", errors.New("i/o timeout")
+			})
+		})
+		synctest.Wait()
+		_, err := c.once(ctx, b.Manager)
+		require.NoError(t, err)
+	})
+}
