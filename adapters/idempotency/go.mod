@@ -9,7 +9,7 @@ replace github.com/redislock/redislock => ../..
 require (
 	github.com/alicebob/miniredis/v2 v2.40.0
 	github.com/redis/go-redis/v9 v9.19.0
-	github.com/redislock/redislock v0.0.0-20261230203644-5ee2fc714680
+	github.com/redislock/redislock v0.0.0-20261230225024-5f6096057c59
 	github.com/stretchr/testify v1.12.1
 )
 

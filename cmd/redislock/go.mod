@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20261230203644-5ee2fc714680
+	github.com/redislock/redislock v0.0.0-20261230225024-5f6096057c59
 	github.com/redislock/redislock/ui v0.0.0-20261230203645-c10112ea809a
 )
 
