@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261230225024-5f6096057c59
-	github.com/redislock/redislock/ui v0.0.0-20261230203645-c10112ea809a
+	github.com/redislock/redislock/ui v0.0.0-20261230225025-177bc4e4c947
 )
 
 require (
