@@ -8,6 +8,8 @@ import (
 	"maps"
 	"sync"
 	"time"
+
+	"github.com/hibiken/asynq"
 )
 
 // turn is how long tasks may wait for places before the workers make way. A task that is put back returns at asynq's
@@ -35,6 +37,7 @@ type backlog struct {
 	mu      sync.Mutex
 	began   time.Time       // when the turn began
 	markers map[string]bool // IDs of tasks put back since; when one returns, the workers have been through the queue
+	blocked map[string]bool // queues whose tasks have waited in this turn, and from which no marker has returned since
 	freed   time.Time       // since when a worker is free, or zero
 	lines   map[string]*line
 }
@@ -53,13 +56,17 @@ func (l *line) serves(ahead, n int) bool {
 }
 
 // arrive notes that a worker has got a task.
-func (b *backlog) arrive(id string) {
+func (b *backlog) arrive(queue, id string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	wasIdle := !b.freed.IsZero() && time.Since(b.freed) > idleWorker
 	b.freed = time.Time{}
-	if b.began.IsZero() || wasIdle || b.markers[id] {
-		b.began, b.markers = time.Now(), make(map[string]bool)
+	if b.markers[id] { // which says nothing about the other queues
+		delete(b.blocked, queue)
+	}
+	wentThrough := b.markers[id] && len(b.blocked) == 0
+	if b.began.IsZero() || wasIdle || wentThrough {
+		b.began, b.markers, b.blocked = time.Now(), make(map[string]bool), make(map[string]bool)
 		maps.DeleteFunc(b.lines, func(_ string, l *line) bool { return l.waiting == 0 && time.Since(l.used) > time.Minute })
 	}
 }
@@ -91,7 +98,8 @@ func (b *backlog) enter(ctx context.Context, r room) (seat, error) {
 	if !errors.Is(err, errFull) {
 		return s, err
 	}
-	l, ahead, err := b.join(r)
+	queue, _ := asynq.GetQueueName(ctx)
+	l, ahead, err := b.join(queue, r)
 	if err != nil {
 		return seat{}, err
 	}
@@ -127,7 +135,7 @@ func (b *backlog) enter(ctx context.Context, r room) (seat, error) {
 }
 
 // join adds a waiter to the line of a full room, or returns why the task is to be put back.
-func (b *backlog) join(r room) (l *line, ahead int, err error) {
+func (b *backlog) join(queue string, r room) (l *line, ahead int, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if time.Since(b.began) > turn {
@@ -142,6 +150,7 @@ func (b *backlog) join(r room) (l *line, ahead int, err error) {
 		return nil, 0, r.full()
 	}
 	l.waiting++
+	b.blocked[queue] = true
 	return l, l.waiting - 1, nil
 }
 

@@ -54,7 +54,8 @@ func Limit(locks *redislock.LockManager, n int, key func(*asynq.Task) string) (a
 		return asynq.HandlerFunc(func(ctx context.Context, task *asynq.Task) error {
 			key := key(task)
 			id, _ := asynq.GetTaskID(ctx)
-			b.arrive(id)
+			queue, _ := asynq.GetQueueName(ctx)
+			b.arrive(queue, id)
 			if key == "" {
 				defer b.finish(key, time.Now())
 				return next.ProcessTask(ctx, task)
@@ -91,8 +92,16 @@ func admit(ctx context.Context, b *backlog, r room) (seat, error) {
 	}
 	var last error // the latest failure before ctx ended
 	for pause := minPause; ; pause = min(2*pause, maxPause) {
+		asked := time.Now()
 		s, err := r.enter(ctx)
 		switch {
+		case err == nil && time.Since(asked) > minPause && b.server.isClosing():
+			// The task has waited into a shutdown, which would cut it off and run it again. So it stays unbegun until requeued.
+			s.leave(ctx)
+			for ctx.Err() == nil && b.server.isClosing() {
+				time.Sleep(stopCheck)
+			}
+			continue
 		case err == nil, errors.Is(err, redislock.ErrInvalidArgument), errors.Is(err, redislock.ErrReentrant):
 			return s, err
 		case ctx.Err() != nil:

@@ -19,6 +19,7 @@ import (
 type serverWatch struct {
 	mu      sync.Mutex
 	stopped bool
+	closing bool      // a server is in Shutdown, which requeues the tasks in its workers; Stop does not
 	until   time.Time // how long stopped counts as current
 }
 
@@ -39,10 +40,19 @@ func (w *serverWatch) hasStopped() bool {
 		var stacks strings.Builder
 		_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // a Builder does not fail
 		runs := func(function string) bool { return strings.Contains(stacks.String(), "/asynq."+function) }
-		w.stopped = runs("(*Server).Stop") || runs("(*Server).Shutdown") || !runs("(*processor).start")
+		w.closing = runs("(*Server).Shutdown")
+		w.stopped = runs("(*Server).Stop") || w.closing || !runs("(*processor).start")
 		w.until = time.Now().Add(min(reuseFactor*time.Since(now), maxReuse))
 	}
 	return w.stopped
+}
+
+// isClosing reports whether a server is in Shutdown.
+func (w *serverWatch) isClosing() bool {
+	w.hasStopped()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.closing
 }
 
 // await returns when the server has stopped, or ctx has ended.

@@ -59,3 +59,23 @@ func TestWaitingTaskDoesNotHoldUpAShutdown(t *testing.T) {
 		require.Less(t, time.Since(began), 3*time.Second)
 	})
 }
+
+func TestTaskWithoutRetriesDoesNotBeginDuringAShutdown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		var begun atomic.Int32
+		export := func(context.Context, *asynq.Task) error {
+			begun.Add(1)
+			time.Sleep(7200 * time.Millisecond)
+			return nil
+		}
+		enqueue(t, locks, "export", 2, asynq.MaxRetry(0))
+		first := serve(t, locks, 1, export)
+		time.Sleep(2 * time.Second)
+		first.Shutdown()
+		require.EqualValues(t, 1, begun.Load())
+		serve(t, locks, 1, export)
+		time.Sleep(30 * time.Second)
+		require.EqualValues(t, 2, begun.Load(), "each task runs once")
+	})
+}
