@@ -134,7 +134,7 @@ func FuzzAnyReply(f *testing.F) {
 }
 
 func checkAnyReply(t *testing.T, o *op, now time.Time) {
-	m, l := newOffqueueBackend(t, "key")
+	m, l := newOfflineBackend(t, "key")
 	o.ticket, o.Sent = l, now
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -174,7 +174,7 @@ func checkAnyReply(t *testing.T, o *op, now time.Time) {
 // scheduled for the other waiter, and asks Redis if none is scheduled any more.
 func TestWaiterBehindOwnWaiterGetsARecheck(t *testing.T) {
 	for _, set := range []bool{true, false} {
-		m, l := newOffqueueBackend(t, "key")
+		m, l := newOfflineBackend(t, "key")
 		m.Mu.Lock()
 		now := time.Now()
 		o := &op{

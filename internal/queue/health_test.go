@@ -19,7 +19,7 @@ import (
 // newVerified returns a backend that sends nothing, a ticket that is in the queue, and the grant that makes it the holder.
 // The server has confirmed the backend's subscription. It is called without the mutex.
 func newVerified(t *testing.T) (*Backend, *ticket, protocol.Grant) {
-	m, l := newOffqueueBackend(t, "key")
+	m, l := newOfflineBackend(t, "key")
 	m.Mu.Lock()
 	t.Cleanup(m.Mu.Unlock)
 	s, sl, now := m.Servers[0], l.line.slot, time.Now()
@@ -391,7 +391,7 @@ func TestGrantUsesCurrentMastersClock(t *testing.T) {
 
 // After a failover, the next connection may lead to a server with another clock.
 func TestServerClockIsResetOnReconnect(t *testing.T) {
-	m, l := newOffqueueBackend(t, "key")
+	m, l := newOfflineBackend(t, "key")
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	now := time.Now()

@@ -29,7 +29,7 @@ func TestViolatedInvariantsPanic(t *testing.T) {
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			be, waiter := newOffqueueBackend(t, "key")
+			be, waiter := newOfflineBackend(t, "key")
 			be.Mu.Lock()
 			defer be.Mu.Unlock()
 			be.recheckBy(waiter.line, time.Now(), time.Minute)

@@ -11,7 +11,7 @@ import (
 // The watchers must stop watching even at that rate.
 func TestKeyIsWatchedOnlyWhileQueueIsStalled(t *testing.T) {
 	for apart, watched := range map[time.Duration]bool{time.Millisecond: false, watchDelay / 2: false, watchDelay: false, watchDelay + 1: true} {
-		m, l := newOffqueueBackend(t, "key")
+		m, l := newOfflineBackend(t, "key")
 		s, now := m.Servers[0], time.Now()
 		m.Mu.Lock()
 		m.watch(l.line)

@@ -14,7 +14,7 @@ import (
 // the request has taken the key.
 func TestDeclinedTryFallsBackToAcquireScript(t *testing.T) {
 	for _, late := range []bool{false, true} {
-		m, l := newOffqueueBackend(t, "key")
+		m, l := newOfflineBackend(t, "key")
 		m.Mu.Lock()
 		s, o := m.Servers[0], &op{kind: opClaim, ticket: l}
 		m.sendAcquire(o)
@@ -35,7 +35,7 @@ func TestDeclinedTryFallsBackToAcquireScript(t *testing.T) {
 // A claim is given up while its batch is in flight. Its commands then belong to the goroutine that sends them: here it
 // has none, so reading them panics.
 func TestAbandonedClaimDoesNotReadInFlightCommands(t *testing.T) {
-	m, l := newOffqueueBackend(t, "key")
+	m, l := newOfflineBackend(t, "key")
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	o := &op{kind: opClaim, ticket: l}

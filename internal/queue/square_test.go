@@ -35,7 +35,7 @@ func TestWorkIsNotQuadraticInCallers(t *testing.T) {
 	// crowd makes very many callers ask for a key that was just found taken, before any can wait for it in Redis.
 	crowd := func(t *testing.T) (*Backend, *line) {
 		check := within(t)
-		m, l := newOffqueueBackend(t, "key")
+		m, l := newOfflineBackend(t, "key")
 		ln := l.line
 		m.Mu.Lock()
 		ln.Remove(l.Lease)
@@ -67,7 +67,7 @@ func TestWorkIsNotQuadraticInCallers(t *testing.T) {
 	})
 
 	t.Run("releases in batches", func(t *testing.T) {
-		m, l := newOffqueueBackend(t, "key")
+		m, l := newOfflineBackend(t, "key")
 		check := within(t)
 		m.Mu.Lock()
 		defer m.Mu.Unlock()
@@ -82,7 +82,7 @@ func TestWorkIsNotQuadraticInCallers(t *testing.T) {
 	})
 
 	t.Run("requests that are withdrawn", func(t *testing.T) {
-		m, l := newOffqueueBackend(t, "key")
+		m, l := newOfflineBackend(t, "key")
 		m.Mu.Lock()
 		defer m.Mu.Unlock()
 		s := m.Servers[0]
@@ -109,7 +109,7 @@ func processorTime(t *testing.T) time.Duration {
 
 // When very many callers join a line, they are sent one batch at a time, each after the previous one was answered.
 func TestManyJoinsAreSentOneBatchAtATime(t *testing.T) {
-	m, l := newOffqueueBackend(t, "key")
+	m, l := newOfflineBackend(t, "key")
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	s, ln := m.Servers[0], l.line
@@ -136,7 +136,7 @@ func TestManyJoinsAreSentOneBatchAtATime(t *testing.T) {
 // Extensions wait neither behind a large backlog of other requests, nor for the answers to them. And they do not starve
 // that backlog.
 func TestExtensionsAreSentBeforeBacklog(t *testing.T) {
-	m, l := newOffqueueBackend(t, "key")
+	m, l := newOfflineBackend(t, "key")
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	for range 10 * pipeline.MaxBatch {

@@ -14,9 +14,9 @@ import (
 // unusedClient is a client that is never used.
 var unusedClient = redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
 
-// newOffqueueBackend returns a backend that sends nothing, and a ticket that is in the key's queue. It is called without
+// newOfflineBackend returns a backend that sends nothing, and a ticket that is in the key's queue. It is called without
 // the mutex.
-func newOffqueueBackend(t *testing.T, key string) (*Backend, *ticket) {
+func newOfflineBackend(t *testing.T, key string) (*Backend, *ticket) {
 	table := new(lock.Table)
 	require.NoError(t, table.Init(nil))
 	table.Mu.DisableChecks()
@@ -35,7 +35,11 @@ func newOffqueueBackend(t *testing.T, key string) (*Backend, *ticket) {
 	l.Value, l.Seq, l.Began = "value", 7, time.Time{}
 	l.status.PutBack()
 	m.tickets[l.Seq] = l
-	t.Cleanup(ln.stopTimer)
+	t.Cleanup(func() {
+		m.Mu.Lock()
+		defer m.Mu.Unlock()
+		ln.stopTimer()
+	})
 	return m, l
 }
 

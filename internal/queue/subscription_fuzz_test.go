@@ -27,7 +27,7 @@ func FuzzEvents(f *testing.F) {
 	f.Add("key", "__keyspace@0__:", "del", uint8(1))
 	f.Fuzz(func(t *testing.T, key, channel, name string, times uint8) {
 		synctest.Test(t, func(t *testing.T) { // so that no timer fires meanwhile
-			m, l := newOffqueueBackend(t, key)
+			m, l := newOfflineBackend(t, key)
 			m.watch(l.line)
 			for range times {
 				m.Servers[0].events.onKeyEvent(channel, keyspace.FreeingEvents[name])
@@ -54,7 +54,7 @@ func FuzzGrantToWaiter(f *testing.F) {
 	f.Add("key", "1 1 0 7 3 key")
 	f.Add("key", "")
 	f.Fuzz(func(t *testing.T, key, message string) {
-		m, l := newOffqueueBackend(t, key)
+		m, l := newOfflineBackend(t, key)
 		g, err := protocol.DecodeGrant(message)
 		m.Servers[0].events.onGrantMessage([]protocol.Grant{g}, err)
 		switch pending := m.Servers[0].WithdrawAll(); {
