@@ -105,10 +105,13 @@ func (table *Table) heldInScope(key string, sc *scope, now time.Time, call strin
 	return nil
 }
 
-// isNestedDo reports whether Do or a relative has taken the lock with the context of another lock, which goroutines may share.
+// isNestedDo reports whether Do, a relative or Once has taken the lock with another lock's context, which goroutines may share.
 func (l *Lock) isNestedDo() bool {
 	sc := l.readExtras().scope
-	return sc != nil && !sc.beginsSession && slices.Contains([]string{CallDo, CallTryDo, CallRDo, CallDoAll}, l.call)
+	if l.IsPart() { // its own scope is that of the whole lock
+		sc = sc.outer
+	}
+	return sc != nil && !sc.beginsSession && slices.Contains([]string{CallDo, CallTryDo, CallRDo, CallDoAll, CallOnce}, l.call)
 }
 
 // heldLockOn returns l or its part if that holds the key in this manager, and otherwise nil.

@@ -101,13 +101,24 @@ func TestGoroutinesThatShareAContext(t *testing.T) {
 
 func TestGoroutinesOfDoTakeTurnsWithinASession(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
-		for _, opts := range [][]redislock.LockOption{nil, {redislock.WithReentry()}} {
-			work := func(ctx context.Context) error {
-				return b.Manager.Do(ctx, "account", time.Hour, func(context.Context) error { time.Sleep(time.Second); return nil }, opts...)
+		m := b.Manager
+		work := func(context.Context) error { time.Sleep(time.Second); return nil }
+		do := func(opts ...redislock.LockOption) job {
+			return func(ctx context.Context) error { return m.Do(ctx, "account", time.Hour, work, opts...) }
+		}
+		doAll := func(ctx context.Context) error { return m.DoAll(ctx, []string{"account", "other"}, time.Hour, work) }
+		once := func(ctx context.Context) error {
+			_, err := redislock.Once(ctx, m, "account", time.Hour,
+				func(context.Context) (int, bool, error) { return 0, false, nil },
+				func(ctx context.Context) (int, error) { return 1, work(ctx) })
+			return err
+		}
+		for _, first := range []job{do(), doAll, once} {
+			for _, second := range []job{do(), do(redislock.WithReentry())} {
+				began := time.Now()
+				require.NoError(t, m.Do(m.Session(ctx), "job", time.Hour, sideBySide(first, second)))
+				require.GreaterOrEqual(t, time.Since(began), 2*time.Second, "both have worked at once")
 			}
-			began := time.Now()
-			require.NoError(t, b.Manager.Do(b.Manager.Session(ctx), "job", time.Hour, sideBySide(work, work)))
-			require.GreaterOrEqual(t, time.Since(began), 2*time.Second, "both have worked at once")
 		}
 	})
 }
