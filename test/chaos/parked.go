@@ -36,8 +36,7 @@ const (
 	quietFor     = 500 * time.Millisecond
 	quietScripts = 2
 
-	// gate is the owner value with which the controller holds the keys. It has the form of the library's, as waiters
-	// without keyspace events check another program's lock once a second.
+	// gate is the owner value with which the controller holds the keys.
 	gate = "foreign:gate.1.0000000000000000"
 )
 
@@ -201,8 +200,13 @@ func (e *episode) allAreHeard(ctx context.Context, key string) error {
 	return nil
 }
 
-// checkQuiet waits until the masters' own statistics show that nobody polls.
+// checkQuiet waits until the masters' own statistics show that nobody polls, apart from the one check a second that a
+// manager without keyspace events makes for each key (G11).
 func (e *episode) checkQuiet() {
+	allowed := quietScripts
+	for _, p := range e.current() {
+		allowed += p.withoutEvents * len(e.site.keys())
+	}
 	err := until("the servers fall quiet", func(ctx context.Context) error {
 		before, err := e.callsOf(ctx, "eval", "evalsha")
 		if err != nil {
@@ -210,7 +214,7 @@ func (e *episode) checkQuiet() {
 		}
 		time.Sleep(quietFor)
 		after, err := e.callsOf(ctx, "eval", "evalsha")
-		if err == nil && after-before > quietScripts {
+		if err == nil && after-before > allowed {
 			err = fmt.Errorf("%d scripts in %v", after-before, quietFor)
 		}
 		return err

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -21,6 +20,8 @@ import (
 
 // A process is a worker or the guarded resource.
 type process struct {
+	withoutEvents int // how many of a worker's managers use no keyspace events
+
 	name  string
 	cmd   *exec.Cmd
 	stdin io.WriteCloser   // tells a worker how far the episode is: see runWorker
@@ -77,11 +78,14 @@ func (e *episode) startWorker(slot int) error {
 	if e.fault.forgets {
 		load.MinTTL, load.MaxTTL = commonTTL, commonTTL+4*time.Millisecond
 	}
-	if e.fault.listeners != byChance {
-		load.Keyspace = slices.Repeat([]redislock.KeyspaceMode{redislock.KeyspaceOff}, managers)
-		if e.fault.listeners == oneManager && slot == 0 {
-			load.Keyspace[0] = redislock.KeyspaceAuto
+	withoutEvents := 0
+	for m := range managers {
+		mode := redislock.KeyspaceAuto
+		if !e.listens(slot, m) {
+			mode = redislock.KeyspaceOff
+			withoutEvents++
 		}
+		load.Keyspace = append(load.Keyspace, mode)
 	}
 	if load.Available = e.fault.available; load.Available {
 		load.Callers, load.Polls = 1, slot > 0
@@ -103,9 +107,18 @@ func (e *episode) startWorker(slot int) error {
 	if err != nil {
 		return err
 	}
+	w.withoutEvents = withoutEvents
 	e.workers[slot] = w
 	go e.watch(slot, w)
 	return nil
+}
+
+// listens decides whether a manager of a new worker uses keyspace events.
+func (e *episode) listens(slot, manager int) bool {
+	if e.fault.listeners == byChance {
+		return e.rng.IntN(3) > 0
+	}
+	return e.fault.listeners == oneManager && slot == 0 && manager == 0
 }
 
 // start starts a process whose errors go to a file, and which ends with the

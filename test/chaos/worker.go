@@ -49,7 +49,7 @@ type workload struct {
 
 	ParkedTTL  time.Duration            // the shortest that a parked waiter asks for
 	ParkedHold time.Duration            // how long a parked waiter holds its key
-	Keyspace   []redislock.KeyspaceMode // of each manager; nil: by chance
+	Keyspace   []redislock.KeyspaceMode // of each manager
 }
 
 // A worker is a process with several managers, each with its own connections and
@@ -92,12 +92,8 @@ func runWorker(load workload) error {
 		for _, client := range own {
 			client.AddHook(cuts{w.log})
 		}
-		mode := []redislock.KeyspaceMode{redislock.KeyspaceAuto, redislock.KeyspaceAuto, redislock.KeyspaceOff}[rng.IntN(3)]
-		if load.Keyspace != nil {
-			mode = load.Keyspace[m]
-		}
 		options := []redislock.Option{
-			redislock.WithKeyspaceEvents(mode), redislock.WithLogger(slog.New(slog.NewTextHandler(os.Stderr, nil)).With("manager", m)),
+			redislock.WithKeyspaceEvents(load.Keyspace[m]), redislock.WithLogger(slog.New(slog.NewTextHandler(os.Stderr, nil)).With("manager", m)),
 		}
 		if load.Replicated {
 			options = append(options, redislock.WithReplicas(1, minTTL/2))
