@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261230234556-6b900b4c8b38
-	github.com/redislock/redislock/ui v0.0.0-20261230225025-177bc4e4c947
+	github.com/redislock/redislock/ui v0.0.0-20261230234557-32337ba7dcdf
 )
 
 require (
