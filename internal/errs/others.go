@@ -72,10 +72,13 @@ func isPublicType(t reflect.Type) bool {
 }
 
 // AfterRun marks the ErrLost of a call that has run its function, so that Cause can tell it from the ErrLost with which
-// a lock ends its own contexts.
-func AfterRun(loss error) error { return &ranError{loss} }
+// a lock ends its own contexts. The result also matches that one, which is given as cause.
+func AfterRun(loss, cause error) error { return &ranError{loss, cause} }
 
-type ranError struct{ error }
+type ranError struct {
+	error
+	cause error
+}
 
 func (e *ranError) Unwrap() error        { return e.error }
-func (e *ranError) Is(target error) bool { return target == errRan } //nolint:errorlint // target is a sentinel
+func (e *ranError) Is(target error) bool { return target == errRan || target == e.cause } //nolint:errorlint // identity is intended

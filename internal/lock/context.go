@@ -75,13 +75,13 @@ func (l *Lock) combineErrors(err, released error) error {
 	reason := fmt.Errorf("release failed: %w", released)
 	switch lost := l.Err(); {
 	case err == lost && errors.Is(lost, errs.ErrLost): //nolint:errorlint // the function returned its context's cause
-		err, reason = nil, errs.AfterRun(l.reason)
+		err, reason = nil, errs.AfterRun(l.reason, lost)
 	case errors.Is(err, lost) && errors.Is(err, errs.ErrLost):
 		return err // err already reports the loss, and callers may compare it or assert its type
 	case errors.Is(lost, errs.ErrLost):
-		reason = errs.AfterRun(l.reason)
+		reason = errs.AfterRun(l.reason, lost)
 	case errors.Is(released, errs.ErrLost):
-		reason = errs.AfterRun(errs.Causes(errs.ErrLost, errs.ErrTakenAway)) // only the release noticed the loss
+		reason = errs.AfterRun(errs.Causes(errs.ErrLost, errs.ErrTakenAway), nil) // only the release noticed the loss
 	case errors.Is(released, errs.ErrNotHeld):
 		return err // the user's function has released the lock
 	case err == nil:

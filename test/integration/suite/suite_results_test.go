@@ -28,15 +28,18 @@ func suiteErrorsOfOtherCalls(t *testing.T, on *site) {
 	require.ErrorAs(t, busy, new(*redislock.HeldError))
 	nothing := func(context.Context) error { return nil }
 
+	var ended error
 	loss := m.Do(ctx, lost, time.Hour, func(inside context.Context) error {
 		harness.Eventually(t, "the lock is lost", func() bool {
 			on.remove(t, lost)
 			return errors.Is(redislock.FromContext(inside).Extend(ctx, time.Hour), redislock.ErrLost)
 		})
 		require.ErrorIs(t, m.Do(inside, free, time.Hour, nothing), redislock.ErrLost, "it has ended the context")
-		return context.Cause(inside)
+		ended = context.Cause(inside)
+		return ended
 	})
 	require.ErrorIs(t, loss, redislock.ErrLost)
+	require.ErrorIs(t, loss, ended, "the function's result")
 
 	own := errors.New("the program's own")
 	for _, other := range []error{
