@@ -36,8 +36,8 @@ import (
 //   - If load panics, the panic is logged with its stack, and is raised again in the caller unless that has left.
 //   - If ctx holds the key itself, Once fails with [ErrReentrant]. If its session holds other locks, the caller joins the
 //     queue itself after one deadlock timeout, so that a cycle through it is found: see [WithDeadlockTimeout]. Neither
-//     refusal is passed on to other callers, even if it comes from load. A nested call of Once counts as part of load
-//     only if it is given load's context.
+//     refusal is passed on to other callers, even if it comes from load. Give a nested call of Once load's context:
+//     otherwise it counts as part of load only within a Session, and on the same goroutine.
 //   - If the lock is lost while load runs, load's context ends, and the waiters try for themselves. If load still
 //     succeeds, Once returns its value. Two processes may then have loaded.
 //

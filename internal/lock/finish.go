@@ -3,6 +3,7 @@ package lock
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"runtime"
 	"runtime/debug"
@@ -37,6 +38,9 @@ func (l *Lock) RunToEnd(public any, fn func(ctx context.Context) error, released
 	caller := l.ctx
 	if scopeOf(caller) != nil {
 		// fn belongs to the caller's session. If it ran on, it could re-enter a lock under which the caller works again.
+		l.table.Mu.Lock()
+		l.ensureExtras().loader = goroutineID()
+		l.table.Mu.Unlock()
 		var err error
 		defer func() { released(err) }()
 		err = l.Run(public, fn)
@@ -74,6 +78,19 @@ func (l *Lock) RunToEnd(public any, fn func(ctx context.Context) error, released
 	return end.err
 }
 
+// loadsBeside reports whether l belongs to a call of Once on another goroutine. In a session, only the goroutine tells
+// such a call from one whose load has called, with the session's context.
+func (l *Lock) loadsBeside() bool {
+	return l.call == CallOnce && l.readExtras().loader != goroutineID()
+}
+
+// goroutineID returns the number with which the calling goroutine's stack trace begins.
+func goroutineID() (id uint64) {
+	var trace [32]byte
+	_, _ = fmt.Sscanf(string(trace[:runtime.Stack(trace[:], false)]), "goroutine %d", &id)
+	return id
+}
+
 // limitOvertime arranges for a function to be cancelled whose caller has left. The function gets at
 // least as long as that caller has waited, so it can finish if any caller's deadline would have allowed that.
 func (l *Lock) limitOvertime(cancel context.CancelCauseFunc, ended <-chan struct{}) {
@@ -91,6 +108,7 @@ func (l *Lock) limitOvertime(cancel context.CancelCauseFunc, ended <-chan struct
 		select {
 		case <-ended:
 		case <-overtime.C:
+			table.Incident(slog.LevelWarn, "", "a load has taken too long after its caller left, and is cancelled", "key", l.Key)
 			cancel(errOvertime)
 		case <-table.Quit.Done():
 			cancel(closed)

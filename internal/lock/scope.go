@@ -95,7 +95,10 @@ func (table *Table) heldInScope(key string, sc *scope, now time.Time, call strin
 				if nested && l.isNestedDo() {
 					continue // the caller's context does not descend from l, so l may be another goroutine's (G1)
 				}
-				if held := table.heldLockOn(key, l, now); held != nil && (call != CallOnce || held.call != CallOnce) {
+				if call == CallOnce && l.loadsBeside() {
+					continue
+				}
+				if held := table.heldLockOn(key, l, now); held != nil {
 					return held
 				}
 			}

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -183,7 +184,10 @@ func TestOnceEndsALoadWhoseCallerHasLeft(t *testing.T) {
 		"with its lock": {9 * time.Second, time.Second, 2970 * time.Millisecond, func(w *harness.Bubble) { w.Server.Del("entry") }, redislock.ErrLost},
 	} {
 		t.Run(name, func(t *testing.T) {
-			harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
+			var log harness.LogBuffer
+			bubble := harness.WithoutEvents()
+			bubble.Own = append(bubble.Own, redislock.WithLogger(log.Logger()))
+			harness.InBubbleOf(t, bubble, func(t *testing.T, b *harness.Bubble) {
 				request, cancel := context.WithTimeout(ctx, c.patience)
 				defer cancel()
 				if c.then != nil {
@@ -200,6 +204,7 @@ func TestOnceEndsALoadWhoseCallerHasLeft(t *testing.T) {
 				require.WithinDuration(t, began.Add(c.lasts), time.Now(), 10*time.Millisecond)
 				time.Sleep(time.Second)
 				require.False(t, b.Server.Exists("entry"))
+				require.Equal(t, c.then == nil, strings.Contains(log.String(), "a load has taken too long"), log.String())
 			})
 		})
 	}
@@ -281,6 +286,13 @@ func TestOnceWithinItsOwnLoad(t *testing.T) {
 			return c.once(ctx, b.Manager)
 		})
 		require.ErrorIs(t, err, redislock.ErrReentrant)
+
+		session, cancel := context.WithTimeout(b.Manager.Session(ctx), time.Minute)
+		defer cancel()
+		_, err = redislock.Once(session, b.Manager, "entry", time.Second, c.get, func(context.Context) (string, error) {
+			return c.once(session, b.Manager)
+		})
+		require.ErrorIs(t, err, redislock.ErrReentrant, "with the session's context")
 	})
 }
 
