@@ -1,10 +1,12 @@
 package idempotency
 
 import (
+	"encoding/json"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 // An answer is what a handler has contributed to a response. It is stored in Redis as JSON. Headers of outer middleware
@@ -20,6 +22,39 @@ type answer struct {
 	// Of the headers that outer middleware had set, the handler has added values to these, and replaced or deleted those.
 	Extended []string `json:",omitempty"`
 	Replaced []string `json:",omitempty"`
+
+	// Raw repeats the headers of Head that are not UTF-8, which a JSON string cannot hold. Earlier releases ignore it.
+	Raw map[string][][]byte `json:",omitempty"`
+}
+
+// encode returns the answer as it is stored.
+func (a *answer) encode() ([]byte, error) {
+	stored := *a
+	stored.Raw = make(map[string][][]byte)
+	for name, values := range a.Head {
+		if slices.ContainsFunc(values, func(value string) bool { return !utf8.ValidString(value) }) {
+			for _, value := range values {
+				stored.Raw[name] = append(stored.Raw[name], []byte(value))
+			}
+		}
+	}
+	return json.Marshal(stored)
+}
+
+// decodeAnswer is the inverse of encode.
+func decodeAnswer(stored string) (*answer, error) {
+	a := &answer{}
+	if err := json.Unmarshal([]byte(stored), a); err != nil {
+		return nil, err
+	}
+	for name, values := range a.Head {
+		if raw := a.Raw[name]; len(raw) == len(values) {
+			for i := range values {
+				values[i] = string(raw[i])
+			}
+		}
+	}
+	return a, nil
 }
 
 // final reports whether the response is the request's outcome. Any other asks the client to send the request again:

@@ -1,6 +1,7 @@
 package idempotency_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"testing"
@@ -56,6 +57,21 @@ func TestMiddlewareLeavesHeadersUnchanged(t *testing.T) {
 		}
 		require.Equal(t, want, send(h, "key", "tea", "Id", id).Header())
 	}
+}
+
+func TestHeaderThatIsNotUTF8IsReplayedUnchanged(t *testing.T) {
+	locks := redislocktest.New(t)
+	values := []string{"caf\xe9", "café", ""}
+	h := behind(t, idempotency.Config{Locks: locks.LockManager, Redis: locks.Client(), Caller: nobody},
+		http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header()["Place"] = values }))
+	require.Equal(t, values, send(h, "key", "tea").Header()["Place"])
+	require.Equal(t, http.Header{"Place": values, "Idempotent-Replayed": {"true"}}, send(h, "key", "tea").Header())
+
+	names := locks.Client().Keys(t.Context(), "idempotency:answer:*").Val()
+	require.NotEmpty(t, names)
+	var earlier struct{ Head http.Header } // imitates how earlier releases read an answer
+	require.NoError(t, json.Unmarshal([]byte(locks.Client().Get(t.Context(), names[0]).Val()), &earlier))
+	require.Equal(t, http.Header{"Place": {"caf\ufffd", "café", ""}}, earlier.Head)
 }
 
 func TestHandlerFindsAFencingTokenWhateverTheSpelling(t *testing.T) {

@@ -2,7 +2,6 @@ package idempotency
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -45,8 +44,8 @@ func (c *Config) find(ctx context.Context, caller string, spellings []string) (*
 		return nil, fmt.Errorf("read the stored response: %w", err)
 	}
 	for _, value := range values {
-		a := new(answer)
-		if err := json.Unmarshal([]byte(value), a); err != nil {
+		a, err := decodeAnswer(value)
+		if err != nil {
 			return nil, fmt.Errorf("decode the stored response: %w", err)
 		}
 		if a.Service == "" || a.Service == c.service() {
@@ -110,7 +109,7 @@ func isMissing(err error) bool {
 
 // keep stores an answer. If a lost lock has led to two answers, the first one is found.
 func (c *Config) keep(ctx context.Context, caller string, k key, a *answer) error {
-	value, err := json.Marshal(a)
+	value, err := a.encode()
 	if err != nil {
 		return err
 	}
