@@ -99,6 +99,8 @@ type recorder struct {
 	sent   http.Header // head as it was when the status was written
 	status int
 	body   []byte
+
+	mayStillRun bool // the status is a 503 from an http.TimeoutHandler, which does not wait for its handler
 }
 
 func newRecorder(w http.ResponseWriter) *recorder {
@@ -114,6 +116,7 @@ func (r *recorder) Header() http.Header { return r.head }
 func (r *recorder) WriteHeader(status int) {
 	if r.status == 0 && status >= http.StatusOK { // a 1xx status only announces the response
 		r.status, r.sent = status, r.head.Clone()
+		r.mayStillRun = status == http.StatusServiceUnavailable && calledByTimeoutHandler()
 	}
 }
 

@@ -72,6 +72,8 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 	a.Form, a.Service = x.form, x.service()
 	lasting := context.WithoutCancel(x.r.Context())
 	switch lost := held.err(); {
+	case recorded.mayStillRun:
+		x.logger().WarnContext(lasting, timeoutInside, "method", x.r.Method, "pattern", x.r.Pattern)
 	case !a.final():
 	case lost != nil:
 		x.logger().ErrorContext(lasting, notStored, "cause", lost)

@@ -68,6 +68,9 @@ func (c *Config) logger() *slog.Logger {
 // context ends at the request's deadline, with the server's BaseContext, and when the lock is lost. After the first two,
 // a response is stored only if the handler writes one with a status below 400.
 //
+// Put [http.TimeoutHandler] outside the middleware. Inside, its 503 frees the key while the handler still runs, so a
+// retry can repeat the work; each such 503 is logged.
+//
 // If Redis fails to store a response, the response is sent, and the middleware keeps the lock and tries again in the
 // background for a minute.
 //
