@@ -127,7 +127,7 @@ func (b *backlog) enter(ctx context.Context, r room) (seat, error) {
 	switch {
 	case err != nil && waiting.Err() != nil:
 		return s, r.full()
-	case err == nil && b.server.hasStopped():
+	case err == nil && b.server.look() != running:
 		s.leave(ctx)
 		return seat{}, r.full()
 	}

@@ -90,17 +90,16 @@ func admit(ctx context.Context, b *backlog, r room) (seat, error) {
 	if most, _ := asynq.GetMaxRetry(ctx); retried < most {
 		return b.enter(ctx, r)
 	}
+	arrived, heldBack := time.Now(), false
 	var last error // the latest failure before ctx ended
 	for pause := minPause; ; pause = min(2*pause, maxPause) {
-		asked := time.Now()
 		s, err := r.enter(ctx)
+		hasWaited := time.Since(arrived) > minPause
 		switch {
-		case err == nil && time.Since(asked) > minPause && b.server.isClosing():
-			// The task has waited into a shutdown, which would cut it off and run it again. So it stays unbegun until requeued.
+		case err == nil && hasWaited && !heldBack && shouldHoldBack(ctx, &b.server):
 			s.leave(ctx)
-			for ctx.Err() == nil && b.server.isClosing() {
-				time.Sleep(stopCheck)
-			}
+			heldBack = true
+			sleep(ctx, holdBack)
 			continue
 		case err == nil, errors.Is(err, redislock.ErrInvalidArgument), errors.Is(err, redislock.ErrReentrant):
 			return s, err
@@ -112,10 +111,26 @@ func admit(ctx context.Context, b *backlog, r room) (seat, error) {
 		}
 		last = err
 		slog.WarnContext(ctx, "asynqlock: a task without retries cannot get a place, and tries again", "cause", err)
-		select {
-		case <-time.After(pause/2 + rand.N(pause/2)):
-		case <-ctx.Done(): // the next attempt says so
-		}
+		sleep(ctx, pause/2+rand.N(pause/2))
+	}
+}
+
+// holdBack is how long a task without retries stays unbegun if it gets its place during a shutdown, which could cut it off
+// and run it again. A shutdown with asynq's default timeout of 8 s has requeued the task by then. A longer one is meant
+// to let tasks finish, and the task must not wait it out: at its own timeout, asynq archives it.
+const holdBack = 10 * time.Second
+
+// shouldHoldBack reports whether a server shuts down, and holdBack leaves the task at least half of its time.
+func shouldHoldBack(task context.Context, server *serverWatch) bool {
+	deadline, ok := task.Deadline()
+	return ok && time.Until(deadline) > 2*holdBack && server.look() == closing
+}
+
+// sleep returns after d, or when ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
 	}
 }
 

@@ -17,11 +17,18 @@ import (
 // If it takes a running server for a stopped one, tasks are put back without need, and none is harmed. That happens
 // while another server of the process shuts down.
 type serverWatch struct {
-	mu      sync.Mutex
-	stopped bool
-	closing bool      // a server is in Shutdown, which requeues the tasks in its workers; Stop does not
-	until   time.Time // how long stopped counts as current
+	mu    sync.Mutex
+	state serverState
+	until time.Time // how long state counts as current
 }
+
+type serverState int
+
+const (
+	running serverState = iota
+	stopped             // a server is in Stop, or none takes tasks any more
+	closing             // a server is in Shutdown, which requeues the tasks in its workers; Stop does not
+)
 
 const (
 	// A look takes some microseconds per goroutine. Its result is reused for so many times as long, but at most for maxReuse.
@@ -32,27 +39,28 @@ const (
 	stopCheck = 500 * time.Millisecond
 )
 
-// hasStopped reports whether a server is in Stop or Shutdown, or none takes tasks any more.
-func (w *serverWatch) hasStopped() bool {
+// look returns the state of the process's servers.
+func (w *serverWatch) look() serverState {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if now := time.Now(); now.After(w.until) {
-		var stacks strings.Builder
-		_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // a Builder does not fail
-		runs := func(function string) bool { return strings.Contains(stacks.String(), "/asynq."+function) }
-		w.closing = runs("(*Server).Shutdown")
-		w.stopped = runs("(*Server).Stop") || w.closing || !runs("(*processor).start")
+		w.state = stateFromStacks()
 		w.until = time.Now().Add(min(reuseFactor*time.Since(now), maxReuse))
 	}
-	return w.stopped
+	return w.state
 }
 
-// isClosing reports whether a server is in Shutdown.
-func (w *serverWatch) isClosing() bool {
-	w.hasStopped()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.closing
+func stateFromStacks() serverState {
+	var stacks strings.Builder
+	_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // a Builder does not fail
+	runs := func(function string) bool { return strings.Contains(stacks.String(), "/asynq."+function) }
+	switch {
+	case runs("(*Server).Shutdown"):
+		return closing
+	case runs("(*Server).Stop"), !runs("(*processor).start"):
+		return stopped
+	}
+	return running
 }
 
 // await returns when the server has stopped, or ctx has ended.
@@ -63,7 +71,7 @@ func (w *serverWatch) await(ctx context.Context) {
 			return
 		case <-time.After(time.Until(time.Now().Truncate(stopCheck).Add(stopCheck))): // all waiters share one look
 		}
-		if w.hasStopped() {
+		if w.look() != running {
 			return
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock/redislocktest"
+
+	asynqlock "github.com/redislock/redislock/adapters/asynq"
 )
 
 // The second task gets its place too late to end within asynq's ShutdownTimeout of 8 s.
@@ -78,4 +80,32 @@ func TestTaskWithoutRetriesDoesNotBeginDuringAShutdown(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		require.EqualValues(t, 2, begun.Load(), "each task runs once")
 	})
+}
+
+// asynq archives a task without retries at its timeout, also during a shutdown.
+func TestShutdownDoesNotUseUpTheTimeoutOfATaskWithoutRetries(t *testing.T) {
+	for name, c := range map[string]struct{ timeout, shutdownTimeout, within time.Duration }{
+		"a short timeout": {8 * time.Second, 0, 7 * time.Second},
+		"a long shutdown": {time.Minute, time.Hour, 20 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks := redislocktest.New(t)
+				enqueue(t, locks, "export", 3, asynq.MaxRetry(0), asynq.Timeout(c.timeout))
+				limit, err := asynqlock.Limit(locks.LockManager, 1, byType)
+				require.NoError(t, err)
+				server := asynq.NewServerFromRedisClient(locks.Client(), asynq.Config{
+					Concurrency: 3, LogLevel: asynq.FatalLevel, ShutdownTimeout: c.shutdownTimeout,
+				})
+				var export busy
+				require.NoError(t, server.Start(limit(export.takes(2*time.Second))))
+				time.Sleep(time.Second)
+				began := time.Now()
+				server.Shutdown()
+				require.Zero(t, archived(t, locks))
+				require.EqualValues(t, 3, export.done.Load())
+				require.Less(t, time.Since(began), c.within)
+			})
+		})
+	}
 }
