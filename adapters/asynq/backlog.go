@@ -37,9 +37,12 @@ type backlog struct {
 	mu      sync.Mutex
 	began   time.Time       // when the turn began
 	markers map[string]bool // IDs of tasks put back since; when one returns, the workers have been through the queue
-	blocked map[string]bool // queues whose tasks have waited in this turn, and from which no marker has returned since
 	freed   time.Time       // since when a worker is free, or zero
 	lines   map[string]*line
+
+	// blocked has the queues whose tasks have waited in this turn, and from which no marker has returned since. The value
+	// is when such a task last found its room full.
+	blocked map[string]time.Time
 }
 
 // A line has this process's waiters for a key whose room was full lately.
@@ -63,10 +66,12 @@ func (b *backlog) arrive(queue, id string) {
 	b.freed = time.Time{}
 	if b.markers[id] { // which says nothing about the other queues
 		delete(b.blocked, queue)
+		// No marker returns from a queue whose waiters were all served.
+		maps.DeleteFunc(b.blocked, func(_ string, full time.Time) bool { return time.Since(full) > 2*turn })
 	}
 	wentThrough := b.markers[id] && len(b.blocked) == 0
 	if b.began.IsZero() || wasIdle || wentThrough {
-		b.began, b.markers, b.blocked = time.Now(), make(map[string]bool), make(map[string]bool)
+		b.began, b.markers, b.blocked = time.Now(), make(map[string]bool), make(map[string]time.Time)
 		maps.DeleteFunc(b.lines, func(_ string, l *line) bool { return l.waiting == 0 && time.Since(l.used) > time.Minute })
 	}
 }
@@ -139,6 +144,9 @@ func (b *backlog) join(queue string, r room) (l *line, ahead int, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if time.Since(b.began) > turn {
+		if _, ok := b.blocked[queue]; ok {
+			b.blocked[queue] = time.Now()
+		}
 		return nil, 0, fmt.Errorf("%w; %w", r.full(), errMakesWay)
 	}
 	if b.lines[r.key] == nil {
@@ -150,7 +158,7 @@ func (b *backlog) join(queue string, r room) (l *line, ahead int, err error) {
 		return nil, 0, r.full()
 	}
 	l.waiting++
-	b.blocked[queue] = true
+	b.blocked[queue] = time.Now()
 	return l, l.waiting - 1, nil
 }
 

@@ -59,3 +59,27 @@ func TestTaskThatReturnsInAnotherQueueBeginsNoTurn(t *testing.T) {
 		require.ErrorIs(t, err, errMakesWay)
 	})
 }
+
+// The server is never idle, and no task of the first queue is put back, so none returns.
+func TestQueueHoldsUpTheNextTurnOnlyWhileItHasABacklog(t *testing.T) {
+	for backlogGoesOn, want := range map[bool]error{false: nil, true: errMakesWay} {
+		synctest.Test(t, func(t *testing.T) {
+			b, r := &backlog{lines: make(map[string]*line)}, room{key: "bulk", n: 1}
+			b.arrive("reports", "first")
+			l, _, err := b.join("reports", r)
+			require.NoError(t, err)
+			b.leave(l)
+			for range 2 {
+				time.Sleep(turn + time.Second)
+				if backlogGoesOn {
+					_, _, err = b.join("reports", r)
+					require.ErrorIs(t, err, errMakesWay)
+				}
+				b.putBack("export")
+				b.arrive("exports", "export")
+			}
+			_, _, err = b.join("exports", room{key: "export", n: 1})
+			require.ErrorIs(t, err, want)
+		})
+	}
+}
