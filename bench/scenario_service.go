@@ -25,7 +25,7 @@ func (b *bench) chooseHeavyRate(all []contender, dir string) error {
 	fallsBehind := func(s sample) bool {
 		return s.Failure != "" || s.Figures["timed-out"] > 0 || s.Figures[waitFigure("free", 50)] > micros(2*far)
 	}
-	for heavyRate = highestRate; heavyRate > 2*lightRate; heavyRate -= lightRate {
+	for heavyRate = highestRate; heavyRate > lightRate; heavyRate -= lightRate {
 		s := service(heavyRate).over(far)
 		if err := b.enter(s.on, s.roundTrip, dir); err != nil {
 			return err
@@ -36,7 +36,7 @@ func (b *bench) chooseHeavyRate(all []contender, dir string) error {
 			return err
 		}
 	}
-	return nil
+	return fmt.Errorf("this machine is too slow or too busy: a library falls behind even at %d requests a second", 2*lightRate)
 }
 
 // percentiles are those of the waits that are recorded.
