@@ -20,7 +20,13 @@ type History struct {
 }
 
 func (c History) Append(args []any, have *Loaded) []any {
-	args = historyScript.appendCall(args, have)
+	return c.appendArgs(historyScript.appendCall(args, have))
+}
+
+// Args returns the script's arguments, beginning with the number of keys.
+func (c History) Args() []any { return c.appendArgs(nil) }
+
+func (c History) appendArgs(args []any) []any {
 	if c.Tag == "" {
 		return append(args, 3, HistoryKey, ProbeKey, PauseKey, c.Guard.Milliseconds())
 	}

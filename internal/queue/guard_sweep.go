@@ -75,8 +75,7 @@ func (be *Backend) takeOver(t *ticket) {
 		return
 	}
 	c, resume := &markerCheck{slot: t.line.slot}, be.holdBack(t)
-	args := c.slot.history().Append(nil, new(protocol.Loaded))[2:] // without EVAL and the script
-	call := &calls.Call{Script: "history.lua", Args: args, Waiter: calls.Caller, Timeout: lock.TryTimeout}
+	call := &calls.Call{Script: "history.lua", Args: c.slot.history().Args(), Waiter: calls.Caller, Timeout: lock.TryTimeout}
 	call.Done = func(reply any, err error) {
 		be.shardOf(c.slot).readCheck(c, reply, err, call.Sent(), time.Now())
 		resume(func() {
