@@ -3,6 +3,7 @@ package pipeline
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"reflect"
 	"time"
@@ -58,8 +59,17 @@ func pipelinePoolSize(client redis.UniversalClient, o *redis.Options) int {
 	return cmp.Or(max(0, int(size.Int())), defaultPipelinePool)
 }
 
+// GoRedisAtLeast reports whether the program is built with go-redis 9.minor or later.
+func GoRedisAtLeast(minor int) bool { return minorOf(redis.Version()) >= minor }
+
+// minorOf returns the minor number of a version of go-redis 9.
+func minorOf(version string) (minor int) {
+	_, _ = fmt.Sscanf(version, "9.%d", &minor)
+	return minor
+}
+
 // copyDropsHooks is true if this go-redis's Client.WithTimeout returns a client without hooks.
-var copyDropsHooks = redis.Version() < "9.24"
+var copyDropsHooks = !GoRedisAtLeast(24)
 
 // withTimeout returns a copy of the client whose read and write timeouts are at most ReplyTimeout, or nil if the client
 // needs none or is not a *redis.Client. The copy shares the client's connections and hooks. wait is how long Redis may
