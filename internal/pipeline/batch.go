@@ -40,7 +40,7 @@ type Batch[R any] struct {
 	Packed          any           // passed from User.Pack to User.HandleReplies; Pack may reuse the old value
 
 	one       [1]R            // the usual backing array of Requests, so a lone request allocates nothing more
-	stamp     *stamp          // records when the batch is written
+	stamps    []stamp         // record when the commands are written: see setStamps
 	ctx       context.Context // cancelled by Close, to end the wait for a connection
 	blocks    bool            // the batch may block at the server, as WAIT does: see Limits.Blocking
 	answered  bool            // the server replied, even if with errors
@@ -50,8 +50,15 @@ type Batch[R any] struct {
 	jitter    float64         // the random factor of Backoff, from 0 to 1; 0 until it is needed
 }
 
-// WasWritten reports whether the batch got a connection, so that the server may have received it.
-func (b *Batch[R]) WasWritten() bool { return b.stamp.writtenAfter() > 0 }
+// WasWritten reports whether some of the batch got a connection, so that a server may have received it.
+func (b *Batch[R]) WasWritten() bool {
+	for i := range b.stamps {
+		if b.stamps[i].writtenAfter() > 0 {
+			return true
+		}
+	}
+	return false
+}
 
 // IsCancelled reports whether Close has cancelled the batch's wait for a connection.
 func (b *Batch[R]) IsCancelled() bool { return b.ctx.Err() != nil }

@@ -74,7 +74,7 @@ func poolInFlightLimit(o *redis.Options, forPipelines int) int {
 // takes several round trips, and allows Redis extra time for each request.
 func (s *Server[R]) replyDeadline(b *Batch[R]) time.Time {
 	known := s.rtt.Estimate() > 0
-	written := b.stamp.writtenAfter()
+	written := b.stamps[0].writtenAfter()
 	switch {
 	case written == 0 && known:
 		return b.Began.Add(max(connectStallAfter, 2*s.rtt.ScaleTimeout(StallAfter)))

@@ -1,7 +1,6 @@
 package pipeline
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -16,16 +15,16 @@ import (
 
 // A wire is the memory that one sending goroutine reuses from batch to batch.
 type wire struct {
-	pipes [2]redis.Pipeliner // for Server.client and for Server.node
+	pipes [2]redis.Pipeliner // for batches that follow redirections, and for the others
 	keys  []any              // the first key of each command, before the client's hooks saw it
 }
 
 // exchange sends a batch as one pipeline, and leaves a reply or an error in each of its commands. The commands must not
 // be sent again, as a hook may have changed them.
 func (s *Server[R]) exchange(b *Batch[R], w *wire) {
-	client, pipe := s.client, &w.pipes[0]
-	if s.node != nil && !b.FollowsRedirect {
-		client, pipe = s.node, &w.pipes[1]
+	client, pipe := s.clientFor(b), &w.pipes[0]
+	if !b.FollowsRedirect {
+		pipe = &w.pipes[1]
 	}
 	if bounded := withTimeout(client, b.Wait); bounded != nil {
 		*pipe = nil // a copy of the client lacks the hooks that are added later, so it serves one batch only
@@ -40,10 +39,8 @@ func (s *Server[R]) exchange(b *Batch[R], w *wire) {
 	_, err := (*pipe).Exec(b.ctx)
 	if err != nil {
 		b.StaleConn = s.staleConns.isStale(s.direct(), connections, err)
-		b.settleErrors(err)
-		b.spreadLoss()
 	}
-	b.fillBlanks()
+	b.settleErrors(err)
 	if protocol.Classify(err) == protocol.ClientClosed {
 		doubtClosed(b.ctx, client, b.Cmds)
 	}
@@ -52,49 +49,35 @@ func (s *Server[R]) exchange(b *Batch[R], w *wire) {
 	w.failRewritten(b.Cmds)
 }
 
-// settleErrors leaves in each command of a failed pipeline the error that applies to it, given the pipeline's error.
+var (
+	errRefusedByHook = errors.New("a hook of the client did not let the request through")
+	errResendFailed  = errors.New("the connection failed after the cluster client had resent the request")
+)
+
+// settleErrors leaves in each command a reply or the error that applies to it, given the pipeline's error.
 func (b *Batch[R]) settleErrors(err error) {
-	for _, cmd := range b.Cmds {
-		switch c := cmd.(Command); {
+	for i, cmd := range b.Cmds {
+		c, st := cmd.(Command), b.stampOf(i)
+		blank := c.Err() == nil && c.Val() == nil // would pass for a success
+		written := st.writtenAfter() > 0
+		switch {
+		case blank && err != nil:
+			c.SetErr(protocol.MarkSetupError(err)) // the client does not set a setup error on the commands
+		case blank && written:
+			c.SetErr(redis.Nil) // a hook has cleared it
+		case blank:
+			c.SetErr(errRefusedByHook) // before 9.22, a cluster client drops the error of a node's hook
+		case st.predatesWrite(c.Err()):
+			// A cluster client got a redirection or no connection, and wrote the command again. Redis may have run it, and
+			// the connection failed. The client sets that failure only on commands that have no error yet.
+			c.SetErr(errResendFailed)
+		case err == nil:
 		case protocol.IsComplete(c.Val()) && !protocol.IsErrorReply(c.Err()):
 			c.SetErr(nil) // the connection failed half-way, and the client set its error on the answered commands too
-		case c.Err() == nil && c.Val() == nil:
-			c.SetErr(protocol.MarkSetupError(err)) // the client does not set a setup error on the commands
-		case !b.WasWritten():
+		case !written:
 			c.SetErr(protocol.MarkSetupError(c.Err())) // go-redis 9.24 and later set a setup error on the commands
 		default:
 			c.SetErr(protocol.RedactArgs(c.Err()))
-		}
-	}
-}
-
-// spreadLoss gives the error of a lost reply to the later commands that seem not to have run. A cluster client sent the
-// commands again after a redirection or a failed dial, Redis ran them, and the connection broke. The client then leaves
-// the first attempt's error in each command behind the one that it was reading.
-func (b *Batch[R]) spreadLoss() {
-	var lost error
-	for _, cmd := range b.Cmds {
-		switch protocol.Classify(cmd.Err()) {
-		case protocol.Unanswered:
-			lost = cmd.Err()
-		case protocol.Redirected, protocol.Unsent:
-			cmd.SetErr(cmp.Or(lost, cmd.Err()))
-		}
-	}
-}
-
-var errRefusedByHook = errors.New("a hook of the client did not let the request through")
-
-// fillBlanks gives an error to the commands that have neither a reply nor an error, and would pass for successes. A hook
-// has cleared redis.Nil, or has refused the batch: before 9.22, a cluster client drops the error of a node's hook.
-func (b *Batch[R]) fillBlanks() {
-	for _, cmd := range b.Cmds {
-		switch c := cmd.(Command); {
-		case c.Err() != nil || c.Val() != nil:
-		case b.WasWritten():
-			c.SetErr(redis.Nil)
-		default:
-			c.SetErr(errRefusedByHook)
 		}
 	}
 }

@@ -103,7 +103,7 @@ func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 	s.inFlight = slices.Delete(s.inFlight, at, at+1)
 	now := time.Now()
 	if b.answered && (b.Wait == 0 || now.Sub(b.Began) < b.Wait) {
-		s.rtt.observe(now.Sub(b.Began), b.stamp.writtenAfter(), now)
+		s.rtt.observe(now.Sub(b.Began), b.stamps[0].writtenAfter(), now)
 	}
 	again, failed := s.user.HandleReplies(b, now)
 	switch {
@@ -197,7 +197,7 @@ func (s *Server[R]) Take() *Batch[R] {
 	s.dispatcher.batches++
 	b.Number = s.dispatcher.batches
 	s.user.Pack(b)
-	b.setStamp()
+	s.setStamps(b)
 	s.watchTimer.Arm(StallAfter)
 	return b
 }

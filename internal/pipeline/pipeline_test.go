@@ -397,7 +397,7 @@ func TestRedirectedBatchUsesSeparatePipeline(t *testing.T) {
 	for range 2 {
 		for follow, want := range map[bool]string{true: "from the client", false: "from the node"} {
 			b := &Batch[*echoRequest]{FollowsRedirect: follow, Cmds: []redis.Cmder{NewCommand("ping")}, ctx: t.Context()}
-			b.setStamp()
+			s.setStamps(b)
 			s.exchange(b, &before)
 			require.EqualError(t, b.Cmds[0].Err(), want)
 		}

@@ -71,7 +71,7 @@ func (s *Server[R]) startScouts() {
 	for range min(max(idle, 1), scoutBurst, sc.limit-sc.inFlight) {
 		sc.inFlight++
 		b := &Batch[R]{Began: now, Cmds: []redis.Cmder{newScoutCommand()}, ctx: s.dispatcher.ctx}
-		b.setStamp()
+		s.setStamps(b)
 		s.dispatcher.flushes.Go(func() { s.sendScout(b) })
 	}
 }

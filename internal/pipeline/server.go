@@ -94,6 +94,14 @@ func (s *Server[R]) Init(dispatcher *Dispatcher, user User[R], client, node redi
 // direct returns the client that connects to this server alone, if there is one, and else the client that finds it.
 func (s *Server[R]) direct() redis.UniversalClient { return cmp.Or(s.node, s.client) }
 
+// clientFor returns the client that sends a batch.
+func (s *Server[R]) clientFor(b *Batch[R]) redis.UniversalClient {
+	if b.FollowsRedirect {
+		return s.client
+	}
+	return s.direct()
+}
+
 // Close ends the sending goroutines, as soon as no batch is in flight.
 func (s *Server[R]) Close() { close(s.work) }
 

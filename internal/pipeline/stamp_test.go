@@ -17,8 +17,8 @@ func TestWriteTimeIsRecordedOnEncodingButNotOnLogging(t *testing.T) {
 	for arg, text := range map[any]string{"": "", "text": "text", -1: "-1", int64(1) << 62: "4611686018427387904"} {
 		cmd := NewCommand("echo", arg)
 		b := Batch[*echoRequest]{Began: time.Now(), Cmds: []redis.Cmder{cmd}}
-		b.setStamp()
-		s := b.stamp
+		(&Server[*echoRequest]{client: client}).setStamps(&b)
+		s := b.stampOf(0)
 
 		require.Equal(t, "echo "+text, cmd.String())
 		logged, err := json.Marshal(cmd.Args())
