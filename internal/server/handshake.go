@@ -19,7 +19,7 @@ import (
 // soon no place is left to reach the new master. Only a hook on the client can end such a dial.
 
 // needsHandshakeHook says that this go-redis has the fault, and lets a hook be added to a client in use.
-var needsHandshakeHook = redis.Version() >= "9.22" && redis.Version() < "9.24"
+var needsHandshakeHook = pipeline.GoRedisAtLeast(22) && !pipeline.GoRedisAtLeast(24)
 
 // addHandshakeHook makes the dials of a failover client with TLS end with their contexts. It is called without the mutex.
 func addHandshakeHook(b *base.Base, client redis.UniversalClient) {

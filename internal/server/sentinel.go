@@ -24,7 +24,7 @@ import (
 
 // canDropSentinel says that this go-redis can drop a Sentinel while a lookup reads from it. 9.19 deadlocks in that case,
 // also when it drops the Sentinel by itself, and whatever its options are.
-var canDropSentinel = redis.Version() >= "9.22"
+var canDropSentinel = pipeline.GoRedisAtLeast(22)
 
 const (
 	// sentinelTimeout is how long a Sentinel has to name the master, perhaps over a new connection. One that is only slow
