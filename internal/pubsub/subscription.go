@@ -1,7 +1,6 @@
 package pubsub
 
 import (
-	"context"
 	"sync/atomic"
 	"time"
 
@@ -119,8 +118,8 @@ const (
 	// PongTimeout is how long the reply to a ping may take if the round trip is short.
 	PongTimeout = time.Second
 
-	// connectTimeout is how long the first attempt to connect may take if the round trip is short. It doubles for each
-	// further attempt, up to maxConnectTimeout or the client's DialTimeout, whichever is longer.
+	// connectTimeout is how long the first attempt to connect is waited for if the round trip is short. It doubles for
+	// each further attempt, up to maxConnectTimeout or the client's DialTimeout, whichever is longer.
 	connectTimeout    = 250 * time.Millisecond
 	maxConnectTimeout = 5 * time.Second
 
@@ -160,20 +159,24 @@ func (s *Subscription) IsCurrent(conn *redis.PubSub) bool { return s.conn == con
 // SetConn makes conn the current connection. It is for tests.
 func (s *Subscription) SetConn(conn *redis.PubSub) { s.conn = conn }
 
-// ConnectTimeout returns how long connecting may take after the given number of failures. A new connection takes five
-// round trips. The caller does not hold the mutex.
-func (s *Subscription) ConnectTimeout(failures int) time.Duration {
+// connectTimeouts returns how long to wait for a connection after the given number of failures, and how long its dial may
+// go on. A new connection takes five round trips. The caller does not hold the mutex.
+func (s *Subscription) connectTimeouts(failures int) (limit, dialLimit time.Duration) {
 	most := 30 * time.Second // for a client that does not expose its DialTimeout
 	if o, _ := pipeline.OptionsOf(s.opts.Client); o != nil {
 		most = max(maxConnectTimeout, o.DialTimeout)
 	}
 	s.base.Mu.LockFirst()
 	defer s.base.Mu.Unlock()
-	limit := pipeline.FirstStallAfter
+	limit = pipeline.FirstStallAfter
 	if rtt := s.opts.RTT.Estimate(); rtt > 0 {
 		limit = max(connectTimeout, 10*rtt, s.opts.RTT.ConnectTime()*3/2)
 	}
-	return min(limit<<min(failures, 10), most)
+	limit = min(limit<<min(failures, 10), most)
+	if s.opts.Quiet { // no caller waits, and Reconnect has to reach the one connection that is being made
+		return limit, limit
+	}
+	return limit, most
 }
 
 // scaleTimeout lengthens a timeout if the round trip is long.
@@ -238,7 +241,7 @@ func (s *Subscription) Reconnect() {
 }
 
 // Close ends the connection, and with it the goroutines that use it. A connection that is still being made is left to
-// the connect method, as PubSub.Close would have to wait for it.
+// its dialer, as PubSub.Close would have to wait for it.
 func (s *Subscription) Close() {
 	s.base.Mu.LockFirst()
 	conn, isOpen := s.conn, s.phase == open
@@ -252,9 +255,10 @@ func (s *Subscription) Close() {
 func (s *Subscription) run() {
 	m := &s.base.Mu
 	defer s.base.Running.Done()
-	for failures, dials := 0, 0; ; failures++ {
-		limit := s.ConnectTimeout(dials)
-		conn, stopDialing := s.newPubSub(limit)
+	d := newDialer(s)
+	defer func() { d.cancel() }()
+	for failures := 0; ; failures++ {
+		a := d.newAttempt()
 		m.LockFirst()
 		if failures > maxUnneededAttempts {
 			s.user.LeaveUnneeded()
@@ -262,23 +266,23 @@ func (s *Subscription) run() {
 		if s.base.Closed() || s.user.HasEnded() || s.user.IsUnused() {
 			s.phase = stopped
 			m.Unlock()
-			_ = conn.Close()
+			_ = a.conn.Close()
 			return
 		}
-		s.conn = conn
+		s.conn = a.conn
+		a.primary, _ = s.user.Channels()
 		m.Unlock()
 
 		began := time.Now()
-		err := protocol.MarkSetupError(s.connect(conn, limit, stopDialing))
-		dials++
+		a, err := d.dial(a)
 		if err == nil {
-			dials = 0
-			err = s.receive(conn)
+			d.cancel()
+			d = newDialer(s)
+			err = s.serve(a)
 		}
 		if time.Since(began) > time.Second {
 			failures = 0
 		}
-		_ = conn.Close()
 
 		m.LockFirst()
 		s.conn, s.phase, s.separately, s.unanswered = nil, connecting, false, nil
@@ -308,25 +312,23 @@ func (s *Subscription) backoff(failures int, err error) time.Duration {
 	return min(pipeline.Backoff(failures), maxBackoff)
 }
 
-// connect opens the connection and subscribes to the primary channels. It leaves the secondary ones to sync.
-func (s *Subscription) connect(conn *redis.PubSub, limit time.Duration, stopDialing func()) error {
+// serve uses a new connection until it fails, and closes it.
+func (s *Subscription) serve(a *attempt) error {
+	defer a.conn.Close()
+	if err := s.connect(a.conn, a.primary); err != nil {
+		return protocol.MarkSetupError(err)
+	}
+	return s.receive(a.conn)
+}
+
+// connect subscribes a new connection to the primary channels that were wanted when its dial began, and makes it the
+// current one. It leaves the secondary channels, and any changes since then, to sync.
+func (s *Subscription) connect(conn *redis.PubSub, joined []string) error {
 	m := &s.base.Mu
-	m.LockFirst()
-	joined, _ := s.user.Channels()
-	m.Unlock()
-	ctx, cancel := context.WithTimeout(s.base.Quit, limit)
-	defer cancel()
 	c := changes{join: joined}
-	var err error
-	if s.opts.Quiet { // the first command connects; a cluster client chooses the node by the channel
-		err, c.join = conn.Subscribe(ctx, joined[0]), joined[1:]
-	} else {
-		err = conn.Ping(ctx)
+	if s.opts.Quiet {
+		c.join = joined[1:] // the dial has subscribed to the first
 	}
-	if err != nil {
-		return err
-	}
-	stopDialing()
 	if err := c.sendPrimary(NoRedial, conn, s.opts.Sharded); err != nil {
 		return err
 	}
@@ -336,7 +338,7 @@ func (s *Subscription) connect(conn *redis.PubSub, limit time.Duration, stopDial
 	if s.base.Closed() {
 		return errClosed
 	}
-	s.phase, s.checked = open, false
+	s.conn, s.phase, s.checked = conn, open, false
 	clear(s.changed)
 	subscribed := make(map[string]bool)
 	for _, channel := range joined {
