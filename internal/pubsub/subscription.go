@@ -188,7 +188,7 @@ func (s *Subscription) scaleTimeout(limit time.Duration) time.Duration {
 
 // clientLosesRESP3Pushes is true if this go-redis may mishandle a message in RESP3: 9.19 drops one whose name straddles
 // the end of what it has read so far, and up to 9.21 a very short one may be held back. RESP2 is not affected.
-var clientLosesRESP3Pushes = redis.Version() < "9.22"
+var clientLosesRESP3Pushes = !pipeline.GoRedisAtLeast(22)
 
 // newPubSub returns a PubSub that has sent nothing yet, and a function that stops it from connecting again.
 func (s *Subscription) newPubSub(limit time.Duration) (conn *redis.PubSub, stopDialing func()) {
