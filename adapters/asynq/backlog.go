@@ -8,8 +8,6 @@ import (
 	"maps"
 	"sync"
 	"time"
-
-	"github.com/hibiken/asynq"
 )
 
 // turn is how long tasks may wait for places before the workers make way. A task that is put back returns at asynq's
@@ -30,7 +28,7 @@ var errMakesWay = errors.New("the workers make way for other tasks")
 //
 // If all were put back, the places would be idle until asynq's next check. If all waited, they would fill the workers,
 // and keep the tasks behind them waiting. So tasks wait for a turn, as many as their places can serve in that time. Then
-// all are put back until the workers have been through asynq's queue, and the next turn begins.
+// all are put back until the workers have been through asynq's queues, and the next turn begins.
 type backlog struct {
 	server serverWatch
 
@@ -40,9 +38,8 @@ type backlog struct {
 	freed   time.Time       // since when a worker is free, or zero
 	lines   map[string]*line
 
-	// blocked has the queues whose tasks have waited in this turn, and from which no marker has returned since. The value
-	// is when such a task last found its room full.
-	blocked map[string]time.Time
+	queue         string // that of the first task
+	severalQueues bool
 }
 
 // A line has this process's waiters for a key whose room was full lately.
@@ -64,14 +61,11 @@ func (b *backlog) arrive(queue, id string) {
 	defer b.mu.Unlock()
 	wasIdle := !b.freed.IsZero() && time.Since(b.freed) > idleWorker
 	b.freed = time.Time{}
-	if b.markers[id] { // which says nothing about the other queues
-		delete(b.blocked, queue)
-		// No marker returns from a queue whose waiters were all served.
-		maps.DeleteFunc(b.blocked, func(_ string, full time.Time) bool { return time.Since(full) > 2*turn })
-	}
-	wentThrough := b.markers[id] && len(b.blocked) == 0
+	b.queue = cmp.Or(b.queue, queue)
+	b.severalQueues = b.severalQueues || queue != b.queue
+	wentThrough := b.markers[id] && !b.severalQueues // a marker says nothing about the other queues
 	if b.began.IsZero() || wasIdle || wentThrough {
-		b.began, b.markers, b.blocked = time.Now(), make(map[string]bool), make(map[string]time.Time)
+		b.began, b.markers = time.Now(), make(map[string]bool)
 		maps.DeleteFunc(b.lines, func(_ string, l *line) bool { return l.waiting == 0 && time.Since(l.used) > time.Minute })
 	}
 }
@@ -103,8 +97,7 @@ func (b *backlog) enter(ctx context.Context, r room) (seat, error) {
 	if !errors.Is(err, errFull) {
 		return s, err
 	}
-	queue, _ := asynq.GetQueueName(ctx)
-	l, ahead, err := b.join(queue, r)
+	l, ahead, err := b.join(r)
 	if err != nil {
 		return seat{}, err
 	}
@@ -140,13 +133,10 @@ func (b *backlog) enter(ctx context.Context, r room) (seat, error) {
 }
 
 // join adds a waiter to the line of a full room, or returns why the task is to be put back.
-func (b *backlog) join(queue string, r room) (l *line, ahead int, err error) {
+func (b *backlog) join(r room) (l *line, ahead int, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if time.Since(b.began) > turn {
-		if _, ok := b.blocked[queue]; ok {
-			b.blocked[queue] = time.Now()
-		}
 		return nil, 0, fmt.Errorf("%w; %w", r.full(), errMakesWay)
 	}
 	if b.lines[r.key] == nil {
@@ -158,7 +148,6 @@ func (b *backlog) join(queue string, r room) (l *line, ahead int, err error) {
 		return nil, 0, r.full()
 	}
 	l.waiting++
-	b.blocked[queue] = time.Now()
 	return l, l.waiting - 1, nil
 }
 

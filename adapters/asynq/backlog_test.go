@@ -90,3 +90,36 @@ func TestTasksWithoutAKeyWaitForOnlyOneTurn(t *testing.T) {
 		require.EqualValues(t, 3, mail.done.Load())
 	})
 }
+
+// A task that returns shows that the workers have been through its own queue, and says nothing about the others.
+func TestBacklogLeavesTheWorkersToOtherQueues(t *testing.T) {
+	for name, strict := range map[string]bool{"strict": true, "weighted": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks := redislocktest.New(t)
+				enqueue(t, locks, "export", 40, asynq.Queue("exports"))
+				enqueue(t, locks, "mail", 100, asynq.Queue("mails"))
+				limit, err := asynqlock.Limit(locks.LockManager, 1, func(task *asynq.Task) string {
+					return map[string]string{"export": "export"}[task.Type()]
+				})
+				require.NoError(t, err)
+				server := asynq.NewServerFromRedisClient(locks.Client(), asynq.Config{
+					Concurrency: 4, Queues: map[string]int{"exports": 6, "mails": 3}, StrictPriority: strict,
+					LogLevel: asynq.FatalLevel, IsFailure: asynqlock.IsFailure, RetryDelayFunc: asynqlock.RetryDelay,
+				})
+				var export, mail busy
+				mux := asynq.NewServeMux()
+				mux.Use(limit)
+				mux.Handle("export", export.takes(time.Second))
+				mux.Handle("mail", mail.takes(time.Second))
+				require.NoError(t, server.Start(mux))
+				defer server.Shutdown()
+
+				time.Sleep(42 * time.Second) // one turn with its last waiters, and the mails with a few exports beside them
+				require.EqualValues(t, 100, mail.done.Load())
+				time.Sleep(45 * time.Second)
+				require.EqualValues(t, 40, export.done.Load(), "turns go on once the workers have time")
+			})
+		})
+	}
+}
