@@ -16,8 +16,8 @@ import (
 //
 // If get finds nothing, Once acquires the key as [LockManager.Do] does, calls get again, and calls load if the value is
 // still missing. Only one caller per manager and key does this at a time; the others wait for it and then call get
-// themselves. The key's queue therefore has at most one caller from each process. Under the lock, both functions run on
-// another goroutine. Their context has the values of ctx and ends with the lock; [FromContext] gives the fencing token.
+// themselves. The key's queue therefore has at most one caller from each process. Under the lock, both functions may run
+// on another goroutine. Their context has the values of ctx and ends with the lock; [FromContext] gives the fencing token.
 //
 // The second call of get must see what the previous holder's load has stored, or the value is loaded again. So get must
 // read from the master and past any cache. A go-redis cluster client with ReadOnly, RouteByLatency or RouteRandomly sends
@@ -33,7 +33,7 @@ import (
 //     ends 30 s later, or after ttl or as long again as the call had lasted if that is longer; then another caller loads.
 //     It ends at once on [LockManager.Close]. If ctx comes from a lock or a [LockManager.Session], load is part of that
 //     work, and ends with ctx.
-//   - If load panics, the panic is logged with its stack, and is raised again in the caller unless that has left.
+//   - If load panics, so does the caller, unless it has left. A panic on another goroutine is also logged with its stack.
 //   - If ctx holds the key itself, Once fails with [ErrReentrant]. If its session holds other locks, the caller joins the
 //     queue itself after one deadlock timeout, so that a cycle through it is found: see [WithDeadlockTimeout]. Neither
 //     refusal is passed on to other callers, even if it comes from load. Give a nested call of Once load's context:

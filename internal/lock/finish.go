@@ -3,7 +3,6 @@ package lock
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"runtime"
 	"runtime/debug"
@@ -76,19 +75,6 @@ func (l *Lock) RunToEnd(public any, fn func(ctx context.Context) error, released
 		runtime.Goexit()
 	}
 	return end.err
-}
-
-// loadsBeside reports whether l belongs to a call of Once on another goroutine. In a session, only the goroutine tells
-// such a call from one whose load has called, with the session's context.
-func (l *Lock) loadsBeside() bool {
-	return l.call == CallOnce && l.readExtras().loader != goroutineID()
-}
-
-// goroutineID returns the number with which the calling goroutine's stack trace begins.
-func goroutineID() (id uint64) {
-	var trace [32]byte
-	_, _ = fmt.Sscanf(string(trace[:runtime.Stack(trace[:], false)]), "goroutine %d", &id)
-	return id
 }
 
 // limitOvertime arranges for a function to be cancelled whose caller has left. The function gets at

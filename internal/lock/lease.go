@@ -164,7 +164,7 @@ type extras struct {
 
 	scope    *scope // that of the call's context, if the lock is in a session
 	nested   waits  // the waits whose contexts descend from this lock's
-	loader   uint64 // the goroutine on which Once loads in a session: see loadsBeside
+	loader   uint64 // the goroutine on which Once loads in a session: see mayRunBeside
 	contexts int32  // how many results of Context have not been cancelled
 
 	standardCtx      context.Context // replaces the caller's context during the wait: see standardizeContext

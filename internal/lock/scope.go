@@ -2,7 +2,9 @@ package lock
 
 import (
 	"context"
+	"fmt"
 	"iter"
+	"runtime"
 	"slices"
 	"time"
 )
@@ -78,8 +80,7 @@ func (l *Lock) enclosing(yield func(*Lock) bool) {
 }
 
 // heldInScope returns the held lock on key that belongs to a scope or to the scope's session, or nil. A caller that
-// waited for the key in that scope would wait for itself. Calls of Once in one session may run in parallel, unless one is
-// within the other.
+// waited for the key in that scope would wait for itself.
 func (table *Table) heldInScope(key string, sc *scope, now time.Time, call string) *Lock {
 	table.Mu.AssertHeld()
 	nested := sc != nil && !sc.beginsSession
@@ -92,10 +93,7 @@ func (table *Table) heldInScope(key string, sc *scope, now time.Time, call strin
 		}
 		if sc.session.manager == table {
 			for _, l := range slices.Clone(sc.session.heldOn(key)) { // a lock that has expired leaves the session
-				if nested && l.isNestedDo() {
-					continue // the caller's context does not descend from l, so l may be another goroutine's (G1)
-				}
-				if call == CallOnce && l.loadsBeside() {
+				if l.mayRunBeside(call, nested) {
 					continue
 				}
 				if held := table.heldLockOn(key, l, now); held != nil {
@@ -108,13 +106,33 @@ func (table *Table) heldInScope(key string, sc *scope, now time.Time, call strin
 	return nil
 }
 
-// isNestedDo reports whether Do, a relative or Once has taken the lock with another lock's context, which goroutines may share.
+// mayRunBeside reports whether l, which the caller's session holds but its context does not descend from, may be another
+// goroutine's. The caller then has to wait for l, and must not re-enter it (G1). nested reports whether the caller's
+// context comes from a lock.
+func (l *Lock) mayRunBeside(call string, nested bool) bool {
+	switch {
+	case l.call != CallOnce:
+		return nested && l.isNestedDo()
+	case nested, call == CallOnce: // only the goroutine tells a parallel load from one that calls with an outer context
+		return l.readExtras().loader != goroutineID()
+	}
+	return false
+}
+
+// goroutineID returns the number with which the calling goroutine's stack trace begins.
+func goroutineID() (id uint64) {
+	var trace [32]byte
+	_, _ = fmt.Sscanf(string(trace[:runtime.Stack(trace[:], false)]), "goroutine %d", &id)
+	return id
+}
+
+// isNestedDo reports whether Do or a relative has taken the lock with another lock's context, which goroutines may share.
 func (l *Lock) isNestedDo() bool {
 	sc := l.readExtras().scope
 	if l.IsPart() { // its own scope is that of the whole lock
 		sc = sc.outer
 	}
-	return sc != nil && !sc.beginsSession && slices.Contains([]string{CallDo, CallTryDo, CallRDo, CallDoAll, CallOnce}, l.call)
+	return sc != nil && !sc.beginsSession && slices.Contains([]string{CallDo, CallTryDo, CallRDo, CallDoAll}, l.call)
 }
 
 // heldLockOn returns l or its part if that holds the key in this manager, and otherwise nil.

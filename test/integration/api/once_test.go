@@ -293,6 +293,32 @@ func TestOnceWithinItsOwnLoad(t *testing.T) {
 			return c.once(session, b.Manager)
 		})
 		require.ErrorIs(t, err, redislock.ErrReentrant, "with the session's context")
+
+		err = b.Manager.Do(session, "outer", time.Hour, func(outer context.Context) error {
+			_, err := redislock.Once(outer, b.Manager, "entry", time.Second, c.get, func(context.Context) (string, error) {
+				return c.once(outer, b.Manager)
+			})
+			return err
+		})
+		require.ErrorIs(t, err, redislock.ErrReentrant, "with the context of a lock around it")
+	})
+}
+
+// Loads may run in parallel in one session, so one of them must not share the lock of another.
+func TestOnceDoesNotReenterAParallelLoad(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		session, slow, loaded := b.Manager.Session(ctx), &cache{takes: 500 * time.Millisecond}, make(chan error, 1)
+		began := time.Now()
+		go func() { _, err := slow.once(session, b.Manager); loaded <- err }()
+		time.Sleep(100 * time.Millisecond)
+		_, err := redislock.Once(session, b.Manager, "other", time.Second, new(cache).get, func(ctx context.Context) (string, error) {
+			return "", b.Manager.Do(ctx, "entry", time.Second, func(context.Context) error {
+				require.GreaterOrEqual(t, time.Since(began), slow.takes)
+				return nil
+			}, redislock.WithReentry())
+		})
+		require.NoError(t, err)
+		require.NoError(t, <-loaded)
 	})
 }
 
