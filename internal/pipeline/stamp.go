@@ -104,8 +104,8 @@ func (s *stamp) MarshalBinary() ([]byte, error) {
 	return s.MarshalText()
 }
 
-// causesResend reports whether a cluster client may resend a command after this error. Other errors are not from an
-// earlier attempt, even if a hook encodes the arguments after the reply.
+// causesResend reports whether a cluster client may resend a command after this error. If a hook encodes the
+// arguments after such a reply, the command counts as unanswered, which is safe.
 func causesResend(err error) bool {
 	f := protocol.Classify(err)
 	return !f.Succeeded() && f != protocol.NoScript

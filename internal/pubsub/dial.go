@@ -55,7 +55,7 @@ func (d *dialer) dial(a *attempt) (*attempt, error) {
 		}
 	})
 	var overdue <-chan time.Time
-	if a.limit < a.dialLimit { // later attempts do not overlap, so they cannot pile up if the client ignores contexts
+	if a.limit < a.dialLimit { // later attempts do not overlap, as a client that ignores contexts ends a dial only at its own timeout
 		overdue = time.After(a.limit)
 	}
 	select {
