@@ -78,7 +78,7 @@ func TestOtherServerTwemproxy(t *testing.T) {
 	_, statistics := harness.FreeAddr(t)
 	on := at(t, startOther(t, "nutcracker", "-c", func(port, _ string) string {
 		return fmt.Sprintf("locks:\n  listen: 127.0.0.1:%s\n  redis: true\n  servers:\n   - %s:1\n", port, redistest.Start(t).Addr)
-	}, "--stats-addr", "127.0.0.1", "--stats-port", statistics))
+	}, "--stats-addr", "127.0.0.1", "--stats-port", statistics, "--output", filepath.Join(t.TempDir(), "log")))
 	m, err := redislock.NewLockManager(on.nodes[0], polls...)
 	require.NoError(t, err)
 	defer m.Close()
