@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
@@ -62,4 +63,31 @@ func TestClusterWaiterArrivesDuringUnsubscribe(t *testing.T) {
 	require.EqualValues(t, 1, leaves.Load())
 	require.NoError(t, holder.Unlock())
 	harness.Serve(t, next)
+}
+
+// A waiter also finds its grant by a recheck, which would hide a message that never arrives. So its requests are held up.
+func TestClusterGrantArrivesAsAMessage(t *testing.T) {
+	harness.Parallel(t)
+	c := redistest.StartCluster(t, 3, 0)
+	var requests harness.Gate
+	waiting := harness.NewManager(t, c.Client(func(o *redis.ClusterOptions) {
+		o.NewClient = func(node *redis.Options) *redis.Client {
+			client := redis.NewClient(node)
+			client.AddHook(harness.PipelineHook(requests.Pass))
+			return client
+		}
+	}))
+	client := c.Client(nil)
+	holder := harness.Acquire(t, harness.NewManager(t, client), "key", time.Minute)
+	waiter := waiting.Lock(ctx, "key", time.Minute)
+	harness.AwaitWaiters(t, client, "key", 1)
+	harness.Eventually(t, "the waiter has nothing left to ask", func() bool {
+		return inside.Of(waiting).Listens("key") && waiting.Stats().Requests == 0 && !inside.Of(waiting).IsRefreshingTopology()
+	})
+
+	open := requests.Shut(t)
+	require.NoError(t, holder.Unlock())
+	require.NoError(t, harness.Soon(t, waiter).Err)
+	open()
+	require.NoError(t, waiter.Unlock())
 }
