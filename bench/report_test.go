@@ -304,3 +304,13 @@ func TestMergeKeepsOtherResultsAndRecordsTheirRun(t *testing.T) {
 	require.Contains(t, r.report(), "cluster/1, of a run of their own: ")
 	require.Len(t, r.Samples, len(main.Samples)+len(someTopologies().Samples))
 }
+
+func TestMergeDropsTheServiceOfARateThatWasChosenAnew(t *testing.T) {
+	at := func(rate int, others ...sample) *results {
+		heavy := serviceName(rate)
+		return &results{run: run{HeavyRate: rate}, Samples: append(others, sample{Scenario: heavy}, sample{Scenario: atRoundTrip(heavy, far)})}
+	}
+	r := at(2000).merge(at(3000, sample{Scenario: "order"}))
+	require.Equal(t, 2000, r.HeavyRate)
+	require.Equal(t, []string{"order", "service/2000", "service/2000@2.3ms"}, r.Samples.scenarios())
+}

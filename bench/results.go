@@ -95,8 +95,15 @@ func readResults(path string) (*results, error) {
 // Figures of one scenario are always of one run.
 func (r *results) merge(earlier *results) *results {
 	mine := r.Samples.scenarios()
-	replaced := func(scenario string) bool { return slices.Contains(mine, scenario) }
 	all := &results{run: earlier.run}
+	if slices.Contains(mine, serviceName(r.HeavyRate)) { // the rate was chosen anew
+		all.HeavyRate = r.HeavyRate
+	}
+	replaced := func(scenario string) bool {
+		name, _ := wayOf(scenario)
+		isOutdated := all.HeavyRate != earlier.HeavyRate && name == serviceName(earlier.HeavyRate)
+		return isOutdated || slices.Contains(mine, scenario)
+	}
 	for _, one := range earlier.Samples {
 		if !replaced(one.Scenario) {
 			all.Samples = append(all.Samples, one)
@@ -109,7 +116,7 @@ func (r *results) merge(earlier *results) *results {
 		}
 	}
 	added := r.run
-	added.Scenarios = mine
+	added.Scenarios, added.HeavyRate = mine, 0
 	all.Added = append(all.Added, added)
 	all.Samples = append(all.Samples, r.Samples...)
 	return all
