@@ -36,6 +36,7 @@ func main() {
 	)
 	flag.IntVar(&o.rounds, "rounds", defaultRounds, "how often everything is measured; long scenarios less often, unless this is above the default")
 	flag.DurationVar(&o.span, "for", 500*time.Millisecond, "how long each measurement of throughput takes; open loops take a multiple")
+	flag.IntVar(&o.rate, "rate", 0, "requests a second of the heavier service; 0: the highest that all libraries keep up with in a trial")
 	flag.BoolVar(&o.quick, "quick", false, "a short form, to see that all works: one round, -for 200ms, no 100,000 locks or 1,000 managers")
 	flag.BoolVar(&o.trial, "trial", false, "compare the settings that each peer could have, in place of the peers")
 	flag.StringVar(&o.profile, "cpuprofile", "", "`file` for a profile of the client over the whole run: name one scenario and one peer")
@@ -86,7 +87,7 @@ func (silent) Printf(context.Context, string, ...any) {}
 // Options say what to measure, and for how long.
 type options struct {
 	scenarios, peers *regexp.Regexp
-	rounds           int
+	rounds, rate     int
 	span             time.Duration
 	profile          string // file for that of the CPU; empty: none
 	quick, trial     bool
@@ -98,6 +99,7 @@ func measure(o options) (*results, error) {
 	if o.quick {
 		o.rounds, o.span = 1, 200*time.Millisecond
 	}
+	heavyRate = cmp.Or(o.rate, highestRate)
 	all := everywhere()
 	if o.trial {
 		all = trials()
@@ -126,7 +128,8 @@ func measure(o options) (*results, error) {
 	r.Rounds, r.Span = o.rounds, o.span.String()
 	b := &bench{span: o.span, rounds: o.rounds, log: os.Stderr}
 	defer func() { b.leave() }()
-	if !o.quick && o.scenarios.MatchString(serviceName(lightRate)) && o.scenarios.MatchString(serviceName(highestRate)) {
+	measuresServices := o.scenarios.MatchString(serviceName(lightRate)) && o.scenarios.MatchString(serviceName(highestRate))
+	if measuresServices && o.rate == 0 && !o.quick {
 		if err := b.chooseHeavyRate(all, dir); err != nil {
 			return nil, err
 		}
