@@ -6,7 +6,7 @@ go 1.26.0
 // line in the modules that use the adapter.
 replace github.com/redislock/redislock => ../..
 
-require github.com/redislock/redislock v0.0.0-20261230234556-6b900b4c8b38
+require github.com/redislock/redislock v0.0.0-20261231024730-3cf3a2c5b7db
 
 require (
 	github.com/alicebob/miniredis/v2 v2.40.0

@@ -12,7 +12,7 @@ require (
 	github.com/google/uuid v1.6.0
 	github.com/jonboulle/clockwork v0.5.0
 	github.com/redis/go-redis/v9 v9.19.0
-	github.com/redislock/redislock v0.0.0-20261230234556-6b900b4c8b38
+	github.com/redislock/redislock v0.0.0-20261231024730-3cf3a2c5b7db
 	github.com/stretchr/testify v1.12.1
 )
 

@@ -7,7 +7,7 @@ replace github.com/redislock/redislock => ../..
 require (
 	github.com/alicebob/miniredis/v2 v2.40.0
 	github.com/redis/go-redis/v9 v9.19.0
-	github.com/redislock/redislock v0.0.0-20261230234556-6b900b4c8b38
+	github.com/redislock/redislock v0.0.0-20261231024730-3cf3a2c5b7db
 	modernc.org/sqlite v1.59.0
 )
 
