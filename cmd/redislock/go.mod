@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261231024730-3cf3a2c5b7db
-	github.com/redislock/redislock/ui v0.0.0-20261230234557-32337ba7dcdf
+	github.com/redislock/redislock/ui v0.0.0-20261231024816-7f1e65d86423
 )
 
 require (
