@@ -18,11 +18,11 @@ import (
 // A call for a key that its own session holds would wait for itself, so it fails with [ErrReentrant] unless [WithReentry]
 // is given. If sessions wait for each other in a cycle, one of them fails with [ErrDeadlock]: see [WithDeadlockTimeout].
 //
-// A session from this method is for one goroutine at a time; only [Once] may be called in parallel there. Goroutines may
-// share the context that Do or [LockManager.Lead] has passed, if they take their locks with Do and its relatives. Those
-// that call [LockManager.Acquire] or [LockManager.Lock] each need their own session, or one that waits for another may
-// fail with ErrDeadlock. Session always creates a new one, which knows nothing about the locks of ctx. It returns at
-// once.
+// A session from this method is for one goroutine at a time; only calls of [Once] may run in parallel with each other.
+// Goroutines may share the context that Do or [LockManager.Lead] has passed, if they take their locks with Do and its
+// relatives. Goroutines and parallel loads that call [LockManager.Acquire] or [LockManager.Lock] each need their own
+// session: one may otherwise re-enter another's lock, or fail with ErrDeadlock. Session always creates a new one, which
+// knows nothing about the locks of ctx. It returns at once.
 func (m *LockManager) Session(ctx context.Context) context.Context { return m.manager.Session(ctx) }
 
 // WithReentry lets a call acquire a key that its own session already holds, instead of failing with [ErrReentrant]. The

@@ -132,7 +132,9 @@ func (l *Lock) isNestedDo() bool {
 	if l.IsPart() { // its own scope is that of the whole lock
 		sc = sc.outer
 	}
-	return sc != nil && !sc.beginsSession && slices.Contains([]string{CallDo, CallTryDo, CallRDo, CallDoAll}, l.call)
+	nested := sc != nil && !sc.beginsSession
+	nested = nested || l.IsReentry() // it has no scope of its own
+	return nested && slices.Contains([]string{CallDo, CallTryDo, CallRDo, CallDoAll}, l.call)
 }
 
 // heldLockOn returns l or its part if that holds the key in this manager, and otherwise nil.

@@ -113,7 +113,8 @@ func TestGoroutinesOfDoTakeTurnsWithinASession(t *testing.T) {
 				func(ctx context.Context) (int, error) { return 1, work(ctx) })
 			return err
 		}
-		for _, first := range []job{do(), doAll, once} {
+		reenters := func(ctx context.Context) error { return m.Do(ctx, "account", time.Hour, do(redislock.WithReentry())) }
+		for _, first := range []job{do(), doAll, once, reenters} {
 			for _, second := range []job{do(), do(redislock.WithReentry())} {
 				began := time.Now()
 				require.NoError(t, m.Do(m.Session(ctx), "job", time.Hour, sideBySide(first, second)))
