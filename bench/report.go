@@ -77,8 +77,8 @@ func (d *document) run(which string, r run) {
 	d.text("%sCommit `%s`, measured in %v. Redis %s and the client share %d cores (%s, %s), %s. Up to %d rounds of %s each; open loops take longer.",
 		which, cmp.Or(r.Commit, "unknown"), took, r.Redis, r.CPUs, cmp.Or(r.CPU, "unknown CPU"), r.System, r.Go, rounds, r.Span)
 	if 0 < r.HeavyRate && r.HeavyRate < highestRate {
-		d.text("Not every library kept up with %s requests a second on this machine, so the heavier service has %s.",
-			thousands(highestRate), thousands(float64(r.HeavyRate)))
+		d.text("The heavier service has %s requests a second, as not every library keeps up with more on this machine.",
+			thousands(float64(r.HeavyRate)))
 	}
 	if r.Steal != nil {
 		d.text("CPU steal (time that the virtual machine's host gave to others): %.1f %%.", *r.Steal*100)

@@ -71,7 +71,7 @@ func (d *document) headlineGoroutines() {
 			rows = append(rows, []string{thousands(float64(goroutines[i])), here, there})
 		}
 	}
-	d.text("Locks per second, as redislock / the fastest other library. The ratio is the median of the rounds' ratios.")
+	d.text("Locks per second, as redislock / the fastest other library. The ratio is the median of the rounds' ratios, so it can differ from the quotient.")
 	d.table([]string{"goroutines, a key each", "loopback", nameOfWay(atRoundTrip("", far))}, rows)
 }
 
