@@ -25,7 +25,7 @@ require (
 
 require (
 	github.com/redis/go-redis/v9 v9.19.0
-	github.com/redislock/redislock v0.0.0-20261231024730-3cf3a2c5b7db
+	github.com/redislock/redislock v0.0.0-20261231025444-6b4edd5e4023
 	github.com/yuin/gopher-lua v1.1.1
 	go.uber.org/goleak v1.3.0
 )

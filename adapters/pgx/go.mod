@@ -8,7 +8,7 @@ replace github.com/redislock/redislock => ../..
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/redislock/redislock v0.0.0-20261231024730-3cf3a2c5b7db
+	github.com/redislock/redislock v0.0.0-20261231025444-6b4edd5e4023
 )
 
 require (
