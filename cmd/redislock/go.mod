@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261231025444-6b4edd5e4023
-	github.com/redislock/redislock/ui v0.0.0-20261231024816-7f1e65d86423
+	github.com/redislock/redislock/ui v0.0.0-20261231025447-a234d154c881
 )
 
 require (
