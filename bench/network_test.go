@@ -5,7 +5,6 @@ import (
 	"io"
 	"net"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -122,16 +121,9 @@ func someWays() *results {
 	return r
 }
 
-func TestReportShowsNetworkResultsBesideLoopback(t *testing.T) {
-	text := someWays().report()
-	_, text, _ = strings.Cut(text, "### Over a network")
-	text, _, _ = strings.Cut(text, "### ")
-	require.Contains(t, text, "|  | loopback (0.10 ms) | + 0.2 ms (0.70 ms) | + 1 ms (1.30 ms) |\n")
-	require.Contains(t, text, "| **redislock** | 1,000 (1,000–1,000) | 500 (500–500) | 333 (333–333) |\n")
-	require.Contains(t, text, "| **redislock** | 2.50 | 2.50 |\n", "round trips of a pair, over the longest way")
+func TestNetworkResultsArePlottedAndKept(t *testing.T) {
 	require.Contains(t, someWays().page(), "](../docs/performance/network-uncontended.svg)")
-	require.NotContains(t, text, tokenPeer.name, "who was measured on loopback alone")
-	require.NotContains(t, someResults().report(), "Over a network")
+	require.NotContains(t, someResults().page(), "network-uncontended.svg")
 
 	var files []string
 	for _, c := range someWays().Samples.charts() {
