@@ -138,11 +138,17 @@ type owners struct {
 	key string
 }
 
-// Name: an acquisition has one value after another, with ~ and a number behind its own.
+// Name: an acquisition has one value after another, with ~ and a number behind its own. A reader that came with
+// another has that one's value until it converts the lock, and so keeps that one's name.
 func (o owners) Name(value string) string {
-	name, _, _ := strings.Cut(value, "~")
-	if o.op(name) == nil && !strings.HasPrefix(name, foreign) {
+	name, _, changed := strings.Cut(value, "~")
+	op := o.op(name)
+	if op == nil && !strings.HasPrefix(name, foreign) {
 		return ""
+	}
+	converted := changed && op != nil && len(op.converts) > 0
+	if converted && op.granted != nil && op.granted.Value != "" {
+		name, _, _ = strings.Cut(op.granted.Value, "~")
 	}
 	return name
 }

@@ -13,7 +13,10 @@ import (
 // company is a run on a key that several may hold at a time: a writer has it together with
 // another key, then two readers, then holders of three and of two permits out of five, and much
 // later a writer again.
-func company(w *world) {
+func company(w *world) { companyWith(w, false) }
+
+// companyWith is company, at whose end a reader may upgrade its lock while a writer waits.
+func companyWith(w *world, upgrade bool) {
 	const reader, writer, ttl = protocol.KindOfReader, "1x1", 2000
 	three, two := protocol.KindOfPermits(3, 5), protocol.KindOfPermits(2, 5)
 	k := protocol.KeysOf("k")
@@ -120,8 +123,33 @@ func company(w *world) {
 	})
 	unlock("g", func() {}, "k")
 	w.pass(100)
-	unlock("h", func() { w.entry("DEL", "k", k.Sharers) }, "k")
-	w.of("p", history.Closed, nil)
+	defer w.of("p", history.Closed, nil)
+	if !upgrade {
+		unlock("h", func() { w.entry("DEL", "k", k.Sharers) }, "k")
+		return
+	}
+	call("i", writer, "lock", "k")
+	w.begin()
+	w.entry("ZADD", k.Queue, "NX", "4", member("i", writer))
+	each(history.Upgrade, "h", []string{"k"}, nil) // under a value of its own, which is no newcomer's
+	w.begin()
+	w.entry("SET", "k", "h~2", "PXAT", ends())
+	w.entry("DEL", k.Sharers)
+	each(history.Upgraded, "h", []string{"k"}, nil)
+	next := int64(0)
+	unlock("h", func() {
+		next = w.draw()
+		w.entry("ZREM", k.Queue, member("i", writer))
+		w.entry("SET", "k", "i", "PXAT", ends())
+	}, "k")
+	told("i", next, "k")
+	unlock("i", func() { w.entry("DEL", "k") }, "k")
+}
+
+func TestUpgradeOfAReaderThatCameWithAnotherOvertakesNobody(t *testing.T) {
+	w := newWorld()
+	companyWith(w, true)
+	verify(t, w.input(), "G14", "sharers", false)
 }
 
 func TestSharedLockCheckersDetectViolations(t *testing.T) {

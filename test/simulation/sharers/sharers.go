@@ -166,7 +166,7 @@ func (l *Ledger) Step(after State, step Step) {
 		l.places, l.byValue, l.over = make(map[string]*place), make(map[string]*place), make(map[string]bool)
 		l.latest = make(map[protocol.Member]*place)
 	}
-	before := l.state
+	before, joinedBefore := l.state, l.joined
 	l.line(before, after, step)
 	now := after.leases()
 	var gone, come []*Hold
@@ -193,7 +193,7 @@ func (l *Ledger) Step(after State, step Step) {
 		}
 	}
 	come, released := l.ended(before, gone, come, step)
-	l.let(before, after, come, step)
+	l.let(after, come, step, joinedBefore)
 	if before.Value != after.Value && isPhase(before.Value) {
 		l.over[before.Value] = true
 	}
@@ -331,8 +331,8 @@ func waits(s State, value string) bool {
 	return false
 }
 
-// let checks that those who get in fit, and that it is their turn.
-func (l *Ledger) let(before, after State, come []*Hold, step Step) {
+// let checks that those who get in fit, and that it is their turn. joinedBefore is the last place before this step.
+func (l *Ledger) let(after State, come []*Hold, step Step, joinedBefore int) {
 	if len(come) == 0 {
 		return
 	}
@@ -362,6 +362,9 @@ func (l *Ledger) let(before, after State, come []*Hold, step Step) {
 		if at > latest {
 			latest, behind = at, h.Name
 		}
+	}
+	if latest == last { // the script that lets a newcomer in may put the next callers into the line
+		latest = joinedBefore + 1
 	}
 	for member := range after.Queue {
 		m, _ := protocol.ParseMember(member)

@@ -200,3 +200,17 @@ func TestLedgerExcusesOnlyTheSurplusHold(t *testing.T) {
 		require.Len(t, found, violations, "%s stays", stays)
 	}
 }
+
+// One call of join.lua may give a free key to its first caller, and put the second into the line.
+func TestLedgerLetsANewcomerPassOnlyWhoJoinsInTheSameStep(t *testing.T) {
+	for waitedBefore, want := range map[bool][]string{false: nil, true: {"G2"}} {
+		var found []string
+		ledger := sharers.Ledger{Owners: owners{}, Broken: func(guarantee, _ string, _ ...string) { found = append(found, guarantee) }}
+		queue := line(writer + " b")
+		if waitedBefore {
+			ledger.Step(sharers.State{Queue: queue}, sharers.Step{})
+		}
+		ledger.Step(sharers.State{Value: "a", Ends: 1000, Queue: queue}, sharers.Step{From: 100, To: 100})
+		require.Equal(t, want, found)
+	}
+}
