@@ -57,7 +57,7 @@ func Once[T any](
 	}
 	id := loadID{m, key}
 	for {
-		if value, found, err := get(ctx); found || err != nil {
+		if value, found, err := get(lock.Parallel(ctx)); found || err != nil {
 			return value, errs.FromFunction(err)
 		}
 		mine := &loading{ended: make(chan struct{})}

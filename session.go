@@ -36,8 +36,8 @@ func (m *LockManager) Session(ctx context.Context) context.Context { return m.ma
 // A reentry ends a run of local handovers (see [WithoutLocalHandover]): the waiters that would have followed go back to
 // their places in the queue.
 //
-// If the session does not hold the key, the option has no effect. Nor has it if the holder is a nested Do whose context
-// the call was not given, as that may be another goroutine. The option cannot be combined with permits,
+// If the session does not hold the key, the option has no effect. Nor has it if the lock may be another goroutine's, so
+// give the call the context of the lock that it is to reenter. The option cannot be combined with permits,
 // [LockManager.LockAll], [LockManager.Lead], [WithValue], [WithMinHold] or [WithNote]. Default: reentry fails with
 // ErrReentrant. The idea comes from Java's monitors.
 func WithReentry() LockOption {

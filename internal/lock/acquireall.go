@@ -229,7 +229,7 @@ func (l *Lock) addPart(key string, try bool, secret ownvalue.Secret) *Lock {
 	p.counters = table.countersOf(mk.classes[key])
 	p.part, p.Try, p.hasDeadline = true, try, l.hasDeadline
 	p.Options = &LockOptions{ttl: p.TTL, Renew: true, MaxHold: math.MaxInt64}
-	p.session = mk.session
+	p.session, p.ensureExtras().goroutine = mk.session, l.extra.goroutine
 	p.addEndHook(func(error) { l.partEnded(p) })
 	table.begin(p, secret, &mk.scope, nil)
 	mk.locks = append(mk.locks, p)

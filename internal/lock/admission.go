@@ -27,6 +27,7 @@ func (table *Table) Start(ctx context.Context, l *Lock, call, name string, ttl t
 		l.standardizeContext()
 		parentScope = scopeOf(ctx)
 		l.session = table.sessionIn(parentScope)
+		l.noteGoroutine(parentScope)
 	}
 	l.TTL = max(l.TTL, l.Options.MinHold)
 	l.Value = l.Options.Value
@@ -89,7 +90,7 @@ func (l *Lock) admit(secret ownvalue.Secret, parentScope *scope) error {
 	if table.ClientErr != nil {
 		return table.ClientErr
 	}
-	if outer := table.heldInScope(l.Key, parentScope, l.Began, l.call); outer != nil {
+	if outer := table.heldInScope(l.Key, parentScope, l.Began); outer != nil {
 		return l.reentryRefusal(outer)
 	}
 	table.assignSeq(&l.Lease)

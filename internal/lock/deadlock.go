@@ -63,7 +63,7 @@ func (l *Lock) hasOwnWork() bool {
 	case l.HasEnded() || x.contexts == 0:
 		return false
 	}
-	return l.call == CallOnce || x.scope == nil || !x.scope.beginsSession
+	return l.call == CallOnce || !x.scope.isSequential()
 }
 
 // work returns the innermost lock with work of its own that l is or belongs to, or nil if l belongs to its whole session.
@@ -108,7 +108,8 @@ func (l *Lock) blockedOn() *Lock {
 		return l.session.soleWait()
 	}
 	wait := work.readExtras().nested.sole(work)
-	if wait != nil && work.IsForLeader() && wait.Key == l.Key {
+	isLeadersJob := wait != nil && work.IsForLeader() && wait.readExtras().goroutine != l.readExtras().goroutine
+	if isLeadersJob && wait.Key == l.Key {
 		return nil // the jobs of a leader run side by side, and two of them want the same key
 	}
 	return wait
@@ -153,7 +154,7 @@ func (table *Table) InMemoryWaitLimit(ctx context.Context, name string) (limit t
 	}
 	table.Mu.Lock()
 	defer table.Mu.UnlockAndRun()
-	if table.heldInScope(table.KeyOf(name), parentScope, time.Now(), CallOnce) != nil {
+	if table.heldInScope(table.KeyOf(name), parentScope, time.Now()) != nil {
 		return 0, true
 	}
 	s := table.sessionIn(parentScope)

@@ -37,9 +37,6 @@ func (l *Lock) RunToEnd(public any, fn func(ctx context.Context) error, released
 	caller := l.ctx
 	if scopeOf(caller) != nil {
 		// fn belongs to the caller's session. If it ran on, it could re-enter a lock under which the caller works again.
-		l.table.Mu.Lock()
-		l.ensureExtras().loader = goroutineID()
-		l.table.Mu.Unlock()
 		var err error
 		defer func() { released(err) }()
 		err = l.Run(public, fn)

@@ -162,10 +162,10 @@ type extras struct {
 	waitEnded func()          // called when the lock stops waiting
 	inProfile bool            // the lock is listed in the pprof profile: see WithProfile
 
-	scope    *scope // that of the call's context, if the lock is in a session
-	nested   waits  // the waits whose contexts descend from this lock's
-	loader   uint64 // the goroutine on which Once loads in a session: see mayRunBeside
-	contexts int32  // how many results of Context have not been cancelled
+	scope     *scope // that of the call's context, if the lock is in a session
+	nested    waits  // the waits whose contexts descend from this lock's
+	goroutine uint64 // that of the call, or 0: see noteGoroutine
+	contexts  int32  // how many results of Context have not been cancelled
 
 	standardCtx      context.Context // replaces the caller's context during the wait: see standardizeContext
 	minHoldUntil     *time.Time      // the end of the minimum hold, or nil: see WithMinHold

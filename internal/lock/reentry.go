@@ -16,7 +16,7 @@ func (l *Lock) reenter(parentScope *scope) bool {
 	if table.Closing() || table.ClientErr != nil { // not Stopping: a holder may re-enter while Shutdown waits for it
 		return false
 	}
-	outer := table.heldInScope(l.Key, parentScope, l.Began, l.call)
+	outer := table.heldInScope(l.Key, parentScope, l.Began)
 	if outer == nil || !l.canShareWith(outer) {
 		return false
 	}
@@ -30,6 +30,9 @@ func (l *Lock) reenter(parentScope *scope) bool {
 	table.assignSeq(&l.Lease)
 	g.add(&l.Lease, roleReentry)
 	l.Value = shared.Value
+	if l.readExtras().goroutine == 0 { // or the session's other goroutines could re-enter outer through l
+		l.ensureExtras().goroutine = outer.readExtras().goroutine
+	}
 	l.setShare(shared.Share())
 	l.counters.Waiting++
 	if l.session != nil {

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"runtime"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -15,7 +16,7 @@ type contextKey struct{}
 
 // A scope is the context value that ties a context to its lock, and to the locks of its parent contexts.
 type scope struct {
-	lock          *Lock // nil if the context only begins a session
+	lock          *Lock // nil if the context does not come from a lock
 	public        any   // the public package's wrapper of the lock
 	outer         *scope
 	beginsSession bool     // a new session begins here, which ignores the outer locks
@@ -26,6 +27,17 @@ type scope struct {
 func scopeOf(ctx context.Context) *scope {
 	sc, _ := ctx.Value(contextKey{}).(*scope)
 	return sc
+}
+
+// isSequential reports whether the context is the very one from Session, which is for one goroutine at a time.
+func (sc *scope) isSequential() bool { return sc != nil && sc.beginsSession }
+
+// Parallel returns a context for a function that may run beside others of its session. It counts as that of a nested call.
+func Parallel(ctx context.Context) context.Context {
+	if sc := scopeOf(ctx); sc.isSequential() {
+		return context.WithValue(ctx, contextKey{}, &scope{outer: sc, session: sc.session})
+	}
+	return ctx
 }
 
 // PublicsIn yields the public wrappers of all locks that ctx belongs to, the innermost first.
@@ -81,9 +93,8 @@ func (l *Lock) enclosing(yield func(*Lock) bool) {
 
 // heldInScope returns the held lock on key that belongs to a scope or to the scope's session, or nil. A caller that
 // waited for the key in that scope would wait for itself.
-func (table *Table) heldInScope(key string, sc *scope, now time.Time, call string) *Lock {
+func (table *Table) heldInScope(key string, sc *scope, now time.Time) *Lock {
 	table.Mu.AssertHeld()
-	nested := sc != nil && !sc.beginsSession
 	for ; sc != nil; sc = sc.outer {
 		if l := table.heldLockOn(key, sc.lock, now); l != nil {
 			return l
@@ -92,8 +103,9 @@ func (table *Table) heldInScope(key string, sc *scope, now time.Time, call strin
 			continue
 		}
 		if sc.session.manager == table {
+			caller := sync.OnceValue(goroutineID)
 			for _, l := range slices.Clone(sc.session.heldOn(key)) { // a lock that has expired leaves the session
-				if l.mayRunBeside(call, nested) {
+				if l.isOfAnotherGoroutine(caller) {
 					continue
 				}
 				if held := table.heldLockOn(key, l, now); held != nil {
@@ -106,17 +118,30 @@ func (table *Table) heldInScope(key string, sc *scope, now time.Time, call strin
 	return nil
 }
 
-// mayRunBeside reports whether l, which the caller's session holds but its context does not descend from, may be another
-// goroutine's. The caller then has to wait for l, and must not re-enter it (G1). nested reports whether the caller's
-// context comes from a lock.
-func (l *Lock) mayRunBeside(call string, nested bool) bool {
-	switch {
-	case l.call != CallOnce:
-		return nested && l.isNestedDo()
-	case nested, call == CallOnce: // only the goroutine tells a parallel load from one that calls with an outer context
-		return l.readExtras().loader != goroutineID()
+// isOfAnotherGoroutine reports whether l guards a function that runs beside the caller's goroutine, in the same session.
+// Unless its context descends from l, the caller then has to wait for l, and must not re-enter it (G1).
+func (l *Lock) isOfAnotherGoroutine(caller func() uint64) bool {
+	switch l.call {
+	case CallDo, CallTryDo, CallRDo, CallDoAll, CallOnce:
+		owner := l.readExtras().goroutine
+		return owner != 0 && owner != caller()
 	}
 	return false
+}
+
+// noteGoroutine records the calling goroutine if others may share its context. That takes a stack trace, so it is done only
+// where contexts cannot tell a parallel call from a nested one: within a Session or a leader.
+func (l *Lock) noteGoroutine(sc *scope) {
+	if sc.isSequential() && l.call != CallOnce {
+		return
+	}
+	for ; sc != nil; sc = sc.outer {
+		isLeader := sc.lock != nil && sc.lock.call == CallLead
+		if sc.beginsSession || isLeader {
+			l.ensureExtras().goroutine = goroutineID()
+			return
+		}
+	}
 }
 
 // goroutineID returns the number with which the calling goroutine's stack trace begins.
@@ -124,17 +149,6 @@ func goroutineID() (id uint64) {
 	var trace [32]byte
 	_, _ = fmt.Sscanf(string(trace[:runtime.Stack(trace[:], false)]), "goroutine %d", &id)
 	return id
-}
-
-// isNestedDo reports whether Do or a relative has taken the lock with another lock's context, which goroutines may share.
-func (l *Lock) isNestedDo() bool {
-	sc := l.readExtras().scope
-	if l.IsPart() { // its own scope is that of the whole lock
-		sc = sc.outer
-	}
-	nested := sc != nil && !sc.beginsSession
-	nested = nested || l.IsReentry() // it has no scope of its own
-	return nested && slices.Contains([]string{CallDo, CallTryDo, CallRDo, CallDoAll}, l.call)
 }
 
 // heldLockOn returns l or its part if that holds the key in this manager, and otherwise nil.

@@ -21,6 +21,7 @@ func (table *Table) StartAll(ctx context.Context, l *Lock, call string, names []
 		_, l.hasDeadline = ctx.Deadline()
 		mk.ctx, mk.cancel = withSafeCancel(ctx)
 		l.ensureExtras().scope = scopeOf(ctx)
+		l.noteGoroutine(l.extra.scope)
 		mk.session = table.sessionIn(l.extra.scope)
 		if mk.session == nil {
 			mk.session = &session{manager: table}
@@ -92,7 +93,7 @@ func (l *Lock) admitAll() error {
 		return errs.ErrClosed
 	}
 	for _, key := range l.multiKey.keys {
-		if outer := table.heldInScope(key, l.readExtras().scope, l.Began, l.call); outer != nil {
+		if outer := table.heldInScope(key, l.readExtras().scope, l.Began); outer != nil {
 			l.Key = key
 			return l.reentryRefusal(outer)
 		}

@@ -76,6 +76,8 @@ func TestGoroutinesThatShareAContext(t *testing.T) {
 		"a load whose caller has left":        {work: sideBySide(do("a", leaveLoad(do("b", soon(soon(nothing))))), do("b", soon(soon(do("a", nothing)))))},
 		"a cycle of two jobs":                 {work: lead(sideBySide(do("a", soon(do("b", slow))), do("b", soon(do("a", slow))))), fails: true},
 		"a cycle through DoAll":               {work: lead(sideBySide(doAll(soon(do("c", slow)), "a", "b"), do("c", soon(do("a", slow))))), fails: true},
+		"a leader waits for its own Acquire":  {work: lead(acquire("a", do("a", slow))), fails: true, advises: true},
+		"likewise with DoAll":                 {work: lead(acquire("a", doAll(slow, "a", "b"))), fails: true, advises: true},
 		"Acquire, which may be a goroutine's": {work: do("outer", acquire("a", acquire("a", slow))), fails: true, advises: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -102,24 +104,65 @@ func TestGoroutinesThatShareAContext(t *testing.T) {
 func TestGoroutinesOfDoTakeTurnsWithinASession(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
-		work := func(context.Context) error { time.Sleep(time.Second); return nil }
-		do := func(opts ...redislock.LockOption) job {
-			return func(ctx context.Context) error { return m.Do(ctx, "account", time.Hour, work, opts...) }
+		session := m.Session(ctx)
+		work := func(context.Context) error { time.Sleep(10 * time.Second); return nil }
+		do := func(j job, opts ...redislock.LockOption) job {
+			return func(ctx context.Context) error { return m.Do(ctx, "account", time.Hour, j, opts...) }
 		}
-		doAll := func(ctx context.Context) error { return m.DoAll(ctx, []string{"account", "other"}, time.Hour, work) }
-		once := func(ctx context.Context) error {
-			_, err := redislock.Once(ctx, m, "account", time.Hour,
-				func(context.Context) (int, bool, error) { return 0, false, nil },
-				func(ctx context.Context) (int, error) { return 1, work(ctx) })
-			return err
+		doAll := func(j job) job {
+			return func(ctx context.Context) error { return m.DoAll(ctx, []string{"account", "other"}, time.Hour, j) }
 		}
-		reenters := func(ctx context.Context) error { return m.Do(ctx, "account", time.Hour, do(redislock.WithReentry())) }
-		for _, first := range []job{do(), doAll, once, reenters} {
-			for _, second := range []job{do(), do(redislock.WithReentry())} {
-				began := time.Now()
-				require.NoError(t, m.Do(m.Session(ctx), "job", time.Hour, sideBySide(first, second)))
-				require.GreaterOrEqual(t, time.Since(began), 2*time.Second, "both have worked at once")
+		load := func(key string, j job) job {
+			return func(ctx context.Context) error {
+				_, err := redislock.Once(ctx, m, key, time.Hour,
+					func(context.Context) (int, bool, error) { return 0, false, nil },
+					func(ctx context.Context) (int, error) { return 1, j(ctx) })
+				return err
 			}
 		}
+		get := func(j job) job {
+			return func(ctx context.Context) error {
+				_, err := redislock.Once(ctx, m, "found", time.Hour,
+					func(ctx context.Context) (int, bool, error) { return 1, true, j(ctx) },
+					func(context.Context) (int, error) { return 0, errors.New("a needless load") })
+				return err
+			}
+		}
+		withSession := func(j job) job { return func(context.Context) error { return j(session) } }
+		reenter := do(work, redislock.WithReentry())
+		for holder, first := range map[string]job{
+			"Do":                        do(work),
+			"DoAll":                     doAll(work),
+			"Once":                      load("account", work),
+			"a re-entry":                do(reenter),
+			"a re-entry by the session": do(withSession(reenter)),
+			"the same within DoAll":     doAll(withSession(reenter)),
+			"a get":                     withSession(get(do(work))),
+			"a load":                    withSession(load("missing", do(work))),
+		} {
+			for caller, second := range map[string]job{
+				"Do":                        do(work),
+				"a re-entry":                reenter,
+				"a re-entry by the session": withSession(reenter),
+				"a get":                     withSession(get(reenter)),
+			} {
+				began := time.Now()
+				require.NoError(t, m.Do(session, "job", time.Hour, sideBySide(first, second)), "%s after %s", caller, holder)
+				require.GreaterOrEqual(t, time.Since(began), 20*time.Second, "%s has worked beside %s", caller, holder)
+			}
+		}
+	})
+}
+
+func TestNestedDoDoesNotWaitForItselfWithinASession(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		m := b.Manager
+		err := m.Do(m.Session(ctx), "job", time.Hour, func(outer context.Context) error {
+			return m.Do(outer, "account", time.Hour, func(context.Context) error {
+				_, err := m.Acquire(outer, "account", time.Hour, redislock.WithWaitTimeout(time.Minute))
+				return err
+			})
+		})
+		require.ErrorIs(t, err, redislock.ErrReentrant)
 	})
 }
