@@ -17,6 +17,7 @@ const turn = 8400 * time.Millisecond
 
 const (
 	slowTask   = 3 * turn               // the pause until asynq's next check is small beside such a task
+	busyCycle  = 3 * turn               // the least time from one turn to the next, unless a worker is idle
 	idleWorker = 400 * time.Millisecond // a worker that gets no task for so long has found the queue empty
 	maxMarkers = 1000                   // some of so many return to this server, even if there are dozens
 )
@@ -63,7 +64,8 @@ func (b *backlog) arrive(queue, id string) {
 	b.freed = time.Time{}
 	b.queue = cmp.Or(b.queue, queue)
 	b.severalQueues = b.severalQueues || queue != b.queue
-	wentThrough := b.markers[id] && !b.severalQueues // a marker says nothing about the other queues
+	// A marker says nothing about other queues. With StrictPriority, the workers need time to find that there are any.
+	wentThrough := b.markers[id] && !b.severalQueues && time.Since(b.began) > busyCycle
 	if b.began.IsZero() || wasIdle || wentThrough {
 		b.began, b.markers = time.Now(), make(map[string]bool)
 		maps.DeleteFunc(b.lines, func(_ string, l *line) bool { return l.waiting == 0 && time.Since(l.used) > time.Minute })

@@ -123,3 +123,25 @@ func TestBacklogLeavesTheWorkersToOtherQueues(t *testing.T) {
 		})
 	}
 }
+
+// The backlog's tasks return before all of them are put back, and no server has seen a task of the lower queue yet.
+func TestBacklogThatIsSlowToPutBackLetsALowerQueuePass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		locks.Hold("export:0", time.Hour)
+		enqueue(t, locks, "export", 10, asynq.Queue("exports"))
+		enqueue(t, locks, "mail", 1, asynq.Queue("mails"))
+		limit, err := asynqlock.Limit(locks.LockManager, 1, byType)
+		require.NoError(t, err)
+		server := asynq.NewServerFromRedisClient(locks.Client(), asynq.Config{
+			Concurrency: 1, Queues: map[string]int{"exports": 2, "mails": 1}, StrictPriority: true,
+			LogLevel: asynq.FatalLevel, IsFailure: asynqlock.IsFailure, RetryDelayFunc: asynqlock.RetryDelay,
+			ErrorHandler: asynq.ErrorHandlerFunc(func(context.Context, *asynq.Task, error) { time.Sleep(300 * time.Millisecond) }),
+		})
+		var mail busy
+		require.NoError(t, server.Start(limit(mail.takes(0))))
+		defer server.Shutdown()
+		time.Sleep(17 * time.Second)
+		require.EqualValues(t, 1, mail.done.Load())
+	})
+}

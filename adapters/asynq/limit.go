@@ -138,14 +138,14 @@ func sleep(ctx context.Context, d time.Duration) {
 // back is not.
 func IsFailure(err error) bool { return err != nil && !errors.Is(err, ErrPutBack) }
 
-// RetryDelay is meant for the RetryDelayFunc field of [asynq.Config]. It delays a task that was put back by at most 3 s;
-// a negative delay means at once. It uses [asynq.DefaultRetryDelayFunc] for other tasks.
+// RetryDelay is meant for the RetryDelayFunc field of [asynq.Config]. It delays a task that was put back by 1 to 3 s.
+// It uses [asynq.DefaultRetryDelayFunc] for other tasks.
 func RetryDelay(n int, err error, task *asynq.Task) time.Duration {
 	switch {
 	case errors.Is(err, errMakesWay):
-		// It is due at once, as its places are about to be idle. asynq delivers tasks in the order in which they were due,
-		// so a random time in the past mixes the backlogs of several keys, which are then served side by side.
-		return -rand.N(time.Minute)
+		// Its places are about to be idle. But asynq's check goes on until no task is due, by whole seconds: with less delay,
+		// it would return tasks as fast as the workers put them back, and the queue would never be empty.
+		return time.Second
 	case errors.Is(err, ErrPutBack):
 		return time.Second + rand.N(2*time.Second)
 	}
