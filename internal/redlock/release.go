@@ -165,13 +165,13 @@ func (be *Backend) decideUnlock(cand *candidate) {
 	switch {
 	case done >= need, !wasHeld && b.isGone(need):
 		cand.AnswerUnlock(nil)
+	case lacking >= need:
+		cand.AnswerUnlock(errs.Causes(errs.ErrNotHeld, errs.ErrLost, errs.ErrTakenAway))
+		cand.ReportFoundLost()
 	case free >= need && done > 0 && !be.expectsAnswer(cand):
 		// The lock had a bare majority, and one of its nodes hangs. The others have released it, and with the nodes that
 		// never had it they are a free majority (G13; TestQuorumUnlockCountsNodesThatNeverHadTheLock).
 		cand.AnswerUnlock(nil)
-	case lacking >= need:
-		cand.AnswerUnlock(errs.Causes(errs.ErrNotHeld, errs.ErrLost, errs.ErrTakenAway))
-		cand.ReportFoundLost()
 	case max(free, lacking)+pending < need: // the pending answers cannot decide it either way
 		cand.AnswerUnlock(b.releaseError())
 	}

@@ -191,6 +191,21 @@ func TestQuorumUnlockCountsNodesThatNeverHadTheLock(t *testing.T) {
 	})
 }
 
+// A lock is on two of three nodes, and one of the two loses it. Another caller can have had a majority since.
+func TestQuorumUnlockFindsALossInEitherOrderOfAnswers(t *testing.T) {
+	for _, last := range []int{1, 2} {
+		harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+			p := quietProcess(t, q, withoutSubscription()...)
+			require.NoError(t, q.Servers[0].Set("key", "foreign"))
+			held := harness.Acquire(t, p.LockManager, "key", time.Minute)
+			synctest.Wait()
+			q.Servers[1].Del("key")
+			p.Ways[last].Meets("retract.lua", harness.Fate{After: time.Millisecond})
+			require.ErrorIs(t, held.Unlock(), redislock.ErrLost, "node %d answers last", last)
+		})
+	}
+}
+
 // The reply to the release after a lost vote is lost. The lock, won in a later vote, is still restored on that node,
 // and survives the failure of another node.
 func TestQuorumRestoresALockAfterALostReleaseReply(t *testing.T) {
