@@ -17,9 +17,8 @@ const turn = 8400 * time.Millisecond
 
 const (
 	slowTask   = 3 * turn               // the pause until asynq's next check is small beside such a task
-	busyCycle  = 3 * turn               // the least time from one turn to the next, unless a worker is idle
+	busyCycle  = 45 * time.Second       // from one turn to the next, if no worker is ever idle
 	idleWorker = 400 * time.Millisecond // a worker that gets no task for so long has found the queue empty
-	maxMarkers = 1000                   // some of so many return to this server, even if there are dozens
 )
 
 // errMakesWay is the cause for a task that is put back because the turn is over.
@@ -29,18 +28,14 @@ var errMakesWay = errors.New("the workers make way for other tasks")
 //
 // If all were put back, the places would be idle until asynq's next check. If all waited, they would fill the workers,
 // and keep the tasks behind them waiting. So tasks wait for a turn, as many as their places can serve in that time. Then
-// all are put back until the workers have been through asynq's queues, and the next turn begins.
+// all are put back until a worker finds asynq's queues empty, and the next turn begins.
 type backlog struct {
 	server serverWatch
 
-	mu      sync.Mutex
-	began   time.Time       // when the turn began
-	markers map[string]bool // IDs of tasks put back since; when one returns, the workers have been through the queue
-	freed   time.Time       // since when a worker is free, or zero
-	lines   map[string]*line
-
-	queue         string // that of the first task
-	severalQueues bool
+	mu    sync.Mutex
+	began time.Time // when the turn began
+	freed time.Time // since when a worker is free, or zero
+	lines map[string]*line
 }
 
 // A line has this process's waiters for a key whose room was full lately.
@@ -57,29 +52,22 @@ func (l *line) serves(ahead, n int) bool {
 }
 
 // arrive notes that a worker has got a task.
-func (b *backlog) arrive(queue, id string) {
+func (b *backlog) arrive() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	wasIdle := !b.freed.IsZero() && time.Since(b.freed) > idleWorker
 	b.freed = time.Time{}
-	b.queue = cmp.Or(b.queue, queue)
-	b.severalQueues = b.severalQueues || queue != b.queue
-	// A marker says nothing about other queues. With StrictPriority, the workers need time to find that there are any.
-	wentThrough := b.markers[id] && !b.severalQueues && time.Since(b.began) > busyCycle
-	if b.began.IsZero() || wasIdle || wentThrough {
-		b.began, b.markers = time.Now(), make(map[string]bool)
+	if wasIdle || time.Since(b.began) > busyCycle {
+		b.began = time.Now()
 		maps.DeleteFunc(b.lines, func(_ string, l *line) bool { return l.waiting == 0 && time.Since(l.used) > time.Minute })
 	}
 }
 
 // putBack notes that a task leaves its worker without having run.
-func (b *backlog) putBack(id string) {
+func (b *backlog) putBack() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.freed = cmp.Or(b.freed, time.Now())
-	if len(b.markers) < maxMarkers {
-		b.markers[id] = true
-	}
 }
 
 // finish notes that a task leaves its worker, having run since begun.

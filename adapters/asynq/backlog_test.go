@@ -91,7 +91,6 @@ func TestTasksWithoutAKeyWaitForOnlyOneTurn(t *testing.T) {
 	})
 }
 
-// A task that returns shows that the workers have been through its own queue, and says nothing about the others.
 func TestBacklogLeavesTheWorkersToOtherQueues(t *testing.T) {
 	for name, strict := range map[string]bool{"strict": true, "weighted": false} {
 		t.Run(name, func(t *testing.T) {

@@ -53,9 +53,7 @@ func Limit(locks *redislock.LockManager, n int, key func(*asynq.Task) string) (a
 	return func(next asynq.Handler) asynq.Handler {
 		return asynq.HandlerFunc(func(ctx context.Context, task *asynq.Task) error {
 			key := key(task)
-			id, _ := asynq.GetTaskID(ctx)
-			queue, _ := asynq.GetQueueName(ctx)
-			b.arrive(queue, id)
+			b.arrive()
 			if key == "" {
 				defer b.finish(key, time.Now())
 				return next.ProcessTask(ctx, task)
@@ -65,7 +63,7 @@ func Limit(locks *redislock.LockManager, n int, key func(*asynq.Task) string) (a
 			case errors.Is(err, redislock.ErrInvalidArgument): // it would be put back for ever
 				return fmt.Errorf("asynqlock: %w", err)
 			case err != nil:
-				b.putBack(id)
+				b.putBack()
 				return fmt.Errorf("asynqlock: %w: %w", ErrPutBack, err)
 			}
 			defer b.finish(key, time.Now())

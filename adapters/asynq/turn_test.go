@@ -8,25 +8,25 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestNextTurnBeginsWhenTheWorkersHaveBeenThroughTheQueue(t *testing.T) {
+func TestNextTurnBegins(t *testing.T) {
 	for name, through := range map[string]func(*backlog){
-		"a task returns to busy workers": func(b *backlog) {
-			b.arrive("default", "long")
+		"the workers stay busy": func(b *backlog) {
+			b.arrive()
 			time.Sleep(busyCycle - turn)
-			b.arrive("default", "first")
+			b.arrive()
 		},
-		"a worker is idle": func(b *backlog) { time.Sleep(time.Second); b.arrive("default", "new") },
+		"a worker is idle": func(b *backlog) { time.Sleep(time.Second); b.arrive() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b, r := &backlog{lines: make(map[string]*line)}, room{key: "export", n: 1}
-				b.arrive("default", "first")
+				b.arrive()
 				time.Sleep(turn + time.Millisecond)
-				for _, id := range []string{"first", "second", "third"} {
-					b.arrive("default", id)
+				for range 3 {
+					b.arrive()
 					_, _, err := b.join(r)
 					require.ErrorIs(t, err, errMakesWay)
-					b.putBack(id)
+					b.putBack()
 					require.Equal(t, time.Second, RetryDelay(0, err, nil), "soon, but not due for the check that is under way")
 				}
 
@@ -36,7 +36,7 @@ func TestNextTurnBeginsWhenTheWorkersHaveBeenThroughTheQueue(t *testing.T) {
 				b.leave(l)
 				b.finish(r.key, time.Now())
 				time.Sleep(2 * time.Minute)
-				b.arrive("default", "much later")
+				b.arrive()
 				require.Empty(t, b.lines, "the key is forgotten")
 			})
 		})
