@@ -20,7 +20,9 @@ import (
 //
 // A session from this method is for one goroutine at a time; only calls of [Once] may run in parallel with each other.
 // Goroutines may share the context that Do or [LockManager.Lead] has passed, if they take their locks with Do and its
-// relatives. Goroutines and parallel loads that call [LockManager.Acquire] or [LockManager.Lock] each need their own
+// relatives, and nothing is locked with the session's own context meanwhile.
+//
+// Goroutines and parallel loads that call [LockManager.Acquire] or [LockManager.Lock] each need their own
 // session: one may otherwise re-enter another's lock, or fail with ErrDeadlock. Session always creates a new one, which
 // knows nothing about the locks of ctx. It returns at once.
 func (m *LockManager) Session(ctx context.Context) context.Context { return m.manager.Session(ctx) }

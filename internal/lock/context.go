@@ -27,6 +27,7 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 	switch {
 	case l.session == nil:
 		sc.own.first, l.session = l, sc.session
+	case sc.session.explicit: // a goroutine that has its own Session stays in it
 	case !l.IsForLeader(): // further contexts of a leader are for jobs, which run side by side
 		sc.session = l.session
 	}

@@ -63,7 +63,7 @@ func (l *Lock) hasOwnWork() bool {
 	case l.HasEnded() || x.contexts == 0:
 		return false
 	}
-	return l.call == CallOnce || !x.scope.isSequential()
+	return l.call == CallOnce || !l.table.isSequential(x.scope)
 }
 
 // work returns the innermost lock with work of its own that l is or belongs to, or nil if l belongs to its whole session.
@@ -108,8 +108,10 @@ func (l *Lock) blockedOn() *Lock {
 		return l.session.soleWait()
 	}
 	wait := work.readExtras().nested.sole(work)
-	isLeadersJob := wait != nil && work.IsForLeader() && wait.readExtras().goroutine != l.readExtras().goroutine
-	if isLeadersJob && wait.Key == l.Key {
+	if wait == nil || !work.IsForLeader() || wait.Key != l.Key {
+		return wait
+	}
+	if holder := l.readExtras().goroutine; holder != wait.readExtras().goroutine && holder != work.readExtras().goroutine {
 		return nil // the jobs of a leader run side by side, and two of them want the same key
 	}
 	return wait

@@ -29,12 +29,20 @@ func scopeOf(ctx context.Context) *scope {
 	return sc
 }
 
-// isSequential reports whether the context is the very one from Session, which is for one goroutine at a time.
-func (sc *scope) isSequential() bool { return sc != nil && sc.beginsSession }
+// isSequential reports whether the context is the very one from this manager's Session, which is for one goroutine at a
+// time. Other managers' sessions on top of it make no difference.
+func (table *Table) isSequential(sc *scope) bool {
+	for ; sc != nil && sc.beginsSession; sc = sc.outer {
+		if sc.session.manager == table {
+			return true
+		}
+	}
+	return false
+}
 
 // Parallel returns a context for a function that may run beside others of its session. It counts as that of a nested call.
 func Parallel(ctx context.Context) context.Context {
-	if sc := scopeOf(ctx); sc.isSequential() {
+	if sc := scopeOf(ctx); sc != nil && sc.beginsSession {
 		return context.WithValue(ctx, contextKey{}, &scope{outer: sc, session: sc.session})
 	}
 	return ctx
@@ -60,7 +68,7 @@ func (table *Table) Branch(ctx context.Context) context.Context { return table.n
 
 func (table *Table) newSession(ctx context.Context, explicit bool) context.Context {
 	sc := &scope{outer: scopeOf(ctx), beginsSession: explicit}
-	sc.own.manager = table
+	sc.own.manager, sc.own.explicit = table, explicit
 	sc.session = &sc.own
 	return context.WithValue(ctx, contextKey{}, sc)
 }
@@ -132,15 +140,15 @@ func (l *Lock) isOfAnotherGoroutine(caller func() uint64) bool {
 // noteGoroutine records the calling goroutine if others may share its context. That takes a stack trace, so it is done only
 // where contexts cannot tell a parallel call from a nested one: within a Session or a leader.
 func (l *Lock) noteGoroutine(sc *scope) {
-	if sc.isSequential() && l.call != CallOnce {
-		return
-	}
-	for ; sc != nil; sc = sc.outer {
-		isLeader := sc.lock != nil && sc.lock.call == CallLead
-		if sc.beginsSession || isLeader {
-			l.ensureExtras().goroutine = goroutineID()
-			return
+	needed := l.call == CallLead
+	if l.call == CallOnce || !l.table.isSequential(sc) {
+		for ; sc != nil && !needed; sc = sc.outer {
+			isLeader := sc.lock != nil && sc.lock.call == CallLead
+			needed = isLeader || sc.session.explicit
 		}
+	}
+	if needed {
+		l.ensureExtras().goroutine = goroutineID()
 	}
 }
 

@@ -7,9 +7,10 @@ import "slices"
 //
 // The cost of a session's methods does not grow with the number of its locks. It is guarded by the manager's mutex.
 type session struct {
-	manager *Table
-	first   *Lock         // the lock whose Context began the session; nil if Session began it
-	others  *sessionLocks // nil until a second lock is added
+	manager  *Table
+	explicit bool          // a call of Session began it
+	first    *Lock         // the lock whose Context began the session; nil if Session began it
+	others   *sessionLocks // nil until a second lock is added
 }
 
 // A sessionLocks has all locks of a session except session.first.

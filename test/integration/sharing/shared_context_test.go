@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
@@ -78,6 +79,7 @@ func TestGoroutinesThatShareAContext(t *testing.T) {
 		"a cycle through DoAll":               {work: lead(sideBySide(doAll(soon(do("c", slow)), "a", "b"), do("c", soon(do("a", slow))))), fails: true},
 		"a leader waits for its own Acquire":  {work: lead(acquire("a", do("a", slow))), fails: true, advises: true},
 		"likewise with DoAll":                 {work: lead(acquire("a", doAll(slow, "a", "b"))), fails: true, advises: true},
+		"likewise through a job":              {work: lead(acquire("a", sideBySide(do("a", slow)))), fails: true, advises: true},
 		"Acquire, which may be a goroutine's": {work: do("outer", acquire("a", acquire("a", slow))), fails: true, advises: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -129,16 +131,31 @@ func TestGoroutinesOfDoTakeTurnsWithinASession(t *testing.T) {
 			}
 		}
 		withSession := func(j job) job { return func(context.Context) error { return j(session) } }
+		detached := func(parent context.Context, j job) job {
+			return func(ctx context.Context) error {
+				ctx, cancel := redislock.FromContext(ctx).Context(parent)
+				defer cancel()
+				return j(ctx)
+			}
+		}
+		acquire := func(ctx context.Context) error {
+			l, err := m.Acquire(ctx, "account", time.Hour)
+			return errors.Join(err, work(ctx), l.Unlock())
+		}
+		other := b.Another(t).Manager
 		reenter := do(work, redislock.WithReentry())
 		for holder, first := range map[string]job{
-			"Do":                        do(work),
-			"DoAll":                     doAll(work),
-			"Once":                      load("account", work),
-			"a re-entry":                do(reenter),
-			"a re-entry by the session": do(withSession(reenter)),
-			"the same within DoAll":     doAll(withSession(reenter)),
-			"a get":                     withSession(get(do(work))),
-			"a load":                    withSession(load("missing", do(work))),
+			"Do":                         do(work),
+			"DoAll":                      doAll(work),
+			"Once":                       load("account", work),
+			"a re-entry":                 do(reenter),
+			"a re-entry by the session":  do(withSession(reenter)),
+			"the same within DoAll":      doAll(withSession(reenter)),
+			"a get":                      withSession(get(do(work))),
+			"a load":                     withSession(load("missing", do(work))),
+			"a detached Do":              detached(ctx, do(work)),
+			"Acquire in its own session": detached(m.Session(ctx), acquire),
+			"another manager's session":  func(ctx context.Context) error { return do(work)(other.Session(ctx)) },
 		} {
 			for caller, second := range map[string]job{
 				"Do":                        do(work),
@@ -147,8 +164,8 @@ func TestGoroutinesOfDoTakeTurnsWithinASession(t *testing.T) {
 				"a get":                     withSession(get(reenter)),
 			} {
 				began := time.Now()
-				require.NoError(t, m.Do(session, "job", time.Hour, sideBySide(first, second)), "%s after %s", caller, holder)
-				require.GreaterOrEqual(t, time.Since(began), 20*time.Second, "%s has worked beside %s", caller, holder)
+				assert.NoError(t, m.Do(session, "job", time.Hour, sideBySide(first, second)), "%s after %s", caller, holder)
+				assert.GreaterOrEqual(t, time.Since(began), 20*time.Second, "%s has worked beside %s", caller, holder)
 			}
 		}
 	})
