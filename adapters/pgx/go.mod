@@ -8,7 +8,7 @@ replace github.com/redislock/redislock => ../..
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/redislock/redislock v0.0.0-20261231025444-6b4edd5e4023
+	github.com/redislock/redislock v0.0.0-20261231042633-09a6f21b04d3
 )
 
 require (
