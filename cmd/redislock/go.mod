@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261231042633-09a6f21b04d3
-	github.com/redislock/redislock/ui v0.0.0-20261231025447-a234d154c881
+	github.com/redislock/redislock/ui v0.0.0-20261231043410-2b607e1891d7
 )
 
 require (
