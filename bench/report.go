@@ -58,7 +58,7 @@ func (r *results) document() *document {
 	for i, run := range r.runs() {
 		which := ""
 		if i > 0 {
-			which = strings.Join(run.Scenarios, ", ") + ", of a run of their own: "
+			which = "A separate run measured " + strings.Join(run.Scenarios, ", ") + ". "
 		}
 		d.run(which, run)
 	}

@@ -301,7 +301,7 @@ func TestMergeKeepsOtherResultsAndRecordsTheirRun(t *testing.T) {
 	require.Len(t, r.Added, 2)
 	require.Equal(t, []string{"quorum/1", "quorum/1-hung"}, r.Added[0].Scenarios)
 	require.Equal(t, []string{"cluster/1"}, r.Added[1].Scenarios)
-	require.Contains(t, r.report(), "cluster/1, of a run of their own: ")
+	require.Contains(t, r.report(), "A separate run measured cluster/1. ")
 	require.Len(t, r.Samples, len(main.Samples)+len(someTopologies().Samples))
 }
 
