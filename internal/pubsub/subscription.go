@@ -285,6 +285,9 @@ func (s *Subscription) run() {
 		}
 
 		m.LockFirst()
+		if s.opts.Quiet && s.user.IsUnused() { // the manager rests; a lock that wakes it must not wait for a long backoff
+			failures = 0
+		}
 		s.conn, s.phase, s.separately, s.unanswered = nil, connecting, false, nil
 		clear(s.leaving)
 		s.recordFailure(err)
