@@ -94,6 +94,7 @@ type ownershipCheck struct {
 	lease  *lock.Lease
 	value  string // the owner value that was asked about
 	sent   time.Time
+	until  time.Time    // the end of the lease at that time
 	waiter *CheckWaiter // nil if there is none, or it has its outcome
 
 	answers, present, missing int
@@ -104,7 +105,7 @@ type ownershipCheck struct {
 
 // CheckOwnership finds out whether a held lock still has its key, and reports the outcome to waiter, if that is not nil.
 func (nt *Notifier) CheckOwnership(l *lock.Lease, waiter *CheckWaiter) {
-	check := &ownershipCheck{lease: l, value: l.Value, sent: time.Now(), waiter: waiter}
+	check := &ownershipCheck{lease: l, value: l.Value, sent: time.Now(), until: l.ValidUntil, waiter: waiter}
 	for _, sender := range nt.senders {
 		c := calls.Script("check.lua", []any{l.Key, protocol.KeysOf(l.Key).Sharers, protocol.BrokenOf(l.Key)}, check.value, sharerMember(l))
 		if waiter != nil {
@@ -160,6 +161,10 @@ func (nt *Notifier) countCheck(c *ownershipCheck, reply any, err error) {
 		nt.CheckLater(l)
 	case c.record.Value == protocol.ValueAlias(c.value):
 		l.Lose(lossCause(c.record))
+	case c.missing > 1 && c.waiter == nil && l.ValidUntil.After(c.until):
+		// One node of a quorum lacked the lock, got it back, and confirmed an extension. Only then did another node answer
+		// that it has lost the lock. No majority need have lacked it at any time.
+		nt.CheckLater(l)
 	default:
 		l.Lose(errs.ErrTakenAway)
 	}

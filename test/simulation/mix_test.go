@@ -18,6 +18,15 @@ func TestMixes(t *testing.T) { scenario(playMix).each(t, func(*story) {}) }
 // TestGuardedMixes plays it with the restart guard, on servers that lose writes.
 func TestGuardedMixes(t *testing.T) { scenario(playGuardedMix).each(t, func(*story) {}) }
 
+func TestRegressionMixes(t *testing.T) {
+	for _, seed := range []uint64{
+		1798697427, 1798698384, // each rest of a manager lengthened the backoff of its subscription
+		1798700257, // a quorum counted a node as lacking a lock that it had got back
+	} {
+		scenario(playMix).passes(t, "TestMixes", seed)
+	}
+}
+
 // The losses of those mixes are real: without the guard they lead to a second holder.
 func TestMixesOverlapWithoutTheGuard(t *testing.T) {
 	for seed := uint64(1); seed <= 300; seed++ {
