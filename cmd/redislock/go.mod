@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261231053255-3b103a6ff756
-	github.com/redislock/redislock/ui v0.0.0-20261231043410-2b607e1891d7
+	github.com/redislock/redislock/ui v0.0.0-20261231055037-cb533ff2e591
 )
 
 require (
