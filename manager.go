@@ -93,7 +93,7 @@ func (m *LockManager) Prefix() string { return m.manager.Opts.Prefix }
 
 // Lock starts to acquire the key and returns at once; [Lock.Wait] returns the outcome. [LockManager.Acquire] combines the
 // two. Callers in all processes get the lock in the order in which Redis received their requests. A caller whose turn has
-// not come when ctx ends leaves the queue. [Once] acquired, the lock lasts for ttl, even if ctx ends.
+// not come when ctx ends leaves the queue. Once acquired, the lock lasts for ttl, even if ctx ends.
 //
 // The key in Redis is the manager's prefix followed by key. It must not begin with "redislock:", and has at most 1 MiB.
 // ttl must be at least 1 ms and is truncated to whole milliseconds.
@@ -152,7 +152,7 @@ var _ Doer = (*LockManager)(nil)
 // parts. If fn returned nil and only the release failed, the error matches [ErrNotReleased]: the work is done. An
 // error from fn keeps its other sentinels, so [ErrNotAcquired], for example, may be about a call that fn has made.
 //
-// Do takes as long as [LockManager.Acquire], fn and [Lock.Unlock] together. [Once] ctx has ended, it waits at most 1 s
+// Do takes as long as [LockManager.Acquire], fn and [Lock.Unlock] together. Once ctx has ended, it waits at most 1 s
 // for the release, which continues in the background.
 //
 // A call that uses fn's context to ask the same manager for the same key would wait for fn itself. While the lock is
