@@ -16,24 +16,29 @@ import (
 //
 // If get finds nothing, Once acquires the key as [LockManager.Do] does, calls get again, and calls load if the value is
 // still missing. Only one caller per manager and key does this at a time; the others wait for it and then call get
-// themselves. The key's queue therefore has at most one caller from each process. Under the lock, both functions may run
-// on another goroutine. Their context has the values of ctx and ends with the lock; [FromContext] gives the fencing token.
+// themselves. The key's queue therefore has at most one caller from each process. Both functions run on the caller's
+// goroutine. Under the lock, their context is a child of ctx that also ends with the lock; [FromContext] gives the fencing
+// token.
 //
 // The second call of get must see what the previous holder's load has stored, or the value is loaded again. So get must
 // read from the master and past any cache. A go-redis cluster client with ReadOnly, RouteByLatency or RouteRandomly sends
 // GET to a replica, and a client-side cache repeats the first "not found".
+//
+// If the callers' deadlines are shorter than a load, each load is cut short, and the value is never stored. The log then
+// says so. Give such a load a time of its own, by beginning it with:
+//
+//	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+//	defer cancel()
+//
+// The one caller that loads then stays until load returns, even past its deadline or the loss of the lock.
 //
 //   - If load takes long, the lock is renewed for as long as it runs. Each waiter waits until its own ctx ends; to
 //     limit the wait for all of them, load must limit its own time.
 //   - If the loading process dies, the next process loads ttl later.
 //   - If load or the preceding get fails, Once returns that error unchanged, also to this manager's callers that were
 //     waiting for that call. Callers in other processes make their own attempt.
-//   - If the loading caller's ctx ends, that caller gets the error of ctx at once, and load goes on for the others. So
-//     load must not use what the caller frees when it returns, such as a transaction or a pooled request. Its context
-//     ends 30 s later, or after ttl or as long again as the call had lasted if that is longer; then another caller loads.
-//     It ends at once on [LockManager.Close]. If ctx comes from a lock or a [LockManager.Session], load is part of that
-//     work, and ends with ctx.
-//   - If load panics, so does the caller, unless it has left. A panic on another goroutine is also logged with its stack.
+//   - If the loading caller's ctx ends, that caller gets whatever load returns. If that is an error, another caller loads.
+//   - If load panics, the lock is released, and another caller loads.
 //   - If ctx holds the key itself, Once fails with [ErrReentrant]. If its session holds other locks, the caller joins the
 //     queue itself after one deadlock timeout, so that a cycle through it is found: see [WithDeadlockTimeout]. Neither
 //     refusal is passed on to other callers, even if it comes from load. Give a nested call of Once load's context:
@@ -83,42 +88,29 @@ func Once[T any](
 func loadLocked[T any](
 	ctx context.Context, id loadID, mine *loading, ttl time.Duration,
 	get func(context.Context) (T, bool, error), load func(context.Context) (T, error),
-) (T, error) {
-	var none T
-	var l *Lock
-	defer func() {
-		if l == nil { // the function of WithClass has panicked
-			mine.end(id, nil, false)
-		}
-	}()
-	l = id.manager.start(ctx, lock.CallOnce, id.key, ttl, []LockOption{WithAutoRenew(UntilUnlock)})
+) (value T, err error) {
+	concernsAll := false // the call has failed by itself, and not because its context has ended
+	defer func() { mine.end(id, err, concernsAll) }()
+	l := id.manager.start(ctx, lock.CallOnce, id.key, ttl, []LockOption{WithAutoRenew(UntilUnlock)})
 	if _, err := l.acquired(); err != nil {
-		mine.end(id, err, !errs.HasEnded(ctx))
-		return none, err
+		concernsAll = !errs.HasEnded(ctx)
+		return value, err
 	}
-	type result struct {
-		value T
-		err   error
-	}
-	results, failed := make(chan result, 1), false
-	err := l.lock.RunToEnd(l, func(ctx context.Context) error {
-		value, found, err := get(ctx)
-		if !found && err == nil {
+	outcome := l.lock.Run(l, func(ctx context.Context) error {
+		var found bool
+		if value, found, err = get(ctx); !found && err == nil {
 			value, err = load(ctx)
+			if err != nil && errs.HasEnded(ctx) && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				l.lock.ReportLoadPastDeadline()
+			}
 		}
-		failed = err != nil && !errs.HasEnded(ctx) // by itself, and not because it was cancelled
-		results <- result{value, err}
+		concernsAll = err != nil && !errs.HasEnded(ctx)
 		return err
-	}, func(err error) { mine.end(id, err, failed) })
-	select {
-	case r := <-results:
-		if r.err == nil {
-			return r.value, nil // the value exists, whatever has happened to the lock
-		}
-		return r.value, err
-	default: // ctx has ended, and the load goes on
-		return none, err
+	})
+	if err == nil {
+		return value, nil // the value exists, whatever has happened to the lock
 	}
+	return value, outcome
 }
 
 // loads maps each loadID that this process is about to load to its *loading.

@@ -22,6 +22,9 @@ func prices(ctx context.Context, locks *redislock.LockManager, cache *redis.Clie
 			return value, err == nil, err
 		},
 		func(ctx context.Context) (string, error) {
+			// The load gets a time of its own, as a request's deadline may be too short.
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+			defer cancel()
 			value, err := load(ctx)
 			if err != nil {
 				return "", err

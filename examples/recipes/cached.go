@@ -22,6 +22,9 @@ func cached[T any](ctx context.Context, locks *redislock.LockManager, entries *c
 			return value, err == nil, err
 		},
 		func(ctx context.Context) (T, error) {
+			// The load gets a time of its own, as a request's deadline may be too short.
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+			defer cancel()
 			value, err := load(ctx)
 			if err != nil {
 				return value, err

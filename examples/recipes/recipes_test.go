@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/go-redis/cache/v9"
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 	_ "modernc.org/sqlite"
 
@@ -269,7 +271,7 @@ func TestPricesAreLoadedOnce(t *testing.T) {
 		var loads atomic.Int32
 		load := func(context.Context) (string, error) {
 			loads.Add(1)
-			time.Sleep(30 * time.Second)
+			time.Sleep(3 * time.Second)
 			return "1, 2, 3", nil
 		}
 		var wg sync.WaitGroup
@@ -298,7 +300,7 @@ func TestEntryOfACacheIsLoadedOnce(t *testing.T) {
 		locks := redislocktest.New(t)
 		var loads atomic.Int32
 		load := func(context.Context) (rates, error) {
-			time.Sleep(30 * time.Second)
+			time.Sleep(3 * time.Second)
 			return rates{0.9, 0.8 + float64(loads.Add(1))}, nil
 		}
 		caches := make(map[*redislock.LockManager]*cache.Cache)
@@ -326,6 +328,54 @@ func TestEntryOfACacheIsLoadedOnce(t *testing.T) {
 			require.ErrorIs(t, err, broken)
 		}
 	})
+}
+
+// A request with a deadline of a second comes every 250 ms. A load takes two seconds, and the first may never end.
+func TestCachesFillUnderShortDeadlines(t *testing.T) {
+	type load = func(context.Context) (string, error)
+	recipes := map[string]func(context.Context, *redislock.LockManager, *redis.Client, load) (string, error){
+		"prices": prices,
+		"cached": func(ctx context.Context, locks *redislock.LockManager, client *redis.Client, load load) (string, error) {
+			return cached(ctx, locks, cache.New(&cache.Options{Redis: client}), "prices", time.Minute, load)
+		},
+	}
+	for name, recipe := range recipes {
+		for stuck, filledBy := range map[int32]time.Duration{0: 2 * time.Second, 1: 7 * time.Second} {
+			t.Run(fmt.Sprint(name, " with stuck loads: ", stuck), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					locks := redislocktest.New(t)
+					client, began := locks.Client(), time.Now()
+					var loads atomic.Int32
+					load := func(ctx context.Context) (string, error) {
+						takes := 2 * time.Second
+						if loads.Add(1) <= stuck {
+							takes = time.Hour
+						}
+						select {
+						case <-time.After(takes):
+							return "1, 2, 3", nil
+						case <-ctx.Done():
+							return "", ctx.Err()
+						}
+					}
+					var requests sync.WaitGroup
+					for range 40 {
+						requests.Go(func() {
+							request, cancel := context.WithTimeout(t.Context(), time.Second)
+							defer cancel()
+							came := time.Since(began)
+							if _, err := recipe(request, locks.LockManager, client, load); err != nil && came >= filledBy {
+								t.Errorf("the request that came after %v: %v", came, err)
+							}
+						})
+						time.Sleep(250 * time.Millisecond)
+					}
+					requests.Wait()
+					require.Equal(t, stuck+1, loads.Load())
+				})
+			})
+		}
+	}
 }
 
 func TestExplainsWhoHoldsAKey(t *testing.T) {

@@ -55,11 +55,8 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 const releaseGrace = time.Second
 
 // Run runs fn while the lock is held, and then releases the lock. public is the public package's wrapper of the lock.
-func (l *Lock) Run(public any, fn func(ctx context.Context) error) error {
-	return l.run(l.ctx, public, fn)
-}
-
-func (l *Lock) run(parent context.Context, public any, fn func(ctx context.Context) error) (err error) {
+func (l *Lock) Run(public any, fn func(ctx context.Context) error) (err error) {
+	parent := l.ctx
 	defer func() {
 		if released := l.relinquish(parent, releaseGrace); released != nil {
 			err = l.combineErrors(err, released)

@@ -142,6 +142,13 @@ func (l *Lease) ReportFoundLost() {
 	l.caller.emit(EventLost, time.Time{}, nil)
 }
 
+// ReportLoadPastDeadline logs that a load of Once has failed after its caller's deadline. If every load does, the value is
+// never stored. The caller does not hold the mutex.
+func (l *Lock) ReportLoadPastDeadline() {
+	l.table.Alert(slog.LevelWarn, "", "a load has failed after its caller's deadline: if that has cut it short, "+
+		"give it a time of its own with context.WithTimeout(context.WithoutCancel(ctx), d)", "key", l.Key)
+}
+
 // reportExtension records that an extension was answered or has failed. remaining is negative if the key has another
 // holder, which is a loss.
 func (l *Lease) reportExtension(remaining int64, err error, now time.Time) {

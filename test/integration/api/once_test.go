@@ -165,49 +165,53 @@ func TestOnceCancellationAffectsOnlyItsCaller(t *testing.T) {
 		value, err := c.once(ctx, b.Manager)
 		require.NoError(t, err)
 		require.Equal(t, "loaded", value)
-		require.Equal(t, 1, c.loads, "the load was not finished for the others")
+		require.Equal(t, 2, c.loads)
 		calls.Wait()
 	})
 }
 
-// A load whose caller has left is cancelled in the end, and only then.
-func TestOnceEndsALoadWhoseCallerHasLeft(t *testing.T) {
-	for name, c := range map[string]struct {
-		ttl, patience, lasts time.Duration
-		then                 func(*harness.Bubble)
-		cause                error
-	}{
-		"30 s later":    {time.Second, time.Second, 31 * time.Second, nil, context.DeadlineExceeded},
-		"a TTL later":   {time.Minute, time.Second, 61 * time.Second, nil, context.DeadlineExceeded},
-		"as long again": {time.Second, 40 * time.Second, 80 * time.Second, nil, context.DeadlineExceeded},
-		"by Close":      {time.Hour, time.Second, 2 * time.Second, func(w *harness.Bubble) { _ = w.Manager.Close() }, redislock.ErrClosed},
-		"with its lock": {9 * time.Second, time.Second, 2970 * time.Millisecond, func(w *harness.Bubble) { w.Server.Del("entry") }, redislock.ErrLost},
-	} {
-		t.Run(name, func(t *testing.T) {
-			var log harness.LogBuffer
-			bubble := harness.WithoutEvents()
-			bubble.Own = append(bubble.Own, redislock.WithLogger(log.Logger()))
-			harness.InBubbleOf(t, bubble, func(t *testing.T, b *harness.Bubble) {
-				request, cancel := context.WithTimeout(ctx, c.patience)
-				defer cancel()
-				if c.then != nil {
-					time.AfterFunc(2*time.Second, func() { c.then(b) })
-				}
-				began, cause := time.Now(), make(chan error, 1)
-				_, err := redislock.Once(request, b.Manager, "entry", c.ttl, new(cache).get, func(ctx context.Context) (string, error) {
-					<-ctx.Done()
-					cause <- context.Cause(ctx)
-					return "", ctx.Err()
-				})
-				require.ErrorIs(t, err, request.Err())
-				require.ErrorIs(t, <-cause, c.cause)
-				require.WithinDuration(t, began.Add(c.lasts), time.Now(), 10*time.Millisecond)
-				time.Sleep(time.Second)
-				require.False(t, b.Server.Exists("entry"))
-				require.Equal(t, c.then == nil, strings.Contains(log.String(), "a load has taken too long"), log.String())
-			})
+// The caller may hold a lock that its context does not show, or a transaction. So no load may outlive the call.
+func TestOnceReturnsOnlyAfterItsLoad(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		request, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		began, late := time.Now(), errors.New("too late")
+		_, err := redislock.Once(request, b.Manager, "entry", time.Hour, new(cache).get, func(ctx context.Context) (string, error) {
+			<-ctx.Done()
+			time.Sleep(time.Second)
+			return "", late
 		})
-	}
+		require.Equal(t, late, err)
+		require.Equal(t, 2*time.Second, time.Since(began))
+		synctest.Wait()
+		require.False(t, b.Server.Exists("entry"))
+	})
+}
+
+func TestOnceLogsLoadsThatADeadlineCutsShort(t *testing.T) {
+	var log harness.LogBuffer
+	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithLogger(log.Logger())}}, func(t *testing.T, b *harness.Bubble) {
+		c := &cache{takes: 2 * time.Second, err: errors.New("backend is down")}
+		advised := func() int { return strings.Count(log.String(), "context.WithoutCancel") }
+		callWithin := func(limit time.Duration) {
+			request, cancel := context.WithTimeout(ctx, limit)
+			defer cancel()
+			_, err := c.once(request, b.Manager)
+			require.Error(t, err)
+		}
+		callWithin(time.Minute)
+		left, leave := context.WithCancel(ctx)
+		time.AfterFunc(time.Second, leave)
+		_, err := c.once(left, b.Manager)
+		require.ErrorIs(t, err, context.Canceled)
+		require.Zero(t, advised(), "no deadline has passed")
+
+		for range 90 {
+			callWithin(time.Second)
+		}
+		require.Equal(t, 2, advised(), "once a minute")
+		require.Contains(t, log.String(), "key=entry")
+	})
 }
 
 // A load that went on could re-enter a lock under which its caller works again.
@@ -239,23 +243,6 @@ func TestOnceLoadsAgainAfterALoss(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "loaded", value)
 		require.ErrorIs(t, <-first, redislock.ErrLost)
-	})
-}
-
-func TestOnceLogsThePanicOfALoadWhoseCallerHasLeft(t *testing.T) {
-	var log harness.LogBuffer
-	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithLogger(log.Logger())}}, func(t *testing.T, b *harness.Bubble) {
-		request, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		c := &cache{}
-		_, err := redislock.Once(request, b.Manager, "entry", time.Hour, c.get, func(context.Context) (string, error) {
-			time.Sleep(2 * time.Second)
-			panic("in load")
-		})
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-		_, err = c.once(ctx, b.Manager)
-		require.NoError(t, err)
-		require.Contains(t, log.String(), `panic="in load"`)
 	})
 }
 

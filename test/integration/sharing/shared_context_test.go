@@ -74,7 +74,7 @@ func TestGoroutinesThatShareAContext(t *testing.T) {
 		"jobs within Do":                      {work: do("outer", sideBySide(do("a", slow), do("a", slow)))},
 		"jobs with several keys":              {work: do("outer", sideBySide(doAll(slow, "b", "c"), doAll(slow, "a", "b")))},
 		"Acquire within each job":             {work: lead(sideBySide(do("1", acquire("a", slow)), do("2", acquire("a", slow))))},
-		"a load whose caller has left":        {work: sideBySide(do("a", leaveLoad(do("b", soon(soon(nothing))))), do("b", soon(soon(do("a", nothing)))))},
+		"a load whose caller gives up":        {work: sideBySide(do("a", leaveLoad(do("b", soon(soon(nothing))))), do("b", soon(soon(do("a", nothing)))))},
 		"a cycle of two jobs":                 {work: lead(sideBySide(do("a", soon(do("b", slow))), do("b", soon(do("a", slow))))), fails: true},
 		"a cycle through DoAll":               {work: lead(sideBySide(doAll(soon(do("c", slow)), "a", "b"), do("c", soon(do("a", slow))))), fails: true},
 		"a leader waits for its own Acquire":  {work: lead(acquire("a", do("a", slow))), fails: true, advises: true},
