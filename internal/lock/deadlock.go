@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 )
 
@@ -14,42 +13,16 @@ import (
 // blocked only by a wait whose context descends from it. Any other lock belongs to the work of the innermost such lock
 // around it, or else to its whole session. Work with several waits is not sequential, and may not be blocked.
 
-// waits is a set of waiting locks.
-type waits map[*Lock]bool
-
-// sole returns the only wait of the given work, or nil. If work is nil, the waits are those of a whole session.
-func (all waits) sole(work *Lock) (wait *Lock) {
-	for l := range all {
-		if l.awaitsParallelLoad(work) {
-			continue
-		}
-		if wait != nil {
-			return nil
-		}
-		wait = l
-	}
-	return wait
-}
-
-// awaitsParallelLoad reports whether l is a call of Once whose key its session holds in another such call. The two run in
-// parallel, because a call from within the load is refused. So l is blocked only if that load is, and its wait stands
-// for it if both belong to the same work.
-func (l *Lock) awaitsParallelLoad(work *Lock) bool {
-	return l.call == CallOnce && slices.ContainsFunc(l.session.heldOn(l.Key), func(load *Lock) bool {
-		return load.call == CallOnce && (work == nil || slices.Contains(slices.Collect(load.enclosing), work))
-	})
-}
-
 // nestIn records the scope of a new lock, and adds its wait to the locks around it.
 func (l *Lock) nestIn(sc *scope) {
 	l.ensureExtras().scope = sc
 	for outer := range l.enclosing {
 		x := outer.ensureExtras()
 		if x.nested == nil {
-			x.nested = make(waits)
+			x.nested = new(waits)
 		}
-		x.nested[l] = true
-		l.atEndOfWait(func() { delete(x.nested, l) })
+		x.nested.add(l)
+		l.atEndOfWait(func() { x.nested.remove(l) })
 	}
 }
 
@@ -97,7 +70,7 @@ func (l *Lease) BlockedOn() *Lease {
 func (l *Lock) blockedOn() *Lock {
 	if l.state == Waiting {
 		for outer := range l.enclosing {
-			if outer.readExtras().nested.sole(outer) == l {
+			if outer.readExtras().nested.sole() == l {
 				return l
 			}
 		}
@@ -107,7 +80,7 @@ func (l *Lock) blockedOn() *Lock {
 	if work == nil {
 		return l.session.soleWait()
 	}
-	wait := work.readExtras().nested.sole(work)
+	wait := work.readExtras().nested.sole()
 	if wait == nil || !work.IsForLeader() || wait.Key != l.Key {
 		return wait
 	}

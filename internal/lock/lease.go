@@ -163,7 +163,7 @@ type extras struct {
 	inProfile bool            // the lock is listed in the pprof profile: see WithProfile
 
 	scope     *scope // that of the call's context, if the lock is in a session
-	nested    waits  // the waits whose contexts descend from this lock's
+	nested    *waits // the waits whose contexts descend from this lock's
 	goroutine uint64 // that of the call, or 0: see noteGoroutine
 	contexts  int32  // how many results of Context have not been cancelled
 

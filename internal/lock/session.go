@@ -22,9 +22,9 @@ type sessionLocks struct {
 
 func (s *session) add(l *Lock) {
 	if s.others == nil {
-		s.others = &sessionLocks{waiting: make(waits), held: make(map[string][]*Lock)}
+		s.others = &sessionLocks{held: make(map[string][]*Lock)}
 	}
-	s.others.waiting[l] = true
+	s.others.waiting.add(l)
 }
 
 // granted records that a lock of the session is held. Others can now wait for the session, so its other waiting locks
@@ -34,9 +34,9 @@ func (s *session) granted(l *Lock) {
 	if others == nil {
 		return
 	}
-	if others.waiting[l] {
-		delete(others.waiting, l)
+	if others.waiting.remove(l) {
 		others.held[l.Key] = append(others.held[l.Key], l)
+		l.countLoad(1)
 	}
 	early := others.unwatched
 	others.unwatched = nil
@@ -53,16 +53,19 @@ func (s *session) remove(l *Lock) {
 	if others == nil {
 		return
 	}
-	delete(others.waiting, l)
-	if len(others.unwatched) > 2*len(others.waiting) {
+	others.waiting.remove(l)
+	if len(others.unwatched) > 2*others.waiting.total {
 		others.unwatched = slices.DeleteFunc(others.unwatched, (*Lock).HasEnded)
 	}
 	held := others.held[l.Key]
-	switch i := slices.Index(held, l); {
-	case i < 0:
-	case len(held) == 1:
+	i := slices.Index(held, l)
+	if i < 0 {
+		return
+	}
+	l.countLoad(-1)
+	if len(held) == 1 {
 		delete(others.held, l.Key)
-	default:
+	} else {
 		others.held[l.Key] = slices.Delete(held, i, i+1)
 	}
 }
@@ -77,17 +80,14 @@ func (s *session) heldOn(key string) []*Lock {
 
 // soleWait returns the only lock of the session that waits, or nil.
 func (s *session) soleWait() *Lock {
-	var others waits
-	if s.others != nil {
-		others = s.others.waiting
-	}
+	firstWaits := s.first != nil && s.first.state == Waiting
 	switch {
-	case s.first == nil || s.first.state != Waiting:
-		return others.sole(nil)
-	case len(others) == 0:
+	case firstWaits && (s.others == nil || s.others.waiting.total == 0):
 		return s.first
+	case firstWaits, s.others == nil:
+		return nil
 	}
-	return nil
+	return s.others.waiting.sole()
 }
 
 // holdsAny reports whether the session currently holds a lock.
