@@ -25,6 +25,10 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 	sc.own.manager = table
 	sc.session = cmp.Or(table.sessionIn(sc.outer), &sc.own)
 	switch {
+	case l.session == nil && sc.session != &sc.own:
+		l.session, l.ensureExtras().adopted = sc.session, true
+	case l.session == nil && l.partsSession() != nil:
+		l.session, sc.session = l.partsSession(), l.partsSession()
 	case l.session == nil:
 		sc.own.first, l.session = l, sc.session
 	case sc.session.explicit: // a goroutine that has its own Session stays in it
@@ -37,14 +41,20 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 		return ctx, func() {}
 	}
 	hook := l.addEndHook(end)
-	l.ensureExtras().contexts++
+	x := l.ensureExtras()
+	x.contexts++
+	if x.adopted && sc.session == l.session {
+		l.session.adopt(l)
+	}
 	cancelled := false
 	return ctx, func() {
 		table.Mu.Lock()
 		hook.remove()
 		if !cancelled {
 			cancelled = true
-			l.ensureExtras().contexts--
+			if x.contexts--; x.contexts == 0 {
+				l.session.disown(l)
+			}
 		}
 		table.Mu.Unlock()
 		end(nil)

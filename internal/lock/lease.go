@@ -166,6 +166,7 @@ type extras struct {
 	nested    *waits // the waits whose contexts descend from this lock's
 	goroutine uint64 // that of the call, or 0: see noteGoroutine
 	contexts  int32  // how many results of Context have not been cancelled
+	adopted   bool   // the lock's session is that of its first context's parent: see sessionLocks.adopted
 
 	standardCtx      context.Context // replaces the caller's context during the wait: see standardizeContext
 	minHoldUntil     *time.Time      // the end of the minimum hold, or nil: see WithMinHold
@@ -340,7 +341,7 @@ type Lock struct {
 	byKeyIndex      int32 // position in the key's list in the byKey index
 
 	multiKey *multiKey // nil for a single-key lock
-	session  *session  // the session in which the lock was acquired, or nil
+	session  *session  // the session in which the lock was acquired, or else that of its first context, or nil
 	counters *counters // the statistics of the key's class
 	ctxWatch *ctxWatch // watches the context during the wait, or nil
 }

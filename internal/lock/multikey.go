@@ -55,6 +55,14 @@ func (mk *multiKey) cancelCause(last error) error {
 	return own.error
 }
 
+// partsSession returns the session in which the keys of a multi-key lock are held, or nil for any other lock.
+func (l *Lock) partsSession() *session {
+	if l.multiKey == nil {
+		return nil
+	}
+	return l.multiKey.session
+}
+
 // lockOn returns l's lock on a key: l itself, one of its parts, or nil.
 func (l *Lock) lockOn(key string) *Lock {
 	if l.multiKey == nil {

@@ -93,7 +93,8 @@ func (l *Lock) enclosing(yield func(*Lock) bool) {
 		if outer.IsNone() || outer.table != l.table {
 			continue
 		}
-		if outer.session == l.session && !yield(outer) {
+		related := outer.session == l.session || outer.partsSession() == l.session
+		if related && !yield(outer) {
 			return
 		}
 	}

@@ -18,13 +18,35 @@ type sessionLocks struct {
 	waiting   waits
 	held      map[string][]*Lock // by key
 	unwatched []*Lock            // locks that began to wait while the session held nothing, in order; some may have ended
+
+	// adopted has the locks that were acquired outside any session, while they have a context in this one. They count for
+	// deadlock detection. But they may be another goroutine's, so only their own contexts re-enter them (G1).
+	adopted map[*Lock]bool
 }
 
-func (s *session) add(l *Lock) {
+func (s *session) ensureOthers() *sessionLocks {
 	if s.others == nil {
 		s.others = &sessionLocks{held: make(map[string][]*Lock)}
 	}
-	s.others.waiting.add(l)
+	return s.others
+}
+
+func (s *session) add(l *Lock) { s.ensureOthers().waiting.add(l) }
+
+// adopt records that a lock from outside any session has got a context in this one.
+func (s *session) adopt(l *Lock) {
+	others := s.ensureOthers()
+	if others.adopted == nil {
+		others.adopted = make(map[*Lock]bool)
+	}
+	others.adopted[l] = true
+}
+
+// disown undoes adopt, if it was called.
+func (s *session) disown(l *Lock) {
+	if s.others != nil {
+		delete(s.others.adopted, l)
+	}
 }
 
 // granted records that a lock of the session is held. Others can now wait for the session, so its other waiting locks
@@ -53,6 +75,7 @@ func (s *session) remove(l *Lock) {
 	if others == nil {
 		return
 	}
+	s.disown(l)
 	others.waiting.remove(l)
 	if len(others.unwatched) > 2*others.waiting.total {
 		others.unwatched = slices.DeleteFunc(others.unwatched, (*Lock).HasEnded)
@@ -90,10 +113,10 @@ func (s *session) soleWait() *Lock {
 	return s.others.waiting.sole()
 }
 
-// holdsAny reports whether the session currently holds a lock.
+// holdsAny reports whether the session currently holds a lock, or has adopted one.
 func (s *session) holdsAny() bool {
 	firstHolds := s.first != nil && s.first.isHeldByCaller()
-	return firstHolds || (s.others != nil && len(s.others.held) > 0)
+	return firstHolds || (s.others != nil && len(s.others.held)+len(s.others.adopted) > 0)
 }
 
 // InSession reports whether the lease's caller is part of a session.

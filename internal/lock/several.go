@@ -22,11 +22,11 @@ func (table *Table) StartAll(ctx context.Context, l *Lock, call string, names []
 		mk.ctx, mk.cancel = withSafeCancel(ctx)
 		l.ensureExtras().scope = scopeOf(ctx)
 		l.noteGoroutine(l.extra.scope)
-		mk.session = table.sessionIn(l.extra.scope)
+		l.session = table.sessionIn(l.extra.scope)
+		mk.session = l.session
 		if mk.session == nil {
 			mk.session = &session{manager: table}
 		}
-		l.session = mk.session
 		mk.scope = scope{lock: l, outer: l.extra.scope, session: mk.session}
 	}
 
