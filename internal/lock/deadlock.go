@@ -157,6 +157,9 @@ func (l *Lock) watchForDeadlock() {
 		if l.state != Waiting || table.Closed() {
 			return
 		}
+		if wait == table.Opts.Deadlock { // few waits get this far, so the others need no second timer
+			l.watchForHang()
+		}
 		table.notifier.DetectDeadlock(&l.Lease)
 		wait *= 2
 		timer.Reset(wait)

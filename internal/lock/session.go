@@ -1,6 +1,9 @@
 package lock
 
-import "slices"
+import (
+	"iter"
+	"slices"
+)
 
 // A session is the locks that were acquired with related contexts, from their admission until they end. Deadlock detection
 // follows the waits within a session: see deadlock.go.
@@ -99,6 +102,28 @@ func (s *session) heldOn(key string) []*Lock {
 		return nil
 	}
 	return s.others.held[key]
+}
+
+// locks yields the session's locks that may be held, beginning with those on key. It may yield a lock twice.
+func (s *session) locks(key string) iter.Seq[*Lock] {
+	return func(yield func(*Lock) bool) {
+		yieldAll := func(locks ...*Lock) bool {
+			return !slices.ContainsFunc(locks, func(l *Lock) bool { return l != nil && !yield(l) })
+		}
+		if !yieldAll(s.first) || s.others == nil || !yieldAll(s.others.held[key]...) {
+			return
+		}
+		for l := range s.others.adopted {
+			if !yield(l) {
+				return
+			}
+		}
+		for _, locks := range s.others.held {
+			if !yieldAll(locks...) {
+				return
+			}
+		}
+	}
 }
 
 // soleWait returns the only lock of the session that waits, or nil.
