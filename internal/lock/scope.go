@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"math"
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -153,10 +155,25 @@ func (l *Lock) noteGoroutine(sc *scope) {
 	}
 }
 
-// goroutineID returns the number with which the calling goroutine's stack trace begins.
-func goroutineID() (id uint64) {
+// goroutineID returns a number that identifies the calling goroutine.
+//
+// Nothing else can take its place. A nested call that was given an outer context must not wait for the lock around it, and
+// the same call from a sibling goroutine must. The library sees the same calls and contexts for both, so every rule that
+// goes by them alone either hangs the first or lets the second become another holder (G1).
+func goroutineID() uint64 {
 	var trace [32]byte
-	_, _ = fmt.Sscanf(string(trace[:runtime.Stack(trace[:], false)]), "goroutine %d", &id)
+	return goroutineIn(string(trace[:runtime.Stack(trace[:], false)]))
+}
+
+// unreadableTraces counts the stack traces that had no number.
+var unreadableTraces atomic.Uint64
+
+// goroutineIn returns the number with which a stack trace begins. If there is none, it returns a number that no other
+// call gets: the caller then counts as another goroutine, and waits.
+func goroutineIn(trace string) (id uint64) {
+	if _, err := fmt.Sscanf(trace, "goroutine %d", &id); err != nil || id == 0 {
+		return math.MaxUint64 - unreadableTraces.Add(1)
+	}
 	return id
 }
 
