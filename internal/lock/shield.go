@@ -3,22 +3,44 @@ package lock
 import (
 	"context"
 	"reflect"
+	"slices"
 	"sync/atomic"
+	"time"
 )
 
 // A caller's context may be of any type, and its methods may block or call the manager. With the mutex held, the
 // manager therefore uses only contexts whose Done, Err and cause are implemented by the standard library.
 
+// The types of the standard library's contexts have no exported names, so they are taken from samples.
+var (
+	selfContainedContexts = func() []reflect.Type {
+		cancelled, cancel := context.WithCancel(context.Background())
+		cancel()
+		expired, cancel := context.WithDeadline(context.Background(), time.Time{})
+		cancel()
+		return []reflect.Type{
+			reflect.TypeOf(context.Background()), reflect.TypeOf(cancelled), reflect.TypeOf(expired),
+			reflect.TypeOf(context.WithoutCancel(cancelled)), reflect.TypeOf(context.TODO()),
+		}
+	}()
+	valueContext = reflect.TypeOf(context.WithValue(context.Background(), contextKey{}, nil))
+)
+
 // isStandardContext reports whether the standard library implements the Done, Err and cause of ctx.
 func isStandardContext(ctx context.Context) bool {
-	switch v := reflect.ValueOf(ctx); v.Type().String() {
-	case "context.backgroundCtx", "context.todoCtx", "context.withoutCancelCtx", "*context.cancelCtx", "*context.timerCtx":
+	switch t := reflect.TypeOf(ctx); {
+	case slices.Contains(selfContainedContexts, t):
 		return true
-	case "*context.valueCtx", "*signal.signalCtx": // both delegate to their first field
-		parent, ok := v.Elem().Field(0).Interface().(context.Context)
+	case t == valueContext, isSignalContext(t): // both delegate to their first field
+		parent, ok := reflect.ValueOf(ctx).Elem().Field(0).Interface().(context.Context)
 		return ok && isStandardContext(parent)
 	}
 	return false
+}
+
+// isSignalContext reports whether t is the type of signal.NotifyContext, of which a sample would catch signals.
+func isSignalContext(t reflect.Type) bool {
+	return t.Kind() == reflect.Pointer && t.Elem().PkgPath() == "os/signal" && t.Elem().Name() == "signalCtx"
 }
 
 // withSafeCancel is context.WithCancelCause, except that cancel calls no method of a non-standard parent. So cancel may be
