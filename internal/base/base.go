@@ -2,6 +2,7 @@ package base
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/base64"
 	"fmt"
 	"log/slog"
@@ -40,7 +41,7 @@ type Base struct {
 
 // Init prepares an empty Base. With a nil log, all records except alerts are discarded.
 func (b *Base) Init(log *slog.Logger) error {
-	id, err := uuid.NewRandom()
+	id, err := uuid.NewRandomFromReader(rand.Reader) // a program may have seeded the default source of uuid
 	if err != nil {
 		return fmt.Errorf("no random id: %w", err)
 	}
