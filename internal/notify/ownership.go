@@ -94,8 +94,10 @@ type ownershipCheck struct {
 	lease  *lock.Lease
 	value  string // the owner value that was asked about
 	sent   time.Time
-	until  time.Time    // the end of the lease at that time
 	waiter *CheckWaiter // nil if there is none, or it has its outcome
+
+	lacking  []*calls.Sender // the sources that have answered that they lack the key, in order
+	confirms bool            // see confirmLoss
 
 	answers, present, missing int
 	failure                   error           // the first error among the answers
@@ -105,19 +107,34 @@ type ownershipCheck struct {
 
 // CheckOwnership finds out whether a held lock still has its key, and reports the outcome to waiter, if that is not nil.
 func (nt *Notifier) CheckOwnership(l *lock.Lease, waiter *CheckWaiter) {
-	check := &ownershipCheck{lease: l, value: l.Value, sent: time.Now(), until: l.ValidUntil, waiter: waiter}
-	for _, sender := range nt.senders {
+	nt.sendCheck(&ownershipCheck{lease: l, value: l.Value, sent: time.Now(), waiter: waiter}, nt.senders)
+}
+
+// confirmLoss follows a check in which a majority of a quorum has lacked the lock. One node may have lacked it and got it
+// back before another, whose request was delayed, lost it. So all but the last of them are asked again: if they still lack
+// the lock, they did so together with the last. Otherwise a new check follows.
+func (nt *Notifier) confirmLoss(c *ownershipCheck) {
+	earlier := c.lacking[:len(c.lacking)-1]
+	nt.sendCheck(&ownershipCheck{
+		lease: c.lease, value: c.value, sent: c.sent, confirms: true,
+		answers: len(nt.senders) - len(earlier), missing: 1, retryable: true,
+	}, earlier)
+}
+
+func (nt *Notifier) sendCheck(check *ownershipCheck, to []*calls.Sender) {
+	l := check.lease
+	for _, sender := range to {
 		c := calls.Script("check.lua", []any{l.Key, protocol.KeysOf(l.Key).Sharers, protocol.BrokenOf(l.Key)}, check.value, sharerMember(l))
-		if waiter != nil {
+		if check.waiter != nil {
 			c.For(calls.Caller, calls.QueryTimeout)
 		}
-		c.Done = func(reply any, err error) { nt.onCheckReply(check, reply, err) }
+		c.Done = func(reply any, err error) { nt.onCheckReply(check, sender, reply, err) }
 		sender.Send(c)
 	}
 }
 
 // onCheckReply handles one source's answer to check.lua.
-func (nt *Notifier) onCheckReply(c *ownershipCheck, reply any, err error) {
+func (nt *Notifier) onCheckReply(c *ownershipCheck, from *calls.Sender, reply any, err error) {
 	c.answers, c.failure = c.answers+1, cmp.Or(c.failure, err)
 	text, _ := reply.(string)
 	record, isRecord := protocol.DecodeNotice(text).(protocol.Broken) // of the last break of the key
@@ -129,7 +146,7 @@ func (nt *Notifier) onCheckReply(c *ownershipCheck, reply any, err error) {
 		if isRecord {
 			c.record = record
 		}
-		nt.countCheck(c, reply, err)
+		nt.countCheck(c, from, reply, err)
 	}
 	if c.present == nt.majority() || c.lease.State() != lock.Held {
 		c.finish(nil)
@@ -139,7 +156,7 @@ func (nt *Notifier) onCheckReply(c *ownershipCheck, reply any, err error) {
 }
 
 // countCheck counts an answer to an undecided check, and acts if the answers so far decide it.
-func (nt *Notifier) countCheck(c *ownershipCheck, reply any, err error) {
+func (nt *Notifier) countCheck(c *ownershipCheck, from *calls.Sender, reply any, err error) {
 	switch {
 	case err != nil:
 		c.retryable = c.retryable || !protocol.Classify(err).Settled()
@@ -147,6 +164,7 @@ func (nt *Notifier) countCheck(c *ownershipCheck, reply any, err error) {
 		c.present++
 	default:
 		c.missing++
+		c.lacking = append(c.lacking, from)
 	}
 	switch l := c.lease; {
 	case c.present == nt.majority():
@@ -161,10 +179,8 @@ func (nt *Notifier) countCheck(c *ownershipCheck, reply any, err error) {
 		nt.CheckLater(l)
 	case c.record.Value == protocol.ValueAlias(c.value):
 		l.Lose(lossCause(c.record))
-	case c.missing > 1 && c.waiter == nil && l.ValidUntil.After(c.until):
-		// One node of a quorum lacked the lock, got it back, and confirmed an extension. Only then did another node answer
-		// that it has lost the lock. No majority need have lacked it at any time.
-		nt.CheckLater(l)
+	case c.missing > 1 && c.waiter == nil && !c.confirms:
+		nt.confirmLoss(c)
 	default:
 		l.Lose(errs.ErrTakenAway)
 	}
