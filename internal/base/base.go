@@ -35,6 +35,7 @@ type Base struct {
 	SendRemaining func()
 
 	logged map[string]bool // the topics that IsFirstTime has seen
+	awake  wakefulness
 	alerts alerts
 	logs   logQueue
 }

@@ -28,6 +28,7 @@ func (table *Table) close() error {
 	table.answerTimeouts.stopTimerIfEmpty()
 	table.renewals.stop()
 	table.idle.timer.Stop()
+	table.MarkAsleep()
 	table.Mu.UnlockAndRun()
 
 	began := time.Now()

@@ -8,7 +8,7 @@ import (
 
 // A manager without locks, waiters and requests rests: it ends its goroutines, timers and subscriptions. Nothing refers to
 // it then, so it needs no Close. Resting is no state that a call has to leave: each part starts what it needs, as it does
-// in a new manager.
+// in a new manager. The one exception is a subscription that would leak if it were closed: see pubsub.Options.Keep.
 //
 // Invariant: a manager rests only after it was unused for a whole IdleCheckInterval, and at most two after its last use.
 
@@ -25,6 +25,7 @@ type idleState struct {
 // MarkUsed records a use of the manager, after which it may have something to end when it rests.
 func (table *Table) MarkUsed() {
 	table.idle.used = true
+	table.MarkAwake()
 	if !table.Closed() {
 		table.idle.timer.Arm(IdleCheckInterval)
 	}
@@ -45,6 +46,7 @@ func (table *Table) restIfIdle() {
 		table.rest()
 		idle.used = false // the tidying up in rest may have called MarkUsed
 		idle.timer.Stop()
+		table.MarkAsleep()
 	}
 }
 
