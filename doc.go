@@ -33,7 +33,7 @@
 //
 // A service that is asked to stop calls [LockManager.Shutdown], which turns away waiters and new calls, and waits until
 // all locks are released. [LockManager.Close] stops the manager at once, including the renewal of locks that are in
-// use. Both are optional: an idle manager holds nothing.
+// use. Both are optional: an idle manager holds nothing, with the few exceptions that [LockManager] lists.
 //
 // # Guarantees
 //

@@ -23,7 +23,11 @@ import (
 // subscription, and is garbage once the program drops it. Its next call starts what it needs. So [LockManager.Close] is
 // optional. Only [WithRestartGuard] keeps checking, for as long as the program can reach the manager, and
 // a minimum hold or the grace period of a break keeps its timer. Close a manager that has an [Attacher], which may refer
-// to it.
+// to it. Also close one whose client has a StreamingCredentialsProvider and is older than go-redis 9.24: it keeps its
+// subscriptions, because that client would leak them.
+//
+// Share one manager instead of making one for each request, as each has connections of its own until it is idle. A process
+// that has 200 managers in use is warned once.
 type LockManager struct{ manager manager.Manager }
 
 // NewLockManager returns a manager that uses client, which it does not close. The client may connect to

@@ -13,6 +13,7 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/pubsub"
+	"github.com/redislock/redislock/internal/server"
 )
 
 // A listener is a manager's subscription to one Source. It receives the manager's own channel, the followed channels, and
@@ -40,6 +41,7 @@ func newListener(nt *Notifier, source int) *listener {
 	}
 	lis.Init(keyspace.Settings{Base: &nt.Base, Opportunistic: true}, pubsub.Options{
 		RTT: s.RTT, Client: s.Client, Node: node, PrimaryPrefix: protocol.Reserved, NeedsPrimary: true, Quiet: true,
+		Keep: server.LeaksSubscriptions(s.Client),
 		OnDown: func(cause error, lasted time.Duration) {
 			if nt.Opts.Poll > 0 || nt.reportIfNoSubscribe(cause) {
 				return // a polling manager expects a server without subscriptions
@@ -122,7 +124,7 @@ func (lis *listener) Opened(channel string) error {
 	switch l := lis.Watched[channel]; {
 	case nt.Closed():
 	case channel == lis.channel:
-		lis.ready = true
+		lis.ready, lis.master = true, lis.Node()
 		lis.beginProbing(time.Now())
 		nt.recheckAll()
 		if lis.failed {

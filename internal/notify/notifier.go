@@ -119,8 +119,12 @@ func (nt *Notifier) Rest() {
 	}
 	nt.probes.timer.Stop()
 	for _, lis := range nt.notices.listeners {
-		lis.requested, lis.ready = false, false
-		lis.Reconnect() // finds the listener unused, unless a lock is held by then
+		lis.Rest()
+		lis.requested = false
+		if !lis.IsKept() {
+			lis.ready = false
+			lis.Reconnect() // finds the listener unused, unless a lock is held by then
+		}
 	}
 }
 

@@ -24,6 +24,7 @@ type dialer struct {
 
 // An attempt is one attempt to connect.
 type attempt struct {
+	node             *redis.Client // see chooseNode
 	conn             *redis.PubSub
 	stopDialing      func()        // see newPubSub
 	limit, dialLimit time.Duration // see connectTimeouts
@@ -37,9 +38,9 @@ func newDialer(s *Subscription) *dialer {
 
 // newAttempt returns the next attempt, which has sent nothing yet. The caller does not hold the mutex.
 func (d *dialer) newAttempt() *attempt {
-	a := new(attempt)
+	a := &attempt{node: d.s.chooseNode()}
 	a.limit, a.dialLimit = d.s.connectTimeouts(d.attempts)
-	a.conn, a.stopDialing = d.s.newPubSub(a.limit)
+	a.conn, a.stopDialing = d.s.newPubSub(a.node, a.limit)
 	d.attempts++
 	return a
 }

@@ -13,11 +13,12 @@ import (
 )
 
 // An outage is a series of failures with no confirmed subscription between them. It continues if a subscription stops
-// and is soon restarted. It is guarded by the mutex.
+// and is soon restarted, unless the manager has rested. It is guarded by the mutex.
 type outage struct {
 	failures    int
 	began, last time.Time
-	cause       error // the error of the last failure
+	cause       error     // the error of the last failure
+	restedAt    time.Time // when the manager last came to rest
 
 	rejection error     // the error with which the server rejects new connections, if it sent one
 	probedAt  time.Time // when the server was last probed for a rejection
@@ -45,13 +46,16 @@ func (s *Subscription) Failure() error {
 	return o.cause
 }
 
-// recordFailure records the end of a connection, or a failed attempt to connect.
-func (s *Subscription) recordFailure(err error) {
+// recordFailure records the end of a connection, or a failed attempt to connect. began is when its dial began.
+func (s *Subscription) recordFailure(err error, began time.Time) {
 	s.base.Mu.AssertHeld()
 	if errors.Is(err, errUnused) || errors.Is(err, redis.ErrClosed) || s.base.Closed() {
 		return // this process ended the connection
 	}
 	o, now := &s.outage, time.Now()
+	if began.Before(o.restedAt) {
+		return // the rest may have ended the connection, and the next attempt may be far away
+	}
 	if now.Sub(o.last) > failureRetention {
 		*o = outage{began: now}
 	}

@@ -120,7 +120,7 @@ func (r *receiver) onSilence(timeout error) error {
 	r.s.base.Mu.LockFirst()
 	unused := r.s.user.IsUnused()
 	r.s.base.Mu.Unlock()
-	if unused {
+	if unused && !r.s.opts.Keep {
 		return errUnused
 	}
 	r.pinged = true // the health check of PubSub.Channel would send the ping, but not wait for the pong

@@ -75,6 +75,10 @@ type Options struct {
 	// detect a silent connection, and it backs off for longer. It needs a primary channel that is not sharded.
 	Quiet bool
 
+	// Keep is for a client that leaks memory with each connection that is closed. A connection that works then stays open
+	// while there is nothing to listen for.
+	Keep bool
+
 	// OnDown is called, without the mutex, for each failed attempt once the subscription is down: the server refuses
 	// it, or attempts have failed for a while. It may be nil.
 	OnDown func(cause error, lasted time.Duration)
@@ -101,6 +105,7 @@ type Subscription struct {
 	received   atomic.Uint64   // the number of messages received; not guarded
 	checking   bool            // CheckConnection is waiting for a pong
 	conn       *redis.PubSub   // nil: no connection
+	node       *redis.Client   // the result of chooseNode for the latest open connection
 	changed    map[string]bool // channels to subscribe to or, if false, to leave
 	leaving    map[string]int  // the number of unanswered requests to leave each primary channel
 	unanswered []string        // one channel of each unanswered request about secondary channels, in order
@@ -144,11 +149,24 @@ func (s *Subscription) Init(b *base.Base, opts Options, user User) {
 func (s *Subscription) Start() {
 	s.base.Mu.AssertHeld()
 	if s.phase == stopped && !s.base.Closed() {
+		if s.opts.Keep {
+			s.base.KeepAwake()
+		}
 		s.phase = connecting
 		s.base.Running.Add(1)
 		go s.run()
 	}
 }
+
+// Rest records that the manager rests. The time until it wakes is no part of an outage.
+func (s *Subscription) Rest() { s.outage = outage{restedAt: time.Now()} }
+
+// IsKept reports whether the connection has to stay open while the manager rests: see Options.Keep.
+func (s *Subscription) IsKept() bool { return s.opts.Keep }
+
+// Node returns the node that Options.Node chose for the latest connection that was made. A slow attempt may have won against
+// later ones.
+func (s *Subscription) Node() *redis.Client { return s.node }
 
 // IsRunning reports whether the subscription is listening or connecting.
 func (s *Subscription) IsRunning() bool { return s.phase != stopped }
@@ -172,11 +190,7 @@ func (s *Subscription) connectTimeouts(failures int) (limit, dialLimit time.Dura
 	if rtt := s.opts.RTT.Estimate(); rtt > 0 {
 		limit = max(connectTimeout, 10*rtt, s.opts.RTT.ConnectTime()*3/2)
 	}
-	limit = min(limit<<min(failures, 10), most)
-	if s.opts.Quiet { // no caller waits, and Reconnect has to reach the one connection that is being made
-		return limit, limit
-	}
-	return limit, most
+	return min(limit<<min(failures, 10), most), most
 }
 
 // scaleTimeout lengthens a timeout if the round trip is long.
@@ -190,14 +204,21 @@ func (s *Subscription) scaleTimeout(limit time.Duration) time.Duration {
 // the end of what it has read so far, and up to 9.21 a very short one may be held back. RESP2 is not affected.
 var clientLosesRESP3Pushes = !pipeline.GoRedisAtLeast(22)
 
-// newPubSub returns a PubSub that has sent nothing yet, and a function that stops it from connecting again.
-func (s *Subscription) newPubSub(limit time.Duration) (conn *redis.PubSub, stopDialing func()) {
-	c, _ := s.opts.Client.(*redis.Client)
-	if s.opts.Node != nil {
-		s.base.Mu.LockFirst()
-		c = s.opts.Node()
-		s.base.Mu.Unlock()
+// chooseNode returns the client to connect with, or nil if Options.Client is of another type and has to choose. The caller
+// does not hold the mutex.
+func (s *Subscription) chooseNode() *redis.Client {
+	if s.opts.Node == nil {
+		c, _ := s.opts.Client.(*redis.Client)
+		return c
 	}
+	s.base.Mu.LockFirst()
+	defer s.base.Mu.Unlock()
+	return s.opts.Node()
+}
+
+// newPubSub returns a PubSub that has sent nothing yet, and a function that stops it from connecting again. c is the result
+// of chooseNode.
+func (s *Subscription) newPubSub(c *redis.Client, limit time.Duration) (conn *redis.PubSub, stopDialing func()) {
 	if c == nil {
 		return s.opts.Client.Subscribe(NoRedial), func() {}
 	}
@@ -290,7 +311,7 @@ func (s *Subscription) run() {
 		}
 		s.conn, s.phase, s.separately, s.unanswered = nil, connecting, false, nil
 		clear(s.leaving)
-		s.recordFailure(err)
+		s.recordFailure(err, began)
 		s.user.Interrupted(err, failures == 0)
 		m.UnlockAndRun()
 		if pause := s.backoff(failures, err); pause > 0 {
@@ -318,7 +339,7 @@ func (s *Subscription) backoff(failures int, err error) time.Duration {
 // serve uses a new connection until it fails, and closes it.
 func (s *Subscription) serve(a *attempt) error {
 	defer a.conn.Close()
-	if err := s.connect(a.conn, a.primary); err != nil {
+	if err := s.connect(a); err != nil {
 		return protocol.MarkSetupError(err)
 	}
 	return s.receive(a.conn)
@@ -326,8 +347,8 @@ func (s *Subscription) serve(a *attempt) error {
 
 // connect subscribes a new connection to the primary channels that were wanted when its dial began, and makes it the
 // current one. It leaves the secondary channels, and any changes since then, to sync.
-func (s *Subscription) connect(conn *redis.PubSub, joined []string) error {
-	m := &s.base.Mu
+func (s *Subscription) connect(a *attempt) error {
+	m, conn, joined := &s.base.Mu, a.conn, a.primary
 	c := changes{join: joined}
 	if s.opts.Quiet {
 		c.join = joined[1:] // the dial has subscribed to the first
@@ -341,7 +362,12 @@ func (s *Subscription) connect(conn *redis.PubSub, joined []string) error {
 	if s.base.Closed() {
 		return errClosed
 	}
-	s.conn, s.phase, s.checked = conn, open, false
+	// The manager came to rest during the dial. Reconnect closed the latest attempt, but an earlier one has connected. A
+	// Quiet connection would never notice that it is unused.
+	if s.opts.Quiet && !s.opts.Keep && s.user.IsUnused() {
+		return errUnused
+	}
+	s.conn, s.node, s.phase, s.checked = conn, a.node, open, false
 	clear(s.changed)
 	subscribed := make(map[string]bool)
 	for _, channel := range joined {

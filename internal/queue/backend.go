@@ -178,6 +178,7 @@ func (be *Backend) Stop() {
 func (s *shard) Rest() {
 	s.Server.Rest()
 	s.events.LeaveUnneeded()
+	s.events.Rest()
 }
 
 // Unsubscribe closes the shard's subscription. It is called without the mutex.

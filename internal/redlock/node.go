@@ -36,7 +36,9 @@ func (be *Backend) addNode(client redis.UniversalClient) *node {
 	n.Init(&be.Base, &be.Sending, n, client, client)
 	n.restore.timer.Init(&be.Mu, func() { be.restoreOn(n.index) })
 	n.events.node = n
-	n.events.Init(be.keyspace, pubsub.Options{RTT: n.RTT(), Client: client, PrimaryPrefix: protocol.GrantChannel}, &n.events)
+	n.events.Init(be.keyspace, pubsub.Options{
+		RTT: n.RTT(), Client: client, PrimaryPrefix: protocol.GrantChannel, Keep: server.LeaksSubscriptions(client),
+	}, &n.events)
 	be.AddServer(n)
 	return n
 }

@@ -134,6 +134,13 @@ func HasUser(client redis.UniversalClient) bool {
 	return o.Username != "" || hasProvider
 }
 
+// LeaksSubscriptions reports whether a client keeps some memory of every subscription that was closed. Before 9.24, go-redis
+// never drops the listener with which such a connection waited for new credentials.
+func LeaksSubscriptions(client redis.UniversalClient) bool {
+	o, _ := unwrappedOptions(client)
+	return o.StreamingCredentialsProvider != nil && !pipeline.GoRedisAtLeast(24)
+}
+
 // AsCluster returns the cluster client that client is or embeds, or nil.
 func AsCluster(client redis.UniversalClient) Cluster {
 	for c := range unwrapAll(client) {

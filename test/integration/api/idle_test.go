@@ -10,10 +10,13 @@ import (
 	"time"
 	"weak"
 
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/auth"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -168,5 +171,57 @@ func TestManagerInUseDoesNotRest(t *testing.T) {
 			require.Len(t, b.Server.PubSubChannels("redislock:grant:*"), 1)
 		}
 		require.NoError(t, m.Close())
+	})
+}
+
+// tokens stands for the provider of an identity service.
+type tokens struct{}
+
+func (tokens) Subscribe(auth.CredentialsListener) (auth.Credentials, auth.UnsubscribeFunc, error) {
+	return auth.NewBasicCredentials("", ""), func() error { return nil }, nil
+}
+
+// Before 9.24, go-redis keeps the buffers of each subscription that has signed in with a token, even after it is closed.
+func TestManagerWithTokensKeepsItsSubscriptions(t *testing.T) {
+	check := func(t *testing.T, m, other *redislock.LockManager, client *redis.Client) {
+		var opened []uint32
+		for range 4 {
+			waitOnce(t, m, other)
+			time.Sleep(2 * restsWithin)
+			opened = append(opened, client.PoolStats().PubSubStats.Created)
+		}
+		require.Equal(t, redistest.GoRedisAtLeast(24), opened[3] > opened[0], "subscriptions after each round: %v", opened)
+
+		l := harness.Acquire(t, m, "key", time.Hour)
+		time.Sleep(time.Second)
+		info, err := other.Inspect(ctx, "key")
+		require.NoError(t, err)
+		require.NoError(t, other.Break(ctx, "key", info.Holders[0].ID))
+		synctest.Wait()
+		require.ErrorIs(t, l.Err(), redislock.ErrBroken)
+	}
+	withTokens := func(o *redis.Options) { o.StreamingCredentialsProvider = tokens{} }
+	for name, wrapped := range map[string]bool{"one server": false, "a wrapped client": true} {
+		t.Run(name, func(t *testing.T) {
+			harness.InBubbleOf(t, &harness.Bubble{Options: withTokens, Wrapped: wrapped}, func(t *testing.T, b *harness.Bubble) {
+				check(t, b.Manager, b.Another(t).Manager, b.Client)
+			})
+		})
+	}
+	t.Run("quorum", func(t *testing.T) {
+		harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+			other := q.Process()
+			var clients []redis.UniversalClient
+			for i, w := range other.Ways {
+				options := w.ClientOptions(i)
+				withTokens(options)
+				clients = append(clients, redis.NewClient(options))
+				defer clients[i].Close()
+			}
+			m, err := redislock.NewQuorumManager(clients)
+			require.NoError(t, err)
+			defer m.Close()
+			check(t, m, other.LockManager, clients[0].(*redis.Client))
+		})
 	})
 }
