@@ -10,8 +10,6 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-
-	"github.com/google/uuid"
 )
 
 // inBubble runs f in fake time. The seed decides the ids of managers and the owner values. A goroutine that outlives
@@ -21,11 +19,7 @@ func inBubble(t *testing.T, seed uint64, story func() *story, f func()) {
 	binary.LittleEndian.PutUint64(key[:], seed)
 	secure := crypto.Reader
 	crypto.Reader = &seeded{source: rand.NewChaCha8(key)}
-	uuid.SetRand(crypto.Reader)
-	defer func() {
-		crypto.Reader = secure
-		uuid.SetRand(secure)
-	}()
+	defer func() { crypto.Reader = secure }()
 	defer func() {
 		p := recover()
 		if p == nil {

@@ -195,3 +195,53 @@ func TestQuorumTryBehindAStuckWaiterDoesNotReportTaken(t *testing.T) {
 		})
 	}
 }
+
+// Two nodes restart empty, one well after the other. The check that follows the first restart is delayed on its way to
+// the second node. Two nodes then answer that they lack the lock, which they never did at the same time.
+func TestQuorumLockSurvivesADelayedCheck(t *testing.T) {
+	for name, c := range map[string]struct {
+		ttl      time.Duration
+		restored bool
+	}{
+		"with a renewal in between": {9 * time.Second, true},
+		"without one":               {time.Hour, true},
+		"but not a true loss":       {time.Hour, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+				var clients []redis.UniversalClient
+				var ways [3]harness.Bubble
+				for i, server := range q.Servers {
+					ways[i].Server = server
+					clients = append(clients, redis.NewClient(ways[i].ClientOptions(i)))
+					defer clients[i].Close()
+				}
+				delayedUntil := time.Now().Add(5 * time.Second)
+				clients[1].AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+					if slices.ContainsFunc(cmds, func(cmd redis.Cmder) bool { return harness.IsScript(cmd, "check.lua") }) &&
+						time.Until(delayedUntil) < 4*time.Second {
+						time.Sleep(time.Until(delayedUntil))
+					}
+					return next(ctx, cmds)
+				}))
+				m, err := redislock.NewQuorumManager(clients, redislock.WithKeyspaceEvents(redislock.KeyspaceOff))
+				require.NoError(t, err)
+				defer m.Close()
+				l := harness.Acquire(t, m, "key", c.ttl, redislock.WithAutoRenew(redislock.UntilUnlock))
+				defer l.Unlock()
+
+				time.Sleep(1500 * time.Millisecond)
+				q.Servers[0].Del("key")
+				ways[0].Cut()
+				time.Sleep(3400 * time.Millisecond)
+				require.True(t, q.Servers[0].Exists("key"), "the first node has the lock again")
+				q.Servers[1].Del("key")
+				if !c.restored {
+					q.Servers[0].Del("key")
+				}
+				time.Sleep(time.Second)
+				require.Equal(t, c.restored, l.Err() == nil, "%v", l.Err())
+			})
+		})
+	}
+}

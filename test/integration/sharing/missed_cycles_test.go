@@ -69,3 +69,58 @@ func TestSessionOfAnotherManagerHidesNoCycle(t *testing.T) {
 		require.ErrorIs(t, sideBySide(both("a", "b"), both("b", "a"))(ctx), redislock.ErrDeadlock)
 	})
 }
+
+// The first lock is acquired outside any session, and Lock.Context ties it to the work that asks for the second.
+func TestCycleThroughAnAdoptedLockIsFound(t *testing.T) {
+	var m *redislock.LockManager
+	for parent, within := range map[string]func(context.Context, string, job) error{
+		"no session": func(ctx context.Context, _ string, j job) error { return j(ctx) },
+		"a Session":  func(ctx context.Context, _ string, j job) error { return j(m.Session(ctx)) },
+		"Do":         func(ctx context.Context, key string, j job) error { return m.Do(ctx, "job:"+key, time.Hour, j) },
+	} {
+		for call, lock := range map[string]func(key string) *redislock.Lock{
+			"Lock":    func(key string) *redislock.Lock { return m.Lock(ctx, key, time.Hour) },
+			"LockAll": func(key string) *redislock.Lock { return m.LockAll(ctx, []string{key, key + "2"}, time.Hour) },
+			"Acquire": func(key string) *redislock.Lock { l, _ := m.Acquire(ctx, key, time.Hour); return l },
+		} {
+			t.Run(call+" in "+parent, func(t *testing.T) {
+				harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+					m = b.Manager
+					both := func(first, second string) job {
+						return func(ctx context.Context) error {
+							return within(ctx, first, func(request context.Context) error {
+								l := lock(first)
+								defer l.Unlock()
+								_, cancel := l.Context(request) // an earlier step of the work
+								cancel()
+								ctx, cancel := l.Context(request)
+								defer cancel()
+								time.Sleep(time.Second)
+								return m.Do(ctx, second, time.Hour, func(context.Context) error { return nil }, redislock.WithWaitTimeout(3*time.Second))
+							})
+						}
+					}
+					require.ErrorIs(t, sideBySide(both("a", "b"), both("b", "a"))(ctx), redislock.ErrDeadlock)
+				})
+			})
+		}
+	}
+}
+
+// The lock may be another goroutine's. So the session's calls wait for it, whether or not it still has its context.
+func TestSessionWaitsForAnAdoptedLock(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		for _, cancelled := range []bool{false, true} {
+			session, l := b.Manager.Session(ctx), harness.Acquire(t, b.Manager, "key", time.Hour)
+			_, cancel := l.Context(session)
+			if cancelled {
+				cancel()
+			}
+			time.AfterFunc(5*time.Second, func() { _ = l.Unlock() })
+			next := b.Manager.Lock(session, "key", time.Hour, redislock.WithReentry())
+			require.Equal(t, 5*time.Second, next.Wait().Waited)
+			harness.Serve(t, next)
+			cancel()
+		}
+	})
+}

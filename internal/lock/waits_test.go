@@ -1,0 +1,67 @@
+package lock
+
+import (
+	"context"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// Each waiter's timer asks for the only wait of its work, and so does each search that passes by. The answer must not take a
+// look at the calls of Once that wait for a parallel load.
+func TestCallsThatAwaitALoadAreSetAside(t *testing.T) {
+	const crowd = 1000
+	for name, keys := range map[string]int{"one key": 1, "many keys": crowd} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newFakeBackend(t)
+				p.Mu.DisableChecks()
+				start := func(ctx context.Context, call, key string) *Lock {
+					l := new(Lock)
+					p.Start(ctx, l, call, key, time.Hour, nil)
+					return l
+				}
+				hold := func(l *Lock) *Lock {
+					p.runLocked(func() { l.Hold(1, time.Now().Add(time.Hour), time.Now()) })
+					return l
+				}
+				job := hold(start(context.Background(), CallDo, "job"))
+				ctx, cancel := job.Context(context.Background(), nil)
+				defer cancel()
+				var loads, waiters []*Lock
+				for i := range keys {
+					loads = append(loads, hold(start(ctx, CallOnce, strconv.Itoa(i))))
+				}
+				for i := range crowd {
+					waiters = append(waiters, start(ctx, CallOnce, strconv.Itoa(i%keys)))
+				}
+				other := start(ctx, CallDo, "other")
+				all := []*waits{job.extra.nested, &job.session.others.waiting}
+
+				p.runLocked(func() {
+					require.True(t, job.blockedOn() == other)
+					require.Zero(t, testing.AllocsPerRun(1, func() { waiters[0].blockedOn() }))
+					for _, w := range all {
+						require.Equal(t, 1, len(w.plain)+len(w.counted))
+					}
+
+					for _, l := range append(waiters[1:], other) {
+						l.Abandon(context.Canceled)
+					}
+					require.True(t, job.blockedOn() == nil)
+					for _, l := range loads {
+						l.End()
+					}
+					require.True(t, job.blockedOn() == waiters[0], "without a load, the call counts")
+					waiters[0].Abandon(context.Canceled)
+					for _, w := range all {
+						require.Zero(t, w.total+len(w.plain)+len(w.onces)+len(w.counted))
+					}
+				})
+			})
+		})
+	}
+}
