@@ -116,6 +116,9 @@ func (l *Lock) Release(ctx context.Context) error { return l.in().Release(ctx) }
 // [context.Cause]. It also ends when parent ends or cancel is called. Always call cancel, so that the lock drops its
 // reference to the context. [FromContext] retrieves the lock from the context. If the lock is still waiting, the context
 // lasts until the acquisition fails or the acquired lock ends. Context returns at once.
+//
+// If the lock was acquired outside any session, its first context ties it to the session of parent, so that deadlocks
+// through it are found.
 func (l *Lock) Context(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
 	if l == nil {
 		return noLock.Context(parent, nil)

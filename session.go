@@ -25,6 +25,9 @@ import (
 // Goroutines and parallel loads that call [LockManager.Acquire] or [LockManager.Lock] each need their own
 // session: one may otherwise re-enter another's lock, or fail with ErrDeadlock. Session always creates a new one, which
 // knows nothing about the locks of ctx. It returns at once.
+//
+// Within Do, pass on the context that the function has received. A call with an outer context looks like that of another
+// goroutine, and may wait for ever. If it has a session, a warning is logged after 10 s.
 func (m *LockManager) Session(ctx context.Context) context.Context { return m.manager.Session(ctx) }
 
 // WithReentry lets a call acquire a key that its own session already holds, instead of failing with [ErrReentrant]. The
@@ -34,6 +37,9 @@ func (m *LockManager) Session(ctx context.Context) context.Context { return m.ma
 // If ttl is longer than the time left on the lease, the lease is first extended. It is never shortened, and TTLs do not
 // add up. Unless the lock is still being renewed, [WithAutoRenew] applies from the reentry until this Lock is
 // unlocked. A reader may reenter a key that its session holds exclusively; the reverse still fails with ErrReentrant.
+//
+// Goroutines that share the context of a lock all reenter it at once, and run side by side: the lock keeps out only
+// others. Give them a mutex if they must take turns.
 //
 // A reentry ends a run of local handovers (see [WithoutLocalHandover]): the waiters that would have followed go back to
 // their places in the queue.
@@ -59,6 +65,9 @@ func WithReentry() LockOption {
 // more than 100 readers, other programs, locks that use [WithValue], work that waits for several keys at once, a nested
 // call that was not given the context of the lock around it, or an unresponsive process. Those cycles, and longer ones,
 // end when a lease runs out. [LockManager.Lead], which would only campaign again, counts as the call that came first.
+//
+// A call that may hang because it was given an outer context is logged after 10 s, or after d if that is longer. With 0,
+// it is not.
 //
 // Detection costs nothing until a session that holds a lock waits longer than d. It then searches after d, after twice
 // d more, and so on. A search passes each wait that it leads to once, and sends one message to each holder of that
