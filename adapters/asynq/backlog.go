@@ -30,8 +30,6 @@ var errMakesWay = errors.New("the workers make way for other tasks")
 // and keep the tasks behind them waiting. So tasks wait for a turn, as many as their places can serve in that time. Then
 // all are put back until a worker finds asynq's queues empty, and the next turn begins.
 type backlog struct {
-	server serverWatch
-
 	mu    sync.Mutex
 	began time.Time // when the turn began
 	freed time.Time // since when a worker is free, or zero
@@ -107,17 +105,9 @@ func (b *backlog) enter(ctx context.Context, r room) (seat, error) {
 			}
 		}).Stop()
 	}
-	go func() {
-		b.server.await(waiting)
-		giveUp()
-	}()
 	s, err = r.enter(waiting)
-	switch {
-	case err != nil && waiting.Err() != nil:
+	if err != nil && waiting.Err() != nil {
 		return s, r.full()
-	case err == nil && b.server.look() != running:
-		s.leave(ctx)
-		return seat{}, r.full()
 	}
 	return s, err
 }

@@ -53,6 +53,34 @@ func TestBacklogKeepsItsPlacesBusyAndLetsOthersPass(t *testing.T) {
 	}
 }
 
+func TestBacklogsOfSeveralKeysAreServedSideBySide(t *testing.T) {
+	for name, retries := range map[string]int{"with retries": 1, "without retries": 0} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const tasks, takes = 20, 250 * time.Millisecond
+				locks := redislocktest.New(t)
+				customers := map[string]*busy{"ann": {}, "bob": {}, "eve": {}}
+				for range tasks {
+					for customer := range customers {
+						enqueue(t, locks, customer, 1, asynq.MaxRetry(retries))
+					}
+				}
+				for range 2 {
+					serve(t, locks, 1, func(_ context.Context, task *asynq.Task) error {
+						customers[task.Type()].work(takes)
+						return nil
+					})
+				}
+				time.Sleep(tasks * takes * 10 / 8)
+				for customer, b := range customers {
+					require.EqualValues(t, tasks, b.done.Load(), customer)
+					require.EqualValues(t, 1, b.most.Load(), customer)
+				}
+			})
+		})
+	}
+}
+
 func TestWaitingLeavesATaskTheTimeForItsWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)

@@ -21,15 +21,18 @@ var ErrPutBack = errors.New("task put back")
 // with the same n. Tasks whose key is empty have no limit.
 //
 // Each running task occupies one of n places. If none is free, a task may wait in its worker for some seconds, at most
-// a tenth of its timeout and only until its server stops, so that the places stay busy. Otherwise it is put back to free
-// the worker: the handler fails with [ErrPutBack]. Configure asynq to count this as neither a failure nor a retry, and
-// to deliver the task again soon:
+// a tenth of its timeout, so that the places stay busy. Otherwise it is put back to free the worker: the handler fails
+// with [ErrPutBack]. Configure asynq to count this as neither a failure nor a retry, and to deliver the task again soon:
 //
 //	asynq.Config{IsFailure: asynqlock.IsFailure, RetryDelayFunc: asynqlock.RetryDelay}
 //
 // asynq would archive a task that has no retries left instead of putting it back. Such a task therefore keeps its
 // worker and waits in line for the next free place, until its context ends. It also waits out errors of Redis, which
 // are logged to [slog.Default]. If the lock manager is closed, it waits for the server's shutdown to requeue it.
+//
+// asynq does not tell a middleware that its server stops. A waiting task can therefore begin during a shutdown, and like
+// any task it runs again if it has not ended by the ShutdownTimeout. No waiting task begins once
+// [redislock.LockManager.Shutdown] has been called.
 //
 // The handler's context ends when the task's place is lost. A handler that keeps running after its context has ended
 // keeps its place. [redislock.FromContext] returns the lock of the place.
@@ -49,7 +52,8 @@ func Limit(locks *redislock.LockManager, n int, key func(*asynq.Task) string) (a
 	if err := locks.Lock(ended, "task", lease).Wait().Err; errors.Is(err, redislock.ErrInvalidArgument) {
 		return nil, fmt.Errorf("asynqlock: no task with a key could run: %w", err)
 	}
-	b := &backlog{lines: make(map[string]*line)} // a ServeMux calls the middleware for each task
+	// These are made here, because a ServeMux calls the middleware for each task.
+	b, g := &backlog{lines: make(map[string]*line)}, &gates{byKey: make(map[string]*gate)}
 	return func(next asynq.Handler) asynq.Handler {
 		return asynq.HandlerFunc(func(ctx context.Context, task *asynq.Task) error {
 			key := key(task)
@@ -58,7 +62,7 @@ func Limit(locks *redislock.LockManager, n int, key func(*asynq.Task) string) (a
 				defer b.finish(key, time.Now())
 				return next.ProcessTask(ctx, task)
 			}
-			seat, err := admit(ctx, b, room{locks, key, n})
+			seat, err := admit(ctx, b, room{locks, g, key, n})
 			switch {
 			case errors.Is(err, redislock.ErrInvalidArgument): // it would be put back for ever
 				return fmt.Errorf("asynqlock: %w", err)
@@ -88,17 +92,10 @@ func admit(ctx context.Context, b *backlog, r room) (seat, error) {
 	if most, _ := asynq.GetMaxRetry(ctx); retried < most {
 		return b.enter(ctx, r)
 	}
-	arrived, heldBack := time.Now(), false
 	var last error // the latest failure before ctx ended
 	for pause := minPause; ; pause = min(2*pause, maxPause) {
 		s, err := r.enter(ctx)
-		hasWaited := time.Since(arrived) > minPause
 		switch {
-		case err == nil && hasWaited && !heldBack && shouldHoldBack(ctx, &b.server):
-			s.leave(ctx)
-			heldBack = true
-			sleep(ctx, holdBack)
-			continue
 		case err == nil, errors.Is(err, redislock.ErrInvalidArgument), errors.Is(err, redislock.ErrReentrant):
 			return s, err
 		case ctx.Err() != nil:
@@ -109,26 +106,10 @@ func admit(ctx context.Context, b *backlog, r room) (seat, error) {
 		}
 		last = err
 		slog.WarnContext(ctx, "asynqlock: a task without retries cannot get a place, and tries again", "cause", err)
-		sleep(ctx, pause/2+rand.N(pause/2))
-	}
-}
-
-// holdBack is how long a task without retries stays unbegun if it gets its place during a shutdown, which could cut it off
-// and run it again. A shutdown with asynq's default timeout of 8 s has requeued the task by then. A longer one is meant
-// to let tasks finish, and the task must not wait it out: at its own timeout, asynq archives it.
-const holdBack = 10 * time.Second
-
-// shouldHoldBack reports whether a server shuts down, and holdBack leaves the task at least half of its time.
-func shouldHoldBack(task context.Context, server *serverWatch) bool {
-	deadline, ok := task.Deadline()
-	return ok && time.Until(deadline) > 2*holdBack && server.look() == closing
-}
-
-// sleep returns after d, or when ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
+		select {
+		case <-time.After(pause/2 + rand.N(pause/2)):
+		case <-ctx.Done(): // the next attempt says so
+		}
 	}
 }
 

@@ -12,12 +12,13 @@ import (
 
 // A room admits n tasks of one key. A task takes a permit of the room's semaphore, and then one of n locks, its place.
 //
-// The semaphore gives waiting tasks one fair line, and tells in one request that the room is full. The places enforce
-// the limit also against servers that take no permit: those of a release that has only places, and those that the
+// The semaphore lets the servers take turns, and tells in one request that the room is full. The places enforce the
+// limit also against servers that take no permit: those of a release that has only places, and those that the
 // semaphore cannot serve, as in a quorum, or while servers disagree about n. So a task that cannot get a permit for
 // such a reason goes on without one.
 type room struct {
 	locks *redislock.LockManager
+	gates *gates
 	key   string
 	n     int
 }
@@ -30,7 +31,9 @@ type seat struct {
 
 var renewed = redislock.WithAutoRenew(redislock.UntilUnlock)
 
-func (r room) permits() *redislock.Semaphore { return r.locks.Semaphore(r.key+":permits", int64(r.n)) }
+func (r room) permits() *redislock.Semaphore { return r.locks.Semaphore(r.permitsKey(), int64(r.n)) }
+
+func (r room) permitsKey() string { return r.key + ":permits" }
 
 func (r room) placeKey(i int) string { return fmt.Sprintf("%s:%d", r.key, i) }
 
@@ -48,10 +51,12 @@ func (r room) tryEnter(ctx context.Context) (seat, error) {
 
 // enter waits for a seat.
 func (r room) enter(ctx context.Context) (seat, error) {
-	permit, _ := r.permits().Acquire(ctx, 1, lease, renewed) // an error that matters recurs with the places
+	permit, _ := r.gates.pass(ctx, r.permitsKey(), func() (*redislock.Lock, error) { // an error that matters recurs with the places
+		return r.permits().Acquire(ctx, 1, lease, renewed)
+	})
 	place, err := r.tryPlaces(ctx)
 	if errors.Is(err, errFull) {
-		place, err = r.awaitPlace(ctx)
+		place, err = r.gates.pass(ctx, r.placeKey(0), func() (*redislock.Lock, error) { return r.awaitPlace(ctx) })
 	}
 	return seated(ctx, permit, place, err)
 }

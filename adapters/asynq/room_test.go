@@ -77,7 +77,7 @@ func TestWaitingTasksGetPermitsInOrder(t *testing.T) {
 		}
 		info, err := locks.Inspect(t.Context(), "export:permits")
 		require.NoError(t, err)
-		require.Equal(t, 7, info.QueueLen)
+		require.Equal(t, 1, info.QueueLen, "the others wait in their process")
 		time.Sleep(30 * time.Second)
 		require.Len(t, begun, 9)
 		for n := range byte(9) {
@@ -85,6 +85,35 @@ func TestWaitingTasksGetPermitsInOrder(t *testing.T) {
 		}
 		time.Sleep(3 * time.Minute)
 	})
+}
+
+// Each waiter that a vanished machine leaves in Redis can cost a lease.
+func TestServerHasOneWaiterInRedisForEachKey(t *testing.T) {
+	for _, taken := range []string{"export:permits", "export:0"} { // tasks without a permit wait for places, as in a quorum
+		for _, retries := range []int{0, 1} {
+			t.Run(fmt.Sprint(taken, ", ", retries, " retries"), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					locks := redislocktest.New(t)
+					limit := map[string]int64{"export:permits": 1, "export:0": 2}[taken] // the server's is 1
+					permit, err := locks.Semaphore("export:permits", limit).Acquire(t.Context(), 1, time.Hour)
+					require.NoError(t, err)
+					place := locks.Hold("export:0", time.Hour)
+					var export busy
+					enqueue(t, locks, "export", 6, asynq.MaxRetry(retries))
+					serve(t, locks, 1, export.takes(0))
+					time.Sleep(time.Second)
+					info, err := locks.Inspect(t.Context(), taken)
+					require.NoError(t, err)
+					require.Equal(t, 1, info.QueueLen)
+
+					require.NoError(t, place.Unlock())
+					require.NoError(t, permit.Unlock())
+					time.Sleep(time.Second)
+					require.EqualValues(t, 6, export.done.Load(), "all were waiting")
+				})
+			})
+		}
+	}
 }
 
 // The test imitates servers of the release 8db097d, which take a place and no permit.

@@ -15,17 +15,9 @@ import (
 	asynqlock "github.com/redislock/redislock/adapters/asynq"
 )
 
-// The second task gets its place too late to end within asynq's ShutdownTimeout of 8 s.
-func TestWaitingTaskDoesNotBeginAfterItsServerHasStopped(t *testing.T) {
-	for name, c := range map[string]struct {
-		at  time.Duration
-		end func(*asynq.Server)
-	}{
-		"as Run does it":               {2 * time.Second, func(s *asynq.Server) { s.Stop(); s.Shutdown() }},
-		"Shutdown":                     {2 * time.Second, (*asynq.Server).Shutdown},
-		"Shutdown just before a place": {7100 * time.Millisecond, (*asynq.Server).Shutdown},
-		"Stop, and Shutdown later":     {2 * time.Second, func(s *asynq.Server) { s.Stop(); time.Sleep(10 * time.Second); s.Shutdown() }},
-	} {
+// The second task would get its place too late to end within asynq's ShutdownTimeout of 8 s.
+func TestWaitingTaskDoesNotBeginAfterTheManagersShutdown(t *testing.T) {
+	for name, retries := range map[string]int{"with retries": 1, "without retries": 0} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				locks := redislocktest.New(t)
@@ -35,63 +27,37 @@ func TestWaitingTaskDoesNotBeginAfterItsServerHasStopped(t *testing.T) {
 					time.Sleep(7200 * time.Millisecond)
 					return nil
 				}
-				enqueue(t, locks, "export", 2)
-				first := serve(t, locks, 1, export)
-				time.Sleep(c.at)
-				c.end(first)
+				enqueue(t, locks, "export", 3, asynq.MaxRetry(retries))
+				manager := locks.Another()
+				first := serveApart(t, locks.Client(), manager, 1, export)
+				time.Sleep(2 * time.Second)
+				go manager.Shutdown(t.Context())
+				first.Shutdown()
 				require.EqualValues(t, 1, begun.Load())
 				serve(t, locks, 1, export)
-				time.Sleep(30 * time.Second)
-				require.EqualValues(t, 2, begun.Load(), "each task runs once")
+				time.Sleep(time.Minute)
+				require.EqualValues(t, 3, begun.Load(), "each task runs once")
+				require.Zero(t, archived(t, locks))
 			})
 		})
 	}
 }
 
-func TestWaitingTaskDoesNotHoldUpAShutdown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks := redislocktest.New(t)
-		serve(t, redislocktest.New(t), 1, new(busy).takes(0)) // another server of the process goes on
-		locks.Hold("export:0", time.Hour)
-		enqueue(t, locks, "export", 1)
-		server := serve(t, locks, 1, new(busy).takes(0))
-		time.Sleep(time.Second)
-		began := time.Now()
-		server.Shutdown()
-		require.Less(t, time.Since(began), 3*time.Second)
-	})
-}
-
-func TestTaskWithoutRetriesDoesNotBeginDuringAShutdown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks := redislocktest.New(t)
-		var begun atomic.Int32
-		export := func(context.Context, *asynq.Task) error {
-			begun.Add(1)
-			time.Sleep(7200 * time.Millisecond)
-			return nil
-		}
-		enqueue(t, locks, "export", 2, asynq.MaxRetry(0))
-		first := serve(t, locks, 1, export)
-		time.Sleep(2 * time.Second)
-		first.Shutdown()
-		require.EqualValues(t, 1, begun.Load())
-		serve(t, locks, 1, export)
-		time.Sleep(30 * time.Second)
-		require.EqualValues(t, 2, begun.Load(), "each task runs once")
-	})
-}
-
-// asynq archives a task without retries at its timeout, also during a shutdown.
-func TestShutdownDoesNotUseUpTheTimeoutOfATaskWithoutRetries(t *testing.T) {
-	for name, c := range map[string]struct{ timeout, shutdownTimeout, within time.Duration }{
-		"a short timeout": {8 * time.Second, 0, 7 * time.Second},
-		"a long shutdown": {time.Minute, time.Hour, 20 * time.Second},
+// A delay could get a task cut off by the shutdown, or archived at its own timeout.
+func TestShutdownDoesNotDelayWaitingTasks(t *testing.T) {
+	for name, c := range map[string]struct {
+		retries                  int
+		timeout, shutdownTimeout time.Duration
+	}{
+		"a short timeout":   {0, 8 * time.Second, 0},
+		"a longer shutdown": {0, time.Hour, 12 * time.Second},
+		"a long shutdown":   {0, time.Minute, time.Hour},
+		"with retries":      {1, time.Hour, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				locks := redislocktest.New(t)
-				enqueue(t, locks, "export", 3, asynq.MaxRetry(0), asynq.Timeout(c.timeout))
+				enqueue(t, locks, "export", 3, asynq.MaxRetry(c.retries), asynq.Timeout(c.timeout))
 				limit, err := asynqlock.Limit(locks.LockManager, 1, byType)
 				require.NoError(t, err)
 				server := asynq.NewServerFromRedisClient(locks.Client(), asynq.Config{
@@ -104,7 +70,7 @@ func TestShutdownDoesNotUseUpTheTimeoutOfATaskWithoutRetries(t *testing.T) {
 				server.Shutdown()
 				require.Zero(t, archived(t, locks))
 				require.EqualValues(t, 3, export.done.Load())
-				require.Less(t, time.Since(began), c.within)
+				require.Less(t, time.Since(began), 7*time.Second)
 			})
 		})
 	}
