@@ -99,8 +99,6 @@ type recorder struct {
 	sent   http.Header // head as it was when the status was written
 	status int
 	body   []byte
-
-	mayStillRun bool // the status is a 503 from an http.TimeoutHandler, which does not wait for its handler
 }
 
 func newRecorder(w http.ResponseWriter) *recorder {
@@ -116,7 +114,6 @@ func (r *recorder) Header() http.Header { return r.head }
 func (r *recorder) WriteHeader(status int) {
 	if r.status == 0 && status >= http.StatusOK { // a 1xx status only announces the response
 		r.status, r.sent = status, r.head.Clone()
-		r.mayStillRun = status == http.StatusServiceUnavailable && calledByTimeoutHandler()
 	}
 }
 
@@ -125,9 +122,6 @@ func (r *recorder) Write(p []byte) (int, error) {
 	r.body = append(r.body, p...)
 	return len(p), nil
 }
-
-// succeeded reports whether the handler has written a response that is no error.
-func (r *recorder) succeeded() bool { return r.status != 0 && r.status < http.StatusBadRequest }
 
 // addTrailers adds the only headers that net/http lets a handler set after the status.
 func (r *recorder) addTrailers() {

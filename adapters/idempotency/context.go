@@ -44,6 +44,15 @@ func outlastClient(w http.ResponseWriter, r *http.Request) (ctx context.Context,
 	}
 }
 
+// whyEnded is [context.Cause], but goes by the clock: a connection with the same deadline can time out, and the handler
+// return, before the context's timer has fired.
+func whyEnded(ctx context.Context) error {
+	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
+		<-ctx.Done()
+	}
+	return context.Cause(ctx)
+}
+
 // mayHaveHungUp reports whether the client may be why the request's context was cancelled. conn is from origins.
 func mayHaveHungUp(w http.ResponseWriter, r *http.Request, conn context.Context) bool {
 	if r.ProtoMajor == 1 && conn != nil {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,7 +20,7 @@ import (
 )
 
 func TestDeadlineReachesTheHandler(t *testing.T) {
-	for status, wantCalls := range map[int]int{0: 2, http.StatusBadRequest: 2, http.StatusCreated: 1} {
+	for status, wantCalls := range map[int]int{0: 1, http.StatusBadRequest: 2, http.StatusCreated: 1} {
 		t.Run(fmt.Sprint("late status ", status), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				locks, log := redislocktest.New(t), new(adaptertest.Transcript)
@@ -50,6 +51,62 @@ func TestDeadlineReachesTheHandler(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSilentHandlerThatWasInterruptedHasAnUnknownOutcome(t *testing.T) {
+	stopping := errors.New("the server stops")
+	for name, c := range map[string]struct {
+		work  func(ctx context.Context, stop func(), loseLock func())
+		cause error
+	}{
+		"finishes late": {func(context.Context, func(), func()) { time.Sleep(2 * time.Second) }, context.DeadlineExceeded},
+		"gives up":      {func(ctx context.Context, _, _ func()) { <-ctx.Done() }, context.DeadlineExceeded},
+		"has a timer of its own": {func(ctx context.Context, _, _ func()) {
+			deadline, _ := ctx.Deadline()
+			time.Sleep(time.Until(deadline))
+		}, context.DeadlineExceeded},
+		"is stopped":       {func(ctx context.Context, stop, _ func()) { stop(); <-ctx.Done() }, stopping},
+		"also has no lock": {func(_ context.Context, _, loseLock func()) { loseLock(); time.Sleep(time.Minute) }, context.DeadlineExceeded},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks, log := redislocktest.New(t), new(adaptertest.Transcript)
+				config := idempotency.Config{Locks: locks.LockManager, Redis: locks.Client(), Caller: nobody, Logger: log.Logger()}
+				base, stop := context.WithCancelCause(t.Context())
+				ctx, cancel := context.WithTimeout(base, time.Second)
+				defer cancel()
+				var runs int
+				h := behind(t, config, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					runs++
+					w.Header().Set("Location", "/orders/1")
+					c.work(r.Context(), func() { stop(stopping) }, func() { locks.Lose(lockKey(t, locks)) })
+				}))
+				for _, answer := range []*httptest.ResponseRecorder{sendWith(ctx, h, "key", "tea"), send(h, "key", "tea")} {
+					require.Contains(t, answer.Body.String(), "unknown")
+					requireProblem(t, answer, http.StatusInternalServerError, "")
+					require.Empty(t, answer.Header().Get("Location"))
+					require.Empty(t, answer.Header().Get("Retry-After"))
+				}
+				require.Equal(t, 1, runs)
+				require.Equal(t, 1, strings.Count(log.String(), "write a status"))
+				require.Contains(t, log.String(), c.cause.Error())
+			})
+		})
+	}
+}
+
+func TestSilentHandlerThatIsInTimeHasSucceeded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		var runs int
+		h := behind(t, idempotency.Config{Locks: locks.LockManager, Redis: locks.Client(), Caller: nobody},
+			http.HandlerFunc(func(http.ResponseWriter, *http.Request) { runs++; time.Sleep(2 * time.Second) }))
+		ctx, hangUp := context.WithTimeout(t.Context(), time.Minute)
+		time.AfterFunc(time.Second, hangUp)
+		require.Equal(t, http.StatusOK, sendWith(ctx, h, "key", "tea").Code)
+		require.Equal(t, http.StatusOK, send(h, "key", "tea").Code)
+		require.Equal(t, 1, runs)
+	})
 }
 
 // A call is a request to a real server, whose handler runs until the test ends.

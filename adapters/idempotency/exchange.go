@@ -12,6 +12,10 @@ import (
 	"github.com/redislock/redislock"
 )
 
+// unknownOutcome is a message for the log.
+const unknownOutcome = "idempotency: a handler wrote nothing after its context had ended, so its outcome is unknown " +
+	"and retries get status 500; make it write a status"
+
 // An exchange is a request with a key, and its response.
 type exchange struct {
 	*Config
@@ -51,8 +55,9 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 	if x.replay(k.sought()) {
 		return
 	}
-	ctx, stop := outlastClient(x.w, x.r)
+	request, stop := outlastClient(x.w, x.r)
 	defer stop()
+	ctx := request
 	for _, lock := range held {
 		var cancel context.CancelFunc
 		ctx, cancel = lock.Context(ctx)
@@ -67,15 +72,21 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 		defer func() { x.r.Pattern = r.Pattern }() // a ServeMux sets it in place, where outer middleware reads it
 		next.ServeHTTP(recorded, r)
 	})
-	cutShort := ctx.Err() != nil && !recorded.succeeded()
+	lasting := context.WithoutCancel(x.r.Context())
+	cutShort := ctx.Err() != nil && recorded.status >= http.StatusBadRequest
+	ended := whyEnded(request)
+	unknown := ended != nil && recorded.status == 0 // the handler may have finished its work, or given up
+	if unknown {
+		x.logger().ErrorContext(lasting, unknownOutcome, "method", x.r.Method, "pattern", x.r.Pattern, "cause", ended)
+		recorded = newRecorder(x.w) // without the handler's headers
+		x.refuse(recorded, http.StatusInternalServerError, "The outcome of this request is unknown",
+			"It was interrupted, and may have taken effect. It is not carried out again with this Idempotency-Key.")
+	}
 	a := recorded.answer(x.request)
 	a.Form, a.Service = x.form, x.service()
-	lasting := context.WithoutCancel(x.r.Context())
 	switch lost := held.err(); {
-	case recorded.mayStillRun:
-		x.logger().WarnContext(lasting, timeoutInside, "method", x.r.Method, "pattern", x.r.Pattern)
-	case !a.final():
-	case lost != nil:
+	case !unknown && !a.final():
+	case !unknown && lost != nil:
 		x.logger().ErrorContext(lasting, notStored, "cause", lost)
 	case cutShort:
 		x.logger().WarnContext(lasting, notStored, "cause", context.Cause(ctx))

@@ -47,7 +47,8 @@ type Config struct {
 	// The middleware's error responses link to it. Default: the IETF draft.
 	Docs string
 
-	// Logger gets the cause of each 503, and of each response that could not be stored. Default: [slog.Default].
+	// Logger gets the cause of each 503, of each unknown outcome, and of each response that could not be stored.
+	// Default: [slog.Default].
 	Logger *slog.Logger
 }
 
@@ -66,10 +67,11 @@ func (c *Config) logger() *slog.Logger {
 //
 // A running request is completed even if its client disconnects, because that is when clients resend it. The handler's
 // context ends at the request's deadline, with the server's BaseContext, and when the lock is lost. After the first two,
-// a response is stored only if the handler writes one with a status below 400.
+// a status below 400 is stored, and any other lets a retry run the handler again. If the handler then writes nothing,
+// its outcome is unknown: the request and its retries get a 500 that says so, and the handler is not run again.
 //
 // Put [http.TimeoutHandler] outside the middleware. Inside, its 503 frees the key while the handler still runs, so a
-// retry can repeat the work; each such 503 is logged.
+// retry can repeat the work.
 //
 // If Redis fails to store a response, the response is sent, and the middleware keeps the lock and tries again in the
 // background for a minute.
