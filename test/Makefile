@@ -192,9 +192,10 @@ redis:
 cc: # the race detector needs one
 	@$(call need,cc,gcc libc6-dev,a C compiler)
 
-databases: # for test/compat/fence; Debian has their servers out of the way of most users
+databases: # for test/compat/fence and the adapters for migrations; Debian has their servers out of the way of most users
 	@PATH="$$PATH:$$(echo /usr/lib/postgresql/*/bin | tr ' ' :)"; $(call need,initdb,postgresql,PostgreSQL)
 	@PATH="$$PATH:/usr/sbin"; $(call need,mariadbd,mariadb-server-core,MariaDB)
+	@PATH="$$PATH:/usr/sbin"; $(call need,pgbouncer,pgbouncer,PgBouncer)
 
 chromium: # for the page
 	@$(call need,chromium,chromium,Chromium)
