@@ -19,13 +19,16 @@ import (
 // that time without anybody losing the lock.
 const lease = 30 * time.Second
 
+// recordDelay is how long a finished migration may stay marked as dirty, in case another follows.
+const recordDelay = 250 * time.Millisecond
+
 // Wrap returns a driver that delegates to db, and takes a lock of manager before db's own. Pass the driver to
 // [github.com/golang-migrate/migrate/v4.NewWithDatabaseInstance]. All instances need managers on the same Redis and
 // must pass the same key, which names the lock in Redis. Use one key per database.
 //
 // db's own lock is for those who do not use this package, such as the migrate command. The driver waits for them. It
-// gives that lock up while a migration runs, so that others can open the database. They find it dirty then, and do not
-// migrate, but nothing stops their Force or Drop.
+// gives that lock up when the migrations begin, so that others can open the database. They find it dirty then, and do
+// not migrate, but nothing stops their Force or Drop.
 //
 // timeout is the LockTimeout of the [github.com/golang-migrate/migrate/v4.Migrate], which defaults to
 // DefaultLockTimeout (15 s). A waiter gets [database.ErrLocked] shortly before it, because migrate never releases a
@@ -53,7 +56,16 @@ type driver struct {
 	mu   sync.Mutex      // guards held: migrate leaves Lock running after its timeout
 	held *redislock.Lock // nil unless Lock has succeeded
 
-	databaseLocked atomic.Bool // whether the inner driver's lock is held
+	databaseLocked atomic.Bool            // whether the inner driver's lock is held
+	asking         atomic.Int32           // calls of the inner driver's Lock that have not returned
+	finished       atomic.Pointer[record] // nil unless a migration has ended and no other has begun
+}
+
+// A record marks a version as clean, after recordDelay at the latest.
+type record struct {
+	version int
+	write   func() error // writes once, however often it is called
+	timer   *time.Timer  // calls write
 }
 
 func (d *driver) Lock() error {
@@ -102,8 +114,10 @@ func (d *driver) lockDatabase(ctx context.Context) error {
 // released.
 func (d *driver) askDatabase(ctx context.Context) error {
 	result := make(chan error)
+	d.asking.Add(1)
 	go func() {
 		err := d.Driver.Lock()
+		d.asking.Add(-1)
 		select {
 		case result <- err:
 		case <-ctx.Done():
@@ -142,6 +156,10 @@ func (d *driver) Unlock() error {
 		return database.ErrNotLocked
 	}
 	defer held.Unlock()
+	if last := d.finished.Swap(nil); last != nil {
+		last.timer.Stop()
+		return last.write()
+	}
 	return d.unlockDatabase()
 }
 
@@ -149,15 +167,20 @@ func (d *driver) Unlock() error {
 func (d *driver) Close() error {
 	d.close(errClosed)
 	_ = d.Unlock() // as a rule, nothing is locked
+	if d.asking.Load() > 0 {
+		go d.Driver.Close() // it waits for that call, which may never return
+		return nil
+	}
 	return d.Driver.Close()
 }
 
 // SetVersion is called before each migration, with dirty set, and after it. It fails if the lock was lost, which stops
 // the migrations. A completed migration is still recorded, so that the next run can resume from there.
 //
-// The database is either locked or dirty throughout, so no outsider begins a migration. It must not stay locked while a
-// migration runs: an instance that opens PostgreSQL waits for that lock inside a statement, CREATE INDEX CONCURRENTLY
-// waits for that statement to end, and PostgreSQL fails one of the two. With MySQL, the opening gives up after 10 s.
+// The database must not be locked while a migration runs: an instance that opens PostgreSQL waits for that lock inside
+// a statement, CREATE INDEX CONCURRENTLY waits for that statement to end, and PostgreSQL fails one of the two. Nor can
+// it be locked after each migration: through PgBouncer, an unlock may reach the wrong session, and the next lock then
+// blocks. So outsiders are kept out by the dirty mark, which stays from one migration to the next.
 func (d *driver) SetVersion(version int, dirty bool) error {
 	d.mu.Lock()
 	held := d.held
@@ -167,23 +190,56 @@ func (d *driver) SetVersion(version int, dirty bool) error {
 		return d.Driver.SetVersion(version, dirty)
 	case dirty:
 		return d.beginMigration(held, version)
+	case d.databaseLocked.Load(): // as in Force
+		return errors.Join(d.Driver.SetVersion(version, false), held.Err())
 	}
-	var notLocked error
-	if !d.databaseLocked.Load() {
-		ctx, cancel := context.WithTimeout(d.open, d.timeout)
-		defer cancel()
-		notLocked = d.lockDatabase(ctx)
+	write := sync.OnceValue(func() error { return d.Driver.SetVersion(version, false) })
+	timer := time.AfterFunc(recordDelay, func() { _ = write() }) // the next call of write reports the error
+	d.finished.Store(&record{version, write, timer})
+	return held.Err()
+}
+
+// Version reports a finished migration as clean, even if the database does not say so yet.
+func (d *driver) Version() (version int, dirty bool, err error) {
+	if last := d.finished.Load(); last != nil {
+		return last.version, false, nil
 	}
-	return errors.Join(d.Driver.SetVersion(version, false), notLocked, held.Err())
+	return d.Driver.Version()
 }
 
 func (d *driver) beginMigration(held *redislock.Lock, version int) error {
-	if lost := held.Err(); lost != nil {
-		return lost
+	last := d.finished.Swap(nil)
+	if last != nil && !last.timer.Stop() {
+		if err := d.resumeAfter(last); err != nil {
+			return err
+		}
 	}
-	if err := d.Driver.SetVersion(version, true); err != nil {
+	err := held.Err()
+	if err == nil {
+		err = d.Driver.SetVersion(version, true)
+	}
+	if err == nil {
+		_ = d.unlockDatabase() // an error would leave the database dirty; Unlock tries again
+	} else if last != nil {
+		err = errors.Join(err, last.write())
+	}
+	return err
+}
+
+// resumeAfter locks the database again after a pause between two migrations, as with a slow source. The database was
+// clean and unlocked in that pause, so an outsider may have begun the next migration.
+func (d *driver) resumeAfter(last *record) error {
+	if err := last.write(); err != nil {
 		return err
 	}
-	_ = d.unlockDatabase() // an error would leave the database dirty; Unlock tries again
-	return nil
+	ctx, cancel := context.WithTimeout(d.open, d.timeout)
+	defer cancel()
+	if err := d.lockDatabase(ctx); err != nil {
+		return err
+	}
+	version, dirty, err := d.Driver.Version()
+	if err == nil && (dirty || version != last.version) {
+		return fmt.Errorf("%w: somebody else has migrated from version %d to %d", database.ErrLocked, last.version, version)
+	}
+	return err
 }

@@ -2,6 +2,8 @@ package migratelock_test
 
 import (
 	"fmt"
+	"io"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -78,18 +80,52 @@ func TestOutsiderIsAwaitedIfTheDriverDoesNotWait(t *testing.T) {
 	})
 }
 
-// A journal notes each version, and whether the database was locked when it was set.
+// A journal notes each lock and each version.
 type journal struct {
 	advisory
+	refuses int // a version that cannot be set
+
+	mu      sync.Mutex
 	entries []string
+	version int
+	dirty   bool
+}
+
+func (j *journal) Lock() error {
+	err := j.advisory.Lock()
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.entries = append(j.entries, "lock")
+	return err
 }
 
 func (j *journal) SetVersion(version int, dirty bool) error {
+	if version == j.refuses {
+		return io.ErrUnexpectedEOF
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.version, j.dirty = version, dirty
 	j.entries = append(j.entries, fmt.Sprintf("%d dirty=%v locked=%v", version, dirty, len(j.taken) == 1))
 	return nil
 }
 
-func TestDatabaseIsEitherLockedOrDirty(t *testing.T) {
+func (j *journal) Version() (int, bool, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.version, j.dirty, nil
+}
+
+func requireClean(t *testing.T, db database.Driver, want int) {
+	t.Helper()
+	version, dirty, err := db.Version()
+	require.NoError(t, err)
+	require.Equal(t, want, version)
+	require.False(t, dirty)
+}
+
+// afterOneMigration runs test with a driver that is locked and has just finished migration 1.
+func afterOneMigration(t *testing.T, test func(t *testing.T, db *journal, wrapped database.Driver)) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, db := redislocktest.New(t), &journal{advisory: newAdvisory()}
 		wrapped := migratelock.Wrap(db, locks.LockManager, "key", time.Minute)
@@ -97,18 +133,57 @@ func TestDatabaseIsEitherLockedOrDirty(t *testing.T) {
 		require.NoError(t, wrapped.SetVersion(1, true))
 		require.Empty(t, db.taken, "while the migration runs")
 		require.NoError(t, wrapped.SetVersion(1, false))
-		require.Len(t, db.taken, 1, "between migrations")
-
-		require.NoError(t, wrapped.SetVersion(2, true))
-		require.NoError(t, db.Lock()) // an outsider that freezes
-		require.ErrorIs(t, wrapped.SetVersion(2, false), database.ErrLocked)
-		require.NoError(t, wrapped.Unlock())
-		require.Len(t, db.taken, 1, "the outsider's lock")
-		require.NoError(t, db.Unlock())
+		test(t, db, wrapped)
 		requireBothFree(t, locks, db.advisory)
-		require.Equal(t, []string{
-			"1 dirty=true locked=true", "1 dirty=false locked=true", "2 dirty=true locked=true", "2 dirty=false locked=true",
-		}, db.entries)
+	})
+}
+
+func TestDatabaseIsLockedOnceAndThenStaysDirty(t *testing.T) {
+	afterOneMigration(t, func(t *testing.T, db *journal, wrapped database.Driver) {
+		requireClean(t, wrapped, 1)
+		require.NoError(t, wrapped.SetVersion(2, true))
+		time.Sleep(time.Hour)
+		require.NoError(t, wrapped.SetVersion(2, false))
+		require.NoError(t, wrapped.Unlock())
+		require.Equal(t, []string{"lock", "1 dirty=true locked=true", "2 dirty=true locked=false", "2 dirty=false locked=false"}, db.entries)
+	})
+}
+
+func TestDatabaseIsCleanInAPauseBetweenMigrations(t *testing.T) {
+	afterOneMigration(t, func(t *testing.T, db *journal, wrapped database.Driver) {
+		time.Sleep(time.Second)
+		requireClean(t, db, 1)
+		require.NoError(t, wrapped.SetVersion(2, true))
+		require.Equal(t, "2 dirty=true locked=true", db.entries[len(db.entries)-1])
+		require.Empty(t, db.taken, "while the migration runs")
+		require.NoError(t, wrapped.Unlock())
+	})
+}
+
+func TestOutsiderThatTakesOverInAPauseIsNotRepeated(t *testing.T) {
+	afterOneMigration(t, func(t *testing.T, db *journal, wrapped database.Driver) {
+		time.Sleep(time.Second)
+		require.NoError(t, db.Lock())
+		time.AfterFunc(time.Second, func() { _, _ = db.SetVersion(2, false), db.Unlock() })
+		require.ErrorIs(t, wrapped.SetVersion(2, true), database.ErrLocked)
+		require.NoError(t, wrapped.Unlock())
+		requireClean(t, db, 2)
+	})
+}
+
+func TestFinishedMigrationIsRecordedIfTheNextCannotBegin(t *testing.T) {
+	afterOneMigration(t, func(t *testing.T, db *journal, wrapped database.Driver) {
+		db.refuses = 2
+		require.ErrorIs(t, wrapped.SetVersion(2, true), io.ErrUnexpectedEOF)
+		require.NoError(t, wrapped.Unlock())
+		requireClean(t, db, 1)
+	})
+}
+
+func TestUnlockReportsAVersionThatWasNotRecorded(t *testing.T) {
+	afterOneMigration(t, func(t *testing.T, db *journal, wrapped database.Driver) {
+		db.refuses = 1
+		require.ErrorIs(t, wrapped.Unlock(), io.ErrUnexpectedEOF)
 	})
 }
 
