@@ -3,6 +3,7 @@ package cronlock
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/robfig/cron/v3"
@@ -35,4 +36,14 @@ func (j *Jobs) Suspend(d time.Duration) {
 		defer first.Do(func() { time.Sleep(d) })
 		return time.Now()
 	}
+}
+
+// CountCopies counts how often the Cron is asked for its list of entries.
+func (j *Jobs) CountCopies() *atomic.Int64 {
+	copies := new(atomic.Int64)
+	j.entries = func() []cron.Entry {
+		copies.Add(1)
+		return j.cron.Entries()
+	}
+	return copies
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +22,9 @@ type Jobs struct {
 	locks *redislock.LockManager
 	log   cron.Logger
 	now   func() time.Time
+
+	mu      sync.Mutex          // guards prev and next of all jobs
+	entries func() []cron.Entry // the Cron's Entries
 }
 
 // New returns the Jobs of c. When ctx ends, the contexts of running jobs end and no more jobs start. A job that did not
@@ -39,7 +43,7 @@ func New(ctx context.Context, c *cron.Cron, locks *redislock.LockManager, log cr
 	if err := scheduled.Check(locks, "job", remembered); err != nil {
 		return nil, fmt.Errorf("cronlock: no job could run: %w", err)
 	}
-	return &Jobs{ctx, c, locks, log, time.Now}, nil
+	return &Jobs{ctx: ctx, cron: c, locks: locks, log: log, now: time.Now, entries: c.Entries}, nil
 }
 
 // AddFunc is like [cron.Cron.AddFunc] for a job that has the same name in all instances. It parses spec with
@@ -75,6 +79,8 @@ type job struct {
 	schedule cron.Schedule
 	fn       func(ctx context.Context)
 	seen     atomic.Pointer[time.Time] // the tick of the last call of Run
+
+	prev, next time.Time // of its entry, when the Cron was last asked
 }
 
 // Run runs the job, unless another instance is running it or has already run it.

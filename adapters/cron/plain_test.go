@@ -2,6 +2,7 @@ package cronlock_test
 
 import (
 	"context"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -51,6 +52,42 @@ func TestOwnScheduleRunsAsInAPlainCron(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestJobsThatAreDueTogetherShareOneCopyOfTheEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const jobs, ticks = 20, 3
+		i, ran := start(t.Context(), t, redislocktest.New(t).LockManager), new(runs)
+		copies, end := i.CountCopies(), time.Now().Add(ticks*time.Hour)
+		for n := range jobs {
+			i.Schedule(strconv.Itoa(n), schedule(func(now time.Time) time.Time {
+				if !now.Before(end) {
+					return time.Time{}
+				}
+				return now.Add(time.Hour)
+			}), ran.note)
+		}
+		time.Sleep(24 * time.Hour)
+		require.Equal(t, jobs*ticks, ran.count())
+		require.EqualValues(t, ticks, copies.Load())
+	})
+}
+
+// A Cron that is started again asks its schedules again, so a job may be due before the time that was known.
+func TestOwnScheduleRunsAfterARestartOfTheCron(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		i, ran, delay := start(t.Context(), t, redislocktest.New(t).LockManager), new(runs), time.Second
+		i.Schedule("report", schedule(func(now time.Time) time.Time {
+			defer func() { delay = time.Hour }()
+			return now.Add(delay)
+		}), ran.note)
+		time.Sleep(5 * time.Second)
+		<-i.cron.Stop().Done()
+		delay = time.Second
+		i.cron.Start()
+		time.Sleep(5 * time.Second)
+		require.Equal(t, 2, ran.count())
+	})
 }
 
 func TestRunThatTheProgramCallsTakesPlaceUnderTheLock(t *testing.T) {

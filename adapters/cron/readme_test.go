@@ -12,3 +12,9 @@ func TestReadmeProgramRunsItsJobInOneInstance(t *testing.T) {
 	adaptertest.RequireOneRunASecond(t, redistest.BuildReadme(t, "README.md",
 		`"* * * * *"`, `"@every 1s"`))
 }
+
+func TestReadmeProgramFinishesItsJobOnSIGTERM(t *testing.T) {
+	t.Parallel()
+	adaptertest.RequireWorkOutlastsSIGTERM(t, redistest.BuildReadme(t, "README.md", `"* * * * *"`, `"@every 1s"`,
+		`log.Println("reporting", ctx.Err())`, `log.Print("works"); <-ctx.Done(); log.Print("has worked")`), nil)
+}

@@ -34,7 +34,8 @@ func (a aligned) Next(t time.Time) time.Time { return t.Truncate(a.Delay).Add(a.
 
 // ticks returns the job's latest tick and its next one. Either may be zero. Cron does not tell a job which tick it was
 // started for, so a recent one is computed. A program's own schedule may keep state: only the Cron may call it, and is asked.
-func (j *job) ticks() (latest, next time.Time) {
+// expectedAfter is a time that the latest tick is probably after.
+func (j *job) ticks(expectedAfter time.Time) (latest, next time.Time) {
 	switch j.schedule.(type) {
 	case *cron.SpecSchedule, aligned:
 		now := j.now().In(j.cron.Location())
@@ -45,18 +46,33 @@ func (j *job) ticks() (latest, next time.Time) {
 			return latest, next
 		}
 	}
-	for _, entry := range j.cron.Entries() {
-		if entry.Job == j {
-			return entry.Prev, entry.Next
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if current := j.prev.After(expectedAfter) && (j.next.IsZero() || j.now().Before(j.next)); !current {
+		j.prev, j.next = latest, next // in case the job has been removed
+		j.readEntries()
+	}
+	return j.prev, j.next
+}
+
+// readEntries notes the ticks of all jobs. The Cron can only copy its whole list, so jobs that are due together share
+// one copy.
+func (j *Jobs) readEntries() {
+	for _, entry := range j.entries() {
+		if each, ok := entry.Job.(*job); ok && each.Jobs == j {
+			each.prev, each.next = entry.Prev, entry.Next
 		}
 	}
-	return latest, next
 }
 
 // dueTick returns the tick for which Run was called, or zero if the program has called Run itself: the Cron has not
 // started the job at all, or only long ago, for a tick that Run has seen.
 func (j *job) dueTick() time.Time {
-	tick, _ := j.ticks()
+	var last time.Time
+	if seen := j.seen.Load(); seen != nil {
+		last = *seen
+	}
+	tick, _ := j.ticks(last)
 	if seen := j.seen.Swap(&tick); seen != nil && seen.Equal(tick) && j.now().Sub(tick) > late {
 		return time.Time{}
 	}
@@ -76,7 +92,7 @@ func (j *job) await(tick time.Time) (*redislock.Lock, error) {
 			return lock, err
 		}
 		due = j.now().Add(left)
-		if _, next := j.ticks(); !next.IsZero() && next.Before(due) {
+		if _, next := j.ticks(time.Time{}); !next.IsZero() && next.Before(due) {
 			return nil, err
 		}
 		if err := scheduled.AwaitPause(j.ctx, j.locks, err); err != nil {
@@ -95,7 +111,7 @@ func (j *job) take(tick, due time.Time) (*redislock.Lock, error) {
 		return nil, errLate
 	}
 	run := scheduled.Run{Locks: j.locks, IsDue: func() bool {
-		latest, _ := j.ticks()
+		latest, _ := j.ticks(time.Time{})
 		return j.now().Sub(due) < late && !latest.After(due)
 	}}
 	if tick.IsZero() {
