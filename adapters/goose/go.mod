@@ -14,7 +14,10 @@ require (
 	modernc.org/sqlite v1.64.0
 )
 
-require github.com/pressly/goose/v3 v3.30.2
+require (
+	github.com/lib/pq v1.10.9
+	github.com/pressly/goose/v3 v3.30.2
+)
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect

@@ -1,0 +1,3 @@
+// Package postgrestest tests the adapter on a real PostgreSQL. It is a package of its own, so that the driver stays out
+// of the go.sum of the adapter's users.
+package postgrestest
