@@ -33,6 +33,9 @@ func Schema(d Dialect) string { return dialects[d].schema }
 // fails, roll back. The same token passes any number of times. Check writes, so tx must not be read-only: PostgreSQL
 // and MySQL then fail with SQLSTATE 25006.
 //
+// The check protects only tx, so run no statement that commits it. In MySQL and MariaDB, TRUNCATE, CREATE, ALTER and
+// others do so implicitly: they, and the statements after them, are not fenced.
+//
 // From a successful Check until the end of tx, Check blocks in other transactions for the same resource, for as long as
 // the database allows or, except in SQLite, until ctx ends. A holder that is paused in the middle of a transaction
 // therefore keeps its successor waiting until the database ends the transaction: see docs/fencing.md for the setting.

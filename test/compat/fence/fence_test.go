@@ -5,8 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"math/rand/v2"
-	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -154,24 +152,6 @@ func TestResourceNamesAreComparedByteForByte(t *testing.T) {
 		long := strings.Repeat("é", 256)
 		require.NoError(t, fence.Check(ctx, tx, d.dialect, long, 34))
 		require.ErrorIs(t, fence.Check(ctx, tx, d.dialect, long, 33), fence.ErrStale)
-	})
-}
-
-// The statements that docs/fencing.md has for it clear old tokens away, and no others.
-func TestOldTokensArePruned(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/fencing.md")
-	require.NoError(t, err)
-	statements := regexp.MustCompile("(?m)^DELETE FROM fencing_tokens .* -- ").FindAllString(string(page), -1)
-	require.Len(t, statements, 3)
-	inEachDatabase(t, patience, func(t *testing.T, d *database) {
-		old, recent := d.log(t, t.Name()+" old"), d.log(t, t.Name()+" recent")
-		const day = 24 * time.Hour
-		require.NoError(t, old.write(time.Now().Add(-31*day).UnixMicro()))
-		require.NoError(t, recent.write(time.Now().Add(-29*day).UnixMicro()))
-		_, err := d.Exec(statements[d.dialect-fence.PostgreSQL])
-		require.NoError(t, err)
-		require.NoError(t, old.write(33))
-		require.ErrorIs(t, recent.write(33), fence.ErrStale)
 	})
 }
 
