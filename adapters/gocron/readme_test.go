@@ -12,3 +12,9 @@ func TestReadmeProgramRunsItsJobInOneInstance(t *testing.T) {
 	adaptertest.RequireOneRunASecond(t, redistest.BuildReadme(t, "README.md",
 		`"* * * * *", false`, `"* * * * * *", true`, "30*time.Second", "900*time.Millisecond"))
 }
+
+func TestReadmeProgramFinishesItsJobOnSIGTERM(t *testing.T) {
+	t.Parallel()
+	adaptertest.RequireWorkOutlastsSIGTERM(t, redistest.BuildReadme(t, "README.md", `"* * * * *", false`, `"* * * * * *", true`,
+		`log.Println("reporting", ctx.Err())`, `log.Print("works"); <-ctx.Done(); log.Print("has worked")`), nil)
+}

@@ -1,6 +1,7 @@
 package fence_test
 
 import (
+	"syscall"
 	"testing"
 	"time"
 
@@ -47,4 +48,15 @@ func TestPgxReadmeProgramReportsAPaymentWhoseLockIsLostDuringCommit(t *testing.T
 	var cents int
 	require.NoError(t, log.QueryRow("SELECT cents FROM slow.wallets").Scan(&cents))
 	require.Equal(t, 20, cents)
+}
+
+func TestPgxReadmeProgramReleasesItsLockOnSIGTERM(t *testing.T) {
+	const inTransaction = "lock := fence.LockOf(ctx)"
+	program := redistest.BuildReadme(t, "../../../adapters/pgx/README.md", inTransaction, inTransaction+`; log.Print("works"); <-ctx.Done()`)
+	log, server := newPgxLog(t), redistest.Start(t)
+	run := program.Start(server.Addr, "", "DATABASE_URL="+log.pool.Config().ConnString())
+	redistest.Await("works", 1, run)
+	run.Signal(syscall.SIGTERM)
+	require.ErrorContains(t, run.Wait(), "exit status 1", "nothing was paid")
+	require.Zero(t, server.Client(nil).Exists(ctx, "wallet:ann").Val())
 }
