@@ -2,7 +2,6 @@ package notify
 
 import (
 	"math/rand/v2"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -12,9 +11,6 @@ import (
 // In a cluster every node forwards notices, so one listener serves all keys. But the listener's master may hang while the
 // master of a held key is healthy, and breaks the lock. So the listener connects to the master of a held key. If it serves
 // keys of other masters too, it pings its own, and moves on when that is silent (G17, G19).
-
-// pingInterval is short enough for a broken leader to be told within leaderGrace: the pong may take pubsub.PongTimeout.
-const pingInterval = 2 * time.Second
 
 // chooseMaster returns the master for the listener's next connection: that of a key for which a notice may come, or any
 // other if the connection to that one has just failed.

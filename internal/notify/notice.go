@@ -57,6 +57,7 @@ func (nt *Notifier) TrackHold(l *lock.Lease, now time.Time) {
 		n.startTimer.Arm(noticeDelay)
 	}
 	nt.recordTTL(l)
+	nt.recordLeader(l)
 	if n.listeners != nil {
 		nt.recordWrite(l, now)
 		if nt.mayHaveMissedBreak(l) {
@@ -74,6 +75,7 @@ func (nt *Notifier) HoldEnded(l *lock.Lease) {
 	for _, lis := range nt.notices.listeners {
 		lis.unwatch(l)
 	}
+	delete(nt.probes.leaders, l)
 	nt.eraseDescription(l)
 }
 

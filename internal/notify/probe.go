@@ -23,6 +23,10 @@ const (
 	probeInterval    = 10 * time.Second
 	minProbeInterval = time.Second
 
+	// pingInterval is short enough for a broken leader to be told within leaderGrace: the pong may take
+	// pubsub.PongTimeout.
+	pingInterval = 2 * time.Second
+
 	// noReceiverTimeout is how long to wait for an echo, on a short round trip, after PUBLISH has counted no receiver.
 	// The echo may still arrive through a replica or a proxy.
 	noReceiverTimeout = 100 * time.Millisecond
@@ -41,12 +45,14 @@ type probes struct {
 	lastWriteAt  time.Time // when a lock was last acquired or extended
 
 	shortestTTL time.Duration // the shortest TTL of the held locks, or less
+
+	leaders map[*lock.Lease]bool // the held leases of leaders
 }
 
 // A probe holds the state of a listener's test that notices reach it.
 type probe struct {
 	at       time.Time     // when the last echo was sent, or the subscription was confirmed
-	pingedAt time.Time     // when the listener's master was last pinged: see cluster.go
+	pingedAt time.Time     // when the listener's master was last pinged: see needsPings
 	sent     protocol.Echo // the last echo that was sent
 	awaited  protocol.Echo // the echo in flight, or 0
 	missed   int           // consecutive echoes that did not arrive
@@ -69,6 +75,17 @@ func (nt *Notifier) recordTTL(l *lock.Lease) {
 	if p := &nt.probes; isOnlyLock || l.TTL < p.shortestTTL {
 		p.shortestTTL = l.TTL
 	}
+}
+
+// recordLeader records a held lease, if it is a leader's.
+func (nt *Notifier) recordLeader(l *lock.Lease) {
+	if !l.IsForLeader() {
+		return
+	}
+	if nt.probes.leaders == nil {
+		nt.probes.leaders = make(map[*lock.Lease]bool)
+	}
+	nt.probes.leaders[l] = true
 }
 
 // routineInterval returns the time between routine probes. It exceeds probeInterval only if all leases are longer than an
@@ -122,7 +139,7 @@ func (lis *listener) probeIfDue(moved bool) {
 		lis.sendProbe(now)
 		due = now.Add(nt.routineInterval())
 	}
-	if lis.dependsOnOtherMaster() {
+	if lis.needsPings() {
 		if now.Sub(p.pingedAt) >= pingInterval {
 			p.pingedAt = now
 			lis.CheckConnection()
@@ -131,6 +148,13 @@ func (lis *listener) probeIfDue(moved bool) {
 	}
 	nt.scheduleProbes(due, now)
 	nt.moves[lis.source].Poll()
+}
+
+// needsPings reports whether a silent connection must be found sooner than a probe would. A leader has to hear of a
+// Break within the grace period (G17), which a quorum does not give.
+func (lis *listener) needsPings() bool {
+	nt := lis.notifier
+	return (len(nt.probes.leaders) > 0 && len(nt.sources) == 1) || lis.dependsOnOtherMaster()
 }
 
 // planProbe returns when the next probe is due. If a new lock is too young to decide that, it schedules another look.

@@ -178,8 +178,8 @@ func TestLeadersSendsFewRequestsWhenIdle(t *testing.T) {
 		<-seen
 		before = b.Server.CommandCount()
 		time.Sleep(10 * time.Minute)
-		renewals, records, descriptions := 10*60/10, 10*60/30, 10
-		require.LessOrEqual(t, b.Server.CommandCount()-before, looks*4+2*pings+renewals*4+records*7+descriptions*5+10)
+		renewals, records, descriptions, leaderPings := 10*60/10, 10*60/30, 10, 10*60/2
+		require.LessOrEqual(t, b.Server.CommandCount()-before, looks*4+2*pings+leaderPings+renewals*4+records*7+descriptions*5+10)
 		watcher.Frozen.Store(true)
 		time.Sleep(time.Minute)
 		watcher.Frozen.Store(false)
