@@ -17,9 +17,10 @@ import (
 // turn comes, and holds the lock for as long as fn runs. The next process leads as soon as fn has returned.
 //
 // fn receives a context from [Lock.Context] and should return when it ends. The context ends when ctx ends, when
-// [LockManager.Shutdown] or [LockManager.Close] is called, and when the lock is lost. In the last case it ends before the
-// lease does, and thus before another process can lead. The lock is renewed until fn returns or panics, and is released
-// only then. While fn outlives its context nobody else leads, and this is logged at level Error: see [WithLogger].
+// [LockManager.Shutdown] or [LockManager.Close] is called, and when the lock is lost. The lock is renewed until fn
+// returns or panics, and is released only then. So while Redis can be reached, nobody else leads beside fn, even if it
+// outlives its context, which is logged at level Error: see [WithLogger]. If Redis cannot be reached, the context ends
+// just before the lease, and the next leader does not wait for fn: give it time to stop with [WithLossMargin].
 // [WithAutoRenew] limits the length of a term; the default is [UntilUnlock].
 //
 // If the lease ends early in Redis, for example through deletion of the key or a failover, the leader notices at the

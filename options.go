@@ -191,6 +191,24 @@ func WithAutoRenew(maxHold time.Duration) LockOption {
 	}
 }
 
+// WithLossMargin gives a holder time to stop before anybody else can get the key. Unless Redis has confirmed a longer
+// lease by then, the lock counts as lost d before [Lock.ValidUntil]: [Lock.Done] closes, and its contexts end. The key
+// stays taken until the lease ends or the holder unlocks. d must be above 0, and at most a third of the TTL. Default: a
+// few milliseconds.
+//
+// The price is that the lock survives only a shorter outage of Redis. To make up for some of that, [WithAutoRenew] renews it
+// after a third of the time that is left until the margin. The margin does not help if the key is deleted or broken, or if the process is paused.
+// A lock with this option is not handed over in memory, and does not linger.
+func WithLossMargin(d time.Duration) LockOption {
+	return func(o *lock.LockOptions) error {
+		if d <= 0 {
+			return invalid("WithLossMargin: the margin is %v: want more than 0", d)
+		}
+		o.LossMargin = d
+		return nil
+	}
+}
+
 // WithLinger lets the manager keep the key for d after the lock is released, if the key has no waiters. Until d has
 // passed, calls on the same manager with this option and the same TTL get the lock at once, without contacting Redis.
 // Use it for keys that one process locks repeatedly. d must be 1 to 10 ms, and at most a tenth of the TTL. Default: the

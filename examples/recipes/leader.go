@@ -10,7 +10,7 @@ import (
 
 // watch is called by every instance, and polls in one of them, until ctx ends.
 func watch(ctx context.Context, locks *redislock.LockManager, every time.Duration, poll func(context.Context) error) error {
-	return locks.Lead(ctx, "poller", 10*time.Second, func(ctx context.Context) error {
+	return locks.Lead(ctx, "poller", 15*time.Second, func(ctx context.Context) error {
 		tick := time.NewTicker(every)
 		defer tick.Stop()
 		for {
@@ -23,5 +23,5 @@ func watch(ctx context.Context, locks *redislock.LockManager, every time.Duratio
 				return context.Cause(ctx)
 			}
 		}
-	})
+	}, redislock.WithLossMargin(5*time.Second)) // if Redis is cut off, poll has 5 s to stop before another instance leads
 }

@@ -228,7 +228,7 @@ func (l *Lock) addPart(key string, try bool, secret ownvalue.Secret) *Lock {
 	table.prepare(mk.ctx, p, l.call, key, l.TTL)
 	p.counters = table.countersOf(mk.classes[key])
 	p.part, p.Try, p.hasDeadline = true, try, l.hasDeadline
-	p.Options = &LockOptions{ttl: p.TTL, Renew: true, MaxHold: math.MaxInt64}
+	p.Options = &LockOptions{ttl: p.TTL, Renew: true, MaxHold: math.MaxInt64, LossMargin: l.Options.LossMargin}
 	p.session, p.ensureExtras().goroutine = mk.session, l.extra.goroutine
 	p.addEndHook(func(error) { l.partEnded(p) })
 	table.begin(p, secret, &mk.scope, nil)

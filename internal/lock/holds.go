@@ -18,12 +18,15 @@ type heldLeases struct {
 	byKey byKey
 }
 
-// lossMargin is how long before ValidUntil a loss is signalled, so that the holder has the signal by ValidUntil.
-func lossMargin(ttl time.Duration) time.Duration { return min(ttl/50, 5*time.Millisecond) }
+// lossMargin is how long before ValidUntil a loss is signalled, so that the holder has the signal by ValidUntil, or as
+// long before as it has asked for.
+func (l *Lease) lossMargin() time.Duration {
+	return min(l.TTL/50, 5*time.Millisecond) + l.Options.LossMargin
+}
 
 // lossDeadline returns when a held lease must be reported as lost unless it is extended, as an offset: see Table.offset.
 func (l *Lease) lossDeadline() time.Duration {
-	return l.table.offset(l.ValidUntil.Add(-lossMargin(l.TTL)))
+	return l.table.offset(l.ValidUntil.Add(-l.lossMargin()))
 }
 
 // beginHold starts to track a lease that has just been granted.

@@ -71,6 +71,8 @@ type LockOptions struct {
 	Steals   string        // the id of the holder to steal the key from: see WithSteal
 	Reenters bool          // the lock may share a key that its session holds: see WithReentry
 	Note     map[string]string
+
+	LossMargin time.Duration // how much earlier an expiry is signalled: see WithLossMargin
 }
 
 // noOptions is shared by all locks whose callers give no options. It is never changed.
@@ -81,7 +83,7 @@ func (o *LockOptions) equal(p *LockOptions) bool {
 	// One term for each field, because the map rules out ==. TestOptionsThatDifferAreNotShared finds a missing one.
 	return o.Renew == p.Renew && o.Linger == p.Linger && o.MaxHold == p.MaxHold && o.Value == p.Value && o.Wait == p.Wait &&
 		o.Share == p.Share && o.Proclaim == p.Proclaim && o.MinHold == p.MinHold && o.ttl == p.ttl && o.Resumes == p.Resumes &&
-		o.Steals == p.Steals && o.Reenters == p.Reenters && o.Note == nil && p.Note == nil
+		o.Steals == p.Steals && o.Reenters == p.Reenters && o.LossMargin == p.LossMargin && o.Note == nil && p.Note == nil
 }
 
 // These limits keep one call from blocking Redis, and with it the renewals of other locks.

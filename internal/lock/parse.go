@@ -90,6 +90,8 @@ func (o *LockOptions) checkHoldTimes(ttl time.Duration, manager *Options) error 
 		return errs.Invalid("min hold is %v: the restart guard is for %v or less", o.MinHold, manager.Guard)
 	case o.Renew && o.MaxHold < ttl:
 		return errs.Invalid("auto-renew: max hold %v is below the ttl %v", o.MaxHold, ttl)
+	case o.LossMargin > ttl/3:
+		return errs.Invalid("WithLossMargin: %v is more than a third of the ttl %v", o.LossMargin, ttl)
 	}
 	return nil
 }

@@ -50,7 +50,8 @@ const maxRenewals = 30
 func (l *Lease) scheduleRenewal(now time.Time) {
 	ttl := l.renewal.ttl
 	// A lease that was granted or renewed late has less than a TTL left.
-	wait := max(min(ttl, l.ValidUntil.Sub(now))/RenewalsPerTTL, ttl/maxRenewals)
+	left := min(ttl, l.ValidUntil.Sub(now)) - l.Options.LossMargin
+	wait := max(left/RenewalsPerTTL, ttl/maxRenewals)
 	if l.readExtras().inflatedUntil != 0 {
 		wait = min(ttl/maxRenewals, time.Second)
 	}

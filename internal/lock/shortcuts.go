@@ -35,5 +35,6 @@ func (l *Lease) Permits(s Shortcuts) bool {
 		option(call.MinHold > 0, claim|join) &&
 		option(call.Note != nil, claim|join) &&
 		option(call.Proclaim != "", claim|join) &&
+		option(call.LossMargin > 0, claim|join) && // a lease that is passed on may have less than the margin left
 		option(call.Reenters, claim|join|group)
 }

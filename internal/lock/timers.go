@@ -18,7 +18,7 @@ func (table *Table) signalLosses() {
 			table.heldLeases.postpone(l, at)
 			return
 		}
-		l.LoseIfExpired(now.Add(lossMargin(l.TTL)))
+		l.LoseIfExpired(now.Add(l.lossMargin()))
 	})
 }
 

@@ -91,7 +91,7 @@ func TestLeaseIsLostAtExpiryUnlessExtended(t *testing.T) {
 	runWithFake(t, "expiry is signalled early, even while a renewal is in flight", func(t *testing.T, p *fakeBackend) {
 		l := p.held(renewed)
 		<-l.Done()
-		require.Equal(t, lossMargin(time.Minute), time.Until(l.View().ValidUntil))
+		require.Equal(t, 5*time.Millisecond, time.Until(l.View().ValidUntil))
 		require.ErrorIs(t, l.Err(), errs.ErrLost)
 		require.Equal(t, []string{"extend"}, p.requests())
 	})

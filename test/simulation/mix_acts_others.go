@@ -286,6 +286,9 @@ func (a *actor) lead() {
 		}
 		opts = append(opts, uses(redislock.WithProclaim)("I am "+a.name))
 	}
+	if a.oneIn(3) {
+		opts = append(opts, uses(redislock.WithLossMargin)(m.scale/10))
+	}
 	called := m.now()
 	term := func(ctx context.Context) {
 		c := a.claim("the function of a leader", bossKey)
