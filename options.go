@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
@@ -257,6 +258,9 @@ func WithValue(value string) LockOption {
 	return func(o *lock.LockOptions) error {
 		if value == "" {
 			return invalid("owner value is empty")
+		}
+		if ownvalue.IsChallenge(value) {
+			return invalid("owner values that begin with %q belong to the library", ownvalue.ChallengePrefix)
 		}
 		o.Value = value
 		return nil

@@ -87,8 +87,8 @@ func (ins *Inspector) ToInfo(key string, s protocol.LockState) Info {
 // sharerParties returns the readers or permit holders of a shared key.
 func (ins *Inspector) sharerParties(s protocol.LockState, m mode.Mode) (holders []Party) {
 	for _, x := range s.Sharers {
-		if protocol.IsBroken(x.Value) {
-			continue // the broken holder's share will soon be free
+		if protocol.IsBroken(x.Value) || ownvalue.IsChallenge(x.Value) {
+			continue // nobody works under this share, and it will soon be free
 		}
 		p := ins.holderParty(x.Value, x.Remaining)
 		p.Mode, p.Weight = m, x.Weight
@@ -139,10 +139,13 @@ func (ins *Inspector) DescribeSharers(info Info, callback func(Info)) {
 
 // holderParty returns the Party that holds a key with the given value.
 func (ins *Inspector) holderParty(value string, left time.Duration) Party {
-	id, _, ok := ownvalue.Parse(value)
+	id, ok := ownvalue.ManagerOf(value)
 	p := Party{ID: ownvalue.ID(value), Mode: mode.Exclusive, Weight: 1, Left: left, Foreign: !ok}
 	if ok {
 		ins.FillIdentity(&p, id)
+	}
+	if ownvalue.IsChallenge(value) {
+		p.Note = map[string]string{"redislock": "asked whether it is alive"}
 	}
 	return p
 }

@@ -115,7 +115,7 @@ func (q *query) evaluate() {
 		return
 	}
 	ids := make(map[string]bool)
-	if id, _, ok := ownvalue.Parse(s.Holder); ok {
+	if id, ok := ownvalue.ManagerOf(s.Holder); ok {
 		ids[id] = true
 	}
 	for _, x := range s.Sharers {

@@ -173,9 +173,9 @@ func (w *listing) scan(sender *calls.Sender, cursor, pattern string) (page scanP
 	return page, err
 }
 
-// isLockValue reports whether this library made the value of a key: an owner value, the id of a phase of sharers, or
-// the value of a key that is in a minimum hold or was broken. An application's own data may have the same prefix, so
-// the whole value is checked.
+// isLockValue reports whether this library made the value of a key: an owner value, a challenge, the id of a phase of
+// sharers, or the value of a key that is in a minimum hold or was broken. An application's own data may have the same
+// prefix, so the whole value is checked.
 func isLockValue(value string) bool {
 	switch s := (protocol.LockState{Holder: value}); {
 	case s.IsShared():
@@ -184,7 +184,7 @@ func isLockValue(value string) bool {
 		_, rest, _ := strings.Cut(value, ".")
 		return ownvalue.IsMinHold(value) || isLockValue(rest)
 	}
-	_, _, ok := ownvalue.Parse(value)
+	_, ok := ownvalue.ManagerOf(value)
 	return ok
 }
 

@@ -78,10 +78,24 @@ func Parse(value string) (manager string, number uint64, ok bool) {
 	return manager, number, true
 }
 
-// IsOurs reports whether a key's value was made by this library: an owner value, or one that marks a key as shared,
-// broken or in its minimum hold.
+// ChallengePrefix and the id of a manager are the value of a challenge to that manager: see challenge.lua.
+const ChallengePrefix = "redislock:challenge:"
+
+// IsChallenge reports whether a value is that of a challenge.
+func IsChallenge(value string) bool { return strings.HasPrefix(value, ChallengePrefix) }
+
+// ManagerOf returns the manager that a generated owner value or a challenge names.
+func ManagerOf(value string) (manager string, ok bool) {
+	if manager, ok = strings.CutPrefix(value, ChallengePrefix); !ok {
+		manager, _, ok = Parse(value)
+	}
+	return manager, ok
+}
+
+// IsOurs reports whether a key's value was made by this library: an owner value, a challenge, or one that marks a key as
+// shared, broken or in its minimum hold.
 func IsOurs(value string) bool {
-	_, _, ok := Parse(value)
+	_, ok := ManagerOf(value)
 	isMarked := len(value) > 2 && value[1] == '.' && strings.Contains("SPMB", value[:1])
 	return ok || isMarked
 }

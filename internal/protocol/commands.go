@@ -3,6 +3,8 @@ package protocol
 import (
 	"slices"
 	"time"
+
+	"github.com/redislock/redislock/internal/ownvalue"
 )
 
 // This file encodes requests as commands. Each type is one kind of request, and its method appends the command to the
@@ -50,6 +52,7 @@ type Acquire struct {
 	Foreign    bool // a matching value in the key belongs to another lock
 	Kind       any  // the kind of a sharer; nil: exclusive
 	Behind     any  // the member of a waiter that has to join first; nil if there is none
+	LastSeen   any  // see LastSeen
 }
 
 func (c Acquire) Append(args []any, loaded *Loaded) []any {
@@ -66,13 +69,31 @@ func (c Acquire) Append(args []any, loaded *Loaded) []any {
 	args = append(args, c.Value, c.TTL, mode, c.Manager, c.Grants, c.Seq, c.Score)
 	required := len(args)
 	args = appendOptional(args, c.Foreign, c.Kind)
-	if c.Behind == nil {
+	args = appendAt(args, required+2, c.Behind)
+	return appendAt(args, required+3, c.LastSeen)
+}
+
+// LastSeen returns what challenge.lua needs to know of the value that a caller last saw in a key, as Redis forgets it
+// when the lease runs out. It returns nil if the value tells nothing.
+func LastSeen(holder string) any {
+	if ownvalue.IsChallenge(holder) {
+		return "challenge"
+	}
+	if manager, _, ok := ownvalue.Parse(holder); ok {
+		return manager
+	}
+	return nil
+}
+
+// appendAt appends an optional argument at its index, after an empty one for each that is missing before it.
+func appendAt(args []any, index int, arg any) []any {
+	if arg == nil {
 		return args
 	}
-	for len(args) < required+2 {
+	for len(args) < index {
 		args = append(args, "")
 	}
-	return append(args, c.Behind)
+	return append(args, arg)
 }
 
 // Poll tries to take a key without joining its queue, by poll.lua.

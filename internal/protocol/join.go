@@ -6,10 +6,11 @@ type Join struct {
 	TTL             any
 	Manager, Grants any // as for Acquire
 	Behind          any // the member of a waiter that has to join first; "" if there is none
+	LastSeen        any // as for Acquire; "" if there is none
 }
 
 func (c Join) Append(args []any, loaded *Loaded) []any {
-	return append(append(joinScript.appendCall(args, loaded), c.Keys...), c.TTL, c.Manager, c.Grants, c.Behind)
+	return append(append(joinScript.appendCall(args, loaded), c.Keys...), c.TTL, c.Manager, c.Grants, c.Behind, c.LastSeen)
 }
 
 // DecodeJoin reads the reply of join.lua for the waiter at the given position in the call, counted from 1.

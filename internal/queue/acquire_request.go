@@ -15,6 +15,8 @@ func (*claims) maxArgs(*op) int { return 6 }
 
 func (*acquires) maxArgs(o *op) int {
 	switch {
+	case o.ticket.line.stillHasLastHolder():
+		return 20
 	case o.pendingJoinAhead() != nil, o.ticket.isStealing():
 		return 19
 	case o.ticket.IsShared() || o.ticket.HasChosenValue():
@@ -54,7 +56,7 @@ func (*acquires) command(o *op, args []any, manager any, loaded *protocol.Loaded
 	return protocol.Acquire{
 		Keys: ln.scriptKeys(), Value: t.valueArg, TTL: t.ttlArg(), Join: o.joins(), TryOnly: o.acquire == acquireTry,
 		Manager: manager, Grants: ln.slot.grants, Seq: t.Seq, Score: score, Foreign: !t.mayOwn(), Kind: t.Kind(),
-		Behind: behind,
+		Behind: behind, LastSeen: ln.lastSeen(),
 	}.Append(args, loaded)
 }
 

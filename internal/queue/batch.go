@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -280,7 +281,8 @@ func (o *op) follows(before *op) bool {
 func (s *shard) joinTogether(b *batch, ops []*op) {
 	first := ops[0].ticket
 	call := protocol.Join{
-		Keys: first.line.scriptKeys(), TTL: first.ttlArg(), Manager: s.backend.idArg, Grants: first.line.slot.grants, Behind: "",
+		Keys: first.line.scriptKeys(), TTL: first.ttlArg(), Manager: s.backend.idArg, Grants: first.line.slot.grants,
+		Behind: "", LastSeen: cmp.Or(first.line.lastSeen(), ""),
 	}
 	if x := ops[0].pendingJoinAhead(); x != nil {
 		call.Behind = x.member()

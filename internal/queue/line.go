@@ -81,6 +81,19 @@ func (ln *line) recordMove(now time.Time) {
 	}
 }
 
+// stillHasLastHolder reports whether Redis has named a holder of the key, and no local waiter has held it since.
+func (ln *line) stillHasLastHolder() bool {
+	return ln.waitState != nil && ln.LastHolder().At.After(ln.waitState.movedAt)
+}
+
+// lastSeen returns the argument that tells the scripts whose lease may have run out, or nil.
+func (ln *line) lastSeen() any {
+	if !ln.stillHasLastHolder() {
+		return nil
+	}
+	return protocol.LastSeen(ln.LastHolder().Holder)
+}
+
 // stopTimer cancels the next recheck of a line that has ended.
 func (ln *line) stopTimer() {
 	if ln.waitState != nil {

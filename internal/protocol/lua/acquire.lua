@@ -7,8 +7,9 @@
 --       8 'foreign' if the caller cannot have put the owner value in the key, so that a match
 --         is another holder that uses the same value; else nothing or ''
 --       9 the kind, if the caller wants to share the key (see sharing.lua); else nothing or ''
---       10 the member of a waiter that called earlier and whose join is not answered yet; else nothing
---       11 true if join.lua has walked along the line as far as one script may; else nothing
+--       10 the member of a waiter that called earlier and whose join is not answered yet; else nothing or ''
+--       11 the manager of the last holder that the caller has seen, or 'challenge' (see challenge.lua); else nothing or ''
+--       12 true if join.lua has walked along the line as far as one script may; else nothing
 -- Reply {1, seconds, microseconds, token, lease, absent}: held; lease is the time
 --       left in ms (-1: none set); absent is 1 if the caller did not stand in the
 --       line.
@@ -22,8 +23,8 @@
 --       waiter if it became the holder just now, else ''. For 'join' only:
 --       `score` is the place in the line, `added` is 1 if it had to be
 --       (re)created, `shortest` is the shortest ttl in ms among the waiters that have
---       joined this line. `again` is set only if nothing but the waiters ahead blocks the
---       caller: it is the time in ms until the caller should check that they are alive.
+--       joined this line. `again` is set only if nothing but the waiters ahead, or a challenge,
+--       blocks the caller: it is the time in ms until the caller should check once more.
 --       A lease of 0 with the holder '' means: ask again, as the line is too long for one script.
 --       "score lease shortest holder": the same, more cheaply, for a caller that has
 --       begun a line. The score is the server's clock in microseconds.
@@ -43,8 +44,9 @@ local time = redis.call('TIME')
 local holder = redis.call('GET', KEYS[1])
 local kind = ARGV[9] ~= '' and ARGV[9] or nil
 local member = ARGV[4] .. ':' .. ARGV[2] .. ':' .. ARGV[6] .. ':' .. (kind or '1x1') .. ':' .. ARGV[1]
+local challenged = holder and string.match(holder, '^redislock:challenge:(.+)$')
 
-if ARGV[7] ~= '' and (not holder or string.byte(holder, 2) == 46) then -- it has joined before, and its turn may have come
+if ARGV[7] ~= '' and (not holder or challenged or string.byte(holder, 2) == 46) then -- it has joined before, and its turn may have come
   -- include full.lua
 end
 
@@ -86,7 +88,7 @@ end
 
 -- A pipeline is not atomic: Redis may refuse one join and run the next. That one must not get ahead.
 -- ZRANK is cheaper than ZSCORE, whose reply Redis has to format.
-if ARGV[10] and not redis.call('ZRANK', KEYS[2], ARGV[10]) then
+if ARGV[10] and ARGV[10] ~= '' and not redis.call('ZRANK', KEYS[2], ARGV[10]) then
   local its, value = string.match(ARGV[10], '^[^:]*:%d+:%d+:([^:]*):(.*)$')
   if holder ~= value and not (sharers and sharers.knows(its) and sharers.leaseOf(its, value)) then
     return {err = 'TRYAGAIN an earlier caller has yet to join the line'}
@@ -138,7 +140,7 @@ if join then
         score = before + 1
         redis.call('ZADD', KEYS[2], score, member)
       end
-    elseif holder and ARGV[7] == '' and not (kind and sharers.fits(kind)) then
+    elseif holder and not challenged and ARGV[7] == '' and not (kind and sharers.fits(kind)) then
       local now, manager, ttl = score + 0, string.match(last[1], '^([^:]*):(%d+):%d+:[^:]*:')
       if manager == ARGV[4] and ttl == ARGV[2] then
         return now
@@ -152,8 +154,16 @@ if join then
   end
 end
 
+local limit, taken, due
+if sharers then
+  limit, taken = sharers.permits()
+end
+if not ARGV[12] and (not holder or challenged or limit and (sharers.lapsed or taken > limit)) then
+  -- include challenge.lua
+end
+
 local turn, blocked, again = '', false, nil
-if ARGV[11] then
+if ARGV[12] then
   unfinished = true
 elseif not holder then
   -- include handover.lua
@@ -203,7 +213,7 @@ if rank then
   local stood = time[1] * 1000000 + time[2] - redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES')[2]
   again = math.max(80 * rank, math.floor(stood / 100000))
 end
-local lease = sharers and sharers.soonest() or redis.call('PTTL', KEYS[1])
+local lease = not limit and due or sharers and sharers.soonest() or redis.call('PTTL', KEYS[1])
 if unfinished then
   holder, lease = '', 0
 end
@@ -212,6 +222,9 @@ if not join then
 end
 
 -- include keep.lua
+if due then -- the answer hands over at any moment, perhaps for a lease that ends before the challenge would
+  again = math.max(tonumber(shortest), 10)
+end
 if first and score == clock and turn == '' and not again and not unfinished and lease < 2e9 then
   return score .. string.format(' %d ', lease) .. shortest .. ' ' .. holder
 end

@@ -5,7 +5,8 @@
 -- KEYS  as for acquire.lua
 -- ARGV  1 ttl in ms   2 manager id   3 channel prefix
 --       4 the member of a waiter that called before them and whose join is not answered yet, or ''
---       5 and on: the owner value and the seq of each caller
+--       5 the last holder that they have seen, as for acquire.lua
+--       6 and on: the owner value and the seq of each caller
 -- Reply the replies of acquire.lua to the first callers. If there are fewer replies than callers, the last one is a
 --       number or a text, and each remaining caller has the place that is one more than that of the caller before it.
 --       An error of acquire.lua is the reply to all.
@@ -31,9 +32,9 @@ local function follow(from, place)
 end
 
 local replies, walked = {}, nil
-for i = 5, #ARGV, 2 do
-  local ahead = i == 5 and ARGV[4] ~= '' and ARGV[4] or nil
-  local reply = acquire({ARGV[i], ARGV[1], 'join', ARGV[2], ARGV[3], ARGV[i + 1], '', '', '', ahead, walked})
+for i = 6, #ARGV, 2 do
+  local ahead = i == 6 and ARGV[4] or nil
+  local reply = acquire({ARGV[i], ARGV[1], 'join', ARGV[2], ARGV[3], ARGV[i + 1], '', '', '', ahead, ARGV[5], walked})
   if type(reply) == 'table' and reply.err then
     return reply
   end

@@ -118,8 +118,16 @@ local function sharing(time)
     return id
   end
 
-  -- settle removes the sharers whose leases have ended. A lease expires in the first ms after its end, like a Redis
-  -- key, and callers rely on that. settle returns the value of the lock key, or nil if the key is now free.
+  -- permits returns the limit and the weight that is taken, or nothing unless the phase is one of permits.
+  function sharers.permits()
+    if id and mark('declared') then
+      return limit(mark('declared')), taken
+    end
+  end
+
+  -- settle removes the sharers whose leases have ended, and leaves them in sharers.lapsed. A lease expires in the first
+  -- ms after its end, like a Redis key, and callers rely on that. settle returns the value of the lock key, or nil if
+  -- the key is now free.
   function sharers.settle(holder)
     id, taken, alone, marks, keyEnds = nil, 0, false, nil, nil
     local over = holder and string.find(holder, '^[SP]%.') and read(string.format('(%.0f', now))
@@ -133,6 +141,7 @@ local function sharing(time)
       for _, sharer in ipairs(over) do
         taken = taken - string.match(sharer, '^%d+')
       end
+      sharers.lapsed = over
       remove(KEYS[6], over)
       redis.call('ZADD', KEYS[6], -taken, id)
     end

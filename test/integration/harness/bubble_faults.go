@@ -20,13 +20,18 @@ import (
 
 // LoseNotices has no manager hear that somebody waits.
 func (b *Bubble) LoseNotices(t *testing.T) {
+	b.LoseMessages(t, func(channel, _ string) bool { return strings.HasPrefix(channel, protocol.NoticeChannel) })
+}
+
+// LoseMessages has the server drop the published messages for which isLost reports true.
+func (b *Bubble) LoseMessages(t *testing.T, isLost func(channel, text string) bool) {
 	require.NoError(t, b.Client.Ping(ctx).Err()) // with which the server begins
 	b.Server.Server().SetPreHook(func(c *server.Peer, command string, args ...string) bool {
-		notice := command == "PUBLISH" && strings.HasPrefix(args[0], protocol.NoticeChannel)
-		if notice {
+		lost := command == "PUBLISH" && isLost(args[0], args[1])
+		if lost {
 			c.WriteInt(1)
 		}
-		return notice
+		return lost
 	})
 }
 
