@@ -173,7 +173,7 @@ func (t *truth) wasFree(k *keyTruth) {
 		if !a.alive() {
 			continue
 		}
-		since := max(k.free, k.told, t.healed, a.called, t.excluded(a))
+		since := max(k.free, k.told, t.heldUpUntil(k.challenge), t.healed, a.called, t.excluded(a))
 		if idle := t.now() - since; idle > time.Second+slack {
 			t.story.violation("G5: %s was free for %v while %s waited", k.name, idle, a)
 			return

@@ -65,10 +65,15 @@ var faults = []fault{
 		if p := pick(r, s.processes...); !p.gone && s.running() > 1 {
 			noticed := time.Duration(0)
 			if r.IntN(2) == 0 {
-				noticed = upTo(r, 5*s.scale)
+				noticed = upTo(r, pick(r, 5*s.scale, 5*time.Minute)) // the default of tcp-keepalive
 			}
 			p.vanish(noticed)
 		}
+	}},
+	{"process frozen", false, func(s *simulation, r *rand.Rand) {
+		p := pick(r, s.processes...)
+		p.paused = max(p.paused, min(s.net.now()+upTo(r, 3*s.scale+3*time.Second), s.trouble))
+		s.story.add("FAULT %s is frozen until %s", p, seconds(p.paused))
 	}},
 	{"close", false, func(s *simulation, r *rand.Rand) {
 		if p := pick(r, s.processes...); !p.gone && !p.closing && s.running() > 1 {

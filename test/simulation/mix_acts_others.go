@@ -286,13 +286,16 @@ func (a *actor) lead() {
 		}
 		opts = append(opts, uses(redislock.WithProclaim)("I am "+a.name))
 	}
+	var margin time.Duration
 	if a.oneIn(3) {
-		opts = append(opts, uses(redislock.WithLossMargin)(m.scale/10))
+		margin = m.scale / 3
+		opts = append(opts, uses(redislock.WithLossMargin)(margin))
 	}
 	called := m.now()
 	term := func(ctx context.Context) {
 		c := a.claim("the function of a leader", bossKey)
 		c.called, c.ttl, c.renews, c.aside = called, m.scale, true, true
+		c.margin = margin
 		a.answered(context.Background(), c, redislock.FromContext(ctx), nil)
 		stop := context.AfterFunc(ctx, func() { a.ends(c) })
 		defer stop()

@@ -190,7 +190,7 @@ func (m *mix) checkLoss(c *claim) {
 	if slices.ContainsFunc(m.breaks, func(b *breaking) bool { return b.mayName(c) }) {
 		return // within its grace
 	}
-	early := c.over < c.expires-max(10*time.Millisecond, c.ttl/40)
+	early := c.over < c.expires-c.margin-max(10*time.Millisecond, c.ttl/40)
 	if early || c.renews && m.calm(c.called, c.over) && c.over < c.service.closed {
 		m.story.violation("loss: %s is lost at %s for no reason: %v", c, seconds(c.over), c.loss)
 	}

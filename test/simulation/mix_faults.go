@@ -11,8 +11,8 @@ import (
 type blow func(m *mix, r *rand.Rand)
 
 var blows = map[topology][]blow{
-	oneServer: {(*mix).pause, (*mix).cut, (*mix).refuse, (*mix).restart, (*mix).leave, (*mix).leave, (*mix).failOver, (*mix).failOver, (*mix).flush},
-	inCluster: {(*mix).pause, (*mix).cut, (*mix).refuse, (*mix).moveSlot, (*mix).moveSlot, (*mix).leave, (*mix).leave, (*mix).failOver, (*mix).failOver, (*mix).flush},
+	oneServer: {(*mix).pause, (*mix).freeze, (*mix).cut, (*mix).refuse, (*mix).restart, (*mix).leave, (*mix).leave, (*mix).failOver, (*mix).failOver, (*mix).flush},
+	inCluster: {(*mix).pause, (*mix).freeze, (*mix).cut, (*mix).refuse, (*mix).moveSlot, (*mix).moveSlot, (*mix).leave, (*mix).leave, (*mix).failOver, (*mix).failOver, (*mix).flush},
 	inQuorum:  {(*mix).pause, (*mix).cut, (*mix).refuse, (*mix).restart, (*mix).restart, (*mix).leave},
 }
 
@@ -90,6 +90,18 @@ func (m *mix) someMaster(r *rand.Rand) int {
 }
 
 func (m *mix) pause(r *rand.Rand) { m.pauseFor(pick(r, m.services...), 2*m.while(r)) }
+
+// freeze pauses the service that has the most waiters, for long enough to miss a lease and a challenge.
+func (m *mix) freeze(r *rand.Rand) {
+	waiters := make(map[*service]int)
+	for _, c := range m.claims {
+		if c.answered == never {
+			waiters[c.service]++
+		}
+	}
+	busiest := slices.MaxFunc(m.services, func(a, b *service) int { return waiters[a] - waiters[b] })
+	m.pauseFor(busiest, m.scale+2*time.Second+m.while(r))
+}
 
 // pauseFor imitates a stopped process: it sends and receives nothing, and its actors begin nothing. Its timers go on.
 func (m *mix) pauseFor(s *service, d time.Duration) {

@@ -66,6 +66,7 @@ type claim struct {
 	aside   bool // it does not simply join the line when it is called
 	minHold time.Duration
 	linger  time.Duration
+	margin  time.Duration // of WithLossMargin
 
 	called, answered time.Duration
 	err              error         // the answer

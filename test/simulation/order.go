@@ -201,6 +201,9 @@ func (t *truth) hasLeft(key, member string, how removal) {
 		if a.alive() && t.current.script == "release" {
 			t.story.violation("G4: %s loses its place while it waits", a)
 		}
+		if t.current.acquires() && t.current.conn.process != a.process && t.listens(a.process) {
+			t.wasDismissed(a)
+		}
 	}
 }
 

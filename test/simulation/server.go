@@ -118,7 +118,7 @@ func ownerValues(script string, args []string) (values []string) {
 	case "free":
 		return args
 	case "join":
-		for i := 4; i < len(args); i += 2 {
+		for i := 5; i < len(args); i += 2 {
 			values = append(values, args[i])
 		}
 		return values

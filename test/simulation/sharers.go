@@ -65,12 +65,13 @@ type shares struct {
 	*truth
 	ledgers map[string]*sharers.Ledger
 	byName  map[string]*share
+	asked   map[string]challenge // the last one of each key
 	changed bool
 	setBack time.Duration // when the clock was, at last
 }
 
 func newShares(t *truth) *shares {
-	s := &shares{truth: t, ledgers: make(map[string]*sharers.Ledger), byName: make(map[string]*share)}
+	s := &shares{truth: t, ledgers: make(map[string]*sharers.Ledger), byName: make(map[string]*share), asked: make(map[string]challenge)}
 	for _, key := range sharedKeys {
 		s.ledgers[key] = &sharers.Ledger{Owners: s, Broken: func(guarantee, text string, _ ...string) {
 			s.story.violation("%s: %s: %s", guarantee, key, text)
@@ -133,6 +134,9 @@ func (s *shares) ended(c *call) {
 		if e := s.server.store.entries[key]; e != nil {
 			state.Value, state.Ends = e.text, e.expires
 		}
+		if value, ends := state.Challenge(); value != "" && s.server.when(ends) != s.asked[key].due {
+			s.asked[key] = s.challengeIn(value, s.server.when(ends))
+		}
 		grants, held := l.Grants, l.Held(now)
 		l.Step(state, step)
 		if l.Grants > grants && !held {
@@ -167,7 +171,7 @@ func (s *shares) wasFree(key string, l *sharers.Ledger) {
 		if s.healed == 0 || !a.waiting || !slices.Contains(a.keys, key) || !s.listens(a.process) || a.process.closing {
 			continue
 		}
-		since := max(s.server.when(l.Free), s.healed, a.called, a.process.listens)
+		since := max(s.server.when(l.Free), s.heldUpUntil(s.asked[key]), s.healed, a.called, a.process.listens)
 		if idle := s.now() - since; len(a.keys) == 1 && idle > time.Second+slack {
 			s.story.violation("G5: %s was free for %v while %s waited", key, idle, a)
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
@@ -50,6 +51,8 @@ type keyTruth struct {
 	active   time.Duration    // when something last happened
 	looks    map[*process]int // at a line where nothing happened since active
 	shortest time.Duration    // TTL of all attempts
+
+	challenge challenge // the last one since the key had an owner
 }
 
 // An attempt is one acquisition: a call of Lock, TryLock or Do; or of a foreign
@@ -177,6 +180,12 @@ func (t *truth) running(c *call) {
 }
 
 func (t *truth) runningFor(c *call, value string) {
+	if ownvalue.IsChallenge(value) {
+		if c.script != "release" || value != ownvalue.ChallengePrefix+c.conn.process.id {
+			t.story.violation("G8: %s runs %s for %s", c.conn.process, c.script, value)
+		}
+		return
+	}
 	a := t.byValue[value]
 	if owner, broken := strings.CutPrefix(value, protocol.BrokenValue("")); a == nil && broken && c.script == "release" {
 		if done := t.byValue[owner]; done != nil && done.process == c.conn.process && done.over != 0 {

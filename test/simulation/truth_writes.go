@@ -3,6 +3,8 @@ package simulation
 import (
 	"slices"
 	"time"
+
+	"github.com/redislock/redislock/internal/ownvalue"
 )
 
 // This file checks each change that the server makes to a lock or a fence.
@@ -57,6 +59,10 @@ func (t *truth) wasSet(key, value string, expires int64, absent bool) {
 	}
 	k, a, c := t.key(key), t.byValue[value], t.current
 	t.touch(k)
+	if ownvalue.IsChallenge(value) {
+		t.wasChallenged(k, value, expires)
+		return
+	}
 	if a == nil {
 		t.story.violation("G8: %s is set to %s, which nobody has asked for", key, value)
 		return
@@ -83,6 +89,8 @@ func (t *truth) wasSet(key, value string, expires int64, absent bool) {
 		t.wasFree(k)
 	}
 	t.checkOrder(k, a, c)
+	t.checkOneLease(a, c)
+	k.challenge = challenge{}
 	c.popped = slices.DeleteFunc(c.popped, func(x *attempt) bool { return x == a })
 	k.owner, k.expires, k.told = a, t.server.when(expires), told
 	a.owned++
@@ -113,6 +121,10 @@ func (t *truth) wasRemoved(key, value string, how removal, expires int64) {
 	k, c := t.key(key), t.current
 	a := k.owner
 	t.touch(k)
+	if ownvalue.IsChallenge(value) {
+		k.free = max(k.free, min(t.now(), t.heldUpUntil(k.challenge)))
+		return
+	}
 	if a == nil {
 		t.story.violation("model: %s had no owner", key)
 		return

@@ -76,7 +76,7 @@ func JoinsIn(cmds ...redis.Cmder) (n int) {
 	for _, cmd := range cmds {
 		switch {
 		case IsScript(cmd, "join.lua"):
-			const others = 13 // the command, the script, its keys with their number, and four arguments for all callers
+			const others = 14 // the command, the script, its keys with their number, and five arguments for all callers
 			n += (len(cmd.Args()) - others) / 2
 		case IsScript(cmd, "acquire.lua") && slices.Contains(cmd.Args(), "join"):
 			n++

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
@@ -103,11 +104,11 @@ func isPhase(value string) bool {
 	return strings.HasPrefix(value, "S.") || strings.HasPrefix(value, "P.")
 }
 
-// leases returns who holds the key, by value, with the ends of their leases.
+// leases returns who holds the key, by value, with the ends of their leases. A challenge is nobody's lease.
 func (s *State) leases() map[string]Hold {
 	found := make(map[string]Hold)
 	if !isPhase(s.Value) {
-		if s.Value != "" {
+		if s.Value != "" && !ownvalue.IsChallenge(s.Value) {
 			found[s.Value] = Hold{Value: s.Value, Mode: 1, Weight: 1, Ends: s.Ends}
 		}
 		return found
@@ -120,13 +121,28 @@ func (s *State) leases() map[string]Hold {
 		mode = 3
 	}
 	for member, ends := range s.Sharers {
-		if weight, value, ok := strings.Cut(member, ":"); ok && ends > 0 {
+		if weight, value, ok := strings.Cut(member, ":"); ok && ends > 0 && !ownvalue.IsChallenge(value) {
 			h := Hold{Value: value, Mode: mode, Ends: int64(ends)}
 			fmt.Sscan(weight, &h.Weight)
 			found[value] = h
 		}
 	}
 	return found
+}
+
+// Challenge returns the value of the challenge that keeps the waiters from the key, and its end, or "".
+func (s *State) Challenge() (value string, ends int64) {
+	if ownvalue.IsChallenge(s.Value) {
+		return s.Value, s.Ends
+	}
+	if _, current := s.Sharers[s.Value]; current {
+		for member, ends := range s.Sharers {
+			if _, value, _ := strings.Cut(member, ":"); ownvalue.IsChallenge(value) {
+				return value, int64(ends)
+			}
+		}
+	}
+	return "", 0
 }
 
 // limit returns how many permits there are.
@@ -202,7 +218,7 @@ func (l *Ledger) Step(after State, step Step) {
 	}
 	l.lasts(after, step)
 	left := len(come) == 0 && isPhase(after.Value) && l.someLeft(before, after)
-	if released || left {
+	if challenge, _ := after.Challenge(); challenge == "" && (released || left) {
 		l.servedAll(after, step, released)
 	}
 	if released && after.Value == "" && len(after.Queue) > 0 && !l.anyHears(after) {
