@@ -2,7 +2,7 @@
 # verify.sh small        the smallest configurations: minutes
 # verify.sh full [doc]   all configurations: half an hour; doc: writes the table into README.md
 #
-# ONLY=lock, failover, quorum, sharers, chase, local_handover, linger or guard: one of the models, and its rows of the table
+# ONLY=lock, failover, quorum, sharers, chase, local_handover, linger, guard or challenge: one of the models, and its rows of the table
 #
 # Checks the models in this folder with Spin: each configuration has to hold, searched to the end, and each deliberate break has to be found. Anything else
 # is a failure.
@@ -15,7 +15,7 @@ case $size in small | full) ;; *)
 	exit 2 ;;
 esac
 
-models=(lock failover quorum sharers chase local_handover linger guard)
+models=(lock failover quorum sharers chase local_handover linger guard challenge)
 if [ -n "${ONLY:-}" ] && ! printf '%s\n' "${models[@]}" | grep -qxF "$ONLY"; then
 	echo "ONLY=$ONLY is none of: ${models[*]}" >&2
 	exit 2
@@ -525,6 +525,27 @@ guard_known() {
 	breaks guard-one-value-for-two safety "$overlap" -DFLUSHES=1 -DSAMEVALUE
 }
 
+# --- challenge.pml ---
+
+challenge_small() {
+	holds challenge-frozen safety -DLOSSES=1
+}
+
+challenge_full() {
+	challenge_small
+	holds challenge-five safety -DN=5 -DTTL=2
+	holds challenge-thawed safety -DTHAW -DTTL=2 -DLOSSES=1
+	holds challenge-late-answers safety -DTHAW -DTTL=2 -DGHOSTS=1
+	holds challenge-earlier-version safety -DOLD -DTHAW -DTTL=2
+}
+
+challenge_deliberate() {
+	breaks challenge-only-for-the-head safety '(wasted<=1)' -DBREAK_HEADONLY
+	breaks challenge-skips-only-the-front safety '(wasted<=1)' -DBREAK_FRONT
+	breaks challenge-answered-only-by-message safety 'wasFrozen' -DLOSSES=1 -DBREAK_MESSAGEONLY
+	breaks challenge-announced-to-a-waiter safety 'lease>=valid' -DBREAK_ANNOUNCED
+}
+
 for each in ${ONLY:-${models[*]}}; do
 	model=$here/$each.pml
 	"${each}_$size"
@@ -538,7 +559,7 @@ done
 if [ "$size" = full ] && [ "${2:-}" = doc ]; then
 	doc=$here/README.md
 	awk -v rows="$rows" -v only="${ONLY:-}" '
-		function model() { return match($2, /^(failover|quorum|sharers|chase|local_handover|linger|guard)-/) ? substr($2, 1, RLENGTH - 1) : "lock" }
+		function model() { return match($2, /^(failover|quorum|sharers|chase|local_handover|linger|guard|challenge)-/) ? substr($2, 1, RLENGTH - 1) : "lock" }
 		function write() { while ((getline line < rows) > 0) print line }
 		/<!-- measured -->/ { measured = 1 }
 		/<!-- \/measured -->/ { write(); measured = 0 }

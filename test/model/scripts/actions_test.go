@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"pgregory.net/rapid"
+
+	"github.com/redislock/redislock/internal/ownvalue"
 )
 
 // actions are what may happen in a world.
@@ -30,6 +32,7 @@ func (w *world) actions() map[string]func(*rapid.T) {
 		"spoil":    w.spoil,
 		"tick":     w.tick,
 		"slip in":  w.slipIn,
+		"lapse":    w.lapse, "lapse 2": w.lapse,
 		// Lines grow if more join than leave.
 		"join 2": w.join, "join 3": w.join, "join 4": w.join, "join 5": w.join,
 		"hand on 2": w.releaseByHolder, "hand on 3": w.releaseByHolder, "hand on 4": w.releaseByHolder,
@@ -327,4 +330,19 @@ func (w *world) moveStamps(t *rapid.T, by int64) {
 		}
 	}
 	w.last = nil // it may have a score of the old clock
+}
+
+// lapse ends a lease, and has a waiter check the line. A challenge that this opens may then run out too.
+func (w *world) lapse(t *rapid.T) {
+	by := w.caller(t)
+	check := call{verb: "acquire", by: by, join: true, score: by.score, unsure: true}
+	if w.plain(t, []any{"del", by.lock}); !w.over {
+		w.do(t, check)
+	}
+	if holder, _ := w.models[0].text(by.lock); w.over || !ownvalue.IsChallenge(holder) || rapid.Bool().Draw(t, "stays open") {
+		return
+	}
+	if w.plain(t, []any{"pexpire", by.lock, overtime}); !w.over {
+		w.do(t, check)
+	}
 }

@@ -155,6 +155,7 @@ type result struct {
 	score    int64
 	added    bool
 	shortest int64
+	again    int64
 	seq      string
 	value    string
 	left     string // free: the numbers of those that were declined
@@ -224,10 +225,13 @@ func understand(c call, replies []any) (r result) {
 	switch {
 	case kind == 1 && len(f) == 6:
 		r.what, r.token, r.lease, r.absent = "held", whole(f[3]), f[4].(int64), f[5].(int64) == 1
-	case kind == 0 && (!c.join && len(f) == 6 || c.join && len(f) == 9):
+	case kind == 0 && (!c.join && len(f) == 6 || c.join && (len(f) == 9 || len(f) == 10)):
 		r.what, r.lease, r.holder, r.turn = "taken", f[3].(int64), f[4].(string), f[5].(string)
 		if c.join {
 			r.score, r.added, r.shortest = whole(f[6]), f[7].(int64) == 1, whole(f[8])
+		}
+		if len(f) == 10 {
+			r.again = whole(f[9])
 		}
 	default:
 		panic("not a reply of acquire")

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/redislock/redislock/internal/ownvalue"
 )
 
 // sameResult says in which way the results of both servers differ. Times,
@@ -102,6 +104,16 @@ func (m *model) checkState() string {
 }
 
 func (m *model) checkMessages() {
+	if m.live[m.dismissed] {
+		look := func(got message) bool {
+			return got.channel == channel+m.dismissed && strings.HasPrefix(got.text, "look ")
+		}
+		if len(m.got.messages) == 0 || !look(m.got.messages[0]) {
+			m.faultf("published %q\n     want a look for %s first", m.got.messages, m.dismissed)
+			return
+		}
+		m.got.messages = m.got.messages[1:]
+	}
 	if len(m.sent) != len(m.got.messages) {
 		m.faultf("published %q\n     want %+v", m.got.messages, m.sent)
 		return
@@ -113,6 +125,9 @@ func (m *model) checkMessages() {
 			rest != fmt.Sprintf("%s %d %s%s", want.seq, len(want.key), want.key, want.value) {
 			m.faultf("published %q\n     want %+v", got, want)
 			continue
+		}
+		if ownvalue.IsChallenge(want.value) {
+			continue // it has no token
 		}
 		var n [3]int64 // token, seconds, microseconds
 		for i, text := range numbers {

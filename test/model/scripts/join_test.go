@@ -76,7 +76,7 @@ func joinFrom(t *testing.T, s *server, setUp [][]any, callers []*caller, behind 
 	s.subscribe(t, channel+"heard", true)
 	first, commands := callers[0], slices.Clone(setUp)
 	if together {
-		join := protocol.Join{Keys: first.keys(), TTL: first.ttl, Manager: first.manager, Grants: channel, Behind: ""}
+		join := protocol.Join{Keys: first.keys(), TTL: first.ttl, Manager: first.manager, Grants: channel, Behind: "", LastSeen: ""}
 		if behind != nil {
 			join.Behind = behind.member()
 		}

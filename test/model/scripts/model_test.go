@@ -7,7 +7,9 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
+	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
@@ -29,6 +31,8 @@ type model struct {
 	draws   int64   // how many there were
 	putBack bool    // a waiter has got its old place
 	faults  []string
+
+	dismissed string // the manager whose waiters were all skipped
 }
 
 // A grant is the message to a waiter who is the holder now.
@@ -50,6 +54,7 @@ func (m *model) faultf(format string, args ...any) {
 // reply should have been.
 func (m *model) step(c call, i int, got answer, reply result) result {
 	m.got, m.reply, m.sent, m.drawn, m.draws, m.putBack, m.faults = got, reply, nil, nil, 0, false, nil
+	m.dismissed = ""
 	defer m.settle()
 	if reply.time != 0 && !(span{got.began, got.ended}).has(reply.time) {
 		m.faultf("time %d is not between %d and %d", reply.time, got.began, got.ended)
@@ -82,6 +87,10 @@ func (m *model) acquire(c call, i int) result {
 		return m.hold(by, clock)
 	}
 
+	if taken && c.brief { // try.lua names the holder, whatever that is
+		return result{what: "taken", holder: holder, lease: m.db[by.lock].ttl}.at(m.reply.time)
+	}
+	challenged, isChallenge := strings.CutPrefix(holder, ownvalue.ChallengePrefix)
 	r := result{what: "taken", score: c.score[i]}
 	if c.join {
 		at := slices.IndexFunc(m.db[by.queue].zset, func(s scored) bool { return s.member == by.member() })
@@ -120,7 +129,7 @@ func (m *model) acquire(c call, i int) result {
 		if r.added {
 			line := m.db[by.queue].zset
 			m.enter(by.queue, scored{by.member(), r.score})
-			if fresh := c.score[i] == 0 && !c.unsure; fresh && taken && r.score == clock.low && len(line) > 0 {
+			if fresh := c.score[i] == 0 && !c.unsure; fresh && taken && !isChallenge && r.score == clock.low && len(line) > 0 {
 				switch before, ok := protocol.ParseMember(line[len(line)-1].member); {
 				case !ok:
 				case before.Manager == by.manager && before.TTL.Milliseconds() == by.ttl:
@@ -136,6 +145,16 @@ func (m *model) acquire(c call, i int) result {
 		r.score = 0
 	}
 
+	switch {
+	case !taken && (c.score[i] != 0 || c.unsure):
+		taken = m.challenge(by, 1500)
+	case !isChallenge:
+	case challenged == by.manager:
+		taken = false
+	case m.db[by.lock].ttl <= overtime:
+		m.dismiss(by, challenged)
+		taken = m.challenge(by, 750)
+	}
 	if !taken {
 		next, found := m.promote(by, span{m.reply.time, m.got.ended})
 		switch {
@@ -149,6 +168,10 @@ func (m *model) acquire(c call, i int) result {
 	}
 	r.holder, _ = m.text(by.lock)
 	r.lease = m.db[by.lock].ttl
+	isChallenge = ownvalue.IsChallenge(r.holder)
+	if isChallenge {
+		r.lease -= overtime
+	}
 	if c.join {
 		shortest, ok := m.db[by.shortest].number()
 		r.shortest = by.ttl
@@ -160,8 +183,49 @@ func (m *model) acquire(c call, i int) result {
 			m.set(by.shortest, strconv.FormatInt(r.shortest, 10), keep)
 			m.expire(by.queue, keep)
 		}
+		if isChallenge {
+			r.again = max(r.shortest, 10)
+		}
 	}
 	return r.at(m.reply.time)
+}
+
+// overtime is how long a key outlasts its challenge, in ms.
+const overtime = 1000
+
+// challenge asks the manager of the first live waiter whether it is alive, unless that is the caller's. It reports whether it did.
+func (m *model) challenge(by *caller, ms int64) bool {
+	for _, s := range m.db[by.queue].zset {
+		switch part := memberForm.FindStringSubmatch(s.member); {
+		case part == nil:
+		case part[1] == by.manager:
+			return false
+		case m.live[part[1]]:
+			value := ownvalue.ChallengePrefix + part[1]
+			m.set(by.lock, value, ms+overtime)
+			m.sent = append(m.sent, grant{manager: part[1], seq: "0", key: by.lock, value: value})
+			return true
+		}
+	}
+	return false
+}
+
+// dismiss skips all waiters of a manager.
+func (m *model) dismiss(by *caller, manager string) {
+	for _, s := range m.db[by.queue].zset {
+		if strings.HasPrefix(s.member, manager+":") {
+			m.skip(by, s)
+			m.dismissed = manager
+		}
+	}
+}
+
+// skip takes a waiter out of the line, and remembers its place.
+func (m *model) skip(by *caller, s scored) {
+	m.leave(by.queue, s.member)
+	m.leave(by.skipped, s.member)
+	m.enter(by.skipped, s)
+	m.expire(by.skipped, 60_000)
 }
 
 // kept is how long a line has to live at least, for its time to live to be kept as
@@ -272,10 +336,7 @@ func (m *model) promote(by *caller, clock span) (next grant, found bool) {
 		}
 		for _, before := range line[:i] {
 			if memberForm.MatchString(before.member) {
-				m.leave(by.queue, before.member)
-				m.leave(by.skipped, before.member)
-				m.enter(by.skipped, before)
-				m.expire(by.skipped, 60_000)
+				m.skip(by, before)
 			}
 		}
 		m.leave(by.queue, s.member)

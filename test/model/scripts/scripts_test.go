@@ -29,6 +29,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
@@ -52,7 +53,7 @@ func TestScriptsAgreeWithTheModelOnBothServers(t *testing.T) {
 	unseen := func() []string {
 		return slices.DeleteFunc([]string{
 			"held", "taken", "behind", "behind a stranger", "none", "freed", "handed", "own", "declined", "some", "lease", "WRONGTYPE", "distrusted",
-			"raised after a loss", "kept", "TRYAGAIN",
+			"raised after a loss", "kept", "TRYAGAIN", "challenged", "dismissed",
 		}, func(what string) bool { return seen[what] > 0 })
 	}
 	seed := flag.Lookup("rapid.seed").Value.(flag.Getter).Get().(uint64)
@@ -185,7 +186,7 @@ func (w *world) do(t *rapid.T, c call) {
 		w.over = true
 		return
 	}
-	if w.mayRefresh(c, results[0], slack) {
+	if w.mayBeOverdue(c, slack) || w.mayRefresh(c, results[0], slack) {
 		w.over = true
 		return
 	}
@@ -212,6 +213,12 @@ func (w *world) do(t *rapid.T, c call) {
 		} else if fault := m.check(m.step(c, i, got[i], results[i])); fault != "" {
 			t.Fatalf("%s: %v\n%s\nreplies: %q", w.servers[i].name, c, fault, got[i].replies)
 		}
+		if results[i].again != 0 {
+			w.seen["challenged"]++
+		}
+		if m.dismissed != "" {
+			w.seen["dismissed"]++
+		}
 		if m.putBack {
 			w.seen["put back"]++
 		}
@@ -229,6 +236,13 @@ func (w *world) hold() {
 	for i, s := range w.servers {
 		s.hold(w.models[i].db)
 	}
+}
+
+// mayBeOverdue reports whether a challenge is so close to its end that the duration of the call decides.
+func (w *world) mayBeOverdue(c call, slack int64) bool {
+	holder, _ := w.models[0].text(c.by.lock)
+	left := w.models[0].db[c.by.lock].ttl - overtime
+	return ownvalue.IsChallenge(holder) && 0 < left && left <= slack
 }
 
 // mayRefresh reports whether the queue's TTL is so close to the threshold for refreshing it that the duration of the
@@ -308,12 +322,12 @@ func safe(before state, m *model, c call, r result) string {
 	changed := holder(was) != holder(is)
 	waits := slices.ContainsFunc(before[by.queue].zset, func(s scored) bool {
 		part := memberForm.FindStringSubmatch(s.member)
-		return part != nil && holder(is) == "="+part[4] && (part[1] == by.manager || m.live[part[1]])
+		return part != nil && (holder(is) == "="+part[4] || holder(is) == "="+ownvalue.ChallengePrefix+part[1]) && (part[1] == by.manager || m.live[part[1]])
 	})
 	switch {
 	case was.kind == "list" && changed:
 		return "what is no lock was overwritten"
-	case changed && was.kind != "" && !slices.ContainsFunc(c.all(), func(c *caller) bool { return holder(was) == "="+c.value }):
+	case changed && was.kind != "" && !strings.HasPrefix(holder(was), "="+ownvalue.ChallengePrefix) && !slices.ContainsFunc(c.all(), func(c *caller) bool { return holder(was) == "="+c.value }):
 		return "the lock was taken from its holder"
 	case changed && is.kind != "" && holder(is) != "="+by.value && !waits:
 		return "the lock went to somebody who did not wait for it"
