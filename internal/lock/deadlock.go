@@ -102,18 +102,13 @@ func (l *Lease) BreakDeadlock(reason error) {
 // mayBeMistakenForHolder reports whether a wait counts as blocking a lock that another goroutine may hold: one from which
 // its context does not descend, in work that no call of Session has declared sequential.
 func (l *Lock) mayBeMistakenForHolder() bool {
-	if l.session.others == nil {
-		return false
-	}
-	for _, locks := range l.session.others.held {
-		for _, held := range locks {
-			x := held.readExtras()
-			if x.contexts > 0 || held.part {
-				continue
-			}
-			if x.scope != nil && !x.scope.beginsSession && held.blockedOn() == l {
-				return true
-			}
+	for held := range l.session.someLocks(l.Key) {
+		x := held.readExtras()
+		if x.contexts > 0 || held.part {
+			continue
+		}
+		if x.scope != nil && !x.scope.beginsSession && held.blockedOn() == l {
+			return true
 		}
 	}
 	return false

@@ -1,7 +1,6 @@
 package lock
 
 import (
-	"iter"
 	"log/slog"
 	"time"
 
@@ -12,13 +11,8 @@ import (
 // that deadlock detection cannot see. They look just like the calls of goroutines that work side by side, so they must
 // not fail. This file logs them.
 
-const (
-	// suspiciousWait is how long a call waits, beside a lock that is held for as long, before it is logged.
-	suspiciousWait = 10 * time.Second
-
-	// maxExamined bounds how many of its session's locks are examined for one call, as very many calls may wait.
-	maxExamined = 100
-)
+// suspiciousWait is how long a call waits, beside a lock that is held for as long, before it is logged.
+const suspiciousWait = 10 * time.Second
 
 // watchForHang logs a waiting lock for as long as it may hang.
 func (l *Lock) watchForHang() {
@@ -36,8 +30,8 @@ func (l *Lock) logIfSuspicious() {
 	const advice = "Within Do, pass on the context that the function has received. " +
 		"If the calls are meant to run side by side, give each goroutine its own Session"
 	waited := time.Since(l.Began).Round(time.Millisecond)
-	for held := range l.session.longHeld(l.Key) {
-		if held.lockOn(l.Key) != nil {
+	for held := range l.session.someLocks(l.Key) {
+		if held.isLongHeld() && held.lockOn(l.Key) != nil {
 			l.table.AlertLater(slog.LevelWarn, "", "a call waits for a lock of its own session, perhaps for ever. "+advice,
 				"key", l.Key, "waited", waited)
 			return
@@ -46,8 +40,8 @@ func (l *Lock) logIfSuspicious() {
 	if l.IsForLeader() {
 		return // a standby is meant to wait
 	}
-	for held := range l.session.longHeld(l.Key) {
-		if work := held.work(); work != nil && !l.isWithin(work) {
+	for held := range l.session.someLocks(l.Key) {
+		if work := held.work(); held.isLongHeld() && work != nil && !l.isWithin(work) {
 			l.table.AlertLater(slog.LevelWarn, "", "a call waits beside a lock of its session, perhaps in a deadlock that cannot be detected. "+advice,
 				"key", l.Key, "held", held.anyKey(), "waited", waited)
 			return
@@ -55,21 +49,9 @@ func (l *Lock) logIfSuspicious() {
 	}
 }
 
-// longHeld yields some of the locks that the session has held for suspiciousWait, and those on key if there are any.
-// Goroutines that take turns quickly have none.
-func (s *session) longHeld(key string) iter.Seq[*Lock] {
-	return func(yield func(*Lock) bool) {
-		examined := 0
-		for l := range s.locks(key) {
-			if l.isHeldByCaller() && time.Since(l.HeldSince()) >= suspiciousWait && !yield(l) {
-				return
-			}
-			if examined++; examined == maxExamined {
-				return
-			}
-		}
-	}
-}
+// isLongHeld reports whether a held lock has been held for suspiciousWait. Those of goroutines that take turns quickly
+// never are.
+func (l *Lock) isLongHeld() bool { return time.Since(l.HeldSince()) >= suspiciousWait }
 
 // isWithin reports whether l's context descends from that of outer, in the same session.
 func (l *Lock) isWithin(outer *Lock) bool {

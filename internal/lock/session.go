@@ -104,22 +104,28 @@ func (s *session) heldOn(key string) []*Lock {
 	return s.others.held[key]
 }
 
-// locks yields the session's locks that may be held, beginning with those on key. It may yield a lock twice.
-func (s *session) locks(key string) iter.Seq[*Lock] {
+// maxExamined bounds someLocks, as each of very many waits may look at very many locks.
+const maxExamined = 100
+
+// someLocks yields up to maxExamined of the session's held locks, beginning with those on key. It may yield a lock twice.
+// It is good enough for advice, but not for decisions.
+func (s *session) someLocks(key string) iter.Seq[*Lock] {
 	return func(yield func(*Lock) bool) {
-		yieldAll := func(locks ...*Lock) bool {
-			return !slices.ContainsFunc(locks, func(l *Lock) bool { return l != nil && !yield(l) })
+		examined := 0
+		stopsAt := func(l *Lock) bool {
+			examined++
+			return examined > maxExamined || (l != nil && l.isHeldByCaller() && !yield(l))
 		}
-		if !yieldAll(s.first) || s.others == nil || !yieldAll(s.others.held[key]...) {
+		if stopsAt(s.first) || s.others == nil || slices.ContainsFunc(s.others.held[key], stopsAt) {
 			return
 		}
 		for l := range s.others.adopted {
-			if !yield(l) {
+			if stopsAt(l) {
 				return
 			}
 		}
 		for _, locks := range s.others.held {
-			if !yieldAll(locks...) {
+			if slices.ContainsFunc(locks, stopsAt) {
 				return
 			}
 		}

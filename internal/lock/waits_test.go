@@ -2,6 +2,7 @@ package lock
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -64,4 +65,17 @@ func TestCallsThatAwaitALoadAreSetAside(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The advice for one wait, in an error or in the log, must not take a look at all locks of its session.
+func TestAdviceExaminesFewLocks(t *testing.T) {
+	s := new(session)
+	for i := range 10 * maxExamined {
+		l := &Lock{Lease: Lease{Key: strconv.Itoa(i), state: Held}, session: s}
+		s.add(l)
+		s.granted(l)
+	}
+	examined := slices.Collect(s.someLocks("7"))
+	require.LessOrEqual(t, len(examined), maxExamined)
+	require.Equal(t, "7", examined[0].Key)
 }
