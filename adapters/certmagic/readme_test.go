@@ -3,19 +3,22 @@ package certmagiclock_test
 import (
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock/internal/adaptertest"
 	"github.com/redislock/redislock/internal/redistest"
 )
 
 // imitation takes the place of certmagic.HTTPS, without its ports and its certificate authority.
 const imitation = `
-func obtain(names []string, _ http.Handler) string {
+func obtain(names []string, _ http.Handler) error {
 	config := certmagic.NewDefault()
 	config.Issuers = []certmagic.Issuer{authority{}}
-	return fmt.Sprint("obtained: ", config.ObtainCertSync(context.Background(), names[0]))
+	fmt.Println("obtained:", config.ObtainCertSync(context.Background(), names[0]))
+	select {}
 }
 
 type authority struct{}
@@ -24,18 +27,30 @@ func (authority) IssuerKey() string { return "authority" }
 
 func (authority) Issue(context.Context, *x509.CertificateRequest) (*certmagic.IssuedCertificate, error) {
 	fmt.Println("the authority issues")
-	time.Sleep(time.Second)
+	WORK
 	return &certmagic.IssuedCertificate{Certificate: []byte("certificate")}, nil
 }
 `
 
+// buildReadme returns the README's program, with an authority that does work.
+func buildReadme(t *testing.T, work string) *redistest.Program {
+	return redistest.BuildReadme(t, "README.md", `"/shared/certificates"`, strconv.Quote(t.TempDir()),
+		"import (", `import ("crypto/x509"`, "func main()", imitation+"var stopping = make(chan bool)\nfunc main()",
+		"certmagic.HTTPS(", "obtain(", "<-ctx.Done()", "<-ctx.Done(); close(stopping)", "WORK", work)
+}
+
+func TestReadmeProgramFinishesACertificateOnSIGTERM(t *testing.T) {
+	t.Parallel()
+	program := buildReadme(t, `log.Print("works"); <-stopping; time.Sleep(300*time.Millisecond); log.Print("has worked")`)
+	adaptertest.RequireWorkOutlastsSIGTERM(t, program, nil)
+}
+
 func TestReadmeProgramObtainsOneCertificate(t *testing.T) {
 	t.Parallel()
-	program := redistest.BuildReadme(t, "README.md", `"/shared/certificates"`, strconv.Quote(t.TempDir()),
-		"import (", `import ("context"; "crypto/x509"; "time"`, "func main()", imitation+"func main()",
-		"log.Fatal(certmagic.HTTPS(", "log.Print(obtain(")
-	runs := program.StartFive(redistest.Start(t).Addr, "")
+	runs := buildReadme(t, "time.Sleep(time.Second)").StartFive(redistest.Start(t).Addr, "")
+	redistest.Await("obtained:", len(runs), runs...)
 	for _, r := range runs {
+		r.Signal(syscall.SIGTERM)
 		require.NoError(t, r.Wait())
 	}
 	output := redistest.Output(runs...)

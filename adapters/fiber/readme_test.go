@@ -1,7 +1,10 @@
 package fiberlock_test
 
 import (
+	"net/http"
 	"testing"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock/internal/adaptertest"
 	"github.com/redislock/redislock/internal/redistest"
@@ -27,10 +30,34 @@ func (s imitation) SetWithContext(ctx context.Context, key string, value []byte,
 }
 `
 
+// buildReadme returns the README's program, whose handler also does work.
+func buildReadme(t *testing.T, work string) *redistest.Program {
+	return redistest.BuildReadme(t, "README.md",
+		`storage "github.com/gofiber/storage/redis/v3"`, "", "func main()", imitation+"var stopping = make(chan bool)\nfunc main()",
+		"storage.New(storage.Config{Addrs: []string{redisAddr()}})", "imitation{client: redis.NewClient(&redis.Options{Addr: redisAddr()})}",
+		"<-ctx.Done()", "<-ctx.Done(); close(stopping)", "return c.SendString(", `log.Print("works"); `+work+"; return c.SendString(")
+}
+
 func TestReadmeProgramExecutesAnOrderOnce(t *testing.T) {
 	t.Parallel()
-	adaptertest.RequireOneOrder(t, redistest.BuildReadme(t, "README.md",
-		`storage "github.com/gofiber/storage/redis/v3"`, `"context"`, "func main()", imitation+"func main()",
-		"storage.New(storage.Config{Addrs: []string{redisAddr()}})", "imitation{client: redis.NewClient(&redis.Options{Addr: redisAddr()})}",
-		"return c.SendString(", `log.Print("works"); time.Sleep(300*time.Millisecond); return c.SendString(`), "X-Idempotency-Key")
+	adaptertest.RequireOneOrder(t, buildReadme(t, "time.Sleep(300*time.Millisecond)"), "X-Idempotency-Key")
+}
+
+func TestReadmeProgramFinishesAnOrderOnSIGTERM(t *testing.T) {
+	t.Parallel()
+	program := buildReadme(t, `<-stopping; time.Sleep(300*time.Millisecond); log.Print("has worked")`)
+	answered := make(chan error, 1)
+	adaptertest.RequireWorkOutlastsSIGTERM(t, program, func(run *redistest.Run) {
+		order, err := http.NewRequest(http.MethodPost, run.URL()+"/orders", nil)
+		require.NoError(t, err)
+		order.Header.Set("X-Idempotency-Key", "f1d5a3c8-3c8e-4b8e-9d3f-0a1b2c3d4e5f")
+		go func() {
+			response, err := http.DefaultClient.Do(order)
+			if err == nil {
+				err = response.Body.Close()
+			}
+			answered <- err
+		}()
+	})
+	require.NoError(t, <-answered)
 }

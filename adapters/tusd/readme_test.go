@@ -6,6 +6,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -15,7 +16,21 @@ import (
 
 func TestReadmeProgramTakesOverAStalledUpload(t *testing.T) {
 	dir := t.TempDir()
-	program, server := redistest.BuildReadme(t, "README.md", `"/shared/uploads"`, strconv.Quote(dir)), redistest.Start(t)
+	program := redistest.BuildReadme(t, "README.md", `"/shared/uploads"`, strconv.Quote(dir),
+		`":8080"`, `""`, "server.ListenAndServe()", "server.Serve(listener())", "<-ctx.Done()", `<-ctx.Done(); log.Print("stopping")`)
+	resumeStalledUpload(t, program, dir, func(*redistest.Run) {})
+
+	stopped := resumeStalledUpload(t, program, dir, func(first *redistest.Run) {
+		first.Signal(syscall.SIGTERM)
+		redistest.Await("stopping", 1, first)
+	})
+	require.NoError(t, stopped.Wait())
+	require.Contains(t, redistest.Output(stopped), "ChunkWriteComplete", "it has waited for its request")
+}
+
+// resumeStalledUpload stalls an upload in a first instance, calls meanwhile, and finishes the upload in another.
+func resumeStalledUpload(t *testing.T, program *redistest.Program, dir string, meanwhile func(first *redistest.Run)) (first *redistest.Run) {
+	server := redistest.Start(t)
 	first, second := program.Start(server.Addr, dir), program.Start(server.Addr, dir)
 	send := func(r *http.Request, status int) http.Header {
 		t.Helper()
@@ -36,9 +51,11 @@ func TestReadmeProgramTakesOverAStalledUpload(t *testing.T) {
 	go client.Write([]byte("hello"))
 	id := path.Base(url)
 	awaitContent(t, dir, id, "hello")
+	meanwhile(first)
 
 	url = second.URL() + "/files/" + id
 	require.Equal(t, "5", send(request("HEAD", url, nil), http.StatusOK).Get("Upload-Offset"))
 	send(patch(url, "5", strings.NewReader("world")), http.StatusNoContent)
 	requireContent(t, dir, id, "helloworld")
+	return first
 }
