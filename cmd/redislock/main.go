@@ -137,8 +137,17 @@ func (a *app) rootCommand() *cobra.Command {
 	root.InitDefaultHelpFlag() // so that the search for the subcommand knows that it takes no value
 	root.InitDefaultCompletionCmd("completion")
 	completion, _, _ := root.Find([]string{"completion"})
-	for _, cmd := range append(completion.Commands(), completion) {
+	var shells []string
+	for _, cmd := range completion.Commands() {
 		cmd.Args = arguments(0, 0)
+		shells = append(shells, cmd.Name())
+	}
+	completion.Args = cobra.ArbitraryArgs
+	completion.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return usage("unknown shell: use one of %s", strings.Join(shells, ", "))
+		}
+		return cmd.Help()
 	}
 	return root
 }
@@ -165,7 +174,7 @@ func (a *app) execute(args []string) *exit {
 	case err == nil:
 		return &exit{}
 	case !ok: // commands return an exit; cobra finds flags that exclude each other
-		e = usage("%w", err)
+		e = groupError(err)
 	}
 	if end := slices.Index(append(slices.Clip(args), "--"), "--"); e.code == codeUsage && slices.Contains(args[:end], "--json") {
 		a.json = true // the parser may not have come that far

@@ -35,6 +35,21 @@ func TestRestartGuardHoldsAJobBack(t *testing.T) {
 	s.output(t, codeUsage, "run", "--restart-guard", "1s", "key", "true") // below the TTL
 }
 
+func TestRefusedRestartGuardBeginsNoPause(t *testing.T) {
+	s, _, client := serve(t)
+	for _, args := range [][]string{
+		{"run", "--restart-guard", "5", "key", "true"},
+		{"lead", "--restart-guard", "5", "key", "true"},
+		{"try", "--restart-guard", "30", "--min-hold", "1m", "key", "true"},
+	} {
+		refused := s.start(t, args...)
+		refused.output(codeUsage)
+		require.Contains(t, refused.errOut.String(), "--restart-guard must be at least as long as --ttl and --min-hold")
+	}
+	require.Empty(t, client.Keys(t.Context(), "*").Val())
+	require.NotContains(t, s.output(t, 0, "inspect", "other"), "restart guard")
+}
+
 // Another machine has run the job just before the event, which has kept its minimum hold.
 func TestTryInThePauseDoesNotRepeatAJob(t *testing.T) {
 	s, _, _ := serve(t)

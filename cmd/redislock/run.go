@@ -199,6 +199,10 @@ func (a *app) supervised(parent context.Context, j *job, c *claim, do func(conte
 	if err := a.server.refuseAsKey(j.key); err != nil {
 		return err
 	}
+	// The library refuses this too, but by then its manager may have begun a pause in Redis.
+	if longest := max(j.ttl, c.minHold); j.maxTTL > 0 && j.maxTTL < longest {
+		return usage("--restart-guard must be at least as long as --ttl and --min-hold: use %v or more", longest)
+	}
 	a.warnOfStrayCharacters(j.key)
 	w := newWaiting(a, j.key, c)
 	opts := j.poll.with(j.owner(c.shared || c.permits > 0), redislock.WithKeyspaceEvents(keyspaceModes[j.events]), redislock.WithObserver(w))

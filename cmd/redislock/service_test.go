@@ -143,6 +143,17 @@ func TestDocumentedACLUserWorks(t *testing.T) {
 	require.Equal(t, "finished\n", next.output(0))
 }
 
+func TestListTellsALeaderFromAnotherHolder(t *testing.T) {
+	s, _, _ := serve(t)
+	s.start(t, "--prefix", "app:", "lead", "scheduler", "-c", "echo ready; exec sleep 100").line()
+	s.start(t, "--prefix", "app:", "run", "backup", "-c", "echo ready; exec sleep 100").line()
+	want := regexp.MustCompile(`app:backup +exclusive .*\napp:scheduler +leader `)
+	for _, prefix := range []string{"", "app:"} {
+		eventually(t, func() bool { return want.MatchString(s.output(t, 0, "--prefix", prefix, "ls")) }, "ls shows the leader")
+	}
+	require.NotContains(t, s.output(t, 0, "--json", "ls"), `"mode":"leader"`)
+}
+
 func TestLeaderIsShownAsOneWithTheBasicRights(t *testing.T) {
 	_, server, client := serve(t)
 	s := documentedUser(t, server)
@@ -151,6 +162,7 @@ func TestLeaderIsShownAsOneWithTheBasicRights(t *testing.T) {
 	s.start(t, "lead", "app:key", "true")
 	awaitWaiter(t, client, "app:key")
 	require.Contains(t, s.output(t, 0, "inspect", "app:key"), "exclusive, leader;")
+	require.Regexp(t, `app:key +leader `, s.output(t, 0, "ls"))
 	top := s.start(t, "--json", "top", "--every", "100ms")
 	eventually(t, func() bool { return strings.Contains(top.line(), `"leader":true`) }, "top shows the leader")
 }

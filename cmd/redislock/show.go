@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/redislock/redislock"
@@ -27,7 +28,8 @@ func (a *app) lsCommand() *cobra.Command {
 		Long: `Ls lists the keys that are taken, their holders and the number of waiters: locks, read
 locks, semaphores, and keys in a minimum hold. A holder tells its age within 3 s. The pattern has
 the syntax of Redis's KEYS, for example 'order:*'. Ls scans all keys of the database. Locks of
-other programs look like any other string, so they are left out.`,
+other programs look like any other string, so they are left out. In a list of over 100
+locks, a leader may be shown as exclusive; inspect always tells.`,
 		Args: arguments(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			pattern := "*"
@@ -53,16 +55,24 @@ func (a *app) list(ctx context.Context, m *redislock.LockManager, pattern string
 		all = append(all, info)
 	}
 	slices.SortFunc(all, func(x, y redislock.Info) int { return strings.Compare(x.Key, y.Key) })
-	for _, info := range all {
+	var leads []bool
+	if !a.json {
+		leads = findLeaders(ctx, m, all)
+	}
+	for i, info := range all {
 		if a.json {
 			a.print(a.out, survey.StateOf(info))
 			continue
 		}
+		mode := modeOf(info)
+		if leads[i] {
+			mode = "leader"
+		}
 		if len(info.Holders) == 0 {
-			table.row(shown(info.Key), modeOf(info), "(nobody)", "-", "-", left(info.FreeIn), fmt.Sprint(info.QueueLen), "-")
+			table.row(shown(info.Key), mode, "(nobody)", "-", "-", left(info.FreeIn), fmt.Sprint(info.QueueLen), "-")
 		}
 		for _, p := range info.Holders {
-			table.row(shown(info.Key), modeOf(info), ownerOf(p), shown(p.Host), number(p.PID), left(p.Left), fmt.Sprint(info.QueueLen), age(info, p))
+			table.row(shown(info.Key), mode, ownerOf(p), shown(p.Host), number(p.PID), left(p.Left), fmt.Sprint(info.QueueLen), age(info, p))
 		}
 	}
 	if !a.json && (len(all) > 0 || len(failures) == 0) { // an empty table would say that nothing is held
@@ -72,6 +82,28 @@ func (a *app) list(ctx context.Context, m *redislock.LockManager, pattern string
 		a.hintAtPrefix(ctx, m, pattern)
 	}
 	return errors.Join(failures...)
+}
+
+// maxLeaderQuestions is for how many locks ls asks whether a leader holds them, as each takes requests of its own.
+const maxLeaderQuestions = 100
+
+// findLeaders reports for each lock whether a leader holds it. Locks with waiters are asked about first, because a
+// leader has standbys as a rule.
+func findLeaders(ctx context.Context, m *redislock.LockManager, locks []redislock.Info) []bool {
+	var candidates []int
+	for i, info := range locks {
+		if info.Mode == redislock.Exclusive && len(info.Holders) == 1 && !isPaused(info) {
+			candidates = append(candidates, i)
+		}
+	}
+	slices.SortStableFunc(candidates, func(i, j int) int { return cmp.Compare(locks[j].QueueLen, locks[i].QueueLen) })
+	leads := make([]bool, len(locks))
+	var questions sync.WaitGroup
+	for _, i := range candidates[:min(len(candidates), maxLeaderQuestions)] {
+		questions.Go(func() { leads[i], _ = leaderOf(ctx, m, strings.TrimPrefix(locks[i].Key, m.Prefix()), locks[i]) })
+	}
+	questions.Wait()
+	return leads
 }
 
 func (a *app) inspectCommand() *cobra.Command {

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -60,6 +61,8 @@ func flagError(cmd *cobra.Command, err error) error {
 			name = "-" + e.GetSpecifiedName()
 		}
 		switch {
+		case cmd.Flags().Lookup("listen") != nil && slices.Contains([]string{"--host", "--port", "-p"}, name):
+			return usage("unknown flag %s: use --listen HOST:PORT for the page, and --url HOST:PORT for Redis", name)
 		case elsewhere[name] != "":
 			return usage("unknown flag %s: %s", name, elsewhere[name])
 		case len(group) > 1:
@@ -88,6 +91,17 @@ func flagError(cmd *cobra.Command, err error) error {
 	return usage("unknown flag (%s)", see)
 }
 
+var allSet = regexp.MustCompile(`\[([a-z -]+)\] were all set$`)
+
+// groupError rewords cobra's error for flags that exclude each other.
+func groupError(err error) *exit {
+	names := allSet.FindStringSubmatch(err.Error())
+	if names == nil {
+		return usage("%w", err)
+	}
+	return usage("--%s cannot be used together", strings.ReplaceAll(names[1], " ", " and --"))
+}
+
 // arguments checks how many arguments a subcommand has, and that the server's URL is not among them.
 func arguments(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
@@ -98,7 +112,7 @@ func arguments(least, most int) cobra.PositionalArgs {
 		case least == 0 && len(args) > 0 && serverURL.MatchString(args[0]):
 			return errURLAsArgument
 		case len(args) < least:
-			return usage("the key is missing: %s", cmd.UseLine())
+			return usage("the %s is missing: %s", strings.ToLower(strings.Fields(cmd.Use)[1]), cmd.UseLine())
 		case len(args) > most && strings.Contains(cmd.Use, "PATTERN"):
 			return usage("too many arguments; put a pattern in quotes, so that the shell leaves it alone: %s", cmd.UseLine())
 		case len(args) > most:
