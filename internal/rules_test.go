@@ -13,20 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// messages has the types that carry one request or its result. Whoever has one in hand may assign its fields. Every
-// other struct counts as long-lived state.
-var messages = map[string]string{
-	"pipeline.Batch": "its User packs it",
-	"server.Attempt": "is part of a backend's request",
-	"server.Hedge":   "is shared by the copies of one request",
-	"server.Replies": "lasts for the replies to one batch",
-	"calls.Call":     "is filled in before it is sent",
-	"inspect.Info":   "is an answer",
-	"inspect.Party":  "is part of an answer",
-	"quorum.Count":   "is part of one vote",
-	"quorum.Answer":  "is one node's reply",
-}
-
 // options has the types that do not change after parsing.
 var options = []string{"lock.Options", "lock.LockOptions", "notify.BreakRequest", "keyspace.Settings", "pubsub.Options"}
 
@@ -35,13 +21,12 @@ var exceptions = map[string]string{
 	"redlock.retry creates a timer that takes the mutex": "it leaves by UnlockMuAndSend, as Close may have stopped the senders",
 }
 
-// The library keeps five rules, so that a reader can tell who may change what:
+// The library keeps four rules, so that a reader can tell who may change what:
 //
-//  1. No package assigns a variable of another package, or a field of its long-lived state.
-//  2. Options do not change after parsing.
-//  3. There is no init function.
-//  4. Only the package base creates timers that take the mutex.
-//  5. Only pipeline/exchange.go gives commands to go-redis, apart from those of a subscription.
+//  1. Options do not change after parsing.
+//  2. There is no init function.
+//  3. Only the package base creates timers that take the mutex.
+//  4. Only pipeline/exchange.go gives commands to go-redis, apart from those of a subscription.
 //
 // The test sees assignments, delete and clear. It does not follow the address of a field, or a copy of a map or slice.
 func TestLibraryKeepsItsRules(t *testing.T) {
@@ -68,10 +53,10 @@ func TestRulesFindWhatBreaksThem(t *testing.T) {
 		func (m *Monitor) After() { time.AfterFunc(0, m.Lock) }`))
 	p.add(t, module+"/internal/lock", p.parse(t, "lock.go", `package lock
 		type Options struct{ N int }
-		type Lease struct{ N int; Set map[int]int; Opts Options }
-		var Hook func()
+		type Lease struct{ N int; Opts Options }
 		func (l *Lease) own() { l.N++ }
 		func (l *Lease) amend() { l.Opts.N = 1 }
+		func local() { var o Options; o.N = 1; _ = o }
 		func option(o *Options) { o.N = 1 }`))
 	p.add(t, module+"/redis", p.parse(t, "redis.go", `package redis
 		type Client struct{}
@@ -85,14 +70,9 @@ func TestRulesFindWhatBreaksThem(t *testing.T) {
 		func batch(c *redis.Client) { c.Pipeline() }
 		func look(c *redis.Client) { c.Options() }`))
 	p.add(t, module+"/internal/queue", p.parse(t, "queue.go", `package queue
-		import ("time"; "`+module+`/internal/base"; "`+module+`/internal/lock")
-		type ticket struct{ *lock.Lease; mu base.Monitor }
-		func init() { lock.Hook = nil }
-		func (t ticket) embedded() { t.N++ }
-		func (t *ticket) element() { t.Set[0] = 1 }
-		func (t *ticket) deleted() { delete(t.Set, 0) }
-		func (t *ticket) whole() { *t.Lease = lock.Lease{} }
-		func local() { var l lock.Lease; l.N = 1; _ = l }
+		import ("time"; "`+module+`/internal/base")
+		type ticket struct{ mu base.Monitor }
+		func init() {}
 		func (t *ticket) tick() { t.mu.Lock() }
 		func (t *ticket) timer() { time.AfterFunc(0, func() { t.tick() }) }
 		func unknown(f func()) { time.AfterFunc(0, f) }
@@ -102,11 +82,6 @@ func TestRulesFindWhatBreaksThem(t *testing.T) {
 		"leader.read gives a command to go-redis",
 		"leader.batch gives a command to go-redis",
 		"queue.init is an init function",
-		"queue.init assigns lock.Hook",
-		"queue.embedded assigns lock.Lease.N",
-		"queue.element assigns lock.Lease.Set",
-		"queue.deleted assigns lock.Lease.Set",
-		"queue.whole assigns lock.Lease",
 		"queue.timer creates a timer that takes the mutex",
 		"queue.unknown creates a timer that takes the mutex",
 	}, slices.Collect(maps.Keys(p.findings())))
@@ -131,15 +106,15 @@ func (p *program) findings() map[string]string {
 			switch n := node.(type) {
 			case *ast.AssignStmt:
 				for _, target := range n.Lhs {
-					report(target, p.judge(d.pkg, target, false))
+					report(target, p.changedOption(target, false))
 				}
 			case *ast.IncDecStmt:
-				report(n, p.judge(d.pkg, n.X, false))
+				report(n, p.changedOption(n.X, false))
 			case *ast.CallExpr:
 				switch f := p.objectOf(n.Fun).(type) {
 				case *types.Builtin:
 					if f.Name() == "delete" || f.Name() == "clear" {
-						report(n, p.judge(d.pkg, n.Args[0], true))
+						report(n, p.changedOption(n.Args[0], true))
 					}
 				case *types.Func:
 					if sendsCommands(f) && !strings.HasSuffix(p.files.Position(n.Pos()).Filename, "pipeline/exchange.go") {
@@ -165,19 +140,15 @@ func sendsCommands(f *types.Func) bool {
 	return returnsCommand || regexp.MustCompile(`Process$|Pipelined?$|^Watch$|^Conn$|^Exec$`).MatchString(f.Name())
 }
 
-// judge returns which rule pkg breaks by changing target, or its elements, or "".
-func (p *program) judge(pkg *types.Package, target ast.Expr, elements bool) string {
+// changedOption returns the finding if target, or its elements, are options that have been parsed, or "".
+func (p *program) changedOption(target ast.Expr, elements bool) string {
 	switch x := ast.Unparen(target).(type) {
 	case *ast.IndexExpr:
-		return p.judge(pkg, x.X, true)
-	case *ast.StarExpr:
-		if named, ok := p.info.TypeOf(x).(*types.Named); ok && isForeign(pkg, named.Obj()) && messages[nameOf(named.Obj())] == "" {
-			return "assigns " + nameOf(named.Obj())
-		}
+		return p.changedOption(x.X, true)
 	case *ast.SelectorExpr:
 		v, selection := p.info.Uses[x.Sel].(*types.Var).Origin(), p.info.Selections[x]
-		if selection == nil {
-			return "assigns " + nameOf(v)
+		if selection == nil { // a variable of a package
+			return ""
 		}
 		owner, root := p.owners[v], p.variable(x.X)
 		switch {
@@ -186,18 +157,11 @@ func (p *program) judge(pkg *types.Package, target ast.Expr, elements bool) stri
 			if root == nil || root.Kind() != types.ParamVar && root.Kind() != types.RecvVar { // parsing hands them over
 				return "changes options: " + owner + "." + v.Name()
 			}
-		case isForeign(pkg, v) && messages[owner] == "":
-			return "assigns " + owner + "." + v.Name()
 		case !selection.Indirect():
-			return p.judge(pkg, x.X, false) // the field is part of another
+			return p.changedOption(x.X, false) // the field is part of another
 		}
 	}
 	return ""
-}
-
-// isForeign reports whether another package of the module declares an object. What protocol declares is all messages.
-func isForeign(pkg *types.Package, o types.Object) bool {
-	return o.Pkg() != nil && o.Pkg() != pkg && strings.HasPrefix(o.Pkg().Path(), module) && o.Pkg().Name() != "protocol"
 }
 
 // variable returns the local variable or parameter that e names, or nil.

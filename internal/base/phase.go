@@ -40,8 +40,5 @@ func (b *Base) SetCloseErr(err error) {
 	}
 }
 
-// SetClientErr records the error of a Redis client that was closed before the manager.
-func (b *Base) SetClientErr(err error) { b.ClientErr = err }
-
 // SetSendRemaining records that Close has stopped the sender goroutines: see SendRemaining.
 func (b *Base) SetSendRemaining(send func()) { b.SendRemaining = send }

@@ -281,9 +281,6 @@ type Orphan struct {
 // Attach gives a new lease its driver and its line.
 func (l *Lease) Attach(d Driver, ln *Line) { l.Driver, l.Line = d, ln }
 
-// SetLine assigns another line to a lease that is currently in none.
-func (l *Lease) SetLine(ln *Line) { l.Line = ln }
-
 // NewValue generates the lease's owner value.
 func (l *Lease) NewValue(secret ownvalue.Secret) { l.Value = secret.Value(l.table.ID, l.Seq) }
 

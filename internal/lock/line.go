@@ -88,9 +88,6 @@ func (n *ContentionNotice) holderNoteSince(began time.Time) map[string]string {
 // MarkTaken records that the key has another holder, or that others want it.
 func (ln *Line) MarkTaken(now time.Time) { ln.Contended = now }
 
-// SetHolder records which lease of this manager holds the key. l is nil if none does.
-func (ln *Line) SetHolder(l *Lease) { ln.Holder = l }
-
 // Notice returns the line's contention notice, and allocates it if necessary.
 func (ln *Line) Notice() *ContentionNotice {
 	if ln.notice == nil {

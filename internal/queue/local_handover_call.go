@@ -259,8 +259,7 @@ func (be *Backend) dissolve(g *lock.Group) {
 		}
 		g.Dismiss(member)
 		x := ticketOf(member)
-		x.line = ln
-		x.SetLine(&ln.Line)
+		x.line, x.Line = ln, &ln.Line
 		x.status.PutBack()
 		for before != nil && before.Seq < x.Seq {
 			before = before.next()

@@ -52,7 +52,7 @@ func (cand *candidate) Enter() {
 func (cand *candidate) Leave(now time.Time) {
 	be := cand.line.backend
 	if cand.State() == lock.Held {
-		cand.line.SetHolder(cand.Lease)
+		cand.line.Holder = cand.Lease
 	}
 	be.promoteNextWaiter(cand)
 	cand.line.Remove(cand.Lease)

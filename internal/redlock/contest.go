@@ -125,7 +125,7 @@ func (be *Backend) onHolderLeft(cand *candidate) {
 	if ln.Holder != cand.Lease {
 		return
 	}
-	ln.SetHolder(nil)
+	ln.Holder = nil
 	now := time.Now()
 	if c := ln.contest; c != nil && now.Sub(c.RivalSeenAt) < rivalRetention {
 		ln.MarkTaken(now)

@@ -146,7 +146,7 @@ func (set *ServerSet[S]) ClientClosed(err error) {
 	if set.base.ClientErr != nil || set.trueForEnoughServers(func(s S) bool { return !s.HasEnded() }) {
 		return
 	}
-	set.base.SetClientErr(err)
+	set.base.ClientErr = err
 	set.base.Warn("the client was closed before the manager: nothing can be acquired, renewed or released", "error", err)
 	set.failAll(err)
 }

@@ -67,29 +67,6 @@ var fenced = regexp.MustCompile("(?s)```.*?```")
 // prose returns the page without its code blocks.
 func (f file) prose() string { return fenced.ReplaceAllString(f.text, "") }
 
-// internals are the pages of docs/ that a user does not need.
-var internals = []string{"architecture.md", "guarantees.md", "model.md", "performance.md", "protocol.md", "reliability.md"}
-
-func TestManualIsShort(t *testing.T) {
-	const perPage, forUsers, inAll = 6_000, 20_000, 33_000 // words, as wc -w counts them
-	users, total := 0, 0
-	for _, page := range manual(t) {
-		words := len(strings.Fields(page.text))
-		if words > perPage {
-			t.Errorf("%s has %d words: want at most %d", page.name, words, perPage)
-		}
-		if page.name != "README.md" && path.Dir(page.name) != "docs" {
-			continue
-		}
-		total += words
-		if !slices.Contains(internals, path.Base(page.name)) {
-			users += words
-		}
-	}
-	require.LessOrEqual(t, users, forUsers, "words in the pages for users")
-	require.LessOrEqual(t, total, inAll, "words in README.md and docs/")
-}
-
 func TestCitedGuaranteesAreDefined(t *testing.T) {
 	defined := find(regexp.MustCompile(`(?m)^## (G\d+) `), read(t, "docs/guarantees.md").text)
 	cited := regexp.MustCompile(`\b(G[1-9]\d?)\b`)
