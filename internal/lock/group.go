@@ -132,10 +132,12 @@ func (l *Lease) applyExtension(requester *Lease, validUntil time.Time) {
 	for _, member := range l.Members() {
 		switch {
 		case member.state != Held:
-		case l.Group.hasHost(), member == requester, requester != l && requester.InSession() && requester.caller.session == member.caller.session:
+		case l.Group.hasHost() || member == requester:
 			member.Prolong(validUntil)
 		case requester == l: // a renewal, which counts for each reader only up to its own MaxHold
 			member.Prolong(l.table.notAfter(validUntil, l.Group.renewalEnd(member)))
+		case requester.InSession() && requester.caller.session == member.caller.session:
+			member.Prolong(validUntil)
 		}
 	}
 }

@@ -307,8 +307,7 @@ func (be *Backend) checkOtherWaiters(o *op, absent bool) {
 // holder. The two were admitted together, and the grant message may be lost.
 func (be *Backend) checkSharers(t *ticket) {
 	next := t.line.firstJoinedExcept(t)
-	bothShare := next != nil && t.IsShared() && next.IsShared()
-	if bothShare && !next.isHeldBack() {
+	if next != nil && t.IsShared() && next.IsShared() && !next.isHeldBack() {
 		be.confirm(next)
 	}
 }

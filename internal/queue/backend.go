@@ -210,8 +210,10 @@ func (s *shard) ReleaseUnanswered() {
 // the mutex.
 func (be *Backend) checkReplicas() error {
 	o, _ := pipeline.OptionsOf(be.client)
-	hasReadTimeout := o != nil && o.ReadTimeout > 0
-	if be.opts.Replicas > 0 && hasReadTimeout && o.ReadTimeout <= be.opts.ReplicaTimeout {
+	if be.opts.Replicas == 0 || o == nil {
+		return nil
+	}
+	if 0 < o.ReadTimeout && o.ReadTimeout <= be.opts.ReplicaTimeout {
 		return errs.Invalid("replicas: timeout %v is not below the client's ReadTimeout %v", be.opts.ReplicaTimeout, o.ReadTimeout)
 	}
 	return nil

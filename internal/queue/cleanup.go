@@ -96,10 +96,12 @@ func (be *Backend) releaseModeOf(t *ticket) releaseMode {
 		return releaseScript
 	case !t.mayLinger(), be.lingers.byHolder[t] != nil: // a lock that got its key from a linger ends that linger
 		return releaseFree
-	case errors.Is(t.Reason(), errs.ErrReleased) && t.rtt().Latency() < t.Options.LingerFor():
-		return releaseLinger
+	case !errors.Is(t.Reason(), errs.ErrReleased): // the lock was lost before its Unlock, so its value must not be used again
+		return releaseFree
+	case t.rtt().Latency() >= t.Options.LingerFor(): // the lingering would be over before the reply
+		return releaseFree
 	}
-	return releaseFree
+	return releaseLinger
 }
 
 // forget ends a lease that is being released, once Redis stores nothing for it or the release was given up.

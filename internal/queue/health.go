@@ -88,8 +88,10 @@ func (*probes) complete(be *Backend, o *op, s *shard, err error, now time.Time) 
 
 // probe asks the master of a slot whether it counts this manager as a subscriber.
 func (be *Backend) probe(sl *slot) {
-	getsGrants, canSend := sl.ready && !be.polls(), !be.Closed() && be.ClientErr == nil
-	if getsGrants && canSend && !sl.health.probing {
+	if be.Closed() || be.ClientErr != nil {
+		return
+	}
+	if sl.ready && !be.polls() && !sl.health.probing {
 		sl.health.probing = true
 		be.submit(&op{kind: opProbe, target: sl})
 	}

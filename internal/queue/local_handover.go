@@ -267,9 +267,11 @@ func (be *Backend) checkHandover(g *lock.Group) {
 	}
 	remaining := be.maxMemberHoldOf(t) - now.Sub(h.since)
 	if remaining <= 0 && t.HasLocalSuccessor() {
+		// The average would follow only slowly, and the next local handover would take too many waiters again.
 		t.line.holdTime = max(t.line.holdTime, now.Sub(h.since))
 		be.dissolve(g)
 	}
+	// The holder keeps the key when its successors have left, and still has to learn whether Redis has lost it.
 	if !h.confirmedAt.After(h.since) {
 		be.sendHandoverCall(g)
 	}

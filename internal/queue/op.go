@@ -95,13 +95,24 @@ const (
 
 // fallBack changes the mode of a release, if the obstacle rules out the current one.
 func (o *op) fallBack(why obstacle) {
-	switch lingers := o.release == releaseLinger; {
-	case why == scriptDenied:
-		o.release = releasePlain
-	case why == wantedLocally && lingers:
-		o.release = releaseFree
-	case why == scriptDeclined, why == sentAgain && lingers, why == keyMustStay && !lingers:
+	lingers := o.release == releaseLinger
+	switch why {
+	case wantedLocally:
+		if lingers {
+			o.release = releaseFree
+		}
+	case keyMustStay:
+		if !lingers {
+			o.release = releaseScript
+		}
+	case sentAgain:
+		if lingers {
+			o.release = releaseScript
+		}
+	case scriptDeclined:
 		o.release = releaseScript
+	case scriptDenied:
+		o.release = releasePlain
 	}
 }
 

@@ -290,8 +290,7 @@ func (snd sender) IsObsolete(o *op, now time.Time) bool {
 	switch {
 	case o.DropIfAnswered():
 		return true
-	case o.acquires() && o.ticket.State() != lock.Waiting, o.extends() && !o.extension.IsWanted(),
-		o.kind == opRelease && !o.isWorthReleasing(now):
+	case !o.isWanted(now):
 		if o.Failure.Settled() || o.Failure == protocol.NoScript { // no attempt has failed
 			o.Failure = protocol.Unsent
 		}
@@ -316,4 +315,17 @@ func (s *shard) handleFinalResult(o *op, err error, now time.Time) {
 		}
 	}
 	o.kind.complete(s.backend, o, s, err, now)
+}
+
+// isWanted reports whether anybody can still benefit from the request.
+func (o *op) isWanted(now time.Time) bool {
+	switch {
+	case o.acquires():
+		return o.ticket.State() == lock.Waiting
+	case o.extends():
+		return o.extension.IsWanted()
+	case o.kind == opRelease:
+		return o.isWorthReleasing(now)
+	}
+	return true
 }
