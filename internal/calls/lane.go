@@ -45,7 +45,7 @@ func (s *Sender) newLane(key laneKey) *lane {
 	if plain, _ := s.client.(*redis.Client); plain != nil || key.master != nil {
 		node = cmp.Or(key.master, plain)
 	}
-	ln.Init(s.base, dispatcher, policy{ln}, s.client, node)
+	ln.Init(s.base, dispatcher, s.BudgetOf(key.master), policy{ln}, s.client, node)
 	s.lanes[key] = ln
 	return ln
 }
@@ -57,15 +57,27 @@ func (p policy) MustFollow(*attempt, []*pipeline.Batch[*attempt]) *pipeline.Batc
 	return nil
 }
 
-func (p policy) IsObsolete(a *attempt, now time.Time) bool { return a.call.endIfUnwanted(now) }
-func (p policy) Submit(a *attempt)                         { p.sender.submit(a) }
-func (p policy) OnScriptsLost()                            {}
-func (p policy) IsFatal(err error) bool                    { return !p.sender.IsCluster() && server.IsClusterError(err) }
+func (p policy) Submit(a *attempt)      { p.sender.submit(a) }
+func (p policy) OnScriptsLost()         {}
+func (p policy) IsFatal(err error) bool { return !p.sender.IsCluster() && server.IsClusterError(err) }
 
 func (p policy) OnStall() {
 	if p.sender.onTrouble != nil {
 		p.sender.onTrouble()
 	}
+}
+
+// IsObsolete ends a call that is no longer wanted. If its key has another master by now, the
+// attempt changes lanes, as the batches that hang at the former master hold up this one.
+func (p policy) IsObsolete(a *attempt, now time.Time) bool {
+	if a.call.endIfUnwanted(now) {
+		return true
+	}
+	moved := p.sender.laneKeyOf(a.call) != p.key && p.Withdraw(a)
+	if moved {
+		p.sender.submit(a)
+	}
+	return moved
 }
 
 // IsRedundant keeps an attempt out of the next batch if its call has ended, or an earlier attempt may still take effect.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"time"
+	"weak"
 
 	"github.com/redis/go-redis/v9"
 
@@ -21,6 +22,9 @@ type Sender struct {
 	client    redis.UniversalClient
 	cluster   server.Cluster // nil unless the client is one
 	onTrouble func()
+
+	budget  *pipeline.Budget                                // for the only server, or an unknown master
+	budgets map[*redis.Client]weak.Pointer[pipeline.Budget] // for the masters of a cluster, while a pipeline uses them
 
 	ordered, leases pipeline.Dispatcher
 	lanes           map[laneKey]*lane
@@ -43,6 +47,7 @@ const laneRetention = time.Minute
 func NewSender(b *base.Base, client redis.UniversalClient, onTrouble func()) *Sender {
 	s := &Sender{base: b, client: client, onTrouble: onTrouble, lanes: make(map[laneKey]*lane)}
 	s.cluster, _ = client.(server.Cluster)
+	s.budget, s.budgets = server.NewBudget(client), make(map[*redis.Client]weak.Pointer[pipeline.Budget])
 	s.ordered.InitForCalls(b.Quit, b, pipeline.Limits{Batch: pipeline.MaxBatch, Serial: true})
 	s.leases.InitForCalls(context.Background(), b, pipeline.Limits{Batch: pipeline.MaxBatch})
 	return s
@@ -61,6 +66,20 @@ func (s *Sender) MasterOf(key string) *redis.Client {
 	}
 	master, _ := s.cluster.MasterForKey(context.Background(), key)
 	return master
+}
+
+// BudgetOf returns the budget that the lanes for a master share with its lock traffic. Without a cluster, master is ignored.
+func (s *Sender) BudgetOf(master *redis.Client) *pipeline.Budget {
+	if s.cluster == nil || master == nil {
+		return s.budget
+	}
+	budget := s.budgets[master].Value()
+	if budget == nil {
+		maps.DeleteFunc(s.budgets, func(_ *redis.Client, b weak.Pointer[pipeline.Budget]) bool { return b.Value() == nil })
+		budget = server.NewBudget(master)
+		s.budgets[master] = weak.Make(budget)
+	}
+	return budget
 }
 
 // Mute fails all calls, as if the manager were closed. It is for tests.

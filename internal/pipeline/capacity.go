@@ -2,10 +2,7 @@ package pipeline
 
 import (
 	"math"
-	"math/bits"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // This file decides how many batches may be in flight, and when one has stalled.
@@ -19,10 +16,7 @@ const (
 	// tend to return close together, so with a lower limit some requests wait for most of a round trip.
 	maxInFlight = 12
 
-	// maxStalled bounds the number of stalled batches. The bound rises while the oldest stays unanswered.
-	maxStalled = 6
-
-	// maxOutstanding bounds all unanswered batches, stalled ones included: see outstandingLimit.
+	// maxOutstanding bounds all unanswered batches, also those on silent connections.
 	maxOutstanding = 64
 )
 
@@ -59,17 +53,6 @@ func (s *Server[R]) inFlightLimit() int {
 	return max(minInFlight, int(math.Round(n*idle*idle)))
 }
 
-// poolInFlightLimit returns the maximum number of batches in flight for a client with the given options: half of its
-// connections, as the application needs some too. go-redis sends a pipeline over its pipeline pool, or over its main pool
-// if the pipeline pool is full or absent.
-func poolInFlightLimit(o *redis.Options, forPipelines int) int {
-	connections := o.PoolSize
-	if o.MaxActiveConns > 0 {
-		connections = min(connections, o.MaxActiveConns)
-	}
-	return min(max(minInFlight, (connections+forPipelines)/2), maxInFlight)
-}
-
 // replyDeadline returns the deadline for a batch's reply. It counts from when the batch was written, as making a connection
 // takes several round trips, and allows Redis extra time for each request.
 func (s *Server[R]) replyDeadline(b *Batch[R]) time.Time {
@@ -94,37 +77,30 @@ func (s *Server[R]) isStalled(b *Batch[R], now time.Time) bool {
 }
 
 // hasRoom reports whether another batch may be sent. Blocking batches (Limits.Blocking) and others are counted
-// separately.
+// separately. A stalled batch makes room if the budget allows, or else once scouts have found it silent.
 func (s *Server[R]) hasRoom(blocks bool, now time.Time) bool {
-	all, stalled := 0, 0
+	all, stalled, silent := 0, 0, 0
 	for _, b := range s.inFlight {
 		if b.blocks == blocks {
 			all++
 			if s.isStalled(b, now) {
 				stalled++
+				if s.IsSilent(b) {
+					silent++
+				}
 			}
 		}
 	}
 	if stalled > 0 {
 		s.user.OnStall()
 	}
+	if stalled > silent && !s.budget.hasRoomForBatch() {
+		s.scoutIfDue(now)
+		return false
+	}
 	limit := s.inFlightLimit()
 	if blocks {
 		limit = s.poolLimit // slow replies to blocking batches are no sign of load
 	}
-	return all-stalled < limit && all < s.outstandingLimit(limit, now)
-}
-
-// outstandingLimit returns how many batches may be unanswered, stalled ones included. The limit rises by one for every
-// two stall periods that the oldest batch has lasted. So pending requests are sent however long others hang, but do not
-// take all of the application's connections. For a Serial dispatcher it rises by one whenever that time doubles.
-func (s *Server[R]) outstandingLimit(limit int, now time.Time) int {
-	if len(s.inFlight) == 0 {
-		return limit + maxStalled
-	}
-	periods := uint(now.Sub(s.inFlight[0].Began) / (2 * s.rtt.ScaleTimeout(StallAfter)))
-	if s.dispatcher.limits.Serial {
-		return limit + bits.Len(periods) + 1
-	}
-	return min(limit+maxStalled+int(periods), maxOutstanding)
+	return all-stalled < limit && all < maxOutstanding
 }

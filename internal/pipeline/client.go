@@ -71,21 +71,24 @@ func minorOf(version string) (minor int) {
 // copyDropsHooks is true if this go-redis's Client.WithTimeout returns a client without hooks.
 var copyDropsHooks = !GoRedisAtLeast(24)
 
-// withTimeout returns a copy of the client whose read and write timeouts are at most ReplyTimeout, or nil if the client
-// needs none or is not a *redis.Client. The copy shares the client's connections and hooks. wait is how long Redis may
-// block before it replies; it is added as far as the client's ReadTimeout allows.
-func withTimeout(client redis.UniversalClient, wait time.Duration) *redis.Client {
+// withTimeout returns a copy of the client whose read and write timeouts are at most timeout, or ReplyTimeout if that is 0.
+// It returns nil if the client needs no copy or is not a *redis.Client. The copy shares the client's connections and hooks.
+// wait is how long Redis may block before it replies; it is added as far as the client's ReadTimeout allows.
+func withTimeout(client redis.UniversalClient, timeout, wait time.Duration) *redis.Client {
 	c, ok := client.(*redis.Client)
 	if !ok {
 		return nil
 	}
+	if timeout == 0 || c.Options().Limiter != nil { // a circuit breaker would count each scout that is given up as a failure
+		timeout = ReplyTimeout
+	}
 	read, write := orForever(c.Options().ReadTimeout), orForever(c.Options().WriteTimeout)
-	if max(read, write) <= ReplyTimeout {
+	if max(read, write) <= timeout {
 		return nil
 	}
-	limit := min(ReplyTimeout, read, write)
+	limit := min(timeout, read, write)
 	if wait > 0 {
-		limit = min(wait+ReplyTimeout, read)
+		limit = min(wait+timeout, read)
 	}
 	bounded := c.WithTimeout(limit)
 	if copyDropsHooks {

@@ -11,9 +11,10 @@
 //   - Every pending request will be sent: either a sending goroutine takes it next, or a timer is set.
 //
 // A batch that is not answered in time stalls, and no longer counts against the in-flight limit (Server.replyDeadline).
-// Later requests then use another connection, and the User may resend the batch's requests (User.Hedge). A failing server
-// is retried with a growing backoff. The timeouts depend on the round trip to the server (RoundTrip).
+// Later requests then use another connection, as far as the master's Budget allows, and the User may resend the batch's
+// requests (User.Hedge). A failing server is retried with a growing backoff. The timeouts depend on the round trip to the
+// server (RoundTrip).
 //
-// A request that may not be copied gets past silent connections with the help of scouts (scout.go). Only exchange.go gives
-// commands to go-redis.
+// Beyond the budget, and if they may not be copied, requests get past silent connections with the help of scouts
+// (scout.go). Only exchange.go gives commands to go-redis.
 package pipeline

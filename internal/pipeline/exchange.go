@@ -26,7 +26,7 @@ func (s *Server[R]) exchange(b *Batch[R], w *wire) {
 	if !b.FollowsRedirect {
 		pipe = &w.pipes[1]
 	}
-	if bounded := withTimeout(client, b.Wait); bounded != nil {
+	if bounded := withTimeout(client, b.timeout, b.Wait); bounded != nil {
 		*pipe = nil // a copy of the client lacks the hooks that are added later, so it serves one batch only
 		client, pipe = bounded, new(redis.Pipeliner)
 	}
@@ -102,7 +102,7 @@ func doubtClosed(ctx context.Context, client redis.UniversalClient, cmds []redis
 // DeleteIfEqual deletes a key if it has the given value, without a script, and reports whether it did. It uses WATCH,
 // which cannot be part of a pipeline.
 func DeleteIfEqual(client redis.UniversalClient, key, value string) (deleted bool, err error) {
-	if bounded := withTimeout(client, 0); bounded != nil {
+	if bounded := withTimeout(client, 0, 0); bounded != nil {
 		client = bounded
 	}
 	return Within(context.Background(), ReplyTimeout, func(ctx context.Context) (bool, error) {

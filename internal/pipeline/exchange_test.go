@@ -75,7 +75,7 @@ func (c *imitatedCluster) set(t *testing.T, keys ...string) *Batch[*echoRequest]
 	})
 	defer client.Close()
 	var s Server[*echoRequest]
-	s.Init(new(Dispatcher), nil, client, nil)
+	s.Init(new(Dispatcher), new(Budget), nil, client, nil)
 	b := &Batch[*echoRequest]{Began: time.Now(), ctx: t.Context()}
 	for _, key := range keys {
 		b.Cmds = append(b.Cmds, NewCommand("set", key, "value", "nx"))

@@ -101,6 +101,7 @@ func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 	defer s.dispatcher.mu.UnlockAndRun()
 	at := slices.Index(s.inFlight, b)
 	s.inFlight = slices.Delete(s.inFlight, at, at+1)
+	s.budget.giveBack(b.period)
 	now := time.Now()
 	if b.answered && (b.Wait == 0 || now.Sub(b.Began) < b.Wait) {
 		s.rtt.observe(now.Sub(b.Began), b.stamps[0].writtenAfter(), now)
@@ -192,6 +193,7 @@ func (s *Server[R]) Take() *Batch[R] {
 	}
 	s.spare = nil
 	b.ctx, b.Began = s.dispatcher.ctx, time.Now()
+	b.period = s.budget.take()
 	b.Full, b.blocks = s.pending.length > 0, blocking && !b.Requests[0].GoesFirst()
 	s.inFlight = append(s.inFlight, b)
 	s.dispatcher.batches++

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock/internal/base"
+	"github.com/redislock/redislock/internal/protocol"
 )
 
 // An echoRequest is a request that sends ECHO.
@@ -58,7 +59,7 @@ func withFakeUser(t *testing.T, test func(u *fakeUser)) {
 		defer client.Close()
 		client.AddHook(u)
 		u.dispatcher.Init(&u.mon, Limits{Batch: MaxBatch}, func() { u.server.Drain() })
-		u.server.Init(&u.dispatcher, u, client, client)
+		u.server.Init(&u.dispatcher, NewBudget(client, client.Options()), u, client, client)
 		test(u)
 		u.mon.Lock()
 		u.dispatcher.Close()
@@ -80,7 +81,8 @@ func (u *fakeUser) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessP
 			names = append(names, fmt.Sprint(cmd.Args()[1]))
 		}
 		time.Sleep(u.connecting)
-		_, _ = cmds[0].Args()[1].(encoding.BinaryMarshaler).MarshalBinary() // as the client does when it writes
+		args := cmds[0].Args()
+		_, _ = args[len(args)-1].(encoding.BinaryMarshaler).MarshalBinary() // as the client does when it writes
 		answer := make(chan error)
 		u.received <- receivedBatch{names, answer}
 		err := <-answer
@@ -273,8 +275,9 @@ func TestDependentRequestWaitsForBatchUntilItStalls(t *testing.T) {
 	})
 }
 
-// An unresponsive connection delays other requests only until its batch counts as stalled.
-func TestStalledBatchesDoNotCountAgainstInFlightLimit(t *testing.T) {
+// An unresponsive connection delays other requests only until its batch counts as stalled. If many do, a scout has to
+// show first that the server answers.
+func TestSilentBatchesDoNotCountAgainstInFlightLimit(t *testing.T) {
 	withFakeUser(t, func(u *fakeUser) {
 		for range maxInFlight * repliesPerBatch {
 			u.answerAfter(2 * maxInFlight * batchSpacing)
@@ -290,6 +293,10 @@ func TestStalledBatchesDoNotCountAgainstInFlightLimit(t *testing.T) {
 		u.submit("c")
 		u.expectNoBatch()
 		time.Sleep(2 * StallAfter)
+		scout := u.expectBatch(protocol.TextOf("scout.lua"))
+		u.expectNoBatch()
+		scout <- nil
+		time.Sleep(scoutLead)
 		c := u.expectBatch("c")
 		require.Positive(t, u.stalls)
 		require.True(t, u.locked(func() bool { return u.server.IsHanging(time.Now(), StallAfter) }))
@@ -392,7 +399,7 @@ func TestRedirectedBatchUsesSeparatePipeline(t *testing.T) {
 	defer node.Close()
 	client.AddHook(failingHook("from the client"))
 	node.AddHook(failingHook("from the node"))
-	s.Init(new(Dispatcher), nil, client, node)
+	s.Init(new(Dispatcher), new(Budget), nil, client, node)
 	var before wire
 	for range 2 {
 		for follow, want := range map[bool]string{true: "from the client", false: "from the node"} {

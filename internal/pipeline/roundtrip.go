@@ -93,6 +93,6 @@ const (
 	maxScaledTimeout = 5 * time.Second
 
 	// ReplyTimeout bounds the wait for a reply if the client's own timeout is longer or absent. A hanging batch counts
-	// against maxOutstanding, and occupies one of the application's connections.
+	// against the Budget, as it occupies one of the application's connections.
 	ReplyTimeout = 5 * time.Second
 )

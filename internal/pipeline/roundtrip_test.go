@@ -114,7 +114,7 @@ func TestInFlightLimitIsHalfOfConnectionPool(t *testing.T) {
 		s := &Server[*echoRequest]{}
 		redistest.SetOption(test.options, "PipelinePoolSize", test.forPipelines)
 		client := redis.NewClient(test.options)
-		s.Init(new(Dispatcher), nil, client, client)
+		s.Init(new(Dispatcher), new(Budget), nil, client, client)
 		s.rtt = measuredRTT(time.Second, time.Second)
 		if redistest.GoRedisAtLeast(23) {
 			require.Equal(t, test.want, s.inFlightLimit(), name)
@@ -123,7 +123,7 @@ func TestInFlightLimitIsHalfOfConnectionPool(t *testing.T) {
 		}
 		require.NoError(t, client.Close())
 	}
-	require.Equal(t, 8, poolInFlightLimit(&redis.Options{PoolSize: 6}, 10), "whichever go-redis runs this test")
+	require.Equal(t, 8, halfOfPools(&redis.Options{PoolSize: 6}, 10), "whichever go-redis runs this test")
 }
 
 func TestQuorumNodesShareInFlightLimit(t *testing.T) {

@@ -59,7 +59,7 @@ type Server[R Request[R]] struct {
 	lastWasPriorityOnly bool // the latest batch has only priority requests, although ordinary ones were pending
 
 	staleConns staleConnDetector // needs no mutex
-	scouts     scouts
+	budget     *Budget           // shared with the other Servers for this master
 
 	rtt       RoundTrip
 	poolLimit int // the limit on batches in flight that the client's pool allows
@@ -78,16 +78,15 @@ type Server[R Request[R]] struct {
 }
 
 // Init prepares the server. client follows cluster redirections. node connects to this server alone, or is nil.
-func (s *Server[R]) Init(dispatcher *Dispatcher, user User[R], client, node redis.UniversalClient) {
-	s.dispatcher, s.user, s.client, s.node = dispatcher, user, client, node
+func (s *Server[R]) Init(dispatcher *Dispatcher, budget *Budget, user User[R], client, node redis.UniversalClient) {
+	s.dispatcher, s.budget, s.user, s.client, s.node = dispatcher, budget, user, client, node
 	s.work = make(chan *Batch[R], maxInFlight)
 	s.touchTimer.InitFirst(dispatcher.mu, s.touchAgain)
 	s.watchTimer.InitFirst(dispatcher.mu, s.watchBatches)
 	s.resendTimer.InitFirst(dispatcher.mu, s.resendPostponed)
-	s.poolLimit, s.scouts.limit = minInFlight, maxScouts
+	s.poolLimit = minInFlight
 	if c, ok := node.(interface{ Options() *redis.Options }); ok {
-		s.poolLimit = poolInFlightLimit(c.Options(), pipelinePoolSize(node, c.Options()))
-		s.scouts.limit = min(maxScouts, s.poolLimit)
+		s.poolLimit = min(halfOfPools(c.Options(), pipelinePoolSize(node, c.Options())), maxInFlight)
 	}
 }
 
@@ -235,7 +234,7 @@ func (s *Server[R]) mayStart() bool {
 			return false
 		}
 		if !s.hasRoomForBacklog(now) {
-			s.touchTimer.Arm(StallAfter) // a batch in flight counts as stalled by then, and makes room
+			s.touchTimer.Arm(StallAfter) // by then a batch in flight has stalled, or more scouts are due
 			return false
 		}
 	}

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/redislock/redislock/internal/errs"
@@ -39,7 +40,7 @@ func (s *shard) maxCopies(o *op, now time.Time) int {
 	case t.HasChosenValue() && !o.extends():
 		return 1
 	case o.kind == opRelease && !t.IsUnlockWaiting():
-		return server.ImmediateCopies // few copies, as thousands of callers may have given up
+		return server.FewCopies // thousands of callers may have given up
 	}
 	return server.MaxCopies
 }
@@ -71,6 +72,9 @@ func (be *Backend) submitCopy(o *op) {
 	}
 	if o.acquires() {
 		x.kind = opAcquire
+	}
+	if o.kind == opRelease { // or each copy would be copied in turn, long after the lease has ended
+		x.Since = cmp.Or(o.Since, o.Sent)
 	}
 	x.fallBack(sentAgain)
 	be.submit(x)

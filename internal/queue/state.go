@@ -72,7 +72,8 @@ type shard struct {
 // newShard adds a shard. It is also called without the mutex during New, before the backend is shared.
 func (be *Backend) newShard(client, node redis.UniversalClient) *shard {
 	s := &shard{backend: be}
-	s.Init(be.Base, &be.Sending, sender{s}, client, node)
+	master, _ := node.(*redis.Client)
+	s.Init(be.Base, &be.Sending, be.calls.BudgetOf(master), sender{s}, client, node)
 	s.events.init(s)
 	be.AddServer(s)
 	return s

@@ -33,7 +33,7 @@ type node struct {
 
 func (be *Backend) addNode(client redis.UniversalClient) *node {
 	n := &node{backend: be, index: len(be.Servers), calls: calls.NewSender(&be.Base, client, nil)}
-	n.Init(&be.Base, &be.Sending, n, client, client)
+	n.Init(&be.Base, &be.Sending, n.calls.BudgetOf(nil), n, client, client)
 	n.restore.timer.Init(&be.Mu, func() { be.restoreOn(n.index) })
 	n.events.node = n
 	n.events.Init(be.keyspace, pubsub.Options{

@@ -16,6 +16,7 @@ import (
 type Attempt struct {
 	Failure   protocol.Failure // the outcome of the last attempt
 	Uncertain bool             // a failed attempt may have reached Redis
+	copied    bool             // the attempt in flight has stalled, and was copied
 	Attempts  int32            // how many attempts have failed without a final outcome
 
 	Hedge *Hedge // shared by all copies of the request; nil while there is only one, except for extensions
@@ -34,7 +35,7 @@ func (a *Attempt) Copy() Attempt {
 
 // MarkSent records that the request is being sent now.
 func (a *Attempt) MarkSent(now time.Time) {
-	a.Sent = now
+	a.Sent, a.copied = now, false
 	if a.Hedge != nil {
 		a.Hedge.Retrying = false
 	}

@@ -118,6 +118,12 @@ func unwrappedOptions(client redis.UniversalClient) (*redis.Options, *redis.Clus
 	return new(redis.Options), nil
 }
 
+// NewBudget returns a budget for the connections of a client, which may be wrapped.
+func NewBudget(client redis.UniversalClient) *pipeline.Budget {
+	o, _ := unwrappedOptions(client)
+	return pipeline.NewBudget(client, o)
+}
+
 // UsesSentinel reports whether a client follows Sentinel, and whether it does so as a cluster client. Such a cluster
 // client is recognized by a ClusterSlots function that go-redis itself has set.
 func UsesSentinel(client redis.UniversalClient) (follows, asCluster bool) {

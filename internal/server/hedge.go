@@ -1,13 +1,10 @@
 package server
 
-import "time"
-
 // A Hedge counts the copies of one request that are in flight.
 type Hedge struct {
 	Copies   int
-	Answered bool      // a copy was answered
-	Retrying bool      // a refused or failed copy is about to be resent
-	next     time.Time // the earliest time for another copy; zero: any time
+	Answered bool // a copy was answered
+	Retrying bool // a refused or failed copy is about to be resent
 }
 
 // RecordOutcome records that a copy was answered or has failed, and reports whether that outcome counts. The first answer
@@ -43,30 +40,23 @@ func (a *Attempt) ShouldRetry() bool {
 	return !a.Hedge.Answered && (a.Hedge.Copies <= 1 || a.Hedge.ClaimRetry())
 }
 
-// Up to ImmediateCopies copies of a request are sent, each over another connection, as soon as the earlier copies have
-// stalled. Beyond that the delay doubles with each copy, up to MaxCopies: a client may keep many dead connections, and
-// Redis may be stalled.
+// A request is copied whenever its latest copy stalls, up to MaxCopies. The pipeline.Budget decides when a copy is sent.
 const (
-	ImmediateCopies = 3
-	MaxCopies       = 8
+	MaxCopies = 8
+	FewCopies = 3 // for a request that no caller waits for
 )
 
-// nextCopy reports whether to send another copy now, and returns when the next copy may be due, if that is known.
-func (h *Hedge) nextCopy(now time.Time, stall time.Duration, limit int) (bool, time.Time) {
-	switch {
-	case h.Answered || h.Copies >= limit:
-		return false, time.Time{}
-	case h.Copies < ImmediateCopies:
-	case h.next.IsZero():
-		h.next = now.Add(stall)
-		return false, h.next
-	case now.Before(h.next):
-		return false, h.next
-	default:
-		h.next = now.Add(stall << (h.Copies - ImmediateCopies + 1))
+// addCopy reports whether a stalled attempt is to be copied now, and counts the copy. Each attempt is copied once.
+func (a *Attempt) addCopy(limit int) bool {
+	if a.Hedge == nil {
+		a.Hedge = &Hedge{Copies: 1}
 	}
-	h.Copies++
-	return true, h.next
+	if a.copied || a.Hedge.Answered || a.Hedge.Copies >= limit {
+		return false
+	}
+	a.copied = true
+	a.Hedge.Copies++
+	return true
 }
 
 // NoCopyAnswered reports whether no copy of the request was answered.

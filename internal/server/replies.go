@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/redislock/redislock/internal/pipeline"
@@ -78,27 +77,24 @@ func (rs *Replies[R]) RetryIfNeeded(r R, err error) bool {
 }
 
 // HedgeBatch implements pipeline.User.Hedge. limit returns how many copies of a request may be in flight, or 0 if nobody
-// waits for it. If the limit is 1, scouts clear the way for the next attempt. submitCopy submits one more copy, with an Attempt from Attempt.Copy.
+// waits for it. submitCopy submits one more copy, with an Attempt from Attempt.Copy. If a request may not be copied, or its
+// copy has stalled too, scouts clear the way for the next attempt.
 func (s *Server[R]) HedgeBatch(b *pipeline.Batch[R], now time.Time, limit func(R) int, submitCopy func(R)) (next time.Time) {
-	stall := s.RTT().ScaleTimeout(pipeline.StallAfter)
+	needsScouts := false
 	for _, r := range b.Requests {
-		copies, a := limit(r), r.AttemptState()
-		if copies == 0 {
-			continue
-		}
-		more, at := false, time.Time{}
-		if copies == 1 {
-			at = s.Scout(b, now)
-		} else {
-			a.Hedge = cmp.Or(a.Hedge, &Hedge{Copies: 1})
-			more, at = a.Hedge.nextCopy(now, stall, copies)
-		}
-		if !at.IsZero() && (next.IsZero() || at.Before(next)) {
-			next = at
-		}
-		if more {
-			submitCopy(r)
+		switch copies, a := limit(r), r.AttemptState(); copies {
+		case 0:
+		case 1:
+			needsScouts = true
+		default:
+			if a.addCopy(copies) {
+				submitCopy(r)
+			}
+			needsScouts = needsScouts || (!a.Hedge.Answered && a.Hedge.Copies > 2)
 		}
 	}
-	return next
+	if !needsScouts {
+		return time.Time{}
+	}
+	return s.Scout(b, now)
 }

@@ -34,9 +34,9 @@ type Server[R Request[R]] struct {
 }
 
 // Init prepares an empty server.
-func (s *Server[R]) Init(b *base.Base, d *pipeline.Dispatcher, user pipeline.User[R], client, node redis.UniversalClient) {
+func (s *Server[R]) Init(b *base.Base, d *pipeline.Dispatcher, budget *pipeline.Budget, user pipeline.User[R], client, node redis.UniversalClient) {
 	s.base, s.Client, s.Node = b, client, node
-	s.Server.Init(d, user, client, node)
+	s.Server.Init(d, budget, user, client, node)
 }
 
 // MarkClientClosed records that the client was closed.

@@ -179,7 +179,7 @@ func TestRequestsDoNotPileUpWhileRedisHangs(t *testing.T) {
 		require.NoError(t, warm.Unlock())
 		var sent atomic.Int32
 		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
-			if !harness.IsGreeting(cmds) {
+			if !harness.IsGreeting(cmds) && !harness.IsScript(cmds[0], "scout.lua") {
 				sent.Add(1)
 			}
 			return next(ctx, cmds)

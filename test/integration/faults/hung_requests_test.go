@@ -19,7 +19,13 @@ import (
 
 // withEndlessClient runs a test in a bubble with such a client.
 func withEndlessClient(t *testing.T, test func(t *testing.T, b *harness.Bubble)) {
-	harness.InBubbleOf(t, harness.KindsOfClients()["wrapped, no time-outs"], func(t *testing.T, b *harness.Bubble) {
+	kind := harness.KindsOfClients()["wrapped, no time-outs"]
+	endless := kind.Options
+	kind.Options = func(o *redis.Options) {
+		endless(o)
+		o.PoolSize = 60 // the manager's budget does not depend on the machine, and no scout waits for the pool
+	}
+	harness.InBubbleOf(t, kind, func(t *testing.T, b *harness.Bubble) {
 		defer b.Cut()
 		test(t, b)
 	})
@@ -35,22 +41,30 @@ func TestInspectRecoversAfterAHungRequest(t *testing.T) {
 	})
 }
 
-// Each call that hangs occupies one of the application's connections, so they get rarer.
+// Each call that hangs occupies one of the application's connections, so scouts go in their place, and get rarer.
 func TestInspectionsThatHangDoNotPileUp(t *testing.T) {
 	withEndlessClient(t, func(t *testing.T, b *harness.Bubble) {
-		var sent atomic.Int32
+		var sent, scouts atomic.Int32
 		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 			if harness.AsksWho(cmds) {
 				sent.Add(1)
+			} else if harness.IsScript(cmds[0], "scout.lua") {
+				scouts.Add(1)
 			}
 			return next(ctx, cmds)
 		}))
 		b.Frozen.Store(true)
-		for range 100 {
-			_, err := b.Manager.Inspect(ctx, "key")
-			require.ErrorContains(t, err, "no answer from Redis")
+		inspectInVain := func(times int) {
+			for range times {
+				_, err := b.Manager.Inspect(ctx, "key")
+				require.ErrorContains(t, err, "no answer from Redis")
+			}
 		}
-		require.EqualValues(t, 12, sent.Load(), "one more whenever the age of the first doubles")
+		inspectInVain(100)
+		scouts.Store(0)
+		inspectInVain(24) // two minutes
+		require.LessOrEqual(t, sent.Load(), int32(4))
+		require.EqualValues(t, 2, scouts.Load())
 	})
 }
 

@@ -141,10 +141,12 @@ func TestBackgroundReleaseIsHedgedOnlyAFewTimes(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
 		releases := b.SwallowPipelines()
-		l := b.Manager.Lock(ctx, "key", time.Hour, redislock.WithWaitTimeout(100*time.Millisecond))
-		require.ErrorIs(t, l.Wait().Err, redislock.ErrNotAcquired)
+		brief, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+		defer cancel()
+		require.ErrorIs(t, b.Manager.Lock(brief, "key", time.Hour).Wait().Err, context.DeadlineExceeded)
 		time.Sleep(time.Minute)
-		require.EqualValues(t, server.ImmediateCopies, releases.Load())
+		require.EqualValues(t, server.FewCopies, releases.Load())
+		require.Equal(t, 1+server.FewCopies, b.Manager.Stats().Requests, "no further copy waits for a connection")
 		time.Sleep(2 * time.Minute)
 	})
 }

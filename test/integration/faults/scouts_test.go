@@ -2,13 +2,18 @@ package faults
 
 import (
 	"context"
+	"fmt"
+	"os"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock/internal/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -35,4 +40,140 @@ func TestScoutsLeaveHalfOfASmallPool(t *testing.T) {
 		require.Positive(t, blocked.Load())
 		require.LessOrEqual(t, blocked.Load(), connections/2)
 	})
+}
+
+// pauseWrites imitates CLIENT PAUSE WRITE until resume is closed. It returns the most pipelines that were blocked at once.
+// The client cannot give up a scout that the hook holds, so this is the worst case.
+func pauseWrites(b *harness.Bubble, resume <-chan struct{}) (most func() int) {
+	var mu sync.Mutex
+	blocked, peak := 0, 0
+	count := func(change int) int {
+		mu.Lock()
+		defer mu.Unlock()
+		blocked += change
+		peak = max(peak, blocked)
+		return peak
+	}
+	b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+		if !harness.IsGreeting(cmds) {
+			harness.AsIfWritten(cmds)
+			count(1)
+			<-resume
+			count(-1)
+		}
+		return next(ctx, cmds)
+	}))
+	return func() int { return count(0) }
+}
+
+// Locks, queries and conversions have lanes of their own, and one budget.
+func TestAllLanesShareOneBudget(t *testing.T) {
+	pool := &harness.Bubble{Options: func(o *redis.Options) { o.PoolSize = 10 }}
+	harness.InBubbleOf(t, pool, func(t *testing.T, b *harness.Bubble) {
+		held := harness.Acquire(t, b.Manager, "held", time.Minute)
+		b.FillPools(t)
+		connections := int(b.Dialed())
+		resume := make(chan struct{})
+		most := pauseWrites(b, resume)
+		var calls sync.WaitGroup
+		calls.Go(func() { assert.NoError(t, held.Downgrade(ctx)) })
+		for i := range 20 {
+			key := fmt.Sprint("key", i)
+			calls.Go(func() {
+				assert.NoError(t, b.Manager.Do(ctx, key, time.Minute, func(context.Context) error { return nil }))
+			})
+			calls.Go(func() {
+				_, err := b.Manager.Inspect(ctx, key)
+				assert.NoError(t, err)
+			})
+			time.Sleep(200 * time.Millisecond)
+		}
+		close(resume)
+		calls.Wait()
+		require.LessOrEqual(t, most(), connections/2+1, "half of the connections, and one scout")
+		require.NoError(t, held.Unlock())
+	})
+}
+
+// The manager does not know the round trip yet, so each copy waits for a second.
+func TestFirstCallPassesAPoolOfSilentConnections(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		b.FillPools(t)
+		b.Silence()
+		l, err := b.Manager.TryLock(ctx, "key", time.Minute)
+		require.NoError(t, err)
+		require.NoError(t, l.Unlock())
+	})
+}
+
+// A wrapped client's scouts keep their connections.
+func TestWrappedClientPassesSilentConnections(t *testing.T) {
+	wrapped := &harness.Bubble{Wrapped: true, Options: func(o *redis.Options) { o.PoolSize = 20 }}
+	harness.InBubbleOf(t, wrapped, func(t *testing.T, b *harness.Bubble) {
+		if redistest.GoRedisAtLeast(23) {
+			t.Skip("scouts move on to the main pool")
+		}
+		_, err := b.Manager.Inspect(ctx, "key")
+		require.NoError(t, err)
+		var reads sync.WaitGroup
+		for range 12 {
+			reads.Go(func() { b.Client.BLPop(ctx, time.Second, "nothing") })
+		}
+		reads.Wait()
+		b.Silence()
+		_, err = b.Manager.Inspect(ctx, "key")
+		require.NoError(t, err)
+	})
+}
+
+// Each scout that is given up costs a connection. Many managers must not flood a server that hangs with new ones.
+func TestScoutsDialTwiceASecondAtMost(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		require.NoError(t, harness.Acquire(t, b.Manager, "key", time.Minute).Unlock())
+		b.FillPools(t)
+		b.Frozen.Store(true)
+		var scouts atomic.Int32
+		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if harness.IsScript(cmds[0], "scout.lua") {
+				scouts.Add(1)
+			}
+			return next(ctx, cmds)
+		}))
+		l := b.Manager.Lock(ctx, "key", time.Minute)
+		time.Sleep(2 * time.Second) // for the idle connections
+		scouts.Store(0)
+		time.Sleep(2 * time.Second)
+		require.Positive(t, scouts.Load())
+		require.LessOrEqual(t, scouts.Load(), int32(4))
+		b.Frozen.Store(false)
+		harness.RequireTakesAtMost(t, time.Second, func() { require.NoError(t, l.Wait().Err) })
+		require.NoError(t, l.Unlock())
+	})
+}
+
+// A circuit breaker would count scouts that are given up, and then refuse the application's commands.
+func TestShortStallDoesNotTripALimiter(t *testing.T) {
+	var breaker failureCounter
+	limited := &harness.Bubble{Options: func(o *redis.Options) { o.Limiter = &breaker }}
+	harness.InBubbleOf(t, limited, func(t *testing.T, b *harness.Bubble) {
+		require.NoError(t, harness.Acquire(t, b.Manager, "key", time.Minute).Unlock())
+		b.FillPools(t)
+		b.Frozen.Store(true)
+		l := b.Manager.Lock(ctx, "key", time.Minute)
+		time.Sleep(2 * time.Second)
+		require.Zero(t, breaker.timeouts.Load())
+		b.Frozen.Store(false)
+		require.NoError(t, l.Wait().Err)
+		require.NoError(t, l.Unlock())
+	})
+}
+
+type failureCounter struct{ timeouts atomic.Int32 }
+
+func (*failureCounter) Allow() error { return nil }
+
+func (c *failureCounter) ReportResult(err error) {
+	if os.IsTimeout(err) {
+		c.timeouts.Add(1)
+	}
 }

@@ -1,0 +1,79 @@
+package pipeline
+
+import "github.com/redis/go-redis/v9"
+
+const (
+	// maxStalled is how many unanswered batches and scouts a master may have before a stalled batch holds up those
+	// behind it. One silent connection is thus passed at once, and several are left to the scouts.
+	maxStalled = 4
+
+	// unknownBudget is the budget for a client that does not show its options.
+	unknownBudget = 12
+)
+
+// A Budget bounds how many of a client's connections a manager occupies at one master that does not answer. All Servers
+// for that master share it. A master that pauses writes blocks every batch and every scout, and the application needs
+// the other connections for its reads.
+//
+// Batches may have half of the budget, up to maxStalled, and scouts the rest. So that nothing waits for good, the budget
+// never holds up a Server without stalled batches, nor one scout now and then.
+//
+// A Budget is guarded by the manager's mutex.
+type Budget struct {
+	size   int
+	used   int    // batches and scouts in flight
+	recent int    // those among them that began after the last answer to a scout; the others are on silent connections
+	period uint64 // how often that has happened
+	scouts scouts
+}
+
+// NewBudget returns the budget for a client with the given options: half of its connections. A wrapped client gets two
+// thirds, as each of its scouts keeps a silent connection until the client's own timeout.
+func NewBudget(client redis.UniversalClient, o *redis.Options) *Budget {
+	if o.PoolSize == 0 {
+		return &Budget{size: unknownBudget}
+	}
+	size := halfOfPools(o, pipelinePoolSize(client, o))
+	if _, plain := client.(*redis.Client); !plain {
+		size += size / 3
+	}
+	return &Budget{size: size}
+}
+
+// halfOfPools returns half of the connections of a client with the given options, and at least minInFlight. go-redis
+// sends a pipeline over its pipeline pool, or over its main pool if the pipeline pool is full or absent.
+func halfOfPools(o *redis.Options, forPipelines int) int {
+	connections := o.PoolSize
+	if o.MaxActiveConns > 0 {
+		connections = min(connections, o.MaxActiveConns)
+	}
+	return max(minInFlight, (connections+forPipelines)/2)
+}
+
+// take counts a batch or a scout that is about to be sent. It returns the argument for giveBack.
+func (bg *Budget) take() (period uint64) {
+	bg.used++
+	bg.recent++
+	return bg.period
+}
+
+// giveBack counts a batch or a scout that has returned.
+func (bg *Budget) giveBack(period uint64) {
+	bg.used--
+	if period == bg.period {
+		bg.recent--
+	}
+}
+
+// writeOff records that the master has answered a scout. What is still in flight no longer takes the place of later scouts:
+// a client without timeouts never gives it back.
+func (bg *Budget) writeOff() {
+	bg.period++
+	bg.recent = 0
+}
+
+// hasRoomForBatch reports whether a batch may pass a stalled one.
+func (bg *Budget) hasRoomForBatch() bool { return bg.used < min(bg.size/2, maxStalled) }
+
+// roomForScouts returns how many more scouts fit. It is negative if the budget is exceeded.
+func (bg *Budget) roomForScouts() int { return bg.size - bg.recent }
