@@ -35,6 +35,9 @@ const (
 
 	// QueryTimeout is the Timeout of a question about a key.
 	QueryTimeout = 5 * time.Second
+
+	// maxUnsent is how long a call that nobody waits for stays in memory while a server that hangs holds it up (G9).
+	maxUnsent = 5 * time.Second
 )
 
 // A Call is one command or script.
@@ -159,8 +162,9 @@ func (c *Call) finish(reply any, err error) {
 	if c.timer != nil {
 		c.timer.Stop()
 	}
-	if c.Done != nil {
-		c.Done(reply, err)
+	if done := c.Done; done != nil {
+		c.Done = nil // an attempt that hangs keeps the call in memory, but need not keep its lock
+		done(reply, err)
 	}
 	if b := c.sender.base; b.SendRemaining != nil { // after Close, nobody else sends the requests that Done has submitted
 		b.Mu.Later(b.SendRemaining)

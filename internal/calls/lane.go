@@ -67,9 +67,12 @@ func (p policy) OnStall() {
 	}
 }
 
-// IsObsolete ends a call that is no longer wanted. If its key has another master by now, the
+// IsObsolete ends a call that is no longer wanted, or has waited for maxUnsent. If its key has another master by now, the
 // attempt changes lanes, as the batches that hang at the former master hold up this one.
 func (p policy) IsObsolete(a *attempt, now time.Time) bool {
+	if c := a.call; c.Waiter == Nobody && c.Until == nil && now.Sub(c.Began) >= maxUnsent {
+		c.finish(nil, server.TimeoutError(maxUnsent, c.failure))
+	}
 	if a.call.endIfUnwanted(now) {
 		return true
 	}

@@ -97,13 +97,12 @@ func (s *Sender) Send(c *Call) {
 	}
 	s.calls++
 	c.sender, c.number, c.current = s, s.calls, &attempt{call: c}
+	if c.Began.IsZero() {
+		c.Began = time.Now()
+	}
 	if c.Timeout > 0 || c.Until == nil {
 		timeout := cmp.Or(c.Timeout, DefaultTimeout)
-		left := timeout
-		if !c.Began.IsZero() {
-			left -= time.Since(c.Began)
-		}
-		c.timer = s.base.Mu.After(left, func() { c.finish(nil, server.TimeoutError(timeout, c.failure)) })
+		c.timer = s.base.Mu.After(timeout-time.Since(c.Began), func() { c.finish(nil, server.TimeoutError(timeout, c.failure)) })
 	} else if 0 < c.Patience && c.Patience < pipeline.StallAfter {
 		c.supersedeAfter(c.Patience)
 	}

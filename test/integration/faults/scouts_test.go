@@ -7,12 +7,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
@@ -176,4 +178,36 @@ func (c *failureCounter) ReportResult(err error) {
 	if os.IsTimeout(err) {
 		c.timeouts.Add(1)
 	}
+}
+
+// Descriptions are bookkeeping: those that a hung server holds up are dropped after 5 s (G9), and not sent later.
+func TestUnsentBookkeepingIsDropped(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
+		synctest.Wait()
+		resume := make(chan struct{})
+		var described atomic.Int32
+		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if harness.IsScript(cmds[0], "describe.lua") || harness.IsScript(cmds[0], "erase.lua") || harness.IsScript(cmds[0], "scout.lua") {
+				harness.AsIfWritten(cmds)
+				<-resume
+			}
+			for _, cmd := range cmds {
+				if harness.IsScript(cmd, "describe.lua") && cmd.Args()[3] == "late" {
+					described.Add(1)
+				}
+			}
+			return next(ctx, cmds)
+		}))
+		note := redislock.WithNote(map[string]string{"job": "report"})
+		for i := range 8 { // which use up the budget
+			require.NoError(t, harness.Acquire(t, b.Manager, fmt.Sprint("key", i), time.Minute, note).Unlock())
+			time.Sleep(300 * time.Millisecond)
+		}
+		require.NoError(t, harness.Acquire(t, b.Manager, "late", time.Minute, note).Unlock())
+		time.Sleep(5500 * time.Millisecond)
+		close(resume)
+		time.Sleep(time.Second)
+		require.Zero(t, described.Load())
+	})
 }
