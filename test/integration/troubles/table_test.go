@@ -95,6 +95,9 @@ func play(t *testing.T, kind topology, trouble trouble, calls ...call) map[strin
 		settle()
 		trouble.begin(w)
 		close(struck)
+		if !trouble.holdsUpReads && !calls[0].closes { // such a call may end its process
+			assert.LessOrEqual(t, w.readMeanwhile(), readWithin, "the application has waited for a connection")
+		}
 		playing.Wait()
 		w.hooks.mu.Lock()
 		defer w.hooks.mu.Unlock()

@@ -21,31 +21,35 @@ type trouble struct {
 	begin func(w *world)
 	on    func(topology) bool // nil: everywhere
 
-	smallPool bool
+	poolSize  int  // 0: usualPoolSize
+	fullPools bool // all connections that the pools allow are open and idle
 	hooks     bool
 	costly    bool // all calls share one world, and -short leaves it out
 
 	// What the docs allow under this trouble.
 	refusesLocks  func(topology) bool // a call that has yet to get its key may fail, as Do does; holders must get through
 	outlastsClose bool                // Redis may not answer within the 2 s of Close
+	holdsUpReads  bool                // the application's own reads would wait without a manager too
 	deafFor       time.Duration       // how much later than usual a holder may be told
 }
 
-const farRoundTrip = 300 * time.Millisecond
+const (
+	farRoundTrip = 300 * time.Millisecond
+
+	// A holder's manager looks at its subscription every 10 to 20 s (G11), and then needs a connection.
+	deafWhenSilent = 28 * time.Second
+)
 
 var troubles = []trouble{
 	{name: "none", begin: func(*world) {}},
-	{name: "far", begin: moveAway, deafFor: 5 * farRoundTrip},
-	{name: "stopped", outlastsClose: true, begin: func(w *world) {
+	{name: "far", holdsUpReads: true, begin: moveAway, deafFor: 5 * farRoundTrip},
+	{name: "stopped", outlastsClose: true, holdsUpReads: true, begin: func(w *world) {
 		for _, n := range w.servers.nodes {
 			n.stoppedUntil.Store(time.Now().Add(3 * time.Second).UnixNano())
 		}
 	}},
-	{name: "writes-paused", outlastsClose: true, begin: func(w *world) {
-		for _, n := range w.servers.nodes {
-			n.pausedUntil.Store(time.Now().Add(3 * time.Second).UnixNano())
-		}
-	}},
+	{name: "writes-paused", outlastsClose: true, begin: pauseWrites},
+	{name: "writes-paused-small-pool", poolSize: clusterPoolSize, outlastsClose: true, begin: pauseWrites},
 	{
 		name: "READONLY", outlastsClose: true, begin: refuseWrites(harness.ReadOnly),
 		refusesLocks: func(kind topology) bool { return kind == quorum }, // after four votes: docs/quorum.md
@@ -54,20 +58,17 @@ var troubles = []trouble{
 		name: "NOREPLICAS", outlastsClose: true, begin: refuseWrites("NOREPLICAS Not enough good replicas to write."),
 		refusesLocks: func(topology) bool { return true }, // after four attempts: docs/failover.md
 	},
-	{
-		name: "silent", outlastsClose: true,
-		deafFor: 28 * time.Second, // a holder's manager looks at its subscription every 10 to 20 s (G11), and then needs a connection
-		begin:   func(w *world) { w.own.network.each(func(c *conn) { c.silent.Store(true) }) },
-	},
-	{name: "closed", begin: func(w *world) { w.own.network.each((*conn).cut) }},
-	{name: "slow-dial", outlastsClose: true, deafFor: 4 * time.Second, begin: func(w *world) {
+	{name: "silent", outlastsClose: true, holdsUpReads: true, deafFor: deafWhenSilent, begin: silence},
+	{name: "silent-full-pools", fullPools: true, outlastsClose: true, holdsUpReads: true, deafFor: deafWhenSilent, begin: silence},
+	{name: "closed", holdsUpReads: true, begin: func(w *world) { w.own.network.each((*conn).cut) }},
+	{name: "slow-dial", outlastsClose: true, holdsUpReads: true, deafFor: 4 * time.Second, begin: func(w *world) {
 		w.own.network.dialTime.Store(int64(2 * time.Second))
 		w.own.network.each((*conn).cut) // or nobody would dial
 	}},
 	{name: "scripts-flushed", begin: flushScripts},
-	{name: "pool-busy", smallPool: true, begin: occupyPool(2*idleConns, 0.2)},
+	{name: "pool-busy", poolSize: idleConns, holdsUpReads: true, begin: occupyPool(2*idleConns, 0.2)},
 	{
-		name: "pool-exhausted", smallPool: true, begin: occupyPool(idleConns, 0),
+		name: "pool-exhausted", poolSize: idleConns, holdsUpReads: true, begin: occupyPool(idleConns, 0),
 		on: func(topology) bool { return redistest.GoRedisAtLeast(23) }, // before, there is no other pool, and Do fails
 	},
 	{
@@ -80,10 +81,18 @@ var troubles = []trouble{
 		tap := w.hooks.written
 		w.own.network.tap.Store(&tap)
 	}},
-	{name: "backlog", costly: true, deafFor: 5 * farRoundTrip, begin: pileUpDescriptions},
+	{name: "backlog", costly: true, holdsUpReads: true, deafFor: 5 * farRoundTrip, begin: pileUpDescriptions},
 }
 
 func moveAway(w *world) { w.own.network.roundTrip.Store(int64(farRoundTrip)) }
+
+func silence(w *world) { w.own.network.each(func(c *conn) { c.silent.Store(true) }) }
+
+func pauseWrites(w *world) {
+	for _, n := range w.servers.nodes {
+		n.pausedUntil.Store(time.Now().Add(3 * time.Second).UnixNano())
+	}
+}
 
 func refuseWrites(refusal string) func(*world) {
 	return func(w *world) {

@@ -1,6 +1,7 @@
 package troubles
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -39,10 +40,17 @@ type process struct {
 }
 
 const (
-	usualRoundTrip = time.Millisecond
-	usualPoolSize  = 20
-	bufferSize     = 4096 // the default would be much of what a cell costs
-	idleConns      = 4    // in each pool when the trouble begins
+	usualRoundTrip   = time.Millisecond
+	usualPoolSize    = 20
+	clusterPoolSize  = 10   // go-redis's default for a cluster's node on two cores
+	pipelinePoolSize = 10   // from go-redis 9.23 on
+	bufferSize       = 4096 // the default would be much of what a cell costs
+	idleConns        = 4    // in each pool when the trouble begins
+)
+
+const (
+	readEvery  = 400 * time.Millisecond
+	readWithin = 20 * usualRoundTrip // enough for a new connection
 )
 
 func newWorld(t *testing.T, kind topology, trouble trouble) (w *world, end func()) {
@@ -53,10 +61,7 @@ func newWorld(t *testing.T, kind topology, trouble trouble) (w *world, end func(
 	w.servers, err = startServers(kind)
 	require.NoError(t, err)
 
-	poolSize, hook := usualPoolSize, func(redis.UniversalClient) {}
-	if trouble.smallPool {
-		poolSize = idleConns
-	}
+	poolSize, hook := cmp.Or(trouble.poolSize, usualPoolSize), func(redis.UniversalClient) {}
 	if trouble.hooks {
 		hook = w.hooks.addTo
 	}
@@ -118,12 +123,16 @@ func (p *process) newManager(opts ...redislock.Option) (*redislock.LockManager, 
 // warmUp leaves the process as a day's work would: it has locked before, and its pools have idle connections.
 func (w *world) warmUp() {
 	var all sync.WaitGroup
+	forCommands, forPipelines := idleConns, idleConns
+	if w.trouble.fullPools {
+		forCommands, forPipelines = usualPoolSize, pipelinePoolSize
+	}
 	for _, client := range w.own.direct {
-		for range idleConns {
+		for range forCommands {
 			all.Go(func() { assert.NoError(w.t, client.Ping(w.ctx).Err()) })
 		}
 		all.Wait()
-		for range idleConns {
+		for range forPipelines {
 			all.Go(func() { // from go-redis 9.23 on, pipelines have a pool of their own
 				_, err := client.Pipelined(w.ctx, func(pipe redis.Pipeliner) error { return pipe.Ping(w.ctx).Err() })
 				assert.NoError(w.t, err)
@@ -132,6 +141,25 @@ func (w *world) warmUp() {
 		all.Wait()
 	}
 	require.NoError(w.t, w.own.Do(w.ctx, "{a}earlier", ttl, nothing))
+}
+
+// readMeanwhile has the application read from a master through the manager's client, a few keys at a time, for as long as
+// a trouble lasts. It returns how long the slowest read took.
+func (w *world) readMeanwhile() (slowest time.Duration) {
+	const readers = 2
+	client := w.own.clients[0]
+	for end := time.Now().Add(lateRequests); time.Now().Before(end); time.Sleep(readEvery) {
+		began := time.Now()
+		var reads sync.WaitGroup
+		for range readers {
+			reads.Go(func() {
+				assert.ErrorIs(w.t, client.Get(w.ctx, "{a}cached").Err(), redis.Nil, "a read of the application")
+			})
+		}
+		reads.Wait()
+		slowest = max(slowest, time.Since(began))
+	}
+	return slowest
 }
 
 func (w *world) end() {
