@@ -45,6 +45,7 @@ func (r *results) page() string {
 // report returns the targets, the failures and everybody's settings, in Markdown.
 func (r *results) report() string {
 	d := r.document()
+	d.method(r)
 	d.targets()
 	d.failures()
 	d.settings()
@@ -55,6 +56,11 @@ func (r *results) report() string {
 func (r *results) document() *document {
 	d := &document{contenders: everywhere()}
 	d.samples = slices.DeleteFunc(slices.Clone(r.Samples), func(one sample) bool { return one.Peer == earlierName })
+	return d
+}
+
+// method writes how each run was measured.
+func (d *document) method(r *results) {
 	for i, run := range r.runs() {
 		which := ""
 		if i > 0 {
@@ -62,7 +68,6 @@ func (r *results) document() *document {
 		}
 		d.run(which, run)
 	}
-	return d
 }
 
 // run writes when, where and with what was measured.

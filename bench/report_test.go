@@ -149,7 +149,7 @@ func TestSummaryNamesTheBestCompetitorAndMissedTargets(t *testing.T) {
 	r.Samples = slices.DeleteFunc(r.Samples, func(s sample) bool { return s.Peer == asynqPeer.name }) // it has only permits
 	text := r.summary()
 	require.Contains(t, text, "Commit `abc1234`")
-	require.Contains(t, text, "| 16 | 1,500 / 4,500 (rueidislock): **0.33** | – |\n")
+	require.Contains(t, text, "| 16 | 1,500; **0.33** × rueidislock | – |\n")
 	require.Contains(t, r.report(), "| uncontended, 16 goroutines: 1.2 times rueidislock | 1,500/s | 4,500/s | 0.33 (0.25–0.40) | **no** |")
 	require.NotContains(t, text, "quorum of three", "which was not measured")
 }

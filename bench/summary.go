@@ -43,6 +43,8 @@ func (r *results) summary() string {
 	d.headlineRates()
 	d.headlineCosts()
 	d.scale(single, cluster)
+	d.text("### Method")
+	d.method(r)
 	return d.String()
 }
 
@@ -71,7 +73,7 @@ func (d *document) headlineGoroutines() {
 			rows = append(rows, []string{thousands(float64(goroutines[i])), here, there})
 		}
 	}
-	d.text("Locks per second, as redislock / the fastest other library. The ratio is the median of the rounds' ratios, so it can differ from the quotient.")
+	d.text("Locks per second, and their ratio to those of the fastest other library in the same round:")
 	d.table([]string{"goroutines, a key each", "loopback", nameOfWay(atRoundTrip("", far))}, rows)
 }
 
@@ -94,8 +96,8 @@ func (d *document) againstBestPeer(scenario string) string {
 	if ratio.rounds == 0 {
 		return notMeasured
 	}
-	ours, theirs := d.samples.of(scenario, redislockPeer.name, "pairs/s"), d.samples.of(scenario, best, "pairs/s")
-	return fmt.Sprintf("%s / %s (%s): **%s**", short(ours.median), short(theirs.median), best, hundredths(ratio.median))
+	ours := d.samples.of(scenario, redislockPeer.name, "pairs/s")
+	return fmt.Sprintf("%s; **%s** × %s", short(ours.median), hundredths(ratio.median), best)
 }
 
 func (d *document) headlineCosts() {
