@@ -27,7 +27,8 @@ import (
 // subscriptions, because that client would leak them.
 //
 // Share one manager instead of making one for each request, as each has connections of its own until it is idle. A process
-// that has 200 managers in use is warned once.
+// that has 200 managers in use is warned once. If your platform restores processes from a snapshot, create the manager
+// after the restore: copies of one manager release each other's locks.
 type LockManager struct{ manager manager.Manager }
 
 // NewLockManager returns a manager that uses client, which it does not close. The client may connect to
