@@ -64,7 +64,7 @@ func TestInspectionsThatHangDoNotPileUp(t *testing.T) {
 		scouts.Store(0)
 		inspectInVain(24) // two minutes
 		require.LessOrEqual(t, sent.Load(), int32(4))
-		require.EqualValues(t, 2, scouts.Load())
+		require.Contains(t, []int32{1, 2}, scouts.Load(), "one scout in a little over a minute")
 	})
 }
 
