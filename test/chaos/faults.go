@@ -116,6 +116,7 @@ func faults() (all []fault) {
 				fault{name: "a release is lost, and its grant comes late", rests: true, inject: reset, atTurns: releaseLostAtTurns},
 				fault{name: "requests arrive after their callers have left", quitters: true, inject: stragglers},
 				fault{name: "messages as late as a lease", forgets: true, inject: lateMessages},
+				fault{name: "freeze a process that has many waiters", inject: freezeCrowd},
 			)
 		}
 		twoAtATime := func(e *episode) {
@@ -246,15 +247,19 @@ func (e *episode) kill(role string) {
 
 func stopProcess(e *episode) {
 	p := e.victim([]string{"holder", "head", "waiter"}[e.below(3)])
-	if p == nil {
-		return
+	if p != nil {
+		e.whileStopped(p, func() { time.Sleep(maxTTL/2 + e.upTo(maxTTL)) })
 	}
+}
+
+// whileStopped stops a process, does something, and lets the process go on.
+func (e *episode) whileStopped(p *process, do func()) {
 	e.count("SIGSTOP", p.name)
 	e.log.Add(history.Event{Process: p.name, Kind: history.Stopped})
 	if p.cmd.Process.Signal(syscall.SIGSTOP) != nil {
 		return
 	}
-	time.Sleep(maxTTL/2 + e.upTo(maxTTL))
+	do()
 	_ = p.cmd.Process.Signal(syscall.SIGCONT)
 	e.log.Add(history.Event{Process: p.name, Kind: history.Resumed})
 }

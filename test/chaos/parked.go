@@ -131,10 +131,12 @@ func (e *episode) awaitTurns() {
 }
 
 // releaseOfGate returns the command that does that for one key.
-func (e *episode) releaseOfGate(key string) []any {
-	name := parkedOf(key)
-	fence, grants := e.sharedNames(key)
-	release := protocol.Release{Keys: protocol.NewKeyArgs(name, name, fence, nil).All(), Value: gate, Manager: "gate", Grants: grants, Member: ""}
+func (e *episode) releaseOfGate(key string) []any { return e.releaseOf(parkedOf(key), gate, key) }
+
+// releaseOf returns the command that releases a key for the owner of a value. The key is in the slot of the key beside.
+func (e *episode) releaseOf(name, value, beside string) []any {
+	fence, grants := e.sharedNames(beside)
+	release := protocol.Release{Keys: protocol.NewKeyArgs(name, name, fence, nil).All(), Value: value, Manager: "gate", Grants: grants, Member: ""}
 	return release.Append(nil, new(protocol.Loaded))
 }
 

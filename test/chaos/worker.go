@@ -153,9 +153,15 @@ func runWorker(load workload) error {
 
 	// The controller writes a line when no more faults are wanted, and another when no more calls are. It may ask, once,
 	// for one more parked waiter of each manager and key, and for one of each key that forgets to unlock. It ends
-	// standard input once they can have their turns.
+	// standard input once they can have their turns. For "crowd" and "follow", see freezeCrowd.
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		switch lines.Text() {
+		switch order, name, _ := strings.Cut(lines.Text(), " "); order {
+		case "crowd":
+			for range crowd {
+				running.Go(func() { _ = managers[0].Do(parking, name, load.MaxTTL, func(context.Context) error { return nil }) })
+			}
+		case "follow":
+			managers[0].Lock(ownvalue.With(parking, follower), name, parkedTTL)
 		case "healed":
 			w.healed.Store(true)
 		case "stop":

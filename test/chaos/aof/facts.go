@@ -13,7 +13,7 @@ const (
 	Replace                  // only of Hold.End: another value was set over it
 	Persist                  // the deadline was taken off
 	Join                     // a member was added to the queue: Value, Manager, Seq, TTL, Score
-	Leave                    // a member left the queue by itself
+	Leave                    // a member left the queue by itself, or was Skipped
 	Pop                      // a member was popped: Granted, or skipped as dead
 	QueueEnd                 // the whole queue was removed, and not by popping
 	Flush                    // FLUSHALL or FLUSHDB
@@ -40,6 +40,7 @@ type Fact struct {
 	FromQueue bool   // Set: of a value that was popped in the same step
 
 	Granted bool   // Pop: the key was set to the value in the same step
+	Skipped bool   // Leave: its place was remembered in the same step, as its manager seemed to be gone
 	Follows string // Pop: by local_handover.lua, to have the lock after others by this owner value
 	Manager string // Join, Leave, Pop
 	Seq     uint64

@@ -104,15 +104,28 @@ func (r *replayer) apply(e Entry) {
 		r.onQueue(lock, e.Args[0], args)
 	case strings.HasPrefix(name, skippedPrefix) && e.Args[0] == "ZADD":
 		for i := 1; i < len(args); i += 2 {
-			for popped := range r.popped {
-				if popped[1] == memberFact(Pop, args[i], 0).Value {
-					delete(r.popped, popped)
-				}
-			}
+			r.skip(name, memberFact(Pop, args[i], 0).Value)
 		}
 	case strings.HasPrefix(name, reserved): // what else the library keeps beside a queue
 	default:
 		r.onLock(name, e.Args[0], args)
+	}
+}
+
+// skip takes in that a waiter was added to a set of skipped ones, after this step had popped or removed it.
+func (r *replayer) skip(set, value string) {
+	for popped := range r.popped {
+		if popped[1] == value {
+			delete(r.popped, popped)
+		}
+	}
+	lock, _ := lockOfQueue(queuePrefix + strings.TrimPrefix(set, skippedPrefix))
+	if key := r.log.Keys[lock]; key != nil {
+		for i := len(key.Facts) - 1; i >= 0 && key.Facts[i].Step == r.step; i-- {
+			if f := &key.Facts[i]; f.Kind == Leave && f.Value == value {
+				f.Skipped = true
+			}
+		}
 	}
 }
 

@@ -7,7 +7,7 @@
 // The package assumes the following about the events:
 //
 //   - The owner value names the acquisition, and no two share one. Those that
-//     begin with "foreign:" are other programs', which leave no events.
+//     begin with "foreign:" are other programs', which leave no events. Nor do challenges.
 //   - A process that was killed comes back under another name. Redis is a process
 //     with a name of its own, if it is ever stopped.
 //   - Call, Cancel, Extend, Write and Unlock are written before, the others after
@@ -177,6 +177,8 @@ func Check(in Input) Report {
 		checkResource,
 		checkOrder,
 		checkDead,
+		checkChallenges,
+		checkDelays,
 		checkLiveness,
 		checkBounds,
 		checkAnswers,

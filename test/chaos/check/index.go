@@ -138,7 +138,7 @@ func (r *run) index() {
 			p.closed, p.last = min(p.closed, e.At), e.At
 		case history.Healed:
 			healed = e.At
-		case history.Fault, history.Outage, history.Accepted, history.Refused:
+		case history.Fault, history.Outage, history.Delayed, history.Accepted, history.Refused:
 		default:
 			p.last = e.At
 			r.indexOp(e)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/test/chaos/aof"
 	"github.com/redislock/redislock/test/chaos/history"
 )
@@ -21,7 +22,8 @@ const mayWait = time.Second
 // A key is held while somebody believes to hold it, and also while Redis has it
 // for an owner that need not know or act any more: one that is dead, stopped, of
 // another program, or that did not unlock. It is not held in this sense while its
-// owner waits for it: that one's grant was lost, and it must ask.
+// owner waits for it: that one's grant was lost, and it must ask. Nor is it held
+// by a challenge, which has to be answered at once.
 func checkLiveness(r *run) {
 	if r.HealedAt == 0 {
 		return
@@ -125,7 +127,7 @@ func (r *run) needNotAct(hold *aof.Hold) (from, to int64, ok bool) {
 	o := r.ops[hold.Value]
 	switch {
 	case o == nil:
-		return from, to, true
+		return from, to, !ownvalue.IsChallenge(hold.Value)
 	case o.granted == nil:
 		dead := o.process.killed != math.MaxInt64 || r.stoppedForEver(o.process)
 		return from, to, dead

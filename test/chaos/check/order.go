@@ -4,6 +4,7 @@ import (
 	"container/heap"
 	"strings"
 
+	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/test/chaos/aof"
 )
 
@@ -217,9 +218,11 @@ func (l *line) set(f *aof.Fact) {
 	if w := l.waiters[f.Value]; w != nil { // it may have been thrown out of the line, and have found the key free
 		w.served = true
 	}
-	if !f.FromQueue && f.Over == "" {
+	endsChallenge := ownvalue.IsChallenge(f.Over) && !ownvalue.IsChallenge(f.Value)
+	if !f.FromQueue && (f.Over == "" || endsChallenge) {
 		l.examined("G2", "newcomers", 1)
-		if head := l.head(); head != nil && l.freed == byRelease {
+		head := l.head()
+		if head != nil && (l.freed == byRelease || endsChallenge && head.op != nil && l.undisturbed(head.op.process)) {
 			l.violation("G2", "newcomers", l.key.Name, []string{head.value, f.Value},
 				"%s got the lock (entry %d) past %s, which stood in line", f.Value, f.Serial, head.value)
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/test/chaos/aof"
 	"github.com/redislock/redislock/test/chaos/history"
 )
@@ -36,7 +37,7 @@ func checkOwners(r *run) {
 			}
 			o := r.ops[hold.Value]
 			isForeign := strings.HasPrefix(hold.Value, foreign)
-			if o == nil && !isForeign {
+			if o == nil && !isForeign && !ownvalue.IsChallenge(hold.Value) {
 				r.violation("G8", "owners", name, []string{hold.Value}, "set to %s, which nobody asked for (entry %d)",
 					hold.Value, hold.Serial)
 				continue
@@ -112,6 +113,9 @@ func (r *run) unjust(o *op, hold, next *aof.Hold) string {
 			return fmt.Sprintf("at least %d ms before its deadline", hold.Last()-latest)
 		}
 	case aof.Replace:
+		if ownvalue.IsChallenge(hold.Value) {
+			return "" // see checkChallenges and checkOrder
+		}
 		if o == nil {
 			return "by " + hold.Next + ", though another program held it"
 		}

@@ -57,6 +57,7 @@ func checkSharers(in Input) Report {
 		r.checkDeserted(key, l)
 	}
 	checkLoss(r)
+	checkChallenges(r)
 	r.checkAccess()
 	return r.report
 }

@@ -150,8 +150,8 @@ func (t *teller) facts(key *aof.Key, ops map[string]bool) {
 			text += fmt.Sprintf(" until %s", t.relative(f.Deadline))
 		case aof.Join:
 			text += fmt.Sprintf(" score=%.0f", f.Score)
-		case aof.Pop:
-			if !f.Granted {
+		case aof.Pop, aof.Leave:
+			if f.Skipped || f.Kind == aof.Pop && !f.Granted {
 				text += " skipped"
 			}
 		}

@@ -62,6 +62,7 @@ const (
 	Resumed Kind = "resumed" // a process, with SIGCONT: Process
 	Fault   Kind = "fault"   // anything done to Redis or the network: Name
 	Outage  Kind = "outage"  // no master, or no majority, may have been reachable for Took before this moment
+	Delayed Kind = "delayed" // a live waiter beside Key got its turn Took after the first waiter of the frozen Target, whose lease was TTL
 	Healed  Kind = "healed"  // no fault is in force from here on
 )
 
