@@ -14,10 +14,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
+	redislockui "github.com/redislock/redislock/ui"
 )
 
-// The routes and JSON fields in this file were released up to 00dfb2a. Others may be added, but these may not change.
+// The routes and JSON fields in this file were released up to b8fc86c. Others may be added, but these may not change.
 
 // request returns the answer to a request that lasts at most half a second.
 func request(t *testing.T, page http.Handler, method, path string) *httptest.ResponseRecorder {
@@ -140,7 +142,20 @@ func TestReleasedJSONFieldsStillExist(t *testing.T) {
 	})
 }
 
-// playEverything brings about a state in which the page has a value for every field.
+func TestReleasedJSONFieldOfTheRestartGuardStillExists(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		page, err := redislockui.New()
+		require.NoError(t, err)
+		another, _ := adaptertest.Guarded(t, time.Minute)
+		another(redislock.WithObserver(page)).Lock(t.Context(), "key", time.Minute)
+		time.Sleep(20 * time.Second)
+		for _, path := range []string{"/locks.json", "/locks.json?key=key"} {
+			require.Regexp(t, `"paused_seconds": ?\d`, get(page, path).Body.String(), path)
+		}
+	})
+}
+
+// playEverything brings about a state in which the page has a value for every other field.
 func playEverything(t *testing.T, locks *redislocktest.Manager) {
 	note := redislock.WithNote(map[string]string{"job": "nightly"})
 	<-hold(t, locks.LockManager, "lost", redislock.WithAutoRenew(time.Hour)).Done()

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Scripts depend on what these tests list, which was released up to 00dfb2a. Add to the lists, and remove nothing.
+// Scripts depend on what these tests list, which was released up to b8fc86c. Add to the lists, and remove nothing.
 
 func TestReleasedFlags(t *testing.T) {
 	t.Parallel()
@@ -150,4 +150,11 @@ func TestReleasedJSON(t *testing.T) {
 	hasFields(t, s.output(t, 0, "--json", "inspect", "bad\xff"), oddKey+"free_in_seconds:number min_hold_id:string")
 	hasFields(t, s.output(t, 0, "--json", "break", "-y", "bad\xff"), oddKey)
 	hasFields(t, s.output(t, 0, "--json", "inspect", "two\nlines"), "key_display:string")
+
+	s.start(t, "run", "--restart-guard", "1h", "guarded", "--", "true")
+	eventually(t, func() bool {
+		line = s.output(t, 0, "--json", "inspect", "guarded")
+		return strings.Contains(line, `"paused_seconds"`)
+	}, "the restart guard holds the caller back")
+	hasFields(t, line, "paused_seconds:number")
 }

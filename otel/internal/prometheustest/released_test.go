@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Dashboards and alerts depend on these names, types and labels, as Prometheus has them. They are those of 8db097d and
-// 00dfb2a: metrics may be added, but none of these may change.
+// Dashboards and alerts depend on these names, types and labels, as Prometheus has them. They were released up to
+// b8fc86c: metrics may be added, but none of these may change.
 func TestReleasedMetricsStillExist(t *testing.T) {
 	released := map[string]string{
 		"redislock_wait_duration_seconds": "histogram class immediate mode result",

@@ -12,7 +12,9 @@ import (
 
 // retired has the texts of the last release that would be false today.
 var retired = []string{
-	"a manager was dropped without Close", // Close is optional
+	// A load of Once runs on its caller's goroutine, and ends with that call.
+	"a load has panicked",
+	"a load has taken too long after its caller left",
 }
 
 // Alerts and programs match the documented log records and the texts of the exported errors.

@@ -11,6 +11,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -60,6 +61,7 @@ func must[T any](value T, err error) T {
 // obey reads commands, one on each line:
 //
 //	lock KEY [VALUE]  waits for the key, and prints the token
+//	queue KEY TTL N   starts N waiters, each of which prints its token and releases the key
 //	value             prints the owner value
 //	extend            extends the lease, and ignores a failure
 //	lost              waits for the end of the lock, unlocks it, and prints whether it was lost
@@ -76,6 +78,15 @@ func obey([]string) {
 			lock = manager.Lock(ctx, words[1], lease, options...)
 			check(lock.Wait().Err)
 			fmt.Println(lock.Token())
+		case "queue":
+			for range must(strconv.Atoi(words[3])) {
+				waiter := manager.Lock(ctx, words[1], must(time.ParseDuration(words[2])))
+				go func() {
+					check(waiter.Wait().Err)
+					fmt.Println(waiter.Token())
+					_ = waiter.Unlock() // a short lease may have ended
+				}()
+			}
 		case "value":
 			fmt.Println(lock.Value())
 		case "extend":
