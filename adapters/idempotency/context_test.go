@@ -95,6 +95,26 @@ func TestSilentHandlerThatWasInterruptedHasAnUnknownOutcome(t *testing.T) {
 	}
 }
 
+func TestSilentHandlerThatLostItsLockHasAnUnknownOutcome(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, log := redislocktest.New(t), new(adaptertest.Transcript)
+		config := idempotency.Config{Locks: locks.LockManager, Redis: locks.Client(), Caller: nobody, Logger: log.Logger()}
+		var runs int
+		h := behind(t, config, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			runs++
+			locks.Lose(lockKey(t, locks))
+			<-r.Context().Done()
+		}))
+		for range 2 {
+			answer := send(h, "key", "tea")
+			require.Contains(t, answer.Body.String(), "unknown")
+			requireProblem(t, answer, http.StatusInternalServerError, "")
+		}
+		require.Equal(t, 1, runs)
+		require.Contains(t, log.String(), "write a status")
+	})
+}
+
 func TestSilentHandlerThatIsInTimeHasSucceeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
