@@ -95,6 +95,28 @@ func TestLimitCapsConcurrentTasksPerKey(t *testing.T) {
 	}
 }
 
+// The second task waits for the first one's place by the time that the first one asks for another.
+func TestTaskThatPassesALimitTwiceDoesNotWaitForItself(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		limit, err := asynqlock.Limit(locks.LockManager, 1, byType)
+		require.NoError(t, err)
+		var refused atomic.Int32
+		enqueue(t, locks, "export", 2, asynq.MaxRetry(0))
+		server := asynq.NewServerFromRedisClient(locks.Client(), asynq.Config{Concurrency: 2, LogLevel: asynq.FatalLevel})
+		require.NoError(t, server.Start(limit(asynq.HandlerFunc(func(ctx context.Context, task *asynq.Task) error {
+			time.Sleep(time.Second)
+			if err := limit(asynq.NotFoundHandler()).ProcessTask(ctx, task); errors.Is(err, redislock.ErrReentrant) {
+				refused.Add(1)
+			}
+			return nil
+		}))))
+		defer server.Shutdown()
+		time.Sleep(5 * time.Second)
+		require.EqualValues(t, 2, refused.Load())
+	})
+}
+
 func TestFailedOrPanickingTaskReleasesItsPermit(t *testing.T) {
 	for name, fail := range map[string]func() error{
 		"fails":  func() error { return errors.New("broken") },

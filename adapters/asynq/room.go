@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	"github.com/redislock/redislock"
@@ -51,14 +52,23 @@ func (r room) tryEnter(ctx context.Context) (seat, error) {
 
 // enter waits for a seat.
 func (r room) enter(ctx context.Context) (seat, error) {
-	permit, _ := r.gates.pass(ctx, r.permitsKey(), func() (*redislock.Lock, error) { // an error that matters recurs with the places
+	permit, _ := r.await(ctx, r.permitsKey(), func() (*redislock.Lock, error) { // an error that matters recurs with the places
 		return r.permits().Acquire(ctx, 1, lease, renewed)
 	})
 	place, err := r.tryPlaces(ctx)
 	if errors.Is(err, errFull) {
-		place, err = r.gates.pass(ctx, r.placeKey(0), func() (*redislock.Lock, error) { return r.awaitPlace(ctx) })
+		place, err = r.await(ctx, r.placeKey(0), func() (*redislock.Lock, error) { return r.awaitPlace(ctx) })
 	}
 	return seated(ctx, permit, place, err)
+}
+
+// await calls wait behind the key's gate. A task that is in this room already skips the gate: the task in front may be
+// waiting for its place, and the manager can refuse only a wait that it sees.
+func (r room) await(ctx context.Context, key string, wait func() (*redislock.Lock, error)) (*redislock.Lock, error) {
+	if held := redislock.FromContext(ctx); held != nil && strings.HasPrefix(held.Key(), r.locks.Prefix()+r.key+":") {
+		return wait()
+	}
+	return r.gates.pass(ctx, key, wait)
 }
 
 // seated returns the seat, or gives the permit back if there is no place.
