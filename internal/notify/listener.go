@@ -13,7 +13,6 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/pubsub"
-	"github.com/redislock/redislock/internal/server"
 )
 
 // A listener is a manager's subscription to one Source. It receives the manager's own channel, the followed channels, and
@@ -41,7 +40,7 @@ func newListener(nt *Notifier, source int) *listener {
 	}
 	lis.Init(keyspace.Settings{Base: &nt.Base, Opportunistic: true}, pubsub.Options{
 		RTT: s.RTT, Client: s.Client, Node: node, PrimaryPrefix: protocol.Reserved, NeedsPrimary: true, Quiet: true,
-		Keep: server.LeaksSubscriptions(s.Client),
+		Keep: nt.leaks[source],
 		OnDown: func(cause error, lasted time.Duration) {
 			if nt.Opts.Poll > 0 || nt.reportIfNoSubscribe(cause) {
 				return // a polling manager expects a server without subscriptions

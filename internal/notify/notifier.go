@@ -54,6 +54,7 @@ type Notifier struct {
 	sources []Source
 	senders []*calls.Sender       // by Source
 	moves   []server.MoveDetector // by Source
+	leaks   []bool                // by Source: see pubsub.Options.Keep
 	errors  Errors
 	slow    slowWaits
 	notices notices
@@ -66,12 +67,13 @@ type Notifier struct {
 // noticeDelay is how long a lock must be held before the manager subscribes to notices, or waited for before it sends one.
 const noticeDelay = 20 * time.Millisecond
 
-// New returns the notifier of a table.
+// New returns the notifier of a table. It is called without the mutex, as a wrapped client may run a user's code.
 func New(table *lock.Table, backend Backend, sources []Source) *Notifier {
 	nt := &Notifier{Table: table, backend: backend, sources: sources, errors: plainErrors}
 	nt.moves = make([]server.MoveDetector, len(sources))
 	for i, s := range sources {
 		nt.senders = append(nt.senders, s.Calls)
+		nt.leaks = append(nt.leaks, server.LeaksSubscriptions(s.Client))
 		if s.SingleServer { // in a cluster, every node forwards notices
 			nt.moves[i].Init(&nt.Base, s.Client, func(moved bool) { nt.notices.listeners[i].probeIfDue(moved) })
 		}
