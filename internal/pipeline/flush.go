@@ -61,6 +61,9 @@ func (s *Server[R]) sendAll(b *Batch[R], w *wire) (stale bool) {
 }
 
 // park blocks an idle sending goroutine until there is another batch. It returns nil if the goroutine is to end.
+//
+// A goroutine that is woken without a batch is not told why. It yields and takes what is pending, which BeforeUnlock wants.
+// If nothing is, it decides anew whether to stay, which Rest wants.
 func (s *Server[R]) park() *Batch[R] {
 	m := s.dispatcher.mu
 	for {
@@ -71,11 +74,14 @@ func (s *Server[R]) park() *Batch[R] {
 		}
 		s.parked++
 		m.Unlock()
-		b, ok := <-s.work
-		if !ok || b != nil {
-			return b
+		b, open := <-s.work
+		if !open {
+			return nil
 		}
-		if b := s.yieldAndTake(); b != nil {
+		if b == nil { // see wakeWithoutBatch
+			b = s.yieldAndTake()
+		}
+		if b != nil {
 			return b
 		}
 	}

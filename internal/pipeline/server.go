@@ -65,7 +65,7 @@ type Server[R Request[R]] struct {
 	poolLimit int // the limit on batches in flight that the client's pool allows
 
 	parked int            // goroutines that wait for work
-	work   chan *Batch[R] // at most one item per parked goroutine; nil means call yieldAndTake; closed by Close
+	work   chan *Batch[R] // at most one item per parked goroutine: a batch, or nil from wakeWithoutBatch; closed by Close
 	waking bool           // a goroutine is about to take a batch in yieldAndTake
 
 	failures      int       // consecutive failed batches
@@ -107,9 +107,12 @@ func (s *Server[R]) Close() { close(s.work) }
 // Rest ends the idle sending goroutines. The Dispatcher must be resting.
 func (s *Server[R]) Rest() {
 	for ; s.parked > 0; s.parked-- {
-		s.work <- nil
+		s.wakeWithoutBatch() // it finds that the Dispatcher keeps no senders
 	}
 }
+
+// wakeWithoutBatch wakes a parked goroutine to look for work itself: see park. The caller no longer counts it as parked.
+func (s *Server[R]) wakeWithoutBatch() { s.work <- nil }
 
 // Submit adds a request, to be sent once the caller, which holds the mutex, releases it with UnlockAndRun.
 func (s *Server[R]) Submit(r R) {
@@ -216,7 +219,7 @@ func (s *Server[R]) BeforeUnlock() {
 	s.parked--
 	if yieldFirst {
 		s.waking = true
-		s.work <- nil
+		s.wakeWithoutBatch()
 		return
 	}
 	s.work <- s.Take()
