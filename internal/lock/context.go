@@ -31,9 +31,10 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 		l.session, sc.session = l.partsSession(), l.partsSession()
 	case l.session == nil:
 		sc.own.first, l.session = l, sc.session
+	case sc.session == l.session:
 	case sc.session.explicit: // a goroutine that has its own Session stays in it
 	case !l.IsForLeader(): // further contexts of a leader are for jobs, which run side by side
-		sc.session = l.session
+		sc.session = cmp.Or(l.partsSession(), l.session) // a session that has adopted l may be another goroutine's
 	}
 	l.LoseIfExpired(time.Now())
 	if l.HasEnded() {

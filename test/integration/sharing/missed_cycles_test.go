@@ -124,3 +124,30 @@ func TestSessionWaitsForAnAdoptedLock(t *testing.T) {
 		}
 	})
 }
+
+// A request and a background job each take a context from one lock of several keys. They are no single caller, so the
+// request waits for what the job has acquired.
+func TestFurtherContextOfSeveralKeysStaysOutOfTheSession(t *testing.T) {
+	for name, opts := range map[string][]redislock.LockOption{"plain": nil, "WithReentry": {redislock.WithReentry()}} {
+		t.Run(name, func(t *testing.T) {
+			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+				m := b.Manager
+				request, all := m.Session(ctx), m.LockAll(ctx, []string{"a", "b"}, time.Hour)
+				require.NoError(t, all.Wait().Err)
+				defer all.Unlock()
+				_, cancel := all.Context(request)
+				defer cancel()
+				background, cancel := all.Context(ctx)
+				defer cancel()
+
+				jobs, err := m.Acquire(background, "key", time.Hour)
+				require.NoError(t, err)
+				time.AfterFunc(5*time.Second, func() { _ = jobs.Unlock() })
+				next := m.Lock(request, "key", time.Hour, opts...)
+				require.NoError(t, next.Wait().Err)
+				require.Equal(t, 5*time.Second, next.Wait().Waited)
+				harness.Serve(t, next)
+			})
+		})
+	}
+}
