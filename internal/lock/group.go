@@ -135,7 +135,7 @@ func (l *Lease) applyExtension(requester *Lease, validUntil time.Time) {
 		case l.Group.hasHost() || member == requester:
 			member.Prolong(validUntil)
 		case requester == l: // a renewal, which counts for each reader only up to its own MaxHold
-			member.Prolong(l.table.notAfter(validUntil, l.Group.renewalEnd(member)))
+			member.Prolong(l.table.notAfter(validUntil, l.Group.renewalEnd(member, l.table.offset(validUntil))))
 		case requester.InSession() && requester.caller.session == member.caller.session:
 			member.Prolong(validUntil)
 		}
@@ -220,9 +220,11 @@ func (l *Lease) hasOtherLocks() bool {
 
 // renewalEnd returns until when renewals of a reader group's lease apply to a member: the latest MaxHold of the member
 // and of its session's locks in the group. It returns 0 if none of them has WithAutoRenew.
-func (g *Group) renewalEnd(member *Lease) time.Duration {
+//
+// A session may have very many readers. So if the member's own MaxHold ends later than enough, that end is returned.
+func (g *Group) renewalEnd(member *Lease, enough time.Duration) time.Duration {
 	end := member.renewedUntil()
-	if !member.InSession() {
+	if end > enough || !member.InSession() {
 		return end
 	}
 	s := member.caller.session

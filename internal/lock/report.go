@@ -154,7 +154,7 @@ func (l *Lock) ReportLoadPastDeadline() {
 func (l *Lease) reportExtension(remaining int64, err error, now time.Time) {
 	if l.IsGroup() {
 		for _, member := range l.Members() {
-			if l.Group.renewalEnd(member) > 0 {
+			if l.Group.renewalEnd(member, 0) > 0 {
 				member.reportExtension(remaining, err, now)
 			}
 		}

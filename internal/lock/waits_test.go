@@ -79,3 +79,19 @@ func TestAdviceExaminesFewLocks(t *testing.T) {
 	require.LessOrEqual(t, len(examined), maxExamined)
 	require.Equal(t, "7", examined[0].Key)
 }
+
+// A renewal must not compare each reader of a session with all the others.
+func TestRenewalOfAReaderLooksAtItsSessionOnlyIfItMust(t *testing.T) {
+	table, s, g := new(Table), new(session), new(Group)
+	reader := func(maxHold time.Duration) *Lease {
+		l := &Lock{Lease: Lease{table: table, state: Held, renews: true, Options: &LockOptions{MaxHold: maxHold}}, session: s}
+		l.caller = l
+		g.Add(&l.Lease)
+		s.add(l)
+		s.granted(l)
+		return &l.Lease
+	}
+	short, long := reader(time.Minute), reader(time.Hour)
+	require.Equal(t, short.renewedUntil(), g.renewalEnd(short, short.renewedUntil()-time.Second))
+	require.Equal(t, long.renewedUntil(), g.renewalEnd(short, short.renewedUntil()+time.Second))
+}
