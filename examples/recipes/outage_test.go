@@ -118,10 +118,10 @@ func TestPollerThatIsCutOffStopsBeforeTheStandbyBegins(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		locks.CutOff(locks.LockManager)
-		time.Sleep(11 * time.Second)
+		time.Sleep(16 * time.Second)
 		locks.Reconnect(locks.LockManager)
 		require.NotZero(t, polls[1].Load())
-		time.Sleep(11 * time.Second)
+		time.Sleep(16 * time.Second)
 	})
 }
 
