@@ -16,8 +16,8 @@ import (
 	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
+	"github.com/redislock/redislock/internal/goredis"
 	"github.com/redislock/redislock/internal/pipeline"
-	"github.com/redislock/redislock/internal/protocol"
 )
 
 // Settings say how a manager treats keyspace events.
@@ -82,7 +82,7 @@ func (s Settings) configure(ctx context.Context, server redis.UniversalClient) e
 // serverAddress returns a server's address for the log. It asks the server if the client is a Sentinel client, which
 // has no address, or is wrapped in another type.
 func (s Settings) serverAddress(ctx context.Context, client redis.UniversalClient) string {
-	if c, ok := client.(interface{ Options() *redis.Options }); ok && c.Options().Addr != protocol.SentinelAddr {
+	if c, ok := client.(interface{ Options() *redis.Options }); ok && !goredis.IsSentinel(c.Options()) {
 		return c.Options().Addr
 	}
 	if addr, err := s.clientInfo(ctx, client, "laddr"); err == nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/errs"
+	"github.com/redislock/redislock/internal/goredis"
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/leader"
 	"github.com/redislock/redislock/internal/lock"
@@ -45,7 +46,7 @@ func (m *Manager) Open(client redis.UniversalClient, opts []lock.Option, e Error
 	if err := m.prepare(opts, e); err != nil {
 		return err
 	}
-	if cluster := server.AsCluster(client); cluster != nil && !server.IsNil(client) {
+	if cluster := server.AsCluster(client); cluster != nil && !goredis.IsNil(client) {
 		client = cluster // requests go to the cluster's nodes, bypassing any wrapper
 	}
 	be, err := queue.New(m.Table, client)

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/goredis"
 )
 
 const (
@@ -40,7 +42,7 @@ type Batch[R any] struct {
 	Packed          any           // passed from User.Pack to User.HandleReplies; Pack may reuse the old value
 
 	one       [1]R            // the usual backing array of Requests, so a lone request allocates nothing more
-	stamps    []stamp         // record when the commands are written: see setStamps
+	stamps    []goredis.Stamp // record when the commands are written: see setStamps
 	ctx       context.Context // cancelled by Close, to end the wait for a connection
 	timeout   time.Duration   // a scout's wait for its reply; 0 for other batches
 	period    uint64          // see Budget.take
@@ -55,7 +57,7 @@ type Batch[R any] struct {
 // WasWritten reports whether some of the batch got a connection, so that a server may have received it.
 func (b *Batch[R]) WasWritten() bool {
 	for i := range b.stamps {
-		if b.stamps[i].writtenAfter() > 0 {
+		if b.stamps[i].WrittenAfter() > 0 {
 			return true
 		}
 	}

@@ -1,6 +1,10 @@
 package pipeline
 
-import "github.com/redis/go-redis/v9"
+import (
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/goredis"
+)
 
 const (
 	// maxStalled is how many unanswered batches and scouts a master may have before a stalled batch holds up those
@@ -33,7 +37,7 @@ func NewBudget(client redis.UniversalClient, o *redis.Options) *Budget {
 	if o.PoolSize == 0 {
 		return &Budget{size: unknownBudget}
 	}
-	size := halfOfPools(o, pipelinePoolSize(client, o))
+	size := halfOfPools(o, goredis.PipelinePoolSize(client, o))
 	if _, plain := client.(*redis.Client); !plain {
 		size += size / 3
 	}

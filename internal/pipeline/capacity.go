@@ -57,7 +57,7 @@ func (s *Server[R]) inFlightLimit() int {
 // takes several round trips, and allows Redis extra time for each request.
 func (s *Server[R]) replyDeadline(b *Batch[R]) time.Time {
 	known := s.rtt.Estimate() > 0
-	written := b.stamps[0].writtenAfter()
+	written := b.stamps[0].WrittenAfter()
 	switch {
 	case written == 0 && known:
 		return b.Began.Add(max(connectStallAfter, 2*s.rtt.ScaleTimeout(StallAfter)))

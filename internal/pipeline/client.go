@@ -1,17 +1,15 @@
 package pipeline
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"math"
-	"reflect"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/errs"
+	"github.com/redislock/redislock/internal/goredis"
 )
 
 // OptionsOf returns a client's options, or nil if a wrapper hides them. For a cluster client it returns the cluster
@@ -30,46 +28,6 @@ func OptionsOf(client redis.UniversalClient) (o *redis.Options, cluster *redis.C
 	}
 	return nil, nil
 }
-
-// A client of go-redis 9.22 or later may have a second pool of connections, for pipelines. Earlier versions lack the
-// fields that describe it, so they are read by reflection.
-
-// defaultPipelinePool is the size of go-redis's pipeline pool if the options give none.
-const defaultPipelinePool = 10
-
-// Pools returns the statistics of each of a client's pools, the main pool first. A wrapped client may report none.
-func Pools(client redis.UniversalClient) (pools []*redis.PoolStats) {
-	for stats := client.PoolStats(); stats != nil; {
-		pools = append(pools, stats)
-		next := reflect.ValueOf(stats).Elem().FieldByName("PipelineStats")
-		if !next.IsValid() || !next.CanConvert(reflect.TypeOf(stats)) {
-			break
-		}
-		stats = next.Convert(reflect.TypeOf(stats)).Interface().(*redis.PoolStats)
-	}
-	return pools
-}
-
-// pipelinePoolSize returns how many connections a client with these options may have for pipelines alone.
-func pipelinePoolSize(client redis.UniversalClient, o *redis.Options) int {
-	size := reflect.ValueOf(o).Elem().FieldByName("PipelinePoolSize")
-	if !size.CanInt() || len(Pools(client)) < 2 {
-		return 0
-	}
-	return cmp.Or(max(0, int(size.Int())), defaultPipelinePool)
-}
-
-// GoRedisAtLeast reports whether the program is built with go-redis 9.minor or later.
-func GoRedisAtLeast(minor int) bool { return minorOf(redis.Version()) >= minor }
-
-// minorOf returns the minor number of a version of go-redis 9.
-func minorOf(version string) (minor int) {
-	_, _ = fmt.Sscanf(version, "9.%d", &minor)
-	return minor
-}
-
-// copyDropsHooks is true if this go-redis's Client.WithTimeout returns a client without hooks.
-var copyDropsHooks = !GoRedisAtLeast(24)
 
 // withTimeout returns a copy of the client whose read and write timeouts are at most timeout, or ReplyTimeout if that is 0.
 // It returns nil if the client needs no copy or is not a *redis.Client. The copy shares the client's connections and hooks.
@@ -90,13 +48,7 @@ func withTimeout(client redis.UniversalClient, timeout, wait time.Duration) *red
 	if wait > 0 {
 		limit = min(wait+timeout, read)
 	}
-	bounded := c.WithTimeout(limit)
-	if copyDropsHooks {
-		for _, hook := range HooksOf(c) {
-			bounded.AddHook(hook)
-		}
-	}
-	return bounded
+	return goredis.WithTimeout(c, limit)
 }
 
 // orForever returns a client's timeout, or the longest duration if it has none.

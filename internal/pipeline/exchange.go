@@ -59,7 +59,7 @@ func (b *Batch[R]) settleErrors(err error) {
 	for i, cmd := range b.Cmds {
 		c, st := cmd.(Command), b.stampOf(i)
 		blank := c.Err() == nil && c.Val() == nil // would pass for a success
-		written := st.writtenAfter() > 0
+		written := st.WrittenAfter() > 0
 		switch {
 		case blank && err != nil:
 			c.SetErr(protocol.MarkSetupError(err)) // the client does not set a setup error on the commands
@@ -67,7 +67,7 @@ func (b *Batch[R]) settleErrors(err error) {
 			c.SetErr(redis.Nil) // a hook has cleared it
 		case blank:
 			c.SetErr(errRefusedByHook) // before 9.22, a cluster client drops the error of a node's hook
-		case st.predatesWrite(c.Err()):
+		case st.PredatesWrite(c.Err()):
 			// A cluster client got a redirection or no connection, and wrote the command again. Redis may have run it, and
 			// the connection failed. The client sets that failure only on commands that have no error yet.
 			c.SetErr(errResendFailed)

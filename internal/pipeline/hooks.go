@@ -3,12 +3,12 @@ package pipeline
 import (
 	"context"
 	"fmt"
-	"reflect"
 	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/goredis"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
@@ -16,29 +16,10 @@ import (
 // and script, and could still not rewrite channels, hash slots and the keys in messages. If it knew only SET, claims and
 // scripts would lock different keys.
 
-// HooksOf returns the hooks of one of go-redis's own clients. go-redis has no call for that, so they are read by
-// reflection. The result is nil for another type, and for a version that keeps them elsewhere.
-func HooksOf(client redis.UniversalClient) (hooks []redis.Hook) {
-	switch client.(type) {
-	case *redis.Client, *redis.ClusterClient:
-	default:
-		return nil
-	}
-	defer func() { _ = recover() }()
-	expose := func(field reflect.Value) reflect.Value {
-		return reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem()
-	}
-	holder := reflect.ValueOf(client).Elem().FieldByName("hooksMixin")
-	if state := holder.FieldByName("state"); state.IsValid() { // an atomic.Pointer, from 9.22 on
-		holder = expose(state).MethodByName("Load").Call(nil)[0].Elem()
-	}
-	return expose(holder.FieldByName("slice")).Interface().([]redis.Hook)
-}
-
 // RewritesKeys reports whether a client's hooks change the key of a command. It shows them some commands, with a context
 // that has ended, and sends nothing. If they panic or take long, failRewritten is left to find out.
 func RewritesKeys(client redis.UniversalClient) bool {
-	hooks := HooksOf(client)
+	hooks := goredis.HooksOf(client)
 	if len(hooks) == 0 {
 		return false
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/goredis"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
@@ -88,7 +89,7 @@ func (s *Server[R]) scoutIfDue(now time.Time) {
 func (s *Server[R]) startScouts() {
 	defer s.dispatcher.flushes.Done()
 	idle := 0
-	for _, pool := range Pools(s.direct()) {
+	for _, pool := range goredis.Pools(s.direct()) {
 		idle += int(pool.IdleConns)
 	}
 	s.dispatcher.mu.LockFirst()

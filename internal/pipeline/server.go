@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/base"
+	"github.com/redislock/redislock/internal/goredis"
 )
 
 // A User encodes the requests to a server and handles their replies. All its methods are called with the mutex held.
@@ -86,7 +87,7 @@ func (s *Server[R]) Init(dispatcher *Dispatcher, budget *Budget, user User[R], c
 	s.resendTimer.InitFirst(dispatcher.mu, s.resendPostponed)
 	s.poolLimit = minInFlight
 	if c, ok := node.(interface{ Options() *redis.Options }); ok {
-		s.poolLimit = min(halfOfPools(c.Options(), pipelinePoolSize(node, c.Options())), maxInFlight)
+		s.poolLimit = min(halfOfPools(c.Options(), goredis.PipelinePoolSize(node, c.Options())), maxInFlight)
 	}
 }
 

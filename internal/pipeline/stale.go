@@ -5,6 +5,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/goredis"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
@@ -28,7 +29,7 @@ func (s *staleConnDetector) isStale(client redis.UniversalClient, before uint32,
 		return false
 	}
 	var left uint32
-	for _, pool := range Pools(client) {
+	for _, pool := range goredis.Pools(client) {
 		left += pool.TotalConns
 	}
 	s.lastCount.Store(left)

@@ -24,10 +24,10 @@ func TestWriteTimeIsRecordedOnEncodingButNotOnLogging(t *testing.T) {
 		logged, err := json.Marshal(cmd.Args())
 		require.NoError(t, err)
 		require.JSONEq(t, fmt.Sprintf(`["echo", %q]`, text), string(logged))
-		require.Zero(t, s.writtenAfter(), "it was only read")
+		require.Zero(t, s.WrittenAfter(), "it was only read")
 
 		require.NoError(t, client.Process(t.Context(), cmd))
 		require.Equal(t, text, cmd.Val())
-		require.Positive(t, s.writtenAfter())
+		require.Positive(t, s.WrittenAfter())
 	}
 }

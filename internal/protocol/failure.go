@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/redislock/redislock/internal/goredis"
 )
 
 // A Failure is what an error means for the failed request. Only Classify decides this; all other code uses the Failure.
@@ -73,27 +75,19 @@ func Classify(err error) Failure {
 		if errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted) {
 			return Unsent
 		}
-		if dial == nil && strings.Contains(err.Error(), unhealthyTopology) {
+		if dial == nil && goredis.IsUnhealthyTopology(err) {
 			return Recovering
 		}
 		return Unanswered
 	}
 	f := classifyReply(answer)
-	inSetup := errors.As(err, new(*setupError)) || strings.Contains(err.Error(), noMasterNamed)
+	inSetup := errors.As(err, new(*setupError)) || goredis.IsNoMasterNamed(err)
 	aboutServer := f == Recovering || f == Replica || f == Unready
 	if inSetup && !aboutServer {
 		return Unsent // the error is about the connection, not the request
 	}
 	return f
 }
-
-// unhealthyTopology is the text of redis.ErrClusterTopologyUnhealthy, which go-redis has from 9.24 on. The client has
-// found the slot's master marked as failed, and has sent nothing.
-const unhealthyTopology = "redis: cluster topology contains a node that is not online"
-
-// noMasterNamed begins go-redis's error when no Sentinel has named the master. That error wraps their replies, and a
-// Sentinel that does not know the master replies nil. So an error that matches redis.Nil need not be Empty.
-const noMasterNamed = "redis: all sentinels specified in configuration are unreachable"
 
 func classifyReply(answer redis.Error) Failure {
 	if errors.Is(answer, redis.Nil) {

@@ -12,9 +12,6 @@ import (
 // may not begin with it.
 const Reserved = "redislock:"
 
-// SentinelAddr is the placeholder that a Sentinel client's options have instead of an address.
-const SentinelAddr = "FailoverClient"
-
 const (
 	// FenceKey holds the last fencing token. One counter that never decreases serves all keys, and needs no cleanup.
 	FenceKey = Reserved + "fence"

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/goredis"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
@@ -70,7 +71,7 @@ func (s *Subscription) sync() {
 		separately := s.separately
 		m.Unlock()
 
-		err := c.sendPrimary(NoRedial, conn, s.opts.Sharded)
+		err := c.sendPrimary(goredis.NoRedial, conn, s.opts.Sharded)
 		if check && err == nil {
 			useful, resubscribe := s.user.EnsurePublished(conn)
 			if !useful {
@@ -172,7 +173,7 @@ func (s *Subscription) sendSecondary(conn *redis.PubSub, c changes, separately b
 				s.unanswered = append(s.unanswered, channels[0])
 			}
 			s.base.Mu.Unlock()
-			if err := command(NoRedial, channels...); err != nil {
+			if err := command(goredis.NoRedial, channels...); err != nil {
 				return err
 			}
 		}

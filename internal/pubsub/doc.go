@@ -10,7 +10,7 @@
 //   - A silent connection is detected: by a ping after an idle period, or at once if a caller misses a message and
 //     calls CheckConnection. With Options.Quiet, only CheckConnection detects it.
 //   - go-redis reconnects by itself inside a call that finds its connection broken. This package prevents that (see
-//     NoRedial), as the User has to know that it may have missed messages.
+//     goredis.NoRedial), as the User has to know that it may have missed messages.
 //
 // If a connection fails, the User is notified, and a new one is made at most a quarter of a second later; with
 // Options.Quiet two seconds, or ten after a refusal. Persistent failures are reported to Options.OnDown with their

@@ -1,7 +1,6 @@
 package pubsub
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -9,18 +8,10 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/base"
+	"github.com/redislock/redislock/internal/goredis"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 )
-
-// NoRedial is a cancelled context. When a call finds its connection broken, go-redis's PubSub reconnects by itself, and
-// reports the error only after the dial. With this context it cannot dial. Everything else works as usual, as PubSub
-// otherwise respects only deadlines.
-var NoRedial = func() context.Context {
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	return ctx
-}()
 
 var (
 	errUnused = errors.New("nothing to listen for")
@@ -42,7 +33,7 @@ func (s *Subscription) receive(conn *redis.PubSub) (err error) {
 	r.retry.InitFirst(&s.base.Mu, func() { s.user.OnBusy(conn) })
 	for err == nil {
 		var msg any
-		msg, err = conn.ReceiveTimeout(NoRedial, r.timeout())
+		msg, err = conn.ReceiveTimeout(goredis.NoRedial, r.timeout())
 		if err == nil {
 			err = r.onMessage(msg)
 		} else {
@@ -124,7 +115,7 @@ func (r *receiver) onSilence(timeout error) error {
 		return errUnused
 	}
 	r.pinged = true // the health check of PubSub.Channel would send the ping, but not wait for the pong
-	return r.conn.Ping(NoRedial)
+	return r.conn.Ping(goredis.NoRedial)
 }
 
 // onBusy handles a refusal by a server that runs a long script. The connection is healthy and has to stay open, or a

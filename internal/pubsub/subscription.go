@@ -7,6 +7,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/base"
+	"github.com/redislock/redislock/internal/goredis"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 )
@@ -200,10 +201,6 @@ func (s *Subscription) scaleTimeout(limit time.Duration) time.Duration {
 	return s.opts.RTT.ScaleTimeout(limit)
 }
 
-// clientLosesRESP3Pushes is true if this go-redis may mishandle a message in RESP3: 9.19 drops one whose name straddles
-// the end of what it has read so far, and up to 9.21 a very short one may be held back. RESP2 is not affected.
-var clientLosesRESP3Pushes = !pipeline.GoRedisAtLeast(22)
-
 // chooseNode returns the client to connect with, or nil if Options.Client is of another type and has to choose. The caller
 // does not hold the mutex.
 func (s *Subscription) chooseNode() *redis.Client {
@@ -220,19 +217,9 @@ func (s *Subscription) chooseNode() *redis.Client {
 // of chooseNode.
 func (s *Subscription) newPubSub(c *redis.Client, limit time.Duration) (conn *redis.PubSub, stopDialing func()) {
 	if c == nil {
-		return s.opts.Client.Subscribe(NoRedial), func() {}
+		return s.opts.Client.Subscribe(goredis.NoRedial), func() {}
 	}
-	shared := c.Options()
-	c = c.WithTimeout(limit)
-	if c.Options() == shared { // not a copy: the application's options must not be changed
-		return c.Subscribe(NoRedial), func() {}
-	}
-	if clientLosesRESP3Pushes {
-		c.Options().Protocol = 2
-	}
-	return c.Subscribe(NoRedial), func() {
-		c.Options().Network = "none" // for dialers that ignore contexts, such as the TLS dialer
-	}
+	return goredis.NewPubSub(c, limit)
 }
 
 // CheckConnection pings now instead of after a long silence, because an expected message has not arrived.
@@ -244,7 +231,7 @@ func (s *Subscription) CheckConnection() {
 	}
 	s.checking = true
 	received := s.received.Load()
-	go func() { _ = conn.Ping(NoRedial) }()
+	go func() { _ = conn.Ping(goredis.NoRedial) }()
 	s.base.Mu.AfterFirst(s.opts.RTT.ScaleTimeout(PongTimeout), func() {
 		s.checking = false
 		if s.conn == conn && s.received.Load() == received {
@@ -353,7 +340,7 @@ func (s *Subscription) connect(a *attempt) error {
 	if s.opts.Quiet {
 		c.join = joined[1:] // the dial has subscribed to the first
 	}
-	if err := c.sendPrimary(NoRedial, conn, s.opts.Sharded); err != nil {
+	if err := c.sendPrimary(goredis.NoRedial, conn, s.opts.Sharded); err != nil {
 		return err
 	}
 

@@ -67,7 +67,7 @@ func withSubscription(t *testing.T, first, secondary []string, test func(t *test
 }
 
 func (r *fakeUser) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	if ctx.Err() != nil { // see NoRedial
+	if ctx.Err() != nil { // see goredis.NoRedial
 		return nil, ctx.Err()
 	}
 	r.manager.Mu.Lock()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
+	"github.com/redislock/redislock/internal/goredis"
 	"github.com/redislock/redislock/internal/keyspace"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/notify"
@@ -24,7 +25,7 @@ var _ lock.Changer = (*Backend)(nil)
 // New returns the queue backend for a lock table. The client may be for a single server, a Sentinel or a cluster. It is
 // called without the mutex.
 func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
-	if server.IsNil(client) {
+	if goredis.IsNil(client) {
 		return nil, errs.Invalid("client is nil")
 	}
 	if err := server.ValidateClient("client", client); err != nil {

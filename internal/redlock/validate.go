@@ -11,8 +11,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/errs"
+	"github.com/redislock/redislock/internal/goredis"
 	"github.com/redislock/redislock/internal/lock"
-	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/server"
 )
 
@@ -46,7 +46,7 @@ func validateClients(clients []redis.UniversalClient) error {
 	seen := make(map[any]int)
 	for i, client := range clients {
 		name := fmt.Sprintf("client %d of %d", i+1, len(clients))
-		if server.IsNil(client) {
+		if goredis.IsNil(client) {
 			return errs.Invalid("%s is nil", name)
 		}
 		if err := server.ValidateClient(name, client); err != nil {
@@ -64,7 +64,7 @@ func validateClients(clients []redis.UniversalClient) error {
 		}
 		if c, ok := client.(interface{ Options() *redis.Options }); ok {
 			o := c.Options()
-			if o.Addr == protocol.SentinelAddr {
+			if goredis.IsSentinel(o) {
 				return errs.Invalid("%s is a Sentinel client: a failover may lose votes", name)
 			}
 			keys = append(keys, canonicalAddr(o))

@@ -11,22 +11,16 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/base"
-	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/goredis"
 )
 
-// Before 9.24, the TLS handshake of go-redis's failover client ignores its context, and has no timeout unless
-// FailoverOptions.DialTimeout is set. While a master hangs, each handshake keeps a place in the client's pool for good, and
-// soon no place is left to reach the new master. Only a hook on the client can end such a dial.
-
-// needsHandshakeHook says that this go-redis has the fault, and lets a hook be added to a client in use.
-var needsHandshakeHook = pipeline.GoRedisAtLeast(22) && !pipeline.GoRedisAtLeast(24)
-
-// addHandshakeHook makes the dials of a failover client with TLS end with their contexts. It is called without the mutex.
+// addHandshakeHook makes the dials of a failover client with TLS end with their contexts: see
+// goredis.NeedsHandshakeHook. It is called without the mutex.
 func addHandshakeHook(b *base.Base, client redis.UniversalClient) {
 	isOurs := func(hook redis.Hook) bool { _, ok := hook.(*handshakeHook); return ok }
-	for inner := range unwrapAll(client) {
+	for inner := range goredis.Unwrap(client) {
 		c, ok := inner.(*redis.Client)
-		if ok && c.Options().TLSConfig != nil && !slices.ContainsFunc(pipeline.HooksOf(c), isOurs) {
+		if ok && c.Options().TLSConfig != nil && !slices.ContainsFunc(goredis.HooksOf(c), isOurs) {
 			c.AddHook(&handshakeHook{log: b.AlertLogger(), patience: c.Options().DialTimeout})
 		}
 	}

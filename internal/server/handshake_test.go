@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock/internal/base"
-	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/goredis"
 )
 
 func TestEndlessHandshakeIsAbandonedAndLogged(t *testing.T) {
@@ -27,7 +27,7 @@ func TestEndlessHandshakeIsAbandonedAndLogged(t *testing.T) {
 		defer client.Close()
 		addHandshakeHook(&b, client)
 		addHandshakeHook(&b, client)
-		hooks := pipeline.HooksOf(client)
+		hooks := goredis.HooksOf(client)
 		require.Len(t, hooks, 1, "one serves all managers")
 
 		near, far := net.Pipe()
@@ -47,15 +47,4 @@ func TestEndlessHandshakeIsAbandonedAndLogged(t *testing.T) {
 		synctest.Wait()
 		require.Contains(t, log.String(), "set DialTimeout")
 	})
-}
-
-// With TLS, a dial of a master that hangs would not return, and the Sentinel would be blamed.
-func TestLookingUpTheMasterDoesNotConnectToIt(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer listener.Close()
-	o := &redis.Options{Network: "tcp", Addr: listener.Addr().String(), Dialer: func(_ context.Context, network, addr string) (net.Conn, error) {
-		return tls.DialWithDialer(&net.Dialer{Timeout: time.Second}, network, addr, new(tls.Config))
-	}}
-	require.NoError(t, lookUpMaster(t.Context(), o))
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/base"
+	"github.com/redislock/redislock/internal/goredis"
 	"github.com/redislock/redislock/internal/pipeline"
-	"github.com/redislock/redislock/internal/protocol"
 )
 
 // movePollInterval is how long MoveDetector.Poll waits before it checks the client's pools.
@@ -30,7 +30,7 @@ type MoveDetector struct {
 func (d *MoveDetector) Init(b *base.Base, client redis.UniversalClient, onPoll func(moved bool)) {
 	o, cluster := pipeline.OptionsOf(client)
 	choosesMasters := cluster != nil && cluster.ClusterSlots != nil // as Sentinel's cluster client does
-	d.base, d.client, d.needsPoll = b, client, o == nil || o.Addr == protocol.SentinelAddr || choosesMasters
+	d.base, d.client, d.needsPoll = b, client, o == nil || goredis.IsSentinel(o) || choosesMasters
 	d.timer.Init(&b.Mu, func() { d.Detect(onPoll) })
 }
 
@@ -43,7 +43,7 @@ func (d *MoveDetector) Detect(f func(moved bool)) {
 	}
 	d.base.Mu.Later(func() {
 		var closed uint32
-		for _, pool := range pipeline.Pools(d.client) {
+		for _, pool := range goredis.Pools(d.client) {
 			closed += pool.StaleConns
 		}
 		d.base.Mu.Lock()

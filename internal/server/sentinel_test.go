@@ -20,7 +20,7 @@ func TestWatchDropsASilentSentinelButNoSlowOne(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var dropped atomic.Bool
 			w := &SentinelWatch{base: new(base.Base), lookUp: func(ctx context.Context) error {
-				if errors.Is(ctx.Err(), errSilentSentinel) {
+				if err := ctx.Err(); err != nil && !errors.Is(err, context.Canceled) { // see goredis.DropSentinel
 					dropped.Store(true)
 				} else {
 					time.Sleep(lookup)

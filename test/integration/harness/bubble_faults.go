@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/goredis"
 	"github.com/redislock/redislock/internal/protocol"
 )
 
@@ -49,7 +49,7 @@ func (b *Bubble) FillPools(t *testing.T) {
 	synctest.Wait() // a vote may still be under way, and a pipeline that finds its pool busy goes to the other
 	var wg sync.WaitGroup
 	for range 10 {
-		if len(pipeline.Pools(b.Client)) > 1 {
+		if len(goredis.Pools(b.Client)) > 1 {
 			wg.Go(func() { assert.ErrorIs(t, b.Client.BLPop(ctx, time.Second, "nothing").Err(), redis.Nil) })
 		}
 		wg.Go(func() {
@@ -61,14 +61,14 @@ func (b *Bubble) FillPools(t *testing.T) {
 	}
 	wg.Wait()
 	synctest.Wait()
-	for _, pool := range pipeline.Pools(b.Client) {
+	for _, pool := range goredis.Pools(b.Client) {
 		require.GreaterOrEqual(t, pool.IdleConns, uint32(10))
 	}
 }
 
 // Dialed returns how many connections the client has made for lack of an idle one.
 func (b *Bubble) Dialed() (n uint32) {
-	for _, pool := range pipeline.Pools(b.Client) {
+	for _, pool := range goredis.Pools(b.Client) {
 		n += pool.Misses
 	}
 	return n
