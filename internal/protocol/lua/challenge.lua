@@ -81,20 +81,28 @@ elseif limit and taken > limit then -- a challenge is open, or the limit was low
   end
 else
   holder = limit and holder
-  local expired, lapsed, silent = sharers and sharers.lapsed, {[lastSeen] = true}, challenged
-  for _, sharer in ipairs(expired or redis.pcall('ZRANGE', KEYS[6], 0, 99)) do -- their set outlives the key
-    silent = silent or expired and string.match(sharer, '^%d+:' .. prefix .. '(.+)')
-    lapsed[string.match(sharer, '^%d+:([^.]+)%.') or ''] = true
+  local expired, lapsed, silent = {}, {[lastSeen] = true}, challenged
+  local settled = sharers and sharers.lapsed
+  for _, sharer in ipairs(settled or redis.pcall('ZRANGE', KEYS[6], 0, 99)) do -- their set outlives the key
+    local value = string.match(sharer, '^%d+:(.*)')
+    if value then
+      expired[#expired + 1], lapsed[string.match(value, '^[^.]*')] = sharer, true
+      silent = silent or settled and string.match(value, '^' .. prefix .. '(.+)')
+    end
+  end
+  if not settled then
+    remove(KEYS[6], expired)
   end
   if silent then
     dismiss(silent)
     lapsed = {} -- a live waiter at the front has waited long enough (G5)
   end
   -- A challenge that expires while nobody checks the queue leaves no trace. Callers that come and go, or that check
-  -- too late, would repeat it for ever. So only a caller that has waited behind a real holder begins.
+  -- too late, would repeat it for ever. So it takes a caller that has waited behind a real holder, or
+  -- expired sharers, which are found only once.
   local hasWaited = lastSeen ~= 'challenge' and (lastSeen ~= '' or ARGV[7] ~= '')
   local manager, isNext
-  if silent or expired or hasWaited then
+  if silent or hasWaited or #expired > 0 then
     manager, isNext = suspect(lapsed)
   end
   if manager and not (limit and #manager == 22) then -- format 0 knows no sharers: see member.lua

@@ -162,6 +162,18 @@ func TestVanishedProcessCostsOneLeaseOfAPermit(t *testing.T) {
 	})
 }
 
+// Nobody waits when the lease of the permit ends, but its record is still there.
+func TestLaterCallerFindsAVanishedHolderOfPermits(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		machine, permit := b.Another(t), asPermit(1, lease)
+		permit.hold(t, machine)
+		permit.wait(machine, make(chan *redislock.Lock, 1))
+		defer vanish(t, b, machine)()
+		time.Sleep(lease + 5*time.Second)
+		harness.RequireTakesAtMost(t, 2*time.Second, func() { permit.hold(t, b) })
+	})
+}
+
 func TestStandbysOfAVanishedMachineCostNoLease(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		harness.Acquire(t, b.Another(t).Manager, "key", lease) // the leader, which renews no more
