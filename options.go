@@ -199,7 +199,8 @@ func WithAutoRenew(maxHold time.Duration) LockOption {
 //
 // The price is that the lock survives only a shorter outage of Redis. To make up for some of that, [WithAutoRenew] renews it
 // after a third of the time that is left until the margin. The margin does not help if the key is deleted or broken, or if the process is paused.
-// A lock with this option is not handed over in memory, and does not linger.
+// A lock with this option is not handed over in memory, and does not linger. It cannot have [WithReentry], but its
+// margin covers the locks that re-enter it.
 func WithLossMargin(d time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
 		if d <= 0 {

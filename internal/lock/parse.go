@@ -136,6 +136,8 @@ func (o *LockOptions) checkReentry(call string) error {
 		return errs.Invalid("WithReentry: not supported by %s", call)
 	case o.Value != "", o.MinHold > 0, o.Note != nil:
 		return errs.Invalid("WithReentry: cannot be combined with WithValue, WithMinHold or WithNote")
+	case o.LossMargin > 0: // the lease is renewed in time for the margin of the outer lock only
+		return errs.Invalid("WithReentry: cannot be combined with WithLossMargin: give that to the outer lock")
 	}
 	return nil
 }

@@ -129,5 +129,7 @@ func TestLossMarginIsValidated(t *testing.T) {
 			require.ErrorIs(t, err, redislock.ErrInvalidArgument)
 			require.ErrorContains(t, err, want)
 		}
+		_, err := b.Manager.Acquire(ctx, "key", time.Minute, redislock.WithLossMargin(time.Second), redislock.WithReentry())
+		require.ErrorContains(t, err, "give that to the outer lock")
 	})
 }
