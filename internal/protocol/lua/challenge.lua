@@ -46,7 +46,7 @@ local function open(manager, ms)
     sharers.admit(excess, value, ms)
     publish(manager, channel, 'share ' .. grant .. #KEYS[1] .. ' ' .. KEYS[1] .. ' 0 ' .. limit + 1 .. ' ' .. value)
   else
-    redis.call('SET', KEYS[1], value, 'PX', tostring(ms + overtime))
+    redis.call('SET', KEYS[1], value, 'PX', string.format('%d', ms + overtime))
     publish(manager, channel, grant .. '0 ' .. #KEYS[1] .. ' ' .. KEYS[1] .. value)
     holder = value
   end
