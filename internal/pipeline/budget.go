@@ -19,7 +19,7 @@ const (
 // for that master share it. A master that pauses writes blocks every batch and every scout, and the application needs
 // the other connections for its reads.
 //
-// Batches may have half of the budget, up to maxStalled, and scouts the rest. So that nothing waits for good, the budget
+// Batches may have maxStalled connections, however small the budget, and scouts the rest. So that nothing waits for good, the budget
 // never holds up a Server without stalled batches, nor one scout now and then.
 //
 // A Budget is guarded by the manager's mutex.
@@ -31,15 +31,15 @@ type Budget struct {
 	scouts scouts
 }
 
-// NewBudget returns the budget for a client with the given options: half of its connections. A wrapped client gets two
-// thirds, as each of its scouts keeps a silent connection until the client's own timeout.
+// NewBudget returns the budget for a client with the given options: half of its connections. A wrapped client, or one with
+// a Limiter, gets more, as its scouts are not given up early: each keeps a silent connection for seconds.
 func NewBudget(client redis.UniversalClient, o *redis.Options) *Budget {
 	if o.PoolSize == 0 {
 		return &Budget{size: unknownBudget}
 	}
 	size := halfOfPools(o, goredis.PipelinePoolSize(client, o))
-	if _, plain := client.(*redis.Client); !plain {
-		size += size / 3
+	if _, plain := client.(*redis.Client); !plain || o.Limiter != nil {
+		size += max(size/3, maxStalled)
 	}
 	return &Budget{size: size}
 }
@@ -77,7 +77,7 @@ func (bg *Budget) writeOff() {
 }
 
 // hasRoomForBatch reports whether a batch may pass a stalled one.
-func (bg *Budget) hasRoomForBatch() bool { return bg.used < min(bg.size/2, maxStalled) }
+func (bg *Budget) hasRoomForBatch() bool { return bg.used < maxStalled }
 
 // roomForScouts returns how many more scouts fit. It is negative if the budget is exceeded.
 func (bg *Budget) roomForScouts() int { return bg.size - bg.recent }

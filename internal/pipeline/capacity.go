@@ -94,7 +94,8 @@ func (s *Server[R]) hasRoom(blocks bool, now time.Time) bool {
 	if stalled > 0 {
 		s.user.OnStall()
 	}
-	if stalled > silent && !s.budget.hasRoomForBatch() {
+	// mayStart does not ask below minInFlight. If the two disagreed, Take would find nothing and try again for ever.
+	if all >= s.dispatcher.limits.minInFlight() && stalled > silent && !s.budget.hasRoomForBatch() {
 		s.scoutIfDue(now)
 		return false
 	}

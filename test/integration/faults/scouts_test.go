@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -95,6 +96,57 @@ func TestAllLanesShareOneBudget(t *testing.T) {
 		require.LessOrEqual(t, most(), connections/2+1, "half of the connections, and one scout")
 		require.NoError(t, held.Unlock())
 	})
+}
+
+// With WithReplicas, each batch asks whether one of the other kind is due too. That must end, although the budget is used up.
+func TestPauseWithReplicasEnds(t *testing.T) {
+	replicated := &harness.Bubble{Own: []redislock.Option{redislock.WithReplicas(1, 100*time.Millisecond)}}
+	harness.InBubbleOf(t, replicated, func(t *testing.T, b *harness.Bubble) {
+		_, err := b.Manager.Inspect(ctx, "key")
+		require.NoError(t, err)
+		resume := make(chan struct{})
+		pauseWrites(b, resume)
+		var calls sync.WaitGroup
+		for _, key := range []string{"a", "b", "c", "d"} { // which use up the budget
+			calls.Go(func() { _, _ = b.Manager.Inspect(ctx, key) })
+			time.Sleep(300 * time.Millisecond)
+		}
+		l := b.Manager.Lock(ctx, "key", time.Minute)
+		time.Sleep(3 * time.Second)
+		close(resume)
+		calls.Wait()
+		require.ErrorContains(t, l.Wait().Err, "0 of 1 replicas confirmed it", "Redis has answered")
+	})
+}
+
+// These clients wait for a silent connection for longer than a call lasts.
+func TestPatientClientsPassTheSilentConnectionsOfASmallPool(t *testing.T) {
+	for name, kind := range map[string]struct {
+		wrapped bool
+		limiter redis.Limiter
+	}{"wrapped": {wrapped: true}, "with a limiter": {limiter: new(failureCounter)}} {
+		t.Run(name, func(t *testing.T) {
+			// A full pool waits with a timer from a sync.Pool, which must not get into another bubble.
+			defer runtime.GC()
+			defer runtime.GC()
+			small := &harness.Bubble{Wrapped: kind.wrapped, Options: func(o *redis.Options) {
+				o.PoolSize, o.ReadTimeout, o.Limiter = 4, 30*time.Second, kind.limiter
+			}}
+			harness.InBubbleOf(t, small, func(t *testing.T, b *harness.Bubble) {
+				require.NoError(t, harness.Acquire(t, b.Manager, "key", time.Minute).Unlock())
+				var reads sync.WaitGroup
+				for range 3 {
+					reads.Go(func() { b.Client.BLPop(ctx, time.Second, "nothing") })
+				}
+				reads.Wait()
+				b.Silence()
+				l, err := b.Manager.TryLock(ctx, "key", time.Minute)
+				require.NoError(t, err)
+				require.NoError(t, l.Unlock())
+				time.Sleep(time.Minute) // until the silent connections are given up
+			})
+		})
+	}
 }
 
 // The manager does not know the round trip yet, so each copy waits for a second.
