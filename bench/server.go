@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/redislock/redislock/internal/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
 )
 
 // A server is one of the benchmark's own, and what it says of itself.

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/redislock/redislock/internal/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
 )
 
 // A topology is how the servers belong together on which the peers lock.

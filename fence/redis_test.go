@@ -10,7 +10,7 @@ import (
 
 	"github.com/redislock/redislock/fence"
 	"github.com/redislock/redislock/internal/protocol"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 func TestEvalWritesUnlessTheTokenIsStale(t *testing.T) {

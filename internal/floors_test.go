@@ -48,10 +48,10 @@ var floors = []struct {
 	{"manager", []string{"calls", "errs", "goredis", "inspect", "leader", "lock", "notify", "ownvalue", "pipeline", "protocol", "queue", "redlock", "server"}},
 
 	// For tests.
-	{"redisserver", nil},
-	{"redistest", []string{"redisserver"}},
-	{"adaptertest", []string{"", "/redislocktest", "redistest"}},
-	{"inside", []string{"", "keyspace", "lock", "manager", "queue", "redlock"}},
+	{"testsupport/redisserver", nil},
+	{"testsupport/redistest", []string{"testsupport/redisserver"}},
+	{"testsupport/adaptertest", []string{"", "/redislocktest", "testsupport/redistest"}},
+	{"testsupport/inside", []string{"", "keyspace", "lock", "manager", "queue", "redlock"}},
 }
 
 // onTheRoot has the packages for users that stand on the root.

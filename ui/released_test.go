@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 	redislockui "github.com/redislock/redislock/ui"
 )

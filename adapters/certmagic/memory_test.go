@@ -7,7 +7,7 @@ import (
 	"time"
 
 	certmagiclock "github.com/redislock/redislock/adapters/certmagic"
-	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 )
 

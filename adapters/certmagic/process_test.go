@@ -15,7 +15,7 @@ import (
 
 	"github.com/redislock/redislock"
 	certmagiclock "github.com/redislock/redislock/adapters/certmagic"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 func TestMain(m *testing.M) { redistest.Main(m, serve) }

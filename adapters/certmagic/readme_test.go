@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/redislock/redislock/internal/adaptertest"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // imitation takes the place of certmagic.HTTPS, without its ports and its certificate authority.

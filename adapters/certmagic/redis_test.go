@@ -13,7 +13,7 @@ import (
 
 	"github.com/redislock/redislock"
 	certmagiclock "github.com/redislock/redislock/adapters/certmagic"
-	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 )
 

@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	certmagiclock "github.com/redislock/redislock/adapters/certmagic"
-	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	fiberlock "github.com/redislock/redislock/adapters/fiber"
-	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/redislock/redislock"
 	fiberlock "github.com/redislock/redislock/adapters/fiber"
-	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	gocronlock "github.com/redislock/redislock/adapters/gocron"
-	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 )
 

@@ -3,8 +3,8 @@ package gocronlock_test
 import (
 	"testing"
 
-	"github.com/redislock/redislock/internal/adaptertest"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 func TestReadmeProgramRunsItsJobInOneInstance(t *testing.T) {

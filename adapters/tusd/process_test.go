@@ -18,7 +18,7 @@ import (
 
 	"github.com/redislock/redislock"
 	tusdlock "github.com/redislock/redislock/adapters/tusd"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 func TestMain(m *testing.M) { redistest.Main(m, serve) }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/redislock/redislock"
 	tusdlock "github.com/redislock/redislock/adapters/tusd"
-	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 )
 

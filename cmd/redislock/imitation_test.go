@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/stretchr/testify/require"
 	lua "github.com/yuin/gopher-lua"
 )

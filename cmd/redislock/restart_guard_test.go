@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 func TestRestartGuardHoldsAJobBack(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // serveVar, set in its environment, makes this test binary the service itself.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 func newTestServer(t *testing.T, redis *redistest.Server, store *store) *server {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/redislock/redislock/internal/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
 )
 
 // virtual is the one address that leads to a master, wherever that is.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redislock/redislock/internal/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
 )
 
 // A bus is what the nodes of a cluster tell each other that they live over: by way of a

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/ownvalue"
+	"github.com/redislock/redislock/internal/testsupport/inside"
 	"github.com/redislock/redislock/test/chaos/history"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/redislock/redislock/internal/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
 )
 
 // clusterSite is a cluster of three masters with a replica each, and one key on each.

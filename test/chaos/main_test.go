@@ -46,13 +46,13 @@ func TestFaultNamesBeginWithTheirTopology(t *testing.T) {
 func TestGoroutineCountCoversAllPackages(t *testing.T) {
 	const ours = "github.com/redislock/redislock"
 	for function, counts := range map[string]bool{
-		ours + ".(*LockManager).Leaders(0xc000102000)":             true,
-		"created by " + ours + "/internal/lock.joins in goroutine": true,
-		ours + "/internal/pipeline.(*Server).Flush(0xc000102000)":  true,
-		"created by " + ours + "/internal/pubsub.start":            true,
-		ours + "/internal/redisserver.(*Server).wait(0xc00010200)": false,
-		ours + "/test/chaos/history.(*Log).Add(0xc000102000)":      false,
-		"main.(*worker).watchOwnPulse(0xc000102000)":               false,
+		ours + ".(*LockManager).Leaders(0xc000102000)":                         true,
+		"created by " + ours + "/internal/lock.joins in goroutine":             true,
+		ours + "/internal/pipeline.(*Server).Flush(0xc000102000)":              true,
+		"created by " + ours + "/internal/pubsub.start":                        true,
+		ours + "/internal/testsupport/redisserver.(*Server).wait(0xc00010200)": false,
+		ours + "/test/chaos/history.(*Log).Add(0xc000102000)":                  false,
+		"main.(*worker).watchOwnPulse(0xc000102000)":                           false,
 	} {
 		require.Equal(t, counts, isOfLibrary("goroutine 7 [select]:\n"+function+"\n\t/src/file.go:80 +0x1d"), function)
 	}

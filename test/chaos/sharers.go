@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/testsupport/inside"
 	"github.com/redislock/redislock/test/chaos/history"
 )
 

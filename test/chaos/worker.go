@@ -20,7 +20,7 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/ownvalue"
-	"github.com/redislock/redislock/internal/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
 	"github.com/redislock/redislock/test/chaos/history"
 )
 
@@ -281,7 +281,7 @@ func isOfLibrary(stack string) bool {
 		name := strings.TrimPrefix(line, "created by ")
 		rest, ours := strings.CutPrefix(name, "github.com/redislock/redislock")
 		if ours && (strings.HasPrefix(rest, ".") ||
-			strings.HasPrefix(rest, "/internal/") && !strings.HasPrefix(rest, "/internal/redis")) {
+			strings.HasPrefix(rest, "/internal/") && !strings.HasPrefix(rest, "/internal/testsupport/")) {
 			return true
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/ownvalue"
+	"github.com/redislock/redislock/internal/testsupport/inside"
 )
 
 func init() { ownvalue.EnablePresets() } // each acquisition is known by its value

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/testsupport/inside"
 )
 
 // The checks of what callers are told. All run under the network's mutex.

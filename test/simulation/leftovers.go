@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redislock/redislock/internal/inside"
+	"github.com/redislock/redislock/internal/testsupport/inside"
 )
 
 // idleWithin is how long after its last call has ended a manager may keep something of it: the longest lease, and the

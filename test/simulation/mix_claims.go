@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/inside"
+	"github.com/redislock/redislock/internal/testsupport/inside"
 )
 
 // This file has the steps that all acts share, and notes them in the history.

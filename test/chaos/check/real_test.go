@@ -14,7 +14,7 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/ownvalue"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/test/chaos/aof"
 	"github.com/redislock/redislock/test/chaos/check"
 	"github.com/redislock/redislock/test/chaos/history"

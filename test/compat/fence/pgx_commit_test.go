@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/redislock/redislock/internal/adaptertest"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // A deferred trigger keeps the COMMIT waiting until the program has learned that its lock is lost. The wallets are in a

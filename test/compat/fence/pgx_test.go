@@ -12,7 +12,7 @@ import (
 	"github.com/redislock/redislock"
 	pgxfence "github.com/redislock/redislock/adapters/pgx"
 	"github.com/redislock/redislock/fence"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // pgxLog is a databaseLog that is written through pgx.

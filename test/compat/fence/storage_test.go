@@ -19,7 +19,7 @@ import (
 	"modernc.org/sqlite"
 
 	"github.com/redislock/redislock/fence"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 var ctx = context.Background()

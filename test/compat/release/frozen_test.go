@@ -13,7 +13,7 @@ import (
 
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
-	"github.com/redislock/redislock/internal/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
 )
 
 func (p *process) freeze(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/protocol"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // The permissions that docs/redis.md lists at 8db097d. Operators have copied them, so this line never changes.

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -63,13 +63,13 @@ func TestLeakedGoroutinesAreDetected(t *testing.T) {
 func TestLeakCheckCoversAllPackages(t *testing.T) {
 	const ours = "github.com/redislock/redislock"
 	for begun, own := range map[string]bool{
-		ours + ".(*LockManager).Leaders.func1":         true,
-		ours + "/internal/lock.joins":                  true,
-		ours + "/internal/pipeline.(*Server).Flush":    true,
-		ours + "/internal/pubsub.start":                true,
-		ours + "_test.soon":                            false,
-		ours + "/internal/redistest.Start":             false,
-		ours + "/internal/redisserver.(*Server).Start": false,
+		ours + ".(*LockManager).Leaders.func1":                     true,
+		ours + "/internal/lock.joins":                              true,
+		ours + "/internal/pipeline.(*Server).Flush":                true,
+		ours + "/internal/pubsub.start":                            true,
+		ours + "_test.soon":                                        false,
+		ours + "/internal/testsupport/redistest.Start":             false,
+		ours + "/internal/testsupport/redisserver.(*Server).Start": false,
 	} {
 		stack := "goroutine 7 [select]:\n" + ours + "/internal/lock.(*Manager).exit(0xc000102000)\n\t/src/monitor.go:80 +0x1d\n" +
 			"created by " + begun + " in goroutine 1\n\t/src/file.go:12 +0x65"

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 

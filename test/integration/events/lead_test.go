@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/redislock/redislock/internal/inside"
+	"github.com/redislock/redislock/internal/testsupport/inside"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 

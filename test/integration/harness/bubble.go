@@ -24,7 +24,7 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/protocol"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // A Bubble is a Redis, a client and a manager in fake time. Sleeping costs

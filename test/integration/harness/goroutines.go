@@ -82,7 +82,7 @@ func IsOwn(stack string) bool {
 		name := strings.TrimPrefix(line, "created by ")
 		if rest, ours := strings.CutPrefix(name, "github.com/redislock/redislock"); ours {
 			return strings.HasPrefix(rest, ".") || strings.HasPrefix(rest, "/internal/") &&
-				!strings.HasPrefix(rest, "/internal/redis") // which only tests use
+				!strings.HasPrefix(rest, "/internal/testsupport/")
 		}
 		if strings.HasPrefix(name, "testing.") {
 			return false

@@ -7,7 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // What a bubble needs in order to work with the lowest supported go-redis.

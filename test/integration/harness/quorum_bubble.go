@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/inside"
+	"github.com/redislock/redislock/internal/testsupport/inside"
 )
 
 // A QuorumBubble has the nodes of a quorum in fake time, and processes that use them. Each

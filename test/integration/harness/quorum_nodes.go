@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/inside"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/inside"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // Nodes are the servers of a quorum, and clients to look into them.

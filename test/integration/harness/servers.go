@@ -11,8 +11,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/redislock/redislock/internal/redisserver"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // LongTimeouts is for a client that sends megabytes or thousands of commands, which a busy machine may take seconds for.

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/protocol"
+	"github.com/redislock/redislock/internal/testsupport/inside"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 

@@ -15,10 +15,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/inside"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/inside"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 

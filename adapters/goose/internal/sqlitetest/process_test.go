@@ -16,7 +16,7 @@ import (
 
 	"github.com/redislock/redislock"
 	gooselock "github.com/redislock/redislock/adapters/goose"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 func TestMain(m *testing.M) { redistest.Main(m, serve) }

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	migratelock "github.com/redislock/redislock/adapters/migrate"
-	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 )
 
 // openSessions leaves a PgBouncer with n connections to the server.

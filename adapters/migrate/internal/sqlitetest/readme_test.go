@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/redislock/redislock/internal/adaptertest"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // The instances start while another is in a migration, which keeps the whole database locked.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/redislock/redislock"
 	migratelock "github.com/redislock/redislock/adapters/migrate"
-	"github.com/redislock/redislock/internal/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 )
 

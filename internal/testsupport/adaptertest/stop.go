@@ -4,7 +4,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // RequireWorkOutlastsSIGTERM starts a program, calls begin, and sends SIGTERM once the program has printed "works". It

@@ -5,7 +5,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/redislock/redislock/internal/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
 )
 
 // Cluster is a Redis Cluster of the test's own.

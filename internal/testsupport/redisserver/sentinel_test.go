@@ -9,8 +9,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/redislock/redislock/internal/redisserver"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 func portOf(s *redisserver.Server) string {

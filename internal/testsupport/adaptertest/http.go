@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // RequireOneOrder sends the same order, with a key in the header, to five instances of a program at once. It fails the

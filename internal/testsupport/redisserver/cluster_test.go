@@ -10,8 +10,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/redislock/redislock/internal/redisserver"
-	"github.com/redislock/redislock/internal/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // eventually waits for a condition, for as long as a very busy machine may need.

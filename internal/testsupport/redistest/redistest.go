@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/redislock/redislock/internal/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
 )
 
 // Server is a redis-server of the test's own.
