@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261231110313-0e10820c99c0
-	github.com/redislock/redislock/ui v0.0.0-20261231055037-cb533ff2e591
+	github.com/redislock/redislock/ui v0.0.0-20261231110334-379f71022cf0
 )
 
 require (
