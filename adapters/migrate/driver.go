@@ -192,6 +192,9 @@ func (d *driver) SetVersion(version int, dirty bool) error {
 		return d.beginMigration(held, version)
 	case d.databaseLocked.Load(): // as in Force
 		return errors.Join(d.Driver.SetVersion(version, false), held.Err())
+	case !replacesVersionAtomically(d.Driver):
+		notLocked := d.relockDatabase()
+		return errors.Join(d.Driver.SetVersion(version, false), notLocked, held.Err())
 	}
 	write := sync.OnceValue(func() error { return d.Driver.SetVersion(version, false) })
 	timer := time.AfterFunc(recordDelay, func() { _ = write() }) // the next call of write reports the error
@@ -232,9 +235,7 @@ func (d *driver) resumeAfter(last *record) error {
 	if err := last.write(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(d.open, d.timeout)
-	defer cancel()
-	if err := d.lockDatabase(ctx); err != nil {
+	if err := d.relockDatabase(); err != nil {
 		return err
 	}
 	version, dirty, err := d.Driver.Version()
@@ -242,4 +243,17 @@ func (d *driver) resumeAfter(last *record) error {
 		return fmt.Errorf("%w: somebody else has migrated from version %d to %d", database.ErrLocked, last.version, version)
 	}
 	return err
+}
+
+func (d *driver) relockDatabase() error {
+	ctx, cancel := context.WithTimeout(d.open, d.timeout)
+	defer cancel()
+	return d.lockDatabase(ctx)
+}
+
+// replacesVersionAtomically reports whether db's SetVersion is safe without the database's lock. The driver for MongoDB
+// drops the version and then inserts it, and an outsider that looked in between would run all migrations again. It is
+// known by its name, as importing it would add MongoDB's client to every program.
+func replacesVersionAtomically(db database.Driver) bool {
+	return fmt.Sprintf("%T", db) != "*mongodb.Mongo"
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	migratelock "github.com/redislock/redislock/adapters/migrate"
+	"github.com/redislock/redislock/adapters/migrate/internal/mongodb"
 	"github.com/redislock/redislock/redislocktest"
 )
 
@@ -207,4 +208,29 @@ func TestCloseEndsAWait(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A guarded driver requires its lock for each write of the version.
+type guarded struct {
+	advisory
+	t *testing.T
+}
+
+func (g guarded) SetVersion(version int, dirty bool) error {
+	require.Len(g.t, g.taken, 1, "version %d, dirty: %t", version, dirty)
+	return nil
+}
+
+func TestVersionInMongoDBIsWrittenUnderItsLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, db := redislocktest.New(t), newAdvisory()
+		wrapped := migratelock.Wrap(&mongodb.Mongo{Driver: guarded{db, t}}, locks.LockManager, "key", time.Minute)
+		require.NoError(t, wrapped.Lock())
+		for version := range 3 {
+			require.NoError(t, wrapped.SetVersion(version, true))
+			require.NoError(t, wrapped.SetVersion(version, false))
+		}
+		require.NoError(t, wrapped.Unlock())
+		requireBothFree(t, locks, db)
+	})
 }
