@@ -11,6 +11,9 @@ const (
 	// behind it. One silent connection is thus passed at once, and several are left to the scouts.
 	maxStalled = 4
 
+	// patientScouts is how many more scouts a wrapped client with a long ReadTimeout gets, if it has the connections.
+	patientScouts = 10
+
 	// unknownBudget is the budget for a client that does not show its options.
 	unknownBudget = 12
 )
@@ -38,7 +41,11 @@ func NewBudget(client redis.UniversalClient, o *redis.Options) *Budget {
 		return &Budget{size: unknownBudget}
 	}
 	size := halfOfPools(o, goredis.PipelinePoolSize(client, o))
-	if _, plain := client.(*redis.Client); !plain || o.Limiter != nil {
+	_, plain := client.(*redis.Client)
+	switch {
+	case !plain && orForever(o.ReadTimeout) > ReplyTimeout: // no scout may come back before a lease has ended
+		size += max(size/3, maxStalled, min(size, patientScouts))
+	case !plain || o.Limiter != nil:
 		size += max(size/3, maxStalled)
 	}
 	return &Budget{size: size}

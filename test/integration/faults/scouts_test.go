@@ -120,22 +120,28 @@ func TestPauseWithReplicasEnds(t *testing.T) {
 }
 
 // These clients wait for a silent connection for longer than a call lasts.
-func TestPatientClientsPassTheSilentConnectionsOfASmallPool(t *testing.T) {
+func TestPatientClientsPassSilentConnections(t *testing.T) {
 	for name, kind := range map[string]struct {
-		wrapped bool
-		limiter redis.Limiter
-	}{"wrapped": {wrapped: true}, "with a limiter": {limiter: new(failureCounter)}} {
+		wrapped      bool
+		limiter      redis.Limiter
+		pool, silent int
+	}{
+		"wrapped":                {true, nil, 4, 3},
+		"wrapped, a larger pool": {true, nil, 20, 17},
+		"with a limiter":         {false, new(failureCounter), 4, 3},
+	} {
 		t.Run(name, func(t *testing.T) {
 			// A full pool waits with a timer from a sync.Pool, which must not get into another bubble.
 			defer runtime.GC()
 			defer runtime.GC()
 			small := &harness.Bubble{Wrapped: kind.wrapped, Options: func(o *redis.Options) {
-				o.PoolSize, o.ReadTimeout, o.Limiter = 4, 30*time.Second, kind.limiter
+				o.PoolSize, o.ReadTimeout, o.Limiter = kind.pool, 30*time.Second, kind.limiter
 			}}
 			harness.InBubbleOf(t, small, func(t *testing.T, b *harness.Bubble) {
 				require.NoError(t, harness.Acquire(t, b.Manager, "key", time.Minute).Unlock())
+				synctest.Wait() // or a request in the background would make the reads open one more connection
 				var reads sync.WaitGroup
-				for range 3 {
+				for range kind.silent {
 					reads.Go(func() { b.Client.BLPop(ctx, time.Second, "nothing") })
 				}
 				reads.Wait()
