@@ -46,8 +46,8 @@ func (m *LockManager) Session(ctx context.Context) context.Context { return m.ma
 //
 // If the session does not hold the key, the option has no effect. Nor has it if the lock may be another goroutine's, so
 // give the call the context of the lock that it is to reenter. The option cannot be combined with permits,
-// [LockManager.LockAll], [LockManager.Lead], [WithValue], [WithMinHold] or [WithNote]. Default: reentry fails with
-// ErrReentrant. The idea comes from Java's monitors.
+// [LockManager.LockAll], [LockManager.Lead], [WithValue], [WithMinHold], [WithNote] or [WithLossMargin]. Default:
+// reentry fails with ErrReentrant. The idea comes from Java's monitors.
 func WithReentry() LockOption {
 	return func(o *lock.LockOptions) error {
 		o.Reenters = true

@@ -9,8 +9,8 @@ import (
 
 // gates let one task at a time wait in Redis for a key. The others wait in memory, in the order of their arrival.
 //
-// Redis cannot tell at once that a machine has vanished, so each waiter that it leaves behind can block a place for a
-// whole lease.
+// Redis cannot tell at once that a machine has vanished, so a waiter that it leaves behind can block a place for a whole
+// lease, and a crowd of them all places.
 type gates struct {
 	mu    sync.Mutex
 	byKey map[string]*gate

@@ -34,6 +34,8 @@ var ErrPutBack = errors.New("task put back")
 // any task it runs again if it has not ended by the ShutdownTimeout. No waiting task begins once
 // [redislock.LockManager.Shutdown] has been called.
 //
+// Pass each task through the middleware only once, or it may wait for its own place.
+//
 // The handler's context ends when the task's place is lost. A handler that keeps running after its context has ended
 // keeps its place. [redislock.FromContext] returns the lock of the place.
 //
