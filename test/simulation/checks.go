@@ -228,6 +228,9 @@ func (t *truth) looked(a *attempt) {
 	if p.noEvents || t.server.noConfig { // the owner values of this scenario look like another program's
 		period = min(period, time.Second)
 	}
+	if k.challenge.process != nil { // its answer may grant the shortest lease at any moment
+		period = min(period, max(k.shortest, 10*time.Millisecond))
+	}
 	allowed := 3 + int(idle/period)
 	for _, x := range k.attempts {
 		if x.process == p && x.waiting {
