@@ -119,6 +119,12 @@ func TestPauseWithReplicasEnds(t *testing.T) {
 	})
 }
 
+// emptySyncPools keeps timers from entering or leaving a bubble: go-redis waits for a connection with one from a sync.Pool.
+func emptySyncPools() {
+	runtime.GC()
+	runtime.GC()
+}
+
 // These clients wait for a silent connection for longer than a call lasts.
 func TestPatientClientsPassSilentConnections(t *testing.T) {
 	for name, kind := range map[string]struct {
@@ -131,9 +137,8 @@ func TestPatientClientsPassSilentConnections(t *testing.T) {
 		"with a limiter":         {false, new(failureCounter), 4, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			// A full pool waits with a timer from a sync.Pool, which must not get into another bubble.
-			defer runtime.GC()
-			defer runtime.GC()
+			emptySyncPools()
+			defer emptySyncPools()
 			small := &harness.Bubble{Wrapped: kind.wrapped, Options: func(o *redis.Options) {
 				o.PoolSize, o.ReadTimeout, o.Limiter = kind.pool, 30*time.Second, kind.limiter
 			}}
