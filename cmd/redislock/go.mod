@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20261231110313-0e10820c99c0
+	github.com/redislock/redislock v0.0.0-20261231111639-d233ced03045
 	github.com/redislock/redislock/ui v0.0.0-20261231110334-379f71022cf0
 )
 
