@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261231111639-d233ced03045
-	github.com/redislock/redislock/ui v0.0.0-20261231110334-379f71022cf0
+	github.com/redislock/redislock/ui v0.0.0-20261231112819-fc1060d7bb5f
 )
 
 require (
