@@ -47,6 +47,7 @@ func newMachine() *machine {
 	for i := range 3 {
 		s.processes = append(s.processes, startProcess(s.net, string(rune('A'+i)), s.random))
 	}
+	s.truth.processes = s.processes
 	s.net.weather = calm
 	return &machine{simulation: s}
 }
