@@ -78,10 +78,10 @@ func (cand *candidate) Lost() {
 }
 
 // Release removes the owner value from every node that may have it, and lets the next waiter compete.
-func (cand *candidate) Release(lock.State) {
+func (cand *candidate) Release(was lock.State) {
 	be := cand.line.backend
 	be.untrackRestore(cand)
-	be.cleanUp(cand)
+	be.cleanUp(cand, was)
 	be.onHolderLeft(cand)
 }
 

@@ -60,8 +60,8 @@ func (be *Backend) releaseAll(cand *candidate) {
 	}
 }
 
-// cleanUp releases a lock that has ended on all nodes, and cancels its undecided vote.
-func (be *Backend) cleanUp(cand *candidate) {
+// cleanUp releases a lock that has ended on all nodes, and cancels its undecided vote. was is its previous state.
+func (be *Backend) cleanUp(cand *candidate, was lock.State) {
 	b := cand.ballot
 	if b == nil {
 		be.forget(cand)
@@ -72,6 +72,12 @@ func (be *Backend) cleanUp(cand *candidate) {
 		v.timer.Stop()
 	}
 	be.releaseAll(cand)
+	if was == lock.Held && b.releases(releaseSkipped) == len(b.nodes) {
+		// A check has found that no node has the lock, and Unlock came before loseAfterCheck told the holder. If the lock
+		// were forgotten before Unlock waits for the outcome, Unlock would report no loss.
+		be.Mu.After(0, func() { be.countReleases(cand) })
+		return
+	}
 	be.countReleases(cand)
 }
 

@@ -206,6 +206,39 @@ func TestQuorumUnlockFindsALossInEitherOrderOfAnswers(t *testing.T) {
 	}
 }
 
+// A check finds that no node has the lock. Unlock comes while the manager looks up whether it was broken, and has no
+// release to send.
+func TestQuorumUnlockReportsALossThatACheckHasJustFound(t *testing.T) {
+	for name, lock := range map[string]func(m *redislock.LockManager) *redislock.Lock{
+		"Lock": func(m *redislock.LockManager) *redislock.Lock { return m.Lock(ctx, "key", time.Minute) },
+		"LockAll": func(m *redislock.LockManager) *redislock.Lock {
+			return m.LockAll(ctx, []string{"key", "other"}, time.Minute)
+		},
+		"WithValue": func(m *redislock.LockManager) *redislock.Lock {
+			return m.Lock(ctx, "key", time.Minute, redislock.WithValue("mine"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+				p := quietProcess(t, q, withoutSubscription()...)
+				time.Sleep(2 * time.Second)
+				held := lock(p.LockManager)
+				require.NoError(t, held.Wait().Err)
+				synctest.Wait()
+				for i, server := range q.Servers {
+					server.Del("key")
+					p.Ways[i].Meets("check.lua", harness.Fate{After: 50 * time.Millisecond})
+				}
+				time.Sleep(time.Second + 10*time.Millisecond) // the oldest lock is checked each second
+				require.NoError(t, held.Err(), "the holder has not been told yet")
+				err := held.Unlock()
+				require.ErrorIs(t, err, redislock.ErrNotHeld)
+				require.ErrorIs(t, err, redislock.ErrLost)
+			})
+		})
+	}
+}
+
 // The reply to the release after a lost vote is lost. The lock, won in a later vote, is still restored on that node,
 // and survives the failure of another node.
 func TestQuorumRestoresALockAfterALostReleaseReply(t *testing.T) {
