@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,7 +20,7 @@ import (
 // that time without anybody losing the lock.
 const lease = 30 * time.Second
 
-// recordDelay is how long a finished migration may stay marked as dirty, in case another follows.
+// recordDelay is how long a finished migration may stay marked as dirty in PostgreSQL, in case another follows.
 const recordDelay = 250 * time.Millisecond
 
 // Wrap returns a driver that delegates to db, and takes a lock of manager before db's own. Pass the driver to
@@ -178,9 +179,12 @@ func (d *driver) Close() error {
 // the migrations. A completed migration is still recorded, so that the next run can resume from there.
 //
 // The database must not be locked while a migration runs: an instance that opens PostgreSQL waits for that lock inside
-// a statement, CREATE INDEX CONCURRENTLY waits for that statement to end, and PostgreSQL fails one of the two. Nor can
-// it be locked after each migration: through PgBouncer, an unlock may reach the wrong session, and the next lock then
-// blocks. So outsiders are kept out by the dirty mark, which stays from one migration to the next.
+// a statement, CREATE INDEX CONCURRENTLY waits for that statement to end, and PostgreSQL fails one of the two. So
+// outsiders are kept out by the dirty mark during a migration, and by the database's lock between two.
+//
+// PostgreSQL is not locked again: through PgBouncer, an unlock may reach the wrong session, and the next lock then
+// blocks. Its dirty mark stays from one migration to the next. Other drivers need their lock: MongoDB's drops the
+// version before it inserts the next, and an outsider that looked in between would run all migrations again.
 func (d *driver) SetVersion(version int, dirty bool) error {
 	d.mu.Lock()
 	held := d.held
@@ -192,7 +196,7 @@ func (d *driver) SetVersion(version int, dirty bool) error {
 		return d.beginMigration(held, version)
 	case d.databaseLocked.Load(): // as in Force
 		return errors.Join(d.Driver.SetVersion(version, false), held.Err())
-	case !replacesVersionAtomically(d.Driver):
+	case !isPostgres(d.Driver):
 		notLocked := d.relockDatabase()
 		return errors.Join(d.Driver.SetVersion(version, false), notLocked, held.Err())
 	}
@@ -251,9 +255,8 @@ func (d *driver) relockDatabase() error {
 	return d.lockDatabase(ctx)
 }
 
-// replacesVersionAtomically reports whether db's SetVersion is safe without the database's lock. The driver for MongoDB
-// drops the version and then inserts it, and an outsider that looked in between would run all migrations again. It is
-// known by its name, as importing it would add MongoDB's client to every program.
-func replacesVersionAtomically(db database.Driver) bool {
-	return fmt.Sprintf("%T", db) != "*mongodb.Mongo"
+// isPostgres reports whether db is one of the drivers postgres, pgx and pgx/v5. They are known by the name of their
+// type, as importing them would add their clients to every program.
+func isPostgres(db database.Driver) bool {
+	return strings.HasSuffix(fmt.Sprintf("%T", db), ".Postgres")
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	migratelock "github.com/redislock/redislock/adapters/migrate"
-	"github.com/redislock/redislock/adapters/migrate/internal/mongodb"
 	"github.com/redislock/redislock/redislocktest"
 )
 
@@ -125,11 +124,14 @@ func requireClean(t *testing.T, db database.Driver, want int) {
 	require.False(t, dirty)
 }
 
-// afterOneMigration runs test with a driver that is locked and has just finished migration 1.
+// Postgres gives an imitation the name of the drivers for PostgreSQL.
+type Postgres struct{ database.Driver }
+
+// afterOneMigration runs test with a driver for PostgreSQL that is locked and has just finished migration 1.
 func afterOneMigration(t *testing.T, test func(t *testing.T, db *journal, wrapped database.Driver)) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, db := redislocktest.New(t), &journal{advisory: newAdvisory()}
-		wrapped := migratelock.Wrap(db, locks.LockManager, "key", time.Minute)
+		wrapped := migratelock.Wrap(&Postgres{db}, locks.LockManager, "key", time.Minute)
 		require.NoError(t, wrapped.Lock())
 		require.NoError(t, wrapped.SetVersion(1, true))
 		require.Empty(t, db.taken, "while the migration runs")
@@ -210,27 +212,24 @@ func TestCloseEndsAWait(t *testing.T) {
 	}
 }
 
-// A guarded driver requires its lock for each write of the version.
-type guarded struct {
-	advisory
-	t *testing.T
-}
-
-func (g guarded) SetVersion(version int, dirty bool) error {
-	require.Len(g.t, g.taken, 1, "version %d, dirty: %t", version, dirty)
-	return nil
-}
-
-func TestVersionInMongoDBIsWrittenUnderItsLock(t *testing.T) {
+// The driver may be MongoDB's, or a wrapper of it. That drops the version before it writes the next.
+func TestOtherDriversWriteEachVersionAtOnceAndUnderTheirLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks, db := redislocktest.New(t), newAdvisory()
-		wrapped := migratelock.Wrap(&mongodb.Mongo{Driver: guarded{db, t}}, locks.LockManager, "key", time.Minute)
+		locks, db := redislocktest.New(t), &journal{advisory: newAdvisory()}
+		wrapped := migratelock.Wrap(db, locks.LockManager, "key", time.Minute)
 		require.NoError(t, wrapped.Lock())
-		for version := range 3 {
+		for _, version := range []int{1, 2} {
 			require.NoError(t, wrapped.SetVersion(version, true))
+			require.Empty(t, db.taken, "while the migration runs")
 			require.NoError(t, wrapped.SetVersion(version, false))
+			requireClean(t, db, version)
 		}
 		require.NoError(t, wrapped.Unlock())
-		requireBothFree(t, locks, db)
+		require.Equal(t, []string{
+			"lock", "1 dirty=true locked=true",
+			"lock", "1 dirty=false locked=true", "2 dirty=true locked=true",
+			"lock", "2 dirty=false locked=true",
+		}, db.entries)
+		requireBothFree(t, locks, db.advisory)
 	})
 }
