@@ -28,6 +28,7 @@ const (
 // A Budget is guarded by the manager's mutex.
 type Budget struct {
 	size   int
+	spare  int    // room for more scouts, as long as they find idle connections to use up
 	used   int    // batches and scouts in flight
 	recent int    // those among them that began after the last answer to a scout; the others are on silent connections
 	period uint64 // how often that has happened
@@ -44,7 +45,7 @@ func NewBudget(client redis.UniversalClient, o *redis.Options) *Budget {
 	_, plain := client.(*redis.Client)
 	switch {
 	case !plain && orForever(o.ReadTimeout) > ReplyTimeout: // no scout may come back before a lease has ended
-		size += max(size/3, maxStalled, min(size, patientScouts))
+		return &Budget{size: size, spare: max(size/3, maxStalled, min(size, patientScouts))}
 	case !plain || o.Limiter != nil:
 		size += max(size/3, maxStalled)
 	}
@@ -87,4 +88,9 @@ func (bg *Budget) writeOff() {
 func (bg *Budget) hasRoomForBatch() bool { return bg.used < maxStalled }
 
 // roomForScouts returns how many more scouts fit. It is negative if the budget is exceeded.
-func (bg *Budget) roomForScouts() int { return bg.size - bg.recent }
+func (bg *Budget) roomForScouts() int {
+	if bg.scouts.serverHangs {
+		return bg.size - bg.recent
+	}
+	return bg.size + bg.spare - bg.recent
+}

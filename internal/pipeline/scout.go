@@ -38,12 +38,13 @@ func newScoutCommand() Command { return NewCommand("eval", protocol.TextOf("scou
 
 // scouts is the state of a master's scouts. It is guarded by the manager's mutex.
 type scouts struct {
-	inFlight   int
-	startedAt  time.Time     // when the latest scouts started
-	pause      time.Duration // from then until the next may start
-	idle       int           // how many idle connections the client had then
-	answeredAt time.Time     // when the latest scout that was answered had started
-	waiting    []scoutWaiter // the Servers that have asked for scouts since the last answer
+	inFlight    int
+	startedAt   time.Time     // when the latest scouts started
+	pause       time.Duration // from then until the next may start
+	idle        int           // how many idle connections the client had then
+	serverHangs bool          // they had no idle connections to use up
+	answeredAt  time.Time     // when the latest scout that was answered had started
+	waiting     []scoutWaiter // the Servers that have asked for scouts since the last answer
 }
 
 // A scoutWaiter is a Server of any type of request.
@@ -94,9 +95,11 @@ func (s *Server[R]) startScouts() {
 	}
 	s.dispatcher.mu.LockFirst()
 	defer s.dispatcher.mu.Unlock()
-	sc, room := &s.budget.scouts, s.budget.roomForScouts()
+	sc := &s.budget.scouts
+	sc.serverHangs = idle == 0 || idle >= sc.idle
+	room := s.budget.roomForScouts()
 	count, timeout := min(idle, scoutBurst, max(room, 1)), briefScoutTimeout
-	if idle == 0 || idle >= sc.idle {
+	if sc.serverHangs {
 		count, sc.pause = 1, scoutPause
 		if room > 0 { // beyond the budget, the application may be waiting for this very connection
 			timeout = scoutTimeout
@@ -131,7 +134,7 @@ func (bg *Budget) onScoutAnswered(began time.Time) {
 		return
 	}
 	// A proxy may answer scouts while the server behind it hangs. The pause then limits how fast batches pile up.
-	if bg.used < bg.size {
+	if bg.used < bg.size+bg.spare {
 		sc.startedAt = time.Time{}
 	}
 	bg.writeOff()

@@ -98,6 +98,26 @@ func TestAllLanesShareOneBudget(t *testing.T) {
 	})
 }
 
+// A wrapped client with a long ReadTimeout gets further scouts for its silent connections, but not for a server that hangs.
+func TestPatientClientKeepsItsConnectionsInALongPause(t *testing.T) {
+	for _, size := range []int{10, 20} {
+		patient := &harness.Bubble{Wrapped: true, Options: func(o *redis.Options) { o.PoolSize, o.ReadTimeout = size, 30*time.Second }}
+		harness.InBubbleOf(t, patient, func(t *testing.T, b *harness.Bubble) {
+			held := harness.Acquire(t, b.Manager, "key", time.Minute)
+			synctest.Wait()
+			resume := make(chan struct{})
+			most := pauseWrites(b, resume)
+			_ = held.Unlock() // which gives up after 10 s
+			close(resume)
+			connections := size
+			if redistest.GoRedisAtLeast(23) {
+				connections += 10 // for pipelines
+			}
+			require.LessOrEqual(t, most(), connections/2+2, "half of the connections, and a scout every 5 s")
+		})
+	}
+}
+
 // With WithReplicas, each batch asks whether one of the other kind is due too. That must end, although the budget is used up.
 func TestPauseWithReplicasEnds(t *testing.T) {
 	replicated := &harness.Bubble{Own: []redislock.Option{redislock.WithReplicas(1, 100*time.Millisecond)}}
