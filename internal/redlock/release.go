@@ -72,9 +72,9 @@ func (be *Backend) cleanUp(cand *candidate, was lock.State) {
 		v.timer.Stop()
 	}
 	be.releaseAll(cand)
-	if was == lock.Held && b.releases(releaseSkipped) == len(b.nodes) {
-		// A check has found that no node has the lock, and Unlock came before loseAfterCheck told the holder. If the lock
-		// were forgotten before Unlock waits for the outcome, Unlock would report no loss.
+	if was == lock.Held && b.releases(releaseSkipped) >= be.majority {
+		// A check has found the lock lost, and Unlock came before loseAfterCheck told the holder. There may be no release
+		// to send. If the lock were forgotten before Unlock waits for the outcome, Unlock would report no loss.
 		be.Mu.After(0, func() { be.countReleases(cand) })
 		return
 	}
