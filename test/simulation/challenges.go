@@ -14,6 +14,7 @@ import (
 type challenge struct {
 	process    *process
 	since, due time.Duration
+	earlier    time.Duration // until when the key's earlier challenges have rightly held up its waiters
 }
 
 // challengeOvertime is how long a key outlasts its challenge.
@@ -24,24 +25,24 @@ func (t *truth) mayBeSilent(c challenge) bool {
 	return c.process != nil && (c.process.gone || c.process.closing || !t.calm(c.since))
 }
 
-// heldUpUntil returns until when a challenge may rightly keep the waiters from the key.
+// heldUpUntil returns until when a challenge, or one before it, may rightly keep the waiters from the key.
 func (t *truth) heldUpUntil(c challenge) time.Duration {
 	if !t.mayBeSilent(c) {
-		return 0
+		return c.earlier
 	}
 	return c.due
 }
 
-// challengeIn returns the challenge that a value stands for, which begins now.
-func (t *truth) challengeIn(value string, due time.Duration) challenge {
+// challengeIn returns the challenge that a value stands for, which begins now and follows last.
+func (t *truth) challengeIn(value string, due time.Duration, last challenge) challenge {
 	id := strings.TrimPrefix(value, ownvalue.ChallengePrefix)
 	i := slices.IndexFunc(t.processes, func(p *process) bool { return p.id == id })
-	return challenge{t.processes[i], t.now(), due}
+	return challenge{t.processes[i], t.now(), due, min(t.heldUpUntil(last), t.now())}
 }
 
 // wasChallenged is told that a key was set to a challenge.
 func (t *truth) wasChallenged(k *keyTruth, value string, expires int64) {
-	c := t.challengeIn(value, t.server.when(expires)-challengeOvertime)
+	c := t.challengeIn(value, t.server.when(expires)-challengeOvertime, k.challenge)
 	waits := slices.ContainsFunc(k.attempts, func(a *attempt) bool { return a.queued && a.process == c.process })
 	switch {
 	case k.owner != nil:

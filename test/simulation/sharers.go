@@ -135,7 +135,7 @@ func (s *shares) ended(c *call) {
 			state.Value, state.Ends = e.text, e.expires
 		}
 		if value, ends := state.Challenge(); value != "" && s.server.when(ends) != s.asked[key].due {
-			s.asked[key] = s.challengeIn(value, s.server.when(ends))
+			s.asked[key] = s.challengeIn(value, s.server.when(ends), s.asked[key])
 		}
 		grants, held := l.Grants, l.Held(now)
 		l.Step(state, step)
