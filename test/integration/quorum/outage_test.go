@@ -239,6 +239,26 @@ func TestQuorumUnlockReportsALossThatACheckHasJustFound(t *testing.T) {
 	}
 }
 
+// The same with a third node that is down, and gets no release while Close is running.
+func TestQuorumUnlockDuringCloseReportsALossThatACheckHasJustFound(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := quietProcess(t, q, withoutSubscription()...)
+		time.Sleep(2 * time.Second)
+		held := harness.Acquire(t, p.LockManager, "key", time.Minute)
+		synctest.Wait()
+		for i, server := range q.Servers[:2] {
+			server.Del("key")
+			p.Ways[i].Meets("check.lua", harness.Fate{After: 80 * time.Millisecond})
+		}
+		p.Ways[2].GoAway()
+		time.Sleep(time.Second + 50*time.Millisecond)
+		go p.Close()
+		synctest.Wait()
+		require.NoError(t, held.Err(), "the holder has not been told yet")
+		require.ErrorIs(t, held.Unlock(), redislock.ErrLost)
+	})
+}
+
 // The reply to the release after a lost vote is lost. The lock, won in a later vote, is still restored on that node,
 // and survives the failure of another node.
 func TestQuorumRestoresALockAfterALostReleaseReply(t *testing.T) {
