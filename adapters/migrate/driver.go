@@ -28,7 +28,7 @@ const recordDelay = 250 * time.Millisecond
 // must pass the same key, which names the lock in Redis. Use one key per database.
 //
 // db's own lock is for those who do not use this package, such as the migrate command. The driver waits for them. It
-// gives that lock up when the migrations begin, so that others can open the database. They find it dirty then, and do
+// gives that lock up while a migration runs, so that others can open the database. They find it dirty then, and do
 // not migrate, but nothing stops their Force or Drop.
 //
 // timeout is the LockTimeout of the [github.com/golang-migrate/migrate/v4.Migrate], which defaults to
@@ -182,9 +182,10 @@ func (d *driver) Close() error {
 // a statement, CREATE INDEX CONCURRENTLY waits for that statement to end, and PostgreSQL fails one of the two. So
 // outsiders are kept out by the dirty mark during a migration, and by the database's lock between two.
 //
-// PostgreSQL is not locked again: through PgBouncer, an unlock may reach the wrong session, and the next lock then
-// blocks. Its dirty mark stays from one migration to the next. Other drivers need their lock: MongoDB's drops the
-// version before it inserts the next, and an outsider that looked in between would run all migrations again.
+// PostgreSQL is locked again only if the next migration is late: through PgBouncer, an unlock may reach the wrong
+// session, and the next lock then blocks. Its dirty mark stays from one migration to the next. Other drivers need their
+// lock: MongoDB's drops the version before it inserts the next, and an outsider that looked in between would run all
+// migrations again.
 func (d *driver) SetVersion(version int, dirty bool) error {
 	d.mu.Lock()
 	held := d.held
