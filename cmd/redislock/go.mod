@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261231134425-0aa2f0d461d4
-	github.com/redislock/redislock/ui v0.0.0-20261231112819-fc1060d7bb5f
+	github.com/redislock/redislock/ui v0.0.0-20261231134426-681492a5f36b
 )
 
 require (
