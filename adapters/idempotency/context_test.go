@@ -95,7 +95,7 @@ func TestSilentHandlerThatWasInterruptedHasAnUnknownOutcome(t *testing.T) {
 	}
 }
 
-func TestSilentHandlerThatLostItsLockHasAnUnknownOutcome(t *testing.T) {
+func TestSilentHandlerThatLostItsLockIsRunAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, log := redislocktest.New(t), new(adaptertest.Transcript)
 		config := idempotency.Config{Locks: locks.LockManager, Redis: locks.Client(), Caller: nobody, Logger: log.Logger()}
@@ -106,12 +106,10 @@ func TestSilentHandlerThatLostItsLockHasAnUnknownOutcome(t *testing.T) {
 			<-r.Context().Done()
 		}))
 		for range 2 {
-			answer := send(h, "key", "tea")
-			require.Contains(t, answer.Body.String(), "unknown")
-			requireProblem(t, answer, http.StatusInternalServerError, "")
+			require.Equal(t, http.StatusOK, send(h, "key", "tea").Code)
 		}
-		require.Equal(t, 1, runs)
-		require.Contains(t, log.String(), "write a status")
+		require.Equal(t, 2, runs)
+		require.Contains(t, log.String(), "lock lost")
 	})
 }
 

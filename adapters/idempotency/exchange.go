@@ -2,7 +2,6 @@ package idempotency
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -75,7 +74,7 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 	})
 	lasting := context.WithoutCancel(x.r.Context())
 	cutShort := ctx.Err() != nil && recorded.status >= http.StatusBadRequest
-	ended := cmp.Or(whyEnded(request), context.Cause(ctx))
+	ended := whyEnded(request)
 	unknown := ended != nil && recorded.status == 0 // the handler may have finished its work, or given up
 	if unknown {
 		x.logger().ErrorContext(lasting, unknownOutcome, "method", x.r.Method, "pattern", x.r.Pattern, "cause", ended)

@@ -67,9 +67,8 @@ func (c *Config) logger() *slog.Logger {
 //
 // A running request is completed even if its client disconnects, because that is when clients resend it. The handler's
 // context ends at the request's deadline, with the server's BaseContext, and when the lock is lost. After the first two,
-// a status below 400 is stored, and any other lets a retry run the handler again. If the handler returns after any of
-// the three without having written anything, its outcome is unknown: the request and its retries get a 500 that says
-// so, and the handler is not run again, unless a retry has already taken the lost lock.
+// a status below 400 is stored, and any other lets a retry run the handler again. If the handler then writes nothing,
+// its outcome is unknown: the request and its retries get a 500 that says so, and the handler is not run again.
 //
 // Put [http.TimeoutHandler] outside the middleware. Inside, its 503 frees the key while the handler still runs, so a
 // retry can repeat the work.
