@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/goredis"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
@@ -109,10 +110,7 @@ func TestPatientClientKeepsItsConnectionsInALongPause(t *testing.T) {
 			most := pauseWrites(b, resume)
 			_ = held.Unlock() // which gives up after 10 s
 			close(resume)
-			connections := size
-			if redistest.GoRedisAtLeast(23) {
-				connections += 10 // for pipelines
-			}
+			connections := size + goredis.PipelinePoolSize(b.Client, b.Client.Options())
 			require.LessOrEqual(t, most(), connections/2+2, "half of the connections, and a scout every 5 s")
 		})
 	}
