@@ -37,7 +37,7 @@ func withTimeout(client redis.UniversalClient, timeout, wait time.Duration) *red
 	if !ok {
 		return nil
 	}
-	if timeout == 0 || c.Options().Limiter != nil { // a circuit breaker would count each scout that is given up as a failure
+	if timeout == 0 {
 		timeout = ReplyTimeout
 	}
 	read, write := orForever(c.Options().ReadTimeout), orForever(c.Options().WriteTimeout)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock/internal/base"
@@ -61,6 +62,11 @@ func withFakeUser(t *testing.T, test func(u *fakeUser)) {
 		u.dispatcher.Init(&u.mon, Limits{Batch: MaxBatch}, func() { u.server.Drain() })
 		u.server.Init(&u.dispatcher, NewBudget(client, client.Options()), u, client, client)
 		test(u)
+		synctest.Wait()
+		u.mon.Lock()
+		budget := u.server.budget
+		assert.Equal(t, len(u.server.inFlight)+budget.scouts.inFlight, budget.used, "the budget counts what is in flight")
+		u.mon.Unlock()
 		u.mon.Lock()
 		u.dispatcher.Close()
 		u.server.Close()
