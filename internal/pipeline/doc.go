@@ -13,7 +13,7 @@
 // A batch that is not answered in time stalls, and no longer counts against the in-flight limit (Server.replyDeadline).
 // Later requests then use another connection, as far as the master's Budget allows, and the User may resend the batch's
 // requests (User.Hedge). A failing server is retried with a growing backoff. The timeouts depend on the round trip to the
-// server (RoundTrip).
+// server, and on its load (RoundTrip).
 //
 // Beyond the budget, and if they may not be copied, requests get past silent connections with the help of scouts
 // (scout.go). Only exchange.go gives commands to go-redis.
