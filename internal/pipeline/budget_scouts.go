@@ -3,6 +3,8 @@ package pipeline
 import (
 	"slices"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // This file decides when scouts are due, how many, and how long they wait. It does no I/O and reads no clock.
@@ -39,7 +41,8 @@ type scoutWaiter interface{ onScoutAnswered() }
 // A scoutRound describes scouts that start together.
 type scoutRound struct {
 	count   int
-	timeout time.Duration // for a short round trip
+	timeout time.Duration // for a near and idle server
+	quiet   bool          // their timeouts are kept from the client's hooks: see quietHook
 }
 
 // askForScouts records that w waits for a scout's answer, and reports whether a round is due. If so, the caller has to send
@@ -64,6 +67,19 @@ func (bg *Budget) askForScouts(w scoutWaiter, now time.Time) (due bool) {
 	return true
 }
 
+// idleIn returns how many idle connections stand between a batch and a new one, given the result of goredis.Pools. Those
+// of the main pool do only if the pool for pipelines is full. go-redis also falls back on them when a server that hangs does
+// not greet a new connection, but closing them is no progress then.
+func (bg *Budget) idleIn(pools []*redis.PoolStats) (idle int) {
+	if len(pools) > 1 && int(pools[1].TotalConns) < bg.forPipelines {
+		pools = pools[1:]
+	}
+	for _, pool := range pools {
+		idle += int(pool.IdleConns)
+	}
+	return idle
+}
+
 // planScouts returns the round that is due, given the client's idle connections. Brief scouts use up some of those, as long
 // as that leaves fewer of them. Otherwise the scouts get new connections, the server itself does not answer, and one scout
 // is enough to notice when it does.
@@ -79,7 +95,9 @@ func (bg *Budget) planScouts(idle int) scoutRound {
 	switch {
 	case bg.keepsScouts:
 		round.timeout = ReplyTimeout
-	case sc.serverHangs && room > 0: // beyond the budget, the application may be waiting for this very connection
+	case !sc.serverHangs:
+		round.quiet = true
+	case room > 0: // beyond the budget, the application may be waiting for this very connection
 		round.timeout = scoutTimeout
 	}
 	return round

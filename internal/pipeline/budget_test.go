@@ -19,7 +19,7 @@ func TestBudgetPlansScouts(t *testing.T) {
 		want  scoutRound // zero if none is due
 	}
 	var none scoutRound
-	brief := func(count int) scoutRound { return scoutRound{count: count, timeout: briefScoutTimeout} }
+	brief := func(count int) scoutRound { return scoutRound{count: count, timeout: briefScoutTimeout, quiet: true} }
 	kept := func(count int) scoutRound { return scoutRound{count: count, timeout: ReplyTimeout} }
 	lone := scoutRound{count: 1, timeout: scoutTimeout}
 	for name, c := range map[string]struct {
@@ -100,4 +100,11 @@ func TestOnlyPlainClientsGiveUpScouts(t *testing.T) {
 	require.False(t, NewBudget(client, client.Options()).keepsScouts)
 	require.True(t, NewBudget(client, limited).keepsScouts)
 	require.True(t, NewBudget(struct{ *redis.Client }{client}, client.Options()).keepsScouts)
+}
+
+func TestMainPoolCountsOnlyIfPipelinesHaveToUseIt(t *testing.T) {
+	bg, main := &Budget{forPipelines: 10}, &redis.PoolStats{TotalConns: 40, IdleConns: 40}
+	require.Equal(t, 40, bg.idleIn([]*redis.PoolStats{main}))
+	require.Equal(t, 2, bg.idleIn([]*redis.PoolStats{main, {TotalConns: 9, IdleConns: 2}}))
+	require.Equal(t, 42, bg.idleIn([]*redis.PoolStats{main, {TotalConns: 10, IdleConns: 2}}))
 }
