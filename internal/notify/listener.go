@@ -1,7 +1,6 @@
 package notify
 
 import (
-	"context"
 	"log/slog"
 	"maps"
 	"slices"
@@ -99,8 +98,8 @@ func (lis *listener) Interrupted(err error, _ bool) {
 	if protocol.Classify(err) != protocol.Final { // a server that refuses subscriptions would be asked for ever
 		nt.checkIfDeaf()
 	}
-	if cluster, ok := nt.sources[lis.source].Client.(interface{ ReloadState(context.Context) }); ok && !nt.Closed() && nt.needsNotices() {
-		nt.Mu.Later(func() { cluster.ReloadState(context.Background()) }) // the node may have left the cluster
+	if nt.needsNotices() {
+		nt.sources[lis.source].Calls.ReloadMasters() // the node may have left the cluster
 	}
 }
 
