@@ -94,8 +94,8 @@ func (l *Lock) requestExtension(ttl time.Duration) chan error {
 // extendTimeout is how long Extend, Downgrade and TryUpgrade wait for Redis to confirm.
 const extendTimeout = 10 * time.Second
 
-// awaitAnswer waits for the outcome of a request, until ctx ends, the lease ends or extendTimeout passes. If it gives
-// up, it fills the channel's buffer to signal that: see isAnswerWanted.
+// awaitAnswer waits for the outcome of a request, until ctx ends, the lease reaches its margin or extendTimeout
+// passes. If it gives up, it fills the channel's buffer to signal that: see isAnswerWanted.
 func (l *Lock) awaitAnswer(ctx context.Context, answer chan error) error {
 	return l.awaitAnswerUntil(ctx, answer, time.Now().Add(extendTimeout))
 }
@@ -120,7 +120,10 @@ func (l *Lock) awaitAnswerUntil(ctx context.Context, answer chan error, limit ti
 		}
 		return <-answer // the outcome arrived just as the wait ended
 	}
-	timer := time.NewTimer(min(time.Until(limit), time.Until(l.View().ValidUntil)))
+	l.table.Mu.LockAsHolder()
+	left := l.untilMargin(time.Now())
+	l.table.Mu.Unlock()
+	timer := time.NewTimer(min(time.Until(limit), left))
 	defer timer.Stop()
 	for {
 		select {
@@ -132,8 +135,8 @@ func (l *Lock) awaitAnswerUntil(ctx context.Context, answer chan error, limit ti
 		}
 		l.table.Mu.LockAsHolder()
 		now := time.Now()
-		l.LoseIfExpired(now)
-		state, remaining := l.state, min(limit.Sub(now), l.ValidUntil.Sub(now))
+		l.LoseIfExpired(now.Add(l.chosenMargin()))
+		state, remaining := l.state, min(limit.Sub(now), l.untilMargin(now))
 		failure := l.notHeld()
 		l.table.Mu.UnlockAndRun()
 		switch {

@@ -18,6 +18,14 @@ type heldLeases struct {
 	byKey byKey
 }
 
+// chosenMargin returns the margin of WithLossMargin, or 0. A re-entry has that of the lock which it re-enters.
+func (l *Lease) chosenMargin() time.Duration { return l.InRedis().Options.LossMargin }
+
+// untilMargin returns how long the lease still counts as held, unless it is extended.
+func (l *Lease) untilMargin(now time.Time) time.Duration {
+	return l.ValidUntil.Sub(now) - l.chosenMargin()
+}
+
 // lossMargin is how long before ValidUntil a loss is signalled, so that the holder has the signal by ValidUntil, or as
 // long before as it has asked for.
 func (l *Lease) lossMargin() time.Duration {

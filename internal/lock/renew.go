@@ -114,7 +114,7 @@ func (g *Group) renewForReentries(now time.Time) {
 	}
 	if l := g.renewedFor; l != nil {
 		shared.renews, shared.renewal = true, shared.table.newRenewal(l.Options, l.Began)
-		shared.scheduleRenewalIn(min(l.Options.ttl, shared.ValidUntil.Sub(now))/RenewalsPerTTL, now)
+		shared.scheduleRenewalIn(min(l.Options.ttl, shared.untilMargin(now))/RenewalsPerTTL, now)
 	} else {
 		shared.stopRenewing()
 	}

@@ -99,8 +99,7 @@ func (l *Lock) reportLost() {
 	l.emit(EventLost, time.Time{}, nil)
 }
 
-// minReportedDelay is how long after ValidUntil a loss must be noticed for the log to say so. Normally the timer fires before
-// ValidUntil.
+// minReportedDelay is how late a loss must be noticed for the log to say so. Normally the timer fires a little early.
 const minReportedDelay = 50 * time.Millisecond
 
 // delayAttrs returns the log attributes for a loss that is noticed late, because the process did not run. A renewal that
@@ -108,7 +107,7 @@ const minReportedDelay = 50 * time.Millisecond
 // the delay, which is then not called a stall.
 func (l *Lease) delayAttrs() []any {
 	now := time.Now()
-	late := now.Sub(l.ValidUntil)
+	late := -l.untilMargin(now)
 	if late < minReportedDelay {
 		return nil
 	}
@@ -166,7 +165,7 @@ func (l *Lease) reportExtension(remaining int64, err error, now time.Time) {
 		l.caller.counters.ExtensionsFailed++
 	default:
 		l.caller.counters.Extended++
-		if l.ValidUntil.Sub(now) < l.TTL/RenewalsPerTTL {
+		if l.untilMargin(now) < (l.TTL-l.chosenMargin())/RenewalsPerTTL {
 			l.caller.counters.ExtendedLate++
 		}
 	}

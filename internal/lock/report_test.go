@@ -15,9 +15,11 @@ import (
 // The process does not run for 11 s, which the test imitates by stopping the timers.
 func TestLossAfterAStallSaysWhatIsKnownOfIt(t *testing.T) {
 	renewed := func(o *LockOptions) error { o.Renew, o.MaxHold = true, time.Hour; return nil }
+	margin := func(o *LockOptions) error { o.LossMargin = 3 * time.Second; return nil }
 	for want, opts := range map[string][]LockOption{
 		`"process stalled for at least"=8s`: {renewed},
 		`"noticed late by"=2s`:              nil,
+		`"noticed late by"=5s`:              {margin},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var log bytes.Buffer
@@ -27,7 +29,7 @@ func TestLossAfterAStallSaysWhatIsKnownOfIt(t *testing.T) {
 			p.runLocked(func() {
 				l.Hold(1, time.Now().Add(9*time.Second), time.Now())
 				p.heldLeases.heap.timer.Stop()
-				if opts != nil {
+				if l.renews {
 					p.renewals.timer.Stop()
 				}
 			})
