@@ -31,10 +31,10 @@ func newFakeBackend(t *testing.T) *fakeBackend {
 // time.
 func (p *fakeBackend) runLocked(f func()) {
 	synctest.Wait()
+	defer synctest.Wait()
 	p.Mu.Lock()
+	defer p.Mu.UnlockAndRun() // also if f fails the test
 	f()
-	p.Mu.UnlockAndRun()
-	synctest.Wait()
 }
 
 // requests returns the requests that were recorded since the last call.
