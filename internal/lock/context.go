@@ -23,18 +23,11 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 	table.Mu.Lock()
 	defer table.Mu.UnlockAndRun()
 	sc.own.manager = table
-	sc.session = cmp.Or(table.sessionIn(sc.outer), &sc.own)
-	switch {
-	case l.session == nil && sc.session != &sc.own:
-		l.session, l.ensureExtras().adopted = sc.session, true
-	case l.session == nil && l.partsSession() != nil:
-		l.session, sc.session = l.partsSession(), l.partsSession()
-	case l.session == nil:
-		sc.own.first, l.session = l, sc.session
-	case sc.session == l.session:
-	case sc.session.explicit: // a goroutine that has its own Session stays in it
-	case !l.IsForLeader(): // further contexts of a leader are for jobs, which run side by side
-		sc.session = cmp.Or(l.partsSession(), l.session) // a session that has adopted l may be another goroutine's
+	if l.session == nil {
+		l.joinSession(sc)
+		sc.session = l.session
+	} else {
+		sc.session = l.sessionOfContext(sc)
 	}
 	l.LoseIfExpired(time.Now())
 	if l.HasEnded() {
@@ -59,6 +52,30 @@ func (l *Lock) Context(parent context.Context, public any) (ctx context.Context,
 		}
 		table.Mu.Unlock()
 		end(nil)
+	}
+}
+
+// joinSession gives a session to a lock that was acquired outside any. sc is the scope of its first context.
+func (l *Lock) joinSession(sc *scope) {
+	switch parent := l.table.sessionIn(sc.outer); {
+	case parent != nil: // the session of the context's parent adopts the lock
+		l.session, l.ensureExtras().adopted = parent, true
+	case l.partsSession() != nil: // a multi-key lock joins the session that holds its keys
+		l.session = l.partsSession()
+	default: // the lock begins a session
+		l.session, sc.own.first = &sc.own, l
+	}
+}
+
+// sessionOfContext returns the session for a new context of a lock that has one already. sc is that context's scope.
+func (l *Lock) sessionOfContext(sc *scope) *session {
+	switch inherited := cmp.Or(l.table.sessionIn(sc.outer), &sc.own); {
+	case inherited == l.session, // the context's parent is in the lock's session
+		inherited.explicit, // a goroutine that has its own Session stays in it
+		l.IsForLeader():    // further contexts of a leader are for jobs, which run side by side
+		return inherited
+	default: // the context goes where the keys are held, as a session that has adopted l may be another goroutine's
+		return cmp.Or(l.partsSession(), l.session)
 	}
 }
 
