@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/adapters/idempotency"
 	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
@@ -100,16 +101,32 @@ func TestSilentHandlerThatLostItsLockIsRunAgain(t *testing.T) {
 		locks, log := redislocktest.New(t), new(adaptertest.Transcript)
 		config := idempotency.Config{Locks: locks.LockManager, Redis: locks.Client(), Caller: nobody, Logger: log.Logger()}
 		var runs int
-		h := behind(t, config, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		h := behind(t, config, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			runs++
+			w.Header().Set("Location", "/orders/1")
 			locks.Lose(lockKey(t, locks))
 			<-r.Context().Done()
 		}))
 		for range 2 {
-			require.Equal(t, http.StatusOK, send(h, "key", "tea").Code)
+			answer := send(h, "key", "tea")
+			requireProblem(t, answer, http.StatusServiceUnavailable, "")
+			require.Equal(t, "1", answer.Header().Get("Retry-After"))
+			require.Empty(t, answer.Header().Get("Location"))
 		}
 		require.Equal(t, 2, runs)
+		require.Contains(t, log.String(), "a response was not stored")
 		require.Contains(t, log.String(), "lock lost")
+	})
+}
+
+func TestSilentHandlerThatHasUnlockedByItselfHasSucceeded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, log := redislocktest.New(t), new(adaptertest.Transcript)
+		config := idempotency.Config{Locks: locks.LockManager, Redis: locks.Client(), Caller: nobody, Logger: log.Logger()}
+		h := behind(t, config, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			require.NoError(t, redislock.FromContext(r.Context()).Unlock())
+		}))
+		require.Equal(t, http.StatusOK, send(h, "key", "tea").Code)
 	})
 }
 

@@ -73,24 +73,25 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 		next.ServeHTTP(recorded, r)
 	})
 	lasting := context.WithoutCancel(x.r.Context())
-	cutShort := ctx.Err() != nil && recorded.status >= http.StatusBadRequest
-	ended := whyEnded(request)
-	unknown := ended != nil && recorded.status == 0 // the handler may have finished its work, or given up
-	if unknown {
-		x.logger().ErrorContext(lasting, unknownOutcome, "method", x.r.Method, "pattern", x.r.Pattern, "cause", ended)
-		recorded = newRecorder(x.w) // without the handler's headers
-		x.refuse(recorded, http.StatusInternalServerError, "The outcome of this request is unknown",
+	silent := recorded.status == 0
+	a := recorded.answer(x.request)
+	result, cause := outcomeOf(ctx, request, held, a, silent)
+	switch result {
+	case cutShort:
+		x.logger().WarnContext(lasting, notStored, "cause", cause)
+	case unlocked:
+		x.logger().ErrorContext(lasting, notStored, "cause", cause)
+	case silentAfterLoss:
+		x.logger().ErrorContext(lasting, notStored, "cause", cause)
+		a = x.refusal(http.StatusServiceUnavailable, "This request was interrupted",
+			"It may have taken effect. If it is sent again, it is carried out again.")
+	case unknown:
+		x.logger().ErrorContext(lasting, unknownOutcome, "method", x.r.Method, "pattern", x.r.Pattern, "cause", cause)
+		a = x.refusal(http.StatusInternalServerError, "The outcome of this request is unknown",
 			"It was interrupted, and may have taken effect. It is not carried out again with this Idempotency-Key.")
 	}
-	a := recorded.answer(x.request)
-	a.Form, a.Service = x.form, x.service()
-	switch lost := held.err(); {
-	case !unknown && !a.final():
-	case !unknown && lost != nil:
-		x.logger().ErrorContext(lasting, notStored, "cause", lost)
-	case cutShort:
-		x.logger().WarnContext(lasting, notStored, "cause", context.Cause(ctx))
-	default:
+	if result.isStored() {
+		a.Form, a.Service = x.form, x.service()
 		if err := x.keep(lasting, x.caller, k, a); err != nil {
 			go func(held locks) {
 				defer held.release()
@@ -100,6 +101,47 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 		}
 	}
 	a.send(x.w)
+}
+
+// refusal returns an error of the middleware's own as an answer, which has none of the handler's headers.
+func (x *exchange) refusal(status int, title, detail string) *answer {
+	recorded := newRecorder(x.w)
+	x.refuse(recorded, status, title, detail)
+	return recorded.answer(x.request)
+}
+
+// An outcome is how a run of the handler has ended. A handler that writes nothing after its context has ended may have
+// finished its work or given up, so that is never called a success.
+type outcome int
+
+const (
+	finished        outcome = iota // its response is final
+	invitesRetry                   // its response asks the client to send the request again
+	cutShort                       // it wrote an error, for which the end of its context may be to blame
+	unlocked                       // it responded, but no longer has its lock
+	silentAfterLoss                // it wrote nothing after the loss of its lock
+	unknown                        // it wrote nothing after the request's deadline or the server's stop
+)
+
+// isStored reports whether retries get the same response. Otherwise they run the handler again.
+func (o outcome) isStored() bool { return o == finished || o == unknown }
+
+// outcomeOf judges a handler that has returned. ctx was its context, which ends with request and with the locks.
+func outcomeOf(ctx, request context.Context, held locks, a *answer, silent bool) (_ outcome, cause error) {
+	interrupted, ended, notHeld := context.Cause(ctx), whyEnded(request), held.err()
+	switch {
+	case silent && ended != nil:
+		return unknown, ended
+	case silent && errors.Is(notHeld, redislock.ErrLost): // a handler that has unlocked by itself was not stopped
+		return silentAfterLoss, notHeld
+	case !a.final():
+		return invitesRetry, nil
+	case notHeld != nil:
+		return unlocked, notHeld
+	case interrupted != nil && a.Status >= http.StatusBadRequest:
+		return cutShort, interrupted
+	}
+	return finished, nil
 }
 
 // locks are those of one request: one for each spelling of its key that has to be locked.

@@ -68,7 +68,9 @@ func (c *Config) logger() *slog.Logger {
 // A running request is completed even if its client disconnects, because that is when clients resend it. The handler's
 // context ends at the request's deadline, with the server's BaseContext, and when the lock is lost. After the first two,
 // a status below 400 is stored, and any other lets a retry run the handler again. If the handler then writes nothing,
-// its outcome is unknown: the request and its retries get a 500 that says so, and the handler is not run again.
+// its outcome is unknown: the request and its retries get a 500 that says so, and the handler is not run again. After
+// the loss of the lock alone, nothing is stored, and a retry runs the handler again. If it has written nothing, the
+// request gets a 503.
 //
 // Put [http.TimeoutHandler] outside the middleware. Inside, its 503 frees the key while the handler still runs, so a
 // retry can repeat the work.
