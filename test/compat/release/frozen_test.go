@@ -57,11 +57,14 @@ func despiteStalls(t *testing.T, plan string, story func() bool) {
 // of their leases. Once thawed, they get their places back, and none takes its outdated grant for the lock.
 func TestFrozenProcessOfAnotherVersion(t *testing.T) {
 	const waiters = 4
-	last := releases[len(releases)-1]
-	for _, commits := range [][2]string{{last, current}, {current, last}} {
-		t.Run(commits[0]+" is frozen", func(t *testing.T) {
-			program(t, last)
-			program(t, current)
+	var pairs [][2]string
+	for _, old := range format1[3:] { // from the last release without challenges on
+		pairs = append(pairs, [2]string{old, current}, [2]string{current, old})
+	}
+	for _, commits := range pairs {
+		t.Run(commits[0]+" is frozen before "+commits[1], func(t *testing.T) {
+			program(t, commits[0])
+			program(t, commits[1])
 			despiteStalls(t, "all frozen waiters but the first were skipped", func() bool {
 				s, keys := newSite(t, ""), protocol.KeysOf("app:key")
 				holder, frozen, live := s.start(t, commits[1], "obey"), s.start(t, commits[0], "obey"), s.start(t, commits[1], "obey")
@@ -94,7 +97,7 @@ func TestFrozenProcessOfAnotherVersion(t *testing.T) {
 	}
 }
 
-// A release knows nothing of challenges, but answers them. Its waiter keeps its place, and gets a whole lease.
+// A release answers challenges, even if it knows nothing of them. Its waiter keeps its place, and gets a whole lease.
 func TestEarlierVersionsAnswerChallenges(t *testing.T) {
 	// prolong makes a challenge outlast the test, so that only the answer can end it. It returns the key's value.
 	const prolong = `

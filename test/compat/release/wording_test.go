@@ -11,11 +11,7 @@ import (
 )
 
 // retired has the texts of the last release that would be false today.
-var retired = []string{
-	// A load of Once runs on its caller's goroutine, and ends with that call.
-	"a load has panicked",
-	"a load has taken too long after its caller left",
-}
+var retired []string
 
 // Alerts and programs match the documented log records and the texts of the exported errors.
 func TestWordingOfTheLastReleaseIsKept(t *testing.T) {
