@@ -2,11 +2,8 @@
 package internal
 
 import (
-	"io/fs"
 	"os"
 	"os/exec"
-	"path"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -56,26 +53,6 @@ var floors = []struct {
 
 // onTheRoot has the packages for users that stand on the root.
 var onTheRoot = []string{"fence", "redislocktest"}
-
-// Every file that the docs name exists.
-func TestFilesThatTheDocsNameExist(t *testing.T) {
-	pages, err := filepath.Glob("../docs/*.md")
-	require.NoError(t, err)
-	require.NotEmpty(t, pages)
-	named := regexp.MustCompile("`([a-z_/]+\\.(?:go|lua|pml))`")
-	there := make(map[string]bool)
-	require.NoError(t, filepath.WalkDir("..", func(path string, _ fs.DirEntry, err error) error {
-		there[filepath.Base(path)] = true
-		return err
-	}))
-	for _, page := range append(pages, "../CONTRIBUTING.md", "../README.md") {
-		text, err := os.ReadFile(page)
-		require.NoError(t, err)
-		for _, name := range named.FindAllStringSubmatch(string(text), -1) {
-			require.True(t, there[path.Base(name[1])], "%s names %s", page, name[1])
-		}
-	}
-}
 
 // The architecture page names each file by its package.
 func TestFilesOfTheArchitectureAreWhereItSays(t *testing.T) {

@@ -2,6 +2,8 @@
 
 GO ?= go
 export GO
+# Without this, a test that finds no redis-server is skipped.
+export REDISLOCK_TEST_REQUIRE_REDIS = 1
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 BENCHSTAT = golang.org/x/perf/cmd/benchstat@v0.0.0-20260929162123-406019bb8b68
 # The go-redis that make check tests beside the lowest, which is in go.mod. It is fixed, so that no release of go-redis
@@ -43,13 +45,16 @@ each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 
 LONG = heavy latest clients servers instances simulate flat deadlocks chaos chaos-guard mutants model bench-test bench-quick
 
-.PHONY: test library troubles modules newest lint format luacheck tidy pin release check-long $(LONG) adapters fuzz bench \
+.PHONY: test plain library troubles modules newest lint format luacheck tidy pin release check-long $(LONG) adapters fuzz bench \
 	bench-topologies microbench redis cc databases chromium git tools
 
 # The parts of make check.
 
 test: redis cc
 	@$(MAKE) --no-print-directory library SHORT=-short
+
+plain:
+	@$(FAST) RAPID_SEED=$(RAPID_SEED) tools/plain.sh $(GOTEST) -vet=off ./...
 
 library:
 	@(cd .. && $(TEST) -p=6 $(SHORT) ./...); root=$$?; $(TEST) -p=6 $(or $(SHORT),-skip='^TestTroubles$$') $(LIBRARY) && exit $$root

@@ -8,6 +8,9 @@ on:
 permissions:
   contents: read
 
+env:
+  REDISLOCK_TEST_REQUIRE_REDIS: 1 # also for the steps without make
+
 jobs:
   # The parts of make check-long, but for the mutants, which are repaired and run for each release.
   long:

@@ -8,6 +8,9 @@ on:
 permissions:
   contents: read
 
+env:
+  REDISLOCK_TEST_REQUIRE_REDIS: 1 # also for the steps without make
+
 jobs:
   check:
     runs-on: ubuntu-latest

@@ -33,6 +33,14 @@ type Server struct {
 	begin  func() error  // what Run does when the server answers; may be nil
 }
 
+// CheckInstalled returns an error that says what to install if there is no redis-server.
+func CheckInstalled() error {
+	if _, err := exec.LookPath("redis-server"); err != nil {
+		return errors.New("redis-server is missing; install it with: apt-get update && apt-get install -y redis-server")
+	}
+	return nil
+}
+
 // Start runs a redis-server on a free port.
 func Start(o Options) (*Server, error) {
 	addr, err := freeAddr()
@@ -46,8 +54,8 @@ func Start(o Options) (*Server, error) {
 // Run starts the server again, on the same address, after Kill. It returns when
 // the server answers.
 func (s *Server) Run() error {
-	if _, err := exec.LookPath("redis-server"); err != nil {
-		return errors.New("redis-server is missing; install it with: apt-get update && apt-get install -y redis-server")
+	if err := CheckInstalled(); err != nil {
+		return err
 	}
 	dir, err := filepath.Abs(s.Dir)
 	if err != nil {

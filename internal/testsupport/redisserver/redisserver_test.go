@@ -9,9 +9,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock/internal/testsupport/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 func TestServerIsKilledStartedAgainAndFrozen(t *testing.T) {
+	redistest.NeedServer(t)
 	ctx := context.Background()
 	s, err := redisserver.Start(redisserver.Options{
 		Dir: t.TempDir(), Args: []string{"--appendonly", "yes", "--appendfsync", "always"},
@@ -42,6 +44,7 @@ func TestServerIsKilledStartedAgainAndFrozen(t *testing.T) {
 }
 
 func TestServerThatDoesNotStartSaysWhy(t *testing.T) {
+	redistest.NeedServer(t)
 	_, err := redisserver.Start(redisserver.Options{Dir: t.TempDir(), Args: []string{"--no-such-option", "yes"}})
 	require.ErrorContains(t, err, "no-such-option")
 	_, err = redisserver.Start(redisserver.Options{Dir: t.TempDir(), Args: []string{"--loadmodule", "/no/such/module"}})

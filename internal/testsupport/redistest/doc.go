@@ -12,5 +12,5 @@
 // # Failures
 //
 // An error in starting or controlling a server fails the test. If a test still runs five minutes after it started a
-// server, the process panics and prints all goroutines.
+// server, the process panics and prints all goroutines. For a machine without redis-server, see [NeedServer].
 package redistest

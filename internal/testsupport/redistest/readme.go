@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -54,6 +56,7 @@ var (
 // and listens on a free port. changes are pairs of a text in the program and its replacement.
 func BuildReadme(t testing.TB, page string, changes ...string) *Program {
 	t.Helper()
+	NeedServer(t) // before the time for a build is spent
 	text, err := os.ReadFile(page)
 	must(t, err)
 	block := goBlock.FindSubmatch(text)
@@ -72,8 +75,10 @@ func BuildReadme(t testing.TB, page string, changes ...string) *Program {
 	}
 	dir := t.TempDir()
 	p := &Program{t, filepath.Join(dir, "program")}
-	// With the race detector, what the program imports is compiled already.
-	args := []string{"build", "-race", "-ldflags=-s -w", "-o", p.path}
+	args := []string{"build", "-ldflags=-s -w", "-o", p.path}
+	if hasRaceDetector() { // if the program is built as the test was, what it imports is compiled already
+		args = append(args, "-race")
+	}
 	for name, text := range map[string]string{"main.go": source, "support.go": support} {
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 		args = append(args, filepath.Join(dir, name))
@@ -82,6 +87,11 @@ func BuildReadme(t testing.TB, page string, changes ...string) *Program {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return p
+}
+
+func hasRaceDetector() bool {
+	build, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
 // maxRun is how long a program may run. Only one that hangs takes so long.

@@ -25,11 +25,25 @@ type Server struct {
 // redis-server, such as "--appendonly", "yes".
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
+	NeedServer(t)
 	watch(t)
 	server, err := redisserver.Start(redisserver.Options{Dir: t.TempDir(), Args: args})
 	must(t, err)
 	t.Cleanup(server.Kill)
 	return &Server{t: t, server: server, Addr: server.Addr}
+}
+
+// required names an environment variable. make and CI set it, so that they cannot pass by skipping tests.
+const required = "REDISLOCK_TEST_REQUIRE_REDIS"
+
+// NeedServer skips the test if redis-server is not installed, or fails it if REDISLOCK_TEST_REQUIRE_REDIS is set.
+func NeedServer(t testing.TB) {
+	t.Helper()
+	err := redisserver.CheckInstalled()
+	if err != nil && os.Getenv(required) == "" {
+		t.Skip(err)
+	}
+	must(t, err)
 }
 
 // limit is for a test that uses a server, on a machine ever so busy.

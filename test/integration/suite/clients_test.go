@@ -168,6 +168,7 @@ type ground struct {
 }
 
 func newGround(t *testing.T) *ground {
+	redistest.NeedServer(t)
 	dir := t.TempDir()
 	options := func(name string) redisserver.Options {
 		own := filepath.Join(dir, name)
