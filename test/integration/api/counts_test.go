@@ -15,16 +15,16 @@ import (
 )
 
 // Timing cannot tell a drift of a few percent from noise, so this test counts. One more for each lock fails it. Commands
-// include those inside scripts. Allocations are those of the library's own code, in the build of make test, which makes the most.
+// include those inside scripts. Allocations are those of allocationsOf, in the build of make test, which makes the most.
 func TestAllocationsAndCommandsDoNotDrift(t *testing.T) {
 	const locks = 64
 	for name, tt := range map[string]struct {
 		managers              int // that take turns in the queue; 0: nobody waits
 		allocations, commands float64
 	}{
-		"free key":                  {0, 20.5, 6},
-		"handover in memory":        {1, 16.5, 5.5},
-		"handover between managers": {2, 17.5, 19},
+		"free key":                  {0, 28.5, 6},
+		"handover in memory":        {1, 20.5, 5.5},
+		"handover between managers": {2, 20.5, 19},
 	} {
 		t.Run(name, func(t *testing.T) {
 			harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
@@ -55,7 +55,8 @@ func TestAllocationsAndCommandsDoNotDrift(t *testing.T) {
 	}
 }
 
-// allocationsOf returns how many objects the library's own functions allocate while f runs.
+// allocationsOf returns how many objects the library's own functions allocate while f runs, directly or through the
+// standard library.
 func allocationsOf(t *testing.T, f func()) int64 {
 	defer func(rate int) { runtime.MemProfileRate = rate }(runtime.MemProfileRate)
 	runtime.MemProfileRate = 1
@@ -74,7 +75,7 @@ func allocationsSoFar(t *testing.T) (objects int64) {
 	for _, r := range records[:n] {
 		frames := runtime.CallersFrames(r.Stack())
 		frame, more := frames.Next()
-		for more && (strings.HasPrefix(frame.Function, "runtime.") || strings.HasPrefix(frame.Function, "internal/")) {
+		for more && isStandard(frame.Function) && !refillsPool(frame.Function) {
 			frame, more = frames.Next()
 		}
 		name, ours := strings.CutPrefix(frame.Function, "github.com/redislock/redislock")
@@ -83,4 +84,16 @@ func allocationsSoFar(t *testing.T) (objects int64) {
 		}
 	}
 	return objects
+}
+
+// isStandard reports whether a function is of the standard library, whose import paths begin with no domain.
+func isStandard(function string) bool {
+	first, _, nested := strings.Cut(function, "/")
+	return !nested || !strings.Contains(first, ".")
+}
+
+// refillsPool reports whether a function replaces what a sync.Pool has dropped. That is not counted, as pools drop
+// objects at random under the race detector.
+func refillsPool(function string) bool {
+	return strings.HasPrefix(function, "sync.(*Pool).") || strings.HasPrefix(function, "fmt.(*buffer).")
 }
