@@ -44,7 +44,8 @@ local time = redis.call('TIME')
 local holder = redis.call('GET', KEYS[1])
 local kind = ARGV[9] ~= '' and ARGV[9] or nil
 local member = ARGV[4] .. ':' .. ARGV[2] .. ':' .. ARGV[6] .. ':' .. (kind or '1x1') .. ':' .. ARGV[1]
-local challenged = holder and string.match(holder, '^redislock:challenge:(.+)$')
+local challengePrefix = 'redislock:challenge:'
+local challenged = holder and string.match(holder, '^' .. challengePrefix .. '(.+)$')
 
 if ARGV[7] ~= '' and (not holder or challenged or string.byte(holder, 2) == 46) then -- it has joined before, and its turn may have come
   -- include full.lua
