@@ -1,7 +1,7 @@
 -- Included by acquire.lua when a lease has run out, or a challenge is open. A process that has vanished or is frozen
 -- stays subscribed, and each of its waiters would be granted a whole lease. So a manager that may be such a process is
--- challenged first: it is granted a short lease that none of its waiters has asked for. A live manager of any version
--- releases such a grant at once, and that release hands over as usual.
+-- challenged first, if that can save time: it is granted a short lease that none of its waiters has asked for. A live
+-- manager of any version releases such a grant at once, and that release hands over as usual.
 --
 -- It uses time, challengePrefix, challenged, limit and taken. Its last lines set holder and due: see advance.
 --
@@ -16,6 +16,10 @@ local self, channel, hasJoined, lastSeen = ARGV[4], ARGV[5], ARGV[7] ~= '', ARGV
 -- time of another's challenge.
 local fullTime, shortTime = 1500, 750
 
+-- A lease that a release has granted may run out unnoticed until the next check, up to so many ms after it began
+-- (minRecheckInterval in package queue). Turns behind the caller follow such a release.
+local checkInterval = 500
+
 -- The key outlasts a challenge by this many ms, so that the next check finds out who has not answered.
 local overtime = 1000
 
@@ -29,23 +33,113 @@ local format0Length = 22
 -- version admits a waiter while it is open.
 local excess = limit and '1p' .. limit + 1 .. '/' .. limit
 
--- suspect(lapsed) returns the manager to challenge, if any, and whether its waiter is the next in line. That is the
--- first other manager that is a key of lapsed, or else the manager of the next waiter.
-local function suspect(lapsed)
-  local seen, head = {}, nil
-  for _, member in ipairs(redis.pcall('ZRANGE', KEYS[2], 0, longestWalk - 1)) do -- a key of the wrong type has no waiters
-    local manager = string.match(member, '^[^:]*')
-    if not seen[manager] and parseMember(member) then
-      seen[manager] = true
-      if (lapsed[manager] or not head) and (manager == self or listens(manager, channel)) then
-        head = head or manager
-        if lapsed[manager] and manager ~= self then
-          return manager, manager == head
-        end
+-- once returns a function that calls f only once for each argument.
+local function once(f)
+  local results = {}
+  return function(argument)
+    if results[argument] == nil then
+      results[argument] = f(argument)
+    end
+    return results[argument]
+  end
+end
+
+local hears = once(function(manager) return manager == self or listens(manager, channel) end)
+
+-- claimOf(kind) returns the mode of a waiter, its weight, and the weight that fits into one turn.
+local claimOf = once(function(kind)
+  local weight, declared = string.match(kind, '^1p(%d+)/(%d+)$')
+  if not weight then
+    return {mode = kind, weight = 1, room = kind == '1s1' and math.huge or 1}
+  end
+  if limit then
+    return {mode = 'permits', weight = tonumber(weight), room = limit - taken}
+  end
+  local set = tonumber(redis.pcall('ZSCORE', KEYS[6], 'limit')) -- negative: see sharing.lua
+  return {mode = 'permits', weight = tonumber(weight), room = set and -set or tonumber(declared)}
+end)
+
+-- waiters iterates over the waiters in line that can be notified. It yields the manager, the ttl, and whether the waiter
+-- begins a turn. A turn is a run of waiters that fit side by side.
+local function waiters(line)
+  local rank, mode, used = 0, nil, 0
+  return function()
+    while rank < #line do
+      rank = rank + 1
+      local manager, ttl, _, kind = parseMember(line[rank])
+      if manager and hears(manager) then
+        local claim = claimOf(kind)
+        local beginsTurn = claim.mode ~= mode or used + claim.weight > claim.room
+        mode, used = claim.mode, (beginsTurn and 0 or used) + claim.weight
+        return manager, tonumber(ttl), beginsTurn
       end
     end
   end
-  return head ~= self and head, true
+end
+
+-- anyWaits reports whether another manager among the keys of lapsed has a waiter. Unlike a walk, it costs no command.
+local function anyWaits(line, lapsed)
+  for _, member in ipairs(line) do
+    local manager = string.match(member, '^[^:]*')
+    if lapsed[manager] and manager ~= self then
+      return true
+    end
+  end
+  return false
+end
+
+-- costlyAmong returns the first manager among the keys of lapsed whose turns add up to more than fullTime.
+local function costlyAmong(line, lapsed)
+  local total, inTurn, least = {}, {}, 0 -- the first two by manager
+  for manager, ttl, beginsTurn in waiters(line) do
+    if beginsTurn then
+      inTurn = {}
+    end
+    if manager == self then
+      least = checkInterval
+    elseif lapsed[manager] then
+      local counted = inTurn[manager] or 0
+      inTurn[manager] = math.max(counted, ttl, least)
+      total[manager] = (total[manager] or 0) + inTurn[manager] - counted
+      if total[manager] > fullTime then
+        return manager
+      end
+    end
+  end
+end
+
+-- leasesOutlastChallenges reports whether, up to some turn ahead of the caller, the turns last longer than a challenge to
+-- each of their managers: ms for the first, and shortTime for each other.
+local function leasesOutlastChallenges(line, ms)
+  local earlierTurns, turn, challenges, seen = 0, 0, 0, {}
+  for manager, ttl, beginsTurn in waiters(line) do
+    if beginsTurn then
+      earlierTurns, turn = earlierTurns + turn, 0
+    end
+    if manager == self or earlierTurns > challenges then
+      break
+    end
+    turn = math.max(turn, ttl)
+    if not seen[manager] then
+      challenges = challenges + (next(seen) and shortTime or ms)
+      seen[manager] = true
+    end
+  end
+  return earlierTurns + turn > challenges
+end
+
+-- suspect returns the manager whose challenge can save time, if any, and its time to answer, which is ms for the manager of
+-- the next waiter. The keys of lapsed are the managers whose leases have run out. docs/protocol.md states the rule.
+local function suspect(lapsed, ms)
+  local line = redis.pcall('ZRANGE', KEYS[2], 0, longestWalk - 1) -- a key of the wrong type has no waiters
+  local head = waiters(line)()
+  local costly = anyWaits(line, lapsed) and costlyAmong(line, lapsed)
+  if costly then
+    return costly, costly == head and ms or shortTime
+  end
+  if leasesOutlastChallenges(line, ms) then
+    return head, ms
+  end
 end
 
 -- open challenges a manager for so many ms. The message is a grant to the lock number 0, which no lock has.
@@ -101,7 +195,7 @@ local function choose()
   local silent = challenged or silentSharer
   if silent then
     dismiss(silent)
-    return suspect({}), shortTime -- a live waiter at the front has waited long enough (G5)
+    return suspect({}, shortTime) -- a live waiter at the front has waited long enough (G5)
   end
   -- A challenge that expires while nobody checks the queue leaves no trace. Callers that come and go, or that check
   -- too late, would repeat it for ever. So it takes a caller that has waited behind a real holder, or expired sharers.
@@ -110,8 +204,7 @@ local function choose()
     return nil
   end
   lapsed[lastSeen] = true
-  local manager, isNext = suspect(lapsed)
-  return manager, isNext and fullTime or shortTime
+  return suspect(lapsed, fullTime)
 end
 
 -- advanceOnKey is advance for a key that is free, or whose value is a challenge.
