@@ -26,6 +26,7 @@
 #define M 3          /* managers */
 #define NOBODY 255
 #define CHALLENGE 100 /* and the number of a manager: the value of a challenge. A waiter's value is its number */
+#define ANSWER 1     /* ticks to answer a challenge */
 #define OVERTIME 1   /* ticks for which the key outlasts a challenge */
 
 #ifdef OLD
@@ -51,7 +52,7 @@ bool frozen, wasFrozen;
 
 byte wasted; /* leases that have run out on the frozen manager while a live waiter stood in the line */
 
-hidden byte w, head, suspect, found, judged, idle;
+hidden byte w, head, suspect, found, judged, idle, leases, challenges, counted, atCaller;
 
 #define runs(m) !(frozen && m == 0)
 #define isChallenge(v) (v >= CHALLENGE && v != NOBODY)
@@ -91,8 +92,30 @@ inline open(m) {
 #ifdef BREAK_ANNOUNCED
 	if :: manager[head] == m -> granted[head] = true; valid[head] = TTL :: else fi;
 #endif
-	key = CHALLENGE + m; lease = 1 + OVERTIME;
+	key = CHALLENGE + m; lease = ANSWER + OVERTIME;
 	if :: asked[m] = true :: losses > 0 && !isOld(m) -> losses-- fi
+}
+
+/* Keeps suspect, whose lease has run out, if its challenge can save time; or else makes it the head's manager, or NOBODY. */
+inline choose(m) {
+	leases = 0;
+	each { leases = leases + (queued[w] && manager[w] == suspect && suspect != m -> TTL : 0) };
+	if
+	:: leases > ANSWER
+	:: else ->
+		suspect = NOBODY; leases = 0; challenges = 0; counted = 0; atCaller = false;
+		each {
+			atCaller = atCaller || queued[w] && manager[w] == m;
+			if
+			:: queued[w] && !atCaller ->
+				leases = leases + TTL;
+				challenges = challenges + (counted & (1 << manager[w]) -> 0 : ANSWER);
+				counted = counted | (1 << manager[w]);
+				suspect = (leases > challenges -> manager[head] : suspect)
+			:: else
+			fi
+		}
+	fi
 }
 
 /* acquire.lua, for the first waiter of a manager; and the rejoining of the others. */
@@ -109,12 +132,10 @@ inline check(m) {
 #ifdef BREAK_HEADONLY
 		suspect = NOBODY;
 #endif
-		found = false;
-		each { found = found || queued[w] && manager[w] == suspect && suspect != m };
 		findHead();
-		if :: !found && head != NOBODY -> suspect = manager[head] :: else fi;
+		choose(m);
 		if
-		:: head == NOBODY || suspect == m || isOld(m) || !judged && isChallenge(seen[m]) -> handOver()
+		:: suspect == NOBODY || isOld(m) || !judged && isChallenge(seen[m]) -> handOver()
 		:: else -> open(suspect)
 		fi
 	:: else
@@ -143,7 +164,11 @@ inline tick() {
 		each { found = found || queued[w] && manager[w] != 0 };
 		if :: key < N && manager[key] == 0 && frozen && found -> wasted++ :: else fi;
 #if !defined(OLD) && !defined(THAW) && GHOSTS == 0
+#if TTL > ANSWER
 		assert(wasted <= 1); /* G4 */
+#else
+		assert(wasted * TTL <= TTL + ANSWER); /* further leases cost no more than the challenge would */
+#endif
 #endif
 		key = NOBODY
 	:: else

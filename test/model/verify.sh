@@ -534,6 +534,7 @@ challenge_small() {
 challenge_full() {
 	challenge_small
 	holds challenge-five safety -DN=5 -DTTL=2
+	holds challenge-short-leases safety -DTTL=1 -DLOSSES=1
 	holds challenge-thawed safety -DTHAW -DTTL=2 -DLOSSES=1
 	holds challenge-late-answers safety -DTHAW -DTTL=2 -DGHOSTS=1
 	holds challenge-earlier-version safety -DOLD -DTHAW -DTTL=2

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock/internal/ownvalue"
+	"github.com/redislock/redislock/internal/protocol"
 )
 
 // What is true of challenges (G4). The model counts a key as free while it has one.
@@ -15,10 +16,74 @@ type challenge struct {
 	process    *process
 	since, due time.Duration
 	earlier    time.Duration // until when the key's earlier challenges have rightly held up its waiters
+	inKey      bool          // it is still the value of an exclusive key
 }
 
-// challengeOvertime is how long a key outlasts its challenge.
-const challengeOvertime = time.Second
+// The times that docs/protocol.md gives.
+const (
+	fullChallenge     = 1500 * time.Millisecond
+	shortChallenge    = 750 * time.Millisecond
+	challengeOvertime = time.Second            // by which a key outlasts its challenge
+	leastTurnBehind   = 500 * time.Millisecond // what a turn behind the caller counts at least
+)
+
+// lastSeen returns what the caller of acquire.lua or join.lua says of the last holder.
+func (c *call) lastSeen() string {
+	switch {
+	case c.script == "join":
+		return c.args[4]
+	case len(c.args) > 10:
+		return c.args[10]
+	}
+	return ""
+}
+
+// hearing returns the waiters for a key that the running script can notify, in order.
+func (t *truth) hearing(k *keyTruth) (line []protocol.Member) {
+	queue := t.server.store.entries[protocol.QueueOf(k.name)]
+	if queue == nil {
+		return nil
+	}
+	for _, member := range queue.sorted() {
+		m, _ := protocol.ParseMember(member)
+		if m.Manager == t.current.conn.process.id || t.server.listeners(grantChannel+m.Manager) > 0 {
+			line = append(line, m)
+		}
+	}
+	return line
+}
+
+// suspect returns the manager that the call is to challenge in a line of exclusive waiters, or "". missed says that the
+// call has found an unanswered challenge.
+func (c *call) suspect(line []protocol.Member, missed bool) string {
+	caller, lapsed, first := c.conn.process.id, c.lastSeen(), fullChallenge
+	if missed {
+		lapsed, first = "", shortChallenge
+	}
+	var turns, least time.Duration
+	for _, m := range line {
+		switch m.Manager {
+		case caller:
+			least = leastTurnBehind
+		case lapsed:
+			turns += max(m.TTL, least)
+		}
+	}
+	if turns > fullChallenge {
+		return lapsed
+	}
+	ahead, managers := time.Duration(0), make(map[string]bool)
+	for _, m := range line {
+		if m.Manager == caller {
+			break
+		}
+		managers[m.Manager] = true
+		if ahead += m.TTL; ahead > first+time.Duration(len(managers)-1)*shortChallenge {
+			return line[0].Manager
+		}
+	}
+	return ""
+}
 
 // mayBeSilent reports whether the process had a reason not to answer at once.
 func (t *truth) mayBeSilent(c challenge) bool {
@@ -37,7 +102,7 @@ func (t *truth) heldUpUntil(c challenge) time.Duration {
 func (t *truth) challengeIn(value string, due time.Duration, last challenge) challenge {
 	id := strings.TrimPrefix(value, ownvalue.ChallengePrefix)
 	i := slices.IndexFunc(t.processes, func(p *process) bool { return p.id == id })
-	return challenge{t.processes[i], t.now(), due, min(t.heldUpUntil(last), t.now())}
+	return challenge{process: t.processes[i], since: t.now(), due: due, earlier: min(t.heldUpUntil(last), t.now())}
 }
 
 // wasChallenged is told that a key was set to a challenge.
@@ -47,10 +112,11 @@ func (t *truth) wasChallenged(k *keyTruth, value string, expires int64) {
 	switch {
 	case k.owner != nil:
 		t.story.violation("G1: a challenge overwrites the lock of %s", k.owner)
-	case !waits || c.process == t.current.conn.process:
+	case !waits || c.process.id != t.current.suspect(t.hearing(k), k.challenge.inKey):
 		t.story.violation("G4: %s challenges %s for %s without a reason", t.current.conn.process, c.process, k.name)
 	}
 	t.wasFree(k)
+	c.inKey = true
 	k.challenge = c
 	t.server.expireLater(expires)
 }
@@ -64,15 +130,15 @@ func (t *truth) wasDismissed(a *attempt) {
 	a.skipped, a.wasOut = true, true
 }
 
-// checkOneLease checks that a waiter's own check does not grant a lease to a vanished process without a challenge.
+// checkOneLease checks that a waiter's own check does not grant a lease to a vanished process where a challenge is due.
 func (t *truth) checkOneLease(a *attempt, c *call) {
 	if a.process == nil || !a.process.gone || c.script != "acquire" || c.conn.process == a.process {
 		return
 	}
-	const lastSeen = 10 // the argument with which a caller says that it has seen a challenge
-	sawChallenge := len(c.args) > lastSeen && c.args[lastSeen] == "challenge"
+	line := slices.Insert(t.hearing(a.key), 0, protocol.Member{Manager: a.process.id, TTL: a.ttl.Truncate(time.Millisecond)})
+	sawChallenge := c.lastSeen() == "challenge"
 	answers := a.key.challenge.process == c.conn.process
-	if c.claimedPlace() != "" && !sawChallenge && !answers {
+	if c.claimedPlace() != "" && !sawChallenge && !answers && c.suspect(line, a.key.challenge.inKey) != "" {
 		t.story.violation("G4: %s is granted %s when a lease has run out, and its process has vanished", a, a.key.name)
 	}
 }

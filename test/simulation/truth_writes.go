@@ -122,6 +122,7 @@ func (t *truth) wasRemoved(key, value string, how removal, expires int64) {
 	a := k.owner
 	t.touch(k)
 	if ownvalue.IsChallenge(value) {
+		k.challenge.inKey = false
 		k.free = max(k.free, min(t.now(), t.heldUpUntil(k.challenge)))
 		return
 	}

@@ -248,7 +248,12 @@ func TestCallersThatComeAndGoGetPastAVanishedProcess(t *testing.T) {
 
 // Every lease runs out, and every manager is alive: each gets a whole lease, in order and without a pause.
 func TestLeasesThatExpireOnPurposeKeepOrderAndPace(t *testing.T) {
-	const ttl, turns = 200 * time.Millisecond, 12
+	t.Run("shorter than a challenge", func(t *testing.T) { testOrderAndPace(t, 200*time.Millisecond) })
+	t.Run("longer than a challenge", func(t *testing.T) { testOrderAndPace(t, 2*time.Second) })
+}
+
+func testOrderAndPace(t *testing.T, ttl time.Duration) {
+	const turns = 12
 	for name, take := range map[string]taker{"lock": asWriter(ttl), "permit": asPermit(2, ttl)} {
 		for _, losesMessages := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, "/messages are lost: ", losesMessages), func(t *testing.T) {
@@ -271,7 +276,7 @@ func TestLeasesThatExpireOnPurposeKeepOrderAndPace(t *testing.T) {
 					last := <-served[2]
 					for _, next := range served[3:] {
 						l := <-next
-						require.InDelta(t, ttl, l.ValidUntil().Sub(last.ValidUntil()), float64(ttl/10))
+						require.InDelta(t, ttl, l.ValidUntil().Sub(last.ValidUntil()), float64(20*time.Millisecond))
 						require.Greater(t, l.Token(), last.Token())
 						last = l
 					}

@@ -147,13 +147,13 @@ func (m *model) acquire(c call, i int) result {
 
 	switch {
 	case !taken && (c.score[i] != 0 || c.unsure):
-		taken = m.challenge(by, 1500)
+		taken = m.challenge(by, fullTime)
 	case !isChallenge:
 	case challenged == by.manager:
 		taken = false
 	case m.db[by.lock].ttl <= overtime:
 		m.dismiss(by, challenged)
-		taken = m.challenge(by, 750)
+		taken = m.challenge(by, shortTime)
 	}
 	if !taken {
 		next, found := m.promote(by, span{m.reply.time, m.got.ended})
@@ -193,18 +193,30 @@ func (m *model) acquire(c call, i int) result {
 // overtime is how long a key outlasts its challenge, in ms.
 const overtime = 1000
 
-// challenge asks the manager of the first live waiter whether it is alive, unless that is the caller's. It reports whether it did.
+// The times to answer a challenge, in ms.
+const fullTime, shortTime = 1500, 750
+
+// challenge asks the manager of the first live waiter whether it is alive, if the leases up to some waiter ahead of the
+// caller outlast the challenges to their managers. It reports whether it did.
 func (m *model) challenge(by *caller, ms int64) bool {
+	var managers []string
+	var leases int64
 	for _, s := range m.db[by.queue].zset {
 		switch part := memberForm.FindStringSubmatch(s.member); {
 		case part == nil:
 		case part[1] == by.manager:
 			return false
 		case m.live[part[1]]:
-			value := ownvalue.ChallengePrefix + part[1]
-			m.set(by.lock, value, ms+overtime)
-			m.sent = append(m.sent, grant{manager: part[1], seq: "0", key: by.lock, value: value})
-			return true
+			if !slices.Contains(managers, part[1]) {
+				managers = append(managers, part[1])
+			}
+			ttl, _ := strconv.ParseInt(part[2], 10, 64)
+			if leases += ttl; leases > ms+int64(len(managers)-1)*shortTime {
+				value := ownvalue.ChallengePrefix + managers[0]
+				m.set(by.lock, value, ms+overtime)
+				m.sent = append(m.sent, grant{manager: managers[0], seq: "0", key: by.lock, value: value})
+				return true
+			}
 		}
 	}
 	return false
