@@ -128,6 +128,9 @@ func (s *shares) ended(c *call) {
 		step.Unsure = c.claimedPlace() == "?"
 		step.Claims, _ = strconv.ParseFloat(c.claimedPlace(), 64)
 	}
+	if c.script == "release" {
+		step.Leaves = c.args[3]
+	}
 	for _, key := range sharedKeys {
 		l, names := s.ledgers[key], protocol.KeysOf(key)
 		state := sharers.State{Sharers: s.set(names.Sharers), Queue: s.set(names.Queue)}

@@ -35,9 +35,14 @@ if holder ~= ARGV[1] then
   end
   local shared = type(holder) == 'string' and string.byte(holder, 2) == 46 -- the dot in the id of a phase
   if shared then
-    sharing(redis.call('TIME')).settle(holder)
+    -- A waiter may give up between the end of a sharer's lease and the check that is then due. It leaves the expired sharer
+    -- to that check, which could not tell otherwise whom to challenge.
+    sharing(redis.call('TIME')).settle(holder, left)
   end
   local released = shared and ARGV[6] and sharers.leave(ARGV[6], ARGV[1])
+  if released and left then -- it was no waiter: a late request had put a sharer back into the line
+    sharers.settle(holder)
+  end
   if not released then
     -- include replica.lua
     if refusal or not shared then

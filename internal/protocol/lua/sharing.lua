@@ -127,10 +127,10 @@ local function sharing(time)
 
   -- settle removes the sharers whose leases have ended, and leaves them in sharers.lapsed. A lease expires in the first
   -- ms after its end, like a Redis key, and callers rely on that. settle returns the value of the lock key, or nil if
-  -- the key is now free.
-  function sharers.settle(holder)
+  -- the key is now free. With keepsExpired it removes nobody, and expired sharers count like the others.
+  function sharers.settle(holder, keepsExpired)
     id, taken, alone, marks, keyEnds = nil, 0, false, nil, nil
-    local over = holder and string.find(holder, '^[SP]%.') and read(string.format('(%.0f', now))
+    local over = holder and string.find(holder, '^[SP]%.') and read(keepsExpired and '0' or string.format('(%.0f', now))
     local count = over and marks[holder]
     if not count then
       alone = holder ~= nil and holder ~= false

@@ -32,6 +32,8 @@ type Step struct {
 	Lost     bool  // a fault has removed what was there
 	Unsure   bool  // whoever joins has never learned its place, as the reply was lost
 
+	Leaves string // the queue member of a waiter that the request takes out of the line, if that is known
+
 	Claims float64 // the place that the request claims for its waiter, if that is known
 }
 
@@ -208,6 +210,7 @@ func (l *Ledger) Step(after State, step Step) {
 			come = append(come, &h)
 		}
 	}
+	l.keptExpired(before, after, gone, step)
 	come, released := l.ended(before, gone, come, step)
 	l.let(after, come, step, joinedBefore)
 	if before.Value != after.Value && isPhase(before.Value) {
@@ -225,6 +228,17 @@ func (l *Ledger) Step(after State, step Step) {
 		l.lapsed = true
 	}
 	l.state = after
+}
+
+// keptExpired checks that a waiter that gives up removes no sharer, as the expired ones show whom to challenge.
+func (l *Ledger) keptExpired(before, after State, gone []*Hold, step Step) {
+	if _, stood := before.Queue[step.Leaves]; !stood || len(gone) == 0 || !isPhase(after.Value) {
+		return
+	}
+	m, _ := protocol.ParseMember(step.Leaves)
+	if name := l.name(m.Value); !slices.ContainsFunc(gone, func(h *Hold) bool { return h.Name == name }) {
+		l.broken("G4", "%s gives up, and removes the sharer %s", []string{name, gone[0].Name}, name, gone[0].Name)
+	}
 }
 
 // anyHears reports whether one of the waiters is certain to receive a grant.
@@ -411,7 +425,8 @@ func (l *Ledger) someLeft(before, after State) bool {
 }
 
 // servedAll checks that the first waiter in line could not be let in. This must hold after each release, and after
-// somebody has left the line. Then a writer may be left to its own look, which comes as the last lease is over.
+// somebody has left the line. Then a writer may be left to its own look, which comes as the last lease is over, and so is
+// the room of expired sharers, which a waiter that gives up must not remove.
 func (l *Ledger) servedAll(after State, step Step, released bool) {
 	first := ""
 	for member := range after.Queue {
@@ -430,7 +445,7 @@ func (l *Ledger) servedAll(after State, step Step, released bool) {
 	}
 	taken := int64(0)
 	for _, h := range l.holds {
-		if h.Ends >= step.From {
+		if h.Ends >= step.From || !released {
 			if h.Mode != mode || mode == 1 {
 				return
 			}
