@@ -22,14 +22,37 @@ expand() {
 	done <"$1"
 }
 
+# check runs luacheck on a file, with further options.
+check() {
+	expand "$1" | luacheck - --filename "$1" --no-config --no-color --codes --quiet --std lua51 \
+		--max-line-length 125 --read-globals redis cjson cmsgpack struct bit --globals KEYS ARGV "${@:2}"
+}
+
+# includers prints the files that include a file.
+includers() { grep -lE -- "^[[:space:]]*-- include $1" *.lua || true; }
+
+# undefined prints a pattern of luacheck for each undefined name in the scripts of which a file is a part.
+undefined() {
+	local files file
+	files=$(includers "$1")
+	for file in $files; do
+		undefined "$file"
+	done
+	[ -n "$files" ] || { check "$1" --only 11. || true; } | sed -nE "s|.*\(W11.\).*'(.+)'.*|11./\1|p"
+}
+
 status=0
 for file in *.lua; do
 	[[ $exempt == *[[:space:]]${file%.lua}[[:space:]]* ]] && continue
-	# A fragment shares locals with the scripts that include it, so alone it has undefined and unused names.
-	fragment=
-	grep -qE "^[[:space:]]*-- include $file" ./*.lua && fragment='--ignore 11. 2..'
+	if [ -z "$(includers "$file")" ]; then
+		check "$file" || status=1
+		continue
+	fi
+	# A fragment shares locals with the scripts that include it, so alone it has undefined and unused names. Those that
+	# such a script does not define either are mistakes.
+	check "$file" --ignore 11. 2.. || status=1
+	names=$(undefined "$file")
 	# shellcheck disable=SC2086
-	expand "$file" | luacheck - --filename "$file" --no-config --no-color --codes --quiet --std lua51 \
-		--max-line-length 125 --read-globals redis cjson cmsgpack struct bit --globals KEYS ARGV $fragment || status=1
+	[ -z "$names" ] || check "$file" --only $names || status=1
 done
 exit $status
