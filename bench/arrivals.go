@@ -33,6 +33,7 @@ type request struct {
 	guard   *atomic.Int32 // of a hot key: its holders
 
 	wait     time.Duration // from its arrival to holding the lock, or to its deadline
+	acquired bool
 	timedOut bool
 	err      error
 }
@@ -54,8 +55,19 @@ func (l load) plan(seed uint64, processes int, span time.Duration) (all []reques
 	}
 }
 
-// play starts each request at its time, and returns when all have ended.
+// play is like offer, and fails if a request does.
 func (l load) play(ctx context.Context, peers []peer, requests []request) error {
+	err := l.offer(ctx, peers, requests)
+	for _, r := range requests {
+		if r.err != nil {
+			return r.err
+		}
+	}
+	return err
+}
+
+// offer starts each request at its time, and returns when all have ended.
+func (l load) offer(ctx context.Context, peers []peer, requests []request) error {
 	alarm, err := newAlarm()
 	if err != nil {
 		return err
@@ -72,11 +84,6 @@ func (l load) play(ctx context.Context, peers []peer, requests []request) error 
 		running.Go(func() { l.serve(ctx, peers[r.process], r, arrived) })
 	}
 	running.Wait()
-	for _, r := range requests {
-		if r.err != nil {
-			return r.err
-		}
-	}
 	return err
 }
 
@@ -84,7 +91,7 @@ func (l load) serve(ctx context.Context, p peer, r *request, arrived time.Durati
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	release, err := p.Acquire(ctx, r.key)
-	r.wait = now() - arrived
+	r.wait, r.acquired = now()-arrived, err == nil
 	if err != nil {
 		if r.timedOut = r.wait >= requestTimeout; !r.timedOut {
 			r.err = fmt.Errorf("acquire: %w", err)

@@ -78,7 +78,7 @@ func TestRequestsThatTimeOutCount(t *testing.T) {
 }
 
 func TestEachLibraryRunsTheServiceScenario(t *testing.T) {
-	b := &bench{site: startTestSite(t, single), span: 20 * time.Millisecond, rounds: 1, log: io.Discard}
+	b := &bench{site: startTestSite(t, single), span: 40 * time.Millisecond, rounds: 1, log: io.Discard}
 	samples, err := b.run(service(1000), contenders())
 	require.NoError(t, err)
 	require.Len(t, samples, 5)
@@ -93,7 +93,7 @@ func TestEachLibraryRunsTheServiceScenario(t *testing.T) {
 // Each manager has a connection for requests and one for grants on every master, and one for notices.
 func TestScaleCountsEveryKindOfConnection(t *testing.T) {
 	for on, least := range map[topology]float64{single: 3, cluster: 2*nodes + 1} {
-		b := &bench{site: startTestSite(t, on), span: 50 * time.Millisecond, rounds: 1, log: io.Discard}
+		b := &bench{site: startTestSite(t, on), span: 100 * time.Millisecond, rounds: 1, log: io.Discard}
 		samples, err := b.run(scale(on, 4), everywhere())
 		require.NoError(t, err)
 		require.Len(t, samples, 1)

@@ -17,7 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-const defaultRounds = 5
+const defaultRounds, defaultSpan = 5, time.Second
 
 func main() {
 	if isProxy() {
@@ -25,6 +25,7 @@ func main() {
 	}
 	var (
 		which = flag.String("run", ".", "regular expression of the scenarios to measure")
+		skip  = flag.String("skip", "^$", "regular expression of the scenarios to leave out, whose names here end in their round trip: @1ms")
 		peers = flag.String("peers", ".", "regular expression of the peers to measure")
 		o     = options{}
 		from  = flag.String("from", "", "results.json of a run to report on, in place of a new run")
@@ -35,15 +36,18 @@ func main() {
 		plots = flag.String("plots", "", "folder to draw plots into; empty: none")
 	)
 	flag.IntVar(&o.rounds, "rounds", defaultRounds, "how often everything is measured; long scenarios less often, unless this is above the default")
-	flag.DurationVar(&o.span, "for", 500*time.Millisecond, "how long each measurement of throughput takes; open loops take a multiple")
+	flag.DurationVar(&o.span, "for", defaultSpan, "how long each measurement of throughput takes; open loops take a multiple")
 	flag.IntVar(&o.rate, "rate", 0, "requests a second of the heavier service; 0: the highest that all libraries keep up with in a trial")
-	flag.BoolVar(&o.quick, "quick", false, "a short form, to see that all works: one round, -for 200ms, no 100,000 locks or 1,000 managers")
+	flag.BoolVar(&o.quick, "quick", false, "a short form, to see that all works: one round, -for 200ms, no 100,000 locks, 1,000 managers or overload")
 	flag.BoolVar(&o.trial, "trial", false, "compare the settings that each peer could have, in place of the peers")
 	flag.StringVar(&o.profile, "cpuprofile", "", "`file` for a profile of the client over the whole run: name one scenario and one peer")
 	flag.Parse()
 	redis.SetLogger(silent{}) // it tells of each failure to connect
 	err := func() (err error) {
 		if o.scenarios, err = regexp.Compile(*which); err != nil {
+			return err
+		}
+		if o.skip, err = regexp.Compile(*skip); err != nil {
 			return err
 		}
 		if o.peers, err = regexp.Compile(*peers); err != nil {
@@ -87,11 +91,18 @@ func (silent) Printf(context.Context, string, ...any) {}
 // Options say what to measure, and for how long.
 type options struct {
 	scenarios, peers *regexp.Regexp
+	skip             *regexp.Regexp
 	rounds, rate     int
 	span             time.Duration
 	profile          string // file for that of the CPU; empty: none
 	quick, trial     bool
 	roundTrips       []time.Duration // none: see usualWays
+}
+
+// plan returns the scenarios to measure.
+func (o options) plan() []scenario {
+	all := onTheWay(chosen(scenarios(o.quick), o.scenarios), o.roundTrips, o.quick)
+	return slices.DeleteFunc(all, func(s scenario) bool { return o.skip.MatchString(s.name) })
 }
 
 // measure runs the benchmark.
@@ -105,7 +116,7 @@ func measure(o options) (*results, error) {
 		all = trials()
 	}
 	all = slices.DeleteFunc(all, func(c contender) bool { return !o.peers.MatchString(c.name) })
-	if len(all) == 0 || len(chosen(scenarios(o.quick), o.scenarios)) == 0 || o.rounds < 1 {
+	if len(all) == 0 || len(o.plan()) == 0 || o.rounds < 1 {
 		return nil, fmt.Errorf("nothing to measure")
 	}
 	dir, err := os.MkdirTemp("", "bench-")
@@ -135,7 +146,7 @@ func measure(o options) (*results, error) {
 		}
 	}
 	r.HeavyRate = heavyRate
-	for _, s := range onTheWay(chosen(scenarios(o.quick), o.scenarios), o.roundTrips, o.quick) {
+	for _, s := range o.plan() {
 		if err := b.enter(s.on, s.roundTrip, dir); err != nil {
 			return nil, err
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -72,7 +73,7 @@ func TestScenarioSelectionForEachRTT(t *testing.T) {
 	require.Equal(t, names(all), names(usual[:len(all)]), "everything on loopback")
 	more := usual[len(all):]
 	require.Equal(t, []string{"uncontended/1@1ms", "uncontended/16@1ms"}, names(more[:2]))
-	wanted := 0
+	wanted := len(serviceRates()) - 1 // one name stands for all of them
 	for _, way := range usualWays {
 		wanted += len(way.scenarios)
 	}
@@ -101,6 +102,19 @@ func TestScenarioSelectionForEachRTT(t *testing.T) {
 		_, err = parseRoundTrips(list)
 		require.Error(t, err, list)
 	}
+}
+
+func TestWhatTheReadmeCitesHasFiveRoundsOfASecond(t *testing.T) {
+	o := options{scenarios: regexp.MustCompile("."), skip: regexp.MustCompile("@1ms")}
+	rounds := make(map[string]int)
+	for _, s := range o.plan() {
+		require.NotEqual(t, near, s.roundTrip, "which is skipped")
+		rounds[s.name] = s.roundsOf(defaultRounds)
+	}
+	for _, name := range slices.Concat(citedOnLoopback, uncontendedAt(far), []string{atRoundTrip(serviceName(heavyRate), far)}) {
+		require.GreaterOrEqual(t, rounds[name], 5, name)
+	}
+	require.GreaterOrEqual(t, defaultSpan, time.Second)
 }
 
 // someWays are results of a scenario on loopback and over two networks.

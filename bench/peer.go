@@ -25,7 +25,7 @@ type parker interface {
 	Park(ctx context.Context, key string) (wait func() (release func() error, err error))
 }
 
-// A keeper can hold locks that it renews by itself.
+// A keeper can hold locks that are renewed without its caller.
 type keeper interface {
 	// Keep acquires the key for as long as it is not released.
 	Keep(ctx context.Context, key string) (held func() bool, release func() error, err error)
@@ -81,14 +81,15 @@ type contender struct {
 
 // A use is what peers are opened for; the best settings depend on it.
 type use struct {
-	processes int // that is: peers, each with its own client
-	callers   int // over all processes
-	keys      int
-	ttl       time.Duration
-	parked    bool // waiting, not working
-	arriving  bool // requests arrive at random, in place of callers that loop
-	far       bool // over a network
-	shuffled  bool // the callers begin in line, in a random order
+	processes  int // that is: peers, each with its own client
+	callers    int // over all processes
+	keys       int
+	ttl        time.Duration
+	parked     bool // waiting, not working
+	arriving   bool // requests arrive at random, in place of callers that loop
+	far        bool // over a network
+	overloaded bool // replies may take seconds
+	shuffled   bool // the callers begin in line, in a random order
 }
 
 // contended reports whether callers wait for each other.

@@ -37,4 +37,13 @@ func (p *bsmProcess) Acquire(ctx context.Context, key string) (func() error, err
 	return func() error { return lock.Release(context.Background()) }, nil
 }
 
+func (p *bsmProcess) Keep(ctx context.Context, key string) (func() bool, func() error, error) {
+	lock, err := p.locker.Obtain(ctx, key, p.ttl, &bsm.Options{RetryStrategy: p.retry})
+	if err != nil {
+		return nil, nil, err
+	}
+	held, release := keepRenewed(p.ttl, func(ctx context.Context) error { return lock.Refresh(ctx, p.ttl, nil) }, lock.Release)
+	return held, release, nil
+}
+
 func (p *bsmProcess) Close() error { return p.client.Close() }

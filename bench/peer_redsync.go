@@ -77,6 +77,7 @@ type redsyncProcess struct {
 	clients []redis.UniversalClient
 	redsync *redsync.Redsync
 	options []redsync.Option
+	ttl     time.Duration
 }
 
 func openRedsync(addrs []string, ttl time.Duration, s settings) (peer, error) {
@@ -105,7 +106,7 @@ func newRedsync(clients []redis.UniversalClient, r *redsync.Redsync, ttl time.Du
 	if s.poll > 0 {
 		options = append(options, redsync.WithRetryDelay(s.poll))
 	}
-	return &redsyncProcess{clients, r, options}
+	return &redsyncProcess{clients, r, options, ttl}
 }
 
 func (p *redsyncProcess) Acquire(ctx context.Context, key string) (func() error, error) {
@@ -113,12 +114,26 @@ func (p *redsyncProcess) Acquire(ctx context.Context, key string) (func() error,
 	if err := mutex.LockContext(ctx); err != nil {
 		return nil, err
 	}
-	return func() error {
-		if ok, err := mutex.Unlock(); !ok {
-			return errors.Join(errors.New("the lock was not held"), err)
-		}
-		return nil
-	}, nil
+	return func() error { return wasHeld(mutex.Unlock()) }, nil
+}
+
+func (p *redsyncProcess) Keep(ctx context.Context, key string) (func() bool, func() error, error) {
+	mutex := p.redsync.NewMutex(key, p.options...)
+	if err := mutex.LockContext(ctx); err != nil {
+		return nil, nil, err
+	}
+	held, release := keepRenewed(p.ttl,
+		func(ctx context.Context) error { return wasHeld(mutex.ExtendContext(ctx)) },
+		func(ctx context.Context) error { return wasHeld(mutex.UnlockContext(ctx)) })
+	return held, release, nil
+}
+
+// wasHeld makes one error of the two results of a call on a mutex.
+func wasHeld(ok bool, err error) error {
+	if !ok {
+		return errors.Join(errors.New("the lock was not held"), err)
+	}
+	return nil
 }
 
 func (p *redsyncProcess) Close() error { return closeEach(p.clients) }

@@ -13,6 +13,8 @@ var rueidislockPeer = contender{
 	open: openRueidislock,
 	best: func(u use) settings {
 		switch {
+		case u.overloaded:
+			return settings{next: 5 * time.Second}
 		case u.arriving, u.far && u.keys > 1 && u.callers <= 64:
 			return settings{next: time.Second, flush: 20 * time.Microsecond}
 		case u.callers > 1 && u.keys > 1:

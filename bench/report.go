@@ -59,38 +59,68 @@ func (r *results) document() *document {
 	return d
 }
 
-// method writes how each run was measured.
+// method writes how each run was measured. Runs with the same setup share a table.
 func (d *document) method(r *results) {
+	var setups []string
+	rows := make(map[string][][]string) // by setup
 	for i, run := range r.runs() {
-		which := ""
-		if i > 0 {
-			which = "A separate run measured " + strings.Join(run.Scenarios, ", ") + ". "
+		which := strings.Join(run.Scenarios, ", ")
+		if i == 0 {
+			which = "all"
+			if len(r.Added) > 0 {
+				which = "all but the following"
+			}
 		}
-		d.run(which, run)
+		if slices.ContainsFunc(slices.Delete(r.runs(), i, i+1), run.overlaps) {
+			which += " (while another run used the machine)"
+		}
+		setup := run.setup()
+		if rows[setup] == nil {
+			setups = append(setups, setup)
+		}
+		rows[setup] = append(rows[setup], d.runRow(which, run))
+	}
+	for _, setup := range setups {
+		d.text("%s", setup)
+		d.table([]string{"scenarios of a run", "rounds, at most", "each", "the run took", "CPU steal"}, rows[setup])
+	}
+	d.text("Figures are medians of the rounds. A round of a service takes %d times as long, and one of many managers %d times; "+
+		"scenarios that mostly wait have their own lengths. Steal is time that the virtual machine's host gave to others.", serviceSpans, scaleSpans)
+	if 0 < r.HeavyRate && r.HeavyRate < highestRate {
+		d.text("The heavier service has %s requests a second, so that every library keeps up on this machine.",
+			thousands(float64(r.HeavyRate)))
 	}
 }
 
-// run writes when, where and with what was measured.
-func (d *document) run(which string, r run) {
+// overlaps reports whether two runs took place at once. Their dates are rounded down to a second.
+func (r run) overlaps(other run) bool {
+	later := other.Date.Sub(r.Date).Seconds()
+	return min(r.Took, later+other.Took)-max(0, later) > 1
+}
+
+// setup says where and with what was measured.
+func (r run) setup() string {
+	return fmt.Sprintf("Commit `%s`. Redis %s and the client share %d cores (%s, %s), %s. "+
+		"go-redis %s, redsync %s, bsm/redislock %s, rueidislock %s, asynq %s.",
+		cmp.Or(r.Commit, "unknown"), r.Redis, r.CPUs, cmp.Or(r.CPU, "unknown CPU"), r.System, r.Go,
+		r.Modules["github.com/redis/go-redis/v9"], r.Modules["github.com/go-redsync/redsync/v4"],
+		r.Modules["github.com/bsm/redislock"], r.Modules["github.com/redis/rueidis"], r.Modules["github.com/hibiken/asynq"])
+}
+
+// runRow says how often and for how long a run measured.
+func (d *document) runRow(which string, r run) []string {
 	rounds := 0
 	for _, one := range d.samples {
 		if slices.Contains(r.Scenarios, one.Scenario) {
 			rounds = max(rounds, one.Round+1)
 		}
 	}
-	took := time.Duration(r.Took * float64(time.Second)).Round(time.Second)
-	d.text("%sCommit `%s`, measured in %v. Redis %s and the client share %d cores (%s, %s), %s. Up to %d rounds of %s each; open loops take longer.",
-		which, cmp.Or(r.Commit, "unknown"), took, r.Redis, r.CPUs, cmp.Or(r.CPU, "unknown CPU"), r.System, r.Go, rounds, r.Span)
-	if 0 < r.HeavyRate && r.HeavyRate < highestRate {
-		d.text("The heavier service has %s requests a second, as not every library keeps up with more on this machine.",
-			thousands(float64(r.HeavyRate)))
-	}
+	steal := notMeasured
 	if r.Steal != nil {
-		d.text("CPU steal (time that the virtual machine's host gave to others): %.1f %%.", *r.Steal*100)
+		steal = fmt.Sprintf("%.1f %%", *r.Steal*100)
 	}
-	d.text("go-redis %s, redsync %s, bsm/redislock %s, rueidislock %s, asynq %s. Figures are medians of the rounds.",
-		r.Modules["github.com/redis/go-redis/v9"], r.Modules["github.com/go-redsync/redsync/v4"],
-		r.Modules["github.com/bsm/redislock"], r.Modules["github.com/redis/rueidis"], r.Modules["github.com/hibiken/asynq"])
+	took := time.Duration(r.Took * float64(time.Second)).Round(time.Second)
+	return []string{which, strconv.Itoa(rounds), r.Span, took.String(), steal}
 }
 
 // A document is Markdown about samples.

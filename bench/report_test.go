@@ -149,7 +149,7 @@ func TestSummaryNamesTheBestCompetitorAndMissedTargets(t *testing.T) {
 	r.Samples = slices.DeleteFunc(r.Samples, func(s sample) bool { return s.Peer == asynqPeer.name }) // it has only permits
 	text := r.summary()
 	require.Contains(t, text, "Commit `abc1234`")
-	require.Contains(t, text, "| 16 | 1,500; **0.33** × rueidislock | – |\n")
+	require.Contains(t, text, "| 16 | 1,500; **0.33** (0.25–0.40) × rueidislock | – |\n")
 	require.Contains(t, r.report(), "| uncontended, 16 goroutines: 1.2 times rueidislock | 1,500/s | 4,500/s | 0.33 (0.25–0.40) | **no** |")
 	require.NotContains(t, text, "quorum of three", "which was not measured")
 }
@@ -215,6 +215,7 @@ func TestServiceLatencyIsComparedWithTheBestCompetitor(t *testing.T) {
 	require.False(t, free.reached)
 	require.Equal(t, name+", free key, median: at most 1.05 of redsync", free.target)
 	require.Contains(t, r.summary(), "| "+name+": hot key, 99th percentile, ms | 99 | 1,980 | – | 990 | – |\n")
+	require.Contains(t, r.summary(), "a hot key **0.10** × bsm/redislock, a free key **1.46** × redsync.")
 	svg, err := r.Samples.serviceChart().svg()
 	require.NoError(t, err)
 	require.Contains(t, string(svg), ">1,980<")
@@ -301,8 +302,24 @@ func TestMergeKeepsOtherResultsAndRecordsTheirRun(t *testing.T) {
 	require.Len(t, r.Added, 2)
 	require.Equal(t, []string{"quorum/1", "quorum/1-hung"}, r.Added[0].Scenarios)
 	require.Equal(t, []string{"cluster/1"}, r.Added[1].Scenarios)
-	require.Contains(t, r.report(), "A separate run measured cluster/1. ")
+	require.Contains(t, r.report(), "| cluster/1 | 2 | 1s | ")
 	require.Len(t, r.Samples, len(main.Samples)+len(someTopologies().Samples))
+}
+
+func TestMethodNamesOneSetupOnceAndEachRun(t *testing.T) {
+	again := someResults()
+	again.Span, again.Samples = "3s", samples{{Scenario: "order"}}
+	text := again.merge(someResults()).summary()
+	require.Equal(t, 1, strings.Count(text, "Redis 7.0.15"))
+	require.Contains(t, text, "| all but the following | 2 | 1s | 0s | – |\n| order | 1 | 3s | 0s | – |\n")
+}
+
+func TestMethodSaysWhichRunsSharedTheMachine(t *testing.T) {
+	for later, shared := range map[time.Duration]int{-time.Minute: 0, -time.Second: 2, 0: 2, 5 * time.Second: 2, 10 * time.Second: 0} {
+		one, other := someResults(), someTopologies()
+		one.Took, other.Took, other.Date = 10.5, 10.5, one.Date.Add(later)
+		require.Equal(t, shared, strings.Count(other.merge(one).summary(), "while another run"), later)
+	}
 }
 
 func TestMergeDropsTheServiceOfARateThatWasChosenAnew(t *testing.T) {

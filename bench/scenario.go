@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"time"
 )
 
@@ -28,9 +29,13 @@ type scenario struct {
 	measure method
 }
 
+// citedOnLoopback are the scenarios on loopback that the project's README rests on. They get all rounds, as those do that it
+// cites over a network: see usualWays.
+var citedOnLoopback = []string{"uncontended/1", "uncontended/4", "contended/16x1"}
+
 // roundsOf returns how often the scenario is measured, if so many rounds are asked for.
 func (s scenario) roundsOf(asked int) int {
-	if s.rounds > 0 && asked <= defaultRounds {
+	if s.rounds > 0 && asked <= defaultRounds && !slices.Contains(citedOnLoopback, s.name) {
 		return min(asked, s.rounds)
 	}
 	return asked
@@ -82,7 +87,7 @@ func scenarios(quick bool) (all []scenario) {
 	}
 	all = append(all, renewal(10_000, quick))
 	if !quick {
-		all = append(all, renewal(100_000, quick))
+		all = append(all, renewal(100_000, quick), overload.scenario())
 	}
 	for _, managers := range fleetsOf(quick) {
 		all = append(all, scale(single, managers))

@@ -21,6 +21,9 @@ func fleetsOf(quick bool) []int {
 // ratePerManager is how many locks each of them takes in a second: too few to share a pipeline.
 const ratePerManager = 5
 
+// scaleSpans is how many times as long as others they are measured.
+const scaleSpans = 2 * serviceSpans
+
 // scaleName returns the name of the scenario with so many managers.
 func scaleName(on topology, managers int) string {
 	if on == cluster {
@@ -46,7 +49,7 @@ func scale(on topology, managers int) scenario {
 			if err := b.connect(ctx, peers); err != nil {
 				return nil, err
 			}
-			f, err := b.endure(ctx, l, peers, 2*serviceSpans*b.span)
+			f, err := b.endure(ctx, l, peers, scaleSpans*b.span)
 			if err != nil {
 				return nil, err
 			}

@@ -57,7 +57,7 @@ func service(rate int) scenario {
 }
 
 // serviceSpans is how many times as long as others a service is measured: a 99th percentile needs many requests.
-const serviceSpans = 6
+const serviceSpans = 3
 
 // endure puts the peers under a load, first to warm up and then for the span.
 func (b *bench) endure(ctx context.Context, l load, peers []peer, span time.Duration) (figures, error) {

@@ -43,6 +43,7 @@ func (r *results) summary() string {
 	d.headlineRates()
 	d.headlineCosts()
 	d.scale(single, cluster)
+	d.headlineOverload()
 	d.text("### Method")
 	d.method(r)
 	return d.String()
@@ -63,6 +64,26 @@ func (d *document) headlineWaits() {
 		d.text("A service. %s", theService)
 		d.table(append([]string{""}, libraries...), rows)
 	}
+	heavy := atRoundTrip(serviceName(heavyRate), far)
+	if hot := d.againstShortest(heavy, waitFigure("hot", 99)); hot != notMeasured {
+		d.text("Beside the other library with the shortest wait, at %s, with the range of the rounds' ratios: a hot key %s, a free key %s.",
+			describeService(heavy), hot, d.againstShortest(heavy, waitFigure("free", 50)))
+	}
+}
+
+// againstShortest compares a wait of the library with that of the other library whose wait is shortest.
+func (d *document) againstShortest(scenario, figure string) string {
+	best := d.samples.leastPeer(scenario, figure)
+	ratio := d.samples.ratio(scenario, redislockPeer.name, best, figure)
+	if ratio.rounds == 0 {
+		return notMeasured
+	}
+	return timesPeer(ratio, best)
+}
+
+// timesPeer writes the ratio to another library.
+func timesPeer(ratio summary, peer string) string {
+	return fmt.Sprintf("**%s**%s × %s", hundredths(ratio.median), rangeOf(ratio), peer)
 }
 
 // headlineGoroutines shows the rates with a key for each goroutine.
@@ -73,7 +94,7 @@ func (d *document) headlineGoroutines() {
 			rows = append(rows, []string{thousands(float64(goroutines[i])), here, there})
 		}
 	}
-	d.text("Locks per second, and their ratio to those of the fastest other library in the same round:")
+	d.text("Locks per second, and their ratio to those of the fastest other library: the median of the rounds' ratios, and their range.")
 	d.table([]string{"goroutines, a key each", "loopback", nameOfWay(atRoundTrip("", far))}, rows)
 }
 
@@ -97,13 +118,33 @@ func (d *document) againstBestPeer(scenario string) string {
 		return notMeasured
 	}
 	ours := d.samples.of(scenario, redislockPeer.name, "pairs/s")
-	return fmt.Sprintf("%s; **%s** × %s", short(ours.median), hundredths(ratio.median), best)
+	return short(ours.median) + "; " + timesPeer(ratio, best)
 }
 
 func (d *document) headlineCosts() {
 	libraries := []string{redislockPeer.name, redsyncPeer.name, bsmPeer.name, rueidislockPeer.name}
 	d.text("Waiting and cost, on loopback:")
 	d.table(append([]string{""}, libraries...), d.figureRows(libraries, costs))
+}
+
+func (d *document) headlineOverload() {
+	libraries := []string{redislockPeer.name, redsyncPeer.name, bsmPeer.name, rueidislockPeer.name}
+	var rows [][]string
+	for _, demand := range demands {
+		rows = append(rows, d.figureRows(libraries, []headlineFigure{
+			{overloadName, atDemand(demand.times, "served-%"), fmt.Sprintf("requests at %g times the capacity: served, %%", demand.times), 1},
+			{overloadName, atDemand(demand.times, "lost"), "renewed locks lost", 1},
+		})...)
+	}
+	if rows == nil {
+		return
+	}
+	o := overload
+	d.text("Overload, behind an imitated limit: a proxy gives Redis a capacity of %d locks a second without pipelining. "+
+		"%d managers take free keys with a deadline of %g s, and each renews one lock with a TTL of %g s. Redis stalls once, for %g s. "+
+		"The requests that count arrive %g to %g s after the stall.",
+		o.capacity, o.managers, requestTimeout.Seconds(), o.ttl.Seconds(), o.stall.Seconds(), o.recovery.Seconds(), (o.recovery + o.watch).Seconds())
+	d.table(append([]string{""}, libraries...), rows)
 }
 
 // figureRows returns a row for each figure that was measured, with a cell for each library.

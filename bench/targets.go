@@ -15,7 +15,7 @@ type verdict struct {
 
 // targets tells for each target whether it was reached. Ratios are medians of the rounds' ratios.
 func (s samples) targets() []verdict {
-	return slices.Concat(s.targetsOfAService(), s.targetsOnLoopback(), s.targetsOverANetwork(), s.targetsOfCost())
+	return slices.Concat(s.targetsOfAService(), s.targetsOnLoopback(), s.targetsOverANetwork(), s.targetsOfCost(), s.targetsUnderOverload())
 }
 
 func (s samples) targetsOfAService() (all []verdict) {
@@ -98,6 +98,17 @@ func (s samples) targetsOfCost() (all []verdict) {
 	)
 }
 
+func (s samples) targetsUnderOverload() (all []verdict) {
+	for _, demand := range demands {
+		name := fmt.Sprintf("overload, %g times the capacity: ", demand.times)
+		all = append(all,
+			s.atLeast(name+"served, %", overloadName, atDemand(demand.times, "served-%"), demand.target),
+			s.atMost(name+"renewed locks lost", overloadName, atDemand(demand.times, "lost"), 0, "", "none"),
+		)
+	}
+	return all
+}
+
 // faster wants ours to acquire so many times as often as another.
 func (s samples) faster(target, scenario string, times float64, other string) verdict {
 	v := s.compare(scenario, redislockPeer.name, other)
@@ -130,10 +141,7 @@ func (s samples) compareBy(scenario, who, other, figure, unit string) (v verdict
 		return v
 	}
 	v.ours, v.against = thousands(us.median)+unit, thousands(them.median)+unit
-	v.ratio = hundredths(ratio.median)
-	if ratio.rounds > 1 {
-		v.ratio += fmt.Sprintf(" (%s–%s)", hundredths(ratio.least), hundredths(ratio.most))
-	}
+	v.ratio = hundredths(ratio.median) + rangeOf(ratio)
 	v.measured, v.times = true, ratio.median
 	return v
 }
@@ -155,6 +163,14 @@ func hundredths(ratio float64) string {
 		return short(ratio)
 	}
 	return fmt.Sprintf("%.2f", ratio)
+}
+
+// rangeOf writes the lowest and the highest of the rounds' ratios, to follow their median. One round has no range.
+func rangeOf(ratio summary) string {
+	if ratio.rounds < 2 {
+		return ""
+	}
+	return fmt.Sprintf(" (%s–%s)", hundredths(ratio.least), hundredths(ratio.most))
 }
 
 func (s samples) atMost(target, scenario, figure string, limit float64, unit, said string) verdict {
