@@ -96,6 +96,7 @@ func TestAddressFormats(t *testing.T) {
 
 func TestInvalidAddressesAreRejected(t *testing.T) {
 	t.Parallel()
+	files := selfSigned(t, "client")
 	for _, c := range []struct{ text, flags, says string }{
 		{"", "", "REDIS_URL is set but empty"},
 		{" \r", "", "REDIS_URL is set but empty"},
@@ -144,7 +145,9 @@ func TestInvalidAddressesAreRejected(t *testing.T) {
 		{"rediss://db", "--cacert=/no/such/file", "--cacert: cannot read"},
 		{"rediss://db", "--cacert=/dev/null", "no certificate"},
 		{"rediss://db", "--key=/dev/null", "needs --cert"},
-		{"rediss://db", "--cert=/dev/null", "private key"},
+		{"rediss://db", "--cert=/dev/null", "--cert: the file has no certificate"},
+		{"rediss://db", "--cert=" + files + ".key --key=" + files + ".crt", "--cert: the file has no certificate"},
+		{"rediss://db", "--cert=" + files + ".crt", "private key"},
 	} {
 		_, err := resolved(t, map[string]string{"REDIS_URL": c.text}, strings.Fields(c.flags)...)
 		require.ErrorContains(t, err, c.says, "%q %s", c.text, c.flags)

@@ -70,6 +70,9 @@ func (s *security) load() error {
 	if err != nil {
 		return err
 	}
+	if !bytes.Contains(cert, []byte("-----BEGIN CERTIFICATE-----")) {
+		return errors.New("--cert: the file has no certificate in PEM format")
+	}
 	key, err := readPEM("--key", cmp.Or(s.key, s.cert))
 	if err != nil {
 		return err

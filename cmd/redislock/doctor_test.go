@@ -261,3 +261,26 @@ func TestTheCommandMatchesEitherKindOfSentinelClient(t *testing.T) {
 	code, text := here(nil, "--failover-cluster", "-u", string(nowhere(t)), "ls")
 	require.Equal(t, codeUsage, code, text)
 }
+
+func TestDoctorNamesARenamedCommand(t *testing.T) {
+	for _, command := range []string{"DEL", "PEXPIRE", "ZADD"} {
+		t.Run(command, func(t *testing.T) {
+			s, _, _ := serve(t, "--rename-command", command, "hidden")
+			all := findings(t, s, codeUnhealthy)
+			says(t, all["rights"], bad, "does not know "+command+",", "rename-command")
+			says(t, all["scripts"], good)
+		})
+	}
+}
+
+func TestDoctorAcceptsCommandsThatOnlyScriptsKnow(t *testing.T) {
+	t.Parallel()
+	server := behind(t)
+	s := imitation{subscriptions: server.Options().Addr, answer: func(args []string) (any, error) {
+		if strings.EqualFold(args[0], "zpopmin") {
+			return nil, unknown(args[0])
+		}
+		return forward(server, args)
+	}}.start(t)
+	says(t, findings(t, s, 0)["rights"], good)
+}

@@ -189,6 +189,11 @@ func greet(ctx context.Context, node *redis.Options, wherePassword string) (clie
 
 const withoutTLS = "does not speak TLS: use redis:// without --tls, or the server's TLS port"
 
+// orSkipVerify is the last resort of a customer who cannot change the certificate. Before 9.24, go-redis refuses the
+// parameter in a cluster's URL.
+const orSkipVerify = ". If your provider's certificate is self-signed, add ?skip_verify=true to the URL (not with --cluster); " +
+	"anybody on the network path can then pose as the server and read the password"
+
 func refusesLogin(err error) bool {
 	text := err.Error()
 	return strings.HasPrefix(text, "NOAUTH") || strings.Contains(text, "WRONGPASS") || strings.Contains(text, "invalid password")
@@ -213,9 +218,9 @@ func diagnose(ctx context.Context, node *redis.Options, err error, wherePassword
 	case strings.Contains(text, "unknown command") && node.Password != "":
 		return "knows neither HELLO nor AUTH: leave out the password" // its reply would repeat the password
 	case unknownAuthority:
-		return "has a certificate from an unknown authority: name the authority's file with --cacert"
+		return "has a certificate from an unknown authority: name the authority's file with --cacert" + orSkipVerify
 	case unverified:
-		return "has a certificate that is not valid (" + text + "): use a host name that it is for, or renew it"
+		return "has a certificate that is not valid (" + text + "): use a host name that it is for, or renew it" + orSkipVerify
 	case notTLS:
 		return withoutTLS
 	case hungUp && hangsUpAtHello(ctx, node):

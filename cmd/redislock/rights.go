@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -13,6 +14,11 @@ import (
 type right struct {
 	name string
 	args []any
+}
+
+// isOnKey reports whether the command's first argument is a key with the given prefix.
+func (r right) isOnKey(prefix string) bool {
+	return len(r.args) > 1 && strings.HasPrefix(fmt.Sprint(r.args[1]), prefix)
 }
 
 // rightsFor returns the rights that every user needs, and those that leaders and lists need. The commands change
@@ -99,6 +105,10 @@ func (t trial) rights(ctx context.Context) {
 		t.mu.Unlock()
 	}
 	const check = "rights"
+	unknown := t.unknownCommands(ctx, needed)
+	if unknown != nil {
+		t.add(t.name, check, bad, "the server does not know %s, which locks need: see rename-command in its configuration", strings.Join(unknown, " "))
+	}
 	missing, err := lacks(needed...)
 	switch {
 	case err != nil:
@@ -106,7 +116,7 @@ func (t trial) rights(ctx context.Context) {
 		return
 	case missing != nil:
 		t.add(t.name, check, bad, "the user lacks %s", strings.Join(missing, " "))
-	default:
+	case unknown == nil:
 		t.add(t.name, check, good, "the user has the permissions that locks need")
 	}
 	if missing, _ := lacks(leading...); missing != nil {
@@ -115,4 +125,20 @@ func (t trial) rights(ctx context.Context) {
 	if missing, _ := lacks(listing...); missing != nil {
 		t.add(t.name, check, warning, "for ls, top and serve, the user needs %s as well", strings.Join(missing, " "))
 	}
+}
+
+// unknownCommands returns the commands on keys that the server does not know, as after rename-command. It asks in a script,
+// because a proxy may know fewer commands than its server. A known command fails too, for lack of arguments.
+func (t trial) unknownCommands(ctx context.Context, rights []right) (unknown []string) {
+	for _, r := range rights {
+		if r.name == "" || !r.isOnKey(t.scratch) {
+			continue
+		}
+		command := r.args[0].(string)
+		err := t.eval(ctx, "return redis.call(ARGV[1])", command).Err()
+		if isAnswer(err) && strings.Contains(err.Error(), "command called from") { // "Unknown Redis command called from script"
+			unknown = append(unknown, command)
+		}
+	}
+	return unknown
 }

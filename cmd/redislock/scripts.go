@@ -55,7 +55,7 @@ func (t trial) eval(ctx context.Context, script string, args ...any) *redis.Cmd 
 // clock checks that a script may read the server's clock, and write afterwards.
 func (t trial) clock(ctx context.Context) {
 	const check = "scripts"
-	switch err := t.eval(ctx, "redis.call('TIME') return redis.call('DEL', KEYS[1])").Err(); {
+	switch err := t.eval(ctx, "redis.call('TIME') return redis.call('SET', KEYS[1], '0', 'PX', '60000')").Err(); {
 	case err == nil:
 		t.add(t.name, check, good, "they may read the server's clock")
 	case !isAnswer(err):
