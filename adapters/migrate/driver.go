@@ -31,6 +31,10 @@ const recordDelay = 250 * time.Millisecond
 // gives that lock up while a migration runs, so that others can open the database. They find it dirty then, and do
 // not migrate, but nothing stops their Force or Drop.
 //
+// On PostgreSQL, a migration that the next one follows at once is never recorded as clean, so a trigger on the version
+// table misses it. Wrap knows PostgreSQL by the name of db's type, Postgres. If a wrapper hides that, as
+// struct{ database.Driver }{db} does, every version is recorded under db's own lock, which can hang behind PgBouncer.
+//
 // timeout is the LockTimeout of the [github.com/golang-migrate/migrate/v4.Migrate], which defaults to
 // DefaultLockTimeout (15 s). A waiter gets [database.ErrLocked] shortly before it, because migrate never releases a
 // lock that is acquired after the timeout. If Redis has not answered by then, the error says so instead. Close ends a
