@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -122,6 +124,20 @@ func TestPollerThatIsCutOffStopsBeforeTheStandbyBegins(t *testing.T) {
 		locks.Reconnect(locks.LockManager)
 		require.NotZero(t, polls[1].Load())
 		time.Sleep(16 * time.Second)
+	})
+}
+
+func TestPollerLogsALossOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		locks := redislocktest.New(t, redislock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		time.AfterFunc(2*time.Second, func() { locks.Lose("poller") })
+		err := watch(ctx, locks.LockManager, time.Second, func(context.Context) error { return nil })
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		synctest.Wait()
+		require.Equal(t, 1, strings.Count(log.String(), "level=WARN"), log.String())
 	})
 }
 
