@@ -107,15 +107,11 @@ func total(rows []row) row {
 	return all
 }
 
-// summary gives the totals of a run, and how often each guarantee was checked.
+// summary gives the totals of a run.
 func summary(rows []row) string {
 	all := total(rows)
-	var checks []string
-	for _, guarantee := range judged {
-		checks = append(checks, guarantee+" "+all.cell(guarantee))
-	}
-	return fmt.Sprintf("%d episodes, %d faults injected, %d calls, %d locks acquired, **%d violations**.\n\nChecks per guarantee: %s.\n",
-		len(rows), all.count(), all.report.Operations, all.report.Grants, all.failures(), strings.Join(checks, ", "))
+	return fmt.Sprintf("%d episodes, %d faults injected, %d calls, %d locks acquired, **%d violations**.\n",
+		len(rows), all.count(), all.report.Operations, all.report.Grants, all.failures())
 }
 
 // table writes the rows in Markdown.
