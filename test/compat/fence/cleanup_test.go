@@ -3,7 +3,6 @@ package fence_test
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"errors"
 	"os"
 	"regexp"
@@ -24,15 +23,13 @@ func (d *database) cleanup(t *testing.T) (*sql.Conn, string) {
 	t.Helper()
 	page, err := os.ReadFile("../../../docs/fencing.md")
 	require.NoError(t, err)
-	statements := regexp.MustCompile("(?m)^DELETE FROM fencing_tokens .* -- ").FindAllString(string(page), -1)
+	statements := regexp.MustCompile("(?m)^DELETE FROM fencing_tokens [^;]*").FindAllString(string(page), -1)
 	require.Len(t, statements, 3)
 	conn, err := d.Conn(ctx)
 	require.NoError(t, err)
-	t.Cleanup(func() {
-		_ = conn.Raw(func(any) error { return driver.ErrBadConn }) // keeps its setting out of the pool
-	})
+	t.Cleanup(func() { conn.Close() })
 	if d.dialect == fence.MySQL {
-		_, err = conn.ExecContext(ctx, regexp.MustCompile("(?m)^SET .* -- ").FindString(string(page)))
+		_, err = conn.ExecContext(ctx, regexp.MustCompile("(?m)^SET [^;]*").FindString(string(page)))
 		require.NoError(t, err)
 	}
 	return conn, statements[d.dialect-fence.PostgreSQL]
