@@ -39,8 +39,9 @@
 //
 // At most one caller at a time holds a key within its lease. This is true across all programs that set the key with SET
 // NX PX and check its value before deleting it. Waiters get the lock first come, first served; a process that has died
-// is skipped. Every waiter is served within a second of the end of the preceding lease, even if every message from
-// Redis is lost. Calls that fail or are cancelled leave nothing in Redis.
+// is skipped. The first waiter is served within a second of the end of the holder's lease, even if every message from
+// Redis is lost. A waiter whose process is frozen, or whose machine has vanished, delays those behind it: see
+// docs/limits.md. Calls that fail or are cancelled leave nothing in Redis.
 //
 // # Caveats
 //

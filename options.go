@@ -198,7 +198,7 @@ func WithAutoRenew(maxHold time.Duration) LockOption {
 // few milliseconds.
 //
 // The price is that the lock survives only a shorter outage of Redis. To make up for some of that, [WithAutoRenew] renews it
-// after a third of the time that is left until the margin. The margin does not help if the key is deleted or broken, or if the process is paused.
+// more often: every (TTL - d) / 3. The margin does not help if the key is deleted or broken, or if the process is paused.
 // A lock with this option is not handed over in memory, and does not linger. It cannot have [WithReentry], but its
 // margin covers the locks that re-enter it.
 func WithLossMargin(d time.Duration) LockOption {
@@ -275,8 +275,8 @@ func WithValue(value string) LockOption {
 // d bounds the wait for other holders, not the request: however short d is, the first attempt gets as long as
 // [LockManager.TryLock] does (5 s, or the TTL if that is shorter), so a free key is acquired. To bound the whole call,
 // use its context. Unlike a context deadline, d does not affect the context of the function that [LockManager.Do] runs.
-// The option applies to [LockManager.Lock], [LockManager.Acquire] and Do; calls that do not wait refuse it. Default: the
-// call waits until its context ends.
+// The option also applies to read locks, permits and several keys. [LockManager.Lead], an [Elector] and calls that do not
+// wait refuse it. Default: the call waits until its context ends.
 func WithWaitTimeout(d time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
 		if d <= 0 {
