@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -62,6 +63,25 @@ func (first Imitation) And(second Imitation) Imitation {
 // scriptTexts has the text of each script that an imitation has seen, by its digest.
 var scriptTexts sync.Map
 
+// apply returns what Redis gets for a client's command. An EVALSHA stays one unless its script is changed: the text is
+// many times the size of the request, and sending it each time can make replies so slow that the manager copies requests.
+func (change Imitation) apply(command []string) []string {
+	switch command[0] = strings.ToLower(command[0]); command[0] {
+	case "eval":
+		scriptTexts.Store(fmt.Sprintf("%x", sha1.Sum([]byte(command[1]))), command[1])
+	case "evalsha":
+		digest := command[1]
+		if text, ok := scriptTexts.Load(digest); ok {
+			command[0], command[1] = "eval", text.(string)
+			if command = change(command); command[0] == "eval" && command[1] == text {
+				command[0], command[1] = "evalsha", digest
+			}
+			return command
+		}
+	}
+	return change(command)
+}
+
 // On makes a client's connections go through the imitation.
 func (change Imitation) On(o *redis.Options) {
 	o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -79,29 +99,22 @@ type imitatingConn struct {
 	written []byte // the beginning of a command
 }
 
+// Write has to be cheap, as the manager takes its time for that of Redis. Under the race detector, fmt is not.
 func (c *imitatingConn) Write(p []byte) (int, error) {
 	c.written = append(c.written, p...)
 	var out []byte
+	rest := bytes.NewReader(c.written)
+	reader := bufio.NewReader(rest)
 	for {
-		rest := bytes.NewReader(c.written)
-		reader := bufio.NewReader(rest)
 		command, err := ReadCommand(reader)
 		if err != nil {
 			break
 		}
 		c.written = c.written[len(c.written)-rest.Len()-reader.Buffered():]
-		switch command[0] = strings.ToLower(command[0]); command[0] {
-		case "eval":
-			scriptTexts.Store(fmt.Sprintf("%x", sha1.Sum([]byte(command[1]))), command[1])
-		case "evalsha":
-			if text, ok := scriptTexts.Load(command[1]); ok {
-				command[0], command[1] = "eval", text.(string)
-			}
-		}
-		command = c.change(command)
-		out = fmt.Appendf(out, "*%d\r\n", len(command))
+		command = c.change.apply(command)
+		out = append(out, "*"+strconv.Itoa(len(command))+"\r\n"...)
 		for _, arg := range command {
-			out = fmt.Appendf(out, "$%d\r\n%s\r\n", len(arg), arg)
+			out = append(out, "$"+strconv.Itoa(len(arg))+"\r\n"+arg+"\r\n"...)
 		}
 	}
 	_, err := c.Conn.Write(out)
@@ -110,15 +123,15 @@ func (c *imitatingConn) Write(p []byte) (int, error) {
 
 // ReadCommand reads an array of bulk strings.
 func ReadCommand(r *bufio.Reader) (command []string, err error) {
-	length := func(form string) (n int) {
-		var line string
-		if line, err = r.ReadString('\n'); err == nil {
-			_, err = fmt.Sscanf(line, form, &n)
+	length := func(mark string) (n int) {
+		var line []byte
+		if line, err = r.ReadSlice('\n'); err == nil {
+			n, err = strconv.Atoi(strings.TrimPrefix(strings.TrimSuffix(string(line), "\r\n"), mark))
 		}
 		return n
 	}
-	for n := length("*%d"); n > 0 && err == nil; n-- {
-		arg := make([]byte, length("$%d")+2)
+	for n := length("*"); n > 0 && err == nil; n-- {
+		arg := make([]byte, length("$")+2)
 		if err == nil {
 			_, err = io.ReadFull(r, arg)
 		}
