@@ -141,8 +141,7 @@ if join then
         score = before + 1
         redis.call('ZADD', KEYS[2], score, member)
       end
-    elseif holder and not challenged and ARGV[7] == '' and not (kind and sharers.fits(kind)) and
-      not (sharers and sharers.lapsed and sharers.permits()) then -- no later script would find those expired permits
+    elseif holder and not challenged and ARGV[7] == '' and not (kind and sharers.fits(kind)) then
       local now, manager, ttl = score + 0, string.match(last[1], '^([^:]*):(%d+):%d+:[^:]*:')
       if manager == ARGV[4] and ttl == ARGV[2] then
         return now
