@@ -24,7 +24,7 @@ const (
 	fullChallenge     = 1500 * time.Millisecond
 	shortChallenge    = 750 * time.Millisecond
 	challengeOvertime = time.Second            // by which a key outlasts its challenge
-	leastTurnBehind   = 500 * time.Millisecond // what a turn behind the caller counts at least
+	checkInterval     = 500 * time.Millisecond // for which the end of a short lease may go unnoticed
 )
 
 // lastSeen returns what the caller of acquire.lua or join.lua says of the last holder.
@@ -62,10 +62,8 @@ func (c *call) suspect(line []protocol.Member, missed bool) string {
 	}
 	var turns, least time.Duration
 	for _, m := range line {
-		switch m.Manager {
-		case caller:
-			least = leastTurnBehind
-		case lapsed:
+		least = min(max(least, m.TTL), checkInterval)
+		if m.Manager == lapsed && lapsed != caller {
 			turns += max(m.TTL, least)
 		}
 	}

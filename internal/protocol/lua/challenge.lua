@@ -16,8 +16,8 @@ local self, channel, hasJoined, lastSeen = ARGV[4], ARGV[5], ARGV[7] ~= '', ARGV
 -- time of another's challenge.
 local fullTime, shortTime = 1500, 750
 
--- A lease that a release has granted may run out unnoticed until the next check, up to so many ms after it began
--- (minRecheckInterval in package queue). Turns behind the caller follow such a release.
+-- When a holder releases a long lease, the next one may run out unnoticed. Waiters check when the long one would have
+-- ended, or after so many ms (minRecheckInterval in package queue).
 local checkInterval = 500
 
 -- The key outlasts a challenge by this many ms, so that the next check finds out who has not answered.
@@ -95,9 +95,8 @@ local function costlyAmong(line, lapsed)
     if beginsTurn then
       inTurn = {}
     end
-    if manager == self then
-      least = checkInterval
-    elseif lapsed[manager] then
+    least = math.min(math.max(least, ttl), checkInterval)
+    if lapsed[manager] and manager ~= self then
       local counted = inTurn[manager] or 0
       inTurn[manager] = math.max(counted, ttl, least)
       total[manager] = (total[manager] or 0) + inTurn[manager] - counted

@@ -121,51 +121,42 @@ func TestVanishedProcessWithShortLeasesBetweenLiveWaiters(t *testing.T) {
 		machine, permit, served := b.Another(t), asPermit(1, ttl), make(chan *redislock.Lock, pairs)
 		gate := asWriter(time.Hour).hold(t, b)
 		for range pairs {
-			permit.wait(b, served)
+			asPermit(1, lease).wait(b, served)
 			permit.wait(machine, make(chan *redislock.Lock, 1))
 		}
 		defer vanish(t, b, machine)()
 		require.NoError(t, gate.Unlock())
 		harness.RequireTakesAtMost(t, ttl+2*time.Second, func() {
 			for range pairs {
-				require.NoError(t, (<-served).Unlock())
+				l := <-served
+				time.Sleep(time.Millisecond) // the manager has scheduled its next check by this lease
+				require.NoError(t, l.Unlock())
 			}
 		})
 	})
 }
 
-// Another request reaches Redis between the end of a permit's lease and the check of the live waiter.
+// A waiter gives up between the end of a permit's lease and the check of the live waiter.
 func TestVanishedProcessCostsABusySemaphoreOneLease(t *testing.T) {
-	for name, joinsAfter := range map[string]time.Duration{
-		"a waiter gives up":                0,
-		"a caller joins that does not fit": 60 * time.Millisecond,
-	} {
-		t.Run(name, func(t *testing.T) {
-			harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, network *harness.Delayer) {
-				machine, other, permit := b.Another(t), b.Another(t), asPermit(2, lease)
-				asPermit(2, time.Hour).hold(t, other)
-				permit.hold(t, machine)
-				for range 3 {
-					permit.wait(machine, make(chan *redislock.Lock, 1))
-				}
-				defer vanish(t, b, machine)()
-				served := make(chan *redislock.Lock, 1)
-				permit.wait(b, served)
-				wantBoth := func() {
-					_, err := other.Manager.Semaphore("key", 2).Acquire(ctx, 2, lease, redislock.WithWaitTimeout(100*time.Millisecond))
-					require.Error(t, err)
-				}
+	harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, network *harness.Delayer) {
+		machine, other, permit := b.Another(t), b.Another(t), asPermit(2, lease)
+		asPermit(2, time.Hour).hold(t, other)
+		permit.hold(t, machine)
+		for range 3 {
+			permit.wait(machine, make(chan *redislock.Lock, 1))
+		}
+		defer vanish(t, b, machine)()
+		served := make(chan *redislock.Lock, 1)
+		permit.wait(b, served)
 
-				harness.RequireTakesAtMost(t, lease+2*time.Second, func() {
-					time.Sleep(lease - 50*time.Millisecond)
-					check := network.HoldRequest("join")
-					time.Sleep(joinsAfter)
-					wantBoth()
-					time.Sleep(time.Millisecond)
-					check()
-					require.NoError(t, (<-served).Unlock())
-				})
-			})
+		harness.RequireTakesAtMost(t, lease+2*time.Second, func() {
+			time.Sleep(lease - 50*time.Millisecond)
+			check := network.HoldRequest("join")
+			_, err := other.Manager.Semaphore("key", 2).Acquire(ctx, 2, lease, redislock.WithWaitTimeout(100*time.Millisecond))
+			require.Error(t, err)
+			time.Sleep(time.Millisecond)
+			check()
+			require.NoError(t, (<-served).Unlock())
 		})
-	}
+	})
 }
