@@ -67,6 +67,20 @@ func (p policy) OnStall() {
 	}
 }
 
+// OnSlowDial looks for another master of a cluster. A lane's first batch stalls too late for a query.
+func (p policy) OnSlowDial(b *pipeline.Batch[*attempt], now time.Time) {
+	if p.key.master == nil {
+		return
+	}
+	p.OnStall()
+	if slices.ContainsFunc(b.Requests, p.hasMoved) {
+		p.Hedge(b, now)
+	}
+}
+
+// hasMoved reports whether the client names another master for an attempt's key.
+func (p policy) hasMoved(a *attempt) bool { return p.sender.laneKeyOf(a.call) != p.key }
+
 // IsObsolete ends a call that is no longer wanted, or has waited for maxUnsent. If its key has another master by now, the
 // attempt changes lanes, as the batches that hang at the former master hold up this one.
 func (p policy) IsObsolete(a *attempt, now time.Time) bool {
@@ -76,7 +90,7 @@ func (p policy) IsObsolete(a *attempt, now time.Time) bool {
 	if a.call.endIfUnwanted(now) {
 		return true
 	}
-	moved := p.sender.laneKeyOf(a.call) != p.key && p.Withdraw(a)
+	moved := p.hasMoved(a) && p.Withdraw(a)
 	if moved {
 		p.sender.submit(a)
 	}
@@ -156,7 +170,7 @@ func (p policy) Hedge(b *pipeline.Batch[*attempt], now time.Time) (next time.Tim
 		c.stalled = true
 		switch {
 		case a != c.current || c.endIfUnwanted(now):
-		case c.Overlap != NoOverlap && (p.IsSilent(b) || p.sender.laneKeyOf(c) != p.key):
+		case c.Overlap != NoOverlap && (p.IsSilent(b) || p.hasMoved(a)):
 			c.supersede()
 		default:
 			waiting = true

@@ -1,8 +1,12 @@
 package goredis
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 )
 
@@ -11,4 +15,22 @@ func TestVersionsAreComparedAsNumbers(t *testing.T) {
 		require.Equal(t, want, minorOf(version), version)
 	}
 	require.GreaterOrEqual(t, minor, 19)
+}
+
+func TestSharesReloads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var reloads atomic.Int32
+		client := redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) {
+			reloads.Add(1)
+			<-t.Context().Done()
+			return nil, t.Context().Err()
+		}})
+		t.Cleanup(func() { _ = client.Close() })
+		for range 2 {
+			go func() { _ = client.ForEachMaster(t.Context(), nil) }()
+		}
+		synctest.Wait()
+		require.Positive(t, reloads.Load())
+		require.Equal(t, SharesReloads(), reloads.Load() == 1)
+	})
 }

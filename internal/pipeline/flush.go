@@ -151,6 +151,9 @@ func (s *Server[R]) watchBatches() {
 		if b.hedged {
 			continue
 		}
+		if !b.WasWritten() && now.Sub(b.Began) >= connectStallAfter {
+			s.user.OnSlowDial(b, now)
+		}
 		at := b.hedgeAt
 		if at.IsZero() {
 			at = s.replyDeadline(b)

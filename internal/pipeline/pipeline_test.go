@@ -103,6 +103,8 @@ func (u *fakeUser) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessP
 	}
 }
 
+func (u *fakeUser) OnSlowDial(*Batch[*echoRequest], time.Time) {}
+
 func (u *fakeUser) IsRedundant(*echoRequest) bool { return false }
 
 func (u *fakeUser) MustFollow(r *echoRequest, inFlight []*Batch[*echoRequest]) *Batch[*echoRequest] {

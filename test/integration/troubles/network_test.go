@@ -42,6 +42,10 @@ func (n *network) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 		}
 	}
 	to := n.nodes[slices.IndexFunc(n.nodes, func(to *node) bool { return to.addr == addr })]
+	if to.gone.Load() && !subscribes {
+		<-ctx.Done()
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: os.ErrDeadlineExceeded}
+	}
 	server, err := to.store.Dial()
 	if err != nil {
 		return nil, err

@@ -37,6 +37,7 @@ type servers struct {
 	stores    []*miniredis.Miniredis
 	refusal   atomic.Pointer[string] // the answer to all writes, also in scripts
 	hasEvents atomic.Bool            // CONFIG GET says that keyspace events are on; otherwise there is no CONFIG
+	replaced  atomic.Pointer[node]   // a master whose slot the last one has taken over
 }
 
 // A node is what a client connects to.
@@ -44,6 +45,7 @@ type node struct {
 	addr  string
 	store *miniredis.Miniredis
 
+	gone                      atomic.Bool // no dial is answered
 	hung                      atomic.Bool
 	stoppedUntil, pausedUntil atomic.Int64 // in Unix ns
 }
@@ -93,9 +95,9 @@ func (s *servers) commandsOf(redis *server.Server) server.Hook {
 		case command == "command":
 			c.WriteLen(0)
 		case command == "cluster" && strings.EqualFold(args[0], "slots"):
-			writeSlots(c)
+			s.writeSlots(c)
 		case command == "cluster" && strings.EqualFold(args[0], "shards"):
-			writeShards(c)
+			s.writeShards(c)
 		case command == "config" && s.hasEvents.Load():
 			c.WriteMapLen(1)
 			c.WriteBulk("notify-keyspace-events")
@@ -107,7 +109,15 @@ func (s *servers) commandsOf(redis *server.Server) server.Hook {
 	}
 }
 
-func writeSlots(c *server.Peer) {
+// successorOf returns the master that has the slots with which the given one began.
+func (s *servers) successorOf(master int) int {
+	if s.replaced.Load() == s.nodes[master] {
+		return len(s.nodes) - 1
+	}
+	return master
+}
+
+func (s *servers) writeSlots(c *server.Peer) {
 	c.WriteLen(len(slotRanges))
 	for _, slots := range slotRanges {
 		c.WriteLen(3)
@@ -115,17 +125,17 @@ func writeSlots(c *server.Peer) {
 		c.WriteInt(slots.last)
 		c.WriteLen(3)
 		c.WriteBulk("127.0.0.1")
-		c.WriteInt(firstPort + slots.master)
-		c.WriteBulk(fmt.Sprint("master-", slots.master))
+		c.WriteInt(firstPort + s.successorOf(slots.master))
+		c.WriteBulk(fmt.Sprint("master-", s.successorOf(slots.master)))
 	}
 }
 
-func writeShards(c *server.Peer) {
+func (s *servers) writeShards(c *server.Peer) {
 	c.WriteLen(3)
 	for master := range 3 {
 		var bounds []int
 		for _, slots := range slotRanges {
-			if slots.master == master {
+			if s.successorOf(slots.master) == master {
 				bounds = append(bounds, slots.first, slots.last)
 			}
 		}
