@@ -133,3 +133,33 @@ func TestQuorumNodesShareInFlightLimit(t *testing.T) {
 		require.Equal(t, want, s.inFlightLimit(), rtt)
 	}
 }
+
+func TestBusyServerGetsMoreTime(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		lease, reply, ago, want time.Duration
+		overtaken               bool
+	}{
+		"a quick reply":     {lease: time.Minute, reply: 10 * ms, want: StallAfter},
+		"a slow reply":      {lease: time.Minute, reply: 500 * ms, ago: 1999 * ms, want: 2000 * ms},
+		"a while ago":       {lease: time.Minute, reply: 500 * ms, ago: 2000 * ms, want: StallAfter},
+		"a very slow reply": {lease: time.Minute, reply: 4000 * ms, want: maxBusyTimeout},
+		"a slow connection": {lease: time.Minute, reply: 500 * ms, overtaken: true, want: StallAfter},
+		"a short lease":     {lease: 3000 * ms, reply: 500 * ms, want: 500 * ms},
+		"an unknown lease":  {reply: 500 * ms, want: StallAfter},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var r RoundTrip
+			r.Observe(ms, time.Now())
+			r.ObserveLease(c.lease)
+			time.Sleep(c.reply)
+			if c.overtaken {
+				r.Observe(ms, time.Now())
+			}
+			r.Observe(c.reply, time.Now())
+			time.Sleep(c.ago)
+			require.Equal(t, c.want, r.ScaleTimeout(StallAfter), name)
+			require.Equal(t, StallAfter, r.ScaleForDistance(StallAfter), name)
+		})
+	}
+}
