@@ -151,7 +151,7 @@ func (s *Server[R]) watchBatches() {
 		if b.hedged {
 			continue
 		}
-		if !b.WasWritten() && now.Sub(b.Began) >= connectStallAfter {
+		if !b.WasWritten() && now.Sub(b.Began) >= s.rtt.ScaleTimeout(connectStallAfter) {
 			s.user.OnSlowDial(b, now)
 		}
 		at := b.hedgeAt

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/goredis"
+	"github.com/redislock/redislock/internal/pipeline"
 )
 
 const (
@@ -15,11 +16,11 @@ const (
 	reloadPause = 200 * time.Millisecond
 
 	// reloadPatience is how long a reload may take before another one tries its luck with the next random node.
-	reloadPatience = 500 * time.Millisecond
+	reloadPatience = time.Second
 
 	// maxOverdueReloads is how many reloads in a row are given up. Then all nodes are slow or gone, and the client gets the
 	// time to ask each, and to go back to its first addresses.
-	maxOverdueReloads = 12
+	maxOverdueReloads = 8
 )
 
 // A Reloader makes a cluster client reload its masters. ReloadState is not enough: it runs one reload at a time, which asks
@@ -32,6 +33,7 @@ type Reloader struct {
 	asksNodes bool    // otherwise the client asks the Sentinels, or a function of the application
 	wanted    bool    // a reload was requested since the latest began
 	running   bool
+	rtt       pipeline.RoundTrip // of the reloads, so that a busy cluster gets no more of them
 }
 
 // Init prepares the reloader for any client. It is called without the mutex.
@@ -83,6 +85,9 @@ func (r *Reloader) reload() {
 // reloadInTime starts a reload, and reports whether it ends within reloadPatience. If not, it is cancelled only where it would
 // hold up the next: other clients would then fail a request at each healthy node, which their circuit breakers count.
 func (r *Reloader) reloadInTime() bool {
+	r.base.Mu.Lock()
+	patience := r.rtt.ScaleTimeout(reloadPatience)
+	r.base.Mu.Unlock()
 	ctx, cancel := context.WithCancel(r.base.Quit)
 	done := make(chan struct{})
 	r.base.Running.Go(func() {
@@ -93,7 +98,7 @@ func (r *Reloader) reloadInTime() bool {
 	select {
 	case <-done:
 		return true
-	case <-time.After(reloadPatience):
+	case <-time.After(patience):
 	}
 	if goredis.SharesReloads() {
 		cancel()
@@ -104,5 +109,11 @@ func (r *Reloader) reloadInTime() bool {
 
 // ask reloads by way of ForEachMaster, which begins with that.
 func (r *Reloader) ask(ctx context.Context) {
+	began := time.Now()
 	_ = r.cluster.ForEachMaster(ctx, func(context.Context, *redis.Client) error { return nil })
+	if ctx.Err() == nil {
+		r.base.Mu.Lock()
+		defer r.base.Mu.Unlock()
+		r.rtt.Observe(time.Since(began), time.Now())
+	}
 }
