@@ -1,0 +1,41 @@
+package troubles
+
+import (
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/test/integration/harness"
+)
+
+// A stall makes the manager check the topology. That must neither subscribe for free keys, nor forget that the master is busy.
+func TestBusyMasterGetsNoExtraWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, end := newWorld(t, cluster, trouble{fullPools: true})
+		defer end()
+		var subscriptions, attempts atomic.Int32
+		count := func(command []string) {
+			if command[0] == "ssubscribe" {
+				subscriptions.Add(1)
+			}
+			if slices.Contains(command, "{a}1") {
+				attempts.Add(1)
+			}
+		}
+		require.NoError(t, w.own.Do(w.ctx, "{a}warm", time.Minute, nothing))
+		w.own.network.tap.Store(&count)
+		time.Sleep(time.Second) // for requests in the background
+		w.own.network.roundTrip.Store(int64(1200 * time.Millisecond))
+		for i := range 2 {
+			time.Sleep(1500 * time.Millisecond)
+			harness.Acquire(t, w.own.LockManager, fmt.Sprint("{a}", i), time.Minute)
+		}
+		require.Zero(t, subscriptions.Load())
+		require.EqualValues(t, 1, attempts.Load())
+	})
+}
