@@ -14,7 +14,7 @@ env:
 jobs:
   check:
     runs-on: ubuntu-latest
-    timeout-minutes: 45 # with an empty build cache
+    timeout-minutes: 60 # with an empty build cache
     container: golang:1.26-bookworm # Debian 12, with Redis 7.0
     steps:
       - uses: actions/checkout@v5
