@@ -82,7 +82,7 @@ func (l *Lock) Contended() <-chan struct{} { return l.in().Contended() }
 // Extend extends the lease to end ttl from now. A lease that already ends later is left unchanged. ttl must be at least
 // 1 ms and is truncated to whole milliseconds.
 //
-// It waits for Redis's answer until ctx or the lease ends, for at most 10 s.
+// It waits for Redis's answer until ctx or the lease ends, or the margin of [WithLossMargin] begins, for at most 10 s.
 //
 // It fails with [ErrNotHeld] if the lock is not held; the error also matches [ErrLost] if the lock turns out to be lost.
 // After any other error the lease may have been extended in Redis, but [Lock.ValidUntil] does not assume that it was.

@@ -189,7 +189,7 @@ type Counts struct {
 	Deadlocks    uint64        // failed calls that gave way in a deadlock
 
 	Extended         uint64 // extensions of a lease
-	ExtendedLate     uint64 // extensions made with less than a third of the lease left
+	ExtendedLate     uint64 // extensions made with less than a third of the lease left, not counting its loss margin
 	ExtensionsFailed uint64 // extension requests that were abandoned
 
 	Released  uint64 // locks that were released
