@@ -25,6 +25,7 @@ const (
 	shortChallenge    = 750 * time.Millisecond
 	challengeOvertime = time.Second            // by which a key outlasts its challenge
 	checkInterval     = 500 * time.Millisecond // for which the end of a short lease may go unnoticed
+	shortestTurn      = 100 * time.Millisecond
 )
 
 // lastSeen returns what the caller of acquire.lua or join.lua says of the last holder.
@@ -59,8 +60,10 @@ func (c *call) suspect(line []protocol.Member, missed bool) string {
 	caller, lapsed, first := c.conn.process.id, c.lastSeen(), fullChallenge
 	if missed {
 		lapsed, first = "", shortChallenge
+	} else if lapsed == "" && len(line) > 0 {
+		lapsed = line[0].Manager
 	}
-	var turns, least time.Duration
+	turns, least := time.Duration(0), shortestTurn
 	for _, m := range line {
 		least = min(max(least, m.TTL), checkInterval)
 		if m.Manager == lapsed && lapsed != caller {

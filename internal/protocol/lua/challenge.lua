@@ -20,6 +20,9 @@ local fullTime, shortTime = 1500, 750
 -- ended, or after so many ms (minRecheckInterval in package queue).
 local checkInterval = 500
 
+-- A turn counts as at least so many ms, as each lease that runs out also costs the round trip of a check.
+local shortestTurn = 100
+
 -- The key outlasts a challenge by this many ms, so that the next check finds out who has not answered.
 local overtime = 1000
 
@@ -90,7 +93,7 @@ end
 
 -- costlyAmong returns the first manager among the keys of lapsed whose turns add up to more than fullTime.
 local function costlyAmong(line, lapsed)
-  local total, inTurn, least = {}, {}, 0 -- the first two by manager
+  local total, inTurn, least = {}, {}, shortestTurn -- the first two by manager
   for manager, ttl, beginsTurn in waiters(line) do
     if beginsTurn then
       inTurn = {}
@@ -128,10 +131,15 @@ local function leasesOutlastChallenges(line, ms)
 end
 
 -- suspect returns the manager whose challenge can save time, if any, and its time to answer, which is ms for the manager of
--- the next waiter. The keys of lapsed are the managers whose leases have run out. docs/protocol.md states the rule.
+-- the next waiter. The keys of lapsed are the managers whose leases have run out; if that is nil, they are unknown.
+-- docs/protocol.md states the rule.
 local function suspect(lapsed, ms)
   local line = redis.pcall('ZRANGE', KEYS[2], 0, longestWalk - 1) -- a key of the wrong type has no waiters
   local head = waiters(line)()
+  if not head then
+    return nil
+  end
+  lapsed = lapsed or {[head] = true}
   local costly = anyWaits(line, lapsed) and costlyAmong(line, lapsed)
   if costly then
     return costly, costly == head and ms or shortTime
@@ -201,6 +209,9 @@ local function choose()
   local hasWaited = lastSeen ~= 'challenge' and (lastSeen ~= '' or hasJoined)
   if not hasWaited and not next(lapsed) then
     return nil
+  end
+  if lastSeen == '' and not next(lapsed) then -- as after a holder with a chosen value, which names no manager
+    return suspect(nil, fullTime)
   end
   lapsed[lastSeen] = true
   return suspect(lapsed, fullTime)

@@ -160,3 +160,34 @@ func TestVanishedProcessCostsABusySemaphoreOneLease(t *testing.T) {
 		})
 	})
 }
+
+// A chosen value does not tell whose lease has run out, and no single lease outlasts a challenge.
+func TestVanishedProcessWithChosenValuesBetweenLiveWaiters(t *testing.T) {
+	const ttl, pairs = time.Second, 6
+	harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
+		machine, served := b.Another(t), make(chan *redislock.Lock, pairs)
+		harness.Acquire(t, machine.Manager, "key", ttl, redislock.WithValue("holder"))
+		for i := range pairs {
+			taker(func(ctx context.Context, m *redislock.LockManager) (*redislock.Lock, error) {
+				return m.Acquire(ctx, "key", ttl, redislock.WithValue(fmt.Sprint("waiter", i)))
+			}).wait(machine, make(chan *redislock.Lock, 1))
+			asWriter(ttl).wait(b, served)
+		}
+		defer vanish(t, b, machine)()
+		harness.RequireTakesAtMost(t, ttl+2*time.Second, func() {
+			for range pairs {
+				require.NoError(t, (<-served).Unlock())
+			}
+		})
+	})
+}
+
+// The leases add up to no more than a challenge, but their checks come on top.
+func TestVanishedProcessWithManyShortLeasesFarFromRedis(t *testing.T) {
+	harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
+		const ttl = 50 * time.Millisecond
+		b.Delay.Store(int64(20 * time.Millisecond))
+		z := zone{managers: 1, rounds: 30, ttl: ttl}
+		require.LessOrEqual(t, z.delay(t, b, asWriter(ttl), asWriter(lease)), 2200*time.Millisecond, "2 s, and some round trips")
+	})
+}

@@ -196,27 +196,34 @@ const overtime = 1000
 // The times to answer a challenge, in ms.
 const fullTime, shortTime = 1500, 750
 
-// challenge asks the manager of the first live waiter whether it is alive, if the leases up to some waiter ahead of the
-// caller outlast the challenges to their managers. It reports whether it did.
+// The bounds of what a short lease counts as, in ms.
+const shortestTurn, checkInterval = 100, 500
+
+// challenge asks the manager of the first live waiter whether it is alive, if that can save time. The caller names no last
+// holder, so that manager counts as it, unless a challenge has just been missed. It reports whether it asked.
 func (m *model) challenge(by *caller, ms int64) bool {
 	var managers []string
-	var leases int64
+	var leases, turnsOfFirst int64
+	least := int64(shortestTurn)
 	for _, s := range m.db[by.queue].zset {
-		switch part := memberForm.FindStringSubmatch(s.member); {
-		case part == nil:
-		case part[1] == by.manager:
-			return false
-		case m.live[part[1]]:
-			if !slices.Contains(managers, part[1]) {
-				managers = append(managers, part[1])
-			}
-			ttl, _ := strconv.ParseInt(part[2], 10, 64)
-			if leases += ttl; leases > ms+int64(len(managers)-1)*shortTime {
-				value := ownvalue.ChallengePrefix + managers[0]
-				m.set(by.lock, value, ms+overtime)
-				m.sent = append(m.sent, grant{manager: managers[0], seq: "0", key: by.lock, value: value})
-				return true
-			}
+		part := memberForm.FindStringSubmatch(s.member)
+		if part == nil || (part[1] != by.manager && !m.live[part[1]]) {
+			continue
+		}
+		if !slices.Contains(managers, part[1]) {
+			managers = append(managers, part[1])
+		}
+		ttl, _ := strconv.ParseInt(part[2], 10, 64)
+		leases, least = leases+ttl, min(max(least, ttl), checkInterval)
+		if part[1] == managers[0] && part[1] != by.manager && ms == fullTime {
+			turnsOfFirst += max(ttl, least)
+		}
+		ahead := !slices.Contains(managers, by.manager)
+		if turnsOfFirst > fullTime || (ahead && leases > ms+int64(len(managers)-1)*shortTime) {
+			value := ownvalue.ChallengePrefix + managers[0]
+			m.set(by.lock, value, ms+overtime)
+			m.sent = append(m.sent, grant{manager: managers[0], seq: "0", key: by.lock, value: value})
+			return true
 		}
 	}
 	return false
