@@ -62,6 +62,9 @@ func (p policy) OnScriptsLost()         {}
 func (p policy) IsFatal(err error) bool { return !p.sender.IsCluster() && server.IsClusterError(err) }
 
 func (p policy) OnStall() {
+	if p.SeemsGone() {
+		p.sender.reloader.MarkHanging()
+	}
 	if p.sender.onTrouble != nil {
 		p.sender.onTrouble()
 	}

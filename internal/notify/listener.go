@@ -99,7 +99,7 @@ func (lis *listener) Interrupted(err error, _ bool) {
 		nt.checkIfDeaf()
 	}
 	if nt.needsNotices() {
-		nt.sources[lis.source].Calls.ReloadMasters() // the node may have left the cluster
+		nt.sources[lis.source].Calls.Reloader().Request() // the node may have left the cluster
 	}
 }
 

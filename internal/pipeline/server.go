@@ -189,6 +189,11 @@ func (s *Server[R]) IsHanging(now time.Time, timeout time.Duration) bool {
 	return len(s.inFlight) > 0 && now.Sub(s.inFlight[0].Began) > timeout
 }
 
+// SeemsGone reports whether a known server has been silent for longer than a new connection should take.
+func (s *Server[R]) SeemsGone() bool {
+	return s.node != nil && s.IsHanging(time.Now(), s.rtt.ScaleTimeout(connectStallAfter))
+}
+
 // IsUnavailable reports whether the server cannot be reached at present, or hangs.
 func (s *Server[R]) IsUnavailable(now time.Time, timeout time.Duration) bool {
 	return s.IsFailing() || s.IsHanging(now, timeout)

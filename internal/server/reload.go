@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -21,33 +22,52 @@ const (
 	// maxOverdueReloads is how many reloads in a row are given up. Then all nodes are slow or gone, and the client gets the
 	// time to ask each, and to go back to its first addresses.
 	maxOverdueReloads = 8
+
+	// reloadGrace is how long Close waits for a reload. go-redis leaves a dial at once, but no read, and the node that does not
+	// answer may have none of the manager's keys.
+	reloadGrace = 100 * time.Millisecond
+
+	// These are go-redis's defaults.
+	defaultDialTimeout, defaultDials = 5 * time.Second, 5
 )
 
-// A Reloader makes a cluster client reload its masters. ReloadState is not enough: it runs one reload at a time, which asks
-// a random node, and by default dials a vanished one for 25 s.
+// A Reloader makes a cluster client reload its masters. ReloadState is not enough while a master hangs: it runs one reload at
+// a time, which asks a random node, and by default dials a vanished one for 25 s.
 //
 // A Reloader is guarded by the manager's mutex.
 type Reloader struct {
-	base      *base.Base
-	cluster   Cluster // nil unless the client is one
-	asksNodes bool    // otherwise the client asks the Sentinels, or a function of the application
-	wanted    bool    // a reload was requested since the latest began
-	running   bool
-	rtt       pipeline.RoundTrip // of the reloads, so that a busy cluster gets no more of them
+	base     *base.Base
+	cluster  Cluster   // nil unless the client is one
+	mayStick bool      // the client asks the nodes rather than Sentinels, and dials each for long
+	hungAt   time.Time // see MarkHanging
+	wanted   bool      // a reload was requested since the latest began
+	running  bool
+	rtt      pipeline.RoundTrip // of the reloads, so that a busy cluster gets no more of them
 }
 
 // Init prepares the reloader for any client. It is called without the mutex.
 func (r *Reloader) Init(b *base.Base, client redis.UniversalClient) {
-	_, o := unwrappedOptions(client)
-	r.base, r.asksNodes = b, o != nil && o.ClusterSlots == nil
+	r.base = b
 	r.cluster, _ = client.(Cluster)
+	if _, o := unwrappedOptions(client); o != nil && o.ClusterSlots == nil {
+		dials := time.Duration(cmp.Or(max(o.DialerRetries, 0), defaultDials))
+		r.mayStick = dials*cmp.Or(max(o.DialTimeout, 0), defaultDialTimeout) >= defaultDialTimeout
+	}
 }
+
+// MarkHanging records that a master hangs at present. Only then are reloads given up: one that is slow because all nodes
+// refuse connections has to finish, as that takes the client back to its first addresses.
+func (r *Reloader) MarkHanging() { r.hungAt = time.Now() }
+
+func (r *Reloader) masterHangs() bool { return time.Since(r.hungAt) < reloadPatience }
 
 // Request has the client reload its masters in the background, if it is a cluster client.
 func (r *Reloader) Request() {
+	// Where reloads are shared, none could pass that of ReloadState once a master turns out to hang.
+	ownReload := r.mayStick && (r.masterHangs() || goredis.SharesReloads())
 	switch {
 	case r.cluster == nil || r.base.Closed():
-	case !r.asksNodes:
+	case !ownReload:
 		r.base.Mu.Later(func() { r.cluster.ReloadState(context.Background()) }) // ReloadState is asynchronous
 	case r.running:
 		r.wanted = true
@@ -72,39 +92,49 @@ func (r *Reloader) run() {
 	}
 }
 
-// reload returns once the client has finished a reload, or the manager is closed.
+// reload returns once the client has finished a reload, or the manager is closed. One that is overdue is cancelled only where it
+// would hold up the next: other clients would then fail a request at each healthy node, which their circuit breakers count.
 func (r *Reloader) reload() {
-	for range maxOverdueReloads {
-		if r.reloadInTime() || r.base.Quit.Err() != nil {
+	for overdue := 0; r.base.Quit.Err() == nil; overdue++ {
+		done, cancel := r.start()
+		if overdue == maxOverdueReloads || !r.becomesOverdue(done) {
+			<-done
 			return
 		}
+		if goredis.SharesReloads() {
+			cancel()
+			<-done
+		}
 	}
-	r.ask(r.base.Quit)
 }
 
-// reloadInTime starts a reload, and reports whether it ends within reloadPatience. If not, it is cancelled only where it would
-// hold up the next: other clients would then fail a request at each healthy node, which their circuit breakers count.
-func (r *Reloader) reloadInTime() bool {
-	r.base.Mu.Lock()
-	patience := r.rtt.ScaleTimeout(reloadPatience)
-	r.base.Mu.Unlock()
+// becomesOverdue waits until a reload is done, or has taken too long while a master hangs.
+func (r *Reloader) becomesOverdue(done <-chan struct{}) (overdue bool) {
+	for began := time.Now(); !overdue; {
+		select {
+		case <-done:
+			return false
+		case <-time.After(reloadPause):
+		}
+		r.base.Mu.Lock()
+		overdue = r.masterHangs() && time.Since(began) >= r.rtt.ScaleTimeout(reloadPatience)
+		r.base.Mu.Unlock()
+	}
+	return true
+}
+
+// start begins a reload. done is closed when it has ended, or Close waits for it no longer.
+func (r *Reloader) start() (done <-chan struct{}, cancel func()) {
 	ctx, cancel := context.WithCancel(r.base.Quit)
-	done := make(chan struct{})
+	awaited, stopWaiting := context.WithCancel(context.Background())
+	stop := context.AfterFunc(r.base.Quit, func() { time.AfterFunc(reloadGrace, stopWaiting) })
 	r.base.Running.Go(func() {
-		defer close(done)
-		defer cancel()
-		r.ask(ctx)
-	})
-	select {
-	case <-done:
-		return true
-	case <-time.After(patience):
-	}
-	if goredis.SharesReloads() {
+		base.RunWithin(awaited, func() { r.ask(ctx) })
+		stop()
 		cancel()
-		<-done // a dial is left at once, but a read takes up to the client's ReadTimeout
-	}
-	return false
+		stopWaiting()
+	})
+	return awaited.Done(), cancel
 }
 
 // ask reloads by way of ForEachMaster, which begins with that.

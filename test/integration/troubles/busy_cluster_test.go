@@ -30,9 +30,9 @@ func TestBusyMasterGetsNoExtraWork(t *testing.T) {
 		require.NoError(t, w.own.Do(w.ctx, "{a}warm", time.Minute, nothing))
 		w.own.network.tap.Store(&count)
 		time.Sleep(time.Second) // for requests in the background
-		w.own.network.roundTrip.Store(int64(1200 * time.Millisecond))
+		w.own.network.roundTrip.Store(int64(1400 * time.Millisecond))
 		for i := range 2 {
-			time.Sleep(1500 * time.Millisecond)
+			time.Sleep(1400 * time.Millisecond)
 			harness.Acquire(t, w.own.LockManager, fmt.Sprint("{a}", i), time.Minute)
 		}
 		require.Zero(t, subscriptions.Load())

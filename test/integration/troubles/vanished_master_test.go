@@ -53,7 +53,7 @@ func (v *vanishing) vanish(failover time.Duration) {
 		}
 	})
 	v.master.gone.Store(true)
-	v.unlucky.Store(3)
+	v.unlucky.Store(2)
 	time.AfterFunc(failover, func() { v.servers.replaced.Store(v.master) })
 }
 
@@ -121,11 +121,12 @@ func TestFirstCallFindsTheNextMaster(t *testing.T) {
 
 func TestRetriesFollowTheirSlot(t *testing.T) {
 	inVanishing(t, func(t *testing.T, v *vanishing) {
+		v.network.roundTrip.Store(0)
 		v.resets.Store(true)
 		v.servers.replaced.Store(v.master)
 		began := time.Now()
 		l := harness.Acquire(t, v.LockManager, "{b}key", ttl)
-		require.Less(t, time.Since(began), 210*time.Millisecond, "one attempt starts the reload, and one runs beside it")
+		require.LessOrEqual(t, time.Since(began), 200*time.Millisecond, "one attempt starts the reload, and one runs beside it")
 		require.NoError(t, l.Unlock())
 	})
 }
