@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -18,13 +19,13 @@ func TestBusyMasterGetsNoExtraWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, end := newWorld(t, cluster, trouble{fullPools: true})
 		defer end()
-		var subscriptions, attempts atomic.Int32
+		var subscriptions, copies atomic.Int32
 		count := func(command []string) {
 			if command[0] == "ssubscribe" {
 				subscriptions.Add(1)
 			}
-			if slices.Contains(command, "{a}1") {
-				attempts.Add(1)
+			if slices.Contains(command, protocol.QueueOf("{a}1")) { // a first attempt is a plain SET
+				copies.Add(1)
 			}
 		}
 		require.NoError(t, w.own.Do(w.ctx, "{a}warm", time.Minute, nothing))
@@ -34,8 +35,10 @@ func TestBusyMasterGetsNoExtraWork(t *testing.T) {
 		for i := range 2 {
 			time.Sleep(1400 * time.Millisecond)
 			harness.Acquire(t, w.own.LockManager, fmt.Sprint("{a}", i), time.Minute)
+			w.own.Lock(w.ctx, fmt.Sprint("{b}", i), time.Minute) // stalls at another master, while the first is idle
 		}
+		time.Sleep(5 * time.Second) // a copy may wait for a connection
 		require.Zero(t, subscriptions.Load())
-		require.EqualValues(t, 1, attempts.Load())
+		require.Zero(t, copies.Load())
 	})
 }
