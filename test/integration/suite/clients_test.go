@@ -353,7 +353,7 @@ func TestReplicaOnlyClientGetsAClearError(t *testing.T) {
 	t.Cleanup(func() { client.Close() })
 	m, err := redislock.NewLockManager(client)
 	require.NoError(t, err)
-	_, err = m.TryLock(ctx, "key", 500*time.Millisecond)
+	_, err = m.TryLock(ctx, "key", 3*time.Second)
 	require.ErrorContains(t, err, "READONLY")
 	_ = m.Close() // what was refused has left nothing
 	require.Zero(t, s.Node(s.Master).Exists(ctx, "key").Val())
