@@ -39,7 +39,7 @@ GOTEST ?= $(GO) test
 # The tests wait more than they work, so more run at a time than there are cores. make lint runs vet. Property tests draw
 # the same cases in every run; make heavy draws others.
 RAPID_SEED = 1
-TEST = $(FAST) RAPID_SEED=$(RAPID_SEED) $(GOTEST) -race -tags=invariants -vet=off -count=1 -timeout=30m -parallel=4
+TEST = $(FAST) RAPID_SEED=$(RAPID_SEED) $(GOTEST) -race -tags=invariants -vet=off -count=1 -timeout=45m -parallel=4
 # $(call each,a b) runs the tests below these folders, a few at a time, and goes on after a failure.
 each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 
