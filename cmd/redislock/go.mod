@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261231213755-beaaaccd6de7
-	github.com/redislock/redislock/ui v0.0.0-20261231134426-681492a5f36b
+	github.com/redislock/redislock/ui v0.0.0-20261231213759-848f4497de80
 )
 
 require (
