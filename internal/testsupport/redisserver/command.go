@@ -33,18 +33,19 @@ func (s *Server) doWithin(timeout time.Duration, args ...any) (any, error) {
 }
 
 func (s *Server) exchange(timeout time.Duration, args []any) (any, error) {
-	conn, err := net.DialTimeout("tcp", s.Addr, timeout)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(timeout))
+	// The timeout starts after this: on a starved machine, formatting all slots of a cluster can take seconds.
 	var request strings.Builder
 	fmt.Fprintf(&request, "*%d\r\n", len(args))
 	for _, arg := range args {
 		text := fmt.Sprint(arg)
 		fmt.Fprintf(&request, "$%d\r\n%s\r\n", len(text), text)
 	}
+	conn, err := net.DialTimeout("tcp", s.Addr, timeout)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(timeout))
 	if _, err := io.WriteString(conn, request.String()); err != nil {
 		return nil, err
 	}
