@@ -273,6 +273,17 @@ func TestDoctorNamesARenamedCommand(t *testing.T) {
 	}
 }
 
+func TestDoctorOnlyWarnsOfARenamedCommandIfLocksWork(t *testing.T) {
+	for command, flags := range map[string][]string{
+		"MGET": nil, "ZREMRANGEBYRANK": nil, "ZADD": {"--poll", "10ms"}, "INCRBY": {"--poll", "10ms"},
+	} {
+		t.Run(command, func(t *testing.T) {
+			s, _, _ := serve(t, "--rename-command", command, "hidden")
+			says(t, findings(t, s, 0, flags...)["rights"], warning, "does not know "+command+",")
+		})
+	}
+}
+
 func TestDoctorAcceptsCommandsThatOnlyScriptsKnow(t *testing.T) {
 	t.Parallel()
 	server := behind(t)

@@ -106,8 +106,10 @@ func (t trial) rights(ctx context.Context) {
 	}
 	const check = "rights"
 	unknown := t.unknownCommands(ctx, needed)
-	if unknown != nil {
+	if slices.ContainsFunc(unknown, t.isEssential) {
 		t.add(t.name, check, bad, "the server does not know %s, which locks need: see rename-command in its configuration", strings.Join(unknown, " "))
+	} else if unknown != nil {
+		t.add(t.name, check, warning, "the server does not know %s, which some calls use: see rename-command in its configuration", strings.Join(unknown, " "))
 	}
 	missing, err := lacks(needed...)
 	switch {
@@ -125,6 +127,19 @@ func (t trial) rights(ctx context.Context) {
 	if missing, _ := lacks(listing...); missing != nil {
 		t.add(t.name, check, warning, "for ls, top and serve, the user needs %s as well", strings.Join(missing, " "))
 	}
+}
+
+// isEssential reports whether exclusive locks or their tokens depend on a command.
+func (t trial) isEssential(command string) bool {
+	switch command {
+	case "ZREMRANGEBYRANK":
+		return false
+	case "MGET":
+		return t.quorum
+	case "EXISTS", "INCRBY", "ZADD", "ZPOPMIN", "ZRANGE", "ZRANK", "ZREM", "ZSCORE":
+		return !t.quorum && !t.poll.on()
+	}
+	return true
 }
 
 // unknownCommands returns the commands on keys that the server does not know, as after rename-command. It asks in a script,
