@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20261231235707-e13380791e23
-	github.com/redislock/redislock/ui v0.0.0-20261231213759-848f4497de80
+	github.com/redislock/redislock/ui v0.0.0-20261231235714-970bf906292f
 )
 
 require (
