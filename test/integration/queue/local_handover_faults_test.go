@@ -4,10 +4,12 @@ import (
 	"context"
 	"flag"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
@@ -80,25 +82,33 @@ func TestLocalHandoverContinuesAfterALeaseExpires(t *testing.T) {
 // The key's lease may have been extended once more than the holder's. The holder is told of the end of its lease a
 // little early.
 func TestLocalHandoverDoesNotReleaseBeforeTheLeaseExpires(t *testing.T) {
-	for range 3 { // now and then a request finds a connection that Redis had not answered, and waits
-		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
-			waiting := b.LocalHandover(t, redislock.WithAutoRenew(redislock.UntilUnlock))
-			behind := b.Another(t).Manager.Lock(ctx, "key", time.Minute)
-			last := waiting[len(waiting)-1]
-			for _, l := range waiting[:len(waiting)-1] {
-				harness.Serve(t, l)
-			}
-			require.NoError(t, last.Wait().Err)
-			time.Sleep(20 * time.Millisecond) // Redis is asked whether the key is theirs
-			b.Frozen.Store(true)
-			time.Sleep(time.Until(last.ValidUntil()) - 5*time.Millisecond - time.Microsecond) // just before the holder is told
-			b.Frozen.Store(false)
-			<-last.Done()
-			require.NoError(t, behind.Wait().Err)
-			require.False(t, time.Now().Before(last.ValidUntil()), "two holders")
-			require.NoError(t, behind.Unlock())
-		})
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		waiting := b.LocalHandover(t, redislock.WithAutoRenew(redislock.UntilUnlock))
+		behind := b.Another(t).Manager.Lock(ctx, "key", time.Minute)
+		last := waiting[len(waiting)-1]
+		for _, l := range waiting[:len(waiting)-1] {
+			harness.Serve(t, l)
+		}
+		require.NoError(t, last.Wait().Err)
+		time.Sleep(20 * time.Millisecond) // Redis is asked whether the key is theirs
+		b.AddHook(harness.PipelineHook(failExtensions))
+		<-last.Done()
+		require.NoError(t, behind.Wait().Err)
+		require.False(t, time.Now().Before(last.ValidUntil()), "two holders")
+		require.NoError(t, behind.Unlock())
+	})
+}
+
+// failExtensions replaces the replies to extensions with errors. Unlike a frozen server, it delays no release.
+func failExtensions(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+	err := next(ctx, cmds)
+	var digest, text any = protocol.DigestOf("extend.lua"), protocol.TextOf("extend.lua")
+	for _, cmd := range cmds {
+		if slices.Contains(cmd.Args(), digest) || slices.Contains(cmd.Args(), text) {
+			cmd.SetErr(harness.ErrorReply("ERR no extension"))
+		}
 	}
+	return err
 }
 
 // Redis has taken them out of the line, and the answer is lost.
