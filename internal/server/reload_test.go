@@ -20,6 +20,7 @@ type slowCluster struct {
 	options redis.ClusterOptions
 	reads   bool         // a reload does not end with its context
 	reloads atomic.Int32 // other than by ReloadState
+	aborted atomic.Bool  // a reload has ended with its context
 }
 
 func (c *slowCluster) Options() *redis.ClusterOptions { return &c.options }
@@ -32,6 +33,7 @@ func (c *slowCluster) ForEachMaster(ctx context.Context, _ func(context.Context,
 	}
 	select {
 	case <-ctx.Done():
+		c.aborted.Store(true)
 	case <-time.After(time.Minute):
 	}
 	return nil
@@ -69,11 +71,12 @@ func TestReloadsAreGivenUpOnlyWhileAMasterHangs(t *testing.T) {
 				b.Mu.UnlockAndRun()
 				time.Sleep(500 * time.Millisecond)
 			}
-			closed := time.Now()
+			aborted, closed := c.cluster.aborted.Load(), time.Now()
 			b.CancelQuit()
 			b.Running.Wait()
 			require.LessOrEqual(t, time.Since(closed), reloadGrace, name)
 			require.Equal(t, c.want, c.cluster.reloads.Load(), name)
+			require.False(t, aborted && !goredis.SharesReloads(), "%s: a cancelled reload fails a request at each healthy node", name)
 		})
 	}
 }
