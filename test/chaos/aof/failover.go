@@ -2,6 +2,7 @@ package aof
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -119,14 +120,14 @@ type past struct {
 	queues map[string]*queue
 	held   map[string]*Hold
 	last   map[string]int64 // the deadlines of what was held
-	fence  int64
+	fences map[string]int64
 }
 
 func (r *replayer) forked() {
 	r.fork = &Fork{Forked: r.step}
 	r.log.Forks = append(r.log.Forks, r.fork)
 	r.times.last.forked = true
-	r.past = past{queues: make(map[string]*queue), held: make(map[string]*Hold), last: make(map[string]int64), fence: r.fence}
+	r.past = past{queues: make(map[string]*queue), held: make(map[string]*Hold), last: make(map[string]int64), fences: maps.Clone(r.fences)}
 	for lock, q := range r.queues {
 		r.past.queues[lock] = q.clone()
 	}
@@ -142,7 +143,7 @@ func (r *replayer) rewound(args []string) {
 	if len(args) == 1 {
 		r.times.last.over, _ = parseInt(args[0])
 	}
-	r.queues, r.fence = r.past.queues, r.past.fence
+	r.queues, r.fences = r.past.queues, r.past.fences
 	for lock, key := range r.log.Keys {
 		was, is := r.past.held[lock], r.held[lock]
 		f := Fact{Kind: Rewind}

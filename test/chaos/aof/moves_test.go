@@ -58,3 +58,13 @@ func TestEntriesAreSplitAfterAMarker(t *testing.T) {
 	_, _, ok = AfterMark(all, "8")
 	require.False(t, ok)
 }
+
+// A new fence starts 10 ms ahead of the clock, whatever the fences of the node's other slots are.
+func TestNewFenceOfASlotDoesNotPostdateLaterEntries(t *testing.T) {
+	all := Timed(entriesOf(
+		"INCR redislock:fence:{1}", "SET redislock:fence:{1} 110000",
+		"INCR redislock:fence:{2}", "SET redislock:fence:{2} 130000",
+		"SET k a PXAT 221",
+	), func(string) (int64, bool) { return 100, true })
+	require.Equal(t, [2]int64{121, 121}, [2]int64{all[4].Earliest, all[4].Latest})
+}

@@ -15,6 +15,7 @@ func Replay(entries []Entry, ttl func(value string) (int64, bool)) *Log {
 		log:    &Log{Entries: entries, Keys: make(map[string]*Key)},
 		queues: make(map[string]*queue),
 		held:   make(map[string]*Hold),
+		fences: make(map[string]int64),
 		ttl:    ttl,
 	}
 	for _, e := range entries {
@@ -46,7 +47,7 @@ type replayer struct {
 	log    *Log
 	queues map[string]*queue // by lock key
 	held   map[string]*Hold  // by lock key: what it holds now
-	fence  int64
+	fences map[string]int64  // by name: a node of a cluster has one for each slot
 	past   past
 	fork   *Fork // the lost history that is being replayed, or nil
 	ttl    func(string) (int64, bool)
@@ -99,7 +100,7 @@ func (r *replayer) apply(e Entry) {
 	case isMarkKey(name):
 		r.onMark(args)
 	case isFence(name):
-		r.onFence(e.Args[0], args)
+		r.onFence(name, e.Args[0], args)
 	case isQueue:
 		r.onQueue(lock, e.Args[0], args)
 	case strings.HasPrefix(name, skippedPrefix) && e.Args[0] == "ZADD":
@@ -303,43 +304,43 @@ func (r *replayer) onMark(args []string) {
 	}
 }
 
-func (r *replayer) onFence(command string, args []string) {
+func (r *replayer) onFence(name, command string, args []string) {
 	switch {
 	case command == "INCR" && len(args) == 0: // it may begin the fence
-		r.fence++
+		r.fences[name]++
 	case command == "INCRBY" && len(args) == 1: // by claims: a token for each
 		n, _ := parseInt(args[0])
 		for ; n > 1; n-- {
-			r.fence++
-			r.log.Draws = append(r.log.Draws, Draw{r.entry.Serial, r.step, r.fence})
+			r.fences[name]++
+			r.log.Draws = append(r.log.Draws, Draw{r.entry.Serial, r.step, r.fences[name]})
 		}
-		r.fence++
+		r.fences[name]++
 	case command == "SET" && len(args) >= 1: // a script, or somebody who meddles
 		n, err := parseInt(args[0])
 		if err != nil {
-			r.fence = 0
+			delete(r.fences, name)
 			return
 		}
 		// A script that finds what it has drawn by INCR too low draws the server's
 		// clock in its place.
 		last := len(r.log.Draws) - 1
-		instead := last >= 0 && r.log.Draws[last] == Draw{r.entry.Serial - 1, r.step, r.fence}
+		instead := last >= 0 && r.log.Draws[last] == Draw{r.entry.Serial - 1, r.step, r.fences[name]}
 		if instead {
 			r.log.Draws = r.log.Draws[:last]
 		}
-		if instead || n > r.fence+1 { // not the one after the last
-			r.times.raised(n, r.fence < n/2)
+		if instead || n > r.fences[name]+1 { // not the one after the last
+			r.times.raised(n, r.fences[name] < n/2)
 		}
-		r.fence = n
+		r.fences[name] = n
 	default:
 		return
 	}
-	r.log.Draws = append(r.log.Draws, Draw{r.entry.Serial, r.step, r.fence})
+	r.log.Draws = append(r.log.Draws, Draw{r.entry.Serial, r.step, r.fences[name]})
 }
 
 func (r *replayer) remove(name string, kind Kind) {
 	if isFence(name) {
-		r.fence = 0
+		delete(r.fences, name)
 		return
 	}
 	if lock, ok := lockOfQueue(name); ok {
@@ -361,7 +362,7 @@ func (r *replayer) end(lock string, kind Kind) {
 }
 
 func (r *replayer) everythingGone(kind Kind) {
-	r.fence = 0
+	clear(r.fences)
 	clear(r.queues)
 	for name := range r.log.Keys {
 		value := ""
