@@ -145,8 +145,8 @@ func onlookers(e *episode, hit []node) {
 	for _, n := range hit {
 		ps := n.admin.PSubscribe(ctx, "*")
 		defer ps.Close()
-		if _, err := ps.Receive(ctx); err != nil {
-			return // the server is not there
+		if _, err := ps.ReceiveTimeout(ctx, 3*time.Second); err != nil {
+			return // the server is not there, or another fault has killed the connection before it subscribed
 		}
 		go func() {
 			for range ps.Channel() { // until it is closed
