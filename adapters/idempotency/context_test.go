@@ -154,6 +154,13 @@ type call struct {
 }
 
 func startCall(t *testing.T, http2 bool, wrap func(http.Handler) http.Handler) *call {
+	return startCallOn(t, wrap, func(s *httptest.Server) {
+		s.EnableHTTP2 = http2
+		s.StartTLS()
+	})
+}
+
+func startCallOn(t *testing.T, wrap func(http.Handler) http.Handler, start func(*httptest.Server)) *call {
 	c, locks, begun := new(call), redislocktest.New(t), make(chan bool)
 	config := idempotency.Config{Locks: locks.LockManager, Redis: locks.Client(), Caller: nobody, Logger: new(adaptertest.Transcript).Logger()}
 	h := behind(t, config, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -168,8 +175,7 @@ func startCall(t *testing.T, http2 bool, wrap func(http.Handler) http.Handler) *
 	var base, client context.Context
 	base, c.stopBase = context.WithCancel(t.Context())
 	c.server.Config.BaseContext = func(net.Listener) context.Context { return base }
-	c.server.EnableHTTP2 = http2
-	c.server.StartTLS()
+	start(c.server)
 	t.Cleanup(c.server.Close)
 
 	client, c.hangUp = context.WithCancel(t.Context())
@@ -223,7 +229,8 @@ func TestServerEndsTheHandlerAndTheClientDoesNot(t *testing.T) {
 
 func TestCloseAndCancelWithoutCauseEndTheHandlerOverHTTP1(t *testing.T) {
 	t.Parallel()
-	c := startCall(t, false, bare)
+	// With TLS, Close tells the client before it closes the socket, and the client may hang up in between.
+	c := startCallOn(t, bare, (*httptest.Server).Start)
 	require.NoError(t, c.server.Config.Close())
 	c.requireEnds(t, context.Canceled)
 
