@@ -7,7 +7,9 @@
 //	…
 //	err = manager.Do(ctx, "order:42", 10*time.Second, func(ctx context.Context) error {
 //		return ship(ctx) // ctx ends if the lock is lost
-//	}, redislock.WithAutoRenew(time.Minute))
+//	}, redislock.WithAutoRenew(time.Minute), redislock.WithWaitTimeout(time.Second))
+//
+// The wait is short, so that a request still has time for its work when its turn comes.
 //
 // To hold a lock yourself, call [LockManager.Lock], which returns at once, defer [Lock.Unlock], and wait for your turn
 // with [Lock.Wait]. A release makes the next live waiter the holder in the same step; nobody polls.

@@ -37,6 +37,9 @@ type LockManager struct{ manager manager.Manager }
 // these three kinds of client. A plain client may also connect to one endpoint in front of several shards, as some managed
 // services ask for; the manager finds that out by itself.
 //
+// Give a cluster client the options DialTimeout: time.Second, DialerRetries: 1. With go-redis's defaults, a dial to a
+// vanished node can hold up renewals until locks are lost: see docs/failover.md#redis-cluster.
+//
 // client may be a struct that embeds one of these. Requests for a cluster then go past that struct's own methods. A
 // [redis.Ring] and a [redis.MultiDBClient] are refused, because two processes may send one key to different servers. So is a
 // client whose hooks rewrite keys: use [WithPrefix].
@@ -151,6 +154,9 @@ var _ Doer = (*LockManager)(nil)
 // receives a context from [Lock.Context], which is cancelled as soon as the lock is lost, with [Lock.Err] as the cause;
 // fn should then stop. Without [WithAutoRenew], that happens at most one ttl after the acquisition. fn can get the lock
 // and its fencing token with [FromContext].
+//
+// When you serve requests, pass a [WithWaitTimeout] well below your caller's patience. Otherwise a long queue gives each
+// turn to a caller that has no time left for fn, and almost none succeeds: see docs/calls.md#crowded-keys.
 //
 // Do returns the reason why the lock was not acquired, or else the result of fn. That result is joined with [ErrLost] if
 // the lock was lost in the meantime, or with the network error if the lock could not be released; [errors.Is] finds both
