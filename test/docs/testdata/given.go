@@ -40,7 +40,6 @@ var (
 	clients         []redis.UniversalClient
 	options         *redis.Options
 	failoverOptions *redis.FailoverOptions
-	clusterOptions  *redis.ClusterOptions
 
 	schedule, sendReport, transfer func(context.Context) error
 	getFromCache                   func(context.Context) (string, bool, error)

@@ -16,11 +16,12 @@ import (
 // This file has the examples of docs/sessions.md, and tests its table.
 
 func transfer(ctx context.Context, m *redislock.LockManager, from, to string, move func() error) error {
+	wait := redislock.WithWaitTimeout(4 * time.Second) // two such waits leave a request of 30 s time for its work
 	return m.Do(ctx, from, time.Minute, func(ctx context.Context) error {
 		return m.Do(ctx, to, time.Minute, func(context.Context) error { // the inner ctx, from Do
 			return move()
-		})
-	})
+		}, wait)
+	}, wait)
 }
 
 func credit(ctx context.Context, m *redislock.LockManager, account string, add func() error) error {
