@@ -88,8 +88,8 @@ const maxReason = 512
 // away, and waits for its turn or fails.
 //
 // It applies to [LockManager.Lock], [LockManager.Acquire], [LockManager.Do], [LockManager.TryLock] and
-// [LockManager.TryDo], on a single server or a cluster, and cannot be combined with [WithValue]. Default: no holder loses
-// its lock.
+// [LockManager.TryDo], but not in a quorum. It cannot take the lock of a reader or a holder of permits, and cannot be
+// combined with [WithValue] or [WithLinger]. Default: no holder loses its lock.
 func WithSteal(holderID string) LockOption {
 	return func(o *lock.LockOptions) error {
 		if err := manager.CheckHolder(holderID); err != nil {
@@ -115,7 +115,8 @@ func (l *Lock) Handle() string { return l.in().Handle() }
 // harmless. Detach returns at once.
 //
 // It fails with ErrNotHeld if the lock is not held; the error also matches [ErrLost] if the lock was lost. It fails with
-// [ErrInvalidArgument] for quorum locks, locks on several keys, read locks and permits.
+// [ErrInvalidArgument] for quorum locks, locks on several keys, read locks and permits. It also refuses a lock that is
+// reentered ([WithReentry]) or is changing its mode.
 func (l *Lock) Detach() error { return l.in().Detach() }
 
 // Resume uses a [Lock.Handle] to take over a lock that another process has acquired and, usually, detached. The returned
@@ -127,9 +128,8 @@ func (l *Lock) Detach() error { return l.in().Detach() }
 // storage that checks fencing tokens refuses its writes at once.
 //
 // Resume fails with [ErrInvalidArgument] if the string is not a handle, if the handle comes from a manager with a
-// different prefix, if this manager uses a quorum, or if the options include [WithValue], which a resumed lock cannot
-// have. Other options work as they do for TryLock. [WithMinHold] counts from now, and any earlier minimum hold is
-// dropped.
+// different prefix, or if this manager uses a quorum. It refuses [WithValue], [WithReentry], [WithLinger] and [WithSteal].
+// Other options work as they do for TryLock. [WithMinHold] counts from now, and any earlier minimum hold is dropped.
 //
 // Resume waits only for Redis's answer, for at most ttl or 5 s, whichever is shorter. If it fails because no answer
 // came or ctx ended, it may still have taken over the lock. In that case the lock is released.
@@ -150,7 +150,8 @@ func (m *LockManager) Resume(ctx context.Context, handle string, ttl time.Durati
 // Until d has passed, every caller finds the key taken, even in this process; waiters are served shortly afterwards. The
 // key does not stay taken if the acquisition fails, or if d has already passed at the release.
 //
-// A quorum refuses this option. Default: a key is handed over as soon as its lock is released.
+// Read locks, permits, [LockManager.LockAll] and a quorum refuse this option. It cannot be combined with [WithLinger] or
+// [WithReentry]. Default: a key is handed over as soon as its lock is released.
 func WithMinHold(d time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
 		if d <= 0 || d > clock.MaxTTL {

@@ -9,12 +9,11 @@
 //		return ship(ctx) // ctx ends if the lock is lost
 //	}, redislock.WithAutoRenew(time.Minute), redislock.WithWaitTimeout(time.Second))
 //
-// The wait is short, so that a request still has time for its work when its turn comes.
+// The wait is short, so that a request still has time for its work when its turn comes. If the function succeeds but
+// Redis does not confirm the release, the error matches [ErrNotReleased]. Do not repeat the work then.
 //
 // To hold a lock yourself, call [LockManager.Lock], which returns at once, defer [Lock.Unlock], and wait for your turn
 // with [Lock.Wait]. A release makes the next live waiter the holder in the same step; nobody polls.
-//
-// If the function of [LockManager.Do] has succeeded and only the release has failed, the error matches [ErrNotReleased].
 //
 // # Other kinds of locks
 //

@@ -15,8 +15,15 @@ import (
 // These are the sentinel errors, for use with [errors.Is]. If a call's context was cancelled with the error of another call,
 // as an errgroup does, the sentinels and the [HeldError] of that other call do not match.
 var (
-	// ErrNotAcquired means that [LockManager.TryLock] found the key taken, that a waiter's turn did not come within
-	// [WithWaitTimeout], or that a lock was granted but its lease ran out before the grant arrived.
+	// ErrNotAcquired means that the call did not get the lock, for one of these reasons:
+	//   - A call that does not wait, such as [LockManager.TryLock], found the key taken.
+	//   - The caller's turn did not come within [WithWaitTimeout].
+	//   - The lock was granted, but its lease ran out before the grant arrived.
+	//   - Too few replicas confirmed the lock: see [WithReplicas].
+	//   - [WithRestartGuard] is holding new locks back.
+	//   - [LockManager.LockAll] kept losing keys while it waited for others.
+	//
+	// Only a [*HeldError] proves that the key is busy, because a wait also times out if Redis is silent.
 	ErrNotAcquired error = errNotAcquired
 
 	// ErrNotHeld means that [Lock.Unlock] or [Lock.Extend] was called on a lock that was never acquired, was already

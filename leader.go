@@ -33,8 +33,8 @@ import (
 // that holds the key). Lead returns as soon as fn and [Lock.Unlock] have returned. A campaign that keeps failing, as with a
 // wrong password, is logged at level Error once a minute, to [slog.Default] if the manager has no logger.
 //
-// ttl is how long there is no leader after a leader dies, for example 10 s. The options [WithValue] and [WithWaitTimeout]
-// are refused.
+// ttl is how long there is no leader after a leader dies, for example 10 s. The options [WithValue], [WithWaitTimeout],
+// [WithLinger], [WithReentry] and [WithSteal] are refused.
 func (m *LockManager) Lead(ctx context.Context, key string, ttl time.Duration, fn func(ctx context.Context) error, opts ...LockOption) error {
 	if fn == nil {
 		return m.failure(lock.CallLead, key, invalid("function is nil"))

@@ -27,7 +27,7 @@ import (
 // subscriptions, because that client would leak them.
 //
 // Share one manager instead of making one for each request, as each has connections of its own until it is idle. A process
-// that has 200 managers in use is warned once. If your platform restores processes from a snapshot, create the manager
+// with very many managers in use is warned once. If your platform restores processes from a snapshot, create the manager
 // after the restore: copies of one manager release each other's locks.
 type LockManager struct{ manager manager.Manager }
 
@@ -62,6 +62,7 @@ func NewLockManager(client redis.UniversalClient, opts ...Option) (*LockManager,
 //   - Callers of this manager are served in order, but there is no queue between managers. Each manager's first waiter
 //     tries at random moments after the key becomes free, and after a short turn the manager backs off to give others
 //     a chance.
+//   - Read locks, semaphores, handles and some options are refused: see docs/calls.md#which-option-goes-with-which-call.
 //   - [Lock.ValidUntil] is another 2 ms earlier, and the TTL must be at least 5 ms.
 //   - A node that lost its keys in a restart may give a second holder a majority while the first holder's lease lasts:
 //     see [WithRestartGuard]. So may a node whose clock jumps. A call that starts after another has returned still gets

@@ -26,7 +26,7 @@ type Event struct {
 	Wait   time.Duration // time from the call to its outcome; for [EventQueued], the time so far
 	Queued bool          // whether the caller had to wait for its turn
 	Hold   time.Duration // how long the lock has been held; 0 before the acquisition
-	Left   time.Duration // time left on the lease; for [EventExtended], before the extension
+	Left   time.Duration // time left on the lease, including any [WithLossMargin]; for [EventExtended], before the extension
 	TTL    time.Duration // the TTL that the caller requested
 
 	// Err is the reason for [EventFailed] and [EventLost], as an [*Error], and for an [EventExtended] that reports a

@@ -36,9 +36,10 @@ func WithPrefix(prefix string) Option {
 
 // WithLogger sets where the manager logs. Owner values are never logged, only IDs that do not reveal them.
 //
-// By default the manager logs only what needs an operator, to [slog.Default], and each at most once a minute: a lost lock,
-// a leader that cannot be elected or does not stop, a change to the server's configuration, and a subscription that
-// cannot be made. To log nothing at all, pass slog.New(slog.DiscardHandler).
+// By default the manager logs only what needs an operator, such as a lost lock, to [slog.Default]. Each cause is logged
+// at most once a minute. docs/observing.md lists all records, and marks those that are logged by default.
+//
+// To log nothing at all, pass slog.New(slog.DiscardHandler).
 func WithLogger(log *slog.Logger) Option {
 	return func(o *lock.Options) error {
 		if log == nil {
@@ -97,7 +98,7 @@ func WithPolling(interval time.Duration) Option {
 // WithReplicas makes an acquisition succeed only once n replicas have confirmed it. If they do not confirm within
 // timeout, the lock is released and the call fails with [ErrNotAcquired]; the message says how many did confirm. timeout
 // is counted in whole milliseconds, and must be at least 1 ms and less than the client's ReadTimeout. Default: the
-// manager does not wait for replicas.
+// manager does not wait for replicas. A quorum refuses the option.
 //
 // This makes it less likely that a failover loses a held lock, but does not rule it out: the promoted replica may not
 // be one that confirmed. Every acquisition takes an extra round trip to the replicas, and a handover takes an extra
@@ -162,9 +163,9 @@ const maxGuard = 100 * 24 * time.Hour
 //
 // Local handover applies only to exclusive locks on a single key that have the same TTL, of at least 200 ms, and the same
 // [WithAutoRenew]. Other locks go through Redis: locks from [LockManager.TryLock], [LockManager.LockAll] and
-// [LockManager.Lead]; locks in a session; locks that use [WithValue], [WithMinHold], [WithNote], [WithSteal] or
-// [WithReentry]; and all locks of a manager that uses a quorum, [WithReplicas], [WithRestartGuard], [WithPolling] or
-// [WithMaxQueue]. The idea comes from "Lock Cohorting" by Dice, Marathe and Shavit.
+// [LockManager.Lead]; locks in a session; locks that use [WithValue], [WithMinHold], [WithNote], [WithSteal],
+// [WithLossMargin] or [WithReentry]; and all locks of a manager that uses a quorum, [WithReplicas], [WithRestartGuard],
+// [WithPolling] or [WithMaxQueue]. The idea comes from "Lock Cohorting" by Dice, Marathe and Shavit.
 func WithoutLocalHandover() Option {
 	return func(o *lock.Options) error {
 		o.NoLocalHandover = true
@@ -172,7 +173,8 @@ func WithoutLocalHandover() Option {
 	}
 }
 
-// LockOption configures one acquisition.
+// LockOption configures one acquisition. A call that refuses an option fails with [ErrInvalidArgument]: see the table in
+// docs/calls.md#which-option-goes-with-which-call.
 type LockOption = lockOption
 
 // UntilUnlock, passed to [WithAutoRenew], renews a lock without a time limit.
@@ -227,9 +229,9 @@ func WithLossMargin(d time.Duration) LockOption {
 //     period.
 //
 // Each holder has its own fencing token. The option has no effect if the key has waiters, in a session, in a quorum, or
-// with [WithReplicas], [WithRestartGuard] or [WithPolling]. It cannot be combined with [LockManager.RLock], permits,
-// [LockManager.LockAll], [LockManager.Lead], [LockManager.Resume], [WithValue], [WithMinHold], [WithNote], [WithSteal] or
-// [WithReentry]. The idea comes from the glocks of GFS2 and from Chubby.
+// with [WithReplicas], [WithRestartGuard], [WithPolling] or [WithLossMargin]. It cannot be combined with
+// [LockManager.RLock], permits, [LockManager.LockAll], [LockManager.Lead], [LockManager.Resume], [WithValue],
+// [WithMinHold], [WithNote], [WithSteal] or [WithReentry]. The idea comes from the glocks of GFS2 and from Chubby.
 func WithLinger(d time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
 		if d < time.Millisecond || d > lock.MaxLinger {
@@ -255,6 +257,9 @@ func WithLinger(d time.Duration) LockOption {
 // key must not have the same value at the same time; an abandoned lock counts until Redis has answered. Default:
 // manager.number.secret, made of the manager's id, the lock's number within the manager, and 96 random bits. A
 // value has at most 1 MiB.
+//
+// Read locks, permits, [LockManager.LockAll], [LockManager.Lead] and [LockManager.Resume] refuse the option. It cannot be
+// combined with [WithLinger], [WithNote], [WithReentry] or [WithSteal].
 func WithValue(value string) LockOption {
 	return func(o *lock.LockOptions) error {
 		if value == "" {
@@ -292,7 +297,8 @@ func WithWaitTimeout(d time.Duration) LockOption {
 // in total.
 //
 // A note costs one extra request after the acquisition, each extension and the release. The caller does not wait for
-// these requests, and others see the note once it has been written. It cannot be combined with [WithValue]. Default: none.
+// these requests, and others see the note once it has been written. [LockManager.LockAll] refuses the option, and it
+// cannot be combined with [WithLinger], [WithReentry] or [WithValue]. Default: none.
 func WithNote(note map[string]string) LockOption {
 	var own map[string]string // nil only if note is
 	if note != nil {

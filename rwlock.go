@@ -52,15 +52,16 @@ func (m *Mode) UnmarshalText(text []byte) error {
 // RLock starts to acquire the key for reading and returns at once. Any number of readers can hold the key together, and
 // they exclude all other callers. Readers and writers ([LockManager.Lock], [LockManager.TryLock], [LockManager.Do]) wait
 // in the same queue, first come, first served. A reader never overtakes a waiting writer, so neither side starves. The
-// arguments and the methods of the returned lock are the same as for Lock.
+// arguments and the methods of the returned lock are the same as for Lock, with the exceptions below.
 //
 // Each reader has its own lease. A reader that dies keeps a writer waiting for the rest of that lease, whatever the
 // other readers do. Concurrent readers share one fencing token, which is higher than that of every earlier writer and
 // lower than that of every later writer. Readers that come after a failover, a restart or a slot move get a higher one
 // than those who hold the key from before.
 //
-// RLock refuses [WithValue]. It does not work in a quorum, which has no queue to keep writers from starving. The idea
-// comes from [sync.RWMutex] and the fair queues of semaphores.
+// RLock refuses [WithValue], [WithMinHold], [WithLinger] and [WithSteal]. It does not work in a quorum or with
+// [WithPolling], which have no queue to keep writers from starving. The idea comes from [sync.RWMutex] and the fair
+// queues of semaphores.
 func (m *LockManager) RLock(ctx context.Context, key string, ttl time.Duration, opts ...LockOption) *Lock {
 	return m.start(ctx, lock.CallRLock, key, ttl, with(opts, reading))
 }
@@ -94,10 +95,12 @@ func (l *Lock) Mode() Mode { return Mode(l.in().View().Mode) }
 // of the queue are admitted along with it. The lock gets a new fencing token, which all current readers share.
 // With [WithAutoRenew] the change also renews the lease; otherwise [Lock.ValidUntil] stays as it is.
 //
-// Downgrade returns when Redis confirms, when ctx or the lease ends, or after 10 s; the manager keeps trying until the
-// lease ends. The caller must therefore stop writing, whatever the result. Downgrade fails with [ErrNotHeld] if the lock
-// is not held; the error also matches [ErrLost] if the lock was lost. A read lock is left unchanged. Permits, quorum locks
-// and locks that use [WithValue] are refused.
+// Downgrade waits for Redis until ctx or the lease ends, or the margin of [WithLossMargin] begins, for at most 10 s. The
+// manager keeps trying until the lease ends, so the caller must stop writing, whatever the result. Downgrade fails with
+// [ErrNotHeld] if the lock is not held; the error also matches [ErrLost] if the lock was lost.
+//
+// A read lock is left unchanged. Downgrade refuses permits, locks on several keys, locks that use [WithValue] or
+// [WithMinHold], and locks that are reentered ([WithReentry]). It does not work in a quorum or with [WithPolling].
 func (l *Lock) Downgrade(ctx context.Context) error { return l.in().Downgrade(ctx, protocol.Reader) }
 
 // TryUpgrade turns a read lock into a write lock if there are no other readers. Otherwise it fails with [ErrNotAcquired],

@@ -23,7 +23,7 @@ type Semaphore struct {
 //
 // Callers wait in the key's queue, first come, first served. If the first waiter needs several permits, waiters that
 // need fewer do not overtake it. Permits, read locks and the exclusive lock on one key exclude each other. Semaphores
-// do not work in a quorum. The idea comes from the weighted semaphore of golang.org/x/sync.
+// do not work in a quorum or with [WithPolling]. The idea comes from the weighted semaphore of golang.org/x/sync.
 func (m *LockManager) Semaphore(key string, limit int64) *Semaphore {
 	return &Semaphore{m, strings.Clone(key), limit} // see Table.KeyOf
 }
@@ -32,7 +32,7 @@ func (m *LockManager) Semaphore(key string, limit int64) *Semaphore {
 // the permits, and their lease ends like that of any lock. Acquire fails at once with [ErrLimit] if n exceeds the limit.
 // The lock's token is higher than those of all earlier admissions; callers that are admitted together have the same one.
 // It cannot be used for fencing, because other legitimate holders have lower tokens. The other arguments are the same as
-// for [LockManager.Lock]; [WithValue] is refused.
+// for [LockManager.Lock], but [WithValue], [WithMinHold], [WithLinger], [WithReentry] and [WithSteal] are refused.
 func (s *Semaphore) Acquire(ctx context.Context, n int64, ttl time.Duration, opts ...LockOption) (*Lock, error) {
 	return s.manager.start(ctx, lock.CallAcquire, s.key, ttl, with(opts, s.permits(n))).acquired()
 }

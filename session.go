@@ -44,10 +44,12 @@ func (m *LockManager) Session(ctx context.Context) context.Context { return m.ma
 // A reentry ends a run of local handovers (see [WithoutLocalHandover]): the waiters that would have followed go back to
 // their places in the queue.
 //
-// If the session does not hold the key, the option has no effect. Nor has it if the lock may be another goroutine's, so
-// give the call the context of the lock that it is to reenter. The option cannot be combined with permits,
-// [LockManager.LockAll], [LockManager.Lead], [WithValue], [WithMinHold], [WithNote] or [WithLossMargin]. Default:
-// reentry fails with ErrReentrant. The idea comes from Java's monitors.
+// Give the call the context of the lock that it is to reenter. With an outer context, the library may take that lock for
+// another goroutine's, and the call then waits for it. If the session does not hold the key, the option has no effect.
+//
+// Permits, [LockManager.LockAll], [LockManager.Lead] and [LockManager.Resume] refuse the option. It cannot be combined with
+// [WithValue], [WithMinHold], [WithNote], [WithLinger] or [WithLossMargin]. Default: reentry fails with ErrReentrant. The
+// idea comes from Java's monitors.
 func WithReentry() LockOption {
 	return func(o *lock.LockOptions) error {
 		o.Reenters = true
