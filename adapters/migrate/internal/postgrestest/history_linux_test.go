@@ -9,7 +9,7 @@ import (
 	migratelock "github.com/redislock/redislock/adapters/migrate"
 )
 
-// The README and the changelog recommend this wrapper.
+// The README recommends this wrapper.
 func TestWrapperInsideWrapRecordsEveryVersion(t *testing.T) {
 	s := newService(t, "CREATE INDEX CONCURRENTLY by_customer ON orders (customer)")
 	require.NoError(t, s.gate.Rollback())
