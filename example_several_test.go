@@ -21,7 +21,7 @@ func ExampleLockManager_DoAll() {
 		// ctx is cancelled should either lock be lost.
 		fmt.Println("transferring")
 		return ctx.Err()
-	})
+	}, redislock.WithWaitTimeout(time.Second)) // a short wait leaves the caller time for the work
 	fmt.Println(err)
 	// Output:
 	// transferring

@@ -91,11 +91,12 @@ func ExampleLockManager_Do() {
 	manager, _ := redislock.NewLockManager(client)
 	defer manager.Close()
 
+	// Wait much less than the caller does, or its turn may come when it has no time left.
 	err := manager.Do(context.Background(), "import", 10*time.Second, func(ctx context.Context) error {
 		// ctx is cancelled should the lock be lost.
 		fmt.Println("importing, fenced:", redislock.FromContext(ctx).Token() > 0)
 		return ctx.Err()
-	}, redislock.WithAutoRenew(time.Hour))
+	}, redislock.WithWaitTimeout(time.Second), redislock.WithAutoRenew(time.Hour))
 	fmt.Println(err)
 	// Output:
 	// importing, fenced: true
@@ -214,7 +215,7 @@ func ExampleSemaphore_Do() {
 	err := exports.Do(context.Background(), 2, time.Minute, func(ctx context.Context) error {
 		fmt.Println("exporting")
 		return nil
-	})
+	}, redislock.WithWaitTimeout(time.Second)) // a short wait leaves the caller time for the work
 	fmt.Println(err)
 	// Output:
 	// exporting

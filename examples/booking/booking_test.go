@@ -107,6 +107,17 @@ func (p *process) call(method, path, body string) (reply, error) {
 	return readReply(response)
 }
 
+// book asks again if its turn has not come in time, as the answer tells it to.
+func (p *process) book(student, lesson string) (r reply, err error) {
+	for range 10 {
+		r, err = p.call("POST", "/students/"+student+"/bookings", fmt.Sprintf(`{"lesson":%q}`, lesson))
+		if !strings.Contains(r.Error, "not to be had in time") {
+			break
+		}
+	}
+	return r, err
+}
+
 func (p *process) mustCall(method, path, body string, status int) reply {
 	p.t.Helper()
 	r, err := p.call(method, path, body)
@@ -144,7 +155,7 @@ func TestSeveralProcessesSellEachHourOnce(t *testing.T) {
 	for i := range requests {
 		go func() {
 			<-start
-			r, err := services[i%processes].call("POST", "/students/ann/bookings", fmt.Sprintf(`{"lesson":"lesson %d"}`, i))
+			r, err := services[i%processes].book("ann", fmt.Sprint("lesson ", i))
 			outcomes <- outcome{r, err}
 		}()
 	}

@@ -30,7 +30,7 @@ import (
 const (
 	startTimeout = 10 * time.Second
 	// stopTimeout lets requests that are waiting for a lock finish before the service stops.
-	stopTimeout = lockWait + 5*time.Second
+	stopTimeout = 15 * time.Second
 )
 
 func main() {

@@ -20,8 +20,9 @@ const (
 	// is far longer than one booking takes. If a booking does take longer, the fencing token keeps the hours correct.
 	lockLease = 5 * time.Second
 
-	// lockWait is how long a request stands in line for a student.
-	lockWait = 10 * time.Second
+	// lockWait is how long a request stands in line for a student. It is much less than clients wait, or in a crowd each
+	// turn would go to a client that is about to leave.
+	lockWait = time.Second
 
 	maxHours  = 1000
 	maxLesson = 200 // characters
@@ -56,9 +57,7 @@ func (s *server) handler() http.Handler {
 // locked runs fn while this process holds the student's lock. fn must pass the fencing token with every read and write.
 func (s *server) locked(ctx context.Context, student string, fn func(token int64) error) error {
 	// The request's context: a client that hangs up leaves the line.
-	waiting, cancel := context.WithTimeout(ctx, s.wait)
-	defer cancel()
-	lock := s.locks.Lock(waiting, "student:"+student, s.lease)
+	lock := s.locks.Lock(ctx, "student:"+student, s.lease, redislock.WithWaitTimeout(s.wait))
 	result := lock.Wait()
 	if !result.OK() {
 		return fmt.Errorf("%w: %w", errNoLock, result.Err)

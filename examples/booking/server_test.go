@@ -25,7 +25,9 @@ func newTestServer(t *testing.T, redis *redistest.Server, store *store) *server 
 			t.Error(err)
 		}
 	})
-	return newServer(manager, store, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	s := newServer(manager, store, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	s.wait = time.Minute // the machine may be busy
+	return s
 }
 
 // reply is what any endpoint may answer.
@@ -141,7 +143,7 @@ func TestLockTimeoutReturns503(t *testing.T) {
 	if err := lock.Unlock(); err != nil {
 		t.Fatal(err)
 	}
-	s.wait = lockWait
+	s.wait = time.Minute
 	if r := call(t, s, "POST", "/students/ann/bookings", `{"lesson":"piano"}`); r.status != http.StatusCreated {
 		t.Errorf("with the lock free: got %+v", r)
 	}

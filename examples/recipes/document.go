@@ -19,7 +19,7 @@ func (d document) Read(ctx context.Context) (text []byte, err error) {
 	err = d.locks.RDo(ctx, "document:"+d.path, 10*time.Second, func(context.Context) error {
 		text, err = os.ReadFile(d.path)
 		return err
-	})
+	}, redislock.WithWaitTimeout(time.Second)) // a short wait leaves the caller time for the work
 	return text, done(err)
 }
 
@@ -35,5 +35,5 @@ func (d document) Change(ctx context.Context, change func(text []byte) []byte) e
 			return context.Cause(ctx)
 		}
 		return os.WriteFile(d.path, text, 0o600)
-	}))
+	}, redislock.WithWaitTimeout(time.Second)))
 }

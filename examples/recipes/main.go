@@ -50,10 +50,11 @@ func runJobs(locks redislock.Doer, job func(ctx context.Context, tenant string) 
 	return func(w http.ResponseWriter, r *http.Request) {
 		tenant := r.PathValue("tenant")
 		begun := false
+		// Wait much less than clients do, or each turn goes to a client that is about to leave.
 		err := locks.Do(r.Context(), "tenant:"+tenant, 10*time.Second, func(ctx context.Context) error {
 			begun = true
 			return job(ctx, tenant) // ctx ends if the lock is lost, or the client hangs up
-		}, redislock.WithWaitTimeout(3*time.Second), redislock.WithAutoRenew(5*time.Minute))
+		}, redislock.WithWaitTimeout(500*time.Millisecond), redislock.WithAutoRenew(5*time.Minute))
 		switch {
 		case done(err) == nil:
 			w.WriteHeader(http.StatusNoContent)

@@ -57,20 +57,22 @@ func post(ctx context.Context, locks redislock.Doer, tenant string, job func(con
 	return answer.Code
 }
 
+// takes returns a job that needs the time d, and ends with its context.
+func takes(d time.Duration) func(context.Context, string) error {
+	return func(ctx context.Context, _ string) error {
+		select {
+		case <-time.After(d):
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
 func TestOneJobOfATenantAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		other := locks.Another()
-		takes := func(d time.Duration) func(context.Context, string) error {
-			return func(ctx context.Context, _ string) error {
-				select {
-				case <-time.After(d):
-					return nil
-				case <-ctx.Done():
-					return context.Cause(ctx)
-				}
-			}
-		}
 		var wg sync.WaitGroup
 		wg.Go(func() { require.Equal(t, http.StatusNoContent, post(t.Context(), locks, "a", takes(time.Minute))) })
 		synctest.Wait()
@@ -79,7 +81,9 @@ func TestOneJobOfATenantAtATime(t *testing.T) {
 		require.Equal(t, http.StatusNoContent, post(t.Context(), other, "b", takes(0)))
 		wg.Wait()
 
-		wg.Go(func() { require.Equal(t, http.StatusNoContent, post(t.Context(), locks, "a", takes(2*time.Second))) })
+		wg.Go(func() {
+			require.Equal(t, http.StatusNoContent, post(t.Context(), locks, "a", takes(1400*time.Millisecond)))
+		})
 		time.Sleep(time.Second)
 		require.Equal(t, http.StatusNoContent, post(t.Context(), other, "a", takes(0)), "within the limit on the wait")
 		wg.Wait()
@@ -88,6 +92,41 @@ func TestOneJobOfATenantAtATime(t *testing.T) {
 		require.Equal(t, http.StatusInternalServerError, post(t.Context(), locks, "a", takes(2*time.Minute)), "lost")
 		require.Equal(t, http.StatusInternalServerError, post(t.Context(), locks, "a", takes(time.Hour)), "longer than 5 minutes")
 	})
+}
+
+// Clients use 80 % of a tenant's time. Each hangs up after 2 s, and makes up to four attempts.
+func TestServiceRecoversFromOneSlowJob(t *testing.T) {
+	for _, work := range []time.Duration{200 * time.Millisecond, time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			locks := redislocktest.New(t)
+			instances := []redislock.Doer{locks, locks.Another()}
+			attempt := func(instance redislock.Doer) bool {
+				request, hangUp := context.WithCancel(t.Context())
+				defer time.AfterFunc(2*time.Second, hangUp).Stop()
+				return post(request, instance, "a", takes(work)) == http.StatusNoContent
+			}
+			var clients sync.WaitGroup
+			clients.Go(func() { post(t.Context(), locks, "a", takes(8*time.Second)) })
+			var unserved atomic.Int32
+			for i, began := 0, time.Now(); time.Since(began) < 40*time.Second; i++ {
+				time.Sleep(work * 5 / 4)
+				afterRecovery := time.Since(began) > 20*time.Second
+				clients.Go(func() {
+					for range 4 {
+						if attempt(instances[i%2]) {
+							return
+						}
+						time.Sleep(70 * time.Millisecond)
+					}
+					if afterRecovery {
+						unserved.Add(1)
+					}
+				})
+			}
+			clients.Wait()
+			require.Zero(t, unserved.Load(), "with jobs of %v", work)
+		})
+	}
 }
 
 func TestOneInstanceSendsTheReport(t *testing.T) {
@@ -205,25 +244,27 @@ func TestFiveExportsAtATime(t *testing.T) {
 }
 
 func TestReadersNeverSeeHalfOfAChange(t *testing.T) {
-	locks := redislocktest.New(t)
-	path := filepath.Join(t.TempDir(), "document")
-	require.NoError(t, os.WriteFile(path, []byte("0"), 0o600))
-	here, there := document{locks.LockManager, path}, document{locks.Another(), path}
-	var wg sync.WaitGroup
-	for range 20 {
-		wg.Go(func() {
-			require.NoError(t, here.Change(t.Context(), func(text []byte) []byte { return append(text, '0') }))
-		})
-		wg.Go(func() {
-			text, err := there.Read(t.Context())
-			require.NoError(t, err)
-			require.NotEmpty(t, text)
-		})
-	}
-	wg.Wait()
-	text, err := there.Read(t.Context())
-	require.NoError(t, err)
-	require.Len(t, text, 21)
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		path := filepath.Join(t.TempDir(), "document")
+		require.NoError(t, os.WriteFile(path, []byte("0"), 0o600))
+		here, there := document{locks.LockManager, path}, document{locks.Another(), path}
+		var wg sync.WaitGroup
+		for range 20 {
+			wg.Go(func() {
+				require.NoError(t, here.Change(t.Context(), func(text []byte) []byte { return append(text, '0') }))
+			})
+			wg.Go(func() {
+				text, err := there.Read(t.Context())
+				require.NoError(t, err)
+				require.NotEmpty(t, text)
+			})
+		}
+		wg.Wait()
+		text, err := there.Read(t.Context())
+		require.NoError(t, err)
+		require.Len(t, text, 21)
+	})
 }
 
 func TestOrderIsPaidAndShippedUnderOneLock(t *testing.T) {
@@ -386,7 +427,7 @@ func TestExplainsWhoHoldsAKey(t *testing.T) {
 			require.NoError(t, err)
 			return text
 		}
-		require.Equal(t, "0 wait for it\n", explained())
+		require.Equal(t, "order:42 is free\n0 wait for it\n", explained())
 
 		lock, err := locks.Another().Acquire(t.Context(), "order:42", time.Minute)
 		require.NoError(t, err)
@@ -395,6 +436,12 @@ func TestExplainsWhoHoldsAKey(t *testing.T) {
 		require.Regexp(t, `^order:42 is held by billing, process \d+ on .+, for 59s unless it is renewed\n1 wait for it\n$`, explained())
 		require.NoError(t, waiter.Unlock())
 		require.NoError(t, lock.Unlock())
+
+		lock, err = locks.Acquire(t.Context(), "order:42", time.Minute, redislock.WithMinHold(30*time.Second))
+		require.NoError(t, err)
+		require.NoError(t, lock.Unlock())
+		require.Regexp(t, `^order:42 is in a minimum hold .*, for up to 3[01][.\d]*s\n0 wait for it\n$`, explained())
+		time.Sleep(time.Minute)
 
 		client := locks.Client()
 		require.NoError(t, client.Set(t.Context(), "order:42", "somebody", time.Minute).Err())

@@ -15,6 +15,12 @@ func explain(ctx context.Context, locks *redislock.LockManager, key string) (str
 		return "", err
 	}
 	var text strings.Builder
+	switch {
+	case info.FreeIn > 0:
+		fmt.Fprintf(&text, "%s is in a minimum hold or the grace period of a Break, for up to %v\n", info.Key, info.FreeIn)
+	case info.Free:
+		fmt.Fprintf(&text, "%s is free\n", info.Key)
+	}
 	for _, p := range info.Holders {
 		switch {
 		case p.Left < 0:

@@ -30,7 +30,7 @@ func transfer(ctx context.Context, locks *redislock.LockManager, b bank, from, t
 		err = b.Move(ctx, from, to, cents)
 		moved = err == nil
 		return err
-	}, redislock.WithWaitTimeout(5*time.Second))
+	}, redislock.WithWaitTimeout(time.Second)) // a short wait leaves the caller time for the work
 	if moved {
 		return nil // even if a lock was lost or not released, or the caller would pay again
 	}
