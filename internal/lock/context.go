@@ -92,7 +92,17 @@ func (l *Lock) Run(public any, fn func(ctx context.Context) error) (err error) {
 	}()
 	ctx, cancel := l.Context(parent, public)
 	defer cancel()
-	return errs.FromFunction(fn(ctx))
+	began := time.Now()
+	err = fn(ctx)
+	l.reportRun(began, err != nil && isOver(parent))
+	return errs.FromFunction(err)
+}
+
+// isOver reports whether ctx has ended, or is about to: a connection with the same deadline can expire first. Unlike
+// errs.HasEnded it never waits, which would keep the key from the next caller.
+func isOver(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ctx.Err() != nil || (ok && !time.Now().Before(deadline))
 }
 
 // combineErrors returns the error of Do, given the errors of the user's function and of the release. A cause that

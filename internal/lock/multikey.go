@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -75,6 +76,14 @@ func (l *Lock) lockOn(key string) *Lock {
 		return l.multiKey.locks[i]
 	}
 	return nil
+}
+
+// longestAwaited returns the part of an acquired multi-key lock that has waited longest, or l itself for any other lock.
+func (l *Lock) longestAwaited() *Lock {
+	if l.multiKey == nil {
+		return l
+	}
+	return slices.MaxFunc(l.multiKey.locks, func(p, q *Lock) int { return cmp.Compare(p.waited, q.waited) })
 }
 
 // validUntil returns the earliest ValidUntil of the parts.

@@ -148,6 +148,29 @@ func (l *Lock) ReportLoadPastDeadline() {
 		"give it a time of its own with context.WithTimeout(context.WithoutCancel(ctx), d)", "key", l.Key)
 }
 
+// reportRun records that the function of Do or a sibling has returned, and logs if the key is crowded. cutShort says that it
+// has failed after the end of its caller's context. The caller does not hold the mutex.
+func (l *Lock) reportRun(began time.Time, cutShort bool) {
+	table := l.table
+	if l.call == CallOnce { // it takes no WithWaitTimeout: see ReportLoadPastDeadline
+		return
+	}
+	if !cutShort && !table.crowding.active.Load() {
+		return
+	}
+	t := turn{waited: began.Sub(l.Began), began: began, ended: time.Now()}
+	ran := t.ended.Sub(began)
+	table.Mu.Lock()
+	defer table.Mu.UnlockAndRun()
+	awaited := l.longestAwaited()
+	t.wasted = cutShort && awaited.queued && t.waited > ran
+	if table.crowding.record(awaited.Key, t) {
+		table.AlertLater(slog.LevelWarn, "", "work keeps failing because its callers' time went into waiting for the lock: "+
+			"set WithWaitTimeout well below the time that callers have",
+			"key", awaited.Key, "waited", t.waited.Round(time.Millisecond), "ran", ran.Round(time.Millisecond))
+	}
+}
+
 // reportExtension records that an extension was answered or has failed. remaining is negative if the key has another
 // holder, which is a loss.
 func (l *Lease) reportExtension(remaining int64, err error, now time.Time) {
