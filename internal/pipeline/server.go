@@ -194,6 +194,12 @@ func (s *Server[R]) SeemsGone() bool {
 	return s.node != nil && s.IsHanging(time.Now(), s.rtt.ScaleTimeout(connectStallAfter))
 }
 
+// AnswersNothing reports whether a batch hangs, and no later one was answered. So it is not just one silent connection.
+func (s *Server[R]) AnswersNothing() bool {
+	timeout := s.rtt.ScaleTimeout(connectStallAfter)
+	return slices.ContainsFunc(s.inFlight, func(b *Batch[R]) bool { return b.Began.After(s.rtt.newestSent) && time.Since(b.Began) > timeout })
+}
+
 // IsUnavailable reports whether the server cannot be reached at present, or hangs.
 func (s *Server[R]) IsUnavailable(now time.Time, timeout time.Duration) bool {
 	return s.IsFailing() || s.IsHanging(now, timeout)

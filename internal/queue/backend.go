@@ -51,6 +51,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 	be.hasUser = server.HasUser(client)
 	be.clientKind.sentinel, be.clientKind.twoFences = server.UsesSentinel(client)
 	be.sentinel.Init(&table.Base, client)
+	be.dialWarning.Init(be.Base, client)
 	if err := be.checkReplicas(); err != nil {
 		return nil, err
 	}

@@ -44,6 +44,7 @@ type Backend struct {
 	guard          guard
 	moves          server.MoveDetector
 	sentinel       server.SentinelWatch
+	dialWarning    server.DialWarning
 	ttlArg         any // caches the last TTL, as an argument of commands
 
 	noEventsUntil time.Time // until when a polling manager does not subscribe: see suspend

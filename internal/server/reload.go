@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -26,9 +25,6 @@ const (
 	// reloadGrace is how long Close waits for a reload. go-redis leaves a dial at once, but no read, and the node that does not
 	// answer may have none of the manager's keys.
 	reloadGrace = 100 * time.Millisecond
-
-	// These are go-redis's defaults.
-	defaultDialTimeout, defaultDials = 5 * time.Second, 5
 )
 
 // A Reloader makes a cluster client reload its masters. ReloadState is not enough while a master hangs: it runs one reload at
@@ -38,7 +34,7 @@ const (
 type Reloader struct {
 	base     *base.Base
 	cluster  Cluster   // nil unless the client is one
-	mayStick bool      // the client asks the nodes rather than Sentinels, and dials each for long
+	mayStick bool      // see hasLongDials
 	hungAt   time.Time // see MarkHanging
 	wanted   bool      // a reload was requested since the latest began
 	running  bool
@@ -49,10 +45,7 @@ type Reloader struct {
 func (r *Reloader) Init(b *base.Base, client redis.UniversalClient) {
 	r.base = b
 	r.cluster, _ = client.(Cluster)
-	if _, o := unwrappedOptions(client); o != nil && o.ClusterSlots == nil {
-		dials := time.Duration(cmp.Or(max(o.DialerRetries, 0), defaultDials))
-		r.mayStick = dials*cmp.Or(max(o.DialTimeout, 0), defaultDialTimeout) >= defaultDialTimeout
-	}
+	r.mayStick = hasLongDials(client)
 }
 
 // MarkHanging records that a master hangs at present. Only then are reloads given up: one that is slow because all nodes

@@ -36,6 +36,7 @@ type servers struct {
 	nodes     []*node
 	stores    []*miniredis.Miniredis
 	refusal   atomic.Pointer[string] // the answer to all writes, also in scripts
+	outage    atomic.Pointer[string] // the answer to all writes and to whole scripts
 	hasEvents atomic.Bool            // CONFIG GET says that keyspace events are on; otherwise there is no CONFIG
 	replaced  atomic.Pointer[node]   // a master whose slot the last one has taken over
 }
@@ -84,8 +85,10 @@ func writes(command string) bool {
 func (s *servers) commandsOf(redis *server.Server) server.Hook {
 	return func(c *server.Peer, command string, args ...string) bool {
 		command = strings.ToLower(command)
-		refusal := s.refusal.Load()
+		refusal, outage := s.refusal.Load(), s.outage.Load()
 		switch {
+		case outage != nil && (writes(command) || strings.HasPrefix(command, "eval")):
+			c.WriteError(*outage)
 		case refusal != nil && writes(command):
 			c.WriteError(*refusal)
 		case command == "spublish", command == "ssubscribe", command == "sunsubscribe":

@@ -28,6 +28,8 @@ type world struct {
 	other    *process // suffers only what befalls the servers
 	hooks    hookCheck
 
+	shortDials bool // cluster clients have the options that docs/failover.md recommends
+
 	background sync.WaitGroup // all that ends with ctx, or when the clients are closed
 }
 
@@ -80,10 +82,14 @@ func (w *world) start(owner string, poolSize int, hook func(redis.UniversalClien
 	// With these notifications, the client holds a mutex while it greets a server, which stops fake time.
 	disabled := &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	if w.topology == cluster {
-		client := redis.NewClusterClient(&redis.ClusterOptions{
+		options := &redis.ClusterOptions{
 			Addrs: []string{w.servers.nodes[0].addr}, Dialer: p.network.dial, PoolSize: poolSize, MaintNotificationsConfig: disabled,
 			DisableIdentity: true, ReadBufferSize: bufferSize, WriteBufferSize: bufferSize,
-		})
+		}
+		if w.shortDials {
+			options.DialTimeout, options.DialerRetries = time.Second, 1
+		}
+		client := redis.NewClusterClient(options)
 		hook(client)
 		client.OnNewNode(func(node *redis.Client) { hook(node) })
 		_ = client.Get(w.ctx, "{a}") // the first command asks for COMMAND, also with a mutex held
