@@ -2,6 +2,7 @@ package idempotency_test
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -229,12 +230,30 @@ func TestServerEndsTheHandlerAndTheClientDoesNot(t *testing.T) {
 
 func TestCloseAndCancelWithoutCauseEndTheHandlerOverHTTP1(t *testing.T) {
 	t.Parallel()
-	// With TLS, Close tells the client before it closes the socket, and the client may hang up in between.
-	c := startCallOn(t, bare, (*httptest.Server).Start)
-	require.NoError(t, c.server.Config.Close())
-	c.requireEnds(t, context.Canceled)
+	for _, start := range []func(*httptest.Server){(*httptest.Server).Start, startTLSWithoutHangUp(t)} {
+		c := startCallOn(t, bare, start)
+		require.NoError(t, c.server.Config.Close())
+		c.requireEnds(t, context.Canceled)
+	}
 
-	c = startCall(t, false, bare)
+	c := startCall(t, false, bare)
 	c.cancelOuter(nil)
 	c.requireEnds(t, context.Canceled)
 }
+
+// startTLSWithoutHangUp starts a server whose client stays connected until the test ends. With TLS, Server.Close tells the
+// client before it closes the socket. A usual client may hang up in between, and the handler then goes on.
+func startTLSWithoutHangUp(t *testing.T) func(*httptest.Server) {
+	return func(s *httptest.Server) {
+		s.StartTLS()
+		transport := s.Client().Transport.(*http.Transport)
+		conn, err := tls.Dial("tcp", s.Listener.Addr().String(), transport.TLSClientConfig)
+		require.NoError(t, err)
+		t.Cleanup(func() { conn.Close() })
+		transport.DialTLSContext = func(context.Context, string, string) (net.Conn, error) { return keptOpen{conn}, nil }
+	}
+}
+
+type keptOpen struct{ net.Conn }
+
+func (keptOpen) Close() error { return nil }
