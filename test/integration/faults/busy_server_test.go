@@ -9,7 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -180,20 +179,10 @@ func TestHookedClientPassesMoreSilentConnectionsThanItsBudget(t *testing.T) {
 	harness.InBubbleOf(t, pool, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, doWithin(b.Manager, "first", time.Second))
 		b.FillPools(t)
-		fillMainPool(b, 30)
+		b.FillMainPool(t, 30)
 		b.Silence()
 		require.NoError(t, doWithin(b.Manager, "key", 2900*time.Millisecond))
 	})
-}
-
-// fillMainPool leaves n idle connections in the client's main pool.
-func fillMainPool(b *harness.Bubble, n int) {
-	synctest.Wait()
-	var reads sync.WaitGroup
-	for range n {
-		reads.Go(func() { b.Client.BLPop(ctx, time.Second, "nothing") })
-	}
-	reads.Wait()
 }
 
 func TestStallLeavesTheApplicationItsConnections(t *testing.T) {
@@ -203,7 +192,7 @@ func TestStallLeavesTheApplicationItsConnections(t *testing.T) {
 	pool := &harness.Bubble{Options: func(o *redis.Options) { o.PoolSize = 80 }}
 	harness.InBubbleOf(t, pool, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, doWithin(b.Manager, "first", time.Second))
-		fillMainPool(b, 40)
+		b.FillMainPool(t, 40)
 		b.Frozen.Store(true)
 		l := b.Manager.Lock(ctx, "key", time.Minute)
 		time.Sleep(2 * time.Second)

@@ -162,12 +162,7 @@ func TestPatientClientsPassSilentConnections(t *testing.T) {
 			}}
 			harness.InBubbleOf(t, small, func(t *testing.T, b *harness.Bubble) {
 				require.NoError(t, harness.Acquire(t, b.Manager, "key", time.Minute).Unlock())
-				synctest.Wait() // or a request in the background would make the reads open one more connection
-				var reads sync.WaitGroup
-				for range kind.silent {
-					reads.Go(func() { b.Client.BLPop(ctx, time.Second, "nothing") })
-				}
-				reads.Wait()
+				b.FillMainPool(t, kind.silent)
 				b.Silence()
 				l, err := b.Manager.TryLock(ctx, "key", time.Minute)
 				require.NoError(t, err)
@@ -198,11 +193,7 @@ func TestWrappedClientPassesSilentConnections(t *testing.T) {
 		}
 		_, err := b.Manager.Inspect(ctx, "key")
 		require.NoError(t, err)
-		var reads sync.WaitGroup
-		for range 12 {
-			reads.Go(func() { b.Client.BLPop(ctx, time.Second, "nothing") })
-		}
-		reads.Wait()
+		b.FillMainPool(t, 12)
 		b.Silence()
 		_, err = b.Manager.Inspect(ctx, "key")
 		require.NoError(t, err)

@@ -44,20 +44,30 @@ func (b *Bubble) Demote() {
 	}
 }
 
+// FillMainPool leaves n idle connections in the client's main pool.
+func (b *Bubble) FillMainPool(t *testing.T, n int) {
+	synctest.Wait() // or a request in the background would make the reads open one more connection
+	var reads sync.WaitGroup
+	for range n {
+		reads.Go(func() { assert.ErrorIs(t, b.Client.BLPop(ctx, time.Second, "nothing").Err(), redis.Nil) })
+	}
+	reads.Wait()
+}
+
 // FillPools leaves ten idle connections in each of the client's pools.
 func (b *Bubble) FillPools(t *testing.T) {
 	synctest.Wait() // a vote may still be under way, and a pipeline that finds its pool busy goes to the other
 	var wg sync.WaitGroup
 	for range 10 {
-		if len(goredis.Pools(b.Client)) > 1 {
-			wg.Go(func() { assert.ErrorIs(t, b.Client.BLPop(ctx, time.Second, "nothing").Err(), redis.Nil) })
-		}
 		wg.Go(func() {
 			pipe := b.Client.Pipeline()
 			pipe.BLPop(ctx, time.Second, "nothing")
 			_, err := pipe.Exec(ctx)
 			assert.ErrorIs(t, err, redis.Nil)
 		})
+	}
+	if len(goredis.Pools(b.Client)) > 1 {
+		b.FillMainPool(t, 10)
 	}
 	wg.Wait()
 	synctest.Wait()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"flag"
 	"math/rand/v2"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -102,9 +101,8 @@ func TestLocalHandoverDoesNotReleaseBeforeTheLeaseExpires(t *testing.T) {
 // failExtensions replaces the replies to extensions with errors. Unlike a frozen server, it delays no release.
 func failExtensions(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 	err := next(ctx, cmds)
-	var digest, text any = protocol.DigestOf("extend.lua"), protocol.TextOf("extend.lua")
 	for _, cmd := range cmds {
-		if slices.Contains(cmd.Args(), digest) || slices.Contains(cmd.Args(), text) {
+		if harness.IsScript(cmd, "extend.lua") {
 			cmd.SetErr(harness.ErrorReply("ERR no extension"))
 		}
 	}
