@@ -377,7 +377,7 @@ function chainOf(lock) {
     const li = make("li", {}, make("b", {}, name(l.holder)), make("span", { className: "facts" }, ` ${place(l.holder)} `),
       "holds ", make("code", {}, l.key));
     if (!l.wants) {
-      li.append(" and waits for no listed lock");
+      li.append(" and is not known to wait for any other lock");
       return li;
     }
     const to = make("button", { type: "button", onclick: () => { choose(l.wants); $("chosen").focus(); } }, l.wants);

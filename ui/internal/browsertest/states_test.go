@@ -168,3 +168,16 @@ func TestKeysOfAnyBytesInABrowser(t *testing.T) {
 	}
 	s.noComplaints()
 }
+
+// The process is in the chain twice, and the second link must not deny the wait that the first one shows.
+func TestChainOfAHolderThatAwaitsAnotherPermit(t *testing.T) {
+	s := newScene(t)
+	s.hold("billing", "report")
+	exports := s.process("billing").Semaphore("exports", 2)
+	_, err := exports.Acquire(t.Context(), 2, time.Hour)
+	require.NoError(t, err)
+	go exports.Acquire(t.Context(), 1, time.Hour)
+	s.do(chromedp.Navigate(s.url))
+	s.choose("report")
+	s.shows(chosen, "holds report and has waited .* for exports.*holds exports and is not known to wait for any other lock")
+}
