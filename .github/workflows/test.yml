@@ -13,6 +13,10 @@ env:
 
 jobs:
   check:
+    strategy:
+      fail-fast: false
+      matrix:
+        step: [test, plain, modules, newest, lint]
     runs-on: ubuntu-latest
     timeout-minutes: 60 # with an empty build cache
     container: golang:1.26-bookworm # Debian 12, with Redis 7.0
@@ -21,7 +25,7 @@ jobs:
         with:
           fetch-depth: 0 # the pins and the released commits are in the history
       - run: git config --global --add safe.directory '*'
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.step }}
 
   lowest-go:
     runs-on: ubuntu-latest

@@ -105,6 +105,15 @@ func TestNamedMakeTargetsExist(t *testing.T) {
 	}
 }
 
+func TestWorkflowRunsEveryStepOfCI(t *testing.T) {
+	steps := func(name, pattern string) []string {
+		lists := find(regexp.MustCompile(pattern), read(t, name).text)
+		require.Len(t, lists, 1, name)
+		return strings.Fields(strings.ReplaceAll(lists[0], ",", " "))
+	}
+	require.ElementsMatch(t, steps(".ci/run", `(?m)^steps=\((.*?)\)`), steps(".github/workflows/test.yml", `step: \[(.*)\]`))
+}
+
 // The README may repeat figures, but only those of the last benchmark.
 func TestFiguresOfTheReadmeAreCurrent(t *testing.T) {
 	rows := find(regexp.MustCompile(`(?m)(\|(?: [\d,.]+ \|){2,})$`), read(t, "README.md").text)
