@@ -1,4 +1,5 @@
 # The recipes of all targets. README.md says which answers which question; the Makefile above passes each one on.
+# make help prints the comments that begin with two number signs.
 
 GO ?= go
 export GO
@@ -46,23 +47,24 @@ each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 LONG = heavy latest clients servers instances simulate flat deadlocks chaos chaos-guard mutants model bench-test bench-quick
 
 .PHONY: test plain library troubles modules newest lint format luacheck tidy pin release check-long $(LONG) adapters fuzz bench \
-	bench-topologies microbench redis cc databases chromium git tools
+	bench-topologies microbench cover help redis cc databases chromium git tools
 
 # The parts of make check.
 
-test: redis cc
+test: redis cc ## the library, with -race -short; installs what it needs on Debian and Ubuntu
 	@$(MAKE) --no-print-directory library SHORT=-short
 
-plain:
+plain: ## the root module, as on a machine that has only Go
 	@$(FAST) RAPID_SEED=$(RAPID_SEED) tools/plain.sh $(GOTEST) -vet=off ./...
 
 library:
 	@(cd .. && $(TEST) -p=6 $(SHORT) ./...); root=$$?; $(TEST) -p=6 $(or $(SHORT),-skip='^TestTroubles$$') $(LIBRARY) && exit $$root
 
-troubles: # the whole table, which the race detector would make five times as slow
+# The whole table, which the race detector would make five times as slow.
+troubles: ## every call under every trouble
 	@$(FAST) $(GOTEST) -tags=invariants -vet=off -count=1 -timeout=30m ./integration/troubles
 
-modules: redis cc databases chromium git
+modules: redis cc databases chromium git ## the command, the page, the adapters, the examples and the test tools
 	@$(call each,simulation rest compat/peers $(ON_TOP))
 
 rest/...: # of this module
@@ -71,7 +73,7 @@ rest/...: # of this module
 %/...:
 	@cd $* && $(TEST) ./...
 
-newest: redis cc
+newest: redis cc ## the library, heavy tests included, with a recent go-redis
 	@compat/clients/with.sh $(NEWEST) $(MAKE) --no-print-directory --keep-going library troubles compat/clients/testdata/multidb/...
 
 format:
@@ -83,7 +85,7 @@ luacheck:
 
 # With -race, the linters use what was compiled for the tests. They are never built with it themselves, which would make
 # staticcheck six times as slow. The last line lints the only package that has a file for builds without the tag.
-lint: format luacheck cc git
+lint: format luacheck cc git ## gofmt, vet, staticcheck and luacheck; fails if make tidy would change a file
 	$(FAST) $(GO) run -race ./compat/release tidy -check
 	export $(FAST) && export GOFLAGS="$$GOFLAGS -race -tags=invariants" && failed= && for module in $(LINTED); do \
 		(cd $$module && $(GO) vet ./... && $(GO) run -race=false $(STATICCHECK) ./...) || failed="$$failed $$module"; done; \
@@ -92,65 +94,66 @@ lint: format luacheck cc git
 
 # Modules and releases: see compat/release/main.go.
 
-tidy: git
+tidy: git ## go mod tidy in all modules but bench
 	$(GO) run ./compat/release tidy
 
-pin: git
+pin: git ## commits that the other modules require the library as it is now
 	$(GO) run ./compat/release pin
 
-release: git
+release: git ## VERSION=v0.1.0 shows how the public modules would be tagged; APPLY=1 does it
 	$(GO) run ./compat/release tag $(if $(filter 1,$(APPLY)),-apply) $(VERSION)
 
 # The long checks.
 
-check-long:
+check-long: ## chaos, mutants, models, other servers and clients, a short benchmark: hours
 	$(MAKE) --keep-going REPORT= $(LONG)
 
-heavy: redis cc
+heavy: redis cc ## the library, heavy tests included, with new random cases
 	@$(MAKE) --no-print-directory --keep-going RAPID_SEED=0 library troubles
 
-latest:
+latest: ## make newest with the latest go-redis
 	$(MAKE) newest NEWEST=latest
 
-adapters: redis cc databases
+adapters: redis cc databases ## each adapter in its framework
 	@$(call each,$(ADAPTERS))
 
-instances: redis cc
+instances: redis cc ## adapters in several processes
 	for each in cron gocron tusd certmagic goose migrate; do \
 		(cd ../adapters/$$each && REDISLOCK_TEST_ROUNDS=100 $(GO) test -race -count=1 -v -run Process ./...) || exit 1; done
 
-chaos: tools
+chaos: tools ## real processes under real faults; FOR=1h, SEED=42
 	$(GO) run -race -tags=invariants ./chaos -for $(FOR) -jobs $(JOBS) $(SEED:%=-seed %) $(call report,../docs/reliability.md)
 
 chaos-guard: FOR = 4m
-chaos-guard: redis cc
+chaos-guard: redis cc ## lost writes, without and with the restart guard
 	for guard in off on; do \
 		$(GO) run -race -tags=invariants ./chaos -guard $$guard -for $(FOR) -jobs $(JOBS) $(SEED:%=-seed %) || exit 1; done
 
-mutants: redis
+mutants: redis ## whether the tests notice deliberate bugs; RUN=regexp
 	$(GO) run ./mutants -jobs 2 $(if $(RUN),-run '$(RUN)')
 
-model: tools
+model: tools ## every state of the models of the protocol
 	model/verify.sh full $(if $(REPORT),doc)
 
-simulate:
+simulate: ## thousands of seeds in fake time; SEEDS=100000
 	$(call list,./simulation) && $(call match,^TestSeeds$$ ^TestMixes$$ ^TestGuardedMixes$$) && \
 		$(GO) test -tags=invariants -timeout 0 -v ./simulation -run '^(TestSeeds|TestMixes)$$' -seeds $(SEEDS) -workers 2 -first $$(date +%s)
 	$(GO) test -tags=invariants -timeout 0 -v ./simulation -run '^TestGuardedMixes$$' -seeds $$(($(SEEDS) / 5)) -workers 2 -first $$(date +%s)
 
-flat: redis
+flat: redis ## whether anything grows with ever new keys
 	$(GO) run ./tools/flat
 
-deadlocks: redis
+deadlocks: redis ## deadlock detection in random graphs
 	$(GO) test ./integration/sharing -timeout 0 -run '^TestDeadlocks(InRandomGraphs|ThroughProcesses)$$' -graphs $(GRAPHS) -processes $(PROCESSES)
 
-servers: cc
+servers: cc ## other servers; ON="redis8 valkey9", QUICK=1
 	$(FAST) compat/servers/run.sh $(if $(QUICK),-quick) $(ON)
 
-clients: redis cc
+clients: redis cc ## every kind of client; GOREDIS=v9.22.0
 	$(FAST) compat/clients/run.sh $(GOREDIS)
 
-fuzz: # a target is written package:name here, as each package has its own
+# A target is written package:name here, as each package has its own.
+fuzz: ## the fuzz targets; FUZZTIME=30s for each
 	cd .. || exit; list=$$($(GO) test -list '^Fuzz' ./... && $(GO) -C test test -list '^Fuzz' ./integration/... && \
 		$(GO) -C ui test -list '^Fuzz' ./survey) || { echo "$$list" >&2; exit 1; }; \
 	all=$$(echo "$$list" | awk '/^Fuzz/ { names[n++] = $$1 } /^ok/ { for (i = 0; i < n; i++) print $$2 ":" names[i]; n = 0 }'); \
@@ -162,23 +165,37 @@ fuzz: # a target is written package:name here, as each package has its own
 
 # Measurements.
 
+# The library is the root module, without its example and the helpers of its own tests.
+COVERED = $$($(GO) -C .. list ./... | grep -vE '/(examples|testsupport)/' | paste -sd, -)
+COVER_TESTS = $$($(GO) -C .. list ./...) ./integration/...
+
+# Each package's own figure is cut from the output: it says little, and comes with the names of all covered packages.
+cover: redis ## the library's statement coverage by the root and integration tests; writes cover.out
+	@log=$$(RAPID_SEED=$(RAPID_SEED) $(GO) test -tags=invariants -vet=off -count=1 -timeout=45m -parallel=4 -p=6 \
+		-coverpkg=$(COVERED) -coverprofile=../cover.out $(COVER_TESTS)); \
+		status=$$?; printf '%s\n' "$$log" | sed 's/coverage: .*//'; exit $$status
+	@$(GO) tool cover -func=../cover.out | tr -s '\t' ' ' | grep '^total:'
+
 # Three rounds are too few for benchstat's usual confidence of 95 %.
 FIGURES = $(GO) run $(BENCHSTAT) -col /lib -confidence 0.75 results.txt >figures.txt
 
-bench-test: redis cc
+bench-test: redis cc ## the benchmark's own tests
 	@$(call each,../bench)
 
-bench: redis
+bench: redis ## the whole benchmark, which rewrites the figures in the docs
 	cd ../bench && $(GO) run . -out . -report ../docs/performance.md -plots ../docs/performance && $(FIGURES)
 
-bench-topologies: redis
+bench-topologies: redis ## the benchmark of quorums and clusters
 	cd ../bench && $(GO) run . -run '^(quorum|cluster)/' -merge -out . -report ../docs/performance.md && $(FIGURES)
 
-bench-quick: redis
+bench-quick: redis ## a short form of the benchmark
 	cd ../bench && $(GO) run . -quick
 
-microbench: redis
+microbench: redis ## the integration tests' Go benchmarks
 	$(GO) test -run '^$$' -bench . -count 6 -p 1 ./integration/...
+
+help: ## this list
+	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / { printf "make %-17s %s\n", $$1, $$2 }' ../Makefile Makefile
 
 # Debian and Ubuntu: installs what is missing. Elsewhere: says what to do.
 need = command -v $(1) >/dev/null || { \
