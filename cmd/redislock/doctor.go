@@ -428,7 +428,10 @@ func older(version, than string) bool {
 
 func (x *examination) events(ctx context.Context, name string, node *redis.Client) {
 	const flag = "notify-keyspace-events"
-	const late = "a waiter notices another program's release up to a second late, and a deleted lock only at the end of its TTL"
+	late := "a waiter notices another program's release or a deleted lock up to a second late"
+	if !x.queues() {
+		late = "a waiter notices another process's release only at its next try"
+	}
 	settings, err := node.ConfigGet(ctx, flag).Result()
 	if err != nil {
 		x.add(name, "keyspace events", warning, "unknown, because CONFIG GET fails (%v). Without them, %s", err, late)

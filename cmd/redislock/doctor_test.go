@@ -263,7 +263,7 @@ func TestTheCommandMatchesEitherKindOfSentinelClient(t *testing.T) {
 }
 
 func TestDoctorNamesARenamedCommand(t *testing.T) {
-	for _, command := range []string{"DEL", "PEXPIRE", "ZADD"} {
+	for _, command := range []string{"DEL", "EVALSHA", "PEXPIRE", "ZADD"} {
 		t.Run(command, func(t *testing.T) {
 			s, _, _ := serve(t, "--rename-command", command, "hidden")
 			all := findings(t, s, codeUnhealthy)
@@ -282,6 +282,23 @@ func TestDoctorOnlyWarnsOfARenamedCommandIfLocksWork(t *testing.T) {
 			says(t, findings(t, s, 0, flags...)["rights"], warning, "does not know "+command+",")
 		})
 	}
+}
+
+func TestDoctorWarnsOfWhatPollingLosesWithARenamedCommand(t *testing.T) {
+	for command, check := range map[string]string{"PUBLISH": "messages", "TIME": "scripts"} {
+		t.Run(command, func(t *testing.T) {
+			s, _, _ := serve(t, "--rename-command", command, "hidden")
+			all := findings(t, s, 0, "--poll", "10ms")
+			says(t, all[check], warning, "may not call "+command)
+			says(t, all["handover"], good)
+		})
+	}
+}
+
+func TestDoctorSaysHowLateWaitersAreWithoutEvents(t *testing.T) {
+	s, _, _ := serve(t)
+	says(t, findings(t, s, 0)["keyspace events"], warning, "or a deleted lock up to a second late")
+	says(t, findings(t, s, 0, "--poll", "10ms")["keyspace events"], warning, "only at its next try")
 }
 
 func TestDoctorAcceptsCommandsThatOnlyScriptsKnow(t *testing.T) {

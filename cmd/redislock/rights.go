@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // A right is a permission that the Redis user needs, with a command that tests for it. An entry without a name only
@@ -142,18 +144,26 @@ func (t trial) isEssential(command string) bool {
 	return true
 }
 
-// unknownCommands returns the commands on keys that the server does not know, as after rename-command. It asks in a script,
-// because a proxy may know fewer commands than its server. A known command fails too, for lack of arguments.
+// unknownCommands returns the commands on keys that the server does not know, as after rename-command.
 func (t trial) unknownCommands(ctx context.Context, rights []right) (unknown []string) {
 	for _, r := range rights {
-		if r.name == "" || !r.isOnKey(t.scratch) {
-			continue
-		}
-		command := r.args[0].(string)
-		err := t.eval(ctx, "return redis.call(ARGV[1])", command).Err()
-		if isAnswer(err) && strings.Contains(err.Error(), "command called from") { // "Unknown Redis command called from script"
-			unknown = append(unknown, command)
+		if r.name != "" && t.isUnknown(ctx, r) {
+			unknown = append(unknown, r.args[0].(string))
 		}
 	}
 	return unknown
+}
+
+// isUnknown asks in a script if it can, because a proxy may know fewer commands than its server. A known command fails
+// there too, for lack of arguments.
+func (t trial) isUnknown(ctx context.Context, r right) bool {
+	switch command := r.args[0]; {
+	case command == "EVALSHA": // which no script may call
+		err := t.node.Do(ctx, r.args...).Err()
+		return redis.HasErrorPrefix(err, "unknown command") || redis.HasErrorPrefix(err, "unsupported command")
+	case r.isOnKey(t.scratch):
+		err := t.eval(ctx, "return redis.call(ARGV[1])", command).Err()
+		return isAnswer(err) && strings.Contains(err.Error(), "command called from") // "Unknown Redis command called from script"
+	}
+	return false
 }

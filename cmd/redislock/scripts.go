@@ -41,6 +41,8 @@ func (t trial) scripts(ctx context.Context) {
 	}
 	if t.queues() {
 		t.messages(ctx)
+	} else {
+		t.notices(ctx)
 	}
 }
 
@@ -61,7 +63,8 @@ func (t trial) clock(ctx context.Context) {
 	case !isAnswer(err):
 		t.add(t.name, check, bad, "cannot be checked: %v", err)
 	case t.poll.on() && !t.quorum:
-		t.add(t.name, check, good, "they may not call TIME, and polling does without it")
+		t.add(t.name, check, warning, "they may not call TIME, and polling does without it, but Resume and WithSteal fail, "+
+			"and tokens restart from the caller's clock if Redis loses data")
 	case t.quorum:
 		t.add(t.name, check, bad, "they may not call TIME (%v), which a quorum needs: allow it, or use another server", err)
 	default:
@@ -166,6 +169,14 @@ func (t trial) shards(ctx context.Context) {
 		t.add(t.name, check, good, "one endpoint in front of several shards, which keeps a script's keys in one slot")
 	default:
 		t.add(t.name, check, good, "scripts and plain commands see the same keys")
+	}
+}
+
+// notices checks that a script may publish to a holder. Callers that wait without a queue get their locks either way.
+func (t trial) notices(ctx context.Context) {
+	if err := t.eval(ctx, "return redis.call('PUBLISH', 'redislock:grant:doctor', 'x')").Err(); isAnswer(err) {
+		t.add(t.name, "messages", warning, "scripts may not call PUBLISH (%v). Locks work, "+
+			"but a holder may learn only at its next renewal that its lock was taken away", err)
 	}
 }
 
