@@ -163,3 +163,12 @@ func TestBusyServerGetsMoreTime(t *testing.T) {
 		})
 	}
 }
+
+func TestOneSilentConnectionIsNoSilentServer(t *testing.T) {
+	now := time.Now()
+	s := Server[*echoRequest]{inFlight: []*Batch[*echoRequest]{{Began: now.Add(-time.Minute)}}}
+	s.rtt.Observe(time.Millisecond, now.Add(-time.Hour))
+	require.True(t, s.AnswersNothing())
+	s.rtt.Observe(time.Millisecond, now)
+	require.False(t, s.AnswersNothing())
+}
