@@ -13,7 +13,8 @@ import (
 
 // This file adds the holder and the caller's place in the line to the error of a call that finds its key taken.
 
-// HolderLookupTimeout is how long a failing call waits to learn who holds its key. Only real-time tests change it.
+// HolderLookupTimeout is how long a failing call waits to learn who holds its key, and a holder who has taken it.
+// Only real-time tests change it.
 var HolderLookupTimeout = 100 * time.Millisecond
 
 // holderCacheTTL is how long a holder that was seen is assumed to still hold the key.

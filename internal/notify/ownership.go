@@ -3,6 +3,7 @@ package notify
 import (
 	"cmp"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/redislock/redislock/internal/base"
@@ -108,6 +109,25 @@ type ownershipCheck struct {
 // CheckOwnership finds out whether a held lock still has its key, and reports the outcome to waiter, if that is not nil.
 func (nt *Notifier) CheckOwnership(l *lock.Lease, waiter *CheckWaiter) {
 	nt.sendCheck(&ownershipCheck{lease: l, value: l.Value, sent: time.Now(), waiter: waiter}, nt.senders)
+}
+
+// ExplainLoss is for a reply that says only that a lease no longer has its key. Redis may have run a Break and then that
+// request, whose reply has overtaken the notice on another connection. The holder is told only once, so the record of
+// the break is looked up first (G19). Then, or after HolderLookupTimeout, proceed is called with the mutex held. The
+// lease may have ended by then.
+func (nt *Notifier) ExplainLoss(l *lock.Lease, proceed func()) {
+	// With a chosen value, an Unlock during the lookup could release the next holder's key (G8).
+	if l.State() != lock.Held || l.HasChosenValue() || nt.Closed() {
+		proceed()
+		return
+	}
+	l.ForbidReuse() // meanwhile the key must neither be passed on in memory nor linger (G20)
+	proceed = sync.OnceFunc(proceed)
+	timeout := nt.Mu.AfterFirst(HolderLookupTimeout, proceed)
+	nt.CheckOwnership(l, &CheckWaiter{Done: func(error) {
+		timeout.Stop()
+		proceed()
+	}})
 }
 
 // confirmLoss follows a check in which a majority of a quorum has lacked the lock. One node may have lacked it and got it

@@ -49,6 +49,7 @@ import (
 //	a grant for a lock that is gone                onGrant                      releaseUnwantedGrant
 //	a grant of a chosen value, as its waiter left  awaitGrant                   cleanUp, from recordGrant
 //	the notice of a break, after a reply           isBrokenAs, onNotReleased    endGrace
+//	the notice of a break, after "not the holder"  notify's ExplainLoss         not needed: the record has the same text
 //	the notice of a break, after a second grant    OnBroken                     undoAcquire
 //	the notice that a lingering key is wanted      cutLingerShort               not needed: a linger may end at any time
 //

@@ -61,10 +61,15 @@ func (be *Backend) onConvertReply(c *lock.Conversion, sent time.Time, v any, err
 	case r.Shared:
 		err = errs.ErrNotAcquired
 	default:
-		err = errs.ErrTakenAway
+		be.notifier.ExplainLoss(t.Lease, func() { be.endConversion(c, 0, errs.ErrTakenAway, time.Now()) })
+		return
 	}
-	c.End(r.Token, err, now)
-	if t.State() == lock.Leaving {
+	be.endConversion(c, r.Token, err, now)
+}
+
+func (be *Backend) endConversion(c *lock.Conversion, token int64, err error, now time.Time) {
+	c.End(token, err, now)
+	if t := ticketOf(c.Lease); t.State() == lock.Leaving {
 		be.cleanUp(t) // the cleanup was waiting for this reply
 	}
 }

@@ -51,7 +51,7 @@ func (s *shard) distrustRedirectedLoss(b *batch, o *op, err error) error {
 	return err
 }
 
-func (*extensions) complete(_ *Backend, o *op, _ *shard, err error, now time.Time) {
+func (*extensions) complete(be *Backend, o *op, _ *shard, err error, now time.Time) {
 	if !o.Hedge.RecordOutcome(err != nil) {
 		return // another copy has been answered, or may still be answered
 	}
@@ -63,7 +63,12 @@ func (*extensions) complete(_ *Backend, o *op, _ *shard, err error, now time.Tim
 			err = errors.New("unexpected reply to extend")
 		}
 	}
-	o.ticket.ExtensionEnded(o.extension, o.Sent, remaining, err, now)
+	t, ext, sent := o.ticket, o.extension, o.Sent
+	if remaining < 0 && !t.PredatesConversion(sent) {
+		be.notifier.ExplainLoss(t.Lease, func() { t.ExtensionEnded(ext, sent, remaining, nil, time.Now()) })
+		return
+	}
+	t.ExtensionEnded(ext, sent, remaining, err, now)
 }
 
 func (*raises) maxArgs(*op) int { return 8 }

@@ -15,7 +15,8 @@ import (
 //   - At most one member has the lock, and only while the group's lease is held.
 //   - The lock is passed on only if Redis has recently confirmed that the group still has the key, and Redis is asked
 //     again soon afterwards. So if the key was deleted, or its server has lost it, nobody gets the lock more than
-//     maxConfirmAge later, and a member that does get it is notified within the same time again.
+//     maxConfirmAge later, and a member that does get it is notified within the same time again, plus the time to look
+//     up the cause (see ExplainLoss).
 //   - Waiters are taken only from the head of the queue. Their tokens are drawn in the same step, and given out in
 //     order.
 //   - Only the last member releases the key, and not while a request is in flight. So members that are put back into

@@ -188,8 +188,14 @@ func (be *Backend) settleLease(r *handoverRequest, reply protocol.LocalHandoverR
 	case err != nil, reply.Late: // the call was given up, so no call is relied on to put the members back
 		h.phase = handoverDenied
 		be.dissolve(g)
-	case !reply.Held:
+	case !reply.Held && h.holder == nil && g.Held() == 0: // nobody needs to know why
 		t.Lose(errs.ErrTakenAway)
+	case !reply.Held:
+		be.notifier.ExplainLoss(t.Lease, func() {
+			if t.State() == lock.Held {
+				t.Lose(errs.ErrTakenAway)
+			}
+		})
 	default:
 		h.confirmedAt = sent
 		remaining := t.TrustedRemaining(reply.Remaining, sent, now)
