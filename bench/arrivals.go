@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -11,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/redislock/redislock"
 )
 
 // A load is an open loop: requests arrive at random, as a Poisson process, however slowly earlier ones are served. Each
@@ -19,10 +23,13 @@ type load struct {
 	rate    float64 // requests per second
 	hotRate float64 // those of them that go to the hot keys; the others have a key each
 	hotKeys int
-	hold    time.Duration
+	prefix  string // of the hot keys, for loads that share a server
+
+	hold     time.Duration // or until the deadline
+	deadline time.Duration // of a request; 0: requestTimeout
 }
 
-// requestTimeout is the deadline of a request's context.
+// requestTimeout is the usual deadline of a request's context.
 const requestTimeout = 3 * time.Second
 
 // A request is one arrival, and what became of it.
@@ -30,10 +37,11 @@ type request struct {
 	at      time.Duration // since the load began
 	process int
 	key     string
-	guard   *atomic.Int32 // of a hot key: its holders
+	guard   *atomic.Int32 // of a hot key: how many have held it
 
 	wait     time.Duration // from its arrival to holding the lock, or to its deadline
 	acquired bool
+	finished bool // its hold ended before its deadline
 	timedOut bool
 	err      error
 }
@@ -49,7 +57,7 @@ func (l load) plan(seed uint64, processes int, span time.Duration) (all []reques
 		r := request{at: at, process: random.IntN(processes), key: fmt.Sprint("free", seed, "-", len(all))}
 		if random.Float64()*l.rate < l.hotRate {
 			i := random.IntN(l.hotKeys)
-			r.key, r.guard = fmt.Sprint("hot", i), &guards[i]
+			r.key, r.guard = fmt.Sprint(l.prefix, "hot", i), &guards[i]
 		}
 		all = append(all, r)
 	}
@@ -88,25 +96,36 @@ func (l load) offer(ctx context.Context, peers []peer, requests []request) error
 }
 
 func (l load) serve(ctx context.Context, p peer, r *request, arrived time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	deadline := cmp.Or(l.deadline, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, deadline)
 	defer cancel()
 	release, err := p.Acquire(ctx, r.key)
 	r.wait, r.acquired = now()-arrived, err == nil
 	if err != nil {
-		if r.timedOut = r.wait >= requestTimeout; !r.timedOut {
+		if r.timedOut = r.wait >= deadline || errors.Is(err, redislock.ErrNotAcquired); !r.timedOut {
 			r.err = fmt.Errorf("acquire: %w", err)
 		}
 		return
 	}
-	if r.guard != nil && r.guard.Add(1) > 1 {
-		r.err = fmt.Errorf("too many hold %s at the same time", r.key)
-	}
-	time.Sleep(l.hold)
-	if r.guard != nil {
-		r.guard.Add(-1)
+	if r.wait < deadline {
+		r.work(l.hold, arrived+deadline)
 	}
 	if err := release(); err != nil {
 		r.err = fmt.Errorf("release: %w", err)
+	}
+}
+
+// work holds the key for a span, or until the deadline. Only work that finishes must have had the key to itself:
+// rueidislock releases at the deadline, so the next holder may begin before this goroutine wakes.
+func (r *request) work(span, deadline time.Duration) {
+	var turn int32
+	if r.guard != nil {
+		turn = r.guard.Add(1)
+	}
+	time.Sleep(min(span, deadline-now()))
+	shared := r.guard != nil && r.guard.Load() != turn
+	if r.finished = now() < deadline; r.finished && shared {
+		r.err = fmt.Errorf("too many hold %s at the same time", r.key)
 	}
 }
 

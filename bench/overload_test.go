@@ -64,19 +64,21 @@ func TestRenewedLockIsLostWhenItsLeaseEnds(t *testing.T) {
 
 func TestEachLibraryRunsTheOverloadScenario(t *testing.T) {
 	b := &bench{site: startTestSite(t, single), rounds: 1, log: io.Discard}
-	brief := overloading{managers: 2, capacity: 90, ttl: ttl, watch: 300 * time.Millisecond}
-	samples, err := b.run(brief.scenario(), contenders())
-	require.NoError(t, err)
-	require.Len(t, samples, 4)
-	for _, one := range samples {
-		require.Empty(t, one.Failure, one.Peer)
-		require.Positive(t, one.Figures["x0.5-served-%"], one.Peer)
+	brief := overloading{name: overload.name, demands: overload.demands, managers: 2, capacity: 90, ttl: ttl, watch: 300 * time.Millisecond}
+	for keys, o := range map[string]overloading{"free keys": brief, "20 shared keys": brief.onSharedKeys()} {
+		samples, err := b.run(o.scenario(false), contenders())
+		require.NoError(t, err)
+		require.Len(t, samples, 4)
+		for _, one := range samples {
+			require.Empty(t, one.Failure, one.Peer)
+			require.Positive(t, one.Figures["x0.5-served-%"], one.Peer)
+		}
+		require.Regexp(t, keys+`, 0.5 × capacity \|( [\d.]+ / 0 \|){4}\n`, (&results{Samples: samples}).summary())
 	}
-	require.Contains(t, (&results{Samples: samples}).summary(), "| renewed locks lost | 0 | 0 | 0 | 0 |\n")
 }
 
 func TestOverloadHasTargets(t *testing.T) {
-	all := samples{{Scenario: overloadName, Peer: redislockPeer.name, Figures: figures{
+	all := samples{{Scenario: overload.name, Peer: redislockPeer.name, Figures: figures{
 		"x0.9-served-%": 94, "x0.9-lost": 0, "x1.5-served-%": 70, "x1.5-lost": 1,
 	}}}.targets()
 	for target, reached := range map[string]bool{

@@ -89,6 +89,7 @@ type use struct {
 	arriving   bool // requests arrive at random, in place of callers that loop
 	far        bool // over a network
 	overloaded bool // replies may take seconds
+	crowded    bool // so many may wait that fast polling would saturate the server
 	shuffled   bool // the callers begin in line, in a random order
 }
 
@@ -135,7 +136,7 @@ func contenders() []contender {
 		onAutoPipeline(redsyncPeer, variant), onAutoPipeline(bsmPeer, variant),
 		rawPeer, tokenPeer, onAutoPipeline(rawPeer, floor),
 		onAutoPipeline(tokenPeer, floor), redsyncUntuned,
-		countingPeer, asynqPeer, sortingKeys(redsyncPeer), directPeer, lingerPeer, guardPeer,
+		countingPeer, asynqPeer, sortingKeys(redsyncPeer), directPeer, lingerPeer, guardPeer, impatientPeer,
 	}
 }
 

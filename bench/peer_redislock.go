@@ -30,13 +30,16 @@ var directPeer = contender{
 // lingerPeer keeps a key for its next call.
 var lingerPeer = contender{
 	name: "redislock, WithLinger", role: variant, ownKeys: 1,
-	open: func(addrs []string, ttl time.Duration, s settings) (peer, error) {
-		p, err := openRedislock()(addrs, ttl, s)
-		if err != nil {
-			return nil, err
-		}
-		return lingering{p.(*redislockProcess), redislock.WithLinger(10 * time.Millisecond)}, nil
-	},
+	open:    openWithOption(redislock.WithLinger(10 * time.Millisecond)),
+	best:    always(settings{}),
+	why:     "An option of ours.",
+	inRedis: same,
+}
+
+// impatientPeer leaves the queue while its caller still has time.
+var impatientPeer = contender{
+	name: "redislock, WithWaitTimeout", role: variant, only: ofCrowd,
+	open:    openWithOption(redislock.WithWaitTimeout(crowdWait)),
 	best:    always(settings{}),
 	why:     "An option of ours.",
 	inRedis: same,
@@ -59,12 +62,23 @@ var guardPeer = contender{
 	inRedis: same,
 }
 
-type lingering struct {
+// openWithOption opens peers that pass the option to each Acquire.
+func openWithOption(option redislock.LockOption) func(addrs []string, ttl time.Duration, s settings) (peer, error) {
+	return func(addrs []string, ttl time.Duration, s settings) (peer, error) {
+		p, err := openRedislock()(addrs, ttl, s)
+		if err != nil {
+			return nil, err
+		}
+		return withOption{p.(*redislockProcess), option}, nil
+	}
+}
+
+type withOption struct {
 	*redislockProcess
 	option redislock.LockOption
 }
 
-func (p lingering) Acquire(ctx context.Context, key string) (func() error, error) {
+func (p withOption) Acquire(ctx context.Context, key string) (func() error, error) {
 	lock := p.manager.Lock(ctx, key, p.ttl, p.option)
 	return lock.Unlock, lock.Wait().Err
 }

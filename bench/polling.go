@@ -22,7 +22,7 @@ const whyPolling = "Pools of 20, 64 and 256 connections and intervals of 1, 2 an
 // bestPolling returns the best settings found.
 func bestPolling(u use) settings {
 	switch {
-	case u.parked:
+	case u.parked, u.crowded:
 		return settings{poll: 100 * time.Millisecond}
 	case u.arriving:
 		return settings{pool: 64, poll: time.Millisecond}

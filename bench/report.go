@@ -149,13 +149,21 @@ func (d *document) table(head []string, rows [][]string) {
 	d.WriteByte('\n')
 }
 
+// A cell shows some figures of one library in one scenario.
+type cell func(of func(figure string) summary) string
+
 // median shows the median of a figure, in units of so much.
-func median(figure string, unit float64) func(func(string) summary) string {
-	return func(of func(string) summary) string { return short(of(figure).median / unit) }
+func median(figure string, unit float64) cell {
+	return func(of func(string) summary) string {
+		if got := of(figure); got.rounds > 0 {
+			return short(got.median / unit)
+		}
+		return notMeasured
+	}
 }
 
 // several shows several cells as one.
-func several(cells ...func(func(string) summary) string) func(func(string) summary) string {
+func several(cells ...cell) cell {
 	return func(of func(string) summary) string {
 		var parts []string
 		for _, cell := range cells {

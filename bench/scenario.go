@@ -87,8 +87,9 @@ func scenarios(quick bool) (all []scenario) {
 	}
 	all = append(all, renewal(10_000, quick))
 	if !quick {
-		all = append(all, renewal(100_000, quick), overload.scenario())
+		all = append(all, renewal(100_000, quick), overload.scenario(quick))
 	}
+	all = append(all, overload.onSharedKeys().scenario(quick), crowd.scenario(quick))
 	for _, managers := range fleetsOf(quick) {
 		all = append(all, scale(single, managers))
 	}

@@ -13,6 +13,7 @@ type kind string
 
 const (
 	ofService kind = "service"
+	ofCrowd   kind = "crowd"
 	ofReaders kind = "reads"
 	ofPermits kind = "permits"
 	ofSeveral kind = "several"
@@ -20,7 +21,7 @@ const (
 
 // kindOf returns the kind of a scenario, or the first part of its name if it has none.
 func kindOf(scenario string) kind {
-	name, _, _ := strings.Cut(scenario, "/")
+	name, _, _ := strings.Cut(first(wayOf(scenario)), "/")
 	return kind(name)
 }
 

@@ -4,15 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"time"
 )
 
-const overloadName = "overload"
-
-// An overloading has managers take free keys on a server of limited capacity, which stalls once. Each of them also holds a
+// An overloading has managers take locks on a server of limited capacity, which stalls once. Each of them also holds a
 // lock that it renews.
 type overloading struct {
+	name     string
+	demands  []float64 // the rates of requests, as multiples of the capacity
+	keys     int       // that all requests share; 0: each has its own
 	managers int
 	capacity int // locks a second that share no pipeline
 	ttl      time.Duration
@@ -22,35 +22,52 @@ type overloading struct {
 
 // overload is a fleet at a hundredth of its size, so that the machine's own cores are no limit.
 var overload = overloading{
+	name: "overload", demands: []float64{0.5, 0.9, 1.5},
 	managers: 30, capacity: 90, ttl: 10 * time.Second,
 	calm: time.Second, stall: 2 * time.Second, recovery: 10 * time.Second, watch: 10 * time.Second,
 }
 
-// demands are the rates of requests, as multiples of the capacity, each with the percentage that we want to serve.
-var demands = []struct{ times, target float64 }{{0.5, 99}, {0.9, 95}, {1.5, 70}}
+// onSharedKeys returns the same with requests that may have to wait for each other. Waiting costs commands, so the
+// demands are lower.
+func (o overloading) onSharedKeys() overloading {
+	o.name, o.keys, o.demands = o.name+"/shared", 20, []float64{0.3, 0.5, 0.9}
+	return o
+}
 
 // atDemand names a figure of one of the demands.
 func atDemand(times float64, figure string) string { return fmt.Sprintf("x%g-%s", times, figure) }
 
-func (o overloading) scenario() scenario {
-	return scenario{
-		name: overloadName, rounds: 1, limit: 2 * time.Minute, takes: queuers, measure: o.measure,
-		use: use{ttl: o.ttl, overloaded: true}, // no processes: it opens its own, behind the bottlenecks
-	}
-}
-
-// measure measures all demands at once, each with its own managers and bottleneck, as they mostly wait.
-func (o overloading) measure(ctx context.Context, b *bench, c contender, _ []peer) (figures, error) {
+// atEachDemand measures all demands at once, as they mostly wait, and names their figures by atDemand.
+func (b *bench) atEachDemand(demands []float64, measure func(times float64, seed uint64) (figures, error)) (figures, error) {
 	each := make([]figures, len(demands))
 	err := inParallel(len(demands), func(i int) (err error) {
-		each[i], err = o.measureAt(ctx, b, c, demands[i].times, uint64(b.round*len(demands)+i))
+		each[i], err = measure(demands[i], uint64(b.round*len(demands)+i))
 		return err
 	})
 	all := make(figures)
-	for _, f := range each {
-		maps.Copy(all, f)
+	for i, f := range each {
+		for name, value := range f {
+			all[atDemand(demands[i], name)] = value
+		}
 	}
 	return all, err
+}
+
+func (o overloading) scenario(quick bool) scenario {
+	if quick {
+		o.calm, o.stall, o.recovery, o.watch = 0, o.stall/10, 0, time.Second
+	}
+	return scenario{
+		name: o.name, rounds: 1, limit: 2 * time.Minute, takes: queuers, measure: o.measure,
+		use: use{ttl: o.ttl, overloaded: true, crowded: o.keys > 0}, // no processes: it opens its own, behind the bottlenecks
+	}
+}
+
+// measure gives each demand its own managers, keys and bottleneck.
+func (o overloading) measure(ctx context.Context, b *bench, c contender, _ []peer) (figures, error) {
+	return b.atEachDemand(o.demands, func(times float64, seed uint64) (figures, error) {
+		return o.measureAt(ctx, b, c, times, seed)
+	})
 }
 
 func (o overloading) measureAt(ctx context.Context, b *bench, c contender, times float64, seed uint64) (figures, error) {
@@ -73,6 +90,9 @@ func (o overloading) measureAt(ctx context.Context, b *bench, c contender, times
 	}
 
 	l, watchFrom := load{rate: times * float64(o.capacity)}, o.calm+o.stall+o.recovery
+	if o.keys > 0 {
+		l.hotRate, l.hotKeys, l.prefix = l.rate, o.keys, fmt.Sprint(seed)
+	}
 	requests := l.plan(seed, len(peers), watchFrom+o.watch)
 	server.limit(o.capacity)
 	server.dials.Store(0)
@@ -93,9 +113,9 @@ func (o overloading) measureAt(ctx context.Context, b *bench, c contender, times
 		return nil, err
 	}
 	return figures{
-		atDemand(times, "served-%"): 100 * servedFrom(watchFrom, requests),
-		atDemand(times, "lost"):     float64(lost),
-		atDemand(times, "dials"):    float64(dials),
+		"served-%": 100 * servedFrom(watchFrom, requests),
+		"lost":     float64(lost),
+		"dials":    float64(dials),
 	}, nil
 }
 

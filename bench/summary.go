@@ -44,6 +44,7 @@ func (r *results) summary() string {
 	d.headlineCosts()
 	d.scale(single, cluster)
 	d.headlineOverload()
+	d.headlineCrowd()
 	d.text("### Method")
 	d.method(r)
 	return d.String()
@@ -130,39 +131,65 @@ func (d *document) headlineCosts() {
 func (d *document) headlineOverload() {
 	libraries := []string{redislockPeer.name, redsyncPeer.name, bsmPeer.name, rueidislockPeer.name}
 	var rows [][]string
-	for _, demand := range demands {
-		rows = append(rows, d.figureRows(libraries, []headlineFigure{
-			{overloadName, atDemand(demand.times, "served-%"), fmt.Sprintf("requests at %g times the capacity: served, %%", demand.times), 1},
-			{overloadName, atDemand(demand.times, "lost"), "renewed locks lost", 1},
-		})...)
+	for _, o := range []overloading{overload, overload.onSharedKeys()} {
+		keys := "free keys"
+		if o.keys > 0 {
+			keys = fmt.Sprint(o.keys, " shared keys")
+		}
+		for _, times := range o.demands {
+			show := several(median(atDemand(times, "served-%"), 1), median(atDemand(times, "lost"), 1))
+			rows = d.appendRow(rows, fmt.Sprintf("%s, %g × capacity", keys, times), o.name, libraries, show)
+		}
 	}
 	if rows == nil {
 		return
 	}
 	o := overload
 	d.text("Overload, behind an imitated limit: a proxy gives Redis a capacity of %d locks a second without pipelining. "+
-		"%d managers take free keys with a deadline of %g s, and each renews one lock with a TTL of %g s. Redis stalls once, for %g s. "+
+		"%d managers take locks with a deadline of %g s, and each renews one lock with a TTL of %g s. Redis stalls once, for %g s. "+
 		"The requests that count arrive %g to %g s after the stall.",
 		o.capacity, o.managers, requestTimeout.Seconds(), o.ttl.Seconds(), o.stall.Seconds(), o.recovery.Seconds(), (o.recovery + o.watch).Seconds())
-	d.table(append([]string{""}, libraries...), rows)
+	d.table(append([]string{"% served / renewed locks lost"}, libraries...), rows)
 }
 
-// figureRows returns a row for each figure that was measured, with a cell for each library.
+func (d *document) headlineCrowd() {
+	libraries := []string{redislockPeer.name, impatientPeer.name, redsyncPeer.name, bsmPeer.name, rueidislockPeer.name}
+	var rows [][]string
+	for _, times := range crowdDemands {
+		rows = d.appendRow(rows, fmt.Sprintf("%g × capacity", times), string(ofCrowd), libraries, median(atDemand(times, "finished/s"), 1))
+	}
+	if rows == nil {
+		return
+	}
+	d.text("A crowded key. Jobs of %g ms arrive at random in %d managers, so the key's capacity is %g a second. "+
+		"A job is cancelled %g s after it arrives. The wait timeout is %g s.",
+		millis(crowd.work), crowd.managers, crowd.capacity(), crowd.deadline.Seconds(), crowdWait.Seconds())
+	d.table(append([]string{"finished jobs per second"}, libraries...), rows)
+}
+
+// figureRows returns a row for each figure whose scenario was measured.
 func (d *document) figureRows(libraries []string, figures []headlineFigure) (rows [][]string) {
-	for _, c := range figures {
-		row := []string{c.text}
-		for _, library := range libraries {
-			cell := notMeasured
-			if got := d.samples.of(c.scenario, library, c.figure); got.rounds > 0 {
-				cell = short(got.median / c.unit)
-			}
-			row = append(row, cell)
-		}
-		if row[1] != notMeasured {
-			rows = append(rows, row)
-		}
+	for _, f := range figures {
+		rows = d.appendRow(rows, f.text, f.scenario, libraries, median(f.figure, f.unit))
 	}
 	return rows
+}
+
+// appendRow appends a row with a cell for each library, if the scenario was measured.
+func (d *document) appendRow(rows [][]string, text, scenario string, libraries []string, show cell) [][]string {
+	if d.samples.peers(scenario) == nil {
+		return rows
+	}
+	row := []string{text}
+	for _, library := range libraries {
+		row = append(row, d.cell(scenario, library, show))
+	}
+	return append(rows, row)
+}
+
+// cell shows a library's figures in a scenario.
+func (d *document) cell(scenario, library string, show cell) string {
+	return show(func(figure string) summary { return d.samples.of(scenario, library, figure) })
 }
 
 // theService explains the scenario.

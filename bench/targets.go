@@ -99,11 +99,11 @@ func (s samples) targetsOfCost() (all []verdict) {
 }
 
 func (s samples) targetsUnderOverload() (all []verdict) {
-	for _, demand := range demands {
+	for _, demand := range []struct{ times, target float64 }{{0.5, 99}, {0.9, 95}, {1.5, 70}} {
 		name := fmt.Sprintf("overload, %g times the capacity: ", demand.times)
 		all = append(all,
-			s.atLeast(name+"served, %", overloadName, atDemand(demand.times, "served-%"), demand.target),
-			s.atMost(name+"renewed locks lost", overloadName, atDemand(demand.times, "lost"), 0, "", "none"),
+			s.atLeast(name+"served, %", overload.name, atDemand(demand.times, "served-%"), demand.target),
+			s.atMost(name+"renewed locks lost", overload.name, atDemand(demand.times, "lost"), 0, "", "none"),
 		)
 	}
 	return all
