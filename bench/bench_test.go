@@ -105,6 +105,25 @@ func TestShuffledCallersMostlyFollowAnotherProcess(t *testing.T) {
 	require.Greater(t, got[0].Figures["crossings-%"], 60.0)
 }
 
+func TestLiningUpIsNoPartOfAWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDrive([]peer{make(turnstile, 1)}, use{processes: 1, callers: 8, keys: 1, shuffled: true})
+		d.hold = time.Microsecond
+		_, waits, _, err := sum(first(d.run(t.Context(), 100*d.hold)))
+		require.NoError(t, err)
+		require.Equal(t, 7*d.hold, slices.Max(waits))
+	})
+}
+
+// A turnstile is a fair lock in memory.
+type turnstile chan struct{}
+
+func (t turnstile) Acquire(context.Context, string) (func() error, error) {
+	t <- struct{}{}
+	return func() error { <-t; return nil }, nil
+}
+func (turnstile) Close() error { return nil }
+
 // A peer that does not exclude is found out.
 func TestDoubleHoldIsDetected(t *testing.T) {
 	u := use{processes: 1, callers: 4, keys: 1}

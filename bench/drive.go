@@ -53,6 +53,7 @@ type drive struct {
 	room   int           // in each key
 	hold   time.Duration // how long a caller holds a lock
 	formed time.Duration // when the lines are taken to have formed
+	opened atomic.Int64  // when startInLine let go of the key
 
 	patience time.Duration // with callers, after all were told to stop
 	giveUp   func()        // is called when it ends, if not nil
@@ -168,6 +169,7 @@ func (d *drive) startInLine(ctx context.Context, callers *sync.WaitGroup, work f
 		time.Sleep(apart)
 	}
 	began := now()
+	d.opened.Store(int64(began))
 	return began, release()
 }
 
@@ -180,6 +182,7 @@ func (d *drive) once(ctx context.Context, c *claim, t *tally, over *atomic.Bool)
 	if err != nil {
 		return fmt.Errorf("acquire: %w", err)
 	}
+	called = max(called, time.Duration(d.opened.Load())) // the time of lining up is the benchmark's own
 	for _, key := range c.keys {
 		if d.guards[key].holders.Add(int32(c.takes)) > int32(d.room) {
 			return fmt.Errorf("too many hold %s at the same time", d.names[key])
