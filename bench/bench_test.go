@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -166,6 +167,47 @@ func TestHangingLibraryIsReportedAndAbandoned(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, samples[0].Failure, "hang")
 	require.Len(t, slices.DeleteFunc(samples, func(s sample) bool { return s.Failure != "" }), 3, "the other one's rounds")
+}
+
+func TestBrokenServerCostsOneScenario(t *testing.T) {
+	b, dir := &bench{span: 50 * time.Millisecond, rounds: 1, log: io.Discard}, t.TempDir()
+	defer b.leave()
+	all := []contender{redislockPeer, bsmPeer}
+	require.NoError(t, b.enter(single, 0, dir))
+	b.site.servers[0].Kill()
+
+	got, err := b.attempt(uncontended(1), all, dir)
+	require.ErrorContains(t, err, "uncontended/1: ")
+	for _, c := range all {
+		require.Contains(t, samples(got).failure("uncontended/1", c.name), "the benchmark could not run")
+	}
+	got, err = b.attempt(uncontended(4), all, dir)
+	require.NoError(t, err)
+	require.Empty(t, got[0].Failure)
+}
+
+func TestResultsAreSavedAfterEachScenario(t *testing.T) {
+	o := options{
+		scenarios: regexp.MustCompile("^uncontended/[14]$"), skip: regexp.MustCompile("@"), peers: regexp.MustCompile("^redislock$"),
+		rounds: 1, span: 10 * time.Millisecond,
+	}
+	var saved, left []int
+	_, err := measure(o, func(r *results) error {
+		saved, left = append(saved, len(r.Samples)), append(left, r.Left)
+		return nil
+	})
+	require.NoError(t, err)
+	require.Equal(t, []int{1, 2}, saved)
+	require.Equal(t, []int{1, 0}, left)
+}
+
+func TestDefaultRunHasFaultsAndEndsWithTheLargestFleets(t *testing.T) {
+	var names []string
+	for _, s := range (options{scenarios: regexp.MustCompile("."), skip: regexp.MustCompile("^$")}).plan() {
+		names = append(names, s.name)
+	}
+	require.Subset(t, names, []string{"quorum/16-hung", "quorum/16-killed", "cluster/16-hung", "overload/shared", "crowd"})
+	require.Equal(t, []string{"managers/1000", "cluster/1000-managers"}, names[len(names)-2:])
 }
 
 // A caller that was left behind in the warm-up says nothing about the measurement that follows.

@@ -5,6 +5,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -65,17 +66,15 @@ func main() {
 		if *from != "" {
 			r, err = readResults(*from)
 		} else {
-			r, err = measure(o)
+			r, err = measure(o, func(sofar *results) error { return sofar.merge(earlier).save(*out) })
 		}
-		if err != nil {
+		if r == nil {
 			return err
 		}
-		if earlier != nil {
-			r = r.merge(earlier)
-		}
+		r = r.merge(earlier)
 		heavyRate = cmp.Or(r.HeavyRate, highestRate)
 		fmt.Print(r.benchmarks(), "\n", r.report(), r.besideEarlier())
-		return r.publish(*out, *page, *plots)
+		return errors.Join(err, r.publish(*out, *page, *plots))
 	}()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -102,11 +101,21 @@ type options struct {
 // plan returns the scenarios to measure.
 func (o options) plan() []scenario {
 	all := onTheWay(chosen(scenarios(o.quick), o.scenarios), o.roundTrips, o.quick)
-	return slices.DeleteFunc(all, func(s scenario) bool { return o.skip.MatchString(s.name) })
+	var early, late []scenario
+	for _, s := range all {
+		switch {
+		case o.skip.MatchString(s.name):
+		case s.last:
+			late = append(late, s)
+		default:
+			early = append(early, s)
+		}
+	}
+	return append(early, late...)
 }
 
-// measure runs the benchmark.
-func measure(o options) (*results, error) {
+// measure runs the benchmark, and saves the results after each scenario. With an error, it returns what it has measured.
+func measure(o options, save func(*results) error) (*results, error) {
 	if o.quick {
 		o.rounds, o.span = 1, 200*time.Millisecond
 	}
@@ -146,21 +155,22 @@ func measure(o options) (*results, error) {
 		}
 	}
 	r.HeavyRate = heavyRate
-	for _, s := range o.plan() {
-		if err := b.enter(s.on, s.roundTrip, dir); err != nil {
-			return nil, err
-		}
-		r.Redis = b.site.servers[0].version
+	var errs error
+	plan := o.plan()
+	for i, s := range plan {
 		began := time.Now()
-		samples, err := b.run(s, all)
-		if err != nil {
+		samples, err := b.attempt(s, all, dir)
+		if err == nil {
+			r.Redis = b.site.servers[0].version
+		} else if i == 0 { // as without a redis-server
 			return nil, err
 		}
-		r.Samples = append(r.Samples, samples...)
-		fmt.Fprintf(os.Stderr, "%s: %v\n", s.name, time.Since(began).Round(100*time.Millisecond))
+		r.Samples, r.Left = append(r.Samples, samples...), len(plan)-i-1
+		r.Took, r.Steal = time.Since(r.Date).Seconds(), readCPUTime().stealSince(before)
+		errs = errors.Join(errs, err, save(r))
+		fmt.Fprintf(os.Stderr, "%d/%d %s: %v\n", i+1, len(plan), s.name, time.Since(began).Round(100*time.Millisecond))
 	}
-	r.Took, r.Steal = time.Since(r.Date).Seconds(), readCPUTime().stealSince(before)
-	return r, nil
+	return r, errs
 }
 
 // publish writes results, report and plots to where they are wanted.

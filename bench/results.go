@@ -26,6 +26,7 @@ type run struct {
 	Date       time.Time         `json:"date"`
 	Commit     string            `json:"commit"`
 	Took       float64           `json:"took_s"`
+	Left       int               `json:"left,omitempty"` // scenarios that the run has not reached
 	Flags      []string          `json:"flags"`
 	Rounds     int               `json:"rounds"`
 	Span       string            `json:"span"`
@@ -88,12 +89,18 @@ func readResults(path string) (*results, error) {
 		return nil, err
 	}
 	r := new(results)
-	return r, json.Unmarshal(text, r)
+	if err := json.Unmarshal(text, r); err != nil {
+		return nil, err
+	}
+	return r, nil
 }
 
-// merge returns earlier results with the scenarios of this run in place of theirs.
+// merge returns earlier results, if any, with the scenarios of this run in place of theirs.
 // Figures of one scenario are always of one run.
 func (r *results) merge(earlier *results) *results {
+	if earlier == nil {
+		return r
+	}
 	mine := r.Samples.scenarios()
 	all := &results{run: earlier.run}
 	if slices.Contains(mine, serviceName(r.HeavyRate)) { // the rate was chosen anew
@@ -131,8 +138,11 @@ func (r *results) runs() []run {
 	return append([]run{first}, r.Added...)
 }
 
-// write writes the results into a folder, for programs, for readers and for benchstat.
-func (r *results) write(folder string) error {
+// save writes results.json, from which all reports can be made again, into a folder, unless that is "".
+func (r *results) save(folder string) error {
+	if folder == "" {
+		return nil
+	}
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return err
 	}
@@ -140,7 +150,12 @@ func (r *results) write(folder string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(folder, "results.json"), append(text, '\n'), 0o644); err != nil {
+	return os.WriteFile(filepath.Join(folder, "results.json"), append(text, '\n'), 0o644)
+}
+
+// write writes the results into a folder, for programs, for readers and for benchstat.
+func (r *results) write(folder string) error {
+	if err := r.save(folder); err != nil {
 		return err
 	}
 	if err := os.WriteFile(filepath.Join(folder, "results.md"), []byte(r.page()), 0o644); err != nil {

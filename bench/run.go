@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
+	"maps"
+	"math"
+	"os"
 	"runtime"
 	"slices"
 	"time"
@@ -38,7 +40,10 @@ func (b *bench) enter(on topology, roundTrip time.Duration, dir string) (err err
 		return nil
 	}
 	b.leave()
-	b.site, err = startSite(on, roundTrip, filepath.Join(dir, fmt.Sprint(on, roundTrip)))
+	if dir, err = os.MkdirTemp(dir, ""); err != nil { // a cluster must not find the files of an earlier one
+		return err
+	}
+	b.site, err = startSite(on, roundTrip, dir)
 	return err
 }
 
@@ -48,6 +53,26 @@ func (b *bench) leave() {
 		b.site.close()
 	}
 	b.site = nil
+}
+
+// attempt runs a scenario on its site. If the benchmark itself fails, all contenders have that failure, and the next
+// scenario gets new servers.
+func (b *bench) attempt(s scenario, all []contender, dir string) (samples []sample, err error) {
+	if err = b.enter(s.on, s.roundTrip, dir); err == nil {
+		samples, err = b.run(s, all)
+	}
+	if err == nil {
+		return samples, nil
+	}
+	b.leave()
+	for _, c := range all {
+		if s.admits(c) {
+			samples = append(samples, sample{
+				Scenario: s.name, Peer: c.name, Settings: c.best(s.use).String(), Failure: "the benchmark could not run: " + err.Error(),
+			})
+		}
+	}
+	return samples, fmt.Errorf("%s: %w", s.name, err)
 }
 
 // run measures all contenders in the scenario, round by round, each time in
@@ -84,6 +109,7 @@ func (b *bench) sample(c contender) (one sample, hangs bool, _ error) {
 	if err != nil && !errors.As(err, new(failure)) {
 		return sample{}, false, err
 	}
+	maps.DeleteFunc(got, func(_ string, n float64) bool { return math.IsNaN(n) || math.IsInf(n, 0) }) // JSON has neither
 	one = sample{Scenario: s.name, Peer: c.name, Settings: c.best(s.use).String(), Round: b.round, Figures: got}
 	if err != nil {
 		one.Failure = err.Error()
@@ -120,7 +146,7 @@ func (b *bench) measure(c contender) (figures, error) {
 	for range s.use.processes {
 		p, err := c.open(b.site.addrs(), s.use.ttl, c.best(s.use))
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", c.name, err)
+			return nil, errors.Join(fmt.Errorf("%s: %w", c.name, err), closeAll(peers, goroutines))
 		}
 		peers = append(peers, p)
 	}

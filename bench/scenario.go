@@ -21,6 +21,7 @@ type scenario struct {
 	// patience is how long callers may take after all were told to stop; 0: as usual.
 	patience time.Duration
 	deadlock bool // callers may wait for each other for ever: then that is the result, and no failure
+	last     bool // it may overwhelm the machine, and what it leaves running would disturb later ones
 	use      use
 	rounds   int           // at most, unless more than defaultRounds are asked for; 0: as many as asked for
 	limit    time.Duration // after which it counts as hanging, over what it is meant to take

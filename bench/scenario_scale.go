@@ -38,7 +38,7 @@ func scale(on topology, managers int) scenario {
 	rate := float64(ratePerManager * managers)
 	l := load{rate: rate, hotRate: rate / 10, hotKeys: max(1, managers/10), hold: 2 * time.Millisecond}
 	return scenario{
-		name: scaleName(on, managers), on: on, rounds: 1, limit: 2 * time.Minute,
+		name: scaleName(on, managers), on: on, rounds: 1, limit: 2 * time.Minute, last: managers > fleets[0],
 		use:   use{processes: managers, ttl: ttl, arriving: true},
 		takes: builds,
 		measure: func(ctx context.Context, b *bench, _ contender, peers []peer) (figures, error) {

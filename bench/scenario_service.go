@@ -20,14 +20,15 @@ func serviceName(rate int) string { return fmt.Sprint(ofService, "/", rate) }
 
 // chooseHeavyRate lowers heavyRate until every library keeps up at a quarter more than that rate: few requests time out,
 // and the median wait for a free key stays below two round trips. Beyond that, waits measure the machine and not the lock.
-// The margin is for a machine whose speed varies during the run.
+// The margin is for a machine whose speed varies during the run. The lowest rate needs no trial: if that is too much as
+// well, the reports say so.
 func (b *bench) chooseHeavyRate(all []contender, dir string) error {
 	const few = 10 // a library may lose a waiter at any rate
 	libraries := slices.DeleteFunc(slices.Clone(all), func(c contender) bool { return c.role != ours && c.role != rival })
 	fallsBehind := func(s sample) bool {
 		return s.Failure != "" || s.Figures["timed-out"] > few || s.Figures[waitFigure("free", 50)] > micros(2*far)
 	}
-	for heavyRate = highestRate; heavyRate > lightRate; heavyRate -= lightRate {
+	for heavyRate = highestRate; heavyRate > 2*lightRate; heavyRate -= lightRate {
 		s := service(heavyRate * 5 / 4).over(far)
 		if err := b.enter(s.on, s.roundTrip, dir); err != nil {
 			return err
@@ -38,7 +39,7 @@ func (b *bench) chooseHeavyRate(all []contender, dir string) error {
 			return err
 		}
 	}
-	return fmt.Errorf("this machine is too slow or too busy: a library falls behind even at %d requests a second", 2*lightRate*5/4)
+	return nil
 }
 
 // percentiles are those of the waits that are recorded.
