@@ -17,8 +17,8 @@ func (s samples) charts() []chart {
 	uncontended.axis = "times SET NX PX"
 	uncontended.groups = goroutineHeads()
 
-	shapes := []string{"contended/1x64", "contended/8x8", "contended/16x1"}
-	names := []string{"1 process x 64 callers", "8 x 8", "16 x 1"}
+	shapes := []string{"contended/1x64", "contended/8x8-shuffled", "contended/16x1"}
+	names := []string{"1 process x 64 callers", "8 x 8, in random order", "16 x 1"}
 	contended := s.chart(shapes, func(scenario, peer string) (float64, string) {
 		us := s.of(scenario, peer, "pairs/s")
 		return orNone(us), fmt.Sprintf("%.1fk", us.median/1000)
@@ -156,9 +156,9 @@ func (s samples) networkCharts() (all []chart) {
 	return all
 }
 
-// serviceChart shows the percentiles of the wait for a hot key under the highest load.
+// serviceChart shows the percentiles of the wait for a hot key.
 func (s samples) serviceChart() chart {
-	scenario := atRoundTrip(serviceName(heavyRate), far)
+	scenario := readmeService
 	c := chart{file: "service.svg", axis: "ms", log: true, floor: 1, title: "Wait for a hot key by percentile: " + describeService(scenario)}
 	for _, p := range percentiles {
 		c.groups = append(c.groups, fmt.Sprint(p, "th"))

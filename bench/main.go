@@ -30,8 +30,9 @@ func main() {
 		peers = flag.String("peers", ".", "regular expression of the peers to measure")
 		o     = options{}
 		from  = flag.String("from", "", "results.json of a run to report on, in place of a new run")
-		out   = flag.String("out", "", "folder for results.json, results.md with the targets, and results.txt for benchstat; empty: none")
+		out   = flag.String("out", "", "folder for results.json, results.md with the targets, figures.txt, and results.txt for benchstat; empty: none")
 		page  = flag.String("report", "", "page to write the summary into, between its marks; empty: none")
+		front = flag.String("readme", "", "page to write the table of one service into, between its marks; empty: none")
 		merge = flag.Bool("merge", false, "with -out: keep what its results.json has of scenarios that are not measured now")
 		ways  = flag.String("round-trip", "", "by how much longer to make round trips, such as 0,1ms,2.3ms: all is measured with each; empty: all without, and some with a few")
 		plots = flag.String("plots", "", "folder to draw plots into; empty: none")
@@ -74,7 +75,7 @@ func main() {
 		r = r.merge(earlier)
 		heavyRate = cmp.Or(r.HeavyRate, highestRate)
 		fmt.Print(r.benchmarks(), "\n", r.report(), r.besideEarlier())
-		return errors.Join(err, r.publish(*out, *page, *plots))
+		return errors.Join(err, r.publish(*out, *page, *front, *plots))
 	}()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -174,14 +175,19 @@ func measure(o options, save func(*results) error) (*results, error) {
 }
 
 // publish writes results, report and plots to where they are wanted.
-func (r *results) publish(out, page, plots string) error {
+func (r *results) publish(out, page, readme, plots string) error {
 	if out != "" {
 		if err := r.write(out); err != nil {
 			return err
 		}
 	}
 	if page != "" {
-		if err := r.writeSummary(page); err != nil {
+		if err := writeBetweenMarks(page, r.summary()); err != nil {
+			return err
+		}
+	}
+	if readme != "" {
+		if err := writeBetweenMarks(readme, r.readme()); err != nil {
 			return err
 		}
 	}

@@ -56,6 +56,7 @@ var usualWays = []struct {
 	scenarios []string // by name or kind
 }{
 	{near, 3, []string{
+		serviceName(lightRate),
 		"uncontended/1", "uncontended/16", "uncontended/256", "contended/1x64", "contended/8x8", "contended/16x1",
 		"contended/8x8-shuffled", "keys/64x4", "permits/5of16", "quorum/16", "quorum/4x4", "cluster/16", "cluster/8x8",
 	}},

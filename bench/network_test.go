@@ -72,18 +72,18 @@ func TestScenarioSelectionForEachRTT(t *testing.T) {
 	usual := onTheWay(all, nil, false)
 	require.Equal(t, names(all), names(usual[:len(all)]), "everything on loopback")
 	more := usual[len(all):]
-	require.Equal(t, []string{"uncontended/1@1ms", "uncontended/16@1ms"}, names(more[:2]))
+	require.Equal(t, []string{"service/1000@1ms", "uncontended/1@1ms"}, names(more[:2]))
 	wanted := len(serviceRates()) - 1 // one name stands for all of them
 	for _, way := range usualWays {
 		wanted += len(way.scenarios)
 	}
 	require.Len(t, more, wanted, "each name is that of a scenario")
-	require.True(t, more[0].takes(redislockPeer) && more[0].takes(rawPeer))
-	require.False(t, more[0].takes(tokenPeer), "which has told what it has to tell on loopback")
+	require.True(t, more[1].takes(redislockPeer) && more[1].takes(rawPeer))
+	require.False(t, more[1].takes(tokenPeer), "which has told what it has to tell on loopback")
 
 	for _, s := range more {
 		want := 3
-		if s.roundTrip == far {
+		if s.roundTrip == far || s.name == readmeService {
 			want = defaultRounds
 		}
 		require.Equal(t, want, s.roundsOf(defaultRounds), s.name)
@@ -105,13 +105,13 @@ func TestScenarioSelectionForEachRTT(t *testing.T) {
 }
 
 func TestWhatTheReadmeCitesHasFiveRoundsOfASecond(t *testing.T) {
-	o := options{scenarios: regexp.MustCompile("."), skip: regexp.MustCompile("@1ms")}
+	o := options{scenarios: regexp.MustCompile("."), skip: regexp.MustCompile("@2.3ms")}
 	rounds := make(map[string]int)
 	for _, s := range o.plan() {
-		require.NotEqual(t, near, s.roundTrip, "which is skipped")
+		require.NotEqual(t, far, s.roundTrip, "which is skipped")
 		rounds[s.name] = s.roundsOf(defaultRounds)
 	}
-	for _, name := range slices.Concat(citedOnLoopback, uncontendedAt(far), []string{atRoundTrip(serviceName(heavyRate), far)}) {
+	for _, name := range cited {
 		require.GreaterOrEqual(t, rounds[name], 5, name)
 	}
 	require.GreaterOrEqual(t, defaultSpan, time.Second)

@@ -74,7 +74,7 @@ type contender struct {
 
 	open       func(addrs []string, ttl time.Duration, s settings) (peer, error)
 	best       func(u use) settings // the fastest that neither hangs nor fails
-	why        string               // what was found with others
+	why        string               // the settings and their reasons, for the report
 	candidates []settings           // what was tried: see -trial
 	inRedis    func(key string) string
 }
@@ -152,7 +152,7 @@ func onAutoPipeline(c contender, as role) contender {
 		return s
 	}
 	c.candidates = []settings{{auto: true, poll: 5 * time.Millisecond}}
-	c.why = "go-redis calls it experimental; it repeats whole batches by itself, and drops what each command's context says."
+	c.why = "Commands go through go-redis's experimental `AutoPipeline`. It retries whole batches, and ignores each command's context."
 	return c
 }
 

@@ -12,10 +12,9 @@ import (
 // The semaphore for those who handle tasks of asynq.
 var asynqPeer = contender{
 	name: "asynq/x/rate", role: rival, only: ofPermits, polling: true,
-	open: openAsynq,
-	best: bestPolling,
-	why: "It tries once, and asynq puts the task off if there is no permit; here callers try again. Every 1, 2 and 5 ms were tried. " +
-		"It tells the time by the clocks of its clients, in whole seconds.",
+	open:       openAsynq,
+	best:       bestPolling,
+	why:        "Its semaphore does not wait, so callers poll every 5 ms. Its leases use the clients' clocks, in whole seconds.",
 	candidates: pollingCandidates,
 	inRedis:    func(key string) string { return "asynq:sema:" + key },
 }

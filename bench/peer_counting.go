@@ -16,7 +16,7 @@ var countingPeer = contender{
 		return countingProcess{p.(*rawProcess)}, err
 	},
 	best:       bestPolling,
-	why:        "No lock for use: a reader that dies keeps the others' count up, and a writer waits until no reader is left.",
+	why:        "A floor, not a usable lock: a dead reader stays counted, and readers can starve a writer.",
 	candidates: pollingCandidates,
 	inRedis:    same,
 }

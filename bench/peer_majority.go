@@ -17,8 +17,8 @@ var rawQuorum = contender{
 	name: "SET NX PX, on a majority", role: floor, on: quorum, polling: true,
 	open: openMajority,
 	best: bestPolling,
-	why: "It leaves a server out that owes it 64 answers: else goroutines that wait for one that hangs would fill the memory. " +
-		"A delete waits for the answer to its SET.",
+	why: "It skips a server with 64 unanswered requests, so that a hung server does not fill the client's memory. " +
+		"A delete waits for the reply to its `SET`.",
 	candidates: eachWith(settings{}),
 	inRedis:    same,
 }

@@ -14,7 +14,7 @@ var redislockPeer = contender{
 	name: "redislock", role: ours,
 	open:    openRedislock(),
 	best:    always(settings{}),
-	why:     "There is nothing to tune.",
+	why:     "The defaults.",
 	inRedis: same,
 }
 
@@ -23,7 +23,7 @@ var directPeer = contender{
 	name: "redislock, no local handover", role: variant, line: true,
 	open:    openRedislock(redislock.WithoutLocalHandover()),
 	best:    always(settings{}),
-	why:     "An option of ours.",
+	why:     "The defaults, except for the option in the name.",
 	inRedis: same,
 }
 
@@ -32,7 +32,7 @@ var lingerPeer = contender{
 	name: "redislock, WithLinger", role: variant, ownKeys: 1,
 	open:    openWithOption(redislock.WithLinger(10 * time.Millisecond)),
 	best:    always(settings{}),
-	why:     "An option of ours.",
+	why:     "The defaults, except for the option in the name.",
 	inRedis: same,
 }
 
@@ -41,7 +41,7 @@ var impatientPeer = contender{
 	name: "redislock, WithWaitTimeout", role: variant, only: ofCrowd,
 	open:    openWithOption(redislock.WithWaitTimeout(crowdWait)),
 	best:    always(settings{}),
-	why:     "An option of ours.",
+	why:     "The defaults, except for the option in the name.",
 	inRedis: same,
 }
 
@@ -58,7 +58,7 @@ var guardPeer = contender{
 		return openRedislock(redislock.WithRestartGuard(ttl))(addrs, ttl, s)
 	},
 	best:    always(settings{}),
-	why:     "An option of ours.",
+	why:     "The defaults, except for the option in the name.",
 	inRedis: same,
 }
 

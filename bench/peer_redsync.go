@@ -26,7 +26,7 @@ var redsyncUntuned = contender{
 	name: "redsync, default delay", role: variant, polling: true, only: ofService,
 	open:    openRedsync,
 	best:    func(u use) settings { s := bestPolling(u); s.poll = 0; return s },
-	why:     "As one has it who sets no delay.",
+	why:     "Waiters sleep for redsync's default of 50 to 250 ms between attempts.",
 	inRedis: same,
 }
 
@@ -37,8 +37,8 @@ var (
 		name: "redsync", role: rival, on: quorum, polling: true,
 		open: openRedsyncQuorum,
 		best: func(u use) settings { s := bestPolling(u); s.timeout = nodeTimeout; return s },
-		why: "The time-outs are for whatever a server is asked, which is not repeated: the page on Redlock advises 5 to 50 ms. " +
-			"Without them it waits for a server that hangs: see the last row of redsync.",
+		why: "On a quorum, each request has a timeout of 50 ms and no retry, as the description of Redlock advises. " +
+			"Otherwise every call would wait for a hung server.",
 		candidates: eachWith(settings{timeout: nodeTimeout}),
 		inRedis:    same,
 	}
@@ -46,8 +46,8 @@ var (
 		name: "redsync, WithFailFast", role: rival, on: quorum, polling: true,
 		open: openRedsyncQuorum,
 		best: func(u use) settings { s := bestPolling(u); s.fast = true; return s },
-		why: "A majority's answers are enough for it, so it needs no time-outs. It does not see to it that the delete comes after the SET " +
-			"on the server that it did not wait for, where the key may stay until its TTL ends.",
+		why: "It returns when a majority has answered, so it needs no timeouts. " +
+			"On the remaining server, the delete can overtake the `SET`, and the key then stays until its TTL ends.",
 		candidates: eachWith(settings{fast: true}),
 		inRedis:    same,
 	}
@@ -55,7 +55,7 @@ var (
 		name: "redsync, go-redis' time-outs", role: variant, on: quorum, polling: true, slow: true,
 		open:    openRedsyncQuorum,
 		best:    bestPolling,
-		why:     "As one has it who sets none: 5 s for an answer, and all is tried four times.",
+		why:     "The defaults of go-redis: a timeout of 5 s, and four attempts.",
 		inRedis: same,
 	}
 )

@@ -22,8 +22,8 @@ var rueidislockPeer = contender{
 		}
 		return settings{next: time.Second}
 	},
-	why: "With its default TryNextAfter, 20 ms, callers hang at 256 goroutines; 5 s is no faster than 1 s. " +
-		"MaxFlushDelay helps with many keys, and costs three quarters of the speed with one.",
+	why: "`TryNextAfter` is 1 s, because callers hang at 256 goroutines with the default of 20 ms. Under overload it is 5 s, to outlast the stall. " +
+		"`MaxFlushDelay` is 20 or 100 µs with many keys. With one key it is off, as it slows handovers.",
 	candidates: []settings{
 		{next: 20 * time.Millisecond}, {next: time.Second}, {next: 5 * time.Second},
 		{next: time.Second, flush: 20 * time.Microsecond}, {next: time.Second, flush: 100 * time.Microsecond},

@@ -14,10 +14,10 @@ var pollingCandidates = []settings{
 	{pool: 64, poll: 5 * time.Millisecond}, {pool: 256, poll: 5 * time.Millisecond},
 }
 
-const whyPolling = "Pools of 20, 64 and 256 connections and intervals of 1, 2 and 5 ms were tried for every shape. " +
-	"Longer intervals give more locks a second, but only because the last holder takes the key again before the others try; " +
-	"in a service the shortest interval gives the shortest waits. " +
-	"Parked waiters poll more slowly, as they would saturate the machine at 5 ms."
+const whyPolling = "Waiters poll every 5 ms. Longer intervals give more locks a second, but only because the last holder takes the key again. " +
+	"In a service they poll every 1 ms, which gives the shortest waits. " +
+	"In `parked`, `crowd` and `overload/shared` they poll every 100 ms, as fast polling would saturate the server. " +
+	"The pool has 20, 64 or 256 connections, depending on the scenario."
 
 // bestPolling returns the best settings found.
 func bestPolling(u use) settings {

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// writeSummary puts the summary into a page, between its marks.
-func (r *results) writeSummary(path string) error {
+// writeBetweenMarks replaces the part of a page that the benchmark writes.
+func writeBetweenMarks(path, text string) error {
 	page, err := os.ReadFile(path)
 	if err != nil {
 		return err
@@ -23,7 +23,7 @@ func (r *results) writeSummary(path string) error {
 	if !found || !found2 {
 		return fmt.Errorf("%s lacks the marks %q and %q", path, begin, end)
 	}
-	return os.WriteFile(path, []byte(before+begin+r.summary()+end+after), 0o644)
+	return os.WriteFile(path, []byte(before+begin+text+end+after), 0o644)
 }
 
 // page returns the report and all plots, as a page in this folder.
@@ -52,75 +52,46 @@ func (r *results) report() string {
 	return d.String()
 }
 
-// document begins one with the runs that its figures are of.
+// document begins one about all samples but those of an earlier build.
 func (r *results) document() *document {
 	d := &document{contenders: everywhere()}
 	d.samples = slices.DeleteFunc(slices.Clone(r.Samples), func(one sample) bool { return one.Peer == earlierName })
 	return d
 }
 
-// method writes how each run was measured. Runs with the same setup share a table.
+// method says how the figures were measured. Whatever was merged into the run is named.
 func (d *document) method(r *results) {
-	var setups []string
-	rows := make(map[string][][]string) // by setup
-	for i, run := range r.runs() {
-		which := strings.Join(run.Scenarios, ", ")
-		if i == 0 {
-			which = "all"
-			if len(r.Added) > 0 {
-				which = "all but the following"
-			}
-		}
-		if slices.ContainsFunc(slices.Delete(r.runs(), i, i+1), run.overlaps) {
-			which += " (while another run used the machine)"
-		}
-		setup := run.setup()
-		if rows[setup] == nil {
-			setups = append(setups, setup)
-		}
-		rows[setup] = append(rows[setup], d.runRow(which, run))
+	rounds := 0
+	for _, one := range d.samples {
+		rounds = max(rounds, one.Round+1)
 	}
-	for _, setup := range setups {
-		d.text("%s", setup)
-		d.table([]string{"scenarios of a run", "rounds, at most", "each", "the run took", "CPU steal"}, rows[setup])
-	}
-	d.text("Figures are medians of the rounds. A round of a service takes %d times as long, and one of many managers %d times; "+
-		"scenarios that mostly wait have their own lengths. Steal is time that the virtual machine's host gave to others.", serviceSpans, scaleSpans)
-	if 0 < r.HeavyRate && r.HeavyRate < highestRate {
-		d.text("The heavier service has %s requests a second, so that every library keeps up on this machine.",
-			thousands(float64(r.HeavyRate)))
+	d.text("%s %s Figures are medians of up to %d interleaved rounds of %s, or %d times that for a service. "+
+		"Faults, overload and other long scenarios have one round by default.", r.course(), r.setup(), rounds, r.Span, serviceSpans)
+	for _, later := range r.Added {
+		d.text("Measured separately, in rounds of %s: %s. %s %s", later.Span, strings.Join(later.Scenarios, ", "), later.course(), later.setup())
 	}
 }
 
-// overlaps reports whether two runs took place at once. Their dates are rounded down to a second.
-func (r run) overlaps(other run) bool {
-	later := other.Date.Sub(r.Date).Seconds()
-	return min(r.Took, later+other.Took)-max(0, later) > 1
+// course says how the run went.
+func (r run) course() string {
+	took := time.Duration(r.Took * float64(time.Second)).Round(time.Second)
+	text := fmt.Sprintf("One run of %v at commit `%s`", took, cmp.Or(r.Commit, "unknown"))
+	if r.Steal != nil {
+		text += fmt.Sprintf(", with %.1f %% CPU steal", *r.Steal*100)
+	}
+	if r.Left > 0 {
+		text += fmt.Sprintf(", stopped before its last %d scenarios", r.Left)
+	}
+	return text + "."
 }
 
 // setup says where and with what was measured.
 func (r run) setup() string {
-	return fmt.Sprintf("Commit `%s`. Redis %s and the client share %d cores (%s, %s), %s. "+
-		"go-redis %s, redsync %s, bsm/redislock %s, rueidislock %s, asynq %s.",
-		cmp.Or(r.Commit, "unknown"), r.Redis, r.CPUs, cmp.Or(r.CPU, "unknown CPU"), r.System, r.Go,
+	return fmt.Sprintf("Redis %s and the client share %d cores (%s, %s). "+
+		"Versions: %s, go-redis %s, redsync %s, bsm/redislock %s, rueidislock %s, asynq %s.",
+		r.Redis, r.CPUs, cmp.Or(r.CPU, "unknown CPU"), r.System, r.Go,
 		r.Modules["github.com/redis/go-redis/v9"], r.Modules["github.com/go-redsync/redsync/v4"],
 		r.Modules["github.com/bsm/redislock"], r.Modules["github.com/redis/rueidis"], r.Modules["github.com/hibiken/asynq"])
-}
-
-// runRow says how often and for how long a run measured.
-func (d *document) runRow(which string, r run) []string {
-	rounds := 0
-	for _, one := range d.samples {
-		if slices.Contains(r.Scenarios, one.Scenario) {
-			rounds = max(rounds, one.Round+1)
-		}
-	}
-	steal := notMeasured
-	if r.Steal != nil {
-		steal = fmt.Sprintf("%.1f %%", *r.Steal*100)
-	}
-	took := time.Duration(r.Took * float64(time.Second)).Round(time.Second)
-	return []string{which, strconv.Itoa(rounds), r.Span, took.String(), steal}
 }
 
 // A document is Markdown about samples.

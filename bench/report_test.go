@@ -47,16 +47,15 @@ func measured(scenario, peer string, round int, figure string, value float64) sa
 	return sample{Scenario: scenario, Peer: peer, Round: round, Figures: figures{figure: value}}
 }
 
-// What disturbs a round disturbs both: ratios are taken within a round.
-func TestRatioIsComputedPerRound(t *testing.T) {
+func TestRatioIsOfTheMediansAndItsRangeOfTheRounds(t *testing.T) {
 	s := samples{
 		measured("x", "a", 0, "pairs/s", 100), measured("x", "b", 0, "pairs/s", 50),
 		measured("x", "a", 1, "pairs/s", 10), measured("x", "b", 1, "pairs/s", 5),
 		measured("x", "a", 2, "pairs/s", 90), measured("x", "b", 2, "pairs/s", 30),
-		measured("x", "a", 3, "pairs/s", 1), // b failed
+		measured("x", "a", 3, "pairs/s", 60), // b failed
 		{Scenario: "x", Peer: "b", Round: 3, Failure: "hangs", Figures: figures{"pairs/s": 1000}},
 	}
-	require.Equal(t, summary{2, 2, 3, 3}, s.ratio("x", "a", "b", "pairs/s"))
+	require.Equal(t, summary{75.0 / 30, 2, 3, 3}, s.ratio("x", "a", "b", "pairs/s"))
 	require.Equal(t, 3, s.of("x", "b", "pairs/s").rounds)
 	require.Equal(t, "a", s.best("x", "pairs/s", "b", "a", "nobody"))
 	require.Equal(t, "", s.best("y", "pairs/s", "b", "a"))
@@ -114,7 +113,7 @@ func someResults() *results {
 	r := newResults()
 	r.Redis, r.Rounds, r.Span = "7.0.15", 2, "1s"
 	for round := range 2 {
-		for _, scenario := range append(uncontendedAt(0), "contended/1x64", "contended/8x8", "contended/16x1") {
+		for _, scenario := range append(uncontendedAt(0), "contended/1x64", "contended/8x8", "contended/8x8-shuffled", "contended/16x1") {
 			for i, c := range contenders() {
 				r.Samples = append(r.Samples, sample{
 					Scenario: scenario, Peer: c.name, Settings: "defaults", Round: round,
@@ -133,13 +132,13 @@ func TestSummaryIsWrittenBetweenItsMarkers(t *testing.T) {
 	require.NoError(t, os.WriteFile(page, []byte("before\n"+begin+"old\n"+end+"after\n"), 0o644))
 	r := someResults()
 	for range 2 { // again, in place of the first
-		require.NoError(t, r.writeSummary(page))
+		require.NoError(t, writeBetweenMarks(page, r.summary()))
 		text, err := os.ReadFile(page)
 		require.NoError(t, err)
 		require.Equal(t, "before\n"+begin+r.summary()+end+"after\n", string(text))
 	}
 	require.NoError(t, os.WriteFile(page, []byte("no marks"), 0o644))
-	require.ErrorContains(t, r.writeSummary(page), "lacks the marks")
+	require.ErrorContains(t, writeBetweenMarks(page, r.summary()), "lacks the marks")
 }
 
 // The summary compares with the fastest library, not with a floor. The report does not hide a missed target.
@@ -148,7 +147,7 @@ func TestSummaryNamesTheBestCompetitorAndMissedTargets(t *testing.T) {
 	r.Commit = "abc1234"
 	r.Samples = slices.DeleteFunc(r.Samples, func(s sample) bool { return s.Peer == asynqPeer.name }) // it has only permits
 	text := r.summary()
-	require.Contains(t, text, "Commit `abc1234`")
+	require.Contains(t, text, "commit `abc1234`")
 	require.Contains(t, text, "| 16 | 1,500; **0.33** (0.25–0.40) × rueidislock | – |\n")
 	require.Contains(t, r.report(), "| uncontended, 16 goroutines: 1.2 times rueidislock | 1,500/s | 4,500/s | 0.33 (0.25–0.40) | **no** |")
 	require.NotContains(t, text, "quorum of three", "which was not measured")
@@ -193,20 +192,20 @@ func TestPlots(t *testing.T) {
 }
 
 // someService returns results of a service over a network, with a tenth of the wait for ours.
-func someService() *results {
+func someService(scenario string) *results {
 	r := newResults()
 	for peer, wait := range map[string]float64{redislockPeer.name: 1000, bsmPeer.name: 10_000, redsyncPeer.name: 20_000} {
-		f := figures{"server-us/pair": 1e6 / wait}
+		f := figures{"server-us/pair": 1e6 / wait, "ping-us": 2000}
 		for _, p := range percentiles {
 			f[waitFigure("hot", p)], f[waitFigure("free", p)] = wait*float64(p), 2000+1e6/wait
 		}
-		r.Samples = append(r.Samples, sample{Scenario: "service/5000@2.3ms", Peer: peer, Figures: f})
+		r.Samples = append(r.Samples, sample{Scenario: scenario, Peer: peer, Figures: f})
 	}
 	return r
 }
 
 func TestServiceLatencyIsComparedWithTheBestCompetitor(t *testing.T) {
-	r := someService()
+	r := someService("service/5000@2.3ms")
 	const name = "5,000 requests a second, + 2.3 ms"
 	hot, free := find(t, r.Samples.targets(), name+", hot key"), find(t, r.Samples.targets(), name+", free key")
 	require.True(t, hot.reached)
@@ -215,7 +214,13 @@ func TestServiceLatencyIsComparedWithTheBestCompetitor(t *testing.T) {
 	require.False(t, free.reached)
 	require.Equal(t, name+", free key, median: at most 1.05 of redsync", free.target)
 	require.Contains(t, r.summary(), "| "+name+": hot key, 99th percentile, ms | 99 | 1,980 | – | 990 | – |\n")
-	require.Contains(t, r.summary(), "a hot key **0.10** × bsm/redislock, a free key **1.46** × redsync.")
+}
+
+func TestReadmeShowsAServiceWithOneMillisecondAdded(t *testing.T) {
+	r := someService("service/1000@1ms")
+	const row = "hot key, 99th percentile, ms | 99 | 1,980 | – | 990 | – |\n"
+	require.Contains(t, r.readme(), row)
+	require.Contains(t, r.summary(), row)
 	svg, err := r.Samples.serviceChart().svg()
 	require.NoError(t, err)
 	require.Contains(t, string(svg), ">1,980<")
@@ -302,23 +307,53 @@ func TestMergeKeepsOtherResultsAndRecordsTheirRun(t *testing.T) {
 	require.Len(t, r.Added, 2)
 	require.Equal(t, []string{"quorum/1", "quorum/1-hung"}, r.Added[0].Scenarios)
 	require.Equal(t, []string{"cluster/1"}, r.Added[1].Scenarios)
-	require.Contains(t, r.report(), "| cluster/1 | 2 | 1s | ")
+	require.Contains(t, r.report(), "Measured separately, in rounds of 1s: cluster/1. ")
 	require.Len(t, r.Samples, len(main.Samples)+len(someTopologies().Samples))
 }
 
-func TestMethodNamesOneSetupOnceAndEachRun(t *testing.T) {
-	again := someResults()
-	again.Span, again.Samples = "3s", samples{{Scenario: "order"}}
-	text := again.merge(someResults()).summary()
-	require.Equal(t, 1, strings.Count(text, "Redis 7.0.15"))
-	require.Contains(t, text, "| all but the following | 2 | 1s | 0s | – |\n| order | 1 | 3s | 0s | – |\n")
+func TestMethodIsOneParagraph(t *testing.T) {
+	r := someResults()
+	r.Left = 2
+	_, method, _ := strings.Cut(r.summary(), "### Method")
+	require.NotContains(t, strings.TrimSpace(method), "\n")
+	require.Contains(t, method, "up to 2 interleaved rounds of 1s")
+	require.Contains(t, method, "stopped before its last 2 scenarios")
 }
 
-func TestMethodSaysWhichRunsSharedTheMachine(t *testing.T) {
-	for later, shared := range map[time.Duration]int{-time.Minute: 0, -time.Second: 2, 0: 2, 5 * time.Second: 2, 10 * time.Second: 0} {
-		one, other := someResults(), someTopologies()
-		one.Took, other.Took, other.Date = 10.5, 10.5, one.Date.Add(later)
-		require.Equal(t, shared, strings.Count(other.merge(one).summary(), "while another run"), later)
+func TestFailureAndSaturationAreShownForEveryLibrary(t *testing.T) {
+	slow := figures{"ping-us": 50, "free-p50-us": 300_000}
+	r := &results{Samples: samples{
+		{Scenario: "service/1000", Peer: redislockPeer.name, Failure: "hangs"},
+		{Scenario: "service/1000", Peer: redsyncPeer.name, Failure: "hangs"},
+		{Scenario: "service/1000", Peer: bsmPeer.name, Figures: slow},
+		{Scenario: "service/1000", Peer: rueidislockPeer.name, Figures: figures{"ping-us": 50, "free-p50-us": 300}},
+		{Scenario: "uncontended/16", Peer: redislockPeer.name, Failure: "hangs"},
+		{Scenario: "managers/1000", Peer: redislockPeer.name, Figures: slow},
+		{Scenario: "cluster/1000-managers", Peer: redislockPeer.name, Failure: "hangs"},
+	}}
+	for _, text := range []string{
+		"| free key, median, ms | failed | failed | – | 300 (saturated) | 0.30 |", "| 16 | failed | – |",
+		"| 1,000, one server: **saturated** |", "| 1,000, cluster of three: **failed** | – |",
+	} {
+		require.Contains(t, r.summary(), text)
+	}
+	require.Contains(t, r.report(), "- managers/1000, redislock: the machine was saturated")
+	require.Contains(t, r.report(), "16 goroutines: 1.2 times the best peer | failed |  |  | **no** |")
+	require.Regexp(t, `failed +failed +saturated\n`, r.figures())
+}
+
+func TestFiguresFitAScreen(t *testing.T) {
+	text := someTopologies().merge(someResults()).figures()
+	require.Regexp(t, `\npairs/s +1,500 ±33% +2,500 ±20% `, text)
+	for line := range strings.Lines(text) {
+		require.LessOrEqual(t, len(line), 120, line)
+	}
+}
+
+func TestEachSettingIsExplainedOnce(t *testing.T) {
+	text := someTopologies().merge(someResults()).report()
+	for _, c := range everywhere() {
+		require.Equal(t, 1, strings.Count(text, c.why), c.name)
 	}
 }
 

@@ -161,6 +161,9 @@ func (r *results) write(folder string) error {
 	if err := os.WriteFile(filepath.Join(folder, "results.md"), []byte(r.page()), 0o644); err != nil {
 		return err
 	}
+	if err := os.WriteFile(filepath.Join(folder, "figures.txt"), []byte(r.figures()), 0o644); err != nil {
+		return err
+	}
 	return os.WriteFile(filepath.Join(folder, "results.txt"), []byte(r.benchmarks()), 0o644)
 }
 

@@ -30,13 +30,15 @@ type scenario struct {
 	measure method
 }
 
-// citedOnLoopback are the scenarios on loopback that the project's README rests on. They get all rounds, as those do that it
-// cites over a network: see usualWays.
-var citedOnLoopback = []string{"uncontended/1", "uncontended/4", "contended/16x1"}
+// readmeService is the scenario of the table and the plot in the project's README.
+var readmeService = atRoundTrip(serviceName(lightRate), near)
+
+// cited are the scenarios that the project's README rests on. They get all rounds.
+var cited = []string{readmeService, "uncontended/1", "uncontended/4", "contended/16x1"}
 
 // roundsOf returns how often the scenario is measured, if so many rounds are asked for.
 func (s scenario) roundsOf(asked int) int {
-	if s.rounds > 0 && asked <= defaultRounds && !slices.Contains(citedOnLoopback, s.name) {
+	if s.rounds > 0 && asked <= defaultRounds && !slices.Contains(cited, s.name) {
 		return min(asked, s.rounds)
 	}
 	return asked

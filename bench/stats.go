@@ -70,10 +70,15 @@ func (s samples) of(scenario, peer, figure string) summary {
 	return summarize(values)
 }
 
-// ratio returns how the figures of two peers compare, a to b, round by round: what
-// disturbs a round disturbs both.
+// ratio returns how the figures of two peers compare, a to b. Its median is the ratio of the two medians, which a reader
+// can check. Its bounds are those of the rounds' ratios.
 func (s samples) ratio(scenario, a, b, figure string) summary {
-	return summarize(s.ratios(scenario, a, b, figure))
+	ratio, other := summarize(s.ratios(scenario, a, b, figure)), s.of(scenario, b, figure).median
+	if ratio.rounds == 0 || other == 0 {
+		return summary{}
+	}
+	ratio.median = s.of(scenario, a, figure).median / other
+	return ratio
 }
 
 // ratios returns the ratio of each round that both peers have completed, in any order.
@@ -94,6 +99,36 @@ func (s samples) ratios(scenario, a, b, figure string) (ratios []float64) {
 		}
 	}
 	return ratios
+}
+
+// rounds returns the samples of a peer in a scenario.
+func (s samples) rounds(scenario, peer string) (some samples) {
+	for _, one := range s {
+		if one.Scenario == scenario && one.Peer == peer {
+			some = append(some, one)
+		}
+	}
+	return some
+}
+
+// The states in which figures are missing, or measure the machine more than the lock.
+const (
+	failed    = "failed"    // in every round
+	saturated = "saturated" // the median wait for a free key exceeds the round trip by more than backlog
+)
+
+// backlog is several times what any of the libraries adds to a round trip while it gets a core.
+const backlog = 2500 * time.Microsecond
+
+// state returns failed, saturated, or "".
+func (s samples) state(scenario, peer string) string {
+	switch rounds := s.rounds(scenario, peer); {
+	case rounds != nil && !slices.ContainsFunc(rounds, func(one sample) bool { return one.Failure == "" }):
+		return failed
+	case s.of(scenario, peer, waitFigure("free", 50)).median > s.ping(scenario)+micros(backlog):
+		return saturated
+	}
+	return ""
 }
 
 // failure returns what went wrong with a peer in a scenario, if anything did.

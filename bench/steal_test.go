@@ -22,8 +22,8 @@ func TestCPUStealIsAFractionOfElapsedTime(t *testing.T) {
 // A quiet host is worth reporting, and is not the same as one of which nothing is known.
 func TestCPUStealIsReportedWhenAvailable(t *testing.T) {
 	r := someResults()
-	require.Contains(t, r.report(), "| 0s | – |\n")
-	for text, share := range map[string]float64{"| 0.0 % |": 0, "| 12.5 % |": 0.125} {
+	require.NotContains(t, r.report(), "steal")
+	for text, share := range map[string]float64{"0.0 % CPU steal": 0, "12.5 % CPU steal": 0.125} {
 		r.Steal = &share
 		folder := t.TempDir()
 		require.NoError(t, r.write(folder))

@@ -9,14 +9,14 @@ import (
 var headlines = []struct{ scenario, text string }{
 	{"keys/64x4", "64 keys, 4 managers competing for each"},
 	{"contended/1x64", "one key, 64 callers of one manager"},
-	{"contended/8x8", "one key, 8 managers of 8 callers, queued manager by manager"},
-	{"contended/8x8-shuffled", "the same callers, queued in random order"},
+	{"contended/8x8-shuffled", "one key, 8 managers of 8 callers, in random order"},
+	{"contended/8x8", "the same, queued manager by manager"},
 	{"contended/16x1", "one key, 16 managers of one caller"},
 	{"permits/5of16", "5 permits, 4 managers of 4 callers"},
 	{"quorum/16", "quorum of three, 16 goroutines, a key each"},
-	{"quorum/4x4", "quorum of three, one key, 4 managers of 4 callers"},
+	{"quorum/4x4", "quorum, one key, 4 managers of 4 callers"},
 	{"cluster/16", "cluster of three, 16 goroutines, a key each"},
-	{"cluster/8x8", "cluster of three, one key, 8 managers of 8 callers"},
+	{"cluster/8x8", "cluster, one key, 8 managers of 8 callers, queued manager by manager"},
 }
 
 // A headlineFigure is a row of the summary that is not a rate of locks.
@@ -26,13 +26,36 @@ type headlineFigure struct {
 }
 
 var costs = []headlineFigure{
-	{"contended/8x8", "acquire-p99-us", "one key, 8 managers of 8 callers: wait, 99th percentile, ms", 1000},
+	{"contended/8x8-shuffled", "acquire-p50-us", "one key, 8 managers of 8 callers, in random order: median wait, ms", 1000},
+	{"contended/8x8-shuffled", "acquire-p99-us", "the same: 99th percentile, ms", 1000},
 	{"order", "out-of-order-%", "pairs of waiters served out of order, % (50 is random)", 1},
 	{"parked/10000", "commands/s", "10,000 waiters on one key: Redis commands per second", 1},
 	{"parked/10000", "drained/s", "the same waiters: served per second after the release", 1},
 	{"takeover/0", "late-p50-ms", "takeover after a dead holder's lease ends, median, ms", 1},
 	{"uncontended/1", "server-us/pair", "1 goroutine: Redis CPU per lock, µs", 1},
 	{"uncontended/256", "server-us/pair", "256 goroutines: Redis CPU per lock, µs", 1},
+}
+
+var faults = []headlineFigure{
+	{"quorum/16", "pairs/s", "quorum, healthy", 1},
+	{"quorum/16-hung", "pairs/s", "one node hung", 1},
+	{"quorum/16-killed", "pairs/s", "one node killed", 1},
+	{"cluster/16-hung", "pairs/s", "cluster, beside a hung master", 1},
+}
+
+// inService are the columns of a service's tables.
+var inService = []string{redislockPeer.name, redsyncPeer.name, redsyncUntuned.name, bsmPeer.name, rueidislockPeer.name}
+
+// readme returns the table that the project's README shows.
+func (r *results) readme() string {
+	d := r.document()
+	d.text("A service gets %s requests a second, with %g ms added to each round trip (`make bench`; %d cores shared with Redis).\n%s",
+		thousands(lightRate), millis(near), r.CPUs, theService)
+	d.table(append([]string{""}, inService...), d.figureRows(inService, []headlineFigure{
+		{readmeService, waitFigure("hot", 99), "wait for a hot key, 99th percentile, ms", 1000},
+		{readmeService, waitFigure("free", 50), "wait for a free key, median, ms", 1000},
+	}))
+	return d.String()
 }
 
 // summary returns the few tables that docs/performance.md shows.
@@ -42,6 +65,7 @@ func (r *results) summary() string {
 	d.headlineGoroutines()
 	d.headlineRates()
 	d.headlineCosts()
+	d.headlineFaults()
 	d.scale(single, cluster)
 	d.headlineOverload()
 	d.headlineCrowd()
@@ -50,12 +74,11 @@ func (r *results) summary() string {
 	return d.String()
 }
 
-// headlineWaits shows a service over a network, and on loopback under the lightest load.
+// headlineWaits shows a service at each round trip, and under the heavier load at the longest.
 func (d *document) headlineWaits() {
-	libraries := []string{redislockPeer.name, redsyncPeer.name, redsyncUntuned.name, bsmPeer.name, rueidislockPeer.name}
 	var rows [][]string
-	for _, scenario := range []string{atRoundTrip(serviceName(lightRate), far), atRoundTrip(serviceName(heavyRate), far), serviceName(lightRate)} {
-		rows = append(rows, d.figureRows(libraries, []headlineFigure{
+	for _, scenario := range []string{serviceName(lightRate), readmeService, atRoundTrip(serviceName(heavyRate), far)} {
+		rows = append(rows, d.figureRows(inService, []headlineFigure{
 			{scenario, waitFigure("hot", 99), describeService(scenario) + ": hot key, 99th percentile, ms", 1000},
 			{scenario, waitFigure("free", 50), "free key, median, ms", 1000},
 			{scenario, "server-us/pair", "Redis CPU per lock, µs", 1},
@@ -63,23 +86,8 @@ func (d *document) headlineWaits() {
 	}
 	if rows != nil {
 		d.text("A service. %s", theService)
-		d.table(append([]string{""}, libraries...), rows)
+		d.table(append([]string{""}, inService...), rows)
 	}
-	heavy := atRoundTrip(serviceName(heavyRate), far)
-	if hot := d.againstShortest(heavy, waitFigure("hot", 99)); hot != notMeasured {
-		d.text("Beside the other library with the shortest wait, at %s, with the range of the rounds' ratios: a hot key %s, a free key %s.",
-			describeService(heavy), hot, d.againstShortest(heavy, waitFigure("free", 50)))
-	}
-}
-
-// againstShortest compares a wait of the library with that of the other library whose wait is shortest.
-func (d *document) againstShortest(scenario, figure string) string {
-	best := d.samples.leastPeer(scenario, figure)
-	ratio := d.samples.ratio(scenario, redislockPeer.name, best, figure)
-	if ratio.rounds == 0 {
-		return notMeasured
-	}
-	return timesPeer(ratio, best)
 }
 
 // timesPeer writes the ratio to another library.
@@ -95,7 +103,7 @@ func (d *document) headlineGoroutines() {
 			rows = append(rows, []string{thousands(float64(goroutines[i])), here, there})
 		}
 	}
-	d.text("Locks per second, and their ratio to those of the fastest other library: the median of the rounds' ratios, and their range.")
+	d.text("Locks per second, and their ratio to those of the fastest other library. Brackets give the range over the rounds.")
 	d.table([]string{"goroutines, a key each", "loopback", nameOfWay(atRoundTrip("", far))}, rows)
 }
 
@@ -115,11 +123,19 @@ const notMeasured = "–"
 func (d *document) againstBestPeer(scenario string) string {
 	best := d.samples.best(scenario, "pairs/s", namesOf(rival, topologyOf(scenario))...)
 	ratio := d.samples.ratio(scenario, redislockPeer.name, best, "pairs/s")
+	ours := d.cell(scenario, redislockPeer.name, median("pairs/s", 1))
 	if ratio.rounds == 0 {
-		return notMeasured
+		return ours
 	}
-	ours := d.samples.of(scenario, redislockPeer.name, "pairs/s")
-	return short(ours.median) + "; " + timesPeer(ratio, best)
+	return ours + "; " + timesPeer(ratio, best)
+}
+
+func (d *document) headlineFaults() {
+	libraries := []string{redislockPeer.name, redsyncAll.name, redsyncFast.name, rueidislockPeer.name}
+	if rows := d.figureRows(libraries, faults); rows != nil {
+		d.text("Faults on loopback, with 16 goroutines and a key each:")
+		d.table(append([]string{"locks per second"}, libraries...), rows)
+	}
 }
 
 func (d *document) headlineCosts() {
@@ -187,9 +203,16 @@ func (d *document) appendRow(rows [][]string, text, scenario string, libraries [
 	return append(rows, row)
 }
 
-// cell shows a library's figures in a scenario.
+// cell shows a library's figures in a scenario, and its state.
 func (d *document) cell(scenario, library string, show cell) string {
-	return show(func(figure string) summary { return d.samples.of(scenario, library, figure) })
+	text := show(func(figure string) summary { return d.samples.of(scenario, library, figure) })
+	switch d.samples.state(scenario, library) {
+	case failed:
+		return failed
+	case saturated:
+		return text + " (" + saturated + ")"
+	}
+	return text
 }
 
 // theService explains the scenario.
@@ -217,12 +240,15 @@ func (d *document) scale(on ...topology) {
 	for _, on := range on {
 		for _, managers := range fleets {
 			of := func(figure string) summary { return d.samples.of(scaleName(on, managers), redislockPeer.name, figure) }
-			if of("connections/manager").rounds == 0 {
+			if d.samples.rounds(scaleName(on, managers), redislockPeer.name) == nil {
 				continue
 			}
 			name := thousands(float64(managers)) + ", one server"
 			if on == cluster {
 				name = thousands(float64(managers)) + ", cluster of three"
+			}
+			if state := d.samples.state(scaleName(on, managers), redislockPeer.name); state != "" {
+				name += ": **" + state + "**"
 			}
 			rows = append(rows, []string{
 				name, median("connections/manager", 1)(of), median("server-B/connection", 1000)(of), median("commands/pair", 1)(of),

@@ -12,6 +12,8 @@ func (d *document) targets() {
 	for _, v := range d.samples.targets() {
 		reached := "**no**"
 		switch {
+		case v.failed:
+			v.ours = failed
 		case !v.measured:
 			reached = "not measured"
 		case v.reached:
@@ -20,6 +22,7 @@ func (d *document) targets() {
 		rows = append(rows, []string{v.target, v.ours, v.against, v.ratio, reached})
 	}
 	d.title("Targets")
+	d.text("A ratio is that of the two medians. The lowest and highest ratio within a round follow in brackets.")
 	d.table([]string{"target", "ours", "against", "ratio", "reached"}, rows)
 }
 
@@ -75,6 +78,9 @@ func (d *document) failures() {
 				trouble += ", for a key that nobody held"
 			}
 		}
+		if trouble == "" && (samples{one}).state(one.Scenario, one.Peer) == saturated {
+			trouble = "the machine was saturated"
+		}
 		if trouble == "" {
 			continue
 		}
@@ -84,7 +90,7 @@ func (d *document) failures() {
 		}
 	}
 	if lines != nil {
-		d.title("What went wrong")
+		d.title("Failures and saturation")
 		for _, line := range lines {
 			fmt.Fprintf(d, "- %s (rounds: %d)\n", line, rounds[line])
 		}
@@ -92,65 +98,24 @@ func (d *document) failures() {
 	}
 }
 
-// settings says with which settings everybody took part, and why.
+// settings explains the settings of all who took part. Those with the same explanation share it.
 func (d *document) settings() {
-	d.title("Settings")
 	var texts []string
 	users := make(map[string][]string) // by text
-	for _, peer := range d.samples.peers("") {
-		var all []string
-		by := make(map[string][]string)
-		for _, one := range d.samples {
-			if one.Peer == peer && !slices.Contains(by[one.Settings], one.Scenario) {
-				if by[one.Settings] == nil {
-					all = append(all, one.Settings)
-				}
-				by[one.Settings] = append(by[one.Settings], one.Scenario)
-			}
+	for _, c := range d.contenders {
+		tookPart := slices.ContainsFunc(d.samples, func(one sample) bool { return one.Peer == c.name && topologyOf(one.Scenario) == c.on })
+		if !tookPart || slices.Contains(users[c.why], c.name) {
+			continue
 		}
-		text := ""
-		for _, settings := range all {
-			if text != "" {
-				text += "; "
-			}
-			text += settings
-			if len(all) > 1 {
-				text += " (" + kinds(by[settings]) + ")"
-			}
+		if users[c.why] == nil {
+			texts = append(texts, c.why)
 		}
-		text += ". " + d.why(peer)
-		if users[text] == nil {
-			texts = append(texts, text)
-		}
-		users[text] = append(users[text], peer)
+		users[c.why] = append(users[c.why], c.name)
 	}
+	d.title("Settings")
+	d.text("[figures.txt](figures.txt) has the exact settings above each scenario's figures.")
 	for _, text := range texts {
 		fmt.Fprintf(d, "- **%s**: %s\n", strings.Join(users[text], "; "), text)
 	}
 	d.WriteByte('\n')
-}
-
-// kinds returns the scenarios' names, each once, those on a single server without
-// what is behind the slash.
-func kinds(scenarios []string) string {
-	var names []string
-	for _, s := range scenarios {
-		name := s
-		if topologyOf(s) == single {
-			name, _, _ = strings.Cut(s, "/")
-		}
-		if !slices.Contains(names, name) {
-			names = append(names, name)
-		}
-	}
-	return strings.Join(names, ", ")
-}
-
-func (d *document) why(peer string) string {
-	for _, c := range d.contenders {
-		if c.name == peer {
-			return c.why
-		}
-	}
-	return ""
 }

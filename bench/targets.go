@@ -11,9 +11,10 @@ type verdict struct {
 	target, ours, against, ratio string
 	times                        float64 // the ratio
 	measured, reached            bool
+	failed                       bool // ours has no figure, and so misses the target
 }
 
-// targets tells for each target whether it was reached. Ratios are medians of the rounds' ratios.
+// targets tells for each target whether it was reached.
 func (s samples) targets() []verdict {
 	return slices.Concat(s.targetsOfAService(), s.targetsOnLoopback(), s.targetsOverANetwork(), s.targetsOfCost(), s.targetsUnderOverload())
 }
@@ -138,6 +139,7 @@ func (s samples) compareBy(scenario, who, other, figure, unit string) (v verdict
 	us, them := s.of(scenario, who, figure), s.of(scenario, other, figure)
 	ratio := s.ratio(scenario, who, other, figure)
 	if ratio.rounds == 0 {
+		v.failed = s.state(scenario, who) == failed
 		return v
 	}
 	v.ours, v.against = thousands(us.median)+unit, thousands(them.median)+unit
@@ -148,10 +150,10 @@ func (s samples) compareBy(scenario, who, other, figure, unit string) (v verdict
 
 // inRoundTrips wants a time of ours to be no longer than that of so many PINGs.
 func (s samples) inRoundTrips(target, scenario, figure string, most float64) verdict {
-	v := verdict{target: fmt.Sprintf("%s: at most %g round trips", target, most)}
+	v := verdict{target: fmt.Sprintf("%s: at most %g round trips", target, most), failed: s.state(scenario, redislockPeer.name) == failed}
 	if took, ping := s.of(scenario, redislockPeer.name, figure), s.ping(scenario); took.rounds > 0 && ping > 0 {
 		v.measured, v.times = true, took.median/ping
-		v.ours, v.against, v.ratio = short(took.median)+" us", short(ping)+" us", hundredths(v.times)
+		v.ours, v.against, v.ratio = short(took.median)+" µs", short(ping)+" µs", hundredths(v.times)
 		v.reached = v.times <= most
 	}
 	return v
@@ -175,7 +177,7 @@ func rangeOf(ratio summary) string {
 
 func (s samples) atMost(target, scenario, figure string, limit float64, unit, said string) verdict {
 	got := s.of(scenario, redislockPeer.name, figure)
-	v := verdict{target: target, against: said}
+	v := verdict{target: target, against: said, failed: s.state(scenario, redislockPeer.name) == failed}
 	if got.rounds > 0 {
 		v.ours, v.measured, v.reached = short(got.median)+unit, true, got.median <= limit
 	}

@@ -6,7 +6,6 @@ export GO
 # Without this, a test that finds no redis-server is skipped.
 export REDISLOCK_TEST_REQUIRE_REDIS = 1
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
-BENCHSTAT = golang.org/x/perf/cmd/benchstat@v0.0.0-20260929162123-406019bb8b68
 # The go-redis that make check tests beside the lowest, which is in go.mod. It is fixed, so that no release of go-redis
 # changes the result of a commit; make check-long takes the latest.
 NEWEST = v9.24.1
@@ -176,17 +175,14 @@ cover: redis ## the library's statement coverage by the root and integration tes
 		status=$$?; printf '%s\n' "$$log" | sed 's/coverage: .*//'; exit $$status
 	@$(GO) tool cover -func=../cover.out | tr -s '\t' ' ' | grep '^total:'
 
-# Three rounds are too few for benchstat's usual confidence of 95 %.
-FIGURES = $(GO) run $(BENCHSTAT) -col /lib -confidence 0.75 results.txt >figures.txt
-
 bench-test: redis cc ## the benchmark's own tests
 	@$(call each,../bench)
 
 bench: redis ## the whole benchmark, which rewrites the figures in the docs
-	cd ../bench && $(GO) run . -out . -report ../docs/performance.md -plots ../docs/performance && $(FIGURES)
+	cd ../bench && $(GO) run . -out . -report ../docs/performance.md -readme ../README.md -plots ../docs/performance
 
 bench-topologies: redis ## the benchmark of quorums and clusters
-	cd ../bench && $(GO) run . -run '^(quorum|cluster)/' -merge -out . -report ../docs/performance.md && $(FIGURES)
+	cd ../bench && $(GO) run . -run '^(quorum|cluster)/' -merge -out . -report ../docs/performance.md
 
 bench-quick: redis ## a short form of the benchmark
 	cd ../bench && $(GO) run . -quick
