@@ -15,10 +15,18 @@ import (
 var redsyncPeer = contender{
 	name: "redsync", role: rival, polling: true,
 	open:       openRedsync,
-	best:       bestPolling,
+	best:       bestRedsync,
 	why:        whyPolling,
 	candidates: pollingCandidates,
 	inRedis:    same,
+}
+
+// bestRedsync keeps the default delay in a crowd. It is random, and finishes more jobs than a fixed one.
+func bestRedsync(u use) settings {
+	if u.crowded {
+		return settings{}
+	}
+	return bestPolling(u)
 }
 
 // redsyncUntuned is redsync as a service has it that sets no delay: it waits 50 to 250 ms between tries.

@@ -65,7 +65,7 @@ func (d *document) method(r *results) {
 	for _, one := range d.samples {
 		rounds = max(rounds, one.Round+1)
 	}
-	d.text("%s %s Figures are medians of up to %d interleaved rounds of %s, or %d times that for a service. "+
+	d.text("%s %s Figures are medians of up to %d interleaved rounds of %s; those of a service are %d times as long. "+
 		"Faults, overload and other long scenarios have one round by default.", r.course(), r.setup(), rounds, r.Span, serviceSpans)
 	for _, later := range r.Added {
 		d.text("Measured separately, in rounds of %s: %s. %s %s", later.Span, strings.Join(later.Scenarios, ", "), later.course(), later.setup())
