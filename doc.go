@@ -10,7 +10,8 @@
 //	}, redislock.WithAutoRenew(time.Minute), redislock.WithWaitTimeout(time.Second))
 //
 // The wait is short, so that a request still has time for its work when its turn comes. If the function succeeds but
-// Redis does not confirm the release, the error matches [ErrNotReleased]. Do not repeat the work then.
+// Redis does not confirm the release, the error matches [ErrNotReleased]. Do not repeat the work then. After [ErrLost],
+// the work may be done too.
 //
 // To hold a lock yourself, call [LockManager.Lock], which returns at once, defer [Lock.Unlock], and wait for your turn
 // with [Lock.Wait]. A release makes the next live waiter the holder in the same step; nobody polls.
@@ -52,7 +53,7 @@
 //
 // Redis replicates asynchronously, so a failover may lose a lock that is held. FLUSHALL, a restart without persistence,
 // and eviction also lose locks. With [WithRestartGuard], no caller gets a lock until the leases that a restart, a flush or
-// a failover may have lost have ended.
+// a failover may have lost have ended. In a quorum, the guard covers only restarts.
 //
 // When a lease ends without a release, one newcomer may slip in ahead of the queue.
 //

@@ -12,10 +12,10 @@ import (
 type KeyspaceMode int
 
 const (
-	// KeyspaceAuto subscribes to the events of keys that have waiters. The first time a queue stalls, the manager uses
-	// CONFIG SET to add the flags it needs ("Kgxe") to those already enabled, and logs the old and new flags at level
-	// Info, to [slog.Default] if it has no logger. If CONFIG is forbidden, or the flags cannot be merged without loss, it
-	// works without them, and says so once to the logger of [WithLogger]. This is the default.
+	// KeyspaceAuto subscribes to the events of keys that have waiters. The first time a caller waits for about 20 ms without
+	// a handover, the manager uses CONFIG SET to add the flags it needs ("Kgxe") to those already enabled, and logs the old
+	// and new flags at level Info, to [slog.Default] if it has no logger. If CONFIG is forbidden, or the flags cannot be
+	// merged without loss, it works without them, and says so once to the logger of [WithLogger]. This is the default.
 	KeyspaceAuto KeyspaceMode = iota
 
 	// KeyspaceRequired is like [KeyspaceAuto], but [NewLockManager] fails unless it can verify or enable the flags and

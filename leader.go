@@ -23,9 +23,9 @@ import (
 // just before the lease, and the next leader does not wait for fn: give it time to stop with [WithLossMargin].
 // [WithAutoRenew] limits the length of a term; the default is [UntilUnlock].
 //
-// If the lease ends early in Redis, for example through deletion of the key or a failover, the leader notices at the
-// next renewal, after a third of ttl. Until then there may be two leaders, which their fencing tokens distinguish:
-// see [FromContext] and [Lock.Token].
+// If the lease ends early in Redis, for example through deletion of the key or a failover, the leader notices by the next
+// renewal, within a third of ttl. Until then there may be two leaders, which their fencing tokens distinguish: see
+// [FromContext] and [Lock.Token].
 //
 // Lead returns the result of fn if the lock was held until fn returned. If the lock was lost, which is logged, or
 // Redis or the network fails, Lead rejoins the queue after 0.05 to 10 s. Apart from fn returning, only these conditions

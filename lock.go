@@ -45,7 +45,8 @@ func (l *Lock) Key() string { return l.in().Name() }
 // the latter at times even if it is refused.
 //
 // The value names this holder alone. Local handover and [WithLinger] would let later holders use it, so the call turns both
-// off for this lock. If the lock has ended and passed its value on before the first call, Value returns one that no key has.
+// off for this lock. Call Value while you hold the lock. If you first call it after the release, the next holder may
+// already be using the value, and you then get a placeholder that matches no key.
 func (l *Lock) Value() string { return l.in().RevealValue() }
 
 // Token returns the fencing token: a number greater than that of every earlier
@@ -100,8 +101,9 @@ func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error { return l.i
 // context has ended.
 //
 // Unlock returns the network error if several attempts fail to reach Redis, and [context.DeadlineExceeded] if Redis does
-// not answer in time; the manager keeps trying until the lease runs out. After a lost reply, Unlock returns nil if the
-// key no longer belongs to this lock: the first attempt may have released it, or the lock may have been lost earlier.
+// not answer in time; the manager keeps trying at least until the lease runs out. After a lost reply, Unlock returns nil
+// if the key no longer belongs to this lock: the first attempt may have released it, or the lock may have been lost
+// earlier.
 //
 // Unlock does not wait if the caller has nothing to gain: a lost or failed lock is cleaned up in the background. A
 // closed manager cannot do that, so Unlock then does the cleanup itself and waits as for any other release.

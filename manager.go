@@ -40,9 +40,9 @@ type LockManager struct{ manager manager.Manager }
 // Give a cluster client the options DialTimeout: time.Second, DialerRetries: 1. With go-redis's defaults, a dial to a
 // vanished node can hold up renewals until locks are lost: see docs/failover.md#redis-cluster.
 //
-// client may be a struct that embeds one of these. Requests for a cluster then go past that struct's own methods. A
-// [redis.Ring] and a [redis.MultiDBClient] are refused, because two processes may send one key to different servers. So is a
-// client whose hooks rewrite keys: use [WithPrefix].
+// client may be a struct that embeds one of these. Requests for a cluster then bypass that struct's own methods. A
+// [redis.Ring] and a [redis.MultiDBClient] are refused, because two processes may send one key to different servers. So
+// is a client whose hooks rewrite keys: use [WithPrefix].
 //
 // NewLockManager returns at once, except with [KeyspaceRequired], where it takes up to 5 s to fail if Redis does not
 // answer. Otherwise nothing is sent before the first call, except the checks of [WithRestartGuard].
@@ -70,14 +70,14 @@ func NewLockManager(client redis.UniversalClient, opts ...Option) (*LockManager,
 //     data, make the storage check the token: no lease, on however many nodes, stops a holder that was paused beyond
 //     its end.
 //   - A call that has never heard from a majority of nodes fails after four votes, or after 2 s if they refuse
-//     connections. If the nodes were merely too slow, [LockManager.Lock] keeps trying for its TTL, from 1 to 7 s. The
-//     error matches no sentinel and includes each node's response. A call that has heard from a majority keeps trying
-//     until its context ends.
+//     connections. If the nodes were merely too slow, [LockManager.Lock] keeps trying for one TTL, but for at least 1 s
+//     and at most 7 s. The error matches no sentinel and includes each node's response. A call that has heard from a
+//     majority keeps trying until its context ends.
 //   - A key counts as taken only if one holder has a majority. If every vote is split, a try fails after 5 s or its TTL,
 //     with an error that matches no sentinel and has no [HeldError].
-//   - Nodes that can still decide a vote get a third of the TTL to answer, at most a second; the others get a
-//     tenth, at most 250 ms. A TTL below 100 ms therefore fails when the machines or the network are busy. Choose a TTL
-//     of ten round trips or more: the first call has to connect, which takes five.
+//   - A vote waits for a slow node for a tenth of the TTL, at most 250 ms. If the other nodes cannot decide without it,
+//     the vote waits for a third of the TTL, at most a second. A TTL below 100 ms therefore fails when the machines or
+//     the network are busy. Choose a TTL of ten round trips or more: the first call has to connect, which takes five.
 //
 // NewQuorumManager sends nothing, except with [KeyspaceRequired], where it waits up to 5 s for all nodes and fails unless
 // a majority has keyspace events enabled.
@@ -186,8 +186,8 @@ func (m *LockManager) do(ctx context.Context, call, key string, ttl time.Duratio
 }
 
 // TryDo is like [LockManager.Do], but runs fn only if the key is free and has no waiters. ran reports whether fn was run,
-// and err is the same as for Do. If the key is taken, TryDo returns false and nil. It never waits for a holder, only for
-// Redis's answer and for fn.
+// and err is the same as for Do. If the key is taken, TryDo returns false and nil. In the pause of [WithRestartGuard] it
+// returns an error, as perhaps nobody is doing the work. It never waits for a holder, only for Redis's answer and for fn.
 func (m *LockManager) TryDo(ctx context.Context, key string, ttl time.Duration, fn func(ctx context.Context) error, opts ...LockOption) (ran bool, err error) {
 	if fn == nil {
 		return false, m.failure(lock.CallTryDo, key, invalid("function is nil"))

@@ -39,10 +39,11 @@ import (
 //     waiting for that call. Callers in other processes make their own attempt.
 //   - If the loading caller's ctx ends, that caller gets whatever load returns. If that is an error, another caller loads.
 //   - If load panics, the lock is released, and another caller loads.
-//   - If ctx holds the key itself, Once fails with [ErrReentrant]. If its session holds other locks, the caller joins the
-//     queue itself after one deadlock timeout, so that a cycle through it is found: see [WithDeadlockTimeout]. Neither
-//     refusal is passed on to other callers, even if it comes from load. Give a nested call of Once load's context:
-//     otherwise it counts as part of load only within a Session, and on the same goroutine.
+//   - If ctx holds the key itself, Once fails with [ErrReentrant]. If its session holds other locks, Once may fail with
+//     [ErrDeadlock]: such a caller joins the queue in Redis after one [WithDeadlockTimeout], so that a cycle can be
+//     found. Other callers never get these two errors from this call, even if load has returned them.
+//   - If load calls Once, pass on the context that load has received. With an outer context, a call for the same key
+//     waits for itself instead of failing, unless it is made within a [LockManager.Session] and on load's goroutine.
 //   - If the lock is lost while load runs, load's context ends, and the waiters try for themselves. If load still
 //     succeeds, Once returns its value. Two processes may then have loaded.
 //

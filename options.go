@@ -77,8 +77,9 @@ func WithOwner(name string) Option {
 // and their tokens rise together. These things are weaker:
 //
 //   - There is no order between managers, and a queue that never empties keeps a polling manager out.
-//   - While a key is in constant demand, polling managers leave it free for 100 to 250 ms at a time: a tenth of the time,
-//     or half if another program has held it in the last minute. That gives slower pollers their share.
+//   - While a key is in constant demand, polling managers pause for 100 to 250 ms at a time, so that slower pollers can
+//     take it. They pause for a tenth of the time, or for up to half if another program has held the key in the last
+//     minute. Throughput is lost only while nobody uses a pause: see docs/migrating.md#the-roll-out.
 //   - Without SUBSCRIBE, a holder learns of [LockManager.Break] at its next renewal, and neither [Lock.Contended] nor
 //     deadlock detection works.
 //   - Without TIME inside scripts, tokens restart from the caller's clock if Redis loses data, and [LockManager.Resume]
@@ -163,9 +164,10 @@ const maxGuard = 100 * 24 * time.Hour
 //
 // Local handover applies only to exclusive locks on a single key that have the same TTL, of at least 200 ms, and the same
 // [WithAutoRenew]. Other locks go through Redis: locks from [LockManager.TryLock], [LockManager.LockAll] and
-// [LockManager.Lead]; locks in a session; locks that use [WithValue], [WithMinHold], [WithNote], [WithSteal],
-// [WithLossMargin] or [WithReentry]; and all locks of a manager that uses a quorum, [WithReplicas], [WithRestartGuard],
-// [WithPolling] or [WithMaxQueue]. The idea comes from "Lock Cohorting" by Dice, Marathe and Shavit.
+// [LockManager.Lead]; locks whose call was given a context with a session, such as a Do inside another Do; locks that use
+// [WithValue], [WithMinHold], [WithNote], [WithSteal], [WithLossMargin] or [WithReentry]; and all locks of a manager that
+// uses a quorum, [WithReplicas], [WithRestartGuard], [WithPolling] or [WithMaxQueue]. The idea comes from "Lock
+// Cohorting" by Dice, Marathe and Shavit.
 func WithoutLocalHandover() Option {
 	return func(o *lock.Options) error {
 		o.NoLocalHandover = true
@@ -197,7 +199,7 @@ func WithAutoRenew(maxHold time.Duration) LockOption {
 // WithLossMargin gives a holder time to stop before anybody else can get the key. Unless Redis has confirmed a longer
 // lease by then, the lock counts as lost d before [Lock.ValidUntil]: [Lock.Done] closes, and its contexts end. The key
 // stays taken until the lease ends or the holder unlocks. d must be above 0, and at most a third of the TTL. Default: a
-// few milliseconds.
+// few milliseconds. ValidUntil itself is about 1 % of the TTL before the key expires.
 //
 // The price is that the lock survives only a shorter outage of Redis. To make up for some of that, [WithAutoRenew] renews it
 // more often: every (TTL - d) / 3. The margin does not help if the key is deleted or broken, or if the process is paused.
@@ -228,10 +230,11 @@ func WithLossMargin(d time.Duration) LockOption {
 //   - All holders during one period of lingering share one id in [LockManager.Inspect]. A call of [Lock.Value] ends the
 //     period.
 //
-// Each holder has its own fencing token. The option has no effect if the key has waiters, in a session, in a quorum, or
-// with [WithReplicas], [WithRestartGuard], [WithPolling] or [WithLossMargin]. It cannot be combined with
-// [LockManager.RLock], permits, [LockManager.LockAll], [LockManager.Lead], [LockManager.Resume], [WithValue],
-// [WithMinHold], [WithNote], [WithSteal] or [WithReentry]. The idea comes from the glocks of GFS2 and from Chubby.
+// Each holder has its own fencing token. The option has no effect if the key has waiters, or if the call's context
+// already has a session, as in a Do inside another Do. Nor has it any in a quorum, or with [WithReplicas],
+// [WithRestartGuard], [WithPolling] or [WithLossMargin]. It cannot be combined with [LockManager.RLock], permits,
+// [LockManager.LockAll], [LockManager.Lead], [LockManager.Resume], [WithValue], [WithMinHold], [WithNote], [WithSteal] or
+// [WithReentry]. The idea comes from the glocks of GFS2 and from Chubby.
 func WithLinger(d time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
 		if d < time.Millisecond || d > lock.MaxLinger {
@@ -246,11 +249,10 @@ func WithLinger(d time.Duration) LockOption {
 // lock's owner value can release the lock.
 //
 // The value should be different for every acquisition. Locks of different managers with the same value exclude each
-// other as long as no reply is lost, because a lock treats the value under the key as its own only if it could have
-// written it. After a lost reply that is possible, so the lock may mistake another holder's key for its own. If a grant
-// message is lost, the key stays taken until its lease ends. If the network delays a release or an extension until
-// after the lease, it releases or extends the next lock with the same value. So does a lock whose key was deleted, until
-// it has learned of that.
+// other as long as no reply is lost. After a lost reply, a lock cannot tell whether it wrote the value that it finds, so
+// it may mistake another holder's key for its own. If a grant message is lost, the key stays taken until its lease ends.
+// If the network delays a release or an extension until after the lease, it releases or extends the next lock with the
+// same value. So does a lock whose key was deleted, until it has learned of that.
 //
 // A request with such a value is not resent over another connection while the first is silent. It blocks this manager's
 // other callers for the key, for at most 5 s with the client's default timeouts. Within one manager, two locks on one

@@ -72,8 +72,8 @@ type Info struct {
 	At    time.Time // when this snapshot was taken, by the server's clock
 
 	// FreeIn is positive if the key is taken although nobody holds it: in a minimum hold ([WithMinHold]), or in the grace
-	// period of a [LockManager.Break]. Holders is then empty, and so is Mode unless the key was shared. The key is handed
-	// on within FreeIn, usually up to a second sooner.
+	// period of a [LockManager.Break]. Holders is then empty, and Mode is 0 unless the key was shared. FreeIn is the rest of
+	// that time plus a reserve of up to a second, so the key is usually handed on a little before FreeIn has passed.
 	FreeIn time.Duration
 
 	// MinHoldID identifies the minimum hold that the key is in, as [Party.ID] does a holder. Otherwise it is empty.

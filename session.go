@@ -20,7 +20,8 @@ import (
 //
 // A session from this method is for one goroutine at a time; only calls of [Once] may run in parallel with each other.
 // Goroutines may share the context that Do or [LockManager.Lead] has passed, if they take their locks with Do and its
-// relatives, and nothing is locked with the session's own context meanwhile.
+// relatives. While they run, lock nothing with the context that Session returned: they would count as holders of that
+// lock, and fail with ErrReentrant or re-enter it.
 //
 // Goroutines and parallel loads that call [LockManager.Acquire] or [LockManager.Lock] each need their own
 // session: one may otherwise re-enter another's lock, or fail with ErrDeadlock. Session always creates a new one, which
@@ -35,8 +36,9 @@ func (m *LockManager) Session(ctx context.Context) context.Context { return m.ma
 // unlocked, in any order. Each Lock has its own [Lock.Done] channel. If the lease is lost, all of these locks are lost.
 //
 // If ttl is longer than the time left on the lease, the lease is first extended. It is never shortened, and TTLs do not
-// add up. Unless the lock is still being renewed, [WithAutoRenew] applies from the reentry until this Lock is
-// unlocked. A reader may reenter a key that its session holds exclusively; the reverse still fails with ErrReentrant.
+// add up. If the outer lock is still being renewed, that goes on unchanged. If it is not, give the inner call
+// [WithAutoRenew] to renew the lease until the inner Lock is unlocked. A reader may reenter a key that its session holds
+// exclusively; the reverse still fails with ErrReentrant.
 //
 // Goroutines that share the context of a lock all reenter it at once, and run side by side: the lock keeps out only
 // others. Give them a mutex if they must take turns.
@@ -72,8 +74,8 @@ func WithReentry() LockOption {
 // it is not.
 //
 // Detection costs nothing until a session that holds a lock waits longer than d. It then searches after d, after twice
-// d more, and so on. A search passes each wait that it leads to once, and sends one message to each holder of that
-// wait's key. Only a cycle is gone round again.
+// d more, and so on. A search sends one message to each holder of the wanted key, and goes on to the keys that those
+// holders wait for. It visits each waiting call once, and again only to confirm a cycle.
 func WithDeadlockTimeout(d time.Duration) Option {
 	return func(o *lock.Options) error {
 		if d != 0 && d < time.Millisecond {

@@ -35,5 +35,6 @@
 //   - [redislock.WithReplicas] makes every acquisition fail, and [redislock.KeyspaceRequired] makes [New] fail. Leave
 //     these options out.
 //   - [redislock.WithRestartGuard] limits TTLs, but never holds a lock back: the server seems to have been up for years.
-//   - Use [Manager.Lose] to take a lock away. If a test deletes the key directly, waiters may take half a minute to notice.
+//   - Use [Manager.Lose] to take a lock away. If a test deletes the key directly, this server sends no keyspace event,
+//     and waiters may take a second to notice.
 package redislocktest
