@@ -70,19 +70,8 @@ func (p policy) OnStall() {
 	}
 }
 
-// OnSlowDial looks for another master of a cluster. A lane's first batch stalls too late for a query.
-func (p policy) OnSlowDial(b *pipeline.Batch[*attempt], now time.Time) {
-	if p.key.master == nil {
-		return
-	}
-	p.OnStall()
-	if slices.ContainsFunc(b.Requests, p.hasMoved) {
-		p.Hedge(b, now)
-	}
-}
-
-// hasMoved reports whether the client names another master for an attempt's key.
-func (p policy) hasMoved(a *attempt) bool { return p.sender.laneKeyOf(a.call) != p.key }
+// HasMoved reports whether the client names another master for an attempt's key.
+func (p policy) HasMoved(a *attempt) bool { return p.sender.laneKeyOf(a.call) != p.key }
 
 // IsObsolete ends a call that is no longer wanted, or has waited for maxUnsent. If its key has another master by now, the
 // attempt changes lanes, as the batches that hang at the former master hold up this one.
@@ -93,7 +82,7 @@ func (p policy) IsObsolete(a *attempt, now time.Time) bool {
 	if a.call.endIfUnwanted(now) {
 		return true
 	}
-	moved := p.hasMoved(a) && p.Withdraw(a)
+	moved := p.HasMoved(a) && p.Withdraw(a)
 	if moved {
 		p.sender.submit(a)
 	}
@@ -173,7 +162,7 @@ func (p policy) Hedge(b *pipeline.Batch[*attempt], now time.Time) (next time.Tim
 		c.stalled = true
 		switch {
 		case a != c.current || c.endIfUnwanted(now):
-		case c.Overlap != NoOverlap && (p.IsSilent(b) || p.hasMoved(a)):
+		case c.Overlap != NoOverlap && (p.IsSilent(b) || p.HasMoved(a)):
 			c.supersede()
 		default:
 			waiting = true

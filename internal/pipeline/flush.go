@@ -4,6 +4,8 @@ import (
 	"runtime"
 	"slices"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // flush sends a batch and any that follow it. BeforeUnlock starts it as a goroutine. A few such goroutines are kept for
@@ -152,7 +154,7 @@ func (s *Server[R]) watchBatches() {
 			continue
 		}
 		if !b.WasWritten() && now.Sub(b.Began) >= s.rtt.ScaleTimeout(connectStallAfter) {
-			s.user.OnSlowDial(b, now)
+			s.onSlowDial(b, now)
 		}
 		at := b.hedgeAt
 		if at.IsZero() {
@@ -172,6 +174,18 @@ func (s *Server[R]) watchBatches() {
 	}
 	if !next.IsZero() { // Take does not move the timer, and a new batch may be due after StallAfter
 		s.watchTimer.Reset(min(max(next.Sub(now), time.Millisecond), StallAfter))
+	}
+}
+
+// onSlowDial looks for another master of a cluster while a batch waits long for a connection. A master's first batch stalls
+// too late for a try, a renewal or a query.
+func (s *Server[R]) onSlowDial(b *Batch[R], now time.Time) {
+	if master, ok := s.node.(*redis.Client); !ok || master == s.client { // not a known master of a cluster
+		return
+	}
+	s.user.OnStall()
+	if slices.ContainsFunc(b.Requests, s.user.HasMoved) {
+		s.user.Hedge(b, now)
 	}
 }
 

@@ -103,7 +103,7 @@ func (u *fakeUser) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessP
 	}
 }
 
-func (u *fakeUser) OnSlowDial(*Batch[*echoRequest], time.Time) {}
+func (u *fakeUser) HasMoved(*echoRequest) bool { return false }
 
 func (u *fakeUser) IsRedundant(*echoRequest) bool { return false }
 

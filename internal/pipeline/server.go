@@ -41,9 +41,8 @@ type User[R any] interface {
 	// OnStall is called when batches have not been answered in time.
 	OnStall()
 
-	// OnSlowDial is called again and again while a batch waits long for a connection. The server may be gone, and the User
-	// may hedge requests that belong to another by now.
-	OnSlowDial(b *Batch[R], now time.Time)
+	// HasMoved reports whether a request belongs to another server by now.
+	HasMoved(r R) bool
 }
 
 // A Server sends requests to one Redis server. It is guarded by the manager's mutex.
