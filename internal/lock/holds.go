@@ -21,6 +21,9 @@ type heldLeases struct {
 // chosenMargin returns the margin of WithLossMargin, or 0. A re-entry has that of the lock which it re-enters.
 func (l *Lease) chosenMargin() time.Duration { return l.InRedis().Options.LossMargin }
 
+// UsableTTL returns how long a full lease counts as held: its TTL, less the margin of WithLossMargin.
+func (l *Lease) UsableTTL() time.Duration { return l.TTL - l.chosenMargin() }
+
 // untilMargin returns how long the lease still counts as held, unless it is extended.
 func (l *Lease) untilMargin(now time.Time) time.Duration {
 	return l.ValidUntil.Sub(now) - l.chosenMargin()

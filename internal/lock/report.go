@@ -188,7 +188,7 @@ func (l *Lease) reportExtension(remaining int64, err error, now time.Time) {
 		l.caller.counters.ExtensionsFailed++
 	default:
 		l.caller.counters.Extended++
-		if l.untilMargin(now) < (l.TTL-l.chosenMargin())/RenewalsPerTTL {
+		if l.untilMargin(now) < l.UsableTTL()/RenewalsPerTTL {
 			l.caller.counters.ExtendedLate++
 		}
 	}
