@@ -73,6 +73,7 @@ func (m *Manager) OpenQuorum(clients []redis.UniversalClient, opts []lock.Option
 }
 
 func (m *Manager) prepare(opts []lock.Option, e Errors) error {
+	protocol.PrepareSlotTags()
 	m.Table, m.errors = new(lock.Table), e
 	m.UseErrors(e.Call)
 	return m.NewError(lock.CallNew, "", m.Init(opts))

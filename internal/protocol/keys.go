@@ -168,8 +168,12 @@ func SlotTag(slot uint16) string {
 	return strconv.Itoa(int(slotTags()[slot]))
 }
 
-// slotTags maps each slot to the smallest positive number whose digits hash to it. Only clusters and keys with a stray
-// "}" need it. It may be built under the manager's mutex and tries some 100,000 numbers, so it formats none of them.
+// PrepareSlotTags builds the table behind SlotTag, which takes a millisecond once in a process. Under a manager's mutex, that
+// would delay the signal of a loss. Any manager may need a tag: for a sharded endpoint, or for a key with a stray "}".
+func PrepareSlotTags() { slotTags() }
+
+// slotTags maps each slot to the smallest positive number whose digits hash to it. It tries some 100,000 numbers, so
+// it formats none of them.
 var slotTags = sync.OnceValue(func() *[Slots]uint32 {
 	var tags [Slots]uint32
 	crcs := make([]uint16, 1, 1<<17) // the checksum of each number so far

@@ -20,7 +20,6 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/ownvalue"
-	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/testsupport/redisserver"
 	"github.com/redislock/redislock/test/chaos/history"
 )
@@ -73,9 +72,6 @@ func runWorker(load workload) error {
 	defer stopCalling()
 	w := &worker{workload: load, log: log, calling: calling}
 	go watchOwnPulse(context.Background(), log)
-	// The first tag builds a table, which would hold up a manager. That takes a millisecond, but with the race detector and
-	// a small share of a core it can outlast a lease, while the pulse goes on.
-	protocol.SlotTag(0)
 
 	parking, giveUp := context.WithCancel(context.Background())
 	defer giveUp()
