@@ -69,6 +69,7 @@ type Progress struct {
 	Waits       bool  // the key was found taken, and the lease waits its turn
 	Joined      int64 // when the lease joined the queue in Redis, in µs of the server's clock; 0 if unknown
 	BehindOther bool  // the lease is queued behind another manager's waiter
+	Rechecked   bool  // the lease has asked again since it joined the queue in Redis
 
 	HeldBack error // why WithRestartGuard delays new locks on the key; nil if it does not
 }

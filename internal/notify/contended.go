@@ -28,7 +28,7 @@ const reannounceInterval = time.Second
 const queuedReannounceInterval = 10 * time.Second
 
 // OnQueued schedules a notice to the key's holder that a lock is waiting. It is sent if the lock still waits after
-// noticeDelay.
+// announceDelay.
 func (nt *Notifier) OnQueued(l *lock.Lease, now time.Time) {
 	if l.Try || l.HasEnded() {
 		return
@@ -42,14 +42,24 @@ func (nt *Notifier) OnQueued(l *lock.Lease, now time.Time) {
 		nt.scheduleAnnouncement(ln, now, now) // the holder's manager may only be keeping the key after Unlock
 	case !notice.Due().IsZero():
 	case holder != notified:
-		nt.scheduleAnnouncement(ln, now.Add(noticeDelay), now)
+		nt.scheduleAnnouncement(ln, now.Add(nt.announceDelay(l, progress)), now)
 	default:
 		inQueue := progress.Waits && nt.backend.AwaitedHolder(ln) == ""
 		announced := sent.After(l.Began) && now.Sub(sent) < queuedReannounceInterval
 		if !inQueue || !announced {
-			nt.scheduleAnnouncement(ln, now.Add(max(noticeDelay, sent.Add(reannounceInterval).Sub(now))), now)
+			nt.scheduleAnnouncement(ln, now.Add(max(nt.announceDelay(l, progress), sent.Add(reannounceInterval).Sub(now))), now)
 		}
 	}
+}
+
+// announceDelay returns how long a lock waits before the holder is notified. While Redis is congested, only the first notice
+// of a waiter with nobody ahead is prompt. Most others are needless a second later, as their waiters have had their turn.
+func (nt *Notifier) announceDelay(l *lock.Lease, p lock.Progress) time.Duration {
+	_, sent := l.Line.Notice().Last()
+	if isFollowUp := p.BehindOther || p.Rechecked || sent.After(l.Began); isFollowUp && nt.backend.IsCongested(l.Line) {
+		return reannounceInterval
+	}
+	return noticeDelay
 }
 
 // scheduleAnnouncement sets when the holders of a line's key are notified of its waiters.
@@ -78,7 +88,7 @@ func (nt *Notifier) announce() {
 			return false
 		}
 		notice.Sent(holder, now)
-		if manager, _, ok := ownvalue.Parse(holder); ok {
+		if manager, _, ok := ownvalue.Parse(holder); ok && !nt.backend.IsCongested(ln) {
 			nt.Inspector.Resolve(map[string]bool{manager: true}, func() {}) // caches the holder's name for a HeldError
 		}
 		for _, sender := range nt.senders {

@@ -27,6 +27,9 @@ type Backend interface {
 	// empty if the queue in Redis shows whether anybody waits.
 	AwaitedHolder(ln *lock.Line) string
 
+	// IsCongested reports whether requests for a line's key queue up in Redis, so that optional ones should be left out.
+	IsCongested(ln *lock.Line) bool
+
 	// DescribeHolder calls callback, now or later, with the log attributes of the holder that a lease waits for.
 	DescribeHolder(l *lock.Lease, now time.Time, callback func(args []any))
 

@@ -84,6 +84,7 @@ type Server[R Request[R]] struct {
 // Init prepares the server. client follows cluster redirections. node connects to this server alone, or is nil.
 func (s *Server[R]) Init(dispatcher *Dispatcher, budget *Budget, user User[R], client, node redis.UniversalClient) {
 	s.dispatcher, s.budget, s.user, s.client, s.node = dispatcher, budget, user, client, node
+	s.rtt.shared = &budget.load
 	s.work = make(chan *Batch[R], maxInFlight)
 	s.touchTimer.InitFirst(dispatcher.mu, s.touchAgain)
 	s.watchTimer.InitFirst(dispatcher.mu, s.watchBatches)
@@ -196,7 +197,7 @@ func (s *Server[R]) SeemsGone() bool {
 // AnswersNothing reports whether a batch hangs, and no later one was answered. So it is not just one silent connection.
 func (s *Server[R]) AnswersNothing() bool {
 	timeout := s.rtt.ScaleTimeout(connectStallAfter)
-	return slices.ContainsFunc(s.inFlight, func(b *Batch[R]) bool { return b.Began.After(s.rtt.newestSent) && time.Since(b.Began) > timeout })
+	return slices.ContainsFunc(s.inFlight, func(b *Batch[R]) bool { return b.Began.After(s.rtt.own.newestSent) && time.Since(b.Began) > timeout })
 }
 
 // IsUnavailable reports whether the server cannot be reached at present, or hangs.

@@ -226,6 +226,7 @@ func (be *Backend) onJoined(o *op, r protocol.AcquireReply, now time.Time) {
 		}
 		return
 	}
+	t.rechecked = t.score != 0 && !r.Added
 	t.score = r.Score
 	t.status.Queued(positionOf(r))
 	be.notifier.OnHeld(t.Lease, now)

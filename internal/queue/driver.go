@@ -143,7 +143,10 @@ func (t *ticket) OnUnlockWaiting() {}
 
 // Progress returns how far the acquisition has come.
 func (t *ticket) Progress() lock.Progress {
-	return lock.Progress{InFlight: t.status.Acquiring(), Waits: t.waits(), Joined: t.score, BehindOther: t.isBehindOther(), HeldBack: t.whyHeldBack()}
+	return lock.Progress{
+		InFlight: t.status.Acquiring(), Waits: t.waits(), Joined: t.score,
+		BehindOther: t.isBehindOther(), Rechecked: t.rechecked, HeldBack: t.whyHeldBack(),
+	}
 }
 
 // TimeoutError returns why a TryLock had no answer in time.

@@ -54,7 +54,7 @@ func (*oneServer) tag(number uint16) string {
 
 func (*oneServer) idle(be *Backend, sl *slot) {
 	if sl.number != 0 {
-		be.unlisten(sl)
+		be.leaveIdleSlot(sl)
 	}
 }
 

@@ -20,9 +20,22 @@ func (be *Backend) sweepSlotsSoon() {
 	}
 }
 
+// leaveIdleSlot unsubscribes from a slot in which nobody waits. At a congested server it leaves a few slots to a later sweep,
+// which saves this request for now, and two more if another waiter comes.
+func (be *Backend) leaveIdleSlot(sl *slot) {
+	if sl.ready && sl.subscribedOn.RTT().IsCongested() && len(sl.subscribedOn.events.slots) <= keptSlots && !be.Closed() {
+		be.slotSweep.Arm(sweepEvery)
+		return
+	}
+	be.unlisten(sl)
+}
+
 func (be *Backend) sweepSlots() {
 	kept := make(map[uint16]*slot) // a map never shrinks
 	for number, sl := range be.slots {
+		if len(sl.lines) == 0 {
+			be.topology.idle(be, sl)
+		}
 		sl.forgotten = len(sl.lines) == 0 && sl.subscribedOn == nil
 		if !sl.forgotten {
 			kept[number] = sl

@@ -87,6 +87,11 @@ func (be *Backend) AwaitedHolder(ln *lock.Line) string {
 	return ""
 }
 
+// IsCongested reports whether requests queue up at the server that has a line's key.
+func (be *Backend) IsCongested(ln *lock.Line) bool {
+	return be.shardOf(be.slotOf(ln.Key)).RTT().IsCongested()
+}
+
 // DescribeHolder asks Redis who holds the key that a lease waits for.
 func (be *Backend) DescribeHolder(l *lock.Lease, _ time.Time, tell func(args []any)) {
 	be.notifier.Inspector.Query(l.Key, true, func(info inspect.Info, err error) { tell(ticketOf(l).whoHolds(info, err)) })

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/queue/ticketstate"
@@ -244,6 +245,12 @@ func (ln *line) mayMissRelease() bool {
 	return !ln.watched || !eventsArrive
 }
 
+// expectsHandover reports whether nothing suggests that another program holds the key, whose release only an event would show.
+func (ln *line) expectsHandover() bool {
+	holder := ln.LastHolder().Holder
+	return holder == "" || ownvalue.IsOurs(holder)
+}
+
 // setTimer makes the line's timer fire when the next recheck or watch is due, or sooner. In a moving queue, every
 // handover postpones that time. A timer that was only just set is then left running, because setting it may wake
 // another thread.
@@ -277,9 +284,14 @@ func (ln *line) onTimer() {
 func (be *Backend) runDue(ln *line, now time.Time) {
 	w := ln.ensureWait()
 	if !w.watchAt.IsZero() && !now.Before(w.watchAt) {
-		if still := now.Sub(w.movedAt); still < watchDelay+w.extraWatchDelay {
+		switch {
+		case now.Sub(w.movedAt) < watchDelay+w.extraWatchDelay:
 			w.watchAt = w.movedAt.Add(watchDelay + w.extraWatchDelay)
-		} else {
+		case be.IsCongested(&ln.Line) && ln.expectsHandover():
+			// Every queue seems to stand on a congested server, and watching them all would keep it so. Rechecks find a
+			// deleted key meanwhile.
+			w.watchAt = now.Add(maxWatchDelay)
+		default:
 			w.watchAt = time.Time{}
 			be.watch(ln)
 		}

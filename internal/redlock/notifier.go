@@ -42,6 +42,17 @@ func (be *Backend) QueryWaiters(l *lock.Lease) {
 // AwaitedHolder returns the owner value of the holder that was last found, so that each new holder is notified.
 func (be *Backend) AwaitedHolder(ln *lock.Line) string { return ln.LastHolder().Holder }
 
+// IsCongested reports whether requests queue up at so many nodes that the others are no majority.
+func (be *Backend) IsCongested(*lock.Line) bool {
+	others := 0
+	for _, n := range be.Servers {
+		if !n.RTT().IsCongested() {
+			others++
+		}
+	}
+	return others < be.majority
+}
+
 // OnBroken does nothing: Break has deleted the key.
 func (be *Backend) OnBroken(string, *lock.Lease) {}
 

@@ -1,0 +1,43 @@
+package pipeline
+
+import "time"
+
+const (
+	// A reply is slow if it takes two round trips, kept between minSlowReply and maxSlowReply. The upper bound is for
+	// congestion that has lasted so long that the round trip seems long too.
+	minSlowReply = 50 * time.Millisecond
+	maxSlowReply = 500 * time.Millisecond
+
+	// congestionMemory is how long a slow reply counts. Fast ones do not end that time: a server that is held to a share
+	// of a CPU answers fast until it has used that up.
+	congestionMemory = 3 * time.Second
+)
+
+// A load shows how busy a server is, by its latest replies.
+type load struct {
+	newest     time.Duration // how long the reply to the newest answered request took
+	newestSent time.Time     // when that request was written
+
+	slowAt         time.Time // when the latest slow reply came
+	congestedUntil time.Time
+}
+
+// observe records how long a reply took, at a server with the given round trip.
+func (l *load) observe(took, roundTrip time.Duration, now time.Time) {
+	sent := now.Add(-took)
+	if sent.Before(l.newestSent) {
+		return // a reply that a later request has overtaken shows a slow connection, not a busy server
+	}
+	l.newest, l.newestSent = took, sent
+	// One hiccup delays all requests in flight, so only the first of them counts.
+	if slow := min(max(2*roundTrip, minSlowReply), maxSlowReply); took <= slow || sent.Before(l.slowAt) {
+		return
+	}
+	if sent.Sub(l.slowAt) < congestionMemory {
+		l.congestedUntil = now.Add(congestionMemory)
+	}
+	l.slowAt = now
+}
+
+// age returns the time since the newest reply.
+func (l *load) age() time.Duration { return time.Since(l.newestSent) - l.newest }
