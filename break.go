@@ -38,8 +38,8 @@ func (m *LockManager) Break(ctx context.Context, key, holderID string, opts ...B
 
 // ReleaseValue releases the key if it has exactly this owner value ([WithValue], [Lock.Value]), whichever process
 // acquired it, and serves the next waiter. A minimum hold does not apply. If the key does not have this value,
-// ReleaseValue returns [ErrNotHeld], with a [*HeldError] if somebody else holds the key. That may also follow a release
-// whose reply was lost.
+// ReleaseValue returns [ErrNotHeld], with a [*HeldError] if somebody else holds the key. ErrNotHeld can also mean
+// success: if the reply to the release is lost, the retry finds the value gone.
 //
 // A lock of this manager with that value ends as by [Lock.Unlock]. One of another manager is taken away as by
 // [LockManager.Break]: its holder is told at once, and gets [ErrLost], but logs no warning and counts the lock as

@@ -11,7 +11,7 @@
 //
 // The wait is short, so that a request still has time for its work when its turn comes. If the function succeeds but
 // Redis does not confirm the release, the error matches [ErrNotReleased]. Do not repeat the work then. After [ErrLost],
-// the work may be done too.
+// check whether it has already happened.
 //
 // To hold a lock yourself, call [LockManager.Lock], which returns at once, defer [Lock.Unlock], and wait for your turn
 // with [Lock.Wait]. A release makes the next live waiter the holder in the same step; nobody polls.

@@ -18,10 +18,10 @@ import (
 //
 // fn receives a context from [Lock.Context] and should return when it ends. The context ends when ctx ends, when
 // [LockManager.Shutdown] or [LockManager.Close] is called, and when the lock is lost. The lock is renewed until fn
-// returns or panics, and is released only then. So while Redis can be reached, nobody else leads beside fn, even if it
-// outlives its context, which is logged at level Error: see [WithLogger]. If Redis cannot be reached, the context ends
-// just before the lease, and the next leader does not wait for fn: give it time to stop with [WithLossMargin].
-// [WithAutoRenew] limits the length of a term; the default is [UntilUnlock].
+// returns or panics, and is released only then. So nobody else leads beside fn unless the lock is lost, even if fn
+// outlives its context, which is logged at level Error: see [WithLogger]. Close ends the renewals. If Redis cannot be
+// reached, the context ends just before the lease, and the next leader does not wait for fn: give it time to stop with
+// [WithLossMargin]. [WithAutoRenew] limits the length of a term; the default is [UntilUnlock].
 //
 // If the lease ends early in Redis, for example through deletion of the key or a failover, the leader notices by the next
 // renewal, within a third of ttl. Until then there may be two leaders, which their fencing tokens distinguish: see

@@ -53,6 +53,8 @@ func (l *Lock) Value() string { return l.in().RevealValue() }
 // holder of the key. A storage that remembers the highest token it has seen and
 // refuses lower ones is safe from holders that were paused beyond their lease
 // (Kleppmann, How to do distributed locking). It is 0 before the acquisition.
+//
+// Readers share a token, and the token of a permit cannot fence. A lock on several keys returns 0: use [Lock.Tokens].
 func (l *Lock) Token() int64 { return l.in().View().Token }
 
 // ValidUntil returns when the lease ends, as far as this process knows. The lease is measured on the monotonic clock

@@ -21,10 +21,12 @@ import (
 //
 // An idle manager holds nothing: at most 30 s after its last lock, waiter and request, it has no goroutine, timer or
 // subscription, and is garbage once the program drops it. Its next call starts what it needs. So [LockManager.Close] is
-// optional. Only [WithRestartGuard] keeps checking, for as long as the program can reach the manager, and
-// a minimum hold or the grace period of a break keeps its timer. Close a manager that has an [Attacher], which may refer
-// to it. Also close one whose client has a StreamingCredentialsProvider and is older than go-redis 9.24: it keeps its
-// subscriptions, because that client would leak them.
+// optional. That also holds with [WithRestartGuard], whose checks end when the manager is garbage collected. A minimum
+// hold or the grace period of a break keeps a timer until it is over.
+//
+// Close a manager that has an [Attacher], which may refer to it. Also close one whose client has a
+// StreamingCredentialsProvider and is older than go-redis 9.24: it keeps its subscriptions, because that client would
+// leak them.
 //
 // Share one manager instead of making one for each request, as each has connections of its own until it is idle. A process
 // with very many managers in use is warned once. If your platform restores processes from a snapshot, create the manager
@@ -227,7 +229,8 @@ func (m *LockManager) failure(call, key string, reason error) error {
 // Shutdown returns nil if all locks were released or lost in time and Close returned nil. If ctx ends first, the error
 // says why it ended and how many locks are still held, or how many releases are unconfirmed. Held locks are no longer
 // renewed, can still be unlocked, and end with their leases. Shutdown blocks at most until ctx ends, plus the time that
-// Close takes. A holder, such as a function run by [LockManager.Do], must not wait for it.
+// Close takes. A holder, such as a function run by [LockManager.Do], must not wait for Shutdown, because Shutdown waits
+// for that holder.
 func (m *LockManager) Shutdown(ctx context.Context) error { return m.manager.Shutdown(ctx) }
 
 // Close stops the manager at once. It fails all waiters with [ErrClosed], stops renewals, even of locks that are in use,

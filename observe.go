@@ -215,9 +215,10 @@ func (m *LockManager) Stats() Stats {
 	return stats
 }
 
-// WithSlowWait logs a warning when a caller waits longer than d, which must be at least 1 ms. There is one warning per
-// key, about this manager's earliest waiter. The next warning comes only after that caller has stopped waiting and d
-// has passed again. A warning may be late by a tenth of d. A standby of [LockManager.Lead] or [Elector] causes none.
+// WithSlowWait logs a warning when a caller waits longer than d, which must be at least 1 ms. It needs [WithLogger].
+// There is one warning per key, about this manager's earliest waiter. The next warning comes only after that caller has
+// stopped waiting and d has passed again. A warning may be late by a tenth of d. A standby of [LockManager.Lead] or
+// [Elector] causes none.
 //
 // The warning identifies the holder by name (see [WithOwner]) and by the id that the holder's own log shows as "owner".
 // It also gives how long the lock has been held (see [Party.Since]), the time left on its lease, and the waiter's place

@@ -41,7 +41,8 @@ import (
 //   - If load panics, the lock is released, and another caller loads.
 //   - If ctx holds the key itself, Once fails with [ErrReentrant]. If its session holds other locks, Once may fail with
 //     [ErrDeadlock]: such a caller joins the queue in Redis after one [WithDeadlockTimeout], so that a cycle can be
-//     found. Other callers never get these two errors from this call, even if load has returned them.
+//     found. These two errors are not passed on to waiting callers, even if load has returned them: those callers make
+//     their own attempt.
 //   - If load calls Once, pass on the context that load has received. With an outer context, a call for the same key
 //     waits for itself instead of failing, unless it is made within a [LockManager.Session] and on load's goroutine.
 //   - If the lock is lost while load runs, load's context ends, and the waiters try for themselves. If load still

@@ -73,15 +73,15 @@ func WithOwner(name string) Option {
 // too. Default: waiters of all processes wait in one queue, and a release hands the key to the first.
 //
 // Exclusive locks, renewal, loss signals, fencing tokens and [LockManager.Lead] need no SUBSCRIBE, no CONFIG, and no TIME
-// inside scripts; with [KeyspaceOff] the first two are not even tried. Polling managers and others exclude each other,
-// and their tokens rise together. These things are weaker:
+// inside scripts. With [KeyspaceOff], the manager sends neither SUBSCRIBE nor CONFIG. Polling managers and others exclude
+// each other, and their tokens rise together. These things are weaker:
 //
 //   - There is no order between managers, and a queue that never empties keeps a polling manager out.
 //   - While a key is in constant demand, polling managers pause for 100 to 250 ms at a time, so that slower pollers can
 //     take it. They pause for a tenth of the time, or for up to half if another program has held the key in the last
-//     minute. Throughput is lost only while nobody uses a pause: see docs/migrating.md#the-roll-out.
-//   - Without SUBSCRIBE, a holder learns of [LockManager.Break] at its next renewal, and neither [Lock.Contended] nor
-//     deadlock detection works.
+//     minute. The key is idle in a pause until another program takes it: see docs/migrating.md#the-roll-out.
+//   - Without SUBSCRIBE, or with KeyspaceOff, a holder learns of [LockManager.Break] at its next renewal, and neither
+//     [Lock.Contended] nor deadlock detection works.
 //   - Without TIME inside scripts, tokens restart from the caller's clock if Redis loses data, and [LockManager.Resume]
 //     and [WithSteal] fail.
 //

@@ -12,7 +12,7 @@ import (
 )
 
 // WithMaxQueue limits how many callers of this manager may wait for one key;
-// the next one gets [ErrQueueFull]. Default: 0, no limit.
+// the next one gets [ErrQueueFull]. A limit turns off local handover: see [WithoutLocalHandover]. Default: 0, no limit.
 func WithMaxQueue(n int) Option {
 	return func(o *lock.Options) error {
 		if n < 0 {
@@ -126,8 +126,8 @@ func partiesOf(all []inspect.Party) (parties []Party) {
 // error matches.
 //
 // A call that was refused, or whose [WithWaitTimeout] expired, spends up to 100 ms asking Redis for the holder. A call
-// whose context ends returns at once with the last known state: see [Info.At]. Holders may be empty if nothing was known
-// or the holder had just left.
+// whose context ends returns at once with the last known state: see [Info.At]. The key was found taken even if Holders is
+// empty: its holder was then unknown, or had just left.
 type HeldError struct {
 	Info Info // without Queue
 

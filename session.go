@@ -20,8 +20,8 @@ import (
 //
 // A session from this method is for one goroutine at a time; only calls of [Once] may run in parallel with each other.
 // Goroutines may share the context that Do or [LockManager.Lead] has passed, if they take their locks with Do and its
-// relatives. While they run, lock nothing with the context that Session returned: they would count as holders of that
-// lock, and fail with ErrReentrant or re-enter it.
+// relatives. While they run, take no further lock with the context that Session returned. Such a lock belongs to the
+// whole session, so a goroutine that wants its key would fail with ErrReentrant or re-enter it, instead of waiting.
 //
 // Goroutines and parallel loads that call [LockManager.Acquire] or [LockManager.Lock] each need their own
 // session: one may otherwise re-enter another's lock, or fail with ErrDeadlock. Session always creates a new one, which
@@ -43,8 +43,8 @@ func (m *LockManager) Session(ctx context.Context) context.Context { return m.ma
 // Goroutines that share the context of a lock all reenter it at once, and run side by side: the lock keeps out only
 // others. Give them a mutex if they must take turns.
 //
-// A reentry ends a run of local handovers (see [WithoutLocalHandover]): the waiters that would have followed go back to
-// their places in the queue.
+// A reentry ends a run of local handovers (see [WithoutLocalHandover]): the next waiter gets the lock through Redis, in
+// the same order.
 //
 // Give the call the context of the lock that it is to reenter. With an outer context, the library may take that lock for
 // another goroutine's, and the call then waits for it. If the session does not hold the key, the option has no effect.

@@ -3,8 +3,8 @@
 // A distributed lock is a lease. The garbage collector, a page fault, or the migration of a virtual machine may pause
 // the holder beyond its lease. It may then write when it wakes, although the lock has a new holder. Checking the lock
 // before the write does not help, because the pause may come between the two. No lock service can prevent this, but the
-// storage can. Every lock has a fencing token, [redislock.Lock.Token], that is higher than that of every earlier
-// holder. The storage remembers the highest token it has seen and refuses lower ones:
+// storage can. Every exclusive lock has a fencing token, [redislock.Lock.Token], that is higher than that of every
+// earlier holder. The storage remembers the highest token it has seen and refuses lower ones:
 //
 //	tx, err := db.BeginTx(ctx, nil)
 //	…

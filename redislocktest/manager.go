@@ -80,9 +80,9 @@ func (m *Manager) Hold(key string, ttl time.Duration) *redislock.Lock {
 // Lose takes the lock on a key away from its holder, as deleting the key or losing it in a failover would. The lock
 // goes to the next waiter or to a caller that asks at that moment, which may be the former holder.
 //
-// The holder finds out when it would in production: at once if it has held the lock for a few seconds, and otherwise at
-// its next renewal, after a third of the TTL, or without [redislock.WithAutoRenew] at the end of its lease. In a bubble
-// that takes no real time.
+// The holder finds out as it would after a DEL on a single server with keyspace events: at once if it has held the lock
+// for a few seconds, and otherwise at its next renewal, after a third of the TTL, or without [redislock.WithAutoRenew] at
+// the end of its lease. In a bubble that takes no real time.
 //
 // It fails the test if nobody holds the key.
 func (m *Manager) Lose(key string) {
