@@ -117,7 +117,8 @@ func (l *Lock) IsRefused() bool {
 	l.table.Mu.Lock()
 	defer l.table.Mu.Unlock()
 	refusal := l.readExtras().refusal
-	return refusal != nil && l.reason == refusal && errors.Is(l.reason, errs.ErrNotAcquired) //nolint:errorlint // identity is intended
+	endedWithRefusal := refusal != nil && l.reason == refusal //nolint:errorlint // identity is intended
+	return endedWithRefusal && errors.Is(refusal, errs.ErrNotAcquired) && !errs.IsPaused(refusal)
 }
 
 // trackResume makes Shutdown wait for a call of Resume, which takes over a lock that is in use.

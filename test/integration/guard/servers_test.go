@@ -123,8 +123,8 @@ func TestClusterHasAGuardMarkerForEachSlot(t *testing.T) {
 
 	brief := func() *redislock.LockManager {
 		m := harness.NewManager(t, client, redislock.WithRestartGuard(time.Minute), redislock.WithLogger(slog.New(slog.DiscardHandler)))
-		_, err := m.TryLock(ctx, "key", time.Minute)
-		requireGuardError(t, err)
+		_, err := m.TryDo(ctx, "key", time.Minute, func(context.Context) error { return nil })
+		requireGuardError(t, err) // nil would say that somebody else does the work
 		return m
 	}
 
