@@ -237,6 +237,17 @@ func TestSilentConnectionIsDetected(t *testing.T) {
 	}
 }
 
+func TestBusyServerGetsTimeToGreetAConnection(t *testing.T) {
+	withSubscription(t, []string{"first"}, nil, func(t *testing.T, r *fakeUser) {
+		for _, took := range []time.Duration{time.Millisecond, 500 * time.Millisecond} {
+			time.Sleep(took)
+			r.do(func() { r.opts.RTT.Observe(took, time.Now()) })
+			limit, _ := r.connectTimeouts(0)
+			require.Equal(t, max(connectTimeout, 4*took), limit)
+		}
+	})
+}
+
 func TestSubscriptionStopsWithoutChannels(t *testing.T) {
 	withSubscription(t, []string{"first"}, nil, func(t *testing.T, r *fakeUser) {
 		r.do(func() { r.primary = nil; r.Change("first", false) })

@@ -77,6 +77,11 @@ func doWithin(m *redislock.LockManager, key string, timeout time.Duration) error
 
 // Ten managers use half of the server's capacity, and then it stands still for 2 s.
 func TestStallEndsWhenRedisIsBack(t *testing.T) {
+	t.Run("free keys", func(t *testing.T) { testStallEnds(t, func(phase string, i int) string { return fmt.Sprint(phase, i) }) })
+	t.Run("shared keys", func(t *testing.T) { testStallEnds(t, func(_ string, i int) string { return fmt.Sprint("account", i%7) }) })
+}
+
+func testStallEnds(t *testing.T, key func(phase string, i int) string) {
 	const managers, perSecond, perCommand = 10, 15, 2500 * time.Microsecond
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		var thread serverThread
@@ -94,7 +99,7 @@ func TestStallEndsWhenRedisIsBack(t *testing.T) {
 		load := func(name string, seconds int) {
 			for i := range seconds * perSecond {
 				calls.Go(func() {
-					if doWithin(b.Others[i%managers].Manager, fmt.Sprint(name, i), 3*time.Second) != nil && name == "after" {
+					if doWithin(b.Others[i%managers].Manager, key(name, i), 3*time.Second) != nil && name == "after" {
 						failed.Add(1)
 					}
 				})
