@@ -156,7 +156,7 @@ const maxGuard = 100 * 24 * time.Hour
 //
 // A local handover differs in these ways:
 //   - [Lock.Unlock] may return before Redis knows of the release. If the key was taken away in the meantime, that is noticed
-//     about 5 ms later. Only the holder at that moment is notified, not the earlier ones.
+//     about 5 ms later, plus a round trip to find out why. Only the holder at that moment is notified, not the earlier ones.
 //   - Holders that hand the lock over locally share one [Party.ID]. [LockManager.Break] takes the lock away from
 //     whichever of them holds it when the call arrives.
 //   - The queue that [LockManager.Inspect] returns omits waiters that get the lock from another caller in their process

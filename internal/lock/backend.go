@@ -69,7 +69,9 @@ type Progress struct {
 	Waits       bool  // the key was found taken, and the lease waits its turn
 	Joined      int64 // when the lease joined the queue in Redis, in µs of the server's clock; 0 if unknown
 	BehindOther bool  // the lease is queued behind another manager's waiter
-	Rechecked   bool  // the lease has asked again since it joined the queue in Redis
+
+	// PredatesHolder says that the holder seems to have got the key, or extended its lease, while this lease was in the queue.
+	PredatesHolder bool
 
 	HeldBack error // why WithRestartGuard delays new locks on the key; nil if it does not
 }

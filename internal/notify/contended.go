@@ -40,7 +40,7 @@ func (nt *Notifier) OnQueued(l *lock.Lease, now time.Time) {
 		// The waiter ahead notifies the holder. If that waiter leaves, this one does after its first recheck.
 	case holder != notified && progress.Waits && ownvalue.Lingers.IsOn(holder):
 		nt.scheduleAnnouncement(ln, now, now) // the holder's manager may only be keeping the key after Unlock
-	case !notice.Due().IsZero():
+	case !notice.Due().IsZero() && !nt.backend.IsCongested(ln): // a notice that was put off must not hold up a prompt one
 	case holder != notified:
 		nt.scheduleAnnouncement(ln, now.Add(nt.announceDelay(l, progress)), now)
 	default:
@@ -52,20 +52,24 @@ func (nt *Notifier) OnQueued(l *lock.Lease, now time.Time) {
 	}
 }
 
-// announceDelay returns how long a lock waits before the holder is notified. While Redis is congested, only the first notice
-// of a waiter with nobody ahead is prompt. Most others are needless a second later, as their waiters have had their turn.
+// announceDelay returns how long a lock waits before the holder is notified. While Redis is congested, a notice waits
+// longer if it is likely to be needless: the waiter ahead sends one, the holder has found the queue itself, or this waiter has
+// sent one before. Most such waiters have had their turn by then.
 func (nt *Notifier) announceDelay(l *lock.Lease, p lock.Progress) time.Duration {
 	_, sent := l.Line.Notice().Last()
-	if isFollowUp := p.BehindOther || p.Rechecked || sent.After(l.Began); isFollowUp && nt.backend.IsCongested(l.Line) {
+	if mayWait := p.BehindOther || p.PredatesHolder || sent.After(l.Began); mayWait && nt.backend.IsCongested(l.Line) {
 		return reannounceInterval
 	}
 	return noticeDelay
 }
 
-// scheduleAnnouncement sets when the holders of a line's key are notified of its waiters.
+// scheduleAnnouncement has the holders of a line's key notified of its waiters at the given time, unless that is due sooner.
 func (nt *Notifier) scheduleAnnouncement(ln *lock.Line, at, now time.Time) {
-	if ln.Notice().Due().IsZero() {
+	switch due := ln.Notice().Due(); {
+	case due.IsZero():
 		nt.notices.contended = append(nt.notices.contended, ln)
+	case !due.After(at):
+		return
 	}
 	ln.Notice().Schedule(at)
 	nt.notices.announceTimer.ArmBy(at, now)

@@ -226,8 +226,7 @@ func (be *Backend) onJoined(o *op, r protocol.AcquireReply, now time.Time) {
 		}
 		return
 	}
-	t.rechecked = t.score != 0 && !r.Added
-	t.score = r.Score
+	t.score, t.predatesHolder = r.Score, t.joinedBeforeLease(r)
 	t.status.Queued(positionOf(r))
 	be.notifier.OnHeld(t.Lease, now)
 	t.ReportQueued(now)
@@ -245,6 +244,12 @@ func (be *Backend) onJoined(o *op, r protocol.AcquireReply, now time.Time) {
 	if wasQueued {
 		be.checkOtherWaiters(o, r.Added)
 	}
+}
+
+// joinedBeforeLease reports whether the holder's lease began after the ticket joined the queue, if both have the same TTL.
+func (t *ticket) joinedBeforeLease(r protocol.AcquireReply) bool {
+	heldFor, queuedFor := t.TTL-r.Remaining, r.Server-time.Duration(r.Score)*time.Microsecond
+	return 0 <= heldFor && heldFor < queuedFor
 }
 
 // recheckAfterJoin schedules the recheck that the reply to a join calls for.

@@ -26,6 +26,10 @@ const (
 	// maxWatchDelay bounds the delay before a key is watched, which doubles each time watching has to be given up.
 	maxWatchDelay = time.Second
 
+	// longWait is the wait after which a key is watched even on a congested server. The rechecks in place of its events
+	// have cost as much by then, and those of many keys could keep the server congested.
+	longWait = 3 * time.Second
+
 	// noiseLimit is how many events that free nothing may arrive, each within watchDelay of the one before, before the
 	// key is no longer watched.
 	noiseLimit = 8
@@ -245,10 +249,10 @@ func (ln *line) mayMissRelease() bool {
 	return !ln.watched || !eventsArrive
 }
 
-// expectsHandover reports whether nothing suggests that another program holds the key, whose release only an event would show.
-func (ln *line) expectsHandover() bool {
+// expectsHandover reports whether the first waiter may well be handed the key soon. Another program hands nothing over.
+func (ln *line) expectsHandover(now time.Time) bool {
 	holder := ln.LastHolder().Holder
-	return holder == "" || ownvalue.IsOurs(holder)
+	return now.Sub(ln.First.Began) < longWait && (holder == "" || ownvalue.IsOurs(holder))
 }
 
 // setTimer makes the line's timer fire when the next recheck or watch is due, or sooner. In a moving queue, every
@@ -287,7 +291,7 @@ func (be *Backend) runDue(ln *line, now time.Time) {
 		switch {
 		case now.Sub(w.movedAt) < watchDelay+w.extraWatchDelay:
 			w.watchAt = w.movedAt.Add(watchDelay + w.extraWatchDelay)
-		case be.IsCongested(&ln.Line) && ln.expectsHandover():
+		case be.IsCongested(&ln.Line) && ln.expectsHandover(now):
 			// Every queue seems to stand on a congested server, and watching them all would keep it so. Rechecks find a
 			// deleted key meanwhile.
 			w.watchAt = now.Add(maxWatchDelay)

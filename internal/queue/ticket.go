@@ -22,9 +22,10 @@ type ticket struct {
 	asOf  time.Duration // the server's time when the ticket was last seen waiting, or was granted; 0 if unknown
 	epoch uint32        // identifies the server clock that asOf is from: see channelHealth
 
-	status    ticketstate.State // what is in flight, and what Redis may store for the ticket
-	written   bool              // an acquire is known to have been written to a connection
-	rechecked bool              // the latest reply found the ticket in a place that was already known
+	status  ticketstate.State // what is in flight, and what Redis may store for the ticket
+	written bool              // an acquire is known to have been written to a connection
+
+	predatesHolder bool // see lock.Progress
 }
 
 // newTicket creates the ticket for a lease of the line's key.

@@ -71,17 +71,18 @@ func (c *congestion) hasSent(text string) bool {
 
 func (c *congestion) hasWatched() bool { return c.hasSent(protocol.KeyspaceChannel(0, sharedKey)) }
 
+func (c *congestion) hasNotified() bool { return c.hasSent(protocol.DigestOf("ring.lua")) }
+
 var withQueues = []topology{single, cluster}
 
 func TestCongestionPutsOffWatching(t *testing.T) {
 	inCongestion(t, withQueues, func(t *testing.T, c *congestion) {
 		harness.Acquire(t, c.other.LockManager, sharedKey, time.Minute)
 		c.own.Lock(c.ctx, sharedKey, ttl)
-		time.Sleep(5 * time.Second)
+		time.Sleep(3 * time.Second)
 		require.False(t, c.hasWatched())
-		c.own.network.roundTrip.Store(int64(usualRoundTrip))
-		time.Sleep(5 * time.Second)
-		require.True(t, c.hasWatched())
+		time.Sleep(3 * time.Second)
+		require.True(t, c.hasWatched(), "the rechecks of long waits would keep the server congested")
 	})
 }
 
@@ -89,7 +90,7 @@ func TestDeletedKeyIsFoundInCongestion(t *testing.T) {
 	inCongestion(t, withQueues, func(t *testing.T, c *congestion) {
 		harness.Acquire(t, c.other.LockManager, sharedKey, time.Minute)
 		l := c.own.Lock(c.ctx, sharedKey, time.Minute)
-		time.Sleep(3 * time.Second)
+		time.Sleep(2 * time.Second)
 		c.servers.stores[0].Del(sharedKey)
 		harness.RequireTakesAtMost(t, time.Second+2*slowReply, func() { require.NoError(t, l.Wait().Err) })
 	})
@@ -116,15 +117,43 @@ func TestFirstWaiterNotifiesTheHolderAtOnceInCongestion(t *testing.T) {
 	})
 }
 
-func TestSecondWaiterNotifiesTheHolderLaterInCongestion(t *testing.T) {
+func TestSecondWaiterNotifiesAnEarlierHolderAsUsualInCongestion(t *testing.T) {
 	inCongestion(t, withQueues, func(t *testing.T, c *congestion) {
-		harness.Acquire(t, c.other.LockManager, sharedKey, time.Minute)
-		c.other.Lock(c.ctx, sharedKey, ttl)
+		harness.Acquire(t, c.other.LockManager, sharedKey, ttl)
+		c.other.Lock(c.ctx, sharedKey, ttl) // may leave before its own notice
 		c.own.Lock(c.ctx, sharedKey, ttl)
-		time.Sleep(4*slowReply + time.Second) // it has joined, and checked the queue once
-		require.False(t, c.hasSent(protocol.DigestOf("ring.lua")))
+		time.Sleep(4*slowReply + 600*time.Millisecond) // it has joined, and checked the queue once
+		require.True(t, c.hasNotified())
+	})
+}
+
+func TestNoticeToALaterHolderWaitsInCongestion(t *testing.T) {
+	inCongestion(t, withQueues, func(t *testing.T, c *congestion) {
+		first := harness.Acquire(t, c.other.LockManager, sharedKey, ttl)
+		second := c.other.Lock(c.ctx, sharedKey, ttl)
+		c.own.Lock(c.ctx, sharedKey, ttl)
+		time.Sleep(3 * slowReply) // it has joined
+		require.NoError(t, first.Unlock())
+		contended := second.Contended()
+		time.Sleep(slowReply + time.Second)
+		require.True(t, harness.IsClosed(contended), "the holder finds the queue itself")
+		require.False(t, c.hasNotified())
 		time.Sleep(time.Second)
-		require.True(t, c.hasSent(protocol.DigestOf("ring.lua")))
+		require.True(t, c.hasNotified())
+	})
+}
+
+func TestNewWaiterDoesNotWaitForALateNoticeInCongestion(t *testing.T) {
+	inCongestion(t, []topology{quorum}, func(t *testing.T, c *congestion) {
+		first := harness.Acquire(t, c.other.LockManager, sharedKey, ttl)
+		waiter := c.own.Lock(c.ctx, sharedKey, ttl)
+		<-first.Contended()
+		time.Sleep(1500 * time.Millisecond) // it has voted again, and its next notice is due in a second
+		_ = waiter.Unlock()
+		require.NoError(t, first.Unlock())
+		second := harness.Acquire(t, c.other.LockManager, sharedKey, ttl)
+		c.own.Lock(c.ctx, sharedKey, ttl)
+		harness.RequireTakesAtMost(t, 2*slowReply, func() { <-second.Contended() })
 	})
 }
 
