@@ -138,11 +138,12 @@ func releaseLostAtTurns(e *episode) {
 // unansweredAtTurns has waiters of one worker join without ever getting the answer, and then has them skipped. They
 // have to come back to their places, although they were never told which those are (G2).
 func unansweredAtTurns(e *episode) {
-	workers, before := e.current(), len(e.parkedPlaces())
+	workers, all := e.current(), len(e.parkedPlaces())+managers*len(e.site.keys())
 	e.count("black hole", "w0.")
 	e.proxies[0].set(weather{dropReplies: true, refuse: true})
 	tell(workers[:1], "park")
-	for began := time.Now(); len(e.parkedPlaces()) == before && time.Since(began) < time.Second; {
+	// A join that came after those of the other workers would have no live waiter behind it, and rightly stay (G4).
+	for began := time.Now(); len(e.parkedPlaces()) < all && time.Since(began) < time.Second; {
 		time.Sleep(time.Millisecond) // No join arrives if the managers have no connection left from before.
 	}
 	e.parkMore(workers[1:])
