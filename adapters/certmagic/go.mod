@@ -6,7 +6,7 @@ go 1.26.0
 // line in the modules that use the adapter.
 replace github.com/redislock/redislock => ../..
 
-require github.com/redislock/redislock v0.0.0-20261231235707-e13380791e23
+require github.com/redislock/redislock v0.0.0-20270101073024-106508dbbf32
 
 require (
 	github.com/alicebob/miniredis/v2 v2.40.0
