@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270101073024-106508dbbf32
-	github.com/redislock/redislock/ui v0.0.0-20261231235714-970bf906292f
+	github.com/redislock/redislock/ui v0.0.0-20270101073944-5df5ad593648
 )
 
 require (
