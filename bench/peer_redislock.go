@@ -10,6 +10,9 @@ import (
 	"github.com/redislock/redislock"
 )
 
+// whyVariant explains the settings of all our variants, which thus share one entry in the report.
+const whyVariant = "The defaults, except for the option in the name."
+
 var redislockPeer = contender{
 	name: "redislock", role: ours,
 	open:    openRedislock(),
@@ -23,7 +26,7 @@ var directPeer = contender{
 	name: "redislock, no local handover", role: variant, line: true,
 	open:    openRedislock(redislock.WithoutLocalHandover()),
 	best:    always(settings{}),
-	why:     "The defaults, except for the option in the name.",
+	why:     whyVariant,
 	inRedis: same,
 }
 
@@ -32,7 +35,7 @@ var lingerPeer = contender{
 	name: "redislock, WithLinger", role: variant, ownKeys: 1,
 	open:    openWithOption(redislock.WithLinger(10 * time.Millisecond)),
 	best:    always(settings{}),
-	why:     "The defaults, except for the option in the name.",
+	why:     whyVariant,
 	inRedis: same,
 }
 
@@ -41,7 +44,7 @@ var impatientPeer = contender{
 	name: "redislock, WithWaitTimeout", role: variant, only: ofCrowd,
 	open:    openWithOption(redislock.WithWaitTimeout(crowdWait)),
 	best:    always(settings{}),
-	why:     "The defaults, except for the option in the name.",
+	why:     whyVariant,
 	inRedis: same,
 }
 
@@ -58,7 +61,7 @@ var guardPeer = contender{
 		return openRedislock(redislock.WithRestartGuard(ttl))(addrs, ttl, s)
 	},
 	best:    always(settings{}),
-	why:     "The defaults, except for the option in the name.",
+	why:     whyVariant,
 	inRedis: same,
 }
 

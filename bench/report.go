@@ -52,7 +52,7 @@ func (r *results) report() string {
 	return d.String()
 }
 
-// document begins one about all samples but those of an earlier build.
+// document returns an empty document about all samples but those of the peer earlierName.
 func (r *results) document() *document {
 	d := &document{contenders: everywhere()}
 	d.samples = slices.DeleteFunc(slices.Clone(r.Samples), func(one sample) bool { return one.Peer == earlierName })
