@@ -19,7 +19,7 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// guardName is the name under which this program runs a second time, as the guard.
+// guardName is the name under which this program runs a second time, as the guard. The README calls it the watchdog.
 const guardName = "redislock-guard"
 
 // runsVariable lists, in a command's environment, the runs of redislock that the command is inside of. A run is a
