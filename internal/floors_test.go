@@ -45,9 +45,10 @@ var floors = []struct {
 	{"manager", []string{"calls", "errs", "goredis", "inspect", "leader", "lock", "notify", "ownvalue", "pipeline", "protocol", "queue", "redlock", "server"}},
 
 	// For tests.
-	{"testsupport/redisserver", nil},
-	{"testsupport/redistest", []string{"testsupport/redisserver"}},
-	{"testsupport/adaptertest", []string{"", "/redislocktest", "testsupport/redistest"}},
+	{"testsupport/platform", nil},
+	{"testsupport/redisserver", []string{"testsupport/platform"}},
+	{"testsupport/redistest", []string{"testsupport/platform", "testsupport/redisserver"}},
+	{"testsupport/adaptertest", []string{"", "/redislocktest", "testsupport/platform", "testsupport/redistest"}},
 	{"testsupport/inside", []string{"", "keyspace", "lock", "manager", "queue", "redlock"}},
 }
 

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redislock/redislock/internal/testsupport/platform"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
@@ -43,8 +44,7 @@ func startProcess(t *testing.T, redisURL string, args ...string) (p *process, wa
 	p = &process{t: t, cmd: exec.Command(os.Args[0], append([]string{"-addr", "127.0.0.1:0"}, args...)...)}
 	p.cmd.Env = append(os.Environ(), serveVar+"=1", "REDIS_URL="+redisURL)
 	p.cmd.Stderr = &p.stderr
-	// A test binary that is killed takes its processes along.
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	platform.EndWithParent(p.cmd, syscall.SIGKILL)
 	stdout, err := p.cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

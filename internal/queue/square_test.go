@@ -2,7 +2,6 @@ package queue
 
 import (
 	"slices"
-	"syscall"
 	"testing"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/testsupport/platform"
 )
 
 // Each caller or request must cost the same however many there are, because all this work is done under the one mutex.
@@ -102,9 +102,9 @@ func TestWorkIsNotQuadraticInCallers(t *testing.T) {
 }
 
 func processorTime(t *testing.T) time.Duration {
-	var usage syscall.Rusage
-	require.NoError(t, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	used, err := platform.CPUTime()
+	require.NoError(t, err)
+	return used
 }
 
 // When very many callers join a line, they are sent one batch at a time, each after the previous one was answered.

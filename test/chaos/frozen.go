@@ -9,7 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/protocol"
-	"github.com/redislock/redislock/internal/testsupport/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/platform"
 	"github.com/redislock/redislock/test/chaos/history"
 )
 
@@ -57,7 +57,7 @@ func freezeCrowd(e *episode) {
 
 	e.whileStopped(frozen, func() {
 		thaw := time.After(frozenFor)
-		e.must(redisserver.Stop(frozen.cmd.Process)) // waits until the signal has taken effect
+		e.must(platform.Stop(frozen.cmd.Process)) // waits until the signal has taken effect
 		began := history.Now()
 		release(gate)
 		err := awaitHolder(follower)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/testsupport/platform"
 	"github.com/redislock/redislock/test/chaos/check"
 	"github.com/redislock/redislock/test/chaos/history"
 )
@@ -131,7 +132,7 @@ func (e *episode) start(name string, cmd *exec.Cmd) (*process, error) {
 	defer stderr.Close()
 	cmd.Stderr = stderr
 	cmd.Env = append(os.Environ(), "GORACE=halt_on_error=1 exitcode=66", "GOTRACEBACK=all")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	platform.EndWithParent(cmd, syscall.SIGKILL)
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err

@@ -7,7 +7,7 @@
 //
 // # Invariants
 //
-// A server keeps its loopback address across restarts, and ends at the latest with the process that started it.
+// A server keeps its loopback address across restarts. On Linux, it ends at the latest with the process that started it.
 //
 // # Failures
 //

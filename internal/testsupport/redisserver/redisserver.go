@@ -8,10 +8,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/redislock/redislock/internal/testsupport/platform"
 )
 
 // Options say how to start a redis-server.
@@ -21,7 +22,7 @@ type Options struct {
 	Env  []string // further environment, such as "LD_PRELOAD=clock.so"
 }
 
-// Server is a redis-server on the loopback interface. It ends with the process
+// Server is a redis-server on the loopback interface. On Linux, it ends with the process
 // that started it, at the latest.
 type Server struct {
 	Options        // may be changed between Kill and Run
@@ -36,7 +37,8 @@ type Server struct {
 // CheckInstalled returns an error that says what to install if there is no redis-server.
 func CheckInstalled() error {
 	if _, err := exec.LookPath("redis-server"); err != nil {
-		return errors.New("redis-server is missing; install it with: apt-get update && apt-get install -y redis-server")
+		return errors.New("redis-server is missing; install it with: apt-get update && apt-get install -y redis-server " +
+			"(on macOS: brew install redis)")
 	}
 	return nil
 }
@@ -74,7 +76,7 @@ func (s *Server) Run() error {
 	}
 	s.cmd = exec.Command("redis-server", args...)
 	s.cmd.Env = append(os.Environ(), s.Env...)
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	platform.EndWithParent(s.cmd, syscall.SIGKILL)
 	// Of an argument that it does not know it tells before it has a log.
 	var output strings.Builder
 	s.cmd.Stdout, s.cmd.Stderr = &output, &output
@@ -138,29 +140,7 @@ func (s *Server) Kill() {
 }
 
 // Freeze stops the server in its tracks, its connections open, until Thaw.
-func (s *Server) Freeze() error { return Stop(s.cmd.Process) }
+func (s *Server) Freeze() error { return platform.Stop(s.cmd.Process) }
 
 // Thaw ends Freeze.
-func (s *Server) Thaw() error { return s.cmd.Process.Signal(syscall.SIGCONT) }
-
-// Stop sends SIGSTOP, and returns when every thread of the process has stopped.
-func Stop(process *os.Process) error {
-	if err := process.Signal(syscall.SIGSTOP); err != nil {
-		return err
-	}
-	for range 5000 {
-		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", process.Pid))
-		if err != nil {
-			return err
-		}
-		running := slices.ContainsFunc(threads, func(thread string) bool {
-			stat, err := os.ReadFile(thread)
-			return err == nil && !strings.Contains(string(stat), ") T ")
-		})
-		if !running {
-			return nil
-		}
-		time.Sleep(time.Millisecond)
-	}
-	return errors.New("the process does not stop")
-}
+func (s *Server) Thaw() error { return platform.Continue(s.cmd.Process) }

@@ -2,6 +2,7 @@ package redistest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"runtime/debug"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redislock/redislock/internal/testsupport/platform"
 	"github.com/redislock/redislock/internal/testsupport/redisserver"
 )
 
@@ -68,6 +70,15 @@ func must(t testing.TB, err error) {
 	}
 }
 
+// mustIfSupported is must, but skips the test if this system cannot do what was asked.
+func mustIfSupported(t testing.TB, err error) {
+	t.Helper()
+	if errors.Is(err, errors.ErrUnsupported) {
+		t.Skip(err)
+	}
+	must(t, err)
+}
+
 // Run starts the server again, on the same address, after Kill.
 func (s *Server) Run() {
 	s.t.Helper()
@@ -77,10 +88,10 @@ func (s *Server) Run() {
 // Kill ends the server as kill -9 does, and waits until it is gone.
 func (s *Server) Kill() { s.server.Kill() }
 
-// Freeze stops the server in its tracks, its connections open, until Thaw.
+// Freeze stops the server in its tracks, its connections open, until Thaw. On Windows it skips the test.
 func (s *Server) Freeze() {
 	s.t.Helper()
-	must(s.t, s.server.Freeze())
+	mustIfSupported(s.t, s.server.Freeze())
 }
 
 // Thaw ends Freeze.
@@ -89,10 +100,10 @@ func (s *Server) Thaw() {
 	must(s.t, s.server.Thaw())
 }
 
-// Stop sends SIGSTOP, and returns when every thread of the process has stopped.
+// Stop sends SIGSTOP, and returns when the process has stopped. On Windows it skips the test.
 func Stop(t testing.TB, process *os.Process) {
 	t.Helper()
-	must(t, redisserver.Stop(process))
+	mustIfSupported(t, platform.Stop(process))
 }
 
 // Client returns a client of the server that is closed with the test. change, if

@@ -18,6 +18,8 @@ import (
 	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
 	_ "modernc.org/sqlite"
+
+	"github.com/redislock/redislock/internal/testsupport/platform"
 )
 
 // patience is for what takes a second or two, on a machine ever so busy.
@@ -100,10 +102,7 @@ func start(debian, driver, source string, commands func(dir string) ([]*exec.Cmd
 	}
 	defer log.Close()
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, log, log
-	if cmd.SysProcAttr == nil {
-		cmd.SysProcAttr = new(syscall.SysProcAttr)
-	}
-	cmd.SysProcAttr.Pdeathsig = syscall.SIGQUIT
+	platform.EndWithParent(cmd, syscall.SIGQUIT)
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}

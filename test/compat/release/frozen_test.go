@@ -13,12 +13,12 @@ import (
 
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
-	"github.com/redislock/redislock/internal/testsupport/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/platform"
 )
 
 func (p *process) freeze(t *testing.T) {
 	t.Helper()
-	require.NoError(t, redisserver.Stop(p.cmd.Process))
+	require.NoError(t, platform.Stop(p.cmd.Process))
 }
 
 func (p *process) thaw(t *testing.T) {

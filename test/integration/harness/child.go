@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/testsupport/platform"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
@@ -82,7 +83,7 @@ func NewChild(t *testing.T, server *redistest.Server) *Child {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), "REDISLOCK_TEST_CHILD="+server.Addr)
 	cmd.Stderr = os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	platform.EndWithParent(cmd, syscall.SIGKILL)
 	in, err := cmd.StdinPipe()
 	require.NoError(t, err)
 	out, err := cmd.StdoutPipe()

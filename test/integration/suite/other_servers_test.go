@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/testsupport/platform"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
@@ -32,7 +33,7 @@ func startOther(t *testing.T, name, flag string, config func(port, dir string) s
 	file := filepath.Join(dir, "config")
 	require.NoError(t, os.WriteFile(file, []byte(config(port, dir)), 0o600))
 	cmd := exec.Command(program, append(args, flag, file)...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	platform.EndWithParent(cmd, syscall.SIGKILL)
 	require.NoError(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()

@@ -1,3 +1,5 @@
+//go:build unix
+
 package adaptertest
 
 import (
@@ -9,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/redislock/redislock/internal/testsupport/platform"
 )
 
 // Postgres starts a PostgreSQL for the test, and returns its URL. It listens on a socket in its folder and on no port.
@@ -86,7 +90,8 @@ func newFolder(t testing.TB) folder {
 
 func (f folder) command(path string, args ...string) *exec.Cmd {
 	cmd := exec.Command(path, args...)
-	cmd.Dir, cmd.SysProcAttr = f.dir, &syscall.SysProcAttr{Pdeathsig: syscall.SIGQUIT, Credential: f.user}
+	cmd.Dir, cmd.SysProcAttr = f.dir, &syscall.SysProcAttr{Credential: f.user}
+	platform.EndWithParent(cmd, syscall.SIGQUIT)
 	return cmd
 }
 
