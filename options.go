@@ -8,6 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/redislock/redislock/internal/clock"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/protocol"
@@ -211,6 +212,27 @@ func WithLossMargin(d time.Duration) LockOption {
 			return invalid("WithLossMargin: the margin is %v: want more than 0", d)
 		}
 		o.LossMargin = d
+		return nil
+	}
+}
+
+// WithMinHold keeps the key taken for d after the acquisition, even if the lock is released sooner or the process ends.
+// Use it to keep a process whose clock is slightly behind from running a periodic job a second time, or to leave a
+// device alone for a moment. d must be positive and is rounded up to whole milliseconds.
+//
+// The initial lease is the longer of ttl and d. [WithAutoRenew] renews it by ttl, and its maxHold must be at least d.
+// [Lock.Unlock], [LockManager.Close] and [LockManager.Shutdown] do not wait for d: they return at once, without an error.
+// Until d has passed, every caller finds the key taken, even in this process; waiters are served shortly afterwards. The
+// key does not stay taken if the acquisition fails, or if d has already passed at the release.
+//
+// Read locks, permits, [LockManager.LockAll] and a quorum refuse this option. It cannot be combined with [WithLinger] or
+// [WithReentry]. Default: a key is handed over as soon as its lock is released.
+func WithMinHold(d time.Duration) LockOption {
+	return func(o *lock.LockOptions) error {
+		if d <= 0 || d > clock.MaxTTL {
+			return invalid("WithMinHold: %v: want more than 0, and 100 years or less", d)
+		}
+		o.MinHold = (d + time.Millisecond - 1).Truncate(time.Millisecond)
 		return nil
 	}
 }
