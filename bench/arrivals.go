@@ -6,13 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/redislock/redislock"
 )
@@ -144,31 +141,4 @@ func waits(requests []request) (hot, free []time.Duration, timedOut int) {
 	slices.Sort(hot)
 	slices.Sort(free)
 	return hot, free, timedOut
-}
-
-// An alarm sleeps on a timer of the kernel. Go's timers may be a millisecond late, which would turn arrivals into bursts
-// that share their pipelines.
-type alarm struct {
-	*os.File
-	fd int
-}
-
-func newAlarm() (alarm, error) {
-	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
-	if err != nil {
-		return alarm{}, err
-	}
-	return alarm{os.NewFile(uintptr(fd), "alarm"), fd}, nil
-}
-
-func (a alarm) sleep(d time.Duration) error {
-	if d <= 0 {
-		return nil
-	}
-	if err := unix.TimerfdSettime(a.fd, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(int64(d))}, nil); err != nil {
-		return err
-	}
-	var expirations [8]byte
-	_, err := a.Read(expirations[:])
-	return err
 }

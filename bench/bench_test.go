@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"os"
 	"regexp"
+	"runtime"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -14,6 +16,10 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	if runtime.GOOS != "linux" {
+		fmt.Println("skipped:", errNeedsLinux)
+		return
+	}
 	if !isProxy() {
 		os.Exit(m.Run())
 	}

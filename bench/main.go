@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"runtime/pprof"
 	"slices"
 	"time"
@@ -20,7 +21,13 @@ import (
 
 const defaultRounds, defaultSpan = 5, time.Second
 
+var errNeedsLinux = errors.New("the benchmark needs Linux, whose timers pace its callers and delay its network")
+
 func main() {
+	if runtime.GOOS != "linux" {
+		fmt.Fprintln(os.Stderr, errNeedsLinux)
+		os.Exit(1)
+	}
 	if isProxy() {
 		return
 	}

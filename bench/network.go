@@ -9,13 +9,10 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // Over loopback a round trip takes some 40 us, over the network of a data centre 0.2 to 1 ms,
@@ -178,30 +175,6 @@ func (w *way) open() error {
 func (w *way) close() {
 	_ = w.cmd.Process.Kill()
 	_ = w.cmd.Wait()
-}
-
-// isProxy reports whether this process is meant to be a proxy, and if so, runs as one until its standard input ends.
-func isProxy() bool {
-	if len(os.Args) != 5 || os.Args[1] != proxyCommand {
-		return false
-	}
-	runtime.LockOSThread()
-	// The network does not wait for those who use it. Where this is not allowed, it does.
-	_ = unix.Setpriority(unix.PRIO_PROCESS, 0, -20)
-	roundTrip, err := time.ParseDuration(os.Args[2])
-	var p *proxy
-	if err == nil {
-		p, err = newProxy(roundTrip, jitter, os.Args[3], os.Args[4], os.Stdin)
-	}
-	if err != nil {
-		fmt.Println(err)
-		return true
-	}
-	fmt.Println("ready")
-	if err := p.run(); err != nil {
-		fmt.Fprintln(os.Stderr, "proxy:", err)
-	}
-	return true
 }
 
 // addWays puts a proxy before each server. Those of a cluster tell their clients, and each

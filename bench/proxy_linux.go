@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -69,6 +70,30 @@ const (
 	opening                 // the client asks for a connection
 	opened                  // the server has agreed
 )
+
+// isProxy reports whether this process is meant to be a proxy, and if so, runs as one until its standard input ends.
+func isProxy() bool {
+	if len(os.Args) != 5 || os.Args[1] != proxyCommand {
+		return false
+	}
+	runtime.LockOSThread()
+	// The network does not wait for those who use it. Where this is not allowed, it does.
+	_ = unix.Setpriority(unix.PRIO_PROCESS, 0, -20)
+	roundTrip, err := time.ParseDuration(os.Args[2])
+	var p *proxy
+	if err == nil {
+		p, err = newProxy(roundTrip, jitter, os.Args[3], os.Args[4], os.Stdin)
+	}
+	if err != nil {
+		fmt.Println(err)
+		return true
+	}
+	fmt.Println("ready")
+	if err := p.run(); err != nil {
+		fmt.Fprintln(os.Stderr, "proxy:", err)
+	}
+	return true
+}
 
 // newProxy returns a proxy that listens on an address, and which run has to serve.
 func newProxy(roundTrip time.Duration, jitter float64, addr, target string, end *os.File) (*proxy, error) {
