@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -25,6 +26,9 @@ import (
 )
 
 func main() {
+	if runtime.GOOS != "linux" {
+		exit(errors.New("the faults need Linux, for LD_PRELOAD and for several loopback addresses"))
+	}
 	if len(os.Args) == 3 && os.Args[1] == "worker" {
 		var load workload
 		if err := json.Unmarshal([]byte(os.Args[2]), &load); err != nil {

@@ -3,6 +3,7 @@ package main
 import (
 	"io"
 	"net"
+	"runtime"
 	"testing"
 	"time"
 
@@ -11,6 +12,9 @@ import (
 
 // A shunned client loses its connection and gets no other, and nobody else notices.
 func TestProxyBlocksOneHost(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("connects from 127.0.0.2, which this system has only as an alias")
+	}
 	echo, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer echo.Close()
