@@ -1,11 +1,15 @@
 package pipeline
 
-import "time"
+import (
+	"time"
+
+	"github.com/redislock/redislock/internal/congestion"
+)
 
 const (
 	// A reply is slow if it takes two round trips, kept between minSlowReply and maxSlowReply. The upper bound is for
 	// congestion that has lasted so long that the round trip seems long too.
-	minSlowReply = 50 * time.Millisecond
+	minSlowReply = congestion.SlowReply
 	maxSlowReply = 500 * time.Millisecond
 
 	// congestionMemory is how long a slow reply counts. Fast ones do not end that time: a server that is held to a share

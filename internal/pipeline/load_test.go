@@ -29,9 +29,9 @@ func TestCongestion(t *testing.T) {
 					time.Sleep(ms * time.Millisecond)
 					r.Observe(ms*time.Millisecond, time.Now())
 				}
-				require.Equal(t, c.congested, r.IsCongested())
+				require.Equal(t, c.congested, r.Lag().IsCongested())
 				time.Sleep(congestionMemory)
-				require.False(t, r.IsCongested())
+				require.False(t, r.Lag().IsCongested())
 			})
 		})
 	}
@@ -44,6 +44,6 @@ func TestOneHiccupIsNoCongestionHoweverManyRequestsItDelays(t *testing.T) {
 		time.Sleep(time.Second)
 		r.Observe(300*time.Millisecond, time.Now())
 		r.Observe(200*time.Millisecond, time.Now())
-		require.False(t, r.IsCongested())
+		require.False(t, r.Lag().IsCongested())
 	})
 }

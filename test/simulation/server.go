@@ -346,6 +346,9 @@ func (s *server) eval(current *call, name string, args []string) any {
 	count := integer(args[1])
 	current.keys, current.args = args[2:2+count], args[2+count:]
 	current.script = scriptName(args[0])
+	if current.script == "acquire" && current.args[2] == "details" {
+		s.net.story.congested = true
+	}
 	s.onlooker.running(current)
 	return run(sha, current.keys, current.args, func(args []string) any {
 		if s.redirect(args, current.asking) != "" {

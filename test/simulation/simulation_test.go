@@ -85,11 +85,14 @@ func (play scenario) each(t *testing.T, f func(*story)) (runs int) {
 	if *only != 0 {
 		from, to = *only, *only+1
 	}
-	failed, lines, began := 0, 0, time.Now()
+	failed, lines, congested, began := 0, 0, 0, time.Now()
 	for seed := from; seed < to && failed < *limit; seed++ {
 		for range *tries {
 			s, ok := play.passes(t, t.Name(), seed)
 			runs, lines = runs+1, lines+len(s.lines)
+			if s.congested {
+				congested++
+			}
 			if f(s); !ok {
 				failed++
 				break
@@ -100,6 +103,10 @@ func (play scenario) each(t *testing.T, f func(*story)) (runs int) {
 		}
 	}
 	t.Logf("%d runs, %d failed, %.0f a second, %d lines a story", runs, failed, float64(runs)/time.Since(began).Seconds(), lines/max(runs, 1))
+	t.Logf("%d runs with a join in congestion", congested)
+	if runs >= 1000**tries && congested == 0 {
+		t.Error("no caller has joined a queue in congestion")
+	}
 	return runs
 }
 

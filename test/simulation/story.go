@@ -18,6 +18,7 @@ type story struct {
 	violations []string
 	simple     bool // no trouble, and one key
 	passed     int  // how often a caller has passed a lock on to another
+	congested  bool // a caller has joined a queue as it does in congestion
 }
 
 type line struct {

@@ -78,7 +78,7 @@ func JoinsIn(cmds ...redis.Cmder) (n int) {
 		case IsScript(cmd, "join.lua"):
 			const others = 14 // the command, the script, its keys with their number, and five arguments for all callers
 			n += (len(cmd.Args()) - others) / 2
-		case IsScript(cmd, "acquire.lua") && slices.Contains(cmd.Args(), "join"):
+		case IsScript(cmd, "acquire.lua") && (slices.Contains(cmd.Args(), "join") || slices.Contains(cmd.Args(), "details")):
 			n++
 		}
 	}

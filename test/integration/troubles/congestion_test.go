@@ -19,6 +19,8 @@ import (
 const (
 	slowReply = 300 * time.Millisecond // a stall, for a pipeline that does not know of the load
 	sharedKey = "{a}shared"
+
+	secondVote = 4*slowReply + 20*time.Millisecond // with its backoff; a quorum's notice waits for it
 )
 
 // A congestion is a world whose own process gets slow replies. It records that process's commands.
@@ -110,6 +112,9 @@ func TestFirstWaiterNotifiesTheHolderAtOnceInCongestion(t *testing.T) {
 		contended := harness.Acquire(t, c.other.LockManager, sharedKey, time.Minute).Contended()
 		c.own.Lock(c.ctx, sharedKey, ttl)
 		time.Sleep(4 * slowReply)
+		if c.topology == quorum {
+			time.Sleep(secondVote)
+		}
 		require.True(t, harness.IsClosed(contended))
 		time.Sleep(time.Second)
 		require.False(t, c.hasSent("get "+protocol.ManagerOf("")), "the holder's name was looked up")
@@ -153,7 +158,7 @@ func TestNewWaiterDoesNotWaitForALateNoticeInCongestion(t *testing.T) {
 		require.NoError(t, first.Unlock())
 		second := harness.Acquire(t, c.other.LockManager, sharedKey, ttl)
 		c.own.Lock(c.ctx, sharedKey, ttl)
-		harness.RequireTakesAtMost(t, 2*slowReply, func() { <-second.Contended() })
+		harness.RequireTakesAtMost(t, 2*slowReply+secondVote, func() { <-second.Contended() })
 	})
 }
 

@@ -51,7 +51,7 @@ func (w *world) caller(t *rapid.T) *caller { return rapid.SampledFrom(w.callers)
 
 func (w *world) join(t *rapid.T) {
 	by := w.caller(t)
-	w.do(t, call{verb: "acquire", by: by, join: true, foreign: seldom(t)})
+	w.do(t, call{verb: "acquire", by: by, join: true, details: seldom(t), foreign: seldom(t)})
 	if rapid.Bool().Draw(t, "the answer is lost") {
 		by.score = [2]int64{}
 	}

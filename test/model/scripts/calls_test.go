@@ -47,11 +47,12 @@ type call struct {
 	verb string // "acquire", "release", "free", "extend" or "claim"
 	by   *caller
 
-	brief  bool     // acquire: try.lua goes first
-	join   bool     // acquire
-	score  [2]int64 // acquire: of an earlier join, or 0
-	unsure bool     // acquire: there may have been one that was not answered
-	behind *caller  // acquire: who has to join first, or nil
+	brief   bool     // acquire: try.lua goes first
+	join    bool     // acquire
+	details bool     // acquire: with join, no short reply
+	score   [2]int64 // acquire: of an earlier join, or 0
+	unsure  bool     // acquire: there may have been one that was not answered
+	behind  *caller  // acquire: who has to join first, or nil
 
 	foreign bool // acquire, release: the value, if the key has it, is another's
 
@@ -72,8 +73,8 @@ func (c call) String() string {
 	if c.behind != nil {
 		others = fmt.Sprintf(" behind %q", c.behind.member())
 	}
-	return fmt.Sprintf("%s of %q%s (%s, seq %d, ttl %d) join=%t score=%v unsure=%t foreign=%t member=%q ttl=%d raise=%t",
-		c.verb, c.by.value, others, c.by.manager, c.by.seq, c.by.ttl, c.join, c.score, c.unsure, c.foreign, c.member, c.ttl, c.raise)
+	return fmt.Sprintf("%s of %q%s (%s, seq %d, ttl %d) join=%t details=%t score=%v unsure=%t foreign=%t member=%q ttl=%d raise=%t",
+		c.verb, c.by.value, others, c.by.manager, c.by.seq, c.by.ttl, c.join, c.details, c.score, c.unsure, c.foreign, c.member, c.ttl, c.raise)
 }
 
 // all are those for whom the call is.
@@ -87,6 +88,9 @@ func (c call) commands(s *texts, i int) [][]any {
 		mode, score := "try", any("")
 		if c.join {
 			mode = "join"
+		}
+		if c.details {
+			mode = "details"
 		}
 		if c.score[i] != 0 {
 			score = c.score[i]

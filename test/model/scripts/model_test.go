@@ -129,7 +129,7 @@ func (m *model) acquire(c call, i int) result {
 		if r.added {
 			line := m.db[by.queue].zset
 			m.enter(by.queue, scored{by.member(), r.score})
-			if fresh := c.score[i] == 0 && !c.unsure; fresh && taken && !isChallenge && r.score == clock.low && len(line) > 0 {
+			if fresh := c.score[i] == 0 && !c.unsure; fresh && !c.details && taken && !isChallenge && r.score == clock.low && len(line) > 0 {
 				switch before, ok := protocol.ParseMember(line[len(line)-1].member); {
 				case !ok:
 				case before.Manager == by.manager && before.TTL.Milliseconds() == by.ttl:
