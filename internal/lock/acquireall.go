@@ -228,12 +228,17 @@ func (l *Lock) addPart(key string, try bool, secret ownvalue.Secret) *Lock {
 	table.prepare(mk.ctx, p, l.call, key, l.TTL)
 	p.counters = table.countersOf(mk.classes[key])
 	p.part, p.Try, p.hasDeadline = true, try, l.hasDeadline
-	p.Options = &LockOptions{ttl: p.TTL, Renew: true, MaxHold: math.MaxInt64, LossMargin: l.Options.LossMargin}
+	p.Options = l.Options.forPart(p.TTL)
 	p.session, p.ensureExtras().goroutine = mk.session, l.extra.goroutine
 	p.addEndHook(func(error) { l.partEnded(p) })
 	table.begin(p, secret, &mk.scope, nil)
 	mk.locks = append(mk.locks, p)
 	return p
+}
+
+// forPart returns the options for one key of a multi-key lock. TestLockAllDropsNoOption finds a missing one.
+func (o *LockOptions) forPart(ttl time.Duration) *LockOptions {
+	return &LockOptions{ttl: ttl, Renew: true, MaxHold: math.MaxInt64, LossMargin: o.LossMargin}
 }
 
 // holdAll moves a multi-key lock from Waiting to Held, unless a key was lost or the call was cancelled. In that case it

@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"time"
 	"unsafe"
 
 	"github.com/stretchr/testify/require"
@@ -31,6 +32,28 @@ func TestEveryOptionDeclaresItsShortcuts(t *testing.T) {
 			require.Equal(t, slices.Contains(permitAll, name), l.Permits(all), name)
 		}
 	})
+}
+
+// The parts of a multi-key lock have options of their own, which would silently lack a new one. So every option is
+// refused by parseAll, passed on by forPart, or named here.
+func TestLockAllDropsNoOption(t *testing.T) {
+	handledElsewhere := []string{
+		"Renew", "MaxHold", "Wait", // the multi-key lock applies these itself
+		"Share", "Resumes", "ttl", // no public option sets these
+	}
+	table := newFakeBackend(t).Table
+	for name, o := range withEachFieldSet[LockOptions]() {
+		if slices.Contains(handledElsewhere, name) {
+			continue
+		}
+		l := new(Lock)
+		table.prepare(t.Context(), l, CallLockAll, "", time.Minute)
+		l.multiKey = new(multiKey)
+		option := func(parsed *LockOptions) error { *parsed = *o; return nil }
+		refused := l.parseAll([]string{"a", "b"}, time.Minute, []LockOption{option}) != nil
+		passedOn := !reflect.DeepEqual(o.forPart(time.Minute), noOptions.forPart(time.Minute))
+		require.NotEqual(t, refused, passedOn, "LockAll must either refuse %s or pass it on", name)
+	}
 }
 
 // withEachFieldSet returns, for each field of the struct T, a value in which only that field is not zero.
