@@ -10,6 +10,8 @@ import (
 // Table.offset. A timerHeap is guarded by the manager's mutex.
 //
 // The timer keeps running when a lease is removed, so it rarely needs to be set, and may fire while nothing is due.
+//
+// container/heap passes entries as interface values, which would cost an allocation for each push and removal.
 type timerHeap struct {
 	entries []entry
 	kind    heapKind

@@ -1,6 +1,8 @@
 package lock
 
 // A List holds leases in order of arrival. A lease is in at most one list. A List is guarded by the manager's mutex.
+//
+// The links are fields of the lease, because container/list would allocate an element for each push.
 type List struct {
 	First, Last *Lease
 	Length      int

@@ -28,6 +28,8 @@ type Entry[R any] struct {
 func (p *Entry[R]) ListEntry() *Entry[R] { return p }
 
 // A list holds requests in the order in which they are to be sent. A request is in at most one list.
+//
+// The links are in the request's Entry, because container/list would allocate an element for each push.
 type list[R Request[R]] struct {
 	first, last R
 	length      int

@@ -9,6 +9,11 @@
 // calls back to encode the request (batch.go) and to dispatch its reply (reply.go). onClaimReply reads the reply
 // (acquire.go), and acceptGrant makes the caller the holder (grant.go).
 //
+// If the claim finds the key taken, onKeyTaken sends nothing: it marks the key as taken, and the waiter as unsent again
+// (acquire.go). afterAcquire then leads back to sendUnsent, which now submits a join. But a waiter needs a subscription
+// to hear of its grant. If there is none, sendUnsent calls listen instead, and Opened calls sendUnsent again once Redis
+// has confirmed the subscription (subscription.go). onJoined handles the reply to the join (acquire.go).
+//
 // An Unlock begins at ticket.Release (driver.go), and cleanUp chooses the mode of the release (cleanup.go). The request
 // goes through batch.go and reply.go, and onReleaseReply reads the reply (release.go).
 //
