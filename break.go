@@ -18,7 +18,7 @@ import (
 // fails with [ErrNotHeld]. If several holders share the key, the others keep it. Readers of one manager that asked at the
 // same moment share one lease and one Party.ID, and are broken together. Callers of one manager that pass the key on in
 // memory, by local handover or [WithLinger], share one Party.ID too: Break takes the lock from the one that has it by
-// then.
+// then, and later waiters can overtake the others.
 //
 // The holder is notified at once, whether or not its lock is being renewed: [Lock.Done] is closed, its context ends, and
 // [Lock.Err] returns [ErrBroken] with the reason. The key then goes to the next waiter. With [WithBreakGrace], or if the

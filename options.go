@@ -157,9 +157,9 @@ const maxGuard = 100 * 24 * time.Hour
 //
 // A local handover differs in these ways:
 //   - [Lock.Unlock] may return before Redis knows of the release. If the key was taken away in the meantime, that is noticed
-//     about 5 ms later, plus a round trip to find out why. Only the holder at that moment is notified, not the earlier ones.
+//     about 5 ms later, plus a round trip to find out why. At most the last holder gets [ErrLost], never the earlier ones.
 //   - Holders that hand the lock over locally share one [Party.ID]. [LockManager.Break] takes the lock away from
-//     whichever of them holds it when the call arrives.
+//     whichever of them holds it when the call arrives. Later waiters can then overtake those that were to follow it.
 //   - The queue that [LockManager.Inspect] returns omits waiters that get the lock from another caller in their process
 //     within 50 ms.
 //
@@ -306,6 +306,8 @@ func WithValue(value string) LockOption {
 // use its context. Unlike a context deadline, d does not affect the context of the function that [LockManager.Do] runs.
 // The option also applies to read locks, permits and several keys. [LockManager.Lead], an [Elector] and calls that do not
 // wait refuse it. Default: the call waits until its context ends.
+//
+// A short wait can end before a deadlock is found. If you nest locks, keep [WithDeadlockTimeout] below a third of d.
 func WithWaitTimeout(d time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
 		if d <= 0 {

@@ -13,6 +13,9 @@ import (
 
 // WithMaxQueue limits how many callers of this manager may wait for one key;
 // the next one gets [ErrQueueFull]. A limit turns off local handover: see [WithoutLocalHandover]. Default: 0, no limit.
+//
+// The limit applies to every key of the manager, and also counts callers that only wait for Redis to answer. It can
+// therefore refuse readers that ask for a free key at the same moment. Give a crowded key a manager of its own.
 func WithMaxQueue(n int) Option {
 	return func(o *lock.Options) error {
 		if n < 0 {

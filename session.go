@@ -61,7 +61,8 @@ func WithReentry() LockOption {
 
 // WithDeadlockTimeout sets how long a call waits before the manager checks for a deadlock. A call is deadlocked if the
 // holder of the key it wants is waiting, directly or indirectly, for a lock that the call's session holds. d must be at
-// least 1 ms, or 0 to disable the check. Default: 1 s.
+// least 1 ms, or 0 to disable the check. Keep it below a third of your [WithWaitTimeout], or the calls in a cycle may
+// time out before it is found. Default: 1 s.
 //
 // In such a cycle, the call that came last fails with [ErrDeadlock] within three times d, provided that six round trips
 // for each session in the cycle take less than d. The others proceed as soon as its session releases its locks. Cycles

@@ -29,6 +29,7 @@ var ErrPutBack = errors.New("task put back")
 // asynq would archive a task that has no retries left instead of putting it back. Such a task therefore keeps its
 // worker and waits in line for the next free place, until its context ends. It also waits out errors of Redis, which
 // are logged to [slog.Default]. If the lock manager is closed, it waits for the server's shutdown to requeue it.
+// Give such tasks a timeout that covers the wait. Otherwise almost none finishes in a backlog, and no warning is logged.
 //
 // asynq does not tell a middleware that its server stops. A waiting task can therefore begin during a shutdown, and like
 // any task it runs again if it has not ended by the ShutdownTimeout. No waiting task begins once

@@ -21,6 +21,9 @@ const minQuorumLease = 5 * time.Millisecond
 // A job is identified by its name, so give it one with [gocron.WithName]. The default is the name of the Go function,
 // which may change in the next version of the program. The Redis key of the lock is the manager's prefix followed by
 // the name. A second key appends ":started".
+//
+// Names must be distinct: jobs with the same name share a lock, and skip each other's runs. [gocron.WithLimitedRuns]
+// counts the runs of each instance separately. To run a job only once, use [gocron.OneTimeJob].
 type Locker struct {
 	locks   *redislock.LockManager
 	minHold time.Duration
