@@ -46,7 +46,7 @@
 // NX PX and check its value before deleting it. Waiters get the lock first come, first served; a process that has died
 // is skipped. The first waiter is served within a second of the end of the holder's lease, even if every message from
 // Redis is lost. A waiter whose process is frozen, or whose machine has vanished, delays those behind it: see
-// docs/limits.md. Calls that fail or are cancelled leave nothing in Redis.
+// the [limits]. Calls that fail or are cancelled leave nothing in Redis.
 //
 // # Caveats
 //
@@ -60,6 +60,10 @@
 //
 // When a lease ends without a release, one newcomer may slip in ahead of the queue.
 //
-// See docs/guarantees.md and docs/limits.md for the full lists, and docs/redis.md for how they differ with Redis
-// Cluster, Sentinel, and a quorum of several masters ([NewQuorumManager]).
+// The manual lists all [guarantees] and [limits], and compares the [topologies]: Redis Cluster, Sentinel, and a quorum
+// of several masters ([NewQuorumManager]).
+//
+// [guarantees]: https://github.com/redislock/redislock/blob/main/docs/guarantees.md
+// [limits]: https://github.com/redislock/redislock/blob/main/docs/limits.md
+// [topologies]: https://github.com/redislock/redislock/blob/main/docs/redis.md
 package redislock

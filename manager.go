@@ -42,7 +42,7 @@ type LockManager struct{ manager manager.Manager }
 // Give a cluster client the options DialTimeout: time.Second, DialerRetries: 1. With go-redis's defaults, a dial to a
 // vanished node can hold up renewals until locks are lost. That second includes the name lookup and the TLS handshake, so
 // allow more if they can be slower, or the client cannot connect. A process that starts during a failover also gives up
-// sooner. See docs/failover.md#redis-cluster.
+// sooner. See https://github.com/redislock/redislock/blob/main/docs/failover.md#redis-cluster.
 //
 // client may be a struct that embeds one of these. Requests for a cluster then bypass that struct's own methods. A
 // [redis.Ring] and a [redis.MultiDBClient] are refused, because two processes may send one key to different servers. So
@@ -66,7 +66,8 @@ func NewLockManager(client redis.UniversalClient, opts ...Option) (*LockManager,
 //   - Callers of this manager are served in order, but there is no queue between managers. Each manager's first waiter
 //     tries at random moments after the key becomes free, and after a short turn the manager backs off to give others
 //     a chance.
-//   - Read locks, semaphores, handles and some options are refused: see docs/calls.md#which-option-goes-with-which-call.
+//   - Read locks, semaphores, handles and some options are refused: see
+//     https://github.com/redislock/redislock/blob/main/docs/calls.md#which-option-goes-with-which-call.
 //   - [Lock.ValidUntil] is another 2 ms earlier, and the TTL must be at least 5 ms.
 //   - A node that lost its keys in a restart may give a second holder a majority while the first holder's lease lasts:
 //     see [WithRestartGuard]. So may a node whose clock jumps. A call that starts after another has returned still gets
@@ -162,7 +163,8 @@ var _ Doer = (*LockManager)(nil)
 //
 // When you serve requests, pass a [WithWaitTimeout] well below your caller's patience. Otherwise a long queue gives each
 // turn to a caller that has no time left for fn, and almost none succeeds. If you nest locks, keep
-// [WithDeadlockTimeout] below a third of the wait, or deadlocks can go unreported. See docs/calls.md#crowded-keys.
+// [WithDeadlockTimeout] below a third of the wait, or deadlocks can go unreported. See
+// https://github.com/redislock/redislock/blob/main/docs/calls.md#crowded-keys.
 //
 // Do returns the reason why the lock was not acquired, or else the result of fn. That result is joined with [ErrLost] if
 // the lock was lost in the meantime, or with the network error if the lock could not be released; [errors.Is] finds both

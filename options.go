@@ -38,7 +38,8 @@ func WithPrefix(prefix string) Option {
 // WithLogger sets where the manager logs. Owner values are never logged, only IDs that do not reveal them.
 //
 // By default the manager logs only what needs an operator, such as a lost lock, to [slog.Default]. Each cause is logged
-// at most once a minute. docs/observing.md lists all records, and marks those that are logged by default.
+// at most once a minute. https://github.com/redislock/redislock/blob/main/docs/observing.md lists all records, and marks
+// those that are logged by default.
 //
 // To log nothing at all, pass slog.New(slog.DiscardHandler).
 func WithLogger(log *slog.Logger) Option {
@@ -80,7 +81,8 @@ func WithOwner(name string) Option {
 //   - There is no order between managers, and a queue that never empties keeps a polling manager out.
 //   - While a key is in constant demand, polling managers pause for 100 to 250 ms at a time, so that slower pollers can
 //     take it. They pause for a tenth of the time, or for up to half if another program has held the key in the last
-//     minute. The key is idle in a pause until another program takes it: see docs/migrating.md#the-roll-out.
+//     minute. The key is idle in a pause until another program takes it: see
+//     https://github.com/redislock/redislock/blob/main/docs/migrating.md#the-roll-out.
 //   - Without SUBSCRIBE, or with KeyspaceOff, a holder learns of [LockManager.Break] at its next renewal, and neither
 //     [Lock.Contended] nor deadlock detection works.
 //   - Without TIME inside scripts, tokens restart from the caller's clock if Redis loses data, and [LockManager.Resume]
@@ -131,7 +133,8 @@ func WithReplicas(n int, timeout time.Duration) Option {
 // With [NewLockManager], the manager checks the server with every acquisition, and every 10 s from its creation on.
 // Scripts must be allowed to call INFO and TIME. Acquisitions fail if they are not, or behind a proxy or a sharded
 // endpoint that the manager can recognize. [Lock.TryUpgrade] is refused, and there is no local handover or lingering. The
-// guard does not cover an old master that still takes writes, evicted keys or paused holders: see docs/failover.md.
+// guard does not cover an old master that still takes writes, evicted keys or paused holders: see
+// https://github.com/redislock/redislock/blob/main/docs/failover.md.
 //
 // With [NewQuorumManager], a node does not vote until it has been up for maxTTL, which covers restarts but not flushes.
 // There is no pause unless too few nodes are left to vote. New calls then fail as they do when those nodes are down,
@@ -177,7 +180,7 @@ func WithoutLocalHandover() Option {
 }
 
 // LockOption configures one acquisition. A call that refuses an option fails with [ErrInvalidArgument]: see the table in
-// docs/calls.md#which-option-goes-with-which-call.
+// https://github.com/redislock/redislock/blob/main/docs/calls.md#which-option-goes-with-which-call.
 type LockOption = lockOption
 
 // UntilUnlock, passed to [WithAutoRenew], renews a lock without a time limit.

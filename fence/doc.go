@@ -49,5 +49,6 @@
 // loosely-coupled distributed systems, 2006). Martin Kleppmann argues that a lock with a lease is not safe without them
 // in How to do distributed locking, 2016: https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html
 //
-// See docs/fencing.md for what each kind of storage needs, how long calls wait, and how to clean up old tokens.
+// See https://github.com/redislock/redislock/blob/main/docs/fencing.md for what each kind of storage needs, how long
+// calls wait, and how to clean up old tokens.
 package fence

@@ -44,8 +44,9 @@ func withCheck(script string) (string, error) {
 //		`return redis.call('SET', KEYS[1], ARGV[1])`, []string{"order:42:state"}, "paid")
 //
 // The highest token is stored in its own key, redislock:highest:{resource}. That key never expires, so only the
-// allkeys-* eviction policies can remove it; docs/fencing.md shows how to delete old ones. In a Redis Cluster the
-// script's keys must be in the same slot as the resource name, for example "{order:42}:state" for "order:42".
+// allkeys-* eviction policies can remove it; https://github.com/redislock/redislock/blob/main/docs/fencing.md shows how
+// to delete old ones. In a Redis Cluster the script's keys must be in the same slot as the resource name, for example
+// "{order:42}:state" for "order:42".
 //
 // The script may begin with a shebang line such as "#!lua flags=allow-oom", but not with the flag no-writes.
 //

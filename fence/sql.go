@@ -38,7 +38,8 @@ func Schema(d Dialect) string { return dialects[d].schema }
 //
 // From a successful Check until the end of tx, Check blocks in other transactions for the same resource, for as long as
 // the database allows or, except in SQLite, until ctx ends. A holder that is paused in the middle of a transaction
-// therefore keeps its successor waiting until the database ends the transaction: see docs/fencing.md for the setting.
+// therefore keeps its successor waiting until the database ends the transaction: see
+// https://github.com/redislock/redislock/blob/main/docs/fencing.md for the setting.
 //
 // Database errors are returned unchanged. As with any statement that writes, they include deadlocks and serialization
 // failures; after those, begin a new transaction.

@@ -6,6 +6,6 @@
 // Metrics have the attribute redislock.class if redislock.WithClass is given, and other low-cardinality attributes.
 // They never include the key, because the number of keys is unbounded. Spans include it only with [WithKeys].
 //
-// README.md lists the metrics and spans. The files grafana.json and alerts.yaml contain a dashboard and alert
-// rules that use the metrics' Prometheus names.
+// https://github.com/redislock/redislock/blob/main/otel/README.md lists the metrics and spans. The files grafana.json and
+// alerts.yaml contain a dashboard and alert rules that use the metrics' Prometheus names.
 package redislockotel

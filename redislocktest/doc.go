@@ -11,7 +11,8 @@
 //	locks.Another()                     // for a second instance of the service
 //	locks.CutOff(instance)              // Redis is gone for that instance alone; Reconnect
 //
-// service_test.go has a test for each of them; docs/testing.md explains one.
+// service_test.go has a test for each of them; https://github.com/redislock/redislock/blob/main/docs/testing.md explains
+// one.
 //
 // # Time
 //

@@ -15,6 +15,6 @@
 // The page shows keys, host names, process IDs and notes, but never an owner value. It changes nothing unless WithBreak
 // allows it.
 //
-// If you have no service to mount it in, the command "redislock serve" offers the same page. README.md lists the
-// routes and JSON fields.
+// If you have no service to mount it in, the command "redislock serve" offers the same page.
+// https://github.com/redislock/redislock/blob/main/ui/README.md lists the routes and JSON fields.
 package redislockui
