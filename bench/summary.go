@@ -103,7 +103,8 @@ func (d *document) headlineGoroutines() {
 			rows = append(rows, []string{thousands(float64(goroutines[i])), here, there})
 		}
 	}
-	d.text("Locks per second, and their ratio to those of the fastest other library. Brackets give the range over the rounds.")
+	d.text("Locks per second, and their ratio to those of the fastest other library. Brackets give the range over the rounds. " +
+		"On a cluster, rueidislock is the only other library measured.")
 	d.table([]string{"goroutines, a key each", "loopback", nameOfWay(atRoundTrip("", far))}, rows)
 }
 
@@ -216,7 +217,8 @@ func (d *document) cell(scenario, library string, show cell) string {
 }
 
 // theService explains the scenario.
-const theService = "Requests arrive at random in 4 managers, and hold a lock for 2 ms. 320 a second go to 4 hot keys; the others have a key each."
+const theService = "Requests arrive at random in 4 managers, and hold a lock for 2 ms. 320 a second go to 4 hot keys; the others have a key each.\n" +
+	"redsync and bsm/redislock poll every millisecond; redsync's default delay is 50 to 250 ms."
 
 // describeService returns, for example, "1,000 requests a second, + 2.3 ms".
 func describeService(scenario string) string {
