@@ -99,6 +99,8 @@ type recorder struct {
 	sent   http.Header // head as it was when the status was written
 	status int
 	body   []byte
+
+	overflowed bool // a flushIgnorer has discarded the body
 }
 
 func newRecorder(w http.ResponseWriter) *recorder {

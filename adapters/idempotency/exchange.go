@@ -70,12 +70,16 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 	recorded := newRecorder(x.w)
 	x.withRequest(ctx, func(r *http.Request) {
 		defer func() { x.r.Pattern = r.Pattern }() // a ServeMux sets it in place, where outer middleware reads it
-		next.ServeHTTP(recorded, r)
+		if x.IgnoreFlush {
+			x.serveIgnoringFlush(next, recorded, r)
+		} else {
+			next.ServeHTTP(recorded, r)
+		}
 	})
 	lasting := context.WithoutCancel(x.r.Context())
 	silent := recorded.status == 0
 	a := recorded.answer(x.request)
-	result, cause := outcomeOf(ctx, request, held, a, silent)
+	result, cause := outcomeOf(ctx, request, held, a, silent, recorded.overflowed)
 	switch result {
 	case cutShort:
 		x.logger().WarnContext(lasting, notStored, "cause", cause)
@@ -89,6 +93,9 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 		x.logger().ErrorContext(lasting, unknownOutcome, "method", x.r.Method, "pattern", x.r.Pattern, "cause", cause)
 		a = x.refusal(http.StatusInternalServerError, "The outcome of this request is unknown",
 			"It was interrupted, and may have taken effect. It is not carried out again with this Idempotency-Key.")
+	case tooLarge:
+		a = x.refusal(http.StatusInternalServerError, "The response to this request is too large",
+			"The request may have taken effect. It is not carried out again with this Idempotency-Key.")
 	}
 	if result.isStored() {
 		a.Form, a.Service = x.form, x.service()
@@ -119,21 +126,24 @@ const (
 	invitesRetry                   // its response asks the client to send the request again
 	cutShort                       // it wrote an error, for which the end of its context may be to blame
 	unlocked                       // it responded, but no longer has its lock
-	silentAfterLoss                // it wrote nothing after the loss of its lock
+	silentAfterLoss                // it has lost its lock, and wrote nothing that can be sent
 	unknown                        // it wrote nothing after the request's deadline or the server's stop
+	tooLarge                       // it flushed, and wrote more than maxFlushed
 )
 
 // isStored reports whether retries get the same response. Otherwise they run the handler again.
-func (o outcome) isStored() bool { return o == finished || o == unknown }
+func (o outcome) isStored() bool { return o == finished || o == unknown || o == tooLarge }
 
 // outcomeOf judges a handler that has returned. ctx was its context, which ends with request and with the locks.
-func outcomeOf(ctx, request context.Context, held locks, a *answer, silent bool) (_ outcome, cause error) {
+func outcomeOf(ctx, request context.Context, held locks, a *answer, silent, overflowed bool) (_ outcome, cause error) {
 	interrupted, ended, notHeld := context.Cause(ctx), whyEnded(request), held.err()
 	switch {
 	case silent && ended != nil:
 		return unknown, ended
-	case silent && errors.Is(notHeld, redislock.ErrLost): // a handler that has unlocked by itself was not stopped
+	case (silent || overflowed) && errors.Is(notHeld, redislock.ErrLost): // a handler that has unlocked by itself was not stopped
 		return silentAfterLoss, notHeld
+	case overflowed:
+		return tooLarge, nil
 	case !a.final():
 		return invitesRetry, nil
 	case notHeld != nil:

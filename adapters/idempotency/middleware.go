@@ -50,6 +50,12 @@ type Config struct {
 	// Logger gets the cause of each 503, of each unknown outcome, and of each response that could not be stored.
 	// Default: [slog.Default].
 	Logger *slog.Logger
+
+	// IgnoreFlush gives the handler an [http.Flusher] that sends nothing early. Set it for Echo, and for other handlers
+	// that panic or fail if they cannot flush. It is not for endless streams: once a handler has flushed, a write beyond
+	// 16 MiB of body fails and ends the handler's context. The request and its retries then get a 500, and the handler
+	// is not run again.
+	IgnoreFlush bool
 }
 
 func (c *Config) logger() *slog.Logger {
@@ -88,7 +94,7 @@ func (c *Config) logger() *slog.Logger {
 // Required. Outer middleware that reads the body must restore it, or requests that differ only there count as the same.
 //
 // The handler sees the headers that outer middleware has set; only its changes to them are stored and replayed. Its
-// response is sent when it is complete; it cannot be flushed earlier.
+// response is sent when it is complete; it cannot be flushed earlier. For a handler that tries, see [Config.IgnoreFlush].
 //
 // New refuses a manager whose [redislock.WithRestartGuard] is shorter than the lease of 30 s.
 func New(c Config) (func(http.Handler) http.Handler, error) {
