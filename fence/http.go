@@ -42,7 +42,8 @@ func FromRequest(r *http.Request) (resource string, token int64, err error) {
 }
 
 // Handler lets a request through to Next unless its token is stale. Requests for the same
-// resource are served one after another. It answers
+// resource are served one after another. Next gets the original writer, so it can flush and hijack; its turn ends
+// when it returns. Handler itself answers
 //
 //	400 Bad Request            the header is malformed
 //	412 Precondition Failed    the token is stale
@@ -94,6 +95,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // request that already has the header is sent unchanged. The request fails if the lock was not acquired.
 //
 // The recipient of a request learns the lock's key, so use Transport for clients that talk to your own services.
+//
+// [http.Client.CloseIdleConnections] does not reach Base: call that method on Base itself.
 type Transport struct {
 	Base http.RoundTripper // default: [http.DefaultTransport]
 }
