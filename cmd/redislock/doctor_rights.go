@@ -154,13 +154,16 @@ func (t trial) unknownCommands(ctx context.Context, rights []right) (unknown []s
 	return unknown
 }
 
+func isUnknownCommand(err error) bool {
+	return redis.HasErrorPrefix(err, "unknown command") || redis.HasErrorPrefix(err, "unsupported command")
+}
+
 // isUnknown asks in a script if it can, because a proxy may know fewer commands than its server. A known command fails
 // there too, for lack of arguments.
 func (t trial) isUnknown(ctx context.Context, r right) bool {
 	switch command := r.args[0]; {
 	case command == "EVALSHA": // which no script may call
-		err := t.node.Do(ctx, r.args...).Err()
-		return redis.HasErrorPrefix(err, "unknown command") || redis.HasErrorPrefix(err, "unsupported command")
+		return isUnknownCommand(t.node.Do(ctx, r.args...).Err())
 	case r.isOnKey(t.scratch):
 		err := t.eval(ctx, "return redis.call(ARGV[1])", command).Err()
 		return isAnswer(err) && strings.Contains(err.Error(), "command called from") // "Unknown Redis command called from script"

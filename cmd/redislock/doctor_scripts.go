@@ -24,9 +24,12 @@ import (
 // usePolling is the remedy for all that only the line in Redis needs.
 const usePolling = "use WithPolling in programs and --poll here, which wait without a queue"
 
+// trivial is a script that any server can run. Its digest is written out, because FIPS 140 mode forbids SHA-1.
+const trivial, trivialDigest = "return 1", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"
+
 // scripts examines how the server runs scripts.
 func (t trial) scripts(ctx context.Context) {
-	if err := t.eval(ctx, "return 1").Err(); err != nil {
+	if err := t.eval(ctx, trivial).Err(); err != nil {
 		remedy := "enable Lua scripts on the server"
 		if !isAnswer(err) || isDenied(err) {
 			remedy = "see the connection and the user's rights"
@@ -34,6 +37,7 @@ func (t trial) scripts(ctx context.Context) {
 		t.add(t.name, "scripts", bad, "EVAL fails (%v), and every lock needs it: %s", err, remedy)
 		return
 	}
+	t.evalSha(ctx)
 	t.clock(ctx)
 	t.atomicity(ctx)
 	if !t.cluster {
@@ -52,6 +56,16 @@ const spread = 32
 
 func (t trial) eval(ctx context.Context, script string, args ...any) *redis.Cmd {
 	return t.client.Eval(ctx, script, []string{t.scratch}, args...)
+}
+
+// evalSha checks that the script that has just run can be called by its digest. A proxy may refuse that in any words.
+func (t trial) evalSha(ctx context.Context) {
+	switch err := t.client.EvalSha(ctx, trivialDigest, []string{t.scratch}).Err(); {
+	case err == nil, redis.HasErrorPrefix(err, "NOSCRIPT"): // after which the library sends the text
+	case isDenied(err), isUnknownCommand(err): // rights reports these
+	default:
+		t.add(t.name, "scripts", bad, "EVALSHA fails (%v), and locks need it: allow it, or connect without the proxy", err)
+	}
 }
 
 // clock checks that a script may read the server's clock, and write afterwards.

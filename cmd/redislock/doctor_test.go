@@ -312,3 +312,21 @@ func TestDoctorAcceptsCommandsThatOnlyScriptsKnow(t *testing.T) {
 	}}.start(t)
 	says(t, findings(t, s, 0)["rights"], good)
 }
+
+func TestDoctorNamesAnyRefusalOfEvalSha(t *testing.T) {
+	t.Parallel()
+	for cause, proxy := range map[string]imitation{"not in this plan": {evalSha: "ERR not in this plan"}, "EOF": {fatal: "evalsha"}} {
+		t.Run(cause, func(t *testing.T) {
+			t.Parallel()
+			server := behind(t)
+			proxy.subscriptions = server.Options().Addr
+			proxy.answer = func(args []string) (any, error) { return forward(server, args) }
+			options, err := redis.ParseURL(string(proxy.start(t)))
+			require.NoError(t, err)
+			client, x := redis.NewClient(options), new(examination)
+			defer client.Close()
+			trial{x, "proxy", client, client, scratchKey("")}.scripts(t.Context())
+			says(t, x.findings[0], bad, "EVALSHA", cause)
+		})
+	}
+}

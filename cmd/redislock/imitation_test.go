@@ -4,6 +4,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,8 @@ type imitation struct {
 	subscriptions string
 	// fatal is a command at which it closes the connection.
 	fatal string
+	// evalSha is its error for EVALSHA. The default makes the client send the script's text.
+	evalSha string
 }
 
 // behind starts a server for an imitation.
@@ -82,7 +85,7 @@ func (im imitation) serve(conn net.Conn) {
 		case strings.HasSuffix(name, "subscribe"), name == "client", name == "hello" && len(args) > 1:
 			err = unknown(name)
 		case name == "evalsha":
-			err = errors.New("NOSCRIPT No matching script")
+			err = errors.New(cmp.Or(im.evalSha, "NOSCRIPT No matching script"))
 		default:
 			reply, err = im.answer(args)
 		}
