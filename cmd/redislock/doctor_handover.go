@@ -20,7 +20,7 @@ func (x *examination) handover(ctx context.Context, a *app, clients []redis.Univ
 	ctx, cancel := context.WithTimeout(ctx, examineWithin)
 	defer cancel()
 	fail := func(what string, err error) {
-		x.add("all", check, bad, "%s: %v", what, err)
+		x.add("all", check, bad, "%s: %s", what, forShell.Replace(err.Error()))
 	}
 	queued := make(chan struct{}, 1)
 	await := redislock.WithObserver(redislock.ObserverFunc(func(e redislock.Event) {

@@ -94,7 +94,7 @@ const longestMessage = 2000
 
 // message returns the text of an error as one line of limited length.
 func message(err error) string {
-	text := strings.ReplaceAll(err.Error(), "\n", "; ")
+	text := strings.ReplaceAll(forShell.Replace(err.Error()), "\n", "; ")
 	if len(text) > longestMessage {
 		text = strings.ToValidUTF8(text[:longestMessage/2]+"..."+text[len(text)-longestMessage/2:], "")
 	}
@@ -142,7 +142,7 @@ func (s safeJSON) Write(line []byte) (int, error) {
 
 // log returns the option that sends the library's log to standard error.
 func (a *app) log() redislock.Option {
-	var options slog.HandlerOptions
+	options := slog.HandlerOptions{ReplaceAttr: attrForShell}
 	if a.quiet {
 		options.Level = slog.LevelWarn
 	}

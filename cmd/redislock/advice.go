@@ -1,0 +1,35 @@
+//go:build unix
+
+package main
+
+import (
+	"log/slog"
+	"strings"
+)
+
+// forShell replaces the library's advice on clients, which is for Go programs, with what a user of the command can do.
+// The rest of each message stays, as alerts may match it.
+var forShell = strings.NewReplacer(
+	"set DialTimeout to 1s and DialerRetries to 1 in redis.ClusterOptions",
+	"if the URL has dial_timeout or dialer_retries, remove them",
+
+	"set ReadTimeout to 1s and MaxRetries to -1 in redis.FailoverOptions, and use go-redis 9.22 or newer",
+	"remove read_timeout and max_retries from the URL",
+
+	"set DialTimeout in redis.FailoverOptions, or use go-redis 9.24 or newer",
+	"check the master and the sentinels",
+
+	"use NewFailoverClient in all programs, or NewUniversalClient without RouteByLatency and RouteRandomly",
+	"use --failover-cluster if the services connect with a cluster client, and leave it out otherwise",
+
+	"NewLockManager needs a redis.ClusterClient",
+	"use --cluster",
+)
+
+// attrForShell applies forShell to the message and the errors of a log record.
+func attrForShell(_ []string, a slog.Attr) slog.Attr {
+	if _, isError := a.Value.Any().(error); isError || a.Key == slog.MessageKey {
+		return slog.String(a.Key, forShell.Replace(a.Value.String()))
+	}
+	return a
+}
