@@ -141,6 +141,7 @@ func forOneRequest(node *redis.Options) *redis.Options {
 	return &redis.Options{
 		Network: node.Network, Addr: node.Addr, Dialer: node.Dialer, Username: node.Username, Password: node.Password, Protocol: node.Protocol,
 		MaxRetries: -1, DialerRetries: 1, PoolSize: 1, ContextTimeoutEnabled: true, DisableIdentity: true,
+		MaintNotificationsConfig: noMaintNotifications(),
 	}
 }
 

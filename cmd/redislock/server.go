@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
 	"github.com/redislock/redislock"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -158,8 +159,15 @@ func (s *server) resolveServer(u *url.URL) error {
 		node.Addr = u.Path
 	}
 	node.Dialer = s.security.dialer(u, node.TLSConfig, node.DialTimeout)
+	node.MaintNotificationsConfig = noMaintNotifications()
 	s.nodes = append(s.nodes, node)
 	return nil
+}
+
+// noMaintNotifications turns off the maintenance notifications of Redis Cloud and Software. After one of them, go-redis
+// before 9.24 can give a request another's reply, and so a job a lock that is not its own. Sentinel clients ask for none.
+func noMaintNotifications() *maintnotifications.Config {
+	return &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 }
 
 var errClusterDatabase = errors.New("--cluster can only lock in database 0: remove the database number, if the services use none either")
@@ -177,6 +185,10 @@ func (s *server) resolveService(u *url.URL) (err error) {
 		}
 		o := s.seeds
 		o.Dialer = s.security.dialer(u, o.TLSConfig, o.DialTimeout)
+		o.MaintNotificationsConfig = noMaintNotifications()
+		if o.DialTimeout == 0 && o.DialerRetries == 0 {
+			skipSilentNodes(o)
+		}
 		for _, addr := range o.Addrs {
 			s.nodes = append(s.nodes, &redis.Options{Addr: addr, Username: o.Username, Password: o.Password, TLSConfig: o.TLSConfig, Dialer: o.Dialer})
 		}

@@ -1,0 +1,86 @@
+//go:build unix
+
+package main
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+)
+
+// dialAfter connects, after the address's delay, to a node in memory that answers with empty lists.
+func dialAfter(delays map[string]time.Duration) dialFunc {
+	return func(ctx context.Context, _, addr string) (net.Conn, error) {
+		select {
+		case <-time.After(delays[addr]):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+		client, node := net.Pipe()
+		go func() {
+			for in := bufio.NewReader(node); ; {
+				args, err := readRequest(in)
+				if err != nil {
+					return
+				}
+				var reply any = []any{}
+				if args[0] == "hello" {
+					reply = unknown("hello")
+				}
+				_, _ = io.WriteString(node, resp(reply))
+			}
+		}()
+		return client, nil
+	}
+}
+
+func TestOnlyQuestionsForAnyNodeSkipASilentOne(t *testing.T) {
+	const never, slow = time.Hour, 4 * time.Second
+	slots := func(ctx context.Context, c *redis.Client) error { return c.ClusterSlots(ctx).Err() }
+	commands := func(ctx context.Context, c *redis.Client) error { return c.Command(ctx).Err() }
+	keys := func(ctx context.Context, c *redis.Client) error { return c.MGet(ctx, "key").Err() }
+	for name, c := range map[string]struct {
+		ask              func(context.Context, *redis.Client) error
+		node, other, end time.Duration
+	}{
+		"the list of nodes":     {slots, never, 0, minPatience},
+		"the list of commands":  {commands, never, 0, minPatience},
+		"all nodes are slow":    {slots, slow, slow, slow},
+		"no other node answers": {slots, slow, never, slow},
+		"a request for a key":   {keys, slow, 0, slow},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				defer time.Sleep(time.Minute) // for abandoned dials
+				o := &redis.ClusterOptions{Dialer: dialAfter(map[string]time.Duration{"127.0.0.1:1": c.node, "127.0.0.1:2": c.other})}
+				skipSilentNodes(o)
+				probe, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				if conn, err := o.Dialer(probe, "tcp", "127.0.0.1:2"); err == nil {
+					conn.Close()
+				}
+				node := o.NewClient(&redis.Options{Addr: "127.0.0.1:1", Dialer: o.Dialer, Protocol: 2, DisableIdentity: true})
+				defer node.Close()
+				began := time.Now()
+				err := c.ask(t.Context(), node)
+				require.Equal(t, c.end, time.Since(began))
+				require.Equal(t, c.node == never, err != nil, err)
+			})
+		})
+	}
+}
+
+func TestSilentNodesAreSkippedUnlessTheURLSetsTheDials(t *testing.T) {
+	for query, skips := range map[string]bool{"": true, "?read_timeout=2s": true, "?dial_timeout=9s": false, "?dialer_retries=2": false} {
+		s, err := resolved(t, nil, "--cluster", "-u", "redis://db:7001"+query)
+		require.NoError(t, err)
+		require.Equal(t, skips, s.seeds.NewClient != nil, query)
+	}
+}
