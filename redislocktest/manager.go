@@ -3,6 +3,7 @@ package redislocktest
 import (
 	"context"
 	"log/slog"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -37,9 +38,14 @@ type Manager struct {
 // New returns a manager with an empty in-process Redis. With testing/synctest, call it inside the bubble, with the
 // bubble's t. Everything that this package creates is closed at the end of the test.
 //
-// The options are those of [redislock.NewLockManager]. New fails the test if they are refused.
+// The options are those of [redislock.NewLockManager]. New fails the test if they are refused. It also fails the test on a
+// 32-bit system, because the in-process Redis cannot return a fencing token there.
 func New(t testing.TB, opts ...redislock.Option) *Manager {
 	t.Helper()
+	if strconv.IntSize < 64 {
+		// Not Skip: a test that skips inside a synctest bubble counts as passed.
+		t.Fatalf("redislocktest: on a 32-bit system, miniredis would cut fencing tokens short: use a real Redis here")
+	}
 	server := miniredis.NewMiniRedis()
 	server.ClockTTL(true) // keys expire on the same clock that their holders use
 	if err := imitateHistory(server); err != nil {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"regexp"
 	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -35,6 +36,9 @@ func acquire(t *testing.T, m *redislock.LockManager, key string, ttl time.Durati
 }
 
 func TestServerAndClientsShareOneClock(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("requests take time on Windows, where go-redis waits 10 µs for push messages")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		client := locks.Client()
@@ -223,6 +227,14 @@ func TestMisuseFailsTheTest(t *testing.T) {
 		wg.Wait()
 		require.Contains(t, f.said, want)
 	}
+}
+
+func TestNewFailsOnlyOn32Bits(t *testing.T) {
+	f := &failing{TB: t}
+	var wg sync.WaitGroup
+	wg.Go(func() { redislocktest.New(f) })
+	wg.Wait()
+	require.Equal(t, strconv.IntSize == 32, strings.Contains(f.said, "32-bit"), f.said)
 }
 
 // failing is a test that notes why it fails.

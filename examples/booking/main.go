@@ -19,6 +19,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -128,6 +129,9 @@ func connect(url string, out io.Writer) (client *redis.Client, closeAll func() e
 		}
 		client := redis.NewClient(options)
 		return client, client.Close, nil
+	}
+	if strconv.IntSize < 64 {
+		return nil, nil, errors.New("on a 32-bit system, the embedded Redis would cut fencing tokens short: set REDIS_URL to a real one")
 	}
 	embedded := miniredis.NewMiniRedis()
 	embedded.ClockTTL(true) // else leases would never end

@@ -11,6 +11,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"strconv"
 	"sync"
 	"time"
 
@@ -88,6 +89,9 @@ func connect() (*redis.Client, string, error) {
 			return nil, "", fmt.Errorf("REDIS_URL: %w", err)
 		}
 		return redis.NewClient(options), options.Addr, nil
+	}
+	if strconv.IntSize < 64 {
+		return nil, "", errors.New("on a 32-bit system, the embedded Redis would cut fencing tokens short: set REDIS_URL to a real one")
 	}
 	server, err := miniredis.Run()
 	if err != nil {

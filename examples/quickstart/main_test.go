@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -12,6 +13,11 @@ import (
 
 func TestEveryCallerGetsItsTurnsWithRisingTokens(t *testing.T) {
 	t.Setenv("REDIS_URL", "")
+	if strconv.IntSize < 64 {
+		err := run(t.Context())
+		require.ErrorContains(t, err, "32-bit")
+		t.Skip(err)
+	}
 	out, err := os.Create(filepath.Join(t.TempDir(), "out"))
 	require.NoError(t, err)
 	defer out.Close()
