@@ -12,6 +12,8 @@ NEWEST = v9.24.1
 ADAPTERS = $(patsubst %/go.mod,%,$(wildcard ../adapters/*/go.mod))
 ON_TOP = ../cmd/redislock ../ui ../otel ../examples/booking ../examples/recipes $(ADAPTERS)
 LINTED = .. . compat/peers $(ON_TOP) ../bench
+# The modules that must compile for other systems, with their tests.
+CROSS = $(addprefix darwin/arm64=,$(LINTED)) windows/amd64=.. linux/386=.. freebsd/amd64=../cmd/redislock
 # What make test runs of this module. The rest is left to make modules.
 LIBRARY = ./integration/... ./model/... ./docs
 FOR ?= 20m
@@ -43,9 +45,10 @@ TEST = $(FAST) RAPID_SEED=$(RAPID_SEED) $(GOTEST) -race -tags=invariants -vet=of
 # $(call each,a b) runs the tests below these folders, a few at a time, and goes on after a failure.
 each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 
-LONG = heavy latest clients servers instances simulate flat deadlocks chaos chaos-guard mutants model bench-test bench-quick
+LONG = heavy latest cross-vet clients servers instances simulate flat deadlocks chaos chaos-guard mutants model \
+	bench-test bench-quick
 
-.PHONY: test plain library troubles modules newest lint format luacheck tidy pin release check-long $(LONG) adapters fuzz bench \
+.PHONY: test plain library troubles modules newest lint format luacheck cross tidy pin release check-long $(LONG) adapters fuzz bench \
 	bench-topologies microbench cover help redis cc databases chromium git tools
 
 # The parts of make check.
@@ -82,9 +85,12 @@ luacheck:
 	@$(call need,luacheck,lua-check,Luacheck)
 	tools/luacheck.sh
 
+cross: ## checks types for macOS, Windows, FreeBSD and 32 bits
+	@$(FAST) $(GO) run ./tools/cross $(CROSS)
+
 # With -race, the linters use what was compiled for the tests. They are never built with it themselves, which would make
 # staticcheck six times as slow. The last line lints the only package that has a file for builds without the tag.
-lint: format luacheck cc git ## gofmt, vet, staticcheck and luacheck; fails if make tidy would change a file
+lint: format luacheck cross cc git ## gofmt, vet, staticcheck, luacheck and make cross; fails if make tidy would change a file
 	$(FAST) $(GO) run -race ./compat/release tidy -check
 	export $(FAST) && export GOFLAGS="$$GOFLAGS -race -tags=invariants" && failed= && for module in $(LINTED); do \
 		(cd $$module && $(GO) vet ./... && $(GO) run -race=false $(STATICCHECK) ./...) || failed="$$failed $$module"; done; \
@@ -112,6 +118,9 @@ heavy: redis cc ## the library, heavy tests included, with new random cases
 
 latest: ## make newest with the latest go-redis
 	$(MAKE) newest NEWEST=latest
+
+cross-vet: ## go vet for the systems of make cross
+	@GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -N -l'" $(GO) run ./tools/cross -vet $(CROSS)
 
 adapters: redis cc databases ## each adapter in its framework
 	@$(call each,$(ADAPTERS))
@@ -204,7 +213,7 @@ list = all=$$($(GO) test -list . $(1) | grep -E '^(Test|Fuzz)') || { echo "$(1):
 match = for word in $(1); do echo "$$all" | grep -q "$$word" || { echo "no test is called $$word" >&2; exit 1; }; done
 
 redis:
-	@$(call need,redis-server,redis-server,Redis 6.2 or newer)
+	@$(call need,redis-server,redis-server,Redis 6.2 or newer (on macOS: brew install redis))
 	@redis-server --version
 
 cc: # the race detector needs one

@@ -5,7 +5,7 @@
 #
 # Nothing of the repository is changed: the version is in a go.work in a temporary folder.
 set -euo pipefail
-[ $# -gt 1 ] || { sed -n '4s/^#\t//p' "$0" >&2; exit 2; }
+[ $# -gt 1 ] || { sed -n '4s/^#.//p' "$0" >&2; exit 2; }
 root=$(cd "$(dirname "$0")/../../.." && pwd)
 temp=$(mktemp -d)
 trap 'rm -rf "$temp"' EXIT
