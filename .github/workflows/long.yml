@@ -19,6 +19,7 @@ jobs:
       matrix:
         targets:
           - heavy latest
+          - cross-vet
           - clients
           - servers ON=redict7
           - instances deadlocks
@@ -31,7 +32,7 @@ jobs:
     timeout-minutes: 240
     container: golang:1.26-bookworm
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory '*'
@@ -60,18 +61,23 @@ jobs:
           for name in server sentinel cli; do
             command -v "redis-$name" || ln -s "$(command -v "valkey-$name")" "/usr/local/bin/redis-$name"
           done
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - run: git config --global --add safe.directory '*'
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with:
           go-version: "1.26"
       - run: test/compat/servers/run.sh here
 
   vulnerabilities:
+    strategy:
+      fail-fast: false
+      matrix:
+        module: [., cmd/redislock] # the command ships as a binary
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-go@v6
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with:
           go-version: "1.26"
       - run: go run golang.org/x/vuln/cmd/govulncheck@latest ./...
+        working-directory: ${{ matrix.module }}

@@ -21,7 +21,7 @@ jobs:
     timeout-minutes: 60 # with an empty build cache
     container: golang:1.26-bookworm # Debian 12, with Redis 7.0
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           fetch-depth: 0 # the pins and the released commits are in the history
       - run: git config --global --add safe.directory '*'
@@ -32,7 +32,40 @@ jobs:
     timeout-minutes: 15
     container: golang:1.25-bookworm
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - run: git config --global --add safe.directory '*'
       - run: make redis
       - run: go test -race -short ./...
+      - run: GOARCH=386 go test -short ./...
+
+  arm64:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 60
+    container: golang:1.26-bookworm
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - run: git config --global --add safe.directory '*'
+      - run: make test
+
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
+        with:
+          go-version: "1.26"
+      - run: brew install redis
+      - run: make help test
+
+  windows:
+    runs-on: windows-latest
+    timeout-minutes: 30
+    env:
+      REDISLOCK_TEST_REQUIRE_REDIS: "" # there is no redis-server for Windows
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
+        with:
+          go-version: "1.26"
+      - run: go test -short ./...
