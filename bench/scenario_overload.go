@@ -125,16 +125,24 @@ func warmUpAndKeep(ctx context.Context, p peer, key string) (held func() bool, r
 	if !ok {
 		return nil, nil, errors.New("does not renew")
 	}
-	for range 3 {
+	if err := takeEach(ctx, p, key, key, key); err != nil {
+		return nil, nil, err
+	}
+	return keeper.Keep(ctx, key)
+}
+
+// takeEach has a peer take and release each key in turn.
+func takeEach(ctx context.Context, p peer, keys ...string) error {
+	for _, key := range keys {
 		release, err := p.Acquire(ctx, key)
 		if err == nil {
 			err = release()
 		}
 		if err != nil {
-			return nil, nil, err
+			return err
 		}
 	}
-	return keeper.Keep(ctx, key)
+	return nil
 }
 
 // servedFrom returns the share of the requests from a time on that had their lock before their deadline.

@@ -1,0 +1,180 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"slices"
+	"sort"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// The recovery scenario is the overload on shared keys, with a CPU quota on real servers in place of the imitated limit.
+// It is not part of the default run: see -recovery.
+
+// The fleet.
+const (
+	recoveryManagers = 100
+	recoveryKeys     = 100
+	recoveryRate     = 300 // requests a second
+)
+
+// The course of a run, in times since its first request.
+const (
+	gaugeFrom      = 2 * time.Second // the servers' usual use of the CPU is measured from here to quotaFrom
+	quotaFrom      = 6 * time.Second
+	stallAt        = 10 * time.Second
+	recoveryDue    = 25 * time.Second
+	recoveryEnd    = 40 * time.Second
+	recoveryWindow = 5 * time.Second
+)
+
+// A fleet has recovered if it serves this percentage of the requests in each window from recoveryDue on.
+const recoveredPercent = 90
+
+const worstServed = "worst-served-%"
+
+// A recovery is one topology at one load.
+type recovery struct {
+	name string
+	on   topology
+	load float64 // each server's usual use of the CPU, as a share of its quota
+}
+
+// parseRecoveries reads a list such as "server:0.8,quorum:0.6".
+func parseRecoveries(list string) (all []recovery, _ error) {
+	for name := range strings.SplitSeq(list, ",") {
+		where, share, _ := strings.Cut(name, ":")
+		on, known := map[string]topology{"server": single, "quorum": quorum, "cluster": cluster}[where]
+		load, err := strconv.ParseFloat(share, 64)
+		if valid := known && err == nil && load > 0 && load <= 1; !valid {
+			return nil, fmt.Errorf("-recovery %q: want server, quorum or cluster with a load above 0 and up to 1, such as quorum:0.6", name)
+		}
+		all = append(all, recovery{name, on, load})
+	}
+	return all, nil
+}
+
+// measureRecoveries measures each entry of the list, and prints how often each library recovered.
+func measureRecoveries(list string, o options) error {
+	all, err := parseRecoveries(list)
+	if err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp("", "bench-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	slog.SetDefault(slog.New(slog.DiscardHandler)) // each manager would warn of the stall
+	b := &bench{rounds: o.rounds, log: os.Stderr}
+	defer b.leave()
+	for _, r := range all {
+		runs, err := b.attempt(scenario{
+			name: r.name, on: r.on, limit: 2 * time.Minute, measure: r.measure,
+			use:   use{processes: recoveryManagers, ttl: overload.ttl},
+			takes: func(c contender) bool { return o.peers.MatchString(c.name) },
+		}, r.contenders(), dir)
+		if err != nil {
+			return err
+		}
+		if len(runs) == 0 {
+			return errors.New("nothing to measure")
+		}
+		r.report(os.Stdout, runs)
+	}
+	return nil
+}
+
+// contenders are this library and redsync, each with its defaults.
+func (r recovery) contenders() []contender {
+	both := []contender{redislockPeer, redsyncPeer}
+	if r.on == quorum {
+		both = []contender{redislockQuorum, redsyncAll}
+	}
+	for i := range both {
+		both[i].on, both[i].best = r.on, always(settings{})
+	}
+	return both
+}
+
+func (r recovery) measure(ctx context.Context, b *bench, c contender, peers []peer) (figures, error) {
+	for _, p := range peers {
+		if err := takeEach(ctx, p, "a", "b", "c"); err != nil { // in a cluster, each has another master
+			return nil, err
+		}
+	}
+	l := load{rate: recoveryRate, hotRate: recoveryRate, hotKeys: recoveryKeys}
+	requests := l.plan(uint64(b.round), len(peers), recoveryEnd)
+	played := make(chan error, 1)
+	go func() { played <- l.offer(ctx, peers, requests) }()
+	cores := make([]float64, len(b.site.servers))
+	err := inParallel(len(cores), func(i int) (err error) {
+		cores[i], err = r.limitAndStall(ctx, b.site.servers[i])
+		return err
+	})
+	if err := errors.Join(err, <-played); err != nil {
+		return nil, err
+	}
+	each, worst := servedByWindow(requests)
+	fmt.Fprintf(b.log, "%s, %s, round %d: quota in cores %.3f, %% served in each %v %.0f\n", r.name, c.name, b.round+1, cores, recoveryWindow, each)
+	if each[0] < recoveredPercent {
+		return nil, errors.New("the machine is too busy: requests failed even before the quota")
+	}
+	return figures{worstServed: worst}, nil
+}
+
+// limitAndStall takes one server through a run, and returns its quota.
+func (r recovery) limitAndStall(ctx context.Context, server throttled) (cores float64, _ error) {
+	began := time.Now()
+	time.Sleep(gaugeFrom)
+	usual, err := coresUsed(server, quotaFrom-gaugeFrom)
+	if err != nil {
+		return 0, err
+	}
+	q := quota{server, usual / r.load}
+	if err := q.enforce(ctx, began.Add(stallAt)); err != nil {
+		return 0, err
+	}
+	if err := q.pause(overload.stall); err != nil {
+		return 0, err
+	}
+	return q.cores, q.enforce(ctx, began.Add(recoveryEnd+requestTimeout))
+}
+
+// servedByWindow returns the percentage served of the requests that arrived in each window, and the lowest from
+// recoveryDue on.
+func servedByWindow(requests []request) (each []float64, worst float64) {
+	for from := time.Duration(0); from < recoveryEnd; from += recoveryWindow {
+		end := sort.Search(len(requests), func(i int) bool { return requests[i].at >= from+recoveryWindow })
+		each = append(each, 100*servedFrom(from, requests[:end]))
+	}
+	return each, slices.Min(each[recoveryDue/recoveryWindow:])
+}
+
+// report writes a line for each library. A run that failed has not recovered.
+func (r recovery) report(w io.Writer, runs samples) {
+	for _, library := range runs.peers(r.name) {
+		var each []string
+		recovered := 0
+		for _, run := range runs {
+			switch worst := run.Figures[worstServed]; {
+			case run.Peer != library:
+			case run.Failure != "":
+				each = append(each, failed)
+			default:
+				each = append(each, strconv.Itoa(int(worst)))
+				if worst >= recoveredPercent {
+					recovered++
+				}
+			}
+		}
+		fmt.Fprintf(w, "%s, %s: recovered in %d of %d runs; %% served in the worst %v: %s\n",
+			r.name, library, recovered, len(each), recoveryWindow, strings.Join(each, ", "))
+	}
+}
