@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/base"
+	"github.com/redislock/redislock/internal/protocol"
 )
 
 const (
@@ -27,6 +28,13 @@ func hasLongDials(client redis.UniversalClient) bool {
 	}
 	dials := time.Duration(cmp.Or(max(o.DialerRetries, 0), defaultDials))
 	return dials*cmp.Or(max(o.DialTimeout, 0), defaultDialTimeout) >= defaultDialTimeout
+}
+
+// IsOutage reports whether an error counts towards a DialWarning. A server that rejects a connection, as for a wrong
+// password, has answered the dial, and no failover will replace it.
+func IsOutage(err error) bool {
+	rejected := protocol.Classify(err) == protocol.Unsent && protocol.IsErrorReply(err)
+	return MayBeReplaced(err) && !rejected
 }
 
 // A DialWarning asks for short dials during a cluster's outage, as a Reloader cannot get past every long one. It does nothing

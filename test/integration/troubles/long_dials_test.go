@@ -35,6 +35,9 @@ func TestWarningOfLongDials(t *testing.T) {
 		"healthy":             {cluster, false, func(*world) {}, 0},
 		"far away":            {cluster, false, func(w *world) { w.own.network.roundTrip.Store(int64(400 * time.Millisecond)) }, 0},
 		"a slot migrates":     {cluster, false, refuse("TRYAGAIN Multiple keys request during rehashing of slot"), 0},
+		"a wrong password":    {cluster, false, refuse("WRONGPASS invalid username-password pair or user is disabled."), 0},
+		"no password":         {cluster, false, refuse("NOAUTH Authentication required."), 0},
+		"too many clients":    {cluster, false, refuse("ERR max number of clients reached"), 0},
 		"silent connections":  {cluster, false, func(w *world) { w.own.network.each(func(c *conn) { c.silent.Store(true) }) }, 0},
 		"brief outages": {cluster, false, func(w *world) {
 			w.background.Go(func() {
