@@ -245,6 +245,7 @@ func (o *LockOptions) forPart(ttl time.Duration) *LockOptions {
 // returns the index of the key and the reason.
 func (l *Lock) holdAll() (n int, reason error) {
 	mk, now := l.multiKey, time.Now()
+	l.LoseIfKeyGone() // a renewal may have found one key gone while the reply for another was on its way
 	if n := mk.countLeadingHeld(now); n < len(mk.keys) {
 		return n, mk.locks[n].reason
 	}

@@ -44,6 +44,7 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 		}
 		table.Mu.Lock()
 	}
+	l.awaitKnownLoss(ctx, 0)
 	l.LoseIfExpired(time.Now())
 	l.LeaveLocalHandover()
 	if err := l.checkConversion(to); err != nil || l.Share() == to {

@@ -185,12 +185,16 @@ func (l *Lease) answerExtension(ext Extension, err error, now time.Time) {
 	switch {
 	case l.state == Waiting && err != nil: // a re-entry that needed a longer lease
 		l.Abandon(err)
+	case l.state == Waiting && l.isKeyGone():
+		// Redis confirmed the extension and lost the key, and the reply to a later request came first. Lose fails the call.
 	case l.state == Waiting:
 		l.HoldMember(now)
 	case ext.IsRenewal:
 		l.renewalEnded(now)
 	case l.state != Held: // another request may have found the lock lost, even if this one succeeded
 		deliver(ext.Answer, l.notHeld())
+	case l.isKeyGone() && !l.callerUnlocked: // likewise, but the cause is still being looked up
+		l.caller.addEndHook(func(error) { deliver(ext.Answer, l.notHeld()) })
 	default:
 		deliver(ext.Answer, err)
 	}

@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"context"
 	"time"
 
 	"github.com/redislock/redislock/internal/errs"
@@ -36,6 +37,7 @@ func (l *Lock) Detach() error {
 	table := l.table
 	table.Mu.Lock()
 	defer table.Mu.UnlockAndRun()
+	l.awaitKnownLoss(context.Background(), 0)
 	l.LoseIfExpired(time.Now())
 	changer := l.changer()
 	l.reserveValue()

@@ -161,6 +161,7 @@ type extras struct {
 	search    *DeadlockSearch // created by DeadlockSearch
 	waitEnded func()          // called when the lock stops waiting
 	inProfile bool            // the lock is listed in the pprof profile: see WithProfile
+	keyGone   bool            // see MarkKeyGone
 
 	scope     *scope // that of the call's context, if the lock is in a session
 	nested    *waits // the waits whose contexts descend from this lock's

@@ -41,7 +41,7 @@ func (l *Lock) reenter(parentScope *scope) bool {
 	if l.Options.Renew {
 		g.renewForReentries(now)
 	}
-	if shared.ValidUntil.Sub(now) >= l.TTL-table.Drift(l.TTL) {
+	if !shared.isKeyGone() && shared.ValidUntil.Sub(now) >= l.TTL-table.Drift(l.TTL) {
 		l.HoldMember(now)
 		return true
 	}
@@ -51,7 +51,9 @@ func (l *Lock) reenter(parentScope *scope) bool {
 	l.startWaitLimits()
 	table.reentries[l] = true
 	l.atEndOfWait(func() { delete(table.reentries, l) })
-	l.requestExtension(l.TTL) // see ExtensionEnded
+	if !shared.isKeyGone() { // otherwise Lose is about to fail the call
+		l.requestExtension(l.TTL) // see ExtensionEnded
+	}
 	return true
 }
 

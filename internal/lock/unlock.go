@@ -36,6 +36,7 @@ func (l *Lock) relinquish(ctx context.Context, grace time.Duration) error {
 	}
 	table := l.table
 	table.Mu.Lock()
+	l.awaitKnownLoss(ctx, grace)
 	now := time.Now()
 	l.LoseIfExpired(now)
 	if l.callerUnlocked || l.state == Leaving || l.state == Gone {
@@ -152,6 +153,7 @@ func releaseTimeoutError(d time.Duration) error {
 func (l *Lock) unlockAll(ctx context.Context, grace time.Duration) error {
 	table, mk := l.table, l.multiKey
 	table.Mu.Lock()
+	l.awaitKnownLoss(ctx, grace)
 	l.LoseIfExpired(time.Now())
 	var loss error
 	switch l.state {

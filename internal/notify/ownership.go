@@ -113,15 +113,15 @@ func (nt *Notifier) CheckOwnership(l *lock.Lease, waiter *CheckWaiter) {
 
 // ExplainLoss is for a reply that says only that a lease no longer has its key. Redis may have run a Break and then that
 // request, whose reply has overtaken the notice on another connection. The holder is told only once, so the record of
-// the break is looked up first (G19). Then, or after HolderLookupTimeout, proceed is called with the mutex held. The
-// lease may have ended by then.
+// the break is looked up first (G19). Then, or after HolderLookupTimeout, proceed is called with the mutex held. It
+// must lose the lease, unless that has ended by then.
 func (nt *Notifier) ExplainLoss(l *lock.Lease, proceed func()) {
 	// With a chosen value, an Unlock during the lookup could release the next holder's key (G8).
 	if l.State() != lock.Held || l.HasChosenValue() || nt.Closed() {
 		proceed()
 		return
 	}
-	l.ForbidReuse() // meanwhile the key must neither be passed on in memory nor linger (G20)
+	l.MarkKeyGone()
 	proceed = sync.OnceFunc(proceed)
 	timeout := nt.Mu.AfterFirst(HolderLookupTimeout, proceed)
 	nt.CheckOwnership(l, &CheckWaiter{Done: func(error) {

@@ -73,7 +73,7 @@ func (be *Backend) cleanUp(cand *candidate, was lock.State) {
 	}
 	be.releaseAll(cand)
 	if was == lock.Held && b.releases(releaseSkipped) >= be.majority {
-		// A check has found the lock lost, and Unlock came before loseAfterCheck told the holder. There may be no release
+		// The Unlock of very many keys was under way when a check found this one lost. There may be no release
 		// to send. If the lock were forgotten before Unlock waits for the outcome, Unlock would report no loss.
 		be.Mu.After(0, func() { be.countReleases(cand) })
 		return

@@ -159,8 +159,9 @@ func (be *Backend) updateRestore(o *op, verdict protocol.Verdict) {
 // find the loss before the break notice arrives, and the holder would then get the wrong cause.
 func (be *Backend) loseAfterCheck(cand *candidate) {
 	if cand.State() == lock.Held && cand.ballot.isLost(be.majority) {
+		cand.MarkKeyGone()
 		be.notifier.CheckOwnership(cand.Lease, nil)
-		be.Mu.AfterFirst(notify.HolderLookupTimeout, func() { be.loseIfNoMajority(cand) })
+		be.Mu.AfterFirst(notify.HolderLookupTimeout, cand.LoseIfKeyGone)
 	}
 }
 

@@ -259,6 +259,26 @@ func TestQuorumUnlockDuringCloseReportsALossThatACheckHasJustFound(t *testing.T)
 	})
 }
 
+// A re-entry and its Unlock send nothing, so no reply would tell them of the loss.
+func TestQuorumReentryReportsALossThatACheckHasJustFound(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := quietProcess(t, q, withoutSubscription()...)
+		time.Sleep(2 * time.Second)
+		held := harness.InsideOf(t, p.Lock(ctx, "key", time.Minute))
+		earlier := p.Lock(held, "key", time.Second, redislock.WithReentry())
+		synctest.Wait()
+		for i, server := range q.Servers {
+			server.Del("key")
+			p.Ways[i].Meets("check.lua", harness.Fate{After: 50 * time.Millisecond})
+		}
+		time.Sleep(time.Second + 10*time.Millisecond)
+		require.NoError(t, earlier.Err(), "the holder has not been told yet")
+		later := p.Lock(held, "key", time.Second, redislock.WithReentry())
+		require.ErrorIs(t, earlier.Unlock(), redislock.ErrLost)
+		require.ErrorIs(t, later.Wait().Err, redislock.ErrLost)
+	})
+}
+
 // The reply to the release after a lost vote is lost. The lock, won in a later vote, is still restored on that node,
 // and survives the failure of another node.
 func TestQuorumRestoresALockAfterALostReleaseReply(t *testing.T) {
