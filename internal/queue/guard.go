@@ -249,6 +249,15 @@ func (t *ticket) whyHeldBack() error {
 	return nil
 }
 
+// lacksGuardCheck reports whether a try that has found its key taken must ask again, because only a check shows whether the
+// other caller is merely held back. A cluster's first batch has none. A try asks only once more, and not after a redirection:
+// no batch gets a check until the client knows the key's master, which can take seconds.
+func (be *Backend) lacksGuardCheck(o *op) bool {
+	t := o.ticket
+	unchecked := be.guarded() && o.check == nil && t.Try && t.Resumes() == ""
+	return unchecked && !o.follow && !t.askedForCheck
+}
+
 // failsByGuard fails a try if the guard is known to hold back new locks, and reports whether it did. Such a try must
 // not report that the key is held: the caller that has the key may only be held back.
 func (t *ticket) failsByGuard() bool {

@@ -108,6 +108,23 @@ func TestSentinelFailoverStartsTheGuardPause(t *testing.T) {
 	requireNewHistory(t, m, plain, protocol.HistoryKey, s.Master.Kill)
 }
 
+// The first batch of a cluster's manager has no check, because the key's master is still unknown.
+func TestFirstTryInAClusterReportsTheGuardPause(t *testing.T) {
+	harness.Parallel(t)
+	harness.SkipIfShort(t)
+	c := redistest.StartCluster(t, 1, 0)
+	admin := c.Client(nil)
+	require.NoError(t, admin.Set(ctx, "key", "a caller that is held back", time.Hour).Err())
+	require.NoError(t, admin.Set(ctx, protocol.SweepKey, "another manager", 0).Err()) // saves the time of a sweep
+	for _, opts := range [][]redislock.Option{nil, {redislock.WithPolling(time.Second)}} {
+		opts = append(opts, redislock.WithRestartGuard(time.Hour), redislock.WithLogger(slog.New(slog.DiscardHandler)))
+		m := harness.NewManager(t, c.Client(nil), opts...)
+		_, err := m.TryDo(ctx, "key", time.Minute, func(context.Context) error { return nil })
+		requireGuardError(t, err)
+		require.NoError(t, m.Close())
+	}
+}
+
 func TestClusterHasAGuardMarkerForEachSlot(t *testing.T) {
 	harness.Parallel(t)
 	harness.SkipIfShort(t)
