@@ -112,7 +112,7 @@ func (s *Server[R]) complete(b *Batch[R]) (next *Batch[R], soon bool) {
 	s.budget.giveBack(b.period)
 	now := time.Now()
 	if b.answered && (b.Wait == 0 || now.Sub(b.Began) < b.Wait) {
-		s.rtt.observe(now.Sub(b.Began), b.stamps[0].WrittenAfter(), now)
+		s.rtt.observe(now.Sub(b.Began), b.stamps[0].WrittenAfter(), b.Wait > 0, now)
 	}
 	again, failed := s.user.HandleReplies(b, now)
 	switch {

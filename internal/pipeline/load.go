@@ -22,17 +22,22 @@ type load struct {
 	newest     time.Duration // how long the reply to the newest answered request took
 	newestSent time.Time     // when that request was written
 
-	slowAt         time.Time // when the latest slow reply came
+	lag            time.Duration // like newest, but of a request that waited for no replica
+	slowAt         time.Time     // when the latest slow reply came
 	congestedUntil time.Time
 }
 
-// observe records how long a reply took, at a server with the given round trip.
-func (l *load) observe(took, roundTrip time.Duration, now time.Time) {
+// observe records how long a reply took, at a server with the given round trip. blocked says that the request ended with WAIT.
+func (l *load) observe(took, roundTrip time.Duration, blocked bool, now time.Time) {
 	sent := now.Add(-took)
 	if sent.Before(l.newestSent) {
 		return // a reply that a later request has overtaken shows a slow connection, not a busy server
 	}
 	l.newest, l.newestSent = took, sent
+	if blocked {
+		return // a lagging replica is no congestion; releases and extensions still show a real one
+	}
+	l.lag = took
 	// One hiccup delays all requests in flight, so only the first of them counts.
 	if slow := min(max(2*roundTrip, minSlowReply), maxSlowReply); took <= slow || sent.Before(l.slowAt) {
 		return

@@ -22,6 +22,7 @@ var (
 type receiver struct {
 	s      *Subscription
 	conn   *redis.PubSub
+	began  time.Time  // when the first request had been written
 	up     bool       // the server has served a request to subscribe
 	pinged bool       // a ping is unanswered
 	retry  base.Timer // runs User.OnBusy; guarded by the mutex
@@ -29,7 +30,7 @@ type receiver struct {
 
 // receive processes messages until the connection fails or goes silent.
 func (s *Subscription) receive(conn *redis.PubSub) (err error) {
-	r := &receiver{s: s, conn: conn}
+	r := &receiver{s: s, conn: conn, began: time.Now()}
 	r.retry.InitFirst(&s.base.Mu, func() { s.user.OnBusy(conn) })
 	for err == nil {
 		var msg any
@@ -60,6 +61,9 @@ func (r *receiver) timeout() time.Duration {
 // onMessage handles a message, a confirmation or a pong. An error ends the connection.
 func (r *receiver) onMessage(msg any) error {
 	r.s.received.Add(1)
+	if !r.up {
+		r.s.roundTrip.Store(max(int64(time.Since(r.began)), 1)) // fake time may stand still
+	}
 	r.pinged = false
 	switch msg := msg.(type) {
 	case *redis.Subscription:

@@ -16,24 +16,27 @@ import (
 func TestLeaderWithSilentConnectionsHearsOfBreakInTime(t *testing.T) {
 	for phase := time.Duration(0); phase < 2*time.Second; phase += 450 * time.Millisecond {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
-			operator := b.Another(t).Manager
-			campaign, stop := context.WithCancel(ctx)
-			terms, result := harness.Lead(campaign, b.Manager, time.Minute)
-			term := <-terms
-			time.Sleep(21*time.Second + phase)
-			b.Silence()
-
-			info, err := operator.Inspect(ctx, "key")
-			require.NoError(t, err)
-			require.NoError(t, operator.Break(ctx, "key", info.Holders[0].ID))
-			time.Sleep(4 * time.Second)
-			require.ErrorIs(t, context.Cause(term.Ctx), redislock.ErrBroken, phase)
-			require.True(t, b.Server.Exists("key"), "the grace period still runs")
-			stop()
-			term.Result <- nil
-			<-result
+			requireCutOffLeaderHearsOfBreak(t, b, b.Another(t).Manager, 21*time.Second+phase)
 		})
 	}
+}
+
+func requireCutOffLeaderHearsOfBreak(t *testing.T, b *harness.Bubble, operator *redislock.LockManager, after time.Duration) {
+	campaign, stop := context.WithCancel(ctx)
+	terms, result := harness.Lead(campaign, b.Manager, time.Minute)
+	term := <-terms
+	time.Sleep(after)
+	b.Silence()
+
+	info, err := operator.Inspect(ctx, "key")
+	require.NoError(t, err)
+	require.NoError(t, operator.Break(ctx, "key", info.Holders[0].ID))
+	time.Sleep(4 * time.Second)
+	require.ErrorIs(t, context.Cause(term.Ctx), redislock.ErrBroken, after)
+	require.True(t, b.Server.Exists("key"), "the grace period still runs")
+	stop()
+	term.Result <- nil
+	<-result
 }
 
 // G11: the pings begin and end with the term.

@@ -1,0 +1,56 @@
+package events
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/test/integration/harness"
+)
+
+// withLaggingReplica runs a test whose manager waits for a replica. WAIT is imitated.
+func withLaggingReplica(t *testing.T, lag time.Duration, test func(t *testing.T, b *harness.Bubble, other *redislock.LockManager)) {
+	b := &harness.Bubble{Own: []redislock.Option{redislock.WithReplicas(1, 2*time.Second)}}
+	harness.InBubbleOf(t, b, func(t *testing.T, b *harness.Bubble) {
+		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			wait := cmds[len(cmds)-1]
+			if wait.Name() != "wait" {
+				return next(ctx, cmds)
+			}
+			err := next(ctx, cmds[:len(cmds)-1])
+			time.Sleep(lag)
+			wait.(interface{ SetVal(any) }).SetVal(int64(1))
+			return err
+		}))
+		b.Own = nil
+		test(t, b, b.Another(t).Manager)
+	})
+}
+
+// G17: the time spent in WAIT must not lengthen the wait for a pong.
+func TestLaggingReplicaIsNoDistance(t *testing.T) {
+	for phase := time.Duration(0); phase < 2*time.Second; phase += 450 * time.Millisecond {
+		withLaggingReplica(t, 900*time.Millisecond, func(t *testing.T, b *harness.Bubble, operator *redislock.LockManager) {
+			requireCutOffLeaderHearsOfBreak(t, b, operator, 5*time.Second+phase)
+		})
+	}
+}
+
+func TestLaggingReplicaIsNoCongestion(t *testing.T) {
+	withLaggingReplica(t, 200*time.Millisecond, func(t *testing.T, b *harness.Bubble, other *redislock.LockManager) {
+		for range 4 {
+			require.NoError(t, harness.Acquire(t, b.Manager, "earlier", time.Minute).Unlock())
+		}
+		harness.Acquire(t, other, "key", time.Minute)
+		brief, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_, err := b.Manager.Acquire(brief, "key", time.Minute)
+		var held *redislock.HeldError
+		require.ErrorAs(t, err, &held)
+		require.NotEmpty(t, held.Info.Holders[0].Owner, "only congestion leaves out the lookup")
+	})
+}
