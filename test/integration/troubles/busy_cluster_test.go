@@ -42,3 +42,28 @@ func TestBusyMasterGetsNoExtraWork(t *testing.T) {
 		require.Zero(t, copies.Load())
 	})
 }
+
+func TestStallAtOneMasterCostsTheOthersNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, end := newWorld(t, cluster, trouble{fullPools: true})
+		defer end()
+		for _, key := range []string{"{a}", "{a}", "{b}"} {
+			require.NoError(t, w.own.Do(w.ctx, key, ttl, nothing))
+		}
+		time.Sleep(time.Second) // for requests in the background
+		w.own.network.roundTrip.Store(int64(time.Second))
+		require.NoError(t, w.own.Do(w.ctx, "{b}", ttl, nothing))
+		w.own.network.roundTrip.Store(int64(usualRoundTrip))
+		time.Sleep(5 * time.Second)
+
+		var introductions atomic.Int32
+		count := func(command []string) {
+			if command[0] == "eval" || command[0] == "info" {
+				introductions.Add(1)
+			}
+		}
+		w.own.network.tap.Store(&count)
+		require.NoError(t, w.own.Do(w.ctx, "{a}", ttl, nothing))
+		require.Zero(t, introductions.Load())
+	})
+}
