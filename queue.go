@@ -130,7 +130,8 @@ func partiesOf(all []inspect.Party) (parties []Party) {
 //
 // A call that was refused, or whose [WithWaitTimeout] expired, spends up to 100 ms asking Redis for the holder. A call
 // whose context ends returns at once with the last known state: see [Info.At]. The key was found taken even if Holders is
-// empty: its holder was then unknown, or had just left.
+// empty: its holder was then unknown, or had just left. While Redis is congested and replies take over 100 ms, a wait
+// that has timed out does not ask, and may lack the holder's name.
 type HeldError struct {
 	Info Info // without Queue
 
