@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/types"
 	"maps"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -117,7 +118,7 @@ func (p *program) findings() map[string]string {
 						report(n, p.changedOption(n.Args[0], true))
 					}
 				case *types.Func:
-					if sendsCommands(f) && !strings.HasSuffix(p.files.Position(n.Pos()).Filename, "pipeline/exchange.go") {
+					if sendsCommands(f) && !strings.HasSuffix(filepath.ToSlash(p.files.Position(n.Pos()).Filename), "pipeline/exchange.go") {
 						report(n, "gives a command to go-redis")
 					}
 					if f.FullName() == "time.AfterFunc" && d.pkg.Name() != "base" && p.mayLock(n.Args[1], make(map[*types.Func]bool)) {

@@ -31,6 +31,13 @@ func newVerified(t *testing.T) (*Backend, *ticket, protocol.Grant) {
 	return m, l, protocol.Grant{Token: 1, Server: time.Hour + time.Millisecond, Seq: l.Seq, Key: l.Key, Value: l.Value}
 }
 
+// awaitTick returns when time.Now has advanced, which can take milliseconds on Windows.
+func awaitTick() {
+	for began := time.Now(); time.Since(began) == 0; {
+		time.Sleep(time.Microsecond)
+	}
+}
+
 // requireConfirming checks that the backend asks Redis whether the ticket is the holder, and trusts no grant until then.
 func requireConfirming(t *testing.T, m *Backend, l *ticket, why string) {
 	t.Helper()
@@ -274,7 +281,7 @@ func TestRepliesFromBeforePossibleFailoverAreIgnored(t *testing.T) {
 	m, l, g := newVerified(t)
 	s, sl := m.Servers[0], l.line.slot
 	before := time.Now()
-	time.Sleep(time.Millisecond)
+	awaitTick()
 	s.markUnverified()
 
 	o := &op{kind: opProbe, target: sl, Attempt: server.Attempt{Sent: before, Cmd: pipeline.NewCommand()}}
@@ -298,6 +305,7 @@ func TestProbeWithDifferentClockDistrustsGrants(t *testing.T) {
 	s, sl := m.Servers[0], l.line.slot
 	o := &op{kind: opProbe, target: sl, Attempt: server.Attempt{Sent: time.Now(), Cmd: pipeline.NewCommand()}}
 	o.Cmd.SetVal([]any{int64(1), "3605", "0"}) // 5 s ahead
+	awaitTick()
 	m.onProbeReply(o, s, nil, time.Now())
 	require.False(t, sl.health.verified)
 	require.True(t, sl.health.probing)
@@ -383,6 +391,7 @@ func TestGrantUsesCurrentMastersClock(t *testing.T) {
 	l.recordGrantTime(before, g.Server)
 	require.Zero(t, l.asOf)
 
+	awaitTick()
 	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())
 	l.recordGrantTime(time.Now(), g.Server)
 	l.recordGrantTime(time.Now(), g.Server-time.Millisecond)
