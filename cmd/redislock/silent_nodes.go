@@ -76,7 +76,7 @@ func (skipIfSilent) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pr
 func (h skipIfSilent) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		switch cmd.(type) {
-		case *redis.ClusterSlotsCmd, *redis.CommandsInfoCmd:
+		case *redis.ClusterSlotsCmd, *redis.ClusterShardsCmd, *redis.CommandsInfoCmd:
 			if limit := h.times.patience(h.addr); limit > 0 {
 				// This ends only the wait for a connection. The dial goes on, so a slow node can answer the next question.
 				var cancel context.CancelFunc

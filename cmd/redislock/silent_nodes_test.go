@@ -44,6 +44,7 @@ func dialAfter(delays map[string]time.Duration) dialFunc {
 func TestOnlyQuestionsForAnyNodeSkipASilentOne(t *testing.T) {
 	const never, slow = time.Hour, 4 * time.Second
 	slots := func(ctx context.Context, c *redis.Client) error { return c.ClusterSlots(ctx).Err() }
+	shards := func(ctx context.Context, c *redis.Client) error { return c.ClusterShards(ctx).Err() }
 	commands := func(ctx context.Context, c *redis.Client) error { return c.Command(ctx).Err() }
 	keys := func(ctx context.Context, c *redis.Client) error { return c.MGet(ctx, "key").Err() }
 	for name, c := range map[string]struct {
@@ -51,6 +52,7 @@ func TestOnlyQuestionsForAnyNodeSkipASilentOne(t *testing.T) {
 		node, other, end time.Duration
 	}{
 		"the list of nodes":     {slots, never, 0, minPatience},
+		"the list of shards":    {shards, never, 0, minPatience},
 		"the list of commands":  {commands, never, 0, minPatience},
 		"all nodes are slow":    {slots, slow, slow, slow},
 		"no other node answers": {slots, slow, never, slow},
