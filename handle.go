@@ -19,7 +19,7 @@ func (l *Lock) Handle() string { return l.in().Handle() }
 // Detach lets go of a lock without releasing it. Renewal stops, and the key stays taken until its lease ends or another
 // process resumes the lock with its [Lock.Handle]. In this process the lock counts as released: [Lock.Done] is closed,
 // [Lock.Err] returns [ErrReleased], and [Lock.Unlock] does nothing but return [ErrNotHeld], so a deferred Unlock is
-// harmless. Detach returns at once.
+// harmless. Detach returns at once, or within 100 ms if Redis has just reported the key gone.
 //
 // It fails with ErrNotHeld if the lock is not held; the error also matches [ErrLost] if the lock was lost. It fails with
 // [ErrInvalidArgument] for quorum locks, locks on several keys, read locks and permits. It also refuses a lock that is

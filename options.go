@@ -107,6 +107,10 @@ func WithPolling(interval time.Duration) Option {
 // This makes it less likely that a failover loses a held lock, but does not rule it out: the promoted replica may not
 // be one that confirmed. Every acquisition takes an extra round trip to the replicas, and a handover takes an extra
 // round trip by the new holder. The idea comes from the WAIT command of Redis.
+//
+// It also keeps a replaced master, such as one that wakes from a freeze, from granting locks once its replicas have left
+// it. Keep n below the number of replicas, or a promoted replica grants nothing until the old master is back: see
+// https://github.com/redislock/redislock/blob/main/docs/failover.md#two-masters.
 func WithReplicas(n int, timeout time.Duration) Option {
 	return func(o *lock.Options) error {
 		if n < 1 {
