@@ -56,6 +56,20 @@ func TestWaitingCallCostsTwoRequestsInCongestion(t *testing.T) {
 	})
 }
 
+func TestWaiterThatHadToSubscribeNeedsNoRecheckInCongestion(t *testing.T) {
+	inCongestion(t, []topology{cluster}, func(t *testing.T, c *congestion) {
+		c.own.network.roundTrip.Store(int64(400 * time.Millisecond))
+		holder := harness.Acquire(t, c.other.LockManager, sharedKey, ttl)
+		ahead := c.other.Lock(c.ctx, sharedKey, ttl)
+		waiter := c.own.Lock(c.ctx, sharedKey, ttl)
+		time.Sleep(2 * time.Second)
+		for _, l := range []*redislock.Lock{holder, ahead, waiter} {
+			harness.Serve(t, l)
+		}
+		require.Len(t, c.sentForKey(), 3, "a claim, a join and a release")
+	})
+}
+
 func TestQuorumWaiterSubscribesOnlyBehindALastingHolderInCongestion(t *testing.T) {
 	inCongestion(t, []topology{quorum}, func(t *testing.T, c *congestion) {
 		harness.Acquire(t, c.other.LockManager, sharedKey, time.Minute)
