@@ -2,6 +2,7 @@ package events
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -35,7 +36,10 @@ func withLaggingReplica(t *testing.T, lag time.Duration, test func(t *testing.T,
 func TestLaggingReplicaIsNoDistance(t *testing.T) {
 	for phase := time.Duration(0); phase < 2*time.Second; phase += 450 * time.Millisecond {
 		withLaggingReplica(t, 900*time.Millisecond, func(t *testing.T, b *harness.Bubble, operator *redislock.LockManager) {
-			requireCutOffLeaderHearsOfBreak(t, b, operator, 5*time.Second+phase)
+			for i := range 25 { // until each recent request has waited for the replica
+				harness.Acquire(t, b.Manager, fmt.Sprint(i), time.Hour)
+			}
+			requireCutOffLeaderHearsOfBreak(t, b, operator, 2*time.Second+phase)
 		})
 	}
 }

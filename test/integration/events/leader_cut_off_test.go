@@ -26,6 +26,7 @@ func requireCutOffLeaderHearsOfBreak(t *testing.T, b *harness.Bubble, operator *
 	terms, result := harness.Lead(campaign, b.Manager, time.Minute)
 	term := <-terms
 	time.Sleep(after)
+	b.LoseNotices(t) // Silence swallows only what the client writes
 	b.Silence()
 
 	info, err := operator.Inspect(ctx, "key")
