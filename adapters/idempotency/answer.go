@@ -100,6 +100,7 @@ type recorder struct {
 	status int
 	body   []byte
 
+	wrote      bool // the handler has written a status or a body; a flush is neither
 	overflowed bool // a flushIgnorer has discarded the body
 }
 
@@ -114,7 +115,15 @@ func (r *recorder) SetWriteDeadline(t time.Time) error { return r.conn.SetWriteD
 func (r *recorder) Header() http.Header { return r.head }
 
 func (r *recorder) WriteHeader(status int) {
-	if r.status == 0 && status >= http.StatusOK { // a 1xx status only announces the response
+	if status >= http.StatusOK { // a 1xx status only announces the response
+		r.fixHeader(status)
+		r.wrote = r.wrote || status == r.status // an error that a flush has suppressed is no sign of success
+	}
+}
+
+// fixHeader sets the status and the headers of the response, unless they are set.
+func (r *recorder) fixHeader(status int) {
+	if r.status == 0 {
 		r.status, r.sent = status, r.head.Clone()
 	}
 }

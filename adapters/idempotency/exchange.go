@@ -77,7 +77,7 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 		}
 	})
 	lasting := context.WithoutCancel(x.r.Context())
-	silent := recorded.status == 0
+	silent := !recorded.wrote
 	a := recorded.answer(x.request)
 	result, cause := outcomeOf(ctx, request, held, a, silent, recorded.overflowed)
 	switch result {

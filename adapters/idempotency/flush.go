@@ -57,7 +57,7 @@ func (f *flushIgnorer) Write(p []byte) (int, error) {
 
 // FlushError sends nothing. As in net/http, the status and the headers cannot change afterwards.
 func (f *flushIgnorer) FlushError() error {
-	f.WriteHeader(http.StatusOK)
+	f.fixHeader(http.StatusOK)
 	f.flushed = true
 	if f.overflowed {
 		return errTooLarge

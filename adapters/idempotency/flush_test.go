@@ -1,6 +1,7 @@
 package idempotency_test
 
 import (
+	"context"
 	"io"
 	"log"
 	"log/slog"
@@ -60,6 +61,18 @@ func TestFlushedResponseIsSentAndReplayedInOnePiece(t *testing.T) {
 		}
 		require.Equal(t, 1, runs)
 		require.True(t, send(h, "", "tea").Flushed, "a request without a key")
+	})
+}
+
+func TestInterruptedHandlerThatOnlyFlushesIsNoSuccess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := behind(t, ignoringFlush(redislocktest.New(t), io.Discard), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.(http.Flusher).Flush()
+			<-r.Context().Done()
+		}))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.Equal(t, http.StatusInternalServerError, sendWith(ctx, h, "key", "tea").Code)
 	})
 }
 
