@@ -11,7 +11,7 @@ import (
 // The rest of each message stays, as alerts may match it.
 var forShell = strings.NewReplacer(
 	"set DialTimeout to 1s and DialerRetries to 1 in redis.ClusterOptions",
-	"if the URL has dial_timeout or dialer_retries, remove them",
+	"check the masters, and remove any dial_timeout or dialer_retries from the URL",
 
 	"set ReadTimeout to 1s and MaxRetries to -1 in redis.FailoverOptions, and use go-redis 9.22 or newer",
 	"remove read_timeout and max_retries from the URL",
