@@ -79,8 +79,8 @@ func (l *Lock) Err() error { return l.in().Err() }
 // A reader is notified of a waiting writer, and a holder of permits is notified of callers that wait for permits; other
 // holders of the key do not count. For a lock on several keys, a waiter for any of them counts. Waiters that use this
 // library are noticed within about 20 ms, in any process, or up to a second later while Redis is slow. While its
-// replies take over 150 ms, it can be 2 s later. Calls that only try, and other programs, go unnoticed. Contended returns
-// at once. For a nil lock it returns a nil channel.
+// replies take over 150 ms, the signal can be put off by up to 2 s. Calls that only try, and other programs, go
+// unnoticed. Contended returns at once. For a nil lock it returns a nil channel.
 func (l *Lock) Contended() <-chan struct{} { return l.in().Contended() }
 
 // Extend extends the lease to end ttl from now. A lease that already ends later is left unchanged. ttl must be at least

@@ -37,7 +37,7 @@ var floors = []struct {
 	{"keyspace", []string{"base", "calls", "errs", "goredis", "pipeline", "protocol", "pubsub"}},
 	{"quorum", []string{"errs", "polling", "protocol"}},
 	{"inspect", []string{"base", "calls", "errs", "mode", "ownvalue", "protocol"}},
-	{"lock", []string{"base", "clock", "errs", "mode", "ownvalue", "shorten"}},
+	{"lock", []string{"base", "clock", "congestion", "errs", "mode", "ownvalue", "shorten"}},
 	{"notify", []string{"base", "calls", "congestion", "errs", "inspect", "keyspace", "lock", "mode", "ownvalue", "pipeline", "protocol", "pubsub", "server"}},
 	{"leader", []string{"calls", "errs", "inspect", "lock", "mode", "ownvalue", "pipeline", "protocol"}},
 	{"queue/ticketstate", nil},

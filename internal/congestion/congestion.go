@@ -61,11 +61,15 @@ func (l Lag) SkipsNotice() bool { return l.exceeds(heavyLag) }
 // SkipsHolderLookup reports whether a wait that has timed out does without the holder's name, which would come too late.
 func (l Lag) SkipsHolderLookup() bool { return l.exceeds(LookupTimeout) }
 
-// BacksOff reports whether a quorum's waiter backs off instead of subscribing. Each event would make all waiters vote.
-func (l Lag) BacksOff() bool { return l.exceeds(SlowReply) }
+// VotesAgainFirst reports whether a quorum's waiter votes again before it subscribes. Each event would make all waiters vote.
+func (l Lag) VotesAgainFirst() bool { return l.exceeds(SlowReply) }
 
 // Backoff returns the longest that such a waiter adds to its pause, after a vote that took the given time.
 func Backoff(vote time.Duration) time.Duration { return min(3*vote, maxBackoff) }
+
+// IsBrief reports whether a wait with the given limit has no time for a backoff or a skipped notice. Its caller would miss a
+// free key, or leave before the holder is told, however often it came back.
+func IsBrief(limit time.Duration) bool { return limit < LongHold }
 
 // RecentJoins tracks whether a manager's callers have lately had to queue at a server. The zero value assumes that they have.
 type RecentJoins struct{ grantsSince int }

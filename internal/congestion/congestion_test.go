@@ -18,7 +18,7 @@ func TestEachSavingBeginsAboveItsLag(t *testing.T) {
 		"any":          {Lag.IsCongested, 0},
 		"claim":        {func(l Lag) bool { return l.ExpectsQueue(RecentJoins{}, 0) }, 0},
 		"watch":        {func(l Lag) bool { return l.PutsOffWatching(0) }, 0},
-		"subscription": {Lag.BacksOff, 50 * ms},
+		"subscription": {Lag.VotesAgainFirst, 50 * ms},
 		"lookup":       {Lag.SkipsHolderLookup, 100 * ms},
 		"notice":       {Lag.SkipsNotice, 150 * ms},
 		"recheck":      {func(l Lag) bool { return l.PutsOffRecheck(0) }, 333 * ms},
@@ -28,10 +28,11 @@ func TestEachSavingBeginsAboveItsLag(t *testing.T) {
 	}
 }
 
-func TestStandingQueueIsWatchedAndRechecked(t *testing.T) {
+func TestLongHoldEndsTheDelays(t *testing.T) {
 	for heldFor, want := range map[time.Duration]bool{2499 * ms: true, 2500 * ms: false} {
 		require.Equal(t, want, Lag(time.Second).PutsOffWatching(heldFor), heldFor)
 		require.Equal(t, want, Lag(time.Second).PutsOffRecheck(heldFor), heldFor)
+		require.Equal(t, want, IsBrief(heldFor), heldFor)
 	}
 }
 

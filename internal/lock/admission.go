@@ -24,6 +24,7 @@ func (table *Table) Start(ctx context.Context, l *Lock, call, name string, ttl t
 		secret, err = ownvalue.Draw(ctx)
 	}
 	if err == nil {
+		l.recordWaitLimits()
 		l.standardizeContext()
 		parentScope = scopeOf(ctx)
 		l.session = table.sessionIn(parentScope)

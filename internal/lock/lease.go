@@ -332,10 +332,10 @@ type Lock struct {
 	outcome outcome
 
 	// The rest is guarded by the manager's mutex.
-	part            bool  // one key of a multi-key lock, whose failed tries need no lookup of the holder
-	deadlockWatched bool  // periodic deadlock checks are scheduled
-	queued          bool  // the call has found its key taken
-	hasDeadline     bool  // the caller's context has a deadline
+	part            bool // one key of a multi-key lock, whose failed tries need no lookup of the holder
+	deadlockWatched bool // periodic deadlock checks are scheduled
+	queued          bool // the call has found its key taken
+	limits          waitLimits
 	byKeyIndex      int32 // position in the key's list in the byKey index
 
 	multiKey *multiKey // nil for a single-key lock

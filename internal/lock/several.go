@@ -18,7 +18,7 @@ func (table *Table) StartAll(ctx context.Context, l *Lock, call string, names []
 		err = errs.FromContext(ctx, nil)
 	}
 	if err == nil {
-		_, l.hasDeadline = ctx.Deadline()
+		l.recordWaitLimits()
 		mk.ctx, mk.cancel = withSafeCancel(ctx)
 		l.ensureExtras().scope = scopeOf(ctx)
 		l.noteGoroutine(l.extra.scope)

@@ -80,7 +80,6 @@ func (s *cachedParentContext) Value(key any) any {
 // standardizeContext replaces a non-standard context with a standard child for the lock's wait: see Ctx. The caller does not
 // hold the mutex.
 func (l *Lock) standardizeContext() {
-	_, l.hasDeadline = l.ctx.Deadline()
 	if !isStandardContext(l.ctx) {
 		ctx, cancel := withSafeCancel(l.ctx)
 		l.ensureExtras().standardCtx = ctx
@@ -98,9 +97,6 @@ func (l *Lease) Ctx() context.Context {
 	}
 	return l.caller.ctx
 }
-
-// HasDeadline reports whether the context that bounds the wait has a deadline.
-func (l *Lease) HasDeadline() bool { return l.caller != nil && l.caller.hasDeadline }
 
 // dropContext drops the reference to the caller's context, because the lease may stay in memory until its TTL is over.
 func (l *Lease) dropContext() {

@@ -34,3 +34,11 @@ func (ln *line) expectsHandover() bool {
 	holder := ln.LastHolder().Holder
 	return ln.Length > 0 && (holder == "" || ownvalue.IsOurs(holder) || ln.first().holderMayKnow)
 }
+
+// mayRelyOnOthers reports whether a waiter that did not begin the queue may assume, until its next recheck, that those ahead
+// see to the holder. A watched key gets no recheck soon. And another program's holders can follow each other without
+// moving the queue, long after those ahead have left.
+func (ln *line) mayRelyOnOthers(isRecheck bool) bool {
+	seen := ln.LastHolder()
+	return !ln.watched && seen.IsNew() && (!isRecheck || ownvalue.IsOurs(seen.Holder))
+}

@@ -105,6 +105,44 @@ func TestHolderIsToldOfASecondWaiterInCongestion(t *testing.T) {
 	}
 }
 
+func TestBriefWaiterTellsTheHolderInCongestion(t *testing.T) {
+	inCongestion(t, topologies, func(t *testing.T, c *congestion) {
+		c.slowDown(c.own.LockManager, 400*time.Millisecond)
+		harness.Acquire(t, c.other.LockManager, sharedKey, time.Minute)
+		c.other.Lock(c.ctx, sharedKey, ttl)
+		require.Error(t, c.own.Do(c.ctx, sharedKey, ttl, nothing, redislock.WithWaitTimeout(time.Second)))
+		require.Contains(t, strings.Join(c.sentForKey(), " "), protocol.DigestOf("ring.lua"))
+	})
+}
+
+func TestBriefWaiterDoesNotBackOffInCongestion(t *testing.T) {
+	inCongestion(t, []topology{quorum}, func(t *testing.T, c *congestion) {
+		for i := range 5 {
+			key := fmt.Sprint(i)
+			holder := harness.Acquire(t, c.other.LockManager, key, ttl)
+			time.AfterFunc(slowReply, func() { _ = holder.Unlock() })
+			brief, cancel := context.WithTimeout(c.ctx, 3*slowReply+50*time.Millisecond)
+			_, err := c.own.Acquire(brief, key, ttl)
+			cancel()
+			require.NoError(t, err)
+		}
+	})
+}
+
+func TestSecondWaiterWatchesChangingHoldersOfAnotherProgramInCongestion(t *testing.T) {
+	inCongestion(t, withQueues, func(t *testing.T, c *congestion) {
+		c.slowDown(c.own.LockManager, 100*time.Millisecond)
+		require.NoError(t, c.servers.stores[0].Set(sharedKey, "theirs"))
+		c.other.Lock(c.ctx, sharedKey, ttl, redislock.WithWaitTimeout(500*time.Millisecond))
+		c.own.Lock(c.ctx, sharedKey, ttl)
+		for i := range 5 {
+			time.Sleep(500 * time.Millisecond)
+			require.NoError(t, c.servers.stores[0].Set(sharedKey, fmt.Sprint("theirs", i)))
+		}
+		require.True(t, c.hasWatched())
+	})
+}
+
 // G4: a newcomer's join must not pass for the recheck of a patient waiter. That would begin a challenge whose end no caller sees.
 func TestBriefWaitsGetPastVanishedWaitersInCongestion(t *testing.T) {
 	inCongestion(t, withQueues, func(t *testing.T, c *congestion) {
