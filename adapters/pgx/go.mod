@@ -8,7 +8,7 @@ replace github.com/redislock/redislock => ../..
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/redislock/redislock v0.0.0-20270101073024-106508dbbf32
+	github.com/redislock/redislock v0.0.0-20270101154309-bf77a7920980
 )
 
 require (
