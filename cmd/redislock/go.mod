@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270101154309-bf77a7920980
-	github.com/redislock/redislock/ui v0.0.0-20270101073944-5df5ad593648
+	github.com/redislock/redislock/ui v0.0.0-20270101154312-5d248f1fc3b8
 )
 
 require (
