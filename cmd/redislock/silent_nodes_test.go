@@ -43,6 +43,7 @@ func dialAfter(delays map[string]time.Duration) dialFunc {
 
 func TestOnlyQuestionsForAnyNodeSkipASilentOne(t *testing.T) {
 	const never, slow = time.Hour, 4 * time.Second
+	//lint:ignore SA1019 go-redis itself sends this command
 	slots := func(ctx context.Context, c *redis.Client) error { return c.ClusterSlots(ctx).Err() }
 	shards := func(ctx context.Context, c *redis.Client) error { return c.ClusterShards(ctx).Err() }
 	commands := func(ctx context.Context, c *redis.Client) error { return c.Command(ctx).Err() }

@@ -34,6 +34,7 @@ var replicatedMasters = map[string]func(*testing.T) replicatedMaster{
 		c := redistest.StartCluster(t, 3, 2)
 		master, replicas := c.Servers[0], []*redis.Client{c.Node(c.Servers[3]), c.Node(c.Servers[4])}
 		require.Same(t, master, harness.SlotOwner(t, c, int(protocol.SlotOf("{b}"))))
+		//lint:ignore SA1019 ClusterOptions.ClusterSlots takes the reply of this command
 		slots, err := c.Node(master).ClusterSlots(ctx).Result()
 		require.NoError(t, err)
 		return replicatedMaster{master, replicas, c.Node(master), func() redis.UniversalClient {
