@@ -7,6 +7,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	platform.On32BitsRunOnly("^Test(Guard|Handler|Eval|HighestToken)")
+	platform.On32BitsRunOnly("^Test(Guard|Handler|Eval|HighestToken|Invalid|Tokens|Script)")
 	m.Run()
 }
