@@ -14,9 +14,9 @@ import (
 
 const module = "github.com/redislock/redislock"
 
-// floors lists each package below the root, with the packages of the module that it may import. Those come earlier in
+// layers lists each package below the root, with the packages of the module that it may import. Those come earlier in
 // the list, so there are no cycles. The root may import the whole library.
-var floors = []struct {
+var layers = []struct {
 	name    string
 	imports []string
 }{
@@ -69,7 +69,7 @@ func TestFilesOfTheArchitectureAreWhereItSays(t *testing.T) {
 
 // Every package is in the table and imports only what the table allows, so that it can be read without those above it.
 // Packages built on the root, such as fence, use only the public API and the names of keys in Redis.
-func TestPackagesKeepToTheirFloors(t *testing.T) {
+func TestPackagesKeepToTheirLayers(t *testing.T) {
 	cmd := exec.Command("go", "list", "-f", "{{.ImportPath}}{{range .Imports}} {{.}}{{end}}", "./...")
 	cmd.Dir = ".."
 	out, err := cmd.CombinedOutput()
@@ -103,17 +103,17 @@ func TestPackagesKeepToTheirFloors(t *testing.T) {
 		require.Contains(t, string(page), "| `"+name+"` |", "docs/architecture.md does not name it")
 	}
 	above := []string{"", "/redislocktest"} // packages for tests may import these and the root
-	for _, floor := range floors {
-		imports, exists := found[floor.name]
-		require.True(t, exists, "%s is in the table, and nowhere else", floor.name)
-		require.Subset(t, floor.imports, imports, "%s imports what is not below it", floor.name)
-		for _, name := range floor.imports {
-			require.Contains(t, above, name, "%s stands below %s in the table", name, floor.name)
-			require.True(t, slices.Contains(imports, name), "%s does not import %s: take it out of the table", floor.name, name)
+	for _, layer := range layers {
+		imports, exists := found[layer.name]
+		require.True(t, exists, "%s is in the table, and nowhere else", layer.name)
+		require.Subset(t, layer.imports, imports, "%s imports what is not below it", layer.name)
+		for _, name := range layer.imports {
+			require.Contains(t, above, name, "%s stands below %s in the table", name, layer.name)
+			require.True(t, slices.Contains(imports, name), "%s does not import %s: take it out of the table", layer.name, name)
 		}
-		require.Contains(t, string(page), "`internal/"+floor.name+"`", "docs/architecture.md does not name it")
-		above = append(above, floor.name)
-		delete(found, floor.name)
+		require.Contains(t, string(page), "`internal/"+layer.name+"`", "docs/architecture.md does not name it")
+		above = append(above, layer.name)
+		delete(found, layer.name)
 	}
 	require.Empty(t, found, "these are not in the table")
 }
