@@ -35,6 +35,8 @@ func TestBusyMasterGetsNoExtraWorkAfterLosingASlot(t *testing.T) {
 			time.Sleep(time.Second) // the reload runs in the background
 			require.NoError(t, w.own.Do(w.ctx, "{a}", time.Minute, nothing))
 		}
+		// A new manager tests SUBSCRIBE once. If that stalls too, its scouts use up the pool, and a claim is late enough for a copy.
+		time.Sleep(5 * time.Second)
 		requireNoExtraWorkWhileBusy(t, w, "{c}")
 	})
 }
