@@ -70,12 +70,16 @@ func TestFilesOfTheArchitectureAreWhereItSays(t *testing.T) {
 // Every package is in the table and imports only what the table allows, so that it can be read without those above it.
 // Packages built on the root, such as fence, use only the public API and the names of keys in Redis.
 func TestPackagesKeepToTheirLayers(t *testing.T) {
-	cmd := exec.Command("go", "list", "-f", "{{.ImportPath}}{{range .Imports}} {{.}}{{end}}", "./...")
-	cmd.Dir = ".."
-	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, "%s", out)
+	var listing string
+	for _, system := range []string{"linux", "darwin", "windows"} { // some imports are for one system only
+		cmd := exec.Command("go", "list", "-f", "{{.ImportPath}}{{range .Imports}} {{.}}{{end}}", "./...")
+		cmd.Dir, cmd.Env = "..", append(os.Environ(), "GOOS="+system, "GOARCH=amd64")
+		out, err := cmd.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		listing += string(out)
+	}
 	found := make(map[string][]string)
-	for line := range strings.Lines(string(out)) {
+	for line := range strings.Lines(listing) {
 		fields := strings.Fields(line)
 		name, below := strings.CutPrefix(fields[0], module+"/internal/")
 		if !below {
@@ -90,12 +94,13 @@ func TestPackagesKeepToTheirLayers(t *testing.T) {
 			}
 			continue
 		}
-		found[name] = nil
+		imports := found[name]
 		for _, imported := range fields[1:] {
 			if rest, ours := strings.CutPrefix(imported, module); ours {
-				found[name] = append(found[name], strings.TrimPrefix(rest, "/internal/"))
+				imports = append(imports, strings.TrimPrefix(rest, "/internal/"))
 			}
 		}
+		found[name] = imports
 	}
 	page, err := os.ReadFile("../docs/architecture.md")
 	require.NoError(t, err)
