@@ -31,11 +31,22 @@ func isStandardContext(ctx context.Context) bool {
 	switch t := reflect.TypeOf(ctx); {
 	case slices.Contains(selfContainedContexts, t):
 		return true
-	case t == valueContext, isSignalContext(t): // both delegate to their first field
-		parent, ok := reflect.ValueOf(ctx).Elem().Field(0).Interface().(context.Context)
+	case t == valueContext, isSignalContext(t):
+		parent, ok := parentInFirstField(ctx)
 		return ok && isStandardContext(parent)
 	}
 	return false
+}
+
+// parentInFirstField returns the context in the first field of ctx, to which ctx delegates. If a later Go builds its
+// contexts otherwise, they count as non-standard, which is only slower.
+func parentInFirstField(ctx context.Context) (parent context.Context, ok bool) {
+	v := reflect.Indirect(reflect.ValueOf(ctx))
+	if v.Kind() != reflect.Struct || v.NumField() == 0 || !v.Field(0).CanInterface() {
+		return nil, false
+	}
+	parent, ok = v.Field(0).Interface().(context.Context)
+	return parent, ok
 }
 
 // isSignalContext reports whether t is the type of signal.NotifyContext, of which a sample would catch signals.

@@ -28,3 +28,15 @@ func TestStandardContextsAreKnownByTheirTypes(t *testing.T) {
 		require.False(t, isStandardContext(context.WithValue(ctx, contextKey{}, nil)), "below %T", ctx)
 	}
 }
+
+// A later Go may build its contexts in any of these ways.
+func TestContextOfUnknownShapeHasNoParent(t *testing.T) {
+	type numbered struct {
+		Number int
+		context.Context
+	}
+	for _, ctx := range append(own.Namesakes(t.Context()), &numbered{1, t.Context()}, context.Background(), (*numbered)(nil)) {
+		_, ok := parentInFirstField(ctx)
+		require.False(t, ok, "%T", ctx)
+	}
+}
