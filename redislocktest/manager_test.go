@@ -161,6 +161,11 @@ func TestEverythingIsClosedOnTestCleanup(t *testing.T) {
 		defer cancel()
 		require.Error(t, locks.Client().Ping(short).Err()) // the client goes on dialing a little longer
 	})
+	t.Run("tracebacks name what runs", func(t *testing.T) {
+		acquire(t, redislocktest.New(t).LockManager, "key", time.Minute)
+		require.Contains(t, stacks(), "redislock/internal/")
+		require.Contains(t, stacks(), "miniredis")
+	})
 	for _, ours := range []string{"redislocktest.(*", "redislock.(*", "redislock/internal/", "miniredis"} {
 		require.Eventually(t, func() bool { return !strings.Contains(stacks(), ours) }, 30*time.Second, time.Millisecond, ours)
 	}

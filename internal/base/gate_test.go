@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -24,9 +25,8 @@ func TestBurstOfGoroutinesWaitsAtTheGate(t *testing.T) {
 				served++
 			})
 		}
-		for blockedGoroutines() < many {
-			runtime.Gosched()
-		}
+		require.Eventually(t, func() bool { return blockedGoroutines() >= many }, time.Minute, time.Millisecond,
+			"the goroutines do not block, or the tracebacks of %s say so in other words", runtime.Version())
 		require.EqualValues(t, many, g.waiting.Load())
 		require.False(t, g.overflow.TryLock(), "the gate holds nobody back")
 		m.Unlock()

@@ -3,8 +3,12 @@ package main
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // The shares together have every fault once, and each has some of every kind of site.
@@ -56,4 +60,14 @@ func TestGoroutineCountCoversAllPackages(t *testing.T) {
 	} {
 		require.Equal(t, counts, isOfLibrary("goroutine 7 [select]:\n"+function+"\n\t/src/file.go:80 +0x1d"), function)
 	}
+}
+
+// The count is read from tracebacks, whose form a later Go may change.
+func TestGoroutineCountSeesAnOpenManager(t *testing.T) {
+	manager, err := redislock.NewLockManager(redistest.Start(t).Client(nil))
+	require.NoError(t, err)
+	defer manager.Close()
+	_, err = manager.Acquire(t.Context(), "key", time.Minute)
+	require.NoError(t, err)
+	require.Positive(t, goroutinesOfLibrary())
 }

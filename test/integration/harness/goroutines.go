@@ -2,6 +2,7 @@ package harness
 
 import (
 	"runtime"
+	"runtime/debug"
 	"runtime/pprof"
 	"slices"
 	"strings"
@@ -17,6 +18,9 @@ import (
 func Parallel(t *testing.T) {
 	t.Parallel()
 	pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels("test", t.Name())))
+	if own := string(debug.Stack()); labelsOf(own) == "" {
+		t.Fatalf("the check for leaks does not find the labels in a traceback of %s:\n%s", runtime.Version(), own)
+	}
 }
 
 // checkGoroutines makes the test fail if it leaves a goroutine of the library after its last manager is closed.
@@ -57,10 +61,11 @@ func Goroutines() (own []string) {
 	return own
 }
 
-// labelsOf returns the labels in the first line of a goroutine's stack.
+// labelsOf returns the labels in the first line of a goroutine's stack. They come last, in braces, after the state
+// and the time that the goroutine has waited.
 func labelsOf(stack string) string {
 	header, _, _ := strings.Cut(stack, "\n")
-	_, labels, _ := strings.Cut(header, " labels:")
+	_, labels, _ := strings.Cut(header, "{")
 	return labels
 }
 
