@@ -3,9 +3,11 @@ package simulation
 import (
 	"encoding/json"
 	"fmt"
+	"go/build"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -53,12 +55,20 @@ func draw() uint64 {
 	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = uint32(draw())"},
 
 	// Every process hashes the keys of maps alike.
-	{"runtime/alg.go", "bootstrapRand()", "(uint64(i+1) * 0x9e3779b97f4a7c15)"},
+	{hashSeedFile(), "bootstrapRand()", "(uint64(i+1) * 0x9e3779b97f4a7c15)"},
 
 	// On one processor, a goroutine runs until it blocks, and the next is the one whose turn it is.
 	{"runtime/proc.go", "func retake(now int64) uint32 {\n", "func retake(now int64) uint32 {\nif gomaxprocs == 1 {\nreturn 0\n}\n"},
 	{"runtime/proc.go", "pp.schedtick%61 == 0 &&", "false &&"},
 	{"runtime/proc.go", "const randomizeScheduler = raceenabled", "const randomizeScheduler = false"},
+}
+
+// hashSeedFile returns the file that seeds the hashes of maps.
+func hashSeedFile() string {
+	if slices.Contains(build.Default.ReleaseTags, "go1.27") {
+		return "internal/runtime/maps/runtime_alg.go"
+	}
+	return "runtime/alg.go"
 }
 
 // buildExact builds the tests of this package with that runtime, in a folder. It always checks the library's
@@ -95,9 +105,9 @@ func buildExact(dir string) (binary string, err error) {
 	if err := os.WriteFile(overlay, text, 0o600); err != nil {
 		return "", err
 	}
-	build := exec.Command("go", "test", "-c", "-tags=invariants", "-vet=off", fmt.Sprint("-race=", raceDetector),
+	compile := exec.Command("go", "test", "-c", "-tags=invariants", "-vet=off", fmt.Sprint("-race=", raceDetector),
 		"-overlay", overlay, "-o", binary)
-	if out, err := build.CombinedOutput(); err != nil {
+	if out, err := compile.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w: %s", err, out)
 	}
 	return binary, nil
