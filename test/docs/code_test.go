@@ -17,6 +17,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 const library = "github.com/redislock/redislock"
@@ -31,8 +33,7 @@ type compiler struct {
 func newCompiler(t *testing.T) *compiler {
 	t.Helper()
 	c := &compiler{given: read(t, "test/docs/testdata/given.go").text, fset: token.NewFileSet()}
-	// With the race detector, the packages are usually in the build cache already.
-	args := []string{"list", "-race", "-export", "-deps", "-f", "{{.ImportPath}}={{.Export}}"}
+	args := append([]string{"list", "-export", "-deps", "-f", "{{.ImportPath}}={{.Export}}"}, redistest.BuildFlags()...)
 	list := exec.Command("go", append(args, find(regexp.MustCompile(`(?m)^\t(?:\w+ )?"(.+)"$`), c.given)...)...)
 	list.Stderr = os.Stderr
 	out, err := list.Output()

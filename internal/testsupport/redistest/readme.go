@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime/debug"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -75,10 +74,7 @@ func BuildReadme(t testing.TB, page string, changes ...string) *Program {
 	}
 	dir := t.TempDir()
 	p := &Program{t, filepath.Join(dir, "program")}
-	args := []string{"build", "-ldflags=-s -w", "-o", p.path}
-	if hasRaceDetector() { // if the program is built as the test was, what it imports is compiled already
-		args = append(args, "-race")
-	}
+	args := append([]string{"build", "-ldflags=-s -w", "-o", p.path}, BuildFlags()...)
 	for name, text := range map[string]string{"main.go": source, "support.go": support} {
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 		args = append(args, filepath.Join(dir, name))
@@ -89,9 +85,16 @@ func BuildReadme(t testing.TB, page string, changes ...string) *Program {
 	return p
 }
 
-func hasRaceDetector() bool {
-	build, ok := debug.ReadBuildInfo()
-	return ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+// BuildFlags returns the flags with which the go command builds as it has built this test, and so compiles nothing twice.
+func BuildFlags() (flags []string) {
+	if build, ok := debug.ReadBuildInfo(); ok {
+		for _, setting := range build.Settings {
+			if setting.Key == "-race" || setting.Key == "-tags" {
+				flags = append(flags, setting.Key+"="+setting.Value)
+			}
+		}
+	}
+	return flags
 }
 
 // maxRun is how long a program may run. Only one that hangs takes so long.
