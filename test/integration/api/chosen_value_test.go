@@ -104,6 +104,7 @@ func TestCustomValueIsNotGrantedTwice(t *testing.T) {
 // A lock that was lost, and is unlocked late, leaves a later lock by the same value
 // alone, whether that is of the same manager or of another.
 func TestUnlockOfALostLockKeepsALaterLockWithTheSameValue(t *testing.T) {
+	harness.SkipIfShort(t)
 	for how, lose := range map[string]func(b *harness.Bubble, l *redislock.Lock){
 		"its lease is over": func(*harness.Bubble, *redislock.Lock) { time.Sleep(time.Hour) },
 		"its key was taken away": func(b *harness.Bubble, l *redislock.Lock) {

@@ -17,6 +17,7 @@ import (
 // Timing cannot tell a drift of a few percent from noise, so this test counts. One more for each lock fails it. Commands
 // include those inside scripts. Allocations are those of allocationsOf, in the build of make test, which makes the most.
 func TestAllocationsAndCommandsDoNotDrift(t *testing.T) {
+	harness.SkipIfShort(t)
 	const locks = 64
 	for name, tt := range map[string]struct {
 		managers              int // that take turns in the queue; 0: nobody waits
@@ -48,6 +49,7 @@ func TestAllocationsAndCommandsDoNotDrift(t *testing.T) {
 				round()
 				commands := b.Server.CommandCount()
 				allocations := allocationsOf(t, round)
+				assert.GreaterOrEqual(t, allocations, int64(locks), "the profile does not show the library's functions")
 				assert.LessOrEqual(t, float64(b.Server.CommandCount()-commands)/locks, tt.commands, "commands for each lock")
 				assert.LessOrEqual(t, float64(allocations)/locks, tt.allocations, "allocations for each lock")
 			})

@@ -27,6 +27,7 @@ var oddDurations = []time.Duration{
 // Every duration is refused by name, with nothing sent, or gives a lease whose
 // ValidUntil is right.
 func FuzzDurations(f *testing.F) {
+	harness.SkipIfShort(f)
 	for i, d := range oddDurations {
 		if testing.Short() && i%4 != 0 {
 			continue

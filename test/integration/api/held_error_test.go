@@ -28,6 +28,7 @@ import (
 // Redis stands still just as a call is about to be told who has the key. It fails with what is
 // known, and as it would have: the key is taken.
 func TestRefusalDoesNotWaitForTheHolderLookup(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubbleOf(t, &harness.Bubble{Wrapped: true}, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		holder := harness.Acquire(t, other.Manager, "key", time.Hour)
@@ -83,6 +84,7 @@ func TestContextErrorNamesTheHolder(t *testing.T) {
 // However many give up at the same time, Redis is asked once for each key; and not at all for
 // those whose context ends, which return at once.
 func TestManyTimeoutsShareOneHolderLookup(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubbleOf(t, &harness.Bubble{Wrapped: true}, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Manager, "key", time.Hour)
 		synctest.Wait()

@@ -36,6 +36,7 @@ func waitOnce(t *testing.T, m, other *redislock.LockManager, opts ...redislock.L
 
 // Whatever a manager has done, it is garbage 30 s later, without Close. So no goroutine and no timer refers to it.
 func TestIdleManagerIsGarbage(t *testing.T) {
+	harness.SkipIfShort(t)
 	type use func(t *testing.T, m, other *redislock.LockManager)
 	waits := func(t *testing.T, m, other *redislock.LockManager) { waitOnce(t, m, other) }
 	for name, c := range map[string]struct {
@@ -95,6 +96,7 @@ func TestIdleManagerIsGarbage(t *testing.T) {
 }
 
 func TestIdleManagersLeakNoGoroutine(t *testing.T) {
+	harness.SkipIfShort(t)
 	ofTheServer := []goleak.Option{ // they serve the connections that stay in the client's pool
 		goleak.IgnoreAnyFunction("github.com/alicebob/miniredis/v2/server.(*Server).servePeer"),
 		goleak.IgnoreAnyFunction("github.com/alicebob/miniredis/v2/server.readArray"),
@@ -125,6 +127,7 @@ func TestIdleManagersLeakNoGoroutine(t *testing.T) {
 // A call may come at any moment of the change from busy to idle. The first waiter after it keeps its place, its holder is
 // told of a break, and the observer misses nothing.
 func TestManagerWorksAfterItHasRested(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		var acquired atomic.Int64
 		original, err := redislock.NewLockManager(b.Client, redislock.WithObserver(redislock.ObserverFunc(func(e redislock.Event) {
@@ -183,6 +186,7 @@ func (tokens) Subscribe(auth.CredentialsListener) (auth.Credentials, auth.Unsubs
 
 // Before 9.24, go-redis keeps the buffers of each subscription that has signed in with a token, even after it is closed.
 func TestManagerWithTokensKeepsItsSubscriptions(t *testing.T) {
+	harness.SkipIfShort(t)
 	check := func(t *testing.T, m, other *redislock.LockManager, client *redis.Client) {
 		var opened []uint32
 		for range 4 {

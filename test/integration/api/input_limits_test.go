@@ -18,6 +18,7 @@ import (
 const mebibyte = 1 << 20
 
 func TestInputPastALimitIsRefusedAndNotSent(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m := harness.NewManager(t, client, redislock.WithPrefix("p:"))

@@ -173,6 +173,7 @@ func TestAutoRenewNoticesThatTheKeyIsGone(t *testing.T) {
 
 // All renewals that are due go out in one pipeline.
 func TestRenewalsShareARoundTrip(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		for i := range 100 {
 			harness.Acquire(t, b.Manager, fmt.Sprint("key", i), 30*time.Second, redislock.WithAutoRenew(time.Hour))

@@ -108,6 +108,7 @@ func TestLingeringKeyIsReleasedForAWaiter(t *testing.T) {
 
 // Where notices may not be subscribed to, that is not tried anew for each stay.
 func TestLingeringKeysDoNotKeepSubscribing(t *testing.T) {
+	harness.SkipIfShort(t)
 	inBubbleWithFence(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Client.Ping(ctx).Err())
 		var tries atomic.Int32

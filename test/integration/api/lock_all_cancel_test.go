@@ -17,6 +17,7 @@ import (
 // However the wait ends, nothing is held any more when Wait returns, nor does anybody stand in a
 // line.
 func TestCancelledLockAllLeavesNothingHeld(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Another(t).Manager, "b", time.Hour)
 		keys := []string{"a", "b", "c"}

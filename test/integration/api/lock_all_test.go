@@ -175,6 +175,7 @@ func TestLockAllVerifiesAllKeysAfterTheLastGrant(t *testing.T) {
 
 // Somebody deletes a key again and again while another is waited for: that has an end.
 func TestLockAllFailsAfterRepeatedLosses(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder := harness.Acquire(t, b.Another(t).Manager, "b", time.Hour)
 		l := b.Manager.LockAll(ctx, []string{"a", "b"}, 3*time.Second)
@@ -193,6 +194,7 @@ func TestLockAllFailsAfterRepeatedLosses(t *testing.T) {
 // The loss of one key is that of the whole. The others stay until Unlock, as work may be in
 // progress, but are renewed no longer.
 func TestLossOfOneKeyIsTheLossOfAll(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		for _, unlocked := range []bool{true, false} {
 			l := b.Manager.LockAll(ctx, []string{"a", "b", "c"}, 3*time.Second, redislock.WithAutoRenew(time.Hour))

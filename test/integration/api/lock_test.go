@@ -253,6 +253,7 @@ func TestOwnerValueOfALiveLockIsRefused(t *testing.T) {
 }
 
 func TestKeysAndValuesMayHoldAnyByte(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m, m2 := harness.NewManager(t, client), harness.NewManager(t, client)

@@ -47,6 +47,7 @@ func TestForeignLockerExcludesAndIsExcluded(t *testing.T) {
 }
 
 func TestReleaseHandsTheLockToTheNextWaiter(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		for _, managers := range []string{"same manager", "another manager"} {
@@ -95,6 +96,7 @@ func TestFirstComeFirstServed(t *testing.T) {
 // Calls of one goroutine are served in the order of the calls, although nobody
 // waits for a call to reach Redis.
 func TestCallsOfOneGoroutineKeepTheirOrder(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		m := harness.NewManager(t, client)
@@ -294,6 +296,7 @@ func TestCloseFailsTheWaitersAndLeavesTheHolders(t *testing.T) {
 }
 
 func TestCloseUnderLoad(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		for range 20 {
@@ -410,6 +413,7 @@ func TestUnreachableRedisHasADistinctError(t *testing.T) {
 }
 
 func TestRESP2AndRESP3(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		for _, protocol := range []int{2, 3} {

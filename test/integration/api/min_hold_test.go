@@ -19,6 +19,7 @@ import (
 func minHold(d time.Duration) redislock.LockOption { return redislock.WithMinHold(d) }
 
 func TestKeyStaysLockedForTheMinHold(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, ttl := range map[string]time.Duration{"ttl is longer": time.Hour, "ttl is shorter": time.Second} {
 		t.Run(name, func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -52,6 +53,7 @@ func TestKeyStaysLockedForTheMinHold(t *testing.T) {
 
 // The process that has released it is gone, and all others know of a lease of an hour.
 func TestWaitersAreServedAfterADeadHoldersMinHold(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, gone := range map[string]func(t *testing.T, b *harness.Bubble){
 		"closed":   func(t *testing.T, b *harness.Bubble) { require.NoError(t, b.Manager.Close()) },
 		"shutdown": func(t *testing.T, b *harness.Bubble) { require.NoError(t, b.Manager.Shutdown(ctx)) },
@@ -86,6 +88,7 @@ func TestWaitersAreServedAfterADeadHoldersMinHold(t *testing.T) {
 // A waiter that has just joined hears that the key will be free sooner, before it gets the reply that says how long the
 // lease lasts.
 func TestMinHoldMessageArrivesBeforeTheJoinReply(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		start := time.Now()
@@ -174,6 +177,7 @@ func TestFailedAcquireLeavesNoMinHold(t *testing.T) {
 
 // The renewals are those of the TTL that the caller has named.
 func TestMinHoldWithAutoRenew(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", 3*time.Second, minHold(time.Minute), redislock.WithAutoRenew(time.Hour))
 		time.Sleep(10 * time.Minute)

@@ -38,6 +38,7 @@ func TestNamesOfAnyBytes(t *testing.T) {
 }
 
 func FuzzNames(f *testing.F) {
+	harness.SkipIfShort(f)
 	for i, text := range oddTexts[:harness.Rounds(len(oddTexts))] {
 		next := func(n int) string { return oddTexts[(i+n)%len(oddTexts)] }
 		f.Add("", text, next(1), next(2), next(3))

@@ -189,6 +189,7 @@ func TestOnceReturnsOnlyAfterItsLoad(t *testing.T) {
 }
 
 func TestOnceLogsLoadsThatADeadlineCutsShort(t *testing.T) {
+	harness.SkipIfShort(t)
 	var log harness.LogBuffer
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithLogger(log.Logger())}}, func(t *testing.T, b *harness.Bubble) {
 		c := &cache{takes: 2 * time.Second, err: errors.New("backend is down")}

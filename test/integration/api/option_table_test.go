@@ -210,6 +210,7 @@ func TestOptionTableHasEveryOption(t *testing.T) {
 }
 
 func TestOptionTableSaysWhatCallsRefuse(t *testing.T) {
+	harness.SkipIfShort(t)
 	table := readOptionTable(t)
 	for name, kinds := range map[string][]string{"plain": nil, "quorum": {"quorum"}, "polling": {"polling"}, "both": {"quorum", "polling"}} {
 		t.Run(name, func(t *testing.T) {
@@ -224,6 +225,7 @@ func TestOptionTableSaysWhatCallsRefuse(t *testing.T) {
 }
 
 func TestOptionTableSaysWhichOptionsClash(t *testing.T) {
+	harness.SkipIfShort(t)
 	table := readOptionTable(t)
 	withTableManager(t, nil, func(t *testing.T, m tableManager) {
 		for first := range tableOptions {

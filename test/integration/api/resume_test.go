@@ -18,6 +18,7 @@ import (
 )
 
 func TestAnotherProcessResumesALock(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		l := harness.Acquire(t, b.Manager, "key", 10*time.Second, redislock.WithAutoRenew(time.Hour))

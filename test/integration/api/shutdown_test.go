@@ -22,6 +22,7 @@ func shutDown(ctx context.Context, m *redislock.LockManager) <-chan error {
 }
 
 func TestShutdownWaitsForARefusedRelease(t *testing.T) {
+	harness.SkipIfShort(t)
 	const loading = "LOADING Redis is loading the dataset in memory"
 	troubles := map[string]func(b *harness.Bubble, on bool){
 		"loading":     func(b *harness.Bubble, on bool) { b.Server.SetError(map[bool]string{true: loading}[on]) },
@@ -83,6 +84,7 @@ func TestShutdownWaitsForTheReleaseOfAKeyThatLingers(t *testing.T) {
 }
 
 func TestShutdownGivesUpOnARelease(t *testing.T) {
+	harness.SkipIfShort(t)
 	begin := func(t *testing.T, b *harness.Bubble, ctx context.Context) <-chan error {
 		l := harness.Acquire(t, b.Manager, "key", time.Minute)
 		b.Replica.Store(true)

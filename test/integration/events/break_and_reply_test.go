@@ -67,6 +67,7 @@ func (r holderRequest) inFlight(t *testing.T, b *harness.Bubble, d *harness.Dela
 }
 
 func TestHolderLearnsWhyItWasBrokenWhicheverComesFirst(t *testing.T) {
+	harness.SkipIfShort(t)
 	const reason = "deploy hangs"
 	for _, request := range holderRequests {
 		for _, first := range []string{"notice", "reply"} {

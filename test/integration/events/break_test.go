@@ -130,6 +130,7 @@ func TestBreakDoesNotAffectOtherHolders(t *testing.T) {
 
 // Renewals and extensions that were sent before do not give the key back to its old holder.
 func TestGracePeriodLastsAsConfigured(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, end := range map[string]struct {
 		f     func(t *testing.T, l *redislock.Lock, breaker *harness.Bubble)
 		after time.Duration
@@ -166,6 +167,7 @@ func TestGracePeriodLastsAsConfigured(t *testing.T) {
 
 // The holder may learn of the break from the reply to a request of its own, before the notice or instead of it.
 func TestUnlockEndsTheGracePeriodWithoutANotice(t *testing.T) {
+	harness.SkipIfShort(t)
 	hold := func(t *testing.T, b *harness.Bubble) *redislock.Lock {
 		return harness.Acquire(t, b.Manager, "key", time.Minute)
 	}

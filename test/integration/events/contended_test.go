@@ -76,6 +76,7 @@ func TestContendedIgnoresTheNewHoldersOwnWait(t *testing.T) {
 
 // A waiter that gets the lock before its own announcement arrives is not told about itself.
 func TestContendedIgnoresAWaitersOwnNotice(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t)
 		other.Delay.Store(int64(50 * time.Millisecond))
@@ -97,6 +98,7 @@ func TestContendedIgnoresAWaitersOwnNotice(t *testing.T) {
 // A node of a quorum gets a waiter's announcement when the wait is over. It tells neither the waiter, which has taken
 // another owner value by then, nor the holder after it.
 func TestQuorumContendedIgnoresEarlierWaits(t *testing.T) {
+	harness.SkipIfShort(t)
 	for _, later := range []string{"the waiter", "the holder after it"} {
 		t.Run(later, func(t *testing.T) {
 			harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {

@@ -83,6 +83,7 @@ func doOnSale(opts ...redislock.LockOption) crowdCall {
 }
 
 func TestCrowdedKeyIsLogged(t *testing.T) {
+	harness.SkipIfShort(t)
 	const lasts, want = 8 * time.Second, crowdWarning + `.* key=sale` // the last caller leaves after 10 s
 	for name, c := range map[string]crowd{
 		"deadlines":     {},
@@ -121,11 +122,13 @@ func TestCrowdedKeyIsLogged(t *testing.T) {
 }
 
 func TestCrowdedKeyIsLoggedOnceAMinute(t *testing.T) {
+	harness.SkipIfShort(t)
 	log := crowd{every: 490 * time.Millisecond, work: time.Second}.log(t, 110*time.Second)
 	require.Equal(t, 2, strings.Count(log, crowdWarning))
 }
 
 func TestOtherLoadIsNotCalledACrowd(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, c := range map[string]crowd{
 		"a short wait": {call: doOnSale(redislock.WithWaitTimeout(time.Second))},
 		"a busy key":   {work: 135 * time.Millisecond},
@@ -172,6 +175,7 @@ func TestSlowRedisIsNotCalledACrowd(t *testing.T) {
 
 // Twenty functions have just got their turns after a long wait, and need different times to stop.
 func TestShutdownIsNotCalledACrowd(t *testing.T) {
+	harness.SkipIfShort(t)
 	log := adaptertest.DefaultTranscript(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		serving, stop := context.WithCancel(t.Context())

@@ -28,6 +28,7 @@ func defaultLog(t *testing.T) *harness.LogBuffer {
 }
 
 func TestCampaignThatKeepsFailingAlertsTheOperator(t *testing.T) {
+	harness.SkipIfShort(t)
 	for cause, fail := range map[string]func(b *harness.Bubble){
 		"WRONGPASS": func(b *harness.Bubble) { b.Server.SetError("WRONGPASS invalid username-password pair") },
 		"refused":   func(b *harness.Bubble) { b.Refused.Store(true) },
@@ -54,6 +55,7 @@ func TestCampaignThatKeepsFailingAlertsTheOperator(t *testing.T) {
 }
 
 func TestHealthyManagerWithoutALoggerPrintsNothing(t *testing.T) {
+	harness.SkipIfShort(t)
 	text := defaultLog(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		standby := b.Another(t)
@@ -108,6 +110,7 @@ func TestDefaultLoggerReportsEachLossCauseOncePerMinute(t *testing.T) {
 }
 
 func TestLeaderThatDoesNotReturnIsLoggedWithoutALogger(t *testing.T) {
+	harness.SkipIfShort(t)
 	text := defaultLog(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		resignable, resign := context.WithCancel(ctx)

@@ -52,6 +52,7 @@ func requireNoDescription(t *testing.T, b *harness.Bubble) {
 }
 
 func TestNoteIsShownInEveryModeAndEndsWithTheLock(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, hold := range waysToHold {
 		t.Run(name, func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
@@ -87,6 +88,7 @@ func TestEachSharedHolderHasItsOwnNote(t *testing.T) {
 }
 
 func TestLongHoldShowsItsAgeAndToken(t *testing.T) {
+	harness.SkipIfShort(t)
 	ways := map[string]func(*testing.T, *harness.Bubble, ...redislock.LockOption) []*redislock.Lock{
 		"one of several keys": func(t *testing.T, b *harness.Bubble, opts ...redislock.LockOption) []*redislock.Lock {
 			return []*redislock.Lock{harness.AcquireAll(t, b.Manager, []string{"key", "other"}, time.Minute, opts...)}
@@ -134,6 +136,7 @@ func TestLongHoldShowsItsAgeAndToken(t *testing.T) {
 }
 
 func TestMetadataIsWrittenRarelyAndOnlyForLongHolds(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Client.Ping(ctx).Err()) // which starts the server
 		var writes atomic.Int32

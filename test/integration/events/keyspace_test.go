@@ -200,6 +200,7 @@ func TestKeyspaceEventsForbiddenByACL(t *testing.T) {
 // What Redis has refused of keyspace events is asked for again: it may come to permit
 // them while callers wait, over the same connection. The log says so once.
 func TestKeyspaceEventsThatArePermittedLater(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	rules := append([]string(nil), harness.ACLRules...)
@@ -285,6 +286,7 @@ func TestMovingQueueNeedsNoKeyspaceSubscription(t *testing.T) {
 }
 
 func TestKeyspaceOffSubscribesToNoEvents(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, err := redislock.NewLockManager(b.Client, redislock.WithKeyspaceEvents(redislock.KeyspaceOff))
 		require.NoError(t, err)

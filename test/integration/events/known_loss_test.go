@@ -56,6 +56,7 @@ func (r holderRequest) findKeyGone(t *testing.T, b *harness.Bubble, d *harness.D
 }
 
 func TestNoCallSucceedsOnAKeyThatIsKnownToBeGone(t *testing.T) {
+	harness.SkipIfShort(t)
 	calls := map[string]func(*testing.T, *redislock.LockManager, *redislock.Lock){
 		"Unlock": func(t *testing.T, _ *redislock.LockManager, l *redislock.Lock) {
 			require.ErrorIs(t, l.Unlock(), redislock.ErrLost)

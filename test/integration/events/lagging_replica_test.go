@@ -34,6 +34,7 @@ func withLaggingReplica(t *testing.T, lag time.Duration, test func(t *testing.T,
 
 // G17: the time spent in WAIT must not lengthen the wait for a pong.
 func TestLaggingReplicaIsNoDistance(t *testing.T) {
+	harness.SkipIfShort(t)
 	for phase := time.Duration(0); phase < 2*time.Second; phase += 450 * time.Millisecond {
 		withLaggingReplica(t, 900*time.Millisecond, func(t *testing.T, b *harness.Bubble, operator *redislock.LockManager) {
 			for i := range 25 { // until each recent request has waited for the replica

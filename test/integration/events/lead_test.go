@@ -74,6 +74,7 @@ func TestNoNewLeaderWhileTheOldFunctionRuns(t *testing.T) {
 // G17: a leader that Redis does not hear from any more knows that it is over before another
 // leads, and campaigns again. What its function said of it is in the log.
 func TestDisconnectedLeaderStepsDownBeforeAnotherLeads(t *testing.T) {
+	harness.SkipIfShort(t)
 	log := new(harness.LogBuffer)
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithLogger(log.Logger())}}, func(t *testing.T, b *harness.Bubble) {
 		terms, result := harness.Lead(ctx, b.Manager, 30*time.Second)
@@ -111,6 +112,7 @@ func TestDisconnectedLeaderStepsDownBeforeAnotherLeads(t *testing.T) {
 // A manager that is closed or shut down has its leader resign first. Shutdown waits for the
 // function, and the lock is free then.
 func TestClosedManagerResignsLeadership(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, end := range map[string]func(m *redislock.LockManager) error{
 		"close":    (*redislock.LockManager).Close,
 		"shutdown": func(m *redislock.LockManager) error { return m.Shutdown(ctx) },
@@ -264,6 +266,7 @@ func TestTermIsBounded(t *testing.T) {
 
 // A leader that was stopped beyond its lease knows as soon as it wakes, and campaigns again.
 func TestPausedLeaderDetectsTheLossOnResume(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	c := harness.NewChild(t, server)

@@ -64,6 +64,7 @@ func TestOnlyALeadersManagerPings(t *testing.T) {
 
 // G7: whatever the call, a holder that is cut off is told its margin before the next one begins.
 func TestLossMarginGivesTimeToStop(t *testing.T) {
+	harness.SkipIfShort(t)
 	const ttl, margin = 15 * time.Second, 5 * time.Second
 	type work = func(context.Context) error
 	opts := []redislock.LockOption{redislock.WithAutoRenew(redislock.UntilUnlock), redislock.WithLossMargin(margin)}

@@ -35,6 +35,7 @@ func watch(ctx context.Context, m *redislock.LockManager) chan sight {
 }
 
 func TestLeaderIsKnownToOthers(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m := b.Another(t).Manager
 		_, err := m.Leader(ctx, "key")
@@ -91,6 +92,7 @@ func TestPlainHolderIsNotReportedAsLeader(t *testing.T) {
 // Each change is told when it happens: an election, a resignation, with a successor or without,
 // and the end of a lease.
 func TestLeadersYieldsEachChange(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		short, cancel := context.WithCancel(ctx)
 		seen := watch(short, b.Another(t).Manager)
@@ -140,6 +142,7 @@ func TestLeadersYieldsEachChange(t *testing.T) {
 
 // Where no subscription is to be had, a change is noticed all the same, within 10 s.
 func TestLeadersWithoutASubscription(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		watcher := b.Another(t)
 		watcher.Deaf.Store(true)
@@ -164,6 +167,7 @@ func TestLeadersWithoutASubscription(t *testing.T) {
 
 // Nothing changes, and next to nothing is sent; an outage is no change.
 func TestLeadersSendsFewRequestsWhenIdle(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		watcher := b.Another(t)
 		seen := watch(ctx, watcher.Manager)
@@ -201,6 +205,7 @@ func TestLeadersSendsFewRequestsWhenIdle(t *testing.T) {
 
 // Redis stands still, and the client's time-outs are long.
 func TestLeaderReturnsInTimeWhileRedisHangs(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		b.Frozen.Store(true)
 		timeout := context.DeadlineExceeded

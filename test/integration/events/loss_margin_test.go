@@ -12,6 +12,7 @@ import (
 
 // G7: a holder that waits for Redis in a call has its margin too. Without one, the call waits until the lease ends.
 func TestCallsOfAHolderReturnWhenItsLossMarginBegins(t *testing.T) {
+	harness.SkipIfShort(t)
 	const ttl = 6 * time.Second
 	type (
 		manager = *redislock.LockManager

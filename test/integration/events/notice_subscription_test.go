@@ -219,6 +219,7 @@ func TestLeadersResubscribesAfterFailover(t *testing.T) {
 
 // The holder's connections for commands stay with the old server as well, which is now a replica that is cut off.
 func TestIdleHolderUnsubscribesFromADemotedMaster(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	old, next := redistest.Start(t), redistest.Start(t)
 	var addr atomic.Pointer[string]
@@ -250,6 +251,7 @@ func awaitNotices(t *testing.T, at *redis.Client, m *redislock.LockManager) {
 }
 
 func TestNoticeSubscriptionFollowsSentinelFailover(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	s := redistest.StartSentinels(t, 1, 1)
 	admin, m := s.Client(nil), harness.NewManager(t, s.Client(nil))
@@ -269,6 +271,7 @@ func TestNoticeSubscriptionFollowsSentinelFailover(t *testing.T) {
 
 // The node at which a manager listens is taken out of the cluster, and keeps running.
 func TestNoticeSubscriptionLeavesARemovedClusterNode(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	m := harness.NewManager(t, c.Client(nil))
@@ -366,6 +369,7 @@ func TestIdleHolderSendsFewRequests(t *testing.T) {
 }
 
 func TestSubscribeFailureIsLoggedRepeatedly(t *testing.T) {
+	harness.SkipIfShort(t)
 	for text, fail := range map[string]func(t *testing.T, b *harness.Bubble){
 		"cannot subscribe to notices": func(_ *testing.T, b *harness.Bubble) { b.Deaf.Store(true) },
 		"notices do not reach":        func(t *testing.T, b *harness.Bubble) { b.LoseNotices(t) },
@@ -385,6 +389,7 @@ func TestSubscribeFailureIsLoggedRepeatedly(t *testing.T) {
 
 // Redis is at maxclients. The manager has a connection for commands, and gets none for a subscription.
 func TestWaiterReportsWhyItCannotSubscribe(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	s, log := redistest.Start(t), new(harness.LogBuffer)
 	admin, client := s.Client(nil), s.Client(nil)
@@ -434,6 +439,7 @@ func TestQueuePositionCountsOtherManagersWaiters(t *testing.T) {
 }
 
 func TestDeniedKeyspaceSubscriptionDisablesOnlyEvents(t *testing.T) {
+	harness.SkipIfShort(t)
 	for _, refusal := range []string{"ERR SUBSCRIBE is not supported in cluster mode", "CLUSTERDOWN no", "NOAUTH no"} {
 		t.Run(refusal, func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {

@@ -188,6 +188,7 @@ func TestFailingObserverIsIsolated(t *testing.T) {
 // An observer that blocks holds nobody up: what there is no room for is counted, and Close
 // leaves it behind.
 func TestBlockedObserverDelaysNoCaller(t *testing.T) {
+	harness.SkipIfShort(t)
 	const room = 8192
 	free, told := make(chan struct{}), 0
 	own := redislock.WithObserver(redislock.ObserverFunc(func(redislock.Event) { told++; <-free }))
@@ -217,6 +218,7 @@ func TestBlockedObserverDelaysNoCaller(t *testing.T) {
 
 // Who closes the manager has had all events.
 func TestCloseFlushesObserverEvents(t *testing.T) {
+	harness.SkipIfShort(t)
 	told := 0
 	own := redislock.WithObserver(redislock.ObserverFunc(func(redislock.Event) { told++; time.Sleep(time.Millisecond) }))
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{own}}, func(t *testing.T, b *harness.Bubble) {

@@ -30,6 +30,7 @@ func slow(log *harness.LogBuffer) (lines []string) {
 // However many wait for however long: one warning for a key, about the first, and the next
 // when another is the first.
 func TestSlowWaitIsReportedOnceWithHolderAndPosition(t *testing.T) {
+	harness.SkipIfShort(t)
 	var log harness.LogBuffer
 	own := []redislock.Option{redislock.WithLogger(log.Logger()), redislock.WithSlowWait(time.Minute)}
 	harness.InBubble(t, func(t *testing.T, other *harness.Bubble) {
@@ -73,6 +74,7 @@ func TestSlowWaitIsReportedOnceWithHolderAndPosition(t *testing.T) {
 
 // A Redis that does not answer is told as well, and a key that was lost in the meantime.
 func TestSlowWaitIsReportedWhileRedisIsDown(t *testing.T) {
+	harness.SkipIfShort(t)
 	var log harness.LogBuffer
 	own := []redislock.Option{redislock.WithLogger(log.Logger()), redislock.WithSlowWait(time.Minute)}
 	harness.InBubbleOf(t, &harness.Bubble{Own: own}, func(t *testing.T, b *harness.Bubble) {
@@ -92,6 +94,7 @@ func TestSlowWaitIsReportedWhileRedisIsDown(t *testing.T) {
 
 // Where callers of very many keys wait for long, the log is told of them little by little.
 func TestSlowWaitsOfManyKeysDoNotFloodTheLog(t *testing.T) {
+	harness.SkipIfShort(t)
 	var log harness.LogBuffer
 	own := []redislock.Option{redislock.WithLogger(log.Logger()), redislock.WithSlowWait(time.Minute)}
 	harness.InBubbleOf(t, &harness.Bubble{Own: own}, func(t *testing.T, b *harness.Bubble) {
@@ -113,6 +116,7 @@ func TestSlowWaitsOfManyKeysDoNotFloodTheLog(t *testing.T) {
 }
 
 func TestSlowWaitForAQuorumNamesTheHolder(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		var log harness.LogBuffer
 		p, other := q.Process(redislock.WithLogger(log.Logger()), redislock.WithSlowWait(time.Second)), q.Process()
@@ -134,6 +138,7 @@ func TestSlowWaitForAQuorumNamesTheHolder(t *testing.T) {
 }
 
 func TestStandbyNeitherCountsAsNorHidesASlowWait(t *testing.T) {
+	harness.SkipIfShort(t)
 	var log harness.LogBuffer
 	own := []redislock.Option{redislock.WithLogger(log.Logger()), redislock.WithSlowWait(time.Minute)}
 	harness.InBubbleOf(t, &harness.Bubble{Own: own}, func(t *testing.T, b *harness.Bubble) {

@@ -72,6 +72,7 @@ func TestStatsAddSumsEveryField(t *testing.T) {
 
 // Metrics by class bear no unbounded number of them.
 func TestKeyClassCountIsBounded(t *testing.T) {
+	harness.SkipIfShort(t)
 	same := func(key string) string { return key }
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithClass(same)}}, func(t *testing.T, b *harness.Bubble) {
 		for i := range 150 {

@@ -15,6 +15,7 @@ import (
 )
 
 func TestStealJumpsTheQueue(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		thief := b.Another(t)
 		l := harness.Acquire(t, b.Manager, "key", time.Hour)
@@ -83,6 +84,7 @@ func TestStealAppliesOnlyToExclusiveLocks(t *testing.T) {
 
 // A thief who gives up in the middle leaves the key to the line.
 func TestCancelledSteal(t *testing.T) {
+	harness.SkipIfShort(t)
 	for _, after := range []int{0, 1, 2, 3, 4, 5, 6} {
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {

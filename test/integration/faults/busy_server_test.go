@@ -77,6 +77,7 @@ func doWithin(m *redislock.LockManager, key string, timeout time.Duration) error
 
 // Ten managers use half of the server's capacity, and then it stands still for 2 s.
 func TestStallEndsWhenRedisIsBack(t *testing.T) {
+	harness.SkipIfShort(t)
 	t.Run("free keys", func(t *testing.T) { testStallEnds(t, func(phase string, i int) string { return fmt.Sprint(phase, i) }) })
 	t.Run("shared keys", func(t *testing.T) {
 		testStallEnds(t, func(_ string, i int) string { return fmt.Sprint("account", i%7) })

@@ -102,6 +102,7 @@ func TestRequestsToSubscribeDoNotMultiplyWhileRedisIsBusy(t *testing.T) {
 }
 
 func TestMissingPermissionToCountSubscribersIsLoggedOnceInACluster(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	client := redistest.StartCluster(t, 3, 0).Client(nil)
 	require.NoError(t, client.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {

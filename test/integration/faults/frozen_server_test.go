@@ -21,6 +21,7 @@ import (
 
 // Redis stands still. Contexts that have no end do not make a call endless.
 func TestCallsReturnInTimeWhileRedisHangs(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
 		long, short := harness.Acquire(t, m, "long", time.Hour), harness.Acquire(t, m, "short", 2*time.Second)
@@ -135,6 +136,7 @@ func TestCallsReturnAtLeaseExpiryWhileRedisHangs(t *testing.T) {
 
 // After Close, a caller has to send its release itself. It still waits no longer for Redis than it would otherwise.
 func TestUnlockIsBoundedDuringAndAfterClose(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, afterwards := range map[string]bool{"amid": false, "after": true} {
 		t.Run(name, func(t *testing.T) {
 			harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {

@@ -126,6 +126,7 @@ func TestDetachedLockDoesNotRetainItsContext(t *testing.T) {
 
 // The server accepts connections and answers nothing, so no request gets past the handshake.
 func TestOutageRetainsOnlyPendingCalls(t *testing.T) {
+	harness.SkipIfShort(t)
 	for _, deadline := range []time.Duration{300 * time.Millisecond, 4 * time.Second} { // the longer one has copies sent
 		t.Run(deadline.String(), func(t *testing.T) {
 			b := &harness.Bubble{Options: func(o *redis.Options) { o.PoolSize = 200 }}
@@ -186,6 +187,7 @@ func TestRequestThatIsWrittenAfterItsCallerLeftIsUndone(t *testing.T) {
 }
 
 func TestCallsForAQuorumNodeThatHangsDoNotPileUp(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
 		require.NoError(t, harness.Acquire(t, p.LockManager, "first", time.Minute).Unlock())
@@ -210,6 +212,7 @@ func TestCallsForAQuorumNodeThatHangsDoNotPileUp(t *testing.T) {
 }
 
 func TestClusterManagerForgetsIdleSlots(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	m, err := redislock.NewLockManager(redistest.StartCluster(t, 3, 0).Client(nil))
 	require.NoError(t, err)
@@ -224,6 +227,7 @@ func TestClusterManagerForgetsIdleSlots(t *testing.T) {
 }
 
 func TestRepeatedLogRecordsAreCountedAndSuppressed(t *testing.T) {
+	harness.SkipIfShort(t)
 	var log harness.LogBuffer
 	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithLogger(log.Logger())}}, func(t *testing.T, b *harness.Bubble) {
 		var err error

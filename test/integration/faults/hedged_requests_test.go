@@ -150,6 +150,7 @@ func leaveQueue(t *testing.T, b *harness.Bubble, key string, locks ...*redislock
 // and if the look makes it the holder. Without keyspace events: whoever asks for them, and
 // is refused, looks at the line when it asks again.
 func TestLocalWaitersRejoinTogetherAfterLosingTheirPositions(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, test := range map[string]struct {
 		fate harness.Fate
 		free bool

@@ -50,6 +50,7 @@ func refuseAll(client *redis.Client, message string) {
 }
 
 func TestLocallyQueuedCallersFailInTime(t *testing.T) {
+	harness.SkipIfShort(t)
 	t.Run("never reached", func(t *testing.T) {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			b.Refused.Store(true)
@@ -82,6 +83,7 @@ func TestLocallyQueuedCallersFailInTime(t *testing.T) {
 // A host that goes away may leave connections open and silent. A request on one of them keeps nobody waiting while new
 // connections are refused, even if the client waits for its reply for ever.
 func TestCallersFailInTimeWithAStalledConnection(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, harness.Acquire(t, b.Manager, "warm", time.Minute).Unlock())
 		b.Silence()
@@ -213,6 +215,7 @@ func TestLocallyQueuedCallersBehindAWaiterSurviveAnOutage(t *testing.T) {
 }
 
 func TestQuorumLocallyQueuedCallersFailInTime(t *testing.T) {
+	harness.SkipIfShort(t)
 	goAway := func(p *harness.QuorumProcess) {
 		p.Ways[0].GoAway()
 		p.Ways[1].GoAway()

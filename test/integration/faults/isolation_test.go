@@ -26,6 +26,7 @@ import (
 // These tests make one thing slow, and check that it holds up nothing else.
 
 func TestExtensionsAndReleasesDoNotWaitForReplicas(t *testing.T) {
+	harness.SkipIfShort(t)
 	const timeout = 8 * time.Second
 	b := &harness.Bubble{
 		Own:     []redislock.Option{redislock.WithReplicas(1, timeout)},
@@ -76,6 +77,7 @@ func TestExtensionsAndReleasesDoNotWaitForReplicas(t *testing.T) {
 }
 
 func TestCallsWaitOnlyForTheMasterOfTheirKey(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	cluster := redistest.StartCluster(t, 3, 0)
 	holder, err := redislock.NewLockManager(cluster.Client(nil))
@@ -282,6 +284,7 @@ func TestCustomContextKeepsItsErrorAndCause(t *testing.T) {
 
 // The first release for a master adds a server while Close reads the list. The race detector is the check.
 func TestCloseRacesWithTheFirstRequestToAMaster(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	client := redistest.StartCluster(t, 3, 0).Client(nil)
 	for i := range 200 {

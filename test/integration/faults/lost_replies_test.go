@@ -49,6 +49,7 @@ func TestNoWakeUpIsLostWhileSubscriptionsAreKilled(t *testing.T) {
 }
 
 func TestNoWakeUpIsLostWhileConnectionsAreCut(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	direct, proxy, client := throughProxy(t, 0)
 	passOn(t, direct, harness.ManagersOf(t, client, 3), 50, time.Second, 60*time.Second, func() {
@@ -60,6 +61,7 @@ func TestNoWakeUpIsLostWhileConnectionsAreCut(t *testing.T) {
 }
 
 func TestNoWakeUpIsLostWhileRepliesAreDropped(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	direct, proxy, client := throughProxy(t, 0)
 	passOn(t, direct, harness.ManagersOf(t, client, 3), 50, time.Second, 60*time.Second, func() {
@@ -74,6 +76,7 @@ func TestNoWakeUpIsLostWhileRepliesAreDropped(t *testing.T) {
 // attempt may have been the one that counted. In redis_queued_locks and others
 // the repetition hits the next holder.
 func TestReleaseWithALostReply(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	direct, proxy, client := throughProxy(t, 0)
 	m, other := harness.NewManager(t, client), harness.NewManager(t, direct)

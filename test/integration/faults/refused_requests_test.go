@@ -19,6 +19,7 @@ import (
 
 // A Redis that takes no writes for a while is asked again: to release as well.
 func TestUnlockIsRetriedWhileRedisRejectsWrites(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	for name, set := range map[string]func(refuse bool) []any{
 		"NOREPLICAS": func(refuse bool) []any {

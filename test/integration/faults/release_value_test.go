@@ -82,6 +82,7 @@ func TestReleaseValueLeavesReadersAndAGracePeriodAlone(t *testing.T) {
 
 // Each lock is asked for its value at one moment of its life. That value must never release the next holder.
 func TestExposedValueIdentifiesOneHolder(t *testing.T) {
+	harness.SkipIfShort(t)
 	linger := redislock.WithLinger(10 * time.Millisecond)
 	for _, moment := range []string{"waiting", "held", "released"} {
 		// play passes the key from a lock that may still wait for before to the one that next returns.

@@ -99,6 +99,7 @@ func TestNoWakeUpIsLostWithScriptFlush(t *testing.T) {
 // The queue, the fence and the lock itself are lost: a waiter still gets the lock, once the one it waits for is
 // released or its lease has ended.
 func TestNoWakeUpIsLostWithFlushAll(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
@@ -112,6 +113,7 @@ func TestNoWakeUpIsLostWithFlushAll(t *testing.T) {
 // Restarted empty, Redis knows of no line. The waiters join again, in their old
 // order. rueidislock's waiter hangs for ever after an outage of 1.5 s.
 func TestQueueSurvivesARestartWithDataLoss(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
@@ -230,6 +232,7 @@ func TestUnlockAfterTheContextHasEnded(t *testing.T) {
 // rueidislock: a waiter whose neighbour is cancelled in the middle of acquiring
 // hangs on a free lock.
 func TestWaiterWhoseNeighbourIsCancelledGetsTheLock(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m, m2 := harness.NewManager(t, client), harness.NewManager(t, client)
@@ -252,6 +255,7 @@ func TestWaiterWhoseNeighbourIsCancelledGetsTheLock(t *testing.T) {
 
 // rueidislock: 256 goroutines with a key each, and 172 never return.
 func TestManyGoroutinesOnTheirOwnKeysAllReturn(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m := harness.NewManager(t, client)
@@ -366,6 +370,7 @@ func TestTokenCounterOfTheWrongType(t *testing.T) {
 
 // TryLock in a loop does not keep Lock from getting its turn.
 func TestTryLocksDoNotStarveLock(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m := harness.NewManager(t, client)

@@ -3,6 +3,7 @@ package faults
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -136,6 +137,7 @@ func TestCloseReleasesWhatAnUnansweredAcquireMayTake(t *testing.T) {
 // TryLock gave up, and the manager was closed, while Redis stood still: what it has
 // sent is carried out later, and undone, also if the process has ended by then.
 func TestTryLockThatGaveUpLeavesNothing(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	for name, ends := range map[string]bool{"process lives on": false, "process ends": true} {
 		t.Run(name, func(t *testing.T) {
@@ -165,6 +167,7 @@ func TestTryLockThatGaveUpLeavesNothing(t *testing.T) {
 // Nothing is kept for ever by a connection that is silent, if the client is one whose
 // time-outs can be changed.
 func TestNoCallHangsOnStalledConnections(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		if b.Wrapped && b.Client.Options().ReadTimeout == 0 {
 			return
@@ -177,11 +180,11 @@ func TestNoCallHangsOnStalledConnections(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		require.LessOrEqual(t, b.Manager.Stats().Requests, 2*8+2, "what stands still piles up") // copies of two, and probes
 		require.NoError(t, holder.Err())
+		const inBubble = "synctest bubble" // other tests may have goroutines outside
+		require.Contains(t, strings.Join(harness.Goroutines(), "\n"), inBubble)
 		_ = b.Manager.Close()
 		time.Sleep(time.Minute)
-		for _, stack := range harness.Goroutines() { // other tests may have some
-			require.NotContains(t, stack, "synctest bubble")
-		}
+		require.NotContains(t, strings.Join(harness.Goroutines(), "\n"), inBubble)
 	})
 }
 

@@ -64,6 +64,7 @@ var callsOfOneRedis = map[string]callOn{
 }
 
 func TestCallsSucceedDespiteStaleConnections(t *testing.T) {
+	harness.SkipIfShort(t)
 	for age, makeOld := range oldAges {
 		for _, calls := range []map[string]callOn{callsOfAllManagers, callsOfOneRedis} {
 			for name, call := range calls {
@@ -178,6 +179,7 @@ func TestLockOverTLSAfterARedisRestart(t *testing.T) {
 
 // The old master lives on as a replica, so the client's connections to it stay open.
 func TestBreakAfterAFailoverBehindOneAddress(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	former := redistest.Start(t, "--repl-diskless-sync-delay", "0")
 	master := harness.StartReplica(t, former)

@@ -66,6 +66,7 @@ func newRefusal(b *harness.Bubble) *refusal {
 // Redis 6.2 wraps what a command in a script is refused with. That changes nothing for
 // a waiter, for a release and for an extension.
 func TestWrappedScriptErrorsOfRedis62AreRetried(t *testing.T) {
+	harness.SkipIfShort(t)
 	const raised = "ERR Error running script (call to f_c664a3bf70bd1d45c4284ffebb65a6f2299bfc9f): " +
 		"@user_script:58: @user_script: 58: -%s  "
 	const returned = "@user_script: 31: -%s  "
@@ -251,6 +252,7 @@ func TestClosedConnectionIsNoClosedClient(t *testing.T) {
 // In a cluster the client closes the connections to a server that has left it, too.
 // Only the cluster's client itself knows.
 func TestClosedClusterClientFailsAllCalls(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)
@@ -280,6 +282,7 @@ func TestClosedClusterClientFailsAllCalls(t *testing.T) {
 
 // Of a quorum a majority is enough, and without one there is nothing to wait for.
 func TestQuorumOfClientsThatAreClosed(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	ns := harness.StartNodes(t, 3)
 	clients := ns.Clients()
@@ -354,6 +357,7 @@ func TestConnectionSetupFailures(t *testing.T) {
 // The password changes, connections are renewed, and the application knows the new one
 // later.
 func TestPasswordThatChanges(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	admin := server.Client(nil)
@@ -382,6 +386,7 @@ func TestPasswordThatChanges(t *testing.T) {
 // While a script runs for long, Redis answers everything with BUSY, the subscription's
 // pings too. That is a sign of life: who stands in the line does not seem to have gone.
 func TestBusyRedisDoesNotEndTheSubscription(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, said := range map[string]string{
 		"BUSY":                "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.",
 		"MISCONF":             "MISCONF Errors writing to the AOF file: No space left on device",

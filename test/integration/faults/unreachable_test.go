@@ -36,6 +36,7 @@ func TestFirstCallsFailSoonWhereConnectionsAreRefused(t *testing.T) {
 // Likewise of a quorum, whether all nodes refuse connections or so many that no majority
 // is left.
 func TestFirstCallsToAQuorumFailSoonWhereConnectionsAreRefused(t *testing.T) {
+	harness.SkipIfShort(t)
 	for _, refusing := range []int{2, 3} {
 		t.Run(fmt.Sprint(refusing, " of 3"), func(t *testing.T) {
 			harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {

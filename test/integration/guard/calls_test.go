@@ -15,6 +15,7 @@ import (
 )
 
 func TestGuardPauseDelaysEveryKindOfWaiter(t *testing.T) {
+	harness.SkipIfShort(t)
 	const ttl = 3 * time.Second
 	for name, wait := range map[string]func(m *redislock.LockManager) *redislock.Lock{
 		"lock": func(m *redislock.LockManager) *redislock.Lock { return m.Lock(ctx, "key", ttl) },
@@ -39,6 +40,7 @@ func TestGuardPauseDelaysEveryKindOfWaiter(t *testing.T) {
 }
 
 func TestGuardPauseDelaysLeaderAndOnce(t *testing.T) {
+	harness.SkipIfShort(t)
 	inBothModes(t, func(t *testing.T, s *site) {
 		lost := s.flush()
 		leading, stop := context.WithCancel(ctx)
@@ -56,6 +58,7 @@ func TestGuardPauseDelaysLeaderAndOnce(t *testing.T) {
 
 // Each holder of a permit has to keep its own lease alive during the wait.
 func TestGuardPauseDelaysSharersJoiningARestoredSharedLock(t *testing.T) {
+	harness.SkipIfShort(t)
 	const ttl = 3 * time.Second
 	onSite(t, func(t *testing.T, s *site) {
 		harness.AcquireRead(t, s.Manager, "read", maxTTL, redislock.WithAutoRenew(time.Hour))
@@ -89,6 +92,7 @@ func TestGuardPauseDelaysSharersJoiningARestoredSharedLock(t *testing.T) {
 
 // The second reader waits for the guard, and not for the first, which waits for it.
 func TestHeldBackReaderIsNoDeadlock(t *testing.T) {
+	harness.SkipIfShort(t)
 	onSite(t, func(t *testing.T, s *site) {
 		other, renewed := s.Another(t).Manager, redislock.WithAutoRenew(time.Hour)
 		reading := harness.InsideOf(t, harness.AcquireRead(t, s.Manager, "a", maxTTL, renewed))
@@ -135,6 +139,7 @@ func TestTrySucceedsAfterTheTimeThatItsErrorGives(t *testing.T) {
 }
 
 func TestOthersSeeThatACallerIsHeldBack(t *testing.T) {
+	harness.SkipIfShort(t)
 	onSite(t, func(t *testing.T, s *site) {
 		lost, renewed := s.flush(), redislock.WithAutoRenew(time.Hour)
 		s.Manager.Lock(ctx, "lock", 3*time.Second, renewed)
@@ -163,6 +168,7 @@ func TestOthersSeeThatACallerIsHeldBack(t *testing.T) {
 }
 
 func TestWaitThatEndsEarlyNamesTheGuardAndFreesTheKey(t *testing.T) {
+	harness.SkipIfShort(t)
 	inBothModes(t, func(t *testing.T, s *site) {
 		s.flush()
 		limit := redislock.WithWaitTimeout(5 * time.Second)
@@ -185,6 +191,7 @@ func TestWaitThatEndsEarlyNamesTheGuardAndFreesTheKey(t *testing.T) {
 }
 
 func TestHeldBackCallersKeepTheirOrderAcrossManagers(t *testing.T) {
+	harness.SkipIfShort(t)
 	onSite(t, func(t *testing.T, s *site) {
 		managers := []*redislock.LockManager{s.Manager, s.Another(t).Manager}
 		lost := s.flush()
@@ -204,6 +211,7 @@ func TestHeldBackCallersKeepTheirOrderAcrossManagers(t *testing.T) {
 }
 
 func TestMinHoldCountsFromTheEndOfTheGuardPause(t *testing.T) {
+	harness.SkipIfShort(t)
 	inBothModes(t, func(t *testing.T, s *site) {
 		s.flush()
 		l, err := s.Manager.Acquire(ctx, "key", time.Second, redislock.WithMinHold(20*time.Second))
@@ -254,6 +262,7 @@ func TestLeasesAreLimitedToTheGuardsMaxTTL(t *testing.T) {
 }
 
 func TestEachGuardPauseIsLoggedOnceAndCounted(t *testing.T) {
+	harness.SkipIfShort(t)
 	inBothModes(t, func(t *testing.T, s *site) {
 		for waits := 2; waits <= 3; waits++ { // the first was that of a new server
 			require.Zero(t, s.Manager.Stats().NodesAway)

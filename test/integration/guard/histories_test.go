@@ -28,6 +28,7 @@ func TestGuardPreventsOverlapWhenFailoverLosesAnAcquisition(t *testing.T) {
 
 // The key ends early at the new master, and goes to a caller that has been waiting since before.
 func TestGuardPreventsOverlapWhenFailoverLosesAnExtension(t *testing.T) {
+	harness.SkipIfShort(t)
 	inBothModes(t, func(t *testing.T, s *site) {
 		first := harness.Acquire(t, s.unguarded, "key", time.Second)
 		second := s.Manager.Lock(ctx, "key", time.Second)
@@ -42,6 +43,7 @@ func TestGuardPreventsOverlapWhenFailoverLosesAnExtension(t *testing.T) {
 
 // The holder that the new master shows has gone, and its successor is at work.
 func TestGuardPreventsOverlapWhenFailoverLosesAHandover(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, remove := range map[string]func(s *site, stale *redislock.Lock) []redislock.LockOption{
 		"late release": func(s *site, stale *redislock.Lock) []redislock.LockOption { return nil },
 		"Break": func(s *site, stale *redislock.Lock) []redislock.LockOption {
@@ -70,6 +72,7 @@ func TestGuardPreventsOverlapWhenFailoverLosesAHandover(t *testing.T) {
 }
 
 func TestGuardPauseDelaysTheNextLocalHolder(t *testing.T) {
+	harness.SkipIfShort(t)
 	onSite(t, func(t *testing.T, s *site) {
 		holder := harness.Acquire(t, s.unguarded, "key", maxTTL)
 		var waiters []*redislock.Lock
@@ -107,6 +110,7 @@ func TestTakeoverFailsDuringTheGuardPauseAndLeavesTheLock(t *testing.T) {
 }
 
 func TestHeldBackStealGoesAheadOfEarlierWaiters(t *testing.T) {
+	harness.SkipIfShort(t)
 	inBothModes(t, func(t *testing.T, s *site) {
 		holder := harness.Acquire(t, s.unguarded, "key", maxTTL)
 		waiter := s.Manager.Lock(ctx, "key", time.Second)
@@ -119,6 +123,7 @@ func TestHeldBackStealGoesAheadOfEarlierWaiters(t *testing.T) {
 }
 
 func TestSecondDataLossRestartsTheGuardPause(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, lose := range map[string]func(s *site) time.Time{
 		"flush":    (*site).flush,
 		"failover": func(s *site) time.Time { return s.failOver() },
@@ -138,6 +143,7 @@ func TestSecondDataLossRestartsTheGuardPause(t *testing.T) {
 
 // After a restart, other managers may have loaded every script again but the one that prolongs the held-back lease.
 func TestHeldBackCallerGetsAFullLeaseFromAServerThatLostItsScripts(t *testing.T) {
+	harness.SkipIfShort(t)
 	inBothModes(t, func(t *testing.T, s *site) {
 		before := harness.Acquire(t, s.Manager, "before", time.Second)
 		require.NoError(t, before.Extend(ctx, 2*time.Second))
@@ -152,6 +158,7 @@ func TestHeldBackCallerGetsAFullLeaseFromAServerThatLostItsScripts(t *testing.T)
 }
 
 func TestHeldBackCallerWaitsThroughAnOutage(t *testing.T) {
+	harness.SkipIfShort(t)
 	inBothModes(t, func(t *testing.T, s *site) {
 		s.flush()
 		l := s.Manager.Lock(ctx, "key", 3*time.Second)
@@ -166,6 +173,7 @@ func TestHeldBackCallerWaitsThroughAnOutage(t *testing.T) {
 }
 
 func TestFlushBetweenAcquireAndGuardCheckDelaysTheGrant(t *testing.T) {
+	harness.SkipIfShort(t)
 	inBothModes(t, func(t *testing.T, s *site) {
 		var done atomic.Bool
 		s.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
@@ -184,6 +192,7 @@ func TestFlushBetweenAcquireAndGuardCheckDelaysTheGrant(t *testing.T) {
 }
 
 func TestUntrustedMarkerStartsTheGuardPause(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, change := range map[string]func(s *site){
 		"evicted":    func(s *site) { s.Server.Del(protocol.HistoryKey) },
 		"imported":   func(s *site) { _ = s.Server.Set(protocol.HistoryKey, "abc 0") },

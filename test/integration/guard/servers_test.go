@@ -53,6 +53,7 @@ func requireNewHistory(t *testing.T, m *redislock.LockManager, client redis.Univ
 }
 
 func TestRestartOrFlushOfARealServerStartsTheGuardPause(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	for name, forget := range map[string]func(*redistest.Server, *redis.Client){
 		"empty":    func(s *redistest.Server, _ *redis.Client) { s.Kill(); s.Run() },
@@ -192,6 +193,7 @@ func TestClusterHasAGuardMarkerForEachSlot(t *testing.T) {
 }
 
 func TestGuardGrantsNothingOnAnUnsupportedServer(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	const noHistory, notOneServer = "give the user +info", "not to a proxy or a sharded endpoint"
 	imitating := func(change harness.Imitation) func(*testing.T) *redis.Client {

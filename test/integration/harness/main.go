@@ -33,7 +33,7 @@ func Main(m *testing.M) {
 }
 
 // SkipIfShort leaves a heavy test out of go test -short.
-func SkipIfShort(t *testing.T) {
+func SkipIfShort(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("too heavy for -short")

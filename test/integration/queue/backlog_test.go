@@ -137,6 +137,7 @@ func TestCloseRejectsALargeBacklog(t *testing.T) {
 // However many calls wait for the manager's mutex, locks are renewed, extended and granted, and losses are signalled.
 // Here those calls never get their turn.
 func TestBurstOfCallsDoesNotDelayHolders(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	m, other := harness.NewManager(t, client), harness.NewManager(t, client)

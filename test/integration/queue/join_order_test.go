@@ -65,6 +65,7 @@ func joinTogether(t *testing.T, b *harness.Bubble, n int, call caller, freed boo
 
 // Redis becomes ready in the middle of a pipeline.
 func TestRefusedJoinIsNotOvertaken(t *testing.T) {
+	harness.SkipIfShort(t)
 	for _, key := range []string{"held", "free"} {
 		for others, behind := range map[string]caller{"writers": writersInGroups(2), "readers": readersApart()} {
 			t.Run(key+"/by "+others, func(t *testing.T) {

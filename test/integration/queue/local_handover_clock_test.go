@@ -94,6 +94,7 @@ func TestLocalHandoverTokensRiseAcrossAFailover(t *testing.T) {
 // Waiters that are put back after the clock has gone back get new places. With their old ones, they would stand behind
 // later callers the next time that they enter the queue.
 func TestWaitersLearnThePlacesThatALocalHandoverGivesThem(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting, queue := b.LocalHandover(t), protocol.KeysOf("key").Queue
 		b.Server.SetTime(time.Now().Add(-time.Second))

@@ -246,6 +246,7 @@ func TestLostReplyDoesNotBlockTheKeyForATTL(t *testing.T) {
 // Redis hears what it is asked and prolongs the lease each time, but no answer comes until that has ended here. Nobody has
 // the key then, and nobody waits for its new end.
 func TestWaitersDoNotWaitForAnOrphanedLease(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
 		time.Sleep(20 * time.Millisecond) // so that Redis is asked before the lock is passed on
@@ -391,6 +392,7 @@ func TestLocalHandoverWithRisingLatency(t *testing.T) {
 // behind them has lost its place meanwhile, because it could not be notified. The first waiter still has its place,
 // which reveals nothing about that loss.
 func TestWaiterBehindALocalHandoverIsServed(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t)
 		last := b.Manager.Lock(ctx, "key", time.Minute)

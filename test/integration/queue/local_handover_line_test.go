@@ -133,6 +133,7 @@ func TestLocalHandoverReportsQueuePositions(t *testing.T) {
 
 // So many are taken out of the line as have the lock soon: the others are seen by everybody.
 func TestLocalWaitersAreVisibleToOtherManagers(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		holder, waiting := b.Queue(t, 40)
 		require.NoError(t, holder.Unlock())
@@ -155,6 +156,7 @@ func TestLocalWaitersAreVisibleToOtherManagers(t *testing.T) {
 
 // A waiter that looks at the line just as it is taken out of it is not passed over.
 func TestLocalHandoverKeepsTheOrderDuringARecheck(t *testing.T) {
+	harness.SkipIfShort(t)
 	for at := time.Second - 12*time.Millisecond; at < time.Second+4*time.Millisecond; at += time.Millisecond {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			b.Delay.Store(int64(2 * time.Millisecond))

@@ -155,6 +155,7 @@ func TestFirstUnlockOfALocalHandoverWaitsBrieflyForRedis(t *testing.T) {
 }
 
 func TestLocalHandoverRenewsForEachHolder(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		waiting := b.LocalHandover(t, redislock.WithAutoRenew(2*time.Minute))
 		for _, l := range waiting {

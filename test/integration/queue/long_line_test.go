@@ -75,6 +75,7 @@ func TestLongQueueOfDeadWaitersIsSkippedInBatches(t *testing.T) {
 }
 
 func TestLongQueueOfDeadWaitersIsScannedOnce(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	for name, use := range map[string]func(*redislock.LockManager) (*redislock.Lock, error){
 		"a release": func(m *redislock.LockManager) (*redislock.Lock, error) {

@@ -17,6 +17,7 @@ import (
 
 // A manager of format 0 has a longer id, and its members have no kind, whatever their values look like.
 func TestWaiterOfFormat0IsServedInItsTurn(t *testing.T) {
+	harness.SkipIfShort(t)
 	const old = "0123456789abcdefghijkl"
 	for _, value := range []string{"plain", "1x1:value", "1s1:value", "a:b:c"} {
 		for _, holds := range []func(*redislock.LockManager, context.Context, string, time.Duration, ...redislock.LockOption) *redislock.Lock{
@@ -103,6 +104,7 @@ func TestMissedGrantInFormat0IsReleased(t *testing.T) {
 // During a roll-out, a waiter of a newer version stands between two readers. Its kind is unknown here, however much it
 // looks like a reader's, so it gets the key in its turn and alone. An entry that is no member at all stays in the queue.
 func TestWaiterOfAnUnknownVersionIsTreatedAsExclusive(t *testing.T) {
+	harness.SkipIfShort(t)
 	for _, kind := range []string{"2s1", "1s1+more", "2p1/5", "9z"} {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			queue := protocol.KeysOf("key").Queue

@@ -23,6 +23,7 @@ func polling(interval time.Duration, more ...redislock.Option) *harness.Bubble {
 var noEvents = redislock.WithKeyspaceEvents(redislock.KeyspaceOff)
 
 func TestPollingTriesAboutEveryInterval(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubbleOf(t, polling(time.Second, noEvents), func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Client.Set(ctx, "key", "another program", time.Hour).Err())
 		served := harness.Turns{T: t}

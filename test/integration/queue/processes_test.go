@@ -17,6 +17,7 @@ import (
 
 // Processes share one line.
 func TestAllProcessesShareOneQueue(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)
@@ -82,6 +83,7 @@ func TestKilledHolderIsReplacedWhenItsLeaseEnds(t *testing.T) {
 // Redisson's fair lock: a dead waiter at the head of the line blocks it for
 // 300 s (#1104, #2278, #2883, #3730, #4661, #6150).
 func TestKilledWaitersAtTheHeadAreSkipped(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	client := server.Client(nil)

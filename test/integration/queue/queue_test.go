@@ -50,6 +50,7 @@ func TestWaitIsNotTiedToTheTTL(t *testing.T) {
 // for the end of the long lease. Keyspace events are off, because a manager that is refused them looks at the line when
 // it asks again.
 func TestShortLeaseInAQueueOfLongLeases(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other, err := redislock.NewLockManager(b.Client, redislock.WithKeyspaceEvents(redislock.KeyspaceOff))
 		require.NoError(t, err)
@@ -71,6 +72,7 @@ func TestShortLeaseInAQueueOfLongLeases(t *testing.T) {
 // Likewise where the manager of those behind has looked after the line before, when all
 // leases in it were long.
 func TestLaterHolderWithAShortLeaseIsReplacedInTime(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other, err := redislock.NewLockManager(b.Client, redislock.WithKeyspaceEvents(redislock.KeyspaceOff))
 		require.NoError(t, err)
@@ -122,6 +124,7 @@ func TestIdleWaitersSendFewRequests(t *testing.T) {
 
 // Those who stand in the line wait for a Redis that is not ready to serve.
 func TestWaitersSurviveALoadingRedis(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, b.Server.Set("key", "a holder that died"))
 		b.Server.SetTTL("key", 2*time.Second)
@@ -139,6 +142,7 @@ func TestWaitersSurviveALoadingRedis(t *testing.T) {
 
 // And so does a new caller while Redis says that it will be ready: for as long as its context lasts.
 func TestNewCallersSurviveAFailover(t *testing.T) {
+	harness.SkipIfShort(t)
 	for _, refusal := range []string{
 		"LOADING Redis is loading the dataset in memory",
 		"READONLY You can't write against a read only replica.",
@@ -321,6 +325,7 @@ func TestLostQueueIsRebuilt(t *testing.T) {
 // A line outlives the looks that those who stand in it take after it, however long
 // they wait.
 func TestQueueDoesNotExpireWhileWaitersRecheck(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		const ttl = 10 * time.Second
 		holder := harness.Acquire(t, b.Manager, "key", ttl, redislock.WithAutoRenew(time.Hour))

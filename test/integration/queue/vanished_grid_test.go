@@ -70,6 +70,7 @@ func (z zone) delay(t *testing.T, b *harness.Bubble, silent, live taker) time.Du
 }
 
 func TestChallengesCostNoMoreThanTheySave(t *testing.T) {
+	harness.SkipIfShort(t)
 	for row, ttl := range []time.Duration{200 * time.Millisecond, time.Second, 3 * time.Second, lease} {
 		// A manager that has joined behind another's waiter first checks after half a second. Each further check comes a
 		// millisecond after a lease or a challenge.
@@ -116,6 +117,7 @@ func TestChallengeGoesByTheLimitThatWasSet(t *testing.T) {
 
 // The leases add up to less than a challenge, but each would run out unnoticed until the next check.
 func TestVanishedProcessWithShortLeasesBetweenLiveWaiters(t *testing.T) {
+	harness.SkipIfShort(t)
 	const ttl, pairs = 50 * time.Millisecond, 10
 	harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
 		machine, permit, served := b.Another(t), asPermit(1, ttl), make(chan *redislock.Lock, pairs)
@@ -138,6 +140,7 @@ func TestVanishedProcessWithShortLeasesBetweenLiveWaiters(t *testing.T) {
 
 // A waiter gives up between the end of a permit's lease and the check of the live waiter.
 func TestVanishedProcessCostsABusySemaphoreOneLease(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, network *harness.Delayer) {
 		machine, other, permit := b.Another(t), b.Another(t), asPermit(2, lease)
 		asPermit(2, time.Hour).hold(t, other)
@@ -184,6 +187,7 @@ func TestVanishedProcessWithChosenValuesBetweenLiveWaiters(t *testing.T) {
 
 // The leases add up to no more than a challenge, but their checks come on top.
 func TestVanishedProcessWithManyShortLeasesFarFromRedis(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
 		const ttl = 50 * time.Millisecond
 		b.Delay.Store(int64(20 * time.Millisecond))

@@ -85,6 +85,7 @@ func vanish(t *testing.T, b, machine *harness.Bubble) (comeBack func()) {
 }
 
 func TestVanishedProcessCostsOneLease(t *testing.T) {
+	harness.SkipIfShort(t)
 	writer := asWriter(lease)
 	for name, kind := range map[string]struct {
 		take   taker
@@ -140,6 +141,7 @@ func TestVanishedProcessCostsOneLease(t *testing.T) {
 
 // The key never becomes free here, as a live holder keeps one of the permits.
 func TestVanishedProcessCostsOneLeaseOfAPermit(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		machine, permit := b.Another(t), asPermit(2, lease)
 		asPermit(2, time.Hour).hold(t, b)
@@ -175,6 +177,7 @@ func TestLaterCallerFindsAVanishedHolderOfPermits(t *testing.T) {
 }
 
 func TestStandbysOfAVanishedMachineCostNoLease(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		harness.Acquire(t, b.Another(t).Manager, "key", lease) // the leader, which renews no more
 		for range 2 {
@@ -191,6 +194,7 @@ func TestStandbysOfAVanishedMachineCostNoLease(t *testing.T) {
 }
 
 func TestThawedProcessRejoinsWithItsPlaces(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		machine, served := b.Another(t), make(chan *redislock.Lock, 10)
 		harness.Acquire(t, machine.Manager, "key", lease)
@@ -248,6 +252,7 @@ func TestCallersThatComeAndGoGetPastAVanishedProcess(t *testing.T) {
 
 // Every lease runs out, and every manager is alive: each gets a whole lease, in order and without a pause.
 func TestLeasesThatExpireOnPurposeKeepOrderAndPace(t *testing.T) {
+	harness.SkipIfShort(t)
 	t.Run("shorter than a challenge", func(t *testing.T) { testOrderAndPace(t, 200*time.Millisecond) })
 	t.Run("longer than a challenge", func(t *testing.T) { testOrderAndPace(t, 2*time.Second) })
 }
@@ -288,6 +293,7 @@ func testOrderAndPace(t *testing.T, ttl time.Duration) {
 
 // A manager answers by giving back the grant, as those of earlier versions do, although its own checks do not arrive.
 func TestChallengeIsAnsweredByARelease(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, take := range map[string]taker{"lock": asWriter(lease), "permit": asPermit(2, lease)} {
 		t.Run(name, func(t *testing.T) {
 			harness.InBubbleWithDelays(t, new(harness.Bubble), func(t *testing.T, b *harness.Bubble, network *harness.Delayer) {

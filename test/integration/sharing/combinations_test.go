@@ -44,6 +44,7 @@ func TestLockAllAndItsInnerLockAreReleasedTogether(t *testing.T) {
 
 // A holder who got the lock in memory becomes a reader, and stays one.
 func TestDowngradeAfterLocalHandoverKeepsTheLock(t *testing.T) {
+	harness.SkipIfShort(t)
 	for _, turn := range []int{0, 1, 5} {
 		t.Run(fmt.Sprint(turn), func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {

@@ -46,6 +46,7 @@ func (c *chaseTraffic) listen(t *testing.T, b *harness.Bubble) (stop func()) {
 // Each stage reads its key and waits to write that of the next. There is no cycle, and very many ways from the first
 // stage to the last.
 func TestDeadlockSearchVisitsEachWaitOnce(t *testing.T) {
+	harness.SkipIfShort(t)
 	const stages, readers = 7, 3
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		var traffic chaseTraffic
@@ -75,9 +76,15 @@ func TestDeadlockSearchVisitsEachWaitOnce(t *testing.T) {
 }
 
 // In a ring in which each waits for an older one, every search goes a long way.
-func TestLongCycleIsFoundWithSmallMessages(t *testing.T) { findInRing(t, 30, -1) }
+func TestLongCycleIsFoundWithSmallMessages(t *testing.T) {
+	harness.SkipIfShort(t)
+	findInRing(t, 30, -1)
+}
 
-func TestLongestCycleIsFound(t *testing.T) { findInRing(t, 100, 1) }
+func TestLongestCycleIsFound(t *testing.T) {
+	harness.SkipIfShort(t)
+	findInRing(t, 100, 1)
+}
 
 // findInRing lets each of n sessions wait for the one that is step further on. The last closes the cycle.
 func findInRing(t *testing.T, n, step int) {
@@ -214,6 +221,7 @@ func TestParallelCallsOfOnceAreNoDeadlock(t *testing.T) {
 
 // Two requests fetch the same two parts in parallel. Each gets to load one and waits for the other, but no load waits.
 func TestParallelLoadsOfTwoSessionsAreNoDeadlock(t *testing.T) {
+	harness.SkipIfShort(t)
 	locked := func(m *redislock.LockManager, key string, w func(context.Context) error) func(context.Context) error {
 		return func(ctx context.Context) error { return m.Do(ctx, key, time.Hour, w) }
 	}

@@ -15,6 +15,7 @@ import (
 
 // A call that may hang keeps waiting, and is logged after ten seconds and then once a minute. Ordinary waits are not.
 func TestPossibleHangsAreLogged(t *testing.T) {
+	harness.SkipIfShort(t)
 	const (
 		own    = "a call waits for a lock of its own session"
 		beside = "a call waits beside a lock of its session"

@@ -71,6 +71,7 @@ func TestExamplesOfSessions(t *testing.T) {
 
 // Two goroutines each want one key for ten seconds.
 func TestTableOfWhatGoroutinesMayDo(t *testing.T) {
+	harness.SkipIfShort(t)
 	var m *redislock.LockManager
 	work := func(context.Context) error { time.Sleep(10 * time.Second); return nil }
 	do := func(key string, j job, opts ...redislock.LockOption) job {

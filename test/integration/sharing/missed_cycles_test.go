@@ -72,6 +72,7 @@ func TestSessionOfAnotherManagerHidesNoCycle(t *testing.T) {
 
 // The first lock is acquired outside any session, and Lock.Context ties it to the work that asks for the second.
 func TestCycleThroughAnAdoptedLockIsFound(t *testing.T) {
+	harness.SkipIfShort(t)
 	var m *redislock.LockManager
 	for parent, within := range map[string]func(context.Context, string, job) error{
 		"no session": func(ctx context.Context, _ string, j job) error { return j(ctx) },

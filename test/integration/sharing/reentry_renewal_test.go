@@ -47,6 +47,7 @@ func TestReentryExtendsOnlyItsOwnOuterLockInAReaderGroup(t *testing.T) {
 
 // The short re-entry leaves at every moment of its renewal cycle, also while a renewal is in flight.
 func TestRenewalsPassToAReentryWithAMuchLongerTTL(t *testing.T) {
+	harness.SkipIfShort(t)
 	for extra := range time.Duration(15) {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			inside := harness.InsideOf(t, harness.Acquire(t, b.Manager, "key", time.Second))

@@ -259,6 +259,7 @@ func TestSharedLocksRejectUnsupportedCalls(t *testing.T) {
 
 // A writer who has written goes on reading, and those who wait to read get in with it.
 func TestDowngrade(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		writer := harness.Acquire(t, b.Manager, "key", time.Minute, redislock.WithAutoRenew(redislock.UntilUnlock))
 		next := b.Another(t).Manager.RLock(ctx, "key", time.Minute)

@@ -74,6 +74,7 @@ func TestDeadlockIsFound(t *testing.T) {
 // Two sessions that have asked for the same keys before they had any may wait for each other as well, once
 // each has got one.
 func TestDeadlockOfSessionsThatInitiallyHeldNothing(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, other := b.Manager, b.Another(t).Manager
 		renewed := redislock.WithAutoRenew(redislock.UntilUnlock)
@@ -104,6 +105,7 @@ func TestDeadlockOfSessionsThatInitiallyHeldNothing(t *testing.T) {
 
 // The jobs of a leader run side by side, so one that waits for another does not wait for itself.
 func TestJobsOfALeaderAreNoDeadlock(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, jobOf := range map[string]func(*testing.T, *redislock.Elector) context.Context{
 		"Elector.Context": func(_ *testing.T, e *redislock.Elector) context.Context {
 			job, _, _ := e.Context()
@@ -135,6 +137,7 @@ func TestJobsOfALeaderAreNoDeadlock(t *testing.T) {
 
 // Lead would campaign again after ErrDeadlock and keep its session's locks, so another call has to fail.
 func TestCycleThatACampaignClosesEnds(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, other := b.Manager, b.Another(t).Manager
 		a, leader := harness.Acquire(t, m, "a", time.Hour), harness.Acquire(t, other, "leader", time.Hour)
@@ -353,6 +356,7 @@ func TestReentry(t *testing.T) {
 
 // Its lease becomes longer where that is wanted, never shorter, and a loss is everybody's.
 func TestLeaseOfAReenteredLock(t *testing.T) {
+	harness.SkipIfShort(t)
 	again := redislock.WithReentry()
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, s := b.Manager, b.Manager.Session(ctx)

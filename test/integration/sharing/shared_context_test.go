@@ -31,6 +31,7 @@ func sideBySide(jobs ...job) job {
 }
 
 func TestGoroutinesThatShareAContext(t *testing.T) {
+	harness.SkipIfShort(t)
 	var m *redislock.LockManager
 	nothing := func(context.Context) error { return nil }
 	slow := func(context.Context) error { time.Sleep(10 * time.Second); return nil }
@@ -104,6 +105,7 @@ func TestGoroutinesThatShareAContext(t *testing.T) {
 }
 
 func TestGoroutinesOfDoTakeTurnsWithinASession(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m := b.Manager
 		session := m.Session(ctx)

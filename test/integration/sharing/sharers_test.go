@@ -18,6 +18,7 @@ import (
 
 // Weights are counted to the last, however many permits there are.
 func TestMaximumNumberOfPermits(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	harness.OnEach(t, func(t *testing.T, client *redis.Client) {
 		const most = int64(1) << 46
@@ -209,6 +210,7 @@ func TestModeChangesThroughFaults(t *testing.T) {
 
 // A connection that goes silent as a mode is changed costs no lock that is renewed.
 func TestModeChangeOverAStalledConnection(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", 2*time.Second, redislock.WithAutoRenew(redislock.UntilUnlock))
 		for range 5 {

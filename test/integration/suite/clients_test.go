@@ -305,6 +305,7 @@ func onClusterAs(as func(*redis.ClusterClient) redis.UniversalClient) func(*test
 // says, soon; who stands in the line stays there; and a release that was refused is made
 // up for when the limiter lets through again.
 func TestClientCircuitBreakerOpens(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	server := redistest.Start(t)
 	breaker := new(limiter)
@@ -347,6 +348,7 @@ func TestRequestThatALimiterRefusedWasNotSent(t *testing.T) {
 // With MasterName and ReadOnly, go-redis's universal client is one of replicas, to which it
 // sends writes as well. Nothing can be locked there, and the caller is told why.
 func TestReplicaOnlyClientGetsAClearError(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	s := redistest.StartSentinels(t, 1, 1)
 	client := redis.NewUniversalClient(&redis.UniversalOptions{Addrs: s.Addrs(), MasterName: s.Name, ReadOnly: true})
@@ -386,6 +388,7 @@ func startClusterDatabase(t *testing.T, _ *ground, on *topology) {
 // Where a cluster has several databases, the same key in another one is another key, and
 // its events are not this one's. Where it has not, a client that selects one is refused.
 func TestDatabaseOfACluster(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	g := withDatabases(t)
 	if g == nil {

@@ -35,6 +35,7 @@ func breakWithGrace(t *testing.T, m *redislock.LockManager, key string) {
 }
 
 func TestLocksListsEveryKindOfHold(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	for name, start := range map[string]func(*testing.T, *topology){"single": startSingle, "cluster": startCluster(0)} {
 		t.Run(name, func(t *testing.T) {
@@ -121,6 +122,7 @@ func TestInspectSeesALivingReaderBehindManyDeadOnes(t *testing.T) {
 }
 
 func TestQueriesWaitForSlotMigration(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
 	client := c.Client(nil)

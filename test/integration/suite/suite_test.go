@@ -107,9 +107,24 @@ func TestSuite(t *testing.T) {
 				harness.Parallel(t)
 			}
 			on.start(t, on)
-			on.run(t)
+			if testing.Short() && on.name != "single" {
+				on.runOnly(t, lightTests()...)
+			} else {
+				on.run(t)
+			}
 		})
 	}
+}
+
+// lightTests returns the names of the suite, without those that go test -short runs on one topology only.
+func lightTests() (names []string) {
+	heavy := []string{"OddKeys", "Linger", "ForeignLockers", "AllAtOnce", "Stress", "ThousandLocks", "CrowdWantsTwoKeysEach"}
+	for _, s := range suite {
+		if !slices.Contains(heavy, s.name) {
+			names = append(names, s.name)
+		}
+	}
+	return names
 }
 
 // run runs the suite.
