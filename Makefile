@@ -5,7 +5,7 @@
 test adapters bench: # which are also folders
 	@$(MAKE) --no-print-directory -C test $@
 
-check: ## what CI runs: test, plain, modules, newest and lint
+check: ## what CI runs: test, slow, plain, modules, newest and lint
 	@.ci/run
 
 .DEFAULT:

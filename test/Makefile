@@ -14,8 +14,11 @@ ON_TOP = ../cmd/redislock ../ui ../otel ../examples/booking ../examples/recipes 
 LINTED = .. . compat/peers $(ON_TOP) ../bench
 # The modules that must compile for other systems, with their tests.
 CROSS = $(addprefix darwin/arm64=,$(LINTED)) windows/amd64=.. linux/386=.. freebsd/amd64=../cmd/redislock
-# What make test runs of this module. The rest is left to make modules.
+# The library's tests in this module. The rest is left to make modules.
 LIBRARY = ./integration/... ./model/... ./docs
+# What make test runs, the longest first: every topology, and a test of each guarantee. Most of its time is compiling, so it leaves
+# whole packages to make slow, and runs the root module's from here, where they share all that is compiled.
+QUICK = $(addprefix ./integration/,suite api faults events queue sharing guard) $$($(GO) -C .. list ./... | grep -vE '/internal$$|/testsupport/')
 FOR ?= 20m
 JOBS ?= 3
 SEEDS ?= 20000
@@ -27,14 +30,8 @@ FUZZ = $$all
 REPORT = yes
 report = $(if $(REPORT),-report $(1))
 
-# Most of a first run is compiling, which takes half as long without debug information and inlining. And the race detector
-# leaves two servers alone: miniredis with its Lua, and SQLite. Their atomic operations have to stay calls, which the
-# detector sees: the linker may take their copy of generic code, such as that of sync.Map, for the whole program
-# (TestRaceDetectorSeesSyncMapOrdering).
-UNWATCHED = -dwarf=false -race=false -d=ssa/intrinsics/off
-FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false \
-	'-gcflags=github.com/alicebob/miniredis/...=$(UNWATCHED) -l' \
-	'-gcflags=github.com/yuin/gopher-lua/...=$(UNWATCHED)' '-gcflags=modernc.org/...=$(UNWATCHED) -N -l'"
+# Most of a first run is compiling, which takes half as long without debug information and inlining.
+FAST = GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false"
 
 # .ci/run has gotestsum here, to count the tests.
 GOTEST ?= $(GO) test
@@ -48,19 +45,22 @@ each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 LONG = heavy latest cross-vet clients servers instances simulate flat deadlocks chaos chaos-guard mutants model \
 	bench-test bench-quick
 
-.PHONY: test plain library troubles modules newest lint format luacheck cross tidy pin release check-long $(LONG) adapters fuzz bench \
+.PHONY: test slow plain library troubles modules newest lint format luacheck cross tidy pin release check-long $(LONG) adapters fuzz bench \
 	bench-topologies microbench cover help redis cc databases chromium git tools
 
 # The parts of make check.
 
 test: redis cc ## the library, with -race -short; installs what it needs on Debian and Ubuntu
-	@$(MAKE) --no-print-directory library SHORT=-short
+	@$(TEST) -p=6 -short $(QUICK)
+
+slow: redis cc ## likewise, the library's packages that make test leaves out
+	@$(TEST) -p=6 -short $$({ $(GO) -C .. list ./... && $(GO) list $(LIBRARY); } | grep -vxF "$$($(GO) list $(QUICK))")
 
 plain: ## the root module, as on a machine that has only Go
 	@$(FAST) RAPID_SEED=$(RAPID_SEED) tools/plain.sh $(GOTEST) -vet=off ./...
 
 library:
-	@(cd .. && $(TEST) -p=6 $(SHORT) ./...); root=$$?; $(TEST) -p=6 $(or $(SHORT),-skip='^TestTroubles$$') $(LIBRARY) && exit $$root
+	@(cd .. && $(TEST) -p=6 ./...); root=$$?; $(TEST) -p=6 -skip='^TestTroubles$$' $(LIBRARY) && exit $$root
 
 # The whole table, which the race detector would make five times as slow.
 troubles: ## every call under every trouble

@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [test, plain, modules, newest, lint]
+        step: [test, slow, plain, modules, newest, lint]
     runs-on: ubuntu-latest
     timeout-minutes: 60 # with an empty build cache
     container: golang:1.26-bookworm # Debian 12, with Redis 7.0
@@ -38,6 +38,18 @@ jobs:
       - run: go test -race -short ./...
       - run: GOARCH=386 go test -short ./...
 
+  # Newcomers have this Go, and releases are built with it.
+  stable-go:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
+        with:
+          go-version: stable
+      - run: go run ./examples/quickstart
+      - run: make test
+
   arm64:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 60
@@ -45,7 +57,7 @@ jobs:
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - run: git config --global --add safe.directory '*'
-      - run: make test
+      - run: make --keep-going test slow
 
   macos:
     runs-on: macos-latest
@@ -56,7 +68,7 @@ jobs:
         with:
           go-version: "1.26"
       - run: brew install redis
-      - run: make help test
+      - run: make --keep-going help test slow
 
   windows:
     runs-on: windows-latest

@@ -8,9 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The Makefile builds miniredis and SQLite without the race detector. For this package's tests the linker takes their
-// copy of the generic code of sync.Map. If the detector does not see the atomic operations in that copy, it reports races
-// where there are none: here always, and in other tests by chance.
+// For this package's tests the linker takes a dependency's copy of the generic code of sync.Map. If that were compiled without
+// the race detector to save time, the detector would report races where there are none: here always, and in other tests by chance.
 func TestRaceDetectorSeesSyncMapOrdering(t *testing.T) {
 	var published sync.Map
 	go func() { published.Store("key", &[]string{"written before"}) }()
