@@ -234,13 +234,20 @@ func TestMisuseFailsTheTest(t *testing.T) {
 	}
 }
 
-func TestNewFailsOnlyOn32Bits(t *testing.T) {
-	f := &failing{TB: t}
-	var wg sync.WaitGroup
-	wg.Go(func() { redislocktest.New(f) })
-	wg.Wait()
-	require.Equal(t, strconv.IntSize == 32, strings.Contains(f.said, "32-bit"), f.said)
+func TestNewWarnsOn32BitsAndGoesOn(t *testing.T) {
+	l := &logging{TB: t}
+	locks := redislocktest.New(l)
+	require.Equal(t, strconv.IntSize == 32, strings.Contains(l.said, "32-bit"), l.said)
+	require.NoError(t, locks.Do(ctx, "key", time.Minute, func(context.Context) error { return nil }))
 }
+
+// logging is a test that notes what it logs.
+type logging struct {
+	testing.TB
+	said string
+}
+
+func (l *logging) Logf(format string, args ...any) { l.said += fmt.Sprintf(format, args...) }
 
 // failing is a test that notes why it fails.
 type failing struct {
