@@ -117,6 +117,10 @@ func (l *Lease) asRefusal(reason error) error {
 func (l *Lock) IsRefused() bool {
 	l.table.Mu.Lock()
 	defer l.table.Mu.Unlock()
+	return l.isRefused()
+}
+
+func (l *Lock) isRefused() bool {
 	refusal := l.readExtras().refusal
 	endedWithRefusal := refusal != nil && l.reason == refusal //nolint:errorlint // identity is intended
 	return endedWithRefusal && errors.Is(refusal, errs.ErrNotAcquired) && !errs.IsPaused(refusal)

@@ -69,7 +69,7 @@ func (l *Lock) reportFailed(now time.Time, refused bool) {
 	if !refused {
 		l.counters.Waiting--
 	}
-	if l.Try && errors.Is(l.reason, errs.ErrNotAcquired) {
+	if l.Try && (l.isRefused() || errors.Is(l.reason, errs.ErrReentrant)) {
 		l.counters.Taken++
 	} else {
 		l.counters.Failed++

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"context"
 	"fmt"
 	"reflect"
 	"strings"
@@ -97,5 +98,43 @@ func TestObservabilityOptionsAreValidated(t *testing.T) {
 		_, err := redislock.NewLockManager(client, opt)
 		require.ErrorIs(t, err, redislock.ErrInvalidArgument)
 		require.ErrorContains(t, err, text)
+	}
+}
+
+func TestTakenCountsOnlyKeysThatWereTaken(t *testing.T) {
+	for name, c := range map[string]struct {
+		own     []redislock.Option
+		prepare func(t *testing.T, b *harness.Bubble) context.Context
+		taken   uint64
+	}{
+		"another holder": {taken: 1, prepare: func(t *testing.T, b *harness.Bubble) context.Context {
+			harness.Acquire(t, b.Another(t).Manager, "key", time.Hour)
+			return ctx
+		}},
+		"the context's own lock": {taken: 1, prepare: func(t *testing.T, b *harness.Bubble) context.Context {
+			held, cancel := harness.Acquire(t, b.Manager, "key", time.Hour).Context(ctx)
+			t.Cleanup(cancel)
+			return held
+		}},
+		"no replica": {own: []redislock.Option{redislock.WithReplicas(1, time.Second)}},
+		"no answer within the TTL": {prepare: func(t *testing.T, b *harness.Bubble) context.Context {
+			b.Delay.Store(int64(2 * time.Second))
+			return ctx
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.InBubbleOf(t, &harness.Bubble{Own: c.own}, func(t *testing.T, b *harness.Bubble) {
+				parent := ctx
+				if c.prepare != nil {
+					parent = c.prepare(t, b)
+				}
+				_, err := b.Manager.TryLock(parent, "key", time.Second)
+				require.ErrorIs(t, err, redislock.ErrNotAcquired)
+				require.Equal(t, c.taken, b.Manager.Stats().Taken)
+				require.Equal(t, 1-c.taken, b.Manager.Stats().Failed)
+				b.Delay.Store(0)
+				time.Sleep(time.Minute)
+			})
+		})
 	}
 }

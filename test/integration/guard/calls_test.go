@@ -39,6 +39,17 @@ func TestGuardPauseDelaysEveryKindOfWaiter(t *testing.T) {
 	}
 }
 
+func TestGuardPauseDoesNotCountAsTaken(t *testing.T) {
+	inBothModes(t, func(t *testing.T, s *site) {
+		before := s.Manager.Stats()
+		s.flush()
+		_, err := s.Manager.TryLock(ctx, "key", time.Second)
+		requireGuardError(t, err)
+		require.Equal(t, before.Taken, s.Manager.Stats().Taken)
+		require.Equal(t, before.Failed+1, s.Manager.Stats().Failed)
+	})
+}
+
 func TestGuardPauseDelaysLeaderAndOnce(t *testing.T) {
 	harness.SkipIfShort(t)
 	inBothModes(t, func(t *testing.T, s *site) {
