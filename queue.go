@@ -132,6 +132,8 @@ func partiesOf(all []inspect.Party) (parties []Party) {
 // whose context ends returns at once with the last known state: see [Info.At]. The key was found taken even if Holders is
 // empty: its holder was then unknown, or had just left. While Redis is congested and replies take over 100 ms, a wait
 // that has timed out does not ask, and may lack the holder's name.
+//
+// A call for several keys never asks, as it would hold the other keys meanwhile. Its message leaves the HeldError out.
 type HeldError struct {
 	Info Info // without Queue
 

@@ -65,6 +65,26 @@ func (e *otherOutcome) As(target any) bool {
 	return !isPublicType(wanted) && errors.As(e.error, target)
 }
 
+// WithDetails returns err, in which errors.As also finds the public types of other, the error of a part of the same call.
+// The message stays that of err, and so does what errors.Is matches.
+func WithDetails(err, other error) error {
+	if other == nil {
+		return err
+	}
+	return &detailed{err, other}
+}
+
+type detailed struct {
+	error
+	other error
+}
+
+func (e *detailed) Unwrap() error { return e.error }
+
+func (e *detailed) As(target any) bool {
+	return isPublicType(reflect.TypeOf(target).Elem()) && errors.As(e.other, target)
+}
+
 // isPublicType reports whether t points to a type of the module's root package, which cannot be imported here.
 func isPublicType(t reflect.Type) bool {
 	root := strings.TrimSuffix(reflect.TypeFor[otherOutcome]().PkgPath(), "/internal/errs")

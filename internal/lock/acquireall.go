@@ -39,11 +39,11 @@ func (l *Lock) acquireAll() {
 	defer cancel()
 	table.Mu.Lock()
 	if mk.ctx.Err() != nil {
-		var last error
+		var last, refusal error
 		if n < len(mk.locks) {
-			last = mk.locks[n].readExtras().failure
+			last, refusal = mk.locks[n].Failure(), mk.locks[n].Refusal()
 		}
-		reason = mk.cancelCause(last)
+		reason = mk.cancelCause(last, refusal)
 	}
 	released := table.releaseAll(mk.locks)
 	table.UnlockMuAndSend(bounded, rollbackTimeout)

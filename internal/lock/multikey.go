@@ -3,6 +3,7 @@ package lock
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -45,15 +46,20 @@ type cancelReason struct{ error }
 func (mk *multiKey) end(reason error) { mk.cancel(cancelReason{reason}) }
 
 // cancelCause returns why the acquisition was cancelled, joined with last, the latest failure to reach Redis, if any.
-func (mk *multiKey) cancelCause(last error) error {
+// As with a single key, it has the HeldError of the awaited part's refusal unless Unlock or Close has ended the wait.
+func (mk *multiKey) cancelCause(last, refusal error) error {
 	own, ok := context.Cause(mk.ctx).(cancelReason)
-	switch {
-	case !ok:
-		return errs.FromContext(mk.ctx, last)
-	case last != nil:
-		return errs.Causes(own.error, last)
+	if !ok {
+		return errs.WithDetails(errs.FromContext(mk.ctx, last), refusal)
 	}
-	return own.error
+	reason := own.error
+	if last != nil {
+		reason = errs.Causes(reason, last)
+	}
+	if errors.Is(own.error, errs.ErrNotAcquired) {
+		return errs.WithDetails(reason, refusal)
+	}
+	return reason
 }
 
 // partsSession returns the session in which the keys of a multi-key lock are held, or nil for any other lock.

@@ -45,6 +45,27 @@ func TestWaitTimeoutBoundsOnlyTheWaitForOthers(t *testing.T) {
 	})
 }
 
+func TestLockAllTellsABusyKeyFromASilentRedis(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		harness.Acquire(t, b.Another(t).Manager, "taken", time.Hour)
+		b.Delay.Store(int64(10 * time.Millisecond))
+		for wait := time.Millisecond; wait < 100*time.Millisecond; wait += 7 * time.Millisecond { // in each step of the call
+			l := b.Manager.LockAll(ctx, []string{"free", "taken"}, time.Minute, redislock.WithWaitTimeout(wait))
+			require.ErrorAs(t, l.Wait().Err, new(*redislock.HeldError), wait)
+			time.Sleep(time.Minute)
+		}
+
+		b.Frozen.Store(true)
+		short, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		err := b.Manager.LockAll(short, []string{"free", "silent"}, time.Minute).Wait().Err
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.NotErrorAs(t, err, new(*redislock.HeldError))
+		b.Frozen.Store(false)
+		time.Sleep(time.Minute)
+	})
+}
+
 // Another program deletes a key that this library has set.
 func TestWaiterWithoutEventsFindsAFreeKeyWithinASecond(t *testing.T) {
 	harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {

@@ -159,6 +159,23 @@ func suiteHeldError(t *testing.T, on *site) {
 	require.NotErrorIs(t, err, redislock.ErrNotAcquired)
 	require.Equal(t, 2, requireHeldBy(holder, "alice", err).Place)
 
+	several := []string{on.key(t, "free"), key}
+	for _, acquire := range []func(wait time.Duration) error{
+		func(wait time.Duration) error {
+			return bob.LockAll(ctx, several, time.Minute, redislock.WithWaitTimeout(wait)).Wait().Err
+		},
+		func(wait time.Duration) error {
+			short, cancel := context.WithTimeout(ctx, wait)
+			defer cancel()
+			return bob.DoAll(short, several, time.Minute, func(context.Context) error { return nil })
+		},
+	} {
+		var held *redislock.HeldError
+		require.ErrorAs(t, giveUp(acquire), &held)
+		require.Equal(t, on.prefix+key, held.Info.Key)
+		require.Equal(t, ownvalue.ID(holder.Value()), held.Info.Holders[0].ID)
+	}
+
 	on.awaitWaiting(t, key, 1)
 	cancelled, cancel := context.WithCancel(ctx)
 	leaves := bob.Lock(cancelled, key, time.Minute)
