@@ -13,7 +13,7 @@ import (
 // logged holds, by level, the pattern that finds log messages in the source.
 var logged = map[string]*regexp.Regexp{
 	"Error": regexp.MustCompile(`(?:slog\.LevelError, (?:[\w.]+, |"", )?|Log\.Error\(|\tmessage :?= )"(?:redislock: )?([^"]+)"`),
-	"Warn":  regexp.MustCompile(`(?:slog\.LevelWarn, (?:[\w.()]+|""), |\.Warn\(|const text = )"(?:redislock: )?([^"]+)"`),
+	"Warn":  regexp.MustCompile(`(?:slog\.LevelWarn, (?:[\w.()]+|""), |\.Warn(?:Seldom)?\(|const text = )"(?:redislock: )?([^"]+)"`),
 	"Info":  regexp.MustCompile(`(?:slog\.LevelInfo, (?:[\w.()]+, |"", )?|e\.recordRefusal\(conn, |Log\.Info\()"(?:redislock: )?([^"]+)"`),
 }
 

@@ -61,6 +61,13 @@ func (b *Base) AlertLater(level slog.Level, subject, text string, args ...any) {
 	b.Mu.Later(func() { b.Alert(level, subject, text, args...) })
 }
 
+// WarnSeldom is Warn with the rate limit of Alert.
+func (b *Base) WarnSeldom(text string, args ...any) {
+	if b.alerts.log != nil {
+		b.AlertLater(slog.LevelWarn, "", text, args...)
+	}
+}
+
 func (a *alerts) isDue(topic [2]string) (due bool, omitted int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

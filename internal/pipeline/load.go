@@ -25,6 +25,10 @@ type load struct {
 	lag            time.Duration // like newest, but of a request that waited for no replica
 	slowAt         time.Time     // when the latest slow reply came
 	congestedUntil time.Time
+
+	// A slow spell begins with congestion, and ends with it or as soon as half of its replies were fast.
+	spellBegan time.Time
+	spellLead  int // its slow replies less its fast ones; 0 outside a spell
 }
 
 // observe records how long a reply took, at a server with the given round trip. blocked says that the request ended with WAIT.
@@ -38,14 +42,28 @@ func (l *load) observe(took, roundTrip time.Duration, blocked bool, now time.Tim
 		return // a lagging replica is no congestion; releases and extensions still show a real one
 	}
 	l.lag = took
-	// One hiccup delays all requests in flight, so only the first of them counts.
-	if slow := min(max(2*roundTrip, minSlowReply), maxSlowReply); took <= slow || sent.Before(l.slowAt) {
-		return
+	switch slow := min(max(2*roundTrip, minSlowReply), maxSlowReply); {
+	case took <= slow:
+		l.spellLead = max(0, l.spellLead-1)
+	case sent.Before(l.slowAt): // one hiccup delays all requests in flight, so only the first of them counts
+	case sent.Sub(l.slowAt) >= congestionMemory:
+		l.slowAt, l.spellLead = now, 0
+	default:
+		l.slowAt, l.congestedUntil = now, now.Add(congestionMemory)
+		if l.spellLead == 0 {
+			l.spellBegan = now
+		}
+		l.spellLead++
 	}
-	if sent.Sub(l.slowAt) < congestionMemory {
-		l.congestedUntil = now.Add(congestionMemory)
+}
+
+// takeLongSpell reports whether a slow spell has outlasted congestionMemory, which a few late replies do not. It ends such a spell.
+func (l *load) takeLongSpell() bool {
+	if l.spellLead == 0 || l.slowAt.Sub(l.spellBegan) < congestionMemory {
+		return false
 	}
-	l.slowAt = now
+	l.spellLead = 0
+	return true
 }
 
 // age returns the time since the newest reply.

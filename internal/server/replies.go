@@ -44,6 +44,7 @@ type Replies[R Request[R]] struct {
 
 // Replies returns the state for handling the replies to a batch.
 func (s *Server[R]) Replies(b *pipeline.Batch[R], policy RetryPolicy[R], now time.Time) Replies[R] {
+	s.logLastingCongestion()
 	return Replies[R]{server: s, policy: policy, batch: b, now: now}
 }
 

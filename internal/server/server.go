@@ -7,6 +7,7 @@ import (
 
 	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/clock"
+	"github.com/redislock/redislock/internal/goredis"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 )
@@ -131,4 +132,16 @@ func (s *Server[R]) logPersistentFailure(a *Attempt, err error, now time.Time) {
 	s.loggedAt = now
 	s.base.Warn("requests are not served, and are sent again", "error", err,
 		"for", now.Sub(a.Since).Round(100*time.Millisecond), "waiting for", a.Failure.WaitingFor())
+}
+
+// logLastingCongestion tells the operator of congestion that does not end by itself.
+func (s *Server[R]) logLastingCongestion() {
+	if !s.RTT().TakeLastingCongestion() {
+		return
+	}
+	args := []any{"latest took", time.Duration(s.RTT().Lag()).Round(time.Millisecond)}
+	if c, ok := s.Node.(*redis.Client); ok && !goredis.IsSentinel(c.Options()) {
+		args = append(args, "server", c.Options().Addr)
+	}
+	s.base.WarnSeldom("Redis seems congested: its replies stay slow, so optional requests are left out", args...)
 }
