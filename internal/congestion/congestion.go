@@ -16,7 +16,7 @@ const (
 	// LookupTimeout is how long a failing call waits for the name of its key's holder.
 	LookupTimeout = 100 * time.Millisecond
 
-	// heavyLag is the lag above which a holder may hear of a waiter one recheck later.
+	// heavyLag is the lag above which a holder may hear of a waiter one recheck later, and a moving queue is never watched.
 	heavyLag = 150 * time.Millisecond
 
 	// severeLag is the lag above which a few handovers outlast the usual time between two rechecks.
@@ -45,12 +45,13 @@ func (l Lag) ExpectsQueue(joins RecentJoins, requests int) bool {
 	return l.IsCongested() && joins.grantsSince < freeStreak && requests < sharedBatch
 }
 
-// PutsOffWatching reports whether to do without the events of a key that one holder was seen to keep for the given time.
-func (l Lag) PutsOffWatching(heldFor time.Duration) bool {
-	return l.IsCongested() && heldFor < LongHold
+// PutsOffWatching reports whether to do without the events of a key, given how long one holder was seen to keep it and how
+// long its first waiter has waited. A queue whose holders change may still crawl, if another program deletes the key after each.
+func (l Lag) PutsOffWatching(heldFor, waited time.Duration) bool {
+	return l.IsCongested() && heldFor < LongHold && (waited < LongHold || l.exceeds(heavyLag))
 }
 
-// PutsOffRecheck reports whether such a key is rechecked only after LongHold.
+// PutsOffRecheck reports whether a key without events is rechecked only after LongHold.
 func (l Lag) PutsOffRecheck(heldFor time.Duration) bool {
 	return l.exceeds(severeLag) && heldFor < LongHold
 }
@@ -67,8 +68,13 @@ func (l Lag) VotesAgainFirst() bool { return l.exceeds(SlowReply) }
 // Backoff returns the longest that such a waiter adds to its pause, after a vote that took the given time.
 func Backoff(vote time.Duration) time.Duration { return min(3*vote, maxBackoff) }
 
-// IsBrief reports whether a wait with the given limit has no time for a backoff or a skipped notice. Its caller would miss a
-// free key, or leave before the holder is told, however often it came back.
+// BriefBackoff shortens a backoff so that a brief wait, of which the given time is left, still has room for two votes.
+func BriefBackoff(backoff, vote, left time.Duration) time.Duration {
+	return max(0, min(backoff, left-2*vote))
+}
+
+// IsBrief reports whether a wait with the given limit has no time for a whole backoff or a skipped notice. Its caller would
+// miss a free key, or leave before the holder is told, however often it came back.
 func IsBrief(limit time.Duration) bool { return limit < LongHold }
 
 // RecentJoins tracks whether a manager's callers have lately had to queue at a server. The zero value assumes that they have.

@@ -17,7 +17,8 @@ func TestEachSavingBeginsAboveItsLag(t *testing.T) {
 	}{
 		"any":          {Lag.IsCongested, 0},
 		"claim":        {func(l Lag) bool { return l.ExpectsQueue(RecentJoins{}, 0) }, 0},
-		"watch":        {func(l Lag) bool { return l.PutsOffWatching(0) }, 0},
+		"watch":        {func(l Lag) bool { return l.PutsOffWatching(0, 0) }, 0},
+		"late watch":   {func(l Lag) bool { return l.PutsOffWatching(0, time.Hour) }, 150 * ms},
 		"subscription": {Lag.VotesAgainFirst, 50 * ms},
 		"lookup":       {Lag.SkipsHolderLookup, 100 * ms},
 		"notice":       {Lag.SkipsNotice, 150 * ms},
@@ -30,7 +31,8 @@ func TestEachSavingBeginsAboveItsLag(t *testing.T) {
 
 func TestLongHoldEndsTheDelays(t *testing.T) {
 	for heldFor, want := range map[time.Duration]bool{2499 * ms: true, 2500 * ms: false} {
-		require.Equal(t, want, Lag(time.Second).PutsOffWatching(heldFor), heldFor)
+		require.Equal(t, want, Lag(time.Second).PutsOffWatching(heldFor, 0), heldFor)
+		require.Equal(t, want, Lag(100*ms).PutsOffWatching(0, heldFor), heldFor)
 		require.Equal(t, want, Lag(time.Second).PutsOffRecheck(heldFor), heldFor)
 		require.Equal(t, want, IsBrief(heldFor), heldFor)
 	}
@@ -58,4 +60,10 @@ func TestExpectsQueue(t *testing.T) {
 func TestBackoffIsBounded(t *testing.T) {
 	require.Equal(t, 300*ms, Backoff(100*ms))
 	require.Equal(t, time.Second, Backoff(time.Minute))
+}
+
+func TestBriefBackoffLeavesTimeForTwoVotes(t *testing.T) {
+	for left, want := range map[time.Duration]time.Duration{time.Second: 300 * ms, 350 * ms: 150 * ms, 200 * ms: 0, -ms: 0} {
+		require.Equal(t, want, BriefBackoff(300*ms, 100*ms, left), left)
+	}
 }

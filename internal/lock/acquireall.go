@@ -227,7 +227,7 @@ func (l *Lock) addPart(key string, try bool, secret ownvalue.Secret) *Lock {
 	p := new(Lock)
 	table.prepare(mk.ctx, p, l.call, key, l.TTL)
 	p.counters = table.countersOf(mk.classes[key])
-	p.part, p.Try, p.limits = true, try, l.limits
+	p.part, p.Try, p.limits, p.deadline = true, try, l.limits, l.deadline
 	p.Options = l.Options.forPart(p.TTL)
 	p.session, p.ensureExtras().goroutine = mk.session, l.extra.goroutine
 	p.addEndHook(func(error) { l.partEnded(p) })

@@ -113,7 +113,7 @@ type Lease struct {
 
 	releaseDone sync.WaitGroup // Unlock waits on it until AnswerUnlock is called
 	releaseErr  error          // the outcome of the release; constant once releaseDone is done
-	deadline    time.Duration  // in a timetable: when the loss is due, or when Unlock or TryLock times out
+	deadline    time.Duration  // when a brief wait ends; in a timetable, when the loss is due or Unlock or TryLock times out
 
 	renewal *renewal // nil without WithAutoRenew, and before the grant
 	Group   *Group   // nil unless several locks share one lease

@@ -1,8 +1,13 @@
 package lock
 
-import "github.com/redislock/redislock/internal/congestion"
+import (
+	"math"
+	"time"
 
-// waitLimits say what bounds a caller's wait. They are bits, as a Lock has no room for a time.
+	"github.com/redislock/redislock/internal/congestion"
+)
+
+// waitLimits say what bounds a caller's wait. They are bits, as a Lock has little room.
 type waitLimits uint8
 
 const (
@@ -12,14 +17,17 @@ const (
 
 // recordWaitLimits reads the limits from the call's context and options. The caller does not hold the mutex.
 func (l *Lock) recordWaitLimits() {
+	limit := time.Duration(math.MaxInt64)
 	if deadline, ok := l.ctx.Deadline(); ok {
 		l.limits |= hasDeadline
-		if congestion.IsBrief(deadline.Sub(l.Began)) {
-			l.limits |= waitsBriefly
-		}
+		limit = deadline.Sub(l.Began)
 	}
-	if l.Options.Wait > 0 && congestion.IsBrief(l.Options.Wait) {
+	if l.Options.Wait > 0 {
+		limit = min(limit, l.Options.Wait)
+	}
+	if congestion.IsBrief(limit) {
 		l.limits |= waitsBriefly
+		l.deadline = l.table.offset(l.Began) + limit
 	}
 }
 
@@ -28,3 +36,6 @@ func (l *Lease) HasDeadline() bool { return l.caller != nil && l.caller.limits&h
 
 // WaitsBriefly reports whether the caller's deadline or wait timeout is brief: see congestion.IsBrief.
 func (l *Lease) WaitsBriefly() bool { return l.caller != nil && l.caller.limits&waitsBriefly != 0 }
+
+// BriefWaitLeft returns how much of a brief wait is left at the given time.
+func (l *Lease) BriefWaitLeft(at time.Time) time.Duration { return l.deadline - l.table.offset(at) }

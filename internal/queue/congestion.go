@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"time"
+
 	"github.com/redislock/redislock/internal/congestion"
 	"github.com/redislock/redislock/internal/ownvalue"
 )
@@ -20,8 +22,8 @@ func (sl *slot) expectsQueue() bool {
 	return sl.ready && sl.lag().ExpectsQueue(sl.subscribedOn.joins, sl.subscribedOn.Requests())
 }
 
-func (ln *line) putsOffWatching() bool {
-	return ln.slot.lag().PutsOffWatching(ln.LastHolder().SeenFor) && ln.expectsHandover()
+func (ln *line) putsOffWatching(now time.Time) bool {
+	return ln.expectsHandover() && ln.slot.lag().PutsOffWatching(ln.LastHolder().SeenFor, now.Sub(ln.First.Began))
 }
 
 func (ln *line) putsOffRecheck() bool {

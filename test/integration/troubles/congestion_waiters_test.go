@@ -115,7 +115,7 @@ func TestBriefWaiterTellsTheHolderInCongestion(t *testing.T) {
 	})
 }
 
-func TestBriefWaiterDoesNotBackOffInCongestion(t *testing.T) {
+func TestWaiterWithTimeForTwoVotesDoesNotBackOffInCongestion(t *testing.T) {
 	inCongestion(t, []topology{quorum}, func(t *testing.T, c *congestion) {
 		for i := range 5 {
 			key := fmt.Sprint(i)
