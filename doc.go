@@ -52,17 +52,18 @@
 //
 // A process that is paused between checking its lock and writing may write after its lease has ended. Make the storage
 // remember the highest [Lock.Token] it has seen and refuse lower ones. These fencing tokens increase with every holder
-// of a key, even across restarts and failovers of Redis.
+// of a key, even across restarts and failovers of Redis, as long as there is only one master.
 //
-// Redis replicates asynchronously, so a failover may lose a lock that is held. FLUSHALL, a restart without persistence,
-// and eviction also lose locks. With [WithRestartGuard], no caller gets a lock until the leases that a restart, a flush or
-// a failover may have lost have ended. In a quorum, the guard covers only restarts.
+// Redis replicates asynchronously, so a failover may lose a lock that is held. A restart, FLUSHALL and eviction also lose
+// locks, and a master that was replaced may still grant them. The [checklist] has the settings and options that keep a lock
+// to one holder, such as [WithRestartGuard].
 //
 // When a lease ends without a release, one newcomer may slip in ahead of the queue.
 //
 // The manual lists all [guarantees] and [limits], and compares the [topologies]: Redis Cluster, Sentinel, and a quorum
 // of several masters ([NewQuorumManager]).
 //
+// [checklist]: https://github.com/redislock/redislock/blob/main/docs/redis.md#checklist-for-production
 // [guarantees]: https://github.com/redislock/redislock/blob/main/docs/guarantees.md
 // [limits]: https://github.com/redislock/redislock/blob/main/docs/limits.md
 // [topologies]: https://github.com/redislock/redislock/blob/main/docs/redis.md

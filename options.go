@@ -108,8 +108,9 @@ func WithPolling(interval time.Duration) Option {
 // be one that confirmed. Every acquisition takes an extra round trip to the replicas, and a handover takes an extra
 // round trip by the new holder. The idea comes from the WAIT command of Redis.
 //
-// It also keeps a replaced master, such as one that wakes from a freeze, from granting locks once its replicas have left
-// it. Keep n below the number of replicas, or a promoted replica grants nothing until the old master is back: see
+// It also keeps a replaced master from granting locks once its replicas have left it. But renewals do not wait, so in a
+// partition this option alone lets a holder keep its lock beside a new one. Keep n below the number of replicas, or a
+// promoted replica grants nothing until the old master is back: see
 // https://github.com/redislock/redislock/blob/main/docs/failover.md#two-masters.
 func WithReplicas(n int, timeout time.Duration) Option {
 	return func(o *lock.Options) error {

@@ -10,7 +10,7 @@
 //	…
 //	defer tx.Rollback()
 //	if err := fence.Check(ctx, tx, fence.PostgreSQL, lock.Key(), lock.Token()); err != nil {
-//		return err // ErrStale: somebody else has held the lock since
+//		return err // ErrStale: unlock, and acquire the lock again
 //	}
 //	… // read, decide, write
 //	return tx.Commit()
@@ -39,7 +39,8 @@
 // as made before the successor arrived, and the successor sees them.
 //
 // Tokens are only as good as their source. Tokens from redislock increase across restarts and failovers of Redis, but
-// may fail to if the server's clock goes back by more than the outage lasts.
+// may fail to if the server's clock goes back by more than the outage lasts. Two masters at once may issue the same
+// token, and the later grant wins even if it is the old master's, so fencing alone is not enough against them.
 //
 // External effects cannot be fenced, such as an e-mail, or a payment through a service that does not know the token.
 //

@@ -9,8 +9,9 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 )
 
-// ErrStale means that a higher token has been seen for the resource. The caller has lost its lock to a later holder and
-// must not write. Test for it with [errors.Is]; the error itself is a [*StaleError].
+// ErrStale means that a higher token has been seen for the resource. The caller must not write. Its lock may still be
+// held, as after two masters have granted the key, but renewing it keeps the stale token: unlock, and acquire it again.
+// Test for it with [errors.Is]; the error itself is a [*StaleError].
 var ErrStale = errors.New("stale fencing token")
 
 // StaleError describes a token that was too low.
