@@ -67,9 +67,11 @@ func mayHaveHungUp(w http.ResponseWriter, r *http.Request, conn context.Context)
 // ConnContext), and the one that net/http cancels when the connection ends. net/http has no call for either. If they
 // cannot be found, server never ends and conn is nil.
 func origins(ctx context.Context) (server, conn context.Context) {
-	for ctx.Value(http.LocalAddrContextKey) != nil { // the first thing that net/http adds to the program's context
+	const maxDepth = 1000 // ends a circle of fields that only look like parents
+	// The local address is the first thing that net/http adds to the program's context.
+	for depth := 0; ctx.Value(http.LocalAddrContextKey) != nil; depth++ {
 		parent := parentOf(ctx)
-		if parent == nil {
+		if parent == nil || depth == maxDepth {
 			return context.Background(), nil
 		}
 		if parent.Done() != ctx.Done() {
@@ -97,6 +99,9 @@ func parentOf(ctx context.Context) context.Context {
 	if err != nil || !embedded.CanInterface() {
 		return nil
 	}
-	parent, _ := embedded.Interface().(context.Context)
+	parent, ok := embedded.Interface().(context.Context)
+	if !ok || reflect.ValueOf(parent).IsZero() { // the methods of a field that was never set may panic
+		return nil
+	}
 	return parent
 }

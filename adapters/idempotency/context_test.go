@@ -200,6 +200,8 @@ func (c *call) requireEnds(t *testing.T, cause error) {
 
 func bare(h http.Handler) http.Handler { return h }
 
+// This test fails if the middleware cannot find the server's context among the ancestors of the request's, or takes
+// another for it.
 func TestServerEndsTheHandlerAndTheClientDoesNot(t *testing.T) {
 	for name, wrap := range map[string]func(http.Handler) http.Handler{
 		"bare":           bare,
@@ -225,6 +227,47 @@ func TestServerEndsTheHandlerAndTheClientDoesNot(t *testing.T) {
 				c.requireEnds(t, draining)
 			})
 		}
+	}
+}
+
+// A veiled context has a parent that the middleware cannot reach, and a field that looks like one.
+type veiled[T any] struct {
+	parent
+	Context T
+}
+
+type parent interface{ context.Context }
+
+// These contexts imitate those of a Go that the middleware does not understand.
+func TestHandlerOutlastsItsClientBehindAnUnknownContext(t *testing.T) {
+	type other struct{ context.Context }
+	for name, veil := range map[string]func(context.Context) context.Context{
+		"no such field":   func(ctx context.Context) context.Context { return struct{ parent }{ctx} },
+		"no context":      func(ctx context.Context) context.Context { return veiled[int]{parent: ctx} },
+		"a nil interface": func(ctx context.Context) context.Context { return veiled[context.Context]{parent: ctx} },
+		"a nil pointer":   func(ctx context.Context) context.Context { return veiled[*other]{parent: ctx} },
+		"a zero struct":   func(ctx context.Context) context.Context { return veiled[other]{parent: ctx} },
+		"itself": func(ctx context.Context) context.Context {
+			self := &veiled[context.Context]{parent: ctx}
+			self.Context = self
+			return self
+		},
+	} {
+		wrap := func(h http.Handler) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(w, r.WithContext(veil(r.Context()))) })
+		}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := startCall(t, false, wrap)
+			c.hangUp()
+			<-c.outer.Done()
+			require.Never(t, func() bool { return c.handler.Err() != nil }, 100*time.Millisecond, time.Millisecond)
+
+			c = startCall(t, false, wrap)
+			draining := errors.New("draining")
+			c.cancelOuter(draining)
+			c.requireEnds(t, draining)
+		})
 	}
 }
 
