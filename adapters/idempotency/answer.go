@@ -99,6 +99,7 @@ type recorder struct {
 	sent   http.Header // head as it was when the status was written
 	status int
 	body   []byte
+	hidden int // an error status that came when status was already fixed at a success
 
 	wrote      bool // the handler has written a status or a body; a flush is neither
 	overflowed bool // a flushIgnorer has discarded the body
@@ -118,6 +119,9 @@ func (r *recorder) WriteHeader(status int) {
 	if status >= http.StatusOK { // a 1xx status only announces the response
 		r.fixHeader(status)
 		r.wrote = r.wrote || status == r.status // an error that a flush has suppressed is no sign of success
+	}
+	if status >= http.StatusBadRequest && r.status < http.StatusBadRequest {
+		r.hidden = status
 	}
 }
 

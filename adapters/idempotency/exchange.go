@@ -19,6 +19,8 @@ const unknownOutcome = "idempotency: a handler wrote nothing after its context h
 // An exchange is a request with a key, and its response.
 type exchange struct {
 	*Config
+	warnings *warningLimit
+
 	w       http.ResponseWriter
 	r       *http.Request
 	body    []byte // of r, which has been read
@@ -81,6 +83,8 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 	a := recorded.answer(x.request)
 	result, cause := outcomeOf(ctx, request, held, a, silent, recorded.overflowed)
 	switch result {
+	case finished:
+		x.warnIfDoubtful(a, whyEnded(request) != nil, recorded.hidden)
 	case cutShort:
 		x.logger().WarnContext(lasting, notStored, "cause", cause)
 	case unlocked:

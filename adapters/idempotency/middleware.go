@@ -33,7 +33,8 @@ type Config struct {
 
 	// Caller identifies the sender of a request, for example by the ID of the logged-in user. It must return the same
 	// value when the request is resent. Callers never get the response to another caller's request, even if they know
-	// or guess the key. Caller may read the body, and is required.
+	// or guess the key. So the login has to run before the middleware, and Caller must not trust a header that the client
+	// chooses. Caller may read the body, and is required.
 	Caller func(*http.Request) string
 
 	Lifetime time.Duration // how long a response is stored; default 24 h
@@ -47,8 +48,8 @@ type Config struct {
 	// The middleware's error responses link to it. Default: the IETF draft.
 	Docs string
 
-	// Logger gets the cause of each 503, of each unknown outcome, and of each response that could not be stored.
-	// Default: [slog.Default].
+	// Logger gets the cause of each 503, of each unknown outcome, and of each response that could not be stored. It
+	// also gets warnings of doubtful results, one a minute of each kind. Default: [slog.Default].
 	Logger *slog.Logger
 
 	// IgnoreFlush gives the handler an [http.Flusher] that sends nothing early. Set it for Echo, and for other handlers
@@ -124,12 +125,13 @@ func New(c Config) (func(http.Handler) http.Handler, error) {
 	if err := c.Locks.Lock(ended, "idempotency:lock:", lease).Wait().Err; errors.Is(err, redislock.ErrInvalidArgument) {
 		return nil, fmt.Errorf("no request with a key could be served: %w", err)
 	}
+	warnings := &warningLimit{last: make(map[topic]lastWarning)}
 	return func(next http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { c.serve(w, r, next) })
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { c.serve(w, r, next, warnings) })
 	}, nil
 }
 
-func (c *Config) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
+func (c *Config) serve(w http.ResponseWriter, r *http.Request, next http.Handler, warnings *warningLimit) {
 	switch r.Method {
 	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace:
 		next.ServeHTTP(w, r)
@@ -154,9 +156,10 @@ func (c *Config) serve(w http.ResponseWriter, r *http.Request, next http.Handler
 		c.refuse(w, status, "The body cannot be read", err.Error())
 		return
 	}
-	x := &exchange{Config: c, w: w, r: r, body: body, request: digest(r.Method, r.URL.RequestURI(), string(body))}
+	x := &exchange{Config: c, warnings: warnings, w: w, r: r, body: body, request: digest(r.Method, r.URL.RequestURI(), string(body))}
 	x.form = formDigest(r, body)
 	x.withRequest(r.Context(), func(r *http.Request) { x.caller = c.Caller(r) })
+	x.warnIfCallerIsMissing()
 	if x.replay(lines[:1]) { // most retries end here; an earlier release may have accepted a key that is malformed
 		return
 	}

@@ -1,0 +1,118 @@
+package idempotency
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Warnings of results that may be wrong. The middleware cannot know, so it responds as usual.
+const (
+	emptyCaller = "idempotency: Caller is empty for a request with credentials, so users may get each other's responses; " +
+		"run the login before the middleware, or return a constant for those who may share responses"
+	emptySuccess = "idempotency: an empty 200 is stored although the handler was interrupted, so retries may confirm work " +
+		"that was not done; make a handler that gives up write an error status, and not flush before"
+	hiddenError = "idempotency: an error status came too late, after a flush or a write, so the response is stored as a success; " +
+		"write nothing and do not flush until the work is done"
+	largeResponse = "idempotency: a stored response is larger than 16 MiB, and such responses can fill Redis; " +
+		"respond with a link, or serve the route outside the middleware"
+)
+
+// largeBody is the size above which a stored body causes a warning.
+const largeBody = 16 << 20
+
+// warnIfCallerIsMissing warns if the login seems to run after Caller.
+func (x *exchange) warnIfCallerIsMissing() {
+	if x.caller != "" {
+		return
+	}
+	if kind := credentialsOf(x.r); kind != "" {
+		// Each kind has its own limit, so that the cookies of anonymous visitors do not hide a login that comes too late.
+		x.warn(topic{emptyCaller, kind}, "credentials", kind)
+	}
+}
+
+// credentialsOf names the kind of credentials that a request has, if it is a common one.
+func credentialsOf(r *http.Request) string {
+	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
+		return "client certificate"
+	}
+	for _, name := range []string{"Authorization", "X-Api-Key", "Cookie"} {
+		if r.Header.Get(name) != "" {
+			return name
+		}
+	}
+	return ""
+}
+
+// warnIfDoubtful warns of a handler's final answer. hidden is an error status that came too late to count, or 0.
+func (x *exchange) warnIfDoubtful(a *answer, interrupted bool, hidden int) {
+	if interrupted && a.Status == http.StatusOK && a.isEmpty() {
+		x.warn(topic{message: emptySuccess})
+	}
+	if hidden != 0 {
+		x.warn(topic{message: hiddenError}, "status", a.Status, "hidden", hidden)
+	}
+	if len(a.Body) > largeBody {
+		x.warn(topic{message: largeResponse}, "bytes", len(a.Body))
+	}
+}
+
+// isEmpty reports whether the body has no content. A flush makes gzip write some bytes even then.
+func (a *answer) isEmpty() bool {
+	if !strings.EqualFold(a.Head.Get("Content-Encoding"), "gzip") || len(a.Body) == 0 {
+		return len(a.Body) == 0
+	}
+	content, err := gzip.NewReader(bytes.NewReader(a.Body))
+	if err != nil {
+		return false
+	}
+	n, _ := io.CopyN(io.Discard, content, 1)
+	return n == 0
+}
+
+// warn logs a warning, unless its topic had one in the last minute. It names the route by its pattern: the URL, the key
+// and the caller can all be credentials.
+func (x *exchange) warn(about topic, args ...any) {
+	due, omitted := x.warnings.isDue(about)
+	if !due {
+		return
+	}
+	args = append(args, "method", x.r.Method, "pattern", x.r.Pattern)
+	if omitted > 0 {
+		args = append(args, "omitted", omitted)
+	}
+	x.logger().WarnContext(context.WithoutCancel(x.r.Context()), about.message, args...)
+}
+
+// A topic is what has a rate limit of its own. There are only a few.
+type topic struct{ message, kind string }
+
+// A warningLimit lets one warning a minute pass for each topic.
+type warningLimit struct {
+	mu   sync.Mutex
+	last map[topic]lastWarning
+}
+
+type lastWarning struct {
+	at      time.Time
+	omitted int // since then
+}
+
+// isDue reports whether to log a warning now, and if so, how many were omitted before it.
+func (l *warningLimit) isDue(about topic) (due bool, omitted int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	last, ok := l.last[about]
+	if ok && time.Since(last.at) < time.Minute {
+		l.last[about] = lastWarning{last.at, last.omitted + 1}
+		return false, 0
+	}
+	l.last[about] = lastWarning{at: time.Now()}
+	return true, last.omitted
+}
