@@ -11,7 +11,7 @@ STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 NEWEST = v9.24.1
 ADAPTERS = $(patsubst %/go.mod,%,$(wildcard ../adapters/*/go.mod))
 ON_TOP = ../cmd/redislock ../ui ../otel ../examples/booking ../examples/recipes $(ADAPTERS)
-LINTED = .. . compat/peers $(ON_TOP) ../bench
+LINTED = .. . compat/peers compat/routers $(ON_TOP) ../bench
 # The modules that must compile for other systems, with their tests.
 CROSS = $(addprefix darwin/arm64=,$(LINTED)) windows/amd64=.. linux/386=.. freebsd/amd64=../cmd/redislock
 # The library's tests in this module. The rest is left to make modules.
@@ -67,10 +67,13 @@ troubles: ## every call under every trouble
 	@$(FAST) $(GOTEST) -tags=invariants -vet=off -count=1 -timeout=30m ./integration/troubles
 
 modules: redis cc databases chromium git ## the command, the page, the adapters, the examples and the test tools
-	@$(call each,simulation rest compat/peers $(ON_TOP))
+	@$(call each,simulation rest compat/peers compat/routers $(ON_TOP))
 
 rest/...: # of this module
 	@$(TEST) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(LIBRARY) ./simulation/...)")
+
+# Gin's MessagePack is by far its largest dependency to compile.
+compat/routers/...: TEST += -tags=invariants,nomsgpack
 
 %/...:
 	@cd $* && $(TEST) ./...
@@ -92,7 +95,7 @@ cross: ## checks types for macOS, Windows, FreeBSD and 32 bits
 # staticcheck six times as slow. The last line lints the only package that has a file for builds without the tag.
 lint: format luacheck cross cc git ## gofmt, vet, staticcheck, luacheck and make cross; fails if make tidy would change a file
 	$(FAST) $(GO) run -race ./compat/release tidy -check
-	export $(FAST) && export GOFLAGS="$$GOFLAGS -race -tags=invariants" && failed= && for module in $(LINTED); do \
+	export $(FAST) && export GOFLAGS="$$GOFLAGS -race -tags=invariants,nomsgpack" && failed= && for module in $(LINTED); do \
 		(cd $$module && $(GO) vet ./... && $(GO) run -race=false $(STATICCHECK) ./...) || failed="$$failed $$module"; done; \
 		[ -z "$$failed" ] || { echo "lint failed in:$$failed"; exit 1; }
 	cd .. && export $(FAST) && $(GO) vet -race ./internal/base && $(GO) run $(STATICCHECK) ./internal/base

@@ -1,6 +1,7 @@
 package idempotency_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -11,6 +12,9 @@ import (
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/adapters/idempotency"
 )
+
+// userKey is where a service's login, which runs before the middleware, leaves the user.
+type userKey struct{}
 
 func Example() {
 	server, err := miniredis.Run() // a Redis in this process; a service has a real one
@@ -29,7 +33,7 @@ func Example() {
 	once, err := idempotency.New(idempotency.Config{
 		Locks:  locks,
 		Redis:  client,
-		Caller: func(r *http.Request) string { return r.Header.Get("User") }, // in a service, who is logged in
+		Caller: func(r *http.Request) string { user, _ := r.Context().Value(userKey{}).(string); return user },
 	})
 	if err != nil {
 		panic(err)
@@ -40,8 +44,9 @@ func Example() {
 		fmt.Fprintf(w, "your order has the number %d", orders)
 	}))
 
+	loggedIn := context.WithValue(context.Background(), userKey{}, "ann")
 	for range 2 { // the client is not sure whether the first one arrived
-		request := httptest.NewRequest(http.MethodPost, "/orders", nil)
+		request := httptest.NewRequestWithContext(loggedIn, http.MethodPost, "/orders", nil)
 		request.Header.Set("Idempotency-Key", "f1d5a3c8")
 		answer := httptest.NewRecorder()
 		handler.ServeHTTP(answer, request)

@@ -14,7 +14,8 @@ import (
 
 func TestReadmeProgram(t *testing.T) {
 	t.Parallel()
-	program := redistest.BuildReadme(t, "README.md", `Addr: ":8080"`, "", "ListenAndServe()", "Serve(listener())",
+	program := redistest.BuildReadme(t, "README.md", `Addr: ":8080", `, "", "ListenAndServe()", "Serve(listener())",
+		"r.BasicAuth()", `"ann", "secret", true`, `os.Getenv("PASSWORD_OF_" + user)`, `"secret"`, // test/compat/routers tests the login
 		"fmt.Fprintln(w,", `log.Print("works"); time.Sleep(300*time.Millisecond); fmt.Fprintln(w,`)
 	t.Run("executes an order once", func(t *testing.T) { adaptertest.RequireOneOrder(t, program, "Idempotency-Key") })
 	t.Run("finishes its request at SIGTERM", func(t *testing.T) {
