@@ -247,7 +247,8 @@ func (c *console) dismiss(wait bool) {
 	}
 }
 
-// close takes the foreground back from a command that has ended, unless a shell has taken it meanwhile.
+// close takes the foreground back from a command that has ended, unless a shell has taken it meanwhile. All methods,
+// close included, may still be called afterwards.
 func (c *console) close() {
 	if c == nil {
 		return

@@ -92,7 +92,7 @@ func TestNoDescendantOutlivesTheLock(t *testing.T) {
 func TestADaemonThatIsLeftBehindGetsSIGTERMBeforeTheRelease(t *testing.T) {
 	s, _, _ := serve(t)
 	file := filepath.Join(t.TempDir(), "ready")
-	out := s.output(t, 0, "run", "--ttl", "1m", "--grace", "20s", "key", "--", "sh", "-c", `(setsid sh -c "$1" "$0" &); until [ -e "$0" ]; do sleep 0.01; done`,
+	out := s.output(t, 3, "run", "--ttl", "1m", "--grace", "20s", "key", "--", "sh", "-c", `(setsid sh -c "$1" "$0" &); until [ -e "$0" ]; do sleep 0.01; done; exit 3`,
 		file, `trap '$REDISLOCK inspect key; exit' TERM; : >"$0"; for i in $(seq 600); do sleep 0.1; done`)
 	require.Contains(t, out, "key: held")
 }
@@ -159,4 +159,11 @@ func TestTheCommandStartsAfterTheProgramWasRemoved(t *testing.T) {
 	require.NoError(t, os.Remove(path))
 	require.NoError(t, client.Del(t.Context(), "key").Err())
 	require.Equal(t, "ran\n", p.output(0))
+}
+
+func TestLeftoversOutsideTheProcessGroupFinishToo(t *testing.T) {
+	s, _, _ := serve(t)
+	p := s.patiently(t, "run", "key", leaving(":", `exec setsid sh -c 'sleep 2; echo finished'`))
+	require.Equal(t, "left\nfinished\n", p.output(0))
+	require.Empty(t, p.errOut.String())
 }

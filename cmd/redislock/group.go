@@ -21,7 +21,10 @@ type group struct {
 	family  *descendants
 	console *console // nil without a controlling terminal
 
-	terminated atomic.Bool // the process group was sent SIGTERM
+	deadline time.Time // when the guard kills the processes
+
+	terminated  atomic.Bool // the process group was sent SIGTERM
+	interrupted atomic.Bool // after a signal, what the command leaves behind is not waited for
 }
 
 // startGroup starts the command with the descriptors of this process, once the guard knows that it has to be gone by
@@ -50,7 +53,7 @@ func startGroup(argv, env []string, guard *watchman, deadline time.Time, warn fu
 	if err != nil {
 		return nil, err
 	}
-	g := &group{id: cmd.Process.Pid, cmd: cmd, exited: make(chan struct{})}
+	g := &group{id: cmd.Process.Pid, cmd: cmd, exited: make(chan struct{}), deadline: deadline}
 	g.family = trackDescendants(g.id, guard.cmd.Process.Pid)
 	go func() { // returns when the command exits, which g.end ensures
 		_ = cmd.Wait() // the outcome is in cmd.ProcessState
@@ -120,6 +123,9 @@ func kill(id int, sig syscall.Signal) error {
 // disk write. Some may linger as zombies if the process that inherits orphans is slow to reap them.
 const killedWithin = time.Second
 
+// pollGroupEvery is how often to look whether the processes are gone. A process is notified only when its own children exit.
+const pollGroupEvery = 10 * time.Millisecond
+
 // end terminates all processes with SIGTERM and, after grace, SIGKILL. An error explains why some may be left, for
 // example because they belong to another user.
 func (g *group) end(grace time.Duration) (err error) {
@@ -132,12 +138,11 @@ func (g *group) end(grace time.Duration) (err error) {
 	deadline := time.Now().Add(grace)
 	_ = g.signalAll(syscall.SIGTERM)
 	_ = g.signalAll(syscall.SIGCONT) // a stopped process cannot handle SIGTERM
-	// This polls, because a process is notified only when its own children exit.
 	for time.Now().Before(deadline) {
 		if g.gone() {
 			return nil
 		}
-		time.Sleep(min(10*time.Millisecond, time.Until(deadline)))
+		time.Sleep(min(pollGroupEvery, time.Until(deadline)))
 	}
 	for deadline = time.Now().Add(killedWithin); ; time.Sleep(5 * time.Millisecond) {
 		err = g.signalAll(syscall.SIGKILL) // each time, since one may have been starting another
@@ -157,6 +162,14 @@ func (g *group) hasExited() bool {
 	default:
 		return false
 	}
+}
+
+// succeeded reports whether the command has exited with 0.
+func (g *group) succeeded() bool {
+	if errors.Is(g.cmd.Process.Signal(syscall.Signal(0)), os.ErrProcessDone) {
+		<-g.exited // others can see that the command is gone before its Wait has returned
+	}
+	return g.hasExited() && g.cmd.ProcessState.Success()
 }
 
 // gone reports whether all processes have exited.

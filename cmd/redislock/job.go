@@ -22,7 +22,7 @@ type job struct {
 	argv   []string
 	script string // the text of -c
 	ttl    time.Duration
-	grace  time.Duration // time from SIGTERM to SIGKILL when the lock is lost
+	grace  time.Duration // time from SIGTERM to SIGKILL, and for leftovers to end by themselves
 	events string        // a key of keyspaceModes
 	poll   polling
 	maxTTL time.Duration // of the restart guard; 0: there is none
@@ -45,7 +45,7 @@ func (j *job) flags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.SetInterspersed(false) // see parse
 	durationVar(flags, &j.ttl, "ttl", "", defaultTTL, "how long the key stays taken if this machine dies; renewed every third of this time")
-	durationVar(flags, &j.grace, "grace", "", 0, "how long the command has to exit after SIGTERM if the lock is lost; at most a third of the TTL (default 500ms, or that third if it is less)")
+	durationVar(flags, &j.grace, "grace", "", 0, "the time from SIGTERM to SIGKILL, and for what a successful command leaves behind to end by itself; at most a third of the TTL (default 500ms, or that third if it is less)")
 	flags.StringVarP(&j.script, "command", "c", "", "run this text with sh -c, in place of COMMAND")
 	flags.StringVar(&j.events, "keyspace-events", "auto", "auto: switch the server's keyspace events on when waiting; passive: use them if they are on, and change no configuration; off")
 	durationVar(flags, &j.maxTTL, "restart-guard", "", 0, "the longest TTL of any program: after a restart, flush or failover of Redis, wait this long before taking a lock (default: no guard)")

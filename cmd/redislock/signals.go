@@ -101,7 +101,7 @@ func (s *switchboard) deliver(sig syscall.Signal) {
 		}
 	case !slices.Contains(ending, sig):
 		if g != nil {
-			_ = g.signal(sig)
+			s.forward(g, sig)
 		}
 	case g == nil:
 		s.ask(sig)
@@ -111,9 +111,25 @@ func (s *switchboard) deliver(sig syscall.Signal) {
 		if sig == syscall.SIGINT || sig == syscall.SIGTERM {
 			s.ask(sig)
 		}
+		s.forward(g, sig)
+		s.forward(g, syscall.SIGCONT) // a stopped process would never see it
+	}
+}
+
+// forward passes a signal on to the command's process group.
+func (s *switchboard) forward(g *group, sig syscall.Signal) {
+	switch {
+	case g.succeeded() && !g.terminated.Load():
+		// Only leftovers would get it. If it killed them, they would seem to have finished their work.
+		if slices.Contains(ending, sig) {
+			g.interrupted.Store(true)
+		}
+	default:
+		if sig == syscall.SIGINT || sig == syscall.SIGTERM {
+			g.interrupted.Store(true)
+		}
 		g.console.forwarding(sig)
 		_ = g.signal(sig)
-		_ = g.signal(syscall.SIGCONT) // a stopped process would never see it
 	}
 }
 

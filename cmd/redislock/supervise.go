@@ -54,6 +54,10 @@ func missingInterpreter(path string, err error) error {
 // errTermOver means that the command was terminated because the lock was lost, or about to be lost.
 var errTermOver = errors.New("the command was terminated")
 
+// errLeftovers is the warning that the command has succeeded, although its work may be incomplete.
+var errLeftovers = errors.New("the command left processes behind, which were terminated: " +
+	"make it wait for them or end them, or give them a longer --grace")
+
 // run runs the command while the lock is held, and returns an exit with its code, or
 // errTermOver.
 //
@@ -73,8 +77,13 @@ func (j *job) run(lock *redislock.Lock) error {
 	if err != nil {
 		return err
 	}
-	lost, grace := j.await(lock, g, deadline), j.grace
-	if lost {
+	lost := j.await(lock, g)
+	lostLater, cutShort := false, false
+	if !lost && g.succeeded() {
+		lostLater, cutShort = j.awaitLeftovers(lock, g)
+	}
+	grace := j.grace
+	if lost || lostLater {
 		grace = max(0, min(grace, time.Until(lock.ValidUntil()))) // none, if this process was stopped for long
 	}
 	_ = j.guard.watch(g.id, lock.ValidUntil())
@@ -83,6 +92,8 @@ func (j *job) run(lock *redislock.Lock) error {
 	j.signals.disconnect()
 	if ended != nil {
 		ended = fmt.Errorf("cannot terminate all processes of the command (group %d), which may go on without the lock: %w", g.id, ended)
+	} else if cutShort {
+		j.warn(errLeftovers) // only now, because a write may block
 	}
 	switch cause := lock.Err(); {
 	case !lost:
@@ -105,24 +116,54 @@ func reasonOf(err error) error {
 	return err
 }
 
-// await waits until the command has exited or must be terminated, and reports whether the lock is the reason. It keeps
-// the guard's deadline in step with the lease.
-func (j *job) await(lock *redislock.Lock, g *group, deadline time.Time) (lost bool) {
+// await waits until the command has exited or must be terminated, and reports whether the lock is the reason.
+func (j *job) await(lock *redislock.Lock, g *group) (lost bool) {
 	for {
 		select {
 		case <-g.exited:
-			return g.outcome().signal == syscall.SIGKILL && !time.Now().Before(deadline) // by the guard
+			return g.outcome().signal == syscall.SIGKILL && !time.Now().Before(g.deadline) // by the guard
 		case <-lock.Done():
 			return true
 		case <-time.After(min(time.Until(lock.ValidUntil())-j.grace, j.ttl/12)):
 		}
-		until := lock.ValidUntil()
-		if time.Until(until) <= j.grace || !time.Now().Before(deadline) {
+		if !j.followLease(lock, g) {
 			return true
 		}
-		if !until.Equal(deadline) {
-			deadline = until
-			_ = j.guard.watch(g.id, deadline) // without a guard, this process still ends the command
+	}
+}
+
+// awaitLeftovers gives the processes that the command has left behind one grace period to end by themselves. They may
+// have the last of its output, as in dump > >(xz > file). It reports whether their time was cut short, and whether the
+// lock is the reason.
+func (j *job) awaitLeftovers(lock *redislock.Lock, g *group) (lost, cutShort bool) {
+	// The relay would count as a leftover. Without it, Ctrl-C reaches this process only in the foreground.
+	g.console.dismiss(true)
+	g.console.close()
+	if g.gone() {
+		return false, false
+	}
+	for end := time.Now().Add(j.grace); ; {
+		time.Sleep(min(pollGroupEvery, time.Until(end)))
+		switch {
+		case lock.Err() != nil || !j.followLease(lock, g): // first, because they may be gone by the guard's doing
+			return true, true
+		case g.gone():
+			return false, false
+		case g.interrupted.Load() || !time.Now().Before(end):
+			return false, true
 		}
 	}
+}
+
+// followLease keeps the guard's deadline in step with the lease. It reports false once the processes must be terminated.
+func (j *job) followLease(lock *redislock.Lock, g *group) bool {
+	until := lock.ValidUntil()
+	if time.Until(until) <= j.grace || !time.Now().Before(g.deadline) {
+		return false
+	}
+	if !until.Equal(g.deadline) {
+		g.deadline = until
+		_ = j.guard.watch(g.id, until) // without a guard, this process still ends the command
+	}
+	return true
 }

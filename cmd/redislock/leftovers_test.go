@@ -1,0 +1,138 @@
+//go:build unix
+
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// leaving returns a script that exits with 0, and leaves behind a process that runs setup, says "left" once the script
+// is gone, and then runs work.
+func leaving(setup, work string) string {
+	return `(` + setup + `; while kill -0 $$ 2>/dev/null; do sleep 0.01; done; echo left; ` + work + `) &`
+}
+
+// untilFile is work that ends when the file in $0 exists, or after a minute.
+const untilFile = `i=0; until [ -e "$0" ] || [ $i = 1200 ]; do sleep 0.05; i=$((i+1)); done`
+
+// patiently starts a subcommand whose grace period outlasts the test.
+func (s site) patiently(t *testing.T, command, key, script string, args ...string) *process {
+	t.Helper()
+	return s.start(t, append([]string{command, "-q", "--ttl", "3h", "--grace", "1h", key, "--", "sh", "-c", script}, args...)...)
+}
+
+func TestLeftoversFinishUnderTheLock(t *testing.T) {
+	s, _, client := serve(t)
+	for _, command := range []string{"run", "try", "lead"} {
+		file := filepath.Join(t.TempDir(), "go on")
+		p := s.patiently(t, command, "key", leaving(":", untilFile+"; echo finished"), file)
+		require.Equal(t, "left", p.line())
+		p.signal(syscall.SIGUSR1) // is for the command, and would kill them
+		s.output(t, codeNotAcquired, "try", "key", "true")
+		require.NoError(t, os.WriteFile(file, nil, 0o600))
+		require.Equal(t, "finished\n", p.output(0), command)
+		require.Empty(t, p.errOut.String())
+		require.True(t, free(t, client, "key"))
+	}
+}
+
+func TestTheReaderOfAProcessSubstitutionGetsAllOutput(t *testing.T) {
+	s, _, _ := serve(t)
+	p := s.patiently(t, "run", "key", `exec bash -c 'seq 100 > >(sleep 2; tail -n 1)'`)
+	require.Equal(t, "100\n", p.output(0))
+	require.Empty(t, p.errOut.String())
+}
+
+func TestLeftoversThatAreTerminatedCauseAWarning(t *testing.T) {
+	s, _, client := serve(t)
+	for _, line := range []string{"run", "try", "lead", "run --grace 0", "run --min-hold 1ms", "--json run"} {
+		p := s.script(t, "exec $REDISLOCK -q "+line+" key -c 'sleep 100 &'")
+		p.output(0)
+		require.Contains(t, p.errOut.String(), errLeftovers.Error(), line)
+		require.True(t, free(t, client, "key"))
+	}
+}
+
+func TestNoWaitAndNoWarningWithoutLeftoversOrAfterAFailure(t *testing.T) {
+	s, _, _ := serve(t)
+	for script, code := range map[string]int{"true": 0, "sleep 0.1 & wait": 0, "sleep 100 & kill $!": 0, "sleep 100 & exit 3": 3} {
+		p := s.patiently(t, "run", "key", script)
+		p.output(code)
+		require.Empty(t, p.errOut.String(), script)
+	}
+}
+
+func TestASignalEndsTheWaitForLeftovers(t *testing.T) {
+	s, _, client := serve(t)
+	for _, command := range []string{"run", "lead"} {
+		for _, sig := range ending {
+			p := s.patiently(t, command, "key", leaving(`trap 'echo terminated; exit' TERM`, untilFile), filepath.Join(t.TempDir(), "never"))
+			require.Equal(t, "left", p.line())
+			p.signal(sig)
+			require.Equal(t, "terminated\n", p.output(0), "%s, %v", command, sig)
+			require.Contains(t, p.errOut.String(), errLeftovers.Error())
+			require.True(t, free(t, client, "key"))
+		}
+	}
+}
+
+// The leftover begins after the signal, so only redislock can end it.
+func TestACommandThatWasAskedToEndIsNotWaitedForLonger(t *testing.T) {
+	s, _, _ := serve(t)
+	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
+		p := s.patiently(t, "run", "key", `trap 'trap - TERM; (: >"$0"; exec sleep 100) & `+untilFile+`; exit 0' INT TERM
+			echo ready; while :; do sleep 0.05; done`, filepath.Join(t.TempDir(), "begun"))
+		require.Equal(t, "ready", p.line())
+		p.signal(sig)
+		p.output(0)
+		require.Contains(t, p.errOut.String(), errLeftovers.Error(), sig)
+	}
+}
+
+func TestALossEndsTheWaitForLeftovers(t *testing.T) {
+	s, _, _ := serve(t)
+	for command, code := range map[string]int{"run": codeLost, "lead": 0} {
+		p := s.patiently(t, command, command, leaving(":", "exec sleep 100"))
+		require.Equal(t, "left", p.line())
+		s.output(t, 0, "break", "--yes", command)
+		require.Empty(t, p.output(code), "the command is not started again")
+		require.Contains(t, p.errOut.String(), errLeftovers.Error())
+	}
+}
+
+func TestLeftoversEndWithASuspendedOrKilledRedislock(t *testing.T) {
+	s, _, _ := serve(t)
+	for _, sig := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
+		path, gone := alive(t)
+		p := s.start(t, "run", "--ttl", "6s", "--grace", "2s", strconv.Itoa(int(sig)), "--", "sh", "-c",
+			leaving(`trap '' TERM; exec 9>"$0"`, "kill -"+strconv.Itoa(int(sig))+" $PPID; exec sleep 100"), path)
+		ends(t, gone)
+		if sig == syscall.SIGSTOP {
+			p.signal(syscall.SIGCONT)
+			require.Equal(t, codeLost, p.code())
+		}
+	}
+}
+
+func TestTheWaitForLeftoversOnATerminal(t *testing.T) {
+	s, _, _ := serve(t)
+	const run = `trap : INT; $REDISLOCK run --ttl 3h --grace 1h key -c "$1"; echo "code $?"; read a; echo "got $a"`
+	for script, interrupt := range map[string]bool{"echo left": false, leaving(":", "sleep 0.1"): false, leaving(":", "exec sleep 100"): true} {
+		term := openShell(t, s, "sh", "-c", run, "sh", script)
+		term.says("left")
+		if interrupt {
+			eventually(t, func() bool { return foreground(term.pty) == term.cmd.Process.Pid }, "it takes the terminal back")
+			term.types("\x03")
+			term.says(errLeftovers.Error())
+		}
+		term.says("code 0")
+		term.types("one\n")
+		term.says("got one")
+	}
+}
