@@ -21,7 +21,8 @@ type group struct {
 	family  *descendants
 	console *console // nil without a controlling terminal
 
-	deadline time.Time // when the guard kills the processes
+	deadline    time.Time // when the guard kills the processes
+	singleChild bool      // signals are forwarded to the command alone
 
 	terminated  atomic.Bool // the process group was sent SIGTERM
 	interrupted atomic.Bool // after a signal, what the command leaves behind is not waited for

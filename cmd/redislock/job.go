@@ -27,6 +27,8 @@ type job struct {
 	poll   polling
 	maxTTL time.Duration // of the restart guard; 0: there is none
 
+	singleChild bool // signals are forwarded to the command alone
+
 	signals *switchboard
 	guard   *watchman
 	warn    func(error)
@@ -46,6 +48,7 @@ func (j *job) flags(cmd *cobra.Command) {
 	flags.SetInterspersed(false) // see parse
 	durationVar(flags, &j.ttl, "ttl", "", defaultTTL, "how long the key stays taken if this machine dies; renewed every third of this time")
 	durationVar(flags, &j.grace, "grace", "", 0, "the time from SIGTERM to SIGKILL, and for what a successful command leaves behind to end by itself; at most a third of the TTL (default 500ms, or that third if it is less)")
+	flags.BoolVar(&j.singleChild, "single-child", false, "forward signals only to the command, not to its process group; a lost lock still ends all its processes")
 	flags.StringVarP(&j.script, "command", "c", "", "run this text with sh -c, in place of COMMAND")
 	flags.StringVar(&j.events, "keyspace-events", "auto", "auto: switch the server's keyspace events on when waiting; passive: use them if they are on, and change no configuration; off")
 	durationVar(flags, &j.maxTTL, "restart-guard", "", 0, "the longest TTL of any program: after a restart, flush or failover of Redis, wait this long before taking a lock (default: no guard)")

@@ -130,7 +130,7 @@ func (a *app) leadCommand() *cobra.Command {
 		Long: `Lead waits until this process is the leader, and runs the command. If it loses the
 leadership, it terminates the command and restarts it once it leads again. When the command
 exits by itself, lead exits with the same code. If Redis cannot be reached, it keeps trying.`,
-		Example: "  redislock lead scheduler -- /usr/local/bin/scheduler",
+		Example: "  redislock lead --single-child scheduler -- /usr/local/bin/scheduler",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := j.parse(cmd, args); err != nil {
 				return err

@@ -101,7 +101,7 @@ func (s *switchboard) deliver(sig syscall.Signal) {
 		}
 	case !slices.Contains(ending, sig):
 		if g != nil {
-			s.forward(g, sig)
+			g.forward(sig)
 		}
 	case g == nil:
 		s.ask(sig)
@@ -111,19 +111,21 @@ func (s *switchboard) deliver(sig syscall.Signal) {
 		if sig == syscall.SIGINT || sig == syscall.SIGTERM {
 			s.ask(sig)
 		}
-		s.forward(g, sig)
-		s.forward(g, syscall.SIGCONT) // a stopped process would never see it
+		g.forward(sig)
+		g.forward(syscall.SIGCONT) // a stopped process would never see it
 	}
 }
 
-// forward passes a signal on to the command's process group.
-func (s *switchboard) forward(g *group, sig syscall.Signal) {
+// forward passes a signal on to the command's process group, or to the command alone.
+func (g *group) forward(sig syscall.Signal) {
 	switch {
 	case g.succeeded() && !g.terminated.Load():
 		// Only leftovers would get it. If it killed them, they would seem to have finished their work.
 		if slices.Contains(ending, sig) {
 			g.interrupted.Store(true)
 		}
+	case g.singleChild:
+		_ = g.cmd.Process.Signal(sig) // fails once the command has exited
 	default:
 		if sig == syscall.SIGINT || sig == syscall.SIGTERM {
 			g.interrupted.Store(true)

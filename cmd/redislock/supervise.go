@@ -69,7 +69,11 @@ func (j *job) run(lock *redislock.Lock) error {
 	g, err := j.signals.connect(func() (*group, error) {
 		env := []string{"REDISLOCK_KEY=" + lock.Key(), "REDISLOCK_TOKEN=" + strconv.FormatInt(lock.Token(), 10), j.guard.variable()}
 		g, err := startGroup(j.argv, env, j.guard, deadline, j.warn)
-		return g, notStarted(err)
+		if err != nil {
+			return nil, notStarted(err)
+		}
+		g.singleChild = j.singleChild
+		return g, nil
 	})
 	if err != nil && !j.signals.wasAsked() && !time.Now().Before(deadline) {
 		return fmt.Errorf("%w: the lease on %s ran out while it was starting", errTermOver, quoted(lock.Key()))

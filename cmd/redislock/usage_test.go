@@ -52,6 +52,8 @@ func TestCommandLineParsing(t *testing.T) {
 		{"", 0, "Available Commands"},
 		{"-h", 0, "Available Commands"},
 		{"run -h", 0, "--min-hold"},
+		{"lead -h", 0, "--single-child"},
+		{"__complete try --single", 0, "--single-child"},
 		{"help run", 0, "--min-hold"},
 		{"--help run", 0, "--min-hold"},
 		{"completion", 0, "Available Commands"},

@@ -1,0 +1,57 @@
+//go:build unix
+
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The job reports each signal before it finishes, and the daemon exits without waiting for it.
+func TestSingleChildKeepsSignalsFromTheJobsOfADaemon(t *testing.T) {
+	const (
+		daemon = `trap 'echo daemon; exit 0' $1; sh -c "$2" "$0" $1 & while :; do sleep 0.05; done`
+		job    = `trap 'echo job' $1 TERM; echo ready; ` + untilFile + `; echo finished`
+	)
+	s, _, _ := serve(t)
+	for _, command := range []string{"run", "lead"} {
+		for name, sig := range map[string]syscall.Signal{"HUP": syscall.SIGHUP, "TERM": syscall.SIGTERM, "USR1": syscall.SIGUSR1} {
+			file := filepath.Join(t.TempDir(), "go on")
+			p := s.start(t, command, "--single-child", "--ttl", "3h", "--grace", "1h", "key", "--", "sh", "-c", daemon, file, name, job)
+			require.Equal(t, "ready", p.line())
+			p.signal(sig)
+			require.Equal(t, "daemon", p.line(), name)
+			require.NoError(t, os.WriteFile(file, nil, 0o600))
+			require.Equal(t, "finished\n", p.output(0), name)
+			require.Empty(t, p.errOut.String(), name)
+		}
+	}
+}
+
+func TestSingleChildLeavesNoProcessBehind(t *testing.T) {
+	const job = `trap 'echo terminated; exit' TERM; echo ready; while :; do sleep 0.05; done`
+	s, _, _ := serve(t)
+	for how, code := range map[string]int{"lost": codeLost, "terminated": codeSignal + int(syscall.SIGTERM)} {
+		p := s.start(t, "run", "--single-child", "--ttl", "3h", "--grace", "1h", how, "--", "sh", "-c", `sh -c "$0" & wait`, job)
+		require.Equal(t, "ready", p.line())
+		if how == "lost" {
+			s.output(t, 0, "break", "--yes", how)
+		} else {
+			p.signal(syscall.SIGTERM)
+		}
+		require.Equal(t, "terminated\n", p.output(code), how)
+	}
+}
+
+func TestSingleChildPassesCtrlCOnAfterAForwardedSIGINT(t *testing.T) {
+	s, _, _ := serve(t)
+	term := openTerminal(t, s, `trap 'echo script too' INT; $REDISLOCK run --single-child key -- sh -c "
+		trap 'trap exit INT; echo ready' INT; kill -INT \$PPID; while :; do sleep 0.05; done"`)
+	term.says("ready")
+	term.types("\x03")
+	term.says("script too")
+}
