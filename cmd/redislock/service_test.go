@@ -81,7 +81,7 @@ func TestReadmeCrontabAndSystemdUnitWork(t *testing.T) {
 	readme, err := os.ReadFile("README.md")
 	require.NoError(t, err)
 	start := func(pattern string) *process {
-		match := regexp.MustCompile(`(?m)^` + pattern + ` ?/usr/local/bin/redislock (.*) -- /.*$`).FindSubmatch(readme)
+		match := regexp.MustCompile(`(?m)^` + pattern + ` ?/usr/local/bin/redislock (.*) -- .*$`).FindSubmatch(readme)
 		require.NotNil(t, match, pattern)
 		return s.script(t, "exec $REDISLOCK "+string(match[1])+" -- echo ran")
 	}
