@@ -59,6 +59,9 @@ func (x *examination) queues() bool { return !x.quorum && !x.poll.on() }
 
 const doctorKey = "redislock-doctor"
 
+// checklist lists the settings that together keep a lock to one holder.
+const checklist = "https://github.com/redislock/redislock/blob/main/docs/redis.md#checklist-for-production"
+
 // examineWithin bounds the total time of all requests to one server.
 const examineWithin = 40 * time.Second
 
@@ -372,7 +375,8 @@ func (x *examination) information(ctx context.Context, name string, node *redis.
 	case info["connected_slaves"] != "0" && x.quorum:
 		x.add(name, "role", warning, "master, with replicas (%s): one that takes over may have forgotten votes", info["connected_slaves"])
 	case info["connected_slaves"] != "0":
-		x.add(name, "role", good, "master, with replicas (%s): a failover may forget a lock, less often with the option WithReplicas", info["connected_slaves"])
+		x.add(name, "role", good, "master, with replicas (%s): a failover may forget a lock, less often with the option WithReplicas. "+
+			"That alone does not prevent two leaders in a partition: see %s", info["connected_slaves"], checklist)
 	default:
 		x.add(name, "role", good, "master without replicas")
 	}
@@ -398,18 +402,22 @@ func isCRDT(ctx context.Context, node *redis.Client, info map[string]string) boo
 }
 
 func (x *examination) persistence(ctx context.Context, name string, node *redis.Client, info map[string]string) {
+	const remedy = "set appendonly yes and appendfsync always, or use WithRestartGuard in all services and --restart-guard with this command"
+	flush := ". Only the restart guard covers FLUSHALL"
+	if x.quorum {
+		flush = "" // its guard covers only restarts
+	}
 	settings, err := node.ConfigGet(ctx, "appendfsync").Result()
 	aof := info["aof_enabled"] == "1"
 	switch {
 	case aof && err == nil && settings["appendfsync"] == "always":
-		x.add(name, "persistence", good, "a restart forgets no lock (appendonly yes, appendfsync always)")
+		x.add(name, "persistence", good, "a restart forgets no lock (appendonly yes, appendfsync always)%s", flush)
 	case x.quorum:
-		x.add(name, "persistence", warning, "a restart may forget votes, and a second holder get a majority: "+
-			"set appendonly yes and appendfsync always, or use WithRestartGuard in all services")
+		x.add(name, "persistence", warning, "a restart may forget votes, and a second holder get a majority: %s", remedy)
 	case aof:
-		x.add(name, "persistence", good, "a restart may forget the locks of the last second (appendonly yes)")
+		x.add(name, "persistence", good, "a restart may forget the latest locks (appendonly yes): %s%s", remedy, flush)
 	default:
-		x.add(name, "persistence", warning, "a restart may forget locks that are held: set appendonly yes, or use WithRestartGuard in all services")
+		x.add(name, "persistence", warning, "a restart may forget locks that are held: %s%s", remedy, flush)
 	}
 }
 

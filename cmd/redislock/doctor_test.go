@@ -27,6 +27,16 @@ func says(t *testing.T, f finding, l level, parts ...string) {
 	}
 }
 
+func TestDoctorNamesAllThatPersistenceNeeds(t *testing.T) {
+	s, _, client := serve(t, "--appendfsync", "always") // which does nothing alone
+	const remedy = "set appendonly yes and appendfsync always"
+	says(t, findings(t, s, 0)["persistence"], warning, remedy, "--restart-guard", "FLUSHALL")
+	require.NoError(t, client.ConfigSet(t.Context(), "appendonly", "yes").Err())
+	says(t, findings(t, s, 0)["persistence"], good, "forgets no lock", "FLUSHALL")
+	require.NoError(t, client.ConfigSet(t.Context(), "appendfsync", "no").Err())
+	says(t, findings(t, s, 0)["persistence"], good, "may forget", remedy, "--restart-guard", "FLUSHALL")
+}
+
 func TestDoctorDetectsAProxyOverIndependentServers(t *testing.T) {
 	t.Parallel()
 	servers := []*redis.Client{behind(t), behind(t)}
@@ -148,6 +158,7 @@ func TestDoctorParsesMockedServerInfo(t *testing.T) {
 		"CRDT":            {usual + "role:master crdt_config_version:1", "", "role", bad, "Active-Active"},
 		"CRDT on request": {usual + "role:master", "crdt_config_version:1", "role", bad, "Active-Active"},
 		"replica":         {usual + "role:slave", "", "role", bad, "connect to the master"},
+		"with replicas":   {usual + "role:master connected_slaves:2", "", "role", good, "two leaders in a partition: see " + checklist},
 		"no role":         {"", "", "role", warning, "does not tell"},
 		"Redis 5":         {"redis_version:5.0.14 role:master", "", "version", bad, "upgrade to 6.0"},
 		"Kvrocks":         {"redis_version:4.0.0 kvrocks_version:2.14.0 role:master", "", "version", good, "Kvrocks 2.14.0"},
