@@ -127,7 +127,7 @@ func (a *app) rootCommand() *cobra.Command {
 	a.server.flags(root)
 	root.PersistentFlags().StringVar(&a.prefix, "prefix", "", "put this before every key and pattern, as WithPrefix does in a service")
 	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON, one object per line, also for errors and the log")
-	root.PersistentFlags().BoolVarP(&a.quiet, "quiet", "q", false, "print no notices or hints, and nothing if the key is taken or a signal ends the wait")
+	root.PersistentFlags().BoolVarP(&a.quiet, "quiet", "q", false, "print no notices or hints, and nothing if the key is taken or a signal ends the wait for it")
 	root.AddCommand(manCommand(), a.runCommand(), a.tryCommand(), a.leadCommand(), a.breakCommand(), a.doctorCommand())
 	root.AddCommand(a.lsCommand(), a.topCommand(), a.inspectCommand(), a.watchCommand(), a.serveCommand())
 	for _, cmd := range root.Commands() {
