@@ -17,13 +17,13 @@ const guard = 2 * time.Minute
 func TestRunTakesPlaceOnceAfterTheGuardsPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		another, _ := adaptertest.Guarded(t, guard)
-		begin, ran := time.Now(), new(runs)
+		begin, ran := time.Now(), new(adaptertest.Runs)
 		all := []*instance{start(t.Context(), t, another()), start(t.Context(), t, another())}
 		for _, i := range all {
-			i.add(t, "1 0 * * *", ran.note)
+			i.add(t, "1 0 * * *", ran.Job)
 		}
 		time.Sleep(2 * guard)
-		require.Equal(t, map[int]int{120: 1}, ran.perTick(begin, time.Second))
+		require.Equal(t, map[int]int{120: 1}, ran.PerTick(begin, time.Second))
 		require.Empty(t, append(all[0].told(), all[1].told()...))
 	})
 }
@@ -31,11 +31,11 @@ func TestRunTakesPlaceOnceAfterTheGuardsPause(t *testing.T) {
 func TestRunsDoNotPileUpInTheGuardsPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		another, _ := adaptertest.Guarded(t, guard)
-		begin, ran := time.Now(), new(runs)
+		begin, ran := time.Now(), new(adaptertest.Runs)
 		i := start(t.Context(), t, another())
-		i.add(t, "@every 50s", ran.note) // at 50 s, 100 s and 150 s
+		i.add(t, "@every 50s", ran.Job) // at 50 s, 100 s and 150 s
 		time.Sleep(guard + 40*time.Second)
-		require.Equal(t, map[int]int{120: 1, 150: 1}, ran.perTick(begin, time.Second))
+		require.Equal(t, map[int]int{120: 1, 150: 1}, ran.PerTick(begin, time.Second))
 		require.Len(t, i.told(), 1)
 		require.ErrorContains(t, i.told()[0], "restart guard")
 	})
@@ -44,14 +44,14 @@ func TestRunsDoNotPileUpInTheGuardsPause(t *testing.T) {
 func TestRunFromBeforeAFailoverIsNotRepeatedAfterThePause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		another, failOver := adaptertest.Guarded(t, guard)
-		first, behind, ran := another(), another(), new(runs)
+		first, behind, ran := another(), another(), new(adaptertest.Runs)
 		time.Sleep(guard + time.Second)
 		at := time.Now()
-		require.Empty(t, runDue(t, first, at, ran.note))
+		require.Empty(t, runDue(t, first, at, ran.Job))
 		failOver()
 		time.Sleep(15 * time.Second)
-		require.Empty(t, runDue(t, behind, at, ran.note))
-		require.Equal(t, 1, ran.count())
+		require.Empty(t, runDue(t, behind, at, ran.Job))
+		require.Equal(t, 1, ran.Count())
 	})
 }
 

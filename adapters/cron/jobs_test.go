@@ -17,6 +17,7 @@ import (
 	"github.com/redislock/redislock/redislocktest"
 
 	cronlock "github.com/redislock/redislock/adapters/cron"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 )
 
 // An instance is one of a service, with all that its log was told at Error.
@@ -71,44 +72,6 @@ func (i *instance) startNow(t *testing.T, fn func(ctx context.Context)) {
 	job.Run()
 }
 
-// runs notes when a job has run.
-type runs struct {
-	mu    sync.Mutex
-	times []time.Time
-}
-
-func (r *runs) note(context.Context) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.times = append(r.times, time.Now())
-}
-
-func (r *runs) count() int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return len(r.times)
-}
-
-// perTick returns how often the job ran at each tick since begin.
-func (r *runs) perTick(begin time.Time, interval time.Duration) map[int]int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	count := make(map[int]int)
-	for _, at := range r.times {
-		count[int(at.Sub(begin).Round(interval)/interval)]++
-	}
-	return count
-}
-
-// onceEach is what perTick returns if the job ran once at each of n ticks.
-func onceEach(n int) map[int]int {
-	count := make(map[int]int)
-	for i := range n {
-		count[i+1] = 1
-	}
-	return count
-}
-
 // The clocks of bubbles begin at a full minute.
 
 func TestEachRunExecutesOnceDespiteClockSkew(t *testing.T) {
@@ -121,18 +84,18 @@ func TestEachRunExecutesOnceDespiteClockSkew(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				locks, ran := redislocktest.New(t), new(runs)
+				locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 				begin := time.Now()
 				everySecond, err := cron.NewParser(cron.Second | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow).Parse("* * * * * *")
 				require.NoError(t, err)
 				for i := range 3 {
 					start(t.Context(), t, locks.Another()).ScheduleAhead(time.Duration(i)*100*time.Millisecond, "report", everySecond, func(ctx context.Context) {
-						ran.note(ctx)
+						ran.Note()
 						time.Sleep(job.takes)
 					})
 				}
 				time.Sleep(time.Duration(job.runs)*time.Second + 500*time.Millisecond)
-				require.Equal(t, onceEach(job.runs), ran.perTick(begin, time.Second))
+				require.Equal(t, adaptertest.OnceEach(job.runs), ran.PerTick(begin, time.Second))
 			})
 		})
 	}
@@ -141,43 +104,43 @@ func TestEachRunExecutesOnceDespiteClockSkew(t *testing.T) {
 // So it is for instances that were started at different times, too.
 func TestIntervalScheduleIsAlignedAcrossInstances(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks, ran := redislocktest.New(t), new(runs)
+		locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 		begin := time.Now()
 		for range 3 {
-			start(t.Context(), t, locks.Another()).add(t, "@every 5m", ran.note)
+			start(t.Context(), t, locks.Another()).add(t, "@every 5m", ran.Job)
 			time.Sleep(70 * time.Second)
 		}
 		time.Sleep(time.Hour)
-		require.Equal(t, onceEach(12), ran.perTick(begin, 5*time.Minute))
+		require.Equal(t, adaptertest.OnceEach(12), ran.PerTick(begin, 5*time.Minute))
 	})
 }
 
 func TestJobLongerThanItsLeaseStaysExclusive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks, ran := redislocktest.New(t), new(runs)
+		locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 		begin := time.Now()
 		for range 3 {
 			start(t.Context(), t, locks.Another()).add(t, "* * * * *", func(ctx context.Context) {
-				ran.note(ctx)
+				ran.Note()
 				time.Sleep(9*time.Minute + 30*time.Second)
 			})
 		}
 		time.Sleep(40*time.Minute + 45*time.Second)
-		require.Equal(t, map[int]int{1: 1, 11: 1, 21: 1, 31: 1}, ran.perTick(begin, time.Minute))
+		require.Equal(t, map[int]int{1: 1, 11: 1, 21: 1, 31: 1}, ran.PerTick(begin, time.Minute))
 	})
 }
 
 func TestJobThatPanicsRunsAgainNextTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks, ran := redislocktest.New(t), new(runs)
+		locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 		begin := time.Now()
 		i := start(t.Context(), t, locks.LockManager)
 		i.add(t, "* * * * *", func(ctx context.Context) {
-			ran.note(ctx)
+			ran.Note()
 			panic("broken")
 		})
 		time.Sleep(5*time.Minute + 30*time.Second)
-		require.Equal(t, onceEach(5), ran.perTick(begin, time.Minute))
+		require.Equal(t, adaptertest.OnceEach(5), ran.PerTick(begin, time.Minute))
 		require.Len(t, i.told(), 5)
 		require.EqualError(t, i.told()[0], "broken")
 	})
@@ -207,32 +170,32 @@ func TestJobIsCancelledWhenItsLockIsLost(t *testing.T) {
 
 func TestShutdownDuringARunLetsAnotherInstanceRunTheJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks, ran := redislocktest.New(t), new(runs)
+		locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 		ctx, cancel := context.WithCancel(t.Context())
 		ending := start(ctx, t, locks.LockManager)
 		ending.add(t, "* * * * *", func(ctx context.Context) { <-ctx.Done() })
 		time.Sleep(90 * time.Second)
-		start(t.Context(), t, locks.Another()).add(t, "* * * * *", ran.note)
+		start(t.Context(), t, locks.Another()).add(t, "* * * * *", ran.Job)
 		time.Sleep(time.Minute)
-		require.Zero(t, ran.count())
+		require.Zero(t, ran.Count())
 
 		cancel()
 		<-ending.cron.Stop().Done()
 		time.Sleep(time.Minute)
-		require.Equal(t, 1, ran.count())
+		require.Equal(t, 1, ran.Count())
 		require.Empty(t, ending.told())
 	})
 }
 
 func TestJobIsNotStartedWithAContextThatHasEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ran := new(runs)
+		ran := new(adaptertest.Runs)
 		ctx, cancel := context.WithCancel(t.Context())
 		i := start(ctx, t, redislocktest.New(t).LockManager)
-		i.add(t, "* * * * *", ran.note)
+		i.add(t, "* * * * *", ran.Job)
 		cancel()
 		time.Sleep(90 * time.Second)
-		require.Zero(t, ran.count())
+		require.Zero(t, ran.Count())
 		require.Len(t, i.told(), 1)
 		require.ErrorIs(t, i.told()[0], context.Canceled)
 	})
@@ -240,15 +203,15 @@ func TestJobIsNotStartedWithAContextThatHasEnded(t *testing.T) {
 
 func TestRunIsSkippedAndLoggedWhileRedisIsUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks, ran := redislocktest.New(t), new(runs)
+		locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 		begin := time.Now()
 		i := start(t.Context(), t, locks.LockManager)
-		i.add(t, "* * * * *", ran.note)
+		i.add(t, "* * * * *", ran.Job)
 		locks.Down()
 		time.Sleep(90 * time.Second)
 		locks.Up()
 		time.Sleep(time.Minute)
-		require.Equal(t, map[int]int{2: 1}, ran.perTick(begin, time.Minute))
+		require.Equal(t, map[int]int{2: 1}, ran.PerTick(begin, time.Minute))
 		require.Len(t, i.told(), 1)
 	})
 }
@@ -257,13 +220,13 @@ func TestRunIsSkippedAndLoggedWhileRedisIsUnreachable(t *testing.T) {
 // than its lease.
 func TestInstanceThatDiesDelaysTheNextRunByItsLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks, ran := redislocktest.New(t), new(runs)
+		locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 		begin := time.Now()
 		locks.Hold("report", 15*time.Second) // who never releases it
 		i := start(t.Context(), t, locks.LockManager)
-		i.add(t, "@every 1s", ran.note)
+		i.add(t, "@every 1s", ran.Job)
 		time.Sleep(20*time.Second + 500*time.Millisecond)
-		require.Equal(t, map[int]int{15: 1, 16: 1, 17: 1, 18: 1, 19: 1, 20: 1}, ran.perTick(begin, time.Second))
+		require.Equal(t, map[int]int{15: 1, 16: 1, 17: 1, 18: 1, 19: 1, 20: 1}, ran.PerTick(begin, time.Second))
 	})
 }
 
@@ -271,7 +234,7 @@ func TestInstanceThatDiesDelaysTheNextRunByItsLease(t *testing.T) {
 // another instance was faster leaves it.
 func TestInstanceThatStartsTooLateSkipsTheRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks, ran := redislocktest.New(t), new(runs)
+		locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 		for _, test := range []struct {
 			after time.Duration
 			runs  int
@@ -282,9 +245,9 @@ func TestInstanceThatStartsTooLateSkipsTheRun(t *testing.T) {
 		} {
 			i := start(t.Context(), t, locks.Another())
 			time.Sleep(test.after - time.Duration(time.Now().Second())*time.Second)
-			i.startDue("report", time.Now().Truncate(time.Minute), ran.note)
+			i.startDue("report", time.Now().Truncate(time.Minute), ran.Job)
 			<-i.cron.Stop().Done()
-			require.Equal(t, test.runs, ran.count(), "%v late", test.after)
+			require.Equal(t, test.runs, ran.Count(), "%v late", test.after)
 			require.Equal(t, test.after > 30*time.Second, len(i.told()) > 0, "%v", i.told())
 		}
 	})
@@ -293,14 +256,14 @@ func TestInstanceThatStartsTooLateSkipsTheRun(t *testing.T) {
 // An instance that finds the job running does not keep the next one from starting it.
 func TestJobThatEndsBetweenTwoInstancesCanRunAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks, ran := redislocktest.New(t), new(runs)
+		locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 		earlier := locks.Hold("report", time.Minute)
-		start(t.Context(), t, locks.Another()).startNow(t, ran.note)
-		require.Zero(t, ran.count())
+		start(t.Context(), t, locks.Another()).startNow(t, ran.Job)
+		require.Zero(t, ran.Count())
 		require.NoError(t, earlier.Unlock())
 		for range 2 {
-			start(t.Context(), t, locks.Another()).startNow(t, ran.note)
-			require.Equal(t, 1, ran.count())
+			start(t.Context(), t, locks.Another()).startNow(t, ran.Job)
+			require.Equal(t, 1, ran.Count())
 		}
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 )
 
@@ -39,14 +40,14 @@ func TestOwnScheduleRunsAsInAPlainCron(t *testing.T) {
 				counting := func(asked *int) schedule {
 					return func(now time.Time) time.Time { *asked++; return next(at, now, *asked) }
 				}
-				var plain, locked runs
+				var plain, locked adaptertest.Runs
 				var askedPlain, askedLocked int
-				i.cron.Schedule(counting(&askedPlain), cron.FuncJob(func() { plain.note(t.Context()) }))
-				i.Schedule("report", counting(&askedLocked), locked.note)
+				i.cron.Schedule(counting(&askedPlain), cron.FuncJob(func() { plain.Note() }))
+				i.Schedule("report", counting(&askedLocked), locked.Job)
 				time.Sleep(90 * time.Minute)
 				<-i.cron.Stop().Done()
-				require.NotEmpty(t, plain.times)
-				require.Equal(t, plain.times, locked.times)
+				require.NotEmpty(t, plain.Times())
+				require.Equal(t, plain.Times(), locked.Times())
 				require.Equal(t, askedPlain, askedLocked)
 				require.Empty(t, i.told())
 			})
@@ -57,7 +58,7 @@ func TestOwnScheduleRunsAsInAPlainCron(t *testing.T) {
 func TestJobsThatAreDueTogetherShareOneCopyOfTheEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs, ticks = 20, 3
-		i, ran := start(t.Context(), t, redislocktest.New(t).LockManager), new(runs)
+		i, ran := start(t.Context(), t, redislocktest.New(t).LockManager), new(adaptertest.Runs)
 		copies, end := i.CountCopies(), time.Now().Add(ticks*time.Hour)
 		for n := range jobs {
 			i.Schedule(strconv.Itoa(n), schedule(func(now time.Time) time.Time {
@@ -65,10 +66,10 @@ func TestJobsThatAreDueTogetherShareOneCopyOfTheEntries(t *testing.T) {
 					return time.Time{}
 				}
 				return now.Add(time.Hour)
-			}), ran.note)
+			}), ran.Job)
 		}
 		time.Sleep(24 * time.Hour)
-		require.Equal(t, jobs*ticks, ran.count())
+		require.Equal(t, jobs*ticks, ran.Count())
 		require.EqualValues(t, ticks, copies.Load())
 	})
 }
@@ -76,39 +77,39 @@ func TestJobsThatAreDueTogetherShareOneCopyOfTheEntries(t *testing.T) {
 // A Cron that is started again asks its schedules again, so a job may be due before the time that was known.
 func TestOwnScheduleRunsAfterARestartOfTheCron(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		i, ran, delay := start(t.Context(), t, redislocktest.New(t).LockManager), new(runs), time.Second
+		i, ran, delay := start(t.Context(), t, redislocktest.New(t).LockManager), new(adaptertest.Runs), time.Second
 		i.Schedule("report", schedule(func(now time.Time) time.Time {
 			defer func() { delay = time.Hour }()
 			return now.Add(delay)
-		}), ran.note)
+		}), ran.Job)
 		time.Sleep(5 * time.Second)
 		<-i.cron.Stop().Done()
 		delay = time.Second
 		i.cron.Start()
 		time.Sleep(5 * time.Second)
-		require.Equal(t, 2, ran.count())
+		require.Equal(t, 2, ran.Count())
 	})
 }
 
 func TestRunThatTheProgramCallsTakesPlaceUnderTheLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks, ran := redislocktest.New(t), new(runs)
+		locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 		i := start(t.Context(), t, locks.LockManager)
 		id, err := i.AddFunc("report", "0 3 * * *", func(ctx context.Context) {
 			if redislock.FromContext(ctx).Err() == nil {
-				ran.note(ctx)
+				ran.Note()
 			}
 		})
 		require.NoError(t, err)
 		run := i.cron.Entry(id).Job.Run
 		run()
-		require.Equal(t, 1, ran.count(), "at the start")
+		require.Equal(t, 1, ran.Count(), "at the start")
 		time.Sleep(4 * time.Hour)
 		run()
-		require.Equal(t, 3, ran.count(), "after a scheduled run")
+		require.Equal(t, 3, ran.Count(), "after a scheduled run")
 		locks.Hold("report", time.Minute)
 		run()
-		require.Equal(t, 3, ran.count(), "beside another instance's run")
+		require.Equal(t, 3, ran.Count(), "beside another instance's run")
 		require.Empty(t, i.told())
 	})
 }

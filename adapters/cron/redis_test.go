@@ -47,13 +47,13 @@ func runDue(t *testing.T, locks *redislock.LockManager, at time.Time, fn func(co
 func TestWrongPasswordIsLogged(t *testing.T) {
 	t.Parallel()
 	client, accept := adaptertest.WrongPassword(t)
-	i, ran := start(t.Context(), t, adaptertest.Manager(t, client)), new(runs)
-	i.Schedule("report", cron.Every(time.Second), ran.note)
+	i, ran := start(t.Context(), t, adaptertest.Manager(t, client)), new(adaptertest.Runs)
+	i.Schedule("report", cron.Every(time.Second), ran.Job)
 	require.Eventually(t, func() bool { return len(i.told()) > 0 }, time.Minute, 10*time.Millisecond)
 	require.ErrorContains(t, i.told()[0], "WRONGPASS")
-	require.Zero(t, ran.count())
+	require.Zero(t, ran.Count())
 	accept()
-	require.Eventually(t, func() bool { return ran.count() > 0 }, time.Minute, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return ran.Count() > 0 }, time.Minute, 10*time.Millisecond)
 }
 
 func TestRunThatNoReplicaConfirmsIsLoggedAsNotRun(t *testing.T) {
@@ -81,23 +81,23 @@ func TestRunThatIsNotReleasedIsLoggedAsDone(t *testing.T) {
 
 func TestRunExecutesOnceAcrossARedisRestart(t *testing.T) {
 	t.Parallel()
-	server, ran := adaptertest.Durable(t), new(runs)
+	server, ran := adaptertest.Durable(t), new(adaptertest.Runs)
 	at := time.Now()
 	runDue(t, adaptertest.Manager(t, server.Client(nil)), at, func(ctx context.Context) {
-		ran.note(ctx)
+		ran.Note()
 		server.Kill()
 		server.Run()
 	})
-	require.Empty(t, runDue(t, adaptertest.Manager(t, server.Client(nil)), at, ran.note))
-	require.Equal(t, 1, ran.count())
+	require.Empty(t, runDue(t, adaptertest.Manager(t, server.Client(nil)), at, ran.Job))
+	require.Equal(t, 1, ran.Count())
 }
 
 func TestRunExecutesOnceOnEachTopology(t *testing.T) {
 	adaptertest.OnEachTopology(t, func(t *testing.T, another adaptertest.Instances) {
-		at, ran := time.Now(), new(runs)
+		at, ran := time.Now(), new(adaptertest.Runs)
 		for range 2 {
-			require.Empty(t, runDue(t, another(), at, ran.note))
-			require.Equal(t, 1, ran.count())
+			require.Empty(t, runDue(t, another(), at, ran.Job))
+			require.Equal(t, 1, ran.Count())
 		}
 
 		// Instances that come together may split the votes of a quorum. One of them still runs the job.
@@ -111,12 +111,12 @@ func TestRunExecutesOnceOnEachTopology(t *testing.T) {
 			for _, i := range all {
 				together.Go(func() {
 					i.cron.Start()
-					i.startDue(fmt.Sprint("job ", n), at, ran.note)
+					i.startDue(fmt.Sprint("job ", n), at, ran.Job)
 					<-i.cron.Stop().Done()
 				})
 			}
 			together.Wait()
-			require.Equal(t, 2+n, ran.count())
+			require.Equal(t, 2+n, ran.Count())
 		}
 	})
 }
@@ -136,7 +136,7 @@ func TestJobIsCancelledDuringALongOutage(t *testing.T) {
 
 func TestShutdownWaitsForTheJobAndTheRunStaysRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks, ran := redislocktest.New(t), new(runs)
+		locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 		begin := time.Now()
 		start(t.Context(), t, locks.LockManager).add(t, "* * * * *", func(context.Context) { time.Sleep(10 * time.Second) })
 		time.Sleep(61 * time.Second)
@@ -144,20 +144,20 @@ func TestShutdownWaitsForTheJobAndTheRunStaysRecorded(t *testing.T) {
 		require.Equal(t, 70*time.Second, time.Since(begin))
 		// Under this name the release 8db097d looks too.
 		require.Equal(t, 50*time.Second, locks.Client().PTTL(t.Context(), "report@2000-01-01T00:01:00Z").Val())
-		start(t.Context(), t, locks.Another()).startNow(t, ran.note)
-		require.Zero(t, ran.count())
+		start(t.Context(), t, locks.Another()).startNow(t, ran.Job)
+		require.Zero(t, ran.Count())
 	})
 }
 
 func TestPausedInstanceDoesNotRepeatTheRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks, ran := redislocktest.New(t), new(runs)
-		require.Empty(t, runDue(t, locks.Another(), time.Now(), ran.note))
+		locks, ran := redislocktest.New(t), new(adaptertest.Runs)
+		require.Empty(t, runDue(t, locks.Another(), time.Now(), ran.Job))
 		paused := start(t.Context(), t, locks.LockManager)
 		paused.Suspend(2 * time.Minute)
-		paused.startDue("report", time.Now(), ran.note)
+		paused.startDue("report", time.Now(), ran.Job)
 		<-paused.cron.Stop().Done()
-		require.Equal(t, 1, ran.count())
+		require.Equal(t, 1, ran.Count())
 		require.Len(t, paused.told(), 1)
 	})
 }

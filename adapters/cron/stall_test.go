@@ -26,18 +26,18 @@ func TestRunWaitsOutAStallUnlessItIsTooLate(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				locks, ran := redislocktest.New(t), new(runs)
+				locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 				require.NoError(t, locks.Do(t.Context(), "other", time.Minute, func(context.Context) error { return nil })) // connects
 				i := start(t.Context(), t, locks.LockManager)
 				locks.Slow(time.Hour)
 				time.AfterFunc(c.stall, func() { locks.Slow(0) })
-				id, err := i.AddFunc("report", c.spec, ran.note)
+				id, err := i.AddFunc("report", c.spec, ran.Job)
 				require.NoError(t, err)
 				job := i.cron.Entry(id).WrappedJob
 				i.cron.Remove(id)
 				job.Run()
 				time.Sleep(time.Minute)
-				require.Equal(t, c.runs, ran.count())
+				require.Equal(t, c.runs, ran.Count())
 				require.Len(t, i.told(), 1-c.runs)
 			})
 		})
@@ -46,10 +46,10 @@ func TestRunWaitsOutAStallUnlessItIsTooLate(t *testing.T) {
 
 func TestRunWaitsOutEachKindOfStall(t *testing.T) {
 	adaptertest.OnEachStall(t, "report@2000-01-01T00:00:00Z", func(t *testing.T, locks *redislock.LockManager) {
-		i, ran := start(t.Context(), t, locks), new(runs)
-		id, err := i.AddFunc("report", "@hourly", ran.note)
+		i, ran := start(t.Context(), t, locks), new(adaptertest.Runs)
+		id, err := i.AddFunc("report", "@hourly", ran.Job)
 		require.NoError(t, err)
 		i.cron.Entry(id).WrappedJob.Run()
-		require.Equal(t, 1, ran.count(), i.told())
+		require.Equal(t, 1, ran.Count(), i.told())
 	})
 }

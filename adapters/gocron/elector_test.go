@@ -13,6 +13,7 @@ import (
 	"github.com/redislock/redislock/redislocktest"
 
 	gocronlock "github.com/redislock/redislock/adapters/gocron"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 )
 
 // newElector returns an Elector that is closed with the test, and campaigns already.
@@ -27,14 +28,14 @@ func newElector(t *testing.T, locks *redislock.LockManager) *gocronlock.Elector 
 
 func TestOnlyTheLeaderRunsJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		begin, ran := time.Now(), make([]runs, 3)
+		begin, ran := time.Now(), make([]adaptertest.Runs, 3)
 		for i, locks := range instances(redislocktest.New(t), 3) {
 			scheduler := start(t, time.Duration(i)*100*time.Millisecond, gocron.WithDistributedElector(newElector(t, locks)))
-			add(t, scheduler, gocron.CronJob("* * * * * *", true), ran[i].note)
+			add(t, scheduler, gocron.CronJob("* * * * * *", true), ran[i].Note)
 		}
 		time.Sleep(1000*time.Second + 500*time.Millisecond)
-		require.Equal(t, onceEach(1000), ran[0].perTick(begin, time.Second))
-		require.Zero(t, ran[1].count()+ran[2].count())
+		require.Equal(t, adaptertest.OnceEach(1000), ran[0].PerTick(begin, time.Second))
+		require.Zero(t, ran[1].Count()+ran[2].Count())
 	})
 }
 

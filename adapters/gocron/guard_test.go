@@ -31,12 +31,12 @@ func TestRunTakesPlaceOnceAfterTheGuardsPause(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				another, _ := adaptertest.Guarded(t, guard)
-				begin, ran := time.Now(), new(runs)
+				begin, ran := time.Now(), new(adaptertest.Runs)
 				for range 2 {
-					add(t, start(t, 0, distributed(t, another())), gocron.CronJob("1 0 * * *", false), ran.note)
+					add(t, start(t, 0, distributed(t, another())), gocron.CronJob("1 0 * * *", false), ran.Note)
 				}
 				time.Sleep(2 * guard)
-				require.Equal(t, map[int]int{12: 1}, ran.perTick(begin, 10*time.Second))
+				require.Equal(t, map[int]int{12: 1}, ran.PerTick(begin, 10*time.Second))
 			})
 		})
 	}
@@ -70,13 +70,13 @@ func TestElectorKeepsARunThroughAPauseThatGrows(t *testing.T) {
 		elector, err := gocronlock.NewElector(another(), "leader")
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = elector.Close() })
-		ran := new(runs)
-		add(t, start(t, 0, gocron.WithDistributedElector(elector)), gocron.CronJob("1 0 * * *", false), ran.note)
+		ran := new(adaptertest.Runs)
+		add(t, start(t, 0, gocron.WithDistributedElector(elector)), gocron.CronJob("1 0 * * *", false), ran.Note)
 		time.Sleep(90 * time.Second) // the run waits for the end of the first pause
 		failOver()
 		time.Sleep(guard - time.Second)
-		require.Zero(t, ran.count())
+		require.Zero(t, ran.Count())
 		time.Sleep(30 * time.Second)
-		require.Equal(t, 1, ran.count())
+		require.Equal(t, 1, ran.Count())
 	})
 }

@@ -2,7 +2,6 @@ package gocronlock_test
 
 import (
 	"context"
-	"sync"
 	"testing"
 	"time"
 
@@ -50,44 +49,6 @@ func newLocker(t *testing.T, locks *redislock.LockManager) *gocronlock.Locker {
 	locker, err := gocronlock.NewLocker(locks, 20*time.Second)
 	require.NoError(t, err)
 	return locker
-}
-
-// runs notes when a job has run.
-type runs struct {
-	mu    sync.Mutex
-	times []time.Time
-}
-
-func (r *runs) note() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.times = append(r.times, time.Now())
-}
-
-// perTick returns how often the job ran at each tick since begin.
-func (r *runs) perTick(begin time.Time, interval time.Duration) map[int]int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	count := make(map[int]int)
-	for _, at := range r.times {
-		count[int(at.Sub(begin).Round(interval)/interval)]++
-	}
-	return count
-}
-
-func (r *runs) count() int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return len(r.times)
-}
-
-// onceEach is what perTick returns if the job ran once at each of n ticks.
-func onceEach(n int) map[int]int {
-	count := make(map[int]int)
-	for i := range n {
-		count[i+1] = 1
-	}
-	return count
 }
 
 // instances returns the lock managers of n instances of a service.

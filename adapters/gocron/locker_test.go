@@ -17,6 +17,7 @@ import (
 	"github.com/redislock/redislock/redislocktest"
 
 	gocronlock "github.com/redislock/redislock/adapters/gocron"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 )
 
 // The clocks of bubbles begin at a full minute.
@@ -32,16 +33,16 @@ func TestEachRunExecutesOnceDespiteClockSkew(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				begin, ran := time.Now(), new(runs)
+				begin, ran := time.Now(), new(adaptertest.Runs)
 				for i, locks := range instances(redislocktest.New(t), 3) {
 					scheduler := start(t, time.Duration(i)*100*time.Millisecond, gocron.WithDistributedLocker(newLocker(t, locks)))
 					add(t, scheduler, everyMinute, func() {
-						ran.note()
+						ran.Note()
 						time.Sleep(job.takes)
 					})
 				}
 				time.Sleep(time.Duration(job.runs)*time.Minute + 30*time.Second)
-				require.Equal(t, onceEach(job.runs), ran.perTick(begin, time.Minute))
+				require.Equal(t, adaptertest.OnceEach(job.runs), ran.PerTick(begin, time.Minute))
 			})
 		})
 	}
@@ -49,32 +50,32 @@ func TestEachRunExecutesOnceDespiteClockSkew(t *testing.T) {
 
 func TestJobLongerThanItsLeaseStaysExclusive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		begin, ran := time.Now(), new(runs)
+		begin, ran := time.Now(), new(adaptertest.Runs)
 		for i, locks := range instances(redislocktest.New(t), 3) {
 			scheduler := start(t, time.Duration(i)*100*time.Millisecond, gocron.WithDistributedLocker(newLocker(t, locks)))
 			add(t, scheduler, everyMinute, func() {
-				ran.note()
+				ran.Note()
 				time.Sleep(9*time.Minute + 30*time.Second)
 			})
 		}
 		time.Sleep(40*time.Minute + 45*time.Second)
-		require.Equal(t, map[int]int{1: 1, 11: 1, 21: 1, 31: 1}, ran.perTick(begin, time.Minute))
+		require.Equal(t, map[int]int{1: 1, 11: 1, 21: 1, 31: 1}, ran.PerTick(begin, time.Minute))
 	})
 }
 
 func TestJobThatPanicsRunsAgainNextTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		begin, ran := time.Now(), new(runs)
+		begin, ran := time.Now(), new(adaptertest.Runs)
 		var panics atomic.Int32
 		for i, locks := range instances(redislocktest.New(t), 2) {
 			scheduler := start(t, time.Duration(i)*100*time.Millisecond, gocron.WithDistributedLocker(newLocker(t, locks)))
 			add(t, scheduler, everyMinute, func() {
-				ran.note()
+				ran.Note()
 				panic("broken")
 			}, gocron.WithEventListeners(gocron.AfterJobRunsWithPanic(func(uuid.UUID, string, any) { panics.Add(1) })))
 		}
 		time.Sleep(5*time.Minute + 30*time.Second)
-		require.Equal(t, onceEach(5), ran.perTick(begin, time.Minute))
+		require.Equal(t, adaptertest.OnceEach(5), ran.PerTick(begin, time.Minute))
 		require.EqualValues(t, 5, panics.Load())
 	})
 }
@@ -135,14 +136,14 @@ func TestSchedulerShutdownDuringARunLetsAnotherRunTheJob(t *testing.T) {
 				managers := instances(redislocktest.New(t), 2)
 				ending := start(t, time.Second, gocron.WithDistributedLocker(newLocker(t, managers[0])))
 				job := add(t, ending, everyMinute, func(ctx context.Context) { <-ctx.Done() })
-				ran := new(runs)
-				add(t, start(t, 0, gocron.WithDistributedLocker(newLocker(t, managers[1]))), everyMinute, ran.note)
+				ran := new(adaptertest.Runs)
+				add(t, start(t, 0, gocron.WithDistributedLocker(newLocker(t, managers[1]))), everyMinute, ran.Note)
 
 				time.Sleep(110 * time.Second)
-				require.Zero(t, ran.count())
+				require.Zero(t, ran.Count())
 				require.NoError(t, end(ending, job))
 				time.Sleep(20 * time.Second)
-				require.Equal(t, 1, ran.count())
+				require.Equal(t, 1, ran.Count())
 			})
 		})
 	}
@@ -198,17 +199,17 @@ func TestRunIsSkippedAndReportedWhileRedisIsUnreachable(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				locks, ran := redislocktest.New(t), new(runs)
+				locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 				begin := time.Now()
 				var told []error
-				add(t, start(t, 0, gocron.WithDistributedLocker(newLocker(t, locks.LockManager))), everyMinute, ran.note,
+				add(t, start(t, 0, gocron.WithDistributedLocker(newLocker(t, locks.LockManager))), everyMinute, ran.Note,
 					gocron.WithEventListeners(gocron.AfterLockError(func(_ uuid.UUID, _ string, err error) { told = append(told, err) })))
 				time.Sleep(30 * time.Second)
 				trouble.begin(locks)
 				time.Sleep(time.Minute)
 				trouble.end(locks)
 				time.Sleep(time.Minute)
-				require.Equal(t, map[int]int{2: 1}, ran.perTick(begin, time.Minute))
+				require.Equal(t, map[int]int{2: 1}, ran.PerTick(begin, time.Minute))
 				require.Len(t, told, 1)
 				require.NotErrorIs(t, told[0], redislock.ErrNotAcquired)
 			})

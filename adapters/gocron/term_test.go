@@ -35,14 +35,14 @@ func TestStartupRunExecutesOnce(t *testing.T) {
 	for _, n := range []int{1, 3} {
 		t.Run(fmt.Sprint(n, " instances"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				locks, ran := redislocktest.New(t), new(runs)
+				locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 				locks.Slow(10 * time.Millisecond)
 				var electors []*gocronlock.Elector
 				for _, manager := range instances(locks, n) {
-					electors = append(electors, startElected(t, manager, ran.note))
+					electors = append(electors, startElected(t, manager, ran.Note))
 				}
 				time.Sleep(time.Second)
-				require.Equal(t, 1, ran.count())
+				require.Equal(t, 1, ran.Count())
 				for range electors {
 					for _, elector := range electors {
 						if elector.IsLeader(t.Context()) == nil {
@@ -51,7 +51,7 @@ func TestStartupRunExecutesOnce(t *testing.T) {
 						}
 					}
 				}
-				require.Equal(t, 1, ran.count())
+				require.Equal(t, 1, ran.Count())
 			})
 		})
 	}
@@ -59,13 +59,13 @@ func TestStartupRunExecutesOnce(t *testing.T) {
 
 func TestStartupRunWaitsOutABriefOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks, ran := redislocktest.New(t), new(runs)
+		locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 		locks.Down()
-		startElected(t, locks.LockManager, ran.note)
+		startElected(t, locks.LockManager, ran.Note)
 		time.Sleep(time.Second)
 		locks.Up()
 		time.Sleep(10 * time.Second)
-		require.Equal(t, 1, ran.count())
+		require.Equal(t, 1, ran.Count())
 	})
 }
 
@@ -94,13 +94,13 @@ func TestWaitForTheFirstElectionIsBounded(t *testing.T) {
 // The test imitates an Elector of the release 8db097d, which takes the key as a plain lock.
 func TestOldAndNewElectorsExcludeEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks, ran := redislocktest.New(t), new(runs)
+		locks, ran := redislocktest.New(t), new(adaptertest.Runs)
 		earlier := locks.Hold("leader", time.Hour)
-		elector := startElected(t, locks.LockManager, ran.note)
+		elector := startElected(t, locks.LockManager, ran.Note)
 		synctest.Wait()
 		require.NoError(t, earlier.Unlock())
 		time.Sleep(time.Minute)
-		require.Zero(t, ran.count(), "the run was due while the other led")
+		require.Zero(t, ran.Count(), "the run was due while the other led")
 		require.NoError(t, elector.IsLeader(t.Context()))
 		_, err := locks.Another().TryLock(t.Context(), "leader", time.Second)
 		require.ErrorIs(t, err, redislock.ErrNotAcquired)
@@ -174,16 +174,16 @@ func TestElectorEndsWithItsClient(t *testing.T) {
 // The README sends users of this mode to the Elector.
 func TestQueuedRunExecutesOnceWithAnElector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		due, ran := time.Now().Add(time.Minute), new(runs)
+		due, ran := time.Now().Add(time.Minute), new(adaptertest.Runs)
 		for _, locks := range instances(redislocktest.New(t), 2) {
 			scheduler, err := gocron.NewScheduler(gocron.WithDistributedElector(newElector(t, locks)), gocron.WithLimitConcurrentJobs(1, gocron.LimitModeWait))
 			require.NoError(t, err)
 			defer scheduler.Shutdown()
 			add(t, scheduler, gocron.DurationJob(time.Hour), func() { time.Sleep(time.Minute) }, gocron.WithStartAt(gocron.WithStartDateTime(due)))
-			add(t, scheduler, gocron.DurationJob(time.Hour), ran.note, gocron.WithStartAt(gocron.WithStartDateTime(due.Add(time.Second))))
+			add(t, scheduler, gocron.DurationJob(time.Hour), ran.Note, gocron.WithStartAt(gocron.WithStartDateTime(due.Add(time.Second))))
 			scheduler.Start()
 		}
 		time.Sleep(5 * time.Minute)
-		require.Equal(t, map[int]int{1: 1}, ran.perTick(due, time.Minute))
+		require.Equal(t, map[int]int{1: 1}, ran.PerTick(due, time.Minute))
 	})
 }
