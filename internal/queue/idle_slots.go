@@ -23,7 +23,7 @@ func (be *Backend) sweepSlotsSoon() {
 // leaveIdleSlot unsubscribes from a slot in which nobody waits. At a congested server it leaves a few slots to a later sweep,
 // which saves this request for now, and two more if another waiter comes.
 func (be *Backend) leaveIdleSlot(sl *slot) {
-	if sl.ready && sl.subscribedOn.RTT().Lag().IsCongested() && len(sl.subscribedOn.events.slots) <= keptSlots && !be.Closed() {
+	if sl.ready && sl.lag().IsCongested() && len(sl.subscribedOn.events.slots) <= keptSlots && !be.Closed() {
 		be.slotSweep.Arm(sweepEvery)
 		return
 	}
