@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
@@ -17,15 +16,9 @@ import (
 func withLaggingReplica(t *testing.T, lag time.Duration, test func(t *testing.T, b *harness.Bubble, other *redislock.LockManager)) {
 	b := &harness.Bubble{Own: []redislock.Option{redislock.WithReplicas(1, 2*time.Second)}}
 	harness.InBubbleOf(t, b, func(t *testing.T, b *harness.Bubble) {
-		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
-			wait := cmds[len(cmds)-1]
-			if wait.Name() != "wait" {
-				return next(ctx, cmds)
-			}
-			err := next(ctx, cmds[:len(cmds)-1])
+		b.AddHook(harness.ImitateWait(func() int64 {
 			time.Sleep(lag)
-			wait.(interface{ SetVal(any) }).SetVal(int64(1))
-			return err
+			return 1
 		}))
 		b.Own = nil
 		test(t, b, b.Another(t).Manager)

@@ -35,20 +35,14 @@ func TestExtensionsAndReleasesDoNotWaitForReplicas(t *testing.T) {
 	harness.InBubbleOf(t, b, func(t *testing.T, b *harness.Bubble) {
 		var down atomic.Bool
 		var waits atomic.Int32
-		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
-			wait := cmds[len(cmds)-1]
-			if wait.Name() != "wait" {
-				return next(ctx, cmds)
+		b.AddHook(harness.ImitateWait(func() int64 {
+			if !down.Load() {
+				return 1
 			}
-			err, confirmed := next(ctx, cmds[:len(cmds)-1]), int64(1)
-			if down.Load() { // WAIT is imitated
-				assert.LessOrEqual(t, waits.Add(1), int32(12), "the client's connections are used up")
-				time.Sleep(timeout)
-				confirmed = 0
-				waits.Add(-1)
-			}
-			wait.(interface{ SetVal(any) }).SetVal(confirmed)
-			return err
+			assert.LessOrEqual(t, waits.Add(1), int32(12), "the client's connections are used up")
+			defer waits.Add(-1)
+			time.Sleep(timeout)
+			return 0
 		}))
 		renewed := harness.Acquire(t, b.Manager, "renewed", 3*time.Second, redislock.WithAutoRenew(redislock.UntilUnlock))
 		var held []*redislock.Lock

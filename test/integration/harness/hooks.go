@@ -145,3 +145,16 @@ type ErrorReply string
 
 func (e ErrorReply) Error() string { return string(e) }
 func (ErrorReply) RedisError()     {}
+
+// ImitateWait returns a hook that answers the WAIT at the end of a pipeline with the result of confirmed, which may block.
+func ImitateWait(confirmed func() (replicas int64)) redis.Hook {
+	return PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+		wait := cmds[len(cmds)-1]
+		if wait.Name() != "wait" {
+			return next(ctx, cmds)
+		}
+		err := next(ctx, cmds[:len(cmds)-1])
+		wait.(interface{ SetVal(any) }).SetVal(confirmed())
+		return err
+	})
+}
