@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/redislock/redislock/test/chaos/check"
-	"github.com/redislock/redislock/test/tools/page"
 )
 
 // A row is what came of one episode.
@@ -144,8 +143,8 @@ func writeReport(path string, rows []row, seed uint64, jobs int, took time.Durat
 	if _, v, ok := strings.Cut(string(version), "v="); ok {
 		server += " " + strings.Fields(v)[0]
 	}
-	run := fmt.Sprintf("%s %s, race detector on, seed %d, %d faults at a time, %v.\n\n", page.Origin(), server, seed, jobs, took.Round(time.Second))
-	return page.Write(path, "make chaos", run+summary(rows))
+	run := fmt.Sprintf("%s %s, race detector on, seed %d, %d faults at a time, %v.\n\n", origin(), server, seed, jobs, took.Round(time.Second))
+	return writePage(path, "make chaos", run+summary(rows))
 }
 
 // writeResults writes what came of each episode, for other programs.

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/redislock/redislock/test/resp"
 )
 
 // A conn is one connection. Messages in one direction keep their order.
@@ -65,7 +67,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	c.unparsed = append(c.unparsed, p...)
 	first := true
 	for {
-		args, rest := parseCommand(c.unparsed)
+		args, rest := resp.Cut(c.unparsed)
 		if args == nil {
 			return len(p), nil
 		}

@@ -1,7 +1,6 @@
 package simulation
 
 import (
-	"bytes"
 	"context"
 	"math/rand/v2"
 	"net"
@@ -122,34 +121,4 @@ func ofSubscription() bool {
 			return false
 		}
 	}
-}
-
-// parseCommand takes one command off the bytes that a client wrote, or none if
-// the last is not complete yet.
-func parseCommand(p []byte) (args []string, rest []byte) {
-	line := func(prefix byte) int {
-		end := bytes.Index(p, []byte("\r\n"))
-		if end < 0 {
-			return -1
-		}
-		if p[0] != prefix {
-			panic("the client wrote " + strconv.Quote(string(p)))
-		}
-		k, err := strconv.Atoi(string(p[1:end]))
-		if err != nil {
-			panic(err)
-		}
-		p = p[end+2:]
-		return k
-	}
-	count := line('*')
-	for range count {
-		k := line('$')
-		if k < 0 || len(p) < k+2 {
-			return nil, nil
-		}
-		args = append(args, string(p[:k]))
-		p = p[k+2:]
-	}
-	return args, p
 }

@@ -31,9 +31,9 @@ func TestAOFsAreJoinedAtTheirCommonMarkerAfterFailover(t *testing.T) {
 			"appendonly.aof.1.incr.aof": "#TS:10\r\n" + increment,
 		})
 	}
-	first := file("", resp("SET a 1", "SET redislock:mark:{k} 1", "SET b 1", "SET redislock:mark:{k} 2", "SET c 1"))
-	second := file(resp("SET a 1", "SET b 1"), resp("SET b 1", "SET redislock:mark:{k} 2", "SET c 1", "SET d 1", "SET redislock:mark:{k} 3"))
-	third := file(resp("SET d 1"), resp("SET redislock:mark:{k} 3", "SET e 1"))
+	first := file("", encode("SET a 1", "SET redislock:mark:{k} 1", "SET b 1", "SET redislock:mark:{k} 2", "SET c 1"))
+	second := file(encode("SET a 1", "SET b 1"), encode("SET b 1", "SET redislock:mark:{k} 2", "SET c 1", "SET d 1", "SET redislock:mark:{k} 3"))
+	third := file(encode("SET d 1"), encode("SET redislock:mark:{k} 3", "SET e 1"))
 
 	entries, err := ReadFollowed(first, second, third)
 	require.NoError(t, err)
@@ -46,7 +46,7 @@ func TestAOFsAreJoinedAtTheirCommonMarkerAfterFailover(t *testing.T) {
 
 	_, err = ReadFollowed(first, third)
 	require.ErrorContains(t, err, "is not in what it followed")
-	_, err = ReadFollowed(first, file("", resp("SET e 1")))
+	_, err = ReadFollowed(first, file("", encode("SET e 1")))
 	require.ErrorContains(t, err, "no mark")
 }
 

@@ -28,6 +28,8 @@ import (
 	"io"
 	"strconv"
 	"strings"
+
+	"github.com/redislock/redislock/test/resp"
 )
 
 // Settings are the arguments of a redis-server whose file Read understands, in the
@@ -58,7 +60,7 @@ type Entry struct {
 const Restarted = "RESTARTED"
 
 // errCut: the file ends in the middle of something, as kill -9 leaves it.
-var errCut = errors.New("cut off")
+var errCut = resp.ErrIncomplete
 
 // parser turns files, one after the other, into entries.
 type parser struct {
@@ -86,7 +88,7 @@ func (p *parser) parse(r io.Reader) error {
 		case err != nil:
 			return err
 		case first[0] == '#':
-			line, err := readLine(in)
+			line, err := resp.ReadLine(in)
 			if err != nil {
 				return p.cutOr(err)
 			}
@@ -96,7 +98,7 @@ func (p *parser) parse(r io.Reader) error {
 				}
 			}
 		default:
-			args, err := readCommand(in)
+			args, err := resp.ReadCommand(in)
 			if err != nil {
 				return p.cutOr(err)
 			}
@@ -161,53 +163,4 @@ func (p *parser) restarted() {
 	p.step++
 	p.db, p.second = 0, 0
 	p.add([]string{Restarted})
-}
-
-func readLine(in *bufio.Reader) (string, error) {
-	line, err := in.ReadString('\n')
-	if err == io.EOF {
-		return "", errCut
-	}
-	return strings.TrimRight(line, "\r\n"), err
-}
-
-// readCommand reads an array of bulk strings.
-func readCommand(in *bufio.Reader) ([]string, error) {
-	count, err := readLength(in, '*')
-	if err != nil {
-		return nil, err
-	}
-	if count == 0 {
-		return nil, errors.New("empty command")
-	}
-	args := make([]string, count)
-	for i := range args {
-		length, err := readLength(in, '$')
-		if err != nil {
-			return nil, err
-		}
-		text := make([]byte, length+2)
-		if _, err := io.ReadFull(in, text); err == io.EOF || err == io.ErrUnexpectedEOF {
-			return nil, errCut
-		} else if err != nil {
-			return nil, err
-		}
-		args[i] = string(text[:length])
-	}
-	return args, nil
-}
-
-func readLength(in *bufio.Reader, mark byte) (int, error) {
-	line, err := readLine(in)
-	if err != nil {
-		return 0, err
-	}
-	if line == "" || line[0] != mark {
-		return 0, fmt.Errorf("%q where %q was expected", line, mark)
-	}
-	n, err := strconv.Atoi(line[1:])
-	if err != nil || n < 0 || n > 1<<29 {
-		return 0, fmt.Errorf("length %q", line)
-	}
-	return n, nil
 }

@@ -12,8 +12,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// resp writes commands as Redis does; what begins with "#" is an annotation.
-func resp(commands ...string) string {
+// encode writes commands as Redis does; what begins with "#" is an annotation.
+func encode(commands ...string) string {
 	var b strings.Builder
 	for _, command := range commands {
 		if command[0] == '#' {
@@ -49,13 +49,13 @@ func TestFilesAreReadInTheOrderOfTheManifest(t *testing.T) {
 	first := write(t, map[string]string{
 		"a.manifest": "file a.10.incr.aof seq 10 type i\nfile a.2.incr.aof seq 2 type i\n" +
 			"file a.1.base.aof seq 1 type b\nfile a.0.incr.aof seq 0 type h\n",
-		"a.1.base.aof":  resp("#TS:5", "SELECT 0", "set a 1"),
-		"a.2.incr.aof":  resp("#TS:6", "MULTI", "SET a 2", "DEL b c", "EXEC", "SELECT 1", "SET x 1"),
-		"a.10.incr.aof": resp("SET a 3"),
+		"a.1.base.aof":  encode("#TS:5", "SELECT 0", "set a 1"),
+		"a.2.incr.aof":  encode("#TS:6", "MULTI", "SET a 2", "DEL b c", "EXEC", "SELECT 1", "SET x 1"),
+		"a.10.incr.aof": encode("SET a 3"),
 	})
 	second := write(t, map[string]string{
 		"a.manifest":   "file a.1.incr.aof seq 1 type i\n",
-		"a.1.incr.aof": resp("#TS:9", "SET a 4"),
+		"a.1.incr.aof": encode("#TS:9", "SET a 4"),
 	})
 	entries, err := Read(first, second)
 	require.NoError(t, err)
@@ -66,7 +66,7 @@ func TestFilesAreReadInTheOrderOfTheManifest(t *testing.T) {
 
 // Wherever kill -9 cuts the file off, the whole steps before that are read.
 func TestTruncatedFileIsParsed(t *testing.T) {
-	text := resp("#TS:5", "SET a 1", "MULTI", "SET a 2", "DEL b", "EXEC", "#TS:6", "SET a 3")
+	text := encode("#TS:5", "SET a 1", "MULTI", "SET a 2", "DEL b", "EXEC", "#TS:6", "SET a 3")
 	whole := []string{"1/1@5 SET a 1", "2/2@5 SET a 2", "3/2@5 DEL b", "4/3@6 SET a 3"}
 	seen := make(map[int]bool)
 	for end := range len(text) + 1 {
@@ -272,7 +272,7 @@ func TestRequeuedWaiterDoesNotCountAsPopped(t *testing.T) {
 func TestLastStepOfASecondMayEndInALaterOne(t *testing.T) {
 	entries, err := Read(write(t, map[string]string{
 		"a.manifest": "file f seq 1 type i",
-		"f":          resp("#TS:5", "DEL a", "DEL b", "#TS:7", "DEL c"),
+		"f":          encode("#TS:5", "DEL a", "DEL b", "#TS:7", "DEL c"),
 	}))
 	require.NoError(t, err)
 	log := Replay(entries, nil)

@@ -1,12 +1,9 @@
 package harness
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"crypto/sha1"
 	"fmt"
-	"io"
 	"net"
 	"strconv"
 	"strings"
@@ -16,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redislock/redislock/internal/testsupport/redistest"
+	"github.com/redislock/redislock/test/resp"
 )
 
 // An Imitation makes a real Redis behave as the documentation of another server or proxy says. It is no test of that
@@ -103,14 +101,12 @@ type imitatingConn struct {
 func (c *imitatingConn) Write(p []byte) (int, error) {
 	c.written = append(c.written, p...)
 	var out []byte
-	rest := bytes.NewReader(c.written)
-	reader := bufio.NewReader(rest)
 	for {
-		command, err := ReadCommand(reader)
-		if err != nil {
+		command, rest := resp.Cut(c.written)
+		if command == nil {
 			break
 		}
-		c.written = c.written[len(c.written)-rest.Len()-reader.Buffered():]
+		c.written = rest
 		command = c.change.apply(command)
 		out = append(out, "*"+strconv.Itoa(len(command))+"\r\n"...)
 		for _, arg := range command {
@@ -119,25 +115,6 @@ func (c *imitatingConn) Write(p []byte) (int, error) {
 	}
 	_, err := c.Conn.Write(out)
 	return len(p), err
-}
-
-// ReadCommand reads an array of bulk strings.
-func ReadCommand(r *bufio.Reader) (command []string, err error) {
-	length := func(mark string) (n int) {
-		var line []byte
-		if line, err = r.ReadSlice('\n'); err == nil {
-			n, err = strconv.Atoi(strings.TrimPrefix(strings.TrimSuffix(string(line), "\r\n"), mark))
-		}
-		return n
-	}
-	for n := length("*"); n > 0 && err == nil; n-- {
-		arg := make([]byte, length("$")+2)
-		if err == nil {
-			_, err = io.ReadFull(r, arg)
-		}
-		command = append(command, string(arg[:len(arg)-2]))
-	}
-	return command, err
 }
 
 // BeforeShards returns clients of an imitated endpoint before several shards: it checks slots, serves them all, and has

@@ -2,7 +2,6 @@ package troubles
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -16,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/redislock/redislock/test/integration/harness"
+	"github.com/redislock/redislock/test/resp"
 )
 
 // A network connects one process to the nodes.
@@ -107,13 +106,12 @@ func (c *conn) Write(p []byte) (int, error) {
 		return 0, net.ErrClosed
 	}
 	c.unparsed = append(c.unparsed, p...)
-	rest := bytes.NewReader(c.unparsed)
-	for reader := bufio.NewReader(rest); ; {
-		command, err := harness.ReadCommand(reader)
-		if err != nil {
+	for {
+		command, rest := resp.Cut(c.unparsed)
+		if command == nil {
 			return len(p), nil
 		}
-		c.unparsed = c.unparsed[len(c.unparsed)-rest.Len()-reader.Buffered():]
+		c.unparsed = rest
 		command[0] = strings.ToLower(command[0])
 		if command[0] != "hello" && command[0] != "client" {
 			c.greets.Store(false)
