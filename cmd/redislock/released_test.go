@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Scripts depend on what these tests list, which was released up to 37b0316b. Add to the lists, and remove nothing.
+// Scripts depend on what these tests list, which was released up to c3c465bb. Add to the lists, and remove nothing.
 
 func TestReleasedFlags(t *testing.T) {
 	t.Parallel()
