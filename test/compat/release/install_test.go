@@ -19,7 +19,7 @@ const (
 )
 
 // onlyForTests are large dependencies of the modules' tests.
-var onlyForTests = []string{"github.com/chromedp/", "github.com/prometheus/client_golang ", "modernc.org/"}
+var onlyForTests = []string{"github.com/chromedp/", "github.com/gin-gonic/", "github.com/labstack/", "github.com/prometheus/client_golang ", "modernc.org/"}
 
 // Every public module installs in an empty project. This tests the current commit, without uncommitted changes.
 func TestInstall(t *testing.T) {
