@@ -9,12 +9,12 @@
 //		return ship(ctx) // ctx ends if the lock is lost
 //	}, redislock.WithAutoRenew(time.Minute), redislock.WithWaitTimeout(time.Second))
 //
-// The wait is short, so that a request still has time for its work when its turn comes. If you nest locks, so short a
-// wait hides deadlocks unless you lower [WithDeadlockTimeout].
+// The wait is short, so that a request still has time for its work when its turn comes. If you take one lock inside
+// another, see [WithDeadlockTimeout].
 //
 // If the turn does not come in time, the error matches [ErrNotAcquired], and the function has not run. If the function
 // succeeds but Redis does not confirm the release, it matches [ErrNotReleased]. Do not repeat the work then. After
-// [ErrLost], check whether it has already happened.
+// [ErrLost], check whether the work was done before you repeat it.
 //
 // To hold a lock yourself, call [LockManager.Lock], which returns at once, defer [Lock.Unlock], and wait for your turn
 // with [Lock.Wait]. A release makes the next live waiter the holder in the same step; nobody polls.

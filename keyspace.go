@@ -40,8 +40,8 @@ func (mode KeyspaceMode) String() string {
 
 // WithKeyspaceEvents sets how the manager uses keyspace notifications. Default: [KeyspaceAuto].
 //
-// While Redis is slow, waiters do without notifications at first. They may then notice a second late that another
-// program has deleted a key, or after about 4 s while replies take over 333 ms.
+// While Redis is slow, waiters do without notifications at first. They then notice late that another program has
+// deleted a key: see https://github.com/redislock/redislock/blob/main/docs/limits.md#an-overloaded-redis.
 func WithKeyspaceEvents(mode KeyspaceMode) Option {
 	return func(o *lock.Options) error {
 		if mode < KeyspaceAuto || mode > KeyspacePassive {

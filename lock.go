@@ -13,8 +13,8 @@ import (
 // called from any goroutine. The zero Lock and a nil *Lock (which [LockManager.TryLock] and [LockManager.Acquire] return
 // with an error) behave like locks that were never acquired: no method panics or blocks.
 //
-// [Lock.Wait], [Lock.Unlock], [Lock.Release], [Lock.Extend], [Lock.Downgrade] and [Lock.TryUpgrade] can block, and each
-// documents for how long. All other methods return at once.
+// [Lock.Wait], [Lock.Unlock], [Lock.Release], [Lock.Extend], [Lock.Downgrade], [Lock.TryUpgrade] and [Lock.Detach] can
+// block, and each documents for how long. All other methods return at once.
 type Lock struct{ lock lock.Lock }
 
 var noLock = lock.None(newError)
@@ -78,9 +78,9 @@ func (l *Lock) Err() error { return l.in().Err() }
 //
 // A reader is notified of a waiting writer, and a holder of permits is notified of callers that wait for permits; other
 // holders of the key do not count. For a lock on several keys, a waiter for any of them counts. Waiters that use this
-// library are noticed within about 20 ms, in any process, or up to a second later while Redis is slow. While its
-// replies take over 150 ms, the signal can be put off by up to 2 s. Calls that only try, and other programs, go
-// unnoticed. Contended returns at once. For a nil lock it returns a nil channel.
+// library are noticed within about 20 ms, in any process, and later while Redis is slow: see
+// https://github.com/redislock/redislock/blob/main/docs/limits.md#an-overloaded-redis. Calls that only try, and other
+// programs, go unnoticed. Contended returns at once. For a nil lock it returns a nil channel.
 func (l *Lock) Contended() <-chan struct{} { return l.in().Contended() }
 
 // Extend extends the lease to end ttl from now. A lease that already ends later is left unchanged. ttl must be at least

@@ -40,9 +40,8 @@ type LockManager struct{ manager manager.Manager }
 // services ask for; the manager finds that out by itself.
 //
 // Give a cluster client the options DialTimeout: time.Second, DialerRetries: 1. With go-redis's defaults, a dial to a
-// vanished node can hold up renewals until locks are lost. That second includes the name lookup and the TLS handshake, so
-// allow more if they can be slower, or the client cannot connect. A process that starts during a failover also gives up
-// sooner. See https://github.com/redislock/redislock/blob/main/docs/failover.md#redis-cluster.
+// vanished node can hold up renewals until locks are lost. Slow connections need more time: see
+// https://github.com/redislock/redislock/blob/main/docs/failover.md#redis-cluster.
 //
 // client may be a struct that embeds one of these. Requests for a cluster then bypass that struct's own methods. A
 // [redis.Ring] and a [redis.MultiDBClient] are refused, because two processes may send one key to different servers. So
@@ -162,8 +161,7 @@ var _ Doer = (*LockManager)(nil)
 // and its fencing token with [FromContext].
 //
 // When you serve requests, pass a [WithWaitTimeout] well below your caller's patience. Otherwise a long queue gives each
-// turn to a caller that has no time left for fn, and almost none succeeds. If you nest locks, keep
-// [WithDeadlockTimeout] below a third of the wait, or deadlocks can go unreported. See
+// turn to a caller that has no time left for fn, and almost none succeeds. If you nest locks, see [WithDeadlockTimeout]. See also
 // https://github.com/redislock/redislock/blob/main/docs/calls.md#crowded-keys.
 //
 // Do returns the reason why the lock was not acquired, or else the result of fn. That result is joined with [ErrLost] if

@@ -315,7 +315,7 @@ func WithValue(value string) LockOption {
 // The option also applies to read locks, permits and several keys. [LockManager.Lead], an [Elector] and calls that do not
 // wait refuse it. Default: the call waits until its context ends.
 //
-// A short wait can end before a deadlock is found. If you nest locks, keep [WithDeadlockTimeout] below a third of d.
+// If you nest locks, choose [WithDeadlockTimeout] to match d.
 func WithWaitTimeout(d time.Duration) LockOption {
 	return func(o *lock.LockOptions) error {
 		if d <= 0 {

@@ -130,8 +130,7 @@ func partiesOf(all []inspect.Party) (parties []Party) {
 //
 // A call that was refused, or whose [WithWaitTimeout] expired, spends up to 100 ms asking Redis for the holder. A call
 // whose context ends returns at once with the last known state: see [Info.At]. The key was found taken even if Holders is
-// empty: its holder was then unknown, or had just left. While Redis is congested and replies take over 100 ms, a wait
-// that has timed out does not ask, and may lack the holder's name.
+// empty: its holder was then unknown, or had just left. While Redis is slow, a wait that has timed out may not ask.
 //
 // A call for several keys never asks, as it would hold the other keys meanwhile. Its message leaves the HeldError out.
 type HeldError struct {

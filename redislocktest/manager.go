@@ -70,7 +70,8 @@ func (m *Manager) Another() *redislock.LockManager {
 func (m *Manager) Client() *redis.Client { return m.newClient(&link{wire: m.wire}) }
 
 // Hold simulates another process that holds the key and does not renew it. The key is free again after ttl, or once the
-// test unlocks the returned lock. [Manager.Down] and [Manager.Slow] do not affect that process.
+// test unlocks the returned lock. [Manager.Down] and [Manager.Slow] do not affect that process. It has the options of
+// [New], so it shares the service's owner name and observers.
 //
 // It fails the test, and returns nil, if the key is taken or somebody waits for it.
 func (m *Manager) Hold(key string, ttl time.Duration) *redislock.Lock {
@@ -86,8 +87,7 @@ func (m *Manager) Hold(key string, ttl time.Duration) *redislock.Lock {
 // goes to the next waiter or to a caller that asks at that moment, which may be the former holder.
 //
 // The holder finds out as it would after a DEL on a single server with keyspace events: at once if it has held the lock
-// for a few seconds, and otherwise at its next renewal, after a third of the TTL, or without [redislock.WithAutoRenew] at
-// the end of its lease. In a bubble that takes no real time.
+// for a second or two, and otherwise by that time. In a bubble that takes no real time.
 //
 // It fails the test if nobody holds the key.
 func (m *Manager) Lose(key string) {
