@@ -1,5 +1,5 @@
 -- Shared by the scripts that free the key sooner than its waiters expect. It sends "look key" to the managers of the
--- first 100 waiters.
+-- first 100 waiters, and defines waiters, told and publish.
 --
 -- KEYS  1 lock, 2 queue
 -- ARGV  5 channel prefix
