@@ -43,7 +43,8 @@ func main() {
 		merge = flag.Bool("merge", false, "with -out: keep what its results.json has of scenarios that are not measured now")
 		ways  = flag.String("round-trip", "", "by how much longer to make round trips, such as 0,1ms,2.3ms: all is measured with each; empty: all without, and some with a few")
 		plots = flag.String("plots", "", "folder to draw plots into; empty: none")
-		loads = flag.String("recovery", "", "in place of the benchmark, measure the recovery from a stall at these `loads`, such as server:0.8,quorum:0.6,cluster:0.5; only -peers and -rounds apply")
+		loads = flag.String("recovery", "", "in place of the benchmark, measure the recovery from a stall at these `loads`, such as server:0.8,quorum:0.6,cluster:0.5; only -deadline, -peers and -rounds apply")
+		waits = flag.String("deadline", "", "with -recovery: the callers' `deadlines`, such as 1s,2.4s,10s: each load is measured with each; empty: "+requestTimeout.String())
 	)
 	flag.IntVar(&o.rounds, "rounds", defaultRounds, "how often everything is measured; long scenarios less often, unless this is above the default")
 	flag.DurationVar(&o.span, "for", defaultSpan, "how long each measurement of throughput takes; open loops take a multiple")
@@ -64,7 +65,10 @@ func main() {
 			return err
 		}
 		if *loads != "" {
-			return measureRecoveries(*loads, o)
+			return measureRecoveries(*loads, *waits, o)
+		}
+		if *waits != "" {
+			return errors.New("-deadline needs -recovery")
 		}
 		if o.roundTrips, err = parseRoundTrips(*ways); err != nil {
 			return err

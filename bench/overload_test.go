@@ -33,7 +33,7 @@ func TestCapacityServesInOrderAndRewardsPipelines(t *testing.T) {
 }
 
 func TestOnlyLocksAcquiredInTimeCountAsServed(t *testing.T) {
-	require.Equal(t, 0.25, servedFrom(time.Second, []request{
+	require.Equal(t, 0.25, servedFrom(time.Second, requestTimeout, []request{
 		{at: 0, acquired: true},
 		{at: time.Second, acquired: true},
 		{at: time.Second, acquired: true, wait: requestTimeout},

@@ -113,7 +113,7 @@ func (o overloading) measureAt(ctx context.Context, b *bench, c contender, times
 		return nil, err
 	}
 	return figures{
-		"served-%": 100 * servedFrom(watchFrom, requests),
+		"served-%": 100 * servedFrom(watchFrom, requestTimeout, requests),
 		"lost":     float64(lost),
 		"dials":    float64(dials),
 	}, nil
@@ -145,15 +145,15 @@ func takeEach(ctx context.Context, p peer, keys ...string) error {
 	return nil
 }
 
-// servedFrom returns the share of the requests from a time on that had their lock before their deadline.
-func servedFrom(from time.Duration, requests []request) float64 {
+// servedFrom returns the share of the requests from a time on that had their lock within a limit.
+func servedFrom(from, limit time.Duration, requests []request) float64 {
 	var all, served float64
 	for _, r := range requests {
 		if r.at < from {
 			continue
 		}
 		all++
-		if r.acquired && r.wait < requestTimeout { // by default, go-redis reads on after a deadline
+		if r.acquired && r.wait < limit { // by default, go-redis reads on after a deadline
 			served++
 		}
 	}

@@ -37,32 +37,57 @@ const (
 // A fleet has recovered if it serves this percentage of the requests in each window from recoveryDue on.
 const recoveredPercent = 90
 
+// longestDeadline lets the last requests of a run end before the run counts as hung.
+const longestDeadline = time.Minute
+
 const worstServed = "worst-served-%"
 
-// A recovery is one topology at one load.
+// A recovery is one topology at one load, with one deadline.
 type recovery struct {
-	name string
-	on   topology
-	load float64 // each server's usual use of the CPU, as a share of its quota
+	name     string
+	on       topology
+	load     float64       // each server's usual use of the CPU, as a share of its quota
+	deadline time.Duration // of each request
 }
 
-// parseRecoveries reads a list such as "server:0.8,quorum:0.6".
-func parseRecoveries(list string) (all []recovery, _ error) {
-	for name := range strings.SplitSeq(list, ",") {
+// parseRecoveries reads lists such as "server:0.8,quorum:0.6" and "1s,10s", and returns each load with each deadline.
+func parseRecoveries(loadList, deadlineList string) (all []recovery, _ error) {
+	deadlines, err := parseDeadlines(deadlineList)
+	if err != nil {
+		return nil, err
+	}
+	for name := range strings.SplitSeq(loadList, ",") {
 		where, share, _ := strings.Cut(name, ":")
 		on, known := map[string]topology{"server": single, "quorum": quorum, "cluster": cluster}[where]
 		load, err := strconv.ParseFloat(share, 64)
 		if valid := known && err == nil && load > 0 && load <= 1; !valid {
 			return nil, fmt.Errorf("-recovery %q: want server, quorum or cluster with a load above 0 and up to 1, such as quorum:0.6", name)
 		}
-		all = append(all, recovery{name, on, load})
+		for _, deadline := range deadlines {
+			all = append(all, recovery{fmt.Sprintf("%s, deadline %v", name, deadline), on, load, deadline})
+		}
 	}
 	return all, nil
 }
 
-// measureRecoveries measures each entry of the list, and prints how often each library recovered.
-func measureRecoveries(list string, o options) error {
-	all, err := parseRecoveries(list)
+// parseDeadlines reads a list such as "1s,2.4s". An empty one stands for the usual deadline.
+func parseDeadlines(list string) (all []time.Duration, _ error) {
+	if list == "" {
+		return []time.Duration{requestTimeout}, nil
+	}
+	for text := range strings.SplitSeq(list, ",") {
+		deadline, err := time.ParseDuration(text)
+		if err != nil || deadline <= 0 || deadline > longestDeadline {
+			return nil, fmt.Errorf("-deadline %q: want a duration above 0 and up to %v, such as 2.4s", text, longestDeadline)
+		}
+		all = append(all, deadline)
+	}
+	return all, nil
+}
+
+// measureRecoveries measures each load with each deadline, and prints how often each library recovered.
+func measureRecoveries(loads, deadlines string, o options) error {
+	all, err := parseRecoveries(loads, deadlines)
 	if err != nil {
 		return err
 	}
@@ -109,7 +134,7 @@ func (r recovery) measure(ctx context.Context, b *bench, c contender, peers []pe
 			return nil, err
 		}
 	}
-	l := load{rate: recoveryRate, hotRate: recoveryRate, hotKeys: recoveryKeys}
+	l := load{rate: recoveryRate, hotRate: recoveryRate, hotKeys: recoveryKeys, deadline: r.deadline}
 	requests := l.plan(uint64(b.round), len(peers), recoveryEnd)
 	played := make(chan error, 1)
 	go func() { played <- l.offer(ctx, peers, requests) }()
@@ -121,7 +146,7 @@ func (r recovery) measure(ctx context.Context, b *bench, c contender, peers []pe
 	if err := errors.Join(err, <-played); err != nil {
 		return nil, err
 	}
-	each, worst := servedByWindow(requests)
+	each, worst := r.servedByWindow(requests)
 	fmt.Fprintf(b.log, "%s, %s, round %d: quota in cores %.3f, %% served in each %v %.0f\n", r.name, c.name, b.round+1, cores, recoveryWindow, each)
 	if each[0] < recoveredPercent {
 		return nil, errors.New("the machine is too busy: requests failed even before the quota")
@@ -144,15 +169,19 @@ func (r recovery) limitAndStall(ctx context.Context, server throttled) (cores fl
 	if err := q.pause(overload.stall); err != nil {
 		return 0, err
 	}
-	return q.cores, q.enforce(ctx, began.Add(recoveryEnd+requestTimeout))
+	return q.cores, q.enforce(ctx, began.Add(recoveryEnd+r.longestWait()))
 }
+
+// longestWait is how long a request may wait and still count as served. A long deadline does not raise it: a fleet
+// whose requests all wait for many seconds is still jammed, even if none of them fails.
+func (r recovery) longestWait() time.Duration { return min(r.deadline, requestTimeout) }
 
 // servedByWindow returns the percentage served of the requests that arrived in each window, and the lowest from
 // recoveryDue on.
-func servedByWindow(requests []request) (each []float64, worst float64) {
+func (r recovery) servedByWindow(requests []request) (each []float64, worst float64) {
 	for from := time.Duration(0); from < recoveryEnd; from += recoveryWindow {
 		end := sort.Search(len(requests), func(i int) bool { return requests[i].at >= from+recoveryWindow })
-		each = append(each, 100*servedFrom(from, requests[:end]))
+		each = append(each, 100*servedFrom(from, r.longestWait(), requests[:end]))
 	}
 	return each, slices.Min(each[recoveryDue/recoveryWindow:])
 }
