@@ -44,10 +44,15 @@ func ExampleLockManager_Leader() {
 
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
-	go manager.Lead(ctx, "scheduler", 10*time.Second, func(ctx context.Context) error {
-		<-ctx.Done()
-		return nil
-	}, redislock.WithProclaim("10.0.0.1:8080"))
+	go func() {
+		err := manager.Lead(ctx, "scheduler", 10*time.Second, func(ctx context.Context) error {
+			<-ctx.Done()
+			return nil
+		}, redislock.WithProclaim("10.0.0.1:8080"))
+		if ctx.Err() == nil {
+			fmt.Println("cannot lead:", err)
+		}
+	}()
 
 	for leader, err := range manager.Leaders(context.Background(), "scheduler") {
 		if err != nil {

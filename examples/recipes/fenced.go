@@ -19,7 +19,7 @@ func saveSQL(ctx context.Context, db *sql.DB, lock *redislock.Lock, order, state
 	}
 	defer func() { _ = tx.Rollback() }() // does nothing after Commit
 	if err := fence.Check(ctx, tx, fence.SQLite, lock.Key(), lock.Token()); err != nil {
-		return err // fence.ErrStale: nothing is written
+		return err // fence.ErrStale: nothing is written, and the caller must give up the lock
 	}
 	if _, err := tx.ExecContext(ctx, "UPDATE orders SET state = ? WHERE id = ?", state, order); err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"expvar"
 	"log"
 	"log/slog"
+	"net"
 	"net/http"
 	"os"
 	"os/signal"
@@ -20,18 +21,22 @@ import (
 
 func main() {
 	client := redis.NewClient(&redis.Options{Addr: cmp.Or(os.Getenv("REDIS_ADDR"), "localhost:6379")})
-	locks, err := redislock.NewLockManager(client, redislock.WithLogger(slog.Default()))
+	locks, err := newLocks(client)
 	if err != nil {
 		log.Fatal(err)
 	}
 	expvar.Publish("locks", expvar.Func(func() any { return locks.Stats() })) // GET /debug/vars
 	http.Handle("POST /tenants/{tenant}/jobs", runJobs(locks, job))
-	server := &http.Server{Addr: cmp.Or(os.Getenv("ADDR"), "localhost:8080")}
-
+	listener, err := net.Listen("tcp", cmp.Or(os.Getenv("ADDR"), "localhost:8080"))
+	if err != nil {
+		log.Fatal(err)
+	}
 	told, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+
+	var server http.Server
 	go func() {
-		if err := server.ListenAndServe(); !errors.Is(err, http.ErrServerClosed) {
+		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			log.Fatal(err)
 		}
 	}()
@@ -45,16 +50,23 @@ func main() {
 	}
 }
 
+// lockWait is much less than clients wait, or each turn would go to a client that is about to leave.
+const lockWait = 500 * time.Millisecond
+
+// newLocks returns a manager that finds a deadlock of nested locks before lockWait is over.
+func newLocks(client *redis.Client) (*redislock.LockManager, error) {
+	return redislock.NewLockManager(client, redislock.WithLogger(slog.Default()), redislock.WithDeadlockTimeout(lockWait/4))
+}
+
 // runJobs runs one job per tenant at a time, across all instances of the service.
 func runJobs(locks redislock.Doer, job func(ctx context.Context, tenant string) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		tenant := r.PathValue("tenant")
 		begun := false
-		// Wait much less than clients do, or each turn goes to a client that is about to leave.
 		err := locks.Do(r.Context(), "tenant:"+tenant, 10*time.Second, func(ctx context.Context) error {
 			begun = true
 			return job(ctx, tenant) // ctx ends if the lock is lost, or the client hangs up
-		}, redislock.WithWaitTimeout(500*time.Millisecond), redislock.WithAutoRenew(5*time.Minute))
+		}, redislock.WithWaitTimeout(lockWait), redislock.WithAutoRenew(5*time.Minute))
 		switch {
 		case done(err) == nil:
 			w.WriteHeader(http.StatusNoContent)

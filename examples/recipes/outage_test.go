@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -142,8 +143,28 @@ func TestPollerLogsALossOnce(t *testing.T) {
 }
 
 func TestFirstProgramFinishesItsJobWhenItIsStopped(t *testing.T) {
-	program := redistest.BuildReadme(t, "../../docs/recipes.md", `"localhost:8080"`, `""`, "server.ListenAndServe()", "server.Serve(listener())",
-		"begun = true", `begun = true; log.Print("begun")`)
+	requireJobOutlastsStop(t)
+}
+
+// The call in the comment of serve takes the place of the end of main, as the page says.
+func TestGracefulStopFitsIntoTheFirstProgram(t *testing.T) {
+	find := func(file, pattern string) string {
+		text, err := os.ReadFile(file)
+		require.NoError(t, err)
+		match := regexp.MustCompile(pattern).FindSubmatch(text)
+		require.NotNil(t, match, "%s lacks %s", file, pattern)
+		return string(match[1])
+	}
+	endOfMain := find("main.go", `(?s)defer stop\(\)\n(.*?\n}\n)`)
+	call := strings.ReplaceAll(find("stop.go", `((?://\t.*\n)+)`), "//", "")
+	requireJobOutlastsStop(t, endOfMain, call+"}\n"+find("stop.go", `(?s)(func serve.*)`))
+}
+
+// requireJobOutlastsStop runs the first program, with changes as for BuildReadme, and stops it during a job.
+func requireJobOutlastsStop(t *testing.T, changes ...string) {
+	program := redistest.BuildReadme(t, "../../docs/recipes.md", append(changes,
+		`net.Listen("tcp", cmp.Or(os.Getenv("ADDR"), "localhost:8080"))`, "net.Listener(listener()), error(nil)",
+		"begun = true", `begun = true; log.Print("begun")`)...)
 	server := redistest.Start(t)
 	service := program.Start(server.Addr, "", "REDIS_ADDR=")
 	url, statuses := service.URL(), make(chan int, 1)

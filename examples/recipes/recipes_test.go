@@ -24,6 +24,7 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/fence"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 )
 
@@ -94,6 +95,33 @@ func TestOneJobOfATenantAtATime(t *testing.T) {
 	})
 }
 
+// The jobs of two tenants each lock the other tenant too.
+func TestShortWaitHidesNoDeadlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := redislocktest.New(t)
+		var holding, requests sync.WaitGroup
+		holding.Add(2)
+		nested := make(chan error, 2)
+		for tenant, other := range map[string]string{"a": "b", "b": "a"} {
+			locks, err := newLocks(server.Client())
+			require.NoError(t, err)
+			defer locks.Close()
+			requests.Go(func() {
+				post(t.Context(), locks, tenant, func(ctx context.Context, _ string) error {
+					holding.Done()
+					holding.Wait()
+					err := locks.Do(ctx, "tenant:"+other, time.Minute, func(context.Context) error { return nil }, redislock.WithWaitTimeout(lockWait))
+					nested <- err
+					return err
+				})
+			})
+		}
+		requests.Wait()
+		require.ErrorIs(t, <-nested, redislock.ErrDeadlock)
+		require.NoError(t, <-nested)
+	})
+}
+
 // Clients use 80 % of a tenant's time. Each hangs up after 2 s, and makes up to four attempts.
 func TestServiceRecoversFromOneSlowJob(t *testing.T) {
 	for _, work := range []time.Duration{200 * time.Millisecond, time.Second} {
@@ -160,14 +188,82 @@ func TestOneInstancePolls(t *testing.T) {
 		time.Sleep(time.Second / 2)
 		wg.Go(func() { run(second, locks.Another(), &polls[1]) })
 		time.Sleep(time.Minute)
-		require.Equal(t, int32(60), polls[0].Load())
+		require.Equal(t, int32(61), polls[0].Load())
 		require.Zero(t, polls[1].Load())
 		resign()
 		time.Sleep(time.Minute + time.Second/2)
 		end()
 		wg.Wait()
-		require.Equal(t, int32(60), polls[0].Load())
-		require.Equal(t, int32(60), polls[1].Load())
+		require.Equal(t, int32(61), polls[0].Load())
+		require.Equal(t, int32(61), polls[1].Load())
+	})
+}
+
+func TestNewLeaderPollsAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var polls atomic.Int32
+		startPoller(t.Context(), redislocktest.New(t).LockManager, func(context.Context) error { polls.Add(1); return nil })
+		time.Sleep(time.Second)
+		require.Equal(t, int32(1), polls.Load())
+	})
+}
+
+func TestPollerThatCannotLeadSaysWhy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := adaptertest.DefaultTranscript(t)
+		client := redislocktest.New(t).Client()
+		locks, err := redislock.NewLockManager(client)
+		require.NoError(t, err)
+		defer locks.Close()
+		require.NoError(t, client.Close())
+		startPoller(t.Context(), locks, nil)
+		time.Sleep(time.Second)
+		require.Regexp(t, "can no longer lead.*client is closed", log.String())
+	})
+}
+
+func TestPollersThatAreStoppedLogNoError(t *testing.T) {
+	for _, byShutdown := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			log := adaptertest.DefaultTranscript(t)
+			locks := redislocktest.New(t)
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			for range 2 { // a leader and a standby
+				startPoller(ctx, locks.LockManager, func(context.Context) error { return nil })
+			}
+			time.Sleep(time.Second)
+			if byShutdown {
+				require.NoError(t, locks.Shutdown(t.Context()))
+			} else {
+				stop()
+			}
+			time.Sleep(time.Second)
+			require.NotContains(t, log.String(), "can no longer lead")
+		})
+	}
+}
+
+// The storage has seen a token of another master, which is ahead of the leader's. The leader's lock is intact.
+func TestPollerWithAStaleTokenGetsANewOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		var storage fence.Guard
+		var refused, written atomic.Int32
+		ctx, stop := context.WithTimeout(t.Context(), 30*time.Second)
+		defer stop()
+		otherMaster := time.Now().Add(2500 * time.Millisecond).UnixMicro()
+		require.NoError(t, storage.Do(ctx, "poller", otherMaster, func() error { return nil }))
+		err := watch(ctx, locks.LockManager, time.Second, func(term context.Context) error {
+			err := storage.Do(term, "poller", fence.LockOf(term).Token(), func() error { written.Add(1); return nil })
+			if errors.Is(err, fence.ErrStale) {
+				refused.Add(1)
+			}
+			return err
+		})
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Equal(t, int32(3), refused.Load(), "one attempt a second, until the tokens have caught up")
+		require.NotZero(t, written.Load())
 	})
 }
 

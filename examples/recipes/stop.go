@@ -11,7 +11,11 @@ import (
 )
 
 // serve answers requests until stop ends, as a context from signal.NotifyContext does.
-// It returns within about 25 s after that. Close the Redis client only then.
+// It returns within about 25 s after that. Close the Redis client only then:
+//
+//	if err := errors.Join(serve(told, listener, http.DefaultServeMux, locks), client.Close()); err != nil {
+//		log.Fatal(err)
+//	}
 func serve(stop context.Context, listener net.Listener, handler http.Handler, locks *redislock.LockManager) error {
 	// Requests must outlive the signal, so their contexts do not derive from it.
 	work, cancelWork := context.WithCancel(context.Background())
