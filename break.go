@@ -23,9 +23,9 @@ import (
 // The holder is notified at once, whether or not its lock is being renewed: [Lock.Done] is closed, its context ends, and
 // [Lock.Err] returns [ErrBroken] with the reason. The key then goes to the next waiter. With [WithBreakGrace], or if the
 // holder is a leader outside a quorum, the handover waits until the holder unlocks or the grace period ends. A holder
-// that is cut off from Redis misses the notification and keeps working until its lease ends or until its next renewal;
-// storage that checks fencing tokens refuses its writes. If the holder has not learned of its grant yet, its call fails
-// with ErrBroken.
+// that is cut off from Redis, or whose connections have gone silent, may keep working until its lease ends or until its
+// next renewal; storage that checks fencing tokens refuses its writes. If the holder has not learned of its grant yet,
+// its call fails with ErrBroken.
 //
 // With [Info.MinHoldID] in place of a holder's id, Break ends a minimum hold ([WithMinHold]), and the options do not apply.
 //
@@ -58,7 +58,8 @@ type breakOption = manager.BreakOption
 // WithBreakGrace keeps the key taken for d (0 or more) after the holder is notified, so that the holder can finish its
 // work. The key is handed over as soon as the holder unlocks, and after d at the latest. Default: 5 s for a leader (see
 // [LockManager.Lead]), and no grace period for other holders. A quorum accepts only 0, and gives a leader no grace period
-// either: the next leader may begin while the broken one is still stopping.
+// either: the next leader may begin while the broken one is still stopping. To cover a holder that is not notified,
+// choose its TTL.
 func WithBreakGrace(d time.Duration) BreakOption {
 	return func(b *notify.BreakRequest) error {
 		if d < 0 || d > clock.MaxTTL {

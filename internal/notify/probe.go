@@ -23,7 +23,7 @@ const (
 	probeInterval    = 10 * time.Second
 	minProbeInterval = time.Second
 
-	// pingInterval is short enough for a broken leader to be told within leaderGrace: the pong may take
+	// pingInterval is short enough for a broken leader to be told within leaderGrace, if Redis is near: the pong may take
 	// pubsub.PongTimeout.
 	pingInterval = 2 * time.Second
 
