@@ -161,8 +161,8 @@ var _ Doer = (*LockManager)(nil)
 // and its fencing token with [FromContext].
 //
 // When you serve requests, pass a [WithWaitTimeout] well below your caller's patience. Otherwise a long queue gives each
-// turn to a caller that has no time left for fn, and almost none succeeds. If you nest locks, see [WithDeadlockTimeout]. See also
-// https://github.com/redislock/redislock/blob/main/docs/calls.md#crowded-keys.
+// turn to a caller that has no time left for fn, and almost none succeeds: see
+// https://github.com/redislock/redislock/blob/main/docs/calls.md#crowded-keys. If you nest locks, see [WithDeadlockTimeout].
 //
 // Do returns the reason why the lock was not acquired, or else the result of fn. That result is joined with [ErrLost] if
 // the lock was lost in the meantime, or with the network error if the lock could not be released; [errors.Is] finds both

@@ -9,7 +9,7 @@ import (
 
 const ms = time.Millisecond
 
-// The limits are those of docs/protocol.md.
+// The limits are those of docs/limits.md and docs/protocol.md.
 func TestEachSavingBeginsAboveItsLag(t *testing.T) {
 	for name, c := range map[string]struct {
 		saves func(Lag) bool

@@ -94,7 +94,7 @@ func (t *truth) comesBack(a *attempt, key, member string) bool {
 	return true
 }
 
-// longestLead is how long after the loss of a key somebody may still pass the lock on: see docs/protocol.md.
+// longestLead is how long after the loss of a key somebody may still pass the lock on: see docs/holding.md.
 func longestLead(ttl time.Duration) time.Duration { return ttl / 8 }
 
 // wasPassedOn checks that it is the attempt's turn, as another caller of its process has passed the lock on
