@@ -51,7 +51,7 @@ LONG = heavy latest cross-vet clients servers instances simulate flat deadlocks 
 # The parts of make check.
 
 test: redis cc ## the library, with -race -short; installs what it needs on Debian and Ubuntu
-	@$(TEST) -p=6 -short $(QUICK)
+	@$(TEST) -p=8 -short $(QUICK)
 
 slow: redis cc ## likewise, the library's packages that make test leaves out
 	@$(TEST) -p=6 -short $$({ $(GO) -C .. list ./... && $(GO) list $(LIBRARY); } | grep -vxF "$$($(GO) list $(QUICK))")
