@@ -20,6 +20,9 @@ type Proxy struct {
 	// Silent swallows everything, in both directions; connections stay open.
 	Silent atomic.Bool
 
+	// Swallows, if set, is Silent for those pieces of requests for which it returns true.
+	Swallows atomic.Pointer[func(piece []byte) bool]
+
 	// Replies is how many pieces of replies have come through.
 	Replies atomic.Int64
 
@@ -27,6 +30,8 @@ type Proxy struct {
 	listener net.Listener
 	mu       sync.Mutex
 	conns    map[net.Conn]bool
+
+	abandoned sync.Map // of net.Conn
 }
 
 // StartProxy starts a proxy in front of the server, which ends with the test.
@@ -51,6 +56,16 @@ func (p *Proxy) Cut() {
 	defer p.mu.Unlock()
 	for conn := range p.conns {
 		conn.Close()
+	}
+}
+
+// Abandon silences the present connections for good, as if the server's machine had vanished. Their clients do not even
+// learn that the server closes them. New connections work.
+func (p *Proxy) Abandon() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for conn := range p.conns {
+		p.abandoned.Store(conn, true)
 	}
 }
 
@@ -87,10 +102,21 @@ func (p *Proxy) pass(to, from net.Conn, replies bool) {
 	buf := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buf)
+		if _, abandoned := p.abandoned.Load(from); abandoned {
+			client := from
+			if replies {
+				client = to
+			}
+			_, _ = io.Copy(io.Discard, client)
+			return
+		}
 		if err != nil {
 			return
 		}
 		if p.Silent.Load() {
+			continue
+		}
+		if swallows := p.Swallows.Load(); swallows != nil && !replies && (*swallows)(buf[:n]) {
 			continue
 		}
 		if replies && p.LoseReplies.CompareAndSwap(true, false) {
