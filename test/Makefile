@@ -42,7 +42,7 @@ TEST = $(FAST) RAPID_SEED=$(RAPID_SEED) $(GOTEST) -race -tags=invariants -vet=of
 # $(call each,a b) runs the tests below these folders, a few at a time, and goes on after a failure.
 each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 
-LONG = heavy latest cross-vet clients servers instances simulate flat deadlocks chaos chaos-guard mutants model \
+LONG = heavy latest cross-vet clients servers instances simulate flat deadlocks remedies chaos chaos-guard mutants model \
 	bench-test bench-quick
 
 .PHONY: test slow plain library troubles modules newest lint format luacheck cross tidy pin release check-long $(LONG) adapters fuzz bench \
@@ -156,6 +156,10 @@ flat: redis ## whether anything grows with ever new keys
 
 deadlocks: redis ## deadlock detection in random graphs
 	$(GO) test ./integration/sharing -timeout 0 -run '^TestDeadlocks(InRandomGraphs|ThroughProcesses)$$' -graphs $(GRAPHS) -processes $(PROCESSES)
+
+# The rows mostly wait for leases and failovers.
+remedies: redis cc ## the manual's advice: each fault without and with its remedy
+	@$(TEST) -parallel=16 ./remedies -stage
 
 servers: cc ## other servers; ON="redis8 valkey9", QUICK=1
 	$(FAST) compat/servers/run.sh $(if $(QUICK),-quick) $(ON)

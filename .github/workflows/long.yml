@@ -25,6 +25,7 @@ jobs:
           - instances deadlocks
           - simulate
           - flat
+          - remedies
           - chaos chaos-guard
           - model
           - bench-test bench-quick

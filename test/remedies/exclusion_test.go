@@ -1,0 +1,169 @@
+package remedies
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
+	"github.com/redislock/redislock/test/integration/harness"
+)
+
+// A fault happens to a site, and reports whether a key had two holders.
+type fault func(*testing.T, *site) bool
+
+// on returns the stage of the fault in a topology.
+func (f fault) on(start topology, c setup) stage {
+	return func(t *testing.T) bool { return f(t, start(t, c)) }
+}
+
+// whileHeld returns the fault in which something happens to the master while the holder has a lock.
+func whileHeld(event func(*testing.T, *site)) fault {
+	return func(t *testing.T, s *site) bool {
+		first := take(t, s.holder, key, ttl)
+		s.cutOffHolder()
+		event(t, s)
+		return bothHeld(first, take(t, s.rival, key, ttl))
+	}
+}
+
+// crashFor is kill -9 and a restart. The system's buffers survive it, so it cannot show what fsync is for.
+func crashFor(downtime time.Duration) fault {
+	return whileHeld(func(t *testing.T, s *site) {
+		s.master.Kill()
+		time.Sleep(downtime)
+		require.NoError(t, s.master.Run())
+	})
+}
+
+var (
+	crash = crashFor(0)
+	flush = whileHeld(func(t *testing.T, s *site) { do(t, s.master, "flushall") })
+
+	// A cache fills the server with entries that outlast the lock. Then the limit is raised.
+	memoryFills = whileHeld(func(t *testing.T, s *site) {
+		do(t, s.master, "config", "set", "maxmemory", "4mb")
+		cache, entry := clientOf(t, s.master.Addr), strings.Repeat("x", 50_000)
+		for i := range 200 {
+			if err := cache.Set(ctx, fmt.Sprint("cache:", i), entry, time.Hour).Err(); err != nil {
+				require.ErrorContains(t, err, "OOM")
+			}
+		}
+		do(t, s.master, "config", "set", "maxmemory", "0")
+	})
+)
+
+// lostWrite returns the fault in which the master dies before its replicas have received a write of the holder.
+func lostWrite(write func(t *testing.T, s *site, earlier *redislock.Lock) (*redislock.Lock, string)) fault {
+	return func(t *testing.T, s *site) bool {
+		earlier := take(t, s.holder, key, short)
+		s.isolate(true)
+		first, key := write(t, s, earlier)
+		s.cutOffHolder()
+		s.master.Kill()
+		s.isolate(false)
+		s.awaitPromotion(t)
+		return bothHeld(first, take(t, s.rival, key, ttl))
+	}
+}
+
+var (
+	lostAcquisition = lostWrite(func(_ *testing.T, s *site, _ *redislock.Lock) (*redislock.Lock, string) {
+		return try(s.holder, otherKey, ttl), otherKey
+	})
+	lostExtension = lostWrite(func(t *testing.T, _ *site, earlier *redislock.Lock) (*redislock.Lock, string) {
+		require.NoError(t, earlier.Extend(ctx, ttl))
+		return earlier, key
+	})
+)
+
+// In a partition, the holder renews its lock for as long as the old master lets it. It also tries a key that the rival
+// has from the new master, until the partition has healed and the old master is demoted.
+var partition fault = func(t *testing.T, s *site) bool {
+	first := take(t, s.holder, key, short)
+	s.isolate(true)
+	require.NoError(t, first.Extend(ctx, ttl))
+	var renewals sync.WaitGroup
+	defer renewals.Wait()
+	renewing, stop := context.WithCancel(ctx)
+	defer stop()
+	renewals.Go(func() {
+		for renewing.Err() == nil && first.Err() == nil {
+			_ = first.Extend(renewing, ttl)
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
+	s.awaitPromotion(t)
+	twice := bothHeld(first, take(t, s.rival, key, ttl))
+
+	rightful := take(t, s.rival, otherKey, ttl, renewed)
+	compete := func() { twice = twice || bothHeld(rightful, try(s.holder, otherKey, ttl)) }
+	compete()
+	s.isolate(false)
+	s.untilDemoted(t, compete)
+	return twice
+}
+
+// A master is replaced while it is frozen, and wakes with a request for a key that the rival has by then. As on a paused
+// machine, the other servers' packets reach it only later. Otherwise chance would decide what it reads first.
+var freeze fault = func(t *testing.T, s *site) bool {
+	require.NoError(t, take(t, s.holder, key, ttl).Unlock()) // which leaves an open connection
+	require.NoError(t, s.master.Freeze())
+	s.isolate(true)
+	s.awaitPromotion(t)
+	rightful := take(t, s.rival, key, ttl, renewed)
+	waiting, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	late := s.holder.Lock(waiting, key, ttl)
+	require.NoError(t, s.master.Thaw())
+	settle(late, 2*time.Second)
+	twice := bothHeld(late, rightful)
+	s.isolate(false)
+	s.untilDemoted(t, func() { twice = twice || bothHeld(late, rightful) })
+	return twice
+}
+
+// keyIsDeleted reports whether the first holder can still extend its lock, after its key was deleted and taken again.
+func keyIsDeleted(firstValue, secondValue string) stage {
+	return func(t *testing.T) bool {
+		s := oneServer(t, setup{})
+		first := take(t, s.holder, key, time.Minute, redislock.WithValue(firstValue))
+		s.cutOffHolder()
+		do(t, s.master, "del", key)
+		second := take(t, s.rival, key, time.Minute, redislock.WithValue(secondValue))
+		silence(s.ways[0], false)
+		return first.Extend(ctx, time.Minute) == nil && bothHeld(first, second)
+	}
+}
+
+// databaseIsCopied copies the keys that do not begin with except, if that is not empty. In the copy, the lease ends, and
+// a program tries the key.
+func databaseIsCopied(except string) stage {
+	return func(t *testing.T) bool {
+		server := redistest.Start(t)
+		client := server.Client(nil)
+		first := take(t, newManager(t, client), key, time.Minute)
+		m := newManager(t, client)
+		waiter := m.Lock(ctx, key, time.Minute)
+		harness.AwaitWaiters(t, client, key, 1)
+		awaitRest(t, m)
+		for _, name := range client.Keys(ctx, "*").Val() {
+			if except == "" || !strings.HasPrefix(name, except) {
+				require.NoError(t, client.Copy(ctx, name, name, 1, false).Err())
+			}
+		}
+		second := server.Client(func(o *redis.Options) { o.DB = 1 })
+		require.NoError(t, second.PExpire(ctx, key, time.Millisecond).Err())
+		await(t, "the copied lease ends", func() bool { return second.Exists(ctx, key).Val() == 0 })
+		try(newManager(t, second), key, time.Minute)
+		settle(waiter, 3*time.Second)
+		return bothHeld(first, waiter)
+	}
+}

@@ -1,0 +1,297 @@
+package remedies
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
+	"github.com/redislock/redislock/test/integration/harness"
+)
+
+// downAfter is how long Sentinels and a cluster's nodes wait for a silent master.
+const downAfter = 5 * time.Second
+
+// A setup is what an operator and a programmer have chosen.
+type setup struct {
+	redis   map[string]string
+	options []redislock.Option
+}
+
+func (s setup) args() (args []string) {
+	for name, value := range s.redis {
+		args = append(args, "--"+name, value)
+	}
+	return args
+}
+
+// A site is a topology with two programs. Faults hit its master, which has the keys with the tag {b}.
+type site struct {
+	master   *redisserver.Server
+	replicas []*redis.Client
+
+	// The holder reaches the servers through its ways, and learns of no failover. The rival does.
+	holder, rival *redislock.LockManager
+	ways          []*redistest.Proxy
+
+	// isolate begins or ends a partition, with the master and the holder on one side.
+	isolate func(bool)
+}
+
+type topology func(*testing.T, setup) *site
+
+func oneServer(t *testing.T, c setup) *site {
+	s := &site{master: startServer(t, redisserver.Options{Args: c.args()})}
+	s.holder = newManager(t, clientOf(t, s.addWay(t, s.master).Addr), c.options...)
+	s.rival = newManager(t, clientOf(t, s.master.Addr), c.options...)
+	return s
+}
+
+// quorum has three nodes. The holder never reaches the first, and the master is the second, so that the two programs'
+// majorities share only that one.
+func quorum(t *testing.T, c setup) *site {
+	s := new(site)
+	var holders, rivals []redis.UniversalClient
+	for i := range 3 {
+		node := startServer(t, redisserver.Options{Args: c.args()})
+		if i == 1 {
+			s.master = node
+		}
+		holders = append(holders, clientOf(t, s.addWay(t, node).Addr))
+		rivals = append(rivals, clientOf(t, node.Addr))
+	}
+	s.ways[0].Silent.Store(true)
+	s.holder, s.rival = newQuorum(t, holders, c.options...), newQuorum(t, rivals, c.options...)
+	return s
+}
+
+// sentinel has two replicas and three Sentinels, which all know the master by the address of a proxy.
+func sentinel(t *testing.T, c setup) *site {
+	servers := redistest.StartSentinels(t, 2, 3)
+	s := &site{master: servers.Master}
+	front := redistest.StartProxy(t, s.master.Addr)
+	host, port := hostAndPort(t, front.Addr)
+	var sentinels []*redis.SentinelClient
+	for _, addr := range servers.Addrs() {
+		client := redis.NewSentinelClient(&redis.Options{Addr: addr})
+		defer client.Close()
+		require.NoError(t, client.Remove(ctx, servers.Name).Err())
+		sentinels = append(sentinels, client)
+	}
+	configure(t, s.master, c.redis)
+	for _, replica := range servers.Replicas {
+		configure(t, replica, c.redis)
+		s.replicas = append(s.replicas, servers.Node(replica))
+		do(t, replica, "replicaof", host, port)
+	}
+	s.awaitReplicas(t, port)
+	for _, client := range sentinels {
+		require.NoError(t, client.Monitor(ctx, servers.Name, host, port, "2").Err())
+		require.NoError(t, client.Set(ctx, servers.Name, "down-after-milliseconds", fmt.Sprint(downAfter.Milliseconds())).Err())
+		require.NoError(t, client.Set(ctx, servers.Name, "failover-timeout", "3000").Err())
+	}
+	for _, client := range sentinels {
+		await(t, "the Sentinel knows all others", func() bool {
+			known := client.Master(ctx, servers.Name).Val()
+			return known["num-slaves"] == "2" && known["num-other-sentinels"] == "2"
+		})
+	}
+
+	s.isolate = func(on bool) { silence(front, on) }
+	s.holder = newManager(t, clientOf(t, s.addWay(t, s.master).Addr), c.options...)
+	s.rival = newManager(t, servers.Client(func(o *redis.FailoverOptions) {
+		o.DialTimeout, o.ReadTimeout, o.MaxRetries = 5*time.Second, time.Second, -1
+	}), c.options...)
+	return s
+}
+
+// cluster has three masters with two replicas each. Every node announces a proxy as its port on the cluster's bus, and
+// the master also one as its port for clients and replicas.
+func cluster(t *testing.T, c setup) *site {
+	servers := redistest.StartCluster(t, 3, 2)
+	s := &site{master: servers.Servers[0], replicas: []*redis.Client{servers.Node(servers.Servers[3]), servers.Node(servers.Servers[4])}}
+	connect := staleCluster(t, servers, s.master, s.addWay(t, s.master))
+	var bus []*redistest.Proxy
+	var announced []string
+	for _, node := range servers.Servers {
+		host, port := hostAndPort(t, node.Addr)
+		number, err := strconv.Atoi(port)
+		require.NoError(t, err)
+		proxy := redistest.StartProxy(t, net.JoinHostPort(host, strconv.Itoa(number+10000)))
+		_, port = hostAndPort(t, proxy.Addr)
+		configure(t, node, map[string]string{"cluster-announce-bus-port": port, "cluster-node-timeout": fmt.Sprint(downAfter.Milliseconds())})
+		configure(t, node, c.redis)
+		bus, announced = append(bus, proxy), append(announced, "@"+port)
+	}
+	front := redistest.StartProxy(t, s.master.Addr)
+	_, port := hostAndPort(t, front.Addr)
+	configure(t, s.master, map[string]string{"cluster-announce-port": port})
+	announced = append(announced, front.Addr)
+	for _, node := range servers.Servers {
+		client := servers.Node(node)
+		await(t, "the node knows all proxies", func() bool {
+			view := client.ClusterNodes(ctx).Val()
+			return !strings.Contains(view, "fail") && !slices.ContainsFunc(announced, func(addr string) bool { return !strings.Contains(view, addr) })
+		})
+	}
+	s.awaitReplicas(t, port)
+
+	// A message on the bus names its sender at this offset.
+	const sender = 40
+	id := []byte(do(t, s.master, "cluster", "myid").(string))
+	fromMaster := func(message []byte) bool { return len(message) > sender && bytes.HasPrefix(message[sender:], id) }
+	s.isolate = func(on bool) {
+		silence(front, on)
+		silence(bus[0], on)
+		for _, proxy := range bus[1:] {
+			if on {
+				proxy.Swallows.Store(&fromMaster)
+			} else {
+				proxy.Swallows.Store(nil)
+			}
+		}
+	}
+	s.holder = newManager(t, connect, c.options...)
+	s.rival = newManager(t, servers.Client(func(o *redis.ClusterOptions) {
+		o.Addrs, o.DialTimeout, o.DialerRetries = o.Addrs[1:], time.Second, 1
+	}), c.options...)
+	return s
+}
+
+// staleCluster returns a client that keeps the present list of slots, and reaches one master through a proxy.
+func staleCluster(t *testing.T, servers *redistest.Cluster, master *redisserver.Server, way *redistest.Proxy) *redis.ClusterClient {
+	//lint:ignore SA1019 ClusterOptions.ClusterSlots takes the reply of this command
+	slots, err := servers.Node(master).ClusterSlots(ctx).Result()
+	require.NoError(t, err)
+	for i := range slots {
+		slots[i].Nodes = slots[i].Nodes[:1]
+		if slots[i].Nodes[0].Addr == master.Addr {
+			slots[i].Nodes[0].Addr = way.Addr
+		}
+	}
+	return servers.Client(func(o *redis.ClusterOptions) {
+		o.ClusterSlots = func(context.Context) ([]redis.ClusterSlot, error) { return slots, nil }
+		o.ReadTimeout = harness.Patience
+	})
+}
+
+func (s *site) addWay(t *testing.T, to *redisserver.Server) *redistest.Proxy {
+	way := redistest.StartProxy(t, to.Addr)
+	s.ways = append(s.ways, way)
+	return way
+}
+
+// cutOffHolder keeps the holder from learning of a loss before its lease ends. Otherwise chance would decide whether it
+// does so before the rival comes.
+func (s *site) cutOffHolder() {
+	for _, way := range s.ways {
+		way.Silent.Store(true)
+	}
+}
+
+func silence(p *redistest.Proxy, on bool) {
+	p.Silent.Store(on)
+	if !on {
+		p.Cut() // these connections have lost bytes
+	}
+}
+
+// awaitReplicas waits until the replicas follow the master at that port, and confirm what it sends.
+func (s *site) awaitReplicas(t *testing.T, port string) {
+	for _, replica := range s.replicas {
+		await(t, "the replica follows the proxy", func() bool {
+			info := replication(replica)
+			return info["master_port"] == port && info["master_link_status"] == "up"
+		})
+	}
+}
+
+// awaitPromotion waits until one replica follows the other.
+func (s *site) awaitPromotion(t *testing.T) {
+	await(t, "a replica is promoted", func() bool {
+		return slices.ContainsFunc(s.replicas, func(replica *redis.Client) bool {
+			return strings.Contains(replication(replica)["slave0"], "state=online")
+		})
+	})
+}
+
+// untilDemoted calls step until the old master follows the new one.
+func (s *site) untilDemoted(t *testing.T, step func()) {
+	old := clientOf(t, s.master.Addr)
+	await(t, "the old master follows the new one", func() bool {
+		demoted := replication(old)["master_link_status"] == "up"
+		step()
+		return demoted
+	})
+}
+
+func replication(server *redis.Client) map[string]string {
+	return server.InfoMap(ctx, "replication").Val()["Replication"]
+}
+
+func startServer(t *testing.T, o redisserver.Options) *redisserver.Server {
+	redistest.NeedServer(t)
+	o.Dir = t.TempDir()
+	server, err := redisserver.Start(o)
+	require.NoError(t, err)
+	t.Cleanup(server.Kill)
+	return server
+}
+
+// configure changes settings, for now and for after a restart.
+func configure(t *testing.T, server *redisserver.Server, settings map[string]string) {
+	for name, value := range settings {
+		do(t, server, "config", "set", name, value)
+	}
+	server.Args = slices.Concat(server.Args, setup{redis: settings}.args())
+}
+
+func do(t *testing.T, server *redisserver.Server, command ...any) any {
+	t.Helper()
+	client := redis.NewClient(&redis.Options{Addr: server.Addr, ReadTimeout: harness.Patience})
+	defer client.Close()
+	reply, err := client.Do(ctx, command...).Result()
+	require.NoError(t, err)
+	return reply
+}
+
+func clientOf(t *testing.T, addr string) *redis.Client {
+	client := redis.NewClient(&redis.Options{Addr: addr})
+	t.Cleanup(redistest.Closer(client))
+	return client
+}
+
+func hostAndPort(t *testing.T, addr string) (host, port string) {
+	host, port, err := net.SplitHostPort(addr)
+	require.NoError(t, err)
+	return host, port
+}
+
+var quiet = redislock.WithLogger(slog.New(slog.DiscardHandler))
+
+// newManager differs from the harness's in that Close may fail: many of these managers end cut off from Redis.
+func newManager(t *testing.T, client redis.UniversalClient, opts ...redislock.Option) *redislock.LockManager {
+	m, err := redislock.NewLockManager(client, append(slices.Clip(opts), quiet)...)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = m.Close() })
+	return m
+}
+
+func newQuorum(t *testing.T, clients []redis.UniversalClient, opts ...redislock.Option) *redislock.LockManager {
+	m, err := redislock.NewQuorumManager(clients, append(slices.Clip(opts), quiet)...)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = m.Close() })
+	return m
+}
