@@ -8,7 +8,9 @@ import (
 	"strconv"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/redislock/redislock"
 	"github.com/stretchr/testify/require"
 )
 
@@ -104,6 +106,23 @@ func TestALossEndsTheWaitForLeftovers(t *testing.T) {
 		require.Empty(t, p.output(code), "the command is not started again")
 		require.Contains(t, p.errOut.String(), errLeftovers.Error())
 	}
+}
+
+func TestTheWaitForLeftoversLeavesTimeToKillThemUnderTheLock(t *testing.T) {
+	_, _, client := serve(t)
+	m, err := redislock.NewLockManager(client)
+	require.NoError(t, err)
+	defer m.Close()
+	lock, err := m.Acquire(t.Context(), "key", 80*time.Minute) // what an outage has left of the TTL
+	require.NoError(t, err)
+	j := &job{ttl: 3 * time.Hour, grace: time.Hour}
+	result := make(chan bool, 1)
+	go func() {
+		lost, cutShort := j.awaitLeftovers(lock, &group{deadline: lock.ValidUntil()}) // a group that is never gone
+		result <- cutShort && !lost
+	}()
+	eventually(t, func() bool { return len(result) > 0 }, "the wait ends")
+	require.True(t, <-result, "it was cut short while the lock was held")
 }
 
 func TestLeftoversEndWithASuspendedOrKilledRedislock(t *testing.T) {

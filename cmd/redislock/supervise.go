@@ -155,6 +155,9 @@ func (j *job) awaitLeftovers(lock *redislock.Lock, g *group) (lost, cutShort boo
 			return false, false
 		case g.interrupted.Load() || !time.Now().Before(end):
 			return false, true
+		case time.Until(lock.ValidUntil()) <= j.grace+j.grace/2:
+			// A renewal is overdue. Any later, SIGKILL would race with the end of the lease, and so would the release.
+			return false, true
 		}
 	}
 }
