@@ -125,6 +125,29 @@ func TestManagerDoesNotBackOffFromItsOwnRelease(t *testing.T) {
 	})
 }
 
+// A rival that backs off finds the key free only while the busy manager backs off too.
+func TestManagerWithARivalBacksOffFromItsOwnRelease(t *testing.T) {
+	const reply = 80 * time.Millisecond
+	inCongestion(t, []topology{quorum}, func(t *testing.T, c *congestion) {
+		c.slowDown(c.own.LockManager, reply)
+		var jobs []*redislock.Lock
+		for range 16 {
+			jobs = append(jobs, c.own.Lock(c.ctx, sharedKey, ttl))
+		}
+		require.NoError(t, jobs[0].Wait().Err)
+		var longest time.Duration
+		for i, next := range jobs[1:] {
+			require.Error(t, c.other.Do(c.ctx, sharedKey, ttl, nothing, redislock.WithWaitTimeout(10*time.Millisecond)))
+			time.Sleep(140 * time.Millisecond)
+			released := time.Now()
+			require.NoError(t, jobs[i].Unlock())
+			require.NoError(t, next.Wait().Err)
+			longest = max(longest, time.Since(released))
+		}
+		require.Greater(t, longest, 2*reply)
+	})
+}
+
 func TestLastingCongestionIsLoggedOnce(t *testing.T) {
 	for name, row := range map[string]struct {
 		isLate  func(call int) bool
