@@ -50,6 +50,7 @@ jobs:
       - run: go run ./examples/quickstart
       - run: make test
 
+  # This job and the next also run the heavy tests with the lowest go-redis.
   arm64:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 60
@@ -57,7 +58,7 @@ jobs:
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - run: git config --global --add safe.directory '*'
-      - run: make --keep-going test slow
+      - run: make --keep-going test library
 
   macos:
     runs-on: macos-latest
@@ -68,7 +69,7 @@ jobs:
         with:
           go-version: "1.26"
       - run: brew install redis
-      - run: make --keep-going help test slow
+      - run: make --keep-going help test library
 
   windows:
     runs-on: windows-latest
