@@ -50,7 +50,6 @@ func TestEachMigrationTableRowHasATest(t *testing.T) {
 		}
 		want[cells[0]] = slices.Sorted(slices.Values(cells[2:]))
 	}
-	delete(want, "new instances") // the figures of the program in rollout
 	for table, rows := range tables {
 		have[table] = slices.Sorted(maps.Keys(rows))
 	}

@@ -36,10 +36,9 @@ var (
 	lock    *redislock.Lock
 	handle  string
 
-	client          *redis.Client
-	clients         []redis.UniversalClient
-	options         *redis.Options
-	failoverOptions *redis.FailoverOptions
+	client  *redis.Client
+	clients []redis.UniversalClient
+	options *redis.Options
 
 	schedule, sendReport, transfer func(context.Context) error
 	getFromCache                   func(context.Context) (string, bool, error)
