@@ -57,9 +57,11 @@ type breakOption = manager.BreakOption
 
 // WithBreakGrace keeps the key taken for d (0 or more) after the holder is notified, so that the holder can finish its
 // work. The key is handed over as soon as the holder unlocks, and after d at the latest. Default: 5 s for a leader (see
-// [LockManager.Lead]), and no grace period for other holders. A quorum accepts only 0, and gives a leader no grace period
-// either: the next leader may begin while the broken one is still stopping. To cover a holder that is not notified,
-// choose its TTL.
+// [LockManager.Lead]), and no grace period for other holders. If the holder may miss the notification, make d as long as
+// its TTL.
+//
+// A quorum accepts only 0, and gives a leader no grace period either: the next leader may begin while the broken one is
+// still stopping.
 func WithBreakGrace(d time.Duration) BreakOption {
 	return func(b *notify.BreakRequest) error {
 		if d < 0 || d > clock.MaxTTL {

@@ -132,7 +132,8 @@ func partiesOf(all []inspect.Party) (parties []Party) {
 // whose context ends returns at once with the last known state: see [Info.At]. The key was found taken even if Holders is
 // empty: its holder was then unknown, or had just left. While Redis is slow, a wait that has timed out may not ask.
 //
-// A call for several keys never asks, as it would hold the other keys meanwhile. Its message leaves the HeldError out.
+// A call for several keys never asks, as it would hold the other keys meanwhile. The text of its error names no holder,
+// but errors.As still finds the HeldError.
 type HeldError struct {
 	Info Info // without Queue
 

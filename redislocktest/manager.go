@@ -87,7 +87,7 @@ func (m *Manager) Hold(key string, ttl time.Duration) *redislock.Lock {
 // goes to the next waiter or to a caller that asks at that moment, which may be the former holder.
 //
 // The holder finds out as it would after a DEL on a single server with keyspace events: at once if it has held the lock
-// for a second or two, and otherwise by that time. In a bubble that takes no real time.
+// for a second or two, and otherwise when the lock reaches that age, at the latest. In a bubble that takes no real time.
 //
 // It fails the test if nobody holds the key.
 func (m *Manager) Lose(key string) {
