@@ -37,10 +37,10 @@ func (a *app) breakCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "break KEY [ID]",
 		Short: "Take a lock away from its holder",
-		Long: `Break takes a lock away from its holder. The holder is notified at once, and the next
-waiter gets the lock. Break first shows the holder and asks for confirmation, unless you
-pass --yes or the holder's ID as shown by inspect. If the holder has changed in the
-meantime, the new holder keeps the lock. Break also ends a minimum hold.`,
+		Long: `Break takes a lock away from its holder. The holder is notified if it can be reached,
+and the next waiter gets the lock. Break first shows the holder and asks for confirmation,
+unless you pass --yes or the holder's ID as shown by inspect. If the holder has changed in
+the meantime, the new holder keeps the lock. Break also ends a minimum hold.`,
 		Args: arguments(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			b.key, b.given, b.answers = args[0], cmd.Flags().Changed("grace"), cmd.InOrStdin()
