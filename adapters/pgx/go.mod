@@ -8,7 +8,7 @@ replace github.com/redislock/redislock => ../..
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/redislock/redislock v0.0.0-20270101154309-bf77a7920980
+	github.com/redislock/redislock v0.0.0-20270102033726-316e40aad070
 )
 
 require (

@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20270101154309-bf77a7920980
+	github.com/redislock/redislock v0.0.0-20270102033726-316e40aad070
 	github.com/redislock/redislock/ui v0.0.0-20270101154312-5d248f1fc3b8
 )
 
