@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270102033726-316e40aad070
-	github.com/redislock/redislock/ui v0.0.0-20270101154312-5d248f1fc3b8
+	github.com/redislock/redislock/ui v0.0.0-20270102033729-a5df8acdd3db
 )
 
 require (
