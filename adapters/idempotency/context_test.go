@@ -258,12 +258,12 @@ func TestHandlerOutlastsItsClientBehindAnUnknownContext(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := startCall(t, false, wrap)
-			c.hangUp()
-			<-c.outer.Done()
-			require.Never(t, func() bool { return c.handler.Err() != nil }, 100*time.Millisecond, time.Millisecond)
+			left := startCall(t, false, wrap)
+			left.hangUp()
+			<-left.outer.Done()
+			require.Never(t, func() bool { return left.handler.Err() != nil }, 100*time.Millisecond, time.Millisecond)
 
-			c = startCall(t, false, wrap)
+			c := startCall(t, false, wrap)
 			draining := errors.New("draining")
 			c.cancelOuter(draining)
 			c.requireEnds(t, draining)
