@@ -213,7 +213,8 @@ func TestServerEndsTheHandlerAndTheClientDoesNot(t *testing.T) {
 				c := startCall(t, http2, wrap)
 				c.hangUp()
 				<-c.outer.Done()
-				require.Never(t, func() bool { return c.handler.Err() != nil }, 100*time.Millisecond, time.Millisecond)
+				handler := c.handler // the last poll may outlast Never
+				require.Never(t, func() bool { return handler.Err() != nil }, 100*time.Millisecond, time.Millisecond)
 				c.stopBase()
 				c.requireEnds(t, context.Canceled)
 
