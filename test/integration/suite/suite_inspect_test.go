@@ -159,15 +159,19 @@ func suiteHeldError(t *testing.T, on *site) {
 	require.NotErrorIs(t, err, redislock.ErrNotAcquired)
 	require.Equal(t, 2, requireHeldBy(holder, "alice", err).Place)
 
-	several := []string{on.key(t, "free"), key}
+	attempts := 0
+	several := func() []string { // the free key of the attempt before may not be released yet
+		attempts++
+		return []string{on.key(t, fmt.Sprint("free", attempts)), key}
+	}
 	for _, acquire := range []func(wait time.Duration) error{
 		func(wait time.Duration) error {
-			return bob.LockAll(ctx, several, time.Minute, redislock.WithWaitTimeout(wait)).Wait().Err
+			return bob.LockAll(ctx, several(), time.Minute, redislock.WithWaitTimeout(wait)).Wait().Err
 		},
 		func(wait time.Duration) error {
 			short, cancel := context.WithTimeout(ctx, wait)
 			defer cancel()
-			return bob.DoAll(short, several, time.Minute, func(context.Context) error { return nil })
+			return bob.DoAll(short, several(), time.Minute, func(context.Context) error { return nil })
 		},
 	} {
 		var held *redislock.HeldError
