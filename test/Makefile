@@ -60,7 +60,7 @@ plain: ## the root module, as on a machine that has only Go
 	@$(FAST) RAPID_SEED=$(RAPID_SEED) tools/plain.sh $(GOTEST) -vet=off ./...
 
 library:
-	@(cd .. && $(TEST) -p=6 ./...); root=$$?; $(TEST) -p=6 -skip='^TestTroubles$$' $(LIBRARY) && exit $$root
+	@(cd .. && $(TEST) -p=6 ./...); root=$$?; $(TEST) -p=4 -skip='^TestTroubles$$' $(LIBRARY) && exit $$root
 
 # The whole table, which the race detector would make five times as slow.
 troubles: ## every call under every trouble
