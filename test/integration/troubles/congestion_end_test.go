@@ -18,16 +18,21 @@ import (
 
 // These tests show that congestion ends, and is seen if it does not.
 
+// queueJobs makes n callers of the own process ask for the shared key, and returns their locks in order.
+func (c *congestion) queueJobs(n int) (jobs []*redislock.Lock) {
+	for range n {
+		jobs = append(jobs, c.own.Lock(c.ctx, sharedKey, ttl))
+	}
+	return jobs
+}
+
 // Each holder is new, and of this library. But none hands the key over.
 func TestQueueThatAnotherProgramReleasesIsWatchedInLightCongestion(t *testing.T) {
 	for reply, watches := range map[time.Duration]bool{100 * time.Millisecond: true, 300 * time.Millisecond: false} {
 		t.Run(fmt.Sprint(reply), func(t *testing.T) {
 			inCongestion(t, withQueues, func(t *testing.T, c *congestion) {
 				c.slowDown(c.own.LockManager, reply)
-				var jobs []*redislock.Lock
-				for range 10 {
-					jobs = append(jobs, c.own.Lock(c.ctx, sharedKey, ttl))
-				}
+				jobs := c.queueJobs(10)
 				for _, job := range jobs[:6] {
 					require.NoError(t, job.Wait().Err)
 					require.NoError(t, job.Detach())
@@ -110,10 +115,7 @@ func TestManagerDoesNotBackOffFromItsOwnRelease(t *testing.T) {
 	const reply = 80 * time.Millisecond
 	inCongestion(t, []topology{quorum}, func(t *testing.T, c *congestion) {
 		c.slowDown(c.own.LockManager, reply)
-		var jobs []*redislock.Lock
-		for range 10 {
-			jobs = append(jobs, c.own.Lock(c.ctx, sharedKey, ttl))
-		}
+		jobs := c.queueJobs(10)
 		require.NoError(t, jobs[0].Wait().Err)
 		for i, next := range jobs[1:] {
 			time.Sleep(150 * time.Millisecond)
@@ -130,10 +132,7 @@ func TestManagerWithARivalBacksOffFromItsOwnRelease(t *testing.T) {
 	const reply = 80 * time.Millisecond
 	inCongestion(t, []topology{quorum}, func(t *testing.T, c *congestion) {
 		c.slowDown(c.own.LockManager, reply)
-		var jobs []*redislock.Lock
-		for range 16 {
-			jobs = append(jobs, c.own.Lock(c.ctx, sharedKey, ttl))
-		}
+		jobs := c.queueJobs(16)
 		require.NoError(t, jobs[0].Wait().Err)
 		var longest time.Duration
 		for i, next := range jobs[1:] {
