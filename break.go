@@ -58,7 +58,7 @@ type breakOption = manager.BreakOption
 // WithBreakGrace keeps the key taken for d (0 or more) after the holder is notified, so that the holder can finish its
 // work. The key is handed over as soon as the holder unlocks, and after d at the latest. Default: 5 s for a leader (see
 // [LockManager.Lead]), and no grace period for other holders. If the holder may miss the notification, make d as long as
-// its TTL.
+// its TTL (untested).
 //
 // A quorum accepts only 0, and gives a leader no grace period either: the next leader may begin while the broken one is
 // still stopping.

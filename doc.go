@@ -9,8 +9,8 @@
 //		return ship(ctx) // ctx ends if the lock is lost
 //	}, redislock.WithAutoRenew(time.Minute), redislock.WithWaitTimeout(time.Second))
 //
-// The wait is short, so that a request still has time for its work when its turn comes. If you take one lock inside
-// another, see [WithDeadlockTimeout].
+// When you serve requests, keep the wait short: see [crowded keys]. If you take one lock inside another, see
+// [WithDeadlockTimeout].
 //
 // If the turn does not come in time, the error matches [ErrNotAcquired], and the function has not run. If the function
 // succeeds but Redis does not confirm the release, it matches [ErrNotReleased]. Do not repeat the work then. After
@@ -52,11 +52,12 @@
 //
 // A process that is paused between checking its lock and writing may write after its lease has ended. Make the storage
 // remember the highest [Lock.Token] it has seen and refuse lower ones. These fencing tokens increase with every holder
-// of a key, even across restarts and failovers of Redis, as long as there is only one master.
+// of a key, even across restarts and failovers of Redis. But while a replaced master still takes writes beside the new
+// one, [tokens can fail], so fencing alone is not enough.
 //
 // Redis replicates asynchronously, so a failover may lose a lock that is held. A restart, FLUSHALL and eviction also lose
 // locks, and a master that was replaced may still grant them. The [checklist] has the settings and options that keep a lock
-// to one holder, such as [WithRestartGuard].
+// to one holder (such as [WithRestartGuard]), and their few exceptions.
 //
 // When a lease ends without a release, one newcomer may slip in ahead of the queue.
 //
@@ -64,7 +65,9 @@
 // of several masters ([NewQuorumManager]).
 //
 // [checklist]: https://github.com/redislock/redislock/blob/main/docs/redis.md#checklist-for-production
+// [crowded keys]: https://github.com/redislock/redislock/blob/main/docs/calls.md#crowded-keys
 // [guarantees]: https://github.com/redislock/redislock/blob/main/docs/guarantees.md
 // [limits]: https://github.com/redislock/redislock/blob/main/docs/limits.md
+// [tokens can fail]: https://github.com/redislock/redislock/blob/main/docs/limits.md#when-tokens-can-fail
 // [topologies]: https://github.com/redislock/redislock/blob/main/docs/redis.md
 package redislock

@@ -25,8 +25,8 @@ import (
 //
 // If the lease ends early in Redis, for example through deletion of the key or a failover, the leader notices by the next
 // renewal, within a third of ttl. Until then there may be two leaders, which their fencing tokens distinguish: see
-// [FromContext] and [Lock.Token]. While Redis has two masters, two leaders can last for the whole partition, and fencing
-// alone is not enough: see https://github.com/redislock/redislock/blob/main/docs/failover.md#two-masters.
+// [FromContext] and [Lock.Token]. A leader that still reaches a replaced master may not notice for a whole partition:
+// see https://github.com/redislock/redislock/blob/main/docs/failover.md#two-masters.
 //
 // Lead returns the result of fn if the lock was held until fn returned. If the lock was lost, which is logged, or
 // Redis or the network fails, Lead rejoins the queue after 0.05 to 10 s. Apart from fn returning, only these conditions

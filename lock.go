@@ -55,8 +55,7 @@ func (l *Lock) Value() string { return l.in().RevealValue() }
 // (Kleppmann, How to do distributed locking). It is 0 before the acquisition.
 //
 // Readers share a token, and the token of a permit cannot fence. A lock on several keys returns 0: use [Lock.Tokens].
-// For other exceptions, such as two masters at once, see
-// https://github.com/redislock/redislock/blob/main/docs/limits.md#when-tokens-can-fail.
+// For other exceptions, see https://github.com/redislock/redislock/blob/main/docs/limits.md#when-tokens-can-fail.
 func (l *Lock) Token() int64 { return l.in().View().Token }
 
 // ValidUntil returns when the lease ends, as far as this process knows. The lease is measured on the monotonic clock

@@ -160,8 +160,7 @@ var _ Doer = (*LockManager)(nil)
 // fn should then stop. Without [WithAutoRenew], that happens at most one ttl after the acquisition. fn can get the lock
 // and its fencing token with [FromContext].
 //
-// When you serve requests, pass a [WithWaitTimeout] well below your caller's patience. Otherwise a long queue gives each
-// turn to a caller that has no time left for fn, and almost none succeeds: see
+// When you serve requests, pass a [WithWaitTimeout] well below your caller's patience: see
 // https://github.com/redislock/redislock/blob/main/docs/calls.md#crowded-keys. If you nest locks, see [WithDeadlockTimeout].
 //
 // Do returns the reason why the lock was not acquired, or else the result of fn. That result is joined with [ErrLost] if

@@ -126,9 +126,9 @@ func WithReplicas(n int, timeout time.Duration) Option {
 }
 
 // WithRestartGuard prevents a second holder after Redis has forgotten a lock in a restart, a flush or a failover: no
-// caller gets a lock until all leases that Redis may have forgotten have ended. maxTTL must be the longest TTL that any
-// program uses on these keys, and every program needs the option. This manager refuses a longer TTL, extension or
-// minimum hold.
+// caller gets a lock until all leases that Redis may have forgotten have ended. maxTTL must be the longest TTL, minimum
+// hold or adapter's lease of any program on these keys, and every program needs the option. This manager refuses a
+// longer TTL, extension or minimum hold.
 //
 // The price is a pause of maxTTL after each of those events, even one that lost nothing, and when a server is first
 // used. Locks that Redis still has go on. New waiters are served in order, with a full lease. A try fails with
@@ -166,8 +166,7 @@ const maxGuard = 100 * 24 * time.Hour
 // A local handover differs in these ways:
 //   - [Lock.Unlock] may return before Redis knows of the release. If the key was taken away in the meantime, that is noticed
 //     about 5 ms later, plus a round trip to find out why. At most the last holder gets [ErrLost], never the earlier ones.
-//   - Holders that hand the lock over locally share one [Party.ID]. [LockManager.Break] takes the lock away from
-//     whichever of them holds it when the call arrives. Later waiters can then overtake those that were to follow it.
+//   - Holders that hand the lock over locally share one [Party.ID]: see [LockManager.Break].
 //   - The queue that [LockManager.Inspect] returns omits waiters that get the lock from another caller in their process
 //     within 50 ms.
 //
@@ -284,10 +283,10 @@ func WithLinger(d time.Duration) LockOption {
 // If the network delays a release or an extension until after the lease, it releases or extends the next lock with the
 // same value. So does a lock whose key was deleted, until it has learned of that.
 //
-// A request with such a value is not resent over another connection while the first is silent. It blocks this manager's
-// other callers for the key, for at most 5 s with the client's default timeouts. Within one manager, two locks on one
-// key must not have the same value at the same time; an abandoned lock counts until Redis has answered. Default:
-// manager.number.secret, made of the manager's id, the lock's number within the manager, and 96 random bits. A
+// An acquisition or a release with such a value is not resent over another connection while the first is silent. It
+// blocks this manager's other callers for the key, for at most 5 s with the client's default timeouts. Within one manager,
+// two locks on one key must not have the same value at the same time; an abandoned lock counts until Redis has answered.
+// Default: manager.number.secret, made of the manager's id, the lock's number within the manager, and 96 random bits. A
 // value has at most 1 MiB.
 //
 // Read locks, permits, [LockManager.LockAll], [LockManager.Lead] and [LockManager.Resume] refuse the option. It cannot be
