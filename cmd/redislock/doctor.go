@@ -38,6 +38,7 @@ const (
 
 // An examination checks the servers, several at a time in a cluster.
 type examination struct {
+	server  *server
 	key     string // a key that doctor may lock, without the prefix
 	prefix  string
 	quorum  bool
@@ -47,11 +48,16 @@ type examination struct {
 	maxTTL  time.Duration // of the restart guard; 0 if none was named
 	marker  string        // the scratch key by which the nodes of a quorum are told apart
 
+	sentinels []member // read only for the checklist
+	watched   []string // the replicas that they know
+
 	mu        sync.Mutex
 	findings  []finding
 	offsets   []time.Duration   // offsets of the servers' clocks from this machine's
 	runIDs    map[string]string // the name of the first server with each run_id
 	keyDenied bool              // the user may not lock the default key, and no other was named
+	masters   []shard           // read only for the checklist
+	guardless []member          // the nodes of a quorum that cannot run the restart guard
 }
 
 // queues reports whether callers wait in a line in Redis, which takes messages from scripts.
@@ -59,21 +65,22 @@ func (x *examination) queues() bool { return !x.quorum && !x.poll.on() }
 
 const doctorKey = "redislock-doctor"
 
-// checklist lists the settings that together keep a lock to one holder.
-const checklist = "https://github.com/redislock/redislock/blob/main/docs/redis.md#checklist-for-production"
-
 // examineWithin bounds the total time of all requests to one server.
 const examineWithin = 40 * time.Second
 
 func (a *app) doctorCommand() *cobra.Command {
-	x := &examination{marker: scratchKey(""), runIDs: make(map[string]string)}
+	x := &examination{server: &a.server, marker: scratchKey(""), runIDs: make(map[string]string)}
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check the servers, the user's permissions and the topology",
 		Long: `Doctor examines each server, checks which commands the user may run, tries what the library
 does inside scripts, and hands a lock over from one caller to another. It looks for what cannot
 be safe: several masters for one key, scripts that are not atomic, and a proxy in front of
-independent servers. It changes no configuration. It exits with 1 if there is a problem.`,
+independent servers. It changes no configuration. It exits with 1 if there is a problem.
+
+With --restart-guard or --replicas, it also compares every master, replica and sentinel with
+the checklist for production:
+` + checklist,
 		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if _, err := os.Stat(x.key); err == nil && a.server.security.cert != "" && cmd.Flags().Changed("key") {
@@ -91,7 +98,8 @@ independent servers. It changes no configuration. It exits with 1 if there is a 
 	}
 	cmd.Flags().StringVar(&x.key, "key", doctorKey, "the key to test with, after --prefix; or, with --cert, the file of the private key")
 	x.poll.flag(cmd.Flags(), "check only what callers need that poll this often, with --poll or WithPolling")
-	durationVar(cmd.Flags(), &x.maxTTL, "restart-guard", "", 0, "also check what a restart guard for this longest TTL needs, and whether it holds locks back")
+	durationVar(cmd.Flags(), &x.maxTTL, "restart-guard", "", 0, "also check the checklist for production, with a restart guard for this longest TTL, and whether the guard holds locks back")
+	a.server.replicas.flag(cmd.Flags(), "also check the checklist for production, for callers that wait for this many replicas")
 	return cmd
 }
 
@@ -114,6 +122,9 @@ func (a *app) examine(ctx context.Context, x *examination, clients []redis.Unive
 		}
 		var err error
 		if !hopeless {
+			if x.followsChecklist() && a.server.failover != nil {
+				x.sentinels, x.watched = a.server.readSentinels(ctx)
+			}
 			first := len(x.findings)
 			err = eachMaster(ctx, client, func(ctx context.Context, node *redis.Client, scratch string) error {
 				return trial{x, a.server.addressOf(ctx, node), client, node, scratch}.run(ctx)
@@ -131,6 +142,8 @@ func (a *app) examine(ctx context.Context, x *examination, clients []redis.Unive
 		}
 	}
 	x.clocks()
+	x.compareWithChecklist()
+	x.quorumGuard(reached)
 	if reached > len(clients)/2 {
 		x.handover(ctx, a, clients)
 	}
@@ -242,7 +255,12 @@ func (t trial) run(ctx context.Context) error {
 		t.scripts(ctx)
 		if !t.quorum {
 			t.restartGuard(ctx, info)
+		} else if t.maxTTL > 0 {
+			t.readUptime(ctx)
 		}
+	}
+	if t.followsChecklist() && !t.quorum {
+		t.readShard(ctx, info)
 	}
 	return nil
 }
@@ -386,6 +404,8 @@ func (x *examination) information(ctx context.Context, name string, node *redis.
 		return
 	}
 	switch policy := info["maxmemory_policy"]; {
+	case policy != "noeviction" && policy != "" && info["maxmemory"] == "0" && x.followsChecklist():
+		x.add(name, "eviction", warning, "maxmemory-policy is %s, so a lock that is held may be evicted once maxmemory is set: set it to noeviction", policy)
 	case policy == "noeviction" || info["maxmemory"] == "0":
 		x.add(name, "eviction", good, "no key is evicted (maxmemory-policy %s, maxmemory %s)", policy, info["maxmemory"])
 	case policy == "":
@@ -412,6 +432,8 @@ func (x *examination) persistence(ctx context.Context, name string, node *redis.
 	switch {
 	case aof && err == nil && settings["appendfsync"] == "always":
 		x.add(name, "persistence", good, "a restart forgets no lock (appendonly yes, appendfsync always)%s", flush)
+	case x.maxTTL > 0:
+		x.add(name, "persistence", good, "a restart may forget locks, which the restart guard covers if every program has it")
 	case x.quorum:
 		x.add(name, "persistence", warning, "a restart may forget votes, and a second holder get a majority: %s", remedy)
 	case aof:
@@ -421,10 +443,10 @@ func (x *examination) persistence(ctx context.Context, name string, node *redis.
 	}
 }
 
-// older reports whether the first version is older than the second, by major and minor number.
+// older reports whether the first version is older than the second, by as many numbers as both have.
 func older(version, than string) bool {
 	v, w := strings.Split(version, "."), strings.Split(than, ".")
-	for i := range min(2, len(v), len(w)) {
+	for i := range min(len(v), len(w)) {
 		a, _ := strconv.Atoi(v[i])
 		b, _ := strconv.Atoi(w[i])
 		if a != b {

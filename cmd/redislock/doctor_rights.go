@@ -68,40 +68,86 @@ func rightsFor(scratch string) (needed, leading, listing []right) {
 	return needed, leading, listing
 }
 
-// rights tests the user's permissions.
-func (t trial) rights(ctx context.Context) {
-	needed, leading, listing := rightsFor(t.scratch)
+// mayWait tests the right that WithReplicas needs. It waits for no replica.
+var mayWait = right{"+wait", []any{"WAIT", 0, 1}}
+
+// lacking returns the names of those rights that the user lacks on a server.
+func lacking(ctx context.Context, node *redis.Client, rights ...right) (missing []string, err error) {
+	for _, r := range rights {
+		err := node.Do(ctx, r.args...).Err()
+		if err != nil && (!isAnswer(err) || refusesLogin(err)) {
+			return nil, err
+		}
+		if !isDenied(err) || r.name == "" {
+			continue
+		}
+		name := r.name
+		switch text := err.Error(); {
+		case strings.Contains(text, "permissions to run"): // this error may have the user's name in it
+		case strings.Contains(text, "channel"):
+			name = "&redislock:*"
+		case strings.Contains(text, "key") && !strings.HasPrefix(name, "~"):
+			name = "~redislock:*"
+		}
+		if !slices.Contains(missing, name) {
+			missing = append(missing, name)
+		}
+	}
+	return missing, nil
+}
+
+// neededRights returns the rights without which these callers get no lock.
+func (t trial) neededRights() []right {
+	needed, _, _ := rightsFor(t.scratch)
 	if t.poll.on() && !t.quorum {
 		needed = slices.DeleteFunc(needed, func(r right) bool { return slices.Contains([]string{"+time", "+publish", "+pubsub|numsub"}, r.name) })
 	}
-	lacks := func(rights ...right) (missing []string, err error) {
-		for _, r := range rights {
-			err := t.node.Do(ctx, r.args...).Err()
-			if err != nil && (!isAnswer(err) || refusesLogin(err)) {
-				return nil, err
-			}
-			if !isDenied(err) || r.name == "" {
-				continue
-			}
-			name := r.name
-			switch text := err.Error(); {
-			case strings.Contains(text, "permissions to run"): // this error may have the user's name in it
-			case strings.Contains(text, "channel"):
-				name = "&redislock:*"
-			case strings.Contains(text, "key") && !strings.HasPrefix(name, "~"):
-				name = "~redislock:*"
-			}
-			if !slices.Contains(missing, name) {
-				missing = append(missing, name)
-			}
-		}
-		return missing, nil
-	}
-	// A cluster node checks permissions before it redirects a client, so it need not have this key.
-	key := right{"~" + t.prefix + t.key, []any{"GET", t.prefix + t.key}}
 	if t.prefix+t.key != doctorKey {
-		needed = append(needed, key)
-	} else if missing, _ := lacks(key); missing != nil {
+		needed = append(needed, t.rightToKey())
+	}
+	return needed
+}
+
+// rightToKey works on any node of a cluster, which checks permissions before it redirects a client.
+func (t trial) rightToKey() right {
+	return right{"~" + t.prefix + t.key, []any{"GET", t.prefix + t.key}}
+}
+
+// lackingOnReplica returns the rights that the user would miss after a failover. A replica checks permissions before
+// it refuses a write.
+func (t trial) lackingOnReplica(ctx context.Context, replica *redis.Client) ([]string, error) {
+	rights := append(t.neededRights(), mayWait, right{"+info", []any{"INFO", "server"}})
+	if db := t.node.Options().DB; db != 0 {
+		rights = append(rights, right{"+select", []any{"SELECT", db}})
+	}
+	if t.queues() && t.cluster {
+		rights = append(rights, right{"+spublish", []any{"SPUBLISH", t.scratch, "x"}}, right{"+pubsub|shardnumsub", []any{"PUBSUB", "SHARDNUMSUB", t.scratch}})
+	}
+	missing, err := lacking(ctx, replica, rights...)
+	if err != nil || !t.queues() {
+		return missing, err
+	}
+	name, subscribe := "+subscribe", replica.Subscribe
+	if t.cluster {
+		name, subscribe = "+ssubscribe", replica.SSubscribe
+	}
+	sub := subscribe(ctx, t.scratch)
+	defer discard(sub)
+	switch _, err := sub.ReceiveTimeout(ctx, messageWithin); {
+	case !isAnswer(err):
+		return missing, err
+	case isDenied(err) && strings.Contains(err.Error(), "permissions to run"): // PUBLISH has tested the channels
+		missing = append(missing, name)
+	}
+	return missing, nil
+}
+
+// rights tests the user's permissions.
+func (t trial) rights(ctx context.Context) {
+	needed := t.neededRights()
+	_, leading, listing := rightsFor(t.scratch)
+	lacks := func(rights ...right) ([]string, error) { return lacking(ctx, t.node, rights...) }
+	if missing, _ := lacks(t.rightToKey()); missing != nil && t.prefix+t.key == doctorKey {
 		t.mu.Lock()
 		t.keyDenied = true
 		t.mu.Unlock()

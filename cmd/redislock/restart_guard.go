@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"strings"
 	"time"
@@ -71,8 +72,16 @@ func (t trial) restartGuard(ctx context.Context, info map[string]string) {
 		t.add(t.name, check, good, "no restart, flush or failover for %v", age.Round(time.Second))
 	}
 
+	if !t.followsChecklist() { // which covers this, on every server
+		t.hintAtReplicas(ctx, info)
+	}
+}
+
+// hintAtReplicas tells a user of the guard who has not asked for the checklist of its most important setting.
+func (t trial) hintAtReplicas(ctx context.Context, info map[string]string) {
+	const check = "restart guard"
 	replicas, _ := strconv.Atoi(info["connected_slaves"])
-	needed, err := strconv.Atoi(t.node.ConfigGet(ctx, "min-replicas-to-write").Val()["min-replicas-to-write"])
+	needed, err := strconv.Atoi(t.node.ConfigGet(ctx, minReplicas).Val()[minReplicas])
 	switch {
 	case err != nil || replicas == 0 || t.slots:
 	case needed >= replicas:
@@ -82,5 +91,35 @@ func (t trial) restartGuard(ctx context.Context, info map[string]string) {
 		t.add(t.name, check, warning, "after a partition this master may take writes beside its successor, which the guard does not cover: "+
 			"with two replicas or more, set min-replicas-to-write to one less than the number of replicas, "+
 			"and min-replicas-max-lag well below down-after-milliseconds")
+	}
+}
+
+// readUptime tries what the guard does on a quorum's node.
+func (t trial) readUptime(ctx context.Context) {
+	const check = "restart guard"
+	text, err := t.eval(ctx, "return redis.call('INFO', 'server')").Text()
+	switch uptime := fields(text)["uptime_in_seconds"]; {
+	case uptime != "":
+		t.add(t.name, check, good, "up for %s s; it votes once it has been up for %v", uptime, t.maxTTL)
+		return
+	case err == nil:
+		err = errors.New("INFO does not tell the uptime")
+	case !isAnswer(err):
+		t.add(t.name, check, warning, "not checked: %v", err)
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.guardless = append(t.guardless, member{addr: t.name, err: err})
+}
+
+// quorumGuard reports the nodes on which readUptime has failed. reached is the number of nodes that answer.
+func (x *examination) quorumGuard(reached int) {
+	l, effect := warning, "the quorum survives one failure less"
+	if reached-len(x.guardless) <= len(x.server.nodes)/2 {
+		l, effect = bad, "every acquisition fails"
+	}
+	for _, m := range x.guardless {
+		x.add(m.addr, "restart guard", l, "it cannot work (%v), so this node never votes, and %s: scripts must be able to call INFO. Give the user +info", m.err, effect)
 	}
 }

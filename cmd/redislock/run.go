@@ -62,7 +62,7 @@ REDISLOCK_TOKEN. A duration looks like 30 (seconds), 500ms, 5m, 1h30m or 1d.`,
 			return a.supervised(cmd.Context(), j, c, func(ctx context.Context, m *redislock.LockManager) error {
 				lock, err := c.acquire(ctx, m, j, append(opts, j.note(cmd)))
 				if err != nil {
-					return c.notAcquired(ctx, m, j.key, err)
+					return c.notAcquired(ctx, m, j.key, a.server.replicas, err)
 				}
 				return release(lock, j.run(lock), a)
 			})
@@ -70,6 +70,7 @@ REDISLOCK_TOKEN. A duration looks like 30 (seconds), 500ms, 5m, 1h30m or 1d.`,
 	}
 	j.flags(cmd)
 	flags := cmd.Flags()
+	a.server.replicas.flag(flags, replicasHelp)
 	flags.BoolVarP(&c.try, "try", "n", false, "do not wait, except for the restart guard: fail if the key is taken")
 	durationVar(flags, &c.wait, "wait", "w", 0, "maximum time to wait; 0 is the same as --try (default: no limit)")
 	durationVar(flags, &c.minHold, "min-hold", "", 0, "keep the key taken for this long, even if the command finishes or fails sooner")
@@ -165,15 +166,19 @@ exits by itself, lead exits with the same code. If Redis cannot be reached, it k
 		},
 	}
 	j.flags(cmd)
+	a.server.replicas.flag(cmd.Flags(), replicasHelp)
 	cmd.Flags().StringVar(&proclaim, "proclaim", "", "a value that identifies the leader, such as its address; shown by inspect")
 	return cmd
 }
 
 // notAcquired tells a key that is taken from a wait that ended before Redis replied, or in which nobody won the vote of
-// a quorum. Only the first is a conflict, which -E 0 and --quiet may hide.
-func (c *claim) notAcquired(ctx context.Context, m *redislock.LockManager, key string, err error) error {
+// a quorum, and from a lack of replicas. Only the first is a conflict, which -E 0 and --quiet may hide.
+func (c *claim) notAcquired(ctx context.Context, m *redislock.LockManager, key string, replicas replication, err error) error {
 	held, taken := as[*redislock.HeldError](err)
 	if _, paused := scheduled.Pause(err); paused || !errors.Is(err, redislock.ErrNotAcquired) {
+		return err
+	}
+	if err := replicas.unconfirmed(err); err != nil {
 		return err
 	}
 	if !taken || len(held.Info.Holders) == 0 {

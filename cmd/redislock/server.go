@@ -28,6 +28,7 @@ type server struct {
 	sentinel        string // the master's name
 	failoverCluster bool   // reach that master through a cluster client
 	security        security
+	replicas        replication
 
 	// These are set by resolve.
 	nodes    []*redis.Options // the servers, the nodes of the cluster, or the sentinels
@@ -118,6 +119,9 @@ func (s *server) resolve() error {
 	if s.failoverCluster && s.sentinel == "" {
 		return errors.New("--failover-cluster needs --sentinel NAME; for a Redis Cluster, use --cluster")
 	}
+	if s.quorum && s.replicas.on() {
+		return errors.New("--replicas and --quorum cannot be used together: a quorum's masters have no replicas to wait for")
+	}
 	urls, about, err := s.addresses()
 	if err != nil {
 		return err
@@ -143,7 +147,19 @@ func (s *server) resolve() error {
 			return about(i, err)
 		}
 	}
+	s.replicas.fit(s.readTimeout())
 	return nil
+}
+
+// readTimeout returns that of the first URL, before a client fills in its default.
+func (s *server) readTimeout() time.Duration {
+	switch {
+	case s.cluster:
+		return s.seeds.ReadTimeout
+	case s.failover != nil:
+		return s.failover.ReadTimeout
+	}
+	return s.nodes[0].ReadTimeout
 }
 
 func (s *server) resolveServer(u *url.URL) error {
@@ -292,6 +308,9 @@ func (a *app) manager(clients []redis.UniversalClient, opts ...redislock.Option)
 	opts = append([]redislock.Option{a.log(), redislock.WithPrefix(a.prefix)}, opts...)
 	if a.server.quorum {
 		return redislock.NewQuorumManager(clients, opts...)
+	}
+	if r := a.server.replicas; r.on() {
+		opts = append(opts, redislock.WithReplicas(r.n, r.timeout))
 	}
 	return redislock.NewLockManager(clients[0], opts...)
 }

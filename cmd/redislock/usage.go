@@ -82,6 +82,8 @@ func flagError(cmd *cobra.Command, err error) error {
 			return usage("--%s %w", flag.Name, errDuration)
 		case errors.Is(err, errInterval):
 			return usage("--%s %w", flag.Name, errInterval)
+		case errors.Is(err, errReplicas):
+			return usage("--%s %w", flag.Name, errReplicas)
 		case flag.Value.Type() == "bool":
 			return usage("--%s takes no value", flag.Name)
 		default:

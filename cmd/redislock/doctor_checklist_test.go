@@ -1,0 +1,223 @@
+//go:build unix
+
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
+)
+
+// A production follows the checklist, with a failover's timeout that no busy machine reaches.
+type production struct {
+	flags           string
+	master, replica *redis.Client
+	replicaProcess  *redisserver.Server
+
+	// timer is a server that no URL names, and that cannot begin a failover alone.
+	timer      *redis.Client
+	setTimeout string
+}
+
+func tell(t *testing.T, server *redis.Client, command string) {
+	t.Helper()
+	var args []any
+	for word := range strings.FieldsSeq(command) {
+		args = append(args, word)
+	}
+	require.NoError(t, server.Do(t.Context(), args...).Err(), command)
+}
+
+const (
+	rightSettings = "config set maxmemory-policy noeviction min-replicas-to-write 1 min-replicas-max-lag 10 repl-diskless-sync-delay 0"
+	rightUser     = "acl setuser u on >secret ~* &* +@all"
+)
+
+func sentinelProduction(t *testing.T, replicas int) production {
+	s := redistest.StartSentinels(t, replicas, 2)
+	p := production{
+		flags:  "--sentinel " + s.Name + " -u redis://" + s.Addrs()[0] + "?username=u&password=secret&read_timeout=10s",
+		master: s.Node(s.Master), replica: s.Node(s.Replicas[0]), replicaProcess: s.Replicas[0],
+		timer: s.Node(s.Sentinels.Sentinels[1]), setTimeout: "sentinel set " + s.Name + " down-after-milliseconds ",
+	}
+	for _, sentinel := range s.Sentinels.Sentinels {
+		tell(t, s.Node(sentinel), p.setTimeout+"30000")
+	}
+	for _, server := range append([]*redisserver.Server{s.Master}, s.Replicas...) {
+		tell(t, s.Node(server), rightSettings)
+		tell(t, s.Node(server), rightUser)
+	}
+	return p
+}
+
+func clusterProduction(t *testing.T, replicas int) production {
+	c := redistest.StartCluster(t, 2, replicas)
+	last := c.Servers[len(c.Servers)-1]
+	p := production{
+		flags:  "--cluster -u redis://u:secret@" + c.Servers[0].Addr + "?read_timeout=10s",
+		master: c.Node(c.Servers[1]), replica: c.Node(last), replicaProcess: last,
+		timer: c.Node(last), setTimeout: "config set cluster-node-timeout ",
+	}
+	for _, server := range c.Servers {
+		tell(t, c.Node(server), rightSettings+" cluster-node-timeout 30000")
+		tell(t, c.Node(server), rightUser)
+	}
+	return p
+}
+
+// complaints runs doctor, and returns its warnings and problems about the checklist, each as "level server text".
+func (p production) complaints(t *testing.T, code int, flags string) (all []string) {
+	t.Helper()
+	out := nowhere(t).output(t, code, strings.Fields("--json doctor "+p.flags+" "+flags)...)
+	require.NotContains(t, out, "secret")
+	for line := range strings.Lines(out) {
+		var f finding
+		require.NoError(t, json.Unmarshal([]byte(line), &f))
+		if f.Level != good && slices.Contains([]string{"checklist", "replicas", "failover", "eviction"}, f.Check) {
+			all = append(all, fmt.Sprintf("%s %s %s", f.Level, f.Server, f.Text))
+		}
+	}
+	return all
+}
+
+func names(t *testing.T, complaints []string, l level, server *redis.Client, pattern string) {
+	t.Helper()
+	require.Regexp(t, fmt.Sprintf("(?m)^%s %s .*%s", l, server.Options().Addr, pattern), strings.Join(complaints, "\n"))
+}
+
+func awaitReplicas(t *testing.T, master *redis.Client, n int) {
+	t.Helper()
+	eventually(t, func() bool { return strings.Count(master.Info(t.Context(), "replication").Val(), "state=online") == n }, "the replicas are counted")
+}
+
+func TestDoctorNamesEachDeviationFromTheChecklist(t *testing.T) {
+	t.Parallel()
+	const guard = "--restart-guard 30s"
+	for topology, start := range map[string]func(*testing.T, int) production{"Sentinel": sentinelProduction, "cluster": clusterProduction} {
+		t.Run(topology, func(t *testing.T) {
+			t.Parallel()
+			p := start(t, 2)
+			require.Empty(t, p.complaints(t, 0, guard+" --replicas 1"))
+
+			type deviation struct {
+				on           *redis.Client
+				change, want string
+			}
+			deviations := []deviation{
+				{p.replica, "acl setuser u -evalsha -subscribe -ssubscribe", `lacks \+evalsha \+s?subscribe,`},
+				{p.replica, "acl setuser u off", "not checked .* refuses the user"},
+			}
+			for _, server := range []*redis.Client{p.master, p.replica} {
+				deviations = append(deviations, []deviation{
+					{server, "config set min-replicas-to-write 0", "min-replicas-to-write is 0, .* successor: set it to 1"},
+					{server, "config set min-replicas-to-write 2", "min-replicas-to-write is 2, .* failover: set it to 1"},
+					{server, "config set min-replicas-max-lag 28", "min-replicas-max-lag is 28, .* after 30s.* set it to 2"},
+					{server, "config set min-replicas-max-lag 0", "min-replicas-max-lag is 0, .* set it to 2"},
+					{server, "config set maxmemory-policy volatile-lru", "maxmemory-policy is volatile-lru, .* noeviction"},
+					{server, "acl setuser u -wait", `\+wait`},
+					{server, "acl setuser u -config", "not checked .* CONFIG GET fails for min-replicas-to-write"},
+				}...)
+			}
+			if topology == "Sentinel" {
+				deviations = append(deviations, deviation{p.replica, "config set repl-diskless-sync-delay 5", "repl-diskless-sync-delay is 5, .* set it to 0"})
+			}
+			for _, d := range deviations {
+				tell(t, d.on, d.change)
+				all := p.complaints(t, 0, guard)
+				names(t, all, warning, d.on, d.want)
+				require.Len(t, all, 1, d.change)
+				tell(t, d.on, rightSettings)
+				tell(t, d.on, rightUser)
+			}
+
+			tell(t, p.replica, "acl setuser u -info")
+			names(t, p.complaints(t, 0, guard), warning, p.replica, `lacks \+info`)
+			tell(t, p.master, "acl setuser u -wait")
+			names(t, p.complaints(t, codeUnhealthy, "--replicas 1"), bad, p.master, `\+wait`)
+			tell(t, p.master, rightUser)
+			names(t, p.complaints(t, 0, "--replicas 2"), warning, p.master, "--replicas is 2, .* use 1")
+
+			tell(t, p.timer, p.setTimeout+"4999")
+			all := p.complaints(t, 0, guard)
+			names(t, all, warning, p.timer, "is 4999, .* set it to 5000")
+			names(t, all, warning, p.master, "min-replicas-max-lag is 10")
+			require.Empty(t, p.complaints(t, 0, ""), "nobody has asked for the checklist")
+
+			p.replicaProcess.Kill()
+			awaitReplicas(t, p.master, 1)
+			all = p.complaints(t, 0, guard)
+			names(t, all, warning, p.master, "1 online: it needs 2")
+			names(t, all, warning, p.replica, "not checked")
+		})
+	}
+}
+
+func TestDoctorAsksForTwoOfThreeReplicasAlsoIfOneHangs(t *testing.T) {
+	t.Parallel()
+	p := sentinelProduction(t, 3)
+	require.NoError(t, p.replicaProcess.Freeze())
+	all := p.complaints(t, 0, "--replicas 1")
+	names(t, all, warning, p.master, "min-replicas-to-write is 1, .* set it to 2")
+	names(t, all, warning, p.master, "--replicas is 1, .* use 2")
+	names(t, all, warning, p.replica, "not checked")
+}
+
+func TestDoctorAsksOneServerForNoReplicas(t *testing.T) {
+	s, _, _ := serve(t)
+	require.Empty(t, production{flags: "-u " + string(s)}.complaints(t, 0, "--restart-guard 30s"))
+	says(t, findings(t, s, 0, "--restart-guard", "30s")["persistence"], good, "guard covers")
+	says(t, findings(t, s, codeUnhealthy, "--replicas", "1")["replicas"], bad, "0 online", "every acquisition fails")
+}
+
+func TestDoctorFindsQuorumNodesThatCannotRunTheGuard(t *testing.T) {
+	t.Parallel()
+	flags := []string{"--restart-guard", "30s", "--quorum"}
+	var nodes []*redis.Client
+	for range 3 {
+		server := redistest.Start(t)
+		flags, nodes = append(flags, "-u", server.Addr), append(nodes, server.Client(nil))
+	}
+	says(t, findings(t, nowhere(t), 0, flags...)["restart guard"], good)
+	tell(t, nodes[0], "acl setuser default -info")
+	says(t, findings(t, nowhere(t), 0, flags...)["restart guard"], warning, "one failure less", "+info")
+	tell(t, nodes[1], "acl setuser default -info")
+	says(t, findings(t, nowhere(t), codeUnhealthy, flags...)["restart guard"], bad, "every acquisition fails", "+info")
+}
+
+func TestVersionsWhoseScriptsIgnoreMinReplicas(t *testing.T) {
+	t.Parallel()
+	for version, old := range map[string]bool{"6.0.9": true, "6.0.16": true, "6.0.17": false, "6.2.0": true, "6.2.6": true, "6.2.7": false, "6.2.14": false, "7.0.0": false} {
+		require.Equal(t, old, member{info: map[string]string{"redis_version": version}}.oldVersion() != "", version)
+	}
+}
+
+func TestTheChecklistsLagJustFitsItsTimeout(t *testing.T) {
+	t.Parallel()
+	m := member{settings: map[string]int{maxLag: 2, nodeTimeout: 5000}}
+	_, timeout := m.timeout()
+	require.Empty(t, m.shortTimeout()+m.longLag(timeout)+m.longLag(0))
+	m.settings[maxLag] = 3
+	require.Contains(t, m.longLag(timeout), "after 5s")
+	require.Contains(t, m.longLag(0), "not checked")
+}
+
+func TestAddressesOfReplicas(t *testing.T) {
+	t.Parallel()
+	require.Equal(t, []string{"[::1]:2", "b.test:3"}, replicasInCluster(`a ::1:2@12 slave,fail me 0 0 1 disconnected
+me ::1:1@11 myself,master - 0 0 1 connected 0-100
+b ::1:3@13,b.test slave me 0 0 1 connected
+c :0@0 slave,noaddr me 0 0 1 disconnected
+d ::1:4@14 slave other 0 0 1 connected
+`))
+	addrs, online := replicasInInfo(fields("slave0:ip=::1,port=2,state=online\nslave1:ip=::1,port=0,state=online\nslave2:ip=b.test,port=3,state=wait_bgsave"))
+	require.Equal(t, []string{"[::1]:2", "b.test:3"}, addrs)
+	require.Equal(t, 1, online)
+}

@@ -1,0 +1,221 @@
+//go:build unix
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// This file finds the replicas and the sentinels, and reads their settings. doctor_checklist.go judges them.
+
+// The settings that the checklist names.
+const (
+	minReplicas = "min-replicas-to-write"
+	maxLag      = "min-replicas-max-lag"
+	syncDelay   = "repl-diskless-sync-delay"
+	nodeTimeout = "cluster-node-timeout"
+	downAfter   = "down-after-milliseconds"
+)
+
+// visitWithin bounds all requests to one replica or sentinel.
+const visitWithin = 5 * time.Second
+
+// A member is a server that takes part in a failover: a master, a replica or a sentinel.
+type member struct {
+	addr     string
+	info     map[string]string // empty if INFO fails, and for a sentinel
+	settings map[string]int    // those that could be read
+	lacks    []string          // the rights that the user lacks on a replica
+	err      error             // why it could not be read in full
+}
+
+// A shard is a master and its replicas.
+type shard struct {
+	master   member
+	replicas []member // also those that are down, if the sentinels or the cluster remember them
+	online   int      // how many follow the master now; -1 if INFO does not tell
+	waitErr  error    // the master's reply to WAIT
+}
+
+func (s shard) members() []member { return append([]member{s.master}, s.replicas...) }
+
+// visit reads the servers at these addresses, all at once. It connects to them as to like.
+func visit(ctx context.Context, like redis.Options, addrs []string, read func(context.Context, *redis.Client, *member) error) []member {
+	ctx, cancel := context.WithTimeout(ctx, visitWithin)
+	defer cancel()
+	members := make([]member, len(addrs))
+	var wg sync.WaitGroup
+	for i, addr := range addrs {
+		wg.Go(func() {
+			m, options := &members[i], like
+			m.addr, m.settings = addr, make(map[string]int)
+			options.Network, options.Addr = "tcp", addr
+			client, _, err := greet(ctx, &options, "give all servers the same users")
+			defer discard(client)
+			if m.err = err; err == nil {
+				m.err = read(ctx, client, m)
+			}
+		})
+	}
+	wg.Wait()
+	return members
+}
+
+// note keeps a setting whose value is a number.
+func (m *member) note(name, value string) error {
+	n, err := strconv.Atoi(value)
+	if err != nil {
+		return fmt.Errorf("the server does not tell %s", name)
+	}
+	m.settings[name] = n
+	return nil
+}
+
+// readSentinels reads the sentinels of the URLs and those that they know. It also returns the replicas that they know.
+func (s *server) readSentinels(ctx context.Context) (sentinels []member, replicas []string) {
+	var (
+		mu    sync.Mutex
+		peers []string
+	)
+	read := func(ctx context.Context, client *redis.Client, m *member) error {
+		master, err := client.Do(ctx, "sentinel", "master", s.sentinel).Result()
+		if err != nil {
+			return fmt.Errorf("SENTINEL MASTER fails, so %s is unknown: %w", downAfter, err)
+		}
+		itsPeers, peersErr := s.knownTo(ctx, client, "sentinels")
+		itsReplicas, replicasErr := s.knownTo(ctx, client, "replicas")
+		mu.Lock()
+		defer mu.Unlock()
+		peers = append(peers, itsPeers...)
+		if len(itsReplicas) > len(replicas) {
+			replicas = itsReplicas
+		}
+		return cmp.Or(m.note(downAfter, field(master, downAfter)), peersErr, replicasErr)
+	}
+	given := s.failover.SentinelAddrs
+	sentinels = visit(ctx, *s.nodes[0], given, read)
+	others := slices.Compact(slices.Sorted(slices.Values(peers)))
+	others = slices.DeleteFunc(others, func(addr string) bool { return slices.Contains(given, addr) })
+	sentinels = append(sentinels, visit(ctx, *s.nodes[0], others, read)...)
+	return sentinels, replicas
+}
+
+// knownTo returns the addresses of the "replicas" or the other "sentinels" that a sentinel knows.
+func (s *server) knownTo(ctx context.Context, sentinel *redis.Client, kind string) (addrs []string, err error) {
+	all, err := sentinel.Do(ctx, "sentinel", kind, s.sentinel).Slice()
+	if err != nil {
+		return nil, fmt.Errorf("its %s are unknown: %w", kind, err)
+	}
+	for _, each := range all {
+		addrs = append(addrs, net.JoinHostPort(field(each, "ip"), field(each, "port")))
+	}
+	return addrs, nil
+}
+
+// readShard reads this master, whose reply to INFO is given, and its replicas.
+func (t trial) readShard(ctx context.Context, info map[string]string) {
+	s := shard{master: member{addr: t.name, info: info, settings: make(map[string]int)}}
+	s.master.err = t.readSettings(ctx, t.node, &s.master)
+	s.waitErr = t.node.Do(ctx, mayWait.args...).Err()
+
+	known := t.watched
+	if t.slots {
+		known = replicasInCluster(t.node.ClusterNodes(ctx).Val())
+	}
+	var connected []string
+	if connected, s.online = replicasInInfo(info); len(connected) > len(known) {
+		known = connected
+	}
+	like := *t.server.nodes[0]
+	if o := t.server.failover; o != nil {
+		like.Username, like.Password = o.Username, o.Password
+	}
+	s.replicas = visit(ctx, like, slices.Sorted(slices.Values(known)), t.readReplica)
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.masters = append(t.masters, s)
+}
+
+func (t trial) readReplica(ctx context.Context, replica *redis.Client, m *member) (err error) {
+	info := fields(replica.Info(ctx).Val())
+	if info["role"] == "master" {
+		return errors.New("it is listed as a replica, but a master answers at this address")
+	}
+	m.info = info
+	unread := t.readSettings(ctx, replica, m)
+	if m.lacks, err = t.lackingOnReplica(ctx, replica); err != nil {
+		err = fmt.Errorf("the user's rights are unknown: %w", err)
+	}
+	return cmp.Or(unread, err)
+}
+
+func (t trial) readSettings(ctx context.Context, node *redis.Client, m *member) error {
+	names := []string{minReplicas, maxLag}
+	if t.slots {
+		names = append(names, nodeTimeout)
+	} else if t.server.failover != nil {
+		names = append(names, syncDelay)
+	}
+	for i, name := range names { // Redis 6 takes one name at a time
+		values, err := node.ConfigGet(ctx, name).Result()
+		if err == nil {
+			err = m.note(name, values[name])
+		}
+		if err != nil {
+			return fmt.Errorf("CONFIG GET fails for %s: %w", strings.Join(names[i:], ", "), err)
+		}
+	}
+	return nil
+}
+
+// replicasInInfo returns the replicas that are connected to a master, and how many of them have finished their
+// synchronization, or -1 if INFO does not tell.
+func replicasInInfo(info map[string]string) (addrs []string, online int) {
+	if info["connected_slaves"] != "0" && info["slave0"] == "" {
+		return nil, -1
+	}
+	for i := 0; ; i++ {
+		line, ok := info["slave"+strconv.Itoa(i)] // ip=…,port=…,state=…
+		if !ok {
+			return addrs, online
+		}
+		replica := fields(strings.NewReplacer(",", "\n", "=", ":").Replace(line))
+		if replica["port"] == "0" { // no server, but a tool such as redis-cli --rdb
+			continue
+		}
+		addrs = append(addrs, net.JoinHostPort(replica["ip"], replica["port"]))
+		if replica["state"] == "online" {
+			online++
+		}
+	}
+}
+
+// replicasInCluster returns the replicas of the node that gave this reply to CLUSTER NODES.
+func replicasInCluster(nodes string) (addrs []string) {
+	self, byMaster := "", make(map[string][]string)
+	for line := range strings.Lines(nodes) {
+		var id, endpoint, flags, master string // the endpoint is ip:port@bus[,hostname[,…]]
+		_, err := fmt.Sscan(line, &id, &endpoint, &flags, &master)
+		addr, rest, _ := strings.Cut(endpoint, "@")
+		switch colon := strings.LastIndex(addr, ":"); {
+		case strings.Contains(flags, "myself"):
+			self = id
+		case err == nil && colon > 0:
+			host := cmp.Or(strings.Split(rest+",", ",")[1], addr[:colon])
+			byMaster[master] = append(byMaster[master], net.JoinHostPort(host, addr[colon+1:]))
+		}
+	}
+	return byMaster[self]
+}

@@ -1,0 +1,91 @@
+//go:build unix
+
+package main
+
+import (
+	"io"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock/internal/testsupport/redistest"
+)
+
+func TestBadReplicasAreAUsageError(t *testing.T) {
+	t.Parallel()
+	env := map[string]string{"REDIS_URL": string(nowhere(t))}
+	for _, command := range []string{"run key FLAGS true", "try FLAGS key true", "lead key FLAGS true", "doctor FLAGS"} {
+		for flags, want := range map[string]string{
+			"--replicas 0": "1 or more", "--replicas -1": "1 or more", "--replicas all": "whole number", "--replicas 1 --quorum": "cannot be used together",
+		} {
+			code, text := here(env, strings.Fields(strings.Replace(command, "FLAGS", flags, 1))...)
+			require.Equal(t, codeUsage, code, text)
+			require.Contains(t, text, want)
+		}
+	}
+}
+
+func TestWaitForReplicasEndsBeforeTheClientGivesUp(t *testing.T) {
+	t.Parallel()
+	for _, topology := range []string{"", "--cluster", "--sentinel main"} {
+		for query, want := range map[string]time.Duration{
+			"": 500 * time.Millisecond, "?read_timeout=-1": 500 * time.Millisecond, "?read_timeout=200ms": 100 * time.Millisecond, "?read_timeout=4s": 2 * time.Second,
+		} {
+			a := newApp(lookup(nil), io.Discard, io.Discard)
+			require.NoError(t, a.rootCommand().ParseFlags(strings.Fields(topology+" -u redis://host.test"+query)))
+			require.NoError(t, a.server.resolve())
+			require.Equal(t, want, a.server.replicas.timeout, topology+query)
+		}
+	}
+}
+
+func TestTooFewReplicasAreNoConflict(t *testing.T) {
+	t.Parallel()
+	servers := redistest.StartSentinels(t, 1, 1)
+	client := servers.Node(servers.Master)
+	require.NoError(t, servers.Node(servers.Sentinels.Sentinels[0]).Do(t.Context(), "sentinel", "remove", servers.Name).Err())
+	s, patient := site(servers.Master.Addr), site(servers.Master.Addr+"?read_timeout=12s")
+	start := func(s site, line string) *process { return s.start(t, strings.Fields(line+" echo ran")...) }
+	fails := func(p *process, cause string) {
+		t.Helper()
+		require.Empty(t, p.output(codeUnreachable))
+		require.Contains(t, p.errOut.String(), cause)
+	}
+
+	for _, command := range []string{"run", "try", "lead"} {
+		require.Equal(t, "ran\n", start(patient, command+" --replicas 1 key").output(0))
+	}
+	require.NoError(t, client.Set(t.Context(), "taken", "another", 0).Err())
+	require.Empty(t, start(patient, "try -E 9 --replicas 1 taken").output(9))
+
+	fails(start(s, "try -q -E 0 --replicas 2 a"), "of 2 replicas confirmed")
+	fails(start(s, "run -q -E 0 --replicas 2 --shared b"), "of 2 replicas confirmed")
+	fails(start(s, "run -q -E 0 --replicas 2 --wait 100ms c"), "--replicas 2")
+
+	leader := s.script(t, "exec $REDISLOCK lead --replicas 2 d echo ran 2>&1")
+	eventually(t, func() bool {
+		line := leader.line()
+		require.NotEqual(t, "ran", line)
+		return strings.Contains(line, "of 2 replicas confirmed")
+	}, "lead logs the cause")
+}
+
+// The waiter's turn comes, and its wait ends while it has the key and waits for the replica.
+func TestWaiterDoesNotTakeItselfForAConflict(t *testing.T) {
+	s, master, client := serve(t, "--repl-diskless-sync-delay", "0")
+	host, port, _ := strings.Cut(master.Addr, ":")
+	replica := redistest.Start(t, "--replicaof", host, port)
+	awaitReplicas(t, client, 1)
+	holder := s.start(t, "run", "key", "-c", "echo held; exec sleep 600")
+	holder.line()
+	waiter := (s + "?read_timeout=14s").start(t, "run", "-q", "-E", "0", "--replicas", "1", "--wait", "6s", "key", "echo", "ran")
+	awaitWaiter(t, client, "key")
+	eventually(t, func() bool { return strings.Contains(client.Info(t.Context(), "clients").Val(), "blocked_clients:0") }, "the replica has its place")
+	replica.Kill()
+	holder.signal(syscall.SIGTERM)
+	require.Empty(t, waiter.output(codeUnreachable))
+	require.Contains(t, waiter.errOut.String(), "before the replicas answered")
+}
