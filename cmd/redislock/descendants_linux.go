@@ -16,6 +16,7 @@ import (
 // It also keeps a tripwire for each of their process groups, in case this process and the guard are killed together.
 type descendants struct {
 	command proc
+	self    int
 	guard   int
 	stop    chan struct{}
 	stopped chan struct{}
@@ -31,7 +32,7 @@ func commandAttributes() *syscall.SysProcAttr {
 
 // trackDescendants is called while the command waits at the gate, and thus has started nothing.
 func trackDescendants(command, guard int) *descendants {
-	d := &descendants{guard: guard, stop: make(chan struct{}), stopped: make(chan struct{}), wires: make(map[int]*tripwire)}
+	d := &descendants{self: os.Getpid(), guard: guard, stop: make(chan struct{}), stopped: make(chan struct{}), wires: make(map[int]*tripwire)}
 	d.command, _ = readProc(command)
 	d.command.id = command
 	d.wire(command)
@@ -46,28 +47,25 @@ func trackDescendants(command, guard int) *descendants {
 // list returns the command and its descendants. One that has exited is listed a last time, since it may have started
 // another while the list was made.
 func (d *descendants) list() (all []descendant) {
-	for _, p := range d.among(procIDs()) {
+	for _, p := range findFamilies(d.self, d.isRoot) {
 		all = append(all, descendant{p.id, p.group})
 	}
 	return all
 }
 
-// among returns those of the processes that belong to the command, and reaps the orphans that have exited.
-func (d *descendants) among(ids []int) []proc {
-	self, ownGroup := os.Getpid(), syscall.Getpgrp()
-	return families(ids, func(p proc) bool {
-		if p.parent != self || p.id == d.guard {
-			return false
-		}
-		if p.id == d.command.id {
-			return true
-		}
-		if p.zombie {
-			_, _ = syscall.Wait4(p.id, nil, syscall.WNOHANG, nil)
-		}
-		// A shell that executes this program leaves it its children, such as the tee of 2> >(tee log).
-		return p.started >= d.command.started && p.group != ownGroup
-	})
+// isRoot reports whether a process is the command or an orphan of it, and reaps an orphan that has exited.
+func (d *descendants) isRoot(p proc) bool {
+	if p.parent != d.self || p.id == d.guard {
+		return false
+	}
+	if p.id == d.command.id {
+		return true
+	}
+	if p.zombie {
+		_, _ = syscall.Wait4(p.id, nil, syscall.WNOHANG, nil)
+	}
+	// A shell that executes this program leaves it its children, such as the tee of 2> >(tee log).
+	return p.started >= d.command.started && p.group != syscall.Getpgrp()
 }
 
 // The kernel tells no ordinary process when another makes a group, so patrol polls: often after the start and after
@@ -90,7 +88,7 @@ func (d *descendants) patrol(strangers map[int]bool) {
 		case <-time.After(min(max(shortestPatrol, cost, time.Since(changed)/100), longestPatrol)):
 		}
 		ids := procIDs()
-		ours := d.among(slices.DeleteFunc(slices.Clone(ids), func(id int) bool { return strangers[id] }))
+		ours := families(slices.DeleteFunc(slices.Clone(ids), func(id int) bool { return strangers[id] }), d.isRoot)
 		clear(strangers)
 		for _, id := range ids {
 			strangers[id] = true
@@ -161,10 +159,12 @@ func renameGuard() { _ = os.WriteFile("/proc/self/comm", []byte("lock-guard"), 0
 
 // killAbandoned is how the guard kills a command. Orphans do not come to the guard, so it knows them by the run in
 // their environment, or by an ancestor that has it.
-func killAbandoned(group int, run string) {
+func killAbandoned(parent, group int, run string) {
+	// The work must end now. But if the group died before the search, its children would have no such ancestor.
+	_ = kill(-group, syscall.SIGSTOP)
 	// It looks until it has found nobody twice, since a process shows no environment while it executes a program.
 	for calm, deadline := 0, time.Now().Add(5*time.Second); calm < 2 && time.Now().Before(deadline); calm++ {
-		all := families(procIDs(), func(p proc) bool { return p.group == group || hasRun(p.id, run) })
+		all := findFamilies(parent, func(p proc) bool { return p.group == group || hasRun(p.id, run) })
 		_ = kill(-group, syscall.SIGKILL)
 		for _, p := range all {
 			if !p.zombie && syscall.Kill(p.id, syscall.SIGKILL) == nil {

@@ -100,12 +100,35 @@ func TestADaemonThatIsLeftBehindGetsSIGTERMBeforeTheRelease(t *testing.T) {
 func TestGuardKillsTheCommandWhenRedislockIsSuspended(t *testing.T) {
 	s, _, _ := serve(t)
 	path, gone := alive(t)
-	p := s.start(t, "run", "--ttl", "3s", "key", "--", "sh", "-c", escapes["daemon"], path, step)
-	require.Equal(t, "ready", p.line())
+	const knownByItsParent = `env -i setsid sh -c "$1" "$0" & `
+	p := s.start(t, "run", "--ttl", "3s", "key", "--", "sh", "-c", knownByItsParent+escapes["daemon"], path, step)
+	require.Equal(t, []string{"ready", "ready"}, []string{p.line(), p.line()})
 	p.signal(syscall.SIGSTOP)
 	ends(t, gone)
 	p.signal(syscall.SIGCONT)
 	require.Equal(t, codeLost, p.code())
+}
+
+// The time until SIGKILL must not depend on how many processes the machine has.
+func TestALivingCommandIsFoundWithoutReadingAboutStrangers(t *testing.T) {
+	if _, err := os.Stat("/proc/thread-self/children"); err != nil {
+		t.Skip("the kernel does not list children")
+	}
+	s, _, _ := serve(t)
+	p := s.start(t, "run", "key", "--", "sh", "-c", `(setsid sh -c "$0" &); setsid sh -c "$0" & eval "$0"`, "echo $$; exec sleep 60")
+	want := []string{p.line(), p.line(), p.line()}
+	reaper, guard := p.cmd.Process.Pid, guardOf(t, p)
+	search := func(below int) (found []string, read int) {
+		for _, member := range findFamilies(below, func(c proc) bool { read++; return c.parent == reaper && c.id != guard }) {
+			found = append(found, strconv.Itoa(member.id))
+		}
+		return found, read
+	}
+	found, read := search(reaper)
+	require.ElementsMatch(t, want, found)
+	require.Equal(t, len(want)+1, read, "these and the guard")
+	found, _ = search(guard)
+	require.ElementsMatch(t, want, found, "they are found elsewhere too")
 }
 
 func TestChildrenOfTheCallingShellAreLeftAlone(t *testing.T) {

@@ -22,4 +22,4 @@ func (*job) reapOrphans(context.Context) {}
 
 func renameGuard() {}
 
-func killAbandoned(group int, _ string) { _ = kill(-group, syscall.SIGKILL) }
+func killAbandoned(_, group int, _ string) { _ = kill(-group, syscall.SIGKILL) }

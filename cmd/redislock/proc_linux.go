@@ -15,18 +15,64 @@ type proc struct {
 	zombie            bool
 }
 
-// procIDs lists the processes of the system. It lists none if /proc is missing or belongs to another PID namespace,
-// whose numbers mean other processes here.
+// hasProc reports false if /proc is missing or belongs to another PID namespace, whose numbers mean other processes here.
+func hasProc() bool {
+	self, _ := os.Readlink("/proc/self")
+	return self == strconv.Itoa(os.Getpid())
+}
+
+// procIDs lists the processes of the system, or none without a usable /proc.
 func procIDs() []int {
-	if self, _ := os.Readlink("/proc/self"); self != strconv.Itoa(os.Getpid()) {
+	if !hasProc() {
 		return nil
 	}
-	dir, err := os.Open("/proc")
+	return idsIn("/proc")
+}
+
+// procIDsBelow lists the descendants of a subreaper, at a cost that other processes do not add to. It can miss one
+// while others exit, and lists none on a kernel without CONFIG_PROC_CHILDREN.
+func procIDsBelow(reaper int) (ids []int) {
+	if !hasProc() {
+		return nil
+	}
+	seen := make(map[int]bool)
+	var visit func(parent int)
+	visit = func(parent int) {
+		for _, id := range childIDs(parent) {
+			if !seen[id] {
+				seen[id] = true
+				ids = append(ids, id)
+				visit(id)
+			}
+		}
+	}
+	visit(reaper)
+	visit(reaper) // a process that exited just before its visit has left its children to the reaper
+	return ids
+}
+
+// childIDs lists the children of all threads of a process.
+func childIDs(parent int) (ids []int) {
+	threads := "/proc/" + strconv.Itoa(parent) + "/task/"
+	for _, thread := range idsIn(threads) {
+		text, _ := os.ReadFile(threads + strconv.Itoa(thread) + "/children")
+		ids = append(ids, parseIDs(strings.Fields(string(text)))...)
+	}
+	return ids
+}
+
+// idsIn lists the entries of a directory that are numbers.
+func idsIn(path string) []int {
+	dir, err := os.Open(path)
 	if err != nil {
 		return nil
 	}
 	defer dir.Close()
 	names, _ := dir.Readdirnames(0)
+	return parseIDs(names)
+}
+
+func parseIDs(names []string) []int {
 	ids := make([]int, 0, len(names))
 	for _, name := range names {
 		if id, err := strconv.Atoi(name); err == nil {
@@ -59,6 +105,16 @@ func hasRun(id int, run string) bool {
 		}
 	}
 	return false
+}
+
+// findFamilies is families for processes that are expected below a subreaper. Reading about thousands of others would
+// delay a signal past the end of the lease, so it does that only to make sure that none is left.
+func findFamilies(reaper int, isRoot func(proc) bool) []proc {
+	members := families(procIDsBelow(reaper), isRoot)
+	if slices.ContainsFunc(members, func(p proc) bool { return !p.zombie }) {
+		return members
+	}
+	return families(procIDs(), isRoot)
 }
 
 // families returns those of the processes for which isRoot is true, and all their descendants.

@@ -39,6 +39,7 @@ type order struct {
 func guard(in io.Reader) {
 	signal.Ignore()
 	renameGuard()
+	parent := os.Getppid()
 	orders := make(chan order)
 	go func() {
 		defer close(orders)
@@ -64,7 +65,7 @@ func guard(in io.Reader) {
 		case <-due:
 		}
 		if last.group > 1 {
-			killAbandoned(last.group, last.run)
+			killAbandoned(parent, last.group, last.run)
 		}
 		last = order{}
 	}
