@@ -33,6 +33,7 @@ type console struct {
 
 	mu     sync.Mutex
 	lent   bool                    // the command was given the foreground
+	modes  *unix.Termios           // the terminal's at that moment; nil if unknown
 	wanted time.Time               // since when the command has been stopped for the terminal; zero if it is not
 	sent   map[syscall.Signal]bool // forwarded to the command, and not yet reported by the relay
 }
@@ -185,6 +186,9 @@ func (c *console) offer() (waits bool, since time.Time) {
 }
 
 func (c *console) lend() {
+	if modes, err := unix.IoctlGetTermios(int(c.tty.Fd()), getTermios); err == nil && !c.lent {
+		c.modes = modes
+	}
 	c.lent = true
 	c.setForeground(c.group)
 }
@@ -247,6 +251,25 @@ func (c *console) dismiss(wait bool) {
 	}
 }
 
+// restoreModes undoes what the command's processes have done to the terminal, such as turning off its echo, if they
+// still have it.
+func (c *console) restoreModes() {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.modes != nil && c.stillLent() {
+		ignoring(syscall.SIGTTOU, func() { _ = unix.IoctlSetTermios(int(c.tty.Fd()), setTermios, c.modes) })
+	}
+}
+
+// stillLent reports whether the command was given the foreground, and no living group has taken it since.
+func (c *console) stillLent() bool {
+	now := foreground(c.tty)
+	return c.lent && (now == c.group || errors.Is(syscall.Kill(-now, 0), syscall.ESRCH))
+}
+
 // close takes the foreground back from a command that has ended, unless a shell has taken it meanwhile. All methods,
 // close included, may still be called afterwards.
 func (c *console) close() {
@@ -257,7 +280,7 @@ func (c *console) close() {
 	<-c.done
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if now := foreground(c.tty); c.lent && (now == c.group || errors.Is(syscall.Kill(-now, 0), syscall.ESRCH)) {
+	if c.stillLent() {
 		c.setForeground(syscall.Getpgrp())
 		_ = kill(0, syscall.SIGCONT) // for one that has just been stopped for the terminal
 	}

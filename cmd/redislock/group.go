@@ -24,8 +24,9 @@ type group struct {
 	deadline    time.Time // when the guard kills the processes
 	singleChild bool      // signals are forwarded to the command alone
 
-	terminated  atomic.Bool // the process group was sent SIGTERM
-	interrupted atomic.Bool // after a signal, what the command leaves behind is not waited for
+	terminated   atomic.Bool // the process group was sent SIGTERM
+	interrupted  atomic.Bool // after a signal, what the command leaves behind is not waited for
+	missedSIGINT atomic.Bool // SIGINT came after the command had exited
 }
 
 // startGroup starts the command with the descriptors of this process, once the guard knows that it has to be gone by
@@ -98,6 +99,9 @@ func (g *group) signal(sig syscall.Signal) error {
 // signalAll sends a signal to all processes, once each. If the command has died of a forwarded SIGTERM, as a wrapper
 // script does, its process group gets no second one: many daemons would give up their orderly shutdown.
 func (g *group) signalAll(sig syscall.Signal) (err error) {
+	if sig == syscall.SIGKILL {
+		_ = g.signal(sig) // without waiting for the list, because the lease may be ending
+	}
 	all := g.family.list()
 	if repeated := sig == syscall.SIGTERM && g.terminated.Load() && g.hasExited() && g.outcome().signal == sig; !repeated {
 		err = g.signal(sig)
@@ -136,6 +140,7 @@ func (g *group) end(grace time.Duration) (err error) {
 	if g.gone() {
 		return nil
 	}
+	defer g.console.restoreModes() // one may be ended at a prompt for a password
 	deadline := time.Now().Add(grace)
 	_ = g.signalAll(syscall.SIGTERM)
 	_ = g.signalAll(syscall.SIGCONT) // a stopped process cannot handle SIGTERM
@@ -179,16 +184,21 @@ func (g *group) gone() bool {
 		return false
 	}
 	_, _ = syscall.Wait4(-g.id, nil, syscall.WNOHANG, nil) // orphans come to a subreaper, or to process 1
-	return len(g.family.list()) == 0 && errors.Is(syscall.Kill(-g.id, 0), syscall.ESRCH)
+	return len(g.family.list()) == 0 && g.isEmpty()
 }
+
+// isEmpty reports whether no process is left in the command's process group.
+func (g *group) isEmpty() bool { return errors.Is(syscall.Kill(-g.id, 0), syscall.ESRCH) }
 
 // outcome returns the exit code of the command as a shell would report it, and the signal that ended it, if any.
 func (g *group) outcome() *exit {
 	if status, ok := g.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		return &exit{code: codeSignal + int(status.Signal()), signal: status.Signal()}
+		return endedBy(status.Signal())
 	}
 	return &exit{code: g.cmd.ProcessState.ExitCode()}
 }
+
+func endedBy(sig syscall.Signal) *exit { return &exit{code: codeSignal + int(sig), signal: sig} }
 
 // A descendant is a process that the command has started, directly or not.
 type descendant struct{ id, group int }

@@ -149,9 +149,24 @@ func TestTheWaitForLeftoversOnATerminal(t *testing.T) {
 			eventually(t, func() bool { return foreground(term.pty) == term.cmd.Process.Pid }, "it takes the terminal back")
 			term.types("\x03")
 			term.says(errLeftovers.Error())
+			term.says("code 130")
+		} else {
+			term.says("code 0")
 		}
-		term.says("code 0")
 		term.types("one\n")
 		term.says("got one")
+	}
+}
+
+func TestCtrlCInTheWaitForLeftoversStopsTheCallingScript(t *testing.T) {
+	s, _, client := serve(t)
+	for _, command := range []string{"run", "lead", "run --single-child"} {
+		script := "$REDISLOCK " + command + ` --ttl 3h --grace 1h key -c "$0"; echo next step`
+		term := openShell(t, s, "bash", "-c", script, leaving(":", "exec sleep 100"))
+		term.says("left")
+		eventually(t, func() bool { return foreground(term.pty) == term.cmd.Process.Pid }, "it takes the terminal back")
+		term.types("\x03")
+		require.NotContains(t, term.rest(), "next step", command)
+		require.True(t, free(t, client, "key"))
 	}
 }

@@ -24,7 +24,8 @@ import (
 
 // An output is a standard stream that remembers its first error. Any goroutine may write to it.
 type output struct {
-	to io.Writer
+	to       io.Writer
+	warnings backlog
 
 	mu  sync.Mutex
 	err error
@@ -61,8 +62,8 @@ func (o *output) size() *unix.Winsize {
 
 func isTerminal(o *output) bool { return o.size() != nil }
 
-// warn reports something that does not end the process.
-func (a *app) warn(err error) { a.complain(&exit{err: err}) }
+// warn reports something that does not end the process. It does not block, so its caller may hold a lock.
+func (a *app) warn(err error) { a.errOut.warnings.add(func() { a.printError(&exit{err: err}) }) }
 
 // notice tells a person something that is no fault.
 func (a *app) notice(format string, args ...any) {
@@ -71,7 +72,13 @@ func (a *app) notice(format string, args ...any) {
 	}
 }
 
+// complain reports why the process ends.
 func (a *app) complain(e *exit) {
+	a.errOut.warnings.flush()
+	a.printError(e)
+}
+
+func (a *app) printError(e *exit) {
 	text := message(e.err)
 	if !a.json {
 		// The library's errors already have this prefix.

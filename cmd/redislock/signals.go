@@ -29,6 +29,7 @@ type switchboard struct {
 	stop     context.CancelCauseFunc
 	incoming chan os.Signal
 	done     chan struct{} // closed when its goroutine has ended
+	warnings *backlog
 
 	mu    sync.Mutex
 	group *group // the running command
@@ -48,7 +49,10 @@ var caught = struct {
 // asked to end while no command runs.
 func (a *app) openSwitchboard(parent context.Context, more ...syscall.Signal) (context.Context, *switchboard) {
 	ctx, stop := context.WithCancelCause(parent)
-	s := &switchboard{stop: stop, incoming: make(chan os.Signal, 64), done: make(chan struct{}), stoppedBy: make(map[syscall.Signal]bool)}
+	s := &switchboard{
+		stop: stop, incoming: make(chan os.Signal, 64), done: make(chan struct{}),
+		warnings: &a.errOut.warnings, stoppedBy: make(map[syscall.Signal]bool),
+	}
 	a.signals = s
 	caught.Lock()
 	defer caught.Unlock()
@@ -70,6 +74,7 @@ func (s *switchboard) serve() {
 	}
 }
 
+// close stops catching signals. Only then does it wait for unwritten warnings, so that a signal can end that wait.
 func (s *switchboard) close() {
 	caught.Lock()
 	if caught.by[syscall.SIGTTOU] != nil {
@@ -81,6 +86,7 @@ func (s *switchboard) close() {
 	close(s.incoming)
 	<-s.done
 	s.stop(nil)
+	s.warnings.flush()
 }
 
 func (s *switchboard) deliver(sig syscall.Signal) {
@@ -118,8 +124,12 @@ func (s *switchboard) deliver(sig syscall.Signal) {
 
 // forward passes a signal on to the command's process group, or to the command alone.
 func (g *group) forward(sig syscall.Signal) {
+	succeeded := g.succeeded()
+	if sig == syscall.SIGINT && g.hasExited() {
+		g.missedSIGINT.Store(true)
+	}
 	switch {
-	case g.succeeded() && !g.terminated.Load():
+	case succeeded && !g.terminated.Load():
 		// Only leftovers would get it. If it killed them, they would seem to have finished their work.
 		if slices.Contains(ending, sig) {
 			g.interrupted.Store(true)

@@ -97,11 +97,15 @@ func (j *job) run(lock *redislock.Lock) error {
 	if ended != nil {
 		ended = fmt.Errorf("cannot terminate all processes of the command (group %d), which may go on without the lock: %w", g.id, ended)
 	} else if cutShort {
-		j.warn(errLeftovers) // only now, because a write may block
+		j.warn(errLeftovers)
 	}
 	switch cause := lock.Err(); {
 	case !lost:
 		outcome := g.outcome()
+		if g.missedSIGINT.Load() && g.console != nil {
+			// A shell takes any other end to mean that the command has handled Ctrl-C, and goes on with its script.
+			outcome = endedBy(syscall.SIGINT)
+		}
 		outcome.err = ended
 		return outcome
 	case ended != nil:
@@ -142,6 +146,9 @@ func (j *job) await(lock *redislock.Lock, g *group) (lost bool) {
 func (j *job) awaitLeftovers(lock *redislock.Lock, g *group) (lost, cutShort bool) {
 	// The relay would count as a leftover. Without it, Ctrl-C reaches this process only in the foreground.
 	g.console.dismiss(true)
+	if !g.isEmpty() {
+		g.console.restoreModes() // which they cannot do from the background
+	}
 	g.console.close()
 	if g.gone() {
 		return false, false

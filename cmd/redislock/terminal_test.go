@@ -232,3 +232,16 @@ func TestAWaitIsAnnouncedOnlyOnATerminal(t *testing.T) {
 	quiet.output(0)
 	require.Empty(t, quiet.errOut.String())
 }
+
+func TestTheEchoIsRestoredForProcessesThatCannotDoSo(t *testing.T) {
+	s, _, _ := serve(t)
+	for key, c := range map[string]struct{ then, want string }{
+		"left behind": {leaving(`trap 'stty echo </dev/tty; exit' TERM`, "sleep 100"), "echo"},
+		"lock lost":   {`$REDISLOCK break --yes "$REDISLOCK_KEY"; exec sleep 100`, "echo"},
+		"on purpose":  {"true", "-echo"},
+	} {
+		term := openShell(t, s, "sh", "-c", `$REDISLOCK run "$0" -c "stty -echo; $1"; echo modes; stty -a`, key, c.then)
+		term.says("modes")
+		require.Contains(t, strings.Fields(term.rest()), c.want, key)
+	}
+}
