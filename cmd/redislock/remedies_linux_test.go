@@ -2,7 +2,6 @@ package main
 
 import (
 	"os"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -12,16 +11,18 @@ import (
 
 // These tests stage the README's advice: the harm shows without it, and not with it.
 
+// crontab returns the README's line in two parts: the time limit, and redislock's call up to the job. It leaves out the
+// minimum hold, which is over by the next night.
+func crontab(t *testing.T) (limit, call string) {
+	t.Helper()
+	limit, call = readmeLine(t, nightly)
+	return limit, strings.Replace(call, "--min-hold 10m", "", 1)
+}
+
 func TestReadmeCrontabDoesNotHideAHungJob(t *testing.T) {
 	s, _, client := serve(t)
-	readme, err := os.ReadFile("README.md")
-	require.NoError(t, err)
-	match := regexp.MustCompile(`(?m)^0 3 \* \* \* /usr/local/bin/redislock (.*) -- (.*)/usr/local/bin/backup$`).FindStringSubmatch(string(readme))
-	require.NotNil(t, match)
-	line, limit := strings.Replace(match[1], "--min-hold 10m", "", 1), match[2] // a minimum hold is over by the next night
-	night := func(limit, job string) *process {
-		return s.script(t, "exec $REDISLOCK "+line+" -- "+limit+`sh -c "$0"`, job)
-	}
+	limit, call := crontab(t)
+	night := func(limit, job string) *process { return s.script(t, "exec "+limit+call+`sh -c "$0"`, job) }
 	const hangs = `trap '' TERM; echo begun; exec sleep 100`
 
 	hung := night("", hangs)
@@ -33,12 +34,29 @@ func TestReadmeCrontabDoesNotHideAHungJob(t *testing.T) {
 	hung.code()
 	eventually(t, func() bool { return free(t, client, "nightly-backup") }, "the key is free")
 
-	hung = night(regexp.MustCompile(`\d+[mh]`).ReplaceAllString(limit, "0.5"), hangs)
+	hung = night(strings.Replace(limit, "-k 1m", "-k 0.5", 1), hangs)
+	hung.line()
+	hung.signal(syscall.SIGALRM) // tells timeout that the time is up
 	require.NotZero(t, hung.code())
 	require.Contains(t, hung.errOut.String(), "timeout", "cron mails only output")
+	eventually(t, func() bool { return free(t, client, "nightly-backup") }, "the lease ends")
 	next = night(limit, "echo ran")
 	require.Equal(t, "ran\n", next.output(0))
 	require.Empty(t, next.errOut.String())
+}
+
+// A timeout inside the command would repeat the signal, and many programs give up their cleanup at the second.
+func TestReadmeCrontabLetsAStoppedJobCleanUp(t *testing.T) {
+	s, _, client := serve(t)
+	limit, call := crontab(t)
+	const job = `trap 'trap - TERM; sleep 0.3 && echo clean; exit 0' TERM; echo $PPID; while :; do sleep 0.05; done`
+	p := s.script(t, "exec "+limit+call+`sh -c "$0"`, job)
+	parent, err := os.Readlink("/proc/" + p.line() + "/exe")
+	require.NoError(t, err)
+	require.Equal(t, program(t), parent, "nothing stands between redislock and the job")
+	p.signal(syscall.SIGALRM) // tells timeout that the time is up
+	require.Equal(t, "clean\n", p.output(124), "a job that was cut short is no success")
+	require.True(t, free(t, client, "nightly-backup"))
 }
 
 func TestOnlyAStepInsideTheCommandIsSkippedWithIt(t *testing.T) {

@@ -75,26 +75,64 @@ func TestOnlyAConflictIsQuietAndUsesTheConflictExitCode(t *testing.T) {
 	}
 }
 
-// The README's lines run as they are, with this program as redislock and echo as the job.
-func TestReadmeCrontabAndSystemdUnitWork(t *testing.T) {
-	s, _, client := serve(t)
+// These patterns match how the README's lines begin.
+const (
+	nightly = `0 3 \* \* \* `
+	retried = ``
+	unit    = `ExecStart=`
+)
+
+func inReadme(t *testing.T, line string) []string {
+	t.Helper()
 	readme, err := os.ReadFile("README.md")
 	require.NoError(t, err)
-	start := func(pattern string) *process {
-		match := regexp.MustCompile(`(?m)^` + pattern + ` ?/usr/local/bin/redislock (.*) -- .*$`).FindSubmatch(readme)
-		require.NotNil(t, match, pattern)
-		return s.script(t, "exec $REDISLOCK "+string(match[1])+" -- echo ran")
-	}
+	match := regexp.MustCompile(`(?m)^` + line + `$`).FindStringSubmatch(string(readme))
+	require.NotNil(t, match, line)
+	return match
+}
+
+// readmeLine returns the time limit of a line, if any, and the rest up to the job, with this program as redislock.
+func readmeLine(t *testing.T, start string) (limit, call string) {
+	t.Helper()
+	match := inReadme(t, start+`(timeout .*)?/usr/local/bin/redislock( .* )/usr/local/bin/\w+`)
+	return match[1], "$REDISLOCK" + match[2]
+}
+
+// fromReadme runs a line with echo as the job. It leaves out GNU's timeout, which not every system has.
+func (s site) fromReadme(t *testing.T, start string) *process {
+	t.Helper()
+	_, call := readmeLine(t, start)
+	return s.script(t, "exec "+call+"echo ran")
+}
+
+func TestReadmeCrontabAndSystemdUnitWork(t *testing.T) {
+	s, _, client := serve(t)
+	require.NoError(t, client.MSet(t.Context(), "nightly-backup", "a neighbour's", "reindex", "a neighbour's", "scheduler", "a neighbour's").Err())
+	database := site(inReadme(t, `REDIS_URL=redis://db:6379(.*)`)[1])
 	for _, want := range []string{"ran\n", ""} { // the second machine's clock is a little behind
-		p := start(`0 3 \* \* \*`)
+		p := (s + database).fromReadme(t, nightly)
 		require.Equal(t, want, p.output(0))
 		require.Empty(t, p.errOut.String(), "cron would mail it")
 	}
-	require.NoError(t, client.FlushAll(t.Context()).Err())
-	for range 2 { // the line for a scheduler that retries
-		require.Equal(t, "ran\n", start(``).output(0))
+	require.Equal(t, "ran\n", (s+"/9").fromReadme(t, nightly).output(0), "another environment gets its run")
+	for _, line := range []string{retried, retried, unit} {
+		require.Equal(t, "ran\n", s.fromReadme(t, line).output(0))
 	}
-	require.Equal(t, "ran\n", start(`ExecStart=`).output(0))
+}
+
+func TestAJobThatIsStoppedBeforeItsTurnIsNoSuccess(t *testing.T) {
+	s, _, client := serve(t)
+	stop := func(key string, start func() *process) {
+		t.Helper()
+		require.NoError(t, client.Set(t.Context(), key, "another", 0).Err())
+		p := start()
+		awaitWaiter(t, client, key)
+		p.signal(syscall.SIGTERM)
+		require.Empty(t, p.output(codeSignal+int(syscall.SIGTERM)), key)
+	}
+	stop("shop:prod:reindex", func() *process { return s.fromReadme(t, retried) })
+	stop("shop:prod:scheduler", func() *process { return s.fromReadme(t, unit) })
+	stop("key", func() *process { return s.start(t, "run", "-q", "-E", "0", "--wait", "1h", "key", "echo", "ran") })
 }
 
 // documentedUser pastes the ACL command of the manual into redis-cli, and returns the site of that user.
