@@ -124,6 +124,20 @@ func TestPinThatWasRebasedAwayIsNoticed(t *testing.T) {
 	require.ErrorContains(t, err, "is not in the history of this branch")
 }
 
+func TestReleaseNamesTheUnreleasedSection(t *testing.T) {
+	r := miniature(t)
+	write(t, r.file(library, "CHANGELOG.md"), "# Changelog\n\n## Unreleased\n\nLocks.\n")
+	r.rename(t, "second")
+	head := r.head(t)
+	require.NoError(t, r.tag("v0.1.0", false))
+	require.NotContains(t, r.out.(*bytes.Buffer).String(), "Still to do")
+	require.Equal(t, head, r.head(t))
+
+	require.NoError(t, r.tag("v0.1.0", true))
+	require.Regexp(t, `^# Changelog\n\n## v0.1.0, \d{4}-\d\d-\d\d\n\nLocks.$`, must(t, r.dir, nil, "git", "show", "v0.1.0:CHANGELOG.md"))
+	require.Equal(t, "second", r.runCommand(t), "the command's checksums cover the new changelog")
+}
+
 func TestReleaseTagsAllPublicModules(t *testing.T) {
 	r := miniature(t)
 	head := r.head(t)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"time"
 
 	"golang.org/x/mod/semver"
 )
@@ -25,16 +26,22 @@ func (r *repository) tag(version string, apply bool) error {
 		}
 		tags = append(tags, f.tag(version))
 	}
-	if err := r.requireChangelog(version); err != nil && apply {
+	changelog, err := r.changelogFor(version)
+	if err != nil && apply {
 		return err
 	} else if err != nil {
 		fmt.Fprintln(r.out, "Still to do:", err)
 	}
 	push := "git push --atomic origin HEAD " + strings.Join(tags, " ")
 	if !apply {
-		fmt.Fprintf(r.out, "A dry run. With APPLY=1 this commits the pins at %s, and tags:\n  %s\nThen publish with:\n  %s\n",
+		fmt.Fprintf(r.out, "A dry run. With APPLY=1 this commits the changelog and the pins at %s, and tags:\n  %s\nThen publish with:\n  %s\n",
 			version, strings.Join(tags, "\n  "), push)
 		return nil
+	}
+	if changelog != "" {
+		if err := r.commitChangelog(version, changelog); err != nil {
+			return err
+		}
 	}
 	// A module's zip has no files of other modules, so the commits that follow HEAD do not change its checksum.
 	if _, err := r.movePins(func(folder) (string, string, error) { return version, "HEAD", nil }); err != nil {
@@ -49,17 +56,30 @@ func (r *repository) tag(version string, apply bool) error {
 	return nil
 }
 
-// requireChangelog fails unless the changelog has a section for the version.
-func (r *repository) requireChangelog(version string) error {
+// changelogFor returns the changelog with the version and today's date in place of the heading "Unreleased". It returns
+// "" if the version has its section already.
+func (r *repository) changelogFor(version string) (string, error) {
 	text, err := os.ReadFile(r.file(library, "CHANGELOG.md"))
 	if err != nil {
-		return err
+		return "", err
 	}
 	for line := range strings.Lines(string(text)) {
 		words := strings.FieldsFunc(line, func(c rune) bool { return strings.ContainsRune(" ,[]\r\n", c) })
 		if len(words) > 1 && words[0] == "##" && "v"+strings.TrimPrefix(words[1], "v") == version {
-			return nil
+			return "", nil
 		}
 	}
-	return fmt.Errorf("CHANGELOG.md has no section \"## %s\"", version)
+	before, after, found := strings.Cut(string(text), "\n## Unreleased\n")
+	if !found {
+		return "", fmt.Errorf(`CHANGELOG.md has no section "## Unreleased" or "## %s"`, version)
+	}
+	return fmt.Sprintf("%s\n## %s, %s\n%s", before, version, time.Now().Format(time.DateOnly), after), nil
+}
+
+func (r *repository) commitChangelog(version, text string) error {
+	if err := os.WriteFile(r.file(library, "CHANGELOG.md"), []byte(text), 0o644); err != nil {
+		return err
+	}
+	_, err := r.git("commit", "-a", "-m", "changelog: release "+version)
+	return err
 }
