@@ -1,12 +1,18 @@
 # The recipes are in test/Makefile, and all its targets work from here. make help lists them.
 
-.PHONY: test check adapters bench
+.PHONY: test check check-long adapters bench
 
-test adapters bench: # which are also folders
+test: ## while you work: the library on every topology (minutes)
 	@$(MAKE) --no-print-directory -C test $@
 
-check: ## what CI runs: test, slow, plain, modules, newest and lint
+check: ## before a merge: all modules and the linters, as in CI's main job (about an hour)
 	@.ci/run
+
+check-long: ## before a release: chaos, mutants, models, other servers and clients (hours)
+	@$(MAKE) --no-print-directory -C test $@
+
+adapters bench: # which are also folders
+	@$(MAKE) --no-print-directory -C test $@
 
 .DEFAULT:
 	@$(MAKE) --no-print-directory -C test $@

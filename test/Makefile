@@ -18,7 +18,10 @@ CROSS = $(addprefix darwin/arm64=,$(LINTED)) windows/amd64=.. linux/386=.. freeb
 LIBRARY = ./integration/... ./model/... ./docs
 # What make test runs, the longest first: every topology, and a test of each guarantee. Most of its time is compiling, so it leaves
 # whole packages to make slow, and runs the root module's from here, where they share all that is compiled.
-QUICK = $(addprefix ./integration/,suite api faults events queue sharing guard) $$($(GO) -C .. list ./... | grep -vE '/internal$$|/testsupport/')
+CORE = $(addprefix ./integration/,suite api faults events queue sharing guard) $$($(GO) -C .. list ./... | grep -vE '/internal$$|/testsupport/')
+# The heavy tests of what the library does differently with an old go-redis. make slow runs them with the lowest.
+WORKAROUNDS = TestManagerWithTokensKeepsItsSubscriptions TestCallersDoNotWaitForEachOthersRoundTrips TestRESP2AndRESP3 \
+	TestConnectionSetupFailures TestClientCircuitBreakerOpens
 FOR ?= 20m
 JOBS ?= 3
 SEEDS ?= 20000
@@ -42,29 +45,24 @@ TEST = $(FAST) RAPID_SEED=$(RAPID_SEED) $(GOTEST) -race -tags=invariants -vet=of
 # $(call each,a b) runs the tests below these folders, a few at a time, and goes on after a failure.
 each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 
-LONG = heavy latest cross-vet clients servers instances simulate flat deadlocks remedies chaos chaos-guard mutants model \
+LONG = heavy latest between cross-vet clients servers instances simulate flat deadlocks remedies chaos chaos-guard mutants model \
 	bench-test bench-quick
 
 .PHONY: test slow plain library troubles modules newest lint format luacheck cross tidy pin release check-long $(LONG) adapters fuzz bench \
 	bench-topologies microbench cover help redis cc databases chromium git tools
 
-# The parts of make check.
+## Parts of make check, besides make test
 
-test: redis cc ## the library, with -race -short; installs what it needs on Debian and Ubuntu
-	@$(TEST) -p=8 -short $(QUICK)
+test: redis cc
+	@$(TEST) -p=8 -short $(CORE)
 
-slow: redis cc ## likewise, the library's packages that make test leaves out
-	@$(TEST) -p=6 -short $$({ $(GO) -C .. list ./... && $(GO) list $(LIBRARY); } | grep -vxF "$$($(GO) list $(QUICK))")
+slow: redis cc ## the library's packages that make test leaves out, and the docs
+	@$(TEST) -p=6 -short $$({ $(GO) -C .. list ./... && $(GO) list $(LIBRARY); } | grep -vxF "$$($(GO) list $(CORE))"); short=$$?; \
+		$(TEST) -run '^($(subst $() ,|,$(WORKAROUNDS)))$$' \
+			$$(grep -rlw $(WORKAROUNDS:%=-e %) ./integration | xargs -n 1 dirname | sort -u) && exit $$short
 
 plain: ## the root module, as on a machine that has only Go
 	@$(FAST) RAPID_SEED=$(RAPID_SEED) tools/plain.sh $(GOTEST) -vet=off ./...
-
-library:
-	@(cd .. && $(TEST) -p=6 ./...); root=$$?; $(TEST) -p=4 -skip='^TestTroubles$$' $(LIBRARY) && exit $$root
-
-# The whole table, which the race detector would make five times as slow.
-troubles: ## every call under every trouble
-	@$(FAST) $(GOTEST) -tags=invariants -vet=off -count=1 -timeout=30m ./integration/troubles
 
 modules: redis cc databases chromium git ## the command, the page, the adapters, the examples and the test tools
 	@$(call each,simulation rest compat/peers compat/routers $(ON_TOP))
@@ -81,16 +79,6 @@ compat/routers/...: TEST += -tags=invariants,nomsgpack
 newest: redis cc ## the library, heavy tests included, with a recent go-redis
 	@compat/clients/with.sh $(NEWEST) $(MAKE) --no-print-directory --keep-going library troubles compat/clients/testdata/multidb/...
 
-format:
-	@unformatted=$$(gofmt -l ..); if [ -n "$$unformatted" ]; then echo "not gofmt-ed: $$unformatted"; exit 1; fi
-
-luacheck:
-	@$(call need,luacheck,lua-check,Luacheck)
-	tools/luacheck.sh
-
-cross: ## checks types for macOS, Windows, FreeBSD and 32 bits
-	@$(FAST) $(GO) run ./tools/cross $(CROSS)
-
 # With -race, the linters use what was compiled for the tests. They are never built with it themselves, which would make
 # staticcheck six times as slow. The last line lints the only package that has a file for builds without the tag.
 lint: format luacheck cross cc git ## gofmt, vet, staticcheck, luacheck and make cross; fails if make tidy would change a file
@@ -100,20 +88,9 @@ lint: format luacheck cross cc git ## gofmt, vet, staticcheck, luacheck and make
 		[ -z "$$failed" ] || { echo "lint failed in:$$failed"; exit 1; }
 	cd .. && export $(FAST) && $(GO) vet -race ./internal/base && $(GO) run $(STATICCHECK) ./internal/base
 
-# Modules and releases: see compat/release/main.go.
+## Parts of make check-long
 
-tidy: git ## go mod tidy in all modules but bench
-	$(GO) run ./compat/release tidy
-
-pin: git ## commits that the other modules require the library as it is now
-	$(GO) run ./compat/release pin
-
-release: git ## VERSION=v0.1.0 shows how the public modules would be tagged; APPLY=1 does it
-	$(GO) run ./compat/release tag $(if $(filter 1,$(APPLY)),-apply) $(VERSION)
-
-# The long checks.
-
-check-long: ## chaos, mutants, models, other servers and clients, a short benchmark: hours
+check-long:
 	$(MAKE) --keep-going REPORT= $(LONG)
 
 heavy: redis cc ## the library, heavy tests included, with new random cases
@@ -122,15 +99,15 @@ heavy: redis cc ## the library, heavy tests included, with new random cases
 latest: ## make newest with the latest go-redis
 	$(MAKE) newest NEWEST=latest
 
+between: redis cc ## the workarounds that only go-redis 9.22 and 9.23 need
+	@compat/clients/with.sh v9.23.0 env $(TEST) ../internal/goredis ../internal/server ./compat/clients
+
 cross-vet: ## go vet for the systems of make cross
 	@GOGC=400 GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=all=-dwarf=false -N -l'" $(GO) run ./tools/cross -vet $(CROSS)
 
-adapters: redis cc databases ## each adapter in its framework
-	@$(call each,$(ADAPTERS))
-
 instances: redis cc ## adapters in several processes
 	for each in cron gocron tusd certmagic goose migrate; do \
-		(cd ../adapters/$$each && REDISLOCK_TEST_ROUNDS=100 $(GO) test -race -count=1 -v -run Process ./...) || exit 1; done
+		(cd ../adapters/$$each && REDISLOCK_TEST_ROUNDS=100 $(GO) test -race -tags=invariants -count=1 -v -run Process ./...) || exit 1; done
 
 chaos: tools ## real processes under real faults; FOR=1h, SEED=42
 	$(GO) run -race -tags=invariants ./chaos -for $(FOR) -jobs $(JOBS) $(SEED:%=-seed %) $(call report,../docs/reliability.md)
@@ -147,15 +124,16 @@ model: tools ## every state of the models of the protocol
 	model/verify.sh full $(if $(REPORT),doc)
 
 simulate: ## thousands of seeds in fake time; SEEDS=100000
-	$(call list,./simulation) && $(call match,^TestSeeds$$ ^TestMixes$$ ^TestGuardedMixes$$) && \
-		$(GO) test -tags=invariants -timeout 0 -v ./simulation -run '^(TestSeeds|TestMixes)$$' -seeds $(SEEDS) -workers 2 -first $$(date +%s)
+	$(GO) test -tags=invariants -timeout 0 -v ./simulation -run '^(TestSeeds|TestMixes)$$' -seeds $(SEEDS) -workers 2 -first $$(date +%s)
 	$(GO) test -tags=invariants -timeout 0 -v ./simulation -run '^TestGuardedMixes$$' -seeds $$(($(SEEDS) / 5)) -workers 2 -first $$(date +%s)
+	$(GO) test -tags=invariants -timeout 0 -v ./simulation -run '^TestSameSeedSameTrace$$' -seeds 50 -exact
 
 flat: redis ## whether anything grows with ever new keys
 	$(GO) run ./tools/flat
 
 deadlocks: redis ## deadlock detection in random graphs
-	$(GO) test ./integration/sharing -timeout 0 -run '^TestDeadlocks(InRandomGraphs|ThroughProcesses)$$' -graphs $(GRAPHS) -processes $(PROCESSES)
+	$(GO) test -tags=invariants ./integration/sharing -timeout 0 -run '^(TestDeadlocksInRandomGraphs|TestDeadlocksThroughProcesses)$$' \
+		-graphs $(GRAPHS) -processes $(PROCESSES)
 
 # The rows mostly wait for leases and failovers.
 remedies: redis cc ## the manual's advice: each fault without and with its remedy
@@ -166,6 +144,34 @@ servers: cc ## other servers; ON="redis8 valkey9", QUICK=1
 
 clients: redis cc ## every kind of client; GOREDIS=v9.22.0
 	$(FAST) compat/clients/run.sh $(GOREDIS)
+
+bench-test: redis cc ## the benchmark's own tests
+	@$(call each,../bench)
+
+bench-quick: redis ## a short form of the benchmark
+	cd ../bench && $(GO) run . -quick
+
+## Single checks
+
+library: redis cc ## the library, heavy tests included, but for the table of make troubles
+	@(cd .. && $(TEST) -p=6 ./...); root=$$?; $(TEST) -p=4 -skip='^TestTroubles$$' $(LIBRARY) && exit $$root
+
+# The whole table, which the race detector would make five times as slow.
+troubles: ## every call under every trouble
+	@$(FAST) $(GOTEST) -tags=invariants -vet=off -count=1 -timeout=30m ./integration/troubles
+
+adapters: redis cc databases ## each adapter in its framework
+	@$(call each,$(ADAPTERS))
+
+format: ## whether gofmt would change a file
+	@unformatted=$$(gofmt -l ..); if [ -n "$$unformatted" ]; then echo "not gofmt-ed: $$unformatted"; exit 1; fi
+
+luacheck: ## lints the new Lua scripts
+	@$(call need,luacheck,lua-check,Luacheck)
+	tools/luacheck.sh
+
+cross: ## checks types for macOS, Windows, FreeBSD and 32 bits
+	@$(FAST) $(GO) run ./tools/cross $(CROSS)
 
 # A target is written package:name here, as each package has its own.
 fuzz: ## the fuzz targets; FUZZTIME=30s for each
@@ -178,7 +184,7 @@ fuzz: ## the fuzz targets; FUZZTIME=30s for each
 		for target in $$targets; do \
 			dir=.$${target#*/redislock/redislock}; $(GO) -C "$${dir%:*}" test -run '^$$' -fuzz "^$${target#*:}$$" -fuzztime $(FUZZTIME) . || exit 1; done; done
 
-# Measurements.
+## Measurements
 
 # The library is the root module, without its example and the helpers of its own tests.
 COVERED = $$($(GO) -C .. list ./... | grep -vE '/(examples|testsupport)/' | paste -sd, -)
@@ -191,33 +197,35 @@ cover: redis ## the library's statement coverage by the root and integration tes
 		status=$$?; printf '%s\n' "$$log" | sed 's/coverage: .*//'; exit $$status
 	@$(GO) tool cover -func=../cover.out | tr -s '\t' ' ' | grep '^total:'
 
-bench-test: redis cc ## the benchmark's own tests
-	@$(call each,../bench)
-
 bench: redis ## the whole benchmark, which rewrites the figures in the docs
 	cd ../bench && $(GO) run . -out . -report ../docs/performance.md -readme ../README.md -plots ../docs/performance
 
 bench-topologies: redis ## the benchmark of quorums and clusters
 	cd ../bench && $(GO) run . -run '^(quorum|cluster)/' -merge -out . -report ../docs/performance.md
 
-bench-quick: redis ## a short form of the benchmark
-	cd ../bench && $(GO) run . -quick
-
 microbench: redis ## the integration tests' Go benchmarks
 	$(GO) test -run '^$$' -bench . -count 6 -p 1 ./integration/...
 
-help: ## this list
-	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / { printf "make %-17s %s\n", $$1, $$2 }' ../Makefile Makefile
+## Modules and releases
+# See compat/release/main.go.
+
+tidy: git ## go mod tidy in all modules but bench
+	$(GO) run ./compat/release tidy
+
+pin: git ## commits that the other modules require the library as it is now
+	$(GO) run ./compat/release pin
+
+release: git ## VERSION=v0.1.0 shows how the public modules would be tagged; APPLY=1 does it
+	$(GO) run ./compat/release tag $(if $(filter 1,$(APPLY)),-apply) $(VERSION)
+
+help:
+	@awk -F ':.* ## ' 'sub(/^## /, "") { print "\n" $$0 ":" } /^[a-z-]+:.* ## / { printf "  make %-17s %s\n", $$1, $$2 }' ../Makefile Makefile
 
 # Debian and Ubuntu: installs what is missing. Elsewhere: says what to do.
 need = command -v $(1) >/dev/null || { \
 	command -v apt-get >/dev/null || { echo "$(1) is missing: install $(3)" >&2; exit 1; }; \
 	sudo=; [ "$$(id -u)" = 0 ] || sudo=sudo; \
 	$$sudo apt-get update && $$sudo env DEBIAN_FRONTEND=noninteractive apt-get install -y $(2); }
-
-# Shell: $$all is what tests and fuzz targets a package has; and all of these words match some of it, or it is an error.
-list = all=$$($(GO) test -list . $(1) | grep -E '^(Test|Fuzz)') || { echo "$(1): no tests" >&2; exit 1; }
-match = for word in $(1); do echo "$$all" | grep -q "$$word" || { echo "no test is called $$word" >&2; exit 1; }; done
 
 redis:
 	@$(call need,redis-server,redis-server,Redis 6.2 or newer (on macOS: brew install redis))

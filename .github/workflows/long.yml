@@ -12,16 +12,17 @@ env:
   REDISLOCK_TEST_REQUIRE_REDIS: 1 # also for the steps without make
 
 jobs:
-  # The parts of make check-long, but for the mutants, which are repaired and run for each release.
+  # The parts of make check-long, but for the mutants, which are repaired and run for each release. The servers that
+  # neither this job nor the next names are also left to that run.
   long:
     strategy:
       fail-fast: false
       matrix:
         targets:
-          - heavy latest
+          - heavy latest between
           - cross-vet
           - clients
-          - servers ON=redict7
+          - servers ON="redict7 haproxy twemproxy"
           - instances deadlocks
           - simulate
           - flat

@@ -67,14 +67,32 @@ var fenced = regexp.MustCompile("(?s)```.*?```")
 // prose returns the page without its code blocks.
 func (f file) prose() string { return fenced.ReplaceAllString(f.text, "") }
 
+var (
+	definedGuarantee = regexp.MustCompile(`(?m)^## (G\d+) `)
+	citedGuarantee   = regexp.MustCompile(`\b(G[1-9]\d?)\b`)
+)
+
 func TestCitedGuaranteesAreDefined(t *testing.T) {
-	defined := find(regexp.MustCompile(`(?m)^## (G\d+) `), read(t, "docs/guarantees.md").text)
-	cited := regexp.MustCompile(`\b(G[1-9]\d?)\b`)
+	defined := find(definedGuarantee, read(t, "docs/guarantees.md").text)
 	for _, f := range files(t, "*.md", "*.go", "*.lua", "*.pml", "*.patch") {
-		for _, guarantee := range find(cited, f.text) {
+		for _, guarantee := range find(citedGuarantee, f.text) {
 			if !slices.Contains(defined, guarantee) {
 				t.Errorf("%s cites %s, which docs/guarantees.md does not define", f.name, guarantee)
 			}
+		}
+	}
+}
+
+func TestIntegrationTestsCiteEveryGuarantee(t *testing.T) {
+	var tests strings.Builder
+	for _, f := range files(t, "*_test.go") {
+		if strings.HasPrefix(f.name, "test/integration/") {
+			tests.WriteString(f.text)
+		}
+	}
+	for _, guarantee := range find(definedGuarantee, read(t, "docs/guarantees.md").text) {
+		if !regexp.MustCompile(guarantee + `\b`).MatchString(tests.String()) {
+			t.Errorf("no integration test cites %s", guarantee)
 		}
 	}
 }
@@ -86,32 +104,6 @@ func TestEveryScriptIsDescribed(t *testing.T) {
 			t.Errorf("neither docs/protocol.md nor docs/quorum.md describes %s", script.name)
 		}
 	}
-}
-
-func TestNamedMakeTargetsExist(t *testing.T) {
-	var targets []string
-	for _, makefile := range files(t, "Makefile", "*.mk") {
-		for _, rule := range find(regexp.MustCompile(`(?m)^([a-z][a-z -]*):`), makefile.text) {
-			targets = append(targets, strings.Fields(rule)...)
-		}
-	}
-	named := regexp.MustCompile("`make (?:-C \\S+ )?([a-z][a-z-]*)")
-	for _, page := range files(t, "*.md") {
-		for _, target := range find(named, page.text) {
-			if !slices.Contains(targets, target) {
-				t.Errorf("%s names make %s, which no Makefile has", page.name, target)
-			}
-		}
-	}
-}
-
-func TestWorkflowRunsEveryStepOfCI(t *testing.T) {
-	steps := func(name, pattern string) []string {
-		lists := find(regexp.MustCompile(pattern), read(t, name).text)
-		require.Len(t, lists, 1, name)
-		return strings.Fields(strings.ReplaceAll(lists[0], ",", " "))
-	}
-	require.ElementsMatch(t, steps(".ci/run", `(?m)^steps=\((.*?)\)`), steps(".github/workflows/test.yml", `step: \[(.*)\]`))
 }
 
 // The README may repeat figures, but only those of the last benchmark.

@@ -29,7 +29,7 @@ for version; do
 	cp go.mod go.sum "$dir"
 	# Replaced, so that no other dependency changes with it.
 	go mod edit -replace "github.com/redis/go-redis/v9=github.com/redis/go-redis/v9@$version" "$dir/go.mod"
-	go test -modfile="$dir/go.mod" -mod=mod -vet=off -race -c -o "$dir/suite.test" ./integration/suite
+	go test -modfile="$dir/go.mod" -mod=mod -vet=off -race -tags=invariants -c -o "$dir/suite.test" ./integration/suite
 	echo "go-redis $version, $(redis-server --version)"
 	processes=()
 	for ((job = 0; job < jobs; job++)); do

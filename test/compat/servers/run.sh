@@ -99,7 +99,7 @@ install_debian() {
 sharded='Cluster|./[Cc]luster'
 
 # Clients for which it matters what the server is. The others have a command of their own: make clients.
-clients='^Test(DatabaseOfACluster|SuiteOfClients)$/^(cluster-database|failover-cluster|tls)$'
+clients='^(TestDatabaseOfACluster|TestSuiteOfClients)$/^(cluster-database|failover-cluster|tls)$'
 export REDISLOCK_TEST_CLIENTS=1/1 # from which these are chosen
 
 # Variants of topologies that differ only in what the library does. A quick run leaves them out.
@@ -124,7 +124,7 @@ for name; do
 	on() { PATH=$path "$@" || failed+=("$name: $*"); }
 	if [ "$(program "$name")" != redis-server ]; then
 		on env REDISLOCK_TEST_PROGRAM="$cache/$name/$(program "$name")" \
-			go -C test test -vet=off -race -count 1 -run '^TestOtherServer' ./integration/suite
+			go -C test test -vet=off -race -tags=invariants -count 1 -run '^TestOtherServer.+' ./integration/suite
 		continue
 	fi
 	version=$(PATH=$path redis-server --version)
@@ -133,25 +133,25 @@ for name; do
 		echo "left out, as it takes 7.0: chaos, and tests called like $sharded"
 		if [[ $version == *v=6.0.* ]]; then
 			echo "left out, as they take settings of 6.2: the imitated endpoint before shards, and all tests but the suite"
-			on go -C test test -vet=off -race -count 1 -run '^TestSuite$' -skip "$variants|$sharded|./sharded-endpoint" ./integration/suite
+			on go -C test test -vet=off -race -tags=invariants -count 1 -run '^TestSuite$' -skip "$variants|$sharded|./sharded-endpoint" ./integration/suite
 		elif [ -n "$quick" ]; then
-			on go -C test test -vet=off -race -count 1 -run '^TestSuite$' -skip "$variants|$sharded" ./integration/suite
+			on go -C test test -vet=off -race -tags=invariants -count 1 -run '^TestSuite$' -skip "$variants|$sharded" ./integration/suite
 		else
-			on go test -vet=off -race -count 1 -skip "$sharded" ./...
-			on go -C test test -vet=off -race -count 1 -p 4 -parallel 4 -timeout 20m -skip "^TestSuiteOfClients$|^TestTroubles$|$sharded" ./integration/...
+			on go test -vet=off -race -tags=invariants -count 1 -skip "$sharded" ./...
+			on go -C test test -vet=off -race -tags=invariants -count 1 -p 4 -parallel 4 -timeout 20m -skip "^TestSuiteOfClients$|^TestTroubles$|$sharded" ./integration/...
 		fi
-		on go -C test test -vet=off -race -count 1 ./model/scripts
+		on go -C test test -vet=off -race -tags=invariants -count 1 ./model/scripts
 		continue
 	elif [ -n "$quick" ]; then
-		on go -C test test -vet=off -race -count 1 -run "^TestSuite$|$clients" -skip "$variants" ./integration/suite
-		on go -C test test -vet=off -race -count 1 ./model/scripts
+		on go -C test test -vet=off -race -tags=invariants -count 1 -run "^TestSuite$|$clients" -skip "$variants" ./integration/suite
+		on go -C test test -vet=off -race -tags=invariants -count 1 ./model/scripts
 	else
-		on go test -vet=off -race -count 1 ./...
-		on go -C test test -vet=off -race -count 1 -p 4 -parallel 4 -timeout 20m -skip '^TestSuiteOfClients$|^TestTroubles$' ./integration/...
-		on go -C test test -vet=off -race -count 1 -run "$clients" ./integration/suite
-		on go -C test test -vet=off -race -count 1 ./model/scripts ./chaos/aof ./chaos/check
+		on go test -vet=off -race -tags=invariants -count 1 ./...
+		on go -C test test -vet=off -race -tags=invariants -count 1 -p 4 -parallel 4 -timeout 20m -skip '^TestSuiteOfClients$|^TestTroubles$' ./integration/...
+		on go -C test test -vet=off -race -tags=invariants -count 1 -run "$clients" ./integration/suite
+		on go -C test test -vet=off -race -tags=invariants -count 1 ./model/scripts ./chaos/aof ./chaos/check
 	fi
-	on go -C test run -race ./chaos -for 30s -seed 1 -fault "$faults"
+	on go -C test run -race -tags=invariants ./chaos -for 30s -seed 1 -fault "$faults"
 done
 if [ ${#failed[@]} -gt 0 ]; then
 	printf 'FAILED on %s\n' "${failed[@]}" >&2

@@ -151,7 +151,7 @@ func TestOwnerIsUnknownWithoutDirectoryWritePermission(t *testing.T) {
 	require.NoError(t, l.Unlock())
 }
 
-// The value of a lock is all that it takes to release it.
+// G21: the value of a lock is all that it takes to release it.
 func TestNoOwnerValueIsShown(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		var log strings.Builder

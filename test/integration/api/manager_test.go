@@ -46,6 +46,7 @@ func TestForeignLockerExcludesAndIsExcluded(t *testing.T) {
 	})
 }
 
+// G3: the next waiter may belong to the same manager, or to another.
 func TestReleaseHandsTheLockToTheNextWaiter(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)

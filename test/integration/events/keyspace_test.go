@@ -127,6 +127,7 @@ func TestEvictedKeyGoesToTheNextWaiter(t *testing.T) {
 	harness.Serve(t, l)
 }
 
+// G12: the library only adds to the server's flags.
 func TestKeyspaceFlagsAreMergedWithExistingOnes(t *testing.T) {
 	harness.Parallel(t)
 	for before, after := range map[string]string{

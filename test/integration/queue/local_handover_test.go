@@ -45,7 +45,7 @@ func TestLocalCallersHandOverInMemory(t *testing.T) {
 	})
 }
 
-// Who stands between two of them gets the key between them.
+// G20: who stands between two of them gets the key between them.
 func TestLocalHandoverKeepsTheOrder(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		here, there := b.Manager, b.Another(t).Manager

@@ -124,7 +124,7 @@ func TestQuorumNobodyStarves(t *testing.T) {
 	harness.Finish(t, &wg)
 }
 
-// Without the restart guard, a node that restarts empty gives a second holder a majority. With the guard, the node does
+// G22: without the restart guard, a node that restarts empty gives a second holder a majority. With the guard, the node does
 // not vote until the first holder's lease is over.
 func TestQuorumRestartGuard(t *testing.T) {
 	harness.Parallel(t)

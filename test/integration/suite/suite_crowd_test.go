@@ -13,7 +13,7 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-// Programs that use SET NX PX and an owner-checked delete exclude the library's
+// G1: programs that use SET NX PX and an owner-checked delete exclude the library's
 // locks, and are excluded by them.
 func suiteForeignLockers(t *testing.T, on *site) {
 	key, managers := on.key(t, "key"), on.managers(t, 2)

@@ -47,7 +47,7 @@ func suiteKeyIsDeleted(t *testing.T, on *site) {
 	harness.RequireLost(t, l)
 }
 
-// What another has put in place of the key is left alone.
+// G8: what another has put in place of the key is left alone.
 func suiteKeyIsAnothers(t *testing.T, on *site) {
 	m := on.manager(t)
 	for _, call := range []string{"unlock", "extend"} {
@@ -177,7 +177,7 @@ func suiteAutoRenewNoticesTheLoss(t *testing.T, on *site) {
 	})
 }
 
-// However a lock was come by, it does not count on more than Redis grants.
+// G6: however a lock was come by, it does not count on more than Redis grants.
 func suiteValidUntil(t *testing.T, on *site) {
 	const ttl, least = 20 * time.Second, 10 * time.Second
 	m, other := on.manager(t), on.manager(t)
@@ -235,7 +235,7 @@ func suiteValidUntil(t *testing.T, on *site) {
 	})
 }
 
-// Tokens rise, whoever acquires, and however the lock before came to its end.
+// G10: tokens rise, whoever acquires, and however the lock before came to its end.
 func suiteTokens(t *testing.T, on *site) {
 	key, managers := on.key(t, "key"), on.managers(t, 3)
 	var last int64

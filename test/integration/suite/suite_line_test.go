@@ -26,6 +26,7 @@ func suiteOneManagersOrder(t *testing.T, on *site) {
 	require.Len(t, served.Served, 50)
 }
 
+// G2: the waiters of several managers are served in the order in which they joined.
 func suiteManagersOrder(t *testing.T, on *site) {
 	const n = 30
 	served := harness.NewTurns(t)

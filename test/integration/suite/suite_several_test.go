@@ -80,7 +80,7 @@ func suiteOneOfSeveralKeysIsDeleted(t *testing.T, on *site) {
 	}
 }
 
-// Sixty callers of three managers want two of six keys each, named in either order. Nobody waits
+// G16: sixty callers of three managers want two of six keys each, named in either order. Nobody waits
 // for ever, each key has one holder at a time, and every caller is served each time.
 func suiteCrowdWantsTwoKeysEach(t *testing.T, on *site) {
 	const keys = 6
