@@ -16,7 +16,7 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-// A fault happens to a site, and reports whether a key had two holders.
+// A fault happens to a site, and reports whether it did harm. In this file, that is a key with two holders.
 type fault func(*testing.T, *site) bool
 
 // on returns the stage of the fault in a topology.
@@ -27,10 +27,10 @@ func (f fault) on(start topology, c setup) stage {
 // whileHeld returns the fault in which something happens to the master while the holder has a lock.
 func whileHeld(event func(*testing.T, *site)) fault {
 	return func(t *testing.T, s *site) bool {
-		first := take(t, s.holder, key, ttl)
+		first := take(t, s.holder, key, s.ttl)
 		s.cutOffHolder()
 		event(t, s)
-		return bothHeld(first, take(t, s.rival, key, ttl))
+		return bothHeld(first, take(t, s.rival, key, s.ttl))
 	}
 }
 
@@ -70,16 +70,16 @@ func lostWrite(write func(t *testing.T, s *site, earlier *redislock.Lock) (*redi
 		s.master.Kill()
 		s.isolate(false)
 		s.awaitPromotion(t)
-		return bothHeld(first, take(t, s.rival, key, ttl))
+		return bothHeld(first, take(t, s.rival, key, s.ttl))
 	}
 }
 
 var (
 	lostAcquisition = lostWrite(func(_ *testing.T, s *site, _ *redislock.Lock) (*redislock.Lock, string) {
-		return try(s.holder, otherKey, ttl), otherKey
+		return try(s.holder, otherKey, s.ttl), otherKey
 	})
-	lostExtension = lostWrite(func(t *testing.T, _ *site, earlier *redislock.Lock) (*redislock.Lock, string) {
-		require.NoError(t, earlier.Extend(ctx, ttl))
+	lostExtension = lostWrite(func(t *testing.T, s *site, earlier *redislock.Lock) (*redislock.Lock, string) {
+		require.NoError(t, earlier.Extend(ctx, s.ttl))
 		return earlier, key
 	})
 )
@@ -89,22 +89,22 @@ var (
 var partition fault = func(t *testing.T, s *site) bool {
 	first := take(t, s.holder, key, short)
 	s.isolate(true)
-	require.NoError(t, first.Extend(ctx, ttl))
+	require.NoError(t, first.Extend(ctx, s.ttl))
 	var renewals sync.WaitGroup
 	defer renewals.Wait()
 	renewing, stop := context.WithCancel(ctx)
 	defer stop()
 	renewals.Go(func() {
 		for renewing.Err() == nil && first.Err() == nil {
-			_ = first.Extend(renewing, ttl)
+			_ = first.Extend(renewing, s.ttl)
 			time.Sleep(100 * time.Millisecond)
 		}
 	})
 	s.awaitPromotion(t)
-	twice := bothHeld(first, take(t, s.rival, key, ttl))
+	twice := bothHeld(first, take(t, s.rival, key, s.ttl))
 
-	rightful := take(t, s.rival, otherKey, ttl, renewed)
-	compete := func() { twice = twice || bothHeld(rightful, try(s.holder, otherKey, ttl)) }
+	rightful := take(t, s.rival, otherKey, s.ttl, renewed)
+	compete := func() { twice = twice || bothHeld(rightful, try(s.holder, otherKey, s.ttl)) }
 	compete()
 	s.isolate(false)
 	s.untilDemoted(t, compete)
@@ -114,14 +114,14 @@ var partition fault = func(t *testing.T, s *site) bool {
 // A master is replaced while it is frozen, and wakes with a request for a key that the rival has by then. As on a paused
 // machine, the other servers' packets reach it only later. Otherwise chance would decide what it reads first.
 var freeze fault = func(t *testing.T, s *site) bool {
-	require.NoError(t, take(t, s.holder, key, ttl).Unlock()) // which leaves an open connection
+	require.NoError(t, take(t, s.holder, key, s.ttl).Unlock()) // which leaves an open connection
 	require.NoError(t, s.master.Freeze())
 	s.isolate(true)
 	s.awaitPromotion(t)
-	rightful := take(t, s.rival, key, ttl, renewed)
+	rightful := take(t, s.rival, key, s.ttl, renewed)
 	waiting, giveUp := context.WithCancel(ctx)
 	defer giveUp()
-	late := s.holder.Lock(waiting, key, ttl)
+	late := s.holder.Lock(waiting, key, s.ttl)
 	require.NoError(t, s.master.Thaw())
 	settle(late, 2*time.Second)
 	twice := bothHeld(late, rightful)

@@ -12,7 +12,8 @@ import (
 var ctx = context.Background()
 
 const (
-	// ttl is the longest lease, and so the restart guard's pause. A lease outlasts a failover by some seconds.
+	// ttl is the longest lease, and so the restart guard's pause, unless a setup has its own. It outlasts a failover
+	// by some seconds.
 	ttl = 15 * time.Second
 	// short is a lease that ends before a failover does.
 	short = downAfter
@@ -52,10 +53,13 @@ func try(m *redislock.LockManager, key string, ttl time.Duration, opts ...redisl
 // take tries until it has the lock. So a remedy fails its row if it works only by granting nothing any more.
 func take(t *testing.T, m *redislock.LockManager, key string, ttl time.Duration, opts ...redislock.LockOption) (l *redislock.Lock) {
 	t.Helper()
-	await(t, "a try gets "+key, func() bool {
-		l = try(m, key, ttl, opts...)
-		return l != nil
-	})
+	end := time.Now().Add(checklistTTL + harness.Patience) // the longest pause comes first
+	for l = try(m, key, ttl, opts...); l == nil; l = try(m, key, ttl, opts...) {
+		if time.Now().After(end) {
+			harness.Hangs(t, "no try gets "+key)
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
 	return l
 }
 

@@ -2,6 +2,7 @@ package remedies
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -28,7 +29,10 @@ const downAfter = 5 * time.Second
 type setup struct {
 	redis   map[string]string
 	options []redislock.Option
+	ttl     time.Duration // of the locks; 0 for the usual one
 }
+
+func (s setup) lease() time.Duration { return cmp.Or(s.ttl, ttl) }
 
 func (s setup) args() (args []string) {
 	for name, value := range s.redis {
@@ -41,6 +45,7 @@ func (s setup) args() (args []string) {
 type site struct {
 	master   *redisserver.Server
 	replicas []*redis.Client
+	ttl      time.Duration
 
 	// The holder reaches the servers through its ways, and learns of no failover. The rival does.
 	holder, rival *redislock.LockManager
@@ -53,7 +58,7 @@ type site struct {
 type topology func(*testing.T, setup) *site
 
 func oneServer(t *testing.T, c setup) *site {
-	s := &site{master: startServer(t, redisserver.Options{Args: c.args()})}
+	s := &site{ttl: c.lease(), master: startServer(t, redisserver.Options{Args: c.args()})}
 	s.holder = newManager(t, clientOf(t, s.addWay(t, s.master).Addr), c.options...)
 	s.rival = newManager(t, clientOf(t, s.master.Addr), c.options...)
 	return s
@@ -62,7 +67,7 @@ func oneServer(t *testing.T, c setup) *site {
 // quorum has three nodes. The holder never reaches the first, and the master is the second, so that the two programs'
 // majorities share only that one.
 func quorum(t *testing.T, c setup) *site {
-	s := new(site)
+	s := &site{ttl: c.lease()}
 	var holders, rivals []redis.UniversalClient
 	for i := range 3 {
 		node := startServer(t, redisserver.Options{Args: c.args()})
@@ -80,7 +85,7 @@ func quorum(t *testing.T, c setup) *site {
 // sentinel has two replicas and three Sentinels, which all know the master by the address of a proxy.
 func sentinel(t *testing.T, c setup) *site {
 	servers := redistest.StartSentinels(t, 2, 3)
-	s := &site{master: servers.Master}
+	s := &site{ttl: c.lease(), master: servers.Master}
 	front := redistest.StartProxy(t, s.master.Addr)
 	host, port := hostAndPort(t, front.Addr)
 	var sentinels []*redis.SentinelClient
@@ -121,7 +126,7 @@ func sentinel(t *testing.T, c setup) *site {
 // the master also one as its port for clients and replicas.
 func cluster(t *testing.T, c setup) *site {
 	servers := redistest.StartCluster(t, 3, 2)
-	s := &site{master: servers.Servers[0], replicas: []*redis.Client{servers.Node(servers.Servers[3]), servers.Node(servers.Servers[4])}}
+	s := &site{ttl: c.lease(), master: servers.Servers[0], replicas: []*redis.Client{servers.Node(servers.Servers[3]), servers.Node(servers.Servers[4])}}
 	connect := staleCluster(t, servers, s.master, s.addWay(t, s.master))
 	var bus []*redistest.Proxy
 	var announced []string

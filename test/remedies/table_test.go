@@ -25,7 +25,7 @@ type row struct {
 
 var (
 	guard    = redislock.WithRestartGuard(ttl)
-	replicas = redislock.WithReplicas(1, 500*time.Millisecond)
+	replicas = redislock.WithReplicas(confirmations, confirmWithin)
 
 	defaults  = setup{}
 	guarded   = setup{options: []redislock.Option{guard}}
@@ -34,17 +34,6 @@ var (
 	keeping   = setup{redis: map[string]string{"maxmemory-policy": "noeviction"}}
 	snapshots = setup{redis: map[string]string{"save": "3600 1 300 100 60 10000", "appendfsync": "always"}}
 	appending = setup{redis: map[string]string{"appendonly": "yes", "appendfsync": "always"}}
-
-	// The lines of the checklist.
-	alone      = setup{keeping.redis, guarded.options}
-	replicated = setup{
-		map[string]string{"maxmemory-policy": "noeviction", "min-replicas-to-write": "1", "min-replicas-max-lag": "2"},
-		[]redislock.Option{guard, replicas},
-	}
-
-	// What is left of the latter without one of its parts.
-	noGuard       = setup{replicated.redis, confirmed.options}
-	noMinReplicas = setup{keeping.redis, replicated.options}
 )
 
 // compare returns the row in which a fault hits a topology with two setups.
@@ -71,6 +60,9 @@ func table() []row {
 		compare("cluster, partition", checklist("Cluster"), partition, cluster, noGuard, replicated),
 		compare("cluster, freeze", checklist("Cluster"), freeze, cluster, defaults, replicated),
 		compare("quorum, crash in a partition", checklist("a quorum"), crash, quorum, defaults, alone),
+		{"Sentinel, TTL", checklist("Sentinel"), masterDies.on(sentinel, withTTL(short)), inTime(masterDies.on(sentinel, replicated))},
+		{"cluster, TTL", checklist("Cluster"), masterDies.on(cluster, withTTL(short)), inTime(masterDies.on(cluster, replicated))},
+		{"Sentinel, planned failover", checklist("Sentinel"), plannedFailover(defaultSyncDelay), inTime(plannedFailover(syncDelay))},
 
 		{"paused holder", limit("the holder is paused", "only fencing"),
 			lostUpdate(oneServer, paused, unfenced), lostUpdate(oneServer, paused, fenced)},
