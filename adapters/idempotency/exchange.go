@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"net/http"
 	"slices"
 	"time"
@@ -18,8 +19,7 @@ const unknownOutcome = "idempotency: a handler wrote nothing after its context h
 
 // An exchange is a request with a key, and its response.
 type exchange struct {
-	*Config
-	warnings *warningLimit
+	*middleware
 
 	w       http.ResponseWriter
 	r       *http.Request
@@ -50,7 +50,7 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 		return
 	}
 	if err != nil {
-		x.unavailable(x.w, x.r, err)
+		x.unavailable(err)
 		return
 	}
 	defer func() { held.release() }() // also after a panic
@@ -66,7 +66,7 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 		defer cancel()
 	}
 	if err := held.err(); err != nil { // the look took so long that another request may have followed
-		x.unavailable(x.w, x.r, err)
+		x.unavailable(err)
 		return
 	}
 	recorded := newRecorder(x.w)
@@ -86,15 +86,15 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 	case finished:
 		x.warnIfDoubtful(a, whyEnded(request) != nil, recorded.hidden)
 	case cutShort:
-		x.logger().WarnContext(lasting, notStored, "cause", cause)
+		x.log.add(lasting, slog.LevelWarn, notStored, "cause", cause)
 	case unlocked:
-		x.logger().ErrorContext(lasting, notStored, "cause", cause)
+		x.log.add(lasting, slog.LevelError, notStored, "cause", cause)
 	case silentAfterLoss:
-		x.logger().ErrorContext(lasting, notStored, "cause", cause)
+		x.log.add(lasting, slog.LevelError, notStored, "cause", cause)
 		a = x.refusal(http.StatusServiceUnavailable, "This request was interrupted",
 			"It may have taken effect. If it is sent again, it is carried out again.")
 	case unknown:
-		x.logger().ErrorContext(lasting, unknownOutcome, "method", x.r.Method, "pattern", x.r.Pattern, "cause", cause)
+		x.log.add(lasting, slog.LevelError, unknownOutcome, "method", x.r.Method, "pattern", x.r.Pattern, "cause", cause)
 		a = x.refusal(http.StatusInternalServerError, "The outcome of this request is unknown",
 			"It was interrupted, and may have taken effect. It is not carried out again with this Idempotency-Key.")
 	case tooLarge:
@@ -106,7 +106,7 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 		if err := x.keep(lasting, x.caller, k, a); err != nil {
 			go func(held locks) {
 				defer held.release()
-				x.keepTrying(lasting, x.caller, k, a, err)
+				x.keepTrying(lasting, k, a, err)
 			}(held)
 			held = nil
 		}
@@ -204,7 +204,7 @@ func (x *exchange) replay(spellings []string) (answered bool) {
 	a, err := x.find(x.r.Context(), x.caller, spellings)
 	switch {
 	case err != nil:
-		x.unavailable(x.w, x.r, err)
+		x.unavailable(err)
 	case a == nil:
 		return false
 	case !x.isRequestOf(a):

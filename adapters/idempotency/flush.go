@@ -3,6 +3,7 @@ package idempotency
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"runtime/debug"
 )
@@ -17,10 +18,9 @@ func (x *exchange) serveIgnoringFlush(next http.Handler, recorded *recorder, r *
 	ctx, stop := context.WithCancelCause(r.Context())
 	defer stop(nil)
 	*r = *r.WithContext(ctx) // r is a copy, from which the caller reads the pattern and the form
-	lasting := context.WithoutCancel(x.r.Context())
 	w := &flushIgnorer{recorder: recorded, ctx: ctx, onOverflow: func() {
 		// The record cannot wait for the handler, which may never return.
-		x.logger().ErrorContext(lasting, "idempotency: a flushed response is too large, and is discarded; serve streams outside the middleware",
+		x.log.add(x.r.Context(), slog.LevelError, "idempotency: a flushed response is too large, and is discarded; serve streams outside the middleware",
 			"method", r.Method, "pattern", r.Pattern, "limit", maxFlushed)
 		stop(errTooLarge) // for a handler that ignores write errors
 	}}
@@ -30,7 +30,7 @@ func (x *exchange) serveIgnoringFlush(next http.Handler, recorded *recorder, r *
 		}
 		// Some handlers panic at a write error, as httputil.ReverseProxy does. Each retry would then repeat their work.
 		if p := recover(); p != nil && p != http.ErrAbortHandler {
-			x.logger().ErrorContext(lasting, "idempotency: a handler panicked after a write error", "panic", p, "stack", string(debug.Stack()))
+			x.log.add(x.r.Context(), slog.LevelError, "idempotency: a handler panicked after a write error", "panic", p, "stack", string(debug.Stack()))
 		}
 	}()
 	next.ServeHTTP(w, r)

@@ -49,7 +49,9 @@ type Config struct {
 	Docs string
 
 	// Logger gets the cause of each 503, of each unknown outcome, and of each response that could not be stored. It
-	// also gets warnings of doubtful results, one a minute of each kind. Default: [slog.Default].
+	// also gets warnings of doubtful results, one a minute of each kind. If it takes more than 50 ms, requests stop
+	// waiting for it. Up to 1,000 records are then kept, and the attribute "dropped" counts the rest.
+	// Default: [slog.Default].
 	Logger *slog.Logger
 
 	// IgnoreFlush gives the handler an [http.Flusher] that sends nothing early. Set it for Echo, and for other handlers
@@ -59,11 +61,11 @@ type Config struct {
 	IgnoreFlush bool
 }
 
-func (c *Config) logger() *slog.Logger {
-	if c.Logger == nil {
-		return slog.Default()
-	}
-	return c.Logger
+// A middleware is what all requests share.
+type middleware struct {
+	Config
+	log      logQueue
+	warnings warningLimit
 }
 
 // New returns a middleware for all handlers of requests that change something.
@@ -125,13 +127,13 @@ func New(c Config) (func(http.Handler) http.Handler, error) {
 	if err := c.Locks.Lock(ended, "idempotency:lock:", lease).Wait().Err; errors.Is(err, redislock.ErrInvalidArgument) {
 		return nil, fmt.Errorf("no request with a key could be served: %w", err)
 	}
-	warnings := &warningLimit{last: make(map[topic]lastWarning)}
+	m := &middleware{Config: c, log: logQueue{logger: c.Logger}, warnings: warningLimit{last: make(map[topic]lastWarning)}}
 	return func(next http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { c.serve(w, r, next, warnings) })
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { m.serve(w, r, next) })
 	}, nil
 }
 
-func (c *Config) serve(w http.ResponseWriter, r *http.Request, next http.Handler, warnings *warningLimit) {
+func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	switch r.Method {
 	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace:
 		next.ServeHTTP(w, r)
@@ -140,32 +142,32 @@ func (c *Config) serve(w http.ResponseWriter, r *http.Request, next http.Handler
 	lines := r.Header.Values("Idempotency-Key")
 	lines = slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return line == "" })
 	if len(lines) == 0 {
-		if c.Required {
-			c.refuse(w, http.StatusBadRequest, "This request needs an Idempotency-Key", "")
+		if m.Required {
+			m.refuse(w, http.StatusBadRequest, "This request needs an Idempotency-Key", "")
 		} else {
 			next.ServeHTTP(w, r)
 		}
 		return
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, c.MaxBody))
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, m.MaxBody))
 	if err != nil {
 		status := http.StatusBadRequest
 		if errors.As(err, new(*http.MaxBytesError)) {
 			status = http.StatusRequestEntityTooLarge
 		}
-		c.refuse(w, status, "The body cannot be read", err.Error())
+		m.refuse(w, status, "The body cannot be read", err.Error())
 		return
 	}
-	x := &exchange{Config: c, warnings: warnings, w: w, r: r, body: body, request: digest(r.Method, r.URL.RequestURI(), string(body))}
+	x := &exchange{middleware: m, w: w, r: r, body: body, request: digest(r.Method, r.URL.RequestURI(), string(body))}
 	x.form = formDigest(r, body)
-	x.withRequest(r.Context(), func(r *http.Request) { x.caller = c.Caller(r) })
+	x.withRequest(r.Context(), func(r *http.Request) { x.caller = m.Caller(r) })
 	x.warnIfCallerIsMissing()
 	if x.replay(lines[:1]) { // most retries end here; an earlier release may have accepted a key that is malformed
 		return
 	}
 	k, err := parseKey(lines)
 	if err != nil {
-		c.refuse(w, http.StatusBadRequest, "The Idempotency-Key is malformed", err.Error())
+		m.refuse(w, http.StatusBadRequest, "The Idempotency-Key is malformed", err.Error())
 		return
 	}
 	x.carryOut(k, next)

@@ -2,6 +2,7 @@ package idempotency
 
 import (
 	"encoding/json"
+	"log/slog"
 	"net/http"
 )
 
@@ -31,9 +32,9 @@ func (c *Config) refuse(w http.ResponseWriter, status int, title, detail string)
 }
 
 // unavailable responds with 503. The cause is for the operator, not for the client.
-func (c *Config) unavailable(w http.ResponseWriter, r *http.Request, cause error) {
-	if r.Context().Err() == nil {
-		c.logger().WarnContext(r.Context(), "idempotency: a request is refused with status 503", "cause", cause)
+func (x *exchange) unavailable(cause error) {
+	if x.r.Context().Err() == nil {
+		x.log.add(x.r.Context(), slog.LevelWarn, "idempotency: a request is refused with status 503", "cause", cause)
 	}
-	c.refuse(w, http.StatusServiceUnavailable, "The server cannot tell whether this request was carried out before", "")
+	x.refuse(x.w, http.StatusServiceUnavailable, "The server cannot tell whether this request was carried out before", "")
 }

@@ -61,7 +61,7 @@ func TestWrongPasswordIsLoggedAndNotShown(t *testing.T) {
 	answer := send(h, "key", "tea")
 	requireProblem(t, answer, http.StatusServiceUnavailable, "")
 	require.NotContains(t, answer.Body.String(), "WRONGPASS")
-	require.Contains(t, log.String(), "WRONGPASS")
+	log.Await(t, "WRONGPASS")
 	accept()
 	requireOrder(t, send(h, "key", "tea"), 1, "tea")
 }
@@ -72,7 +72,7 @@ func TestRequestIsRefusedIfNoSentinelKnowsTheStore(t *testing.T) {
 	var log adaptertest.Transcript
 	c := idempotency.Config{Locks: redislocktest.New(t).LockManager, Redis: redistest.UnknownMaster(t), Caller: nobody, Logger: log.Logger()}
 	requireProblem(t, send(behind(t, c, &shop{status: http.StatusCreated}), "key", "tea"), http.StatusServiceUnavailable, "")
-	require.Contains(t, log.String(), "sentinels")
+	log.Await(t, "sentinels")
 }
 
 func TestResponseIsStoredWhenRedisRecovers(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"strings"
 	"time"
@@ -132,13 +133,13 @@ func (c *Config) keep(ctx context.Context, caller string, k key, a *answer) erro
 }
 
 // keepTrying stores an answer after keep has failed with err. It gives up after a minute.
-func (c *Config) keepTrying(ctx context.Context, caller string, k key, a *answer, err error) {
+func (x *exchange) keepTrying(ctx context.Context, k key, a *answer, err error) {
 	end := time.Now().Add(time.Minute)
 	for pause := 50 * time.Millisecond; err != nil; pause = min(2*pause, time.Second) {
 		time.Sleep(pause)
 		wasClosed := errors.Is(err, redis.ErrClosed) // once, it may mean only that a failover has closed a new connection
-		if err = c.keep(ctx, caller, k, a); wasClosed && errors.Is(err, redis.ErrClosed) || err != nil && time.Now().After(end) {
-			c.logger().ErrorContext(ctx, notStored, "cause", err)
+		if err = x.keep(ctx, x.caller, k, a); wasClosed && errors.Is(err, redis.ErrClosed) || err != nil && time.Now().After(end) {
+			x.log.add(ctx, slog.LevelError, notStored, "cause", err)
 			return
 		}
 	}

@@ -3,8 +3,8 @@ package idempotency
 import (
 	"bytes"
 	"compress/gzip"
-	"context"
 	"io"
+	"log/slog"
 	"net/http"
 	"strings"
 	"sync"
@@ -87,7 +87,7 @@ func (x *exchange) warn(about topic, args ...any) {
 	if omitted > 0 {
 		args = append(args, "omitted", omitted)
 	}
-	x.logger().WarnContext(context.WithoutCancel(x.r.Context()), about.message, args...)
+	x.log.add(x.r.Context(), slog.LevelWarn, about.message, args...)
 }
 
 // A topic is what has a rate limit of its own. There are only a few.

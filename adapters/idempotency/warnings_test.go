@@ -145,6 +145,7 @@ func TestLargeResponseIsStoredWithAWarning(t *testing.T) {
 	h := behind(t, config, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write(make([]byte, size)) }))
 	require.Equal(t, size, send(h, "key", "tea").Body.Len())
 	require.EqualValues(t, 1, store.DBSize(t.Context()).Val())
+	log.Await(t, largeResponse)
 	require.Equal(t, 1, strings.Count(log.String(), largeResponse), log.String())
 }
 
