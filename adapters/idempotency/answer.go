@@ -84,7 +84,9 @@ func (a *answer) send(w http.ResponseWriter) {
 		}
 	}
 	w.WriteHeader(a.Status)
-	_, _ = w.Write(a.Body) // the client may be gone
+	if a.Status != http.StatusNoContent { // even an empty write makes compression announce an encoded body
+		_, _ = w.Write(a.Body) // the client may be gone
+	}
 }
 
 // accumulates reports whether several layers usually add to a header. It decides where an answer does not tell whether
@@ -105,8 +107,10 @@ type recorder struct {
 	overflowed bool // a flushIgnorer has discarded the body
 }
 
+// newRecorder copies the header twice. A handler may also reach w past the recorder, as Gin's sessions do. What it sets
+// there is sent, but is no part of the answer.
 func newRecorder(w http.ResponseWriter) *recorder {
-	return &recorder{conn: http.NewResponseController(w), outer: w.Header(), head: w.Header().Clone()}
+	return &recorder{conn: http.NewResponseController(w), outer: w.Header().Clone(), head: w.Header().Clone()}
 }
 
 // A handler that takes long may move the deadlines of its connection.

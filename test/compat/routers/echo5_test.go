@@ -12,12 +12,13 @@ import (
 )
 
 func newEcho5(locks *redislock.LockManager, client redis.UniversalClient) (*echo.Echo, error) {
-	once, err := idempotency.New(idempotency.Config{Locks: locks, Redis: client, Caller: userOf, IgnoreFlush: true})
+	once, err := idempotency.New(idempotency.Config{Locks: locks, Redis: client, Caller: userOf, Wait: 3 * time.Second, IgnoreFlush: true})
 	if err != nil {
 		return nil, err
 	}
 	e := echo.New()
-	e.Use(middleware.Recover(), middleware.Gzip(), middleware.ContextTimeout(10*time.Second))
+	timeout := middleware.ContextTimeout(10 * time.Second)
+	e.Use(middleware.Recover(), middleware.Gzip(), timeout)
 	e.Use(func(next echo.HandlerFunc) echo.HandlerFunc {
 		return func(c *echo.Context) error {
 			r, ok := login(c.Request())
@@ -33,7 +34,7 @@ func newEcho5(locks *redislock.LockManager, client redis.UniversalClient) (*echo
 			c.Request().Pattern = c.Path()    // names the route in once's log
 			defer c.SetResponse(c.Response()) // or Recover's 500 would not reach the client
 			return echo.WrapMiddleware(once)(func(c *echo.Context) error {
-				err := next(c)
+				err := timeout(next)(c) // again, as it turns the deadline's error into a 503
 				if err != nil {
 					e.HTTPErrorHandler(c, err) // Echo would write it after once has stored a 200
 				}

@@ -14,12 +14,21 @@ import (
 )
 
 func newGin(locks *redislock.LockManager, client redis.UniversalClient) (*gin.Engine, error) {
-	once, err := idempotency.New(idempotency.Config{Locks: locks, Redis: client, Caller: userOf, IgnoreFlush: true})
+	once, err := idempotency.New(idempotency.Config{Locks: locks, Redis: client, Caller: userOf, Wait: 3 * time.Second, IgnoreFlush: true})
 	if err != nil {
 		return nil, err
 	}
 	g := gin.New()
-	g.Use(gin.Recovery(), gzip.Gzip(gzip.DefaultCompression))
+	g.Use(gin.Recovery(), gzip.Gzip(gzip.DefaultCompression), func(c *gin.Context) {
+		panicked := true
+		defer func() {
+			if panicked { // gzip would send a 200 before Recovery runs
+				c.Status(http.StatusInternalServerError)
+			}
+		}()
+		c.Next()
+		panicked = false
+	})
 	g.Use(func(c *gin.Context) {
 		r, ok := login(c.Request)
 		if !ok {
@@ -34,12 +43,7 @@ func newGin(locks *redislock.LockManager, client redis.UniversalClient) (*gin.En
 	g.Use(func(c *gin.Context) {
 		c.Request.Pattern = c.FullPath() // names the route in once's log
 		outer := c.Writer
-		defer func() {
-			if c.Writer != outer { // a panic, which Gin might answer with 200
-				c.Writer = outer
-				c.Status(http.StatusInternalServerError)
-			}
-		}()
+		defer func() { c.Writer = outer }()
 		once(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			c.Request, c.Writer = r, gin.CreateTestContextOnly(w, g).Writer // Gin has no other call that wraps a writer
 			c.Status(outer.Status())                                        // 404, if no route matches
@@ -47,9 +51,9 @@ func newGin(locks *redislock.LockManager, client redis.UniversalClient) (*gin.En
 			if c.Writer.Status() != http.StatusOK { // which is also the status of a handler that gave up
 				c.Writer.WriteHeaderNow()
 			}
-			c.Writer = outer
 		})).ServeHTTP(outer, c.Request)
 		c.Abort() // after a replay, the handler must not run
 	})
+	g.NoRoute(func(c *gin.Context) { c.String(http.StatusNotFound, "404 page not found") }) // Gin's own text would come too late
 	return g, nil
 }

@@ -10,15 +10,22 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/gin-gonic/gin"
 	echo4 "github.com/labstack/echo/v4"
 	echo5 "github.com/labstack/echo/v5"
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 )
+
+func init() {
+	gin.SetMode(gin.ReleaseMode)
+	gin.DefaultErrorWriter = io.Discard
+}
 
 // A handler writes to its router's writer. It returns 0, or a status with which to fail in the router's own way.
 type handler func(w http.ResponseWriter, r *http.Request) (failure int)
@@ -61,8 +68,6 @@ var routers = map[string]func(*testing.T, *redislocktest.Manager, handler) http.
 		return e
 	},
 	"Gin": func(t *testing.T, locks *redislocktest.Manager, h handler) http.Handler {
-		gin.SetMode(gin.ReleaseMode)
-		gin.DefaultErrorWriter = io.Discard
 		g, err := newGin(locks.LockManager, locks.Client())
 		require.NoError(t, err)
 		g.POST("/orders", func(c *gin.Context) {
@@ -81,6 +86,13 @@ func receipt(w http.ResponseWriter, r *http.Request) int {
 }
 
 func flush(w http.ResponseWriter) { _ = http.NewResponseController(w).Flush() } // net/http's layout cannot
+
+// outlast returns just after the request's deadline. At the very same instant, the scheduler would decide whether
+// http.TimeoutHandler sends its own response or the handler's.
+func outlast(r *http.Request) {
+	<-r.Context().Done()
+	time.Sleep(time.Millisecond)
+}
 
 // A result is what a row expects.
 type result struct {
@@ -164,7 +176,7 @@ var rows = []struct {
 	want:     runAgain,
 }, {
 	name:     "a handler that gives up",
-	first:    func(_ http.ResponseWriter, r *http.Request) int { <-r.Context().Done(); return 0 },
+	first:    func(_ http.ResponseWriter, r *http.Request) int { outlast(r); return 0 },
 	requests: twice,
 	want:     result{runs: 1, replies: []string{"500:unknown", "500 replayed:unknown"}, logged: unknownOutcome},
 	except: map[string]result{
@@ -173,14 +185,14 @@ var rows = []struct {
 }, {
 	name: "a handler that gives up with an error",
 	first: func(_ http.ResponseWriter, r *http.Request) int {
-		<-r.Context().Done()
+		outlast(r)
 		return http.StatusServiceUnavailable
 	},
 	requests: twice,
 	want:     result{runs: 2, replies: []string{"503:", "201:receipt of ann"}},
 }, {
 	name:     "a late success",
-	first:    func(w http.ResponseWriter, r *http.Request) int { <-r.Context().Done(); return receipt(w, r) },
+	first:    func(w http.ResponseWriter, r *http.Request) int { outlast(r); return receipt(w, r) },
 	requests: twice,
 	want:     result{runs: 1, replies: []string{"201:receipt of ann", "201 replayed:receipt of ann"}},
 	except: map[string]result{
@@ -189,7 +201,7 @@ var rows = []struct {
 }, {
 	name: "a late, bare 200",
 	first: func(w http.ResponseWriter, r *http.Request) int {
-		<-r.Context().Done()
+		outlast(r)
 		w.WriteHeader(http.StatusOK)
 		return 0
 	},
@@ -211,7 +223,7 @@ var rows = []struct {
 	},
 }, {
 	name:     "a flush, and then the handler gives up",
-	first:    func(w http.ResponseWriter, r *http.Request) int { flush(w); <-r.Context().Done(); return 0 },
+	first:    func(w http.ResponseWriter, r *http.Request) int { flush(w); outlast(r); return 0 },
 	requests: twice,
 	want:     result{runs: 1, replies: []string{"200:", "200 replayed:"}, logged: emptySuccess},
 	except: map[string]result{
@@ -222,8 +234,7 @@ var rows = []struct {
 
 // Each row runs twice: with compression for the first request and every second one after it, and for the others.
 func TestLayouts(t *testing.T) {
-	t.Setenv("PASSWORD_OF_ann", "secret of ann")
-	t.Setenv("PASSWORD_OF_bob", "secret of bob")
+	addUsers(t)
 	for router, layout := range routers {
 		for _, row := range rows {
 			want, ok := row.except[router]
@@ -245,7 +256,7 @@ func TestLayouts(t *testing.T) {
 						for i, r := range row.requests {
 							r.gzip = i%2 == parity
 							requireReply(t, want.replies[i], r, r.send(t, client))
-							synctest.Wait() // for a handler behind http.TimeoutHandler
+							time.Sleep(time.Second) // for a handler behind http.TimeoutHandler
 						}
 						require.Equal(t, want.runs, runs.Load(), "runs of the handler")
 					})
@@ -253,6 +264,36 @@ func TestLayouts(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+// The retries wait for the lease of an instance that has vanished. The one that gets the lock needs time for its work.
+func TestRetryAfterACrashIsNotCutShort(t *testing.T) {
+	addUsers(t)
+	adaptertest.DefaultTranscript(t)
+	for router, layout := range routers {
+		t.Run(router, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks := redislocktest.New(t)
+				var key string
+				client := serve(t, layout(t, locks, func(w http.ResponseWriter, r *http.Request) int {
+					if key == "" {
+						key = redislock.FromContext(r.Context()).Key()
+						return http.StatusInternalServerError
+					}
+					if time.Sleep(2 * time.Second); r.Context().Err() != nil {
+						return 0
+					}
+					return receipt(w, r)
+				}))
+				got := request{}.send(t, client)
+				locks.Hold(key, 29*time.Second)
+				for i := 0; i < 12 && got.status != http.StatusCreated; i++ {
+					got = request{}.send(t, client)
+				}
+				require.Equal(t, http.StatusCreated, got.status, got.body)
+			})
+		})
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 
 // protect puts recovery, a deadline, the login and once around the routes, in that order.
 func protect(routes http.Handler, locks *redislock.LockManager, client redis.UniversalClient) (http.Handler, error) {
-	once, err := idempotency.New(idempotency.Config{Locks: locks, Redis: client, Caller: userOf})
+	once, err := idempotency.New(idempotency.Config{Locks: locks, Redis: client, Caller: userOf, Wait: 3 * time.Second})
 	if err != nil {
 		return nil, err
 	}

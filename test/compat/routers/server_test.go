@@ -49,9 +49,14 @@ func serve(t *testing.T, h http.Handler) *http.Client {
 	return &http.Client{Transport: &http.Transport{DialContext: listener.dial, DisableKeepAlives: true, DisableCompression: true}}
 }
 
+func addUsers(t *testing.T) {
+	t.Setenv("PASSWORD_OF_ann", "secret of ann")
+	t.Setenv("PASSWORD_OF_bob", "secret of bob")
+}
+
 // A request is a POST. Its zero value is Ann's, to /orders, with a key.
 type request struct {
-	user, path             string
+	user, path, key        string
 	signedOut, noKey, gzip bool
 }
 
@@ -59,6 +64,7 @@ type request struct {
 type reply struct {
 	status               int
 	body                 string
+	cookies              []string
 	replayed, compressed bool
 }
 
@@ -73,7 +79,7 @@ func (r request) send(t *testing.T, client *http.Client) reply {
 		post.SetBasicAuth(r.user, "secret of "+r.user)
 	}
 	if !r.noKey {
-		post.Header.Set("Idempotency-Key", "key")
+		post.Header.Set("Idempotency-Key", cmp.Or(r.key, "key"))
 	}
 	if r.gzip {
 		post.Header.Set("Accept-Encoding", "gzip")
@@ -83,6 +89,7 @@ func (r request) send(t *testing.T, client *http.Client) reply {
 	defer response.Body.Close()
 	got := reply{
 		status:     response.StatusCode,
+		cookies:    response.Header["Set-Cookie"],
 		replayed:   response.Header.Get("Idempotent-Replayed") == "true",
 		compressed: response.Header.Get("Content-Encoding") == "gzip",
 	}
