@@ -24,9 +24,16 @@ const lease = 30 * time.Second
 // maxRelease is how long a finished response waits for the release of its lock. After that the manager goes on alone.
 const maxRelease = time.Second
 
+// A refused request waits maxLogWait for its log record. While maxLogging records are being written, others are dropped.
+const (
+	maxLogWait = 50 * time.Millisecond
+	maxLogging = 16
+)
+
 // New returns a Locker for the Config of [idempotency.New]. All instances need managers on the same Redis with the same
 // prefix, and a shared Storage. A lock key is "idempotency:lock:" followed by a digest, because anyone who knows a
-// request's key may get its response.
+// request's key may get its response. To prevent that, run the login first, and set a KeyScope of the service, the
+// user, the method and the path.
 //
 // The Storage must read from the master and past any cache. fiber looks for the response again under the lock, and
 // carries the request out a second time if it does not find what the previous holder has just stored.
@@ -36,12 +43,13 @@ const maxRelease = time.Second
 // reached, does not answer or refuses the client; the cause is logged to fiber's log. In both cases the error wraps the
 // cause without showing it to clients.
 func New(manager *redislock.LockManager, wait time.Duration) idempotency.Locker {
-	return &locker{manager: manager, wait: wait, holds: make(map[string]*hold)}
+	return &locker{manager: manager, wait: wait, logging: make(chan struct{}, maxLogging), holds: make(map[string]*hold)}
 }
 
 type locker struct {
 	manager *redislock.LockManager
 	wait    time.Duration
+	logging chan struct{} // has an element for each record that is being written
 
 	mu    sync.Mutex
 	holds map[string]*hold
@@ -65,14 +73,14 @@ func (l *locker) Lock(key string) error {
 		return conflict(err)
 	}
 	if err != nil {
-		return unavailable(err)
+		return l.unavailable(err)
 	}
 	h := &hold{lock: lock, over: make(chan struct{})}
 	for before := l.begin(name, h); before != nil; before = l.begin(name, h) {
 		select {
 		case <-before.over:
 		case <-lock.Done():
-			return unavailable(lock.Err())
+			return l.unavailable(lock.Err())
 		case <-time.After(time.Until(deadline)):
 			_ = lock.Unlock() // the manager logs a failed release
 			return conflict(errUnderWay)
@@ -94,8 +102,24 @@ func conflict(cause error) error {
 }
 
 // unavailable logs the cause, because fiber's default error handler does not.
-func unavailable(cause error) error {
-	log.Errorf("fiberlock: a request is refused with status 503: %v", cause)
+func (l *locker) unavailable(cause error) error {
+	select {
+	case l.logging <- struct{}{}:
+		written := make(chan struct{})
+		go func() {
+			defer func() {
+				_ = recover() // outside a request, a logger's panic would end the process
+				<-l.logging
+				close(written)
+			}()
+			log.Errorf("fiberlock: a request is refused with status 503: %v", cause)
+		}()
+		select {
+		case <-written:
+		case <-time.After(maxLogWait):
+		}
+	default:
+	}
 	return &refusal{fiber.ErrServiceUnavailable, cause}
 }
 

@@ -2,9 +2,11 @@ package fiberlock_test
 
 import (
 	"context"
+	stdlog "log"
 	"net/http"
 	"os"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -111,7 +113,7 @@ func TestWrongPasswordIsLoggedAndNotShown(t *testing.T) {
 	status, body := send(t, app)
 	require.Equal(t, http.StatusServiceUnavailable, status)
 	require.NotContains(t, body, "WRONGPASS")
-	require.Contains(t, log.String(), "WRONGPASS")
+	log.Await(t, "WRONGPASS")
 	accept()
 	requireOrder(t, app, "1")
 }
@@ -155,5 +157,33 @@ func TestSilentRedisDoesNotHoldBackAFinishedResponse(t *testing.T) {
 		s := &shop{work: func() { locks.Slow(time.Hour) }}
 		requireOrder(t, s.start(locks.LockManager), "1")
 		require.LessOrEqual(t, time.Since(begin), time.Second)
+	})
+}
+
+// A slowLogger takes a minute for each error.
+type slowLogger struct {
+	log.AllLogger[*stdlog.Logger]
+	calls atomic.Int32
+}
+
+func (l *slowLogger) Errorf(string, ...any) { l.calls.Add(1); time.Sleep(time.Minute) }
+
+func TestStalledLogHoldsUpNoRefusal(t *testing.T) {
+	slow := &slowLogger{AllLogger: log.DefaultLogger[*stdlog.Logger]()}
+	log.SetLogger[*stdlog.Logger](slow)
+	defer log.SetLogger(slow.AllLogger)
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		locker := fiberlock.New(locks.LockManager, time.Second)
+		require.NoError(t, locks.Close())
+		for round := 1; round <= 2; round++ {
+			began := time.Now()
+			for range 100 {
+				require.ErrorIs(t, locker.Lock("key"), fiber.ErrServiceUnavailable)
+			}
+			require.Less(t, time.Since(began), time.Second)
+			require.EqualValues(t, 16*round, slow.calls.Load())
+			time.Sleep(time.Minute)
+		}
 	})
 }
