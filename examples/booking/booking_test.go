@@ -248,6 +248,7 @@ func TestInvalidConfigurationIsReportedAtStartup(t *testing.T) {
 		want           string
 	}{
 		{"Redis URL", "localhost:6379", nil, "REDIS_URL"},
+		{"URL with a password", "redis://:hunter2/@redis.test", nil, "REDIS_URL: not a valid URL"},
 		{"address", "", []string{"-addr", "nowhere"}, "nowhere"},
 		{"database", "", []string{"-db", "/no/such/folder/x.db"}, "prepare the database"},
 		{"argument", "", []string{"serve"}, `"serve"`},

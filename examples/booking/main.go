@@ -16,6 +16,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	neturl "net/url"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -124,6 +125,9 @@ func serve(ctx context.Context, release func(), listener net.Listener, handler h
 func connect(url string, out io.Writer) (client *redis.Client, closeAll func() error, err error) {
 	if url != "" {
 		options, err := redis.ParseURL(url)
+		if errors.As(err, new(*neturl.Error)) { // it quotes the URL, with its password
+			return nil, nil, errors.New("REDIS_URL: not a valid URL")
+		}
 		if err != nil {
 			return nil, nil, fmt.Errorf("REDIS_URL: %w", err)
 		}

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	neturl "net/url"
 	"os"
 	"os/signal"
 	"strconv"
@@ -43,7 +44,7 @@ func run(ctx context.Context) error {
 	}
 	defer client.Close()
 
-	manager, err := redislock.NewLockManager(client)
+	manager, err := redislock.NewLockManager(client, redislock.WithPrefix("quickstart:"))
 	if err != nil {
 		return err
 	}
@@ -69,7 +70,7 @@ func run(ctx context.Context) error {
 
 // work waits for the caller's turn, does some work, and releases the lock.
 func work(ctx context.Context, manager *redislock.LockManager, caller int) error {
-	lock := manager.Lock(ctx, "quickstart", ttl)
+	lock := manager.Lock(ctx, "work", ttl)
 	defer lock.Unlock()
 	result := lock.Wait()
 	if !result.OK() {
@@ -85,6 +86,9 @@ func work(ctx context.Context, manager *redislock.LockManager, caller int) error
 func connect() (*redis.Client, string, error) {
 	if url := os.Getenv("REDIS_URL"); url != "" {
 		options, err := redis.ParseURL(url)
+		if errors.As(err, new(*neturl.Error)) { // it quotes the URL, with its password
+			return nil, "", errors.New("REDIS_URL: not a valid URL")
+		}
 		if err != nil {
 			return nil, "", fmt.Errorf("REDIS_URL: %w", err)
 		}

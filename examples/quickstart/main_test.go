@@ -31,3 +31,8 @@ func TestEveryCallerGetsItsTurnsWithRisingTokens(t *testing.T) {
 	require.True(t, slices.IsSorted(tokens), "%s", text)
 	require.Len(t, slices.Compact(tokens), callers*rounds, "%s", text)
 }
+
+func TestMalformedURLIsNotPrinted(t *testing.T) {
+	t.Setenv("REDIS_URL", "redis://:hunter2/@redis.test")
+	require.EqualError(t, run(t.Context()), "REDIS_URL: not a valid URL")
+}

@@ -13,9 +13,10 @@ import (
 // prices are cached for a minute. Then one caller, across all instances, reloads them
 // while the others wait.
 func prices(ctx context.Context, locks *redislock.LockManager, cache *redis.Client, load func(context.Context) (string, error)) (string, error) {
+	entry := "cache:" + locks.Prefix() + "prices"
 	return redislock.Once(ctx, locks, "load:prices", 10*time.Second,
 		func(ctx context.Context) (value string, found bool, err error) {
-			value, err = cache.Get(ctx, "prices").Result()
+			value, err = cache.Get(ctx, entry).Result()
 			if errors.Is(err, redis.Nil) {
 				return "", false, nil
 			}
@@ -29,6 +30,6 @@ func prices(ctx context.Context, locks *redislock.LockManager, cache *redis.Clie
 			if err != nil {
 				return "", err
 			}
-			return value, cache.Set(ctx, "prices", value, time.Minute).Err()
+			return value, cache.Set(ctx, entry, value, time.Minute).Err()
 		})
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // export runs five exports at a time, across all instances. The others wait for their turn.
-// It is for background jobs. In a request, add a short WithWaitTimeout, to leave time for write.
+// It is for background jobs. In a request, add a short WithWaitTimeout.
 func export(ctx context.Context, locks *redislock.LockManager, write func(context.Context) error) error {
 	return done(locks.Semaphore("exports", 5).Do(ctx, 1, 10*time.Second, write, redislock.WithAutoRenew(time.Hour)))
 }

@@ -27,9 +27,9 @@ func saveSQL(ctx context.Context, db *sql.DB, lock *redislock.Lock, order, state
 	return tx.Commit()
 }
 
-// saveRedis does the same where the data is in Redis.
-func saveRedis(ctx context.Context, client *redis.Client, lock *redislock.Lock, order, state string) error {
+// saveRedis does the same where the data is in Redis, under a key like "shop:prod:state:42".
+func saveRedis(ctx context.Context, client *redis.Client, lock *redislock.Lock, key, state string) error {
 	_, err := fence.Eval(ctx, client, lock.Key(), lock.Token(),
-		"return redis.call('SET', KEYS[1], ARGV[1])", []string{"state:" + order}, state)
+		"return redis.call('SET', KEYS[1], ARGV[1])", []string{key}, state)
 	return err
 }

@@ -26,9 +26,15 @@ func watch(ctx context.Context, locks *redislock.LockManager, every time.Duratio
 	lead := func(term context.Context) error {
 		tick := time.NewTicker(every)
 		defer tick.Stop()
+		shortestTerm := time.After(every)
 		for term.Err() == nil {
 			switch err := poll(term); {
 			case errors.Is(err, fence.ErrStale):
+				slog.Error("resigning, to get a new token", "err", err)
+				select {
+				case <-shortestTerm: // the next leader polls at once, and may be refused too
+				case <-term.Done():
+				}
 				return err // releases the lock: the storage would refuse its token for the rest of the term
 			case err != nil && term.Err() == nil:
 				slog.Error("poll", "err", err)
@@ -45,12 +51,6 @@ func watch(ctx context.Context, locks *redislock.LockManager, every time.Duratio
 		err := locks.Lead(ctx, "poller", 15*time.Second, lead, redislock.WithLossMargin(5*time.Second))
 		if !errors.Is(err, fence.ErrStale) {
 			return err
-		}
-		slog.Error("resigned, to get a new token", "err", err)
-		select {
-		case <-time.After(time.Second): // the next token may be refused too
-		case <-ctx.Done():
-			return ctx.Err()
 		}
 	}
 }

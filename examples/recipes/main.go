@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"expvar"
 	"log"
 	"log/slog"
 	"net"
@@ -25,8 +24,8 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	expvar.Publish("locks", expvar.Func(func() any { return locks.Stats() })) // GET /debug/vars
-	http.Handle("POST /tenants/{tenant}/jobs", runJobs(locks, job))
+	routes := http.NewServeMux()
+	routes.Handle("POST /tenants/{tenant}/jobs", runJobs(locks, job))
 	listener, err := net.Listen("tcp", cmp.Or(os.Getenv("ADDR"), "localhost:8080"))
 	if err != nil {
 		log.Fatal(err)
@@ -34,7 +33,7 @@ func main() {
 	told, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 
-	var server http.Server
+	server := &http.Server{Handler: routes}
 	go func() {
 		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			log.Fatal(err)
@@ -50,25 +49,28 @@ func main() {
 	}
 }
 
-// lockWait is much less than clients wait, or each turn would go to a client that is about to leave.
 const lockWait = 500 * time.Millisecond
 
 // newLocks returns a manager that finds a deadlock of nested locks before lockWait is over.
 func newLocks(client *redis.Client) (*redislock.LockManager, error) {
-	return redislock.NewLockManager(client, redislock.WithLogger(slog.Default()), redislock.WithDeadlockTimeout(lockWait/4))
+	return redislock.NewLockManager(client,
+		redislock.WithPrefix("shop:prod:locks:"), // one for each service and environment
+		redislock.WithLogger(slog.Default()), redislock.WithDeadlockTimeout(lockWait/4))
 }
 
 // runJobs runs one job per tenant at a time, across all instances of the service.
 func runJobs(locks redislock.Doer, job func(ctx context.Context, tenant string) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		tenant := r.PathValue("tenant")
-		begun := false
+		var begun, finished bool
 		err := locks.Do(r.Context(), "tenant:"+tenant, 10*time.Second, func(ctx context.Context) error {
 			begun = true
-			return job(ctx, tenant) // ctx ends if the lock is lost, or the client hangs up
+			err := job(ctx, tenant) // ctx ends if the lock is lost, or the client hangs up
+			finished = err == nil && ctx.Err() == nil
+			return err
 		}, redislock.WithWaitTimeout(lockWait), redislock.WithAutoRenew(5*time.Minute))
 		switch {
-		case done(err) == nil:
+		case finished || done(err) == nil:
 			w.WriteHeader(http.StatusNoContent)
 		case begun:
 			slog.Error("job failed", "tenant", tenant, "err", err)
@@ -92,7 +94,7 @@ func done(err error) error {
 	return err
 }
 
-// job stands in for the real work.
+// job stands in for the real work. It must return an error if it stops early.
 func job(ctx context.Context, tenant string) error {
 	select {
 	case <-time.After(time.Second):

@@ -13,7 +13,7 @@ type orders struct{ locks redislock.Doer }
 func (o orders) Ship(ctx context.Context, order string) error {
 	return done(o.locks.Do(ctx, "order:"+order, 10*time.Second, func(ctx context.Context) error {
 		return o.ship(ctx, order)
-	}, redislock.WithWaitTimeout(time.Second))) // a short wait leaves the caller time for the work
+	}, redislock.WithWaitTimeout(time.Second)))
 }
 
 // Pay has the lock, and so calls ship. Ship would fail with ErrReentrant.
@@ -26,5 +26,5 @@ func (o orders) Pay(ctx context.Context, order string) error {
 
 // ship is for callers who have the order's lock.
 func (o orders) ship(ctx context.Context, order string) error {
-	return ctx.Err() // Send the parcel.
+	return nil // Send the parcel.
 }

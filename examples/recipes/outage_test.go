@@ -107,6 +107,18 @@ func TestCompletedTransferSucceedsIfRedisLosesItsLock(t *testing.T) {
 	})
 }
 
+func TestJobSucceedsOnlyIfItsLossIsFoundAfterwards(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		require.Equal(t, http.StatusNoContent, post(t.Context(), afterWork{locks, func() { locks.Lose("tenant:a") }}, "a", takes(0)))
+		require.Equal(t, http.StatusInternalServerError, post(t.Context(), locks, "b", func(ctx context.Context, _ string) error {
+			locks.Lose("tenant:b")
+			<-ctx.Done()
+			return nil
+		}))
+	})
+}
+
 func TestPollerThatIsCutOffStopsBeforeTheStandbyBegins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
@@ -164,10 +176,17 @@ func TestGracefulStopFitsIntoTheFirstProgram(t *testing.T) {
 func requireJobOutlastsStop(t *testing.T, changes ...string) {
 	program := redistest.BuildReadme(t, "../../docs/recipes.md", append(changes,
 		`net.Listen("tcp", cmp.Or(os.Getenv("ADDR"), "localhost:8080"))`, "net.Listener(listener()), error(nil)",
+		"500 * time.Millisecond", "time.Minute", // the machine may be busy
+		`"log"`, `"log"; _ "expvar"`,
 		"begun = true", `begun = true; log.Print("begun")`)...)
 	server := redistest.Start(t)
+	require.NoError(t, server.Client(nil).Set(t.Context(), "tenant:7", "the service's own data", 0).Err())
 	service := program.Start(server.Addr, "", "REDIS_ADDR=")
 	url, statuses := service.URL(), make(chan int, 1)
+	debug, err := http.Get(url + "/debug/vars")
+	require.NoError(t, err)
+	debug.Body.Close()
+	require.Equal(t, http.StatusNotFound, debug.StatusCode)
 	go func() {
 		defer close(statuses)
 		if response, err := http.Post(url+"/tenants/7/jobs", "", nil); err == nil {
@@ -179,5 +198,5 @@ func requireJobOutlastsStop(t *testing.T, changes ...string) {
 	service.Signal(syscall.SIGTERM)
 	require.Equal(t, http.StatusNoContent, <-statuses)
 	require.NoError(t, service.Wait())
-	require.Zero(t, server.Client(nil).Exists(t.Context(), "tenant:7").Val())
+	require.Zero(t, server.Client(nil).Exists(t.Context(), "shop:prod:locks:tenant:7").Val())
 }

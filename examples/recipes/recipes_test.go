@@ -17,8 +17,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/go-redis/cache/v9"
-	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 	_ "modernc.org/sqlite"
 
@@ -267,6 +265,35 @@ func TestPollerWithAStaleTokenGetsANewOne(t *testing.T) {
 	})
 }
 
+func TestRefusedPollersPollNoMoreOftenThanUsual(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		adaptertest.DefaultTranscript(t)
+		locks := redislocktest.New(t)
+		var polls atomic.Int32
+		for range 3 {
+			startPoller(t.Context(), locks.Another(), func(context.Context) error { polls.Add(1); return fence.ErrStale })
+		}
+		time.Sleep(150 * time.Second)
+		require.Equal(t, int32(3), polls.Load())
+	})
+}
+
+func TestPollerWhoseTokenBecomesStaleMissesNoPoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tokens := make(chan int64, 10)
+		startPoller(t.Context(), redislocktest.New(t).LockManager, func(term context.Context) error {
+			if tokens <- fence.LockOf(term).Token(); len(tokens) == 2 {
+				return fence.ErrStale
+			}
+			return nil
+		})
+		time.Sleep(62 * time.Second)
+		require.Len(t, tokens, 3)
+		first, _, third := <-tokens, <-tokens, <-tokens
+		require.Greater(t, third, first)
+	})
+}
+
 // ledger is a bank that takes a while to answer.
 type ledger map[string]int
 
@@ -363,13 +390,41 @@ func TestReadersNeverSeeHalfOfAChange(t *testing.T) {
 	})
 }
 
+// A crash would tear a file that is written in place. A second link to it shows whether it is.
+func TestChangeLeavesTheOldFileWhole(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, dir := redislocktest.New(t), t.TempDir()
+		d, link := document{locks.LockManager, filepath.Join(dir, "document")}, filepath.Join(dir, "link")
+		require.NoError(t, os.WriteFile(d.path, []byte("old"), 0o644))
+		require.NoError(t, os.Link(d.path, link))
+		before, err := os.Stat(d.path)
+		require.NoError(t, err)
+
+		require.NoError(t, d.Change(t.Context(), func([]byte) []byte { return []byte("new") }))
+		require.ErrorIs(t, d.Change(t.Context(), func([]byte) []byte { time.Sleep(time.Minute); return nil }), redislock.ErrLost)
+		for path, want := range map[string]string{link: "old", d.path: "new"} {
+			text, err := os.ReadFile(path)
+			require.NoError(t, err)
+			require.Equal(t, want, string(text))
+		}
+		after, err := os.Stat(d.path)
+		require.NoError(t, err)
+		require.Equal(t, before.Mode(), after.Mode())
+		files, err := os.ReadDir(dir)
+		require.NoError(t, err)
+		require.Len(t, files, 2, "no draft is left")
+	})
+}
+
 func TestOrderIsPaidAndShippedUnderOneLock(t *testing.T) {
-	o := orders{redislocktest.New(t)}
-	require.NoError(t, o.Pay(t.Context(), "42"))
-	require.NoError(t, o.Ship(t.Context(), "42"))
-	require.ErrorIs(t, o.locks.Do(t.Context(), "order:42", time.Minute, func(ctx context.Context) error {
-		return o.Ship(ctx, "42")
-	}), redislock.ErrReentrant)
+	synctest.Test(t, func(t *testing.T) {
+		o := orders{redislocktest.New(t)}
+		require.NoError(t, o.Pay(t.Context(), "42"))
+		require.NoError(t, o.Ship(t.Context(), "42"))
+		require.ErrorIs(t, o.locks.Do(t.Context(), "order:42", time.Minute, func(ctx context.Context) error {
+			return o.Ship(ctx, "42")
+		}), redislock.ErrReentrant)
+	})
 }
 
 func TestStaleHolderWritesNothing(t *testing.T) {
@@ -392,8 +447,8 @@ func TestStaleHolderWritesNothing(t *testing.T) {
 
 	require.NoError(t, saveSQL(t.Context(), db, next, "42", "paid"))
 	require.ErrorIs(t, saveSQL(t.Context(), db, slow, "42", "cancelled"), fence.ErrStale)
-	require.NoError(t, saveRedis(t.Context(), client, next, "42", "paid"))
-	require.ErrorIs(t, saveRedis(t.Context(), client, slow, "42", "cancelled"), fence.ErrStale)
+	require.NoError(t, saveRedis(t.Context(), client, next, "state:42", "paid"))
+	require.ErrorIs(t, saveRedis(t.Context(), client, slow, "state:42", "cancelled"), fence.ErrStale)
 
 	var state string
 	require.NoError(t, db.QueryRow("SELECT state FROM orders").Scan(&state))
@@ -431,87 +486,56 @@ func TestPricesAreLoadedOnce(t *testing.T) {
 	})
 }
 
-func TestEntryOfACacheIsLoadedOnce(t *testing.T) {
-	type rates struct{ EUR, GBP float64 }
+func TestNeighboursCacheTheirOwnPrices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks := redislocktest.New(t)
-		var loads atomic.Int32
-		load := func(context.Context) (rates, error) {
-			time.Sleep(3 * time.Second)
-			return rates{0.9, 0.8 + float64(loads.Add(1))}, nil
-		}
-		caches := make(map[*redislock.LockManager]*cache.Cache)
-		for _, instance := range []*redislock.LockManager{locks.LockManager, locks.Another()} {
-			caches[instance] = cache.New(&cache.Options{Redis: locks.Client(), LocalCache: cache.NewTinyLFU(100, 10*time.Second)})
-		}
-		for round := range 2 {
-			var wg sync.WaitGroup
-			for instance, entries := range caches {
-				for range 20 {
-					wg.Go(func() {
-						got, err := cached(t.Context(), instance, entries, "rates", time.Minute, load)
-						require.NoError(t, err)
-						require.Equal(t, rates{0.9, 1.8 + float64(round)}, got)
-					})
-				}
-			}
-			wg.Wait()
-			require.Equal(t, int32(round+1), loads.Load())
-			time.Sleep(2 * time.Minute) // the entry has expired
-		}
-		broken := errors.New("no rates today")
-		for instance, entries := range caches {
-			_, err := cached(t.Context(), instance, entries, "rates", time.Minute, func(context.Context) (rates, error) { return rates{}, broken })
-			require.ErrorIs(t, err, broken)
+		client := redislocktest.New(t).Client()
+		for _, prefix := range []string{"prod:", "staging:"} {
+			locks, err := redislock.NewLockManager(client, redislock.WithPrefix(prefix))
+			require.NoError(t, err)
+			defer locks.Close()
+			got, err := prices(t.Context(), locks, client, func(context.Context) (string, error) { return prefix, nil })
+			require.NoError(t, err)
+			require.Equal(t, prefix, got)
 		}
 	})
 }
 
 // A request with a deadline of a second comes every 250 ms. A load takes two seconds, and the first may never end.
-func TestCachesFillUnderShortDeadlines(t *testing.T) {
-	type load = func(context.Context) (string, error)
-	recipes := map[string]func(context.Context, *redislock.LockManager, *redis.Client, load) (string, error){
-		"prices": prices,
-		"cached": func(ctx context.Context, locks *redislock.LockManager, client *redis.Client, load load) (string, error) {
-			return cached(ctx, locks, cache.New(&cache.Options{Redis: client}), "prices", time.Minute, load)
-		},
-	}
-	for name, recipe := range recipes {
-		for stuck, filledBy := range map[int32]time.Duration{0: 2 * time.Second, 1: 7 * time.Second} {
-			t.Run(fmt.Sprint(name, " with stuck loads: ", stuck), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					locks := redislocktest.New(t)
-					client, began := locks.Client(), time.Now()
-					var loads atomic.Int32
-					load := func(ctx context.Context) (string, error) {
-						takes := 2 * time.Second
-						if loads.Add(1) <= stuck {
-							takes = time.Hour
-						}
-						select {
-						case <-time.After(takes):
-							return "1, 2, 3", nil
-						case <-ctx.Done():
-							return "", ctx.Err()
-						}
+func TestCacheFillsUnderShortDeadlines(t *testing.T) {
+	for stuck, filledBy := range map[int32]time.Duration{0: 2 * time.Second, 1: 7 * time.Second} {
+		t.Run(fmt.Sprint("stuck loads: ", stuck), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks := redislocktest.New(t)
+				client, began := locks.Client(), time.Now()
+				var loads atomic.Int32
+				load := func(ctx context.Context) (string, error) {
+					takes := 2 * time.Second
+					if loads.Add(1) <= stuck {
+						takes = time.Hour
 					}
-					var requests sync.WaitGroup
-					for range 40 {
-						requests.Go(func() {
-							request, cancel := context.WithTimeout(t.Context(), time.Second)
-							defer cancel()
-							came := time.Since(began)
-							if _, err := recipe(request, locks.LockManager, client, load); err != nil && came >= filledBy {
-								t.Errorf("the request that came after %v: %v", came, err)
-							}
-						})
-						time.Sleep(250 * time.Millisecond)
+					select {
+					case <-time.After(takes):
+						return "1, 2, 3", nil
+					case <-ctx.Done():
+						return "", ctx.Err()
 					}
-					requests.Wait()
-					require.Equal(t, stuck+1, loads.Load())
-				})
+				}
+				var requests sync.WaitGroup
+				for range 40 {
+					requests.Go(func() {
+						request, cancel := context.WithTimeout(t.Context(), time.Second)
+						defer cancel()
+						came := time.Since(began)
+						if _, err := prices(request, locks.LockManager, client, load); err != nil && came >= filledBy {
+							t.Errorf("the request that came after %v: %v", came, err)
+						}
+					})
+					time.Sleep(250 * time.Millisecond)
+				}
+				requests.Wait()
+				require.Equal(t, stuck+1, loads.Load())
 			})
-		}
+		})
 	}
 }
 

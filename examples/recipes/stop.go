@@ -13,7 +13,7 @@ import (
 // serve answers requests until stop ends, as a context from signal.NotifyContext does.
 // It returns within about 25 s after that. Close the Redis client only then:
 //
-//	if err := errors.Join(serve(told, listener, http.DefaultServeMux, locks), client.Close()); err != nil {
+//	if err := errors.Join(serve(told, listener, routes, locks), client.Close()); err != nil {
 //		log.Fatal(err)
 //	}
 func serve(stop context.Context, listener net.Listener, handler http.Handler, locks *redislock.LockManager) error {

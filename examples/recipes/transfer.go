@@ -30,7 +30,7 @@ func transfer(ctx context.Context, locks *redislock.LockManager, b bank, from, t
 		err = b.Move(ctx, from, to, cents)
 		moved = err == nil
 		return err
-	}, redislock.WithWaitTimeout(time.Second)) // a short wait leaves the caller time for the work
+	}, redislock.WithWaitTimeout(time.Second))
 	if moved {
 		return nil // even if a lock was lost or not released, or the caller would pay again
 	}
