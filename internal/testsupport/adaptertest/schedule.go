@@ -36,6 +36,29 @@ func RequireOneRunASecond(t *testing.T, program *redistest.Program, env ...strin
 	}
 }
 
+// ReadmePrefix is the prefix of the programs in the adapters' READMEs.
+const ReadmePrefix = "shop:prod:locks:"
+
+// RequireAllRunsOfTwoServices takes a program as RequireOneRunASecond does, and starts two instances each of two services
+// on the Redis at addr. The variable SERVICE is 1 or 2. It fails the test unless both services get a run each second.
+func RequireAllRunsOfTwoServices(t *testing.T, program *redistest.Program, addr string, env ...string) {
+	t.Helper()
+	start := func(service string) []*redistest.Run {
+		env := append([]string{"SERVICE=" + service}, env...)
+		return []*redistest.Run{program.Start(addr, "", env...), program.Start(addr, "", env...)}
+	}
+	ran := func(service []*redistest.Run) int { return strings.Count(redistest.Output(service...), "reporting") }
+	first, second := start("1"), start("2")
+	for range 20 { // a busy machine may skip a run, but services that share their runs never get all
+		began, ofFirst, ofSecond := time.Now(), ran(first), ran(second)
+		time.Sleep(3 * time.Second)
+		if min(ran(first)-ofFirst, ran(second)-ofSecond) >= int(time.Since(began).Seconds()) {
+			return
+		}
+	}
+	t.Errorf("the services got %d and %d runs in a minute:\n%s", ran(first), ran(second), redistest.Output(slices.Concat(first, second)...))
+}
+
 // Guarded gives a test in fake time instances with a restart guard, on a Redis in memory whose replication id is an
 // imitation. The first pause begins with the first instance. failOver imitates a failover that keeps all keys.
 func Guarded(t *testing.T, maxTTL time.Duration) (another Instances, failOver func()) {

@@ -17,14 +17,19 @@ type Transcript struct {
 
 // DefaultTranscript returns a transcript of slog.Default until the test ends. The test must not be parallel.
 func DefaultTranscript(t testing.TB) *Transcript {
-	transcript, before, output, flags := new(Transcript), slog.Default(), log.Writer(), log.Flags()
-	slog.SetDefault(transcript.Logger())
+	transcript := new(Transcript)
+	setDefault(t, transcript.Logger())
+	return transcript
+}
+
+func setDefault(t testing.TB, logger *slog.Logger) {
+	before, output, flags := slog.Default(), log.Writer(), log.Flags()
+	slog.SetDefault(logger)
 	t.Cleanup(func() {
 		slog.SetDefault(before)
 		log.SetOutput(output) // SetDefault has changed these too
 		log.SetFlags(flags)
 	})
-	return transcript
 }
 
 // Logger returns a logger that writes warnings and errors to the transcript.
