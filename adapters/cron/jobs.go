@@ -23,13 +23,16 @@ type Jobs struct {
 	log   cron.Logger
 	now   func() time.Time
 
+	foreign scheduled.ForeignValues
+
 	mu      sync.Mutex          // guards prev and next of all jobs
 	entries func() []cron.Entry // the Cron's Entries
 }
 
 // New returns the Jobs of c. When ctx ends, the contexts of running jobs end and no more jobs start. A job that did not
 // run or lost its lock is reported to log.Error with the reason; a job left to another instance is reported to
-// log.Info, unless an earlier run has kept the job for over a minute.
+// log.Info, unless an earlier run has kept the job for over a minute. A job whose key seems to hold the program's own
+// data is reported to log.Error, at most once a minute. If log blocks, all but a few reports of each job are dropped.
 //
 // In a quorum, [redislock.LockManager.Shutdown] waits until a minute after this instance last started a job. Close does
 // not, and no instance needs that wait.
@@ -72,6 +75,9 @@ func (j *Jobs) Schedule(name string, schedule cron.Schedule, fn func(ctx context
 	return j.cron.Schedule(schedule, &job{Jobs: j, name: name, schedule: schedule, fn: fn})
 }
 
+// maxLogging is how many runs of a job may wait for the log.
+const maxLogging = 8
+
 // A job implements cron.Job.
 type job struct {
 	*Jobs
@@ -79,6 +85,7 @@ type job struct {
 	schedule cron.Schedule
 	fn       func(ctx context.Context)
 	seen     atomic.Pointer[time.Time] // the tick of the last call of Run
+	logging  atomic.Int32              // runs that are in report
 
 	prev, next time.Time // of its entry, when the Cron was last asked
 }
@@ -89,21 +96,34 @@ func (j *job) Run() {
 	lock, err := j.await(tick)
 	switch {
 	case scheduled.IsTaken(err):
-		j.log.Info("left to another instance", "job", j.name, "planned", tick)
+		j.report(nil, "left to another instance", tick)
 		return
 	case err != nil:
-		j.log.Error(err, "not run", "job", j.name, "planned", tick)
+		j.report(err, "not run", tick)
 		return
 	}
 	defer func() {
 		switch err := lock.Unlock(); {
 		case errors.Is(err, redislock.ErrNotHeld), errors.Is(err, redislock.ErrLost):
-			j.log.Error(err, "lock was not held to the end of the run", "job", j.name, "planned", tick)
+			j.report(err, "lock was not held to the end of the run", tick)
 		case err != nil:
-			j.log.Error(fmt.Errorf("%w: %w", redislock.ErrNotReleased, err), "run, but not released", "job", j.name, "planned", tick)
+			j.report(fmt.Errorf("%w: %w", redislock.ErrNotReleased, err), "run, but not released", tick)
 		}
 	}()
 	ctx, cancel := lock.Context(j.ctx)
 	defer cancel()
 	j.fn(ctx)
+}
+
+// report logs the outcome of a run, unless the log has stalled: cron starts a goroutine for each run, and these would pile up.
+func (j *job) report(err error, message string, tick time.Time) {
+	defer j.logging.Add(-1)
+	if j.logging.Add(1) > maxLogging {
+		return
+	}
+	if err != nil {
+		j.log.Error(err, message, "job", j.name, "planned", tick)
+	} else {
+		j.log.Info(message, "job", j.name, "planned", tick)
+	}
 }

@@ -2,6 +2,7 @@ package cronlock_test
 
 import (
 	"context"
+	"log/slog"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	cronlock "github.com/redislock/redislock/adapters/cron"
 	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/redislocktest"
 )
@@ -128,3 +130,55 @@ func TestJobThatHangsIsReported(t *testing.T) {
 		require.ErrorContains(t, i.told()[0], `an earlier run has not ended after 1m10s, in "billing"`)
 	})
 }
+
+func TestJobWhoseKeyIsDataIsReported(t *testing.T) {
+	for name, c := range map[string]struct {
+		command []any // is sent before each of nine runs
+		reports int
+	}{
+		"data":                   {[]any{"set", "report", "{}"}, 2},
+		"data that expires":      {[]any{"set", "report", "{}", "nx", "ex", 3600}, 1},
+		"a hash":                 {[]any{"hset", "report", "rows", 1}, 2},
+		"another library's lock": {command: []any{"set", "report", "owner", "ex", 3600}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks := redislocktest.New(t)
+				i, client := start(t.Context(), t, locks.LockManager), locks.Client()
+				i.add(t, "@every 10s", func(context.Context) { t.Error("it has run") })
+				time.Sleep(5 * time.Second)
+				for range 9 {
+					client.Do(t.Context(), c.command...)
+					time.Sleep(10 * time.Second)
+				}
+				require.Len(t, i.told(), c.reports)
+				for _, err := range i.told() {
+					require.ErrorContains(t, err, "own data")
+				}
+			})
+		})
+	}
+}
+
+func TestRunsDoNotPileUpInAStalledLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		blocked := adaptertest.StallDefaultLog(t, "left to")
+		locks, c, ran := redislocktest.New(t), cron.New(), new(adaptertest.Runs)
+		jobs, err := cronlock.New(t.Context(), c, locks.LockManager, defaultLog{})
+		require.NoError(t, err)
+		jobs.Schedule("report", cron.Every(time.Second), ran.Job)
+		other := locks.Hold("report", time.Minute)
+		c.Start()
+		defer c.Stop()
+		time.Sleep(30500 * time.Millisecond)
+		require.EqualValues(t, 8, blocked.Load())
+		require.NoError(t, other.Unlock())
+		time.Sleep(3 * time.Second)
+		require.Equal(t, 3, ran.Count())
+	})
+}
+
+type defaultLog struct{}
+
+func (defaultLog) Info(message string, _ ...any)           { slog.Info(message) }
+func (defaultLog) Error(_ error, message string, _ ...any) { slog.Error(message) }

@@ -9,8 +9,9 @@ import (
 
 func TestReadmeProgramRunsItsJobInOneInstance(t *testing.T) {
 	t.Parallel()
-	adaptertest.RequireOneRunASecond(t, redistest.BuildReadme(t, "README.md",
-		`"* * * * *"`, `"@every 1s"`))
+	program := redistest.BuildReadme(t, "README.md", `"* * * * *"`, `"@every 1s"`, `WithPrefix(`, `WithPrefix(os.Getenv("SERVICE")+`)
+	t.Run("of one service", func(t *testing.T) { adaptertest.RequireOneRunASecond(t, program) })
+	t.Run("of each of two services", func(t *testing.T) { adaptertest.RequireAllRunsOfTwoServices(t, program, redistest.Start(t).Addr) })
 }
 
 func TestReadmeProgramFinishesItsJobOnSIGTERM(t *testing.T) {

@@ -110,7 +110,7 @@ func (j *job) take(tick, due time.Time) (*redislock.Lock, error) {
 	if j.now().Sub(due) > late {
 		return nil, errLate
 	}
-	run := scheduled.Run{Locks: j.locks, IsDue: func() bool {
+	run := scheduled.Run{Locks: j.locks, Foreign: &j.foreign, IsDue: func() bool {
 		latest, _ := j.ticks(time.Time{})
 		return j.now().Sub(due) < late && !latest.After(due)
 	}}

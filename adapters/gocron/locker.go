@@ -27,6 +27,7 @@ const minQuorumLease = 5 * time.Millisecond
 type Locker struct {
 	locks   *redislock.LockManager
 	minHold time.Duration
+	foreign scheduled.ForeignValues
 
 	mu      sync.Mutex // guards running
 	running map[string]*redislock.Lock
@@ -68,6 +69,7 @@ func invalid(format string, args ...any) error {
 // Lock is called by gocron. It fails with [redislock.ErrNotAcquired] if the job is running in another instance, or ran
 // there a moment ago. After this or any other error, gocron skips the run and calls the [gocron.AfterLockError]
 // listener. The error has a [redislock.HeldError] in that case, unless an earlier run has kept the job for over a minute.
+// If the job's key seems to hold the program's own data, an error without a HeldError says so, at most once a minute.
 //
 // Lock never waits for the other instance, and waits at most half of minHold for Redis. It waits out a pause of
 // [redislock.WithRestartGuard], and then tries again.
@@ -93,7 +95,7 @@ func (l *Locker) take(ctx context.Context, name string) (*redislock.Lock, error)
 	// If the reply takes longer than this, the job may have run elsewhere with no trace of it left in Redis.
 	ctx, cancel := context.WithTimeout(ctx, l.minHold/2)
 	defer cancel()
-	run := scheduled.Run{Locks: l.locks}
+	run := scheduled.Run{Locks: l.locks, Foreign: &l.foreign}
 	mark, err := run.Try(ctx, name+":started", max(l.minHold, minQuorumLease))
 	if err != nil {
 		return nil, err

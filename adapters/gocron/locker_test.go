@@ -232,7 +232,6 @@ func TestJobThatEndsBetweenTwoInstancesCanRunAgain(t *testing.T) {
 	})
 }
 
-// The request of an instance was under way for so long that the job may have run elsewhere.
 // The README's listener ignores a HeldError, and gocron alone would go on starting the job.
 func TestJobThatHangsIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -249,6 +248,24 @@ func TestJobThatHangsIsReported(t *testing.T) {
 	})
 }
 
+func TestJobWhoseKeyIsDataIsReportedOnceAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		require.NoError(t, locks.Client().Set(t.Context(), "report", "{}", 0).Err())
+		locker := newLocker(t, locks.LockManager)
+		for range 2 {
+			_, err := locker.Lock(t.Context(), "report")
+			require.ErrorIs(t, err, redislock.ErrNotAcquired)
+			require.NotErrorAs(t, err, new(*redislock.HeldError))
+			require.ErrorContains(t, err, "own data")
+			_, err = locker.Lock(t.Context(), "report")
+			require.ErrorAs(t, err, new(*redislock.HeldError))
+			time.Sleep(time.Minute)
+		}
+	})
+}
+
+// The request of an instance was under way for so long that the job may have run elsewhere.
 func TestLateReplyStartsNoJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)

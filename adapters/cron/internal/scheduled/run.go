@@ -30,8 +30,9 @@ func Check(locks *redislock.LockManager, key string, ttl time.Duration) error {
 
 // A Run is one run of a job, which one of several instances is to start.
 type Run struct {
-	Locks *redislock.LockManager
-	IsDue func() bool // reports whether the run is still worth another try; nil: until the context ends
+	Locks   *redislock.LockManager
+	Foreign *ForeignValues
+	IsDue   func() bool // reports whether the run is still worth another try; nil: until the context ends
 }
 
 // Try is TryLock, repeated while Redis is silent. If it then finds the key taken, the holder may be a request that
@@ -60,7 +61,8 @@ func isTimeout(err error) bool {
 }
 
 // Lock tries the lock under which the job runs. If an earlier run has had it for long, the error is no HeldError, which
-// programs ignore: that run may hang, and the job has then stopped in all instances.
+// programs ignore: that run may hang, and the job has then stopped in all instances. The same goes for a key that seems
+// to hold data.
 func (r Run) Lock(ctx context.Context, job string) (*redislock.Lock, error) {
 	lock, err := r.Try(ctx, job, Lease, redislock.WithAutoRenew(redislock.UntilUnlock))
 	if !IsTaken(err) {
@@ -68,6 +70,10 @@ func (r Run) Lock(ctx context.Context, job string) (*redislock.Lock, error) {
 	}
 	info, _ := r.Locks.Inspect(ctx, job) // without an answer, there is no holder to report
 	for _, p := range info.Holders {
+		if p.Foreign && r.Foreign.shouldReport(job, info.At, p.Left) {
+			return nil, fmt.Errorf("%w: the key %q stays taken, and may hold the application's own data: rename the job, or use WithPrefix",
+				redislock.ErrNotAcquired, info.Key)
+		}
 		if age := info.At.Sub(p.Since).Truncate(time.Second); !p.Since.IsZero() && age > longRun {
 			return nil, fmt.Errorf("%w: an earlier run has not ended after %v, in %q", redislock.ErrNotAcquired, age, p.Owner)
 		}
