@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"time"
 
@@ -28,7 +27,7 @@ var ErrPutBack = errors.New("task put back")
 //
 // asynq would archive a task that has no retries left instead of putting it back. Such a task therefore keeps its
 // worker and waits in line for the next free place, until its context ends. It also waits out errors of Redis, which
-// are logged to [slog.Default]. If the lock manager is closed, it waits for the server's shutdown to requeue it.
+// are logged to [log/slog.Default]. If the lock manager is closed, it waits for the server's shutdown to requeue it.
 // Give such tasks a timeout that covers the wait. Otherwise almost none finishes in a backlog, and no warning is logged.
 //
 // asynq does not tell a middleware that its server stops. A waiting task can therefore begin during a shutdown, and like
@@ -37,8 +36,9 @@ var ErrPutBack = errors.New("task put back")
 //
 // Pass each task through the middleware only once, or it may wait for its own place.
 //
-// The handler's context ends when the task's place is lost. A handler that keeps running after its context has ended
-// keeps its place. [redislock.FromContext] returns the lock of the place.
+// The handler's context ends when the task's place is lost. asynq does not know of that, so a handler that stops early
+// must return an error, such as the context's, or the task counts as completed. A handler that keeps running after its
+// context has ended keeps its place. [redislock.FromContext] returns the lock of the place.
 //
 // In Redis, the key is followed by ":permits" for the [redislock.Semaphore] in whose line tasks wait, and by ":" and a
 // number for each place. A task whose key the manager refuses fails with [redislock.ErrInvalidArgument]. So does Limit,
@@ -57,6 +57,7 @@ func Limit(locks *redislock.LockManager, n int, key func(*asynq.Task) string) (a
 	}
 	// These are made here, because a ServeMux calls the middleware for each task.
 	b, g := &backlog{lines: make(map[string]*line)}, &gates{byKey: make(map[string]*gate)}
+	log := new(retryLog)
 	return func(next asynq.Handler) asynq.Handler {
 		return asynq.HandlerFunc(func(ctx context.Context, task *asynq.Task) error {
 			key := key(task)
@@ -65,7 +66,7 @@ func Limit(locks *redislock.LockManager, n int, key func(*asynq.Task) string) (a
 				defer b.finish(key, time.Now())
 				return next.ProcessTask(ctx, task)
 			}
-			seat, err := admit(ctx, b, room{locks, g, key, n})
+			seat, err := admit(ctx, b, room{locks, g, key, n}, log)
 			switch {
 			case errors.Is(err, redislock.ErrInvalidArgument): // it would be put back for ever
 				return fmt.Errorf("asynqlock: %w", err)
@@ -90,7 +91,7 @@ const (
 
 // admit finds a seat for the task that ctx belongs to. For a task that asynq would not deliver again, it fails only
 // when ctx ends or the call can never succeed.
-func admit(ctx context.Context, b *backlog, r room) (seat, error) {
+func admit(ctx context.Context, b *backlog, r room, log *retryLog) (seat, error) {
 	retried, _ := asynq.GetRetryCount(ctx)
 	if most, _ := asynq.GetMaxRetry(ctx); retried < most {
 		return b.enter(ctx, r)
@@ -108,7 +109,7 @@ func admit(ctx context.Context, b *backlog, r room) (seat, error) {
 			return s, err
 		}
 		last = err
-		slog.WarnContext(ctx, "asynqlock: a task without retries cannot get a place, and tries again", "cause", err)
+		log.warn(ctx, "asynqlock: a task without retries cannot get a place, and tries again", err)
 		select {
 		case <-time.After(pause/2 + rand.N(pause/2)):
 		case <-ctx.Done(): // the next attempt says so

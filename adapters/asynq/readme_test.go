@@ -12,10 +12,33 @@ import (
 
 const fips = "GODEBUG=fips140=on" // with "only", asynq itself panics at the start
 
+const pages = "for page := range" // begins the work of the README's task
+
+// own returns the service's number for the one thing that it does not share with the other service.
+const own = `
+func own(thing string) string {
+	if thing != os.Getenv("OWN") {
+		return ""
+	}
+	return os.Getenv("SERVICE")
+}
+`
+
 func TestReadmeProgram(t *testing.T) {
 	t.Parallel()
 	program := redistest.BuildReadme(t, "README.md",
-		`"0 * * * *"`, `"@every 1s"`, "{ return ctx.Err() }", `{ log.Print("reporting"); return nil }`)
+		`"0 * * * *"`, `"@every 1s"`, pages, `log.Print("reporting"); `+pages,
+		"Addr: redisAddr()", `Addr: redisAddr(), Password: os.Getenv("PASSWORD"), DB: map[string]int{"1": 1, "2": 2}[own("database")]`,
+		"WithPrefix(", `WithPrefix(own("names")+`,
+		"asynq.Config{", `asynq.Config{Queues: map[string]int{"queue"+own("names"): 1}, `,
+		`[]byte("ann")`, `[]byte("ann"), asynq.Queue("queue"+own("names"))`,
+		"func main()", own+"func main()")
+	for _, apart := range []string{"database", "names"} {
+		t.Run("runs the jobs of two services with their own "+apart, func(t *testing.T) {
+			server := redistest.Start(t, "--requirepass", "secret")
+			adaptertest.RequireAllRunsOfTwoServices(t, program, server.Addr, fips, "PASSWORD=secret", "OWN="+apart)
+		})
+	}
 	t.Run("runs its job in one instance", func(t *testing.T) { adaptertest.RequireOneRunASecond(t, program, fips) })
 	t.Run("logs no error at SIGTERM", func(t *testing.T) {
 		run := program.Start(redistest.Start(t).Addr, "", fips)
@@ -36,7 +59,7 @@ func TestReadmeProgramLetsARunningTaskTakeALockAfterSIGTERM(t *testing.T) {
 			ofLimit = m
 			return asynqlock.Limit(m, n, key)
 		}(`,
-		"{ return ctx.Err() }", `{
+		`"report", report`, `"report", func(ctx context.Context, _ *asynq.Task) error {
 			log.Print("works")
 			nothing := func(context.Context) error { return nil }
 			for !errors.Is(ofLimit.Do(ctx, "probe", time.Minute, nothing), redislock.ErrClosed) {
@@ -50,4 +73,19 @@ func TestReadmeProgramLetsARunningTaskTakeALockAfterSIGTERM(t *testing.T) {
 	run.Signal(syscall.SIGTERM)
 	require.NoError(t, run.Wait())
 	require.Contains(t, redistest.Output(run), "error of its lock: <nil>")
+}
+
+func TestReadmeTaskThatLosesItsPlaceFailsUnlessItHasFinished(t *testing.T) {
+	t.Parallel()
+	program := redistest.BuildReadme(t, "README.md", `"0 * * * *"`, `"@every 1s"`, `"syscall"`, `"syscall"; "fmt"`,
+		`log.Print("writes page ", page)`, `if fmt.Sprint(page) == os.Getenv("PAGE") { redislock.FromContext(ctx).Unlock(); <-ctx.Done() }`,
+		"server.Start(mux)", `server.Start(asynq.HandlerFunc(func(ctx context.Context, task *asynq.Task) error {
+			log.Print("result: ", mux.ProcessTask(ctx, task))
+			return nil
+		}))`)
+	for page, result := range map[string]string{"1": "context canceled", "2": "<nil>"} {
+		run := program.Start(redistest.Start(t).Addr, "", fips, "PAGE="+page)
+		redistest.Await("result: ", 1, run)
+		require.Contains(t, redistest.Output(run), "result: "+result)
+	}
 }

@@ -274,3 +274,19 @@ func TestSilentRedisDoesNotMakeAShutdownRequeueAFinishedTask(t *testing.T) {
 		require.EqualValues(t, 1, export.done.Load())
 	})
 }
+
+func TestStalledLogHoldsUpNoTask(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		blocked := adaptertest.StallDefaultLog(t, "asynqlock:")
+		tasks, locks := redislocktest.New(t), redislocktest.New(t)
+		var export busy
+		locks.Down()
+		serveApart(t, tasks.Client(), locks.LockManager, 1, export.takes(0))
+		enqueue(t, tasks, "export", 3, asynq.MaxRetry(0))
+		time.Sleep(30 * time.Second)
+		locks.Up()
+		time.Sleep(30 * time.Second)
+		require.EqualValues(t, 3, export.done.Load())
+		require.EqualValues(t, 1, blocked.Load())
+	})
+}
