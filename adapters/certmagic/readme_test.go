@@ -33,10 +33,10 @@ func (authority) Issue(context.Context, *x509.CertificateRequest) (*certmagic.Is
 `
 
 // buildReadme returns the README's program, with an authority that does work.
-func buildReadme(t *testing.T, work string) *redistest.Program {
-	return redistest.BuildReadme(t, "README.md", `"/shared/certificates"`, strconv.Quote(t.TempDir()),
+func buildReadme(t *testing.T, work string, changes ...string) *redistest.Program {
+	return redistest.BuildReadme(t, "README.md", append(changes, `"/shared/certificates"`, strconv.Quote(t.TempDir()),
 		"import (", `import ("crypto/x509"`, "func main()", imitation+"var stopping = make(chan bool)\nfunc main()",
-		"certmagic.HTTPS(", "obtain(", "<-ctx.Done()", "<-ctx.Done(); close(stopping)", "WORK", work)
+		"certmagic.HTTPS(", "obtain(", "<-ctx.Done()", "<-ctx.Done(); close(stopping)", "WORK", work)...)
 }
 
 func TestReadmeProgramFinishesACertificateOnSIGTERM(t *testing.T) {
@@ -56,4 +56,12 @@ func TestReadmeProgramObtainsOneCertificate(t *testing.T) {
 	output := redistest.Output(runs...)
 	require.Equal(t, len(runs), strings.Count(output, "obtained: <nil>"), output)
 	require.Equal(t, 1, strings.Count(output, "the authority issues"), output)
+}
+
+func TestReadmeProgramFailsIfItCutsAnAttemptShort(t *testing.T) {
+	t.Parallel()
+	run := buildReadme(t, "time.Sleep(time.Hour)", "20*time.Second", "time.Millisecond").Start(redistest.Start(t).Addr, "")
+	redistest.Await("the authority issues", 1, run)
+	run.Signal(syscall.SIGTERM)
+	require.ErrorContains(t, run.Wait(), "exit status 1")
 }

@@ -40,6 +40,20 @@ func TestCertificateIsObtainedWhenRedisComesUp(t *testing.T) {
 	})
 }
 
+func TestStalledLogHoldsUpNoCertificate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		blocked, locks := adaptertest.StallDefaultLog(t, "certmagiclock:"), redislocktest.New(t)
+		locks.Down()
+		outcome := obtain(t, t.TempDir(), locks.LockManager, &authority{meanwhile: takes(0)})
+		time.Sleep(time.Minute)
+		locks.Up()
+		time.Sleep(time.Minute)
+		require.Len(t, outcome, 1)
+		require.NoError(t, <-outcome)
+		require.EqualValues(t, 1, blocked.Load())
+	})
+}
+
 func TestLockTimeoutErrorNamesTheCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		adaptertest.DefaultTranscript(t)

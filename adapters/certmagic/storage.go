@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -28,7 +27,7 @@ const lease = 30 * time.Second
 // passed on to it.
 //
 // CertMagic does not repeat an operation that could not get its lock. Lock therefore waits out errors of Redis until its
-// context ends, and logs them to [slog.Default]. It fails earlier only if the manager or its client is closed, the name
+// context ends, and logs them to [log/slog.Default]. It fails earlier only if the manager or its client is closed, the name
 // cannot be a key, or the wait could never end: see [redislock.ErrReentrant] and [redislock.ErrDeadlock].
 //
 // The storage also implements [certmagic.TryLocker] and [certmagic.LockLeaseRenewer]. An instance that has lost its
@@ -43,6 +42,7 @@ type inner = certmagic.Storage
 type lockedStorage struct {
 	inner
 	manager *redislock.LockManager
+	log     retryLog
 
 	mu    sync.Mutex // guards holds and their fields
 	holds map[string]*hold
@@ -98,7 +98,7 @@ func (s *lockedStorage) Lock(ctx context.Context, name string) error {
 			return err
 		}
 		last = err
-		slog.WarnContext(ctx, "certmagiclock: cannot get a lock, and tries again", "cause", err)
+		s.log.warn(ctx, "certmagiclock: cannot get a lock, and tries again", err)
 		select {
 		case <-time.After(pause/2 + rand.N(pause/2)):
 		case <-ctx.Done(): // the next attempt says so
