@@ -28,6 +28,19 @@ func TestReadmeProgramTakesOverAStalledUpload(t *testing.T) {
 	require.Contains(t, redistest.Output(stopped), "ChunkWriteComplete", "it has waited for its request")
 }
 
+func TestReadmeProgramFailsIfItCutsAnUploadShort(t *testing.T) {
+	dir := t.TempDir()
+	run := redistest.BuildReadme(t, "README.md", `"/shared/uploads"`, strconv.Quote(dir), `":8080"`, `""`,
+		"server.ListenAndServe()", "server.Serve(listener())", "20*time.Second", "time.Millisecond").Start(redistest.Start(t).Addr, dir)
+	body, client := io.Pipe()
+	defer client.Close()
+	upload := request("POST", run.URL()+"/files/", body, "Upload-Length", "10", "Content-Type", "application/offset+octet-stream")
+	go http.DefaultClient.Do(upload) // is never answered
+	redistest.Await("ChunkWriteStart", 1, run)
+	run.Signal(syscall.SIGTERM)
+	require.ErrorContains(t, run.Wait(), "exit status 1")
+}
+
 // resumeStalledUpload stalls an upload in a first instance, calls meanwhile, and finishes the upload in another.
 func resumeStalledUpload(t *testing.T, program *redistest.Program, dir string, meanwhile func(first *redistest.Run)) (first *redistest.Run) {
 	server := redistest.Start(t)

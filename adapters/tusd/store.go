@@ -64,7 +64,7 @@ func (s *store) wrap(u handler.Upload, id string) handler.Upload {
 	}
 	for _, extension := range []any{s.composer.Terminater, s.composer.Concater, s.composer.LengthDeferrer, s.composer.ContentServer} {
 		if _, wrapped := extension.(*store); extension != nil && !wrapped {
-			s.warning.Do(func() { slog.Warn(unchecked) })
+			s.warning.Do(func() { go slog.Warn(unchecked) }) // the request holds a lock, and the log may have stalled
 			return u
 		}
 	}

@@ -217,12 +217,32 @@ func TestExtensionsOfTheStoreWorkInAnyOrderOfRegistration(t *testing.T) {
 			expect(http.StatusNoContent, request("DELETE", whole, nil))
 			expect(http.StatusNotFound, request("HEAD", whole, nil))
 
-			require.Equal(t, name != "locker last", strings.Contains(log.String(), "writes are not checked"), log)
+			if name == "locker last" {
+				require.NotContains(t, log.String(), "writes are not checked")
+			} else {
+				log.Await(t, "writes are not checked")
+			}
 			for _, url := range []string{first, second, whole} {
 				require.False(t, locker.Remembers(url[strings.LastIndex(url, "/")+1:]))
 			}
 		})
 	}
+}
+
+func TestStalledLogHoldsUpNoRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		blocked := adaptertest.StallDefaultLog(t, "tusdlock:")
+		composer, store := handler.NewStoreComposer(), filestore.New(t.TempDir())
+		store.UseIn(composer)
+		tusdlock.New(redislocktest.New(t).LockManager).UseIn(composer)
+		composer.UseTerminater(store) // too late, so the first request warns
+		h, err := serveWith(composer)
+		require.NoError(t, err)
+		answers := instance{h}.inBackground(request("POST", "http://tusd/files/", nil, "Upload-Length", "10"))
+		time.Sleep(time.Minute)
+		require.Len(t, answers, 1)
+		require.EqualValues(t, 1, blocked.Load())
+	})
 }
 
 // A renamingStore extends the ID that a hook has chosen, as the store for S3 does.
