@@ -30,7 +30,8 @@ const lease = 30 * time.Second
 // [redislock.WithValue], callers of one Locker wait for each other in memory instead, and nothing of this is detected.
 //
 // If the lock is lost during the migrations, goose continues, and then returns [redislock.ErrLost] along with the
-// results. A release that Redis does not confirm is no error: the lock then ends with its lease.
+// results. Another instance may have repeated the running migration and all later ones: the README has a remedy.
+// A release that Redis does not confirm is no error: the lock then ends with its lease.
 func New(manager *redislock.LockManager, key string, opts ...redislock.LockOption) lock.Locker {
 	renew := []redislock.LockOption{redislock.WithAutoRenew(redislock.UntilUnlock)}
 	l := &locker{manager: manager, key: key, opts: append(renew, opts...)}

@@ -4,7 +4,9 @@ package postgrestest
 
 import (
 	"database/sql"
+	"errors"
 	"os"
+	"path/filepath"
 	"regexp"
 	"syscall"
 	"testing"
@@ -20,7 +22,7 @@ import (
 
 const (
 	readme = "../../README.md"
-	key    = "migrations:shop"
+	key    = adaptertest.ReadmePrefix + "migrations:shop"
 )
 
 // A service runs the README's program on PostgreSQL. Its second migration lasts until the test opens the gate.
@@ -114,9 +116,43 @@ func TestReadmeProgramStopsOnSIGTERM(t *testing.T) {
 		return err == nil && info.QueueLen == 1
 	}, time.Minute, 10*time.Millisecond)
 	waiting.Signal(syscall.SIGTERM)
-	require.NoError(t, waiting.Wait())
+	require.ErrorContains(t, waiting.Wait(), "stopped before the migrations")
 
 	migrating.Signal(syscall.SIGTERM)
 	redistest.Await("stopping", 1, migrating)
 	s.requireOneCredit(migrating)
+}
+
+func TestReadmeIndexKeepsMigrationsFromRepeatingAfterALoss(t *testing.T) {
+	page, err := os.ReadFile(readme)
+	require.NoError(t, err)
+	const up = "-- +goose Up\n"
+	for name, c := range map[string]struct {
+		second  string
+		credits int
+	}{
+		"without it": {up, 4},
+		"with it":    {string(regexp.MustCompile(`-- \+goose Up\nCREATE UNIQUE .*\n`).Find(page)), 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newService(t)
+			for file, text := range map[string]string{
+				"2_fill.sql":    c.second,
+				"3_running.sql": up + "INSERT INTO credits SELECT 1 FROM pg_advisory_xact_lock(1);\n",
+				"4_next.sql":    up + "INSERT INTO credits VALUES (2);\n",
+			} {
+				require.NoError(t, os.WriteFile(filepath.Join(s.dir, "migrations", file), []byte(text), 0o600))
+			}
+			first := s.start(s.url)
+			s.awaitRuns(1)
+			require.NoError(t, s.redis.Client(nil).Del(t.Context(), key).Err())
+			second := s.start(s.url)
+			s.awaitRuns(2)
+			require.NoError(t, s.gate.Rollback())
+			require.Error(t, errors.Join(first.Wait(), second.Wait()))
+			var credits int
+			require.NoError(t, s.db.QueryRow("SELECT count(*) FROM credits").Scan(&credits))
+			require.Equal(t, c.credits, credits)
+		})
+	}
 }

@@ -19,6 +19,7 @@ import (
 
 const (
 	readme       = "../../README.md"
+	readmeKey    = adaptertest.ReadmePrefix + "migrations:shop"
 	concurrently = "CREATE INDEX CONCURRENTLY by_customer ON orders (customer)"
 )
 
@@ -37,7 +38,11 @@ func (s *service) rollOut(page, driver string, changes ...string) rollout {
 		`"sqlite:///shared/shop.db?_pragma=busy_timeout(10000)"`, `env.Getenv("DATABASE_URL")`)...)
 	server, dir := redistest.Start(s.t), s.t.TempDir()
 	require.NoError(s.t, os.CopyFS(filepath.Join(dir, "migrations"), s.migrations))
-	return rollout{s, program, server, adaptertest.Manager(s.t, server.Client(nil)), dir}
+	prefix := ""
+	if page == readme { // the programs of earlier releases have none
+		prefix = adaptertest.ReadmePrefix
+	}
+	return rollout{s, program, server, adaptertest.Manager(s.t, server.Client(nil), redislock.WithPrefix(prefix)), dir}
 }
 
 func (r rollout) start(url string) *redistest.Run {
@@ -98,14 +103,24 @@ func TestReadmeProgramStopsOnSIGTERM(t *testing.T) {
 	r := newService(t, concurrently).rollOut(readme, "postgres", "defer stop()", `defer stop(); context.AfterFunc(ctx, func() { log.Print("stopping") })`)
 	migrating, waiting := r.startTwo(r.url)
 	waiting.Signal(syscall.SIGTERM)
-	require.NoError(t, waiting.Wait())
+	require.ErrorContains(t, waiting.Wait(), "stopped before the migrations")
 
 	migrating.Signal(syscall.SIGTERM)
 	redistest.Await("stopping", 1, migrating)
 	require.NoError(t, r.gate.Rollback())
 	require.NoError(t, migrating.Wait())
 	r.requireClean(2)
-	require.Zero(t, r.redis.Client(nil).Exists(t.Context(), "migrations:shop", "migrations:shop:up").Val())
+	require.Zero(t, r.redis.Client(nil).Exists(t.Context(), readmeKey, readmeKey+":up").Val())
+}
+
+func TestReadmeProgramGoesByTheResultOfUp(t *testing.T) {
+	r := newService(t, concurrently).rollOut(readme, "postgres")
+	run := r.start(r.url)
+	r.await(func() bool { return r.waiting() == 1 })
+	require.EqualValues(t, 1, r.redis.Client(nil).Del(t.Context(), readmeKey).Val()) // Do loses its lock
+	require.NoError(t, r.gate.Rollback())
+	require.NoError(t, run.Wait())
+	r.requireClean(2)
 }
 
 func TestReadmeSettingsWorkThroughPgBouncer(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
@@ -18,7 +19,7 @@ func TestReadmeProgramWaitsForALongMigration(t *testing.T) {
 	s := serviceAt(filepath.Join(dir, "shop.db"), nil)
 	require.NoError(t, os.CopyFS(filepath.Join(dir, "migrations"), s.migrations))
 	program, server := redistest.BuildReadme(t, "../../README.md", "/shared", dir), redistest.Start(t)
-	locks := adaptertest.Manager(t, server.Client(nil))
+	locks := adaptertest.Manager(t, server.Client(nil), redislock.WithPrefix(adaptertest.ReadmePrefix))
 
 	migrating, err := locks.Acquire(t.Context(), "migrations:shop", time.Hour)
 	require.NoError(t, err)
