@@ -29,10 +29,11 @@ type order struct {
 	KeyDisplay string `json:"key_display"`
 	Holder     string `json:"holder"`
 	Reason     string `json:"reason"`
+	Token      string `json:"token"` // in place of the Authorization header, which a login may need for itself
 }
 
-// serveBreak takes a lock from its holder. The token comes in a header that only the page's own script can send, never
-// in a cookie, so no other site can make a browser break a lock.
+// serveBreak takes a lock from its holder. The token never comes in a cookie, so no other site can make a browser
+// break a lock.
 func (p *Page) serveBreak(w http.ResponseWriter, r *http.Request) {
 	if p.token == "" {
 		http.Error(w, "this page is read-only: see WithBreak, or serve --break", http.StatusForbidden)
@@ -42,14 +43,16 @@ func (p *Page) serveBreak(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
 	}
-	token, _ := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-	given, want := sha256.Sum256([]byte(strings.TrimSpace(token))), sha256.Sum256([]byte(p.token)) // of equal length
-	if subtle.ConstantTimeCompare(given[:], want[:]) != 1 {
-		http.Error(w, "wrong token", http.StatusUnauthorized)
-		return
-	}
 	var o order
 	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxOrder)).Decode(&o)
+	if !p.isToken(o.Token) && !p.isToken(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")) {
+		status := http.StatusUnauthorized
+		if o.Token != "" {
+			status = http.StatusForbidden // after a 401, a browser forgets the password of basic authentication
+		}
+		http.Error(w, "wrong token", status)
+		return
+	}
 	o.Reason = strings.TrimSpace(o.Reason)
 	if len(o.KeyBase64) > 0 {
 		o.Key = string(o.KeyBase64)
@@ -70,6 +73,12 @@ func (p *Page) serveBreak(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)
+}
+
+// isToken reports, in constant time, whether text is the token of WithBreak.
+func (p *Page) isToken(text string) bool {
+	given, want := sha256.Sum256([]byte(strings.TrimSpace(text))), sha256.Sum256([]byte(p.token)) // of equal length
+	return subtle.ConstantTimeCompare(given[:], want[:]) == 1
 }
 
 // carryOut breaks the lock. A holder that is "redislock run" keeps the key while its command ends.

@@ -19,7 +19,8 @@ func Example() {
 		return
 	}
 	defer page.Close()
-	manager, err := redislock.NewLockManager(redis.NewClient(&redis.Options{Addr: "localhost:6379"}), redislock.WithObserver(page))
+	client := redis.NewClient(&redis.Options{Addr: "localhost:6379"})
+	manager, err := redislock.NewLockManager(client, redislock.WithPrefix("orders:prod:"), redislock.WithObserver(page))
 	if err != nil {
 		fmt.Println(err)
 		return

@@ -3,10 +3,12 @@ package redislockui_test
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"os"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -340,6 +342,32 @@ func TestBreakRequiresTheToken(t *testing.T) {
 
 	page, _ = observed(t)
 	require.Equal(t, http.StatusForbidden, post("x", nil), "without the option the page only looks")
+}
+
+func TestAPrefixKeepsANeighboursLocksOffThePage(t *testing.T) {
+	const token = "0123456789abcdef"
+	client := redislocktest.New(t).Client()
+	page, err := redislockui.New(redislockui.WithBreak(token))
+	require.NoError(t, err)
+	hold := func(opts ...redislock.Option) (order string) {
+		m, err := redislock.NewLockManager(client, opts...)
+		require.NoError(t, err)
+		t.Cleanup(func() { m.Close() })
+		_, err = m.Acquire(t.Context(), "job", time.Hour)
+		require.NoError(t, err)
+		info, err := m.Inspect(t.Context(), "job")
+		require.NoError(t, err)
+		return fmt.Sprintf(`{"key": %q, "holder": %q, "reason": "it hangs", "token": %q}`, info.Key, info.Holders[0].ID, token)
+	}
+	own, other := hold(redislock.WithPrefix("prod:"), redislock.WithObserver(page)), hold(redislock.WithPrefix("staging:"))
+	listed := get(page, "/locks.json").Body.String()
+	require.Contains(t, listed, "prod:job")
+	require.NotContains(t, listed, "staging:job")
+	for order, want := range map[string]int{own: http.StatusNoContent, other: http.StatusConflict} {
+		answer := httptest.NewRecorder()
+		page.ServeHTTP(answer, httptest.NewRequest(http.MethodPost, "/break", strings.NewReader(order)))
+		require.Equal(t, want, answer.Code, order)
+	}
 }
 
 func TestInvalidOptionsAreRejected(t *testing.T) {

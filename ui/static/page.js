@@ -92,6 +92,7 @@ function connect() {
   source = new EventSource(`events?${queryOf({ search: wish.search, sort: wish.sort, rows: wish.rows })}`);
   source.onmessage = (e) => {
     heard = performance.now();
+    if (document.querySelector("button:active, a:active")) return; // a click is lost if its target is replaced or moved
     last = JSON.parse(e.data);
     last.received = heard;
     show(last);
@@ -402,25 +403,32 @@ function showMishaps(mishaps) {
 
 // ---- Taking a lock away, where the server allows it
 
+// requestBreak returns "" if the server has confirmed the break, and otherwise what went wrong. A login in front of the
+// page may answer in its place, with any status.
+async function requestBreak(order) {
+  const url = new URL("break", location.origin + location.pathname).href; // fetch refuses a URL with a password
+  const advice = "Reload the page: you may have to sign in again.";
+  try {
+    const answer = await fetch(url, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(order) });
+    if (answer.status === 204 && answer.url === url) return "";
+    const explained = !answer.ok && !answer.redirected && answer.headers.get("Content-Type")?.startsWith("text/plain");
+    const status = answer.redirected ? "redirected" : `status ${answer.status}`;
+    return (explained && (await answer.text()).trim()) || `The break was not confirmed (${status}). ${advice}`;
+  } catch (error) {
+    return `no answer: ${error.message}. ${advice}`;
+  }
+}
+
 function askToBreak(key, holder, what, effect) {
   const dialog = $("breaking"), form = dialog.querySelector("form");
   $("breaking-what").textContent = what;
   $("breaking-effect").textContent = effect;
   $("breaking-failure").textContent = "";
   form.reason.value = "";
-  form.onsubmit = async (e) => {
+  form.onsubmit = async function submit(e) {
     e.preventDefault();
-    let failure;
-    try {
-      const answer = await fetch("break", {
-        method: "POST",
-        headers: { "Authorization": `Bearer ${String.fromCharCode(...new TextEncoder().encode(form.token.value))}`, "Content-Type": "application/json" },
-        body: JSON.stringify({ key_display: key, holder, reason: form.reason.value }),
-      });
-      if (!answer.ok) failure = await answer.text();
-    } catch (error) {
-      failure = `no answer: ${error.message}`;
-    }
+    const failure = await requestBreak({ key_display: key, holder, reason: form.reason.value, token: form.token.value });
+    if (form.onsubmit !== submit) return; // the dialog was cancelled meanwhile, and now asks about another break
     if (failure) $("breaking-failure").textContent = failure;
     else dialog.close();
   };

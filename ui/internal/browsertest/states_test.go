@@ -21,6 +21,7 @@ const token = "0123456789-süß-✓"
 // A scene is a page in a browser, and the processes whose locks it shows.
 type scene struct {
 	*tab
+	page      *redislockui.Page
 	url       string
 	redis     *redistest.Server
 	processes map[string]*redislock.LockManager
@@ -31,7 +32,7 @@ func newScene(t *testing.T) *scene {
 	page, err := redislockui.New(redislockui.WithTitle("orders, production"), redislockui.WithBreak(token))
 	require.NoError(t, err)
 	s.process("page", redislock.WithObserver(page))
-	s.url = serve(t, page).URL + "/"
+	s.page, s.url = page, serve(t, page).URL+"/"
 	s.do(chromedp.EmulateViewport(1280, 860))
 	return s
 }
@@ -72,12 +73,18 @@ func (s *scene) choose(key string) {
 	s.until(fmt.Sprintf(`document.querySelector("#chosen:not([hidden]) header h2")?.textContent === %q`, survey.Display(key)))
 }
 
-// breakChosen presses the first button that breaks the chosen key, and fills in the dialog.
+// breakChosen breaks the chosen key, and waits until the page has confirmed that.
 func (s *scene) breakChosen() {
+	s.t.Helper()
+	s.submitBreak(token)
+	s.until(`!document.querySelector("#breaking").open`)
+}
+
+// submitBreak presses the first button that breaks the chosen key, and fills in the dialog.
+func (s *scene) submitBreak(token string) {
 	s.t.Helper()
 	s.click("#chosen .grave")
 	s.text(fmt.Sprintf(`(f => (f.reason.value = "it hangs", f.token.value = %q, f.requestSubmit(), ""))(document.querySelector("#breaking form"))`, token))
-	s.until(`!document.querySelector("#breaking").open`)
 }
 
 // playStates brings about each state that a key can be in.
