@@ -53,7 +53,7 @@ func ExampleOnce() {
 		return prices, client.Set(ctx, "cache:prices", prices, time.Minute).Err()
 	}
 	for range 2 {
-		prices, err := redislock.Once(ctx, manager, "prices", 10*time.Second, get, load)
+		prices, err := redislock.Once(ctx, manager, "load:prices", 10*time.Second, get, load)
 		fmt.Println(prices, err)
 	}
 	// Output:
@@ -81,7 +81,7 @@ func ExampleLockManager_Resume() {
 	for range 2 { // the job is delivered twice
 		resumed, err := worker.Resume(ctx, job, time.Minute)
 		if err != nil {
-			fmt.Println("done by another:", errors.Is(err, redislock.ErrNotHeld))
+			fmt.Println("the handle is used up:", errors.Is(err, redislock.ErrNotHeld))
 			continue
 		}
 		defer resumed.Unlock()
@@ -90,5 +90,5 @@ func ExampleLockManager_Resume() {
 	// Output:
 	// <nil>
 	// working on account:42
-	// done by another: true
+	// the handle is used up: true
 }

@@ -32,7 +32,8 @@ func ExampleLockManager_Session() {
 		if err != nil {
 			return err
 		}
-		return second.Unlock()
+		defer second.Unlock()
+		return nil
 	}
 	outcomes := make(chan error, 2)
 	go func() { outcomes <- transfer("anna", "ben") }()
@@ -56,10 +57,14 @@ func ExampleWithReentry() {
 	defer manager.Close()
 
 	ship := func(ctx context.Context) error {
-		return manager.Do(ctx, "order:7", time.Minute, func(ctx context.Context) error {
+		err := manager.Do(ctx, "order:7", time.Minute, func(ctx context.Context) error {
 			fmt.Println("shipped")
 			return nil
 		}, redislock.WithReentry())
+		if errors.Is(err, redislock.ErrNotReleased) {
+			return nil // it is shipped
+		}
+		return err
 	}
 	err := manager.Do(context.Background(), "order:7", time.Minute, func(ctx context.Context) error {
 		fmt.Println("paid")

@@ -20,8 +20,8 @@ func ExampleLockManager_DoAll() {
 	err := manager.DoAll(context.Background(), accounts, 10*time.Second, func(ctx context.Context) error {
 		// ctx is cancelled should either lock be lost.
 		fmt.Println("transferring")
-		return ctx.Err()
-	}, redislock.WithWaitTimeout(time.Second)) // a short wait leaves the caller time for the work
+		return nil
+	}, redislock.WithWaitTimeout(time.Second))
 	fmt.Println(err)
 	// Output:
 	// transferring

@@ -41,8 +41,6 @@ var (
 	options *redis.Options
 
 	schedule, sendReport, transfer func(context.Context) error
-	getFromCache                   func(context.Context) (string, bool, error)
-	loadAndCache                   func(context.Context) (string, error)
 	classOf                        func(key string) string
 	enqueue                        func(handle string) error
 	export                         func(order string)
